@@ -1,21 +1,20 @@
 # Engine plug-ins: libragfs_engine_NAME.so beside the program. They are loaded, never linked.
 function(ragfs_engine_plugin name)
   add_library(ragfs_engine_${name} MODULE ${ARGN})
-  set_target_properties(ragfs_engine_${name} PROPERTIES LIBRARY_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}
+  set_target_properties(ragfs_engine_${name} PROPERTIES LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}
                         CXX_VISIBILITY_PRESET hidden VISIBILITY_INLINES_HIDDEN ON)
-  target_link_libraries(ragfs_engine_${name} PRIVATE ragfs_flags)
   add_dependencies(ragfs-engine-host ragfs_engine_${name}) # whoever needs a host needs something to run in it
 endfunction()
 
 ragfs_engine_plugin(example example/example_engine.cc)
 
 # Mooncake: the host on the client of its wheel, beside the program.
-configure_file(mooncake_host.py ${CMAKE_BINARY_DIR}/mooncake_host.py COPYONLY)
+configure_file(mooncake_host.py ${PROJECT_BINARY_DIR}/mooncake_host.py COPYONLY)
 
 # openYuanrong DataSystem: over the SDK in its wheel (tests/requirements.txt), where there is one. YUANRONG_HOME names
 # another place that has include/ and lib/.
 set(RAGFS_WITH_YUANRONG AUTO CACHE STRING "The plug-in for openYuanrong: ON, OFF, AUTO (where its SDK is)")
-file(GLOB yuanrong_places ${CMAKE_SOURCE_DIR}/build/venv/lib/python3*/site-packages/yr/datasystem)
+file(GLOB yuanrong_places ${PROJECT_SOURCE_DIR}/build/venv/lib/python3*/site-packages/yr/datasystem)
 find_path(YUANRONG_HOME include/datasystem/kv_client.h HINTS ENV YUANRONG_HOME PATHS ${yuanrong_places} NO_CACHE
           NO_DEFAULT_PATH)
 if(RAGFS_WITH_YUANRONG STREQUAL "ON" AND NOT YUANRONG_HOME)

@@ -1,18 +1,12 @@
 # The cache that an unmodified OpenViking loads (docs/openviking.md): one library with one symbol.
 add_library(ragfs_openviking_core STATIC list_value.cc open_commands.cc provider_commands.cc redis_commands.cc)
-target_link_libraries(ragfs_openviking_core PUBLIC ragfs_flags ragfs_config)
+target_link_libraries(ragfs_openviking_core PUBLIC ragfs_config)
+ragfs_use_profile(ragfs_openviking_core warm)
 
 add_library(ragfs_openviking SHARED library.cc)
 target_link_libraries(ragfs_openviking PRIVATE ragfs_openviking_core)
-set_target_properties(ragfs_openviking PROPERTIES LIBRARY_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}
+set_target_properties(ragfs_openviking PROPERTIES LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}
                       LINK_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/exports.map)
 # Nothing of ours meets the host's symbols. Never unloaded: a thread that waits for a hung disk may outlive close().
 target_link_options(ragfs_openviking PRIVATE -Wl,--version-script=${CMAKE_CURRENT_SOURCE_DIR}/exports.map
                     -Wl,-Bsymbolic -Wl,-z,nodelete)
-
-if(RAGFS_BUILD_TESTS)
-  file(GLOB tests CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*_test.cc)
-  ragfs_test(openviking SOURCES ${tests} library.cc ${CMAKE_SOURCE_DIR}/tests/redis/redis_server.cc
-             ${CMAKE_SOURCE_DIR}/tests/engines/engine_fixture.cc DEPS ragfs_openviking_core ragfs_providers_engine)
-  add_dependencies(openviking_test ragfs-engine-host)
-endif()

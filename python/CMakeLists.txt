@@ -3,35 +3,24 @@ set(Python_FIND_STRATEGY LOCATION)
 if(EXISTS /usr/bin/python3 AND NOT DEFINED Python_EXECUTABLE AND NOT RAGFS_WHEEL)
   set(Python_EXECUTABLE /usr/bin/python3)  # the interpreter that the packages' headers belong to
 endif()
-find_package(Python 3.10 COMPONENTS Interpreter Development.Module)
+find_package(Python 3.10 QUIET COMPONENTS Interpreter Development.Module)
 set(PYBIND11_FINDPYTHON ON)
-find_package(pybind11 CONFIG)
+find_package(pybind11 CONFIG QUIET)
 if(NOT Python_FOUND OR NOT pybind11_FOUND)
   message(STATUS "python: no pybind11 or no headers of Python: the module is not built")
   return()
 endif()
 
-pkg_check_modules(GIT2 REQUIRED IMPORTED_TARGET libgit2)
 add_library(ragfs_python_core STATIC answer.cc client.cc client_batches.cc client_calls.cc client_metrics.cc
             git_snapshots.cc git_store.cc lock_book.cc lock_files.cc lock_hash.cc lock_names.cc metrics_endpoint.cc
             module_log.cc options.cc plugins.cc privacy_matcher.cc)
-target_link_libraries(ragfs_python_core PUBLIC ragfs_flags ragfs_config ragfs_backends_queue
-                      ragfs_backends_serverinfo OpenSSL::Crypto Boost::headers PkgConfig::GIT2)
-target_compile_definitions(ragfs_python_core PRIVATE RAGFS_VERSION="${PROJECT_VERSION}" BOOST_ERROR_CODE_HEADER_ONLY
-                           BOOST_ASIO_NO_DEPRECATED)
-if(RAGFS_SANITIZE STREQUAL "thread" AND NOT CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
-  target_compile_options(ragfs_python_core PRIVATE -Wno-tsan) # as of ragfs_server
-endif()
+target_link_libraries(ragfs_python_core PUBLIC ragfs_config ragfs_asio PkgConfig::GIT2)
+ragfs_use_profile(ragfs_python_core warm)
 
 pybind11_add_module(ragfs_python MODULE async_locks.cc bind_batches.cc bind_files.cc bind_git.cc bind_listings.cc
                     bind_locks.cc bind_mounts.cc bind_privacy.cc convert.cc direct_read.cc module.cc
                     privacy_extractor.cc privacy_names.cc)
 target_link_libraries(ragfs_python PRIVATE ragfs_python_core)
-
-if(RAGFS_BUILD_TESTS)
-  file(GLOB tests CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*_test.cc)
-  ragfs_test(python SOURCES ${tests} ${CMAKE_SOURCE_DIR}/tests/redis/redis_server.cc DEPS ragfs_python_core)
-endif()
 
 # The wheel (pyproject.toml).
 install(TARGETS ragfs_python LIBRARY DESTINATION . COMPONENT python)

@@ -3,6 +3,7 @@
 
 #include "python/client.h"
 #include "python/module_log.h"
+#include "ragfs/build_config.h"
 #include "ragfs/config/metrics_page.h"
 
 namespace ragfs::python {

@@ -13,6 +13,7 @@
 #include "ragfs/backends/s3/s3_file_system.h"
 #include "ragfs/backends/serverinfo/server_info_file_system.h"
 #include "ragfs/backends/sql/sql_file_system.h"
+#include "ragfs/build_config.h"
 
 namespace ragfs::python {
 namespace {

@@ -8,6 +8,7 @@
 #include <csignal>
 #include <functional>
 
+#include "ragfs/build_config.h"
 #include "ragfs/cli/commands.h"
 #include "ragfs/cli/documents.h"
 #include "ragfs/cli/text.h"

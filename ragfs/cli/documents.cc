@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include "ragfs/build_config.h"
 #include "ragfs/cli/app.h"
 #include "ragfs/cli/command_support.h"
 #include "ragfs/cli/commands.h"

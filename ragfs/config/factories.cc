@@ -18,6 +18,7 @@
 #include "ragfs/backends/serverinfo/server_info_file_system.h"
 #include "ragfs/backends/sql/sql_file_system.h"
 #include "ragfs/base/memory_limit.h"
+#include "ragfs/build_config.h"
 #include "ragfs/config/engine_configs.h"
 #include "ragfs/providers/disabled/disabled_provider.h"
 #include "ragfs/providers/embedded/embedded_provider.h"

@@ -6,5 +6,5 @@ foreach(source ${fuzzers})
   target_link_libraries(${name} PRIVATE ragfs_config ragfs_engine ragfs_providers_redis ragfs_cache_lives
                         ragfs_store_disk ragfs_cache ragfs_encryption ragfs_fs ragfs_base)
   target_link_options(${name} PRIVATE -fsanitize=fuzzer)
-  set_target_properties(${name} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/fuzz)
+  set_target_properties(${name} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/fuzz)
 endforeach()

@@ -1,0 +1,49 @@
+# Compiler and linker flags. They are directory properties, so they do not reach a project that embeds this one.
+
+set(CMAKE_CXX_STANDARD 23)
+set(CMAKE_CXX_STANDARD_REQUIRED ON)
+set(CMAKE_CXX_EXTENSIONS OFF)
+set(CMAKE_CXX_SCAN_FOR_MODULES OFF)
+include_directories(${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR}/generated)
+
+# Programs use -fPIC too, so that they can share precompiled headers with the libraries.
+add_compile_options(-fPIC -Wall -Wextra -Wno-missing-field-initializers)
+# Frame pointers cost 3 % of the hit throughput.
+add_compile_options($<$<NOT:$<CONFIG:Release>>:-fno-omit-frame-pointer>)
+if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|AMD64")
+  # Without this flag GCC turns a write prefetch into a read prefetch. Older processors ignore the instruction.
+  add_compile_options($<$<CONFIG:Release>:-mprfchw>)
+endif()
+
+if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
+  add_compile_options(-Wthread-safety -Wthread-safety-beta)
+  add_compile_options(-Wno-deprecated-declarations)  # std::stable_sort in libstdc++ 12 uses a deprecated function
+else()
+  add_compile_options(-Wno-restrict)  # false positives in std::string (GCC bug 105651)
+  add_compile_options(-Wno-subobject-linkage)  # treats the sources of a unity build as headers
+  # Run the compiler's garbage collector only above 1 GiB.
+  add_compile_options(--param=ggc-min-heapsize=1048576)
+endif()
+
+if(RAGFS_TEST_HOOKS)
+  add_compile_definitions(RAGFS_TEST_HOOKS)
+endif()
+if(RAGFS_SANITIZE)
+  add_compile_definitions(RAGFS_SANITIZED)
+  add_compile_options(-fsanitize=${RAGFS_SANITIZE} -fno-sanitize-recover=all)
+  add_link_options(-fsanitize=${RAGFS_SANITIZE})
+  # False positives in instrumented std::optional and <regex>.
+  add_compile_options($<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)
+endif()
+if(RAGFS_BUILD_FUZZERS)
+  add_compile_options(-fsanitize=fuzzer-no-link,address,undefined -fno-sanitize-recover=all)
+  add_link_options(-fsanitize=address,undefined)
+endif()
+
+if(RAGFS_DEVELOPER)
+  set(CMAKE_COMPILE_WARNING_AS_ERROR ON)
+  find_program(RAGFS_MOLD mold)
+  if(RAGFS_MOLD)
+    add_link_options(-fuse-ld=mold)
+  endif()
+endif()

@@ -1,0 +1,79 @@
+# Finds the third-party libraries and decides which optional parts are built (docs/building.md).
+# Sets RAGFS_HAVE_<PART> for each part and generates ragfs/build_config.h.
+
+include(FeatureSummary)
+find_package(Threads REQUIRED)
+find_package(PkgConfig REQUIRED)
+
+# Looks for a required library. All missing libraries are reported together below.
+macro(ragfs_require prefix module debian_package)
+  pkg_check_modules(${prefix} QUIET IMPORTED_TARGET ${module})
+  if(NOT ${prefix}_FOUND)
+    string(APPEND missing_libraries "\n  ${module} (Debian package: ${debian_package})")
+  endif()
+endmacro()
+
+set(missing_libraries "")
+ragfs_require(CLI11 CLI11 libcli11-dev)
+ragfs_require(FMT fmt>=9 libfmt-dev)
+ragfs_require(JSON nlohmann_json nlohmann-json3-dev)
+ragfs_require(OPENSSL openssl>=3 libssl-dev)
+ragfs_require(RE2 re2 libre2-dev)
+ragfs_require(SQLITE sqlite3 libsqlite3-dev)
+ragfs_require(XXHASH libxxhash libxxhash-dev)
+ragfs_require(YAML yaml-cpp libyaml-cpp-dev)
+ragfs_require(ZLIB zlib zlib1g-dev)
+if(RAGFS_BUILD_TESTS)
+  ragfs_require(GMOCK gmock libgmock-dev)
+endif()
+if(missing_libraries)
+  message(FATAL_ERROR "Required libraries are missing. Install them, or add their location to PKG_CONFIG_PATH:"
+                      "${missing_libraries}")
+endif()
+# Some releases of re2.pc select an old language standard.
+set_property(TARGET PkgConfig::RE2 PROPERTY INTERFACE_COMPILE_OPTIONS "")
+
+# Defines the option RAGFS_WITH_<part>. AUTO builds the part if `found` is true; ON fails if it is not.
+function(ragfs_optional_part part found description)
+  set(option RAGFS_WITH_${part})
+  set(${option} AUTO CACHE STRING "${description}: ON, OFF or AUTO")
+  set_property(CACHE ${option} PROPERTY STRINGS AUTO ON OFF)
+  string(TOUPPER "${${option}}" value)
+  if(NOT value MATCHES "^(AUTO|ON|OFF|TRUE|FALSE|YES|NO|1|0)$")
+    message(FATAL_ERROR "${option} must be ON, OFF or AUTO, not '${${option}}'")
+  endif()
+  set(have 0)
+  if(value AND found)
+    set(have 1)
+  elseif(value AND NOT value STREQUAL "AUTO")
+    message(SEND_ERROR "${option} is on, but a library is missing: ${description}")
+  endif()
+  add_feature_info(${option} have "${description}")
+  set(RAGFS_HAVE_${part} ${have} PARENT_SCOPE)
+endfunction()
+
+pkg_check_modules(S3 QUIET IMPORTED_TARGET libcurl pugixml)
+pkg_check_modules(POSTGRES QUIET IMPORTED_TARGET libpq)
+pkg_check_modules(MARIADB QUIET IMPORTED_TARGET libmariadb)
+pkg_check_modules(URING QUIET IMPORTED_TARGET liburing)
+pkg_check_modules(GIT2 QUIET IMPORTED_TARGET libgit2)
+find_package(Boost 1.81 CONFIG QUIET)  # only the headers of Asio and Beast
+
+ragfs_optional_part(REDIS TRUE "Redis cache provider, queues and locks")
+ragfs_optional_part(S3 "${S3_FOUND}" "S3 backend (needs libcurl and pugixml)")
+ragfs_optional_part(POSTGRES "${POSTGRES_FOUND}" "PostgreSQL backend (needs libpq)")
+ragfs_optional_part(MARIADB "${MARIADB_FOUND}" "MariaDB backend (needs libmariadb)")
+ragfs_optional_part(URING "${URING_FOUND}" "io_uring for cache disks (needs liburing)")
+ragfs_optional_part(SERVER "${Boost_FOUND}" "HTTP server (needs Boost 1.81 or later)")
+ragfs_optional_part(GIT "${GIT2_FOUND}" "snapshots in the Python module (needs libgit2)")
+feature_summary(WHAT DISABLED_FEATURES DESCRIPTION "Optional parts that are left out:" QUIET_ON_EMPTY)
+
+configure_file(${CMAKE_CURRENT_LIST_DIR}/build_config.h.in ${PROJECT_BINARY_DIR}/generated/ragfs/build_config.h)
+
+if(RAGFS_HAVE_SERVER)
+  add_library(ragfs_asio INTERFACE)
+  target_link_libraries(ragfs_asio INTERFACE Boost::headers)
+  target_compile_definitions(ragfs_asio INTERFACE BOOST_ERROR_CODE_HEADER_ONLY BOOST_ASIO_NO_DEPRECATED)
+  # ThreadSanitizer does not model Asio's fences. The same data is also guarded by mutexes.
+  target_compile_options(ragfs_asio INTERFACE $<$<CXX_COMPILER_ID:GNU>:-Wno-tsan>)
+endif()

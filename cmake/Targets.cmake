@@ -1,0 +1,50 @@
+# Functions that define the project's libraries. docs/building.md explains how they keep the build short.
+
+if(NOT DEFINED CMAKE_UNITY_BUILD)
+  set(CMAKE_UNITY_BUILD ON)
+endif()
+
+# A profile is an optimization level and a precompiled header built at that level.
+# Build types other than Release and Debug keep their own level.
+function(ragfs_define_profile name)
+  cmake_parse_arguments(ARG "" "" "RELEASE;DEBUG;HEADERS;DEPS" ${ARGN})
+  set(target ragfs_profile_${name})
+  file(CONFIGURE OUTPUT ${PROJECT_BINARY_DIR}/generated/empty.cc CONTENT "")
+  add_library(${target} OBJECT EXCLUDE_FROM_ALL ${PROJECT_BINARY_DIR}/generated/empty.cc)
+  target_compile_options(${target} PUBLIC "$<$<CONFIG:Release>:${ARG_RELEASE}>" "$<$<CONFIG:Debug>:${ARG_DEBUG}>")
+  target_link_libraries(${target} PRIVATE PkgConfig::FMT ${ARG_DEPS})
+  target_precompile_headers(${target} PRIVATE
+    <algorithm> <array> <atomic> <charconv> <chrono> <condition_variable> <deque> <expected> <filesystem> <fstream>
+    <functional> <map> <memory> <mutex> <optional> <set> <shared_mutex> <span> <string> <thread> <unordered_map>
+    <vector> <fmt/format.h> ${ARG_HEADERS})
+endfunction()
+
+function(ragfs_use_profile target name)
+  target_compile_options(${target} PRIVATE $<TARGET_PROPERTY:ragfs_profile_${name},INTERFACE_COMPILE_OPTIONS>)
+  target_precompile_headers(${target} REUSE_FROM ragfs_profile_${name})
+endfunction()
+
+# hot: code that every cache hit runs. warm: code that runs for each request. cold: start-up code and commands.
+ragfs_define_profile(hot RELEASE -O3 DEBUG -O1)
+ragfs_define_profile(warm RELEASE -O2 DEBUG -O0)
+ragfs_define_profile(cold RELEASE -O1 DEBUG -O0)
+
+# ragfs_library(NAME FOLDER [PROFILE hot|warm|cold] [DEPS ...])
+# Builds the library ragfs_NAME from FOLDER/*.cc, except tests and main.cc. The default profile is warm.
+function(ragfs_library name folder)
+  cmake_parse_arguments(ARG "" "PROFILE" "DEPS" ${ARGN})
+  if(NOT ARG_PROFILE)
+    set(ARG_PROFILE warm)
+  endif()
+  file(GLOB sources CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/${folder}/*.cc)
+  list(FILTER sources EXCLUDE REGEX "(_test|/main)\\.cc$")
+  add_library(ragfs_${name} STATIC EXCLUDE_FROM_ALL ${sources})
+  target_include_directories(ragfs_${name} INTERFACE ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR}/generated)
+  target_link_libraries(ragfs_${name} PUBLIC ${ARG_DEPS})
+  ragfs_use_profile(ragfs_${name} ${ARG_PROFILE})
+  if(ARG_PROFILE STREQUAL "hot" AND CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
+    # A hit calls a dozen small functions in several libraries.
+    set_target_properties(ragfs_${name} PROPERTIES INTERPROCEDURAL_OPTIMIZATION_RELEASE ON)
+    target_link_options(ragfs_${name} INTERFACE $<$<CONFIG:Release>:-flto=auto>)
+  endif()
+endfunction()
