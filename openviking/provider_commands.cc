@@ -15,7 +15,6 @@ namespace {
 constexpr size_t kHeaderBytes = 9;
 constexpr char kIsList = 'L';
 constexpr char kIsValue = 'V';
-constexpr int64_t kNsPerMs = 1'000'000;
 // A version number of a directory, of which OpenViking asks for several at every read.
 constexpr size_t kSmallBytes = 64;
 constexpr int64_t kCloseTimeout_ms = 5'000;

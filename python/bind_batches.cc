@@ -17,11 +17,6 @@ py::object exception_object(const Raised& raised) {
   }
 }
 
-py::object text_object(std::string_view text) {
-  return py::reinterpret_steal<py::object>(
-      PyUnicode_DecodeUTF8(text.data(), static_cast<Py_ssize_t>(text.size()), "replace"));
-}
-
 py::object read_many(BoundClient& self, py::handle paths, py::handle ctx) {
   const std::vector<std::string> texts = texts_of(paths, "paths");
   const Context context = context_of(ctx);

@@ -15,7 +15,6 @@ namespace ragfs::python {
 namespace {
 
 constexpr std::array<std::string_view, 5> kLeftOut = {"temp", "_system", "tasks", "queue", "upload"};
-constexpr int64_t kNsPerSec = 1'000'000'000;
 constexpr size_t kShownDigits = 12;
 
 bool is_kept(std::string_view path) {

@@ -15,7 +15,6 @@
 namespace ragfs::python {
 namespace {
 
-constexpr int64_t kNsPerMs = 1'000'000;
 constexpr size_t kMaxAdopted = 1'024;
 // Between two looks at other processes' lock files.
 constexpr int64_t kFirstPause_ms = 50;
@@ -28,7 +27,7 @@ bool is_below(std::string_view path, std::string_view dir) {
   return path.size() > dir.size() && path.starts_with(dir) && path[dir.size()] == '/';
 }
 
-std::string_view parent_of(std::string_view path) {
+std::string_view parent_view(std::string_view path) {
   const size_t slash = path.rfind('/');
   return slash == 0 ? std::string_view("/") : path.substr(0, slash);
 }
@@ -110,7 +109,7 @@ std::optional<LockConflict> LockBook::conflict(const LockRequest& request, std::
     }
   }
   for (std::string_view path = request.path; path != "/";) {
-    path = parent_of(path);
+    path = parent_view(path);
     const auto above = held_.find(path);
     if (above == held_.end()) continue;
     for (const Entry& entry : above->second) {

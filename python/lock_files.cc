@@ -13,7 +13,6 @@
 namespace ragfs::python {
 namespace {
 
-constexpr int64_t kNsPerMs = 1'000'000;
 // How long the original may have made a lock file and not written it yet.
 constexpr int64_t kEmptyIsYoung_ms = 2'000;
 

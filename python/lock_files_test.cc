@@ -12,7 +12,6 @@ namespace ragfs::python {
 namespace {
 
 constexpr int64_t kExpire_ms = 30'000;
-constexpr int64_t kNsPerMs = 1'000'000;
 
 // One tree that two processes work on.
 class LockFilesTest : public testing::Test {

@@ -15,7 +15,6 @@ using redis::RespValue;
 
 // For Redis to answer. More than OpenViking gives a look-up in its cache: a lock has nothing to fall back to.
 constexpr int64_t kTimeout_ms = 2'000;
-constexpr int64_t kNsPerMs = 1'000'000;
 
 // KEYS: that of all paths outside accounts, then one a request. ARGV: owner, expiry in ms, what to do, then path and
 // kind of each request. Answers {removed tokens}, and behind it path and token of what is in the way. "look" takes

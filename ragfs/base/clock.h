@@ -10,6 +10,9 @@
 
 namespace ragfs {
 
+inline constexpr int64_t kNsPerMs = 1'000'000;
+inline constexpr int64_t kNsPerSec = 1'000'000'000;
+
 class Clock {
  public:
   virtual ~Clock() = default;

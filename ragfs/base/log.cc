@@ -13,7 +13,7 @@
 namespace ragfs {
 namespace {
 
-constexpr std::string_view kNames[] = {"debug", "info", "warn", "error", "off"};
+constexpr std::string_view kLevelNames[] = {"debug", "info", "warn", "error", "off"};
 constexpr int64_t kNsPerSecond = 1'000'000'000;
 
 void append_printable(std::string& out, std::string_view text) {
@@ -41,8 +41,8 @@ int open_file(const std::string& file) { return ::open(file.c_str(), O_WRONLY | 
 }  // namespace
 
 LogLevel log_level_of(std::string_view name) {
-  const auto* const found = std::ranges::find(kNames, name);
-  return found == std::end(kNames) ? LogLevel::info : static_cast<LogLevel>(found - std::begin(kNames));
+  const auto* const found = std::ranges::find(kLevelNames, name);
+  return found == std::end(kLevelNames) ? LogLevel::info : static_cast<LogLevel>(found - std::begin(kLevelNames));
 }
 
 Result<std::shared_ptr<Log>> Log::open(const std::string& file, LogLevel level) {
@@ -72,7 +72,7 @@ void Log::write(LogLevel level, std::string_view line) noexcept {
   if (level < level_ || level == LogLevel::off) return;
   try {
     std::string text =
-        file_.empty() ? "ragfs: " : fmt::format("{} {} ", timestamp(), kNames[static_cast<size_t>(level)]);
+        file_.empty() ? "ragfs: " : fmt::format("{} {} ", timestamp(), kLevelNames[static_cast<size_t>(level)]);
     append_printable(text, line);
     text += '\n';
     // A log that cannot be written must not stop the work.

@@ -95,4 +95,7 @@ class PathArg {
   std::string owned_;
 };
 
+// An error whose message is `path`.
+inline std::unexpected<Error> fail_at(ErrorCode code, PathView path) { return fail(code, std::string(path.text())); }
+
 }  // namespace ragfs

@@ -5,6 +5,7 @@
 #include <string>
 #include <vector>
 
+#include "ragfs/base/clock.h"
 #include "ragfs/base/one_shot_event.h"
 #include "ragfs/base/random.h"
 #include "ragfs/base/sync.h"
@@ -12,8 +13,6 @@
 
 namespace ragfs {
 namespace {
-
-constexpr int64_t kNsPerMs = 1'000'000;
 
 TEST(Turns, TheFirstInPriorityRunsUntilItWaits) {
   Turns turns(1);

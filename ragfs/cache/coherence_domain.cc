@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "ragfs/base/clock.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
 #include "ragfs/cache/rules.h"
@@ -14,7 +15,6 @@
 namespace ragfs {
 namespace {
 
-constexpr int64_t kNsPerMs = 1'000'000;
 constexpr uint32_t kVerifyOneIn = 1024;
 // An object that claims to be filled later than now by more than this was written under a wall clock that has since
 // stepped back; how old it is cannot be known, so it counts as expired.

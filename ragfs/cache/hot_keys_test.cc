@@ -4,11 +4,10 @@
 #include <gtest/gtest.h>
 
 #include <random>
+#include "ragfs/base/testing_paths.h"
 
 namespace ragfs {
 namespace {
-
-PathView P(std::string_view text) { return PathView::from_normal(text); }
 
 TEST(HotKeysTest, TheMostReadComeFirstAndScopesAreApart) {
   HotKeys keys;

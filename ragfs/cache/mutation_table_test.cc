@@ -10,7 +10,7 @@ namespace {
 constexpr PathSeeds kSeeds{.root_id = 11, .text = 12};
 
 RecordPath record_of(const std::string& path) { return RecordPath(kSeeds, PathView::from_normal(path)); }
-PathTrail trail_of(const std::string& path) { return PathTrail(kSeeds, PathView::from_normal(path)); }
+PathTrail seeded_trail(const std::string& path) { return PathTrail(kSeeds, PathView::from_normal(path)); }
 // Whether an object that was noted with `clock` still passes.
 bool untouched_since(const MutationTable& table, uint64_t clock, const std::string& path, ObjectKind kind) {
   const uint64_t key_hash = hash_of_kind(hash64(path, kSeeds.text), kind);
@@ -29,7 +29,7 @@ uint64_t mutate(MutationTable& table, const std::string& path, ObjectKind kind) 
 
 TEST(MutationTable, AnEmptyTableRefusesNothing) {
   const MutationTable table;
-  const Observation seen = table.observe(trail_of("/a/b"), ObjectKind::file);
+  const Observation seen = table.observe(seeded_trail("/a/b"), ObjectKind::file);
   EXPECT_TRUE(seen.exact);
   EXPECT_FALSE(seen.running());
   EXPECT_EQ(seen.newest(), 0U);
@@ -38,11 +38,11 @@ TEST(MutationTable, AnEmptyTableRefusesNothing) {
 TEST(MutationTable, APathRecordIsOfItsPathAndKindAlone) {
   MutationTable table;
   const uint64_t value = mutate(table, "/a/b", ObjectKind::file);
-  EXPECT_EQ(table.observe_exactly(trail_of("/a/b"), ObjectKind::file).newest(), value);
-  EXPECT_EQ(table.observe_exactly(trail_of("/a/b"), ObjectKind::listing).newest(), 0U);
-  EXPECT_EQ(table.observe_exactly(trail_of("/a/b/c"), ObjectKind::file).newest(), 0U);
-  EXPECT_EQ(table.observe_exactly(trail_of("/a"), ObjectKind::file).newest(), 0U);
-  EXPECT_GE(table.observe(trail_of("/a/b"), ObjectKind::file).newest(), value);
+  EXPECT_EQ(table.observe_exactly(seeded_trail("/a/b"), ObjectKind::file).newest(), value);
+  EXPECT_EQ(table.observe_exactly(seeded_trail("/a/b"), ObjectKind::listing).newest(), 0U);
+  EXPECT_EQ(table.observe_exactly(seeded_trail("/a/b/c"), ObjectKind::file).newest(), 0U);
+  EXPECT_EQ(table.observe_exactly(seeded_trail("/a"), ObjectKind::file).newest(), 0U);
+  EXPECT_GE(table.observe(seeded_trail("/a/b"), ObjectKind::file).newest(), value);
 }
 
 TEST(MutationTable, ASubtreeRecordCoversAllBelowAndNoNeighbour) {
@@ -50,23 +50,23 @@ TEST(MutationTable, ASubtreeRecordCoversAllBelowAndNoNeighbour) {
   const uint64_t value = mutate(table, "/a/b", ObjectKind::subtree);
   for (const char* path : {"/a/b", "/a/b/c", "/a/b/c/d/e"}) {
     for (const ObjectKind kind : {ObjectKind::file, ObjectKind::listing}) {
-      EXPECT_EQ(table.observe_exactly(trail_of(path), kind).newest(), value) << path;
-      EXPECT_GE(table.observe(trail_of(path), kind).newest(), value) << path;
+      EXPECT_EQ(table.observe_exactly(seeded_trail(path), kind).newest(), value) << path;
+      EXPECT_GE(table.observe(seeded_trail(path), kind).newest(), value) << path;
     }
   }
   for (const char* path : {"/a", "/a/bb", "/a/b2", "/b", "/"}) {
-    EXPECT_EQ(table.observe_exactly(trail_of(path), ObjectKind::file).newest(), 0U) << path;
+    EXPECT_EQ(table.observe_exactly(seeded_trail(path), ObjectKind::file).newest(), 0U) << path;
   }
 }
 
 TEST(MutationTable, ARunningSubtreeShowsBelowIt) {
   MutationTable table;
   table.begin(record_of("/a"), ObjectKind::subtree);
-  EXPECT_TRUE(table.observe_exactly(trail_of("/a/b/c"), ObjectKind::file).running());
-  EXPECT_TRUE(table.observe(trail_of("/a/b/c"), ObjectKind::file).running());
-  EXPECT_FALSE(table.observe_exactly(trail_of("/b"), ObjectKind::file).running());
+  EXPECT_TRUE(table.observe_exactly(seeded_trail("/a/b/c"), ObjectKind::file).running());
+  EXPECT_TRUE(table.observe(seeded_trail("/a/b/c"), ObjectKind::file).running());
+  EXPECT_FALSE(table.observe_exactly(seeded_trail("/b"), ObjectKind::file).running());
   table.abandon(record_of("/a"), ObjectKind::subtree);
-  EXPECT_FALSE(table.observe_exactly(trail_of("/a/b/c"), ObjectKind::file).running());
+  EXPECT_FALSE(table.observe_exactly(seeded_trail("/a/b/c"), ObjectKind::file).running());
   EXPECT_EQ(table.subtree_records(), 0U);
 }
 
@@ -74,7 +74,7 @@ TEST(MutationTable, ARunningSubtreeShowsBelowIt) {
 TEST(MutationTable, EachMutationThatCoversThePathOutdatesItsNote) {
   MutationTable table;
   const std::string file = "/acct/resources/r/d/f";
-  const auto clock_at_look = [&] { return table.observe_exactly(trail_of(file), ObjectKind::file).clock; };
+  const auto clock_at_look = [&] { return table.observe_exactly(seeded_trail(file), ObjectKind::file).clock; };
   const auto untouched_since = [&](uint64_t clock) {
     return ragfs::untouched_since(table, clock, file, ObjectKind::file);
   };
@@ -125,7 +125,7 @@ TEST(MutationTable, ARecordThatComesLateOutdatesTheNote) {
     const std::string file = "/acct/resources/r/d/f";
     const uint64_t value = table.advance_clock();
     mutate(table, "/acct/resources/r", ObjectKind::subtree);
-    const uint64_t noted = table.observe_exactly(trail_of(file), ObjectKind::file).clock;
+    const uint64_t noted = table.observe_exactly(seeded_trail(file), ObjectKind::file).clock;
     EXPECT_TRUE(untouched_since(table, noted, file, ObjectKind::file));
     table.record(record_of(file), kind, value);
     EXPECT_FALSE(untouched_since(table, noted, file, ObjectKind::file));
@@ -143,12 +143,12 @@ TEST(MutationTable, PathRecordsFoldInsideTheirScope) {
   EXPECT_LE(table.path_records(), 64U);
   EXPECT_FALSE(table.overflowed());
   for (const auto& [path, value] : mutated) {
-    EXPECT_GE(table.observe_exactly(trail_of(path), ObjectKind::file).newest(), value) << path;
-    EXPECT_GE(table.observe(trail_of(path), ObjectKind::file).newest(), value) << path;
+    EXPECT_GE(table.observe_exactly(seeded_trail(path), ObjectKind::file).newest(), value) << path;
+    EXPECT_GE(table.observe(seeded_trail(path), ObjectKind::file).newest(), value) << path;
   }
-  EXPECT_EQ(table.observe_exactly(trail_of("/acct/resources/other/f"), ObjectKind::file).newest(), 0U)
+  EXPECT_EQ(table.observe_exactly(seeded_trail("/acct/resources/other/f"), ObjectKind::file).newest(), 0U)
       << "folding stays inside a scope";
-  EXPECT_EQ(table.observe_exactly(trail_of("/acct"), ObjectKind::listing).newest(), 0U);
+  EXPECT_EQ(table.observe_exactly(seeded_trail("/acct"), ObjectKind::listing).newest(), 0U);
 }
 
 TEST(MutationTable, WhatCannotFoldOverflowsAndAResetKeepsWhatRuns) {
@@ -159,7 +159,7 @@ TEST(MutationTable, WhatCannotFoldOverflowsAndAResetKeepsWhatRuns) {
   table.reset(table.clock(), 1);
   EXPECT_FALSE(table.overflowed());
   EXPECT_EQ(table.path_records(), 1U);
-  EXPECT_TRUE(table.observe_exactly(trail_of("/running"), ObjectKind::file).running());
+  EXPECT_TRUE(table.observe_exactly(seeded_trail("/running"), ObjectKind::file).running());
   const uint64_t clock = table.clock();
   EXPECT_GT(table.advance_clock(), clock) << "the clock never restarts inside a life";
 }
@@ -174,7 +174,7 @@ TEST(MutationTable, MarksOverflowAndNeverFold) {
   EXPECT_EQ(table.marked(), 20U);
   EXPECT_EQ(table.path_records(), 20U);
   EXPECT_TRUE(table.overflowed()) << "records over twice the limit that cannot fold";
-  EXPECT_FALSE(table.drop(trail_of("/acct/resources/r/d/f0"), ObjectKind::file, UINT64_MAX));
+  EXPECT_FALSE(table.drop(seeded_trail("/acct/resources/r/d/f0"), ObjectKind::file, UINT64_MAX));
   EXPECT_EQ(table.expire_marks(100), 0U);
   for (int i = 0; i < 20; ++i) table.enforce_limits();  // a sixteenth of the limit at a time
   EXPECT_FALSE(table.overflowed());
@@ -184,9 +184,9 @@ TEST(MutationTable, ARecordIsDroppedByItsOwnValueOnly) {
   MutationTable table;
   const uint64_t first = mutate(table, "/f", ObjectKind::file);
   const uint64_t second = mutate(table, "/f", ObjectKind::file);
-  EXPECT_FALSE(table.drop(trail_of("/f"), ObjectKind::file, first));
-  EXPECT_EQ(table.observe_exactly(trail_of("/f"), ObjectKind::file).newest(), second);
-  EXPECT_TRUE(table.drop(trail_of("/f"), ObjectKind::file, second));
+  EXPECT_FALSE(table.drop(seeded_trail("/f"), ObjectKind::file, first));
+  EXPECT_EQ(table.observe_exactly(seeded_trail("/f"), ObjectKind::file).newest(), second);
+  EXPECT_TRUE(table.drop(seeded_trail("/f"), ObjectKind::file, second));
   EXPECT_EQ(table.path_records(), 0U);
 }
 

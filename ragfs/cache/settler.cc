@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "ragfs/base/clock.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/cache/jitter.h"
 #include "ragfs/cache/rules.h"
@@ -10,7 +11,6 @@
 namespace ragfs {
 namespace {
 
-constexpr int64_t kNsPerMs = 1'000'000;
 constexpr int64_t kExpiryEveryNs = 1'000'000'000;
 constexpr int64_t kLongestAbsence_ns = 1'000'000'000;  // CachePolicyConfig::negative_ttl_ms
 constexpr size_t kMostSamples = 8192;  // of one a second: more than two hours of TTL; older ones wait for the last

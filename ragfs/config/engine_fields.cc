@@ -5,7 +5,6 @@
 namespace ragfs {
 namespace {
 
-constexpr double kTiB = 1ULL << 40;
 constexpr const char* kEnvironment =
     "More for the environment of the client's process, NAME=VALUE each: what the engine's own manual says there.";
 constexpr const char* kIsolation =

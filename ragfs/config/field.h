@@ -15,6 +15,8 @@
 
 namespace ragfs {
 
+inline constexpr double kTiB = 1ULL << 40;
+
 enum class FieldKind : uint8_t {
   boolean,           // bool
   optional_boolean,  // std::optional<bool>: absent means something of its own

@@ -10,7 +10,7 @@ namespace ragfs {
 namespace {
 
 // Double quotes unless the text is a plain word that YAML cannot mistake for something else.
-std::string quoted(const std::string& text) {
+std::string quote_text(const std::string& text) {
   std::string out = "\"";
   for (const char c : text) {
     if (c == '"' || c == '\\') {
@@ -87,10 +87,11 @@ std::string field_value_text(const Field& field, const void* owner) {
     case FieldKind::bytes: return fmt::format("{}", *static_cast<const uint64_t*>(at));
     case FieldKind::number: return fmt::format("{}", *static_cast<const double*>(at));
     case FieldKind::choice: return *static_cast<const std::string*>(at);
-    case FieldKind::text: return quoted(*static_cast<const std::string*>(at));
+    case FieldKind::text: return quote_text(*static_cast<const std::string*>(at));
     case FieldKind::text_list: {
       std::vector<std::string> items;
-      for (const std::string& item : *static_cast<const std::vector<std::string>*>(at)) items.push_back(quoted(item));
+      for (const std::string& item : *static_cast<const std::vector<std::string>*>(at))
+        items.push_back(quote_text(item));
       return fmt::format("[{}]", fmt::join(items, ", "));
     }
     case FieldKind::section:

@@ -6,7 +6,6 @@ namespace ragfs {
 namespace {
 
 constexpr double kDay_ms = 86'400'000;
-constexpr double kTiB = 1ULL << 40;
 constexpr const char* kNoSecret = "secrets are not kept in this file: name an environment variable (";
 
 const Section& mount_fields() {

@@ -10,7 +10,7 @@
 namespace ragfs {
 namespace {
 
-std::string quoted(std::string_view text) {
+std::string quote_label(std::string_view text) {
   std::string out;
   for (const char c : text) {
     if (c == '\\' || c == '"') out += '\\';
@@ -61,15 +61,15 @@ void add_cache_latencies(MetricsPage& page, const CacheReport& report) {
     const std::string name = fmt::format("ragfs_cache_{}_latency_seconds", latency.name);
     if (name != last) page.head(name, "histogram", "Cache: time of " + latency.name + ".");
     last = name;
-    std::string labels = fmt::format("provider=\"{}\"", quoted(report.provider));
-    if (!latency.mount.empty()) labels += fmt::format(",mount=\"{}\"", quoted(latency.mount));
+    std::string labels = fmt::format("provider=\"{}\"", quote_label(report.provider));
+    if (!latency.mount.empty()) labels += fmt::format(",mount=\"{}\"", quote_label(latency.mount));
     add_histogram(page, name, labels, latency.figures);
   }
 }
 
 // What mounts count is shown of each; what those counted that have gone since, as of mount "".
 void add_cache_counters(MetricsPage& page, const CacheReport& report) {
-  const std::string provider = fmt::format("provider=\"{}\"", quoted(report.provider));
+  const std::string provider = fmt::format("provider=\"{}\"", quote_label(report.provider));
   for (size_t i = 0; i < report.counters.size(); ++i) {
     const auto& [name, value] = report.counters[i];
     const std::string series = fmt::format("ragfs_cache_{}_total", name);
@@ -82,7 +82,7 @@ void add_cache_counters(MetricsPage& page, const CacheReport& report) {
     for (const CacheMountReport& mount : report.mounts) {
       const uint64_t of_mount = mount.counters[i].second;
       gone -= std::min(gone, of_mount);
-      page.sample(series, fmt::format("{{{},mount=\"{}\"}}", provider, quoted(mount.path)),
+      page.sample(series, fmt::format("{{{},mount=\"{}\"}}", provider, quote_label(mount.path)),
                   static_cast<double>(of_mount));
     }
     if (gone != 0) page.sample(series, fmt::format("{{{},mount=\"\"}}", provider), static_cast<double>(gone));
@@ -108,7 +108,7 @@ void add_cache_metrics(MetricsPage& page, const CacheReport& report) {
   page.gauge("ragfs_cache_enabled", "1 while the cache is in use.", report.configured && report.on ? 1 : 0);
   if (!report.configured) return;
   page.head("ragfs_cache_provider_info", "gauge", "The provider behind the cache.");
-  page.sample("ragfs_cache_provider_info", fmt::format("{{provider=\"{}\"}}", quoted(report.provider)), 1);
+  page.sample("ragfs_cache_provider_info", fmt::format("{{provider=\"{}\"}}", quote_label(report.provider)), 1);
   page.gauge("ragfs_cache_breaker_open", "1 while calls to the provider are not made because they fail.",
              report.state == "open" || report.state == "probing" ? 1 : 0);
   page.gauge("ragfs_cache_joined", "1 while objects may be served; 0: apart, left to another writer, or closed.",
@@ -121,7 +121,7 @@ void add_cache_metrics(MetricsPage& page, const CacheReport& report) {
   page.head("ragfs_cache_provider_errors_total", "counter", "Failed calls to the provider, by kind.");
   for (const auto& [kind, count] : report.provider_errors) {
     page.sample("ragfs_cache_provider_errors_total",
-                fmt::format("{{provider=\"{}\",kind=\"{}\"}}", quoted(report.provider), kind),
+                fmt::format("{{provider=\"{}\",kind=\"{}\"}}", quote_label(report.provider), kind),
                 static_cast<double>(count));
   }
   add_cache_latencies(page, report);
@@ -136,7 +136,7 @@ void add_operation_metrics(MetricsPage& page, const std::vector<MountOperations>
     uint64_t OperationSnapshot::* value;
   };
   const auto labels = [](const MountOperations& mount, const OperationSnapshot& of) {
-    return fmt::format("mount=\"{}\",operation=\"{}\"", quoted(mount.path), operation_name(of.operation));
+    return fmt::format("mount=\"{}\",operation=\"{}\"", quote_label(mount.path), operation_name(of.operation));
   };
   for (const Family& family :
        {Family{"ragfs_operations_total", "Calls by mount and operation.", &OperationSnapshot::count},
@@ -163,7 +163,7 @@ void add_s3_metrics(MetricsPage& page, const std::vector<MountedBackend>& mounts
   std::vector<std::pair<std::string, const s3::S3Stats*>> stores;  // with the mount's label
   for (const MountedBackend& mount : mounts) {
     const s3::S3Stats* const stats = s3_stats_of(*mount.backend);
-    if (stats != nullptr) stores.emplace_back(fmt::format("mount=\"{}\"", quoted(mount.path)), stats);
+    if (stats != nullptr) stores.emplace_back(fmt::format("mount=\"{}\"", quote_label(mount.path)), stats);
   }
   if (stores.empty()) return;
   const auto family = [&](const char* name, const char* help, const auto& add) {

@@ -41,7 +41,7 @@ const char* const kFull = R"({
   "log": {"level": "WARNING", "output": "stdout", "rotation": true}
 })";
 
-std::string error_of(const std::string& text) {
+std::string ov_conf_error(const std::string& text) {
   const auto config = parse_config(text, "ov.conf");
   return config ? "(accepted)" : config.error().message;
 }
@@ -126,28 +126,31 @@ TEST(OvConf, TheRootKeyComesFromItsFile) {
 TEST(OvConf, ErrorsNameTheFieldAsTheFileHasIt) {
   const std::string on = R"("storage": {"agfs": {"cachefs": {"backend": "cache"}}})";
   EXPECT_EQ(
-      error_of("{\n\"cache\": {\"provider\": \"redsi\"},\n" + on + "}"),
+      ov_conf_error("{\n\"cache\": {\"provider\": \"redsi\"},\n" + on + "}"),
       "ov.conf:2: cache.provider: \"redsi\" is not allowed; one of embedded, redis, mooncake, yuanrong, memory is "
       "expected; did you mean \"redis\"?");
-  EXPECT_EQ(error_of("{\"cache\": {\"provider\": \"redis\", \"params\": {\n\"pool_size\": 0}}, " + on + "}"),
+  EXPECT_EQ(ov_conf_error("{\"cache\": {\"provider\": \"redis\", \"params\": {\n\"pool_size\": 0}}, " + on + "}"),
             "ov.conf:2: cache.params.pool_size: 0 is not allowed; an integer from 1 to 1024 is expected");
-  EXPECT_NE(error_of("{\"cache\": {\"provider\": \"redis\", \"params\": {\"pool\": 0}}, " + on + "}")
+  EXPECT_NE(ov_conf_error("{\"cache\": {\"provider\": \"redis\", \"params\": {\"pool\": 0}}, " + on + "}")
                 .find("cache.params.pool: unknown key"),
             std::string::npos);
-  EXPECT_NE(error_of("{" + on + "}").find("ov.conf:1: cache: is missing"), std::string::npos);
-  EXPECT_NE(error_of("{\"cache\": {}, " + on + "}").find("cache.provider: is missing"), std::string::npos);
-  EXPECT_NE(error_of("{\"cache\": {\"provider\": \"dynamic\"}, " + on + "}").find("loads a library into OpenViking"),
+  EXPECT_NE(ov_conf_error("{" + on + "}").find("ov.conf:1: cache: is missing"), std::string::npos);
+  EXPECT_NE(ov_conf_error("{\"cache\": {}, " + on + "}").find("cache.provider: is missing"), std::string::npos);
+  EXPECT_NE(
+      ov_conf_error("{\"cache\": {\"provider\": \"dynamic\"}, " + on + "}").find("loads a library into OpenViking"),
+      std::string::npos);
+  EXPECT_NE(
+      ov_conf_error(R"({"storage": {"agfs": {"cache": {"enabled": true}}}})").find("was replaced in OpenViking 0.5"),
+      std::string::npos);
+  EXPECT_NE(ov_conf_error(R"({"storage": {"agfs": {"backend": "s3"}}})").find("s3.bucket: is missing"),
             std::string::npos);
-  EXPECT_NE(error_of(R"({"storage": {"agfs": {"cache": {"enabled": true}}}})").find("was replaced in OpenViking 0.5"),
-            std::string::npos);
-  EXPECT_NE(error_of(R"({"storage": {"agfs": {"backend": "s3"}}})").find("s3.bucket: is missing"), std::string::npos);
-  EXPECT_NE(error_of(R"({"storage": {"agfs": {"cachefs": {"traversal_mode": "x"}}}})")
+  EXPECT_NE(ov_conf_error(R"({"storage": {"agfs": {"cachefs": {"traversal_mode": "x"}}}})")
                 .find("storage.agfs.cachefs.traversal_mode: \"x\" is not allowed; one of backend, cached_traversal"),
             std::string::npos);
-  EXPECT_NE(error_of(R"({"storage": {"workspace": 7}})").find("storage.workspace: 7 is not allowed"),
+  EXPECT_NE(ov_conf_error(R"({"storage": {"workspace": 7}})").find("storage.workspace: 7 is not allowed"),
             std::string::npos);
-  EXPECT_NE(error_of(R"({"service_name": 7})").find("service_name: 7 is not allowed; a text"), std::string::npos);
-  EXPECT_NE(error_of(R"({"storage": {"agfs": {"pathlock": {"lock_expire_secs": 0.1}}}})")
+  EXPECT_NE(ov_conf_error(R"({"service_name": 7})").find("service_name: 7 is not allowed; a text"), std::string::npos);
+  EXPECT_NE(ov_conf_error(R"({"storage": {"agfs": {"pathlock": {"lock_expire_secs": 0.1}}}})")
                 .find("storage.agfs.pathlock.lock_expire_secs: 0.1 is not allowed"),
             std::string::npos);
 }

@@ -8,11 +8,10 @@
 #include <vector>
 
 #include "ragfs/backends/mem/mem_file_system.h"
+#include "ragfs/base/testing_paths.h"
 
 namespace ragfs {
 namespace {
-
-PathView P(std::string_view text) { return PathView::from_normal(text); }
 
 template <typename T>
 std::string kind(const Result<T>& result) {

@@ -10,12 +10,12 @@ namespace {
 
 constexpr size_t kAtOnce = 1'000;  // listings or abstracts of one call: bounds what is in memory beside the answer
 
-struct Node {
+struct ListingNode {
   Path path;
   FileInfo info;
   std::vector<size_t> children;  // in the next level
 };
-using Level = std::vector<Node>;
+using Level = std::vector<ListingNode>;
 
 class Collector {
  public:
@@ -24,7 +24,7 @@ class Collector {
 
   // Level by level. Of each, as many entries as are asked for in all: the first ones in order are among them.
   Result<void> collect() {
-    levels_.push_back({Node{Path(root_), FileInfo{.kind = FileKind::directory}, {}}});
+    levels_.push_back({ListingNode{Path(root_), FileInfo{.kind = FileKind::directory}, {}}});
     const uint64_t most = std::min(options_.levels, AgentListingOptions::kMostLevels);
     for (uint64_t depth = 0; depth < most && !levels_.back().empty(); ++depth) {
       if (ctx_.deadline.expired()) return fail(ErrorCode::timeout, std::string(root_.text()));
@@ -67,7 +67,8 @@ class Collector {
     return {};
   }
 
-  Result<void> add_children(Node& parent, Result<std::vector<FileInfo>> listing, bool is_root, Level& next) const {
+  Result<void> add_children(ListingNode& parent, Result<std::vector<FileInfo>> listing, bool is_root,
+                            Level& next) const {
     if (!listing) {
       const ErrorCode code = listing.error().code;
       const bool vanished = code == ErrorCode::not_found || code == ErrorCode::not_a_directory;
@@ -92,7 +93,7 @@ class Collector {
   void append_below(size_t depth, size_t index, std::vector<AgentEntry>& entries) {
     for (const size_t child : levels_[depth][index].children) {
       if (entries.size() >= options_.node_limit) return;
-      Node& node = levels_[depth + 1][child];
+      ListingNode& node = levels_[depth + 1][child];
       const std::string_view rel_path = node.path.view().relative_to(root_).text().substr(1);
       entries.push_back({node.path.text(), std::string(rel_path), node.info, std::nullopt, std::nullopt});
       append_below(depth + 1, child, entries);

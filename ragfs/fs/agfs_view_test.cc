@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "ragfs/base/testing_paths.h"
 #include "ragfs/fs/testing_file_system.h"
 
 namespace ragfs {
@@ -15,19 +16,17 @@ namespace {
 using ::testing::ElementsAre;
 using ::testing::IsEmpty;
 
-PathView at(std::string_view path) { return PathView::from_normal(path); }
-
 class AgfsViewTest : public ::testing::Test {
  protected:
   AgfsViewTest() : mounts_(std::make_shared<MountTable>()), view_(mounts_, mounts_) {}
 
   std::shared_ptr<TestingFileSystem> mount(std::string_view path) {
     auto fs = std::make_shared<TestingFileSystem>();
-    EXPECT_TRUE(mounts_->mount(at(path), fs));
+    EXPECT_TRUE(mounts_->mount(P(path), fs));
     return fs;
   }
   std::vector<std::string> ls(std::string_view path) {
-    const Result<std::vector<FileInfo>> entries = view_.read_dir(ctx_, at(path));
+    const Result<std::vector<FileInfo>> entries = view_.read_dir(ctx_, P(path));
     if (!entries) return {entries.error().text()};
     std::vector<std::string> names;
     for (const FileInfo& info : *entries) names.push_back(info.name + (info.is_dir() ? "/" : ""));
@@ -35,7 +34,7 @@ class AgfsViewTest : public ::testing::Test {
   }
   std::vector<std::string> grep(std::string_view path, GrepOptions options) {
     std::vector<std::string> files;
-    const Result<void> done = view_.grep(ctx_, at(path), options, [&](GrepMatch&& match) {
+    const Result<void> done = view_.grep(ctx_, P(path), options, [&](GrepMatch&& match) {
       files.push_back(match.file);
       return true;
     });
@@ -59,14 +58,14 @@ TEST_F(AgfsViewTest, TheRootAndAncestorsOfMountsExist) {
   EXPECT_THAT(ls("/a/b"), ElementsAre("c/"));
   EXPECT_THAT(ls("/a/b/c"), ElementsAre("f"));
   EXPECT_EQ(view_.stat(ctx_, PathView())->name, "/");
-  EXPECT_EQ(view_.stat(ctx_, at("/a/b"))->name, "b");
-  EXPECT_EQ(view_.stat(ctx_, at("/a/b/c"))->name, "c");
-  EXPECT_EQ(view_.stat(ctx_, at("/a/b"))->mtime_ns, view_.stat(ctx_, at("/a/b"))->mtime_ns);
-  EXPECT_EQ(view_.stat(ctx_, at("/a/x")).error().text(), "not found: /a/x");
-  EXPECT_EQ(view_.stat(ctx_, at("/d/none")).error().text(), "not found: /none");
+  EXPECT_EQ(view_.stat(ctx_, P("/a/b"))->name, "b");
+  EXPECT_EQ(view_.stat(ctx_, P("/a/b/c"))->name, "c");
+  EXPECT_EQ(view_.stat(ctx_, P("/a/b"))->mtime_ns, view_.stat(ctx_, P("/a/b"))->mtime_ns);
+  EXPECT_EQ(view_.stat(ctx_, P("/a/x")).error().text(), "not found: /a/x");
+  EXPECT_EQ(view_.stat(ctx_, P("/d/none")).error().text(), "not found: /none");
   EXPECT_THAT(ls("/nope"), ElementsAre("not found: /nope"));
-  EXPECT_TRUE(*view_.exists(ctx_, at("/a")));
-  EXPECT_FALSE(*view_.exists(ctx_, at("/nope")));
+  EXPECT_TRUE(*view_.exists(ctx_, P("/a")));
+  EXPECT_FALSE(*view_.exists(ctx_, P("/nope")));
 }
 
 TEST_F(AgfsViewTest, NestedMountsAreShownOnce) {
@@ -110,11 +109,11 @@ TEST_F(AgfsViewTest, GrepSearchesEachMountOnce) {
 
 TEST_F(AgfsViewTest, TheRestGoesToTheMounts) {
   mount("/a");
-  ASSERT_TRUE(view_.write(ctx_, at("/a/f"), "data", 0, WriteFlag::create));
-  EXPECT_EQ(view_.read(ctx_, at("/a/f"), 0, 0)->view(), "data");
-  EXPECT_EQ(view_.mkdir(ctx_, at("/new"), 0755).error().code, ErrorCode::mount_point_not_found);
-  ASSERT_TRUE(view_.rename(ctx_, at("/a/f"), at("/a/g")));
-  ASSERT_TRUE(view_.remove(ctx_, at("/a/g")));
+  ASSERT_TRUE(view_.write(ctx_, P("/a/f"), "data", 0, WriteFlag::create));
+  EXPECT_EQ(view_.read(ctx_, P("/a/f"), 0, 0)->view(), "data");
+  EXPECT_EQ(view_.mkdir(ctx_, P("/new"), 0755).error().code, ErrorCode::mount_point_not_found);
+  ASSERT_TRUE(view_.rename(ctx_, P("/a/f"), P("/a/g")));
+  ASSERT_TRUE(view_.remove(ctx_, P("/a/g")));
 }
 
 }  // namespace

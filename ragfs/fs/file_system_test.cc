@@ -10,6 +10,7 @@
 #include <thread>
 #include <vector>
 
+#include "ragfs/base/testing_paths.h"
 #include "ragfs/fs/glob.h"
 #include "ragfs/fs/grep.h"
 #include "ragfs/fs/testing_file_system.h"
@@ -19,8 +20,6 @@ namespace {
 
 using ::testing::ElementsAre;
 using ::testing::IsEmpty;
-
-PathView at(std::string_view path) { return PathView::from_normal(path); }
 
 // The tree that the original was run on (its grep, tree and glob answers are quoted below).
 void put_known_tree(TestingFileSystem& fs) {
@@ -57,14 +56,14 @@ class KnownTree : public ::testing::Test {
   KnownTree() { put_known_tree(fs_); }
 
   std::vector<std::string> tree(TreeOptions options, std::string_view path = "/g") {
-    return rel_paths(fs_.tree(ctx_, at(path), options));
+    return rel_paths(fs_.tree(ctx_, P(path), options));
   }
   std::vector<std::string> glob(std::string_view pattern, GlobOptions options = {}, std::string_view path = "/g") {
-    return rel_paths(fs_.glob(ctx_, at(path), pattern, options));
+    return rel_paths(fs_.glob(ctx_, P(path), pattern, options));
   }
   std::vector<std::string> grep(GrepOptions options, std::string_view path = "/g") {
     std::vector<std::string> lines;
-    const Result<void> done = fs_.grep(ctx_, at(path), options, collect(lines));
+    const Result<void> done = fs_.grep(ctx_, P(path), options, collect(lines));
     return done ? lines : std::vector<std::string>{done.error().text()};
   }
   std::vector<std::string> local_grep(GrepOptions options, std::string_view path = "/g") {
@@ -73,7 +72,7 @@ class KnownTree : public ::testing::Test {
         {[&](PathView dir) { return fs_.read_dir(ctx_, dir); }, {}},
         [&](PathView file) { return fs_.stat(ctx_, file); },
         [&](PathView file, uint64_t offset, uint64_t size) { return fs_.read(ctx_, file, offset, size); }};
-    const Result<void> done = walk_grep(ctx_, at(path), options, GrepStyle::local(), source, collect(lines));
+    const Result<void> done = walk_grep(ctx_, P(path), options, GrepStyle::local(), source, collect(lines));
     return done ? lines : std::vector<std::string>{done.error().text()};
   }
   static GrepSink collect(std::vector<std::string>& lines) {
@@ -139,9 +138,9 @@ TEST_F(KnownTree, AVanishedDirectoryIsEmptyAnUnreadableOneAnError) {
 
 TEST_F(KnownTree, AWalkEndsAtTheDeadline) {
   ctx_.deadline = Deadline::at_ns(1);
-  EXPECT_EQ(fs_.tree(ctx_, at("/g"), {}).error().code, ErrorCode::timeout);
-  EXPECT_EQ(fs_.glob(ctx_, at("/g"), "*", {}).error().code, ErrorCode::timeout);
-  EXPECT_EQ(fs_.grep(ctx_, at("/g"), {.pattern = "x"}, [](GrepMatch&&) { return true; }).error().code,
+  EXPECT_EQ(fs_.tree(ctx_, P("/g"), {}).error().code, ErrorCode::timeout);
+  EXPECT_EQ(fs_.glob(ctx_, P("/g"), "*", {}).error().code, ErrorCode::timeout);
+  EXPECT_EQ(fs_.grep(ctx_, P("/g"), {.pattern = "x"}, [](GrepMatch&&) { return true; }).error().code,
             ErrorCode::timeout);
 }
 
@@ -154,14 +153,14 @@ TEST_F(KnownTree, UpcomingDirectoriesAreAnnouncedInOrder) {
                                [&](std::span<const Path> paths) {
                                  for (const Path& path : paths) events.push_back("soon " + path.text());
                                }};
-  ASSERT_TRUE(walk_tree(ctx_, at("/g"), {}, source));
+  ASSERT_TRUE(walk_tree(ctx_, P("/g"), {}, source));
   EXPECT_THAT(events, ElementsAre("list /g", "soon /g/.hdir", "soon /g/sub", "list /g/.hdir", "list /g/sub",
                                   "soon /g/sub/deep", "list /g/sub/deep"));
   events.clear();
-  ASSERT_TRUE(walk_tree(ctx_, at("/g"), {.level_limit = 1}, source));
+  ASSERT_TRUE(walk_tree(ctx_, P("/g"), {.level_limit = 1}, source));
   EXPECT_THAT(events, ElementsAre("list /g"));
   events.clear();
-  ASSERT_TRUE(walk_glob(ctx_, at("/g"), "sub/*.md", {}, source));
+  ASSERT_TRUE(walk_glob(ctx_, P("/g"), "sub/*.md", {}, source));
   EXPECT_THAT(events, ElementsAre("list /g", "soon /g/sub", "list /g/sub"));
 }
 
@@ -184,7 +183,7 @@ TEST_F(KnownTree, GlobPagesFollowOneAnother) {
   GlobOptions options{.page_size = 3};
   int pages = 0;
   while (true) {
-    const Result<GlobPage> page = fs_.glob(ctx_, at("/g"), "**/*.md", options);
+    const Result<GlobPage> page = fs_.glob(ctx_, P("/g"), "**/*.md", options);
     ASSERT_TRUE(page);
     ++pages;
     for (const GlobEntry& entry : page->entries) all.push_back(entry.path);
@@ -195,12 +194,12 @@ TEST_F(KnownTree, GlobPagesFollowOneAnother) {
   EXPECT_THAT(all, ElementsAre("/g/.hdir/e.md", "/g/Z.md", "/g/a.md", "/g/bad.md", "/g/bin.md", "/g/sub/c.md",
                                "/g/sub/deep/d.md", "/g/uni.md"));
   // A page that ends exactly at the end has no token.
-  EXPECT_EQ(fs_.glob(ctx_, at("/g"), "**/*.md", {.page_size = 8})->next_token, "");
-  EXPECT_NE(fs_.glob(ctx_, at("/g"), "**/*.md", {.page_size = 7})->next_token, "");
+  EXPECT_EQ(fs_.glob(ctx_, P("/g"), "**/*.md", {.page_size = 8})->next_token, "");
+  EXPECT_NE(fs_.glob(ctx_, P("/g"), "**/*.md", {.page_size = 7})->next_token, "");
 }
 
 TEST_F(KnownTree, GlobTokensAreBoundToTheirQuery) {
-  const std::string token = fs_.glob(ctx_, at("/g"), "*.md", {.page_size = 2})->next_token;
+  const std::string token = fs_.glob(ctx_, P("/g"), "*.md", {.page_size = 2})->next_token;
   // hex(sha256("/g\0*.md\0" "0\0" "18446744073709551615")), worked out by another program.
   EXPECT_EQ(token, "9b9dc3fec361cd7d90b0e8faac23333010ac84b09d200e852c7378ee903fa8e6:2");
   const auto with = [](std::string_view text) { return GlobOptions{.page_size = 2, .token = std::string(text)}; };
@@ -272,7 +271,7 @@ TEST_F(KnownTree, GrepGivesContextLines) {
     return true;
   };
   GrepOptions options{.pattern = "needle", .before_context = 1, .after_context = 1};
-  ASSERT_TRUE(fs_.grep(ctx_, at("/g/a.md"), options, keep));
+  ASSERT_TRUE(fs_.grep(ctx_, P("/g/a.md"), options, keep));
   ASSERT_EQ(matches.size(), 2U);
   EXPECT_THAT(matches[0].before, IsEmpty());
   ASSERT_EQ(matches[0].after.size(), 1U);
@@ -285,7 +284,7 @@ TEST_F(KnownTree, GrepGivesContextLines) {
   matches.clear();
   options.node_limit = 1;
   options.after_context = 5;
-  ASSERT_TRUE(fs_.grep(ctx_, at("/g/a.md"), options, keep));
+  ASSERT_TRUE(fs_.grep(ctx_, P("/g/a.md"), options, keep));
   ASSERT_EQ(matches.size(), 1U);
   EXPECT_EQ(matches[0].after.size(), 2U);
 }
@@ -293,7 +292,7 @@ TEST_F(KnownTree, GrepGivesContextLines) {
 TEST_F(KnownTree, TheSinkMayStopTheSearch) {
   int seen = 0;
   fs_.forget_calls();
-  ASSERT_TRUE(fs_.grep(ctx_, at("/g"), {.pattern = "needle", .recursive = true}, [&](GrepMatch&&) {
+  ASSERT_TRUE(fs_.grep(ctx_, P("/g"), {.pattern = "needle", .recursive = true}, [&](GrepMatch&&) {
     ++seen;
     return false;
   }));
@@ -327,10 +326,10 @@ TEST(Grep, LinesCrossReadsAndLongLinesAreCut) {
     lines.push_back(match.line);
     return true;
   };
-  ASSERT_TRUE(fs.grep({}, at("/big"), {.pattern = "needle|^x"}, keep));
+  ASSERT_TRUE(fs.grep({}, P("/big"), {.pattern = "needle|^x"}, keep));
   EXPECT_THAT(lines, ElementsAre(1U, 2U, 3U));
   lines.clear();
-  ASSERT_TRUE(fs.grep({}, at("/long"), {.pattern = "needle"}, keep));
+  ASSERT_TRUE(fs.grep({}, P("/long"), {.pattern = "needle"}, keep));
   EXPECT_THAT(lines, ElementsAre(2U));
 }
 
@@ -348,7 +347,7 @@ TEST(Grep, IgnoreFilesFollowGit) {
       {[&](PathView dir) { return fs.read_dir({}, dir); }, {}},
       [&](PathView file) { return fs.stat({}, file); },
       [&](PathView file, uint64_t offset, uint64_t size) { return fs.read({}, file, offset, size); }};
-  ASSERT_TRUE(walk_grep({}, at("/r"), {.pattern = "needle", .recursive = true}, GrepStyle::local(), source,
+  ASSERT_TRUE(walk_grep({}, P("/r"), {.pattern = "needle", .recursive = true}, GrepStyle::local(), source,
                         [&](GrepMatch&& match) {
                           files.push_back(match.file);
                           return true;
@@ -376,17 +375,17 @@ TEST(Grep, ABinaryFileIsLeftOutAndALateNulEndsIt) {
 
 TEST(FileSystemDefaults, EnsureParentDirsMakesWhatIsMissing) {
   TestingFileSystem fs;
-  ASSERT_TRUE(fs.ensure_parent_dirs({}, at("/a/b/c/f"), kDefaultDirMode));
-  EXPECT_TRUE(fs.stat({}, at("/a/b/c"))->is_dir());
-  EXPECT_FALSE(*fs.exists({}, at("/a/b/c/f")));
+  ASSERT_TRUE(fs.ensure_parent_dirs({}, P("/a/b/c/f"), kDefaultDirMode));
+  EXPECT_TRUE(fs.stat({}, P("/a/b/c"))->is_dir());
+  EXPECT_FALSE(*fs.exists({}, P("/a/b/c/f")));
   fs.forget_calls();
-  ASSERT_TRUE(fs.ensure_parent_dirs({}, at("/a/b/c/g"), kDefaultDirMode));
+  ASSERT_TRUE(fs.ensure_parent_dirs({}, P("/a/b/c/g"), kDefaultDirMode));
   EXPECT_THAT(fs.calls(), ElementsAre("stat /a/b/c"));
-  ASSERT_TRUE(fs.ensure_parent_dirs({}, at("/x"), kDefaultDirMode));
+  ASSERT_TRUE(fs.ensure_parent_dirs({}, P("/x"), kDefaultDirMode));
   ASSERT_TRUE(fs.ensure_parent_dirs({}, PathView(), kDefaultDirMode));
   fs.put("/file", "");
-  EXPECT_EQ(fs.ensure_parent_dirs({}, at("/file/x"), kDefaultDirMode).error().text(), "not a directory: /file");
-  EXPECT_EQ(fs.ensure_parent_dirs({}, at("/file/x/y"), kDefaultDirMode).error().code, ErrorCode::not_a_directory);
+  EXPECT_EQ(fs.ensure_parent_dirs({}, P("/file/x"), kDefaultDirMode).error().text(), "not a directory: /file");
+  EXPECT_EQ(fs.ensure_parent_dirs({}, P("/file/x/y"), kDefaultDirMode).error().code, ErrorCode::not_a_directory);
 }
 
 TEST(CaseA17, WritersToOneNewDeepDirectoryAllSucceed) {
@@ -402,7 +401,7 @@ TEST(CaseA17, WritersToOneNewDeepDirectoryAllSucceed) {
   }
   for (std::thread& writer : writers) writer.join();
   EXPECT_EQ(failures, 0);
-  EXPECT_EQ(fs.read_dir({}, at("/deep/er/and/deeper"))->size(), 32U);
+  EXPECT_EQ(fs.read_dir({}, P("/deep/er/and/deeper"))->size(), 32U);
 }
 
 TEST(CaseA17, AParentRemovedMeanwhileIsMadeAgain) {
@@ -411,35 +410,35 @@ TEST(CaseA17, AParentRemovedMeanwhileIsMadeAgain) {
   fs.set_hook([&](std::string_view operation, PathView path) -> std::optional<Error> {
     // Somebody removes /a between its making and the making of /a/b, once.
     if (operation == "mkdir" && path.text() == "/a/b" && removals++ == 0) {
-      EXPECT_TRUE(fs.remove({}, at("/a")));
+      EXPECT_TRUE(fs.remove({}, P("/a")));
     }
     return std::nullopt;
   });
-  ASSERT_TRUE(fs.ensure_parent_dirs({}, at("/a/b/f"), kDefaultDirMode));
-  EXPECT_TRUE(fs.stat({}, at("/a/b"))->is_dir());
+  ASSERT_TRUE(fs.ensure_parent_dirs({}, P("/a/b/f"), kDefaultDirMode));
+  EXPECT_TRUE(fs.stat({}, P("/a/b"))->is_dir());
 }
 
 TEST(FileSystemDefaults, ExistsTellsAbsenceFromFailure) {
   TestingFileSystem fs;
   fs.put("/f", "");
-  EXPECT_TRUE(*fs.exists({}, at("/f")));
-  EXPECT_FALSE(*fs.exists({}, at("/g")));
+  EXPECT_TRUE(*fs.exists({}, P("/f")));
+  EXPECT_FALSE(*fs.exists({}, P("/g")));
   fs.set_hook([](std::string_view, PathView) { return Error{ErrorCode::timeout, "slow"}; });
-  EXPECT_EQ(fs.exists({}, at("/f")).error().code, ErrorCode::timeout);
+  EXPECT_EQ(fs.exists({}, P("/f")).error().code, ErrorCode::timeout);
 }
 
 TEST(FileSystemDefaults, CopyMakesParentsAndReplaces) {
   TestingFileSystem fs;
   fs.put("/a", "12345");
-  const Result<WriteResult> copied = fs.copy({}, at("/a"), at("/new/dir/b"));
+  const Result<WriteResult> copied = fs.copy({}, P("/a"), P("/new/dir/b"));
   ASSERT_TRUE(copied);
   EXPECT_EQ(copied->bytes, 5U);
   EXPECT_EQ(copied->meta.size, 5U);
-  EXPECT_EQ(fs.read({}, at("/new/dir/b"), 0, 0)->view(), "12345");
-  ASSERT_TRUE(fs.copy({}, at("/a"), at("/a")));
-  EXPECT_EQ(fs.copy({}, at("/new"), at("/x")).error().code, ErrorCode::is_a_directory);
-  EXPECT_EQ(fs.copy({}, at("/a"), at("/new")).error().code, ErrorCode::is_a_directory);
-  EXPECT_EQ(fs.copy({}, at("/none"), at("/x")).error().code, ErrorCode::not_found);
+  EXPECT_EQ(fs.read({}, P("/new/dir/b"), 0, 0)->view(), "12345");
+  ASSERT_TRUE(fs.copy({}, P("/a"), P("/a")));
+  EXPECT_EQ(fs.copy({}, P("/new"), P("/x")).error().code, ErrorCode::is_a_directory);
+  EXPECT_EQ(fs.copy({}, P("/a"), P("/new")).error().code, ErrorCode::is_a_directory);
+  EXPECT_EQ(fs.copy({}, P("/none"), P("/x")).error().code, ErrorCode::not_found);
 }
 
 TEST(FileSystemDefaults, ReplaceMovesFilesOnly) {
@@ -447,20 +446,20 @@ TEST(FileSystemDefaults, ReplaceMovesFilesOnly) {
   fs.put("/a", "new");
   fs.put("/b", "old");
   fs.put("/dir/x", "");
-  ASSERT_TRUE(fs.replace({}, at("/a"), at("/b")));
-  EXPECT_EQ(fs.read({}, at("/b"), 0, 0)->view(), "new");
-  EXPECT_FALSE(*fs.exists({}, at("/a")));
-  EXPECT_EQ(fs.replace({}, at("/dir"), at("/c")).error().code, ErrorCode::invalid_operation);
-  EXPECT_EQ(fs.replace({}, at("/b"), at("/dir")).error().code, ErrorCode::is_a_directory);
-  EXPECT_EQ(fs.replace({}, at("/a"), at("/c")).error().code, ErrorCode::not_found);
+  ASSERT_TRUE(fs.replace({}, P("/a"), P("/b")));
+  EXPECT_EQ(fs.read({}, P("/b"), 0, 0)->view(), "new");
+  EXPECT_FALSE(*fs.exists({}, P("/a")));
+  EXPECT_EQ(fs.replace({}, P("/dir"), P("/c")).error().code, ErrorCode::invalid_operation);
+  EXPECT_EQ(fs.replace({}, P("/b"), P("/dir")).error().code, ErrorCode::is_a_directory);
+  EXPECT_EQ(fs.replace({}, P("/a"), P("/c")).error().code, ErrorCode::not_found);
 }
 
 TEST(FileSystemDefaults, WhatABackendLacksSaysSo) {
   TestingFileSystem fs;
   fs.put("/f", "");
-  EXPECT_EQ(fs.compare_and_write({}, at("/f"), "", "x").error().message, "compare_and_write is not supported: /f");
-  EXPECT_EQ(fs.compare_and_remove({}, at("/f"), "").error().message, "compare_and_remove is not supported: /f");
-  EXPECT_EQ(*fs.version({}, at("/f")), "");
+  EXPECT_EQ(fs.compare_and_write({}, P("/f"), "", "x").error().message, "compare_and_write is not supported: /f");
+  EXPECT_EQ(fs.compare_and_remove({}, P("/f"), "").error().message, "compare_and_remove is not supported: /f");
+  EXPECT_EQ(*fs.version({}, P("/f")), "");
   EXPECT_EQ(fs.version({}, PathView()).error().code, ErrorCode::is_a_directory);
   EXPECT_EQ(fs.read_internal_dir({}, PathView())->size(), 1U);
 }

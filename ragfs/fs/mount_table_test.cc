@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "ragfs/base/pause_point.h"
+#include "ragfs/base/testing_paths.h"
 #include "ragfs/fs/testing_file_system.h"
 
 namespace ragfs {
@@ -17,8 +18,6 @@ namespace {
 
 using ::testing::ElementsAre;
 using ::testing::IsEmpty;
-
-PathView at(std::string_view path) { return PathView::from_normal(path); }
 
 std::vector<std::string> names(const Result<std::vector<FileInfo>>& entries) {
   if (!entries) return {entries.error().text()};
@@ -36,11 +35,11 @@ class MountTableTest : public ::testing::Test {
  protected:
   std::shared_ptr<TestingFileSystem> mount(std::string_view path) {
     auto fs = std::make_shared<TestingFileSystem>(std::string(path));
-    EXPECT_TRUE(table_.mount(at(path), fs));
+    EXPECT_TRUE(table_.mount(P(path), fs));
     return fs;
   }
   std::string read(std::string_view path) {
-    const Result<Bytes> data = table_.read(ctx_, at(path), 0, 0);
+    const Result<Bytes> data = table_.read(ctx_, P(path), 0, 0);
     return data ? data->str() : data.error().text();
   }
 
@@ -61,7 +60,7 @@ TEST_F(MountTableTest, TheLongestMountAnswers) {
   mount("/")->put("/f", "root");
   EXPECT_EQ(read("/f"), "root");
   EXPECT_EQ(read("/a/f"), "a");
-  EXPECT_TRUE(table_.stat(ctx_, at("/a/b"))->is_dir());
+  EXPECT_TRUE(table_.stat(ctx_, P("/a/b"))->is_dir());
 }
 
 TEST_F(MountTableTest, ManyMountsAreFoundAsFewAre) {
@@ -87,16 +86,16 @@ TEST_F(MountTableTest, ManyMountsAreFoundAsFewAre) {
 TEST_F(MountTableTest, MountAndUnmount) {
   mount("/b");
   const auto fs = mount("/a");
-  EXPECT_EQ(error_of(table_.mount(at("/a"), std::make_shared<TestingFileSystem>())), "mount point already exists: /a");
+  EXPECT_EQ(error_of(table_.mount(P("/a"), std::make_shared<TestingFileSystem>())), "mount point already exists: /a");
   ASSERT_EQ(table_.mounts().size(), 2U);
   EXPECT_EQ(table_.mounts()[0].path.text(), "/a");
   EXPECT_EQ(table_.mounts()[0].file_system, fs);
-  EXPECT_EQ(error_of(table_.unmount(at("/nope"))), "mount point not found: /nope");
-  EXPECT_EQ(error_of(table_.unmount(at("/a/x"))), "mount point not found: /a/x");
-  EXPECT_EQ(*table_.unmount(at("/a")), fs);
-  EXPECT_EQ(error_of(table_.unmount(at("/a"))), "mount point not found: /a");
-  EXPECT_EQ(error_of(table_.stat(ctx_, at("/a"))), "mount point not found: /a");
-  EXPECT_EQ(table_.mount_of(at("/b/x"))->path.text(), "/b");
+  EXPECT_EQ(error_of(table_.unmount(P("/nope"))), "mount point not found: /nope");
+  EXPECT_EQ(error_of(table_.unmount(P("/a/x"))), "mount point not found: /a/x");
+  EXPECT_EQ(*table_.unmount(P("/a")), fs);
+  EXPECT_EQ(error_of(table_.unmount(P("/a"))), "mount point not found: /a");
+  EXPECT_EQ(error_of(table_.stat(ctx_, P("/a"))), "mount point not found: /a");
+  EXPECT_EQ(table_.mount_of(P("/b/x"))->path.text(), "/b");
 }
 
 TEST_F(MountTableTest, OfTwoRacingMountsOneWins) {
@@ -105,12 +104,12 @@ TEST_F(MountTableTest, OfTwoRacingMountsOneWins) {
     std::vector<std::thread> threads;
     for (int i = 0; i < 4; ++i) {
       threads.emplace_back([&] {
-        if (table_.mount(at("/race"), std::make_shared<TestingFileSystem>())) ++won;
+        if (table_.mount(P("/race"), std::make_shared<TestingFileSystem>())) ++won;
       });
     }
     for (std::thread& thread : threads) thread.join();
     EXPECT_EQ(won, 1);
-    EXPECT_TRUE(table_.unmount(at("/race")));
+    EXPECT_TRUE(table_.unmount(P("/race")));
   }
 }
 
@@ -120,29 +119,29 @@ TEST_F(MountTableTest, ListingsAreSortedAndWithoutInternalNames) {
     fs->put(path, "");
   }
   mount("/m/nested");
-  EXPECT_THAT(names(table_.read_dir(ctx_, at("/m"))), ElementsAre("z", ".hidden", "A", "b"));
-  EXPECT_EQ(names(table_.read_internal_dir(ctx_, at("/m"))).size(), 6U);
-  EXPECT_THAT(names(table_.read_dir(ctx_, at("/m/none"))), ElementsAre("not found: /none"));
+  EXPECT_THAT(names(table_.read_dir(ctx_, P("/m"))), ElementsAre("z", ".hidden", "A", "b"));
+  EXPECT_EQ(names(table_.read_internal_dir(ctx_, P("/m"))).size(), 6U);
+  EXPECT_THAT(names(table_.read_dir(ctx_, P("/m/none"))), ElementsAre("not found: /none"));
 }
 
 TEST_F(MountTableTest, RemovalsNameTheWholePath) {
   mount("/local");
-  EXPECT_EQ(error_of(table_.remove(ctx_, at("/local/nope"))), "not found: /local/nope");
-  EXPECT_EQ(error_of(table_.remove_all(ctx_, at("/local/nope"))), "not found: /local/nope");
-  EXPECT_EQ(error_of(table_.truncate(ctx_, at("/local/nope"), 0)), "not found: /nope");
+  EXPECT_EQ(error_of(table_.remove(ctx_, P("/local/nope"))), "not found: /local/nope");
+  EXPECT_EQ(error_of(table_.remove_all(ctx_, P("/local/nope"))), "not found: /local/nope");
+  EXPECT_EQ(error_of(table_.truncate(ctx_, P("/local/nope"), 0)), "not found: /nope");
 }
 
 TEST_F(MountTableTest, NothingMovesAcrossMounts) {
   mount("/a")->put("/f", "x");
   mount("/b");
-  EXPECT_EQ(error_of(table_.rename(ctx_, at("/a/f"), at("/b/f"))),
+  EXPECT_EQ(error_of(table_.rename(ctx_, P("/a/f"), P("/b/f"))),
             "invalid operation: Cannot rename across different mount points");
-  EXPECT_EQ(error_of(table_.replace(ctx_, at("/a/f"), at("/b/f"))),
+  EXPECT_EQ(error_of(table_.replace(ctx_, P("/a/f"), P("/b/f"))),
             "invalid operation: Cannot replace across different mount points");
-  EXPECT_EQ(error_of(table_.rename(ctx_, at("/a/f"), at("/none/f"))), "mount point not found: /none/f");
-  EXPECT_EQ(error_of(table_.rename(ctx_, at("/a"), at("/a2"))), "mount point not found: /a2");
-  ASSERT_TRUE(table_.rename(ctx_, at("/a/f"), at("/a/g")));
-  ASSERT_TRUE(table_.replace(ctx_, at("/a/g"), at("/a/h")));
+  EXPECT_EQ(error_of(table_.rename(ctx_, P("/a/f"), P("/none/f"))), "mount point not found: /none/f");
+  EXPECT_EQ(error_of(table_.rename(ctx_, P("/a"), P("/a2"))), "mount point not found: /a2");
+  ASSERT_TRUE(table_.rename(ctx_, P("/a/f"), P("/a/g")));
+  ASSERT_TRUE(table_.replace(ctx_, P("/a/g"), P("/a/h")));
   EXPECT_EQ(read("/a/h"), "x");
 }
 
@@ -150,7 +149,7 @@ TEST_F(MountTableTest, CopyWithinAMountSaysWhetherItCopied) {
   mount("/a")->put("/d/f", "x");
   mount("/b");
   const auto copy = [&](std::string_view from, std::string_view to) {
-    return copy_within_mount(table_, table_, ctx_, at(from), at(to));
+    return copy_within_mount(table_, table_, ctx_, P(from), P(to));
   };
   EXPECT_TRUE(*copy("/a/d/f", "/a/new/f"));
   EXPECT_EQ(read("/a/new/f"), "x");
@@ -161,7 +160,7 @@ TEST_F(MountTableTest, CopyWithinAMountSaysWhetherItCopied) {
   EXPECT_EQ(error_of(copy("/a/d", "/a/g")), "is a directory: /d");
   EXPECT_EQ(error_of(copy("/a/d/f", "/none/g")), "mount point not found: /none/g");
   // The copy of the interface itself does cross mounts.
-  ASSERT_TRUE(table_.copy(ctx_, at("/a/d/f"), at("/b/deep/f")));
+  ASSERT_TRUE(table_.copy(ctx_, P("/a/d/f"), P("/b/deep/f")));
   EXPECT_EQ(read("/b/deep/f"), "x");
 }
 
@@ -169,20 +168,20 @@ TEST_F(MountTableTest, TreeGlobAndGrepSpeakOfTheWholeTree) {
   const auto fs = mount("/m");
   fs->put("/d/a.md", "needle");
   fs->put("/d/e/b.md", "needle");
-  const auto tree = table_.tree(ctx_, at("/m/d"), {});
+  const auto tree = table_.tree(ctx_, P("/m/d"), {});
   ASSERT_EQ(tree->size(), 3U);
   EXPECT_EQ(tree->at(1).path, "/m/d/e/b.md");
   EXPECT_EQ(tree->at(1).rel_path, "e/b.md");
-  const auto page = table_.glob(ctx_, at("/m"), "**/*.md", {.page_size = 1});
+  const auto page = table_.glob(ctx_, P("/m"), "**/*.md", {.page_size = 1});
   ASSERT_EQ(page->entries.size(), 1U);
   EXPECT_EQ(page->entries[0].path, "/m/d/a.md");
   EXPECT_EQ(page->entries[0].rel_path, "d/a.md");
-  const auto second = table_.glob(ctx_, at("/m"), "**/*.md", {.page_size = 1, .token = page->next_token});
+  const auto second = table_.glob(ctx_, P("/m"), "**/*.md", {.page_size = 1, .token = page->next_token});
   EXPECT_EQ(second->entries[0].path, "/m/d/e/b.md");
   const auto grep = [&](std::string exclude) {
     std::vector<std::string> files;
     const GrepOptions options{.pattern = "needle", .recursive = true, .exclude_path = std::move(exclude)};
-    const Result<void> done = table_.grep(ctx_, at("/m/d"), options, [&](GrepMatch&& match) {
+    const Result<void> done = table_.grep(ctx_, P("/m/d"), options, [&](GrepMatch&& match) {
       files.push_back(match.file);
       return true;
     });
@@ -205,7 +204,7 @@ TEST(CaseA13, NoSpellingLeavesTheMount) {
   MountTable table;
   const auto fs = std::make_shared<TestingFileSystem>();
   fs->put("/etc/passwd", "of the mount");
-  ASSERT_TRUE(table.mount(at("/local"), fs));
+  ASSERT_TRUE(table.mount(P("/local"), fs));
   // What an interface does with a path before it reaches the table.
   const auto read = [&](std::string_view raw) -> std::string {
     const Result<PathArg> path = PathArg::parse(raw);
@@ -223,11 +222,11 @@ TEST(CaseA13, NoSpellingLeavesTheMount) {
   EXPECT_EQ(read("/local/...../x"), "not found: /...../x");
   // A name from a pattern or an exclusion is guarded alike.
   EXPECT_EQ(
-      table.grep({}, at("/local"), {.pattern = "x", .exclude_path = "/local/../x"}, [](GrepMatch&&) { return true; })
+      table.grep({}, P("/local"), {.pattern = "x", .exclude_path = "/local/../x"}, [](GrepMatch&&) { return true; })
           .error()
           .code,
       ErrorCode::invalid_path);
-  EXPECT_THAT(table.glob({}, at("/local"), "../*", {})->entries, IsEmpty());
+  EXPECT_THAT(table.glob({}, P("/local"), "../*", {})->entries, IsEmpty());
 }
 
 TEST(CaseA26, MountsWithNestedNamesDoNotSeeEachOther) {
@@ -235,26 +234,26 @@ TEST(CaseA26, MountsWithNestedNamesDoNotSeeEachOther) {
   const auto outer = std::make_shared<TestingFileSystem>("outer");
   const auto inner = std::make_shared<TestingFileSystem>("inner");
   const auto sibling = std::make_shared<TestingFileSystem>("sibling");
-  ASSERT_TRUE(table.mount(at("/team1"), outer));
-  ASSERT_TRUE(table.mount(at("/team1/test"), inner));
-  ASSERT_TRUE(table.mount(at("/team1-old"), sibling));
+  ASSERT_TRUE(table.mount(P("/team1"), outer));
+  ASSERT_TRUE(table.mount(P("/team1/test"), inner));
+  ASSERT_TRUE(table.mount(P("/team1-old"), sibling));
   outer->put("/f", "outer");
   inner->put("/f", "inner");
   sibling->put("/f", "sibling");
-  EXPECT_THAT(names(table.read_dir({}, at("/team1"))), ElementsAre("f"));
-  ASSERT_TRUE(table.remove_all({}, at("/team1")));
-  EXPECT_THAT(names(table.read_dir({}, at("/team1"))), IsEmpty());
-  EXPECT_EQ(table.read({}, at("/team1/test/f"), 0, 0)->view(), "inner");
-  EXPECT_EQ(table.read({}, at("/team1-old/f"), 0, 0)->view(), "sibling");
-  ASSERT_TRUE(table.remove_all({}, at("/team1/test")));
-  EXPECT_EQ(table.read({}, at("/team1-old/f"), 0, 0)->view(), "sibling");
+  EXPECT_THAT(names(table.read_dir({}, P("/team1"))), ElementsAre("f"));
+  ASSERT_TRUE(table.remove_all({}, P("/team1")));
+  EXPECT_THAT(names(table.read_dir({}, P("/team1"))), IsEmpty());
+  EXPECT_EQ(table.read({}, P("/team1/test/f"), 0, 0)->view(), "inner");
+  EXPECT_EQ(table.read({}, P("/team1-old/f"), 0, 0)->view(), "sibling");
+  ASSERT_TRUE(table.remove_all({}, P("/team1/test")));
+  EXPECT_EQ(table.read({}, P("/team1-old/f"), 0, 0)->view(), "sibling");
 }
 
 TEST(CaseA28, ACallInFlightEndsOnTheUnmountedFileSystem) {
   MountTable table;
   auto fs = std::make_shared<TestingFileSystem>("old");
   fs->put("/f", "old");
-  ASSERT_TRUE(table.mount(at("/m"), fs));
+  ASSERT_TRUE(table.mount(P("/m"), fs));
   fs->set_hook([](std::string_view operation, PathView) -> std::optional<Error> {
     if (operation == "read") RAGFS_PAUSE_POINT("mount_table_test.read");
     return std::nullopt;
@@ -263,14 +262,14 @@ TEST(CaseA28, ACallInFlightEndsOnTheUnmountedFileSystem) {
   fs.reset();
   auto paused = PausePoints::arm("mount_table_test.read");
   std::string seen;
-  std::thread reader([&] { seen = table.read({}, at("/m/f"), 0, 0)->str(); });
+  std::thread reader([&] { seen = table.read({}, P("/m/f"), 0, 0)->str(); });
   ASSERT_TRUE(paused->wait_for_arrival());
-  ASSERT_TRUE(table.unmount(at("/m")));
-  EXPECT_EQ(table.read({}, at("/m/f"), 0, 0).error().code, ErrorCode::mount_point_not_found);
+  ASSERT_TRUE(table.unmount(P("/m")));
+  EXPECT_EQ(table.read({}, P("/m/f"), 0, 0).error().code, ErrorCode::mount_point_not_found);
   const auto replacement = std::make_shared<TestingFileSystem>("new");
   replacement->put("/f", "new");
-  ASSERT_TRUE(table.mount(at("/m"), replacement));
-  EXPECT_EQ(table.read({}, at("/m/f"), 0, 0)->view(), "new");
+  ASSERT_TRUE(table.mount(P("/m"), replacement));
+  EXPECT_EQ(table.read({}, P("/m/f"), 0, 0)->view(), "new");
   EXPECT_FALSE(watched.expired());
   paused->release();
   reader.join();

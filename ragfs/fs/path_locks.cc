@@ -5,13 +5,13 @@
 #include <algorithm>
 #include <utility>
 
+#include "ragfs/base/clock.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/random.h"
 
 namespace ragfs {
 namespace {
 
-constexpr int64_t kNsPerMs = 1'000'000;
 constexpr int64_t kLeastExpireMs = 1'000;
 
 std::string_view kind_text(PathLockKind kind) { return kind == PathLockKind::subtree ? "tree" : "exact"; }

@@ -8,8 +8,8 @@
 namespace ragfs {
 namespace {
 
-PathLockRequest exact(std::string_view path) { return {PathView::from_normal(path), PathLockKind::exact}; }
-PathLockRequest subtree(std::string_view path) { return {PathView::from_normal(path), PathLockKind::subtree}; }
+PathLockRequest exact_lock(std::string_view path) { return {PathView::from_normal(path), PathLockKind::exact}; }
+PathLockRequest subtree_lock(std::string_view path) { return {PathView::from_normal(path), PathLockKind::subtree}; }
 
 std::string take(PathLocks& locks, PathLockRequest request, std::string_view owner = {}) {
   auto lease = locks.acquire({&request, 1}, 0, owner);
@@ -18,9 +18,9 @@ std::string take(PathLocks& locks, PathLockRequest request, std::string_view own
 
 TEST(PathLocks, ALeaseExcludesOthersUntilItIsReleased) {
   PathLocks locks;
-  const std::string lease = take(locks, exact("/a/f"));
-  EXPECT_EQ(take(locks, exact("/a/f")), "ERROR lock conflict: lock acquire timed out after 0ms");
-  EXPECT_EQ(take(locks, subtree("/a")), "ERROR lock conflict: lock acquire timed out after 0ms");
+  const std::string lease = take(locks, exact_lock("/a/f"));
+  EXPECT_EQ(take(locks, exact_lock("/a/f")), "ERROR lock conflict: lock acquire timed out after 0ms");
+  EXPECT_EQ(take(locks, subtree_lock("/a")), "ERROR lock conflict: lock acquire timed out after 0ms");
   EXPECT_TRUE(locks.is_locked(PathView::from_normal("/a/f")));
   EXPECT_FALSE(locks.is_locked(PathView::from_normal("/a/g")));
   ASSERT_TRUE(locks.release(lease));
@@ -31,21 +31,21 @@ TEST(PathLocks, ALeaseExcludesOthersUntilItIsReleased) {
 
 TEST(PathLocks, AWaiterGetsTheLockWhenItIsReleased) {
   PathLocks locks;
-  const std::string lease = take(locks, subtree("/a"));
+  const std::string lease = take(locks, subtree_lock("/a"));
   std::jthread releaser([&] {
     while (locks.counts().table.waiting == 0) std::this_thread::yield();
     ASSERT_TRUE(locks.release(lease));
   });
-  const PathLockRequest request = exact("/a/b/c");
+  const PathLockRequest request = exact_lock("/a/b/c");
   EXPECT_TRUE(locks.acquire({&request, 1}, 20'000));
 }
 
 TEST(PathLocks, CoverIsCheckedRequestByRequest) {
   PathLocks locks;
-  const std::string lease = take(locks, subtree("/a"));
-  const std::array inside{exact("/a/x"), subtree("/a/y")};
+  const std::string lease = take(locks, subtree_lock("/a"));
+  const std::array inside{exact_lock("/a/x"), subtree_lock("/a/y")};
   EXPECT_TRUE(locks.check_covers(lease, inside));
-  const std::array outside{exact("/ab")};
+  const std::array outside{exact_lock("/ab")};
   EXPECT_EQ(locks.check_covers(lease, outside).error().text(),
             "internal error: lock lease error: lease does not cover /ab (exact)");
   EXPECT_FALSE(locks.check_covers("nobody", inside));
@@ -53,8 +53,8 @@ TEST(PathLocks, CoverIsCheckedRequestByRequest) {
 
 TEST(PathLocks, WhatALeaseCoversIsNotLockedAgainForItsOwner) {
   PathLocks locks;
-  const std::string outer = take(locks, subtree("/a"));
-  const std::string inner = take(locks, exact("/a/f"), outer);
+  const std::string outer = take(locks, subtree_lock("/a"));
+  const std::string inner = take(locks, exact_lock("/a/f"), outer);
   EXPECT_FALSE(inner.starts_with("ERROR")) << inner;
   ASSERT_TRUE(locks.release(inner));
   EXPECT_TRUE(locks.is_locked(PathView::from_normal("/a/f")));
@@ -62,30 +62,30 @@ TEST(PathLocks, WhatALeaseCoversIsNotLockedAgainForItsOwner) {
 
 TEST(PathLocks, AnExactLockBecomesASubtreeLockForItsOwner) {
   PathLocks locks;
-  const std::string file = take(locks, exact("/a"));
-  EXPECT_TRUE(take(locks, subtree("/a")).starts_with("ERROR lock conflict")) << "for a stranger it is in the way";
-  const std::string tree = take(locks, subtree("/a"), file);
+  const std::string file = take(locks, exact_lock("/a"));
+  EXPECT_TRUE(take(locks, subtree_lock("/a")).starts_with("ERROR lock conflict")) << "for a stranger it is in the way";
+  const std::string tree = take(locks, subtree_lock("/a"), file);
   ASSERT_FALSE(tree.starts_with("ERROR")) << tree;
   EXPECT_TRUE(locks.is_locked(PathView::from_normal("/a/below")));
-  EXPECT_FALSE(take(locks, exact("/a/below"), tree).starts_with("ERROR")) << "and what it covers is entered again";
+  EXPECT_FALSE(take(locks, exact_lock("/a/below"), tree).starts_with("ERROR")) << "and what it covers is entered again";
   ASSERT_TRUE(locks.release(file));
   EXPECT_TRUE(locks.is_locked(PathView::from_normal("/a"))) << "the wider lock stands alone";
 }
 
 TEST(PathLocks, AStrangersLockBelowKeepsAnExactLockFromBecomingASubtreeLock) {
   PathLocks locks;
-  const std::string mine = take(locks, exact("/a"));
-  const std::string other = take(locks, exact("/a/b/c"));
-  EXPECT_TRUE(take(locks, subtree("/a"), mine).starts_with("ERROR lock conflict"));
+  const std::string mine = take(locks, exact_lock("/a"));
+  const std::string other = take(locks, exact_lock("/a/b/c"));
+  EXPECT_TRUE(take(locks, subtree_lock("/a"), mine).starts_with("ERROR lock conflict"));
   EXPECT_TRUE(locks.is_locked(PathView::from_normal("/a"))) << "and what was held is held";
   ASSERT_TRUE(locks.release(other));
-  EXPECT_FALSE(take(locks, subtree("/a"), mine).starts_with("ERROR"));
+  EXPECT_FALSE(take(locks, subtree_lock("/a"), mine).starts_with("ERROR"));
 }
 
 TEST(PathLocks, ALockThatANestedLeaseReliesOnOutlivesTheOuterOne) {
   PathLocks locks;
-  const std::string outer = take(locks, subtree("/a"));
-  const std::string inner = take(locks, exact("/a/f"), outer);
+  const std::string outer = take(locks, subtree_lock("/a"));
+  const std::string inner = take(locks, exact_lock("/a/f"), outer);
   ASSERT_TRUE(locks.release(outer));
   EXPECT_TRUE(locks.is_locked(PathView::from_normal("/a/f")));
   ASSERT_TRUE(locks.release(inner));
@@ -97,9 +97,9 @@ TEST(PathLocks, ALockThatANestedLeaseReliesOnOutlivesTheOuterOne) {
 // OpenViking: a nested lock that failed let the caller's outer lock go.
 TEST(CaseA19, AFailedNestedLockLeavesTheOuterOneHeld) {
   PathLocks locks;
-  const std::string outer = take(locks, subtree("/a"));
-  const std::string other = take(locks, exact("/b/f"));
-  const std::array both{exact("/a/f"), exact("/b/f")};
+  const std::string outer = take(locks, subtree_lock("/a"));
+  const std::string other = take(locks, exact_lock("/b/f"));
+  const std::array both{exact_lock("/a/f"), exact_lock("/b/f")};
   EXPECT_FALSE(locks.acquire(both, 0, outer));
   EXPECT_TRUE(locks.is_locked(PathView::from_normal("/a/x")));
   EXPECT_TRUE(locks.check_covers(outer, {both.data(), 1}));
@@ -110,8 +110,8 @@ TEST(PathLocks, ALeaseThatNobodyRefreshesIsTakenBack) {
   PathLocksConfig config;
   config.expire_ms = 1'000;
   PathLocks locks(config, clock);
-  const std::string kept = take(locks, exact("/kept"));
-  const std::string lost = take(locks, exact("/lost"));
+  const std::string kept = take(locks, exact_lock("/kept"));
+  const std::string lost = take(locks, exact_lock("/lost"));
   clock.advance_ms(1'500);
   EXPECT_TRUE(locks.refresh(kept));
   clock.advance_ms(1'000);
@@ -126,9 +126,9 @@ TEST(PathLocks, LeasesAreBounded) {
   PathLocksConfig config;
   config.max_leases = 2;
   PathLocks locks(config);
-  (void)take(locks, exact("/1"));
-  (void)take(locks, exact("/2"));
-  EXPECT_EQ(take(locks, exact("/3")), "ERROR operation would block: too many path-lock leases");
+  (void)take(locks, exact_lock("/1"));
+  (void)take(locks, exact_lock("/2"));
+  EXPECT_EQ(take(locks, exact_lock("/3")), "ERROR operation would block: too many path-lock leases");
 }
 
 TEST(PathLocks, ConfigNamesFieldValueAndWhatIsAllowed) {

@@ -8,12 +8,11 @@
 #include <thread>
 #include <vector>
 
+#include "ragfs/base/testing_paths.h"
 #include "ragfs/fs/testing_file_system.h"
 
 namespace ragfs {
 namespace {
-
-PathView at(std::string_view path) { return PathView::from_normal(path); }
 
 class StatsTest : public ::testing::Test {
  protected:
@@ -34,31 +33,31 @@ class StatsTest : public ::testing::Test {
 };
 
 TEST_F(StatsTest, EveryMethodReachesTheBackendAndIsCounted) {
-  EXPECT_TRUE(outer_.create(ctx_, at("/c")));
-  EXPECT_TRUE(outer_.mkdir(ctx_, at("/d"), 0755));
-  EXPECT_TRUE(outer_.ensure_parent_dirs(ctx_, at("/e/x"), 0755));
-  EXPECT_TRUE(outer_.remove(ctx_, at("/c")));
-  EXPECT_TRUE(outer_.remove_all(ctx_, at("/e")));
-  EXPECT_EQ(outer_.read(ctx_, at("/f"), 1, 2)->view(), "at");
-  EXPECT_EQ(outer_.read_file(ctx_, at("/f"))->data.view(), "data");
-  EXPECT_EQ(outer_.write(ctx_, at("/f"), "more", 0, WriteFlag::append)->bytes, 4U);
-  EXPECT_FALSE(outer_.compare_and_write(ctx_, at("/f"), "", ""));
-  EXPECT_FALSE(outer_.compare_and_remove(ctx_, at("/f"), ""));
-  EXPECT_TRUE(outer_.truncate(ctx_, at("/f"), 4));
-  EXPECT_TRUE(outer_.touch(ctx_, at("/f")));
-  EXPECT_TRUE(outer_.chmod(ctx_, at("/f"), 0600));
+  EXPECT_TRUE(outer_.create(ctx_, P("/c")));
+  EXPECT_TRUE(outer_.mkdir(ctx_, P("/d"), 0755));
+  EXPECT_TRUE(outer_.ensure_parent_dirs(ctx_, P("/e/x"), 0755));
+  EXPECT_TRUE(outer_.remove(ctx_, P("/c")));
+  EXPECT_TRUE(outer_.remove_all(ctx_, P("/e")));
+  EXPECT_EQ(outer_.read(ctx_, P("/f"), 1, 2)->view(), "at");
+  EXPECT_EQ(outer_.read_file(ctx_, P("/f"))->data.view(), "data");
+  EXPECT_EQ(outer_.write(ctx_, P("/f"), "more", 0, WriteFlag::append)->bytes, 4U);
+  EXPECT_FALSE(outer_.compare_and_write(ctx_, P("/f"), "", ""));
+  EXPECT_FALSE(outer_.compare_and_remove(ctx_, P("/f"), ""));
+  EXPECT_TRUE(outer_.truncate(ctx_, P("/f"), 4));
+  EXPECT_TRUE(outer_.touch(ctx_, P("/f")));
+  EXPECT_TRUE(outer_.chmod(ctx_, P("/f"), 0600));
   EXPECT_EQ(outer_.read_dir(ctx_, PathView())->size(), 2U);
   EXPECT_EQ(outer_.read_internal_dir(ctx_, PathView())->size(), 2U);
-  EXPECT_EQ(outer_.stat(ctx_, at("/f"))->size, 4U);
-  EXPECT_TRUE(*outer_.exists(ctx_, at("/f")));
-  EXPECT_TRUE(outer_.version(ctx_, at("/f")));
-  EXPECT_EQ(outer_.resolve(ctx_, at("/f"))->text(), "/f");
-  EXPECT_TRUE(outer_.copy(ctx_, at("/f"), at("/g")));
-  EXPECT_TRUE(outer_.rename(ctx_, at("/g"), at("/h")));
-  EXPECT_TRUE(outer_.replace(ctx_, at("/h"), at("/f")));
+  EXPECT_EQ(outer_.stat(ctx_, P("/f"))->size, 4U);
+  EXPECT_TRUE(*outer_.exists(ctx_, P("/f")));
+  EXPECT_TRUE(outer_.version(ctx_, P("/f")));
+  EXPECT_EQ(outer_.resolve(ctx_, P("/f"))->text(), "/f");
+  EXPECT_TRUE(outer_.copy(ctx_, P("/f"), P("/g")));
+  EXPECT_TRUE(outer_.rename(ctx_, P("/g"), P("/h")));
+  EXPECT_TRUE(outer_.replace(ctx_, P("/h"), P("/f")));
   EXPECT_EQ(outer_.tree(ctx_, PathView(), {})->size(), 2U);
   EXPECT_EQ(outer_.glob(ctx_, PathView(), "f", {})->entries.size(), 1U);
-  EXPECT_TRUE(outer_.grep(ctx_, at("/f"), {.pattern = "data"}, [](GrepMatch&&) { return true; }));
+  EXPECT_TRUE(outer_.grep(ctx_, P("/f"), {.pattern = "data"}, [](GrepMatch&&) { return true; }));
   for (const OperationSnapshot& of : outer_.stats().snapshot()) {
     EXPECT_EQ(of.count, of.operation == Operation::read ? 2U : 1U) << operation_name(of.operation);
     EXPECT_EQ(inner(of.operation).count, of.count) << operation_name(of.operation);
@@ -68,8 +67,8 @@ TEST_F(StatsTest, EveryMethodReachesTheBackendAndIsCounted) {
 }
 
 TEST_F(StatsTest, ErrorsAreCountedByKind) {
-  EXPECT_FALSE(outer_.read(ctx_, at("/none"), 0, 0));
-  EXPECT_FALSE(outer_.stat(ctx_, at("/none")));
+  EXPECT_FALSE(outer_.read(ctx_, P("/none"), 0, 0));
+  EXPECT_FALSE(outer_.stat(ctx_, P("/none")));
   EXPECT_FALSE(outer_.read(ctx_, PathView(), 0, 0));
   EXPECT_EQ(outer(Operation::read).errors, 2U);
   EXPECT_EQ(outer(Operation::stat).errors, 1U);
@@ -84,8 +83,8 @@ TEST_F(StatsTest, CountsOfManyThreadsAreExact) {
     threads.emplace_back([&] {
       for (int call = 0; call < 1000; ++call) {
         Context ctx;
-        EXPECT_TRUE(outer_.read(ctx, at("/f"), 0, 0));
-        EXPECT_FALSE(outer_.stat(ctx, at("/none")));
+        EXPECT_TRUE(outer_.read(ctx, P("/f"), 0, 0));
+        EXPECT_FALSE(outer_.stat(ctx, P("/none")));
       }
     });
   }
@@ -101,8 +100,8 @@ TEST_F(StatsTest, CountsOfManyThreadsAreExact) {
 
 TEST_F(StatsTest, HotOperationsAreSampledTheOthersAllTimed) {
   for (int i = 0; i < 128; ++i) {
-    EXPECT_TRUE(outer_.read(ctx_, at("/f"), 0, 0));
-    EXPECT_TRUE(outer_.touch(ctx_, at("/f")));
+    EXPECT_TRUE(outer_.read(ctx_, P("/f"), 0, 0));
+    EXPECT_TRUE(outer_.touch(ctx_, P("/f")));
   }
   const OperationSnapshot read = outer(Operation::read);
   EXPECT_EQ(read.timed, 2U);
@@ -116,7 +115,7 @@ TEST_F(StatsTest, HotOperationsAreSampledTheOthersAllTimed) {
 }
 
 TEST_F(StatsTest, TwoLayersShareOnePairOfClockReads) {
-  EXPECT_TRUE(outer_.read(ctx_, at("/f"), 0, 0));  // the first call is a sampled one
+  EXPECT_TRUE(outer_.read(ctx_, P("/f"), 0, 0));  // the first call is a sampled one
   EXPECT_EQ(outer(Operation::read).timed, 1U);
   EXPECT_EQ(inner(Operation::read).timed, 1U);
   // The same start and the same end, so the same latency to the nanosecond.
@@ -128,10 +127,10 @@ TEST_F(StatsTest, AnOuterCallThatMakesSeveralInnerOnesCoversThemAll) {
   // exists() of the testing backend asks stat(): the outer layer here is a caller that makes two inner calls.
   ctx_.sampled_start_ns = Clock::system().monotonic_ns();
   const int64_t start_ns = ctx_.sampled_start_ns;
-  EXPECT_TRUE(inner_->stat(ctx_, at("/f")));
+  EXPECT_TRUE(inner_->stat(ctx_, P("/f")));
   const int64_t first_end_ns = -ctx_.sampled_start_ns;
   EXPECT_GE(first_end_ns, start_ns);
-  EXPECT_TRUE(inner_->read(ctx_, at("/f"), 0, 0));
+  EXPECT_TRUE(inner_->read(ctx_, P("/f"), 0, 0));
   EXPECT_GE(-ctx_.sampled_start_ns, first_end_ns);
   EXPECT_EQ(inner(Operation::stat).timed, 1U);
   EXPECT_EQ(inner(Operation::read).timed, 1U);

@@ -19,6 +19,8 @@
 
 namespace ragfs::sql {
 
+inline constexpr size_t kMaxPreparedStatements = 128;  // per connection
+
 // Bytes that are no text. Borrowed, as all parameters are, for the call.
 struct Blob {
   std::string_view bytes;

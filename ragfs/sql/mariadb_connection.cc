@@ -6,13 +6,12 @@
 
 #include <algorithm>
 #include <utility>
+#include "ragfs/base/clock.h"
 
 namespace ragfs::sql {
 namespace {
 
-constexpr size_t kMostStatements = 128;  // kept prepared
 constexpr int64_t kMsPerSec = 1'000;
-constexpr int64_t kNsPerSec = 1'000'000'000;
 
 ErrorCode code_of(unsigned int code) {
   constexpr unsigned int kStatementTimeout = 1969;  // ER_STATEMENT_TIMEOUT, of MariaDB alone
@@ -105,7 +104,7 @@ std::unexpected<Error> MariadbConnection::failed(MYSQL_STMT* statement) {
 Result<MYSQL_STMT*> MariadbConnection::prepared(std::string_view text) {
   std::string key(text);
   if (const auto found = statements_.find(key); found != statements_.end()) return found->second.get();
-  if (statements_.size() >= kMostStatements) statements_.clear();
+  if (statements_.size() >= kMaxPreparedStatements) statements_.clear();
   Statement statement(mysql_stmt_init(connection_.get()));
   if (statement == nullptr) return failed(mysql_errno(connection_.get()), mysql_error(connection_.get()));
   // So that the answer's buffers can be made as long as its longest values.

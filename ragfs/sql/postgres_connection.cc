@@ -10,12 +10,11 @@
 #include <cstring>
 #include <tuple>
 #include <utility>
+#include "ragfs/base/clock.h"
 
 namespace ragfs::sql {
 namespace {
 
-constexpr size_t kMostStatements = 128;  // kept prepared
-constexpr int64_t kNsPerMs = 1'000'000;
 constexpr int kBinary = 1;
 // Of the system table pg_type.
 constexpr Oid kInt8 = 20;
@@ -207,7 +206,7 @@ Result<PostgresConnection::Reply> PostgresConnection::reply(bool sent, Deadline 
 Result<std::string> PostgresConnection::prepared(std::string_view statement, Deadline deadline) {
   std::string key(statement);
   if (const auto found = prepared_.find(key); found != prepared_.end()) return found->second;
-  if (prepared_.size() >= kMostStatements) {
+  if (prepared_.size() >= kMaxPreparedStatements) {
     if (auto dropped = script("DEALLOCATE ALL", deadline); !dropped) return std::unexpected(dropped.error());
     prepared_.clear();
   }

@@ -4,13 +4,12 @@
 
 #include <algorithm>
 #include <utility>
+#include "ragfs/base/clock.h"
 
 namespace ragfs::sql {
 namespace {
 
-constexpr size_t kMostStatements = 128;  // kept prepared
 constexpr int kStepsBetweenChecks = 10'000;
-constexpr int64_t kNsPerMs = 1'000'000;
 
 ErrorCode code_of(int code) {
   switch (code & 0xff) {
@@ -93,7 +92,7 @@ Error SqliteConnection::error(int code) const {
 Result<sqlite3_stmt*> SqliteConnection::prepared(std::string_view text) {
   std::string key(text);
   if (const auto found = statements_.find(key); found != statements_.end()) return found->second.get();
-  if (statements_.size() >= kMostStatements) statements_.clear();
+  if (statements_.size() >= kMaxPreparedStatements) statements_.clear();
   sqlite3_stmt* statement = nullptr;
   const int code = sqlite3_prepare_v3(db_.get(), text.data(), static_cast<int>(text.size()), SQLITE_PREPARE_PERSISTENT,
                                       &statement, nullptr);

@@ -17,33 +17,34 @@ struct MutationCase {
 
 void PrintTo(const MutationCase& mutation, std::ostream* out) { *out << mutation.name; }
 
-const Path kFile = path_of("/d/f");
+const Path kRacedFile = path_of("/d/f");
 
 std::vector<MutationCase> mutations() {
   using Fs = CachedFileSystem;
   return {
-      {"write", [](Fs& fs, const Context& c) { return fs.write(c, kFile, "new", 0, WriteFlag::create).has_value(); },
+      {"write",
+       [](Fs& fs, const Context& c) { return fs.write(c, kRacedFile, "new", 0, WriteFlag::create).has_value(); },
        "new"},
-      {"append", [](Fs& fs, const Context& c) { return fs.write(c, kFile, "+", 0, WriteFlag::append).has_value(); },
-       "old+"},
-      {"truncate", [](Fs& fs, const Context& c) { return fs.truncate(c, kFile, 1).has_value(); }, "o"},
-      {"remove", [](Fs& fs, const Context& c) { return fs.remove(c, kFile).has_value(); }, "ERROR not_found"},
-      {"rename_away", [](Fs& fs, const Context& c) { return fs.rename(c, kFile, path_of("/d/g")).has_value(); },
+      {"append",
+       [](Fs& fs, const Context& c) { return fs.write(c, kRacedFile, "+", 0, WriteFlag::append).has_value(); }, "old+"},
+      {"truncate", [](Fs& fs, const Context& c) { return fs.truncate(c, kRacedFile, 1).has_value(); }, "o"},
+      {"remove", [](Fs& fs, const Context& c) { return fs.remove(c, kRacedFile).has_value(); }, "ERROR not_found"},
+      {"rename_away", [](Fs& fs, const Context& c) { return fs.rename(c, kRacedFile, path_of("/d/g")).has_value(); },
        "ERROR not_found"},
-      {"rename_onto", [](Fs& fs, const Context& c) { return fs.rename(c, path_of("/d/other"), kFile).has_value(); },
+      {"rename_onto",
+       [](Fs& fs, const Context& c) { return fs.rename(c, path_of("/d/other"), kRacedFile).has_value(); }, "other"},
+      {"replace", [](Fs& fs, const Context& c) { return fs.replace(c, path_of("/d/other"), kRacedFile).has_value(); },
        "other"},
-      {"replace", [](Fs& fs, const Context& c) { return fs.replace(c, path_of("/d/other"), kFile).has_value(); },
-       "other"},
-      {"copy_onto", [](Fs& fs, const Context& c) { return fs.copy(c, path_of("/d/other"), kFile).has_value(); },
+      {"copy_onto", [](Fs& fs, const Context& c) { return fs.copy(c, path_of("/d/other"), kRacedFile).has_value(); },
        "other"},
       {"remove_all", [](Fs& fs, const Context& c) { return fs.remove_all(c, path_of("/d")).has_value(); },
        "ERROR not_found"},
       {"rename_directory",
        [](Fs& fs, const Context& c) { return fs.rename(c, path_of("/d"), path_of("/e")).has_value(); },
        "ERROR not_found"},
-      {"compare_and_write", [](Fs& fs, const Context& c) { return *fs.compare_and_write(c, kFile, "old", "cas"); },
+      {"compare_and_write", [](Fs& fs, const Context& c) { return *fs.compare_and_write(c, kRacedFile, "old", "cas"); },
        "cas"},
-      {"compare_and_remove", [](Fs& fs, const Context& c) { return *fs.compare_and_remove(c, kFile, "old"); },
+      {"compare_and_remove", [](Fs& fs, const Context& c) { return *fs.compare_and_remove(c, kRacedFile, "old"); },
        "ERROR not_found"},
   };
 }
@@ -112,7 +113,7 @@ TEST_F(FillRaceRules, WithoutTheSecondEraseAFillOutlivesTheRecord) {
   auto armed = PausePoints::arm("fill.before_put");
   std::jthread reader([&] { (void)read("/d/f"); });
   ASSERT_TRUE(armed->wait_for_arrival());
-  ASSERT_TRUE(cached->remove(ctx, kFile));
+  ASSERT_TRUE(cached->remove(ctx, kRacedFile));
   armed->release();
   reader.join();
   EXPECT_EQ(read("/d/f"), "old") << "the rule is not what keeps this right any more";
@@ -125,7 +126,7 @@ TEST_F(FillRaceRules, WithoutTheStampCheckALateFillIsServed) {
   std::jthread reader([&] { (void)read("/d/f"); });
   ASSERT_TRUE(armed->wait_for_arrival());
   auto hold = PausePoints::arm("settler.before_erase");  // keeps the second erase away
-  ASSERT_TRUE(cached->write(ctx, kFile, "new!", 0, WriteFlag::append));
+  ASSERT_TRUE(cached->write(ctx, kRacedFile, "new!", 0, WriteFlag::append));
   armed->release();
   reader.join();
   EXPECT_EQ(read("/d/f"), "old");

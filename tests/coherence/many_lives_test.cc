@@ -33,7 +33,7 @@ TEST_P(WithoutARule, SomeLifeSeesAWrongAnswer) {
 }
 
 // The others that it finds need more lives.
-std::vector<Rule> taken_out() {
+std::vector<Rule> disabled_restart_rules() {
   std::vector<Rule> rules = {Rule::kEpochOnHit, Rule::kMarkerNeeded, Rule::kMarkerRecords, Rule::kColdJoin};
   if (std::getenv("RAGFS_TEST_FULL") != nullptr) {
     rules.insert(rules.end(), {Rule::kWitness, Rule::kMarkerMarks, Rule::kMarkerClock, Rule::kMarkerPromise});
@@ -41,7 +41,7 @@ std::vector<Rule> taken_out() {
   return rules;
 }
 
-INSTANTIATE_TEST_SUITE_P(ManyLives, WithoutARule, ::testing::ValuesIn(taken_out()),
+INSTANTIATE_TEST_SUITE_P(ManyLives, WithoutARule, ::testing::ValuesIn(disabled_restart_rules()),
                          [](const auto& info) { return std::string(rule_info(info.param).name); });
 
 // A run whose lives start over `provider`; what is wrong with it.

@@ -21,7 +21,7 @@ namespace {
 
 constexpr uint64_t kScripts = 12'000;
 constexpr uint64_t kSanitizedScripts = 1'000;
-constexpr uint64_t kFullFactor = 20;
+constexpr uint64_t kFullScriptsFactor = 20;
 constexpr uint64_t kScriptsToFindARule = 20'000;
 constexpr size_t kMostSteps = 10;  // of what is found, made short
 
@@ -127,7 +127,7 @@ TEST(RandomScripts, FindNothingWhileAllRulesHold) {
   SearchConfig config;
   config.seed = seed_of_run();
   config.scripts = std::getenv("RAGFS_TEST_SANITIZER") != nullptr ? kSanitizedScripts : kScripts;
-  if (std::getenv("RAGFS_TEST_FULL") != nullptr) config.scripts *= kFullFactor;
+  if (std::getenv("RAGFS_TEST_FULL") != nullptr) config.scripts *= kFullScriptsFactor;
   config.known = parsed_scripts();
   const Result<SearchReport> report = search_scripts(config);
   ASSERT_TRUE(report) << report.error().text();

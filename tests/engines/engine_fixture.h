@@ -39,4 +39,9 @@ class ExampleEngine {
   redis_test::TempDir dir_;
 };
 
+// The deadline of a call that is expected to succeed.
+inline Deadline soon() { return Deadline::in_ms(20'000); }
+
+inline int64_t ms_since(int64_t start_ns) { return (Clock::system().monotonic_ns() - start_ns) / kNsPerMs; }
+
 }  // namespace ragfs::engine_test

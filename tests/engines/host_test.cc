@@ -22,9 +22,6 @@ namespace {
 using engine::EngineConfig;
 using engine::EngineProvider;
 
-Deadline soon() { return Deadline::in_ms(20'000); }
-int64_t ms_since(int64_t began_ns) { return (Clock::system().monotonic_ns() - began_ns) / 1'000'000; }
-
 bool healthy(EngineProvider& provider) {
   return eventually([&] { return provider.health(Deadline::in_ms(1'000)).has_value(); });
 }

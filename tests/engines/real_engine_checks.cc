@@ -15,12 +15,6 @@
 #include "tests/engines/engine_fixture.h"
 
 namespace ragfs::engine_test {
-namespace {
-
-Deadline soon() { return Deadline::in_ms(20'000); }
-int64_t ms_since(int64_t began_ns) { return (Clock::system().monotonic_ns() - began_ns) / 1'000'000; }
-
-}  // namespace
 
 void expect_whole_values(EngineProvider& writer, EngineProvider& reader) {
   constexpr size_t kBytes = 256 << 10;

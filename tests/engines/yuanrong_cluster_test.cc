@@ -13,8 +13,6 @@ namespace {
 
 using engine::EngineProvider;
 
-Deadline soon() { return Deadline::in_ms(20'000); }
-
 class YuanrongCluster : public ::testing::Test {
  protected:
   void SetUp() override {

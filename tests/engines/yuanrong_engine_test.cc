@@ -13,8 +13,6 @@
 namespace ragfs::engine_test {
 namespace {
 
-Deadline soon() { return Deadline::in_ms(20'000); }
-
 class Yuanrong : public ::testing::Test {
  protected:
   void SetUp() override {

@@ -76,4 +76,7 @@ class InstanceFixture : public ::testing::Test {
   std::string shown;              // the directory that config() shows, below files
 };
 
+// The cache providers whose contents survive a restart.
+enum class Engine : uint8_t { redis, disk };
+
 }  // namespace ragfs

@@ -18,8 +18,6 @@
 namespace ragfs {
 namespace {
 
-enum class Engine : uint8_t { redis, disk };
-
 constexpr std::array kDirectories{"", "/a", "/a/b", "/a/b/c", "/d"};
 constexpr std::array kNames{"f", "g", ".abstract.md", ".overview.md"};
 

@@ -14,7 +14,6 @@ namespace ragfs {
 namespace {
 
 // Where the cache is kept from one process to the next.
-enum class Engine : uint8_t { redis, disk };
 constexpr std::array kEngines{Engine::redis, Engine::disk};
 std::string name_of(Engine engine) { return engine == Engine::redis ? "redis" : "disk"; }
 

@@ -7,6 +7,7 @@
 #include <set>
 #include <thread>
 
+#include <fmt/ranges.h>
 #include "ragfs/backends/queue/message_text.h"
 #include "ragfs/base/random.h"
 #include "ragfs/providers/redis/key_slot.h"

@@ -10,8 +10,6 @@
 namespace ragfs {
 namespace {
 
-std::unexpected<Error> fail_at(ErrorCode code, PathView path) { return fail(code, std::string(path.text())); }
-
 std::string prefix_of(PathView dir) { return dir.is_root() ? "/" : fmt::format("{}/", dir.text()); }
 
 FileInfo directory_info(std::string_view name) {

@@ -3,11 +3,10 @@
 #include <gtest/gtest.h>
 
 #include <set>
+#include "ragfs/base/testing_paths.h"
 
 namespace ragfs {
 namespace {
-
-PathView P(std::string_view text) { return PathView::from_normal(text); }
 
 class KvFileSystemTest : public ::testing::Test {
  protected:

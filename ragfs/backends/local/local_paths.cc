@@ -11,8 +11,8 @@
 namespace ragfs {
 namespace {
 
-constexpr int kRaceAttempts = 64;  // RESOLVE_BENEATH answers EAGAIN when a rename ran beside it
-constexpr int kLinkAttempts = 8;   // a link that is replaced by another while it is followed
+constexpr int kMaxResolveAttempts = 64;  // RESOLVE_BENEATH answers EAGAIN when a rename ran beside it
+constexpr int kLinkAttempts = 8;         // a link that is replaced by another while it is followed
 
 // O_PATH takes few flags. For the rest: a FIFO or a terminal must neither block nor become ours.
 int safe_flags(int flags) {
@@ -81,7 +81,7 @@ int LocalPaths::place_of(int fd, std::string& relative) const {
 }
 
 int LocalPaths::open_following(const char* relative, int flags) const {
-  for (int attempt = 0; attempt < kRaceAttempts; ++attempt) {
+  for (int attempt = 0; attempt < kMaxResolveAttempts; ++attempt) {
     const int fd = files_->openat2(root_.get(), relative, flags, 0, RESOLVE_BENEATH | RESOLVE_NO_MAGICLINKS);
     if (fd == -EXDEV) return open_absolute_link(relative, flags);
     if (fd != -EAGAIN && fd != -EINTR) return fd;

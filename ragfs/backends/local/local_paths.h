@@ -93,4 +93,13 @@ class LocalPaths {
   std::string root_dir_;
 };
 
+// Modes of new entries, before the umask is applied.
+inline constexpr mode_t kNewFileMode = 0666;
+inline constexpr mode_t kNewDirMode = 0777;
+
+// The error for a PosixFiles call on `path` that returned `negated_errno`.
+inline std::unexpected<Error> fail_errno(int negated_errno, PathView path) {
+  return std::unexpected(error_from_errno(-negated_errno, path.text()));
+}
+
 }  // namespace ragfs

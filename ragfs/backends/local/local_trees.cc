@@ -13,13 +13,7 @@
 namespace ragfs {
 namespace {
 
-constexpr mode_t kNewFileMode = 0666;  // cut by the process's umask
-constexpr mode_t kNewDirMode = 0777;
 constexpr int kRaceAttempts = 16;  // a directory that others fill or remove while we work on it
-
-std::unexpected<Error> fail_errno(int negated_errno, PathView path) {
-  return std::unexpected(error_from_errno(-negated_errno, path.text()));
-}
 
 std::unexpected<Error> fail_deadline(PathView path, std::string_view what) {
   return fail(ErrorCode::timeout, fmt::format("{}: the deadline passed during {}", path.text(), what));

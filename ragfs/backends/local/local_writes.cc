@@ -15,8 +15,6 @@ namespace {
 
 constexpr auto kMaxOffset = static_cast<uint64_t>(std::numeric_limits<off_t>::max());
 constexpr mode_t kModeBits = 07777;
-constexpr mode_t kNewFileMode = 0666;  // cut by the process's umask
-constexpr mode_t kNewDirMode = 0777;
 
 // The kernel stamps files with a clock that stands still for milliseconds, so that two contents could carry one
 // version; a time of our own has nanoseconds.
@@ -25,10 +23,6 @@ int stamp_now(PosixFiles& files, int fd) {
   const struct timespec times[2] = {{.tv_sec = 0, .tv_nsec = UTIME_OMIT},
                                     {.tv_sec = now_ns / 1'000'000'000, .tv_nsec = now_ns % 1'000'000'000}};
   return retry_interrupted([&] { return files.futimens(fd, times); });
-}
-
-std::unexpected<Error> fail_errno(int negated_errno, PathView path) {
-  return std::unexpected(error_from_errno(-negated_errno, path.text()));
 }
 
 }  // namespace

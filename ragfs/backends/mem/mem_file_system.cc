@@ -7,8 +7,6 @@
 namespace ragfs {
 namespace {
 
-std::unexpected<Error> fail_at(ErrorCode code, PathView path) { return fail(code, std::string(path.text())); }
-
 std::string random_identity() { return fmt::format("mem:{:016x}{:016x}", random_u64(), random_u64()); }
 
 constexpr uint32_t kModeBits = 07777;

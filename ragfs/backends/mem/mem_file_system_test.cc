@@ -5,11 +5,10 @@
 
 #include <thread>
 #include <vector>
+#include "ragfs/base/testing_paths.h"
 
 namespace ragfs {
 namespace {
-
-PathView P(std::string_view text) { return PathView::from_normal(text); }
 
 class MemFileSystemTest : public ::testing::Test {
  protected:

@@ -6,11 +6,10 @@
 
 #include <cmath>
 #include <nlohmann/json.hpp>
+#include "ragfs/base/clock.h"
 
 namespace ragfs {
 namespace {
-
-constexpr int64_t kNsPerSec = 1'000'000'000;
 
 std::string rfc3339(int64_t timestamp_ns) {
   const time_t secs = timestamp_ns / kNsPerSec;

@@ -4,13 +4,12 @@
 #include <gtest/gtest.h>
 
 #include "ragfs/backends/mem/mem_file_system.h"
+#include "ragfs/base/testing_paths.h"
 #include "ragfs/fs/agfs_view.h"
 #include "ragfs/fs/mount_table.h"
 
 namespace ragfs {
 namespace {
-
-Path P(std::string_view text) { return *Path::parse(text); }
 
 class QueueAmongMounts : public ::testing::Test {
  protected:
@@ -42,8 +41,8 @@ TEST_F(QueueAmongMounts, GrepOfAllSearchesTheOthersAndTakesNothing) {
 }
 
 TEST_F(QueueAmongMounts, CopyingATreeLeavesTheMessagesWhereTheyAre) {
-  const std::vector<Path> from{P("/queue/jobs/dequeue"), P("/tree/f")};
-  const std::vector<Path> to{P("/tree/dequeue"), P("/tree/g")};
+  const std::vector<Path> from{*Path::parse("/queue/jobs/dequeue"), *Path::parse("/tree/f")};
+  const std::vector<Path> to{*Path::parse("/tree/dequeue"), *Path::parse("/tree/g")};
   const std::vector<CopyItem> items{{from[0], to[0]}, {from[1], to[1]}};
   const auto copied = mounts->copy_many(ctx, items);
   ASSERT_EQ(copied.size(), 2U);

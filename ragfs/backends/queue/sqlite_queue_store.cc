@@ -25,7 +25,6 @@ using sql::Answer;
 using sql::Connection;
 using sql::Param;
 
-constexpr int64_t kNsPerSec = 1'000'000'000;
 constexpr std::string_view kBegin = "BEGIN IMMEDIATE";
 
 constexpr std::string_view kSchema = R"sql(

@@ -6,11 +6,11 @@
 #include <charconv>
 #include <deque>
 #include <random>
+#include "ragfs/base/clock.h"
 
 namespace ragfs::s3 {
 namespace {
 
-constexpr int64_t kNsPerMs = 1'000'000;
 constexpr int64_t kNsPerSecond = 1'000'000'000;
 constexpr int64_t kFirstPause_ms = 50;
 constexpr int64_t kLongestPause_ms = 5'000;

@@ -16,8 +16,6 @@ constexpr int64_t kLateApply_ms = 120'000;
 constexpr int64_t kToldClockError_s = 60;
 constexpr uint64_t kMostOffset = uint64_t{1} << 62;
 
-std::unexpected<Error> fail_at(ErrorCode code, PathView path) { return fail(code, std::string(path.text())); }
-
 FileInfo file_info(PathView path, const ObjectMeta& meta) {
   return {std::string(path.name()), meta.size, kDefaultFileMode, meta.mtime_ns, FileKind::file};
 }

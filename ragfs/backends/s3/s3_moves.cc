@@ -11,8 +11,6 @@
 namespace ragfs::s3 {
 namespace {
 
-std::unexpected<Error> fail_at(ErrorCode code, PathView path) { return fail(code, std::string(path.text())); }
-
 bool is_marker(const ListedObject& object) { return object.key.ends_with('/') && object.size <= 1; }
 
 Result<WriteResult> result_of(const Result<ObjectMeta>& made) {

@@ -13,8 +13,6 @@ namespace {
 constexpr uint64_t kMostRewritten = uint64_t{1} << 30;
 constexpr int kRewriteAttempts = 20;
 
-std::unexpected<Error> fail_at(ErrorCode code, PathView path) { return fail(code, std::string(path.text())); }
-
 struct ContentType {
   std::string_view ending;
   const char* type;

@@ -11,7 +11,6 @@
 namespace ragfs {
 namespace {
 
-constexpr int64_t kNsPerSec = 1'000'000'000;
 constexpr uint32_t kFileMode = 0444;
 constexpr uint32_t kDirMode = 0555;
 constexpr std::array<std::string_view, 5> kNames = {"README", "server_info", "stats", "uptime", "version"};

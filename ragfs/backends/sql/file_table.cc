@@ -7,6 +7,7 @@
 #include <map>
 #include <utility>
 
+#include "ragfs/base/clock.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
@@ -19,7 +20,6 @@ using sql::Answer;
 using sql::Param;
 using sql::Row;
 
-constexpr int64_t kNsPerSec = 1'000'000'000;
 constexpr uint64_t kPartBytes = 1 << 20;
 constexpr size_t kMostPaths = 512;  // of one statement
 constexpr int kReadAttempts = 8;

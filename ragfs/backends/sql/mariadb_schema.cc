@@ -6,7 +6,7 @@
 namespace ragfs {
 namespace {
 
-constexpr std::string_view kTables = R"sql(
+constexpr std::string_view kMariadbTables = R"sql(
 CREATE TABLE IF NOT EXISTS files (
   path VARBINARY(2048) NOT NULL PRIMARY KEY,
   is_dir BIGINT NOT NULL,
@@ -49,7 +49,7 @@ const Dialect kMariadbDialect = {
 
 Result<std::string> prepare_mariadb(sql::Connection& connection) {
   const Deadline deadline = Deadline::never();
-  if (auto made = connection.script(kTables, deadline); !made) return std::unexpected(std::move(made.error()));
+  if (auto made = connection.script(kMariadbTables, deadline); !made) return std::unexpected(std::move(made.error()));
   const auto triggers = connection.run(
       "SELECT COUNT(*) FROM information_schema.TRIGGERS WHERE TRIGGER_SCHEMA = DATABASE() AND "
       "EVENT_OBJECT_TABLE = 'files'",

@@ -13,7 +13,7 @@ constexpr std::string_view kBegin =
 constexpr std::string_view kBeginAlone =
     "BEGIN ISOLATION LEVEL READ COMMITTED; SELECT pg_advisory_xact_lock(7261676673)";
 
-constexpr std::string_view kTables = R"sql(
+constexpr std::string_view kPostgresTables = R"sql(
 CREATE TABLE files (
   path TEXT COLLATE "C" PRIMARY KEY,
   is_dir BIGINT NOT NULL,
@@ -60,7 +60,8 @@ Result<std::string> prepare_postgres(sql::Connection& connection) {
       "SELECT count(*) FROM pg_tables WHERE schemaname = current_schema() AND tablename = 'files'", {}, deadline);
   if (!there) return std::unexpected(there.error());
   if (there->rows.front().front().number == 0) {
-    if (auto made = connection.script(kTables, deadline); !made) return std::unexpected(std::move(made.error()));
+    if (auto made = connection.script(kPostgresTables, deadline); !made)
+      return std::unexpected(std::move(made.error()));
   }
   if (auto done = transaction->commit(deadline); !done) return std::unexpected(std::move(done.error()));
   const auto id = begin_tree(connection);

@@ -11,8 +11,6 @@ namespace {
 
 constexpr uint32_t kModeBits = 07777;
 
-std::unexpected<Error> fail_at(ErrorCode code, PathView path) { return fail(code, std::string(path.text())); }
-
 WriteResult written(uint64_t bytes, const SqlEntry& entry) { return {.bytes = bytes, .meta = entry.meta()}; }
 
 }  // namespace

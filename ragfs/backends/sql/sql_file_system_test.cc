@@ -13,12 +13,11 @@
 #include <set>
 
 #include "ragfs/base/pause_point.h"
+#include "ragfs/base/testing_paths.h"
 #include "ragfs/sql/sqlite_connection.h"
 
 namespace ragfs {
 namespace {
-
-PathView P(std::string_view text) { return PathView::from_normal(text); }
 
 // As the Rust original writes it, with rows of its own.
 constexpr const char* kOriginalTable = R"sql(

@@ -7,8 +7,6 @@
 namespace ragfs {
 namespace {
 
-std::unexpected<Error> fail_at(ErrorCode code, PathView path) { return fail(code, std::string(path.text())); }
-
 // One answer a path, made from the rows that were found.
 template <typename T, typename Make>
 std::vector<Result<T>> answers_for(std::span<const PathView> paths, Result<std::vector<SqlFile>> found, Make make) {

@@ -5,8 +5,8 @@
 namespace ragfs {
 namespace {
 
-constexpr uint32_t kMagic = 0x50464752;  // "RGFP"
-constexpr uint8_t kVersion = 1;
+constexpr uint32_t kPointerMagic = 0x50464752;  // "RGFP"
+constexpr uint8_t kPointerVersion = 1;
 
 }  // namespace
 
@@ -20,11 +20,11 @@ std::string encode_epoch_pointer(const EpochPointer& pointer) {
   body.number(pointer.epoch);
   body.number(pointer.written_at_ns);
   body.text(pointer.writer);
-  return seal_record(kMagic, kVersion, std::move(body).take());
+  return seal_record(kPointerMagic, kPointerVersion, std::move(body).take());
 }
 
 std::optional<EpochPointer> decode_epoch_pointer(std::string_view text) {
-  const std::optional<std::string_view> body = open_record(kMagic, kVersion, text);
+  const std::optional<std::string_view> body = open_record(kPointerMagic, kPointerVersion, text);
   if (!body) return std::nullopt;
   FieldReader fields(*body);
   EpochPointer pointer;

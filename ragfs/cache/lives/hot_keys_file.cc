@@ -11,11 +11,11 @@
 namespace ragfs {
 namespace {
 
-constexpr uint32_t kMagic = 0x48464752;  // "RGFH"
-constexpr uint8_t kVersion = 1;
-constexpr mode_t kFileMode = 0600;
-constexpr const char* kName = "hot_keys";
-constexpr size_t kMostBytes = 4 << 20;
+constexpr uint32_t kHotKeysMagic = 0x48464752;  // "RGFH"
+constexpr uint8_t kHotKeysVersion = 1;
+constexpr mode_t kHotKeysFileMode = 0600;
+constexpr const char* kHotKeysFileName = "hot_keys";
+constexpr size_t kMaxHotKeysBytes = 4 << 20;
 
 }  // namespace
 
@@ -34,11 +34,11 @@ std::string encode_hot_keys(const std::vector<HotKeysOfBackend>& backends) {
       body.text(backend.keys[i].path);
     }
   }
-  return seal_record(kMagic, kVersion, std::move(body).take());
+  return seal_record(kHotKeysMagic, kHotKeysVersion, std::move(body).take());
 }
 
 std::optional<std::vector<HotKeysOfBackend>> decode_hot_keys(std::string_view text) {
-  const std::optional<std::string_view> body = open_record(kMagic, kVersion, text);
+  const std::optional<std::string_view> body = open_record(kHotKeysMagic, kHotKeysVersion, text);
   if (!body) return std::nullopt;
   FieldReader fields(*body);
   std::vector<HotKeysOfBackend> backends;
@@ -65,10 +65,10 @@ std::vector<HotKeysOfBackend> HotKeysFile::read() const {
   const Result<OwnedFd> directory = directory_.open();
   if (!directory) return {};
   const OwnedFd fd(files, retry_interrupted([&] {
-                     return files.openat(directory->get(), kName, O_RDONLY | O_NOFOLLOW | O_CLOEXEC, 0);
+                     return files.openat(directory->get(), kHotKeysFileName, O_RDONLY | O_NOFOLLOW | O_CLOEXEC, 0);
                    }));
   if (!fd) return {};
-  std::string text(kMostBytes, '\0');
+  std::string text(kMaxHotKeysBytes, '\0');
   const ssize_t size = pread_fully(files, fd.get(), text.data(), text.size(), 0);
   if (size < 0) return {};
   return decode_hot_keys({text.data(), static_cast<size_t>(size)}).value_or(std::vector<HotKeysOfBackend>());
@@ -79,17 +79,18 @@ Result<void> HotKeysFile::write(const std::vector<HotKeysOfBackend>& backends) c
   PosixFiles& files = directory_.files();
   const Result<OwnedFd> directory = directory_.open();
   if (!directory) return std::unexpected(directory.error());
-  const std::string temp = fmt::format("{}.{}.{}.new", kName, ::getpid(), counter.fetch_add(1));
-  const std::string shown = directory_.path() + "/" + kName;
+  const std::string temp = fmt::format("{}.{}.{}.new", kHotKeysFileName, ::getpid(), counter.fetch_add(1));
+  const std::string shown = directory_.path() + "/" + kHotKeysFileName;
   OwnedFd fd(files, retry_interrupted([&] {
-               return files.openat(directory->get(), temp.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, kFileMode);
+               return files.openat(directory->get(), temp.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC,
+                                   kHotKeysFileMode);
              }));
   if (!fd) return std::unexpected(error_from_errno(-fd.get(), shown));
   int failed = -write_fully(files, fd.get(), encode_hot_keys(backends)).error;
   if (failed == 0) failed = -fd.close();
   if (failed == 0) {
-    failed =
-        -retry_interrupted([&] { return files.renameat2(directory->get(), temp.c_str(), directory->get(), kName, 0); });
+    failed = -retry_interrupted(
+        [&] { return files.renameat2(directory->get(), temp.c_str(), directory->get(), kHotKeysFileName, 0); });
   }
   if (failed == 0) return {};
   (void)files.unlinkat(directory->get(), temp.c_str(), 0);

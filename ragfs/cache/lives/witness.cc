@@ -15,11 +15,11 @@
 namespace ragfs {
 namespace {
 
-constexpr uint32_t kMagic = 0x57464752;  // "RGFW"
-constexpr uint8_t kVersion = 1;
-constexpr mode_t kFileMode = 0600;
-constexpr const char* kName = "witness";
-constexpr size_t kMostBytes = 4096;
+constexpr uint32_t kWitnessMagic = 0x57464752;  // "RGFW"
+constexpr uint8_t kWitnessVersion = 1;
+constexpr mode_t kWitnessFileMode = 0600;
+constexpr const char* kWitnessFileName = "witness";
+constexpr size_t kMaxWitnessBytes = 4096;
 
 // Inode and time of birth: a copy, or a file that was restored, has others. The device's number may change at a boot,
 // so it counts only where the file system knows no births.
@@ -27,7 +27,7 @@ Result<uint64_t> place_of(PosixFiles& files, int fd, uint64_t seed) {
   struct statx status = {};
   const int asked =
       retry_interrupted([&] { return files.statx(fd, "", AT_EMPTY_PATH, STATX_INO | STATX_BTIME, &status); });
-  if (asked < 0) return std::unexpected(error_from_errno(-asked, kName));
+  if (asked < 0) return std::unexpected(error_from_errno(-asked, kWitnessFileName));
   std::string text = fmt::format("{}", status.stx_ino);
   if ((status.stx_mask & STATX_BTIME) != 0) {
     text += fmt::format(" {} {}", status.stx_btime.tv_sec, status.stx_btime.tv_nsec);
@@ -56,11 +56,11 @@ std::string encode_witness(const WitnessRecord& record) {
   body.number(record.place);
   body.number(record.written_at_ns);
   body.text(record.writer);
-  return seal_record(kMagic, kVersion, std::move(body).take());
+  return seal_record(kWitnessMagic, kWitnessVersion, std::move(body).take());
 }
 
 std::optional<WitnessRecord> decode_witness(std::string_view text) {
-  const std::optional<std::string_view> body = open_record(kMagic, kVersion, text);
+  const std::optional<std::string_view> body = open_record(kWitnessMagic, kWitnessVersion, text);
   if (!body) return std::nullopt;
   FieldReader fields(*body);
   WitnessRecord record;
@@ -80,13 +80,14 @@ Result<std::optional<uint64_t>> Witness::read() const {
     return std::unexpected(directory.error());
   }
   const OwnedFd fd(files, retry_interrupted([&] {
-                     return files.openat(directory->get(), kName, O_RDONLY | O_NOFOLLOW | O_CLOEXEC, 0);
+                     return files.openat(directory->get(), kWitnessFileName, O_RDONLY | O_NOFOLLOW | O_CLOEXEC, 0);
                    }));
   if (fd.get() == -ENOENT) return std::nullopt;
-  if (!fd) return std::unexpected(error_from_errno(-fd.get(), directory_.path() + "/" + kName));
-  std::array<char, kMostBytes> buffer;
+  if (!fd) return std::unexpected(error_from_errno(-fd.get(), directory_.path() + "/" + kWitnessFileName));
+  std::array<char, kMaxWitnessBytes> buffer;
   const ssize_t size = pread_fully(files, fd.get(), buffer.data(), buffer.size(), 0);
-  if (size < 0) return std::unexpected(error_from_errno(static_cast<int>(-size), directory_.path() + "/" + kName));
+  if (size < 0)
+    return std::unexpected(error_from_errno(static_cast<int>(-size), directory_.path() + "/" + kWitnessFileName));
   const std::optional<WitnessRecord> record = decode_witness({buffer.data(), static_cast<size_t>(size)});
   const Result<uint64_t> place = place_of(files, *directory, fd);
   if (!place) return std::unexpected(place.error());
@@ -100,9 +101,10 @@ Result<void> Witness::move_to(uint64_t life, std::string_view writer) const {
   Result<OwnedFd> directory = directory_.open();
   if (!directory) return std::unexpected(directory.error());
   const std::string temp = temp_name();
-  const std::string shown = directory_.path() + "/" + kName;
+  const std::string shown = directory_.path() + "/" + kWitnessFileName;
   OwnedFd fd(files, retry_interrupted([&] {
-               return files.openat(directory->get(), temp.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, kFileMode);
+               return files.openat(directory->get(), temp.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC,
+                                   kWitnessFileMode);
              }));
   if (!fd) return std::unexpected(error_from_errno(-fd.get(), shown));
   const auto give_up = [&](int negated_errno) -> Result<void> {
@@ -118,8 +120,8 @@ Result<void> Witness::move_to(uint64_t life, std::string_view writer) const {
   if (const int synced = retry_interrupted([&] { return files.fsync(fd.get()); }); synced < 0) return give_up(synced);
   if (const int closed = fd.close(); closed < 0) return give_up(closed);
   RAGFS_PAUSE_POINT("witness.before_rename");
-  const int renamed =
-      retry_interrupted([&] { return files.renameat2(directory->get(), temp.c_str(), directory->get(), kName, 0); });
+  const int renamed = retry_interrupted(
+      [&] { return files.renameat2(directory->get(), temp.c_str(), directory->get(), kWitnessFileName, 0); });
   if (renamed < 0) return give_up(renamed);
   const int synced = retry_interrupted([&] { return files.fsync(directory->get()); });
   if (synced < 0) return std::unexpected(error_from_errno(-synced, shown));

@@ -10,6 +10,7 @@
 #include <utility>
 
 #include "ragfs/backends/mem/mem_file_system.h"
+#include "ragfs/base/clock.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/thread.h"
@@ -25,7 +26,6 @@
 namespace ragfs::stress {
 namespace {
 
-constexpr int64_t kNsPerMs = 1'000'000;
 constexpr int64_t kLongestStop_ns = 20'000 * kNsPerMs;  // then nothing else can go on
 constexpr int64_t kLongestWait_ms = 60'000;
 constexpr int64_t kSettleTimeout_ms = 10'000;

@@ -3,6 +3,7 @@
 #include <optional>
 #include <utility>
 
+#include "ragfs/base/clock.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/cli/stress/scratch.h"
 #include "ragfs/fs/walk.h"
@@ -11,7 +12,6 @@ namespace ragfs::stress {
 namespace {
 
 constexpr size_t kMostLateCalls = 256;
-constexpr int64_t kNsPerMs = 1'000'000;
 
 }  // namespace
 

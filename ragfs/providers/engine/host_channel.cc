@@ -13,7 +13,7 @@ namespace ragfs::engine {
 namespace {
 
 constexpr int64_t kPing_ms = 1'000;
-constexpr int64_t kPatience_ms = 50;  // for an answer, between two looks whether it is still wanted
+constexpr int64_t kReplyPollInterval_ms = 50;  // for an answer, between two looks whether it is still wanted
 constexpr int64_t kMs_ns = 1'000'000;
 
 // How many of `items` go into one request: by count, and by the bytes of the shared memory.
@@ -224,7 +224,7 @@ bool HostChannel::live() {
   // What the engine is, before anybody is answered.
   if (auto sent = (*started)->send(Op::ping, {}, Deadline::in_ms(0), Deadline::in_ms(config_.connect_timeout_ms))) {
     const Deadline until = Deadline::in_ms(config_.connect_timeout_ms);
-    while (!(*started)->wait(**sent, Deadline::in_ms(kPatience_ms))) {
+    while (!(*started)->wait(**sent, Deadline::in_ms(kReplyPollInterval_ms))) {
       if (until.expired() || given_up() || (*started)->ended()) break;
     }
     if ((*started)->receive(**sent, {}, Deadline::in_ms(0))) incarnation_.observe((*sent)->header.incarnation);

@@ -13,7 +13,6 @@
 namespace ragfs::redis {
 namespace {
 
-constexpr int64_t kNsPerMs = 1'000'000;
 constexpr int64_t kRefreshEveryNs = 100 * kNsPerMs;
 
 Endpoint endpoint_at(const std::string& position, bool tls) {

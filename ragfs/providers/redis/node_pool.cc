@@ -11,7 +11,6 @@
 namespace ragfs::redis {
 namespace {
 
-constexpr int64_t kNsPerMs = 1'000'000;
 // Calls on every connection before another is opened. Measured: two callers who hand one connection to each other wait
 // longer than two with one each; sharing pays where connections are fewer than callers.
 constexpr size_t kShareFrom = 1;

@@ -53,7 +53,7 @@ const Kind& kind_of(std::string_view text) {
   return kOther;
 }
 
-std::optional<uint16_t> number_in(std::string_view text) {
+std::optional<uint16_t> parse_uint16(std::string_view text) {
   uint16_t value = 0;
   const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
   if (text.empty() || error != std::errc() || end != text.data() + text.size()) return std::nullopt;
@@ -80,8 +80,8 @@ std::optional<Redirect> parse_redirect(std::string_view text) {
   const std::string_view address = text.substr(space + 1);
   const size_t colon = address.rfind(':');  // an IPv6 address has some of its own
   if (colon == std::string_view::npos) return std::nullopt;
-  const auto slot = number_in(text.substr(0, space));
-  const auto port = number_in(address.substr(colon + 1));
+  const auto slot = parse_uint16(text.substr(0, space));
+  const auto port = parse_uint16(address.substr(colon + 1));
   if (!slot || !port) return std::nullopt;
   return Redirect{*slot, std::string(address.substr(0, colon)), *port};
 }

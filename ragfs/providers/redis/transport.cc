@@ -14,12 +14,11 @@
 #include <climits>
 #include <cstring>
 
+#include "ragfs/base/clock.h"
 #include "ragfs/providers/redis/name_resolver.h"
 
 namespace ragfs::redis {
 namespace {
-
-constexpr int64_t kNsPerMs = 1'000'000;
 
 // Rounded up, so that a deadline that is near is not spun on.
 int poll_ms(Deadline deadline) {

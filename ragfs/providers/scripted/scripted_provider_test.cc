@@ -11,14 +11,14 @@ using scripted::Action;
 using scripted::Gate;
 using scripted::Op;
 
-constexpr Deadline kNever = Deadline::never();
+constexpr Deadline kNoDeadline = Deadline::never();
 
 Result<void> put(ScriptedProvider& provider, std::string_view key, std::string_view value, PutOptions options = {}) {
-  return provider.put(CacheKey(key), {"", value}, options, kNever);
+  return provider.put(CacheKey(key), {"", value}, options, kNoDeadline);
 }
 
 // The value, "<miss>" or the kind of the error.
-std::string get(ScriptedProvider& provider, std::string_view key, Deadline deadline = kNever) {
+std::string get(ScriptedProvider& provider, std::string_view key, Deadline deadline = kNoDeadline) {
   const GetResult result = provider.get(CacheKey(key), deadline);
   if (!result) return "<" + std::string(kind_name(result.error().code)) + ">";
   return result->value_or(Bytes::from_static("<miss>")).str();
@@ -52,7 +52,7 @@ TEST(ScriptedProvider, ALostPutNeverLandsAndALateOneLandsWhenTold) {
   EXPECT_EQ(provider.pending(), 0U);
   provider.add_rule({.op = Op::put, .action = Action::land_late, .times = 1});
   EXPECT_EQ(put(provider, "k", "late").error().code, ErrorCode::timeout);
-  ASSERT_TRUE(provider.erase(CacheKey("k"), kNever));
+  ASSERT_TRUE(provider.erase(CacheKey("k"), kNoDeadline));
   EXPECT_EQ(get(provider, "k"), "<miss>");
   EXPECT_EQ(provider.pending(), 1U);
   EXPECT_TRUE(provider.land());
@@ -75,7 +75,7 @@ TEST(ScriptedProvider, ADroppedEraseAnswersSuccessAndLeavesTheObject) {
   ScriptedProvider provider;
   ASSERT_TRUE(put(provider, "k", "v"));
   provider.add_rule({.op = Op::erase, .action = Action::drop, .times = 1});
-  EXPECT_TRUE(provider.erase(CacheKey("k"), kNever));
+  EXPECT_TRUE(provider.erase(CacheKey("k"), kNoDeadline));
   EXPECT_EQ(get(provider, "k"), "v");
 }
 
@@ -109,11 +109,11 @@ TEST(ScriptedProvider, ABatchRuleDecidesForAllAndAKeyRuleForOne) {
   const std::vector<CacheKey> keys{CacheKey("a"), CacheKey("b"), CacheKey("c")};
   for (const CacheKey& key : keys) ASSERT_TRUE(put(provider, key.text(), key.text()));
   provider.add_rule({.op = Op::get_many, .action = Action::fail, .code = ErrorCode::unavailable, .times = 1});
-  for (const GetResult& result : provider.get_many(keys, kNever)) {
+  for (const GetResult& result : provider.get_many(keys, kNoDeadline)) {
     EXPECT_EQ(result.error().code, ErrorCode::unavailable);
   }
   provider.add_rule({.op = Op::get, .key_prefix = "b", .action = Action::fail});
-  const auto results = provider.get_many(keys, kNever);
+  const auto results = provider.get_many(keys, kNoDeadline);
   EXPECT_TRUE(results[0].has_value());
   EXPECT_EQ(results[1].error().code, ErrorCode::timeout);
   EXPECT_EQ(results[2].value(), Bytes::from_static("c"));
@@ -125,7 +125,7 @@ TEST(ScriptedProvider, AFailoverBringsTheOlderStateBackUnderANewIncarnation) {
   ScriptedProvider provider;
   ASSERT_TRUE(put(provider, "k", "old"));
   const ScriptedProvider::State replica = provider.snapshot();
-  ASSERT_TRUE(provider.erase(CacheKey("k"), kNever));
+  ASSERT_TRUE(provider.erase(CacheKey("k"), kNoDeadline));
   const std::string before = provider.incarnation();
   provider.restore(replica);
   provider.new_incarnation();
@@ -141,11 +141,11 @@ TEST(ScriptedProvider, WithoutACapabilityItFallsBackOrSaysSo) {
   capabilities.atomic_put = 0;
   provider.set_capabilities(capabilities);
   const std::vector<CacheKey> keys{CacheKey("a"), CacheKey("b")};
-  EXPECT_EQ(provider.get_many(keys, kNever).size(), 2U);
+  EXPECT_EQ(provider.get_many(keys, kNoDeadline).size(), 2U);
   EXPECT_EQ(provider.calls(Op::get_many), 0U);
   EXPECT_EQ(provider.calls(Op::get), 2U);
-  EXPECT_EQ(provider.put_atomic({}, kNever).error().code, ErrorCode::not_supported);
-  EXPECT_EQ(provider.erase_if([](auto, auto) { return true; }, kNever).error().code, ErrorCode::not_supported);
+  EXPECT_EQ(provider.put_atomic({}, kNoDeadline).error().code, ErrorCode::not_supported);
+  EXPECT_EQ(provider.erase_if([](auto, auto) { return true; }, kNoDeadline).error().code, ErrorCode::not_supported);
 }
 
 TEST(ScriptedProvider, DownAndClosedAreUnavailable) {
@@ -155,8 +155,8 @@ TEST(ScriptedProvider, DownAndClosedAreUnavailable) {
   EXPECT_EQ(get(provider, "k"), "<unavailable>");
   provider.set_down(false);
   EXPECT_EQ(get(provider, "k"), "v");
-  ASSERT_TRUE(provider.close(kNever));
-  ASSERT_TRUE(provider.close(kNever));
+  ASSERT_TRUE(provider.close(kNoDeadline));
+  ASSERT_TRUE(provider.close(kNoDeadline));
   EXPECT_EQ(get(provider, "k"), "<unavailable>");
 }
 

@@ -9,17 +9,18 @@ namespace ragfs {
 namespace {
 
 // The table is filled in steps that grow with it, so that a small one is small; a big one has huge pages.
-constexpr size_t kHugeFromBytes = 4 * kHugePageBytes;
+constexpr size_t kMinHugePageTableBytes = 4 * kHugePageBytes;
 
 // Grows `committed` so that at least `needed` bytes of the range are usable.
 bool commit_to(VirtualRange& range, size_t& committed, size_t needed) {
   if (needed <= committed) return true;
   size_t step = std::max(std::bit_floor(committed / 16), kPageBytes);
-  if (committed >= kHugeFromBytes) step = kHugePageBytes - committed % kHugePageBytes;
+  if (committed >= kMinHugePageTableBytes) step = kHugePageBytes - committed % kHugePageBytes;
   step = std::min(step, range.reserved_bytes() - committed);
   if (committed + step < needed || !range.commit(committed, step)) return false;
   committed += step;
-  if (committed >= kHugeFromBytes && committed % kHugePageBytes == 0) range.advise(0, committed, PageSize::huge);
+  if (committed >= kMinHugePageTableBytes && committed % kHugePageBytes == 0)
+    range.advise(0, committed, PageSize::huge);
   return true;
 }
 

@@ -74,7 +74,7 @@ TEST(MemoryTier, RefusesBadKeysAndOversizedValues) {
   EXPECT_EQ(tier->stats().rejected_too_large, 1U);
 }
 
-TEST(CaseE05, ARefusedOverwriteLeavesNoOlderValue) {
+TEST(CaseE05Memory, ARefusedOverwriteLeavesNoOlderValue) {
   auto tier = make_tier({.capacity_bytes = 8 << 20, .max_object_bytes = 1000});
   ASSERT_TRUE(put(*tier, "k", "v1"));
   EXPECT_EQ(put(*tier, "k", std::string(2000, '2')).error().code, ErrorCode::too_large);

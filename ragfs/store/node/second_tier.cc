@@ -24,7 +24,7 @@ uint64_t objects_on(const std::vector<DiskTierConfig>& disks) {
 }
 
 // As the value of a label.
-std::string quoted(std::string_view text) {
+std::string escape_label(std::string_view text) {
   std::string out;
   for (const char c : text) {
     if (c == '"' || c == '\\') out += '\\';
@@ -309,7 +309,8 @@ std::vector<NamedCount> SecondTier::metrics() const {
         of_disk([](const DiskTier& disk) { return disk.fence().stats().syncfs_deferred; }));
   const auto gauge = [&](std::string_view name, auto on) {
     for (const auto& lane : lanes_) {
-      out.push_back({std::string(name), on(*lane) ? 1U : 0U, fmt::format("{{dir=\"{}\"}}", quoted(lane->directory()))});
+      out.push_back(
+          {std::string(name), on(*lane) ? 1U : 0U, fmt::format("{{dir=\"{}\"}}", escape_label(lane->directory()))});
     }
   };
   const auto in_state = [](DiskState state) {
@@ -322,7 +323,7 @@ std::vector<NamedCount> SecondTier::metrics() const {
     if (!in_state(DiskState::fenced)(*lane)) continue;
     const FenceReason why = lane->disk()->fence().reason();
     out.push_back({"disk_fence_info", 1,
-                   fmt::format("{{dir=\"{}\",reason=\"{}\",op=\"{}\",errno=\"{}\"}}", quoted(lane->directory()),
+                   fmt::format("{{dir=\"{}\",reason=\"{}\",op=\"{}\",errno=\"{}\"}}", escape_label(lane->directory()),
                                why.reason, disk_op_name(why.op), errno_name(why.sys_errno))});
   }
   return out;

@@ -13,7 +13,7 @@ namespace {
 using Fault = FaultyFiles::Fault;
 
 using CaseE05 = SecondTierTest;
-using CaseE01 = SecondTierTest;
+using CaseE01SecondTier = SecondTierTest;
 using CaseD11 = SecondTierTest;
 
 TEST_F(SecondTierTest, WhatMemoryEvictsIsReadFromTheDisk) {
@@ -232,7 +232,7 @@ TEST_F(PlacesOfObjects, DoNotDependOnTheOrderOfDirectories) {
 }
 
 // After the fence no call reaches the directory, by whatever way, with objects that memory holds and others.
-TEST_F(CaseE01, AFenceReleasesTheQueueAndNothingTouchesTheDisk) {
+TEST_F(CaseE01SecondTier, AFenceReleasesTheQueueAndNothingTouchesTheDisk) {
   SecondTierConfig with = config();
   with.flush_ms = 60'000;
   start(with);
@@ -286,7 +286,7 @@ TEST_F(SecondTierTest, WithoutTheRuleAFenceKeepsTheQueue) {
   EXPECT_EQ(figure("disk_queue_objects"), waiting);
 }
 
-TEST_F(CaseE01, AFenceWhileManyCallsAreInFlight) {
+TEST_F(CaseE01SecondTier, AFenceWhileManyCallsAreInFlight) {
   SecondTierConfig with = config();
   with.disks[0].read_threads = 16;
   start(with);

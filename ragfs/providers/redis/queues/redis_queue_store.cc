@@ -15,7 +15,6 @@ namespace ragfs::redis {
 namespace {
 
 constexpr int64_t kTimeout_ms = 2'000;
-constexpr int64_t kNsPerSec = 1'000'000'000;
 
 // KEYS: names, message, pending, meta. ARGV: queue, id, message, now. False without the queue.
 constexpr std::string_view kPush = R"lua(
