@@ -1,0 +1,27 @@
+#!/usr/bin/env bash
+# Usage: scripts/build.sh PRESET [TARGET...]
+#
+# Configures and builds a CMake preset in build/PRESET. RAGFS_BUILD_JOBS sets the number of parallel compilers.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+preset=${1:?usage: scripts/build.sh PRESET [TARGET...]}
+shift
+
+missing=()
+compiler=${CXX:-c++}
+for tool in "${compiler%% *}" cmake ninja pkg-config; do
+  command -v "$tool" > /dev/null || missing+=("$tool")
+done
+if [ "${#missing[@]}" -gt 0 ]; then
+  echo "Cannot build: these programs are missing: ${missing[*]}. docs/building.md lists all dependencies." >&2
+  exit 1
+fi
+
+# One compiler per core, if there is 1.5 GiB of memory for each.
+jobs=$(awk -v cores="$(nproc)" '/^MemTotal:/ { n = int($2 / 1572864); print (n < 1 ? 1 : n < cores ? n : cores) }' \
+  /proc/meminfo)
+
+echo "Building in build/$preset ..."
+# Always configure, so that a newly installed library is found.
+cmake --preset "$preset" > /dev/null
+exec ninja -C "build/$preset" -j "${RAGFS_BUILD_JOBS:-$jobs}" "$@"

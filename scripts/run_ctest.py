@@ -1,0 +1,177 @@
+"""The body of ./test: chooses builds and tests, runs CTest on each build, and adds up the results."""
+
+import argparse
+import json
+import os
+import re
+import subprocess
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+from xml.etree import ElementTree
+
+HELP = """\
+levels:
+  ./test                 unit, contract, model and stress tests; CLI, HTTP, Python; a real Redis
+  ./test --integration   other servers, failovers and failing disks; cache and store under ASan and TSan
+  ./test --full          everything, at full length
+
+parts of --full:
+  long                   the first two levels
+  asan, tsan             the same tests under a sanitizer
+  extra                  the clang build, clang-tidy, the fuzzers and the wheel
+
+examples:
+  ./test pathlock        tests of any level with "pathlock" in their name or in a label
+  ./test '^store$'       tests with the label "store"
+  ./test --full asan     one part
+  ./test tsan flights    matching tests of one part, at normal length
+  ./test --list redis    names only
+
+environment:
+  CI=true                a skipped test counts as failed
+  CTEST_PARALLEL_LEVEL   number of parallel tests
+  RAGFS_BUILD_JOBS       number of parallel compilers
+  RAGFS_SKIP_INSTALL=1   install nothing
+"""
+
+
+@dataclass(frozen=True)
+class Stage:
+    """The tests of one CMake preset that have any of `labels`. `target` builds them."""
+
+    preset: str
+    labels: tuple[str, ...]
+    target: str = "all"
+
+
+QUICK = [Stage("debug", ("quick",))]
+INTEGRATION = [Stage("debug", ("integration",)), Stage("asan", ("core",), "core_tests"),
+               Stage("tsan", ("core",), "core_tests")]
+ALL_LEVELS = [Stage("debug", ("quick", "integration", "full"))]
+PARTS = {
+    "long": Stage("debug", ("quick", "integration")),
+    "asan": Stage("asan", ("quick", "integration", "full")),
+    "tsan": Stage("tsan", ("quick", "integration", "full")),
+    "extra": Stage("debug", ("full",)),
+}
+
+
+def parse_arguments(argv: list[str]) -> argparse.Namespace:
+    """Returns the options, with `stages` to run and the compiled `pattern`."""
+    parser = argparse.ArgumentParser(prog="./test", description="Builds and runs the tests of RAGFS.", epilog=HELP,
+                                     formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("words", nargs="*", metavar="PART|PATTERN",
+                        help="a part, or a case-insensitive regular expression for test names and labels")
+    level = parser.add_mutually_exclusive_group()
+    level.add_argument("--integration", action="store_true", help="run the second level")
+    level.add_argument("--full", action="store_true", help="run everything at full length")
+    parser.add_argument("--list", action="store_true", help="print the names of the selected tests")
+    options = parser.parse_intermixed_args(argv)
+    try:
+        options.pattern = re.compile("|".join(word for word in options.words if word not in PARTS), re.IGNORECASE)
+    except re.error as error:
+        parser.error(f"PATTERN is not a regular expression: {error}")
+    parts = [PARTS[word] for word in options.words if word in PARTS]
+    if options.integration:
+        if parts:
+            parser.error("--integration has no parts")
+        options.stages = INTEGRATION
+    elif options.full:
+        options.stages = parts or list(PARTS.values())
+    else:
+        options.stages = parts or (ALL_LEVELS if options.words else QUICK)
+    return options
+
+
+def select_tests(build: Path, labels: tuple[str, ...], pattern: re.Pattern) -> list[dict]:
+    """Returns the name, labels and CTest number of each matching test."""
+    listing = json.loads(subprocess.check_output(["ctest", "--show-only=json-v1"], cwd=build))
+    selected = []
+    for number, test in enumerate(listing["tests"], start=1):
+        properties = {entry["name"]: entry["value"] for entry in test.get("properties", [])}
+        own_labels = set(properties.get("LABELS", []))
+        if own_labels.intersection(labels) and any(map(pattern.search, [test["name"], *own_labels])):
+            selected.append({"number": number, "name": test["name"], "labels": own_labels})
+    return selected
+
+
+def run_script(name: str, *arguments: str) -> None:
+    subprocess.run([f"scripts/{name}.sh", *arguments], check=True, stdout=sys.stderr)
+
+
+def prepare(stage: Stage, options: argparse.Namespace) -> list[dict]:
+    """Builds the stage, installs what its selected tests need, and returns those tests."""
+    build = Path("build", stage.preset)
+    run_script("build", stage.preset, stage.target)
+    tests = select_tests(build, stage.labels, options.pattern)
+    levels = {"integration", "full"} & {label for test in tests for label in test["labels"]}
+    if options.list or not levels or os.environ.get("RAGFS_SKIP_INSTALL") == "1":
+        return tests
+    run_script("install_packages", "integration", *levels)
+    run_script("install_test_tools")
+    run_script("build", stage.preset, stage.target)  # the tools include the SDK of a plugin
+    return select_tests(build, stage.labels, options.pattern)
+
+
+def run_tests(build: Path, tests: list[dict]) -> dict[str, str]:
+    """Runs the tests. Maps each name to "passed", "failed" or "skipped"; a test without a result has failed."""
+    report = build.resolve() / "junit.xml"
+    report.unlink(missing_ok=True)
+    numbers = ",".join(str(test["number"]) for test in tests)
+    # One more job than cores, because many tests wait for a server.
+    jobs = os.environ.get("CTEST_PARALLEL_LEVEL") or str(len(os.sched_getaffinity(0)) + 1)
+    subprocess.run(["ctest", "--progress", "--output-on-failure", "--no-label-summary", "--parallel", jobs,
+                    "--output-junit", report, "--tests-information", f"0,0,0,{numbers}"],
+                   cwd=build, stdin=subprocess.DEVNULL, check=False)
+    results = {test["name"]: "failed" for test in tests}
+    for case in ElementTree.parse(report).iter("testcase") if report.exists() else []:
+        skipped = case.find("skipped")
+        if case.get("status") == "run":
+            results[case.get("name")] = "passed"
+        elif skipped is not None and skipped.get("message").startswith("SKIP_"):
+            results[case.get("name")] = "skipped"
+    return results
+
+
+def summarize(results: dict[str, str], allow_skips: bool) -> int:
+    """Prints the tests that did not pass and the closing line. Returns the exit code."""
+    counts = {"passed": 0, "failed": 0, "skipped": 0}
+    for name, result in results.items():
+        if result != "passed":
+            print(f"{result}: {name}")
+        counts["failed" if result == "skipped" and not allow_skips else result] += 1
+    print(", ".join(f"{count} {result}" for result, count in counts.items() if count or result != "skipped"))
+    return 1 if counts["failed"] else 0
+
+
+def main() -> int:
+    options = parse_arguments(sys.argv[1:])
+    if options.full:
+        os.environ["RAGFS_TEST_FULL"] = "1"
+    results = {}
+    try:
+        run_script("install_packages", "build", "python", "test")
+        for stage in options.stages:
+            tests = prepare(stage, options)
+            prefix = "" if stage.preset == "debug" else f"{stage.preset} "
+            if options.list:
+                results |= {prefix + test["name"]: "listed" for test in tests}
+            elif tests:
+                stage_results = run_tests(Path("build", stage.preset), tests)
+                results |= {prefix + name: result for name, result in stage_results.items()}
+    except subprocess.CalledProcessError as error:
+        results[" ".join(error.cmd)] = "failed"
+    if not results:
+        results[f"no test name or label matches '{options.pattern.pattern}'; see ./test --list ."] = "failed"
+    if options.list:
+        print("\n".join(results))
+        return 1 if "failed" in results.values() else 0
+    return summarize(results, allow_skips=os.environ.get("CI", "").lower() not in ("1", "true"))
+
+
+if __name__ == "__main__":
+    try:
+        sys.exit(main())
+    except KeyboardInterrupt:
+        sys.exit(130)
