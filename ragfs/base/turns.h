@@ -1,6 +1,6 @@
 // Turns: threads that run one at a time, in an order that a plan decides: a race happens the same way each time.
 //
-// For: simulations (ragfs/cli/stress/simulation.h). While a Turns lives, the thread that made it and every
+// For: simulations (tools/stress/simulation.h). While a Turns lives, the thread that made it and every
 // ragfs::Thread that a member starts are its members. One of them runs: of those that can go on the one of the highest
 // priority, and of equals the one that has waited longest. The turn passes on where a member has to wait (Mutex,
 // SharedMutex, CondVar, OneShotEvent, join) and where it calls give_way(), as a plan does at pause points. Time is the

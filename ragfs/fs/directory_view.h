@@ -1,6 +1,6 @@
 // DirectoryView: a directory of a file system as a file system of its own.
 //
-// For: work that needs a place of its own in a storage that others use too (`ragfs bench coherence --mount`). Paths are
+// For: work that needs a place of its own in a storage that others use too (`ragfs-stress --mount`). Paths are
 // those below the directory; symlinks that lead out of it are followed as the file system itself does. The directory is
 // made by the first open() and stays when the view goes. Not for: keeping anybody out of the rest, or for speed:
 // walks and batches go one by one. Thread-safety: as the file system.

@@ -1,4 +1,4 @@
-// The run of many lives (ragfs/cli/stress/lives.h) must be able to fail: without a rule of restarts it finds a stale
+// The run of many lives (tools/stress/lives.h) must be able to fail: without a rule of restarts it finds a stale
 // read. The run with all rules is one of the settings of randomized_test.cc.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -13,8 +13,8 @@
 #include <vector>
 
 #include "ragfs/cache/rules.h"
-#include "ragfs/cli/stress/runner.h"
 #include "tests/coherence/seed.h"
+#include "tools/stress/runner.h"
 
 namespace ragfs::stress {
 namespace {

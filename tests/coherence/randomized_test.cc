@@ -12,9 +12,9 @@
 #include <vector>
 
 #include "ragfs/cache/rules.h"
-#include "ragfs/cli/stress/runner.h"
-#include "ragfs/cli/stress/script_search.h"
 #include "tests/coherence/seed.h"
+#include "tools/stress/runner.h"
+#include "tools/stress/script_search.h"
 
 namespace ragfs::stress {
 

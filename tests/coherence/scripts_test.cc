@@ -1,4 +1,4 @@
-// Scripts over the real cache (ragfs/cli/stress/script.h): one for each rule of the protocol, told with the rule and
+// Scripts over the real cache (tools/stress/script.h): one for each rule of the protocol, told with the rule and
 // without it; and a search that draws new ones, which finds nothing while all rules hold, and every rule that is taken
 // out. RAGFS_STRESS_SEED repeats a search.
 #include <fmt/core.h>
@@ -13,8 +13,8 @@
 
 #include "ragfs/base/testing_places.h"
 #include "ragfs/cache/rules.h"
-#include "ragfs/cli/stress/script_search.h"
 #include "tests/coherence/seed.h"
+#include "tools/stress/script_search.h"
 
 namespace ragfs::stress {
 namespace {

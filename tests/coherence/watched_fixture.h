@@ -8,8 +8,8 @@
 #include <string>
 #include <utility>
 
-#include "ragfs/cli/stress/watched_file_system.h"
 #include "tests/coherence/fixture.h"
+#include "tools/stress/watched_file_system.h"
 
 namespace ragfs {
 

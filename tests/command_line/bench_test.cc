@@ -1,4 +1,4 @@
-// `ragfs bench coherence`: the harness of the randomized test as a command.
+// `ragfs-stress`: the harness of the randomized test as a command.
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
@@ -18,11 +18,15 @@ namespace {
 
 using Database = SqlConfig::Database;
 
+Outcome ragfs_stress(const std::vector<std::string>& arguments) {
+  return run(arguments, {.program = built_program("ragfs-stress")});
+}
+
 class BenchCoherence : public CommandLineTest {};
 
 TEST_F(BenchCoherence, SaysThatNoAnswerWasWrong) {
-  const Outcome outcome = ragfs({"bench", "coherence", "--setting", "embedded", "--setting", "remote-like",
-                                 "--operations", "3000", "--seed", "7", "--json"});
+  const Outcome outcome = ragfs_stress(
+      {"--setting", "embedded", "--setting", "remote-like", "--operations", "3000", "--seed", "7", "--json"});
   ASSERT_EQ(outcome.code, 0) << outcome.out << outcome.err;
   const auto answer = nlohmann::json::parse(outcome.out);
   EXPECT_EQ(answer.at("seed"), 7);
@@ -36,7 +40,7 @@ TEST_F(BenchCoherence, SaysThatNoAnswerWasWrong) {
 }
 
 TEST_F(BenchCoherence, RestartsAgainAndAgain) {
-  const Outcome outcome = ragfs({"bench", "coherence", "--setting", "restarts", "--operations", "3000", "--json"});
+  const Outcome outcome = ragfs_stress({"--setting", "restarts", "--operations", "3000", "--json"});
   ASSERT_EQ(outcome.code, 0) << outcome.out << outcome.err;
   const auto run = nlohmann::json::parse(outcome.out).at("runs")[0];
   EXPECT_GE(run.at("lives"), 8);
@@ -44,15 +48,14 @@ TEST_F(BenchCoherence, RestartsAgainAndAgain) {
   EXPECT_GT(run.at("warm"), 0);
   dir_.write("tree/kept.md", "kept");
   dir_.write("ragfs.yaml", "storage:\n  agfs:\n    mounts:\n      - {path: /local, type: localfs, local_dir: tree}\n");
-  const Outcome refused =
-      test::run({"-c", dir_.file("ragfs.yaml"), "bench", "coherence", "--mount", "/local", "--setting", "restarts"});
+  const Outcome refused = ragfs_stress({"-c", dir_.file("ragfs.yaml"), "--mount", "/local", "--setting", "restarts"});
   EXPECT_NE(refused.code, 0);
   EXPECT_TRUE(contains(refused.err, "no other backend goes with it")) << refused.err;
 }
 
 // It was found out when its turn came, after all runs before it.
 TEST_F(BenchCoherence, AnUnknownProviderIsNamedBeforeAnythingRuns) {
-  const Outcome refused = ragfs({"bench", "coherence", "--setting", "embedded", "--provider", "none-such"});
+  const Outcome refused = ragfs_stress({"--setting", "embedded", "--provider", "none-such"});
   EXPECT_NE(refused.code, 0);
   EXPECT_TRUE(contains(refused.err, "none-such")) << refused.err;
   EXPECT_EQ(refused.out, "");
@@ -60,19 +63,19 @@ TEST_F(BenchCoherence, AnUnknownProviderIsNamedBeforeAnythingRuns) {
 
 TEST_F(BenchCoherence, TellsAScriptOrTheLineThatCannotBeRead) {
   const std::string known = source_file("tests/coherence/scripts/near_erase.script");
-  const Outcome outcome = ragfs({"bench", "coherence", "--script", known});
+  const Outcome outcome = ragfs_stress({"--script", known});
   EXPECT_EQ(outcome.code, 0) << outcome.err;
   EXPECT_TRUE(contains(outcome.out, "no answer was wrong")) << outcome.out;
-  EXPECT_EQ(nlohmann::json::parse(ragfs({"bench", "coherence", "--script", known, "--json"}).out).at("passed"), true);
+  EXPECT_EQ(nlohmann::json::parse(ragfs_stress({"--script", known, "--json"}).out).at("passed"), true);
   dir_.write("bad.script", "with wings\n");
-  const Outcome refused = ragfs({"bench", "coherence", "--script", dir_.file("bad.script")});
+  const Outcome refused = ragfs_stress({"--script", dir_.file("bad.script")});
   EXPECT_NE(refused.code, 0);
   EXPECT_TRUE(contains(refused.err, "line 1")) << refused.err;
-  EXPECT_TRUE(contains(ragfs({"bench", "coherence", "--script", dir_.file("none")}).err, "cannot be read"));
+  EXPECT_TRUE(contains(ragfs_stress({"--script", dir_.file("none")}).err, "cannot be read"));
 }
 
 TEST_F(BenchCoherence, RunsOverAnEngineForATime) {
-  const Outcome outcome = ragfs({"bench", "coherence", "--provider", "embedded", "--minutes", "0.01"});
+  const Outcome outcome = ragfs_stress({"--provider", "embedded", "--minutes", "0.01"});
   EXPECT_EQ(outcome.code, 0) << outcome.out << outcome.err;
   EXPECT_TRUE(contains(outcome.out, "no answer was wrong")) << outcome.out;
   EXPECT_TRUE(contains(outcome.out, "setting embedded seed")) << outcome.out;
@@ -107,8 +110,7 @@ TEST_F(BenchCoherence, RunsOverTheStorageOfAMountAndLeavesNothingThere) {
   const PathView kept = PathView::from_normal("/kept.md");
   for (const auto& other : others) ASSERT_TRUE(other->write(Context(), kept, "kept", 0, WriteFlag::create));
   const auto bench = [&](const std::string& mount, const std::string& operations) {
-    return run(
-        {"--config", dir_.file("ragfs.yaml"), "bench", "coherence", "--mount", mount, "--operations", operations});
+    return ragfs_stress({"--config", dir_.file("ragfs.yaml"), "--mount", mount, "--operations", operations});
   };
   for (const auto& [mount, operations] :
        {std::pair("/local", "2000"), std::pair("/memory", "2000"), std::pair("/s3", "200"), std::pair("/sqlite", "500"),
@@ -127,14 +129,25 @@ TEST_F(BenchCoherence, RunsOverTheStorageOfAMountAndLeavesNothingThere) {
 }
 
 TEST_F(BenchCoherence, RefusesWhatItCannotRun) {
-  const Outcome setting = ragfs({"bench", "coherence", "--setting", "nope"});
+  const Outcome setting = ragfs_stress({"--setting", "nope"});
   EXPECT_EQ(setting.code, 2);
   EXPECT_TRUE(contains(setting.err, "remote-like")) << setting.err;
-  const Outcome engine = ragfs({"bench", "coherence", "--provider", "nope"});
+  const Outcome engine = ragfs_stress({"--provider", "nope"});
   EXPECT_EQ(engine.code, 2);
   EXPECT_TRUE(contains(engine.err, "nope")) << engine.err;
-  EXPECT_NE(ragfs({"bench", "coherence", "--threads", "0"}).code, 0);
-  EXPECT_EQ(ragfs({"bench", "coherence", "--minutes", "-1"}).code, 2);
+  EXPECT_NE(ragfs_stress({"--threads", "0"}).code, 0);
+  EXPECT_EQ(ragfs_stress({"--minutes", "-1"}).code, 2);
+}
+
+TEST_F(BenchCoherence, UsageErrorsNameTheArgument) {
+  EXPECT_TRUE(contains(ragfs_stress({"--help"}).out, "Examples"));
+  for (const char* argument : {"--no-such-option", "-x", "one_too_many", "--seed", "--seed=-1", "--operations=1.5"}) {
+    const Outcome outcome = ragfs_stress({argument});
+    EXPECT_EQ(outcome.code, 2) << argument;
+    EXPECT_EQ(outcome.out, "");
+    EXPECT_TRUE(contains(outcome.err, argument) && contains(outcome.err, "--help")) << outcome.err;
+  }
+  EXPECT_EQ(nlohmann::json::parse(ragfs_stress({"--no-such-option", "--json"}).err)["error"]["exit_code"], 2);
 }
 
 }  // namespace

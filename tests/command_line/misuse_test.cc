@@ -47,7 +47,6 @@ const std::vector<CommandShape>& shapes() {
       {{"config", "check"}, {}, 1},
       {{"config", "schema"}, {}, 0},
       {{"config", "keys"}, {}, 0},
-      {{"bench", "coherence"}, {}, 0},
       {{"serve"}, {}, 0},
       {{"config", "show"}, {}, 0},
       {{"doctor"}, {}, 0},

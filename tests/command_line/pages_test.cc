@@ -73,7 +73,7 @@ TEST(CommandPages, HelpOfEveryCommandHasExamplesAndEndsWell) {
     EXPECT_EQ(run(other).out, outcome.out) << "help " << name;
   }
   EXPECT_EQ(run({"help"}).out, run({"--help"}).out);
-  for (const char* group : {"cache", "config", "bench"}) EXPECT_EQ(run({group, "--help"}).code, 0) << group;
+  for (const char* group : {"cache", "config"}) EXPECT_EQ(run({group, "--help"}).code, 0) << group;
 }
 
 class CommandJson : public CommandLineTest {
@@ -114,7 +114,6 @@ const std::map<std::string, std::string>& tried_with() {
       {"config show", ""},
       {"config schema", ""},
       {"config keys", ""},
-      {"bench coherence", "--setting embedded --operations 500 --threads 2"},
       {"serve", ""},
       {"doctor", ""},
       {"tour", ""},
@@ -229,7 +228,7 @@ TEST_F(Completion, OffersCommandsOptionsAndPathsOfTheTree) {
   EXPECT_TRUE(offered("ragfs --ro").contains("--root"));
   EXPECT_TRUE(offered("ragfs tree --le").contains("--levels"));
   EXPECT_TRUE(offered("ragfs cache purge --ac").contains("--account"));
-  EXPECT_TRUE(offered("ragfs bench coherence --se").contains("--seed"));
+  EXPECT_TRUE(offered("ragfs cache top --nu").contains("--number"));
   const std::string root = "ragfs --root " + dir_.path() + " ";
   EXPECT_EQ(offered(root + "cat /d"), (std::set<std::string>{"/data.md", "/docs/"}));
   EXPECT_EQ(offered(root + "cat /docs/"), (std::set<std::string>{"/docs/one.md", "/docs/two.md"}));

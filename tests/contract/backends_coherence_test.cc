@@ -5,8 +5,8 @@
 #include <cstdlib>
 #include <random>
 
-#include "ragfs/cli/stress/runner.h"
 #include "tests/contract/backend_contract.h"
+#include "tools/stress/runner.h"
 
 namespace ragfs::contract {
 namespace {

@@ -4,10 +4,10 @@
 
 #include <cstdlib>
 
-#include "ragfs/cli/stress/lasting_settings.h"
-#include "ragfs/cli/stress/runner.h"
 #include "tests/coherence/seed.h"
 #include "tests/redis/redis_fixture.h"
+#include "tools/stress/lasting_settings.h"
+#include "tools/stress/runner.h"
 
 namespace ragfs::redis_test {
 namespace {

@@ -9,7 +9,7 @@
 #include <functional>
 #include <memory>
 
-#include "ragfs/cli/stress/runner.h"
+#include "tools/stress/runner.h"
 
 namespace ragfs::redis_test {
 

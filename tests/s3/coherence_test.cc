@@ -4,8 +4,8 @@
 #include <cstdlib>
 #include <random>
 
-#include "ragfs/cli/stress/runner.h"
 #include "tests/s3/s3_fixture.h"
+#include "tools/stress/runner.h"
 
 namespace ragfs::s3_test {
 namespace {

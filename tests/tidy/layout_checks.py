@@ -36,6 +36,8 @@ def allowed(name: str, included: str) -> bool:
     folder, target_folder = str(Path(name).parent), str(Path(included).parent)
     if name.endswith("_test.cc") and included.startswith(TEST_DOUBLES):
         return True
+    if target_folder == "ragfs/providers/scripted":  # for tests and tools only
+        return folder == target_folder
     if any(included.startswith(extra + "/") for extra in ALSO.get(folder, ())):
         return True
     if top == target:  # one backend or provider knows nothing of its neighbours
@@ -51,6 +53,8 @@ def folder_dependencies(t):
                 t.fail(f'#include "{included}": quotes are for the project\'s files, by their whole path', name, line)
             elif name.startswith("ragfs/") and not included.startswith("ragfs/"):
                 t.fail(f"{included}: code of the library does not include tests or tools", name, line)
+            elif name.startswith("tools/") and not included.startswith(("ragfs/", "tools/")):
+                t.fail(f"{included}: tools depend only on the library", name, line)
             elif name.startswith("ragfs/") and not allowed(name, included):
                 t.fail(f"{Path(name).parent} must not depend on {Path(included).parent}", name, line)
 

@@ -96,8 +96,8 @@ BANNED = [
      r"|condition_variable)\b", "use ragfs/base/sync.h: the compiler checks its locks",
      {"ragfs/base/sync.h", "ragfs/base/sync.cc"}, r"(?!engines/).*"),  # plug-ins know nothing of the library
     (r"\bnew\s+[\w:(<]", "no raw new: make_unique, a container or Bytes", allowed.RAW_NEW,
-     r"(ragfs|tests|bench)/.*"),
-    (r"\bthrow\b", "errors are values: Result<T>", allowed.THROWS, r"(ragfs|tests)/.*"),
+     r"(ragfs|tools|tests|bench)/.*"),
+    (r"\bthrow\b", "errors are values: Result<T>", allowed.THROWS, r"(ragfs|tools|tests)/.*"),
     (r"\b(f|s|sn|v|vf|vs|vsn)?printf\s*\(", "fmt instead of printf", set(), EVERY),
     (r"\bstd::(cout|cerr|clog)\b", "only the command line writes to the console", allowed.CONSOLE,
      r"(?!ragfs/cli/).*"),

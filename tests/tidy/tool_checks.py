@@ -84,7 +84,7 @@ def run_cached(t, kind: str, names: list[str], command, *also: str) -> None:
 def headers_self_contained(t):
     """Each header compiles as the only one that a source includes."""
 
-    names = [name for name in source.headers() if name.startswith(("ragfs/", "tests/"))]
+    names = [name for name in source.headers() if name.startswith(("ragfs/", "tools/", "tests/"))]
     # -include: as a main file its #pragma once would be an error.
     run_cached(t, "self-contained", names,
                lambda name: ["g++", *flags_for(name), "-I.", "-fsyntax-only", "-include", name, "-xc++", "/dev/null"],

@@ -1,0 +1,265 @@
+#include "tools/stress/lives.h"
+
+#include <fmt/format.h>
+#include <poll.h>
+#include <signal.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <array>
+#include <memory>
+#include <utility>
+
+#include "ragfs/base/file_io.h"
+#include "tools/stress/one_life.h"
+#include "tools/stress/scratch.h"
+
+namespace ragfs::stress {
+namespace {
+
+constexpr uint64_t kFewestOperations = 200;  // of a life
+constexpr uint64_t kMostOperations = 2'800;
+constexpr int kPoll_ms = 1;
+constexpr int64_t kProgress_ms = 1'000;
+
+// Counts that outlive the process that counts.
+class SharedCounts {
+ public:
+  SharedCounts() {
+    void* const memory =
+        ::mmap(nullptr, sizeof(LivesCounts), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    if (memory != MAP_FAILED) counts_ = std::construct_at(static_cast<LivesCounts*>(memory));
+  }
+  ~SharedCounts() {
+    if (counts_ != nullptr) ::munmap(counts_, sizeof(LivesCounts));
+  }
+  SharedCounts(const SharedCounts&) = delete;
+  SharedCounts& operator=(const SharedCounts&) = delete;
+
+  LivesCounts* get() const { return counts_; }
+
+ private:
+  LivesCounts* counts_ = nullptr;
+};
+
+// A running life. Killed with the object.
+class Process {
+ public:
+  // `work` leaves what is to be told in its argument, and answers the exit status.
+  explicit Process(const std::function<int(std::string*)>& work) {
+    std::array<int, 2> ends{-1, -1};
+    if (::pipe2(ends.data(), O_CLOEXEC) != 0) return;
+    told_ = OwnedFd(PosixFiles::system(), ends[0]);
+    const pid_t parent = ::getpid();
+    pid_ = ::fork();
+    if (pid_ == 0) {
+      (void)::prctl(PR_SET_PDEATHSIG, SIGKILL);
+      if (::getppid() != parent) ::_exit(kLifeFailed);
+      std::string text;
+      const int status = work(&text);
+      (void)write_fully(PosixFiles::system(), ends[1], text);
+      ::_exit(status);
+    }
+    ::close(ends[1]);
+  }
+  ~Process() {
+    kill();
+    (void)wait();
+  }
+  Process(const Process&) = delete;
+  Process& operator=(const Process&) = delete;
+
+  bool started() const { return pid_ > 0; }
+  void kill() const {
+    if (pid_ > 0) (void)::kill(pid_, SIGKILL);
+  }
+  // Waits a moment for what it tells; false when it has ended.
+  bool runs_on() {
+    struct pollfd waits = {told_.get(), POLLIN, 0};
+    if (::poll(&waits, 1, kPoll_ms) <= 0) return true;
+    std::array<char, 4096> some;
+    const ssize_t got = ::read(told_.get(), some.data(), some.size());
+    if (got > 0) text_.append(some.data(), static_cast<size_t>(got));
+    return got > 0;
+  }
+  // Its exit status, or the negated signal that ended it.
+  int wait() {
+    if (pid_ <= 0) return status_;
+    int status = 0;
+    while (::waitpid(pid_, &status, 0) < 0 && errno == EINTR) {
+    }
+    pid_ = 0;
+    status_ = WIFEXITED(status) ? WEXITSTATUS(status) : -WTERMSIG(status);
+    return status_;
+  }
+  const std::string& text() const { return text_; }
+
+ private:
+  OwnedFd told_;
+  pid_t pid_ = -1;
+  int status_ = -1;
+  std::string text_;
+};
+
+// A run has at least so many lives, however short it is.
+constexpr uint64_t kFewestLives = 8;
+
+void draw_end(Random& random, LifePlan& plan) {
+  const uint64_t end = random.below(100);
+  const uint64_t delay_us = random.below(20'000);
+  plan.closes_at_work = random.below(6) == 0;
+  plan.works_after_close = random.below(6) == 0 ? 100 : 0;
+  if (end < 50) return;
+  plan.killed_at = end < 80 ? LifeStep::has_worked : end < 90 ? LifeStep::closes : LifeStep::starts;
+  plan.killed_after_us = static_cast<int64_t>(plan.killed_at == LifeStep::has_worked ? delay_us / 10 : delay_us);
+}
+
+LifePlan draw_plan(Random& random, const LivesReport& so_far, bool provider_fails) {
+  LifePlan plan;
+  plan.number = so_far.begun;
+  plan.seed = random.next();
+  plan.operations = kFewestOperations + random.below(kMostOperations - kFewestOperations);
+  // What a short run must not miss comes first: an end that the next life can go on from, and a kill.
+  if (so_far.warm == 0) return plan;
+  if (so_far.killed == 0) {
+    plan.killed_at = LifeStep::has_worked;
+    return plan;
+  }
+  const uint64_t back_after = 1 + random.below(2 * plan.operations);  // half of them: not in this life
+  if (random.below(6) == 0 && provider_fails) plan.without_provider = back_after;
+  draw_end(random, plan);
+  return plan;
+}
+
+class Chain {
+ public:
+  Chain(const StressSetting& setting, const StressConfig& config, const std::string& dir, LivesCounts& counts)
+      : setting_(setting), config_(config), counts_(counts), random_(mix64(config.seed ^ 0x11)) {
+    const Lasting lasting = *setting.lasting;
+    setting_.lasting.reset();
+    setting_.life = true;
+    setting_.kept_dir = dir;
+    setting_.provider = [lasting, dir] { return lasting.provider(dir); };
+    setting_.backend = [lasting, dir] { return lasting.backend(dir); };
+  }
+
+  Result<StressReport> run() {
+    const int64_t began_ns = Clock::system().monotonic_ns();
+    report_.setting = setting_.name;
+    report_.seed = config_.seed;
+    while (is_to_go_on()) {
+      LifePlan plan = draw_plan(random_, report_.lives, setting_.provider_faults.sum() > 0);
+      if (config_.operations != 0) {
+        const uint64_t most = std::min(config_.operations / kFewestLives + 1, config_.operations - done());
+        plan.operations = std::min(plan.operations, most);
+      }
+      if (auto lived = live_once(plan); !lived) return std::unexpected(std::move(lived.error()));
+    }
+    if (report_.passed()) {
+      LifePlan last;
+      last.number = report_.lives.begun;
+      last.seed = random_.next();
+      last.looks_only = true;
+      if (auto lived = live_once(last); !lived) return std::unexpected(std::move(lived.error()));
+    }
+    report_.operations = done();
+    report_.mutations = counts_.all.mutations.load();
+    report_.elapsed_ms = (Clock::system().monotonic_ns() - began_ns) / 1'000'000;
+    return std::move(report_);
+  }
+
+ private:
+  uint64_t done() const { return counts_.all.operations.load(); }
+  bool is_to_go_on() const {
+    return report_.passed() && !config_.deadline.expired() && (config_.operations == 0 || done() < config_.operations);
+  }
+
+  // Errors: internal, timeout.
+  Result<void> live_once(const LifePlan& plan) {
+    counts_.begin_life();
+    Process process([&](std::string* text) { return live(setting_, config_, plan, counts_, text); });
+    if (!process.started()) return fail(ErrorCode::internal, "no process can be made for a life");
+    const bool killed = watch(process, plan);
+    const int status = process.wait();
+    const std::string name = fmt::format("life {}{}{}", plan.number, counts_.warm.load() ? ", begun warm," : "",
+                                         after_killed_ ? " after a killed one" : "");
+    after_killed_ = status == -SIGKILL;
+    counts_.add_to(report_);
+    report_.violations = counts_.all.violations.load();
+    if (hung_) {
+      return fail(ErrorCode::timeout,
+                  fmt::format("{} of seed {} has done nothing for {} ms (step {})", name, config_.seed,
+                              config_.longest_silence_ms, static_cast<int>(counts_.step.load())));
+    }
+    if (killed && after_killed_) {
+      ++report_.lives.killed;
+    } else if (status != kLifeEnded && status != kLifeWasWrong) {
+      return fail(ErrorCode::internal,
+                  fmt::format("{} of seed {} ended with {}: {}", name, config_.seed, status, process.text()));
+    }
+    if (report_.passed()) return {};
+    report_.history.push_back(fmt::format("in {}:", name));
+    read_told(process.text(), report_);
+    return {};
+  }
+
+  // Until it ends; true when it was killed as planned.
+  bool watch(Process& process, const LifePlan& plan) {
+    std::pair<uint64_t, LifeStep> seen{UINT64_MAX, LifeStep::starts};
+    Deadline silence;
+    Deadline kill;
+    bool killed = false;
+    while (process.runs_on()) {
+      const LifeStep step = counts_.step.load();
+      if (const std::pair now{done(), step}; now != seen) {
+        seen = now;
+        silence = Deadline::in_ms(config_.longest_silence_ms);
+      }
+      if (silence.expired()) {
+        hung_ = true;
+        process.kill();
+      }
+      if (plan.killed_at && step >= *plan.killed_at && kill.is_never()) {
+        kill = Deadline::in_ns(plan.killed_after_us * 1'000);
+      }
+      // Who has seen something wrong is left to tell it.
+      if (kill.expired() && counts_.all.violations.load() == 0) {
+        killed = true;
+        process.kill();
+      }
+      if (!config_.progress || !next_progress_.expired()) continue;
+      config_.progress(done());
+      next_progress_ = Deadline::in_ms(kProgress_ms);
+    }
+    return killed;
+  }
+
+  StressSetting setting_;
+  const StressConfig& config_;
+  LivesCounts& counts_;
+  Random random_;
+  StressReport report_;
+  Deadline next_progress_ = Deadline::in_ms(kProgress_ms);
+  bool after_killed_ = false;
+  bool hung_ = false;
+};
+
+}  // namespace
+
+Result<StressReport> run_lives(const StressSetting& setting, const StressConfig& config) {
+  if (setting.backend) {
+    return fail(ErrorCode::invalid_argument,
+                fmt::format("setting {} keeps files of its own from life to life: no other backend goes with it",
+                            setting.name));
+  }
+  const SharedCounts counts;
+  if (counts.get() == nullptr) return fail(ErrorCode::io, "no memory can be shared with the lives");
+  const auto scratch = ScratchDirectory::make();
+  if (!scratch) return std::unexpected(scratch.error());
+  return Chain(setting, config, (*scratch)->path(), *counts.get()).run();
+}
+
+}  // namespace ragfs::stress

@@ -1,0 +1,355 @@
+// ragfs-stress: runs concurrent reads and writes through the cache while injecting faults, and checks every result.
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+#include <getopt.h>
+
+#include <algorithm>
+#include <charconv>
+#include <csignal>
+#include <filesystem>
+#include <fstream>
+#include <functional>
+#include <optional>
+#include <sstream>
+#include <utility>
+
+#include "ragfs/base/random.h"
+#include "ragfs/cli/console.h"
+#include "ragfs/cli/json_writer.h"
+#include "ragfs/cli/progress.h"
+#include "ragfs/config/factories.h"
+#include "ragfs/config/loader.h"
+#include "ragfs/fs/directory_view.h"
+#include "tools/stress/runner.h"
+#include "tools/stress/script_search.h"
+
+namespace ragfs::stress {
+namespace {
+
+using cli::Console;
+using cli::ExitCode;
+using cli::JsonWriter;
+using cli::Progress;
+
+constexpr std::string_view kUsage = R"(Usage: ragfs-stress [OPTIONS]
+
+Runs a consistency stress test against the cache. Uses a private namespace and does not modify existing files.
+
+  -c, --config FILE   configuration file for --provider and --mount
+  --setting NAME      built-in scenario; may be repeated (default: all)
+  --provider NAME     cache provider, or "configured" for the one in --config; may be repeated
+  --mount PATH        use a temporary directory in this mount as the backend (default: memory)
+  --threads N         1 to 32 (default: 8)
+  --minutes MINUTES   duration of each run
+  --operations N      operations in each run (default: 100000, or unlimited with --minutes)
+  --seed N            repeat the operations and faults of an earlier run
+  --script FILE       replay the script printed by a failed run; requires a build with RAGFS_TEST_HOOKS
+  --json              print the result as JSON
+  -h, --help          print this help
+
+Examples:
+  ragfs-stress --setting remote-like --seed 7
+  ragfs-stress --setting restarts --setting restarts-disk
+  ragfs-stress -c ragfs.yaml --provider redis --minutes 10 --json
+  ragfs-stress -c ragfs.yaml --mount /s3 --setting embedded --operations 5000
+
+Exit code 1 means that a result was wrong. The other exit codes are those of ragfs.
+)";
+
+constexpr std::string_view kCommand = "stress";
+constexpr double kMaxMinutes = 7 * 24 * 60;
+constexpr uint64_t kDefaultOperations = 100'000;
+constexpr int64_t kCloseTimeout_ms = 5'000;
+constexpr int64_t kSearch_ms = 60'000;
+constexpr int64_t kObjects_ms = 3'600'000;  // then an engine lets go what a run has left in it
+
+struct Options {
+  std::string config_file;
+  std::vector<std::string> settings;
+  std::vector<std::string> providers;
+  std::string mount;
+  uint32_t threads = 8;
+  double minutes = 0;
+  std::optional<uint64_t> operations;
+  std::optional<uint64_t> seed;
+  std::string script;
+  bool json = false;
+  bool help = false;
+};
+
+template <typename Number>
+bool parse_number(std::string_view text, Number& number) {
+  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
+  return error == std::errc() && end == text.data() + text.size();
+}
+
+// Returns the first error, but parses all arguments so that --json also applies to that error.
+// Uses getopt_long because CLI11 would multiply the compile time of this file.
+Result<void> parse_options(int argc, char** argv, Options& options) {
+  static constexpr option kOptions[] = {{"config", required_argument, nullptr, 'c'},
+                                        {"setting", required_argument, nullptr, 's'},
+                                        {"provider", required_argument, nullptr, 'p'},
+                                        {"mount", required_argument, nullptr, 'm'},
+                                        {"threads", required_argument, nullptr, 't'},
+                                        {"minutes", required_argument, nullptr, 'd'},
+                                        {"operations", required_argument, nullptr, 'n'},
+                                        {"seed", required_argument, nullptr, 'r'},
+                                        {"script", required_argument, nullptr, 'f'},
+                                        {"json", no_argument, nullptr, 'j'},
+                                        {"help", no_argument, nullptr, 'h'},
+                                        {}};
+  Result<void> result;
+  const auto reject = [&](const std::string& message) {
+    if (result) result = fail(ErrorCode::invalid_argument, message + "; see `ragfs-stress --help`");
+  };
+  for (;;) {
+    const char* const word = argv[optind];
+    const int key = ::getopt_long(argc, argv, "-:c:h", kOptions, nullptr);
+    if (key == -1) break;
+    bool valid = true;
+    switch (key) {
+      case 'c': options.config_file = optarg; break;
+      case 's': options.settings.emplace_back(optarg); break;
+      case 'p': options.providers.emplace_back(optarg); break;
+      case 'm': options.mount = optarg; break;
+      case 't': valid = parse_number(optarg, options.threads); break;
+      case 'd':
+        valid = parse_number(optarg, options.minutes) && options.minutes >= 0 && options.minutes <= kMaxMinutes;
+        break;
+      case 'n': valid = parse_number(optarg, options.operations.emplace()); break;
+      case 'r': valid = parse_number(optarg, options.seed.emplace()); break;
+      case 'f': options.script = optarg; break;
+      case 'j': options.json = true; break;
+      case 'h': options.help = true; break;
+      case ':': reject(fmt::format("{} requires a value", word)); break;
+      default: reject(fmt::format("unexpected argument \"{}\"", word));
+    }
+    if (!valid) reject(fmt::format("{}: invalid value \"{}\"", word, optarg));
+  }
+  if (optind < argc) reject(fmt::format("unexpected argument \"{}\"", argv[optind]));
+  if (!options.mount.empty() && options.config_file.empty()) reject("--mount requires --config");
+  return result;
+}
+
+// A setting over the engine of the configuration. Its namespace is the run's own: what is stored there is of no use to
+// anybody, and nobody else's objects are met.
+Result<StressSetting> setting_over_engine(const Options& options, const std::string& name, uint64_t seed) {
+  CacheConfig cache;
+  if (!options.config_file.empty()) {
+    Result<Config> config = load_config(options.config_file);
+    if (!config) return std::unexpected(std::move(config.error()));
+    cache = config->cache;
+  }
+  if (name != "configured") cache.provider = name;
+  Result<std::shared_ptr<CacheProvider>> engine = open_provider(cache);
+  if (!engine) return std::unexpected(std::move(engine.error()));
+  if (auto up = (*engine)->health(Deadline::in_ms(kCloseTimeout_ms)); !up) return std::unexpected(up.error());
+  StressSetting setting = setting_over(*std::move(engine));
+  setting.domain.name_space = fmt::format("stress-{:016x}", seed);
+  setting.domain.guard.operation_timeout_ms = cache.effective_operation_timeout_ms();
+  setting.domain.default_ttl_ms = kObjects_ms;
+  return setting;
+}
+
+// Each is made when its turn comes: an engine has threads, which no other run may meet.
+using MakeSetting = std::function<Result<StressSetting>()>;
+
+Result<std::vector<MakeSetting>> chosen_settings(const Options& options, uint64_t seed) {
+  std::vector<MakeSetting> chosen;
+  const auto add = [&](StressSetting setting) {
+    chosen.emplace_back([setting = std::move(setting)] { return setting; });
+  };
+  for (const std::string& name : options.settings) {
+    Result<StressSetting> found = find_setting(name);
+    if (!found) return std::unexpected(std::move(found.error()));
+    add(*std::move(found));
+  }
+  const std::vector<std::string> known = known_providers();
+  for (const std::string& name : options.providers) {
+    if (name != "configured" && std::ranges::find(known, name) == known.end()) {  // before anything runs
+      return fail(ErrorCode::invalid_argument,
+                  fmt::format("--provider '{}' is unknown; expected one of {}", name, fmt::join(known, ", ")));
+    }
+    chosen.emplace_back([&options, name, seed] { return setting_over_engine(options, name, seed); });
+  }
+  if (!chosen.empty()) return chosen;
+  if (!options.mount.empty()) {
+    add(find_setting("in-process-faulty").value());
+  } else {
+    for (const StressSetting& setting : standard_settings()) add(setting);
+  }
+  return chosen;
+}
+
+// A directory of the run's own in the storage of a mount. What is left there goes with the object.
+struct OwnPlace {
+  std::shared_ptr<FileSystem> backend;
+  std::shared_ptr<FileSystem> around;  // that the directory `name` is in; nullptr = none
+  std::string name;
+  std::string made;  // of the host, to be removed; "" = none
+  ~OwnPlace() {
+    std::error_code ignored;
+    if (backend) (void)backend->remove_all(Context(), PathView()).has_value();
+    if (around) (void)around->remove_all(Context(), *Path::parse(name)).has_value();
+    if (!made.empty()) std::filesystem::remove(made, ignored);
+  }
+};
+
+Result<std::shared_ptr<OwnPlace>> place_in_mount(const Options& options, const std::string& path, uint64_t seed) {
+  Result<Config> config = load_config(options.config_file);
+  if (!config) return std::unexpected(std::move(config.error()));
+  const auto found = std::ranges::find(config->mounts, path, &MountConfig::path);
+  if (found == config->mounts.end()) {
+    return fail(ErrorCode::invalid_argument, fmt::format("--mount '{}' is not mounted by the configuration", path));
+  }
+  MountConfig& mount = *found;
+  auto place = std::make_shared<OwnPlace>();
+  place->name = fmt::format("ragfs-bench-{:016x}", seed);
+  if (mount.type == "s3fs") {
+    mount.s3.prefix += (mount.s3.prefix.empty() ? "" : "/") + place->name;
+  } else if (mount.type == "localfs") {
+    mount.local_dir += "/" + place->name;
+    std::error_code error;
+    if (!std::filesystem::create_directory(mount.local_dir, error)) {
+      return fail(ErrorCode::io, fmt::format("{} cannot be made: {}", mount.local_dir, error.message()));
+    }
+    place->made = mount.local_dir;
+  }
+  auto opened = open_backend(mount, config->cache);
+  if (!opened) return std::unexpected(std::move(opened.error()));
+  const FileSystemTraits& traits = (*opened)->traits();
+  if (traits.control || traits.identity.empty()) {
+    return fail(ErrorCode::not_supported,
+                fmt::format("--mount: {} is of type {}, which is never cached", path, mount.type));
+  }
+  place->backend = *std::move(opened);
+  // What ends with this process is empty now, and this run's own.
+  if (mount.type != "sqlfs" || traits.process_local) return place;
+  place->around = std::exchange(place->backend, nullptr);
+  auto directory = DirectoryView::open(place->around, *Path::parse(place->name));
+  if (!directory) return std::unexpected(std::move(directory.error()));
+  place->backend = *std::move(directory);
+  return place;
+}
+
+void write_report(JsonWriter& json, const StressReport& report, const std::string& script) {
+  json.begin_object().field("setting", report.setting).field("seed", report.seed);
+  json.field("operations", report.operations).field("mutations", report.mutations).field("hits", report.hits);
+  json.field("provider_faults", report.provider_faults).field("landed_late", report.landed_late);
+  json.field("new_epochs", report.new_epochs).field("elapsed_ms", report.elapsed_ms);
+  if (report.lives.begun > 0) {
+    json.field("lives", report.lives.begun).field("killed", report.lives.killed).field("warm", report.lives.warm);
+    json.field("landed_from_before", report.lives.landed_from_before);
+  }
+  json.field("violations", report.violations);
+  if (!script.empty()) json.field("script", script);
+  json.key("history").begin_array();
+  for (const std::string& line : report.history) json.value(line);
+  json.end_array().end_object();
+}
+
+StressSetting over_place(StressSetting setting, const std::shared_ptr<OwnPlace>& place) {
+  return over_backend(std::move(setting), [place]() -> Result<std::shared_ptr<FileSystem>> {
+    if (auto emptied = place->backend->remove_all(Context(), PathView()); !emptied) {
+      return std::unexpected(emptied.error());
+    }
+    return place->backend;
+  });
+}
+
+// `place` may be nullptr: memory.
+Result<StressReport> run_one(Console& console, const MakeSetting& make, const std::shared_ptr<OwnPlace>& place,
+                             const Options& options, uint64_t seed) {
+  Result<StressSetting> made = make();
+  if (!made) return std::unexpected(std::move(made.error()));
+  const StressSetting setting = place ? over_place(*std::move(made), place) : *std::move(made);
+  StressConfig config;
+  config.seed = seed;
+  config.threads = options.threads;
+  config.operations = options.operations.value_or(options.minutes > 0 ? 0 : kDefaultOperations);
+  if (options.minutes > 0) config.deadline = Deadline::in_ms(static_cast<int64_t>(options.minutes * 60'000));
+  Progress progress(console, fmt::format("{}: operation", setting.name), config.operations);
+  uint64_t told = 0;
+  config.progress = [&](uint64_t done) {
+    progress.advance(done - told, 0);
+    told = done;
+  };
+  return run_stress(setting, config);
+}
+
+// A short script that goes wrong as the run did, where this build can tell scripts and one is found in time.
+std::string script_of(const StressReport& report) {
+  const auto search = search_outlines(report.outlines, report.seed, Deadline::in_ms(kSearch_ms));
+  return search ? search->text() : "";
+}
+
+ExitCode replay_script(Console& console, const std::string& file) {
+  std::ifstream in(file);
+  std::stringstream text;
+  text << in.rdbuf();
+  if (!in) return console.report(kCommand, Error{ErrorCode::not_found, fmt::format("{} cannot be read", file)});
+  const Result<Script> script = Script::parse(text.str());
+  if (!script) return console.report(kCommand, script.error());
+  const Result<SimulationReport> report = simulate(*script);
+  if (!report) return console.report(kCommand, report.error());
+  const std::string wrong = report->violation ? report->violation->text() : "";
+  if (console.json()) {
+    JsonWriter json;
+    json.begin_object().field("script", file).field("passed", wrong.empty()).field("violation", wrong).end_object();
+    console.line(json.text());
+  } else {
+    console.line(fmt::format("{}: {}", file, wrong.empty() ? "no answer was wrong" : wrong));
+  }
+  return wrong.empty() ? ExitCode::ok : ExitCode::negative;
+}
+
+ExitCode run_tool(Console& console, int argc, char** argv) {
+  Options options;
+  const Result<void> parsed = parse_options(argc, argv, options);
+  console.set_json(options.json);
+  if (!parsed) return console.report(kCommand, parsed.error());
+  if (options.help) {
+    console.out(kUsage);
+    return ExitCode::ok;
+  }
+  if (!options.script.empty()) return replay_script(console, options.script);
+  const uint64_t seed = options.seed.value_or(random_u64());
+  const auto settings = chosen_settings(options, seed);
+  if (!settings) return console.report(kCommand, settings.error());
+  std::shared_ptr<OwnPlace> place;
+  if (!options.mount.empty()) {
+    auto made = place_in_mount(options, options.mount, seed);
+    if (!made) return console.report(kCommand, made.error());
+    place = *std::move(made);
+  }
+  JsonWriter json;
+  json.begin_object().field("seed", seed).key("runs").begin_array();
+  ExitCode code = ExitCode::ok;
+  for (const MakeSetting& make : *settings) {
+    const Result<StressReport> report = run_one(console, make, place, options, seed);
+    if (!report) return console.report(kCommand, report.error());
+    if (!console.json()) console.line(report->text());
+    std::string script;
+    if (!report->passed()) {
+      code = ExitCode::negative;
+      script = script_of(*report);
+    }
+    if (console.json()) {
+      write_report(json, *report, script);
+    } else if (!script.empty()) {
+      console.line("As a script, for --script:\n" + script);
+    }
+  }
+  json.end_array().field("passed", code == ExitCode::ok).end_object();
+  if (console.json()) console.line(json.text());
+  return code;
+}
+
+}  // namespace
+}  // namespace ragfs::stress
+
+int main(int argc, char** argv) {
+  std::signal(SIGPIPE, SIG_IGN);
+  ragfs::cli::Console console(1, 2);
+  return static_cast<int>(console.finish(ragfs::stress::run_tool(console, argc, argv)));
+}
