@@ -4,6 +4,7 @@
 
 #include "openviking/provider_commands.h"
 #include "openviking/redis_commands.h"
+#include "ragfs/base/features.h"
 #include "ragfs/config/factories.h"
 #include "ragfs/config/loader.h"
 
@@ -22,11 +23,14 @@ Result<std::unique_ptr<Commands>> open_commands(std::string_view parameters_json
   if (!config) return std::unexpected(config.error());
   const CacheConfig& cache = config->cache;
   const int64_t timeout_ms = cache.operation_timeout_ms.value_or(kTimeout_ms);
-  if (cache.provider == "redis") {
-    auto client = open_redis_client(cache);
-    if (!client) return std::unexpected(std::move(client.error()));
-    return std::make_unique<RedisCommands>(std::move(*client), timeout_ms);
+  if constexpr (feature::kRedis.built) {
+    if (cache.provider == "redis") {
+      auto client = open_redis_client(cache);
+      if (!client) return std::unexpected(std::move(client.error()));
+      return std::make_unique<RedisCommands>(std::move(*client), timeout_ms);
+    }
   }
+
   auto provider = open_provider(cache);
   if (!provider) return std::unexpected(std::move(provider.error()));
   return std::make_unique<ProviderCommands>(std::move(*provider), timeout_ms);

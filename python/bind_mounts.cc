@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "python/bind.h"
+#include "ragfs/base/features.h"
 
 namespace ragfs::python {
 namespace {
@@ -242,7 +243,8 @@ py::object health(BoundClient& self) {
 
 py::list plugin_names() {
   py::list out;
-  for (const char* name : {"memfs", "kvfs", "queuefs", "sqlfs", "localfs", "serverinfofs", "s3fs"}) out.append(name);
+  for (const char* name : {"memfs", "kvfs", "queuefs", "sqlfs", "localfs", "serverinfofs"}) out.append(name);
+  if (feature::kS3.built) out.append("s3fs");
   return out;
 }
 
@@ -323,7 +325,15 @@ void bind_mounts(ClientClass& type) {
       },
       arg("path") = "/");
   type.def("close", [](BoundClient& self) { unlocked([&] { self.client->close(); }); });
-  bind_git(type);
+  if constexpr (feature::kGit.built) {
+    bind_git(type);
+  } else {
+    for (const char* name : {"git_commit", "git_restore", "git_show", "git_log", "git_diff_paths", "git_diff_text"}) {
+      type.def(name, [](BoundClient&, const py::kwargs&) {
+        throw_raised({"AGFSNotSupportedError", feature::kGit.missing_message()});
+      });
+    }
+  }
   bind_refused(type);
 }
 

@@ -10,10 +10,12 @@
 #include <new>
 #include <nlohmann/json.hpp>
 
+#include "python/lock_hash.h"
 #include "python/lock_names.h"
 #include "python/module_log.h"
 #include "python/plugins.h"
 #include "ragfs/backends/queue/queue_file_system.h"
+#include "ragfs/base/features.h"
 #include "ragfs/config/factories.h"
 #include "ragfs/encryption/encrypted_file_system.h"
 #include "ragfs/fs/names.h"
@@ -92,7 +94,9 @@ Client::Client(Options options, std::shared_ptr<redis::RedisClient> redis)
       generation_(fork_generation().load()) {
   SharedLocks* shared = nullptr;
   if (options_.locks_in_redis) {
-    lock_hash_ = std::make_unique<LockHash>(redis_, options_.config.cache.name_space, expire_ms(options_));
+    if constexpr (feature::kRedis.built) {  // otherwise parse_options() has failed
+      lock_hash_ = std::make_unique<LockHash>(redis_, options_.config.cache.name_space, expire_ms(options_));
+    }
     shared = lock_hash_.get();
   } else if (options_.locks_shared) {
     lock_files_ = std::make_unique<LockFiles>(table_, expire_ms(options_));
@@ -108,7 +112,7 @@ Client::~Client() {
     const std::unique_ptr<CacheLayer> last(cache_.load());
     return;
   }
-  (void)metrics_.release();
+  keep_for_ever(metrics_);
   // The threads that these wait for are in the parent alone; the child leaves them as they are.
   (void)locks_.release();
   (void)lock_files_.release();
@@ -125,9 +129,13 @@ Answer<std::unique_ptr<Client>> Client::open(Options options) {
   }
   std::shared_ptr<redis::RedisClient> redis;
   if (options.redis) {
-    auto opened = open_redis_client(*options.redis);
-    if (!opened) return not_built(opened.error().text());
-    redis = std::move(*opened);
+    if constexpr (feature::kRedis.built) {
+      auto opened = open_redis_client(*options.redis);
+      if (!opened) return not_built(opened.error().text());
+      redis = std::move(*opened);
+    } else {
+      return not_built(feature::kRedis.missing_message());
+    }
   }
   std::unique_ptr<Client> client(new Client(std::move(options), std::move(redis)));
   const Options& chosen = client->options_;
@@ -284,9 +292,12 @@ void Client::forget(const FileSystem* file_system) {
 }
 
 Result<std::shared_ptr<FileSystem>> Client::open_redis_queues(const nlohmann::json& parameters) const {
-  const Json name = parameters.value("service_name", Json(options_.config.cache.name_space));
-  if (!name.is_string()) return fail(ErrorCode::config, "service_name must be a string");
-  return std::make_shared<QueueFileSystem>(std::make_unique<redis::RedisQueueStore>(redis_, name.get<std::string>()));
+  if constexpr (feature::kRedis.built) {
+    const Json name = parameters.value("service_name", Json(options_.config.cache.name_space));
+    if (!name.is_string()) return fail(ErrorCode::config, "service_name must be a string");
+    return std::make_shared<QueueFileSystem>(std::make_unique<redis::RedisQueueStore>(redis_, name.get<std::string>()));
+  }
+  return feature::kRedis.missing();
 }
 
 namespace {

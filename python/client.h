@@ -20,10 +20,10 @@
 #include "python/answer.h"
 #include "python/lock_book.h"
 #include "python/lock_files.h"
-#include "python/lock_hash.h"
 #include "python/metrics_endpoint.h"
 #include "python/options.h"
 #include "ragfs/config/cache_layer.h"
+#include "ragfs/config/factories.h"
 #include "ragfs/config/instance.h"
 #include "ragfs/fs/agent_context.h"
 #include "ragfs/fs/file_system.h"
@@ -180,10 +180,11 @@ class Client {
   std::shared_ptr<MountTable> table_;
   std::shared_ptr<redis::RedisClient> redis_;  // nullptr = not configured
   std::unique_ptr<LockFiles> lock_files_;      // at most one of the two: locks that other processes see
-  std::unique_ptr<LockHash> lock_hash_;
+  std::unique_ptr<SharedLocks> lock_hash_;
   std::unique_ptr<LockBook> locks_;
-  std::atomic<CacheLayer*> cache_{nullptr};   // this client's own, since its first mount; with the cache off too
-  std::unique_ptr<MetricsEndpoint> metrics_;  // nullptr where it was not asked for
+  std::atomic<CacheLayer*> cache_{nullptr};  // this client's own, since its first mount; with the cache off too
+  // A shared_ptr does not reference the destructor, which is absent without RAGFS_WITH_SERVER.
+  std::shared_ptr<MetricsEndpoint> metrics_;  // nullptr where it was not asked for
   std::atomic<bool> cached_reads_{false};
   std::atomic<bool> closed_{false};
   const uint64_t generation_;  // of forks

@@ -3,6 +3,7 @@
 
 #include "python/client.h"
 #include "python/module_log.h"
+#include "ragfs/base/features.h"
 #include "ragfs/build_config.h"
 #include "ragfs/config/metrics_page.h"
 
@@ -36,15 +37,18 @@ std::string Client::metrics_page() const {
 Answer<void> Client::show_metrics() {
   const std::string& address = options_.config.python.metrics_listen;
   if (address.empty()) return {};
-  auto opened = MetricsEndpoint::open(address, [this] { return metrics_page(); });
-  if (opened) {
-    metrics_ = std::move(*opened);
-  } else if (opened.error().code == ErrorCode::config) {
-    return raise("RuntimeError", fmt::format("RAGFS_CONFIG: python.metrics_listen: {}", opened.error().message));
-  } else {
-    warn("no metrics from this process: " + opened.error().message);
+  if constexpr (feature::kServer.built) {
+    auto opened = MetricsEndpoint::open(address, [this] { return metrics_page(); });
+    if (opened) {
+      metrics_ = std::move(*opened);
+    } else if (opened.error().code == ErrorCode::config) {
+      return raise("RuntimeError", fmt::format("RAGFS_CONFIG: python.metrics_listen: {}", opened.error().message));
+    } else {
+      warn("no metrics from this process: " + opened.error().message);
+    }
+    return {};
   }
-  return {};
+  return raise("RuntimeError", feature::kServer.missing_message());
 }
 
 }  // namespace ragfs::python

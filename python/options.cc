@@ -14,6 +14,7 @@
 #include <utility>
 #include <vector>
 
+#include "ragfs/base/features.h"
 #include "ragfs/config/factories.h"
 #include "ragfs/config/loader.h"
 #include "ragfs/config/section_parser.h"
@@ -169,6 +170,7 @@ Answer<void> parse_pathlock(const Json& section, bool has_cache, Options& option
   std::string provider = "filesystem";
   if (!take(section, "provider", provider)) return bad_value("pathlock.provider must be a string");
   if (provider == "cache") {
+    if (!feature::kRedis.built) return bad_value("pathlock.provider cache: " + feature::kRedis.missing_message());
     if (!has_cache) return bad_value("top-level cache config is required for cache-backed PathLock");
     options.locks_in_redis = true;
   } else if (provider != "filesystem" && provider != "memory") {
@@ -247,6 +249,7 @@ Answer<void> parse_git(const Json& section, Options& options) {
     return raise("RuntimeError", "Invalid git config: a field has the wrong type");
   }
   if (backend != "local" && backend != "s3") return bad_value(fmt::format("unsupported git backend: {}", backend));
+  if (enabled && !feature::kGit.built) return bad_value("git.enabled: " + feature::kGit.missing_message());
   if (enabled && !section.contains(backend)) return bad_value(fmt::format("[git.{}] missing", backend));
   options.git_backend = backend;
   if (!enabled || backend != "local") return {};  // git_* then say that it is disabled

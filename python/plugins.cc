@@ -13,6 +13,7 @@
 #include "ragfs/backends/s3/s3_file_system.h"
 #include "ragfs/backends/serverinfo/server_info_file_system.h"
 #include "ragfs/backends/sql/sql_file_system.h"
+#include "ragfs/base/features.h"
 #include "ragfs/build_config.h"
 
 namespace ragfs::python {
@@ -62,6 +63,7 @@ Opened open_queue(const Json& parameters) {
   if (!busy) return std::unexpected(busy.error());
   config.busy_timeout_ms = *busy;
   if (backend == "cache") {
+    if (!feature::kRedis.built) return feature::kRedis.missing();
     return fail(ErrorCode::config, "queuefs backend=cache requires a configured CacheRuntime provider");
   }
   if (backend == "sqlite" || backend == "sqlite3") {
@@ -157,11 +159,14 @@ Opened open_s3(const Json& parameters, bool cached) {
   config.detect_content_type = given.flag("auto_detect_content_type", false);
   std::string markers = "empty";
   given.text("directory_marker_mode", markers);
-  const auto mode = s3::parse_marker_mode(markers);
-  if (!mode) return std::unexpected(mode.error());
-  config.markers = *mode;
-  config.confirm_writes = cached;  // a request for each write that only a cache has a use for
-  return shared(s3::S3FileSystem::open(config));
+  if constexpr (feature::kS3.built) {
+    const auto mode = s3::parse_marker_mode(markers);
+    if (!mode) return std::unexpected(mode.error());
+    config.markers = *mode;
+    config.confirm_writes = cached;  // a request for each write that only a cache has a use for
+    return shared(s3::S3FileSystem::open(config));
+  }
+  return feature::kS3.missing();
 }
 
 struct Plugin {

@@ -8,6 +8,7 @@
 #include <csignal>
 #include <functional>
 
+#include "ragfs/base/features.h"
 #include "ragfs/build_config.h"
 #include "ragfs/cli/commands.h"
 #include "ragfs/cli/documents.h"
@@ -267,7 +268,11 @@ class CommandLine {
     auto* serve = command(app_, "serve", "serve the tree over HTTP until SIGTERM or Ctrl-C",
                           "examples:\n  ragfs --root . serve\n  ragfs -c ragfs.yaml serve --address 127.0.0.1:0\n"
                           "docs/http.md has the API. Another address than loopback needs tokens and TLS.",
-                          [this] { return run_serve(session_, serve_); });
+                          [this] {
+                            if constexpr (feature::kServer.built) return run_serve(session_, serve_);
+                            return session_.console().report("serve", ErrorCode::not_supported,
+                                                             feature::kServer.missing_message());
+                          });
     serve->add_option("--address", serve_.address, "listen here instead of at server.address")->type_name("HOST:PORT");
     serve->add_option("--access-log", serve_.access_log, "a JSON line for each request; - for standard error")
         ->type_name("FILE");

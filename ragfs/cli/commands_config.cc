@@ -17,6 +17,9 @@ ExitCode run_config_check(Session& session, const std::string& file) {
   if (!config) return console.report("config check", config.error());
   // No command would start without it.
   if (const auto keys = open_keys(config->encryption); !keys) return console.report("config check", keys.error());
+  if (const auto available = check_provider_available(config->cache); config->cache.enabled && !available) {
+    return console.report("config check", available.error());
+  }
   if (console.json()) {
     JsonWriter json;
     json.begin_object().name("source", source).field("ok", true).key("warnings").begin_array();

@@ -128,7 +128,9 @@ std::string zsh_script() {
   return "#compdef ragfs\nautoload -U +X bashcompinit && bashcompinit\n"
          "mapfile() { shift; local name=\"$1\"; shift; local -a lines; lines=(\"${(@f)$(cat)}\"); "
          "[[ ${#lines} -eq 1 && -z \"$lines[1]\" ]] && lines=(); eval \"$name=(\\\"\\${lines[@]}\\\")\"; }\n" +
-         bash_script();
+         bash_script() +
+         // When autoloaded from $fpath, this script runs as the first completion request and must also answer it.
+         "if [[ ${funcstack[1]} == _ragfs ]]; then _bash_complete -F _ragfs; fi\n";
 }
 
 std::string fish_quoted(const std::string& text) {

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include "ragfs/base/features.h"
 #include "ragfs/build_config.h"
 #include "ragfs/cli/app.h"
 #include "ragfs/cli/command_support.h"
@@ -137,6 +138,10 @@ ExitCode run_complete_paths(Session& session, const std::string& prefix) {
 }
 
 ExitCode run_version(Session& session) {
+  std::vector<std::string> features;
+  for (const feature::Feature& one : feature::kAll) {
+    if (one.built) features.emplace_back(one.name);
+  }
   Console& console = session.console();
   if (console.json()) {
     JsonWriter json;
@@ -144,13 +149,17 @@ ExitCode run_version(Session& session) {
     json.key("backends").begin_array();
     for (const std::string& name : known_backends()) json.value(name);
     json.end_array().key("providers").begin_array();
-    for (const std::string& name : known_providers()) json.value(name);
+    for (const std::string& name : available_providers()) json.value(name);
+    json.end_array().key("features").begin_array();
+    for (const std::string& name : features) json.value(name);
     json.end_array().end_object();
     console.line(json.text());
     return ExitCode::ok;
   }
-  console.line(fmt::format("ragfs {}\nbackends   {}\nproviders  {}\ncompiler   {}", RAGFS_VERSION,
-                           fmt::join(known_backends(), ", "), fmt::join(known_providers(), ", "), __VERSION__));
+  if (features.empty()) features.emplace_back("none");
+  console.line(fmt::format("ragfs {}\nbackends   {}\nproviders  {}\nfeatures   {}\ncompiler   {}", RAGFS_VERSION,
+                           fmt::join(known_backends(), ", "), fmt::join(available_providers(), ", "),
+                           fmt::join(features, ", "), __VERSION__));
   return ExitCode::ok;
 }
 

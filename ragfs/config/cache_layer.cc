@@ -8,6 +8,7 @@
 
 #include "ragfs/backends/local/local_identity.h"
 #include "ragfs/backends/s3/s3_config.h"
+#include "ragfs/base/features.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
@@ -60,7 +61,9 @@ std::vector<uint64_t> identities_enclosing(std::string_view type, const std::str
                                            const std::string& local_dir) {
   std::vector<std::string> all;
   if (type == "localfs") all = identities_around(local_dir);
-  if (type == "s3fs") all = s3::identities_around(identity);
+  if constexpr (feature::kS3.built) {
+    if (type == "s3fs") all = s3::identities_around(identity);
+  }
   std::vector<uint64_t> enclosing;
   for (const std::string& around : all) enclosing.push_back(hash64(around));
   return enclosing;

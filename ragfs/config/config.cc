@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <string_view>
 
+#include "ragfs/base/features.h"
 #include "ragfs/base/path.h"
 #include "ragfs/providers/redis/redis_config.h"
 
@@ -21,6 +22,7 @@ class Validator {
   explicit Validator(const Config& config) : config_(config) {}
 
   Result<void> run() {
+    features();
     mounts();
     cache();
     redis();
@@ -36,6 +38,24 @@ class Validator {
  private:
   void wrong(const std::string& field, std::string_view what) {
     problems_.push_back(fmt::format("{}: {}", config_.place(field), what));
+  }
+
+  // Rejects settings that need a feature that this build lacks.
+  void features() {
+    const auto require = [&](const feature::Feature& needed, const std::string& field) {
+      if (!needed.built) wrong(field, needed.missing_message());
+    };
+    for (size_t i = 0; i < config_.mounts.size(); ++i) {
+      const MountConfig& mount = config_.mounts[i];
+      const std::string field = fmt::format("{}[{}]", kMounts, i);
+      if (mount.type == "s3fs") require(feature::kS3, field + ".type");
+      if (mount.sql.backend == "postgresql") require(feature::kPostgres, field + ".sql.backend");
+      if (mount.sql.backend == "mariadb") require(feature::kMariadb, field + ".sql.backend");
+      if (mount.queue.in_redis) require(feature::kRedis, field + ".queue.in_redis");
+    }
+    if (config_.cache.enabled && config_.cache.provider == "redis") require(feature::kRedis, kCache + "provider");
+    if (config_.server != ServerConfig()) require(feature::kServer, "server");
+    if (!config_.python.metrics_listen.empty()) require(feature::kServer, "python.metrics_listen");
   }
 
   void mounts() {

@@ -283,6 +283,8 @@ struct ServerConfig {
   int64_t stall_timeout_ms = 30'000;
   int64_t request_timeout_ms = 60'000;
   int64_t drain_timeout_ms = 15'000;
+
+  bool operator==(const ServerConfig&) const = default;
 };
 
 // What the Python module alone has.

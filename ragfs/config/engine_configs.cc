@@ -11,7 +11,7 @@
 namespace ragfs {
 namespace {
 
-// A file that belongs to the program: beside it, or where packages put such files; "" = it is not there.
+// Finds a plugin or host relative to this binary, in the build tree or the installation. Returns "" if it is absent.
 std::string own_file(const std::string& name) {
   std::error_code error;
   std::filesystem::path self = std::filesystem::read_symlink("/proc/self/exe", error);
@@ -22,10 +22,17 @@ std::string own_file(const std::string& name) {
     if (module.extension() == ".so") self = module;
   }
   const std::filesystem::path beside = self.parent_path();
-  for (const auto& place : {beside, beside / "..", beside / "../lib/ragfs", beside / "../lib"}) {
+  // In order: the build tree, the installed program, the installed library, the Python module in the build tree.
+  for (const auto& place : {beside, beside / RAGFS_PLUGIN_DIR_FROM_BINDIR, beside / "ragfs", beside / ".."}) {
     if (std::filesystem::exists(place / name, error)) return (place / name).lexically_normal();
   }
   return {};
+}
+
+std::unexpected<Error> missing_engine_file(std::string_view provider, std::string_view file,
+                                           std::string_view advice = "see the install layout in docs/building.md") {
+  return fail(ErrorCode::config,
+              fmt::format("cache provider \"{}\" is not in this build: {} was not found; {}", provider, file, advice));
 }
 
 Result<void> use_plugin(engine::EngineConfig& config, const std::string& isolation,
@@ -34,12 +41,12 @@ Result<void> use_plugin(engine::EngineConfig& config, const std::string& isolati
   config.plugin = own_file(file);
   const std::string host = own_file("ragfs-engine-host");
   config.in_process = isolation == "in_process";
-  if (config.plugin.empty() || (host.empty() && !config.in_process)) {
-    return fail(ErrorCode::config,
-                fmt::format("cache provider \"{}\" is not in this build: {} is not beside the program; docs/engines.md "
-                            "says how it is built",
-                            config.name, config.plugin.empty() ? file : "ragfs-engine-host"));
+  if (config.plugin.empty()) {
+    return missing_engine_file(config.name, file,
+                               fmt::format("rebuild with -D{}=ON (docs/engines.md)",
+                                           config.name == "mooncake" ? "RAGFS_WITH_MOONCAKE" : "RAGFS_WITH_YUANRONG"));
   }
+  if (host.empty() && !config.in_process) return missing_engine_file(config.name, "ragfs-engine-host");
   if (config.in_process && !environment.empty()) {
     return fail(ErrorCode::config, fmt::format("{}.environment: needs isolation: process", config.name));
   }
@@ -93,10 +100,7 @@ Result<engine::EngineConfig> mooncake_engine(const MooncakeSection& section) {
     }
   } else {
     const std::string host = own_file("mooncake_host.py");
-    if (host.empty()) {
-      return fail(ErrorCode::config,
-                  "cache provider \"mooncake\" is not in this build: mooncake_host.py is not beside the program");
-    }
+    if (host.empty()) return missing_engine_file(config.name, "mooncake_host.py");
     config.command = {"env", "--"};
     config.command.insert(config.command.end(), section.environment.begin(), section.environment.end());
     config.command.insert(config.command.end(), {mooncake_python(section.python, host), host});
@@ -116,6 +120,18 @@ Result<engine::EngineConfig> mooncake_engine(const MooncakeSection& section) {
   config.connect_timeout_ms = 20'000;
   config.assumed.may_resurrect = section.may_resurrect || !section.ssd_dir.empty();
   return config;
+}
+
+Result<void> check_engine_files(const CacheConfig& cache) {
+  if (cache.provider == "yuanrong") {  // yuanrong_engine() would create the log directory
+    engine::EngineConfig config;
+    config.name = cache.provider;
+    return use_plugin(config, cache.yuanrong.isolation, cache.yuanrong.environment);
+  }
+  if (cache.provider == "mooncake") {
+    if (const auto config = mooncake_engine(cache.mooncake); !config) return std::unexpected(config.error());
+  }
+  return {};
 }
 
 }  // namespace ragfs

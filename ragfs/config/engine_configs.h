@@ -21,4 +21,7 @@ struct YuanrongSecrets {
 Result<engine::EngineConfig> yuanrong_engine(const YuanrongSection& section, const YuanrongSecrets& secrets);
 Result<engine::EngineConfig> mooncake_engine(const MooncakeSection& section);
 
+// Checks that the plugin and host of `cache.provider` are installed, if it needs any. Errors: config.
+Result<void> check_engine_files(const CacheConfig& cache);
+
 }  // namespace ragfs

@@ -17,6 +17,7 @@
 #include "ragfs/backends/s3/s3_file_system.h"
 #include "ragfs/backends/serverinfo/server_info_file_system.h"
 #include "ragfs/backends/sql/sql_file_system.h"
+#include "ragfs/base/features.h"
 #include "ragfs/base/memory_limit.h"
 #include "ragfs/build_config.h"
 #include "ragfs/config/engine_configs.h"
@@ -66,12 +67,15 @@ Result<std::shared_ptr<FileSystem>> open_queuefs(const MountConfig& mount) {
 }
 
 Result<std::shared_ptr<FileSystem>> open_redis_queues(const QueueSection& queue, const CacheConfig& cache) {
-  auto client = open_redis_client(cache);
-  if (!client) return std::unexpected(client.error());
-  redis::RedisQueueStore::Times times;
-  times.visibility_timeout_secs = queue.visibility_timeout_sec;
-  return std::make_shared<QueueFileSystem>(
-      std::make_unique<redis::RedisQueueStore>(*std::move(client), cache.name_space, times));
+  if constexpr (feature::kRedis.built) {
+    auto client = open_redis_client(cache);
+    if (!client) return std::unexpected(client.error());
+    redis::RedisQueueStore::Times times;
+    times.visibility_timeout_secs = queue.visibility_timeout_sec;
+    return std::make_shared<QueueFileSystem>(
+        std::make_unique<redis::RedisQueueStore>(*std::move(client), cache.name_space, times));
+  }
+  return feature::kRedis.missing();
 }
 
 Result<std::shared_ptr<FileSystem>> open_serverinfofs(const MountConfig& /*mount*/) {
@@ -143,39 +147,42 @@ Result<std::string> secret(std::string_view field, const std::string& env, const
 }
 
 Result<std::shared_ptr<FileSystem>> open_s3fs(const MountConfig& mount) {
-  const S3Section& section = mount.s3;
-  auto secret_key = secret("s3.secret_access_key", section.secret_access_key_env, section.secret_access_key_file);
-  if (!secret_key) return std::unexpected(secret_key.error());
-  auto token = secret("s3.session_token", section.session_token_env, "");
-  if (!token) return std::unexpected(token.error());
-  auto markers = s3::parse_marker_mode(section.directory_marker_mode);
-  if (!markers) return std::unexpected(markers.error());
-  s3::S3Config config;
-  config.bucket = section.bucket;
-  config.region = section.region;
-  config.endpoint = section.endpoint;
-  config.disable_tls = section.disable_ssl;
-  config.use_path_style = section.use_path_style;
-  config.prefix = section.prefix;
-  config.ca_file = section.ca_file;
-  config.access_key_id = section.access_key_id;
-  config.secret_access_key = *std::move(secret_key);
-  config.session_token = *std::move(token);
-  config.profile = section.profile;
-  config.encoded_chars = section.normalize_encoding_chars;
-  config.markers = *markers;
-  config.batch_delete = !section.disable_batch_delete;
-  config.detect_content_type = section.auto_detect_content_type;
-  config.confirm_writes = section.confirm_writes && mount.cache;  // without a cache nobody needs it
-  config.connect_timeout_ms = section.connect_timeout_ms;
-  config.stall_timeout_ms = section.stall_timeout_ms;
-  config.attempts = section.attempts;
-  config.max_parallel = section.max_parallel;
-  config.max_calls = section.max_calls;
-  config.part_bytes = section.part_bytes;
-  auto opened = s3::S3FileSystem::open(config);
-  if (!opened) return std::unexpected(opened.error());
-  return std::shared_ptr<FileSystem>(std::move(*opened));
+  if constexpr (feature::kS3.built) {
+    const S3Section& section = mount.s3;
+    auto secret_key = secret("s3.secret_access_key", section.secret_access_key_env, section.secret_access_key_file);
+    if (!secret_key) return std::unexpected(secret_key.error());
+    auto token = secret("s3.session_token", section.session_token_env, "");
+    if (!token) return std::unexpected(token.error());
+    auto markers = s3::parse_marker_mode(section.directory_marker_mode);
+    if (!markers) return std::unexpected(markers.error());
+    s3::S3Config config;
+    config.bucket = section.bucket;
+    config.region = section.region;
+    config.endpoint = section.endpoint;
+    config.disable_tls = section.disable_ssl;
+    config.use_path_style = section.use_path_style;
+    config.prefix = section.prefix;
+    config.ca_file = section.ca_file;
+    config.access_key_id = section.access_key_id;
+    config.secret_access_key = *std::move(secret_key);
+    config.session_token = *std::move(token);
+    config.profile = section.profile;
+    config.encoded_chars = section.normalize_encoding_chars;
+    config.markers = *markers;
+    config.batch_delete = !section.disable_batch_delete;
+    config.detect_content_type = section.auto_detect_content_type;
+    config.confirm_writes = section.confirm_writes && mount.cache;  // without a cache nobody needs it
+    config.connect_timeout_ms = section.connect_timeout_ms;
+    config.stall_timeout_ms = section.stall_timeout_ms;
+    config.attempts = section.attempts;
+    config.max_parallel = section.max_parallel;
+    config.max_calls = section.max_calls;
+    config.part_bytes = section.part_bytes;
+    auto opened = s3::S3FileSystem::open(config);
+    if (!opened) return std::unexpected(opened.error());
+    return std::shared_ptr<FileSystem>(std::move(*opened));
+  }
+  return feature::kS3.missing();
 }
 
 Result<std::shared_ptr<FileSystem>> open_sqlfs(const MountConfig& mount) {
@@ -241,9 +248,12 @@ Result<redis::RedisConfig> redis_config(const CacheConfig& cache) {
 Result<std::shared_ptr<CacheProvider>> open_redis(const CacheConfig& cache, const std::shared_ptr<Log>& /*log*/) {
   auto config = redis_config(cache);
   if (!config) return std::unexpected(config.error());
-  auto created = redis::RedisProvider::create(*std::move(config));
-  if (!created) return std::unexpected(created.error());
-  return std::shared_ptr<CacheProvider>(std::move(*created));
+  if constexpr (feature::kRedis.built) {
+    auto created = redis::RedisProvider::create(*std::move(config));
+    if (!created) return std::unexpected(created.error());
+    return std::shared_ptr<CacheProvider>(std::move(*created));
+  }
+  return feature::kRedis.missing();
 }
 
 Result<std::shared_ptr<CacheProvider>> open_engine(Result<engine::EngineConfig> config,
@@ -275,10 +285,11 @@ Result<std::shared_ptr<CacheProvider>> open_disabled(const CacheConfig&, const s
 struct Backend {
   const char* name;
   Result<std::shared_ptr<FileSystem>> (*open)(const MountConfig&);
+  bool built = true;
 };
 constexpr Backend kBackends[] = {{"localfs", open_localfs},
                                  {"memfs", open_memfs},
-                                 {"s3fs", open_s3fs},
+                                 {"s3fs", open_s3fs, feature::kS3.built},
                                  {"sqlfs", open_sqlfs},
                                  {"kvfs", open_kvfs},
                                  {"queuefs", open_queuefs},
@@ -298,7 +309,9 @@ constexpr Provider kProviders[] = {{"embedded", open_embedded},
 
 std::vector<std::string> known_backends() {
   std::vector<std::string> names;
-  for (const Backend& backend : kBackends) names.emplace_back(backend.name);
+  for (const Backend& backend : kBackends) {
+    if (backend.built) names.emplace_back(backend.name);
+  }
   return names;
 }
 
@@ -306,6 +319,21 @@ std::vector<std::string> known_providers() {
   std::vector<std::string> names;
   for (const Provider& provider : kProviders) names.emplace_back(provider.name);
   return names;
+}
+
+std::vector<std::string> available_providers() {
+  std::vector<std::string> names = known_providers();
+  std::erase_if(names, [](const std::string& name) {
+    CacheConfig cache;
+    cache.provider = name;
+    return !check_provider_available(cache);
+  });
+  return names;
+}
+
+Result<void> check_provider_available(const CacheConfig& cache) {
+  if (cache.provider == "redis" && !feature::kRedis.built) return feature::kRedis.missing();
+  return check_engine_files(cache);
 }
 
 Result<std::shared_ptr<FileSystem>> open_backend(const MountConfig& mount, const CacheConfig& cache) {
@@ -318,13 +346,17 @@ Result<std::shared_ptr<FileSystem>> open_backend(const MountConfig& mount, const
 }
 
 std::vector<std::string> warnings_of(const FileSystem& backend) {
-  const auto* const store = dynamic_cast<const s3::S3FileSystem*>(&backend);
-  return store == nullptr ? std::vector<std::string>() : store->warnings();
+  if constexpr (feature::kS3.built) {
+    if (const auto* store = dynamic_cast<const s3::S3FileSystem*>(&backend)) return store->warnings();
+  }
+  return {};
 }
 
 const s3::S3Stats* s3_stats_of(const FileSystem& backend) {
-  const auto* const store = dynamic_cast<const s3::S3FileSystem*>(&backend);
-  return store == nullptr ? nullptr : &store->stats();
+  if constexpr (feature::kS3.built) {
+    if (const auto* store = dynamic_cast<const s3::S3FileSystem*>(&backend)) return &store->stats();
+  }
+  return nullptr;
 }
 
 Result<std::shared_ptr<CacheProvider>> open_provider(const CacheConfig& cache, std::shared_ptr<Log> log) {
@@ -332,13 +364,16 @@ Result<std::shared_ptr<CacheProvider>> open_provider(const CacheConfig& cache, s
     if (cache.provider == provider.name) return provider.open(cache, log);
   }
   return fail(ErrorCode::config, fmt::format("cache provider \"{}\" is not in this build; it has {}", cache.provider,
-                                             fmt::join(known_providers(), ", ")));
+                                             fmt::join(available_providers(), ", ")));
 }
 
 Result<std::unique_ptr<redis::RedisClient>> open_redis_client(const CacheConfig& cache) {
   auto config = redis_config(cache);
   if (!config) return std::unexpected(config.error());
-  return redis::RedisClient::create(*std::move(config));
+  if constexpr (feature::kRedis.built) {
+    return redis::RedisClient::create(*std::move(config));
+  }
+  return feature::kRedis.missing();
 }
 
 Result<std::shared_ptr<const KeyRing>> open_keys(const EncryptionConfig& encryption) {

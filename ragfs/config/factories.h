@@ -23,8 +23,14 @@ struct S3Stats;
 
 namespace ragfs {
 
+// The backend types in this build.
 std::vector<std::string> known_backends();
+// All valid provider names, including those that this build lacks.
 std::vector<std::string> known_providers();
+// The providers that are compiled in or whose plugin is installed.
+std::vector<std::string> available_providers();
+// Does not open the provider. Errors: config, naming the build option or the missing file.
+Result<void> check_provider_available(const CacheConfig& cache);
 
 // Errors: config, naming the kind, when it is unknown or not in this build; those of the backend itself, such as a
 // directory that does not exist. `cache` says where Redis is, for queues that are kept there.

@@ -4,9 +4,15 @@
 #include <utility>
 
 #include "ragfs/backends/sql/sql_file_system.h"
-#include "ragfs/sql/mariadb_connection.h"
-#include "ragfs/sql/postgres_connection.h"
+#include "ragfs/base/features.h"
 #include "ragfs/sql/sqlite_connection.h"
+
+#if RAGFS_WITH_MARIADB
+#include "ragfs/sql/mariadb_connection.h"
+#endif
+#if RAGFS_WITH_POSTGRES
+#include "ragfs/sql/postgres_connection.h"
+#endif
 
 namespace ragfs {
 namespace {
@@ -25,15 +31,23 @@ Result<std::unique_ptr<sql::Connection>> open_sqlite(const SqlConfig& config, De
   return std::unique_ptr<sql::Connection>(std::move(*opened));
 }
 
-sql::Pool::Open connector(const SqlConfig& config) {
+Result<sql::Pool::Open> connector(const SqlConfig& config) {
   if (config.database == Database::sqlite) {
     return [config](Deadline deadline) { return open_sqlite(config, deadline); };
   }
   sql::ServerAddress server = config.server;
   server.lock_timeout_ms = config.busy_timeout_ms;
-  const auto open =
-      config.database == Database::postgresql ? sql::PostgresConnection::open : sql::MariadbConnection::open;
-  return [server, open](Deadline deadline) { return open(server, deadline); };
+#if RAGFS_WITH_POSTGRES
+  if (config.database == Database::postgresql) {
+    return [server](Deadline deadline) { return sql::PostgresConnection::open(server, deadline); };
+  }
+#endif
+#if RAGFS_WITH_MARIADB
+  if (config.database == Database::mariadb) {
+    return [server](Deadline deadline) { return sql::MariadbConnection::open(server, deadline); };
+  }
+#endif
+  return (config.database == Database::postgresql ? feature::kPostgres : feature::kMariadb).missing();
 }
 
 const Dialect& dialect_of(Database database) {
@@ -62,13 +76,15 @@ Result<void> SqlConfig::validate() const {
 
 Result<std::unique_ptr<SqlFileSystem>> SqlFileSystem::open(const SqlConfig& config, const Clock& clock) {
   if (auto valid = config.validate(); !valid) return std::unexpected(std::move(valid.error()));
+  auto connect = connector(config);
+  if (!connect) return std::unexpected(std::move(connect.error()));
   const bool embedded = config.database == Database::sqlite;
   const bool in_memory = embedded && config.db_path == ":memory:";
   // SQLite has one writer at a time; and each connection to ":memory:" would have a database of its own.
   const int64_t connections = in_memory ? 1 : config.pool_size;
   const sql::PoolConfig pool{.connections = connections, .writers = embedded ? 1 : connections};
   const Dialect& dialect = dialect_of(config.database);
-  std::unique_ptr<SqlFileSystem> fs(new SqlFileSystem(config, clock, dialect, pool, connector(config)));
+  std::unique_ptr<SqlFileSystem> fs(new SqlFileSystem(config, clock, dialect, pool, *std::move(connect)));
   auto first = fs->pool_.take(Deadline::never(), true);
   if (!first) return std::unexpected(std::move(first.error()));
   auto identity = prepare(config, **first);

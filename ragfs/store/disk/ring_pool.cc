@@ -1,10 +1,13 @@
 #include "ragfs/store/disk/ring_pool.h"
 
-#include <liburing.h>
-
 #include <algorithm>
 #include <cerrno>
 #include <utility>
+
+#include "ragfs/build_config.h"
+
+#if RAGFS_WITH_URING
+#include <liburing.h>
 
 namespace ragfs {
 
@@ -108,3 +111,19 @@ size_t RingPool::reap() {
 }
 
 }  // namespace ragfs
+
+#else  // Behaves like a kernel without io_uring.
+
+namespace ragfs {
+
+struct RingPool::Ring {};
+RingPool::~RingPool() = default;
+std::unique_ptr<RingPool> RingPool::open(size_t) { return nullptr; }
+RingPool::Outcome RingPool::read(int, char*, unsigned, uint64_t, std::shared_ptr<PendingRead>, Deadline, ssize_t&) {
+  return Outcome::busy;
+}
+size_t RingPool::reap() { return 0; }
+
+}  // namespace ragfs
+
+#endif

@@ -29,7 +29,7 @@ class PendingRead {
 
 class RingPool {
  public:
-  // nullptr where the kernel has no io_uring for us.
+  // Returns nullptr if the kernel or this build (RAGFS_WITH_URING) lacks io_uring.
   static std::unique_ptr<RingPool> open(size_t rings);
   // Waits for what is under way, however long it takes: the kernel writes into its buffers.
   ~RingPool();
