@@ -1,0 +1,26 @@
+# Install rules (docs/building.md). Plugins are installed by engines/CMakeLists.txt.
+
+# Builds everything that `cmake --install` needs. The plugins are dependencies of their host.
+add_custom_target(ragfs_programs ALL)
+add_dependencies(ragfs_programs ragfs ragfs-engine-host ragfs_openviking)
+
+install(TARGETS ragfs ragfs_openviking)
+install(TARGETS ragfs-engine-host DESTINATION ${RAGFS_PLUGIN_DIR})
+install(FILES docs/ragfs.1 DESTINATION ${CMAKE_INSTALL_MANDIR}/man1)
+
+# The program finds its plugins by a relative path, so an installation can be moved.
+file(RELATIVE_PATH plugin_dir ${CMAKE_INSTALL_FULL_BINDIR} ${CMAKE_INSTALL_FULL_LIBDIR}/ragfs)
+target_compile_definitions(ragfs_config PRIVATE RAGFS_PLUGIN_DIR_FROM_BINDIR="${plugin_dir}")
+
+function(ragfs_install_completion shell folder name)
+  set(script ${PROJECT_BINARY_DIR}/generated/completion.${shell})
+  add_custom_command(OUTPUT ${script} COMMAND ragfs completion ${shell} > ${script} DEPENDS ragfs VERBATIM)
+  target_sources(ragfs_programs PRIVATE ${script})
+  install(FILES ${script} DESTINATION ${CMAKE_INSTALL_DATADIR}/${folder} RENAME ${name})
+endfunction()
+
+if(NOT CMAKE_CROSSCOMPILING OR CMAKE_CROSSCOMPILING_EMULATOR)
+  ragfs_install_completion(bash bash-completion/completions ragfs)
+  ragfs_install_completion(zsh zsh/site-functions _ragfs)
+  ragfs_install_completion(fish fish/vendor_completions.d ragfs.fish)
+endif()

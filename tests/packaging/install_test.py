@@ -1,0 +1,201 @@
+"""Installs RAGFS and uses the installation: the existing build, and a build without any optional feature."""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).resolve().parents[2]
+BUILD = ROOT / os.environ.get("RAGFS_BUILD_DIR", "build/debug")
+FEATURES = ["redis", "s3", "postgres", "mariadb", "uring", "server", "git"]
+MEMFS = {"path": "/", "type": "memfs"}
+
+# No provider name selects the example plugin. This wrapper ignores its options so that it can replace another plugin.
+PLUGIN_WRAPPER = """
+#include <dlfcn.h>
+#include "ragfs/engine/ragfs_engine_v1.h"
+extern "C" const ragfs_engine_v1* ragfs_engine_v1_get() {
+  static auto* example = decltype(&ragfs_engine_v1_get)(dlsym(dlopen(EXAMPLE, RTLD_NOW), "ragfs_engine_v1_get"))();
+  static auto table = *example;
+  table.create = [](const ragfs_engine_v1_option*, size_t, ragfs_engine_v1_handle** out, char* error, size_t size) {
+    return example->create(nullptr, 0, out, error, size);
+  };
+  return &table;
+}
+"""
+
+# Loads the library argv[1] as OpenViking does, then creates and pings a provider with the parameters argv[2].
+LIBRARY_CLIENT = """
+#include <dlfcn.h>
+#include <string.h>
+#include <stdlib.h>
+#include <stdio.h>
+#include "openviking/provider_api.h"
+using namespace ragfs::openviking;
+int main(int, char** argv) {
+  auto* api = ((const ProviderApi* (*)())dlsym(dlopen(argv[1], RTLD_NOW), "openviking_cache_provider_v1"))();
+  Host host{kAbiVersion, sizeof(Host), [](size_t size, size_t) { return (uint8_t*)malloc(size); },
+            [](uint8_t* data, size_t, size_t) { free(data); }};
+  void* provider = nullptr;
+  Buffer error{};
+  const bool failed = api->create(&host, {(uint8_t*)argv[2], strlen(argv[2])}, &provider, &error) ||
+                      api->ping(provider, &error) || api->close(provider, &error);
+  if (failed) fwrite(error.data, 1, error.size, stderr);
+  return failed;
+}
+"""
+
+
+def run(*command, code=0, stdin="", **env):
+    """Checks the exit code, and returns standard output followed by standard error."""
+    done = subprocess.run(command, input=stdin, env=os.environ | env, capture_output=True, text=True, check=False)
+    assert done.returncode == code, f"{command}\n{done.stdout[-4000:]}{done.stderr[-4000:]}"
+    return done.stdout + done.stderr
+
+
+class Installation:
+    """Installs `build` with DESTDIR and --prefix, then moves the prefix to another directory."""
+
+    def __init__(self, build, folder):
+        run("cmake", "--install", build, "--prefix", "/opt/ragfs", DESTDIR=folder / "stage")
+        self.folder = folder
+        self.prefix = (folder / "stage/opt/ragfs").rename(folder / "moved prefix")
+        self.program = self.prefix / "bin/ragfs"
+        [self.library] = self.prefix.rglob("libragfs_openviking.so")
+        self.plugins = self.library.parent / "ragfs"
+        sanitize = re.findall(r"^RAGFS_SANITIZE:\w+=(.+)", (build / "CMakeCache.txt").read_text(), re.M)
+        self.compiler = ["g++", "-I", ROOT, *(f"-fsanitize={names}" for names in sanitize), "-xc++", "-"]
+
+    def binaries(self):
+        return [self.program, self.library, self.plugins / "ragfs-engine-host", *self.plugins.glob("*.so")]
+
+    def config(self, mount=MEMFS, cache=None, **sections):
+        file = self.folder / "ragfs.yaml"
+        sections["storage"] = {"agfs": {"mounts": [mount], "cache": cache or {}}}
+        file.write_text("".join(f"{name}: {json.dumps(value)}\n" for name, value in sections.items()))
+        return file
+
+    def ping_library(self, parameters, code=0):
+        client = self.folder / "client"
+        run(*self.compiler, "-o", client, stdin=LIBRARY_CLIENT)
+        return run(client, self.library, json.dumps(parameters), code=code)
+
+    def check_plugin_host(self):
+        run(*self.compiler, "-shared", "-fPIC", f'-DEXAMPLE="{self.plugins}/libragfs_engine_example.so"',
+            "-o", self.plugins / "libragfs_engine_yuanrong.so", stdin=PLUGIN_WRAPPER)
+        cache = {"provider": "yuanrong", "operation_timeout_ms": 10_000}
+        report = run(self.program, "-c", self.config(cache=cache), "doctor")
+        assert "stored and read back" in report and "example 1.0" in report
+        self.ping_library(cache)
+        # Neither may fall back to a host elsewhere.
+        (self.plugins / "ragfs-engine-host").unlink()
+        assert "ragfs-engine-host" in run(self.program, "-c", self.config(cache=cache), "doctor", code=3)
+        assert "ragfs-engine-host" in self.ping_library(cache, code=1)
+
+
+def test_installed_build_works(tmp_path):
+    installed = Installation(BUILD, tmp_path)
+    files = {str(path.relative_to(installed.prefix)) for path in installed.prefix.rglob("*")
+             if path.is_file() and not path.is_relative_to(installed.plugins)}
+    completions = {"bash": "share/bash-completion/completions/ragfs", "zsh": "share/zsh/site-functions/_ragfs",
+                   "fish": "share/fish/vendor_completions.d/ragfs.fish"}
+    assert files == {"bin/ragfs", str(installed.library.relative_to(installed.prefix)), "share/man/man1/ragfs.1",
+                     *completions.values()}
+    optional = {"libragfs_engine_mooncake.so", "libragfs_engine_yuanrong.so", "yuanrong"}
+    assert set(os.listdir(installed.plugins)) - optional == {"ragfs-engine-host", "libragfs_engine_example.so",
+                                                             "mooncake_host.py"}
+    for shell, file in completions.items():
+        assert (installed.prefix / file).read_text() == run(installed.program, "completion", shell)
+    for binary in installed.binaries():
+        libraries = run("ldd", binary).replace(str(installed.prefix), "")
+        for forbidden in ("not found", str(BUILD), "build/venv"):
+            assert forbidden not in libraries, binary
+    assert not re.search("ragfs::stress::|ScriptedProvider", run("nm", "-C", installed.program))
+    assert run(installed.program, "version") == run(BUILD / "ragfs", "version")
+    assert "hello" in run(installed.program, "-c", installed.config(), "shell", stdin="write /a hello\ncat /a\n")
+    installed.check_plugin_host()
+
+
+def check_minimal_program(installed):
+    version = json.loads(run(installed.program, "version", "--json"))
+    assert version["features"] == []
+    assert version["backends"] == ["localfs", "memfs", "sqlfs", "kvfs", "queuefs", "serverinfofs"]
+    assert version["providers"] == ["embedded", "mooncake", "disabled"]
+    assert not re.search(r"\b(redis|s3|s3fs|postgres|mariadb|uring|server|git)\b", run(installed.program, "version"))
+
+    def sql(backend):
+        return {"path": "/", "type": "sqlfs", "sql": {"backend": backend, "database": "d", "user": "u"}}
+
+    for option, settings in [
+        ("REDIS", {"cache": {"provider": "redis", "failure_mode": "bypass"}}),
+        ("REDIS", {"mount": {"path": "/", "type": "queuefs", "queue": {"in_redis": True}}}),
+        ("S3", {"mount": {"path": "/", "type": "s3fs", "s3": {"bucket": "b"}}}),
+        ("POSTGRES", {"mount": sql("postgresql")}),
+        ("MARIADB", {"mount": sql("mariadb")}),
+        ("SERVER", {"server": {"address": "127.0.0.1:0"}}),
+        ("SERVER", {"python": {"metrics_listen": "127.0.0.1:0"}}),
+        ("YUANRONG", {"cache": {"provider": "yuanrong"}}),
+        ("MOONCAKE", {"cache": {"provider": "mooncake", "mooncake": {"client": "library"}}}),
+    ]:
+        for command in (["config", "check"], ["doctor"], ["ls"]):
+            assert f"RAGFS_WITH_{option}" in run(installed.program, "-c", installed.config(**settings), *command, code=3)
+    assert "RAGFS_WITH_SERVER" in run(installed.program, "-c", installed.config(), "serve", code=9)
+    assert "RAGFS_WITH_REDIS" in installed.ping_library({"provider": "redis"}, code=1)
+
+    # SQLite works, and a second process reads from the cache disk without io_uring.
+    disk = {"directories": [str(installed.folder / "disk")], "admission": "on_put", "min_free_bytes": 0}
+    config = installed.config({"path": "/", "type": "sqlfs", "sql": {"db_path": "files.db"}},
+                              {"embedded": {"disk": disk}, "operation_timeout_ms": 10_000})
+    run(installed.program, "-c", config, "shell", stdin="write /a hello\ncat /a\n")
+    assert run(installed.program, "-c", config, "cat", "/a") == "hello"
+
+
+def check_minimal_module(installed, site):
+    def python(statement="", code=1, ragfs_config="", **sections):
+        script = ("import ragfs_python\n"
+                  f"client = ragfs_python.RAGFSBindingClient(config={dict(sections, service_name='test')})\n{statement}")
+        return run(sys.executable, "-c", script, code=code, PYTHONPATH=site, RAGFS_CONFIG=ragfs_config)
+
+    python("client.mount('memfs', '/m', {}); client.write('/m/a', b'x'); assert client.read('/m/a') == b'x'", code=0,
+           cache={"enabled": True, "provider": "embedded"})
+    assert "s3fs" not in python("print(client.get_capabilities())", code=0)
+    for option, backend, parameters in [("S3", "s3fs", {"bucket": "b"}), ("REDIS", "queuefs", {"backend": "cache"}),
+                                        ("POSTGRES", "sqlfs", {"backend": "postgresql", "database": "d"}),
+                                        ("MARIADB", "sqlfs", {"backend": "mysql", "database": "d"})]:
+        assert f"RAGFS_WITH_{option}" in python(f"client.mount('{backend}', '/m', {parameters})")
+    assert "RAGFS_WITH_REDIS" in python(cache={"enabled": True, "provider": "redis"})
+    assert "RAGFS_WITH_REDIS" in python(cache={"runtime_enabled": True}, pathlock={"provider": "cache"})
+    assert "RAGFS_WITH_SERVER" in python(ragfs_config=installed.config(python={"metrics_listen": "127.0.0.1:0"}))
+    assert "RAGFS_WITH_GIT" in python(git={"enabled": True, "local": {"base_dir": str(installed.folder)}})
+    for method in re.findall(r"def (git_\w+)", (ROOT / "python/stubs/ragfs_python-stubs/__init__.pyi").read_text()):
+        assert "RAGFS_WITH_GIT" in python(f"client.{method}(account='a')")
+
+
+@pytest.mark.integration
+@pytest.mark.serial
+def test_build_without_optional_features(tmp_path):
+    build, site = tmp_path / "build", tmp_path / "site"
+    run("cmake", "-G", "Ninja", "-S", ROOT, "-B", build, "-DCMAKE_BUILD_TYPE=None", "-DCMAKE_CXX_FLAGS=-O0",
+        "-DRAGFS_DEVELOPER=ON", "-DCMAKE_INSTALL_LIBDIR=lib/multiarch", f"-DPython_EXECUTABLE={sys.executable}",
+        *(f"-DRAGFS_WITH_{name.upper()}=OFF" for name in [*FEATURES, "yuanrong"]))
+    jobs = str(len(os.sched_getaffinity(0)))
+    run("ninja", "-C", build, "-j", jobs, "ragfs_programs")
+    installed = Installation(build, tmp_path)
+    run("ninja", "-C", build, "-j", jobs, "ragfs_python")
+    run("cmake", "--install", build, "--prefix", site, "--component", "python")
+    # The optional libraries are installed on this machine, so check that their headers were not used.
+    headers = run("ninja", "-C", build, "-t", "deps")
+    assert not re.findall(r"/(?:boost/|curl/|pugixml|libpq|mysql\.h|liburing|git2)\S*", headers)
+    shutil.rmtree(build)
+
+    [module] = site.iterdir()
+    for binary in [*installed.binaries(), module]:
+        assert not re.findall("lib(?:curl|pugixml|pq|mariadb|uring|git2|boost)|not found", run("ldd", binary)), binary
+    check_minimal_program(installed)
+    check_minimal_module(installed, site)
+    installed.check_plugin_host()
