@@ -12,6 +12,9 @@ if(PROJECT_IS_TOP_LEVEL AND NOT CMAKE_BUILD_TYPE)
   set(CMAKE_BUILD_TYPE Release CACHE STRING "Build type" FORCE)
 endif()
 
+include(GNUInstallDirs)
+set(RAGFS_PLUGIN_DIR ${CMAKE_INSTALL_LIBDIR}/ragfs)
+
 include(cmake/CompilerFlags.cmake)
 include(cmake/Dependencies.cmake)
 include(cmake/Targets.cmake)
@@ -19,7 +22,9 @@ include(cmake/Targets.cmake)
 # A folder depends only on those before it (docs/design.md section 2; tests/tidy checks the #includes).
 ragfs_library(base ragfs/base PROFILE hot DEPS PkgConfig::FMT PkgConfig::XXHASH Threads::Threads)
 ragfs_library(fs ragfs/fs PROFILE hot DEPS ragfs_base PkgConfig::RE2 PkgConfig::OPENSSL)
-ragfs_library(sql ragfs/sql DEPS ragfs_base PkgConfig::SQLITE PkgConfig::POSTGRES PkgConfig::MARIADB)
+ragfs_library(sql ragfs/sql DEPS ragfs_base PkgConfig::SQLITE)
+ragfs_only_with(POSTGRES ragfs_sql SOURCES ragfs/sql/postgres_connection.cc DEPS PkgConfig::POSTGRES)
+ragfs_only_with(MARIADB ragfs_sql SOURCES ragfs/sql/mariadb_connection.cc DEPS PkgConfig::MARIADB)
 ragfs_library(encryption ragfs/encryption DEPS ragfs_fs)
 
 ragfs_library(backends_local ragfs/backends/local PROFILE hot DEPS ragfs_fs)
@@ -27,7 +32,7 @@ ragfs_library(backends_mem ragfs/backends/mem PROFILE hot DEPS ragfs_fs)
 ragfs_library(backends_kv ragfs/backends/kv DEPS ragfs_fs)
 ragfs_library(backends_sql ragfs/backends/sql DEPS ragfs_fs ragfs_sql)
 ragfs_library(backends_queue ragfs/backends/queue DEPS ragfs_fs ragfs_sql PkgConfig::JSON)
-ragfs_library(backends_s3 ragfs/backends/s3 DEPS ragfs_fs PkgConfig::S3)
+ragfs_library(backends_s3 ragfs/backends/s3 PART S3 DEPS ragfs_fs PkgConfig::S3)
 ragfs_library(backends_serverinfo ragfs/backends/serverinfo PROFILE cold DEPS ragfs_fs)
 
 ragfs_library(cache ragfs/cache PROFILE hot DEPS ragfs_fs)
@@ -35,7 +40,8 @@ ragfs_library(cache_lives ragfs/cache/lives PROFILE cold DEPS ragfs_cache)
 
 ragfs_library(store_directory ragfs/store/directory DEPS ragfs_base)
 ragfs_library(store ragfs/store/memory PROFILE hot DEPS ragfs_store_directory)
-ragfs_library(store_disk ragfs/store/disk DEPS ragfs_store_directory PkgConfig::URING)
+ragfs_library(store_disk ragfs/store/disk DEPS ragfs_store_directory)
+ragfs_only_with(URING ragfs_store_disk DEPS PkgConfig::URING)
 ragfs_library(store_node ragfs/store/node PROFILE hot DEPS ragfs_store ragfs_store_disk)
 
 ragfs_library(engine ragfs/engine DEPS ragfs_base PkgConfig::ZLIB ${CMAKE_DL_LIBS})
@@ -43,18 +49,20 @@ ragfs_library(providers_embedded ragfs/providers/embedded PROFILE hot DEPS ragfs
 ragfs_library(providers_disabled ragfs/providers/disabled DEPS ragfs_cache)
 ragfs_library(providers_scripted ragfs/providers/scripted DEPS ragfs_cache)
 ragfs_library(providers_engine ragfs/providers/engine DEPS ragfs_cache ragfs_engine)
-ragfs_library(providers_redis ragfs/providers/redis DEPS ragfs_cache)
-ragfs_library(redis_queues ragfs/providers/redis/queues DEPS ragfs_providers_redis ragfs_backends_queue)
+ragfs_library(providers_redis ragfs/providers/redis PART REDIS DEPS ragfs_cache)
+ragfs_library(redis_queues ragfs/providers/redis/queues PART REDIS DEPS ragfs_providers_redis ragfs_backends_queue)
 
 ragfs_library(config ragfs/config PROFILE cold
               DEPS ragfs_cache_lives ragfs_encryption ragfs_backends_local ragfs_backends_mem ragfs_backends_s3
                    ragfs_backends_kv ragfs_backends_sql ragfs_backends_queue ragfs_backends_serverinfo
                    ragfs_providers_embedded ragfs_providers_disabled ragfs_providers_engine ragfs_redis_queues
                    PkgConfig::YAML PkgConfig::JSON)
-ragfs_library(stress ragfs/cli/stress PROFILE hot DEPS ragfs_cache_lives ragfs_backends_local ragfs_backends_mem
-              ragfs_backends_sql ragfs_providers_embedded ragfs_providers_scripted)
-ragfs_library(server ragfs/server DEPS ragfs_config ragfs_asio)
-ragfs_library(cli ragfs/cli PROFILE cold DEPS ragfs_server ragfs_config ragfs_stress PkgConfig::CLI11)
+if(NOT RAGFS_HAVE_REDIS)
+  target_sources(ragfs_config PRIVATE ragfs/providers/redis/redis_config.cc)  # every build parses the redis section
+endif()
+ragfs_library(server ragfs/server PART SERVER DEPS ragfs_config ragfs_asio)
+ragfs_library(cli ragfs/cli PROFILE cold DEPS ragfs_config PkgConfig::CLI11)
+ragfs_only_with(SERVER ragfs_cli SOURCES ragfs/cli/serve.cc DEPS ragfs_server)
 
 add_executable(ragfs ragfs/cli/main.cc)
 target_link_libraries(ragfs PRIVATE ragfs_cli)
@@ -63,9 +71,16 @@ target_link_libraries(ragfs PRIVATE ragfs_cli)
 add_executable(ragfs-engine-host ragfs/engine/main.cc)
 target_link_libraries(ragfs-engine-host PRIVATE ragfs_engine)
 
+ragfs_library(stress tools/stress PROFILE hot DEPS ragfs_cache_lives ragfs_backends_local ragfs_backends_mem
+              ragfs_backends_sql ragfs_providers_embedded ragfs_providers_scripted)
+add_executable(ragfs-stress EXCLUDE_FROM_ALL tools/stress/main.cc)
+target_link_libraries(ragfs-stress PRIVATE ragfs_stress ragfs_cli)
+ragfs_use_profile(ragfs-stress cold)
+
 add_subdirectory(engines)
 add_subdirectory(openviking)
 add_subdirectory(python)
+include(cmake/Install.cmake)
 if(RAGFS_BUILD_TESTS OR RAGFS_BUILD_BENCH)
   add_subdirectory(tests/support)
 endif()

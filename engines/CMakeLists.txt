@@ -7,9 +7,11 @@ function(ragfs_engine_plugin name)
 endfunction()
 
 ragfs_engine_plugin(example example/example_engine.cc)
+install(TARGETS ragfs_engine_example DESTINATION ${RAGFS_PLUGIN_DIR})
 
 # Mooncake: the host on the client of its wheel, beside the program.
 configure_file(mooncake_host.py ${PROJECT_BINARY_DIR}/mooncake_host.py COPYONLY)
+install(FILES mooncake_host.py DESTINATION ${RAGFS_PLUGIN_DIR})
 
 # openYuanrong DataSystem: over the SDK in its wheel (tests/requirements.txt), where there is one. YUANRONG_HOME names
 # another place that has include/ and lib/.
@@ -28,10 +30,16 @@ if(YUANRONG_HOME AND RAGFS_WITH_YUANRONG AND NOT RAGFS_SANITIZE STREQUAL "thread
   add_library(yuanrong_sdk INTERFACE)
   target_include_directories(yuanrong_sdk SYSTEM INTERFACE ${YUANRONG_HOME}/include)
   # RPATH, not RUNPATH: the SDK's libraries find each other by it too.
-  target_link_options(yuanrong_sdk INTERFACE -L${YUANRONG_HOME}/lib -Wl,-rpath-link,${YUANRONG_HOME}/lib
-                      -Wl,--disable-new-dtags,-rpath,${YUANRONG_HOME}/lib)
-  target_link_libraries(yuanrong_sdk INTERFACE datasystem)
+  target_link_options(yuanrong_sdk INTERFACE -Wl,--disable-new-dtags)
+  target_link_libraries(yuanrong_sdk INTERFACE ${YUANRONG_HOME}/lib/libdatasystem.so)
   target_link_libraries(ragfs_engine_yuanrong PRIVATE yuanrong_sdk)
+  # The installation gets a copy of the SDK, because the original may be deleted with the build tree.
+  # Both use one RPATH: CMake would pad a separate build RPATH with an empty entry, which means the working directory.
+  file(CREATE_LINK ${YUANRONG_HOME} ${PROJECT_BINARY_DIR}/yuanrong SYMBOLIC)
+  set_target_properties(ragfs_engine_yuanrong PROPERTIES INSTALL_RPATH $ORIGIN/yuanrong/lib BUILD_WITH_INSTALL_RPATH ON)
+  install(TARGETS ragfs_engine_yuanrong DESTINATION ${RAGFS_PLUGIN_DIR})
+  install(DIRECTORY ${YUANRONG_HOME}/lib DESTINATION ${RAGFS_PLUGIN_DIR}/yuanrong)
+  install(FILES ${YUANRONG_HOME}/VERSION DESTINATION ${RAGFS_PLUGIN_DIR}/yuanrong)
 endif()
 
 # Mooncake over a libmooncake_store of the user's own build, whose C interface the wheel does not have.
@@ -45,7 +53,9 @@ if(RAGFS_WITH_MOONCAKE)
                $ENV{MOONCAKE_BUILD_DIR}/mooncake-store/src)
   ragfs_engine_plugin(mooncake mooncake/mooncake_engine.cc)
   target_include_directories(ragfs_engine_mooncake SYSTEM PRIVATE ${mooncake_include})
-  get_filename_component(mooncake_folder ${mooncake_library} DIRECTORY)
   target_link_libraries(ragfs_engine_mooncake PRIVATE ${mooncake_library})
-  target_link_options(ragfs_engine_mooncake PRIVATE -Wl,--no-undefined,--disable-new-dtags,-rpath,${mooncake_folder})
+  target_link_options(ragfs_engine_mooncake PRIVATE -Wl,--no-undefined,--disable-new-dtags)
+  get_filename_component(mooncake_folder ${mooncake_library} DIRECTORY)
+  set_target_properties(ragfs_engine_mooncake PROPERTIES INSTALL_RPATH ${mooncake_folder} BUILD_WITH_INSTALL_RPATH ON)
+  install(TARGETS ragfs_engine_mooncake DESTINATION ${RAGFS_PLUGIN_DIR})
 endif()

@@ -1,6 +1,7 @@
 # The cache that an unmodified OpenViking loads (docs/openviking.md): one library with one symbol.
 add_library(ragfs_openviking_core STATIC list_value.cc open_commands.cc provider_commands.cc redis_commands.cc)
 target_link_libraries(ragfs_openviking_core PUBLIC ragfs_config)
+ragfs_only_with(REDIS ragfs_openviking_core SOURCES redis_commands.cc)
 ragfs_use_profile(ragfs_openviking_core warm)
 
 add_library(ragfs_openviking SHARED library.cc)

@@ -142,12 +142,14 @@ def check_minimal_program(installed):
         ("YUANRONG", {"cache": {"provider": "yuanrong"}}),
         ("MOONCAKE", {"cache": {"provider": "mooncake", "mooncake": {"client": "library"}}}),
     ]:
+        config = installed.config(**settings)
         for command in (["config", "check"], ["doctor"], ["ls"]):
-            assert f"RAGFS_WITH_{option}" in run(installed.program, "-c", installed.config(**settings), *command, code=3)
+            assert f"RAGFS_WITH_{option}" in run(installed.program, "-c", config, *command, code=3)
     assert "RAGFS_WITH_SERVER" in run(installed.program, "-c", installed.config(), "serve", code=9)
     assert "RAGFS_WITH_REDIS" in installed.ping_library({"provider": "redis"}, code=1)
 
     # SQLite works, and a second process reads from the cache disk without io_uring.
+    (installed.folder / "disk").mkdir()
     disk = {"directories": [str(installed.folder / "disk")], "admission": "on_put", "min_free_bytes": 0}
     config = installed.config({"path": "/", "type": "sqlfs", "sql": {"db_path": "files.db"}},
                               {"embedded": {"disk": disk}, "operation_timeout_ms": 10_000})
@@ -157,8 +159,8 @@ def check_minimal_program(installed):
 
 def check_minimal_module(installed, site):
     def python(statement="", code=1, ragfs_config="", **sections):
-        script = ("import ragfs_python\n"
-                  f"client = ragfs_python.RAGFSBindingClient(config={dict(sections, service_name='test')})\n{statement}")
+        config = dict(sections, service_name="test")
+        script = f"import ragfs_python\nclient = ragfs_python.RAGFSBindingClient(config={config})\n{statement}"
         return run(sys.executable, "-c", script, code=code, PYTHONPATH=site, RAGFS_CONFIG=ragfs_config)
 
     python("client.mount('memfs', '/m', {}); client.write('/m/a', b'x'); assert client.read('/m/a') == b'x'", code=0,
