@@ -37,7 +37,7 @@ PyObject* hit_of(PyObject* self, PyObject* path) noexcept try {
   return nullptr;
 }
 
-PyObject* read(PyObject* self, PyObject* const* arguments, Py_ssize_t count, PyObject* names) noexcept {
+PyObject* direct_read(PyObject* self, PyObject* const* arguments, Py_ssize_t count, PyObject* names) noexcept {
   if (count == 1 && names == nullptr && PyUnicode_CheckExact(arguments[0])) {
     if (PyObject* const hit = hit_of(self, arguments[0])) return hit;
   }
@@ -50,7 +50,7 @@ PyObject* read(PyObject* self, PyObject* const* arguments, Py_ssize_t count, PyO
 
 PyMethodDef method(const char* name, const char* signature) {
   // CPython keeps both signatures in one field and tells them apart by the flags.
-  const auto function = reinterpret_cast<PyCFunction>(reinterpret_cast<void (*)()>(read));
+  const auto function = reinterpret_cast<PyCFunction>(reinterpret_cast<void (*)()>(direct_read));
   return {name, function, METH_FASTCALL | METH_KEYWORDS, signature};
 }
 

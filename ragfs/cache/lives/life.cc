@@ -425,7 +425,7 @@ Result<void> Life::wait_until_joined(Deadline deadline) {
 
 namespace {
 
-std::unexpected<Error> held_by(std::string_view holder) {
+std::unexpected<Error> writer_conflict(std::string_view holder) {
   return fail(ErrorCode::read_only, fmt::format("{} holds these files with a cache of its own: use its server, or set "
                                                 "`storage.agfs.cache.shared: true` in both",
                                                 holder));
@@ -469,7 +469,7 @@ Result<LockKind> Life::hold(const LockedTree& tree, LockKind wish) {
     holder = got.error().message;
   }
   if (domain_ == nullptr && rule_enabled(Rule::kLocksFirst)) refused_.store(true);
-  return held_by(holder);
+  return writer_conflict(holder);
 }
 
 Result<void> Life::lock_for_mutations(const LockedTree& tree) {
@@ -482,7 +482,7 @@ Result<void> Life::lock_for_mutations(const LockedTree& tree) {
 }
 
 Result<void> Life::without_lock(const Error& error) const {
-  if (error.code == ErrorCode::lock_conflict) return held_by(error.message);
+  if (error.code == ErrorCode::lock_conflict) return writer_conflict(error.message);
   // Where no directory can be made, nobody else has a lock in it.
   const Result<bool> exists = lock_directory_.exists();
   if (exists && !*exists) return {};
