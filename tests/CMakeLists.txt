@@ -2,7 +2,7 @@
 
 ragfs_define_profile(test RELEASE -O0 DEBUG -O0 HEADERS <gtest/gtest.h> <random> DEPS PkgConfig::GMOCK)
 
-add_library(ragfs_test_main STATIC support/main.cc redis/outage_run.cc)
+add_library(ragfs_test_main STATIC support/main.cc)
 target_link_libraries(ragfs_test_main PUBLIC PkgConfig::GMOCK ragfs_base)
 ragfs_use_profile(ragfs_test_main test)
 
@@ -41,11 +41,11 @@ ragfs_test(coherence FOLDERS tests/coherence DEPS ragfs_config ragfs_stress)
 ragfs_test(command_line FOLDERS tests/command_line DEPS ragfs_cli ragfs_test_servers
            RUNS ragfs ragfs-stress ragfs-engine-host)
 ragfs_test(contract FOLDERS tests/contract DEPS ragfs_stress ragfs_test_servers RUNS ragfs-engine-host)
-ragfs_test(engines FOLDERS tests/engines SOURCES engines/real_engine_checks.cc
+ragfs_test(engines FOLDERS tests/engines SOURCES engines/real_engine_checks.cc redis/outage_run.cc
            DEPS ragfs_stress ragfs_test_servers RUNS ragfs-engine-host)
 ragfs_test(faults FOLDERS tests/faults SOURCES faults/fault_disk.cc DEPS ragfs_providers_embedded ragfs_backends_mem)
 ragfs_test(lives FOLDERS tests/lives DEPS ragfs_stress ragfs_test_servers RUNS ragfs)
-ragfs_test(redis FOLDERS tests/redis DEPS ragfs_stress ragfs_test_servers)
+ragfs_test(redis FOLDERS tests/redis SOURCES redis/outage_run.cc DEPS ragfs_stress ragfs_test_servers)
 ragfs_test(s3 FOLDERS tests/s3 DEPS ragfs_stress ragfs_test_servers)
 ragfs_test(sql FOLDERS tests/sql DEPS ragfs_stress ragfs_test_servers)
 
