@@ -16,7 +16,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
 TESTS = ROOT / "tests" / "python"
-sys.path.insert(0, str(TESTS))
+sys.path[:0] = [str(TESTS), str(TESTS.parent)]
 import original  # noqa: E402
 
 EMBEDDED = "storage:\n  agfs:\n    cache:\n      enabled: true\n      provider: embedded\n"
@@ -108,7 +108,7 @@ def main() -> None:
         return
     quick = "--quick" in sys.argv
     given = next((word for word in sys.argv[1:] if not word.startswith("--")), None)
-    ours, theirs = ROOT / "build" / "release" / "python", original.directory(ROOT)
+    ours, theirs = ROOT / "build" / "release" / "python", original.directory()
     with tempfile.TemporaryDirectory() as work:
         config = Path(work, "ragfs.yaml")
         config.write_text(EMBEDDED)

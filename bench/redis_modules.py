@@ -15,7 +15,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
 TESTS = ROOT / "tests" / "python"
-sys.path.insert(0, str(TESTS))
+sys.path[:0] = [str(TESTS), str(TESTS.parent)]
 import original  # noqa: E402
 
 PYTHON = "/usr/bin/python3"
@@ -73,7 +73,7 @@ def main(port: str, rounds: int) -> None:
         kinds["module_hit_us"] = (ours, 0)
         kinds["module_near_hit_us"] = (ours, None)
     try:
-        kinds["original_module_hit_us"] = (original.directory(ROOT), None)
+        kinds["original_module_hit_us"] = (original.directory(), None)
     except RuntimeError as error:
         print(error, file=sys.stderr)
     results = {kind: [] for kind in kinds}

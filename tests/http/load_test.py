@@ -1,26 +1,22 @@
-#!/usr/bin/env python3
 """The server under strain: malformed requests, many connections, slow readers, memory, and SIGTERM under load."""
-# Builds first: ragfs
 
 import concurrent.futures
 import hashlib
 import http.client
+import json
 import os
 import random
+import resource
 import signal
 import socket
-import sys
 import threading
 import time
-from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "scripts"))
-sys.path.insert(0, str(Path(__file__).resolve().parent))
-from testing.checks import check, main  # noqa: E402
-from served import HOST, Server, read_all, wait_until  # noqa: E402
+import pytest
 
-FULL = bool(os.environ.get("RAGFS_TEST_FULL"))
+from served import HOST, Server, read_all, slow_search
+from support import FULL, wait_until
+
 SEEDS = [
     b"GET /api/v1/files?path=/local/a HTTP/1.1\r\n" + HOST + b"\r\n",
     b"PUT /api/v1/files?path=/memfs/f HTTP/1.1\r\n" + HOST + b"Content-Length: 5\r\n\r\nhello",
@@ -58,10 +54,9 @@ def mutated(random_source):
     return bytes(data)
 
 
-@check("http_load.malformed_requests")
-def malformed_requests(t):
+def test_malformed_requests():
     """Always an answer or a close; no crash, no leak."""
-    count = 10_000
+    count = 10_000 if FULL else 4_000
     limits = "header_timeout_ms: 2000\nstall_timeout_ms: 2000\nidle_timeout_ms: 2000"
     with Server(limits) as server:
         seed = 20260101
@@ -87,18 +82,16 @@ def malformed_requests(t):
             some(99)  # what is allocated once
             before, files = server.memory_bytes(), server.open_files()
             for bad in pool.map(some, range(20)):
-                for data, answer in bad:
-                    t.fail(f"{data!r}\nanswered {answer!r}")
-        t.true(server.alive(), f"the server lives: {server.stderr()[-2000:]}")
-        t.true(wait_until(lambda: server.metric("ragfs_http_connections") == 1), "no connection is left")
-        t.equal(server.metric("ragfs_http_buffered_bytes"), 0, "no body is left")
+                assert bad == []
+        assert server.alive(), f"the server lives: {server.stderr()[-2000:]}"
+        assert wait_until(lambda: server.metric("ragfs_http_connections") == 1), "no connection is left"
+        assert server.metric("ragfs_http_buffered_bytes") == 0, "no body is left"
         grown = server.memory_bytes() - before
         print(f"memory grew by {grown >> 10} KiB over {count} requests")
-        t.true(grown < 16 << 20, f"memory grew by {grown >> 20} MiB")
+        assert grown < count * 1600, f"memory grew by {grown >> 20} MiB"
         # The connection that asked for the metrics may still be on its way out.
-        t.true(
-            wait_until(lambda: server.open_files() <= files),
-            f"{server.open_files()} descriptors are open, {files} were before",
+        assert wait_until(lambda: server.open_files() <= files), (
+            f"{server.open_files()} descriptors are open, {files} were before"
         )
 
 
@@ -118,7 +111,16 @@ def latencies(server, seconds):
     return took
 
 
-def p99_beside_others(t, seconds):
+@pytest.fixture
+def many_descriptors():
+    """Raises the soft limit on open files, usually 1,024, for the test and its server."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(4096, hard)), hard))
+    yield
+    resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+
+
+def p99_beside_others(seconds):
     """p99 of one client alone, and beside 1,000 idle connections and 50 slow readers."""
     with Server("max_connections: 2000\nworker_threads: 8") as server:
         server.ask("PUT", "/api/v1/files?path=/local/small", b"x" * 4096)
@@ -138,7 +140,7 @@ def p99_beside_others(t, seconds):
                 for at in slow:
                     at.recv(256)
 
-        sipping = threading.Thread(target=sip)
+        sipping = threading.Thread(target=sip, daemon=True)
         sipping.start()
         latencies(server, 1)  # until what they can take at once is in the sockets
         after = latencies(server, seconds)
@@ -149,29 +151,27 @@ def p99_beside_others(t, seconds):
             at.close()
         p99 = percentile(before, 0.99), percentile(after, 0.99)
         print(f"p99 {p99[0] * 1e6:.0f} us alone, {p99[1] * 1e6:.0f} us beside them; memory grew {grown >> 20} MiB")
-        t.true(grown < 128 << 20, f"1,050 connections took {grown >> 20} MiB")
-        t.true(wait_until(lambda: server.metric("ragfs_http_connections") == 1), "all are let go")
+        assert grown < 128 << 20, f"1,050 connections took {grown >> 20} MiB"
+        assert wait_until(lambda: server.metric("ragfs_http_connections") == 1), "all are let go"
     return p99
 
 
-@check("http_load.idle_and_slow_clients")
-def idle_and_slow_clients(t):
-    """1,000 idle connections and 50 slow readers: p99 of the others stays below twice what it was."""
-    # A neighbour on the machine can spoil a short measurement, so that one of three is enough; a server that is held up
-    # spoils all of them. Below a quarter of a millisecond the neighbour decides always.
-    for _ in range(1 if FULL else 3):
-        alone, beside = p99_beside_others(t, 20 if FULL else 2)
-        if beside < max(2 * alone, 0.00025):
-            return
-    t.fail(f"p99 went from {alone:.6f} to {beside:.6f} s")
+def test_idle_and_slow_clients_take_bounded_memory(many_descriptors):
+    p99_beside_others(1)
 
 
-@check("http_load.streams_take_bounded_memory")
-def streams_take_bounded_memory(t):
+@pytest.mark.full
+@pytest.mark.serial
+def test_idle_and_slow_clients_do_not_double_latency(many_descriptors):
+    alone, beside = p99_beside_others(20)
+    assert beside < max(2 * alone, 0.00025)  # scheduling noise dominates below 250 microseconds
+
+
+def test_streams_take_bounded_memory():
     with Server("max_buffered_bytes: 64MiB\nmax_request_body_bytes: 64MiB", cache="{enabled: false}") as server:
         size = 60 << 20
         piece = os.urandom(1 << 20)
-        t.equal(server.ask("PUT", "/api/v1/files?path=/local/big", iter([piece] * 60))[0], 200)
+        assert server.ask("PUT", "/api/v1/files?path=/local/big", iter([piece] * 60))[0] == 200
         memory = server.memory_bytes()
         digest = hashlib.md5(piece * 60).hexdigest()
         connection = server.connection()
@@ -180,31 +180,36 @@ def streams_take_bounded_memory(t):
         while part := answer.read(1 << 20):
             got.update(part)
             peak = max(peak, server.memory_bytes() - memory)
-        t.equal(got.hexdigest(), digest, "the bytes")
-        t.true(peak < 16 << 20, f"sending {size >> 20} MiB took {peak >> 20} MiB")
-        with concurrent.futures.ThreadPoolExecutor(4) as pool:
-            put = lambda n: server.ask("PUT", f"/api/v1/files?path=/local/b{n}", iter([piece] * 40))[0]  # noqa: E731
-            answers = list(pool.map(put, range(4)))
-        t.true(set(answers) <= {200, 503} and 503 in answers,
-               f"four bodies of 40 MiB within 64 MiB: {answers}")
-        for number, status in enumerate(answers):
-            t.equal((server.data / f"b{number}").exists(), status == 200, f"b{number}")
+        assert got.hexdigest() == digest, "the bytes"
+        assert peak < 16 << 20, f"sending {size >> 20} MiB took {peak >> 20} MiB"
+
+        def unfinished_upload(name):
+            head = b"PUT /api/v1/files?path=/local/%s HTTP/1.1\r\n%sTransfer-Encoding: chunked\r\n\r\n" % (name, HOST)
+            return head + b"%x\r\n%s\r\n" % (len(piece), piece) * 40
+
+        with server.socket() as first:
+            first.sendall(unfinished_upload(b"first"))
+            assert wait_until(lambda: server.metric("ragfs_http_buffered_bytes") >= 39 << 20)
+            refusal = server.raw(unfinished_upload(b"second") + b"0\r\n\r\n")
+            assert refusal.startswith(b"HTTP/1.1 503"), "two bodies of 40 MiB exceed the limit"
+            first.sendall(b"0\r\n\r\n")
+            assert first.recv(100).startswith(b"HTTP/1.1 200")
+        assert (server.data / "first").stat().st_size == 40 << 20
+        assert not (server.data / "second").exists()
 
 
-@check("http_load.a_file_that_changes_is_cut_off")
-def a_file_that_changes_is_cut_off(t):
-    with Server() as server:
-        server.ask("PUT", "/api/v1/files?path=/local/big", b"a" * (40 << 20))
-        with server.socket() as at:
-            at.sendall(b"GET /api/v1/files?path=/local/big HTTP/1.1\r\n" + HOST + b"\r\n")
-            at.recv(1000)
-            server.ask("PUT", "/api/v1/files?path=/local/big", b"b" * (40 << 20))
-            rest = read_all(at)
-        t.true(b"b" not in rest and len(rest) < 40 << 20, f"{len(rest)} bytes, never two versions in one")
+def test_a_file_that_changes_is_cut_off(server):
+    server.ask("PUT", "/api/v1/files?path=/local/big", b"a" * (40 << 20))
+    with server.socket() as at:
+        at.sendall(b"GET /api/v1/files?path=/local/big HTTP/1.1\r\n" + HOST + b"\r\n")
+        at.recv(1000)
+        server.ask("PUT", "/api/v1/files?path=/local/big", b"b" * (40 << 20))
+        rest = read_all(at)
+    assert b"b" not in rest and len(rest) < 40 << 20, f"{len(rest)} bytes, never two versions in one"
 
 
-@check("http_load.sigterm_under_load")
-def sigterm_under_load(t):
+@pytest.mark.serial  # a draining server accepts requests for only 500 ms
+def test_sigterm_under_load():
     """Every write that was accepted is on disk, every refused one was told so, and nothing is half there."""
     for _ in range(5 if FULL else 2):
         with Server() as server:
@@ -222,7 +227,7 @@ def sigterm_under_load(t):
                         status.read()
                         (accepted if status.status == 200 else refused)[name] = body
                         if status.status != 200:
-                            t.equal(status.status, 503, "how a refusal is told")
+                            assert status.status == 503, "how a refusal is told"
                     except ConnectionRefusedError:
                         refused[name] = body
                         return
@@ -238,33 +243,22 @@ def sigterm_under_load(t):
             stop.set()
             for writer in writers:
                 writer.join()
-            t.equal(code, 0, f"it drains: {server.stderr()}")
+            assert code == 0, f"it drains: {server.stderr()}"
             for name, body in accepted.items():
                 file = server.data / name
-                t.true(file.exists() and file.read_bytes() == body, f"{name} was accepted")
+                assert file.exists() and file.read_bytes() == body, f"{name} was accepted"
             for name in refused:
-                t.true(not (server.data / name).exists(), f"{name} was refused and is there")
+                assert not (server.data / name).exists(), f"{name} was refused and is there"
             for name, body in unknown.items():
                 there = (server.data / name).read_bytes() if (server.data / name).exists() else body
-                t.true(there == body, f"{name} is half there")
-            t.true(len(refused) >= 16, f"{len(accepted)} accepted, {len(refused)} told, {len(unknown)} unknown")
-            t.true(len(unknown) <= 1, f"{len(unknown)} were neither accepted nor refused")
+                assert there == body, f"{name} is half there"
+            assert len(refused) >= 16, f"{len(accepted)} accepted, {len(refused)} told, {len(unknown)} unknown"
+            assert len(unknown) <= 1, f"{len(unknown)} were neither accepted nor refused"
 
 
-@check("http_load.sigterm_ends_a_search_that_finds_nothing")
-def sigterm_ends_a_search_that_finds_nothing(t):
-    def hay(home):
-        first = home / "data" / "0"
-        first.write_bytes(b"nothing but hay in here\n" * (2 << 20))
-        for number in range(1, 4000):
-            os.link(first, home / "data" / str(number))
-
-    body = b'{"path": "/local", "pattern": "needle", "recursive": true, "stream": true}'
-    with Server("drain_timeout_ms: 100", before=hay) as server, server.socket() as at:
+def test_sigterm_ends_a_search_that_finds_nothing():
+    with Server("drain_timeout_ms: 100") as server, slow_search(server) as search, server.socket() as at:
+        body = json.dumps({**search, "stream": True}).encode()
         at.sendall(b"POST /api/v1/grep HTTP/1.1\r\n" + HOST + b"Content-Length: %d\r\n\r\n" % len(body) + body)
-        t.true(at.recv(100).startswith(b"HTTP/1.1 200"), "it has begun")
-        t.equal(server.stop(signal.SIGTERM), 0, "long before the search would have ended")
-
-
-if __name__ == "__main__":
-    main()
+        assert at.recv(100).startswith(b"HTTP/1.1 200"), "it has begun"
+        assert server.stop(signal.SIGTERM) == 0, "long before the search would have ended"

@@ -1,5 +1,6 @@
 """A ragfs server of its own for each test, and sockets to talk to it byte by byte."""
 
+import contextlib
 import http.client
 import json
 import os
@@ -9,11 +10,10 @@ import socket
 import ssl
 import subprocess
 import tempfile
-import time
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
-BUILD = Path(os.environ.get("RAGFS_BUILD_DIR", ROOT / "build" / "debug"))
+from support import BUILD
+
 TIMEOUT_S = 20
 HOST = b"Host: localhost\r\n"
 
@@ -106,7 +106,6 @@ class Server:
     def raw(self, data):
         """Everything that comes back until the server closes, or stops for a while."""
         with self.socket() as at:
-            at.settimeout(3)
             try:
                 at.sendall(data)
                 at.shutdown(socket.SHUT_WR)
@@ -126,12 +125,6 @@ class Server:
         return int(Path(f"/proc/{self.process.pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
 
 
-def free_port():
-    with socket.socket() as at:
-        at.bind(("127.0.0.1", 0))
-        return at.getsockname()[1]
-
-
 def read_all(at):
     out = b""
     while True:
@@ -144,11 +137,14 @@ def read_all(at):
         out += part
 
 
-def wait_until(condition, seconds=TIMEOUT_S):
-    """True as soon as the condition holds."""
-    end = time.monotonic() + seconds
-    while time.monotonic() < end:
-        if condition():
-            return True
-        time.sleep(0.02)
-    return condition()
+@contextlib.contextmanager
+def slow_search(server):
+    """Yields a grep request that scans 200 GB of hard links. Leaving the block empties them, which ends the search."""
+    first = server.data / "0"
+    first.write_bytes(b"nothing but hay in here\n" * (2 << 20))
+    for number in range(1, 4000):
+        os.link(first, server.data / str(number))
+    try:
+        yield {"path": "/local", "pattern": "needle", "recursive": True}
+    finally:
+        os.truncate(first, 0)

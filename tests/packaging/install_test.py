@@ -6,12 +6,11 @@ import re
 import shutil
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).resolve().parents[2]
-BUILD = ROOT / os.environ.get("RAGFS_BUILD_DIR", "build/debug")
+from support import BUILD, ROOT
+
 FEATURES = ["redis", "s3", "postgres", "mariadb", "uring", "server", "git"]
 MEMFS = {"path": "/", "type": "memfs"}
 

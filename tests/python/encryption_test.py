@@ -1,40 +1,28 @@
-#!/usr/bin/env python3
 """Encrypted mounts: what the original module wrote opens here, and the other way round; nothing plain is stored."""
-# Builds first: ragfs_python
 
-import sys
-import tempfile
 from pathlib import Path
 
-HERE = Path(__file__).resolve().parent
-ROOT = HERE.parents[1]
-sys.path[:0] = [str(ROOT / "scripts"), str(HERE)]
-import original  # noqa: E402
-from module_test import EMBEDDED, run_python  # noqa: E402
-from testing import checks  # noqa: E402
-from testing.checks import check  # noqa: E402
+import pytest
 
-checks.CHECKS.clear()  # those of module_test run there
+from workers import EMBEDDED, HERE, run_python
 
 
-def work(t, root: str, command: str, seed: int, **env: str) -> None:
-    done = run_python([str(HERE / "encryption_worker.py"), root, command, str(seed)], **env)
-    t.equal((done.returncode, done.stdout.strip()), (0, "done"), f"{command} {seed}: {done.stderr[-2000:]}")
+def write_then_read(root: Path, first: dict, second: dict) -> None:
+    """Each side reads the files that the other wrote. The sides are options for run_python()."""
+    for seed, (writer, reader) in enumerate(((first, second), (second, first))):
+        assert run_python(HERE / "encryption_worker.py", root, "write", str(seed), **writer) == "done"
+        assert run_python(HERE / "encryption_worker.py", root, "read", str(seed), **reader) == "done"
+    for path in root.rglob("*"):
+        assert path.is_dir() or path.read_bytes().startswith(b"OVE1"), f"{path} is not encrypted"
 
 
-@check("python.encrypted_files_of_both_modules_open_in_the_other")
-def both_ways(t):
-    theirs = {"PYTHONPATH": f"{original.directory(ROOT)}:{HERE}"}
-    with tempfile.TemporaryDirectory() as base:
-        root, config = f"{base}/root", f"{base}/ragfs.yaml"
-        Path(root).mkdir()
-        Path(config).write_text(EMBEDDED)
-        ours = {"RAGFS_CONFIG": config}
-        for seed, (writer, reader) in enumerate(((theirs, ours), (ours, theirs), (ours, {}), ({}, ours))):
-            work(t, root, "write", seed, **writer)
-            work(t, root, "read", seed, **reader)
-        for path in Path(root).rglob("*"):
-            t.true(path.is_dir() or path.read_bytes().startswith(b"OVE1"), f"{path} is stored as it is")
+def test_encrypted_files_open_with_and_without_cache(tmp_path):
+    write_then_read(tmp_path, {"config": EMBEDDED}, {})
+
+
+@pytest.mark.integration
+def test_encrypted_files_of_both_modules_open_in_the_other(theirs, tmp_path):
+    write_then_read(tmp_path, {"module": theirs}, {"config": EMBEDDED})
 
 
 CALLS = """
@@ -105,12 +93,5 @@ print("done")
 """
 
 
-@check("python.encrypted_mounts_are_kept_apart_from_plain_ones")
-def kept_apart(t):
-    with tempfile.TemporaryDirectory() as root:
-        done = run_python(["-c", CALLS, root])
-    t.equal((done.returncode, done.stdout.strip()), (0, "done"), done.stderr[-2000:])
-
-
-if __name__ == "__main__":
-    checks.main()
+def test_encrypted_mounts_are_kept_apart_from_plain_ones(tmp_path):
+    assert run_python("-c", CALLS, tmp_path) == "done"

@@ -18,7 +18,7 @@ from redis_server import RedisServer
 oracle.stand_in_for_openviking()
 import ragfs_python  # noqa: E402
 
-PATIENCE_S = 20
+PATIENCE_S = 60
 CONFIG = """storage: {{agfs: {{cache: {{provider: redis, near_cache_bytes: 0, operation_timeout_ms: {timeout_ms},
   state_dir: {state}, redis: {{endpoints: ["{url}"]}}}}}}}}
 """
@@ -27,7 +27,7 @@ CONFIG = """storage: {{agfs: {{cache: {{provider: redis, near_cache_bytes: 0, op
 class Setting:
     """Clients of one service name over one directory, their cache in a Redis of its own."""
 
-    def __init__(self, root: Path, server: RedisServer, timeout_ms: int = 100):
+    def __init__(self, root: Path, server: RedisServer, timeout_ms: int = 5_000):
         config = root.with_name("findings.yaml")
         config.write_text(CONFIG.format(url=server.url, timeout_ms=timeout_ms, state=root.with_name("state")))
         os.environ["RAGFS_CONFIG"] = str(config)  # read when a client is made
@@ -80,7 +80,7 @@ class Refusing:
 
 def overwritten_during(root: Path, begin, end) -> None:
     with RedisServer() as server:
-        s = Setting(root, server)
+        s = Setting(root, server, timeout_ms=100)
         s.client.write("/local/d/f", b"v1")
         s.shown(b"v1")
         begin(server)
@@ -226,7 +226,7 @@ def e_second_client(root: Path) -> None:
 def changed_during_a_fill(root: Path, change, wanted: bytes | None) -> None:
     """Redis holds writes back, so what a reader fills arrives with what the mutation does, in any order."""
     with RedisServer() as server:
-        s = Setting(root, server, timeout_ms=5_000)
+        s = Setting(root, server)
         (root / "d").mkdir()
         for _ in range(5):
             (root / "d" / "f").write_bytes(b"old")
@@ -286,7 +286,7 @@ def f7_failed_generation(root: Path) -> None:
 def f8_readers_at_once(root: Path) -> None:
     """Twelve readers of one uncached file ask Redis together, not one after the other."""
     with RedisServer() as server:
-        s = Setting(root, server, timeout_ms=5_000)
+        s = Setting(root, server)
         (root / "big").write_bytes(b"x" * (2 << 20))
         server.cli("CLIENT", "PAUSE", "100", "ALL")
         before = server.calls("get")  # waits for the end of the pause

@@ -1,34 +1,21 @@
-#!/usr/bin/env python3
 """git_*: the same answers as the original's for one history, and each module reads the store that the other wrote."""
-# Builds first: ragfs_python
 
 import json
-import os
 import re
-import subprocess
-import sys
-import tempfile
 from pathlib import Path
 
-HERE = Path(__file__).resolve().parent
-ROOT = HERE.parents[1]
-sys.path[:0] = [str(ROOT / "scripts"), str(HERE)]
-import original  # noqa: E402
-from testing.checks import check, main  # noqa: E402
+import pytest
 
-PYTHON = "/usr/bin/python3"
-OURS = Path(os.environ.get("RAGFS_BUILD_DIR", ROOT / "build" / "debug")) / "python"
+from support import run
+from workers import HERE, OURS, run_python
+
 OID = re.compile(r"[0-9a-f]{40}|(?<=')[0-9a-f]{8,12}(?=')|(?<=from )[0-9a-f]{12}")
 TIME = re.compile(r'"time_seconds": \d+')
 
 
-def answers(t, module: Path, work: str, what: str) -> str:
-    root, store = f"{work}/root", f"{work}/store"
-    Path(root).mkdir(exist_ok=True)
-    done = subprocess.run([PYTHON, str(HERE / "git_worker.py"), root, store, what], capture_output=True, text=True,
-                          env={**os.environ, "PYTHONPATH": f"{module}:{HERE}"}, timeout=120, check=False)
-    t.equal(done.returncode, 0, done.stderr[-3000:])
-    return done.stdout
+def answers(module: Path, work: Path, what: str) -> str:
+    (work / "root").mkdir(parents=True, exist_ok=True)
+    return run_python(HERE / "git_worker.py", work / "root", work / "store", what, module=module)
 
 
 def without_times(text: str) -> list:
@@ -38,25 +25,21 @@ def without_times(text: str) -> list:
     return json.loads(OID.sub(lambda found: known.setdefault(found[0][:8], f"oid{len(known)}"), text))
 
 
-def equal(t, ours: list, theirs: list) -> None:
-    t.equal(len(ours), len(theirs), "answers")
-    for mine, other in zip(ours, theirs):
-        t.equal(mine, other, f"{mine[0]} {mine[1]}")
+def fsck(work: Path) -> None:
+    store = work / "store" / "acme"
+    (store / "HEAD").write_text("ref: refs/heads/main\n")
+    run(["git", f"--git-dir={store}", "fsck", "--strict"], env={"GIT_INDEX_FILE": f"{work}/none"})
 
 
-@check("python.git_as_the_original_and_on_its_stores")
-def as_the_original(t):
-    theirs = original.directory(ROOT)
-    with tempfile.TemporaryDirectory() as by_us, tempfile.TemporaryDirectory() as by_them:
-        equal(t, without_times(answers(t, OURS, by_us, "all")), without_times(answers(t, theirs, by_them, "all")))
-        for work in (by_us, by_them):
-            equal(t, json.loads(answers(t, OURS, work, "read")), json.loads(answers(t, theirs, work, "read")))
-            store = Path(work, "store", "acme")
-            (store / "HEAD").write_text("ref: refs/heads/main\n")
-            checked = subprocess.run(["git", f"--git-dir={store}", "fsck", "--strict"], capture_output=True, text=True,
-                                     env={**os.environ, "GIT_INDEX_FILE": f"{work}/none"}, check=False)
-            t.equal(checked.returncode, 0, checked.stderr)
+def test_store_is_a_valid_repository(tmp_path):
+    answers(OURS, tmp_path, "all")
+    fsck(tmp_path)
 
 
-if __name__ == "__main__":
-    main()
+@pytest.mark.integration
+def test_git_as_the_original_and_on_its_stores(theirs, tmp_path):
+    by_us, by_them = tmp_path / "ours", tmp_path / "theirs"
+    assert without_times(answers(OURS, by_us, "all")) == without_times(answers(theirs, by_them, "all"))
+    for work in (by_us, by_them):
+        assert json.loads(answers(OURS, work, "read")) == json.loads(answers(theirs, work, "read"))
+        fsck(work)

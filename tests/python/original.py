@@ -7,30 +7,33 @@ not there is stood in for by stand_in_for_missing(), which gives modules that ca
 import importlib.abc
 import importlib.machinery
 import shutil
-import subprocess
 import sys
 import types
 import zipfile
 from pathlib import Path
+
+from support import ROOT, build_lock, installed_tool, run
 
 VERSION = "0.5.2"
 LIBRARY = "openviking/lib"
 PARTS = ("openviking/", "openviking_cli/", "openviking.libs/")  # the last are libraries that the module brings along
 
 
-def package(root: Path) -> Path:
-    """A directory to import openviking from; fetches the wheel once. RuntimeError says why it could not."""
-    folder = root / "build" / f"openviking-{VERSION}"
-    if (folder / "openviking_cli").exists():
-        return folder
+def package() -> Path:
+    """A directory to import openviking from. The first call downloads the wheel."""
+    folder = ROOT / "build" / f"openviking-{VERSION}"
+    with build_lock(folder.name):
+        if not (folder / "openviking_cli").exists():
+            _download(folder)
+    return folder
+
+
+def _download(folder: Path) -> None:
     staged = folder.with_name(folder.name + ".part")
     shutil.rmtree(staged, ignore_errors=True)
     staged.mkdir(parents=True)
-    done = subprocess.run([sys.executable, "-m", "pip", "download", "--quiet", "--disable-pip-version-check",
-                           "--no-deps", "--only-binary=:all:", "-d", str(staged), f"openviking=={VERSION}"],
-                          stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=300, check=False)
-    if done.returncode != 0:
-        raise RuntimeError(f"pip download openviking=={VERSION}: {done.stderr[-600:]}")
+    run([installed_tool("venv/bin/python3"), "-m", "pip", "download", "--quiet", "--disable-pip-version-check",
+         "--no-deps", "--only-binary=:all:", "-d", staged, f"openviking=={VERSION}"])
     wheel = next(staged.glob("*.whl"))
     with zipfile.ZipFile(wheel) as archive:
         for name in archive.namelist():
@@ -39,12 +42,11 @@ def package(root: Path) -> Path:
     wheel.unlink()
     shutil.rmtree(folder, ignore_errors=True)
     staged.rename(folder)
-    return folder
 
 
-def directory(root: Path) -> Path:
+def directory() -> Path:
     """A directory with the original module in it."""
-    return package(root) / LIBRARY
+    return package() / LIBRARY
 
 
 class _Nothing:

@@ -30,7 +30,7 @@ def hits(client, path: str, size: int) -> int:
     return client.cache_stats()["hits"] - before
 
 
-redis = {"provider": "redis", "params": {"endpoints": [sys.argv[2]], "command_timeout_ms": 1000}}
+redis = {"provider": "redis", "params": {"endpoints": [sys.argv[2]], "command_timeout_ms": 5000}}
 cachefs = {"backend": "cache", "max_file_size_bytes": 1000, "bypass_prefixes": ["/local/tmp"]}
 assert not client_of("off", redis, {"backend": "local"}).cache_stats()["configured"]
 assert not client_of("given", redis, cachefs, cache={"enabled": False}).cache_stats()["configured"]

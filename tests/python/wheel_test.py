@@ -1,28 +1,15 @@
-#!/usr/bin/env python3
-"""The wheel: `pip install .` into a clean environment, and on which systems the module loads.
-
-Usually it is built with the flags of the debug build, so that the compiler's cache has it; under ./test --full as users
-build it.
-"""
-# Builds first: ragfs_python
+"""The wheel: `pip install .` into a clean environment, and on which systems the module loads."""
 
 import os
 import re
-import subprocess
 import sys
-import tempfile
 from pathlib import Path
 
-HERE = Path(__file__).resolve().parent
-ROOT = HERE.parents[1]
-sys.path[:0] = [str(ROOT / "scripts"), str(HERE)]
-from testing.checks import check, full_length, main  # noqa: E402
+import pytest
 
-PYTHON = "/usr/bin/python3"  # whose headers packages.txt installs
-MODULE_DIR = Path(os.environ.get("RAGFS_BUILD_DIR", ROOT / "build" / "debug")) / "python"
-AS_DEBUG = {"cmake.build-type": "Debug", "cmake.define.CMAKE_CXX_COMPILER": "g++",
-            "cmake.define.CMAKE_CXX_FLAGS_DEBUG": "-O1 -g1",
-            "cmake.define.RAGFS_TEST_HOOKS": "ON"}
+from support import JOBS, ROOT, build_lock, run
+from workers import OURS
+
 USE = """
 import sys, ragfs_python
 client = ragfs_python.RAGFSBindingClient(config={"service_name": "demo"})
@@ -34,79 +21,66 @@ print(client.read("/local/notes/a.md"), ragfs_python.__file__)
 UBUNTU_22_04 = {"GLIBC": (2, 35), "GLIBCXX": (3, 4, 30), "CXXABI": (1, 3, 13), "GCC": (12, 0, 0)}
 # Of the system everywhere; auditwheel puts all others into the wheel.
 NOT_IN_THE_WHEEL = ("linux-vdso", "ld-linux", "libc.so", "libm.so", "libstdc++", "libgcc_s", "libresolv")
+needs_debian_12 = pytest.mark.skipif(os.confstr("CS_GNU_LIBC_VERSION") > "glibc 2.36",
+                                     reason="portable wheels must be built on Debian 12")
 
 
-def run(t, command: list, **more) -> str:
-    done = subprocess.run([str(word) for word in command], capture_output=True, text=True, check=False, **more)
-    t.equal(done.returncode, 0, f"{' '.join(map(str, command[:5]))}: {(done.stderr or done.stdout)[-3000:]}")
-    return done.stdout
+@pytest.fixture
+def tools(tmp_path):
+    """The bin directory of a new virtual environment for build tools."""
+    run([sys.executable, "-I", "-m", "venv", tmp_path / "tools"])
+    return tmp_path / "tools" / "bin"
 
 
-BUILT = tempfile.TemporaryDirectory()  # one wheel for all checks
+@pytest.fixture
+def wheel(tools, tmp_path):
+    with build_lock("wheel"):
+        run([tools / "pip", "wheel", "--disable-pip-version-check", "--no-deps", "-w", tmp_path,
+             f"--config-settings=build-dir={ROOT}/build/wheel", ROOT],
+            env={"CMAKE_BUILD_PARALLEL_LEVEL": str(JOBS)}, timeout=None)
+    return next(tmp_path.glob("*.whl"))
 
 
-def build_wheel(t) -> Path:
-    folder = Path(BUILT.name)
-    if found := list(folder.glob("*.whl")):
-        return found[0]
-    settings = {"build-dir": str(ROOT / "build" / ("wheel" if full_length() else "wheel-debug")),
-                "cmake.define.CMAKE_CXX_COMPILER_LAUNCHER": "ccache", **({} if full_length() else AS_DEBUG)}
-    run(t, [PYTHON, "-I", "-m", "venv", folder / "build"])
-    run(t, [folder / "build" / "bin" / "pip", "wheel", "--disable-pip-version-check", "--no-deps", "-w", folder,
-            *[f"--config-settings={name}={value}" for name, value in settings.items()], ROOT], timeout=1500,
-        env={**os.environ, "CCACHE_BASEDIR": str(ROOT), "CCACHE_NOHASHDIR": "true"})
-    return next(folder.glob("*.whl"))
-
-
-def install_and_use(t, folder: Path, wheel: Path) -> None:
+def install_and_use(folder: Path, wheel: Path) -> None:
     """Into a new environment, where it is imported and used from a directory of its own."""
-    run(t, [PYTHON, "-I", "-m", "venv", folder / "venv"])
-    run(t, [folder / "venv" / "bin" / "pip", "install", "--disable-pip-version-check", "--no-index", wheel])
+    run([sys.executable, "-I", "-m", "venv", folder / "venv"])
+    run([folder / "venv" / "bin" / "pip", "install", "--disable-pip-version-check", "--no-index", wheel])
     (folder / "files").mkdir()
-    env = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
-    printed = run(t, [folder / "venv" / "bin" / "python3", "-c", USE, folder / "files"], env=env, cwd=folder)
-    t.true(printed.startswith("b'# A\\n' ") and str(folder / "venv") in printed, f"it printed {printed!r}")
+    printed = run([folder / "venv" / "bin" / "python3", "-I", "-c", USE, folder / "files"], cwd=folder)
+    assert printed.startswith("b'# A\\n' ") and str(folder / "venv") in printed, f"it printed {printed!r}"
     stubs = list(folder.glob("venv/lib/python3*/site-packages/ragfs_python-stubs/__init__.pyi"))
-    t.equal(len(stubs), 1, "type stubs")
+    assert len(stubs) == 1, "type stubs"
 
 
-@check("python.wheel_installs_into_a_clean_environment")
-def wheel_installs(t):
-    with tempfile.TemporaryDirectory() as folder:
-        install_and_use(t, Path(folder), build_wheel(t))
+@pytest.mark.full
+def test_wheel_installs_into_a_clean_environment(wheel, tmp_path):
+    install_and_use(tmp_path, wheel)
 
 
-def libraries_of(t, module: Path) -> list[Path]:
-    found = re.findall(r"=> (/\S+)", run(t, ["ldd", module]))
+def libraries_of(module: Path) -> list[Path]:
+    found = re.findall(r"=> (/\S+)", run(["ldd", module]))
     return [module] + [Path(one) for one in found if not Path(one).name.startswith(NOT_IN_THE_WHEEL)]
 
 
-@check("python.module_asks_for_nothing_that_ubuntu_22_04_lacks")
-def module_loads_on_ubuntu_22_04(t):
+@needs_debian_12
+@pytest.mark.integration
+def test_module_asks_for_nothing_that_ubuntu_22_04_lacks():
     seen = set()
-    for library in libraries_of(t, next(MODULE_DIR.glob("ragfs_python*.so"))):
-        for name, text in re.findall(r"\*UND\*.*\((\w+)_([\d.]+)\)", run(t, ["objdump", "-T", library])):
+    for library in libraries_of(next(OURS.glob("ragfs_python*.so"))):
+        for name, text in re.findall(r"\*UND\*.*\((\w+)_([\d.]+)\)", run(["objdump", "-T", library])):
             version = tuple(int(part) for part in text.split("."))
             seen.add(name)
-            t.true(version <= UBUNTU_22_04.get(name, version), f"{library.name} needs {name}_{text}")
-    t.true(seen >= {"GLIBC", "GLIBCXX"}, f"symbols of {seen} alone were seen")
+            assert version <= UBUNTU_22_04.get(name, version), f"{library.name} needs {name}_{text}"
+    assert seen >= {"GLIBC", "GLIBCXX"}, f"symbols of {seen} alone were seen"
 
 
-@check("python.repaired_wheel_brings_its_libraries")
-def repaired_wheel(t):
-    """As auditwheel makes it, for systems without our packages."""
-    with tempfile.TemporaryDirectory() as name:
-        folder = Path(name)
-        wheel = build_wheel(t)
-        tools = Path(BUILT.name) / "build" / "bin"
-        run(t, [tools / "pip", "install", "--quiet", "--disable-pip-version-check", "auditwheel", "patchelf"])
-        run(t, [tools / "auditwheel", "repair", "--plat", "manylinux_2_35_x86_64", "-w", folder / "repaired", wheel],
-            env={**os.environ, "PATH": f"{tools}:{os.environ['PATH']}"})
-        install_and_use(t, folder, next(folder.glob("repaired/*manylinux_2_35*.whl")))
-        module = next(folder.glob("venv/lib/python3*/site-packages/ragfs_python*.so"))
-        outside = [one.name for one in libraries_of(t, module)[1:] if folder not in one.parents]
-        t.equal([one for one in outside if not one.startswith("libz.so")], [], "libraries that the system has to have")
-
-
-if __name__ == "__main__":
-    main()
+@needs_debian_12
+@pytest.mark.full
+def test_repaired_wheel_brings_its_libraries(wheel, tools, tmp_path):
+    run([tools / "pip", "install", "--quiet", "--disable-pip-version-check", "auditwheel", "patchelf"])
+    run([tools / "auditwheel", "repair", "--plat", "manylinux_2_35_x86_64", "-w", tmp_path / "repaired", wheel],
+        env={"PATH": f"{tools}:{os.environ['PATH']}"})
+    install_and_use(tmp_path, next(tmp_path.glob("repaired/*manylinux_2_35*.whl")))
+    module = next(tmp_path.glob("venv/lib/python3*/site-packages/ragfs_python*.so"))
+    external = [one.name for one in libraries_of(module)[1:] if tmp_path not in one.parents]
+    assert [name for name in external if not name.startswith("libz.so")] == []

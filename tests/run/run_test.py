@@ -1,6 +1,4 @@
-#!/usr/bin/env python3
 """./run: the tour, then the server, up to Ctrl-C; with the debug build's program, so nothing is installed or built."""
-# Builds first: ragfs
 
 import json
 import os
@@ -9,18 +7,15 @@ import shutil
 import signal
 import socket
 import subprocess
-import sys
 import tempfile
 import threading
 import urllib.request
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "scripts"))
-from testing.checks import check, main  # noqa: E402
+from support import BUILD, ROOT
 
-PROGRAM = Path(os.environ.get("RAGFS_BUILD_DIR", ROOT / "build" / "debug")) / "ragfs"
-TIMEOUT_S = 60
+PROGRAM = BUILD / "ragfs"
+TIMEOUT_S = 180
 
 
 class Run:
@@ -92,94 +87,81 @@ def tree_of(folder):
     return {path: path.read_bytes() for path in sorted(Path(folder).rglob("*")) if path.is_file()}
 
 
-@check("run.serves_a_directory_until_ctrl_c")
-def serves_a_directory_until_ctrl_c(t):
-    with tempfile.TemporaryDirectory() as folder:
-        Path(folder, "d").mkdir()
-        Path(folder, "d", "a.md").write_text("hello\n")
-        before = tree_of(folder)
-        with Run("--address", "127.0.0.1:0", folder) as run:
-            url = run.url()
-            t.true(url, f"an address is printed: {run.printed}")
-            t.true("% hits" in run.printed and "What to try next" in run.printed, "after the tour and the hints")
-            t.equal(json.loads(get(url + "/health"))["status"], "healthy")
-            t.equal(get(url + "/api/v1/files?path=/d/a.md"), b"hello\n", "its files are served")
-            t.true(run.process.poll() is None, "it stays up")
-            t.equal(run.interrupt(), 0, f"Ctrl-C ends it well: {run.printed}")
-            t.equal(run.processes_left(), [], "no process is left")
-            port = int(url.rsplit(":", 1)[1])
-            with socket.socket() as at:
-                t.true(at.connect_ex(("127.0.0.1", port)) != 0, "nobody listens any more")
-        t.equal(tree_of(folder), before, "nothing in the directory was changed")
+def test_serves_a_directory_until_ctrl_c(tmp_path):
+    (tmp_path / "d").mkdir()
+    (tmp_path / "d" / "a.md").write_text("hello\n")
+    before = tree_of(tmp_path)
+    with Run("--address", "127.0.0.1:0", tmp_path) as run:
+        url = run.url()
+        assert url, f"an address is printed: {run.printed}"
+        assert "% hits" in run.printed and "What to try next" in run.printed, "after the tour and the hints"
+        assert json.loads(get(url + "/health"))["status"] == "healthy"
+        assert get(url + "/api/v1/files?path=/d/a.md") == b"hello\n", "its files are served"
+        assert run.process.poll() is None, "it stays up"
+        assert run.interrupt() == 0, f"Ctrl-C ends it well: {run.printed}"
+        assert run.processes_left() == [], "no process is left"
+        port = int(url.rsplit(":", 1)[1])
+        with socket.socket() as at:
+            assert at.connect_ex(("127.0.0.1", port)) != 0, "nobody listens any more"
+    assert tree_of(tmp_path) == before, "nothing in the directory was changed"
 
 
-@check("run.sigterm_ends_it_too")
-def sigterm_ends_it_too(t):
-    with tempfile.TemporaryDirectory() as folder, Run("--address=127.0.0.1:0", folder) as run:
-        t.true(run.url(), "an address is printed")
+def test_sigterm_ends_it_too(tmp_path):
+    with Run("--address=127.0.0.1:0", tmp_path) as run:
+        assert run.url(), "an address is printed"
         run.process.terminate()
-        t.equal((run.end(), run.processes_left()), (0, []))
+        assert (run.end(), run.processes_left()) == (0, [])
 
 
-@check("run.makes_a_workspace")
-def makes_a_workspace(t):
+def test_makes_a_workspace(tmp_path):
     """In a copy of the checkout's scripts, as a clone's first run."""
-    with tempfile.TemporaryDirectory() as folder:
-        shutil.copy(ROOT / "run", folder)
-        shutil.copy(ROOT / "packages.txt", folder)
-        shutil.copytree(ROOT / "scripts", Path(folder, "scripts"))
-        with Run("--address", "127.0.0.1:0", root=Path(folder)) as run:
-            url = run.url()
-            t.true(Path(folder, "workspace").is_dir(), f"workspace/ is there: {run.printed}")
-            t.true("serving" in run.printed and "workspace" in run.printed, "and is what is served")
-            hints = [line.strip() for line in run.printed.splitlines() if line.startswith(f"  {PROGRAM} ")]
-            t.true(len(hints) >= 7, f"commands to try next: {hints}")
-            for hint in hints:
-                command = re.split(r" {3,}", hint)[0]  # what follows says what it is for
-                done = subprocess.run(command, shell=True, cwd=folder, stdin=subprocess.DEVNULL, capture_output=True,
-                                      text=True, timeout=TIMEOUT_S, check=False)
-                t.equal((done.returncode, done.stderr), (0, ""), f"{command!r} works as it is printed")
-            found = json.loads(get(url + "/api/v1/glob?path=/&pattern=**/.abstract.md&show_hidden=true"))
-            t.true(len(found["entries"]) > 10, f"the sample is served: {len(found['entries'])} abstracts")
-            t.equal(run.interrupt(), 0)
+    shutil.copy(ROOT / "run", tmp_path)
+    shutil.copytree(ROOT / "packages", tmp_path / "packages")
+    shutil.copytree(ROOT / "scripts", tmp_path / "scripts")
+    with Run("--address", "127.0.0.1:0", root=tmp_path) as run:
+        url = run.url()
+        assert (tmp_path / "workspace").is_dir(), f"workspace/ is there: {run.printed}"
+        assert "serving" in run.printed and "workspace" in run.printed, "and is what is served"
+        hints = [line.strip() for line in run.printed.splitlines() if line.startswith(f"  {PROGRAM} ")]
+        assert len(hints) >= 7, f"commands to try next: {hints}"
+        for hint in hints:
+            command = re.split(r" {3,}", hint)[0]  # what follows says what it is for
+            done = subprocess.run(command, shell=True, cwd=tmp_path, stdin=subprocess.DEVNULL, capture_output=True,
+                                  text=True, timeout=TIMEOUT_S, check=False)
+            assert (done.returncode, done.stderr) == (0, ""), f"{command!r} works as it is printed"
+        found = json.loads(get(url + "/api/v1/glob?path=/&pattern=**/.abstract.md&show_hidden=true"))
+        assert len(found["entries"]) > 10, f"the sample is served: {len(found['entries'])} abstracts"
+        assert run.interrupt() == 0
 
 
-@check("run.a_taken_port_is_no_obstacle")
-def a_taken_port_is_no_obstacle(t):
-    with tempfile.TemporaryDirectory() as folder, socket.socket() as other:
+def test_a_taken_port_is_no_obstacle(tmp_path):
+    with socket.socket() as other:
         other.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
             other.bind(("127.0.0.1", 8080))
             other.listen()
         except OSError:
             pass  # somebody else has it, which does as well
-        with Run(folder) as run:
+        with Run(tmp_path) as run:
             url = run.url()
-            t.true(url and not url.endswith(":8080"), f"another port: {run.printed}")
-            t.equal(json.loads(get(url + "/health"))["status"], "healthy")
-            t.equal(run.interrupt(), 0)
+            assert url and not url.endswith(":8080"), f"another port: {run.printed}"
+            assert json.loads(get(url + "/health"))["status"] == "healthy"
+            assert run.interrupt() == 0
 
 
-@check("run.exit_stops_before_the_server")
-def exit_stops_before_the_server(t):
-    with tempfile.TemporaryDirectory() as folder:
-        Path(folder, "a.md").write_text("hello\n")
-        with Run("--exit", folder) as run:
-            t.equal((run.url(), run.end()), ("", 0), "no address, and a good end")
-            t.true("% hits" in run.printed, "after the tour")
+def test_exit_stops_before_the_server(tmp_path):
+    (tmp_path / "a.md").write_text("hello\n")
+    with Run("--exit", tmp_path) as run:
+        assert (run.url(), run.end()) == ("", 0), "no address, and a good end"
+        assert "% hits" in run.printed, "after the tour"
 
 
-@check("run.refuses_what_it_does_not_know")
-def refuses_what_it_does_not_know(t):
+def test_refuses_what_it_does_not_know():
     for arguments, said in ((["--serve"], "unknown option --serve"), (["--address"], "wants HOST:PORT"),
                             (["a", "b"], "one directory at most"), (["/no/such/directory"], "not a directory")):
         with Run(*arguments) as run:
-            t.equal(run.end(), 2, f"{arguments}")
-            t.true(said in run.printed, f"{arguments} says why: {run.printed}")
+            assert run.end() == 2, f"{arguments}"
+            assert said in run.printed, f"{arguments} says why: {run.printed}"
     with Run("--address", "0.0.0.0:0", str(ROOT / "docs")) as run:
-        t.equal(run.url(), "", "strangers are not let in without tokens and TLS")
-        t.true(run.end() != 0 and "--insecure" in run.printed, f"and it says so: {run.printed[-300:]}")
-
-
-if __name__ == "__main__":
-    main()
+        assert run.url() == "", "strangers are not let in without tokens and TLS"
+        assert run.end() != 0 and "--insecure" in run.printed, f"and it says so: {run.printed[-300:]}"

@@ -5,36 +5,37 @@ import re
 
 import allowed
 import source
-from testing.checks import check
 
 MAX_COLUMNS = 120
 MAX_FUNCTION_LINES = 70
 MAX_FILE_LINES = 600
 
 
-@check("tidy.line_length")
-def line_length(t):
+def test_line_length():
+    problems = []
     for name in source.cpp() + source.scripts() + source.matching(".cmake", "CMakeLists.txt", ".yaml", ".yml"):
         for number, line in enumerate(source.lines(name), 1):
             if len(line) > MAX_COLUMNS:
-                t.fail(f"{len(line)} columns, at most {MAX_COLUMNS}", name, number)
+                problems.append(f"{name}:{number}: {len(line)} columns, at most {MAX_COLUMNS}")
+    assert not problems, "\n".join(problems)
 
 
-@check("tidy.file_length")
-def file_length(t):
+def test_file_length():
+    problems = []
     needed = set()
     for name in source.cpp() + source.scripts():
         count = len(source.lines(name)) - 1
         if count > MAX_FILE_LINES:
             needed.add(name)
             if name not in allowed.LONG_FILES:
-                t.fail(f"{count} lines, at most {MAX_FILE_LINES}: split it by idea", name)
-    check_needed(t, "LONG_FILES", allowed.LONG_FILES, needed)
+                problems.append(f"{name}: {count} lines, at most {MAX_FILE_LINES}: split it by idea")
+    check_needed("LONG_FILES", allowed.LONG_FILES, needed)
+    assert not problems, "\n".join(problems)
 
 
-def check_needed(t, table: str, entries: dict, needed: set) -> None:
+def check_needed(table: str, entries: dict, needed: set) -> None:
     for name in entries:
-        t.true(name in needed, f"tests/tidy/allowed.py {table}: {name} needs no exception any more")
+        assert name in needed, f"tests/tidy/allowed.py {table}: {name} needs no exception any more"
 
 
 def blank(match: re.Match) -> str:
@@ -70,8 +71,8 @@ def is_function(head: str) -> bool:
     return bool(re.search(r"[\w>~]\s*\(|operator", head))
 
 
-@check("tidy.function_length")
-def function_length(t):
+def test_function_length():
+    problems = []
     needed = set()
     found = [(name, *function) for name in source.cpp() for function in functions(name)]
     for name in source.matching(".py"):
@@ -82,9 +83,10 @@ def function_length(t):
         if count > MAX_FUNCTION_LINES:
             needed.add(f"{name}:{function}")
             if f"{name}:{function}" not in allowed.LONG_FUNCTIONS:
-                t.fail(f"{function} has {count} lines, at most {MAX_FUNCTION_LINES}", name, line)
-    check_needed(t, "LONG_FUNCTIONS", allowed.LONG_FUNCTIONS, needed)
-    t.true(len(found) > 50, f"the detector finds functions at all: {len(found)}")
+                problems.append(f"{name}:{line}: {function} has {count} lines, at most {MAX_FUNCTION_LINES}")
+    check_needed("LONG_FUNCTIONS", allowed.LONG_FUNCTIONS, needed)
+    assert len(found) > 50, f"the detector finds functions at all: {len(found)}"
+    assert not problems, "\n".join(problems)
 
 
 # (what to look for in the code, why, files where it is right, files it applies to)
@@ -109,8 +111,8 @@ BANNED = [
 ]
 
 
-@check("tidy.banned_words")
-def banned_words(t):
+def test_banned_words():
+    problems = []
     for pattern, why, allow, where in BANNED:
         needed = set()
         for name in source.cpp():
@@ -120,25 +122,27 @@ def banned_words(t):
             for match in re.finditer(pattern, code):
                 needed.add(name)
                 if name not in allow:
-                    t.fail(f"{match.group(0)}: {why}", name, source.line_of(code, match.start()))
+                    problems.append(f"{name}:{source.line_of(code, match.start())}: {match.group(0)}: {why}")
         if isinstance(allow, dict):
-            check_needed(t, "(table of " + why + ")", allow, needed)
+            check_needed("(table of " + why + ")", allow, needed)
+    assert not problems, "\n".join(problems)
 
 
-@check("tidy.no_promises")
-def no_promises(t):
+def test_no_promises():
     """Work left undone is an issue, not a comment."""
+    problems = []
     words = re.compile(r"\b(" + "|".join(["TO" + "DO", "FIX" + "ME", "X" + "XX", "HA" + "CK"]) + r")\b")
     for name in source.cpp() + source.scripts() + source.matching(".md", ".cmake", "CMakeLists.txt"):
         for number, line in enumerate(source.lines(name), 1):
             found = words.search(line)
             if found:
-                t.fail(f"{found.group(0)}: do it or take it out", name, number)
+                problems.append(f"{name}:{number}: {found.group(0)}: do it or take it out")
+    assert not problems, "\n".join(problems)
 
 
-@check("tidy.no_machine_paths")
-def no_machine_paths(t):
+def test_no_machine_paths():
     """Nothing depends on where one person's checkout or home directory is. Tests may invent the home of "me"."""
+    problems = []
     places = re.compile(r"(?<![\w.$}~/-])/(?:" + "|".join(["wo" + "rk", "ro" + "ot", "ho" + "me(?!/me\\b)"]) + r")/\w")
     for name in source.files():
         if name.endswith((".zst", ".png", ".bin")):
@@ -146,15 +150,16 @@ def no_machine_paths(t):
         for number, line in enumerate(source.lines(name), 1):
             found = places.search(line)
             if found:
-                t.fail(f"absolute path {line[found.start():found.start() + 40]!r}", name, number)
+                problems.append(f"{name}:{number}: absolute path {line[found.start():found.start() + 40]!r}")
+    assert not problems, "\n".join(problems)
 
 
 ASSERTION = r"\b(EXPECT|ASSERT)_\w+|\bADD_FAILURE|\bFAIL\(|\bRC_ASSERT"
 
 
-@check("tidy.every_test_asserts")
-def every_test_asserts(t):
+def test_every_test_asserts():
     """A test that cannot fail tests nothing. Assertions may stand in helpers, in the file itself or in a header."""
+    problems = []
     tests = [name for name in source.cpp() if name.endswith("_test.cc") or name.startswith("tests/")]
     helpers = set()
     for _ in range(4):  # helpers of helpers
@@ -168,8 +173,11 @@ def every_test_asserts(t):
         for match in re.finditer(r"\b(?:TYPED_)?TEST(?:_F|_P)?\(\s*(\w+)\s*,\s*(\w+)\s*\)\s*\{", code):
             count += 1
             if not pattern.search(block(code, match.end() - 1)):
-                t.fail(f"{match.group(1)}.{match.group(2)} asserts nothing", name, source.line_of(code, match.start()))
-    t.true(count > 0, "the detector finds tests at all")
+                problems.append(
+                    f"{name}:{source.line_of(code, match.start())}: {match.group(1)}.{match.group(2)} asserts nothing"
+                )
+    assert count > 0, "the detector finds tests at all"
+    assert not problems, "\n".join(problems)
 
 
 def block(code: str, start: int) -> str:

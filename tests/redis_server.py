@@ -1,43 +1,38 @@
 """A redis-server of a test's own, on a free loopback port; it ends with the `with` block."""
 
+import contextlib
 import os
 import re
 import signal
-import socket
 import subprocess
 import tempfile
 import time
 
-PATIENCE_S = 20
+from support import reserved_port, wait_until
 
 
 class RedisServer:
-    def __init__(self):
-        with socket.socket() as free:
-            free.bind(("127.0.0.1", 0))
-            self.port = free.getsockname()[1]
-        self.url = f"redis://127.0.0.1:{self.port}"
-        self.dir = tempfile.TemporaryDirectory()
-        self.process, self.password = None, ""
-
     def __enter__(self):
-        self.start()
+        with contextlib.ExitStack() as stack:
+            self.port = stack.enter_context(reserved_port())
+            self.dir = stack.enter_context(tempfile.TemporaryDirectory())
+            self.url, self.password = f"redis://127.0.0.1:{self.port}", ""
+            self.start()
+            self.resources = stack.pop_all()
         return self
 
     def __exit__(self, *_error):
         self.kill()
-        self.dir.cleanup()
+        self.resources.close()
 
     def start(self) -> None:
         """With what SAVE has written, if anything."""
         self.process = subprocess.Popen(["redis-server", "--port", str(self.port), "--bind", "127.0.0.1", "--save", "",
-                                         "--dir", self.dir.name, "--enable-debug-command", "local"],
+                                         "--dir", self.dir, "--enable-debug-command", "local"],
                                         stdout=subprocess.DEVNULL)
-        until = time.monotonic() + PATIENCE_S
-        while self.cli("PING") != "PONG":
-            if time.monotonic() > until:
-                raise RuntimeError("redis-server does not answer")
-            time.sleep(0.02)
+        if not wait_until(lambda: self.cli("PING") == "PONG"):
+            self.kill()
+            raise RuntimeError("redis-server does not answer")
 
     def want_password(self, password: str) -> None:
         self.cli("CONFIG", "SET", "requirepass", password)

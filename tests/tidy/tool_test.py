@@ -14,10 +14,11 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import cache
 from pathlib import Path
 
-import source
-from testing.checks import check
+import pytest
 
-JOBS = max(1, min(3, os.cpu_count() or 2))
+import source
+from support import CLANG_BUILD, JOBS, build_with_clang, run
+
 CACHE = Path(os.environ.get("RAGFS_TIDY_CACHE")
              or Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "ragfs-tidy")
 SPARED_IN_TESTS = ("--checks=-clang-analyzer-*,-performance-*,-bugprone-narrowing-conversions,"
@@ -32,13 +33,13 @@ def version(tool: str) -> str:
 
 @cache
 def commands() -> dict[str, list[str]]:
-    """File -> its compiler flags in the debug build, without outputs and paths of this checkout."""
-    database = source.ROOT / "build" / "debug" / "compile_commands.json"
+    """File -> its compiler flags in the clang preset, without outputs and paths of this checkout."""
+    database = CLANG_BUILD / "compile_commands.json"
     found = {}
-    for entry in json.loads(database.read_text()) if database.exists() else []:
+    for entry in json.loads(database.read_text()):
         name = os.path.relpath(entry["file"], source.ROOT)
         words = shlex.split(entry["command"])
-        flags = [word for index, word in enumerate(words) if index > 1 and word not in ("-o", "-c", entry["file"])
+        flags = [word for index, word in enumerate(words) if index > 0 and word not in ("-o", "-c", entry["file"])
                  and words[index - 1] != "-o"]
         found[name] = [flag.replace(str(source.ROOT), ".") for flag in flags]
     return found
@@ -58,8 +59,9 @@ def key(kind: str, name: str, *also: str) -> Path:
     return CACHE / f"{kind}-{digest.hexdigest()}"
 
 
-def run_cached(t, kind: str, names: list[str], command, *also: str) -> None:
+def run_cached(kind: str, names: list[str], command, *also: str) -> None:
     """Runs command(name) for each file without a clean result, JOBS at a time; keeps the clean ones."""
+    problems = []
 
     def one(name: str):
         marker = key(kind, name, *command(name), *also)
@@ -76,65 +78,66 @@ def run_cached(t, kind: str, names: list[str], command, *also: str) -> None:
     with ThreadPoolExecutor(JOBS) as pool:
         for name, output in pool.map(one, names):
             if output is not None:
-                problems = [line for line in output.splitlines() if re.search(r"(error|warning):", line)]
-                t.fail("\n".join(problems[:8] or output.splitlines()[-8:]).replace(f"{source.ROOT}/", ""), name)
+                errors = [line for line in output.splitlines() if re.search(r"(error|warning):", line)]
+                problems += [f"{name}:", *(errors[:8] or output.splitlines()[-8:])]
+    assert not problems, "\n".join(problems)
 
 
-@check("tidy.headers_self_contained")
-def headers_self_contained(t):
+@pytest.mark.full
+def test_headers_self_contained():
     """Each header compiles as the only one that a source includes."""
-
+    build_with_clang()
     names = [name for name in source.headers() if name.startswith(("ragfs/", "tools/", "tests/"))]
     # -include: as a main file its #pragma once would be an error.
-    run_cached(t, "self-contained", names,
-               lambda name: ["g++", *flags_for(name), "-I.", "-fsyntax-only", "-include", name, "-xc++", "/dev/null"],
-               version("g++"))
+    run_cached(
+        "self-contained",
+        names,
+        lambda name: ["clang++-19", *flags_for(name), "-I.", "-fsyntax-only", "-include", name, "-xc++", "/dev/null"],
+        version("clang++-19"),
+    )
 
 
-@check("tidy.clang_format")
-def clang_format(t):
-    names = source.cpp()
-    done = subprocess.run(["clang-format-19", "--dry-run", "-Werror", *names], cwd=source.ROOT, capture_output=True,
-                          text=True, check=False)
-    first = {}
-    for match in re.finditer(r"^(\S+?):(\d+):\d+: error", done.stderr, re.MULTILINE):
-        first.setdefault(match.group(1), int(match.group(2)))
-    for name, line in first.items():
-        t.fail("not formatted: clang-format-19 -i " + name, name, line)
-    t.true(done.returncode == 0 or t.failures > 0, "clang-format-19 failed: " + done.stderr[-400:])
+@pytest.mark.integration
+def test_clang_format():
+    run(["clang-format-19", "--dry-run", "-Werror", "--ferror-limit=1", *source.cpp()], cwd=source.ROOT)
 
 
-@check("tidy.clang_tidy")
-def clang_tidy(t):
-    """All sources of the debug build; headers come along. Tests are spared what is slow or petty there."""
-    if not commands():
-        t.fail("configure first: cmake --preset debug")
-        return
+@pytest.mark.full
+def test_clang_build():
+    """Compiles each source file separately, with clang's thread-safety analysis."""
+    build_with_clang("all")
+
+
+@pytest.mark.full
+def test_clang_tidy():
+    """All sources of the clang preset; headers come along. Tests are spared what is slow or petty there."""
+    build_with_clang()
 
     def command(name: str) -> list[str]:
         spared = [SPARED_IN_TESTS] if name.endswith("_test.cc") else []
         if name.startswith("ragfs/server/"):
             spared = ["--checks=-clang-analyzer-*"]  # it reports Boost.Asio's own coroutines and flags
-        return ["clang-tidy-19", "-p", "build/debug", "--quiet", *spared,
+        return ["clang-tidy-19", "-p", "build/clang", "--quiet", *spared,
                 "--extra-arg=-Wno-unknown-warning-option", name]
 
     names = [name for name in source.cpp() if name.endswith(".cc") and name in commands()]
     # The big ones first: the last to start decides when it ends.
     names.sort(key=lambda name: -len(source.text(name)))
-    run_cached(t, "clang-tidy", names, command, version("clang-tidy-19"), source.text(".clang-tidy"))
+    run_cached("clang-tidy", names, command, version("clang-tidy-19"), source.text(".clang-tidy"))
 
 
-@check("tidy.scripts_parse")
-def scripts_parse(t):
+def test_scripts_parse():
+    problems = []
     for name in source.scripts():
         first = source.lines(name)[0]
         if name.endswith(".py") or "python" in first:
             try:
                 compile(source.text(name), name, "exec")
             except SyntaxError as error:
-                t.fail(str(error), name, error.lineno or 1)
+                problems.append(f"{name}:{error.lineno}: {error}")
         elif "bash" in first:
             done = subprocess.run(["bash", "-n", name], cwd=source.ROOT, capture_output=True, text=True, check=False)
-            t.true(done.returncode == 0, f"{name}: {done.stderr}")
+            assert done.returncode == 0, f"{name}: {done.stderr}"
         if first.startswith("#!"):
-            t.true(os.access(source.ROOT / name, os.X_OK), f"{name} has a #! line and is not executable")
+            assert os.access(source.ROOT / name, os.X_OK), f"{name} has a #! line and is not executable"
+    assert not problems, "\n".join(problems)

@@ -1,1 +1,0 @@
-"""The parts of ./test: build presets, gtest programs, script tests, fuzzers, the report."""

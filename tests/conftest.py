@@ -1,0 +1,54 @@
+"""Fixtures for all Python tests, and the export of test cases to CTest."""
+
+import re
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from redis_server import RedisServer
+
+LABEL_MARKERS = ("integration", "full", "serial", "tsan")
+
+
+def pytest_addoption(parser):
+    parser.addoption("--ctest-file", metavar="FILE", help="write a ragfs_pytest() call for each collected case to FILE")
+
+
+def pytest_collection_finish(session):
+    file = session.config.getoption("--ctest-file")
+    if not file or session.testsfailed:
+        return
+    lines = {}
+    for item in session.items:
+        folder = item.path.parent.name
+        case = re.sub(r"[^\w-]+", ".", item.name.removeprefix("test_")).rstrip(".")
+        name = f"{folder}.{item.path.stem.removesuffix('_test')}.{case}"
+        if name in lines:
+            raise pytest.UsageError(f"{item.nodeid}: the CTest name {name} is already in use")
+        labels = ";".join([folder, *filter(item.get_closest_marker, LABEL_MARKERS)])
+        lines[name] = f'ragfs_pytest([=[{name}]=] [=[{item.nodeid}]=] "{labels}")\n'
+    Path(file).write_text("".join(lines.values()))
+
+
+@pytest.fixture(autouse=True)
+def private_environment(monkeypatch):
+    """Gives the test its own TMPDIR and XDG_STATE_HOME, and deletes both afterwards."""
+    with tempfile.TemporaryDirectory(prefix="ragfs-test-") as folder:
+        monkeypatch.setenv("TMPDIR", folder)
+        monkeypatch.setenv("XDG_STATE_HOME", f"{folder}/state")
+        monkeypatch.delenv("RAGFS_CONFIG", raising=False)
+        monkeypatch.setattr(tempfile, "tempdir", folder)
+        yield
+
+
+@pytest.fixture
+def tmp_path(private_environment):
+    """Overrides pytest's fixture, which keeps old directories in a folder that concurrent runs share."""
+    return Path(tempfile.mkdtemp())
+
+
+@pytest.fixture
+def redis():
+    with RedisServer() as server:
+        yield server

@@ -1,0 +1,85 @@
+"""Paths and helpers shared by the Python tests. Uses only the standard library."""
+
+import contextlib
+import fcntl
+import os
+import random
+import signal
+import socket
+import subprocess
+import time
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[1]
+BUILD = ROOT / os.environ.get("RAGFS_BUILD_DIR", "build/debug")
+CLANG_BUILD = ROOT / "build" / "clang"
+FULL = os.environ.get("RAGFS_TEST_FULL") == "1"
+JOBS = int(os.environ.get("RAGFS_BUILD_JOBS") or min(3, os.cpu_count() or 2))
+
+
+def installed_tool(path: str) -> Path:
+    """Returns a program that scripts/install_test_tools.sh installs. `path` is relative to build/."""
+    program = ROOT / "build" / path
+    if not program.exists():
+        raise FileNotFoundError(f"{program} is missing; run scripts/install_test_tools.sh")
+    return program
+
+
+def run(command: list, *, timeout: float | None = 300, stdin: str = "", env: dict | None = None, cwd=None) -> str:
+    """Runs a command that must succeed and returns its output. Kills any processes that it leaves behind.
+
+    `env` is added to the current environment.
+    """
+    with subprocess.Popen(command, env={**os.environ, **(env or {})}, cwd=cwd, stdin=subprocess.PIPE,
+                          stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, errors="replace",
+                          start_new_session=True) as process:
+        try:
+            output, errors = process.communicate(stdin, timeout)
+        finally:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+    assert process.returncode == 0, f"{command} exited with {process.returncode}\n{output[-20000:]}\n{errors[-20000:]}"
+    return output
+
+
+def stress_seed(default: int) -> int:
+    """Returns and prints RAGFS_STRESS_SEED if it is set, else a random seed in a full run, else `default`."""
+    seed = int(os.environ.get("RAGFS_STRESS_SEED", "0")) or (random.randrange(1, 2**31) if FULL else default)
+    print(f"RAGFS_STRESS_SEED={seed}")
+    return seed
+
+
+def wait_until(condition, seconds: float = 60) -> bool:
+    """Polls until the condition holds. Returns False on timeout."""
+    deadline = time.monotonic() + seconds
+    while time.monotonic() < deadline:
+        if condition():
+            return True
+        time.sleep(0.02)
+    return bool(condition())
+
+
+@contextlib.contextmanager
+def reserved_port():
+    """Yields a loopback port that the kernel assigns to no other test. A server with SO_REUSEADDR can listen on it."""
+    with socket.socket() as reservation:
+        reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        reservation.bind(("127.0.0.1", 0))
+        yield reservation.getsockname()[1]
+
+
+@contextlib.contextmanager
+def build_lock(name: str):
+    """Gives this process exclusive use of build/`name`."""
+    (ROOT / "build").mkdir(exist_ok=True)
+    with open(ROOT / "build" / f"{name}.lock", "wb") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
+
+
+def build_with_clang(*targets: str) -> None:
+    """Configures the clang preset and builds the targets, if any."""
+    with build_lock("clang"):
+        run(["cmake", "--preset", "clang"], cwd=ROOT)
+        if targets:
+            run(["cmake", "--build", CLANG_BUILD, "--parallel", str(JOBS), "--target", *targets], timeout=None)
