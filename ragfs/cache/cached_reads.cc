@@ -139,8 +139,13 @@ std::optional<CacheHit> CachedFileSystem::revalidate(const Context& ctx, const T
 template <typename T>
 CachedFileSystem::Turn<T> CachedFileSystem::take_turn(const Context& ctx, const Target& target, ObjectKind kind,
                                                       InflightTable<T>& flights) {
-  // Before anything else: what this reader must not be older than.
-  const Observation seen = domain_->observe_for(target.at, kind, 0);
+  // Observe first: a flight must not be older than any mutation seen here. Both records of the path count, because a
+  // flight also shares errors. Creating a directory implicitly sets only its listing record, yet changes a file read
+  // from not_found to is_a_directory. Creating a file changes a listing from not_found to not_a_directory.
+  Observation seen = domain_->observe_for(target.at, ObjectKind::file, 0);
+  const Observation as_listing = domain_->observe_for(target.at, ObjectKind::listing, 0);
+  seen.own.include(as_listing.own);
+  seen.above.include(as_listing.above);
   Turn<T> turn(domain_->begin_fill());
   std::optional<CoherenceDomain::Fill>& fill = turn.fill_;
   if (moved()) fill.reset();

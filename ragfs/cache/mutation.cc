@@ -63,6 +63,11 @@ void MutationPlan::affect_ancestors(PathView path) {
   }
 }
 
+void MutationPlan::may_create_ancestors(PathView path) {
+  lock(path.parent(), PathLockKind::shared);
+  creates_ancestors_of_.push_back(path);
+}
+
 Result<Mutation> Mutation::begin(CoherenceDomain& domain, MutationPlan plan, Deadline deadline,
                                  const std::function<void(MutationPlan&)>& complete) {
   Result<MutationGate::Pass> pass = domain.gate().enter(*plan.backend_);
@@ -125,6 +130,15 @@ void Mutation::look_for_late_calls() {
   }
 }
 
+// A call that timed out outlives the lock on its parent. The parent can then be removed, and the call recreates it.
+void Mutation::mark_ancestors_for_late_call() {
+  const size_t marked = plan_.objects_.size();
+  for (const PathView path : plan_.creates_ancestors_of_) plan_.affect_ancestors(path);
+  for (const AffectedObject& object : std::span(plan_.objects_).subspan(marked)) {
+    domain_->table().begin(object.record, object.kind);
+  }
+}
+
 void Mutation::abandon() {
   for (const AffectedObject& object : plan_.objects_) domain_->table().abandon(object.record, object.kind);
   state_ = State::published;
@@ -133,10 +147,11 @@ void Mutation::abandon() {
 void Mutation::settle(bool may_still_land, int64_t late_apply_bound_ms) {
   RAGFS_PAUSE_POINT("mutation.before_settle");
   MutationTable& table = domain_->table();
-  stamp_ = table.advance_clock();
-  RAGFS_PAUSE_POINT("mutation.clock_advanced");
   const bool stays_running =
       may_still_land && late_apply_bound_ms > 0 && rule_enabled(Rule::kUnknownBackendKeepsRunning);
+  if (stays_running) mark_ancestors_for_late_call();
+  stamp_ = table.advance_clock();
+  RAGFS_PAUSE_POINT("mutation.clock_advanced");
   for (const AffectedObject& object : plan_.objects_) {
     if (stays_running) {
       table.record(object.record, object.kind, stamp_);

@@ -38,6 +38,9 @@ class MutationPlan {
   void affect_subtree(PathView path);
   // Every ancestor of `path`: they may be created, or in stores with implicit directories vanish, on the way.
   void affect_ancestors(PathView path);
+  // Declares that the operation creates missing ancestors of `path`, which must outlive the mutation. Locks the parent,
+  // so the caller can omit affect_ancestors() if the parent exists once the lock is held.
+  void may_create_ancestors(PathView path);
 
  private:
   friend class Mutation;
@@ -49,7 +52,7 @@ class MutationPlan {
   const FileSystemTraits& traits_;
   std::vector<PathLockRequest> locks_;
   std::vector<AffectedObject> objects_;
-  std::vector<CacheKey> subtree_keys_;
+  std::vector<PathView> creates_ancestors_of_;
   std::vector<std::string> subtrees_;
 };
 
@@ -104,6 +107,7 @@ class Mutation {
   void let_go(const AffectedObject& object, bool erased);
   void erase_near();
   void look_for_late_calls();
+  void mark_ancestors_for_late_call();
 
   CoherenceDomain* domain_;
   MutationPlan plan_;

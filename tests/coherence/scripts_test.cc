@@ -21,6 +21,7 @@ namespace {
 
 constexpr uint64_t kScripts = 12'000;
 constexpr uint64_t kSanitizedScripts = 1'000;
+constexpr uint64_t kScriptsPerSeed = 60;
 constexpr uint64_t kFullScriptsFactor = 20;
 constexpr uint64_t kScriptsToFindARule = 20'000;
 constexpr size_t kMostSteps = 10;  // of what is found, made short
@@ -49,9 +50,9 @@ struct Known {
 
 void PrintTo(const Known& known, std::ostream* out) { *out << known.name; }
 
-std::vector<Known> read_scripts() {
+std::vector<Known> read_scripts(const char* directory) {
   std::vector<Known> all;
-  for (const auto& file : std::filesystem::directory_iterator(source_file("tests/coherence/scripts"))) {
+  for (const auto& file : std::filesystem::directory_iterator(source_file(directory))) {
     std::stringstream text;
     text << std::ifstream(file.path()).rdbuf();
     all.push_back({file.path().stem(), text.str()});
@@ -61,7 +62,7 @@ std::vector<Known> read_scripts() {
 }
 
 const std::vector<Known>& known_scripts() {
-  static const std::vector<Known> all = read_scripts();
+  static const std::vector<Known> all = read_scripts("tests/coherence/scripts");
   return all;
 }
 
@@ -123,6 +124,35 @@ TEST(Scripts, HappenTheSameWayEachTime) {
   }
 }
 
+// Scripts that once produced a stale read.
+TEST(Scripts, RegressionsPass) {
+  for (const Known& known : read_scripts("tests/coherence/regressions")) {
+    EXPECT_EQ(wrong_in(Script::parse(known.text).value()), "") << known.name;
+  }
+}
+
+// One short search for each of RAGFS_STRESS_SEEDS consecutive seeds.
+TEST(RandomScripts, FindNothingFromManySeeds) {
+  uint64_t seeds =
+      std::getenv("RAGFS_TEST_FULL") != nullptr && std::getenv("RAGFS_TEST_SANITIZER") == nullptr ? 2'000 : 5;
+  if (const char* given = std::getenv("RAGFS_STRESS_SEEDS")) seeds = std::strtoull(given, nullptr, 10);
+  SearchConfig config;
+  config.seed = seed_of_run();
+  config.scripts = kScriptsPerSeed;
+  config.known = parsed_scripts();
+  for (const Known& known : read_scripts("tests/coherence/regressions")) {
+    config.known.push_back(Script::parse(known.text).value());
+  }
+  uint64_t scripts = 0;
+  for (uint64_t i = 0; i < seeds; ++i, ++config.seed) {
+    const Result<SearchReport> report = search_scripts(config);
+    ASSERT_TRUE(report) << report.error().text();
+    EXPECT_FALSE(report->found) << "RAGFS_STRESS_SEED=" << config.seed << "\n" << report->text();
+    scripts += report->told;
+  }
+  fmt::print("{} seeds, {} scripts\n", seeds, scripts);
+}
+
 TEST(RandomScripts, FindNothingWhileAllRulesHold) {
   SearchConfig config;
   config.seed = seed_of_run();
@@ -141,7 +171,7 @@ TEST_P(RandomScriptsWithoutARule, FindWhatGoesWrongAndTellItInAFewSteps) {
   const Rule rule = *find_rule(GetParam().name);
   std::optional<RuleSwitch> off(rule);
   SearchConfig config;
-  config.seed = seed_of_run();
+  config.seed = fixed_seed();
   config.scripts = kScriptsToFindARule;
   const bool is_slow = std::getenv("RAGFS_TEST_SANITIZER") != nullptr;
   const bool from_others = !is_slow && std::ranges::count(kFoundFromOthers, rule) > 0;
