@@ -5,12 +5,10 @@
 #include <signal.h>
 #include <unistd.h>
 
-#include <cstdlib>
 #include <functional>
 #include <memory>
 #include <string>
 #include <utility>
-#include <vector>
 
 #include "ragfs/cache/rules.h"
 #include "tests/coherence/seed.h"
@@ -24,25 +22,27 @@ class WithoutARule : public ::testing::TestWithParam<Rule> {};
 TEST_P(WithoutARule, SomeLifeSeesAWrongAnswer) {
   const RuleSwitch off(GetParam());
   StressConfig config;
-  config.seed = seed_of_run();
-  config.operations = 200'000;  // a bound: it ends with the first wrong answer
+  config.seed = fixed_seed();
+  config.operations = 1'000'000;  // a bound: it ends with the first wrong answer
   const Result<StressReport> report = run_stress(*find_setting("restarts"), config);
   ASSERT_TRUE(report) << report.error().text();
   EXPECT_FALSE(report->passed()) << "not needed any more? " << rule_info(GetParam()).sentence << "\n" << report->text();
   EXPECT_FALSE(report->outlines.empty()) << "the life that saw it told nothing";
 }
 
-// The others that it finds need more lives.
-std::vector<Rule> disabled_restart_rules() {
-  std::vector<Rule> rules = {Rule::kEpochOnHit, Rule::kMarkerNeeded, Rule::kMarkerRecords, Rule::kColdJoin};
-  if (std::getenv("RAGFS_TEST_FULL") != nullptr) {
-    rules.insert(rules.end(), {Rule::kWitness, Rule::kMarkerMarks, Rule::kMarkerClock, Rule::kMarkerPromise});
-  }
-  return rules;
+std::string name_of_disabled_rule(const ::testing::TestParamInfo<Rule>& info) {
+  return std::string(rule_info(info.param).name);
 }
 
-INSTANTIATE_TEST_SUITE_P(ManyLives, WithoutARule, ::testing::ValuesIn(disabled_restart_rules()),
-                         [](const auto& info) { return std::string(rule_info(info.param).name); });
+INSTANTIATE_TEST_SUITE_P(ManyLives, WithoutARule,
+                         ::testing::Values(Rule::kEpochOnHit, Rule::kMarkerNeeded, Rule::kMarkerRecords,
+                                           Rule::kColdJoin),
+                         name_of_disabled_rule);
+// These need many more restarts.
+INSTANTIATE_TEST_SUITE_P(Full, WithoutARule,
+                         ::testing::Values(Rule::kWitness, Rule::kMarkerMarks, Rule::kMarkerClock,
+                                           Rule::kMarkerPromise),
+                         name_of_disabled_rule);
 
 // A run whose lives start over `provider`; what is wrong with it.
 std::string error_over(std::function<Result<std::shared_ptr<CacheProvider>>()> provider,

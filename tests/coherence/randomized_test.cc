@@ -86,12 +86,15 @@ class RandomizedCoherenceWithoutARule : public ::testing::TestWithParam<WithoutR
 TEST_P(RandomizedCoherenceWithoutARule, EndsWithAWrongAnswerThatAFewStepsTell) {
   const RuleSwitch off(GetParam().rule);
   StressConfig config;
-  config.seed = seed_of_run();
+  config.seed = fixed_seed();
   config.operations = kOperations;  // a bound: it ends with the first wrong answer
   const Result<StressReport> report = run_stress(*find_setting(GetParam().setting), config);
   ASSERT_TRUE(report) << report.error().text();
   ASSERT_FALSE(report->passed()) << report->text();
-  const auto search = search_outlines(report->outlines, config.seed, Deadline::in_ms(kSearch_ms));
+  ASSERT_FALSE(report->outlines.empty()) << report->text();
+  // The budget counts scripts, not time, so that it does not depend on the machine's load.
+  const auto search =
+      search_scripts({.seed = config.seed, .scripts = 100'000, .known = report->outlines, .only_known = true});
   ASSERT_TRUE(search && search->found) << report->text();
   EXPECT_LE(search->found->script.steps(), 6U) << search->text();
   fmt::print("after {} operations; {} scripts\n{}\n", report->operations, search->told, search->text());
@@ -100,12 +103,13 @@ TEST_P(RandomizedCoherenceWithoutARule, EndsWithAWrongAnswerThatAFewStepsTell) {
 // A sanitizer has little to add, and takes a minute for all of them.
 std::vector<WithoutRule> taken_out() {
   std::vector<WithoutRule> rules = {{Rule::kStampCheck, "embedded"}, {Rule::kNearErase, "near-tier"}};
-  if (std::getenv("RAGFS_TEST_SANITIZER") != nullptr) return rules;
+#if !defined(RAGFS_SANITIZED)
   for (const Rule rule : {Rule::kRunningMark, Rule::kSubtreeCheck, Rule::kParentListing, Rule::kSecondErase,
                           Rule::kRecordBeforeUnmark, Rule::kClockAfterBackend, Rule::kFailedMutationRecords}) {
     rules.push_back({rule, "embedded"});
   }
   for (const Rule rule : {Rule::kEpochOnHit, Rule::kMarkerRecords}) rules.push_back({rule, "restarts"});
+#endif
   return rules;
 }
 

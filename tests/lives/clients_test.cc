@@ -1,6 +1,9 @@
 // More than one writer (3.9), with everything in place: clients of one process, processes, forks.
 #include <sys/resource.h>
 #include <sys/stat.h>
+#include <unistd.h>
+
+#include <fstream>
 
 #include "tests/lives/instance_fixture.h"
 
@@ -329,11 +332,13 @@ TEST_F(Clients, AChildOfForkLeavesCacheAndLockToItsParent) {
 
 // A provider that cannot even be made (here: no address space for its memory) is not joined later: it is none.
 TEST_F(Clients, AStartWhoseProviderCannotBeMadeGoesOnWithoutOneInBypassModeOnly) {
-  if (std::getenv("RAGFS_TEST_SANITIZER") != nullptr) GTEST_SKIP() << "a sanitizer needs the address space itself";
   for (const bool strict : {false, true}) {
     Child child([&](Child&) {
-      constexpr rlim_t kAll = rlim_t{64} << 30;
-      const struct rlimit limit = {kAll, kAll};
+      // Relative to the current size, because a sanitizer has already reserved terabytes.
+      rlim_t mapped_pages = 0;
+      std::ifstream("/proc/self/statm") >> mapped_pages;
+      const rlim_t max_bytes = mapped_pages * static_cast<rlim_t>(::getpagesize()) + (rlim_t{64} << 30);
+      const struct rlimit limit = {max_bytes, max_bytes};
       if (::setrlimit(RLIMIT_AS, &limit) != 0) return 1;
       const std::string mode = std::string("      failure_mode: ") + (strict ? "strict" : "bypass") + "\n";
       auto opened = Instance::open(config(mode + "      embedded: {dram_bytes: 256GiB}\n"));
