@@ -7,6 +7,7 @@
 // permission_denied, timeout, read_only, full, internal. A failure to ask is never not_found and never an empty answer.
 #pragma once
 
+#include <concepts>
 #include <cstdint>
 #include <functional>
 #include <optional>
@@ -79,14 +80,26 @@ struct WriteResult {
   FileMeta meta;       // of the file after the write, from the same descriptor or answer
 };
 
+// Matches a forwarded argument that owns its text and is a temporary: a stored view of it would dangle.
+template <typename T>
+concept TemporaryOwner = std::same_as<const T, const Path> || std::same_as<const T, const std::string>;
+
 // A whole-file write of write_many(). Path and data are borrowed for the call.
 struct WriteItem {
+  WriteItem(PathView target, std::string_view content) : path(target), data(content) {}
+  WriteItem(TemporaryOwner auto&&, auto&&) = delete;
+  WriteItem(auto&&, TemporaryOwner auto&&) = delete;
+
   PathView path;
   std::string_view data;
 };
 
 // A copy of copy_many(). Paths are borrowed for the call.
 struct CopyItem {
+  CopyItem(PathView source, PathView target) : from(source), to(target) {}
+  CopyItem(TemporaryOwner auto&&, auto&&) = delete;
+  CopyItem(auto&&, TemporaryOwner auto&&) = delete;
+
   PathView from;
   PathView to;
 };

@@ -138,6 +138,14 @@ TEST_F(Wrappers, AWriteOfManyTakesItsLocksAtOnce) {
   EXPECT_EQ(first->batches, 1) << "nothing was written";
 }
 
+// Batch items store views, so they must reject temporaries.
+static_assert(std::constructible_from<CopyItem, const Path&, PathView>);
+static_assert(!std::constructible_from<CopyItem, Path, PathView>);
+static_assert(!std::constructible_from<CopyItem, const Path&, Path>);
+static_assert(std::constructible_from<WriteItem, Path&, std::string&>);
+static_assert(!std::constructible_from<WriteItem, Path, const char*>);
+static_assert(!std::constructible_from<WriteItem, PathView, std::string>);
+
 TEST_F(Wrappers, CopiesOfManyStayTogetherInOneMount) {
   const auto at = [](std::string_view text) { return PathView::from_normal(text); };
   const auto kinds = [&](const std::vector<CopyItem>& items) {

@@ -41,8 +41,8 @@ TEST_F(QueueAmongMounts, GrepOfAllSearchesTheOthersAndTakesNothing) {
 }
 
 TEST_F(QueueAmongMounts, CopyingATreeLeavesTheMessagesWhereTheyAre) {
-  const std::vector<Path> from{*Path::parse("/queue/jobs/dequeue"), *Path::parse("/tree/f")};
-  const std::vector<Path> to{*Path::parse("/tree/dequeue"), *Path::parse("/tree/g")};
+  const std::vector<PathView> from{P("/queue/jobs/dequeue"), P("/tree/f")};
+  const std::vector<PathView> to{P("/tree/dequeue"), P("/tree/g")};
   const std::vector<CopyItem> items{{from[0], to[0]}, {from[1], to[1]}};
   const auto copied = mounts->copy_many(ctx, items);
   ASSERT_EQ(copied.size(), 2U);
