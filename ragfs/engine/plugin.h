@@ -49,6 +49,7 @@ class Plugin {
   // At most 64 sentences.
   std::vector<std::string> warnings() const;
   // Ends the engine on a thread of its own, which is given up at the deadline. No call may be inside. Errors: timeout.
+  // The thread does not use this object, which may be destroyed after a timeout.
   Result<void> close(Deadline deadline);
 
  private:

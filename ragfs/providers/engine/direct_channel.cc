@@ -15,6 +15,10 @@ constexpr int64_t kAsk_ns = 1'000'000'000;
 
 struct DirectChannel::Shared {
   explicit Shared(EngineConfig from) : config(std::move(from)) {}
+  // Closes an engine that finished opening after close() had timed out.
+  ~Shared() {
+    if (plugin != nullptr && inside == 0) (void)plugin->close(Deadline::in_ms(0));
+  }
   const EngineConfig config;
   Mutex mutex;
   CondVar changed;
@@ -207,9 +211,7 @@ Result<void> DirectChannel::close(Deadline deadline) {
     plugin = std::move(shared_->plugin);
   }
   if (plugin == nullptr) return {};
-  auto closed = plugin->close(deadline);
-  if (!closed) (void)plugin.release();  // NOLINT: the engine's thread goes on with it
-  return closed;
+  return plugin->close(deadline);
 }
 
 }  // namespace ragfs::engine
