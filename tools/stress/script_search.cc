@@ -211,7 +211,11 @@ class Shrinker {
   Finding run() {
     bool shorter = true;
     while (shorter) {
-      shorter = drop_lives() | drop_threads() | drop_steps() | drop_incidents() | drop_traits();
+      shorter = drop_lives();
+      shorter |= drop_threads();
+      shorter |= drop_steps();
+      shorter |= drop_incidents();
+      shorter |= drop_traits();
     }
     return std::move(best_);
   }
