@@ -60,16 +60,15 @@ int run(int argc, char** argv) {
   if (!memory) return 1;
   auto slow = std::make_shared<SlowFileSystem>(std::shared_ptr<FileSystem>(*std::move(memory)), kBackendMs);
   Stack stack = Stack::cached_over(slow, uint64_t{64} << 20);
-  const Context ctx;
   std::vector<double> p99_ms;
   std::vector<double> floors_ms;
   std::vector<double> reads;
   for (int round = 0; round < rounds; ++round) {
     const std::string path = fmt::format("/cold{}", round);
-    (void)slow->inner().write(ctx, PathView::from_normal(path), std::string(4096, 'v'), 0, WriteFlag::create);
+    (void)slow->inner().write(Context(), PathView::from_normal(path), std::string(4096, 'v'), 0, WriteFlag::create);
     const uint64_t before = slow->reads();
     p99_ms.push_back(p99_ms_of([&](int) {
-      if (!stack.top->read(ctx, PathView::from_normal(path), 0, 0)) std::abort();
+      if (!stack.top->read(Context(), PathView::from_normal(path), 0, 0)) std::abort();
     }));
     reads.push_back(static_cast<double>(slow->reads() - before));
     floors_ms.push_back(floor_ms());

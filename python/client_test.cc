@@ -38,7 +38,6 @@ class ClientUnderThreads : public ::testing::TestWithParam<bool> {};
 TEST_P(ClientUnderThreads, EveryCallAtOnceAndNoReadIsTorn) {
   const std::unique_ptr<Client> client = open_client(GetParam());
   ASSERT_TRUE(client->mount("memfs", "/local", nlohmann::json::object()).has_value());
-  const Context ctx;
   const Deadline end = Deadline::in_ms(length_ms());
   const Deadline without_cache = Deadline::in_ms(length_ms() / 2);  // from then on calls go on without it
   std::atomic<uint64_t> torn{0};
@@ -47,8 +46,9 @@ TEST_P(ClientUnderThreads, EveryCallAtOnceAndNoReadIsTorn) {
   const auto path_of = [](int number) {
     return "/local/a" + std::to_string(number % 3) + "/f" + std::to_string(number % 7);
   };
-  for (int i = 0; i < 21; ++i) ASSERT_TRUE(client->write(ctx, path_of(i), std::string(100, 'a')).has_value());
+  for (int i = 0; i < 21; ++i) ASSERT_TRUE(client->write(Context(), path_of(i), std::string(100, 'a')).has_value());
   const auto work = [&](int thread) {
+    const Context ctx;  // not shared between threads, as in the bindings
     for (int i = thread; !end.expired(); ++i) {
       if (thread == 0 && without_cache.expired()) client->close();
       const std::string path = path_of(i);

@@ -2,7 +2,8 @@
 //
 // For: the caller's account, its lock lease, its flags and its deadline. A Context is made by an interface (CLI, HTTP,
 // Python) for one call and passed by const reference. Not for: configuration, or anything that outlives the call.
-// Thread-safety: a Context belongs to one call; helpers that a call starts get a copy.
+// Thread-safety: none, even through a const reference, because calls write the mutable fields. Concurrent calls each
+// need their own Context; see for_piece().
 #pragma once
 
 #include <atomic>

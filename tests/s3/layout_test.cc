@@ -1,4 +1,5 @@
 // How a tree lies in the bucket, and what it costs in requests.
+#include <atomic>
 #include <filesystem>
 #include <fstream>
 
@@ -208,9 +209,9 @@ TEST_F(S3Layout, DeletesKeyByKeyWhereAStoreKnowsNoBatches) {
   config.batch_delete = false;
   open();
   for (int i = 0; i < 30; ++i) put("/d/f" + std::to_string(i), "x");
-  bool batch = false;
+  std::atomic<bool> batch{false};
   proxy.judge([&](const HttpSeen& seen) {
-    batch = batch || seen.method == "POST";
+    if (seen.method == "POST") batch = true;
     return HttpFate();
   });
   EXPECT_EQ(kind(fs->remove_all(ctx, P("/d"))), "ok");
