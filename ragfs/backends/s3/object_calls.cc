@@ -60,6 +60,11 @@ bool changes_objects(const S3Request& request) {
 
 std::string default_host(const S3Config& config) { return fmt::format("s3.{}.amazonaws.com", config.region); }
 
+// The session token was rejected. InvalidTokenId is MinIO's code.
+bool is_token_error(std::string_view code) {
+  return code == "ExpiredToken" || code == "InvalidToken" || code == "InvalidTokenId" || code == "TokenRefreshRequired";
+}
+
 }  // namespace
 
 Endpoint::Endpoint(const S3Config& given, std::unique_ptr<CredentialSource> source)
@@ -115,7 +120,7 @@ Error error_of(const S3Answer& answer, std::string_view what, const S3Config& co
   if (code == "SignatureDoesNotMatch") return make(ErrorCode::permission_denied, "check the secret access key");
   if (code == "InvalidAccessKeyId" || code == "XAdminUserNotFound")
     return make(ErrorCode::permission_denied, "the store does not know the access key");
-  if (code == "ExpiredToken" || code == "InvalidToken" || code == "TokenRefreshRequired") {
+  if (is_token_error(code)) {
     return make(ErrorCode::permission_denied, "renew the session token");
   }
   if (code == "RequestTimeTooSkewed") return make(ErrorCode::permission_denied, "set this machine's clock");
@@ -218,8 +223,7 @@ bool ObjectCalls::corrected(Call& call, const S3Answer& answer) {
     return call.corrected = true;
   }
   const std::string code = answer.error ? answer.error->code : "";
-  const bool about_credentials = code.empty() || code == "ExpiredToken" || code == "InvalidAccessKeyId" ||
-                                 code == "InvalidToken" || code == "TokenRefreshRequired";
+  const bool about_credentials = code.empty() || code == "InvalidAccessKeyId" || is_token_error(code);
   if (!about_credentials || !endpoint_->credentials->refresh(*call.signed_with)) return false;
   ++endpoint_->stats.credential_refreshes;
   return call.corrected = true;
