@@ -3,8 +3,6 @@
 #include <fmt/format.h>
 
 #include <cstdlib>
-#include <filesystem>
-#include <fstream>
 #include <functional>
 
 #include "bench/stack.h"
@@ -44,13 +42,12 @@ std::shared_ptr<FileSystem> open_store(const s3::S3Config& config) {
   return std::shared_ptr<FileSystem>(*std::move(opened));
 }
 
-// Files that are made without asking the server for each: it keeps objects as files.
-void fill(const std::string& bucket, uint32_t objects) {
-  for (uint32_t i = 0; i < objects; ++i) {
-    const std::string dir = fmt::format("{}/walk/d{:04}", bucket, i / 10);
-    if (i % 10 == 0) std::filesystem::create_directories(dir);
-    std::ofstream(fmt::format("{}/f{:05}.md", dir, i)) << (i % 100 == 0 ? "a needle\n" : "hay\n");
+void fill(const S3Server& server, const std::string& prefix, uint32_t count) {
+  S3Server::Objects objects;
+  for (uint32_t i = 0; i < count; ++i) {
+    objects[fmt::format("{}/walk/d{:04}/f{:05}.md", prefix, i / 10, i)] = i % 100 == 0 ? "a needle\n" : "hay\n";
   }
+  server.put_objects(objects);
 }
 
 bool tree(FileSystem& fs, uint32_t objects) {
@@ -76,7 +73,7 @@ void measure_far_store(const Options& options, Report& report) {
   proxy_test::HttpProxy proxy(server.port());
   s3::S3Config config = server.fresh_config();
   config.endpoint = proxy.endpoint();
-  fill(server.directory() + "/" + S3Server::kBucket + "/" + config.prefix, objects);
+  fill(server, config.prefix, objects);
   const Context ctx;
   const auto path = [](uint32_t i) { return *Path::parse(fmt::format("/files/f{}.md", i)); };
   const Stack plain = Stack::uncached_over(open_store(config));

@@ -82,7 +82,9 @@ TEST_F(BenchCoherence, RunsOverAnEngineForATime) {
 }
 
 TEST_F(BenchCoherence, RunsOverTheStorageOfAMountAndLeavesNothingThere) {
-  const s3::S3Config store = s3_test::S3Server::shared().fresh_config();
+  const auto proxy = s3_test::S3Server::shared().hierarchical_proxy();
+  s3::S3Config store = s3_test::S3Server::shared().fresh_config();
+  store.endpoint = proxy->endpoint();
   const SqlConfig postgres = sql_test::SqlServer::shared(Database::postgresql).fresh_config();
   const SqlConfig mariadb = sql_test::SqlServer::shared(Database::mariadb).fresh_config();
   SqlConfig sqlite;

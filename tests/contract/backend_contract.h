@@ -51,6 +51,7 @@ class TempDir {
 
 struct BackendHarness {
   std::shared_ptr<TempDir> dir;  // nullptr for a backend without one
+  std::shared_ptr<proxy_test::HttpProxy> proxy = nullptr;
   std::shared_ptr<FileSystem> fs;
 };
 
@@ -77,9 +78,14 @@ inline BackendHarness make_local_harness() {
   return {.dir = dir, .fs = LocalFileSystem::open({.root_dir = dir->path()}).value()};
 }
 
-template <s3_test::S3Server::Kind kKind>
-BackendHarness make_s3_harness() {
-  return {.dir = nullptr, .fs = s3::S3FileSystem::open(s3_test::S3Server::shared(kKind).fresh_config()).value()};
+// s3fs leaves conflicts between files and directories to the store (docs/s3.md), so the contract needs a store that
+// detects them.
+inline BackendHarness make_s3_harness() {
+  const s3_test::S3Server& server = s3_test::S3Server::shared();
+  const std::shared_ptr<proxy_test::HttpProxy> proxy = server.hierarchical_proxy();
+  s3::S3Config config = server.fresh_config();
+  config.endpoint = proxy->endpoint();
+  return {.dir = nullptr, .proxy = proxy, .fs = s3::S3FileSystem::open(config).value()};
 }
 
 inline BackendCase s3_case(const std::string& name, BackendHarness (*make)()) {
@@ -128,7 +134,7 @@ inline std::vector<BackendCase> all_backends() {
        .keeps_modes = true,
        .sparse_files = false},
       {.name = "localfs", .make = make_local_harness, .keeps_modes = false, .sparse_files = true},
-      s3_case("s3fs", make_s3_harness<s3_test::S3Server::Kind::versitygw>),
+      s3_case("s3fs", make_s3_harness),
       {.name = "encrypted", .make = make_encrypted_harness, .keeps_modes = true, .sparse_files = false},
       {.name = "sqlite",
        .make = make_sqlite_harness,
@@ -139,10 +145,6 @@ inline std::vector<BackendCase> all_backends() {
       sql_server_case("mariadb", SqlConfig::Database::mariadb),
   };
 }
-
-// A store that writes keys into its listings as URLs do. It replaces objects in steps that readers see, and says of
-// keys below a file no more than that it failed: only what is about names and listings runs over it.
-inline BackendCase url_listings() { return s3_case("s3fs_rclone", make_s3_harness<s3_test::S3Server::Kind::rclone>); }
 
 inline std::string backend_name(const ::testing::TestParamInfo<BackendCase>& info) { return info.param.name; }
 
@@ -206,10 +208,4 @@ std::string kind(const Result<T>& result) {
 // For a suite that is a class of its own.
 #define RAGFS_BACKEND_INSTANCES(Suite)                                                              \
   INSTANTIATE_TEST_SUITE_P(Backends, Suite, ::testing::ValuesIn(::ragfs::contract::all_backends()), \
-                           ::ragfs::contract::backend_name)
-
-// The same over url_listings() too.
-#define RAGFS_LISTING_SUITE(Suite)                                                                   \
-  RAGFS_BACKEND_SUITE(Suite);                                                                        \
-  INSTANTIATE_TEST_SUITE_P(UrlListings, Suite, ::testing::Values(::ragfs::contract::url_listings()), \
                            ::ragfs::contract::backend_name)

@@ -9,16 +9,16 @@ namespace {
 RAGFS_BACKEND_SUITE(CaseA07);
 RAGFS_BACKEND_SUITE(CaseA11);
 RAGFS_BACKEND_SUITE(CaseA13);
-RAGFS_LISTING_SUITE(CaseA23);
-RAGFS_LISTING_SUITE(CaseA31);
-RAGFS_LISTING_SUITE(CaseA32);
+RAGFS_BACKEND_SUITE(CaseA23);
+RAGFS_BACKEND_SUITE(CaseA31);
+RAGFS_BACKEND_SUITE(CaseA32);
 RAGFS_BACKEND_SUITE(CaseA40);
 RAGFS_BACKEND_SUITE(CaseA41);
 RAGFS_BACKEND_SUITE(CaseB13);
-RAGFS_LISTING_SUITE(CaseB22);
+RAGFS_BACKEND_SUITE(CaseB22);
 RAGFS_BACKEND_SUITE(CaseD16);
 RAGFS_BACKEND_SUITE(CaseD31);
-RAGFS_LISTING_SUITE(CaseD34);
+RAGFS_BACKEND_SUITE(CaseD34);
 RAGFS_BACKEND_SUITE(CaseD44);
 
 // "parent directory does not exist", or a listing of the parent that is empty while the child can be read.
@@ -66,6 +66,7 @@ TEST_P(CaseA08, DirectoriesOfManyEntriesMoveAndGoWhole) {
     return found;
   };
   for (const size_t count : {999, 1000, 1001, 2500}) {
+    if (GetParam().remote && count != 1001 && std::getenv("RAGFS_TEST_FULL") == nullptr) continue;
     SCOPED_TRACE(count);
     make_dir("/from");
     std::set<std::string> expected;

@@ -112,6 +112,7 @@ TEST_P(CaseD43, ReadersSeeWholeContentsDuringOverwrites) {
   std::atomic<int> reads{0};
   together(4, [&](int thread) {
     if (thread == 0) {
+      while (reads == 0) std::this_thread::yield();
       for (int i = 1; i < rounds; ++i) {
         const WriteFlag flag = i % 2 == 0 ? WriteFlag::create : WriteFlag::truncate;
         if (i % 5 == 0) {

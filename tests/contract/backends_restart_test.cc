@@ -45,7 +45,7 @@ Store s3_store(const std::string& dir) {
                       "secret_access_key_file: secret}}",
                       config.bucket, config.endpoint, config.prefix, config.access_key_id),
           s3::S3FileSystem::open(config).value(),
-          old_files_in(server.directory() + "/" + config.bucket + "/" + config.prefix)};
+          [&server, config](const auto& path) { server.backdate_object(config.prefix + path); }};
 }
 
 std::string set_back(const std::string& path) { return "UPDATE files SET mod_time = 5 WHERE path = '" + path + "'"; }

@@ -6,7 +6,7 @@ namespace {
 
 RAGFS_BACKEND_SUITE(BackendFiles);
 RAGFS_BACKEND_SUITE(BackendWrites);
-RAGFS_LISTING_SUITE(BackendDirectories);
+RAGFS_BACKEND_SUITE(BackendDirectories);
 RAGFS_BACKEND_SUITE(BackendCopies);
 RAGFS_BACKEND_SUITE(BackendTraits);
 

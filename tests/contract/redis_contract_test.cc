@@ -20,6 +20,7 @@ redis::RedisConfig config_over(const std::vector<std::string>& endpoints, redis:
   config.mode = mode;
   for (const std::string& at : endpoints) config.endpoints.push_back(redis::Endpoint::parse(at).value());
   config.key_prefix = "contract";
+  config.connect_timeout_ms = 10'000;
   config.tls.ca_file = ca;
   return config;
 }
@@ -61,11 +62,7 @@ ProviderCase behind_sentinels(std::string name, bool tls) {
   return {.name = std::move(name),
           .make =
               [tls] {
-                // Made once: they take seconds. Each test begins on an empty store.
-                static const auto plain = std::make_shared<SentinelGroup>(false);
-                static const auto secret = std::make_shared<SentinelGroup>(true);
-                const auto& group = tls ? secret : plain;
-                group->primary().cli({"FLUSHALL"});
+                const auto group = std::make_shared<SentinelGroup>(tls);
                 redis::RedisConfig config =
                     config_over(group->endpoints(), redis::Mode::sentinel, tls ? group->ca_file() : "");
                 config.master_name = SentinelGroup::kName;
@@ -79,9 +76,10 @@ ProviderCase cluster(std::string name, bool tls) {
   return {.name = std::move(name),
           .make =
               [tls] {
-                static const auto plain = std::make_shared<ClusterGroup>(false, 3);
-                static const auto secret = std::make_shared<ClusterGroup>(true, 3);
-                const auto& group = tls ? secret : plain;
+                // Shared by the tests of one process: a new cluster refuses commands for two seconds.
+                static std::shared_ptr<ClusterGroup> groups[2];
+                auto& group = groups[tls ? 1 : 0];
+                if (group == nullptr) group = std::make_shared<ClusterGroup>(tls, 3);
                 for (size_t i = 0; i < group->size(); ++i) group->node(i).cli({"FLUSHALL"});
                 return harness_over(group,
                                     config_over(group->endpoints(), redis::Mode::cluster, tls ? group->ca_file() : ""));

@@ -21,7 +21,7 @@ double metric(const CacheProvider& provider, std::string_view name) {
 }
 
 bool eventually(const std::function<bool()>& condition) {
-  const Deadline until = Deadline::in_ms(20'000);
+  const Deadline until = Deadline::in_ms(60'000);
   while (!condition()) {
     if (until.expired()) return false;
     std::this_thread::sleep_for(std::chrono::milliseconds(5));  // another process's state has no event

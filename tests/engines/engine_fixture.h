@@ -19,7 +19,7 @@ namespace ragfs::engine_test {
 std::string built(std::string_view name);
 // A figure of the provider's metrics; -1 when it has none.
 double metric(const CacheProvider& provider, std::string_view name);
-// Waits until `condition` holds; false after 20 s.
+// Waits until `condition` holds; false after 60 s.
 bool eventually(const std::function<bool()>& condition);
 // For engines whose own clock is what counts.
 void wait_ms(int64_t ms);

@@ -9,27 +9,21 @@
 namespace ragfs::engine_test {
 
 std::string engine_python() {
-  static const std::string found = [] {
-    std::string out;
-    if (redis_test::run_program({"python3", source_file("scripts/testing/venv.py")}, &out) != 0) {
-      throw std::runtime_error("no engines: " + out);
-    }
-    return out.substr(0, out.find('\n'));
-  }();
-  return found;
+  redis_test::test_tool("venv/requirements.sha256");  // written last
+  return source_file("build/venv/bin/python3");
 }
 
 std::string engine_packages() {
   const std::filesystem::path lib = std::filesystem::path(engine_python()).parent_path().parent_path() / "lib";
   for (const auto& version : std::filesystem::directory_iterator(lib)) {
-    if (std::filesystem::exists(version.path() / "site-packages/yr")) return version.path() / "site-packages";
+    if (std::filesystem::exists(version.path() / "site-packages/mooncake")) return version.path() / "site-packages";
   }
   throw std::runtime_error("no engines in " + lib.string());
 }
 
 std::string missing_plugin(const std::string& name) {
   if (std::filesystem::exists(built("libragfs_engine_" + name + ".so"))) return {};
-  return "its plug-in was not built: run scripts/testing/venv.py, then cmake and the build again (./test does)";
+  return "its plug-in was not built: run `./test --integration` (openYuanrong has no wheel for Python 3.13)";
 }
 
 }  // namespace ragfs::engine_test

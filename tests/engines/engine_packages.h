@@ -1,6 +1,6 @@
-// Where the wheels of the engines are installed for tests: scripts/testing/venv.py does it when it has not been done.
+// Locates the engine wheels that scripts/install_test_tools.sh installs.
 //
-// Thread-safety: all functions may be called from any thread. They throw what keeps the wheels away.
+// Thread-safety: all functions may be called from any thread. They throw if the wheels are missing.
 #pragma once
 
 #include <string>

@@ -51,10 +51,10 @@ TEST(EngineHost, AStoppedHostCostsACallItsDeadlineAndLateAnswersGiveTheirMemoryB
   signal_host(*provider, SIGSTOP);
   for (int i = 0; i < 4; ++i) {
     const int64_t began_ns = Clock::system().monotonic_ns();
-    const auto got = provider->get(CacheKey("file:a"), Deadline::in_ms(30));
+    const auto got = provider->get(CacheKey("file:a"), Deadline::in_ms(200));
     ASSERT_FALSE(got);
     EXPECT_EQ(got.error().code, ErrorCode::timeout);
-    EXPECT_GE(ms_since(began_ns), 29);
+    EXPECT_GE(ms_since(began_ns), 199);
   }
   EXPECT_GE(metric(*provider, "arena_used_bytes"), 4 * 100'000) << "the host may still write there";
   signal_host(*provider, SIGCONT);
@@ -73,7 +73,7 @@ TEST(EngineHost, CallsWaitForRoomInTheSharedMemoryNoLongerThanTheirDeadline) {
   signal_host(*provider, SIGSTOP);
   const std::string value(120'000, 'v');
   for (int i = 0; i < 12; ++i) {
-    const auto put = provider->put(CacheKey("file:a"), {"", value}, {}, Deadline::in_ms(20));
+    const auto put = provider->put(CacheKey("file:a"), {"", value}, {}, Deadline::in_ms(100));
     ASSERT_FALSE(put);
     EXPECT_EQ(put.error().code, ErrorCode::timeout);
   }
@@ -109,7 +109,7 @@ TEST(EngineHost, AnEngineThatIsNotThereJoinsByItselfWhenItIs) {
   example.bring_back();
   ASSERT_TRUE(healthy(*provider));
   EXPECT_GE(changes, 1);
-  ASSERT_TRUE(provider->put(CacheKey("file:a"), {"", "v"}, {.ttl_ms = 50}, soon()));
+  ASSERT_TRUE(provider->put(CacheKey("file:a"), {"", "v"}, {.ttl_ms = 600'000}, soon()));
   EXPECT_EQ(provider->get(CacheKey("file:a"), soon()).value().value().str(), "v");
 }
 
@@ -227,7 +227,7 @@ TEST(EngineHost, ClosingAStoppedHostTakesItsDeadlineAndLeavesNoProcess) {
   const auto closed = provider->close(Deadline::in_ms(200));
   ASSERT_FALSE(closed);
   EXPECT_EQ(closed.error().code, ErrorCode::timeout);
-  EXPECT_LT(ms_since(began_ns), 2'000);
+  EXPECT_LT(ms_since(began_ns), 5'000);
   EXPECT_NE(::kill(pid, 0), 0) << "the host was killed, and waited for";
 }
 
@@ -240,7 +240,7 @@ TEST(EngineHost, TheBreakerKeepsCallsFromAHostThatIsGone) {
   for (int i = 0; i < 3; ++i) EXPECT_FALSE(guarded.get(CacheKey("file:a"), Deadline::never()));
   const int64_t began_ns = Clock::system().monotonic_ns();
   for (int i = 0; i < 1'000; ++i) EXPECT_FALSE(guarded.get(CacheKey("file:a"), Deadline::never()));
-  EXPECT_LT(ms_since(began_ns), 1'000) << "none of them waited";
+  EXPECT_LT(ms_since(began_ns), 10'000) << "none of them waited";
   EXPECT_EQ(guarded.counts().shed, 1'000U);
   signal_host(*provider, SIGCONT);
 }

@@ -31,9 +31,7 @@ MooncakeCluster::MooncakeCluster(bool offload) : offload_(offload) {
       {"unshare", kinds, "sh", "-c", std::string(kNetwork) + "touch \"$0\" && exec sleep infinity", ready},
       dir_ / "out");
   if (!eventually([&] { return std::filesystem::exists(ready); })) {
-    std::string log;
-    redis_test::run_program({"cat", dir_ / "out"}, &log);
-    throw std::runtime_error("no network namespace for Mooncake: " + log);
+    throw std::runtime_error("no network namespace for Mooncake: " + redis_test::log_tail(dir_ / "out"));
   }
   start();
 }
@@ -77,11 +75,14 @@ void MooncakeCluster::start() {
                                       "--logtostderr"};
   if (offload_) command.emplace_back("--enable_offload=true");
   master_ = redis_test::start_program(inside(command), dir_ / "master");
-  const std::string asked = "import socket; socket.create_connection(('127.0.0.1', 50051), 1).close()";
-  if (eventually([&] { return redis_test::run_program(inside({"python3", "-c", asked})) == 0; })) return;
-  std::string log;
-  redis_test::run_program({"tail", "-n", "5", dir_ / "master"}, &log);
-  throw std::runtime_error("the Mooncake master does not start: " + log);
+  const auto listens = [&] {
+    std::ifstream in("/proc/" + std::to_string(namespace_) + "/net/tcp");
+    std::string sockets;
+    std::getline(in, sockets, '\0');
+    return sockets.contains(":C383 00000000:0000 0A");  // port 50051 in state LISTEN
+  };
+  if (eventually(listens)) return;
+  throw std::runtime_error("the Mooncake master does not start: " + redis_test::log_tail(dir_ / "master"));
 }
 
 void MooncakeCluster::add_owner() {

@@ -15,6 +15,7 @@
 namespace ragfs::engine_test {
 namespace {
 
+using redis_test::expect_new_epoch;
 using redis_test::let_run;
 using redis_test::OutageRun;
 using redis_test::repeated;
@@ -27,7 +28,6 @@ class MooncakeCoherence : public ::testing::TestWithParam<bool> {
     return OutageRun{.provider = provider,
                      .near_tier = GetParam(),
                      .harm = harm,
-                     .recovery_ms = 10'000,  // segments come back a second after the master, stuck calls after four
                      .operation_timeout_ms = 200,
                      .default_ttl_ms = default_ttl_ms}
         .run();
@@ -51,11 +51,12 @@ TEST_P(MooncakeCoherence, MasterStopsAndGoesOn) {
 
 TEST_P(MooncakeCoherence, MasterIsKilledAndStartsEmpty) {
   MooncakeCluster cluster;
-  const uint64_t epochs = run(provider_for(cluster.config()), [&](Stack&) {
-    cluster.kill();
-    let_run(300);
-    cluster.start();
-    let_run(2'000);
+  const uint64_t epochs = run(provider_for(cluster.config()), [&](Stack& stack) {
+    expect_new_epoch(stack, [&] {
+      cluster.kill();
+      let_run(300);
+      cluster.start();
+    });
   });
   EXPECT_GE(epochs, 1U);
 }
@@ -123,6 +124,7 @@ TEST_P(MooncakeCoherence, SegmentOwnerIsKilledWithItsSsd) {
 TEST(MooncakeSsdCoherence, FilesThatWereRemovedStaySoWhenTheirObjectsComeBack) {
   MooncakeWithSsd store;
   CoherenceConfig config;
+  config.guard.operation_timeout_ms = 5'000;
   config.default_ttl_ms = 600'000;
   const auto domain = std::make_shared<CoherenceDomain>(config, store.provider());
   CachedFileSystem files(MemFileSystem::open({}).value(), domain, {});

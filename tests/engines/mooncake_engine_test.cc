@@ -5,6 +5,7 @@
 
 #include "ragfs/config/engine_configs.h"
 #include "tests/engines/engine_fixture.h"
+#include "tests/engines/engine_packages.h"
 #include "tests/engines/mooncake_cluster.h"
 #include "tests/engines/real_engine_checks.h"
 #include "tests/engines/yuanrong_worker.h"
@@ -48,6 +49,7 @@ TEST(Mooncake, FilesAreServedWithoutItAndCachedOnceItIsThere) {
 // Peer to peer is what all other tests have; http is the master's own. openYuanrong's workers keep their list in what
 // speaks etcd's protocol.
 TEST(Mooncake, MetadataMayBeBehindHttpAndEtcd) {
+  if (const std::string why = missing_plugin("yuanrong"); !why.empty()) GTEST_SKIP() << "no etcd server: " << why;
   const MooncakeCluster cluster;
   const YuanrongWorker worker({.runner = cluster.inside({})});
   for (const std::string& server :

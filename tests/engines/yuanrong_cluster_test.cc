@@ -18,7 +18,7 @@ class YuanrongCluster : public ::testing::Test {
   void SetUp() override {
     if (const std::string why = missing_plugin("yuanrong"); !why.empty()) GTEST_SKIP() << why;
     // A minute as they come: so long what a dead worker had can be neither read nor replaced.
-    const std::vector<std::string> flags = {"--node_timeout_s=1", "--node_dead_timeout_s=2"};
+    const std::vector<std::string> flags = {"--node_timeout_s=3", "--node_dead_timeout_s=5"};
     first_ = std::make_unique<YuanrongWorker>(YuanrongWorker::Options{.flags = flags});
     second_ = std::make_unique<YuanrongWorker>(YuanrongWorker::Options{.of = first_.get(), .flags = flags});
   }
@@ -59,16 +59,13 @@ TEST_F(YuanrongClusterCoherence, ItsWorkerIsKilledAndTheOtherTakesOver) {
   YuanrongSection section;
   section.port = second_->port();
   section.other_workers = {first_->address()};
-  section.connect_timeout_ms = 500;
-  section.request_timeout_ms = 500;
+  section.connect_timeout_ms = 2'000;
+  section.request_timeout_ms = 2'000;
   engine::EngineConfig config = yuanrong_engine(section, {}).value();
   config.start_wait_ms = 20'000;
   const std::shared_ptr<CacheProvider> provider = EngineProvider::create(std::move(config)).value();
-  redis_test::OutageRun outage{.provider = provider, .recovery_ms = 10'000, .operation_timeout_ms = 200};
-  outage.harm = [&](stress::Stack&) {
-    second_->kill();
-    redis_test::let_run(1'500);
-  };
+  redis_test::OutageRun outage{.provider = provider, .operation_timeout_ms = 200};
+  outage.harm = [&](stress::Stack& stack) { redis_test::expect_new_epoch(stack, [&] { second_->kill(); }); };
   EXPECT_GE(outage.run(), 1U);
 }
 

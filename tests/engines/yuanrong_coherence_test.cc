@@ -12,6 +12,7 @@
 namespace ragfs::engine_test {
 namespace {
 
+using redis_test::expect_new_epoch;
 using redis_test::let_run;
 using redis_test::OutageRun;
 using redis_test::repeated;
@@ -45,12 +46,13 @@ TEST_P(YuanrongCoherence, WorkerStopsAndGoesOn) {
 
 TEST_P(YuanrongCoherence, WorkerIsKilledAndStartsEmpty) {
   const int times = repeated(1, 3);
-  const uint64_t epochs = run([&](Stack&) {
+  const uint64_t epochs = run([&](Stack& stack) {
     for (int i = 0; i < times; ++i) {
-      worker_->kill();
-      let_run(100);
-      worker_->start();
-      let_run(1'000);
+      expect_new_epoch(stack, [&] {
+        worker_->kill();
+        let_run(100);
+        worker_->start();
+      });
     }
   });
   EXPECT_GE(epochs, static_cast<uint64_t>(times));
@@ -58,10 +60,9 @@ TEST_P(YuanrongCoherence, WorkerIsKilledAndStartsEmpty) {
 
 TEST_P(YuanrongCoherence, HostIsKilled) {
   const int times = repeated(2, 5);
-  const uint64_t epochs = run([&](Stack&) {
+  const uint64_t epochs = run([&](Stack& stack) {
     for (int i = 0; i < times; ++i) {
-      signal_host(*provider_, SIGKILL);
-      let_run(700);
+      expect_new_epoch(stack, [&] { signal_host(*provider_, SIGKILL); });
     }
   });
   EXPECT_GE(epochs, static_cast<uint64_t>(times));

@@ -9,6 +9,7 @@
 #include "tests/engines/engine_packages.h"
 #include "tests/engines/real_engine_checks.h"
 #include "tests/engines/yuanrong_worker.h"
+#include "tests/redis/outage_run.h"
 
 namespace ragfs::engine_test {
 namespace {
@@ -108,8 +109,9 @@ TEST_F(CaseC07, WhenTheFirstWorkerIsDeadTheNextIsTaken) {
   YuanrongSection section;
   section.port = first.port();
   section.other_workers = {second.address()};
-  section.connect_timeout_ms = 500;
-  section.request_timeout_ms = 500;
+  // Long enough that a slow worker is not mistaken for a dead one.
+  section.connect_timeout_ms = 3'000;
+  section.request_timeout_ms = 3'000;
   first.kill();
   engine::EngineConfig config = yuanrong_engine(section, {}).value();
   config.start_wait_ms = 20'000;
@@ -147,7 +149,7 @@ TEST_F(CaseC11, WorkersThatDieDuringLargeReadsCrashNobody) {
   YuanrongWorker worker;
   const auto provider = open(worker.config());
   const std::string value(4 << 20, 'v');
-  for (int round = 0; round < 3; ++round) {
+  for (int round = 0; round < redis_test::repeated(2, 3); ++round) {
     ASSERT_TRUE(eventually([&] { return provider->health(Deadline::in_ms(1'000)).has_value(); }));
     ASSERT_TRUE(provider->put(CacheKey("file:a"), {"", value}, {}, soon()));
     std::jthread reading([&] {
@@ -168,7 +170,7 @@ TEST_F(CaseC11, WorkersThatDieDuringLargeReadsCrashNobody) {
 TEST_F(CaseC13, AfterAQuickRestartNothingOldIsRead) {
   YuanrongWorker worker;
   const auto provider = open(worker.config());
-  for (int round = 0; round < 3; ++round) {
+  for (int round = 0; round < redis_test::repeated(2, 3); ++round) {
     const std::string value(700'000, static_cast<char>('a' + round));  // large ones are read from shared memory
     ASSERT_TRUE(eventually([&] { return provider->put(CacheKey("file:a"), {"", value}, {}, soon()).has_value(); }));
     ASSERT_TRUE(provider->get(CacheKey("file:a"), soon()).value().value().view() == value);

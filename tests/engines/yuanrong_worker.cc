@@ -49,9 +49,7 @@ void YuanrongWorker::start() {
   command.insert(command.end(), options_.flags.begin(), options_.flags.end());
   pid_ = redis_test::start_program(command, dir_ / "out");
   if (eventually([&] { return std::filesystem::exists(ready); })) return;
-  std::string log;
-  redis_test::run_program({"tail", "-n", "5", dir_ / "out"}, &log);
-  throw std::runtime_error("the openYuanrong worker does not start: " + log);
+  throw std::runtime_error("the openYuanrong worker does not start: " + redis_test::log_tail(dir_ / "out"));
 }
 
 void YuanrongWorker::kill() {

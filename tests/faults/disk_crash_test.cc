@@ -135,7 +135,7 @@ class DiskCrash : public testing::Test {
   }
 
   // Changes keys until it is killed, or `rounds` are done; then ends in order.
-  void live(uint64_t seed, int rounds) {
+  void live(uint64_t seed, int rounds, bool paced) {
     Life life(directory_, most_tombstones_);
     shared_->ready.store(true);
     std::vector<std::jthread> threads;
@@ -151,13 +151,15 @@ class DiskCrash : public testing::Test {
           } else {
             life.put(key, version, *shared_);
           }
+          // Without this a starved writer sheds the objects and never reaches the step under test.
+          if (i % 100 == 99 && paced) life.flush();
           if (random() % 3 == 0) (void)life.get(static_cast<int>(random() % kKeys));
         }
       });
     }
   }
   // The child, killed at the `nth` arrival at `point`, or after `delay_us` when there is none. Whether it was killed.
-  bool kill_one(const std::string& point, int nth, uint64_t seed, int64_t delay_us) {
+  bool kill_one(const std::string& point, int nth, uint64_t seed, int64_t delay_us, int rounds = 1'500) {
     shared_->ready.store(false);
     const pid_t child = ::fork();
     if (child == 0) {
@@ -167,7 +169,7 @@ class DiskCrash : public testing::Test {
           if (++arrivals == nth) ::kill(::getpid(), SIGKILL);
         });
       }
-      live(seed, point.empty() ? 1'000'000 : 1'500);
+      live(seed, point.empty() ? 1'000'000 : rounds, !point.empty());
       ::_exit(0);
     }
     if (point.empty()) {
@@ -242,10 +244,7 @@ TEST_F(CaseC16, KilledAtEveryStepOfACompaction) {
   uint64_t seed = 100;
   for (const char* step : {"disk.compact", "disk.log_rewrite", "disk.log_rewritten"}) {
     for (const int nth : {1, 2}) {
-      // On a busy machine a life may end before its compaction comes.
-      bool was_killed = false;
-      for (int life = 0; life < 5 && !was_killed; ++life) was_killed = kill_one(step, nth, ++seed, 0);
-      EXPECT_TRUE(was_killed) << step << " is not reached";
+      EXPECT_TRUE(kill_one(step, nth, ++seed, 0, 50'000)) << step << " is not reached";
       ASSERT_NO_FATAL_FAILURE(check(fmt::format("{} #{}", step, nth)));
     }
   }

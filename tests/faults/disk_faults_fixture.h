@@ -56,10 +56,24 @@ class DiskFaults : public testing::Test {
                        .capacity_bytes = 64 << 20,
                        .bucket_bytes = 1 << 20,
                        .min_free_bytes = 1 << 20,
-                       .hang_timeout_ms = 200}},
+                       .hang_timeout_ms = 60'000}},
             .admit_all = true,
             .promote_hits = 0,
             .flush_ms = 1};
+  }
+  // For tests of the watchdog: a call counts as hung only after pass_hang_timeout(), however slow the machine is.
+  SecondTierConfig watchdog_config() const {
+    SecondTierConfig with = config();
+    with.disks[0].hang_timeout_ms = 200;
+    with.clock = &clock_;
+    return with;
+  }
+  static void pass_hang_timeout() { clock_.advance_ms(201); }
+  bool wait_until_suspended() {
+    return wait_until([&] {
+      pass_hang_timeout();
+      return wait_until([&] { return tier().state() == DiskState::suspended; }, 100);
+    });
   }
   void start(SecondTierConfig with) { start(std::move(with), files_); }
   void start(SecondTierConfig with, PosixFiles& files) {
@@ -83,7 +97,7 @@ class DiskFaults : public testing::Test {
   bool put(const std::string& key) {
     const uint64_t hash = hash64(key);
     const std::string value = value_of(key);
-    const SecondTier::Change change(*tier_, hash, Deadline::in_ms(1'000));
+    const SecondTier::Change change(*tier_, hash, Deadline::in_ms(20'000));
     return memory_->put({.key = key, .hash = hash, .head = value}).has_value();
   }
   // Puts a thousand objects of this name, of which memory keeps a quarter.
@@ -123,6 +137,7 @@ class DiskFaults : public testing::Test {
     return static_cast<double>(std::max<int64_t>(at_ns.load() - from_ns, 0)) / 1e6;
   }
 
+  static inline ManualClock clock_{1'000'000'000};  // static, because a hung thread may outlive the test
   std::unique_ptr<FaultDisk> disk_;
   std::string skip_reason_;
   FaultyFiles files_;

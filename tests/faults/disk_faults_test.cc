@@ -157,12 +157,12 @@ TEST_F(DiskFaults, ABadPlaceOnTheDiskIsMissesAndNeverAFence) {
 // A frozen file system: writers hang, nobody else does; thawed, it is used again.
 TEST_F(DiskFaults, AFrozenFileSystemIsSuspendedUntilItIsThawed) {
   NEEDS_DISK({});
-  start(config());
+  start(watchdog_config());
   put_many("k");
   ASSERT_TRUE(tier_->flush(Deadline::in_ms(20'000)));
   ASSERT_TRUE(disk_->freeze());
   put_many("later", 600);
-  EXPECT_TRUE(wait_until([&] { return tier().state() == DiskState::suspended; }));
+  EXPECT_TRUE(wait_until_suspended());
   const Deadline soon = Deadline::in_ms(2'000);
   EXPECT_EQ(hits("k", 700), 0);
   EXPECT_FALSE(soon.expired()) << "a reader waited for the disk";

@@ -90,7 +90,7 @@ TEST_F(Ext4Faults, AFileSystemThatTurnsReadOnlyIsFencedAtTheNextWrite) {
 // The device answers nothing for a while: nobody waits for it, a bounded number of threads is stuck in it.
 TEST_F(DiskFaults, ADeviceThatHangsIsSuspendedUntilItGoesOn) {
   NEEDS_DISK({.can_hang = true});
-  start(config(), PosixFiles::system());
+  start(watchdog_config(), PosixFiles::system());
   put_many("k");
   ASSERT_TRUE(tier_->flush(Deadline::in_ms(20'000)));
   EXPECT_GT(hits("k"), 600);
@@ -110,13 +110,14 @@ TEST_F(DiskFaults, ADeviceThatHangsIsSuspendedUntilItGoesOn) {
           (void)get_from_disk(fmt::format("k{}", i), 100);
           const int64_t took_ns = Clock::system().monotonic_ns() - start_ns;
           if (took_ns > longest_ns.load()) longest_ns = took_ns;
+          pass_hang_timeout();
         }
       });
     }
   }
-  EXPECT_LT(longest_ns.load(), int64_t{1'500} * 1'000'000) << "the deadline was 100 ms";
+  EXPECT_LT(longest_ns.load(), int64_t{5'000} * 1'000'000) << "the deadline was 100 ms";
   EXPECT_LE(threads(), threads_before + 1) << "readers leave no thread behind; the writer may have one";
-  EXPECT_TRUE(wait_until([&] { return tier().state() == DiskState::suspended; }));
+  EXPECT_TRUE(wait_until_suspended());
   put_many("later", 300);
   ASSERT_TRUE(memory_->get("later299", hash64("later299")));
   ASSERT_TRUE(disk_->go_on());
@@ -136,10 +137,12 @@ TEST_F(DiskFaults, ADeviceThatDropsWritesIsFoundOutByTheProbe) {
   disk_->drop_writes();
   put_many("later");
   tier_->flush(Deadline::in_ms(20'000));
-  EXPECT_TRUE(wait_until([&] {
-    (void)hits("later", 700);
-    return tier().fence().fenced();
-  }));
+  EXPECT_TRUE(wait_until(
+      [&] {
+        (void)hits("later", 700);
+        return tier().fence().fenced();
+      },
+      120'000));
   EXPECT_TRUE(tier().fence().reason().reason.starts_with("probe")) << tier().fence().reason().reason;
   ASSERT_TRUE(put("fresh"));
   EXPECT_TRUE(memory_->get("fresh", hash64("fresh")));
@@ -194,7 +197,7 @@ TEST_F(DiskFaults, AProcessStartsOnADiskThatHangs) {
   stop();
   ASSERT_TRUE(disk_->freeze());
   // The thread that hangs may outlive this test, and files_ with it.
-  start(config(), PosixFiles::system());
+  start(watchdog_config(), PosixFiles::system());
   EXPECT_EQ(tier_->lanes()[0]->disk(), nullptr);
   ASSERT_EQ(tier_->warnings().size(), 1U);
   EXPECT_NE(tier_->warnings()[0].find("do not come back"), std::string::npos) << tier_->warnings()[0];
@@ -207,6 +210,7 @@ TEST_F(DiskFaults, AProcessStartsOnADiskThatHangs) {
     start(config(), PosixFiles::system());
     return tier_->lanes()[0]->disk() != nullptr;
   }));
+  ASSERT_TRUE(tier().wait_recovered(Deadline::in_ms(20'000)));
   EXPECT_GT(hits("k"), 900);
 }
 

@@ -38,7 +38,9 @@ class TreeOverDisk : public DiskFaults {
       backend_ = std::shared_ptr<FileSystem>(MemFileSystem::open({}).value());
       for (int i = 0; i < kFiles; ++i) write(*backend_, i);
     }
-    domain_ = std::make_shared<CoherenceDomain>(CoherenceConfig{}, provider_);
+    CoherenceConfig coherence;
+    coherence.guard.operation_timeout_ms = 5'000;
+    domain_ = std::make_shared<CoherenceDomain>(coherence, provider_);
     cached_ = std::make_shared<CachedFileSystem>(backend_, domain_, CachedMountConfig{});
   }
   SecondTier& second() { return *provider_->second(); }
@@ -92,6 +94,8 @@ TEST_F(CaseD01E17, ErrorsOfAPartOfTheCallsOrOfAllAreMisses) {
     with.disks[0].directory += std::to_string(nth);
     fs::create_directory(with.disks[0].directory);
     serve(with);
+    read_all();
+    ASSERT_TRUE(second().flush(Deadline::in_ms(20'000)));
     use("well");
     EXPECT_GT(disk_hits(), 500U);
     for (const char* call : {"pread", "pwrite", "fdatasync", "fsync", "openat", "unlinkat", "renameat2"}) {

@@ -13,7 +13,6 @@ namespace {
 using Fault = FaultProxy::Fault;
 
 constexpr int64_t kTimeout_ms = 50;
-constexpr int64_t kMost_ms = 400;  // of a call, on a busy machine
 
 std::unique_ptr<GuardedProvider> guarded(RedisConfig config) {
   const GuardConfig guard{.operation_timeout_ms = kTimeout_ms, .first_pause_ms = 20, .max_pause_ms = 100};
@@ -32,8 +31,9 @@ int64_t longest_get_ms(GuardedProvider& provider) {
 }
 
 void opens_within_deadlines(RedisConfig config) {
+  config.connect_timeout_ms = kLongConnect_ms;
   const auto provider = guarded(std::move(config));
-  EXPECT_LT(longest_get_ms(*provider), kMost_ms);
+  EXPECT_LT(longest_get_ms(*provider), kLate_ms);
   EXPECT_NE(provider->state(), BreakerState::closed);
   EXPECT_EQ(provider->counts().opened, 1U);
   EXPECT_GT(provider->counts().shed, 0U) << "with the breaker open no call goes out";
@@ -72,10 +72,10 @@ TEST_P(RedisBreakerProxy, OpensAndAProbeClosesIt) {
   FaultProxy proxy(server.port());
   const auto provider = guarded(config_for(proxy.endpoint()));
   ASSERT_TRUE(put(provider->provider(), 1));
-  EXPECT_TRUE(provider->get(key_of(1), Deadline::never()));
+  EXPECT_TRUE(provider->provider().get(key_of(1), soon()));
   proxy.set(GetParam());
 
-  EXPECT_LT(longest_get_ms(*provider), kMost_ms);
+  EXPECT_LT(longest_get_ms(*provider), kLate_ms);
   EXPECT_EQ(provider->counts().opened, 1U);
   EXPECT_GT(provider->counts().shed, 0U);
   proxy.set(Fault::none);

@@ -17,16 +17,21 @@ class RedisCoherence : public ::testing::TestWithParam<bool> {
  protected:
   // Runs the workload over `config` and `harm` beside it.
   void run(RedisConfig config, const std::function<void(Stack&)>& harm) {
-    new_epochs_ = OutageRun{.provider = provider_for(std::move(config)), .near_tier = GetParam(), .harm = harm}.run();
+    new_epochs_ = OutageRun{.provider = provider_for(std::move(config)),
+                            .near_tier = GetParam(),
+                            .harm = harm,
+                            .operation_timeout_ms = operation_timeout_ms_}
+                      .run();
   }
 
+  int64_t operation_timeout_ms_ = 50;
   uint64_t new_epochs_ = 0;
 };
 
 TEST_P(RedisCoherence, ServerStopsAndGoesOn) {
   RedisServer server;
   run(config_for(server.endpoint()), [&](Stack&) {
-    for (int i = 0; i < 5; ++i) {
+    for (int i = 0; i < repeated(2, 5); ++i) {
       server.pause();
       let_run(200);
       server.resume();
@@ -37,41 +42,44 @@ TEST_P(RedisCoherence, ServerStopsAndGoesOn) {
 
 TEST_P(RedisCoherence, ServerIsKilledAndStartsEmpty) {
   RedisServer server;
-  run(config_for(server.endpoint()), [&](Stack&) {
-    for (int i = 0; i < 3; ++i) {
-      server.kill();
-      let_run(100);
-      server.start();
-      let_run(600);
+  run(config_for(server.endpoint()), [&](Stack& stack) {
+    for (int i = 0; i < repeated(2, 3); ++i) {
+      expect_new_epoch(stack, [&] {
+        server.kill();
+        let_run(100);
+        server.start();
+      });
     }
   });
-  EXPECT_GE(new_epochs_, 3U);
+  EXPECT_GE(new_epochs_, static_cast<uint64_t>(repeated(2, 3)));
 }
 
 // The snapshot is older than what was erased after it.
 TEST_P(RedisCoherence, ServerIsKilledAndComesBackWithAnOldSnapshot) {
   RedisServer server;
-  run(config_for(server.endpoint()), [&](Stack&) {
-    for (int i = 0; i < 3; ++i) {
+  run(config_for(server.endpoint()), [&](Stack& stack) {
+    for (int i = 0; i < repeated(2, 3); ++i) {
       server.cli({"SAVE"});
       let_run(300);
-      server.kill();
-      server.start();
-      let_run(600);
+      expect_new_epoch(stack, [&] {
+        server.kill();
+        server.start();
+      });
     }
   });
-  EXPECT_GE(new_epochs_, 3U);
+  EXPECT_GE(new_epochs_, static_cast<uint64_t>(repeated(2, 3)));
 }
 
 TEST_P(RedisCoherence, ServerIsKilledAndReplaysItsAppendOnlyFile) {
   RedisServer::Options options;
   options.arguments = {"--appendonly", "yes"};
   RedisServer server(options);
-  run(config_for(server.endpoint()), [&](Stack&) {
+  run(config_for(server.endpoint()), [&](Stack& stack) {
     for (int i = 0; i < 2; ++i) {
-      server.kill();
-      server.start();
-      let_run(600);
+      expect_new_epoch(stack, [&] {
+        server.kill();
+        server.start();
+      });
     }
   });
   EXPECT_GE(new_epochs_, 2U);
@@ -91,6 +99,7 @@ TEST_P(RedisCoherence, FailoverToAReplicaThatLacksOurErases) {
     let_run(300);
     group.primary().pause();
     group.replica().resume();
+    group.enable_failover();
     EXPECT_TRUE(eventually([&] { return group.primary_port() == std::to_string(group.replica().port()); }));
     EXPECT_TRUE(eventually([&] { return !stack.domain().apart() && stack.domain().epoch() != epoch; }));
     group.primary().resume();
@@ -99,6 +108,7 @@ TEST_P(RedisCoherence, FailoverToAReplicaThatLacksOurErases) {
 }
 
 TEST_P(RedisCoherence, SlotsMoveUnderLoad) {
+  operation_timeout_ms_ = 10'000;  // timeouts could begin a new epoch
   ClusterGroup group(false, 3);
   RedisConfig config = config_for(group.endpoints()[0]);
   config.mode = redis::Mode::cluster;

@@ -18,7 +18,7 @@ namespace {
 Config configured(const std::string& redis) {
   auto config = parse_config(
       "storage:\n  agfs:\n    mounts:\n      - {path: /m, type: memfs}\n    cache:\n      provider: redis\n"
-      "      near_cache_bytes: 0\n      operation_timeout_ms: 500\n      redis: {" +
+      "      near_cache_bytes: 0\n      operation_timeout_ms: 5000\n      redis: {" +
           redis + "}\n",
       "t.yaml");
   EXPECT_TRUE(config) << config.error().message;

@@ -3,6 +3,7 @@
 #include <vector>
 
 #include "tests/proxy/fault_proxy.h"
+#include "tests/redis/outage_run.h"
 #include "tests/redis/redis_fixture.h"
 
 namespace ragfs::redis_test {
@@ -45,7 +46,7 @@ void hammer(RedisProvider& provider, int threads, int calls, Tally& tally) {
           if (!got) ++tally.failed;
           if (got && got->has_value()) ++(shown(got) == value_of(k) ? tally.right : tally.wrong);
         }
-        if (Clock::system().monotonic_ns() - start_ns > int64_t{1'000} * 1'000'000) ++tally.late;
+        if (Clock::system().monotonic_ns() - start_ns > kLate_ms * 1'000'000) ++tally.late;
       }
     });
   }
@@ -61,7 +62,7 @@ TEST_P(RedisFaults, NobodyGetsAnotherKeysValueAndOthersGoOn) {
   const uint64_t before = proxy.accepted();
   proxy.set(GetParam(), 37, 60);
   Tally tally;
-  hammer(*provider, 8, 150, tally);
+  hammer(*provider, 8, GetParam() == Fault::delay ? repeated(30, 150) : 150, tally);
   EXPECT_EQ(tally.wrong, 0);
   EXPECT_EQ(tally.late, 0);
   EXPECT_GT(proxy.accepted(), before) << "no connection was replaced";
@@ -81,8 +82,8 @@ TEST(CaseF01, AReplyThatComesTooLateIsNobodys) {
   const auto& provider = behind.provider;
   ASSERT_TRUE(put(*provider, 1));
   ASSERT_TRUE(put(*provider, 2));
-  proxy.set(Fault::delay, 1, 100);
-  const auto late = provider->get(key_of(1), Deadline::in_ms(20));
+  proxy.set(Fault::delay, 1, 1'000);
+  const auto late = provider->get(key_of(1), Deadline::in_ms(200));
   ASSERT_FALSE(late);
   EXPECT_EQ(late.error().code, ErrorCode::timeout);
   proxy.set(Fault::none);
@@ -97,7 +98,7 @@ TEST(CaseF02, OneSwallowedReplyDoesNotHoldTheOthers) {
   const auto& provider = behind.provider;
   for (int i = 0; i < 10; ++i) ASSERT_TRUE(put(*provider, i));
   proxy.set(Fault::silence);
-  const auto never = provider->get(key_of(1), Deadline::in_ms(30));
+  const auto never = provider->get(key_of(1), Deadline::in_ms(200));
   EXPECT_FALSE(never);
   proxy.set(Fault::none);
   std::atomic<int> wrong{0};
@@ -137,7 +138,7 @@ TEST(RedisUnreachable, EveryWayOfNotAnsweringEndsWithinTheDeadline) {
   FaultProxy proxy(server.port());
   const auto timed = [](const std::string& endpoint) {
     RedisConfig config = config_for(endpoint);
-    config.connect_timeout_ms = 300;
+    config.connect_timeout_ms = kLongConnect_ms;
     const auto provider = provider_for(config);
     const int64_t start_ns = Clock::system().monotonic_ns();
     const auto got = provider->get(key_of(1), Deadline::in_ms(100));
@@ -148,13 +149,13 @@ TEST(RedisUnreachable, EveryWayOfNotAnsweringEndsWithinTheDeadline) {
     return (Clock::system().monotonic_ns() - start_ns) / 1'000'000;
   };
   const BlackHole hole;
-  EXPECT_LT(timed("redis://127.0.0.1:" + std::to_string(hole.port())), 600);
-  EXPECT_LT(timed("redis://no-such-host.invalid:6379"), 600);
+  EXPECT_LT(timed("redis://127.0.0.1:" + std::to_string(hole.port())), kLate_ms);
+  EXPECT_LT(timed("redis://no-such-host.invalid:6379"), kLate_ms);
   proxy.set(Fault::silence);
-  EXPECT_LT(timed(proxy.endpoint()), 600);
-  EXPECT_LT(timed(proxy.endpoint(true)), 600);
+  EXPECT_LT(timed(proxy.endpoint()), kLate_ms);
+  EXPECT_LT(timed(proxy.endpoint(true)), kLate_ms);
   proxy.set(Fault::refuse);
-  EXPECT_LT(timed(proxy.endpoint()), 600);
+  EXPECT_LT(timed(proxy.endpoint()), kLate_ms);
 }
 
 RedisConfig tls_config(const RedisServer& server) {

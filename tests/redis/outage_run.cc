@@ -8,6 +8,8 @@
 #include <random>
 #include <thread>
 
+#include "tests/redis/redis_fixture.h"
+
 namespace ragfs::redis_test {
 namespace {
 
@@ -38,7 +40,23 @@ double hit_rate(const Stack& stack, int64_t ms = 300) {
   return asked == 0 ? 0 : static_cast<double>(hits_of(stack) - hits) / static_cast<double>(asked);
 }
 
+// Samples the hit rate until it exceeds `minimum`, for at most 20 s. Returns the last sample.
+double await_hit_rate(const Stack& stack, double minimum) {
+  const Deadline deadline = Deadline::in_ms(20'000);
+  double rate = hit_rate(stack);
+  while (rate <= minimum && !deadline.expired()) rate = hit_rate(stack);
+  return rate;
+}
+
 }  // namespace
+
+void expect_new_epoch(const Stack& stack, const std::function<void()>& restart) {
+  const uint64_t before = stack.count(CacheCounter::new_epoch);
+  restart();
+  EXPECT_TRUE(eventually([&] { return stack.count(CacheCounter::new_epoch) > before; }));
+  EXPECT_GT(await_hit_rate(stack, 0), 0);
+  let_run(300);
+}
 
 void let_run(int64_t ms) { std::this_thread::sleep_for(std::chrono::milliseconds(ms)); }
 
@@ -62,16 +80,11 @@ uint64_t OutageRun::run() const {
   config.deadline = Deadline::in_ms(120'000);
   config.beside = [&](Stack& stack) {
     let_run(500);
-    const double before = hit_rate(stack);
-    harm(stack);
-    double after = 0;
-    const int64_t start_ns = Clock::system().monotonic_ns();
-    const auto age_ms = [&] { return (Clock::system().monotonic_ns() - start_ns) / 1'000'000; };
-    while (recovers && (after = hit_rate(stack)) < before / 2 && age_ms() < 2 * recovery_ms) {
-    }
-    fmt::print("  hit rate {:.2f} before, {:.2f} again {} ms after\n", before, after, age_ms());
+    const double before = await_hit_rate(stack, 0.05);
     EXPECT_GT(before, 0.05) << "the cache hardly answers, so little is tested";
-    EXPECT_TRUE(!recovers || age_ms() < recovery_ms) << "from " << before << " to " << after;
+    harm(stack);
+    if (!recovers) return;
+    EXPECT_GT(await_hit_rate(stack, before / 2), before / 2) << "the hit rate did not recover";
   };
   const auto report = stress::run_stress(setting, config);
   if (!report) {

@@ -19,12 +19,15 @@ void let_run(int64_t ms);
 // How often something is done: `few` times, or `many` under --full.
 int repeated(int few, int many);
 
+// Runs `restart`, waits until the cache has begun a new epoch and serves hits again, then lets the workload run
+// briefly.
+void expect_new_epoch(const stress::Stack& stack, const std::function<void()>& restart);
+
 struct OutageRun {
   std::shared_ptr<CacheProvider> provider;
   bool near_tier = false;
   std::function<void(stress::Stack&)> harm;
   bool recovers = true;  // the hit rate is to be half of what it was before
-  int64_t recovery_ms = 5'000;
   int64_t operation_timeout_ms = 50;
   int64_t default_ttl_ms = 0;
 

@@ -114,6 +114,7 @@ TEST(RedisBatches, StayWithinTheirMostKeys) {
   const RedisServer server;
   RedisConfig config = config_for(server.endpoint());
   config.max_batch_keys = 7;
+  config.verify_interval_ms = 600'000;  // an identity check would add to the counted commands
   const auto provider = provider_for(config);
   std::vector<CacheKey> keys;
   std::vector<PutItem> items;
@@ -133,6 +134,7 @@ TEST(RedisBatches, StayWithinTheirMostBytes) {
   const RedisServer server;
   RedisConfig config = config_for(server.endpoint());
   config.max_batch_bytes = 1'024;
+  config.verify_interval_ms = 600'000;  // an identity check would add to the counted commands
   const auto provider = provider_for(config);
   std::vector<CacheKey> keys;
   std::vector<PutItem> items;
@@ -174,7 +176,7 @@ TEST(RedisWait, AWriteIsConfirmedWhenItIsInTheAppendOnlyFile) {
   EXPECT_EQ(calls_of(server, "waitaof"), 2U);
 
   config.wait_replicas = 1;
-  config.wait_timeout_ms = 200;
+  config.wait_timeout_ms = 1'000;
   const auto alone = put(*provider_for(config), 2);
   ASSERT_FALSE(alone);
   EXPECT_NE(alone.error().message.find("0 of 1 replicas"), std::string::npos) << alone.error().message;
@@ -215,7 +217,7 @@ TEST(RedisMetrics, CountTimeoutsAndReconnects) {
   const auto provider = provider_for(config_for(proxy.endpoint()));
   ASSERT_TRUE(put(*provider, 1));
   proxy.set(Fault::silence);
-  EXPECT_FALSE(provider->get(key_of(1), Deadline::in_ms(30)));
+  EXPECT_FALSE(provider->get(key_of(1), Deadline::in_ms(300)));
   proxy.set(Fault::none);
   EXPECT_TRUE(eventually([&] { return provider->get(key_of(1), soon()).has_value(); }));
   EXPECT_EQ(metric(*provider, "get_timeouts_total"), 1);
@@ -255,8 +257,8 @@ TEST_P(RedisTimedOutWrites, AreNeverSentAgain) {
   const auto provider = provider_for(config);
   ASSERT_TRUE(put(*provider, 1));
   const uint64_t before = calls_of(server, "set");
-  proxy.set(GetParam(), 1, 200);
-  const auto unknown = put(*provider, 2, Deadline::in_ms(50));
+  proxy.set(GetParam(), 1, 1'500);
+  const auto unknown = put(*provider, 2, Deadline::in_ms(300));
   ASSERT_FALSE(unknown);
   EXPECT_TRUE(outcome_unknown(unknown.error()));
   proxy.set(Fault::none);

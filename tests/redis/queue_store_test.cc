@@ -139,6 +139,7 @@ TEST_F(RedisQueueTest, MessageWhoseAnswerWasLostComesBack) {
   ASSERT_TRUE(ours->push("q", {random_uuid(), "m", 0}));
   ASSERT_EQ(taken(*ours), "m");
   // As if it had been taken once more for an answer that did not arrive.
+  ASSERT_TRUE(server_.wait_for({"EXISTS", "{s}:ov:queue:recovery:leader"}, "1"));
   const std::string instance = server_.cli({"GET", "{s}:ov:queue:recovery:leader"});
   const QueueMessage lost = {random_uuid(), "lost", 0};
   server_.cli({"SET", "{s}:ov:queue:q:msg:" + lost.id, message_text(lost)});

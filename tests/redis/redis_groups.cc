@@ -1,5 +1,7 @@
 #include "tests/redis/redis_groups.h"
 
+#include <fmt/format.h>
+
 #include <filesystem>
 #include <fstream>
 #include <sstream>
@@ -24,23 +26,43 @@ SentinelGroup::SentinelGroup(bool tls) {
   options.arguments.insert(options.arguments.end(), {"--replicaof", "127.0.0.1 " + std::to_string(primary_->port())});
   options.certificates_of = primary_->dir().path();
   replica_ = std::make_unique<RedisServer>(options);
-  require(primary_->wait_for({"INFO", "replication"}, "state=online"), "the replica does not come into step");
-  for (int i = 0; i < 3; ++i) {
+  require(replica_->wait_for({"INFO", "replication"}, "master_link_status:up"), "the replica does not come into step");
+  // The configuration lists all members, because discovery takes two seconds.
+  const std::vector<uint16_t> ports = {free_port(), free_port(), free_port()};
+  const auto id_of = [](uint16_t port) { return fmt::format("{:040}", port); };
+  for (const uint16_t port : ports) {
     RedisServer::Options sentinel;
+    sentinel.port = port;
     sentinel.sentinel = true;
     sentinel.tls = tls;
     sentinel.certificates_of = primary_->dir().path();
     std::ostringstream lines;
     lines << "sentinel monitor " << kName << " 127.0.0.1 " << primary_->port() << " 2\n"
-          << "sentinel down-after-milliseconds " << kName << " 1000\n"
-          << "sentinel failover-timeout " << kName << " 3000\n";
+          << "sentinel down-after-milliseconds " << kName << " 60000\n"
+          << "sentinel failover-timeout " << kName << " 60000\n"
+          << "sentinel myid " << id_of(port) << "\n"
+          << "sentinel known-replica " << kName << " 127.0.0.1 " << replica_->port() << "\n";
+    for (const uint16_t peer : ports) {
+      if (peer != port) lines << fmt::format("sentinel known-sentinel {} 127.0.0.1 {} {}\n", kName, peer, id_of(peer));
+    }
     sentinel.sentinel_lines = lines.str();
     sentinels_.push_back(std::make_unique<RedisServer>(sentinel));
   }
-  const std::string master = std::string("SENTINEL");
   for (const auto& at : sentinels_) {
-    require(at->wait_for({"SENTINEL", "MASTER", kName}, "num-other-sentinels\n2"), "Sentinels do not meet");
-    require(at->wait_for({"SENTINEL", "MASTER", kName}, "num-slaves\n1"), "Sentinels do not see the replica");
+    require(at->wait_for({"SENTINEL", "REPLICAS", kName}, "master-link-status\nok"), "no replica can be promoted");
+    require(at->wait_for({"SENTINEL", "REPLICAS", kName}, "flags\nslave\n"), "the replica is disconnected");
+  }
+}
+
+void SentinelGroup::enable_failover() const {
+  for (const auto& at : sentinels_) {
+    require(eventually([&] { return !at->cli({"SENTINEL", "SENTINELS", kName}).contains("disconnected"); }),
+            "the Sentinels are not connected to each other");
+  }
+  for (const auto& at : sentinels_) {
+    const std::string answer =
+        at->cli({"SENTINEL", "SET", kName, "down-after-milliseconds", "1000", "failover-timeout", "3000"});
+    require(answer == "OK", answer);
   }
 }
 
@@ -87,6 +109,8 @@ ClusterGroup::ClusterGroup(bool tls, size_t nodes) : tls_(tls) {
   require(run_program(create, &out) == 0, out);
   for (const auto& at : nodes_) {
     require(at->wait_for({"CLUSTER", "INFO"}, "cluster_state:ok"), "the cluster does not come up");
+    // Without replicas no test needs failure detection, and a slow node must not take the cluster down.
+    if (nodes == kPrimaries) at->cli({"CONFIG", "SET", "cluster-node-timeout", "60000"});
     if (at->cli({"ROLE"}).starts_with("slave")) {
       require(at->wait_for({"INFO", "replication"}, "master_link_status:up"), "a replica does not come into step");
     }
@@ -149,6 +173,7 @@ void ClusterGroup::migrate(int slot, size_t from, size_t to) {
   }
   nodes_[to]->cli({"CLUSTER", "SETSLOT", number, "NODE", target});
   nodes_[from]->cli({"CLUSTER", "SETSLOT", number, "NODE", target});
+  require(eventually([&] { return owner(slot) == to; }), "the new slot owner did not propagate");
 }
 
 }  // namespace ragfs::redis_test

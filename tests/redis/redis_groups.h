@@ -20,6 +20,8 @@ class SentinelGroup {
   RedisServer& replica() { return *replica_; }
   const RedisServer& sentinel(size_t i) const { return *sentinels_[i]; }
   std::string ca_file() const { return primary_->dir() / "ca.crt"; }
+  // Makes the Sentinels detect a failure within a second. Until then a slow machine cannot cause a failover.
+  void enable_failover() const;
   // The port that the first Sentinel names.
   std::string primary_port() const;
   // Waits until one of the two servers is a replica of the other, whichever: on a machine that stood still for a

@@ -5,6 +5,7 @@
 #include <signal.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
+#include <sys/un.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -47,6 +48,18 @@ bool can_listen(int port) {
   return free;
 }
 
+// Binds an abstract Unix socket named after the port. The socket stays open; the kernel releases it at process exit.
+bool reserve_port(int port) {
+  const int fd = ::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+  if (fd < 0) return false;
+  sockaddr_un address{};
+  address.sun_family = AF_UNIX;
+  ("ragfs-test-port-" + std::to_string(port)).copy(address.sun_path + 1, sizeof address.sun_path - 1);
+  if (::bind(fd, reinterpret_cast<sockaddr*>(&address), sizeof address) == 0) return true;
+  ::close(fd);
+  return false;
+}
+
 }  // namespace
 
 TempDir::TempDir() {
@@ -67,6 +80,7 @@ uint16_t free_port() {
   std::minstd_rand random(std::random_device{}());
   for (int attempt = 0; attempt < 1'000; ++attempt) {
     const int port = kFirst + static_cast<int>(random() % kCount);
+    if (!reserve_port(port)) continue;  // first, because probing could make the owner's bind() fail
     if (can_listen(port) && can_listen(port + kClusterOffset)) return static_cast<uint16_t>(port);
   }
   throw std::runtime_error("no free port");
@@ -138,12 +152,21 @@ int run_program(const std::vector<std::string>& arguments, std::string* out) {
   return WIFEXITED(status) ? WEXITSTATUS(status) : -1;
 }
 
-std::string valkey_server() {
-  std::string out;
-  const int status = run_program({"python3", source_file("scripts/testing/valkey.py")}, &out);
-  while (out.ends_with('\n')) out.pop_back();
-  if (status != 0) throw std::runtime_error("no valkey-server: " + out);
-  return out;
+std::string test_tool(const std::string& path) {
+  std::string file = source_file("build/" + path);
+  if (std::filesystem::exists(file)) return file;
+  throw std::runtime_error(file + " is missing. Run `./test --integration` to install it.");
+}
+
+bool has_exited(pid_t pid) {
+  siginfo_t info{};
+  return ::waitid(P_PID, static_cast<id_t>(pid), &info, WEXITED | WNOHANG | WNOWAIT) != 0 || info.si_pid != 0;
+}
+
+std::string log_tail(const std::string& log) {
+  std::string text;
+  run_program({"tail", "-n", "10", log}, &text);
+  return text;
 }
 
 RedisServer::RedisServer(Options options)
@@ -204,14 +227,13 @@ void RedisServer::start() {
   start_without_waiting();
   // With a password PING is refused, which is an answer too.
   const auto until = std::chrono::steady_clock::now() + kPatience;
-  while (std::chrono::steady_clock::now() < until) {
+  while (std::chrono::steady_clock::now() < until && !has_exited(pid_)) {
     const std::string answer = cli({"PING"});
     if (answer.find("PONG") != std::string::npos || answer.find("NOAUTH") != std::string::npos) return;
     pause_briefly();
   }
-  std::string log;
-  run_program({"tail", "-n", "5", dir_ / "log"}, &log);
-  throw std::runtime_error("redis-server does not start: " + log);
+  kill();
+  throw std::runtime_error(options_.program + " is not installed or did not start: " + log_tail(dir_ / "log"));
 }
 
 void RedisServer::kill() {

@@ -25,7 +25,8 @@ class TempDir {
   std::string path_;
 };
 
-// A TCP port of 127.0.0.1 that nobody listened on a moment ago.
+// Returns an unused loopback TCP port. The port and port + 10000 stay reserved against other test processes until this
+// process exits, so a server can be restarted on it.
 uint16_t free_port();
 // Starts a program, its output in `log`; its process id.
 pid_t start_program(const std::vector<std::string>& arguments, const std::string& log);
@@ -36,8 +37,13 @@ void stop_program(pid_t pid);
 // The exit status of a program that is run to its end; its output in *out.
 int run_program(const std::vector<std::string>& arguments, std::string* out = nullptr);
 
-// The path of a valkey-server; fetched when there is none. Throws what keeps it away.
-std::string valkey_server();
+// Returns the path of a file that scripts/install_test_tools.sh installs below build/. Throws if it is missing.
+std::string test_tool(const std::string& path);
+inline std::string valkey_server() { return test_tool("servers/bin/valkey-server"); }
+// Whether a program from start_program() has exited. Does not reap it.
+bool has_exited(pid_t pid);
+// The last lines of a log file, for error messages.
+std::string log_tail(const std::string& log);
 
 class RedisServer {
  public:
@@ -70,7 +76,7 @@ class RedisServer {
   bool running() const { return pid_ > 0; }
   // What redis-cli prints for a command, without its last line end.
   std::string cli(const std::vector<std::string>& command) const;
-  // Waits until `command` prints something that contains `expected`; false after 20 s.
+  // Waits until `command` prints something that contains `expected`; false after 60 s.
   bool wait_for(const std::vector<std::string>& command, const std::string& expected) const;
 
  private:

@@ -39,6 +39,7 @@ TEST(CaseF13, AFailoverToAReplicaThatLacksOurErasesIsAnotherIncarnation) {
   ASSERT_TRUE(provider->erase(key_of(1), soon()));
   group.primary().pause();
   group.replica().resume();
+  group.enable_failover();
   std::atomic<bool> told = false;
   provider->watch_incarnation([&] { told = true; });
   EXPECT_TRUE(eventually([&] {
@@ -71,6 +72,7 @@ TEST(CaseF04, AllServersAreRestartedWithAnotherPrimary) {
   const auto provider = provider_for(config_of(group));
   ASSERT_TRUE(put(*provider, 1));
   group.primary().kill();
+  group.enable_failover();
   EXPECT_TRUE(eventually([&] { return put(*provider, 2, Deadline::in_ms(200)).has_value(); }));
   EXPECT_EQ(group.primary_port(), std::to_string(group.replica().port()));
   group.primary().start();

@@ -11,31 +11,29 @@ namespace {
 
 using redis::ReplyError;
 
-// The last error of gets until one is answered; all of them are `unavailable` or `timeout`.
-std::string last_error_until_served(RedisProvider& provider, ReplyError wanted) {
-  std::string last;
-  EXPECT_TRUE(eventually([&] {
-    const auto got = provider.get(key_of(1), soon());
-    if (got) return true;
-    EXPECT_TRUE(got.error().code == ErrorCode::unavailable || got.error().code == ErrorCode::timeout)
-        << got.error().text();
-    if (provider.stats().read(wanted) > 0 && last.empty()) last = got.error().message;
-    return false;
-  }));
-  return last;
-}
-
 TEST(CaseF16, AServerThatLoadsItsDataIsUnavailableUntilItHasThem) {
   RedisServer::Options options;
   // Per key so many microseconds; commands are answered in between.
-  options.arguments = {"--key-load-delay", "1000", "--loading-process-events-interval-bytes", "1024"};
+  options.arguments = {"--key-load-delay", "10000", "--loading-process-events-interval-bytes", "1024"};
   RedisServer server(options);
   const auto provider = provider_for(config_for(server.endpoint()));
   for (int i = 0; i < 1'000; ++i) ASSERT_TRUE(put(*provider, i));
   ASSERT_EQ(server.cli({"SAVE"}), "OK");
   server.kill();
   server.start_without_waiting();
-  const std::string error = last_error_until_served(*provider, ReplyError::loading);
+  std::string error;
+  // Loading is slow until the provider has seen the error.
+  EXPECT_TRUE(eventually([&] {
+    const auto got = provider->get(key_of(1), soon());
+    if (got) return true;
+    EXPECT_TRUE(got.error().code == ErrorCode::unavailable || got.error().code == ErrorCode::timeout)
+        << got.error().text();
+    if (provider->stats().read(ReplyError::loading) > 0 && error.empty()) {
+      error = got.error().message;
+      EXPECT_EQ(server.cli({"CONFIG", "SET", "key-load-delay", "0"}), "OK");
+    }
+    return false;
+  }));
   EXPECT_NE(error.find("LOADING"), std::string::npos) << error;
   EXPECT_GT(provider->stats().read(ReplyError::loading), 0U);
   EXPECT_EQ(shown(provider->get(key_of(1), soon())), value_of(1));

@@ -130,7 +130,7 @@ TEST(CaseF17, RedisIsDownAtStartAndJoinsWhenItIsUp) {
   const RedisConfig config = config_for(server->endpoint());
   server->kill();
   const auto provider = provider_for(config);
-  const auto down = provider->health(Deadline::in_ms(500));
+  const auto down = provider->health(soon());
   ASSERT_FALSE(down);
   EXPECT_EQ(down.error().code, ErrorCode::unavailable);
   EXPECT_NE(down.error().message.find(config.endpoints[0].text()), std::string::npos) << down.error().message;
@@ -143,7 +143,9 @@ TEST(CaseF17, RedisIsDownAtStartAndJoinsWhenItIsUp) {
 
 TEST(CaseF07, AStoppedServerCostsEachCallItsDeadlineAndNoMore) {
   RedisServer server;
-  const auto provider = provider_for(config_for(server.endpoint()));
+  RedisConfig config = config_for(server.endpoint());
+  config.connect_timeout_ms = kLongConnect_ms;
+  const auto provider = provider_for(config);
   ASSERT_TRUE(put(*provider, 1));
   server.pause();
   for (int i = 0; i < 3; ++i) {
@@ -152,7 +154,7 @@ TEST(CaseF07, AStoppedServerCostsEachCallItsDeadlineAndNoMore) {
     const int64_t took_ms = (Clock::system().monotonic_ns() - start_ns) / 1'000'000;
     ASSERT_FALSE(got);
     EXPECT_EQ(got.error().code, ErrorCode::timeout);
-    EXPECT_LT(took_ms, 500);
+    EXPECT_LT(took_ms, kLate_ms);
   }
   server.resume();
   EXPECT_TRUE(eventually([&] { return shown(provider->get(key_of(1), soon())) == value_of(1); }));
@@ -300,7 +302,7 @@ TEST(RedisReplica, ReadsFromAReplicaWhenToldTo) {
   RedisConfig config = config_for(primary.endpoint());
   config.read_from_replica = true;
   config.wait_replicas = 1;
-  config.wait_timeout_ms = 2'000;
+  config.wait_timeout_ms = 10'000;
   const auto provider = provider_for(config);
   EXPECT_TRUE(provider->capabilities().may_resurrect);
   ASSERT_TRUE(put(*provider, 1));

@@ -13,8 +13,12 @@ namespace {
 class S3Coherence : public ::testing::TestWithParam<const char*> {};
 
 TEST_P(S3Coherence, EveryAnswerIsWhatTheStoreHeld) {
-  const auto open = []() -> Result<std::shared_ptr<FileSystem>> {
-    return s3::S3FileSystem::open(S3Server::shared().fresh_config()).value();
+  // The workload writes files in place of directories and expects the store to reject that.
+  const auto proxy = S3Server::shared().hierarchical_proxy();
+  const auto open = [&]() -> Result<std::shared_ptr<FileSystem>> {
+    s3::S3Config store = S3Server::shared().fresh_config();
+    store.endpoint = proxy->endpoint();
+    return s3::S3FileSystem::open(store).value();
   };
   stress::StressSetting setting = stress::over_backend(stress::find_setting(GetParam()).value(), open);
   setting.mount.cached_grep = true;  // as configured mounts have it

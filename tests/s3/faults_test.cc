@@ -1,7 +1,6 @@
 // What s3fs makes of a store and a network that fail: repeated, reported, never taken for an answer.
 #include <atomic>
 #include <cstdlib>
-#include <filesystem>
 #include <fstream>
 
 #include "tests/s3/s3_fixture.h"
@@ -11,10 +10,7 @@ namespace {
 
 class S3Faults : public S3Test {
  protected:
-  S3Faults() {
-    config.stall_timeout_ms = 300;
-    config.attempts = 3;
-  }
+  explicit S3Faults(S3Server::Kind store = S3Server::Kind::minio) : S3Test(store) { config.attempts = 3; }
   // The first `count` requests that `chosen` picks fare like `fate`.
   void fail_first(int count, const HttpFate& fate, std::function<bool(const HttpSeen&)> chosen) {
     auto left = std::make_shared<std::atomic<int>>(count);
@@ -66,19 +62,21 @@ using CaseA29 = S3Faults;
 TEST_F(CaseA29, AStalledBodyEnds) {
   open();
   put("/f", std::string(100'000, 'x'));
+  config.stall_timeout_ms = 1'000;
+  open();
   const int64_t start_ns = Clock::system().monotonic_ns();
   fail_first(1, {.kind = HttpFate::Kind::stall, .after_bytes = 50'000}, is_get);
   EXPECT_EQ(get("/f"), std::string(100'000, 'x'));
   proxy.judge([](const HttpSeen&) { return HttpFate{.kind = HttpFate::Kind::stall, .after_bytes = 10}; });
   EXPECT_EQ(get("/f"), "<timeout>");
-  EXPECT_LT(Clock::system().monotonic_ns() - start_ns, 10'000'000'000);
+  EXPECT_LT(Clock::system().monotonic_ns() - start_ns, 19'000'000'000) << "the default stall timeout is 20 s";
 }
 
 // Slow is not silent: what comes bit by bit is waited for, as long as the caller has time.
 TEST_F(S3Faults, ASlowBodyIsWholeOrATimeout) {
-  config.stall_timeout_ms = 1'000;
+  config.stall_timeout_ms = 2'000;
   open();
-  const std::string content(60'000, 'x');
+  const std::string content(100'000, 'x');
   put("/f", content);
   proxy.judge([](const HttpSeen& seen) {
     return is_get(seen) ? HttpFate{.kind = HttpFate::Kind::trickle, .after_bytes = 1'000, .delay_ms = 25} : HttpFate();
@@ -171,7 +169,7 @@ TEST_F(CaseA04, KeysThatWereNotDeletedAreNamed) {
   proxy.judge([&](const HttpSeen& seen) {
     if (seen.method != "POST" || seen.target.find("delete") == std::string::npos) return HttpFate();
     for (const char* gone : {"/t/a", "/t/c"}) {
-      std::filesystem::remove(S3Server::shared().directory() + "/" + S3Server::kBucket + "/" + config.prefix + gone);
+      server.remove_object(config.prefix + gone);
     }
     return HttpFate::status(200, "<DeleteResult><Error><Key>" + left +
                                      "</Key><Code>AccessDenied</Code><Message>no</Message></Error></DeleteResult>");
@@ -243,9 +241,10 @@ TEST_F(S3Faults, ASessionTokenIsSentAndSigned) {
     return HttpFate();
   });
   const auto listed = fs->read_dir(ctx, P("/"));
-  // The server's own keys have none: it says so once it has found the signature right.
+  // The server's root credentials have no session token.
   EXPECT_EQ(kind(listed), "permission_denied");
   EXPECT_NE(listed.error().message.find("InvalidToken"), std::string::npos) << listed.error().message;
+  EXPECT_NE(listed.error().message.find("renew the session token"), std::string::npos) << listed.error().message;
   EXPECT_NE(head.find("x-amz-security-token: a session"), std::string::npos);
   EXPECT_NE(head.find("x-amz-date;x-amz-security-token"), std::string::npos) << head;
 }
@@ -309,7 +308,7 @@ TEST_F(S3Faults, AFailedRenameLosesNothing) {
   EXPECT_EQ(names("/to"), all);
 }
 
-// Some programs mark a directory by an empty object of its name. The server keeps objects as files, and cannot have
+// Some programs mark a directory by an empty object of its name. The server cannot list
 // both: the proxy says that there is one.
 TEST_F(S3Faults, ARenamedDirectoryLeavesNoFileOfItsName) {
   open();
@@ -351,7 +350,14 @@ TEST_F(S3Faults, ARenameLeavesWhatOthersWroteMeanwhile) {
   EXPECT_EQ(get("/e/x"), "old");
 }
 
-TEST_F(S3Faults, TheDeletionsOfARenameAreConditional) {
+class S3ConditionalDelete : public S3Faults {
+ protected:
+  S3ConditionalDelete() : S3Faults(S3Server::Kind::seaweedfs) {
+    config.stall_timeout_ms = 60'000;  // a new SeaweedFS master delays the first write by up to 15 s
+  }
+};
+
+TEST_F(S3ConditionalDelete, TheDeletionsOfARenameAreConditional) {
   config.batch_delete = false;
   open();
   const std::unique_ptr<s3::S3FileSystem> others = other();

@@ -1,6 +1,5 @@
 // How a tree lies in the bucket, and what it costs in requests.
-#include <filesystem>
-#include <fstream>
+#include <fmt/format.h>
 
 #include "tests/s3/s3_fixture.h"
 
@@ -9,22 +8,29 @@ namespace {
 
 class S3Layout : public S3Test {
  protected:
-  std::filesystem::path on_server(const std::string& key) const {
-    return std::filesystem::path(S3Server::shared().directory()) / S3Server::kBucket / config.prefix / key;
-  }
-  // An object that another program wrote: the server keeps them as files.
-  void put_object(const std::string& key, const std::string& data) const {
-    std::filesystem::create_directories(on_server(key).parent_path());
-    std::ofstream(on_server(key)) << data;
-  }
+  std::string key(const std::string& name) const { return config.prefix + "/" + name; }
 };
 
 TEST_F(S3Layout, KeysAreThoseOfTheOriginal) {
   open();
   put("/a b/50%+x.md", "x");
   ASSERT_EQ(kind(fs->mkdir(ctx, P("/d"), 0755)), "ok");
-  EXPECT_TRUE(std::filesystem::is_regular_file(on_server("a b/50!25!2Bx.md")));
-  EXPECT_TRUE(std::filesystem::is_directory(on_server("d")));
+  EXPECT_TRUE(server.has_object(key("a b/50!25!2Bx.md")));
+  EXPECT_TRUE(server.has_object(key("d/")));
+}
+
+// Some stores ignore encoding-type=url.
+TEST_F(S3Layout, UnencodedListingsAreNotDecoded) {
+  config.encoded_chars = "";
+  open();
+  proxy.judge([&](const HttpSeen&) {
+    return HttpFate::status(
+        200, fmt::format("<ListBucketResult><IsTruncated>false</IsTruncated><Contents><Key>{}</Key><Size>1</"
+                         "Size><ETag>e</ETag><LastModified>2020-01-01T00:00:00.000Z</LastModified></"
+                         "Contents><CommonPrefixes><Prefix>{}</Prefix></CommonPrefixes></ListBucketResult>",
+                         key("a+%41 &amp; b"), key("d+%42/")));
+  });
+  EXPECT_EQ(names("/"), (std::set<std::string>{"a+%41 & b", "d+%42"}));
 }
 
 using CaseA07 = S3Layout;
@@ -33,7 +39,7 @@ TEST_F(CaseA07, DirectoriesWithoutMarkersAreThereWhileAChildIs) {
     config.prefix += "x";
     config.markers = markers;
     open();
-    put_object("a/b/c.md", "x");
+    server.put_objects({{key("a/b/c.md"), "x"}});
     EXPECT_TRUE(fs->stat(ctx, P("/a"))->is_dir());
     EXPECT_TRUE(fs->stat(ctx, P("/a/b"))->is_dir());
     EXPECT_EQ(names("/"), std::set<std::string>{"a"});
@@ -64,7 +70,9 @@ TEST_F(CaseA26, PrefixesThatBeginAlikeAreApart) {
 using CaseA34 = S3Layout;
 TEST_F(CaseA34, DirectoryTimesStandStillAndCostNothing) {
   open();
-  for (int i = 0; i < 1'200; ++i) put_object("dirs/d" + std::to_string(i) + "/f", "x");
+  S3Server::Objects objects;
+  for (int i = 0; i < 1'200; ++i) objects[key("dirs/d" + std::to_string(i) + "/f")] = "x";
+  server.put_objects(objects);
   const FileInfo before = *fs->stat(ctx, P("/dirs"));
   std::vector<FileInfo> entries;
   const uint64_t requests = requests_of([&] { entries = *fs->read_dir(ctx, P("/dirs")); });
@@ -77,10 +85,13 @@ TEST_F(CaseA34, DirectoryTimesStandStillAndCostNothing) {
 using CaseA35 = S3Layout;
 TEST_F(CaseA35, WalksAskByPagesNotByDirectories) {
   open();
-  constexpr uint64_t kObjects = 3'000;
+  constexpr uint64_t kObjects = 2'100;  // no multiple of the page size: MinIO would add an empty page
+  S3Server::Objects objects;
   for (uint64_t i = 0; i < kObjects; ++i) {
-    put_object("w/d" + std::to_string(i / 3) + "/f" + std::to_string(i) + ".md", i % 100 == 0 ? "a needle\n" : "hay\n");
+    objects[key("w/d" + std::to_string(i / 3) + "/f" + std::to_string(i) + ".md")] =
+        i % 100 == 0 ? "a needle\n" : "hay\n";
   }
+  server.put_objects(objects);
   proxy.judge([](const HttpSeen&) { return HttpFate{.delay_ms = 20}; });
   const uint64_t pages = (kObjects + 999) / 1000;
   std::vector<TreeEntry> tree;
@@ -90,7 +101,6 @@ TEST_F(CaseA35, WalksAskByPagesNotByDirectories) {
             pages + 1);
   EXPECT_LE(requests_of([&] { EXPECT_EQ(fs->glob(ctx, P("/w"), "*", {})->entries.size(), kObjects / 3); }), 2U);
   uint64_t found = 0;
-  const int64_t start_ns = Clock::system().monotonic_ns();
   const uint64_t asked = requests_of([&] {
     const auto done = fs->grep(ctx, P("/w"), {.pattern = "needle", .recursive = true}, [&](GrepMatch&&) {
       ++found;
@@ -100,8 +110,7 @@ TEST_F(CaseA35, WalksAskByPagesNotByDirectories) {
   });
   EXPECT_EQ(found, kObjects / 100);
   EXPECT_LE(asked, kObjects + pages + 2);
-  // One after the other it would be a minute.
-  EXPECT_LT(Clock::system().monotonic_ns() - start_ns, 20'000'000'000);
+  EXPECT_GE(proxy.most_at_once(), 8U) << "files are read in parallel";
   // Who stops early does not pay for the rest.
   EXPECT_LT(requests_of([&] {
               const auto done =
@@ -118,12 +127,14 @@ TEST_F(S3Layout, CopyAndRenameOfManyCostOneRequestAFileAndPages) {
   constexpr uint64_t kPages = 2;
   std::vector<std::string> from;
   std::vector<std::string> to;
+  S3Server::Objects objects;
   for (uint64_t i = 0; i < kObjects; ++i) {
     const std::string name = "/d" + std::to_string(i / 50) + "/f" + std::to_string(i);
-    put_object("w" + name, "x");
+    objects[key("w" + name)] = "x";
     from.push_back("/w" + name);
     to.push_back("/copy" + name);
   }
+  server.put_objects(objects);
   std::vector<CopyItem> items;
   for (size_t i = 0; i < kObjects; ++i) items.push_back({P(from[i]), P(to[i])});
   const uint64_t copying = requests_of([&] {
@@ -143,7 +154,7 @@ TEST_F(S3Layout, CopyAndRenameOfManyCostOneRequestAFileAndPages) {
 TEST_F(S3Layout, RequestsOfOneCallShareFewConnections) {
   config.max_parallel = 4;
   open();
-  proxy.judge([](const HttpSeen&) { return HttpFate{.delay_ms = 2}; });
+  proxy.judge([](const HttpSeen&) { return HttpFate{.delay_ms = 5}; });
   std::vector<std::string> paths;
   for (int i = 0; i < 100; ++i) paths.push_back("/many/f" + std::to_string(i));
   std::vector<WriteItem> items;

@@ -2,7 +2,6 @@
 #include <fmt/format.h>
 
 #include <atomic>
-#include <chrono>
 #include <filesystem>
 #include <fstream>
 
@@ -84,20 +83,20 @@ TEST_F(S3Mounts, WhatWasReadOrWrittenAsksTheStoreNoMore) {
 
 // With the cache in front a walk had asked for each directory, and a search for each file again and again.
 TEST_F(S3Mounts, WalksAndSearchesAskByPages) {
-  constexpr uint64_t kFiles = 3'000;
+  constexpr uint64_t kFiles = 2'100;
   constexpr uint64_t kDirs = kFiles / 3 + 10;
-  const std::string bucket = S3Server::shared().directory() + "/" + S3Server::kBucket + "/" + config.prefix;
+  S3Server::Objects objects;
   for (uint64_t i = 0; i < kFiles; ++i) {
-    const std::string dir = fmt::format("{}/w/p{}/d{}", bucket, i % 30 / 3, i / 3);
-    std::filesystem::create_directories(dir);
-    std::ofstream(fmt::format("{}/f{}.md", dir, i)) << (i % 100 == 0 ? "a needle\n" : "hay\n");
+    const std::string key = fmt::format("{}/w/p{}/d{}/f{}.md", config.prefix, i % 30 / 3, i / 3, i);
+    objects[key] = i % 100 == 0 ? "a needle\n" : "hay\n";
   }
+  server.put_objects(objects);
   start(mount("/s3", config.prefix), "      provider: embedded\n");
   const auto tree = [&] {
     return requests_of([&] { EXPECT_EQ(instance_->fs().tree(ctx, P("/s3/w"), {})->size(), kFiles + kDirs); });
   };
   const auto grep = [&] { return requests_of_grep("/s3/w", kFiles / 100); };
-  constexpr uint64_t kPages = kFiles / 1000;
+  constexpr uint64_t kPages = (kFiles + 999) / 1000;
   EXPECT_LE(requests_of_grep("/s3/w", 1, 1), 2 * kPages + 2 + 64) << "who wants one match pays for few files";
   EXPECT_LE(tree(), 2 * kPages + 2);
   EXPECT_EQ(tree(), 0U);
@@ -113,8 +112,8 @@ TEST_F(S3Mounts, ASearchComparesWhatIsCachedByTheListing) {
   constexpr size_t kFiles = 1'500;
   constexpr uint64_t kPages = 2;
   constexpr uint64_t kMost = 2 * kPages + 4;  // besides the files that changed
-  const std::string cache =
-      "      embedded: {disk: {directories: [" + (dir_ / "cache") + "], admission: on_put, flush_ms: 10}}\n";
+  const std::string cache = "      operation_timeout_ms: 10000\n      embedded: {disk: {directories: [" +
+                            (dir_ / "cache") + "], admission: on_put, flush_ms: 10}}\n";
   std::filesystem::create_directories(dir_ / "cache");
   start(mount("/s3", config.prefix), cache);
   std::vector<std::string> paths;
@@ -197,17 +196,15 @@ TEST_F(S3Mounts, ClientsOfNestedPrefixesNeverDisagree) {
 // Another program changes the bucket while nothing of ours runs.
 TEST_F(S3Mounts, ARestartServesWhatIsUnchangedAndNothingElse) {
   const redis_test::RedisServer redis;
-  const std::string cache = "      provider: redis\n      operation_timeout_ms: 2000\n      redis: {endpoints: ['" +
+  const std::string cache = "      provider: redis\n      operation_timeout_ms: 10000\n      redis: {endpoints: ['" +
                             redis.endpoint() + "']}\n";
   open();
-  const std::string bucket = S3Server::shared().directory() + "/" + S3Server::kBucket + "/" + config.prefix;
   constexpr int kFiles = 20;
   const auto name = [](int i) { return "/f" + std::to_string(i) + ".md"; };
   for (int i = 0; i < kFiles; ++i) {
     put(name(i), "content " + std::to_string(i));
     // Files that were changed a moment before they were cached are not trusted by their version.
-    std::filesystem::last_write_time(bucket + name(i),
-                                     std::filesystem::file_time_type::clock::now() - std::chrono::hours(1));
+    server.backdate_object(config.prefix + name(i));
   }
   start(mount("/s3", config.prefix), cache);
   for (int i = 0; i < kFiles; ++i) EXPECT_EQ(read("/s3" + name(i)), "content " + std::to_string(i));

@@ -30,7 +30,8 @@ std::string kind(const Result<T>& result) {
 
 class S3Test : public ::testing::Test {
  protected:
-  S3Test() : config(S3Server::shared().fresh_config()), proxy(S3Server::shared().port()) {
+  explicit S3Test(S3Server::Kind store = S3Server::Kind::minio)
+      : server(S3Server::shared(store)), config(server.fresh_config()), proxy(server.port()) {
     config.endpoint = proxy.endpoint();
   }
   // Opens with `config` as it is now.
@@ -59,7 +60,7 @@ class S3Test : public ::testing::Test {
   // Another machine's client of the same files; the proxy does nothing to it.
   std::unique_ptr<s3::S3FileSystem> other() const {
     s3::S3Config theirs = config;
-    theirs.endpoint = S3Server::shared().endpoint();
+    theirs.endpoint = server.endpoint();
     return s3::S3FileSystem::open(theirs).value();
   }
   // Requests that `operation` makes.
@@ -70,6 +71,7 @@ class S3Test : public ::testing::Test {
     return proxy.requests() - before;
   }
 
+  const S3Server& server;
   s3::S3Config config;
   proxy_test::HttpProxy proxy;
   std::unique_ptr<s3::S3FileSystem> fs;

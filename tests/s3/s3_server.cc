@@ -3,83 +3,177 @@
 #include <fmt/format.h>
 
 #include <atomic>
-#include <cstdlib>
 #include <filesystem>
-#include <fstream>
-#include <iterator>
 #include <memory>
+#include <set>
 #include <stdexcept>
 #include <thread>
 #include <vector>
 
-#include "ragfs/backends/s3/s3_file_system.h"
-#include "ragfs/base/testing_places.h"
+#include "ragfs/backends/s3/object_calls.h"
+#include "ragfs/base/sync.h"
 
 namespace ragfs::s3_test {
 namespace {
 
-std::string program(const std::string& name) {
-  std::string out;
-  const int status = redis_test::run_program({"python3", source_file("scripts/testing/" + name + ".py")}, &out);
-  while (out.ends_with('\n')) out.pop_back();
-  if (status != 0) throw std::runtime_error("no " + name + ": " + out);
-  return out;
+// Sends the requests in parallel and returns the last answer. Every error status is a failure, except 404 for HEAD.
+Result<s3::S3Answer> send_requests(s3::S3Config config, const std::vector<s3::S3Request>& requests) {
+  config.region = "us-east-1";
+  config.attempts = 1;
+  s3::Endpoint endpoint(config, std::make_unique<s3::CredentialSource>(
+                                    s3::Credentials{config.access_key_id, config.secret_access_key, ""}));
+  const Context context;
+  s3::ObjectCalls calls = s3::ObjectCalls::begin(endpoint, context).value();
+  s3::S3Answer last;
+  const auto take = [&](size_t i, Result<s3::S3Answer> answer) -> Result<void> {
+    if (!answer) return std::unexpected(answer.error());
+    last = *std::move(answer);
+    if (last.ok() || (last.status == 404 && requests[i].method == "HEAD")) return {};
+    return std::unexpected(s3::error_of(last, requests[i].method + " " + requests[i].key, config));
+  };
+  const Result<void> done = s3::ask_all(calls, requests.size(), [&](size_t i) { return requests[i]; }, take);
+  if (!done) return std::unexpected(done.error());
+  return last;
+}
+
+s3::S3Answer send_or_throw(const S3Server& server, const std::vector<s3::S3Request>& requests) {
+  Result<s3::S3Answer> answer = send_requests(server.fresh_config(), requests);
+  if (!answer) throw std::runtime_error(answer.error().text());
+  return *std::move(answer);
+}
+
+// "/bucket/a%20b?query" -> "a b"
+std::string object_key(const std::string& target) {
+  std::string key;
+  for (size_t i = target.find('/', 1) + 1; i < target.size() && target[i] != '?'; ++i) {
+    if (target[i] == '%') {
+      key += static_cast<char>(std::stoi(target.substr(i + 1, 2), nullptr, 16));
+      i += 2;
+    } else {
+      key += target[i];
+    }
+  }
+  return key;
 }
 
 }  // namespace
 
 S3Server::S3Server(Kind kind) : kind_(kind), port_(redis_test::free_port()) {
-  std::filesystem::create_directory(dir_ / kBucket);
-  start();
-}
-
-S3Server::~S3Server() { kill(); }
-
-S3Server& S3Server::shared(Kind kind) {
-  if (kind == Kind::rclone) {
-    static S3Server other(kind);
-    return other;
-  }
-  static S3Server server;
-  return server;
-}
-
-void S3Server::start() {
-  const std::string log = dir_.path() + ".log";
-  const std::string address = "127.0.0.1:" + std::to_string(port_);
-  std::vector<std::string> command;
-  if (kind_ == Kind::rclone) {
-    static const std::string path = program("rclone");
-    command = {path,       "serve",      "s3",
-               "--config", "",           "--addr",
-               address,    "--auth-key", std::string(kAccessKey) + "," + kSecretKey,
-               dir_.path()};
-  } else {
-    static const std::string path = program("versitygw");
-    // As it comes, an overwrite gives its temporary file a name in the object's directory, and a listing may show that.
-    command = {path,           "--access", kAccessKey, "--secret", kSecretKey,      "--quiet",
-               "--keep-alive", "--port",   address,    "posix",    "--disableotmp", dir_.path()};
-  }
-  pid_ = redis_test::start_program(command, log);
-  const auto fs = s3::S3FileSystem::open(fresh_config());
-  const Deadline patience = Deadline::in_ms(60'000);
-  Context context;
+  std::filesystem::create_directory(dir_ / "data");
+  std::vector<std::string> arguments = command();
+  arguments.insert(arguments.begin(), {"env", "-i", "HOME=" + dir_.path(), "TMPDIR=" + dir_.path(), "GOGC=400"});
+  pid_ = redis_test::start_program(arguments, dir_ / "log");
+  const Deadline deadline = Deadline::in_ms(60'000);
   while (true) {
-    context.deadline = Deadline::in_ms(1'000);
-    const auto listed = (*fs)->read_dir(context, PathView());
-    if (listed) return;
-    if (patience.expired()) {
-      std::ifstream in(log);
-      const std::string text{std::istreambuf_iterator<char>(in), std::istreambuf_iterator<char>()};
-      throw std::runtime_error("the S3 server does not answer: " + listed.error().text() + "\n" + text);
+    const auto bucket = send_requests(fresh_config(), {{.method = "PUT"}});
+    if (bucket) return;
+    if (deadline.expired() || redis_test::has_exited(pid_)) {
+      stop();
+      throw std::runtime_error(fmt::format("the S3 server did not start: {}\n{}", bucket.error().text(),
+                                           redis_test::log_tail(dir_ / "log")));
     }
     std::this_thread::sleep_for(std::chrono::milliseconds(20));
   }
 }
 
-void S3Server::kill() {
+S3Server::~S3Server() { stop(); }
+
+S3Server& S3Server::shared(Kind kind) {
+  static std::map<Kind, S3Server> servers;
+  return servers.try_emplace(kind, kind).first->second;
+}
+
+// Environment variables, followed by the program and its arguments.
+std::vector<std::string> S3Server::command() {
+  const std::string address = fmt::format("127.0.0.1:{}", port_);
+  const std::string data = dir_ / "data";
+  const std::string key = kAccessKey;
+  const std::string secret = kSecretKey;
+  if (kind_ == Kind::minio) {
+    return {"MINIO_ROOT_USER=" + key,
+            "MINIO_ROOT_PASSWORD=" + secret,
+            "MINIO_BROWSER=off",
+            "MINIO_UPDATE=off",
+            "MINIO_CI_CD=on",
+            "MINIO_API_ODIRECT=off",
+            redis_test::test_tool("servers/bin/minio"),
+            "server",
+            "--address=" + address,
+            data};
+  }
+  std::vector<std::string> weed = {"AWS_ACCESS_KEY_ID=" + key,
+                                   "AWS_SECRET_ACCESS_KEY=" + secret,
+                                   "WEED_MASTER_VOLUME_GROWTH_COPY_1=1",
+                                   redis_test::test_tool("servers/bin/weed"),
+                                   "server",
+                                   "-dir=" + data,
+                                   "-ip=127.0.0.1",
+                                   "-ip.bind=127.0.0.1",
+                                   "-master.peers=none",
+                                   "-master.telemetry=false",
+                                   "-master.volumeSizeLimitMB=64",
+                                   "-s3",
+                                   "-s3.port.iceberg=0"};
+  for (const std::string_view service : {"master", "volume", "filer", "s3"}) {
+    const int port = service == "s3" ? port_ : redis_test::free_port();
+    weed.push_back(fmt::format("-{}.port={}", service, port));
+    // SeaweedFS ignores TMPDIR for its sockets.
+    sockets_.push_back(fmt::format("/tmp/seaweedfs-{}-{}.sock", service, port));
+    sockets_.push_back(fmt::format("/tmp/seaweedfs-{}-grpc-{}.sock", service, port + 10'000));
+  }
+  return weed;
+}
+
+void S3Server::stop() {
   redis_test::end_program(pid_);
-  pid_ = 0;
+  std::error_code ignored;
+  for (const std::string& socket : sockets_) std::filesystem::remove(socket, ignored);
+}
+
+void S3Server::put_objects(const Objects& objects) const {
+  std::vector<s3::S3Request> requests;
+  for (const auto& [key, data] : objects) requests.push_back({.method = "PUT", .key = key, .body = data});
+  send_or_throw(*this, requests);
+}
+
+bool S3Server::has_object(const std::string& key) const {
+  return send_or_throw(*this, {{.method = "HEAD", .key = key}}).ok();
+}
+
+void S3Server::remove_object(const std::string& key) const { send_or_throw(*this, {{.method = "DELETE", .key = key}}); }
+
+void S3Server::backdate_object(const std::string& key) const {
+  const s3::S3Answer object = send_or_throw(*this, {{.key = key}});
+  const s3::Pairs headers = {{"x-minio-source-mtime", "2020-01-01T00:00:00Z"}};
+  send_or_throw(*this, {{.method = "PUT", .key = key, .headers = headers, .body = object.http.body}});
+}
+
+std::unique_ptr<proxy_test::HttpProxy> S3Server::hierarchical_proxy() const {
+  using proxy_test::HttpFate;
+  struct Written {
+    Mutex mutex;
+    std::set<std::string> keys RAGFS_GUARDED_BY(mutex);  // includes deleted keys
+  };
+  auto proxy = std::make_unique<proxy_test::HttpProxy>(port_);
+  proxy->judge([this, written = std::make_shared<Written>()](const proxy_test::HttpSeen& seen) {
+    if (seen.method != "PUT") return HttpFate();
+    const auto conflict = [](const std::string& code) {
+      return HttpFate::status(409, "<Error><Code>" + code + "</Code></Error>");
+    };
+    const std::string key = object_key(seen.target);
+    const MutexLock lock(written->mutex);
+    std::set<std::string>& keys = written->keys;
+    for (size_t slash = key.find('/'); slash != std::string::npos; slash = key.find('/', slash + 1)) {
+      const std::string parent = key.substr(0, slash);
+      if (keys.contains(parent) && has_object(parent)) return conflict("ObjectParentIsFile");
+    }
+    for (auto child = keys.lower_bound(key + "/"); child != keys.end() && child->starts_with(key + "/"); ++child) {
+      if (has_object(*child)) return conflict("ExistingObjectIsDirectory");
+    }
+    keys.insert(key);
+    return HttpFate();
+  });
+  return proxy;
 }
 
 s3::S3Config S3Server::fresh_config() const {

@@ -62,7 +62,7 @@ TEST_P(CaseA44, SessionsThatTheServerEndedAreReplaced) {
   const auto end_sessions = [&](size_t from, size_t to) {
     for (size_t i = from; i < to; ++i) {
       const std::string id = std::to_string(sessions.rows[i][0].number);
-      SqlServer::run(config_, postgres ? "SELECT pg_terminate_backend(" + id + ")" : "KILL " + id);
+      SqlServer::run(config_, postgres ? "SELECT pg_terminate_backend(" + id + ", 20000)" : "KILL " + id);
     }
   };
   end_sessions(0, sessions.rows.size());
@@ -74,7 +74,6 @@ TEST_P(CaseA44, SessionsThatTheServerEndedAreReplaced) {
 TEST_P(CaseA38, ADeadServerIsAnErrorAndNoAbsence) {
   SqlServer server(GetParam());
   config_ = server.fresh_config();
-  config_.server.connect_timeout_ms = 2'000;
   fs_ = open();
   put("/f", "kept");
   server.kill();
@@ -139,7 +138,8 @@ TEST_P(SqlServers, TwoProcessesLeaveNoOrphans) {
       }
     });
   }
-  for (int round = 0; round < 60; ++round) {
+  const Deadline deadline = Deadline::in_ms(60'000);
+  for (int round = 0; round < 60 || (made == 0 && !deadline.expired()); ++round) {
     const std::string moved = kind(fs_->rename(ctx_, P("/a"), P("/b")));
     EXPECT_TRUE(moved == "ok" || moved == "not_found") << moved;
     const std::string removed = kind(fs_->remove_all(ctx_, P("/b")));

@@ -1,7 +1,6 @@
 #include "tests/sql/sql_server.h"
 
 #include <fmt/format.h>
-#include <pwd.h>
 #include <signal.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -12,6 +11,7 @@
 #include <stdexcept>
 #include <thread>
 
+#include "ragfs/base/testing_places.h"
 #include "ragfs/sql/mariadb_connection.h"
 #include "ragfs/sql/postgres_connection.h"
 
@@ -23,6 +23,7 @@ using Arguments = std::vector<std::string>;
 
 constexpr const char* kUser = "ragfs";
 constexpr const char* kPassword = "test password";
+constexpr int kTemplateVersion = 1;  // increment when initialise() changes
 
 void run_or_throw(const Arguments& arguments) {
   std::string out;
@@ -37,13 +38,42 @@ Arguments as_postgres(const Arguments& arguments) {
   return out;
 }
 
+// Searches the PATH and /usr/sbin, which a normal user's PATH lacks.
+std::string system_program(const std::string& name) {
+  std::string path;
+  if (redis_test::run_program({"sh", "-c", "PATH=$PATH:/usr/sbin; command -v " + name}, &path) != 0) {
+    throw std::runtime_error(name + " is missing. Run `./test --integration` to install it.");
+  }
+  return path.substr(0, path.find('\n'));
+}
+
 std::string postgres_program(const std::string& name) {
   std::string newest;
   std::error_code ignored;
   for (const auto& version : std::filesystem::directory_iterator("/usr/lib/postgresql", ignored)) {
-    newest = std::max(newest, (version.path() / "bin" / name).string());
+    const std::string program = version.path() / "bin" / name;
+    if (std::filesystem::exists(program)) newest = std::max(newest, program);
   }
-  return newest.empty() ? name : newest;
+  return newest.empty() ? system_program(name) : newest;
+}
+
+std::string server_program(Database kind) {
+  return kind == Database::postgresql ? postgres_program("postgres") : system_program("mariadbd");
+}
+
+// Small files keep the data directory cheap to copy.
+Arguments mariadb_command(const std::string& program, const std::string& data, const Arguments& more) {
+  Arguments out = {program,
+                   "--no-defaults",
+                   "--datadir=" + data,
+                   "--innodb-buffer-pool-size=32M",
+                   "--innodb-log-file-size=16M",
+                   "--innodb-undo-tablespaces=0",
+                   "--innodb-use-native-aio=0",
+                   "--debug-no-sync"};
+  if (::geteuid() == 0) out.emplace_back("--user=root");
+  out.insert(out.end(), more.begin(), more.end());
+  return out;
 }
 
 Result<std::unique_ptr<sql::Connection>> connect(const SqlConfig& config) {
@@ -55,7 +85,7 @@ Result<std::unique_ptr<sql::Connection>> connect(const SqlConfig& config) {
 }  // namespace
 
 SqlServer::SqlServer(Database kind) : kind_(kind), port_(redis_test::free_port()) {
-  initialise();
+  prepare_data();
   start();
   if (kind_ == Database::mariadb) {
     run(administrator(), fmt::format("CREATE USER {}@'127.0.0.1' IDENTIFIED BY '{}'", kUser, kPassword));
@@ -74,51 +104,63 @@ SqlServer& SqlServer::shared(Database kind) {
   return server;
 }
 
+void SqlServer::prepare_data() {
+  namespace fs = std::filesystem;
+  const fs::path program = server_program(kind_);
+  if (kind_ == Database::postgresql && ::geteuid() == 0) run_or_throw({"chown", "postgres:", dir_.path()});
+  const fs::path cached = built_program(
+      fmt::format("sql_templates/{}-v{}-{}-{:x}", program.filename().string(), kTemplateVersion, ::geteuid(),
+                  static_cast<uint64_t>(fs::last_write_time(program).time_since_epoch().count())));
+  if (fs::exists(cached)) return run_or_throw({"cp", "-a", cached, dir_ / "data"});
+
+  initialise();
+  // The rename publishes a complete template. It fails harmlessly if another process was first.
+  const std::string staged = fmt::format("{}.{}", cached.string(), ::getpid());
+  std::error_code ignored;
+  fs::create_directories(cached.parent_path(), ignored);
+  if (redis_test::run_program({"cp", "-aT", "--sparse=always", dir_ / "data", staged}) == 0)
+    fs::rename(staged, cached, ignored);
+  fs::remove_all(staged, ignored);
+}
+
 void SqlServer::initialise() {
   if (kind_ == Database::mariadb) {
-    Arguments arguments = {"mariadb-install-db", "--no-defaults", "--datadir=" + (dir_ / "data"),
-                           "--auth-root-authentication-method=normal", "--skip-test-db"};
-    if (::geteuid() == 0) arguments.emplace_back("--user=root");
-    return run_or_throw(arguments);
+    run_or_throw(mariadb_command(system_program("mariadb-install-db"), dir_ / "data",
+                                 {"--auth-root-authentication-method=normal", "--skip-test-db"}));
+    std::filesystem::remove_all(dir_ / "data/sys");  // a hundred diagnostic views
+    return;
   }
   std::ofstream(dir_ / "password") << kPassword << '\n';
-  if (const passwd* owner = ::getpwnam("postgres"); owner != nullptr && ::geteuid() == 0) {
-    for (const std::string& path : {dir_.path(), dir_ / "password"}) {
-      if (::chown(path.c_str(), owner->pw_uid, owner->pw_gid) != 0) throw std::runtime_error("chown " + path);
-    }
-  }
-  run_or_throw(as_postgres({postgres_program("initdb"), "-D", dir_ / "data", "-A", "scram-sha-256", "-U", kUser,
-                            "--pwfile=" + (dir_ / "password"), "-E", "UTF8", "--locale=C.UTF-8", "-N"}));
+  if (::geteuid() == 0) run_or_throw({"chown", "postgres:", dir_ / "password"});
+  run_or_throw(
+      as_postgres({postgres_program("initdb"), "-D", dir_ / "data", "-A", "scram-sha-256", "-U", kUser,
+                   "--pwfile=" + (dir_ / "password"), "-E", "UTF8", "--locale=C.UTF-8", "--wal-segsize=1", "-N"}));
 }
 
 void SqlServer::start() {
-  const std::string port = std::to_string(port_);
+  const std::string port = "--port=" + std::to_string(port_);
+  const std::string program = server_program(kind_);
+  Arguments command;
   if (kind_ == Database::postgresql) {
-    pid_ = redis_test::start_program(
-        as_postgres({postgres_program("postgres"), "-D", dir_ / "data", "-p", port, "-k", dir_.path(), "-c",
-                     "listen_addresses=127.0.0.1", "-c", "fsync=off", "-c", "max_connections=200"}),
-        "/dev/null");
+    command = as_postgres({program, "-D", dir_ / "data", port,
+                           "--unix_socket_directories=", "--listen_addresses=127.0.0.1", "--fsync=off",
+                           "--max_connections=200", "--shared_buffers=32MB", "--dynamic_shared_memory_type=mmap"});
   } else {
-    Arguments arguments = {"mariadbd",
-                           "--no-defaults",
-                           "--datadir=" + (dir_ / "data"),
-                           "--socket=" + (dir_ / "s"),
-                           "--bind-address=127.0.0.1",
-                           "--port=" + port,
-                           "--innodb-buffer-pool-size=32M",
-                           "--innodb-flush-log-at-trx-commit=2",
-                           "--innodb-log-file-size=32M",
-                           "--skip-log-bin",
-                           "--log-error=" + (dir_ / "log")};
-    if (::geteuid() == 0) arguments.emplace_back("--user=root");
-    pid_ = redis_test::start_program(arguments, "/dev/null");
+    command = mariadb_command(program, dir_ / "data",
+                              {port, "--socket=" + (dir_ / "s"), "--bind-address=127.0.0.1",
+                               "--innodb-flush-log-at-trx-commit=2", "--aria-pagecache-buffer-size=4M",
+                               "--key-buffer-size=1M", "--skip-log-bin", "--skip-name-resolve", "--skip-ssl"});
   }
+  pid_ = redis_test::start_program(command, dir_ / "log");
   const Deadline patience = Deadline::in_ms(60'000);
   for (;;) {
     const auto connection = connect(administrator());
     if (connection) return;
-    const bool may_come = connection.error().code == ErrorCode::network && !patience.expired();
-    if (!may_come) throw std::runtime_error("the server does not start: " + connection.error().text());
+    if (patience.expired() || redis_test::has_exited(pid_)) {
+      kill();
+      throw std::runtime_error(fmt::format("{} did not start: {}\n{}", program, connection.error().text(),
+                                           redis_test::log_tail(dir_ / "log")));
+    }
     std::this_thread::sleep_for(std::chrono::milliseconds(20));
   }
 }

@@ -21,7 +21,7 @@ class SqlServer {
   SqlServer(const SqlServer&) = delete;
   SqlServer& operator=(const SqlServer&) = delete;
 
-  // One of each kind for all tests of this program that need no other: it takes seconds to start.
+  // One of each kind for all tests of this program that need no other.
   static SqlServer& shared(SqlConfig::Database kind);
 
   // An empty database that no other call gives.
@@ -34,6 +34,8 @@ class SqlServer {
   uint16_t port() const { return port_; }
 
  private:
+  // Copies the data directory from a template in the build tree. The first caller creates the template.
+  void prepare_data();
   void initialise();
   SqlConfig administrator() const;
 

@@ -118,6 +118,7 @@ TEST_F(CaseD04, ManyCallsThatHangSuspendTheDirectoryWhileTheyDo) {
   DiskTierConfig with = config();
   with.read_threads = 100;
   with.hang_timeout_ms = 1;
+  with.clock = &clock_;
   ASSERT_TRUE(start(with).has_value());
   const auto all = objects("k");
   ASSERT_TRUE(write(all));
@@ -131,7 +132,9 @@ TEST_F(CaseD04, ManyCallsThatHangSuspendTheDirectoryWhileTheyDo) {
             [&] { EXPECT_FALSE(tier_->read(all[0].key, all[0].hash, Deadline::in_ms(30)).has_value()); });
       }
     }
-    ASSERT_TRUE(wait_until([&] { return tier_->watch(); }));
+    ASSERT_TRUE(hung->wait_for_arrival());
+    clock_.advance_ms(2);
+    ASSERT_TRUE(tier_->watch());
     EXPECT_EQ(hits(all), 0);
     hung->release();
     ASSERT_TRUE(wait_until([&] { return !tier_->watch(); }));

@@ -63,16 +63,16 @@ class SecondTierTest : public testing::Test {
   }
   static uint64_t hash(const std::string& key) { return hash64(key); }
   void put(const std::string& key, const std::string& value) {
-    const SecondTier::Change change(*tier_, hash(key), Deadline::in_ms(5'000));
+    const SecondTier::Change change(*tier_, hash(key), Deadline::in_ms(20'000));
     ASSERT_TRUE(memory_->put({.key = key, .hash = hash(key), .head = value}).has_value());
   }
   void erase(const std::string& key) {
-    const SecondTier::Change change(*tier_, hash(key), Deadline::in_ms(5'000));
+    const SecondTier::Change change(*tier_, hash(key), Deadline::in_ms(20'000));
     memory_->erase(key, hash(key));
   }
   std::optional<std::string> get(const std::string& key) {
     std::optional<Bytes> found = memory_->get(key, hash(key));
-    if (!found) found = tier_->get(key, hash(key), Deadline::in_ms(5'000));
+    if (!found) found = tier_->get(key, hash(key), Deadline::in_ms(20'000));
     return found ? std::optional(found->str()) : std::nullopt;
   }
   // Pushes everything else out of memory.
@@ -101,6 +101,7 @@ class SecondTierTest : public testing::Test {
   bool in_memory(const std::string& key) { return memory_->contains(key, hash(key)); }
 
   std::string directory_;
+  ManualClock clock_;
   FaultyFiles files_;
   std::unique_ptr<SecondTier> tier_;
   std::unique_ptr<MemoryTier> memory_;

@@ -340,6 +340,7 @@ TEST_F(SecondTierTest, ADirectoryThatCannotBeUsedIsLeftOutAndSaysWhy) {
 TEST_F(SecondTierTest, AHungWriteHoldsNobodyUp) {
   SecondTierConfig with = config();
   with.disks[0].hang_timeout_ms = 20;
+  with.clock = &clock_;
   start(with);
   put("k", "v");
   flood();
@@ -348,6 +349,7 @@ TEST_F(SecondTierTest, AHungWriteHoldsNobodyUp) {
   files_.add(Fault("fdatasync").run([] { PausePoints::reach("hung_disk"); }));
   flood();
   ASSERT_TRUE(hung->wait_for_arrival());
+  clock_.advance_ms(21);
   const Deadline soon = Deadline::in_ms(20'000);
   while (tier_->lanes()[0]->disk()->state() != DiskState::suspended && !soon.expired()) std::this_thread::yield();
   EXPECT_EQ(tier_->lanes()[0]->disk()->state(), DiskState::suspended);
@@ -355,21 +357,20 @@ TEST_F(SecondTierTest, AHungWriteHoldsNobodyUp) {
   put("k", "v2");
   EXPECT_EQ(get("k"), "v2");
   hung->release();
-  // On a busy machine any later write can take the 20 ms that count as hung: the object is then lost once more.
-  std::optional<std::string> from_disk;
-  while (from_disk != "v2" && !soon.expired()) {
-    put("k", "v2");
-    flood();
-    if (flush() && !in_memory("k")) from_disk = get("k");
-  }
-  EXPECT_EQ(from_disk, "v2");
+  ASSERT_TRUE(wait_until([&] { return tier_->lanes()[0]->disk()->state() == DiskState::serving; }));
+  put("k3", "v3");
+  flood();
+  ASSERT_TRUE(flush());
+  EXPECT_FALSE(in_memory("k3"));
+  EXPECT_EQ(get("k3"), "v3");
+  EXPECT_EQ(get("k"), "v2");
 }
 
 // A write that does not come back holds the memory of its objects no longer than their tasks last; when it does come
 // back, what it wrote of them is not readable.
 TEST_F(SecondTierTest, ATaskThatIsNotFinishedInTimeIsLetGo) {
   SecondTierConfig with = config();
-  with.task_timeout_ms = 60;
+  with.task_timeout_ms = 2'000;  // the write must begin within this time
   with.flush_ms = 1;
   start(with);
   const auto hung = PausePoints::arm("hung_disk");
