@@ -21,6 +21,7 @@ if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
 else()
   add_compile_options(-Wno-restrict)  # false positives in std::string (GCC bug 105651)
   add_compile_options(-Wno-subobject-linkage)  # treats the sources of a unity build as headers
+  add_compile_options($<$<CONFIG:Debug>:-Wno-maybe-uninitialized>)  # false positives with -Og and sanitizers
   # Run the compiler's garbage collector only above 1 GiB.
   add_compile_options(--param=ggc-min-heapsize=1048576)
 endif()
@@ -32,8 +33,6 @@ if(RAGFS_SANITIZE)
   add_compile_definitions(RAGFS_SANITIZED)
   add_compile_options(-fsanitize=${RAGFS_SANITIZE} -fno-sanitize-recover=all)
   add_link_options(-fsanitize=${RAGFS_SANITIZE})
-  # False positives in instrumented std::optional and <regex>.
-  add_compile_options($<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)
 endif()
 if(RAGFS_BUILD_FUZZERS)
   add_compile_options(-fsanitize=fuzzer-no-link,address,undefined -fno-sanitize-recover=all)

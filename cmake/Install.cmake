@@ -2,9 +2,10 @@
 
 # Builds everything that `cmake --install` needs. The plugins are dependencies of their host.
 add_custom_target(ragfs_programs ALL)
-add_dependencies(ragfs_programs ragfs ragfs-engine-host ragfs_openviking)
+add_dependencies(ragfs_programs ragfs ragfs-engine-host)
 
-install(TARGETS ragfs ragfs_openviking)
+install(TARGETS ragfs)
+install(TARGETS ragfs_openviking OPTIONAL)  # part of a complete build, but ./run does not wait for it
 install(TARGETS ragfs-engine-host DESTINATION ${RAGFS_PLUGIN_DIR})
 install(FILES docs/ragfs.1 DESTINATION ${CMAKE_INSTALL_MANDIR}/man1)
 

@@ -8,7 +8,7 @@
 namespace ragfs::openviking {
 namespace {
 
-std::unexpected<Error> refuse(const char* why) { return fail(ErrorCode::invalid_argument, why); }
+std::unexpected<Error> invalid_list_call(const char* why) { return fail(ErrorCode::invalid_argument, why); }
 
 RespValue array_answer(std::span<const Bytes> items) {
   RespValue answer{.type = redis::RespType::array};
@@ -25,7 +25,7 @@ Result<int64_t> integer_in(std::string_view word) {
   int64_t value = 0;
   const auto [end, error] = std::from_chars(word.data(), word.data() + word.size(), value);
   if (word.empty() || error != std::errc() || end != word.data() + word.size()) {
-    return refuse("value is not an integer or out of range");
+    return invalid_list_call("value is not an integer or out of range");
   }
   return value;
 }
@@ -73,7 +73,7 @@ RespValue ListValue::pop(bool right) {
 Result<RespValue> ListValue::pop_many(const Words& words, bool right) {
   if (words.size() < 3) return pop(right);
   const auto count = integer_in(words[2]);
-  if (!count || *count < 0) return refuse("value is out of range, must be positive");
+  if (!count || *count < 0) return invalid_list_call("value is out of range, must be positive");
   if (items_.empty()) return RespValue();
   RespValue answer{.type = redis::RespType::array};
   for (int64_t i = 0; i < *count && !items_.empty(); ++i) answer.items.push_back(pop(right));
@@ -83,10 +83,10 @@ Result<RespValue> ListValue::pop_many(const Words& words, bool right) {
 Result<RespValue> ListValue::set(const Words& words) {
   const auto index = integer_in(words[2]);
   if (!index) return std::unexpected(index.error());
-  if (items_.empty()) return refuse("no such key");
+  if (items_.empty()) return invalid_list_call("no such key");
   const auto [first, end] = range(*index, *index);
   if (first == end || (*index < 0 && static_cast<size_t>(-(*index + 1)) >= items_.size())) {
-    return refuse("index out of range");
+    return invalid_list_call("index out of range");
   }
   items_[first] = Bytes::copy(words[3]);
   return integer_answer(1);

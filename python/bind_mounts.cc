@@ -264,7 +264,7 @@ void bind_refused(ClientClass& type) {
       arg("path"), arg("algorithm") = "xxh3");
 }
 
-py::dict message(const std::string& text) {
+py::dict mount_message(const std::string& text) {
   py::dict out;
   out["message"] = text;
   return out;
@@ -278,7 +278,7 @@ void bind_mount_calls(ClientClass& type) {
         const std::string at(text_of(path, "path"));
         const nlohmann::json parameters = parameters_of(config);
         value(unlocked([&] { return self.client->mount(name, at, parameters); }));
-        return message(fmt::format("mounted {} at {}", name, at));
+        return mount_message(fmt::format("mounted {} at {}", name, at));
       },
       arg("fstype"), arg("path"), arg("config") = py::none());
   type.def(
@@ -286,7 +286,7 @@ void bind_mount_calls(ClientClass& type) {
       [](BoundClient& self, py::handle path) {
         const std::string at(text_of(path, "path"));
         value(unlocked([&] { return self.client->unmount(at); }));
-        return message(fmt::format("unmounted {}", at));
+        return mount_message(fmt::format("unmounted {}", at));
       },
       arg("path"));
   type.def("mounts", [](BoundClient& self) {

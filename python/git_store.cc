@@ -35,7 +35,7 @@ std::unexpected<Raised> no_object(std::string_view oid) {
   return raise("AGFSNotFoundError", fmt::format("object store error: object not found: {}", oid));
 }
 
-std::string text_of(const git_oid& oid) {
+std::string oid_text(const git_oid& oid) {
   std::string text(GIT_OID_HEXSZ, '0');
   git_oid_fmt(text.data(), &oid);
   return text;
@@ -217,13 +217,13 @@ Answer<GitCommit> GitStore::commit(const Oid& oid) const {
   if (git_commit_lookup(&found, repository_, &id) != 0) return no_object(oid);
   const Owned<git_commit, git_commit_free> owned(found);
   GitCommit commit{oid,
-                   text_of(*git_commit_tree_id(found)),
+                   oid_text(*git_commit_tree_id(found)),
                    {},
                    author_of(*git_commit_author(found)),
                    author_of(*git_commit_committer(found)),
                    git_commit_message_raw(found)};
   for (unsigned i = 0; i < git_commit_parentcount(found); ++i) {
-    commit.parents.push_back(text_of(*git_commit_parent_id(found, i)));
+    commit.parents.push_back(oid_text(*git_commit_parent_id(found, i)));
   }
   return commit;
 }
@@ -236,7 +236,7 @@ Answer<GitCommit> GitStore::resolve(const std::string& reference) const {
     if (reference.size() < GIT_OID_HEXSZ && git_oid_fromstrn(&prefix, reference.data(), reference.size()) == 0 &&
         git_commit_lookup_prefix(&found, repository_, &prefix, reference.size()) == 0) {
       const Owned<git_commit, git_commit_free> owned(found);
-      return commit(text_of(*git_commit_id(found)));
+      return commit(oid_text(*git_commit_id(found)));
     }
     const auto same_name = branch(reference);
     if (same_name && *same_name) return commit(**same_name);
@@ -260,7 +260,7 @@ Answer<Oid> GitStore::write_commit(const Oid& tree, const std::optional<Oid>& pa
   text += fmt::format("author {}\ncommitter {}\n\n{}", signature, signature, message);
   git_oid oid{};
   if (git_odb_write(&oid, objects_, text.data(), text.size(), GIT_OBJECT_COMMIT) != 0) return store_failed("commit");
-  return text_of(oid);
+  return oid_text(oid);
 }
 
 Answer<std::optional<GitStore::Entry>> GitStore::find(const Oid& tree, const std::string& path) const {
@@ -274,7 +274,7 @@ Answer<std::optional<GitStore::Entry>> GitStore::find(const Oid& tree, const std
   if (error == GIT_ENOTFOUND) return std::nullopt;
   if (error != 0) return store_failed(path);
   const Owned<git_tree_entry, git_tree_entry_free> entry(found);
-  return Entry{text_of(*git_tree_entry_id(found)), git_tree_entry_type(found) == GIT_OBJECT_TREE};
+  return Entry{oid_text(*git_tree_entry_id(found)), git_tree_entry_type(found) == GIT_OBJECT_TREE};
 }
 
 Answer<std::optional<GitFiles>> GitStore::files(const Oid& tree, const std::string& path) const {
@@ -289,7 +289,7 @@ Answer<std::optional<GitFiles>> GitStore::files(const Oid& tree, const std::stri
   const auto add = [](const char* directory, const git_tree_entry* entry, void* into) {
     if (git_tree_entry_type(entry) == GIT_OBJECT_BLOB) {
       static_cast<GitFiles*>(into)->emplace(std::string(directory) + git_tree_entry_name(entry),
-                                            text_of(*git_tree_entry_id(entry)));
+                                            oid_text(*git_tree_entry_id(entry)));
     }
     return 0;
   };
@@ -321,7 +321,7 @@ Answer<Oid> GitStore::write_directory(GitFiles::const_iterator& next, GitFiles::
   }
   git_oid oid{};
   if (git_treebuilder_write(&oid, builder.get()) != 0) return store_failed("tree");
-  return text_of(oid);
+  return oid_text(oid);
 }
 
 Answer<Oid> GitStore::advance(const std::string& name, const std::optional<Oid>& before, const GitFiles& files,
@@ -338,7 +338,7 @@ Answer<Oid> GitStore::advance(const std::string& name, const std::optional<Oid>&
 Answer<Oid> GitStore::hash(std::string_view content) {
   git_oid oid{};
   if (git_odb_hash(&oid, content.data(), content.size(), GIT_OBJECT_BLOB) != 0) return store_failed("hash");
-  return text_of(oid);
+  return oid_text(oid);
 }
 
 Answer<Oid> GitStore::write_file(std::string_view content) {
@@ -347,7 +347,7 @@ Answer<Oid> GitStore::write_file(std::string_view content) {
   if (error) return raise("RuntimeError", fmt::format("object store error: {}: {}", directory_, error.message()));
   git_oid oid{};
   if (git_odb_write(&oid, objects_, content.data(), content.size(), GIT_OBJECT_BLOB) != 0) return store_failed("file");
-  return text_of(oid);
+  return oid_text(oid);
 }
 
 Answer<std::string> GitStore::read_file(const Oid& oid, std::optional<uint64_t> most_bytes) const {

@@ -28,7 +28,7 @@ std::string parent_of(std::string_view path) {
   return slash == 0 ? "/" : std::string(path.substr(0, slash));
 }
 
-std::string joined(const std::string& dir, std::string_view name) {
+std::string join_path(const std::string& dir, std::string_view name) {
   return dir == "/" ? fmt::format("/{}", name) : fmt::format("{}/{}", dir, name);
 }
 
@@ -168,9 +168,9 @@ Result<std::optional<LockConflict>> LockFiles::look_below(const std::string& dir
     }
     for (const FileInfo& entry : *entries) {
       if (entry.is_dir()) {
-        dirs.push_back(joined(at, entry.name));
+        dirs.push_back(join_path(at, entry.name));
       } else if (is_lock_file_name(entry.name)) {
-        auto found = look_at(joined(at, entry.name), owner, false);
+        auto found = look_at(join_path(at, entry.name), owner, false);
         if (!found || *found) return found;
       }
     }
@@ -312,7 +312,7 @@ std::optional<LockFiles::TakenOut> LockFiles::take_out(PathView dir) {
   {
     const MutexLock lock(mutex_);
     for (const FileInfo& entry : *entries) {
-      const auto at = held_.find(joined(text, entry.name));
+      const auto at = held_.find(join_path(text, entry.name));
       if (at == held_.end()) return std::nullopt;
       files.emplace_back(at->first, at->second.token);
     }

@@ -22,10 +22,10 @@ create_root() {
   cp /etc/hosts "$root/etc/hosts"
   # As in a container image: packages start no services.
   printf '#!/bin/sh\nexit 101\n' | install /dev/stdin "$root/usr/sbin/policy-rc.d"
-  chroot "$root" useradd --create-home tester
-  echo 'tester ALL=(ALL) NOPASSWD: ALL' > "$root/etc/sudoers.d/tester"
-  git clone --quiet --no-local . "$root/home/tester/ragfs"
-  chroot "$root" chown -R tester: /home/tester
+  chroot "$root" useradd --create-home me
+  echo 'me ALL=(ALL) NOPASSWD: ALL' > "$root/etc/sudoers.d/me"
+  git clone --quiet --no-local . "$root/home/me/ragfs"
+  chroot "$root" chown -R me: /home/me
 }
 
 # Runs a command in the clone. Its mounts and processes end with it, because they are in namespaces of their own.
@@ -36,7 +36,7 @@ run_in_root() {
     mount -t sysfs -o ro sysfs "$0/sys"
     mount -t tmpfs tmpfs "$0/dev/shm"
     mount -t devpts -o ptmxmode=666 devpts "$0/dev/pts"
-    chroot --userspec=tester:tester "$0" env -i -C /home/tester/ragfs HOME=/home/tester PATH=/usr/bin:/bin CI=true "$@"
+    chroot --userspec=me:me "$0" env -i -C /home/me/ragfs HOME=/home/me PATH=/usr/bin:/bin CI=true "$@"
     exit' "$root" "$@" < /dev/null
 }
 

@@ -1,5 +1,18 @@
 # The test programs. CONTRIBUTING.md describes the test levels.
 
+include(GoogleTest)
+if(NOT TARGET ragfs_python)
+  message(FATAL_ERROR "The tests need pybind11 and the Python headers (Debian packages: pybind11-dev, python3-dev)")
+endif()
+
+# ThreadSanitizer's shadow memory does not fit every randomized address space. Containers may forbid setarch.
+if(RAGFS_SANITIZE STREQUAL "thread")
+  execute_process(COMMAND setarch -R true RESULT_VARIABLE setarch_failed ERROR_QUIET)
+  if(NOT setarch_failed)
+    set(test_launcher setarch -R)
+  endif()
+endif()
+
 ragfs_define_profile(test RELEASE -O0 DEBUG -O0 HEADERS <gtest/gtest.h> <random> DEPS PkgConfig::GMOCK)
 
 add_library(ragfs_test_main STATIC support/main.cc)
@@ -20,6 +33,9 @@ function(ragfs_test name)
   if(ARG_RUNS)
     add_dependencies(${name}_test ${ARG_RUNS})
   endif()
+  set_target_properties(${name}_test PROPERTIES CROSSCOMPILING_EMULATOR "${test_launcher}")
+  gtest_discover_tests(${name}_test TEST_PREFIX ${name}. NO_PRETTY_VALUES NO_PRETTY_TYPES DISCOVERY_TIMEOUT 120)
+  set(test_programs ${test_programs} ${name} PARENT_SCOPE)
 endfunction()
 
 ragfs_test(base FOLDERS ragfs/base)
@@ -37,7 +53,7 @@ ragfs_test(openviking FOLDERS openviking SOURCES ../openviking/library.cc
 ragfs_library(model tests/model PROFILE hot DEPS ragfs_cache)
 ragfs_test(model FOLDERS tests/model DEPS ragfs_model)
 ragfs_test(cases FOLDERS tests/cases DEPS ragfs_config ragfs_stress)
-ragfs_test(coherence FOLDERS tests/coherence DEPS ragfs_config ragfs_stress)
+ragfs_test(coherence FOLDERS tests/coherence DEPS ragfs_stress)
 ragfs_test(command_line FOLDERS tests/command_line DEPS ragfs_cli ragfs_test_servers
            RUNS ragfs ragfs-stress ragfs-engine-host)
 ragfs_test(contract FOLDERS tests/contract DEPS ragfs_stress ragfs_test_servers RUNS ragfs-engine-host)
@@ -64,3 +80,18 @@ target_include_directories(test_mooncake_store SYSTEM PUBLIC engines/mooncake_li
 target_link_libraries(test_mooncake_store PUBLIC ragfs_providers_engine)
 ragfs_engine_plugin(mooncake_tested ../engines/mooncake/mooncake_engine.cc)
 target_link_libraries(ragfs_engine_mooncake_tested PRIVATE test_mooncake_store)
+
+add_custom_target(core_tests)
+add_dependencies(core_tests cache_test coherence_test store_test)
+
+# pytest lists its cases at build time, like the GoogleTest programs.
+get_directory_property(Python_EXECUTABLE DIRECTORY ${PROJECT_SOURCE_DIR}/python DEFINITION Python_EXECUTABLE)
+file(GLOB_RECURSE pytest_inputs CONFIGURE_DEPENDS *.py *_fuzz.cc)
+set(pytest_cases ${CMAKE_CURRENT_BINARY_DIR}/pytest_cases.cmake)
+add_custom_command(OUTPUT ${pytest_cases} DEPENDS ${pytest_inputs} WORKING_DIRECTORY ${PROJECT_SOURCE_DIR}
+                   COMMAND ${Python_EXECUTABLE} -m pytest --collect-only -qq --ctest-file=${pytest_cases} tests
+                   VERBATIM)
+add_custom_target(pytest_cases ALL DEPENDS ${pytest_cases})
+
+configure_file(register.cmake.in register.cmake @ONLY)
+set_property(DIRECTORY APPEND PROPERTY TEST_INCLUDE_FILES ${CMAKE_CURRENT_BINARY_DIR}/register.cmake)

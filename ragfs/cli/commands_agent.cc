@@ -21,7 +21,7 @@ void print_text(Console& console, std::string_view text, const std::string& inde
   }
 }
 
-void print_entries(Console& console, const std::vector<AgentEntry>& entries) {
+void print_agent_entries(Console& console, const std::vector<AgentEntry>& entries) {
   for (const AgentEntry& entry : entries) {
     if (console.out_closed()) return;
     const auto depth = static_cast<size_t>(std::ranges::count(entry.rel_path, '/'));
@@ -60,7 +60,7 @@ ExitCode run_agent_listing(Session& session, const AgentCommandOptions& options)
       write_entries(json, *entries);
       console.line(json.end_array().end_object().text());
     } else {
-      print_entries(console, *entries);
+      print_agent_entries(console, *entries);
     }
     ExitCode code = ExitCode::ok;
     for (const AgentEntry& entry : *entries) {

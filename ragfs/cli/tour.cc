@@ -51,7 +51,7 @@ Inventory take_inventory(const std::vector<TreeEntry>& entries, const TourOption
   return inventory;
 }
 
-Pass read_all(Session& session, Instance& instance, const Inventory& inventory, std::string_view name) {
+Pass read_every_file(Session& session, Instance& instance, const Inventory& inventory, std::string_view name) {
   const CacheReport before = instance.cache_report();
   Progress progress(session.console(), fmt::format("{} pass: reading file", name), inventory.files.size());
   Pass pass;
@@ -139,8 +139,8 @@ ExitCode run_tour(Session& session, const TourOptions& options) {
     if (!entries) return report_path(session, "tour", PathView(), entries.error());
     const Inventory inventory = take_inventory(*entries, options);
     if (!console.json()) print_inventory(console, session.source(), inventory);
-    const Pass cold = read_all(session, instance, inventory, "cold");
-    const Pass warm = read_all(session, instance, inventory, "warm");
+    const Pass cold = read_every_file(session, instance, inventory, "cold");
+    const Pass warm = read_every_file(session, instance, inventory, "warm");
     if (console.json()) {
       JsonWriter json;
       json.begin_object().name("source", session.source()).field("files", inventory.all_files);

@@ -262,17 +262,17 @@ void Connection::log(const HttpResponse& response, const Admission& admission, b
 std::string Connection::header_of(const HttpResponse& response, bool keep) const {
   std::string head;
   head.reserve(256);
-  fmt::format_to(std::back_inserter(head), "HTTP/1.1 {} {}\r\nContent-Type: {}\r\n", response.status,
-                 reason_phrase(response.status), response.content_type);
+  head += fmt::format("HTTP/1.1 {} {}\r\nContent-Type: {}\r\n", response.status, reason_phrase(response.status),
+                      response.content_type);
   if (!response.source) {
-    fmt::format_to(std::back_inserter(head), "Content-Length: {}\r\n", response.body.size());
+    head += fmt::format("Content-Length: {}\r\n", response.body.size());
   } else if (response.source_size) {
-    fmt::format_to(std::back_inserter(head), "Content-Length: {}\r\n", *response.source_size);
+    head += fmt::format("Content-Length: {}\r\n", *response.source_size);
   } else if (parser_->request().http11) {
     head += "Transfer-Encoding: chunked\r\n";
   }
   for (const auto& [name, value] : response.headers) {
-    fmt::format_to(std::back_inserter(head), "{}: {}\r\n", name, value);
+    head += fmt::format("{}: {}\r\n", name, value);
   }
   if (!keep) head += "Connection: close\r\n";
   if (keep && !parser_->request().http11) head += "Connection: keep-alive\r\n";

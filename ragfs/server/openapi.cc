@@ -7,7 +7,7 @@
 namespace ragfs::server {
 namespace {
 
-std::string lower(std::string text) {
+std::string lower_case(std::string text) {
   std::ranges::transform(text, text.begin(), [](char c) { return c >= 'A' && c <= 'Z' ? c - 'A' + 'a' : c; });
   return text;
 }
@@ -50,7 +50,7 @@ Json openapi_document(const Router& router, std::string_view version, bool with_
   for (const Route& route : router.routes()) {
     const auto same = [&](const OperationDoc& doc) { return doc.method == route.method && doc.path == route.path; };
     const auto doc = std::ranges::find_if(docs, same);
-    if (doc != docs.end()) paths[route.path][lower(route.method)] = operation_of(*doc, route.access, with_tokens);
+    if (doc != docs.end()) paths[route.path][lower_case(route.method)] = operation_of(*doc, route.access, with_tokens);
   }
   document["paths"] = std::move(paths);
   document["components"] = openapi_components();

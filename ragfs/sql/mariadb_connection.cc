@@ -13,7 +13,7 @@ namespace {
 
 constexpr int64_t kMsPerSec = 1'000;
 
-ErrorCode code_of(unsigned int code) {
+ErrorCode mariadb_error_code(unsigned int code) {
   constexpr unsigned int kStatementTimeout = 1969;  // ER_STATEMENT_TIMEOUT, of MariaDB alone
   switch (code) {
     case ER_LOCK_DEADLOCK:
@@ -79,7 +79,7 @@ Result<std::unique_ptr<Connection>> MariadbConnection::open(const ServerAddress&
                          address.password.c_str(), address.database.c_str(), static_cast<unsigned int>(address.port),
                          is_socket ? address.host.c_str() : nullptr,
                          CLIENT_MULTI_STATEMENTS | CLIENT_FOUND_ROWS) == nullptr) {
-    const ErrorCode code = code_of(mysql_errno(raw));
+    const ErrorCode code = mariadb_error_code(mysql_errno(raw));
     return fail(code == ErrorCode::io ? ErrorCode::network : code, fmt::format("{}: {}", name, mysql_error(raw)));
   }
   auto opened = std::unique_ptr<Connection>(new MariadbConnection(std::move(connection), name));
@@ -92,7 +92,7 @@ Result<std::unique_ptr<Connection>> MariadbConnection::open(const ServerAddress&
 }
 
 std::unexpected<Error> MariadbConnection::failed(unsigned int code, const char* message) {
-  const ErrorCode kind = code_of(code);
+  const ErrorCode kind = mariadb_error_code(code);
   if (kind == ErrorCode::network) usable_ = false;
   return fail(kind, fmt::format("{}: {}", name_, message));
 }

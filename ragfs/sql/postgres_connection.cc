@@ -21,7 +21,7 @@ constexpr Oid kInt8 = 20;
 constexpr Oid kInt4 = 23;
 
 // https://www.postgresql.org/docs/15/errcodes-appendix.html: a class is the first two characters.
-ErrorCode code_of(std::string_view state) {
+ErrorCode postgres_error_code(std::string_view state) {
   if (state == "40001" || state == "40P01" || state == "55P03") return ErrorCode::would_block;
   if (state == "23505") return ErrorCode::already_exists;
   if (state == "57014") return ErrorCode::timeout;
@@ -67,7 +67,7 @@ std::string numbered(std::string_view statement) {
   return out;
 }
 
-Cell cell_at(const PGresult* result, int row, int column) {
+Cell postgres_cell(const PGresult* result, int row, int column) {
   Cell cell;
   if (PQgetisnull(result, row, column)) {
     cell.null = true;
@@ -174,7 +174,7 @@ std::unexpected<Error> PostgresConnection::lost(ErrorCode code, std::string_view
 Error PostgresConnection::error(const PGresult* result) const {
   const char* state = PQresultErrorField(result, PG_DIAG_SQLSTATE);
   const char* message = PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY);
-  return {state == nullptr ? ErrorCode::network : code_of(state),
+  return {state == nullptr ? ErrorCode::network : postgres_error_code(state),
           fmt::format("{}: {}", name_, message == nullptr ? trimmed(PQresultErrorMessage(result)) : message)};
 }
 
@@ -231,7 +231,7 @@ Result<Answer> PostgresConnection::run(std::string_view statement, std::span<con
   for (size_t row = 0; row < answer.rows.size(); ++row) {
     answer.rows[row].reserve(static_cast<size_t>(columns));
     for (int column = 0; column < columns; ++column) {
-      answer.rows[row].push_back(cell_at(result->get(), static_cast<int>(row), column));
+      answer.rows[row].push_back(postgres_cell(result->get(), static_cast<int>(row), column));
     }
   }
   answer.changed = std::strtoull(PQcmdTuples(result->get()), nullptr, 10);

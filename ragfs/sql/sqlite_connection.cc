@@ -11,7 +11,7 @@ namespace {
 
 constexpr int kStepsBetweenChecks = 10'000;
 
-ErrorCode code_of(int code) {
+ErrorCode sqlite_error_code(int code) {
   switch (code & 0xff) {
     case SQLITE_BUSY:
     case SQLITE_LOCKED: return ErrorCode::would_block;
@@ -41,7 +41,7 @@ void bind(sqlite3_stmt* statement, std::span<const Param> params) {
   }
 }
 
-Cell cell_at(sqlite3_stmt* statement, int column) {
+Cell sqlite_cell(sqlite3_stmt* statement, int column) {
   Cell cell;
   switch (sqlite3_column_type(statement, column)) {
     case SQLITE_NULL: cell.null = true; break;
@@ -64,7 +64,7 @@ Result<std::unique_ptr<SqliteConnection>> SqliteConnection::open(const SqliteOpt
                                    SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_NOMUTEX, nullptr);
   std::unique_ptr<sqlite3, Close> owned(db);
   if (code != SQLITE_OK) {
-    return fail(code_of(code),
+    return fail(sqlite_error_code(code),
                 fmt::format("database {}: {}", options.path, db == nullptr ? "no memory" : sqlite3_errmsg(db)),
                 db == nullptr ? 0 : sqlite3_system_errno(db));
   }
@@ -85,7 +85,7 @@ void SqliteConnection::wait_no_longer_than(Deadline deadline) {
 }
 
 Error SqliteConnection::error(int code) const {
-  return {code_of(code), fmt::format("database {}: {}", options_.path, sqlite3_errmsg(db_.get())),
+  return {sqlite_error_code(code), fmt::format("database {}: {}", options_.path, sqlite3_errmsg(db_.get())),
           sqlite3_system_errno(db_.get())};
 }
 
@@ -112,7 +112,7 @@ Result<Answer> SqliteConnection::run(std::string_view text, std::span<const Para
   for (; code == SQLITE_ROW; code = sqlite3_step(*statement)) {
     Row& row = answer.rows.emplace_back();
     row.reserve(static_cast<size_t>(columns));
-    for (int column = 0; column < columns; ++column) row.push_back(cell_at(*statement, column));
+    for (int column = 0; column < columns; ++column) row.push_back(sqlite_cell(*statement, column));
   }
   Result<Answer> result = std::move(answer);
   if (code == SQLITE_DONE) {

@@ -127,3 +127,15 @@ def in_a_cmake_list(name: str) -> bool:
     text = source.text(lists)
     globs = [pattern.replace("*", ".*") for pattern in re.findall(r"(\*\w*\.cc)\b", text)]
     return bool(re.search(rf"\b{re.escape(path.stem)}\b", text)) or any(re.fullmatch(g, path.name) for g in globs)
+
+
+def test_file_local_functions_have_unique_names():
+    """A unity build merges the anonymous namespaces of a folder, so a call could bind to another file's overload."""
+    files_of = {}
+    for name in source.matching(".cc"):
+        if name.startswith(("tests/", "bench/")) or name.endswith(("_test.cc", "/main.cc")):
+            continue
+        for block in re.findall(r"^namespace \{\n(.*?)^\}  // namespace$", source.text(name), re.DOTALL | re.MULTILINE):
+            for function in re.findall(r"^[A-Za-z][^\n(=]*[ &*]([a-z_0-9]+)\(", block, re.MULTILINE):
+                files_of.setdefault((name.rpartition("/")[0], function), set()).add(name)
+    assert not {function: files for (_, function), files in files_of.items() if len(files) > 1}

@@ -32,7 +32,7 @@ uint64_t digest_of(const FileInfo& info, uint64_t seed) {
   return hash64({reinterpret_cast<const char*>(fields.data()), sizeof fields}, hash64(info.name, seed));
 }
 
-std::string text_of(const FileInfo& info) {
+std::string describe_entry(const FileInfo& info) {
   return fmt::format("{} size={} mode={:o} mtime={}", info.is_dir() ? "directory" : "file", info.size, info.mode,
                      info.mtime_ns);
 }
@@ -50,7 +50,7 @@ std::optional<PathState> PathState::of_entry(const Result<FileInfo>& entry) {
   if (!entry) return of_error(entry.error());
   FileInfo nameless = *entry;
   nameless.name.clear();
-  return PathState{digest_of(nameless, 8), true, text_of(*entry)};
+  return PathState{digest_of(nameless, 8), true, describe_entry(*entry)};
 }
 
 std::optional<PathState> PathState::of_listing(const Result<std::vector<FileInfo>>& entries, bool with_text) {
@@ -62,7 +62,7 @@ std::optional<PathState> PathState::of_listing(const Result<std::vector<FileInfo
   std::vector<FileInfo> sorted = *entries;
   sort_entries(sorted);
   for (const FileInfo& info : sorted) {
-    state.text += fmt::format("\n        {} {}", info.name, text_of(info));
+    state.text += fmt::format("\n        {} {}", info.name, describe_entry(info));
     if (state.text.size() > kListingTextBytes) {
       state.text += "\n        ...";
       break;

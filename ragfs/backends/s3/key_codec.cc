@@ -44,7 +44,7 @@ std::string KeyCodec::encode(std::string_view text) const {
     const std::string_view taken = text.substr(0, text.size() - rest.size());
     const auto byte = static_cast<unsigned char>(taken[0]);
     if (!valid || code || (taken.size() == 1 && encoded_[byte])) {
-      fmt::format_to(std::back_inserter(out), "!{:02X}", byte);
+      out += fmt::format("!{:02X}", byte);
     } else {
       out += taken;
     }

@@ -13,7 +13,7 @@ namespace {
 
 bool is_marker(const ListedObject& object) { return object.key.ends_with('/') && object.size <= 1; }
 
-Result<WriteResult> result_of(const Result<ObjectMeta>& made) {
+Result<WriteResult> copy_result(const Result<ObjectMeta>& made) {
   if (!made) return std::unexpected(made.error());
   return WriteResult{made->size, made->file_meta()};
 }
@@ -27,7 +27,7 @@ Result<WriteResult> S3FileSystem::copy_object(const Context& ctx, PathView from,
   const Result<std::string> to_key = codec_.file_key(to);
   if (!to_key) return std::unexpected(to_key.error());
   const Bucket::Copy copy{*from_key, *to_key, source.size, source.etag};
-  return result_of(bucket_.copy(ctx, {copy}, Bucket::OnFailure::stop).front());
+  return copy_result(bucket_.copy(ctx, {copy}, Bucket::OnFailure::stop).front());
 }
 
 Result<WriteResult> S3FileSystem::copy(const Context& ctx, PathView from, PathView to) {
@@ -158,7 +158,7 @@ std::vector<Result<WriteResult>> S3FileSystem::copy_many(const Context& ctx, std
     }
   }
   const std::vector<Result<ObjectMeta>> made = bucket_.copy(ctx, plain_copies, Bucket::OnFailure::go_on);
-  for (size_t n = 0; n < plain.size(); ++n) answers[plain[n]] = result_of(made[n]);
+  for (size_t n = 0; n < plain.size(); ++n) answers[plain[n]] = copy_result(made[n]);
   return answers;
 }
 

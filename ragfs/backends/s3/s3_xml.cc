@@ -42,7 +42,7 @@ void append_escaped(std::string& out, std::string_view text) {
       case '>': out += "&gt;"; break;
       default:
         if (static_cast<unsigned char>(c) < 0x20) {
-          fmt::format_to(std::back_inserter(out), "&#{};", static_cast<int>(c));
+          out += fmt::format("&#{};", static_cast<int>(c));
         } else {
           out += c;
         }

@@ -20,7 +20,7 @@ Endpoint endpoint_at(const std::string& position, bool tls) {
   return endpoint ? *endpoint : Endpoint{.host = position, .port = 0, .tls = tls};
 }
 
-std::string position_of(const std::string& host, int64_t port) {
+std::string node_position(const std::string& host, int64_t port) {
   return Endpoint{.host = host, .port = static_cast<uint16_t>(port)}.text();
 }
 
@@ -36,7 +36,7 @@ SlotOwners parse_slots(const RespValue& answer, const std::string& asked_host) {
     if (first < 0 || last >= kSlots || first > last) return {};
     const RespValue& node = range.items[2];
     const std::string host = node.items[0].text.empty() ? asked_host : node.items[0].text.str();
-    const std::string position = position_of(host, node.items[1].integer);
+    const std::string position = node_position(host, node.items[1].integer);
     std::fill(owners.begin() + first, owners.begin() + last + 1, position);
     any = true;
   }
@@ -85,7 +85,7 @@ Result<std::shared_ptr<NodePool>> ClusterRouter::owner(uint16_t slot, Deadline d
 Result<std::shared_ptr<NodePool>> ClusterRouter::redirected(NodePool& from, const Redirect& to, bool moved,
                                                             Deadline deadline) {
   const std::string host = to.host.empty() ? endpoint_at(from.position(), false).host : to.host;
-  const std::string target = position_of(host, to.port);
+  const std::string target = node_position(host, to.port);
   if (!moved) {
     MutexLock lock(mutex_);
     return pool_locked(target);

@@ -1,0 +1,75 @@
+# Gives each test its level (the label quick, integration or full) and its other CTest properties.
+# CTest includes this file after discovering the tests; register.cmake.in sets the upper-case variables.
+#
+# GoogleTest cases are named PROGRAM.SUITE.CASE and are matched against the patterns below. pytest cases use markers.
+
+# Needs root, a failover, or a server other than a single Redis.
+string(JOIN "|" integration
+  "^(faults|s3|sql)\\." "/(s3fs|postgresql|mariadb)"
+  "^contract\\.(Mooncake/|Yuanrong|Valkey|RedisCluster|RedisSentinel)"
+  "^engines\\.(Case|Near/|Mooncake\\.|MooncakeSsd|Yuanrong)"
+  "^redis\\..*(Cluster|Sentinel|Valkey)"
+  "^command_line\\.(Engines|S3)DoctorCommand")
+
+# Must run alone.
+set(serial "^$")
+
+# The cache and the store, which ./test --integration also runs under sanitizers. The target core_tests builds them.
+set(core "^(cache|coherence|store)\\.")
+
+# The openYuanrong SDK crashes under ThreadSanitizer, so that build has no plugin for it.
+set(not_under_tsan "Yuanrong")
+
+set(environment AWS_EC2_METADATA_DISABLED=true RAGFS_BUILD_DIR=${BUILD_DIR} PYTEST_DISABLE_PLUGIN_AUTOLOAD=1)
+if(SANITIZE MATCHES "address")
+  list(APPEND environment RAGFS_TEST_SANITIZER=asan UBSAN_OPTIONS=print_stacktrace=1
+       ASAN_OPTIONS=detect_leaks=1:detect_stack_use_after_return=1:strict_string_checks=1)
+elseif(SANITIZE STREQUAL "thread")
+  list(APPEND environment RAGFS_TEST_SANITIZER=tsan TSAN_OPTIONS=second_deadlock_stack=1)
+endif()
+
+function(ragfs_set_labels name labels)
+  if(NOT "integration" IN_LIST labels AND NOT "full" IN_LIST labels)
+    list(APPEND labels quick)
+  endif()
+  set(timeout_s 600)
+  if("full" IN_LIST labels OR DEFINED ENV{RAGFS_TEST_FULL})
+    set(timeout_s 14400)
+  endif()
+  set_tests_properties(${name} PROPERTIES LABELS "${labels}" ENVIRONMENT "${environment}" TIMEOUT ${timeout_s}
+                       WORKING_DIRECTORY ${SOURCE_DIR})
+  if("serial" IN_LIST labels)
+    set_tests_properties(${name} PROPERTIES RUN_SERIAL ON)
+  endif()
+endfunction()
+
+foreach(program ${PROGRAMS})
+  foreach(name ${${program}_test_TESTS})
+    if(SANITIZE STREQUAL "thread" AND name MATCHES "${not_under_tsan}")
+      set_tests_properties(${name} PROPERTIES DISABLED ON)
+      continue()
+    endif()
+    set(labels ${program})
+    foreach(label integration serial core)
+      if(name MATCHES "${${label}}")
+        list(APPEND labels ${label})
+      endif()
+    endforeach()
+    ragfs_set_labels(${name} "${labels}")
+  endforeach()
+endforeach()
+
+# Registers one pytest case; conftest.py writes the calls. Sanitizer builds get only the cases written for them,
+# because an ordinary interpreter cannot load an instrumented module.
+function(ragfs_pytest name node_id labels)
+  set(wanted_sanitizer "")
+  if("tsan" IN_LIST labels)
+    set(wanted_sanitizer thread)
+  endif()
+  if(SANITIZE STREQUAL wanted_sanitizer)
+    add_test(${name} ${PYTHON} -m pytest --quiet "${node_id}")
+    set_tests_properties(${name} PROPERTIES SKIP_REGULAR_EXPRESSION "\n1 skipped")
+    ragfs_set_labels(${name} "${labels}")
+  endif()
+endfunction()
+include(${BUILD_DIR}/tests/pytest_cases.cmake OPTIONAL)
