@@ -27,7 +27,7 @@ endfunction()
 # hot: code that every cache hit runs. warm: code that runs for each request. cold: start-up code and commands.
 ragfs_define_profile(hot RELEASE -O3 DEBUG -O1)
 ragfs_define_profile(warm RELEASE -O2 DEBUG -Og)
-ragfs_define_profile(cold RELEASE -Og DEBUG -Og)
+ragfs_define_profile(cold RELEASE -Og -DXXH_NO_INLINE_HINTS=1 DEBUG -Og)
 
 # ragfs_library(NAME FOLDER [PROFILE hot|warm|cold] [PART part] [DEPS ...])
 # Builds the library ragfs_NAME from FOLDER/*.cc, except tests and main.cc. The default profile is warm.

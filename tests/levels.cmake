@@ -4,18 +4,24 @@
 # GoogleTest cases are named PROGRAM.SUITE.CASE and are matched against the patterns below. pytest cases use markers.
 
 # Needs root, a failover, or a server other than a single Redis.
-string(JOIN "|" integration
-  "^(faults|s3|sql)\\." "/(s3fs|postgresql|mariadb)"
-  "^contract\\.(Mooncake/|Yuanrong|Valkey|RedisCluster|RedisSentinel)"
-  "^engines\\.(Case|Near/|Mooncake\\.|MooncakeSsd|Yuanrong)"
-  "^redis\\..*(Cluster|Sentinel|Valkey)"
-  "^command_line\\.(Engines|S3)DoctorCommand")
+set(integration
+  "^(s3|sql)[.]"
+  "^backends[.].*(ARealFullDisk|ThePermissionsOfTheHostHold)"
+  "^command_line[.].*(EnginesDoctorCommand|S3DoctorCommand|RunsOverTheStorageOfAMount|AFullDisk)"
+  "^contract[.].*/(s3fs|postgresql|mariadb)"
+  "^contract[.](Mooncake|Yuanrong|Valkey|RedisCluster|RedisSentinel)"
+  "^engines[.](Case|Near/|Mooncake[.]|MooncakeSsd|Yuanrong)"
+  "^faults[.](DiskFaults|Ext4Faults|CaseB05|CaseD|CaseE1)"
+  "^redis[.].*(Cluster|Sentinel|Valkey|Failover|SlotsMove|RedisWait.*AppendOnly|CaseF(04|05|08|10|13))")
 
-# Must run alone.
-set(serial "^$")
+# Too slow for the first two levels.
+set(full "^coherence[.]Full/")
+
+# Must run alone, because it checks a latency bound.
+set(serial "^faults[.]DiskFaults[.](XfsThatWasShutDown|ADeadDeviceIsFenced|MemoryKeepsItsPace)")
 
 # The cache and the store, which ./test --integration also runs under sanitizers. The target core_tests builds them.
-set(core "^(cache|coherence|store)\\.")
+set(core "^(cache|coherence|store)[.]")
 
 # The openYuanrong SDK crashes under ThreadSanitizer, so that build has no plugin for it.
 set(not_under_tsan "Yuanrong")
@@ -29,7 +35,9 @@ elseif(SANITIZE STREQUAL "thread")
 endif()
 
 function(ragfs_set_labels name labels)
-  if(NOT "integration" IN_LIST labels AND NOT "full" IN_LIST labels)
+  if("full" IN_LIST labels)
+    list(REMOVE_ITEM labels integration core)
+  elseif(NOT "integration" IN_LIST labels)
     list(APPEND labels quick)
   endif()
   set(timeout_s 600)
@@ -50,10 +58,12 @@ foreach(program ${PROGRAMS})
       continue()
     endif()
     set(labels ${program})
-    foreach(label integration serial core)
-      if(name MATCHES "${${label}}")
-        list(APPEND labels ${label})
-      endif()
+    foreach(label integration full serial core)
+      foreach(pattern ${${label}})
+        if(name MATCHES "${pattern}")
+          list(APPEND labels ${label})
+        endif()
+      endforeach()
     endforeach()
     ragfs_set_labels(${name} "${labels}")
   endforeach()

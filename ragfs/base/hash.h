@@ -7,6 +7,9 @@
 #ifndef XXH_INLINE_ALL
 #define XXH_INLINE_ALL
 #endif
+#ifndef NDEBUG
+#define XXH_NO_INLINE_HINTS 1  // forced inlining does not compile with -Og
+#endif
 #include <xxhash.h>
 
 #include <cstdint>

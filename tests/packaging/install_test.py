@@ -185,7 +185,7 @@ def test_build_without_optional_features(tmp_path):
         "-DRAGFS_DEVELOPER=ON", "-DCMAKE_INSTALL_LIBDIR=lib/multiarch", f"-DPython_EXECUTABLE={sys.executable}",
         *(f"-DRAGFS_WITH_{name.upper()}=OFF" for name in [*FEATURES, "yuanrong"]))
     jobs = str(len(os.sched_getaffinity(0)))
-    run("ninja", "-C", build, "-j", jobs, "ragfs_programs")
+    run("ninja", "-C", build, "-j", jobs, "ragfs_programs", "ragfs_openviking")
     installed = Installation(build, tmp_path)
     run("ninja", "-C", build, "-j", jobs, "ragfs_python")
     run("cmake", "--install", build, "--prefix", site, "--component", "python")
