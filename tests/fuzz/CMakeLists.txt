@@ -1,4 +1,4 @@
-# Every NAME_fuzz.cc here becomes the libFuzzer program build/clang/fuzz/NAME_fuzz (preset clang); ./test runs each.
+# Every NAME_fuzz.cc here becomes the libFuzzer program build/clang/fuzz/NAME_fuzz (preset clang).
 file(GLOB fuzzers CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*_fuzz.cc)
 foreach(source ${fuzzers})
   get_filename_component(name ${source} NAME_WE)
