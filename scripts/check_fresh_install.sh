@@ -15,7 +15,7 @@ fi
 logs=build/fresh-install
 mkdir -p "$logs"
 scratch=$(mktemp -d /var/tmp/ragfs-fresh-XXXXXX)
-trap 'rm -rf --one-file-system "$scratch"' EXIT
+trap 'if [ $? = 0 ]; then rm -rf --one-file-system "$scratch"; else echo "The roots are kept in $scratch"; fi' EXIT
 
 create_root() {
   unshare --mount debootstrap --variant=minbase --include=sudo "$suite" "$root" ${DEBIAN_MIRROR:+"$DEBIAN_MIRROR"}

@@ -72,11 +72,7 @@ endforeach()
 # Registers one pytest case; conftest.py writes the calls. Sanitizer builds get only the cases written for them,
 # because an ordinary interpreter cannot load an instrumented module.
 function(ragfs_pytest name node_id labels)
-  set(wanted_sanitizer "")
-  if("tsan" IN_LIST labels)
-    set(wanted_sanitizer thread)
-  endif()
-  if(SANITIZE STREQUAL wanted_sanitizer)
+  if(NOT SANITIZE OR (SANITIZE STREQUAL "thread" AND "tsan" IN_LIST labels))
     add_test(${name} ${PYTHON} -m pytest --quiet "${node_id}")
     set_tests_properties(${name} PROPERTIES SKIP_REGULAR_EXPRESSION "\n1 skipped")
     ragfs_set_labels(${name} "${labels}")

@@ -4,7 +4,7 @@ import sys
 
 import pytest
 
-from support import FULL, run
+from support import FULL, ROOT, run
 from workers import EMBEDDED, HERE, worker_env
 
 SECONDS = 60 if FULL else 20
@@ -16,6 +16,7 @@ SUPPRESSIONS = "race:_dl_deallocate_tls\n"
 @pytest.mark.full
 @pytest.mark.tsan
 def test_threads_under_tsan(tmp_path):
+    run([ROOT / "scripts" / "build.sh", "tsan", "ragfs_python"], timeout=None)
     library = run(["g++", "-print-file-name=libtsan.so"]).strip()
     (tmp_path / "root").mkdir()
     (tmp_path / "suppressions").write_text(SUPPRESSIONS)
@@ -23,4 +24,5 @@ def test_threads_under_tsan(tmp_path):
     # The interpreter is not instrumented, so the sanitizer's runtime must be preloaded.
     command = ["setarch", "-R", "env", f"LD_PRELOAD={library}", sys.executable, HERE / "threads.py", tmp_path / "root",
                str(SECONDS)]
-    assert run(command, env={**worker_env(config=EMBEDDED), "TSAN_OPTIONS": options}, timeout=600).strip() == "done"
+    env = {**worker_env(ROOT / "build" / "tsan" / "python", EMBEDDED), "TSAN_OPTIONS": options}
+    assert run(command, env=env, timeout=600).strip() == "done"
