@@ -107,7 +107,7 @@ void HostServer::handle_gets(std::vector<Request*>& gets) {
     all.insert(all.end(), items.begin(), items.end());
     timeout_ms = std::max(timeout_ms, request->header.timeout_ms);
   }
-  if (plugin_.call(Op::get, all, Deadline::in_ms(timeout_ms))) ++doubts_;
+  record_outcome(plugin_.call(Op::get, all, Deadline::in_ms(timeout_ms)));
   const std::string message = plugin_.last_error();
   size_t at = 0;
   for (const Request* request : gets) {
@@ -127,13 +127,13 @@ void HostServer::handle_other(const Request& request) {
     case Op::put:
     case Op::erase:
     case Op::put_if_absent_tx:
-      if (plugin_.call(op, items, deadline)) ++doubts_;
+      record_outcome(plugin_.call(op, items, deadline));
       message = plugin_.last_error();
       break;
     case Op::health:
       status = plugin_.health(deadline);
       if (status != RAGFS_ENGINE_OK) message = plugin_.last_error();
-      if (engine_failed(status)) ++doubts_;
+      record_outcome(engine_failed(status));
       break;
     case Op::warnings:
       for (const std::string& line : plugin_.warnings()) message += line + "\n";
@@ -142,6 +142,13 @@ void HostServer::handle_other(const Request& request) {
     default: status = RAGFS_ENGINE_NOT_SUPPORTED; break;
   }
   answer(request, status, items, message);
+}
+
+void HostServer::record_outcome(bool failed) {
+  const uint64_t failures = failed ? ++failures_ : failures_.load();
+  if (failures == failures_at_last_success_) return;
+  ++doubts_;
+  if (!failed) failures_at_last_success_ = failures;
 }
 
 uint64_t HostServer::incarnation() {

@@ -47,6 +47,9 @@ class HostServer {
   std::vector<ragfs_engine_v1_item> items_of(const Request& request) const;
   void answer(const Request& request, int32_t status, std::span<const ragfs_engine_v1_item> items,
               std::string_view message);
+  // Invalidates the cached incarnation after a failed call, and again after the next successful call, because the
+  // engine may have reconnected to another server in between.
+  void record_outcome(bool failed);
   // Asks for the engine's incarnation when a second has gone by or a call has failed since.
   uint64_t incarnation();
 
@@ -59,6 +62,8 @@ class HostServer {
   // Each call that failed doubts the incarnation; it is asked for anew when some are not settled.
   std::atomic<uint64_t> doubts_{1};
   std::atomic<uint64_t> settled_doubts_{0};
+  std::atomic<uint64_t> failures_{0};
+  std::atomic<uint64_t> failures_at_last_success_{0};
   std::atomic<int64_t> asked_at_ns_{0};
   std::atomic<uint64_t> incarnation_{0};
 

@@ -106,7 +106,7 @@ typedef struct ragfs_engine_v1 {
   /* Asks the engine itself, by something that ends by timeout_ms. */
   int32_t (*health)(ragfs_engine_v1_handle* handle, int64_t timeout_ms);
   /* A text, with its 0, that changes whenever acknowledged writes may be gone. It is asked after every call that
-   * failed, and every second, so it must be cheap and must not block. */
+   * failed, after the next call that succeeded, and every second, so it must be cheap and must not block. */
   void (*incarnation)(ragfs_engine_v1_handle* handle, char* out, size_t out_size);
   /* What the last failure of the calling thread was, a sentence with its 0; "" = nothing to say. */
   void (*last_error)(ragfs_engine_v1_handle* handle, char* out, size_t out_size);

@@ -341,6 +341,20 @@ TEST(EngineHost, GetsThatWaitForAWorkerBecomeOneCallOfTheEngine) {
   EXPECT_GE(most, 10U) << "each took a call of its own";
 }
 
+TEST(EngineHost, TheFirstSuccessAfterAFailureReportsTheNewIncarnation) {
+  for (const bool in_process : {false, true}) {
+    EngineConfig config = ExampleEngine().config(in_process);
+    config.plugin = built("libragfs_engine_slow.so");
+    config.command = {built("ragfs-engine-host"), config.plugin};
+    config.options.clear();
+    const auto provider = EngineProvider::create(config).value();
+    ASSERT_FALSE(provider->erase(CacheKey("file:a"), soon()));
+    const std::string before = provider->incarnation();
+    ASSERT_TRUE(provider->put(CacheKey("file:a"), {"", "v"}, {}, soon()));
+    EXPECT_NE(provider->incarnation(), before) << "in_process: " << in_process;
+  }
+}
+
 TEST(EngineHost, AnOperatorIsToldWhatThePlugInSaysOfItself) {
   const ExampleEngine example;
   for (const bool in_process : {false, true}) {

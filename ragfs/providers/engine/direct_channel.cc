@@ -97,10 +97,13 @@ void DirectChannel::open_until_done(const std::shared_ptr<Shared>& shared) {
 
 void DirectChannel::observe(bool failed) {
   const int64_t now_ns = Clock::system().monotonic_ns();
-  if (!failed && now_ns - asked_at_ns_.load() < kAsk_ns) return;
+  // The first success after a failure may come from another server.
+  const uint64_t failures = failed ? ++failures_ : failures_.load();
+  if (failures == failures_at_last_success_ && now_ns - asked_at_ns_.load() < kAsk_ns) return;
   asked_at_ns_ = now_ns;
   const Inside inside(*shared_);
   if (inside.plugin() != nullptr) incarnation_.observe(hash64(inside.plugin()->incarnation()));
+  if (!failed) failures_at_last_success_ = failures;
 }
 
 Result<std::string> DirectChannel::call(Op op, std::span<ChannelItem> items, Deadline deadline) {

@@ -41,6 +41,8 @@ class DirectChannel final : public Channel {
 
   const std::shared_ptr<Shared> shared_;
   EngineIncarnation& incarnation_;
+  std::atomic<uint64_t> failures_{0};
+  std::atomic<uint64_t> failures_at_last_success_{0};
   std::atomic<int64_t> asked_at_ns_{0};
 };
 

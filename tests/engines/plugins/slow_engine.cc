@@ -1,7 +1,9 @@
 // An engine plug-in whose gets take a while, and which ends the process when it is ended around one of them. A value is
 // the number of keys that its call had. Option hang=1: it never ends by itself.
+// Erases fail, and each put reconnects to a server with a new incarnation.
 #include <atomic>
 #include <chrono>
+#include <cstdio>
 #include <cstdlib>
 #include <cstring>
 #include <memory>
@@ -11,6 +13,7 @@
 
 struct ragfs_engine_v1_handle {
   std::atomic<int> inside{0};
+  std::atomic<int> server{0};
   bool hangs = false;
 };
 
@@ -45,10 +48,15 @@ void get_many(Handle* handle, Item* items, size_t count, int64_t) {
   }
   --handle->inside;
 }
-void take_many(Handle*, Item* items, size_t count, int64_t) {
+void erase_many(Handle*, Item* items, size_t count, int64_t) {
+  for (size_t i = 0; i < count; ++i) items[i].status = RAGFS_ENGINE_TIMEOUT;
+}
+void put_many(Handle* handle, Item* items, size_t count, int64_t) {
+  ++handle->server;
   for (size_t i = 0; i < count; ++i) items[i].status = RAGFS_ENGINE_OK;
 }
 int32_t health(Handle*, int64_t) { return RAGFS_ENGINE_OK; }
+void incarnation(Handle* handle, char* out, size_t size) { std::snprintf(out, size, "%d", handle->server.load()); }
 void say_nothing(Handle*, char* out, size_t) { out[0] = '\0'; }
 int32_t warning(Handle*, uint32_t, char*, size_t) { return 0; }
 
@@ -64,11 +72,11 @@ extern "C" __attribute__((visibility("default"))) const ragfs_engine_v1* ragfs_e
                                         abilities,
                                         nullptr,
                                         get_many,
-                                        take_many,
-                                        take_many,
+                                        put_many,
+                                        erase_many,
                                         nullptr,
                                         health,
-                                        say_nothing,
+                                        incarnation,
                                         say_nothing,
                                         warning};
   return &table;
