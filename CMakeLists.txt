@@ -32,7 +32,7 @@ ragfs_library(backends_mem ragfs/backends/mem PROFILE hot DEPS ragfs_fs)
 ragfs_library(backends_kv ragfs/backends/kv DEPS ragfs_fs)
 ragfs_library(backends_sql ragfs/backends/sql DEPS ragfs_fs ragfs_sql)
 ragfs_library(backends_queue ragfs/backends/queue DEPS ragfs_fs ragfs_sql PkgConfig::JSON)
-ragfs_library(backends_s3 ragfs/backends/s3 PART S3 DEPS ragfs_fs PkgConfig::S3)
+ragfs_library(backends_s3 ragfs/backends/s3 FEATURE S3 DEPS ragfs_fs PkgConfig::S3)
 ragfs_library(backends_serverinfo ragfs/backends/serverinfo PROFILE cold DEPS ragfs_fs)
 
 ragfs_library(cache ragfs/cache PROFILE hot DEPS ragfs_fs)
@@ -49,8 +49,8 @@ ragfs_library(providers_embedded ragfs/providers/embedded PROFILE hot DEPS ragfs
 ragfs_library(providers_disabled ragfs/providers/disabled DEPS ragfs_cache)
 ragfs_library(providers_scripted ragfs/providers/scripted DEPS ragfs_cache)
 ragfs_library(providers_engine ragfs/providers/engine DEPS ragfs_cache ragfs_engine)
-ragfs_library(providers_redis ragfs/providers/redis PART REDIS DEPS ragfs_cache)
-ragfs_library(redis_queues ragfs/providers/redis/queues PART REDIS DEPS ragfs_providers_redis ragfs_backends_queue)
+ragfs_library(providers_redis ragfs/providers/redis FEATURE REDIS DEPS ragfs_cache)
+ragfs_library(redis_queues ragfs/providers/redis/queues FEATURE REDIS DEPS ragfs_providers_redis ragfs_backends_queue)
 
 ragfs_library(config ragfs/config PROFILE cold
               DEPS ragfs_cache_lives ragfs_encryption ragfs_backends_local ragfs_backends_mem ragfs_backends_s3
@@ -60,7 +60,7 @@ ragfs_library(config ragfs/config PROFILE cold
 if(NOT RAGFS_HAVE_REDIS)
   target_sources(ragfs_config PRIVATE ragfs/providers/redis/redis_config.cc)  # every build parses the redis section
 endif()
-ragfs_library(server ragfs/server PART SERVER DEPS ragfs_config ragfs_asio)
+ragfs_library(server ragfs/server FEATURE SERVER DEPS ragfs_config ragfs_asio)
 ragfs_library(cli ragfs/cli PROFILE cold DEPS ragfs_config PkgConfig::CLI11)
 ragfs_only_with(SERVER ragfs_cli SOURCES ragfs/cli/serve.cc DEPS ragfs_server)
 

@@ -8,7 +8,7 @@ include_directories(${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR}/generated)
 
 # Programs use -fPIC too, so that they can share precompiled headers with the libraries.
 add_compile_options(-fPIC -Wall -Wextra -Wno-missing-field-initializers)
-# Frame pointers cost 3 % of the hit throughput.
+# Keep frame pointers except in Release, where they cost 3 % of the hit throughput.
 add_compile_options($<$<NOT:$<CONFIG:Release>>:-fno-omit-frame-pointer>)
 if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|AMD64")
   # Without this flag GCC turns a write prefetch into a read prefetch. Older processors ignore the instruction.
@@ -20,7 +20,7 @@ if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
   add_compile_options(-Wno-deprecated-declarations)  # std::stable_sort in libstdc++ 12 uses a deprecated function
 else()
   add_compile_options(-Wno-restrict)  # false positives in std::string (GCC bug 105651)
-  add_compile_options(-Wno-subobject-linkage)  # treats the sources of a unity build as headers
+  add_compile_options(-Wno-subobject-linkage)  # false positives: GCC treats unity sources as headers
   add_compile_options($<$<CONFIG:Debug>:-Wno-maybe-uninitialized>)  # false positives with -Og and sanitizers
   # Run the compiler's garbage collector only above 1 GiB.
   add_compile_options(--param=ggc-min-heapsize=1048576)

@@ -1,7 +1,6 @@
-# Finds the third-party libraries and decides which optional parts are built (docs/building.md).
-# Sets RAGFS_HAVE_<PART> for each part and generates ragfs/build_config.h.
+# Finds the third-party libraries and decides which optional features are built (docs/building.md).
+# Sets RAGFS_HAVE_<FEATURE> for each feature and generates ragfs/build_config.h.
 
-include(FeatureSummary)
 find_package(Threads REQUIRED)
 find_package(PkgConfig REQUIRED)
 
@@ -33,9 +32,9 @@ endif()
 # Some releases of re2.pc select an old language standard.
 set_property(TARGET PkgConfig::RE2 PROPERTY INTERFACE_COMPILE_OPTIONS "")
 
-# Defines the option RAGFS_WITH_<part>. AUTO builds the part if `found` is true; ON fails if it is not.
-function(ragfs_optional_part part found description)
-  set(option RAGFS_WITH_${part})
+# Defines the option RAGFS_WITH_<feature>. AUTO builds the feature if `found` is true; ON fails if it is not.
+function(ragfs_optional_feature feature found description)
+  set(option RAGFS_WITH_${feature})
   set(${option} AUTO CACHE STRING "${description}: ON, OFF or AUTO")
   set_property(CACHE ${option} PROPERTY STRINGS AUTO ON OFF)
   string(TOUPPER "${${option}}" value)
@@ -48,10 +47,12 @@ function(ragfs_optional_part part found description)
   elseif(value AND NOT value STREQUAL "AUTO")
     message(SEND_ERROR "${option} is on, but a library is missing: ${description}")
   elseif(RAGFS_BUILD_TESTS OR RAGFS_BUILD_BENCH)
-    message(SEND_ERROR "The tests and benchmarks need ${option}: ${description}")
+    message(SEND_ERROR "The tests and benchmarks need every feature, but ${option} is off or its library is missing: "
+                       "${description}")
+  elseif(value)
+    message(NOTICE "Building without: ${description}")
   endif()
-  add_feature_info(${option} have "${description}")
-  set(RAGFS_HAVE_${part} ${have} PARENT_SCOPE)
+  set(RAGFS_HAVE_${feature} ${have} PARENT_SCOPE)
 endfunction()
 
 pkg_check_modules(S3 QUIET IMPORTED_TARGET libcurl pugixml)
@@ -61,14 +62,13 @@ pkg_check_modules(URING QUIET IMPORTED_TARGET liburing)
 pkg_check_modules(GIT2 QUIET IMPORTED_TARGET libgit2)
 find_package(Boost 1.81 CONFIG QUIET)  # only the headers of Asio and Beast
 
-ragfs_optional_part(REDIS TRUE "Redis cache provider, queues and locks")
-ragfs_optional_part(S3 "${S3_FOUND}" "S3 backend (needs libcurl and pugixml)")
-ragfs_optional_part(POSTGRES "${POSTGRES_FOUND}" "PostgreSQL backend (needs libpq)")
-ragfs_optional_part(MARIADB "${MARIADB_FOUND}" "MariaDB backend (needs libmariadb)")
-ragfs_optional_part(URING "${URING_FOUND}" "io_uring for cache disks (needs liburing)")
-ragfs_optional_part(SERVER "${Boost_FOUND}" "HTTP server (needs Boost 1.81 or later)")
-ragfs_optional_part(GIT "${GIT2_FOUND}" "snapshots in the Python module (needs libgit2)")
-feature_summary(WHAT DISABLED_FEATURES DESCRIPTION "Optional parts that are left out:" QUIET_ON_EMPTY)
+ragfs_optional_feature(REDIS TRUE "Redis cache provider, queues and locks")
+ragfs_optional_feature(S3 "${S3_FOUND}" "S3 backend (needs libcurl4-openssl-dev and libpugixml-dev)")
+ragfs_optional_feature(POSTGRES "${POSTGRES_FOUND}" "PostgreSQL backend (needs libpq-dev)")
+ragfs_optional_feature(MARIADB "${MARIADB_FOUND}" "MariaDB backend (needs libmariadb-dev)")
+ragfs_optional_feature(URING "${URING_FOUND}" "io_uring for cache disks (needs liburing-dev)")
+ragfs_optional_feature(SERVER "${Boost_FOUND}" "HTTP server (needs Boost 1.81 or later)")
+ragfs_optional_feature(GIT "${GIT2_FOUND}" "snapshots in the Python module (needs libgit2-dev)")
 
 configure_file(${CMAKE_CURRENT_LIST_DIR}/build_config.h.in ${PROJECT_BINARY_DIR}/generated/ragfs/build_config.h)
 

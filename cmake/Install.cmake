@@ -1,6 +1,6 @@
 # Install rules (docs/building.md). Plugins are installed by engines/CMakeLists.txt.
 
-# Builds everything that `cmake --install` needs. The plugins are dependencies of their host.
+# Builds the mandatory files of an installation. The plugins are dependencies of their host.
 add_custom_target(ragfs_programs ALL)
 add_dependencies(ragfs_programs ragfs ragfs-engine-host)
 

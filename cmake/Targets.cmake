@@ -25,16 +25,16 @@ function(ragfs_use_profile target name)
 endfunction()
 
 # hot: code that every cache hit runs. warm: code that runs for each request. cold: start-up code and commands.
-ragfs_define_profile(hot RELEASE -O3 DEBUG -O1)
+ragfs_define_profile(hot RELEASE -O2 DEBUG -O1)
 ragfs_define_profile(warm RELEASE -O2 DEBUG -Og)
 ragfs_define_profile(cold RELEASE -Og -DXXH_NO_INLINE_HINTS=1 DEBUG -Og)
 
-# ragfs_library(NAME FOLDER [PROFILE hot|warm|cold] [PART part] [DEPS ...])
+# ragfs_library(NAME FOLDER [PROFILE hot|warm|cold] [FEATURE feature] [DEPS ...])
 # Builds the library ragfs_NAME from FOLDER/*.cc, except tests and main.cc. The default profile is warm.
-# If the optional PART is left out, the library is empty and can still be named as a dependency.
+# If the optional FEATURE is left out, the library is empty and can still be named as a dependency.
 function(ragfs_library name folder)
-  cmake_parse_arguments(ARG "" "PROFILE;PART" "DEPS" ${ARGN})
-  if(ARG_PART AND NOT RAGFS_HAVE_${ARG_PART})
+  cmake_parse_arguments(ARG "" "PROFILE;FEATURE" "DEPS" ${ARGN})
+  if(ARG_FEATURE AND NOT RAGFS_HAVE_${ARG_FEATURE})
     add_library(ragfs_${name} INTERFACE)
     return()
   endif()
@@ -54,11 +54,11 @@ function(ragfs_library name folder)
   endif()
 endfunction()
 
-# ragfs_only_with(PART TARGET [SOURCES ...] [DEPS ...])
-# Compiles these SOURCES of TARGET, and links DEPS, only if the optional PART is built.
-function(ragfs_only_with part target)
+# ragfs_only_with(FEATURE TARGET [SOURCES ...] [DEPS ...])
+# Compiles these SOURCES of TARGET, and links DEPS, only if the optional FEATURE is built.
+function(ragfs_only_with feature target)
   cmake_parse_arguments(ARG "" "" "SOURCES;DEPS" ${ARGN})
-  if(RAGFS_HAVE_${part})
+  if(RAGFS_HAVE_${feature})
     target_link_libraries(${target} PUBLIC ${ARG_DEPS})
   else()
     set_property(SOURCE ${ARG_SOURCES} PROPERTY HEADER_FILE_ONLY ON)

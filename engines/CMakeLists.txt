@@ -19,7 +19,7 @@ set(RAGFS_WITH_YUANRONG AUTO CACHE STRING "The plug-in for openYuanrong: ON, OFF
 file(GLOB yuanrong_places ${PROJECT_SOURCE_DIR}/build/venv/lib/python3*/site-packages/yr/datasystem)
 find_path(YUANRONG_HOME include/datasystem/kv_client.h HINTS ENV YUANRONG_HOME PATHS ${yuanrong_places} NO_CACHE
           NO_DEFAULT_PATH)
-if(RAGFS_WITH_YUANRONG STREQUAL "ON" AND NOT YUANRONG_HOME)
+if(RAGFS_WITH_YUANRONG AND NOT RAGFS_WITH_YUANRONG MATCHES "^(AUTO|auto)$" AND NOT YUANRONG_HOME)
   message(FATAL_ERROR "RAGFS_WITH_YUANRONG=ON: no SDK found. pip install openyuanrong-datasystem==0.8.1, and set "
                       "YUANRONG_HOME to its folder site-packages/yr/datasystem")
 endif()
@@ -45,12 +45,16 @@ endif()
 # Mooncake over a libmooncake_store of the user's own build, whose C interface the wheel does not have.
 option(RAGFS_WITH_MOONCAKE "The engine plug-in for Mooncake over libmooncake_store; the wheel needs none" OFF)
 if(RAGFS_WITH_MOONCAKE)
-  find_path(mooncake_include store_c.h REQUIRED NO_CACHE NO_DEFAULT_PATH HINTS ${MOONCAKE_STORE_INCLUDE_DIR}
+  find_path(mooncake_include store_c.h NO_CACHE NO_DEFAULT_PATH HINTS ${MOONCAKE_STORE_INCLUDE_DIR}
             $ENV{MOONCAKE_STORE_INCLUDE_DIR} ${MOONCAKE_BUILD_DIR}/../mooncake-store/include
             $ENV{MOONCAKE_BUILD_DIR}/../mooncake-store/include)
-  find_library(mooncake_library mooncake_store REQUIRED NO_CACHE NO_DEFAULT_PATH HINTS ${MOONCAKE_STORE_LIB_DIR}
+  find_library(mooncake_library mooncake_store NO_CACHE NO_DEFAULT_PATH HINTS ${MOONCAKE_STORE_LIB_DIR}
                $ENV{MOONCAKE_STORE_LIB_DIR} ${MOONCAKE_BUILD_DIR}/mooncake-store/src
                $ENV{MOONCAKE_BUILD_DIR}/mooncake-store/src)
+  if(NOT mooncake_include OR NOT mooncake_library)
+    message(FATAL_ERROR "RAGFS_WITH_MOONCAKE is on, but store_c.h or libmooncake_store was not found. "
+                        "Set MOONCAKE_BUILD_DIR, or set RAGFS_WITH_MOONCAKE=OFF.")
+  endif()
   ragfs_engine_plugin(mooncake mooncake/mooncake_engine.cc)
   target_include_directories(ragfs_engine_mooncake SYSTEM PRIVATE ${mooncake_include})
   target_link_libraries(ragfs_engine_mooncake PRIVATE ${mooncake_library})

@@ -22,6 +22,10 @@ jobs=$(awk -v cores="$(nproc)" '/^MemTotal:/ { n = int($2 / 1572864); print (n <
   /proc/meminfo)
 
 echo "Building in build/$preset ..."
+# CMake cannot reuse the cache of a checkout that was moved.
+fresh=()
+recorded=$(sed -n 's/^CMAKE_HOME_DIRECTORY:INTERNAL=//p' "build/$preset/CMakeCache.txt" 2> /dev/null) || true
+[ "$recorded" -ef . ] || fresh=(--fresh)
 # Always configure, so that a newly installed library is found.
-cmake --preset "$preset" > /dev/null
+cmake --preset "$preset" "${fresh[@]}" > /dev/null
 exec ninja -C "build/$preset" -j "${RAGFS_BUILD_JOBS:-$jobs}" "$@"

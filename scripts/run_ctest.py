@@ -18,8 +18,8 @@ levels:
 
 parts of --full:
   long                   the first two levels
-  asan, tsan             the same tests under a sanitizer
-  extra                  the clang build, clang-tidy, the fuzzers and the wheel
+  asan, tsan             the C++ tests of all levels under a sanitizer
+  extra                  tests labelled "full": the clang build, clang-tidy, fuzzers, the wheel, long searches
 
 examples:
   ./test pathlock        tests of any level with "pathlock" in their name or in a label
@@ -108,8 +108,13 @@ def prepare(stage: Stage, options: argparse.Namespace) -> list[dict]:
     levels = {"integration", "full"} & {label for test in tests for label in test["labels"]}
     if options.list or not levels or os.environ.get("RAGFS_SKIP_INSTALL") == "1":
         return tests
-    run_script("install_packages", "integration", *levels)
-    run_script("install_test_tools")
+    try:
+        run_script("install_packages", "integration", *levels)
+        run_script("install_test_tools")
+    except subprocess.CalledProcessError:
+        if not options.pattern.pattern:
+            raise
+        print("Continuing; the selected tests that need these tools will fail.", file=sys.stderr)
     run_script("build", stage.preset, stage.target)  # the tools include the SDK of a plugin
     return select_tests(build, stage.labels, options.pattern)
 
@@ -165,7 +170,11 @@ def main() -> int:
     if not results:
         results[f"no test name or label matches '{options.pattern.pattern}'; see ./test --list ."] = "failed"
     if options.list:
-        print("\n".join(results))
+        for name, result in results.items():
+            if result == "listed":
+                print(name)
+            else:
+                print(f"failed: {name}", file=sys.stderr)
         return 1 if "failed" in results.values() else 0
     return summarize(results, allow_skips=os.environ.get("CI", "").lower() not in ("1", "true"))
 

@@ -1,9 +1,6 @@
 # The test programs. CONTRIBUTING.md describes the test levels.
 
 include(GoogleTest)
-if(NOT TARGET ragfs_python)
-  message(FATAL_ERROR "The tests need pybind11 and the Python headers (Debian packages: pybind11-dev, python3-dev)")
-endif()
 
 # ThreadSanitizer's shadow memory does not fit every randomized address space. Containers may forbid setarch.
 if(RAGFS_SANITIZE STREQUAL "thread")

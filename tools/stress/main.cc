@@ -36,7 +36,7 @@ constexpr std::string_view kUsage = R"(Usage: ragfs-stress [OPTIONS]
 Runs a consistency stress test against the cache. Uses a private namespace and does not modify existing files.
 
   -c, --config FILE   configuration file for --provider and --mount
-  --setting NAME      built-in scenario; may be repeated (default: all)
+  --setting NAME      built-in scenario; may be repeated (default: all, unless --provider or --mount is given)
   --provider NAME     cache provider, or "configured" for the one in --config; may be repeated
   --mount PATH        use a temporary directory in this mount as the backend (default: memory)
   --threads N         1 to 32 (default: 8)
@@ -337,7 +337,7 @@ ExitCode run_tool(Console& console, int argc, char** argv) {
     if (console.json()) {
       write_report(json, *report, script);
     } else if (!script.empty()) {
-      console.line("As a script, for --script:\n" + script);
+      console.line("Replay with --script:\n" + script);
     }
   }
   json.end_array().field("passed", code == ExitCode::ok).end_object();

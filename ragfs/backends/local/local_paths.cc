@@ -37,6 +37,7 @@ Result<LocalPaths> LocalPaths::open(PosixFiles& files, const std::string& root_d
   if (fd < 0) return std::unexpected(error_from_errno(-fd, root_dir));
   LocalPaths paths(files, OwnedFd(files, fd), root_dir);
   const OwnedFd probe(files, files.openat2(fd, ".", O_PATH | O_CLOEXEC, 0, RESOLVE_NO_SYMLINKS));
+  if (probe.get() == -EACCES) return std::unexpected(error_from_errno(EACCES, root_dir));
   if (!probe) {
     return fail(
         ErrorCode::not_supported,
