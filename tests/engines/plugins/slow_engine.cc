@@ -2,8 +2,8 @@
 // the number of keys that its call had. Option hang=1: it never ends by itself.
 // Erases fail, and each put reconnects to a server with a new incarnation.
 #include <atomic>
+#include <charconv>
 #include <chrono>
-#include <cstdio>
 #include <cstdlib>
 #include <cstring>
 #include <memory>
@@ -56,7 +56,9 @@ void put_many(Handle* handle, Item* items, size_t count, int64_t) {
   for (size_t i = 0; i < count; ++i) items[i].status = RAGFS_ENGINE_OK;
 }
 int32_t health(Handle*, int64_t) { return RAGFS_ENGINE_OK; }
-void incarnation(Handle* handle, char* out, size_t size) { std::snprintf(out, size, "%d", handle->server.load()); }
+void incarnation(Handle* handle, char* out, size_t size) {
+  *std::to_chars(out, out + size - 1, handle->server.load()).ptr = '\0';
+}
 void say_nothing(Handle*, char* out, size_t) { out[0] = '\0'; }
 int32_t warning(Handle*, uint32_t, char*, size_t) { return 0; }
 
