@@ -213,7 +213,8 @@ TEST_F(CachedTraversal, AMutationBesideAListingOfManyDirectoriesIsSeen) {
 TEST_F(CachedTraversal, LinksAndFilesThatMayNotBeReadAreTreatedAsByTheBackend) {
   open_over_directory(over_the_cache());
   ASSERT_TRUE(cached->ensure_parent_dirs(ctx, path_of("/d/sub/x"), kDefaultDirMode));
-  for (const char* file : {"/d/a.md", "/d/sub/b.md", "/d/closed.md"}) ASSERT_TRUE(write(file, "needle\n"));
+  for (const char* file : {"/d/a.md", "/d/sub/b.md"}) ASSERT_TRUE(write(file, "needle\n"));
+  put_in_backend("/d/closed.md", "needle\n");  // not through the cache, which does not see the chmod below
   std::filesystem::create_symlink("a.md", root + "/d/link.md");
   std::filesystem::create_directory_symlink("sub", root + "/d/linked");
   std::filesystem::permissions(root + "/d/closed.md", std::filesystem::perms::none);

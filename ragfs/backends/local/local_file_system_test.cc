@@ -354,7 +354,7 @@ TEST_F(LocalCosts, AReadIsOneCallAStep) {
   EXPECT_EQ(files.all_calls(), 1);
   files.reset_calls();
   ASSERT_EQ(put("/a/b/f", "x"), "ok");
-  EXPECT_LE(files.all_calls(), 10);
+  EXPECT_LE(files.all_calls(), ::geteuid() == 0 ? 10 : 11) << "only root skips the permission check";
 }
 
 // To open one file of a directory with millions of them took minutes.

@@ -9,7 +9,7 @@ namespace {
 
 // One answer a path, made from the rows that were found.
 template <typename T, typename Make>
-std::vector<Result<T>> answers_for(std::span<const PathView> paths, Result<std::vector<SqlFile>> found, Make make) {
+std::vector<Result<T>> answers_for(std::span<const PathView> paths, Result<std::vector<SqlFile>>&& found, Make make) {
   if (!found) return {paths.size(), Result<T>(std::unexpected(found.error()))};
   std::map<std::string_view, SqlFile*> by_path;
   for (SqlFile& file : *found) by_path.emplace(file.path, &file);

@@ -21,6 +21,7 @@ uint64_t checksum_of(uint32_t kind, std::string_view key, std::string_view heade
   if (kind == static_cast<uint32_t>(SealKind::key_and_size)) return whose;
   if (header.empty()) return hash64(payload, whose);
   XXH3_state_t state;  // the two parts are one value to whoever reads it
+  XXH3_INITSTATE(&state);
   XXH3_64bits_reset_withSeed(&state, whose);
   XXH3_64bits_update(&state, header.data(), header.size());
   XXH3_64bits_update(&state, payload.data(), payload.size());
