@@ -21,7 +21,7 @@ include(cmake/Targets.cmake)
 
 # A folder depends only on those before it (docs/design.md section 2; tests/tidy checks the #includes).
 ragfs_library(base ragfs/base PROFILE hot DEPS PkgConfig::FMT PkgConfig::XXHASH Threads::Threads)
-ragfs_library(fs ragfs/fs PROFILE hot DEPS ragfs_base PkgConfig::RE2 PkgConfig::OPENSSL)
+ragfs_library(fs ragfs/fs PROFILE hot DEPS ragfs_base ragfs_re2 PkgConfig::OPENSSL)
 ragfs_library(sql ragfs/sql DEPS ragfs_base PkgConfig::SQLITE)
 ragfs_only_with(POSTGRES ragfs_sql SOURCES ragfs/sql/postgres_connection.cc DEPS PkgConfig::POSTGRES)
 ragfs_only_with(MARIADB ragfs_sql SOURCES ragfs/sql/mariadb_connection.cc DEPS PkgConfig::MARIADB)

@@ -17,7 +17,6 @@ ragfs_require(CLI11 CLI11 libcli11-dev)
 ragfs_require(FMT fmt>=9 libfmt-dev)
 ragfs_require(JSON nlohmann_json nlohmann-json3-dev)
 ragfs_require(OPENSSL openssl>=3 libssl-dev)
-ragfs_require(RE2 re2 libre2-dev)
 ragfs_require(SQLITE sqlite3 libsqlite3-dev)
 ragfs_require(XXHASH libxxhash libxxhash-dev)
 ragfs_require(YAML yaml-cpp libyaml-cpp-dev)
@@ -25,12 +24,19 @@ ragfs_require(ZLIB zlib zlib1g-dev)
 if(RAGFS_BUILD_TESTS)
   ragfs_require(GMOCK gmock libgmock-dev)
 endif()
+# Not through pkg-config, which takes half a minute to resolve RE2's dependencies on Debian 13.
+find_path(RE2_INCLUDE_DIR re2/re2.h)
+find_library(RE2_LIBRARY re2)
+if(NOT RE2_INCLUDE_DIR OR NOT RE2_LIBRARY)
+  string(APPEND missing_libraries "\n  re2 (Debian package: libre2-dev)")
+endif()
 if(missing_libraries)
-  message(FATAL_ERROR "Required libraries are missing. Install them, or add their location to PKG_CONFIG_PATH:"
+  message(FATAL_ERROR "Required libraries are missing. Install them, or add their prefix to CMAKE_PREFIX_PATH:"
                       "${missing_libraries}")
 endif()
-# Some releases of re2.pc select an old language standard.
-set_property(TARGET PkgConfig::RE2 PROPERTY INTERFACE_COMPILE_OPTIONS "")
+add_library(ragfs_re2 INTERFACE)
+target_include_directories(ragfs_re2 SYSTEM INTERFACE ${RE2_INCLUDE_DIR})
+target_link_libraries(ragfs_re2 INTERFACE ${RE2_LIBRARY})
 
 # Defines the option RAGFS_WITH_<feature>. AUTO builds the feature if `found` is true; ON fails if it is not.
 function(ragfs_optional_feature feature found description)

@@ -189,9 +189,10 @@ def test_streams_take_bounded_memory():
 
         with server.socket() as first:
             first.sendall(unfinished_upload(b"first"))
-            assert wait_until(lambda: server.metric("ragfs_http_buffered_bytes") >= 39 << 20)
+            assert wait_until(lambda: server.metric("ragfs_http_buffered_bytes") == 40 << 20)
             refusal = server.raw(unfinished_upload(b"second") + b"0\r\n\r\n")
             assert refusal.startswith(b"HTTP/1.1 503"), "two bodies of 40 MiB exceed the limit"
+            assert wait_until(lambda: server.metric("ragfs_http_buffered_bytes") == 40 << 20), "the second is released"
             first.sendall(b"0\r\n\r\n")
             assert first.recv(100).startswith(b"HTTP/1.1 200")
         assert (server.data / "first").stat().st_size == 40 << 20
