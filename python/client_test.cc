@@ -17,6 +17,7 @@ namespace ragfs::python {
 namespace {
 
 constexpr int kThreads = 64;
+constexpr uint64_t kMinReads = 1'000;  // a slow build runs longer to reach this
 
 int64_t length_ms() {
   const char* full = std::getenv("RAGFS_TEST_FULL");
@@ -49,7 +50,7 @@ TEST_P(ClientUnderThreads, EveryCallAtOnceAndNoReadIsTorn) {
   for (int i = 0; i < 21; ++i) ASSERT_TRUE(client->write(Context(), path_of(i), std::string(100, 'a')).has_value());
   const auto work = [&](int thread) {
     const Context ctx;  // not shared between threads, as in the bindings
-    for (int i = thread; !end.expired(); ++i) {
+    for (int i = thread; !end.expired() || reads < kMinReads; ++i) {
       if (thread == 0 && without_cache.expired()) client->close();
       const std::string path = path_of(i);
       const auto read = client->read_at_once(ctx, path, 0, 0);
@@ -75,7 +76,6 @@ TEST_P(ClientUnderThreads, EveryCallAtOnceAndNoReadIsTorn) {
   for (std::thread& thread : threads) thread.join();
   EXPECT_EQ(torn.load(), 0U) << "of " << reads.load();
   EXPECT_EQ(failed.load(), 0U);
-  EXPECT_GT(reads.load(), 1000U);
 }
 
 INSTANTIATE_TEST_SUITE_P(Storages, ClientUnderThreads, ::testing::Bool(),

@@ -19,10 +19,10 @@
 namespace ragfs::stress {
 namespace {
 
-constexpr uint64_t kScripts = 12'000;
-constexpr uint64_t kSanitizedScripts = 1'000;
+constexpr uint64_t kScripts = 3'000;
+constexpr uint64_t kSanitizedScripts = 250;
 constexpr uint64_t kScriptsPerSeed = 60;
-constexpr uint64_t kFullScriptsFactor = 20;
+constexpr uint64_t kFullScriptsFactor = 80;
 constexpr uint64_t kScriptsToFindARule = 20'000;
 constexpr size_t kMostSteps = 10;  // of what is found, made short
 

@@ -348,11 +348,11 @@ TEST(MemoryTier, ASweepMeetsAllThatWasThereWhileTheTableGrows) {
   int n = 0;
   const auto erased = tier->erase_if(
       [&](std::string_view, std::string_view value) {
-        for (int i = 0; i < 4; ++i, ++n) EXPECT_TRUE(put(*tier, fmt::format("n{}", n), "new"));
+        for (int i = 0; i < 4 && n < 40'000; ++i, ++n) EXPECT_TRUE(put(*tier, fmt::format("n{}", n), "new"));
         return value == "old";
       },
-      Deadline::in_ms(20'000));
-  ASSERT_TRUE(erased.has_value() || n > 100'000);  // it chases its own puts; what counts is below
+      Deadline::never());
+  ASSERT_TRUE(erased.has_value());
   for (int i = 0; i < 5000; ++i) ASSERT_EQ(look(*tier, fmt::format("k{}", i)), "<miss>");
 }
 
