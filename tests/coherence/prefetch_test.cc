@@ -500,7 +500,10 @@ TEST_F(Prefetch, ReadersWhoAskWithoutAPauseAreNotAnOccasion) {
   const auto list = [&] { ASSERT_TRUE(cached->read_dir(ctx, PathView::from_normal("/r"))); };
   list();
   const auto until = Deadline::in_ms(20'000);
-  while (count(CacheCounter::prefetch_held_back) == 0 && !until.expired()) list();
+  while (count(CacheCounter::prefetch_held_back) == 0 && !until.expired()) {
+    clock.advance_ms(2'001);  // past the cooldown, so that every listing keeps the rate monitor awake
+    list();
+  }
   EXPECT_GT(count(CacheCounter::prefetch_held_back), 0U);
   // A pause, and the next one who asks is an occasion again.
   while (domain->prefetch_lane()->busy() && !until.expired()) std::this_thread::yield();
