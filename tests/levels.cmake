@@ -22,6 +22,8 @@ set(serial "^faults[.]DiskFaults[.](XfsThatWasShutDown|ADeadDeviceIsFenced|Memor
 
 # The cache and the store, which ./test --integration also runs under sanitizers. The target core_tests builds them.
 set(core "^(cache|coherence|store)[.]")
+# Searches for failures of a deliberately broken protocol take minutes under a sanitizer.
+set(not_core "WithoutARule")
 
 # The openYuanrong SDK crashes under ThreadSanitizer, so that build has no plugin for it.
 set(not_under_tsan "Yuanrong")
@@ -65,6 +67,9 @@ foreach(program ${PROGRAMS})
         endif()
       endforeach()
     endforeach()
+    if(name MATCHES "${not_core}")
+      list(REMOVE_ITEM labels core)
+    endif()
     ragfs_set_labels(${name} "${labels}")
   endforeach()
 endforeach()
