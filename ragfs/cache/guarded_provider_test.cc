@@ -144,17 +144,19 @@ TEST_F(GuardedProviderTest, PausesGrowUpToTheirBound) {
   make({.failures_to_open = 1, .first_pause_ms = 1, .max_pause_ms = 8});
   engine->works = false;
   engine->healthy = false;
+  // A pause starts inside a call, so measure from before that call.
+  int64_t last_ns = Clock::system().monotonic_ns();
   (void)get();
   std::vector<int64_t> pauses_ns;
-  int64_t last_ns = Clock::system().monotonic_ns();
   const Deadline until = Deadline::in_ms(10'000);
   for (uint64_t seen = 0; seen < 8 && !until.expired();) {
+    const int64_t before_ns = Clock::system().monotonic_ns();
     (void)get();
     if (engine->probes == seen) continue;
     seen = engine->probes;
     const int64_t now_ns = Clock::system().monotonic_ns();
     pauses_ns.push_back(now_ns - last_ns);
-    last_ns = now_ns;
+    last_ns = before_ns;
   }
   ASSERT_EQ(pauses_ns.size(), 8U);
   EXPECT_GE(pauses_ns[0], 750'000);
