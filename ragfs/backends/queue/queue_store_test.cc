@@ -106,6 +106,7 @@ TEST_P(CaseA23, PayloadsAreBytes) {
 TEST_P(CaseA25, RacingConsumersGetEachMessageOnce) {
   constexpr int kMessages = 400;
   constexpr int kConsumers = 8;
+  config_.busy_timeout_ms = 120'000;  // SQLite's lock is not fair: a consumer may wait until the others finish
   store_ = open();
   ASSERT_TRUE(store_->create("q").has_value());
   for (int i = 0; i < kMessages; ++i) push(*store_, std::to_string(i));
