@@ -98,7 +98,7 @@ py::object git_commit(BoundClient& self, const py::kwargs& kwargs) {
   out["result"] = result.created ? "created" : "noop";
   out["commit_oid"] = result.oid;
   if (result.created) out["changed"] = result.changed;
-  out["ignored"] = 0;
+  out["ignored"] = result.ignored;
   return out;
 }
 

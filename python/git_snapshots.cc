@@ -3,26 +3,16 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <array>
 #include <set>
 #include <utility>
 
+#include "python/snapshot_filter.h"
 #include "ragfs/base/clock.h"
-#include "ragfs/fs/agent_listing.h"
-#include "ragfs/fs/names.h"
 
 namespace ragfs::python {
 namespace {
 
-constexpr std::array<std::string_view, 5> kLeftOut = {"temp", "_system", "tasks", "queue", "upload"};
 constexpr size_t kShownDigits = 12;
-
-bool is_kept(std::string_view path) {
-  const std::string_view top = path.substr(0, path.find('/'));
-  const std::string_view name = path.substr(path.rfind('/') + 1);
-  return std::ranges::find(kLeftOut, top) == kLeftOut.end() && name != kAbstractName && name != kOverviewName &&
-         !is_internal_name(name);
-}
 
 bool is_at_or_below(std::string_view path, std::string_view top) {
   return path.starts_with(top) && (path.size() == top.size() || path[top.size()] == '/');
@@ -64,40 +54,55 @@ Answer<GitFiles> files_of(const GitStore& store, const std::optional<GitCommit>&
 
 }  // namespace
 
-Answer<void> GitSnapshots::collect(GitStore& store, const std::string& account, const std::string& path,
-                                   const GitFiles& known, GitFiles& into) {
-  Context ctx;
-  ctx.account = account;
-  const std::string top = tree_path(account, path);
-  std::vector<std::string> found;
-  const auto info = client_.stat(ctx, top);
-  if (!info) {
-    const bool is_gone = info.error().type == "AGFSNotFoundError" && !path.empty();
-    return is_gone ? Answer<void>() : tree_failed(info.error());
-  }
-  if (info->is_dir()) {
+Answer<std::set<std::string>> GitSnapshots::list_files(const Context& ctx, const std::vector<std::string>& paths) {
+  std::set<std::string> files;
+  for (const std::string& path : paths) {
+    const std::string top = tree_path(ctx.account, path);
+    const auto info = client_.stat(ctx, top);
+    if (!info && (path.empty() || info.error().type != "AGFSNotFoundError")) return tree_failed(info.error());
+    if (!info || !info->is_dir()) {
+      files.insert(path);
+      continue;
+    }
     TreeQuery query;
     query.options.show_hidden = true;
     const auto entries = client_.tree(ctx, top, query);
     if (!entries) return tree_failed(entries.error());
     for (const TreeEntry& entry : *entries) {
-      if (!entry.info.is_dir()) found.push_back(path.empty() ? entry.rel_path : path + "/" + entry.rel_path);
+      if (!entry.info.is_dir()) files.insert(path.empty() ? entry.rel_path : path + "/" + entry.rel_path);
     }
-  } else {
-    found.push_back(path);
   }
-  for (std::string& file : found) {
-    if (!is_kept(file)) continue;
-    const auto bytes = client_.read(ctx, tree_path(account, file), 0, 0);
-    if (!bytes && bytes.error().type == "AGFSNotFoundError") continue;  // removed since it was listed
+  return files;
+}
+
+Answer<uint64_t> GitSnapshots::collect(GitStore& store, const CommitRequest& request, const GitFiles& known,
+                                       GitFiles& into) {
+  Context ctx;
+  ctx.account = request.account;
+  const auto rules = client_.read(ctx, tree_path(request.account, SnapshotFilter::kIgnoreFile), 0, 0);
+  if (!rules && rules.error().type != "AGFSNotFoundError") return tree_failed(rules.error());
+  const auto filter = SnapshotFilter::parse(rules ? rules->view() : "");
+  if (!filter) return std::unexpected(filter.error());
+  const auto files = list_files(ctx, request.paths.value_or(std::vector<std::string>{""}));
+  if (!files) return std::unexpected(files.error());
+
+  uint64_t ignored = 0;
+  for (const std::string& file : *files) {
+    if (SnapshotFilter::is_built_in_exclusion(file)) continue;
+    if (filter->is_ignored(file)) {
+      ++ignored;
+      continue;
+    }
+    const auto bytes = client_.read(ctx, tree_path(request.account, file), 0, 0);
+    if (!bytes && bytes.error().type == "AGFSNotFoundError") continue;
     if (!bytes) return tree_failed(bytes.error());
     auto oid = GitStore::hash(bytes->view());
     const auto old = known.find(file);
     if (oid && (old == known.end() || old->second != *oid)) oid = store.write_file(bytes->view());
     if (!oid) return std::unexpected(std::move(oid.error()));
-    into[std::move(file)] = std::move(*oid);
+    into[file] = std::move(*oid);
   }
-  return {};
+  return ignored;
 }
 
 Answer<CommitResult> GitSnapshots::commit(CommitRequest request) {
@@ -124,10 +129,10 @@ Answer<CommitResult> GitSnapshots::commit(CommitRequest request) {
       std::erase_if(after, [&](const auto& file) { return is_at_or_below(file.first, path); });
     }
   }
-  for (const std::string& path : request.paths.value_or(std::vector<std::string>{""})) {
-    if (auto done = collect(store, request.account, path, *before, after); !done) return std::unexpected(done.error());
-  }
+  const auto ignored = collect(store, request, *before, after);
+  if (!ignored) return std::unexpected(ignored.error());
   CommitResult result;
+  result.ignored = *ignored;
   result.changed = differences(*before, after).size();
   result.oid = head->value_or(Oid(40, '0'));
   if (result.changed == 0) return result;

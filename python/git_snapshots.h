@@ -1,11 +1,12 @@
 // GitSnapshots: what of an account's tree is kept as commits, and how it comes back.
 //
-// A commit holds every file below /local/ACCOUNT but those of temp, _system, tasks, queue and upload, RAGFS's own files
-// and the abstracts and overviews that OpenViking makes anew. Not for: the format of the store (git_store.h).
+// A commit holds every file below /local/ACCOUNT that SnapshotFilter does not exclude. A restore changes only files
+// that are in the source commit or in the branch's head. Not for: the format of the store (git_store.h).
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <optional>
+#include <set>
 #include <string>
 #include <utility>
 #include <vector>
@@ -27,6 +28,7 @@ struct CommitResult {
   bool created = false;  // else nothing had changed
   Oid oid;               // of the branch now; zeros where it has none
   uint64_t changed = 0;  // files
+  uint64_t ignored = 0;  // files that .ovgitignore excluded
 };
 
 struct RestoreRequest {
@@ -55,7 +57,7 @@ class GitSnapshots {
  public:
   GitSnapshots(Client& client, std::string base_dir) : client_(client), base_dir_(std::move(base_dir)) {}
 
-  // Errors: those of GitStore; RuntimeError `vfs: ...` for a file that cannot be read.
+  // Errors: those of GitStore and SnapshotFilter; RuntimeError `vfs: ...` for a file that cannot be read.
   Answer<CommitResult> commit(CommitRequest request);
   // `ctx` for the writes. Errors: those of GitStore; AGFSNotFoundError (the source has no such directory).
   Answer<RestoreResult> restore(const Context& ctx, const RestoreRequest& request);
@@ -73,9 +75,11 @@ class GitSnapshots {
   }
 
  private:
-  // The files at and below `path` as they are now, hashed; those that `known` does not have are stored.
-  Answer<void> collect(GitStore& store, const std::string& account, const std::string& path, const GitFiles& known,
-                       GitFiles& into);
+  // Lists the files at and below `paths` in ctx.account. A path that does not exist is listed as a file.
+  Answer<std::set<std::string>> list_files(const Context& ctx, const std::vector<std::string>& paths);
+  // Adds the requested files to `into`, and stores the contents that differ from `known`. Returns the number of
+  // ignored files.
+  Answer<uint64_t> collect(GitStore& store, const CommitRequest& request, const GitFiles& known, GitFiles& into);
   // What a restore of `directory` changes.
   static Answer<RestoreResult> plan(const GitStore& store, const GitCommit& parent, const GitCommit& source,
                                     const std::string& directory);

@@ -1,0 +1,73 @@
+"""Snapshots leave out ignored and derived files, and a restore does not touch them."""
+
+import json
+import random
+from pathlib import Path
+
+import pytest
+
+import original
+from support import FULL, stress_seed
+from workers import OURS, run_python
+
+DERIVED = ["v.faiss", "a/v.index", "embedding_cache/e", "a/embedding_cache/b/e", "a/.abstract.md", "temp/t"]
+SIMILAR_TO_DERIVED = ["v.faiss.md", "d.index/f", "b/embedding_cache", "my_embedding_cache/e", "a/temp/t"]
+INVALID_RULES = ["!k.env", "x\n  !k", "a\\b", "\udcff", "#" * 65537, "{k.env", "[z-a]"]
+
+
+def run_cases(cases: list, module: Path = OURS) -> list:
+    worker = Path(__file__).with_name("snapshot_worker.py")
+    return json.loads(run_python(worker, module=module, stdin=json.dumps(cases)))
+
+
+def put(paths: list[str], text: str = "old") -> list:
+    return [["put", path, text] for path in paths]
+
+
+def test_restore_keeps_ignored_and_derived_files():
+    excluded = ["k.env", "a/k.env", "build/out", *DERIVED]
+    kept = ["a.md", "c/build", *SIMILAR_TO_DERIVED]
+    [result] = run_cases([[*put([".ovgitignore"], "*.env\nbuild/\n.ovgitignore\n"), *put(excluded + kept),
+                           ["commit", None], *put([*excluded, *kept, "n.env", "n.faiss", "n.md"], "new"),
+                           ["commit", None], ["restore", 0]]])
+    first, second = result["commits"]
+    assert first["files"] == sorted([".ovgitignore", *kept])
+    assert (first["ignored"], second["ignored"]) == (3, 4)
+    del result["files"][".ovgitignore"]
+    assert result["files"] == dict.fromkeys([*excluded, "n.env", "n.faiss"], "new") | dict.fromkeys(kept, "old")
+
+
+def test_naming_an_excluded_file_does_not_commit_it():
+    [result] = run_cases([[*put([".ovgitignore"], "\ufeff*.env\r\n"), *put(["k.env", "v.faiss", "a.md"]),
+                           ["commit", ["k.env", "v.faiss", "a.md"]]]])
+    assert result["commits"] == [{"result": "created", "changed": 1, "ignored": 1, "files": ["a.md"]}]
+
+
+def test_an_invalid_ignore_file_commits_nothing():
+    results = run_cases([[*put([".ovgitignore"], rules), *put(["k.env"]), ["commit", None]] for rules in INVALID_RULES])
+    for result in results:
+        assert result["commits"] == [{"error": "AGFSInvalidOperationError", "files": []}]
+
+
+def test_an_unreadable_ignore_file_commits_nothing():
+    [result] = run_cases([[*put([".ovgitignore/directory", "k.env"]), ["commit", None]]])
+    assert result["commits"] == [{"error": "RuntimeError", "files": []}]
+
+
+def random_rule(generator: random.Random) -> str:
+    parts = ["a", "b", "*", "**", "?", "*.env", "k.*", "[ab]", "[!a]*", "{a,k.env}", "a**", "né", "["]
+    rule = "/".join(generator.choices(parts[:-1], k=generator.choice([0, 0, 1, 2])) + [generator.choice(parts)])
+    return generator.choice(["", "", "/", " ", "#"]) + rule + generator.choice(["", "", "/", " \r"])
+
+
+@pytest.mark.integration
+def test_generated_rules_exclude_the_same_files_as_upstream():
+    generator = random.Random(stress_seed(1))
+    files = ["k.env", "né", "[", "a/k.env", "a/b/a", "a/b/c/k.md", "b/a/b", "b/b", "ab/.ovgitignore",
+             "a/.path.ovlock.d/f", *DERIVED]
+    scopes = [None, None, ["a"], ["a/k.env", "b", "b/b"], ["gone.env"], []]
+    texts = [f"{random_rule(generator)}\n{random_rule(generator)}" for _ in range(400 if FULL else 80)]
+    cases = [[*put(files), ["commit", None], *put([".ovgitignore"], text), *put(files, "new"),
+              ["commit", generator.choice(scopes)], ["restore", 0]] for text in texts + INVALID_RULES]
+    for text, ours, theirs in zip(texts + INVALID_RULES, run_cases(cases), run_cases(cases, original.directory())):
+        assert ours == theirs, text
