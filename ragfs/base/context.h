@@ -12,6 +12,7 @@
 #include <string>
 
 #include "ragfs/base/clock.h"
+#include "ragfs/base/path.h"
 
 namespace ragfs {
 
@@ -52,6 +53,14 @@ struct Context {
   bool bypass_cache = false;           // read, stat, ls, exists: ask the backend; the answer may still be cached
   bool disable_auto_pathlock = false;  // mutate without taking the user path lock (the mutation lock is still taken)
 
+  // False: a read that changes state (queuefs dequeue) fails with permission_denied.
+  bool allow_destructive_reads = true;
+
+  // The caller's root, as a path of the whole tree, also below the mount table. The interface checks that the paths of
+  // a call are within it. Backends with symlinks must not follow a link out of it.
+  Path root;
+  bool is_confined() const { return !root.view().is_root(); }
+
   // Nobody asked for the answer yet: what it leaves in a cache may push out nothing that was used.
   bool reads_ahead = false;
 
@@ -83,6 +92,8 @@ struct Context {
             .deadline = deadline,
             .bypass_cache = bypass_cache,
             .disable_auto_pathlock = disable_auto_pathlock,
+            .allow_destructive_reads = allow_destructive_reads,
+            .root = root,
             .reads_ahead = reads_ahead,
             .abandoned = abandoned};
   }

@@ -63,6 +63,8 @@ struct Error {
   ErrorCode code = ErrorCode::internal;
   std::string message;  // the argument: usually the path, or a sentence that says what to do
   int sys_errno = 0;    // errno of the failing system call, 0 where none was involved
+  // The message names nothing of the host or of other tenants, so the HTTP server may show it to any client.
+  bool client_safe = false;
 
   // "<label>: <message>", what a user reads.
   std::string text() const;
@@ -74,6 +76,11 @@ using Result = std::expected<T, Error>;
 // `return fail(ErrorCode::not_found, path)`.
 inline std::unexpected<Error> fail(ErrorCode code, std::string message, int sys_errno = 0) {
   return std::unexpected<Error>(Error{code, std::move(message), sys_errno});
+}
+
+// As fail(), for a message that is Error::client_safe.
+inline std::unexpected<Error> fail_client_safe(ErrorCode code, std::string message, int sys_errno = 0) {
+  return std::unexpected<Error>(Error{code, std::move(message), sys_errno, true});
 }
 
 // Maps an errno to the code a user expects (ENOENT not_found, EIO io, ...). `what` names the path or the step.

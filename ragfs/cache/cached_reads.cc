@@ -167,7 +167,10 @@ CachedFileSystem::Turn<T> CachedFileSystem::take_turn(const Context& ctx, const 
       turn.answer.emplace(flights.follow(*entry.flight, ctx.deadline));
       // A mutation through another name has moved the clock, if it left no record here.
       const bool may_be_older = entry.flight->aliased() && entry.flight->start() < start;
-      if (!moved() && !may_be_older) return turn;
+      // Whether a symlink may be followed depends on the caller's root, and the leader's root may differ.
+      const bool denied = !*turn.answer && turn.answer->error().code == ErrorCode::permission_denied;
+      const bool depends_on_root = entry.flight->aliased() && (ctx.is_confined() || denied);
+      if (!moved() && !may_be_older && !depends_on_root) return turn;
       turn.answer.reset();
     }
   }

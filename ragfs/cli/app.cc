@@ -175,7 +175,7 @@ class CommandLine {
                        [this] { return run_rm(session_, rm_); });
     rm->add_option("PATH", rm_.paths, "what to remove")->required();
     rm->add_flag("-r,--recursive", rm_.recursive, "a directory with everything below it");
-    rm->add_flag("-f,--force", rm_.force, "what is not there is fine");
+    rm->add_flag("-f,--force", rm_.force, "ignore missing paths; with -r, allow emptying / or a whole mount");
   }
 
   void add_moving() {
@@ -276,7 +276,11 @@ class CommandLine {
     serve->add_option("--address", serve_.address, "listen here instead of at server.address")->type_name("HOST:PORT");
     serve->add_option("--access-log", serve_.access_log, "a JSON line for each request; - for standard error")
         ->type_name("FILE");
-    serve->add_option("--tokens-file", serve_.tokens_file, "bearer tokens, one a line")->type_name("FILE");
+    serve->add_option("--tokens-file", serve_.tokens_file, "bearer tokens, one a line")
+        ->type_name("FILE")
+        // An unset shell variable must not start a server without authentication.
+        ->check([](const std::string& file) { return std::string(file.empty() ? "the file name is empty" : ""); });
+    serve->add_flag("--read-only", serve_.read_only, "refuse every request that changes files, mounts or the cache");
     serve->add_flag("--insecure", serve_.insecure, "listen anywhere without tokens or TLS all the same");
     command(app_, "doctor", "check configuration, backends and provider", "examples:\n  ragfs -c ragfs.yaml doctor",
             [this] { return run_doctor(session_); });

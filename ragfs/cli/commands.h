@@ -148,6 +148,7 @@ struct ServeOptions {
   std::string access_log;
   std::string tokens_file;
   bool insecure = false;
+  bool read_only = false;
 };
 // Until SIGTERM or SIGINT; then drains.
 ExitCode run_serve(Session& session, const ServeOptions& options);

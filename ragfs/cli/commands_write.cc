@@ -144,6 +144,11 @@ ExitCode run_rm(Session& session, const RmOptions& options) {
     const ExitCode one =
         with_path(session, "rm", typed, [&](Instance& instance, const Context& context, PathView path) {
           FileSystem& fs = instance.fs();
+          if (options.recursive && !options.force && instance.is_mount_root(path)) {
+            return session.console().report(
+                "rm", ErrorCode::invalid_argument,
+                fmt::format("{} is the root of the tree or of a mount; add --force to empty it", path.text()));
+          }
           const auto done = options.recursive ? fs.remove_all(context, path) : fs.remove(context, path);
           if (!done && options.force && done.error().code == ErrorCode::not_found) return ExitCode::ok;
           if (!done) return report_path(session, "rm", path, done.error());

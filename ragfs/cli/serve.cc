@@ -32,6 +32,7 @@ ServerConfig server_config(const Instance& instance, const ServeOptions& options
     config.tokens_file = resolve_host_path(options.tokens_file, "./command line");
   }
   config.insecure = config.insecure || options.insecure;
+  config.read_only = config.read_only || options.read_only;
   return config;
 }
 
@@ -56,7 +57,8 @@ ExitCode run_serve(Session& session, const ServeOptions& options) {
     json.begin_object().field("url", (*server)->url()).end_object();
     console.line(json.text());
   } else {
-    console.line(fmt::format("serving {} at {}", session.source(), (*server)->url()));
+    const std::string_view mode = whole.server.read_only ? " read-only" : "";
+    console.line(fmt::format("serving {}{} at {}", session.source(), mode, (*server)->url()));
   }
   if (const ExitCode code = console.finish(ExitCode::ok); code != ExitCode::ok) return code;
   int signal_number = 0;

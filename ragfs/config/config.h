@@ -264,6 +264,7 @@ struct LogConfig {
 struct ServerConfig {
   std::string address = "127.0.0.1:8080";  // HOST:PORT; port 0 = any free one
   bool insecure = false;                   // another address than loopback without tokens and TLS
+  bool read_only = false;                  // refuse every request that changes files, mounts or the cache
   std::string tokens_env;                  // name of an environment variable; "" = none
   std::string tokens_file;                 // instead of tokens_env
   std::string tls_certificate_file;        // PEM, with the chain; "" = no TLS

@@ -5,10 +5,8 @@
 
 #include <algorithm>
 #include <cstdlib>
-#include <fstream>
 #include <iterator>
 #include <optional>
-#include <sstream>
 
 #include "ragfs/backends/kv/kv_file_system.h"
 #include "ragfs/backends/local/local_file_system.h"
@@ -19,6 +17,7 @@
 #include "ragfs/backends/sql/sql_file_system.h"
 #include "ragfs/base/features.h"
 #include "ragfs/base/memory_limit.h"
+#include "ragfs/base/secret_file.h"
 #include "ragfs/build_config.h"
 #include "ragfs/config/engine_configs.h"
 #include "ragfs/providers/disabled/disabled_provider.h"
@@ -35,6 +34,9 @@ Result<std::shared_ptr<FileSystem>> open_localfs(const MountConfig& mount) {
   LocalConfig config;
   config.root_dir = mount.local_dir;
   config.sync_writes = mount.sync_writes;
+  auto mount_path = Path::parse(mount.path);
+  if (!mount_path) return std::unexpected(mount_path.error());
+  config.mount_path = *std::move(mount_path);
   auto opened = LocalFileSystem::open(config);
   if (!opened) return std::unexpected(opened.error());
   return std::shared_ptr<FileSystem>(std::move(*opened));
@@ -135,13 +137,16 @@ Result<std::string> secret(std::string_view field, const std::string& env, const
     return fail(ErrorCode::config, fmt::format("{}_env: the environment variable {} is not set or empty", field, env));
   }
   if (file.empty()) return std::string();
-  std::ifstream in(file, std::ios::binary);
-  std::ostringstream all;
-  all << in.rdbuf();  // a directory reads as nothing here; by an iterator it would throw
-  std::string text = std::move(all).str();
-  while (text.ends_with('\n') || text.ends_with('\r')) text.pop_back();
-  if (!in || text.empty()) {
-    return fail(ErrorCode::config, fmt::format("{}_file: {} cannot be read or is empty", field, file));
+  const auto unusable = [&](std::string_view why) {
+    return fail(ErrorCode::config, fmt::format("{}_file: {}", field, why));
+  };
+  auto text = read_secret_file(file);
+  if (!text) return unusable(text.error().message);
+  while (text->ends_with('\n') || text->ends_with('\r')) text->pop_back();
+  if (text->empty()) return unusable(file + " is empty");
+  // A second line would be sent to the server as part of the secret, and C libraries would stop at a NUL.
+  if (text->find_first_of(std::string_view("\0\r\n", 3)) != std::string::npos) {
+    return unusable(file + " must hold only the secret, as one line of text");
   }
   return text;
 }

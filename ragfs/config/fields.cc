@@ -422,6 +422,8 @@ const Section& server_fields() {
               .says("HOST:PORT to listen at; port 0: any free one. Anything but loopback needs tokens and TLS.")
               .not_empty(),
           field("insecure", &ServerConfig::insecure).says("Listen anywhere without tokens or TLS all the same."),
+          field("read_only", &ServerConfig::read_only)
+              .says("Refuse every request that changes files, queues, mounts or the cache, whatever its token."),
           field("tokens_env", &ServerConfig::tokens_env)
               .says("Name of the environment variable that holds the bearer tokens (docs/http.md has the form)."),
           field("tokens_file", &ServerConfig::tokens_file).says("File that holds the bearer tokens.").is_host_path(),

@@ -261,6 +261,11 @@ bool Instance::reads_whole(PathView path) const {
   return mount && mount->file_system->traits().reads_whole;
 }
 
+bool Instance::is_mount_root(PathView path) const {
+  const Result<Mount> mount = parts_->table->mount_of(path);
+  return path.is_root() || (mount && mount->path.view() == path);
+}
+
 std::vector<std::string> Instance::warnings() const {
   const MutexLock lock(parts_->mutex);
   return parts_->warnings;

@@ -159,6 +159,7 @@ const std::vector<Row>& rows() {
       {"log.slow_operation_ms", "100", "100", "-1", "an integer from 0 to 86400000 (ms)", ""},
       {web + "address", "\"[::1]:0\"", "\"[::1]:0\"", "\"localhost\"", "HOST:PORT is expected", ""},
       {web + "insecure", "true", "true", "1", "true or false", ""},
+      {web + "read_only", "true", "true", "1", "true or false", ""},
       {web + "tokens_env", "TOKENS", "\"TOKENS\"", "[]", "a list is not allowed", ""},
       {web + "tokens_file", "/run/tokens", "\"/run/tokens\"", "[]", "a list is not allowed", ""},
       {web + "tls_certificate_file", "/c.pem", "\"/c.pem\"", "[]", "a list is not allowed", "tls_key_file: /k.pem"},

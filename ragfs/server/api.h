@@ -17,6 +17,6 @@ void add_mount_routes(Router& router, Services& services);   // mounts, plugins
 void add_status_routes(Router& router, Services& services);  // health, ready, version, metrics, cache
 
 // The Prometheus text of everything that is counted.
-std::string metrics_text(Services& services);
+std::string metrics_text(Services& services, const Caller& caller);
 
 }  // namespace ragfs::server

@@ -7,6 +7,7 @@
 #include "ragfs/fs/agent_listing.h"
 #include "ragfs/server/api.h"
 #include "ragfs/server/arguments.h"
+#include "ragfs/server/redaction.h"
 
 namespace ragfs::server {
 namespace {
@@ -39,8 +40,8 @@ Json entry_json(PathView path) {
   return entry;
 }
 
-void add_error(Json& entry, const Error& error) {
-  entry["error"] = error.text();
+void add_error(const Call& call, Json& entry, const Error& error) {
+  entry["error"] = redact(call.caller, error, entry.value("path", "a file")).text();
   entry["kind"] = kind_name(error.code);
 }
 
@@ -55,7 +56,7 @@ HttpResponse stat_many(Services& services, Call& call) {
     if (infos[i]) {
       entry["info"] = file_json(*infos[i]);
     } else {
-      add_error(entry, infos[i].error());
+      add_error(call, entry, infos[i].error());
     }
     files.push_back(std::move(entry));
   }
@@ -96,11 +97,11 @@ HttpResponse read_many(Services& services, Call& call) {
   for (size_t i = 0; i < views.size(); ++i) {
     Json entry = entry_json(views[i]);
     if (refused[i]) {
-      add_error(entry, *refused[i]);
+      add_error(call, entry, *refused[i]);
     } else if (const Result<Bytes>& content = contents[next++]; content) {
       add_name(entry, "data", content->view());
     } else {
-      add_error(entry, content.error());
+      add_error(call, entry, content.error());
     }
     files.push_back(std::move(entry));
   }
@@ -128,7 +129,7 @@ HttpResponse list_agent(Services& services, Call& call) {
     add_name(one, "rel_path", entry.rel_path);
     one["info"] = file_json(entry.info);
     if (entry.abstract) add_name(one, "abstract", entry.abstract->view());
-    if (entry.error) one["abstract_error"] = entry.error->text();
+    if (entry.error) one["abstract_error"] = redact(call.caller, *entry.error, entry.path).text();
     shown.push_back(std::move(one));
   }
   const size_t count = shown.size();
@@ -170,7 +171,7 @@ HttpResponse write_agent_context(Services& services, Call& call) {
     if (file.result) {
       entry["bytes"] = file.result->bytes;
     } else {
-      add_error(entry, file.result.error());
+      add_error(call, entry, file.result.error());
       if (first_error == nullptr) first_error = &file.result.error();
     }
     shown.push_back(std::move(entry));
@@ -178,7 +179,7 @@ HttpResponse write_agent_context(Services& services, Call& call) {
   // 200: all is written. Else the status of the first failure, with what became of each.
   Json answer = {{"files", std::move(shown)}};
   if (first_error == nullptr) return json_reply(answer);
-  add_error(answer, *first_error);
+  add_error(call, answer, *first_error);
   return json_reply(answer, status_of(first_error->code));
 }
 

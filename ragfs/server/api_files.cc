@@ -187,7 +187,15 @@ HttpResponse remove(Services& services, Call& call) {
   if (!path) return error_reply(path.error());
   const auto recursive = flag_parameter(call, "recursive");
   if (!recursive) return error_reply(recursive.error());
-  if (path->view().is_root()) return error_reply({ErrorCode::invalid_operation, "the root cannot be removed"});
+  const auto force = flag_parameter(call, "force");
+  if (!force) return error_reply(force.error());
+  if (*recursive && !*force && (*path == call.caller.root || services.instance.is_mount_root(*path))) {
+    return error_reply({ErrorCode::invalid_operation,
+                        path->text() + " is the root of the tree, a mount or this token; add force=true to remove it"});
+  }
+  if (path->view().is_root() && !*recursive) {
+    return error_reply({ErrorCode::invalid_operation, "the root cannot be removed"});
+  }
   const auto hold = services.handles.hold_trees(*path, *path, call.context.deadline);
   if (!hold) return error_reply(hold.error());
   const auto done =

@@ -37,8 +37,8 @@ Result<int64_t> id_of(const Call& call) {
   return id;
 }
 
-// Makes what the flags ask for and answers the position to start at. The path is held.
-Result<uint64_t> open_file(FileSystem& fs, const Context& context, const Path& path, int64_t flags) {
+// Creates or truncates the file as the flags require. The path is held.
+Result<void> open_file(FileSystem& fs, const Context& context, const Path& path, int64_t flags) {
   auto info = fs.stat(context, path);
   if (!info && info.error().code != ErrorCode::not_found) return std::unexpected(info.error());
   if (info && info->is_dir()) return fail(ErrorCode::is_a_directory, path.text());
@@ -53,7 +53,7 @@ Result<uint64_t> open_file(FileSystem& fs, const Context& context, const Path& p
   } else if ((flags & kOpenTruncate) != 0 && (flags & 3) != 0) {
     if (const auto cut = fs.truncate(context, path, 0); !cut) return std::unexpected(cut.error());
   }
-  return 0;
+  return {};
 }
 
 HttpResponse open_handle(Services& services, Call& call) {
@@ -70,13 +70,19 @@ HttpResponse open_handle(Services& services, Call& call) {
   const auto lease = integer_parameter(call, "lease", 1, kMaxLease_s);
   if (!lease) return error_reply(lease.error());
   const bool mutates = (wanted & (3 | kOpenCreate | kOpenTruncate)) != 0;
-  if (mutates && call.caller.read_only) return error_reply({ErrorCode::permission_denied, "this token may only read"});
+  if (mutates && !call.caller.scopes.write) {
+    return error_reply(403, "permission_denied", "these flags need the write scope and a server that is not read-only");
+  }
   const auto hold = services.handles.hold_file(*path, call.context.deadline);
   if (!hold) return error_reply(hold.error());
-  const auto position = open_file(services.fs(), call.context, *path, wanted);
-  if (!position) return error_reply(position.error());
-  const auto info = services.handles.add(call.caller.id, *path, wanted, lease->value_or(60), *position);
-  return info ? json_reply(handle_json(*info)) : error_reply(info.error());
+  // The quota is checked first, so that a refused request neither creates nor truncates the file.
+  const auto info = services.handles.add(call.caller.id, call.caller.max_handles, *path, wanted, lease->value_or(60));
+  if (!info) return error_reply(info.error());
+  if (const auto opened = open_file(services.fs(), call.context, *path, wanted); !opened) {
+    (void)services.handles.close(call.caller.id, info->id);
+    return error_reply(opened.error());
+  }
+  return json_reply(handle_json(*info));
 }
 
 Result<HandleTable::Use> use_handle(Services& services, const Call& call) {
@@ -86,7 +92,7 @@ Result<HandleTable::Use> use_handle(Services& services, const Call& call) {
 }
 
 std::unexpected<Error> not_opened_for(std::string_view what) {
-  return fail(ErrorCode::permission_denied, fmt::format("the handle was not opened for {}", what));
+  return fail_client_safe(ErrorCode::permission_denied, fmt::format("the handle was not opened for {}", what));
 }
 
 HttpResponse read_handle(Services& services, Call& call) {
@@ -224,7 +230,7 @@ HttpResponse list_handles(Services& services, Call& call) {
   Json handles = Json::array();
   for (const HandleInfo& info : services.handles.list(call.caller.id)) handles.push_back(handle_json(info));
   const size_t count = handles.size();
-  return json_reply({{"handles", std::move(handles)}, {"count", count}, {"max", services.handles.max()}});
+  return json_reply({{"handles", std::move(handles)}, {"count", count}, {"max", call.caller.max_handles}});
 }
 
 }  // namespace

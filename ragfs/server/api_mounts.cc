@@ -54,7 +54,7 @@ Result<MountConfig> parse_mount(const std::string& type, const Path& path, const
     text += fmt::format("        {}: {}\n", dump(Json(key)), *written);
   }
   auto parsed = parse_config(text, "mount");
-  if (!parsed) return std::unexpected(parsed.error());
+  if (!parsed) return fail_client_safe(parsed.error().code, parsed.error().message);
   if (parsed->mounts.size() != 1) return fail(ErrorCode::invalid_argument, "config is not one of a mount");
   return std::move(parsed->mounts.front());
 }
@@ -82,9 +82,9 @@ HttpResponse mount(Services& services, Call& call) {
   if (!parsed) return error_reply(parsed.error());
   if (reaches_host(*parsed) && !services.config.allow_local_mounts) {
     return error_reply(
-        {ErrorCode::permission_denied,
-         "directories, buckets and databases are mounted by this machine's configuration; server.allow_local_mounts "
-         "lets clients do it"});
+        403, "permission_denied",
+        "directories, buckets and databases are mounted by this machine's configuration; server.allow_local_mounts "
+        "lets clients do it");
   }
   const auto hold = services.handles.hold_trees(*path, *path, call.context.deadline);
   if (!hold) return error_reply(hold.error());
@@ -139,12 +139,12 @@ void add_mount_routes(Router& router, Services& services) {
     router.add({method, std::string("/api/v1") + path, access, Place::worker,
                 [&services, handler](Call& call) { return handler(services, call); }});
   };
-  add("GET", "/mounts", Access::inspect, list_mounts);
-  add("POST", "/mount", Access::control, mount);
-  add("POST", "/unmount", Access::control, unmount);
-  add("GET", "/plugins", Access::inspect, list_plugins);
-  add("POST", "/plugins/load", Access::control, no_libraries);
-  add("POST", "/plugins/unload", Access::control, no_libraries);
+  add("GET", "/mounts", Access::admin, list_mounts);
+  add("POST", "/mount", Access::admin, mount);
+  add("POST", "/unmount", Access::admin, unmount);
+  add("GET", "/plugins", Access::admin, list_plugins);
+  add("POST", "/plugins/load", Access::admin, no_libraries);
+  add("POST", "/plugins/unload", Access::admin, no_libraries);
 }
 
 }  // namespace ragfs::server

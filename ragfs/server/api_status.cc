@@ -3,11 +3,12 @@
 
 #include "ragfs/server/api.h"
 #include "ragfs/server/arguments.h"
+#include "ragfs/server/redaction.h"
 
 namespace ragfs::server {
 namespace {
 
-HttpResponse health(Services& services, Call&) {
+HttpResponse health(Services& services, Call& call) {
   const HealthReport report = services.health.report();
   size_t failed = 0;
   for (const MountHealth& mount : report.mounts) failed += mount.error.empty() ? 0 : 1;
@@ -22,7 +23,13 @@ HttpResponse health(Services& services, Call&) {
   json["ready"] = !draining;
   json["degraded"] = degraded;
   json["mounts"] = {{"total", total}, {"pending", 0}, {"mounted", total - std::min(failed, total)}, {"failed", failed}};
-  json["problems"] = report.problems;
+  json["problems"] = Json::array();
+  for (const HealthProblem& problem : report.problems) {
+    // Even a summary may name another tenant's mount.
+    if (!call.caller.scopes.metrics && !call.caller.scopes.admin) break;
+    const bool detailed = call.caller.sees_host_details() && !problem.detail.empty();
+    json["problems"].push_back(detailed ? problem.summary + ": " + problem.detail : problem.summary);
+  }
   json["checked_ms_ago"] = report.age_ms;
   return json_reply(json);
 }
@@ -45,10 +52,10 @@ HttpResponse front(Services& services, Call&) {
   return json_reply({{"service", "ragfs"}, {"version", services.version}, {"status", "running"}});
 }
 
-HttpResponse metrics(Services& services, Call&) {
+HttpResponse metrics(Services& services, Call& call) {
   HttpResponse response;
   response.content_type = "text/plain; version=0.0.4; charset=utf-8";
-  response.body = Bytes::from_string(metrics_text(services));
+  response.body = Bytes::from_string(metrics_text(services, call.caller));
   return response;
 }
 
@@ -64,8 +71,8 @@ Json latencies_json(const CacheReport& report) {
   return out;
 }
 
-HttpResponse cache_stats(Services& services, Call&) {
-  const CacheReport report = services.instance.cache_report();
+HttpResponse cache_stats(Services& services, Call& call) {
+  const CacheReport report = redact(call.caller, services.instance.cache_report());
   Json counters = Json::object();
   for (const auto& [name, value] : report.counters) counters[name] = value;
   Json provider = Json::object();
@@ -159,18 +166,18 @@ void add_status_routes(Router& router, Services& services) {
   for (const std::string prefix : {"", "/api/v1"}) {
     add("GET", (prefix + "/health").c_str(), Access::open, Place::connection, health);
     add("GET", (prefix + "/ready").c_str(), Access::open, Place::connection, ready);
-    add("GET", (prefix + "/metrics").c_str(), Access::inspect, Place::connection, metrics);
+    add("GET", (prefix + "/metrics").c_str(), Access::metrics, Place::connection, metrics);
   }
   add("GET", "/", Access::open, Place::connection, front);
   add("GET", "/api/v1", Access::open, Place::connection, front);
-  add("GET", "/api/v1/capabilities", Access::read, Place::connection, capabilities);
-  add("GET", "/api/v1/cache/stats", Access::inspect, Place::connection, cache_stats);
-  add("POST", "/api/v1/cache/invalidate", Access::control, Place::worker, cache_invalidate);
-  add("GET", "/api/v1/cache/top", Access::inspect, Place::worker, cache_top);
-  add("POST", "/api/v1/cache/warm", Access::control, Place::worker, cache_warm);
-  add("POST", "/api/v1/cache/new-epoch", Access::control, Place::worker, cache_new_epoch);
-  add("POST", "/api/v1/cache/rejoin", Access::control, Place::worker, cache_rejoin);
-  router.add({"GET", "/api/v1/version", Access::read, Place::connection,
+  add("GET", "/api/v1/capabilities", Access::token, Place::connection, capabilities);
+  add("GET", "/api/v1/cache/stats", Access::metrics, Place::connection, cache_stats);
+  add("POST", "/api/v1/cache/invalidate", Access::admin, Place::worker, cache_invalidate);
+  add("GET", "/api/v1/cache/top", Access::admin, Place::worker, cache_top);
+  add("POST", "/api/v1/cache/warm", Access::admin, Place::worker, cache_warm);
+  add("POST", "/api/v1/cache/new-epoch", Access::admin, Place::worker, cache_new_epoch);
+  add("POST", "/api/v1/cache/rejoin", Access::admin, Place::worker, cache_rejoin);
+  router.add({"GET", "/api/v1/version", Access::token, Place::connection,
               [&services](Call&) { return json_reply(version_json(services)); }});
 }
 

@@ -19,8 +19,8 @@ Result<Path> checked_path(const Call& call, std::string_view text) {
   auto path = Path::parse(text);
   if (!path) return path;
   if (!path->view().is_within(call.caller.root)) {
-    return fail(ErrorCode::permission_denied,
-                fmt::format("{}: this token reaches {} alone", path->text(), call.caller.root.text()));
+    return fail_client_safe(ErrorCode::permission_denied,
+                            fmt::format("{}: this token reaches {} alone", path->text(), call.caller.root.text()));
   }
   return path;
 }

@@ -4,34 +4,88 @@
 #include <openssl/crypto.h>
 #include <openssl/sha.h>
 
-#include <cerrno>
+#include <algorithm>
 #include <cstdlib>
-#include <cstring>
-#include <fstream>
-#include <sstream>
+#include <optional>
+#include <span>
+
+#include "ragfs/base/secret_file.h"
 
 namespace ragfs::server {
 namespace {
 
-Result<Caller> parse_rights(std::istringstream& words, size_t number) {
-  const auto wrong = [&](std::string_view what) {
-    return fail(ErrorCode::config, fmt::format("token {}: {}", number, what));
-  };
-  Caller caller;
-  caller.id = number;
-  for (std::string word; words >> word;) {
-    if (word.starts_with('#')) break;
-    if (word == "read-only") {
-      caller.read_only = true;
-    } else if (word.starts_with("account=") && word.size() > 8) {
-      caller.account = word.substr(8);
-    } else if (word.starts_with("root=/")) {
-      auto root = Path::parse(word.substr(5));
-      if (!root) return wrong("root= is not a path of the tree: " + root.error().message);
-      caller.root = std::move(*root);
-    } else {
-      return wrong("after the token come account=NAME, root=/PATH and read-only, nothing else");
+std::unexpected<Error> bad_entry(std::string message) { return fail(ErrorCode::config, std::move(message)); }
+
+// Keeps empty parts.
+std::vector<std::string_view> split_at(std::string_view text, std::string_view separators) {
+  std::vector<std::string_view> parts;
+  for (size_t end = 0; (end = text.find_first_of(separators)) != text.npos; text.remove_prefix(end + 1)) {
+    parts.push_back(text.substr(0, end));
+  }
+  parts.push_back(text);
+  return parts;
+}
+
+// True if `text` is not empty and consists of ASCII letters, digits and `punctuation`.
+bool is_identifier(std::string_view text, std::string_view punctuation) {
+  return !text.empty() && std::ranges::all_of(text, [&](char c) {
+    return (c >= '0' && c <= '9') || (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || punctuation.contains(c);
+  });
+}
+
+// A comment starts with a '#' at the start of a word. Cutting "root=/a#b" short would grant a different directory.
+std::string_view without_comment(std::string_view line) {
+  for (size_t at = line.find('#'); at != line.npos; at = line.find('#', at + 1)) {
+    if (at == 0 || std::string_view(" \t;").contains(line[at - 1])) return line.substr(0, at);
+  }
+  return line;
+}
+
+Result<Scopes> parse_scopes(std::string_view list) {
+  Scopes scopes;
+  for (const std::string_view name : split_at(list, ",")) {
+    bool* const scope = name == "read"      ? &scopes.read
+                        : name == "write"   ? &scopes.write
+                        : name == "admin"   ? &scopes.admin
+                        : name == "metrics" ? &scopes.metrics
+                                            : nullptr;
+    if (scope == nullptr || *scope) {
+      return bad_entry("scopes= takes a comma-separated list of read, write, admin and metrics, each at most once");
     }
+    *scope = true;
+  }
+  return scopes;
+}
+
+Result<Caller> parse_attributes(std::span<const std::string_view> words) {
+  std::optional<std::string_view> account;
+  std::optional<std::string_view> root;
+  std::optional<std::string_view> scopes;
+  for (std::string_view word : words) {
+    if (word == "read-only") word = "scopes=read";
+    const std::string_view key = word.substr(0, word.find('=') + 1);
+    auto* const value = key == "account=" ? &account : key == "root=" ? &root : key == "scopes=" ? &scopes : nullptr;
+    if (value == nullptr) return bad_entry("unknown attribute; use account=NAME, root=/PATH, scopes=LIST or read-only");
+    if (*value) return bad_entry(fmt::format("{} is given twice", key == "scopes=" ? "scopes= or read-only" : key));
+    *value = word.substr(key.size());
+  }
+  Caller caller;
+  if (account) {
+    if (!is_identifier(*account, "-_.@")) return bad_entry("account= takes letters, digits and - _ . @");
+    if (!root) return bad_entry("account= needs root=/PATH, the directory that this tenant may access");
+    caller.account = *account;
+  }
+  if (root) {
+    auto path = Path::parse(*root);
+    if (!path || !root->starts_with('/')) return bad_entry("root= takes an absolute path in the tree, without '..'");
+    caller.root = std::move(*path);
+  }
+  const bool confined = !caller.root.view().is_root();
+  const auto granted = parse_scopes(scopes.value_or(confined ? "read,write" : "read"));
+  if (!granted) return std::unexpected(granted.error());
+  caller.scopes = *granted;
+  if ((confined || account) && (granted->admin || granted->metrics)) {
+    return bad_entry("the admin and metrics scopes cover all tenants; use a separate token without account= and root=");
   }
   return caller;
 }
@@ -44,61 +98,74 @@ TokenSet::Digest TokenSet::digest_of(std::string_view token) {
   return digest;
 }
 
-Result<TokenSet> TokenSet::parse(std::string_view text) {
+Result<void> TokenSet::add(const std::vector<std::string_view>& words) {
+  if (entries_.size() == kMaxTokens) return bad_entry(fmt::format("more than {} tokens", kMaxTokens));
+  const std::string_view token = words.front();
+  const std::string_view unpadded = token.substr(0, token.find_last_not_of('=') + 1);
+  // RFC 6750's alphabet. It also keeps a stray attribute or e-mail address from becoming a token.
+  if (!is_identifier(unpadded, "-._~+/") || unpadded.find_first_not_of("-._~+/") == unpadded.npos) {
+    return bad_entry("a token consists of letters, digits and - . _ ~ + /, optionally followed by '=' padding");
+  }
+  if (unpadded.size() < kMinTokenBytes) {
+    return bad_entry(fmt::format("the token is shorter than {} characters; generate one with `openssl rand -hex 16`",
+                                 kMinTokenBytes));
+  }
+  if (find(token) != nullptr) return bad_entry("duplicate token");
+  auto caller = parse_attributes(std::span(words).subspan(1));
+  if (!caller) return std::unexpected(caller.error());
+  caller->id = entries_.size() + 1;
+  entries_.push_back({digest_of(token), std::move(*caller)});
+  return {};
+}
+
+Result<TokenSet> TokenSet::parse(std::string_view text, Source source) {
   TokenSet set;
-  std::string lines(text);
-  for (char& c : lines) {
-    if (c == ';') c = '\n';
+  size_t number = 0;
+  for (std::string_view line : split_at(text, "\n")) {
+    ++number;
+    const auto bad_line = [&](std::string_view what) { return bad_entry(fmt::format("line {}: {}", number, what)); };
+    if (line.ends_with('\r')) line.remove_suffix(1);
+    // Comments are checked too: an editor may show a lone CR as a line break.
+    if (std::ranges::any_of(line, [](unsigned char c) { return (c < ' ' && c != '\t') || c == 0x7F; })) {
+      return bad_line("control character; use UTF-8 with LF or CRLF line endings");
+    }
+    const std::vector<std::string_view> entries = split_at(without_comment(line), ";");
+    if (entries.size() > 1 && source == Source::file) {
+      return bad_line("';' is not allowed in a file; put each token on its own line and start comments with '#'");
+    }
+    for (size_t i = 0; i < entries.size(); ++i) {
+      std::vector<std::string_view> words = split_at(entries[i], " \t");
+      std::erase(words, std::string_view());
+      if (words.empty() && i + 1 < entries.size()) return bad_line("no token before ';'; comments start with '#'");
+      if (words.empty()) continue;
+      if (const auto added = set.add(words); !added) return bad_line(added.error().message);
+    }
   }
-  std::istringstream stream(lines);
-  for (std::string line; std::getline(stream, line);) {
-    std::istringstream words(line);
-    std::string token;
-    if (!(words >> token) || token.starts_with('#')) continue;
-    const size_t number = set.entries_.size() + 1;
-    const auto wrong = [&](std::string_view what) {
-      return fail(ErrorCode::config, fmt::format("token {}: {}", number, what));
-    };
-    if (number > kMaxTokens) return wrong(fmt::format("more than {} tokens", kMaxTokens));
-    if (token.size() < kMinTokenBytes) return wrong(fmt::format("is shorter than {} characters", kMinTokenBytes));
-    auto caller = parse_rights(words, number);
-    if (!caller) return std::unexpected(caller.error());
-    if (set.find(token) != nullptr) return wrong("is the same as one before it");
-    set.entries_.push_back({digest_of(token), std::move(*caller)});
-  }
+  if (set.empty()) return bad_entry("holds no token");
   return set;
 }
 
 Result<TokenSet> TokenSet::load(const ServerConfig& config) {
-  std::string text;
-  std::string from;
+  const auto with_origin = [](std::string_view origin, Result<TokenSet> set) {
+    if (!set) set.error().message = fmt::format("{}: {}", origin, set.error().message);
+    return set;
+  };
   if (!config.tokens_env.empty()) {
-    from = "environment variable " + config.tokens_env;
-    const char* value = std::getenv(config.tokens_env.c_str());
-    if (value == nullptr) return fail(ErrorCode::config, fmt::format("server.tokens_env: {} is not set", from));
-    text = value;
-  } else if (!config.tokens_file.empty()) {
-    from = config.tokens_file;
-    std::ifstream file(config.tokens_file);
-    std::ostringstream all;
-    if (!file || !(all << file.rdbuf())) {
-      const int error = errno;
-      return fail(ErrorCode::config, fmt::format("server.tokens_file: {}: {}", from, std::strerror(error)), error);
-    }
-    text = std::move(all).str();
-  } else {
-    return TokenSet();
+    const std::string origin = "server.tokens_env: environment variable " + config.tokens_env;
+    const char* const value = std::getenv(config.tokens_env.c_str());
+    if (value == nullptr) return bad_entry(origin + " is not set");
+    return with_origin(origin, parse(value, Source::environment));
   }
-  auto set = parse(text);
-  if (!set) return fail(ErrorCode::config, fmt::format("{}: {}", from, set.error().message));
-  if (set->empty()) return fail(ErrorCode::config, fmt::format("{} holds no token", from));
-  return set;
+  if (config.tokens_file.empty()) return TokenSet();
+  const auto text = read_secret_file(config.tokens_file);
+  if (!text) return with_origin("server.tokens_file", std::unexpected(text.error()));
+  return with_origin("server.tokens_file: " + config.tokens_file, parse(*text, Source::file));
 }
 
 const Caller* TokenSet::find(std::string_view token) const {
   const Digest asked = digest_of(token);
   const Caller* found = nullptr;
-  for (const Entry& entry : entries_) {  // all of them, whichever it is
+  for (const Entry& entry : entries_) {  // no early exit: the time must not depend on the match
     if (CRYPTO_memcmp(entry.digest.data(), asked.data(), asked.size()) == 0) found = &entry.caller;
   }
   return found;

@@ -1,7 +1,7 @@
-// Caller and TokenSet: who sent a request, and what the token allows.
+// Caller and TokenSet: the identity behind a request, and the bearer tokens that establish it.
 //
-// A token is kept as its SHA-256 only; a look-up compares with every kept one in constant time, so neither the answer's
-// time nor a core dump tells a token. Not for: rules on single files. Thread-safety: immutable after it is made.
+// Only the SHA-256 of a token is kept, and a lookup compares all digests in constant time. docs/http.md defines the
+// token syntax. Thread-safety: immutable after construction.
 #pragma once
 
 #include <array>
@@ -16,13 +16,26 @@
 
 namespace ragfs::server {
 
+// No scope implies another.
+struct Scopes {
+  bool read = false;
+  bool write = false;
+  bool admin = false;
+  bool metrics = false;
+
+  bool operator==(const Scopes&) const = default;
+};
+
+// A default-constructed Caller is anonymous and has no rights.
 struct Caller {
   std::string account;  // tenant, for Context::account and the access log
-  Path root;            // nothing above it can be named
-  bool read_only = false;
-  size_t id = 0;  // tells callers apart: handles belong to one
-  // Mounts, the cache and the metrics are the operator's: a token that is confined to a part of the tree has no say.
-  bool is_operator() const { return root.view().is_root(); }
+  Path root;            // paths and symlinks must stay within it
+  Scopes scopes;
+  size_t id = 0;           // position of the token, from 1; 0 = no token
+  size_t max_handles = 0;  // set by the Dispatcher
+
+  // Whether replies may contain host paths, server addresses and backend error messages.
+  bool sees_host_details() const { return id != 0 && (scopes.admin || scopes.metrics); }
 };
 
 class TokenSet {
@@ -30,14 +43,18 @@ class TokenSet {
   static constexpr size_t kMinTokenBytes = 16;
   static constexpr size_t kMaxTokens = 1024;
 
-  // Lines "TOKEN [account=NAME] [root=/PATH] [read-only]", '#' begins a comment; ';' parts entries as a line's end
-  // does. Errors: config, naming the entry by its number and never by its text.
-  static Result<TokenSet> parse(std::string_view text);
-  // What the configuration names; an empty set when it names nothing. Errors: config; those of reading the file.
+  // Only an environment variable may separate entries with ';'. In a file it could be mistaken for a comment marker.
+  enum class Source : uint8_t { file, environment };
+
+  // Parses lines of "TOKEN [account=NAME] [root=/PATH] [scopes=LIST | read-only] [# comment]".
+  // Errors: config, for any malformed line or if there is no token. The message never quotes the input.
+  static Result<TokenSet> parse(std::string_view text, Source source = Source::file);
+  // Loads server.tokens_env or server.tokens_file. The set is empty only if neither is configured. Errors: config.
   static Result<TokenSet> load(const ServerConfig& config);
 
   bool empty() const { return entries_.empty(); }
-  // nullptr for a token that is not in the set.
+  size_t size() const { return entries_.size(); }
+  // Returns nullptr for an unknown token. The result is valid as long as the set.
   const Caller* find(std::string_view token) const;
 
  private:
@@ -47,6 +64,9 @@ class TokenSet {
     Caller caller;
   };
   static Digest digest_of(std::string_view token);
+  // `words` is the token followed by its attributes.
+  Result<void> add(const std::vector<std::string_view>& words);
+
   std::vector<Entry> entries_;
 };
 

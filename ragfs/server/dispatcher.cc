@@ -3,33 +3,83 @@
 #include <arpa/inet.h>
 #include <fmt/format.h>
 #include <fmt/ranges.h>
+#include <strings.h>
 
+#include <algorithm>
 #include <exception>
 #include <new>
+#include <nlohmann/json.hpp>
 #include <string>
 
 #include "ragfs/server/api.h"
 #include "ragfs/server/openapi.h"
+#include "ragfs/server/redaction.h"
 #include "ragfs/server/reply.h"
 
 namespace ragfs::server {
 namespace {
 
-// "localhost:8080", "http://[::1]:8080", "127.0.0.2": the host is this machine by a name no DNS server can claim.
+bool equals_ignoring_case(std::string_view a, std::string_view b) {
+  return a.size() == b.size() && ::strncasecmp(a.data(), b.data(), a.size()) == 0;
+}
+
+// True for a Host header that DNS cannot redirect: "localhost:8080", "[::1]:8080", "127.0.0.2".
 bool names_this_machine(std::string_view host) {
-  const size_t scheme = host.find("://");
-  if (scheme != std::string_view::npos) host.remove_prefix(scheme + 3);
-  if (host.starts_with('[')) return host.starts_with("[::1]") && (host.size() == 5 || host[5] == ':');
-  host = host.substr(0, host.find(':'));
+  const size_t colon = host.find_last_not_of("0123456789");
+  if (colon != std::string_view::npos && host[colon] == ':') host = host.substr(0, colon);
   in_addr address{};
   const bool is_number = ::inet_pton(AF_INET, std::string(host).c_str(), &address) == 1;
-  return host == "localhost" || (is_number && ntohl(address.s_addr) >> 24 == IN_LOOPBACKNET);
+  return equals_ignoring_case(host, "localhost") || host == "[::1]" ||
+         (is_number && ntohl(address.s_addr) >> 24 == IN_LOOPBACKNET);
+}
+
+// Returns "" unless the request has exactly one Authorization header, with the Bearer scheme.
+std::string_view bearer_token(const HttpRequest& header) {
+  const auto is_authorization = [](const auto& line) { return line.first == "authorization"; };
+  if (std::ranges::count_if(header.headers, is_authorization) != 1) return "";
+  constexpr std::string_view kScheme = "Bearer ";
+  const std::string_view value = *header.header("authorization");
+  if (!equals_ignoring_case(value.substr(0, kScheme.size()), kScheme)) return "";
+  return value.substr(std::min(value.find_first_not_of(' ', kScheme.size()), value.size()));
+}
+
+// Returns the name of the scope that `access` needs and `scopes` lacks, or "".
+std::string_view missing_scope(const Scopes& scopes, Access access) {
+  switch (access) {
+    case Access::open:
+    case Access::token: return "";
+    case Access::read: return scopes.read ? "" : "read";
+    case Access::write: return scopes.write ? "" : "write";
+    case Access::metrics: return scopes.metrics ? "" : "metrics";
+    case Access::admin: break;
+  }
+  return scopes.admin ? "" : "admin";
+}
+
+// The paths that a request names, or else its route: the object of a redacted error.
+std::string subject_of(const Target& target, const HttpRequest& request) {
+  std::vector<std::string> paths;
+  if (const std::string* path = target.parameter("path")) paths.push_back(*path);
+  if (request.method == "POST" && request.body.size() <= 2 * kMaxPathBytes) {
+    const Json body = Json::parse(request.body, nullptr, false);
+    for (const char* field : {"path", "newPath"}) {
+      if (body.contains(field) && body[field].is_string()) paths.push_back(body[field].get<std::string>());
+    }
+  }
+  return paths.empty() ? std::string(target.path()) : fmt::format("{}", fmt::join(paths, " -> "));
+}
+
+std::shared_ptr<Log> open_error_log(const LogConfig& config) {
+  return Log::open(config.file, log_level_of(config.level)).value_or(nullptr);
 }
 
 }  // namespace
 
 Dispatcher::Dispatcher(Services& services, TokenSet tokens, bool local_only)
-    : services_(services), tokens_(std::move(tokens)), local_only_(local_only) {
+    : services_(services),
+      tokens_(std::move(tokens)),
+      local_only_(local_only),
+      log_(open_error_log(services.instance.config().log)) {
   add_file_routes(router_, services);
   add_batch_routes(router_, services);
   add_search_routes(router_, services);
@@ -39,40 +89,57 @@ Dispatcher::Dispatcher(Services& services, TokenSet tokens, bool local_only)
   add_openapi_routes(router_, services.version, !tokens_.empty());
 }
 
+HttpResponse Dispatcher::forbid(std::string_view why) const {
+  services_.counters.forbidden.fetch_add(1, std::memory_order_relaxed);
+  return error_reply(403, "permission_denied", why);
+}
+
 std::optional<HttpResponse> Dispatcher::guard_browser(const HttpRequest& header) const {
-  if (!tokens_.empty() || !local_only_) return std::nullopt;
+  if (!tokens_.empty()) return std::nullopt;  // browsers do not attach bearer tokens by themselves
   const std::string* host = header.header("host");
-  if (host != nullptr && !names_this_machine(*host)) {
+  if (local_only_ && host != nullptr && !names_this_machine(*host)) {
     return error_reply(421, "permission_denied", "this server answers for localhost alone; it has no tokens");
   }
-  const std::string* origin = header.header("origin");
-  if (origin != nullptr && !names_this_machine(*origin)) {
-    services_.counters.forbidden.fetch_add(1, std::memory_order_relaxed);
-    return error_reply(403, "permission_denied", "pages of other origins may not use this server");
+  // Browsers set Host from the URL, so this is the server's own origin even behind a forwarded port.
+  const std::string_view scheme = services_.config.tls_certificate_file.empty() ? "http" : "https";
+  const auto is_own = [&](std::string_view origin) {
+    return host != nullptr && equals_ignoring_case(origin, fmt::format("{}://{}", scheme, *host));
+  };
+  for (const auto& [name, value] : header.headers) {
+    // An <img> or a link sends a GET without Origin, and a GET can dequeue a message.
+    const bool foreign = (name == "origin" && !is_own(value)) ||
+                         (name == "sec-fetch-site" && value != "same-origin" && value != "none") ||
+                         (name == "referer" && !is_own(value.substr(0, value.find('/', scheme.size() + 3))));
+    if (foreign) return forbid("pages of other origins may not use this server");
   }
   return std::nullopt;
 }
 
-std::optional<HttpResponse> Dispatcher::authorize(const HttpRequest& header, Admission& admission) const {
-  const Access access = admission.route->access;
-  if (!tokens_.empty()) {
-    const std::string* value = header.header("authorization");
-    constexpr std::string_view kBearer = "Bearer ";
-    const Caller* caller = nullptr;
-    if (value != nullptr && value->starts_with(kBearer)) caller = tokens_.find(value->substr(kBearer.size()));
-    if (caller != nullptr) admission.caller = *caller;
-    if (caller == nullptr && access != Access::open) {
-      services_.counters.unauthorized.fetch_add(1, std::memory_order_relaxed);
-      return error_reply(401, "permission_denied", "a bearer token that this server knows is needed");
-    }
+Caller Dispatcher::authenticate(const HttpRequest& header) const {
+  Caller caller;
+  if (tokens_.empty()) {
+    caller.scopes = {.read = true, .write = true, .admin = true, .metrics = true};
+  } else if (const Caller* known = tokens_.find(bearer_token(header))) {
+    caller = *known;
   }
-  const bool changes = access == Access::write || access == Access::control;
-  const bool operators = access == Access::control || access == Access::inspect;
-  const Caller& caller = admission.caller;
-  if ((changes && caller.read_only) || (operators && !caller.is_operator())) {
-    services_.counters.forbidden.fetch_add(1, std::memory_order_relaxed);
-    return error_reply(403, "permission_denied",
-                       changes && caller.read_only ? "this token may only read" : "this token is not an operator's");
+  // Equal shares, so that no token can take the handles of another.
+  const size_t shares = std::max<size_t>(tokens_.size(), 1);
+  caller.max_handles = std::max<size_t>(static_cast<size_t>(services_.config.max_handles) / shares, 1);
+  if (services_.config.read_only) caller.scopes.write = false;
+  return caller;
+}
+
+std::optional<HttpResponse> Dispatcher::authorize(const Caller& caller, Access access, std::string_view method) const {
+  if (access != Access::open && caller.id == 0 && !tokens_.empty()) {
+    services_.counters.unauthorized.fetch_add(1, std::memory_order_relaxed);
+    return error_reply(401, "permission_denied", "a bearer token that this server knows is needed");
+  }
+  const bool mutates = access == Access::write || (access == Access::admin && method != "GET");
+  if (mutates && services_.config.read_only) {
+    return forbid("this server is read-only; to allow changes, start it without --read-only and server.read_only");
+  }
+  if (const std::string_view scope = missing_scope(caller.scopes, access); !scope.empty()) {
+    return forbid(fmt::format("this token lacks the {} scope; see scopes= in the server's tokens", scope));
   }
   return std::nullopt;
 }
@@ -89,12 +156,10 @@ Admission Dispatcher::admit(const HttpRequest& header) const {
   Router::Match match = router_.match(header.method, admission.target.path());
   admission.route = match.route;
   admission.captures = std::move(match.captures);
+  admission.caller = authenticate(header);
   if (match.route == nullptr) {
     // Without a token not even which paths there are.
-    static const Route kUnknown{"", "", Access::read, Place::connection, nullptr};
-    admission.route = &kUnknown;
-    admission.refusal = authorize(header, admission);
-    admission.route = nullptr;
+    admission.refusal = authorize(admission.caller, Access::token, header.method);
     if (admission.refusal) return admission;
     if (match.allowed.empty()) {
       admission.refusal = error_reply(404, "not_found", "unknown operation: no such path in this API");
@@ -104,7 +169,7 @@ Admission Dispatcher::admit(const HttpRequest& header) const {
     admission.refusal->headers.emplace_back("Allow", fmt::format("{}", fmt::join(match.allowed, ", ")));
     return admission;
   }
-  admission.refusal = authorize(header, admission);
+  admission.refusal = authorize(admission.caller, admission.route->access, admission.route->method);
   const bool always = admission.route->access == Access::open;
   if (!admission.refusal && services_.draining && !always) {
     admission.refusal = error_reply(503, "unavailable", "the server is shutting down; nothing was done");
@@ -116,18 +181,36 @@ Admission Dispatcher::admit(const HttpRequest& header) const {
 Call Dispatcher::call_of(const Admission& admission, HttpRequest& request) const {
   Call call{request, admission.target, admission.caller, Context(), admission.captures};
   call.context.account = admission.caller.account;
+  call.context.root = admission.caller.root;
+  // HEAD discards the body, so a dequeued message would be lost.
+  call.context.allow_destructive_reads = admission.caller.scopes.write && request.method != "HEAD";
   call.context.deadline = Deadline::in_ms(services_.config.request_timeout_ms);
   return call;
+}
+
+HttpResponse Dispatcher::redact_reply(const Admission& admission, const HttpRequest& request,
+                                      HttpResponse response) const {
+  if (!response.error) return response;
+  const Error& error = *response.error;
+  const std::string subject = subject_of(admission.target, request);
+  const Error shown = redact(admission.caller, error, subject);
+  if (shown.message == error.message) return response;
+  response.body = error_reply(shown).body;
+  if (log_ != nullptr && error.code != ErrorCode::not_found && error.code != ErrorCode::already_exists) {
+    log_->write_some(LogLevel::warn, fmt::format("action=request_failed token={} path={} error={}", admission.caller.id,
+                                                 subject, error.text()));
+  }
+  return response;
 }
 
 HttpResponse Dispatcher::handle(const Admission& admission, HttpRequest& request) const {
   try {
     Call call = call_of(admission, request);
-    return admission.route->handler(call);
+    return redact_reply(admission, request, admission.route->handler(call));
   } catch (const std::bad_alloc&) {
     return error_reply({ErrorCode::unavailable, "not enough memory for this request"});
   } catch (const std::exception& e) {
-    return error_reply({ErrorCode::internal, e.what()});
+    return redact_reply(admission, request, error_reply({ErrorCode::internal, e.what()}));
   }
 }
 
@@ -135,7 +218,9 @@ std::optional<HttpResponse> Dispatcher::handle_at_once(const Admission& admissio
   if (!admission.route->quick) return std::nullopt;
   try {
     Call call = call_of(admission, request);
-    return admission.route->quick(call);
+    std::optional<HttpResponse> response = admission.route->quick(call);
+    if (response && response->error) return redact_reply(admission, request, *std::move(response));
+    return response;
   } catch (const std::exception&) {
     return std::nullopt;  // handle() will say what is wrong
   }

@@ -1,14 +1,15 @@
-// Dispatcher: from a request to the handler that answers it: route, token, rights, and the guard of a server that has
-// no tokens.
+// Dispatcher: routes a request, authenticates and authorizes its caller, and redacts errors in the reply.
 //
-// A loopback server without tokens answers whoever is on the machine, and so every page a browser there shows: requests
-// that name another host (DNS rebinding) or come from another origin are refused. Not for: what the handlers do.
+// A server without tokens is reachable from every page in a local browser. It therefore refuses requests that name
+// another host (DNS rebinding) or come from another origin. SECURITY.md states the threat model.
 // Thread-safety: immutable after it is made; all methods may be called from any thread.
 #pragma once
 
+#include <memory>
 #include <optional>
 #include <string>
 
+#include "ragfs/base/log.h"
 #include "ragfs/server/router.h"
 #include "ragfs/server/services.h"
 
@@ -39,11 +40,15 @@ class Dispatcher {
  private:
   Call call_of(const Admission& admission, HttpRequest& request) const;
   std::optional<HttpResponse> guard_browser(const HttpRequest& header) const;
-  std::optional<HttpResponse> authorize(const HttpRequest& header, Admission& admission) const;
+  Caller authenticate(const HttpRequest& header) const;
+  std::optional<HttpResponse> authorize(const Caller& caller, Access access, std::string_view method) const;
+  HttpResponse forbid(std::string_view why) const;
+  HttpResponse redact_reply(const Admission& admission, const HttpRequest& request, HttpResponse response) const;
 
   Services& services_;
   const TokenSet tokens_;
   const bool local_only_;
+  const std::shared_ptr<Log> log_;  // receives redacted errors in full; may be null
   Router router_;
 };
 

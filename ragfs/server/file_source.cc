@@ -13,7 +13,9 @@ FileSource::FileSource(Services& services, Context context, Path path, uint64_t 
       path_(std::move(path)),
       offset_(offset),
       left_(left),
-      reads_whole_(services.instance.reads_whole(path_)) {}
+      reads_whole_(services.instance.reads_whole(path_)) {
+  context_.allow_destructive_reads = false;  // the file is read more than once
+}
 
 Result<std::string> FileSource::state() const {
   auto version = fs_.version(context_, path_);

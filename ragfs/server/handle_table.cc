@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <array>
 
 namespace ragfs::server {
@@ -29,11 +30,12 @@ void HandleTable::drop_expired() {
   expired_total_.fetch_add(gone, std::memory_order_relaxed);
 }
 
-Result<HandleInfo> HandleTable::add(size_t owner, PathView path, int64_t flags, int64_t lease_s, uint64_t position) {
+Result<HandleInfo> HandleTable::add(size_t owner, size_t quota, PathView path, int64_t flags, int64_t lease_s) {
   const MutexLock lock(mutex_);
-  if (entries_.size() >= max_handles_) drop_expired();
-  if (entries_.size() >= max_handles_) {
-    return fail(ErrorCode::full, fmt::format("{} handles are open, which is the limit; close some", max_handles_));
+  drop_expired();
+  const auto owned = std::ranges::count_if(entries_, [&](const auto& item) { return item.second.owner == owner; });
+  if (static_cast<size_t>(owned) >= quota || entries_.size() >= max_handles_) {
+    return fail_client_safe(ErrorCode::full, fmt::format("too many open handles (at most {}); close some", quota));
   }
   Entry entry;
   entry.owner = owner;
@@ -41,7 +43,6 @@ Result<HandleInfo> HandleTable::add(size_t owner, PathView path, int64_t flags, 
   entry.info.path = Path(path);
   entry.info.flags = flags;
   entry.info.lease_s = lease_s;
-  entry.info.position = position;
   renew(entry);
   HandleInfo info = entry.info;
   entries_.emplace(info.id, std::move(entry));
@@ -52,7 +53,7 @@ Result<HandleTable::Entry*> HandleTable::find(size_t owner, int64_t id) {
   drop_expired();
   const auto found = entries_.find(id);
   if (found == entries_.end() || found->second.owner != owner) {
-    return fail(ErrorCode::not_found, fmt::format("handle {}: not open, or its lease has ended", id));
+    return fail_client_safe(ErrorCode::not_found, fmt::format("handle {}: not open, or its lease has ended", id));
   }
   if (found->second.stale) {
     stale_total_.fetch_add(1, std::memory_order_relaxed);

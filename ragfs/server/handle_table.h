@@ -6,7 +6,8 @@
 // wait no longer than the deadline of their request. Changes that do not pass through this server are not seen.
 //
 // A handle that nobody uses for its lease ends; every call renews it. Handles belong to the caller who opened them.
-// Bounds: max_handles; one more is refused (full). Thread-safety: all methods may be called from any thread.
+// Bounds: max_handles in total, and a quota per owner.
+// Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <atomic>
@@ -51,8 +52,8 @@ class HandleTable {
   // For renames, removals and unmounts. Errors: timeout.
   Result<Hold> hold_trees(PathView a, PathView b, Deadline deadline);
 
-  // Errors: full.
-  Result<HandleInfo> add(size_t owner, PathView path, int64_t flags, int64_t lease_s, uint64_t position);
+  // Errors: full, if `owner` already has `quota` handles or the table has max_handles.
+  Result<HandleInfo> add(size_t owner, size_t quota, PathView path, int64_t flags, int64_t lease_s);
 
   // One call on a handle: its state, and what keeps others out until it is destroyed. Set `info.position` before.
   class Use {
@@ -83,7 +84,6 @@ class HandleTable {
   void break_below(PathView path);
 
   size_t size() const;
-  size_t max() const { return max_handles_; }
   uint64_t expired_total() const { return expired_total_.load(std::memory_order_relaxed); }
   uint64_t stale_total() const { return stale_total_.load(std::memory_order_relaxed); }
 

@@ -55,33 +55,35 @@ void HealthMonitor::check() {
 HealthReport HealthMonitor::report() {
   HealthReport report;
   const CacheReport cache = instance_.cache_report();
+  const auto add = [&](std::string summary, std::string detail = "") {
+    report.problems.push_back({std::move(summary), std::move(detail)});
+  };
   if (cache.configured && cache.state != "closed") {
-    report.problems.push_back(fmt::format("cache provider {}: calls fail, its breaker is {}: reads go to the backends",
-                                          cache.provider, cache.state));
+    add(fmt::format("cache provider {}: calls fail, its breaker is {}: reads go to the backends", cache.provider,
+                    cache.state));
   }
   for (const ProviderMetric& metric : cache.provider_metrics) {
     if (!is_disk_out_of_use(metric)) continue;
-    report.problems.push_back(fmt::format("cache provider {}: a disk is out of use: {}; `ragfs doctor` says what to do",
-                                          cache.provider, metric.full_name()));
+    add(fmt::format("cache provider {}: a disk is out of use (run `ragfs doctor`)", cache.provider),
+        metric.full_name());
   }
-  if (cache.configured && !cache.on) report.problems.emplace_back("the cache is switched off");
+  if (cache.configured && !cache.on) add("the cache is switched off");
   if (pool_.busy() == pool_.threads() && pool_.queued() > 0) {
-    report.problems.push_back(
-        fmt::format("all {} workers are busy, {} requests wait", pool_.threads(), pool_.queued()));
+    add(fmt::format("all {} workers are busy, {} requests wait", pool_.threads(), pool_.queued()));
   }
   const int64_t now_ns = Clock::system().monotonic_ns();
   const MutexLock lock(mutex_);
   report.mounts = mounts_;
   report.age_ms = checked_at_ns_ == 0 ? -1 : (now_ns - checked_at_ns_) / kMillisecond_ns;
   if (begun_at_ns_ != 0 && now_ns - begun_at_ns_ > kOverdue_ms * kMillisecond_ns) {
-    report.problems.push_back(
-        fmt::format("a look at the mounts hangs since {} s", (now_ns - begun_at_ns_) / (1000 * kMillisecond_ns)));
+    add(fmt::format("a look at the mounts hangs since {} s", (now_ns - begun_at_ns_) / (1000 * kMillisecond_ns)));
   }
   if (!provider_error_.empty()) {
-    report.problems.push_back(fmt::format("cache provider {}: {}", cache.provider, provider_error_));
+    add(fmt::format("cache provider {} fails its check (run `ragfs doctor`)", cache.provider), provider_error_);
   }
   for (const MountHealth& mount : mounts_) {
-    if (!mount.error.empty()) report.problems.push_back(fmt::format("mount {}: {}", mount.path, mount.error));
+    if (!mount.error.empty())
+      add(fmt::format("mount {} fails its check (run `ragfs doctor`)", mount.path), mount.error);
   }
   return report;
 }

@@ -21,10 +21,15 @@ struct MountHealth {
   std::string error;  // "" = answers
 };
 
+struct HealthProblem {
+  std::string summary;  // names no host path or server address
+  std::string detail;   // may name them; "" = none
+};
+
 struct HealthReport {
   std::vector<MountHealth> mounts;
-  std::vector<std::string> problems;  // sentences for the operator; empty = healthy
-  int64_t age_ms = 0;                 // of what is known of the mounts and the provider; -1 = nothing yet
+  std::vector<HealthProblem> problems;  // empty = healthy
+  int64_t age_ms = 0;                   // of what is known of the mounts and the provider; -1 = nothing yet
 };
 
 class HealthMonitor {

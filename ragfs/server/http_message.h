@@ -55,6 +55,7 @@ struct HttpResponse {
   Bytes body;
   std::unique_ptr<BodySource> source;   // instead of body
   std::optional<uint64_t> source_size;  // bytes of source; absent = sent in chunks
+  std::optional<Error> error;           // what error_reply() made the body from; the Dispatcher may redact it
   bool close = false;                   // end the connection after this answer
 };
 

@@ -3,6 +3,7 @@
 
 #include "ragfs/config/metrics_page.h"
 #include "ragfs/server/api.h"
+#include "ragfs/server/redaction.h"
 
 namespace ragfs::server {
 namespace {
@@ -51,14 +52,14 @@ void add_http(MetricsPage& page, const HttpCounters& counters) {
 
 }  // namespace
 
-std::string metrics_text(Services& services) {
+std::string metrics_text(Services& services, const Caller& caller) {
   MetricsPage page;
   page.head("ragfs_build_info", "gauge", "The version of the program.");
   page.sample("ragfs_build_info", fmt::format("{{version=\"{}\"}}", services.version), 1);
   const HealthReport health = services.health.report();
   page.gauge("ragfs_degraded", "1 while /health names a problem.", health.problems.empty() ? 0 : 1);
   page.gauge("ragfs_mounts", "Mounts.", static_cast<double>(services.instance.mounts().size()));
-  add_cache_metrics(page, services.instance.cache_report());
+  add_cache_metrics(page, redact(caller, services.instance.cache_report()));
   add_operation_metrics(page, services.instance.operations());
   add_s3_metrics(page, services.instance.backends());
   add_http(page, services.counters);

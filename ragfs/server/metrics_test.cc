@@ -56,7 +56,7 @@ class Metrics : public DispatcherFixture {
     const auto got = instance_->fs().read(Context(), *Path::parse(path), 0, 0);
     return got ? got->str() : std::string(kind_name(got.error().code));
   }
-  std::string page() { return metrics_text(*services_); }
+  std::string page() { return metrics_text(*services_, Caller()); }
   // Families of series whose name begins with "ragfs_cache_".
   std::set<std::string> exported() {
     std::set<std::string> names;

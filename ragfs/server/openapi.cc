@@ -15,10 +15,11 @@ std::string lower_case(std::string text) {
 std::string_view rights_of(Access access) {
   switch (access) {
     case Access::open: return "Needs no token.";
-    case Access::read: return "Any token will do.";
-    case Access::write: return "Not with a read-only token.";
-    case Access::control: return "An operator's token (root=/) that is not read-only.";
-    case Access::inspect: return "An operator's token (root=/).";
+    case Access::token: return "Needs any token.";
+    case Access::read: return "Needs the read scope.";
+    case Access::write: return "Needs the write scope.";
+    case Access::admin: return "Needs the admin scope.";
+    case Access::metrics: return "Needs the metrics scope.";
   }
   return "";
 }
@@ -65,8 +66,8 @@ void add_openapi_routes(Router& router, std::string_view version, bool with_toke
     response.body = *text;
     return response;
   };
-  router.add({"GET", "/openapi.json", Access::read, Place::connection, handler});
-  router.add({"GET", "/api/v1/openapi.json", Access::read, Place::connection, handler});
+  router.add({"GET", "/openapi.json", Access::token, Place::connection, handler});
+  router.add({"GET", "/api/v1/openapi.json", Access::token, Place::connection, handler});
   *text = Bytes::from_string(dump(openapi_document(router, version, with_tokens)) + "\n");
 }
 

@@ -116,6 +116,7 @@ Operations file_operations() {
   const auto remove = [](const char* path, const char* id) {
     return on_path("DELETE", path, id, "Removes a file or a directory.")
         .takes("recursive")
+        .takes("force", kBoolean)
         .answers(schema("Message"))
         .errors(kMutation);
   };

@@ -43,7 +43,9 @@ HttpResponse error_reply(unsigned status, std::string_view kind, std::string_vie
 }
 
 HttpResponse error_reply(const Error& error) {
-  return error_reply(status_of(error.code), kind_name(error.code), error.text());
+  HttpResponse response = error_reply(status_of(error.code), kind_name(error.code), error.text());
+  response.error = error;
+  return response;
 }
 
 unsigned status_of(ErrorCode code) {

@@ -18,12 +18,14 @@
 
 namespace ragfs::server {
 
+// What a caller needs to use a route.
 enum class Access : uint8_t {
-  open,     // no token needed
-  read,     // any token
-  write,    // not with a read-only token
-  control,  // an operator's token that is not read-only
-  inspect,  // an operator's token
+  open,   // nothing
+  token,  // any valid token
+  read,   // the scope of the same name, as are the following
+  write,
+  admin,
+  metrics,
 };
 
 // Where a handler runs: on a worker, or at once on the connection's thread because it never waits.
@@ -44,7 +46,7 @@ using QuickHandler = std::function<std::optional<HttpResponse>(Call&)>;
 struct Route {
   std::string method;
   std::string path;  // "/api/v1/handles/{id}/read"
-  Access access = Access::read;
+  Access access = Access::admin;
   Place place = Place::worker;
   Handler handler;
   QuickHandler quick;  // asked before `handler`; none where every answer may have to wait

@@ -94,6 +94,7 @@ Result<std::unique_ptr<Connection>> MariadbConnection::open(const ServerAddress&
 std::unexpected<Error> MariadbConnection::failed(unsigned int code, const char* message) {
   const ErrorCode kind = mariadb_error_code(code);
   if (kind == ErrorCode::network) usable_ = false;
+  if (kind == ErrorCode::invalid_argument) return fail(kind, message);  // any HTTP client may see this kind
   return fail(kind, fmt::format("{}: {}", name_, message));
 }
 

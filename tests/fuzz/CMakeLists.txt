@@ -4,7 +4,8 @@ foreach(source ${fuzzers})
   get_filename_component(name ${source} NAME_WE)
   add_executable(${name} ${source})
   target_link_libraries(${name} PRIVATE ragfs_config ragfs_engine ragfs_providers_redis ragfs_cache_lives
-                        ragfs_store_disk ragfs_cache ragfs_encryption ragfs_fs ragfs_base)
+                        ragfs_store_disk ragfs_cache ragfs_encryption ragfs_fs ragfs_base
+                        $<TARGET_NAME_IF_EXISTS:ragfs_server>)
   target_link_options(${name} PRIVATE -fsanitize=fuzzer)
   set_target_properties(${name} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/fuzz)
 endforeach()

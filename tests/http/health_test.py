@@ -12,9 +12,14 @@ import pytest
 from served import HOST, Server, slow_search
 from support import wait_until
 
+# Only a token with the admin or metrics scope sees the details of a problem.
+OPERATOR = {"Authorization": "Bearer operator-token-0123456789"}
+WITH_TOKEN = {"server": "tokens_env: TOKENS",
+              "environment": {"TOKENS": "operator-token-0123456789 scopes=read,write,admin,metrics"}}
+
 
 def health(server):
-    return server.json("GET", "/health")[1]
+    return server.json("GET", "/health", headers=OPERATOR)[1]
 
 
 def degraded_by(server, *words):
@@ -29,16 +34,17 @@ def is_healthy(server):
     return found["status"] == "healthy" and found["degraded"] is False and found["problems"] == []
 
 
-def test_a_directory_that_is_gone(server):
-    assert wait_until(lambda: health(server)["checked_ms_ago"] >= 0 and is_healthy(server)), "healthy at first"
-    assert health(server)["mounts"] == {"total": 2, "pending": 0, "mounted": 2, "failed": 0}
-    server.data.rmdir()
-    assert wait_until(lambda: degraded_by(server, "mount /local", "was removed")), f"it is named: {health(server)}"
-    assert health(server)["mounts"] == {"total": 2, "pending": 0, "mounted": 1, "failed": 1}
-    assert server.ask("GET", "/health")[0] == 200, "degraded is not down: the other mount works"
-    assert server.ask("PUT", "/api/v1/files?path=/memfs/a", b"x")[0] == 200
-    assert server.json("POST", "/api/v1/unmount", {"path": "/local"})[0] == 200
-    assert wait_until(lambda: is_healthy(server)), f"and healthy again without it: {health(server)}"
+def test_a_directory_that_is_gone():
+    with Server(**WITH_TOKEN) as server:
+        assert wait_until(lambda: health(server)["checked_ms_ago"] >= 0 and is_healthy(server)), "healthy at first"
+        assert health(server)["mounts"] == {"total": 2, "pending": 0, "mounted": 2, "failed": 0}
+        server.data.rmdir()
+        assert wait_until(lambda: degraded_by(server, "mount /local", "was removed")), f"it is named: {health(server)}"
+        assert health(server)["mounts"] == {"total": 2, "pending": 0, "mounted": 1, "failed": 1}
+        assert server.ask("GET", "/health")[0] == 200, "degraded is not down: the other mount works"
+        assert server.ask("PUT", "/api/v1/files?path=/memfs/a", b"x", OPERATOR)[0] == 200
+        assert server.json("POST", "/api/v1/unmount", {"path": "/local"}, OPERATOR)[0] == 200
+        assert wait_until(lambda: is_healthy(server)), f"and healthy again without it: {health(server)}"
 
 
 def test_a_provider_that_is_gone(redis):
@@ -71,20 +77,20 @@ def test_a_cache_disk_that_failed(tmp_path):
         (disk / "cache").mkdir()
         sizes = "capacity_bytes: 16MiB, bucket_bytes: 1MiB, min_free_bytes: 0"
         settings = f"directories: ['{disk}/cache'], {sizes}, admission: on_put, flush_ms: 1"
-        with Server(cache=f"{{provider: embedded, embedded: {{disk: {{{settings}}}}}}}") as server:
+        with Server(cache=f"{{provider: embedded, embedded: {{disk: {{{settings}}}}}}}", **WITH_TOKEN) as server:
             assert server.url, f"it starts: {server.refusal}"
             assert wait_until(lambda: is_healthy(server)), f"healthy at first: {health(server)}"
             subprocess.run(["xfs_io", "-x", "-c", "shutdown -f", disk], check=True)
 
             def write_and_read():
-                server.ask("PUT", "/api/v1/files?path=/local/a", b"x")
-                return server.ask("GET", "/api/v1/files?path=/local/a")[2]
+                server.ask("PUT", "/api/v1/files?path=/local/a", b"x", OPERATOR)
+                return server.ask("GET", "/api/v1/files?path=/local/a", headers=OPERATOR)[2]
 
             words = [str(disk), "disk_fence_info", "EIO"]
             assert wait_until(lambda: write_and_read() and degraded_by(server, *words)), (
                 f"it is named, and why: {health(server)}"
             )
-            figures = server.json("GET", "/api/v1/cache/stats")[1]["provider_metrics"]
+            figures = server.json("GET", "/api/v1/cache/stats", headers=OPERATOR)[1]["provider_metrics"]
             assert any("EIO" in name for name in figures), f"in the statistics too: {sorted(figures)}"
             assert write_and_read() == b"x", "files are served without it"
     finally:

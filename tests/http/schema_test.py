@@ -93,7 +93,7 @@ def test_with_paths_that_exist(server):
 
 def test_tokens_are_asked_for():
     """The document says who needs a token, and the server asks for it where it says so."""
-    with Server("tokens_env: TOKENS", environment={"TOKENS": TOKEN}) as server:
+    with Server("tokens_env: TOKENS", environment={"TOKENS": f"{TOKEN} scopes=read,write,admin,metrics"}) as server:
         bearer = {"Authorization": f"Bearer {TOKEN}"}
         assert server.ask("GET", "/openapi.json")[0] == 401, "nor which paths there are"
         document = document_of(server, bearer)

@@ -9,7 +9,7 @@ from served import HOST, Server, read_all
 from support import wait_until
 
 TOKENS = """# who may what
-admin-token-0123456789
+admin-token-0123456789 scopes=read,write,admin,metrics
 writer-token-012345678 account=acme root=/local/acme
 reader-token-012345678 read-only
 """

@@ -9,8 +9,11 @@ import socket
 import subprocess
 import tempfile
 import threading
+import urllib.error
 import urllib.request
 from pathlib import Path
+
+import pytest
 
 from support import BUILD, ROOT
 
@@ -97,6 +100,8 @@ def test_serves_a_directory_until_ctrl_c(tmp_path):
         assert "% hits" in run.printed and "What to try next" in run.printed, "after the tour and the hints"
         assert json.loads(get(url + "/health"))["status"] == "healthy"
         assert get(url + "/api/v1/files?path=/d/a.md") == b"hello\n", "its files are served"
+        with pytest.raises(urllib.error.HTTPError, match="403"):
+            get(urllib.request.Request(url + "/api/v1/files?path=/d/a.md", b"changed", method="PUT"))
         assert run.process.poll() is None, "it stays up"
         assert run.interrupt() == 0, f"Ctrl-C ends it well: {run.printed}"
         assert run.processes_left() == [], "no process is left"
@@ -104,6 +109,12 @@ def test_serves_a_directory_until_ctrl_c(tmp_path):
         with socket.socket() as at:
             assert at.connect_ex(("127.0.0.1", port)) != 0, "nobody listens any more"
     assert tree_of(tmp_path) == before, "nothing in the directory was changed"
+
+
+def test_writable_allows_changes(tmp_path):
+    with Run("--writable", "--address", "127.0.0.1:0", tmp_path) as run:
+        get(urllib.request.Request(run.url() + "/api/v1/files?path=/a.md", b"written", method="PUT"))
+        assert (tmp_path / "a.md").read_bytes() == b"written"
 
 
 def test_sigterm_ends_it_too(tmp_path):

@@ -5,6 +5,7 @@
 #include <string>
 
 #include "ragfs/base/error.h"
+#include "ragfs/base/path.h"
 
 namespace ragfs {
 
@@ -19,6 +20,8 @@ struct LocalConfig {
   int64_t stale_temp_age_ms = 3'600'000;
   // Times that a file is read when it changes during the read, before the read fails with `io`.
   int snapshot_attempts = 8;
+  // Where the root appears in the whole tree; needed to locate Context::root.
+  Path mount_path;
 
   // Errors: config, naming the field, its value and what is allowed.
   Result<void> validate() const;

@@ -39,7 +39,7 @@ Result<void> LocalConfig::validate() const {
 Result<std::unique_ptr<LocalFileSystem>> LocalFileSystem::open(const LocalConfig& config, PosixFiles& files,
                                                                const Clock& clock) {
   if (auto valid = config.validate(); !valid) return std::unexpected(std::move(valid.error()));
-  auto paths = LocalPaths::open(files, config.root_dir);
+  auto paths = LocalPaths::open(files, config.root_dir, config.mount_path);
   if (!paths) return std::unexpected(std::move(paths.error()));
   auto identity = local_identity(files, paths->root_fd(), config.root_dir);
   if (!identity) return std::unexpected(std::move(identity.error()));

@@ -27,7 +27,7 @@ RelativePath::RelativePath(PathView path) noexcept {
   text_[text.size()] = '\0';
 }
 
-Result<LocalPaths> LocalPaths::open(PosixFiles& files, const std::string& root_dir) {
+Result<LocalPaths> LocalPaths::open(PosixFiles& files, const std::string& root_dir, Path mount_path) {
   const int fd =
       retry_interrupted([&] { return files.openat(AT_FDCWD, root_dir.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC, 0); });
   if (fd == -ENOENT) return fail(ErrorCode::plugin, fmt::format("base path does not exist: {}", root_dir), ENOENT);
@@ -35,7 +35,7 @@ Result<LocalPaths> LocalPaths::open(PosixFiles& files, const std::string& root_d
     return fail(ErrorCode::plugin, fmt::format("base path is not a directory: {}", root_dir), ENOTDIR);
   }
   if (fd < 0) return std::unexpected(error_from_errno(-fd, root_dir));
-  LocalPaths paths(files, OwnedFd(files, fd), root_dir);
+  LocalPaths paths(files, OwnedFd(files, fd), root_dir, std::move(mount_path));
   const OwnedFd probe(files, files.openat2(fd, ".", O_PATH | O_CLOEXEC, 0, RESOLVE_NO_SYMLINKS));
   if (probe.get() == -EACCES) return std::unexpected(error_from_errno(EACCES, root_dir));
   if (!probe) {
@@ -81,10 +81,31 @@ int LocalPaths::place_of(int fd, std::string& relative) const {
   return 0;
 }
 
-int LocalPaths::open_following(const char* relative, int flags) const {
+PathView LocalPaths::boundary(const Context& ctx) const {
+  const PathView root = ctx.root;
+  return root.is_within(mount_path_) ? root.relative_to(mount_path_) : PathView();
+}
+
+int LocalPaths::open_following(const Context& ctx, PathView path, int flags) const {
+  if (!ctx.is_confined()) {
+    const int fd = open_beneath(root_.get(), path, flags);
+    return fd == -EXDEV ? open_absolute_link(RelativePath(path).c_str(), flags) : fd;
+  }
+  // No fallback for absolute links: its errors would reveal which paths exist outside the boundary.
+  const PathView top = boundary(ctx);
+  if (!path.is_within(top)) return -EXDEV;
+  const RelativePath relative(top);
+  const OwnedFd dir(*files_, retry_interrupted([&] {
+    return files_->openat2(root_.get(), relative.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC, 0, RESOLVE_NO_SYMLINKS);
+  }));
+  if (!dir) return dir.get() == -ELOOP ? -EXDEV : dir.get();
+  return open_beneath(dir.get(), path.relative_to(top), flags);
+}
+
+int LocalPaths::open_beneath(int dir_fd, PathView path, int flags) const {
+  const RelativePath relative(path);
   for (int attempt = 0; attempt < kMaxResolveAttempts; ++attempt) {
-    const int fd = files_->openat2(root_.get(), relative, flags, 0, RESOLVE_BENEATH | RESOLVE_NO_MAGICLINKS);
-    if (fd == -EXDEV) return open_absolute_link(relative, flags);
+    const int fd = files_->openat2(dir_fd, relative.c_str(), flags, 0, RESOLVE_BENEATH | RESOLVE_NO_MAGICLINKS);
     if (fd != -EAGAIN && fd != -EINTR) return fd;
   }
   return -ELOOP;
@@ -118,7 +139,7 @@ Error LocalPaths::lookup_error(int negated_errno, PathView path) const {
       return {ErrorCode::not_found, text, -negated_errno};
     }
     case EXDEV:
-      return {ErrorCode::permission_denied, fmt::format("{}: a symlink leaves the root directory", text), EXDEV};
+      return {ErrorCode::permission_denied, fmt::format("{}: a symlink leaves the root directory", text), EXDEV, true};
     case ENXIO:
     case ENODEV: return {ErrorCode::invalid_operation, fmt::format("{}: not a regular file", text), -negated_errno};
     case EISDIR: return {ErrorCode::is_a_directory, text, EISDIR};
@@ -136,7 +157,7 @@ Result<OpenedPath> LocalPaths::open(const Context& ctx, PathView path, int flags
   if (fd == -ELOOP) {
     via_symlink = true;
     ctx.via_symlink = true;
-    fd = open_following(relative.c_str(), open_flags);
+    fd = open_following(ctx, path, open_flags);
   }
   if (fd >= 0) return OpenedPath{.fd = OwnedFd(*files_, fd), .via_symlink = via_symlink};
   if (fd == -ENOTDIR && (flags & O_DIRECTORY) != 0) {
@@ -167,7 +188,7 @@ Result<NamedEntry> LocalPaths::open_parent(const Context& ctx, PathView path) co
   if (fd == -ELOOP) {
     entry.via_symlink = true;
     ctx.via_symlink = true;
-    fd = open_following(relative.c_str(), kFlags);
+    fd = open_following(ctx, parent, kFlags);
   }
   if (fd == -ENOTDIR) return fail(ErrorCode::not_a_directory, std::string(parent.text()), ENOTDIR);
   if (fd < 0) {
@@ -186,7 +207,10 @@ Result<Path> LocalPaths::real_path(const Context& ctx, PathView path) const {
   std::string inside;
   const int result = place_of(opened->fd.get(), inside);
   if (result < 0) return std::unexpected(lookup_error(result, path));
-  return Path::parse(inside);
+  auto real = Path::parse(inside);
+  // The target may have been moved or removed since it was opened.
+  if (real && !real->view().is_within(boundary(ctx))) return std::unexpected(lookup_error(-EXDEV, path));
+  return real;
 }
 
 Result<Target> LocalPaths::find_target(const Context& ctx, PathView path) const {

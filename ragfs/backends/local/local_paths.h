@@ -5,6 +5,8 @@
 // RESOLVE_BENEATH; and where an absolute link was met, the place it leads to is checked to lie below the root and
 // opened from there without links. A link that leaves the root is permission_denied, a dangling one not_found, a loop
 // invalid_path. Nothing is cached, so renames by others are seen.
+// For a confined caller (Context::root), RESOLVE_BENEATH starts at the caller's root instead, so the kernel enforces
+// the boundary in the same call that opens the file. Absolute links, and links in the root's own path, are refused.
 // Not for: opening by host path. Needs Linux 5.6 (openat2).
 //
 // Thread-safety: all methods may be called from any thread.
@@ -51,7 +53,7 @@ struct Target {
 class LocalPaths {
  public:
   // Errors: plugin (missing or not a directory, in the words of the RAGFS interface), not_supported (old kernel).
-  static Result<LocalPaths> open(PosixFiles& files, const std::string& root_dir);
+  static Result<LocalPaths> open(PosixFiles& files, const std::string& root_dir, Path mount_path);
 
   int root_fd() const { return root_.get(); }
   // The root's name on the host, as it was when opened; then that of any path.
@@ -79,9 +81,13 @@ class LocalPaths {
   Error lookup_error(int negated_errno, PathView path) const;
 
  private:
-  LocalPaths(PosixFiles& files, OwnedFd root, std::string root_dir)
-      : files_(&files), root_(std::move(root)), root_dir_(std::move(root_dir)) {}
-  int open_following(const char* relative, int flags) const;
+  LocalPaths(PosixFiles& files, OwnedFd root, std::string root_dir, Path mount_path)
+      : files_(&files), root_(std::move(root)), root_dir_(std::move(root_dir)), mount_path_(std::move(mount_path)) {}
+  // The directory of this file system that the caller's links must stay in.
+  PathView boundary(const Context& ctx) const;
+  // These return a descriptor or a negated errno; -EXDEV when a link leaves the boundary.
+  int open_following(const Context& ctx, PathView path, int flags) const;
+  int open_beneath(int dir_fd, PathView path, int flags) const;
   int open_absolute_link(const char* relative, int flags) const;
   // Host name of an open descriptor. 0, or a negated errno; -EXDEV where it cannot be had (/proc is not mounted).
   int name_of(int fd, std::string& name) const;
@@ -91,6 +97,7 @@ class LocalPaths {
   PosixFiles* files_;
   OwnedFd root_;
   std::string root_dir_;
+  Path mount_path_;
 };
 
 // Modes of new entries, before the umask is applied.

@@ -149,7 +149,7 @@ Result<void> QueueFileSystem::remove_all(const Context& /*ctx*/, PathView path) 
   return {};
 }
 
-Result<Bytes> QueueFileSystem::read(const Context& /*ctx*/, PathView path, uint64_t /*offset*/, uint64_t /*size*/) {
+Result<Bytes> QueueFileSystem::read(const Context& ctx, PathView path, uint64_t /*offset*/, uint64_t /*size*/) {
   const Target target = target_of(path);
   if (target.control == nullptr) return no_control(target);
   if (target.queue.empty()) return bare_name();
@@ -157,6 +157,12 @@ Result<Bytes> QueueFileSystem::read(const Context& /*ctx*/, PathView path, uint6
   if (target.control->mode == kWriteOnly) {
     return fail(ErrorCode::invalid_operation,
                 fmt::format("Cannot read from '{}'. Use dequeue, peek, size, status, or messages", name));
+  }
+  if (name == "dequeue" && !ctx.allow_destructive_reads) {
+    return fail_client_safe(ErrorCode::permission_denied,
+                            fmt::format("{} removes a message: it needs the write scope and a plain read, not HEAD, a "
+                                        "stream or a digest; peek does not",
+                                        path.text()));
   }
   if (name == "dequeue") return one_message(store_->take(target.queue));
   if (name == "peek") return one_message(store_->peek(target.queue));

@@ -3,8 +3,10 @@
 #include <fmt/format.h>
 
 #include <cstdlib>
-#include <fstream>
 #include <map>
+#include <sstream>
+
+#include "ragfs/base/secret_file.h"
 
 namespace ragfs::s3 {
 namespace {
@@ -19,14 +21,14 @@ std::string_view trimmed(std::string_view text) {
 
 // Adds the keys of one section of an INI file to `values`; true when the section is there.
 bool read_section(const std::string& file, std::string_view section, Values& values) {
-  std::ifstream in(file);
+  std::istringstream in(read_secret_file(file).value_or(""));  // both files are optional
   bool inside = false;
   bool found = false;
   for (std::string line; std::getline(in, line);) {
     const std::string_view text = trimmed(line);
     if (text.empty() || text[0] == '#' || text[0] == ';') continue;
     if (text[0] == '[') {
-      inside = trimmed(text.substr(1, text.find(']') - 1)) == section;
+      inside = text.contains(']') && trimmed(text.substr(1, text.find(']') - 1)) == section;
       found = found || inside;
       continue;
     }
@@ -68,14 +70,22 @@ Result<AwsProfile> read_aws_profile(const std::string& profile, const Environmen
   const std::string config_file = file("AWS_CONFIG_FILE", "config");
   Values values;
   bool found = read_section(config_file, name == "default" ? name : "profile " + name, values);
-  found = read_section(credentials_file, name, values) || found;
+  Values preferred;
+  found = read_section(credentials_file, name, preferred) || found;
+  // The key, the secret and the session token must come from one file.
+  if (preferred.contains("aws_access_key_id")) {
+    values.erase("aws_secret_access_key");
+    values.erase("aws_session_token");
+  }
+  for (auto& [key, value] : preferred) values[key] = std::move(value);
   if (!found && !named.empty() && out.credentials.access_key_id.empty()) {
     return fail(ErrorCode::config,
                 fmt::format("AWS profile \"{}\" is neither in {} nor in {}", name, credentials_file, config_file));
   }
   if (out.region.empty()) out.region = values["region"];
   if (out.endpoint.empty()) out.endpoint = values["endpoint_url"];
-  if (out.credentials.access_key_id.empty() || out.credentials.secret_access_key.empty()) {
+  // A key in the environment without its secret stays incomplete: the profile would be another identity.
+  if (out.credentials.access_key_id.empty()) {
     out.credentials = {values["aws_access_key_id"], values["aws_secret_access_key"], values["aws_session_token"]};
     out.source = fmt::format("profile {} of {}", name, credentials_file);
   }

@@ -71,5 +71,17 @@ TEST_F(AwsProfiles, ProfileFilesAreRead) {
   EXPECT_NE(missing.error().message.find("nobody"), std::string::npos);
 }
 
+using SafetyAwsProfiles = AwsProfiles;
+
+TEST_F(SafetyAwsProfiles, IdentitiesAreNotMixed) {
+  std::ofstream(home + "/.aws/credentials") << "\xEF\xBB\xBF[default]\r\naws_access_key_id = new\r\n"
+                                               "aws_secret_access_key = one\r\n[default\naws_access_key_id = stray\n";
+  std::ofstream(home + "/.aws/config") << "[default]\naws_access_key_id = old\naws_secret_access_key = two\n"
+                                          "aws_session_token = old\n";
+  EXPECT_EQ(read("")->credentials, (Credentials{"new", "one", ""}));
+  environment["AWS_ACCESS_KEY_ID"] = "key";
+  EXPECT_EQ(read("")->credentials, (Credentials{"key", "", ""})) << "no fallback to the default profile";
+}
+
 }  // namespace
 }  // namespace ragfs::s3
