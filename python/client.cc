@@ -260,6 +260,8 @@ Answer<std::shared_ptr<FileSystem>> Client::wrap(const std::string& type, const 
   config.path = path.text();
   config.type = type;
   if (type == "localfs") config.local_dir = parameters["local_dir"].get<std::string>();
+  if (type == "sqlfs" && parameters.contains("db_path") && parameters["db_path"].is_string())
+    config.sql.db_path = parameters["db_path"].get<std::string>();
   config.cache = wants_cache();
   const OpenedMount mount{&config, std::move(backend), IdentityPlace()};
   const auto cache = cache_for(mount);
@@ -268,7 +270,8 @@ Answer<std::shared_ptr<FileSystem>> Client::wrap(const std::string& type, const 
   std::vector<std::string> warnings;
   auto wrapped = (*cache)->wrap(mount, path, cached, warnings);
   if (!wrapped) return std::unexpected(raised(wrapped.error(), type, Call::other));
-  if (config.cache && !cached) warn_all(warnings);
+  // With `shared`, other writers are expected.
+  if (config.cache && (!cached || !(options_.config.cache.shared || options_.locks_shared))) warn_all(warnings);
   // It may have been mounted before, and its files changed since by another name.
   if (auto done = cached ? (*cache)->invalidate(path) : Result<void>{}; !done) {
     (*cache)->unwrap(wrapped->get());

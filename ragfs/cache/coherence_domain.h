@@ -97,6 +97,7 @@ struct IdentityUse {
   bool shared = false;                // others write it as well: every object is checked on every read
   bool process_local = false;         // no other process can reach it: no lock, no witness
   std::vector<uint64_t> enclosing;    // hashes of the identities that show its files too, below a path
+  std::map<uint64_t, std::string> directories;  // local directories of this identity and the enclosing ones, by hash
 };
 
 // What a backend identity needs inside the domain. Mounts of one identity share it.

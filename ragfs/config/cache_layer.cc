@@ -3,7 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-
+#include <filesystem>
 #include <initializer_list>
 
 #include "ragfs/backends/local/local_identity.h"
@@ -56,30 +56,37 @@ CacheLayer::~CacheLayer() {
 
 namespace {
 
-// Hashes of the identities that show its files too, below a path.
-std::vector<uint64_t> identities_enclosing(std::string_view type, const std::string& identity,
-                                           const std::string& local_dir) {
-  std::vector<std::string> all;
-  if (type == "localfs") all = identities_around(local_dir);
-  if constexpr (feature::kS3.built) {
-    if (type == "s3fs") all = s3::identities_around(identity);
+// Adds the identities that enclose the mount's, and the local directories to lock.
+void add_location(const OpenedMount& mount, BackendUse& use) {
+  const MountConfig& config = *mount.config;
+  std::error_code error;
+  if (config.type == "localfs") {
+    const std::string& given = mount.place.identity.empty() ? config.local_dir : mount.place.local_dir;
+    const std::string resolved = std::filesystem::canonical(given, error);
+    const std::string& directory = use.directories[hash64(use.identity)] = error ? given : resolved;
+    for (const EnclosingDirectory& outer : enclosing_directories(directory)) {
+      use.enclosing.push_back(hash64(outer.identity));
+      if (!outer.path.empty()) use.directories[use.enclosing.back()] = outer.path;
+    }
   }
-  std::vector<uint64_t> enclosing;
-  for (const std::string& around : all) enclosing.push_back(hash64(around));
-  return enclosing;
+  // Never the database file itself: closing any descriptor of it would drop SQLite's POSIX locks.
+  if (config.type == "sqlfs" && use.identity.starts_with("sqlite:") && !use.process_local) {
+    use.directories[hash64(use.identity)] = std::filesystem::canonical(config.sql.db_path, error).parent_path();
+  }
+  if constexpr (feature::kS3.built) {
+    if (config.type != "s3fs") return;
+    for (const std::string& outer : s3::identities_around(use.identity)) use.enclosing.push_back(hash64(outer));
+  }
 }
 
 BackendUse use_of(const OpenedMount& mount) {
   const FileSystemTraits& traits = mount.backend->traits();
-  const bool own = mount.place.identity.empty();
-  std::string identity = own ? traits.identity : mount.place.identity;
-  std::vector<uint64_t> enclosing =
-      identities_enclosing(mount.config->type, identity, own ? mount.config->local_dir : mount.place.local_dir);
-  return {.identity = std::move(identity),
-          .enclosing = std::move(enclosing),
-          .process_local = traits.process_local,
-          .cached = mount.config->cache && !traits.control && !traits.identity.empty(),
-          .changes_outside = mount.config->revalidate_ms > 0};
+  BackendUse use{.identity = mount.place.identity.empty() ? traits.identity : mount.place.identity,
+                 .process_local = traits.process_local,
+                 .cached = mount.config->cache && !traits.control && !traits.identity.empty(),
+                 .changes_outside = mount.config->revalidate_ms > 0};
+  add_location(mount, use);
+  return use;
 }
 
 }  // namespace
@@ -118,7 +125,8 @@ Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, c
   config.use = {.verify_earlier_lives = mount.config->warm == "verify",
                 .shared = leave->shared,
                 .process_local = use.process_local,
-                .enclosing = use.enclosing};
+                .enclosing = use.enclosing,
+                .directories = use.directories};
   config.revalidate_ms = mount.config->revalidate_ms;
   config.cached_walks = mount.config->cached_walks;
   config.cached_grep = mount.config->cached_grep.value_or(mount.backend->traits().lists_below);
@@ -131,6 +139,11 @@ Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, c
   cached = leave->enabled && (known_shared || !leave->shared);
   if (wants_cache && !leave->refusal.empty()) {
     warnings.push_back(fmt::format("{}: not cached, and not to be written: {}", path.text(), leave->refusal));
+  } else if (leave->shared && !leave->lock_problem.empty()) {
+    warnings.push_back(
+        fmt::format("{}: {}; every cache hit is revalidated against the backend. For faster hits, make the directory "
+                    "lockable, or set revalidate_ms to the staleness that you accept.",
+                    path.text(), leave->lock_problem));
   } else if (leave->shared) {
     warnings.push_back(fmt::format("{}: other processes write it too: {}", path.text(),
                                    cached ? "every file is compared with the backend at each read" : "not cached"));

@@ -213,15 +213,10 @@ Result<std::string> ProcessCache::state_directory(const Config& config, const st
   if (usable) return directory.path();
   const std::string place = config.place("storage.agfs.cache.state_dir");
   if (!given.empty()) return fail(ErrorCode::config, fmt::format("{}: {}", place, usable.error().message));
-  // Without it nothing gets wrong: every start is cold. That other processes are not kept away is worth a word where
-  // the operator has not said that there are some.
-  const bool alone = std::ranges::any_of(
-      backends, [](const BackendUse& use) { return !use.process_local && use.cached && !use.changes_outside; });
-  if (outlives || alone) {
-    warnings.push_back(
-        fmt::format("{}: {}; nothing is remembered for the next start, and other processes that write "
-                    "the same files are not noticed",
-                    place, usable.error().message));
+  // The locks do not need it.
+  if (outlives) {
+    warnings.push_back(fmt::format("{}: {}; the next start will be cold. Set state_dir to a writable directory.", place,
+                                   usable.error().message));
   }
   return std::string();
 }
@@ -245,8 +240,7 @@ Result<void> ProcessCache::open(const Config& config, const std::vector<BackendU
   LifeConfig life;
   life.name_space = name_space_;
   life.state_dir = *std::move(directory);
-  // No namespace has this name.
-  if (config.cache.state_dir.empty() && !state_dir_.empty()) life.lock_dir = StateDir::default_path(".locks");
+  life.lock_dir = "/";
   life.off = !with_cache_ || off_;
   life.outlives = provider_->capabilities().outlives_process;
   life.shared = config.cache.shared;
@@ -300,7 +294,8 @@ Result<ProcessCache::Leave> ProcessCache::use(const BackendUse& backend) {
   if (backend.process_local || backend.identity.empty()) return leave;
   // Where others are known to write, the lock only keeps those away who want to be alone.
   const LockKind wish = backend.changes_outside ? LockKind::shared : LockKind::exclusive;
-  const Result<LockKind> kind = life_->hold({hash64(backend.identity), backend.enclosing}, wish);
+  const Result<LockKind> kind =
+      life_->hold({hash64(backend.identity), backend.enclosing, backend.directories}, wish, &leave.lock_problem);
   if (!kind && kind.error().code != ErrorCode::read_only) return std::unexpected(kind.error());
   leave.enabled = kind.has_value();
   if (!kind) leave.refusal = kind.error().message;

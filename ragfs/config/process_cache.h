@@ -8,6 +8,7 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <string>
 #include <vector>
@@ -25,11 +26,12 @@ namespace ragfs {
 
 // A backend that a client is about to show, as far as other processes are concerned.
 struct BackendUse {
-  std::string identity;             // "" = it has none
-  std::vector<uint64_t> enclosing;  // hashes of the identities around it
-  bool process_local = false;       // no other process can reach it
-  bool cached = false;              // the cache goes in front of it
-  bool changes_outside = false;     // `revalidate_ms`: others write it, and the operator knows
+  std::string identity;                         // "" = it has none
+  std::vector<uint64_t> enclosing;              // hashes of the identities around it
+  std::map<uint64_t, std::string> directories;  // LockedTree::directories
+  bool process_local = false;                   // no other process can reach it
+  bool cached = false;                          // the cache goes in front of it
+  bool changes_outside = false;                 // `revalidate_ms`: others write it, and the operator knows
 };
 
 class ProcessCache {
@@ -51,8 +53,9 @@ class ProcessCache {
     bool enabled = false;
     bool shared = false;  // others write it, so every object has to be checked at every read
     std::string refusal;
+    std::string lock_problem;  // GrantedLock::problem
   };
-  // Errors: those of the state directory.
+  // Errors: transient errors of IdentityLocks::acquire().
   Result<Leave> use(const BackendUse& backend);
 
   // One client less. The last one: ends fills, mutations and erases that wait, leaves the marker, closes the provider,

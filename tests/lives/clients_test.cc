@@ -363,11 +363,7 @@ TEST_F(Clients, TheStateDirectoryIsForItsOwnerAloneAndLocksLeaveNothing) {
   struct stat status = {};
   ASSERT_EQ(::stat(directory.c_str(), &status), 0);
   EXPECT_EQ(status.st_mode & 07777U, 0700U);
-  ASSERT_EQ(entries_of(directory), 1U);
-  for (const auto& entry : std::filesystem::directory_iterator(directory)) {
-    ASSERT_EQ(::stat(entry.path().c_str(), &status), 0);
-    EXPECT_EQ(status.st_mode & 07777U, 0600U) << entry.path();
-  }
+  EXPECT_EQ(entries_of(directory), 0U);
   EXPECT_TRUE(close(*instance));
   EXPECT_EQ(entries_of(directory), 0U);
 }

@@ -189,8 +189,11 @@ TEST_F(RestartsBesideRedis, AnotherWriterInThePointerEndsTheCacheUntilRejoin) {
     self.wait_for_go();
     Config config = trusting();
     config.cache.state_dir = root + "/elsewhere";
+    config.mounts[0].local_dir = root + "/other-host";  // the locks of this host would stop it
+    std::filesystem::create_directory(config.mounts[0].local_dir);
     auto other = open(config);
-    return other && write(*other, "/f", "by the other").empty() && close(*other) ? 0 : 1;
+    put("f", "by the other");
+    return other && close(*other) ? 0 : 1;
   });
   auto instance = open(trusting());
   ASSERT_TRUE(instance);

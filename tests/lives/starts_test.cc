@@ -63,6 +63,7 @@ TEST_F(StartOfALife, WithAProviderOfThisProcessNothingIsWrittenAnywhere) {
 
 TEST_F(StartOfALife, WithoutAStateDirectoryEveryOneIsCold) {
   options.life.state_dir.clear();
+  options.life.lock_dir = root;
   put_in_backend("/d/f", "text");
   for (int i = 0; i < 3; ++i) {
     auto run = begin();

@@ -14,8 +14,14 @@ namespace ragfs {
 // `shown`: what an error names. Errors: those of the system.
 Result<std::string> local_identity(PosixFiles& files, int directory_fd, const std::string& shown);
 
-// Those of the directories that `directory` lies in, nearest first, as far up as they may be looked at: mounted, they
-// show its files too. Below a bind mount these are the ones around the place where it is mounted.
-std::vector<std::string> identities_around(const std::string& directory, PosixFiles& files = PosixFiles::system());
+struct EnclosingDirectory {
+  std::string identity;
+  std::string path;  // empty if it encloses the directory only through another mount
+};
+
+// Returns the directories that contain `directory`: its ancestors, and the ancestors of every other place where this
+// mount namespace shows it (bind mounts). Omits those that the process may not search.
+std::vector<EnclosingDirectory> enclosing_directories(const std::string& directory,
+                                                      PosixFiles& files = PosixFiles::system());
 
 }  // namespace ragfs

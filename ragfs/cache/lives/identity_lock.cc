@@ -1,12 +1,10 @@
 #include "ragfs/cache/lives/identity_lock.h"
 
 #include <fmt/format.h>
+#include <linux/magic.h>
+#include <unistd.h>
 
 #include <algorithm>
-#include <array>
-#include <charconv>
-#include <filesystem>
-#include <system_error>
 
 #include "ragfs/base/pause_point.h"
 #include "ragfs/cache/rules.h"
@@ -14,162 +12,208 @@
 namespace ragfs {
 namespace {
 
-constexpr mode_t kFileMode = 0600;
+// Intention modes mark the identities that enclose a locked one, as in multiple granularity locking.
+enum class LockMode : uint8_t { exclusive, shared, intention_exclusive, intention_shared };
 
-constexpr std::string_view kPrefix = "lock-";
+// An offset has 38 bits of the identity hash, 2 bits of mode and 22 bits of process ID (docs/formats.md).
+constexpr int kPidBits = 22;
+constexpr off_t kPidRange = off_t{1} << kPidBits;
 
-std::string name_of(uint64_t identity_hash) { return fmt::format("{}{:016x}", kPrefix, identity_hash); }
-
-// Content of a lock file: its tree, a line; then who held it alone last, for people.
-std::string text_of(const LockedTree& tree) {
-  std::string text = fmt::format("{:016x}", tree.identity_hash);
-  for (const uint64_t around : tree.enclosing) text += fmt::format(" {:016x}", around);
-  return text + '\n';
+off_t first_offset(uint64_t identity_hash, LockMode mode) {
+  const uint64_t key = identity_hash & ((uint64_t{1} << 38) - 1);
+  return static_cast<off_t>((key << 2 | static_cast<uint64_t>(mode)) << kPidBits);
 }
 
-struct Content {
-  LockedTree tree;
-  std::string holder;
-};
+struct flock byte_range(int type, off_t start, off_t length) {
+  struct flock range = {};
+  range.l_type = static_cast<int16_t>(type);
+  range.l_whence = SEEK_SET;
+  range.l_start = start;
+  range.l_len = length;
+  return range;
+}
 
-std::string read_all(PosixFiles& files, int fd) {
-  constexpr size_t kMostBytes = 1 << 17;  // the deepest path's directories fit
-  std::array<char, 4096> part;
-  std::string text;
-  while (text.size() < kMostBytes) {
-    const ssize_t size = pread_fully(files, fd, part.data(), part.size(), static_cast<off_t>(text.size()));
-    if (size > 0) text.append(part.data(), static_cast<size_t>(size));
-    if (size < static_cast<ssize_t>(part.size())) break;
+LockMode mode_of(LockKind kind, bool enclosing) {
+  if (kind == LockKind::exclusive) return enclosing ? LockMode::intention_exclusive : LockMode::exclusive;
+  return enclosing ? LockMode::intention_shared : LockMode::shared;
+}
+
+std::vector<LockMode> conflicting_modes(LockMode mode) {
+  using enum LockMode;
+  if (mode == exclusive) return {exclusive, shared, intention_exclusive, intention_shared};
+  if (mode == shared) return {exclusive, intention_exclusive};
+  if (mode == intention_exclusive) return {exclusive, shared};
+  return {exclusive};
+}
+
+// Errors: lock_conflict.
+Result<void> check_conflicts(int fd, uint64_t identity_hash, LockMode mode) {
+  for (const LockMode other : conflicting_modes(mode)) {
+    struct flock range = byte_range(F_WRLCK, first_offset(identity_hash, other), kPidRange);
+    // Where this call is unsupported, setting the lock fails too, and that failure is reported.
+    if (::fcntl(fd, F_OFD_GETLK, &range) != 0 || range.l_type == F_UNLCK) continue;
+    // A longer range belongs to another program, and could hide a writer's byte.
+    return fail(ErrorCode::lock_conflict,
+                range.l_len < kPidRange && range.l_len > 0 ? fmt::format("pid {}", range.l_start % kPidRange)
+                                                           : "a program with an fcntl() lock on a whole directory",
+                EAGAIN);
   }
-  return text;
-}
-
-// What is not written yet is empty: whoever writes it looks through the others afterwards.
-Content content_of(std::string_view text) {
-  Content content;
-  const size_t end = text.find('\n');
-  if (end == std::string_view::npos) return content;
-  content.holder = text.substr(end + 1);
-  const char* at = text.data();
-  const char* const stop = at + end;
-  for (bool own = true; at < stop; own = false) {
-    uint64_t hash = 0;
-    const auto [next, error] = std::from_chars(at, stop, hash, 16);
-    if (error != std::errc()) return {};
-    if (own) content.tree.identity_hash = hash;
-    if (!own) content.tree.enclosing.push_back(hash);
-    at = next + 1;
-  }
-  return content;
-}
-
-std::unexpected<Error> held_by(std::string holder) {
-  return fail(ErrorCode::lock_conflict, holder.empty() ? "another process" : std::move(holder), EAGAIN);
-}
-
-int try_lock(PosixFiles& files, int fd, LockKind kind) {
-  struct flock lock = {};
-  lock.l_type = kind == LockKind::exclusive ? F_WRLCK : F_RDLCK;
-  lock.l_whence = SEEK_SET;
-  return retry_interrupted([&] { return files.try_lock(fd, &lock); });
-}
-
-// False when the file was removed, by its last holder, between the opening and the locking.
-bool is_named(PosixFiles& files, int directory, const std::string& name, int fd) {
-  struct stat opened = {};
-  struct stat named = {};
-  if (retry_interrupted([&] { return files.fstat(fd, &opened); }) < 0) return false;
-  const int found =
-      retry_interrupted([&] { return files.fstatat(directory, name.c_str(), &named, AT_SYMLINK_NOFOLLOW); });
-  return found == 0 && opened.st_ino == named.st_ino && opened.st_dev == named.st_dev;
-}
-
-// Never empty in between: others may read it at any time.
-void write_content(PosixFiles& files, int fd, const LockedTree& tree, LockKind kind, std::string_view holder) {
-  const std::string line = text_of(tree);
-  if (kind == LockKind::shared && read_all(files, fd).starts_with(line)) return;
-  const std::string text = line + std::string(kind == LockKind::exclusive ? holder : "");
-  (void)pwrite_fully(files, fd, text, 0);
-  (void)files.ftruncate(fd, static_cast<off_t>(text.size()));
-}
-
-bool is_conflict(int negated_errno) { return negated_errno == -EAGAIN || negated_errno == -EACCES; }
-
-Result<IdentityLock> lock_file(const StateDir& directory, const OwnedFd& at, const LockedTree& tree, LockKind kind,
-                               std::string_view holder) {
-  constexpr int kMostRemovals = 100;  // each time, another process gave the lock back in between
-  PosixFiles& files = directory.files();
-  const std::string name = name_of(tree.identity_hash);
-  const std::string shown = directory.path() + "/" + name;
-  for (int attempt = 0; attempt < kMostRemovals; ++attempt) {
-    OwnedFd fd(files, retry_interrupted([&] {
-                 return files.openat(at.get(), name.c_str(), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, kFileMode);
-               }));
-    if (!fd) return std::unexpected(error_from_errno(-fd.get(), shown));
-    RAGFS_PAUSE_POINT("identity_lock.opened");
-    const int locked = try_lock(files, fd.get(), kind);
-    if (is_conflict(locked)) return held_by(content_of(read_all(files, fd.get())).holder);
-    if (locked < 0) return std::unexpected(error_from_errno(-locked, shown));
-    if (!is_named(files, at.get(), name, fd.get())) continue;
-    write_content(files, fd.get(), tree, kind, holder);
-    return IdentityLock(std::move(fd), kind, tree.identity_hash);
-  }
-  return fail(ErrorCode::would_block, fmt::format("{}: it is taken and given back all the time", shown));
-}
-
-// Somebody holds a directory in or around `tree` in a way that does not go with `kind`.
-Result<void> look_around(const StateDir& directory, const OwnedFd& at, const LockedTree& tree, LockKind kind,
-                         const std::set<uint64_t>& own) {
-  PosixFiles& files = directory.files();
-  std::error_code error;
-  for (auto entry = std::filesystem::directory_iterator(directory.path(), error);
-       !error && entry != std::filesystem::directory_iterator(); entry.increment(error)) {
-    const std::string name = entry->path().filename();
-    if (!name.starts_with(kPrefix) || name == name_of(tree.identity_hash)) continue;
-    const OwnedFd fd(files, files.openat(at.get(), name.c_str(), O_RDWR | O_NOFOLLOW | O_CLOEXEC, 0));
-    if (fd.get() == -ENOENT) continue;  // its last holder has removed it
-    if (!fd) return std::unexpected(error_from_errno(-fd.get(), directory.path() + "/" + name));
-    const Content other = content_of(read_all(files, fd.get()));
-    if (!tree.overlaps(other.tree) || own.contains(other.tree.identity_hash)) continue;
-    // Got, it ends with the descriptor. It is in nobody's way but of those who would be in ours.
-    if (is_conflict(try_lock(files, fd.get(), kind))) return held_by(other.holder);
-  }
-  if (error) return std::unexpected(error_from_errno(error.value(), directory.path()));
   return {};
+}
+
+// After these errors the same call may succeed, so other processes may well hold locks.
+bool is_transient(const Error& error) {
+  return error.code == ErrorCode::would_block || error.sys_errno == EMFILE || error.sys_errno == ENFILE ||
+         error.sys_errno == ENOMEM || error.sys_errno == EIO;
+}
+
+// Locks on directories never leave the local kernel, but these file systems have clients elsewhere.
+bool is_network_file_system(PosixFiles& files, int fd) {
+  // The last three are Lustre, GPFS and GFS2, which <linux/magic.h> lacks.
+  constexpr std::array<uint32_t, 11> kTypes = {NFS_SUPER_MAGIC,  CIFS_SUPER_MAGIC, SMB2_SUPER_MAGIC, CEPH_SUPER_MAGIC,
+                                               FUSE_SUPER_MAGIC, V9FS_MAGIC,       AFS_FS_MAGIC,     OCFS2_SUPER_MAGIC,
+                                               0x0bd00bd0,       0x47504653,       0x01161970};
+  struct statfs status = {};
+  return files.fstatfs(fd, &status) == 0 && std::ranges::count(kTypes, static_cast<uint32_t>(status.f_type)) > 0;
 }
 
 }  // namespace
 
-bool LockedTree::overlaps(const LockedTree& other) const {
-  if (!rule_enabled(Rule::kOverlappingLocks)) return false;
-  return std::ranges::find(enclosing, other.identity_hash) != enclosing.end() ||
-         std::ranges::find(other.enclosing, identity_hash) != other.enclosing.end();
+// One identity on one directory.
+struct IdentityLocks::Site {
+  int fd;
+  uint64_t identity_hash;
+  std::string path;
+  bool required;  // other writers rely on this directory
+};
+
+Result<int> IdentityLocks::open_directory(const std::string& path) {
+  OwnedFd fd(files_, retry_interrupted(
+                         [&] { return files_.openat(AT_FDCWD, path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC, 0); }));
+  struct stat status = {};
+  const int result = fd ? files_.fstat(fd.get(), &status) : fd.get();
+  if (result < 0) return std::unexpected(error_from_errno(-result, path));
+  const std::pair inode(status.st_dev, status.st_ino);
+  if (const auto known = directories_.find(inode); known != directories_.end()) return known->second;
+  if (directories_.size() == kMaxDirectories) {
+    return fail(ErrorCode::would_block,
+                fmt::format("{}: this process already locks {} directories", path, kMaxDirectories));
+  }
+  fds_[directories_.size()].store(fd.get() + 1);
+  return directories_[inode] = fd.release();
 }
 
-Result<IdentityLock> lock_tree(const StateDir& directory, const LockedTree& tree, LockKind kind,
-                               std::string_view holder, const std::set<uint64_t>& own) {
-  if (auto made = directory.make(); !made) return std::unexpected(made.error());
-  const Result<OwnedFd> at = directory.open();
-  if (!at) return std::unexpected(at.error());
-  Result<IdentityLock> lock = lock_file(directory, *at, tree, kind, holder);
-  if (!lock) return lock;
-  RAGFS_PAUSE_POINT("identity_lock.written");
-  if (auto alone = look_around(directory, *at, tree, kind, own); !alone) {
-    lock->give_back(directory);
-    return std::unexpected(std::move(alone.error()));
+Result<std::vector<IdentityLocks::Site>> IdentityLocks::open_sites(const LockedTree& tree, std::string& problem) {
+  std::vector<uint64_t> identities = {tree.identity_hash};
+  if (rule_enabled(Rule::kOverlappingLocks)) {
+    identities.insert(identities.end(), tree.enclosing.begin(), tree.enclosing.end());
   }
+  std::vector<Site> sites;
+  const auto add = [&](const std::string& path, const std::vector<uint64_t>& hashes, bool required) -> Result<void> {
+    if (path.empty()) return {};
+    const Result<int> fd = open_directory(path);
+    if (!fd && is_transient(fd.error())) return std::unexpected(fd.error());
+    if (!fd && required) problem = fmt::format("cannot lock {}", fd.error().message);
+    if (!fd) return {};
+    for (const uint64_t hash : hashes) sites.push_back({*fd, hash, path, required});
+    return {};
+  };
+  Result<void> added = add(common_dir_, identities, true);
+  if (added) added = add(state_dir_, identities, common_dir_.empty());
+  for (const uint64_t hash : identities) {
+    const auto directory = tree.directories.find(hash);
+    if (!added || directory == tree.directories.end()) continue;
+    // An ancestor may be unreadable. The common directory covers it.
+    const bool own = hash == tree.identity_hash;
+    const size_t count = sites.size();
+    added = add(directory->second, {hash}, own);
+    if (own && sites.size() > count && is_network_file_system(files_, sites.back().fd)) {
+      problem = fmt::format("{} is on a network or FUSE file system, whose other clients cannot see the lock",
+                            directory->second);
+    }
+  }
+  if (!added) return std::unexpected(std::move(added.error()));
+  if (sites.empty() && problem.empty()) problem = "there is no directory to lock";
+  return sites;
+}
+
+Result<GrantedLock> IdentityLocks::try_acquire(const LockedTree& tree, LockKind kind) {
+  GrantedLock lock{kind, ""};
+  const Result<std::vector<Site>> sites = open_sites(tree, lock.problem);
+  if (!sites) return std::unexpected(sites.error());
+  const auto mode_at = [&](const Site& site) { return mode_of(kind, site.identity_hash != tree.identity_hash); };
+  const auto check = [&]() -> Result<void> {
+    for (const Site& site : *sites) {
+      if (auto free = check_conflicts(site.fd, site.identity_hash, mode_at(site)); !free) return free;
+    }
+    return {};
+  };
+  // Checking first keeps an attempt that must fail from disturbing a third process.
+  Result<void> result = check();
+  RAGFS_PAUSE_POINT("identity_lock.opened");
+  std::vector<Byte> added;
+  for (const Site& site : *sites) {
+    const Byte byte(site.fd, first_offset(site.identity_hash, mode_at(site)) + ::getpid() % kPidRange);
+    if (!result || bytes_.contains(byte)) continue;
+    struct flock range = byte_range(F_RDLCK, byte.second, 1);
+    if (const int locked = retry_interrupted([&] { return files_.try_lock(site.fd, &range); }); locked < 0) {
+      const Error error = error_from_errno(-locked, site.path);
+      if (is_transient(error)) result = std::unexpected(error);
+      if (site.required) lock.problem = fmt::format("cannot lock {}", error.message);
+      continue;
+    }
+    bytes_.insert(byte);
+    added.push_back(byte);
+  }
+  if (result) {
+    RAGFS_PAUSE_POINT("identity_lock.written");
+    result = check();
+  }
+  if (!result || (kind == LockKind::exclusive && !lock.problem.empty())) {
+    for (const Byte& byte : added) {
+      unlock(byte);
+      bytes_.erase(byte);
+    }
+  }
+  if (!result) return std::unexpected(std::move(result.error()));
   return lock;
 }
 
-void IdentityLock::give_back(const StateDir& directory) {
-  PosixFiles& files = directory.files();
-  // Alone, and nobody else can come to hold this very file any more: it may go.
-  if (fd_ && try_lock(files, fd_.get(), LockKind::exclusive) == 0) {
-    const Result<OwnedFd> at = directory.open();
-    const std::string name = name_of(identity_hash_);
-    if (at && is_named(files, at->get(), name, fd_.get())) (void)files.unlinkat(at->get(), name.c_str(), 0);
+Result<GrantedLock> IdentityLocks::acquire(const LockedTree& tree, LockKind kind) {
+  if (const auto held = granted_.find(tree.identity_hash); held != granted_.end()) return held->second;
+  if (granted_.size() == kMaxIdentities) {
+    return fail(ErrorCode::would_block, fmt::format("this process already locks {} backends", kMaxIdentities));
   }
-  fd_.close();
+  Result<GrantedLock> lock = try_acquire(tree, kind);
+  if (lock && kind == LockKind::exclusive && !lock->problem.empty()) lock = try_acquire(tree, LockKind::shared);
+  if (lock) granted_.emplace(tree.identity_hash, *lock);
+  return lock;
+}
+
+void IdentityLocks::unlock(const Byte& byte) {
+  struct flock range = byte_range(F_UNLCK, byte.second, 1);
+  (void)files_.try_lock(byte.first, &range);
+}
+
+void IdentityLocks::release_all() {
+  if (detached_.load()) return;
+  // Closing is not enough: a child keeps a copy of each descriptor until it calls exec().
+  for (const Byte& byte : bytes_) unlock(byte);
+  for (std::atomic<int>& slot : fds_) {
+    if (const int fd = slot.exchange(0) - 1; fd >= 0) (void)files_.close(fd);
+  }
+  bytes_.clear();
+  directories_.clear();
+  granted_.clear();
+}
+
+void IdentityLocks::detach() { detached_.store(true); }
+
+void IdentityLocks::close_in_child() noexcept {
+  detached_.store(true);
+  for (std::atomic<int>& slot : fds_) {
+    if (const int fd = slot.exchange(0) - 1; fd >= 0) ::close(fd);
+  }
 }
 
 }  // namespace ragfs

@@ -1,60 +1,88 @@
-// IdentityLock: the lock file of a backend identity, which keeps writing processes of one machine apart.
+// IdentityLocks: the single-writer locks of one cache namespace in one process.
 //
-// exclusive: a process with the cache, which then knows of every mutation. shared: processes without a cache, or with
-// one that checks each object (`shared: true`). The lock belongs to the open file: it ends with the process, however
-// that ends, and is not waited for. A child of fork() has to close() its copy, or it would hold the lock on. The file
-// goes with its last holder, so that the directory does not fill up with the names of directories that are long gone.
+// A process that serves cache hits without asking the backend holds an exclusive lock. Every other writer holds a
+// shared lock. Locks on nested trees conflict like locks on the same tree.
 //
-// Directories that lie in one another show the same files under different identities. So a lock file also names the
-// directories that its own lies in, and who has locked his looks through the files of the others. Of two who come at
-// the same moment at least one sees the other: each has written before it looks.
-// Thread-safety: an IdentityLock belongs to one thread at a time; lock_tree() may be called from any thread.
+// There are no lock files. A lock is a set of one-byte OFD read locks on existing directories: the data directory, its
+// ancestors, and common directories such as "/". Any user who can read a directory can set and see them, nobody can
+// delete them, they end with the process, and they do not interact with flock(). The byte offset encodes the identity,
+// the lock mode and the process ID. Read locks never conflict in the kernel, so acquire() first sets its own bytes and
+// then looks for conflicting ones. Of two concurrent callers, at least one sees the other.
+//
+// Not for: other hosts, or path locks (fs/path_locks.h).
+// Thread-safety: not thread-safe, except for close_in_child().
 #pragma once
 
+#include <array>
+#include <atomic>
 #include <cstdint>
+#include <map>
 #include <set>
 #include <string>
-#include <string_view>
+#include <utility>
 #include <vector>
 
 #include "ragfs/base/error.h"
 #include "ragfs/base/file_io.h"
-#include "ragfs/cache/lives/state_dir.h"
 
 namespace ragfs {
 
 enum class LockKind : uint8_t { exclusive, shared };
 
-// The files that a lock is about, by the hashes of identities: their own, and those of the directories around them.
+// The data that a lock covers. Identities are given by their hashes.
 struct LockedTree {
   uint64_t identity_hash = 0;
-  std::vector<uint64_t> enclosing;
-
-  // One lies in the other.
-  bool overlaps(const LockedTree& other) const;
+  std::vector<uint64_t> enclosing;              // identities that contain this one
+  std::map<uint64_t, std::string> directories;  // the local directory of each identity that has one
 };
 
-class IdentityLock {
+struct GrantedLock {
+  LockKind kind = LockKind::shared;
+  // Why other writers might not see the lock; empty if they do. If it is set, `kind` is shared.
+  std::string problem;
+};
+
+class IdentityLocks {
  public:
-  IdentityLock(OwnedFd fd, LockKind kind, uint64_t identity_hash)
-      : fd_(std::move(fd)), kind_(kind), identity_hash_(identity_hash) {}
-  LockKind kind() const { return kind_; }
-  int fd() const { return fd_.get(); }
-  // Gives the lock back, and removes its file when nobody else holds it. Destroyed without, the file stays.
-  void give_back(const StateDir& directory);
-  // For a child of fork(), which has closed the descriptor itself.
-  void forget() { (void)fd_.release(); }
+  static constexpr size_t kMaxIdentities = 512;
+  static constexpr size_t kMaxDirectories = 1024;
+
+  // Every lock is also set on `common_dir` and, if it exists, on `state_dir`. Either may be empty. `files` must outlive
+  // this object.
+  IdentityLocks(std::string common_dir, std::string state_dir, PosixFiles& files = PosixFiles::system())
+      : common_dir_(std::move(common_dir)), state_dir_(std::move(state_dir)), files_(files) {}
+  ~IdentityLocks() { release_all(); }
+  IdentityLocks(const IdentityLocks&) = delete;
+  IdentityLocks& operator=(const IdentityLocks&) = delete;
+
+  // Locks `tree` without waiting, or returns the lock that this object already holds on it. Locks of one object never
+  // conflict with each other. Errors: lock_conflict (the message names the holder), would_block (a limit above), and
+  // transient system errors such as EMFILE.
+  Result<GrantedLock> acquire(const LockedTree& tree, LockKind kind);
+  void release_all();
+  // Keeps the locks until the process ends.
+  void detach();
+  // Closes the descriptors that a child of fork() inherited. The parent keeps its locks. Async-signal-safe.
+  void close_in_child() noexcept;
 
  private:
-  OwnedFd fd_;
-  LockKind kind_;
-  uint64_t identity_hash_;
-};
+  struct Site;
+  using Byte = std::pair<int, off_t>;  // descriptor and offset
 
-// Makes the state directory when needed. `holder`: what others are told while it is held ("pid 4711 on host"). `own`:
-// identities that the caller holds already, which are not in its way.
-// Errors: lock_conflict, whose message is the holder as it named itself; those of the system.
-Result<IdentityLock> lock_tree(const StateDir& directory, const LockedTree& tree, LockKind kind,
-                               std::string_view holder, const std::set<uint64_t>& own = {});
+  Result<int> open_directory(const std::string& path);
+  Result<std::vector<Site>> open_sites(const LockedTree& tree, std::string& problem);
+  Result<GrantedLock> try_acquire(const LockedTree& tree, LockKind kind);
+  void unlock(const Byte& byte);
+
+  const std::string common_dir_;
+  const std::string state_dir_;
+  PosixFiles& files_;
+  std::map<uint64_t, GrantedLock> granted_;
+  std::set<Byte> bytes_;
+  // One descriptor per directory, because the kernel hides a descriptor's own locks from it.
+  std::map<std::pair<dev_t, ino_t>, int> directories_;
+  std::array<std::atomic<int>, kMaxDirectories> fds_{};  // owns the descriptors, stored as fd + 1; 0 = unused
+  std::atomic<bool> detached_{false};
+};
 
 }  // namespace ragfs

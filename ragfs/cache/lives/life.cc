@@ -6,7 +6,6 @@
 #include <algorithm>
 #include <array>
 #include <random>
-#include <set>
 
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
@@ -77,23 +76,21 @@ Life::Life(LifeConfig config, std::shared_ptr<CacheProvider> provider, PosixFile
       provider_(std::move(provider)),
       clock_(clock),
       directory_(config_.state_dir, files),
-      lock_directory_(config_.lock_dir.empty() ? config_.state_dir : config_.lock_dir, files),
       witness_(directory_),
       keys_(config_.name_space),
       pointer_key_(epoch_pointer_key(keys_.encoded_namespace())),
       writer_(name_of_process()),
       began_ns_(clock.wall_ns()),
+      locks_(config_.lock_dir, config_.state_dir, files),
       fork_guard_(std::make_unique<ForkGuard>([this] { let_go_in_child(); })) {}
 
 Life::~Life() {
   fork_guard_.reset();
   if (in_child_.load()) {
     if (thread_.joinable()) thread_.detach();
-    for (auto& [identity, lock] : locks_) lock.forget();
     return;
   }
   stop_thread();
-  give_locks_back();
 }
 
 void Life::stop_thread() {
@@ -108,20 +105,7 @@ void Life::stop_thread() {
 
 void Life::let_go_in_child() noexcept {
   in_child_.store(true);
-  // The lock belongs to the open file, which parent and child share: the child's copy would keep it held.
-  for (std::atomic<int>& fd : lock_fds_) {
-    if (fd.load() > 0) ::close(fd.exchange(0));
-  }
-}
-
-void Life::give_locks_back() {
-  for (std::atomic<int>& fd : lock_fds_) fd.store(0);
-  std::map<uint64_t, IdentityLock> locks;
-  {
-    MutexLock lock(mutex_);
-    locks.swap(locks_);
-  }
-  for (auto& [identity, lock] : locks) lock.give_back(lock_directory_);
+  locks_.close_in_child();
 }
 
 // --- the protocol's single steps, each under a turn ---
@@ -433,79 +417,50 @@ std::unexpected<Error> writer_conflict(std::string_view holder) {
 
 }  // namespace
 
-Result<void> Life::take_lock(const LockedTree& tree, LockKind kind) {
-  std::set<uint64_t> own;
-  {
-    MutexLock lock(mutex_);
-    for (const auto& [identity_hash, held] : locks_) own.insert(identity_hash);
-  }
-  Result<IdentityLock> got = lock_tree(lock_directory_, tree, kind, writer_, own);
-  if (!got) return std::unexpected(std::move(got.error()));
-  const auto place = std::ranges::find(lock_fds_, 0, [](const std::atomic<int>& fd) { return fd.load(); });
-  if (place == lock_fds_.end()) {
-    return fail(ErrorCode::would_block, fmt::format("{} backends are locked by this process already", kMostLocks));
-  }
-  place->store(got->fd());
-  MutexLock lock(mutex_);
-  locks_.emplace(tree.identity_hash, *std::move(got));
-  return {};
-}
-
-Result<LockKind> Life::hold(const LockedTree& tree, LockKind wish) {
+Result<LockKind> Life::hold(const LockedTree& tree, LockKind wish, std::string* problem) {
   if (config_.shared) wish = LockKind::shared;
-  if (!directory_.configured() || !rule_enabled(Rule::kIdentityLock)) return wish;
+  if (!rule_enabled(Rule::kIdentityLock)) return wish;
   const Turn turn(*this);
-  {
-    MutexLock lock(mutex_);
-    const auto held = locks_.find(tree.identity_hash);
-    if (held != locks_.end()) return held->second.kind();
+  (void)directory_.make();  // acquire() reports a failure that matters
+  const auto conflicts = [](const Result<GrantedLock>& got) {
+    return !got && got.error().code == ErrorCode::lock_conflict;
+  };
+  Result<GrantedLock> lock = locks_.acquire(tree, wish);
+  if (conflicts(lock) && wish == LockKind::exclusive) lock = locks_.acquire(tree, LockKind::shared);
+  if (conflicts(lock)) {
+    if (domain_ == nullptr && rule_enabled(Rule::kLocksFirst)) refused_.store(true);
+    return writer_conflict(lock.error().message);
   }
-  std::string holder;
-  for (const LockKind kind : {LockKind::exclusive, LockKind::shared}) {
-    if (kind == LockKind::exclusive && wish == LockKind::shared) continue;
-    const Result<void> got = take_lock(tree, kind);
-    if (got) return kind;
-    if (got.error().code != ErrorCode::lock_conflict) return std::unexpected(got.error());
-    holder = got.error().message;
-  }
-  if (domain_ == nullptr && rule_enabled(Rule::kLocksFirst)) refused_.store(true);
-  return writer_conflict(holder);
+  if (!lock) return std::unexpected(std::move(lock.error()));
+  if (problem != nullptr) *problem = lock->problem;
+  return lock->kind;
 }
 
-Result<void> Life::lock_for_mutations(const LockedTree& tree) {
-  {
-    MutexLock lock(mutex_);
-    if (!directory_.configured() || locks_.contains(tree.identity_hash)) return {};
-  }
-  const Result<void> got = take_lock(tree, LockKind::shared);
-  return got ? got : without_lock(got.error());
-}
-
-Result<void> Life::without_lock(const Error& error) const {
-  if (error.code == ErrorCode::lock_conflict) return writer_conflict(error.message);
-  // Where no directory can be made, nobody else has a lock in it.
-  const Result<bool> exists = lock_directory_.exists();
-  if (exists && !*exists) return {};
-  return std::unexpected(error);
+Result<void> Life::lock_for_mutations(IdentityLocks& locks, const BackendDomain& backend) const {
+  (void)directory_.make();
+  const Result<GrantedLock> lock =
+      locks.acquire({backend.identity_hash, backend.use.enclosing, backend.use.directories}, LockKind::shared);
+  if (lock) return {};
+  if (lock.error().code == ErrorCode::lock_conflict) return writer_conflict(lock.error().message);
+  return std::unexpected(lock.error());
 }
 
 Result<void> Life::admit_in_child(const BackendDomain& backend) const {
   if (!config_.off) return EpochKeeper::admit_in_child(backend);
-  if (backend.use.process_local || !directory_.configured()) return {};
-  const std::string name = name_of_process();
-  Result<IdentityLock> lock =
-      lock_tree(lock_directory_, {backend.identity_hash, backend.use.enclosing}, LockKind::shared, name);
-  if (!lock) return without_lock(lock.error());
-  lock->forget();
+  if (backend.use.process_local) return {};
+  IdentityLocks locks(config_.lock_dir, config_.state_dir, directory_.files());
+  if (auto locked = lock_for_mutations(locks, backend); !locked) return locked;
+  locks.detach();
+  if (!directory_.configured()) return {};
   const Result<std::optional<uint64_t>> named = witness_.read();
   if (!named) return std::unexpected(named.error());
-  return named->has_value() ? witness_.move_to(random_odd(), name) : Result<void>();
+  return named->has_value() ? witness_.move_to(random_odd(), name_of_process()) : Result<void>();
 }
 
 Result<void> Life::admit(const BackendDomain& backend) {
   if (backend.use.process_local) return {};
   const Turn turn(*this);
-  if (auto locked = lock_for_mutations({backend.identity_hash, backend.use.enclosing}); !locked) return locked;
+  if (auto locked = lock_for_mutations(locks_, backend); !locked) return locked;
   if (witness_moved_ || !directory_.configured()) return {};
   if (off() && !rule_enabled(Rule::kWitnessCacheOff)) return {};
   if (claimed_life_ == 0 && !rule_enabled(Rule::kWitnessOrder)) return {};
@@ -552,7 +507,7 @@ Result<bool> Life::close(Deadline deadline) {
   // and gone by then. While a mutation runs the locks are kept, until this life is destroyed.
   if (rule_enabled(Rule::kMarkerPromise)) witness_moved_ = false;
   domain_->gate().close();
-  if (domain_->gate().wait_until_empty(Deadline::in_ms(0))) give_locks_back();
+  if (domain_->gate().wait_until_empty(Deadline::in_ms(0))) locks_.release_all();
   return written;
 }
 

@@ -19,10 +19,8 @@
 // wait for the disk or the provider run one at a time (a turn), under no mutex.
 #pragma once
 
-#include <array>
 #include <atomic>
 #include <deque>
-#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -40,8 +38,8 @@ namespace ragfs {
 
 struct LifeConfig {
   std::string name_space = "openviking";
-  std::string state_dir;             // of this machine; "" = none: every start is cold, and no lock is taken
-  std::string lock_dir;              // where locks lie that other namespaces heed as well; "" = in state_dir
+  std::string state_dir;             // of this machine; "" = none: every start is cold
+  std::string lock_dir;              // a directory that all processes of the host can lock; "" = only state_dir
   bool off = false;                  // no cache: the domain stays apart, witness and locks are kept
   bool outlives = true;              // the provider's objects are there in the next life
   bool shared = false;               // other processes with a cache write too: no pointer, every object is checked
@@ -83,11 +81,11 @@ class Life final : public EpochKeeper {
   // The domain that was built from start(). Begins the thread.
   void attach(CoherenceDomain& domain);
 
-  // Takes the lock of a backend that is to be cached: exclusive, or shared where others write it (or a directory in or
-  // around it) without a cache, so that every object has to be checked, or where `wish` is shared. The kind that is
-  // held then. Errors: read_only, naming the holder (before start(): this life stays without the cache); those of the
-  // state directory.
-  Result<LockKind> hold(const LockedTree& tree, LockKind wish = LockKind::exclusive);
+  // Locks a backend that is to be cached. The lock is shared, so that every hit must be revalidated, if `wish` is
+  // shared, if other processes write the backend, or if they might not see the lock; `problem` receives the reason for
+  // the last case. Errors: read_only, naming the holder (before start(), this also turns the cache off); transient
+  // errors of IdentityLocks::acquire().
+  Result<LockKind> hold(const LockedTree& tree, LockKind wish = LockKind::exclusive, std::string* problem = nullptr);
   // The cache is not to be used, or may not be.
   bool off() const { return config_.off || refused_.load(); }
   // Objects of the provider are there in the next life, so pointer, marker and the thread are needed.
@@ -128,13 +126,7 @@ class Life final : public EpochKeeper {
   bool is_set_back(const EpochPointer& pointer) const;
   void leave(const EpochPointer& pointer);
   Result<void> move_witness(uint64_t life);
-  // Under a turn, or before start(). Errors: lock_conflict, whose message is the holder; would_block past kMostLocks;
-  // those of the system.
-  Result<void> take_lock(const LockedTree& tree, LockKind kind);
-  Result<void> lock_for_mutations(const LockedTree& tree);
-  // Whether a mutation may go on although the lock could not be had.
-  Result<void> without_lock(const Error& error) const;
-  void give_locks_back();
+  Result<void> lock_for_mutations(IdentityLocks& locks, const BackendDomain& backend) const;
   Result<void> wait_until_joined(Deadline deadline);
   Result<bool> write_marker(Deadline deadline);
   void run();
@@ -149,7 +141,6 @@ class Life final : public EpochKeeper {
   const std::shared_ptr<CacheProvider> provider_;
   const Clock& clock_;
   const StateDir directory_;
-  const StateDir lock_directory_;
   const Witness witness_;
   const KeySpace keys_;
   const CacheKey pointer_key_;
@@ -166,11 +157,10 @@ class Life final : public EpochKeeper {
   std::string incarnation_;
   std::deque<uint64_t> attempted_;
   std::deque<uint64_t> confirmed_;  // of those
+  IdentityLocks locks_;
 
   std::atomic<bool> refused_{false};  // another process holds a backend of this one, so it may not claim the pointer
   std::atomic<bool> in_child_{false};
-  static constexpr size_t kMostLocks = 512;
-  std::array<std::atomic<int>, kMostLocks> lock_fds_{};  // for the child; 0 = none
 
   mutable Mutex mutex_;
   CondVar changed_;
@@ -178,7 +168,6 @@ class Life final : public EpochKeeper {
   bool stop_ RAGFS_GUARDED_BY(mutex_) = false;
   bool woken_ RAGFS_GUARDED_BY(mutex_) = false;
   LifeReport report_ RAGFS_GUARDED_BY(mutex_);
-  std::map<uint64_t, IdentityLock> locks_ RAGFS_GUARDED_BY(mutex_);
   std::unique_ptr<ForkGuard> fork_guard_;
   Thread thread_;  // last: it uses all of the above
 };

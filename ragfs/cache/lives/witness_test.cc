@@ -56,11 +56,9 @@ TEST_F(WitnessTest, IsNothingBeforeItIsWrittenAndNamesTheLifeAfter) {
 TEST_F(WitnessTest, FilesAreThePersonsAlone) {
   const StateDir directory(root + "/a/b");
   ASSERT_TRUE(Witness(directory).move_to(5, "me"));
-  ASSERT_TRUE(lock_tree(directory, {1, {}}, LockKind::exclusive, "me"));
   EXPECT_EQ(mode_of(root + "/a"), 0700U);
   EXPECT_EQ(mode_of(root + "/a/b"), 0700U);
   EXPECT_EQ(mode_of(root + "/a/b/witness"), 0600U);
-  EXPECT_EQ(mode_of(root + "/a/b/lock-0000000000000001"), 0600U);
 }
 
 TEST_F(WitnessTest, ACopiedOrRestoredOneIsInvalid) {
@@ -135,66 +133,92 @@ TEST_F(WitnessTest, TheStateDirectoryMustNotBeServed) {
   EXPECT_TRUE(StateDir(root).check_outside({root + "/served"})) << "around it is not in it";
 }
 
-TEST_F(WitnessTest, OneExclusiveHolderOrManyShared) {
-  const StateDir directory(root + "/a");
-  {
-    const auto first = lock_tree(directory, {1, {}}, LockKind::exclusive, "pid 4711 on host");
-    ASSERT_TRUE(first);
-    const auto second = lock_tree(directory, {1, {}}, LockKind::shared, "other");
-    ASSERT_FALSE(second);
-    EXPECT_EQ(second.error().code, ErrorCode::lock_conflict);
-    EXPECT_EQ(second.error().message, "pid 4711 on host");
-    EXPECT_TRUE(lock_tree(directory, {2, {}}, LockKind::exclusive, "other")) << "another identity";
+class SafetyIdentityLocks : public WitnessTest {
+ protected:
+  // Whether another process would get the lock.
+  bool available(const LockedTree& tree, LockKind kind) const {
+    const Result<GrantedLock> lock = IdentityLocks(root, "").acquire(tree, kind);
+    EXPECT_TRUE(lock || lock.error().message == "pid " + std::to_string(::getpid())) << lock.error().message;
+    EXPECT_TRUE(lock ? lock->kind == kind : lock.error().code == ErrorCode::lock_conflict);
+    return lock.has_value();
   }
-  const auto third = lock_tree(directory, {1, {}}, LockKind::shared, "other");
-  ASSERT_TRUE(third) << "the first is gone";
-  EXPECT_TRUE(lock_tree(directory, {1, {}}, LockKind::shared, "other"));
-  EXPECT_FALSE(lock_tree(directory, {1, {}}, LockKind::exclusive, "other"));
+};
+
+TEST_F(SafetyIdentityLocks, OneExclusiveHolderOrManyShared) {
+  IdentityLocks locks(root, "");
+  ASSERT_TRUE(locks.acquire({1}, LockKind::exclusive));
+  EXPECT_FALSE(available({1}, LockKind::shared));
+  EXPECT_FALSE(available({1}, LockKind::exclusive));
+  EXPECT_TRUE(available({2}, LockKind::exclusive)) << "another identity";
+  locks.release_all();
+  ASSERT_TRUE(locks.acquire({1}, LockKind::shared));
+  EXPECT_TRUE(available({1}, LockKind::shared));
+  EXPECT_FALSE(available({1}, LockKind::exclusive));
+  EXPECT_TRUE(stdfs::is_empty(root));
 }
 
-// 3 lies in 2, which lies in 1; 4 lies in 1 as well.
-TEST_F(WitnessTest, DirectoriesInOneAnotherAreLockedTogether) {
-  const StateDir directory(root + "/a");
+TEST_F(SafetyIdentityLocks, NestedTreesConflictAndSiblingsDoNot) {
   const LockedTree outer{1, {}};
   const LockedTree middle{2, {1}};
   const LockedTree inner{3, {2, 1}};
-  const LockedTree beside{4, {1}};
-  const auto free = [&](const LockedTree& tree, LockKind kind) {
-    const auto lock = lock_tree(directory, tree, kind, "other");
-    EXPECT_TRUE(lock || lock.error().message == "pid 4711 on host") << lock.error().message;
-    return lock.has_value();
-  };
-  {
-    const auto held = lock_tree(directory, middle, LockKind::exclusive, "pid 4711 on host");
-    ASSERT_TRUE(held);
-    for (const LockKind kind : {LockKind::exclusive, LockKind::shared}) {
-      EXPECT_FALSE(free(outer, kind));
-      EXPECT_FALSE(free(inner, kind));
-      EXPECT_TRUE(free(beside, kind));
-    }
-    EXPECT_TRUE(lock_tree(directory, inner, LockKind::exclusive, "me", {2})) << "held by the same process";
+  const LockedTree sibling{4, {1}};
+  IdentityLocks locks(root, "");
+  ASSERT_TRUE(locks.acquire(middle, LockKind::exclusive));
+  for (const LockKind kind : {LockKind::exclusive, LockKind::shared}) {
+    EXPECT_FALSE(available(outer, kind));
+    EXPECT_FALSE(available(inner, kind));
+    EXPECT_TRUE(available(sibling, kind));
   }
-  const auto shared = lock_tree(directory, middle, LockKind::shared, "me");
-  ASSERT_TRUE(shared);
+  EXPECT_TRUE(locks.acquire(inner, LockKind::exclusive)) << "held by the same process";
+  locks.release_all();
+  ASSERT_TRUE(locks.acquire(middle, LockKind::shared));
   for (const LockedTree* tree : {&outer, &inner}) {
-    EXPECT_TRUE(lock_tree(directory, *tree, LockKind::shared, "other"));
-    EXPECT_FALSE(lock_tree(directory, *tree, LockKind::exclusive, "other"));
+    EXPECT_TRUE(available(*tree, LockKind::shared));
+    EXPECT_FALSE(available(*tree, LockKind::exclusive));
   }
 }
 
-TEST_F(WitnessTest, OfTwoThatLockOverlappingDirectoriesAtOnceNotBothGetThem) {
-  const StateDir directory(root + "/a");
-  bool once = true;
-  bool second = false;
-  PausePoints::set_handler("identity_lock.written", [&] {
-    if (!std::exchange(once, false)) return;
-    second = lock_tree(directory, {2, {1}}, LockKind::exclusive, "second").has_value();
-  });
-  const auto first = lock_tree(directory, {1, {}}, LockKind::exclusive, "first");
-  PausePoints::clear();
-  EXPECT_FALSE(once);
-  EXPECT_FALSE(first && second);
-  EXPECT_TRUE(first) << "the second saw the first and went";
+TEST_F(SafetyIdentityLocks, OnlyOneOfTwoConcurrentCallersSucceeds) {
+  for (const std::string point : {"identity_lock.opened", "identity_lock.written"}) {
+    IdentityLocks first(root, "");
+    IdentityLocks second(root, "");
+    bool once = true;
+    bool second_won = false;
+    PausePoints::set_handler(point, [&] {
+      if (std::exchange(once, false)) second_won = second.acquire({2, {1}}, LockKind::exclusive).has_value();
+    });
+    const bool first_won = first.acquire({1}, LockKind::exclusive).has_value();
+    PausePoints::clear();
+    EXPECT_FALSE(once);
+    EXPECT_NE(first_won, second_won) << point;
+  }
+}
+
+// As for two containers that share only a volume.
+TEST_F(SafetyIdentityLocks, TheDataDirectoryAloneCarriesTheLock) {
+  for (const char* name : {"/one", "/two", "/data/sub"}) stdfs::create_directories(root + name);
+  const LockedTree outer{1, {}, {{1, root + "/data"}}};
+  const LockedTree inner{2, {1}, {{2, root + "/data/sub"}, {1, root + "/data"}}};
+  for (const LockedTree* held : {&outer, &inner}) {
+    IdentityLocks locks(root + "/one", "");
+    ASSERT_TRUE(locks.acquire(*held, LockKind::exclusive));
+    EXPECT_FALSE(IdentityLocks(root + "/two", "").acquire(outer, LockKind::shared));
+    EXPECT_FALSE(IdentityLocks(root + "/two", "").acquire(inner, LockKind::shared));
+  }
+}
+
+TEST_F(SafetyIdentityLocks, ALockThatOthersMightMissIsNeverExclusive) {
+  for (const auto& [call, error] : {std::pair{"openat", EACCES}, {"try_lock", ENOLCK}, {"try_lock", EINVAL}}) {
+    FaultyFiles files;
+    files.add(FaultyFiles::Fault(call, error).times(-1));
+    const Result<GrantedLock> lock = IdentityLocks(root, "", files).acquire({1}, LockKind::exclusive);
+    ASSERT_TRUE(lock) << call;
+    EXPECT_EQ(lock->kind, LockKind::shared);
+    EXPECT_NE(lock->problem.find("cannot lock " + root), std::string::npos) << lock->problem;
+  }
+  FaultyFiles files;
+  files.add(FaultyFiles::Fault("openat", EMFILE));
+  EXPECT_FALSE(IdentityLocks(root, "", files).acquire({1}, LockKind::shared)) << "a holder may exist";
 }
 
 }  // namespace
