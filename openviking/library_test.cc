@@ -149,6 +149,15 @@ TEST_F(OpenVikingLibrary, TellsWhatIsWrongWithItsParameters) {
   EXPECT_NE(misspelt.why().find("embeded"), std::string::npos) << misspelt.why();
 }
 
+TEST(SafetyOpenVikingLibrary, RejectsParametersWithoutEffect) {
+  for (const char* parameters : {R"({"redis":{"db":1}})", R"({"enabled":false})", R"({"max_file_size_bytes":5})",
+                                 R"({"namespace":"n"})", R"({"provider":"redis","redis":{"key_prefix":"p"}})"}) {
+    const Cache cache(parameters);
+    EXPECT_EQ(cache.status(), kInvalidArgument) << parameters;
+    EXPECT_NE(cache.why().find("has no effect"), std::string::npos) << cache.why();
+  }
+}
+
 TEST_F(OpenVikingLibrary, ConditionsAndLifetimesAreThoseOfRedis) {
   Cache cache(kEmbedded);
   EXPECT_EQ(cache.set("k", "1", {-1, 2, 0}), "1") << "only when present";

@@ -7,12 +7,31 @@
 #include "ragfs/base/features.h"
 #include "ragfs/config/factories.h"
 #include "ragfs/config/loader.h"
+#include "ragfs/config/unused_keys.h"
 
 namespace ragfs::openviking {
 namespace {
 
 // OpenViking never caches a path again after one failed call, so a call is given time.
 constexpr int64_t kTimeout_ms = 1'000;
+
+// The library is only a key-value store: OpenViking names the keys and decides what is cached.
+Result<void> reject_unused_parameters(const Config& config) {
+  constexpr std::string_view kPrefix = "storage.agfs.cache.";
+  const CacheConfig& cache = config.cache;
+  // The loader requires a TTL with these settings.
+  const bool needs_ttl = cache.mooncake.may_resurrect || !cache.mooncake.ssd_dir.empty();
+  for (const std::string& path : changed_keys(config)) {
+    const std::string key = path.starts_with(kPrefix) ? path.substr(kPrefix.size()) : path;
+    const bool of_our_protocol = key == "redis.key_prefix" || key == "redis.hash_tag" ||
+                                 key == "redis.read_from_replica" || key.starts_with("redis.wait_");
+    if (key == "provider" || key == "operation_timeout_ms" || (key == "default_ttl_seconds" && needs_ttl)) continue;
+    if (key.starts_with(cache.provider + ".") && !of_our_protocol) continue;
+    return fail(ErrorCode::config,
+                fmt::format("cache.params: {} has no effect in this library; remove it (docs/openviking.md)", key));
+  }
+  return {};
+}
 
 }  // namespace
 
@@ -21,6 +40,7 @@ Result<std::unique_ptr<Commands>> open_commands(std::string_view parameters_json
   const auto config =
       parse_config(fmt::format("storage: {{agfs: {{cache: {}}}}}", section), "cache.params", MountsNeeded::no);
   if (!config) return std::unexpected(config.error());
+  if (auto used = reject_unused_parameters(*config); !used) return std::unexpected(used.error());
   const CacheConfig& cache = config->cache;
   const int64_t timeout_ms = cache.operation_timeout_ms.value_or(kTimeout_ms);
   if constexpr (feature::kRedis.built) {

@@ -1,4 +1,5 @@
 // The methods of the Python class for many paths.
+#include <algorithm>
 #include <utility>
 
 #include "python/bind.h"
@@ -44,12 +45,17 @@ py::object list_with_abstracts(BoundClient& self, py::handle path, py::handle le
   const std::string_view text = text_of(path, "path");
   const Context context = context_of(ctx);
   AgentListingOptions options;
-  options.levels = limit_of(levels, "levels").value_or(AgentListingOptions::kMostLevels);
-  options.node_limit = limit_of(node_limit, "node_limit").value_or(options.node_limit);
+  options.levels = limit_of(levels, "levels").value_or(UINT64_MAX);
+  options.node_limit = limit_of(node_limit, "node_limit").value_or(UINT64_MAX);
+  options.abstract_bytes = UINT64_MAX;
   options.show_hidden = flag_of(show_hidden, "show_hidden");
   const auto entries = value(unlocked([&] { return self.client->list_with_abstracts(context, text, options); }));
   py::list out;
   for (const AgentEntry& entry : entries) {
+    const auto level = static_cast<uint64_t>(std::ranges::count(entry.rel_path, '/')) + 1;
+    if (entry.info.is_dir() && level == AgentListingOptions::kMostLevels && options.levels > level) {
+      throw_raised({"ValueError", "list_with_abstracts cannot list more than 64 levels; pass levels=64 or less"});
+    }
     py::dict one;
     one["path"] = text_object(entry.path);
     one["rel_path"] = text_object(entry.rel_path);

@@ -12,6 +12,7 @@ namespace {
 using py::arg;
 
 constexpr const char* kNoStream = "Streaming not supported in binding mode";
+constexpr int64_t kDefaultMaxRetries = 3;
 
 py::dict message(const char* text) {
   py::dict out;
@@ -46,7 +47,7 @@ py::object stat(BoundClient& self, py::handle path, py::handle ctx) {
 py::object write(BoundClient& self, py::handle path, py::handle data, py::handle max_retries, py::handle ctx) {
   const std::string_view text = text_of(path, "path");
   const WriteData bytes(data);
-  (void)number_of(max_retries, "max_retries");
+  if (number_of(max_retries, "max_retries") != kDefaultMaxRetries) warn_ignored("max_retries");
   const Context context = context_of(ctx);
   const uint64_t written = value(unlocked([&] { return self.client->write(context, text, bytes.view()); }));
   return py::str(fmt::format("Written {} bytes", written));
@@ -156,7 +157,7 @@ py::dict mutate(py::handle path, py::handle ctx, const char* done, const Call& c
 
 void bind_mutations(ClientClass& type) {
   const py::none none;
-  type.def("write", write, arg("path"), arg("data"), arg("max_retries") = 3, arg("ctx") = none);
+  type.def("write", write, arg("path"), arg("data"), arg("max_retries") = kDefaultMaxRetries, arg("ctx") = none);
   type.def(
       "create",
       [](BoundClient& self, py::handle path, py::handle ctx) {

@@ -19,12 +19,13 @@ SortBy sort_by_of(py::handle sort_by) {
   return SortBy::mtime;
 }
 
-bool descending_of(py::handle sort_order) {
+bool descending_of(py::handle sort_order, SortBy sort_by) {
   const auto text = optional_text(sort_order, "sort_order");
   if (!text || *text == "asc") return false;
   if (*text != "desc") {
     throw_raised({"ValueError", fmt::format("sort_order must be 'asc' or 'desc', got \"{}\"", *text)});
   }
+  if (sort_by == SortBy::none) warn_ignored("sort_order without sort_by");
   return true;
 }
 
@@ -46,7 +47,7 @@ py::object list(BoundClient& self, py::handle path, py::handle ctx, py::handle o
     options.limit = static_cast<uint64_t>(number);
   }
   options.sort_by = sort_by_of(sort_by);
-  options.descending = descending_of(sort_order);
+  options.descending = descending_of(sort_order, options.sort_by);
   const auto entries = value(unlocked([&] { return self.client->list(context, text, options); }));
   const CollectorPause pause;
   py::list out(entries.size());
@@ -157,7 +158,7 @@ py::object tree(BoundClient& self, py::handle path, py::handle show_hidden, py::
   query.options.level_limit = limit_of(level_limit, "level_limit");
   query.offset = offset_of(offset);
   query.sort_by = sort_by_of(sort_by);
-  query.descending = descending_of(sort_order);
+  query.descending = descending_of(sort_order, query.sort_by);
   query.directories_only = flag_of(directories_only, "directories_only");
   if (auto known = tree_at_once(self, context, text, query)) return *std::move(known);
   const auto entries = value(unlocked([&] { return self.client->tree(context, text, query); }));

@@ -10,6 +10,7 @@
 #include <new>
 #include <nlohmann/json.hpp>
 
+#include "python/ignored_options.h"
 #include "python/lock_hash.h"
 #include "python/lock_names.h"
 #include "python/module_log.h"
@@ -127,6 +128,7 @@ Answer<std::unique_ptr<Client>> Client::open(Options options) {
   if (options.log) {
     if (auto chosen = choose_log(*options.log); !chosen) return std::unexpected(std::move(chosen.error()));
   }
+  warn_all(options.warnings);
   std::shared_ptr<redis::RedisClient> redis;
   if (options.redis) {
     if constexpr (feature::kRedis.built) {
@@ -271,7 +273,7 @@ Answer<std::shared_ptr<FileSystem>> Client::wrap(const std::string& type, const 
   auto wrapped = (*cache)->wrap(mount, path, cached, warnings);
   if (!wrapped) return std::unexpected(raised(wrapped.error(), type, Call::other));
   // With `shared`, other writers are expected.
-  if (config.cache && (!cached || !(options_.config.cache.shared || options_.locks_shared))) warn_all(warnings);
+  if (config.cache && (!cached || !options_.config.cache.shared)) warn_all(warnings);
   // It may have been mounted before, and its files changed since by another name.
   if (auto done = cached ? (*cache)->invalidate(path) : Result<void>{}; !done) {
     (*cache)->unwrap(wrapped->get());
@@ -328,9 +330,12 @@ Answer<void> Client::mount(const std::string& type, const std::string& path, con
       return raise("AGFSMountPointExistsError", fmt::format("mount point already exists: {}", at->text()));
     }
   }
+  const auto ignored = ignored_mount_options(type, parameters);
+  if (!ignored) return std::unexpected(raised(ignored.error(), type, Call::other));
   const bool in_redis = type == "queuefs" && redis_ != nullptr && parameters.value("backend", Json()) == "cache";
   auto backend = in_redis ? open_redis_queues(parameters) : open_plugin(type, parameters, wants_cache());
   if (!backend) return std::unexpected(raised(backend.error(), type, Call::other));
+  for (const std::string& warning : *ignored) warn(fmt::format("{}: {}", at->text(), warning));
   const bool control = (*backend)->traits().control;
   if (!control && options_.keys == nullptr) {
     for (const char* flag : {"server_encryption_enabled", "primary_encryption_enabled"}) {

@@ -155,20 +155,34 @@ std::vector<std::string> texts_of(py::handle object, const char* argument) {
   return texts;
 }
 
+void warn_ignored(std::string_view argument) {
+  const std::string text = fmt::format("ragfs_python: {} has no effect and is ignored", argument);
+  if (PyErr_WarnEx(PyExc_RuntimeWarning, text.c_str(), 1) != 0) throw py::error_already_set();
+}
+
 Context context_of(py::handle ctx) {
   Context out;
   if (ctx.is_none()) return out;
   if (!PyDict_Check(ctx.ptr())) throw_cast_error(ctx, "ctx", "dict");
   PyObject* key = nullptr;
   PyObject* item = nullptr;
+  std::string ignored;
   for (Py_ssize_t at = 0; PyDict_Next(ctx.ptr(), &at, &key, &item) != 0;) {
     const std::string_view name = text_of(key, "ctx");
     const std::string_view text = text_of(item, "ctx");
-    if (name == "account_id") out.account = text;
-    if (name == "lease_ref") out.lease_ref = text;
-    if (name == "disable_auto_pathlock") out.disable_auto_pathlock = text == "true";
-    if (name == "bypass_cache") out.bypass_cache = text == "true";
+    if (name == "account_id") {
+      out.account = text;
+    } else if (name == "lease_ref") {
+      out.lease_ref = text;
+    } else if (name == "disable_auto_pathlock" || name == "bypass_cache") {
+      (name == "bypass_cache" ? out.bypass_cache : out.disable_auto_pathlock) = text == "true";
+      if (text != "true" && text != "false") ignored = fmt::format("ctx['{}'] other than 'true' or 'false'", name);
+    } else {
+      ignored = fmt::format("ctx['{}']", name);
+    }
   }
+  // Not inside the loop: a warning runs Python code, which might change the dict.
+  if (!ignored.empty()) warn_ignored(ignored);
   return out;
 }
 

@@ -46,6 +46,8 @@ std::optional<uint64_t> limit_of(py::handle object, const char* argument);
 double seconds_of(py::handle object, const char* argument);
 std::vector<std::string> texts_of(py::handle object, const char* argument);
 Context context_of(py::handle ctx);
+// Issues a RuntimeWarning for an argument that upstream ignores too. By default Python shows it once per call site.
+void warn_ignored(std::string_view argument);
 // What mount() makes of its parameters: None, floats and other objects become their str().
 nlohmann::json parameters_of(py::handle dict);
 // A configuration: dict, list, str, int, float, bool, None, bytes.

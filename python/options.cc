@@ -14,10 +14,12 @@
 #include <utility>
 #include <vector>
 
+#include "python/ignored_options.h"
 #include "ragfs/base/features.h"
 #include "ragfs/config/factories.h"
 #include "ragfs/config/loader.h"
 #include "ragfs/config/section_parser.h"
+#include "ragfs/config/unused_keys.h"
 
 namespace ragfs::python {
 namespace {
@@ -114,6 +116,9 @@ Answer<void> parse_provider(const Json& section, Options& options) {
     }
   } else if (provider != "redis" && !is_known_provider(provider_name(provider))) {
     return bad_cache(fmt::format("unsupported cache.provider: {}; expected redis or dynamic", provider));
+  }
+  if (provider != "redis" && provider != "dynamic" && !section.value(provider, Json()).empty()) {
+    return bad_cache(fmt::format("the parameters of provider {} belong in the file that RAGFS_CONFIG names", provider));
   }
   options.config.cache.provider = provider_name(provider);
   return {};
@@ -276,6 +281,27 @@ Answer<void> parse_log(const Json& section, Options& options) {
   return {};
 }
 
+// Warns about the keys that OpenViking accepts in ov.conf but neither uses nor passes to the module.
+void warn_about_file(const Json& file, const Json& agfs, const std::string& path, Options& options) {
+  if (!agfs.is_object()) return;
+  const auto ignored = [&](std::string_view key, std::string_view advice) {
+    options.warnings.push_back(fmt::format("{}: {} has no effect and is ignored; {}", path, key, advice));
+  };
+  const auto is = [&](const char* section, const char* key, const char* value) {
+    return agfs.contains(section) && agfs[section].contains(key) && agfs[section][key] == value;
+  };
+  if (agfs.value("timeout", Json(10)) != 10) ignored("storage.agfs.timeout", "remove it");
+  const Json cache = file.value("cache", Json());
+  if (!cache.is_object() || cache.empty()) return;
+  const Json provider = cache.value("provider", Json("redis"));
+  if (!is("cachefs", "backend", "cache") && !is("queuefs", "backend", "cache") &&
+      !is("pathlock", "provider", "cache")) {
+    ignored("cache", "set storage.agfs.cachefs.backend to \"cache\"");
+  } else if (provider != "redis" && provider != "dynamic" && !cache.value("params", Json()).empty()) {
+    ignored("cache.params", "move it to the file that RAGFS_CONFIG names");
+  }
+}
+
 // The sections of an ov.conf that `config` does not give.
 Answer<void> parse_file(const std::string& path, const Json& config, Options& options) {
   const char* what = config.contains("pathlock") ? "cache" : "PathLock";
@@ -295,6 +321,7 @@ Answer<void> parse_file(const std::string& path, const Json& config, Options& op
         "storage.agfs.cache has been removed; use cache.provider/cache.params and "
         "storage.agfs.cachefs.backend=cache");
   }
+  warn_about_file(file, agfs, path, options);
   const bool has_cache = file.contains("cache") || config.contains("cache");
   if (!config.contains("pathlock") && agfs.contains("pathlock")) {
     if (auto parsed = parse_pathlock(agfs["pathlock"], has_cache, options); !parsed) return parsed;
@@ -310,19 +337,76 @@ Answer<void> parse_file(const std::string& path, const Json& config, Options& op
   return parse_cache(section, options);
 }
 
+// The cache section of RAGFS_CONFIG selects the provider. Limits that it does not mention stay as OpenViking set them.
+void merge_cache(Config& own, Options& options) {
+  const CacheConfig& given = options.config.cache;
+  const CacheConfig defaults;
+  const auto merge = [&](const std::string& key, auto member) {
+    if (!own.places.contains("storage.agfs.cache." + key)) own.cache.*member = given.*member;
+    if (given.*member == defaults.*member || given.*member == own.cache.*member) return;
+    options.warnings.push_back(fmt::format("cache.{} is ignored, because {} sets it too", key, own.source));
+  };
+  merge("max_file_size_bytes", &CacheConfig::max_file_size_bytes);
+  merge("bypass_prefixes", &CacheConfig::bypass_prefixes);
+  if (options.cache_on && (given.provider != "embedded" || own.cache.provider != "embedded" || !own.cache.enabled)) {
+    options.warnings.push_back(
+        fmt::format("cache.provider {} and its parameters are not used for files, because {} configures the cache",
+                    given.provider, own.source));
+  }
+  options.cache_on = own.cache.enabled;
+}
+
 // Our own file. What it says of the cache wins: it was written for this module.
-Answer<void> parse_own_file(Options& options) {
+Answer<void> parse_own_file(bool has_service_name, Options& options) {
   const char* path = ::getenv("RAGFS_CONFIG");
   if (path == nullptr || *path == '\0') return {};
   auto own = load_config(path, MountsNeeded::no);
   if (!own) return raise("RuntimeError", fmt::format("RAGFS_CONFIG: {}", own.error().message));
-  own->cache.name_space = options.config.cache.name_space;
+  const auto mentions = [&](const std::string& key) { return own->places.contains(key); };
+  options.warnings.insert(options.warnings.end(), own->warnings.begin(), own->warnings.end());
+  // The program reads the same variable, so one file may serve both.
+  for (const char* key : {"storage.agfs.mounts", "storage.agfs.pathlock", "server"}) {
+    if (mentions(key))
+      options.warnings.push_back(own->place(key) + ": is for the program ragfs; the module ignores it");
+  }
+  const std::string& service_name = options.config.cache.name_space;
+  if (has_service_name && mentions("storage.agfs.cache.namespace") && own->cache.name_space != service_name) {
+    return raise("RuntimeError", fmt::format("RAGFS_CONFIG: {}: differs from service_name \"{}\"; remove it",
+                                             own->place("storage.agfs.cache.namespace"), service_name));
+  }
+  if (has_service_name) own->cache.name_space = service_name;
+  if (mentions("storage.agfs.cache")) {
+    merge_cache(*own, options);
+  } else {
+    own->cache = options.config.cache;
+  }
+  const bool sets_level = mentions("log.level");
   options.config = std::move(*own);
-  if (!options.config.log.file.empty()) options.log = options.config.log;
-  options.cache_on = options.config.cache.enabled;
+  if (!options.config.log.file.empty() || (sets_level && !options.log)) options.log = options.config.log;
+  if (sets_level) options.log->level = options.config.log.level;
   // Processes that write the same files need locks that the others see; OpenViking's models have no key for it.
   options.locks_shared = options.locks_shared || options.config.cache.shared;
+  if (options.keys != nullptr && options.config.encryption.given()) {
+    options.warnings.push_back(options.config.place("storage.agfs.encryption") +
+                               ": is ignored, because OpenViking supplies the root key");
+  }
   return load_keys(options.config.encryption, options);
+}
+
+// Warns about the keys of OpenViking's cache section that other keys make ineffective.
+void warn_about_cache(Options& options) {
+  const CacheConfig& cache = options.config.cache;
+  const bool limited = cache.max_file_size_bytes != CacheConfig().max_file_size_bytes || !cache.bypass_prefixes.empty();
+  if (limited && !options.cache_on && !options.config.places.contains("storage.agfs.cache")) {
+    options.warnings.emplace_back(
+        "cache.max_file_size_bytes and cache.bypass_prefixes have no effect: the cache is off");
+  }
+  if (!options.redis) return;
+  Config redis;
+  redis.cache = *options.redis;
+  for (const UnusedKey& key : find_unused_keys(redis)) {
+    options.warnings.push_back(key.message.substr(std::string_view("storage.agfs.").size()));
+  }
 }
 
 }  // namespace
@@ -346,6 +430,10 @@ Answer<Options> parse_options(const std::string& config_path, const Json& config
   if (!git_config_path.empty()) {
     const auto text = read_file(git_config_path);
     if (!text) return raise("RuntimeError", "read config_path " + text.error().message);
+    if (!sections.contains("git")) {
+      return raise("RuntimeError", "git_config_path is not supported; pass the section git in config instead");
+    }
+    options.warnings.emplace_back("git_config_path is ignored, because config has the section git");
   }
   const bool has_cache = sections.contains("cache");
   Answer<void> parsed;
@@ -353,11 +441,13 @@ Answer<Options> parse_options(const std::string& config_path, const Json& config
   if (parsed && sections.contains("pathlock")) parsed = parse_pathlock(sections["pathlock"], has_cache, options);
   if (parsed && sections.contains("log")) parsed = parse_log(sections["log"], options);
   if (parsed && sections.contains("git")) parsed = parse_git(sections["git"], options);
-  if (parsed) parsed = parse_own_file(options);
+  if (parsed) parsed = parse_own_file(given, options);
   if (!parsed) return std::unexpected(parsed.error());
   if (options.locks_in_redis && !options.redis) {
     return bad_value("pathlock.provider cache needs the cache provider redis, enabled or runtime_enabled");
   }
+  for (std::string& warning : ignored_client_options(sections)) options.warnings.push_back(std::move(warning));
+  warn_about_cache(options);
   return options;
 }
 

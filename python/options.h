@@ -10,6 +10,7 @@
 #include <nlohmann/json_fwd.hpp>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "python/answer.h"
 #include "ragfs/config/config.h"
@@ -29,6 +30,7 @@ struct Options {
   std::shared_ptr<const KeyRing> keys;     // of all mounts but queues; nullptr = files are stored as they are
   std::optional<std::string> git_backend;  // what health() says
   std::string git_dir;                     // where snapshots are kept; "" = git is off
+  std::vector<std::string> warnings;       // about options that have no effect
 };
 
 // `config` is null when none was given; "" = no path. Errors: ValueError, RuntimeError, TypeError in the original's

@@ -4,6 +4,7 @@
 #include <fmt/ranges.h>
 
 #include <CLI/CLI.hpp>
+#include <algorithm>
 #include <charconv>
 #include <csignal>
 #include <functional>
@@ -27,6 +28,8 @@ std::string whole_number(const std::string& text) {
   if (error == std::errc() && end == text.data() + text.size() && !text.empty()) return "";
   return "\"" + text + "\" is not a whole number";
 }
+
+std::string not_empty(const std::string& text) { return text.empty() ? "must not be empty" : ""; }
 
 // The parser with everything a command line can set. One object serves one command line.
 class CommandLine {
@@ -60,6 +63,8 @@ class CommandLine {
       if (option->get_positional()) option->type_name("");
       const std::string type = option->get_type_name();
       if (type == "N" || type == "BYTES") option->check(whole_number, "");
+      // An unset shell variable must not select the default.
+      if (type == "FILE" || type == "DIR" || type == "PATH" || type == "HOST:PORT") option->check(not_empty, "");
     }
     for (CLI::App* sub : app.get_subcommands([](const CLI::App*) { return true; })) tidy(*sub);
   }
@@ -91,8 +96,8 @@ class CommandLine {
                        [this] { return run_ls(session_, ls_); });
     ls->add_option("PATH", ls_.path, "what to list; / when absent");
     ls->add_flag("-l,--long", ls_.long_form, "mode, size and time of each entry");
-    ls->add_flag("--human", ls_.human, "with -l: sizes as 1.5 MiB");
-    ls->add_flag("--agent", ls_.agent, "each directory with its .abstract.md");
+    ls->add_flag("--human", ls_.human, "with -l: sizes as 1.5 MiB")->needs("--long");
+    ls->add_flag("--agent", ls_.agent, "each directory with its .abstract.md")->excludes("--long");
 
     auto* tree = command(app_, "tree", "show everything below a directory",
                          "examples:\n  ragfs --root . tree -L 2 /\n  ragfs --root . tree -a /docs",
@@ -139,9 +144,11 @@ class CommandLine {
     grep->add_flag("--flat", grep_.flat, "do not go into sub-directories");
     grep->add_option("-B,--before", grep_.before, "lines before each match")->type_name("N");
     grep->add_option("-A,--after", grep_.after, "lines after each match")->type_name("N");
-    grep->add_option("-C,--context", grep_.context, "lines on both sides")->type_name("N");
+    grep->add_option("-C,--context", grep_.context, "lines on both sides")
+        ->type_name("N")
+        ->excludes("--before", "--after");
     grep->add_option("--limit", grep_.limit, "stop after so many matches")->type_name("N");
-    grep->add_option("-L,--levels", grep_.levels, "go this deep")->type_name("N");
+    grep->add_option("-L,--levels", grep_.levels, "go this deep")->type_name("N")->excludes("--flat");
     grep->add_option("--exclude", grep_.exclude, "leave out this path and all below it")->type_name("PATH");
   }
 
@@ -285,7 +292,8 @@ class CommandLine {
     tour->add_option("--max-files", tour_.max_files, "read at most so many")->type_name("N");
     tour->add_option("--max-bytes", tour_.max_bytes, "read at most so many")->type_name("BYTES");
     command(app_, "shell", "run commands from standard input in one process",
-            "examples:\n  ragfs --root . shell\n  printf 'ls /\\ncache stats\\n' | ragfs --root . shell",
+            "examples:\n  ragfs --root . shell\n  printf 'ls /\\ncache stats\\n' | ragfs --root . shell\n"
+            "A script's exit code is that of its first failed command.",
             [this] { return run_shell(session_); });
     command(app_, "version", "print the version and what this build has", "examples:\n  ragfs version --json",
             [this] { return run_version(session_); });
@@ -387,6 +395,17 @@ ExitCode report_usage(Session& session, CommandLine& line, const CLI::ParseError
   return session.console().report(inside ? command : "usage", ErrorCode::invalid_argument, what);
 }
 
+// Returns a global option on this command line that its command would ignore, or "".
+std::string ignored_global_option(const CLI::App& app) {
+  const std::string command = app.get_subcommands().front()->get_name();
+  const auto is_one_of = [&](std::initializer_list<std::string_view> names) {
+    return std::ranges::count(names, command) > 0;
+  };
+  if (app.count("--timeout") > 0 && is_one_of({"serve", "doctor"})) return "--timeout";
+  const bool bypasses = !is_one_of({"serve", "tour", "cache", "config", "version", "completion"});
+  return app.count("--bypass-cache") > 0 && !bypasses ? "--bypass-cache" : "";
+}
+
 std::vector<std::string> example_lines(const CLI::App& app) {
   std::vector<std::string> lines;
   std::string text = app.get_footer();
@@ -448,6 +467,9 @@ ExitCode run_command_line(Session& session, std::vector<std::string> arguments) 
   if (session.options().no_color) session.console().forbid_color();
   if (!session.options().root.empty() && !session.options().config_file.empty()) {
     return session.console().report("usage", ErrorCode::invalid_argument, "give --root or --config, not both");
+  }
+  if (const std::string option = ignored_global_option(line.app()); !option.empty()) {
+    return session.console().report("usage", ErrorCode::invalid_argument, option + " has no effect on this command");
   }
   return line.chosen()();
 }

@@ -2,6 +2,7 @@
 // Thread-safety: pure functions of their arguments.
 #pragma once
 
+#include <optional>
 #include <span>
 #include <string>
 #include <string_view>
@@ -18,6 +19,7 @@ template <typename Body>
 ExitCode with_instance(Session& session, std::string_view command, const Body& body) {
   auto instance = session.instance();
   if (!instance) return session.console().report(command, instance.error());
+  session.report_config_warnings(command);
   const Context context = session.context();
   return body(**instance, context);
 }
@@ -53,6 +55,21 @@ ExitCode with_paths(Session& session, std::string_view command, const std::vecto
     if (!path) code = worse(code, session.console().report(command, path.error()));
   }
   return code;
+}
+
+// The limit to request so that truncate_to_limit() can tell whether there are more entries.
+inline uint64_t one_more_than(std::optional<uint64_t> limit) {
+  return limit && *limit < UINT64_MAX ? *limit + 1 : UINT64_MAX;
+}
+
+// Drops the entries past `limit`, with a warning that names `flag`. Returns whether there were any.
+template <typename Entry>
+bool truncate_to_limit(Session& session, std::string_view command, std::string_view flag, std::optional<uint64_t> limit,
+                       std::vector<Entry>& entries) {
+  if (!limit || entries.size() <= *limit) return false;
+  entries.resize(*limit);
+  if (!session.console().json()) session.console().warn(command, "there is more; raise " + std::string(flag));
+  return true;
 }
 
 // An error of the tree, with the path when its message does not name it.

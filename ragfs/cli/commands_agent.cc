@@ -50,13 +50,15 @@ ExitCode run_agent_listing(Session& session, const AgentCommandOptions& options)
     AgentListingOptions ask;
     ask.levels = options.levels;
     ask.show_hidden = options.all;
-    if (options.limit) ask.node_limit = *options.limit;
-    const auto entries = list_with_abstracts(instance.fs(), context, path, ask);
+    ask.node_limit = one_more_than(options.limit);
+    ask.abstract_bytes = UINT64_MAX;
+    auto entries = list_with_abstracts(instance.fs(), context, path, ask);
     if (!entries) return report_path(session, command, path, entries.error());
+    const bool more = truncate_to_limit(session, command, "--limit", options.limit, *entries);
     Console& console = session.console();
     if (console.json()) {
       JsonWriter json;
-      json.begin_object().name("path", path.text()).key("entries").begin_array();
+      json.begin_object().name("path", path.text()).field("more", more).key("entries").begin_array();
       write_entries(json, *entries);
       console.line(json.end_array().end_object().text());
     } else {
@@ -64,6 +66,11 @@ ExitCode run_agent_listing(Session& session, const AgentCommandOptions& options)
     }
     ExitCode code = ExitCode::ok;
     for (const AgentEntry& entry : *entries) {
+      const auto level = static_cast<uint64_t>(std::ranges::count(entry.rel_path, '/')) + 1;
+      if (entry.info.is_dir() && level == AgentListingOptions::kMostLevels && options.levels > level) {
+        const std::string what = fmt::format("{}: not listed, because --agent stops at level {}", entry.path, level);
+        code = worse(code, console.report(command, ErrorCode::not_supported, what));
+      }
       if (!entry.error) continue;
       code = worse(code, report_path(session, command, PathView::from_normal(entry.path), *entry.error));
     }

@@ -17,14 +17,28 @@ void note_own_process(Session& session, std::string_view command) {
     session.console().err(fmt::format("ragfs: {}: note: {}\n", command, kOwnProcess));
 }
 
-// For what acts on the cache of another run as well, where there is one.
-void note_unless_it_outlives(Session& session, Instance& instance, std::string_view command) {
-  if (!instance.cache_report().outlives_process) note_own_process(session, command);
+enum class Effect : uint8_t {
+  process,   // ends with this process
+  provider,  // lasts if the provider's objects do
+  none,      // only reads
+};
+
+// Fails if a command would report success without having reached the cache that the operator means.
+Result<void> check_effect(Session& session, Instance& instance, Effect effect) {
+  const CacheReport report = instance.cache_report();
+  if (!report.configured) return {};  // the command reports that
+  if (report.life == "off") {
+    return fail(ErrorCode::unavailable,
+                "this process cannot use the cache; if a server holds it, use its HTTP API, else see `ragfs doctor`");
+  }
+  if (session.in_shell() || effect == Effect::none || (effect == Effect::provider && report.outlives_process))
+    return {};
+  return fail(ErrorCode::invalid_argument,
+              "this would affect only this process, which ends now; use `ragfs shell` or a server's HTTP API");
 }
 
 ExitCode report_done(Session& session, std::string_view command, const Result<void>& done, std::string_view what) {
   if (!done) return session.console().report(command, done.error());
-  note_own_process(session, command);
   if (session.console().json()) {
     session.console().line(JsonWriter().begin_object().field("done", what).end_object().text());
   } else {
@@ -120,19 +134,24 @@ ExitCode run_cache_stats(Session& session) {
 ExitCode run_cache_switch(Session& session, bool on) {
   const std::string_view command = on ? "cache on" : "cache off";
   return with_instance(session, command, [&](Instance& instance, const Context&) {
-    return report_done(session, command, instance.set_cache_on(on), on ? "cache is on" : "cache is off");
+    Result<void> done = check_effect(session, instance, Effect::process);
+    if (done) done = instance.set_cache_on(on);
+    return report_done(session, command, done, on ? "cache is on" : "cache is off");
   });
 }
 
 ExitCode run_cache_flush(Session& session) {
   return with_instance(session, "cache flush", [&](Instance& instance, const Context&) {
-    return report_done(session, "cache flush", instance.flush_cache(), "cache is empty");
+    Result<void> done = check_effect(session, instance, Effect::provider);
+    if (done) done = instance.flush_cache();
+    return report_done(session, "cache flush", done, "cache is empty");
   });
 }
 
 ExitCode run_cache_invalidate(Session& session, const std::string& typed) {
   return with_path(session, "cache invalidate", typed, [&](Instance& instance, const Context&, PathView path) {
-    const auto done = instance.invalidate(path);
+    Result<void> done = check_effect(session, instance, Effect::provider);
+    if (done) done = instance.invalidate(path);
     return report_done(session, "cache invalidate", done,
                        fmt::format("{} and all below it will be read anew", session.console().name(path.text())));
   });
@@ -147,39 +166,31 @@ Deadline life_deadline(const Context& ctx) {
   return ctx.deadline.is_never() ? Deadline::in_ms(kLifeTimeout_ms) : ctx.deadline;
 }
 
-ExitCode report_life(Session& session, std::string_view command, const Result<void>& done, std::string_view what) {
-  if (!done) return session.console().report(command, done.error());
-  if (session.console().json()) {
-    session.console().line(JsonWriter().begin_object().field("done", what).end_object().text());
-  } else {
-    session.console().line(what);
-  }
-  return ExitCode::ok;
-}
-
 }  // namespace
 
 ExitCode run_cache_new_epoch(Session& session) {
   return with_instance(session, "cache new-epoch", [&](Instance& instance, const Context& ctx) {
-    const ExitCode code = report_life(session, "cache new-epoch", instance.new_epoch(life_deadline(ctx)),
-                                      "a new epoch has begun; nothing that was cached before is served any more");
-    if (code == ExitCode::ok) note_unless_it_outlives(session, instance, "cache new-epoch");
-    return code;
+    Result<void> done = check_effect(session, instance, Effect::provider);
+    if (done) done = instance.new_epoch(life_deadline(ctx));
+    return report_done(session, "cache new-epoch", done,
+                       "a new epoch has begun; nothing that was cached before is served any more");
   });
 }
 
 ExitCode run_cache_rejoin(Session& session) {
   return with_instance(session, "cache rejoin", [&](Instance& instance, const Context& ctx) {
-    const ExitCode code =
-        report_life(session, "cache rejoin", instance.rejoin_cache(life_deadline(ctx)), "the cache is in use");
-    if (code == ExitCode::ok) note_unless_it_outlives(session, instance, "cache rejoin");
-    return code;
+    Result<void> done = check_effect(session, instance, Effect::process);
+    if (done) done = instance.rejoin_cache(life_deadline(ctx));
+    return report_done(session, "cache rejoin", done, "the cache is in use");
   });
 }
 
 ExitCode run_cache_verify(Session& session, const std::string& typed) {
   return with_path(session, "cache verify", typed, [&](Instance& instance, const Context& ctx, PathView path) {
     Console& console = session.console();
+    if (auto usable = check_effect(session, instance, Effect::none); !usable) {
+      return console.report("cache verify", usable.error());
+    }
     const auto report = instance.verify_cache(ctx, path);
     if (!report) return console.report("cache verify", report.error());
     if (console.json()) {
@@ -191,6 +202,9 @@ ExitCode run_cache_verify(Session& session, const std::string& typed) {
       console.line(json.end_array().end_object().text());
     } else {
       for (const std::string& wrong : report->wrong_paths) console.line("wrong: " + console.name(wrong));
+      if (const uint64_t more = report->wrong - report->wrong_paths.size(); more > 0) {
+        console.line(fmt::format("wrong: {} more, not listed", more));
+      }
       console.line(fmt::format("{} compared of {}: {} wrong, {} not readable",
                                counted(report->objects, "object", "objects"),
                                counted(report->looked_at, "path", "paths"), report->wrong, report->unreadable));
@@ -198,18 +212,20 @@ ExitCode run_cache_verify(Session& session, const std::string& typed) {
         console.line(
             fmt::format("{} left out: there are too many", counted(report->left_out, "directory", "directories")));
     }
-    return report->wrong == 0 ? ExitCode::ok : ExitCode::negative;
+    if (report->wrong > 0) return ExitCode::negative;
+    return report->unreadable + report->left_out == 0 ? ExitCode::ok : ExitCode::io;
   });
 }
 
 ExitCode run_cache_top(Session& session, const std::string& typed, size_t most) {
   return with_path(session, "cache top", typed, [&](Instance& instance, const Context&, PathView path) {
     Console& console = session.console();
-    const auto keys = instance.hot_keys(path, most);
+    auto keys = instance.hot_keys(path, one_more_than(most));
     if (!keys) return console.report("cache top", keys.error());
+    const bool more = truncate_to_limit(session, "cache top", "--number", most, *keys);
     if (console.json()) {
       JsonWriter json;
-      json.begin_object().key("keys").begin_array();
+      json.begin_object().field("more", more).key("keys").begin_array();
       for (const HotKey& key : *keys) {
         json.begin_object().field("path", key.path).field("reads", key.reads);
         json.field("kind", key.kind == ObjectKind::file ? "file" : "listing").end_object();
@@ -229,25 +245,35 @@ ExitCode run_cache_top(Session& session, const std::string& typed, size_t most) 
 ExitCode run_cache_warm(Session& session, const std::string& typed) {
   return with_path(session, "cache warm", typed, [&](Instance& instance, const Context& ctx, PathView path) {
     Console& console = session.console();
+    if (auto usable = check_effect(session, instance, Effect::provider); !usable) {
+      return console.report("cache warm", usable.error());
+    }
     const auto report = instance.warm_cache(ctx, path);
     if (!report) return console.report("cache warm", report.error());
+    if (instance.cache_report().life != "joined") {
+      return console.report("cache warm", ErrorCode::unavailable, "the cache is not in use; see `ragfs cache stats`");
+    }
+    const ExitCode code = report->failed == 0 ? ExitCode::ok : ExitCode::io;
     if (console.json()) {
       JsonWriter json;
       json.begin_object().field("keys", report->keys).field("cached", report->cached).field("read", report->read);
       json.field("bytes", report->bytes).field("gone", report->gone).field("failed", report->failed);
       console.line(json.end_object().text());
-      return ExitCode::ok;
+      return code;
     }
     console.line(fmt::format("{}: {} cached already, {} read, {} gone, {} failed",
                              counted(report->keys, "hot key", "hot keys"), report->cached, report->read, report->gone,
                              report->failed));
-    return ExitCode::ok;
+    return code;
   });
 }
 
 ExitCode run_cache_purge(Session& session, const std::string& account) {
   return with_instance(session, "cache purge", [&](Instance& instance, const Context& ctx) {
     Console& console = session.console();
+    if (auto usable = check_effect(session, instance, Effect::provider); !usable) {
+      return console.report("cache purge", usable.error());
+    }
     const Result<uint64_t> erased = instance.purge_account(account, ctx.deadline);
     if (!erased) return console.report("cache purge", erased.error());
     if (console.json()) {
@@ -255,7 +281,6 @@ ExitCode run_cache_purge(Session& session, const std::string& account) {
     } else {
       console.line(fmt::format("{} of {} erased", counted(*erased, "object", "objects"), console.name(account)));
     }
-    note_unless_it_outlives(session, instance, "cache purge");
     return ExitCode::ok;
   });
 }

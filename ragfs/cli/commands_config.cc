@@ -12,6 +12,10 @@ namespace ragfs::cli {
 
 ExitCode run_config_check(Session& session, const std::string& file) {
   Console& console = session.console();
+  if (!file.empty() && !session.in_shell() && !(session.options().config_file + session.options().root).empty()) {
+    return console.report("config check", ErrorCode::invalid_argument,
+                          "give FILE, --config or --root, not two of them");
+  }
   const auto config = file.empty() ? session.load() : load_config(file);
   const std::string source = file.empty() ? session.source() : file;
   if (!config) return console.report("config check", config.error());

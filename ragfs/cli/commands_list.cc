@@ -6,7 +6,6 @@
 #include "ragfs/cli/command_support.h"
 #include "ragfs/cli/commands.h"
 #include "ragfs/cli/text.h"
-#include "ragfs/fs/agent_listing.h"
 
 namespace ragfs::cli {
 namespace {
@@ -61,6 +60,9 @@ void print_tree(Console& console, const std::vector<TreeEntry>& entries) {
 }  // namespace
 
 ExitCode run_ls(Session& session, const LsOptions& options) {
+  if (options.human && session.console().json()) {
+    return session.console().report("ls", ErrorCode::invalid_argument, "--human has no effect with --json");
+  }
   if (options.agent) return run_agent_listing(session, {.command = "ls", .path = options.path});
   return with_path(session, "ls", options.path, [&](Instance& instance, const Context& context, PathView path) {
     auto entries = instance.fs().read_dir(context, path);
@@ -92,7 +94,7 @@ ExitCode run_ls(Session& session, const LsOptions& options) {
 
 ExitCode run_tree(Session& session, const TreeCommandOptions& options) {
   if (options.agent) {
-    const uint64_t levels = options.levels.value_or(AgentListingOptions::kMostLevels);
+    const uint64_t levels = options.levels.value_or(UINT64_MAX);
     return run_agent_listing(
         session,
         {.command = "tree", .path = options.path, .levels = levels, .limit = options.limit, .all = options.all});
@@ -100,10 +102,11 @@ ExitCode run_tree(Session& session, const TreeCommandOptions& options) {
   return with_path(session, "tree", options.path, [&](Instance& instance, const Context& context, PathView path) {
     TreeOptions ask;
     ask.show_hidden = options.all;
-    ask.node_limit = options.limit;
+    if (options.limit) ask.node_limit = one_more_than(options.limit);
     ask.level_limit = options.levels;
-    const auto entries = instance.fs().tree(context, path, ask);
+    auto entries = instance.fs().tree(context, path, ask);
     if (!entries) return report_path(session, "tree", path, entries.error());
+    const bool more = truncate_to_limit(session, "tree", "--limit", options.limit, *entries);
     const auto directories = static_cast<uint64_t>(
         std::count_if(entries->begin(), entries->end(), [](const TreeEntry& entry) { return entry.info.is_dir(); }));
     Console& console = session.console();
@@ -116,7 +119,7 @@ ExitCode run_tree(Session& session, const TreeCommandOptions& options) {
     }
     JsonWriter json;
     json.begin_object().name("path", path.text()).field("directories", directories);
-    json.field("files", entries->size() - directories).key("entries").begin_array();
+    json.field("files", entries->size() - directories).field("more", more).key("entries").begin_array();
     for (const TreeEntry& entry : *entries) {
       json.begin_object().name("path", entry.path).name("rel_path", entry.rel_path);
       write_info(json, entry.info);

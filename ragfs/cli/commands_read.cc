@@ -120,6 +120,8 @@ ExitCode run_grep(Session& session, const GrepCommandOptions& options) {
       ask.exclude_path = exclude->text();
     }
     Console& console = session.console();
+    ExitCode skipped = ExitCode::ok;
+    ask.on_unreadable = [&](const Error& error) { skipped = console.report("grep", error); };
     MatchPrinter printer(console, path, ask.before_context + ask.after_context > 0);
     JsonWriter json;
     uint64_t count = 0;
@@ -142,7 +144,9 @@ ExitCode run_grep(Session& session, const GrepCommandOptions& options) {
     });
     if (!found) return report_path(session, "grep", path, found.error());
     if (console.json()) console.line(json.end_array().field("count", count).end_object().text());
-    return count == 0 ? ExitCode::negative : ExitCode::ok;
+    if (count == options.limit && !console.json())
+      console.warn("grep", "stopped at --limit; there may be more matches");
+    return worse(skipped, count == 0 ? ExitCode::negative : ExitCode::ok);
   });
 }
 

@@ -91,6 +91,10 @@ std::vector<Finding> examine(Session& session) {
     return findings;
   }
   for (const MountStatus& mount : (*instance)->mounts()) findings.push_back(check_mount(**instance, mount));
+  for (const std::string& warning : (*instance)->warnings()) {
+    if (std::ranges::count(config->warnings, warning) > 0) continue;
+    findings.push_back({"start", true, "warning: " + warning, "", ExitCode::ok});
+  }
   for (const std::string& warning : (*instance)->backend_warnings()) {
     findings.push_back({"mount", true, "warning: " + warning, "", ExitCode::ok});
   }

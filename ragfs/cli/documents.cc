@@ -15,8 +15,10 @@ namespace ragfs::cli {
 namespace {
 
 constexpr const char* kCacheNote =
-    "A run of `ragfs` is one process and its cache ends with it. `cache on`, `off`, `flush` and `stats` act on that\n"
-    "process only; inside `ragfs shell` they act on all commands of the shell.\n";
+    "A run of `ragfs` is one process and its cache ends with it. So `cache on`, `off` and `rejoin` work only inside\n"
+    "`ragfs shell`. Outside it, `flush`, `invalidate`, `new-epoch`, `warm` and `purge` need a provider that outlives "
+    "the\n"
+    "process, such as Redis. While a server holds the cache, use its HTTP API.\n";
 
 // roff takes a leading dot or quote as a request, and a backslash as an escape.
 std::string roff(std::string_view text) {

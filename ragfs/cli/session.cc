@@ -8,6 +8,7 @@
 #include <cmath>
 #include <cstdlib>
 #include <cstring>
+#include <utility>
 
 #include "ragfs/config/loader.h"
 #include "ragfs/config/section_parser.h"
@@ -75,6 +76,11 @@ Result<Instance*> Session::instance() {
   if (!opened) return std::unexpected(opened.error());
   instance_ = std::move(*opened);
   return instance_.get();
+}
+
+void Session::report_config_warnings(std::string_view command) {
+  if (std::exchange(warnings_reported_, true)) return;
+  for (const std::string& warning : instance_->config().warnings) console_.warn(command, warning);
 }
 
 Context Session::context() const {

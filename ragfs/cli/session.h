@@ -48,6 +48,9 @@ class Session {
   // Errors: those of load() and Instance::open().
   Result<Instance*> instance();
 
+  // Prints the warnings of the configuration, once per session. instance() must have succeeded.
+  void report_config_warnings(std::string_view command);
+
   // For one command: the deadline begins now.
   Context context() const;
 
@@ -57,6 +60,7 @@ class Session {
   const std::string program_;
   GlobalOptions options_;
   bool in_shell_ = false;
+  bool warnings_reported_ = false;
   std::unique_ptr<Instance> instance_;
 };
 

@@ -13,7 +13,7 @@ namespace {
 
 ExitCode run_line(Session& session, const std::vector<std::string>& words) {
   for (const std::string& word : words) {
-    if (word == "--root" || word == "--config" || word == "-c" || word.starts_with("--root=") ||
+    if (word == "--root" || word == "--config" || word.starts_with("-c") || word.starts_with("--root=") ||
         word.starts_with("--config=")) {
       return session.console().report("shell", ErrorCode::invalid_argument,
                                       word + " belongs before `shell`: the tree is open already");
@@ -46,18 +46,15 @@ ExitCode run_shell(Session& session) {
     if (!std::getline(std::cin, line)) break;
     const auto words = split_words(line);
     if (!words) {
-      code = console.report("shell", words.error());
+      code = worse(code, console.report("shell", words.error()));
       continue;
     }
     if (words->empty()) continue;
     const std::string& first = words->front();
     if (first == "exit" || first == "quit") break;
-    if (first == "help") {
-      code = run_line(session, {"--help"});
-    } else {
-      code = run_line(session, *words);
-    }
-    code = console.finish(code);
+    const ExitCode result = console.finish(first == "help" ? run_line(session, {"--help"}) : run_line(session, *words));
+    // A script fails if any of its commands failed. At a prompt the user has seen the error.
+    code = prompt ? result : worse(code, result);
     if (console.out_closed()) break;
   }
   if (prompt) console.err("\n");

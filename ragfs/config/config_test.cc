@@ -185,8 +185,8 @@ TEST(Config, UnreadableFilesSayWhy) {
 }
 
 TEST(Config, ShownYamlReadsBackAsTheSameConfig) {
-  const auto config =
-      parse_config(kOneMount + "    cache: {bypass_globs: [\"/a \\\"b\\\\\\n\"], redis: {db: 2}}\n", "t.yaml");
+  const auto config = parse_config(
+      kOneMount + "    cache: {bypass_globs: [\"/a \\\"b\\\\\\n\"], provider: redis, redis: {db: 2}}\n", "t.yaml");
   ASSERT_TRUE(config) << config.error().message;
   const std::string shown = config_as_yaml(*config);
   const auto again = parse_config(shown, "shown.yaml");

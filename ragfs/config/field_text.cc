@@ -3,8 +3,11 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include <algorithm>
+
 #include "ragfs/config/fields.h"
 #include "ragfs/config/section_parser.h"
+#include "ragfs/config/unused_keys.h"
 
 namespace ragfs {
 namespace {
@@ -25,18 +28,23 @@ std::string quote_text(const std::string& text) {
   return out + "\"";
 }
 
-void yaml_section(const Section& section, const void* owner, int indent, bool dash, std::string& out) {
+// `prefix` is the section's path followed by a dot.
+void yaml_section(const Section& section, const void* owner, const std::string& prefix,
+                  const std::vector<std::string>& omitted, int indent, bool dash, std::string& out) {
   for (const Field& field : section.fields) {
+    const std::string path = prefix + field.name;
+    if (std::ranges::count(omitted, path) > 0) continue;
     std::string lead(static_cast<size_t>(indent), ' ');
     if (dash) lead.replace(lead.size() - 2, 2, "- ");
     dash = false;
     if (field.kind == FieldKind::section) {
       out += fmt::format("{}{}:\n", lead, field.name);
-      yaml_section(*field.section, field.at(const_cast<void*>(owner)), indent + 2, false, out);
+      yaml_section(*field.section, field.at(const_cast<void*>(owner)), path + ".", omitted, indent + 2, false, out);
     } else if (field.kind == FieldKind::section_list) {
       out += fmt::format("{}{}:{}\n", lead, field.name, field.count(owner) == 0 ? " []" : "");
       for (size_t i = 0; i < field.count(owner); ++i) {
-        yaml_section(*field.section, field.element(owner, i), indent + 4, true, out);
+        yaml_section(*field.section, field.element(owner, i), fmt::format("{}[{}].", path, i), omitted, indent + 4,
+                     true, out);
       }
     } else {
       const std::string value = field_value_text(field, owner);
@@ -54,8 +62,8 @@ void markdown_section(const Section& section, const void* owner, const std::stri
       continue;
     }
     const std::string value = field.required ? "must be given" : "`" + field_value_text(field, owner) + "`";
-    out += fmt::format("| `{}` | {} | {} | {}{} |\n", field.name, value == "``" ? "" : value, allowed_text(field),
-                       field.meaning, field.live ? " May change at a reload." : "");
+    out += fmt::format("| `{}` | {} | {} | {} |\n", field.name, value == "``" ? "" : value, allowed_text(field),
+                       field.meaning);
   }
   const MountConfig mount;
   for (const Field& field : section.fields) {
@@ -117,7 +125,7 @@ void visit_fields(const Section& section, const void* owner, const std::string& 
 
 std::string config_as_yaml(const Config& config) {
   std::string out;
-  yaml_section(config_section(), &config, 0, false, out);
+  yaml_section(config_section(), &config, "", inapplicable_keys(config), 0, false, out);
   return out;
 }
 

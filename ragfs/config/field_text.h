@@ -18,7 +18,7 @@ std::string field_value_text(const Field& field, const void* owner);
 using FieldVisitor = std::function<void(const std::string& path, const Field& field, const void* owner)>;
 void visit_fields(const Section& section, const void* owner, const std::string& path, const FieldVisitor& visit);
 
-// The whole configuration as YAML that load_config() reads back.
+// The whole configuration as YAML that load_config() reads back. Omits inapplicable_keys().
 std::string config_as_yaml(const Config& config);
 // The same as JSON.
 std::string config_as_json(const Config& config);

@@ -47,7 +47,8 @@ const Section& mount_fields() {
               .between(0, kDay_ms),
           field("warm", &MountConfig::warm)
               .says("What earlier runs cached: `verify` compares each file once with the backend's version, in case "
-                    "somebody changed it while nothing ran; `trust` serves it as it is.")
+                    "somebody changed it while nothing ran; `trust` serves it as it is, which is safe only "
+                    "if every writer in between used the same `state_dir`.")
               .one_of({"verify", "trust"}),
           field("cached_walks", &MountConfig::cached_walks)
               .says(
@@ -341,8 +342,8 @@ const Section& cache_fields() {
             .says("Keeps deployments that share a provider apart. One writing process a namespace.")
             .not_empty(),
         field("state_dir", &CacheConfig::state_dir)
-            .says("Where this machine remembers which run changed files last, and locks; not below a directory that is "
-                  "shown. Empty: $XDG_STATE_HOME/ragfs/NAMESPACE.")
+            .says("Where this machine records which run changed files last, and the hot keys; not below a mounted "
+                  "directory. Empty: $XDG_STATE_HOME/ragfs/NAMESPACE.")
             .is_host_path(),
         field("shared", &CacheConfig::shared)
             .says("Other processes of this machine cache and write the same files: each file is compared with the "

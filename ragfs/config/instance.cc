@@ -8,6 +8,7 @@
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/config/factories.h"
+#include "ragfs/config/unused_keys.h"
 #include "ragfs/encryption/encrypted_file_system.h"
 #include "ragfs/fs/agfs_view.h"
 #include "ragfs/fs/mount_table.h"
@@ -217,6 +218,10 @@ Instance::~Instance() {
 
 Result<std::unique_ptr<Instance>> Instance::open(const Config& config) {
   if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
+  // The loader has checked a configuration that comes from a file.
+  if (auto used = config.source.empty() ? reject_unused_keys(config) : Result<void>(); !used) {
+    return std::unexpected(used.error());
+  }
   auto keys = open_keys(config.encryption);
   if (!keys) return std::unexpected(std::move(keys.error()));
   auto parts = std::make_unique<Parts>();

@@ -8,6 +8,7 @@
 #include "ragfs/config/field_text.h"
 #include "ragfs/config/fields.h"
 #include "ragfs/config/loader.h"
+#include "ragfs/config/section_parser.h"
 
 namespace ragfs {
 namespace {
@@ -297,10 +298,15 @@ TEST(ConfigKeys, CoversEveryKey) {
 
 TEST(ConfigKeys, AGoodValueArrives) {
   for (const Row& row : rows()) {
-    const auto config = parse_config(document(row, row.good), "t.yaml");
-    ASSERT_TRUE(config) << row.path << ": " << config.error().message;
+    // Not parse_config(): most keys have no effect without further keys, which tests/safety covers.
+    Config config;
+    ParseReport report{.file = "t.yaml"};
+    parse_section(config_section(), parse_document(document(row, row.good), report.file).value(), "", &config, report);
+    ASSERT_TRUE(report.errors.empty()) << report.errors.front();
+    const Result<void> valid = config.validate();
+    ASSERT_TRUE(valid) << row.path << ": " << valid.error().message;
     std::string value;
-    visit_fields(config_section(), &*config, "", [&](const std::string& path, const Field& field, const void* owner) {
+    visit_fields(config_section(), &config, "", [&](const std::string& path, const Field& field, const void* owner) {
       if (path == row.path) value = field_value_text(field, owner);
     });
     EXPECT_EQ(value, row.arrives) << row.path;

@@ -7,6 +7,7 @@
 #include "ragfs/config/node.h"
 #include "ragfs/config/ov_conf.h"
 #include "ragfs/config/section_parser.h"
+#include "ragfs/config/unused_keys.h"
 
 namespace ragfs {
 
@@ -16,7 +17,8 @@ Result<Config> parse_config(std::string_view text, const std::string& file, Moun
   ParseReport report;
   report.file = file;
   const size_t first = text.find_first_not_of(" \t\r\n");
-  if (first != std::string_view::npos && text[first] == '{') {
+  const bool is_ov_conf = first != std::string_view::npos && text[first] == '{';
+  if (is_ov_conf) {
     *document = translate_ov_conf(*document, report);
   } else if (document->kind == Node::Kind::null) {
     return fail(ErrorCode::config, fmt::format("{}:1: the file is empty; it must name at least one mount under "
@@ -32,6 +34,9 @@ Result<Config> parse_config(std::string_view text, const std::string& file, Moun
   // Rules between fields are checked on sound fields only: else one mistake would be reported twice.
   if (report.errors.empty()) {
     if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
+    // OpenViking accepts unused keys in its file.
+    if (auto used = reject_unused_keys(config); !used && !is_ov_conf) return std::unexpected(used.error());
+    for (UnusedKey& key : find_unused_keys(config)) config.warnings.push_back(std::move(key.message));
     return config;
   }
   return fail(ErrorCode::config, fmt::format("{}", fmt::join(report.errors, "\n")));

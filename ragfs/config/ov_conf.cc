@@ -51,6 +51,7 @@ class Translator {
       error(*ours, "storage.agfs.mounts",
             "belongs to a configuration of RAGFS itself, which is YAML and must not begin with '{'");
     }
+    report_unused();
     Node agfs = section_at(agfs_ == nullptr ? root_.line : agfs_->line);
     Node mounts;
     mounts.kind = Node::Kind::sequence;
@@ -83,6 +84,27 @@ class Translator {
   }
 
   const Node* in_agfs(std::string_view key) const { return agfs_ == nullptr ? nullptr : agfs_->find(key); }
+
+  // Reports the keys of the file system that the translation leaves out.
+  void report_unused() {
+    const auto given = [&](std::string_view key) {
+      const Node* node = in_agfs(key);
+      return node != nullptr && node->kind != Node::Kind::null ? node : nullptr;
+    };
+    if (const Node* backups = given("backups")) {
+      error(*backups, "storage.agfs.backups", "multi-write is not supported, so writes would miss the backups");
+    }
+    for (const std::string key :
+         {"timeout", "port", "log_level", "url", "mode", "impl", "retry_times", "use_ssl", "lib_path", "redirects"}) {
+      const Node* node = given(key);
+      if (node == nullptr || (key == "timeout" && node->text == "10")) continue;
+      warning(node->line, "storage.agfs." + key, "has no effect and is ignored; remove it");
+    }
+    const Node* bucket = given("s3") == nullptr ? nullptr : given("s3")->find("bucket");
+    if (bucket != nullptr && is_text(*bucket) && (given("backend") == nullptr || given("backend")->text != "s3")) {
+      warning(bucket->line, "storage.agfs.s3", "has no effect unless storage.agfs.backend is \"s3\"");
+    }
+  }
 
   // The text of a choice; "" after an error.
   std::string choice(const Node* node, const std::string& field, const std::vector<std::string>& allowed,
@@ -168,6 +190,9 @@ class Translator {
     }
     if (cachefs != nullptr) cachefs_keys(*cachefs, out);
     if (enabled) provider(out);
+    if (const Node* unused = root_.find("cache"); !enabled && unused != nullptr && !unused->entries.empty()) {
+      warning(unused->line, "cache", "files are not cached unless storage.agfs.cachefs.backend is \"cache\"");
+    }
     return out;
   }
 

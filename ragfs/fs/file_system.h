@@ -166,6 +166,8 @@ struct GrepOptions {
   std::string exclude_path;  // absolute in the file system that is asked; "" = none
   uint64_t before_context = 0;
   uint64_t after_context = 0;
+  // Called on the caller's thread for each file or directory that is skipped for lack of permission.
+  std::function<void(const Error&)> on_unreadable;
 };
 
 struct GrepLine {

@@ -86,10 +86,17 @@ class Grep {
     return IgnoreRules::Verdict::none;
   }
 
+  // Returns whether the search continues after `error`, and reports the error if so.
+  bool skips(const Error& error) const {
+    if (!style_.skip_unreadable || error.code != ErrorCode::permission_denied) return false;
+    if (options_.on_unreadable) options_.on_unreadable(error);
+    return true;
+  }
+
   Result<std::vector<FileInfo>> list(PathView dir) {
     Result<std::vector<FileInfo>> entries = source_.directories.list(dir);
     if (!entries) {
-      const bool pass = style_.skip_unreadable && entries.error().code == ErrorCode::permission_denied && dir != root_;
+      const bool pass = dir != root_ && skips(entries.error());
       return pass ? Result<std::vector<FileInfo>>{std::in_place} : std::move(entries);
     }
     if (!style_.ignore_files) return entries;
@@ -123,9 +130,8 @@ class Grep {
       if (ctx_.is_over()) return fail(ErrorCode::timeout, std::string(path.text()));
       Result<Bytes> piece = source_.read(path, offset, kReadBytes);
       if (!piece) {
-        const ErrorCode code = piece.error().code;
-        const bool pass = vanished(piece.error()) || (style_.skip_unreadable && code == ErrorCode::permission_denied);
-        if (!pass || path == root_) return std::unexpected(std::move(piece.error()));
+        const bool pass = path != root_ && (vanished(piece.error()) || skips(piece.error()));
+        if (!pass) return std::unexpected(std::move(piece.error()));
         break;
       }
       if (!search.feed(piece->view()) || piece->size() < kReadBytes) break;

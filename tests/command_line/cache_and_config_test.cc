@@ -90,9 +90,9 @@ TEST_F(CacheCommands, NewEpochAndRejoinSayWhatTheyDid) {
   EXPECT_EQ(stats["counters"]["new_epoch"], 1);
   EXPECT_EQ(stats["counters"]["stale_epoch"], 1) << "what was cached is refused, or checked with the file's version";
   EXPECT_EQ(stats_after("cat /d/f.md\ncache rejoin\ncat /d/f.md\n")["hits"], 1) << "it was in use all the time";
-  EXPECT_TRUE(contains(ragfs({"cache", "new-epoch"}).out, "a new epoch has begun"));
-  EXPECT_TRUE(contains(ragfs({"cache", "rejoin"}).out, "the cache is in use"));
-  EXPECT_TRUE(contains(ragfs({"cache", "new-epoch"}).err, "the cache of this very process, which ends now"));
+  EXPECT_TRUE(contains(shell("cache new-epoch\n").out, "a new epoch has begun"));
+  EXPECT_TRUE(contains(shell("cache rejoin\n").out, "the cache is in use"));
+  EXPECT_TRUE(contains(ragfs({"cache", "new-epoch"}).err, "only this process, which ends now"));
 }
 
 TEST_F(CacheCommands, VerifyComparesWhatIsCachedWithTheFiles) {
@@ -143,9 +143,9 @@ TEST_F(CacheCommands, PurgeRemovesTheBytesFromTheDisk) {
 
 TEST_F(CacheCommands, OneRunSaysThatItsCacheEndsWithIt) {
   const Outcome outcome = ragfs({"cache", "flush"});
-  EXPECT_EQ(outcome.code, 0);
-  EXPECT_TRUE(contains(outcome.err, "this is the cache of this very process")) << outcome.err;
-  EXPECT_EQ(parsed(ragfs({"cache", "off", "--json"}).out)["done"], "cache is off");
+  EXPECT_EQ(outcome.code, 2);
+  EXPECT_TRUE(contains(outcome.err, "only this process, which ends now")) << outcome.err;
+  EXPECT_EQ(parsed(shell("cache off --json\n").out)["done"], "cache is off");
   EXPECT_EQ(ragfs({"cache", "invalidate"}).code, 2);
   EXPECT_EQ(ragfs({"cache", "invalidate", "/../x"}).code, 2);
 }

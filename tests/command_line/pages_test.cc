@@ -135,7 +135,8 @@ TEST_F(CommandJson, EveryCommandAnswersOneDocument) {
     SetUp();
     Words command = split(name + " " + arguments->second);
     command.emplace_back("--json");
-    const Outcome outcome = ragfs(command, {.input = name == "shell" ? "stat /d\n" : ""});
+    const Outcome outcome = name.starts_with("cache ") ? shell(name + " " + arguments->second + " --json\n")
+                                                       : ragfs(command, {.input = name == "shell" ? "stat /d\n" : ""});
     EXPECT_EQ(outcome.code, 0) << name << ": " << outcome.err;
     EXPECT_FALSE(json::parse(outcome.out, nullptr, false).is_discarded()) << name << ": " << outcome.out;
   }

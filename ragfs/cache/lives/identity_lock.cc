@@ -180,6 +180,7 @@ Result<GrantedLock> IdentityLocks::try_acquire(const LockedTree& tree, LockKind 
 }
 
 Result<GrantedLock> IdentityLocks::acquire(const LockedTree& tree, LockKind kind) {
+  if (inherited_.load()) release_all();
   if (const auto held = granted_.find(tree.identity_hash); held != granted_.end()) return held->second;
   if (granted_.size() == kMaxIdentities) {
     return fail(ErrorCode::would_block, fmt::format("this process already locks {} backends", kMaxIdentities));
@@ -196,7 +197,7 @@ void IdentityLocks::unlock(const Byte& byte) {
 }
 
 void IdentityLocks::release_all() {
-  if (detached_.load()) return;
+  if (inherited_.exchange(false)) bytes_.clear();
   // Closing is not enough: a child keeps a copy of each descriptor until it calls exec().
   for (const Byte& byte : bytes_) unlock(byte);
   for (std::atomic<int>& slot : fds_) {
@@ -207,10 +208,13 @@ void IdentityLocks::release_all() {
   granted_.clear();
 }
 
-void IdentityLocks::detach() { detached_.store(true); }
+void IdentityLocks::detach() {
+  inherited_.store(true);
+  for (std::atomic<int>& slot : fds_) slot.store(0);
+}
 
 void IdentityLocks::close_in_child() noexcept {
-  detached_.store(true);
+  inherited_.store(true);
   for (std::atomic<int>& slot : fds_) {
     if (const int fd = slot.exchange(0) - 1; fd >= 0) ::close(fd);
   }

@@ -62,7 +62,8 @@ class IdentityLocks {
   void release_all();
   // Keeps the locks until the process ends.
   void detach();
-  // Closes the descriptors that a child of fork() inherited. The parent keeps its locks. Async-signal-safe.
+  // Closes the descriptors that a child of fork() inherited. The parent keeps its locks, and the child may acquire
+  // its own. Async-signal-safe.
   void close_in_child() noexcept;
 
  private:
@@ -82,7 +83,7 @@ class IdentityLocks {
   // One descriptor per directory, because the kernel hides a descriptor's own locks from it.
   std::map<std::pair<dev_t, ino_t>, int> directories_;
   std::array<std::atomic<int>, kMaxDirectories> fds_{};  // owns the descriptors, stored as fd + 1; 0 = unused
-  std::atomic<bool> detached_{false};
+  std::atomic<bool> inherited_{false};  // the containers describe descriptors that this object no longer owns
 };
 
 }  // namespace ragfs

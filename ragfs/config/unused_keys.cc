@@ -1,0 +1,217 @@
+#include "ragfs/config/unused_keys.h"
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include <algorithm>
+#include <map>
+
+#include "ragfs/config/field_text.h"
+#include "ragfs/config/fields.h"
+
+namespace ragfs {
+namespace {
+
+enum class RuleKind : uint8_t {
+  if_changed,    // a default value is harmless
+  if_mentioned,  // even a default value suggests that the feature is in use
+  disabled,      // like if_changed, with UnusedKey::disabled
+};
+
+struct KeyRule {
+  std::string path;  // of a key or a section that has no effect
+  std::string reason;
+  RuleKind kind;
+};
+
+// The rules that apply to one configuration. An earlier rule hides later ones for the same key.
+class KeyRules {
+ public:
+  explicit KeyRules(const Config& config) : config_(config) {
+    prefix_ = "storage.agfs.cache.";
+    providers();
+    cache();
+    prefix_ = "storage.agfs.cache.redis.";
+    redis();
+    prefix_ = "storage.agfs.cache.";
+    engines();
+    for (size_t i = 0; i < config.mounts.size(); ++i) {
+      prefix_ = fmt::format("storage.agfs.mounts[{}].", i);
+      mount(config.mounts[i]);
+      storage(config.mounts[i]);
+    }
+  }
+
+  std::vector<KeyRule> take() && { return std::move(rules_); }
+
+ private:
+  void unused_if(bool condition, std::initializer_list<std::string_view> keys, std::string_view reason,
+                 RuleKind kind = RuleKind::if_changed) {
+    if (!condition) return;
+    for (const std::string_view key : keys) rules_.push_back({prefix_ + std::string(key), std::string(reason), kind});
+  }
+
+  bool cache_is_on() const { return config_.cache.enabled && config_.cache.provider != "disabled"; }
+  bool has_redis_queues() const {
+    return std::ranges::any_of(config_.mounts, [](const MountConfig& mount) { return mount.queue.in_redis; });
+  }
+
+  void providers() {
+    const CacheConfig& cache = config_.cache;
+    for (const std::string_view name : {"embedded", "redis", "mooncake", "yuanrong"}) {
+      if (name == "redis" && has_redis_queues()) continue;
+      unused_if(cache.provider != name && cache.provider != "disabled", {name},
+                fmt::format("with provider {}; set `provider: {}`", cache.provider, name), RuleKind::if_mentioned);
+    }
+    if (cache_is_on()) return;
+    // Writers without a cache still use these keys.
+    const std::vector<std::string_view> used = {"enabled",
+                                                "namespace",
+                                                "state_dir",
+                                                "shared",
+                                                cache.provider == "disabled" ? "provider" : "",
+                                                has_redis_queues() ? "redis" : ""};
+    visit_fields(config_section(), &config_, "", [&](const std::string& path, const Field&, const void*) {
+      if (!path.starts_with(prefix_)) return;
+      const std::string key = path.substr(prefix_.size(), path.find('.', prefix_.size()) - prefix_.size());
+      unused_if(std::ranges::count(used, key) == 0, {key}, "while the cache is off; turn the cache on",
+                RuleKind::disabled);
+    });
+  }
+
+  void cache() {
+    const CacheConfig& cache = config_.cache;
+    const bool near_cache = cache.near_cache_bytes != 0;
+    unused_if(near_cache && cache.provider == "embedded", {"near_cache_bytes"},
+              "with provider embedded; use embedded.dram_bytes");
+    unused_if(cache.embedded.disk.directories.empty(), {"embedded.disk"}, "without directories; set them");
+    unused_if(cache.negative.ttl_ms == 0, {"negative.names"}, "without negative.ttl_ms; set that");
+    const bool switched_off = config_.places.contains(prefix_ + "prefetch.enabled");
+    unused_if(!cache.prefetch.enabled && !cache.warm_on_start, {"prefetch"},
+              "unless prefetch.enabled is true; set that", switched_off ? RuleKind::disabled : RuleKind::if_changed);
+    unused_if(!cache.hot_keys, {"warm_on_start"}, "with `hot_keys: false`; change that");
+    constexpr std::string_view kShared = "with `shared: true`, which revalidates every hit; change that";
+    unused_if(cache.shared, {"verify_sample", "inherited", "negative", "prefetch", "warm_on_start"}, kShared);
+    unused_if(cache.shared && near_cache, {"near_cache_bytes"}, kShared);
+  }
+
+  void redis() {
+    const RedisSection& redis = config_.cache.redis;
+    const auto none = [](const std::string& env, const std::string& file, const std::string& given) {
+      return env.empty() && file.empty() && given.empty();
+    };
+    unused_if(redis.mode != "sentinel",
+              {"master_name", "sentinel_username", "sentinel_password_env", "sentinel_password_file"},
+              fmt::format("in mode {}; set `mode: sentinel`", redis.mode));
+    unused_if(none(redis.password_env, redis.password_file, redis.given_password), {"username"},
+              "without a password; set password_env or password_file");
+    unused_if(none(redis.sentinel_password_env, redis.sentinel_password_file, redis.given_sentinel_password),
+              {"sentinel_username"}, "without a password; set sentinel_password_env or sentinel_password_file");
+    unused_if(std::ranges::none_of(redis.endpoints, [](const std::string& at) { return at.starts_with("rediss://"); }),
+              {"tls_ca_file", "tls_cert_file", "tls_key_file", "tls_server_name"},
+              "without TLS; use rediss:// endpoints");
+    unused_if(redis.tls_insecure_skip_verify, {"tls_ca_file"}, "with `tls_insecure_skip_verify: true`; change that");
+    unused_if(redis.wait_replicas == 0 && !redis.wait_aof, {"wait_timeout_ms"},
+              "without wait_replicas or wait_aof; set one of them");
+    unused_if(config_.cache.provider != "redis",
+              {"key_prefix", "hash_tag", "read_from_replica", "wait_replicas", "wait_aof", "wait_timeout_ms"},
+              "on queues; set `provider: redis`");
+  }
+
+  void engines() {
+    const MooncakeSection& mooncake = config_.cache.mooncake;
+    unused_if(mooncake.client != "wheel", {"mooncake.python"}, "with client library; set `client: wheel`");
+    unused_if(mooncake.protocol == "tcp", {"mooncake.device_name"}, "with protocol tcp; choose rdma or ub");
+    const bool etcd = !config_.cache.yuanrong.etcd_address.empty();
+    unused_if(etcd, {"yuanrong.host", "yuanrong.port", "yuanrong.other_workers"}, "with etcd_address; unset that");
+    unused_if(!etcd, {"yuanrong.cluster_name"}, "without etcd_address; set that");
+  }
+
+  void mount(const MountConfig& mount) {
+    const std::initializer_list<std::string_view> of_cache = {"revalidate_ms", "warm", "cached_walks", "cached_grep"};
+    const bool control = mount.type == "queuefs" || mount.type == "serverinfofs";
+    unused_if(control, of_cache, fmt::format("on {}, which is never cached; use another type", mount.type));
+    unused_if(!mount.cache || !cache_is_on(), of_cache, "while the cache is off; turn the cache on",
+              RuleKind::disabled);
+    unused_if(mount.encrypted && control, {"encrypted"},
+              fmt::format("on {}, which is never encrypted; use another type", mount.type), RuleKind::if_mentioned);
+    unused_if(mount.encrypted && !config_.encryption.given(), {"encrypted"},
+              "without a root key; set storage.agfs.encryption", RuleKind::if_mentioned);
+  }
+
+  void storage(const MountConfig& mount) {
+    const S3Section& s3 = mount.s3;
+    const bool https = s3.endpoint.starts_with("https://");
+    unused_if(s3.access_key_id.empty(), {"s3.session_token_env"}, "without access_key_id; set that");
+    unused_if(https, {"s3.disable_ssl"}, "with an https:// endpoint; change the endpoint");
+    unused_if(s3.endpoint.starts_with("http://") || (s3.disable_ssl && !https), {"s3.ca_file"},
+              "without TLS; use an https:// endpoint");
+    const bool sqlite = mount.sql.backend == "sqlite";
+    unused_if(sqlite,
+              {"sql.port", "sql.password_env", "sql.password_file", "sql.tls", "sql.ca_file", "sql.connect_timeout_ms"},
+              "with backend sqlite; set backend");
+    unused_if(sqlite && mount.sql.db_path.empty(), {"sql.pool_size"}, "on a database in memory; set db_path");
+    unused_if(mount.sql.tls != "verify", {"sql.ca_file"}, "unless certificates are verified; set `tls: verify`");
+    unused_if(mount.queue.in_redis, {"queue.db_path", "queue.recover_stale_sec", "queue.busy_timeout_ms"},
+              "with `in_redis: true`; change that");
+    unused_if(mount.queue.db_path.empty(), {"queue.recover_stale_sec", "queue.busy_timeout_ms"},
+              "on queues in memory; set db_path");
+  }
+
+  const Config& config_;
+  std::string prefix_;
+  std::vector<KeyRule> rules_;
+};
+
+bool is_in_section(std::string_view path, std::string_view section) {
+  return path.starts_with(section) && (path.size() == section.size() || path[section.size()] == '.');
+}
+
+}  // namespace
+
+std::vector<std::string> changed_keys(const Config& config) {
+  Config defaults;
+  defaults.mounts.resize(config.mounts.size());
+  std::map<std::string, std::string> values;
+  visit_fields(config_section(), &defaults, "", [&](const std::string& path, const Field& field, const void* owner) {
+    values[path] = field_value_text(field, owner);
+  });
+  std::vector<std::string> changed;
+  visit_fields(config_section(), &config, "", [&](const std::string& path, const Field& field, const void* owner) {
+    if (values[path] != field_value_text(field, owner)) changed.push_back(path);
+  });
+  return changed;
+}
+
+std::vector<UnusedKey> find_unused_keys(const Config& config) {
+  std::vector<std::string> changed = changed_keys(config);
+  std::vector<UnusedKey> unused;
+  for (const KeyRule& rule : KeyRules(config).take()) {
+    const bool is_changed = std::erase_if(changed, [&](const auto& key) { return is_in_section(key, rule.path); }) > 0;
+    const bool is_mentioned = rule.kind == RuleKind::if_mentioned && config.places.contains(rule.path);
+    if ((!is_changed && !is_mentioned) || std::ranges::count(unused, rule.path, &UnusedKey::path) > 0) continue;
+    unused.push_back({rule.path,
+                      fmt::format("{}: has no effect {}, or remove it", config.place(rule.path), rule.reason),
+                      rule.kind == RuleKind::disabled});
+  }
+  return unused;
+}
+
+Result<void> reject_unused_keys(const Config& config) {
+  std::vector<std::string> errors;
+  for (UnusedKey& key : find_unused_keys(config)) {
+    if (!key.disabled) errors.push_back(std::move(key.message));
+  }
+  if (errors.empty()) return {};
+  return fail(ErrorCode::config, fmt::format("{}", fmt::join(errors, "\n")));
+}
+
+std::vector<std::string> inapplicable_keys(const Config& config) {
+  std::vector<std::string> paths;
+  for (KeyRule& rule : KeyRules(config).take()) {
+    if (rule.kind == RuleKind::if_mentioned) paths.push_back(std::move(rule.path));
+  }
+  return paths;
+}
+
+}  // namespace ragfs

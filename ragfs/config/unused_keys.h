@@ -1,0 +1,32 @@
+// Finds configuration keys that are set but have no effect because of another key.
+//
+// Not for: values that are invalid (Config::validate()). Thread-safety: pure functions.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "ragfs/base/error.h"
+#include "ragfs/config/config.h"
+
+namespace ragfs {
+
+struct UnusedKey {
+  std::string path;       // "storage.agfs.cache.redis"
+  std::string message;    // names the file, the line and the key, and says what to do
+  bool disabled = false;  // the operator has turned its feature off explicitly, which deserves only a warning
+};
+
+// Returns one entry per unused key, or per section if the whole section is unused.
+std::vector<UnusedKey> find_unused_keys(const Config& config);
+
+// Errors: config, with one line for each unused key that is not `disabled`.
+Result<void> reject_unused_keys(const Config& config);
+
+// Returns the paths of the keys and sections that `config` must not mention, even with their default values.
+std::vector<std::string> inapplicable_keys(const Config& config);
+
+// Returns the paths of the keys whose values differ from the defaults.
+std::vector<std::string> changed_keys(const Config& config);
+
+}  // namespace ragfs
