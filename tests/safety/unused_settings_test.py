@@ -147,7 +147,8 @@ def test_explicit_limits_are_reported(tmp_path):
 
 def python(code: str, *arguments, own_config: str = "") -> subprocess.CompletedProcess:
     start = ("import sys, oracle; oracle.stand_in_for_openviking(); import ragfs_python\n"
-             "def client(**sections): return ragfs_python.RAGFSBindingClient(config={'service_name': 's', **sections})\n")
+             "def client(**sections):\n"
+             "    return ragfs_python.RAGFSBindingClient(config={'service_name': 's', **sections})\n")
     return subprocess.run([sys.executable, "-c", start + code, *arguments], capture_output=True, text=True,
                           env={**os.environ, **worker_env(config=own_config)}, timeout=120, check=False)
 
