@@ -32,6 +32,7 @@ Opened need(Result<std::unique_ptr<FileSystemType>> opened) {
 
 Opened open_sqlite(const std::string& dir) {
   SqlConfig config;
+  config.durability = Durability::none;
   config.db_path = dir + "/tree.db";
   return need(SqlFileSystem::open(config));
 }
@@ -46,7 +47,10 @@ struct Backend {
   Opened (*open)(const std::string& dir);  // empty; `dir` is a fresh directory
 };
 constexpr Backend kBackends[] = {
-    {"localfs", [](const std::string& dir) { return need(LocalFileSystem::open({.root_dir = dir})); }},
+    {"localfs",
+     [](const std::string& dir) {
+       return need(LocalFileSystem::open({.root_dir = dir, .durability = Durability::none}));
+     }},
     {"sqlite", open_sqlite},
     {"postgresql", open_server<SqlConfig::Database::postgresql>},
     {"mariadb", open_server<SqlConfig::Database::mariadb>},

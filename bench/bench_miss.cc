@@ -22,6 +22,7 @@ constexpr size_t kFileBytes = 4096;
 
 std::shared_ptr<FileSystem> open_local(const std::string& root) {
   LocalConfig config;
+  config.durability = Durability::none;
   config.root_dir = root;
   auto local = LocalFileSystem::open(config);
   if (!local) std::abort();

@@ -47,7 +47,7 @@ class TempTree {
     std::string name = std::filesystem::temp_directory_path() / "ragfs-trace-XXXXXX";
     if (::mkdtemp(name.data()) == nullptr) std::abort();
     directory_ = name;
-    auto backend = LocalFileSystem::open({.root_dir = directory_});
+    auto backend = LocalFileSystem::open({.root_dir = directory_, .durability = Durability::none});
     if (!backend) die("open", directory_, backend.error());
     backend_ = std::shared_ptr<FileSystem>(*std::move(backend));
     const Context ctx;

@@ -18,6 +18,7 @@ namespace {
 std::shared_ptr<FileSystem> open_local(const std::string& root) {
   std::filesystem::create_directories(root);
   LocalConfig config;
+  config.durability = Durability::none;
   config.root_dir = root;
   auto local = LocalFileSystem::open(config);
   if (!local) std::abort();

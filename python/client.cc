@@ -326,8 +326,15 @@ Answer<void> Client::mount(const std::string& type, const std::string& path, con
     }
   }
   const bool in_redis = type == "queuefs" && redis_ != nullptr && parameters.value("backend", Json()) == "cache";
-  auto backend = in_redis ? open_redis_queues(parameters) : open_plugin(type, parameters, wants_cache());
+  const Json given = parameters.value("durability", Json(options_.config.python.durability));
+  const Result<Durability> durability = parse_durability(given.is_string() ? given.get<std::string>() : given.dump());
+  if (!durability) return std::unexpected(raised(durability.error(), type, Call::other));
+  auto backend = in_redis ? open_redis_queues(parameters) : open_plugin(type, parameters, wants_cache(), *durability);
   if (!backend) return std::unexpected(raised(backend.error(), type, Call::other));
+  if (const auto held = check_durability((*backend)->traits(), *durability); !held) {
+    if (parameters.contains("durability")) return std::unexpected(raised(held.error(), type, Call::other));
+    if (!(*backend)->traits().durability_limit.empty()) warn(fmt::format("{}: {}", at->text(), held.error().message));
+  }
   const bool control = (*backend)->traits().control;
   if (!control && options_.keys == nullptr) {
     for (const char* flag : {"server_encryption_enabled", "primary_encryption_enabled"}) {

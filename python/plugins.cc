@@ -28,19 +28,22 @@ Opened shared(Result<std::unique_ptr<FileSystemType>> opened) {
   return std::shared_ptr<FileSystem>(std::move(*opened));
 }
 
-Opened open_local(const Json& parameters) {
+Opened open_local(const Json& parameters, Durability durability) {
   const auto dir = parameters.find("local_dir");
   if (dir == parameters.end() || !dir->is_string()) {
     return fail(ErrorCode::plugin, "local_dir is required in configuration");
   }
   LocalConfig config;
+  config.durability = durability;
   config.root_dir = dir->get<std::string>();
   return shared(LocalFileSystem::open(config));
 }
 
-Opened open_mem(const Json& /*parameters*/) { return shared(MemFileSystem::open(MemConfig())); }
+Opened open_mem(const Json& /*parameters*/, Durability /*durability*/) {
+  return shared(MemFileSystem::open(MemConfig()));
+}
 
-Opened open_server_info(const Json& /*parameters*/) {
+Opened open_server_info(const Json& /*parameters*/, Durability /*durability*/) {
   return std::shared_ptr<FileSystem>(std::make_shared<ServerInfoFileSystem>(RAGFS_VERSION));
 }
 
@@ -51,11 +54,12 @@ Result<int64_t> integer(const Json& parameters, const char* key, int64_t otherwi
   return fail(ErrorCode::config, fmt::format("{} must be an integer", key));
 }
 
-Opened open_queue(const Json& parameters) {
+Opened open_queue(const Json& parameters, Durability durability) {
   const std::string backend = parameters.contains("backend") && parameters["backend"].is_string()
                                   ? parameters["backend"].get<std::string>()
                                   : "memory";
   QueueConfig config;
+  config.durability = durability;
   const auto recover = integer(parameters, "recover_stale_sec", config.recover_stale_secs);
   if (!recover) return std::unexpected(recover.error());
   config.recover_stale_secs = *recover;
@@ -96,7 +100,7 @@ class S3Parameters {
   const Json& parameters_;
 };
 
-Opened open_kv(const Json& /*parameters*/) { return shared(KvFileSystem::open({})); }
+Opened open_kv(const Json& /*parameters*/, Durability /*durability*/) { return shared(KvFileSystem::open({})); }
 
 // A text of a mount() call; what Python passed as None counts as not given.
 std::string text_of(const Json& parameters, const char* key, std::string otherwise) {
@@ -104,7 +108,7 @@ std::string text_of(const Json& parameters, const char* key, std::string otherwi
   return at != parameters.end() && at->is_string() && *at != "None" ? at->get<std::string>() : std::move(otherwise);
 }
 
-Opened open_sql(const Json& parameters) {
+Opened open_sql(const Json& parameters, Durability durability) {
   // Of the original's own cache of listings, which is not needed here.
   if (parameters.contains("cache_enabled") && !parameters["cache_enabled"].is_boolean()) {
     return fail(ErrorCode::config, "cache_enabled must be a boolean");
@@ -113,6 +117,7 @@ Opened open_sql(const Json& parameters) {
     if (const auto given = integer(parameters, key, 0); !given) return std::unexpected(given.error());
   }
   SqlConfig config;
+  config.durability = durability;
   config.db_path = text_of(parameters, "db_path", config.db_path);
   const std::string backend = text_of(parameters, "backend", "sqlite");
   if (backend == "sqlite" || backend == "sqlite3") return shared(SqlFileSystem::open(config));
@@ -171,7 +176,7 @@ Opened open_s3(const Json& parameters, bool cached) {
 
 struct Plugin {
   const char* name;
-  Opened (*open)(const Json&);
+  Opened (*open)(const Json&, Durability);
 };
 constexpr std::array kPlugins = {Plugin{"localfs", open_local}, Plugin{"memfs", open_mem},
                                  Plugin{"kvfs", open_kv},       Plugin{"sqlfs", open_sql},
@@ -185,7 +190,8 @@ std::string_view kind_of(const Json& value) {
 
 }  // namespace
 
-Result<std::shared_ptr<FileSystem>> open_plugin(const std::string& type, const Json& parameters, bool cached) {
+Result<std::shared_ptr<FileSystem>> open_plugin(const std::string& type, const Json& parameters, bool cached,
+                                                Durability durability) {
   if (parameters.contains("backups") && !parameters["backups"].is_structured()) {
     return fail(ErrorCode::config,
                 fmt::format("'backups' must be a JSON object/array, got {}", kind_of(parameters["backups"])));
@@ -200,7 +206,7 @@ Result<std::shared_ptr<FileSystem>> open_plugin(const std::string& type, const J
   }
   if (type == "s3fs") return open_s3(parameters, cached);
   for (const Plugin& plugin : kPlugins) {
-    if (type == plugin.name) return plugin.open(parameters);
+    if (type == plugin.name) return plugin.open(parameters, durability);
   }
   return fail(ErrorCode::plugin, fmt::format("Plugin '{}' not registered", type));
 }

@@ -174,6 +174,38 @@ class FaultyFiles final : public PosixFiles {
     if (const Hit hit = meet("fchown", path_of(fd)); hit.error != 0) return hit.error;
     return real_.fchown(fd, user, group);
   }
+  int fchmodat(int dir_fd, const char* path, mode_t mode) override {
+    if (const Hit hit = meet("fchmodat", path); hit.error != 0) return hit.error;
+    return real_.fchmodat(dir_fd, path, mode);
+  }
+  ssize_t flistxattr(int fd, char* names, size_t size_bytes) override {
+    if (const Hit hit = meet("flistxattr", path_of(fd)); hit.error != 0) return hit.error;
+    return real_.flistxattr(fd, names, size_bytes);
+  }
+  ssize_t fgetxattr(int fd, const char* name, void* value, size_t size_bytes) override {
+    if (const Hit hit = meet("fgetxattr", path_of(fd)); hit.error != 0) return hit.error;
+    return real_.fgetxattr(fd, name, value, size_bytes);
+  }
+  int fsetxattr(int fd, const char* name, const void* value, size_t size_bytes) override {
+    if (const Hit hit = meet("fsetxattr", path_of(fd)); hit.error != 0) return hit.error;
+    return real_.fsetxattr(fd, name, value, size_bytes);
+  }
+  int fremovexattr(int fd, const char* name) override {
+    if (const Hit hit = meet("fremovexattr", path_of(fd)); hit.error != 0) return hit.error;
+    return real_.fremovexattr(fd, name);
+  }
+  int get_inode_flags(int fd, struct fsxattr* out) override {
+    if (const Hit hit = meet("get_inode_flags", path_of(fd)); hit.error != 0) return hit.error;
+    return real_.get_inode_flags(fd, out);
+  }
+  int get_lock(int fd, struct flock* lock) override {
+    if (const Hit hit = meet("get_lock", path_of(fd)); hit.error != 0) return hit.error;
+    return real_.get_lock(fd, lock);
+  }
+  int start_writeback(int fd) override {
+    if (const Hit hit = meet("start_writeback", path_of(fd)); hit.error != 0) return hit.error;
+    return real_.start_writeback(fd);
+  }
   int fdatasync(int fd) override {
     if (const Hit hit = meet("fdatasync", path_of(fd)); hit.error != 0) return hit.error;
     return real_.fdatasync(fd);

@@ -1,7 +1,10 @@
 #include "ragfs/base/posix_files.h"
 
+#include <linux/fs.h>
 #include <linux/openat2.h>
+#include <sys/ioctl.h>
 #include <sys/syscall.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include <cerrno>
@@ -64,6 +67,22 @@ class SystemFiles final : public PosixFiles {
   int futimens(int fd, const struct timespec times[2]) override { return negated(::futimens(fd, times)); }
   int fchmod(int fd, mode_t mode) override { return negated(::fchmod(fd, mode)); }
   int fchown(int fd, uid_t user, gid_t group) override { return negated(::fchown(fd, user, group)); }
+  int fchmodat(int dir_fd, const char* path, mode_t mode) override {
+    return negated(::fchmodat(dir_fd, path, mode, AT_SYMLINK_NOFOLLOW));
+  }
+  ssize_t flistxattr(int fd, char* names, size_t size_bytes) override {
+    return negated(::flistxattr(fd, names, size_bytes));
+  }
+  ssize_t fgetxattr(int fd, const char* name, void* value, size_t size_bytes) override {
+    return negated(::fgetxattr(fd, name, value, size_bytes));
+  }
+  int fsetxattr(int fd, const char* name, const void* value, size_t size_bytes) override {
+    return negated(::fsetxattr(fd, name, value, size_bytes, 0));
+  }
+  int fremovexattr(int fd, const char* name) override { return negated(::fremovexattr(fd, name)); }
+  int get_inode_flags(int fd, struct fsxattr* out) override { return negated(::ioctl(fd, FS_IOC_FSGETXATTR, out)); }
+  int get_lock(int fd, struct flock* lock) override { return negated(::fcntl(fd, F_OFD_GETLK, lock)); }
+  int start_writeback(int fd) override { return negated(::sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WRITE)); }
   int fdatasync(int fd) override { return negated(::fdatasync(fd)); }
   int fsync(int fd) override { return negated(::fsync(fd)); }
   int syncfs(int fd) override { return negated(::syncfs(fd)); }

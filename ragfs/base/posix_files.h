@@ -17,6 +17,8 @@
 #include <cstddef>
 #include <cstdint>
 
+struct fsxattr;
+
 namespace ragfs {
 
 class PosixFiles {
@@ -51,6 +53,18 @@ class PosixFiles {
   virtual int futimens(int fd, const struct timespec times[2]) = 0;
   virtual int fchmod(int fd, mode_t mode) = 0;
   virtual int fchown(int fd, uid_t user, gid_t group) = 0;
+  // Does not follow a symlink.
+  virtual int fchmodat(int dir_fd, const char* path, mode_t mode) = 0;
+  virtual ssize_t flistxattr(int fd, char* names, size_t size_bytes) = 0;
+  virtual ssize_t fgetxattr(int fd, const char* name, void* value, size_t size_bytes) = 0;
+  virtual int fsetxattr(int fd, const char* name, const void* value, size_t size_bytes) = 0;
+  virtual int fremovexattr(int fd, const char* name) = 0;
+  // FS_IOC_FSGETXATTR.
+  virtual int get_inode_flags(int fd, struct fsxattr* out) = 0;
+  // F_OFD_GETLK.
+  virtual int get_lock(int fd, struct flock* lock) = 0;
+  // sync_file_range(SYNC_FILE_RANGE_WRITE): does not wait and guarantees nothing.
+  virtual int start_writeback(int fd) = 0;
   virtual int fdatasync(int fd) = 0;
   virtual int fsync(int fd) = 0;
   // All of the file system that holds `fd`.

@@ -187,6 +187,8 @@ Result<void> CachedFileSystem::touch(const Context& ctx, PathView path) {
   return mutate_path(ctx, path, [&] { return backend_->touch(ctx, path); });
 }
 
+Result<void> CachedFileSystem::sync(const Context& ctx, PathView path) { return backend_->sync(ctx, path); }
+
 Result<void> CachedFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
   return mutate_path(ctx, path, [&] { return backend_->chmod(ctx, path, mode); });
 }

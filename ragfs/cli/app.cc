@@ -81,6 +81,9 @@ class CommandLine {
     app_.add_option("--timeout", options.timeout_s, "longest wait of a command, in seconds; 0: none")
         ->type_name("SECONDS")
         ->check(CLI::Range(0.0, 86400.0).description(""));
+    app_.add_option("--durability", options.durability, "what survives a power cut: sync (default), atomic or none")
+        ->check(CLI::IsMember({"sync", "atomic", "none"}).description(""))
+        ->type_name("MODE");
     app_.add_flag("--bypass-cache", options.bypass_cache, "ask the backend, not the cache");
   }
 

@@ -4,6 +4,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cmath>
 #include <cstdlib>
@@ -48,6 +49,20 @@ std::string Session::command_start() const {
 }
 
 Result<Config> Session::load() const {
+  Result<Config> config = load_unmodified();
+  if (!config || options_.durability.empty()) return config;
+  if (options_.durability != "none" && std::ranges::none_of(config->mounts, &MountConfig::is_persistent)) {
+    return fail(
+        ErrorCode::invalid_argument,
+        fmt::format("--durability {}: every mount keeps its data in memory; remove the option", options_.durability));
+  }
+  for (MountConfig& mount : config->mounts) {
+    if (mount.is_persistent()) mount.durability = options_.durability;
+  }
+  return config;
+}
+
+Result<Config> Session::load_unmodified() const {
   if (!options_.root.empty()) {
     Config config = Config::for_root(resolve_host_path(options_.root, "./here"));
     struct stat info{};

@@ -21,6 +21,7 @@ struct GlobalOptions {
   bool no_color = false;
   double timeout_s = 0;  // 0 = none
   bool bypass_cache = false;
+  std::string durability;  // overrides that of every persistent mount; "" = as configured
 };
 
 class Session {
@@ -53,6 +54,7 @@ class Session {
 
  private:
   std::string file() const;  // of the configuration; "" = none
+  Result<Config> load_unmodified() const;
   Console& console_;
   const std::string program_;
   GlobalOptions options_;

@@ -14,7 +14,7 @@ namespace {
 ExitCode run_line(Session& session, const std::vector<std::string>& words) {
   for (const std::string& word : words) {
     if (word == "--root" || word == "--config" || word == "-c" || word.starts_with("--root=") ||
-        word.starts_with("--config=")) {
+        word.starts_with("--config=") || word == "--durability" || word.starts_with("--durability=")) {
       return session.console().report("shell", ErrorCode::invalid_argument,
                                       word + " belongs before `shell`: the tree is open already");
     }

@@ -79,7 +79,11 @@ class Validator {
       }
       const MountConfig defaults;
       only_for("localfs", mount, field + ".local_dir", !mount.local_dir.empty());
-      only_for("localfs", mount, field + ".sync_writes", mount.sync_writes);
+      if (!mount.is_persistent() && !mount.durability.empty() && mount.durability != "none") {
+        wrong(field + ".durability",
+              fmt::format("{} cannot be guaranteed: this {} keeps its data in memory; remove the key", mount.durability,
+                          mount.type));
+      }
       only_for("s3fs", mount, field + ".s3", mount.s3 != defaults.s3);
       if (mount.type == "s3fs") s3(mount.s3, field + ".s3.");
       only_for("memfs", mount, field + ".capacity_bytes", mount.capacity_bytes != defaults.capacity_bytes);
@@ -309,6 +313,12 @@ std::string Config::place(const std::string& field_path) const {
 }
 
 Result<void> Config::validate() const { return Validator(*this).run(); }
+
+bool MountConfig::is_persistent() const {
+  if (type == "sqlfs") return sql.backend != "sqlite" || (!sql.db_path.empty() && sql.db_path != ":memory:");
+  if (type == "queuefs") return !queue.in_redis && !queue.db_path.empty();
+  return type == "localfs" || type == "s3fs";
+}
 
 Config Config::for_root(const std::string& directory) {
   Config config;

@@ -77,7 +77,7 @@ struct MountConfig {
   std::string path;                      // in the tree, absolute
   std::string type;                      // localfs, memfs, s3fs, sqlfs, kvfs, queuefs, serverinfofs
   std::string local_dir;                 // localfs: the directory that is shown
-  bool sync_writes = false;              // localfs: survive a power cut
+  std::string durability;                // sync, atomic, none; "" = sync where the mount is_persistent()
   uint64_t capacity_bytes = 4ULL << 30;  // memfs
   int64_t max_entries = 4'000'000;       // memfs
   S3Section s3;                          // s3fs
@@ -89,6 +89,9 @@ struct MountConfig {
   std::string warm = "verify";           // objects of earlier runs: verify, trust
   bool cached_walks = true;              // tree and glob over cached listings
   std::optional<bool> cached_grep;       // grep too, reading through the cache; absent: where reading is slow (s3fs)
+
+  // Returns whether the data is in a local directory, a database or a bucket.
+  bool is_persistent() const;
 };
 
 struct NegativeConfig {
@@ -289,6 +292,8 @@ struct ServerConfig {
 
 // What the Python module alone has.
 struct PythonConfig {
+  std::string durability = "atomic";  // of mounts that name none
+
   std::string metrics_listen;  // HOST:PORT of its GET /metrics; "" = none
 };
 

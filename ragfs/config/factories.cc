@@ -31,10 +31,14 @@
 namespace ragfs {
 namespace {
 
+Durability durability_of(const MountConfig& mount) {
+  return parse_durability(mount.durability).value_or(Durability::sync);
+}
+
 Result<std::shared_ptr<FileSystem>> open_localfs(const MountConfig& mount) {
   LocalConfig config;
   config.root_dir = mount.local_dir;
-  config.sync_writes = mount.sync_writes;
+  config.durability = durability_of(mount);
   auto opened = LocalFileSystem::open(config);
   if (!opened) return std::unexpected(opened.error());
   return std::shared_ptr<FileSystem>(std::move(*opened));
@@ -61,6 +65,7 @@ Result<std::shared_ptr<FileSystem>> open_queuefs(const MountConfig& mount) {
   config.recover_stale_secs = mount.queue.recover_stale_sec;
   config.visibility_timeout_secs = mount.queue.visibility_timeout_sec;
   config.busy_timeout_ms = mount.queue.busy_timeout_ms;
+  config.durability = durability_of(mount);
   auto opened = QueueFileSystem::open(config);
   if (!opened) return std::unexpected(opened.error());
   return std::shared_ptr<FileSystem>(std::move(*opened));
@@ -205,6 +210,7 @@ Result<std::shared_ptr<FileSystem>> open_sqlfs(const MountConfig& mount) {
   config.pool_size = section.pool_size;
   config.busy_timeout_ms = section.busy_timeout_ms;
   config.max_file_bytes = section.max_file_bytes;
+  config.durability = durability_of(mount);
   auto opened = SqlFileSystem::open(config);
   if (!opened) return std::unexpected(opened.error());
   return std::shared_ptr<FileSystem>(std::move(*opened));

@@ -23,10 +23,10 @@ const Section& mount_fields() {
           field("local_dir", &MountConfig::local_dir)
               .says("localfs: the directory of this machine that is shown. It must exist.")
               .is_host_path(),
-          field("sync_writes", &MountConfig::sync_writes)
-              .says(
-                  "localfs: bring every whole-file write to the disk before it is answered, so that a power cut loses "
-                  "nothing. Much slower."),
+          field("durability", &MountConfig::durability)
+              .says("What survives a power cut. `sync`: every acknowledged mutation. `atomic`: a replaced file has its "
+                    "old or its new contents. `none`: no guarantee. When absent: `sync`, except for mounts in memory.")
+              .one_of({"sync", "atomic", "none"}),
           field("capacity_bytes", &MountConfig::capacity_bytes)
               .says("memfs: bytes of all files and names together.")
               .in("bytes")
@@ -485,7 +485,10 @@ const Section& server_fields() {
 const Section& python_fields() {
   static const Section spec{
       "The Python module, where `RAGFS_CONFIG` names this file.",
-      {field("metrics_listen", &PythonConfig::metrics_listen)
+      {field("durability", &PythonConfig::durability)
+           .says("The durability of mounts whose `mount()` call names none, such as those of OpenViking.")
+           .one_of({"sync", "atomic", "none"}),
+       field("metrics_listen", &PythonConfig::metrics_listen)
            .says("IP:PORT at which the module answers `GET /metrics` to whoever reaches it; empty: nowhere.")},
       {}};
   return spec;

@@ -141,6 +141,11 @@ std::unexpected<Error> fail_mount(const std::string& place, const Error& error) 
 Result<OpenedMount> Instance::Parts::open_backend_of(const MountConfig& mount, const std::string& place) const {
   auto backend = open_backend(mount, config.cache);
   if (!backend) return fail_mount(place, backend.error());
+  if (!mount.durability.empty()) {
+    const Result<Durability> wanted = parse_durability(mount.durability);
+    if (!wanted) return fail_mount(place, wanted.error());
+    if (auto held = check_durability((*backend)->traits(), *wanted); !held) return fail_mount(place, held.error());
+  }
   auto identity = place_of(mount);
   if (!identity) return fail_mount(place, identity.error());
   return OpenedMount{&mount, *std::move(backend), *std::move(identity)};
@@ -151,6 +156,12 @@ Result<void> Instance::Parts::show(const OpenedMount& mount, const std::string& 
   if (!path) return fail_mount(place, path.error());
   bool cached = false;
   std::shared_ptr<FileSystem> file_system = mount.backend;
+  if (mount.config->durability.empty() && mount.config->is_persistent()) {
+    if (const auto held = check_durability(file_system->traits(), Durability::sync); !held) {
+      const MutexLock lock(mutex);
+      warnings.push_back(fmt::format("{}: {}", place, held.error().message));
+    }
+  }
   const bool wrap = !file_system->traits().control;
   if (wrap) {
     std::vector<std::string> told;

@@ -181,7 +181,8 @@ const std::vector<Row>& rows() {
       {"storage.agfs.mounts[0].path", "/x", "\"/x\"", "x", "an absolute path of the tree", ""},
       {"storage.agfs.mounts[0].type", "memfs", "memfs", "s3", "one of localfs, memfs, s3fs, sqlfs,", ""},
       {"storage.agfs.mounts[0].local_dir", "/srv", "\"/srv\"", "[]", "a list is not allowed", ""},
-      {"storage.agfs.mounts[0].sync_writes", "true", "true", "2", "true or false", ""},
+      {"storage.agfs.mounts[0].durability", "atomic", "atomic", "true", "one of sync, atomic, none", ""},
+      {"python.durability", "sync", "sync", "true", "one of sync, atomic, none", ""},
       {"storage.agfs.mounts[0].capacity_bytes", "1MiB", "1048576", "12", "a size from 4096", ""},
       {"storage.agfs.mounts[0].max_entries", "10", "10", "0", "an integer from 1", ""},
       {"storage.agfs.mounts[0].cache", "false", "false", "maybe", "true or false", ""},
@@ -258,11 +259,11 @@ std::string document(const Row& row, const std::string& value) {
   }
   if (row.path.starts_with(mounts_prefix)) {
     std::string out = "storage:\n  agfs:\n    mounts:\n      - ";
-    const bool local = key == "local_dir" || key == "sync_writes";
+    const bool local = key == "local_dir" || key == "durability";
     out += fmt::format("{}: {}\n", key, value);
     if (key != "path") out += "        path: /m\n";
     if (key != "type") out += local ? "        type: localfs\n" : "        type: memfs\n";
-    if (key == "sync_writes") out += "        local_dir: /srv\n";
+    if (key == "durability") out += "        local_dir: /srv\n";
     return out;
   }
   std::string out;

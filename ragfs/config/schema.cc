@@ -83,7 +83,8 @@ Json field_json(const Field& field, const void* owner) {
   }
   Json out = value_json(field);
   out["description"] = field.unit.empty() ? field.meaning : field.meaning + " Unit: " + field.unit + ".";
-  const bool optional = field.kind == FieldKind::optional_integer || field.kind == FieldKind::optional_boolean;
+  const bool optional = field.kind == FieldKind::optional_integer || field.kind == FieldKind::optional_boolean ||
+                        (field.kind == FieldKind::choice && default_json(field, owner) == "");
   if (!field.required && !optional) out["default"] = default_json(field, owner);
   return out;
 }

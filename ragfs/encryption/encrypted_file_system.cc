@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <array>
+#include <chrono>
 #include <map>
 #include <optional>
 #include <thread>
@@ -178,7 +179,8 @@ Result<bool> EncryptedFileSystem::edit(const Context& ctx, PathView path, const 
     Result<bool> replaced = inner_->compare_and_write(ctx, path, stored->view(), *sealed);
     if (replaced && *replaced) return true;
     if (!replaced && replaced.error().code != ErrorCode::would_block) return replaced;
-    std::this_thread::yield();
+    // The other writer holds its lock until its sync has finished.
+    if (!replaced) std::this_thread::sleep_for(std::chrono::microseconds(10 * attempt));
   }
   return fail(ErrorCode::would_block, fmt::format("{}: others go on writing it", path.text()));
 }
@@ -317,6 +319,8 @@ Result<void> EncryptedFileSystem::touch(const Context& ctx, PathView path) {
   if (made || made.error().code != ErrorCode::already_exists) return made;
   return inner_->touch(ctx, path);
 }
+
+Result<void> EncryptedFileSystem::sync(const Context& ctx, PathView path) { return inner_->sync(ctx, path); }
 
 Result<void> EncryptedFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
   return inner_->chmod(ctx, path, mode);

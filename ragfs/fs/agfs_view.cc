@@ -253,6 +253,8 @@ Result<void> AgfsView::truncate(const Context& ctx, PathView path, uint64_t size
 
 Result<void> AgfsView::touch(const Context& ctx, PathView path) { return top_->touch(ctx, path); }
 
+Result<void> AgfsView::sync(const Context& ctx, PathView path) { return top_->sync(ctx, path); }
+
 Result<void> AgfsView::chmod(const Context& ctx, PathView path, uint32_t mode) { return top_->chmod(ctx, path, mode); }
 
 Result<std::vector<FileInfo>> AgfsView::read_internal_dir(const Context& ctx, PathView path) {

@@ -90,6 +90,10 @@ Result<void> DirectoryView::touch(const Context& ctx, PathView path) {
   return at(path, [&](PathView p) { return whole_->touch(ctx, p); });
 }
 
+Result<void> DirectoryView::sync(const Context& ctx, PathView path) {
+  return at(path, [&](PathView p) { return whole_->sync(ctx, p); });
+}
+
 Result<void> DirectoryView::chmod(const Context& ctx, PathView path, uint32_t mode) {
   return at(path, [&](PathView p) { return whole_->chmod(ctx, p, mode); });
 }

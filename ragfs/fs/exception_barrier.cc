@@ -123,6 +123,10 @@ Result<void> ExceptionBarrier::touch(const Context& ctx, PathView path) {
   return guard("touch", path, [&] { return inner_->touch(ctx, path); });
 }
 
+Result<void> ExceptionBarrier::sync(const Context& ctx, PathView path) {
+  return guard("sync", path, [&] { return inner_->sync(ctx, path); });
+}
+
 Result<void> ExceptionBarrier::chmod(const Context& ctx, PathView path, uint32_t mode) {
   return guard("chmod", path, [&] { return inner_->chmod(ctx, path, mode); });
 }

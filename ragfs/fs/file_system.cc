@@ -37,7 +37,33 @@ DirectorySource listings_of(FileSystem& fs, const Context& ctx) {
   return {[&fs, &ctx](PathView dir) { return fs.read_dir(ctx, dir); }, {}};
 }
 
+std::string durability_limit_of(const FileSystemTraits& traits) {
+  if (traits.process_local) return fmt::format("this {} keeps its data in memory", traits.type);
+  if (!traits.durability_limit.empty()) return traits.durability_limit;
+  return fmt::format("the durability of this {} is {}", traits.type, durability_name(traits.durability));
+}
+
 }  // namespace
+
+Result<void> check_durability(const FileSystemTraits& traits, Durability wanted) {
+  if (traits.durability >= wanted) return {};
+  return fail(ErrorCode::config,
+              fmt::format("durability {} cannot be guaranteed: {}; change the storage or set durability to {}",
+                          durability_name(wanted), durability_limit_of(traits), durability_name(traits.durability)));
+}
+
+Result<void> check_fixed_mode(const FileSystemTraits& traits, PathView path, uint32_t mode, uint32_t fixed) {
+  if (mode == fixed) return {};
+  return fail(ErrorCode::not_supported, fmt::format("{}: mode {:o} cannot be set: {} stores no modes and reports {:o}",
+                                                    path.text(), mode, traits.type, fixed));
+}
+
+Result<void> FileSystem::sync(const Context& ctx, PathView path) {
+  if (const Result<FileInfo> info = stat(ctx, path); !info) return std::unexpected(info.error());
+  if (traits().durability == Durability::sync) return {};
+  return fail(ErrorCode::not_supported,
+              fmt::format("{} cannot be synced: {}", path.text(), durability_limit_of(traits())));
+}
 
 Result<void> FileSystem::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
   Result<void> done;

@@ -21,6 +21,7 @@
 #include "ragfs/base/context.h"
 #include "ragfs/base/error.h"
 #include "ragfs/base/path.h"
+#include "ragfs/fs/durability.h"
 
 namespace ragfs {
 
@@ -202,6 +203,8 @@ struct FileSystemTraits {
   bool process_local = false;  // no other process can reach the data, and it ends with this one
   // After a mutation that timed out: how long it may still take effect. 0 = it cannot.
   int64_t late_apply_bound_ms = 0;
+  Durability durability = Durability::none;  // of every acknowledged mutation
+  std::string durability_limit = {};         // why the storage provides less than was configured; "" = unknown
 };
 
 class FileSystem {
@@ -212,7 +215,8 @@ class FileSystem {
 
   // An empty file. Errors: already_exists, not_found (parent), not_a_directory (parent).
   virtual Result<void> create(const Context& ctx, PathView path) = 0;
-  // One directory. Errors: already_exists, not_found (parent), not_a_directory (parent).
+  // One directory. kDefaultDirMode selects the backend's default; any other mode is applied exactly.
+  // Errors: already_exists, not_found (parent), not_a_directory (parent), not_supported (a backend without modes).
   virtual Result<void> mkdir(const Context& ctx, PathView path, uint32_t mode) = 0;
   // All missing ancestors of `path`, not `path` itself. Existing directories are fine; concurrent callers all succeed.
   // Errors: not_a_directory when an ancestor is a file.
@@ -242,8 +246,11 @@ class FileSystem {
   virtual Result<void> truncate(const Context& ctx, PathView path, uint64_t size) = 0;
   // Creates an empty file, or sets the modification time to now. Errors: not_found (parent).
   virtual Result<void> touch(const Context& ctx, PathView path) = 0;
-  // Errors: not_found. Backends without modes check existence only.
+  // Errors: not_found, not_supported (a backend without modes).
   virtual Result<void> chmod(const Context& ctx, PathView path, uint32_t mode) = 0;
+  // Makes the current contents and name of `path` survive a power cut, whatever the configured durability.
+  // Errors: not_found, not_supported (no stable storage).
+  virtual Result<void> sync(const Context& ctx, PathView path);
 
   // Direct children, in no order. Errors: not_found, not_a_directory.
   virtual Result<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) = 0;
@@ -305,6 +312,12 @@ class FileSystem {
   // Errors: not_found, invalid_operation for a bad pattern.
   virtual Result<void> grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink);
 };
+
+// Errors: config if a backend with `traits` provides less than `wanted`.
+Result<void> check_durability(const FileSystemTraits& traits, Durability wanted);
+
+// For backends that store no modes and always report `fixed`. Errors: not_supported if `mode` differs from it.
+Result<void> check_fixed_mode(const FileSystemTraits& traits, PathView path, uint32_t mode, uint32_t fixed);
 
 // Errors: invalid_operation when two items name one path.
 Result<void> check_distinct(std::span<const WriteItem> items);

@@ -272,6 +272,10 @@ Result<void> MountTable::touch(const Context& ctx, PathView path) {
   return on_mount(path, [&](const Mount& m, PathView p) { return m.file_system->touch(ctx, p); });
 }
 
+Result<void> MountTable::sync(const Context& ctx, PathView path) {
+  return on_mount(path, [&](const Mount& m, PathView p) { return m.file_system->sync(ctx, p); });
+}
+
 Result<void> MountTable::chmod(const Context& ctx, PathView path, uint32_t mode) {
   return on_mount(path, [&](const Mount& m, PathView p) { return m.file_system->chmod(ctx, p, mode); });
 }

@@ -61,6 +61,7 @@ class MountTable final : public FileSystem {
   Result<void> truncate(const Context& ctx, PathView path, uint64_t size) override;
   Result<void> touch(const Context& ctx, PathView path) override;
   Result<void> chmod(const Context& ctx, PathView path, uint32_t mode) override;
+  Result<void> sync(const Context& ctx, PathView path) override;
   // Sorted, without internal names.
   Result<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
   // Sorted.

@@ -143,6 +143,8 @@ Result<void> PathLockFileSystem::ensure_parent_dirs(const Context& ctx, PathView
   return inner_->ensure_parent_dirs(ctx, path, mode);
 }
 
+Result<void> PathLockFileSystem::sync(const Context& ctx, PathView path) { return inner_->sync(ctx, path); }
+
 Result<void> PathLockFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
   return inner_->chmod(ctx, path, mode);
 }

@@ -154,6 +154,8 @@ Result<void> StatsFileSystem::touch(const Context& ctx, PathView path) {
   return measure(ctx, Operation::touch, [&] { return inner_->touch(ctx, path); });
 }
 
+Result<void> StatsFileSystem::sync(const Context& ctx, PathView path) { return inner_->sync(ctx, path); }
+
 Result<void> StatsFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
   return measure(ctx, Operation::chmod, [&] { return inner_->chmod(ctx, path, mode); });
 }

@@ -166,12 +166,11 @@ HttpResponse stat_handle(Services& services, Call& call) {
   return info ? json_reply(file_json(*info)) : error_reply(info.error());
 }
 
-// Every write is with the backend when it is answered; this says whether the file is still there.
 HttpResponse sync_handle(Services& services, Call& call) {
   const auto use = use_handle(services, call);
   if (!use) return error_reply(use.error());
-  const auto info = services.fs().stat(call.context, use->info.path);
-  return info ? message_reply("synced") : error_reply(info.error());
+  const auto done = services.fs().sync(call.context, use->info.path);
+  return done ? message_reply("synced") : error_reply(done.error());
 }
 
 HttpResponse stream_handle(Services& services, Call& call) {

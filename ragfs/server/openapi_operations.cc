@@ -247,7 +247,7 @@ Operations handle_operations() {
           .takes("offset", kPosition)
           .takes("whence", R"({"type": "integer", "minimum": 0, "maximum": 2})")
           .answers(schema("Position")),
-      on_handle("POST", "/sync", "syncHandle", "Says whether its file is still there; writes are durable anyway.")
+      on_handle("POST", "/sync", "syncHandle", "Flushes its file to stable storage, whatever the mount's durability.")
           .answers(schema("Message")),
       on_handle("GET", "/stat", "statHandle", "Its file's metadata.").answers(schema("FileInfo")),
       on_handle("GET", "/stream", "streamHandle", "Its file's bytes from where it stands.").answers_bytes(),

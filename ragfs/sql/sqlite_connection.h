@@ -19,6 +19,12 @@ struct SqliteOptions {
   int64_t busy_timeout_ms = 5'000;  // waiting for another process that writes
 };
 
+// Returns the statement that makes a connection in WAL mode sync every commit, or only checkpoints. OFF is not offered,
+// because a power cut could then corrupt the whole database.
+constexpr std::string_view synchronous_pragma(bool sync_commits) {
+  return sync_commits ? "PRAGMA synchronous = FULL" : "PRAGMA synchronous = NORMAL";
+}
+
 class SqliteConnection final : public Connection {
  public:
   // Makes the file when it is missing. Errors: io, permission_denied.

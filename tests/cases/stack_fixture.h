@@ -58,7 +58,7 @@ class CachedStack : public HookedFixture, public ::testing::WithParamInterface<S
     std::shared_ptr<FileSystem> inner;
     if (GetParam().local) {
       dir = std::make_unique<contract::TempDir>();
-      inner = LocalFileSystem::open({.root_dir = dir->path()}).value();
+      inner = LocalFileSystem::open({.root_dir = dir->path(), .durability = Durability::none}).value();
     } else {
       inner = MemFileSystem::open({}).value();
     }

@@ -72,8 +72,9 @@ TEST_F(MountsTest, AMountWithoutCacheStillRecords) {
 class SubtreeView {
  public:
   SubtreeView(const std::string& root, const std::string& below, const std::shared_ptr<CoherenceDomain>& domain)
-      : outer_backend_(LocalFileSystem::open({.root_dir = root}).value()),
-        inner_backend_(std::make_shared<HookedFileSystem>(LocalFileSystem::open({.root_dir = root + below}).value())) {
+      : outer_backend_(LocalFileSystem::open({.root_dir = root, .durability = Durability::none}).value()),
+        inner_backend_(std::make_shared<HookedFileSystem>(
+            LocalFileSystem::open({.root_dir = root + below, .durability = Durability::none}).value())) {
     // The inner root is normalised to the outer identity; its paths get the prefix.
     inner_backend_->mutable_traits().identity = outer_backend_->traits().identity;
     outer = std::make_unique<CachedFileSystem>(outer_backend_, domain, CachedMountConfig{.mount_path = "/outer"});

@@ -21,13 +21,15 @@ class NestedMounts : public CacheFixture {
     config.policy.negative_names = {"absent.md"};
     config.policy.negative_ttl_ms = 3'600'000;
     config.mount_path = "/outer";
-    outer_hooks_ = std::make_shared<HookedFileSystem>(LocalFileSystem::open({.root_dir = dir_.path()}).value());
+    outer_hooks_ = std::make_shared<HookedFileSystem>(
+        LocalFileSystem::open({.root_dir = dir_.path(), .durability = Durability::none}).value());
     backend = outer_hooks_;
     outer = std::make_shared<CachedFileSystem>(backend, domain, config);
     config.mount_path = "/inner";
     config.identity = backend->traits().identity;
     config.identity_prefix = "/a/sub";
-    hooks_ = std::make_shared<HookedFileSystem>(LocalFileSystem::open({.root_dir = dir_.path() + "/a/sub"}).value());
+    hooks_ = std::make_shared<HookedFileSystem>(
+        LocalFileSystem::open({.root_dir = dir_.path() + "/a/sub", .durability = Durability::none}).value());
     inner = std::make_shared<CachedFileSystem>(hooks_, domain, config);
   }
   void TearDown() override {

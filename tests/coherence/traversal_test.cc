@@ -69,7 +69,7 @@ class CachedTraversal : public HookedFixture {
   void open_over_directory(const CachedMountConfig& mount, std::shared_ptr<CacheProvider> in = nullptr) {
     root = (std::filesystem::temp_directory_path() / "ragfs_traversal_XXXXXX").string();
     ASSERT_NE(::mkdtemp(root.data()), nullptr);
-    auto local = LocalFileSystem::open({.root_dir = root});
+    auto local = LocalFileSystem::open({.root_dir = root, .durability = Durability::none});
     ASSERT_TRUE(local) << local.error().text();
     hooked = std::make_shared<HookedFileSystem>(std::shared_ptr<FileSystem>(*std::move(local)));
     backend = hooked;

@@ -75,7 +75,7 @@ struct BackendCase {
 
 inline BackendHarness make_local_harness() {
   auto dir = std::make_shared<TempDir>();
-  return {.dir = dir, .fs = LocalFileSystem::open({.root_dir = dir->path()}).value()};
+  return {.dir = dir, .fs = LocalFileSystem::open({.root_dir = dir->path(), .durability = Durability::none}).value()};
 }
 
 // s3fs leaves conflicts between files and directories to the store (docs/s3.md), so the contract needs a store that
@@ -108,6 +108,7 @@ inline BackendHarness make_encrypted_harness() {
 inline BackendHarness make_sqlite_harness() {
   auto dir = std::make_shared<TempDir>();
   SqlConfig config;
+  config.durability = Durability::none;
   config.db_path = dir->path() + "/tree.db";
   return {.dir = dir, .fs = SqlFileSystem::open(config).value()};
 }
@@ -133,7 +134,7 @@ inline std::vector<BackendCase> all_backends() {
        .make = [] { return BackendHarness{.dir = nullptr, .fs = MemFileSystem::open({}).value()}; },
        .keeps_modes = true,
        .sparse_files = false},
-      {.name = "localfs", .make = make_local_harness, .keeps_modes = false, .sparse_files = true},
+      {.name = "localfs", .make = make_local_harness, .keeps_modes = true, .sparse_files = true},
       s3_case("s3fs", make_s3_harness),
       {.name = "encrypted", .make = make_encrypted_harness, .keeps_modes = true, .sparse_files = false},
       {.name = "sqlite",

@@ -176,14 +176,21 @@ TEST_P(BackendFiles, TouchCreatesOrSetsTheTime) {
   EXPECT_EQ(kind(fs().touch(ctx, P("/f/below"))), "not_a_directory");
 }
 
-TEST_P(BackendFiles, ChmodChecksExistence) {
+TEST_P(BackendFiles, ModesAreAppliedOrRefused) {
   put("/f", "x");
   make_dir("/d");
-  EXPECT_EQ(kind(fs().chmod(ctx, P("/f"), 0600)), "ok");
-  EXPECT_EQ(kind(fs().chmod(ctx, P("/d"), 0700)), "ok");
+  const bool kept = GetParam().keeps_modes;
+  const std::string outcome = kept ? "ok" : "not_supported";
+  EXPECT_EQ(kind(fs().chmod(ctx, P("/f"), 0600)), outcome);
+  EXPECT_EQ(kind(fs().chmod(ctx, P("/d"), 0700)), outcome);
+  EXPECT_EQ(kind(fs().mkdir(ctx, P("/made"), 0770)), outcome);
+  EXPECT_EQ(kind(fs().ensure_parent_dirs(ctx, P("/parent/f"), 0770)), outcome);
+  for (const char* dir : {"/made", "/parent"}) {
+    const Result<FileInfo> info = fs().stat(ctx, P(dir));
+    EXPECT_EQ(info ? info->mode : 0, kept ? 0770U : 0) << dir;
+  }
   EXPECT_EQ(kind(fs().chmod(ctx, P("/no"), 0600)), "not_found");
   EXPECT_EQ(kind(fs().chmod(ctx, P("/f/below"), 0600)), "not_found");
-  const bool kept = GetParam().keeps_modes;
   EXPECT_EQ(fs().stat(ctx, P("/f"))->mode, kept ? 0600U : kDefaultFileMode);
   EXPECT_EQ(fs().stat(ctx, P("/d"))->mode, kept ? 0700U : kDefaultDirMode);
   EXPECT_EQ(get("/f"), "x");

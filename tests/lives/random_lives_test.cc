@@ -61,8 +61,8 @@ class RandomLives : public InstanceFixture, public ::testing::WithParamInterface
     return *parsed;
   }
   std::string mount(std::string_view path, std::string_view shown) {
-    return fmt::format("      - {{path: {}, type: localfs, local_dir: {}/files{}{}}}\n", path, root, shown,
-                       one_in(8) ? ", cache: false" : "");
+    return fmt::format("      - {{path: {}, type: localfs, durability: none, local_dir: {}/files{}{}}}\n", path, root,
+                       shown, one_in(8) ? ", cache: false" : "");
   }
 
   // Which directory is there; a mount goes on showing the one that it opened.

@@ -71,7 +71,7 @@ class Calls:
             ("ensure_parent_dirs", [path], ctx), ("rm", [path], {**self.some(recursive=[True, False, 1]), **ctx}),
             ("stat", [path], ctx), ("stat", [path], {}), ("mv", [path, other], ctx),
             ("copy_within_mount", [path, other], ctx),
-            ("chmod", [path, self.rng.choice([0o644, 0, -1, 2**40, "x"])], ctx),
+            ("chmod", [path, self.rng.choice([0o755, 0o700, -1, 2**40, "x"])], ctx),
             ("ls", [path], {**self.some(offset=[0, 1, 50, -1], limit=[1, 2, 0, -1, None], sort_by=["name", "size"],
                                         sort_order=["asc", "desc", "up"]), **ctx}),
             ("ls", [path], ctx),

@@ -275,7 +275,10 @@ Result<void> Executor::mutate_file(Call& call) {
     case OpKind::truncate: return fs.truncate(ctx, path, op.number % 60);
     case OpKind::create: return fs.create(ctx, path);
     case OpKind::touch: return fs.touch(ctx, path);
-    case OpKind::chmod: return fs.chmod(ctx, path, 0600 | static_cast<uint32_t>(op.number & 077));
+    case OpKind::chmod: {
+      const Result<void> changed = fs.chmod(ctx, path, 0700 | static_cast<uint32_t>(op.number & 077));
+      return !changed && changed.error().code == ErrorCode::not_supported ? Result<void>() : changed;  // no modes in S3
+    }
     case OpKind::remove: return fs.remove(ctx, path);
     case OpKind::compare_and_write:
     case OpKind::compare_and_remove: {

@@ -13,6 +13,7 @@ namespace {
 
 Result<std::shared_ptr<FileSystem>> open_lasting_database(const std::string& dir) {
   SqlConfig config;
+  config.durability = Durability::none;
   config.db_path = dir + "/tree.db";
   Result<std::unique_ptr<SqlFileSystem>> opened = SqlFileSystem::open(config);
   if (!opened) return std::unexpected(std::move(opened.error()));
@@ -41,6 +42,7 @@ Result<std::shared_ptr<CacheProvider>> open_disk(const std::string& dir) {
 
 Result<std::shared_ptr<FileSystem>> open_lasting_files(const std::string& dir) {
   LocalConfig config;
+  config.durability = Durability::none;
   config.root_dir = dir + "/files";
   std::error_code ignored;  // the file system says what is wrong
   std::filesystem::create_directories(config.root_dir, ignored);

@@ -46,6 +46,7 @@ Result<std::shared_ptr<FileSystem>> open_database() {
   const auto scratch = ScratchDirectory::make();
   if (!scratch) return std::unexpected(scratch.error());
   SqlConfig config;
+  config.durability = Durability::none;
   config.db_path = (*scratch)->path() + "/tree.db";
   Result<std::unique_ptr<SqlFileSystem>> opened = SqlFileSystem::open(config, earlier_clock());
   if (!opened) return std::unexpected(std::move(opened.error()));

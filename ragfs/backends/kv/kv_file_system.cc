@@ -72,10 +72,13 @@ Result<void> KvFileSystem::create(const Context& ctx, PathView path) {
   return {};
 }
 
-Result<void> KvFileSystem::mkdir(const Context& ctx, PathView path, uint32_t /*mode*/) { return create(ctx, path); }
+Result<void> KvFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
+  if (auto fixed = check_fixed_mode(traits_, path, mode, kDefaultDirMode); !fixed) return fixed;
+  return create(ctx, path);
+}
 
-Result<void> KvFileSystem::ensure_parent_dirs(const Context& /*ctx*/, PathView /*path*/, uint32_t /*mode*/) {
-  return {};
+Result<void> KvFileSystem::ensure_parent_dirs(const Context& /*ctx*/, PathView path, uint32_t mode) {
+  return check_fixed_mode(traits_, path.parent(), mode, kDefaultDirMode);
 }
 
 Result<void> KvFileSystem::remove(const Context& /*ctx*/, PathView path) {
@@ -179,10 +182,10 @@ Result<void> KvFileSystem::touch(const Context& /*ctx*/, PathView path) {
   return {};
 }
 
-Result<void> KvFileSystem::chmod(const Context& ctx, PathView path, uint32_t /*mode*/) {
+Result<void> KvFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
   const auto there = stat(ctx, path);
   if (!there) return std::unexpected(there.error());
-  return {};
+  return check_fixed_mode(traits_, path, mode, there->mode);
 }
 
 Result<std::vector<FileInfo>> KvFileSystem::read_dir(const Context& /*ctx*/, PathView path) {

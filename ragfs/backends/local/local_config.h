@@ -5,15 +5,15 @@
 #include <string>
 
 #include "ragfs/base/error.h"
+#include "ragfs/fs/durability.h"
 
 namespace ragfs {
 
 struct LocalConfig {
   // The host directory that is the root of the tree. Required; must exist when the file system is opened.
   std::string root_dir;
-  // fdatasync a file before it takes its name, and fsync the directory after it. Off: a power cut may lose the last
-  // writes, as with any program that does not sync.
-  bool sync_writes = false;
+  // What a power cut may do to acknowledged mutations. Path-lock files are never synced.
+  Durability durability = Durability::sync;
   // Milliseconds after which a temporary file of a process that cannot be asked (another machine, a reused pid) counts
   // as left behind by a crash. Those of dead processes of this machine are recognised at once.
   int64_t stale_temp_age_ms = 3'600'000;

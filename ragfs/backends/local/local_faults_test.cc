@@ -26,7 +26,7 @@ class CaseD40LocalFullDisk : public LocalTestTree {};
 constexpr const char* kCalls[] = {"openat",          "openat2",   "close",    "pread",  "write",      "pwrite",
                                   "copy_file_range", "fstat",     "fstatat",  "statx",  "getdents64", "rewind",
                                   "readlinkat",      "ftruncate", "futimens", "fchmod", "fdatasync",  "fsync",
-                                  "try_lock",        "mkdirat",   "unlinkat", "linkat", "renameat2"};
+                                  "try_lock",        "mkdirat",   "unlinkat", "linkat", "renameat2",  "flistxattr"};
 
 struct Operation {
   const char* name;
@@ -102,9 +102,6 @@ TEST_F(LocalFaults, AnotherUsersFilesAreReadThoughTheirAccessTimesMustChange) {
 // Every call of every operation fails once. The operation says so with the code of that errno, and never not_found;
 // nothing half-made is left; no descriptor leaks.
 TEST_F(LocalFaults, EveryFailingCallIsAnErrorAndLeavesOldOrNew) {
-  LocalConfig config;
-  config.sync_writes = true;  // so that the syncs are part of the sweep
-  open(config);
   const size_t fds_before = files.open_fds();
   int injected = 0;
   for (const Operation& operation : operations()) {

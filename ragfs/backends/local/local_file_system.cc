@@ -50,6 +50,7 @@ Result<std::unique_ptr<LocalFileSystem>> LocalFileSystem::open(const LocalConfig
   traits.directory_times = true;
   traits.symlinks = true;
   traits.greps_as_rg = true;
+  traits.durability = config.durability;
   std::unique_ptr<LocalFileSystem> made(new LocalFileSystem(config, files, clock, std::move(*paths), traits));
   return made;
 }
@@ -107,13 +108,39 @@ Result<Bytes> LocalFileSystem::read_range(PathView path, int fd, uint64_t offset
   return fail(ErrorCode::too_large, fmt::format("{}: no memory for {} bytes; read it in ranges", path.text(), size));
 }
 
+Result<bool> LocalFileSystem::has_changed(PathView path, const OpenFile& file) const {
+  if (RewriteLock::is_held(files_, file.fd.get())) return true;
+  struct stat after = {};
+  const int result = retry_interrupted([&] { return files_.fstat(file.fd.get(), &after); });
+  if (result < 0) return fail_errno(result, path);
+  return !same_state(file.status, after);
+}
+
+Result<std::unique_ptr<RewriteLock>> LocalFileSystem::block_rewrites(const Context& ctx, PathView path,
+                                                                     OpenFile& file) const {
+  auto lock = RewriteLock::acquire(files_, file.fd.get(), RewriteLock::Mode::shared, path, ctx.deadline);
+  if (!lock) return lock;
+  if (auto looked = look_at(path, file); !looked) return std::unexpected(std::move(looked.error()));
+  return lock;
+}
+
 Result<Bytes> LocalFileSystem::read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
   auto file = open_file(ctx, path, O_RDONLY);
   if (!file) return std::unexpected(std::move(file.error()));
-  const auto file_size = static_cast<uint64_t>(file->status.st_size);
-  if (offset >= file_size) return Bytes();
-  const uint64_t rest = file_size - offset;
-  return read_range(path, file->fd.get(), offset, size == 0 ? rest : std::min(size, rest));
+  const auto read_once = [&]() -> Result<Bytes> {
+    const auto file_size = static_cast<uint64_t>(file->status.st_size);
+    if (offset >= file_size) return Bytes();
+    const uint64_t rest = file_size - offset;
+    return read_range(path, file->fd.get(), offset, size == 0 ? rest : std::min(size, rest));
+  };
+  Result<Bytes> data = read_once();
+  if (!data) return data;
+  const Result<bool> changed = has_changed(path, *file);
+  if (!changed) return std::unexpected(changed.error());
+  if (!*changed) return data;
+  const auto lock = block_rewrites(ctx, path, *file);
+  if (!lock) return std::unexpected(lock.error());
+  return read_once();
 }
 
 std::optional<Result<FileContent>> LocalFileSystem::read_small(PathView path, OpenFile& file) const {
@@ -147,15 +174,15 @@ Result<FileContent> LocalFileSystem::read_file(const Context& ctx, PathView path
   OpenFile file{.fd = std::move(opened->fd), .status = {}, .via_symlink = opened->via_symlink};
   if (auto small = read_small(path, file)) return *std::move(small);
   for (int attempt = 0; attempt < config_.snapshot_attempts; ++attempt) {
+    const auto lock = attempt == 0 ? nullptr : block_rewrites(ctx, path, file);
+    if (!lock) return std::unexpected(lock.error());
     auto data = read_range(path, file.fd.get(), 0, static_cast<uint64_t>(file.status.st_size));
     if (!data) return std::unexpected(std::move(data.error()));
-    struct stat after = {};
-    const int result = retry_interrupted([&] { return files_.fstat(file.fd.get(), &after); });
-    if (result < 0) return std::unexpected(error_from_errno(-result, path.text()));
-    if (static_cast<off_t>(data->size()) == file.status.st_size && same_state(file.status, after)) {
-      return FileContent{.data = std::move(*data), .meta = meta_of(after, file.via_symlink)};
+    const Result<bool> changed = has_changed(path, file);
+    if (!changed) return std::unexpected(changed.error());
+    if (static_cast<off_t>(data->size()) == file.status.st_size && !*changed) {
+      return FileContent{.data = std::move(*data), .meta = meta_of(file.status, file.via_symlink)};
     }
-    file.status = after;
   }
   return fail(ErrorCode::io, fmt::format("{}: the file changed during each of {} reads; another program writes it",
                                          path.text(), config_.snapshot_attempts));

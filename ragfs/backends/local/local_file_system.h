@@ -4,14 +4,15 @@
 // a temporary file and a rename, so a reader sees the old bytes or the new ones and a full disk leaves the old ones; a
 // whole read is a snapshot with the meta that belongs to it; no path leads out of the root, through symlinks neither;
 // an errno that means "could not ask" is never not_found.
-// What it does not do: modes (stat shows constants, chmod checks existence), fsync (see LocalConfig::sync_writes),
-// keeping hard links across a whole-file write. Appends and writes at an offset happen in place and are not atomic for
-// readers.
+// A whole-file write preserves the file's metadata and hard links. Where a rename cannot, the file is rewritten in
+// place: localfs readers still see the old or the new bytes, but a crash can tear the file (docs/durability.md).
+// Appends and writes at an offset happen in place and are not atomic for readers.
 //
-// Thread-safety: all methods may be called from any thread; there is no lock, the kernel's rules hold.
+// Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <atomic>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -19,6 +20,8 @@
 
 #include "ragfs/backends/local/local_config.h"
 #include "ragfs/backends/local/local_paths.h"
+#include "ragfs/backends/local/rewrite_lock.h"
+#include "ragfs/backends/local/syncer.h"
 #include "ragfs/backends/local/temp_files.h"
 #include "ragfs/fs/file_system.h"
 
@@ -51,7 +54,10 @@ class LocalFileSystem final : public FileSystem {
   Result<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override;
   Result<void> truncate(const Context& ctx, PathView path, uint64_t size) override;
   Result<void> touch(const Context& ctx, PathView path) override;
+  // Errors: also permission_denied for set-user-ID, and for set-group-ID on a file.
   Result<void> chmod(const Context& ctx, PathView path, uint32_t mode) override;
+  Result<void> sync(const Context& ctx, PathView path) override;
+  std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override;
 
   Result<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
   Result<FileInfo> stat(const Context& ctx, PathView path) override;
@@ -62,6 +68,7 @@ class LocalFileSystem final : public FileSystem {
   Result<void> rename(const Context& ctx, PathView from, PathView to) override;
   Result<void> replace(const Context& ctx, PathView from, PathView to) override;
   Result<WriteResult> copy(const Context& ctx, PathView from, PathView to) override;
+  std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items) override;
 
   Result<GlobPage> glob(const Context& ctx, PathView path, std::string_view pattern,
                         const GlobOptions& options) override;
@@ -100,17 +107,51 @@ class LocalFileSystem final : public FileSystem {
   Result<OpenedPath> open_unnoticed(const Context& ctx, PathView path);
   // Bytes [offset, offset + size) or fewer at the end. Errors: io, too_large (no memory for it).
   Result<Bytes> read_range(PathView path, int fd, uint64_t offset, uint64_t size) const;
+  // Returns whether `file` changed, or was being rewritten, since its status was read. Errors: io.
+  Result<bool> has_changed(PathView path, const OpenFile& file) const;
+  // Keeps rewrites out until the lock is destroyed, and refreshes the status. Errors: would_block, io.
+  Result<std::unique_ptr<RewriteLock>> block_rewrites(const Context& ctx, PathView path, OpenFile& file) const;
 
-  // --- local_writes.cc: one file ---
-  Result<WriteResult> write_whole(const Context& ctx, PathView path, std::string_view data, WriteFlag flag);
-  Result<WriteResult> write_in_place(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
-                                     WriteFlag flag);
-  // Replaces what stands at `target` by `data`. `exclusive`: already_exists when something does.
-  Result<WriteResult> replace_content(PathView path, const Target& target, std::string_view data, bool exclusive);
+  // --- local_replace.cc: whole-file writes ---
+  // New contents that wait in a temporary file for commit(). `temp` is null if the write is already complete.
+  struct Staged {
+    PathView path;
+    Target target;
+    std::unique_ptr<TempFile> temp;  // declared after `target`, whose directory descriptor it uses
+    bool exclusive = false;          // fail with already_exists instead of replacing a file
+    WriteResult result;
+  };
+  using StageItem = std::function<Result<Staged>(size_t index, DirectorySyncs& directories)>;
+
   // May this process write over the existing `target`? Errors: is_a_directory, invalid_operation, permission_denied.
   Result<void> check_writable(PathView path, const Target& target) const;
-  // Gives `temp` the owner and mode of what it replaces, times of now, and the name; syncs as configured.
-  Result<WriteResult> publish(PathView path, const Target& target, TempFile& temp, uint64_t bytes, bool exclusive);
+  // Creates an empty temporary file with the target's metadata. Returns null if the target must be rewritten in place.
+  Result<std::unique_ptr<TempFile>> make_temp(PathView path, const Target& target) const;
+  Result<WriteResult> rewrite_in_place(const Context& ctx, PathView path, const Target& target, std::string_view data);
+  Result<Staged> stage(const Context& ctx, PathView path, Target target, std::string_view data);
+  Result<Staged> stage_write(const Context& ctx, PathView path, std::string_view data, WriteFlag flag);
+  Result<Staged> stage_copy(const Context& ctx, PathView from, PathView to, DirectorySyncs& directories);
+  Result<WriteResult> publish(const Context& ctx, Staged& staged, DirectorySyncs& directories);
+  // Syncs the temporary files, renames them in order, and syncs the directories, as far as the durability requires.
+  std::vector<Result<WriteResult>> commit(const Context& ctx, std::span<Result<Staged>> batch,
+                                          DirectorySyncs& directories);
+  Result<WriteResult> commit_one(const Context& ctx, Result<Staged> staged);
+  // Stages and commits `count` items in bounded batches.
+  std::vector<Result<WriteResult>> commit_many(const Context& ctx, size_t count, const StageItem& stage_item);
+
+  // --- local_writes.cc: changes in place ---
+  Durability durability_of(PathView path) const;
+  // These two do nothing unless the durability of `path` is `sync`. Errors: io, full.
+  Result<void> sync_change(PathView path, int fd);
+  Result<void> sync_parent(PathView path, int dir_fd);
+  // Sets the modification time so that the file's version changes. Returns 0 or a negated errno.
+  int stamp_now(int fd) const;
+  // Call before changing a file's contents in place. Clears set-ID bits and reports hard links through `ctx`.
+  Result<void> begin_change(const Context& ctx, PathView path, const OpenFile& file) const;
+  Result<WriteResult> write_in_place(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
+                                     WriteFlag flag);
+  // Creates a directory with exactly `mode`, unless that is the default. Returns 0 or a negated errno.
+  int make_directory(const NamedEntry& entry, uint32_t mode) const;
   // The state after a change in place, with a version that differs from the one before.
   Result<FileMeta> settle(PathView path, const OpenFile& file) const;
   // Locks the file at `path` against other compare_and_* and checks its content; nullopt when missing or different.
@@ -123,7 +164,11 @@ class LocalFileSystem final : public FileSystem {
   // --- local_trees.cc: names and directories ---
   // Copies `size` bytes of `from` into `to`. 0, a negated errno, or -ENODATA when the source ended early.
   int copy_bytes(int from, int to, uint64_t size) const;
-  Result<void> fsync_dir(PathView path, int dir_fd) const;
+  // ensure_parent_dirs() and remove(), leaving the sync to the caller.
+  Result<void> make_parents(const Context& ctx, PathView path, uint32_t mode, DirectorySyncs& directories);
+  Result<NamedEntry> remove_entry(const Context& ctx, PathView path);
+  // Syncs a file that is about to replace another, so that a power cut cannot leave the target empty.
+  Result<void> sync_before_replacing(PathView from, const NamedEntry& entry, const struct stat& source);
   // Whether `name`, in the directory, is a temporary file that a crash left.
   bool is_left_temp(int dir_fd, const char* name) const;
   // Removes them; true when there were any. Only for mutations, which tell a cache that the directory has changed.
@@ -147,6 +192,7 @@ class LocalFileSystem final : public FileSystem {
   std::atomic<bool> leaves_access_times_{true};  // false: some files are another user's
   mutable TempNames temp_names_;
   LeftTemps left_temps_;
+  Syncer syncer_{files_, paths_.root_fd()};
 };
 
 }  // namespace ragfs

@@ -89,15 +89,15 @@ TEST_F(LocalFileSystemTest, OverwritingKeepsTheHostsModeAndOwner) {
     EXPECT_EQ(host_stat(root / "f").st_uid, 1234U);
     EXPECT_EQ(host_stat(root / "f").st_gid, 5678U);
   }
-  EXPECT_EQ(fs->stat(ctx, P("/f"))->mode, kDefaultFileMode) << "the tree shows a constant";
+  EXPECT_EQ(fs->stat(ctx, P("/f"))->mode, 0640U);
   ASSERT_EQ(kind(fs->chmod(ctx, P("/f"), 0777)), "ok");
-  EXPECT_EQ(host_stat(root / "f").st_mode & 07777U, 0640U) << "chmod has no effect";
+  EXPECT_EQ(host_stat(root / "f").st_mode & 07777U, 0777U);
   const mode_t old_umask = ::umask(022);
   ASSERT_EQ(put("/g", "x"), "ok");
   ASSERT_EQ(kind(fs->mkdir(ctx, P("/d"), 0700)), "ok");
   ::umask(old_umask);
   EXPECT_EQ(host_stat(root / "g").st_mode & 07777U, 0644U);
-  EXPECT_EQ(host_stat(root / "d").st_mode & 07777U, 0755U);
+  EXPECT_EQ(host_stat(root / "d").st_mode & 07777U, 0700U);
 }
 
 // Runs `body` as an ordinary user in a process of its own; its result is the exit code.
@@ -342,19 +342,23 @@ TEST_F(LocalCosts, AReadIsOneCallAStep) {
   host_write(root / "a/b/f", std::string(4096, 'x'));
   files.reset_calls();
   ASSERT_EQ(kind(fs->read(ctx, P("/a/b/f"), 0, 0)), "ok");
-  EXPECT_EQ(files.all_calls(), 4) << "open, fstat, read, close";
+  EXPECT_EQ(files.all_calls(), 6) << "open, fstat, read, test the rewrite lock, fstat, close";
   files.reset_calls();
   ASSERT_EQ(kind(fs->read_file(ctx, P("/a/b/f"))), "ok");
-  EXPECT_EQ(files.all_calls(), 6) << "it was written just now: the look before the bytes and the one after them differ";
+  EXPECT_EQ(files.all_calls(), 7) << "it was written just now: the look before the bytes and the one after them differ";
   files.reset_calls();
   ASSERT_EQ(kind(fs->stat(ctx, P("/a/b/f"))), "ok");
   EXPECT_EQ(files.all_calls(), 3);
   files.reset_calls();
   ASSERT_EQ(kind(fs->stat(ctx, P("/a"))), "ok");
   EXPECT_EQ(files.all_calls(), 1);
+  open({.root_dir = "", .durability = Durability::none});
+  files.reset_calls();
+  ASSERT_EQ(put("/a/b/new", "x"), "ok");
+  EXPECT_EQ(files.all_calls(), 9);
   files.reset_calls();
   ASSERT_EQ(put("/a/b/f", "x"), "ok");
-  EXPECT_LE(files.all_calls(), ::geteuid() == 0 ? 10 : 11) << "only root skips the permission check";
+  EXPECT_LE(files.calls_except("fgetxattr"), ::geteuid() == 0 ? 17 : 18) << "only root skips the permission check";
 }
 
 // To open one file of a directory with millions of them took minutes.
@@ -405,7 +409,7 @@ TEST_F(LocalCosts, AFileSystemThatDoesNotStampHereIsLookedAtTwice) {
   host_write(root / "f", "x");
   files.reset_calls();
   ASSERT_EQ(get("/f"), "x");
-  EXPECT_EQ(files.all_calls(), 5) << "open, fstat, read, fstat, close";
+  EXPECT_EQ(files.all_calls(), 6) << "open, fstat, read, test the rewrite lock, fstat, close";
 }
 
 TEST_F(LocalCosts, ARangeOfALargeFileReadsTheRangeOnly) {

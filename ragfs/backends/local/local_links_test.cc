@@ -170,7 +170,8 @@ TEST_F(LocalLinks, HardLinksAreNotCacheable) {
   EXPECT_EQ(put("/a", "!", WriteFlag::append), "ok");
   EXPECT_EQ(get("/b"), "shared!");
   EXPECT_EQ(put("/a", "replaced as a whole"), "ok");
-  EXPECT_EQ(get("/b"), "shared!");
+  EXPECT_EQ(get("/b"), "replaced as a whole");
+  host::remove(root / "a");
   EXPECT_TRUE(fs->read_file(ctx, P("/b"))->meta.cacheable);
 }
 

@@ -10,15 +10,12 @@ namespace ragfs {
 FileInfo info_of(std::string_view name, const struct stat& status) {
   FileInfo info{.name = std::string(name),
                 .size = static_cast<uint64_t>(status.st_size),
-                .mode = kDefaultFileMode,
+                .mode = status.st_mode & kPermissionBits,
                 .mtime_ns = to_ns(status.st_mtim),
                 .kind = FileKind::other,
                 .aliased = !S_ISDIR(status.st_mode) && status.st_nlink > 1};
   if (S_ISREG(status.st_mode)) info.kind = FileKind::file;
-  if (S_ISDIR(status.st_mode)) {
-    info.kind = FileKind::directory;
-    info.mode = kDefaultDirMode;
-  }
+  if (S_ISDIR(status.st_mode)) info.kind = FileKind::directory;
   return info;
 }
 
@@ -37,7 +34,7 @@ std::string version_of(const struct stat& status) {
 
 FileMeta meta_of(const struct stat& status, bool via_symlink) {
   return {.size = static_cast<uint64_t>(status.st_size),
-          .mode = kDefaultFileMode,
+          .mode = status.st_mode & kPermissionBits,
           .mtime_ns = to_ns(status.st_mtim),
           .version = version_of(status),
           .cacheable = !via_symlink && status.st_nlink <= 1};

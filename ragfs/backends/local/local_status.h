@@ -10,9 +10,10 @@
 
 namespace ragfs {
 
+inline constexpr mode_t kPermissionBits = 07777;
+
 inline int64_t to_ns(const struct timespec& time) { return time.tv_sec * 1'000'000'000LL + time.tv_nsec; }
 
-// Modes are constants: the tree has no users, and RAGFS on localfs shows these whatever the host says.
 FileInfo info_of(std::string_view name, const struct stat& status);
 FileMeta meta_of(const struct stat& status, bool via_symlink);
 std::string version_of(const struct stat& status);

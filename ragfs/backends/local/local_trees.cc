@@ -40,16 +40,6 @@ std::unexpected<Error> fail_rename(int negated_errno, PathView from, PathView to
 
 }  // namespace
 
-Result<void> LocalFileSystem::fsync_dir(PathView path, int dir_fd) const {
-  // The descriptors of look-ups are O_PATH, which cannot be synced.
-  const OwnedFd dir(
-      files_, retry_interrupted([&] { return files_.openat(dir_fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC, 0); }));
-  if (!dir) return fail_errno(dir.get(), path);
-  const int result = retry_interrupted([&] { return files_.fsync(dir.get()); });
-  if (result < 0) return fail_errno(result, path);
-  return {};
-}
-
 bool LocalFileSystem::is_left_temp(int dir_fd, const char* name) const {
   struct stat status = {};
   return TempNames::is_temp(name) && files_.fstatat(dir_fd, name, &status, AT_SYMLINK_NOFOLLOW) == 0 &&
@@ -70,7 +60,14 @@ bool LocalFileSystem::clear_stale_temps(int dir_fd, const char* name) const {
   return cleared;
 }
 
-Result<void> LocalFileSystem::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t /*mode*/) {
+Result<void> LocalFileSystem::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
+  DirectorySyncs directories(syncer_);
+  if (auto made = make_parents(ctx, path, mode, directories); !made) return made;
+  return check_synced(directories.flush(), path.parent());
+}
+
+Result<void> LocalFileSystem::make_parents(const Context& ctx, PathView path, uint32_t mode,
+                                           DirectorySyncs& directories) {
   const PathView parent = path.parent();
   if (parent.is_root()) return {};
   if (TempNames::in_path(path)) {
@@ -95,7 +92,8 @@ Result<void> LocalFileSystem::ensure_parent_dirs(const Context& ctx, PathView pa
         result = -ENOENT;
         break;
       }
-      result = retry_interrupted([&] { return files_.mkdirat(entry->dir_fd, entry->name.c_str(), kNewDirMode); });
+      result = make_directory(*entry, mode);
+      if (config_.durability == Durability::sync) directories.add(entry->dir_fd);
       // Made by somebody else meanwhile, or a file or a dangling link: the next round tells which.
       if (result < 0 && result != -EEXIST && result != -ENOENT) return fail_errno(result, missing.back());
     }
@@ -112,6 +110,12 @@ Result<void> LocalFileSystem::ensure_parent_dirs(const Context& ctx, PathView pa
 }
 
 Result<void> LocalFileSystem::remove(const Context& ctx, PathView path) {
+  auto entry = remove_entry(ctx, path);
+  if (!entry) return std::unexpected(std::move(entry.error()));
+  return sync_parent(path, entry->dir_fd);
+}
+
+Result<NamedEntry> LocalFileSystem::remove_entry(const Context& ctx, PathView path) {
   if (path.is_root()) {
     auto entries = read_dir({}, path);
     if (!entries) return std::unexpected(std::move(entries.error()));
@@ -136,12 +140,15 @@ Result<void> LocalFileSystem::remove(const Context& ctx, PathView path) {
   if (result == -ENOENT) return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
   if (result == -ENOTEMPTY) return fail(ErrorCode::directory_not_empty, std::string(path.text()), ENOTEMPTY);
   if (result < 0) return fail_errno(result, path);
-  if (config_.sync_writes) return fsync_dir(path, entry->dir_fd);
-  return {};
+  return entry;
 }
 
 Result<void> LocalFileSystem::remove_all(const Context& ctx, PathView path) {
-  if (path.is_root()) return remove_below(ctx, path);
+  // Only the topmost change needs a sync: it makes everything below unreachable.
+  if (path.is_root()) {
+    if (auto below = remove_below(ctx, path); !below) return below;
+    return sync_parent(path, paths_.root_fd());
+  }
   auto entry = paths_.open_parent(ctx, path);
   if (!entry) {
     if (not_there(entry.error().code)) return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
@@ -155,7 +162,7 @@ Result<void> LocalFileSystem::remove_all(const Context& ctx, PathView path) {
       result = retry_interrupted([&] { return files_.unlinkat(entry->dir_fd, name, AT_REMOVEDIR); });
     }
     if (result == -ENOENT && attempt == 0) return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
-    if (result == 0 || result == -ENOENT) return config_.sync_writes ? fsync_dir(path, entry->dir_fd) : Result<void>();
+    if (result == 0 || result == -ENOENT) return sync_parent(path, entry->dir_fd);
     if (result != -ENOTEMPTY && result != -EEXIST && result != -ENOTDIR) return fail_errno(result, path);
   }
   return fail(ErrorCode::directory_not_empty, fmt::format("{}: is filled again and again", path.text()), ENOTEMPTY);
@@ -179,9 +186,9 @@ Result<void> LocalFileSystem::remove_below(const Context& ctx, PathView path) {
     }
     pending.pop_back();
     if (pending.empty()) return {};
-    auto removed = remove(ctx, dir_path);
+    auto removed = remove_entry(ctx, dir_path);
     if (removed || removed.error().code == ErrorCode::not_found) continue;
-    if (removed.error().code != ErrorCode::directory_not_empty) return removed;
+    if (removed.error().code != ErrorCode::directory_not_empty) return std::unexpected(std::move(removed.error()));
     pending.push_back(dir_path);  // filled meanwhile: once more
     if (ctx.deadline.expired()) return fail_deadline(dir_path, "a recursive removal");
   }
@@ -255,6 +262,16 @@ bool LocalFileSystem::may_be_one_entry(const NamedEntry& a, const NamedEntry& b)
   return dir_a.st_ino == dir_b.st_ino && dir_a.st_dev == dir_b.st_dev;
 }
 
+Result<void> LocalFileSystem::sync_before_replacing(PathView from, const NamedEntry& entry, const struct stat& source) {
+  const OwnedFd fd(files_, retry_interrupted([&] {
+                     return files_.openat(entry.dir_fd, entry.name.c_str(),
+                                          O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY | O_CLOEXEC, 0);
+                   }));
+  if (fd.get() == -EACCES) return check_synced(syncer_.sync_device(source.st_dev), from);
+  if (!fd) return fail_errno(fd.get(), from);
+  return check_synced(syncer_.sync_file(fd.get()), from);
+}
+
 Result<void> LocalFileSystem::rename_entry(PathView from, const NamedEntry& old_entry, const struct stat& source,
                                            PathView to, const NamedEntry& new_entry) {
   const char* const old_name = old_entry.name.c_str();
@@ -265,7 +282,15 @@ Result<void> LocalFileSystem::rename_entry(PathView from, const NamedEntry& old_
       target.st_dev == source.st_dev && !may_be_one_entry(old_entry, new_entry)) {
     // Two names of one file: rename(2) would succeed and leave both.
     const int result = retry_interrupted([&] { return files_.unlinkat(old_entry.dir_fd, old_name, 0); });
-    return result < 0 ? Result<void>(fail_errno(result, from)) : Result<void>();
+    return result < 0 ? fail_errno(result, from) : sync_parent(from, old_entry.dir_fd);
+  }
+  const Durability durability = std::max(durability_of(from), durability_of(to));
+  if (durability != Durability::none && S_ISREG(source.st_mode)) {
+    const int found =
+        retry_interrupted([&] { return files_.fstatat(new_entry.dir_fd, new_name, &target, AT_SYMLINK_NOFOLLOW); });
+    if (found < 0 && found != -ENOENT) return fail_errno(found, to);
+    if (auto synced = found == 0 ? sync_before_replacing(from, old_entry, source) : Result<void>(); !synced)
+      return synced;
   }
   const auto move = [&] { return files_.renameat2(old_entry.dir_fd, old_name, new_entry.dir_fd, new_name, 0); };
   int result = retry_interrupted(move);
@@ -273,9 +298,11 @@ Result<void> LocalFileSystem::rename_entry(PathView from, const NamedEntry& old_
     result = retry_interrupted(move);
   }
   if (result < 0) return fail_rename(result, from, to);
-  if (!config_.sync_writes) return {};
-  if (auto synced = fsync_dir(to, new_entry.dir_fd); !synced) return synced;
-  return fsync_dir(from, old_entry.dir_fd);
+  if (durability != Durability::sync) return {};
+  DirectorySyncs directories(syncer_);
+  directories.add(new_entry.dir_fd);
+  directories.add(old_entry.dir_fd);
+  return check_synced(directories.flush(), to);
 }
 
 Result<void> LocalFileSystem::replace(const Context& ctx, PathView from, PathView to) {
@@ -318,35 +345,44 @@ int LocalFileSystem::copy_bytes(int from, int to, uint64_t size) const {
   return 0;
 }
 
-Result<WriteResult> LocalFileSystem::copy(const Context& ctx, PathView from, PathView to) {
+Result<LocalFileSystem::Staged> LocalFileSystem::stage_copy(const Context& ctx, PathView from, PathView to,
+                                                            DirectorySyncs& directories) {
   auto source = open_file(ctx, from, O_RDONLY);
   if (!source) return std::unexpected(std::move(source.error()));
+  Staged staged{.path = to, .target = {}, .temp = nullptr, .result = {}};
   if (from == to) {
-    return WriteResult{.bytes = static_cast<uint64_t>(source->status.st_size),
-                       .meta = meta_of(source->status, source->via_symlink)};
+    staged.result = {static_cast<uint64_t>(source->status.st_size), meta_of(source->status, source->via_symlink)};
+    return staged;
   }
   if (ctx.deadline.expired()) return fail_deadline(from, "a copy");
-  if (auto parents = ensure_parent_dirs(ctx, to, kDefaultDirMode); !parents) {
+  if (auto parents = make_parents(ctx, to, kDefaultDirMode, directories); !parents) {
     return std::unexpected(std::move(parents.error()));
   }
   auto target = paths_.find_target(ctx, to);
   if (!target) return std::unexpected(std::move(target.error()));
-  if (target->exists) {
-    if (auto allowed = check_writable(to, *target); !allowed) return std::unexpected(std::move(allowed.error()));
-  }
+  staged.target = std::move(*target);
   for (int attempt = 0; attempt < config_.snapshot_attempts; ++attempt) {
     if (ctx.deadline.expired()) return fail_deadline(from, "a copy");
-    TempFile temp(files_, temp_names_, target->entry.dir_fd, kNewFileMode);
-    if (temp.fd() < 0) return fail_errno(temp.fd(), to);
-    const auto size = static_cast<uint64_t>(source->status.st_size);
-    const int copied = copy_bytes(source->fd.get(), temp.fd(), size);
+    auto temp = make_temp(to, staged.target);
+    if (!temp) return std::unexpected(std::move(temp.error()));
+    if (*temp == nullptr) {
+      // A rewrite in place cannot start over, so it needs a snapshot of the source.
+      const auto content = read_file(ctx, from);
+      if (!content) return std::unexpected(content.error());
+      return stage(ctx, to, std::move(staged.target), content->data.view());
+    }
+    const auto lock = attempt == 0 ? nullptr : block_rewrites(ctx, from, *source);
+    if (!lock) return std::unexpected(lock.error());
+    staged.result.bytes = static_cast<uint64_t>(source->status.st_size);
+    const int copied = copy_bytes(source->fd.get(), (*temp)->fd(), staged.result.bytes);
     if (copied < 0 && copied != -ENODATA) return fail_errno(copied, to);
     RAGFS_PAUSE_POINT("localfs.copied");
-    struct stat after = {};
-    const int result = retry_interrupted([&] { return files_.fstat(source->fd.get(), &after); });
-    if (result < 0) return fail_errno(result, from);
-    if (copied == 0 && same_state(source->status, after)) return publish(to, *target, temp, size, false);
-    source->status = after;
+    const Result<bool> changed = has_changed(from, *source);
+    if (!changed) return std::unexpected(changed.error());
+    if (copied < 0 || *changed) continue;
+    if (const int stamped = stamp_now((*temp)->fd()); stamped < 0) return fail_errno(stamped, to);
+    staged.temp = std::move(*temp);
+    return staged;
   }
   return fail(ErrorCode::io, fmt::format("{}: the file changed during each of {} copies; another program writes it",
                                          from.text(), config_.snapshot_attempts));

@@ -2,30 +2,91 @@
 #include <fmt/format.h>
 #include <unistd.h>
 
+#include <chrono>
 #include <limits>
 #include <optional>
+#include <thread>
 
+#include "ragfs/backends/local/file_metadata.h"
 #include "ragfs/backends/local/local_file_system.h"
 #include "ragfs/backends/local/local_status.h"
 #include "ragfs/base/clock.h"
 #include "ragfs/base/pause_point.h"
+#include "ragfs/fs/names.h"
 
 namespace ragfs {
 namespace {
 
 constexpr auto kMaxOffset = static_cast<uint64_t>(std::numeric_limits<off_t>::max());
-constexpr mode_t kModeBits = 07777;
+constexpr int64_t kMaxClockTick_ms = 2'000;  // the coarsest file times in use (FAT)
+
+}  // namespace
+
+Durability LocalFileSystem::durability_of(PathView path) const {
+  // A power cut also ends the processes that held the path locks.
+  return is_internal_name(path.name()) ? Durability::none : config_.durability;
+}
+
+Result<void> LocalFileSystem::sync_change(PathView path, int fd) {
+  return durability_of(path) == Durability::sync ? check_synced(syncer_.sync_file(fd), path) : Result<void>();
+}
+
+Result<void> LocalFileSystem::sync_parent(PathView path, int dir_fd) {
+  if (durability_of(path) != Durability::sync) return {};
+  DirectorySyncs directories(syncer_);
+  directories.add(dir_fd);
+  return check_synced(directories.flush(), path);
+}
+
+Result<void> LocalFileSystem::sync(const Context& ctx, PathView path) {
+  auto opened = paths_.open(ctx, path, O_RDONLY);
+  if (!opened && opened.error().sys_errno == EACCES) opened = paths_.open(ctx, path, O_WRONLY);
+  if (!opened) return std::unexpected(std::move(opened.error()));
+  if (auto synced = check_synced(syncer_.sync_file(opened->fd.get()), path); !synced) return synced;
+  // The file is lost with any unsynced directory entry on its path, including those behind a symlink.
+  const Result<Path> real = opened->via_symlink ? paths_.real_path(ctx, path) : Path(path);
+  if (!real) return std::unexpected(real.error());
+  DirectorySyncs directories(syncer_);
+  for (PathView at : {path, real->view()}) {
+    for (; !at.is_root(); at = at.parent()) {
+      auto entry = paths_.open_parent(Context(), at);  // also above the caller's part of the tree
+      if (!entry) return std::unexpected(std::move(entry.error()));
+      directories.add(entry->dir_fd);
+    }
+  }
+  return check_synced(directories.flush(), path);
+}
 
 // The kernel stamps files with a clock that stands still for milliseconds, so that two contents could carry one
 // version; a time of our own has nanoseconds.
-int stamp_now(PosixFiles& files, int fd) {
+int LocalFileSystem::stamp_now(int fd) const {
   const int64_t now_ns = Clock::system().wall_ns();
   const struct timespec times[2] = {{.tv_sec = 0, .tv_nsec = UTIME_OMIT},
                                     {.tv_sec = now_ns / 1'000'000'000, .tv_nsec = now_ns % 1'000'000'000}};
-  return retry_interrupted([&] { return files.futimens(fd, times); });
+  int result = retry_interrupted([&] { return files_.futimens(fd, times); });
+  if (result != -EPERM) return result;
+  // Only the owner may choose a time. Other writers must wait for the kernel's clock to tick.
+  struct stat before = {};
+  struct stat after = {};
+  result = retry_interrupted([&] { return files_.fstat(fd, &before); });
+  for (const Deadline deadline = Deadline::in_ms(kMaxClockTick_ms); result == 0 && !deadline.expired();) {
+    result = retry_interrupted([&] { return files_.futimens(fd, nullptr); });
+    if (result == 0) result = retry_interrupted([&] { return files_.fstat(fd, &after); });
+    if (result < 0 || !same_state(before, after)) break;
+    std::this_thread::sleep_for(std::chrono::milliseconds(1));
+  }
+  return result;
 }
 
-}  // namespace
+Result<void> LocalFileSystem::begin_change(const Context& ctx, PathView path, const OpenFile& file) const {
+  if (file.status.st_nlink > 1) ctx.via_symlink = true;  // another name may have been cached before it was linked
+  const mode_t mode = mode_after_write(file.status.st_mode);
+  if (mode == (file.status.st_mode & kPermissionBits)) return {};
+  const int result = retry_interrupted([&] { return files_.fchmod(file.fd.get(), mode); });
+  // EPERM means an unprivileged writer, for which the kernel clears the bits.
+  if (result < 0 && result != -EPERM) return fail_errno(result, path);
+  return {};
+}
 
 Result<void> LocalFileSystem::create(const Context& ctx, PathView path) {
   if (path.is_root()) return fail(ErrorCode::already_exists, "/");
@@ -36,18 +97,37 @@ Result<void> LocalFileSystem::create(const Context& ctx, PathView path) {
                                             O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, kNewFileMode);
                      }));
   if (!made) return fail_errno(made.get(), path);
-  if (config_.sync_writes) return fsync_dir(path, entry->dir_fd);
-  return {};
+  if (auto synced = sync_change(path, made.get()); !synced) return synced;
+  return sync_parent(path, entry->dir_fd);
 }
 
-Result<void> LocalFileSystem::mkdir(const Context& ctx, PathView path, uint32_t /*mode*/) {
+int LocalFileSystem::make_directory(const NamedEntry& entry, uint32_t mode) const {
+  // Clients send the default when they have no preference; the umask or the parent's default ACL decides then.
+  const bool is_default = mode == kDefaultDirMode;
+  const char* const name = entry.name.c_str();
+  mode &= kPermissionBits;
+  int result = retry_interrupted([&] { return files_.mkdirat(entry.dir_fd, name, is_default ? kNewDirMode : mode); });
+  if (result < 0 || is_default) return result;
+  struct stat status = {};
+  result = retry_interrupted([&] { return files_.fstatat(entry.dir_fd, name, &status, AT_SYMLINK_NOFOLLOW); });
+  mode |= status.st_mode & S_ISGID;  // inherited from the parent
+  if (result < 0 || (status.st_mode & kPermissionBits) == mode) return result;
+  // Through a descriptor, so that a file renamed into its place cannot receive set-ID bits.
+  const OwnedFd made(files_, retry_interrupted([&] {
+                       return files_.openat(entry.dir_fd, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC, 0);
+                     }));
+  if (!made) return made.get();
+  result = retry_interrupted([&] { return files_.fchmod(made.get(), mode); });
+  if (result < 0 || config_.durability != Durability::sync) return result;
+  return retry_interrupted([&] { return files_.fsync(made.get()); });
+}
+
+Result<void> LocalFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
   if (path.is_root()) return fail(ErrorCode::already_exists, "/");
   auto entry = paths_.open_parent(ctx, path);
   if (!entry) return std::unexpected(std::move(entry.error()));
-  const int made = retry_interrupted([&] { return files_.mkdirat(entry->dir_fd, entry->name.c_str(), kNewDirMode); });
-  if (made < 0) return fail_errno(made, path);
-  if (config_.sync_writes) return fsync_dir(path, entry->dir_fd);
-  return {};
+  if (const int made = make_directory(*entry, mode); made < 0) return fail_errno(made, path);
+  return sync_parent(path, entry->dir_fd);
 }
 
 Result<WriteResult> LocalFileSystem::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
@@ -57,104 +137,14 @@ Result<WriteResult> LocalFileSystem::write(const Context& ctx, PathView path, st
     return fail(ErrorCode::invalid_operation,
                 fmt::format("{}: offset {} with a whole-file write", path.text(), offset));
   }
-  return write_whole(ctx, path, data, flag);
-}
-
-Result<void> LocalFileSystem::check_writable(PathView path, const Target& target) const {
-  if (S_ISDIR(target.status.st_mode)) return fail(ErrorCode::is_a_directory, std::string(path.text()), EISDIR);
-  if (!S_ISREG(target.status.st_mode)) {
-    return fail(ErrorCode::invalid_operation, fmt::format("{}: not a regular file", path.text()));
-  }
-  if (::geteuid() == 0) return {};
-  // The rename would need the directory's permission only; a file that was made read-only is not to be replaced.
-  const int result = retry_interrupted(
-      [&] { return files_.faccessat(target.entry.dir_fd, target.entry.name.c_str(), W_OK, AT_EACCESS); });
-  if (result < 0 && result != -ENOENT) return fail_errno(result, path);
-  return {};
-}
-
-Result<WriteResult> LocalFileSystem::write_whole(const Context& ctx, PathView path, std::string_view data,
-                                                 WriteFlag flag) {
-  const bool exclusive = flag == WriteFlag::create_new;
-  if (exclusive) {
-    if (path.is_root()) return fail(ErrorCode::already_exists, "/");
-    auto entry = paths_.open_parent(ctx, path);
-    if (!entry) return std::unexpected(std::move(entry.error()));
-    struct stat status = {};
-    const int found = retry_interrupted(
-        [&] { return files_.fstatat(entry->dir_fd, entry->name.c_str(), &status, AT_SYMLINK_NOFOLLOW); });
-    if (found == 0) return fail(ErrorCode::already_exists, std::string(path.text()), EEXIST);
-    if (found != -ENOENT) return std::unexpected(paths_.lookup_error(found, path));
-    return replace_content(path, Target{.entry = std::move(*entry), .exists = false, .status = {}}, data, true);
-  }
-  auto target = paths_.find_target(ctx, path);
-  if (!target) {
-    // For a file that must exist, a missing parent or one that is a file both mean that it does not.
-    if (flag == WriteFlag::truncate && target.error().code == ErrorCode::not_a_directory) {
-      return fail(ErrorCode::not_found, std::string(path.text()), ENOTDIR);
-    }
-    return std::unexpected(std::move(target.error()));
-  }
-  if (!target->exists && flag == WriteFlag::truncate)
-    return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
-  return replace_content(path, *target, data, false);
-}
-
-Result<WriteResult> LocalFileSystem::replace_content(PathView path, const Target& target, std::string_view data,
-                                                     bool exclusive) {
-  if (target.exists) {
-    if (auto allowed = check_writable(path, target); !allowed) return std::unexpected(std::move(allowed.error()));
-  }
-  TempFile temp(files_, temp_names_, target.entry.dir_fd,
-                target.exists ? target.status.st_mode & kModeBits : kNewFileMode);
-  if (temp.fd() == -ENOENT) return fail(ErrorCode::not_found, paths_.host_path(path.parent()), ENOENT);
-  if (temp.fd() < 0) return fail_errno(temp.fd(), path);
-  const WriteProgress wrote = write_fully(files_, temp.fd(), data);
-  if (wrote.error != 0) return fail_errno(wrote.error, path);
-  return publish(path, target, temp, data.size(), exclusive);
-}
-
-Result<WriteResult> LocalFileSystem::publish(PathView path, const Target& target, TempFile& temp, uint64_t bytes,
-                                             bool exclusive) {
-  struct stat status = {};
-  int result = stamp_now(files_, temp.fd());
-  if (result == 0) result = retry_interrupted([&] { return files_.fstat(temp.fd(), &status); });
-  if (result == 0 && target.exists) {
-    const struct stat& old = target.status;
-    if (status.st_uid != old.st_uid || status.st_gid != old.st_gid) {
-      // Only root may give files away; for others the file becomes theirs, as with any editor.
-      (void)files_.fchown(temp.fd(), old.st_uid, old.st_gid);
-    }
-    // After fchown, which clears set-id bits; the umask cut the mode at the creation.
-    const mode_t mode = old.st_mode & kModeBits;
-    if ((status.st_mode & kModeBits) != mode)
-      result = retry_interrupted([&] { return files_.fchmod(temp.fd(), mode); });
-  }
-  if (result == 0 && config_.sync_writes) result = retry_interrupted([&] { return files_.fdatasync(temp.fd()); });
-  if (result < 0) return fail_errno(result, path);
-  RAGFS_PAUSE_POINT("localfs.before_rename");
-  result = temp.take_name(target.entry.name.c_str(), exclusive);
-  if (result < 0) return fail_errno(result, path);
-  if (left_temps_.take(path.parent())) clear_stale_temps(target.entry.dir_fd, ".");
-  // The rename changed the ctime, which is part of the version.
-  result = retry_interrupted([&] { return files_.fstat(temp.fd(), &status); });
-  const int closed = temp.close();
-  if (result == 0) result = closed;
-  if (result < 0) return fail_errno(result, path);
-  if (config_.sync_writes) {
-    if (auto synced = fsync_dir(path, target.entry.dir_fd); !synced) return std::unexpected(std::move(synced.error()));
-  }
-  WriteResult written{.bytes = bytes, .meta = meta_of(status, target.entry.via_symlink)};
-  // Somebody appended already: this meta does not describe the caller's bytes.
-  if (written.meta.size != bytes) written.meta.cacheable = false;
-  return written;
+  return commit_one(ctx, stage_write(ctx, path, data, flag));
 }
 
 Result<FileMeta> LocalFileSystem::settle(PathView path, const OpenFile& file) const {
   struct stat after = {};
   int result = retry_interrupted([&] { return files_.fstat(file.fd.get(), &after); });
   if (result == 0 && same_state(file.status, after)) {
-    result = stamp_now(files_, file.fd.get());
+    result = stamp_now(file.fd.get());
     if (result == 0) result = retry_interrupted([&] { return files_.fstat(file.fd.get(), &after); });
   }
   if (result < 0) return fail_errno(result, path);
@@ -169,6 +159,7 @@ Result<WriteResult> LocalFileSystem::write_in_place(const Context& ctx, PathView
   if (!append && (offset > kMaxOffset || data.size() > kMaxOffset - offset)) {
     return fail(ErrorCode::invalid_operation, fmt::format("{}: offset {} is out of range", path.text(), offset));
   }
+  if (auto begun = begin_change(ctx, path, *file); !begun) return std::unexpected(std::move(begun.error()));
   const int fd = file->fd.get();
   const WriteProgress wrote =
       append ? write_fully(files_, fd, data) : pwrite_fully(files_, fd, data, static_cast<off_t>(offset));
@@ -181,12 +172,9 @@ Result<WriteResult> LocalFileSystem::write_in_place(const Context& ctx, PathView
     }
     return fail_errno(wrote.error, path);
   }
-  if (config_.sync_writes) {
-    const int synced = retry_interrupted([&] { return files_.fdatasync(fd); });
-    if (synced < 0) return fail_errno(synced, path);
-  }
   auto meta = settle(path, *file);
   if (!meta) return std::unexpected(std::move(meta.error()));
+  if (auto synced = sync_change(path, fd); !synced) return std::unexpected(std::move(synced.error()));
   if (const int closed = file->fd.close(); closed < 0) return fail_errno(closed, path);
   return WriteResult{.bytes = data.size(), .meta = std::move(*meta)};
 }
@@ -197,11 +185,12 @@ Result<void> LocalFileSystem::truncate(const Context& ctx, PathView path, uint64
   if (size > kMaxOffset) {
     return fail(ErrorCode::invalid_operation, fmt::format("{}: size {} is out of range", path.text(), size));
   }
+  if (auto begun = begin_change(ctx, path, *file); !begun) return begun;
   const int result = retry_interrupted([&] { return files_.ftruncate(file->fd.get(), static_cast<off_t>(size)); });
   if (result < 0) return fail_errno(result, path);
   auto meta = settle(path, *file);
   if (!meta) return std::unexpected(std::move(meta.error()));
-  return {};
+  return sync_change(path, file->fd.get());
 }
 
 Result<void> LocalFileSystem::touch(const Context& ctx, PathView path) {
@@ -212,15 +201,42 @@ Result<void> LocalFileSystem::touch(const Context& ctx, PathView path) {
     file = open_file(ctx, path, O_WRONLY);  // somebody created it meanwhile, or it is a dangling link
   }
   if (!file) return std::unexpected(std::move(file.error()));
-  const int result = stamp_now(files_, file->fd.get());
+  if (file->status.st_nlink > 1) ctx.via_symlink = true;
+  const int result = stamp_now(file->fd.get());
   if (result < 0) return fail_errno(result, path);
-  return {};
+  return sync_change(path, file->fd.get());
 }
 
-Result<void> LocalFileSystem::chmod(const Context& ctx, PathView path, uint32_t /*mode*/) {
+Result<void> LocalFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
   auto looked = look(ctx, path);
   if (!looked) return std::unexpected(std::move(looked.error()));
-  return {};
+  const struct stat& status = looked->status;
+  const bool is_dir = S_ISDIR(status.st_mode);
+  if (!is_dir && !S_ISREG(status.st_mode)) {
+    return fail(ErrorCode::invalid_operation, fmt::format("{}: not a regular file", path.text()));
+  }
+  mode &= kPermissionBits;
+  const bool sets_id = (mode & (S_ISUID | S_ISGID)) != 0;
+  if (sets_id && !is_dir) {
+    return fail(ErrorCode::permission_denied,
+                fmt::format("{}: set-user-ID and set-group-ID cannot be set on a file; use a mode below 2000 (octal)",
+                            path.text()));
+  }
+  if (!is_dir && status.st_nlink > 1) ctx.via_symlink = true;
+  auto opened = paths_.open(ctx, path, is_dir ? O_RDONLY | O_DIRECTORY : O_RDONLY);
+  if (opened) {
+    const int result = retry_interrupted([&] { return files_.fchmod(opened->fd.get(), mode); });
+    return result < 0 ? fail_errno(result, path) : sync_change(path, opened->fd.get());
+  }
+  if (opened.error().sys_errno != EACCES || sets_id || path.is_root()) return std::unexpected(opened.error());
+  // The owner may change the mode of a file that it cannot open.
+  auto target = paths_.find_target(ctx, path);
+  if (!target) return std::unexpected(std::move(target.error()));
+  const NamedEntry& entry = target->entry;
+  const int result = retry_interrupted([&] { return files_.fchmodat(entry.dir_fd, entry.name.c_str(), mode); });
+  if (result < 0) return fail_errno(result, path);
+  if (durability_of(path) != Durability::sync) return {};
+  return check_synced(syncer_.sync_device(status.st_dev), path);
 }
 
 Result<std::optional<LocalFileSystem::Compared>> LocalFileSystem::lock_and_compare(const Context& ctx, PathView path,
@@ -244,6 +260,7 @@ Result<std::optional<LocalFileSystem::Compared>> LocalFileSystem::lock_and_compa
   struct flock lock = {};
   lock.l_type = F_WRLCK;
   lock.l_whence = SEEK_SET;
+  lock.l_len = RewriteLock::kOffset;
   const int locked = retry_interrupted([&] { return files_.try_lock(fd.get(), &lock); });
   if (locked == -EAGAIN || locked == -EACCES) return fail(ErrorCode::would_block, std::string(path.text()), EAGAIN);
   if (locked < 0) return fail_errno(locked, path);
@@ -268,10 +285,10 @@ Result<bool> LocalFileSystem::compare_and_write(const Context& ctx, PathView pat
                                                 std::string_view replacement) {
   auto compared = lock_and_compare(ctx, path, expected);
   if (!compared) return std::unexpected(std::move(compared.error()));
-  const std::optional<Compared>& found = *compared;
+  std::optional<Compared>& found = *compared;
   if (!found) return false;
   RAGFS_PAUSE_POINT("localfs.compared");
-  auto written = replace_content(path, found->target, replacement, false);
+  auto written = commit_one(ctx, stage(ctx, path, std::move(found->target), replacement));
   if (!written) return std::unexpected(std::move(written.error()));
   return true;
 }
@@ -284,6 +301,7 @@ Result<bool> LocalFileSystem::compare_and_remove(const Context& ctx, PathView pa
   const NamedEntry& entry = found->target.entry;
   const int result = retry_interrupted([&] { return files_.unlinkat(entry.dir_fd, entry.name.c_str(), 0); });
   if (result < 0) return fail_errno(result, path);
+  if (auto synced = sync_parent(path, entry.dir_fd); !synced) return std::unexpected(std::move(synced.error()));
   return true;
 }
 

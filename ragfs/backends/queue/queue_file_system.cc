@@ -107,11 +107,11 @@ Result<std::unique_ptr<QueueFileSystem>> QueueFileSystem::open(const QueueConfig
   if (config.db_path.empty()) return std::make_unique<QueueFileSystem>(make_memory_queue_store(config));
   auto store = open_sqlite_queue_store(config);
   if (!store) return std::unexpected(store.error());
-  return std::make_unique<QueueFileSystem>(std::move(*store));
+  return std::make_unique<QueueFileSystem>(std::move(*store), std::max(config.durability, Durability::atomic));
 }
 
-QueueFileSystem::QueueFileSystem(std::unique_ptr<QueueStore> store)
-    : traits_{.type = "queuefs", .control = true}, store_(std::move(store)) {}
+QueueFileSystem::QueueFileSystem(std::unique_ptr<QueueStore> store, Durability durability)
+    : traits_{.type = "queuefs", .control = true, .durability = durability}, store_(std::move(store)) {}
 
 Result<void> QueueFileSystem::create(const Context& /*ctx*/, PathView path) {
   const Target target = target_of(path);
@@ -120,7 +120,8 @@ Result<void> QueueFileSystem::create(const Context& /*ctx*/, PathView path) {
   return fail(ErrorCode::invalid_operation, "QueueFS only supports control files");
 }
 
-Result<void> QueueFileSystem::mkdir(const Context& /*ctx*/, PathView path, uint32_t /*mode*/) {
+Result<void> QueueFileSystem::mkdir(const Context& /*ctx*/, PathView path, uint32_t mode) {
+  if (auto fixed = check_fixed_mode(traits_, path, mode, kDefaultDirMode); !fixed) return fixed;
   if (path.is_root()) return {};
   const Target target = target_of(path);
   if (target.control != nullptr) {
@@ -129,8 +130,9 @@ Result<void> QueueFileSystem::mkdir(const Context& /*ctx*/, PathView path, uint3
   return store_->create(target.queue);
 }
 
-Result<void> QueueFileSystem::ensure_parent_dirs(const Context& /*ctx*/, PathView path, uint32_t /*mode*/) {
+Result<void> QueueFileSystem::ensure_parent_dirs(const Context& /*ctx*/, PathView path, uint32_t mode) {
   const PathView parent = path.parent();
+  if (auto fixed = check_fixed_mode(traits_, parent, mode, kDefaultDirMode); !fixed) return fixed;
   if (parent.is_root()) return {};
   auto made = store_->create(parent.text().substr(1));
   if (!made && made.error().code != ErrorCode::already_exists) return made;

@@ -18,7 +18,8 @@ class QueueFileSystem final : public FileSystem {
  public:
   // Errors: config; io when the database cannot be opened.
   static Result<std::unique_ptr<QueueFileSystem>> open(const QueueConfig& config);
-  explicit QueueFileSystem(std::unique_ptr<QueueStore> store);
+  // `durability` is the guarantee that `store` provides.
+  explicit QueueFileSystem(std::unique_ptr<QueueStore> store, Durability durability = Durability::none);
 
   const FileSystemTraits& traits() const override { return traits_; }
   Result<void> create(const Context& ctx, PathView path) override;

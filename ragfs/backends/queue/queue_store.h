@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "ragfs/base/error.h"
+#include "ragfs/fs/durability.h"
 
 namespace ragfs {
 
@@ -33,6 +34,8 @@ struct QueueConfig {
       0;                             // a message taken longer ago is given out again, as a new one; 0 = at start only
   int64_t busy_timeout_ms = 5'000;   // waiting for another process that writes the database
   size_t max_messages = 10'000'000;  // in memory, over all queues
+
+  Durability durability = Durability::sync;  // of the database file
 
   // Errors: config.
   Result<void> validate() const;

@@ -120,6 +120,8 @@ std::unexpected<Error> no_queue(std::string_view queue) {
 Result<std::unique_ptr<Connection>> SqliteQueueStore::connect(const QueueConfig& config) {
   auto opened = sql::SqliteConnection::open({config.db_path, config.busy_timeout_ms});
   if (!opened) return std::unexpected(std::move(opened.error()));
+  auto ready = (*opened)->script(sql::synchronous_pragma(config.durability == Durability::sync), Deadline::never());
+  if (!ready) return std::unexpected(std::move(ready.error()));
   return std::unique_ptr<Connection>(std::move(*opened));
 }
 

@@ -56,6 +56,7 @@ S3FileSystem::S3FileSystem(const S3Config& config, std::unique_ptr<CredentialSou
   traits_.identity = identity_of(config, codec_.base());
   traits_.implicit_directories = true;
   traits_.lists_below = true;
+  traits_.durability = Durability::sync;  // the store acknowledges an object once it is stored
   traits_.listings_tell_versions = true;
   traits_.late_apply_bound_ms = kLateApply_ms;
 }
@@ -193,9 +194,9 @@ bool S3FileSystem::proves_content(std::string_view version, std::string_view dat
   return version.size() > kMd5Digits && version[kMd5Digits] == '-' && version.starts_with(md5_hex(data));
 }
 
-Result<void> S3FileSystem::chmod(const Context& ctx, PathView path, uint32_t /*mode*/) {
+Result<void> S3FileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
   const Result<FileInfo> info = stat(ctx, path);
-  return info ? Result<void>{} : std::unexpected(info.error());
+  return info ? check_fixed_mode(traits_, path, mode, info->mode) : std::unexpected(info.error());
 }
 
 // --- reading ---

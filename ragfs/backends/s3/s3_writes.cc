@@ -198,7 +198,8 @@ Result<bool> S3FileSystem::compare_and_remove(const Context& ctx, PathView path,
 
 // --- directories ---
 
-Result<void> S3FileSystem::mkdir(const Context& ctx, PathView path, uint32_t /*mode*/) {
+Result<void> S3FileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
+  if (auto fixed = check_fixed_mode(traits_, path, mode, kDefaultDirMode); !fixed) return fixed;
   const auto held = lock(ctx, {{path, PathLockKind::exact}});
   if (!held) return std::unexpected(held.error());
   const Result<Found> found = look(ctx, path);
@@ -210,8 +211,8 @@ Result<void> S3FileSystem::mkdir(const Context& ctx, PathView path, uint32_t /*m
   return made ? Result<void>{} : std::unexpected(made.error());
 }
 
-Result<void> S3FileSystem::ensure_parent_dirs(const Context& /*ctx*/, PathView /*path*/, uint32_t /*mode*/) {
-  return {};
+Result<void> S3FileSystem::ensure_parent_dirs(const Context& /*ctx*/, PathView path, uint32_t mode) {
+  return check_fixed_mode(traits_, path.parent(), mode, kDefaultDirMode);
 }
 
 Result<void> S3FileSystem::remove(const Context& ctx, PathView path) {

@@ -5,6 +5,7 @@
 #include <string>
 
 #include "ragfs/base/error.h"
+#include "ragfs/fs/durability.h"
 #include "ragfs/sql/server_address.h"
 
 namespace ragfs {
@@ -18,6 +19,9 @@ struct SqlConfig {
   int64_t busy_timeout_ms = 5'000;    // waiting for others who change the tree, in this process or another
   int64_t pool_size = 8;              // most connections at once
   uint64_t max_file_bytes = 5 << 20;  // larger files are refused; those over 5 MiB are kept in parts
+
+  // The minimum; a server's settings are never lowered. traits().durability reports what the database provides.
+  Durability durability = Durability::sync;
 
   // Errors: config, naming the field, its value and what is allowed.
   Result<void> validate() const;

@@ -1,6 +1,7 @@
 // How a sqlfs comes to its database.
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <utility>
 
 #include "ragfs/backends/sql/sql_file_system.h"
@@ -26,7 +27,9 @@ constexpr int64_t kLateCommit_ms = 60'000;
 Result<std::unique_ptr<sql::Connection>> open_sqlite(const SqlConfig& config, Deadline deadline) {
   auto opened = sql::SqliteConnection::open({config.db_path, config.busy_timeout_ms});
   if (!opened) return std::unexpected(std::move(opened.error()));
-  auto ready = (*opened)->script("PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL", deadline);
+  auto ready = (*opened)->script(
+      fmt::format("PRAGMA journal_mode = WAL; {}", sql::synchronous_pragma(config.durability == Durability::sync)),
+      deadline);
   if (!ready) return std::unexpected(std::move(ready.error()));
   return std::unique_ptr<sql::Connection>(std::move(*opened));
 }
@@ -39,7 +42,15 @@ Result<sql::Pool::Open> connector(const SqlConfig& config) {
   server.lock_timeout_ms = config.busy_timeout_ms;
 #if RAGFS_WITH_POSTGRES
   if (config.database == Database::postgresql) {
-    return [server](Deadline deadline) { return sql::PostgresConnection::open(server, deadline); };
+    return [server, durability = config.durability](Deadline deadline) -> Result<std::unique_ptr<sql::Connection>> {
+      auto opened = sql::PostgresConnection::open(server, deadline);
+      if (!opened || durability != Durability::sync) return opened;
+      auto ready = (*opened)->script(
+          "SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') = 'off'",
+          deadline);
+      if (!ready) return std::unexpected(std::move(ready.error()));
+      return opened;
+    };
   }
 #endif
 #if RAGFS_WITH_MARIADB
@@ -58,6 +69,32 @@ const Dialect& dialect_of(Database database) {
 Result<std::string> prepare(const SqlConfig& config, sql::Connection& connection) {
   if (config.database == Database::sqlite) return prepare_sqlite(connection, config.db_path);
   return config.database == Database::postgresql ? prepare_postgres(connection) : prepare_mariadb(connection);
+}
+
+// Records in `traits` what a commit on `connection` survives.
+Result<void> probe_durability(const SqlConfig& config, sql::Connection& connection, FileSystemTraits& traits) {
+  if (config.database == Database::sqlite) {
+    traits.durability = traits.process_local ? Durability::none : std::max(config.durability, Durability::atomic);
+    return {};
+  }
+  const bool postgres = config.database == Database::postgresql;
+  const auto answer = connection.run(postgres ? "SELECT current_setting('fsync'), current_setting('synchronous_commit')"
+                                              : "SELECT CONCAT(@@innodb_flush_log_at_trx_commit, '')",
+                                     {}, Deadline::never());
+  if (!answer) return std::unexpected(answer.error());
+  const sql::Row& row = answer->rows.front();
+  traits.durability = Durability::sync;
+  if (postgres && row[0].text == "off") {
+    traits.durability = Durability::none;
+    traits.durability_limit = "the PostgreSQL server runs with fsync=off";
+  } else if (postgres && row[1].text == "off") {
+    traits.durability = Durability::atomic;
+    traits.durability_limit = "the PostgreSQL session runs with synchronous_commit=off";
+  } else if (!postgres && (row[0].text == "0" || row[0].text == "2")) {
+    traits.durability = Durability::atomic;
+    traits.durability_limit = fmt::format("the server runs with innodb_flush_log_at_trx_commit={}", row[0].text);
+  }
+  return {};
 }
 
 }  // namespace
@@ -95,7 +132,22 @@ Result<std::unique_ptr<SqlFileSystem>> SqlFileSystem::open(const SqlConfig& conf
   fs->traits_.listings_tell_versions = true;
   fs->traits_.process_local = in_memory;
   fs->traits_.late_apply_bound_ms = embedded ? 0 : kLateCommit_ms;
+  if (auto probed = probe_durability(config, **first, fs->traits_); !probed) return std::unexpected(probed.error());
   return fs;
+}
+
+Result<void> SqlFileSystem::sync(const Context& ctx, PathView path) {
+  if (config_.database != Database::sqlite || traits_.durability != Durability::atomic) {
+    return FileSystem::sync(ctx, path);
+  }
+  if (const auto info = stat(ctx, path); !info) return std::unexpected(info.error());
+  auto connection = pool_.take(ctx.deadline, true);
+  if (!connection) return std::unexpected(std::move(connection.error()));
+  // A checkpoint syncs the log, and then the database.
+  const auto answer = (*connection)->run("PRAGMA wal_checkpoint(FULL)", {}, ctx.deadline);
+  if (!answer) return std::unexpected(answer.error());
+  if (answer->rows.front().front().number == 0) return {};
+  return fail(ErrorCode::timeout, fmt::format("{} was not synced: the database is busy; try again", path.text()));
 }
 
 }  // namespace ragfs

@@ -1,0 +1,109 @@
+#include "ragfs/backends/local/file_metadata.h"
+
+#include <linux/fs.h>
+#include <linux/limits.h>
+
+#include <algorithm>
+#include <array>
+#include <map>
+#include <string>
+
+#include "ragfs/backends/local/local_status.h"
+
+namespace ragfs {
+namespace {
+
+using Xattrs = std::map<std::string, std::string>;
+
+// These describe the old contents. The kernel removes or recomputes them on an in-place write too.
+constexpr std::array<std::string_view, 3> kContentXattrs = {"security.capability", "security.evm", "security.ima"};
+
+constexpr uint32_t kUserInodeFlags = FS_XFLAG_IMMUTABLE | FS_XFLAG_APPEND | FS_XFLAG_SYNC | FS_XFLAG_NOATIME |
+                                     FS_XFLAG_NODUMP | FS_XFLAG_NODEFRAG | FS_XFLAG_DAX;
+
+// Fills `out` through `get(buffer, size)`, which follows the conventions of getxattr.
+template <typename Get>
+int read_xattr_buffer(std::string& out, const Get& get) {
+  std::array<char, 512> small;
+  ssize_t size = retry_interrupted([&] { return get(small.data(), small.size()); });
+  if (size >= 0) out.assign(small.data(), static_cast<size_t>(size));
+  if (size == -ERANGE) {
+    out.resize(XATTR_SIZE_MAX);
+    size = retry_interrupted([&] { return get(out.data(), out.size()); });
+    out.resize(static_cast<size_t>(std::max<ssize_t>(size, 0)));
+  }
+  return size < 0 ? static_cast<int>(size) : 0;
+}
+
+int read_xattrs(PosixFiles& files, int fd, Xattrs& xattrs) {
+  std::string names;
+  const int listed = read_xattr_buffer(names, [&](char* to, size_t size) { return files.flistxattr(fd, to, size); });
+  if (listed < 0) return listed == -EOPNOTSUPP ? 0 : listed;
+  for (size_t at = 0; at < names.size();) {
+    const std::string name(names.c_str() + at);
+    at += name.size() + 1;
+    if (std::ranges::find(kContentXattrs, name) != kContentXattrs.end()) continue;
+    std::string value;
+    const int result =
+        read_xattr_buffer(value, [&](char* to, size_t size) { return files.fgetxattr(fd, name.c_str(), to, size); });
+    if (result == 0) xattrs.emplace(name, std::move(value));
+    if (result < 0 && result != -ENODATA) return result;
+  }
+  return 0;
+}
+
+// An ACL is the attribute system.posix_acl_access.
+int copy_xattrs(PosixFiles& files, int from_fd, int to_fd) {
+  Xattrs wanted;
+  Xattrs inherited;  // from the directory's default ACL or a security module
+  int result = read_xattrs(files, from_fd, wanted);
+  if (result == 0) result = read_xattrs(files, to_fd, inherited);
+  for (const auto& xattr : inherited) {
+    if (result < 0 || wanted.contains(xattr.first)) continue;
+    result = retry_interrupted([&] { return files.fremovexattr(to_fd, xattr.first.c_str()); });
+  }
+  for (const auto& xattr : wanted) {
+    const auto present = inherited.find(xattr.first);
+    if (result < 0 || (present != inherited.end() && present->second == xattr.second)) continue;
+    result = retry_interrupted(
+        [&] { return files.fsetxattr(to_fd, xattr.first.c_str(), xattr.second.data(), xattr.second.size()); });
+  }
+  return result;
+}
+
+bool have_same_inode_flags(PosixFiles& files, int a_fd, int b_fd) {
+  struct fsxattr a = {};
+  struct fsxattr b = {};
+  if (files.get_inode_flags(a_fd, &a) < 0 || files.get_inode_flags(b_fd, &b) < 0) return true;  // not supported
+  return ((a.fsx_xflags ^ b.fsx_xflags) & kUserInodeFlags) == 0 && a.fsx_projid == b.fsx_projid;
+}
+
+}  // namespace
+
+mode_t mode_after_write(mode_t mode) {
+  const mode_t dropped = (mode & S_IXGRP) != 0 ? S_ISUID | S_ISGID : S_ISUID;
+  return mode & kPermissionBits & ~dropped;
+}
+
+int copy_metadata(PosixFiles& files, const Target& target, int temp_fd) {
+  const OwnedFd old(files, retry_interrupted([&] {
+                      return files.openat(target.entry.dir_fd, target.entry.name.c_str(),
+                                          O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY | O_CLOEXEC, 0);
+                    }));
+  if (!old && old.get() != -ENOENT) return old.get();  // a concurrent removal does not fail the write
+  if (old && !have_same_inode_flags(files, old.get(), temp_fd)) return -EOPNOTSUPP;
+  struct stat temp = {};
+  int result = retry_interrupted([&] { return files.fstat(temp_fd, &temp); });
+  // The mode comes last: its group bits would apply to the wrong group, or activate an inherited ACL.
+  if (result == 0 && (temp.st_uid != target.status.st_uid || temp.st_gid != target.status.st_gid)) {
+    result = retry_interrupted([&] { return files.fchown(temp_fd, target.status.st_uid, target.status.st_gid); });
+  }
+  if (result == 0 && old) result = copy_xattrs(files, old.get(), temp_fd);
+  const mode_t mode = mode_after_write(target.status.st_mode);
+  if (result == 0 && (temp.st_mode & kPermissionBits) != mode) {
+    result = retry_interrupted([&] { return files.fchmod(temp_fd, mode); });
+  }
+  return result;
+}
+
+}  // namespace ragfs

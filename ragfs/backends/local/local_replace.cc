@@ -1,0 +1,255 @@
+// Whole-file writes of localfs. Each is staged in a temporary file and then committed, alone or in a batch.
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <iterator>
+
+#include "ragfs/backends/local/file_metadata.h"
+#include "ragfs/backends/local/local_file_system.h"
+#include "ragfs/backends/local/local_status.h"
+#include "ragfs/base/pause_point.h"
+
+namespace ragfs {
+namespace {
+
+constexpr size_t kMaxStagedFiles = 64;  // each holds two descriptors
+
+// Returns whether a failure to create, prepare or rename a temporary file leaves a rewrite in place possible.
+bool allows_rewrite(int negated_errno) {
+  switch (-negated_errno) {
+    case EACCES:      // unwritable directory, unreadable file
+    case EPERM:       // another user's file, sticky directory, privileged attribute
+    case EINVAL:      // owner or ACL entry outside this user namespace
+    case EOPNOTSUPP:  // attribute that cannot be set
+    case E2BIG:       // more attributes than the kernel can list
+    case EBUSY:       // bind-mounted file
+    case EROFS:       // the same, in a read-only directory
+      return true;
+    default: return false;
+  }
+}
+
+// Extends the file first, so that a full disk usually leaves the old contents intact. Returns 0 or a negated errno.
+int overwrite(PosixFiles& files, int fd, off_t old_size, std::string_view data) {
+  const size_t overlap = std::min(static_cast<size_t>(old_size), data.size());
+  if (const int error = pwrite_fully(files, fd, data.substr(overlap), old_size).error; error != 0) {
+    (void)files.ftruncate(fd, old_size);
+    return error;
+  }
+  const int error = pwrite_fully(files, fd, data.substr(0, overlap), 0).error;
+  if (error != 0 || static_cast<off_t>(data.size()) >= old_size) return error;
+  return retry_interrupted([&] { return files.ftruncate(fd, static_cast<off_t>(data.size())); });
+}
+
+WriteResult result_of_write(uint64_t bytes, const struct stat& status, bool via_symlink) {
+  WriteResult written{.bytes = bytes, .meta = meta_of(status, via_symlink)};
+  // After a concurrent append, the meta does not describe the caller's bytes.
+  if (written.meta.size != bytes) written.meta.cacheable = false;
+  return written;
+}
+
+}  // namespace
+
+Result<void> LocalFileSystem::check_writable(PathView path, const Target& target) const {
+  if (S_ISDIR(target.status.st_mode)) return fail(ErrorCode::is_a_directory, std::string(path.text()), EISDIR);
+  if (!S_ISREG(target.status.st_mode)) {
+    return fail(ErrorCode::invalid_operation, fmt::format("{}: not a regular file", path.text()));
+  }
+  if (::geteuid() == 0) return {};
+  // The rename would need the directory's permission only; a file that was made read-only is not to be replaced.
+  const int result = retry_interrupted(
+      [&] { return files_.faccessat(target.entry.dir_fd, target.entry.name.c_str(), W_OK, AT_EACCESS); });
+  if (result < 0 && result != -ENOENT) return fail_errno(result, path);
+  return {};
+}
+
+Result<std::unique_ptr<TempFile>> LocalFileSystem::make_temp(PathView path, const Target& target) const {
+  if (target.exists) {
+    if (auto allowed = check_writable(path, target); !allowed) return std::unexpected(std::move(allowed.error()));
+    if (target.status.st_nlink > 1) return nullptr;
+  }
+  auto temp = std::make_unique<TempFile>(files_, temp_names_, target.entry.dir_fd,
+                                         target.exists ? mode_t{S_IRUSR | S_IWUSR} : kNewFileMode);
+  if (temp->fd() == -ENOENT) return fail(ErrorCode::not_found, paths_.host_path(path.parent()), ENOENT);
+  int result = std::min(temp->fd(), 0);
+  if (result == 0 && target.exists) result = copy_metadata(files_, target, temp->fd());
+  if (result == 0) return temp;
+  if (target.exists && allows_rewrite(result)) return nullptr;
+  return fail_errno(result, path);
+}
+
+Result<WriteResult> LocalFileSystem::rewrite_in_place(const Context& ctx, PathView path, const Target& target,
+                                                      std::string_view data) {
+  const int fd = retry_interrupted([&] {
+    return files_.openat(target.entry.dir_fd, target.entry.name.c_str(),
+                         O_WRONLY | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY | O_CLOEXEC, 0);
+  });
+  if (fd < 0) return fail_errno(fd, path);
+  OpenFile file{.fd = OwnedFd(files_, fd), .status = {}, .via_symlink = target.entry.via_symlink};
+  {
+    const auto lock = RewriteLock::acquire(files_, fd, RewriteLock::Mode::exclusive, path, ctx.deadline);
+    if (!lock) return std::unexpected(lock.error());
+    if (auto looked = look_at(path, file); !looked) return std::unexpected(std::move(looked.error()));
+    if (auto begun = begin_change(ctx, path, file); !begun) return std::unexpected(std::move(begun.error()));
+    int result = overwrite(files_, fd, file.status.st_size, data);
+    const int stamped = stamp_now(fd);  // also after a failure, which readers may have seen in part
+    if (result == 0) result = stamped;
+    if (result == 0) result = retry_interrupted([&] { return files_.fstat(fd, &file.status); });
+    if (result < 0) return fail_errno(result, path);
+  }
+  // Under `atomic` too: this limits the time in which a power cut can tear the file to the call itself.
+  if (durability_of(path) != Durability::none) {
+    if (auto synced = check_synced(syncer_.sync_file(fd), path); !synced) return std::unexpected(synced.error());
+  }
+  if (const int closed = file.fd.close(); closed < 0) return fail_errno(closed, path);
+  return result_of_write(data.size(), file.status, file.via_symlink);
+}
+
+Result<LocalFileSystem::Staged> LocalFileSystem::stage(const Context& ctx, PathView path, Target target,
+                                                       std::string_view data) {
+  auto temp = make_temp(path, target);
+  if (!temp) return std::unexpected(std::move(temp.error()));
+  Staged staged{.path = path, .target = std::move(target), .temp = std::move(*temp), .result = {}};
+  if (staged.temp == nullptr) {
+    auto written = rewrite_in_place(ctx, path, staged.target, data);
+    if (!written) return std::unexpected(std::move(written.error()));
+    staged.result = std::move(*written);
+    return staged;
+  }
+  int result = write_fully(files_, staged.temp->fd(), data).error;
+  if (result == 0) result = stamp_now(staged.temp->fd());
+  if (result < 0) return fail_errno(result, path);
+  staged.result.bytes = data.size();
+  return staged;
+}
+
+Result<LocalFileSystem::Staged> LocalFileSystem::stage_write(const Context& ctx, PathView path, std::string_view data,
+                                                             WriteFlag flag) {
+  if (flag == WriteFlag::create_new) {
+    if (path.is_root()) return fail(ErrorCode::already_exists, "/");
+    auto entry = paths_.open_parent(ctx, path);
+    if (!entry) return std::unexpected(std::move(entry.error()));
+    struct stat status = {};
+    const int found = retry_interrupted(
+        [&] { return files_.fstatat(entry->dir_fd, entry->name.c_str(), &status, AT_SYMLINK_NOFOLLOW); });
+    if (found == 0) return fail(ErrorCode::already_exists, std::string(path.text()), EEXIST);
+    if (found != -ENOENT) return std::unexpected(paths_.lookup_error(found, path));
+    auto staged = stage(ctx, path, Target{.entry = std::move(*entry), .exists = false, .status = {}}, data);
+    if (staged) staged->exclusive = true;
+    return staged;
+  }
+  auto target = paths_.find_target(ctx, path);
+  if (!target) {
+    // For a file that must exist, a missing parent or one that is a file both mean that it does not.
+    if (flag == WriteFlag::truncate && target.error().code == ErrorCode::not_a_directory) {
+      return fail(ErrorCode::not_found, std::string(path.text()), ENOTDIR);
+    }
+    return std::unexpected(std::move(target.error()));
+  }
+  if (!target->exists && flag == WriteFlag::truncate)
+    return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
+  return stage(ctx, path, std::move(*target), data);
+}
+
+Result<WriteResult> LocalFileSystem::publish(const Context& ctx, Staged& staged, DirectorySyncs& directories) {
+  if (staged.temp == nullptr) return std::move(staged.result);
+  const PathView path = staged.path;
+  const NamedEntry& entry = staged.target.entry;
+  TempFile& temp = *staged.temp;
+  RAGFS_PAUSE_POINT("localfs.before_rename");
+  int result = temp.take_name(entry.name.c_str(), staged.exclusive);
+  if (result < 0 && staged.target.exists && allows_rewrite(result)) {
+    const auto data = read_range(path, temp.fd(), 0, staged.result.bytes);
+    if (!data) return std::unexpected(data.error());
+    ctx.via_symlink = true;  // a bind-mounted file has another name
+    return rewrite_in_place(ctx, path, staged.target, data->view());
+  }
+  if (result < 0) return fail_errno(result, path);
+  if (left_temps_.take(path.parent())) clear_stale_temps(entry.dir_fd, ".");
+  // The rename changed the ctime, which is part of the version.
+  struct stat status = {};
+  result = retry_interrupted([&] { return files_.fstat(temp.fd(), &status); });
+  const int closed = temp.close();
+  if (result == 0) result = closed;
+  if (result < 0) return fail_errno(result, path);
+  if (durability_of(path) == Durability::sync) directories.add(entry.dir_fd);
+  return result_of_write(staged.result.bytes, status, entry.via_symlink);
+}
+
+std::vector<Result<WriteResult>> LocalFileSystem::commit(const Context& ctx, std::span<Result<Staged>> batch,
+                                                         DirectorySyncs& directories) {
+  // The contents must reach the disk before the name does. Otherwise a power cut can leave an empty file.
+  std::vector<Result<Staged>*> unsynced;
+  std::vector<int> fds;
+  for (Result<Staged>& staged : batch) {
+    if (!staged || staged->temp == nullptr || durability_of(staged->path) == Durability::none) continue;
+    unsynced.push_back(&staged);
+    fds.push_back(staged->temp->fd());
+  }
+  const std::vector<int> synced = syncer_.sync_files(fds);
+  for (size_t i = 0; i < unsynced.size(); ++i) {
+    Result<Staged>& staged = *unsynced[i];
+    if (auto checked = check_synced(synced[i], staged->path); !checked) staged = std::unexpected(checked.error());
+  }
+  std::vector<Result<WriteResult>> results;
+  for (Result<Staged>& staged : batch) {
+    results.push_back(staged ? publish(ctx, *staged, directories) : std::unexpected(staged.error()));
+  }
+  const int flushed = directories.flush();
+  for (size_t i = 0; flushed < 0 && i < batch.size(); ++i) {
+    if (results[i]) results[i] = std::unexpected(check_synced(flushed, batch[i]->path).error());
+  }
+  return results;
+}
+
+Result<WriteResult> LocalFileSystem::commit_one(const Context& ctx, Result<Staged> staged) {
+  DirectorySyncs directories(syncer_);
+  return std::move(commit(ctx, {&staged, 1}, directories).front());
+}
+
+std::vector<Result<WriteResult>> LocalFileSystem::commit_many(const Context& ctx, size_t count,
+                                                              const StageItem& stage_item) {
+  const size_t max_batch = config_.durability == Durability::none ? 1 : kMaxStagedFiles;
+  bool any_alias = ctx.via_symlink;
+  std::vector<Result<WriteResult>> results;
+  while (results.size() < count) {
+    DirectorySyncs directories(syncer_);
+    std::vector<Result<Staged>> batch;
+    for (bool alone = false; !alone && batch.size() < max_batch && results.size() + batch.size() < count;) {
+      any_alias = std::exchange(ctx.via_symlink, false) || any_alias;
+      Result<Staged> staged = stage_item(results.size() + batch.size(), directories);
+      // Through a link, an item may depend on an uncommitted one. A failure may come from the space and the descriptors
+      // that the batch holds. Such an item is staged again in a batch of its own.
+      alone = !staged || ctx.via_symlink;
+      if (!alone || batch.empty()) batch.push_back(std::move(staged));
+    }
+    std::ranges::move(commit(ctx, batch, directories), std::back_inserter(results));
+  }
+  ctx.via_symlink = ctx.via_symlink || any_alias;
+  return results;
+}
+
+std::vector<Result<WriteResult>> LocalFileSystem::write_many(const Context& ctx, std::span<const WriteItem> items) {
+  if (auto distinct = check_distinct(items); !distinct) {
+    return {items.size(), Result<WriteResult>(std::unexpected(distinct.error()))};
+  }
+  return commit_many(ctx, items.size(), [&](size_t i, DirectorySyncs& /*directories*/) {
+    return stage_write(ctx, items[i].path, items[i].data, WriteFlag::create);
+  });
+}
+
+Result<WriteResult> LocalFileSystem::copy(const Context& ctx, PathView from, PathView to) {
+  DirectorySyncs directories(syncer_);
+  Result<Staged> staged = stage_copy(ctx, from, to, directories);
+  return std::move(commit(ctx, {&staged, 1}, directories).front());
+}
+
+std::vector<Result<WriteResult>> LocalFileSystem::copy_many(const Context& ctx, std::span<const CopyItem> items) {
+  if (!are_independent(items)) return FileSystem::copy_many(ctx, items);
+  return commit_many(ctx, items.size(), [&](size_t i, DirectorySyncs& directories) {
+    return stage_copy(ctx, items[i].from, items[i].to, directories);
+  });
+}
+
+}  // namespace ragfs

@@ -1,0 +1,58 @@
+#include "ragfs/backends/local/rewrite_lock.h"
+
+#include <fmt/format.h>
+
+#include <chrono>
+#include <thread>
+
+#include "ragfs/backends/local/local_paths.h"
+
+namespace ragfs {
+namespace {
+
+constexpr int64_t kMaxRewriteWait_ms = 30'000;
+constexpr std::chrono::microseconds kRewritePollInterval(200);
+
+struct flock rewrite_range(short type) {
+  struct flock range = {};
+  range.l_type = type;
+  range.l_whence = SEEK_SET;
+  range.l_start = RewriteLock::kOffset;
+  range.l_len = 1;
+  return range;
+}
+
+}  // namespace
+
+Result<std::unique_ptr<RewriteLock>> RewriteLock::acquire(PosixFiles& files, int fd, Mode mode, PathView path,
+                                                          Deadline deadline) {
+  deadline = Deadline::earlier(deadline, Deadline::in_ms(kMaxRewriteWait_ms));
+  while (true) {
+    struct flock range = rewrite_range(mode == Mode::shared ? F_RDLCK : F_WRLCK);
+    int result = retry_interrupted([&] { return files.try_lock(fd, &range); });
+    if (mode == Mode::shared && (result == -EAGAIN || result == -EACCES) && files.get_lock(fd, &range) == 0 &&
+        range.l_type != F_UNLCK && range.l_start != kOffset) {
+      result = 0;  // another program has locked the whole file, which keeps rewrites out as well
+    }
+    if (result == 0 || result == -ENOLCK) return std::unique_ptr<RewriteLock>(new RewriteLock(files, fd));
+    if (result != -EAGAIN && result != -EACCES) return fail_errno(result, path);
+    if (deadline.expired()) {
+      return fail(ErrorCode::would_block,
+                  fmt::format("{}: the file is locked by another process; try again", path.text()), EAGAIN);
+    }
+    std::this_thread::sleep_for(kRewritePollInterval);
+  }
+}
+
+bool RewriteLock::is_held(PosixFiles& files, int fd) {
+  struct flock range = rewrite_range(F_RDLCK);
+  return files.get_lock(fd, &range) == 0 && range.l_type != F_UNLCK && range.l_start == kOffset;
+}
+
+RewriteLock::~RewriteLock() {
+  // Closing the descriptor is not enough if a child of fork() has a copy.
+  struct flock range = rewrite_range(F_UNLCK);
+  (void)retry_interrupted([&] { return files_.try_lock(fd_, &range); });
+}
+
+}  // namespace ragfs

@@ -1,0 +1,42 @@
+// RewriteLock: hides an in-place rewrite of a whole file from localfs readers in every process.
+//
+// The writer holds an exclusive open-file-description lock on one byte beyond any possible content, and changes the
+// file's version before it unlocks. A reader normally takes no lock: it reads, checks is_held(), and then checks that
+// the version is unchanged. If either check fails, it reads again under the shared lock.
+// Not for: appends and offset writes, which readers may see in part.
+//
+// Thread-safety: an object belongs to one thread. Threads exclude each other if each opens the file itself.
+#pragma once
+
+#include <memory>
+
+#include "ragfs/base/context.h"
+#include "ragfs/base/path.h"
+#include "ragfs/base/posix_files.h"
+
+namespace ragfs {
+
+class RewriteLock {
+ public:
+  enum class Mode : uint8_t { shared, exclusive };
+  static constexpr off_t kOffset = INT64_MAX - 1;  // of the locked byte
+
+  // Waits until the deadline, and for 30 s at most. `fd` must outlive the lock. A reader does not wait for other
+  // programs' locks. Errors: would_block, io.
+  static Result<std::unique_ptr<RewriteLock>> acquire(PosixFiles& files, int fd, Mode mode, PathView path,
+                                                      Deadline deadline);
+  // Returns whether a rewrite is in progress.
+  static bool is_held(PosixFiles& files, int fd);
+
+  ~RewriteLock();
+  RewriteLock(const RewriteLock&) = delete;
+  RewriteLock& operator=(const RewriteLock&) = delete;
+
+ private:
+  RewriteLock(PosixFiles& files, int fd) : files_(files), fd_(fd) {}
+
+  PosixFiles& files_;
+  const int fd_;
+};
+
+}  // namespace ragfs

@@ -1,0 +1,128 @@
+#include "ragfs/backends/local/syncer.h"
+
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <algorithm>
+
+#include "ragfs/backends/local/settled_read.h"
+
+namespace ragfs {
+namespace {
+
+// syncfs also waits for other programs' dirty pages, so it pays off only for many files.
+constexpr size_t kMinSyncfsFiles = 16;
+constexpr size_t kMaxPendingDirectories = 64;  // each holds a descriptor
+
+// fsync rejects O_PATH descriptors.
+OwnedFd reopen_directory(PosixFiles& files, int dir_fd) {
+  return {files, retry_interrupted([&] { return files.openat(dir_fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC, 0); })};
+}
+
+}  // namespace
+
+Result<void> check_synced(int result, PathView path) {
+  if (result == 0) return {};
+  const std::string_view advice = result == -EINVAL ? "this file system cannot sync it; lower the mount's durability"
+                                                    : "the change may not be on the disk";
+  Error error = error_from_errno(-result, fmt::format("{}: sync failed ({})", path.text(), advice));
+  if (error.code != ErrorCode::full) error.code = ErrorCode::io;  // other codes would imply that nothing changed
+  return std::unexpected(std::move(error));
+}
+
+Syncer::Syncer(PosixFiles& files, int root_fd) : files_(files), root_fd_(root_fd), pid_(::getpid()) {}
+
+Syncer::~Syncer() {
+  // Destroying a condition variable waits for its waiters.
+  if (::getpid() != pid_) std::ignore = group_.release();
+}
+
+int Syncer::sync_file(int fd) {
+  return retry_interrupted([&] { return files_.fsync(fd); });
+}
+
+bool Syncer::try_syncfs(std::span<const int> fds) {
+  // Network and FUSE file systems may not pass syncfs on to their storage.
+  if (fds.size() < kMinSyncfsFiles || !changes_are_stamped_here(files_, fds.front())) return false;
+  struct stat first = {};
+  if (files_.fstat(fds.front(), &first) < 0) return false;
+  const bool one_device = std::ranges::all_of(fds, [&](int fd) {
+    struct stat status = {};
+    return files_.fstat(fd, &status) == 0 && status.st_dev == first.st_dev;
+  });
+  // syncfs reports the write errors of any file since its descriptor was opened; fsync then tells which file failed.
+  return one_device && retry_interrupted([&] { return files_.syncfs(fds.front()); }) == 0;
+}
+
+std::vector<int> Syncer::sync_files(std::span<const int> fds) {
+  // Before Linux 5.17 syncfs ignores a failed journal commit. One fsync reports it.
+  if (try_syncfs(fds)) return std::vector<int>(fds.size(), sync_file(fds.back()));
+  if (fds.size() > 1) {
+    for (const int fd : fds) (void)files_.start_writeback(fd);  // lets one journal commit cover all of them
+  }
+  std::vector<int> results;
+  for (const int fd : fds) results.push_back(sync_file(fd));
+  return results;
+}
+
+int Syncer::sync_device(dev_t device) {
+  const OwnedFd root = reopen_directory(files_, root_fd_);
+  if (!root) return root.get();
+  struct stat status = {};
+  int result = retry_interrupted([&] { return files_.fstat(root.get(), &status); });
+  if (result == 0 && status.st_dev != device) result = -EACCES;
+  if (result == 0) result = retry_interrupted([&] { return files_.syncfs(root.get()); });
+  return result == 0 ? sync_file(root.get()) : result;
+}
+
+int Syncer::sync_directory(int fd, Inode inode) {
+  if (::getpid() != pid_) return sync_file(fd);
+  GroupCommit& group = *group_;
+  std::shared_ptr<Commit> commit;
+  {
+    const MutexLock lock(group.mutex);
+    // An fsync in progress may have missed the caller's change, so the caller joins the next one.
+    Directory& directory = group.directories[inode];  // not erased before `commit` is done
+    if (directory.next == nullptr) directory.next = std::make_shared<Commit>();
+    commit = directory.next;
+    while (!commit->done && directory.syncing) group.finished.wait_until(group.mutex, Deadline::never());
+    if (commit->done) return commit->result;
+    directory = {.syncing = true, .next = nullptr};
+  }
+  const int result = sync_file(fd);
+  const MutexLock lock(group.mutex);
+  *commit = {.done = true, .result = result};
+  Directory& directory = group.directories[inode];
+  directory.syncing = false;
+  if (directory.next == nullptr) group.directories.erase(inode);
+  group.finished.notify_all();
+  return result;
+}
+
+void DirectorySyncs::add(int dir_fd) {
+  PosixFiles& files = syncer_.files_;
+  struct stat status = {};
+  if (const int result = retry_interrupted([&] { return files.fstat(dir_fd, &status); }); result < 0) {
+    return record(result);
+  }
+  const Syncer::Inode inode(status.st_dev, status.st_ino);
+  if (pending_.contains(inode)) return;
+  OwnedFd fd = reopen_directory(files, dir_fd);
+  if (!fd) return record(fd.get() == -EACCES ? syncer_.sync_device(status.st_dev) : fd.get());
+  pending_.emplace(inode, std::move(fd));
+  if (pending_.size() == kMaxPendingDirectories) flush();
+}
+
+int DirectorySyncs::flush() {
+  std::vector<int> fds;
+  for (const auto& [inode, fd] : pending_) fds.push_back(fd.get());
+  if (syncer_.try_syncfs(fds)) {
+    record(syncer_.sync_file(fds.back()));
+  } else {
+    for (const auto& [inode, fd] : pending_) record(syncer_.sync_directory(fd.get(), inode));
+  }
+  pending_.clear();
+  return error_;
+}
+
+}  // namespace ragfs
