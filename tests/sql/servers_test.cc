@@ -88,6 +88,15 @@ TEST_P(CaseA38, ADeadServerIsAnErrorAndNoAbsence) {
   EXPECT_EQ(get("/f"), "kept");
 }
 
+// The test servers are configured not to sync their commits.
+TEST_P(SqlServers, SafetyAServerThatDoesNotSyncIsReported) {
+  const Result<void> held = check_durability(fs_->traits(), Durability::sync);
+  ASSERT_EQ(kind(held), "config");
+  const char* const setting = GetParam() == Database::postgresql ? "fsync=off" : "innodb_flush_log_at_trx_commit=2";
+  EXPECT_NE(held.error().message.find(setting), std::string::npos) << held.error().message;
+  EXPECT_EQ(kind(fs_->sync(ctx_, P("/"))), "not_supported");
+}
+
 TEST_P(SqlServers, WhatIsWrongWithALoginIsSaid) {
   SqlConfig wrong = config_;
   wrong.server.password = "guessed";

@@ -1,0 +1,77 @@
+#!/usr/bin/env python3
+# The cost of each durability mode on XFS and ext4: single, concurrent and batched writes. Needs root.
+"""Usage: bench/run durability [--quick]. Prints microseconds and device flushes per 4 KiB file."""
+
+import json
+import os
+import shutil
+import statistics
+import subprocess
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[1]
+BUILD = ROOT / os.environ.get("RAGFS_BUILD_DIR", "build/release")
+sys.path[:0] = [str(BUILD / "python"), str(ROOT / "tests"), str(ROOT / "tests/python")]
+
+import oracle  # noqa: E402
+from loop_disk import LoopDisk  # noqa: E402
+
+MODES = ("none", "atomic", "sync")
+THREADS = 16
+DATA = b"x" * 4096
+
+
+def measure(disk: LoopDisk, mode: str, files: int) -> dict:
+    """Returns (microseconds, flushes) per file for each workload."""
+    import ragfs_python
+    root = disk.path / "tree"
+    shutil.rmtree(root, ignore_errors=True)
+    (root / "d").mkdir(parents=True)
+    for number in range(files):
+        (root / f"d/{number}").write_bytes(DATA)
+
+    def timed(work) -> tuple[float, float]:
+        disk.sync()
+        flushes, start = disk.flushes(), time.perf_counter()
+        work()
+        return (time.perf_counter() - start) * 1e6 / files, (disk.flushes() - flushes) / files
+
+    def overwrite(numbers) -> None:
+        for number in numbers:
+            client.write(f"/local/d/{number}", DATA, ctx={"disable_auto_pathlock": "true"})
+
+    client = ragfs_python.RAGFSBindingClient()
+    client.mount("localfs", "/local", {"local_dir": str(root), "durability": mode})
+    results = {"single": timed(lambda: overwrite(range(files)))}
+    with ThreadPoolExecutor(THREADS) as pool:
+        results["concurrent"] = timed(lambda: list(pool.map(overwrite, (range(n, files, THREADS) for n in range(THREADS)))))
+    client.close()
+    copy = [BUILD / "ragfs", "--root", root, "--durability", mode, "cp", "-r", "/d", "/copy"]
+    results["batched"] = timed(lambda: subprocess.run(copy, check=True))
+    return results
+
+
+def main() -> None:
+    if sys.argv[1:] not in ([], ["--quick"]) or os.geteuid() != 0:
+        sys.exit(f"{__doc__}\nIt needs root for loop devices.")
+    rounds, files = (3, 256) if sys.argv[1:] else (7, 1024)
+    oracle.stand_in_for_openviking()
+    report = {}
+    for file_system in ("xfs", "ext4"):
+        with LoopDisk(file_system) as disk:
+            samples = [{mode: measure(disk, mode, files) for mode in MODES} for _ in range(rounds)]
+        for mode in MODES:
+            for workload in samples[0][mode]:
+                times, flushes = zip(*(sample[mode][workload] for sample in samples), strict=True)
+                row = {"median_us": round(statistics.median(times)), "min_us": round(min(times)),
+                       "max_us": round(max(times)), "flushes": round(statistics.median(flushes), 2)}
+                report[f"{file_system}.{mode}.{workload}"] = row
+                print(f"{file_system:5}{mode:7}{workload:11}{row['median_us']:6} us ({row['min_us']} to {row['max_us']}), "
+                      f"{row['flushes']} flushes")
+    print(json.dumps({"benchmark": "durability", "files": files, "rounds": rounds, "threads": THREADS, "results": report}))
+
+
+main()
