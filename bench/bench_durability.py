@@ -47,7 +47,8 @@ def measure(disk: LoopDisk, mode: str, files: int) -> dict:
     client.mount("localfs", "/local", {"local_dir": str(root), "durability": mode})
     results = {"single": timed(lambda: overwrite(range(files)))}
     with ThreadPoolExecutor(THREADS) as pool:
-        results["concurrent"] = timed(lambda: list(pool.map(overwrite, (range(n, files, THREADS) for n in range(THREADS)))))
+        shares = [range(first, files, THREADS) for first in range(THREADS)]
+        results["concurrent"] = timed(lambda: list(pool.map(overwrite, shares)))
     client.close()
     copy = [BUILD / "ragfs", "--root", root, "--durability", mode, "cp", "-r", "/d", "/copy"]
     results["batched"] = timed(lambda: subprocess.run(copy, check=True))
@@ -69,9 +70,9 @@ def main() -> None:
                 row = {"median_us": round(statistics.median(times)), "min_us": round(min(times)),
                        "max_us": round(max(times)), "flushes": round(statistics.median(flushes), 2)}
                 report[f"{file_system}.{mode}.{workload}"] = row
-                print(f"{file_system:5}{mode:7}{workload:11}{row['median_us']:6} us ({row['min_us']} to {row['max_us']}), "
-                      f"{row['flushes']} flushes")
-    print(json.dumps({"benchmark": "durability", "files": files, "rounds": rounds, "threads": THREADS, "results": report}))
+                print(f"{file_system:5}{mode:7}{workload:11}{row['median_us']:6} us "
+                      f"({row['min_us']} to {row['max_us']}), {row['flushes']} flushes")
+    print(json.dumps({"files": files, "rounds": rounds, "threads": THREADS, "results": report}))
 
 
 main()

@@ -148,7 +148,8 @@ def test_writes_clear_set_id_bits(root, linked):
 def test_an_encrypted_rewrite_preserves_metadata(root):
     (root / "sealed").mkdir()
     config = root / "ragfs.yaml"
-    config.write_text("storage: {agfs: {mounts: [{path: /, type: localfs, local_dir: sealed}], encryption: {root_key_env: KEY}}}")
+    config.write_text("storage: {agfs: {mounts: [{path: /, type: localfs, local_dir: sealed}], "
+                      "encryption: {root_key_env: KEY}}}")
     command, env = [BUILD / "ragfs", "-c", config], {"KEY": "ab" * 32}
     run([*command, "write", "/f", "one"], env=env)
     os.setxattr(root / "sealed/f", ACCESS_ACL, acl(0))
@@ -164,13 +165,14 @@ def test_readers_never_see_a_partial_rewrite():
     with Server(arguments=["--durability", "none"]) as server, ThreadPoolExecutor(2) as pool:
         server.ask("PUT", "/api/v1/files?path=/local/f", b"cached before it is linked")
         server.ask("GET", "/api/v1/files?path=/local/f")
-        os.link(server.data / "f", server.data / "link")
+        for name in ("one", "two"):
+            os.link(server.data / "f", server.data / name)
 
-        def write(count):
-            return {server.ask("PUT", "/api/v1/files?path=/local/link", versions[n % 3])[0] for n in range(count)}
+        def write(name, count):
+            return {server.ask("PUT", f"/api/v1/files?path=/local/{name}", versions[n % 3])[0] for n in range(count)}
 
-        assert write(1) == {200}
-        writers = [pool.submit(write, 100) for _ in range(2)]
+        assert write("one", 1) == {200}
+        writers = [pool.submit(write, name, 100) for name in ("one", "two")]
         while True:
             status, _, body = server.ask("GET", "/api/v1/files?path=/local/f")
             assert (status, body in versions) == (200, True)

@@ -222,7 +222,8 @@ Result<void> LocalFileSystem::chmod(const Context& ctx, PathView path, uint32_t 
                 fmt::format("{}: set-user-ID and set-group-ID cannot be set on a file; use a mode below 2000 (octal)",
                             path.text()));
   }
-  if (!is_dir && status.st_nlink > 1) ctx.via_symlink = true;
+  // Other paths are affected too: the file's hard links, or everything below a directory that becomes inaccessible.
+  if (is_dir ? (mode & S_IXUSR) == 0 : status.st_nlink > 1) ctx.via_symlink = true;
   auto opened = paths_.open(ctx, path, is_dir ? O_RDONLY | O_DIRECTORY : O_RDONLY);
   if (opened) {
     const int result = retry_interrupted([&] { return files_.fchmod(opened->fd.get(), mode); });
