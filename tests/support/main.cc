@@ -10,6 +10,7 @@
 
 int main(int argc, char** argv) {
   ::testing::InitGoogleMock(&argc, argv);
+  ::umask(022);  // tests expect the usual modes of new files
   std::string scratch = std::filesystem::temp_directory_path() / "ragfs-test-XXXXXX";
   // Some tests run a program as another user, who must be able to traverse the directory.
   if (::mkdtemp(scratch.data()) == nullptr || ::chmod(scratch.c_str(), 0711) != 0) {

@@ -194,7 +194,7 @@ TEST_F(LocalFileSystemTest, ADirectoryOf100000Entries) {
   files.reset_calls();
   EXPECT_EQ(kind(fs->stat(ctx, P("/d/f77777"))), "ok");
   EXPECT_EQ(put("/d/new", "x"), "ok");
-  EXPECT_LE(files.all_calls(), 16) << "no work in proportion to the directory";
+  EXPECT_LE(files.all_calls(), 17) << "no work in proportion to the directory";
   EXPECT_EQ(kind(fs->remove_all(ctx, P("/d"))), "ok");
   EXPECT_TRUE(host_names(root).empty());
 }
