@@ -1,6 +1,7 @@
 // libragfs_openviking.so: our providers behind the interface that OpenViking loads caches through (provider_api.h).
 #include <fmt/format.h>
 
+#include <atomic>
 #include <exception>
 #include <string>
 #include <vector>
@@ -8,13 +9,44 @@
 #include "openviking/host_memory.h"
 #include "openviking/open_commands.h"
 #include "openviking/provider_api.h"
+#include "ragfs/base/fork_guard.h"
 
 namespace ragfs::openviking {
 namespace {
 
-struct Provider {
-  HostMemory memory;
-  std::unique_ptr<Commands> commands;
+// The handle that the host holds. A child of fork() abandons the inherited commands and opens its own on first use.
+class Provider {
+ public:
+  Provider(const HostMemory& host_memory, std::string_view parameters, std::unique_ptr<Commands> commands)
+      : memory(host_memory),
+        parameters_(parameters),
+        commands_(commands.release()),
+        fork_guard_([this] { commands_ = nullptr; }) {}
+  ~Provider() { const std::unique_ptr<Commands> own(commands_.exchange(nullptr)); }
+
+  // Calls `call` with this process's commands. Errors: those of `call` and of open_commands().
+  template <typename Call>
+  std::invoke_result_t<Call, Commands&> with_commands(const Call& call) {
+    Commands* commands = commands_.load();
+    if (commands == nullptr) {
+      auto opened = open_commands(parameters_, true);
+      if (!opened) return std::unexpected(std::move(opened.error()));
+      // If another thread was first, its commands are used.
+      if (commands_.compare_exchange_strong(commands, opened->get())) commands = opened->release();
+    }
+    return call(*commands);
+  }
+  Result<void> close() {
+    Commands* const commands = commands_.load();
+    return commands == nullptr ? Result<void>() : commands->close();
+  }
+
+  const HostMemory memory;
+
+ private:
+  const std::string parameters_;
+  std::atomic<Commands*> commands_;  // owned; nullptr in a child until its first call
+  const ForkGuard fork_guard_;
 };
 
 int32_t status_of(ErrorCode code) {
@@ -57,7 +89,7 @@ template <typename Call, typename Take>
 int32_t answered(void* provider, Buffer* error, const Call& call, const Take& take) noexcept {
   auto& self = *static_cast<Provider*>(provider);
   return guarded(self.memory, error, [&]() -> Result<void> {
-    auto answer = call(*self.commands);
+    auto answer = self.with_commands(call);
     if (!answer) return std::unexpected(std::move(answer.error()));
     if (!take(self.memory, *answer)) return no_memory();
     return {};
@@ -81,19 +113,20 @@ int32_t create(const Host* host, Slice parameters, void** provider, Buffer* erro
     *provider = nullptr;
     auto commands = open_commands(text(parameters));
     if (!commands) return std::unexpected(std::move(commands.error()));
-    *provider = std::make_unique<Provider>(memory, std::move(*commands)).release();
+    *provider = std::make_unique<Provider>(memory, text(parameters), std::move(*commands)).release();
     return {};
   });
 }
 
 int32_t ping(void* provider, Buffer* error) {
   auto& self = *static_cast<Provider*>(provider);
-  return guarded(self.memory, error, [&] { return self.commands->ping(); });
+  return guarded(self.memory, error,
+                 [&] { return self.with_commands([](Commands& commands) { return commands.ping(); }); });
 }
 
 int32_t close(void* provider, Buffer* error) {
   const std::unique_ptr<Provider> self(static_cast<Provider*>(provider));
-  return guarded(self->memory, error, [&] { return self->commands->close(); });
+  return guarded(self->memory, error, [&] { return self->close(); });
 }
 
 int32_t get(void* provider, Slice key, OptionalBuffer* out, Buffer* error) {
@@ -138,7 +171,7 @@ int32_t mset(void* provider, const KeyValue* entries, size_t count, Buffer* erro
   return guarded(self.memory, error, [&] {
     std::vector<std::pair<std::string_view, std::string_view>> all;
     for (size_t i = 0; i < count; ++i) all.emplace_back(text(entries[i].key), text(entries[i].value));
-    return self.commands->set_many(all);
+    return self.with_commands([&](Commands& commands) { return commands.set_many(all); });
   });
 }
 

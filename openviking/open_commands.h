@@ -12,6 +12,7 @@
 namespace ragfs::openviking {
 
 // Errors: config, naming the key; those of the provider.
-Result<std::unique_ptr<Commands>> open_commands(std::string_view parameters_json);
+// `in_child`: the caller is a child of fork(). Providers that live in the parent's memory then fail every command.
+Result<std::unique_ptr<Commands>> open_commands(std::string_view parameters_json, bool in_child = false);
 
 }  // namespace ragfs::openviking

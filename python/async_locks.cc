@@ -1,7 +1,5 @@
 #include "python/async_locks.h"
 
-#include <unistd.h>
-
 #include <set>
 #include <utility>
 
@@ -51,7 +49,7 @@ void deliver(const std::weak_ptr<BoundClient>& weak, const py::object& future, c
 
 std::shared_ptr<AsyncLocks> make_async_locks() {
   auto locks = std::make_shared<AsyncLocks>();
-  const MutexLock lock(registry().mutex);
+  const ForkSafeLock lock(registry().mutex);
   registry().all.insert(locks.get());
   return locks;
 }
@@ -59,15 +57,18 @@ std::shared_ptr<AsyncLocks> make_async_locks() {
 void stop_async_locks() {
   std::vector<AsyncLocks*> all;
   {
-    const MutexLock lock(registry().mutex);
+    const ForkSafeLock lock(registry().mutex);
     all.assign(registry().all.begin(), registry().all.end());
   }
   for (AsyncLocks* locks : all) locks->stop();
 }
 
+// The waiters belong to the parent's event loops: a child must not acquire locks for them.
+AsyncLocks::AsyncLocks() : fork_guard_([this] { abandon(&mutex_, &waiters_, &thread_); }) {}
+
 AsyncLocks::~AsyncLocks() {
   {
-    const MutexLock lock(registry().mutex);
+    const ForkSafeLock lock(registry().mutex);
     registry().all.erase(this);
   }
   unlocked([&] { stop(); });
@@ -93,18 +94,12 @@ void AsyncLocks::stop() {
     stopping_ = true;
   }
   if (!thread_.joinable()) return;
-  if (owner_pid_ != ::getpid()) {
-    thread_.detach();  // it belongs to the parent of this process
-    return;
-  }
   book_->wake();
   thread_.join();
 }
 
 void AsyncLocks::start(const std::shared_ptr<BoundClient>& client) {
-  if (thread_.joinable() && owner_pid_ == ::getpid()) return;
-  if (thread_.joinable()) thread_.detach();
-  owner_pid_ = ::getpid();
+  if (thread_.joinable()) return;
   client_ = client;
   book_ = &client->client->locks();
   // The client outlives the thread: its destructor joins it.

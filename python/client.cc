@@ -2,12 +2,8 @@
 #include "python/client.h"
 
 #include <fmt/format.h>
-#include <pthread.h>
 
 #include <algorithm>
-#include <array>
-#include <cstddef>
-#include <new>
 #include <nlohmann/json.hpp>
 
 #include "python/lock_hash.h"
@@ -29,13 +25,6 @@ namespace {
 using Json = nlohmann::json;
 
 constexpr int64_t kCloseTimeout_ms = 2'000;
-
-std::atomic<uint64_t>& fork_generation() {
-  static std::atomic<uint64_t> generation{0};
-  [[maybe_unused]] static const int registered =
-      pthread_atfork(nullptr, nullptr, [] { fork_generation().fetch_add(1); });
-  return generation;
-}
 
 int64_t expire_ms(const Options& options) { return static_cast<int64_t>(options.lock_expire_secs * 1000); }
 
@@ -73,14 +62,6 @@ std::unexpected<Raised> not_built(const std::string& text) {
   return raise("RuntimeError", "Failed to build RAGFS stack: configuration error: cache provider init failed: " + text);
 }
 
-// What `pointer` shares is not destroyed, whoever else lets it go.
-template <typename T>
-void keep_for_ever(std::shared_ptr<T>& pointer) {
-  using Pointer = std::shared_ptr<T>;
-  alignas(Pointer) std::array<std::byte, sizeof(Pointer)> place;
-  new (place.data()) Pointer(std::move(pointer));  // and never its end
-}
-
 void warn_all(const std::vector<std::string>& warnings) {
   for (const std::string& warning : warnings) warn(warning);
 }
@@ -91,7 +72,7 @@ Client::Client(Options options, std::shared_ptr<redis::RedisClient> redis)
     : options_(std::move(options)),
       table_(std::make_shared<MountTable>()),
       redis_(std::move(redis)),
-      generation_(fork_generation().load()) {
+      fork_guard_([this] { inherited_ = true; }) {
   SharedLocks* shared = nullptr;
   if (options_.locks_in_redis) {
     if constexpr (feature::kRedis.built) {  // otherwise parse_options() has failed
@@ -106,21 +87,11 @@ Client::Client(Options options, std::shared_ptr<redis::RedisClient> redis)
 }
 
 Client::~Client() {
-  if (fork_generation().load() == generation_) {
-    metrics_.reset();
-    close();
-    const std::unique_ptr<CacheLayer> last(cache_.load());
-    return;
-  }
-  keep_for_ever(metrics_);
-  // The threads that these wait for are in the parent alone; the child leaves them as they are.
-  (void)locks_.release();
-  (void)lock_files_.release();
-  (void)lock_hash_.release();
-  keep_for_ever(redis_);
-  keep_for_ever(table_);
-  const MutexLock lock(mutex_);
-  for (std::shared_ptr<FileSystem>& file_system : wrapped_) keep_for_ever(file_system);
+  metrics_.reset();
+  close();
+  const std::unique_ptr<CacheLayer> last(cache_.load());
+  // Their thread and their leases belong to the parent.
+  if (inherited_) abandon(&locks_, &lock_files_, &lock_hash_);
 }
 
 Answer<std::unique_ptr<Client>> Client::open(Options options) {
@@ -172,14 +143,9 @@ void Client::close() {
   if (closed_.exchange(true)) return;
   cached_reads_ = false;
   CacheLayer* const cache = cache_.load();
-  if (cache == nullptr || fork_generation().load() != generation_) return;
+  if (cache == nullptr) return;
   cache->set_on(false);
   (void)cache->close(Deadline::in_ms(kCloseTimeout_ms));
-}
-
-void Client::notice_fork() {
-  if (fork_generation().load(std::memory_order_relaxed) == generation_) return;
-  if (cached_reads_.exchange(false)) cache_.load()->set_on(false);
 }
 
 Answer<void> Client::refuse(std::string_view text, Call call) const {
@@ -274,7 +240,7 @@ Answer<std::shared_ptr<FileSystem>> Client::wrap(const std::string& type, const 
     (*cache)->unwrap(wrapped->get());
     return std::unexpected(raised(done.error(), type, Call::other));
   }
-  const MutexLock lock(mutex_);
+  const ForkSafeLock lock(mutex_);
   wrapped_.push_back(*wrapped);
   return std::move(*wrapped);
 }
@@ -282,7 +248,7 @@ Answer<std::shared_ptr<FileSystem>> Client::wrap(const std::string& type, const 
 void Client::forget(const FileSystem* file_system) {
   std::shared_ptr<FileSystem> last;  // let go after the lock
   {
-    const MutexLock lock(mutex_);
+    const ForkSafeLock lock(mutex_);
     const auto at = std::ranges::find_if(wrapped_, [&](const auto& one) { return one.get() == file_system; });
     if (at == wrapped_.end()) return;
     last = std::move(*at);
@@ -356,7 +322,7 @@ Answer<void> Client::mount(const std::string& type, const std::string& path, con
     mounted = std::unexpected(std::move(shown.error()));
   }
   if (mounted) {
-    const MutexLock lock(mutex_);
+    const ForkSafeLock lock(mutex_);
     backends_.push_back({at->text(), storage});
     return {};
   }
@@ -372,7 +338,7 @@ Answer<void> Client::unmount(const std::string& path) {
   const FileSystem* cached = &static_cast<StatsFileSystem&>(**removed).inner();
   if (const auto* encrypted = dynamic_cast<const EncryptedFileSystem*>(cached)) cached = &encrypted->inner();
   forget(cached);
-  const MutexLock lock(mutex_);
+  const ForkSafeLock lock(mutex_);
   std::erase_if(backends_, [&](const MountedBackend& mounted) { return mounted.path == at->text(); });
   return {};
 }

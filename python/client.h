@@ -22,6 +22,7 @@
 #include "python/lock_files.h"
 #include "python/metrics_endpoint.h"
 #include "python/options.h"
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/config/cache_layer.h"
 #include "ragfs/config/factories.h"
 #include "ragfs/config/instance.h"
@@ -173,8 +174,6 @@ class Client {
   Result<std::shared_ptr<FileSystem>> open_redis_queues(const nlohmann::json& parameters) const;
   // Takes a wrapper out of the cache layer.
   void forget(const FileSystem* file_system);
-  // After a fork the child must not serve what the parent goes on changing.
-  void notice_fork();
 
   const Options options_;
   std::shared_ptr<MountTable> table_;
@@ -187,7 +186,8 @@ class Client {
   std::shared_ptr<MetricsEndpoint> metrics_;  // nullptr where it was not asked for
   std::atomic<bool> cached_reads_{false};
   std::atomic<bool> closed_{false};
-  const uint64_t generation_;  // of forks
+  bool inherited_ = false;  // from a parent process; changes only during fork()
+  const ForkGuard fork_guard_;
   mutable Mutex mutex_;
   std::vector<std::shared_ptr<FileSystem>> wrapped_ RAGFS_GUARDED_BY(mutex_);  // what the cache layer made of mounts
   std::vector<MountedBackend> backends_ RAGFS_GUARDED_BY(mutex_);

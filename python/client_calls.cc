@@ -91,7 +91,6 @@ Answer<T> Client::answer(Result<T> result, const Place& place, Call call) const 
 }
 
 Answer<LockBook::Hold> Client::lock(const Context& ctx, const std::vector<std::pair<const Place*, bool>>& wanted) {
-  notice_fork();
   if (ctx.disable_auto_pathlock) return LockBook::Hold();
   std::vector<LockRequest> requests;
   for (const auto& [place, tree] : wanted) {
@@ -124,7 +123,6 @@ auto Client::with_parents(const Context& ctx, const Place& place, const Operatio
 
 std::optional<Bytes> Client::read_at_once(const Context& ctx, std::string_view path, uint64_t offset, uint64_t size) {
   if (!cached_reads_.load(std::memory_order_relaxed)) return std::nullopt;
-  notice_fork();
   if (!is_plain(path)) return std::nullopt;
   std::optional<Bytes> whole = table_->read_at_once(ctx, PathView::from_normal(path));
   if (whole && (offset != 0 || size != 0)) whole = std::move(*whole).slice(offset, size == 0 ? SIZE_MAX : size);
@@ -160,7 +158,6 @@ bool Client::tree_at_once(const Context& ctx, std::string_view path, const TreeQ
 
 bool Client::locate_cached(std::string_view path, Call call, Place& place) {
   if (!cached_reads_.load(std::memory_order_relaxed)) return false;
-  notice_fork();
   return locate(path, call, place).has_value() && !place.mount.file_system->traits().control;
 }
 
@@ -215,14 +212,12 @@ Answer<void> Client::touch(const Context& ctx, std::string_view path) {
 Answer<void> Client::mkdir(const Context& ctx, std::string_view path, uint32_t mode) {
   Place place;
   if (auto located = locate(path, Call::make_dir, place); !located) return located;
-  notice_fork();
   return answer(place.mount.file_system->mkdir(ctx, place.within(), mode), place, Call::make_dir);
 }
 
 Answer<void> Client::ensure_parent_dirs(const Context& ctx, std::string_view path, uint32_t mode) {
   Place place;
   if (auto located = locate(path, Call::make_parents, place); !located) return located;
-  notice_fork();
   return answer(place.mount.file_system->ensure_parent_dirs(ctx, place.within(), mode), place, Call::make_parents);
 }
 
@@ -318,7 +313,6 @@ Answer<bool> Client::copy_within_mount(const Context& ctx, std::string_view from
 Answer<void> Client::chmod(const Context& ctx, std::string_view path, uint32_t mode) {
   Place place;
   if (auto located = locate(path, Call::other, place); !located) return located;
-  notice_fork();
   return answer(place.mount.file_system->chmod(ctx, place.within(), mode), place, Call::other);
 }
 

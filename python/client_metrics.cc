@@ -4,6 +4,7 @@
 #include "python/client.h"
 #include "python/module_log.h"
 #include "ragfs/base/features.h"
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/build_config.h"
 #include "ragfs/config/metrics_page.h"
 
@@ -28,7 +29,7 @@ std::string Client::metrics_page() const {
   add_cache_metrics(page, cache_report());
   add_operation_metrics(page, mounts);
   add_s3_metrics(page, [this] {
-    const MutexLock lock(mutex_);
+    const ForkSafeLock lock(mutex_);
     return backends_;
   }());
   return std::move(page).take();

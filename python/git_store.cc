@@ -12,6 +12,7 @@
 #include <utility>
 
 #include "ragfs/base/file_io.h"
+#include "ragfs/base/fork_guard.h"
 
 namespace ragfs::python {
 namespace {
@@ -138,7 +139,9 @@ GitAuthor author_of(const git_signature& signature) { return {signature.name, si
 GitStore::GitStore(std::string directory, PosixFiles& files, git_odb* objects, git_repository* repository)
     : directory_(std::move(directory)), files_(files), objects_(objects), repository_(repository) {}
 
+// libgit2 takes global locks, so every method that calls it has a DeferFork.
 GitStore::~GitStore() {
+  const DeferFork defer_fork;
   git_repository_free(repository_);
   git_odb_free(objects_);
   git_libgit2_shutdown();
@@ -146,6 +149,7 @@ GitStore::~GitStore() {
 
 Answer<std::unique_ptr<GitStore>> GitStore::open(const std::string& base_dir, const std::string& account,
                                                  PosixFiles& files) {
+  const DeferFork defer_fork;
   if (auto valid = check_account(account); !valid) return std::unexpected(std::move(valid.error()));
   const std::string directory = fmt::format("{}/{}", base_dir, account);
   git_libgit2_init();
@@ -196,7 +200,10 @@ Answer<void> GitStore::move_branch(const std::string& name, const std::optional<
   std::filesystem::create_directories(std::filesystem::path(*path).parent_path(), error);
   if (error) return failed(error.message());
   // Whoever else moves a branch of this store waits; a process that ends lets go.
+  std::optional<DeferFork> defer_fork(std::in_place);
   const OwnedFd lock(PosixFiles::system(), ::open(directory_.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  const ForkGuard lock_guard = close_on_fork(lock.get());
+  defer_fork.reset();
   if (!lock || ::flock(lock.get(), LOCK_EX) != 0) return failed("cannot be locked");
   const auto now = branch(name);
   if (!now) return std::unexpected(now.error());
@@ -212,6 +219,7 @@ Answer<void> GitStore::move_branch(const std::string& name, const std::optional<
 }
 
 Answer<GitCommit> GitStore::commit(const Oid& oid) const {
+  const DeferFork defer_fork;
   const git_oid id = oid_of(oid);
   git_commit* found = nullptr;
   if (git_commit_lookup(&found, repository_, &id) != 0) return no_object(oid);
@@ -229,6 +237,7 @@ Answer<GitCommit> GitStore::commit(const Oid& oid) const {
 }
 
 Answer<GitCommit> GitStore::resolve(const std::string& reference) const {
+  const DeferFork defer_fork;
   if (reference.size() >= kLeastPrefix && is_hex(reference)) {
     if (reference.size() == GIT_OID_HEXSZ) return commit(reference);
     git_oid prefix{};
@@ -248,6 +257,7 @@ Answer<GitCommit> GitStore::resolve(const std::string& reference) const {
 
 Answer<Oid> GitStore::write_commit(const Oid& tree, const std::optional<Oid>& parent, const GitAuthor& author,
                                    const std::string& message) {
+  const DeferFork defer_fork;
   for (const std::string& text : {author.name, author.email}) {
     if (text.find_first_of("<>\n") == std::string::npos) continue;
     return raise("RuntimeError",
@@ -264,6 +274,7 @@ Answer<Oid> GitStore::write_commit(const Oid& tree, const std::optional<Oid>& pa
 }
 
 Answer<std::optional<GitStore::Entry>> GitStore::find(const Oid& tree, const std::string& path) const {
+  const DeferFork defer_fork;
   const git_oid id = oid_of(tree);
   git_tree* root = nullptr;
   if (git_tree_lookup(&root, repository_, &id) != 0) return no_object(tree);
@@ -278,6 +289,7 @@ Answer<std::optional<GitStore::Entry>> GitStore::find(const Oid& tree, const std
 }
 
 Answer<std::optional<GitFiles>> GitStore::files(const Oid& tree, const std::string& path) const {
+  const DeferFork defer_fork;
   const auto at = find(tree, path);
   if (!at) return std::unexpected(at.error());
   if (!*at || !(*at)->is_dir) return std::nullopt;
@@ -300,6 +312,7 @@ Answer<std::optional<GitFiles>> GitStore::files(const Oid& tree, const std::stri
 // `next` is the first file below `prefix`; it ends behind the last one.
 Answer<Oid> GitStore::write_directory(GitFiles::const_iterator& next, GitFiles::const_iterator end,
                                       const std::string& prefix) {
+  const DeferFork defer_fork;
   git_treebuilder* made = nullptr;
   if (git_treebuilder_new(&made, repository_, nullptr) != 0) return store_failed("tree");
   const Owned<git_treebuilder, git_treebuilder_free> builder(made);
@@ -342,6 +355,7 @@ Answer<Oid> GitStore::hash(std::string_view content) {
 }
 
 Answer<Oid> GitStore::write_file(std::string_view content) {
+  const DeferFork defer_fork;
   std::error_code error;
   std::filesystem::create_directories(directory_ + "/objects", error);
   if (error) return raise("RuntimeError", fmt::format("object store error: {}: {}", directory_, error.message()));
@@ -351,6 +365,7 @@ Answer<Oid> GitStore::write_file(std::string_view content) {
 }
 
 Answer<std::string> GitStore::read_file(const Oid& oid, std::optional<uint64_t> most_bytes) const {
+  const DeferFork defer_fork;
   const git_oid id = oid_of(oid);
   size_t size = 0;
   git_object_t type{};

@@ -6,6 +6,8 @@
 
 #include <array>
 
+#include "ragfs/base/fork_guard.h"
+
 namespace ragfs::python {
 namespace {
 
@@ -17,6 +19,7 @@ constexpr size_t kHashBytes = 8;  // 16 hex digits
 std::string sha1_prefix(std::string_view text) {
   std::array<unsigned char, EVP_MAX_MD_SIZE> digest{};
   unsigned size = 0;
+  const DeferFork defer_fork;  // OpenSSL takes global locks
   EVP_Digest(text.data(), text.size(), digest.data(), &size, EVP_sha1(), nullptr);
   std::string hex;
   for (size_t i = 0; i < kHashBytes; ++i) hex += fmt::format("{:02x}", digest[i]);

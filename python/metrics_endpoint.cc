@@ -54,7 +54,9 @@ struct MetricsEndpoint::Server {
     const auto step = [&](auto&& call) {
       if (!failed) call();
     };
+    const DeferFork defer_fork;
     step([&] { acceptor.open(place.protocol(), failed); });
+    acceptor_guard = close_on_fork(acceptor.native_handle());
     step([&] { acceptor.set_option(tcp::acceptor::reuse_address(true), failed); });
     step([&] { acceptor.bind(place, failed); });
     step([&] { acceptor.listen(asio::socket_base::max_listen_connections, failed); });
@@ -68,6 +70,7 @@ struct MetricsEndpoint::Server {
   void accept() {
     request.consume(request.size());
     acceptor.async_accept(socket, [this](Failure failed) {
+      socket_guard = close_on_fork(socket.native_handle());
       timer.expires_after(failed ? kPause : kTimeout);
       timer.async_wait([this, failed](Failure cancelled) {
         if (!cancelled) socket.close(ignored);
@@ -96,6 +99,8 @@ struct MetricsEndpoint::Server {
   asio::io_context context{1};
   tcp::acceptor acceptor{context};
   tcp::socket socket{context};
+  ForkGuard acceptor_guard;
+  ForkGuard socket_guard;
   asio::steady_timer timer{context};
   asio::streambuf request{kMaxRequestBytes};
   std::string answer;
@@ -103,7 +108,8 @@ struct MetricsEndpoint::Server {
   std::thread thread;
 };
 
-MetricsEndpoint::MetricsEndpoint(std::unique_ptr<Server> server) : server_(std::move(server)) {}
+MetricsEndpoint::MetricsEndpoint(std::unique_ptr<Server> server)
+    : server_(std::move(server)), fork_guard_([this] { abandon(&server_); }) {}
 
 Result<std::unique_ptr<MetricsEndpoint>> MetricsEndpoint::open(const std::string& address,
                                                                std::function<std::string()> page) {
@@ -113,13 +119,14 @@ Result<std::unique_ptr<MetricsEndpoint>> MetricsEndpoint::open(const std::string
 }
 
 MetricsEndpoint::~MetricsEndpoint() {
+  if (server_ == nullptr) return;
   server_->context.stop();
   if (server_->thread.joinable()) server_->thread.join();
 }
 
 uint16_t MetricsEndpoint::port() const {
   Failure ignored;
-  return server_->acceptor.local_endpoint(ignored).port();
+  return server_ == nullptr ? 0 : server_->acceptor.local_endpoint(ignored).port();
 }
 
 }  // namespace ragfs::python

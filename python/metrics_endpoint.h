@@ -10,6 +10,7 @@
 #include <string>
 
 #include "ragfs/base/error.h"
+#include "ragfs/base/fork_guard.h"
 
 namespace ragfs::python {
 
@@ -28,7 +29,8 @@ class MetricsEndpoint {
  private:
   struct Server;
   explicit MetricsEndpoint(std::unique_ptr<Server> server);
-  const std::unique_ptr<Server> server_;
+  std::unique_ptr<Server> server_;  // nullptr in a child of fork(), which serves no metrics
+  const ForkGuard fork_guard_;
 };
 
 }  // namespace ragfs::python

@@ -9,6 +9,7 @@
 #include <cerrno>
 
 #include "ragfs/base/clock.h"
+#include "ragfs/base/fork_guard.h"
 
 namespace ragfs {
 namespace {
@@ -31,6 +32,7 @@ std::string timestamp() {
   const int64_t now_ns = Clock::system().wall_ns();
   const time_t seconds = now_ns / kNsPerSecond;
   struct tm parts = {};
+  const DeferFork defer_fork;  // gmtime_r() takes a global lock
   ::gmtime_r(&seconds, &parts);
   return fmt::format("{:04}-{:02}-{:02}T{:02}:{:02}:{:02}.{:03}Z", parts.tm_year + 1900, parts.tm_mon + 1,
                      parts.tm_mday, parts.tm_hour, parts.tm_min, parts.tm_sec, now_ns % kNsPerSecond / 1'000'000);

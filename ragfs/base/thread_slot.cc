@@ -3,6 +3,7 @@
 #include <array>
 #include <utility>
 
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/base/sync.h"
 
 namespace ragfs::thread_slot_detail {
@@ -26,7 +27,7 @@ struct AtThreadEnd {
   ~AtThreadEnd() {
     mine = kThreadSlots;  // destructors that run after this one share
     if (slot == kThreadSlots) return;
-    MutexLock lock(taken().mutex);
+    ForkSafeLock lock(taken().mutex);
     taken().slots[slot] = false;
   }
 };
@@ -36,7 +37,7 @@ struct AtThreadEnd {
 size_t claim() noexcept {
   mine = kThreadSlots;
   {
-    MutexLock lock(taken().mutex);
+    ForkSafeLock lock(taken().mutex);
     for (size_t slot = 0; slot < kThreadSlots; ++slot) {
       if (std::exchange(taken().slots[slot], true)) continue;
       mine = slot;

@@ -22,7 +22,9 @@ class CachedFileSystem::Batch {
     wanted_.push_back({&target.at, kind});
     return wanted_.size() - 1;
   }
-  void look_up() { found_ = fs_.domain_->lookup_many(wanted_, ctx_.deadline); }
+  void look_up() {
+    if (!wanted_.empty()) found_ = fs_.domain_->lookup_many(wanted_, ctx_.deadline);
+  }
 
   const Target& target(size_t number) const { return targets_[number]; }
   // Object `number`, if it is there and may be served without asking the backend.

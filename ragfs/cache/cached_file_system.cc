@@ -58,14 +58,17 @@ CachedFileSystem::CachedFileSystem(std::shared_ptr<FileSystem> backend, std::sha
       notes_hot_(domain_->config().hot_keys && cacheable_identity_),
       filled_(config.policy.write_admission == WriteAdmission::read_before ? std::make_unique<FilledKeys>() : nullptr),
       enabled_(config.enabled),
-      ahead_(domain_->prefetch_lane() != nullptr && cacheable_identity_ && !identity_->use.shared
+      ahead_(domain_->prefetch_lane() != nullptr && cacheable_identity_ && !identity_->use.shared &&
+                     !domain_->in_child()
                  ? std::make_unique<ReadAhead>(*this, *domain_->prefetch_lane())
                  : nullptr),
       fork_guard_([this] {
-        if (rule_enabled(Rule::kForkLeaves)) enabled_.store(false);
+        if (!rule_enabled(Rule::kForkLeaves)) return;
+        enabled_.store(false);
+        abandon(&ahead_);
       }) {
   if (config.enabled && cacheable_identity_) identity_->cached.store(true);
-  domain_->roots().mounted(identity_);
+  if (!domain_->in_child()) domain_->roots().mounted(identity_);
 }
 
 CachedFileSystem::~CachedFileSystem() {

@@ -18,6 +18,7 @@
 #include <span>
 #include <string>
 
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/base/latency_histogram.h"
 #include "ragfs/cache/coherence_domain.h"
 #include "ragfs/cache/filled_keys.h"
@@ -285,7 +286,7 @@ class CachedFileSystem final : public FileSystem {
   CacheCounters counters_;
   LatencyHistogram backend_reads_;
   LatencyHistogram backend_listings_;
-  const std::unique_ptr<ReadAhead> ahead_;  // nullptr: nothing is read ahead
+  std::unique_ptr<ReadAhead> ahead_;  // nullptr: nothing is read ahead
   const ForkGuard fork_guard_;
 };
 

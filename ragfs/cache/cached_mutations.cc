@@ -118,6 +118,7 @@ Path CachedFileSystem::real_place(const Context& ctx, PathView path) const {
 // starts after the mutation returned sees old bytes. Where the link leads may be gone by now (it was removed or
 // renamed): then everything of the backend is refused, which is rare enough.
 void CachedFileSystem::refuse_aliases_of(const Context& ctx, PathView path) {
+  if (domain_->in_child()) return;
   const Result<Path> real = backend_->resolve(ctx, path.parent());
   const bool leads_elsewhere = real && real->view() != path.parent() && !ends_in_a_link(ctx, path, *real);
   const Target target(*this, leads_elsewhere ? real->view() : PathView());

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "ragfs/base/clock.h"
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
 #include "ragfs/cache/rules.h"
@@ -126,6 +127,7 @@ void CoherenceDomain::let_go_in_child() noexcept {
   provider_.detach();
   if (near_) near_->shut();
   gate_.ask_anew_in_child();
+  abandon(&direct_mutex_, &direct_free_, &direct_reads_);
   settler_->let_go_in_child();
   lane_.let_go_in_child();
   if (prefetch_) prefetch_->let_go_in_child();
@@ -133,7 +135,7 @@ void CoherenceDomain::let_go_in_child() noexcept {
 
 std::shared_ptr<BackendDomain> CoherenceDomain::backend(std::string_view identity, const IdentityUse& use) {
   const uint64_t identity_hash = hash64(identity);
-  MutexLock lock(backends_mutex_);
+  ForkSafeLock lock(backends_mutex_);
   if (const auto found = backends_.find(identity_hash); found != backends_.end()) return found->second;
   // What ends with its mount is never mounted again, as a rule: one memory file system after the other would add up.
   std::erase_if(backends_,
@@ -156,7 +158,7 @@ std::shared_ptr<BackendDomain> CoherenceDomain::backend(std::string_view identit
 }
 
 std::shared_ptr<BackendDomain> CoherenceDomain::backend_by_hash(uint64_t identity_hash) const {
-  MutexLock lock(backends_mutex_);
+  ForkSafeLock lock(backends_mutex_);
   const auto found = backends_.find(identity_hash);
   return found == backends_.end() ? nullptr : found->second;
 }
@@ -168,7 +170,7 @@ void CoherenceDomain::refuse_all(const BackendDomain& backend) {
 
 std::vector<std::shared_ptr<BackendDomain>> CoherenceDomain::backends() const {
   std::vector<std::shared_ptr<BackendDomain>> all;
-  MutexLock lock(backends_mutex_);
+  ForkSafeLock lock(backends_mutex_);
   for (const auto& [identity_hash, backend] : backends_) all.push_back(backend);
   return all;
 }
@@ -367,6 +369,7 @@ int64_t CoherenceDomain::age_ns(int64_t filled_at_ns) const {
 }
 
 std::optional<CoherenceDomain::Fill> CoherenceDomain::begin_fill() {
+  if (in_child()) return std::nullopt;
   // Before the registration: whoever finds this fill registered knows that it began no later. And the epoch before the
   // start value: a fill of a new epoch then starts at or above every record that went with the old one.
   const int64_t began_ns = now_ns();
@@ -512,7 +515,7 @@ std::optional<DomainState> CoherenceDomain::state() const {
   state.closed_at_ns = now_ns();
   constexpr size_t kMostRecords = 1 << 16;  // more than a marker holds
   if (apart() || !table_.save(state, kMostRecords)) return std::nullopt;
-  MutexLock lock(backends_mutex_);
+  ForkSafeLock lock(backends_mutex_);
   for (const auto& [identity_hash, backend] : backends_) {
     if (backend->cached.load() && backend->told_of_all.load() && !backend->use.shared)
       state.identities.push_back({identity_hash, backend->term});

@@ -31,13 +31,13 @@
 #include <vector>
 
 #include "ragfs/base/clock.h"
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/cache/cache_counters.h"
 #include "ragfs/cache/domain_state.h"
 #include "ragfs/cache/envelope.h"
 #include "ragfs/cache/epoch_keeper.h"
 #include "ragfs/cache/fill_registry.h"
-#include "ragfs/cache/fork_guard.h"
 #include "ragfs/cache/guarded_provider.h"
 #include "ragfs/cache/hot_keys.h"
 #include "ragfs/cache/inflight.h"

@@ -2,6 +2,8 @@
 
 #include <string_view>
 
+#include "ragfs/base/fork_guard.h"
+
 namespace ragfs {
 namespace {
 
@@ -14,7 +16,7 @@ bool at_or_below(std::string_view path, PathView top) {
 
 std::shared_ptr<NestedRoot> NestedRoots::add(std::string prefix) {
   auto root = std::make_shared<NestedRoot>(std::move(prefix));
-  const MutexLock lock(mutex_);
+  const ForkSafeLock lock(mutex_);
   std::erase_if(roots_, [](const std::weak_ptr<NestedRoot>& known) { return known.expired(); });
   roots_.push_back(root);
   any_.store(true);
@@ -24,7 +26,7 @@ std::shared_ptr<NestedRoot> NestedRoots::add(std::string prefix) {
 NestedRoots::Marked NestedRoots::mark(PathView path, bool below) {
   Marked marked;
   if (!any()) return marked;
-  const MutexLock lock(mutex_);
+  const ForkSafeLock lock(mutex_);
   for (const std::weak_ptr<NestedRoot>& known : roots_) {
     std::shared_ptr<NestedRoot> root = known.lock();
     if (root == nullptr) continue;

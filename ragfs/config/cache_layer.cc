@@ -9,6 +9,7 @@
 #include "ragfs/backends/local/local_identity.h"
 #include "ragfs/backends/s3/s3_config.h"
 #include "ragfs/base/features.h"
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
@@ -107,7 +108,7 @@ Result<std::unique_ptr<CacheLayer>> CacheLayer::open(const Config& config, const
 Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, const Path& path, bool& cached,
                                                      std::vector<std::string>& warnings) {
   BackendUse use = use_of(mount);
-  const bool wants_cache = configured_ && use.cached;
+  const bool wants_cache = configured_ && use.cached && check_process();
   use.cached = wants_cache;
   const auto leave = process_->use(use);
   if (!leave) return std::unexpected(leave.error());
@@ -147,9 +148,14 @@ Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, c
   const bool recalled = cached && process_->recall_hot_keys(*process_->domain().backend(use.identity, config.use));
   if (recalled && config_.warm_on_start) wrapped->warm_in_background();
   if (cached && !on_) wrapped->set_enabled(false);
-  const MutexLock lock(mutex_);
+  const ForkSafeLock lock(mutex_);
   mounts_.push_back({path, wrapped, cached});
   return std::static_pointer_cast<FileSystem>(std::move(wrapped));
+}
+
+Result<void> CacheLayer::check_process() const {
+  if (!process_->domain().in_child()) return {};
+  return fail(ErrorCode::unavailable, "a child of fork() cannot use its parent's cache; create a new client");
 }
 
 SlowCalls CacheLayer::slow_calls(const Path& mount) const {
@@ -166,7 +172,7 @@ SlowCalls CacheLayer::slow_calls(const Path& mount) const {
 
 void CacheLayer::unwrap(const FileSystem* wrapped) {
   std::shared_ptr<CachedFileSystem> last;  // let go after the lock
-  const MutexLock lock(mutex_);
+  const ForkSafeLock lock(mutex_);
   const auto found = std::ranges::find_if(mounts_, [&](const Mount& mount) { return mount.cached.get() == wrapped; });
   if (found == mounts_.end()) return;
   last = std::move(found->cached);
@@ -176,7 +182,7 @@ void CacheLayer::unwrap(const FileSystem* wrapped) {
 }
 
 std::vector<CacheLayer::Mount> CacheLayer::mounts() const {
-  const MutexLock lock(mutex_);
+  const ForkSafeLock lock(mutex_);
   return mounts_;
 }
 
@@ -227,9 +233,25 @@ CacheReport CacheLayer::report() const {
   report.configured = configured_;
   if (!configured_) return report;
   CoherenceDomain& domain = process_->domain();
-  report.on = on_;
+  const Result<void> own = check_process();
+  report.on = on_ && own;
   report.provider = process_->provider().name();
   report.outlives_process = process_->provider().capabilities().outlives_process;
+  report_counters(report);
+  const auto sum = [&](std::initializer_list<CacheCounter> counters) {
+    uint64_t total = 0;
+    for (const CacheCounter counter : counters) total += report.counters[static_cast<size_t>(counter)].second;
+    return total;
+  };
+  report.hits =
+      sum({CacheCounter::file_hit, CacheCounter::directory_hit, CacheCounter::stat_hit, CacheCounter::negative_hit});
+  report.misses = sum({CacheCounter::file_miss, CacheCounter::directory_miss, CacheCounter::stat_miss});
+  if (!own) {
+    report.state = breaker_text(BreakerState::detached);
+    report.life = "off";
+    report.life_why = own.error().message;
+    return report;
+  }
   report.state = breaker_text(domain.provider().state());
   report.provider_metrics = process_->provider().metrics();
   if (const NearTier* near = domain.near()) {
@@ -239,22 +261,13 @@ CacheReport CacheLayer::report() const {
   report.life = process_->life().off() ? "off" : stage_name(life.stage);
   report.life_why = life.why;
   report.warm = life.warm;
-  report_counters(report);
   report_provider_calls(domain, report);
-  const auto sum = [&](std::initializer_list<CacheCounter> counters) {
-    uint64_t total = 0;
-    for (const CacheCounter counter : counters) total += report.counters[static_cast<size_t>(counter)].second;
-    return total;
-  };
-  report.hits =
-      sum({CacheCounter::file_hit, CacheCounter::directory_hit, CacheCounter::stat_hit, CacheCounter::negative_hit});
-  report.misses = sum({CacheCounter::file_miss, CacheCounter::directory_miss, CacheCounter::stat_miss});
   return report;
 }
 
 void CacheLayer::report_counters(CacheReport& report) const {
   const CoherenceDomain& domain = process_->domain();
-  const MutexLock lock(mutex_);  // a mount that goes away is counted once
+  const ForkSafeLock lock(mutex_);  // a mount that goes away is counted once
   for (const Mount& mount : mounts_) {
     report.mounts.push_back({std::string(mount.path.view().text()), {}});
     report.latencies.push_back({"backend_read", report.mounts.back().path, mount.cached->backend_reads()});
@@ -280,11 +293,19 @@ void CacheLayer::set_on(bool on) {
   on_ = on;
 }
 
-void CacheLayer::flush() { process_->domain().new_epoch(); }
+void CacheLayer::flush() {
+  if (check_process()) process_->domain().new_epoch();
+}
 
-Result<void> CacheLayer::new_epoch(Deadline deadline) { return process_->life().new_epoch(deadline); }
+Result<void> CacheLayer::new_epoch(Deadline deadline) {
+  if (auto own = check_process(); !own) return std::unexpected(own.error());
+  return process_->life().new_epoch(deadline);
+}
 
-Result<void> CacheLayer::rejoin(Deadline deadline) { return process_->life().rejoin(deadline); }
+Result<void> CacheLayer::rejoin(Deadline deadline) {
+  if (auto own = check_process(); !own) return std::unexpected(own.error());
+  return process_->life().rejoin(deadline);
+}
 
 Result<void> CacheLayer::for_mounts(PathView path, const std::function<Result<void>(const Mount&, PathView)>& act) {
   const std::vector<Mount> mounts = this->mounts();
@@ -308,6 +329,7 @@ Result<void> CacheLayer::invalidate(PathView path) {
 }
 
 Result<VerifyReport> CacheLayer::verify(const Context& ctx, PathView path) {
+  if (auto own = check_process(); !own) return std::unexpected(own.error());
   VerifyReport report;
   auto done = for_mounts(path, [&](const Mount& mount, PathView at) {
     const size_t known = report.wrong_paths.size();
@@ -323,6 +345,7 @@ Result<VerifyReport> CacheLayer::verify(const Context& ctx, PathView path) {
 }
 
 std::vector<HotKey> CacheLayer::hot_keys(PathView path, size_t most) {
+  if (!check_process()) return {};
   std::vector<HotKey> all;
   (void)for_mounts(path, [&](const Mount& mount, PathView at) -> Result<void> {
     for (HotKey& key : mount.cached->hot_keys(at, most)) {
@@ -339,6 +362,7 @@ std::vector<HotKey> CacheLayer::hot_keys(PathView path, size_t most) {
 }
 
 Result<WarmReport> CacheLayer::warm(const Context& ctx, PathView path) {
+  if (auto own = check_process(); !own) return std::unexpected(own.error());
   WarmReport report;
   auto done = for_mounts(path, [&](const Mount& mount, PathView at) { return mount.cached->warm(ctx, at, report); });
   if (!done) return std::unexpected(std::move(done.error()));
@@ -346,12 +370,17 @@ Result<WarmReport> CacheLayer::warm(const Context& ctx, PathView path) {
 }
 
 Result<uint64_t> CacheLayer::purge(std::string_view account, Deadline deadline) {
+  if (auto own = check_process(); !own) return std::unexpected(own.error());
   return process_->domain().purge_account(account, deadline);
 }
 
-Result<void> CacheLayer::check(Deadline deadline) { return process_->provider().health(deadline); }
+Result<void> CacheLayer::check(Deadline deadline) {
+  if (auto own = check_process(); !own) return std::unexpected(own.error());
+  return process_->provider().health(deadline);
+}
 
 Result<std::string> CacheLayer::try_engine(Deadline deadline) {
+  if (auto own = check_process(); !own) return std::unexpected(own.error());
   CacheProvider& provider = process_->provider();
   std::string about;
   for (const ProviderMetric& metric : provider.metrics()) {
@@ -373,11 +402,12 @@ Result<std::string> CacheLayer::try_engine(Deadline deadline) {
 }
 
 std::vector<std::string> CacheLayer::engine_warnings(Deadline deadline) {
+  if (!check_process()) return {};
   return process_->provider().warnings(deadline);
 }
 
 Result<void> CacheLayer::close(Deadline deadline) {
-  if (process_ == nullptr || left_.exchange(true)) return {};
+  if (process_ == nullptr || !check_process() || left_.exchange(true)) return {};
   // First of all: what nobody waits for does not begin any more. What of it still runs at the end of its part of the
   // time is a fill like any other to those that come next.
   constexpr int64_t kPrefetchPart = 4;  // a fourth

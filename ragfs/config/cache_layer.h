@@ -133,6 +133,8 @@ class CacheLayer {
     bool wants_cache = false;
   };
   explicit CacheLayer(const Config& config) : config_(config.cache), log_config_(config.log) {}
+  // Errors: unavailable in a child of fork(), where the provider and the domain belong to the parent.
+  Result<void> check_process() const;
   SlowCalls slow_calls(const Path& mount) const;
 
   const CacheConfig config_;

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <filesystem>
 
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/config/factories.h"
@@ -116,7 +117,7 @@ Result<void> Instance::Parts::reserve(const Path& path, const std::string& direc
   const auto refuse = [&](const std::string& other) {
     return fail(ErrorCode::config, fmt::format("{}: {} overlaps {}", path.text(), directory, other));
   };
-  const MutexLock lock(mutex);
+  const ForkSafeLock lock(mutex);
   for (const Mounted& mounted : mounts) {
     if (mounted.status.path == path.text()) return fail(ErrorCode::mount_point_exists, path.text());
     if (directory.empty() || mounted.directory.empty() || !overlap(directory, mounted.directory)) continue;
@@ -158,7 +159,7 @@ Result<void> Instance::Parts::show(const OpenedMount& mount, const std::string& 
     if (!made) return fail_mount(place, made.error());
     file_system = std::move(*made);
     {
-      const MutexLock lock(mutex);
+      const ForkSafeLock lock(mutex);
       for (std::string& warning : told) warnings.push_back(std::move(warning));
     }
     // It may have been mounted before, and its files changed since by another name.
@@ -186,7 +187,7 @@ Result<void> Instance::Parts::show(const OpenedMount& mount, const std::string& 
   }
   const MountConfig& config_of_mount = *mount.config;
   std::string directory = place_in_storage(config_of_mount);
-  const MutexLock lock(mutex);
+  const ForkSafeLock lock(mutex);
   mounts.push_back({{path->text(), config_of_mount.type, detail_of(config_of_mount), cached},
                     wrapped,
                     std::move(directory),
@@ -235,7 +236,7 @@ Result<std::unique_ptr<Instance>> Instance::open(const Config& config) {
   if (!cache) return std::unexpected(std::move(cache.error()));
   parts->cache = *std::move(cache);
   {
-    const MutexLock lock(parts->mutex);
+    const ForkSafeLock lock(parts->mutex);
     parts->warnings = std::move(warnings);
   }
   for (size_t i = 0; i < opened.size(); ++i) {
@@ -251,7 +252,7 @@ const Config& Instance::config() const { return parts_->config; }
 
 std::vector<MountStatus> Instance::mounts() const {
   std::vector<MountStatus> all;
-  const MutexLock lock(parts_->mutex);
+  const ForkSafeLock lock(parts_->mutex);
   for (const Parts::Mounted& mounted : parts_->mounts) all.push_back(mounted.status);
   return all;
 }
@@ -262,7 +263,7 @@ bool Instance::reads_whole(PathView path) const {
 }
 
 std::vector<std::string> Instance::warnings() const {
-  const MutexLock lock(parts_->mutex);
+  const ForkSafeLock lock(parts_->mutex);
   return parts_->warnings;
 }
 
@@ -274,7 +275,7 @@ Result<void> Instance::mount(const MountConfig& config) {
   RAGFS_PAUSE_POINT("mount.reserved");
   const Result<OpenedMount> opened = parts_->open_backend_of(config, path->text());
   Result<void> mounted = opened ? parts_->show(*opened, path->text(), true) : std::unexpected(opened.error());
-  const MutexLock lock(parts_->mutex);
+  const ForkSafeLock lock(parts_->mutex);
   parts_->being_mounted.erase(std::ranges::find(parts_->being_mounted, directory));
   return mounted;
 }
@@ -282,7 +283,7 @@ Result<void> Instance::mount(const MountConfig& config) {
 Result<void> Instance::unmount(PathView path) {
   const auto gone = parts_->table->unmount(path);
   if (!gone) return std::unexpected(gone.error());
-  const MutexLock lock(parts_->mutex);
+  const ForkSafeLock lock(parts_->mutex);
   for (const Parts::Mounted& mounted : parts_->mounts) {
     if (mounted.status.path == path.text() && mounted.wrapped != nullptr) parts_->cache->unwrap(mounted.wrapped);
   }
@@ -361,14 +362,14 @@ Result<std::string> Instance::try_provider(Deadline deadline) {
 
 std::vector<MountedBackend> Instance::backends() const {
   std::vector<MountedBackend> all;
-  const MutexLock lock(parts_->mutex);
+  const ForkSafeLock lock(parts_->mutex);
   for (const Parts::Mounted& mounted : parts_->mounts) all.push_back({mounted.status.path, mounted.backend});
   return all;
 }
 
 std::vector<std::string> Instance::backend_warnings() const {
   std::vector<std::string> told;
-  const MutexLock lock(parts_->mutex);
+  const ForkSafeLock lock(parts_->mutex);
   for (const Parts::Mounted& mounted : parts_->mounts) {
     for (const std::string& warning : warnings_of(*mounted.backend))
       told.push_back(mounted.status.path + ": " + warning);

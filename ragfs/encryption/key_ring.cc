@@ -3,6 +3,8 @@
 #include <charconv>
 #include <memory>
 
+#include "ragfs/base/fork_guard.h"
+
 namespace ragfs {
 
 KeyRing::KeyRing(const SecretKey& root, uint8_t key_source)
@@ -16,7 +18,7 @@ Result<SecretKey> KeyRing::key_of(std::string_view account) const {
   }
   Result<SecretKey> derived = derive_account_key(root_, account);
   if (!derived) return derived;
-  const MutexLock lock(mutex_);
+  const ForkSafeLock lock(mutex_);
   Keys next = *keys_.pin();
   if (next.size() >= kMostKept) return derived;
   next.emplace(account, *derived);

@@ -10,6 +10,8 @@
 #include <algorithm>
 #include <cstring>
 
+#include "ragfs/base/fork_guard.h"
+
 namespace ragfs {
 namespace {
 
@@ -38,6 +40,7 @@ const unsigned char* bytes(const char* text) { return reinterpret_cast<const uns
 
 // `to` has room for the text and, when encrypting, the tag behind it. Both are the text's length without the tag.
 bool encrypt(const EVP_CIPHER* cipher, const unsigned char* key, const char* nonce, std::string_view text, char* to) {
+  const DeferFork defer_fork;  // OpenSSL takes global locks
   const CipherContext context(EVP_CIPHER_CTX_new(), EVP_CIPHER_CTX_free);
   if (!context || EVP_EncryptInit_ex2(context.get(), cipher, key, bytes(nonce), nullptr) != 1) return false;
   int written = 0;
@@ -52,6 +55,7 @@ bool encrypt(const EVP_CIPHER* cipher, const unsigned char* key, const char* non
 
 // `text` ends with its tag. False: the key is another one, or the text was changed.
 bool decrypt(const EVP_CIPHER* cipher, const unsigned char* key, const char* nonce, std::string_view text, char* to) {
+  const DeferFork defer_fork;  // OpenSSL takes global locks
   const CipherContext context(EVP_CIPHER_CTX_new(), EVP_CIPHER_CTX_free);
   if (!context || EVP_DecryptInit_ex2(context.get(), cipher, key, bytes(nonce), nullptr) != 1) return false;
   const size_t length = text.size() - kTagBytes;
@@ -64,6 +68,11 @@ bool decrypt(const EVP_CIPHER* cipher, const unsigned char* key, const char* non
   std::memcpy(tag.data(), text.data() + length, kTagBytes);
   return EVP_CIPHER_CTX_ctrl(context.get(), EVP_CTRL_AEAD_SET_TAG, kTagBytes, tag.data()) == 1 &&
          EVP_DecryptFinal_ex(context.get(), bytes(to + length), &written) == 1;
+}
+
+EVP_CIPHER* fetch_cipher() {
+  const DeferFork defer_fork;  // OpenSSL takes global locks
+  return EVP_CIPHER_fetch(nullptr, "AES-256-GCM", nullptr);
 }
 
 size_t length_at(std::string_view sealed, size_t offset) {
@@ -79,6 +88,7 @@ SecretKey::~SecretKey() { OPENSSL_cleanse(bytes_.data(), kBytes); }
 bool is_sealed(std::string_view stored) { return stored.starts_with(kMagic); }
 
 Result<SecretKey> derive_account_key(const SecretKey& root, std::string_view account) {
+  const DeferFork defer_fork;  // OpenSSL takes global locks
   const std::unique_ptr<EVP_KDF, decltype(&EVP_KDF_free)> kdf(EVP_KDF_fetch(nullptr, "HKDF", nullptr), EVP_KDF_free);
   const std::unique_ptr<EVP_KDF_CTX, decltype(&EVP_KDF_CTX_free)> context(EVP_KDF_CTX_new(kdf.get()), EVP_KDF_CTX_free);
   std::string digest = "SHA256";
@@ -97,14 +107,14 @@ Result<SecretKey> derive_account_key(const SecretKey& root, std::string_view acc
   return derived;
 }
 
-Sealer::Sealer(uint8_t key_source)
-    : key_source_(key_source), cipher_(EVP_CIPHER_fetch(nullptr, "AES-256-GCM", nullptr), EVP_CIPHER_free) {}
+Sealer::Sealer(uint8_t key_source) : key_source_(key_source), cipher_(fetch_cipher(), EVP_CIPHER_free) {}
 
 Result<std::string> Sealer::seal(const SecretKey& account_key, std::string_view content) const {
   struct {
     std::array<unsigned char, SecretKey::kBytes> file_key;
     std::array<char, 2 * kNonceBytes> nonces;
   } random;
+  const DeferFork defer_fork;  // OpenSSL takes global locks
   if (RAND_bytes(reinterpret_cast<unsigned char*>(&random), sizeof random) != 1) return openssl_failed("draw a key");
   SecretKey file_key(std::string_view(reinterpret_cast<const char*>(random.file_key.data()), SecretKey::kBytes));
   OPENSSL_cleanse(random.file_key.data(), SecretKey::kBytes);

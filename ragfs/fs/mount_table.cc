@@ -9,6 +9,7 @@
 #include <unordered_map>
 #include <utility>
 
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/fs/line_search.h"
 #include "ragfs/fs/names.h"
@@ -94,7 +95,7 @@ MountTable::MountTable() : table_(std::make_shared<const Table>(std::vector<Moun
 MountTable::~MountTable() = default;
 
 Result<void> MountTable::mount(PathView path, std::shared_ptr<FileSystem> file_system) {
-  const MutexLock lock(mutex_);
+  const ForkSafeLock lock(mutex_);
   std::vector<Mount> mounts;
   {
     const auto table = table_.pin();
@@ -109,7 +110,7 @@ Result<void> MountTable::mount(PathView path, std::shared_ptr<FileSystem> file_s
 
 Result<std::shared_ptr<FileSystem>> MountTable::unmount(PathView path) {
   std::shared_ptr<FileSystem> removed;
-  const MutexLock lock(mutex_);
+  const ForkSafeLock lock(mutex_);
   std::vector<Mount> mounts;
   {
     const auto table = table_.pin();

@@ -25,7 +25,15 @@ Result<void> PathLocksConfig::validate() const {
 }
 
 PathLocks::PathLocks(PathLocksConfig config, const Clock& clock)
-    : config_(config), clock_(clock), table_(config.table), seed_(random_u64()) {}
+    : config_(config), clock_(clock), table_(config.table), seed_(random_u64()), fork_guard_([this] {
+        reset_in_child();
+      }) {}
+
+void PathLocks::reset_in_child() {
+  abandon(&mutex_, &leases_);
+  std::construct_at(&table_, config_.table);
+  seed_ = random_u64();
+}
 
 bool PathLocks::covers(std::span<const Owned> all, const PathLockRequest& request) {
   return std::ranges::any_of(all, [&](const Owned& owned) {

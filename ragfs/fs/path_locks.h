@@ -7,6 +7,7 @@
 // A lease that is not refreshed for `2 * expire_ms` is taken back; its later release or use is an error. Who presents a
 // lease may ask for more: what it covers already is not locked again, and what it holds is not in the way (an exact
 // lock becomes a subtree lock that way). Locks that several leases rely on are released with the last of them.
+// A child of fork() starts without locks.
 // Bounds: at most `max_leases`; waiting and held locks by PathLockLimits.
 // Thread-safety: all methods may be called from any thread. No lock of this object is held while a caller waits.
 #pragma once
@@ -20,6 +21,7 @@
 #include <vector>
 
 #include "ragfs/base/clock.h"
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/fs/path_lock_table.h"
 
@@ -95,6 +97,7 @@ class PathLocks {
   // Takes back what nobody refreshed, and returns when the next lease would be.
   int64_t take_back_expired();
   Error conflict(int64_t timeout_ms);
+  void reset_in_child();
 
   const PathLocksConfig config_;
   const Clock& clock_;
@@ -104,7 +107,8 @@ class PathLocks {
   std::map<std::string, Lease, std::less<>> leases_ RAGFS_GUARDED_BY(mutex_);
   uint64_t expired_ RAGFS_GUARDED_BY(mutex_) = 0;
   uint64_t conflicts_ RAGFS_GUARDED_BY(mutex_) = 0;
-  const uint64_t seed_;
+  uint64_t seed_;  // changes only during fork()
+  const ForkGuard fork_guard_;
 };
 
 }  // namespace ragfs

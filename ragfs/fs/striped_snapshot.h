@@ -21,6 +21,7 @@
 #include <vector>
 
 #include "ragfs/base/asymmetric_barrier.h"
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/base/thread_slot.h"
 
@@ -84,7 +85,7 @@ class StripedSnapshot {
     std::unique_ptr<Node> old{current_.exchange(next.release(), std::memory_order_seq_cst)};
     AsymmetricBarrier::heavy();
     {
-      MutexLock lock(mutex_);
+      ForkSafeLock lock(mutex_);
       retired_.push_back(std::move(old));
       any_retired_.store(true, std::memory_order_seq_cst);
     }
@@ -100,7 +101,7 @@ class StripedSnapshot {
   };
 
   Pin pin_counted() const {
-    MutexLock lock(mutex_);
+    ForkSafeLock lock(mutex_);
     Node* const node = current_.load(std::memory_order_acquire);
     ++node->counted;
     return Pin(this, node, nullptr);
@@ -110,7 +111,7 @@ class StripedSnapshot {
     if (hazard != nullptr) {
       AsymmetricBarrier::store_before_loads(*hazard, static_cast<Node*>(nullptr));
     } else {
-      MutexLock lock(mutex_);
+      ForkSafeLock lock(mutex_);
       --node->counted;
     }
     if (any_retired_.load(std::memory_order_seq_cst)) [[unlikely]]
@@ -129,7 +130,7 @@ class StripedSnapshot {
 
   void destroy_unpinned() const {
     std::vector<std::unique_ptr<Node>> dead;  // destroyed after the lock: a value's end may take its time
-    MutexLock lock(mutex_);
+    ForkSafeLock lock(mutex_);
     for (size_t i = 0; i < retired_.size();) {
       if (is_pinned(retired_[i].get())) {
         ++i;

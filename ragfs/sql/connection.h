@@ -53,6 +53,8 @@ class Connection {
 
   // False once the session is lost, or in a state that nobody knows: it is to be closed.
   virtual bool usable() const = 0;
+  // True if the database is a file that this process locks itself.
+  virtual bool locks_file() const { return false; }
 };
 
 // A transaction that is rolled back unless it was committed. `begin` is the database's own words.

@@ -5,6 +5,7 @@
 #include <mysqld_error.h>
 
 #include <algorithm>
+#include <optional>
 #include <utility>
 #include "ragfs/base/clock.h"
 
@@ -59,6 +60,7 @@ std::vector<MYSQL_BIND> bound(std::span<const Param> params) {
 
 Result<std::unique_ptr<Connection>> MariadbConnection::open(const ServerAddress& address, Deadline deadline) {
   const std::string name = address.text("mysql");
+  std::optional<DeferFork> defer_fork(std::in_place);  // until the socket is known, at most connect_timeout_ms
   Handle connection(mysql_init(nullptr));
   if (connection == nullptr) return fail(ErrorCode::network, fmt::format("{}: no memory", name));
   MYSQL* const raw = connection.get();
@@ -83,6 +85,7 @@ Result<std::unique_ptr<Connection>> MariadbConnection::open(const ServerAddress&
     return fail(code == ErrorCode::io ? ErrorCode::network : code, fmt::format("{}: {}", name, mysql_error(raw)));
   }
   auto opened = std::unique_ptr<Connection>(new MariadbConnection(std::move(connection), name));
+  defer_fork.reset();
   const int64_t lock_secs = std::max<int64_t>(1, address.lock_timeout_ms / kMsPerSec);
   const std::string session = fmt::format(
       "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED; SET SESSION innodb_lock_wait_timeout = {}", lock_secs);

@@ -10,6 +10,7 @@
 #include <string>
 #include <unordered_map>
 
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/sql/connection.h"
 #include "ragfs/sql/server_address.h"
 
@@ -35,13 +36,17 @@ class MariadbConnection final : public Connection {
   using Handle = std::unique_ptr<MYSQL, Close>;
   using Statement = std::unique_ptr<MYSQL_STMT, Close>;
 
-  MariadbConnection(Handle connection, std::string name) : connection_(std::move(connection)), name_(std::move(name)) {}
+  MariadbConnection(Handle connection, std::string name)
+      : connection_(std::move(connection)),
+        socket_guard_(close_on_fork(mysql_get_socket(connection_.get()))),
+        name_(std::move(name)) {}
   std::unexpected<Error> failed(unsigned int code, const char* message);
   std::unexpected<Error> failed(MYSQL_STMT* statement);
   Result<MYSQL_STMT*> prepared(std::string_view statement);
   Result<std::vector<Row>> rows_of(MYSQL_STMT* statement);
 
   Handle connection_;
+  const ForkGuard socket_guard_;
   const std::string name_;  // what messages call it
   bool usable_ = true;
   std::unordered_map<std::string, Statement> statements_;  // goes before the connection

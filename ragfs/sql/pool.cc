@@ -12,11 +12,33 @@ Result<void> PoolConfig::validate() const {
   return fail(ErrorCode::config, fmt::format("pool_size: {} is not allowed; 1 to {} is", connections, kMost));
 }
 
+Pool::Pool(const PoolConfig& config, Open open)
+    : config_(config), open_(std::move(open)), fork_guard_([this] { in_child(); }, [this] { before_fork(); }) {}
+
+Pool::~Pool() {
+  const std::optional<DeferFork> deferred = defer_fork();
+  idle_.clear();
+}
+
+std::optional<DeferFork> Pool::defer_fork() const {
+  return config_.embedded ? std::optional<DeferFork>(std::in_place) : std::nullopt;
+}
+
+// No thread is using an embedded pool now. An in-memory database stays open, and the child gets a copy.
+void Pool::before_fork() {
+  if (config_.embedded) std::erase_if(idle_, [](const auto& connection) { return connection->locks_file(); });
+}
+
+void Pool::in_child() {
+  if (!config_.embedded) abandon(&mutex_, &freed_, &idle_, &lent_, &writing_);
+}
+
 bool Pool::is_free(bool for_writing) const {
   return lent_ < config_.connections && (!for_writing || writing_ < config_.writers);
 }
 
 Result<Pool::Lease> Pool::take(Deadline deadline, bool for_writing) {
+  const std::optional<DeferFork> deferred = defer_fork();
   std::unique_ptr<Connection> connection;
   {
     const MutexLock lock(mutex_);

@@ -145,7 +145,13 @@ Result<std::unique_ptr<Connection>> PostgresConnection::open(const ServerAddress
   std::array<const char*, 12> values{};
   for (size_t i = 0; i < settings.size(); ++i) std::tie(keys[i], values[i]) = settings[i];
   const std::string name = address.text("postgresql");
-  std::unique_ptr<PGconn, Finish> connection(PQconnectStartParams(keys.data(), values.data(), 0));
+  std::unique_ptr<PGconn, Finish> connection;
+  ForkGuard socket_guard;
+  {
+    const DeferFork defer_fork;
+    connection.reset(PQconnectStartParams(keys.data(), values.data(), 0));
+    socket_guard = close_on_fork(PQsocket(connection.get()));
+  }
   if (connection == nullptr) return fail(ErrorCode::network, fmt::format("{}: no memory", name));
   deadline = Deadline::earlier(deadline, Deadline::in_ms(address.connect_timeout_ms));
   auto state = PQstatus(connection.get()) == CONNECTION_BAD ? PGRES_POLLING_FAILED : PGRES_POLLING_WRITING;
@@ -154,7 +160,9 @@ Result<std::unique_ptr<Connection>> PostgresConnection::open(const ServerAddress
     if (!wait_for(PQsocket(connection.get()), events, deadline)) {
       return fail(ErrorCode::timeout, fmt::format("{}: no connection in time", name));
     }
+    const DeferFork defer_fork;  // each step may replace the socket
     state = PQconnectPoll(connection.get());
+    socket_guard = close_on_fork(PQsocket(connection.get()));
   }
   if (state == PGRES_POLLING_FAILED) {
     const std::string why = trimmed(PQerrorMessage(connection.get()));
@@ -163,7 +171,7 @@ Result<std::unique_ptr<Connection>> PostgresConnection::open(const ServerAddress
     const ErrorCode code = refused ? ErrorCode::permission_denied : absent ? ErrorCode::config : ErrorCode::network;
     return fail(code, fmt::format("{}: {}", name, why));
   }
-  return std::unique_ptr<Connection>(new PostgresConnection(std::move(connection), name));
+  return std::unique_ptr<Connection>(new PostgresConnection(std::move(connection), std::move(socket_guard), name));
 }
 
 std::unexpected<Error> PostgresConnection::lost(ErrorCode code, std::string_view why) {

@@ -10,6 +10,7 @@
 #include <string>
 #include <unordered_map>
 
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/sql/connection.h"
 #include "ragfs/sql/server_address.h"
 
@@ -31,8 +32,8 @@ class PostgresConnection final : public Connection {
   };
   using Reply = std::unique_ptr<PGresult, Finish>;
 
-  PostgresConnection(std::unique_ptr<PGconn, Finish> connection, std::string name)
-      : connection_(std::move(connection)), name_(std::move(name)) {}
+  PostgresConnection(std::unique_ptr<PGconn, Finish> connection, ForkGuard socket_guard, std::string name)
+      : connection_(std::move(connection)), socket_guard_(std::move(socket_guard)), name_(std::move(name)) {}
   // The last reply to what was sent.
   Result<Reply> reply(bool sent, Deadline deadline);
   Result<std::string> prepared(std::string_view statement, Deadline deadline);
@@ -40,6 +41,7 @@ class PostgresConnection final : public Connection {
   Error error(const PGresult* result) const;
 
   std::unique_ptr<PGconn, Finish> connection_;
+  const ForkGuard socket_guard_;
   const std::string name_;  // what messages call it
   bool usable_ = true;
   std::unordered_map<std::string, std::string> prepared_;  // statement: its name at the server

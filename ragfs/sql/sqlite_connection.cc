@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <filesystem>
 #include <utility>
 #include "ragfs/base/clock.h"
 
@@ -56,6 +57,13 @@ Cell sqlite_cell(sqlite3_stmt* statement, int column) {
 }
 
 }  // namespace
+
+std::string absolute_sqlite_path(const std::string& path) {
+  if (path == ":memory:" || path.starts_with("file:")) return path;
+  std::error_code error;
+  const std::filesystem::path absolute = std::filesystem::absolute(path, error);
+  return error ? path : absolute.string();
+}
 
 Result<std::unique_ptr<SqliteConnection>> SqliteConnection::open(const SqliteOptions& options) {
   sqlite3* db = nullptr;

@@ -19,6 +19,9 @@ struct SqliteOptions {
   int64_t busy_timeout_ms = 5'000;  // waiting for another process that writes
 };
 
+// `path` in a form that names the same database after chdir(). A pool opens connections at any time.
+std::string absolute_sqlite_path(const std::string& path);
+
 class SqliteConnection final : public Connection {
  public:
   // Makes the file when it is missing. Errors: io, permission_denied.
@@ -27,6 +30,7 @@ class SqliteConnection final : public Connection {
   Result<Answer> run(std::string_view statement, std::span<const Param> params, Deadline deadline) override;
   Result<void> script(std::string_view statements, Deadline deadline) override;
   bool usable() const override { return true; }
+  bool locks_file() const override { return *sqlite3_db_filename(db_.get(), "main") != '\0'; }
 
  private:
   struct Close {

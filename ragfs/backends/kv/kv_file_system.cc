@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "ragfs/base/clock.h"
+#include "ragfs/base/fork_guard.h"
 
 namespace ragfs {
 namespace {
@@ -79,7 +80,7 @@ Result<void> KvFileSystem::ensure_parent_dirs(const Context& /*ctx*/, PathView /
 }
 
 Result<void> KvFileSystem::remove(const Context& /*ctx*/, PathView path) {
-  const WriterLock lock(lock_);
+  const ForkSafeWriterLock lock(lock_);
   const auto at = find(path);
   if (!at) {
     return at.error().code == ErrorCode::is_a_directory ? Result<void>(fail_at(ErrorCode::directory_not_empty, path))
@@ -90,7 +91,7 @@ Result<void> KvFileSystem::remove(const Context& /*ctx*/, PathView path) {
 }
 
 Result<void> KvFileSystem::remove_all(const Context& /*ctx*/, PathView path) {
-  const WriterLock lock(lock_);
+  const ForkSafeWriterLock lock(lock_);
   const auto own = values_.find(path.text());
   bool found = own != values_.end() || path.is_root();
   if (own != values_.end()) erase(own);
@@ -108,7 +109,7 @@ Result<Bytes> KvFileSystem::read(const Context& ctx, PathView path, uint64_t off
 }
 
 Result<FileContent> KvFileSystem::read_file(const Context& /*ctx*/, PathView path) {
-  const ReaderLock lock(lock_);
+  const ForkSafeReaderLock lock(lock_);
   const auto at = find(path);
   if (!at) return std::unexpected(at.error());
   return FileContent{(*at)->second.bytes, (*at)->second.meta()};
@@ -121,7 +122,7 @@ Result<WriteResult> KvFileSystem::write(const Context& /*ctx*/, PathView path, s
     return fail(ErrorCode::invalid_operation,
                 fmt::format("{}: offset {} with a whole-file write", path.text(), offset));
   }
-  const WriterLock lock(lock_);
+  const ForkSafeWriterLock lock(lock_);
   const auto found = values_.find(path.text());
   const bool there = found != values_.end();
   if (flag == WriteFlag::create_new && (there || path.is_root())) return fail_at(ErrorCode::already_exists, path);
@@ -143,7 +144,7 @@ Result<WriteResult> KvFileSystem::write(const Context& /*ctx*/, PathView path, s
 
 Result<bool> KvFileSystem::compare_and_write(const Context& /*ctx*/, PathView path, std::string_view expected,
                                              std::string_view replacement) {
-  const WriterLock lock(lock_);
+  const ForkSafeWriterLock lock(lock_);
   const auto at = values_.find(path.text());
   if (at == values_.end() || at->second.bytes.view() != expected) return false;
   const auto done = put(path, Bytes::copy(replacement));
@@ -152,7 +153,7 @@ Result<bool> KvFileSystem::compare_and_write(const Context& /*ctx*/, PathView pa
 }
 
 Result<bool> KvFileSystem::compare_and_remove(const Context& /*ctx*/, PathView path, std::string_view expected) {
-  const WriterLock lock(lock_);
+  const ForkSafeWriterLock lock(lock_);
   const auto at = values_.find(path.text());
   if (at == values_.end() || at->second.bytes.view() != expected) return false;
   erase(at);
@@ -160,7 +161,7 @@ Result<bool> KvFileSystem::compare_and_remove(const Context& /*ctx*/, PathView p
 }
 
 Result<void> KvFileSystem::truncate(const Context& /*ctx*/, PathView path, uint64_t size) {
-  const WriterLock lock(lock_);
+  const ForkSafeWriterLock lock(lock_);
   const auto at = find(path);
   if (!at) return std::unexpected(at.error());
   if (size > config_.capacity_bytes) return fail_at(ErrorCode::full, path);
@@ -172,7 +173,7 @@ Result<void> KvFileSystem::truncate(const Context& /*ctx*/, PathView path, uint6
 }
 
 Result<void> KvFileSystem::touch(const Context& /*ctx*/, PathView path) {
-  const WriterLock lock(lock_);
+  const ForkSafeWriterLock lock(lock_);
   const auto at = values_.find(path.text());
   const auto done = put(path, at == values_.end() ? Bytes() : at->second.bytes);
   if (!done) return std::unexpected(done.error());
@@ -186,7 +187,7 @@ Result<void> KvFileSystem::chmod(const Context& ctx, PathView path, uint32_t /*m
 }
 
 Result<std::vector<FileInfo>> KvFileSystem::read_dir(const Context& /*ctx*/, PathView path) {
-  const ReaderLock lock(lock_);
+  const ForkSafeReaderLock lock(lock_);
   std::vector<FileInfo> entries;
   const std::string prefix = prefix_of(path);
   auto at = first_below(path);
@@ -213,7 +214,7 @@ Result<std::vector<FileInfo>> KvFileSystem::read_dir(const Context& /*ctx*/, Pat
 
 Result<FileInfo> KvFileSystem::stat(const Context& /*ctx*/, PathView path) {
   if (path.is_root()) return directory_info("/");
-  const ReaderLock lock(lock_);
+  const ForkSafeReaderLock lock(lock_);
   const auto at = values_.find(path.text());
   if (at != values_.end()) {
     return FileInfo{.name = std::string(path.name()),
@@ -226,7 +227,7 @@ Result<FileInfo> KvFileSystem::stat(const Context& /*ctx*/, PathView path) {
 }
 
 Result<void> KvFileSystem::rename(const Context& /*ctx*/, PathView from, PathView to) {
-  const WriterLock lock(lock_);
+  const ForkSafeWriterLock lock(lock_);
   const bool has_value = values_.contains(from.text());
   if (!has_value && first_below(from) == values_.end()) return fail_at(ErrorCode::not_found, from);
   if (from == to) return {};

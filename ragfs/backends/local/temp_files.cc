@@ -8,6 +8,7 @@
 #include <cstdlib>
 #include <fstream>
 
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/random.h"
 
@@ -71,14 +72,14 @@ bool TempNames::is_stale(std::string_view name, int64_t mtime_ns, int64_t now_ns
 }
 
 void LeftTemps::note(PathView dir) {
-  MutexLock lock(mutex_);
+  ForkSafeLock lock(mutex_);
   if (dirs_.size() < kMostDirectories) dirs_.emplace(dir.text());
   count_.store(dirs_.size());
 }
 
 bool LeftTemps::take(PathView dir) {
   if (count_.load() == 0) return false;
-  MutexLock lock(mutex_);
+  ForkSafeLock lock(mutex_);
   const auto found = dirs_.find(dir.text());
   if (found == dirs_.end()) return false;
   dirs_.erase(found);

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/base/random.h"
 
 namespace ragfs {
@@ -171,7 +172,7 @@ Result<void> MemFileSystem::write_part(PathView path, MemNode& node, std::string
 // --- the interface ---
 
 Result<void> MemFileSystem::create(const Context& /*ctx*/, PathView path) {
-  const WriterLock lock(lock_);
+  const ForkSafeWriterLock lock(lock_);
   if (path.is_root()) return fail_at(ErrorCode::already_exists, path);
   auto parent = mem_find_parent(*root_, path);
   if (!parent) return std::unexpected(std::move(parent.error()));
@@ -182,7 +183,7 @@ Result<void> MemFileSystem::create(const Context& /*ctx*/, PathView path) {
 }
 
 Result<void> MemFileSystem::mkdir(const Context& /*ctx*/, PathView path, uint32_t mode) {
-  const WriterLock lock(lock_);
+  const ForkSafeWriterLock lock(lock_);
   if (path.is_root()) return fail_at(ErrorCode::already_exists, path);
   auto parent = mem_find_parent(*root_, path);
   if (!parent) return std::unexpected(std::move(parent.error()));
@@ -193,14 +194,14 @@ Result<void> MemFileSystem::mkdir(const Context& /*ctx*/, PathView path, uint32_
 }
 
 Result<void> MemFileSystem::ensure_parent_dirs(const Context& /*ctx*/, PathView path, uint32_t mode) {
-  const WriterLock lock(lock_);
+  const ForkSafeWriterLock lock(lock_);
   return add_parents(path, mode);
 }
 
 Result<void> MemFileSystem::remove(const Context& /*ctx*/, PathView path) {
   std::unique_ptr<MemNode> removed;
   {
-    const WriterLock lock(lock_);
+    const ForkSafeWriterLock lock(lock_);
     MemNode* node = mem_find(*root_, path);
     if (node == nullptr) return fail_at(ErrorCode::not_found, path);
     if (!node->children.empty()) return fail_at(ErrorCode::directory_not_empty, path);
@@ -215,7 +216,7 @@ Result<void> MemFileSystem::remove_all(const Context& /*ctx*/, PathView path) {
   if (path.is_root()) {
     MemNode::Children removed;
     {
-      const WriterLock lock(lock_);
+      const ForkSafeWriterLock lock(lock_);
       removed.swap(root_->children);
       root_->mtime_ns = clock_.wall_ns();
     }
@@ -224,7 +225,7 @@ Result<void> MemFileSystem::remove_all(const Context& /*ctx*/, PathView path) {
   }
   std::unique_ptr<MemNode> removed;
   {
-    const WriterLock lock(lock_);
+    const ForkSafeWriterLock lock(lock_);
     if (mem_find(*root_, path) == nullptr) return fail_at(ErrorCode::not_found, path);
     removed = detach(path);
   }
@@ -233,14 +234,14 @@ Result<void> MemFileSystem::remove_all(const Context& /*ctx*/, PathView path) {
 }
 
 Result<Bytes> MemFileSystem::read(const Context& /*ctx*/, PathView path, uint64_t offset, uint64_t size) {
-  const ReaderLock lock(lock_);
+  const ForkSafeReaderLock lock(lock_);
   auto node = find_file(path);
   if (!node) return std::unexpected(std::move(node.error()));
   return (*node)->content.read(offset, size);
 }
 
 Result<FileContent> MemFileSystem::read_file(const Context& /*ctx*/, PathView path) {
-  const ReaderLock lock(lock_);
+  const ForkSafeReaderLock lock(lock_);
   auto node = find_file(path);
   if (!node) return std::unexpected(std::move(node.error()));
   return FileContent{.data = (*node)->content.read(0, 0), .meta = (*node)->meta()};
@@ -260,7 +261,7 @@ Result<WriteResult> MemFileSystem::write(const Context& /*ctx*/, PathView path, 
   if (whole_file && !whole.assign(data)) return fail(ErrorCode::full, fmt::format("{}: no memory", path.text()));
 
   MemContent old;  // freed after the lock
-  const WriterLock lock(lock_);
+  const ForkSafeWriterLock lock(lock_);
   if (flag == WriteFlag::create_new && mem_find(*root_, path) != nullptr) {
     return fail_at(ErrorCode::already_exists, path);
   }
@@ -288,7 +289,7 @@ Result<bool> MemFileSystem::compare_and_write(const Context& /*ctx*/, PathView p
                                               std::string_view replacement) {
   MemContent whole;
   if (!whole.assign(replacement)) return fail(ErrorCode::full, fmt::format("{}: no memory", path.text()));
-  const WriterLock lock(lock_);
+  const ForkSafeWriterLock lock(lock_);
   auto node = find_file(path);
   if (!node && node.error().code == ErrorCode::not_found) return false;
   if (!node) return std::unexpected(std::move(node.error()));
@@ -302,7 +303,7 @@ Result<bool> MemFileSystem::compare_and_write(const Context& /*ctx*/, PathView p
 Result<bool> MemFileSystem::compare_and_remove(const Context& /*ctx*/, PathView path, std::string_view expected) {
   std::unique_ptr<MemNode> removed;
   {
-    const WriterLock lock(lock_);
+    const ForkSafeWriterLock lock(lock_);
     auto node = find_file(path);
     if (!node && node.error().code == ErrorCode::not_found) return false;
     if (!node) return std::unexpected(std::move(node.error()));
@@ -315,7 +316,7 @@ Result<bool> MemFileSystem::compare_and_remove(const Context& /*ctx*/, PathView 
 
 Result<void> MemFileSystem::truncate(const Context& /*ctx*/, PathView path, uint64_t size) {
   MemContent old;  // freed after the lock
-  const WriterLock lock(lock_);
+  const ForkSafeWriterLock lock(lock_);
   auto node = find_file(path);
   if (!node) return std::unexpected(std::move(node.error()));
   old = (*node)->content;
@@ -327,7 +328,7 @@ Result<void> MemFileSystem::truncate(const Context& /*ctx*/, PathView path, uint
 }
 
 Result<void> MemFileSystem::touch(const Context& /*ctx*/, PathView path) {
-  const WriterLock lock(lock_);
+  const ForkSafeWriterLock lock(lock_);
   auto node = find_or_add_file(path);
   if (!node) return std::unexpected(std::move(node.error()));
   touch_node(**node);
@@ -335,7 +336,7 @@ Result<void> MemFileSystem::touch(const Context& /*ctx*/, PathView path) {
 }
 
 Result<void> MemFileSystem::chmod(const Context& /*ctx*/, PathView path, uint32_t mode) {
-  const WriterLock lock(lock_);
+  const ForkSafeWriterLock lock(lock_);
   MemNode* node = mem_find(*root_, path);
   if (node == nullptr) return fail_at(ErrorCode::not_found, path);
   node->mode = mode & kModeBits;
@@ -344,7 +345,7 @@ Result<void> MemFileSystem::chmod(const Context& /*ctx*/, PathView path, uint32_
 }
 
 Result<std::vector<FileInfo>> MemFileSystem::read_dir(const Context& /*ctx*/, PathView path) {
-  const ReaderLock lock(lock_);
+  const ForkSafeReaderLock lock(lock_);
   const MemNode* node = mem_find(*root_, path);
   if (node == nullptr) return fail_at(ErrorCode::not_found, path);
   if (!node->is_dir) return fail_at(ErrorCode::not_a_directory, path);
@@ -355,19 +356,19 @@ Result<std::vector<FileInfo>> MemFileSystem::read_dir(const Context& /*ctx*/, Pa
 }
 
 Result<FileInfo> MemFileSystem::stat(const Context& /*ctx*/, PathView path) {
-  const ReaderLock lock(lock_);
+  const ForkSafeReaderLock lock(lock_);
   const MemNode* node = mem_find(*root_, path);
   if (node == nullptr) return fail_at(ErrorCode::not_found, path);
   return node->info(path.is_root() ? std::string_view("/") : path.name());
 }
 
 Result<bool> MemFileSystem::exists(const Context& /*ctx*/, PathView path) {
-  const ReaderLock lock(lock_);
+  const ForkSafeReaderLock lock(lock_);
   return mem_find(*root_, path) != nullptr;
 }
 
 Result<std::string> MemFileSystem::version(const Context& /*ctx*/, PathView path) {
-  const ReaderLock lock(lock_);
+  const ForkSafeReaderLock lock(lock_);
   auto node = find_file(path);
   if (!node) return std::unexpected(std::move(node.error()));
   return (*node)->meta().version;
@@ -376,7 +377,7 @@ Result<std::string> MemFileSystem::version(const Context& /*ctx*/, PathView path
 Result<void> MemFileSystem::rename(const Context& /*ctx*/, PathView from, PathView to) {
   std::unique_ptr<MemNode> replaced;
   {
-    const WriterLock lock(lock_);
+    const ForkSafeWriterLock lock(lock_);
     const MemNode* source = mem_find(*root_, from);
     if (source == nullptr) return fail_at(ErrorCode::not_found, from);
     if (from == to) return {};
@@ -398,7 +399,7 @@ Result<void> MemFileSystem::rename(const Context& /*ctx*/, PathView from, PathVi
 Result<void> MemFileSystem::replace(const Context& /*ctx*/, PathView from, PathView to) {
   std::unique_ptr<MemNode> replaced;
   {
-    const WriterLock lock(lock_);
+    const ForkSafeWriterLock lock(lock_);
     const MemNode* source = mem_find(*root_, from);
     if (source == nullptr) return fail_at(ErrorCode::not_found, from);
     if (source->is_dir) {
@@ -417,7 +418,7 @@ Result<void> MemFileSystem::replace(const Context& /*ctx*/, PathView from, PathV
 
 Result<WriteResult> MemFileSystem::copy(const Context& /*ctx*/, PathView from, PathView to) {
   MemContent old;  // freed after the lock
-  const WriterLock lock(lock_);
+  const ForkSafeWriterLock lock(lock_);
   auto source = find_file(from);
   if (!source) return std::unexpected(std::move(source.error()));
   const MemContent content = (*source)->content;

@@ -6,6 +6,7 @@
 
 #include "ragfs/backends/queue/queue_store.h"
 #include "ragfs/base/clock.h"
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/base/random.h"
 #include "ragfs/base/sync.h"
 
@@ -17,7 +18,7 @@ class MemoryQueueStore final : public QueueStore {
   explicit MemoryQueueStore(const QueueConfig& config) : config_(config) {}
 
   Result<void> create(std::string_view queue) override {
-    const MutexLock lock(mutex_);
+    const ForkSafeLock lock(mutex_);
     if (queues_.contains(queue)) {
       return fail(ErrorCode::already_exists, fmt::format("queue '{}' already exists", queue));
     }
@@ -26,7 +27,7 @@ class MemoryQueueStore final : public QueueStore {
   }
 
   Result<uint64_t> remove(std::string_view queue) override {
-    const MutexLock lock(mutex_);
+    const ForkSafeLock lock(mutex_);
     size_t messages = 0;
     const uint64_t gone = std::erase_if(queues_, [&](const auto& entry) {
       const bool goes = is_queue_or_below(entry.first, queue);
@@ -38,19 +39,19 @@ class MemoryQueueStore final : public QueueStore {
   }
 
   Result<std::vector<std::string>> names() override {
-    const MutexLock lock(mutex_);
+    const ForkSafeLock lock(mutex_);
     std::vector<std::string> names;
     for (const auto& [name, queue] : queues_) names.push_back(name);
     return names;
   }
 
   Result<bool> exists(std::string_view queue) override {
-    const MutexLock lock(mutex_);
+    const ForkSafeLock lock(mutex_);
     return queues_.contains(queue);
   }
 
   Result<void> push(std::string_view name, const QueueMessage& message) override {
-    const MutexLock lock(mutex_);
+    const ForkSafeLock lock(mutex_);
     Queue* queue = find(name);
     if (queue == nullptr) return missing(name);
     if (total_ >= config_.max_messages) return fail(ErrorCode::full, "too many messages are kept in memory");
@@ -60,7 +61,7 @@ class MemoryQueueStore final : public QueueStore {
   }
 
   Result<std::optional<QueueMessage>> take(std::string_view name) override {
-    const MutexLock lock(mutex_);
+    const ForkSafeLock lock(mutex_);
     Queue* queue = find(name);
     if (queue == nullptr) return missing(name);
     const int64_t now_ns = Clock::system().monotonic_ns();
@@ -81,7 +82,7 @@ class MemoryQueueStore final : public QueueStore {
   }
 
   Result<std::optional<QueueMessage>> peek(std::string_view name) override {
-    const MutexLock lock(mutex_);
+    const ForkSafeLock lock(mutex_);
     Queue* queue = find(name);
     if (queue == nullptr) return missing(name);
     if (queue->pending.empty()) return std::optional<QueueMessage>();
@@ -89,7 +90,7 @@ class MemoryQueueStore final : public QueueStore {
   }
 
   Result<std::vector<QueueMessage>> messages(std::string_view name) override {
-    const MutexLock lock(mutex_);
+    const ForkSafeLock lock(mutex_);
     Queue* queue = find(name);
     if (queue == nullptr) return missing(name);
     std::vector<QueueMessage> all;
@@ -99,14 +100,14 @@ class MemoryQueueStore final : public QueueStore {
   }
 
   Result<QueueStatus> status(std::string_view name) override {
-    const MutexLock lock(mutex_);
+    const ForkSafeLock lock(mutex_);
     Queue* queue = find(name);
     if (queue == nullptr) return missing(name);
     return QueueStatus{.pending = queue->pending.size(), .processing = queue->taken.size()};
   }
 
   Result<void> clear(std::string_view name) override {
-    const MutexLock lock(mutex_);
+    const ForkSafeLock lock(mutex_);
     Queue* queue = find(name);
     if (queue == nullptr) return missing(name);
     total_ -= queue->pending.size() + queue->taken.size();
@@ -115,7 +116,7 @@ class MemoryQueueStore final : public QueueStore {
   }
 
   Result<void> acknowledge(std::string_view name, std::string_view id) override {
-    const MutexLock lock(mutex_);
+    const ForkSafeLock lock(mutex_);
     Queue* queue = find(name);
     if (queue == nullptr) return missing(name);
     const auto has_id = [&](const Taken& taken) { return taken.message.id == id; };

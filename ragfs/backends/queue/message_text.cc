@@ -7,6 +7,7 @@
 #include <cmath>
 #include <nlohmann/json.hpp>
 #include "ragfs/base/clock.h"
+#include "ragfs/base/fork_guard.h"
 
 namespace ragfs {
 namespace {
@@ -14,6 +15,7 @@ namespace {
 std::string rfc3339(int64_t timestamp_ns) {
   const time_t secs = timestamp_ns / kNsPerSec;
   struct tm parts{};
+  const DeferFork defer_fork;  // gmtime_r() takes a global lock
   gmtime_r(&secs, &parts);
   return fmt::format("{:04}-{:02}-{:02}T{:02}:{:02}:{:02}.{:09}Z", parts.tm_year + 1900, parts.tm_mon + 1,
                      parts.tm_mday, parts.tm_hour, parts.tm_min, parts.tm_sec, timestamp_ns % kNsPerSec);

@@ -7,12 +7,14 @@
 #include <sys/file.h>
 #include <unistd.h>
 
+#include <atomic>
 #include <cerrno>
 #include <utility>
 
 #include "ragfs/backends/queue/message_text.h"
 #include "ragfs/backends/queue/queue_store.h"
 #include "ragfs/base/clock.h"
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
 #include "ragfs/sql/pool.h"
@@ -51,33 +53,62 @@ CREATE INDEX IF NOT EXISTS idx_queue_message_id ON queue_messages(queue_name, me
 INSERT OR IGNORE INTO queue_metadata (queue_name) SELECT DISTINCT queue_name FROM queue_messages;
 )sql";
 
-// Holds the lock of those who have the queues open. Closed with the object.
+// The lock that shows other processes that this one has the queues open. Thread-safe.
 class Presence {
  public:
-  explicit Presence(int fd) : fd_(fd) {}
-  Presence(Presence&& other) noexcept : fd_(std::exchange(other.fd_, -1)) {}
-  Presence& operator=(Presence&&) = delete;
+  explicit Presence(std::string path) : path_(std::move(path)), fork_guard_([this] { drop_inherited(); }) {}
   ~Presence() {
-    if (fd_ >= 0) ::close(fd_);
+    const ForkSafeLock lock(mutex_);
+    if (fd_ >= 0) ::close(std::exchange(fd_, -1));
   }
-  // True when nobody else is there.
-  bool alone() const { return ::flock(fd_, LOCK_EX | LOCK_NB) == 0; }
-  bool stay() const { return ::flock(fd_, LOCK_SH) == 0; }
+  // Takes the lock exclusively if no other process has it, and returns whether it did.
+  Result<bool> alone() {
+    const Result<void> locked = take(LOCK_EX | LOCK_NB);
+    if (!locked && locked.error().sys_errno != EWOULDBLOCK) return std::unexpected(locked.error());
+    return locked.has_value();
+  }
+  // Takes the shared lock, unless this process has it already.
+  Result<void> stay() {
+    if (staying_) return {};
+    const Result<void> locked = take(LOCK_SH);
+    if (locked) staying_ = true;
+    return locked;
+  }
 
  private:
-  int fd_;
+  Result<void> take(int operation) {
+    int fd = -1;
+    {
+      const ForkSafeLock lock(mutex_);
+      if (fd_ < 0) fd_ = ::open(path_.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+      fd = fd_;
+      if (fd < 0) return std::unexpected(error_from_errno(errno, "queue database " + path_));
+    }
+    if (::flock(fd, operation) != 0) return std::unexpected(error_from_errno(errno, "queue database " + path_));
+    return {};
+  }
+  // A child's copy of the lock would prevent the recovery of a dead parent's messages.
+  void drop_inherited() RAGFS_NO_THREAD_SAFETY_ANALYSIS {
+    if (fd_ >= 0) ::close(std::exchange(fd_, -1));
+    staying_ = false;
+  }
+
+  const std::string path_;
+  Mutex mutex_;
+  int fd_ RAGFS_GUARDED_BY(mutex_) = -1;
+  std::atomic<bool> staying_{false};
+  const ForkGuard fork_guard_;
 };
 
 class SqliteQueueStore final : public QueueStore {
  public:
-  SqliteQueueStore(const QueueConfig& config, Presence presence)
+  explicit SqliteQueueStore(const QueueConfig& config)
       : config_(config),
-        presence_(std::move(presence)),
-        pool_({.connections = 4, .writers = 1}, [config](Deadline) { return connect(config); }) {}
+        presence_(config.db_path + ".lock"),
+        pool_({.connections = 4, .writers = 1, .embedded = true}, [config](Deadline) { return connect(config); }) {}
 
   Result<void> prepare(bool recover);
-  // From now on others see that somebody is here.
-  bool stay() const { return presence_.stay(); }
+  Presence& presence() { return presence_; }
 
   Result<void> create(std::string_view queue) override;
   Result<uint64_t> remove(std::string_view queue) override;
@@ -109,7 +140,7 @@ class SqliteQueueStore final : public QueueStore {
   Result<std::optional<QueueMessage>> take_overdue(Connection& connection, std::string_view queue, int64_t now_secs);
 
   const QueueConfig config_;
-  const Presence presence_;
+  Presence presence_;
   sql::Pool pool_;
 };
 
@@ -293,6 +324,8 @@ Result<std::optional<QueueMessage>> SqliteQueueStore::take_overdue(Connection& c
 }
 
 Result<std::optional<QueueMessage>> SqliteQueueStore::take(std::string_view queue) {
+  // A child of fork() takes its own lock before its first message.
+  if (auto present = presence_.stay(); !present) return std::unexpected(std::move(present.error()));
   const auto text = change([&](Connection& connection) -> Result<std::optional<std::string>> {
     if (auto there = require(connection, queue); !there) return std::unexpected(std::move(there.error()));
     const int64_t now_secs = Clock::system().wall_ns() / kNsPerSec;
@@ -374,15 +407,13 @@ Result<void> SqliteQueueStore::acknowledge(std::string_view queue, std::string_v
 }  // namespace
 
 Result<std::unique_ptr<QueueStore>> open_sqlite_queue_store(const QueueConfig& config) {
-  const std::string lock_path = config.db_path + ".lock";
-  const int fd = ::open(lock_path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
-  if (fd < 0) return std::unexpected(error_from_errno(errno, "queue database " + lock_path));
-  Presence presence(fd);
-  const bool alone = presence.alone();
-  if (!alone && errno != EWOULDBLOCK) return std::unexpected(error_from_errno(errno, "queue database " + lock_path));
-  auto store = std::make_unique<SqliteQueueStore>(config, std::move(presence));
-  if (auto prepared = store->prepare(alone); !prepared) return std::unexpected(std::move(prepared.error()));
-  if (!store->stay()) return std::unexpected(error_from_errno(errno, "queue database " + lock_path));
+  QueueConfig absolute = config;
+  absolute.db_path = sql::absolute_sqlite_path(config.db_path);
+  auto store = std::make_unique<SqliteQueueStore>(absolute);
+  const Result<bool> alone = store->presence().alone();
+  if (!alone) return std::unexpected(alone.error());
+  if (auto prepared = store->prepare(*alone); !prepared) return std::unexpected(std::move(prepared.error()));
+  if (auto present = store->presence().stay(); !present) return std::unexpected(std::move(present.error()));
   return std::unique_ptr<QueueStore>(std::move(store));
 }
 

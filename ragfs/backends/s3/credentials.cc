@@ -6,6 +6,8 @@
 #include <fstream>
 #include <map>
 
+#include "ragfs/base/fork_guard.h"
+
 namespace ragfs::s3 {
 namespace {
 
@@ -89,14 +91,14 @@ CredentialSource::CredentialSource(std::string profile, Credentials first)
     : fixed_(false), profile_(std::move(profile)), current_(std::make_shared<const Credentials>(std::move(first))) {}
 
 std::shared_ptr<const Credentials> CredentialSource::current() const {
-  const MutexLock lock(mutex_);
+  const ForkSafeLock lock(mutex_);
   return current_;
 }
 
 bool CredentialSource::refresh(const Credentials& refused) {
   if (fixed_) return false;
   Result<AwsProfile> read = read_aws_profile(profile_, [](const char* name) { return std::getenv(name); });
-  const MutexLock lock(mutex_);
+  const ForkSafeLock lock(mutex_);
   if (read && !read->credentials.access_key_id.empty() && read->credentials != *current_) {
     current_ = std::make_shared<const Credentials>(std::move(read->credentials));
   }

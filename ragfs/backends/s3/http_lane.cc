@@ -2,6 +2,7 @@
 
 #include <curl/curl.h>
 #include <fmt/format.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <utility>
@@ -12,7 +13,9 @@ namespace {
 constexpr int64_t kLook_ms = 250;  // how often stalls are looked for
 constexpr long kKeptConnections = 16;
 
+// libcurl and OpenSSL take global locks, so calls that can reach those run inside a DeferFork.
 bool curl_is_ready() {
+  const DeferFork defer_fork;
   static const bool ready = curl_global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK;  // thread-safe since 7.84
   return ready;
 }
@@ -101,9 +104,25 @@ HttpLane::HttpLane(const HttpLimits& limits) : limits_(limits), multi_(curl_is_r
 }
 
 HttpLane::~HttpLane() {
+  const DeferFork defer_fork;
   drop_all();
   for (void* easy : idle_) curl_easy_cleanup(easy);
   if (multi_ != nullptr) curl_multi_cleanup(multi_);
+}
+
+void HttpLane::watch_sockets(void* easy) {
+  const curl_sockopt_callback opened = [](void* self, curl_socket_t fd, curlsocktype) {
+    static_cast<HttpLane*>(self)->socket_guards_[fd] = close_on_fork(fd);
+    return int{CURL_SOCKOPT_OK};
+  };
+  const curl_closesocket_callback closing = [](void* self, curl_socket_t fd) {
+    static_cast<HttpLane*>(self)->socket_guards_.erase(fd);
+    return ::close(fd);
+  };
+  curl_easy_setopt(easy, CURLOPT_SOCKOPTFUNCTION, opened);
+  curl_easy_setopt(easy, CURLOPT_SOCKOPTDATA, this);
+  curl_easy_setopt(easy, CURLOPT_CLOSESOCKETFUNCTION, closing);
+  curl_easy_setopt(easy, CURLOPT_CLOSESOCKETDATA, this);
 }
 
 Result<void> HttpLane::start(size_t id, const HttpRequest& request) {
@@ -152,6 +171,7 @@ Result<void> HttpLane::start(size_t id, const HttpRequest& request) {
   curl_easy_setopt(easy, CURLOPT_PREREQDATA, exchange.get());
   curl_easy_setopt(easy, CURLOPT_WRITEFUNCTION, &Exchange::take_body);
   curl_easy_setopt(easy, CURLOPT_WRITEDATA, exchange.get());
+  watch_sockets(easy);
   if (curl_multi_add_handle(multi_, easy) != CURLM_OK) return fail(ErrorCode::internal, "libcurl takes no request");
   exchanges_.push_back(std::move(exchange));
   return {};
@@ -161,6 +181,7 @@ std::unique_ptr<HttpLane::Exchange> HttpLane::release(const void* easy) {
   const auto at = std::ranges::find_if(exchanges_, [&](const auto& exchange) { return exchange->easy == easy; });
   std::unique_ptr<Exchange> exchange = std::move(*at);
   exchanges_.erase(at);
+  const DeferFork defer_fork;
   curl_multi_remove_handle(multi_, exchange->easy);
   curl_easy_reset(exchange->easy);  // its connection stays with the lane
   idle_.push_back(exchange->easy);
@@ -215,8 +236,11 @@ void HttpLane::end_stalled(std::vector<Ended>& ended) {
 std::vector<HttpLane::Ended> HttpLane::wait(Deadline deadline) {
   std::vector<Ended> ended;
   while (true) {
-    int running = 0;
-    curl_multi_perform(multi_, &running);
+    {
+      const DeferFork defer_fork;
+      int running = 0;
+      curl_multi_perform(multi_, &running);
+    }
     collect(ended);
     end_stalled(ended);
     const int64_t left_ms = deadline.remaining_ns() / 1'000'000;

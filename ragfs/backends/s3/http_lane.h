@@ -6,6 +6,7 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -14,6 +15,7 @@
 #include "ragfs/backends/s3/signature.h"
 #include "ragfs/base/context.h"
 #include "ragfs/base/error.h"
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/base/sync.h"
 
 namespace ragfs::s3 {
@@ -72,17 +74,20 @@ class HttpLane {
   void collect(std::vector<Ended>& ended);
   void end_stalled(std::vector<Ended>& ended);
   std::unique_ptr<Exchange> release(const void* easy);
+  void watch_sockets(void* easy);
 
   const HttpLimits limits_;
   void* multi_;              // CURLM
   std::vector<void*> idle_;  // CURL handles that are used again
   std::vector<std::unique_ptr<Exchange>> exchanges_;
+  std::map<int, ForkGuard> socket_guards_;  // by descriptor
 };
 
 class LanePool {
  public:
-  // At most `most` lanes are out at once.
-  LanePool(HttpLimits limits, size_t most) : limits_(std::move(limits)), most_(most) {}
+  // At most `most` lanes are out at once. A child of fork() starts with none.
+  LanePool(HttpLimits limits, size_t most)
+      : limits_(std::move(limits)), most_(most), fork_guard_([this] { abandon(&mutex_, &freed_, &out_, &free_); }) {}
 
   // Gives the lane back when destroyed.
   class Taken {
@@ -112,6 +117,7 @@ class LanePool {
   size_t out_ RAGFS_GUARDED_BY(mutex_) = 0;
   // The one that was used last is taken first: its connections are the likeliest to be open.
   std::vector<std::unique_ptr<HttpLane>> free_ RAGFS_GUARDED_BY(mutex_);
+  const ForkGuard fork_guard_;
 };
 
 }  // namespace ragfs::s3

@@ -5,8 +5,8 @@
 #include <algorithm>
 #include <charconv>
 #include <deque>
-#include <random>
 #include "ragfs/base/clock.h"
+#include "ragfs/base/random.h"
 
 namespace ragfs::s3 {
 namespace {
@@ -19,9 +19,8 @@ constexpr int64_t kToleratedClockError_s = 240;  // S3 refuses from 900 on
 
 // Half of the pause is left to chance, so that callers who failed together do not come back together.
 int64_t pause_ms(int attempt) {
-  thread_local std::minstd_rand random{std::random_device{}()};
   const int64_t full = std::min(kFirstPause_ms << std::min(attempt - 1, 10), kLongestPause_ms);
-  return full / 2 + static_cast<int64_t>(random() % static_cast<uint64_t>(full / 2 + 1));
+  return full / 2 + static_cast<int64_t>(random_u64() % static_cast<uint64_t>(full / 2 + 1));
 }
 
 bool is_passing(int status, const std::optional<S3Error>& error) {

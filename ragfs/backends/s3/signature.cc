@@ -8,6 +8,8 @@
 #include <array>
 #include <ctime>
 
+#include "ragfs/base/fork_guard.h"
+
 namespace ragfs::s3 {
 namespace {
 
@@ -21,6 +23,7 @@ std::string hex(std::string_view bytes) {
 std::string digest(const EVP_MD* kind, std::string_view bytes) {
   std::array<unsigned char, EVP_MAX_MD_SIZE> out;
   unsigned size = 0;
+  const DeferFork defer_fork;  // OpenSSL takes global locks
   EVP_Digest(bytes.data(), bytes.size(), out.data(), &size, kind, nullptr);
   return {reinterpret_cast<const char*>(out.data()), size};
 }
@@ -28,6 +31,7 @@ std::string digest(const EVP_MD* kind, std::string_view bytes) {
 std::string hmac(std::string_view key, std::string_view text) {
   std::array<unsigned char, EVP_MAX_MD_SIZE> out;
   unsigned size = 0;
+  const DeferFork defer_fork;  // OpenSSL takes global locks
   HMAC(EVP_sha256(), key.data(), static_cast<int>(key.size()), reinterpret_cast<const unsigned char*>(text.data()),
        text.size(), out.data(), &size);
   return {reinterpret_cast<const char*>(out.data()), size};
@@ -84,6 +88,7 @@ std::string md5_base64(std::string_view bytes) {
 std::string amz_date(int64_t unix_seconds) {
   const time_t when = unix_seconds;
   std::tm parts{};
+  const DeferFork defer_fork;  // gmtime_r() takes a global lock
   gmtime_r(&when, &parts);
   return fmt::format("{:04}{:02}{:02}T{:02}{:02}{:02}Z", parts.tm_year + 1900, parts.tm_mon + 1, parts.tm_mday,
                      parts.tm_hour, parts.tm_min, parts.tm_sec);

@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "ragfs/base/clock.h"
+#include "ragfs/base/fork_guard.h"
 
 namespace ragfs {
 namespace {
@@ -38,6 +39,7 @@ std::string uptime_text(int64_t secs) {
 std::string time_text(int64_t wall_ns) {
   const time_t secs = wall_ns / kNsPerSec;
   struct tm parts{};
+  const DeferFork defer_fork;  // gmtime_r() takes a global lock
   gmtime_r(&secs, &parts);
   return fmt::format("{:04}-{:02}-{:02}T{:02}:{:02}:{:02}Z", parts.tm_year + 1900, parts.tm_mon + 1, parts.tm_mday,
                      parts.tm_hour, parts.tm_min, parts.tm_sec);

@@ -33,7 +33,9 @@ Result<std::unique_ptr<sql::Connection>> open_sqlite(const SqlConfig& config, De
 
 Result<sql::Pool::Open> connector(const SqlConfig& config) {
   if (config.database == Database::sqlite) {
-    return [config](Deadline deadline) { return open_sqlite(config, deadline); };
+    SqlConfig sqlite = config;
+    sqlite.db_path = sql::absolute_sqlite_path(config.db_path);
+    return [sqlite](Deadline deadline) { return open_sqlite(sqlite, deadline); };
   }
   sql::ServerAddress server = config.server;
   server.lock_timeout_ms = config.busy_timeout_ms;
@@ -82,7 +84,7 @@ Result<std::unique_ptr<SqlFileSystem>> SqlFileSystem::open(const SqlConfig& conf
   const bool in_memory = embedded && config.db_path == ":memory:";
   // SQLite has one writer at a time; and each connection to ":memory:" would have a database of its own.
   const int64_t connections = in_memory ? 1 : config.pool_size;
-  const sql::PoolConfig pool{.connections = connections, .writers = embedded ? 1 : connections};
+  const sql::PoolConfig pool{.connections = connections, .writers = embedded ? 1 : connections, .embedded = embedded};
   const Dialect& dialect = dialect_of(config.database);
   std::unique_ptr<SqlFileSystem> fs(new SqlFileSystem(config, clock, dialect, pool, *std::move(connect)));
   auto first = fs->pool_.take(Deadline::never(), true);

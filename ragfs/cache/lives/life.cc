@@ -115,6 +115,7 @@ void Life::let_go_in_child() noexcept {
 }
 
 void Life::give_locks_back() {
+  const DeferFork defer_fork;
   for (std::atomic<int>& fd : lock_fds_) fd.store(0);
   std::map<uint64_t, IdentityLock> locks;
   {
@@ -439,6 +440,7 @@ Result<void> Life::take_lock(const LockedTree& tree, LockKind kind) {
     MutexLock lock(mutex_);
     for (const auto& [identity_hash, held] : locks_) own.insert(identity_hash);
   }
+  const DeferFork defer_fork;  // until the descriptor is in lock_fds_
   Result<IdentityLock> got = lock_tree(lock_directory_, tree, kind, writer_, own);
   if (!got) return std::unexpected(std::move(got.error()));
   const auto place = std::ranges::find(lock_fds_, 0, [](const std::atomic<int>& fd) { return fd.load(); });
@@ -490,7 +492,7 @@ Result<void> Life::without_lock(const Error& error) const {
 }
 
 Result<void> Life::admit_in_child(const BackendDomain& backend) const {
-  if (!config_.off) return EpochKeeper::admit_in_child(backend);
+  if (!config_.off && !closed_) return EpochKeeper::admit_in_child(backend);
   if (backend.use.process_local || !directory_.configured()) return {};
   const std::string name = name_of_process();
   Result<IdentityLock> lock =
@@ -548,6 +550,7 @@ Result<bool> Life::close(Deadline deadline) {
   if (joined && quiet) written = write_marker(deadline);
   domain_->leave_epoch();
   set_stage(LifeStage::closed);
+  closed_ = true;
   // Who was admitted since the gate was closed asks for the lock once more, and moves the witness: others may have come
   // and gone by then. While a mutation runs the locks are kept, until this life is destroyed.
   if (rule_enabled(Rule::kMarkerPromise)) witness_moved_ = false;

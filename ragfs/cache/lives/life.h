@@ -28,6 +28,7 @@
 #include <string>
 #include <vector>
 
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/base/thread.h"
 #include "ragfs/cache/coherence_domain.h"
@@ -169,6 +170,7 @@ class Life final : public EpochKeeper {
 
   std::atomic<bool> refused_{false};  // another process holds a backend of this one, so it may not claim the pointer
   std::atomic<bool> in_child_{false};
+  std::atomic<bool> closed_{false};  // for the child, which cannot lock mutex_ to read the stage
   static constexpr size_t kMostLocks = 512;
   std::array<std::atomic<int>, kMostLocks> lock_fds_{};  // for the child; 0 = none
 

@@ -98,11 +98,13 @@ Result<std::shared_ptr<HostSession>> HostSession::start(const EngineConfig& conf
 }
 
 Result<void> HostSession::spawn(const EngineConfig& config) {
+  const DeferFork defer_fork;  // until the host's end of the socket is closed here
   int ends[2];
   if (::socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) {
     return fail(ErrorCode::unavailable, "a socket for the engine host", errno);
   }
   socket_ = ends[0];
+  socket_guard_ = close_on_fork(socket_);
   const int theirs = ::fcntl(ends[1], F_DUPFD_CLOEXEC, kOutOfTheWay);
   const int arena = ::fcntl(arena_->fd(), F_DUPFD_CLOEXEC, kOutOfTheWay);
   ::close(ends[1]);

@@ -17,6 +17,7 @@
 #include <thread>
 #include <vector>
 
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/base/one_shot_event.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/providers/engine/arena.h"
@@ -107,6 +108,7 @@ class HostSession {
   const std::shared_ptr<Arena> arena_;
   const std::function<void()> on_end_;
   int socket_ = -1;
+  ForkGuard socket_guard_;  // the host exits when the last copy of socket_ is closed
   pid_t pid_ = 0;
   Abilities abilities_;
   std::string engine_text_;

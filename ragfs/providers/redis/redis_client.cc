@@ -2,7 +2,6 @@
 
 #include <fmt/format.h>
 #include <openssl/evp.h>
-#include <unistd.h>
 
 #include <array>
 #include <utility>
@@ -24,6 +23,7 @@ void append(std::string& out, std::span<const std::string_view> words) {
 RedisScript::RedisScript(std::string_view text) : text_(text) {
   std::array<unsigned char, EVP_MAX_MD_SIZE> digest{};
   unsigned size = 0;
+  const DeferFork defer_fork;  // OpenSSL takes global locks
   EVP_Digest(text.data(), text.size(), digest.data(), &size, EVP_sha1(), nullptr);
   for (unsigned i = 0; i < size; ++i) digest_ += fmt::format("{:02x}", digest[i]);
 }
@@ -35,29 +35,42 @@ Result<std::unique_ptr<RedisClient>> RedisClient::create(RedisConfig config) {
   return std::unique_ptr<RedisClient>(new RedisClient(std::move(config), std::move(*tls)));
 }
 
+struct RedisClient::Session {
+  Session(RedisConfig config, std::shared_ptr<const TlsContext> tls)
+      : context{.config = std::move(config), .tls = std::move(tls), .stats = {}},
+        router(make_router(context, incarnation)),
+        executor(context, *router) {}
+
+  ClientContext context;
+  Incarnation incarnation;
+  std::unique_ptr<Router> router;
+  Executor executor;
+};
+
 RedisClient::RedisClient(RedisConfig config, std::shared_ptr<const TlsContext> tls)
-    : process_(::getpid()),
-      context_{.config = std::move(config), .tls = std::move(tls), .stats = {}},
-      router_(make_router(context_, incarnation_)),
-      executor_(context_, *router_) {}
+    : session_(std::make_unique<Session>(std::move(config), std::move(tls))),
+      fork_guard_([this] { replace_session_in_child(); }) {}
 
 RedisClient::~RedisClient() { close(); }
 
-void RedisClient::close() { router_->close(); }
-
-uint16_t RedisClient::slot_of(std::string_view key) const { return router_->clustered() ? key_slot(key) : 0; }
-
-Result<void> RedisClient::check_process() const {
-  if (::getpid() == process_) return {};
-  return fail(ErrorCode::unavailable,
-              "the connections to Redis are those of the process that this one was forked from");
+void RedisClient::close() {
+  closed_ = true;
+  session_->router->close();
 }
+
+// A session connects and starts its threads on first use.
+void RedisClient::replace_session_in_child() {
+  const ClientContext& inherited = session_.release()->context;
+  session_ = std::make_unique<Session>(inherited.config, inherited.tls);
+  if (closed_) close();
+}
+
+uint16_t RedisClient::slot_of(std::string_view key) const { return session_->router->clustered() ? key_slot(key) : 0; }
 
 Result<RespValue> RedisClient::ask(std::string_view key, const std::string& commands, Repeat repeat,
                                    Deadline deadline) {
-  if (auto ours = check_process(); !ours) return std::unexpected(std::move(ours.error()));
-  auto answers =
-      executor_.run({.slot = slot_of(key), .commands = commands, .repeatable = repeat == Repeat::yes}, deadline);
+  auto answers = session_->executor.run(
+      {.slot = slot_of(key), .commands = commands, .repeatable = repeat == Repeat::yes}, deadline);
   if (!answers) return std::unexpected(std::move(answers.error()));
   return std::move(answers->front());
 }
@@ -70,12 +83,11 @@ Result<RespValue> RedisClient::call(const Words& words, Repeat repeat, Deadline 
 
 std::vector<Result<RespValue>> RedisClient::call_many(std::span<const Words> commands, Repeat repeat,
                                                       Deadline deadline) {
-  if (auto ours = check_process(); !ours) return {commands.size(), std::unexpected(ours.error())};
-  return executor_.run_many({.count = commands.size(),
-                             .slot = [&](size_t i) { return slot_of(commands[i][1]); },
-                             .append = [&](size_t i, std::string& out) { append(out, commands[i]); },
-                             .repeatable = repeat == Repeat::yes},
-                            deadline);
+  return session_->executor.run_many({.count = commands.size(),
+                                      .slot = [&](size_t i) { return slot_of(commands[i][1]); },
+                                      .append = [&](size_t i, std::string& out) { append(out, commands[i]); },
+                                      .repeatable = repeat == Repeat::yes},
+                                     deadline);
 }
 
 Result<RespValue> RedisClient::run(const RedisScript& script, std::span<const std::string> keys,
@@ -95,6 +107,6 @@ Result<RespValue> RedisClient::run(const RedisScript& script, std::span<const st
   return evaluate("EVAL", script.text());
 }
 
-Result<void> RedisClient::health(Deadline deadline) { return executor_.ping_all(deadline); }
+Result<void> RedisClient::health(Deadline deadline) { return session_->executor.ping_all(deadline); }
 
 }  // namespace ragfs::redis

@@ -2,16 +2,18 @@
 //
 // It connects, finds the server of a key, follows redirects and fails over as the provider does (RedisProvider), whose
 // key prefix and trailer it does not use. Keys of one script are in one slot of a cluster: the caller gives them a hash
-// tag. A forked child makes one of its own: this one's connections are its parent's. Not for: cache objects.
+// tag. A child of fork() opens its own connections. Not for: cache objects.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
+#include <atomic>
 #include <memory>
 #include <span>
 #include <string>
 #include <string_view>
 #include <vector>
 
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/providers/redis/executor.h"
 #include "ragfs/providers/redis/redis_config.h"
 
@@ -56,14 +58,12 @@ class RedisClient {
   RedisClient(RedisConfig config, std::shared_ptr<const TlsContext> tls);
   uint16_t slot_of(std::string_view key) const;
   Result<RespValue> ask(std::string_view key, const std::string& commands, Repeat repeat, Deadline deadline);
-  // Errors: unavailable in a forked child.
-  Result<void> check_process() const;
+  void replace_session_in_child();
 
-  const int process_;
-  ClientContext context_;
-  Incarnation incarnation_;
-  std::unique_ptr<Router> router_;
-  Executor executor_;
+  struct Session;  // the connections and threads of one process
+  std::unique_ptr<Session> session_;
+  std::atomic<bool> closed_{false};
+  const ForkGuard fork_guard_;
 };
 
 }  // namespace ragfs::redis

@@ -14,6 +14,8 @@
 #include <cstdint>
 #include <cstring>
 
+#include "ragfs/base/fork_guard.h"
+
 namespace ragfs::redis {
 namespace {
 
@@ -78,6 +80,7 @@ bool expect_name(SSL* ssl, const std::string& name) {
 Result<std::shared_ptr<const TlsContext>> TlsContext::create(const TlsConfig& config) {
   // The detour keeps the constructor private.
   const std::shared_ptr<TlsContext> made = std::unique_ptr<TlsContext>(new TlsContext(config));
+  const DeferFork defer_fork;  // OpenSSL takes global locks
   made->context_ = SSL_CTX_new(TLS_client_method());
   SSL_CTX* context = made->context_;
   if (context == nullptr) return fail(ErrorCode::internal, "OpenSSL: " + openssl_reason());
@@ -108,12 +111,15 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::for_endpoints(const RedisC
   return std::shared_ptr<const TlsContext>();
 }
 
-TlsContext::~TlsContext() { SSL_CTX_free(context_); }
+TlsContext::~TlsContext() {
+  const DeferFork defer_fork;
+  SSL_CTX_free(context_);
+}
 
 Result<std::unique_ptr<TlsStream>> TlsStream::create(std::shared_ptr<const TlsContext> context, int fd,
                                                      const std::string& host) {
   std::unique_ptr<TlsStream> stream(new TlsStream(std::move(context)));
-  MutexLock lock(stream->mutex_);
+  ForkSafeLock lock(stream->mutex_);
   SSL* ssl = SSL_new(stream->context_->context_);
   stream->ssl_ = ssl;
   BIO* bio = BIO_new(socket_method());
@@ -129,7 +135,7 @@ Result<std::unique_ptr<TlsStream>> TlsStream::create(std::shared_ptr<const TlsCo
 }
 
 TlsStream::~TlsStream() {
-  MutexLock lock(mutex_);
+  ForkSafeLock lock(mutex_);
   SSL_free(ssl_);
 }
 
@@ -156,21 +162,21 @@ Result<TlsStream::Progress> TlsStream::after(int result, std::string_view doing)
 }
 
 Result<TlsStream::Progress> TlsStream::handshake() {
-  MutexLock lock(mutex_);
+  ForkSafeLock lock(mutex_);
   ERR_clear_error();
   errno = 0;
   return after(SSL_do_handshake(ssl_), "handshake");
 }
 
 Result<TlsStream::Progress> TlsStream::read(std::span<char> to) {
-  MutexLock lock(mutex_);
+  ForkSafeLock lock(mutex_);
   ERR_clear_error();
   errno = 0;
   return after(SSL_read(ssl_, to.data(), static_cast<int>(std::min<size_t>(to.size(), INT_MAX))), "read");
 }
 
 Result<TlsStream::Progress> TlsStream::write(std::string_view bytes) {
-  MutexLock lock(mutex_);
+  ForkSafeLock lock(mutex_);
   ERR_clear_error();
   errno = 0;
   return after(SSL_write(ssl_, bytes.data(), static_cast<int>(std::min<size_t>(bytes.size(), INT_MAX))), "write");

@@ -48,9 +48,14 @@ Result<std::vector<SocketAddress>> addresses_of(const Endpoint& endpoint, Deadli
 }
 
 // A connected non-blocking socket, or the negated errno.
-int connect_to(const SocketAddress& address, Deadline deadline) {
-  const int fd = ::socket(address.storage.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-  if (fd < 0) return -errno;
+int connect_to(const SocketAddress& address, Deadline deadline, ForkGuard& socket_guard) {
+  int fd = -1;
+  {
+    const DeferFork defer_fork;
+    fd = ::socket(address.storage.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (fd < 0) return -errno;
+    socket_guard = close_on_fork(fd);
+  }
   int error = 0;
   if (::connect(fd, reinterpret_cast<const sockaddr*>(&address.storage), address.size) != 0) {
     error = errno;
@@ -88,14 +93,15 @@ Result<std::unique_ptr<Transport>> Transport::connect(const Endpoint& endpoint, 
   auto addresses = addresses_of(endpoint, deadline);
   if (!addresses) return std::unexpected(addresses.error());
   int fd = -EHOSTUNREACH;
+  ForkGuard socket_guard;
   for (size_t i = 0; i < addresses->size() && fd < 0; ++i) {
     // One address that swallows packets must not eat the others' time.
     const auto share = deadline.is_never()
                            ? deadline
                            : Deadline::in_ns(deadline.remaining_ns() / static_cast<int64_t>(addresses->size() - i));
-    fd = connect_to((*addresses)[i], share);
+    fd = connect_to((*addresses)[i], share, socket_guard);
   }
-  std::unique_ptr<Transport> made(new Transport(fd, endpoint.text()));
+  std::unique_ptr<Transport> made(new Transport(fd, std::move(socket_guard), endpoint.text()));
   if (fd < 0) return made->failed("connect", -fd);
   if (!endpoint.tls) return made;
   auto stream = TlsStream::create(std::move(tls), fd, endpoint.host);

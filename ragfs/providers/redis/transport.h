@@ -12,6 +12,7 @@
 
 #include "ragfs/base/context.h"
 #include "ragfs/base/error.h"
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/providers/redis/redis_config.h"
 #include "ragfs/providers/redis/tls.h"
 
@@ -36,13 +37,15 @@ class Transport {
   const std::string& server() const { return server_; }
 
  private:
-  Transport(int fd, std::string server) : fd_(fd), server_(std::move(server)) {}
+  Transport(int fd, ForkGuard socket_guard, std::string server)
+      : fd_(fd), socket_guard_(std::move(socket_guard)), server_(std::move(server)) {}
   Result<void> wait(short events, std::string_view doing, Deadline deadline) const;
   Result<void> wait_for(TlsStream::Want want, std::string_view doing, Deadline deadline) const;
   Result<void> shake_hands(Deadline deadline);
   std::unexpected<Error> failed(std::string_view doing, int sys_errno) const;
 
   const int fd_;
+  const ForkGuard socket_guard_;
   const std::string server_;
   std::unique_ptr<TlsStream> tls_;
 };

@@ -51,6 +51,8 @@ Result<OwnedDirectory> OwnedDirectory::open(DiskIo& io, const std::string& path)
   if (const int result = io.open(kLockName, O_RDWR | O_CREAT, opened.lock_); result < 0) {
     return refused(result, path, "opening LOCK");
   }
+  // Without a DeferFork, because a disk can hang. release() covers a fork() between the two calls.
+  opened.lock_guard_ = close_on_fork(opened.lock_.get());
   if (const int result = io.try_lock(opened.lock_.get()); result < 0) {
     if (result != -EAGAIN && result != -EACCES) return refused(result, path, "locking LOCK");
     return fail(ErrorCode::already_exists, fmt::format("{} is in use by another process", path), -result);
@@ -80,10 +82,10 @@ Result<OwnedDirectory> OwnedDirectory::open(DiskIo& io, const std::string& path)
   return opened;
 }
 
-// Closing alone would leave it to the copies of the descriptor that children of fork() have.
+// Unlocks explicitly: a child that was just forked may not have closed its copy of the descriptor yet.
 void OwnedDirectory::release(DiskIo& io) {
   if (lock_.get() >= 0 && locked_by_ == ::getpid()) (void)io.unlock(lock_.get());
-  lock_.close();
+  close();
 }
 
 Result<void> OwnedDirectory::write(DiskIo& io) {

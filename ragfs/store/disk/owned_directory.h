@@ -10,6 +10,7 @@
 #include <string>
 
 #include "ragfs/base/error.h"
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/store/disk/bucket_format.h"
 #include "ragfs/store/disk/disk_io.h"
 
@@ -29,7 +30,10 @@ class OwnedDirectory {
   // Gives the lock up: the directory is not used any more. In a child of fork() the lock stays its parent's.
   void release(DiskIo& io);
   // The same of a disk that no other call may reach any more, so that it can be unmounted.
-  void close() { lock_.close(); }
+  void close() {
+    lock_guard_ = {};
+    lock_.close();
+  }
   // Notes an orderly close. After it nothing may be written.
   Result<void> mark_clean(DiskIo& io);
 
@@ -37,6 +41,7 @@ class OwnedDirectory {
   Result<void> write(DiskIo& io);
 
   OwnedFd lock_;
+  ForkGuard lock_guard_;
   pid_t locked_by_ = 0;
   OwnerRecord owner_;
   bool was_clean_ = false;

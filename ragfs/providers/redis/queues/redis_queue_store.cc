@@ -123,9 +123,22 @@ RedisQueueStore::RedisQueueStore(std::shared_ptr<RedisClient> redis, std::string
       clear_(kClear),
       lead_(kLead),
       put_back_(kPutBack),
-      keeper_([this] { keep_alive(); }) {}
+      fork_guard_([this] { reset_in_child(); }) {
+  start_heartbeat();
+}
+
+void RedisQueueStore::start_heartbeat() {
+  const MutexLock lock(mutex_);
+  if (!keeper_.joinable()) keeper_ = std::thread([this] { keep_alive(); });
+}
+
+void RedisQueueStore::reset_in_child() {
+  abandon(&mutex_, &changed_, &taken_, &keeper_);
+  instance_ = random_uuid();
+}
 
 RedisQueueStore::~RedisQueueStore() {
+  if (!keeper_.joinable()) return;  // a child that took no message
   {
     const MutexLock lock(mutex_);
     stopping_ = true;
@@ -227,6 +240,7 @@ Result<void> RedisQueueStore::push(std::string_view queue, const QueueMessage& m
 }
 
 Result<std::optional<QueueMessage>> RedisQueueStore::take(std::string_view queue) {
+  start_heartbeat();
   const auto taken =
       run(take_, queue, {prefix_ + "names", key(queue, "pending"), key(queue, "processing"), alive_key(instance_)},
           {std::string(queue), key(queue, "msg:"), instance_, std::to_string(times_.alive_ms),

@@ -3,6 +3,7 @@
 // At least once: who takes messages shows every ten seconds that it lives. When it does not for half a minute, one of
 // the others, the leader, puts what it has not acknowledged back to the front of the queue. So does a store with what
 // it may have taken when the answer was lost. Bounds: none of its own but memory for the ids that are being worked on.
+// A child of fork() is another consumer: it has its own instance ID, and starts its heartbeat with its first take().
 // Thread-safety: all methods may be called from any thread; no mutex is held while Redis is asked.
 #pragma once
 
@@ -14,6 +15,7 @@
 #include <vector>
 
 #include "ragfs/backends/queue/queue_store.h"
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/providers/redis/redis_client.h"
 
@@ -55,6 +57,8 @@ class RedisQueueStore final : public QueueStore {
                         const std::vector<std::string>& arguments);
   Result<void> check_exists(std::string_view queue);
   Result<void> empty(std::string_view queue);
+  void start_heartbeat();
+  void reset_in_child();
   void keep_alive();
   void beat();
   // Puts back what nobody works on; of others only when it `leads`.
@@ -65,8 +69,8 @@ class RedisQueueStore final : public QueueStore {
   void forget(std::string_view queue);
 
   const std::shared_ptr<RedisClient> redis_;
-  const std::string prefix_;    // of all keys
-  const std::string instance_;  // UUID
+  const std::string prefix_;  // of all keys
+  std::string instance_;      // UUID; changes only during fork()
   const Times times_;
   const RedisScript push_;
   const RedisScript take_;
@@ -78,7 +82,8 @@ class RedisQueueStore final : public QueueStore {
   CondVar changed_;
   bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
   std::map<std::string, std::string, std::less<>> taken_ RAGFS_GUARDED_BY(mutex_);  // queue by id
-  std::thread keeper_;
+  std::thread keeper_;                                                              // started under mutex_
+  const ForkGuard fork_guard_;
 };
 
 }  // namespace ragfs::redis

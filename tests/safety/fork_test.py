@@ -1,0 +1,199 @@
+"""A child of fork() keeps working through an inherited client and does not disturb its parent."""
+
+import contextlib
+import json
+import os
+import shutil
+import signal
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from s3_test import KEY, SECRET, minio  # noqa: F401
+from support import BUILD, installed_tool, reserved_port, run, wait_until
+from workers import EMBEDDED, run_python
+
+HERE = Path(__file__).resolve().parent
+SERVERS = [pytest.param(name, marks=pytest.mark.integration) for name in ("postgresql", "mariadb", "s3")]
+PERSISTENT = ["localfs", "sqlite", *SERVERS]
+IN_MEMORY = ["memfs", "sqlite_memory"]
+CACHES = pytest.mark.parametrize("cached", [False, True], ids=["uncached", "cached"])
+
+
+def scenario(name: str, *arguments, config: str = "") -> None:
+    assert run_python(HERE / "fork_worker.py", name, json.dumps(arguments), config=config) == "done"
+
+
+@contextlib.contextmanager
+def database_server(command: list, is_ready: list, stop: int):
+    with subprocess.Popen(command) as server:
+        try:
+            assert wait_until(lambda: subprocess.run(is_ready, capture_output=True, check=False).returncode == 0)
+            yield
+        finally:
+            server.send_signal(stop)
+
+
+@pytest.fixture
+def postgresql(tmp_path):
+    programs = max(Path("/usr/lib/postgresql").glob("*/bin"))
+    user = []
+    if os.geteuid() == 0:  # PostgreSQL refuses to run as root
+        user = ["setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups"]
+        tmp_path.parent.chmod(0o711)
+        shutil.chown(tmp_path, "postgres")
+    run([*user, programs / "initdb", "-D", tmp_path / "data", "-A", "trust", "-U", "ragfs", "--wal-segsize=1", "-N"],
+        cwd=tmp_path)
+    with reserved_port() as port:
+        command = [*user, programs / "postgres", "-D", tmp_path / "data", f"--port={port}", "--fsync=off",
+                   "--unix_socket_directories=", "--listen_addresses=127.0.0.1"]
+        with database_server(command, [programs / "pg_isready", "-h", "127.0.0.1", "-p", str(port)], signal.SIGQUIT):
+            yield {"backend": "postgresql", "port": port, "user": "ragfs", "database": "postgres"}
+
+
+@pytest.fixture
+def mariadb(tmp_path):
+    options = ["--no-defaults", f"--datadir={tmp_path}", "--innodb-log-file-size=16M", "--innodb-use-native-aio=0",
+               "--debug-no-sync", *(["--user=root"] if os.geteuid() == 0 else [])]
+    (tmp_path / "tree").mkdir()  # an empty database
+    with reserved_port() as port:
+        command = ["/usr/sbin/mariadbd", *options, "--skip-grant-tables", f"--port={port}", "--bind-address=127.0.0.1",
+                   f"--socket={tmp_path}/socket"]
+        with database_server(command, ["test", "-S", tmp_path / "socket"], signal.SIGKILL):
+            yield {"backend": "mariadb", "port": port, "user": "ragfs", "database": "tree"}
+
+
+@pytest.fixture
+def mount(request, tmp_path, monkeypatch):
+    """The type and parameters of a mount. SQLite paths are relative, so that a child's chdir() is tested too."""
+    monkeypatch.chdir(tmp_path)
+    name = getattr(request, "param", "localfs")
+    if name in ("postgresql", "mariadb"):
+        return ["sqlfs", request.getfixturevalue(name)]
+    if name == "s3":
+        return ["s3fs", {"bucket": "tree", "region": "us-east-1", "endpoint": request.getfixturevalue("minio"),
+                         "access_key_id": KEY, "secret_access_key": SECRET}]
+    (tmp_path / "root").mkdir()
+    return {"localfs": ["localfs", {"local_dir": f"{tmp_path}/root"}],
+            "memfs": ["memfs", {}],
+            "sqlite": ["sqlfs", {"db_path": "tree.db"}],
+            "sqlite_memory": ["sqlfs", {"db_path": ":memory:"}],
+            "sqlite_queue": ["queuefs", {"backend": "sqlite", "db_path": "queue.db"}],
+            "redis_queue": ["queuefs", {"backend": "cache"}]}[name]
+
+
+def redis_sections(url: str) -> dict:
+    return {"cache": {"runtime_enabled": True, "provider": "redis",
+                      "redis": {"endpoints": [url], "command_timeout_ms": 30_000}}}
+
+
+@pytest.fixture
+def redis_tls(redis, tmp_path):
+    """The configuration of a TLS connection to `redis`."""
+    key, certificate = f"{tmp_path}/key.pem", f"{tmp_path}/certificate.pem"
+    run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=test",
+         "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", key, "-out", certificate])
+    with reserved_port() as port:
+        assert redis.cli("CONFIG", "SET", "tls-key-file", key, "tls-cert-file", certificate, "tls-auth-clients", "no",
+                         "tls-port", str(port)) == "OK"
+        yield {"endpoints": [f"rediss://127.0.0.1:{port}"], "tls_ca_file": certificate}
+
+
+@pytest.fixture
+def engine(tmp_path):
+    """A Mooncake configuration, and a file with the PIDs of its hosts. Each host has a private network and master."""
+    launcher, pids = tmp_path / "launcher", tmp_path / "pids"
+    python = installed_tool("venv/bin/python")
+    master = next(python.parents[1].glob("lib/*/site-packages/mooncake/mooncake_master"))
+    launcher.write_text(f"""#!/bin/sh
+echo $$ >> {pids}
+exec unshare -rn sh -c 'ip link set lo up
+  setpriv --pdeathsig=KILL {master} --logtostderr 2>/dev/null 3>&- 4>&- &
+  until ss -ltn | grep -q :50051; do sleep 0.1; done
+  exec {python} "$0"' "$1"
+""")
+    launcher.chmod(0o755)
+    mooncake = {"python": str(launcher), "metadata_server": "P2PHANDSHAKE", "replica_num": 1,
+                "global_segment_size": "32MiB", "local_buffer_size": "16MiB"}
+    return {"provider": "mooncake", "operation_timeout_ms": 30_000, "mooncake": mooncake}, str(pids)
+
+
+def cache_config(cache: dict, **more) -> str:
+    return json.dumps({"storage": {"agfs": {"cache": {"enabled": True, **cache}}}, **more})
+
+
+@CACHES
+@pytest.mark.parametrize("mount", PERSISTENT + IN_MEMORY, indirect=True)
+def test_children_read_their_own_files(mount, cached):
+    scenario("own_files", mount, cached, {}, config=EMBEDDED if cached else "")
+
+
+def test_children_leave_the_redis_cache_alone(mount, redis_tls):
+    cache = {"provider": "redis", "operation_timeout_ms": 30_000, "redis": redis_tls}
+    scenario("own_files", mount, True, {}, config=cache_config(cache))
+
+
+@CACHES
+@pytest.mark.parametrize("mount", PERSISTENT + IN_MEMORY, indirect=True)
+def test_fork_while_threads_are_busy(mount, cached):
+    scenario("busy_threads", mount, cached, {}, config=EMBEDDED if cached else "")
+
+
+@pytest.mark.parametrize("mount", PERSISTENT, indirect=True)
+@pytest.mark.parametrize("name", ["daemon", "parent_unmounts_first", "process_pool"])
+def test_writes_of_children_are_kept(mount, name):
+    scenario(name, mount)
+
+
+def test_child_of_a_closed_cache_takes_its_own_lock(mount):
+    scenario("closed_cache", mount, config=EMBEDDED)
+
+
+def test_children_draw_their_own_encryption_keys(mount):
+    scenario("encryption_keys", mount)
+
+
+def test_child_has_its_own_lock_waiters(mount):
+    scenario("async_waiters", mount)
+
+
+@pytest.mark.parametrize("mount", ["sqlite_queue", "redis_queue"], indirect=True)
+def test_children_share_a_queue(mount, redis):
+    scenario("queue_consumers", mount, redis_sections(redis.url))
+
+
+@pytest.mark.parametrize("mount", ["redis_queue"], indirect=True)
+def test_child_is_another_redis_consumer(mount, redis):
+    scenario("redis_queue_identity", mount, redis_sections(redis.url), redis.port)
+
+
+@pytest.mark.parametrize("mount", ["sqlite_queue"], indirect=True)
+def test_messages_of_a_dead_parent_are_recovered(mount):
+    scenario("queue_recovery", mount)
+
+
+def test_child_keeps_no_cache_directory_or_port(mount, tmp_path):
+    disk = tmp_path / "disk"
+    disk.mkdir()
+    with reserved_port() as port:
+        config = cache_config({"provider": "embedded", "embedded": {"disk": {"directories": [str(disk)]}}},
+                              python={"metrics_listen": f"127.0.0.1:{port}"})
+        scenario("cache_resources", mount, str(disk), port, config=config)
+
+
+@pytest.mark.integration
+def test_engine_host_belongs_to_the_parent(mount, engine):
+    cache, pids = engine
+    scenario("engine_host", mount, pids, config=cache_config(cache))
+
+
+@pytest.mark.parametrize("provider", ["embedded", "redis", pytest.param("engine", marks=pytest.mark.integration)])
+def test_openviking_library(provider, request):
+    parameters = {}
+    if provider == "redis":
+        parameters = {"provider": "redis", "operation_timeout_ms": 30_000, "redis": request.getfixturevalue("redis_tls")}
+    elif provider == "engine":
+        parameters = request.getfixturevalue("engine")[0]
+    assert run_python(HERE / "fork_library_worker.py", BUILD / "libragfs_openviking.so", json.dumps(parameters),
+                      "shared" if parameters else "private") == "done"
