@@ -1,7 +1,11 @@
 #include "python/async_locks.h"
 
+#include <unistd.h>
+
 #include <set>
 #include <utility>
+
+#include "ragfs/base/fork_guard.h"
 
 namespace ragfs::python {
 namespace {
@@ -63,9 +67,6 @@ void stop_async_locks() {
   for (AsyncLocks* locks : all) locks->stop();
 }
 
-// The waiters belong to the parent's event loops: a child must not acquire locks for them.
-AsyncLocks::AsyncLocks() : fork_guard_([this] { abandon(&mutex_, &waiters_, &thread_); }) {}
-
 AsyncLocks::~AsyncLocks() {
   {
     const ForkSafeLock lock(registry().mutex);
@@ -94,12 +95,18 @@ void AsyncLocks::stop() {
     stopping_ = true;
   }
   if (!thread_.joinable()) return;
+  if (owner_pid_ != ::getpid()) {
+    thread_.detach();  // it belongs to the parent of this process
+    return;
+  }
   book_->wake();
   thread_.join();
 }
 
 void AsyncLocks::start(const std::shared_ptr<BoundClient>& client) {
-  if (thread_.joinable()) return;
+  if (thread_.joinable() && owner_pid_ == ::getpid()) return;
+  if (thread_.joinable()) thread_.detach();
+  owner_pid_ = ::getpid();
   client_ = client;
   book_ = &client->client->locks();
   // The client outlives the thread: its destructor joins it.

@@ -15,7 +15,6 @@
 
 #include "python/bind.h"
 #include "python/lock_book.h"
-#include "ragfs/base/fork_guard.h"
 
 namespace ragfs::python {
 
@@ -23,7 +22,6 @@ class AsyncLocks {
  public:
   static constexpr size_t kMaxWaiters = 16'384;
 
-  AsyncLocks();
   ~AsyncLocks();
 
   // A future of the running loop. Errors: RuntimeError `no running event loop`.
@@ -55,7 +53,7 @@ class AsyncLocks {
   std::weak_ptr<BoundClient> client_;
   LockBook* book_ = nullptr;
   std::thread thread_;
-  const ForkGuard fork_guard_;
+  int owner_pid_ = 0;  // a forked child has no thread
 };
 
 }  // namespace ragfs::python

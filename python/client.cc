@@ -2,6 +2,7 @@
 #include "python/client.h"
 
 #include <fmt/format.h>
+#include <pthread.h>
 
 #include <algorithm>
 #include <nlohmann/json.hpp>
@@ -12,6 +13,7 @@
 #include "python/plugins.h"
 #include "ragfs/backends/queue/queue_file_system.h"
 #include "ragfs/base/features.h"
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/config/factories.h"
 #include "ragfs/encryption/encrypted_file_system.h"
 #include "ragfs/fs/names.h"
@@ -25,6 +27,13 @@ namespace {
 using Json = nlohmann::json;
 
 constexpr int64_t kCloseTimeout_ms = 2'000;
+
+std::atomic<uint64_t>& fork_generation() {
+  static std::atomic<uint64_t> generation{0};
+  [[maybe_unused]] static const int registered =
+      pthread_atfork(nullptr, nullptr, [] { fork_generation().fetch_add(1); });
+  return generation;
+}
 
 int64_t expire_ms(const Options& options) { return static_cast<int64_t>(options.lock_expire_secs * 1000); }
 
@@ -72,7 +81,7 @@ Client::Client(Options options, std::shared_ptr<redis::RedisClient> redis)
     : options_(std::move(options)),
       table_(std::make_shared<MountTable>()),
       redis_(std::move(redis)),
-      fork_guard_([this] { inherited_ = true; }) {
+      generation_(fork_generation().load()) {
   SharedLocks* shared = nullptr;
   if (options_.locks_in_redis) {
     if constexpr (feature::kRedis.built) {  // otherwise parse_options() has failed
@@ -91,7 +100,7 @@ Client::~Client() {
   close();
   const std::unique_ptr<CacheLayer> last(cache_.load());
   // Their thread and their leases belong to the parent.
-  if (inherited_) abandon(&locks_, &lock_files_, &lock_hash_);
+  if (fork_generation().load() != generation_) abandon(&locks_, &lock_files_, &lock_hash_);
 }
 
 Answer<std::unique_ptr<Client>> Client::open(Options options) {

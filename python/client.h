@@ -22,7 +22,6 @@
 #include "python/lock_files.h"
 #include "python/metrics_endpoint.h"
 #include "python/options.h"
-#include "ragfs/base/fork_guard.h"
 #include "ragfs/config/cache_layer.h"
 #include "ragfs/config/factories.h"
 #include "ragfs/config/instance.h"
@@ -186,8 +185,7 @@ class Client {
   std::shared_ptr<MetricsEndpoint> metrics_;  // nullptr where it was not asked for
   std::atomic<bool> cached_reads_{false};
   std::atomic<bool> closed_{false};
-  bool inherited_ = false;  // from a parent process; changes only during fork()
-  const ForkGuard fork_guard_;
+  const uint64_t generation_;  // of forks
   mutable Mutex mutex_;
   std::vector<std::shared_ptr<FileSystem>> wrapped_ RAGFS_GUARDED_BY(mutex_);  // what the cache layer made of mounts
   std::vector<MountedBackend> backends_ RAGFS_GUARDED_BY(mutex_);

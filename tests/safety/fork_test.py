@@ -120,7 +120,8 @@ exec unshare -rn sh -c 'ip link set lo up
 
 
 def cache_config(cache: dict, **more) -> str:
-    return json.dumps({"storage": {"agfs": {"cache": {"enabled": True, **cache}}}, **more})
+    sections = {"storage": {"agfs": {"cache": {"enabled": True, **cache}}}, **more}
+    return "".join(f"{name}: {json.dumps(section)}\n" for name, section in sections.items())
 
 
 @CACHES

@@ -59,11 +59,12 @@ def join(*pids: int) -> None:
 
 
 def sockets() -> set:
+    """The TCP sockets of this process."""
     found = set()
     for fd in os.listdir("/proc/self/fd"):
         with contextlib.suppress(FileNotFoundError):
             found.add(os.readlink(f"/proc/self/fd/{fd}"))
-    return {name for name in found if name.startswith("socket:")}
+    return found & {f"socket:[{line.split()[9]}]" for line in Path("/proc/net/tcp").read_text().splitlines()}
 
 
 def check_write(client, path: str, cached: bool) -> None:
