@@ -92,8 +92,8 @@ def redis_sections(url: str) -> dict:
 def redis_tls(redis, tmp_path):
     """The configuration of a TLS connection to `redis`."""
     key, certificate = f"{tmp_path}/key.pem", f"{tmp_path}/certificate.pem"
-    run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=test",
-         "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", key, "-out", certificate])
+    run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
+         "-subj", "/CN=test", "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", key, "-out", certificate])
     with reserved_port() as port:
         assert redis.cli("CONFIG", "SET", "tls-key-file", key, "tls-cert-file", certificate, "tls-auth-clients", "no",
                          "tls-port", str(port)) == "OK"
@@ -193,7 +193,8 @@ def test_engine_host_belongs_to_the_parent(mount, engine):
 def test_openviking_library(provider, request):
     parameters = {}
     if provider == "redis":
-        parameters = {"provider": "redis", "operation_timeout_ms": 30_000, "redis": request.getfixturevalue("redis_tls")}
+        tls = request.getfixturevalue("redis_tls")
+        parameters = {"provider": "redis", "operation_timeout_ms": 30_000, "redis": tls}
     elif provider == "engine":
         parameters = request.getfixturevalue("engine")[0]
     assert run_python(HERE / "fork_library_worker.py", BUILD / "libragfs_openviking.so", json.dumps(parameters),

@@ -115,7 +115,6 @@ void Life::let_go_in_child() noexcept {
 }
 
 void Life::give_locks_back() {
-  const DeferFork defer_fork;
   for (std::atomic<int>& fd : lock_fds_) fd.store(0);
   std::map<uint64_t, IdentityLock> locks;
   {
