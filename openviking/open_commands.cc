@@ -8,6 +8,7 @@
 #include "ragfs/config/factories.h"
 #include "ragfs/config/loader.h"
 #include "ragfs/config/unused_keys.h"
+#include "ragfs/providers/disabled/disabled_provider.h"
 
 namespace ragfs::openviking {
 namespace {
@@ -33,9 +34,16 @@ Result<void> reject_unused_parameters(const Config& config) {
   return {};
 }
 
+// A second embedded cache would miss the parent's invalidations, and an engine's SDK has lost its threads.
+bool runs_in_process(const CacheConfig& cache) {
+  if (cache.provider == "mooncake") return cache.mooncake.isolation == "in_process";
+  if (cache.provider == "yuanrong") return cache.yuanrong.isolation == "in_process";
+  return cache.provider == "embedded";
+}
+
 }  // namespace
 
-Result<std::unique_ptr<Commands>> open_commands(std::string_view parameters_json) {
+Result<std::unique_ptr<Commands>> open_commands(std::string_view parameters_json, bool in_child) {
   const std::string_view section = parameters_json.empty() ? "{}" : parameters_json;
   const auto config =
       parse_config(fmt::format("storage: {{agfs: {{cache: {}}}}}", section), "cache.params", MountsNeeded::no);
@@ -51,6 +59,10 @@ Result<std::unique_ptr<Commands>> open_commands(std::string_view parameters_json
     }
   }
 
+  if (in_child && runs_in_process(cache)) {
+    auto disabled = std::make_shared<DisabledProvider>("a child of fork() cannot use its parent's in-process cache");
+    return std::make_unique<ProviderCommands>(std::move(disabled), timeout_ms);
+  }
   auto provider = open_provider(cache);
   if (!provider) return std::unexpected(std::move(provider.error()));
   return std::make_unique<ProviderCommands>(std::move(*provider), timeout_ms);

@@ -5,6 +5,8 @@
 #include <set>
 #include <utility>
 
+#include "ragfs/base/fork_guard.h"
+
 namespace ragfs::python {
 namespace {
 
@@ -51,7 +53,7 @@ void deliver(const std::weak_ptr<BoundClient>& weak, const py::object& future, c
 
 std::shared_ptr<AsyncLocks> make_async_locks() {
   auto locks = std::make_shared<AsyncLocks>();
-  const MutexLock lock(registry().mutex);
+  const ForkSafeLock lock(registry().mutex);
   registry().all.insert(locks.get());
   return locks;
 }
@@ -59,7 +61,7 @@ std::shared_ptr<AsyncLocks> make_async_locks() {
 void stop_async_locks() {
   std::vector<AsyncLocks*> all;
   {
-    const MutexLock lock(registry().mutex);
+    const ForkSafeLock lock(registry().mutex);
     all.assign(registry().all.begin(), registry().all.end());
   }
   for (AsyncLocks* locks : all) locks->stop();
@@ -67,7 +69,7 @@ void stop_async_locks() {
 
 AsyncLocks::~AsyncLocks() {
   {
-    const MutexLock lock(registry().mutex);
+    const ForkSafeLock lock(registry().mutex);
     registry().all.erase(this);
   }
   unlocked([&] { stop(); });

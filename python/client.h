@@ -173,8 +173,6 @@ class Client {
   Result<std::shared_ptr<FileSystem>> open_redis_queues(const nlohmann::json& parameters) const;
   // Takes a wrapper out of the cache layer.
   void forget(const FileSystem* file_system);
-  // After a fork the child must not serve what the parent goes on changing.
-  void notice_fork();
 
   const Options options_;
   std::shared_ptr<MountTable> table_;

@@ -6,6 +6,7 @@
 
 #include <algorithm>
 
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/cache/rules.h"
 
@@ -180,6 +181,7 @@ Result<GrantedLock> IdentityLocks::try_acquire(const LockedTree& tree, LockKind 
 }
 
 Result<GrantedLock> IdentityLocks::acquire(const LockedTree& tree, LockKind kind) {
+  const DeferFork defer_fork;
   if (inherited_.load()) release_all();
   if (const auto held = granted_.find(tree.identity_hash); held != granted_.end()) return held->second;
   if (granted_.size() == kMaxIdentities) {
@@ -197,6 +199,7 @@ void IdentityLocks::unlock(const Byte& byte) {
 }
 
 void IdentityLocks::release_all() {
+  const DeferFork defer_fork;
   if (inherited_.exchange(false)) bytes_.clear();
   // Closing is not enough: a child keeps a copy of each descriptor until it calls exec().
   for (const Byte& byte : bytes_) unlock(byte);

@@ -446,7 +446,7 @@ Result<void> Life::lock_for_mutations(IdentityLocks& locks, const BackendDomain&
 }
 
 Result<void> Life::admit_in_child(const BackendDomain& backend) const {
-  if (!config_.off) return EpochKeeper::admit_in_child(backend);
+  if (!config_.off && !closed_) return EpochKeeper::admit_in_child(backend);
   if (backend.use.process_local) return {};
   IdentityLocks locks(config_.lock_dir, config_.state_dir, directory_.files());
   if (auto locked = lock_for_mutations(locks, backend); !locked) return locked;
@@ -503,6 +503,7 @@ Result<bool> Life::close(Deadline deadline) {
   if (joined && quiet) written = write_marker(deadline);
   domain_->leave_epoch();
   set_stage(LifeStage::closed);
+  closed_ = true;
   // Who was admitted since the gate was closed asks for the lock once more, and moves the witness: others may have come
   // and gone by then. While a mutation runs the locks are kept, until this life is destroyed.
   if (rule_enabled(Rule::kMarkerPromise)) witness_moved_ = false;
