@@ -1,7 +1,5 @@
 #include "python/async_locks.h"
 
-#include <unistd.h>
-
 #include <set>
 #include <utility>
 
@@ -49,8 +47,11 @@ void deliver(const std::weak_ptr<BoundClient>& weak, const py::object& future, c
 
 }  // namespace
 
-std::shared_ptr<AsyncLocks> make_async_locks() {
-  auto locks = std::make_shared<AsyncLocks>();
+std::shared_ptr<AsyncLocks> make_async_locks(Client& client) {
+  // A child of fork() leaks the parent's object: its mutex may be locked, and its waiters are not the child's.
+  std::shared_ptr<AsyncLocks> locks(std::make_unique<AsyncLocks>(client.locks()).release(), [](AsyncLocks* unused) {
+    if (!unused->is_inherited()) std::default_delete<AsyncLocks>()(unused);
+  });
   const MutexLock lock(registry().mutex);
   registry().all.insert(locks.get());
   return locks;
@@ -62,7 +63,9 @@ void stop_async_locks() {
     const MutexLock lock(registry().mutex);
     all.assign(registry().all.begin(), registry().all.end());
   }
-  for (AsyncLocks* locks : all) locks->stop();
+  for (AsyncLocks* locks : all) {
+    if (!locks->is_inherited()) locks->stop();
+  }
 }
 
 AsyncLocks::~AsyncLocks() {
@@ -92,21 +95,15 @@ void AsyncLocks::stop() {
     const MutexLock lock(mutex_);
     stopping_ = true;
   }
+  book_.stop_renewal();
   if (!thread_.joinable()) return;
-  if (owner_pid_ != ::getpid()) {
-    thread_.detach();  // it belongs to the parent of this process
-    return;
-  }
-  book_->wake();
+  book_.wake();
   thread_.join();
 }
 
 void AsyncLocks::start(const std::shared_ptr<BoundClient>& client) {
-  if (thread_.joinable() && owner_pid_ == ::getpid()) return;
-  if (thread_.joinable()) thread_.detach();
-  owner_pid_ = ::getpid();
+  if (thread_.joinable()) return;
   client_ = client;
-  book_ = &client->client->locks();
   // The client outlives the thread: its destructor joins it.
   thread_ = std::thread([this, bound = client.get()] { run(*bound); });
 }
@@ -205,7 +202,7 @@ Deadline AsyncLocks::try_all(BoundClient& client) {
 
 void AsyncLocks::run(BoundClient& client) {
   LockBook& book = client.client->locks();
-  // A lease in the way may run out, and another process may let go, without anybody telling.
+  // Releases in other processes send no notification.
   const int64_t look_again_ms = book.asks_others() ? kLookAtFiles_ms : kLookAgain_ms;
   while (true) {
     const uint64_t seen = book.changes();

@@ -6,6 +6,8 @@
 // Bounds: kMaxWaiters. Thread-safety: acquire() needs the GIL; stop() must be called without it.
 #pragma once
 
+#include <unistd.h>
+
 #include <cstdint>
 #include <list>
 #include <memory>
@@ -22,12 +24,17 @@ class AsyncLocks {
  public:
   static constexpr size_t kMaxWaiters = 16'384;
 
+  // `book` must outlive the object.
+  explicit AsyncLocks(LockBook& book) : book_(book) {}
   ~AsyncLocks();
+
+  // True in a child of fork(). No other method, not even the destructor, may be called then.
+  bool is_inherited() const { return owner_pid_ != ::getpid(); }
 
   // A future of the running loop. Errors: RuntimeError `no running event loop`.
   py::object acquire(const std::shared_ptr<BoundClient>& client, std::vector<LockRequest> requests, int64_t timeout_ms,
                      const std::string& owner_lease);
-  // Ends the thread; who waits hears nothing any more.
+  // Ends this thread and the renewal thread of the book. Waiters get no result.
   void stop();
 
  private:
@@ -51,9 +58,9 @@ class AsyncLocks {
   std::list<Waiter> waiters_ RAGFS_GUARDED_BY(mutex_);
   bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
   std::weak_ptr<BoundClient> client_;
-  LockBook* book_ = nullptr;
+  LockBook& book_;
   std::thread thread_;
-  int owner_pid_ = 0;  // a forked child has no thread
+  const pid_t owner_pid_ = ::getpid();
 };
 
 }  // namespace ragfs::python

@@ -38,7 +38,7 @@ void bind_mounts(ClientClass& type);     // mount, health, get_stats, metrics, g
 void bind_locks(ClientClass& type);      // pathlock_*
 void bind_git(ClientClass& type);        // git_*
 void bind_privacy(py::module_& module);  // PrivacyMatcher, PrivacyExtractor
-std::shared_ptr<AsyncLocks> make_async_locks();
+std::shared_ptr<AsyncLocks> make_async_locks(Client& client);
 // Ends the threads of all clients; before the interpreter goes.
 void stop_async_locks();
 

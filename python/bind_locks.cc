@@ -140,6 +140,7 @@ void bind_acquire(ClientClass& type) {
         const auto wanted = batch_of(requests);
         const int64_t timeout_ms = timeout_ms_of(timeout);
         const std::string owner_lease = owner_lease_of(owner);
+        if (self->async_locks->is_inherited()) self->async_locks = make_async_locks(*self->client);
         return self->async_locks->acquire(self, requests_to_take(*self, wanted, timeout_ms, owner_lease), timeout_ms,
                                           owner_lease);
       },
@@ -180,9 +181,14 @@ py::object adopt(BoundClient& self, py::handle, py::handle handoff) {
   const std::string owner = dict.contains("owner_id") ? text("owner_id") : text("handle_id");
   if (owner.empty()) throw_raised({"ValueError", "handoff_ref.owner_id or handoff_ref.handle_id required"});
   if (!dict.contains("lock_paths")) throw_raised({"ValueError", "handoff_ref.lock_paths required"});
-  const auto paths = texts_of(dict["lock_paths"], "lock_paths");
-  const std::string lease = text("lease_ref");
-  return lease_dict(lock_value(unlocked([&] { return self.client->locks().adopt(lease, owner, paths); })), true);
+  LockHandoff wanted{.lease_ref = dict.contains("lease_ref") && !dict["lease_ref"].is_none() ? text("lease_ref") : "",
+                     .owner_id = owner,
+                     .lock_paths = texts_of(dict["lock_paths"], "lock_paths"),
+                     .covered = {}};
+  if (dict.contains("covered_paths") && !dict["covered_paths"].is_none()) {
+    for (auto& [path, tree] : batch_of(dict["covered_paths"])) wanted.covered.push_back({std::move(path), tree, {}});
+  }
+  return lease_dict(lock_value(unlocked([&] { return self.client->locks().adopt(wanted); })), true);
 }
 
 py::object observe(BoundClient& self, py::handle ctx) {
@@ -246,9 +252,9 @@ void bind_locks(ClientClass& type) {
   type.def(
       "pathlock_is_locked",
       [](BoundClient& self, py::handle, py::handle path, py::handle ignore_stale) {
-        (void)flag_of(ignore_stale, "ignore_stale");
+        const bool live_only = flag_of(ignore_stale, "ignore_stale");
         const LockRequest request = requests_of(self, {{std::string(text_of(path, "path")), false}}).front();
-        return lock_value(unlocked([&] { return self.client->locks().is_locked(request.path); }));
+        return lock_value(unlocked([&] { return self.client->locks().is_locked(request.path, live_only); }));
       },
       arg("ctx"), arg("path"), arg("ignore_stale") = true);
   type.def("pathlock_observe", observe, arg("ctx") = py::none());

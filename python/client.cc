@@ -91,34 +91,55 @@ Client::Client(Options options, std::shared_ptr<redis::RedisClient> redis)
     : options_(std::move(options)),
       table_(std::make_shared<MountTable>()),
       redis_(std::move(redis)),
-      generation_(fork_generation().load()) {
-  SharedLocks* shared = nullptr;
-  if (options_.locks_in_redis) {
-    if constexpr (feature::kRedis.built) {  // otherwise parse_options() has failed
-      lock_hash_ = std::make_unique<LockHash>(redis_, options_.config.cache.name_space, expire_ms(options_));
+      generation_(fork_generation().load()) {}
+
+Client::LockState& Client::lock_state() const {
+  const uint64_t generation = fork_generation().load();
+  LockState* known = lock_state_.load();
+  if (known != nullptr && known->fork_generation == generation) return *known;
+  // The parent's state is leaked: its mutexes may be locked, its thread does not exist, and its leases are not ours.
+  auto state = std::make_unique<LockState>();
+  state->fork_generation = generation;
+  if (options_.lock_provider == LockProvider::filesystem) {
+    auto files = std::make_unique<LockFiles>(table_, shared_backends_, expire_ms(options_));
+    state->files = files.get();
+    state->shared = std::move(files);
+  } else if constexpr (feature::kRedis.built) {  // otherwise parse_options() has rejected the provider
+    if (options_.lock_provider == LockProvider::cache) {
+      state->shared = std::make_unique<LockHash>(redis_, options_.config.cache.name_space, expire_ms(options_));
     }
-    shared = lock_hash_.get();
-  } else if (options_.locks_shared) {
-    lock_files_ = std::make_unique<LockFiles>(table_, expire_ms(options_));
-    shared = lock_files_.get();
   }
-  locks_ = std::make_unique<LockBook>(expire_ms(options_), shared);
+  state->book = std::make_unique<LockBook>(expire_ms(options_), state->shared.get(),
+                                           [this](const auto& requests) { invalidate_locked(requests); });
+  return lock_state_.compare_exchange_strong(known, state.get()) ? *state.release() : *known;
+}
+
+void Client::invalidate_locked(const std::vector<LockRequest>& requests) const {
+  const bool trusts_cache = cached_reads_ && !options_.config.cache.shared && fork_generation().load() == generation_;
+  if (options_.lock_provider == LockProvider::memory || !trusts_cache) return;
+  for (const LockRequest& request : requests) {
+    // Even if the provider fails, this process no longer serves the old objects.
+    if (const auto path = Path::parse(request.path)) (void)cache_.load()->invalidate(*path);
+  }
 }
 
 Client::~Client() {
-  if (fork_generation().load() == generation_) {
-    metrics_.reset();
+  const uint64_t generation = fork_generation().load();
+  if (generation == generation_) metrics_.reset();
+  // Before the cache is closed, because lock files may be removed through it.
+  if (const LockState* state = lock_state_.load(); state != nullptr && state->fork_generation == generation) {
+    const std::unique_ptr<LockState> own(lock_state_.exchange(nullptr));
+  }
+  if (generation == generation_) {
     close();
     const std::unique_ptr<CacheLayer> last(cache_.load());
     return;
   }
   keep_for_ever(metrics_);
   // The threads that these wait for are in the parent alone; the child leaves them as they are.
-  (void)locks_.release();
-  (void)lock_files_.release();
-  (void)lock_hash_.release();
   keep_for_ever(redis_);
   keep_for_ever(table_);
+  keep_for_ever(shared_backends_);
   const MutexLock lock(mutex_);
   for (std::shared_ptr<FileSystem>& file_system : wrapped_) keep_for_ever(file_system);
 }
@@ -157,8 +178,6 @@ Answer<CacheLayer*> Client::cache_for(const OpenedMount& mount) {
   config.mounts.clear();  // they come by calls
   // Without a cache too: what this client changes counts for other clients and processes that have one.
   config.cache.enabled = mount.config->cache;
-  // Who shares lock files shares the tree: others write it, so each file is compared with the backend when it is read.
-  config.cache.shared = config.cache.shared || options_.locks_shared;
   std::vector<std::string> warnings;
   auto opened = CacheLayer::open(config, {mount}, warnings, chosen_log());
   if (!opened) return not_built(opened.error().text());
@@ -169,6 +188,7 @@ Answer<CacheLayer*> Client::cache_for(const OpenedMount& mount) {
 }
 
 void Client::close() {
+  if (lock_state_.load() != nullptr) locks().stop_renewal();
   if (closed_.exchange(true)) return;
   cached_reads_ = false;
   CacheLayer* const cache = cache_.load();
@@ -351,7 +371,13 @@ Answer<void> Client::mount(const std::string& type, const std::string& path, con
                        : with_encryption(std::move(*wrapped), *storage, options_.keys, *at);
   Result<void> mounted;
   if (shown) {
-    mounted = table_->mount(*at, std::make_shared<StatsFileSystem>(std::move(*shown)));
+    // First, so that no call reaches the mount without lock files.
+    const bool is_shared = !control && !storage->traits().process_local;
+    if (is_shared) mounted = shared_backends_->mount(*at, storage);
+    if (mounted) {
+      mounted = table_->mount(*at, std::make_shared<StatsFileSystem>(std::move(*shown)));
+      if (!mounted && is_shared) (void)shared_backends_->unmount(*at);
+    }
   } else {
     mounted = std::unexpected(std::move(shown.error()));
   }
@@ -369,6 +395,7 @@ Answer<void> Client::unmount(const std::string& path) {
   if (!at) return std::unexpected(raised(at.error(), "", Call::other));
   auto removed = table_->unmount(*at);
   if (!removed) return std::unexpected(raised(removed.error(), "", Call::other));
+  (void)shared_backends_->unmount(*at);
   const FileSystem* cached = &static_cast<StatsFileSystem&>(**removed).inner();
   if (const auto* encrypted = dynamic_cast<const EncryptedFileSystem*>(cached)) cached = &encrypted->inner();
   forget(cached);
@@ -410,7 +437,10 @@ Answer<LockRequest> Client::lock_request(std::string_view path, bool tree, bool 
     return std::unexpected(located.error());
   }
   std::string own(place.path.text());
-  if (options_.locks_in_redis) return LockRequest{own, tree, own};
+  if (options_.lock_provider == LockProvider::cache) return LockRequest{own, tree, own};
+  // LockFiles chooses the file and creates its directory once the lock is free.
+  const LockFiles* const files = lock_state().files;
+  if (files != nullptr && files->is_shared(own)) return LockRequest{own, tree, lease_lock_path(own, tree)};
   bool is_dir = tree;
   if (place.mount.file_system != nullptr) {
     const auto info = place.mount.file_system->stat(Context(), place.within());
@@ -419,10 +449,7 @@ Answer<LockRequest> Client::lock_request(std::string_view path, bool tree, bool 
   if (for_taking) {
     if (auto made = make_lock_dir(own, place, is_dir); !made) return std::unexpected(std::move(made.error()));
   }
-  if (is_dir) return LockRequest{own, tree, directory_lock_path(own)};
-  // The original joins the root and the name with one slash more.
-  const bool at_root = own.rfind('/') == 0 && !options_.locks_shared;
-  return LockRequest{own, tree, (at_root ? "/" : "") + sidecar_lock_path(own)};
+  return LockRequest{own, tree, lease_lock_path(own, is_dir)};
 }
 
 Answer<std::vector<MountStats>> Client::stats(const std::optional<std::string>& path) const {

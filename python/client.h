@@ -112,11 +112,12 @@ class Client {
   std::string metrics_page() const;
   Answer<void> invalidate(std::string_view path);
 
-  LockBook& locks() { return *locks_; }
+  // The path locks of this process. A child of fork() gets its own, without the parent's leases.
+  LockBook& locks() const { return *lock_state().book; }
   // The lock file that a lock of `path` is known by; its directory is made when the lock is to be taken.
   Answer<LockRequest> lock_request(std::string_view path, bool tree, bool for_taking = true);
   const Options& options() const { return options_; }
-  // Ends the cache; file calls go on without it. Idempotent.
+  // Ends the cache and the background renewal of locks; file calls go on without them. Idempotent.
   void close();
 
  private:
@@ -134,7 +135,19 @@ class Client {
     }
   };
 
+  struct LockState {
+    uint64_t fork_generation = 0;
+    std::unique_ptr<SharedLocks> shared;  // nullptr with the provider memory
+    LockFiles* files = nullptr;           // `shared` with the provider filesystem
+    std::unique_ptr<LockBook> book;
+  };
+
   Client(Options options, std::shared_ptr<redis::RedisClient> redis);
+  LockState& lock_state() const;
+  // Drops cached objects that the previous holder of a lock may have changed in another process.
+  void invalidate_locked(const std::vector<LockRequest>& requests) const;
+  // Must exist while `path` is removed or renamed.
+  Answer<LockFiles::Removal> begin_removal(const Place& place, Call call);
   // Answers at the address of the options. Errors: RuntimeError for a text that is none; one that another process has
   // is told and done without: all workers of a service are given the same.
   Answer<void> show_metrics();
@@ -158,7 +171,9 @@ class Client {
   static Answer<void> refuse_lock_file(PathView within);
   // The caller's own touch(), before what the original makes of its failure.
   Answer<void> touch_once(const Context& ctx, const Place& place);
-  Answer<LockBook::Hold> lock(const Context& ctx, const std::vector<std::pair<const Place*, bool>>& wanted);
+  // The automatic lock of a mutation. Without `make_parents`, a missing parent means that the first path is not found.
+  Answer<LockBook::Hold> lock(const Context& ctx, const std::vector<std::pair<const Place*, bool>>& wanted,
+                              Call call = Call::write, bool make_parents = true);
   template <typename T>
   Answer<T> answer(Result<T> result, const Place& place, Call call) const;
   // The mutation under its lock; a missing parent is made and the mutation tried once more.
@@ -179,9 +194,9 @@ class Client {
   const Options options_;
   std::shared_ptr<MountTable> table_;
   std::shared_ptr<redis::RedisClient> redis_;  // nullptr = not configured
-  std::unique_ptr<LockFiles> lock_files_;      // at most one of the two: locks that other processes see
-  std::unique_ptr<SharedLocks> lock_hash_;
-  std::unique_ptr<LockBook> locks_;
+  // The backends that other processes can reach, at their mount paths. Lock files are kept in them.
+  std::shared_ptr<MountTable> shared_backends_ = std::make_shared<MountTable>();
+  mutable std::atomic<LockState*> lock_state_{nullptr};  // owned; created on first use in each process
   std::atomic<CacheLayer*> cache_{nullptr};  // this client's own, since its first mount; with the cache off too
   // A shared_ptr does not reference the destructor, which is absent without RAGFS_WITH_SERVER.
   std::shared_ptr<MetricsEndpoint> metrics_;  // nullptr where it was not asked for

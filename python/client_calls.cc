@@ -90,23 +90,34 @@ Answer<T> Client::answer(Result<T> result, const Place& place, Call call) const 
   }
 }
 
-Answer<LockBook::Hold> Client::lock(const Context& ctx, const std::vector<std::pair<const Place*, bool>>& wanted) {
+Answer<LockBook::Hold> Client::lock(const Context& ctx, const std::vector<std::pair<const Place*, bool>>& wanted,
+Call call, bool make_parents) {
   notice_fork();
   if (ctx.disable_auto_pathlock) return LockBook::Hold();
   std::vector<LockRequest> requests;
   for (const auto& [place, tree] : wanted) {
     if (place->mount.file_system->traits().control) continue;
-    requests.push_back({std::string(place->path.text()), tree, {}});
+    requests.push_back({std::string(place->path.text()), tree, {}, make_parents});
   }
   if (requests.empty()) return LockBook::Hold();
   if (!ctx.lease_ref.empty()) {
-    auto covered = locks_->check_covers(ctx.lease_ref, requests);
+    auto covered = locks().check_covers(ctx.lease_ref, requests);
     if (!covered) return std::unexpected(raised(covered.error(), "", Call::other));
     return LockBook::Hold();
   }
-  auto hold = locks_->hold(std::move(requests), static_cast<int64_t>(options_.lock_timeout_secs * 1000));
-  if (!hold) return std::unexpected(raised(hold.error(), "", Call::other));
-  return std::move(*hold);
+  auto hold = locks().hold(std::move(requests), static_cast<int64_t>(options_.lock_timeout_secs * 1000));
+  if (hold) return std::move(*hold);
+  const Place& first = *wanted.front().first;
+  if (!make_parents && is_missing(hold.error())) {
+    hold.error().message = (call == Call::rename ? first.within() : first.path).text();
+  }
+  return std::unexpected(raised(hold.error(), first.plugin(), call));
+}
+
+Answer<LockFiles::Removal> Client::begin_removal(const Place& place, Call call) {
+  LockFiles* const files = lock_state().files;
+  if (files == nullptr) return LockFiles::Removal();
+  return answer(files->begin_removal(place.path), place, call);
 }
 
 template <typename Operation>
@@ -184,7 +195,7 @@ Answer<uint64_t> Client::write(const Context& ctx, std::string_view path, std::s
 Answer<void> Client::create(const Context& ctx, std::string_view path) {
   Place place;
   if (auto located = locate(path, Call::make, place); !located) return located;
-  auto held = lock(ctx, {{&place, false}});
+  auto held = lock(ctx, {{&place, false}}, Call::make);
   if (!held) return std::unexpected(std::move(held.error()));
   return answer(with_parents(ctx, place, [&] { return place.mount.file_system->create(ctx, place.within()); }), place,
                 Call::make);
@@ -243,20 +254,19 @@ Answer<void> Client::remove(const Context& ctx, std::string_view path, bool recu
     const auto there = place.mount.file_system->stat(ctx, place.within());
     if (!there && is_missing(there.error())) return raise("AGFSNotFoundError", fmt::format("not found: {}", path));
   }
-  auto held = lock(ctx, {{&place, recursive}});
+  const Call call = recursive ? Call::remove_all : Call::remove;
+  auto held = lock(ctx, {{&place, recursive}}, call, false);
   if (!held) return std::unexpected(std::move(held.error()));
+  auto removal = begin_removal(place, call);
+  if (!removal) return std::unexpected(std::move(removal.error()));
   // Through the table: a removal's error names the path as the caller wrote it.
-  if (recursive) return removed_as_asked(table_->remove_all(ctx, place.path), path, place, Call::remove_all);
-  auto removed = table_->remove(ctx, place.path);
-  const auto is_full = [&] { return !removed && removed.error().code == ErrorCode::directory_not_empty; };
-  if (is_full() && lock_files_ != nullptr) {
-    // Lock files alone, the caller's own above all, do not keep a directory. What comes meanwhile does.
-    if (const auto taken_out = lock_files_->take_out(place.path)) {
-      removed = table_->remove(ctx, place.path);
-      if (!removed && !is_missing(removed.error())) lock_files_->put_back(*taken_out);
-    }
+  auto removed = recursive ? table_->remove_all(ctx, place.path) : table_->remove(ctx, place.path);
+  if (!recursive && !removed && removed.error().code == ErrorCode::directory_not_empty &&
+      removal->remove_lock_files()) {
+    removed = table_->remove(ctx, place.path);
+    if (!removed && is_missing(removed.error())) removed = {};  // an implicit directory ends with its last file
   }
-  return removed_as_asked(std::move(removed), path, place, Call::remove);
+  return removed_as_asked(std::move(removed), path, place, call);
 }
 
 Answer<FileInfo> Client::stat(const Context& ctx, std::string_view path) {
@@ -278,7 +288,7 @@ Answer<void> Client::rename(const Context& ctx, std::string_view from, std::stri
   if (crosses && source.mount.file_system->traits().control) {
     return raise("AGFSInvalidOperationError", "invalid operation: Cannot rename across different mount points");
   }
-  auto held = lock(ctx, {{&source, is_dir}, {&target, false}});
+  auto held = lock(ctx, {{&source, is_dir}, {&target, false}}, Call::rename, moved.has_value());
   if (!held) return std::unexpected(std::move(held.error()));
   if (crosses) {
     return raise("AGFSInvalidOperationError", "invalid operation: Cannot rename across different mount points");
@@ -290,13 +300,15 @@ Answer<void> Client::rename(const Context& ctx, std::string_view from, std::stri
       return raise("AGFSAlreadyExistsError", fmt::format("already exists: {}", target.within().text()));
     }
   }
+  auto removal = begin_removal(source, Call::rename);
+  if (!removal) return std::unexpected(std::move(removal.error()));
   auto result = table_->rename(ctx, source.path, target.path);
   if (!result && is_missing(result.error()) && moved && makes_parents(ctx)) {
     auto made = table_->ensure_parent_dirs(ctx, target.path, kDefaultDirMode);
     if (!made) return answer(std::move(made), target, Call::make_parents);
     result = table_->rename(ctx, source.path, target.path);
   }
-  if (result && lock_files_ != nullptr) lock_files_->moved(source.path, target.path);
+  if (result) removal->renamed_to(target.path);
   return answer(std::move(result), source, Call::rename);
 }
 
@@ -307,7 +319,13 @@ Answer<bool> Client::copy_within_mount(const Context& ctx, std::string_view from
   if (auto located = locate(to, Call::copy, target); !located) return std::unexpected(std::move(located.error()));
   if (source.path == target.path) return true;
   if (source.mount.path != target.mount.path) return false;
-  auto held = lock(ctx, {{&target, false}});
+  const auto info = source.mount.file_system->stat(ctx, source.within());
+  const bool is_file = info && !info->is_dir();
+  auto held = lock(ctx, {{&target, false}}, Call::copy, is_file);
+  if (!held && !is_file && held.error().type == "AGFSNotFoundError") {
+    const Error error = info ? Error{ErrorCode::is_a_directory, std::string(source.within().text())} : info.error();
+    return std::unexpected(raised(error, source.plugin(), Call::other));
+  }
   if (!held) return std::unexpected(std::move(held.error()));
   auto copied = table_->copy(ctx, source.path, target.path);
   if (copied) return true;

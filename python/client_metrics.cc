@@ -18,7 +18,7 @@ std::string Client::metrics_page() const {
     mounts.push_back({std::move(stats.path), std::move(stats.plugin), std::move(stats.operations)});
   }
   page.gauge("ragfs_mounts", "Mounts.", static_cast<double>(mounts.size()));
-  const LockReport locks = locks_->report();
+  const LockReport locks = this->locks().report();
   page.gauge("ragfs_lock_active", "Path locks that are held.", static_cast<double>(locks.active));
   page.gauge("ragfs_lock_waiting", "Callers that wait for a path lock.", static_cast<double>(locks.waiting));
   page.counter("ragfs_lock_conflicts_total", "Path locks that were refused.",

@@ -12,6 +12,7 @@
 
 #include "python/lock_names.h"
 #include "ragfs/base/pause_point.h"
+#include "tests/redis/redis_server.h"
 
 namespace ragfs::python {
 namespace {
@@ -83,10 +84,9 @@ INSTANTIATE_TEST_SUITE_P(Storages, ClientUnderThreads, ::testing::Bool(),
 
 // A directory that held nothing but a lock file when it was looked at was removed with all that was in it.
 TEST(ClientLocks, RemovalOfADirectoryLeavesAFileThatComesMeanwhile) {
-  Options options;
-  options.locks_shared = true;
-  const std::unique_ptr<Client> client = std::move(*Client::open(std::move(options)));
-  ASSERT_TRUE(client->mount("memfs", "/local", nlohmann::json::object()).has_value());
+  const redis_test::TempDir dir;
+  const std::unique_ptr<Client> client = std::move(*Client::open(Options()));
+  ASSERT_TRUE(client->mount("localfs", "/local", {{"local_dir", dir.path()}}).has_value());
   ASSERT_TRUE(client->mkdir(Context(), "/local/d", kDefaultDirMode).has_value());
   const std::string lock_file = sidecar_lock_path("/local/d/new");
   std::optional<LockBook::Hold> writer = std::move(*client->locks().hold({{"/local/d/new", false, {}}}, 0));

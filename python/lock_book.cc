@@ -1,9 +1,9 @@
 #include "python/lock_book.h"
 
 #include <fmt/format.h>
-#include <unistd.h>
 
 #include <algorithm>
+#include <system_error>
 #include <utility>
 
 #include "python/lock_names.h"
@@ -15,7 +15,6 @@
 namespace ragfs::python {
 namespace {
 
-constexpr size_t kMaxAdopted = 1'024;
 // Between two looks at other processes' lock files.
 constexpr int64_t kFirstPause_ms = 50;
 constexpr int64_t kLongestPause_ms = 500;
@@ -56,44 +55,94 @@ std::unexpected<Error> lease_error(std::string text) {
   return fail(ErrorCode::internal, "lock lease error: invalid lock request: " + std::move(text));
 }
 
-}  // namespace
-
-LockBook::LockBook(int64_t expire_ms, SharedLocks* shared) : expire_ms_(expire_ms), shared_(shared) {
-  if (shared == nullptr) return;
-  keeper_pid_ = ::getpid();
-  keeper_ = std::thread([this] { keep_shared(); });
+std::unexpected<Error> handoff_error(const LockHandoff& handoff, std::string_view problem) {
+  return fail(ErrorCode::lock_conflict,
+              fmt::format("handoff/adopt failed: pathlock handoff for owner '{}' {}", handoff.owner_id, problem));
 }
+
+// OpenViking looks for "is no longer owned by", and then acquires the locks again.
+std::unexpected<Error> no_longer_owned(const LockHandoff& handoff) {
+  return fail(ErrorCode::lock_conflict, fmt::format("handoff/adopt failed: lock path '{}' is no longer owned by '{}'",
+                                                    handoff.lock_paths.front(), handoff.owner_id));
+}
+
+const LockRequest* find_cover(const std::vector<LockRequest>& held, const LockRequest& want) {
+  const auto at = std::ranges::find_if(held, [&](const LockRequest& have) {
+    if (have.tree) return have.path == want.path || is_below(want.path, have.path);
+    return !want.tree && have.path == want.path;
+  });
+  return at == held.end() ? nullptr : &*at;
+}
+
+}  // namespace
 
 LockBook::~LockBook() {
   if (shared_ == nullptr) return;
-  if (keeper_pid_ != ::getpid()) {
-    keeper_.detach();  // it belongs to the parent of this process
-  } else {
-    {
-      const MutexLock lock(mutex_);
-      stopping_ = true;
-      stop_.notify_all();
+  stop_renewal();
+  for (const auto& [ref, lease] : leases_) {
+    if (lease.parked) {
+      shared_->abandon(lease.requests, lease.owner_id);
+    } else {
+      shared_->give_back(lease.requests, lease.owner_id);
     }
-    keeper_.join();
   }
-  // What nobody has released would be in other processes' way until it expires.
-  for (const auto& [ref, lease] : leases_) shared_->give_back(lease.requests, lease.owner_id);
-  flush_expired();
 }
 
-void LockBook::keep_shared() {
-  const int64_t every_ms = std::max<int64_t>(expire_ms_ / 3, 1);
+Result<void> LockBook::start_renewal() {
+  const MutexLock lock(mutex_);
+  if (stopping_ || renewal_.joinable()) return {};
+  try {
+    renewal_ = std::thread([this] { renew_until_stopped(); });
+  } catch (const std::system_error& error) {
+    return fail(ErrorCode::would_block, fmt::format("cannot start the thread that renews path locks: {}", error.what()));
+  }
+  return {};
+}
+
+void LockBook::stop_renewal() {
+  std::thread renewal;
+  {
+    const MutexLock lock(mutex_);
+    stopping_ = true;
+    stop_.notify_all();
+    renewal.swap(renewal_);
+  }
+  if (renewal.joinable()) renewal.join();
+}
+
+void LockBook::renew_until_stopped() {
+  const int64_t interval_ms = std::max<int64_t>(expire_ms_ / 3, 1);
+  Deadline next = Deadline::in_ms(interval_ms);
   while (true) {
     {
       const MutexLock lock(mutex_);
-      const Deadline next = Deadline::in_ms(every_ms);
       while (!stopping_ && stop_.wait_until(mutex_, next)) {
       }
       if (stopping_) return;
-      (void)take_back_expired();
     }
-    flush_expired();
-    shared_->refresh();
+    next = Deadline::in_ms(interval_ms);  // includes the duration of this round
+    shared_->refresh(stopping_);
+    erase_lost_handoffs();
+  }
+}
+
+void LockBook::erase_lost_handoffs() {
+  std::vector<std::pair<std::string, Lease>> parked;
+  {
+    const MutexLock lock(mutex_);
+    for (const auto& entry : leases_) {
+      if (entry.second.parked) parked.emplace_back(entry);
+    }
+  }
+  for (const auto& [ref, lease] : parked) {
+    if (shared_->holds(lease.requests, lease.owner_id)) continue;
+    {
+      const MutexLock lock(mutex_);
+      const auto at = leases_.find(ref);
+      if (at == leases_.end() || at->second.busy) continue;
+      drop_lease(ref);
+    }
+    shared_->abandon(lease.requests, lease.owner_id);
   }
 }
 
@@ -165,27 +214,6 @@ void LockBook::remove(const std::vector<LockRequest>& requests, std::string_view
   changed_.notify_all();
 }
 
-int64_t LockBook::take_back_expired() {
-  const int64_t now_ns = Clock::system().monotonic_ns();
-  if (now_ns < next_expiry_ns_) return next_expiry_ns_;
-  const int64_t lives_ns = 2 * expire_ms_ * kNsPerMs;
-  int64_t next_ns = now_ns + lives_ns;
-  for (auto at = leases_.begin(); at != leases_.end();) {
-    const int64_t ends_ns = at->second.refreshed_ns + lives_ns;
-    if (ends_ns > now_ns || at->second.ending) {  // who ends it takes it away
-      if (!at->second.ending) next_ns = std::min(next_ns, ends_ns);
-      ++at;
-      continue;
-    }
-    remove(at->second.requests, at->second.owner_id);
-    if (shared_ != nullptr) gone_.push_back({std::move(at->second.requests), at->second.owner_id});
-    ++counts_.stale_removed;
-    at = leases_.erase(at);
-  }
-  next_expiry_ns_ = next_ns;
-  return next_ns;
-}
-
 Error LockBook::refuse(const LockConflict& conflict, int64_t timeout_ms) {
   ++counts_.conflicts_total;
   conflicts_.push_back(conflict);
@@ -196,12 +224,11 @@ Error LockBook::refuse(const LockConflict& conflict, int64_t timeout_ms) {
 Result<void> LockBook::grant(const std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms) {
   const Deadline deadline = Deadline::in_ms(timeout_ms);
   while (true) {
-    const int64_t next_ns = leases_.empty() ? INT64_MAX : take_back_expired();
     const auto blocked = conflict(requests, owner);
     if (!blocked) break;
     if (timeout_ms == 0 || deadline.expired()) return std::unexpected(refuse(*blocked, timeout_ms));
     ++counts_.waiting;
-    (void)changed_.wait_until(mutex_, Deadline::earlier(deadline, Deadline::at_ns(next_ns)));
+    (void)changed_.wait_until(mutex_, deadline);
     --counts_.waiting;
   }
   add(requests, owner);
@@ -212,40 +239,32 @@ Result<std::string> LockBook::owner_of(std::string_view owner_lease) {
   if (leases_.size() >= kMaxLeases) return fail(ErrorCode::would_block, "too many path-lock leases");
   if (owner_lease.empty()) return random_uuid();
   const auto at = leases_.find(owner_lease);
-  if (at == leases_.end() || at->second.parked || at->second.ending) {
+  if (at == leases_.end() || at->second.parked || at->second.busy) {
     return fail(ErrorCode::invalid_argument, fmt::format("unknown pathlock lease ref '{}'", owner_lease));
   }
   return at->second.owner_id;
 }
 
-LeaseRef LockBook::open_lease(const std::vector<LockRequest>& requests, const std::string& owner) {
+LeaseRef LockBook::open_lease(const std::vector<LockRequest>& requests, const std::string& owner, bool adopted) {
+  if (on_lease_) on_lease_(requests);
   LeaseRef ref;
   ref.lease_ref = random_uuid();
   ref.owner_id = owner;
   ref.ownership_ref = random_uuid();
   ref.covered = requests;
   for (const LockRequest& request : requests) ref.lock_paths.push_back(request.lock_path);
-  const int64_t now_ns = Clock::system().monotonic_ns();
-  leases_[ref.lease_ref] = {owner, ref.ownership_ref, requests, now_ns, false};
-  next_expiry_ns_ = std::min(next_expiry_ns_, now_ns + 2 * expire_ms_ * kNsPerMs);
+  const MutexLock lock(mutex_);
+  leases_[ref.lease_ref] = {
+      .owner_id = owner, .ownership_ref = ref.ownership_ref, .requests = requests, .adopted = adopted};
   return ref;
 }
 
-void LockBook::flush_expired() {
-  if (shared_ == nullptr) return;
-  std::vector<Gone> gone;
-  {
-    const MutexLock lock(mutex_);
-    gone.swap(gone_);
-  }
-  for (const Gone& one : gone) shared_->give_back(one.requests, one.owner);
-}
-
-Result<bool> LockBook::take_shared(const std::vector<LockRequest>& requests, const std::string& owner,
+Result<bool> LockBook::take_shared(std::vector<LockRequest>& requests, const std::string& owner,
                                    LockConflict& blocked) {
   if (shared_ == nullptr) return true;
-  flush_expired();
-  auto found = shared_->take(requests, owner);
+  Result<void> ready = start_renewal();
+  if (ready) ready = shared_->resolve(requests);
+  auto found = ready ? shared_->take(requests, owner) : std::unexpected(ready.error());
   if (found && !*found) return true;
   const MutexLock lock(mutex_);
   remove(requests, owner);
@@ -254,7 +273,7 @@ Result<bool> LockBook::take_shared(const std::vector<LockRequest>& requests, con
   return false;
 }
 
-Result<void> LockBook::obtain(const std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms) {
+Result<void> LockBook::obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms) {
   const Deadline deadline = Deadline::in_ms(timeout_ms);
   int64_t pause_ms = kFirstPause_ms;
   while (true) {
@@ -288,19 +307,17 @@ Result<LeaseRef> LockBook::acquire(std::vector<LockRequest> requests, int64_t ti
   }
   if (!owner) return std::unexpected(std::move(owner.error()));
   if (auto granted = obtain(requests, *owner, timeout_ms); !granted) return std::unexpected(std::move(granted.error()));
-  const MutexLock lock(mutex_);
   return open_lease(requests, *owner);
 }
 
 Result<std::optional<LeaseRef>> LockBook::try_acquire(const std::vector<LockRequest>& requests,
                                                       std::string_view owner_lease) {
-  const std::vector<LockRequest> wanted = deduplicated(requests);
+  std::vector<LockRequest> wanted = deduplicated(requests);
   Result<std::string> owner;
   {
     const MutexLock lock(mutex_);
     owner = owner_of(owner_lease);
     if (!owner) return std::unexpected(std::move(owner.error()));
-    (void)take_back_expired();
     if (conflict(wanted, *owner)) return std::optional<LeaseRef>();
     add(wanted, *owner);
   }
@@ -308,14 +325,12 @@ Result<std::optional<LeaseRef>> LockBook::try_acquire(const std::vector<LockRequ
   const auto taken = take_shared(wanted, *owner, blocked);
   if (!taken) return std::unexpected(taken.error());
   if (!*taken) return std::optional<LeaseRef>();
-  const MutexLock lock(mutex_);
   return std::optional<LeaseRef>(open_lease(wanted, *owner));
 }
 
 bool LockBook::is_taken(const std::vector<LockRequest>& requests, std::string_view owner_lease) {
   const MutexLock lock(mutex_);
   const Result<std::string> owner = owner_of(owner_lease);
-  (void)take_back_expired();
   return owner && conflict(requests, *owner).has_value();
 }
 
@@ -345,9 +360,8 @@ LockBook::Hold::~Hold() {
 }
 
 Result<LockBook::Lease*> LockBook::owned(std::string_view lease_ref, std::string_view ownership_ref) {
-  (void)take_back_expired();
   const auto at = leases_.find(lease_ref);
-  const bool gone = at == leases_.end() || at->second.parked || at->second.ending;
+  const bool gone = at == leases_.end() || at->second.parked || at->second.busy;
   if (gone || at->second.ownership_ref != ownership_ref) {
     return not_owned(lease_ref);
   }
@@ -357,21 +371,21 @@ Result<LockBook::Lease*> LockBook::owned(std::string_view lease_ref, std::string
 void LockBook::drop_lease(std::string_view lease_ref) {
   const auto at = leases_.find(lease_ref);
   if (at == leases_.end()) return;
-  remove(at->second.requests, at->second.owner_id);
+  if (at->second.in_table) remove(at->second.requests, at->second.owner_id);
   leases_.erase(at);
 }
 
 Result<void> LockBook::release(std::string_view lease_ref, std::string_view ownership_ref) {
-  Gone gone;
+  Lease ended;
   {
     const MutexLock lock(mutex_);
     auto lease = owned(lease_ref, ownership_ref);
     if (!lease) return std::unexpected(std::move(lease.error()));
-    (*lease)->ending = true;
-    if (shared_ != nullptr) gone = {(*lease)->requests, (*lease)->owner_id};
+    (*lease)->busy = true;
+    if (shared_ != nullptr) ended = **lease;
   }
   // The files go first: whoever is granted the lock next finds them gone.
-  if (shared_ != nullptr) shared_->give_back(gone.requests, gone.owner);
+  if (shared_ != nullptr) shared_->give_back(ended.requests, ended.owner_id);
   const MutexLock lock(mutex_);
   drop_lease(lease_ref);
   return {};
@@ -405,7 +419,6 @@ Result<bool> LockBook::refresh(std::string_view lease_ref, std::string_view owne
     const MutexLock lock(mutex_);
     auto lease = owned(lease_ref, ownership_ref);
     if (!lease) return std::unexpected(std::move(lease.error()));
-    (*lease)->refreshed_ns = Clock::system().monotonic_ns();
     if (shared_ == nullptr) return true;
     requests = (*lease)->requests;
     owner = (*lease)->owner_id;
@@ -426,115 +439,138 @@ Result<LeaseRef> LockBook::show(std::string_view lease_ref, std::string_view own
 }
 
 Result<void> LockBook::hand_off(std::string_view lease_ref, std::string_view ownership_ref) {
-  Gone left;
+  Lease parked;
   {
     const MutexLock lock(mutex_);
     auto lease = owned(lease_ref, ownership_ref);
     if (!lease) return std::unexpected(std::move(lease.error()));
-    (*lease)->refreshed_ns = Clock::system().monotonic_ns();
-    if (shared_ == nullptr || !shared_->hands_over()) {
-      (*lease)->parked = true;
-      return {};
-    }
-    (*lease)->ending = true;
-    left = {(*lease)->requests, (*lease)->owner_id};
+    (*lease)->busy = true;
+    parked = **lease;
   }
-  shared_->leave(left.requests, left.owner);
+  const bool tokens_suffice = shared_ != nullptr && shared_->park(parked.requests, parked.owner_id);
   const MutexLock lock(mutex_);
-  drop_lease(lease_ref);
+  Lease& lease = leases_.find(lease_ref)->second;
+  lease.busy = false;
+  lease.parked = true;
+  lease.in_table = !tokens_suffice;
+  if (tokens_suffice) remove(lease.requests, lease.owner_id);
   return {};
 }
 
-Result<LeaseRef> LockBook::adopt_shared(std::string_view owner_id, const std::vector<std::string>& lock_paths) {
-  const std::string adopter = random_uuid();
-  const auto adopted = shared_->adopt(lock_paths, std::string(owner_id), adopter);
-  if (!adopted) return std::unexpected(adopted.error());
-  if (!*adopted) {
-    return fail(ErrorCode::lock_conflict,
-                fmt::format("handoff/adopt failed: pathlock handoff for owner '{}' was already adopted, or has expired",
-                            owner_id));
+Result<std::string> LockBook::find_handoff(const LockHandoff& handoff) {
+  const auto matches = [&](const Lease& lease) {
+    return lease.owner_id == handoff.owner_id &&
+           std::ranges::is_permutation(lease.requests, handoff.lock_paths, {}, &LockRequest::lock_path);
+  };
+  auto at = leases_.find(handoff.lease_ref);
+  if (at != leases_.end() && !matches(at->second)) return handoff_error(handoff, "does not match");
+  // Each adoption changes the lease_ref, and old handoffs have none.
+  if (at == leases_.end()) {
+    at = std::ranges::find_if(leases_, [&](const auto& entry) { return entry.second.parked && matches(entry.second); });
   }
-  const MutexLock lock(mutex_);
-  add(**adopted, adopter);
-  return open_lease(**adopted, adopter);
+  if (at == leases_.end()) at = std::ranges::find_if(leases_, [&](const auto& entry) { return matches(entry.second); });
+  if (at == leases_.end()) return std::string();
+  const Lease& lease = at->second;
+  for (const LockRequest& claimed : handoff.covered) {
+    if (find_cover(lease.requests, claimed) != nullptr) continue;
+    return fail(ErrorCode::invalid_argument, fmt::format("the handoff's locks do not cover '{}'", claimed.path));
+  }
+  if (lease.busy || (lease.adopted && !lease.parked)) return handoff_error(handoff, "was already adopted");
+  if (!lease.parked && !handoff.lease_ref.empty()) return handoff_error(handoff, "is not pending");
+  return at->first;
 }
 
-Result<LeaseRef> LockBook::adopt(std::string_view lease_ref, std::string_view owner_id,
-                                 const std::vector<std::string>& lock_paths) {
-  if (shared_ != nullptr && shared_->hands_over()) return adopt_shared(owner_id, lock_paths);
-  const MutexLock lock(mutex_);
-  (void)take_back_expired();
-  auto at = leases_.find(lease_ref);
-  if (at == leases_.end() || !at->second.parked) {  // a hand-over of an earlier version names the owner alone
-    at = std::ranges::find_if(leases_, [&](const auto& entry) {
-      return lease_ref.empty() && entry.second.parked && entry.second.owner_id == owner_id;
-    });
+Result<LeaseRef> LockBook::adopt(const LockHandoff& handoff) {
+  if (handoff.lock_paths.empty()) return fail(ErrorCode::invalid_argument, "handoff_ref.lock_paths must not be empty");
+  std::string lease_ref;
+  Lease source;
+  {
+    const MutexLock lock(mutex_);
+    auto found = find_handoff(handoff);
+    if (!found) return std::unexpected(std::move(found.error()));
+    lease_ref = std::move(*found);
+    if (!lease_ref.empty()) {
+      Lease& lease = leases_[lease_ref];
+      lease.busy = lease.parked;
+      lease.adopted = true;
+      source = lease;
+    }
   }
-  if (at == leases_.end()) {
-    const bool taken = std::ranges::find(adopted_, owner_id) != adopted_.end();
-    return fail(ErrorCode::lock_conflict,
-                taken
-                    ? fmt::format("handoff/adopt failed: pathlock handoff for owner '{}' was already adopted", owner_id)
-                    : fmt::format("handoff/adopt failed: no pathlock handoff for owner '{}'", owner_id));
+  if (lease_ref.empty()) return adopt_remote(handoff);
+  if (source.parked) return adopt_local(lease_ref, source, handoff);
+  // Old versions of OpenViking adopt a lease that is still held, and release both.
+  if (auto joined = obtain(source.requests, source.owner_id, 0); !joined) return std::unexpected(joined.error());
+  return open_lease(source.requests, source.owner_id, true);
+}
+
+Result<LeaseRef> LockBook::adopt_local(const std::string& lease_ref, const Lease& source, const LockHandoff& handoff) {
+  const Result<bool> resumed = shared_ == nullptr ? true : shared_->resume(source.requests, source.owner_id);
+  {
+    const MutexLock lock(mutex_);
+    if (!resumed) {
+      leases_[lease_ref].busy = false;
+      return std::unexpected(resumed.error());
+    }
+    if (*resumed) add(source.requests, source.owner_id);
+    drop_lease(lease_ref);
   }
-  Lease lease = at->second;
-  std::vector<std::string> known;
-  for (const LockRequest& request : lease.requests) known.push_back(request.lock_path);
-  std::vector<std::string> claimed = lock_paths;
-  std::ranges::sort(known);
-  std::ranges::sort(claimed);
-  if (lease.owner_id != owner_id || known != claimed) {
-    return fail(ErrorCode::lock_conflict,
-                fmt::format("handoff/adopt failed: pathlock handoff for owner '{}' does not match", owner_id));
+  if (*resumed) return open_lease(source.requests, source.owner_id, true);
+  shared_->abandon(source.requests, source.owner_id);
+  return adopt_remote(handoff);  // the process that adopted it may have parked it again
+}
+
+Result<LeaseRef> LockBook::adopt_remote(const LockHandoff& handoff) {
+  if (shared_ == nullptr) return no_longer_owned(handoff);
+  if (auto started = start_renewal(); !started) return std::unexpected(std::move(started.error()));
+  const auto adopted = shared_->adopt(handoff);
+  if (!adopted) return std::unexpected(adopted.error());
+  if (!*adopted) return no_longer_owned(handoff);
+  {
+    const MutexLock lock(mutex_);
+    add(**adopted, handoff.owner_id);
   }
-  leases_.erase(at);
-  adopted_.emplace_back(owner_id);
-  if (adopted_.size() > kMaxAdopted) adopted_.pop_front();
-  return open_lease(lease.requests, lease.owner_id);
+  return open_lease(**adopted, handoff.owner_id, true);
 }
 
 Result<void> LockBook::check_covers(std::string_view lease_ref, const std::vector<LockRequest>& requests) {
-  const MutexLock lock(mutex_);
-  (void)take_back_expired();
-  const auto at = leases_.find(lease_ref);
-  if (at == leases_.end() || at->second.parked) {
-    return lease_error(fmt::format("unknown pathlock lease ref '{}'", lease_ref));
-  }
-  const auto covers = [](const LockRequest& have, const LockRequest& want) {
-    if (have.tree) return have.path == want.path || is_below(want.path, have.path);
-    return !want.tree && have.path == want.path;
-  };
-  for (const LockRequest& want : requests) {
-    const bool covered =
-        std::ranges::any_of(at->second.requests, [&](const LockRequest& have) { return covers(have, want); });
-    if (!covered) {
-      return lease_error(fmt::format("pathlock lease ref '{}' does not cover the requested operation", lease_ref));
-    }
-  }
-  if (shared_ != nullptr && !shared_->holds(at->second.requests, at->second.owner_id)) {
-    return lease_error(
-        fmt::format("pathlock lease ref '{}' was lost: another process may have had its locks", lease_ref));
-  }
-  at->second.refreshed_ns = Clock::system().monotonic_ns();  // who works under a lease lives
-  return {};
-}
-
-Result<bool> LockBook::is_locked(const std::string& path) {
+  std::vector<LockRequest> covering;
+  std::string owner;
   {
     const MutexLock lock(mutex_);
-    (void)take_back_expired();
+    const auto at = leases_.find(lease_ref);
+    if (at == leases_.end() || at->second.parked || at->second.busy) {
+      return lease_error(fmt::format("unknown pathlock lease ref '{}'", lease_ref));
+    }
+    for (const LockRequest& want : requests) {
+      const LockRequest* const cover = find_cover(at->second.requests, want);
+      if (cover == nullptr) {
+        return lease_error(fmt::format("pathlock lease ref '{}' does not cover the requested operation", lease_ref));
+      }
+      if (covering.empty() || covering.back().path != cover->path) covering.push_back(*cover);
+    }
+    if (shared_ == nullptr) return {};
+    owner = at->second.owner_id;
+  }
+  const Result<bool> held = shared_->verify(covering, owner);
+  if (!held) return std::unexpected(held.error());
+  if (*held) return {};
+  return lease_error(fmt::format("pathlock lease ref '{}' was lost: another process may have had its locks", lease_ref));
+}
+
+Result<bool> LockBook::is_locked(const std::string& path, bool ignore_stale) {
+  {
+    const MutexLock lock(mutex_);
     if (conflict(LockRequest{path, false, ""}, "")) return true;
   }
   if (shared_ == nullptr) return false;
-  return shared_->is_locked(path);
+  return shared_->is_locked(path, ignore_stale);
 }
 
 LockReport LockBook::report() {
   const MutexLock lock(mutex_);
-  (void)take_back_expired();
   LockReport report = counts_;
   report.active = leases_.size();
-  if (shared_ != nullptr) report.stale_removed += shared_->stale_removed();
+  if (shared_ != nullptr) report.stale_removed = shared_->stale_removed();
   report.conflicts.assign(conflicts_.begin(), conflicts_.end());
   return report;
 }

@@ -1,13 +1,12 @@
-// LockBook: the path locks that OpenViking sees: leases, hand-over, automatic locks.
+// LockBook: the path locks of one client: leases, handoffs, and the automatic lock of each mutation.
 //
-// exact(p) excludes other owners' exact(p) and tree(q) with p within q; tree(p) excludes everything of other owners at
-// or below p and their trees above it. A batch is granted whole or not at all. A lease is a set of locks of one owner;
-// asked for with the reference of a lease, further locks join its owner and do not exclude it. A lease that is not
-// refreshed for twice the expiry is taken back. A lease can be parked for another holder (handoff), who adopts it once.
-// With SharedLocks, a lock is granted once other processes that share the tree have none in its way either; who waits
-// for them looks again and again. Not for: coherence of the cache.
-// A thread renews what others see. Bounds: kMaxLeases leases, kMaxConflicts remembered conflicts.
-// Thread-safety: all methods may be called from any thread; no lock of the book is held while a caller waits.
+// exact(p) excludes other owners' exact(p) and tree(q) with p within q. tree(p) excludes all locks of other owners at
+// or below p, and their trees above it. A batch is granted completely or not at all. A lease is a set of locks of one
+// owner; further leases may join that owner. A handoff parks a lease until it is adopted, which succeeds once.
+// A lease is held until it is released. With SharedLocks, a lock also needs a token that excludes other processes.
+// A background thread renews the tokens, and waiters poll them. Bounds: kMaxLeases, kMaxConflicts.
+// Thread-safety: all methods may be called from any thread; no mutex is held across I/O. A child of fork() must not use
+// or destroy the object.
 #pragma once
 
 #include <atomic>
@@ -55,8 +54,13 @@ class LockBook {
   static constexpr size_t kMaxLeases = 65'536;
   static constexpr size_t kMaxConflicts = 256;
 
-  // `shared` (nullptr = no other process) outlives the book.
-  explicit LockBook(int64_t expire_ms, SharedLocks* shared = nullptr);
+  // Called with the locks of a new lease before it is returned. No mutex is held.
+  using LeaseObserver = std::function<void(const std::vector<LockRequest>&)>;
+
+  // `shared` must outlive the object; nullptr excludes no other process. Its tokens expire after `expire_ms`.
+  explicit LockBook(int64_t expire_ms, SharedLocks* shared = nullptr, LeaseObserver on_lease = {})
+      : expire_ms_(expire_ms), shared_(shared), on_lease_(std::move(on_lease)) {}
+  // Releases all leases. The tokens of parked leases remain, so that another process can adopt them.
   ~LockBook();
   LockBook(const LockBook&) = delete;
   LockBook& operator=(const LockBook&) = delete;
@@ -99,14 +103,16 @@ class LockBook {
   Result<LeaseRef> show(std::string_view lease_ref, std::string_view ownership_ref);
   // Parks the lease: nobody holds it until somebody adopts it.
   Result<void> hand_off(std::string_view lease_ref, std::string_view ownership_ref);
-  // Errors: lock_conflict `handoff/adopt failed: ...`.
-  Result<LeaseRef> adopt(std::string_view lease_ref, std::string_view owner_id,
-                         const std::vector<std::string>& lock_paths);
+  // Errors: lock_conflict `handoff/adopt failed: ...`; invalid_argument if the handoff claims more than was locked.
+  Result<LeaseRef> adopt(const LockHandoff& handoff);
 
-  // Errors: internal `lock lease error: invalid lock request: ...`.
+  // Checks that the lease covers `requests` and that no other process has taken its locks.
+  // Errors: internal `lock lease error: invalid lock request: ...` or `lock I/O error: ...`.
   Result<void> check_covers(std::string_view lease_ref, const std::vector<LockRequest>& requests);
-  // Whether an exact lock of `path` could not be had now.
-  Result<bool> is_locked(const std::string& path);
+  // Whether an exact lock of `path` would conflict.
+  Result<bool> is_locked(const std::string& path, bool ignore_stale = true);
+  // Ends background renewal permanently. Afterwards a token is renewed only when its lease is used. Idempotent.
+  void stop_renewal();
   LockReport report();
   // Granting takes I/O: not to be done where a loop or a lock waits.
   bool asks_others() const { return shared_ != nullptr; }
@@ -128,14 +134,10 @@ class LockBook {
     std::string owner_id;
     std::string ownership_ref;
     std::vector<LockRequest> requests;
-    int64_t refreshed_ns = 0;
     bool parked = false;
-    bool ending = false;  // others are being told
-  };
-  // Locks whose end others are to be told.
-  struct Gone {
-    std::vector<LockRequest> requests;
-    std::string owner;
+    bool adopted = false;
+    bool in_table = true;  // false while it is parked and only its tokens exclude: another process may have ended it
+    bool busy = false;     // a release, handoff or adoption is updating its tokens
   };
 
   std::optional<LockConflict> conflict(const LockRequest& request, std::string_view owner) RAGFS_REQUIRES(mutex_);
@@ -144,22 +146,25 @@ class LockBook {
   void add(const std::vector<LockRequest>& requests, const std::string& owner) RAGFS_REQUIRES(mutex_);
   void remove(const std::vector<LockRequest>& requests, std::string_view owner) RAGFS_REQUIRES(mutex_);
   void remove_one(const LockRequest& request, std::string_view owner) RAGFS_REQUIRES(mutex_);
-  // grant(), and others asked.
-  Result<void> obtain(const std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms);
-  // One attempt at what was granted already; takes the grant back when there is no success.
-  Result<bool> take_shared(const std::vector<LockRequest>& requests, const std::string& owner, LockConflict& blocked);
-  // Gives back for others the locks of leases that have expired.
-  void flush_expired();
-  // What the thread does that renews what others see.
-  void keep_shared();
+  // grant(), then take_shared(), repeated until the timeout.
+  Result<void> obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms);
+  // One attempt to take the tokens of granted locks. Removes the grant if it fails.
+  Result<bool> take_shared(std::vector<LockRequest>& requests, const std::string& owner, LockConflict& blocked);
+  // Starts the thread with the first token. Errors: would_block.
+  Result<void> start_renewal();
+  void renew_until_stopped();
+  // Erases the parked leases that another process has adopted.
+  void erase_lost_handoffs();
   // Waits until `requests` are granted to `owner` and adds them.
   Result<void> grant(const std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms)
       RAGFS_REQUIRES(mutex_);
-  // When the next lease may expire. Looks at the leases only when one may have.
-  int64_t take_back_expired() RAGFS_REQUIRES(mutex_);
-  Result<LeaseRef> adopt_shared(std::string_view owner_id, const std::vector<std::string>& lock_paths);
+  // The lease of this client that a handoff refers to; "" if there is none. Errors: as adopt().
+  Result<std::string> find_handoff(const LockHandoff& handoff) RAGFS_REQUIRES(mutex_);
+  Result<LeaseRef> adopt_local(const std::string& lease_ref, const Lease& source, const LockHandoff& handoff);
+  Result<LeaseRef> adopt_remote(const LockHandoff& handoff);
   Result<std::string> owner_of(std::string_view owner_lease) RAGFS_REQUIRES(mutex_);
-  LeaseRef open_lease(const std::vector<LockRequest>& requests, const std::string& owner) RAGFS_REQUIRES(mutex_);
+  LeaseRef open_lease(const std::vector<LockRequest>& requests, const std::string& owner, bool adopted = false)
+      RAGFS_EXCLUDES(mutex_);
   Result<Lease*> owned(std::string_view lease_ref, std::string_view ownership_ref) RAGFS_REQUIRES(mutex_);
   Error refuse(const LockConflict& conflict, int64_t timeout_ms) RAGFS_REQUIRES(mutex_);
   void drop_lease(std::string_view lease_ref) RAGFS_REQUIRES(mutex_);
@@ -171,21 +176,18 @@ class LockBook {
 
   const int64_t expire_ms_;
   SharedLocks* const shared_;
+  const LeaseObserver on_lease_;
   std::atomic<uint64_t> next_operation_{1};
   Mutex mutex_;
   CondVar changed_;
   uint64_t changes_ RAGFS_GUARDED_BY(mutex_) = 0;
   std::map<std::string, std::vector<Entry>, std::less<>> held_ RAGFS_GUARDED_BY(mutex_);  // by path
   std::unordered_map<std::string, Lease, TextHash, std::equal_to<>> leases_ RAGFS_GUARDED_BY(mutex_);
-  int64_t next_expiry_ns_ RAGFS_GUARDED_BY(mutex_) = INT64_MAX;  // no lease expires earlier
-  std::vector<Gone> gone_ RAGFS_GUARDED_BY(mutex_);
-  std::deque<std::string> adopted_ RAGFS_GUARDED_BY(mutex_);  // owners whose parked lease was taken, the newest
   std::deque<LockConflict> conflicts_ RAGFS_GUARDED_BY(mutex_);
   LockReport counts_ RAGFS_GUARDED_BY(mutex_);
-  bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
+  std::atomic<bool> stopping_{false};  // set under mutex_
   CondVar stop_;
-  std::thread keeper_;  // only with shared_
-  int keeper_pid_ = 0;  // a forked child has no such thread
+  std::thread renewal_ RAGFS_GUARDED_BY(mutex_);
 };
 
 }  // namespace ragfs::python

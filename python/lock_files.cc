@@ -1,415 +1,531 @@
 #include "python/lock_files.h"
 
 #include <fmt/format.h>
-#include <unistd.h>
 
 #include <algorithm>
-#include <charconv>
+#include <system_error>
+#include <thread>
 
+#include "python/lock_names.h"
 #include "ragfs/base/clock.h"
 #include "ragfs/base/pause_point.h"
-#include "ragfs/fs/stats_file_system.h"
 
 namespace ragfs::python {
-namespace {
 
-// How long the original may have made a lock file and not written it yet.
-constexpr int64_t kEmptyIsYoung_ms = 2'000;
+using StaleTokens = LockFileStore::StaleTokens;
+using Update = LockFileStore::Update;
 
-Context lock_context() {
-  Context ctx;
-  ctx.bypass_cache = true;
-  ctx.disable_auto_pathlock = true;
-  return ctx;
-}
+// A lock file of this client. The leases and operations of one owner share it.
+struct LockFiles::File {
+  File(const Target& target, std::string owner_id) : path(target.path), name(target.file), owner(std::move(owner_id)) {}
 
-std::string parent_of(std::string_view path) {
-  const size_t slash = path.rfind('/');
-  return slash == 0 ? "/" : std::string(path.substr(0, slash));
-}
+  const std::string path;  // what it locks
+  const std::string name;
+  const std::string owner;
+  std::atomic<bool> gone{false};  // lost or released; never reset
+  bool busy = true;               // guarded by LockFiles::mutex_; the thread that set it owns the fields below
 
-std::string join_path(const std::string& dir, std::string_view name) {
-  return dir == "/" ? fmt::format("/{}", name) : fmt::format("{}/{}", dir, name);
-}
-
-// A path of the tree with the file system that holds it. Lock files are no operations of the user, so they pass the
-// statistics by.
-struct Holder {
-  Mount mount;
-  Path path;
-  FileSystem& fs() const { return static_cast<StatsFileSystem&>(*mount.file_system).inner(); }
-  PathView within() const { return path.view().relative_to(mount.path); }
+  LockToken stored;
+  uint32_t references = 0;
+  uint32_t tree_references = 0;
+  uint32_t parked_references = 0;
+  uint32_t removals = 0;   // Removal objects that include it
+  bool displaced = false;  // may be missing because this client removed or renamed its directory
+  FilePtr guard;           // holds the lock from beside the directory while this file is displaced
 };
 
-Result<Holder> holder_of(const MountTable& table, std::string_view text) {
-  auto path = Path::parse(text);
-  if (!path) return std::unexpected(std::move(path.error()));
-  auto mount = table.mount_of(*path);
-  if (!mount) return std::unexpected(std::move(mount.error()));
-  return Holder{std::move(*mount), std::move(*path)};
-}
-
-bool is_absent(const Error& error) {
-  return error.code == ErrorCode::not_found || error.code == ErrorCode::mount_point_not_found ||
-         error.code == ErrorCode::not_a_directory;
-}
-
-// Whether a lock file that does not say what `owner` wrote last is another's now, or has been.
-Result<bool> is_taken_over(const Holder& file, const std::string& owner, bool was_too_old) {
-  const auto content = file.fs().read(lock_context(), file.within(), 0, 0);
-  if (content) {
-    const auto token = parse_lock_token(content->view());
-    return !token || token->owner != owner;  // the owner's: another thread has just renewed it
+// Serializes the I/O on one File.
+class LockFiles::Exclusive {
+ public:
+  // With `already_busy`, takes over the flag of a new File.
+  Exclusive(LockFiles& locks, File& file, bool already_busy = false) : locks_(locks), file_(file) {
+    if (already_busy) return;
+    const MutexLock lock(locks.mutex_);
+    while (file.busy) (void)locks.idle_.wait_until(locks.mutex_, Deadline::never());  // the backend's timeouts apply
+    file.busy = true;
   }
-  if (!is_absent(content.error())) return std::unexpected(content.error());
-  return was_too_old;  // else nobody could remove it, and it went with its directory
+  ~Exclusive() {
+    const MutexLock lock(locks_.mutex_);
+    file_.busy = false;
+    locks_.idle_.notify_all();
+  }
+  Exclusive(const Exclusive&) = delete;
+  Exclusive& operator=(const Exclusive&) = delete;
+
+ private:
+  LockFiles& locks_;
+  File& file_;
+};
+
+namespace {
+
+constexpr size_t kFilesPerRenewalThread = 8;
+
+// A lease reports a failure to create its file as upstream does. An automatic lock passes on the backend's error,
+// which is the one that the mutation would have met.
+Error creation_error(const Error& error, const LockRequest& request, std::string_view file) {
+  if (!request.make_parents && error.code == ErrorCode::not_a_directory) return {ErrorCode::not_found, error.message};
+  if (request.lock_path.empty() || error.code == ErrorCode::internal || error.code == ErrorCode::read_only) {
+    return error;
+  }
+  if (error.code != ErrorCode::not_a_directory) return {ErrorCode::internal, "lock I/O error: " + error.text()};
+  return {ErrorCode::internal, fmt::format("lock I/O error: failed to create lock dir: {}: {}",
+                                           file.substr(0, file.rfind('/')), error.text())};
+}
+
+// The path that a lock file belongs to, if `covered` or the name of the file reveals it.
+std::optional<LockRequest> locked_by(const std::string& file, const std::vector<LockRequest>& covered) {
+  std::vector<LockRequest> candidates = covered;
+  if (covered.empty()) candidates.push_back({guess_locked_path(file), true, {}});
+  for (const LockRequest& candidate : candidates) {
+    if (!PathView::is_normal(candidate.path)) continue;
+    if (file == directory_lock_path(candidate.path) || file == sidecar_lock_path(candidate.path)) return candidate;
+  }
+  return std::nullopt;
+}
+
+// Upstream names a lock file in the root directory with two leading slashes.
+std::string normalized_lock_path(const std::string& lock_path) {
+  return lock_path.starts_with("//") ? lock_path.substr(1) : lock_path;
 }
 
 }  // namespace
 
-std::string lock_token_text(const LockToken& token) {
-  return fmt::format("{}:{}:{}", token.owner, token.time_ns, token.tree ? 'T' : 'E');
+LockFiles::GrantKey LockFiles::key_of(const LockRequest& request, const std::string& owner) {
+  return {owner, request.path, request.tree, request.lock_path};
 }
 
-Result<LockToken> parse_lock_token(std::string_view text) {
-  const auto wrong = [&](std::string_view why) {
-    return fail(ErrorCode::internal, fmt::format("invalid lock token: {}: {}", why, text));
-  };
-  const size_t kind = text.rfind(':');
-  if (kind == std::string_view::npos) return wrong("missing ':' in token");
-  const size_t time = text.substr(0, kind).rfind(':');
-  if (time == std::string_view::npos) return wrong("missing ':' in token");
-  const std::string_view letter = text.substr(kind + 1);
-  if (letter != "E" && letter != "T") return wrong("unknown kind");
-  LockToken token;
-  token.owner = text.substr(0, time);
-  token.tree = letter == "T";
-  const std::string_view digits = text.substr(time + 1, kind - time - 1);
-  const auto parsed = std::from_chars(digits.data(), digits.data() + digits.size(), token.time_ns);
-  if (parsed.ec != std::errc() || parsed.ptr != digits.data() + digits.size()) return wrong("no time");
-  return token;
-}
-
-LockFiles::Place LockFiles::place_of(const LockRequest& request) const {
-  if (!request.lock_path.empty()) return {request.path, request.lock_path, request.tree};
-  // An exact lock of a directory lies beside it: inside, it would keep the directory from being empty.
-  bool inside = false;
-  if (request.tree) {
-    const auto holder = holder_of(*table_, request.path);
-    const auto info = holder ? holder->fs().stat(lock_context(), holder->within()) : fail(ErrorCode::not_found, {});
-    inside = (info && info->is_dir()) || request.path == "/";
+Result<void> LockFiles::resolve(Requests& requests) {
+  for (LockRequest& request : requests) {
+    if (request.lock_path.empty() || !is_shared(request.path)) continue;
+    const auto kind = store_.kind_of(request.path, true);
+    if (!kind) return std::unexpected(kind.error());
+    request.lock_path = lease_lock_path(request.path, *kind ? **kind == FileKind::directory : request.tree);
   }
-  return {request.path, inside ? directory_lock_path(request.path) : sidecar_lock_path(request.path), request.tree};
+  return {};
 }
 
-Result<std::optional<LockConflict>> LockFiles::look_at(const std::string& file, const std::string& owner,
-                                                       bool trees_only) {
-  const auto holder = holder_of(*table_, file);
-  if (!holder) return std::optional<LockConflict>();
-  const Context ctx = lock_context();
-  // Nobody holds what is not there; what could not be looked at may be held.
-  const auto unheld = [](const Error& error) -> Result<std::optional<LockConflict>> {
-    if (is_absent(error)) return std::optional<LockConflict>();
-    return fail(ErrorCode::internal, "lock I/O error: " + error.text());
-  };
-  const auto changed_at = [&]() -> Result<int64_t> {
-    const auto info = holder->fs().stat(ctx, holder->within());
-    if (!info) return std::unexpected(info.error());
-    return info->mtime_ns;
-  };
-  const auto content = holder->fs().read(ctx, holder->within(), 0, 0);
-  if (!content) return unheld(content.error());
-  const std::string text(content->view());
-  const int64_t now_ns = Clock::system().wall_ns();
-  LockConflict conflict{file, "", true};
-  int64_t too_old_ns = now_ns - expire_ms_ * kNsPerMs;
-  int64_t time_ns = 0;
-  if (text.empty()) {
-    const auto changed_ns = changed_at();
-    if (!changed_ns) return unheld(changed_ns.error());
-    time_ns = *changed_ns;
-    too_old_ns = now_ns - kEmptyIsYoung_ms * kNsPerMs;
-  } else {
-    const auto token = parse_lock_token(text);
-    if (token && (token->owner == owner || (trees_only && !token->tree))) return std::optional<LockConflict>();
-    if (token) {
-      conflict.owner = token->owner;
-      conflict.tree = token->tree;
-      time_ns = token->time_ns;
+Result<std::vector<LockFiles::Target>> LockFiles::targets_of(const LockRequest& request) const {
+  std::vector<Target> targets;
+  if (is_shared(request.path)) {
+    std::string file = normalized_lock_path(request.lock_path);
+    if (file.empty()) {
+      // An automatic lock never creates its path, and stays outside a directory or link that may be removed.
+      const auto kind = request.tree ? store_.kind_of(request.path, false) : std::optional<FileKind>();
+      if (!kind) return std::unexpected(kind.error());
+      file = *kind == FileKind::directory ? directory_lock_path(request.path) : sidecar_lock_path(request.path);
     }
-    // What is no token, or comes from a clock ahead of ours, is as old as its file: a living holder renews that too.
-    if (!token || time_ns > now_ns) {
-      const auto changed_ns = changed_at();
-      if (!changed_ns) return unheld(changed_ns.error());
-      time_ns = *changed_ns;
-    }
-    if (!token && time_ns >= too_old_ns) return std::unexpected(token.error());
+    if (!Path::parse(file)) return fail(ErrorCode::invalid_path, fmt::format("{}: too long to lock", request.path));
+    if (is_shared(file)) targets.push_back({request.path, std::move(file), request.tree, request.make_parents});
   }
-  if (time_ns >= too_old_ns) return std::optional(std::move(conflict));
-  const auto removed = holder->fs().compare_and_remove(ctx, holder->within(), text);
-  // Somebody has changed it meanwhile: it lives.
-  if (!removed || !*removed) return std::optional(std::move(conflict));
-  const MutexLock lock(mutex_);
-  ++stale_removed_;
-  return std::optional<LockConflict>();
+  if (!request.tree) return targets;
+  // Another process may have mounted only the inner backend.
+  for (const std::string& mount : store_.mounts_below(request.path)) {
+    targets.push_back({mount, directory_lock_path(mount), true});
+  }
+  return targets;
 }
 
-Result<std::optional<LockConflict>> LockFiles::look_below(const std::string& dir, const std::string& owner) {
-  std::vector<std::string> dirs{dir};
-  while (!dirs.empty()) {
-    const std::string at = std::move(dirs.back());
-    dirs.pop_back();
-    const auto holder = holder_of(*table_, at);
-    if (!holder) continue;
-    const auto entries = holder->fs().read_internal_dir(lock_context(), holder->within());
-    if (!entries) {
-      if (is_absent(entries.error())) continue;
-      return fail(ErrorCode::internal, "lock I/O error: " + entries.error().text());
+Result<std::optional<LockConflict>> LockFiles::find_conflict(const std::vector<std::vector<Target>>& targets,
+                                                             const std::string& owner) {
+  for (const std::vector<Target>& of_request : targets) {
+    for (const Target& target : of_request) {
+      auto found = store_.find_conflict(target.path, target.tree, owner, StaleTokens::remove);
+      if (!found || *found) return found;
     }
-    for (const FileInfo& entry : *entries) {
-      if (entry.is_dir()) {
-        dirs.push_back(join_path(at, entry.name));
-      } else if (is_lock_file_name(entry.name)) {
-        auto found = look_at(join_path(at, entry.name), owner, false);
-        if (!found || *found) return found;
+  }
+  return std::nullopt;
+}
+
+Result<std::optional<LockConflict>> LockFiles::take(const Requests& requests, const std::string& owner) {
+  std::vector<std::vector<Target>> targets;
+  for (const LockRequest& request : requests) {
+    auto found = targets_of(request);
+    if (!found) return std::unexpected(std::move(found.error()));
+    targets.push_back(std::move(*found));
+  }
+  auto outcome = find_conflict(targets, owner);
+  const auto is_free = [&] { return outcome && !*outcome; };
+  std::vector<References> taken(requests.size());
+  for (size_t i = 0; i < requests.size(); ++i) {
+    for (const Target& target : targets[i]) {
+      if (!is_free()) break;
+      const auto file = attach(target, owner);
+      if (!file) {
+        outcome = std::unexpected(creation_error(file.error(), requests[i], target.file));
+      } else if (*file == nullptr) {
+        outcome = LockConflict{target.file, "", target.tree};
+      } else {
+        taken[i].push_back({*file, target.tree});
       }
     }
   }
-  return std::optional<LockConflict>();
-}
-
-Result<std::optional<LockConflict>> LockFiles::look(const Place& place, const std::string& owner) {
-  const std::string& path = place.request_path;
-  for (const std::string& own : {directory_lock_path(path), sidecar_lock_path(path)}) {
-    auto found = look_at(own, owner, false);
-    if (!found || *found) return found;
-  }
-  for (std::string above = path; above != "/";) {
-    above = parent_of(above);
-    auto found = look_at(directory_lock_path(above), owner, true);
-    if (!found || *found) return found;
-  }
-  if (place.tree) return look_below(path, owner);
-  return std::optional<LockConflict>();
-}
-
-std::optional<LockToken> LockFiles::join(const Place& place, const std::string& owner) {
-  const MutexLock lock(mutex_);
-  const auto at = held_.find(place.file);
-  if (at == held_.end() || at->second.token.owner != owner) return std::nullopt;
-  ++at->second.count;
-  return at->second.token;
-}
-
-Result<std::optional<LockConflict>> LockFiles::create(const Place& place, const std::string& owner) {
-  const Context ctx = lock_context();
-  const auto holder = holder_of(*table_, place.file);
-  if (!holder) return std::unexpected(holder.error());
-  LockToken token{owner, Clock::system().wall_ns(), place.tree};
-  if (const auto before = join(place, owner)) {
-    if (!place.tree || before->tree) return std::optional<LockConflict>();
-    const auto widened =
-        holder->fs().compare_and_write(ctx, holder->within(), lock_token_text(*before), lock_token_text(token));
-    if (widened && *widened) {
-      const MutexLock lock(mutex_);
-      held_[place.file].token = token;  // what is held is what the file says: else nobody could remove it
-      return std::optional<LockConflict>();
+  if (is_free()) outcome = find_conflict(targets, owner);
+  if (!is_free()) {
+    for (const References& references : taken) {
+      for (const Reference& reference : references) detach(reference, false);
     }
-    drop(place.file, owner);
-    if (!widened) return fail(ErrorCode::internal, "lock I/O error: " + widened.error().text());
-    return std::optional(LockConflict{place.file, owner, false});  // refresh() was writing it: look again
+    return outcome;
   }
-  const auto write = [&] {
-    return holder->fs().write(ctx, holder->within(), lock_token_text(token), 0, WriteFlag::create_new);
-  };
-  auto written = write();
-  if (!written && written.error().code == ErrorCode::not_found) {
-    auto made = table_->ensure_parent_dirs(ctx, holder->path, kDefaultDirMode);
-    if (!made) return fail(made.error().code, "lock I/O error: " + made.error().message);
-    written = write();
-  }
-  if (written) {
-    const MutexLock lock(mutex_);
-    held_[place.file] = {token, 1, {}, ::getpid(), token.time_ns};
-    return std::optional<LockConflict>();
-  }
-  if (written.error().code == ErrorCode::already_exists) return std::optional(LockConflict{place.file, "", place.tree});
-  return fail(ErrorCode::internal, "lock I/O error: " + written.error().text());
+  const MutexLock lock(mutex_);
+  for (size_t i = 0; i < requests.size(); ++i) grants_.emplace(key_of(requests[i], owner), std::move(taken[i]));
+  return outcome;
 }
 
-Result<std::optional<LockConflict>> LockFiles::take(const std::vector<LockRequest>& requests,
-                                                    const std::string& owner) {
-  std::vector<Place> places;
-  for (const LockRequest& request : requests) places.push_back(place_of(request));
-  for (const Place& place : places) {
-    auto found = look(place, owner);
-    if (!found || *found) return found;
-  }
-  size_t made = 0;
-  Result<std::optional<LockConflict>> found;
-  for (; made < places.size(); ++made) {
-    found = create(places[made], owner);
-    if (!found || *found) break;
-  }
-  for (size_t i = 0; made == places.size() && i < places.size(); ++i) {
-    found = look(places[i], owner);
-    if (!found || *found) break;
-  }
-  if (found && !*found) return found;
-  for (size_t i = 0; i < made; ++i) drop(places[i].file, owner);
-  return found;
-}
-
-void LockFiles::drop(const std::string& file, const std::string& owner) {
-  Held held;
+Result<LockFiles::FilePtr> LockFiles::attach(const Target& target, const std::string& owner, const LockToken* adopted) {
+  FilePtr file;
+  bool is_new = false;
   {
     const MutexLock lock(mutex_);
-    const auto at = held_.find(file);
-    if (at == held_.end() || at->second.token.owner != owner || --at->second.count > 0) return;
-    held = std::move(at->second);
-    held_.erase(at);
+    FilePtr& known = files_[{target.file, owner}];
+    is_new = known == nullptr;
+    if (is_new) known = std::make_shared<File>(target, owner);
+    file = known;
   }
-  if (held.pid != ::getpid()) return;
-  remove_token(held.now_at.empty() ? file : held.now_at, held.token);
+  const Exclusive exclusive(*this, *file, is_new);
+  if (file->gone) return attach(target, owner, adopted);  // another thread has just erased it from files_
+  file->tree_references += target.tree ? 1 : 0;
+  Result<bool> held = true;
+  if (adopted != nullptr) {
+    if (is_new) file->stored = *adopted;
+    held = rewrite(*file, owner + adopter_suffix_);
+  } else if (is_new) {
+    file->stored = {owner, Clock::system().wall_ns(), target.tree};
+    const auto created = store_.create(file->name, file->stored, target.make_parents);
+    held = created.has_value();
+    if (!created && created.error().code != ErrorCode::already_exists) held = std::unexpected(created.error());
+  } else {
+    held = rewrite(*file, file->stored.owner);
+  }
+  if (held && *held) {
+    ++file->references;
+    return file;
+  }
+  file->tree_references -= target.tree ? 1 : 0;
+  if (is_new) forget(*file);
+  if (!held) return std::unexpected(std::move(held.error()));
+  return FilePtr();
 }
 
-void LockFiles::remove_token(const std::string& file, const LockToken& token) const {
-  const auto holder = holder_of(*table_, file);
-  if (!holder) return;
-  // What cannot be removed now expires.
-  (void)holder->fs().compare_and_remove(lock_context(), holder->within(), lock_token_text(token));
+void LockFiles::forget(File& file) {
+  if (file.gone.exchange(true)) return;
+  const MutexLock lock(mutex_);
+  files_.erase({file.name, file.owner});
 }
 
-void LockFiles::give_back(const std::vector<LockRequest>& requests, const std::string& owner) {
+void LockFiles::drop_guard(File& file) {
+  if (const FilePtr guard = std::exchange(file.guard, nullptr)) detach({guard, true}, false);
+}
+
+void LockFiles::detach(const Reference& reference, bool parked) {
+  File& file = *reference.file;
+  const Exclusive exclusive(*this, file);
+  file.tree_references -= reference.tree ? 1 : 0;
+  if (parked && file.parked_references > 0) --file.parked_references;
+  if (--file.references > 0) {
+    if (file.stored.tree && file.tree_references == 0) (void)rewrite(file, file.stored.owner);
+    return;
+  }
+  if (!file.gone && !parked) (void)store_.remove(file.name, file.stored);
+  forget(file);
+  drop_guard(file);
+}
+
+void LockFiles::end_grants(const Requests& requests, const std::string& owner, bool parked) {
   for (const LockRequest& request : requests) {
-    if (!request.lock_path.empty()) {
-      drop(request.lock_path, owner);
-      continue;
-    }
-    // Which of the two it was is not looked up again: the directory may be gone.
-    drop(directory_lock_path(request.path), owner);
-    drop(sidecar_lock_path(request.path), owner);
-  }
-}
-
-void LockFiles::moved(PathView from, PathView to) {
-  const MutexLock lock(mutex_);
-  for (auto& [file, held] : held_) {
-    const std::string& now = held.now_at.empty() ? file : held.now_at;
-    if (!now.starts_with(from.text()) || now.size() <= from.text().size() || now[from.text().size()] != '/') continue;
-    held.now_at = fmt::format("{}{}", to.text(), now.substr(from.text().size()));
-  }
-}
-
-std::optional<LockFiles::TakenOut> LockFiles::take_out(PathView dir) {
-  const std::string text(dir.text());
-  const auto holder = holder_of(*table_, text);
-  if (!holder) return std::nullopt;
-  const auto entries = holder->fs().read_internal_dir(lock_context(), holder->within());
-  if (!entries) return std::nullopt;
-  RAGFS_PAUSE_POINT("lock_files.listed");
-  TakenOut files;
-  {
-    const MutexLock lock(mutex_);
-    for (const FileInfo& entry : *entries) {
-      const auto at = held_.find(join_path(text, entry.name));
-      if (at == held_.end()) return std::nullopt;
-      files.emplace_back(at->first, at->second.token);
-    }
-  }
-  for (const auto& [file, token] : files) remove_token(file, token);
-  return files;
-}
-
-void LockFiles::put_back(const TakenOut& files) {
-  for (const auto& [file, token] : files) {
-    const auto holder = holder_of(*table_, file);
-    if (!holder) continue;
-    (void)holder->fs().write(lock_context(), holder->within(), lock_token_text(token), 0, WriteFlag::create_new);
-    bool given_back = false;
+    References references;
     {
       const MutexLock lock(mutex_);
-      const auto at = held_.find(file);
-      given_back = at == held_.end() || at->second.token.owner != token.owner;
+      if (auto grant = grants_.extract(key_of(request, owner))) references = std::move(grant.mapped());
     }
-    if (given_back) remove_token(file, token);
+    for (const Reference& reference : references) detach(reference, parked);
   }
 }
 
-Result<bool> LockFiles::is_locked(const std::string& path) {
-  auto found = look({path, {}, false}, {});
-  if (!found) return std::unexpected(std::move(found.error()));
+void LockFiles::give_back(const Requests& requests, const std::string& owner) { end_grants(requests, owner, false); }
+
+void LockFiles::abandon(const Requests& requests, const std::string& owner) { end_grants(requests, owner, true); }
+
+Result<bool> LockFiles::is_locked(const std::string& path, bool ignore_stale) {
+  const auto found = store_.find_conflict(path, false, {}, ignore_stale ? StaleTokens::ignore : StaleTokens::count);
+  if (!found) return std::unexpected(found.error());
   return found->has_value();
 }
 
-void LockFiles::refresh() {
-  std::map<std::string, Held> all;
-  {
-    const MutexLock lock(mutex_);
-    all = held_;
+// --- renewal ---
+
+Result<bool> LockFiles::restore(File& file, const LockToken& token) {
+  const auto dir = store_.kind_of(PathView::from_normal(file.name).parent().text(), true);
+  if (!dir) return std::unexpected(dir.error());
+  if (*dir != FileKind::directory) return true;
+  const auto created = store_.create(file.name, token, false);
+  if (created) {
+    file.stored = token;
+    file.displaced = false;
+    return true;
   }
-  for (const HeldFile& held : all) renew_file(held);
+  if (created.error().code == ErrorCode::already_exists) return false;
+  if (created.error().code == ErrorCode::not_found) return true;
+  return fail(ErrorCode::internal, "lock I/O error: " + created.error().text());
 }
 
-bool LockFiles::renew(const std::vector<LockRequest>& requests, const std::string& owner) {
-  std::map<std::string, Held> own;
+Result<bool> LockFiles::rewrite(File& file, const std::string& token_owner, const std::atomic<bool>* stop) {
+  if (file.guard != nullptr && !file.gone) {
+    const Exclusive exclusive(*this, *file.guard);
+    const auto guarded = rewrite(*file.guard, file.guard->stored.owner, stop);
+    if (!guarded) return guarded;
+    if (!*guarded) forget(file);
+  }
+  if (file.gone) return false;
+  if (file.removals > 0) return true;
+  const LockToken next{token_owner, Clock::system().wall_ns(), file.tree_references > 0};
+  const int64_t previous_ns = file.stored.time_ns;
+  // Upstream adopts a token without changing its owner, so any change to a parked token is an adoption.
+  const bool is_parked = file.parked_references > 0 && file.parked_references == file.references;
+  const auto updated = store_.replace(file.name, file.stored, next, is_parked, stop);
+  if (!updated) return std::unexpected(updated.error());
+  Result<bool> held = *updated == Update::done;
+  bool had_gap = Clock::system().wall_ns() - previous_ns > store_.expire_ms() * kNsPerMs;
+  if (*updated == Update::missing && file.displaced) {
+    held = restore(file, next);
+    if (!held || (*held && file.displaced)) return held;
+    had_gap = true;
+  }
+  // Upstream can take a conflicting lock without removing a stale token, and it does not see the guard of an ancestor.
+  if (*held && had_gap) {
+    const auto found = store_.find_conflict(file.path, next.tree, file.owner, StaleTokens::remove);
+    held = found && !*found;
+    if (!*held) (void)store_.remove(file.name, file.stored);
+  }
+  if (!*held) forget(file);
+  file.displaced = false;
+  drop_guard(file);
+  return held;
+}
+
+void LockFiles::refresh(const std::atomic<bool>& stop) {
+  std::vector<FilePtr> all;
   {
     const MutexLock lock(mutex_);
-    for (const LockRequest& request : requests) {
-      if (const HeldFile* const held = find(request, owner)) own.insert(*held);
+    for (const auto& entry : files_) all.push_back(entry.second);
+  }
+  std::atomic<size_t> next{0};
+  const auto renew_files = [&] {
+    for (size_t i = next++; i < all.size() && !stop; i = next++) {
+      const Exclusive exclusive(*this, *all[i]);
+      (void)rewrite(*all[i], all[i]->stored.owner, &stop);  // after an error, the next round tries again
     }
-  }
-  for (const HeldFile& held : own) renew_file(held);
-  return holds(requests, owner);
-}
-
-bool LockFiles::holds(const std::vector<LockRequest>& requests, const std::string& owner) const {
-  const MutexLock lock(mutex_);
-  return std::ranges::all_of(
-      requests, [&](const LockRequest& request) RAGFS_REQUIRES(mutex_) { return find(request, owner) != nullptr; });
-}
-
-const LockFiles::HeldFile* LockFiles::find(const LockRequest& request, const std::string& owner) const {
-  const auto at = [&](const std::string& file) RAGFS_REQUIRES(mutex_) {
-    const auto found = held_.find(file);
-    return found != held_.end() && found->second.token.owner == owner ? &*found : nullptr;
   };
-  if (!request.lock_path.empty()) return at(request.lock_path);
-  const HeldFile* const inside = at(directory_lock_path(request.path));
-  return inside != nullptr ? inside : at(sidecar_lock_path(request.path));
+  // On remote storage each renewal waits for two round trips.
+  const size_t threads = std::min(all.size() / kFilesPerRenewalThread + 1, kMaxRenewalThreads);
+  std::vector<std::jthread> helpers;
+  try {
+    while (helpers.size() + 1 < threads) helpers.emplace_back(renew_files);
+  } catch (const std::system_error&) {
+    // Continue with the threads that could be started.
+  }
+  renew_files();
 }
 
-void LockFiles::renew_file(const HeldFile& held) {
-  const auto& [name, before] = held;
-  const auto holder = holder_of(*table_, before.now_at.empty() ? name : before.now_at);
-  if (!holder || before.pid != ::getpid()) return;
-  const Context ctx = lock_context();
-  LockToken renewed = before.token;
-  renewed.time_ns = Clock::system().wall_ns();
-  const std::string text = lock_token_text(renewed);
-  const auto written = holder->fs().compare_and_write(ctx, holder->within(), lock_token_text(before.token), text);
-  if (!written) return;
-  const int64_t oldest_ns = renewed.time_ns - expire_ms_ * kNsPerMs;
-  const Result<bool> lost =
-      *written ? Result<bool>(false) : is_taken_over(*holder, before.token.owner, before.seen_ns < oldest_ns);
-  if (!lost) return;
+LockFiles::References LockFiles::references_of(const Requests& requests, const std::string& owner) const {
+  References all;
+  const MutexLock lock(mutex_);
+  for (const LockRequest& request : requests) {
+    // Equal requests of one owner share their files, unless the oldest has lost them.
+    const GrantKey key = key_of(request, owner);
+    const auto grant = grants_.lower_bound(key);
+    if (grant == grants_.end() || grant->first != key) continue;
+    all.insert(all.end(), grant->second.begin(), grant->second.end());
+  }
+  return all;
+}
+
+bool LockFiles::renew(const Requests& requests, const std::string& owner) {
+  return std::ranges::all_of(references_of(requests, owner), [&](const Reference& reference) {
+    const Exclusive exclusive(*this, *reference.file);
+    return rewrite(*reference.file, reference.file->stored.owner).value_or(false);
+  });
+}
+
+Result<bool> LockFiles::verify(const Requests& requests, const std::string& owner) {
+  for (const Reference& reference : references_of(requests, owner)) {
+    File& file = *reference.file;
+    if (file.gone) return false;
+    const auto token = store_.read(file.name);
+    if (!token) return std::unexpected(token.error());
+    // The mutation must have a good part of the expiry left to complete.
+    const bool is_fresh = *token && ((*token)->owner == owner || (*token)->owner == owner + adopter_suffix_) &&
+                          Clock::system().wall_ns() - (*token)->time_ns < store_.expire_ms() * kNsPerMs / 2;
+    if (is_fresh) continue;
+    const Exclusive exclusive(*this, file);
+    if (auto held = rewrite(file, file.stored.owner); !held || !*held) return held;
+  }
+  return true;
+}
+
+bool LockFiles::holds(const Requests& requests, const std::string& owner) const {
+  return std::ranges::none_of(references_of(requests, owner),
+                              [](const Reference& reference) { return reference.file->gone.load(); });
+}
+
+// --- handoff ---
+
+bool LockFiles::park(const Requests& requests, const std::string& owner) {
+  bool complete = std::ranges::all_of(requests, [&](const LockRequest& request) { return is_shared(request.path); });
+  for (const Reference& reference : references_of(requests, owner)) {
+    File& file = *reference.file;
+    const Exclusive exclusive(*this, file);
+    complete = rewrite(file, owner).value_or(false) && !file.displaced && complete;
+    ++file.parked_references;
+  }
+  return complete;
+}
+
+Result<bool> LockFiles::resume(const Requests& requests, const std::string& owner) {
+  References references = references_of(requests, owner);
+  std::ranges::sort(references, {}, [](const Reference& reference) { return reference.file->name; });  // as adopt()
+  for (const Reference& reference : references) {
+    const Exclusive exclusive(*this, *reference.file);
+    if (auto held = rewrite(*reference.file, owner + adopter_suffix_); !held || !*held) return held;
+  }
+  for (const Reference& reference : references) {
+    const Exclusive exclusive(*this, *reference.file);
+    if (reference.file->parked_references > 0) --reference.file->parked_references;
+  }
+  return true;
+}
+
+Result<std::optional<LockRequest>> LockFiles::adopt_one(const LockHandoff& handoff, const std::string& lock_path,
+                                                        References& references) {
+  const std::string name = normalized_lock_path(lock_path);
+  auto request = locked_by(name, handoff.covered);
+  if (!request) return std::nullopt;
+  const auto primary = store_.read(name);
+  if (!primary) return std::unexpected(primary.error());
+  if (!*primary) return std::nullopt;
+  if (request->tree && !(*primary)->tree && !handoff.covered.empty()) {
+    return fail(ErrorCode::invalid_argument, fmt::format("'{}' is not a tree lock", lock_path));
+  }
+  request->tree = request->tree && (*primary)->tree;
+  request->lock_path = lock_path;
+  const auto targets = targets_of(*request);
+  if (!targets) return std::unexpected(targets.error());
+  for (const Target& target : *targets) {
+    const auto token = target.file == name ? primary : store_.read(target.file);
+    if (!token) return std::unexpected(token.error());
+    if (!*token || (*token)->owner != handoff.owner_id) return std::nullopt;
+    const auto file = attach(target, handoff.owner_id, &**token);
+    if (!file) return std::unexpected(file.error());
+    if (*file == nullptr) return std::nullopt;
+    references.push_back({*file, target.tree});
+  }
+  return request;
+}
+
+Result<std::optional<LockFiles::Requests>> LockFiles::adopt(const LockHandoff& handoff) {
+  // Competing adopters go in the same order, so the first file decides between them.
+  std::map<std::string, std::pair<LockRequest, References>> adopted;
+  for (const std::string& lock_path : handoff.lock_paths) adopted[lock_path];
+  for (auto& [lock_path, grant] : adopted) {
+    auto request = adopt_one(handoff, lock_path, grant.second);
+    if (request && *request) {
+      grant.first = std::move(**request);
+      continue;
+    }
+    for (const auto& earlier : adopted) {
+      for (const Reference& reference : earlier.second.second) {
+        {
+          const Exclusive exclusive(*this, *reference.file);
+          (void)rewrite(*reference.file, handoff.owner_id);
+          ++reference.file->parked_references;
+        }
+        detach(reference, true);
+      }
+    }
+    if (!request) return std::unexpected(std::move(request.error()));
+    return std::nullopt;
+  }
+  Requests requests;
+  const MutexLock lock(mutex_);
+  for (const std::string& lock_path : handoff.lock_paths) {
+    auto grant = adopted.extract(lock_path);
+    if (!grant) continue;  // named twice
+    grants_.emplace(key_of(grant.mapped().first, handoff.owner_id), std::move(grant.mapped().second));
+    requests.push_back(std::move(grant.mapped().first));
+  }
+  return requests;
+}
+
+// --- removal of directories that contain lock files ---
+
+Result<LockFiles::Removal> LockFiles::begin_removal(PathView dir) {
+  Removal removal;
+  removal.locks_ = this;
+  removal.dir_ = dir.text();
+  const std::string prefix = dir.is_root() ? "/" : removal.dir_ + "/";
+  std::vector<FilePtr> inside;
   {
     const MutexLock lock(mutex_);
-    const auto at = held_.find(name);
-    if (at != held_.end() && at->second.token.owner == before.token.owner) {
-      at->second.seen_ns = renewed.time_ns;
-      if (*written) at->second.token.time_ns = renewed.time_ns;
-      if (*lost && at->second.token.time_ns == before.token.time_ns) held_.erase(at);
-      return;
+    for (auto at = files_.lower_bound({prefix, ""}); at != files_.end() && at->first.first.starts_with(prefix); ++at) {
+      inside.push_back(at->second);
     }
   }
-  // It was given back while it was written again.
-  if (*written) (void)holder->fs().compare_and_remove(ctx, holder->within(), text);
+  for (const FilePtr& file : inside) {
+    const Exclusive exclusive(*this, *file);
+    if (file->gone) continue;
+    ++file->removals;
+    file->displaced = true;
+    removal.files_.push_back(file);
+    if (file->path != removal.dir_ || dir.is_root() || file->guard != nullptr) continue;
+    const Target guard{file->path, sidecar_lock_path(file->path), true};
+    // A process that raced for the lock may have a file there until its second search.
+    for (int attempt = 0; is_shared(guard.file) && file->guard == nullptr; ++attempt) {
+      if (attempt == kMaxLockFileAttempts) {
+        return fail(ErrorCode::lock_conflict, fmt::format("lock file '{}' belongs to another process", guard.file));
+      }
+      pause_before_retry(attempt);
+      auto attached = attach(guard, file->owner);
+      if (!attached) return std::unexpected(std::move(attached.error()));
+      file->guard = std::move(*attached);
+    }
+  }
+  return removal;
 }
 
-uint64_t LockFiles::stale_removed() const {
-  const MutexLock lock(mutex_);
-  return stale_removed_;
+LockFiles::Removal::~Removal() {
+  for (const FilePtr& file : files_) {
+    const Exclusive exclusive(*locks_, *file);
+    if (--file->removals == 0) (void)locks_->rewrite(*file, file->stored.owner);
+  }
+}
+
+bool LockFiles::Removal::remove_lock_files() {
+  if (locks_ == nullptr) return false;
+  const auto names = locks_->store_.list(dir_);
+  if (!names || !std::ranges::all_of(*names, is_lock_file_name)) return false;
+  RAGFS_PAUSE_POINT("lock_files.listed");
+  std::vector<FilePtr> own;
+  for (const std::string& name : *names) {
+    const std::string file = fmt::format("{}/{}", dir_, name);
+    const auto at = std::ranges::find(files_, file, [](const FilePtr& held) { return held->name; });
+    if (at != files_.end()) {
+      own.push_back(*at);
+    } else if (!locks_->store_.remove_if_stale(file)) {
+      return false;
+    }
+  }
+  return std::ranges::all_of(own, [&](const FilePtr& file) {
+    const Exclusive exclusive(*locks_, *file);
+    return locks_->store_.remove(file->name, file->stored).has_value();
+  });
+}
+
+void LockFiles::Removal::renamed_to(PathView target) {
+  if (target.text() == dir_) return;
+  for (const FilePtr& file : files_) {
+    const Exclusive exclusive(*locks_, *file);
+    (void)locks_->store_.remove(std::string(target.text()) + file->name.substr(dir_.size()), file->stored);
+  }
 }
 
 }  // namespace ragfs::python

@@ -1,97 +1,124 @@
-// LockFiles: path locks that other processes see, as lock files beside what they lock.
+// LockFiles: the `filesystem` lock provider. It tracks, renews and releases the lock files that a client holds.
 //
-// Names and text are the original's, so that both modules may work on one tree: `{dir}/.path.ovlock` locks a directory,
-// `{parent}/.exact.ovlock.{name}.{hash}` anything else; the text is `owner:wall clock ns:E|T` (E exact, T tree).
-// Taking: look for others' tokens, create ours exclusively, look again; whoever sees another's token in the second look
-// takes its own back. A token older than the expiry belongs to a process that is gone, and is removed. Not for: threads
-// of one process and waiting (LockBook, which asks here last). Thread-safety: all methods may be called from any
-// thread; no mutex is held across I/O.
+// Names and contents are upstream's (docs/formats.md), so the two modules exclude each other. To take a lock: search
+// for conflicts, create the lock file exclusively, and search again. If two processes race, at least one finds the
+// other's file in its second search and removes its own. Mounts that no other process can reach get no lock files.
+// Thread-safety: all methods may be called from any thread; no mutex is held across I/O.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <map>
 #include <memory>
 #include <optional>
 #include <string>
-#include <string_view>
+#include <tuple>
 #include <utility>
 #include <vector>
 
-#include "python/lock_names.h"
+#include "python/lock_file_store.h"
 #include "python/shared_locks.h"
-#include "ragfs/base/error.h"
 #include "ragfs/base/sync.h"
-#include "ragfs/fs/mount_table.h"
 
 namespace ragfs::python {
 
-// What a lock file says.
-struct LockToken {
-  std::string owner;
-  int64_t time_ns = 0;
-  bool tree = false;
-};
-std::string lock_token_text(const LockToken& token);
-// Errors: internal `invalid lock token: ...`.
-Result<LockToken> parse_lock_token(std::string_view text);
-
 class LockFiles final : public SharedLocks {
- public:
-  // The mounts of `table` are StatsFileSystems.
-  LockFiles(std::shared_ptr<MountTable> table, int64_t expire_ms) : table_(std::move(table)), expire_ms_(expire_ms) {}
+  struct File;
+  using FilePtr = std::shared_ptr<File>;
 
-  // Errors besides the usual: those of the file system.
-  Result<std::optional<LockConflict>> take(const std::vector<LockRequest>& requests, const std::string& owner) override;
-  // A file that went with its directory is fine.
-  void give_back(const std::vector<LockRequest>& requests, const std::string& owner) override;
-  // A directory was renamed: the tokens within it moved along, and are given back where they are now.
-  void moved(PathView from, PathView to);
-  Result<bool> is_locked(const std::string& path) override;
-  using TakenOut = std::vector<std::pair<std::string, LockToken>>;
-  // Removes the lock files of this process from a directory that holds nothing else, so that it can be removed;
-  // nothing, and none was removed, where it does. To be put back when the directory stays.
-  std::optional<TakenOut> take_out(PathView dir);
-  void put_back(const TakenOut& files);
-  // Finds what another process has taken over meanwhile, too: it is not held any more.
-  void refresh() override;
-  bool renew(const std::vector<LockRequest>& requests, const std::string& owner) override;
-  bool holds(const std::vector<LockRequest>& requests, const std::string& owner) const override;
-  uint64_t stale_removed() const override;
+ public:
+  static constexpr size_t kMaxRenewalThreads = 16;
+
+  // See LockFileStore for the arguments.
+  LockFiles(std::shared_ptr<MountTable> table, std::shared_ptr<MountTable> backends, int64_t expire_ms)
+      : store_(std::move(table), std::move(backends), expire_ms) {}
+
+  // Whether a lock of `path` gets a lock file.
+  bool is_shared(std::string_view path) const { return store_.is_shared(path); }
+
+  Result<void> resolve(Requests& requests) override;
+  // Errors also: those of the backend when it refuses to create the file.
+  Result<std::optional<LockConflict>> take(const Requests& requests, const std::string& owner) override;
+  void give_back(const Requests& requests, const std::string& owner) override;
+  Result<bool> is_locked(const std::string& path, bool ignore_stale) override;
+  uint64_t stale_removed() const override { return store_.stale_removed(); }
+  void refresh(const std::atomic<bool>& stop) override;
+  bool renew(const Requests& requests, const std::string& owner) override;
+  Result<bool> verify(const Requests& requests, const std::string& owner) override;
+  bool holds(const Requests& requests, const std::string& owner) const override;
+  bool park(const Requests& requests, const std::string& owner) override;
+  Result<bool> resume(const Requests& requests, const std::string& owner) override;
+  void abandon(const Requests& requests, const std::string& owner) override;
+  Result<std::optional<Requests>> adopt(const LockHandoff& handoff) override;
+
+  // Keeps this client's locks valid while the directory that contains their files is removed or renamed.
+  //
+  // The lock of the directory itself gets a second file beside the directory. The files inside are not renewed while
+  // this object exists, because a renewal could recreate one. They are restored when their directory exists again.
+  class Removal {
+   public:
+    Removal() = default;
+    Removal(Removal&&) noexcept = default;
+    Removal& operator=(Removal&&) = delete;
+    ~Removal();
+
+    // Empties the directory if it contains only stale lock files and those of this client. Returns whether it did.
+    bool remove_lock_files();
+    // Removes the lock files that a rename has carried to `target`.
+    void renamed_to(PathView target);
+
+   private:
+    friend class LockFiles;
+    LockFiles* locks_ = nullptr;
+    std::string dir_;
+    std::vector<FilePtr> files_;
+  };
+  // Errors: as take().
+  Result<Removal> begin_removal(PathView dir);
 
  private:
-  struct Held {
-    LockToken token;
-    uint32_t count = 0;
-    std::string now_at;   // its file after a rename; "" = where it was made
-    int pid = 0;          // a forked child leaves its parent's tokens alone
-    int64_t seen_ns = 0;  // when it was last known to be held, by the wall clock
-  };
-  using HeldFile = std::pair<const std::string, Held>;
-  struct Place {
-    std::string request_path;
+  class Exclusive;
+  // One lock file that a request needs.
+  struct Target {
+    std::string path;  // what the file locks
     std::string file;
     bool tree = false;
+    bool make_parents = true;
   };
+  struct Reference {
+    FilePtr file;
+    bool tree = false;
+  };
+  using References = std::vector<Reference>;
+  using GrantKey = std::tuple<std::string, std::string, bool, std::string>;  // owner and the fields of the request
 
-  Place place_of(const LockRequest& request) const;
-  // The other owner's token that is in the way of one lock.
-  Result<std::optional<LockConflict>> look(const Place& place, const std::string& owner);
-  Result<std::optional<LockConflict>> look_below(const std::string& dir, const std::string& owner);
-  // Nothing where there is no file, or a file of `owner`, or one that was too old (and is gone now).
-  Result<std::optional<LockConflict>> look_at(const std::string& file, const std::string& owner, bool trees_only);
-  Result<std::optional<LockConflict>> create(const Place& place, const std::string& owner);
-  // The earlier token of the same owner at the same file, counted once more. Nothing when there is none.
-  std::optional<LockToken> join(const Place& place, const std::string& owner);
-  void drop(const std::string& file, const std::string& owner);
-  void remove_token(const std::string& file, const LockToken& token) const;
-  const HeldFile* find(const LockRequest& request, const std::string& owner) const RAGFS_REQUIRES(mutex_);
-  void renew_file(const HeldFile& held);
+  static GrantKey key_of(const LockRequest& request, const std::string& owner);
+  Result<std::vector<Target>> targets_of(const LockRequest& request) const;
+  Result<std::optional<LockConflict>> find_conflict(const std::vector<std::vector<Target>>& targets,
+                                                    const std::string& owner);
+  // Adds a reference to the owner's file, which is created or, if `adopted` is given, taken over from that token.
+  // Returns nullptr if the file belongs to another owner.
+  Result<FilePtr> attach(const Target& target, const std::string& owner, const LockToken* adopted = nullptr);
+  void detach(const Reference& reference, bool parked);
+  void end_grants(const Requests& requests, const std::string& owner, bool parked);
+  References references_of(const Requests& requests, const std::string& owner) const;
+  Result<std::optional<LockRequest>> adopt_one(const LockHandoff& handoff, const std::string& lock_path,
+                                               References& references);
 
-  const std::shared_ptr<MountTable> table_;
-  const int64_t expire_ms_;
+  // The following require an Exclusive for `file`.
+  // Writes a token with the current time. Returns false if the lock is lost.
+  Result<bool> rewrite(File& file, const std::string& token_owner, const std::atomic<bool>* stop = nullptr);
+  Result<bool> restore(File& file, const LockToken& token);
+  void drop_guard(File& file);
+  void forget(File& file);
+
+  LockFileStore store_;
+  const std::string adopter_suffix_ = adopter_suffix();
   mutable Mutex mutex_;
-  std::map<std::string, Held> held_ RAGFS_GUARDED_BY(mutex_);  // by file; bounded by the locks that are held
-  uint64_t stale_removed_ RAGFS_GUARDED_BY(mutex_) = 0;
+  CondVar idle_;  // a File is no longer busy
+  // Both are bounded by the locks that LockBook has granted.
+  std::map<std::pair<std::string, std::string>, FilePtr> files_ RAGFS_GUARDED_BY(mutex_);  // by name and owner
+  std::multimap<GrantKey, References> grants_ RAGFS_GUARDED_BY(mutex_);
 };
 
 }  // namespace ragfs::python

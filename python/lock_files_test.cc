@@ -3,8 +3,10 @@
 #include <gtest/gtest.h>
 
 #include "python/lock_book.h"
+#include "python/lock_names.h"
 #include "ragfs/backends/mem/mem_file_system.h"
 #include "ragfs/base/clock.h"
+#include "ragfs/base/pause_point.h"
 #include "ragfs/fs/stats_file_system.h"
 #include "ragfs/fs/testing_file_system.h"
 
@@ -36,8 +38,8 @@ class LockFilesTest : public testing::Test {
   std::shared_ptr<FileSystem> mem_;
   std::shared_ptr<MountTable> one_ = std::make_shared<MountTable>();
   std::shared_ptr<MountTable> two_ = std::make_shared<MountTable>();
-  LockFiles ours_{one_, kExpire_ms};
-  LockFiles theirs_{two_, kExpire_ms};
+  LockFiles ours_{one_, one_, kExpire_ms};
+  LockFiles theirs_{two_, two_, kExpire_ms};
 };
 
 TEST_F(LockFilesTest, TokenTextIsReadBack) {
@@ -62,8 +64,8 @@ TEST_F(LockFilesTest, ExactLocksExcludeEachOtherAndGo) {
   ASSERT_TRUE(blocked.has_value());
   ASSERT_TRUE(blocked->has_value());
   EXPECT_EQ((*blocked)->owner, "us");
-  EXPECT_TRUE(*theirs_.is_locked("/local/d/f"));
-  EXPECT_FALSE(*theirs_.is_locked("/local/d/g"));
+  EXPECT_TRUE(*theirs_.is_locked("/local/d/f", true));
+  EXPECT_FALSE(*theirs_.is_locked("/local/d/g", true));
   ours_.give_back({request("/local/d/f")}, "us");
   EXPECT_FALSE(is_there(sidecar_lock_path("/local/d/f")));
   EXPECT_FALSE((*theirs_.take({request("/local/d/f")}, "they")).has_value());
@@ -103,7 +105,7 @@ class CaseA16LockFiles : public testing::Test {
     EXPECT_TRUE(tree->mount(*Path::parse("/local"), std::make_shared<StatsFileSystem>(mem)).has_value());
     const std::string file = sidecar_lock_path("/local/f");
     EXPECT_TRUE(tree->write(Context(), *Path::parse(file), text, 0, WriteFlag::create).has_value());
-    LockFiles files(tree, kExpire_ms);
+    LockFiles files(tree, tree, kExpire_ms);
     const auto taken = files.take({{"/local/f", false, {}}}, "us");
     const std::string now = tree->read(Context(), *Path::parse(file), 0, 0)->str();
     if (!taken.has_value() || taken->has_value()) {
@@ -147,7 +149,7 @@ TEST(LockFilesFaults, ALockFileThatCannotBeLookedAtIsNotFree) {
         if (operation != failing || path != file.view().relative_to(mount)) return std::nullopt;
         return Error{ErrorCode::io, "no luck"};
       });
-      LockFiles locks(table, kExpire_ms);
+      LockFiles locks(table, table, kExpire_ms);
       const auto taken = locks.take({{"/m/f", false, {}}}, "us");
       ASSERT_FALSE(taken.has_value()) << failing << " of " << text;
       EXPECT_NE(taken.error().text().find("lock I/O error"), std::string::npos) << taken.error().text();
@@ -167,14 +169,20 @@ TEST(CaseA31LockFiles, LockFilesOfLongNamesAreShort) {
   }
 }
 
-TEST_F(LockFilesTest, TokenMovesAlongWithItsDirectory) {
+TEST_F(LockFilesTest, RenameLeavesTheLockAtItsPath) {
   const std::vector<LockRequest> both = {request("/local/d", true), request("/local/e")};
   ASSERT_FALSE((*ours_.take(both, "us")).has_value());
-  ASSERT_TRUE(one_->rename(Context(), path("/local/d"), path("/local/e")).has_value());
-  EXPECT_TRUE(is_there("/local/e/.path.ovlock"));
-  ours_.moved(path("/local/d"), path("/local/e"));
+  {
+    auto removal = ours_.begin_removal(path("/local/d"));
+    ASSERT_TRUE(one_->rename(Context(), path("/local/d"), path("/local/e")).has_value());
+    EXPECT_TRUE(is_there("/local/e/.path.ovlock"));
+    removal->renamed_to(path("/local/e"));
+  }
+  EXPECT_TRUE(*theirs_.is_locked("/local/d/f", true));
+  EXPECT_FALSE(is_there("/local/d"));
   ours_.give_back(both, "us");
   EXPECT_FALSE(is_there("/local/e/.path.ovlock"));
+  EXPECT_FALSE(is_there(sidecar_lock_path("/local/d")));
   EXPECT_FALSE(is_there(sidecar_lock_path("/local/e")));
 }
 
@@ -182,7 +190,7 @@ TEST_F(LockFilesTest, RefreshRenewsTheToken) {
   ASSERT_FALSE((*ours_.take({request("/local/f")}, "us")).has_value());
   const Path file = path(sidecar_lock_path("/local/f"));
   const auto before = parse_lock_token(one_->read(Context(), file, 0, 0)->view());
-  ours_.refresh();
+  ours_.refresh(std::atomic<bool>(false));
   const auto after = parse_lock_token(one_->read(Context(), file, 0, 0)->view());
   EXPECT_GT(after->time_ns, before->time_ns);
   ours_.give_back({request("/local/f")}, "us");
@@ -208,13 +216,16 @@ TEST_F(LockFilesTest, LeaseThatAnotherProcessHasTakenOverIsLost) {
   EXPECT_EQ(one_->read(Context(), path(wanted[0].lock_path), 0, 0)->str(), theirs);
 }
 
-TEST_F(LockFilesTest, LockFileThatIsGoneWasLostOnlyIfItWasOldEnough) {
+TEST_F(LockFilesTest, LockFileThatIsGoneWasLostUnlessItsHolderRemovedIt) {
   const std::vector<LockRequest> tree = {request("/local/d", true)};
   ASSERT_FALSE((*ours_.take(tree, "us")).has_value());
-  ASSERT_TRUE(one_->remove_all(Context(), path("/local/d")).has_value());
+  {
+    const auto removal = ours_.begin_removal(path("/local/d"));
+    ASSERT_TRUE(one_->remove_all(Context(), path("/local/d")).has_value());
+  }
   EXPECT_TRUE(ours_.renew(tree, "us")) << "it went with its directory";
 
-  LockFiles suspended(one_, 0);  // each token is too old at once
+  LockFiles suspended(one_, one_, 0);  // each token is too old at once
   const std::vector<LockRequest> exact = {request("/local/f")};
   ASSERT_FALSE((*suspended.take(exact, "us")).has_value());
   EXPECT_TRUE(suspended.renew(exact, "us")) << "nobody came";
@@ -232,9 +243,9 @@ TEST_F(LockFilesTest, BookWaitsForAnotherProcess) {
   const auto lease = book.acquire({{"/local/f", false, sidecar_lock_path("/local/f")}}, 10'000, "");
   holder.join();
   ASSERT_TRUE(lease.has_value());
-  EXPECT_TRUE(*theirs_.is_locked("/local/f"));
+  EXPECT_TRUE(*theirs_.is_locked("/local/f", true));
   ASSERT_TRUE(book.release(lease->lease_ref, lease->ownership_ref).has_value());
-  EXPECT_FALSE(*theirs_.is_locked("/local/f"));
+  EXPECT_FALSE(*theirs_.is_locked("/local/f", true));
 }
 
 TEST_F(LockFilesTest, ExactTokenThatBecameATreeIsRenewedAndGivenBack) {
@@ -246,7 +257,7 @@ TEST_F(LockFilesTest, ExactTokenThatBecameATreeIsRenewedAndGivenBack) {
   const Path file = path(directory_lock_path("/local/d"));
   const auto before = parse_lock_token(one_->read(Context(), file, 0, 0)->view());
   EXPECT_TRUE(before->tree);
-  ours_.refresh();
+  ours_.refresh(std::atomic<bool>(false));
   EXPECT_GT(parse_lock_token(one_->read(Context(), file, 0, 0)->view())->time_ns, before->time_ns);
   ours_.give_back({tree}, "us");
   EXPECT_TRUE(is_there(file.text()));
@@ -254,16 +265,18 @@ TEST_F(LockFilesTest, ExactTokenThatBecameATreeIsRenewedAndGivenBack) {
   EXPECT_FALSE(is_there(file.text()));
 }
 
-TEST(LockBook, EachLeaseThatIsNotRefreshedIsTakenBack) {
-  LockBook book(1);
-  constexpr int64_t kLongEnough_ms = 60'000;
-  for (uint64_t round = 0; round < 3; ++round) {
-    for (const char* file : {"/a", "/b", "/c"}) {
-      ASSERT_TRUE(book.acquire({{file, false, sidecar_lock_path(file)}}, kLongEnough_ms, "").has_value());
-    }
-  }
-  EXPECT_GE(book.report().stale_removed, 6U);
-  EXPECT_LE(book.report().active, 3U);
+TEST_F(LockFilesTest, OnlyOneProcessTakesOverAStaleLock) {
+  write(sidecar_lock_path("/local/f"), "dead:1:E");
+  bool raced = false;
+  PausePoints::set_handler("lock_files.stale", [&] {
+    if (std::exchange(raced, true)) return;
+    EXPECT_FALSE((*theirs_.take({request("/local/f")}, "they")).has_value());
+  });
+  const auto blocked = ours_.take({request("/local/f")}, "us");
+  PausePoints::clear();
+  EXPECT_TRUE(raced);
+  EXPECT_TRUE(blocked->has_value());
+  EXPECT_TRUE(*theirs_.verify({request("/local/f")}, "they"));
 }
 
 TEST_F(LockFilesTest, LeaseJoinsItsOwnersFile) {
@@ -274,9 +287,9 @@ TEST_F(LockFilesTest, LeaseJoinsItsOwnersFile) {
   const auto second = book.acquire({wanted}, 0, first->lease_ref);
   ASSERT_TRUE(second.has_value());
   ASSERT_TRUE(book.release(first->lease_ref, first->ownership_ref).has_value());
-  EXPECT_TRUE(*theirs_.is_locked("/local/d"));
+  EXPECT_TRUE(*theirs_.is_locked("/local/d", true));
   ASSERT_TRUE(book.release(second->lease_ref, second->ownership_ref).has_value());
-  EXPECT_FALSE(*theirs_.is_locked("/local/d"));
+  EXPECT_FALSE(*theirs_.is_locked("/local/d", true));
 }
 
 }  // namespace

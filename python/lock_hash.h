@@ -10,10 +10,12 @@
 #include <deque>
 #include <map>
 #include <memory>
+#include <span>
 #include <string>
 #include <string_view>
 #include <vector>
 
+#include "python/lock_token.h"
 #include "python/shared_locks.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/providers/redis/redis_client.h"
@@ -29,21 +31,29 @@ class LockHash final : public SharedLocks {
   // Errors besides the usual: invalid_argument for a tree that spans hashes.
   Result<std::optional<LockConflict>> take(const std::vector<LockRequest>& requests, const std::string& owner) override;
   void give_back(const std::vector<LockRequest>& requests, const std::string& owner) override;
-  Result<bool> is_locked(const std::string& path) override;
-  void refresh() override;
-  bool renew(const std::vector<LockRequest>& requests, const std::string& owner) override;
-  bool holds(const std::vector<LockRequest>& requests, const std::string& owner) const override;
+  Result<bool> is_locked(const std::string& path, bool ignore_stale) override;
   uint64_t stale_removed() const override;
-  bool hands_over() const override { return true; }
-  void leave(const std::vector<LockRequest>& requests, const std::string& owner) override;
-  Result<std::optional<std::vector<LockRequest>>> adopt(const std::vector<std::string>& lock_paths,
-                                                        const std::string& owner, const std::string& adopter) override;
+  void refresh(const std::atomic<bool>& stop) override;
+  bool renew(const Requests& requests, const std::string& owner) override;
+  Result<bool> verify(const Requests& requests, const std::string& owner) override;
+  bool holds(const Requests& requests, const std::string& owner) const override;
+  bool park(const Requests& requests, const std::string& owner) override;
+  Result<bool> resume(const Requests& requests, const std::string& owner) override;
+  void abandon(const Requests& requests, const std::string& owner) override;
+  Result<std::optional<Requests>> adopt(const LockHandoff& handoff) override;
 
  private:
   struct Held {
     std::string owner;
     uint32_t count = 0;
     bool tree = false;
+    int64_t renewed_ns = 0;  // wall clock before the last successful renewal
+    uint32_t parked = 0;     // the part of `count` that waits for adoption
+    std::string token;       // as last written; "" = unknown
+  };
+  struct Renewal {
+    std::string path;
+    std::string owner;
   };
   struct Owed {
     std::string path;
@@ -56,11 +66,17 @@ class LockHash final : public SharedLocks {
                                std::vector<std::string> arguments);
   Result<std::optional<LockConflict>> ask(const std::vector<LockRequest>& requests, const std::string& owner,
                                           std::string_view what);
-  Result<bool> try_renew(const std::vector<LockRequest>& requests, const std::string& owner);
+  // Renews tokens in one script and forgets those that are lost. `mode` is described at the script.
+  Result<void> renew_batch(std::span<const Renewal> batch, std::string_view mode);
+  // Returns whether all tokens are still held.
+  Result<bool> renew_all(const Requests& requests, const std::string& owner, std::string_view mode);
+  // Drops one reference to each token, and returns the paths of the tokens that have none left.
+  std::vector<std::string> detach(const Requests& requests, const std::string& owner, bool parked);
+  Held* find(const std::string& path, const std::string& owner) RAGFS_REQUIRES(mutex_);
   // Removes the tokens of `owner` that are at least as old as that. False when Redis could not be asked.
   bool drop(const std::vector<std::string>& paths, const std::string& owner, int64_t min_age_ms);
   void owe(const std::vector<std::string>& paths, const std::string& owner);
-  void pay();
+  void pay(const std::atomic<bool>& stop);
 
   const std::shared_ptr<redis::RedisClient> redis_;
   const std::string service_name_;
@@ -68,6 +84,8 @@ class LockHash final : public SharedLocks {
   const redis::RedisScript take_;
   const redis::RedisScript drop_;
   const redis::RedisScript adopt_;
+  const redis::RedisScript renew_;
+  const std::string adopter_suffix_ = adopter_suffix();
   mutable Mutex mutex_;
   std::map<std::string, Held, std::less<>> held_ RAGFS_GUARDED_BY(mutex_);  // by path; bounded by the locks held
   std::deque<Owed> owed_ RAGFS_GUARDED_BY(mutex_);                          // to be removed when Redis can be asked

@@ -38,9 +38,9 @@ TEST_F(LockHashTest, LocksExcludeThoseAboveAndBelow) {
   EXPECT_FALSE(takes(theirs_, "/local/a", true, "them"));
   EXPECT_TRUE(takes(theirs_, "/local/a", false, "them")) << "an exact lock is of one path";
   EXPECT_TRUE(takes(theirs_, "/local/a/dd", true, "them")) << "a name that begins alike";
-  EXPECT_EQ(theirs_.is_locked("/local/a/d/f").value(), true);
+  EXPECT_EQ(theirs_.is_locked("/local/a/d/f", true).value(), true);
   ours_.give_back({{"/local/a/d", true, {}}}, "us");
-  EXPECT_EQ(theirs_.is_locked("/local/a/d/f").value(), false);
+  EXPECT_EQ(theirs_.is_locked("/local/a/d/f", true).value(), false);
   EXPECT_TRUE(takes(theirs_, "/local/a/d", false, "them"));
 }
 
@@ -91,10 +91,10 @@ TEST_F(LockHashTest, AnotherProcessAdoptsOnce) {
   const LeaseRef lease = book.acquire({{"/local/a/d", true, "/local/a/d"}}, 0, "").value();
   ASSERT_TRUE(book.hand_off(lease.lease_ref, lease.ownership_ref));
   EXPECT_FALSE(takes(ours_, "/local/a/d/f", false, "us")) << "it is held for who adopts it";
-  const auto adopted = other.adopt(lease.lease_ref, lease.owner_id, lease.lock_paths);
+  const auto adopted = other.adopt({lease.lease_ref, lease.owner_id, lease.lock_paths, {}});
   ASSERT_TRUE(adopted) << adopted.error().text();
   EXPECT_TRUE(adopted->covered[0].tree);
-  EXPECT_EQ(book.adopt(lease.lease_ref, lease.owner_id, lease.lock_paths).error().code, ErrorCode::lock_conflict);
+  EXPECT_EQ(book.adopt({lease.lease_ref, lease.owner_id, lease.lock_paths, {}}).error().code, ErrorCode::lock_conflict);
   EXPECT_TRUE(other.release(adopted->lease_ref, adopted->ownership_ref));
   EXPECT_TRUE(takes(ours_, "/local/a/d/f", false, "us"));
 }
@@ -104,7 +104,7 @@ TEST_F(LockHashTest, WhatCouldNotBeGivenBackIsGivenBackLater) {
   server_.pause();
   ours_.give_back({{"/local/a/f", false, {}}}, "us");
   server_.resume();
-  ours_.refresh();
+  ours_.refresh(std::atomic<bool>(false));
   EXPECT_EQ(server_.cli({"EXISTS", kHash}), "0");
 }
 

@@ -57,6 +57,20 @@ std::string sidecar_lock_path(std::string_view path) {
                      sha1_prefix(path));
 }
 
+std::string lease_lock_path(std::string_view path, bool is_dir) {
+  if (is_dir) return directory_lock_path(path);
+  return (path.rfind('/') == 0 ? "/" : "") + sidecar_lock_path(path);
+}
+
+std::string guess_locked_path(std::string_view file) {
+  const size_t slash = file.rfind('/');
+  if (slash == std::string_view::npos) return {};
+  std::string_view name = file.substr(slash + 1);
+  if (!name.starts_with(kSidecarPrefix)) return std::string(file.substr(0, slash == 0 ? 1 : slash));
+  name.remove_prefix(kSidecarPrefix.size());
+  return fmt::format("{}/{}", file.substr(0, slash), name.substr(0, name.rfind('.')));
+}
+
 bool is_lock_file_name(std::string_view name) { return name == kDirectoryLock || name.starts_with(kSidecarPrefix); }
 
 }  // namespace ragfs::python

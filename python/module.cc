@@ -23,7 +23,7 @@ std::shared_ptr<BoundClient> make_client(py::handle config_path, py::handle conf
   Options options = value(parse_options(path, sections, git_path));
   auto bound = std::make_shared<BoundClient>();
   bound->client = value(unlocked([&] { return Client::open(std::move(options)); }));
-  bound->async_locks = make_async_locks();
+  bound->async_locks = make_async_locks(*bound->client);
   return bound;
 }
 

@@ -161,7 +161,7 @@ constexpr double kLongestLock_secs = 1e9;
 
 Answer<void> parse_pathlock(const Json& section, bool has_cache, Options& options) {
   if (!section.is_object()) return bad_value("pathlock config must be an object");
-  constexpr std::array<std::string_view, 4> kKnown = {"provider", "lock_expire_secs", "lock_timeout_secs", "shared"};
+  constexpr std::array<std::string_view, 3> kKnown = {"provider", "lock_expire_secs", "lock_timeout_secs"};
   for (const auto& [key, unused] : section.items()) {
     if (std::ranges::find(kKnown, key) == kKnown.end()) {
       return bad_value(fmt::format("unsupported pathlock field: {}", key));
@@ -172,8 +172,10 @@ Answer<void> parse_pathlock(const Json& section, bool has_cache, Options& option
   if (provider == "cache") {
     if (!feature::kRedis.built) return bad_value("pathlock.provider cache: " + feature::kRedis.missing_message());
     if (!has_cache) return bad_value("top-level cache config is required for cache-backed PathLock");
-    options.locks_in_redis = true;
-  } else if (provider != "filesystem" && provider != "memory") {
+    options.lock_provider = LockProvider::cache;
+  } else if (provider == "memory") {
+    options.lock_provider = LockProvider::memory;
+  } else if (provider != "filesystem") {
     return bad_value(fmt::format("unsupported pathlock.provider: {}; expected filesystem, memory, or cache", provider));
   }
   const auto number = [&](const char* key, double& into) {
@@ -197,7 +199,6 @@ Answer<void> parse_pathlock(const Json& section, bool has_cache, Options& option
   }
   options.lock_expire_secs = std::min(options.lock_expire_secs, kLongestLock_secs);
   options.lock_timeout_secs = std::min(options.lock_timeout_secs, kLongestLock_secs);
-  if (!take(section, "shared", options.locks_shared)) return bad_value("pathlock.shared must be a boolean");
   return {};
 }
 
@@ -320,8 +321,6 @@ Answer<void> parse_own_file(Options& options) {
   options.config = std::move(*own);
   if (!options.config.log.file.empty()) options.log = options.config.log;
   options.cache_on = options.config.cache.enabled;
-  // Processes that write the same files need locks that the others see; OpenViking's models have no key for it.
-  options.locks_shared = options.locks_shared || options.config.cache.shared;
   return load_keys(options.config.encryption, options);
 }
 
@@ -355,7 +354,7 @@ Answer<Options> parse_options(const std::string& config_path, const Json& config
   if (parsed && sections.contains("git")) parsed = parse_git(sections["git"], options);
   if (parsed) parsed = parse_own_file(options);
   if (!parsed) return std::unexpected(parsed.error());
-  if (options.locks_in_redis && !options.redis) {
+  if (options.lock_provider == LockProvider::cache && !options.redis) {
     return bad_value("pathlock.provider cache needs the cache provider redis, enabled or runtime_enabled");
   }
   return options;

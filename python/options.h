@@ -1,6 +1,6 @@
 // Options: what a client is made with: the sections that OpenViking passes, its ov.conf, and our own file.
 //
-// What OpenViking's own models would reject (provider "embedded", sizes, `shared` path locks) comes from the YAML file
+// What OpenViking's own models would reject (provider "embedded", sizes, a shared cache) comes from the YAML file
 // that the environment variable RAGFS_CONFIG names. Not for: mounts, which are made by calls.
 // Thread-safety: values and pure functions.
 #pragma once
@@ -17,13 +17,15 @@
 
 namespace ragfs::python {
 
+// Where path locks are kept besides the client's memory: nowhere, in lock files, or in Redis.
+enum class LockProvider : uint8_t { memory, filesystem, cache };
+
 struct Options {
   bool cache_on = false;
   Config config;                           // its cache section is what counts
-  double lock_expire_secs = 30.0;          // a lease that is not refreshed for twice as long is taken back
+  double lock_expire_secs = 30.0;          // other processes may take a lock that was not renewed for this long
   double lock_timeout_secs = 0.0;          // how long an operation waits for its lock
-  bool locks_shared = false;               // keep lock files, for other processes that work on the same tree
-  bool locks_in_redis = false;             // path locks that all clients of a service name have in common
+  LockProvider lock_provider = LockProvider::filesystem;
   std::optional<LogConfig> log;            // where warnings go (module_log.h)
   std::optional<CacheConfig> redis;        // OpenViking's own: what is kept there besides the cache; none without it
   std::shared_ptr<const KeyRing> keys;     // of all mounts but queues; nullptr = files are stored as they are

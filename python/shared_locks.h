@@ -1,9 +1,11 @@
-// SharedLocks: path locks as other processes see them, behind the locks of this one (LockBook, which asks here last).
+// SharedLocks: path locks that exclude other processes. LockBook calls it after excluding the threads of this process.
 //
-// Files in the tree (LockFiles) or tokens in Redis (LockHash). What is held is renewed by refresh(), and is gone for
-// others when nobody did for the expiry. Not for: waiting. Thread-safety: all methods may be called from any thread.
+// Each lock is a token in a lock file (LockFiles) or in Redis (LockHash). A token that is not renewed within the expiry
+// is stale, and any process may remove it. No method waits for a lock.
+// Thread-safety: all methods may be called from any thread. A child of fork() must not use or destroy the object.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -16,36 +18,41 @@ namespace ragfs::python {
 
 class SharedLocks {
  public:
+  using Requests = std::vector<LockRequest>;
+
   virtual ~SharedLocks() = default;
 
-  // All of them, or the lock that is in the way and none of them. An owner's own tokens are counted, not in its way.
+  // Updates the lock_path of a lease's requests, which may depend on the current state of the storage.
+  virtual Result<void> resolve(Requests& /*requests*/) { return {}; }
+  // Takes all locks, or takes none and returns a conflict. Tokens of the same owner are reference-counted.
   // Errors: internal `lock I/O error: ...`.
-  virtual Result<std::optional<LockConflict>> take(const std::vector<LockRequest>& requests,
-                                                   const std::string& owner) = 0;
-  // Takes back what one take() took. What cannot be taken back now expires.
-  virtual void give_back(const std::vector<LockRequest>& requests, const std::string& owner) = 0;
-  // Whether an exact lock of `path` could not be had now.
-  virtual Result<bool> is_locked(const std::string& path) = 0;
-  // Makes all tokens young again; to be called more often than the expiry.
-  virtual void refresh() = 0;
-  // The same of some, now. False when one was lost: it had expired, and another has it.
-  virtual bool renew(const std::vector<LockRequest>& /*requests*/, const std::string& /*owner*/) { return true; }
-  // What renewing has found last; asks nobody.
-  virtual bool holds(const std::vector<LockRequest>& /*requests*/, const std::string& /*owner*/) const { return true; }
-  // Tokens of others that were removed because they were too old.
+  virtual Result<std::optional<LockConflict>> take(const Requests& requests, const std::string& owner) = 0;
+  // Releases the locks of one take() or adopt(). A token that cannot be removed expires.
+  virtual void give_back(const Requests& requests, const std::string& owner) = 0;
+  // Whether an exact lock of `path` would conflict with a token.
+  virtual Result<bool> is_locked(const std::string& path, bool ignore_stale) = 0;
+  // Number of stale tokens that this object has removed.
   virtual uint64_t stale_removed() const = 0;
 
-  // Whether another process may go on with what this one holds.
-  virtual bool hands_over() const { return false; }
-  // Leaves the tokens of `owner` to whoever adopts them before they expire.
-  virtual void leave(const std::vector<LockRequest>& /*requests*/, const std::string& /*owner*/) {}
-  // Makes `adopter` the owner of the tokens that `owner` left at these paths; what they lock. Nothing when they are not
-  // all there: another has adopted them, or they have expired. Errors: as take().
-  virtual Result<std::optional<std::vector<LockRequest>>> adopt(const std::vector<std::string>& /*lock_paths*/,
-                                                                const std::string& /*owner*/,
-                                                                const std::string& /*adopter*/) {
-    return std::optional<std::vector<LockRequest>>();
-  }
+  // Renews all tokens. Must be called more often than the expiry. Returns early when `stop` becomes true.
+  virtual void refresh(const std::atomic<bool>& stop) = 0;
+  // Renews these tokens. Returns false if one is lost or cannot be confirmed.
+  virtual bool renew(const Requests& requests, const std::string& owner) = 0;
+  // Asks the storage whether the tokens are still valid; called before each mutation under a lease. Errors: as take().
+  virtual Result<bool> verify(const Requests& requests, const std::string& owner) = 0;
+  // False if a token is known to be lost. Does no I/O.
+  virtual bool holds(const Requests& requests, const std::string& owner) const = 0;
+
+  // Offers the tokens for adoption. They are renewed until another process adopts them; holds() is false afterwards.
+  // Returns true if every lock is represented by a token, which then excludes the other owners in this process too.
+  virtual bool park(const Requests& requests, const std::string& owner) = 0;
+  // Adopts tokens that this object parked. Returns false, and leaves them parked, if one is lost. Errors: as take().
+  virtual Result<bool> resume(const Requests& requests, const std::string& owner) = 0;
+  // Stops renewing parked tokens without removing them.
+  virtual void abandon(const Requests& requests, const std::string& owner) = 0;
+  // Adopts the tokens of another process and returns the locks that they represent. Returns nothing if a token is
+  // missing or already adopted. Errors: as take(); invalid_argument if the handoff claims more than its tokens lock.
+  virtual Result<std::optional<Requests>> adopt(const LockHandoff& handoff) = 0;
 };
 
 }  // namespace ragfs::python

@@ -380,12 +380,8 @@ const Section& pathlock_fields() {
   static const Section spec{"Locks on paths that users of the tree see.",
                             {
                                 field("provider", &PathLockConfig::provider)
-                                    .says("Where locks are kept: in this process.")
+                                    .says("Where locks are kept: in this process, until they are released.")
                                     .one_of({"memory"}),
-                                field("lock_expire_secs", &PathLockConfig::lock_expire_secs)
-                                    .says("A lease that is not refreshed for this long is void.")
-                                    .in("s")
-                                    .between(1, 86'400),
                                 field("lock_timeout_secs", &PathLockConfig::lock_timeout_secs)
                                     .says("How long an operation waits for a lock; 0: not at all.")
                                     .in("s")

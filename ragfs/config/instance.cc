@@ -195,10 +195,7 @@ Result<void> Instance::Parts::show(const OpenedMount& mount, const std::string& 
 }
 
 Result<void> Instance::Parts::build_top() {
-  PathLocksConfig lock_config;
-  lock_config.expire_ms = static_cast<int64_t>(config.pathlock.lock_expire_secs * 1000);
-  if (auto valid = lock_config.validate(); !valid) return valid;
-  locks = std::make_shared<PathLocks>(lock_config);
+  locks = std::make_shared<PathLocks>();
   AutoLockConfig auto_locks;
   auto_locks.timeout_ms = static_cast<int64_t>(config.pathlock.lock_timeout_secs * 1000);
   auto counted =

@@ -152,7 +152,6 @@ const std::vector<Row>& rows() {
       {yuan + "connect_timeout_ms", "1000", "1000", "10", "an integer from 500 to 60000", ""},
       {yuan + "request_timeout_ms", "10", "10", "0", "an integer from 1 to 60000", ""},
       {lock + "provider", "memory", "memory", "filesystem", "one of memory is expected", ""},
-      {lock + "lock_expire_secs", "1.5", "1.5", "0.5", "a number from 1 to 86400 (s)", ""},
       {lock + "lock_timeout_secs", "2", "2", ".inf", ".inf is not allowed", ""},
       {"log.level", "debug", "debug", "loud", "one of debug, info, warn, error, off", ""},
       {"log.file", "/var/log/x", "\"/var/log/x\"", "[]", "a list is not allowed", ""},

@@ -59,7 +59,7 @@ class Translator {
     put(agfs, "mounts", std::move(mounts));
     put(agfs, "cache", cache());
     put(agfs, "encryption", encryption());
-    put(agfs, "pathlock", pathlock());
+    check_pathlock();
     Node storage_out = section_at(root_.line);
     put(storage_out, "agfs", std::move(agfs));
     Node out = section_at(root_.line);
@@ -254,22 +254,24 @@ class Translator {
     return out;
   }
 
-  Node pathlock() {
+  // Only the Python module implements the providers that exclude other processes.
+  void check_pathlock() {
     const Node* theirs = in_agfs("pathlock");
-    Node out = section_at(theirs == nullptr ? root_.line : theirs->line);
-    if (theirs == nullptr) return out;
-    const std::string provider = choice(theirs->find("provider"), "storage.agfs.pathlock.provider",
-                                        {"filesystem", "memory", "cache"}, "filesystem");
-    if (theirs->find("provider") != nullptr && (provider == "filesystem" || provider == "cache")) {
-      warning(theirs->find("provider")->line, "storage.agfs.pathlock.provider",
-              fmt::format("{} is not used here: locks are kept in this process", provider));
+    const Node* named = theirs == nullptr ? nullptr : theirs->find("provider");
+    const std::string provider =
+        choice(named, "storage.agfs.pathlock.provider", {"filesystem", "memory", "cache"}, "filesystem");
+    const Node* backend = in_agfs("backend");
+    const bool is_private = named == nullptr && backend != nullptr && backend->text == "memory";
+    if ((provider == "filesystem" || provider == "cache") && !is_private) {
+      warning(named == nullptr ? root_.line : named->line, "storage.agfs.pathlock.provider",
+              fmt::format("{}{} is implemented only by the Python module; this program does not wait for OpenViking's "
+                          "locks. Stop OpenViking before you change its files",
+                          provider, named == nullptr ? " (the default)" : ""));
     }
-    if (const Node* expire = theirs->find("lock_expire_secs"); expire != nullptr) {
-      Node value = *expire;
-      value.origin = "storage.agfs.pathlock.lock_expire_secs";
-      put(out, "lock_expire_secs", std::move(value));
+    for (const std::string key : {"lock_expire_secs", "lock_timeout_secs"}) {
+      const Node* node = theirs == nullptr ? nullptr : theirs->find(key);
+      if (node != nullptr) warning(node->line, "storage.agfs.pathlock." + key, "applies only to OpenViking's locks");
     }
-    return out;
   }
 
   Node log() {

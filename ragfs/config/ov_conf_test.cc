@@ -35,7 +35,7 @@ const char* const kFull = R"({
         "traversal_mode": "cached_traversal",
         "bypass_prefixes": ["/queue", "/local/tmp"]
       },
-      "pathlock": {"provider": "memory", "lock_expire_secs": 12.5}
+      "pathlock": {"provider": "memory"}
     }
   },
   "log": {"level": "WARNING", "output": "stdout", "rotation": true}
@@ -63,7 +63,6 @@ TEST(OvConf, AFullFileOfOpenVikingIsUnderstood) {
   EXPECT_EQ(config->cache.default_ttl_seconds, 3600);
   EXPECT_EQ(config->cache.redis.pool_size, 8);
   EXPECT_EQ(config->cache.redis.password_env, "PW");
-  EXPECT_EQ(config->pathlock.lock_expire_secs, 12.5);
   EXPECT_EQ(config->log.level, "warn");
 }
 
@@ -101,8 +100,9 @@ TEST(OvConf, ABucketOfOpenViking) {
   EXPECT_TRUE(s3.disable_ssl);
   EXPECT_FALSE(s3.use_path_style);
   EXPECT_EQ(s3.directory_marker_mode, "none");
-  ASSERT_EQ(config->warnings.size(), 1U);
+  ASSERT_EQ(config->warnings.size(), 2U);
   EXPECT_NE(config->warnings[0].find("AWS_SECRET_ACCESS_KEY must hold it"), std::string::npos);
+  EXPECT_NE(config->warnings[1].find("pathlock.provider: filesystem (the default)"), std::string::npos);
 }
 
 TEST(OvConf, ParamsAreLeftAloneWhileTheCacheIsOff) {
@@ -150,8 +150,8 @@ TEST(OvConf, ErrorsNameTheFieldAsTheFileHasIt) {
   EXPECT_NE(ov_conf_error(R"({"storage": {"workspace": 7}})").find("storage.workspace: 7 is not allowed"),
             std::string::npos);
   EXPECT_NE(ov_conf_error(R"({"service_name": 7})").find("service_name: 7 is not allowed; a text"), std::string::npos);
-  EXPECT_NE(ov_conf_error(R"({"storage": {"agfs": {"pathlock": {"lock_expire_secs": 0.1}}}})")
-                .find("storage.agfs.pathlock.lock_expire_secs: 0.1 is not allowed"),
+  EXPECT_NE(ov_conf_error(R"({"storage": {"agfs": {"pathlock": {"provider": "etcd"}}}})")
+                .find("storage.agfs.pathlock.provider: \"etcd\" is not allowed"),
             std::string::npos);
 }
 

@@ -47,7 +47,7 @@ TEST_F(PathLockFileSystemTest, TheHolderOfALeaseWritesUnderIt) {
   EXPECT_EQ(outcome(fs.create(ctx, at("/other"))),
             "internal error: lock lease error: lease does not cover /other (exact)");
   ctx.lease_ref = "forged";
-  EXPECT_EQ(outcome(fs.create(ctx, at("/d/g"))), "internal error: lock lease error: unknown or expired lease 'forged'");
+  EXPECT_EQ(outcome(fs.create(ctx, at("/d/g"))), "internal error: lock lease error: unknown lease 'forged'");
 }
 
 TEST_F(PathLockFileSystemTest, DisabledInternalAndSkippedPathsTakeNoLock) {

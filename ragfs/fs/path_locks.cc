@@ -5,27 +5,17 @@
 #include <algorithm>
 #include <utility>
 
-#include "ragfs/base/clock.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/random.h"
 
 namespace ragfs {
 namespace {
 
-constexpr int64_t kLeastExpireMs = 1'000;
-
 std::string_view kind_text(PathLockKind kind) { return kind == PathLockKind::subtree ? "tree" : "exact"; }
 
 }  // namespace
 
-Result<void> PathLocksConfig::validate() const {
-  if (expire_ms >= kLeastExpireMs) return {};
-  return fail(ErrorCode::config,
-              fmt::format("pathlock.lock_expire_secs: {} ms is not allowed; it must be at least 1 second", expire_ms));
-}
-
-PathLocks::PathLocks(PathLocksConfig config, const Clock& clock)
-    : config_(config), clock_(clock), table_(config.table), seed_(random_u64()) {}
+PathLocks::PathLocks(PathLocksConfig config) : config_(config), table_(config.table), seed_(random_u64()) {}
 
 bool PathLocks::covers(std::span<const Owned> all, const PathLockRequest& request) {
   return std::ranges::any_of(all, [&](const Owned& owned) {
@@ -33,26 +23,6 @@ bool PathLocks::covers(std::span<const Owned> all, const PathLockRequest& reques
     if (owned.kind == PathLockKind::subtree) return request.path.is_within(path);
     return request.kind != PathLockKind::subtree && request.path == path;
   });
-}
-
-int64_t PathLocks::take_back_expired() {
-  const int64_t lives_ns = 2 * config_.expire_ms * kNsPerMs;
-  const int64_t now_ns = clock_.monotonic_ns();
-  int64_t next_ns = now_ns + lives_ns;
-  std::vector<Lease> taken;  // their locks are released after the mutex
-  MutexLock lock(mutex_);
-  for (auto at = leases_.begin(); at != leases_.end();) {
-    const int64_t ends_ns = at->second.refreshed_ns + lives_ns;
-    if (ends_ns <= now_ns) {
-      taken.push_back(std::move(at->second));
-      at = leases_.erase(at);
-      ++expired_;
-    } else {
-      next_ns = std::min(next_ns, ends_ns);
-      ++at;
-    }
-  }
-  return next_ns;
 }
 
 Error PathLocks::conflict(int64_t timeout_ms) {
@@ -68,18 +38,10 @@ Result<PathLockTable::Held> PathLocks::hold(std::span<const PathLockRequest> req
 Result<PathLockTable::Held> PathLocks::hold_more(const PathLockTable::Held* owner,
                                                  std::span<const PathLockRequest> requests, int64_t timeout_ms) {
   const Deadline deadline = Deadline::in_ms(timeout_ms);
-  while (true) {
-    // A waiter looks again whenever a lease in its way may have run out.
-    const int64_t next_ns = take_back_expired();
-    const Deadline until =
-        Deadline::earlier(deadline, Deadline::in_ns(std::max<int64_t>(next_ns - clock_.monotonic_ns(), kNsPerMs)));
-    Result<PathLockTable::Held> held =
-        owner == nullptr ? table_.acquire(requests, until) : table_.acquire_more(*owner, requests, until);
-    if (held) return held;
-    const bool waited_out = held.error().code == ErrorCode::timeout || deadline.expired();
-    if (!waited_out) return held;
-    if (deadline.expired()) return std::unexpected(conflict(timeout_ms));
-  }
+  Result<PathLockTable::Held> held =
+      owner == nullptr ? table_.acquire(requests, deadline) : table_.acquire_more(*owner, requests, deadline);
+  if (!held && deadline.expired()) return std::unexpected(conflict(timeout_ms));
+  return held;
 }
 
 Result<std::vector<std::shared_ptr<const PathLocks::Grant>>> PathLocks::relied_on(
@@ -103,7 +65,6 @@ Result<std::vector<std::shared_ptr<const PathLocks::Grant>>> PathLocks::relied_o
 Result<std::string> PathLocks::acquire(std::span<const PathLockRequest> requests, int64_t timeout_ms,
                                        std::string_view owner_lease) {
   if (requests.empty()) return fail(ErrorCode::invalid_argument, "pathlock request batch must not be empty");
-  take_back_expired();
   std::vector<PathLockRequest> missing(requests.begin(), requests.end());
   Lease lease;
   {
@@ -127,7 +88,6 @@ Result<std::string> PathLocks::acquire(std::span<const PathLockRequest> requests
     if (missing.size() == requests.size()) lease.grants.erase(lease.grants.begin(), lease.grants.end() - 1);
   }
   lease.covered = owned(requests);
-  lease.refreshed_ns = clock_.monotonic_ns();
   MutexLock lock(mutex_);
   std::string name = fmt::format("{:016x}-{:x}", mix64(seed_ ^ next_), next_);
   ++next_;
@@ -146,21 +106,11 @@ Result<void> PathLocks::release(std::string_view lease) {
   return {};
 }
 
-bool PathLocks::refresh(std::string_view lease) {
-  take_back_expired();
-  MutexLock lock(mutex_);
-  const auto found = leases_.find(lease);
-  if (found == leases_.end()) return false;
-  found->second.refreshed_ns = clock_.monotonic_ns();
-  return true;
-}
-
 Result<void> PathLocks::check_covers(std::string_view lease, std::span<const PathLockRequest> requests) {
-  take_back_expired();
   MutexLock lock(mutex_);
   const auto found = leases_.find(lease);
   if (found == leases_.end()) {
-    return fail(ErrorCode::internal, fmt::format("lock lease error: unknown or expired lease '{}'", lease));
+    return fail(ErrorCode::internal, fmt::format("lock lease error: unknown lease '{}'", lease));
   }
   for (const PathLockRequest& request : requests) {
     if (covers(found->second.covered, request)) continue;
@@ -171,7 +121,6 @@ Result<void> PathLocks::check_covers(std::string_view lease, std::span<const Pat
 }
 
 bool PathLocks::is_locked(PathView path) {
-  take_back_expired();
   const PathLockRequest request{path, PathLockKind::exact};
   return !table_.acquire({&request, 1}, Deadline::at_ns(0)).has_value();
 }
@@ -181,7 +130,6 @@ PathLocksCounts PathLocks::counts() {
   counts.table = table_.counts();
   MutexLock lock(mutex_);
   counts.leases = leases_.size();
-  counts.expired_total = expired_;
   counts.conflicts_total = conflicts_;
   return counts;
 }

@@ -4,7 +4,7 @@
 // automatic lock of each mutation. In memory: it binds the users of this process. Not for: the cache's mutation lock,
 // which every mutation takes besides, whatever its caller asks for.
 //
-// A lease that is not refreshed for `2 * expire_ms` is taken back; its later release or use is an error. Who presents a
+// A lease is held until it is released: its holder is in this process, so nothing needs to expire. The holder of a
 // lease may ask for more: what it covers already is not locked again, and what it holds is not in the way (an exact
 // lock becomes a subtree lock that way). Locks that several leases rely on are released with the last of them.
 // Bounds: at most `max_leases`; waiting and held locks by PathLockLimits.
@@ -19,32 +19,25 @@
 #include <string_view>
 #include <vector>
 
-#include "ragfs/base/clock.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/fs/path_lock_table.h"
 
 namespace ragfs {
 
 struct PathLocksConfig {
-  int64_t expire_ms = 30'000;  // a lease unrefreshed for twice as long is taken back; at least 1,000
   size_t max_leases = 65'536;
   PathLockLimits table;
-
-  // Errors: config, naming field, value and what is allowed.
-  Result<void> validate() const;
 };
 
 struct PathLocksCounts {
   uint64_t leases = 0;
-  uint64_t expired_total = 0;    // taken back
   uint64_t conflicts_total = 0;  // acquisitions that ended without the lock
   PathLockCounts table;
 };
 
 class PathLocks {
  public:
-  // `config` must be valid.
-  explicit PathLocks(PathLocksConfig config = {}, const Clock& clock = Clock::system());
+  explicit PathLocks(PathLocksConfig config = {});
 
   // A new lease over all `requests`, waiting up to `timeout_ms` (0 = one attempt). `owner_lease` may name a lease of
   // the caller whose cover is not locked again; either may be released first. Returns the new lease's name. Errors:
@@ -52,10 +45,8 @@ class PathLocks {
   // would_block when a bound is reached.
   Result<std::string> acquire(std::span<const PathLockRequest> requests, int64_t timeout_ms,
                               std::string_view owner_lease = {});
-  // Errors: invalid_argument when the lease is unknown, released or was taken back.
+  // Errors: invalid_argument when the lease is unknown or already released.
   Result<void> release(std::string_view lease);
-  // True when the lease lives and counts from now on again; false when it was lost.
-  bool refresh(std::string_view lease);
   // Whether the lease lives and covers all requests. A subtree covers what is below it; exact covers itself.
   // Errors: internal `lock lease error: ...` saying what is not covered.
   Result<void> check_covers(std::string_view lease, std::span<const PathLockRequest> requests);
@@ -80,7 +71,6 @@ class PathLocks {
   struct Lease {
     std::vector<Owned> covered;
     std::vector<std::shared_ptr<const Grant>> grants;  // at least one
-    int64_t refreshed_ns = 0;
   };
 
   static bool covers(std::span<const Owned> owned, const PathLockRequest& request);
@@ -92,17 +82,13 @@ class PathLocks {
   // hold(), for the holder of `owner` where that is not nullptr.
   Result<PathLockTable::Held> hold_more(const PathLockTable::Held* owner, std::span<const PathLockRequest> requests,
                                         int64_t timeout_ms);
-  // Takes back what nobody refreshed, and returns when the next lease would be.
-  int64_t take_back_expired();
   Error conflict(int64_t timeout_ms);
 
   const PathLocksConfig config_;
-  const Clock& clock_;
   PathLockTable table_;
   Mutex mutex_;
   uint64_t next_ RAGFS_GUARDED_BY(mutex_) = 1;
   std::map<std::string, Lease, std::less<>> leases_ RAGFS_GUARDED_BY(mutex_);
-  uint64_t expired_ RAGFS_GUARDED_BY(mutex_) = 0;
   uint64_t conflicts_ RAGFS_GUARDED_BY(mutex_) = 0;
   const uint64_t seed_;
 };

@@ -105,23 +105,6 @@ TEST(CaseA19, AFailedNestedLockLeavesTheOuterOneHeld) {
   EXPECT_TRUE(locks.check_covers(outer, {both.data(), 1}));
 }
 
-TEST(PathLocks, ALeaseThatNobodyRefreshesIsTakenBack) {
-  ManualClock clock;
-  PathLocksConfig config;
-  config.expire_ms = 1'000;
-  PathLocks locks(config, clock);
-  const std::string kept = take(locks, exact_lock("/kept"));
-  const std::string lost = take(locks, exact_lock("/lost"));
-  clock.advance_ms(1'500);
-  EXPECT_TRUE(locks.refresh(kept));
-  clock.advance_ms(1'000);
-  EXPECT_TRUE(locks.refresh(kept));
-  EXPECT_FALSE(locks.refresh(lost));
-  EXPECT_FALSE(locks.is_locked(PathView::from_normal("/lost")));
-  EXPECT_TRUE(locks.is_locked(PathView::from_normal("/kept")));
-  EXPECT_EQ(locks.counts().expired_total, 1U);
-}
-
 TEST(PathLocks, LeasesAreBounded) {
   PathLocksConfig config;
   config.max_leases = 2;
@@ -129,13 +112,6 @@ TEST(PathLocks, LeasesAreBounded) {
   (void)take(locks, exact_lock("/1"));
   (void)take(locks, exact_lock("/2"));
   EXPECT_EQ(take(locks, exact_lock("/3")), "ERROR operation would block: too many path-lock leases");
-}
-
-TEST(PathLocks, ConfigNamesFieldValueAndWhatIsAllowed) {
-  PathLocksConfig config;
-  config.expire_ms = 999;
-  EXPECT_EQ(config.validate().error().message,
-            "pathlock.lock_expire_secs: 999 ms is not allowed; it must be at least 1 second");
 }
 
 }  // namespace

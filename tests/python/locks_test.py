@@ -25,8 +25,6 @@ def start(module: Path, root: str, rounds: int, method: str, redis: RedisServer 
     if redis:
         sections["cache"] = {"runtime_enabled": True, "provider": "redis",
                              "redis": {"endpoints": [redis.url], "command_timeout_ms": 5000}}
-    elif module == OURS:
-        sections["pathlock"]["shared"] = True  # the original always keeps lock files
     arguments = [sys.executable, str(HERE / "lock_worker.py"), root, str(rounds), method, json.dumps(sections)]
     return subprocess.Popen(arguments, env=env, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 

@@ -121,25 +121,6 @@ def test_settings_that_protect_data_are_refused_rather_than_left_out():
     assert run_python("-c", REFUSED) == "done"
 
 
-SHARED_LOCKS = """
-import os, sys
-import oracle
-oracle.stand_in_for_openviking()
-import ragfs_python
-client = ragfs_python.RAGFSBindingClient(config={"service_name": "s"})
-client.mount("localfs", "/local", {"local_dir": sys.argv[1]})
-lease = client.pathlock_acquire_exact({}, "/local/f")
-print([name for name in os.listdir(sys.argv[1]) if "ovlock" in name] != [])
-client.pathlock_release({}, lease)
-"""
-
-
-@pytest.mark.parametrize("shared", [False, True], ids=["default", "shared"])
-def test_shared_cache_of_our_own_file_shares_the_locks_too(shared, tmp_path):
-    config = EMBEDDED + ("      shared: true\n" if shared else "")
-    assert run_python("-c", SHARED_LOCKS, tmp_path, config=config) == str(shared)
-
-
 def test_beside_a_process_with_the_cache_nobody_writes():
     run_script("without_cache.py", WITH_CACHE=config_file(EMBEDDED))
 

@@ -30,6 +30,7 @@ THROWS = {
 
 # Sleeping in code or tests, where no pause point can take its place.
 SLEEPS = {
+    "python/lock_file_store.cc": "another process sends no notification when it has finished with a lock file",
     "engines/mooncake/mooncake_engine.cc": "the store tells nobody when it has evicted something",
     "ragfs/store/memory/spin_lock.cc": "after spinning and yielding, a waiter leaves the processor to the holder",
     "bench/bench_trace.cc": "an agent that thinks between two calls",

@@ -7,6 +7,7 @@
 
 #include "ragfs/backends/s3/entries.h"
 #include "ragfs/backends/s3/signature.h"
+#include "ragfs/fs/names.h"
 
 namespace ragfs::s3 {
 namespace {
@@ -104,6 +105,8 @@ Result<S3FileSystem::Found> S3FileSystem::look(const Context& ctx, PathView path
 }
 
 Result<void> S3FileSystem::check_not_directory(const Context& ctx, PathView path, bool object_there) const {
+  // Each path lock probes many absent lock files, and those are never directories.
+  if (is_internal_name(path.name())) return object_there ? Result<void>{} : fail_at(ErrorCode::not_found, path);
   const Result<Found> below = look_below(ctx, path);
   if (!below) return std::unexpected(below.error());
   if (below->marker || below->occupied) return fail_at(ErrorCode::is_a_directory, path);
@@ -249,6 +252,8 @@ std::vector<Result<Bytes>> S3FileSystem::read_many(const Context& ctx, std::span
           Result<std::optional<Bucket::Content>> content = bucket_.content_of(std::move(answer));
           if (!content) {
             answers[i] = std::unexpected(std::move(content.error()));
+          } else if (!*content && is_internal_name(paths[i].name())) {
+            answers[i] = fail_at(ErrorCode::not_found, paths[i]);
           } else if (!*content || (*content)->data.empty()) {
             unclear.push_back(i);
           } else {

@@ -1,0 +1,51 @@
+"""Fixtures that start PostgreSQL and MariaDB. Each yields the parameters of an sqlfs mount."""
+
+import contextlib
+import os
+import shutil
+import signal
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from support import reserved_port, run, wait_until
+
+
+@contextlib.contextmanager
+def database_server(command: list, is_ready: list, stop: int):
+    with subprocess.Popen(command) as server:
+        try:
+            assert wait_until(lambda: subprocess.run(is_ready, capture_output=True, check=False).returncode == 0)
+            yield
+        finally:
+            server.send_signal(stop)
+
+
+@pytest.fixture
+def postgresql(tmp_path):
+    programs = max(Path("/usr/lib/postgresql").glob("*/bin"))
+    user = []
+    if os.geteuid() == 0:  # PostgreSQL refuses to run as root
+        user = ["setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups"]
+        tmp_path.parent.chmod(0o711)
+        shutil.chown(tmp_path, "postgres")
+    run([*user, programs / "initdb", "-D", tmp_path / "data", "-A", "trust", "-U", "ragfs", "--wal-segsize=1", "-N"],
+        cwd=tmp_path)
+    with reserved_port() as port:
+        command = [*user, programs / "postgres", "-D", tmp_path / "data", f"--port={port}", "--fsync=off",
+                   "--unix_socket_directories=", "--listen_addresses=127.0.0.1"]
+        with database_server(command, [programs / "pg_isready", "-h", "127.0.0.1", "-p", str(port)], signal.SIGQUIT):
+            yield {"backend": "postgresql", "port": port, "user": "ragfs", "database": "postgres"}
+
+
+@pytest.fixture
+def mariadb(tmp_path):
+    options = ["--no-defaults", f"--datadir={tmp_path}", "--innodb-log-file-size=16M", "--innodb-use-native-aio=0",
+               "--debug-no-sync", *(["--user=root"] if os.geteuid() == 0 else [])]
+    (tmp_path / "tree").mkdir()  # an empty database
+    with reserved_port() as port:
+        command = ["/usr/sbin/mariadbd", *options, "--skip-grant-tables", f"--port={port}", "--bind-address=127.0.0.1",
+                   f"--socket={tmp_path}/socket"]
+        with database_server(command, ["test", "-S", tmp_path / "socket"], signal.SIGKILL):
+            yield {"backend": "mariadb", "port": port, "user": "ragfs", "database": "tree"}

@@ -1,0 +1,187 @@
+"""A process with one client of ragfs_python (ours or upstream's) that executes the calls of a test.
+
+Run as a program it is that process; the class Peer starts and controls it.
+"""
+
+import asyncio
+import contextlib
+import ctypes
+import os
+import pickle
+import signal
+import subprocess
+import sys
+import threading
+import time
+
+import oracle
+from workers import OURS, worker_env
+
+PATIENCE_S = 120.0
+
+
+class Refused(Exception):
+    """An exception in the peer, as "Class: message"."""
+
+
+class Peer:
+    """Attributes are the methods of the client (`pathlock_*` without the prefix and `ctx`) and those of Scripts."""
+
+    def __init__(self, mounts: dict, sections: dict, module=OURS, config: str = ""):
+        self.process = subprocess.Popen([sys.executable, __file__], env={**os.environ, **worker_env(module, config)},
+                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        self.send("open", mounts, sections)
+        self.receive()
+
+    def send(self, method: str, *arguments, **named) -> None:
+        pickle.dump((method, arguments, named), self.process.stdin)
+        self.process.stdin.flush()
+
+    def receive(self):
+        succeeded, value = pickle.load(self.process.stdout)
+        if not succeeded:
+            raise Refused(value)
+        return value
+
+    def __getattr__(self, method: str):
+        def call(*arguments, **named):
+            self.send(method, *arguments, **named)
+            return self.receive()
+        return call
+
+    def suspend(self) -> None:
+        self.process.send_signal(signal.SIGSTOP)
+        os.waitpid(self.process.pid, os.WUNTRACED)
+
+    def resume(self) -> None:
+        self.process.send_signal(signal.SIGCONT)
+
+    def exit(self) -> int:
+        self.process.stdin.close()
+        return self.process.wait(PATIENCE_S)
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+
+
+def under(lease: dict) -> dict:
+    return {"account_id": "a", "lease_ref": lease["lease_ref"]}
+
+
+class Scripts:
+    """Sequences of calls that run inside the peer."""
+
+    def open(self, mounts: dict, sections: dict) -> None:
+        oracle.stand_in_for_openviking()
+        import ragfs_python
+        self.client = ragfs_python.RAGFSBindingClient(config={"service_name": "t", **sections})
+        self.conflict = sys.modules["openviking.storage.errors"].LockAcquisitionError
+        for path, (plugin, parameters) in mounts.items():
+            self.client.mount(plugin, path, parameters)
+
+    def acquire(self, path: str, kind: str, timeout_s: float = 0.0) -> dict:
+        """Acquires a lock as OpenViking does."""
+        async def wait():
+            return await self.client.pathlock_acquire_batch_async({}, [{"path": path, "kind": kind}], timeout_s)
+        return asyncio.run(wait())
+
+    def increment(self, counter: str, path: str, kind: str, rounds: int) -> None:
+        for _ in range(rounds):
+            lease = self.acquire(path, kind, PATIENCE_S)
+            number = int(self.client.read(counter, ctx={"account_id": "a"}))
+            time.sleep(0.002)
+            self.client.write(counter, b"%d" % (number + 1), ctx=under(lease))
+            self.client.pathlock_release({}, lease)
+
+    def acquire_each(self, paths: list) -> dict:
+        leases = {}
+        for path in paths:
+            with contextlib.suppress(self.conflict):
+                leases[path] = self.client.pathlock_acquire_exact({}, path)
+        return leases
+
+    def hold_gil(self, seconds: int) -> None:
+        ctypes.PyDLL(None).sleep(seconds)
+
+    def fork_children(self, lease: dict, count: int) -> None:
+        """Forks while other threads take locks. Each child must find the parent's lease foreign."""
+        done = threading.Event()
+
+        def churn(path):
+            while not done.is_set():
+                self.client.pathlock_release({}, self.acquire(path, "exact", PATIENCE_S))
+
+        threads = [threading.Thread(target=churn, args=(f"/local/a/busy{i}",)) for i in range(2)]
+        for thread in threads:
+            thread.start()
+        try:
+            for number in range(count):
+                if (child := os.fork()) == 0:
+                    signal.alarm(int(PATIENCE_S))
+                    try:
+                        self.check_child(lease, f"/local/a/child{number}")
+                        os._exit(0)
+                    except BaseException:
+                        sys.excepthook(*sys.exc_info())
+                        os._exit(1)
+                assert os.waitpid(child, 0)[1] == 0
+        finally:
+            done.set()
+            for thread in threads:
+                thread.join()
+
+    def check_child(self, lease: dict, path: str) -> None:
+        for call in (lambda: self.client.pathlock_release({}, lease), lambda: self.client.pathlock_refresh({}, lease),
+                     lambda: self.client.write("/local/a/d/f", b"child", ctx=under(lease))):
+            try:
+                call()
+            except Exception as error:
+                assert lease["lease_ref"] in str(error), error
+            else:
+                raise AssertionError("the child used its parent's lease")
+        own = self.acquire(path, "exact")
+        assert own["owner_id"] != lease["owner_id"]
+        self.client.write(path, b"child", ctx=under(own))
+        self.client.pathlock_release({}, own)
+        self.client.close()
+
+    def fork_holder(self, path: str) -> int:
+        """Returns the ID of a child that holds a lock until the test closes this process's input."""
+        ready, signal_ready = os.pipe()
+        if (child := os.fork()) == 0:
+            self.acquire(path, "exact")
+            os.write(signal_ready, b".")
+            os.read(0, 1)
+            os._exit(0)
+        os.close(signal_ready)
+        assert os.read(ready, 1) == b"."
+        return child
+
+    def fork_and_destroy_client(self) -> None:
+        if (child := os.fork()) == 0:
+            del self.client
+            sys.exit(0)
+        assert os.waitpid(child, 0)[1] == 0
+
+    def call(self, method: str, arguments: tuple, named: dict):
+        if hasattr(self, method):
+            return getattr(self, method)(*arguments, **named)
+        if hasattr(self.client, "pathlock_" + method):
+            return getattr(self.client, "pathlock_" + method)({}, *arguments, **named)
+        return getattr(self.client, method)(*arguments, **named)
+
+
+def main() -> None:
+    scripts = Scripts()
+    while sys.stdin.buffer.peek(1):
+        try:
+            result = True, scripts.call(*pickle.load(sys.stdin.buffer))
+        except Exception as error:
+            result = False, f"{type(error).__name__}: {error}"
+        pickle.dump(result, sys.stdout.buffer)
+        sys.stdout.buffer.flush()
+
+
+if __name__ == "__main__":
+    main()

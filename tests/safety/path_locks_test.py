@@ -1,0 +1,422 @@
+"""Path locks exclude other processes, including upstream's module, and do not expire while they are held."""
+
+import json
+import os
+import subprocess
+import tempfile
+import time
+from pathlib import Path
+
+import pytest
+
+import original
+from database_servers import mariadb, postgresql  # noqa: F401
+from lock_peer import PATIENCE_S, Peer, Refused, under
+from s3_test import KEY, SECRET, minio  # noqa: F401
+from support import BUILD, wait_until
+from workers import EMBEDDED, OURS
+
+D = "/local/a/d"
+ACCOUNT = {"account_id": "a"}
+SHARED_CACHE = EMBEDDED + "      shared: true\n"
+EXPIRE_S = 1.0
+
+
+def slow(*values):
+    return pytest.param(*values, marks=pytest.mark.integration)
+
+
+BACKENDS = ["localfs", "encrypted", "sqlite", slow("s3"), slow("postgresql"), slow("mariadb")]
+PAIRS = [("ours", "ours"), slow("ours", "upstream"), slow("upstream", "ours")]
+SHARED_PROVIDERS = pytest.mark.parametrize("store", ["localfs", "redis"], indirect=True)
+
+
+class Store:
+    """A backend and a lock provider, and the processes that use them."""
+
+    def __init__(self, name: str, request):
+        self.root = Path(tempfile.mkdtemp())
+        self.mount = ("localfs", {"local_dir": str(self.root)})
+        self.sections, self.pathlock, self.peers = {}, {}, []
+        if name == "sqlite":
+            self.mount = ("sqlfs", {"db_path": str(self.root / "tree.db")})
+        elif name in ("postgresql", "mariadb"):
+            self.mount = ("sqlfs", request.getfixturevalue(name))
+        elif name == "s3":
+            self.mount = ("s3fs", {"bucket": "tree", "region": "us-east-1", "access_key_id": KEY,
+                                   "secret_access_key": SECRET, "endpoint": request.getfixturevalue("minio")})
+        elif name == "encrypted":
+            self.sections["encryption"] = {"root_key": bytes(range(32)), "provider_type": 1}
+        elif name == "memory":
+            self.pathlock["provider"] = "memory"
+        elif name == "redis":
+            self.pathlock["provider"] = "cache"
+            redis = {"endpoints": [request.getfixturevalue("redis").url], "command_timeout_ms": 5000}
+            self.sections["cache"] = {"runtime_enabled": True, "provider": "redis", "redis": redis}
+
+    def start(self, module: str = "ours", config: str = "", mounts: dict | None = None, **pathlock) -> Peer:
+        pathlock = {**self.pathlock, **pathlock}
+        peer = Peer(mounts or {"/local": self.mount}, {**self.sections, **({"pathlock": pathlock} if pathlock else {})},
+                    OURS if module == "ours" else original.directory(), config)
+        self.peers.append(peer)
+        return peer
+
+    def lock_files(self) -> list:
+        return list(self.root.rglob("*ovlock*"))
+
+
+@pytest.fixture
+def store(request):
+    made = Store(getattr(request, "param", "localfs"), request)
+    yield made
+    for peer in made.peers:
+        peer.kill()
+        peer.process.stdin.close()
+        peer.process.stdout.close()
+
+
+def conflicts():
+    return pytest.raises(Refused, match="^LockAcquisitionError: lock acquire timed out")
+
+
+def lost():
+    return pytest.raises(Refused, match="was lost")
+
+
+def check_exclusion(holder: Peer, other: Peer) -> None:
+    for path in (f"{D}/f", f"{D}/sub/g", "/local/a/free"):
+        holder.ensure_parent_dirs(path)
+        holder.write(path, b"old", ctx=ACCOUNT)
+    # The lock, and locks that conflict with it.
+    cases = {
+        (D, "tree"): [(D, "tree"), (D, "exact"), (f"{D}/sub", "tree"), (f"{D}/no/such", "exact"), ("/local/a", "tree")],
+        (D, "exact"): [(D, "exact"), (D, "tree"), ("/local/a", "tree")],
+        (f"{D}/sub/g", "exact"): [(f"{D}/sub/g", "exact"), (f"{D}/sub/g", "tree"), (D, "tree")],
+        (f"{D}/中 new", "exact"): [(f"{D}/中 new", "exact"), (f"{D}/中 new", "tree"), (D, "tree")],
+        (f"{D}/new/dir", "tree"): [(f"{D}/new/dir", "exact"), (f"{D}/new/dir/f", "exact"), (D, "tree")],
+    }
+    for held, blocked in cases.items():
+        lease = holder.acquire(*held)
+        assert other.is_locked(held[0])
+        for wanted in blocked:
+            with conflicts():
+                other.acquire(*wanted)
+        with conflicts():
+            other.acquire_exact_batch(["/local/a/free", held[0]])
+        assert not holder.is_locked("/local/a/free"), "a batch that fails keeps no lock"
+        holder.release(lease)
+        assert not other.is_locked(held[0])
+        other.release(other.acquire(*held))
+    assert not other.is_locked(f"{D}/no/such")
+    lease = holder.acquire_exact_tree_batch([f"{D}/f"], [f"{D}/sub"])
+    for method, *arguments in (("write", f"{D}/f", b"x"), ("write", f"{D}/sub/new", b"x"), ("create", f"{D}/sub/new"),
+                               ("rm", f"{D}/f"), ("rm", D, True), ("mv", D, "/local/a/e"),
+                               ("mv", "/local/a/free", f"{D}/sub/new"),
+                               ("copy_within_mount", "/local/a/free", f"{D}/f")):
+        with conflicts():
+            getattr(other, method)(*arguments, ctx=ACCOUNT)
+    assert other.read(f"{D}/f", ctx=ACCOUNT) == b"old"
+    holder.release(lease)
+    other.rm(D, True, ctx=ACCOUNT)
+
+
+def check_counter(peers: list, rounds: int = 10) -> None:
+    counter = f"{D}/counter"
+    peers[0].ensure_parent_dirs(counter)
+    peers[0].write(counter, b"0", ctx=ACCOUNT)
+    for peer, lock in zip(peers, [(D, "tree"), (counter, "exact"), ("/local/a", "tree")]):
+        peer.send("increment", counter, *lock, rounds)
+    for peer in peers:
+        peer.receive()
+    assert int(peers[-1].read(counter, ctx={**ACCOUNT, "bypass_cache": "true"})) == rounds * len(peers)
+
+
+@pytest.mark.parametrize("config", ["", SHARED_CACHE], ids=["uncached", "cached"])
+@pytest.mark.parametrize("store", BACKENDS, indirect=True)
+def test_default_provider_excludes_other_processes(store, config):
+    peers = [store.start(config=config) for _ in range(3)]
+    check_exclusion(*peers[:2])
+    check_counter(peers)
+    assert store.lock_files() == []
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("config", ["", EMBEDDED], ids=["uncached", "cached"])
+@pytest.mark.parametrize("store", ["localfs", "encrypted", "s3"], indirect=True)
+def test_upstream_is_excluded_in_both_directions(store, config):
+    ours, upstream = store.start(config=config), store.start("upstream")
+    check_exclusion(upstream, ours)
+    check_exclusion(ours, upstream)
+    check_counter([ours, upstream])
+
+
+def test_process_beside_an_exclusive_cache_takes_part_in_locking(store):
+    first, second = store.start(config=EMBEDDED), store.start(config=EMBEDDED)
+    lease = first.acquire(D, "tree")
+    with conflicts():
+        second.acquire(D, "tree")
+    first.release(lease)
+    second.acquire(D, "tree")
+    with conflicts():
+        first.write(f"{D}/f", b"x")
+
+
+def test_lease_reads_what_the_previous_holder_wrote(store):
+    peer = store.start(config=EMBEDDED)
+    peer.write(f"{D}/f", b"old")
+    assert peer.read(f"{D}/f") == b"old"
+    (store.root / "a/d/f").write_bytes(b"new")
+    peer.acquire(D, "exact")
+    assert peer.read(f"{D}/f") == b"new"
+
+
+@pytest.mark.parametrize("top", ["/", "/local"])
+def test_tree_lock_covers_the_mounts_below_it(store, top):
+    inner = {"/local/inner": ("localfs", {"local_dir": tempfile.mkdtemp()})}
+    holder, other = store.start(mounts={"/local": store.mount, **inner}), store.start(mounts=inner)
+    lease = holder.acquire(top, "tree")
+    with conflicts():
+        other.write("/local/inner/f", b"x")
+    holder.release(lease)
+    other.acquire("/local/inner/f", "exact")
+    with conflicts():
+        holder.acquire(top, "tree")
+
+
+@pytest.mark.parametrize("store", ["localfs", "sqlite", slow("s3")], indirect=True)
+@pytest.mark.parametrize("how", ["rm", "rm_recursive", "mv"])
+def test_lock_outlives_its_directory(store, how):
+    holder, other = store.start(), store.start()
+    lease = holder.acquire_exact_tree_batch(["/local/a/e"], [D])
+    if how == "mv":
+        holder.mv(D, "/local/a/e", ctx=under(lease))
+        other.write("/local/a/e/f", b"no lock file moved along")
+    else:
+        holder.rm(D, how == "rm_recursive", ctx=under(lease))
+    assert holder.refresh(lease) == "refreshed"
+    for path, kind in ((D, "tree"), (f"{D}/f", "exact")):
+        with conflicts():
+            other.acquire(path, kind)
+    with pytest.raises(Refused, match="NotFound"):
+        other.stat(D)
+    holder.write(f"{D}/f", b"again", ctx=under(lease))
+    holder.write(f"{D}/g", b"again", ctx=under(lease))
+    with conflicts():
+        other.write(f"{D}/f", b"x")
+    holder.release(lease)
+    other.rm(D, True)
+
+
+def test_lock_files_leave_no_trace(store):
+    peer = store.start()
+    peer.write(f"{D}/f", b"x")
+    for name, target in (("link", "d"), ("loop", "loop"), ("outside", "/")):
+        (store.root / "a" / name).symlink_to(target)
+        peer.mv(f"/local/a/{name}", "/local/a/renamed")
+        peer.rm("/local/a/renamed", True)
+    for method, *arguments in (("rm", "/local/no/such", True), ("mv", "/local/no/such", "/local/nor/this"),
+                               ("copy_within_mount", "/local/no/such", "/local/nor/this")):
+        with pytest.raises(Refused, match="NotFound"):
+            getattr(peer, method)(*arguments)
+    (store.root / "a/empty").mkdir()
+    (store.root / "a/empty/.exact.ovlock.f.0").write_text("dead:1:E")
+    peer.rm("/local/a/empty")
+    assert {str(path.relative_to(store.root)) for path in store.root.rglob("*")} == {
+        "backend_meta.json", "a", "a/d", "a/d/f"}
+
+
+def test_is_locked_counts_stale_locks_on_request(store):
+    peer = store.start()
+    (store.root / ".path.ovlock").write_text("dead:1:T")
+    assert not peer.is_locked(D)
+    assert peer.is_locked(D, False)
+
+
+@pytest.mark.parametrize("store", ["localfs", "sqlite", slow("s3")], indirect=True)
+def test_one_process_takes_over_the_lock_of_a_killed_holder(store):
+    paths = [f"/local/f{i}" for i in range(30)]
+    holder, *peers = [store.start(lock_expire_secs=4) for _ in range(4)]
+    holder.acquire_exact_batch(paths)
+    holder.kill()
+    assert wait_until(lambda: not any(peers[0].is_locked(path) for path in paths))
+    for peer in peers:
+        peer.send("acquire_each", paths)
+    won = [(peer, path, lease) for peer in peers for path, lease in peer.receive().items()]
+    assert 0 < len(won) == len({path for _, path, _ in won})
+    for peer, path, lease in won:
+        peer.write(path, b"x", ctx=under(lease))
+
+
+# --- renewal ---
+
+@pytest.mark.parametrize("store", ["memory", "localfs", "sqlite", "redis", slow("s3")], indirect=True)
+def test_held_and_parked_leases_are_renewed_without_the_gil(store):
+    holder = store.start(lock_expire_secs=EXPIRE_S)
+    other = holder if store.pathlock.get("provider") == "memory" else store.start(lock_expire_secs=EXPIRE_S)
+    held, parked = holder.acquire(D, "tree"), holder.acquire("/local/a/parked", "tree")
+    handoff = holder.to_handoff(parked)
+    holder.handoff(parked)
+    holder.send("hold_gil", 4)
+    time.sleep(2.5 * EXPIRE_S)
+    if other is not holder:
+        assert wait_until(lambda: other.is_locked(D) and other.is_locked("/local/a/parked"))
+    holder.receive()
+    holder.write(f"{D}/f", b"x", ctx=under(held))
+    holder.write("/local/a/parked/f", b"x", ctx=under(holder.adopt(handoff)))
+
+
+@SHARED_PROVIDERS
+def test_many_leases_are_renewed(store):
+    paths = [f"/local/a/{i // 50}/{i}" for i in range(1000)]
+    holder, other = store.start(lock_expire_secs=3), store.start(lock_expire_secs=3)
+    leases = holder.acquire_each(paths)
+    time.sleep(6.5)
+    assert all(wait_until(lambda: other.is_locked(path)) for path in paths[::37])
+    assert all(holder.refresh(leases[path]) == "refreshed" for path in paths)
+
+
+@SHARED_PROVIDERS
+@pytest.mark.parametrize("module", ["ours", slow("upstream")])
+@pytest.mark.parametrize("path", [D, f"{D}/f"], ids=["same", "below"])
+def test_suspended_holder_cannot_write_after_a_takeover(store, module, path):
+    holder, other = store.start(lock_expire_secs=EXPIRE_S), store.start(module, lock_expire_secs=EXPIRE_S)
+    lease = holder.acquire(D, "tree")
+    holder.suspend()
+    taken = other.acquire(path, "tree" if path == D else "exact", PATIENCE_S)
+    other.write(f"{D}/f", b"new", ctx=under(taken))
+    holder.send("write", f"{D}/f", b"old", ctx=under(lease))
+    holder.resume()
+    with lost():
+        holder.receive()
+    assert holder.refresh(lease) == "failed"
+    holder.release(lease)
+    assert other.refresh(taken) == "refreshed"
+    assert other.read(f"{D}/f") == b"new"
+
+
+def test_holder_cannot_write_when_redis_has_been_unreachable_for_the_expiry(request, redis):
+    holder = Store("redis", request).start(lock_expire_secs=EXPIRE_S)
+    lease = holder.acquire(D, "tree")
+    redis.kill()
+    time.sleep(EXPIRE_S)
+    with pytest.raises(Refused, match="lock I/O error"):
+        holder.write(f"{D}/f", b"x", ctx=under(lease))
+    assert holder.exit() == 0
+
+
+@SHARED_PROVIDERS
+def test_close_ends_renewal_and_exit_releases(store):
+    holder, other = store.start(lock_expire_secs=EXPIRE_S), store.start(lock_expire_secs=EXPIRE_S)
+    holder.acquire(D, "tree")
+    holder.close()
+    other.acquire(D, "tree", PATIENCE_S)
+    holder = store.start(lock_expire_secs=86400)
+    holder.acquire("/local/a/e", "tree")
+    assert holder.exit() == 0
+    assert not other.is_locked("/local/a/e", False)
+
+
+# --- handoff ---
+
+@pytest.mark.parametrize("store", ["localfs", "redis", slow("s3")], indirect=True)
+@pytest.mark.parametrize("first, second", PAIRS)
+def test_lease_is_handed_to_another_process(store, first, second):
+    sender, receiver, other = store.start(first), store.start(second), store.start()
+    lease = sender.acquire_exact_tree_batch(["/local/a/中 f"], [D])
+    handoff = sender.to_handoff(lease)
+    sender.handoff(lease)
+    adopted = receiver.adopt(handoff)
+    assert adopted["owner_id"] == lease["owner_id"]
+    if second == "ours":
+        for peer in (other, sender):
+            with pytest.raises(Refused, match="is no longer owned by"):
+                peer.adopt(handoff)
+    with conflicts():
+        other.write(f"{D}/f", b"x")
+    receiver.write(f"{D}/f", b"x", ctx=under(adopted))
+    receiver.write("/local/a/中 f", b"x", ctx=under(adopted))
+    receiver.release(adopted)
+    sender.write(f"{D}/f", b"y")
+    other.write("/local/a/中 f", b"y")
+
+
+@SHARED_PROVIDERS
+@pytest.mark.parametrize("module", ["ours", slow("upstream")])
+def test_sender_does_not_renew_for_a_killed_adopter(store, module):
+    sender, receiver = store.start(lock_expire_secs=3), store.start(module, lock_expire_secs=3)
+    lease = sender.acquire(D, "tree")
+    handoff = sender.to_handoff(lease)
+    sender.handoff(lease)
+    receiver.refresh(receiver.adopt(handoff))
+    receiver.kill()
+    sender.release(sender.acquire(D, "tree", PATIENCE_S))
+    assert wait_until(lambda: sender.observe()["active_locks"] == 0)
+
+
+@SHARED_PROVIDERS
+def test_handoff_survives_a_restart_and_can_be_repeated(store):
+    sender = store.start()
+    lease = sender.acquire(D, "tree")
+    handoff = sender.to_handoff(lease)
+    sender.handoff(lease)
+    assert sender.exit() == 0
+    first, second = store.start(), store.start()
+    for peer in (first, first, second, first):
+        peer.handoff(peer.adopt(handoff))
+    lease = first.adopt(handoff)
+    with pytest.raises(Refused, match="is no longer owned by"):
+        second.adopt(handoff)
+    first.release(lease)
+    assert not second.is_locked(D, False)
+
+
+@pytest.mark.parametrize("store", ["memory", "localfs", "redis"], indirect=True)
+def test_adoption_errors_are_those_that_openviking_handles(store):
+    peer = store.start()
+    lease = peer.acquire(f"{D}/f", "exact")
+    handoff = peer.to_handoff(lease)
+    with pytest.raises(Refused, match="^ValueError"):
+        peer.adopt({**handoff, "covered_paths": [{"path": f"{D}/f", "kind": "tree"}]})
+    peer.release(peer.adopt({"handle_id": handoff["owner_id"], "lock_paths": handoff["lock_paths"]}))
+    peer.release(lease)
+    with pytest.raises(Refused, match="^LockAcquisitionError: .* is no longer owned by"):
+        peer.adopt(handoff)
+
+
+# --- fork ---
+
+@pytest.mark.parametrize("store", ["memory", "localfs"], indirect=True)
+def test_child_has_its_own_locks(store):
+    parent = store.start()
+    lease = parent.acquire(D, "tree")
+    parent.fork_children(lease, 20)
+    parent.fork_and_destroy_client()
+    parent.write(f"{D}/f", b"parent", ctx=under(lease))
+
+
+def test_child_renews_only_its_own_lease(store):
+    parent, other = store.start(lock_expire_secs=EXPIRE_S), store.start(lock_expire_secs=EXPIRE_S)
+    parent.acquire(D, "tree")
+    child = parent.fork_holder("/local/a/child")
+    parent.kill()
+    other.acquire(D, "tree", PATIENCE_S)
+    time.sleep(2 * EXPIRE_S)
+    assert wait_until(lambda: other.is_locked("/local/a/child"))
+    os.kill(child, 9)
+
+
+# --- settings ---
+
+def test_removed_option_is_rejected(store):
+    with pytest.raises(Refused, match="unsupported pathlock field: shared"):
+        store.start(shared=True)
+
+
+@pytest.mark.parametrize("pathlock", [{}, {"provider": "filesystem"}, {"provider": "cache"}, {"provider": "memory"}],
+                         ids=["default", "filesystem", "cache", "memory"])
+def test_command_line_warns_that_it_ignores_the_locks_of_openviking(tmp_path, pathlock):
+    (tmp_path / "viking").mkdir()
+    conf = tmp_path / "ov.conf"
+    conf.write_text(json.dumps({"storage": {"workspace": str(tmp_path), "agfs": {"pathlock": pathlock}}}))
+    done = subprocess.run([BUILD / "ragfs", "-c", conf, "mkdir", "/local/d"], capture_output=True, text=True, check=True)
+    assert ("does not wait for OpenViking's locks" in done.stderr) == (pathlock.get("provider") != "memory")
