@@ -3,11 +3,13 @@
 #include <set>
 #include <utility>
 
+#include "ragfs/base/random.h"
+
 namespace ragfs::python {
 namespace {
 
 constexpr int64_t kLookAgain_ms = 1'000;
-constexpr int64_t kLookAtFiles_ms = 100;
+constexpr int64_t kLookAtFiles_ms = 50;
 
 // Every client's AsyncLocks, so that their threads can be ended before the interpreter goes.
 struct Registry {
@@ -211,7 +213,8 @@ void AsyncLocks::run(BoundClient& client) {
       const MutexLock lock(mutex_);
       if (stopping_) return;
     }
-    book.wait_for_change(seen, Deadline::earlier(next, Deadline::in_ms(look_again_ms)));
+    const auto jitter_ms = static_cast<int64_t>(random_u64() % kLookAtFiles_ms);
+    book.wait_for_change(seen, Deadline::earlier(next, Deadline::in_ms(look_again_ms + jitter_ms)));
   }
 }
 

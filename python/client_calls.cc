@@ -91,7 +91,7 @@ Answer<T> Client::answer(Result<T> result, const Place& place, Call call) const 
 }
 
 Answer<LockBook::Hold> Client::lock(const Context& ctx, const std::vector<std::pair<const Place*, bool>>& wanted,
-Call call, bool make_parents) {
+                                    Call call, bool make_parents) {
   notice_fork();
   if (ctx.disable_auto_pathlock) return LockBook::Hold();
   std::vector<LockRequest> requests;

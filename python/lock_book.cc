@@ -94,7 +94,8 @@ Result<void> LockBook::start_renewal() {
   try {
     renewal_ = std::thread([this] { renew_until_stopped(); });
   } catch (const std::system_error& error) {
-    return fail(ErrorCode::would_block, fmt::format("cannot start the thread that renews path locks: {}", error.what()));
+    return fail(ErrorCode::would_block,
+                fmt::format("cannot start the thread that renews path locks: {}", error.what()));
   }
   return {};
 }
@@ -221,7 +222,8 @@ Error LockBook::refuse(const LockConflict& conflict, int64_t timeout_ms) {
   return {ErrorCode::lock_conflict, timed_out_text(timeout_ms)};
 }
 
-Result<void> LockBook::grant(const std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms) {
+Result<void> LockBook::wait_until_free(const std::vector<LockRequest>& requests, const std::string& owner,
+                                       int64_t timeout_ms) {
   const Deadline deadline = Deadline::in_ms(timeout_ms);
   while (true) {
     const auto blocked = conflict(requests, owner);
@@ -231,7 +233,6 @@ Result<void> LockBook::grant(const std::vector<LockRequest>& requests, const std
     (void)changed_.wait_until(mutex_, deadline);
     --counts_.waiting;
   }
-  add(requests, owner);
   return {};
 }
 
@@ -261,13 +262,22 @@ LeaseRef LockBook::open_lease(const std::vector<LockRequest>& requests, const st
 
 Result<bool> LockBook::take_shared(std::vector<LockRequest>& requests, const std::string& owner,
                                    LockConflict& blocked) {
-  if (shared_ == nullptr) return true;
-  Result<void> ready = start_renewal();
-  if (ready) ready = shared_->resolve(requests);
-  auto found = ready ? shared_->take(requests, owner) : std::unexpected(ready.error());
-  if (found && !*found) return true;
-  const MutexLock lock(mutex_);
-  remove(requests, owner);
+  // Before add(), so that a waiter for another process does not block this process's threads each time it polls.
+  auto found = shared_->probe(requests, owner);
+  if (found && !*found) {
+    if (auto started = start_renewal(); !started) return std::unexpected(std::move(started.error()));
+    const MutexLock lock(mutex_);
+    found = conflict(requests, owner);
+    if (!*found) add(requests, owner);
+  }
+  if (found && !*found) {
+    found = shared_->take(requests, owner);
+    if (found && !*found) return true;
+    // Not counted in changes_: that would make polling waiters wake each other continuously.
+    const MutexLock lock(mutex_);
+    for (const LockRequest& request : requests) remove_one(request, owner);
+    changed_.notify_all();
+  }
   if (!found) return std::unexpected(std::move(found.error()));
   blocked = std::move(**found);
   return false;
@@ -277,12 +287,18 @@ Result<void> LockBook::obtain(std::vector<LockRequest>& requests, const std::str
   const Deadline deadline = Deadline::in_ms(timeout_ms);
   int64_t pause_ms = kFirstPause_ms;
   while (true) {
+    uint64_t seen = 0;
     {
       const MutexLock lock(mutex_);
       const int64_t left_ms = timeout_ms == 0 ? 0 : std::max<int64_t>(deadline.remaining_ns() / kNsPerMs, 0);
-      if (auto granted = grant(requests, owner, std::min(left_ms, timeout_ms)); !granted) {
-        return fail(granted.error().code, timed_out_text(timeout_ms));
+      if (auto free = wait_until_free(requests, owner, std::min(left_ms, timeout_ms)); !free) {
+        return fail(free.error().code, timed_out_text(timeout_ms));
       }
+      if (shared_ == nullptr) {
+        add(requests, owner);
+        return {};
+      }
+      seen = changes_;
     }
     LockConflict blocked;
     const auto taken = take_shared(requests, owner, blocked);
@@ -290,8 +306,12 @@ Result<void> LockBook::obtain(std::vector<LockRequest>& requests, const std::str
     if (*taken) return {};
     const MutexLock lock(mutex_);
     if (timeout_ms == 0 || deadline.expired()) return std::unexpected(refuse(blocked, timeout_ms));
+    // Jitter separates two processes that made each other back off.
+    const auto jitter_ms = static_cast<int64_t>(random_u64() % static_cast<uint64_t>(pause_ms / 2));
+    const Deadline retry = Deadline::earlier(deadline, Deadline::in_ms(pause_ms - jitter_ms));
     ++counts_.waiting;
-    (void)changed_.wait_until(mutex_, Deadline::earlier(deadline, Deadline::in_ms(pause_ms)));
+    while (changes_ == seen && changed_.wait_until(mutex_, retry)) {
+    }
     --counts_.waiting;
     pause_ms = std::min(pause_ms + pause_ms / 2, kLongestPause_ms);
   }
@@ -319,10 +339,10 @@ Result<std::optional<LeaseRef>> LockBook::try_acquire(const std::vector<LockRequ
     owner = owner_of(owner_lease);
     if (!owner) return std::unexpected(std::move(owner.error()));
     if (conflict(wanted, *owner)) return std::optional<LeaseRef>();
-    add(wanted, *owner);
+    if (shared_ == nullptr) add(wanted, *owner);
   }
   LockConflict blocked;
-  const auto taken = take_shared(wanted, *owner, blocked);
+  const Result<bool> taken = shared_ == nullptr ? true : take_shared(wanted, *owner, blocked);
   if (!taken) return std::unexpected(taken.error());
   if (!*taken) return std::optional<LeaseRef>();
   return std::optional<LeaseRef>(open_lease(wanted, *owner));
@@ -554,7 +574,8 @@ Result<void> LockBook::check_covers(std::string_view lease_ref, const std::vecto
   const Result<bool> held = shared_->verify(covering, owner);
   if (!held) return std::unexpected(held.error());
   if (*held) return {};
-  return lease_error(fmt::format("pathlock lease ref '{}' was lost: another process may have had its locks", lease_ref));
+  return lease_error(
+      fmt::format("pathlock lease ref '{}' was lost: another process may have had its locks", lease_ref));
 }
 
 Result<bool> LockBook::is_locked(const std::string& path, bool ignore_stale) {

@@ -146,17 +146,17 @@ class LockBook {
   void add(const std::vector<LockRequest>& requests, const std::string& owner) RAGFS_REQUIRES(mutex_);
   void remove(const std::vector<LockRequest>& requests, std::string_view owner) RAGFS_REQUIRES(mutex_);
   void remove_one(const LockRequest& request, std::string_view owner) RAGFS_REQUIRES(mutex_);
-  // grant(), then take_shared(), repeated until the timeout.
+  // Adds the locks and takes their tokens, waiting up to the timeout.
   Result<void> obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms);
-  // One attempt to take the tokens of granted locks. Removes the grant if it fails.
+  // One attempt to add the locks and take their tokens. Requires shared_.
   Result<bool> take_shared(std::vector<LockRequest>& requests, const std::string& owner, LockConflict& blocked);
   // Starts the thread with the first token. Errors: would_block.
   Result<void> start_renewal();
   void renew_until_stopped();
   // Erases the parked leases that another process has adopted.
   void erase_lost_handoffs();
-  // Waits until `requests` are granted to `owner` and adds them.
-  Result<void> grant(const std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms)
+  // Waits until no lock in the table conflicts with `requests`.
+  Result<void> wait_until_free(const std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms)
       RAGFS_REQUIRES(mutex_);
   // The lease of this client that a handoff refers to; "" if there is none. Errors: as adopt().
   Result<std::string> find_handoff(const LockHandoff& handoff) RAGFS_REQUIRES(mutex_);

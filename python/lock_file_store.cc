@@ -191,15 +191,17 @@ Result<std::optional<LockConflict>> LockFileStore::find_conflict(const std::stri
     candidates.push_back({sidecar_lock_path(at.text()), is_ancestor});
   }
   auto found = check_all(candidates, owner, stale);
-  if (!found && kind_of(path, false).value_or(std::nullopt) == FileKind::other) {
-    // A link that loops or leaves the mount has no lock files below it, and it must remain removable.
+  // A link that loops or leaves the mount has no lock files below it, and it must remain removable.
+  const auto is_link = [&] { return kind_of(path, false).value_or(std::nullopt) == FileKind::other; };
+  if (!found && is_link()) {
     candidates.erase(candidates.begin());
     return check_all(candidates, owner, stale);
   }
   if (!found || *found || !tree) return found;
   const auto below = lock_files_below(path);
-  if (!below) return std::unexpected(below.error());
-  return check_all(*below, owner, stale);
+  if (below) return check_all(*below, owner, stale);
+  if (is_link()) return std::nullopt;
+  return std::unexpected(below.error());
 }
 
 bool LockFileStore::remove_if_stale(const std::string& file) {

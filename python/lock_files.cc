@@ -95,14 +95,18 @@ LockFiles::GrantKey LockFiles::key_of(const LockRequest& request, const std::str
   return {owner, request.path, request.tree, request.lock_path};
 }
 
-Result<void> LockFiles::resolve(Requests& requests) {
+Result<std::optional<LockConflict>> LockFiles::probe(Requests& requests, const std::string& owner) {
   for (LockRequest& request : requests) {
-    if (request.lock_path.empty() || !is_shared(request.path)) continue;
-    const auto kind = store_.kind_of(request.path, true);
-    if (!kind) return std::unexpected(kind.error());
-    request.lock_path = lease_lock_path(request.path, *kind ? **kind == FileKind::directory : request.tree);
+    if (!request.lock_path.empty() && is_shared(request.path)) {
+      const auto kind = store_.kind_of(request.path, true);
+      if (!kind) return std::unexpected(kind.error());
+      request.lock_path = lease_lock_path(request.path, *kind ? **kind == FileKind::directory : request.tree);
+    }
+    const auto targets = targets_of(request);
+    if (!targets) return std::unexpected(targets.error());
+    if (auto found = find_conflict(*targets, owner); !found || *found) return found;
   }
-  return {};
+  return std::nullopt;
 }
 
 Result<std::vector<LockFiles::Target>> LockFiles::targets_of(const LockRequest& request) const {
@@ -126,41 +130,43 @@ Result<std::vector<LockFiles::Target>> LockFiles::targets_of(const LockRequest& 
   return targets;
 }
 
-Result<std::optional<LockConflict>> LockFiles::find_conflict(const std::vector<std::vector<Target>>& targets,
+Result<std::optional<LockConflict>> LockFiles::find_conflict(const std::vector<Target>& targets,
                                                              const std::string& owner) {
-  for (const std::vector<Target>& of_request : targets) {
-    for (const Target& target : of_request) {
-      auto found = store_.find_conflict(target.path, target.tree, owner, StaleTokens::remove);
-      if (!found || *found) return found;
+  for (const Target& target : targets) {
+    auto found = store_.find_conflict(target.path, target.tree, owner, StaleTokens::remove);
+    if (!found || *found) return found;
+  }
+  return std::nullopt;
+}
+
+Result<std::optional<LockConflict>> LockFiles::create_files(const LockRequest& request, const std::string& owner,
+                                                            std::vector<Target>& created, References& references) {
+  const auto targets = targets_of(request);
+  if (!targets) return std::unexpected(targets.error());
+  for (const Target& target : *targets) {
+    auto file = attach(target, owner);
+    if (file && *file == nullptr) {
+      // The existing file may be stale, or already released.
+      if (auto found = find_conflict({target}, owner); !found || *found) return found;
+      file = attach(target, owner);
     }
+    if (!file) return std::unexpected(creation_error(file.error(), request, target.file));
+    if (*file == nullptr) return LockConflict{target.file, "", target.tree};
+    created.push_back(target);
+    references.push_back({*file, target.tree});
   }
   return std::nullopt;
 }
 
 Result<std::optional<LockConflict>> LockFiles::take(const Requests& requests, const std::string& owner) {
-  std::vector<std::vector<Target>> targets;
-  for (const LockRequest& request : requests) {
-    auto found = targets_of(request);
-    if (!found) return std::unexpected(std::move(found.error()));
-    targets.push_back(std::move(*found));
-  }
-  auto outcome = find_conflict(targets, owner);
+  Result<std::optional<LockConflict>> outcome;
   const auto is_free = [&] { return outcome && !*outcome; };
+  std::vector<Target> created;
   std::vector<References> taken(requests.size());
-  for (size_t i = 0; i < requests.size(); ++i) {
-    for (const Target& target : targets[i]) {
-      if (!is_free()) break;
-      const auto file = attach(target, owner);
-      if (!file) {
-        outcome = std::unexpected(creation_error(file.error(), requests[i], target.file));
-      } else if (*file == nullptr) {
-        outcome = LockConflict{target.file, "", target.tree};
-      } else {
-        taken[i].push_back({*file, target.tree});
-      }
-    }
+  for (size_t i = 0; i < requests.size() && is_free(); ++i) {
+    outcome = create_files(requests[i], owner, created, taken[i]);
   }
-  if (is_free()) outcome = find_conflict(targets, owner);
+  if (is_free()) outcome = find_conflict(created, owner);
   if (!is_free()) {
     for (const References& references : taken) {
       for (const Reference& reference : references) detach(reference, false);

@@ -36,7 +36,7 @@ class LockFiles final : public SharedLocks {
   // Whether a lock of `path` gets a lock file.
   bool is_shared(std::string_view path) const { return store_.is_shared(path); }
 
-  Result<void> resolve(Requests& requests) override;
+  Result<std::optional<LockConflict>> probe(Requests& requests, const std::string& owner) override;
   // Errors also: those of the backend when it refuses to create the file.
   Result<std::optional<LockConflict>> take(const Requests& requests, const std::string& owner) override;
   void give_back(const Requests& requests, const std::string& owner) override;
@@ -94,8 +94,10 @@ class LockFiles final : public SharedLocks {
 
   static GrantKey key_of(const LockRequest& request, const std::string& owner);
   Result<std::vector<Target>> targets_of(const LockRequest& request) const;
-  Result<std::optional<LockConflict>> find_conflict(const std::vector<std::vector<Target>>& targets,
-                                                    const std::string& owner);
+  Result<std::optional<LockConflict>> find_conflict(const std::vector<Target>& targets, const std::string& owner);
+  // Appends the files of one request to `created` and `references`, up to the first conflict or error.
+  Result<std::optional<LockConflict>> create_files(const LockRequest& request, const std::string& owner,
+                                                   std::vector<Target>& created, References& references);
   // Adds a reference to the owner's file, which is created or, if `adopted` is given, taken over from that token.
   // Returns nullptr if the file belongs to another owner.
   Result<FilePtr> attach(const Target& target, const std::string& owner, const LockToken* adopted = nullptr);

@@ -10,7 +10,7 @@ namespace ragfs::python {
 struct LockRequest {
   std::string path;
   bool tree = false;
-  std::string lock_path;  // the name of its lock file; "" for an automatic lock: it is looked up when it is needed
+  std::string lock_path;     // the name of its lock file; "" for an automatic lock: it is looked up when it is needed
   bool make_parents = true;  // false: fail with not_found instead of creating the directory of the lock file
 };
 

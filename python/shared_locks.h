@@ -22,8 +22,11 @@ class SharedLocks {
 
   virtual ~SharedLocks() = default;
 
-  // Updates the lock_path of a lease's requests, which may depend on the current state of the storage.
-  virtual Result<void> resolve(Requests& /*requests*/) { return {}; }
+  // Called before take(): returns a conflict that is visible without creating a token. Also updates the lock_path of a
+  // lease's requests, which may depend on the state of the storage. Errors: as take().
+  virtual Result<std::optional<LockConflict>> probe(Requests& /*requests*/, const std::string& /*owner*/) {
+    return std::nullopt;
+  }
   // Takes all locks, or takes none and returns a conflict. Tokens of the same owner are reference-counted.
   // Errors: internal `lock I/O error: ...`.
   virtual Result<std::optional<LockConflict>> take(const Requests& requests, const std::string& owner) = 0;

@@ -81,6 +81,7 @@ Result<HandleTable::Use> HandleTable::use(size_t owner, int64_t id, Deadline dea
   auto entry = find(owner, id);
   if (!entry) return std::unexpected(entry.error());
   renew(**entry);
+  (*entry)->expires_monotonic_ns = INT64_MAX;  // until put_back(): a call may take longer than the lease
   use.info = (*entry)->info;
   use.table_ = this;
   return use;
@@ -93,7 +94,9 @@ HandleTable::Use::~Use() {
 void HandleTable::put_back(const HandleInfo& info) {
   const MutexLock lock(mutex_);
   const auto found = entries_.find(info.id);
-  if (found != entries_.end()) found->second.info.position = info.position;
+  if (found == entries_.end()) return;
+  found->second.info.position = info.position;
+  renew(found->second);
 }
 
 Result<void> HandleTable::close(size_t owner, int64_t id) {

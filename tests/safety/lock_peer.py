@@ -101,6 +101,15 @@ class Scripts:
                 leases[path] = self.client.pathlock_acquire_exact({}, path)
         return leases
 
+    def write_while_waiting(self, path: str, tree: str, seconds: float) -> None:
+        async def both():
+            waiter = self.client.pathlock_acquire_batch_async({}, [{"path": tree, "kind": "tree"}], seconds)
+            while not waiter.done():
+                self.client.write(path, b"x")
+                await asyncio.sleep(0)
+            assert isinstance(waiter.exception(), self.conflict)
+        asyncio.run(both())
+
     def hold_gil(self, seconds: int) -> None:
         ctypes.PyDLL(None).sleep(seconds)
 
@@ -110,7 +119,9 @@ class Scripts:
 
         def churn(path):
             while not done.is_set():
-                self.client.pathlock_release({}, self.acquire(path, "exact", PATIENCE_S))
+                own = self.acquire(path, "exact", PATIENCE_S)
+                assert self.client.pathlock_refresh({}, own) == "refreshed"
+                self.client.pathlock_release({}, own)
 
         threads = [threading.Thread(target=churn, args=(f"/local/a/busy{i}",)) for i in range(2)]
         for thread in threads:

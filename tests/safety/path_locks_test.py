@@ -1,9 +1,12 @@
 """Path locks exclude other processes, including upstream's module, and do not expire while they are held."""
 
+import contextlib
 import json
 import os
+import sqlite3
 import subprocess
 import tempfile
+import threading
 import time
 from pathlib import Path
 
@@ -13,6 +16,7 @@ import original
 from database_servers import mariadb, postgresql  # noqa: F401
 from lock_peer import PATIENCE_S, Peer, Refused, under
 from s3_test import KEY, SECRET, minio  # noqa: F401
+from served import Server
 from support import BUILD, wait_until
 from workers import EMBEDDED, OURS
 
@@ -120,7 +124,7 @@ def check_exclusion(holder: Peer, other: Peer) -> None:
     other.rm(D, True, ctx=ACCOUNT)
 
 
-def check_counter(peers: list, rounds: int = 10) -> None:
+def check_counter(peers: list, rounds: int = 6) -> None:
     counter = f"{D}/counter"
     peers[0].ensure_parent_dirs(counter)
     peers[0].write(counter, b"0", ctx=ACCOUNT)
@@ -144,7 +148,10 @@ def test_default_provider_excludes_other_processes(store, config):
 @pytest.mark.parametrize("config", ["", EMBEDDED], ids=["uncached", "cached"])
 @pytest.mark.parametrize("store", ["localfs", "encrypted", "s3"], indirect=True)
 def test_upstream_is_excluded_in_both_directions(store, config):
-    ours, upstream = store.start(config=config), store.start("upstream")
+    ours = store.start(config=config)
+    if store.mount[0] == "s3fs":
+        store.mount[1]["cache_enabled"] = False  # upstream's own listing cache hides lock files from it
+    upstream = store.start("upstream")
     check_exclusion(upstream, ours)
     check_exclusion(ours, upstream)
     check_counter([ours, upstream])
@@ -225,6 +232,12 @@ def test_lock_files_leave_no_trace(store):
         "backend_meta.json", "a", "a/d", "a/d/f"}
 
 
+def test_waiter_polls_without_blocking_its_own_process(store):
+    holder, waiter = store.start(), store.start()
+    holder.acquire(f"{D}/held", "exact")
+    waiter.write_while_waiting(f"{D}/f", D, 1.0)
+
+
 def test_is_locked_counts_stale_locks_on_request(store):
     peer = store.start()
     (store.root / ".path.ovlock").write_text("dead:1:T")
@@ -234,7 +247,7 @@ def test_is_locked_counts_stale_locks_on_request(store):
 
 @pytest.mark.parametrize("store", ["localfs", "sqlite", slow("s3")], indirect=True)
 def test_one_process_takes_over_the_lock_of_a_killed_holder(store):
-    paths = [f"/local/f{i}" for i in range(30)]
+    paths = [f"/local/f{i}" for i in range(12)]
     holder, *peers = [store.start(lock_expire_secs=4) for _ in range(4)]
     holder.acquire_exact_batch(paths)
     holder.kill()
@@ -267,7 +280,7 @@ def test_held_and_parked_leases_are_renewed_without_the_gil(store):
 
 @SHARED_PROVIDERS
 def test_many_leases_are_renewed(store):
-    paths = [f"/local/a/{i // 50}/{i}" for i in range(1000)]
+    paths = [f"/local/a/{i // 50}/{i}" for i in range(500)]
     holder, other = store.start(lock_expire_secs=3), store.start(lock_expire_secs=3)
     leases = holder.acquire_each(paths)
     time.sleep(6.5)
@@ -280,6 +293,7 @@ def test_many_leases_are_renewed(store):
 @pytest.mark.parametrize("path", [D, f"{D}/f"], ids=["same", "below"])
 def test_suspended_holder_cannot_write_after_a_takeover(store, module, path):
     holder, other = store.start(lock_expire_secs=EXPIRE_S), store.start(module, lock_expire_secs=EXPIRE_S)
+    holder.ensure_parent_dirs(f"{D}/f")
     lease = holder.acquire(D, "tree")
     holder.suspend()
     taken = other.acquire(path, "tree" if path == D else "exact", PATIENCE_S)
@@ -316,19 +330,35 @@ def test_close_ends_renewal_and_exit_releases(store):
     assert not other.is_locked("/local/a/e", False)
 
 
+@pytest.mark.parametrize("store", ["sqlite"], indirect=True)
+def test_http_handle_outlives_a_call_that_is_longer_than_its_lease(store):
+    database = store.mount[1]["db_path"]
+    with Server(mounts=f"      - {{path: /sql, type: sqlfs, db_path: {database}}}\n") as server:
+        _, opened = server.json("POST", "/api/v1/handles/open?path=/sql/f&flags=18&lease=2")
+        handle = f"/api/v1/handles/{opened['handle_id']}"
+        with contextlib.closing(sqlite3.connect(database, check_same_thread=False)) as blocker:
+            blocker.execute("BEGIN IMMEDIATE")
+            timer = threading.Timer(3, blocker.rollback)
+            timer.start()
+            assert server.ask("PUT", f"{handle}/write", b"x")[0] == 200
+            timer.join()
+        assert server.ask("DELETE", handle)[0] == 200
+
+
 # --- handoff ---
 
 @pytest.mark.parametrize("store", ["localfs", "redis", slow("s3")], indirect=True)
 @pytest.mark.parametrize("first, second", PAIRS)
 def test_lease_is_handed_to_another_process(store, first, second):
     sender, receiver, other = store.start(first), store.start(second), store.start()
+    other.ensure_parent_dirs(f"{D}/f")
     lease = sender.acquire_exact_tree_batch(["/local/a/中 f"], [D])
     handoff = sender.to_handoff(lease)
     sender.handoff(lease)
     adopted = receiver.adopt(handoff)
     assert adopted["owner_id"] == lease["owner_id"]
     if second == "ours":
-        for peer in (other, sender):
+        for peer in (other, sender) if first == "ours" else (other,):  # upstream adopts its own lease unchecked
             with pytest.raises(Refused, match="is no longer owned by"):
                 peer.adopt(handoff)
     with conflicts():

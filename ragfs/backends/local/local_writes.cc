@@ -1,4 +1,5 @@
 // Writes of localfs to one file.
+#include <fcntl.h>
 #include <fmt/format.h>
 #include <unistd.h>
 
@@ -9,6 +10,7 @@
 #include "ragfs/backends/local/local_status.h"
 #include "ragfs/base/clock.h"
 #include "ragfs/base/pause_point.h"
+#include "ragfs/fs/names.h"
 
 namespace ragfs {
 namespace {
@@ -24,6 +26,23 @@ int stamp_now(PosixFiles& files, int fd) {
                                     {.tv_sec = now_ns / 1'000'000'000, .tv_nsec = now_ns % 1'000'000'000}};
   return retry_interrupted([&] { return files.futimens(fd, times); });
 }
+
+// Ends the lock of a compare-and-swap. Closing the descriptor would not, if a child of fork() has a copy of it.
+class ScopedUnlock {
+ public:
+  explicit ScopedUnlock(int fd) : fd_(fd) {}
+  ScopedUnlock(const ScopedUnlock&) = delete;
+  ScopedUnlock& operator=(const ScopedUnlock&) = delete;
+  ~ScopedUnlock() {
+    struct flock lock = {};
+    lock.l_type = F_UNLCK;
+    if (fd_ >= 0) (void)::fcntl(fd_, F_OFD_SETLK, &lock);
+  }
+  void dismiss() { fd_ = -1; }
+
+ private:
+  int fd_;
+};
 
 }  // namespace
 
@@ -247,6 +266,7 @@ Result<std::optional<LocalFileSystem::Compared>> LocalFileSystem::lock_and_compa
   const int locked = retry_interrupted([&] { return files_.try_lock(fd.get(), &lock); });
   if (locked == -EAGAIN || locked == -EACCES) return fail(ErrorCode::would_block, std::string(path.text()), EAGAIN);
   if (locked < 0) return fail_errno(locked, path);
+  ScopedUnlock unlock(fd.get());
   // Whoever held the lock before may have replaced the file: the name must still lead to what is locked.
   struct stat opened = {};
   struct stat named = {};
@@ -261,6 +281,7 @@ Result<std::optional<LocalFileSystem::Compared>> LocalFileSystem::lock_and_compa
   if (!content) return std::unexpected(std::move(content.error()));
   if (content->view() != expected) return std::nullopt;
   target->status = opened;
+  unlock.dismiss();
   return Compared{.target = std::move(*target), .fd = std::move(fd)};
 }
 
@@ -270,6 +291,13 @@ Result<bool> LocalFileSystem::compare_and_write(const Context& ctx, PathView pat
   if (!compared) return std::unexpected(std::move(compared.error()));
   const std::optional<Compared>& found = *compared;
   if (!found) return false;
+  const ScopedUnlock unlock(found->fd.get());
+  if (is_internal_name(path.name()) && replacement.size() == expected.size()) {
+    // Renews a path lock in place. A rename would make ext4 write the file to disk each time.
+    const WriteProgress wrote = pwrite_fully(files_, found->fd.get(), replacement, 0);
+    if (wrote.error != 0) return fail_errno(wrote.error, path);
+    return true;
+  }
   RAGFS_PAUSE_POINT("localfs.compared");
   auto written = replace_content(path, found->target, replacement, false);
   if (!written) return std::unexpected(std::move(written.error()));
@@ -281,6 +309,7 @@ Result<bool> LocalFileSystem::compare_and_remove(const Context& ctx, PathView pa
   if (!compared) return std::unexpected(std::move(compared.error()));
   const std::optional<Compared>& found = *compared;
   if (!found) return false;
+  const ScopedUnlock unlock(found->fd.get());
   const NamedEntry& entry = found->target.entry;
   const int result = retry_interrupted([&] { return files_.unlinkat(entry.dir_fd, entry.name.c_str(), 0); });
   if (result < 0) return fail_errno(result, path);
