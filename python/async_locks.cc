@@ -1,17 +1,16 @@
 #include "python/async_locks.h"
 
-#include <unistd.h>
-
 #include <set>
 #include <utility>
 
 #include "ragfs/base/fork_guard.h"
+#include "ragfs/base/random.h"
 
 namespace ragfs::python {
 namespace {
 
 constexpr int64_t kLookAgain_ms = 1'000;
-constexpr int64_t kLookAtFiles_ms = 100;
+constexpr int64_t kLookAtFiles_ms = 50;
 
 // Every client's AsyncLocks, so that their threads can be ended before the interpreter goes.
 struct Registry {
@@ -51,8 +50,11 @@ void deliver(const std::weak_ptr<BoundClient>& weak, const py::object& future, c
 
 }  // namespace
 
-std::shared_ptr<AsyncLocks> make_async_locks() {
-  auto locks = std::make_shared<AsyncLocks>();
+std::shared_ptr<AsyncLocks> make_async_locks(Client& client) {
+  // A child of fork() leaks the parent's object: its mutex may be locked, and its waiters are not the child's.
+  std::shared_ptr<AsyncLocks> locks(std::make_unique<AsyncLocks>(client.locks()).release(), [](AsyncLocks* unused) {
+    if (!unused->is_inherited()) std::default_delete<AsyncLocks>()(unused);
+  });
   const ForkSafeLock lock(registry().mutex);
   registry().all.insert(locks.get());
   return locks;
@@ -64,7 +66,9 @@ void stop_async_locks() {
     const ForkSafeLock lock(registry().mutex);
     all.assign(registry().all.begin(), registry().all.end());
   }
-  for (AsyncLocks* locks : all) locks->stop();
+  for (AsyncLocks* locks : all) {
+    if (!locks->is_inherited()) locks->stop();
+  }
 }
 
 AsyncLocks::~AsyncLocks() {
@@ -94,21 +98,15 @@ void AsyncLocks::stop() {
     const MutexLock lock(mutex_);
     stopping_ = true;
   }
+  book_.stop_renewal();
   if (!thread_.joinable()) return;
-  if (owner_pid_ != ::getpid()) {
-    thread_.detach();  // it belongs to the parent of this process
-    return;
-  }
-  book_->wake();
+  book_.wake();
   thread_.join();
 }
 
 void AsyncLocks::start(const std::shared_ptr<BoundClient>& client) {
-  if (thread_.joinable() && owner_pid_ == ::getpid()) return;
-  if (thread_.joinable()) thread_.detach();
-  owner_pid_ = ::getpid();
+  if (thread_.joinable()) return;
   client_ = client;
-  book_ = &client->client->locks();
   // The client outlives the thread: its destructor joins it.
   thread_ = std::thread([this, bound = client.get()] { run(*bound); });
 }
@@ -207,7 +205,7 @@ Deadline AsyncLocks::try_all(BoundClient& client) {
 
 void AsyncLocks::run(BoundClient& client) {
   LockBook& book = client.client->locks();
-  // A lease in the way may run out, and another process may let go, without anybody telling.
+  // Releases in other processes send no notification.
   const int64_t look_again_ms = book.asks_others() ? kLookAtFiles_ms : kLookAgain_ms;
   while (true) {
     const uint64_t seen = book.changes();
@@ -216,7 +214,8 @@ void AsyncLocks::run(BoundClient& client) {
       const MutexLock lock(mutex_);
       if (stopping_) return;
     }
-    book.wait_for_change(seen, Deadline::earlier(next, Deadline::in_ms(look_again_ms)));
+    const auto jitter_ms = static_cast<int64_t>(random_u64() % kLookAtFiles_ms);
+    book.wait_for_change(seen, Deadline::earlier(next, Deadline::in_ms(look_again_ms + jitter_ms)));
   }
 }
 

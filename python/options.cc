@@ -166,7 +166,7 @@ constexpr double kLongestLock_secs = 1e9;
 
 Answer<void> parse_pathlock(const Json& section, bool has_cache, Options& options) {
   if (!section.is_object()) return bad_value("pathlock config must be an object");
-  constexpr std::array<std::string_view, 4> kKnown = {"provider", "lock_expire_secs", "lock_timeout_secs", "shared"};
+  constexpr std::array<std::string_view, 3> kKnown = {"provider", "lock_expire_secs", "lock_timeout_secs"};
   for (const auto& [key, unused] : section.items()) {
     if (std::ranges::find(kKnown, key) == kKnown.end()) {
       return bad_value(fmt::format("unsupported pathlock field: {}", key));
@@ -177,8 +177,10 @@ Answer<void> parse_pathlock(const Json& section, bool has_cache, Options& option
   if (provider == "cache") {
     if (!feature::kRedis.built) return bad_value("pathlock.provider cache: " + feature::kRedis.missing_message());
     if (!has_cache) return bad_value("top-level cache config is required for cache-backed PathLock");
-    options.locks_in_redis = true;
-  } else if (provider != "filesystem" && provider != "memory") {
+    options.lock_provider = LockProvider::cache;
+  } else if (provider == "memory") {
+    options.lock_provider = LockProvider::memory;
+  } else if (provider != "filesystem") {
     return bad_value(fmt::format("unsupported pathlock.provider: {}; expected filesystem, memory, or cache", provider));
   }
   const auto number = [&](const char* key, double& into) {
@@ -202,7 +204,6 @@ Answer<void> parse_pathlock(const Json& section, bool has_cache, Options& option
   }
   options.lock_expire_secs = std::min(options.lock_expire_secs, kLongestLock_secs);
   options.lock_timeout_secs = std::min(options.lock_timeout_secs, kLongestLock_secs);
-  if (!take(section, "shared", options.locks_shared)) return bad_value("pathlock.shared must be a boolean");
   return {};
 }
 
@@ -384,8 +385,6 @@ Answer<void> parse_own_file(bool has_service_name, Options& options) {
   options.config = std::move(*own);
   if (!options.config.log.file.empty() || (sets_level && !options.log)) options.log = options.config.log;
   if (sets_level) options.log->level = options.config.log.level;
-  // Processes that write the same files need locks that the others see; OpenViking's models have no key for it.
-  options.locks_shared = options.locks_shared || options.config.cache.shared;
   if (options.keys != nullptr && options.config.encryption.given()) {
     options.warnings.push_back(options.config.place("storage.agfs.encryption") +
                                ": is ignored, because OpenViking supplies the root key");
@@ -443,7 +442,7 @@ Answer<Options> parse_options(const std::string& config_path, const Json& config
   if (parsed && sections.contains("git")) parsed = parse_git(sections["git"], options);
   if (parsed) parsed = parse_own_file(given, options);
   if (!parsed) return std::unexpected(parsed.error());
-  if (options.locks_in_redis && !options.redis) {
+  if (options.lock_provider == LockProvider::cache && !options.redis) {
     return bad_value("pathlock.provider cache needs the cache provider redis, enabled or runtime_enabled");
   }
   for (std::string& warning : ignored_client_options(sections)) options.warnings.push_back(std::move(warning));
