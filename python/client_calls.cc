@@ -7,6 +7,7 @@
 
 #include "python/client.h"
 #include "python/lock_names.h"
+#include "ragfs/fs/line_search.h"
 #include "ragfs/fs/names.h"
 
 namespace ragfs::python {
@@ -401,10 +402,15 @@ Answer<std::vector<GrepMatch>> Client::grep(const Context& ctx, std::string_view
     options.exclude_path = known ? std::string(excluded.path.text()) : std::string();
   }
   std::vector<GrepMatch> matches;
+  uint64_t bytes = 0;
   auto done = table_->grep(ctx, place.path, options, [&](GrepMatch&& match) {
+    bytes += match_bytes(match);
     matches.push_back(std::move(match));
-    return true;
+    return bytes <= kMaxCollectedMatchBytes;
   });
+  if (bytes > kMaxCollectedMatchBytes) {
+    done = fail(ErrorCode::invalid_operation, "the matches exceed 256 MiB; set node_limit or ask for less context");
+  }
   const bool left_out = !options.exclude_path.empty() && matches.empty();
   if (done && !left_out) return matches;
   // The original's other backends look at the pattern first.

@@ -6,6 +6,7 @@
 #include "ragfs/cli/command_support.h"
 #include "ragfs/cli/commands.h"
 #include "ragfs/cli/text.h"
+#include "ragfs/fs/line_search.h"
 
 namespace ragfs::cli {
 namespace {
@@ -138,9 +139,12 @@ ExitCode run_grep(Session& session, const GrepCommandOptions& options) {
       if (ask.before_context > 0) write_lines(json, "before", match.before);
       if (ask.after_context > 0) write_lines(json, "after", match.after);
       json.end_object();
-      return true;
+      return json.text().size() <= kMaxCollectedMatchBytes;
     });
     if (!found) return report_path(session, "grep", path, found.error());
+    if (json.text().size() > kMaxCollectedMatchBytes) {
+      return console.report("grep", ErrorCode::too_large, "the matches exceed 256 MiB; use --limit, or omit --json");
+    }
     if (console.json()) console.line(json.end_array().field("count", count).end_object().text());
     return count == 0 ? ExitCode::negative : ExitCode::ok;
   });

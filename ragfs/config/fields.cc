@@ -442,7 +442,7 @@ const Section& server_fields() {
               .says("Requests that may wait for a worker; one more is answered 503.")
               .between(1, 100'000),
           field("max_connections", &ServerConfig::max_connections)
-              .says("Open connections; one more is answered 503.")
+              .says("Open connections; one more replaces one that is waiting for its client.")
               .between(1, 100'000),
           field("max_handles", &ServerConfig::max_handles).says("Open file handles.").between(1, 1'000'000),
           field("max_request_body_bytes", &ServerConfig::max_request_body_bytes)
@@ -450,7 +450,7 @@ const Section& server_fields() {
               .in("bytes")
               .between(1024, 1ULL << 32),
           field("max_buffered_bytes", &ServerConfig::max_buffered_bytes)
-              .says("Bodies of all requests in memory together; one more is answered 503.")
+              .says("Request bodies and large responses in memory together; slow transfers are dropped first.")
               .in("bytes")
               .between(1 << 20, kTiB / 2),
           field("max_header_bytes", &ServerConfig::max_header_bytes)
@@ -466,11 +466,11 @@ const Section& server_fields() {
               .in("ms")
               .between(10, kDay_ms),
           field("stall_timeout_ms", &ServerConfig::stall_timeout_ms)
-              .says("A client that neither sends nor takes a byte for this long is dropped.")
+              .says("A client that falls this far behind a transfer rate of 4 KiB/s is dropped.")
               .in("ms")
               .between(10, kDay_ms),
           field("request_timeout_ms", &ServerConfig::request_timeout_ms)
-              .says("Longest wait of one request for locks, the cache and the backend.")
+              .says("Time limit of one request, including its wait for a worker but not for the client.")
               .in("ms")
               .between(10, kDay_ms),
           field("drain_timeout_ms", &ServerConfig::drain_timeout_ms)

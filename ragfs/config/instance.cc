@@ -261,6 +261,11 @@ bool Instance::reads_whole(PathView path) const {
   return mount && mount->file_system->traits().reads_whole;
 }
 
+bool Instance::is_control(PathView path) const {
+  const Result<Mount> mount = parts_->table->mount_of(path);
+  return mount && mount->file_system->traits().control;
+}
+
 std::vector<std::string> Instance::warnings() const {
   const MutexLock lock(parts_->mutex);
   return parts_->warnings;

@@ -55,6 +55,8 @@ class Instance {
   std::vector<MountStatus> mounts() const;
   // FileSystemTraits::reads_whole of the mount that answers for `path`.
   bool reads_whole(PathView path) const;
+  // FileSystemTraits::control of the mount that answers for `path`.
+  bool is_control(PathView path) const;
   // One more mount while the process runs. Errors: mount_point_exists; config, as at start.
   Result<void> mount(const MountConfig& config);
   // Calls in flight end on what they began with. Errors: mount_point_not_found.

@@ -27,7 +27,7 @@ class Collector {
     levels_.push_back({ListingNode{Path(root_), FileInfo{.kind = FileKind::directory}, {}}});
     const uint64_t most = std::min(options_.levels, AgentListingOptions::kMostLevels);
     for (uint64_t depth = 0; depth < most && !levels_.back().empty(); ++depth) {
-      if (ctx_.deadline.expired()) return fail(ErrorCode::timeout, std::string(root_.text()));
+      if (ctx_.is_over()) return fail(ErrorCode::timeout, std::string(root_.text()));
       Level next;
       if (auto listed = list_level(levels_.back(), depth == 0, next); !listed) return listed;
       levels_.push_back(std::move(next));
@@ -49,6 +49,7 @@ class Collector {
     }
     for (size_t from = 0; from < directories.size() && (is_root || next.size() < options_.node_limit);
          from += kAtOnce) {
+      if (ctx_.is_over()) return fail(ErrorCode::timeout, std::string(root_.text()));
       const size_t count = std::min(kAtOnce, directories.size() - from);
       std::vector<PathView> paths;
       for (size_t i = 0; i < count; ++i) paths.push_back(level[directories[from + i]].path);
@@ -114,10 +115,37 @@ Bytes cut(Bytes text, uint64_t most) {
   size_t end = most;
   const auto is_continuation = [&](size_t at) { return (static_cast<unsigned char>(text.view()[at]) & 0xC0) == 0x80; };
   for (int i = 0; i < kMostContinuations && end > 0 && is_continuation(end); ++i) --end;
-  return std::move(text).slice(0, end);
+  return Bytes::copy(text.view().substr(0, end));  // a slice would keep the whole file in memory
 }
 
-void add_abstracts(FileSystem& fs, const Context& ctx, std::vector<AgentEntry>& entries, uint64_t most_bytes) {
+// Like read_many(), but reads at most `max_bytes` of each file.
+std::vector<Result<Bytes>> read_prefixes(FileSystem& fs, const Context& ctx, std::span<const PathView> paths,
+                                         uint64_t max_bytes) {
+  const std::vector<Result<FileInfo>> infos = fs.stat_many(ctx, paths);
+  const auto is_small = [&](size_t i) {
+    return infos[i] && infos[i]->kind == FileKind::file && infos[i]->size <= max_bytes;
+  };
+  std::vector<PathView> small;
+  for (size_t i = 0; i < paths.size(); ++i) {
+    if (is_small(i)) small.push_back(paths[i]);
+  }
+  std::vector<Result<Bytes>> contents = fs.read_many(ctx, small);
+  std::vector<Result<Bytes>> prefixes;
+  for (size_t i = 0, next = 0; i < paths.size(); ++i) {
+    if (is_small(i)) {
+      prefixes.push_back(std::move(contents[next++]));
+    } else if (infos[i]) {
+      prefixes.push_back(fs.read(ctx, paths[i], 0, max_bytes));
+    } else {
+      prefixes.push_back(std::unexpected(infos[i].error()));
+    }
+  }
+  return prefixes;
+}
+
+Result<void> add_abstracts(FileSystem& fs, const Context& ctx, std::vector<AgentEntry>& entries,
+                           const AgentListingOptions& options) {
+  uint64_t total_bytes = 0;
   std::vector<size_t> owners;
   std::vector<Path> paths;
   for (size_t i = 0; i < entries.size(); ++i) {
@@ -130,17 +158,25 @@ void add_abstracts(FileSystem& fs, const Context& ctx, std::vector<AgentEntry>& 
   for (size_t from = 0; from < paths.size(); from += kAtOnce) {
     const std::vector<PathView> some(paths.begin() + static_cast<ptrdiff_t>(from),
                                      paths.begin() + static_cast<ptrdiff_t>(std::min(paths.size(), from + kAtOnce)));
-    std::vector<Result<Bytes>> abstracts = fs.read_many(ctx, some);
+    if (ctx.is_over()) return fail(ErrorCode::timeout, std::string(some.front().text()));
+    std::vector<Result<Bytes>> abstracts =
+        options.max_total_bytes ? read_prefixes(fs, ctx, some, options.abstract_bytes + 1) : fs.read_many(ctx, some);
     for (size_t i = 0; i < some.size(); ++i) {
       AgentEntry& entry = entries[owners[from + i]];
       if (abstracts[i]) {
-        entry.abstract = cut(*std::move(abstracts[i]), most_bytes);
+        entry.abstract_truncated = abstracts[i]->size() > options.abstract_bytes;
+        entry.abstract = cut(*std::move(abstracts[i]), options.abstract_bytes);
+        total_bytes += entry.abstract->size();
       } else if (abstracts[i].error().code != ErrorCode::not_found &&
                  abstracts[i].error().code != ErrorCode::not_a_directory) {
         entry.error = std::move(abstracts[i].error());
       }
     }
+    if (total_bytes > options.max_total_bytes.value_or(UINT64_MAX)) {
+      return fail(ErrorCode::too_large, "the abstracts do not fit into one answer; lower node_limit or levels");
+    }
   }
+  return {};
 }
 
 }  // namespace
@@ -150,7 +186,7 @@ Result<std::vector<AgentEntry>> list_with_abstracts(FileSystem& fs, const Contex
   Collector collector(fs, ctx, directory, options);
   if (auto collected = collector.collect(); !collected) return std::unexpected(std::move(collected.error()));
   std::vector<AgentEntry> entries = collector.in_order();
-  add_abstracts(fs, ctx, entries, options.abstract_bytes);
+  if (auto added = add_abstracts(fs, ctx, entries, options); !added) return std::unexpected(std::move(added.error()));
   return entries;
 }
 

@@ -26,17 +26,21 @@ struct AgentListingOptions {
   uint64_t abstract_bytes =
       uint64_t{64} * 1024;   // most of each abstract that is given, cut before a character that would not fit
   bool show_hidden = false;  // hidden files too; hidden directories are always shown, as in tree()
+  // Limits the memory for all abstracts together, at the cost of one stat_many() per batch.
+  std::optional<uint64_t> max_total_bytes;
 };
 
 struct AgentEntry {
   std::string path;      // absolute in the file system that was asked
   std::string rel_path;  // relative to the directory
   FileInfo info;
-  std::optional<Bytes> abstract;  // of a directory; absent where it has none
-  std::optional<Error> error;     // why a directory's abstract could not be read; absent when it just has none
+  std::optional<Bytes> abstract;    // of a directory; absent where it has none
+  std::optional<Error> error;       // why a directory's abstract could not be read; absent when it just has none
+  bool abstract_truncated = false;  // the abstract is longer than abstract_bytes
 };
 
-// Errors: not_found, not_a_directory, and any other of a listing; timeout when ctx.deadline passes between two levels.
+// Errors: not_found, not_a_directory, and any other of a listing; timeout when ctx.deadline passes between two levels;
+// too_large past max_total_bytes.
 // A directory that vanished since its parent was listed counts as empty.
 Result<std::vector<AgentEntry>> list_with_abstracts(FileSystem& fs, const Context& ctx, PathView directory,
                                                     const AgentListingOptions& options = {});

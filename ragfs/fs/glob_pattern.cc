@@ -351,7 +351,10 @@ class GlobPattern::States {
 GlobPattern::Answer GlobPattern::match(std::string_view rel_path) const {
   States now(program_.size());
   States next(program_.size());
+  Answer answer;
+  answer.steps = program_.size() / 16;  // clearing the two sets
   const auto step = [&](char32_t code) {
+    answer.steps += now.list().size();
     next.clear();
     for (const uint32_t at : now.list()) {
       if (takes(program_[at], code)) next.add(*this, at + 1);
@@ -360,8 +363,7 @@ GlobPattern::Answer GlobPattern::match(std::string_view rel_path) const {
   };
   now.add(*this, 0);
   while (!rel_path.empty() && !now.list().empty()) step(take_code_point(rel_path));
-  if (!rel_path.empty()) return {};
-  Answer answer;
+  if (!rel_path.empty()) return answer;
   answer.matches = now.accepts();
   step('/');
   // An accept behind the slash is no path; something must follow it.

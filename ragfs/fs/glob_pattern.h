@@ -27,6 +27,7 @@ class GlobPattern {
   struct Answer {
     bool matches = false;
     bool below_may_match = false;  // whether something below this path could match
+    uint64_t steps = 0;            // work done, for SearchBudget
   };
   // `rel_path` has no leading '/' and no empty or "." component.
   Answer match(std::string_view rel_path) const;

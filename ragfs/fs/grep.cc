@@ -14,6 +14,13 @@ namespace {
 
 constexpr uint64_t kReadBytes = uint64_t{4} << 20;
 constexpr uint64_t kMaxIgnoreFileBytes = uint64_t{1} << 20;
+constexpr uint64_t kMaxIgnoreBytes = uint64_t{4} << 20;  // of all ignore files that apply to one directory
+// A path is matched against every ignore rule, so each of its bytes earns as much as this many bytes of text.
+constexpr uint64_t kPathByteWeight = 256;
+constexpr std::string_view kCostlyPattern =
+    "the pattern is too expensive for this file; use smaller repetition counts or a simpler pattern";
+constexpr std::string_view kCostlyIgnoreRules =
+    "the .gitignore and .ignore files for this path are too large or too expensive; simplify them";
 
 bool vanished(const Error& error) {
   return error.code == ErrorCode::not_found || error.code == ErrorCode::is_a_directory ||
@@ -46,10 +53,13 @@ class Grep {
     DirectorySource directories;
     directories.list = [this](PathView dir) { return list(dir); };
     directories.upcoming = source_.directories.upcoming;
-    return walk(ctx_, root_, rules, directories, [this](const WalkItem& item) -> Result<bool> {
-      if (item.info->kind != FileKind::file || is_left_out(item)) return true;
-      return search(item.path, item.rel_path);
+    Result<void> walked = walk(ctx_, root_, rules, directories, [this](const WalkItem& item) -> Result<bool> {
+      const bool skipped = item.info->kind != FileKind::file || is_left_out(item);
+      if (!budget_.ok()) return false;
+      return skipped ? true : search(item.path, item.rel_path);
     });
+    if (walked && !budget_.ok()) return std::unexpected(budget_.error(root_.text(), kCostlyIgnoreRules));
+    return walked;
   }
 
  private:
@@ -57,11 +67,12 @@ class Grep {
   struct DirectoryRules {
     IgnoreRules ignore;
     IgnoreRules gitignore;
+    uint64_t bytes = 0;
   };
 
   bool is_excluded(PathView path) const { return exclude_ && path.is_within(*exclude_); }
 
-  bool is_left_out(const WalkItem& item) const {
+  bool is_left_out(const WalkItem& item) {
     if (is_excluded(item.path)) return true;
     // As rg: what a rule lets in is searched, hidden or not.
     const IgnoreRules::Verdict said =
@@ -71,15 +82,15 @@ class Grep {
   }
 
   // The nearest directory with a verdict decides; there, .ignore before .gitignore.
-  IgnoreRules::Verdict verdict_on(PathView path, bool is_dir) const {
-    if (rules_.empty()) return IgnoreRules::Verdict::none;
+  IgnoreRules::Verdict verdict_on(PathView path, bool is_dir) {
+    if (rules_.empty() || !budget_.earn(path.text().size() * kPathByteWeight)) return IgnoreRules::Verdict::none;
     for (const auto& verdict_of : {&DirectoryRules::ignore, &DirectoryRules::gitignore}) {
       for (PathView dir = path; dir != root_;) {
         dir = dir.parent();
         const auto found = rules_.find(dir.text());
         if (found == rules_.end()) continue;
         const IgnoreRules::Verdict verdict =
-            (found->second.*verdict_of).judge(path.relative_to(dir).text().substr(1), is_dir);
+            (found->second.*verdict_of).judge(path.relative_to(dir).text().substr(1), is_dir, &budget_);
         if (verdict != IgnoreRules::Verdict::none) return verdict;
       }
     }
@@ -98,26 +109,33 @@ class Grep {
     DirectoryRules found;
     for (const FileInfo& info : *entries) {
       if (info.kind != FileKind::file) continue;
-      if (info.name == ".gitignore") found.gitignore = load_rules(dir, info.name);
-      if (info.name == ".ignore") found.ignore = load_rules(dir, info.name);
+      if (info.name == ".gitignore") found.gitignore = load_rules(dir, info.name, found.bytes);
+      if (info.name == ".ignore") found.ignore = load_rules(dir, info.name, found.bytes);
+    }
+    uint64_t bytes = found.bytes;
+    for (const auto& known : rules_) bytes += known.second.bytes;
+    if (bytes > kMaxIgnoreBytes) {
+      return fail(ErrorCode::invalid_operation, std::string(dir.text()) + ": " + std::string(kCostlyIgnoreRules));
     }
     if (!found.ignore.empty() || !found.gitignore.empty()) rules_.emplace(dir.text(), std::move(found));
     return entries;
   }
 
-  // An ignore file that cannot be read ignores nothing.
-  IgnoreRules load_rules(PathView dir, std::string_view name) const {
+  // An ignore file that cannot be read ignores nothing. Adds the size of the file to `bytes`.
+  IgnoreRules load_rules(PathView dir, std::string_view name, uint64_t& bytes) const {
     const Result<Path> path = Path::join(dir, name);
     if (!path) return {};
     const Result<Bytes> text = source_.read(*path, 0, kMaxIgnoreFileBytes);
-    return text ? IgnoreRules::parse(text->view()) : IgnoreRules();
+    if (!text) return {};
+    bytes += text->size();
+    return IgnoreRules::parse(text->view());
   }
 
   // Searches one file. False: the search is over.
   Result<bool> search(PathView path, std::string_view label) {
     const LineSearchOptions options{options_.before_context, options_.after_context, style_.skip_binary,
                                     style_.decode_bom};
-    LineSearch search(pattern_, options, std::string(label), left_, sink_);
+    LineSearch search(pattern_, options, std::string(label), left_, sink_, budget_);
     uint64_t offset = 0;
     while (true) {
       if (ctx_.is_over()) return fail(ErrorCode::timeout, std::string(path.text()));
@@ -132,6 +150,7 @@ class Grep {
       offset += piece->size();
     }
     search.finish();
+    if (!budget_.ok()) return std::unexpected(budget_.error(path.text(), kCostlyPattern));
     left_ -= search.found();
     return left_ > 0 && !search.stopped();
   }
@@ -143,6 +162,7 @@ class Grep {
   const GrepSource& source_;
   const GrepSink& sink_;
   const LinePattern& pattern_;
+  SearchBudget budget_{ctx_};
   std::optional<PathView> exclude_;
   uint64_t left_ = 0;  // matches that may still be given
   std::map<std::string, DirectoryRules, std::less<>> rules_;

@@ -41,8 +41,8 @@ Result<std::vector<SearchedFile>> files_to_search(const Context& ctx, PathView r
                                                   const DirectorySource& directories);
 
 // FileSystem::grep over a source. A file that vanished since it was listed is passed over; what is neither file nor
-// directory is not searched. Errors: not_found (root), invalid_operation `Invalid regex pattern: ...`, timeout, and
-// those of the source.
+// directory is not searched. Errors: not_found (root), invalid_operation `Invalid regex pattern: ...` or when the
+// pattern or the ignore rules exhaust the SearchBudget, timeout, and those of the source.
 Result<void> walk_grep(const Context& ctx, PathView root, const GrepOptions& options, const GrepStyle& style,
                        const GrepSource& source, const GrepSink& sink);
 

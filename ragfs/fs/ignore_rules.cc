@@ -51,10 +51,12 @@ IgnoreRules IgnoreRules::parse(std::string_view text) {
   return rules;
 }
 
-IgnoreRules::Verdict IgnoreRules::judge(std::string_view rel_path, bool is_dir) const {
+IgnoreRules::Verdict IgnoreRules::judge(std::string_view rel_path, bool is_dir, SearchBudget* budget) const {
   for (const Rule& rule : std::views::reverse(rules_)) {
     if (rule.only_dirs && !is_dir) continue;
-    if (rule.pattern.match(rel_path).matches) return rule.keep ? Verdict::keep : Verdict::ignore;
+    const GlobPattern::Answer answer = rule.pattern.match(rel_path);
+    if (budget != nullptr && !budget->spend(answer.steps)) break;
+    if (answer.matches) return rule.keep ? Verdict::keep : Verdict::ignore;
   }
   return Verdict::none;
 }

@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "ragfs/fs/glob_pattern.h"
+#include "ragfs/fs/search_budget.h"
 
 namespace ragfs {
 
@@ -23,7 +24,8 @@ class IgnoreRules {
 
   enum class Verdict : uint8_t { none, ignore, keep };
   // The last rule that matches decides. `rel_path` is relative to the directory that holds the file.
-  Verdict judge(std::string_view rel_path, bool is_dir) const;
+  // The work is charged to `budget`, if given; the verdict is meaningless once the budget has failed.
+  Verdict judge(std::string_view rel_path, bool is_dir, SearchBudget* budget = nullptr) const;
   bool empty() const { return rules_.empty(); }
 
  private:

@@ -4,14 +4,48 @@
 #include <string.h>
 
 #include <algorithm>
+#include <charconv>
 #include <cstring>
+#include <ctime>
+
+#include "ragfs/fs/interruptible_regex.h"
 
 namespace ragfs {
 namespace {
 
 constexpr size_t kBinaryProbeBytes = size_t{64} << 10;
 constexpr size_t kMaxPatternBytes = size_t{64} << 10;
-constexpr int64_t kMaxRegexBytes = int64_t{32} << 20;
+constexpr int64_t kMaxRegexBytes = int64_t{8} << 20;
+constexpr int kMaxInstructions = 100'000;
+// Compiling cannot be interrupted either. These limits keep it near one second.
+constexpr size_t kMaxUnicodeClasses = 256;               // each costs up to a millisecond
+constexpr size_t kMaxOptionalItems = 4096;               // "a?" and "a{0,n}" cost (their number) x (program size)
+constexpr int64_t kMaxExpandedBytes = int64_t{1} << 20;  // of a program with counted repetitions
+
+// Thresholds for the worst case of one RE2 match, (program size) x (line length).
+constexpr uint64_t kMaxRe2Steps = 20'000'000;     // above it, InterruptibleRegex matches the line
+constexpr uint64_t kMaxUntimedSteps = 1'000'000;  // above it, the CPU time is charged to the budget
+
+int64_t thread_cpu_ns() {
+  timespec now{};
+  ::clock_gettime(CLOCK_THREAD_CPUTIME_ID, &now);
+  return now.tv_sec * 1'000'000'000 + now.tv_nsec;
+}
+
+bool is_costly_to_compile(std::string_view pattern) {
+  size_t classes = 0;
+  size_t optional = 0;
+  for (size_t i = 0; i < pattern.size(); ++i) {
+    const std::string_view rest = pattern.substr(i);
+    if (rest.starts_with("\\p") || rest.starts_with("\\P")) ++classes;
+    if (rest.starts_with('?')) ++optional;
+    if (!rest.starts_with(',')) continue;
+    uint16_t count = 0;
+    const char* const end = std::from_chars(rest.data() + 1, rest.data() + rest.size(), count).ptr;
+    if (end != rest.data() + rest.size() && *end == '}') optional += count;
+  }
+  return classes > kMaxUnicodeClasses || optional > kMaxOptionalItems;
+}
 
 // The pattern itself when it is plain text. Bytes that are no UTF-8 are searched as U+FFFD, which is not in the file.
 std::string literal_of(std::string_view pattern, bool case_insensitive) {
@@ -32,22 +66,46 @@ Result<LinePattern> LinePattern::compile(std::string_view pattern, bool case_ins
   if (pattern.size() > kMaxPatternBytes) {
     return fail(ErrorCode::invalid_operation, "Invalid regex pattern: longer than 64 KiB");
   }
-  re2::RE2::Options options;
-  options.set_case_sensitive(!case_insensitive);
-  options.set_log_errors(false);
-  options.set_max_mem(kMaxRegexBytes);
-  auto regex = std::make_unique<re2::RE2>(re2::StringPiece(pattern.data(), pattern.size()), options);
+  const auto too_large = [] {
+    return fail(ErrorCode::invalid_operation, "Invalid regex pattern: too large; use fewer or smaller repetitions");
+  };
+  if (is_costly_to_compile(pattern)) return too_large();
+  const auto compile_within = [&](int64_t max_bytes) {
+    re2::RE2::Options options;
+    options.set_case_sensitive(!case_insensitive);
+    options.set_log_errors(false);
+    options.set_max_mem(max_bytes);
+    return std::make_unique<re2::RE2>(re2::StringPiece(pattern.data(), pattern.size()), options);
+  };
+  // RE2 has one limit for the program and the DFA's cache. The first attempt limits the program alone.
+  if (pattern.contains('{') && compile_within(kMaxExpandedBytes)->error_code() == re2::RE2::ErrorPatternTooLarge) {
+    return too_large();
+  }
+  auto regex = compile_within(kMaxRegexBytes);
   if (!regex->ok()) return fail(ErrorCode::invalid_operation, "Invalid regex pattern: " + regex->error());
+  if (regex->ProgramSize() > kMaxInstructions) return too_large();
   return LinePattern(std::move(regex), literal_of(pattern, case_insensitive));
 }
 
-bool LinePattern::matches(std::string_view line) const {
-  return re2::RE2::PartialMatch(re2::StringPiece(line.data(), line.size()), *regex_);
+bool LinePattern::matches(std::string_view line, SearchBudget& budget) const {
+  const uint64_t worst_steps = static_cast<uint64_t>(regex_->ProgramSize()) * line.size();
+  if (worst_steps > kMaxRe2Steps) {
+    if (interruptible_ == nullptr) {
+      interruptible_ = InterruptibleRegex::compile(regex_->pattern(), !regex_->options().case_sensitive());
+    }
+    return interruptible_ != nullptr ? interruptible_->matches(line, budget) : budget.spend(UINT64_MAX);
+  }
+  if (!budget.earn(line.size() + 1)) return false;
+  const bool timed = worst_steps > kMaxUntimedSteps;
+  const int64_t began_ns = timed ? thread_cpu_ns() : 0;
+  const bool found = re2::RE2::PartialMatch(re2::StringPiece(line.data(), line.size()), *regex_);
+  if (!timed) return found;
+  return budget.spend(static_cast<uint64_t>(thread_cpu_ns() - began_ns) / SearchBudget::kStep_ns) && found;
 }
 
 LineSearch::LineSearch(const LinePattern& pattern, const LineSearchOptions& options, std::string label, uint64_t most,
-                       const GrepSink& sink)
-    : pattern_(pattern), options_(options), label_(std::move(label)), most_(most), sink_(sink) {
+                       const GrepSink& sink, SearchBudget& budget)
+    : pattern_(pattern), options_(options), label_(std::move(label)), most_(most), sink_(sink), budget_(budget) {
   options_.before_context = std::min(options_.before_context, kMaxContextLines);
   options_.after_context = std::min(options_.after_context, kMaxContextLines);
 }
@@ -146,6 +204,11 @@ uint64_t bytes_of(const GrepMatch& match) {
 
 }  // namespace
 
+uint64_t match_bytes(const GrepMatch& match) {
+  const uint64_t lines = match.before.size() + match.after.size();
+  return sizeof(GrepMatch) + match.file.size() + lines * sizeof(GrepLine) + bytes_of(match);
+}
+
 // Handles one line without its '\n'.
 void LineSearch::line(std::string_view raw) {
   ++line_number_;
@@ -155,19 +218,24 @@ void LineSearch::line(std::string_view raw) {
     replaced = lossy_utf8(raw);
     raw = replaced;
   }
+  if (pending_.size() * raw.size() > kMostHeldBytes) give_complete(true);
   for (GrepMatch& match : pending_) {
     if (match.after.size() == options_.after_context) continue;
     match.after.push_back({line_number_, std::string(raw)});
     held_bytes_ += raw.size();
   }
-  if (found_ < most_ && pattern_.matches(raw)) {
+  if (!stopped_ && found_ < most_ && pattern_.matches(raw, budget_)) {
     ++found_;
     pending_.push_back({label_, line_number_, std::string(raw), {before_.begin(), before_.end()}, {}});
     held_bytes_ += bytes_of(pending_.back());
   }
   if (options_.before_context > 0) {
-    if (before_.size() == options_.before_context) before_.pop_front();
     before_.push_back({line_number_, std::string(raw)});
+    before_bytes_ += raw.size();
+    while (before_.size() > options_.before_context || before_bytes_ > kMostHeldBytes) {
+      before_bytes_ -= before_.front().content.size();
+      before_.pop_front();
+    }
   }
   give_complete(held_bytes_ > kMostHeldBytes);
 }
@@ -178,7 +246,7 @@ void LineSearch::give_complete(bool all) {
     GrepMatch match = std::move(pending_.front());
     pending_.pop_front();
     held_bytes_ -= bytes_of(match);
-    if (sink_(std::move(match))) continue;
+    if (budget_.spend(0) && sink_(std::move(match))) continue;
     stopped_ = true;
     pending_.clear();
   }

@@ -2,7 +2,7 @@
 //
 // For: grep. Memory is bounded by the longest line kept, the context asked for and one piece, whatever the file's size.
 // Not for: searching several files at once.
-// Thread-safety: belongs to one thread. A LinePattern is immutable and may be shared.
+// Thread-safety: a LineSearch and a LinePattern each belong to one thread.
 #pragma once
 
 #include <cstdint>
@@ -14,6 +14,7 @@
 
 #include "ragfs/base/error.h"
 #include "ragfs/fs/file_system.h"
+#include "ragfs/fs/search_budget.h"
 #include "ragfs/fs/utf8.h"
 
 namespace re2 {
@@ -22,11 +23,18 @@ class RE2;
 
 namespace ragfs {
 
+class InterruptibleRegex;
+
 // Of a longer line only the beginning is searched and shown.
 inline constexpr size_t kMaxLineBytes = size_t{16} << 20;
 inline constexpr uint64_t kMaxContextLines = 1000;
 // Matches that wait for the lines after them hold copies of lines. Past so many bytes they come with those they have.
 inline constexpr uint64_t kMostHeldBytes = uint64_t{64} << 20;
+// Limit for callers that collect all matches in memory, measured with match_bytes().
+inline constexpr uint64_t kMaxCollectedMatchBytes = uint64_t{256} << 20;
+
+// The memory that a match occupies, including its context lines.
+uint64_t match_bytes(const GrepMatch& match);
 
 class LinePattern {
  public:
@@ -35,8 +43,8 @@ class LinePattern {
   LinePattern(LinePattern&&) noexcept;
   LinePattern& operator=(LinePattern&&) noexcept;
   ~LinePattern();
-  // `line` must be valid UTF-8.
-  bool matches(std::string_view line) const;
+  // `line` must be valid UTF-8. Returns false if the match was interrupted; `budget` is not ok() then.
+  bool matches(std::string_view line, SearchBudget& budget) const;
   // What every matching line holds as it stands in the file; "" = unknown.
   std::string_view literal() const { return literal_; }
 
@@ -44,6 +52,7 @@ class LinePattern {
   LinePattern(std::unique_ptr<re2::RE2> regex, std::string literal);
   std::unique_ptr<re2::RE2> regex_;
   std::string literal_;
+  mutable std::unique_ptr<InterruptibleRegex> interruptible_;  // compiled for the first line that needs it
 };
 
 struct LineSearchOptions {
@@ -56,8 +65,9 @@ struct LineSearchOptions {
 class LineSearch {
  public:
   // `sink` receives the matches in the order of their lines; false stops. At most `most` matches are given.
+  // The search also ends when `budget` fails, which the caller must check.
   LineSearch(const LinePattern& pattern, const LineSearchOptions& options, std::string label, uint64_t most,
-             const GrepSink& sink);
+             const GrepSink& sink, SearchBudget& budget);
 
   // Searches what `bytes` completes. The first piece tells mark and binary file: it is 64 KiB or the whole file. False
   // when nothing further is wanted of this file.
@@ -76,13 +86,14 @@ class LineSearch {
   void skip_lines(std::string_view& text);
   void line(std::string_view raw);
   void give_complete(bool all);
-  bool wanted() const { return !stopped_ && (found_ < most_ || !pending_.empty()); }
+  bool wanted() const { return !stopped_ && budget_.ok() && (found_ < most_ || !pending_.empty()); }
 
   const LinePattern& pattern_;
   LineSearchOptions options_;
   const std::string label_;
   const uint64_t most_;
   const GrepSink& sink_;
+  SearchBudget& budget_;
 
   bool begun_ = false;
   bool binary_ = false;  // a NUL was met
@@ -94,6 +105,7 @@ class LineSearch {
   uint64_t line_number_ = 0;
   uint64_t found_ = 0;
   std::deque<GrepLine> before_;
+  uint64_t before_bytes_ = 0;
   std::deque<GrepMatch> pending_;  // matches that wait for lines after them
   uint64_t held_bytes_ = 0;        // of the lines in them
 };

@@ -21,7 +21,9 @@ std::vector<std::string> found(const std::string& pattern, const LineSearchOptio
     all.push_back(std::move(shown));
     return true;
   };
-  LineSearch search(*compiled, options, "f", most, sink);
+  const Context ctx;
+  SearchBudget budget(ctx);
+  LineSearch search(*compiled, options, "f", most, sink, budget);
   for (size_t at = 0; at < text.size(); at += piece) {
     if (!search.feed(std::string_view(text).substr(at, piece))) break;
   }
@@ -55,7 +57,9 @@ TEST(LineSearch, MatchesThatHoldManyBytesDoNotWaitForAllTheirLines) {
   const auto pattern = LinePattern::compile("", false);
   size_t given = 0;
   const GrepSink sink = [&](GrepMatch&&) { return ++given > 0; };
-  LineSearch search(*pattern, {100, 100, false, false}, "f", UINT64_MAX, sink);
+  const Context ctx;
+  SearchBudget budget(ctx);
+  LineSearch search(*pattern, {100, 100, false, false}, "f", UINT64_MAX, sink, budget);
   const std::string line(size_t{1} << 20, 'x');
   size_t fed = 0;
   for (; fed < 100 && given == 0; ++fed) search.feed(line + "\n");
@@ -72,7 +76,9 @@ TEST(LineSearch, ManyMatchesInARowComeWithAllTheirLines) {
     short_of_lines += match.after.size() < 2 ? 1 : 0;
     return ++given > 0;
   };
-  LineSearch search(*pattern, {2, 2, false, false}, "f", UINT64_MAX, sink);
+  const Context ctx;
+  SearchBudget budget(ctx);
+  LineSearch search(*pattern, {2, 2, false, false}, "f", UINT64_MAX, sink, budget);
   const std::string lines = std::string(size_t{1} << 16, 'x') + "\n";
   for (int i = 0; i < 500; ++i) search.feed(lines);
   search.finish();

@@ -9,6 +9,8 @@
 namespace ragfs {
 namespace {
 
+constexpr size_t kCheckEntries = 8;
+
 // A directory on the way from the root to where the walk stands.
 struct Frame {
   Path dir;
@@ -37,6 +39,10 @@ class Walker {
       if (frame.next == frame.children.size()) {
         frames_.pop_back();
         continue;
+      }
+      // Matching one name against a pattern can be expensive, so a large directory needs checks of its own.
+      if (frame.next % kCheckEntries == kCheckEntries - 1 && ctx_.is_over()) {
+        return fail(ErrorCode::timeout, frame.dir.text());
       }
       const FileInfo& child = frame.children[frame.next++];
       const Result<Path> path = Path::join(frame.dir, child.name);
@@ -83,6 +89,7 @@ class Walker {
     std::vector<Path> paths;
     for (const FileInfo& child : frame.children) {
       if (!child.is_dir()) continue;
+      if (ctx_.is_over()) return;
       Result<Path> path = Path::join(frame.dir, child.name);
       if (path && enters(item(*path, child, frames_.size()))) paths.push_back(*std::move(path));
     }

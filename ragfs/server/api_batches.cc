@@ -15,6 +15,7 @@ constexpr size_t kMostPaths = 1'000;
 constexpr uint64_t kMostFileBytes = 1 << 20;  // larger ones are asked for alone, and sent in parts
 constexpr uint64_t kMostBytes = 16ULL << 20;  // of all files of one answer
 constexpr int64_t kMostEntries = 100'000;
+constexpr uint64_t kMaxAbstractsBytes = 64ULL << 20;
 
 // The field "paths": 1 to kMostPaths texts. Errors: invalid_argument; those of checked_path().
 Result<std::vector<Path>> paths_of(const Call& call) {
@@ -119,20 +120,25 @@ HttpResponse list_agent(Services& services, Call& call) {
   AgentListingOptions options;
   options.levels = static_cast<uint64_t>(levels->value_or(1));
   options.show_hidden = *hidden;
-  if (*limit) options.node_limit = static_cast<uint64_t>(**limit);
-  const auto entries = list_with_abstracts(services.fs(), call.context, *path, options);
+  const uint64_t wanted = *limit ? static_cast<uint64_t>(**limit) : options.node_limit;
+  options.node_limit = wanted + 1;  // one more shows whether the limit cut anything off
+  options.max_total_bytes = kMaxAbstractsBytes;
+  auto entries = list_with_abstracts(services.fs(), call.context, *path, options);
   if (!entries) return error_reply(entries.error());
+  const bool truncated = entries->size() > wanted;
+  if (truncated) entries->resize(wanted);
   Json shown = Json::array();
   for (const AgentEntry& entry : *entries) {
     Json one = entry_json(PathView::from_normal(entry.path));
     add_name(one, "rel_path", entry.rel_path);
     one["info"] = file_json(entry.info);
     if (entry.abstract) add_name(one, "abstract", entry.abstract->view());
+    if (entry.abstract_truncated) one["abstract_truncated"] = true;
     if (entry.error) one["abstract_error"] = entry.error->text();
     shown.push_back(std::move(one));
   }
   const size_t count = shown.size();
-  return json_reply({{"entries", std::move(shown)}, {"count", count}});
+  return json_reply({{"entries", std::move(shown)}, {"count", count}, {"truncated", truncated}});
 }
 
 // A text that may be left out. Errors: invalid_argument.
@@ -161,6 +167,8 @@ HttpResponse write_agent_context(Services& services, Call& call) {
     texts[i] = *std::move(text);
     if (texts[i]) *parts[i] = *texts[i];
   }
+  const auto hold = services.handles.hold_trees(*directory, *directory, call.context.deadline);  // see file_writes.h
+  if (!hold) return error_reply(hold.error());
   const auto written = write_context(services.fs(), call.context, *directory, files);
   if (!written) return error_reply(written.error());
   Json shown = Json::array();

@@ -7,18 +7,18 @@
 #include "ragfs/server/api.h"
 #include "ragfs/server/arguments.h"
 #include "ragfs/server/file_source.h"
+#include "ragfs/server/file_writes.h"
+#include "ragfs/server/request_rules.h"
 
 namespace ragfs::server {
 namespace {
 
-constexpr uint64_t kWholeReadBytes = 1 << 20;  // what may be in memory as one piece for one answer
 constexpr int64_t kMaxOffset = INT64_MAX;
 
 // What is asked of a file: by the query (offset, size) or by a Range header.
 struct Span {
   uint64_t offset = 0;
   std::optional<uint64_t> size;  // absent = to the end
-  bool ranged = false;           // by a header: 206 and Content-Range
 };
 
 // "bytes=A-B", "bytes=A-", "bytes=-N": one range. Several, or anything else, is refused: answering many ranges of one
@@ -47,7 +47,7 @@ Result<Span> parse_range(std::string_view text, uint64_t file_size) {
     last = std::min(last, given);
   }
   if (first >= file_size) return refused();
-  return Span{first, last - first + 1, true};
+  return Span{first, last - first + 1};
 }
 
 HttpResponse range_refused(uint64_t file_size, const Error& error) {
@@ -56,36 +56,10 @@ HttpResponse range_refused(uint64_t file_size, const Error& error) {
   return response;
 }
 
-HttpResponse bytes_reply(const Span& span, uint64_t sent, uint64_t file_size) {
+HttpResponse bytes_reply() {
   HttpResponse response;
   response.content_type = "application/octet-stream";
   response.headers.emplace_back("X-Content-Type-Options", "nosniff");
-  if (span.ranged) {
-    response.status = 206;
-    response.headers.emplace_back("Content-Range",
-                                  fmt::format("bytes {}-{}/{}", span.offset, span.offset + sent - 1, file_size));
-  }
-  return response;
-}
-
-HttpResponse send_file(Services& services, Call& call, const Path& path, const FileInfo& info, const Span& span,
-                       bool chunked) {
-  const uint64_t after_offset = info.size > span.offset ? info.size - span.offset : 0;
-  const uint64_t wanted = span.size ? std::min(*span.size, after_offset) : after_offset;
-  HttpResponse response = bytes_reply(span, wanted, info.size);
-  // Files of backends that make their content when asked have no size to go by.
-  const bool sized = info.kind == FileKind::file && info.size > 0;
-  if (chunked || (sized && wanted > kWholeReadBytes)) {
-    std::optional<uint64_t> left;
-    if (sized || span.size) left = sized ? wanted : *span.size;
-    response.source = std::make_unique<FileSource>(services, call.context, path, span.offset, left);
-    if (!chunked) response.source_size = wanted;
-    return response;
-  }
-  if (span.size == 0) return response;
-  auto data = services.fs().read(call.context, path, span.offset, span.size.value_or(0));
-  if (!data) return error_reply(data.error());
-  response.body = std::move(*data);
   return response;
 }
 
@@ -93,7 +67,9 @@ struct ReadRequest {
   Path path;
   Span span;
   bool stream = false;
-  const std::string* range = nullptr;  // a header that counts
+  const std::string* range = nullptr;
+  const std::string* if_range = nullptr;
+  Preconditions conditions;
 };
 
 Result<ReadRequest> parse_read(const Call& call) {
@@ -110,22 +86,100 @@ Result<ReadRequest> parse_read(const Call& call) {
   request.stream = *stream;
   request.span.offset = static_cast<uint64_t>(offset->value_or(0));
   if (size->value_or(-1) >= 0) request.span.size = static_cast<uint64_t>(**size);
-  if (!*offset && !*size && !*stream) request.range = call.request.header("range");
+  request.range = call.request.header("range");
+  request.if_range = call.request.header("if-range");
+  if (request.range != nullptr && (*offset || *size)) {
+    return fail(ErrorCode::invalid_argument, "give a Range header or offset and size, not both");
+  }
+  auto conditions = Preconditions::parse(call.request);
+  if (!conditions) return std::unexpected(conditions.error());
+  request.conditions = *std::move(conditions);
   return request;
+}
+
+// Evaluates the conditions and the range. If the status is 200 or 206, the caller adds the bytes of `request.span`,
+// whose size is set.
+HttpResponse begin_read(ReadRequest& request, const std::string& etag, uint64_t file_size) {
+  const Preconditions::Outcome outcome = request.conditions.evaluate(&etag);
+  if (outcome == Preconditions::Outcome::if_match_failed) return precondition_failed(request.path);
+  HttpResponse response = bytes_reply();
+  response.headers.emplace_back("ETag", etag);
+  Span& span = request.span;
+  if (outcome == Preconditions::Outcome::if_none_match_failed) {
+    response.status = 304;
+  } else if (request.range != nullptr && (request.if_range == nullptr || *request.if_range == etag)) {
+    const auto parsed = parse_range(*request.range, file_size);
+    if (!parsed) return range_refused(file_size, parsed.error());
+    span = *parsed;
+    response.status = 206;
+    response.headers.emplace_back("Content-Range",
+                                  fmt::format("bytes {}-{}/{}", span.offset, span.offset + *span.size - 1, file_size));
+  }
+  span.size = std::min(span.size.value_or(UINT64_MAX), file_size - std::min(file_size, span.offset));
+  return response;
+}
+
+bool has_content(const HttpResponse& response) { return response.status == 200 || response.status == 206; }
+
+// Reading a control file can dequeue a message, so it is read exactly once, and only if all of it is sent.
+HttpResponse read_control_file(Services& services, Call& call, const ReadRequest& request) {
+  if (request.range != nullptr || request.span.offset > 0 || request.span.size || !request.conditions.empty()) {
+    return error_reply(
+        {ErrorCode::invalid_argument, request.path.text() + ": control files support no conditions or ranges"});
+  }
+  HttpResponse response = bytes_reply();
+  const auto info = services.fs().stat(call.context, request.path);
+  if (!info) return error_reply(info.error());
+  if (info->is_dir()) return error_reply({ErrorCode::is_a_directory, request.path.text()});
+  if (call.request.method == "HEAD") {  // the source is never read; it marks the length as unknown
+    response.source = std::make_unique<FileSource>(services, call.context, request.path, 0, std::nullopt);
+    return response;
+  }
+  auto data = services.fs().read(call.context, request.path, 0, 0);
+  if (!data) return error_reply(data.error());
+  response.body = *std::move(data);
+  return response;
+}
+
+// Adds a small part of a large file to `response`. Such reads must work while the file grows, as a log does.
+HttpResponse read_part(Services& services, const Call& call, const ReadRequest& request, const TaggedFile& file,
+                       HttpResponse response) {
+  if (request.span.size == 0) return response;
+  auto data = services.fs().read(call.context, request.path, request.span.offset, *request.span.size);
+  if (!data) return error_reply(data.error());
+  const auto etag = version_etag(services.fs(), call.context, request.path);
+  if (!etag) return error_reply(etag.error());
+  if (*etag != file.etag) {
+    if (!request.conditions.empty() || request.if_range != nullptr || data->size() != *request.span.size) {
+      return error_reply({ErrorCode::would_block, request.path.text() + ": changed while it was read; try again"});
+    }
+    std::erase_if(response.headers, [](const auto& header) { return header.first == "ETag"; });
+  }
+  response.body = *std::move(data);
+  return response;
 }
 
 HttpResponse read_file(Services& services, Call& call) {
   auto request = parse_read(call);
   if (!request) return error_reply(request.error());
-  const auto info = services.fs().stat(call.context, request->path);
-  if (!info) return error_reply(info.error());
-  if (info->is_dir()) return error_reply({ErrorCode::is_a_directory, request->path.text()});
-  if (request->range != nullptr) {
-    const auto parsed = parse_range(*request->range, info->size);
-    if (!parsed) return range_refused(info->size, parsed.error());
-    request->span = *parsed;
+  if (services.instance.is_control(request->path)) return read_control_file(services, call, *request);
+  auto file = read_tagged(services.fs(), call.context, request->path);
+  if (!file) return error_reply(file.error());
+  if (file->info.is_dir()) return error_reply({ErrorCode::is_a_directory, request->path.text()});
+  HttpResponse response = begin_read(*request, file->etag, file->info.size);
+  if (!has_content(response)) return response;
+  const Span& span = request->span;
+  if (file->content && !request->stream) {
+    response.body = std::move(*file->content).slice(span.offset, *span.size);
+    return response;
   }
-  return send_file(services, call, request->path, *info, request->span, request->stream);
+  if (!request->stream && *span.size <= kMaxHashedBytes)
+    return read_part(services, call, *request, *file, std::move(response));
+  auto source = std::make_unique<FileSource>(services, call.context, request->path, span.offset, span.size);
+  source->pin(*std::move(file));
+  response.source = std::move(source);
+  if (!request->stream) response.source_size = span.size;
+  return response;
 }
 
 // A hit: what read_file() answers, of the bytes where they lie in the cache.
@@ -133,31 +187,15 @@ std::optional<HttpResponse> read_cached_file(Services& services, Call& call) {
   auto request = parse_read(call);
   if (!request || request->stream) return std::nullopt;
   std::optional<Bytes> whole = services.fs().read_at_once(call.context, request->path);
-  if (!whole || whole->size() > kWholeReadBytes) return std::nullopt;
-  const uint64_t file_size = whole->size();
-  if (request->range != nullptr) {
-    const auto parsed = parse_range(*request->range, file_size);
-    if (!parsed) return range_refused(file_size, parsed.error());
-    request->span = *parsed;
-  }
-  Bytes body = std::move(*whole).slice(request->span.offset, request->span.size.value_or(SIZE_MAX));
-  HttpResponse response = bytes_reply(request->span, body.size(), file_size);
-  response.body = std::move(body);
+  if (!whole || whole->size() > kMaxHashedBytes) return std::nullopt;
+  HttpResponse response = begin_read(*request, content_etag(whole->view()), whole->size());
+  if (has_content(response)) response.body = std::move(*whole).slice(request->span.offset, *request->span.size);
   return response;
-}
-
-HttpResponse write_file(Services& services, Call& call) {
-  const auto path = path_parameter(call);
-  if (!path) return error_reply(path.error());
-  const auto written = services.fs().write(call.context, *path, call.request.body, 0, WriteFlag::create);
-  if (!written) return error_reply(written.error());
-  return message_reply(fmt::format("Written {} bytes", written->bytes));
 }
 
 // The alias POST /write takes {"data": text} as JSON too.
 HttpResponse write_alias(Services& services, Call& call) {
-  const std::string* type = call.request.header("content-type");
-  if (type == nullptr || !type->starts_with("application/json")) return write_file(services, call);
+  if (!has_json_type(call.request)) return write_file(services, call);
   const auto body = BodyFields::parse(call);
   if (!body) return error_reply(body.error());
   auto data = body->text("data");
@@ -169,6 +207,8 @@ HttpResponse write_alias(Services& services, Call& call) {
 HttpResponse create_file(Services& services, Call& call) {
   const auto path = path_parameter(call);
   if (!path) return error_reply(path.error());
+  const auto hold = services.handles.hold_file(*path, call.context.deadline);
+  if (!hold) return error_reply(hold.error());
   if (const auto done = services.fs().create(call.context, *path); !done) return error_reply(done.error());
   return message_reply("file created", 201);
 }
@@ -188,10 +228,12 @@ HttpResponse remove(Services& services, Call& call) {
   const auto recursive = flag_parameter(call, "recursive");
   if (!recursive) return error_reply(recursive.error());
   if (path->view().is_root()) return error_reply({ErrorCode::invalid_operation, "the root cannot be removed"});
+  const auto conditions = Preconditions::parse(call.request);
+  if (!conditions) return error_reply(conditions.error());
   const auto hold = services.handles.hold_trees(*path, *path, call.context.deadline);
   if (!hold) return error_reply(hold.error());
-  const auto done =
-      *recursive ? services.fs().remove_all(call.context, *path) : services.fs().remove(call.context, *path);
+  const auto done = remove_if(services, call, *path, *conditions, *recursive);
+  if (done && !*done) return precondition_failed(*path);
   // A removal that failed may have taken part of the tree with it.
   if (done || *recursive) services.handles.break_below(*path);
   if (!done) return error_reply(done.error());
@@ -256,6 +298,8 @@ HttpResponse truncate(Services& services, Call& call) {
   const auto size = integer_parameter(call, "size", 0, max);
   if (!size) return error_reply(size.error());
   if (!*size) return error_reply({ErrorCode::invalid_argument, "size is missing"});
+  const auto hold = services.handles.hold_file(*path, call.context.deadline);
+  if (!hold) return error_reply(hold.error());
   const auto done = services.fs().truncate(call.context, *path, static_cast<uint64_t>(**size));
   return done ? message_reply("truncated") : error_reply(done.error());
 }
@@ -263,6 +307,8 @@ HttpResponse truncate(Services& services, Call& call) {
 HttpResponse touch(Services& services, Call& call) {
   const auto path = path_parameter(call);
   if (!path) return error_reply(path.error());
+  const auto hold = services.handles.hold_file(*path, call.context.deadline);
+  if (!hold) return error_reply(hold.error());
   const auto done = services.fs().touch(call.context, *path);
   return done ? message_reply("touched") : error_reply(done.error());
 }

@@ -1,12 +1,14 @@
 // Handles: open, read, write, seek, sync, stat, stream, truncate, renew, close.
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <charconv>
 #include <nlohmann/json.hpp>
 
 #include "ragfs/server/api.h"
 #include "ragfs/server/arguments.h"
 #include "ragfs/server/file_source.h"
+#include "ragfs/server/file_writes.h"
 
 namespace ragfs::server {
 namespace {
@@ -14,7 +16,7 @@ namespace {
 constexpr int64_t kAllFlags =
     kOpenWriteOnly | kOpenReadWrite | kOpenAppend | kOpenCreate | kOpenExclusive | kOpenTruncate;
 constexpr int64_t kDefaultReadBytes = 4096;
-constexpr int64_t kMaxReadBytes = 1 << 20;
+constexpr uint64_t kMaxReadBytes = 1 << 20;  // more is sent in parts
 constexpr int64_t kMaxLease_s = 86'400;
 
 Json handle_json(const HandleInfo& info) {
@@ -37,8 +39,20 @@ Result<int64_t> id_of(const Call& call) {
   return id;
 }
 
+// pyagfs sends the mode in decimal (420 for 0644), and other clients in octal. A number is octal if it starts with 0,
+// is too large for decimal permission bits, or is one of the common read-only modes.
+Result<uint32_t> open_mode(const Call& call) {
+  constexpr int64_t kMaxPermissions = 0777;
+  const std::string* text = call.target.parameter("mode");
+  const bool octal =
+      text == nullptr || text->starts_with('0') || *text == "400" || *text == "440" || *text == "444" || *text == "500";
+  const auto decimal = integer_parameter(call, "mode", 0, kMaxPermissions);
+  if (octal || !decimal) return mode_parameter(call, kDefaultFileMode);
+  return static_cast<uint32_t>(**decimal);
+}
+
 // Makes what the flags ask for and answers the position to start at. The path is held.
-Result<uint64_t> open_file(FileSystem& fs, const Context& context, const Path& path, int64_t flags) {
+Result<uint64_t> open_file(FileSystem& fs, const Context& context, const Path& path, int64_t flags, uint32_t mode) {
   auto info = fs.stat(context, path);
   if (!info && info.error().code != ErrorCode::not_found) return std::unexpected(info.error());
   if (info && info->is_dir()) return fail(ErrorCode::is_a_directory, path.text());
@@ -50,6 +64,13 @@ Result<uint64_t> open_file(FileSystem& fs, const Context& context, const Path& p
     const auto made = fs.create(context, path);
     const bool other = !made && made.error().code == ErrorCode::already_exists && (flags & kOpenExclusive) == 0;
     if (!made && !other) return std::unexpected(made.error());
+    // The default mode is subject to the umask, and is accepted by backends without modes.
+    if (made && mode != kDefaultFileMode) {
+      if (const auto changed = fs.chmod(context, path, mode); !changed) {
+        (void)fs.compare_and_remove(context, path, "");
+        return std::unexpected(changed.error());
+      }
+    }
   } else if ((flags & kOpenTruncate) != 0 && (flags & 3) != 0) {
     if (const auto cut = fs.truncate(context, path, 0); !cut) return std::unexpected(cut.error());
   }
@@ -65,15 +86,21 @@ HttpResponse open_handle(Services& services, Call& call) {
   if ((wanted & ~kAllFlags) != 0 || (wanted & 3) == 3) {
     return error_reply({ErrorCode::invalid_argument, "flags are a sum of 0 or 1 or 2, and 8, 16, 32, 64"});
   }
-  // The SDK sends decimal 420 for 0644; modes of new files are the backend's, so any octal number will do.
-  if (const auto mode = mode_parameter(call, kDefaultFileMode); !mode) return error_reply(mode.error());
+  if (((wanted & 3) == 0 && (wanted & (kOpenAppend | kOpenTruncate)) != 0) ||
+      (wanted & (kOpenCreate | kOpenExclusive)) == kOpenExclusive) {
+    return error_reply(
+        {ErrorCode::invalid_argument,
+         "flags: append (8) and truncate (64) need write access (1 or 2); exclusive (32) needs create (16)"});
+  }
+  const auto mode = open_mode(call);
+  if (!mode) return error_reply(mode.error());
   const auto lease = integer_parameter(call, "lease", 1, kMaxLease_s);
   if (!lease) return error_reply(lease.error());
   const bool mutates = (wanted & (3 | kOpenCreate | kOpenTruncate)) != 0;
   if (mutates && call.caller.read_only) return error_reply({ErrorCode::permission_denied, "this token may only read"});
   const auto hold = services.handles.hold_file(*path, call.context.deadline);
   if (!hold) return error_reply(hold.error());
-  const auto position = open_file(services.fs(), call.context, *path, wanted);
+  const auto position = open_file(services.fs(), call.context, *path, wanted, *mode);
   if (!position) return error_reply(position.error());
   const auto info = services.handles.add(call.caller.id, *path, wanted, lease->value_or(60), *position);
   return info ? json_reply(handle_json(*info)) : error_reply(info.error());
@@ -97,23 +124,30 @@ HttpResponse read_handle(Services& services, Call& call) {
   auto use = use_handle(services, call);
   if (!use) return error_reply(use.error());
   if (!use->info.may_read()) return error_reply(not_opened_for("reading").error());
-  int64_t wanted = size->value_or(kDefaultReadBytes);
-  if (wanted < 0 || wanted > kMaxReadBytes) wanted = kMaxReadBytes;
+  auto wanted = static_cast<uint64_t>(size->value_or(kDefaultReadBytes));  // -1 becomes the maximum
   const uint64_t from = *offset ? static_cast<uint64_t>(**offset) : use->info.position;
   HttpResponse response;
   response.content_type = "application/octet-stream";
-  if (wanted > 0) {
-    auto data = services.fs().read(call.context, use->info.path, from, static_cast<uint64_t>(wanted));
+  if (wanted > kMaxReadBytes) {
+    const auto info = services.fs().stat(call.context, use->info.path);
+    if (!info) return error_reply(info.error());
+    wanted = std::clamp(info->size - std::min(from, info->size), kMaxReadBytes, wanted);
+  }
+  if (wanted > kMaxReadBytes) {
+    response.source = std::make_unique<FileSource>(services, call.context, use->info.path, from, wanted);
+    response.source_size = wanted;
+  } else if (wanted > 0) {
+    auto data = services.fs().read(call.context, use->info.path, from, wanted);
     if (!data) return error_reply(data.error());
     response.body = std::move(*data);
   }
-  if (!*offset) use->info.position = from + response.body.size();
-  response.headers.emplace_back("X-Bytes-Read", std::to_string(response.body.size()));
+  const uint64_t bytes = response.source_size.value_or(response.body.size());
+  if (!*offset && call.request.method != "HEAD") use->info.position = from + bytes;
+  response.headers.emplace_back("X-Bytes-Read", std::to_string(bytes));
   return response;
 }
 
 HttpResponse write_handle(Services& services, Call& call) {
-  const auto max = static_cast<int64_t>(services.config.max_request_body_bytes);
   const auto offset = integer_parameter(call, "offset", 0, INT64_MAX);
   if (!offset) return error_reply(offset.error());
   auto use = use_handle(services, call);
@@ -121,19 +155,16 @@ HttpResponse write_handle(Services& services, Call& call) {
   if (!use->info.may_write()) return error_reply(not_opened_for("writing").error());
   const bool append = (use->info.flags & kOpenAppend) != 0;
   const uint64_t at = *offset ? static_cast<uint64_t>(**offset) : use->info.position;
+  if (append && *offset) return error_reply({ErrorCode::invalid_argument, "a handle that appends takes no offset"});
   if (!append) {
-    // A gap is filled with zeros: as far as a body could reach, not further.
-    const auto info = services.fs().stat(call.context, use->info.path);
-    if (!info) return error_reply(info.error());
-    if (at > info->size && at - info->size > static_cast<uint64_t>(max)) {
-      return error_reply({ErrorCode::invalid_argument, "the offset is too far behind the end of the file"});
-    }
+    const auto allowed = check_write_offset(services, call.context, use->info.path, at);
+    if (!allowed) return error_reply(allowed.error());
   }
   const auto written = services.fs().write(call.context, use->info.path, call.request.body, append ? 0 : at,
                                            append ? WriteFlag::append : WriteFlag::none);
   if (!written) return error_reply(written.error());
   const uint64_t end = append ? written->meta.size : at + written->bytes;
-  if (!*offset || append) use->info.position = end;
+  if (!*offset) use->info.position = end;
   return json_reply({{"bytes_written", written->bytes}, {"position", use->info.position}});
 }
 

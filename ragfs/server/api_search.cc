@@ -6,6 +6,7 @@
 #include <nlohmann/json.hpp>
 
 #include "ragfs/base/hash.h"
+#include "ragfs/fs/line_search.h"
 #include "ragfs/server/api.h"
 #include "ragfs/server/arguments.h"
 #include "ragfs/server/file_source.h"
@@ -36,8 +37,8 @@ Result<GrepRequest> parse_grep(const Call& call) {
     if (from) into = *from;
     return from ? Result<void>() : std::unexpected(from.error());
   };
-  const auto count = [&](const char* name, std::optional<uint64_t>& into) -> Result<void> {
-    const auto value = body->integer(name, 0, kMaxCount);
+  const auto count = [&](const char* name, std::optional<uint64_t>& into, int64_t max = kMaxCount) -> Result<void> {
+    const auto value = body->integer(name, 0, max);
     if (!value) return std::unexpected(value.error());
     if (*value) into = static_cast<uint64_t>(**value);
     return {};
@@ -49,13 +50,20 @@ Result<GrepRequest> parse_grep(const Call& call) {
         take(body->flag("case_insensitive"), request.options.case_insensitive),
         take(body->flag("stream"), request.stream), count("node_limit", request.options.node_limit),
         count("limit", request.options.node_limit), count("level_limit", request.options.level_limit),
-        count("before_context", before), count("after_context", after),
+        count("before_context", before, kMaxContextLines), count("after_context", after, kMaxContextLines),
         take(body->text_or("exclude_path", ""), request.options.exclude_path)}) {
     if (!checked) return std::unexpected(checked.error());
   }
-  constexpr uint64_t kMaxContext = 100;
-  request.options.before_context = std::min(before.value_or(0), kMaxContext);
-  request.options.after_context = std::min(after.value_or(0), kMaxContext);
+  if (body->json().contains("limit") && body->json().contains("node_limit")) {
+    return fail(ErrorCode::invalid_argument, "give limit or node_limit, not both");
+  }
+  if (!request.options.exclude_path.empty()) {
+    const auto excluded = Path::parse(request.options.exclude_path);
+    if (!excluded) return std::unexpected(excluded.error());
+    request.options.exclude_path = excluded->text();
+  }
+  request.options.before_context = before.value_or(0);
+  request.options.after_context = after.value_or(0);
   return request;
 }
 
@@ -68,36 +76,33 @@ HttpResponse grep(Services& services, Call& call) {
     return error_reply({ErrorCode::is_a_directory, request->path.text() + ": say recursive"});
   }
   HttpResponse response;
-  if (request->stream) {
+  if (request->stream) response.content_type = "application/x-ndjson";
+  // If all streaming threads are taken, the same lines are sent in one piece. One caller cannot lock out the others.
+  if (GrepSource::Place place = request->stream ? GrepSource::take_place(services.searches) : nullptr) {
     // Checked here: once the answer has begun there is no status left to say it with.
     GrepOptions nothing = request->options;
     nothing.node_limit = 0;
     const auto valid = services.fs().grep(call.context, request->path, nothing, [](GrepMatch&&) { return false; });
     if (!valid) return error_reply(valid.error());
-    GrepSource::Place place = GrepSource::take_place(services.searches);
-    if (place == nullptr) {
-      return error_reply({ErrorCode::would_block, "as many searches as may stream at a time are running"});
-    }
-    Context context = call.context;
-    context.deadline = Deadline();  // it may take as long as the client reads
-    response.content_type = "application/x-ndjson";
-    response.source = std::make_unique<GrepSource>(services.fs(), std::move(context), request->path, request->options,
+    response.source = std::make_unique<GrepSource>(services.fs(), call.context, request->path, request->options,
                                                    services.config.stall_timeout_ms, std::move(place));
     return response;
   }
-  std::string text = "{\"matches\":[";
-  uint64_t count = 0;
-  const auto sink = [&](GrepMatch&& match) {
-    if (count++ > 0) text += ',';
-    text += grep_line(request->path, match);
+  std::string text = request->stream ? "" : "{\"matches\":[";
+  const size_t empty_size = text.size();
+  const auto summary = grep_lines(services.fs(), call.context, request->path, request->options, [&](std::string line) {
+    if (!request->stream && text.size() > empty_size) text += ',';
+    text += line;
+    if (request->stream) text += '\n';
     return text.size() < kMaxAnswerBytes;
-  };
-  const auto done = services.fs().grep(call.context, request->path, request->options, sink);
-  if (!done) return error_reply(done.error());
+  });
   if (text.size() >= kMaxAnswerBytes) {
     return error_reply({ErrorCode::too_large, "too many matches for one answer; set limit or stream"});
   }
-  response.body = Bytes::from_string(text + fmt::format("],\"count\":{}}}\n", count));
+  if (!summary) return error_reply(summary.error());
+  text += request->stream ? summary->line()
+                          : fmt::format("],\"count\":{},\"truncated\":{}}}\n", summary->count, summary->truncated);
+  response.body = Bytes::from_string(std::move(text));
   return response;
 }
 
@@ -129,7 +134,8 @@ HttpResponse glob(Services& services, Call& call) {
     entries.push_back(std::move(json));
   }
   Json token = found->next_token.empty() ? Json(nullptr) : Json(found->next_token);
-  return json_reply({{"entries", std::move(entries)}, {"next_token", std::move(token)}});
+  return json_reply(
+      {{"entries", std::move(entries)}, {"next_token", std::move(token)}, {"truncated", !found->next_token.empty()}});
 }
 
 HttpResponse tree(Services& services, Call& call) {
@@ -141,12 +147,15 @@ HttpResponse tree(Services& services, Call& call) {
   options.show_hidden = *hidden;
   const auto nodes = integer_parameter(call, "node_limit", 0, kMaxNodes);
   if (!nodes) return error_reply(nodes.error());
-  options.node_limit = static_cast<uint64_t>(nodes->value_or(kDefaultNodes));
+  const auto wanted = static_cast<uint64_t>(nodes->value_or(kDefaultNodes));
+  options.node_limit = wanted + 1;  // one more shows whether the limit cut anything off
   const auto levels = integer_parameter(call, "level_limit", 0, kMaxCount);
   if (!levels) return error_reply(levels.error());
   if (*levels) options.level_limit = static_cast<uint64_t>(**levels);
-  const auto found = services.fs().tree(call.context, *path, options);
+  auto found = services.fs().tree(call.context, *path, options);
   if (!found) return error_reply(found.error());
+  const bool truncated = found->size() > wanted;
+  if (truncated) found->resize(wanted);
   Json entries = Json::array();
   for (const TreeEntry& entry : *found) {
     Json json;
@@ -156,7 +165,7 @@ HttpResponse tree(Services& services, Call& call) {
     entries.push_back(std::move(json));
   }
   const size_t count = entries.size();
-  return json_reply({{"entries", std::move(entries)}, {"count", count}});
+  return json_reply({{"entries", std::move(entries)}, {"count", count}, {"truncated", truncated}});
 }
 
 // One hash over a file's parts. Not copyable.
@@ -209,6 +218,7 @@ HttpResponse digest(Services& services, Call& call) {
   FileSource source(services, call.context, *path, 0, std::nullopt);
   const auto sum = std::make_unique<Digest>(*algorithm == "md5");
   while (true) {
+    if (call.context.is_over()) return error_reply({ErrorCode::timeout, path->text()});
     const auto part = source.next();
     if (!part) return error_reply(part.error());
     if (part->empty()) break;

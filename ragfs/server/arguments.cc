@@ -51,7 +51,7 @@ Result<bool> flag_parameter(const Call& call, std::string_view name) {
 
 Result<uint32_t> mode_parameter(const Call& call, uint32_t otherwise) {
   const std::string* text = call.target.parameter("mode");
-  if (text == nullptr || text->empty()) return otherwise;
+  if (text == nullptr) return otherwise;
   uint32_t mode = 0;
   const auto [end, error] = std::from_chars(text->data(), text->data() + text->size(), mode, 8);
   if (error != std::errc() || end != text->data() + text->size() || mode > 07777) {

@@ -23,6 +23,15 @@ constexpr size_t kWriteBytes = 256 << 10;    // handed to the system at a time
 constexpr int64_t kLinger_ms = 2'000;
 constexpr uint64_t kLingerBytes = 64 << 20;
 constexpr int64_t kNever = INT64_MAX;
+constexpr int64_t kMinBytesPerSecond = 4 << 10;
+constexpr uint64_t kProgressBytes = 1 << 20;  // see ConnectionTable::Entry::waiting_since_ns
+constexpr uint64_t kMaxUnchargedResponseBytes = 1 << 20;
+// A client that shuts down only its sending side looks like one that has gone. It still gets quick answers.
+constexpr int64_t kOrphanedScan_ns = 1'000'000'000;
+
+HttpResponse out_of_body_memory() {
+  return error_reply({ErrorCode::would_block, "too many message bodies in memory; nothing was done, try again"});
+}
 
 // What a body throws (no memory, as a rule) ends its connection, not the server.
 Result<Bytes> next_part(BodySource& source) {
@@ -39,18 +48,16 @@ void add(std::atomic<uint64_t>& counter, uint64_t by = 1) { counter.fetch_add(by
 }  // namespace
 
 Connection::Connection(Loop& loop, Services& services, const Dispatcher& dispatcher, AccessLog& log,
-                       asio::ip::tcp::socket socket, asio::ssl::context* tls)
+                       asio::ip::tcp::socket socket, asio::ssl::context* tls, ConnectionTable::EntryPtr entry)
     : loop_(loop),
       services_(services),
       dispatcher_(dispatcher),
       log_(log),
+      entry_(std::move(entry)),
       transport_(std::move(socket), tls),
       in_(kReadBytes, '\0') {}
 
-Connection::~Connection() {
-  services_.counters.buffered_bytes.fetch_sub(charged_bytes_);
-  services_.connections.remove();
-}
+Connection::~Connection() { services_.connections.remove(entry_); }
 
 void Connection::start(const std::shared_ptr<Connection>& connection) {
   Connection& self = *connection;
@@ -66,10 +73,42 @@ void Connection::enter(Phase phase, int64_t timeout_ms) {
   phase_ = phase;
   entered_ns_ = Clock::system().monotonic_ns();
   deadline_ns_ = timeout_ms < 0 ? kNever : entered_ns_ + timeout_ms * 1'000'000;
+  const bool transfer = phase == Phase::body || phase == Phase::sending;
+  const int64_t since_ns = phase == Phase::work ? ConnectionTable::kBusy : transfer ? progress_ns_ : entered_ns_;
+  entry_->waiting_since_ns.store(since_ns, std::memory_order_relaxed);
+}
+
+void Connection::begin_transfer() {
+  credit_ns_ = services_.config.stall_timeout_ms * 1'000'000;
+  progress_ns_ = Clock::system().monotonic_ns();
+  progress_bytes_ = 0;
+}
+
+void Connection::note_transferred(uint64_t bytes) {
+  const int64_t now_ns = Clock::system().monotonic_ns();
+  const int64_t earned_ns = static_cast<int64_t>(bytes) * (1'000'000'000 / kMinBytesPerSecond);
+  credit_ns_ = std::clamp<int64_t>(credit_ns_ - (now_ns - entered_ns_) + earned_ns, 0,
+                                   services_.config.stall_timeout_ms * 1'000'000);
+  if (credit_ns_ == 0 && !closed_) {
+    add(services_.counters.stalled);
+    close();
+  }
+  progress_bytes_ += bytes;
+  if (progress_bytes_ < kProgressBytes) return;
+  progress_bytes_ = 0;
+  progress_ns_ = now_ns;
 }
 
 void Connection::check(int64_t now_ns) {
-  if (closed_ || now_ns < deadline_ns_) return;
+  if (closed_) return;
+  if (phase_ == Phase::work) {
+    if (job_class_.scan && now_ns - begun_ns_ >= kOrphanedScan_ns && transport_.peer_closed()) close();
+    return;
+  }
+  // Evicted before it started, or during execution: a client that does not take its response at once loses it.
+  if (entry_->evicted && phase_ != Phase::sending) return evict();
+  if (entry_->evicted && now_ns - entered_ns_ > Loop::kSweep_ms * 1'000'000) return evict();
+  if (now_ns < deadline_ns_) return;
   HttpCounters& counters = services_.counters;
   if (phase_ == Phase::idle) add(counters.idle_timeouts);
   if (phase_ == Phase::header || phase_ == Phase::handshake) add(counters.header_timeouts);
@@ -82,8 +121,15 @@ void Connection::close_if_idle_since(int64_t since_ns) {
   if (idle && entered_ns_ <= since_ns) close();
 }
 
+void Connection::evict() {
+  if (closed_ || phase_ == Phase::work) return;
+  add(services_.counters.connections_evicted);
+  close();
+}
+
 void Connection::close() {
   closed_ = true;
+  cancelled_ = true;
   transport_.close();  // what waits on it ends with an error
   if (source_ != nullptr) source_->abandon();
 }
@@ -96,6 +142,8 @@ Connection::Awaitable<void> Connection::run() {
     const bool more = co_await serve_one();
     if (!more) break;
   }
+  parser_.reset();
+  services_.connections.set_body_bytes(*entry_, 0);
   co_await linger();
 }
 
@@ -128,44 +176,62 @@ Connection::Awaitable<bool> Connection::read_header() {
   }
 }
 
-// Adds what the body has grown to what all bodies take.
-bool Connection::charge_body() {
-  const uint64_t size = parser_->request().body.size();
-  const uint64_t grown = size - charged_bytes_;
-  charged_bytes_ = size;
-  const uint64_t all = services_.counters.buffered_bytes.fetch_add(grown) + grown;
-  return all <= services_.config.max_buffered_bytes;
+// Accounts for the part of the body that has arrived. Returns the refusal, if any.
+std::optional<HttpResponse> Connection::charge_body(const Admission& admission) {
+  const HttpRequest& request = parser_->request();
+  received_bytes_ = request.body.size();
+  if (auto refusal = admission.rules->check_body_size(request, received_bytes_)) return refusal;
+  if (services_.connections.set_body_bytes(*entry_, received_bytes_, request.content_length)) return std::nullopt;
+  add(services_.counters.overloaded);
+  return out_of_body_memory();
 }
 
-Connection::Awaitable<bool> Connection::read_body() {
-  if (!charge_body()) overfull_ = true;
+// Frees the request's body, and accounts for a large response instead. Only read-only routes have large responses.
+void Connection::replace_body_charge(HttpResponse& response) {
+  std::string().swap(parser_->request().body);
+  services_.connections.set_body_bytes(*entry_, 0);
+  if (response.body.size() <= kMaxUnchargedResponseBytes) return;
+  // Capped, so that any single response fits.
+  const uint64_t bytes = std::min<uint64_t>(response.body.size(), services_.config.max_request_body_bytes);
+  if (services_.connections.set_body_bytes(*entry_, bytes)) return;
+  services_.connections.set_body_bytes(*entry_, 0);
+  add(services_.counters.overloaded);
+  response = out_of_body_memory();
+}
+
+Connection::Awaitable<bool> Connection::read_body(Admission& admission) {
+  admission.refusal = charge_body(admission);
   if (!parser_->done() && in_.size() < kBodyReadBytes) in_.resize(kBodyReadBytes);
-  while (!parser_->done() && parser_->refused() == nullptr && !overfull_) {
-    enter(Phase::body, services_.config.stall_timeout_ms);
+  while (!parser_->done() && parser_->refused() == nullptr && !admission.refusal) {
+    enter(Phase::body, credit_ns_ / 1'000'000);
     const bool more = co_await read_more();
     if (!more) co_return false;
     in_begin_ += parser_->feed(std::string_view(in_.data() + in_begin_, in_end_ - in_begin_));
-    if (!charge_body()) overfull_ = true;
+    note_transferred(parser_->request().body.size() - received_bytes_);
+    if (closed_) co_return false;
+    admission.refusal = charge_body(admission);
   }
   if (in_end_ - in_begin_ == 0 && in_.size() > kReadBytes) {
     in_begin_ = in_end_ = 0;
     in_.resize(kReadBytes);
     in_.shrink_to_fit();
   }
-  add(services_.counters.body_bytes_in, charged_bytes_);
+  add(services_.counters.body_bytes_in, received_bytes_);
   co_return true;
 }
 
-Connection::Awaitable<bool> Connection::on_worker(std::function<void()> job) {
+Connection::Awaitable<bool> Connection::on_worker(std::function<void()> job, bool continuation) {
   bool taken = true;
   auto start = [&](auto handler) {
     const auto resume = std::make_shared<decltype(handler)>(std::move(handler));
     Loop& loop = loop_;
     const auto back = [&loop, resume] { loop.post([resume] { (*resume)(); }); };
-    taken = services_.pool.submit([work = std::move(job), back] {
+    WorkerPool::Job both = [work = std::move(job), back] {
       work();
       back();
-    });
+    };
+    taken = continuation ? services_.pool.submit_always(std::move(both), job_class_)
+                         : services_.pool.submit(std::move(both), job_class_);
     if (!taken) back();
   };
   enter(Phase::work, -1);
@@ -174,7 +240,7 @@ Connection::Awaitable<bool> Connection::on_worker(std::function<void()> job) {
   co_return taken;
 }
 
-Connection::Awaitable<HttpResponse> Connection::answer(const Admission& admission) {
+Connection::Awaitable<HttpResponse> Connection::answer(Admission& admission) {
   HttpResponse response;
   HttpRequest& request = parser_->request();
   if (admission.route->place == Place::connection) {
@@ -186,15 +252,18 @@ Connection::Awaitable<HttpResponse> Connection::answer(const Admission& admissio
     co_return *std::move(quick);
   }
   std::function<void()> job = [&] { response = dispatcher_.handle(admission, request); };
-  const bool taken = co_await on_worker(std::move(job));
+  admission.deadline = Deadline::in_ms(services_.config.request_timeout_ms);
+  admission.cancelled = &cancelled_;
+  job_class_ = {admission.caller.id, admission.rules->is_scan()};
+  const bool taken = co_await on_worker(std::move(job), false);
   if (!taken) response = error_reply({ErrorCode::would_block, "the server is busy; nothing was done, try again"});
   co_return response;
 }
 
 Connection::Awaitable<bool> Connection::serve_one() {
   const ServerConfig& config = services_.config;
-  services_.counters.buffered_bytes.fetch_sub(charged_bytes_);
-  charged_bytes_ = 0;
+  services_.connections.set_body_bytes(*entry_, 0);
+  received_bytes_ = 0;
   sent_bytes_ = 0;
   parser_ = std::make_unique<RequestParser>(
       RequestLimits{static_cast<uint32_t>(config.max_header_bytes), 100, config.max_request_body_bytes});
@@ -207,11 +276,13 @@ Connection::Awaitable<bool> Connection::serve_one() {
   if (parser_->refused() == nullptr) {
     admission = dispatcher_.admit(request);
     if (!admission.refusal) {
+      if (admission.route->access != Access::open) entry_->owner.store(admission.caller.id, std::memory_order_relaxed);
+      begin_transfer();
       if (request.expects_continue && !parser_->done()) {
         const bool told = co_await write_all("HTTP/1.1 100 Continue\r\n\r\n", "");
         if (!told) co_return false;
       }
-      const bool whole = co_await read_body();
+      const bool whole = co_await read_body(admission);
       if (!whole) co_return false;
     }
   }
@@ -219,20 +290,17 @@ Connection::Awaitable<bool> Connection::serve_one() {
     add(services_.counters.malformed);
     response = error_reply(parser_->refused()->status, "invalid_argument", parser_->refused()->message);
     response.close = true;
-  } else if (overfull_) {
-    overfull_ = false;
-    add(services_.counters.overloaded);
-    response = error_reply({ErrorCode::would_block, "too many request bodies in memory; nothing was done, try again"});
-    response.close = true;
   } else if (admission.refusal) {
     response = std::move(*admission.refusal);
     response.close = response.close || !parser_->done();
   } else {
     response = co_await answer(admission);
   }
+  replace_body_charge(response);
   // HTTP/1.0 has no chunks: the end of the connection is the end of such a body.
   if (response.source && !response.source_size && !request.http11) response.close = true;
-  const bool keep = request.keep_alive && !response.close && !services_.draining;
+  const bool keep = request.keep_alive && !response.close && !services_.draining && !entry_->evicted;
+  begin_transfer();
   const bool complete = co_await send(response, keep);
   if (!complete) add(services_.counters.cut_off);
   log(response, admission, complete);
@@ -252,7 +320,7 @@ void Connection::log(const HttpResponse& response, const Admission& admission, b
   entry.route = admission.target.path();
   if (const std::string* path = admission.target.parameter("path")) entry.path = *path;
   entry.status = response.status;
-  entry.bytes_in = charged_bytes_;
+  entry.bytes_in = received_bytes_;
   entry.bytes_out = sent_bytes_;
   entry.took_ns = took_ns;
   entry.complete = complete;
@@ -264,7 +332,9 @@ std::string Connection::header_of(const HttpResponse& response, bool keep) const
   head.reserve(256);
   head += fmt::format("HTTP/1.1 {} {}\r\nContent-Type: {}\r\n", response.status, reason_phrase(response.status),
                       response.content_type);
-  if (!response.source) {
+  if (response.status == 304) {
+    // No body follows, and a Content-Length would describe the file.
+  } else if (!response.source) {
     head += fmt::format("Content-Length: {}\r\n", response.body.size());
   } else if (response.source_size) {
     head += fmt::format("Content-Length: {}\r\n", *response.source_size);
@@ -282,9 +352,10 @@ std::string Connection::header_of(const HttpResponse& response, bool keep) const
 
 Connection::Awaitable<bool> Connection::write_all(std::string_view first, std::string_view second) {
   while (!first.empty() || !second.empty()) {
-    enter(Phase::sending, services_.config.stall_timeout_ms);
+    enter(Phase::sending, credit_ns_ / 1'000'000);
     const size_t n = co_await transport_.write_some(first, second.substr(0, kWriteBytes));
     if (n == 0) co_return false;
+    note_transferred(n);
     const size_t of_first = std::min(n, first.size());
     first.remove_prefix(of_first);
     second.remove_prefix(n - of_first);
@@ -316,7 +387,7 @@ Connection::Awaitable<bool> Connection::send_source(BodySource& source, bool chu
   while (!closed_) {
     Result<Bytes> part;
     std::function<void()> job = [&] { part = next_part(source); };
-    const bool taken = co_await on_worker(std::move(job));
+    const bool taken = co_await on_worker(std::move(job), true);
     if (!taken || !part) break;
     if (part->empty()) {
       complete = true;

@@ -21,7 +21,7 @@ namespace ragfs::server {
 class Connection : public std::enable_shared_from_this<Connection> {
  public:
   Connection(Loop& loop, Services& services, const Dispatcher& dispatcher, AccessLog& log,
-             boost::asio::ip::tcp::socket socket, boost::asio::ssl::context* tls);
+             boost::asio::ip::tcp::socket socket, boost::asio::ssl::context* tls, ConnectionTable::EntryPtr entry);
   ~Connection();
   Connection(const Connection&) = delete;
   Connection& operator=(const Connection&) = delete;
@@ -32,6 +32,9 @@ class Connection : public std::enable_shared_from_this<Connection> {
   void check(int64_t now_ns);
   // Closes it when it has waited for a request, or for its client's end, since `since_ns` or longer.
   void close_if_idle_since(int64_t since_ns);
+  // Closes it for ConnectionTable. A request that is being executed is still answered.
+  void evict();
+  // Closes it and cancels its request.
   void close();
 
  private:
@@ -42,26 +45,32 @@ class Connection : public std::enable_shared_from_this<Connection> {
   Awaitable<void> run();
   // False when the connection ends.
   Awaitable<bool> serve_one();
-  // False when the client went away; a refusal is in the parser or in `full`.
+  // False when the client went away; a refusal is in the parser or in `admission`.
   Awaitable<bool> read_header();
-  Awaitable<bool> read_body();
+  Awaitable<bool> read_body(Admission& admission);
   Awaitable<bool> read_more();
-  // Runs `job` on a worker and comes back to the loop; false when the queue was full.
-  Awaitable<bool> on_worker(std::function<void()> job);
-  Awaitable<HttpResponse> answer(const Admission& admission);
+  // Runs `job` on a worker and comes back to the loop; false when the queue was full. The next part of a response
+  // (`continuation`) is never refused.
+  Awaitable<bool> on_worker(std::function<void()> job, bool continuation);
+  Awaitable<HttpResponse> answer(Admission& admission);
   Awaitable<bool> send(HttpResponse& response, bool keep);
   Awaitable<bool> send_source(BodySource& source, bool chunked);
   Awaitable<bool> write_all(std::string_view first, std::string_view second);
   Awaitable<void> linger();
   std::string header_of(const HttpResponse& response, bool keep) const;
   void enter(Phase phase, int64_t timeout_ms);
-  bool charge_body();
+  // A body must be transferred at a minimum rate. Waiting for the client uses up credit, and bytes restore it.
+  void begin_transfer();
+  void note_transferred(uint64_t bytes);
+  std::optional<HttpResponse> charge_body(const Admission& admission);
+  void replace_body_charge(HttpResponse& response);
   void log(const HttpResponse& response, const Admission& admission, bool complete);
 
   Loop& loop_;
   Services& services_;
   const Dispatcher& dispatcher_;
   AccessLog& log_;
+  const ConnectionTable::EntryPtr entry_;
   Transport transport_;
   std::string in_;  // what was read and not yet parsed: [in_begin_, in_end_)
   size_t in_begin_ = 0;
@@ -71,10 +80,14 @@ class Connection : public std::enable_shared_from_this<Connection> {
   int64_t entered_ns_ = 0;  // the phase
   int64_t deadline_ns_ = 0;
   int64_t begun_ns_ = 0;
-  uint64_t charged_bytes_ = 0;  // of the request's body, in HttpCounters::buffered_bytes
+  int64_t credit_ns_ = 0;
+  int64_t progress_ns_ = 0;      // when the transfer last completed kProgressBytes
+  uint64_t progress_bytes_ = 0;  // since then
+  uint64_t received_bytes_ = 0;  // of the request's body
   uint64_t sent_bytes_ = 0;
   BodySource* source_ = nullptr;  // of the answer that is being sent
-  bool overfull_ = false;         // the body was refused because too many are in memory
+  JobClass job_class_;
+  std::atomic<bool> cancelled_{false};  // read by the worker that executes the request
   bool closed_ = false;
 };
 

@@ -37,6 +37,7 @@ Dispatcher::Dispatcher(Services& services, TokenSet tokens, bool local_only)
   add_mount_routes(router_, services);
   add_status_routes(router_, services);
   add_openapi_routes(router_, services.version, !tokens_.empty());
+  rules_ = RequestRules::of_routes(router_);
 }
 
 std::optional<HttpResponse> Dispatcher::guard_browser(const HttpRequest& header) const {
@@ -110,19 +111,25 @@ Admission Dispatcher::admit(const HttpRequest& header) const {
     admission.refusal = error_reply(503, "unavailable", "the server is shutting down; nothing was done");
     admission.refusal->close = true;
   }
+  if (admission.refusal) return admission;
+  admission.rules = &rules_[static_cast<size_t>(admission.route - router_.routes().data())];
+  admission.refusal = admission.rules->check_header(header, admission.target, admission.caller);
   return admission;
 }
 
 Call Dispatcher::call_of(const Admission& admission, HttpRequest& request) const {
   Call call{request, admission.target, admission.caller, Context(), admission.captures};
   call.context.account = admission.caller.account;
-  call.context.deadline = Deadline::in_ms(services_.config.request_timeout_ms);
+  call.context.deadline = Deadline::earlier(admission.deadline, Deadline::in_ms(services_.config.request_timeout_ms));
+  call.context.abandoned = admission.cancelled;
   return call;
 }
 
 HttpResponse Dispatcher::handle(const Admission& admission, HttpRequest& request) const {
   try {
     Call call = call_of(admission, request);
+    if (call.context.is_over()) return error_reply({ErrorCode::would_block, "the server is busy; nothing was done"});
+    if (auto refusal = admission.rules->check_body(request)) return *std::move(refusal);
     return admission.route->handler(call);
   } catch (const std::bad_alloc&) {
     return error_reply({ErrorCode::unavailable, "not enough memory for this request"});

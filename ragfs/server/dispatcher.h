@@ -9,6 +9,7 @@
 #include <optional>
 #include <string>
 
+#include "ragfs/server/request_rules.h"
 #include "ragfs/server/router.h"
 #include "ragfs/server/services.h"
 
@@ -21,6 +22,10 @@ struct Admission {
   std::vector<std::string> captures;
   Target target;
   Caller caller;
+  const RequestRules* rules = nullptr;  // of `route`; set unless the request is refused
+  // Set by the connection when the request is queued for a worker.
+  Deadline deadline;
+  const std::atomic<bool>* cancelled = nullptr;
 };
 
 class Dispatcher {
@@ -45,6 +50,7 @@ class Dispatcher {
   const TokenSet tokens_;
   const bool local_only_;
   Router router_;
+  std::vector<RequestRules> rules_;  // parallel to router_.routes()
 };
 
 }  // namespace ragfs::server

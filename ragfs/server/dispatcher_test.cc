@@ -53,8 +53,7 @@ TEST_F(AtOnce, AHitIsTheSameAnswer) {
                                                                                      {"", "bytes=-3"},
                                                                                      {"", "bytes=7-"},
                                                                                      {"", "bytes=10-"},
-                                                                                     {"", "bytes=0-1,3-4"},
-                                                                                     {"&size=3", "bytes=0-1"}}) {
+                                                                                     {"", "bytes=0-1,3-4"}}) {
     const auto quick = at_once("/api/v1/files?path=/m/a" + query, range);
     ASSERT_TRUE(quick) << query << range;
     const HttpResponse slow = later();
@@ -72,6 +71,8 @@ TEST_F(AtOnce, NothingThatMayHaveToWait) {
   EXPECT_FALSE(at_once("/api/v1/files?path=/m/none"));
   EXPECT_FALSE(at_once("/api/v1/files?path=/m"));
   EXPECT_FALSE(at_once("/api/v1/files?path=/m/a&offset=x")) << "and nothing that is wrong";
+  EXPECT_FALSE(at_once("/api/v1/files?path=/m/a&size=3", "bytes=0-1"));
+  EXPECT_EQ(later().status, 400U);
   EXPECT_FALSE(at_once("/api/v1/stat?path=/m/a"));
 }
 

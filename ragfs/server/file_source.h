@@ -8,6 +8,7 @@
 #include <optional>
 
 #include "ragfs/fs/file_system.h"
+#include "ragfs/server/etag.h"
 #include "ragfs/server/http_message.h"
 #include "ragfs/server/services.h"
 
@@ -20,11 +21,14 @@ class FileSource final : public BodySource {
   // `left` = bytes from offset on; absent = to the end of the file. Each part has request_timeout_ms.
   FileSource(Services& services, Context context, Path path, uint64_t offset, std::optional<uint64_t> left);
 
+  // Sends the version that `file` describes, not the one found by the first next().
+  void pin(TaggedFile file);
+
   Result<Bytes> next() override;
 
  private:
-  // What tells one state of the file from another.
-  Result<std::string> state() const;
+  // Errors: io if the file has changed since the first call.
+  Result<void> check_unchanged();
   Result<Bytes> read(uint64_t size);
 
   FileSystem& fs_;
@@ -36,6 +40,7 @@ class FileSource final : public BodySource {
   std::optional<std::string> first_;
   const bool reads_whole_;
   std::optional<Bytes> whole_;
+  bool pinned_content_ = false;  // whole_ came from pin()
 };
 
 }  // namespace ragfs::server

@@ -6,6 +6,9 @@
 #include "ragfs/server/reply.h"
 
 namespace ragfs::server {
+namespace {
+
+constexpr int64_t kLookAhead_ms = 1'000;
 
 std::string grep_line(PathView root, const GrepMatch& match) {
   std::string file(root.text());
@@ -23,6 +26,42 @@ std::string grep_line(PathView root, const GrepMatch& match) {
     json["metadata"] = {{"before", lines(match.before)}, {"after", lines(match.after)}};
   }
   return dump(json);
+}
+
+}  // namespace
+
+std::string GrepSummary::line() const {
+  Json json = {{"type", "summary"}, {"count", count}};
+  if (truncated) json["truncated"] = true;
+  return dump(json) + "\n";
+}
+
+Result<GrepSummary> grep_lines(FileSystem& fs, Context& ctx, PathView root, GrepOptions options,
+                               const std::function<bool(std::string)>& sink) {
+  const uint64_t limit = options.node_limit.value_or(UINT64_MAX);
+  if (limit != UINT64_MAX) options.node_limit = limit + 1;
+  GrepSummary summary;
+  bool stopped = false;
+  const auto look_ahead_at_limit = [&] {
+    if (summary.count == limit) ctx.deadline = Deadline::earlier(ctx.deadline, Deadline::in_ms(kLookAhead_ms));
+  };
+  look_ahead_at_limit();
+  const Result<void> done = fs.grep(ctx, root, options, [&](GrepMatch&& match) {
+    summary.truncated = summary.count == limit;
+    if (summary.truncated) return false;
+    stopped = !sink(grep_line(root, match));
+    ++summary.count;
+    look_ahead_at_limit();
+    return !stopped;
+  });
+  if (stopped) return fail(ErrorCode::cancelled, "the client stopped reading");
+  if (done) return summary;
+  // Once the requested matches are complete, a failure only leaves open whether there are more.
+  if (summary.count < limit || (limit == 0 && done.error().code != ErrorCode::timeout)) {
+    return std::unexpected(done.error());
+  }
+  summary.truncated = true;
+  return summary;
 }
 
 GrepSource::Place GrepSource::take_place(std::atomic<int>& running) {
@@ -63,7 +102,6 @@ bool GrepSource::push(std::string line) {
     if (!changed_.wait_until(mutex_, deadline)) return false;
   }
   if (abandoned_) return false;
-  ++count_;
   buffer_ += line;
   buffer_ += '\n';
   changed_.notify_all();
@@ -71,16 +109,15 @@ bool GrepSource::push(std::string line) {
 }
 
 Result<void> GrepSource::search() {
-  bool cut_off = false;
-  const auto sink = [&](GrepMatch&& match) {
-    cut_off = !push(grep_line(root_, match));
-    return !cut_off;
-  };
-  Result<void> done = fs_.grep(context_, root_, options_, sink);
-  if (!done) return done;
-  if (cut_off) return fail(ErrorCode::cancelled, "the client stopped reading");
+  const auto summary = grep_lines(fs_, context_, root_, options_, [&](std::string line) {
+    const int64_t left_ns = context_.deadline.remaining_ns();
+    const bool pushed = push(std::move(line));
+    if (!context_.deadline.is_never()) context_.deadline = Deadline::in_ns(left_ns);
+    return pushed;
+  });
+  if (!summary) return std::unexpected(summary.error());
   const MutexLock lock(mutex_);
-  buffer_ += dump({{"type", "summary"}, {"count", count_}}) + "\n";
+  buffer_ += summary->line();
   return {};
 }
 

@@ -2,6 +2,7 @@
 //
 // The search pushes its matches and the connection pulls them, so it has a thread of its own and a bounded buffer
 // between: when the client is slow the search waits, and gives up after `stall_ms`. Bounded in number by its maker.
+// The time spent waiting for the client does not count against the context's deadline.
 // Thread-safety: next() from one thread at a time.
 #pragma once
 
@@ -16,8 +17,18 @@
 
 namespace ragfs::server {
 
-// {"file": absolute path, "line", "content", "metadata"?} of a match below `root`, and its size in bytes.
-std::string grep_line(PathView root, const GrepMatch& match);
+struct GrepSummary {
+  uint64_t count = 0;
+  bool truncated = false;  // the search stopped at node_limit, and more matches exist or may exist
+  // The last line of a stream, with its newline.
+  std::string line() const;
+};
+
+// Searches, and passes each match to `sink` as {"file": absolute path, "line", "content", "metadata"?}. Once node_limit
+// is reached, `ctx.deadline` is shortened to look for one more match. Errors: those of FileSystem::grep(); cancelled if
+// `sink` returns false.
+Result<GrepSummary> grep_lines(FileSystem& fs, Context& ctx, PathView root, GrepOptions options,
+                               const std::function<bool(std::string)>& sink);
 
 class GrepSource final : public BodySource {
  public:
@@ -56,7 +67,6 @@ class GrepSource final : public BodySource {
   Mutex mutex_;
   CondVar changed_;
   std::string buffer_ RAGFS_GUARDED_BY(mutex_);
-  uint64_t count_ RAGFS_GUARDED_BY(mutex_) = 0;
   bool done_ RAGFS_GUARDED_BY(mutex_) = false;
   Result<void> outcome_ RAGFS_GUARDED_BY(mutex_);
   std::thread thread_;

@@ -14,6 +14,7 @@ struct HttpCounters {
   using Counter = std::atomic<uint64_t>;
   Counter connections_total{0};
   Counter connections_refused{0};  // past max_connections
+  Counter connections_evicted{0};  // closed to make room for another connection or body
   Counter requests_total{0};
   std::array<Counter, 6> by_class{};  // [2] = answers 2xx
   Counter answered_at_once{0};        // from memory, without a worker
@@ -27,7 +28,7 @@ struct HttpCounters {
   Counter cut_off{0};  // answers that could not be completed
   Counter body_bytes_in{0};
   Counter body_bytes_out{0};
-  Counter buffered_bytes{0};  // of request bodies, now
+  Counter buffered_bytes{0};  // of request bodies and large responses, now
   Counter log_lines_lost{0};
 
   // Bucket i holds requests below 2^(i + 5) us (32 us, ... 16.8 s), the last one all above.

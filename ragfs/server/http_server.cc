@@ -148,10 +148,18 @@ void HttpServer::Parts::accept() {
 
 void HttpServer::Parts::take(Loop& loop, tcp::socket socket) {
   services.counters.connections_total.fetch_add(1);
-  if (services.connections.count() >= static_cast<size_t>(services.config.max_connections)) {
+  const auto entry = std::make_shared<ConnectionTable::Entry>();
+  const auto started = std::make_shared<std::weak_ptr<Connection>>();  // used on the loop's thread only
+  entry->waiting_since_ns = Clock::system().monotonic_ns();
+  entry->close = [&loop, started] {
+    loop.post([started] {
+      if (const auto connection = started->lock()) connection->evict();
+    });
+  };
+  if (!services.connections.try_add(entry)) {  // removed when the Connection ends
     services.counters.connections_refused.fetch_add(1);
     constexpr std::string_view kFull =
-        "HTTP/1.1 503 Service Unavailable\r\nContent-Type: application/json\r\nContent-Length: 63\r\n"
+        "HTTP/1.1 503 Service Unavailable\r\nContent-Type: application/json\r\nContent-Length: 64\r\n"
         "Retry-After: 1\r\nConnection: close\r\n\r\n"
         "{\"error\":\"too many connections; try again\",\"kind\":\"would_block\"}";
     error_code ec;
@@ -159,10 +167,12 @@ void HttpServer::Parts::take(Loop& loop, tcp::socket socket) {
     if (tls == nullptr) socket.write_some(asio::buffer(kFull.data(), kFull.size()), ec);
     return;
   }
-  services.connections.add();  // until the Connection ends
   auto shared = std::make_shared<tcp::socket>(std::move(socket));
-  loop.post([this, &loop, shared] {
-    Connection::start(std::make_shared<Connection>(loop, services, *dispatcher, *log, std::move(*shared), tls.get()));
+  loop.post([this, &loop, shared, entry, started] {
+    const auto connection =
+        std::make_shared<Connection>(loop, services, *dispatcher, *log, std::move(*shared), tls.get(), entry);
+    *started = connection;
+    Connection::start(connection);
   });
 }
 
@@ -221,7 +231,7 @@ bool HttpServer::stop(Deadline deadline) {
   if (parts_->stopped) return true;
   parts_->stopped = true;
   Parts& all = *parts_;
-  ConnectionCount& connections = all.services.connections;
+  ConnectionTable& connections = all.services.connections;
   all.services.draining = true;
   // First everybody who asks is told; only then is nobody there to ask.
   (void)connections.wait_for_none(Deadline::earlier(deadline, Deadline::in_ms(Loop::kGrace_ms)));
@@ -234,7 +244,7 @@ bool HttpServer::stop(Deadline deadline) {
   for (const auto& loop : all.loops) loop->post([&loop] { loop->close_idle(); });
   const bool drained = connections.wait_for_none(deadline);
   for (const auto& loop : all.loops) loop->post([&loop] { loop->close_all(); });
-  (void)connections.wait_for_none(Deadline::never());  // every call on a worker has a deadline of its own
+  (void)connections.wait_for_none(Deadline::never());  // closing has cancelled their requests
   all.services.pool.stop();
   for (const auto& loop : all.loops) loop->stop();
   all.log->flush();

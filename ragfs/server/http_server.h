@@ -26,7 +26,7 @@ class HttpServer {
   std::string url() const;
 
   // New requests are refused with 503, those in flight end, then everything closes. Returns false when some had to be
-  // cut off at the deadline.
+  // cut off at the deadline. Those are cancelled, but a call that is blocked in a backend delays the return.
   bool stop(Deadline deadline);
 
  private:

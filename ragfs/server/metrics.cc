@@ -18,6 +18,8 @@ void add_http(MetricsPage& page, const HttpCounters& counters) {
   page.counter("ragfs_http_connections_total", "Connections.", number(counters.connections_total));
   page.counter("ragfs_http_connections_refused_total", "Connections past the limit.",
                number(counters.connections_refused));
+  page.counter("ragfs_http_connections_evicted_total", "Connections closed to make room for other clients.",
+               number(counters.connections_evicted));
   page.counter("ragfs_http_answered_at_once_total", "Answers from memory, without a worker.",
                number(counters.answered_at_once));
   page.counter("ragfs_http_malformed_total", "Requests that the parser refused.", number(counters.malformed));
@@ -34,7 +36,8 @@ void add_http(MetricsPage& page, const HttpCounters& counters) {
   page.counter("ragfs_http_cut_off_total", "Answers that could not be completed.", number(counters.cut_off));
   page.counter("ragfs_http_received_bytes_total", "Bytes of request bodies.", number(counters.body_bytes_in));
   page.counter("ragfs_http_sent_bytes_total", "Bytes of answers' bodies.", number(counters.body_bytes_out));
-  page.gauge("ragfs_http_buffered_bytes", "Request bodies in memory.", number(counters.buffered_bytes));
+  page.gauge("ragfs_http_buffered_bytes", "Request bodies and large responses in memory.",
+             number(counters.buffered_bytes));
   page.counter("ragfs_http_access_log_lost_total", "Lines that the access log dropped.",
                number(counters.log_lines_lost));
   page.head("ragfs_http_request_duration_seconds", "histogram", "From a request's first byte to its answer's last.");

@@ -2,7 +2,7 @@
 //
 // The table of routes says which operations there are and who may call them, the descriptions (openapi_operations.cc)
 // what they take and answer. A test compares the two both ways, and another calls the server by the document.
-// Not for: checking requests; handlers do that. Thread-safety: pure functions.
+// RequestRules rejects every input that the descriptions do not list. Thread-safety: pure functions.
 #pragma once
 
 #include <nlohmann/json.hpp>
@@ -24,6 +24,7 @@ struct OperationDoc {
   Json parameters = Json::array();
   Json body;  // null = none
   Json answers = Json::object();
+  bool scan = false;  // RequestRules::is_scan()
 };
 
 std::vector<OperationDoc> described_operations();

@@ -24,13 +24,15 @@ constexpr std::string_view kSchemas = R"json({
   "files": {"type": "array", "items": {"type": "object", "additionalProperties": false, "required": ["path"],
     "properties": {"path": {"type": "string"}, "path_b64": {"type": "string"},
     "info": {"$ref": "#/components/schemas/FileInfo"}, "error": {"type": "string"}, "kind": {"type": "string"}}}}}},
-"AgentListing": {"type": "object", "additionalProperties": false, "required": ["entries", "count"], "properties": {
+"AgentListing": {"type": "object", "additionalProperties": false, "required": ["entries", "count", "truncated"],
+  "properties": {"truncated": {"type": "boolean"},
   "count": {"type": "integer", "minimum": 0},
   "entries": {"type": "array", "items": {"type": "object", "additionalProperties": false,
     "required": ["path", "rel_path", "info"], "properties": {
     "path": {"type": "string"}, "path_b64": {"type": "string"}, "rel_path": {"type": "string"},
     "rel_path_b64": {"type": "string"}, "info": {"$ref": "#/components/schemas/FileInfo"},
-    "abstract": {"type": "string"}, "abstract_b64": {"type": "string"}, "abstract_error": {"type": "string"}}}}}},
+    "abstract": {"type": "string"}, "abstract_b64": {"type": "string"},
+    "abstract_truncated": {"const": true}, "abstract_error": {"type": "string"}}}}}},
 "Message": {"type": "object", "additionalProperties": false, "required": ["message"], "properties": {
   "message": {"type": "string"}}},
 "HotKeys": {"type": "object", "additionalProperties": false, "required": ["keys"], "properties": {
@@ -61,20 +63,23 @@ constexpr std::string_view kSchemas = R"json({
   "metadata": {"type": "object", "additionalProperties": false, "required": ["before", "after"], "properties": {
     "before": {"type": "array", "items": {"$ref": "#/components/schemas/Line"}},
     "after": {"type": "array", "items": {"$ref": "#/components/schemas/Line"}}}}}},
-"Matches": {"type": "object", "additionalProperties": false, "required": ["matches", "count"], "properties": {
+"Matches": {"type": "object", "additionalProperties": false, "required": ["matches", "count", "truncated"],
+  "properties": {"truncated": {"type": "boolean"},
   "matches": {"type": "array", "items": {"$ref": "#/components/schemas/Match"}},
   "count": {"type": "integer", "minimum": 0}}},
 "Digest": {"type": "object", "additionalProperties": false, "required": ["algorithm", "path", "digest"],
   "properties": {"algorithm": {"enum": ["xxh3", "md5"]}, "path": {"type": "string"}, "path_b64": {"type": "string"},
   "digest": {"type": "string", "pattern": "^[0-9a-f]+$"}}},
-"GlobPage": {"type": "object", "additionalProperties": false, "required": ["entries", "next_token"], "properties": {
+"GlobPage": {"type": "object", "additionalProperties": false, "required": ["entries", "next_token", "truncated"],
+  "properties": {"truncated": {"type": "boolean"},
   "next_token": {"type": ["string", "null"]},
   "entries": {"type": "array", "items": {"type": "object", "additionalProperties": false,
     "required": ["path", "rel_path", "name", "is_dir"], "properties": {
     "path": {"type": "string"}, "path_b64": {"type": "string"}, "rel_path": {"type": "string"},
     "rel_path_b64": {"type": "string"}, "name": {"type": "string"}, "name_b64": {"type": "string"},
     "is_dir": {"type": "boolean"}}}}}},
-"Tree": {"type": "object", "additionalProperties": false, "required": ["entries", "count"], "properties": {
+"Tree": {"type": "object", "additionalProperties": false, "required": ["entries", "count", "truncated"],
+  "properties": {"truncated": {"type": "boolean"},
   "count": {"type": "integer", "minimum": 0},
   "entries": {"type": "array", "items": {"type": "object", "additionalProperties": false,
     "required": ["path", "rel_path", "info"], "properties": {
@@ -166,6 +171,18 @@ constexpr std::string_view kParameters = R"json({
   "schema": {"type": "boolean"}},
 "mode": {"name": "mode", "in": "query", "description": "Permission bits, octal.",
   "schema": {"type": "string", "pattern": "^0*[0-7]{1,4}$"}},
+"open_mode": {"name": "mode", "in": "query",
+  "description": "Permission bits of a new file: octal with a leading 0, or decimal up to 511 as pyagfs sends them.",
+  "schema": {"type": "string", "pattern": "^(0*[0-7]{1,4}|[1-4]?[0-9]{1,2}|50[0-9])$"}},
+"append": {"name": "append", "in": "query", "description": "Append to the file, creating it if it is missing.",
+  "schema": {"type": "boolean"}},
+"If-Match": {"name": "If-Match", "in": "header", "description": "* or entity tags, one of which the file must have.",
+  "schema": {"type": "string"}},
+"If-None-Match": {"name": "If-None-Match", "in": "header",
+  "description": "* or entity tags that the file must not have.", "schema": {"type": "string"}},
+"Range": {"name": "Range", "in": "header", "description": "One range of bytes.", "schema": {"type": "string"}},
+"If-Range": {"name": "If-Range", "in": "header", "description": "Range applies only if the file has this entity tag.",
+  "schema": {"type": "string"}},
 "lease": {"name": "lease", "in": "query", "description": "Seconds that the handle stays open without a call.",
   "schema": {"type": "integer", "minimum": 1, "maximum": 86400, "default": 60}},
 "show_hidden": {"name": "show_hidden", "in": "query", "description": "Names that begin with a dot too.",

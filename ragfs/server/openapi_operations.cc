@@ -12,7 +12,7 @@ namespace ragfs::server {
 namespace {
 
 // Errors that may come from anywhere: the request itself, tokens, other origins, too much work, slow backends.
-constexpr std::initializer_list<int> kCommon = {400, 401, 403, 404, 413, 421, 431, 503, 504};
+constexpr std::initializer_list<int> kCommon = {400, 401, 403, 404, 413, 415, 421, 431, 503, 504};
 constexpr std::initializer_list<int> kMutation = {409, 507};
 constexpr std::initializer_list<int> kHandle = {409, 410, 507};
 
@@ -45,9 +45,12 @@ class Operation {
     doc_.body["content"]["application/octet-stream"]["schema"] = Json::object();
     return *this;
   }
-  // An object; `properties` are those that are looked at, others are let pass.
+  // An object; fields other than `properties` are rejected.
   Operation& fields(std::string_view properties, std::initializer_list<const char*> required) {
-    Json object = {{"type", "object"}, {"required", Json::array()}, {"properties", Json::parse(properties)}};
+    Json object = {{"type", "object"},
+                   {"additionalProperties", false},
+                   {"required", Json::array()},
+                   {"properties", Json::parse(properties)}};
     for (const char* name : required) object["required"].push_back(name);
     doc_.body["required"] = true;
     doc_.body["content"]["application/json"]["schema"] = std::move(object);
@@ -67,6 +70,24 @@ class Operation {
   }
   Operation& header(const char* name, const char* status = "200") {
     doc_.answers[status]["headers"][name] = {{"required", true}, {"schema", {{"type", "string"}}}};
+    return *this;
+  }
+  // If-Match and If-None-Match.
+  Operation& conditional() { return takes("If-Match").takes("If-None-Match").errors({412}); }
+  Operation& etag(const char* status = "200") {
+    doc_.answers[status]["headers"]["ETag"] = {{"schema", {{"type", "string"}}}};
+    return *this;
+  }
+  Operation& not_modified() {
+    doc_.answers["304"]["description"] = "If-None-Match matches the file.";
+    return etag("304");
+  }
+  // The parameters and answers of PUT /files.
+  Operation& writes_file() {
+    return takes("append").takes("offset").conditional().bytes().answers(schema("Message")).etag().errors(kMutation);
+  }
+  Operation& scan() {
+    doc_.scan = true;
     return *this;
   }
   Operation& errors(std::initializer_list<int> statuses) {
@@ -94,15 +115,19 @@ Operations file_operations() {
                         .takes("offset")
                         .takes("size", R"({"type": "integer", "minimum": -1, "maximum": 9223372036854775807})")
                         .takes("stream", kBoolean)
+                        .conditional()
+                        .takes("Range")
+                        .takes("If-Range")
                         .answers_bytes()
+                        .etag()
+                        .not_modified()
                         .answers_bytes("206")
+                        .etag("206")
                         .header("Content-Range", "206")
                         .errors({416});
   const auto put = [](const char* id) {
-    return on_path("PUT", "/files", id, "Replaces a file's whole content, or makes the file.")
-        .bytes()
-        .answers(schema("Message"))
-        .errors(kMutation);
+    return on_path("PUT", "/files", id, "Creates or replaces a file, appends to it, or writes at an offset.")
+        .writes_file();
   };
   const auto list = [](const char* path, const char* id) {
     return on_path("GET", path, id, "What is in a directory.").answers(schema("Listing"));
@@ -117,6 +142,7 @@ Operations file_operations() {
     return on_path("DELETE", path, id, "Removes a file or a directory.")
         .takes("recursive")
         .answers(schema("Message"))
+        .conditional()
         .errors(kMutation);
   };
   const auto change = [](const char* path, const char* id, const char* summary) {
@@ -124,9 +150,7 @@ Operations file_operations() {
   };
   auto write = on_path("POST", "/write", "writeAlias", "As PUT /files; a JSON body is {\"data\": text}.")
                    .fields(R"({"data": {"type": "string"}})", {"data"})
-                   .bytes()
-                   .answers(schema("Message"))
-                   .errors(kMutation);
+                   .writes_file();
   return {
       read,
       put("writeFile"),
@@ -145,7 +169,9 @@ Operations file_operations() {
       change("/truncate", "truncate", "Cuts a file, or grows it with zeros.")
           .takes("size", R"({"type": "integer", "minimum": 0})", true),
       change("/touch", "touch", "Makes an empty file, or sets its time to now."),
-      change("/symlink", "symlink", "Not supported: links are followed, not made.").errors({501}),
+      change("/symlink", "symlink", "Not supported: links are followed, not made.")
+          .fields(R"({"target": {"type": "string"}})", {})
+          .errors({501}),
       on_path("GET", "/readlink", "readlink", "Not supported: links are followed, not read.")
           .answers(schema("Message"))
           .errors({501}),
@@ -169,7 +195,8 @@ Operations batch_operations() {
           .takes("levels", R"({"type": "integer", "minimum": 1, "maximum": 64, "default": 1})")
           .takes("node_limit", R"({"type": "integer", "minimum": 0, "maximum": 100000})")
           .takes("show_hidden")
-          .answers(schema("AgentListing")),
+          .answers(schema("AgentListing"))
+          .scan(),
       Operation("POST", "/api/v1/context", "writeContext",
                 "Writes a directory's content, abstract and overview; an error has what became of each.")
           .fields(R"({"path": {"type": "string", "minLength": 1}, "content": {"type": "string"},
@@ -188,8 +215,8 @@ Operations search_operations() {
     "limit": {"type": "integer", "minimum": 0, "maximum": 9223372036854775807},
     "node_limit": {"type": "integer", "minimum": 0, "maximum": 9223372036854775807},
     "level_limit": {"type": "integer", "minimum": 0, "maximum": 9223372036854775807},
-    "before_context": {"type": "integer", "minimum": 0, "maximum": 9223372036854775807},
-    "after_context": {"type": "integer", "minimum": 0, "maximum": 9223372036854775807},
+    "before_context": {"type": "integer", "minimum": 0, "maximum": 1000},
+    "after_context": {"type": "integer", "minimum": 0, "maximum": 1000},
     "exclude_path": {"type": "string"}})";
   constexpr std::string_view kNodes = R"({"type": "integer", "minimum": 0, "maximum": 1000000})";
   return {
@@ -197,22 +224,26 @@ Operations search_operations() {
                 "Lines that match; with stream one JSON object a line, a summary at the end.")
           .fields(kGrep, {"path", "pattern"})
           .answers(schema("Matches"))
+          .scan()
           .answers_as("application/x-ndjson", Json::object()),
       Operation("POST", "/api/v1/digest", "digest", "A hash of a file's bytes.")
           .fields(R"({"path": {"type": "string", "minLength": 1}, "algorithm": {"enum": ["xxh3", "md5"]}})", {"path"})
-          .answers(schema("Digest")),
+          .answers(schema("Digest"))
+          .scan(),
       on_path("GET", "/glob", "glob", "Paths that match a pattern, page by page.")
           .takes("pattern", kText, true)
           .takes("show_hidden")
           .takes("page_size", R"({"type": "integer", "minimum": 1, "maximum": 1000000})")
           .takes("level_limit")
           .takes("continuation_token", kText)
-          .answers(schema("GlobPage")),
+          .answers(schema("GlobPage"))
+          .scan(),
       on_path("GET", "/tree", "tree", "Everything below a directory.")
           .takes("show_hidden")
           .takes("node_limit", kNodes)
           .takes("level_limit")
-          .answers(schema("Tree")),
+          .answers(schema("Tree"))
+          .scan(),
   };
 }
 
@@ -228,7 +259,7 @@ Operations handle_operations() {
       Operation("GET", "/api/v1/handles", "listHandles", "The caller's open handles.").answers(schema("Handles")),
       on_path("POST", "/handles/open", "openHandle", "Opens a file; flags as AGFS numbers them.")
           .takes("flags", R"({"type": "integer", "minimum": 0, "maximum": 123})")
-          .takes("mode")
+          .takes("open_mode")
           .takes("lease")
           .answers(schema("Handle"))
           .errors(kHandle),
@@ -306,6 +337,7 @@ Operations status_operations() {
                 "Reads into the cache what is read most at and below a path.")
           .fields(R"({"path": {"type": "string", "minLength": 1}})", {"path"})
           .answers(schema("Warmed"))
+          .scan()
           .errors({501}),
       Operation("POST", "/api/v1/cache/new-epoch", "beginEpoch", "Refuses what was cached, by earlier runs too.")
           .answers(schema("Message"))

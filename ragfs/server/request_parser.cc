@@ -39,6 +39,7 @@ class RequestParser::Beast final : public http::basic_parser<true> {
   HttpRequest request;
   std::optional<Refusal> refusal;
   bool seen = false;
+  uint32_t max_header_bytes() const { return limits_.header_bytes; }
 
  private:
   void refuse(error_code& ec, unsigned status, std::string message) {
@@ -58,6 +59,7 @@ class RequestParser::Beast final : public http::basic_parser<true> {
   void on_response_impl(int, string_view, int, error_code&) override {}
 
   void on_field_impl(http::field, string_view name, string_view value, error_code& ec) override {
+    if (is_header_done()) return refuse(ec, 400, "trailer fields are not supported");
     if (request.headers.size() >= limits_.header_count) return refuse(ec, 431, "too many header lines");
     for (const char c : value) {
       if (static_cast<unsigned char>(c) < 0x20 && c != '\t') return refuse(ec, 400, "a control byte in a header line");
@@ -127,6 +129,10 @@ size_t RequestParser::feed(std::string_view bytes) {
       break;
     }
     if (n == 0) break;
+  }
+  // Beast does not limit chunk extensions and trailers, which stay in the caller's buffer until their line ends.
+  if (header_done() && !done() && bytes.size() - used > beast_->max_header_bytes()) {
+    beast_->refusal = Refusal{431, "a chunk header or trailer is too large"};
   }
   return used;
 }

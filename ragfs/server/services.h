@@ -6,7 +6,7 @@
 #include <string>
 
 #include "ragfs/config/instance.h"
-#include "ragfs/server/connection_count.h"
+#include "ragfs/server/connection_table.h"
 #include "ragfs/server/handle_table.h"
 #include "ragfs/server/health.h"
 #include "ragfs/server/http_counters.h"
@@ -29,7 +29,7 @@ struct Services {
   const ServerConfig config;
   const std::string version;
   HttpCounters counters;
-  ConnectionCount connections;
+  ConnectionTable connections{config, counters.buffered_bytes};
   HandleTable handles;
   WorkerPool pool;
   HealthMonitor health;

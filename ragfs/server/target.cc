@@ -34,7 +34,7 @@ Result<std::string> percent_decode(std::string_view text, bool plus_is_space) {
 
 Result<Target> Target::parse(std::string_view text) {
   if (text.empty() || text.front() != '/') return fail(ErrorCode::invalid_argument, "a target begins with '/'");
-  text = text.substr(0, text.find('#'));
+  if (text.contains('#')) return fail(ErrorCode::invalid_argument, "a '#' in a target must be written as %23");
   const size_t mark = text.find('?');
   Target target;
   auto path = percent_decode(text.substr(0, mark), false);

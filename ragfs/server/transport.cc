@@ -1,5 +1,7 @@
 #include "ragfs/server/transport.h"
 
+#include <poll.h>
+
 #include <array>
 #include <boost/asio/buffer.hpp>
 #include <boost/asio/redirect_error.hpp>
@@ -54,6 +56,11 @@ void Transport::end_sending() {
   error_code ec;
   // Not TLS's own farewell: it waits for the client's, and the connection ends either way.
   socket_.shutdown(asio::ip::tcp::socket::shutdown_send, ec);
+}
+
+bool Transport::peer_closed() {
+  pollfd state{.fd = socket_.native_handle(), .events = POLLRDHUP, .revents = 0};
+  return ::poll(&state, 1, 0) > 0;
 }
 
 void Transport::close() {

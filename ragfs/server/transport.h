@@ -28,6 +28,8 @@ class Transport {
   // Says that nothing more will be sent; what the client still sends can be read.
   void end_sending();
   void close();
+  // True if the peer has closed the connection or its sending side. Does not block.
+  bool peer_closed();
   std::string remote() const { return remote_; }
 
  private:

@@ -1,6 +1,13 @@
 #include "ragfs/server/worker_pool.h"
 
+#include <algorithm>
+
 namespace ragfs::server {
+namespace {
+
+size_t quarters_of(size_t total, size_t quarters) { return std::max<size_t>(1, total * quarters / 4); }
+
+}  // namespace
 
 WorkerPool::WorkerPool(size_t threads, size_t queue_limit) : thread_count_(threads), queue_limit_(queue_limit) {
   threads_.reserve(threads);
@@ -9,19 +16,56 @@ WorkerPool::WorkerPool(size_t threads, size_t queue_limit) : thread_count_(threa
 
 WorkerPool::~WorkerPool() { stop(); }
 
-bool WorkerPool::submit(Job&& job) { return submit_within(queue_limit_, std::move(job)); }
+bool WorkerPool::submit(Job&& job, JobClass job_class) { return enqueue(std::move(job), job_class, true); }
 
-bool WorkerPool::submit_always(Job&& job) { return submit_within(SIZE_MAX, std::move(job)); }
+bool WorkerPool::submit_always(Job&& job, JobClass job_class) { return enqueue(std::move(job), job_class, false); }
 
-bool WorkerPool::submit_within(size_t limit, Job&& job) {
+size_t WorkerPool::caller_total(size_t caller, size_t Queue::* field) const {
+  size_t total = 0;
+  for (auto at = queues_.lower_bound({caller, false}); at != queues_.end() && at->first.caller == caller; ++at) {
+    total += at->second.*field;
+  }
+  return total;
+}
+
+bool WorkerPool::has_room(JobClass job_class) const {
+  if (limited_ >= queue_limit_) return false;
+  const auto queue = queues_.find(job_class);
+  if (job_class.scan && queue != queues_.end() && queue->second.limited >= quarters_of(queue_limit_, 1)) return false;
+  return job_class.caller == 0 || caller_total(job_class.caller, &Queue::limited) < quarters_of(queue_limit_, 3);
+}
+
+bool WorkerPool::may_start(JobClass job_class) const {
+  if (stopping_) return true;
+  if (job_class.scan && running_scans_ >= quarters_of(thread_count_, 2)) return false;
+  if (job_class.caller == 0) return true;
+  if (job_class.scan && queues_.at(job_class).running >= quarters_of(thread_count_, 1)) return false;
+  return caller_total(job_class.caller, &Queue::running) < quarters_of(thread_count_, 3);
+}
+
+WorkerPool::Queues::iterator WorkerPool::next_queue() {
+  const auto rank = [](const Queue& queue) { return std::pair(queue.running, queue.jobs.front().sequence); };
+  auto best = queues_.end();
+  for (auto at = queues_.begin(); at != queues_.end(); ++at) {
+    if (at->second.jobs.empty() || !may_start(at->first)) continue;
+    if (best == queues_.end() || rank(at->second) < rank(best->second)) best = at;
+  }
+  return best;
+}
+
+bool WorkerPool::enqueue(Job&& job, JobClass job_class, bool limited) {
   bool wake = false;
   {
     const MutexLock lock(mutex_);
-    if (stopping_ || queue_.size() >= limit) {
+    if (stopping_ || (limited && !has_room(job_class))) {
       ++refused_;
       return false;
     }
-    queue_.push_back(std::move(job));
+    Queue& queue = queues_[job_class];
+    queue.jobs.push_back({std::move(job), next_sequence_++, limited});
+    queue.limited += limited ? 1 : 0;
+    limited_ += limited ? 1 : 0;
+    ++queued_;
     wake = idle_ > 0;
   }
   if (wake) wake_.notify_one();
@@ -42,27 +86,40 @@ void WorkerPool::stop() {
 void WorkerPool::run() {
   while (true) {
     Job job;
+    Queues::iterator at;
     {
       const MutexLock lock(mutex_);
-      while (queue_.empty() && !stopping_) {
+      while ((at = next_queue()) == queues_.end()) {
+        if (stopping_) return;
         ++idle_;
         wake_.wait_until(mutex_, Deadline::never());
         --idle_;
       }
-      if (queue_.empty()) return;
-      job = std::move(queue_.front());
-      queue_.pop_front();
+      Queue& queue = at->second;
+      const size_t limited = queue.jobs.front().limited ? 1 : 0;
+      job = std::move(queue.jobs.front().job);
+      queue.jobs.pop_front();
+      queue.limited -= limited;
+      limited_ -= limited;
+      --queued_;
+      ++queue.running;
       ++busy_;
+      running_scans_ += at->first.scan ? 1 : 0;
+      // The end of one job can unblock two queues.
+      if (idle_ > 0 && queued_ > 0 && next_queue() != queues_.end()) wake_.notify_one();
     }
     job();
+    job = nullptr;
     const MutexLock lock(mutex_);
     --busy_;
+    running_scans_ -= at->first.scan ? 1 : 0;
+    if (--at->second.running == 0 && at->second.jobs.empty()) queues_.erase(at);
   }
 }
 
 size_t WorkerPool::queued() const {
   const MutexLock lock(mutex_);
-  return queue_.size();
+  return queued_;
 }
 
 size_t WorkerPool::busy() const {

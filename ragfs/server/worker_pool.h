@@ -1,18 +1,30 @@
 // WorkerPool: a fixed number of threads that do file work, with a bounded queue before them.
 //
 // For: keeping calls that may block off the threads that serve connections. Not for: anything that waits for a client.
+//
+// Jobs are queued per caller and kind, and the queue with the fewest running jobs goes first. Jobs are not preempted,
+// so capacity is reserved as well: a token uses at most 3/4 of the threads and of the queue. Scans use at most half of
+// the threads, and the scans of one token a quarter.
 // Thread-safety: all methods may be called from any thread; stop() once, by the owner.
 #pragma once
 
 #include <cstdint>
 #include <deque>
 #include <functional>
+#include <map>
 #include <thread>
 #include <vector>
 
 #include "ragfs/base/sync.h"
 
 namespace ragfs::server {
+
+// The account that a job is charged to.
+struct JobClass {
+  size_t caller = 0;  // Caller::id; 0 is the server itself, or any client of a server without tokens
+  bool scan = false;  // RequestRules::is_scan()
+  auto operator<=>(const JobClass&) const = default;
+};
 
 class WorkerPool {
  public:
@@ -24,9 +36,9 @@ class WorkerPool {
   WorkerPool& operator=(const WorkerPool&) = delete;
 
   // False when the queue is full or the pool has stopped; the job was not taken then and is still the caller's.
-  bool submit(Job&& job);
+  bool submit(Job&& job, JobClass job_class = {});
   // For what must be done and is bounded by other means: past the limit too. False after stop() alone.
-  bool submit_always(Job&& job);
+  bool submit_always(Job&& job, JobClass job_class = {});
   // Runs what is queued, then ends the threads.
   void stop();
 
@@ -36,14 +48,36 @@ class WorkerPool {
   uint64_t refused() const;
 
  private:
-  bool submit_within(size_t limit, Job&& job);
+  struct QueuedJob {
+    Job job;
+    uint64_t sequence = 0;
+    bool limited = false;  // counts against the queue limit
+  };
+  struct Queue {
+    std::deque<QueuedJob> jobs;
+    size_t limited = 0;
+    size_t running = 0;
+  };
+  using Queues = std::map<JobClass, Queue>;
+
+  bool enqueue(Job&& job, JobClass job_class, bool limited);
+  bool has_room(JobClass job_class) const RAGFS_REQUIRES(mutex_);
+  bool may_start(JobClass job_class) const RAGFS_REQUIRES(mutex_);
+  // The sum of `field` over both queues of a caller.
+  size_t caller_total(size_t caller, size_t Queue::* field) const RAGFS_REQUIRES(mutex_);
+  // Returns queues_.end() if no job may start.
+  Queues::iterator next_queue() RAGFS_REQUIRES(mutex_);
   void run();
 
   const size_t thread_count_;
   const size_t queue_limit_;
   mutable Mutex mutex_;
   CondVar wake_;
-  std::deque<Job> queue_ RAGFS_GUARDED_BY(mutex_);
+  Queues queues_ RAGFS_GUARDED_BY(mutex_);  // those with queued or running jobs
+  uint64_t next_sequence_ RAGFS_GUARDED_BY(mutex_) = 0;
+  size_t queued_ RAGFS_GUARDED_BY(mutex_) = 0;
+  size_t limited_ RAGFS_GUARDED_BY(mutex_) = 0;
+  size_t running_scans_ RAGFS_GUARDED_BY(mutex_) = 0;
   size_t busy_ RAGFS_GUARDED_BY(mutex_) = 0;
   size_t idle_ RAGFS_GUARDED_BY(mutex_) = 0;
   uint64_t refused_ RAGFS_GUARDED_BY(mutex_) = 0;

@@ -2,6 +2,7 @@
 // matches. The input's first byte chooses the options, its first line is the pattern, the rest the file.
 #include <algorithm>
 #include <cstdlib>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -15,11 +16,14 @@ void require(bool condition) {
   if (!condition) std::abort();
 }
 
-std::string search(const ragfs::LinePattern& pattern, const ragfs::LineSearchOptions& options, std::string_view text,
-                   size_t piece) {
+// Returns nothing if the pattern is too expensive for the text.
+std::optional<std::string> search(const ragfs::LinePattern& pattern, const ragfs::LineSearchOptions& options,
+                                  std::string_view text, size_t piece) {
   std::string found;
+  const ragfs::Context ctx;
+  ragfs::SearchBudget budget(ctx);
   const ragfs::GrepSink sink = [&](ragfs::GrepMatch&& match) {
-    require(pattern.matches(match.content));
+    require(pattern.matches(match.content, budget) || !budget.ok());
     const auto add = [&](uint64_t line, std::string_view content) {
       found += std::to_string(line);
       found += ':';
@@ -31,14 +35,14 @@ std::string search(const ragfs::LinePattern& pattern, const ragfs::LineSearchOpt
     for (const ragfs::GrepLine& line : match.after) add(line.line, line.content);
     return true;
   };
-  ragfs::LineSearch lines(pattern, options, "f", 50, sink);
+  ragfs::LineSearch lines(pattern, options, "f", 50, sink, budget);
   size_t next = std::max(piece, kFirstBytes);
   while (!text.empty() && lines.feed(text.substr(0, next))) {
     text.remove_prefix(std::min(next, text.size()));
     next = piece;
   }
   lines.finish();
-  return found;
+  return budget.ok() ? std::optional(found) : std::nullopt;
 }
 
 }  // namespace
@@ -60,8 +64,9 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const std::string_view file = text.substr(end + 1);
   (void)search(*pattern, options, file, file.size() + 1);
   options.skip_binary = false;  // what a binary file is, its first piece says
-  const std::string whole = search(*pattern, options, file, file.size() + 1);
-  require(search(*pattern, options, file, 1) == whole);
-  require(search(*pattern, options, file, 7) == whole);
+  const auto whole = search(*pattern, options, file, file.size() + 1);
+  if (!whole) return 0;
+  require(search(*pattern, options, file, 1).value_or(*whole) == *whole);
+  require(search(*pattern, options, file, 7).value_or(*whole) == *whole);
   return 0;
 }

@@ -168,7 +168,9 @@ def test_idle_and_slow_clients_do_not_double_latency(many_descriptors):
 
 
 def test_streams_take_bounded_memory():
-    with Server("max_buffered_bytes: 64MiB\nmax_request_body_bytes: 64MiB", cache="{enabled: false}") as server:
+    # With this stall timeout, the first upload below never counts as slow, so it keeps its memory.
+    limits = "max_buffered_bytes: 64MiB\nmax_request_body_bytes: 64MiB\nstall_timeout_ms: 3600000"
+    with Server(limits, cache="{enabled: false}") as server:
         size = 60 << 20
         piece = os.urandom(1 << 20)
         assert server.ask("PUT", "/api/v1/files?path=/local/big", iter([piece] * 60))[0] == 200

@@ -223,7 +223,9 @@ def test_slow_and_silent_clients():
 def test_connection_limit():
     with Server("max_connections: 20") as server:
         many = [server.socket() for _ in range(20)]
-        assert wait_until(lambda: status_of(server.raw(SMUGGLED)) == 503), "one more connection is told so"
+        assert status_of(server.raw(SMUGGLED)) == 200, "one more connection replaces an idle one"
+        assert server.metric("ragfs_http_connections_evicted_total") >= 1
+        assert wait_until(lambda: server.metric("ragfs_http_connections") <= 20)
         for at in many:
             at.close()
         assert wait_until(lambda: status_of(server.raw(SMUGGLED)) == 200), "and later served"

@@ -1,0 +1,162 @@
+#include "ragfs/server/file_writes.h"
+
+#include <fmt/format.h>
+
+#include "ragfs/server/arguments.h"
+
+namespace ragfs::server {
+namespace {
+
+constexpr int kMaxSwapAttempts = 8;
+
+struct WriteRequest {
+  Path path;
+  bool append = false;
+  std::optional<uint64_t> offset;
+  Preconditions conditions;
+  bool in_place() const { return append || offset; }
+};
+
+Result<WriteRequest> parse_write(const Call& call) {
+  auto path = path_parameter(call);
+  if (!path) return std::unexpected(path.error());
+  const auto append = flag_parameter(call, "append");
+  if (!append) return std::unexpected(append.error());
+  const auto offset = integer_parameter(call, "offset", 0, INT64_MAX);
+  if (!offset) return std::unexpected(offset.error());
+  if (*append && *offset) return fail(ErrorCode::invalid_argument, "give append or offset, not both");
+  auto conditions = Preconditions::parse(call.request);
+  if (!conditions) return std::unexpected(conditions.error());
+  return WriteRequest{*std::move(path), *append, *offset, *std::move(conditions)};
+}
+
+std::unexpected<Error> unsupported_on_control_file(PathView path) {
+  return fail(ErrorCode::invalid_argument,
+              fmt::format("{}: control files support no conditions or offsets", path.text()));
+}
+
+std::unexpected<Error> contended(PathView path) {
+  return fail(ErrorCode::would_block,
+              fmt::format("{}: another process keeps changing the file; try again", path.text()));
+}
+
+// The backend's current state of a path; nothing if it does not exist. With `for_swap`, the content of a large file is
+// included if it is no larger than a request body.
+Result<std::optional<TaggedFile>> read_current(Services& services, const Context& ctx, PathView path, bool for_swap) {
+  Context uncached = ctx;
+  uncached.bypass_cache = true;
+  auto file = read_tagged(services.fs(), uncached, path);
+  const uint64_t max_bytes = services.config.max_request_body_bytes;
+  if (file && for_swap && !file->content && !file->info.is_dir() && file->info.size <= max_bytes) {
+    // The tag is read after the content. If the file changes in between, the swap fails.
+    auto content = services.fs().read(uncached, path, 0, max_bytes + 1);
+    file = content ? read_tagged(services.fs(), uncached, path) : std::unexpected(content.error());
+    if (file && !file->content && !file->info.is_dir()) file->content = *std::move(content);
+  }
+  if (file) return *std::move(file);
+  if (file.error().code == ErrorCode::not_found) return std::nullopt;
+  return std::unexpected(std::move(file.error()));
+}
+
+Result<void> write_unconditionally(Services& services, const Call& call, const WriteRequest& request) {
+  const auto write = [&](WriteFlag flag) -> Result<void> {
+    auto written = services.fs().write(call.context, request.path, call.request.body, request.offset.value_or(0), flag);
+    return written ? Result<void>() : std::unexpected(std::move(written.error()));
+  };
+  if (request.offset) {
+    const auto allowed = check_write_offset(services, call.context, request.path, *request.offset);
+    return allowed ? write(WriteFlag::none) : allowed;
+  }
+  if (!request.append) return write(WriteFlag::create);
+  Result<void> done = write(WriteFlag::append);
+  if (!done && done.error().code == ErrorCode::not_found) done = write(WriteFlag::create_new);
+  if (!done && done.error().code == ErrorCode::already_exists) done = write(WriteFlag::append);
+  return done;
+}
+
+// Returns false if the conditions do not hold.
+Result<bool> write_if(Services& services, const Call& call, const WriteRequest& request) {
+  FileSystem& fs = services.fs();
+  for (int attempt = 0; !request.conditions.empty(); ++attempt) {
+    if (attempt == kMaxSwapAttempts) return contended(request.path);
+    const auto current = read_current(services, call.context, request.path, !request.in_place());
+    if (!current) return std::unexpected(current.error());
+    const std::optional<TaggedFile>& file = *current;
+    if (file && file->info.is_dir()) return fail(ErrorCode::is_a_directory, request.path.text());
+    if (request.conditions.evaluate(file ? &file->etag : nullptr) != Preconditions::Outcome::passed) return false;
+    if (!file && !request.offset) {
+      const auto created = fs.write(call.context, request.path, call.request.body, 0, WriteFlag::create_new);
+      if (created) return true;
+      if (created.error().code == ErrorCode::already_exists) continue;
+      return std::unexpected(created.error());
+    }
+    if (request.in_place() || !file->content) break;
+    auto swapped = fs.compare_and_write(call.context, request.path, file->content->view(), call.request.body);
+    if (!swapped && swapped.error().code == ErrorCode::not_supported) break;
+    if (!swapped || *swapped) return swapped;
+  }
+  const auto done = write_unconditionally(services, call, request);
+  return done ? Result<bool>(true) : std::unexpected(done.error());
+}
+
+}  // namespace
+
+HttpResponse write_file(Services& services, Call& call) {
+  const auto request = parse_write(call);
+  if (!request) return error_reply(request.error());
+  const Path& path = request->path;
+  const bool control = services.instance.is_control(path);
+  if (control && (request->offset || !request->conditions.empty())) {
+    return error_reply(unsupported_on_control_file(path).error());
+  }
+  // A tag that is read back must describe this write, so other writers are excluded until then.
+  const bool reads_back = !control && (request->in_place() || call.request.body.size() > kMaxHashedBytes);
+  const auto hold = reads_back || !request->conditions.empty()
+                        ? services.handles.hold_trees(path, path, call.context.deadline)
+                        : services.handles.hold_file(path, call.context.deadline);
+  if (!hold) return error_reply(hold.error());
+  const auto written = write_if(services, call, *request);
+  if (!written) return error_reply(written.error());
+  if (!*written) return precondition_failed(path);
+  HttpResponse response = message_reply(fmt::format("Written {} bytes", call.request.body.size()));
+  if (reads_back) {
+    // The write succeeded, so a failure here only omits the header.
+    const auto file = read_tagged(services.fs(), call.context, path);
+    if (file && !file->etag.empty()) response.headers.emplace_back("ETag", file->etag);
+  } else if (!control) {
+    response.headers.emplace_back("ETag", content_etag(call.request.body));
+  }
+  return response;
+}
+
+Result<bool> remove_if(Services& services, const Call& call, const Path& path, const Preconditions& conditions,
+                       bool recursive) {
+  FileSystem& fs = services.fs();
+  for (int attempt = 0; !conditions.empty(); ++attempt) {
+    if (services.instance.is_control(path)) return unsupported_on_control_file(path);
+    if (attempt == kMaxSwapAttempts) return contended(path);
+    const auto current = read_current(services, call.context, path, true);
+    if (!current) return std::unexpected(current.error());
+    if (!*current) return fail(ErrorCode::not_found, path.text());
+    const TaggedFile& file = **current;
+    if (conditions.evaluate(&file.etag) != Preconditions::Outcome::passed) return false;
+    // compare_and_remove() follows a symbolic link, but remove() must delete the link itself.
+    if (const auto real = fs.resolve(call.context, path); !file.content || !real || *real != path) break;
+    auto removed = fs.compare_and_remove(call.context, path, file.content->view());
+    if (!removed && removed.error().code == ErrorCode::not_supported) break;
+    if (!removed || *removed) return removed;
+  }
+  const auto done = recursive ? fs.remove_all(call.context, path) : fs.remove(call.context, path);
+  return done ? Result<bool>(true) : std::unexpected(done.error());
+}
+
+Result<void> check_write_offset(Services& services, const Context& ctx, PathView path, uint64_t offset) {
+  const auto info = services.fs().stat(ctx, path);
+  if (!info) return std::unexpected(info.error());
+  if (offset > info->size && offset - info->size > services.config.max_request_body_bytes) {
+    return fail(ErrorCode::invalid_argument, "the offset is too far past the end of the file");
+  }
+  return {};
+}
+
+}  // namespace ragfs::server

@@ -1,0 +1,26 @@
+// Writes and removals of a file with If-Match and If-None-Match.
+//
+// A conditional request excludes all other mutations of its path through this server, from the check to the change.
+// Whole-file writes and removals also use the backend's compare-and-swap, which detects other processes.
+// Thread-safety: may be called from any thread.
+#pragma once
+
+#include "ragfs/server/etag.h"
+#include "ragfs/server/router.h"
+#include "ragfs/server/services.h"
+
+namespace ragfs::server {
+
+// PUT /files: replaces the file with the request's body, appends it, or writes it at an offset.
+HttpResponse write_file(Services& services, Call& call);
+
+// Removes `path` if `conditions` hold; returns false if they do not. The caller holds HandleTable::hold_trees().
+// Errors: those of FileSystem::remove(); invalid_argument for a control file; would_block.
+Result<bool> remove_if(Services& services, const Call& call, const Path& path, const Preconditions& conditions,
+                       bool recursive);
+
+// A write past the end of a file fills the gap with zeros. The gap is limited to the size of a request body.
+// Errors: invalid_argument; those of FileSystem::stat().
+Result<void> check_write_offset(Services& services, const Context& ctx, PathView path, uint64_t offset);
+
+}  // namespace ragfs::server

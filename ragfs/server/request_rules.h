@@ -1,0 +1,49 @@
+// RequestRules: the query parameters, headers and body that one route accepts.
+//
+// The rules are derived from the route's OpenAPI description, so an input that is not documented is rejected before the
+// handler runs. Values are validated by the handlers (arguments.h). Thread-safety: immutable after construction.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "ragfs/server/http_message.h"
+#include "ragfs/server/router.h"
+
+namespace ragfs::server {
+
+class RequestRules {
+ public:
+  // One entry per route of `router`, in the same order. A route without a description accepts no input.
+  static std::vector<RequestRules> of_routes(const Router& router);
+
+  // Checks everything that is known before the body arrives. Returns the refusal, if any.
+  std::optional<HttpResponse> check_header(const HttpRequest& request, const Target& target,
+                                           const Caller& caller) const;
+  // Checks the structure and field names of a JSON body. Returns the refusal, if any.
+  std::optional<HttpResponse> check_body(const HttpRequest& request) const;
+
+  // Returns the refusal if the route does not accept a body of `bytes`.
+  std::optional<HttpResponse> check_body_size(const HttpRequest& request, uint64_t bytes) const;
+
+  // True for routes whose work grows with the size of the tree or file, not with the request.
+  bool is_scan() const { return scan_; }
+
+ private:
+  std::optional<HttpResponse> check_header_fields(const HttpRequest& request) const;
+  bool expects_json(const HttpRequest& request) const;
+
+  std::vector<std::string> parameters_;
+  std::vector<std::string> headers_;  // in lower case
+  std::vector<std::string> fields_;
+  bool takes_bytes_ = false;
+  bool takes_json_ = false;
+  bool scan_ = false;
+};
+
+// True if the request's Content-Type is application/json.
+bool has_json_type(const HttpRequest& request);
+
+}  // namespace ragfs::server

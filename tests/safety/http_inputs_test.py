@@ -1,0 +1,247 @@
+"""Every HTTP parameter, field and semantic header is honoured or rejected, and truncated results say so."""
+
+import concurrent.futures
+import json
+import os
+import re
+import threading
+from urllib.parse import urlencode
+
+import pytest
+
+from served import HOST, Server
+
+MOUNTS = ("      - {path: /sql, type: sqlfs, sql: {db_path: tree.db}}\n"
+          "      - {path: /kv, type: kvfs}\n      - {path: /queue, type: queuefs}\n")
+ROOTS = ("/local", "/memfs", "/sql", "/kv")
+LARGE = (1 << 20) + 1  # tagged by version, not by content
+
+
+@pytest.fixture
+def server():
+    with Server(mounts=MOUNTS) as started:
+        assert started.url, started.refusal
+        yield started
+
+
+def files(server, method, path, body=None, query="", **headers):
+    """Returns (status, ETag, body). Header names are written with underscores."""
+    headers = {name.replace("_", "-"): value for name, value in headers.items()}
+    status, fields, content = server.ask(method, f"/api/v1/files?path={path}{query}", body, headers)
+    return status, fields["ETag"], content
+
+
+def test_every_read_returns_the_etag_of_the_write(server):
+    for root in ROOTS:
+        for size in (0, 10, LARGE - 1, LARGE):
+            path = f"{root}/f{size}"
+            status, etag, _ = files(server, "PUT", path, b"a" * size)
+            assert status == 200 and re.fullmatch(r'"\w+"', etag or ""), path
+            server.json("POST", "/api/v1/cache/invalidate", {"path": path})
+            for query in ("", "", "", "&stream=true", "&offset=1&size=2"):
+                assert files(server, "GET", path, query=query)[:2] == (200, etag), f"{path}{query}"
+            assert files(server, "HEAD", path) == (200, etag, b""), path
+            seen = {etag}
+            for byte in b"bcdefg" if size else b"":
+                seen.add(files(server, "PUT", path, bytes([byte]), "&offset=0")[1])
+            assert len(seen) == (7 if size else 1), f"{path}: each change gives a new tag"
+    hits = server.metric("ragfs_http_answered_at_once_total")
+    etag = files(server, "PUT", "/local/hot", b"hot")[1]
+    for _ in range(10):
+        assert files(server, "GET", "/local/hot", If_None_Match=etag) == (304, etag, b"")
+    assert server.metric("ragfs_http_answered_at_once_total") >= hits + 5, "cache hits need no worker"
+
+
+@pytest.mark.parametrize("size", [10, LARGE])
+def test_conditions(server, size):
+    path, content = "/local/f", b"a" * size
+    etag = files(server, "PUT", path, content)[1]
+    for value, status in ((etag, 304), (f"W/{etag}", 304), (f'"x,y", {etag}', 304), ("*", 304), ('"x"', 200)):
+        assert files(server, "GET", path, If_None_Match=value)[0] == status, value
+    for value, status in ((etag, 200), (f"W/{etag}", 412), (f'"x",{etag}', 200), ("*", 200), ('"x"', 412)):
+        assert files(server, "GET", path, If_Match=value)[0] == status, value
+    assert files(server, "GET", path, Range="bytes=0-1", If_Range=etag) == (206, etag, b"aa")
+    assert files(server, "GET", path, Range="bytes=0-1", If_Range='"old"') == (200, etag, content)
+    assert files(server, "GET", path, query="&stream=true", Range="bytes=0-1") == (206, etag, b"aa")
+    assert files(server, "GET", path, query="&size=1", Range="bytes=0-1")[0] == 400
+    for method, query in (("PUT", ""), ("PUT", "&append=true"), ("PUT", "&offset=1"), ("DELETE", "")):
+        body = b"new" if method == "PUT" else None
+        for condition in ({"If_Match": '"x"'}, {"If_Match": f"W/{etag}"}, {"If_None_Match": "*"},
+                          {"If_None_Match": f"W/{etag}"}, {"If_Match": etag, "If_None_Match": etag}):
+            assert files(server, method, path, body, query, **condition)[0] == 412, f"{method} {query} {condition}"
+        for malformed in ("", "x", '"x', '*, "x"', '"x" "y"', "W/"):
+            assert files(server, method, path, body, query, If_Match=malformed)[0] == 400, malformed
+    assert files(server, "GET", path) == (200, etag, content), "nothing was changed"
+    assert files(server, "PUT", "/local/absent", b"x", If_Match="*")[0] == 412
+    assert files(server, "GET", "/local/absent", If_Match="*")[0] == 404
+    two_lines = b'If-Match: "x"\r\nIf-Match: %s\r\n\r\n' % etag.encode()
+    assert server.raw(b"DELETE /api/v1/files?path=/local/f HTTP/1.1\r\n" + HOST + two_lines).startswith(b"HTTP/1.1 200")
+    assert not (server.data / "f").exists()
+
+
+def test_a_condition_sees_changes_behind_the_cache_and_through_links(server):
+    etag = files(server, "PUT", "/local/f", b"old")[1]
+    assert files(server, "GET", "/local/f")[2] == b"old"
+    (server.data / "f").write_bytes(b"new")
+    assert files(server, "PUT", "/local/f", b"lost", If_Match=etag)[0] == 412
+    (server.data / "link").symlink_to("f")
+    assert files(server, "DELETE", "/local/link", If_Match=files(server, "GET", "/local/link")[1])[0] == 200
+    assert os.listdir(server.data) == ["f"] and (server.data / "f").read_bytes() == b"new"
+
+
+@pytest.mark.parametrize("root", ROOTS)
+def test_exactly_one_concurrent_conditional_write_wins(server, root):
+    writers = 8
+
+    def race(path, size, query, **condition):
+        barrier = threading.Barrier(writers)
+
+        def write(number):
+            body = os.urandom(size)
+            barrier.wait()
+            return files(server, "PUT", path, body, query, **condition), body
+
+        with concurrent.futures.ThreadPoolExecutor(writers) as pool:
+            results = sorted(pool.map(write, range(writers)), key=lambda result: result[0][0])
+        assert [answer[0] for answer, _ in results] == [200] + [412] * (writers - 1), f"{path}{query} {condition}"
+        (_, etag, _), body = results[0]
+        _, stored_etag, stored = files(server, "GET", path)
+        assert stored_etag == etag and stored.endswith(body)
+        return etag
+
+    for size in (16, LARGE):
+        path = f"{root}/f{size}"
+        etag = race(path, size, "", If_None_Match="*")
+        for query in ("", "&offset=0", "&append=true"):
+            etag = race(path, size, query, If_Match=etag)
+
+
+def test_append_and_offset(server):
+    for root in ROOTS:
+        path = f"{root}/log"
+        assert files(server, "PUT", path, b"x", "&offset=0")[0] == 404
+        with concurrent.futures.ThreadPoolExecutor(4) as pool:
+            assert set(pool.map(lambda _: files(server, "PUT", path, b"ab", "&append=true")[0], range(8))) == {200}
+        assert files(server, "PUT", path, b"XY", "&offset=1")[0] == 200
+        for query in ("&append=true&offset=1", "&offset=999999999999", "&append=yes", "#&append=true"):
+            assert files(server, "PUT", path, b"lost", query)[0] == 400, query
+        assert files(server, "GET", path)[2] == b"aXYb" + b"ab" * 6
+
+
+def test_control_files_are_read_once_or_not_at_all(server):
+    server.ask("POST", "/api/v1/directories?path=/queue/q")
+    for job in (b"one", b"two"):
+        assert files(server, "PUT", "/queue/q/enqueue", job)[:2] == (200, None)
+    files(server, "HEAD", "/queue/q/dequeue")
+    assert files(server, "GET", "/queue/q/dequeue", If_None_Match="*")[0] == 400
+    assert files(server, "GET", "/queue/q/dequeue", query="&size=1")[0] == 400
+    assert files(server, "PUT", "/queue/q/dequeue", b"x", If_Match="*")[0] == 400
+    assert files(server, "DELETE", "/queue/q/dequeue", If_Match="*")[0] == 400
+    for job, query in (("one", "&stream=true"), ("two", "")):
+        assert json.loads(files(server, "GET", "/queue/q/dequeue", query=query)[2])["data"] == job
+
+
+def test_handle_parameters(server):
+    def open_handle(path, query):
+        return server.json("POST", f"/api/v1/handles/open?path={path}&{query}")
+
+    for text, mode in (("384", 0o600), ("0600", 0o600), ("600", 0o600), ("420", 0o644), ("400", 0o400)):
+        assert open_handle(f"/memfs/m{text}", f"flags=17&mode={text}")[0] == 200
+        assert server.json("GET", f"/api/v1/stat?path=/memfs/m{text}")[1]["mode"] == mode, text
+    content = os.urandom(3 << 20)
+    files(server, "PUT", "/local/f", content)
+    for flags in (8, 32, 64):
+        assert open_handle("/local/f", f"flags={flags}")[0] == 400, flags
+    handle = f"/api/v1/handles/{open_handle('/local/f', 'flags=10')[1]['handle_id']}"
+    assert server.ask("PUT", f"{handle}/write?offset=0", b"x")[0] == 400, "an appending handle cannot honour an offset"
+    assert server.ask("HEAD", f"{handle}/read?size=5")[0] == 200
+    assert server.ask("GET", f"{handle}/read?size=-1")[2] == content
+    assert server.ask("GET", f"{handle}/read?size=-1")[2] == b""
+
+
+def test_truncated_results_say_so(server):
+    for name in "abc":
+        server.json("POST", "/api/v1/context", {"path": f"/local/{name}", "abstract": "x" * (70_000 if name == "a" else 9)})
+    for route in ("tree?node_limit=", "abstracts?node_limit=", "glob?pattern=*&page_size="):
+        for limit in (1, 2, 3, 4):
+            answer = server.json("GET", f"/api/v1/{route}{limit}&path=/local")[1]
+            assert (len(answer["entries"]), answer["truncated"]) == (min(limit, 3), limit < 3), f"{route}{limit}"
+    entries = server.json("GET", "/api/v1/abstracts?path=/local")[1]["entries"]
+    assert [(len(entry["abstract"]), "abstract_truncated" in entry) for entry in entries] == [
+        (65536, True), (9, False), (9, False)]
+    files(server, "PUT", "/local/f", b"needle\n" * 3 + b"hay\n" * 200)
+    grep = {"path": "/local/f", "pattern": "needle"}
+    for limit in (0, 2, 3, 4):
+        answer = server.json("POST", "/api/v1/grep", {**grep, "limit": limit})[1]
+        assert (answer["count"], answer["truncated"]) == (min(limit, 3), limit < 3)
+        lines = server.ask("POST", "/api/v1/grep", json.dumps({**grep, "limit": limit, "stream": True}))[2].split()
+        assert json.loads(lines[-1]).get("truncated", False) == (limit < 3)
+    match = server.json("POST", "/api/v1/grep", {**grep, "after_context": 150})[1]["matches"][0]
+    assert len(match["metadata"]["after"]) == 150
+    for fields in ({"after_context": 1001}, {"limit": 1, "node_limit": 2}):
+        assert server.json("POST", "/api/v1/grep", {**grep, **fields})[0] == 400, fields
+
+
+SEMANTIC_HEADERS = {
+    "If-Match": '"x"', "If-None-Match": "*", "If-Range": '"x"', "Range": "bytes=0-0", "Content-Range": "bytes 0-0/1",
+    "If-Unmodified-Since": "Thu, 01 Jan 1970 00:00:00 GMT", "If-Modified-Since": "Thu, 01 Jan 1970 00:00:00 GMT",
+    "Content-MD5": "AAAA", "Content-Digest": "sha-256=:AAAA:", "X-HTTP-Method-Override": "DELETE"}
+SAMPLES = {"path": "/local/f", "newPath": "/local/g", "paths": ["/local/f"], "fstype": "memfs"}
+
+
+def sample(name, schema):
+    return SAMPLES.get(name, 1 if schema.get("type") == "integer" else "x")
+
+
+def invalid_requests(document, operation):
+    """Yields (description, query, body, headers): requests for `operation` that have one fault each."""
+    parameters = [document["components"]["parameters"][one["$ref"].split("/")[-1]] if "$ref" in one else one
+                  for one in operation.get("parameters", [])]
+    in_query = [one for one in parameters if one["in"] == "query"]
+    query = [(one["name"], sample(one["name"], one["schema"])) for one in in_query if one.get("required")]
+    content = operation.get("requestBody", {}).get("content", {})
+    schema = content.get("application/json", {}).get("schema")
+    fields = {name: sample(name, schema["properties"][name]) for name in schema["required"]} if schema else {}
+    body = json.dumps(fields) if content else None
+    yield "unknown parameter", [*query, ("unknown", 1)], body, {}
+    for one in in_query:
+        name, others = one["name"], [pair for pair in query if pair[0] != one["name"]]
+        yield f"{name} twice", others + [(name, sample(name, one["schema"]))] * 2, body, {}
+        if one["schema"]["type"] != "string" or "pattern" in one["schema"]:
+            for value in ("", "x", "1.5", "9" * 20):
+                yield f"{name}={value}", [*others, (name, value)], body, {}
+    for name in SEMANTIC_HEADERS.keys() - {one["name"] for one in parameters}:
+        yield name, query, body, {name: SEMANTIC_HEADERS[name]}
+    yield "Content-Encoding", query, body, {"Content-Encoding": "gzip"}
+    if not content:
+        yield "a body", query, "{}", {}
+    if schema:
+        yield "unknown field", query, json.dumps({**fields, "unknown": 1}), {}
+        for name in schema["properties"]:
+            yield f"{name} twice", query, f'{{"{name}": 1, {json.dumps({name: 1, **fields})[1:]}', {}
+            yield f"{name} nested deeply", query, f'{{"{name}": {"[" * 5000}{"]" * 5000}}}', {}
+            if "501" not in operation["responses"]:
+                yield f"{name} of the wrong type", query, json.dumps({**fields, name: 1.5}), {}
+
+
+def test_every_documented_operation_rejects_what_it_does_not_support(server):
+    files(server, "PUT", "/local/f", b"untouched")
+    handle = server.json("POST", "/api/v1/handles/open?path=/local/f&flags=2")[1]["handle_id"]
+    document = server.json("GET", "/openapi.json")[1]
+    wrong, count = [], 0
+    for path, item in document["paths"].items():
+        for method, operation in item.items():
+            for fault, query, body, headers in invalid_requests(document, operation):
+                target = f"{path.replace('{id}', str(handle))}?{urlencode(query)}"
+                status = server.ask(method.upper(), target, body, {"Content-Type": "application/json", **headers})[0]
+                count += 1
+                if status != (415 if fault == "Content-Encoding" else 400):
+                    wrong.append(f"{method} {path}: {fault}: {status}")
+    assert wrong == [] and count > 900
+    assert os.listdir(server.data) == ["f"] and (server.data / "f").read_bytes() == b"untouched"
+
+
+def test_a_condition_in_a_trailer_is_rejected(server):
+    head = b"PUT /api/v1/files?path=/local/f HTTP/1.1\r\n" + HOST + b"Transfer-Encoding: chunked\r\n\r\n"
+    assert server.raw(head + b"1\r\nx\r\n0\r\nContent-MD5: AAAA\r\n\r\n").startswith(b"HTTP/1.1 400")
+    assert not (server.data / "f").exists()
