@@ -127,12 +127,13 @@ def test_ready_until_it_is_told_to_end(server):
 def test_the_access_log_is_beside_its_configuration():
     with Server("access_log: logs/access.jsonl", before=lambda home: (home / "logs").mkdir()) as server:
         assert server.refusal == "", "it starts"
-        server.ask("GET", "/api/v1/stat?path=/local&token=secret", headers={"Authorization": "Bearer secret"})
+        for query in ("", "&token=secret"):
+            server.ask("GET", f"/api/v1/stat?path=/local{query}", headers={"Authorization": "Bearer secret"})
         log = server.home / "logs" / "access.jsonl"
-        assert wait_until(lambda: log.exists() and log.stat().st_size > 0), f"the log is at {log}"
+        assert wait_until(lambda: log.exists() and log.read_text().count("\n") == 2), f"the log is at {log}"
         lines = [json.loads(line) for line in log.read_text().splitlines()]
         assert [(line["method"], line["route"], line["path"], line["status"]) for line in lines] == [
-            ("GET", "/api/v1/stat", "/local", 200)
+            ("GET", "/api/v1/stat", "/local", 200), ("GET", "/api/v1/stat", "/local", 400)
         ]
         assert "secret" not in log.read_text(), "no secrets"
         assert not Path("logs").exists(), "nothing in the directory it was started from"

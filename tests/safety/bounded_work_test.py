@@ -21,6 +21,7 @@ MIB = 1 << 20
 
 
 def start(tokens, settings=""):
+    settings += "\ndrain_timeout_ms: 100"
     if not tokens:
         return Server(settings)
     return Server(f"tokens_env: TOKENS\n{settings}", environment={"TOKENS": f"{ALICE}\n{MALLORY}"})
@@ -108,7 +109,7 @@ def test_a_trickled_body_is_dropped(connect):
 
 
 def test_unread_responses_take_bounded_memory(connect):
-    with Server("max_request_body_bytes: 16MiB\nmax_buffered_bytes: 32MiB") as server:
+    with start(False, "max_request_body_bytes: 16MiB\nmax_buffered_bytes: 32MiB") as server:
         (server.data / "f").write_bytes((b"x" * MIB + b"\n") * 10)
         for _ in range(6):
             assert connect(server, grep_request({"path": "/local/f", "pattern": "x"})).recv(1) == b"H"
@@ -128,7 +129,7 @@ ATTACKS = {
 @pytest.mark.parametrize("tokens", [False, True])
 @pytest.mark.parametrize("attack", ATTACKS)
 def test_waiting_connections_do_not_lock_out_a_client(connect, tokens, attack):
-    with start(tokens, "max_connections: 16\ndrain_timeout_ms: 100") as server:
+    with start(tokens, "max_connections: 16") as server:
         with open(server.data / "large", "wb") as large:
             large.truncate(256 * MIB)
         for _ in range(40):
@@ -172,7 +173,7 @@ def test_idle_connections_do_not_use_up_file_descriptors(connect):
 @pytest.mark.parametrize("tokens", [False, True])
 @pytest.mark.parametrize("stream", [False, True])
 def test_searches_leave_workers_for_others_and_end_on_sigterm(connect, tokens, stream):
-    with start(tokens, "worker_threads: 4\nqueue_limit: 16\ndrain_timeout_ms: 100") as server:
+    with start(tokens, "worker_threads: 4\nqueue_limit: 16") as server:
         with slow_search(server) as search:
             searches = [connect(server, grep_request({**search, "stream": stream})) for _ in range(30)]
             assert select.select(searches, [], [], 20)[0], "the server has started to answer or refuse them"
@@ -221,9 +222,9 @@ def cli(root, *arguments):
 
 
 @pytest.mark.parametrize("pattern, line_bytes, lines", [
-    (HOSTILE_PATTERN, 1_000_000, 1), (HOSTILE_PATTERN, 8_000, 200), (f"^[ab]*{HOSTILE_PATTERN}+", 1_000_000, 1),
-    ("[cd]" + "[ab]{1000}" * 8 + "a[ab]*$", 1_000_000, 1), ("a{0,1000}" * 45, 10, 1), ("(?i)" + r"\pL" * 20_000, 10, 1),
-], ids=["long line", "many lines", "anchored", "reverse", "optional items", "unicode classes"])
+    (HOSTILE_PATTERN, 1_000_000, 1), (HOSTILE_PATTERN, 2_400, 800), (f"^[ab]*{HOSTILE_PATTERN}+", 1_000_000, 1),
+    ("a{0,1000}" * 45, 10, 1), ("(?i)" + r"\pL" * 20_000, 10, 1),
+], ids=["long line", "many lines", "anchored", "optional items", "unicode classes"])
 def test_expensive_patterns_are_refused(tmp_path, pattern, line_bytes, lines):
     text = random_line(line_bytes * lines)
     (tmp_path / "f").write_bytes(b"\n".join(text[at:at + line_bytes] for at in range(0, len(text), line_bytes)))

@@ -116,6 +116,25 @@ def test_exactly_one_concurrent_conditional_write_wins(server, root):
             etag = race(path, size, query, If_Match=etag)
 
 
+def test_conditional_writes_through_two_servers_lose_no_update(tmp_path):
+    mounts = f"      - {{path: /shared, type: localfs, local_dir: {tmp_path}}}\n"
+    (tmp_path / "n").write_bytes(b"0")
+
+    def increment(server):
+        wins = 0
+        for _ in range(40):
+            _, etag, value = files(server, "GET", "/shared/n")
+            status = files(server, "PUT", "/shared/n", b"%d" % (int(value) + 1), If_Match=etag)[0]
+            assert status in (200, 409, 412, 503)
+            wins += status == 200
+        return wins
+
+    with Server(mounts=mounts, cache="{enabled: false}") as one, Server(mounts=mounts, cache="{enabled: false}") as two:
+        with concurrent.futures.ThreadPoolExecutor(4) as pool:
+            wins = sum(pool.map(increment, [one, two] * 2))
+    assert int((tmp_path / "n").read_bytes()) == wins > 0
+
+
 def test_append_and_offset(server):
     for root in ROOTS:
         path = f"{root}/log"
@@ -161,7 +180,8 @@ def test_handle_parameters(server):
 
 def test_truncated_results_say_so(server):
     for name in "abc":
-        server.json("POST", "/api/v1/context", {"path": f"/local/{name}", "abstract": "x" * (70_000 if name == "a" else 9)})
+        abstract = "x" * (70_000 if name == "a" else 9)
+        server.json("POST", "/api/v1/context", {"path": f"/local/{name}", "abstract": abstract})
     for route in ("tree?node_limit=", "abstracts?node_limit=", "glob?pattern=*&page_size="):
         for limit in (1, 2, 3, 4):
             answer = server.json("GET", f"/api/v1/{route}{limit}&path=/local")[1]
