@@ -280,6 +280,11 @@ bool Instance::is_mount_root(PathView path) const {
   return path.is_root() || (mount && mount->path.view() == path);
 }
 
+bool Instance::is_control(PathView path) const {
+  const Result<Mount> mount = parts_->table->mount_of(path);
+  return mount && mount->file_system->traits().control;
+}
+
 std::vector<std::string> Instance::warnings() const {
   const ForkSafeLock lock(parts_->mutex);
   return parts_->warnings;

@@ -87,6 +87,7 @@ Dispatcher::Dispatcher(Services& services, TokenSet tokens, bool local_only)
   add_mount_routes(router_, services);
   add_status_routes(router_, services);
   add_openapi_routes(router_, services.version, !tokens_.empty());
+  rules_ = RequestRules::of_routes(router_);
 }
 
 HttpResponse Dispatcher::forbid(std::string_view why) const {
@@ -175,6 +176,9 @@ Admission Dispatcher::admit(const HttpRequest& header) const {
     admission.refusal = error_reply(503, "unavailable", "the server is shutting down; nothing was done");
     admission.refusal->close = true;
   }
+  if (admission.refusal) return admission;
+  admission.rules = &rules_[static_cast<size_t>(admission.route - router_.routes().data())];
+  admission.refusal = admission.rules->check_header(header, admission.target, admission.caller);
   return admission;
 }
 
@@ -184,7 +188,8 @@ Call Dispatcher::call_of(const Admission& admission, HttpRequest& request) const
   call.context.root = admission.caller.root;
   // HEAD discards the body, so a dequeued message would be lost.
   call.context.allow_destructive_reads = admission.caller.scopes.write && request.method != "HEAD";
-  call.context.deadline = Deadline::in_ms(services_.config.request_timeout_ms);
+  call.context.deadline = Deadline::earlier(admission.deadline, Deadline::in_ms(services_.config.request_timeout_ms));
+  call.context.abandoned = admission.cancelled;
   return call;
 }
 
@@ -206,6 +211,8 @@ HttpResponse Dispatcher::redact_reply(const Admission& admission, const HttpRequ
 HttpResponse Dispatcher::handle(const Admission& admission, HttpRequest& request) const {
   try {
     Call call = call_of(admission, request);
+    if (call.context.is_over()) return error_reply({ErrorCode::would_block, "the server is busy; nothing was done"});
+    if (auto refusal = admission.rules->check_body(request)) return *std::move(refusal);
     return redact_reply(admission, request, admission.route->handler(call));
   } catch (const std::bad_alloc&) {
     return error_reply({ErrorCode::unavailable, "not enough memory for this request"});

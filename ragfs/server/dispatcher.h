@@ -10,6 +10,7 @@
 #include <string>
 
 #include "ragfs/base/log.h"
+#include "ragfs/server/request_rules.h"
 #include "ragfs/server/router.h"
 #include "ragfs/server/services.h"
 
@@ -22,6 +23,10 @@ struct Admission {
   std::vector<std::string> captures;
   Target target;
   Caller caller;
+  const RequestRules* rules = nullptr;  // of `route`; set unless the request is refused
+  // Set by the connection when the request is queued for a worker.
+  Deadline deadline;
+  const std::atomic<bool>* cancelled = nullptr;
 };
 
 class Dispatcher {
@@ -50,6 +55,7 @@ class Dispatcher {
   const bool local_only_;
   const std::shared_ptr<Log> log_;  // receives redacted errors in full; may be null
   Router router_;
+  std::vector<RequestRules> rules_;  // parallel to router_.routes()
 };
 
 }  // namespace ragfs::server
