@@ -250,7 +250,6 @@ struct EncryptionConfig {
 
 struct PathLockConfig {
   std::string provider = "memory";
-  double lock_expire_secs = 30.0;
   double lock_timeout_secs = 0.0;
 };
 

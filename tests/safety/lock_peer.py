@@ -31,7 +31,11 @@ class Peer:
         self.process = subprocess.Popen([sys.executable, __file__], env={**os.environ, **worker_env(module, config)},
                                         stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         self.send("open", mounts, sections)
-        self.receive()
+        try:
+            self.receive()
+        except Refused:
+            self.exit()
+            raise
 
     def send(self, method: str, *arguments, **named) -> None:
         pickle.dump((method, arguments, named), self.process.stdin)

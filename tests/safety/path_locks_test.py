@@ -333,7 +333,8 @@ def test_close_ends_renewal_and_exit_releases(store):
 @pytest.mark.parametrize("store", ["sqlite"], indirect=True)
 def test_http_handle_outlives_a_call_that_is_longer_than_its_lease(store):
     database = store.mount[1]["db_path"]
-    with Server(mounts=f"      - {{path: /sql, type: sqlfs, db_path: {database}}}\n") as server:
+    with Server(mounts=f"      - {{path: /sql, type: sqlfs, sql: {{db_path: {database}}}}}\n") as server:
+        assert not server.refusal
         _, opened = server.json("POST", "/api/v1/handles/open?path=/sql/f&flags=18&lease=2")
         handle = f"/api/v1/handles/{opened['handle_id']}"
         with contextlib.closing(sqlite3.connect(database, check_same_thread=False)) as blocker:
@@ -448,5 +449,5 @@ def test_command_line_warns_that_it_ignores_the_locks_of_openviking(tmp_path, pa
     (tmp_path / "viking").mkdir()
     conf = tmp_path / "ov.conf"
     conf.write_text(json.dumps({"storage": {"workspace": str(tmp_path), "agfs": {"pathlock": pathlock}}}))
-    done = subprocess.run([BUILD / "ragfs", "-c", conf, "mkdir", "/local/d"], capture_output=True, text=True, check=True)
+    done = subprocess.run([BUILD / "ragfs", "-c", conf, "config", "check"], capture_output=True, text=True, check=True)
     assert ("does not wait for OpenViking's locks" in done.stderr) == (pathlock.get("provider") != "memory")
