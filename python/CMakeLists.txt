@@ -16,7 +16,7 @@ endif()
 
 add_library(ragfs_python_core STATIC answer.cc client.cc client_batches.cc client_calls.cc client_metrics.cc
             git_snapshots.cc git_store.cc lock_book.cc lock_file_store.cc lock_files.cc lock_hash.cc lock_names.cc
-            lock_token.cc metrics_endpoint.cc module_log.cc options.cc plugins.cc privacy_matcher.cc)
+            lock_request.cc lock_token.cc metrics_endpoint.cc module_log.cc options.cc plugins.cc privacy_matcher.cc)
 target_link_libraries(ragfs_python_core PUBLIC ragfs_config)
 ragfs_only_with(GIT ragfs_python_core SOURCES git_snapshots.cc git_store.cc DEPS PkgConfig::GIT2)
 ragfs_only_with(REDIS ragfs_python_core SOURCES lock_hash.cc)

@@ -21,11 +21,6 @@ constexpr int64_t kLongestPause_ms = 500;
 
 std::string timed_out_text(int64_t timeout_ms) { return fmt::format("lock acquire timed out after {}ms", timeout_ms); }
 
-bool is_below(std::string_view path, std::string_view dir) {
-  if (dir == "/") return path.size() > 1;
-  return path.size() > dir.size() && path.starts_with(dir) && path[dir.size()] == '/';
-}
-
 std::string_view parent_view(std::string_view path) {
   const size_t slash = path.rfind('/');
   return slash == 0 ? std::string_view("/") : path.substr(0, slash);
@@ -34,17 +29,6 @@ std::string_view parent_view(std::string_view path) {
 std::string shown_lock_path(const std::string& lock_path, std::string_view path, bool tree) {
   if (!lock_path.empty()) return lock_path;
   return tree ? directory_lock_path(path) : sidecar_lock_path(path);
-}
-
-// Tree wins over exact of the same path; sorted by length, then path.
-std::vector<LockRequest> deduplicated(std::vector<LockRequest> requests) {
-  std::ranges::sort(requests, [](const LockRequest& a, const LockRequest& b) {
-    if (a.path.size() != b.path.size()) return a.path.size() < b.path.size();
-    return a.path != b.path ? a.path < b.path : a.tree > b.tree;
-  });
-  const auto same = std::ranges::unique(requests, {}, &LockRequest::path);
-  requests.erase(same.begin(), same.end());
-  return requests;
 }
 
 std::unexpected<Error> not_owned(std::string_view lease_ref) {
@@ -64,14 +48,6 @@ std::unexpected<Error> handoff_error(const LockHandoff& handoff, std::string_vie
 std::unexpected<Error> no_longer_owned(const LockHandoff& handoff) {
   return fail(ErrorCode::lock_conflict, fmt::format("handoff/adopt failed: lock path '{}' is no longer owned by '{}'",
                                                     handoff.lock_paths.front(), handoff.owner_id));
-}
-
-const LockRequest* find_cover(const std::vector<LockRequest>& held, const LockRequest& want) {
-  const auto at = std::ranges::find_if(held, [&](const LockRequest& have) {
-    if (have.tree) return have.path == want.path || is_below(want.path, have.path);
-    return !want.tree && have.path == want.path;
-  });
-  return at == held.end() ? nullptr : &*at;
 }
 
 }  // namespace

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <string>
+#include <string_view>
 #include <vector>
 
 namespace ragfs::python {
@@ -27,5 +28,12 @@ struct LockHandoff {
   std::vector<std::string> lock_paths;
   std::vector<LockRequest> covered;  // without lock_path; empty in handoffs of old OpenViking versions
 };
+
+// Whether `path` is strictly below `dir`.
+bool is_below(std::string_view path, std::string_view dir);
+// Tree wins over exact of the same path; sorted by length, then path.
+std::vector<LockRequest> deduplicated(std::vector<LockRequest> requests);
+// Returns the element of `held` that covers `want`, or nullptr.
+const LockRequest* find_cover(const std::vector<LockRequest>& held, const LockRequest& want);
 
 }  // namespace ragfs::python

@@ -449,5 +449,6 @@ def test_command_line_warns_that_it_ignores_the_locks_of_openviking(tmp_path, pa
     (tmp_path / "viking").mkdir()
     conf = tmp_path / "ov.conf"
     conf.write_text(json.dumps({"storage": {"workspace": str(tmp_path), "agfs": {"pathlock": pathlock}}}))
-    done = subprocess.run([BUILD / "ragfs", "-c", conf, "config", "check"], capture_output=True, text=True, check=True)
+    done = subprocess.run([BUILD / "ragfs", "-c", conf, "config", "check"], capture_output=True, text=True,
+                          check=True)
     assert ("does not wait for OpenViking's locks" in done.stderr) == (pathlock.get("provider") != "memory")
