@@ -1,6 +1,7 @@
 // The git_* methods of the Python class: keyword arguments, checked as the original checks them.
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <utility>
 
 #include "python/bind.h"
@@ -14,7 +15,14 @@ using py::arg;
 // Keyword arguments by name.
 class Given {
  public:
-  explicit Given(const py::kwargs& given) : given_(given) {}
+  // Raises TypeError for a keyword that is neither in `known` nor "ctx".
+  Given(const py::kwargs& given, std::initializer_list<std::string_view> known) : given_(given) {
+    for (const auto& item : given) {
+      const std::string_view name = text_of(item.first, "keyword");
+      if (name == "ctx" || std::ranges::find(known, name) != known.end()) continue;
+      throw py::type_error(fmt::format("unexpected keyword argument '{}'", name));
+    }
+  }
 
   bool has(const char* name) const { return given_.contains(name) && !given_[name].is_none(); }
 
@@ -90,7 +98,7 @@ py::dict commit_dict(const GitCommit& commit) {
 
 py::object git_commit(BoundClient& self, const py::kwargs& kwargs) {
   GitSnapshots git = snapshots(self);
-  const Given given(kwargs);
+  const Given given(kwargs, {"account", "branch", "message", "paths", "author_name", "author_email"});
   CommitRequest request{given.text("account"), given.text("branch"), given.text("message"), given.author(),
                         given.texts("paths")};
   const CommitResult result = value(unlocked([&] { return git.commit(std::move(request)); }));
@@ -157,7 +165,8 @@ py::dict applied_dict(const RestoreResult& result) {
 
 py::object git_restore(BoundClient& self, const py::kwargs& kwargs) {
   GitSnapshots git = snapshots(self);
-  const Given given(kwargs);
+  const Given given(kwargs, {"account", "branch", "source_commit", "project_dir", "message", "dry_run", "author_name",
+                             "author_email"});
   const RestoreRequest request{given.text("account"),          given.text("branch"),
                                given.text("source_commit"),    given.optional_text("project_dir"),
                                given.optional_text("message"), given.author(),
@@ -177,7 +186,7 @@ py::object git_restore(BoundClient& self, const py::kwargs& kwargs) {
 
 py::object git_show(BoundClient& self, const py::kwargs& kwargs) {
   const GitSnapshots git = snapshots(self);
-  const Given given(kwargs);
+  const Given given(kwargs, {"account", "target_ref", "path", "max_blob_bytes"});
   const std::string account = given.text("account");
   const std::string reference = given.text("target_ref");
   const auto path = given.optional_text("path");
@@ -202,7 +211,7 @@ py::object git_show(BoundClient& self, const py::kwargs& kwargs) {
 py::object git_log(BoundClient& self, const py::kwargs& kwargs) {
   constexpr uint64_t kUsualLimit = 20;
   const GitSnapshots git = snapshots(self);
-  const Given given(kwargs);
+  const Given given(kwargs, {"account", "branch", "limit", "paths"});
   const std::string account = given.text("account");
   const std::string branch = given.text("branch");
   const uint64_t limit = given.number("limit").value_or(kUsualLimit);
@@ -215,7 +224,7 @@ py::object git_log(BoundClient& self, const py::kwargs& kwargs) {
 
 py::object git_diff_paths(BoundClient& self, const py::kwargs& kwargs) {
   const GitSnapshots git = snapshots(self);
-  const Given given(kwargs);
+  const Given given(kwargs, {"account", "head", "base", "paths"});
   const std::string account = given.text("account");
   const std::string head = given.text("head");
   const auto base = given.optional_text("base");

@@ -183,6 +183,19 @@ void GitSnapshots::write_back(const Context& ctx, const std::string& account, Gi
   std::ranges::sort(result.written);
 }
 
+Answer<void> GitSnapshots::check_unlocked(const Context& ctx, const std::string& account, const RestoreResult& result) {
+  if (!ctx.lease_ref.empty() || ctx.disable_auto_pathlock) return {};
+  std::vector<std::string> files = result.deleted;
+  for (const auto& [file, oid] : result.written) files.push_back(file);
+  for (const std::string& file : files) {
+    const std::string path = tree_path(account, file);
+    // If the check fails, the write reports the error.
+    if (!client_.locks().is_locked(path).value_or(false)) continue;
+    return raise("LockAcquisitionError", fmt::format("{} is locked; nothing was restored. Try again later", path));
+  }
+  return {};
+}
+
 Answer<RestoreResult> GitSnapshots::plan(const GitStore& store, const GitCommit& parent, const GitCommit& source,
                                          const std::string& directory) {
   const auto wanted = store.files(source.tree, directory);
@@ -237,6 +250,7 @@ Answer<RestoreResult> GitSnapshots::restore(const Context& ctx, const RestoreReq
     path.insert(0, prefix);
     files->erase(path);
   }
+  if (auto free = check_unlocked(ctx, request.account, result); !free) return std::unexpected(std::move(free.error()));
   const std::string message = request.message.value_or(fmt::format(
       "restore {} from {}", directory.empty() ? "full tree" : directory, source->oid.substr(0, kShownDigits)));
   auto created = store.advance(request.branch, parent->oid, *files, now_by(request.author), message);

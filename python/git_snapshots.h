@@ -59,7 +59,8 @@ class GitSnapshots {
 
   // Errors: those of GitStore and SnapshotFilter; RuntimeError `vfs: ...` for a file that cannot be read.
   Answer<CommitResult> commit(CommitRequest request);
-  // `ctx` for the writes. Errors: those of GitStore; AGFSNotFoundError (the source has no such directory).
+  // `ctx` for the writes. Errors: those of GitStore; AGFSNotFoundError (the source has no such directory);
+  // LockAcquisitionError.
   Answer<RestoreResult> restore(const Context& ctx, const RestoreRequest& request);
   // Newest first; of those alone that changed one of `paths`, where they are given.
   Answer<std::vector<GitCommit>> log(const std::string& account, const std::string& branch, uint64_t limit,
@@ -83,6 +84,8 @@ class GitSnapshots {
   // What a restore of `directory` changes.
   static Answer<RestoreResult> plan(const GitStore& store, const GitCommit& parent, const GitCommit& source,
                                     const std::string& directory);
+  // A restore that fails after the branch has moved cannot be repeated, so locked files are looked for beforehand.
+  Answer<void> check_unlocked(const Context& ctx, const std::string& account, const RestoreResult& result);
   void write_back(const Context& ctx, const std::string& account, GitStore& store, RestoreResult& result);
 
   Client& client_;

@@ -215,6 +215,9 @@ Answer<void> GitStore::move_branch(const std::string& name, const std::optional<
   if (const int done = write_synced(files_, staged, after + "\n"); done < 0) return ref_failed(staged, done);
   std::filesystem::rename(staged, *path, error);
   if (error) return failed(error.message());
+  if (const int synced = retry_interrupted([&] { return files_.syncfs(lock.get()); }); synced < 0) {
+    return ref_failed(*path, synced);
+  }
   return {};
 }
 
@@ -313,27 +316,24 @@ Answer<std::optional<GitFiles>> GitStore::files(const Oid& tree, const std::stri
 Answer<Oid> GitStore::write_directory(GitFiles::const_iterator& next, GitFiles::const_iterator end,
                                       const std::string& prefix) {
   const DeferFork defer_fork;
-  git_treebuilder* made = nullptr;
-  if (git_treebuilder_new(&made, repository_, nullptr) != 0) return store_failed("tree");
-  const Owned<git_treebuilder, git_treebuilder_free> builder(made);
+  // Encoded here because git_treebuilder rejects names such as ".git", which snapshots may contain.
+  // Git's tree format: "MODE NAME\0OID" for each entry, sorted by name, with '/' appended to a directory's.
+  std::map<std::string, std::string> entries;
   while (next != end && next->first.starts_with(prefix)) {
     const std::string rest = next->first.substr(prefix.size());
-    const size_t slash = rest.find('/');
-    const std::string name = rest.substr(0, slash);
-    Oid oid = next->second;
-    if (slash == std::string::npos) {
-      ++next;
-    } else {
-      auto directory = write_directory(next, end, prefix + name + "/");
-      if (!directory) return directory;
-      oid = std::move(*directory);
-    }
-    const git_oid id = oid_of(oid);
-    const git_filemode_t mode = slash == std::string::npos ? GIT_FILEMODE_BLOB : GIT_FILEMODE_TREE;
-    if (git_treebuilder_insert(nullptr, builder.get(), name.c_str(), &id, mode) != 0) return store_failed(next->first);
+    const std::string name = rest.substr(0, rest.find('/'));
+    const bool is_dir = name != rest;
+    const Answer<Oid> child = is_dir ? write_directory(next, end, prefix + name + "/") : (next++)->second;
+    if (!child) return child;
+    const git_oid id = oid_of(*child);
+    entries.erase(name);  // a directory replaces a file of the same name
+    entries[is_dir ? name + "/" : name] = (is_dir ? "40000 " : "100644 ") + name + '\0' +
+                                          std::string(reinterpret_cast<const char*>(id.id), GIT_OID_RAWSZ);
   }
+  std::string tree;
+  for (const auto& [sort_key, entry] : entries) tree += entry;
   git_oid oid{};
-  if (git_treebuilder_write(&oid, builder.get()) != 0) return store_failed("tree");
+  if (git_odb_write(&oid, objects_, tree.data(), tree.size(), GIT_OBJECT_TREE) != 0) return store_failed("tree");
   return oid_text(oid);
 }
 

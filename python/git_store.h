@@ -57,8 +57,7 @@ class GitStore {
   // As branch(), of one that has to be there. Errors: AGFSNotFoundError too.
   Answer<GitCommit> head(const std::string& name) const;
   // Commits `files` as the next state of a branch, or as the first one. Errors: GitConcurrentCommitError when it is not
-  // at `before` any more. The objects are on the disk before the branch names them; a power cut may still lose the
-  // move.
+  // at `before` any more. The objects are synced before the branch moves, and the move before this returns.
   Answer<Oid> advance(const std::string& name, const std::optional<Oid>& before, const GitFiles& files,
                       const GitAuthor& author, const std::string& message);
   // A branch, or the beginning of a commit's name, at least four digits.

@@ -57,7 +57,7 @@ LockBook::~LockBook() {
   stop_renewal();
   for (const auto& [ref, lease] : leases_) {
     if (lease.parked) {
-      shared_->abandon(lease.requests, lease.owner_id);
+      shared_->stop_renewing(lease.requests, lease.owner_id);
     } else {
       shared_->give_back(lease.requests, lease.owner_id);
     }
@@ -98,7 +98,7 @@ void LockBook::renew_until_stopped() {
       if (stopping_) return;
     }
     next = Deadline::in_ms(interval_ms);  // includes the duration of this round
-    shared_->refresh(stopping_);
+    shared_->renew_all(stopping_);
     erase_lost_handoffs();
   }
 }
@@ -119,7 +119,7 @@ void LockBook::erase_lost_handoffs() {
       if (at == leases_.end() || at->second.busy) continue;
       drop_lease(ref);
     }
-    shared_->abandon(lease.requests, lease.owner_id);
+    shared_->stop_renewing(lease.requests, lease.owner_id);
   }
 }
 
@@ -511,7 +511,7 @@ Result<LeaseRef> LockBook::adopt_local(const std::string& lease_ref, const Lease
     drop_lease(lease_ref);
   }
   if (*resumed) return open_lease(source.requests, source.owner_id, true);
-  shared_->abandon(source.requests, source.owner_id);
+  shared_->stop_renewing(source.requests, source.owner_id);
   return adopt_remote(handoff);  // the process that adopted it may have parked it again
 }
 

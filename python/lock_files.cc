@@ -250,7 +250,7 @@ void LockFiles::end_grants(const Requests& requests, const std::string& owner, b
 
 void LockFiles::give_back(const Requests& requests, const std::string& owner) { end_grants(requests, owner, false); }
 
-void LockFiles::abandon(const Requests& requests, const std::string& owner) { end_grants(requests, owner, true); }
+void LockFiles::stop_renewing(const Requests& requests, const std::string& owner) { end_grants(requests, owner, true); }
 
 Result<bool> LockFiles::is_locked(const std::string& path, bool ignore_stale) {
   const auto found = store_.find_conflict(path, false, {}, ignore_stale ? StaleTokens::ignore : StaleTokens::count);
@@ -309,7 +309,7 @@ Result<bool> LockFiles::rewrite(File& file, const std::string& token_owner, cons
   return held;
 }
 
-void LockFiles::refresh(const std::atomic<bool>& stop) {
+void LockFiles::renew_all(const std::atomic<bool>& stop) {
   std::vector<FilePtr> all;
   {
     const MutexLock lock(mutex_);
@@ -359,7 +359,7 @@ Result<bool> LockFiles::verify(const Requests& requests, const std::string& owne
     if (file.gone) return false;
     const auto token = store_.read(file.name);
     if (!token) return std::unexpected(token.error());
-    // The mutation must have a good part of the expiry left to complete.
+    // Renews the token if less than half of its expiry time remains for the mutation.
     const bool is_fresh = *token && ((*token)->owner == owner || (*token)->owner == owner + adopter_suffix_) &&
                           Clock::system().wall_ns() - (*token)->time_ns < store_.expire_ms() * kNsPerMs / 2;
     if (is_fresh) continue;

@@ -42,13 +42,13 @@ class LockFiles final : public SharedLocks {
   void give_back(const Requests& requests, const std::string& owner) override;
   Result<bool> is_locked(const std::string& path, bool ignore_stale) override;
   uint64_t stale_removed() const override { return store_.stale_removed(); }
-  void refresh(const std::atomic<bool>& stop) override;
+  void renew_all(const std::atomic<bool>& stop) override;
   bool renew(const Requests& requests, const std::string& owner) override;
   Result<bool> verify(const Requests& requests, const std::string& owner) override;
   bool holds(const Requests& requests, const std::string& owner) const override;
   bool park(const Requests& requests, const std::string& owner) override;
   Result<bool> resume(const Requests& requests, const std::string& owner) override;
-  void abandon(const Requests& requests, const std::string& owner) override;
+  void stop_renewing(const Requests& requests, const std::string& owner) override;
   Result<std::optional<Requests>> adopt(const LockHandoff& handoff) override;
 
   // Keeps this client's locks valid while the directory that contains their files is removed or renamed.

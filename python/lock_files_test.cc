@@ -190,7 +190,7 @@ TEST_F(LockFilesTest, RefreshRenewsTheToken) {
   ASSERT_FALSE((*ours_.take({request("/local/f")}, "us")).has_value());
   const Path file = path(sidecar_lock_path("/local/f"));
   const auto before = parse_lock_token(one_->read(Context(), file, 0, 0)->view());
-  ours_.refresh(std::atomic<bool>(false));
+  ours_.renew_all(std::atomic<bool>(false));
   const auto after = parse_lock_token(one_->read(Context(), file, 0, 0)->view());
   EXPECT_GT(after->time_ns, before->time_ns);
   ours_.give_back({request("/local/f")}, "us");
@@ -257,7 +257,7 @@ TEST_F(LockFilesTest, ExactTokenThatBecameATreeIsRenewedAndGivenBack) {
   const Path file = path(directory_lock_path("/local/d"));
   const auto before = parse_lock_token(one_->read(Context(), file, 0, 0)->view());
   EXPECT_TRUE(before->tree);
-  ours_.refresh(std::atomic<bool>(false));
+  ours_.renew_all(std::atomic<bool>(false));
   EXPECT_GT(parse_lock_token(one_->read(Context(), file, 0, 0)->view())->time_ns, before->time_ns);
   ours_.give_back({tree}, "us");
   EXPECT_TRUE(is_there(file.text()));

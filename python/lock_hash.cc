@@ -235,7 +235,9 @@ void LockHash::give_back(const std::vector<LockRequest>& requests, const std::st
   if (!gone.empty() && !drop(gone, owner, 0)) owe(gone, owner);
 }
 
-void LockHash::abandon(const Requests& requests, const std::string& owner) { (void)detach(requests, owner, true); }
+void LockHash::stop_renewing(const Requests& requests, const std::string& owner) {
+  (void)detach(requests, owner, true);
+}
 
 bool LockHash::drop(const std::vector<std::string>& paths, const std::string& owner, int64_t min_age_ms) {
   std::vector<std::string> arguments = {owner, adopter_suffix_, std::to_string(min_age_ms)};
@@ -371,7 +373,7 @@ bool LockHash::holds(const std::vector<LockRequest>& requests, const std::string
   });
 }
 
-void LockHash::refresh(const std::atomic<bool>& stop) {
+void LockHash::renew_all(const std::atomic<bool>& stop) {
   std::vector<Renewal> all;
   {
     const MutexLock lock(mutex_);

@@ -33,13 +33,13 @@ class LockHash final : public SharedLocks {
   void give_back(const std::vector<LockRequest>& requests, const std::string& owner) override;
   Result<bool> is_locked(const std::string& path, bool ignore_stale) override;
   uint64_t stale_removed() const override;
-  void refresh(const std::atomic<bool>& stop) override;
+  void renew_all(const std::atomic<bool>& stop) override;
   bool renew(const Requests& requests, const std::string& owner) override;
   Result<bool> verify(const Requests& requests, const std::string& owner) override;
   bool holds(const Requests& requests, const std::string& owner) const override;
   bool park(const Requests& requests, const std::string& owner) override;
   Result<bool> resume(const Requests& requests, const std::string& owner) override;
-  void abandon(const Requests& requests, const std::string& owner) override;
+  void stop_renewing(const Requests& requests, const std::string& owner) override;
   Result<std::optional<Requests>> adopt(const LockHandoff& handoff) override;
 
  private:

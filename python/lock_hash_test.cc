@@ -104,7 +104,7 @@ TEST_F(LockHashTest, WhatCouldNotBeGivenBackIsGivenBackLater) {
   server_.pause();
   ours_.give_back({{"/local/a/f", false, {}}}, "us");
   server_.resume();
-  ours_.refresh(std::atomic<bool>(false));
+  ours_.renew_all(std::atomic<bool>(false));
   EXPECT_EQ(server_.cli({"EXISTS", kHash}), "0");
 }
 

@@ -38,7 +38,7 @@ class SharedLocks {
   virtual uint64_t stale_removed() const = 0;
 
   // Renews all tokens. Must be called more often than the expiry. Returns early when `stop` becomes true.
-  virtual void refresh(const std::atomic<bool>& stop) = 0;
+  virtual void renew_all(const std::atomic<bool>& stop) = 0;
   // Renews these tokens. Returns false if one is lost or cannot be confirmed.
   virtual bool renew(const Requests& requests, const std::string& owner) = 0;
   // Asks the storage whether the tokens are still valid; called before each mutation under a lease. Errors: as take().
@@ -52,7 +52,7 @@ class SharedLocks {
   // Adopts tokens that this object parked. Returns false, and leaves them parked, if one is lost. Errors: as take().
   virtual Result<bool> resume(const Requests& requests, const std::string& owner) = 0;
   // Stops renewing parked tokens without removing them.
-  virtual void abandon(const Requests& requests, const std::string& owner) = 0;
+  virtual void stop_renewing(const Requests& requests, const std::string& owner) = 0;
   // Adopts the tokens of another process and returns the locks that they represent. Returns nothing if a token is
   // missing or already adopted. Errors: as take(); invalid_argument if the handoff claims more than its tokens lock.
   virtual Result<std::optional<Requests>> adopt(const LockHandoff& handoff) = 0;

@@ -253,7 +253,7 @@ struct EncryptionConfig {
 
 struct PathLockConfig {
   std::string provider = "memory";
-  double lock_timeout_secs = 0.0;
+  double lock_timeout_secs = 10.0;
 };
 
 struct LogConfig {

@@ -160,7 +160,7 @@ Result<void> Instance::Parts::show(const OpenedMount& mount, const std::string& 
   std::shared_ptr<FileSystem> file_system = mount.backend;
   if (mount.config->durability.empty() && mount.config->is_persistent()) {
     if (const auto held = check_durability(file_system->traits(), Durability::sync); !held) {
-      const MutexLock lock(mutex);
+      const ForkSafeLock lock(mutex);
       warnings.push_back(fmt::format("{}: {}", place, held.error().message));
     }
   }

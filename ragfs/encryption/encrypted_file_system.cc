@@ -407,6 +407,9 @@ Result<void> EncryptedFileSystem::move_to_account(const Context& ctx, PathView f
     if (!content) return std::unexpected(content.error());
     auto written = write(ctx, to, content->view(), 0, WriteFlag::create);
     if (!written) return std::unexpected(std::move(written.error()));
+    if (const Result<FileInfo> source = inner_->stat(past, from); source && source->mode != written->meta.mode) {
+      if (auto changed = inner_->chmod(ctx, to, source->mode & 0777); !changed) return changed;
+    }
     const Result<bool> removed = inner_->compare_and_remove(ctx, from, stored->view());
     if (removed && *removed) return {};
     if (!removed && removed.error().code == ErrorCode::not_supported) return inner_->remove(ctx, from);

@@ -3,15 +3,11 @@
 #include <locale.h>
 #include <wctype.h>
 
-#include <algorithm>
-#include <array>
-
 #include "ragfs/fs/utf8.h"
 
 namespace ragfs {
 namespace {
 
-constexpr std::array<std::string_view, 3> kInternalNames = {".path.ovlock", ".redirect.json", ".sync_log.json"};
 constexpr std::string_view kExactLockPrefix = ".exact.ovlock.";
 
 // Case rules of Unicode, whatever locale the process runs in; null where the system has no such locale.
@@ -34,9 +30,10 @@ char lower_ascii(char c) { return c >= 'A' && c <= 'Z' ? static_cast<char>(c - '
 
 }  // namespace
 
+bool is_lock_file_name(std::string_view name) { return name == ".path.ovlock" || name.starts_with(kExactLockPrefix); }
+
 bool is_internal_name(std::string_view name) {
-  if (!name.starts_with('.')) return false;
-  return name.starts_with(kExactLockPrefix) || std::ranges::find(kInternalNames, name) != kInternalNames.end();
+  return name.starts_with('.') && (is_lock_file_name(name) || name == ".redirect.json" || name == ".sync_log.json");
 }
 
 std::strong_ordering compare_listing_names(std::string_view a, std::string_view b) {

@@ -13,6 +13,9 @@ namespace ragfs {
 // user.
 bool is_internal_name(std::string_view name);
 
+// The internal names that are path-lock files.
+bool is_lock_file_name(std::string_view name);
+
 // Starts with a dot. Walks drop hidden files unless asked, and always keep hidden directories.
 inline bool is_hidden_name(std::string_view name) { return name.starts_with('.'); }
 

@@ -28,7 +28,7 @@ Result<std::vector<Path>> paths_of(const Call& call) {
   std::vector<Path> paths;
   for (const Json& one : *found) {
     if (!one.is_string()) return fail(ErrorCode::invalid_argument, "paths must be texts");
-    auto path = checked_path(call, one.get_ref<const std::string&>());
+    auto path = checked_path(call.caller, one.get_ref<const std::string&>());
     if (!path) return std::unexpected(std::move(path.error()));
     paths.push_back(*std::move(path));
   }
@@ -41,8 +41,8 @@ Json entry_json(PathView path) {
   return entry;
 }
 
-void add_error(const Call& call, Json& entry, const Error& error) {
-  entry["error"] = redact(call.caller, error, entry.value("path", "a file")).text();
+void add_error(Services& services, const Call& call, Json& entry, const Error& error) {
+  entry["error"] = redact(call.caller, error, entry.value("path", "a file"), services.error_log.get()).text();
   entry["kind"] = kind_name(error.code);
 }
 
@@ -57,7 +57,7 @@ HttpResponse stat_many(Services& services, Call& call) {
     if (infos[i]) {
       entry["info"] = file_json(*infos[i]);
     } else {
-      add_error(call, entry, infos[i].error());
+      add_error(services, call, entry, infos[i].error());
     }
     files.push_back(std::move(entry));
   }
@@ -98,11 +98,11 @@ HttpResponse read_many(Services& services, Call& call) {
   for (size_t i = 0; i < views.size(); ++i) {
     Json entry = entry_json(views[i]);
     if (refused[i]) {
-      add_error(call, entry, *refused[i]);
+      add_error(services, call, entry, *refused[i]);
     } else if (const Result<Bytes>& content = contents[next++]; content) {
       add_name(entry, "data", content->view());
     } else {
-      add_error(call, entry, content.error());
+      add_error(services, call, entry, content.error());
     }
     files.push_back(std::move(entry));
   }
@@ -135,7 +135,8 @@ HttpResponse list_agent(Services& services, Call& call) {
     one["info"] = file_json(entry.info);
     if (entry.abstract) add_name(one, "abstract", entry.abstract->view());
     if (entry.abstract_truncated) one["abstract_truncated"] = true;
-    if (entry.error) one["abstract_error"] = redact(call.caller, *entry.error, entry.path).text();
+    if (entry.error)
+      one["abstract_error"] = redact(call.caller, *entry.error, entry.path, services.error_log.get()).text();
     shown.push_back(std::move(one));
   }
   const size_t count = shown.size();
@@ -168,7 +169,8 @@ HttpResponse write_agent_context(Services& services, Call& call) {
     texts[i] = *std::move(text);
     if (texts[i]) *parts[i] = *texts[i];
   }
-  const auto hold = services.handles.hold_trees(*directory, *directory, call.context.deadline);  // see file_writes.h
+  const Path real = real_path(services, call.context, *directory);
+  const auto hold = services.handles.hold_trees(real, real, call.context.deadline);  // see file_writes.h
   if (!hold) return error_reply(hold.error());
   const auto written = write_context(services.fs(), call.context, *directory, files);
   if (!written) return error_reply(written.error());
@@ -179,7 +181,7 @@ HttpResponse write_agent_context(Services& services, Call& call) {
     if (file.result) {
       entry["bytes"] = file.result->bytes;
     } else {
-      add_error(call, entry, file.result.error());
+      add_error(services, call, entry, file.result.error());
       if (first_error == nullptr) first_error = &file.result.error();
     }
     shown.push_back(std::move(entry));
@@ -187,7 +189,7 @@ HttpResponse write_agent_context(Services& services, Call& call) {
   // 200: all is written. Else the status of the first failure, with what became of each.
   Json answer = {{"files", std::move(shown)}};
   if (first_error == nullptr) return json_reply(answer);
-  add_error(call, answer, *first_error);
+  add_error(services, call, answer, *first_error);
   return json_reply(answer, status_of(first_error->code));
 }
 

@@ -207,7 +207,7 @@ HttpResponse write_alias(Services& services, Call& call) {
 HttpResponse create_file(Services& services, Call& call) {
   const auto path = path_parameter(call);
   if (!path) return error_reply(path.error());
-  const auto hold = services.handles.hold_file(*path, call.context.deadline);
+  const auto hold = services.handles.hold_file(real_path(services, call.context, *path), call.context.deadline);
   if (!hold) return error_reply(hold.error());
   if (const auto done = services.fs().create(call.context, *path); !done) return error_reply(done.error());
   return message_reply("file created", 201);
@@ -238,12 +238,13 @@ HttpResponse remove(Services& services, Call& call) {
   }
   const auto conditions = Preconditions::parse(call.request);
   if (!conditions) return error_reply(conditions.error());
-  const auto hold = services.handles.hold_trees(*path, *path, call.context.deadline);
+  const Path real = real_entry_path(services, call.context, *path);
+  const auto hold = services.handles.hold_trees(real, real, call.context.deadline);
   if (!hold) return error_reply(hold.error());
   const auto done = remove_if(services, call, *path, *conditions, *recursive);
   if (done && !*done) return precondition_failed(*path);
   // A removal that failed may have taken part of the tree with it.
-  if (done || *recursive) services.handles.break_below(*path);
+  if (done || *recursive) services.handles.break_below(real);
   if (!done) return error_reply(done.error());
   return message_reply("deleted");
 }
@@ -273,15 +274,17 @@ HttpResponse rename(Services& services, Call& call) {
   if (!body) return error_reply(body.error());
   const auto text = body->text("newPath");
   if (!text) return error_reply(text.error());
-  const auto to = checked_path(call, *text);
+  const auto to = checked_path(call.caller, *text);
   if (!to) return error_reply(to.error());
-  const auto hold = services.handles.hold_trees(*from, *to, call.context.deadline);
+  const Path real_from = real_entry_path(services, call.context, *from);
+  const Path real_to = real_entry_path(services, call.context, *to);
+  const auto hold = services.handles.hold_trees(real_from, real_to, call.context.deadline);
   if (!hold) return error_reply(hold.error());
   const auto done = services.fs().rename(call.context, *from, *to);
   if (!done) return error_reply(done.error());
-  if (*from != *to) {
-    services.handles.break_below(*from);
-    services.handles.break_below(*to);
+  if (real_from != real_to) {
+    services.handles.break_below(real_from);
+    services.handles.break_below(real_to);
   }
   return message_reply("renamed");
 }
@@ -294,6 +297,9 @@ HttpResponse chmod(Services& services, Call& call) {
   const auto mode = body->integer("mode", 0, 07777);
   if (!mode) return error_reply(mode.error());
   if (!*mode) return error_reply({ErrorCode::invalid_argument, "mode is missing"});
+  if (**mode > 0777 && **mode <= 777) {  // 644 is almost certainly meant as 0644, not as 01204
+    return error_reply({ErrorCode::invalid_argument, "mode is a decimal number here: send 420 for 0644"});
+  }
   const auto done = services.fs().chmod(call.context, *path, static_cast<uint32_t>(**mode));
   return done ? message_reply("permissions changed") : error_reply(done.error());
 }
@@ -306,7 +312,7 @@ HttpResponse truncate(Services& services, Call& call) {
   const auto size = integer_parameter(call, "size", 0, max);
   if (!size) return error_reply(size.error());
   if (!*size) return error_reply({ErrorCode::invalid_argument, "size is missing"});
-  const auto hold = services.handles.hold_file(*path, call.context.deadline);
+  const auto hold = services.handles.hold_file(real_path(services, call.context, *path), call.context.deadline);
   if (!hold) return error_reply(hold.error());
   const auto done = services.fs().truncate(call.context, *path, static_cast<uint64_t>(**size));
   return done ? message_reply("truncated") : error_reply(done.error());
@@ -315,7 +321,7 @@ HttpResponse truncate(Services& services, Call& call) {
 HttpResponse touch(Services& services, Call& call) {
   const auto path = path_parameter(call);
   if (!path) return error_reply(path.error());
-  const auto hold = services.handles.hold_file(*path, call.context.deadline);
+  const auto hold = services.handles.hold_file(real_path(services, call.context, *path), call.context.deadline);
   if (!hold) return error_reply(hold.error());
   const auto done = services.fs().touch(call.context, *path);
   return done ? message_reply("touched") : error_reply(done.error());

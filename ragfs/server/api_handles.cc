@@ -1,5 +1,6 @@
 // Handles: open, read, write, seek, sync, stat, stream, truncate, renew, close.
 #include <fmt/format.h>
+#include <sys/stat.h>
 
 #include <algorithm>
 #include <charconv>
@@ -100,10 +101,16 @@ HttpResponse open_handle(Services& services, Call& call) {
   if (mutates && !call.caller.scopes.write) {
     return error_reply(403, "permission_denied", "these flags need the write scope and a server that is not read-only");
   }
-  const auto hold = services.handles.hold_file(*path, call.context.deadline);
+  // Each write opens the file again, so it would fail.
+  if ((wanted & 3) != 0 && (wanted & kOpenCreate) != 0 && (*mode & S_IWUSR) == 0) {
+    return error_reply(
+        {ErrorCode::invalid_argument, "mode must let the owner write; change it with /chmod afterwards"});
+  }
+  const Path real = real_path(services, call.context, *path);
+  const auto hold = services.handles.hold_file(real, call.context.deadline);
   if (!hold) return error_reply(hold.error());
   // The quota is checked first, so that a refused request neither creates nor truncates the file.
-  const auto info = services.handles.add(call.caller.id, call.caller.max_handles, *path, wanted, lease->value_or(60));
+  const auto info = services.handles.add(call.caller.id, call.caller.max_handles, real, wanted, lease->value_or(60));
   if (!info) return error_reply(info.error());
   if (const auto opened = open_file(services.fs(), call.context, *path, wanted, *mode); !opened) {
     (void)services.handles.close(call.caller.id, info->id);

@@ -78,14 +78,14 @@ HttpResponse grep(Services& services, Call& call) {
   HttpResponse response;
   if (request->stream) response.content_type = "application/x-ndjson";
   // If all streaming threads are taken, the same lines are sent in one piece. One caller cannot lock out the others.
-  if (GrepSource::Place place = request->stream ? GrepSource::take_place(services.searches) : nullptr) {
+  if (GrepSource::SearchSlot slot = request->stream ? GrepSource::try_acquire_slot(services.searches) : nullptr) {
     // Checked here: once the answer has begun there is no status left to say it with.
     GrepOptions nothing = request->options;
     nothing.node_limit = 0;
     const auto valid = services.fs().grep(call.context, request->path, nothing, [](GrepMatch&&) { return false; });
     if (!valid) return error_reply(valid.error());
     response.source = std::make_unique<GrepSource>(services.fs(), call.context, request->path, request->options,
-                                                   services.config.stall_timeout_ms, std::move(place));
+                                                   services.config.stall_timeout_ms, std::move(slot));
     return response;
   }
   std::string text = request->stream ? "" : "{\"matches\":[";

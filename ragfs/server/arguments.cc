@@ -14,13 +14,13 @@ std::unexpected<Error> wrong(std::string_view name, std::string_view what) {
 
 }  // namespace
 
-Result<Path> checked_path(const Call& call, std::string_view text) {
+Result<Path> checked_path(const Caller& caller, std::string_view text) {
   if (text.empty()) return fail(ErrorCode::invalid_path, "the path is empty");
   auto path = Path::parse(text);
   if (!path) return path;
-  if (!path->view().is_within(call.caller.root)) {
+  if (!path->view().is_within(caller.root)) {
     return fail_client_safe(ErrorCode::permission_denied,
-                            fmt::format("{}: this token reaches {} alone", path->text(), call.caller.root.text()));
+                            fmt::format("{}: outside this token's root {}", path->text(), caller.root.text()));
   }
   return path;
 }
@@ -28,7 +28,7 @@ Result<Path> checked_path(const Call& call, std::string_view text) {
 Result<Path> path_parameter(const Call& call, std::string_view name) {
   const std::string* text = call.target.parameter(name);
   if (text == nullptr) return wrong(name, "is missing");
-  return checked_path(call, *text);
+  return checked_path(call.caller, *text);
 }
 
 Result<std::optional<int64_t>> integer_parameter(const Call& call, std::string_view name, int64_t min, int64_t max) {
@@ -83,7 +83,7 @@ Result<std::string> BodyFields::text(const std::string& name) const {
 Result<Path> BodyFields::path(const Call& call) const {
   const auto given = text("path");
   if (!given) return std::unexpected(given.error());
-  return checked_path(call, *given);
+  return checked_path(call.caller, *given);
 }
 
 Result<std::string> BodyFields::text_or(const std::string& name, std::string otherwise) const {

@@ -15,7 +15,7 @@
 namespace ragfs::server {
 
 // A path that the caller gave, within the caller's root. Errors: invalid_path; permission_denied.
-Result<Path> checked_path(const Call& call, std::string_view text);
+Result<Path> checked_path(const Caller& caller, std::string_view text);
 // The parameter "path" (or another). Errors: invalid_argument when it is missing; those of checked_path().
 Result<Path> path_parameter(const Call& call, std::string_view name = "path");
 // Errors: invalid_argument.

@@ -69,17 +69,10 @@ std::string subject_of(const Target& target, const HttpRequest& request) {
   return paths.empty() ? std::string(target.path()) : fmt::format("{}", fmt::join(paths, " -> "));
 }
 
-std::shared_ptr<Log> open_error_log(const LogConfig& config) {
-  return Log::open(config.file, log_level_of(config.level)).value_or(nullptr);
-}
-
 }  // namespace
 
 Dispatcher::Dispatcher(Services& services, TokenSet tokens, bool local_only)
-    : services_(services),
-      tokens_(std::move(tokens)),
-      local_only_(local_only),
-      log_(open_error_log(services.instance.config().log)) {
+    : services_(services), tokens_(std::move(tokens)), local_only_(local_only) {
   add_file_routes(router_, services);
   add_batch_routes(router_, services);
   add_search_routes(router_, services);
@@ -196,15 +189,9 @@ Call Dispatcher::call_of(const Admission& admission, HttpRequest& request) const
 HttpResponse Dispatcher::redact_reply(const Admission& admission, const HttpRequest& request,
                                       HttpResponse response) const {
   if (!response.error) return response;
-  const Error& error = *response.error;
-  const std::string subject = subject_of(admission.target, request);
-  const Error shown = redact(admission.caller, error, subject);
-  if (shown.message == error.message) return response;
-  response.body = error_reply(shown).body;
-  if (log_ != nullptr && error.code != ErrorCode::not_found && error.code != ErrorCode::already_exists) {
-    log_->write_some(LogLevel::warn, fmt::format("action=request_failed token={} path={} error={}", admission.caller.id,
-                                                 subject, error.text()));
-  }
+  const Error shown =
+      redact(admission.caller, *response.error, subject_of(admission.target, request), services_.error_log.get());
+  if (shown.message != response.error->message) response.body = error_reply(shown).body;
   return response;
 }
 

@@ -9,7 +9,6 @@
 #include <optional>
 #include <string>
 
-#include "ragfs/base/log.h"
 #include "ragfs/server/request_rules.h"
 #include "ragfs/server/router.h"
 #include "ragfs/server/services.h"
@@ -53,7 +52,6 @@ class Dispatcher {
   Services& services_;
   const TokenSet tokens_;
   const bool local_only_;
-  const std::shared_ptr<Log> log_;  // receives redacted errors in full; may be null
   Router router_;
   std::vector<RequestRules> rules_;  // parallel to router_.routes()
 };

@@ -2,12 +2,13 @@
 
 #include <fmt/format.h>
 
+#include "ragfs/base/one_shot_event.h"
 #include "ragfs/server/arguments.h"
 
 namespace ragfs::server {
 namespace {
 
-constexpr int kMaxSwapAttempts = 8;
+constexpr int kMaxSwapAttempts = 11;  // about 2 s of backoff in total
 
 struct WriteRequest {
   Path path;
@@ -35,9 +36,18 @@ std::unexpected<Error> unsupported_on_control_file(PathView path) {
               fmt::format("{}: control files support no conditions or offsets", path.text()));
 }
 
-std::unexpected<Error> contended(PathView path) {
-  return fail(ErrorCode::would_block,
-              fmt::format("{}: another process keeps changing the file; try again", path.text()));
+// Called before each check of a request's conditions. Backs off, because another process may be in its own swap.
+Result<void> begin_attempt(const Call& call, PathView path, int attempt) {
+  if (!call.caller.scopes.read) {
+    return fail_client_safe(ErrorCode::permission_denied, "If-Match and If-None-Match need the read scope");
+  }
+  if (attempt == kMaxSwapAttempts) {
+    return fail_client_safe(ErrorCode::would_block,
+                            fmt::format("{}: another process keeps changing the file; try again", path.text()));
+  }
+  if (attempt == 0) return {};
+  OneShotEvent().wait_until(Deadline::earlier(call.context.deadline, Deadline::in_ms(int64_t{1} << attempt)));
+  return {};
 }
 
 // The backend's current state of a path; nothing if it does not exist. With `for_swap`, the content of a large file is
@@ -78,7 +88,7 @@ Result<void> write_unconditionally(Services& services, const Call& call, const W
 Result<bool> write_if(Services& services, const Call& call, const WriteRequest& request) {
   FileSystem& fs = services.fs();
   for (int attempt = 0; !request.conditions.empty(); ++attempt) {
-    if (attempt == kMaxSwapAttempts) return contended(request.path);
+    if (auto begun = begin_attempt(call, request.path, attempt); !begun) return std::unexpected(begun.error());
     const auto current = read_current(services, call.context, request.path, !request.in_place());
     if (!current) return std::unexpected(current.error());
     const std::optional<TaggedFile>& file = *current;
@@ -93,13 +103,29 @@ Result<bool> write_if(Services& services, const Call& call, const WriteRequest& 
     if (request.in_place() || !file->content) break;
     auto swapped = fs.compare_and_write(call.context, request.path, file->content->view(), call.request.body);
     if (!swapped && swapped.error().code == ErrorCode::not_supported) break;
-    if (!swapped || *swapped) return swapped;
+    if (swapped ? *swapped : swapped.error().code != ErrorCode::would_block) return swapped;
   }
   const auto done = write_unconditionally(services, call, request);
   return done ? Result<bool>(true) : std::unexpected(done.error());
 }
 
 }  // namespace
+
+Path real_path(Services& services, const Context& ctx, PathView path) {
+  PathView existing = path;
+  Result<Path> real = services.fs().resolve(ctx, existing);
+  while (!real && real.error().code == ErrorCode::not_found && !existing.is_root()) {
+    existing = existing.parent();
+    real = services.fs().resolve(ctx, existing);
+  }
+  if (real) real = Path::concat(*real, path.relative_to(existing));
+  return real.value_or(Path(path));  // the operation itself reports the error
+}
+
+Path real_entry_path(Services& services, const Context& ctx, PathView path) {
+  if (path.is_root()) return Path(path);
+  return Path::join(real_path(services, ctx, path.parent()), path.name()).value_or(Path(path));
+}
 
 HttpResponse write_file(Services& services, Call& call) {
   const auto request = parse_write(call);
@@ -111,14 +137,16 @@ HttpResponse write_file(Services& services, Call& call) {
   }
   // A tag that is read back must describe this write, so other writers are excluded until then.
   const bool reads_back = !control && (request->in_place() || call.request.body.size() > kMaxHashedBytes);
+  const Path real = real_path(services, call.context, path);
   const auto hold = reads_back || !request->conditions.empty()
-                        ? services.handles.hold_trees(path, path, call.context.deadline)
-                        : services.handles.hold_file(path, call.context.deadline);
+                        ? services.handles.hold_trees(real, real, call.context.deadline)
+                        : services.handles.hold_file(real, call.context.deadline);
   if (!hold) return error_reply(hold.error());
   const auto written = write_if(services, call, *request);
   if (!written) return error_reply(written.error());
   if (!*written) return precondition_failed(path);
   HttpResponse response = message_reply(fmt::format("Written {} bytes", call.request.body.size()));
+  if (!call.caller.scopes.read) return response;  // a tag would let the caller test guesses at the content
   if (reads_back) {
     // The write succeeded, so a failure here only omits the header.
     const auto file = read_tagged(services.fs(), call.context, path);
@@ -134,7 +162,7 @@ Result<bool> remove_if(Services& services, const Call& call, const Path& path, c
   FileSystem& fs = services.fs();
   for (int attempt = 0; !conditions.empty(); ++attempt) {
     if (services.instance.is_control(path)) return unsupported_on_control_file(path);
-    if (attempt == kMaxSwapAttempts) return contended(path);
+    if (auto begun = begin_attempt(call, path, attempt); !begun) return std::unexpected(begun.error());
     const auto current = read_current(services, call.context, path, true);
     if (!current) return std::unexpected(current.error());
     if (!*current) return fail(ErrorCode::not_found, path.text());
@@ -144,7 +172,7 @@ Result<bool> remove_if(Services& services, const Call& call, const Path& path, c
     if (const auto real = fs.resolve(call.context, path); !file.content || !real || *real != path) break;
     auto removed = fs.compare_and_remove(call.context, path, file.content->view());
     if (!removed && removed.error().code == ErrorCode::not_supported) break;
-    if (!removed || *removed) return removed;
+    if (removed ? *removed : removed.error().code != ErrorCode::would_block) return removed;
   }
   const auto done = recursive ? fs.remove_all(call.context, path) : fs.remove(call.context, path);
   return done ? Result<bool>(true) : std::unexpected(done.error());

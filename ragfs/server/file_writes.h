@@ -11,6 +11,11 @@
 
 namespace ragfs::server {
 
+// HandleTable must see one name for a file that several paths reach through symlinks. real_path() follows every link.
+// real_entry_path() keeps the last component, as removals and renames do. Missing components stay as they are.
+Path real_path(Services& services, const Context& ctx, PathView path);
+Path real_entry_path(Services& services, const Context& ctx, PathView path);
+
 // PUT /files: replaces the file with the request's body, appends it, or writes it at an offset.
 HttpResponse write_file(Services& services, Call& call);
 

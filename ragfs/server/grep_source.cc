@@ -64,19 +64,20 @@ Result<GrepSummary> grep_lines(FileSystem& fs, Context& ctx, PathView root, Grep
   return summary;
 }
 
-GrepSource::Place GrepSource::take_place(std::atomic<int>& running) {
+GrepSource::SearchSlot GrepSource::try_acquire_slot(std::atomic<int>& running) {
   const bool free = running.fetch_add(1) < kMaxSearches;
-  Place place(&running);
-  return free ? std::move(place) : nullptr;
+  SearchSlot slot(&running);
+  return free ? std::move(slot) : nullptr;
 }
 
-GrepSource::GrepSource(FileSystem& fs, Context context, Path root, GrepOptions options, int64_t stall_ms, Place place)
+GrepSource::GrepSource(FileSystem& fs, Context context, Path root, GrepOptions options, int64_t stall_ms,
+                       SearchSlot slot)
     : fs_(fs),
       context_(std::move(context)),
       root_(std::move(root)),
       options_(std::move(options)),
       stall_ms_(stall_ms),
-      place_(std::move(place)) {
+      slot_(std::move(slot)) {
   context_.abandoned = &abandoned_;
   RAGFS_PAUSE_POINT("search.before_thread");
   thread_ = std::thread([this] { run(); });

@@ -39,12 +39,12 @@ class GrepSource final : public BodySource {
   struct GiveBack {
     void operator()(std::atomic<int>* running) const { running->fetch_sub(1); }
   };
-  using Place = std::unique_ptr<std::atomic<int>, GiveBack>;
+  using SearchSlot = std::unique_ptr<std::atomic<int>, GiveBack>;
   // nullptr when all are taken.
-  static Place take_place(std::atomic<int>& running);
+  static SearchSlot try_acquire_slot(std::atomic<int>& running);
 
   // Throws std::system_error when there is no thread for it.
-  GrepSource(FileSystem& fs, Context context, Path root, GrepOptions options, int64_t stall_ms, Place place);
+  GrepSource(FileSystem& fs, Context context, Path root, GrepOptions options, int64_t stall_ms, SearchSlot slot);
   // Ends the search, and waits for the step it is at.
   ~GrepSource() override;
 
@@ -61,7 +61,7 @@ class GrepSource final : public BodySource {
   const Path root_;
   const GrepOptions options_;
   const int64_t stall_ms_;
-  const Place place_;
+  const SearchSlot slot_;
 
   std::atomic<bool> abandoned_{false};  // the search looks at it, also where it finds nothing
   Mutex mutex_;

@@ -39,7 +39,7 @@ class AbandonedSearch : public testing::Test {
     constexpr int64_t kStall_ms = 60'000;
     source_ =
         std::make_unique<GrepSource>(tree_, Context(), Path(), GrepOptions{.pattern = "needle", .recursive = true},
-                                     kStall_ms, GrepSource::take_place(running_));
+                                     kStall_ms, GrepSource::try_acquire_slot(running_));
     tree_.listed.wait(0);
   }
 
@@ -66,7 +66,7 @@ TEST(Search, TellsAnExceptionAsAnError) {
   fs.set_hook([](std::string_view, PathView) -> std::optional<Error> { throw std::bad_alloc(); });
   std::atomic<int> running{0};
   GrepSource source(fs, Context(), Path(), {.pattern = "needle", .recursive = true}, 60'000,
-                    GrepSource::take_place(running));
+                    GrepSource::try_acquire_slot(running));
   const auto part = source.next();
   ASSERT_FALSE(part);
   EXPECT_EQ(part.error().code, ErrorCode::internal);
@@ -79,9 +79,9 @@ TEST(Search, OneThatCannotBeginLeavesItsPlace) {
     throw std::system_error(std::make_error_code(std::errc::resource_unavailable_try_again));
   });
   for (int i = 0; i <= GrepSource::kMaxSearches; ++i) {
-    GrepSource::Place place = GrepSource::take_place(running);
-    ASSERT_TRUE(place) << "after " << i << " that could not begin";
-    EXPECT_THROW(GrepSource(fs, Context(), Path(), {.pattern = "needle"}, 60'000, std::move(place)), std::system_error);
+    GrepSource::SearchSlot slot = GrepSource::try_acquire_slot(running);
+    ASSERT_TRUE(slot) << "after " << i << " that could not begin";
+    EXPECT_THROW(GrepSource(fs, Context(), Path(), {.pattern = "needle"}, 60'000, std::move(slot)), std::system_error);
   }
   PausePoints::clear();
   EXPECT_EQ(running.load(), 0);

@@ -57,8 +57,12 @@ std::string redact_labels(std::string_view labels, std::map<std::string, size_t,
 
 }  // namespace
 
-Error redact(const Caller& caller, Error error, std::string_view subject) {
+Error redact(const Caller& caller, Error error, std::string_view subject, Log* log) {
   if (caller.sees_host_details() || error.client_safe || describes_request(error.code)) return error;
+  if (log != nullptr && error.code != ErrorCode::not_found && error.code != ErrorCode::already_exists) {
+    log->write_some(LogLevel::warn,
+                    fmt::format("action=request_failed token={} path={} error={}", caller.id, subject, error.text()));
+  }
   return {error.code, fmt::format("{}{}", subject, advice_for(error.code))};
 }
 

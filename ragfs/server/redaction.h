@@ -1,19 +1,21 @@
 // Removes host paths, server addresses and other tenants' names from replies.
 //
 // Backend messages are free text, so they are withheld by default instead of being searched for secrets. Callers for
-// which Caller::sees_host_details() holds get everything. Thread-safety: pure functions.
+// which Caller::sees_host_details() holds get everything. Thread-safety: no shared state.
 #pragma once
 
 #include <string_view>
 
 #include "ragfs/base/error.h"
+#include "ragfs/base/log.h"
 #include "ragfs/config/cache_layer.h"
 #include "ragfs/server/caller.h"
 
 namespace ragfs::server {
 
 // Returns `error` as `caller` may see it. A withheld message is replaced by `subject`, the path that the caller named.
-Error redact(const Caller& caller, Error error, std::string_view subject);
+// The full message goes to `log`, which may be null, unless it only says that the path is missing or exists.
+Error redact(const Caller& caller, Error error, std::string_view subject, Log* log);
 
 // Returns `report` as `caller` may see it. Label values that describe the host are replaced by numbers.
 CacheReport redact(const Caller& caller, CacheReport report);

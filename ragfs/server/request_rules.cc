@@ -162,11 +162,7 @@ std::optional<HttpResponse> RequestRules::check_header(const HttpRequest& reques
   if (takes_bytes_ && is_listed(parameters_, "path")) {
     const std::string* text = target.parameter("path");
     if (text == nullptr) return bad_request("path is missing");
-    const auto path = Path::parse(*text);
-    if (!path) return error_reply(path.error());
-    if (!path->view().is_within(caller.root)) {
-      return error_reply({ErrorCode::permission_denied, path->text() + ": outside the root of this token"});
-    }
+    if (const auto path = checked_path(caller, *text); !path) return error_reply(path.error());
   }
   return std::nullopt;
 }

@@ -5,6 +5,7 @@
 #include <memory>
 #include <string>
 
+#include "ragfs/base/log.h"
 #include "ragfs/config/instance.h"
 #include "ragfs/server/connection_table.h"
 #include "ragfs/server/handle_table.h"
@@ -19,6 +20,7 @@ struct Services {
       : instance(of),
         config(server),
         version(std::move(program_version)),
+        error_log(Log::open(of.config().log.file, log_level_of(of.config().log.level)).value_or(nullptr)),
         handles(static_cast<size_t>(server.max_handles)),
         pool(static_cast<size_t>(server.worker_threads), static_cast<size_t>(server.queue_limit)),
         health(of, pool) {}
@@ -28,6 +30,7 @@ struct Services {
   Instance& instance;
   const ServerConfig config;
   const std::string version;
+  const std::shared_ptr<Log> error_log;  // receives redacted errors in full; may be null
   HttpCounters counters;
   ConnectionTable connections{config, counters.buffered_bytes};
   HandleTable handles;

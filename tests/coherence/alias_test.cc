@@ -92,10 +92,12 @@ TEST_F(AliasTest, NobodyJoinsAReadFromBeforeAWriteThroughAnotherName) {
     ASSERT_TRUE(cached->write(own(), path_of(names.written), "2", 0, WriteFlag::append));
     std::string late;
     std::jthread reader([&] { late = read(names.read); });
-    ASSERT_TRUE(wait_for_followers(1));
+    // A write to a hard-linked file invalidates the whole mount, so that reader does not wait for the old flight.
+    if (std::string_view(names.read) == "/b") reader.join();
+    ASSERT_TRUE(!reader.joinable() || wait_for_followers(1));
     has_read->release();
     early.join();
-    reader.join();
+    if (reader.joinable()) reader.join();
     EXPECT_EQ(late, read_backend(names.written));
   }
 }

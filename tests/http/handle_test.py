@@ -118,8 +118,7 @@ def test_what_fails_breaks_nothing(server):
 
 def test_no_call_goes_to_another_file():
     """Writes through a handle while its file and another change places: none reaches the other."""
-    # Writers of one file wait for each other: by default the second is refused.
-    with Server(pathlock="{lock_timeout_secs: 20}") as server:
+    with Server() as server:
         put(server, "/memfs/mine", b"m")
         put(server, "/memfs/other", b"o")
         stop, wrong = threading.Event(), []

@@ -165,8 +165,10 @@ def test_handle_parameters(server):
         return server.json("POST", f"/api/v1/handles/open?path={path}&{query}")
 
     for text, mode in (("384", 0o600), ("0600", 0o600), ("600", 0o600), ("420", 0o644), ("400", 0o400)):
-        assert open_handle(f"/memfs/m{text}", f"flags=17&mode={text}")[0] == 200
+        assert open_handle(f"/memfs/m{text}", f"flags=16&mode={text}")[0] == 200
         assert server.json("GET", f"/api/v1/stat?path=/memfs/m{text}")[1]["mode"] == mode, text
+    assert open_handle("/local/unwritable", "flags=17&mode=0444")[0] == 400
+    assert server.json("POST", "/api/v1/chmod?path=/memfs/m600", {"mode": 644})[0] == 400, "644 is not 0644"
     content = os.urandom(3 << 20)
     files(server, "PUT", "/local/f", content)
     for flags in (8, 32, 64):
@@ -265,3 +267,36 @@ def test_a_condition_in_a_trailer_is_rejected(server):
     head = b"PUT /api/v1/files?path=/local/f HTTP/1.1\r\n" + HOST + b"Transfer-Encoding: chunked\r\n\r\n"
     assert server.raw(head + b"1\r\nx\r\n0\r\nContent-MD5: AAAA\r\n\r\n").startswith(b"HTTP/1.1 400")
     assert not (server.data / "f").exists()
+
+
+def test_concurrent_writes_to_one_file_wait_for_each_other(server):
+    with concurrent.futures.ThreadPoolExecutor(4) as pool:
+        statuses = pool.map(lambda number: files(server, "PUT", "/local/f", b"%d" % number)[0], range(40))
+    assert set(statuses) == {200}
+
+
+def link_to_directory(server):
+    (server.data / "d").mkdir()
+    (server.data / "link").symlink_to("d")
+    assert files(server, "PUT", "/local/d/f", b"")[0] == 200
+
+
+def test_a_conditional_write_loses_no_append_through_a_symlink(server):
+    link_to_directory(server)
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        appends = pool.submit(lambda: [files(server, "PUT", "/local/link/f", b"a", "&append=true")[0]
+                                       for _ in range(60)])
+        while not appends.done():
+            _, etag, content = files(server, "GET", "/local/d/f")
+            assert files(server, "PUT", "/local/d/f", content + b"b", If_Match=etag)[0] in (200, 412)
+    assert appends.result() == [200] * 60
+    assert (server.data / "d/f").read_bytes().count(b"a") == 60
+
+
+@pytest.mark.parametrize("opened, renamed", [("link", "d"), ("d", "link")])
+def test_a_handle_notices_a_rename_through_another_path(server, opened, renamed):
+    link_to_directory(server)
+    handle = server.json("POST", f"/api/v1/handles/open?path=/local/{opened}/f&flags=2")[1]["handle_id"]
+    assert server.json("POST", f"/api/v1/rename?path=/local/{renamed}/f", {"newPath": "/local/g"})[0] == 200
+    files(server, "PUT", "/local/d/f", b"new")
+    assert server.ask("PUT", f"/api/v1/handles/{handle}/write?offset=0", b"x")[0] == 410

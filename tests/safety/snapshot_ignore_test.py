@@ -54,6 +54,21 @@ def test_an_unreadable_ignore_file_commits_nothing():
     assert result["commits"] == [{"error": "RuntimeError", "files": []}]
 
 
+def test_a_git_directory_is_committed_and_restored():
+    files = ["r/.git/config", "r/.git.md", "r/a/.GIT", "r/a.md", "r/git~1"]
+    [result] = run_cases([[*put(files), ["commit", None], *put(files, "new"), ["commit", None], ["restore", 0]]])
+    assert result["commits"][0]["files"] == sorted(files)
+    assert result["files"] == dict.fromkeys(files, "old")
+
+
+@pytest.mark.parametrize("steps, error", [([["lock", "a"], ["restore", 0]], "/local/acme/a is locked"),
+                                          ([["restore", 0, {"dryrun": True}]], "unexpected keyword")])
+def test_a_refused_restore_changes_nothing(steps, error):
+    [result] = run_cases([[*put(["a"]), ["commit", None], *put(["a", "b"], "new"), ["commit", None], *steps]])
+    assert error in result["restore_errors"][0]
+    assert result["files"] == {"a": "new", "b": "new"}
+
+
 def random_rule(generator: random.Random) -> str:
     parts = ["a", "b", "*", "**", "?", "*.env", "k.*", "[ab]", "[!a]*", "{a,k.env}", "a**", "né", "["]
     rule = "/".join(generator.choices(parts[:-1], k=generator.choice([0, 0, 1, 2])) + [generator.choice(parts)])
@@ -64,7 +79,7 @@ def random_rule(generator: random.Random) -> str:
 def test_generated_rules_exclude_the_same_files_as_upstream():
     generator = random.Random(stress_seed(1))
     files = ["k.env", "né", "[", "a/k.env", "a/b/a", "a/b/c/k.md", "b/a/b", "b/b", "ab/.ovgitignore",
-             "a/.path.ovlock.d/f", *DERIVED]
+             "a/.path.ovlock.d/f", "b/.git/f", *DERIVED]
     scopes = [None, None, ["a"], ["a/k.env", "b", "b/b"], ["gone.env"], []]
     texts = [f"{random_rule(generator)}\n{random_rule(generator)}" for _ in range(400 if FULL else 80)]
     cases = [[*put(files), ["commit", None], *put([".ovgitignore"], text), *put(files, "new"),

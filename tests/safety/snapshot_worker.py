@@ -1,6 +1,7 @@
 """Commits and restores trees with the ragfs_python on the path. Reads a JSON list of cases and prints their results.
 
-A case is a list of steps: ["put", PATH, TEXT], ["commit", PATHS or null], or ["restore", INDEX OF A COMMIT STEP].
+A case is a list of steps: ["put", PATH, TEXT], ["commit", PATHS or null], ["lock", PATH], or
+["restore", INDEX OF A COMMIT STEP, EXTRA KEYWORDS (optional)].
 """
 
 import json
@@ -33,14 +34,19 @@ def run_case(steps: list) -> dict:
            "local": {"base_dir": str(work / "store")}}
     client = ragfs_python.RAGFSBindingClient(config={"service_name": "s", "git": git})
     client.mount("localfs", "/local", {"local_dir": str(account.parent)})
-    commits, oids = [], []
+    commits, oids, restore_errors = [], [], []
     for action, *arguments in steps:
         if action == "put":
             file = account / arguments[0]
             file.parent.mkdir(parents=True, exist_ok=True)
             file.write_bytes(arguments[1].encode(errors="surrogateescape"))
         elif action == "restore":
-            client.git_restore(**BRANCH, source_commit=oids[arguments[0]])
+            try:
+                client.git_restore(**BRANCH, source_commit=oids[arguments[0]], **dict(*arguments[1:]))
+            except Exception as error:  # noqa: BLE001
+                restore_errors.append(str(error))
+        elif action == "lock":
+            client.pathlock_acquire_exact({}, f"/local/acme/{arguments[0]}")
         else:
             try:
                 result = client.git_commit(**BRANCH, message="m", paths=arguments[0])
@@ -49,8 +55,8 @@ def run_case(steps: list) -> dict:
                 result = {"error": type(error).__name__}
             commits.append({**result, "files": committed_files(work / "store/acme")})
     files = {str(file.relative_to(account)): file.read_text(errors="replace")
-             for file in account.rglob("*") if file.is_file()}
-    return {"commits": commits, "files": files}
+             for file in account.rglob("*") if file.is_file() and ".exact.ovlock" not in file.name}
+    return {"commits": commits, "files": files, "restore_errors": restore_errors}
 
 
 print(json.dumps([run_case(steps) for steps in json.load(sys.stdin)]))

@@ -269,3 +269,12 @@ def test_a_token_cannot_take_the_handles_of_others():
         assert (server.data / "acme/f").read_bytes() == b"mine", "a refused open does not truncate"
         server.ask("DELETE", f"/api/v1/handles/{handles[0][1]['handle_id']}", headers=bearer("tenant"))
         assert open_handle("tenant")[0] == 200
+
+
+def test_a_write_only_token_learns_no_etag(server):
+    target = "/api/v1/files?path=/local/other/f&append=true"
+    etag = server.ask("PUT", target, b"", bearer("operator"))[1]["ETag"]
+    status, headers, _ = server.ask("PUT", target, b"", bearer("writer"))
+    assert etag and (status, headers["ETag"]) == (200, None)
+    for guess in (etag, '"wrong"'):
+        assert server.ask("PUT", target, b"", {**bearer("writer"), "If-Match": guess})[0] == 403

@@ -54,7 +54,7 @@ class LocalFileSystem final : public FileSystem {
   Result<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override;
   Result<void> truncate(const Context& ctx, PathView path, uint64_t size) override;
   Result<void> touch(const Context& ctx, PathView path) override;
-  // Errors: also permission_denied for set-user-ID, and for set-group-ID on a file.
+  // Errors: also permission_denied for set-user-ID or set-group-ID on a file.
   Result<void> chmod(const Context& ctx, PathView path, uint32_t mode) override;
   Result<void> sync(const Context& ctx, PathView path) override;
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override;
@@ -158,6 +158,7 @@ class LocalFileSystem final : public FileSystem {
   struct Compared {
     Target target;
     OwnedFd fd;  // holds the lock
+    ForkGuard fork_guard;
   };
   Result<std::optional<Compared>> lock_and_compare(const Context& ctx, PathView path, std::string_view expected) const;
 

@@ -41,8 +41,8 @@ constexpr int64_t kMaxClockTick_ms = 2'000;  // the coarsest file times in use (
 }  // namespace
 
 Durability LocalFileSystem::durability_of(PathView path) const {
-  // A power cut also ends the processes that held the path locks.
-  return is_internal_name(path.name()) ? Durability::none : config_.durability;
+  // Lock files need no sync: their holders do not survive a power cut.
+  return is_lock_file_name(path.name()) ? Durability::none : config_.durability;
 }
 
 Result<void> LocalFileSystem::sync_change(PathView path, int fd) {
@@ -236,9 +236,10 @@ Result<void> LocalFileSystem::chmod(const Context& ctx, PathView path, uint32_t 
   mode &= kPermissionBits;
   const bool sets_id = (mode & (S_ISUID | S_ISGID)) != 0;
   if (sets_id && !is_dir) {
-    return fail(ErrorCode::permission_denied,
-                fmt::format("{}: set-user-ID and set-group-ID cannot be set on a file; use a mode below 2000 (octal)",
-                            path.text()));
+    return fail_client_safe(
+        ErrorCode::permission_denied,
+        fmt::format("{}: set-user-ID and set-group-ID cannot be set on a file; use a mode below 2000 (octal)",
+                    path.text()));
   }
   // Other paths are affected too: the file's hard links, or everything below a directory that becomes inaccessible.
   if (is_dir ? (mode & S_IXUSR) == 0 : status.st_nlink > 1) ctx.via_symlink = true;
@@ -275,6 +276,7 @@ Result<std::optional<LocalFileSystem::Compared>> LocalFileSystem::lock_and_compa
              }));
   if (fd.get() == -ENOENT) return std::nullopt;
   if (!fd) return fail_errno(fd.get(), path);
+  ForkGuard fork_guard = close_on_fork(fd.get());  // a child must not keep the lock if this process is killed
   // An open-file-description lock: it excludes other threads, and the fcntl locks of other programs.
   struct flock lock = {};
   lock.l_type = F_WRLCK;
@@ -299,7 +301,7 @@ Result<std::optional<LocalFileSystem::Compared>> LocalFileSystem::lock_and_compa
   if (content->view() != expected) return std::nullopt;
   target->status = opened;
   unlock.dismiss();
-  return Compared{.target = std::move(*target), .fd = std::move(fd)};
+  return Compared{.target = std::move(*target), .fd = std::move(fd), .fork_guard = std::move(fork_guard)};
 }
 
 Result<bool> LocalFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
@@ -309,7 +311,7 @@ Result<bool> LocalFileSystem::compare_and_write(const Context& ctx, PathView pat
   std::optional<Compared>& found = *compared;
   if (!found) return false;
   const ScopedUnlock unlock(found->fd.get());
-  if (is_internal_name(path.name()) && replacement.size() == expected.size()) {
+  if (is_lock_file_name(path.name()) && replacement.size() == expected.size()) {
     // Renews a path lock in place. A rename would make ext4 write the file to disk each time.
     const WriteProgress wrote = pwrite_fully(files_, found->fd.get(), replacement, 0);
     if (wrote.error != 0) return fail_errno(wrote.error, path);

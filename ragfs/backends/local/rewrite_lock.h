@@ -11,6 +11,7 @@
 #include <memory>
 
 #include "ragfs/base/context.h"
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/base/path.h"
 #include "ragfs/base/posix_files.h"
 
@@ -33,10 +34,11 @@ class RewriteLock {
   RewriteLock& operator=(const RewriteLock&) = delete;
 
  private:
-  RewriteLock(PosixFiles& files, int fd) : files_(files), fd_(fd) {}
+  RewriteLock(PosixFiles& files, int fd) : files_(files), fd_(fd), fork_guard_(close_on_fork(fd)) {}
 
   PosixFiles& files_;
   const int fd_;
+  const ForkGuard fork_guard_;  // a child must not keep the lock if this process is killed
 };
 
 }  // namespace ragfs

@@ -1,7 +1,6 @@
 #include "ragfs/backends/local/syncer.h"
 
 #include <fmt/format.h>
-#include <unistd.h>
 
 #include <algorithm>
 
@@ -27,14 +26,8 @@ Result<void> check_synced(int result, PathView path) {
                                                     : "the change may not be on the disk";
   Error error = error_from_errno(-result, fmt::format("{}: sync failed ({})", path.text(), advice));
   if (error.code != ErrorCode::full) error.code = ErrorCode::io;  // other codes would imply that nothing changed
+  error.client_safe = true;
   return std::unexpected(std::move(error));
-}
-
-Syncer::Syncer(PosixFiles& files, int root_fd) : files_(files), root_fd_(root_fd), pid_(::getpid()) {}
-
-Syncer::~Syncer() {
-  // Destroying a condition variable waits for its waiters.
-  if (::getpid() != pid_) std::ignore = group_.release();
 }
 
 int Syncer::sync_file(int fd) {
@@ -76,26 +69,24 @@ int Syncer::sync_device(dev_t device) {
 }
 
 int Syncer::sync_directory(int fd, Inode inode) {
-  if (::getpid() != pid_) return sync_file(fd);
-  GroupCommit& group = *group_;
   std::shared_ptr<Commit> commit;
   {
-    const MutexLock lock(group.mutex);
+    const MutexLock lock(group_.mutex);
     // An fsync in progress may have missed the caller's change, so the caller joins the next one.
-    Directory& directory = group.directories[inode];  // not erased before `commit` is done
+    Directory& directory = group_.directories[inode];  // not erased before `commit` is done
     if (directory.next == nullptr) directory.next = std::make_shared<Commit>();
     commit = directory.next;
-    while (!commit->done && directory.syncing) group.finished.wait_until(group.mutex, Deadline::never());
+    while (!commit->done && directory.syncing) group_.finished.wait_until(group_.mutex, Deadline::never());
     if (commit->done) return commit->result;
     directory = {.syncing = true, .next = nullptr};
   }
   const int result = sync_file(fd);
-  const MutexLock lock(group.mutex);
+  const MutexLock lock(group_.mutex);
   *commit = {.done = true, .result = result};
-  Directory& directory = group.directories[inode];
+  Directory& directory = group_.directories[inode];
   directory.syncing = false;
-  if (directory.next == nullptr) group.directories.erase(inode);
-  group.finished.notify_all();
+  if (directory.next == nullptr) group_.directories.erase(inode);
+  group_.finished.notify_all();
   return result;
 }
 

@@ -14,6 +14,7 @@
 #include <vector>
 
 #include "ragfs/base/file_io.h"
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/base/path.h"
 #include "ragfs/base/sync.h"
 
@@ -22,8 +23,7 @@ namespace ragfs {
 class Syncer {
  public:
   // `files` and the root directory's descriptor must outlive the object.
-  Syncer(PosixFiles& files, int root_fd);
-  ~Syncer();
+  Syncer(PosixFiles& files, int root_fd) : files_(files), root_fd_(root_fd) {}
   Syncer(const Syncer&) = delete;
   Syncer& operator=(const Syncer&) = delete;
 
@@ -60,8 +60,8 @@ class Syncer {
 
   PosixFiles& files_;
   const int root_fd_;
-  const pid_t pid_;  // a child of fork() must not touch group_, whose waiters do not exist there
-  std::unique_ptr<GroupCommit> group_ = std::make_unique<GroupCommit>();
+  GroupCommit group_;
+  const ForkGuard fork_guard_{[this] { abandon(&group_); }};
 };
 
 // Returns success if `result` is 0, and otherwise the error for a failed sync of `path`.

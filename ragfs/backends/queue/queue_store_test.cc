@@ -140,11 +140,12 @@ TEST_P(CaseA22, AStuckReadersMessageIsGivenOutAgain) {
   store_ = open();
   ASSERT_TRUE(store_->create("q").has_value());
   push(*store_, "work");
+  const Deadline invisible = Deadline::in_ms(1'000);
   const QueueMessage stuck = take(*store_);
-  EXPECT_EQ(take(*store_).data, "") << "not before its time";
   QueueMessage again;
   for (const Deadline patience = Deadline::in_ms(20'000); again.id.empty() && !patience.expired();)
     again = take(*store_);
+  EXPECT_TRUE(invisible.expired()) << "redelivered before the visibility timeout";
   EXPECT_EQ(again.data, "work");
   EXPECT_NE(again.id, stuck.id);
   ASSERT_TRUE(store_->acknowledge("q", stuck.id).has_value());

@@ -299,9 +299,10 @@ Result<std::optional<QueueMessage>> SqliteQueueStore::take_overdue(Connection& c
                                                                    int64_t now_secs) {
   if (config_.visibility_timeout_secs == 0) return std::nullopt;
   while (true) {
+    // Times are truncated to seconds, so "<=" would redeliver a message up to a second early.
     const auto late = run(connection,
                           "SELECT id, data FROM queue_messages WHERE queue_name = ? AND status = 'processing' "
-                          "AND processing_started_at <= ? ORDER BY id LIMIT 1",
+                          "AND processing_started_at < ? ORDER BY id LIMIT 1",
                           {queue, now_secs - config_.visibility_timeout_secs});
     if (!late) return std::unexpected(late.error());
     if (late->rows.empty()) return std::nullopt;

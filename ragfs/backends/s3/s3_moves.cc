@@ -285,7 +285,9 @@ Result<void> S3FileSystem::move_directory(const Context& ctx, PathView from, Pat
   Etags moved;
   for (const ListedObject& object : *objects) {
     std::string key = *to_key + object.key.substr(from_key->size());
-    if (key.size() > kMaxKeyBytes) return fail(ErrorCode::invalid_path, key + " is too long for S3");
+    if (key.size() > kMaxKeyBytes) {
+      return fail(ErrorCode::invalid_path, fmt::format("{}: a path below it would be too long for S3", to.text()));
+    }
     moved.emplace(object.key, object.etag);
     // Markers are made again: stores that keep objects as files cannot copy a directory.
     if (is_marker(object)) {
