@@ -136,7 +136,8 @@ Operations file_operations() {
     return on_path("POST", path, id, "Makes a directory.")
         .takes("mode")
         .answers(schema("Message"), "201")
-        .errors(kMutation);
+        .errors(kMutation)
+        .errors({501});
   };
   const auto remove = [](const char* path, const char* id) {
     return on_path("DELETE", path, id, "Removes a file or a directory.")
@@ -166,6 +167,7 @@ Operations file_operations() {
       change("/rename", "rename", "Moves a file or a directory.")
           .fields(R"({"newPath": {"type": "string", "minLength": 1}})", {"newPath"}),
       change("/chmod", "chmod", "Sets permission bits.")
+          .errors({501})
           .fields(R"({"mode": {"type": "integer", "minimum": 0, "maximum": 4095}})", {"mode"}),
       change("/truncate", "truncate", "Cuts a file, or grows it with zeros.")
           .takes("size", R"({"type": "integer", "minimum": 0})", true),
@@ -280,6 +282,7 @@ Operations handle_operations() {
           .takes("whence", R"({"type": "integer", "minimum": 0, "maximum": 2})")
           .answers(schema("Position")),
       on_handle("POST", "/sync", "syncHandle", "Flushes its file to stable storage, whatever the mount's durability.")
+          .errors({501})
           .answers(schema("Message")),
       on_handle("GET", "/stat", "statHandle", "Its file's metadata.").answers(schema("FileInfo")),
       on_handle("GET", "/stream", "streamHandle", "Its file's bytes from where it stands.").answers_bytes(),

@@ -14,8 +14,8 @@ pytestmark = pytest.mark.integration
 EXAMPLES = 200 if FULL else 8
 TIMEOUT_S = 1200
 TOKEN = "admin-token-0123456789"
-# "Not supported" is the only answer of these.
-UNSUPPORTED = ("symlink", "readlink", "loadPlugin", "unloadPlugin")
+# These may answer "not supported": syncHandle on memfs, and the others always.
+UNSUPPORTED = ("syncHandle", "symlink", "readlink", "loadPlugin", "unloadPlugin")
 # Not among the checks:
 # - positive_data_acceptance: a path that fits the schema may be one that is not there, or a file where a directory is
 #   wanted: 400 and 404 are right.

@@ -24,7 +24,8 @@ def start(tokens, settings=""):
     settings += "\ndrain_timeout_ms: 100"
     if not tokens:
         return Server(settings)
-    return Server(f"tokens_env: TOKENS\n{settings}", environment={"TOKENS": f"{ALICE}\n{MALLORY}"})
+    tokens = f"{ALICE} scopes=read,write\n{MALLORY} scopes=read,write"
+    return Server(f"tokens_env: TOKENS\n{settings}", environment={"TOKENS": tokens})
 
 
 def head(method, target, length=0, token=MALLORY):
