@@ -289,7 +289,7 @@ class CommandLine {
     serve->add_option("--tokens-file", serve_.tokens_file, "bearer tokens, one a line")
         ->type_name("FILE")
         // An unset shell variable must not start a server without authentication.
-        ->check([](const std::string& file) { return std::string(file.empty() ? "the file name is empty" : ""); });
+        ->check(not_empty);
     serve->add_flag("--read-only", serve_.read_only, "refuse every request that changes files, mounts or the cache");
     serve->add_flag("--insecure", serve_.insecure, "listen anywhere without tokens or TLS all the same");
     command(app_, "doctor", "check configuration, backends and provider", "examples:\n  ragfs -c ragfs.yaml doctor",

@@ -7,6 +7,7 @@
 #include "ragfs/fs/agent_listing.h"
 #include "ragfs/server/api.h"
 #include "ragfs/server/arguments.h"
+#include "ragfs/server/file_writes.h"
 #include "ragfs/server/redaction.h"
 
 namespace ragfs::server {
@@ -170,7 +171,7 @@ HttpResponse write_agent_context(Services& services, Call& call) {
     if (texts[i]) *parts[i] = *texts[i];
   }
   const Path real = real_path(services, call.context, *directory);
-  const auto hold = services.handles.hold_trees(real, real, call.context.deadline);  // see file_writes.h
+  const auto hold = services.handles.hold_trees(real, real, call.context.deadline);
   if (!hold) return error_reply(hold.error());
   const auto written = write_context(services.fs(), call.context, *directory, files);
   if (!written) return error_reply(written.error());

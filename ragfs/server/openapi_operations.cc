@@ -110,21 +110,24 @@ Operation on_path(const char* method, const std::string& path, const char* id, c
   return Operation(method, "/api/v1" + path, id, summary).takes("path");
 }
 
+Operation read_file_operation() {
+  return on_path("GET", "/files", "readFile", "A file's bytes, or some of them.")
+      .takes("offset")
+      .takes("size", R"({"type": "integer", "minimum": -1, "maximum": 9223372036854775807})")
+      .takes("stream", kBoolean)
+      .conditional()
+      .takes("Range")
+      .takes("If-Range")
+      .answers_bytes()
+      .etag()
+      .not_modified()
+      .answers_bytes("206")
+      .etag("206")
+      .header("Content-Range", "206")
+      .errors({416});
+}
+
 Operations file_operations() {
-  const auto read = on_path("GET", "/files", "readFile", "A file's bytes, or some of them.")
-                        .takes("offset")
-                        .takes("size", R"({"type": "integer", "minimum": -1, "maximum": 9223372036854775807})")
-                        .takes("stream", kBoolean)
-                        .conditional()
-                        .takes("Range")
-                        .takes("If-Range")
-                        .answers_bytes()
-                        .etag()
-                        .not_modified()
-                        .answers_bytes("206")
-                        .etag("206")
-                        .header("Content-Range", "206")
-                        .errors({416});
   const auto put = [](const char* id) {
     return on_path("PUT", "/files", id, "Creates or replaces a file, appends to it, or writes at an offset.")
         .writes_file();
@@ -154,7 +157,7 @@ Operations file_operations() {
                    .fields(R"({"data": {"type": "string"}})", {"data"})
                    .writes_file();
   return {
-      read,
+      read_file_operation(),
       put("writeFile"),
       on_path("POST", "/files", "createFile", "Makes an empty file.")
           .answers(schema("Message"), "201")

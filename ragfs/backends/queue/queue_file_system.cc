@@ -163,7 +163,7 @@ Result<Bytes> QueueFileSystem::read(const Context& ctx, PathView path, uint64_t 
   if (name == "dequeue" && !ctx.allow_destructive_reads) {
     return fail_client_safe(ErrorCode::permission_denied,
                             fmt::format("{} removes a message: it needs the write scope and a plain read, not HEAD, a "
-                                        "stream or a digest; peek does not",
+                                        "handle's stream or a digest; peek does not",
                                         path.text()));
   }
   if (name == "dequeue") return one_message(store_->take(target.queue));
