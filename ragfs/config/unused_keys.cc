@@ -18,16 +18,16 @@ enum class RuleKind : uint8_t {
   disabled,      // like if_changed, with UnusedKey::disabled
 };
 
-struct KeyRule {
+struct UnusedKeyRule {
   std::string path;  // of a key or a section that has no effect
   std::string reason;
   RuleKind kind;
 };
 
 // The rules that apply to one configuration. An earlier rule hides later ones for the same key.
-class KeyRules {
+class UnusedKeyRules {
  public:
-  explicit KeyRules(const Config& config) : config_(config) {
+  explicit UnusedKeyRules(const Config& config) : config_(config) {
     prefix_ = "storage.agfs.cache.";
     providers();
     cache();
@@ -42,7 +42,7 @@ class KeyRules {
     }
   }
 
-  std::vector<KeyRule> take() && { return std::move(rules_); }
+  std::vector<UnusedKeyRule> take() && { return std::move(rules_); }
 
  private:
   void unused_if(bool condition, std::initializer_list<std::string_view> keys, std::string_view reason,
@@ -160,7 +160,7 @@ class KeyRules {
 
   const Config& config_;
   std::string prefix_;
-  std::vector<KeyRule> rules_;
+  std::vector<UnusedKeyRule> rules_;
 };
 
 bool is_in_section(std::string_view path, std::string_view section) {
@@ -186,7 +186,7 @@ std::vector<std::string> changed_keys(const Config& config) {
 std::vector<UnusedKey> find_unused_keys(const Config& config) {
   std::vector<std::string> changed = changed_keys(config);
   std::vector<UnusedKey> unused;
-  for (const KeyRule& rule : KeyRules(config).take()) {
+  for (const UnusedKeyRule& rule : UnusedKeyRules(config).take()) {
     const bool is_changed = std::erase_if(changed, [&](const auto& key) { return is_in_section(key, rule.path); }) > 0;
     const bool is_mentioned = rule.kind == RuleKind::if_mentioned && config.places.contains(rule.path);
     if ((!is_changed && !is_mentioned) || std::ranges::count(unused, rule.path, &UnusedKey::path) > 0) continue;
@@ -208,7 +208,7 @@ Result<void> reject_unused_keys(const Config& config) {
 
 std::vector<std::string> inapplicable_keys(const Config& config) {
   std::vector<std::string> paths;
-  for (KeyRule& rule : KeyRules(config).take()) {
+  for (UnusedKeyRule& rule : UnusedKeyRules(config).take()) {
     if (rule.kind == RuleKind::if_mentioned) paths.push_back(std::move(rule.path));
   }
   return paths;
