@@ -19,65 +19,73 @@ include(cmake/CompilerFlags.cmake)
 include(cmake/Dependencies.cmake)
 include(cmake/Targets.cmake)
 
-# A folder depends only on those before it (docs/design.md section 2; tests/tidy checks the #includes).
+# A library depends only on those above it. ARCHITECTURE.md has the map; tests/tidy checks the #includes.
 ragfs_library(base ragfs/base PROFILE hot DEPS PkgConfig::FMT PkgConfig::XXHASH Threads::Threads)
 ragfs_library(fs ragfs/fs PROFILE hot DEPS ragfs_base ragfs_re2 PkgConfig::OPENSSL)
-ragfs_library(sql ragfs/sql DEPS ragfs_base PkgConfig::SQLITE)
-ragfs_only_with(POSTGRES ragfs_sql SOURCES ragfs/sql/postgres_connection.cc DEPS PkgConfig::POSTGRES)
-ragfs_only_with(MARIADB ragfs_sql SOURCES ragfs/sql/mariadb_connection.cc DEPS PkgConfig::MARIADB)
 ragfs_library(encryption ragfs/encryption DEPS ragfs_fs)
+
+ragfs_library(clients_redis ragfs/clients/redis FEATURE REDIS DEPS ragfs_base PkgConfig::OPENSSL)
+ragfs_library(clients_s3 ragfs/clients/s3 FEATURE S3 DEPS ragfs_base PkgConfig::OPENSSL PkgConfig::S3)
+ragfs_library(clients_sql ragfs/clients/sql DEPS ragfs_base PkgConfig::SQLITE)
+ragfs_only_with(POSTGRES ragfs_clients_sql SOURCES ragfs/clients/sql/postgres_connection.cc DEPS PkgConfig::POSTGRES)
+ragfs_only_with(MARIADB ragfs_clients_sql SOURCES ragfs/clients/sql/mariadb_connection.cc DEPS PkgConfig::MARIADB)
+
+ragfs_library(locks ragfs/locks PROFILE hot DEPS ragfs_fs)
+ragfs_library(leases ragfs/locks/leases DEPS ragfs_fs)
+ragfs_only_with(REDIS ragfs_leases SOURCES ragfs/locks/leases/lock_hash.cc DEPS ragfs_clients_redis)
 
 ragfs_library(backends_local ragfs/backends/local PROFILE hot DEPS ragfs_fs)
 ragfs_library(backends_mem ragfs/backends/mem PROFILE hot DEPS ragfs_fs)
 ragfs_library(backends_kv ragfs/backends/kv DEPS ragfs_fs)
-ragfs_library(backends_sql ragfs/backends/sql DEPS ragfs_fs ragfs_sql)
-ragfs_library(backends_queue ragfs/backends/queue DEPS ragfs_fs ragfs_sql PkgConfig::JSON)
-ragfs_library(backends_s3 ragfs/backends/s3 FEATURE S3 DEPS ragfs_fs PkgConfig::S3)
+ragfs_library(backends_sql ragfs/backends/sql DEPS ragfs_fs ragfs_clients_sql)
+ragfs_library(backends_queue ragfs/backends/queue DEPS ragfs_fs ragfs_clients_sql PkgConfig::JSON)
+ragfs_only_with(REDIS ragfs_backends_queue SOURCES ragfs/backends/queue/redis_queue_store.cc DEPS ragfs_clients_redis)
+ragfs_library(backends_s3 ragfs/backends/s3 FEATURE S3 DEPS ragfs_locks ragfs_clients_s3)
 ragfs_library(backends_serverinfo ragfs/backends/serverinfo PROFILE cold DEPS ragfs_fs)
 
-ragfs_library(cache ragfs/cache PROFILE hot DEPS ragfs_fs)
-ragfs_library(cache_lives ragfs/cache/lives PROFILE cold DEPS ragfs_cache)
+ragfs_library(cache "ragfs/cache;ragfs/cache/coherence;ragfs/cache/format;ragfs/cache/prefetch" PROFILE hot
+              DEPS ragfs_locks)
+ragfs_library(cache_recovery ragfs/cache/recovery PROFILE cold DEPS ragfs_cache)
 
-ragfs_library(store_directory ragfs/store/directory DEPS ragfs_base)
-ragfs_library(store ragfs/store/memory PROFILE hot DEPS ragfs_store_directory)
-ragfs_library(store_disk ragfs/store/disk DEPS ragfs_store_directory)
+ragfs_library(store_index ragfs/store/index DEPS ragfs_base)
+ragfs_library(store_memory ragfs/store/memory PROFILE hot DEPS ragfs_store_index)
+ragfs_library(store_disk ragfs/store/disk DEPS ragfs_store_index)
 ragfs_only_with(URING ragfs_store_disk DEPS PkgConfig::URING)
-ragfs_library(store_node ragfs/store/node PROFILE hot DEPS ragfs_store ragfs_store_disk)
+ragfs_library(store_tiering ragfs/store/tiering PROFILE hot DEPS ragfs_store_memory ragfs_store_disk)
 
-ragfs_library(engine ragfs/engine DEPS ragfs_base PkgConfig::ZLIB ${CMAKE_DL_LIBS})
-ragfs_library(providers_embedded ragfs/providers/embedded PROFILE hot DEPS ragfs_cache ragfs_store_node)
+ragfs_library(plugin_host plugins/host DEPS ragfs_base PkgConfig::ZLIB ${CMAKE_DL_LIBS})
+ragfs_library(providers_embedded ragfs/providers/embedded PROFILE hot DEPS ragfs_cache ragfs_store_tiering)
 ragfs_library(providers_disabled ragfs/providers/disabled DEPS ragfs_cache)
-ragfs_library(providers_scripted ragfs/providers/scripted DEPS ragfs_cache)
-ragfs_library(providers_engine ragfs/providers/engine DEPS ragfs_cache ragfs_engine)
-ragfs_library(providers_redis ragfs/providers/redis FEATURE REDIS DEPS ragfs_cache)
-ragfs_library(redis_queues ragfs/providers/redis/queues FEATURE REDIS DEPS ragfs_providers_redis ragfs_backends_queue)
+ragfs_library(providers_plugin ragfs/providers/plugin DEPS ragfs_cache ragfs_plugin_host)
+ragfs_library(providers_redis ragfs/providers/redis FEATURE REDIS DEPS ragfs_cache ragfs_clients_redis)
 
-ragfs_library(config ragfs/config PROFILE cold
-              DEPS ragfs_cache_lives ragfs_encryption ragfs_backends_local ragfs_backends_mem ragfs_backends_s3
-                   ragfs_backends_kv ragfs_backends_sql ragfs_backends_queue ragfs_backends_serverinfo
-                   ragfs_providers_embedded ragfs_providers_disabled ragfs_providers_engine ragfs_redis_queues
-                   PkgConfig::YAML PkgConfig::JSON)
+ragfs_library(config ragfs/config PROFILE cold DEPS ragfs_base ragfs_clients_redis PkgConfig::YAML PkgConfig::JSON)
 if(NOT RAGFS_HAVE_REDIS)
-  target_sources(ragfs_config PRIVATE ragfs/providers/redis/redis_config.cc)  # every build parses the redis section
+  target_sources(ragfs_config PRIVATE ragfs/clients/redis/redis_config.cc)  # every build parses the redis section
 endif()
-ragfs_library(server ragfs/server FEATURE SERVER DEPS ragfs_config ragfs_asio)
-ragfs_library(cli ragfs/cli PROFILE cold DEPS ragfs_config PkgConfig::CLI11)
+ragfs_library(runtime ragfs/runtime PROFILE cold
+              DEPS ragfs_config ragfs_cache_recovery ragfs_encryption ragfs_backends_local ragfs_backends_mem
+                   ragfs_backends_s3 ragfs_backends_kv ragfs_backends_sql ragfs_backends_queue ragfs_backends_serverinfo
+                   ragfs_providers_embedded ragfs_providers_disabled ragfs_providers_plugin ragfs_providers_redis)
+ragfs_library(server ragfs/server FEATURE SERVER DEPS ragfs_runtime ragfs_asio)
+ragfs_library(cli ragfs/cli PROFILE cold DEPS ragfs_runtime PkgConfig::CLI11)
 ragfs_only_with(SERVER ragfs_cli SOURCES ragfs/cli/serve.cc DEPS ragfs_server)
 
 add_executable(ragfs ragfs/cli/main.cc)
 target_link_libraries(ragfs PRIVATE ragfs_cli)
 
 # The process in which an engine plugin runs.
-add_executable(ragfs-engine-host ragfs/engine/main.cc)
-target_link_libraries(ragfs-engine-host PRIVATE ragfs_engine)
+add_executable(ragfs-engine-host plugins/host/main.cc)
+target_link_libraries(ragfs-engine-host PRIVATE ragfs_plugin_host)
 
-ragfs_library(stress tools/stress PROFILE hot DEPS ragfs_cache_lives ragfs_backends_local ragfs_backends_mem
-              ragfs_backends_sql ragfs_providers_embedded ragfs_providers_scripted)
+ragfs_library(scripted_provider tests/support/scripted DEPS ragfs_cache)
+ragfs_library(stress tools/stress PROFILE hot DEPS ragfs_cache_recovery ragfs_backends_local ragfs_backends_mem
+              ragfs_backends_sql ragfs_providers_embedded ragfs_scripted_provider)
 add_executable(ragfs-stress EXCLUDE_FROM_ALL tools/stress/main.cc)
 target_link_libraries(ragfs-stress PRIVATE ragfs_stress ragfs_cli)
 ragfs_use_profile(ragfs-stress cold)
 
-add_subdirectory(engines)
+add_subdirectory(plugins)
 add_subdirectory(openviking)
 add_subdirectory(python)
 include(cmake/Install.cmake)

@@ -14,7 +14,7 @@
 
 #include "bench/disk_bench.h"
 #include "bench/support.h"
-#include "ragfs/store/node/second_tier.h"
+#include "ragfs/store/tiering/second_tier.h"
 
 namespace ragfs::bench {
 namespace {

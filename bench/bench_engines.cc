@@ -14,13 +14,13 @@
 #include "bench/engine_calls.h"
 #include "bench/near_tier.h"
 #include "bench/support.h"
-#include "ragfs/base/testing_places.h"
-#include "ragfs/engine/plugin.h"
-#include "ragfs/providers/engine/engine_provider.h"
-#include "tests/engines/engine_fixture.h"
-#include "tests/engines/engine_packages.h"
-#include "tests/engines/mooncake_cluster.h"
-#include "tests/engines/yuanrong_worker.h"
+#include "tests/support/temp_directories.h"
+#include "plugins/host/plugin.h"
+#include "ragfs/providers/plugin/engine_provider.h"
+#include "tests/plugins/engine_fixture.h"
+#include "tests/plugins/engine_packages.h"
+#include "tests/plugins/mooncake_cluster.h"
+#include "tests/plugins/yuanrong_worker.h"
 
 namespace ragfs::bench {
 namespace {

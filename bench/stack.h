@@ -11,7 +11,7 @@
 
 #include "ragfs/cache/cached_file_system.h"
 #include "ragfs/fs/mount_table.h"
-#include "ragfs/fs/path_lock_file_system.h"
+#include "ragfs/locks/path_lock_file_system.h"
 #include "ragfs/fs/stats_file_system.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
 

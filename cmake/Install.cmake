@@ -1,4 +1,4 @@
-# Install rules (docs/building.md). Plugins are installed by engines/CMakeLists.txt.
+# Install rules (docs/building.md). Plugins are installed by plugins/CMakeLists.txt.
 
 # Builds the mandatory files of an installation. The plugins are dependencies of their host.
 add_custom_target(ragfs_programs ALL)
@@ -11,7 +11,7 @@ install(FILES docs/ragfs.1 DESTINATION ${CMAKE_INSTALL_MANDIR}/man1)
 
 # The program finds its plugins by a relative path, so an installation can be moved.
 file(RELATIVE_PATH plugin_dir ${CMAKE_INSTALL_FULL_BINDIR} ${CMAKE_INSTALL_FULL_LIBDIR}/ragfs)
-target_compile_definitions(ragfs_config PRIVATE RAGFS_PLUGIN_DIR_FROM_BINDIR="${plugin_dir}")
+target_compile_definitions(ragfs_runtime PRIVATE RAGFS_PLUGIN_DIR_FROM_BINDIR="${plugin_dir}")
 
 function(ragfs_install_completion shell folder name)
   set(script ${PROJECT_BINARY_DIR}/generated/completion.${shell})

@@ -29,10 +29,10 @@ ragfs_define_profile(hot RELEASE -O2 DEBUG -O1)
 ragfs_define_profile(warm RELEASE -O2 DEBUG -Og)
 ragfs_define_profile(cold RELEASE -Og -DXXH_NO_INLINE_HINTS=1 DEBUG -Og)
 
-# ragfs_library(NAME FOLDER [PROFILE hot|warm|cold] [FEATURE feature] [DEPS ...])
-# Builds the library ragfs_NAME from FOLDER/*.cc, except tests and main.cc. The default profile is warm.
+# ragfs_library(NAME FOLDERS [PROFILE hot|warm|cold] [FEATURE feature] [DEPS ...])
+# Builds ragfs_NAME from the *.cc files in FOLDERS, except tests and main.cc. The default profile is warm.
 # If the optional FEATURE is left out, the library is empty and can still be named as a dependency.
-function(ragfs_library name folder)
+function(ragfs_library name folders)
   cmake_parse_arguments(ARG "" "PROFILE;FEATURE" "DEPS" ${ARGN})
   if(ARG_FEATURE AND NOT RAGFS_HAVE_${ARG_FEATURE})
     add_library(ragfs_${name} INTERFACE)
@@ -41,10 +41,12 @@ function(ragfs_library name folder)
   if(NOT ARG_PROFILE)
     set(ARG_PROFILE warm)
   endif()
-  file(GLOB sources CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/${folder}/*.cc)
+  list(TRANSFORM folders REPLACE ".+" "${PROJECT_SOURCE_DIR}/\\0/*.cc")
+  file(GLOB sources CONFIGURE_DEPENDS ${folders})
   list(FILTER sources EXCLUDE REGEX "(_test|/main)\\.cc$")
   add_library(ragfs_${name} STATIC EXCLUDE_FROM_ALL ${sources})
-  target_include_directories(ragfs_${name} INTERFACE ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR}/generated)
+  target_include_directories(ragfs_${name} INTERFACE ${PROJECT_SOURCE_DIR}/include ${PROJECT_SOURCE_DIR}
+                             ${PROJECT_BINARY_DIR}/generated)
   target_link_libraries(ragfs_${name} PUBLIC ${ARG_DEPS})
   ragfs_use_profile(ragfs_${name} ${ARG_PROFILE})
   if(ARG_PROFILE STREQUAL "hot" AND CMAKE_CXX_COMPILER_ID STREQUAL "GNU")

@@ -16,7 +16,7 @@
 #include <vector>
 
 #include "python/bind.h"
-#include "python/lock_book.h"
+#include "ragfs/locks/leases/lease_manager.h"
 
 namespace ragfs::python {
 

@@ -8,7 +8,7 @@
 
 #include <memory>
 
-#include "python/client.h"
+#include "openviking/client/client.h"
 #include "python/convert.h"
 #include "python/gil.h"
 

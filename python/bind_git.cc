@@ -5,7 +5,7 @@
 #include <utility>
 
 #include "python/bind.h"
-#include "python/git_snapshots.h"
+#include "openviking/snapshots/git_snapshots.h"
 
 namespace ragfs::python {
 namespace {

@@ -2,8 +2,8 @@
 #include <utility>
 
 #include "python/bind.h"
-#include "python/privacy_extractor.h"
-#include "python/privacy_matcher.h"
+#include "openviking/privacy/privacy_extractor.h"
+#include "openviking/privacy/privacy_matcher.h"
 
 namespace ragfs::python {
 namespace {

@@ -13,11 +13,11 @@
 #include <string_view>
 #include <vector>
 
-#include "python/answer.h"
-#include "python/lock_book.h"
-#include "ragfs/base/bytes.h"
-#include "ragfs/base/context.h"
-#include "ragfs/fs/file_system.h"
+#include "openviking/client/answer.h"
+#include "ragfs/locks/leases/lease_manager.h"
+#include "ragfs/bytes.h"
+#include "ragfs/context.h"
+#include "ragfs/file_system.h"
 
 namespace ragfs::python {
 

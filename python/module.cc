@@ -4,8 +4,8 @@
 #include <nlohmann/json.hpp>
 
 #include "python/bind.h"
-#include "python/module_log.h"
-#include "python/options.h"
+#include "openviking/client/module_log.h"
+#include "openviking/client/options.h"
 
 namespace ragfs::python {
 namespace {

@@ -36,28 +36,30 @@ function(ragfs_test name)
 endfunction()
 
 ragfs_test(base FOLDERS ragfs/base)
-ragfs_test(fs FOLDERS ragfs/fs DEPS ragfs_fs)
-ragfs_test(backends FOLDERS ragfs/backends ragfs/encryption DEPS ragfs_config)
-ragfs_test(cache FOLDERS ragfs/cache DEPS ragfs_cache_lives)
-ragfs_test(store FOLDERS ragfs/store DEPS ragfs_store_node)
-ragfs_test(providers FOLDERS ragfs/providers ragfs/engine DEPS ragfs_config ragfs_providers_scripted)
-ragfs_test(config FOLDERS ragfs/config DEPS ragfs_config RUNS ragfs-engine-host)
+ragfs_test(fs FOLDERS ragfs/fs DEPS ragfs_locks)
+ragfs_test(locks FOLDERS ragfs/locks DEPS ragfs_leases ragfs_runtime ragfs_test_servers)
+ragfs_test(backends FOLDERS ragfs/backends ragfs/clients ragfs/encryption DEPS ragfs_runtime)
+ragfs_test(cache FOLDERS ragfs/cache DEPS ragfs_cache_recovery)
+ragfs_test(store FOLDERS ragfs/store DEPS ragfs_store_tiering)
+ragfs_test(providers FOLDERS ragfs/providers plugins/host tests/support/scripted
+           DEPS ragfs_runtime ragfs_scripted_provider)
+ragfs_test(config FOLDERS ragfs/config ragfs/runtime DEPS ragfs_runtime RUNS ragfs-engine-host)
 ragfs_test(server FOLDERS ragfs/server DEPS ragfs_server)
-ragfs_test(python FOLDERS python DEPS ragfs_python_core ragfs_test_servers)
-ragfs_test(openviking FOLDERS openviking SOURCES ../openviking/library.cc
-           DEPS ragfs_openviking_core ragfs_test_servers RUNS ragfs-engine-host)
+ragfs_test(python FOLDERS openviking/client openviking/snapshots DEPS ragfs_openviking_client ragfs_test_servers)
+ragfs_test(openviking FOLDERS openviking/provider SOURCES ../openviking/provider/library.cc
+           DEPS ragfs_openviking_provider ragfs_test_servers RUNS ragfs-engine-host)
 
 ragfs_library(model tests/model PROFILE hot DEPS ragfs_cache)
 ragfs_test(model FOLDERS tests/model DEPS ragfs_model)
-ragfs_test(cases FOLDERS tests/cases DEPS ragfs_config ragfs_stress)
+ragfs_test(cases FOLDERS tests/cases DEPS ragfs_runtime ragfs_stress)
 ragfs_test(coherence FOLDERS tests/coherence DEPS ragfs_backends_kv ragfs_stress)
 ragfs_test(command_line FOLDERS tests/command_line DEPS ragfs_cli ragfs_test_servers
            RUNS ragfs ragfs-stress ragfs-engine-host)
 ragfs_test(contract FOLDERS tests/contract DEPS ragfs_stress ragfs_test_servers RUNS ragfs-engine-host)
-ragfs_test(engines FOLDERS tests/engines SOURCES engines/real_engine_checks.cc redis/outage_run.cc
+ragfs_test(engines FOLDERS tests/plugins SOURCES plugins/real_engine_checks.cc redis/outage_run.cc
            DEPS ragfs_stress ragfs_test_servers RUNS ragfs-engine-host)
 ragfs_test(faults FOLDERS tests/faults SOURCES faults/fault_disk.cc DEPS ragfs_providers_embedded ragfs_backends_mem)
-ragfs_test(lives FOLDERS tests/lives DEPS ragfs_stress ragfs_test_servers RUNS ragfs)
+ragfs_test(recovery FOLDERS tests/recovery DEPS ragfs_stress ragfs_test_servers RUNS ragfs)
 ragfs_test(redis FOLDERS tests/redis SOURCES redis/outage_run.cc DEPS ragfs_stress ragfs_test_servers)
 ragfs_test(s3 FOLDERS tests/s3 DEPS ragfs_stress ragfs_test_servers)
 ragfs_test(sql FOLDERS tests/sql DEPS ragfs_stress ragfs_test_servers)
@@ -65,17 +67,17 @@ ragfs_test(sql FOLDERS tests/sql DEPS ragfs_stress ragfs_test_servers)
 if(TARGET yuanrong_sdk)
   # This test needs only the SDK's headers.
   get_target_property(yuanrong_headers yuanrong_sdk INTERFACE_INCLUDE_DIRECTORIES)
-  target_sources(engines_test PRIVATE engines/yuanrong_sdk_test.cc)
-  set_source_files_properties(engines/yuanrong_sdk_test.cc PROPERTIES COMPILE_OPTIONS "-isystem;${yuanrong_headers}")
+  target_sources(engines_test PRIVATE plugins/yuanrong_sdk_test.cc)
+  set_source_files_properties(plugins/yuanrong_sdk_test.cc PROPERTIES COMPILE_OPTIONS "-isystem;${yuanrong_headers}")
 endif()
 
-ragfs_engine_plugin(slow engines/plugins/slow_engine.cc)
+ragfs_engine_plugin(slow plugins/fakes/slow_engine.cc)
 
 # The native Mooncake plugin, linked with a stand-in for libmooncake_store.
-add_library(test_mooncake_store STATIC engines/mooncake_library/library.cc)
-target_include_directories(test_mooncake_store SYSTEM PUBLIC engines/mooncake_library)
-target_link_libraries(test_mooncake_store PUBLIC ragfs_providers_engine)
-ragfs_engine_plugin(mooncake_tested ../engines/mooncake/mooncake_engine.cc)
+add_library(test_mooncake_store STATIC plugins/mooncake_library/library.cc)
+target_include_directories(test_mooncake_store SYSTEM PUBLIC plugins/mooncake_library)
+target_link_libraries(test_mooncake_store PUBLIC ragfs_providers_plugin)
+ragfs_engine_plugin(mooncake_tested ../plugins/mooncake/mooncake_engine.cc)
 target_link_libraries(ragfs_engine_mooncake_tested PRIVATE test_mooncake_store)
 
 add_custom_target(core_tests)

@@ -1,4 +1,4 @@
-#include "ragfs/base/bytes.h"
+#include "ragfs/bytes.h"
 
 #include <gtest/gtest.h>
 

@@ -1,8 +1,8 @@
-#include "ragfs/base/clock.h"
+#include "ragfs/clock.h"
 
 #include <ctime>
 
-#include "ragfs/base/turns.h"
+#include "ragfs/base/deterministic_scheduler.h"
 
 namespace ragfs {
 namespace {

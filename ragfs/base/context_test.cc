@@ -1,4 +1,4 @@
-#include "ragfs/base/context.h"
+#include "ragfs/context.h"
 
 #include <gtest/gtest.h>
 

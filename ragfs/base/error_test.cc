@@ -1,4 +1,4 @@
-#include "ragfs/base/error.h"
+#include "ragfs/error.h"
 
 #include <gtest/gtest.h>
 

@@ -8,7 +8,7 @@
 #include <array>
 #include <string>
 
-#include "ragfs/base/error.h"
+#include "ragfs/error.h"
 #include "ragfs/build_config.h"
 
 namespace ragfs::feature {

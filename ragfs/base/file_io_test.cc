@@ -6,7 +6,7 @@
 #include <cstdlib>
 #include <string>
 
-#include "ragfs/base/faulty_files.h"
+#include "tests/support/faulty_files.h"
 
 namespace ragfs {
 namespace {

@@ -12,7 +12,7 @@
 #include <cstddef>
 #include <cstdint>
 
-#include "ragfs/base/clock.h"
+#include "ragfs/clock.h"
 
 namespace ragfs {
 

@@ -8,7 +8,7 @@
 #include <algorithm>
 #include <cerrno>
 
-#include "ragfs/base/clock.h"
+#include "ragfs/clock.h"
 #include "ragfs/base/fork_guard.h"
 
 namespace ragfs {

@@ -12,7 +12,7 @@
 #include <string_view>
 #include <utility>
 
-#include "ragfs/base/error.h"
+#include "ragfs/error.h"
 
 namespace ragfs {
 

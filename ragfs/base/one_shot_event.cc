@@ -6,7 +6,7 @@
 
 #include <ctime>
 
-#include "ragfs/base/turns.h"
+#include "ragfs/base/deterministic_scheduler.h"
 
 namespace ragfs {
 namespace {

@@ -12,7 +12,7 @@
 #include <atomic>
 #include <cstdint>
 
-#include "ragfs/base/context.h"
+#include "ragfs/context.h"
 
 namespace ragfs {
 

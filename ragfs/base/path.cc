@@ -1,4 +1,4 @@
-#include "ragfs/base/path.h"
+#include "ragfs/path.h"
 
 #include <fmt/format.h>
 

@@ -11,7 +11,7 @@
 #include <string>
 #include <string_view>
 
-#include "ragfs/base/context.h"
+#include "ragfs/context.h"
 
 namespace ragfs {
 

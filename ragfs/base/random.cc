@@ -5,7 +5,7 @@
 
 #include <cstdlib>
 
-#include "ragfs/base/turns.h"
+#include "ragfs/base/deterministic_scheduler.h"
 
 namespace ragfs {
 

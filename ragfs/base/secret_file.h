@@ -6,7 +6,7 @@
 #include <cstddef>
 #include <string>
 
-#include "ragfs/base/error.h"
+#include "ragfs/error.h"
 
 namespace ragfs {
 

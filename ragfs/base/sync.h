@@ -9,8 +9,8 @@
 #include <mutex>
 #include <shared_mutex>
 
-#include "ragfs/base/context.h"
-#include "ragfs/base/turns.h"
+#include "ragfs/context.h"
+#include "ragfs/base/deterministic_scheduler.h"
 
 #if defined(__clang__)
 #define RAGFS_ATTRIBUTE(x) __attribute__((x))

@@ -9,7 +9,7 @@
 #include <thread>
 #include <utility>
 
-#include "ragfs/base/turns.h"
+#include "ragfs/base/deterministic_scheduler.h"
 
 namespace ragfs {
 

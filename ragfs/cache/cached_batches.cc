@@ -7,7 +7,7 @@
 
 #include "ragfs/cache/cached_file_system.h"
 #include "ragfs/cache/cached_target.h"
-#include "ragfs/cache/read_ahead.h"
+#include "ragfs/cache/prefetch/read_ahead.h"
 
 namespace ragfs {
 

@@ -5,8 +5,8 @@
 #include <algorithm>
 
 #include "ragfs/cache/cached_target.h"
-#include "ragfs/cache/read_ahead.h"
-#include "ragfs/cache/rules.h"
+#include "ragfs/cache/prefetch/read_ahead.h"
+#include "ragfs/cache/coherence/rules.h"
 #include "ragfs/fs/exception_barrier.h"
 #include "ragfs/fs/glob.h"
 #include "ragfs/fs/grep.h"

@@ -20,14 +20,14 @@
 
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/latency_histogram.h"
-#include "ragfs/cache/coherence_domain.h"
-#include "ragfs/cache/filled_keys.h"
-#include "ragfs/cache/mutation.h"
+#include "ragfs/cache/coherence/coherence_domain.h"
+#include "ragfs/cache/coherence/filled_keys.h"
+#include "ragfs/cache/coherence/mutation.h"
 #include "ragfs/cache/policy.h"
 #include "ragfs/cache/verify_report.h"
-#include "ragfs/cache/warm_report.h"
+#include "ragfs/cache/prefetch/warm_report.h"
 #include "ragfs/fs/exception_barrier.h"
-#include "ragfs/fs/file_system.h"
+#include "ragfs/file_system.h"
 
 namespace ragfs {
 

@@ -8,8 +8,8 @@
 #include "ragfs/base/pause_point.h"
 #include "ragfs/cache/cached_file_system.h"
 #include "ragfs/cache/cached_target.h"
-#include "ragfs/cache/read_ahead.h"
-#include "ragfs/cache/rules.h"
+#include "ragfs/cache/prefetch/read_ahead.h"
+#include "ragfs/cache/coherence/rules.h"
 
 namespace ragfs {
 namespace {

@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "ragfs/base/hash.h"
-#include "ragfs/cache/sequential_reads.h"
+#include "ragfs/cache/prefetch/sequential_reads.h"
 
 namespace ragfs {
 namespace {

@@ -7,7 +7,7 @@
 #include <optional>
 
 #include "ragfs/cache/jitter.h"
-#include "ragfs/cache/rules.h"
+#include "ragfs/cache/coherence/rules.h"
 
 namespace ragfs {
 namespace {

@@ -21,7 +21,7 @@
 
 #include "ragfs/base/latency_histogram.h"
 #include "ragfs/base/sync.h"
-#include "ragfs/cache/provider.h"
+#include "ragfs/provider.h"
 
 namespace ragfs {
 

@@ -7,7 +7,7 @@
 #include <cstdint>
 #include <random>
 
-#include "ragfs/base/turns.h"
+#include "ragfs/base/deterministic_scheduler.h"
 
 namespace ragfs {
 

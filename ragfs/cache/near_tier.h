@@ -15,7 +15,7 @@
 #include <vector>
 
 #include "ragfs/base/striped_counters.h"
-#include "ragfs/cache/provider.h"
+#include "ragfs/provider.h"
 
 namespace ragfs {
 

@@ -13,10 +13,10 @@
 #include <optional>
 #include <unordered_map>
 
-#include "ragfs/base/clock.h"
+#include "ragfs/clock.h"
 #include "ragfs/base/sync.h"
-#include "ragfs/cache/key_space.h"
-#include "ragfs/cache/rules.h"
+#include "ragfs/cache/format/key_space.h"
+#include "ragfs/cache/coherence/rules.h"
 
 namespace ragfs {
 

@@ -11,9 +11,9 @@
 #include <string_view>
 #include <vector>
 
-#include "ragfs/base/context.h"
-#include "ragfs/base/error.h"
-#include "ragfs/base/path.h"
+#include "ragfs/context.h"
+#include "ragfs/error.h"
+#include "ragfs/path.h"
 
 namespace ragfs {
 

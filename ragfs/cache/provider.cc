@@ -1,4 +1,4 @@
-#include "ragfs/cache/provider.h"
+#include "ragfs/provider.h"
 
 #include <fmt/format.h>
 

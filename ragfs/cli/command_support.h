@@ -10,7 +10,7 @@
 
 #include "ragfs/cli/json_writer.h"
 #include "ragfs/cli/session.h"
-#include "ragfs/fs/file_system.h"
+#include "ragfs/file_system.h"
 
 namespace ragfs::cli {
 

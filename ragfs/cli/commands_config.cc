@@ -3,7 +3,7 @@
 
 #include "ragfs/cli/command_support.h"
 #include "ragfs/cli/commands.h"
-#include "ragfs/config/factories.h"
+#include "ragfs/runtime/factories.h"
 #include "ragfs/config/field_text.h"
 #include "ragfs/config/loader.h"
 #include "ragfs/config/schema.h"

@@ -8,7 +8,7 @@
 #include <string>
 #include <string_view>
 
-#include "ragfs/base/error.h"
+#include "ragfs/error.h"
 #include "ragfs/cli/exit_code.h"
 
 namespace ragfs::cli {

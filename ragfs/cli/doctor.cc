@@ -3,11 +3,11 @@
 
 #include <algorithm>
 
-#include "ragfs/base/clock.h"
+#include "ragfs/clock.h"
 #include "ragfs/cli/command_support.h"
 #include "ragfs/cli/commands.h"
 #include "ragfs/cli/text.h"
-#include "ragfs/config/factories.h"
+#include "ragfs/runtime/factories.h"
 
 namespace ragfs::cli {
 namespace {

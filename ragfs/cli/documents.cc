@@ -9,7 +9,7 @@
 #include "ragfs/cli/command_support.h"
 #include "ragfs/cli/commands.h"
 #include "ragfs/cli/text.h"
-#include "ragfs/config/factories.h"
+#include "ragfs/runtime/factories.h"
 
 namespace ragfs::cli {
 namespace {

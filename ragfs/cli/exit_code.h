@@ -5,7 +5,7 @@
 #include <span>
 #include <string_view>
 
-#include "ragfs/base/error.h"
+#include "ragfs/error.h"
 
 namespace ragfs::cli {
 

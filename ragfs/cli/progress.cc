@@ -2,7 +2,7 @@
 
 #include <fmt/format.h>
 
-#include "ragfs/base/clock.h"
+#include "ragfs/clock.h"
 #include "ragfs/cli/text.h"
 
 namespace ragfs::cli {

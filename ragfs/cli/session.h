@@ -5,12 +5,12 @@
 #include <memory>
 #include <string>
 
-#include "ragfs/base/context.h"
-#include "ragfs/base/error.h"
-#include "ragfs/base/path.h"
+#include "ragfs/context.h"
+#include "ragfs/error.h"
+#include "ragfs/path.h"
 #include "ragfs/cli/console.h"
-#include "ragfs/config/config.h"
-#include "ragfs/config/instance.h"
+#include "ragfs/config.h"
+#include "ragfs/runtime/instance.h"
 
 namespace ragfs::cli {
 

@@ -4,7 +4,7 @@
 #include <algorithm>
 #include <cmath>
 
-#include "ragfs/base/clock.h"
+#include "ragfs/clock.h"
 #include "ragfs/cli/command_support.h"
 #include "ragfs/cli/commands.h"
 #include "ragfs/cli/progress.h"

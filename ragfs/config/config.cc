@@ -1,4 +1,4 @@
-#include "ragfs/config/config.h"
+#include "ragfs/config.h"
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
@@ -7,8 +7,8 @@
 #include <string_view>
 
 #include "ragfs/base/features.h"
-#include "ragfs/base/path.h"
-#include "ragfs/providers/redis/redis_config.h"
+#include "ragfs/path.h"
+#include "ragfs/clients/redis/redis_config.h"
 
 namespace ragfs {
 namespace {

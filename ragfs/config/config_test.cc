@@ -1,4 +1,4 @@
-#include "ragfs/config/config.h"
+#include "ragfs/config.h"
 
 #include <gtest/gtest.h>
 

@@ -1,5 +1,5 @@
 // The keys of the providers whose engines are reached through clients of their own.
-#include "ragfs/config/config.h"
+#include "ragfs/config.h"
 #include "ragfs/config/fields.h"
 
 namespace ragfs {

@@ -6,7 +6,7 @@
 #include <functional>
 #include <string>
 
-#include "ragfs/config/config.h"
+#include "ragfs/config.h"
 #include "ragfs/config/field.h"
 
 namespace ragfs {

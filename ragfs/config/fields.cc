@@ -1,6 +1,6 @@
 #include "ragfs/config/fields.h"
 
-#include "ragfs/config/config.h"
+#include "ragfs/config.h"
 
 namespace ragfs {
 namespace {

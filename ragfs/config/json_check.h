@@ -4,7 +4,7 @@
 
 #include <string_view>
 
-#include "ragfs/base/error.h"
+#include "ragfs/error.h"
 
 namespace ragfs {
 

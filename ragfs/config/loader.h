@@ -9,8 +9,8 @@
 #include <string>
 #include <string_view>
 
-#include "ragfs/base/error.h"
-#include "ragfs/config/config.h"
+#include "ragfs/error.h"
+#include "ragfs/config.h"
 
 namespace ragfs {
 

@@ -1,5 +1,5 @@
 // The keys of an s3fs mount.
-#include "ragfs/config/config.h"
+#include "ragfs/config.h"
 #include "ragfs/config/fields.h"
 
 namespace ragfs {

@@ -3,7 +3,7 @@
 #include <cmath>
 #include <nlohmann/json.hpp>
 
-#include "ragfs/config/config.h"
+#include "ragfs/config.h"
 #include "ragfs/config/field_text.h"
 #include "ragfs/config/fields.h"
 

@@ -6,8 +6,8 @@
 #include <nlohmann/json.hpp>
 #include <sstream>
 
-#include "ragfs/base/testing_places.h"
-#include "ragfs/config/config.h"
+#include "tests/support/temp_directories.h"
+#include "ragfs/config.h"
 #include "ragfs/config/field_text.h"
 #include "ragfs/config/fields.h"
 

@@ -9,7 +9,7 @@
 #include <string_view>
 #include <vector>
 
-#include "ragfs/config/config.h"
+#include "ragfs/config.h"
 #include "ragfs/config/field.h"
 #include "ragfs/config/node.h"
 

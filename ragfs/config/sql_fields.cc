@@ -1,5 +1,5 @@
 // The keys of mounts that are kept in a database.
-#include "ragfs/config/config.h"
+#include "ragfs/config.h"
 #include "ragfs/config/fields.h"
 
 namespace ragfs {

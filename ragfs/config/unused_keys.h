@@ -6,8 +6,8 @@
 #include <string>
 #include <vector>
 
-#include "ragfs/base/error.h"
-#include "ragfs/config/config.h"
+#include "ragfs/error.h"
+#include "ragfs/config.h"
 
 namespace ragfs {
 

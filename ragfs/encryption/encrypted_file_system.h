@@ -18,7 +18,7 @@
 #include <vector>
 
 #include "ragfs/encryption/key_ring.h"
-#include "ragfs/fs/file_system.h"
+#include "ragfs/file_system.h"
 
 namespace ragfs {
 

@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "ragfs/backends/mem/mem_file_system.h"
-#include "ragfs/base/testing_paths.h"
+#include "tests/support/paths.h"
 
 namespace ragfs {
 namespace {

@@ -10,8 +10,8 @@
 #include <string>
 #include <string_view>
 
-#include "ragfs/base/bytes.h"
-#include "ragfs/base/error.h"
+#include "ragfs/bytes.h"
+#include "ragfs/error.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/encryption/sealed_file.h"
 #include "ragfs/fs/striped_snapshot.h"

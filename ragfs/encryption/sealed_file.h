@@ -13,8 +13,8 @@
 #include <string>
 #include <string_view>
 
-#include "ragfs/base/bytes.h"
-#include "ragfs/base/error.h"
+#include "ragfs/bytes.h"
+#include "ragfs/error.h"
 
 namespace ragfs {
 

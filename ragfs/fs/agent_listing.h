@@ -11,7 +11,7 @@
 #include <string>
 #include <vector>
 
-#include "ragfs/fs/file_system.h"
+#include "ragfs/file_system.h"
 
 namespace ragfs {
 

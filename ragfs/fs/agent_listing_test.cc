@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "ragfs/fs/agent_context.h"
-#include "ragfs/fs/testing_file_system.h"
+#include "tests/support/fake_file_system.h"
 
 namespace ragfs {
 namespace {

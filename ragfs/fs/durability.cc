@@ -1,4 +1,4 @@
-#include "ragfs/fs/durability.h"
+#include "ragfs/durability.h"
 
 #include <fmt/format.h>
 

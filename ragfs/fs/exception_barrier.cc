@@ -4,7 +4,7 @@
 
 #include <exception>
 
-#include "ragfs/base/clock.h"
+#include "ragfs/clock.h"
 
 namespace ragfs {
 namespace {

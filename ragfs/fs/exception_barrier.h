@@ -12,7 +12,7 @@
 #include <span>
 #include <string_view>
 
-#include "ragfs/fs/file_system.h"
+#include "ragfs/file_system.h"
 
 namespace ragfs {
 

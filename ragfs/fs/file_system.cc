@@ -1,4 +1,4 @@
-#include "ragfs/fs/file_system.h"
+#include "ragfs/file_system.h"
 
 #include <fmt/format.h>
 

@@ -3,7 +3,7 @@
 #include <string_view>
 #include <unordered_set>
 
-#include "ragfs/fs/file_system.h"
+#include "ragfs/file_system.h"
 
 namespace ragfs {
 

@@ -9,9 +9,9 @@
 #include "ragfs/fs/agfs_view.h"
 #include "ragfs/fs/exception_barrier.h"
 #include "ragfs/fs/mount_table.h"
-#include "ragfs/fs/path_lock_file_system.h"
+#include "ragfs/locks/path_lock_file_system.h"
 #include "ragfs/fs/stats_file_system.h"
-#include "ragfs/fs/testing_file_system.h"
+#include "tests/support/fake_file_system.h"
 
 namespace ragfs {
 namespace {

@@ -1,5 +1,5 @@
 // The default methods of FileSystem, and through them tree, glob and grep.
-#include "ragfs/fs/file_system.h"
+#include "ragfs/file_system.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -10,10 +10,10 @@
 #include <thread>
 #include <vector>
 
-#include "ragfs/base/testing_paths.h"
+#include "tests/support/paths.h"
 #include "ragfs/fs/glob.h"
 #include "ragfs/fs/grep.h"
-#include "ragfs/fs/testing_file_system.h"
+#include "tests/support/fake_file_system.h"
 
 namespace ragfs {
 namespace {

@@ -10,7 +10,7 @@
 #include <string>
 #include <string_view>
 
-#include "ragfs/fs/file_system.h"
+#include "ragfs/file_system.h"
 #include "ragfs/fs/walk.h"
 
 namespace ragfs {

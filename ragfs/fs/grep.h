@@ -8,7 +8,7 @@
 
 #include <functional>
 
-#include "ragfs/fs/file_system.h"
+#include "ragfs/file_system.h"
 #include "ragfs/fs/walk.h"
 
 namespace ragfs {

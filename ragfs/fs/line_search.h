@@ -12,8 +12,8 @@
 #include <string>
 #include <string_view>
 
-#include "ragfs/base/error.h"
-#include "ragfs/fs/file_system.h"
+#include "ragfs/error.h"
+#include "ragfs/file_system.h"
 #include "ragfs/fs/search_budget.h"
 #include "ragfs/fs/utf8.h"
 

@@ -14,7 +14,7 @@
 #include <vector>
 
 #include "ragfs/base/sync.h"
-#include "ragfs/fs/file_system.h"
+#include "ragfs/file_system.h"
 #include "ragfs/fs/striped_snapshot.h"
 
 namespace ragfs {

@@ -10,8 +10,8 @@
 #include <vector>
 
 #include "ragfs/base/pause_point.h"
-#include "ragfs/base/testing_paths.h"
-#include "ragfs/fs/testing_file_system.h"
+#include "tests/support/paths.h"
+#include "tests/support/fake_file_system.h"
 
 namespace ragfs {
 namespace {

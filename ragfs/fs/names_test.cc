@@ -5,7 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "ragfs/fs/file_system.h"
+#include "ragfs/file_system.h"
 #include "ragfs/fs/utf8.h"
 
 namespace ragfs {

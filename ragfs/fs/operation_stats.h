@@ -13,7 +13,7 @@
 #include <string_view>
 #include <vector>
 
-#include "ragfs/base/error.h"
+#include "ragfs/error.h"
 #include "ragfs/base/latency_histogram.h"
 #include "ragfs/base/thread_slot.h"
 

@@ -13,7 +13,7 @@
 #include <unordered_map>
 #include <vector>
 
-#include "ragfs/fs/file_system.h"
+#include "ragfs/file_system.h"
 #include "ragfs/fs/grep.h"
 
 namespace ragfs {

@@ -10,8 +10,8 @@
 #include <string>
 #include <string_view>
 
-#include "ragfs/base/context.h"
-#include "ragfs/base/error.h"
+#include "ragfs/context.h"
+#include "ragfs/error.h"
 
 namespace ragfs {
 

@@ -2,7 +2,7 @@
 
 #include <utility>
 
-#include "ragfs/base/clock.h"
+#include "ragfs/clock.h"
 
 namespace ragfs {
 namespace {

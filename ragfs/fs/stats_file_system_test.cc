@@ -8,8 +8,8 @@
 #include <thread>
 #include <vector>
 
-#include "ragfs/base/testing_paths.h"
-#include "ragfs/fs/testing_file_system.h"
+#include "tests/support/paths.h"
+#include "tests/support/fake_file_system.h"
 
 namespace ragfs {
 namespace {

@@ -11,10 +11,10 @@
 #include <string_view>
 #include <vector>
 
-#include "ragfs/base/context.h"
-#include "ragfs/base/error.h"
-#include "ragfs/base/path.h"
-#include "ragfs/fs/file_system.h"
+#include "ragfs/context.h"
+#include "ragfs/error.h"
+#include "ragfs/path.h"
+#include "ragfs/file_system.h"
 
 namespace ragfs {
 

@@ -10,7 +10,7 @@
 #include <memory>
 #include <string>
 
-#include "ragfs/base/error.h"
+#include "ragfs/error.h"
 #include "ragfs/base/sync.h"
 
 namespace ragfs::server {

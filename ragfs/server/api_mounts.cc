@@ -3,7 +3,7 @@
 
 #include <nlohmann/json.hpp>
 
-#include "ragfs/config/factories.h"
+#include "ragfs/runtime/factories.h"
 #include "ragfs/config/loader.h"
 #include "ragfs/server/api.h"
 #include "ragfs/server/arguments.h"

@@ -8,7 +8,7 @@
 #include <optional>
 #include <string>
 
-#include "ragfs/base/path.h"
+#include "ragfs/path.h"
 #include "ragfs/server/reply.h"
 #include "ragfs/server/router.h"
 

@@ -10,9 +10,9 @@
 #include <string_view>
 #include <vector>
 
-#include "ragfs/base/error.h"
-#include "ragfs/base/path.h"
-#include "ragfs/config/config.h"
+#include "ragfs/error.h"
+#include "ragfs/path.h"
+#include "ragfs/config.h"
 
 namespace ragfs::server {
 

@@ -7,7 +7,7 @@
 #include <thread>
 
 #include "ragfs/base/pause_point.h"
-#include "ragfs/config/instance.h"
+#include "ragfs/runtime/instance.h"
 
 namespace ragfs::server {
 namespace {

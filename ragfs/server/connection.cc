@@ -7,7 +7,7 @@
 #include <boost/asio/detached.hpp>
 #include <boost/asio/use_awaitable.hpp>
 
-#include "ragfs/base/clock.h"
+#include "ragfs/clock.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/server/reply.h"
 

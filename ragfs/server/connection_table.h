@@ -15,7 +15,7 @@
 #include <unordered_set>
 
 #include "ragfs/base/sync.h"
-#include "ragfs/config/config.h"
+#include "ragfs/config.h"
 
 namespace ragfs::server {
 

@@ -9,7 +9,7 @@
 #include <string>
 
 #include "ragfs/base/pause_point.h"
-#include "ragfs/server/dispatcher_fixture.h"
+#include "tests/support/dispatcher_fixture.h"
 #include "ragfs/server/http_server.h"
 
 namespace ragfs::server {

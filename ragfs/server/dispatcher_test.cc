@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "ragfs/base/pause_point.h"
-#include "ragfs/server/dispatcher_fixture.h"
+#include "tests/support/dispatcher_fixture.h"
 #include "ragfs/server/reply.h"
 
 namespace ragfs::server {

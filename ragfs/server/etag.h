@@ -10,7 +10,7 @@
 #include <string_view>
 #include <vector>
 
-#include "ragfs/fs/file_system.h"
+#include "ragfs/file_system.h"
 #include "ragfs/server/http_message.h"
 
 namespace ragfs::server {

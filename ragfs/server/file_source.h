@@ -7,7 +7,7 @@
 
 #include <optional>
 
-#include "ragfs/fs/file_system.h"
+#include "ragfs/file_system.h"
 #include "ragfs/server/etag.h"
 #include "ragfs/server/http_message.h"
 #include "ragfs/server/services.h"

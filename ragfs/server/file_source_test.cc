@@ -6,7 +6,7 @@
 #include <cstdlib>
 #include <string>
 
-#include "ragfs/server/dispatcher_fixture.h"
+#include "tests/support/dispatcher_fixture.h"
 
 namespace ragfs::server {
 namespace {

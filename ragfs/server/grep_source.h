@@ -12,7 +12,7 @@
 #include <thread>
 
 #include "ragfs/base/sync.h"
-#include "ragfs/fs/file_system.h"
+#include "ragfs/file_system.h"
 #include "ragfs/server/http_message.h"
 
 namespace ragfs::server {

@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "ragfs/base/pause_point.h"
-#include "ragfs/fs/testing_file_system.h"
+#include "tests/support/fake_file_system.h"
 
 namespace ragfs::server {
 namespace {

@@ -18,7 +18,7 @@
 #include <vector>
 
 #include "ragfs/base/sync.h"
-#include "ragfs/fs/path_lock_table.h"
+#include "ragfs/locks/path_lock_table.h"
 
 namespace ragfs::server {
 

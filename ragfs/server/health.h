@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "ragfs/base/sync.h"
-#include "ragfs/config/instance.h"
+#include "ragfs/runtime/instance.h"
 #include "ragfs/server/worker_pool.h"
 
 namespace ragfs::server {

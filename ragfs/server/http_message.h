@@ -12,8 +12,8 @@
 #include <utility>
 #include <vector>
 
-#include "ragfs/base/bytes.h"
-#include "ragfs/base/error.h"
+#include "ragfs/bytes.h"
+#include "ragfs/error.h"
 
 namespace ragfs::server {
 

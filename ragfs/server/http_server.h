@@ -7,9 +7,9 @@
 #include <memory>
 #include <string>
 
-#include "ragfs/base/context.h"
-#include "ragfs/base/error.h"
-#include "ragfs/config/instance.h"
+#include "ragfs/context.h"
+#include "ragfs/error.h"
+#include "ragfs/runtime/instance.h"
 
 namespace ragfs::server {
 

@@ -2,7 +2,7 @@
 
 #include <chrono>
 
-#include "ragfs/base/clock.h"
+#include "ragfs/clock.h"
 #include "ragfs/server/connection.h"
 
 namespace ragfs::server {

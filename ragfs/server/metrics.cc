@@ -1,7 +1,7 @@
 // /metrics: everything that is counted, as Prometheus text.
 #include <fmt/format.h>
 
-#include "ragfs/config/metrics_page.h"
+#include "ragfs/runtime/metrics_page.h"
 #include "ragfs/server/api.h"
 #include "ragfs/server/redaction.h"
 

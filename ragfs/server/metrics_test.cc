@@ -7,9 +7,9 @@
 #include <set>
 #include <string>
 
-#include "ragfs/base/testing_places.h"
+#include "tests/support/temp_directories.h"
 #include "ragfs/server/api.h"
-#include "ragfs/server/dispatcher_fixture.h"
+#include "tests/support/dispatcher_fixture.h"
 
 namespace ragfs::server {
 namespace {

@@ -6,7 +6,7 @@
 #include <nlohmann/json.hpp>
 #include <set>
 
-#include "ragfs/server/dispatcher_fixture.h"
+#include "tests/support/dispatcher_fixture.h"
 
 namespace ragfs::server {
 namespace {

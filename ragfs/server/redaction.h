@@ -6,9 +6,9 @@
 
 #include <string_view>
 
-#include "ragfs/base/error.h"
+#include "ragfs/error.h"
 #include "ragfs/base/log.h"
-#include "ragfs/config/cache_layer.h"
+#include "ragfs/runtime/cache_layer.h"
 #include "ragfs/server/caller.h"
 
 namespace ragfs::server {

@@ -8,7 +8,7 @@
 #include <string>
 #include <string_view>
 
-#include "ragfs/fs/file_system.h"
+#include "ragfs/file_system.h"
 #include "ragfs/server/http_message.h"
 
 namespace ragfs::server {

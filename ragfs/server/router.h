@@ -11,7 +11,7 @@
 #include <string_view>
 #include <vector>
 
-#include "ragfs/base/context.h"
+#include "ragfs/context.h"
 #include "ragfs/server/caller.h"
 #include "ragfs/server/http_message.h"
 #include "ragfs/server/target.h"

@@ -6,7 +6,7 @@
 #include <string>
 
 #include "ragfs/base/log.h"
-#include "ragfs/config/instance.h"
+#include "ragfs/runtime/instance.h"
 #include "ragfs/server/connection_table.h"
 #include "ragfs/server/handle_table.h"
 #include "ragfs/server/health.h"

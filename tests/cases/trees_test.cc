@@ -4,7 +4,7 @@
 
 #include <set>
 
-#include "ragfs/base/faulty_files.h"
+#include "tests/support/faulty_files.h"
 #include "tests/cases/stack_fixture.h"
 
 namespace ragfs {

@@ -5,7 +5,7 @@
 
 #include "ragfs/fs/agfs_view.h"
 #include "ragfs/fs/mount_table.h"
-#include "ragfs/fs/path_lock_file_system.h"
+#include "ragfs/locks/path_lock_file_system.h"
 #include "ragfs/fs/stats_file_system.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "tests/coherence/fixture.h"

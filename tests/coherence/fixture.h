@@ -17,9 +17,9 @@
 #include "ragfs/backends/mem/mem_file_system.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/cache/cached_file_system.h"
-#include "ragfs/cache/rules.h"
-#include "ragfs/cache/settler.h"
-#include "ragfs/providers/scripted/scripted_provider.h"
+#include "ragfs/cache/coherence/rules.h"
+#include "ragfs/cache/coherence/invalidation_worker.h"
+#include "tests/support/scripted/scripted_provider.h"
 
 namespace ragfs {
 

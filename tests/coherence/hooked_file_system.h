@@ -14,7 +14,7 @@
 #include <utility>
 
 #include "ragfs/base/sync.h"
-#include "ragfs/fs/file_system.h"
+#include "ragfs/file_system.h"
 #include "ragfs/fs/walk.h"
 
 namespace ragfs {

@@ -10,7 +10,7 @@
 #include <string>
 #include <utility>
 
-#include "ragfs/cache/rules.h"
+#include "ragfs/cache/coherence/rules.h"
 #include "tests/coherence/seed.h"
 #include "tools/stress/runner.h"
 

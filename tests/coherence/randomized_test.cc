@@ -11,7 +11,7 @@
 #include <string>
 #include <vector>
 
-#include "ragfs/cache/rules.h"
+#include "ragfs/cache/coherence/rules.h"
 #include "tests/coherence/seed.h"
 #include "tools/stress/runner.h"
 #include "tools/stress/script_search.h"

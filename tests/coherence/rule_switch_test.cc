@@ -17,9 +17,9 @@
 #include <sstream>
 
 #include "ragfs/backends/local/local_file_system.h"
-#include "ragfs/base/testing_places.h"
+#include "tests/support/temp_directories.h"
 #include "tests/coherence/rule_stories.h"
-#include "tests/lives/told_rules.h"
+#include "tests/recovery/told_rules.h"
 
 namespace ragfs {
 namespace {

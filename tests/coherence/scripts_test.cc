@@ -11,8 +11,8 @@
 #include <optional>
 #include <sstream>
 
-#include "ragfs/base/testing_places.h"
-#include "ragfs/cache/rules.h"
+#include "tests/support/temp_directories.h"
+#include "ragfs/cache/coherence/rules.h"
 #include "tests/coherence/seed.h"
 #include "tools/stress/script_search.h"
 

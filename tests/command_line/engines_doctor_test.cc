@@ -3,9 +3,9 @@
 #include <gtest/gtest.h>
 
 #include "tests/command_line/program.h"
-#include "tests/engines/engine_packages.h"
-#include "tests/engines/mooncake_cluster.h"
-#include "tests/engines/yuanrong_worker.h"
+#include "tests/plugins/engine_packages.h"
+#include "tests/plugins/mooncake_cluster.h"
+#include "tests/plugins/yuanrong_worker.h"
 
 namespace ragfs::test {
 namespace {

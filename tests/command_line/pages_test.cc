@@ -6,7 +6,7 @@
 #include <nlohmann/json.hpp>
 #include <set>
 
-#include "ragfs/base/testing_places.h"
+#include "tests/support/temp_directories.h"
 
 #include "tests/command_line/program.h"
 

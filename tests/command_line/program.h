@@ -22,7 +22,7 @@
 #include <string>
 #include <vector>
 
-#include "ragfs/base/testing_places.h"
+#include "tests/support/temp_directories.h"
 
 namespace ragfs::test {
 

@@ -23,7 +23,7 @@
 #include "ragfs/backends/s3/s3_file_system.h"
 #include "ragfs/backends/sql/sql_file_system.h"
 #include "ragfs/encryption/encrypted_file_system.h"
-#include "ragfs/fs/file_system.h"
+#include "ragfs/file_system.h"
 #include "tests/s3/s3_server.h"
 #include "tests/sql/sql_server.h"
 

@@ -6,11 +6,11 @@
 #include <filesystem>
 #include <fstream>
 
-#include "ragfs/config/instance.h"
+#include "ragfs/runtime/instance.h"
 #include "ragfs/config/loader.h"
-#include "ragfs/sql/sqlite_connection.h"
+#include "ragfs/clients/sql/sqlite_connection.h"
 #include "tests/contract/backend_contract.h"
-#include "tests/lives/child.h"
+#include "tests/recovery/child.h"
 
 namespace ragfs::contract {
 namespace {

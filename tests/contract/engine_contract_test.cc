@@ -2,7 +2,7 @@
 #include <signal.h>
 
 #include "tests/contract/provider_contract.h"
-#include "tests/engines/engine_fixture.h"
+#include "tests/plugins/engine_fixture.h"
 
 namespace ragfs::contract {
 namespace {

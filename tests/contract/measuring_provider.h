@@ -14,7 +14,7 @@
 #include <vector>
 
 #include "ragfs/base/sync.h"
-#include "ragfs/cache/provider.h"
+#include "ragfs/provider.h"
 
 namespace ragfs::contract {
 

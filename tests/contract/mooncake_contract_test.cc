@@ -1,9 +1,9 @@
 // The provider mooncake over a real store, by the contract of all providers: on the client of the wheel, and, for what
 // is its own, the plug-in over libmooncake_store.
-#include "ragfs/providers/engine/engine_provider.h"
+#include "ragfs/providers/plugin/engine_provider.h"
 #include "tests/contract/provider_contract.h"
-#include "tests/engines/engine_fixture.h"
-#include "tests/engines/mooncake_cluster.h"
+#include "tests/plugins/engine_fixture.h"
+#include "tests/plugins/mooncake_cluster.h"
 
 namespace ragfs::contract {
 namespace {

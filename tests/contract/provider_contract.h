@@ -1,4 +1,4 @@
-// The contract of ragfs::CacheProvider (the top of ragfs/cache/provider.h): one suite, run on every provider.
+// The contract of ragfs::CacheProvider (the top of include/ragfs/provider.h): one suite, run on every provider.
 //
 // To add a provider: a file NAME_contract_test.cc beside this one with a function that makes a ProviderCase and one
 // line RAGFS_PROVIDER_CONTRACT(Name, the_case()). The case's make() starts whatever the provider needs on an empty
@@ -18,7 +18,7 @@
 #include <utility>
 #include <vector>
 
-#include "ragfs/cache/provider.h"
+#include "ragfs/provider.h"
 
 namespace ragfs::contract {
 

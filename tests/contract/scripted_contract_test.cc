@@ -1,6 +1,6 @@
 // The scripted provider keeps the contract while no rule says otherwise, with every ability and with none: what tests
 // build on it holds for an engine.
-#include "ragfs/providers/scripted/scripted_provider.h"
+#include "tests/support/scripted/scripted_provider.h"
 #include "tests/contract/provider_contract.h"
 
 namespace ragfs::contract {

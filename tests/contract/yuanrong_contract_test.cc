@@ -1,9 +1,9 @@
 // The provider yuanrong over a real worker, by the contract of all providers.
-#include "ragfs/providers/engine/engine_provider.h"
+#include "ragfs/providers/plugin/engine_provider.h"
 #include "tests/contract/provider_contract.h"
-#include "tests/engines/engine_fixture.h"
-#include "tests/engines/engine_packages.h"
-#include "tests/engines/yuanrong_worker.h"
+#include "tests/plugins/engine_fixture.h"
+#include "tests/plugins/engine_packages.h"
+#include "tests/plugins/yuanrong_worker.h"
 
 namespace ragfs::contract {
 namespace {

@@ -17,7 +17,7 @@
 #include <thread>
 
 #include "ragfs/base/pause_point.h"
-#include "ragfs/store/node/second_tier.h"
+#include "ragfs/store/tiering/second_tier.h"
 
 namespace ragfs::faults {
 namespace {

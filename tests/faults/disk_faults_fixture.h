@@ -16,9 +16,9 @@
 #include <thread>
 #include <vector>
 
-#include "ragfs/base/faulty_files.h"
+#include "tests/support/faulty_files.h"
 #include "ragfs/store/disk/fence_rules.h"
-#include "ragfs/store/node/second_tier.h"
+#include "ragfs/store/tiering/second_tier.h"
 #include "tests/faults/fault_disk.h"
 
 namespace ragfs::faults {

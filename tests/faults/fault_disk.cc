@@ -12,7 +12,7 @@
 #include <fstream>
 #include <thread>
 
-#include "ragfs/base/context.h"
+#include "ragfs/context.h"
 
 namespace ragfs::faults {
 

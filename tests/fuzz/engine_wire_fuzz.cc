@@ -3,7 +3,7 @@
 #include <string>
 #include <string_view>
 
-#include "ragfs/engine/wire.h"
+#include "plugins/host/wire.h"
 
 namespace {
 

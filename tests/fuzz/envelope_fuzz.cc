@@ -5,8 +5,8 @@
 #include <string>
 #include <string_view>
 
-#include "ragfs/base/path.h"
-#include "ragfs/cache/envelope.h"
+#include "ragfs/path.h"
+#include "ragfs/cache/format/envelope.h"
 
 namespace {
 

@@ -5,7 +5,7 @@
 #include <string_view>
 #include <vector>
 
-#include "ragfs/cache/listing_codec.h"
+#include "ragfs/cache/format/listing_codec.h"
 
 namespace {
 

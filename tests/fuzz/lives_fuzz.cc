@@ -3,10 +3,10 @@
 #include <cstdlib>
 #include <string_view>
 
-#include "ragfs/cache/lives/clean_marker.h"
-#include "ragfs/cache/lives/epoch_pointer.h"
-#include "ragfs/cache/lives/sealed_record.h"
-#include "ragfs/cache/lives/witness.h"
+#include "ragfs/cache/recovery/clean_marker.h"
+#include "ragfs/cache/recovery/epoch_pointer.h"
+#include "ragfs/cache/recovery/sealed_record.h"
+#include "ragfs/cache/recovery/last_writer_record.h"
 
 namespace {
 

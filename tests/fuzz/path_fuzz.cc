@@ -3,7 +3,7 @@
 #include <string>
 #include <string_view>
 
-#include "ragfs/base/path.h"
+#include "ragfs/path.h"
 
 namespace {
 

@@ -3,8 +3,8 @@
 #include <string>
 #include <string_view>
 
-#include "ragfs/providers/redis/reply_error.h"
-#include "ragfs/providers/redis/testing_resp.h"
+#include "ragfs/clients/redis/reply_error.h"
+#include "tests/support/resp.h"
 
 namespace {
 

@@ -1,6 +1,6 @@
 // Experiments: each rule taken out, in a world where it matters, and what must come of it.
 //
-// A rule of ragfs/cache/rules.h without an experiment fails a test. docs/model.md has a row for each.
+// A rule of ragfs/cache/coherence/rules.h without an experiment fails a test. docs/model.md has a row for each.
 // Thread-safety: values.
 #pragma once
 
@@ -9,7 +9,7 @@
 #include <string>
 #include <string_view>
 
-#include "ragfs/cache/rules.h"
+#include "ragfs/cache/coherence/rules.h"
 #include "tests/model/search.h"
 
 namespace ragfs::model {

@@ -10,7 +10,7 @@
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
-#include "ragfs/base/testing_places.h"
+#include "tests/support/temp_directories.h"
 #include "tests/model/experiments.h"
 #include "tests/model/search.h"
 #include "tests/model/world.h"

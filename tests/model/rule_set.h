@@ -1,4 +1,4 @@
-// RuleSet: which rules of ragfs/cache/rules.h hold in one exploration.
+// RuleSet: which rules of ragfs/cache/coherence/rules.h hold in one exploration.
 //
 // Every question is remembered, so that a test can tell that the model has a switch for a rule.
 // Thread-safety: none, one set belongs to one exploration.
@@ -6,7 +6,7 @@
 
 #include <cstdint>
 
-#include "ragfs/cache/rules.h"
+#include "ragfs/cache/coherence/rules.h"
 
 namespace ragfs::model {
 

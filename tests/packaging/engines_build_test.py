@@ -22,7 +22,7 @@ def test_an_engine_without_its_client_stops_the_build(tmp_path):
 def test_an_engine_that_does_not_link_stops_the_build(tmp_path):
     library = tmp_path / "libmooncake_store.so"
     subprocess.run(["gcc", "-shared", "-x", "c", "-", "-o", library], input=b"int of_another_version;", check=True)
-    header = ROOT / "tests" / "engines" / "mooncake_library"
+    header = ROOT / "tests" / "plugins" / "mooncake_library"
     build = tmp_path / "build"
     done = configure(build, "-DRAGFS_WITH_MOONCAKE=ON", f"-DMOONCAKE_STORE_INCLUDE_DIR={header}",
                      f"-DMOONCAKE_STORE_LIB_DIR={tmp_path}")

@@ -17,7 +17,7 @@ MEMFS = {"path": "/", "type": "memfs"}
 # No provider name selects the example plugin. This wrapper ignores its options so that it can replace another plugin.
 PLUGIN_WRAPPER = """
 #include <dlfcn.h>
-#include "ragfs/engine/ragfs_engine_v1.h"
+#include "ragfs/ragfs_engine_v1.h"
 extern "C" const ragfs_engine_v1* ragfs_engine_v1_get() {
   static auto* example = decltype(&ragfs_engine_v1_get)(dlsym(dlopen(EXAMPLE, RTLD_NOW), "ragfs_engine_v1_get"))();
   static auto table = *example;
@@ -34,7 +34,7 @@ LIBRARY_CLIENT = """
 #include <string.h>
 #include <stdlib.h>
 #include <stdio.h>
-#include "openviking/provider_api.h"
+#include "openviking/provider/provider_api.h"
 using namespace ragfs::openviking;
 int main(int, char** argv) {
   auto* api = ((const ProviderApi* (*)())dlsym(dlopen(argv[1], RTLD_NOW), "openviking_cache_provider_v1"))();

@@ -2,7 +2,7 @@
 #include <atomic>
 #include <vector>
 
-#include "ragfs/providers/redis/key_slot.h"
+#include "ragfs/clients/redis/key_slot.h"
 #include "tests/redis/redis_fixture.h"
 #include "tests/redis/redis_groups.h"
 

@@ -3,7 +3,7 @@
 // while the call ran, and the cache answers again within seconds. With and without a near tier.
 #include <functional>
 
-#include "ragfs/providers/redis/key_slot.h"
+#include "ragfs/clients/redis/key_slot.h"
 #include "tests/redis/outage_run.h"
 #include "tests/redis/redis_fixture.h"
 #include "tests/redis/redis_groups.h"

@@ -7,8 +7,8 @@
 #include <thread>
 #include <vector>
 
-#include "ragfs/config/factories.h"
-#include "ragfs/config/instance.h"
+#include "ragfs/runtime/factories.h"
+#include "ragfs/runtime/instance.h"
 #include "ragfs/config/loader.h"
 #include "tests/redis/redis_fixture.h"
 

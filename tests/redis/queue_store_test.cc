@@ -1,4 +1,4 @@
-#include "ragfs/providers/redis/queues/redis_queue_store.h"
+#include "ragfs/backends/queue/redis_queue_store.h"
 
 #include <fmt/format.h>
 #include <gtest/gtest.h>
@@ -10,7 +10,7 @@
 #include <fmt/ranges.h>
 #include "ragfs/backends/queue/message_text.h"
 #include "ragfs/base/random.h"
-#include "ragfs/providers/redis/key_slot.h"
+#include "ragfs/clients/redis/key_slot.h"
 #include "tests/redis/redis_groups.h"
 
 namespace ragfs::redis {

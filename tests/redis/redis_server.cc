@@ -18,7 +18,7 @@
 #include <stdexcept>
 #include <thread>
 
-#include "ragfs/base/testing_places.h"
+#include "tests/support/temp_directories.h"
 
 namespace ragfs::redis_test {
 namespace {

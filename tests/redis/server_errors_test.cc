@@ -2,7 +2,7 @@
 // that works, and ends when the server can serve again.
 #include <vector>
 
-#include "ragfs/providers/redis/key_slot.h"
+#include "ragfs/clients/redis/key_slot.h"
 #include "tests/redis/redis_fixture.h"
 #include "tests/redis/redis_groups.h"
 

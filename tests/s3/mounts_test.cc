@@ -5,9 +5,9 @@
 #include <filesystem>
 #include <fstream>
 
-#include "ragfs/config/instance.h"
+#include "ragfs/runtime/instance.h"
 #include "ragfs/config/loader.h"
-#include "ragfs/config/metrics_page.h"
+#include "ragfs/runtime/metrics_page.h"
 #include "tests/s3/s3_fixture.h"
 
 namespace ragfs::s3_test {

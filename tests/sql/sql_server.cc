@@ -11,9 +11,9 @@
 #include <stdexcept>
 #include <thread>
 
-#include "ragfs/base/testing_places.h"
-#include "ragfs/sql/mariadb_connection.h"
-#include "ragfs/sql/postgres_connection.h"
+#include "tests/support/temp_directories.h"
+#include "ragfs/clients/sql/mariadb_connection.h"
+#include "ragfs/clients/sql/postgres_connection.h"
 
 namespace ragfs::sql_test {
 namespace {

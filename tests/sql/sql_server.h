@@ -9,7 +9,7 @@
 #include <string_view>
 
 #include "ragfs/backends/sql/sql_config.h"
-#include "ragfs/sql/connection.h"
+#include "ragfs/clients/sql/connection.h"
 #include "tests/redis/redis_server.h"
 
 namespace ragfs::sql_test {

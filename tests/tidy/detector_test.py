@@ -61,7 +61,7 @@ def test_detects_wrong_includes():
     wrong = [("ragfs/base/a.cc", "ragfs/fs/b.h"), ("ragfs/store/a.h", "ragfs/cache/b.h"),
              ("ragfs/cache/a.cc", "ragfs/providers/embedded/b.h"), ("ragfs/cache/a.cc", "ragfs/backends/mem/b.h"),
              ("ragfs/backends/mem/a.cc", "ragfs/backends/local/b.h"), ("ragfs/providers/redis/a.cc", "ragfs/store/b.h"),
-             ("ragfs/config/a.cc", "ragfs/cli/b.h"), ("ragfs/cli/a.cc", "ragfs/providers/scripted/b.h")]
+             ("ragfs/config/a.cc", "ragfs/cli/b.h"), ("ragfs/cli/a.cc", "tests/support/scripted/b.h")]
     right = [("ragfs/cache/a.cc", "ragfs/fs/b.h"), ("ragfs/cache/a_test.cc", "ragfs/backends/mem/b.h"),
              ("ragfs/providers/embedded/a.cc", "ragfs/store/memory/b.h"), ("ragfs/store/disk/a.cc", "ragfs/store/b.h"),
              ("ragfs/cli/a.cc", "ragfs/config/b.h"), ("ragfs/cli/a.cc", "ragfs/server/b.h")]

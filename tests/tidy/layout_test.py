@@ -28,7 +28,7 @@ MAY_INCLUDE = {
 ALSO = {"ragfs/providers/embedded": {"ragfs/store"},
         "ragfs/providers/redis/queues": {"ragfs/providers/redis", "ragfs/backends/queue"}}
 # Unit tests may stand on the in-memory backend and the scripted provider.
-TEST_DOUBLES = ("ragfs/backends/mem/", "ragfs/providers/scripted/")
+TEST_DOUBLES = ("ragfs/backends/mem/", "tests/support/scripted/")
 
 
 def allowed(name: str, included: str) -> bool:
@@ -36,7 +36,7 @@ def allowed(name: str, included: str) -> bool:
     folder, target_folder = str(Path(name).parent), str(Path(included).parent)
     if name.endswith("_test.cc") and included.startswith(TEST_DOUBLES):
         return True
-    if target_folder == "ragfs/providers/scripted":  # for tests and tools only
+    if target_folder == "tests/support/scripted":  # for tests and tools only
         return folder == target_folder
     if any(included.startswith(extra + "/") for extra in ALSO.get(folder, ())):
         return True

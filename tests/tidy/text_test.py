@@ -96,7 +96,7 @@ OWNED_AT_ONCE = re.compile(r"\b(?:unique_ptr<[^;()]*>|Ref)\s*\w*\(new\b")
 BANNED = [
     (r"\bstd::(mutex|recursive_mutex|shared_mutex|timed_mutex|lock_guard|unique_lock|scoped_lock|shared_lock"
      r"|condition_variable)\b", "use ragfs/base/sync.h: the compiler checks its locks",
-     {"ragfs/base/sync.h", "ragfs/base/sync.cc"}, r"(?!engines/).*"),  # plug-ins know nothing of the library
+     {"ragfs/base/sync.h", "ragfs/base/sync.cc"}, r"(?!plugins/(example|mooncake|support|yuanrong)/).*"),  # plug-ins know nothing of the library
     (r"\bnew\s+[\w:(<]", "no raw new: make_unique, a container or Bytes", allowed.RAW_NEW,
      r"(ragfs|tools|tests|bench)/.*"),
     (r"\bthrow\b", "errors are values: Result<T>", allowed.THROWS, r"(ragfs|tools|tests)/.*"),

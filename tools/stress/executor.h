@@ -10,7 +10,7 @@
 #include <string>
 #include <vector>
 
-#include "ragfs/fs/file_system.h"
+#include "ragfs/file_system.h"
 #include "tools/stress/oracle.h"
 #include "tools/stress/workload.h"
 

@@ -17,7 +17,7 @@
 #include <vector>
 
 #include "ragfs/base/sync.h"
-#include "ragfs/cache/provider.h"
+#include "ragfs/provider.h"
 #include "tools/stress/kept_files.h"
 
 namespace ragfs::stress {

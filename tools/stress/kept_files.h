@@ -11,7 +11,7 @@
 #include <string_view>
 #include <vector>
 
-#include "ragfs/base/error.h"
+#include "ragfs/error.h"
 
 namespace ragfs::stress {
 

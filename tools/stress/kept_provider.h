@@ -8,7 +8,7 @@
 #include <atomic>
 #include <string>
 
-#include "ragfs/cache/provider.h"
+#include "ragfs/provider.h"
 #include "tools/stress/kept_files.h"
 
 namespace ragfs::stress {

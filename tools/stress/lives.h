@@ -7,7 +7,7 @@
 // stored it. Each life begins with a look at everything through the cache, the last one does nothing else. How a life
 // ends is drawn from the seed: in order; closed while its threads go on; killed while it starts, works or closes. Some
 // begin without the provider. A life that hangs or breaks ends the run with an error. Not for: edits behind the cache
-// while nothing runs (tests/lives/random_lives_test.cc). Thread-safety: the calling process must have no other thread:
+// while nothing runs (tests/recovery/random_lives_test.cc). Thread-safety: the calling process must have no other thread:
 // it forks.
 #pragma once
 

@@ -17,7 +17,7 @@
 #include "ragfs/cli/console.h"
 #include "ragfs/cli/json_writer.h"
 #include "ragfs/cli/progress.h"
-#include "ragfs/config/factories.h"
+#include "ragfs/runtime/factories.h"
 #include "ragfs/config/loader.h"
 #include "ragfs/fs/directory_view.h"
 #include "tools/stress/runner.h"

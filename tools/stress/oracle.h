@@ -23,10 +23,10 @@
 #include <unordered_map>
 #include <vector>
 
-#include "ragfs/base/bytes.h"
-#include "ragfs/base/path.h"
+#include "ragfs/bytes.h"
+#include "ragfs/path.h"
 #include "ragfs/base/sync.h"
-#include "ragfs/fs/file_system.h"
+#include "ragfs/file_system.h"
 
 namespace ragfs::stress {
 

@@ -13,7 +13,7 @@
 #include <string_view>
 #include <vector>
 
-#include "ragfs/providers/scripted/scripted_provider.h"
+#include "tests/support/scripted/scripted_provider.h"
 #include "tools/stress/script.h"
 
 namespace ragfs::stress {

@@ -9,8 +9,8 @@
 #include <string>
 #include <utility>
 
-#include "ragfs/base/context.h"
-#include "ragfs/base/error.h"
+#include "ragfs/context.h"
+#include "ragfs/error.h"
 
 namespace ragfs::stress {
 

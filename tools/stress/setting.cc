@@ -10,7 +10,7 @@
 #include "ragfs/backends/mem/mem_file_system.h"
 #include "ragfs/backends/sql/sql_file_system.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
-#include "ragfs/providers/scripted/scripted_provider.h"
+#include "tests/support/scripted/scripted_provider.h"
 #include "tools/stress/lasting_settings.h"
 #include "tools/stress/scratch.h"
 

@@ -13,7 +13,7 @@
 #include <vector>
 
 #include "ragfs/cache/cached_file_system.h"
-#include "ragfs/cache/lives/life.h"
+#include "ragfs/cache/recovery/recovery_manager.h"
 #include "tools/stress/faulty_provider.h"
 #include "tools/stress/oracle.h"
 #include "tools/stress/watched_file_system.h"

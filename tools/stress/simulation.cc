@@ -1,6 +1,6 @@
 #include "tools/stress/simulation.h"
 
-#include "ragfs/base/turns.h"
+#include "ragfs/base/deterministic_scheduler.h"
 
 #if defined(RAGFS_TEST_HOOKS)
 
@@ -10,13 +10,13 @@
 #include <utility>
 
 #include "ragfs/backends/mem/mem_file_system.h"
-#include "ragfs/base/clock.h"
+#include "ragfs/clock.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/thread.h"
 #include "ragfs/cache/cached_file_system.h"
-#include "ragfs/cache/lives/life.h"
-#include "ragfs/cache/settler.h"
+#include "ragfs/cache/recovery/recovery_manager.h"
+#include "ragfs/cache/coherence/invalidation_worker.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "tools/stress/executor.h"
 #include "tools/stress/planned_provider.h"

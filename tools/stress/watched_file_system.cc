@@ -3,7 +3,7 @@
 #include <optional>
 #include <utility>
 
-#include "ragfs/base/clock.h"
+#include "ragfs/clock.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/fs/walk.h"
 #include "tools/stress/scratch.h"

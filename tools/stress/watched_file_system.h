@@ -23,7 +23,7 @@
 
 #include "ragfs/base/sync.h"
 #include "ragfs/base/thread.h"
-#include "ragfs/fs/file_system.h"
+#include "ragfs/file_system.h"
 #include "tools/stress/oracle.h"
 #include "tools/stress/random.h"
 

@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "ragfs/base/clock.h"
+#include "ragfs/clock.h"
 #include "ragfs/base/fork_guard.h"
 
 namespace ragfs {

@@ -15,7 +15,7 @@
 #include <vector>
 
 #include "ragfs/base/sync.h"
-#include "ragfs/fs/file_system.h"
+#include "ragfs/file_system.h"
 
 namespace ragfs {
 

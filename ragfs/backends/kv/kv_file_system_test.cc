@@ -3,7 +3,7 @@
 #include <gtest/gtest.h>
 
 #include <set>
-#include "ragfs/base/testing_paths.h"
+#include "tests/support/paths.h"
 
 namespace ragfs {
 namespace {

@@ -1,7 +1,7 @@
 // Which syncs localfs makes, and rewrites in place. tests/safety cuts the power of real file systems.
 #include <thread>
 
-#include "ragfs/backends/local/local_test_tree.h"
+#include "tests/support/local_tree.h"
 
 namespace ragfs {
 namespace {

@@ -6,7 +6,7 @@
 
 #include <functional>
 
-#include "ragfs/backends/local/local_test_tree.h"
+#include "tests/support/local_tree.h"
 #include "ragfs/base/pause_point.h"
 
 namespace ragfs {

@@ -12,7 +12,7 @@
 #include "ragfs/backends/local/dir_reader.h"
 #include "ragfs/backends/local/local_identity.h"
 #include "ragfs/backends/local/local_status.h"
-#include "ragfs/backends/local/settled_read.h"
+#include "ragfs/backends/local/stable_read.h"
 #include "ragfs/fs/glob.h"
 #include "ragfs/fs/grep.h"
 

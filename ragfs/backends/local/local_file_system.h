@@ -23,7 +23,7 @@
 #include "ragfs/backends/local/rewrite_lock.h"
 #include "ragfs/backends/local/syncer.h"
 #include "ragfs/backends/local/temp_files.h"
-#include "ragfs/fs/file_system.h"
+#include "ragfs/file_system.h"
 
 namespace ragfs {
 

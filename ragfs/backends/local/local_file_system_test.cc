@@ -8,7 +8,7 @@
 
 #include <algorithm>
 
-#include "ragfs/backends/local/local_test_tree.h"
+#include "tests/support/local_tree.h"
 
 namespace ragfs {
 namespace {

@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "ragfs/base/error.h"
+#include "ragfs/error.h"
 #include "ragfs/base/posix_files.h"
 
 namespace ragfs {

@@ -3,7 +3,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "ragfs/backends/local/local_test_tree.h"
+#include "tests/support/local_tree.h"
 
 namespace ragfs {
 namespace {

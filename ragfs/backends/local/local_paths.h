@@ -14,9 +14,9 @@
 
 #include <string>
 
-#include "ragfs/base/context.h"
+#include "ragfs/context.h"
 #include "ragfs/base/file_io.h"
-#include "ragfs/base/path.h"
+#include "ragfs/path.h"
 
 namespace ragfs {
 

@@ -4,7 +4,7 @@
 #include <algorithm>
 #include <iterator>
 
-#include "ragfs/backends/local/local_test_tree.h"
+#include "tests/support/local_tree.h"
 
 namespace ragfs {
 namespace {

@@ -6,7 +6,7 @@
 #include <string>
 #include <string_view>
 
-#include "ragfs/fs/file_system.h"
+#include "ragfs/file_system.h"
 
 namespace ragfs {
 

@@ -11,7 +11,7 @@
 #include "ragfs/backends/local/file_metadata.h"
 #include "ragfs/backends/local/local_file_system.h"
 #include "ragfs/backends/local/local_status.h"
-#include "ragfs/base/clock.h"
+#include "ragfs/clock.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/fs/names.h"
 

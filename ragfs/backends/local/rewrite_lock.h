@@ -10,9 +10,9 @@
 
 #include <memory>
 
-#include "ragfs/base/context.h"
+#include "ragfs/context.h"
 #include "ragfs/base/fork_guard.h"
-#include "ragfs/base/path.h"
+#include "ragfs/path.h"
 #include "ragfs/base/posix_files.h"
 
 namespace ragfs {

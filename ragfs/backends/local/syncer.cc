@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "ragfs/backends/local/settled_read.h"
+#include "ragfs/backends/local/stable_read.h"
 
 namespace ragfs {
 namespace {

@@ -15,7 +15,7 @@
 
 #include "ragfs/base/file_io.h"
 #include "ragfs/base/fork_guard.h"
-#include "ragfs/base/path.h"
+#include "ragfs/path.h"
 #include "ragfs/base/sync.h"
 
 namespace ragfs {

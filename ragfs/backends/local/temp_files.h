@@ -16,7 +16,7 @@
 #include <string_view>
 
 #include "ragfs/base/file_io.h"
-#include "ragfs/base/path.h"
+#include "ragfs/path.h"
 #include "ragfs/base/sync.h"
 
 namespace ragfs {

@@ -3,7 +3,7 @@
 
 #include <cstdint>
 
-#include "ragfs/base/error.h"
+#include "ragfs/error.h"
 
 namespace ragfs {
 

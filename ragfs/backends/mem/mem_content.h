@@ -11,7 +11,7 @@
 #include <cstdint>
 #include <string_view>
 
-#include "ragfs/base/bytes.h"
+#include "ragfs/bytes.h"
 
 namespace ragfs {
 

@@ -14,9 +14,9 @@
 
 #include "ragfs/backends/mem/mem_config.h"
 #include "ragfs/backends/mem/mem_node.h"
-#include "ragfs/base/clock.h"
+#include "ragfs/clock.h"
 #include "ragfs/base/sync.h"
-#include "ragfs/fs/file_system.h"
+#include "ragfs/file_system.h"
 
 namespace ragfs {
 

@@ -5,7 +5,7 @@
 
 #include <thread>
 #include <vector>
-#include "ragfs/base/testing_paths.h"
+#include "tests/support/paths.h"
 
 namespace ragfs {
 namespace {

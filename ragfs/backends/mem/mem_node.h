@@ -10,8 +10,8 @@
 #include <string>
 
 #include "ragfs/backends/mem/mem_content.h"
-#include "ragfs/base/path.h"
-#include "ragfs/fs/file_system.h"
+#include "ragfs/path.h"
+#include "ragfs/file_system.h"
 
 namespace ragfs {
 

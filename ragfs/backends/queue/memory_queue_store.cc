@@ -5,7 +5,7 @@
 #include <map>
 
 #include "ragfs/backends/queue/queue_store.h"
-#include "ragfs/base/clock.h"
+#include "ragfs/clock.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/random.h"
 #include "ragfs/base/sync.h"

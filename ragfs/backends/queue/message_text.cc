@@ -6,7 +6,7 @@
 
 #include <cmath>
 #include <nlohmann/json.hpp>
-#include "ragfs/base/clock.h"
+#include "ragfs/clock.h"
 #include "ragfs/base/fork_guard.h"
 
 namespace ragfs {

@@ -10,7 +10,7 @@
 #include <string>
 
 #include "ragfs/backends/queue/queue_store.h"
-#include "ragfs/fs/file_system.h"
+#include "ragfs/file_system.h"
 
 namespace ragfs {
 

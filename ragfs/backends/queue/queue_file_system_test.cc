@@ -4,7 +4,7 @@
 #include <gtest/gtest.h>
 
 #include "ragfs/backends/mem/mem_file_system.h"
-#include "ragfs/base/testing_paths.h"
+#include "tests/support/paths.h"
 #include "ragfs/fs/agfs_view.h"
 #include "ragfs/fs/mount_table.h"
 

@@ -11,8 +11,8 @@
 #include <string_view>
 #include <vector>
 
-#include "ragfs/base/error.h"
-#include "ragfs/fs/durability.h"
+#include "ragfs/error.h"
+#include "ragfs/durability.h"
 
 namespace ragfs {
 

@@ -13,7 +13,7 @@
 #include "ragfs/backends/queue/queue_file_system.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
-#include "ragfs/sql/sqlite_connection.h"
+#include "ragfs/clients/sql/sqlite_connection.h"
 
 namespace ragfs {
 namespace {

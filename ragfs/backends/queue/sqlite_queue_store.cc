@@ -13,12 +13,12 @@
 
 #include "ragfs/backends/queue/message_text.h"
 #include "ragfs/backends/queue/queue_store.h"
-#include "ragfs/base/clock.h"
+#include "ragfs/clock.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
-#include "ragfs/sql/pool.h"
-#include "ragfs/sql/sqlite_connection.h"
+#include "ragfs/clients/sql/pool.h"
+#include "ragfs/clients/sql/sqlite_connection.h"
 
 namespace ragfs {
 namespace {

@@ -14,7 +14,7 @@
 #include "ragfs/backends/s3/key_codec.h"
 #include "ragfs/backends/s3/s3_xml.h"
 #include "ragfs/base/hash.h"
-#include "ragfs/fs/file_system.h"
+#include "ragfs/file_system.h"
 
 namespace ragfs::s3 {
 

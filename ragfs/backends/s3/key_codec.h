@@ -12,8 +12,8 @@
 #include <string>
 #include <string_view>
 
-#include "ragfs/base/error.h"
-#include "ragfs/base/path.h"
+#include "ragfs/error.h"
+#include "ragfs/path.h"
 
 namespace ragfs::s3 {
 

@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <charconv>
 #include <deque>
-#include "ragfs/base/clock.h"
+#include "ragfs/clock.h"
 #include "ragfs/base/random.h"
 
 namespace ragfs::s3 {

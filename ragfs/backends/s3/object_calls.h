@@ -15,12 +15,12 @@
 #include <string>
 #include <string_view>
 
-#include "ragfs/backends/s3/credentials.h"
-#include "ragfs/backends/s3/http_lane.h"
+#include "ragfs/clients/s3/credentials.h"
+#include "ragfs/clients/s3/http_session.h"
 #include "ragfs/backends/s3/s3_config.h"
 #include "ragfs/backends/s3/s3_stats.h"
 #include "ragfs/backends/s3/s3_xml.h"
-#include "ragfs/base/context.h"
+#include "ragfs/context.h"
 
 namespace ragfs::s3 {
 

@@ -6,7 +6,7 @@
 #include <unordered_map>
 
 #include "ragfs/backends/s3/entries.h"
-#include "ragfs/backends/s3/signature.h"
+#include "ragfs/clients/s3/signature.h"
 #include "ragfs/fs/names.h"
 
 namespace ragfs::s3 {

@@ -22,8 +22,8 @@
 #include "ragfs/backends/s3/bucket.h"
 #include "ragfs/backends/s3/key_codec.h"
 #include "ragfs/backends/s3/s3_config.h"
-#include "ragfs/fs/file_system.h"
-#include "ragfs/fs/path_lock_table.h"
+#include "ragfs/file_system.h"
+#include "ragfs/locks/path_lock_table.h"
 #include "ragfs/fs/walk.h"
 
 namespace ragfs::s3 {

@@ -11,7 +11,7 @@
 #include <utility>
 #include <vector>
 
-#include "ragfs/base/error.h"
+#include "ragfs/error.h"
 
 namespace ragfs::s3 {
 

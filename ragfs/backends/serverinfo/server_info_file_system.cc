@@ -6,7 +6,7 @@
 #include <array>
 #include <utility>
 
-#include "ragfs/base/clock.h"
+#include "ragfs/clock.h"
 #include "ragfs/base/fork_guard.h"
 
 namespace ragfs {

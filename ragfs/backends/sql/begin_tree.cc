@@ -3,7 +3,7 @@
 #include <array>
 
 #include "ragfs/backends/sql/dialect.h"
-#include "ragfs/base/clock.h"
+#include "ragfs/clock.h"
 #include "ragfs/base/random.h"
 
 namespace ragfs {

@@ -8,8 +8,8 @@
 #include <string>
 #include <string_view>
 
-#include "ragfs/base/path.h"
-#include "ragfs/sql/connection.h"
+#include "ragfs/path.h"
+#include "ragfs/clients/sql/connection.h"
 
 namespace ragfs {
 

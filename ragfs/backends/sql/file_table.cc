@@ -7,7 +7,7 @@
 #include <map>
 #include <utility>
 
-#include "ragfs/base/clock.h"
+#include "ragfs/clock.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"

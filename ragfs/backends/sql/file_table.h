@@ -14,9 +14,9 @@
 #include <vector>
 
 #include "ragfs/backends/sql/dialect.h"
-#include "ragfs/base/path.h"
-#include "ragfs/fs/file_system.h"
-#include "ragfs/sql/connection.h"
+#include "ragfs/path.h"
+#include "ragfs/file_system.h"
+#include "ragfs/clients/sql/connection.h"
 
 namespace ragfs {
 

@@ -4,9 +4,9 @@
 #include <cstdint>
 #include <string>
 
-#include "ragfs/base/error.h"
-#include "ragfs/fs/durability.h"
-#include "ragfs/sql/server_address.h"
+#include "ragfs/error.h"
+#include "ragfs/durability.h"
+#include "ragfs/clients/sql/server_address.h"
 
 namespace ragfs {
 

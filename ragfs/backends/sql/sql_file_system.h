@@ -17,10 +17,10 @@
 #include "ragfs/backends/sql/dialect.h"
 #include "ragfs/backends/sql/file_table.h"
 #include "ragfs/backends/sql/sql_config.h"
-#include "ragfs/base/clock.h"
-#include "ragfs/fs/file_system.h"
+#include "ragfs/clock.h"
+#include "ragfs/file_system.h"
 #include "ragfs/fs/walk.h"
-#include "ragfs/sql/pool.h"
+#include "ragfs/clients/sql/pool.h"
 
 namespace ragfs {
 

@@ -13,8 +13,8 @@
 #include <set>
 
 #include "ragfs/base/pause_point.h"
-#include "ragfs/base/testing_paths.h"
-#include "ragfs/sql/sqlite_connection.h"
+#include "tests/support/paths.h"
+#include "ragfs/clients/sql/sqlite_connection.h"
 
 namespace ragfs {
 namespace {

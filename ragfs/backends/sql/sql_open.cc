@@ -6,13 +6,13 @@
 
 #include "ragfs/backends/sql/sql_file_system.h"
 #include "ragfs/base/features.h"
-#include "ragfs/sql/sqlite_connection.h"
+#include "ragfs/clients/sql/sqlite_connection.h"
 
 #if RAGFS_WITH_MARIADB
-#include "ragfs/sql/mariadb_connection.h"
+#include "ragfs/clients/sql/mariadb_connection.h"
 #endif
 #if RAGFS_WITH_POSTGRES
-#include "ragfs/sql/postgres_connection.h"
+#include "ragfs/clients/sql/postgres_connection.h"
 #endif
 
 namespace ragfs {

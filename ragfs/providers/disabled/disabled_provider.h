@@ -8,7 +8,7 @@
 #include <string>
 #include <string_view>
 
-#include "ragfs/cache/provider.h"
+#include "ragfs/provider.h"
 
 namespace ragfs {
 

@@ -3,7 +3,7 @@
 #include <fmt/format.h>
 
 #include "ragfs/base/hash.h"
-#include "ragfs/cache/key.h"
+#include "ragfs/cache_key.h"
 
 namespace ragfs {
 

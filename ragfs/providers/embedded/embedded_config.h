@@ -6,10 +6,10 @@
 #include <cstdint>
 #include <optional>
 
-#include "ragfs/base/clock.h"
-#include "ragfs/base/error.h"
+#include "ragfs/clock.h"
+#include "ragfs/error.h"
 #include "ragfs/store/memory/memory_tier.h"
-#include "ragfs/store/node/second_tier.h"
+#include "ragfs/store/tiering/second_tier.h"
 
 namespace ragfs {
 

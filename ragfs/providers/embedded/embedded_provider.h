@@ -18,7 +18,7 @@
 #include <string_view>
 #include <vector>
 
-#include "ragfs/cache/provider.h"
+#include "ragfs/provider.h"
 #include "ragfs/providers/embedded/embedded_config.h"
 #include "ragfs/store/memory/memory_tier.h"
 

@@ -6,12 +6,12 @@
 #include <cstring>
 #include <utility>
 
-#include "ragfs/base/clock.h"
+#include "ragfs/clock.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/random.h"
-#include "ragfs/providers/redis/cluster_router.h"
-#include "ragfs/providers/redis/key_slot.h"
-#include "ragfs/providers/redis/resp_command.h"
+#include "ragfs/clients/redis/cluster_router.h"
+#include "ragfs/clients/redis/key_slot.h"
+#include "ragfs/clients/redis/resp_command.h"
 
 namespace ragfs::redis {
 namespace {

@@ -14,9 +14,9 @@
 #include <string_view>
 #include <vector>
 
-#include "ragfs/cache/provider.h"
-#include "ragfs/providers/redis/executor.h"
-#include "ragfs/providers/redis/redis_config.h"
+#include "ragfs/provider.h"
+#include "ragfs/clients/redis/executor.h"
+#include "ragfs/clients/redis/redis_config.h"
 
 namespace ragfs::redis {
 

@@ -8,7 +8,7 @@
 #include <cstddef>
 #include <memory>
 
-#include "ragfs/base/bytes.h"
+#include "ragfs/bytes.h"
 #include "ragfs/store/disk/bucket_format.h"
 
 namespace ragfs {

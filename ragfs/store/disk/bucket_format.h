@@ -15,7 +15,7 @@
 #include <vector>
 
 #include "ragfs/base/hash.h"
-#include "ragfs/store/directory/disk_record.h"
+#include "ragfs/store/index/disk_record.h"
 
 namespace ragfs {
 

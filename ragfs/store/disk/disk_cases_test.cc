@@ -12,7 +12,7 @@
 #include <thread>
 
 #include "ragfs/base/pause_point.h"
-#include "ragfs/store/disk/disk_tier_fixture.h"
+#include "tests/support/disk_tier_fixture.h"
 
 namespace ragfs {
 namespace {

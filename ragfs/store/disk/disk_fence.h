@@ -26,7 +26,7 @@
 #include <string_view>
 #include <thread>
 
-#include "ragfs/base/clock.h"
+#include "ragfs/clock.h"
 #include "ragfs/base/file_io.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/store/disk/disk_op.h"

@@ -5,7 +5,7 @@
 
 #include <cerrno>
 
-#include "ragfs/base/faulty_files.h"
+#include "tests/support/faulty_files.h"
 #include "ragfs/base/one_shot_event.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/store/disk/fence_rules.h"

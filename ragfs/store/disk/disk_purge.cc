@@ -10,7 +10,7 @@
 #include <functional>
 
 #include "ragfs/base/pause_point.h"
-#include "ragfs/store/directory/change_marks.h"
+#include "ragfs/store/index/change_marks.h"
 #include "ragfs/store/disk/aligned_buffer.h"
 #include "ragfs/store/disk/disk_tier.h"
 

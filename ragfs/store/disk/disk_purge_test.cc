@@ -9,8 +9,8 @@
 #include <thread>
 
 #include "ragfs/base/pause_point.h"
-#include "ragfs/store/directory/change_marks.h"
-#include "ragfs/store/disk/disk_tier_fixture.h"
+#include "ragfs/store/index/change_marks.h"
+#include "tests/support/disk_tier_fixture.h"
 
 namespace ragfs {
 namespace {

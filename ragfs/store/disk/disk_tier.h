@@ -22,12 +22,12 @@
 #include <thread>
 #include <vector>
 
-#include "ragfs/base/bytes.h"
-#include "ragfs/base/clock.h"
-#include "ragfs/base/context.h"
-#include "ragfs/base/error.h"
-#include "ragfs/store/directory/disk_copies.h"
-#include "ragfs/store/directory/disk_record.h"
+#include "ragfs/bytes.h"
+#include "ragfs/clock.h"
+#include "ragfs/context.h"
+#include "ragfs/error.h"
+#include "ragfs/store/index/disk_copies.h"
+#include "ragfs/store/index/disk_record.h"
 #include "ragfs/store/disk/bucket_format.h"
 #include "ragfs/store/disk/bucket_set.h"
 #include "ragfs/store/disk/disk_fence.h"

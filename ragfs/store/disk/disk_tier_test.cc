@@ -10,7 +10,7 @@
 #include <random>
 
 #include "ragfs/base/pause_point.h"
-#include "ragfs/store/disk/disk_tier_fixture.h"
+#include "tests/support/disk_tier_fixture.h"
 #include "ragfs/store/disk/fence_rules.h"
 
 namespace ragfs {

@@ -9,7 +9,7 @@
 
 #include <string>
 
-#include "ragfs/base/error.h"
+#include "ragfs/error.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/store/disk/bucket_format.h"
 #include "ragfs/store/disk/disk_io.h"

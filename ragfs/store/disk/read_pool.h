@@ -13,7 +13,7 @@
 #include <thread>
 #include <vector>
 
-#include "ragfs/base/context.h"
+#include "ragfs/context.h"
 #include "ragfs/base/sync.h"
 
 namespace ragfs {

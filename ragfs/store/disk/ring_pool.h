@@ -14,7 +14,7 @@
 #include <memory>
 #include <vector>
 
-#include "ragfs/base/context.h"
+#include "ragfs/context.h"
 #include "ragfs/base/sync.h"
 
 namespace ragfs {

@@ -17,7 +17,7 @@
 #include <cstring>
 #include <string_view>
 
-#include "ragfs/base/bytes.h"
+#include "ragfs/bytes.h"
 
 namespace ragfs {
 

@@ -31,7 +31,7 @@
 #include <utility>
 #include <vector>
 
-#include "ragfs/base/error.h"
+#include "ragfs/error.h"
 #include "ragfs/store/memory/entry.h"
 #include "ragfs/store/memory/virtual_range.h"
 

@@ -7,7 +7,7 @@
 #include <fstream>
 #include <random>
 
-#include "ragfs/store/memory/testing_memory_tier.h"
+#include "tests/support/memory_tier_fixture.h"
 
 namespace ragfs {
 namespace {

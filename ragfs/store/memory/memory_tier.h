@@ -20,11 +20,11 @@
 #include <string_view>
 #include <vector>
 
-#include "ragfs/base/bytes.h"
-#include "ragfs/base/clock.h"
-#include "ragfs/base/context.h"
-#include "ragfs/base/error.h"
-#include "ragfs/store/directory/change_marks.h"
+#include "ragfs/bytes.h"
+#include "ragfs/clock.h"
+#include "ragfs/context.h"
+#include "ragfs/error.h"
+#include "ragfs/store/index/change_marks.h"
 #include "ragfs/store/memory/eviction_sink.h"
 #include "ragfs/store/memory/memory_shard.h"
 #include "ragfs/store/memory/memory_stats.h"

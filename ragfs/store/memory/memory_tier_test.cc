@@ -9,7 +9,7 @@
 #include <thread>
 
 #include "ragfs/base/hash.h"
-#include "ragfs/store/memory/testing_memory_tier.h"
+#include "tests/support/memory_tier_fixture.h"
 
 namespace ragfs {
 namespace {

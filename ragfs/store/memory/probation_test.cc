@@ -4,7 +4,7 @@
 
 #include <vector>
 
-#include "ragfs/store/memory/testing_memory_tier.h"
+#include "tests/support/memory_tier_fixture.h"
 
 namespace ragfs {
 namespace {

@@ -27,7 +27,7 @@
 #include <memory>
 #include <optional>
 
-#include "ragfs/base/error.h"
+#include "ragfs/error.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/store/memory/entry.h"
 #include "ragfs/store/memory/size_classes.h"

@@ -8,7 +8,7 @@
 
 #include <cstddef>
 
-#include "ragfs/base/error.h"
+#include "ragfs/error.h"
 
 namespace ragfs {
 

@@ -1,0 +1,135 @@
+// A client under many threads, as asyncio.to_thread makes them: for ThreadSanitizer above all.
+#include "openviking/client/client.h"
+
+#include <gtest/gtest.h>
+
+#include <atomic>
+#include <cstdlib>
+#include <nlohmann/json.hpp>
+#include <string>
+#include <thread>
+#include <vector>
+
+#include "ragfs/locks/leases/lock_names.h"
+#include "ragfs/base/pause_point.h"
+#include "tests/redis/redis_server.h"
+
+namespace ragfs::python {
+namespace {
+
+constexpr int kThreads = 64;
+constexpr uint64_t kMinReads = 1'000;  // a slow build runs longer to reach this
+
+int64_t length_ms() {
+  const char* full = std::getenv("RAGFS_TEST_FULL");
+  return full != nullptr && *full != '\0' ? 60'000 : 2'000;
+}
+
+std::unique_ptr<Client> open_client(bool encrypted) {
+  Options options;
+  options.cache_on = true;
+  options.config.cache.provider = "embedded";
+  options.config.cache.name_space = encrypted ? "threads-sealed" : "threads-plain";
+  options.lock_timeout_secs = 60.0;
+  if (encrypted) options.keys = std::make_shared<const KeyRing>(SecretKey());
+  return std::move(*Client::open(std::move(options)));
+}
+
+class ClientUnderThreads : public ::testing::TestWithParam<bool> {};
+
+TEST_P(ClientUnderThreads, EveryCallAtOnceAndNoReadIsTorn) {
+  const std::unique_ptr<Client> client = open_client(GetParam());
+  ASSERT_TRUE(client->mount("memfs", "/local", nlohmann::json::object()).has_value());
+  const Deadline end = Deadline::in_ms(length_ms());
+  const Deadline without_cache = Deadline::in_ms(length_ms() / 2);  // from then on calls go on without it
+  std::atomic<uint64_t> torn{0};
+  std::atomic<uint64_t> reads{0};
+  std::atomic<uint64_t> failed{0};
+  const auto path_of = [](int number) {
+    return "/local/a" + std::to_string(number % 3) + "/f" + std::to_string(number % 7);
+  };
+  for (int i = 0; i < 21; ++i) ASSERT_TRUE(client->write(Context(), path_of(i), std::string(100, 'a')).has_value());
+  const auto work = [&](int thread) {
+    const Context ctx;  // not shared between threads, as in the bindings
+    for (int i = thread; !end.expired() || reads < kMinReads; ++i) {
+      if (thread == 0 && without_cache.expired()) client->close();
+      const std::string path = path_of(i);
+      const auto read = client->read_at_once(ctx, path, 0, 0);
+      const Answer<Bytes> bytes = read ? Answer<Bytes>(*read) : client->read(ctx, path, 0, 0);
+      ++reads;
+      if (!bytes || bytes->size() != 100 || bytes->view().find_first_not_of(bytes->view()[0]) != std::string_view::npos)
+        ++torn;
+      switch ((i + thread) % 9) {
+        case 0: failed += !client->write(ctx, path, std::string(100, static_cast<char>('a' + i % 26))); break;
+        case 1: failed += !client->list(ctx, "/local", {}); break;
+        case 2: failed += !client->tree(ctx, "/local", {}); break;
+        case 3: failed += !client->stat(ctx, path); break;
+        case 4: failed += client->read_many(ctx, std::vector<std::string>{path, path_of(i + 1)}).size() != 2; break;
+        case 5: (void)client->metrics_page(); break;
+        case 6: (void)client->mount("memfs", "/m" + std::to_string(thread % 4), nlohmann::json::object()); break;
+        case 7: (void)client->unmount("/m" + std::to_string(thread % 4)); break;
+        default: failed += !client->invalidate("/local"); break;
+      }
+    }
+  };
+  std::vector<std::thread> threads;
+  for (int i = 0; i < kThreads; ++i) threads.emplace_back(work, i);
+  for (std::thread& thread : threads) thread.join();
+  EXPECT_EQ(torn.load(), 0U) << "of " << reads.load();
+  EXPECT_EQ(failed.load(), 0U);
+}
+
+INSTANTIATE_TEST_SUITE_P(Storages, ClientUnderThreads, ::testing::Bool(),
+                         [](const auto& info) { return info.param ? "encrypted" : "plain"; });
+
+// A directory that held nothing but a lock file when it was looked at was removed with all that was in it.
+TEST(ClientLocks, RemovalOfADirectoryLeavesAFileThatComesMeanwhile) {
+  const redis_test::TempDir dir;
+  const std::unique_ptr<Client> client = std::move(*Client::open(Options()));
+  ASSERT_TRUE(client->mount("localfs", "/local", {{"local_dir", dir.path()}}).has_value());
+  ASSERT_TRUE(client->mkdir(Context(), "/local/d", kDefaultDirMode).has_value());
+  const std::string lock_file = sidecar_lock_path("/local/d/new");
+  std::optional<LockBook::Hold> writer = std::move(*client->locks().hold({{"/local/d/new", false, {}}}, 0));
+  Context within_lock;
+  within_lock.disable_auto_pathlock = true;
+  PausePoints::set_handler("lock_files.listed", [&] { (void)client->write(within_lock, "/local/d/new", "kept"); });
+  const auto refused = client->remove(Context(), "/local/d", false);
+  PausePoints::clear();
+  EXPECT_FALSE(refused.has_value());
+  const auto kept = client->read(Context(), "/local/d/new", 0, 0);
+  ASSERT_TRUE(kept.has_value()) << kept.error().message;
+  EXPECT_EQ(kept->view(), "kept");
+  EXPECT_TRUE(client->read(Context(), lock_file, 0, 0).has_value()) << "the writer holds its lock still";
+
+  ASSERT_TRUE(client->remove(within_lock, "/local/d/new", false).has_value());
+  EXPECT_TRUE(client->remove(Context(), "/local/d", false).has_value()) << "a lock file alone does not keep it";
+  writer.reset();
+}
+
+// Times that are to mean "never" did not fit the clock.
+TEST(ClientLocks, HundredsOfYearsAreLong) {
+  const nlohmann::json config = {{"service_name", "s"},
+                                 {"pathlock", {{"lock_expire_secs", 5e9}, {"lock_timeout_secs", 1e10}}}};
+  auto options = parse_options("", config, "");
+  ASSERT_TRUE(options.has_value()) << options.error().message;
+  const std::unique_ptr<Client> client = std::move(*Client::open(std::move(*options)));
+  ASSERT_TRUE(client->mount("memfs", "/local", nlohmann::json::object()).has_value());
+  const auto lease = client->locks().acquire({{"/local/f", false, {}}}, 0, "");
+  ASSERT_TRUE(lease.has_value());
+  EXPECT_TRUE(client->locks().refresh(lease->lease_ref, lease->ownership_ref).has_value()) << "it expired at once";
+
+  std::atomic<bool> ended{false};
+  bool written = false;
+  std::thread writer([&] {
+    written = client->write(Context(), "/local/f", "x").has_value();
+    ended = true;
+  });
+  while (!ended && client->locks().report().waiting == 0) std::this_thread::yield();
+  EXPECT_FALSE(ended) << "it did not wait for the lock";
+  (void)client->locks().release(lease->lease_ref, lease->ownership_ref);
+  writer.join();
+  EXPECT_TRUE(written);
+}
+
+}  // namespace
+}  // namespace ragfs::python

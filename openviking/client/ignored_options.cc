@@ -1,0 +1,121 @@
+#include "openviking/client/ignored_options.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <nlohmann/json.hpp>
+#include <string_view>
+
+namespace ragfs::python {
+namespace {
+
+using Json = nlohmann::json;
+using OptionNames = std::vector<std::string_view>;
+
+// mount() converts None to a string, as upstream does.
+bool is_unset(const Json& value) { return value.is_null() || value == "None" || value == ""; }
+
+// Warns about each key of `section` that is not in `used` and does not have its value in `defaults`.
+void warn_unless_used(const Json& section, std::string_view prefix, const OptionNames& used, const Json& defaults,
+                      std::vector<std::string>& warnings) {
+  if (!section.is_object()) return;
+  for (const auto& [key, value] : section.items()) {
+    if (std::ranges::count(used, key) > 0 || is_unset(value)) continue;
+    if (defaults.contains(key) && defaults[key] == value) continue;
+    warnings.push_back(fmt::format("{}{} has no effect and is ignored; remove it", prefix, key));
+  }
+}
+
+// The parameters that a plugin reads, by type. Integers of another type are rejected when they are read.
+struct PluginOptions {
+  OptionNames strings;
+  OptionNames booleans;
+  OptionNames others;
+};
+
+PluginOptions plugin_options(const std::string& type, const Json& parameters) {
+  const auto given = [&](const char* key) { return !is_unset(parameters.value(key, Json())); };
+  const Json backend = parameters.value("backend", Json());
+  const bool sqlite = backend == "sqlite" || backend == "sqlite3";
+  if (type == "localfs") return {.strings = {"local_dir"}};
+  if (type == "queuefs") {
+    if (sqlite) return {.strings = {"backend", "db_path"}, .others = {"recover_stale_sec", "busy_timeout_ms"}};
+    if (backend == "cache") return {.strings = {"backend", "service_name"}};
+    return {.strings = {"backend"}};
+  }
+  if (type == "sqlfs") {
+    if (sqlite || !backend.is_string() || !given("backend")) return {.strings = {"backend", "db_path"}};
+    return {.strings = {"backend", "host", "user", "password", "database"}, .others = {"port"}};
+  }
+  if (type != "s3fs") return {};
+  PluginOptions s3{
+      .strings = {"bucket", "region", "endpoint", "prefix", "normalize_encoding_chars", "directory_marker_mode"},
+      .booleans = {"disable_ssl", "use_ssl", "use_path_style", "disable_batch_delete", "auto_detect_content_type"}};
+  if (given("access_key_id") && given("secret_access_key")) {
+    s3.strings.insert(s3.strings.end(), {"access_key_id", "secret_access_key", "session_token"});
+  }
+  return s3;
+}
+
+}  // namespace
+
+std::vector<std::string> ignored_client_options(const Json& config) {
+  std::vector<std::string> warnings;
+  if (!config.is_object()) return warnings;
+  const auto section = [&](const char* name) { return config.value(name, Json::object()); };
+  const Json none = Json::object();
+  warn_unless_used(config, "", {"service_name", "cache", "pathlock", "log", "git", "encryption"}, none, warnings);
+  warn_unless_used(section("log"), "log.", {"level", "output"}, none, warnings);
+  warn_unless_used(section("encryption"), "encryption.", {"root_key", "provider_type"}, none, warnings);
+
+  const Json cache = section("cache");
+  const bool enabled = cache.value("enabled", Json()) == true;
+  const Json provider = cache.value("provider", Json());
+  OptionNames used = {"enabled", "runtime_enabled"};
+  if (enabled) used.emplace_back("traversal_mode");
+  if (enabled || cache.value("runtime_enabled", Json()) == true) {
+    used.emplace_back("provider");
+    if (provider.is_null() || provider == "redis") used.emplace_back("redis");
+  }
+  // Whether these two take effect depends on RAGFS_CONFIG; parse_options() checks them.
+  used.insert(used.end(), {"max_file_size_bytes", "bypass_prefixes"});
+  warn_unless_used(cache, "cache.", used, {{"provider", "redis"}, {"traversal_mode", "backend"}}, warnings);
+
+  const Json git = section("git");
+  if (git.value("enabled", Json()) != true) return warnings;
+  if (git.value("backend", Json()) == "s3") {
+    warnings.emplace_back("git.backend s3 is not supported, so snapshots are disabled; use the backend local");
+    return warnings;
+  }
+  const Json git_defaults = {
+      {"default_branch", "main"}, {"author_name", "viking-bot"}, {"author_email", "bot@viking.local"}};
+  warn_unless_used(git, "git.", {"enabled", "backend", "local"}, git_defaults, warnings);
+  warn_unless_used(git.value("local", Json()), "git.local.", {"base_dir"}, none, warnings);
+  return warnings;
+}
+
+Result<std::vector<std::string>> ignored_mount_options(const std::string& type, const Json& parameters) {
+  for (const char* key : {"tls", "ca_file", "encrypted", "read_only", "cache", "revalidate_ms", "profile"}) {
+    if (is_unset(parameters.value(key, Json()))) continue;
+    return fail(ErrorCode::config, fmt::format("'{}' is not supported by mount(); remove it", key));
+  }
+  const PluginOptions options = plugin_options(type, parameters);
+  OptionNames used = options.others;
+  used.insert(used.end(), {"durability", "server_encryption_enabled", "primary_encryption_enabled"});
+  std::vector<std::string> warnings;
+  const auto expect = [&](const OptionNames& names, Json::value_t kind, std::string_view kind_name) {
+    for (const std::string_view key : names) {
+      used.push_back(key);
+      const Json value = parameters.value(std::string(key), Json());
+      if (is_unset(value) || value.type() == kind) continue;
+      warnings.push_back(fmt::format("{} option {} is ignored, because it must be a {}", type, key, kind_name));
+    }
+  };
+  expect(options.strings, Json::value_t::string, "string");
+  expect(options.booleans, Json::value_t::boolean, "boolean");
+  const Json defaults = {{"version", "1.0.0"}, {"recover_stale_sec", 0}, {"busy_timeout_ms", 5000}};
+  warn_unless_used(parameters, type + " option ", used, defaults, warnings);
+  return warnings;
+}
+
+}  // namespace ragfs::python

@@ -1,0 +1,382 @@
+#include "openviking/privacy/privacy_extractor.h"
+
+#include <array>
+#include <map>
+#include <utility>
+
+#include "openviking/privacy/privacy_names.h"
+
+namespace ragfs::python {
+namespace {
+
+using Text = std::u32string_view;
+
+struct Range {
+  size_t begin = 0;
+  size_t end = 0;
+  bool quoted = false;
+};
+
+bool is_one_of(char32_t c, Text set) { return set.find(c) != Text::npos; }
+// Of tokens, as HTTP has them.
+bool is_token(char32_t c) { return is_ascii_letter(c) || is_digit(c) || is_one_of(c, U"._~+/=*-"); }
+// Ends a value that is not in quotes: in a configuration, and in a command line.
+bool ends_value(char32_t c) { return is_space(c) || is_one_of(c, U"\"',;<>[]{}\uff0c"); }
+bool ends_word(char32_t c) { return is_space(c) || is_one_of(c, U"&();<>|"); }
+
+char32_t at(Text text, size_t i) { return i < text.size() ? text[i] : U'\0'; }
+
+bool begins_here(Text text, size_t i) { return i == 0 || !(is_word(text[i - 1]) || text[i - 1] == '-'); }
+
+template <typename Predicate>
+size_t skip(Text text, size_t i, const Predicate& predicate) {
+  while (i < text.size() && predicate(text[i])) ++i;
+  return i;
+}
+
+// Lower-case ASCII, whatever the case in the text.
+bool has_word(Text text, size_t i, Text word) {
+  if (text.size() - i < word.size()) return false;
+  for (size_t n = 0; n < word.size(); ++n) {
+    const char32_t c = text[i + n];
+    if ((c >= 'A' && c <= 'Z' ? c + ('a' - 'A') : c) != word[n]) return false;
+  }
+  return true;
+}
+
+// {{ov_privacy:...}}, OpenViking's reference to a secret: its end, or `i`.
+size_t skip_reference(Text text, size_t i) {
+  if (!text.substr(i).starts_with(U"{{")) return i;
+  size_t end = skip(text, i + 2, is_blank);
+  if (!text.substr(end).starts_with(U"ov_privacy:")) return i;
+  end = skip(text, end, [](char32_t c) { return c != '}' && !is_space(c); });
+  end = skip(text, end, is_blank);
+  return text.substr(end).starts_with(U"}}") ? end + 2 : i;
+}
+
+// Names a secret, or a place for one.
+bool is_no_value(Text value) {
+  if (value.empty() || value == U"|" || value == U">" || skip_reference(value, 0) == value.size()) return true;
+  if (value.size() < 2) return false;
+  if (value[0] == '<')
+    return value.size() > 2 && value.find_first_of(U"<>", 1) == value.size() - 1 && value.back() == '>';
+  if (value[0] != '$') return false;
+  if (value[1] == '{') return value.size() > 3 && value.find('}') == value.size() - 1;
+  return (is_ascii_letter(value[1]) || value[1] == '_') && skip(value, 1, is_word) == value.size();
+}
+
+// The marks of `code` and **bold** of Markdown as blanks: they are neither of a name nor of a value.
+std::u32string without_marks(Text text) {
+  std::u32string out(text);
+  const auto blank = [&](size_t from, size_t size) {
+    std::fill_n(out.begin() + static_cast<ptrdiff_t>(from), size, U' ');
+  };
+  const auto is_tick = [](char32_t c) { return c == '`'; };
+  std::vector<std::pair<size_t, size_t>> runs;  // of ticks: where, how many
+  for (size_t i = 0; i < text.size(); ++i) {
+    if (text[i] != '`') continue;
+    const size_t end = skip(text, i, is_tick);
+    runs.emplace_back(i, end - i);
+    i = end;
+  }
+  std::map<size_t, size_t> nearest;  // by their number
+  std::vector<size_t> closing(runs.size(), 0);
+  for (size_t i = runs.size(); i-- > 0;) {
+    const auto [known, is_new] = nearest.try_emplace(runs[i].second, runs[i].first);
+    if (!is_new) closing[i] = std::exchange(known->second, runs[i].first);
+  }
+  size_t run = 0;
+  for (size_t i = 0; i < text.size();) {
+    while (run < runs.size() && runs[run].first < i) ++run;
+    if (run < runs.size() && runs[run].first == i) {
+      const size_t ticks = runs[run].second;
+      if (closing[run] != 0) {
+        blank(i, ticks);
+        blank(closing[run], ticks);
+        i = closing[run];
+      }
+      i += ticks;
+      continue;
+    }
+    const bool opens = text.substr(i).starts_with(U"**") && (i == 0 || (!is_word(text[i - 1]) && text[i - 1] != '*')) &&
+                       i + 2 < text.size() && !is_space(text[i + 2]);
+    const size_t end = opens ? skip(text, i + 2, [](char32_t c) { return c != '*' && c != '\n'; }) : 0;
+    if (opens && end > i + 2 && text.substr(end).starts_with(U"**") && !is_space(text[end - 1])) {
+      blank(i, 2);
+      blank(end, 2);
+      i = end + 2;
+    } else {
+      ++i;
+    }
+  }
+  return out;
+}
+
+class Finder {
+ public:
+  explicit Finder(Text text) : marked_(text), plain_(without_marks(text)), text_(plain_) {}
+
+  Answer<std::vector<PrivacySpan>> run() {
+    find_assignments();
+    find_options();
+    find_logins();
+    find_tokens();
+    find_bearers();
+    return merged();
+  }
+
+ private:
+  struct Found {
+    Range range;
+    int rank;  // whose kind counts where two begin and end together
+    std::u32string kind;
+  };
+
+  void add(Range range, int rank, std::u32string kind) { found_.push_back({range, rank, std::move(kind)}); }
+
+  // Behind a scheme ("Bearer x"), where there is one.
+  size_t skip_scheme(size_t i) const {
+    for (const Text scheme : {Text(U"bearer"), Text(U"basic")}) {
+      if (has_word(text_, i, scheme) && is_blank(at(text_, i + scheme.size())))
+        return skip(text_, i + scheme.size(), is_blank);
+    }
+    return i;
+  }
+
+  // The value of a setting; empty where there is none.
+  Range value_at(size_t i) const {
+    const char32_t quote = at(text_, i);
+    Range value{i, i};
+    if (quote == '"' || quote == '\'') {
+      size_t end = i + 1;
+      while (end < text_.size() && text_[end] != quote) end += text_[end] == '\\' ? 2 : 1;
+      value = {i + 1, std::min(end, text_.size())};
+    } else {
+      if (text_.substr(i).starts_with(U"${")) {
+        const size_t end = skip(text_, i + 2, [](char32_t c) { return !ends_value(c); });
+        if (end > i + 2 && at(text_, end) == '}') return value;
+      }
+      while (value.end < text_.size()) {
+        const size_t in_brackets =
+            text_[value.end] == '[' ? skip(text_, value.end + 1, [](char32_t c) { return !ends_value(c); }) : 0;
+        if (in_brackets > value.end + 1 && at(text_, in_brackets) == ']') {
+          value.end = in_brackets + 1;
+        } else if (!ends_value(text_[value.end])) {
+          ++value.end;
+        } else {
+          break;
+        }
+      }
+    }
+    return is_no_value(text_.substr(value.begin, value.end - value.begin)) ? Range{i, i} : value;
+  }
+
+  size_t name_end(size_t i) const {
+    return skip(text_, i, [](char32_t c) { return is_ascii_letter(c) || is_digit(c) || c == '_' || c == '-'; });
+  }
+
+  // Where the value of the name before `i` begins: `"]: value`; 0 where none follows.
+  size_t behind_colon(size_t i) const {
+    if (at(text_, i) == '"' || at(text_, i) == '\'') ++i;
+    if (at(text_, i) == ']') ++i;
+    i = skip(text_, i, is_blank);
+    if (!is_one_of(at(text_, i), U":=\uff1a") || i >= text_.size()) return 0;
+    return skip(text_, i + 1, is_blank);
+  }
+
+  // api_key: value, "password" = "value", config['token'] = 'value'
+  void find_assignments() {
+    for (size_t i = 0; i < text_.size();) {
+      if (!(is_ascii_letter(text_[i]) || text_[i] == '_') || !begins_here(text_, i)) {
+        ++i;
+        continue;
+      }
+      size_t end = 0;
+      size_t value_begins = 0;
+      for (const Text two_words : {Text(U"api key"), Text(U"secret key")}) {
+        if (!has_word(text_, i, two_words) || value_begins != 0) continue;
+        end = i + two_words.size();
+        value_begins = behind_colon(end);
+      }
+      if (value_begins == 0) {
+        end = name_end(i);
+        value_begins = behind_colon(end);
+      }
+      const Text name = text_.substr(i, end - i);
+      i = end;
+      if (value_begins == 0 || !is_sensitive_name(name)) continue;
+      Range value = value_at(value_begins);
+      if (value.end > value.begin && is_authorization(name)) {
+        const size_t behind = skip_scheme(value.begin);
+        if (behind != value.begin) value = value_at(behind);
+      }
+      if (value.end == value.begin) continue;
+      add(value, 0, shown_name(name));
+      i = std::max(value.end, end);
+    }
+  }
+
+  // Blanks, and line ends that a backslash continues.
+  size_t skip_gap(size_t i) const {
+    for (;;) {
+      if (is_blank(at(text_, i))) {
+        ++i;
+      } else if (text_.substr(i).starts_with(U"\\\n")) {
+        i += 2;
+      } else if (text_.substr(i).starts_with(U"\\\r\n")) {
+        i += 3;
+      } else {
+        return i;
+      }
+    }
+  }
+
+  // Where the argument of the option before `i` begins; 0 where none does.
+  size_t argument_at(size_t i) const {
+    const size_t gap = skip_gap(i);
+    if (at(text_, gap) == '=') return skip_gap(gap + 1);
+    return is_blank(at(text_, i)) ? gap : 0;
+  }
+
+  // A word of a command line; without its quotes, where it is all in one pair of them.
+  Range word_at(size_t begin) const {
+    size_t i = begin;
+    size_t first_quoted_end = 0;
+    while (i < text_.size() && !ends_word(text_[i])) {
+      const char32_t c = text_[i];
+      if (c == '\\' && !is_one_of(at(text_, i + 1), U"\"'")) {
+        i += 2;
+      } else if (c == '"' || c == '\'') {
+        const size_t opened = i++;
+        while (i < text_.size() && text_[i] != c) i += text_[i] == '\\' && c == '"' ? 2 : 1;
+        const bool closed = i < text_.size();
+        ++i;
+        if (opened == begin && closed) first_quoted_end = i;
+      } else {
+        ++i;
+      }
+    }
+    i = std::min(i, text_.size());
+    return first_quoted_end == i && i != begin ? Range{begin + 1, i - 1, true} : Range{begin, i, false};
+  }
+
+  // --api-key value
+  void find_options() {
+    for (size_t i = text_.find(U"--"); i != Text::npos; i = text_.find(U"--", i)) {
+      const char32_t first = at(text_, i + 2);
+      if (!begins_here(text_, i) || !(is_ascii_letter(first) || first == '_')) {
+        ++i;
+        continue;
+      }
+      const size_t end = name_end(i + 2);
+      Text name = text_.substr(i + 2, end - i - 2);
+      i = end;
+      if (name == U"oauth2-bearer") name = U"access_token";
+      const size_t argument = argument_at(end);
+      if (argument == 0 || !is_sensitive_name(name)) continue;
+      Range word = word_at(argument);
+      if (!word.quoted && text_.substr(argument).starts_with(U"--")) continue;
+      i = std::max(end, word.end);
+      if (word.quoted && is_authorization(name)) word.begin = std::min(skip_scheme(word.begin), word.end);
+      if (!is_no_value(text_.substr(word.begin, word.end - word.begin))) add(word, 0, shown_name(name));
+    }
+  }
+
+  // curl -u user:password
+  void find_logins() {
+    for (size_t i = text_.find('-'); i != Text::npos; i = text_.find('-', i)) {
+      const size_t option = i++;
+      if (!begins_here(text_, option)) continue;
+      const Text rest = text_.substr(option);
+      size_t argument = 0;
+      if (rest.starts_with(U"-u") || rest.starts_with(U"-U")) argument = skip_gap(option + 2);
+      for (const Text name : {Text(U"--user"), Text(U"--proxy-user")}) {
+        if (rest.starts_with(name)) argument = argument_at(option + name.size());
+      }
+      if (argument == 0 || at(text_, argument) == '=' || text_.substr(argument).starts_with(U"--")) continue;
+      const Range word = word_at(argument);
+      i = std::max(i, word.end);
+      if (text_.substr(word.begin, word.end - word.begin).find(':') != Text::npos) add(word, 0, U"credential");
+    }
+  }
+
+  // Tokens that say by their beginning what they are.
+  void find_tokens() {
+    constexpr std::array<Text, 11> kBegins = {U"sk-",  U"ak-",  U"ark-", U"AKLT", U"AKTP",       U"ghp_",
+                                              U"gho_", U"ghu_", U"ghs_", U"ghr_", U"github_pat_"};
+    constexpr size_t kLeast = 16;
+    for (size_t i = 0; i < text_.size(); ++i) {
+      if (!is_one_of(text_[i], U"sagA") || !begins_here(text_, i)) continue;
+      const Text rest = text_.substr(i);
+      size_t end = 0;
+      for (const Text begin : kBegins) {
+        if (!rest.starts_with(begin)) continue;
+        const size_t token_end = skip(text_, i + begin.size(), is_token);
+        if (token_end - i - begin.size() >= kLeast) end = token_end;
+      }
+      if (rest.starts_with(U"AKIA") || rest.starts_with(U"ASIA")) {
+        const size_t id_end = skip(text_, i + 4, [](char32_t c) { return is_digit(c) || (c >= 'A' && c <= 'Z'); });
+        const char32_t next = at(text_, id_end);
+        if (id_end == i + 4 + kLeast && (next == '*' || !is_token(next))) end = id_end;
+      }
+      if (end == 0) continue;
+      add({i, end}, 1, U"credential");
+      i = end - 1;
+    }
+  }
+
+  void find_bearers() {
+    constexpr Text kBearer = U"bearer";
+    for (size_t i = 0; i < text_.size(); ++i) {
+      if (!is_one_of(text_[i], U"bB") || !has_word(text_, i, kBearer) || (i > 0 && is_word(text_[i - 1]))) continue;
+      const size_t begin = skip(text_, i + kBearer.size(), is_blank);
+      const size_t end = skip(text_, begin, is_token);
+      if (begin == i + kBearer.size() || end == begin) continue;
+      add({begin, end}, 2, U"authorization");
+      i = end - 1;
+    }
+  }
+
+  // In the order of the text; what overlaps is one, of the first one's kind.
+  Answer<std::vector<PrivacySpan>> merged() {
+    std::ranges::stable_sort(found_, [](const Found& a, const Found& b) {
+      if (a.range.begin != b.range.begin) return a.range.begin < b.range.begin;
+      return a.range.end != b.range.end ? a.range.end > b.range.end : a.rank < b.rank;
+    });
+    std::vector<Range> references;  // OpenViking's, in the text as it came
+    for (size_t i = marked_.find(U'{'); i != Text::npos; i = marked_.find(U'{', i + 1)) {
+      const size_t end = skip_reference(marked_, i);
+      if (end == i) continue;
+      references.push_back({i, end});
+      i = end - 1;
+    }
+    std::vector<PrivacySpan> out;
+    for (Found& one : found_) {
+      const auto next = std::ranges::upper_bound(references, one.range.begin, {}, &Range::end);
+      if (next != references.end() && next->begin <= one.range.begin && one.range.end <= next->end) continue;
+      if (!out.empty() && one.range.begin < out.back().end) {
+        out.back().end = std::max(out.back().end, one.range.end);
+      } else {
+        out.push_back({one.range.begin, one.range.end, std::move(one.kind)});
+      }
+    }
+    if (out.size() > kMaxPrivacyMatches) return raise("ValueError", "Privacy extraction match limit exceeded");
+    return out;
+  }
+
+  const Text marked_;
+  const std::u32string plain_;
+  const Text text_;
+  std::vector<Found> found_;
+};
+
+}  // namespace
+
+Answer<std::vector<PrivacySpan>> extract_credentials(Text text, std::optional<Text> field) {
+  if (text.size() > kMaxPrivacyCharacters) return raise("ValueError", "Privacy extraction text limit exceeded");
+  if (text.empty()) return std::vector<PrivacySpan>();
+  if (field && is_sensitive_name(*field)) return std::vector<PrivacySpan>{{0, text.size(), shown_name(*field)}};
+  return Finder(text).run();
+}
+
+}  // namespace ragfs::python

@@ -1,0 +1,315 @@
+// libragfs_openviking.so: our providers behind the interface that OpenViking loads caches through (provider_api.h).
+#include <fmt/format.h>
+
+#include <atomic>
+#include <exception>
+#include <string>
+#include <vector>
+
+#include "openviking/provider/host_memory.h"
+#include "openviking/provider/open_commands.h"
+#include "openviking/provider/provider_api.h"
+#include "ragfs/base/fork_guard.h"
+
+namespace ragfs::openviking {
+namespace {
+
+// The handle that the host holds. A child of fork() abandons the inherited commands and opens its own on first use.
+class Provider {
+ public:
+  Provider(const HostMemory& host_memory, std::string_view parameters, std::unique_ptr<Commands> commands)
+      : memory(host_memory),
+        parameters_(parameters),
+        commands_(commands.release()),
+        fork_guard_([this] { commands_ = nullptr; }) {}
+  ~Provider() { const std::unique_ptr<Commands> own(commands_.exchange(nullptr)); }
+
+  // Calls `call` with this process's commands. Errors: those of `call` and of open_commands().
+  template <typename Call>
+  std::invoke_result_t<Call, Commands&> with_commands(const Call& call) {
+    Commands* commands = commands_.load();
+    if (commands == nullptr) {
+      auto opened = open_commands(parameters_, true);
+      if (!opened) return std::unexpected(std::move(opened.error()));
+      // If another thread was first, its commands are used.
+      if (commands_.compare_exchange_strong(commands, opened->get())) commands = opened->release();
+    }
+    return call(*commands);
+  }
+  Result<void> close() {
+    Commands* const commands = commands_.load();
+    return commands == nullptr ? Result<void>() : commands->close();
+  }
+
+  const HostMemory memory;
+
+ private:
+  const std::string parameters_;
+  std::atomic<Commands*> commands_;  // owned; nullptr in a child until its first call
+  const ForkGuard fork_guard_;
+};
+
+int32_t status_of(ErrorCode code) {
+  switch (code) {
+    case ErrorCode::timeout: return kTimeout;
+    case ErrorCode::unavailable:
+    case ErrorCode::full: return kUnavailable;
+    case ErrorCode::permission_denied: return kPermissionDenied;
+    case ErrorCode::config:
+    case ErrorCode::invalid_argument:
+    case ErrorCode::too_large: return kInvalidArgument;
+    case ErrorCode::invalid_data: return kInvalidData;
+    case ErrorCode::read_only: return kReadOnly;
+    case ErrorCode::not_supported: return kUnsupported;
+    default: return kInternal;
+  }
+}
+
+int32_t refuse(const HostMemory& memory, const Error& error, Buffer* out) {
+  (void)memory.give("ragfs: " + error.message, *out);
+  return status_of(error.code);
+}
+
+std::unexpected<Error> no_memory() { return fail(ErrorCode::internal, "the host gives no memory for the answer"); }
+
+// Runs `call` and says how it ended. No exception leaves: the host is not C++.
+template <typename Call>
+int32_t guarded(const HostMemory& memory, Buffer* error, const Call& call) noexcept {
+  try {
+    *error = {};
+    const Result<void> done = call();
+    return done ? kOk : refuse(memory, done.error(), error);
+  } catch (const std::exception& thrown) {
+    return refuse(memory, {ErrorCode::internal, thrown.what()}, error);
+  }
+}
+
+// A call whose answer `take` hands to the host: false when that has no memory.
+template <typename Call, typename Take>
+int32_t answered(void* provider, Buffer* error, const Call& call, const Take& take) noexcept {
+  auto& self = *static_cast<Provider*>(provider);
+  return guarded(self.memory, error, [&]() -> Result<void> {
+    auto answer = self.with_commands(call);
+    if (!answer) return std::unexpected(std::move(answer.error()));
+    if (!take(self.memory, *answer)) return no_memory();
+    return {};
+  });
+}
+
+std::string_view text(Slice slice) {
+  return slice.size == 0 ? std::string_view() : std::string_view(reinterpret_cast<const char*>(slice.data), slice.size);
+}
+
+std::vector<std::string_view> texts(const Slice* slices, size_t count) {
+  std::vector<std::string_view> out;
+  for (size_t i = 0; i < count; ++i) out.push_back(text(slices[i]));
+  return out;
+}
+
+int32_t create(const Host* host, Slice parameters, void** provider, Buffer* error) {
+  if (host == nullptr || host->abi_version != kAbiVersion || host->struct_size < sizeof(Host)) return kInvalidArgument;
+  const HostMemory memory(*host);
+  return guarded(memory, error, [&]() -> Result<void> {
+    *provider = nullptr;
+    auto commands = open_commands(text(parameters));
+    if (!commands) return std::unexpected(std::move(commands.error()));
+    *provider = std::make_unique<Provider>(memory, text(parameters), std::move(*commands)).release();
+    return {};
+  });
+}
+
+int32_t ping(void* provider, Buffer* error) {
+  auto& self = *static_cast<Provider*>(provider);
+  return guarded(self.memory, error,
+                 [&] { return self.with_commands([](Commands& commands) { return commands.ping(); }); });
+}
+
+int32_t close(void* provider, Buffer* error) {
+  const std::unique_ptr<Provider> self(static_cast<Provider*>(provider));
+  return guarded(self->memory, error, [&] { return self->close(); });
+}
+
+int32_t get(void* provider, Slice key, OptionalBuffer* out, Buffer* error) {
+  return answered(
+      provider, error, [&](Commands& commands) { return commands.get(text(key)); },
+      [&](const HostMemory& memory, const auto& value) { return memory.give(value, *out); });
+}
+
+int32_t set(void* provider, Slice key, Slice value, SetOptions options, uint8_t* not_met, Buffer* error) {
+  const SetRule rule = {.ttl_ms = options.expiration_ms < 0 ? 0 : std::max<int64_t>(options.expiration_ms, 1),
+                        .condition = static_cast<Condition>(options.condition),
+                        .keep_ttl = options.keep_ttl != 0};
+  return answered(
+      provider, error,
+      [&](Commands& commands) -> Result<bool> {
+        if (options.condition > 2) return fail(ErrorCode::invalid_argument, "an unknown condition of set");
+        return commands.set(text(key), text(value), rule);
+      },
+      [&](const HostMemory&, bool met) {
+        *not_met = met ? 0 : 1;
+        return true;
+      });
+}
+
+int32_t del(void* provider, const Slice* keys, size_t count, uint64_t* removed, Buffer* error) {
+  return answered(
+      provider, error, [&](Commands& commands) { return commands.erase(texts(keys, count)); },
+      [&](const HostMemory&, uint64_t number) {
+        *removed = number;
+        return true;
+      });
+}
+
+int32_t mget(void* provider, const Slice* keys, size_t count, Array<OptionalBuffer>* out, Buffer* error) {
+  return answered(
+      provider, error, [&](Commands& commands) { return commands.get_many(texts(keys, count)); },
+      [&](const HostMemory& memory, const auto& values) { return memory.give(std::span(values), *out); });
+}
+
+int32_t mset(void* provider, const KeyValue* entries, size_t count, Buffer* error) {
+  auto& self = *static_cast<Provider*>(provider);
+  return guarded(self.memory, error, [&] {
+    std::vector<std::pair<std::string_view, std::string_view>> all;
+    for (size_t i = 0; i < count; ++i) all.emplace_back(text(entries[i].key), text(entries[i].value));
+    return self.with_commands([&](Commands& commands) { return commands.set_many(all); });
+  });
+}
+
+// A command whose answer `take` reads: a number, a text, a list.
+template <typename Take>
+int32_t command(void* provider, Buffer* error, const Words& words, const Take& take) noexcept {
+  return answered(provider, error, [&](Commands& commands) { return commands.run(words); }, take);
+}
+
+template <typename Number>
+auto number_into(Number* out) {
+  return [out](const HostMemory&, const RespValue& answer) {
+    *out = static_cast<Number>(answer.integer);
+    return true;
+  };
+}
+bool ignored(const HostMemory& /*memory*/, const RespValue& /*answer*/) { return true; }
+auto text_into(OptionalBuffer* out) {
+  return [out](const HostMemory& memory, const RespValue& answer) {
+    return memory.give(answer.is_null() ? std::nullopt : std::optional(answer.text), *out);
+  };
+}
+auto texts_into(Array<Buffer>* out) {
+  return [out](const HostMemory& memory, const RespValue& answer) {
+    std::vector<Bytes> items;
+    for (const RespValue& item : answer.items) items.push_back(item.text);
+    if (!answer.is_array() && !answer.is_null()) items.push_back(answer.text);
+    return memory.give(std::span<const Bytes>(items), *out);
+  };
+}
+
+int32_t incrby(void* provider, Slice key, int64_t delta, int64_t* value, Buffer* error) {
+  return command(provider, error, {"INCRBY", text(key), std::to_string(delta)}, number_into(value));
+}
+int32_t sismember(void* provider, Slice key, Slice member, uint8_t* present, Buffer* error) {
+  return command(provider, error, {"SISMEMBER", text(key), text(member)}, number_into(present));
+}
+int32_t smembers(void* provider, Slice key, Array<Buffer>* out, Buffer* error) {
+  return command(provider, error, {"SMEMBERS", text(key)}, texts_into(out));
+}
+int32_t scard(void* provider, Slice key, uint64_t* count, Buffer* error) {
+  return command(provider, error, {"SCARD", text(key)}, number_into(count));
+}
+int32_t llen(void* provider, Slice key, uint64_t* count, Buffer* error) {
+  return command(provider, error, {"LLEN", text(key)}, number_into(count));
+}
+
+int32_t push(const char* name, void* provider, Slice key, const Slice* values, size_t count, uint64_t* length,
+             Buffer* error) noexcept {
+  Words words = {name, text(key)};
+  for (size_t i = 0; i < count; ++i) words.push_back(text(values[i]));
+  return command(provider, error, words, number_into(length));
+}
+int32_t lpush(void* provider, Slice key, const Slice* values, size_t count, uint64_t* length, Buffer* error) {
+  return push("LPUSH", provider, key, values, count, length, error);
+}
+int32_t rpush(void* provider, Slice key, const Slice* values, size_t count, uint64_t* length, Buffer* error) {
+  return push("RPUSH", provider, key, values, count, length, error);
+}
+
+int32_t pop(const char* name, void* provider, Slice key, uint8_t has_count, uint64_t count, Array<Buffer>* out,
+            Buffer* error) noexcept {
+  const std::string number = std::to_string(count);
+  Words words = {name, text(key)};
+  if (has_count != 0) words.emplace_back(number);
+  return command(provider, error, words, texts_into(out));
+}
+int32_t lpop(void* provider, Slice key, uint8_t has_count, uint64_t count, Array<Buffer>* out, Buffer* error) {
+  return pop("LPOP", provider, key, has_count, count, out, error);
+}
+int32_t rpop(void* provider, Slice key, uint8_t has_count, uint64_t count, Array<Buffer>* out, Buffer* error) {
+  return pop("RPOP", provider, key, has_count, count, out, error);
+}
+
+int32_t lrange(void* provider, Slice key, int64_t first, int64_t last, Array<Buffer>* out, Buffer* error) {
+  return command(provider, error, {"LRANGE", text(key), std::to_string(first), std::to_string(last)}, texts_into(out));
+}
+int32_t lindex(void* provider, Slice key, int64_t index, OptionalBuffer* out, Buffer* error) {
+  return command(provider, error, {"LINDEX", text(key), std::to_string(index)}, text_into(out));
+}
+int32_t lset(void* provider, Slice key, int64_t index, Slice value, Buffer* error) {
+  return command(provider, error, {"LSET", text(key), std::to_string(index), text(value)}, ignored);
+}
+int32_t ltrim(void* provider, Slice key, int64_t first, int64_t last, Buffer* error) {
+  return command(provider, error, {"LTRIM", text(key), std::to_string(first), std::to_string(last)}, ignored);
+}
+int32_t lrem(void* provider, Slice key, int64_t count, Slice value, uint64_t* removed, Buffer* error) {
+  return command(provider, error, {"LREM", text(key), std::to_string(count), text(value)}, number_into(removed));
+}
+int32_t linsert(void* provider, Slice key, uint32_t after, Slice pivot, Slice value, int64_t* length, Buffer* error) {
+  const char* where = after == 0 ? "BEFORE" : "AFTER";
+  return command(provider, error, {"LINSERT", text(key), where, text(pivot), text(value)}, number_into(length));
+}
+int32_t lmove(void* provider, Slice source, Slice target, uint32_t from_right, uint32_t to_right, OptionalBuffer* out,
+              Buffer* error) {
+  const auto side = [](uint32_t right) { return right == 0 ? "LEFT" : "RIGHT"; };
+  return command(provider, error, {"LMOVE", text(source), text(target), side(from_right), side(to_right)},
+                 text_into(out));
+}
+
+int32_t execute_script(void* provider, Slice /*id*/, Slice /*source*/, const Slice* /*keys*/, size_t /*key_count*/,
+                       const Slice* /*arguments*/, size_t /*argument_count*/, ScriptValue* /*out*/, Buffer* error) {
+  const auto& self = *static_cast<Provider*>(provider);
+  return refuse(self.memory, {ErrorCode::not_supported, "scripts need OpenViking's own redis provider"}, error);
+}
+
+constexpr ProviderApi kApi = {kAbiVersion,
+                              sizeof(ProviderApi),
+                              create,
+                              ping,
+                              close,
+                              get,
+                              set,
+                              del,
+                              mget,
+                              mset,
+                              incrby,
+                              sismember,
+                              smembers,
+                              scard,
+                              lpush,
+                              rpush,
+                              lpop,
+                              rpop,
+                              llen,
+                              lrange,
+                              lindex,
+                              lset,
+                              ltrim,
+                              lrem,
+                              linsert,
+                              lmove,
+                              execute_script,
+                              {}};
+
+}  // namespace
+}  // namespace ragfs::openviking
+
+extern "C" __attribute__((visibility("default"))) const ragfs::openviking::ProviderApi* openviking_cache_provider_v1() {
+  return &ragfs::openviking::kApi;
+}

@@ -1,0 +1,71 @@
+#include "openviking/provider/open_commands.h"
+
+#include <fmt/format.h>
+
+#include "openviking/provider/provider_commands.h"
+#include "openviking/provider/redis_commands.h"
+#include "ragfs/base/features.h"
+#include "ragfs/runtime/factories.h"
+#include "ragfs/config/loader.h"
+#include "ragfs/config/unused_keys.h"
+#include "ragfs/providers/disabled/disabled_provider.h"
+
+namespace ragfs::openviking {
+namespace {
+
+// OpenViking never caches a path again after one failed call, so a call is given time.
+constexpr int64_t kTimeout_ms = 1'000;
+
+// The library is only a key-value store: OpenViking names the keys and decides what is cached.
+Result<void> reject_unused_parameters(const Config& config) {
+  constexpr std::string_view kPrefix = "storage.agfs.cache.";
+  const CacheConfig& cache = config.cache;
+  // The loader requires a TTL with these settings.
+  const bool needs_ttl = cache.mooncake.may_resurrect || !cache.mooncake.ssd_dir.empty();
+  for (const std::string& path : changed_keys(config)) {
+    const std::string key = path.starts_with(kPrefix) ? path.substr(kPrefix.size()) : path;
+    const bool of_our_protocol = key == "redis.key_prefix" || key == "redis.hash_tag" ||
+                                 key == "redis.read_from_replica" || key.starts_with("redis.wait_");
+    if (key == "provider" || key == "operation_timeout_ms" || (key == "default_ttl_seconds" && needs_ttl)) continue;
+    if (key.starts_with(cache.provider + ".") && !of_our_protocol) continue;
+    return fail(ErrorCode::config,
+                fmt::format("cache.params: {} has no effect in this library; remove it (docs/openviking.md)", key));
+  }
+  return {};
+}
+
+// A second embedded cache would miss the parent's invalidations, and an engine's SDK has lost its threads.
+bool runs_in_process(const CacheConfig& cache) {
+  if (cache.provider == "mooncake") return cache.mooncake.isolation == "in_process";
+  if (cache.provider == "yuanrong") return cache.yuanrong.isolation == "in_process";
+  return cache.provider == "embedded";
+}
+
+}  // namespace
+
+Result<std::unique_ptr<Commands>> open_commands(std::string_view parameters_json, bool in_child) {
+  const std::string_view section = parameters_json.empty() ? "{}" : parameters_json;
+  const auto config =
+      parse_config(fmt::format("storage: {{agfs: {{cache: {}}}}}", section), "cache.params", MountsNeeded::no);
+  if (!config) return std::unexpected(config.error());
+  if (auto used = reject_unused_parameters(*config); !used) return std::unexpected(used.error());
+  const CacheConfig& cache = config->cache;
+  const int64_t timeout_ms = cache.operation_timeout_ms.value_or(kTimeout_ms);
+  if constexpr (feature::kRedis.built) {
+    if (cache.provider == "redis") {
+      auto client = open_redis_client(cache);
+      if (!client) return std::unexpected(std::move(client.error()));
+      return std::make_unique<RedisCommands>(std::move(*client), timeout_ms);
+    }
+  }
+
+  if (in_child && runs_in_process(cache)) {
+    auto disabled = std::make_shared<DisabledProvider>("a child of fork() cannot use its parent's in-process cache");
+    return std::make_unique<ProviderCommands>(std::move(disabled), timeout_ms);
+  }
+  auto provider = open_provider(cache);
+  if (!provider) return std::unexpected(std::move(provider.error()));
+  return std::make_unique<ProviderCommands>(std::move(*provider), timeout_ms);
+}
+
+}  // namespace ragfs::openviking

@@ -1,0 +1,72 @@
+#include "openviking/provider/redis_commands.h"
+
+#include <string>
+
+namespace ragfs::openviking {
+namespace {
+
+std::optional<Bytes> value_in(const RespValue& answer) {
+  return answer.is_null() ? std::nullopt : std::optional(answer.text);
+}
+
+}  // namespace
+
+Result<void> RedisCommands::close() {
+  client_->close();
+  return {};
+}
+
+Result<std::optional<Bytes>> RedisCommands::get(std::string_view key) {
+  const auto answer = client_->call({"GET", key}, redis::Repeat::yes, deadline());
+  if (!answer) return std::unexpected(answer.error());
+  return value_in(*answer);
+}
+
+Result<std::vector<std::optional<Bytes>>> RedisCommands::get_many(Keys keys) {
+  std::vector<Words> commands;
+  for (const std::string_view key : keys) commands.push_back({"MGET", key});  // a list is no value, and no error
+  std::vector<std::optional<Bytes>> values;
+  for (const auto& answer : client_->call_many(commands, redis::Repeat::yes, deadline())) {
+    if (!answer) return std::unexpected(answer.error());
+    values.push_back(answer->items.empty() ? std::nullopt : value_in(answer->items[0]));
+  }
+  return values;
+}
+
+Result<bool> RedisCommands::set(std::string_view key, std::string_view value, const SetRule& rule) {
+  const std::string ttl = std::to_string(rule.ttl_ms);
+  Words words = {"SET", key, value};
+  if (rule.condition != Condition::none) words.emplace_back(rule.condition == Condition::absent ? "NX" : "XX");
+  if (rule.keep_ttl) {
+    words.emplace_back("KEEPTTL");
+  } else if (rule.ttl_ms > 0) {
+    words.insert(words.end(), {"PX", ttl});
+  }
+  const auto answer = client_->call(words, redis::Repeat::no, deadline());
+  if (!answer) return std::unexpected(answer.error());
+  return !answer->is_null();
+}
+
+Result<void> RedisCommands::set_many(Entries entries) {
+  std::vector<Words> commands;
+  for (const auto& [key, value] : entries) commands.push_back({"SET", key, value});
+  for (const auto& answer : client_->call_many(commands, redis::Repeat::no, deadline())) {
+    if (!answer) return std::unexpected(answer.error());
+  }
+  return {};
+}
+
+Result<uint64_t> RedisCommands::erase(Keys keys) {
+  std::vector<Words> commands;
+  for (const std::string_view key : keys) commands.push_back({"DEL", key});
+  uint64_t removed = 0;
+  for (const auto& answer : client_->call_many(commands, redis::Repeat::yes, deadline())) {
+    if (!answer) return std::unexpected(answer.error());
+    removed += static_cast<uint64_t>(answer->integer);
+  }
+  return removed;
+}
+
+Result<RespValue> RedisCommands::run(const Words& words) { return client_->call(words, redis::Repeat::no, deadline()); }
+
+}  // namespace ragfs::openviking

@@ -1,0 +1,34 @@
+// RedisCommands: the commands as Redis has them, under the keys that OpenViking gives.
+//
+// With the keys and values of OpenViking's own Redis provider: processes that use it and processes that use this
+// library share one cache. Thread-safety: all methods may be called from any thread.
+#pragma once
+
+#include <memory>
+
+#include "openviking/provider/commands.h"
+
+namespace ragfs::openviking {
+
+class RedisCommands final : public Commands {
+ public:
+  RedisCommands(std::unique_ptr<redis::RedisClient> client, int64_t timeout_ms)
+      : client_(std::move(client)), timeout_ms_(timeout_ms) {}
+
+  Result<void> ping() override { return client_->health(deadline()); }
+  Result<void> close() override;
+  Result<std::optional<Bytes>> get(std::string_view key) override;
+  Result<std::vector<std::optional<Bytes>>> get_many(Keys keys) override;
+  Result<bool> set(std::string_view key, std::string_view value, const SetRule& rule) override;
+  Result<void> set_many(Entries entries) override;
+  Result<uint64_t> erase(Keys keys) override;
+  Result<RespValue> run(const Words& words) override;
+
+ private:
+  Deadline deadline() const { return Deadline::in_ms(timeout_ms_); }
+
+  const std::unique_ptr<redis::RedisClient> client_;
+  const int64_t timeout_ms_;
+};
+
+}  // namespace ragfs::openviking

@@ -1,0 +1,392 @@
+#include "ragfs/backends/queue/redis_queue_store.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <charconv>
+#include <set>
+#include <utility>
+
+#include "ragfs/backends/queue/message_text.h"
+#include "ragfs/clock.h"
+#include "ragfs/base/random.h"
+
+namespace ragfs::redis {
+namespace {
+
+constexpr int64_t kTimeout_ms = 2'000;
+
+// KEYS: names, message, pending, meta. ARGV: queue, id, message, now. False without the queue.
+constexpr std::string_view kPush = R"lua(
+if redis.call('SISMEMBER', KEYS[1], ARGV[1]) == 0 then return false end
+if redis.call('SET', KEYS[2], ARGV[3], 'NX') then
+  redis.call('RPUSH', KEYS[3], ARGV[2])
+  redis.call('HSET', KEYS[4], 'last_updated', ARGV[4])
+end
+return 1
+)lua";
+
+// KEYS: names, pending, processing, sign of life. ARGV: queue, what messages' keys begin with, instance, how long the
+// sign counts, the seconds after which a reader is late ('0': never), another id for what such a reader has. The
+// message, '' when there is none, false without the queue. Redis may have evicted a message.
+constexpr std::string_view kTake = R"lua(
+if redis.call('SISMEMBER', KEYS[1], ARGV[1]) == 0 then return false end
+redis.call('SET', KEYS[4], '1', 'PX', ARGV[4])
+local now = redis.call('TIME')[1]
+while ARGV[5] ~= '0' do
+  local late = redis.call('ZRANGEBYSCORE', KEYS[3], '-inf', now - ARGV[5], 'LIMIT', 0, 1)[1]
+  if not late then break end
+  redis.call('ZREM', KEYS[3], late)
+  local old = string.match(late, '^[^|]*')
+  local message = redis.call('GET', ARGV[2] .. old)
+  local first, last = string.find(message or '', '"' .. old .. '"', 1, true)
+  if first then
+    -- The late reader's acknowledgement names a message that is no more.
+    message = string.sub(message, 1, first) .. ARGV[6] .. string.sub(message, last)
+    redis.call('DEL', ARGV[2] .. old)
+    redis.call('SET', ARGV[2] .. ARGV[6], message)
+    redis.call('ZADD', KEYS[3], now, ARGV[6] .. '|' .. ARGV[3])
+    return message
+  end
+  -- No message: taken anew, so that it keeps none of the others back.
+  if message then redis.call('ZADD', KEYS[3], now, late) end
+end
+local id = redis.call('LPOP', KEYS[2])
+while id do
+  local message = redis.call('GET', ARGV[2] .. id)
+  if message then
+    redis.call('ZADD', KEYS[3], now, id .. '|' .. ARGV[3])
+    return message
+  end
+  id = redis.call('LPOP', KEYS[2])
+end
+return ''
+)lua";
+
+// KEYS: names, processing, message. ARGV: queue, id.
+constexpr std::string_view kAcknowledge = R"lua(
+if redis.call('SISMEMBER', KEYS[1], ARGV[1]) == 0 then return false end
+for _, member in ipairs(redis.call('ZRANGE', KEYS[2], 0, -1)) do
+  if string.sub(member, 1, #ARGV[2] + 1) == ARGV[2] .. '|' then
+    redis.call('ZREM', KEYS[2], member)
+    return redis.call('DEL', KEYS[3])
+  end
+end
+return 0
+)lua";
+
+// KEYS: pending, processing. ARGV: what messages' keys begin with.
+constexpr std::string_view kClear = R"lua(
+for _, id in ipairs(redis.call('LRANGE', KEYS[1], 0, -1)) do redis.call('DEL', ARGV[1] .. id) end
+for _, member in ipairs(redis.call('ZRANGE', KEYS[2], 0, -1)) do
+  redis.call('DEL', ARGV[1] .. string.match(member, '^[^|]*'))
+end
+return redis.call('DEL', KEYS[1], KEYS[2])
+)lua";
+
+// KEYS: leader. ARGV: instance, how long it leads.
+constexpr std::string_view kLead = R"lua(
+local leader = redis.call('GET', KEYS[1]) or ARGV[1]
+if leader ~= ARGV[1] then return 0 end
+redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2])
+return 1
+)lua";
+
+// KEYS: processing, pending. ARGV: members of processing, the latest first: each goes to the front.
+constexpr std::string_view kPutBack = R"lua(
+for _, member in ipairs(ARGV) do
+  if redis.call('ZREM', KEYS[1], member) == 1 then redis.call('LPUSH', KEYS[2], (string.match(member, '^[^|]*'))) end
+end
+return 1
+)lua";
+
+std::unexpected<Error> missing(std::string_view queue) {
+  return fail(ErrorCode::not_found, fmt::format("queue '{}' not found", queue));
+}
+
+std::unexpected<Error> io_error(const Error& error) { return fail(ErrorCode::io, "queues in Redis: " + error.text()); }
+
+int64_t now_secs() { return Clock::system().wall_ns() / kNsPerSec; }
+
+std::string id_in(std::string_view member) { return std::string(member.substr(0, member.find('|'))); }
+
+}  // namespace
+
+RedisQueueStore::RedisQueueStore(std::shared_ptr<RedisClient> redis, std::string_view service_name, Times times)
+    : redis_(std::move(redis)),
+      prefix_(fmt::format("{{{}}}:ov:queue:", service_name)),
+      instance_(random_uuid()),
+      times_(times),
+      push_(kPush),
+      take_(kTake),
+      acknowledge_(kAcknowledge),
+      clear_(kClear),
+      lead_(kLead),
+      put_back_(kPutBack),
+      fork_guard_([this] { reset_in_child(); }) {
+  start_heartbeat();
+}
+
+void RedisQueueStore::start_heartbeat() {
+  const MutexLock lock(mutex_);
+  if (!keeper_.joinable()) keeper_ = std::thread([this] { keep_alive(); });
+}
+
+void RedisQueueStore::reset_in_child() {
+  abandon(&mutex_, &changed_, &taken_, &keeper_);
+  instance_ = random_uuid();
+}
+
+RedisQueueStore::~RedisQueueStore() {
+  if (!keeper_.joinable()) return;  // a child that took no message
+  {
+    const MutexLock lock(mutex_);
+    stopping_ = true;
+    changed_.notify_all();
+  }
+  keeper_.join();
+  (void)call({"DEL", alive_key(instance_)});
+  const std::string leader = prefix_ + "recovery:leader";
+  const auto leads = call({"GET", leader});
+  if (leads && leads->text.view() == instance_) (void)call({"DEL", leader});
+}
+
+std::string RedisQueueStore::key(std::string_view queue, std::string_view what) const {
+  return fmt::format("{}{}:{}", prefix_, queue, what);
+}
+
+std::string RedisQueueStore::alive_key(std::string_view instance) const {
+  return fmt::format("{}instance:{}:alive", prefix_, instance);
+}
+
+Result<RespValue> RedisQueueStore::call(std::initializer_list<std::string_view> words) {
+  auto answer = redis_->call(words, Repeat::yes, Deadline::in_ms(kTimeout_ms));
+  if (!answer) return io_error(answer.error());
+  return answer;
+}
+
+Result<RespValue> RedisQueueStore::run(const RedisScript& script, std::string_view queue,
+                                       const std::vector<std::string>& keys,
+                                       const std::vector<std::string>& arguments) {
+  // A message must not be taken twice for one caller; every other script may run again.
+  const Repeat repeat = &script == &take_ ? Repeat::no : Repeat::yes;
+  auto answer = redis_->run(script, keys, arguments, repeat, Deadline::in_ms(kTimeout_ms));
+  if (!answer) return io_error(answer.error());
+  if (answer->is_null()) return missing(queue);
+  return answer;
+}
+
+Result<void> RedisQueueStore::check_exists(std::string_view queue) {
+  const auto there = exists(queue);
+  if (!there) return std::unexpected(there.error());
+  if (!*there) return missing(queue);
+  return {};
+}
+
+Result<void> RedisQueueStore::create(std::string_view queue) {
+  const auto added = call({"SADD", prefix_ + "names", queue});
+  if (!added) return std::unexpected(added.error());
+  if (added->integer == 0) return fail(ErrorCode::already_exists, fmt::format("queue '{}' already exists", queue));
+  const std::string now = std::to_string(now_secs());
+  const auto noted = call({"HSET", key(queue, "meta"), "created_at", now, "last_updated", now});
+  if (!noted) return std::unexpected(noted.error());
+  return {};
+}
+
+Result<std::vector<std::string>> RedisQueueStore::names() {
+  const auto members = call({"SMEMBERS", prefix_ + "names"});
+  if (!members) return std::unexpected(members.error());
+  std::vector<std::string> names;
+  for (const RespValue& name : members->items) names.push_back(name.text.str());
+  std::ranges::sort(names);
+  return names;
+}
+
+Result<bool> RedisQueueStore::exists(std::string_view queue) {
+  const auto member = call({"SISMEMBER", prefix_ + "names", queue});
+  if (!member) return std::unexpected(member.error());
+  return member->integer == 1;
+}
+
+Result<void> RedisQueueStore::empty(std::string_view queue) {
+  forget(queue);
+  const auto cleared = run(clear_, queue, {key(queue, "pending"), key(queue, "processing")}, {key(queue, "msg:")});
+  if (!cleared) return std::unexpected(cleared.error());
+  return {};
+}
+
+Result<uint64_t> RedisQueueStore::remove(std::string_view queue) {
+  const auto all = names();
+  if (!all) return std::unexpected(all.error());
+  uint64_t removed = 0;
+  for (const std::string& name : *all) {
+    if (!is_queue_or_below(name, queue)) continue;
+    // Its name first: from then on nothing is pushed.
+    const auto taken = call({"SREM", prefix_ + "names", name});
+    if (!taken) return std::unexpected(taken.error());
+    if (auto emptied = empty(name); !emptied) return std::unexpected(std::move(emptied.error()));
+    if (auto gone = call({"DEL", key(name, "meta")}); !gone) return std::unexpected(std::move(gone.error()));
+    ++removed;
+  }
+  return removed;
+}
+
+Result<void> RedisQueueStore::push(std::string_view queue, const QueueMessage& message) {
+  const auto pushed =
+      run(push_, queue, {prefix_ + "names", key(queue, "msg:" + message.id), key(queue, "pending"), key(queue, "meta")},
+          {std::string(queue), message.id, message_text(message), std::to_string(now_secs())});
+  if (!pushed) return std::unexpected(pushed.error());
+  return {};
+}
+
+Result<std::optional<QueueMessage>> RedisQueueStore::take(std::string_view queue) {
+  start_heartbeat();
+  const auto taken =
+      run(take_, queue, {prefix_ + "names", key(queue, "pending"), key(queue, "processing"), alive_key(instance_)},
+          {std::string(queue), key(queue, "msg:"), instance_, std::to_string(times_.alive_ms),
+           std::to_string(times_.visibility_timeout_secs), random_uuid()});
+  if (!taken) return std::unexpected(taken.error());
+  if (taken->text.empty()) return std::optional<QueueMessage>();
+  auto message = parse_message(taken->text.view());
+  if (!message) return std::unexpected(std::move(message.error()));
+  const MutexLock lock(mutex_);
+  taken_[message->id] = queue;
+  return std::optional(std::move(*message));
+}
+
+Result<std::optional<QueueMessage>> RedisQueueStore::peek(std::string_view queue) {
+  if (auto there = check_exists(queue); !there) return std::unexpected(std::move(there.error()));
+  // Past what was taken and acknowledged meanwhile, and what was evicted.
+  for (int index = 0;; ++index) {
+    const auto id = call({"LINDEX", key(queue, "pending"), std::to_string(index)});
+    if (!id) return std::unexpected(id.error());
+    if (id->is_null()) return std::optional<QueueMessage>();
+    const auto message = call({"GET", key(queue, "msg:" + id->text.str())});
+    if (!message) return std::unexpected(message.error());
+    if (message->is_null()) continue;
+    auto parsed = parse_message(message->text.view());
+    if (!parsed) return std::unexpected(std::move(parsed.error()));
+    return std::optional(std::move(*parsed));
+  }
+}
+
+Result<std::vector<QueueMessage>> RedisQueueStore::messages(std::string_view queue) {
+  if (auto there = check_exists(queue); !there) return std::unexpected(std::move(there.error()));
+  // In this order a message that is being taken is seen twice rather than never.
+  const auto pending = call({"LRANGE", key(queue, "pending"), "0", "-1"});
+  if (!pending) return std::unexpected(pending.error());
+  const auto processing = call({"ZRANGE", key(queue, "processing"), "0", "-1"});
+  if (!processing) return std::unexpected(processing.error());
+  std::vector<std::string> keys;
+  std::set<std::string> seen;
+  for (const RespValue* part : {&*processing, &*pending}) {
+    for (const RespValue& member : part->items) {
+      const std::string id = id_in(member.text.view());
+      if (seen.insert(id).second) keys.push_back(key(queue, "msg:" + id));
+    }
+  }
+  std::vector<Words> commands;
+  for (const std::string& name : keys) commands.push_back({"GET", name});
+  std::vector<QueueMessage> messages;
+  for (const auto& answer : redis_->call_many(commands, Repeat::yes, Deadline::in_ms(kTimeout_ms))) {
+    if (!answer) return io_error(answer.error());
+    if (answer->is_null()) continue;
+    auto message = parse_message(answer->text.view());
+    if (!message) return std::unexpected(std::move(message.error()));
+    messages.push_back(std::move(*message));
+  }
+  return messages;
+}
+
+Result<QueueStatus> RedisQueueStore::status(std::string_view queue) {
+  if (auto there = check_exists(queue); !there) return std::unexpected(std::move(there.error()));
+  const auto pending = call({"LLEN", key(queue, "pending")});
+  if (!pending) return std::unexpected(pending.error());
+  const auto processing = call({"ZCARD", key(queue, "processing")});
+  if (!processing) return std::unexpected(processing.error());
+  return QueueStatus{static_cast<uint64_t>(pending->integer), static_cast<uint64_t>(processing->integer)};
+}
+
+Result<void> RedisQueueStore::clear(std::string_view queue) {
+  if (auto there = check_exists(queue); !there) return there;
+  return empty(queue);
+}
+
+Result<void> RedisQueueStore::acknowledge(std::string_view queue, std::string_view id) {
+  const std::string text(id);
+  const auto done = run(acknowledge_, queue, {prefix_ + "names", key(queue, "processing"), key(queue, "msg:" + text)},
+                        {std::string(queue), text});
+  if (!done) return std::unexpected(done.error());
+  const MutexLock lock(mutex_);
+  taken_.erase(text);
+  return {};
+}
+
+void RedisQueueStore::forget(std::string_view queue) {
+  const MutexLock lock(mutex_);
+  std::erase_if(taken_, [&](const auto& entry) { return entry.second == queue; });
+}
+
+void RedisQueueStore::keep_alive() {
+  while (true) {
+    beat();
+    const Deadline next = Deadline::in_ms(times_.beat_ms);
+    const MutexLock lock(mutex_);
+    while (!stopping_ && changed_.wait_until(mutex_, next)) {
+    }
+    if (stopping_) return;
+  }
+}
+
+void RedisQueueStore::beat() {
+  const std::string alive_ms = std::to_string(times_.alive_ms);
+  if (!call({"SET", alive_key(instance_), "1", "PX", alive_ms})) return;
+  const auto leads = run(lead_, "", {prefix_ + "recovery:leader"}, {instance_, alive_ms});
+  const auto queues = names();
+  if (!leads || !queues) return;
+  for (const std::string& queue : *queues) {
+    if (!recover(queue, leads->integer == 1)) return;  // the next beat goes on
+  }
+}
+
+Result<bool> RedisQueueStore::lives(std::string_view instance, std::map<std::string, bool, std::less<>>& known) {
+  const auto at = known.find(instance);
+  if (at != known.end()) return at->second;
+  const auto sign = call({"EXISTS", alive_key(instance)});
+  if (!sign) return std::unexpected(sign.error());
+  return known.emplace(instance, sign->integer == 1).first->second;
+}
+
+Result<bool> RedisQueueStore::is_here(std::string_view queue, std::string_view member) {
+  {
+    const MutexLock lock(mutex_);
+    if (taken_.contains(id_in(member))) return true;
+  }
+  const auto score = call({"ZSCORE", key(queue, "processing"), member});
+  if (!score) return std::unexpected(score.error());
+  int64_t taken_at_secs = now_secs();
+  (void)std::from_chars(score->text.data(), score->text.data() + score->text.size(), taken_at_secs);
+  return taken_at_secs + times_.lost_secs >= now_secs();
+}
+
+Result<void> RedisQueueStore::recover(const std::string& queue, bool leads) {
+  const auto members = call({"ZREVRANGE", key(queue, "processing"), "0", "-1"});
+  if (!members) return std::unexpected(members.error());
+  std::map<std::string, bool, std::less<>> known;
+  std::vector<std::string> back;
+  for (const RespValue& item : members->items) {
+    const std::string_view member = item.text.view();
+    const std::string_view instance = member.substr(std::min(member.find('|'), member.size() - 1) + 1);
+    const bool ours = instance == instance_;
+    if (!ours && !leads) continue;
+    const auto worked_on = ours ? is_here(queue, member) : lives(instance, known);
+    if (!worked_on) return std::unexpected(worked_on.error());
+    if (!*worked_on) back.emplace_back(member);
+  }
+  if (back.empty()) return {};
+  const auto done = run(put_back_, queue, {key(queue, "processing"), key(queue, "pending")}, back);
+  if (!done) return std::unexpected(done.error());
+  return {};
+}
+
+}  // namespace ragfs::redis

@@ -1,0 +1,55 @@
+#include "ragfs/cache/coherence/overlapping_roots.h"
+
+#include <algorithm>
+
+#include "ragfs/cache/coherence/coherence_domain.h"
+#include "ragfs/cache/coherence/rules.h"
+
+namespace ragfs {
+namespace {
+
+bool lies_in(const BackendDomain& inner, const BackendDomain& outer) {
+  return std::ranges::find(inner.use.enclosing, outer.identity_hash) != inner.use.enclosing.end();
+}
+
+bool overlap(const BackendDomain& a, const BackendDomain& b) {
+  return (lies_in(a, b) || lies_in(b, a)) && rule_enabled(Rule::kOverlappingRoots);
+}
+
+}  // namespace
+
+void OverlappingRoots::mounted(const std::shared_ptr<BackendDomain>& backend) {
+  const MutexLock lock(mutex_);
+  std::erase_if(roots_, [](const Root& root) { return root.backend.expired(); });
+  auto own = std::ranges::find_if(roots_, [&](const Root& root) { return root.backend.lock() == backend; });
+  if (own == roots_.end()) own = roots_.insert(roots_.end(), {backend});
+  if (own->mounts++ > 0) return;
+  for (Root& root : roots_) {
+    const std::shared_ptr<BackendDomain> other = root.backend.lock();
+    if (!other || !overlap(*backend, *other)) continue;
+    root.changed_untold = true;
+    other->told_of_all.store(false);
+    if (root.mounts == 0) continue;
+    own->changed_untold = true;
+    backend->told_of_all.store(false);
+    other->overlaps.fetch_add(1);
+    backend->overlaps.fetch_add(1);
+  }
+  if (own->changed_untold) refuse_(*backend);
+}
+
+void OverlappingRoots::unmounted(BackendDomain& backend) {
+  const MutexLock lock(mutex_);
+  const auto own =
+      std::ranges::find_if(roots_, [&](const Root& root) { return root.backend.lock().get() == &backend; });
+  if (own == roots_.end() || --own->mounts > 0) return;
+  for (Root& root : roots_) {
+    const std::shared_ptr<BackendDomain> other = root.backend.lock();
+    if (!other || root.mounts == 0 || !overlap(backend, *other)) continue;
+    refuse_(*other);  // before it is served from again
+    other->overlaps.fetch_sub(1);
+    backend.overlaps.fetch_sub(1);
+  }
+}
+
+}  // namespace ragfs

@@ -1,0 +1,154 @@
+#include "ragfs/cache/coherence/single_flight.h"
+
+#include <gtest/gtest.h>
+
+#include <thread>
+#include <vector>
+
+namespace ragfs {
+namespace {
+
+using Table = InflightTable<int>;
+using Role = Table::Role;
+
+const FlightKey kKey{1, 7, "/a"};
+
+// Not inlined: GCC 12 would take the error that a value does not have for uninitialised memory that is copied.
+[[gnu::noinline]] Result<int> result_of(int value) { return value; }
+
+TEST(InflightTable, TheFirstLeadsAndTheOthersGetItsResult) {
+  Table table;
+  auto leader = table.enter(kKey, 0, 5, 1, 0);
+  ASSERT_EQ(leader.role, Role::leader);
+  auto follower = table.enter(kKey, 5, 6, 1, 0);
+  ASSERT_EQ(follower.role, Role::follower);
+  leader.lead->publish(result_of(7));
+  EXPECT_EQ(*table.follow(*follower.flight, Deadline::never()), 7);
+  auto late = table.enter(kKey, 5, 6, 1, 0);
+  EXPECT_EQ(late.role, Role::follower) << "the entry stays until the leader has filled";
+  leader.lead.reset();
+  EXPECT_EQ(table.active(), 0U);
+  EXPECT_EQ(*table.follow(*late.flight, Deadline::never()), 7);
+}
+
+TEST(InflightTable, ALeaderThatGivesNoResultFailsItsFollowers) {
+  Table table;
+  auto leader = table.enter(kKey, 0, 5, 1, 0);
+  auto follower = table.enter(kKey, 0, 5, 1, 0);
+  ASSERT_EQ(follower.role, Role::follower);
+  leader.lead.reset();
+  EXPECT_EQ(table.follow(*follower.flight, Deadline::never()).error().code, ErrorCode::internal);
+  EXPECT_EQ(table.counts().leaders_aborted.load(), 1U);
+  EXPECT_EQ(table.enter(kKey, 0, 5, 1, 0).role, Role::leader);
+}
+
+TEST(InflightTable, AReaderThatKnowsOfANewerMutationLeadsAnew) {
+  Table table;
+  auto old = table.enter(kKey, 0, 5, 1, 0);
+  auto fresh = table.enter(kKey, 6, 6, 1, 0);
+  ASSERT_EQ(fresh.role, Role::leader);
+  auto follower = table.enter(kKey, 6, 7, 1, 0);
+  ASSERT_EQ(follower.role, Role::follower);
+  old.lead->publish(result_of(1));
+  old.lead.reset();  // must not take the new flight's entry away
+  EXPECT_EQ(table.active(), 1U);
+  fresh.lead->publish(result_of(2));
+  EXPECT_EQ(*table.follow(*follower.flight, Deadline::never()), 2);
+}
+
+TEST(InflightTable, AFlightOfAnotherEpochIsNotJoined) {
+  Table table;
+  auto old = table.enter(kKey, 0, 5, 1, 0);
+  EXPECT_EQ(table.enter(kKey, 0, 5, 2, 0).role, Role::leader);
+}
+
+TEST(InflightTable, AForgottenFlightIsNotJoined) {
+  Table table;
+  auto old = table.enter(kKey, 0, 5, 1, 0);
+  auto follower = table.enter(kKey, 0, 5, 1, 0);
+  table.forget(kKey.hash);
+  EXPECT_EQ(table.active(), 0U);
+  auto fresh = table.enter(kKey, 0, 5, 1, 0);
+  EXPECT_EQ(fresh.role, Role::leader);
+  old.lead->publish(result_of(1));
+  old.lead.reset();
+  EXPECT_EQ(table.active(), 1U);
+  EXPECT_EQ(*table.follow(*follower.flight, Deadline::never()), 1) << "who had joined keeps what it joined";
+}
+
+TEST(InflightTable, PastItsBoundItOverflowsAndCounts) {
+  Table table({.max_flights = 2});
+  auto a = table.enter({1, 7, "/a"}, 0, 5, 1, 0);
+  auto b = table.enter({2, 7, "/a"}, 0, 5, 1, 0);
+  EXPECT_EQ(table.enter({3, 7, "/a"}, 0, 5, 1, 0).role, Role::overflow);
+  EXPECT_EQ(table.enter({1, 7, "/a"}, 0, 5, 1, 0).role, Role::follower) << "joining needs no place";
+  EXPECT_EQ(table.counts().overflows.load(), 1U);
+  a.lead.reset();
+  EXPECT_EQ(table.enter({3, 7, "/a"}, 0, 5, 1, 0).role, Role::leader);
+}
+
+TEST(InflightTable, KeysOfOneHashAreApartAndForgottenTogether) {
+  Table table;
+  auto one = table.enter({1, 7, "/a"}, 0, 5, 1, 0);
+  auto other = table.enter({1, 7, "/b"}, 0, 5, 1, 0);
+  EXPECT_EQ(other.role, Role::leader);
+  EXPECT_EQ(table.enter({1, 8, "/a"}, 0, 5, 1, 0).role, Role::leader) << "of another backend";
+  EXPECT_EQ(table.enter({1, 7, "/b"}, 0, 5, 1, 0).role, Role::follower);
+  table.forget(1);
+  EXPECT_EQ(table.active(), 0U);
+  EXPECT_EQ(table.enter({1, 7, "/a"}, 0, 5, 1, 0).role, Role::leader);
+}
+
+TEST(InflightTable, ALateLeaderIsReplaced) {
+  Table table({.leader_timeout_ms = 3});
+  auto late = table.enter(kKey, 0, 5, 1, 1'000'000);
+  EXPECT_EQ(table.enter(kKey, 0, 5, 1, 4'000'000).role, Role::follower);
+  auto next = table.enter(kKey, 0, 5, 1, 4'000'001);
+  EXPECT_EQ(next.role, Role::leader);
+  late.lead.reset();
+  EXPECT_EQ(table.enter(kKey, 0, 5, 1, 4'000'002).role, Role::follower) << "of the next one";
+  EXPECT_EQ(table.enter(kKey, 0, 5, 1, 4'000'012, 12).role, Role::follower);
+  EXPECT_EQ(table.enter(kKey, 0, 5, 1, 4'000'012, 11).role, Role::leader) << "what it reads may be too old";
+}
+
+TEST(InflightTable, AFollowersWaitIsBounded) {
+  Table table({.follower_timeout_ms = 5});
+  auto leader = table.enter(kKey, 0, 5, 1, 0);
+  auto follower = table.enter(kKey, 0, 5, 1, 0);
+  EXPECT_EQ(table.follow(*follower.flight, Deadline::never()).error().code, ErrorCode::timeout);
+  EXPECT_EQ(table.follow(*follower.flight, Deadline::in_ms(0)).error().code, ErrorCode::timeout);
+  EXPECT_EQ(table.counts().follower_timeouts.load(), 2U);
+}
+
+TEST(InflightTable, TheFirstResultIsTheOne) {
+  Table table;
+  auto leader = table.enter(kKey, 0, 5, 1, 0);
+  auto follower = table.enter(kKey, 0, 5, 1, 0);
+  leader.lead->publish(fail(ErrorCode::io, "first"));
+  leader.lead->publish(result_of(2));
+  EXPECT_EQ(table.follow(*follower.flight, Deadline::never()).error().code, ErrorCode::io);
+}
+
+TEST(InflightTable, ManyThreadsLeaveNothingBehind) {
+  Table table;
+  {
+    std::vector<std::jthread> threads;
+    for (int t = 0; t < 6; ++t) {
+      threads.emplace_back([&table, t] {
+        for (int i = 0; i < 2'000; ++i) {
+          const FlightKey key{static_cast<uint64_t>(i % 5), 7, "/a"};
+          auto entry = table.enter(key, 0, 1, 1, 0);
+          if (entry.role == Role::leader) entry.lead->publish(result_of(i % 5));
+          if (entry.role == Role::follower) {
+            EXPECT_EQ(*table.follow(*entry.flight, Deadline::never()), i % 5);
+          }
+          if ((i + t) % 17 == 0) table.forget(key.hash);
+        }
+      });
+    }
+  }
+  EXPECT_EQ(table.active(), 0U);
+}
+
+}  // namespace
+}  // namespace ragfs

@@ -1,0 +1,112 @@
+#include "ragfs/clients/redis/redis_client.h"
+
+#include <fmt/format.h>
+#include <openssl/evp.h>
+
+#include <array>
+#include <utility>
+
+#include "ragfs/clients/redis/cluster_router.h"
+#include "ragfs/clients/redis/key_slot.h"
+#include "ragfs/clients/redis/resp_command.h"
+
+namespace ragfs::redis {
+namespace {
+
+void append(std::string& out, std::span<const std::string_view> words) {
+  begin_command(out, words.size());
+  for (const std::string_view word : words) append_word(out, word);
+}
+
+}  // namespace
+
+RedisScript::RedisScript(std::string_view text) : text_(text) {
+  std::array<unsigned char, EVP_MAX_MD_SIZE> digest{};
+  unsigned size = 0;
+  const DeferFork defer_fork;  // OpenSSL takes global locks
+  EVP_Digest(text.data(), text.size(), digest.data(), &size, EVP_sha1(), nullptr);
+  for (unsigned i = 0; i < size; ++i) digest_ += fmt::format("{:02x}", digest[i]);
+}
+
+Result<std::unique_ptr<RedisClient>> RedisClient::create(RedisConfig config) {
+  if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
+  auto tls = TlsContext::for_endpoints(config);
+  if (!tls) return std::unexpected(std::move(tls.error()));
+  return std::unique_ptr<RedisClient>(new RedisClient(std::move(config), std::move(*tls)));
+}
+
+struct RedisClient::Session {
+  Session(RedisConfig config, std::shared_ptr<const TlsContext> tls)
+      : context{.config = std::move(config), .tls = std::move(tls), .stats = {}},
+        router(make_router(context, incarnation)),
+        executor(context, *router) {}
+
+  ClientContext context;
+  Incarnation incarnation;
+  std::unique_ptr<Router> router;
+  Executor executor;
+};
+
+RedisClient::RedisClient(RedisConfig config, std::shared_ptr<const TlsContext> tls)
+    : session_(std::make_unique<Session>(std::move(config), std::move(tls))),
+      fork_guard_([this] { replace_session_in_child(); }) {}
+
+RedisClient::~RedisClient() { close(); }
+
+void RedisClient::close() {
+  closed_ = true;
+  session_->router->close();
+}
+
+// A session connects and starts its threads on first use.
+void RedisClient::replace_session_in_child() {
+  const ClientContext& inherited = session_.release()->context;
+  session_ = std::make_unique<Session>(inherited.config, inherited.tls);
+  if (closed_) close();
+}
+
+uint16_t RedisClient::slot_of(std::string_view key) const { return session_->router->clustered() ? key_slot(key) : 0; }
+
+Result<RespValue> RedisClient::ask(std::string_view key, const std::string& commands, Repeat repeat,
+                                   Deadline deadline) {
+  auto answers = session_->executor.run(
+      {.slot = slot_of(key), .commands = commands, .repeatable = repeat == Repeat::yes}, deadline);
+  if (!answers) return std::unexpected(std::move(answers.error()));
+  return std::move(answers->front());
+}
+
+Result<RespValue> RedisClient::call(const Words& words, Repeat repeat, Deadline deadline) {
+  std::string commands;
+  append(commands, words);
+  return ask(words[1], commands, repeat, deadline);
+}
+
+std::vector<Result<RespValue>> RedisClient::call_many(std::span<const Words> commands, Repeat repeat,
+                                                      Deadline deadline) {
+  return session_->executor.run_many({.count = commands.size(),
+                                      .slot = [&](size_t i) { return slot_of(commands[i][1]); },
+                                      .append = [&](size_t i, std::string& out) { append(out, commands[i]); },
+                                      .repeatable = repeat == Repeat::yes},
+                                     deadline);
+}
+
+Result<RespValue> RedisClient::run(const RedisScript& script, std::span<const std::string> keys,
+                                   std::span<const std::string> arguments, Repeat repeat, Deadline deadline) {
+  const auto evaluate = [&](std::string_view how, std::string_view what) {
+    std::string commands;
+    begin_command(commands, 3 + keys.size() + arguments.size());
+    append_word(commands, how);
+    append_word(commands, what);
+    append_word(commands, fmt::format_int(keys.size()).c_str());
+    for (const std::string& key : keys) append_word(commands, key);
+    for (const std::string& argument : arguments) append_word(commands, argument);
+    return ask(keys.front(), commands, repeat, deadline);
+  };
+  auto answer = evaluate("EVALSHA", script.digest());
+  if (answer || !answer.error().message.contains("NOSCRIPT")) return answer;
+  return evaluate("EVAL", script.text());
+}
+
+Result<void> RedisClient::health(Deadline deadline) { return session_->executor.ping_all(deadline); }
+
+}  // namespace ragfs::redis

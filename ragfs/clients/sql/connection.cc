@@ -1,0 +1,35 @@
+#include "ragfs/clients/sql/connection.h"
+
+#include <utility>
+
+#include "ragfs/base/pause_point.h"
+
+namespace ragfs::sql {
+namespace {
+
+// Giving up a transaction is not part of the call's own time.
+constexpr int64_t kRollbackTimeout_ms = 1'000;
+
+}  // namespace
+
+Result<Transaction> Transaction::begin(Connection& connection, std::string_view begin, Deadline deadline) {
+  if (auto begun = connection.script(begin, deadline); !begun) {
+    // A script of several statements may have begun it before it failed.
+    (void)connection.script("ROLLBACK", Deadline::in_ms(kRollbackTimeout_ms));
+    return std::unexpected(std::move(begun.error()));
+  }
+  return Transaction(connection);
+}
+
+Transaction::~Transaction() {
+  if (connection_ != nullptr) (void)connection_->script("ROLLBACK", Deadline::in_ms(kRollbackTimeout_ms));
+}
+
+Result<void> Transaction::commit(Deadline deadline) {
+  RAGFS_PAUSE_POINT("sql.commit");
+  auto done = connection_->script("COMMIT", deadline);
+  if (done) connection_ = nullptr;
+  return done;
+}
+
+}  // namespace ragfs::sql

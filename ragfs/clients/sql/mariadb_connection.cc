@@ -1,0 +1,195 @@
+#include "ragfs/clients/sql/mariadb_connection.h"
+
+#include <errmsg.h>
+#include <fmt/format.h>
+#include <mysqld_error.h>
+
+#include <algorithm>
+#include <optional>
+#include <utility>
+#include "ragfs/clock.h"
+
+namespace ragfs::sql {
+namespace {
+
+constexpr int64_t kMsPerSec = 1'000;
+
+ErrorCode mariadb_error_code(unsigned int code) {
+  constexpr unsigned int kStatementTimeout = 1969;  // ER_STATEMENT_TIMEOUT, of MariaDB alone
+  switch (code) {
+    case ER_LOCK_DEADLOCK:
+    case ER_LOCK_WAIT_TIMEOUT: return ErrorCode::would_block;
+    case ER_DUP_ENTRY: return ErrorCode::already_exists;
+    case ER_RECORD_FILE_FULL:
+    case ER_DISK_FULL: return ErrorCode::full;
+    case ER_OPTION_PREVENTS_STATEMENT: return ErrorCode::read_only;
+    case ER_ACCESS_DENIED_ERROR:
+    case ER_DBACCESS_DENIED_ERROR:
+    case ER_TABLEACCESS_DENIED_ERROR: return ErrorCode::permission_denied;
+    case ER_BAD_DB_ERROR: return ErrorCode::config;
+    case ER_DATA_TOO_LONG: return ErrorCode::invalid_argument;
+    case kStatementTimeout: return ErrorCode::timeout;
+    default: return code >= CR_MIN_ERROR && code <= CR_MAX_ERROR ? ErrorCode::network : ErrorCode::io;
+  }
+}
+
+bool is_number(enum_field_types type) {
+  return type == MYSQL_TYPE_TINY || type == MYSQL_TYPE_SHORT || type == MYSQL_TYPE_INT24 || type == MYSQL_TYPE_LONG ||
+         type == MYSQL_TYPE_LONGLONG;
+}
+
+std::vector<MYSQL_BIND> bound(std::span<const Param> params) {
+  std::vector<MYSQL_BIND> binds(params.size());
+  for (size_t i = 0; i < params.size(); ++i) {
+    MYSQL_BIND& bind = binds[i];
+    if (const auto* number = std::get_if<int64_t>(&params[i])) {
+      bind.buffer_type = MYSQL_TYPE_LONGLONG;
+      bind.buffer = const_cast<int64_t*>(number);  // it only reads parameters
+      continue;
+    }
+    const auto* text = std::get_if<std::string_view>(&params[i]);
+    const std::string_view bytes = text == nullptr ? std::get<Blob>(params[i]).bytes : *text;
+    bind.buffer_type = MYSQL_TYPE_BLOB;  // text too: no character set touches it
+    bind.buffer = const_cast<char*>(bytes.data() == nullptr ? "" : bytes.data());
+    bind.buffer_length = bytes.size();
+  }
+  return binds;
+}
+
+}  // namespace
+
+Result<std::unique_ptr<Connection>> MariadbConnection::open(const ServerAddress& address, Deadline deadline) {
+  const std::string name = address.text("mysql");
+  std::optional<DeferFork> defer_fork(std::in_place);  // until the socket is known, at most connect_timeout_ms
+  Handle connection(mysql_init(nullptr));
+  if (connection == nullptr) return fail(ErrorCode::network, fmt::format("{}: no memory", name));
+  MYSQL* const raw = connection.get();
+  const int64_t left_secs = deadline.is_never() ? INT32_MAX : deadline.remaining_ns() / kNsPerSec;
+  const auto connect_secs =
+      static_cast<unsigned int>(std::max<int64_t>(1, std::min(left_secs, address.connect_timeout_ms / kMsPerSec)));
+  const unsigned int answer_secs = kAnswerTimeout_secs;
+  mysql_options(raw, MYSQL_OPT_CONNECT_TIMEOUT, &connect_secs);
+  mysql_options(raw, MYSQL_OPT_READ_TIMEOUT, &answer_secs);
+  mysql_options(raw, MYSQL_OPT_WRITE_TIMEOUT, &answer_secs);
+  mysql_options(raw, MYSQL_SET_CHARSET_NAME, "utf8mb4");
+  const my_bool yes = 1;
+  if (address.tls == "require" || address.tls == "verify") mysql_options(raw, MYSQL_OPT_SSL_ENFORCE, &yes);
+  if (address.tls == "verify") mysql_options(raw, MYSQL_OPT_SSL_VERIFY_SERVER_CERT, &yes);
+  if (!address.ca_file.empty()) mysql_options(raw, MYSQL_OPT_SSL_CA, address.ca_file.c_str());
+  const bool is_socket = address.host.starts_with('/');
+  if (mysql_real_connect(raw, is_socket ? nullptr : address.host.c_str(), address.user.c_str(),
+                         address.password.c_str(), address.database.c_str(), static_cast<unsigned int>(address.port),
+                         is_socket ? address.host.c_str() : nullptr,
+                         CLIENT_MULTI_STATEMENTS | CLIENT_FOUND_ROWS) == nullptr) {
+    const ErrorCode code = mariadb_error_code(mysql_errno(raw));
+    return fail(code == ErrorCode::io ? ErrorCode::network : code, fmt::format("{}: {}", name, mysql_error(raw)));
+  }
+  auto opened = std::unique_ptr<Connection>(new MariadbConnection(std::move(connection), name));
+  defer_fork.reset();
+  const int64_t lock_secs = std::max<int64_t>(1, address.lock_timeout_ms / kMsPerSec);
+  const std::string session = fmt::format(
+      "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED; SET SESSION innodb_lock_wait_timeout = {}", lock_secs);
+  auto ready = opened->script(session, deadline);
+  if (!ready) return std::unexpected(std::move(ready.error()));
+  return opened;
+}
+
+std::unexpected<Error> MariadbConnection::failed(unsigned int code, const char* message) {
+  const ErrorCode kind = mariadb_error_code(code);
+  if (kind == ErrorCode::network) usable_ = false;
+  if (kind == ErrorCode::invalid_argument) return fail(kind, message);  // any HTTP client may see this kind
+  return fail(kind, fmt::format("{}: {}", name_, message));
+}
+
+std::unexpected<Error> MariadbConnection::failed(MYSQL_STMT* statement) {
+  return failed(mysql_stmt_errno(statement), mysql_stmt_error(statement));
+}
+
+Result<MYSQL_STMT*> MariadbConnection::prepared(std::string_view text) {
+  std::string key(text);
+  if (const auto found = statements_.find(key); found != statements_.end()) return found->second.get();
+  if (statements_.size() >= kMaxPreparedStatements) statements_.clear();
+  Statement statement(mysql_stmt_init(connection_.get()));
+  if (statement == nullptr) return failed(mysql_errno(connection_.get()), mysql_error(connection_.get()));
+  // So that the answer's buffers can be made as long as its longest values.
+  const my_bool yes = 1;
+  mysql_stmt_attr_set(statement.get(), STMT_ATTR_UPDATE_MAX_LENGTH, &yes);
+  if (mysql_stmt_prepare(statement.get(), text.data(), text.size()) != 0) return failed(statement.get());
+  return statements_.emplace(std::move(key), std::move(statement)).first->second.get();
+}
+
+Result<std::vector<Row>> MariadbConnection::rows_of(MYSQL_STMT* statement) {
+  const std::unique_ptr<MYSQL_RES, Close> meta(mysql_stmt_result_metadata(statement));
+  if (meta == nullptr) return std::vector<Row>();
+  if (mysql_stmt_store_result(statement) != 0) return failed(statement);
+  const size_t columns = mysql_num_fields(meta.get());
+  struct Column {
+    int64_t number = 0;
+    std::string text;
+    unsigned long length = 0;
+    my_bool null = 0;
+  };
+  std::vector<Column> buffers(columns);
+  std::vector<MYSQL_BIND> binds(columns);
+  const std::unique_ptr<MYSQL_RES, Close> stored(mysql_stmt_result_metadata(statement));  // knows the lengths now
+  const MYSQL_FIELD* const fields = mysql_fetch_fields(stored.get());
+  for (size_t i = 0; i < columns; ++i) {
+    binds[i].is_null = &buffers[i].null;
+    binds[i].length = &buffers[i].length;
+    if (is_number(fields[i].type)) {
+      binds[i].buffer_type = MYSQL_TYPE_LONGLONG;
+      binds[i].buffer = &buffers[i].number;
+      continue;
+    }
+    buffers[i].text.resize(fields[i].max_length);
+    binds[i].buffer_type = MYSQL_TYPE_BLOB;
+    binds[i].buffer = buffers[i].text.data();
+    binds[i].buffer_length = buffers[i].text.size();
+  }
+  if (mysql_stmt_bind_result(statement, binds.data()) != 0) return failed(statement);
+  std::vector<Row> rows;
+  rows.reserve(mysql_stmt_num_rows(statement));
+  int code = mysql_stmt_fetch(statement);
+  for (; code == 0; code = mysql_stmt_fetch(statement)) {
+    Row& row = rows.emplace_back(columns);
+    for (size_t i = 0; i < columns; ++i) {
+      row[i].null = buffers[i].null != 0;
+      if (row[i].null) continue;
+      row[i].number = buffers[i].number;
+      if (!is_number(fields[i].type)) row[i].text.assign(buffers[i].text, 0, buffers[i].length);
+    }
+  }
+  mysql_stmt_free_result(statement);
+  if (code == MYSQL_NO_DATA) return rows;
+  return code == MYSQL_DATA_TRUNCATED ? fail(ErrorCode::io, fmt::format("{}: a value was cut", name_))
+                                      : failed(statement);
+}
+
+Result<Answer> MariadbConnection::run(std::string_view text, std::span<const Param> params, Deadline deadline) {
+  if (deadline.expired()) return fail(ErrorCode::timeout, name_);
+  const auto statement = prepared(text);
+  if (!statement) return std::unexpected(statement.error());
+  std::vector<MYSQL_BIND> binds = bound(params);
+  if (!binds.empty() && mysql_stmt_bind_param(*statement, binds.data()) != 0) return failed(*statement);
+  if (mysql_stmt_execute(*statement) != 0) return failed(*statement);
+  Answer answer;
+  if (mysql_stmt_field_count(*statement) == 0) answer.changed = mysql_stmt_affected_rows(*statement);
+  auto rows = rows_of(*statement);
+  if (!rows) return std::unexpected(std::move(rows.error()));
+  answer.rows = std::move(*rows);
+  return answer;
+}
+
+Result<void> MariadbConnection::script(std::string_view statements, Deadline deadline) {
+  if (deadline.expired()) return fail(ErrorCode::timeout, name_);
+  MYSQL* const raw = connection_.get();
+  int code = mysql_real_query(raw, statements.data(), statements.size());
+  while (code == 0) {
+    const std::unique_ptr<MYSQL_RES, Close> ignored(mysql_store_result(raw));
+    code = mysql_next_result(raw);
+    if (code == -1) return {};  // that was the last
+  }
+  return failed(mysql_errno(raw), mysql_error(raw));
+}
+
+}  // namespace ragfs::sql

@@ -1,0 +1,87 @@
+#include "ragfs/clients/sql/pool.h"
+
+#include <fmt/format.h>
+
+#include <utility>
+
+namespace ragfs::sql {
+
+Result<void> PoolConfig::validate() const {
+  constexpr int64_t kMost = 1024;
+  if (connections >= 1 && connections <= kMost && writers >= 1) return {};
+  return fail(ErrorCode::config, fmt::format("pool_size: {} is not allowed; 1 to {} is", connections, kMost));
+}
+
+Pool::Pool(const PoolConfig& config, Open open)
+    : config_(config), open_(std::move(open)), fork_guard_([this] { in_child(); }, [this] { before_fork(); }) {}
+
+Pool::~Pool() {
+  const std::optional<DeferFork> deferred = defer_fork();
+  idle_.clear();
+}
+
+std::optional<DeferFork> Pool::defer_fork() const {
+  return config_.embedded ? std::optional<DeferFork>(std::in_place) : std::nullopt;
+}
+
+// No thread is using an embedded pool now. An in-memory database stays open, and the child gets a copy.
+void Pool::before_fork() {
+  if (config_.embedded) std::erase_if(idle_, [](const auto& connection) { return connection->locks_file(); });
+}
+
+void Pool::in_child() {
+  if (!config_.embedded) abandon(&mutex_, &freed_, &idle_, &lent_, &writing_);
+}
+
+bool Pool::is_free(bool for_writing) const {
+  return lent_ < config_.connections && (!for_writing || writing_ < config_.writers);
+}
+
+Result<Pool::Lease> Pool::take(Deadline deadline, bool for_writing) {
+  const std::optional<DeferFork> deferred = defer_fork();
+  std::unique_ptr<Connection> connection;
+  {
+    const MutexLock lock(mutex_);
+    while (!is_free(for_writing)) {
+      if (!freed_.wait_until(mutex_, deadline) && !is_free(for_writing)) {
+        return fail(ErrorCode::timeout, fmt::format("all {} database connections are in use", config_.connections));
+      }
+    }
+    ++lent_;
+    if (for_writing) ++writing_;
+    if (!idle_.empty()) {
+      connection = std::move(idle_.back());
+      idle_.pop_back();
+    }
+  }
+  if (connection == nullptr) {
+    auto opened = open_(deadline);
+    if (!opened) {
+      give_back(nullptr, for_writing);
+      return std::unexpected(std::move(opened.error()));
+    }
+    connection = std::move(*opened);
+  }
+  return Lease(*this, std::move(connection), for_writing);
+}
+
+void Pool::give_back(std::unique_ptr<Connection> connection, bool writes) {
+  std::vector<std::unique_ptr<Connection>> lost;  // closed without the lock
+  const MutexLock lock(mutex_);
+  if (connection != nullptr && !connection->usable()) {
+    // Who ended one session has most likely ended those that were idle beside it.
+    lost.swap(idle_);
+    lost.push_back(std::move(connection));
+  }
+  --lent_;
+  if (writes) --writing_;
+  if (connection != nullptr) idle_.push_back(std::move(connection));
+  // All: who waits to write may not be able to use what one who reads gave back, and the other way round.
+  freed_.notify_all();
+}
+
+Pool::Lease::~Lease() {
+  if (connection_ != nullptr) pool_->give_back(std::move(connection_), writes_);
+}
+
+}  // namespace ragfs::sql

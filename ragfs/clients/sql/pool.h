@@ -1,0 +1,77 @@
+// Pool: a bounded number of connections, opened as they are needed and lent to one caller at a time.
+//
+// A child of fork() opens its own connections. SQLite tracks its file locks in global memory, which would be wrong in
+// a child, so fork() waits for the leases of an embedded pool and closes the connections to files first.
+// Not for: what is said over them. Thread-safety: all methods may be called from any thread; a Lease belongs to one
+// thread and must go before the pool does.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <vector>
+
+#include "ragfs/base/fork_guard.h"
+#include "ragfs/base/sync.h"
+#include "ragfs/clients/sql/connection.h"
+
+namespace ragfs::sql {
+
+struct PoolConfig {
+  int64_t connections = 8;  // most at once
+  int64_t writers = 8;      // most of them lent for writing: 1 where a database has one writer at a time
+  bool embedded = false;    // SQLite: the database engine runs in this process
+
+  // Errors: config.
+  Result<void> validate() const;
+};
+
+class Pool {
+ public:
+  using Open = std::function<Result<std::unique_ptr<Connection>>(Deadline)>;
+
+  Pool(const PoolConfig& config, Open open);
+  ~Pool();
+  Pool(const Pool&) = delete;
+  Pool& operator=(const Pool&) = delete;
+
+  class Lease {
+   public:
+    Lease(Lease&&) noexcept = default;
+    Lease& operator=(Lease&&) = delete;
+    ~Lease();
+    Connection& operator*() const { return *connection_; }
+    Connection* operator->() const { return connection_.get(); }
+
+   private:
+    friend class Pool;
+    Lease(Pool& pool, std::unique_ptr<Connection> connection, bool writes)
+        : defer_fork_(pool.defer_fork()), pool_(&pool), connection_(std::move(connection)), writes_(writes) {}
+    std::optional<DeferFork> defer_fork_;
+    Pool* pool_;
+    std::unique_ptr<Connection> connection_;
+    bool writes_;
+  };
+
+  // Waits for a free one. Errors: timeout; those of opening.
+  Result<Lease> take(Deadline deadline, bool for_writing);
+
+ private:
+  bool is_free(bool for_writing) const RAGFS_REQUIRES(mutex_);
+  void give_back(std::unique_ptr<Connection> connection, bool writes);
+  std::optional<DeferFork> defer_fork() const;
+  void before_fork() RAGFS_NO_THREAD_SAFETY_ANALYSIS;
+  void in_child() RAGFS_NO_THREAD_SAFETY_ANALYSIS;
+
+  const PoolConfig config_;
+  const Open open_;
+  Mutex mutex_;
+  CondVar freed_;
+  std::vector<std::unique_ptr<Connection>> idle_ RAGFS_GUARDED_BY(mutex_);
+  int64_t lent_ RAGFS_GUARDED_BY(mutex_) = 0;
+  int64_t writing_ RAGFS_GUARDED_BY(mutex_) = 0;
+  const ForkGuard fork_guard_;
+};
+
+}  // namespace ragfs::sql

@@ -1,0 +1,255 @@
+#include "ragfs/clients/sql/postgres_connection.h"
+
+#include <endian.h>
+#include <fmt/format.h>
+#include <poll.h>
+
+#include <algorithm>
+#include <array>
+#include <cerrno>
+#include <cstring>
+#include <tuple>
+#include <utility>
+#include "ragfs/clock.h"
+
+namespace ragfs::sql {
+namespace {
+
+constexpr int kBinary = 1;
+// Of the system table pg_type.
+constexpr Oid kInt8 = 20;
+constexpr Oid kInt4 = 23;
+
+// https://www.postgresql.org/docs/15/errcodes-appendix.html: a class is the first two characters.
+ErrorCode postgres_error_code(std::string_view state) {
+  if (state == "40001" || state == "40P01" || state == "55P03") return ErrorCode::would_block;
+  if (state == "23505") return ErrorCode::already_exists;
+  if (state == "57014") return ErrorCode::timeout;
+  if (state == "25006") return ErrorCode::read_only;
+  if (state == "42501") return ErrorCode::permission_denied;
+  if (state == "3D000") return ErrorCode::config;
+  const std::string_view group = state.substr(0, 2);
+  if (group == "53") return ErrorCode::full;
+  if (group == "28") return ErrorCode::permission_denied;
+  if (group == "57" || group == "08") return ErrorCode::network;
+  return ErrorCode::io;
+}
+
+std::string trimmed(const char* text) {
+  std::string line = text == nullptr ? "" : text;
+  while (line.ends_with('\n')) line.pop_back();
+  std::ranges::replace_if(line, [](char c) { return c == '\n' || c == '\t'; }, ' ');
+  return line;
+}
+
+// Waits for the socket; false when the deadline has passed.
+bool wait_for(int socket, short events, Deadline deadline) {
+  pollfd wanted{.fd = socket, .events = events, .revents = 0};
+  for (;;) {
+    const int64_t left_ms = deadline.is_never() ? -1 : (deadline.remaining_ns() + kNsPerMs - 1) / kNsPerMs;
+    const int ready = ::poll(&wanted, 1, static_cast<int>(std::min<int64_t>(left_ms, INT32_MAX)));
+    if (ready > 0 || (ready < 0 && errno != EINTR)) return true;  // an error shows at the next read
+    if (ready == 0) return false;
+  }
+}
+
+// '?' as PostgreSQL writes it: $1, $2, ...
+std::string numbered(std::string_view statement) {
+  std::string out;
+  int count = 0;
+  for (const char c : statement) {
+    if (c == '?') {
+      out += fmt::format("${}", ++count);
+    } else {
+      out += c;
+    }
+  }
+  return out;
+}
+
+Cell postgres_cell(const PGresult* result, int row, int column) {
+  Cell cell;
+  if (PQgetisnull(result, row, column)) {
+    cell.null = true;
+    return cell;
+  }
+  const char* bytes = PQgetvalue(result, row, column);
+  const auto size = static_cast<size_t>(PQgetlength(result, row, column));
+  if (PQftype(result, column) == kInt8) {
+    uint64_t number = 0;
+    std::memcpy(&number, bytes, sizeof number);
+    cell.number = static_cast<int64_t>(be64toh(number));
+  } else if (PQftype(result, column) == kInt4) {
+    uint32_t number = 0;
+    std::memcpy(&number, bytes, sizeof number);
+    cell.number = static_cast<int32_t>(be32toh(number));
+  } else {
+    cell.text.assign(bytes, size);
+  }
+  return cell;
+}
+
+// Parameters as libpq takes them. Numbers go as text, for the server knows which width it wants.
+struct Bound {
+  explicit Bound(std::span<const Param> params) {
+    texts.reserve(params.size());
+    for (const Param& param : params) {
+      if (const auto* number = std::get_if<int64_t>(&param)) {
+        texts.push_back(fmt::format("{}", *number));
+        add(texts.back(), 0);
+      } else if (const auto* text = std::get_if<std::string_view>(&param)) {
+        add(*text, kBinary);
+      } else {
+        add(std::get<Blob>(param).bytes, kBinary);
+      }
+    }
+  }
+  void add(std::string_view bytes, int format) {
+    values.push_back(bytes.data() == nullptr ? "" : bytes.data());
+    lengths.push_back(static_cast<int>(bytes.size()));
+    formats.push_back(format);
+  }
+  std::vector<std::string> texts;
+  std::vector<const char*> values;
+  std::vector<int> lengths;
+  std::vector<int> formats;
+};
+
+const char* tls_mode(const std::string& tls) {
+  if (tls == "off") return "disable";
+  if (tls == "require") return "require";
+  return tls == "verify" ? "verify-full" : "prefer";
+}
+
+}  // namespace
+
+Result<std::unique_ptr<Connection>> PostgresConnection::open(const ServerAddress& address, Deadline deadline) {
+  const std::string port = address.port == 0 ? "" : fmt::format("{}", address.port);
+  const std::string options = fmt::format("-c lock_timeout={} -c client_encoding=UTF8", address.lock_timeout_ms);
+  const std::array<std::pair<const char*, const char*>, 12> settings = {{
+      {"host", address.host.c_str()},
+      {"port", port.c_str()},
+      {"user", address.user.c_str()},
+      {"password", address.password.c_str()},
+      {"dbname", address.database.c_str()},
+      {"sslmode", tls_mode(address.tls)},
+      {"sslrootcert", address.ca_file.empty() ? nullptr : address.ca_file.c_str()},
+      {"options", options.c_str()},
+      {"application_name", "ragfs"},
+      // What was sent and never arrived is given up before long, so that it cannot land much later.
+      {"tcp_user_timeout", "10000"},
+      {"keepalives_idle", "10"},
+      {nullptr, nullptr},
+  }};
+  std::array<const char*, 12> keys{};
+  std::array<const char*, 12> values{};
+  for (size_t i = 0; i < settings.size(); ++i) std::tie(keys[i], values[i]) = settings[i];
+  const std::string name = address.text("postgresql");
+  std::unique_ptr<PGconn, Finish> connection;
+  ForkGuard socket_guard;
+  {
+    const DeferFork defer_fork;
+    connection.reset(PQconnectStartParams(keys.data(), values.data(), 0));
+    socket_guard = close_on_fork(PQsocket(connection.get()));
+  }
+  if (connection == nullptr) return fail(ErrorCode::network, fmt::format("{}: no memory", name));
+  deadline = Deadline::earlier(deadline, Deadline::in_ms(address.connect_timeout_ms));
+  auto state = PQstatus(connection.get()) == CONNECTION_BAD ? PGRES_POLLING_FAILED : PGRES_POLLING_WRITING;
+  while (state != PGRES_POLLING_OK && state != PGRES_POLLING_FAILED) {
+    const short events = state == PGRES_POLLING_READING ? POLLIN : POLLOUT;
+    if (!wait_for(PQsocket(connection.get()), events, deadline)) {
+      return fail(ErrorCode::timeout, fmt::format("{}: no connection in time", name));
+    }
+    const DeferFork defer_fork;  // each step may replace the socket
+    state = PQconnectPoll(connection.get());
+    socket_guard = close_on_fork(PQsocket(connection.get()));
+  }
+  if (state == PGRES_POLLING_FAILED) {
+    const std::string why = trimmed(PQerrorMessage(connection.get()));
+    const bool refused = why.find("authentication") != std::string::npos || why.find("role") != std::string::npos;
+    const bool absent = why.find("does not exist") != std::string::npos;
+    const ErrorCode code = refused ? ErrorCode::permission_denied : absent ? ErrorCode::config : ErrorCode::network;
+    return fail(code, fmt::format("{}: {}", name, why));
+  }
+  return std::unique_ptr<Connection>(new PostgresConnection(std::move(connection), std::move(socket_guard), name));
+}
+
+std::unexpected<Error> PostgresConnection::lost(ErrorCode code, std::string_view why) {
+  usable_ = false;
+  return fail(code, fmt::format("{}: {}", name_, why));
+}
+
+Error PostgresConnection::error(const PGresult* result) const {
+  const char* state = PQresultErrorField(result, PG_DIAG_SQLSTATE);
+  const char* message = PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY);
+  return {state == nullptr ? ErrorCode::network : postgres_error_code(state),
+          fmt::format("{}: {}", name_, message == nullptr ? trimmed(PQresultErrorMessage(result)) : message)};
+}
+
+Result<PostgresConnection::Reply> PostgresConnection::reply(bool sent, Deadline deadline) {
+  if (!usable_ || !sent) return lost(ErrorCode::network, trimmed(PQerrorMessage(connection_.get())));
+  Reply last;
+  for (;;) {
+    while (PQisBusy(connection_.get())) {
+      if (!wait_for(PQsocket(connection_.get()), POLLIN, deadline)) {
+        return lost(ErrorCode::timeout, "no answer in time");
+      }
+      if (PQconsumeInput(connection_.get()) == 0) {
+        return lost(ErrorCode::network, trimmed(PQerrorMessage(connection_.get())));
+      }
+    }
+    Reply next(PQgetResult(connection_.get()));
+    if (next == nullptr) break;
+    // Of several statements, the first that failed says why.
+    if (last == nullptr || PQresultStatus(last.get()) != PGRES_FATAL_ERROR) last = std::move(next);
+  }
+  if (last == nullptr) return lost(ErrorCode::network, "no answer");
+  const ExecStatusType status = PQresultStatus(last.get());
+  if (status == PGRES_COMMAND_OK || status == PGRES_TUPLES_OK || status == PGRES_EMPTY_QUERY) return last;
+  Error why = error(last.get());
+  if (PQstatus(connection_.get()) == CONNECTION_BAD) usable_ = false;
+  return std::unexpected(std::move(why));
+}
+
+Result<std::string> PostgresConnection::prepared(std::string_view statement, Deadline deadline) {
+  std::string key(statement);
+  if (const auto found = prepared_.find(key); found != prepared_.end()) return found->second;
+  if (prepared_.size() >= kMaxPreparedStatements) {
+    if (auto dropped = script("DEALLOCATE ALL", deadline); !dropped) return std::unexpected(dropped.error());
+    prepared_.clear();
+  }
+  std::string name = fmt::format("s{}", prepared_.size());
+  const int sent = PQsendPrepare(connection_.get(), name.c_str(), numbered(statement).c_str(), 0, nullptr);
+  if (auto done = reply(sent == 1, deadline); !done) return std::unexpected(std::move(done.error()));
+  prepared_.emplace(std::move(key), name);
+  return name;
+}
+
+Result<Answer> PostgresConnection::run(std::string_view statement, std::span<const Param> params, Deadline deadline) {
+  const auto name = prepared(statement, deadline);
+  if (!name) return std::unexpected(name.error());
+  const Bound bound(params);
+  const int sent = PQsendQueryPrepared(connection_.get(), name->c_str(), static_cast<int>(params.size()),
+                                       bound.values.data(), bound.lengths.data(), bound.formats.data(), kBinary);
+  const auto result = reply(sent == 1, deadline);
+  if (!result) return std::unexpected(result.error());
+  Answer answer;
+  const int columns = PQnfields(result->get());
+  answer.rows.resize(static_cast<size_t>(PQntuples(result->get())));
+  for (size_t row = 0; row < answer.rows.size(); ++row) {
+    answer.rows[row].reserve(static_cast<size_t>(columns));
+    for (int column = 0; column < columns; ++column) {
+      answer.rows[row].push_back(postgres_cell(result->get(), static_cast<int>(row), column));
+    }
+  }
+  answer.changed = std::strtoull(PQcmdTuples(result->get()), nullptr, 10);
+  return answer;
+}
+
+Result<void> PostgresConnection::script(std::string_view statements, Deadline deadline) {
+  const int sent = PQsendQuery(connection_.get(), std::string(statements).c_str());
+  if (auto done = reply(sent == 1, deadline); !done) return std::unexpected(std::move(done.error()));
+  return {};
+}
+
+}  // namespace ragfs::sql

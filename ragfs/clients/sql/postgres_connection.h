@@ -1,0 +1,50 @@
+// PostgresConnection: a session with a PostgreSQL server, over libpq.
+//
+// Waits end at the deadline: the session is then given up, for nobody knows what the server still does in it.
+// Statements are kept prepared; values travel in binary form. Thread-safety: one thread at a time.
+#pragma once
+
+#include <libpq-fe.h>
+
+#include <memory>
+#include <string>
+#include <unordered_map>
+
+#include "ragfs/base/fork_guard.h"
+#include "ragfs/clients/sql/connection.h"
+#include "ragfs/clients/sql/server_address.h"
+
+namespace ragfs::sql {
+
+class PostgresConnection final : public Connection {
+ public:
+  // Errors: network (no server there), permission_denied (user or password), timeout, config (no such database).
+  static Result<std::unique_ptr<Connection>> open(const ServerAddress& address, Deadline deadline);
+
+  Result<Answer> run(std::string_view statement, std::span<const Param> params, Deadline deadline) override;
+  Result<void> script(std::string_view statements, Deadline deadline) override;
+  bool usable() const override { return usable_; }
+
+ private:
+  struct Finish {
+    void operator()(PGconn* connection) const { PQfinish(connection); }
+    void operator()(PGresult* result) const { PQclear(result); }
+  };
+  using Reply = std::unique_ptr<PGresult, Finish>;
+
+  PostgresConnection(std::unique_ptr<PGconn, Finish> connection, ForkGuard socket_guard, std::string name)
+      : connection_(std::move(connection)), socket_guard_(std::move(socket_guard)), name_(std::move(name)) {}
+  // The last reply to what was sent.
+  Result<Reply> reply(bool sent, Deadline deadline);
+  Result<std::string> prepared(std::string_view statement, Deadline deadline);
+  std::unexpected<Error> lost(ErrorCode code, std::string_view why);
+  Error error(const PGresult* result) const;
+
+  std::unique_ptr<PGconn, Finish> connection_;
+  const ForkGuard socket_guard_;
+  const std::string name_;  // what messages call it
+  bool usable_ = true;
+  std::unordered_map<std::string, std::string> prepared_;  // statement: its name at the server
+};
+
+}  // namespace ragfs::sql

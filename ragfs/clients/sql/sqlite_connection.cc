@@ -1,0 +1,143 @@
+#include "ragfs/clients/sql/sqlite_connection.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <filesystem>
+#include <utility>
+#include "ragfs/clock.h"
+
+namespace ragfs::sql {
+namespace {
+
+constexpr int kStepsBetweenChecks = 10'000;
+
+ErrorCode sqlite_error_code(int code) {
+  switch (code & 0xff) {
+    case SQLITE_BUSY:
+    case SQLITE_LOCKED: return ErrorCode::would_block;
+    case SQLITE_CONSTRAINT: return ErrorCode::already_exists;
+    case SQLITE_FULL: return ErrorCode::full;
+    case SQLITE_READONLY: return ErrorCode::read_only;
+    case SQLITE_PERM:
+    case SQLITE_AUTH: return ErrorCode::permission_denied;
+    case SQLITE_INTERRUPT: return ErrorCode::timeout;
+    default: return ErrorCode::io;
+  }
+}
+
+void bind(sqlite3_stmt* statement, std::span<const Param> params) {
+  int at = 0;
+  for (const Param& param : params) {
+    ++at;
+    if (const auto* number = std::get_if<int64_t>(&param)) sqlite3_bind_int64(statement, at, *number);
+    if (const auto* text = std::get_if<std::string_view>(&param)) {
+      sqlite3_bind_text64(statement, at, text->data(), text->size(), SQLITE_STATIC, SQLITE_UTF8);
+    }
+    if (const auto* blob = std::get_if<Blob>(&param)) {
+      // A null pointer would make it NULL, which is no empty value.
+      const char* bytes = blob->bytes.empty() ? "" : blob->bytes.data();
+      sqlite3_bind_blob64(statement, at, bytes, blob->bytes.size(), SQLITE_STATIC);
+    }
+  }
+}
+
+Cell sqlite_cell(sqlite3_stmt* statement, int column) {
+  Cell cell;
+  switch (sqlite3_column_type(statement, column)) {
+    case SQLITE_NULL: cell.null = true; break;
+    case SQLITE_INTEGER:
+    case SQLITE_FLOAT: cell.number = sqlite3_column_int64(statement, column); break;
+    default: {
+      const auto* bytes = static_cast<const char*>(sqlite3_column_blob(statement, column));
+      if (bytes != nullptr) cell.text.assign(bytes, static_cast<size_t>(sqlite3_column_bytes(statement, column)));
+    }
+  }
+  return cell;
+}
+
+}  // namespace
+
+std::string absolute_sqlite_path(const std::string& path) {
+  if (path == ":memory:" || path.starts_with("file:")) return path;
+  std::error_code error;
+  const std::filesystem::path absolute = std::filesystem::absolute(path, error);
+  return error ? path : absolute.string();
+}
+
+Result<std::unique_ptr<SqliteConnection>> SqliteConnection::open(const SqliteOptions& options) {
+  sqlite3* db = nullptr;
+  // SQLITE_OPEN_NOMUTEX: a connection has one user at a time.
+  const int code = sqlite3_open_v2(options.path.c_str(), &db,
+                                   SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_NOMUTEX, nullptr);
+  std::unique_ptr<sqlite3, Close> owned(db);
+  if (code != SQLITE_OK) {
+    return fail(sqlite_error_code(code),
+                fmt::format("database {}: {}", options.path, db == nullptr ? "no memory" : sqlite3_errmsg(db)),
+                db == nullptr ? 0 : sqlite3_system_errno(db));
+  }
+  sqlite3_extended_result_codes(db, 1);
+  return std::unique_ptr<SqliteConnection>(new SqliteConnection(options, std::move(owned)));
+}
+
+SqliteConnection::SqliteConnection(const SqliteOptions& options, std::unique_ptr<sqlite3, Close> db)
+    : options_(options), db_(std::move(db)) {
+  const auto expired = [](void* self) { return static_cast<SqliteConnection*>(self)->deadline_.expired() ? 1 : 0; };
+  sqlite3_progress_handler(db_.get(), kStepsBetweenChecks, expired, this);
+}
+
+void SqliteConnection::wait_no_longer_than(Deadline deadline) {
+  deadline_ = deadline;
+  const int64_t left_ms = deadline.is_never() ? options_.busy_timeout_ms : deadline.remaining_ns() / kNsPerMs;
+  sqlite3_busy_timeout(db_.get(), static_cast<int>(std::min(left_ms, options_.busy_timeout_ms)));
+}
+
+Error SqliteConnection::error(int code) const {
+  return {sqlite_error_code(code), fmt::format("database {}: {}", options_.path, sqlite3_errmsg(db_.get())),
+          sqlite3_system_errno(db_.get())};
+}
+
+Result<sqlite3_stmt*> SqliteConnection::prepared(std::string_view text) {
+  std::string key(text);
+  if (const auto found = statements_.find(key); found != statements_.end()) return found->second.get();
+  if (statements_.size() >= kMaxPreparedStatements) statements_.clear();
+  sqlite3_stmt* statement = nullptr;
+  const int code = sqlite3_prepare_v3(db_.get(), text.data(), static_cast<int>(text.size()), SQLITE_PREPARE_PERSISTENT,
+                                      &statement, nullptr);
+  if (code != SQLITE_OK) return std::unexpected(error(code));
+  statements_.emplace(std::move(key), Statement(statement));
+  return statement;
+}
+
+Result<Answer> SqliteConnection::run(std::string_view text, std::span<const Param> params, Deadline deadline) {
+  wait_no_longer_than(deadline);
+  const auto statement = prepared(text);
+  if (!statement) return std::unexpected(statement.error());
+  bind(*statement, params);
+  Answer answer;
+  const int columns = sqlite3_column_count(*statement);
+  int code = sqlite3_step(*statement);
+  for (; code == SQLITE_ROW; code = sqlite3_step(*statement)) {
+    Row& row = answer.rows.emplace_back();
+    row.reserve(static_cast<size_t>(columns));
+    for (int column = 0; column < columns; ++column) row.push_back(sqlite_cell(*statement, column));
+  }
+  Result<Answer> result = std::move(answer);
+  if (code == SQLITE_DONE) {
+    result->changed = sqlite3_stmt_readonly(*statement) ? 0 : static_cast<uint64_t>(sqlite3_changes64(db_.get()));
+  } else {
+    result = std::unexpected(error(code));
+  }
+  sqlite3_reset(*statement);
+  sqlite3_clear_bindings(*statement);  // they were borrowed
+  return result;
+}
+
+Result<void> SqliteConnection::script(std::string_view statements, Deadline deadline) {
+  wait_no_longer_than(deadline);
+  const int code = sqlite3_exec(db_.get(), std::string(statements).c_str(), nullptr, nullptr, nullptr);
+  if (code != SQLITE_OK) return std::unexpected(error(code));
+  return {};
+}
+
+}  // namespace ragfs::sql

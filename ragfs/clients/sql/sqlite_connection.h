@@ -1,0 +1,59 @@
+// SqliteConnection: a session with an SQLite database file.
+//
+// Statements are kept prepared. Waiting for another process that writes ends at the deadline or after busy_timeout_ms,
+// whichever comes first. Thread-safety: one thread at a time; several connections to one file may be used at once.
+#pragma once
+
+#include <sqlite3.h>
+
+#include <memory>
+#include <string>
+#include <unordered_map>
+
+#include "ragfs/clients/sql/connection.h"
+
+namespace ragfs::sql {
+
+struct SqliteOptions {
+  std::string path;                 // ":memory:" for a database that ends with the connection
+  int64_t busy_timeout_ms = 5'000;  // waiting for another process that writes
+};
+
+// Returns the statement that makes a connection in WAL mode sync every commit, or only checkpoints. OFF is not offered,
+// because a power cut could then corrupt the whole database.
+constexpr std::string_view synchronous_pragma(bool sync_commits) {
+  return sync_commits ? "PRAGMA synchronous = FULL" : "PRAGMA synchronous = NORMAL";
+}
+
+// `path` in a form that names the same database after chdir(). A pool opens connections at any time.
+std::string absolute_sqlite_path(const std::string& path);
+
+class SqliteConnection final : public Connection {
+ public:
+  // Makes the file when it is missing. Errors: io, permission_denied.
+  static Result<std::unique_ptr<SqliteConnection>> open(const SqliteOptions& options);
+
+  Result<Answer> run(std::string_view statement, std::span<const Param> params, Deadline deadline) override;
+  Result<void> script(std::string_view statements, Deadline deadline) override;
+  bool usable() const override { return true; }
+  bool locks_file() const override { return *sqlite3_db_filename(db_.get(), "main") != '\0'; }
+
+ private:
+  struct Close {
+    void operator()(sqlite3* db) const { sqlite3_close_v2(db); }
+    void operator()(sqlite3_stmt* statement) const { sqlite3_finalize(statement); }
+  };
+  using Statement = std::unique_ptr<sqlite3_stmt, Close>;
+
+  SqliteConnection(const SqliteOptions& options, std::unique_ptr<sqlite3, Close> db);
+  void wait_no_longer_than(Deadline deadline);
+  Result<sqlite3_stmt*> prepared(std::string_view statement);
+  Error error(int code) const;
+
+  const SqliteOptions options_;
+  Deadline deadline_;  // of the call that runs
+  std::unique_ptr<sqlite3, Close> db_;
+  std::unordered_map<std::string, Statement> statements_;  // goes before the database
+};
+
+}  // namespace ragfs::sql

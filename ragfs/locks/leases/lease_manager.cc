@@ -1,0 +1,593 @@
+#include "ragfs/locks/leases/lease_manager.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <system_error>
+#include <utility>
+
+#include "ragfs/locks/leases/lock_names.h"
+#include "ragfs/locks/leases/lease_store.h"
+#include "ragfs/clock.h"
+#include "ragfs/path.h"
+#include "ragfs/base/random.h"
+
+namespace ragfs::python {
+namespace {
+
+// Between two looks at other processes' lock files.
+constexpr int64_t kFirstPause_ms = 50;
+constexpr int64_t kLongestPause_ms = 500;
+
+std::string timed_out_text(int64_t timeout_ms) { return fmt::format("lock acquire timed out after {}ms", timeout_ms); }
+
+std::string_view parent_view(std::string_view path) {
+  const size_t slash = path.rfind('/');
+  return slash == 0 ? std::string_view("/") : path.substr(0, slash);
+}
+
+std::string shown_lock_path(const std::string& lock_path, std::string_view path, bool tree) {
+  if (!lock_path.empty()) return lock_path;
+  return tree ? directory_lock_path(path) : sidecar_lock_path(path);
+}
+
+std::unexpected<Error> not_owned(std::string_view lease_ref) {
+  return fail(ErrorCode::invalid_argument, fmt::format("owned lease capability does not match ref '{}'", lease_ref));
+}
+
+std::unexpected<Error> lease_error(std::string text) {
+  return fail(ErrorCode::internal, "lock lease error: invalid lock request: " + std::move(text));
+}
+
+std::unexpected<Error> handoff_error(const LockHandoff& handoff, std::string_view problem) {
+  return fail(ErrorCode::lock_conflict,
+              fmt::format("handoff/adopt failed: pathlock handoff for owner '{}' {}", handoff.owner_id, problem));
+}
+
+// OpenViking looks for "is no longer owned by", and then acquires the locks again.
+std::unexpected<Error> no_longer_owned(const LockHandoff& handoff) {
+  return fail(ErrorCode::lock_conflict, fmt::format("handoff/adopt failed: lock path '{}' is no longer owned by '{}'",
+                                                    handoff.lock_paths.front(), handoff.owner_id));
+}
+
+}  // namespace
+
+LockBook::~LockBook() {
+  if (shared_ == nullptr) return;
+  stop_renewal();
+  for (const auto& [ref, lease] : leases_) {
+    if (lease.parked) {
+      shared_->stop_renewing(lease.requests, lease.owner_id);
+    } else {
+      shared_->give_back(lease.requests, lease.owner_id);
+    }
+  }
+}
+
+Result<void> LockBook::start_renewal() {
+  const MutexLock lock(mutex_);
+  if (stopping_ || renewal_.joinable()) return {};
+  try {
+    renewal_ = std::thread([this] { renew_until_stopped(); });
+  } catch (const std::system_error& error) {
+    return fail(ErrorCode::would_block,
+                fmt::format("cannot start the thread that renews path locks: {}", error.what()));
+  }
+  return {};
+}
+
+void LockBook::stop_renewal() {
+  std::thread renewal;
+  {
+    const MutexLock lock(mutex_);
+    stopping_ = true;
+    stop_.notify_all();
+    renewal.swap(renewal_);
+  }
+  if (renewal.joinable()) renewal.join();
+}
+
+void LockBook::renew_until_stopped() {
+  const int64_t interval_ms = std::max<int64_t>(expire_ms_ / 3, 1);
+  Deadline next = Deadline::in_ms(interval_ms);
+  while (true) {
+    {
+      const MutexLock lock(mutex_);
+      while (!stopping_ && stop_.wait_until(mutex_, next)) {
+      }
+      if (stopping_) return;
+    }
+    next = Deadline::in_ms(interval_ms);  // includes the duration of this round
+    shared_->renew_all(stopping_);
+    erase_lost_handoffs();
+  }
+}
+
+void LockBook::erase_lost_handoffs() {
+  std::vector<std::pair<std::string, Lease>> parked;
+  {
+    const MutexLock lock(mutex_);
+    for (const auto& entry : leases_) {
+      if (entry.second.parked) parked.emplace_back(entry);
+    }
+  }
+  for (const auto& [ref, lease] : parked) {
+    if (shared_->holds(lease.requests, lease.owner_id)) continue;
+    {
+      const MutexLock lock(mutex_);
+      const auto at = leases_.find(ref);
+      if (at == leases_.end() || at->second.busy) continue;
+      drop_lease(ref);
+    }
+    shared_->stop_renewing(lease.requests, lease.owner_id);
+  }
+}
+
+std::optional<LockConflict> LockBook::conflict(const LockRequest& request, std::string_view owner) {
+  const auto blocks = [&](const std::string& path, const Entry& entry) {
+    return LockConflict{shown_lock_path(entry.lock_path, path, entry.tree), entry.owner, entry.tree};
+  };
+  if (held_.empty()) return std::nullopt;
+  const auto own = held_.find(request.path);
+  if (own != held_.end()) {
+    for (const Entry& entry : own->second) {
+      if (entry.owner != owner) return blocks(own->first, entry);
+    }
+  }
+  for (std::string_view path = request.path; path != "/";) {
+    path = parent_view(path);
+    const auto above = held_.find(path);
+    if (above == held_.end()) continue;
+    for (const Entry& entry : above->second) {
+      if (entry.tree && entry.owner != owner) return blocks(above->first, entry);
+    }
+  }
+  if (!request.tree) return std::nullopt;
+  const int64_t began_ns = Clock::system().monotonic_ns();
+  ++counts_.descendant_scans;
+  std::optional<LockConflict> found;
+  const std::string prefix = request.path == "/" ? "/" : request.path + "/";
+  for (auto at = held_.lower_bound(prefix); !found && at != held_.end() && at->first.starts_with(prefix); ++at) {
+    if (!is_below(at->first, request.path)) continue;
+    for (const Entry& entry : at->second) {
+      if (entry.owner != owner) found = blocks(at->first, entry);
+    }
+  }
+  counts_.descendant_scan_ns += static_cast<uint64_t>(Clock::system().monotonic_ns() - began_ns);
+  return found;
+}
+
+std::optional<LockConflict> LockBook::conflict(const std::vector<LockRequest>& requests, std::string_view owner) {
+  for (const LockRequest& request : requests) {
+    if (auto found = conflict(request, owner)) return found;
+  }
+  return std::nullopt;
+}
+
+void LockBook::add(const std::vector<LockRequest>& requests, const std::string& owner) {
+  for (const LockRequest& request : requests) {
+    std::vector<Entry>& entries = held_[request.path];
+    const auto same = std::ranges::find_if(
+        entries, [&](const Entry& entry) { return entry.owner == owner && entry.tree == request.tree; });
+    if (same != entries.end()) {
+      ++same->count;
+    } else {
+      entries.push_back({owner, request.tree, 1, request.lock_path});
+    }
+  }
+}
+
+void LockBook::remove_one(const LockRequest& request, std::string_view owner) {
+  const auto at = held_.find(request.path);
+  if (at == held_.end()) return;
+  std::erase_if(at->second,
+                [&](Entry& entry) { return entry.owner == owner && entry.tree == request.tree && --entry.count == 0; });
+  if (at->second.empty()) held_.erase(at);
+}
+
+void LockBook::remove(const std::vector<LockRequest>& requests, std::string_view owner) {
+  for (const LockRequest& request : requests) remove_one(request, owner);
+  ++changes_;
+  changed_.notify_all();
+}
+
+Error LockBook::refuse(const LockConflict& conflict, int64_t timeout_ms) {
+  ++counts_.conflicts_total;
+  conflicts_.push_back(conflict);
+  if (conflicts_.size() > kMaxConflicts) conflicts_.pop_front();
+  return {ErrorCode::lock_conflict, timed_out_text(timeout_ms)};
+}
+
+Result<void> LockBook::wait_until_free(const std::vector<LockRequest>& requests, const std::string& owner,
+                                       int64_t timeout_ms) {
+  const Deadline deadline = Deadline::in_ms(timeout_ms);
+  while (true) {
+    const auto blocked = conflict(requests, owner);
+    if (!blocked) break;
+    if (timeout_ms == 0 || deadline.expired()) return std::unexpected(refuse(*blocked, timeout_ms));
+    ++counts_.waiting;
+    (void)changed_.wait_until(mutex_, deadline);
+    --counts_.waiting;
+  }
+  return {};
+}
+
+Result<std::string> LockBook::owner_of(std::string_view owner_lease) {
+  if (leases_.size() >= kMaxLeases) return fail(ErrorCode::would_block, "too many path-lock leases");
+  if (owner_lease.empty()) return random_uuid();
+  const auto at = leases_.find(owner_lease);
+  if (at == leases_.end() || at->second.parked || at->second.busy) {
+    return fail(ErrorCode::invalid_argument, fmt::format("unknown pathlock lease ref '{}'", owner_lease));
+  }
+  return at->second.owner_id;
+}
+
+LeaseRef LockBook::open_lease(const std::vector<LockRequest>& requests, const std::string& owner, bool adopted) {
+  if (on_lease_) on_lease_(requests);
+  LeaseRef ref;
+  ref.lease_ref = random_uuid();
+  ref.owner_id = owner;
+  ref.ownership_ref = random_uuid();
+  ref.covered = requests;
+  for (const LockRequest& request : requests) ref.lock_paths.push_back(request.lock_path);
+  const MutexLock lock(mutex_);
+  leases_[ref.lease_ref] = {
+      .owner_id = owner, .ownership_ref = ref.ownership_ref, .requests = requests, .adopted = adopted};
+  return ref;
+}
+
+Result<bool> LockBook::take_shared(std::vector<LockRequest>& requests, const std::string& owner,
+                                   LockConflict& blocked) {
+  // Before add(), so that a waiter for another process does not block this process's threads each time it polls.
+  auto found = shared_->probe(requests, owner);
+  if (found && !*found) {
+    if (auto started = start_renewal(); !started) return std::unexpected(std::move(started.error()));
+    const MutexLock lock(mutex_);
+    found = conflict(requests, owner);
+    if (!*found) add(requests, owner);
+  }
+  if (found && !*found) {
+    found = shared_->take(requests, owner);
+    if (found && !*found) return true;
+    // Not counted in changes_: that would make polling waiters wake each other continuously.
+    const MutexLock lock(mutex_);
+    for (const LockRequest& request : requests) remove_one(request, owner);
+    changed_.notify_all();
+  }
+  if (!found) return std::unexpected(std::move(found.error()));
+  blocked = std::move(**found);
+  return false;
+}
+
+Result<void> LockBook::obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms) {
+  const Deadline deadline = Deadline::in_ms(timeout_ms);
+  int64_t pause_ms = kFirstPause_ms;
+  while (true) {
+    uint64_t seen = 0;
+    {
+      const MutexLock lock(mutex_);
+      const int64_t left_ms = timeout_ms == 0 ? 0 : std::max<int64_t>(deadline.remaining_ns() / kNsPerMs, 0);
+      if (auto free = wait_until_free(requests, owner, std::min(left_ms, timeout_ms)); !free) {
+        return fail(free.error().code, timed_out_text(timeout_ms));
+      }
+      if (shared_ == nullptr) {
+        add(requests, owner);
+        return {};
+      }
+      seen = changes_;
+    }
+    LockConflict blocked;
+    const auto taken = take_shared(requests, owner, blocked);
+    if (!taken) return std::unexpected(taken.error());
+    if (*taken) return {};
+    const MutexLock lock(mutex_);
+    if (timeout_ms == 0 || deadline.expired()) return std::unexpected(refuse(blocked, timeout_ms));
+    // Jitter separates two processes that made each other back off.
+    const auto jitter_ms = static_cast<int64_t>(random_u64() % static_cast<uint64_t>(pause_ms / 2));
+    const Deadline retry = Deadline::earlier(deadline, Deadline::in_ms(pause_ms - jitter_ms));
+    ++counts_.waiting;
+    while (changes_ == seen && changed_.wait_until(mutex_, retry)) {
+    }
+    --counts_.waiting;
+    pause_ms = std::min(pause_ms + pause_ms / 2, kLongestPause_ms);
+  }
+}
+
+Result<LeaseRef> LockBook::acquire(std::vector<LockRequest> requests, int64_t timeout_ms,
+                                   std::string_view owner_lease) {
+  requests = deduplicated(std::move(requests));
+  Result<std::string> owner;
+  {
+    const MutexLock lock(mutex_);
+    owner = owner_of(owner_lease);
+  }
+  if (!owner) return std::unexpected(std::move(owner.error()));
+  if (auto granted = obtain(requests, *owner, timeout_ms); !granted) return std::unexpected(std::move(granted.error()));
+  return open_lease(requests, *owner);
+}
+
+Result<std::optional<LeaseRef>> LockBook::try_acquire(const std::vector<LockRequest>& requests,
+                                                      std::string_view owner_lease) {
+  std::vector<LockRequest> wanted = deduplicated(requests);
+  Result<std::string> owner;
+  {
+    const MutexLock lock(mutex_);
+    owner = owner_of(owner_lease);
+    if (!owner) return std::unexpected(std::move(owner.error()));
+    if (conflict(wanted, *owner)) return std::optional<LeaseRef>();
+    if (shared_ == nullptr) add(wanted, *owner);
+  }
+  LockConflict blocked;
+  const Result<bool> taken = shared_ == nullptr ? true : take_shared(wanted, *owner, blocked);
+  if (!taken) return std::unexpected(taken.error());
+  if (!*taken) return std::optional<LeaseRef>();
+  return std::optional<LeaseRef>(open_lease(wanted, *owner));
+}
+
+bool LockBook::is_taken(const std::vector<LockRequest>& requests, std::string_view owner_lease) {
+  const MutexLock lock(mutex_);
+  const Result<std::string> owner = owner_of(owner_lease);
+  return owner && conflict(requests, *owner).has_value();
+}
+
+Error LockBook::give_up(const std::vector<LockRequest>& requests, int64_t waited_ms) {
+  const MutexLock lock(mutex_);
+  const auto blocked = conflict(requests, "");
+  return refuse(blocked.value_or(LockConflict()), waited_ms);
+}
+
+Result<LockBook::Hold> LockBook::hold(std::vector<LockRequest> requests, int64_t timeout_ms) {
+  // A name in this process is enough, unless others read it.
+  std::string owner = shared_ == nullptr ? fmt::format("operation-{}", next_operation_.fetch_add(1)) : random_uuid();
+  if (auto granted = obtain(requests, owner, timeout_ms); !granted) return std::unexpected(std::move(granted.error()));
+  return Hold(this, std::move(owner), std::move(requests));
+}
+
+LockBook::Hold::Hold(Hold&& other) noexcept
+    : book_(std::exchange(other.book_, nullptr)),
+      owner_(std::move(other.owner_)),
+      requests_(std::move(other.requests_)) {}
+
+LockBook::Hold::~Hold() {
+  if (book_ == nullptr) return;
+  if (book_->shared_ != nullptr) book_->shared_->give_back(requests_, owner_);
+  const MutexLock lock(book_->mutex_);
+  book_->remove(requests_, owner_);
+}
+
+Result<LockBook::Lease*> LockBook::owned(std::string_view lease_ref, std::string_view ownership_ref) {
+  const auto at = leases_.find(lease_ref);
+  const bool gone = at == leases_.end() || at->second.parked || at->second.busy;
+  if (gone || at->second.ownership_ref != ownership_ref) {
+    return not_owned(lease_ref);
+  }
+  return &at->second;
+}
+
+void LockBook::drop_lease(std::string_view lease_ref) {
+  const auto at = leases_.find(lease_ref);
+  if (at == leases_.end()) return;
+  if (at->second.in_table) remove(at->second.requests, at->second.owner_id);
+  leases_.erase(at);
+}
+
+Result<void> LockBook::release(std::string_view lease_ref, std::string_view ownership_ref) {
+  Lease ended;
+  {
+    const MutexLock lock(mutex_);
+    auto lease = owned(lease_ref, ownership_ref);
+    if (!lease) return std::unexpected(std::move(lease.error()));
+    (*lease)->busy = true;
+    if (shared_ != nullptr) ended = **lease;
+  }
+  // The files go first: whoever is granted the lock next finds them gone.
+  if (shared_ != nullptr) shared_->give_back(ended.requests, ended.owner_id);
+  const MutexLock lock(mutex_);
+  drop_lease(lease_ref);
+  return {};
+}
+
+Result<void> LockBook::release_selected(std::string_view lease_ref, std::string_view ownership_ref,
+                                        const std::vector<std::string>& lock_paths) {
+  std::string owner;
+  std::vector<LockRequest> selected;
+  {
+    const MutexLock lock(mutex_);
+    auto lease = owned(lease_ref, ownership_ref);
+    if (!lease) return std::unexpected(std::move(lease.error()));
+    owner = (*lease)->owner_id;
+    std::erase_if((*lease)->requests, [&](const LockRequest& request) {
+      const bool named = std::ranges::find(lock_paths, request.lock_path) != lock_paths.end();
+      if (named) selected.push_back(request);
+      return named;
+    });
+  }
+  if (shared_ != nullptr) shared_->give_back(selected, owner);
+  const MutexLock lock(mutex_);
+  remove(selected, owner);
+  return {};
+}
+
+Result<bool> LockBook::refresh(std::string_view lease_ref, std::string_view ownership_ref) {
+  std::vector<LockRequest> requests;
+  std::string owner;
+  {
+    const MutexLock lock(mutex_);
+    auto lease = owned(lease_ref, ownership_ref);
+    if (!lease) return std::unexpected(std::move(lease.error()));
+    if (shared_ == nullptr) return true;
+    requests = (*lease)->requests;
+    owner = (*lease)->owner_id;
+  }
+  return shared_->renew(requests, owner);
+}
+
+Result<LeaseRef> LockBook::show(std::string_view lease_ref, std::string_view ownership_ref) {
+  const MutexLock lock(mutex_);
+  auto lease = owned(lease_ref, ownership_ref);
+  if (!lease) return std::unexpected(std::move(lease.error()));
+  LeaseRef ref;
+  ref.lease_ref = lease_ref;
+  ref.owner_id = (*lease)->owner_id;
+  ref.covered = (*lease)->requests;
+  for (const LockRequest& request : ref.covered) ref.lock_paths.push_back(request.lock_path);
+  return ref;
+}
+
+Result<void> LockBook::hand_off(std::string_view lease_ref, std::string_view ownership_ref) {
+  Lease parked;
+  {
+    const MutexLock lock(mutex_);
+    auto lease = owned(lease_ref, ownership_ref);
+    if (!lease) return std::unexpected(std::move(lease.error()));
+    (*lease)->busy = true;
+    parked = **lease;
+  }
+  const bool tokens_suffice = shared_ != nullptr && shared_->park(parked.requests, parked.owner_id);
+  const MutexLock lock(mutex_);
+  Lease& lease = leases_.find(lease_ref)->second;
+  lease.busy = false;
+  lease.parked = true;
+  lease.in_table = !tokens_suffice;
+  if (tokens_suffice) remove(lease.requests, lease.owner_id);
+  return {};
+}
+
+Result<std::string> LockBook::find_handoff(const LockHandoff& handoff) {
+  const auto matches = [&](const Lease& lease) {
+    return lease.owner_id == handoff.owner_id &&
+           std::ranges::is_permutation(lease.requests, handoff.lock_paths, {}, &LockRequest::lock_path);
+  };
+  auto at = leases_.find(handoff.lease_ref);
+  if (at != leases_.end() && !matches(at->second)) return handoff_error(handoff, "does not match");
+  // Each adoption changes the lease_ref, and old handoffs have none.
+  if (at == leases_.end()) {
+    at = std::ranges::find_if(leases_, [&](const auto& entry) { return entry.second.parked && matches(entry.second); });
+  }
+  if (at == leases_.end()) at = std::ranges::find_if(leases_, [&](const auto& entry) { return matches(entry.second); });
+  if (at == leases_.end()) return std::string();
+  const Lease& lease = at->second;
+  for (const LockRequest& claimed : handoff.covered) {
+    if (find_cover(lease.requests, claimed) != nullptr) continue;
+    return fail(ErrorCode::invalid_argument, fmt::format("the handoff's locks do not cover '{}'", claimed.path));
+  }
+  if (lease.busy || (lease.adopted && !lease.parked)) return handoff_error(handoff, "was already adopted");
+  if (!lease.parked && !handoff.lease_ref.empty()) return handoff_error(handoff, "is not pending");
+  return at->first;
+}
+
+Result<LeaseRef> LockBook::adopt(const LockHandoff& handoff) {
+  if (handoff.lock_paths.empty()) return fail(ErrorCode::invalid_argument, "handoff_ref.lock_paths must not be empty");
+  std::string lease_ref;
+  Lease source;
+  {
+    const MutexLock lock(mutex_);
+    auto found = find_handoff(handoff);
+    if (!found) return std::unexpected(std::move(found.error()));
+    lease_ref = std::move(*found);
+    if (!lease_ref.empty()) {
+      Lease& lease = leases_[lease_ref];
+      lease.busy = lease.parked;
+      lease.adopted = true;
+      source = lease;
+    }
+  }
+  if (lease_ref.empty()) return adopt_remote(handoff);
+  if (source.parked) return adopt_local(lease_ref, source, handoff);
+  // Old versions of OpenViking adopt a lease that is still held, and release both.
+  if (auto joined = obtain(source.requests, source.owner_id, 0); !joined) return std::unexpected(joined.error());
+  return open_lease(source.requests, source.owner_id, true);
+}
+
+Result<LeaseRef> LockBook::adopt_local(const std::string& lease_ref, const Lease& source, const LockHandoff& handoff) {
+  const Result<bool> resumed = shared_ == nullptr ? true : shared_->resume(source.requests, source.owner_id);
+  {
+    const MutexLock lock(mutex_);
+    if (!resumed) {
+      leases_[lease_ref].busy = false;
+      return std::unexpected(resumed.error());
+    }
+    if (*resumed) add(source.requests, source.owner_id);
+    drop_lease(lease_ref);
+  }
+  if (*resumed) return open_lease(source.requests, source.owner_id, true);
+  shared_->stop_renewing(source.requests, source.owner_id);
+  return adopt_remote(handoff);  // the process that adopted it may have parked it again
+}
+
+Result<LeaseRef> LockBook::adopt_remote(const LockHandoff& handoff) {
+  if (shared_ == nullptr) return no_longer_owned(handoff);
+  if (auto started = start_renewal(); !started) return std::unexpected(std::move(started.error()));
+  const auto adopted = shared_->adopt(handoff);
+  if (!adopted) return std::unexpected(adopted.error());
+  if (!*adopted) return no_longer_owned(handoff);
+  {
+    const MutexLock lock(mutex_);
+    add(**adopted, handoff.owner_id);
+  }
+  return open_lease(**adopted, handoff.owner_id, true);
+}
+
+Result<void> LockBook::check_covers(std::string_view lease_ref, const std::vector<LockRequest>& requests) {
+  std::vector<LockRequest> covering;
+  std::string owner;
+  {
+    const MutexLock lock(mutex_);
+    const auto at = leases_.find(lease_ref);
+    if (at == leases_.end() || at->second.parked || at->second.busy) {
+      return lease_error(fmt::format("unknown pathlock lease ref '{}'", lease_ref));
+    }
+    for (const LockRequest& want : requests) {
+      const LockRequest* const cover = find_cover(at->second.requests, want);
+      if (cover == nullptr) {
+        return lease_error(fmt::format("pathlock lease ref '{}' does not cover the requested operation", lease_ref));
+      }
+      if (covering.empty() || covering.back().path != cover->path) covering.push_back(*cover);
+    }
+    if (shared_ == nullptr) return {};
+    owner = at->second.owner_id;
+  }
+  const Result<bool> held = shared_->verify(covering, owner);
+  if (!held) return std::unexpected(held.error());
+  if (*held) return {};
+  return lease_error(
+      fmt::format("pathlock lease ref '{}' was lost: another process may have had its locks", lease_ref));
+}
+
+Result<bool> LockBook::is_locked(const std::string& path, bool ignore_stale) {
+  {
+    const MutexLock lock(mutex_);
+    if (conflict(LockRequest{path, false, ""}, "")) return true;
+  }
+  if (shared_ == nullptr) return false;
+  return shared_->is_locked(path, ignore_stale);
+}
+
+LockReport LockBook::report() {
+  const MutexLock lock(mutex_);
+  LockReport report = counts_;
+  report.active = leases_.size();
+  if (shared_ != nullptr) report.stale_removed = shared_->stale_removed();
+  report.conflicts.assign(conflicts_.begin(), conflicts_.end());
+  return report;
+}
+
+uint64_t LockBook::changes() {
+  const MutexLock lock(mutex_);
+  return changes_;
+}
+
+void LockBook::wait_for_change(uint64_t seen, Deadline deadline) {
+  const MutexLock lock(mutex_);
+  while (changes_ == seen) {
+    if (!changed_.wait_until(mutex_, deadline)) return;
+  }
+}
+
+void LockBook::wake() {
+  const MutexLock lock(mutex_);
+  ++changes_;
+  changed_.notify_all();
+}
+
+}  // namespace ragfs::python

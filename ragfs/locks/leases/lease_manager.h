@@ -1,0 +1,193 @@
+// LockBook: the path locks of one client: leases, handoffs, and the automatic lock of each mutation.
+//
+// exact(p) excludes other owners' exact(p) and tree(q) with p within q. tree(p) excludes all locks of other owners at
+// or below p, and their trees above it. A batch is granted completely or not at all. A lease is a set of locks of one
+// owner; further leases may join that owner. A handoff parks a lease until it is adopted, which succeeds once.
+// A lease is held until it is released. With SharedLocks, a lock also needs a token that excludes other processes.
+// A background thread renews the tokens, and waiters poll them. Bounds: kMaxLeases, kMaxConflicts.
+// Thread-safety: all methods may be called from any thread; no mutex is held across I/O. A child of fork() must not use
+// or destroy the object.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <deque>
+#include <functional>
+#include <map>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <thread>
+#include <unordered_map>
+#include <vector>
+
+#include "ragfs/locks/leases/lock_request.h"
+#include "ragfs/context.h"
+#include "ragfs/error.h"
+#include "ragfs/base/sync.h"
+
+namespace ragfs::python {
+
+class SharedLocks;
+
+// What a holder shows for its lease.
+struct LeaseRef {
+  std::string lease_ref;
+  std::string owner_id;
+  std::string ownership_ref;  // "" in a borrowed reference and in a hand-over
+  std::vector<std::string> lock_paths;
+  std::vector<LockRequest> covered;
+};
+
+struct LockReport {
+  uint64_t active = 0;
+  uint64_t waiting = 0;
+  uint64_t stale_removed = 0;
+  uint64_t conflicts_total = 0;
+  uint64_t descendant_scans = 0;
+  uint64_t descendant_scan_ns = 0;
+  std::vector<LockConflict> conflicts;  // the newest
+};
+
+class LockBook {
+ public:
+  static constexpr size_t kMaxLeases = 65'536;
+  static constexpr size_t kMaxConflicts = 256;
+
+  // Called with the locks of a new lease before it is returned. No mutex is held.
+  using LeaseObserver = std::function<void(const std::vector<LockRequest>&)>;
+
+  // `shared` must outlive the object; nullptr excludes no other process. Its tokens expire after `expire_ms`.
+  explicit LockBook(int64_t expire_ms, SharedLocks* shared = nullptr, LeaseObserver on_lease = {})
+      : expire_ms_(expire_ms), shared_(shared), on_lease_(std::move(on_lease)) {}
+  // Releases all leases. The tokens of parked leases remain, so that another process can adopt them.
+  ~LockBook();
+  LockBook(const LockBook&) = delete;
+  LockBook& operator=(const LockBook&) = delete;
+
+  // Waits up to `timeout_ms` (0 = one attempt). `owner_lease` is the lease_ref of a lease to join, "" for a new owner.
+  // Errors: lock_conflict `lock acquire timed out after Nms`; invalid_argument; would_block past kMaxLeases.
+  Result<LeaseRef> acquire(std::vector<LockRequest> requests, int64_t timeout_ms, std::string_view owner_lease);
+  // The same without waiting; nothing on a conflict, which is not counted: the caller will ask again.
+  Result<std::optional<LeaseRef>> try_acquire(const std::vector<LockRequest>& requests, std::string_view owner_lease);
+  // Whether somebody of this process has what is asked for; `owner_lease` as above.
+  bool is_taken(const std::vector<LockRequest>& requests, std::string_view owner_lease);
+  // What a caller says whose try_acquire had no success until its end.
+  Error give_up(const std::vector<LockRequest>& requests, int64_t waited_ms);
+
+  // The lock of one operation. Ends when destroyed.
+  class Hold {
+   public:
+    Hold() = default;
+    Hold(LockBook* book, std::string owner, std::vector<LockRequest> requests)
+        : book_(book), owner_(std::move(owner)), requests_(std::move(requests)) {}
+    Hold(Hold&& other) noexcept;
+    Hold& operator=(Hold&&) = delete;
+    ~Hold();
+
+   private:
+    LockBook* book_ = nullptr;
+    std::string owner_;
+    std::vector<LockRequest> requests_;
+  };
+  Result<Hold> hold(std::vector<LockRequest> requests, int64_t timeout_ms);
+
+  // Errors of the following: invalid_argument `owned lease capability does not match ref 'R'`.
+  Result<void> release(std::string_view lease_ref, std::string_view ownership_ref);
+  // Only those of the lease's locks whose lock file is named. The rest of the lease lives on.
+  Result<void> release_selected(std::string_view lease_ref, std::string_view ownership_ref,
+                                const std::vector<std::string>& lock_paths);
+  // True: it counts from now on again. False: it was lost, and another process may have had its locks.
+  Result<bool> refresh(std::string_view lease_ref, std::string_view ownership_ref);
+  // The lease as its holder sees it.
+  Result<LeaseRef> show(std::string_view lease_ref, std::string_view ownership_ref);
+  // Parks the lease: nobody holds it until somebody adopts it.
+  Result<void> hand_off(std::string_view lease_ref, std::string_view ownership_ref);
+  // Errors: lock_conflict `handoff/adopt failed: ...`; invalid_argument if the handoff claims more than was locked.
+  Result<LeaseRef> adopt(const LockHandoff& handoff);
+
+  // Checks that the lease covers `requests` and that no other process has taken its locks.
+  // Errors: internal `lock lease error: invalid lock request: ...` or `lock I/O error: ...`.
+  Result<void> check_covers(std::string_view lease_ref, const std::vector<LockRequest>& requests);
+  // Whether an exact lock of `path` would conflict.
+  Result<bool> is_locked(const std::string& path, bool ignore_stale = true);
+  // Ends background renewal permanently. Afterwards a token is renewed only when its lease is used. Idempotent.
+  void stop_renewal();
+  LockReport report();
+  // Granting takes I/O: not to be done where a loop or a lock waits.
+  bool asks_others() const { return shared_ != nullptr; }
+
+  // Changes with every release; what a waiter outside of the book watches.
+  uint64_t changes();
+  // Waits for a release after `seen`, or the deadline, or wake().
+  void wait_for_change(uint64_t seen, Deadline deadline);
+  void wake();
+
+ private:
+  struct Entry {
+    std::string owner;
+    bool tree = false;
+    uint32_t count = 1;  // leases and operations of the owner that hold it
+    std::string lock_path;
+  };
+  struct Lease {
+    std::string owner_id;
+    std::string ownership_ref;
+    std::vector<LockRequest> requests;
+    bool parked = false;
+    bool adopted = false;
+    bool in_table = true;  // false while it is parked and only its tokens exclude: another process may have ended it
+    bool busy = false;     // a release, handoff or adoption is updating its tokens
+  };
+
+  std::optional<LockConflict> conflict(const LockRequest& request, std::string_view owner) RAGFS_REQUIRES(mutex_);
+  std::optional<LockConflict> conflict(const std::vector<LockRequest>& requests, std::string_view owner)
+      RAGFS_REQUIRES(mutex_);
+  void add(const std::vector<LockRequest>& requests, const std::string& owner) RAGFS_REQUIRES(mutex_);
+  void remove(const std::vector<LockRequest>& requests, std::string_view owner) RAGFS_REQUIRES(mutex_);
+  void remove_one(const LockRequest& request, std::string_view owner) RAGFS_REQUIRES(mutex_);
+  // Adds the locks and takes their tokens, waiting up to the timeout.
+  Result<void> obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms);
+  // One attempt to add the locks and take their tokens. Requires shared_.
+  Result<bool> take_shared(std::vector<LockRequest>& requests, const std::string& owner, LockConflict& blocked);
+  // Starts the thread with the first token. Errors: would_block.
+  Result<void> start_renewal();
+  void renew_until_stopped();
+  // Erases the parked leases that another process has adopted.
+  void erase_lost_handoffs();
+  // Waits until no lock in the table conflicts with `requests`.
+  Result<void> wait_until_free(const std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms)
+      RAGFS_REQUIRES(mutex_);
+  // The lease of this client that a handoff refers to; "" if there is none. Errors: as adopt().
+  Result<std::string> find_handoff(const LockHandoff& handoff) RAGFS_REQUIRES(mutex_);
+  Result<LeaseRef> adopt_local(const std::string& lease_ref, const Lease& source, const LockHandoff& handoff);
+  Result<LeaseRef> adopt_remote(const LockHandoff& handoff);
+  Result<std::string> owner_of(std::string_view owner_lease) RAGFS_REQUIRES(mutex_);
+  LeaseRef open_lease(const std::vector<LockRequest>& requests, const std::string& owner, bool adopted = false)
+      RAGFS_EXCLUDES(mutex_);
+  Result<Lease*> owned(std::string_view lease_ref, std::string_view ownership_ref) RAGFS_REQUIRES(mutex_);
+  Error refuse(const LockConflict& conflict, int64_t timeout_ms) RAGFS_REQUIRES(mutex_);
+  void drop_lease(std::string_view lease_ref) RAGFS_REQUIRES(mutex_);
+
+  struct TextHash {
+    using is_transparent = void;
+    size_t operator()(std::string_view text) const noexcept { return std::hash<std::string_view>()(text); }
+  };
+
+  const int64_t expire_ms_;
+  SharedLocks* const shared_;
+  const LeaseObserver on_lease_;
+  std::atomic<uint64_t> next_operation_{1};
+  Mutex mutex_;
+  CondVar changed_;
+  uint64_t changes_ RAGFS_GUARDED_BY(mutex_) = 0;
+  std::map<std::string, std::vector<Entry>, std::less<>> held_ RAGFS_GUARDED_BY(mutex_);  // by path
+  std::unordered_map<std::string, Lease, TextHash, std::equal_to<>> leases_ RAGFS_GUARDED_BY(mutex_);
+  std::deque<LockConflict> conflicts_ RAGFS_GUARDED_BY(mutex_);
+  LockReport counts_ RAGFS_GUARDED_BY(mutex_);
+  std::atomic<bool> stopping_{false};  // set under mutex_
+  CondVar stop_;
+  std::thread renewal_ RAGFS_GUARDED_BY(mutex_);
+};
+
+}  // namespace ragfs::python

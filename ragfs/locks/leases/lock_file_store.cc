@@ -1,0 +1,280 @@
+#include "ragfs/locks/leases/lock_file_store.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <chrono>
+#include <map>
+#include <thread>
+
+#include "ragfs/locks/leases/lock_names.h"
+#include "ragfs/clock.h"
+#include "ragfs/base/pause_point.h"
+#include "ragfs/base/random.h"
+#include "ragfs/fs/stats_file_system.h"
+
+namespace ragfs::python {
+namespace {
+
+// Upstream creates or truncates a lock file before it writes the token. An older empty file was left by a crash.
+constexpr int64_t kEmptyFileExpiry_ms = 2'000;
+// Pages of one recursive listing. Directories beyond them are listed one by one.
+constexpr size_t kMaxListingPages = 1'000;
+
+bool is_absent(const Error& error) {
+  return error.code == ErrorCode::not_found || error.code == ErrorCode::not_a_directory;
+}
+
+std::unexpected<Error> lock_io_error(const Error& error) {
+  return fail(ErrorCode::internal, "lock I/O error: " + error.text());
+}
+
+}  // namespace
+
+void pause_before_retry(int attempt) { std::this_thread::sleep_for(std::chrono::milliseconds(attempt)); }
+
+// Where directories are implicit, a lock file makes its parents appear and disappear, so the cache must see it.
+FileSystem& LockFileStore::Location::writer() const {
+  if (!backend->traits().implicit_directories) return *backend;
+  return static_cast<StatsFileSystem&>(*mount.file_system).inner();
+}
+
+std::optional<LockFileStore::Location> LockFileStore::locate(std::string_view text) const {
+  auto path = Path::parse(text);
+  if (!path) return std::nullopt;
+  auto mount = table_->mount_of(*path);
+  auto backend = backends_->mount_of(*path);
+  if (!mount || !backend || mount->path != backend->path) return std::nullopt;
+  return Location{std::move(*path), std::move(*mount), std::move(backend->file_system)};
+}
+
+std::vector<std::string> LockFileStore::mounts_below(std::string_view path) const {
+  const PathView top = PathView::from_normal(path);
+  std::vector<std::string> below;
+  for (const Mount& mount : backends_->mounts()) {
+    if (mount.path.view() != top && mount.path.view().is_within(top)) below.push_back(mount.path.text());
+  }
+  return below;
+}
+
+Result<std::optional<FileKind>> LockFileStore::kind_of(std::string_view path, bool follow_link) const {
+  const auto at = locate(path);
+  if (!at) return std::nullopt;
+  const Context ctx;
+  const auto info = at->backend->stat(ctx, at->within());
+  if (!follow_link && at->backend->traits().symlinks && (info ? ctx.via_symlink : !is_absent(info.error()))) {
+    const auto parent = at->backend->resolve(ctx, at->within().parent());
+    const auto target = at->backend->resolve(ctx, at->within());
+    if (parent && (!target || Path::join(*parent, at->within().name()).value_or(Path()) != *target)) {
+      return FileKind::other;
+    }
+  }
+  if (info) return info->kind;
+  if (is_absent(info.error())) return std::nullopt;
+  return lock_io_error(info.error());
+}
+
+Result<std::vector<std::string>> LockFileStore::list(std::string_view dir) const {
+  std::vector<std::string> names;
+  const auto at = locate(dir);
+  if (!at) return names;
+  auto entries = at->backend->read_internal_dir(Context(), at->within());
+  if (!entries) return lock_io_error(entries.error());
+  for (FileInfo& entry : *entries) names.push_back(std::move(entry.name));
+  return names;
+}
+
+// Some S3 servers ignore the condition of a DELETE, so two processes that both saw the stale token could delete each
+// other's new token. A conditional write first selects the one process that may delete.
+bool LockFileStore::remove_stale(const Location& file, std::string_view text, bool tree) {
+  RAGFS_PAUSE_POINT("lock_files.stale");
+  const LockToken claim{random_uuid(), Clock::system().wall_ns(), tree};
+  const auto claimed = file.backend->compare_and_write(Context(), file.within(), text, lock_token_text(claim));
+  if (!claimed || !*claimed || !remove(file.path.text(), claim)) return false;
+  ++stale_removed_;
+  return true;
+}
+
+Result<std::optional<LockConflict>> LockFileStore::check(const Location& file, const Result<Bytes>& content,
+                                                         bool trees_only, std::string_view owner, StaleTokens stale) {
+  if (!content) {
+    if (is_absent(content.error())) return std::nullopt;
+    return lock_io_error(content.error());
+  }
+  const auto token = parse_lock_token(content->view());
+  if (token && (token->owner_id() == owner || (trees_only && !token->tree))) return std::nullopt;
+  const LockConflict conflict{file.path.text(), token ? std::string(token->owner_id()) : "", !token || token->tree};
+  if (stale == StaleTokens::count) return conflict;
+  const int64_t now_ns = Clock::system().wall_ns();
+  int64_t renewed_ns = token ? token->time_ns : 0;
+  // Without a plausible time in the token, use that of the file: a live holder updates it too.
+  if (!token || renewed_ns > now_ns) {
+    const auto info = file.backend->stat(Context(), file.within());
+    if (!info && is_absent(info.error())) return std::nullopt;
+    if (!info) return lock_io_error(info.error());
+    renewed_ns = info->mtime_ns;
+  }
+  if (renewed_ns >= now_ns - (content->empty() ? kEmptyFileExpiry_ms : expire_ms_) * kNsPerMs) {
+    if (!token && !content->empty()) return std::unexpected(token.error());
+    return conflict;
+  }
+  if (stale == StaleTokens::ignore || remove_stale(file, content->view(), conflict.tree)) return std::nullopt;
+  return conflict;
+}
+
+// Reads consecutive candidates of one mount in one batch, which is one round trip on S3 and SQL.
+Result<std::optional<LockConflict>> LockFileStore::check_all(const std::vector<Candidate>& candidates,
+                                                             std::string_view owner, StaleTokens stale) {
+  std::vector<std::pair<Location, bool>> files;
+  files.reserve(candidates.size());
+  for (const Candidate& candidate : candidates) {
+    if (auto at = locate(candidate.file)) files.emplace_back(*std::move(at), candidate.trees_only);
+  }
+  for (size_t next = 0; next < files.size();) {
+    const std::shared_ptr<FileSystem> backend = files[next].first.backend;
+    std::vector<PathView> paths;
+    for (size_t i = next; i < files.size() && files[i].first.backend == backend; ++i) {
+      paths.push_back(files[i].first.within());
+    }
+    for (const Result<Bytes>& content : backend->read_many(Context(), paths)) {
+      const auto& [file, trees_only] = files[next++];
+      auto found = check(file, content, trees_only, owner, stale);
+      if (!found || *found) return found;
+    }
+  }
+  return std::nullopt;
+}
+
+Result<std::vector<LockFileStore::Candidate>> LockFileStore::lock_files_below(const std::string& dir) const {
+  std::vector<Candidate> found;
+  const auto top = locate(dir);
+  if (!top) return found;
+  const Context ctx;
+  std::map<Path, std::vector<FileInfo>> listed;
+  if (top->backend->traits().lists_below) {
+    // Only saves round trips: after a failure the loop below lists each directory.
+    if (auto all = top->backend->read_dirs_below(ctx, top->within(), kMaxListingPages)) {
+      for (DirectoryListing& listing : *all) listed.emplace(std::move(listing.path), std::move(listing.entries));
+    }
+  }
+  for (std::vector<Path> pending{Path(top->within())}; !pending.empty();) {
+    const Path at = std::move(pending.back());
+    pending.pop_back();
+    auto known = listed.extract(at);
+    const Result<std::vector<FileInfo>> entries =
+        known ? std::move(known.mapped()) : top->backend->read_internal_dir(ctx, at);
+    if (!entries && is_absent(entries.error())) continue;
+    if (!entries) return lock_io_error(entries.error());
+    for (const FileInfo& entry : *entries) {
+      if (!entry.is_dir() && !is_lock_file_name(entry.name)) continue;
+      auto child = Path::join(at, entry.name);
+      if (!child) continue;  // too long to be locked
+      if (entry.is_dir()) {
+        pending.push_back(*std::move(child));
+      } else {
+        found.push_back({top->mount.path.text() + child->text(), false});
+      }
+    }
+  }
+  return found;
+}
+
+Result<std::optional<LockConflict>> LockFileStore::find_conflict(const std::string& path, bool tree,
+                                                                 std::string_view owner, StaleTokens stale) {
+  // The file inside a directory is read before the one beside it. A lock moves in that direction when its directory is
+  // removed, so the search cannot miss both.
+  std::vector<Candidate> candidates;
+  for (PathView at = PathView::from_normal(path);; at = at.parent()) {
+    const bool is_ancestor = at.text() != path;
+    candidates.push_back({directory_lock_path(at.text()), is_ancestor});
+    if (at.is_root()) break;
+    candidates.push_back({sidecar_lock_path(at.text()), is_ancestor});
+  }
+  auto found = check_all(candidates, owner, stale);
+  // A link that loops or leaves the mount has no lock files below it, and it must remain removable.
+  const auto is_link = [&] { return kind_of(path, false).value_or(std::nullopt) == FileKind::other; };
+  if (!found && is_link()) {
+    candidates.erase(candidates.begin());
+    return check_all(candidates, owner, stale);
+  }
+  if (!found || *found || !tree) return found;
+  const auto below = lock_files_below(path);
+  if (below) return check_all(*below, owner, stale);
+  if (is_link()) return std::nullopt;
+  return std::unexpected(below.error());
+}
+
+bool LockFileStore::remove_if_stale(const std::string& file) {
+  const auto found = check_all({{file, false}}, {}, StaleTokens::remove);
+  return found && !*found;
+}
+
+Result<std::optional<LockToken>> LockFileStore::read(const std::string& file) const {
+  const auto at = locate(file);
+  if (!at) return std::nullopt;
+  const auto content = at->backend->read(Context(), at->within(), 0, 0);
+  if (!content && !is_absent(content.error())) return lock_io_error(content.error());
+  auto token = parse_lock_token(content ? content->view() : "");
+  if (!token) return std::nullopt;
+  return *std::move(token);
+}
+
+Result<void> LockFileStore::create(const std::string& file, const LockToken& token, bool make_parents) const {
+  const auto at = locate(file);
+  if (!at) return fail(ErrorCode::mount_point_not_found, file);
+  const Context ctx;
+  for (int attempt = 1;; ++attempt) {
+    const auto written = at->writer().write(ctx, at->within(), lock_token_text(token), 0, WriteFlag::create_new);
+    if (written) return {};
+    const ErrorCode code = written.error().code;
+    // The write may have been applied although its reply was lost.
+    if (code == ErrorCode::timeout || code == ErrorCode::network) (void)remove(file, token);
+    if (!is_absent(written.error()) || !make_parents || attempt == kMaxLockFileAttempts) {
+      return std::unexpected(written.error());
+    }
+    auto made = table_->ensure_parent_dirs(ctx, at->path, kDefaultDirMode);
+    if (!made && made.error().code != ErrorCode::not_found) return made;
+  }
+}
+
+Result<LockFileStore::Update> LockFileStore::update(const std::string& file, LockToken& stored, const LockToken* next,
+                                                    bool exact, const std::atomic<bool>* stop) const {
+  const auto at = locate(file);
+  if (!at) return Update::missing;
+  Context ctx;
+  ctx.abandoned = stop;
+  for (int attempt = 0; attempt < kMaxLockFileAttempts && !ctx.is_over(); ++attempt) {
+    pause_before_retry(attempt);
+    const std::string expected = lock_token_text(stored);
+    const auto swapped = next != nullptr
+                             ? at->backend->compare_and_write(ctx, at->within(), expected, lock_token_text(*next))
+                             : at->writer().compare_and_remove(ctx, at->within(), expected);
+    if (swapped && *swapped) {
+      if (next != nullptr) stored = *next;
+      return Update::done;
+    }
+    if (!swapped && swapped.error().code != ErrorCode::would_block && !is_absent(swapped.error())) {
+      return lock_io_error(swapped.error());
+    }
+    const auto content = at->backend->read(ctx, at->within(), 0, 0);
+    if (!content && is_absent(content.error())) return Update::missing;
+    if (!content) return lock_io_error(content.error());
+    if (content->empty() || content->view() == expected) continue;
+    const auto token = parse_lock_token(content->view());
+    const bool same_owner = token && (token->owner == stored.owner || (next != nullptr && token->owner == next->owner));
+    if (!same_owner || exact) return Update::foreign;
+    stored = *token;
+  }
+  return lock_io_error({ErrorCode::would_block, file});
+}
+
+Result<LockFileStore::Update> LockFileStore::replace(const std::string& file, LockToken& stored, const LockToken& next,
+                                                     bool exact, const std::atomic<bool>* stop) const {
+  return update(file, stored, &next, exact, stop);
+}
+
+Result<LockFileStore::Update> LockFileStore::remove(const std::string& file, LockToken stored) const {
+  return update(file, stored, nullptr, false, nullptr);
+}
+
+}  // namespace ragfs::python

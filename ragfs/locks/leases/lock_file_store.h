@@ -1,0 +1,97 @@
+// LockFileStore: reads and changes individual lock files, and searches for lock files that conflict with a lock.
+//
+// Lock files are accessed directly in the backend, below the cache and the encryption. All paths are absolute paths of
+// the client's tree. The object does not remember which locks are held (LockFiles does).
+// Thread-safety: all methods may be called from any thread.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "ragfs/locks/leases/lock_request.h"
+#include "ragfs/locks/leases/lock_token.h"
+#include "ragfs/fs/mount_table.h"
+
+namespace ragfs::python {
+
+// Unless stated otherwise, the error of a method is internal `lock I/O error: ...`.
+class LockFileStore {
+ public:
+  enum class StaleTokens : uint8_t { remove, ignore, count };
+  enum class Update : uint8_t { done, missing, foreign };
+
+  // `table` is the client's tree, whose mounts are StatsFileSystems. `backends` has, at the same paths, the backends of
+  // the mounts that other processes can reach.
+  LockFileStore(std::shared_ptr<MountTable> table, std::shared_ptr<MountTable> backends, int64_t expire_ms)
+      : table_(std::move(table)), backends_(std::move(backends)), expire_ms_(expire_ms) {}
+
+  // Whether other processes can reach `path`.
+  bool is_shared(std::string_view path) const { return locate(path).has_value(); }
+  // The shared mounts strictly below `path`.
+  std::vector<std::string> mounts_below(std::string_view path) const;
+  // Returns nothing if `path` is missing. Without `follow_link`, a symbolic link is FileKind::other.
+  Result<std::optional<FileKind>> kind_of(std::string_view path, bool follow_link) const;
+  // Names of all entries of a directory, including lock files.
+  Result<std::vector<std::string>> list(std::string_view dir) const;
+
+  // Returns a token of another owner that conflicts with a lock of `path`. Does not descend into other mounts.
+  // Errors also: internal `invalid lock token: ...` until the damaged file is stale.
+  Result<std::optional<LockConflict>> find_conflict(const std::string& path, bool tree, std::string_view owner,
+                                                    StaleTokens stale);
+  // Removes a lock file if it is stale. Returns whether the file is gone.
+  bool remove_if_stale(const std::string& file);
+  uint64_t stale_removed() const { return stale_removed_; }
+  int64_t expire_ms() const { return expire_ms_; }
+
+  // Returns nothing if the file is missing or contains no token.
+  Result<std::optional<LockToken>> read(const std::string& file) const;
+  // Creates the file exclusively. Errors: those of the backend, such as already_exists and not_found.
+  Result<void> create(const std::string& file, const LockToken& token, bool make_parents) const;
+  // Replaces the token `stored` by `next`, and updates `stored`. A token of the same owner with another time is
+  // accepted in place of `stored` unless `exact` is set. `stop` may be nullptr.
+  Result<Update> replace(const std::string& file, LockToken& stored, const LockToken& next, bool exact,
+                         const std::atomic<bool>* stop) const;
+  // Removes the file if it still belongs to the owner of `stored`.
+  Result<Update> remove(const std::string& file, LockToken stored) const;
+
+ private:
+  struct Location {
+    Path path;
+    Mount mount;                          // of table_
+    std::shared_ptr<FileSystem> backend;  // of backends_
+    PathView within() const { return path.view().relative_to(mount.path); }
+    // The layer through which lock files are created and removed.
+    FileSystem& writer() const;
+  };
+  struct Candidate {
+    std::string file;
+    bool trees_only = false;  // an ancestor's exact lock does not conflict
+  };
+
+  std::optional<Location> locate(std::string_view path) const;
+  Result<std::optional<LockConflict>> check_all(const std::vector<Candidate>& candidates, std::string_view owner,
+                                                StaleTokens stale);
+  Result<std::optional<LockConflict>> check(const Location& file, const Result<Bytes>& content, bool trees_only,
+                                            std::string_view owner, StaleTokens stale);
+  Result<std::vector<Candidate>> lock_files_below(const std::string& dir) const;
+  bool remove_stale(const Location& file, std::string_view text, bool tree);
+  // replace(), or remove() if `next` is nullptr.
+  Result<Update> update(const std::string& file, LockToken& stored, const LockToken* next, bool exact,
+                        const std::atomic<bool>* stop) const;
+
+  const std::shared_ptr<MountTable> table_;
+  const std::shared_ptr<MountTable> backends_;
+  const int64_t expire_ms_;
+  std::atomic<uint64_t> stale_removed_{0};
+};
+
+// Attempts of an operation on a lock file that another process is changing, and the pause between two of them.
+inline constexpr int kMaxLockFileAttempts = 20;
+void pause_before_retry(int attempt);
+
+}  // namespace ragfs::python

@@ -1,0 +1,537 @@
+#include "ragfs/locks/leases/lock_files.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <system_error>
+#include <thread>
+
+#include "ragfs/locks/leases/lock_names.h"
+#include "ragfs/clock.h"
+#include "ragfs/base/pause_point.h"
+
+namespace ragfs::python {
+
+using StaleTokens = LockFileStore::StaleTokens;
+using Update = LockFileStore::Update;
+
+// A lock file of this client. The leases and operations of one owner share it.
+struct LockFiles::File {
+  File(const Target& target, std::string owner_id) : path(target.path), name(target.file), owner(std::move(owner_id)) {}
+
+  const std::string path;  // what it locks
+  const std::string name;
+  const std::string owner;
+  std::atomic<bool> gone{false};  // lost or released; never reset
+  bool busy = true;               // guarded by LockFiles::mutex_; the thread that set it owns the fields below
+
+  LockToken stored;
+  uint32_t references = 0;
+  uint32_t tree_references = 0;
+  uint32_t parked_references = 0;
+  uint32_t removals = 0;   // Removal objects that include it
+  bool displaced = false;  // may be missing because this client removed or renamed its directory
+  FilePtr guard;           // holds the lock from beside the directory while this file is displaced
+};
+
+// Serializes the I/O on one File.
+class LockFiles::Exclusive {
+ public:
+  // With `already_busy`, takes over the flag of a new File.
+  Exclusive(LockFiles& locks, File& file, bool already_busy = false) : locks_(locks), file_(file) {
+    if (already_busy) return;
+    const MutexLock lock(locks.mutex_);
+    while (file.busy) (void)locks.idle_.wait_until(locks.mutex_, Deadline::never());  // the backend's timeouts apply
+    file.busy = true;
+  }
+  ~Exclusive() {
+    const MutexLock lock(locks_.mutex_);
+    file_.busy = false;
+    locks_.idle_.notify_all();
+  }
+  Exclusive(const Exclusive&) = delete;
+  Exclusive& operator=(const Exclusive&) = delete;
+
+ private:
+  LockFiles& locks_;
+  File& file_;
+};
+
+namespace {
+
+constexpr size_t kFilesPerRenewalThread = 8;
+
+// A lease reports a failure to create its file as upstream does. An automatic lock passes on the backend's error,
+// which is the one that the mutation would have met.
+Error creation_error(const Error& error, const LockRequest& request, std::string_view file) {
+  if (!request.make_parents && error.code == ErrorCode::not_a_directory) return {ErrorCode::not_found, error.message};
+  if (request.lock_path.empty() || error.code == ErrorCode::internal || error.code == ErrorCode::read_only) {
+    return error;
+  }
+  if (error.code != ErrorCode::not_a_directory) return {ErrorCode::internal, "lock I/O error: " + error.text()};
+  return {ErrorCode::internal, fmt::format("lock I/O error: failed to create lock dir: {}: {}",
+                                           file.substr(0, file.rfind('/')), error.text())};
+}
+
+// The path that a lock file belongs to, if `covered` or the name of the file reveals it.
+std::optional<LockRequest> locked_by(const std::string& file, const std::vector<LockRequest>& covered) {
+  std::vector<LockRequest> candidates = covered;
+  if (covered.empty()) candidates.push_back({guess_locked_path(file), true, {}});
+  for (const LockRequest& candidate : candidates) {
+    if (!PathView::is_normal(candidate.path)) continue;
+    if (file == directory_lock_path(candidate.path) || file == sidecar_lock_path(candidate.path)) return candidate;
+  }
+  return std::nullopt;
+}
+
+// Upstream names a lock file in the root directory with two leading slashes.
+std::string normalized_lock_path(const std::string& lock_path) {
+  return lock_path.starts_with("//") ? lock_path.substr(1) : lock_path;
+}
+
+}  // namespace
+
+LockFiles::GrantKey LockFiles::key_of(const LockRequest& request, const std::string& owner) {
+  return {owner, request.path, request.tree, request.lock_path};
+}
+
+Result<std::optional<LockConflict>> LockFiles::probe(Requests& requests, const std::string& owner) {
+  for (LockRequest& request : requests) {
+    if (!request.lock_path.empty() && is_shared(request.path)) {
+      const auto kind = store_.kind_of(request.path, true);
+      if (!kind) return std::unexpected(kind.error());
+      request.lock_path = lease_lock_path(request.path, *kind ? **kind == FileKind::directory : request.tree);
+    }
+    const auto targets = targets_of(request);
+    if (!targets) return std::unexpected(targets.error());
+    if (auto found = find_conflict(*targets, owner); !found || *found) return found;
+  }
+  return std::nullopt;
+}
+
+Result<std::vector<LockFiles::Target>> LockFiles::targets_of(const LockRequest& request) const {
+  std::vector<Target> targets;
+  if (is_shared(request.path)) {
+    std::string file = normalized_lock_path(request.lock_path);
+    if (file.empty()) {
+      // An automatic lock never creates its path, and stays outside a directory or link that may be removed.
+      const auto kind = request.tree ? store_.kind_of(request.path, false) : std::optional<FileKind>();
+      if (!kind) return std::unexpected(kind.error());
+      file = *kind == FileKind::directory ? directory_lock_path(request.path) : sidecar_lock_path(request.path);
+    }
+    if (!Path::parse(file)) return fail(ErrorCode::invalid_path, fmt::format("{}: too long to lock", request.path));
+    if (is_shared(file)) targets.push_back({request.path, std::move(file), request.tree, request.make_parents});
+  }
+  if (!request.tree) return targets;
+  // Another process may have mounted only the inner backend.
+  for (const std::string& mount : store_.mounts_below(request.path)) {
+    targets.push_back({mount, directory_lock_path(mount), true});
+  }
+  return targets;
+}
+
+Result<std::optional<LockConflict>> LockFiles::find_conflict(const std::vector<Target>& targets,
+                                                             const std::string& owner) {
+  for (const Target& target : targets) {
+    auto found = store_.find_conflict(target.path, target.tree, owner, StaleTokens::remove);
+    if (!found || *found) return found;
+  }
+  return std::nullopt;
+}
+
+Result<std::optional<LockConflict>> LockFiles::create_files(const LockRequest& request, const std::string& owner,
+                                                            std::vector<Target>& created, References& references) {
+  const auto targets = targets_of(request);
+  if (!targets) return std::unexpected(targets.error());
+  for (const Target& target : *targets) {
+    auto file = attach(target, owner);
+    if (file && *file == nullptr) {
+      // The existing file may be stale, or already released.
+      if (auto found = find_conflict({target}, owner); !found || *found) return found;
+      file = attach(target, owner);
+    }
+    if (!file) return std::unexpected(creation_error(file.error(), request, target.file));
+    if (*file == nullptr) return LockConflict{target.file, "", target.tree};
+    created.push_back(target);
+    references.push_back({*file, target.tree});
+  }
+  return std::nullopt;
+}
+
+Result<std::optional<LockConflict>> LockFiles::take(const Requests& requests, const std::string& owner) {
+  Result<std::optional<LockConflict>> outcome;
+  const auto is_free = [&] { return outcome && !*outcome; };
+  std::vector<Target> created;
+  std::vector<References> taken(requests.size());
+  for (size_t i = 0; i < requests.size() && is_free(); ++i) {
+    outcome = create_files(requests[i], owner, created, taken[i]);
+  }
+  if (is_free()) outcome = find_conflict(created, owner);
+  if (!is_free()) {
+    for (const References& references : taken) {
+      for (const Reference& reference : references) detach(reference, false);
+    }
+    return outcome;
+  }
+  const MutexLock lock(mutex_);
+  for (size_t i = 0; i < requests.size(); ++i) grants_.emplace(key_of(requests[i], owner), std::move(taken[i]));
+  return outcome;
+}
+
+Result<LockFiles::FilePtr> LockFiles::attach(const Target& target, const std::string& owner, const LockToken* adopted) {
+  FilePtr file;
+  bool is_new = false;
+  {
+    const MutexLock lock(mutex_);
+    FilePtr& known = files_[{target.file, owner}];
+    is_new = known == nullptr;
+    if (is_new) known = std::make_shared<File>(target, owner);
+    file = known;
+  }
+  const Exclusive exclusive(*this, *file, is_new);
+  if (file->gone) return attach(target, owner, adopted);  // another thread has just erased it from files_
+  file->tree_references += target.tree ? 1 : 0;
+  Result<bool> held = true;
+  if (adopted != nullptr) {
+    if (is_new) file->stored = *adopted;
+    held = rewrite(*file, owner + adopter_suffix_);
+  } else if (is_new) {
+    file->stored = {owner, Clock::system().wall_ns(), target.tree};
+    const auto created = store_.create(file->name, file->stored, target.make_parents);
+    held = created.has_value();
+    if (!created && created.error().code != ErrorCode::already_exists) held = std::unexpected(created.error());
+  } else {
+    held = rewrite(*file, file->stored.owner);
+  }
+  if (held && *held) {
+    ++file->references;
+    return file;
+  }
+  file->tree_references -= target.tree ? 1 : 0;
+  if (is_new) forget(*file);
+  if (!held) return std::unexpected(std::move(held.error()));
+  return FilePtr();
+}
+
+void LockFiles::forget(File& file) {
+  if (file.gone.exchange(true)) return;
+  const MutexLock lock(mutex_);
+  files_.erase({file.name, file.owner});
+}
+
+void LockFiles::drop_guard(File& file) {
+  if (const FilePtr guard = std::exchange(file.guard, nullptr)) detach({guard, true}, false);
+}
+
+void LockFiles::detach(const Reference& reference, bool parked) {
+  File& file = *reference.file;
+  const Exclusive exclusive(*this, file);
+  file.tree_references -= reference.tree ? 1 : 0;
+  if (parked && file.parked_references > 0) --file.parked_references;
+  if (--file.references > 0) {
+    if (file.stored.tree && file.tree_references == 0) (void)rewrite(file, file.stored.owner);
+    return;
+  }
+  if (!file.gone && !parked) (void)store_.remove(file.name, file.stored);
+  forget(file);
+  drop_guard(file);
+}
+
+void LockFiles::end_grants(const Requests& requests, const std::string& owner, bool parked) {
+  for (const LockRequest& request : requests) {
+    References references;
+    {
+      const MutexLock lock(mutex_);
+      if (auto grant = grants_.extract(key_of(request, owner))) references = std::move(grant.mapped());
+    }
+    for (const Reference& reference : references) detach(reference, parked);
+  }
+}
+
+void LockFiles::give_back(const Requests& requests, const std::string& owner) { end_grants(requests, owner, false); }
+
+void LockFiles::stop_renewing(const Requests& requests, const std::string& owner) { end_grants(requests, owner, true); }
+
+Result<bool> LockFiles::is_locked(const std::string& path, bool ignore_stale) {
+  const auto found = store_.find_conflict(path, false, {}, ignore_stale ? StaleTokens::ignore : StaleTokens::count);
+  if (!found) return std::unexpected(found.error());
+  return found->has_value();
+}
+
+// --- renewal ---
+
+Result<bool> LockFiles::restore(File& file, const LockToken& token) {
+  const auto dir = store_.kind_of(PathView::from_normal(file.name).parent().text(), true);
+  if (!dir) return std::unexpected(dir.error());
+  if (*dir != FileKind::directory) return true;
+  const auto created = store_.create(file.name, token, false);
+  if (created) {
+    file.stored = token;
+    file.displaced = false;
+    return true;
+  }
+  if (created.error().code == ErrorCode::already_exists) return false;
+  if (created.error().code == ErrorCode::not_found) return true;
+  return fail(ErrorCode::internal, "lock I/O error: " + created.error().text());
+}
+
+Result<bool> LockFiles::rewrite(File& file, const std::string& token_owner, const std::atomic<bool>* stop) {
+  if (file.guard != nullptr && !file.gone) {
+    const Exclusive exclusive(*this, *file.guard);
+    const auto guarded = rewrite(*file.guard, file.guard->stored.owner, stop);
+    if (!guarded) return guarded;
+    if (!*guarded) forget(file);
+  }
+  if (file.gone) return false;
+  if (file.removals > 0) return true;
+  const LockToken next{token_owner, Clock::system().wall_ns(), file.tree_references > 0};
+  const int64_t previous_ns = file.stored.time_ns;
+  // Upstream adopts a token without changing its owner, so any change to a parked token is an adoption.
+  const bool is_parked = file.parked_references > 0 && file.parked_references == file.references;
+  const auto updated = store_.replace(file.name, file.stored, next, is_parked, stop);
+  if (!updated) return std::unexpected(updated.error());
+  Result<bool> held = *updated == Update::done;
+  bool had_gap = Clock::system().wall_ns() - previous_ns > store_.expire_ms() * kNsPerMs;
+  if (*updated == Update::missing && file.displaced) {
+    held = restore(file, next);
+    if (!held || (*held && file.displaced)) return held;
+    had_gap = true;
+  }
+  // Upstream can take a conflicting lock without removing a stale token, and it does not see the guard of an ancestor.
+  if (*held && had_gap) {
+    const auto found = store_.find_conflict(file.path, next.tree, file.owner, StaleTokens::remove);
+    held = found && !*found;
+    if (!*held) (void)store_.remove(file.name, file.stored);
+  }
+  if (!*held) forget(file);
+  file.displaced = false;
+  drop_guard(file);
+  return held;
+}
+
+void LockFiles::renew_all(const std::atomic<bool>& stop) {
+  std::vector<FilePtr> all;
+  {
+    const MutexLock lock(mutex_);
+    for (const auto& entry : files_) all.push_back(entry.second);
+  }
+  std::atomic<size_t> next{0};
+  const auto renew_files = [&] {
+    for (size_t i = next++; i < all.size() && !stop; i = next++) {
+      const Exclusive exclusive(*this, *all[i]);
+      (void)rewrite(*all[i], all[i]->stored.owner, &stop);  // after an error, the next round tries again
+    }
+  };
+  // On remote storage each renewal waits for two round trips.
+  const size_t threads = std::min(all.size() / kFilesPerRenewalThread + 1, kMaxRenewalThreads);
+  std::vector<std::jthread> helpers;
+  try {
+    while (helpers.size() + 1 < threads) helpers.emplace_back(renew_files);
+  } catch (const std::system_error&) {
+    // Continue with the threads that could be started.
+  }
+  renew_files();
+}
+
+LockFiles::References LockFiles::references_of(const Requests& requests, const std::string& owner) const {
+  References all;
+  const MutexLock lock(mutex_);
+  for (const LockRequest& request : requests) {
+    // Equal requests of one owner share their files, unless the oldest has lost them.
+    const GrantKey key = key_of(request, owner);
+    const auto grant = grants_.lower_bound(key);
+    if (grant == grants_.end() || grant->first != key) continue;
+    all.insert(all.end(), grant->second.begin(), grant->second.end());
+  }
+  return all;
+}
+
+bool LockFiles::renew(const Requests& requests, const std::string& owner) {
+  return std::ranges::all_of(references_of(requests, owner), [&](const Reference& reference) {
+    const Exclusive exclusive(*this, *reference.file);
+    return rewrite(*reference.file, reference.file->stored.owner).value_or(false);
+  });
+}
+
+Result<bool> LockFiles::verify(const Requests& requests, const std::string& owner) {
+  for (const Reference& reference : references_of(requests, owner)) {
+    File& file = *reference.file;
+    if (file.gone) return false;
+    const auto token = store_.read(file.name);
+    if (!token) return std::unexpected(token.error());
+    // Renews the token if less than half of its expiry time remains for the mutation.
+    const bool is_fresh = *token && ((*token)->owner == owner || (*token)->owner == owner + adopter_suffix_) &&
+                          Clock::system().wall_ns() - (*token)->time_ns < store_.expire_ms() * kNsPerMs / 2;
+    if (is_fresh) continue;
+    const Exclusive exclusive(*this, file);
+    if (auto held = rewrite(file, file.stored.owner); !held || !*held) return held;
+  }
+  return true;
+}
+
+bool LockFiles::holds(const Requests& requests, const std::string& owner) const {
+  return std::ranges::none_of(references_of(requests, owner),
+                              [](const Reference& reference) { return reference.file->gone.load(); });
+}
+
+// --- handoff ---
+
+bool LockFiles::park(const Requests& requests, const std::string& owner) {
+  bool complete = std::ranges::all_of(requests, [&](const LockRequest& request) { return is_shared(request.path); });
+  for (const Reference& reference : references_of(requests, owner)) {
+    File& file = *reference.file;
+    const Exclusive exclusive(*this, file);
+    complete = rewrite(file, owner).value_or(false) && !file.displaced && complete;
+    ++file.parked_references;
+  }
+  return complete;
+}
+
+Result<bool> LockFiles::resume(const Requests& requests, const std::string& owner) {
+  References references = references_of(requests, owner);
+  std::ranges::sort(references, {}, [](const Reference& reference) { return reference.file->name; });  // as adopt()
+  for (const Reference& reference : references) {
+    const Exclusive exclusive(*this, *reference.file);
+    if (auto held = rewrite(*reference.file, owner + adopter_suffix_); !held || !*held) return held;
+  }
+  for (const Reference& reference : references) {
+    const Exclusive exclusive(*this, *reference.file);
+    if (reference.file->parked_references > 0) --reference.file->parked_references;
+  }
+  return true;
+}
+
+Result<std::optional<LockRequest>> LockFiles::adopt_one(const LockHandoff& handoff, const std::string& lock_path,
+                                                        References& references) {
+  const std::string name = normalized_lock_path(lock_path);
+  auto request = locked_by(name, handoff.covered);
+  if (!request) return std::nullopt;
+  const auto primary = store_.read(name);
+  if (!primary) return std::unexpected(primary.error());
+  if (!*primary) return std::nullopt;
+  if (request->tree && !(*primary)->tree && !handoff.covered.empty()) {
+    return fail(ErrorCode::invalid_argument, fmt::format("'{}' is not a tree lock", lock_path));
+  }
+  request->tree = request->tree && (*primary)->tree;
+  request->lock_path = lock_path;
+  const auto targets = targets_of(*request);
+  if (!targets) return std::unexpected(targets.error());
+  for (const Target& target : *targets) {
+    const auto token = target.file == name ? primary : store_.read(target.file);
+    if (!token) return std::unexpected(token.error());
+    if (!*token || (*token)->owner != handoff.owner_id) return std::nullopt;
+    const auto file = attach(target, handoff.owner_id, &**token);
+    if (!file) return std::unexpected(file.error());
+    if (*file == nullptr) return std::nullopt;
+    references.push_back({*file, target.tree});
+  }
+  return request;
+}
+
+Result<std::optional<LockFiles::Requests>> LockFiles::adopt(const LockHandoff& handoff) {
+  // Competing adopters go in the same order, so the first file decides between them.
+  std::map<std::string, std::pair<LockRequest, References>> adopted;
+  for (const std::string& lock_path : handoff.lock_paths) adopted[lock_path];
+  for (auto& [lock_path, grant] : adopted) {
+    auto request = adopt_one(handoff, lock_path, grant.second);
+    if (request && *request) {
+      grant.first = std::move(**request);
+      continue;
+    }
+    for (const auto& earlier : adopted) {
+      for (const Reference& reference : earlier.second.second) {
+        {
+          const Exclusive exclusive(*this, *reference.file);
+          (void)rewrite(*reference.file, handoff.owner_id);
+          ++reference.file->parked_references;
+        }
+        detach(reference, true);
+      }
+    }
+    if (!request) return std::unexpected(std::move(request.error()));
+    return std::nullopt;
+  }
+  Requests requests;
+  const MutexLock lock(mutex_);
+  for (const std::string& lock_path : handoff.lock_paths) {
+    auto grant = adopted.extract(lock_path);
+    if (!grant) continue;  // named twice
+    grants_.emplace(key_of(grant.mapped().first, handoff.owner_id), std::move(grant.mapped().second));
+    requests.push_back(std::move(grant.mapped().first));
+  }
+  return requests;
+}
+
+// --- removal of directories that contain lock files ---
+
+Result<LockFiles::Removal> LockFiles::begin_removal(PathView dir) {
+  Removal removal;
+  removal.locks_ = this;
+  removal.dir_ = dir.text();
+  const std::string prefix = dir.is_root() ? "/" : removal.dir_ + "/";
+  std::vector<FilePtr> inside;
+  {
+    const MutexLock lock(mutex_);
+    for (auto at = files_.lower_bound({prefix, ""}); at != files_.end() && at->first.first.starts_with(prefix); ++at) {
+      inside.push_back(at->second);
+    }
+  }
+  for (const FilePtr& file : inside) {
+    const Exclusive exclusive(*this, *file);
+    if (file->gone) continue;
+    ++file->removals;
+    file->displaced = true;
+    removal.files_.push_back(file);
+    if (file->path != removal.dir_ || dir.is_root() || file->guard != nullptr) continue;
+    const Target guard{file->path, sidecar_lock_path(file->path), true};
+    // A process that raced for the lock may have a file there until its second search.
+    for (int attempt = 0; is_shared(guard.file) && file->guard == nullptr; ++attempt) {
+      if (attempt == kMaxLockFileAttempts) {
+        return fail(ErrorCode::lock_conflict, fmt::format("lock file '{}' belongs to another process", guard.file));
+      }
+      pause_before_retry(attempt);
+      auto attached = attach(guard, file->owner);
+      if (!attached) return std::unexpected(std::move(attached.error()));
+      file->guard = std::move(*attached);
+    }
+  }
+  return removal;
+}
+
+LockFiles::Removal::~Removal() {
+  for (const FilePtr& file : files_) {
+    const Exclusive exclusive(*locks_, *file);
+    if (--file->removals == 0) (void)locks_->rewrite(*file, file->stored.owner);
+  }
+}
+
+bool LockFiles::Removal::remove_lock_files() {
+  if (locks_ == nullptr) return false;
+  const auto names = locks_->store_.list(dir_);
+  if (!names || !std::ranges::all_of(*names, is_lock_file_name)) return false;
+  RAGFS_PAUSE_POINT("lock_files.listed");
+  std::vector<FilePtr> own;
+  for (const std::string& name : *names) {
+    const std::string file = fmt::format("{}/{}", dir_, name);
+    const auto at = std::ranges::find(files_, file, [](const FilePtr& held) { return held->name; });
+    if (at != files_.end()) {
+      own.push_back(*at);
+    } else if (!locks_->store_.remove_if_stale(file)) {
+      return false;
+    }
+  }
+  return std::ranges::all_of(own, [&](const FilePtr& file) {
+    const Exclusive exclusive(*locks_, *file);
+    return locks_->store_.remove(file->name, file->stored).has_value();
+  });
+}
+
+void LockFiles::Removal::renamed_to(PathView target) {
+  if (target.text() == dir_) return;
+  for (const FilePtr& file : files_) {
+    const Exclusive exclusive(*locks_, *file);
+    (void)locks_->store_.remove(std::string(target.text()) + file->name.substr(dir_.size()), file->stored);
+  }
+}
+
+}  // namespace ragfs::python

@@ -1,0 +1,126 @@
+// LockFiles: the `filesystem` lock provider. It tracks, renews and releases the lock files that a client holds.
+//
+// Names and contents are upstream's (docs/formats.md), so the two modules exclude each other. To take a lock: search
+// for conflicts, create the lock file exclusively, and search again. If two processes race, at least one finds the
+// other's file in its second search and removes its own. Mounts that no other process can reach get no lock files.
+// Thread-safety: all methods may be called from any thread; no mutex is held across I/O.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <map>
+#include <memory>
+#include <optional>
+#include <string>
+#include <tuple>
+#include <utility>
+#include <vector>
+
+#include "ragfs/locks/leases/lock_file_store.h"
+#include "ragfs/locks/leases/lease_store.h"
+#include "ragfs/base/sync.h"
+
+namespace ragfs::python {
+
+class LockFiles final : public SharedLocks {
+  struct File;
+  using FilePtr = std::shared_ptr<File>;
+
+ public:
+  static constexpr size_t kMaxRenewalThreads = 16;
+
+  // See LockFileStore for the arguments.
+  LockFiles(std::shared_ptr<MountTable> table, std::shared_ptr<MountTable> backends, int64_t expire_ms)
+      : store_(std::move(table), std::move(backends), expire_ms) {}
+
+  // Whether a lock of `path` gets a lock file.
+  bool is_shared(std::string_view path) const { return store_.is_shared(path); }
+
+  Result<std::optional<LockConflict>> probe(Requests& requests, const std::string& owner) override;
+  // Errors also: those of the backend when it refuses to create the file.
+  Result<std::optional<LockConflict>> take(const Requests& requests, const std::string& owner) override;
+  void give_back(const Requests& requests, const std::string& owner) override;
+  Result<bool> is_locked(const std::string& path, bool ignore_stale) override;
+  uint64_t stale_removed() const override { return store_.stale_removed(); }
+  void renew_all(const std::atomic<bool>& stop) override;
+  bool renew(const Requests& requests, const std::string& owner) override;
+  Result<bool> verify(const Requests& requests, const std::string& owner) override;
+  bool holds(const Requests& requests, const std::string& owner) const override;
+  bool park(const Requests& requests, const std::string& owner) override;
+  Result<bool> resume(const Requests& requests, const std::string& owner) override;
+  void stop_renewing(const Requests& requests, const std::string& owner) override;
+  Result<std::optional<Requests>> adopt(const LockHandoff& handoff) override;
+
+  // Keeps this client's locks valid while the directory that contains their files is removed or renamed.
+  //
+  // The lock of the directory itself gets a second file beside the directory. The files inside are not renewed while
+  // this object exists, because a renewal could recreate one. They are restored when their directory exists again.
+  class Removal {
+   public:
+    Removal() = default;
+    Removal(Removal&&) noexcept = default;
+    Removal& operator=(Removal&&) = delete;
+    ~Removal();
+
+    // Empties the directory if it contains only stale lock files and those of this client. Returns whether it did.
+    bool remove_lock_files();
+    // Removes the lock files that a rename has carried to `target`.
+    void renamed_to(PathView target);
+
+   private:
+    friend class LockFiles;
+    LockFiles* locks_ = nullptr;
+    std::string dir_;
+    std::vector<FilePtr> files_;
+  };
+  // Errors: as take().
+  Result<Removal> begin_removal(PathView dir);
+
+ private:
+  class Exclusive;
+  // One lock file that a request needs.
+  struct Target {
+    std::string path;  // what the file locks
+    std::string file;
+    bool tree = false;
+    bool make_parents = true;
+  };
+  struct Reference {
+    FilePtr file;
+    bool tree = false;
+  };
+  using References = std::vector<Reference>;
+  using GrantKey = std::tuple<std::string, std::string, bool, std::string>;  // owner and the fields of the request
+
+  static GrantKey key_of(const LockRequest& request, const std::string& owner);
+  Result<std::vector<Target>> targets_of(const LockRequest& request) const;
+  Result<std::optional<LockConflict>> find_conflict(const std::vector<Target>& targets, const std::string& owner);
+  // Appends the files of one request to `created` and `references`, up to the first conflict or error.
+  Result<std::optional<LockConflict>> create_files(const LockRequest& request, const std::string& owner,
+                                                   std::vector<Target>& created, References& references);
+  // Adds a reference to the owner's file, which is created or, if `adopted` is given, taken over from that token.
+  // Returns nullptr if the file belongs to another owner.
+  Result<FilePtr> attach(const Target& target, const std::string& owner, const LockToken* adopted = nullptr);
+  void detach(const Reference& reference, bool parked);
+  void end_grants(const Requests& requests, const std::string& owner, bool parked);
+  References references_of(const Requests& requests, const std::string& owner) const;
+  Result<std::optional<LockRequest>> adopt_one(const LockHandoff& handoff, const std::string& lock_path,
+                                               References& references);
+
+  // The following require an Exclusive for `file`.
+  // Writes a token with the current time. Returns false if the lock is lost.
+  Result<bool> rewrite(File& file, const std::string& token_owner, const std::atomic<bool>* stop = nullptr);
+  Result<bool> restore(File& file, const LockToken& token);
+  void drop_guard(File& file);
+  void forget(File& file);
+
+  LockFileStore store_;
+  const std::string adopter_suffix_ = adopter_suffix();
+  mutable Mutex mutex_;
+  CondVar idle_;  // a File is no longer busy
+  // Both are bounded by the locks that LockBook has granted.
+  std::map<std::pair<std::string, std::string>, FilePtr> files_ RAGFS_GUARDED_BY(mutex_);  // by name and owner
+  std::multimap<GrantKey, References> grants_ RAGFS_GUARDED_BY(mutex_);
+};
+
+}  // namespace ragfs::python

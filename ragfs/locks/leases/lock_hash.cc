@@ -1,0 +1,417 @@
+#include "ragfs/locks/leases/lock_hash.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "ragfs/clock.h"
+
+namespace ragfs::python {
+namespace {
+
+using redis::RespValue;
+
+// For Redis to answer. More than OpenViking gives a look-up in its cache: a lock has nothing to fall back to.
+constexpr int64_t kTimeout_ms = 2'000;
+constexpr size_t kMaxRenewalBatch = 512;
+
+// KEYS: that of all paths outside accounts, then one a request. ARGV: owner, expiry in ms, what to do, then path and
+// kind of each request. Answers {removed tokens}, and behind it path and token of what is in the way. "look" changes
+// nothing, "look_all" also counts stale tokens, and "check" only removes stale tokens.
+constexpr std::string_view kTake = R"lua(
+local owner, expire_ms = ARGV[1], tonumber(ARGV[2])
+local time = redis.call('TIME')
+local oldest = time[1] + time[2] / 1e6 - expire_ms / 1000
+local removed = 0
+local function held_by_another(key, path, token, trees_only)
+  if not token then return false end
+  local holder, ns, kind = string.match(token, '^(.*):(%d+):([ET])$')
+  if (holder and string.match(holder, '^[^~]*') == owner) or (trees_only and kind == 'E') then return false end
+  if holder and ns / 1e9 < oldest and ARGV[3] ~= 'look_all' then
+    if ARGV[3] == 'look' then return false end
+    redis.call('HDEL', key, path)
+    removed = removed + 1
+    return false
+  end
+  return true
+end
+for i = 2, #KEYS do
+  local key, path, kind = KEYS[i], ARGV[2 * i], ARGV[2 * i + 1]
+  local token = redis.call('HGET', key, path)
+  if held_by_another(key, path, token, false) then return {removed, path, token} end
+  local above = path
+  while above ~= '/' do
+    above = string.match(above, '^(.+)/[^/]*$') or '/'
+    for _, at in ipairs({key, KEYS[1]}) do
+      token = redis.call('HGET', at, above)
+      if held_by_another(at, above, token, true) then return {removed, above, token} end
+    end
+  end
+  if kind == 'T' then
+    local all = redis.call('HGETALL', key)
+    for j = 1, #all, 2 do
+      local below = string.sub(all[j], 1, #path + 1) == path .. '/'
+      if below and held_by_another(key, all[j], all[j + 1], false) then return {removed, all[j], all[j + 1]} end
+    end
+  end
+end
+if ARGV[3] ~= 'take' then return {removed} end
+for i = 2, #KEYS do
+  local key, path, kind = KEYS[i], ARGV[2 * i], ARGV[2 * i + 1]
+  local own = redis.call('HGET', key, path)
+  if own and string.sub(own, -1) == 'T' then kind = 'T' end
+  local holder = string.match(own or '', '^(.*):%d+:[ET]$') or owner
+  redis.call('HSET', key, path, string.format('%s:%s%06d000:%s', holder, time[1], time[2], kind))
+  if redis.call('PTTL', key) < 2 * expire_ms then redis.call('PEXPIRE', key, 2 * expire_ms) end
+end
+return {removed}
+)lua";
+
+// KEYS: one per path. ARGV: owner, adopter suffix, minimum age in ms, then the paths.
+constexpr std::string_view kDrop = R"lua(
+local time = redis.call('TIME')
+local youngest = time[1] + time[2] / 1e6 - ARGV[3] / 1000
+for i = 1, #KEYS do
+  local token = redis.call('HGET', KEYS[i], ARGV[i + 3])
+  local holder, ns = string.match(token or '', '^(.*):(%d+):[ET]$')
+  local ours = holder == ARGV[1] or holder == ARGV[1] .. ARGV[2]
+  if ours and (ARGV[3] == '0' or ns / 1e9 <= youngest) then redis.call('HDEL', KEYS[i], ARGV[i + 3]) end
+end
+return 1
+)lua";
+
+// KEYS: one per path. ARGV: owner, owner with adopter suffix, expiry in ms, then the paths. Returns the kinds, or
+// nothing if a token is missing, stale or already adopted.
+constexpr std::string_view kAdopt = R"lua(
+local time = redis.call('TIME')
+local oldest = time[1] + time[2] / 1e6 - ARGV[3] / 1000
+local kinds = {}
+for i = 1, #KEYS do
+  local holder, ns, kind = string.match(redis.call('HGET', KEYS[i], ARGV[i + 3]) or '', '^(.*):(%d+):([ET])$')
+  if not holder or (holder ~= ARGV[1] and holder ~= ARGV[2]) or ns / 1e9 < oldest then return {} end
+  kinds[i] = kind
+end
+for i = 1, #KEYS do
+  redis.call('HSET', KEYS[i], ARGV[i + 3], string.format('%s:%s%06d000:%s', ARGV[2], time[1], time[2], kinds[i]))
+  if redis.call('PTTL', KEYS[i]) < 2 * ARGV[3] then redis.call('PEXPIRE', KEYS[i], 2 * ARGV[3]) end
+end
+return kinds
+)lua";
+
+// KEYS: one per token. ARGV: expiry in ms, adopter suffix, mode, then path, owner and expected token ("" = any of the
+// owner) of each. Mode "park" removes the suffix from the owner, "resume" adds it, and "renew" leaves it as it is.
+// Returns two values per token: the new token ("" = lost), and 1 if the old one was stale.
+constexpr std::string_view kRenew = R"lua(
+local time = redis.call('TIME')
+local oldest = time[1] + time[2] / 1e6 - ARGV[1] / 1000
+local results = {}
+for i = 1, #KEYS do
+  local path, owner, expected = ARGV[3 * i + 1], ARGV[3 * i + 2], ARGV[3 * i + 3]
+  local token = redis.call('HGET', KEYS[i], path) or ''
+  local holder, ns, kind = string.match(token, '^(.*):(%d+):([ET])$')
+  results[2 * i - 1], results[2 * i] = '', 0
+  if holder == owner .. ARGV[2] or (holder == owner and (expected == '' or expected == token)) then
+    if ARGV[3] == 'park' then holder = owner elseif ARGV[3] == 'resume' then holder = owner .. ARGV[2] end
+    results[2 * i - 1] = string.format('%s:%s%06d000:%s', holder, time[1], time[2], kind)
+    results[2 * i] = ns / 1e9 < oldest and 1 or 0
+    redis.call('HSET', KEYS[i], path, results[2 * i - 1])
+    if redis.call('PTTL', KEYS[i]) < 2 * ARGV[1] then redis.call('PEXPIRE', KEYS[i], 2 * ARGV[1]) end
+  end
+end
+return results
+)lua";
+
+constexpr std::string_view kBelowAccounts = "/local/";
+
+bool spans_hashes(const LockRequest& request) {
+  return request.tree && (request.path == "/" || request.path == "/local");
+}
+
+std::vector<std::string> paths_of(const std::vector<LockRequest>& requests) {
+  std::vector<std::string> paths;
+  for (const LockRequest& request : requests) paths.push_back(request.path);
+  return paths;
+}
+
+LockConflict conflict_in(const RespValue& answer) {
+  const auto token = parse_lock_token(answer.items[2].text.view());
+  return {answer.items[1].text.str(), std::string(token ? token->owner_id() : ""), token && token->tree};
+}
+
+}  // namespace
+
+LockHash::LockHash(std::shared_ptr<redis::RedisClient> redis, std::string service_name, int64_t expire_ms)
+    : redis_(std::move(redis)),
+      service_name_(std::move(service_name)),
+      expire_ms_(expire_ms),
+      take_(kTake),
+      drop_(kDrop),
+      adopt_(kAdopt),
+      renew_(kRenew) {}
+
+std::string LockHash::key_of(std::string_view path) const {
+  std::string scope = "global";
+  if (path.starts_with(kBelowAccounts) && path.size() > kBelowAccounts.size()) {
+    const std::string_view account =
+        path.substr(kBelowAccounts.size(), path.find('/', kBelowAccounts.size()) - kBelowAccounts.size());
+    scope = account == "_system" ? "scope:_system" : fmt::format("scope:account:{}", account);
+  }
+  return fmt::format("{{{}}}:ov:pathlock:{}:tokens", service_name_, scope);
+}
+
+Result<RespValue> LockHash::run(const redis::RedisScript& script, const std::vector<std::string>& paths,
+                                std::vector<std::string> arguments) {
+  std::vector<std::string> keys;
+  for (const std::string& path : paths) keys.push_back(key_of(path));
+  auto answer = redis_->run(script, keys, arguments, redis::Repeat::yes, Deadline::in_ms(kTimeout_ms));
+  if (answer) return answer;
+  return fail(ErrorCode::internal, "lock I/O error: Redis PathLock operation failed: " + answer.error().text());
+}
+
+Result<std::optional<LockConflict>> LockHash::ask(const std::vector<LockRequest>& requests, const std::string& owner,
+                                                  std::string_view what) {
+  std::vector<std::string> paths = {"/"};
+  std::vector<std::string> arguments = {owner, std::to_string(expire_ms_), std::string(what)};
+  for (const LockRequest& request : requests) {
+    paths.push_back(request.path);
+    arguments.insert(arguments.end(), {request.path, request.tree ? "T" : "E"});
+  }
+  const auto answer = run(take_, paths, std::move(arguments));
+  if (!answer) return std::unexpected(answer.error());
+  if (!answer->is_array() || answer->items.empty()) return fail(ErrorCode::internal, "lock I/O error: no answer");
+  const MutexLock lock(mutex_);
+  stale_removed_ += static_cast<uint64_t>(answer->items[0].integer);
+  if (answer->items.size() < 3) return std::optional<LockConflict>();
+  return std::optional(conflict_in(*answer));
+}
+
+Result<std::optional<LockConflict>> LockHash::take(const std::vector<LockRequest>& requests, const std::string& owner) {
+  if (std::ranges::any_of(requests, spans_hashes)) {
+    return fail(ErrorCode::invalid_argument,
+                "a tree lock in Redis must be below '/local': name '/local/<account>' or what is in it");
+  }
+  const int64_t began_ns = Clock::system().wall_ns();
+  auto found = ask(requests, owner, "take");
+  if (!found) {
+    owe(paths_of(requests), owner);  // it may have been done all the same
+    return found;
+  }
+  if (*found) return found;
+  const MutexLock lock(mutex_);
+  for (const LockRequest& request : requests) {
+    Held& held = held_[request.path];
+    if (held.owner != owner) held = Held();
+    held.owner = owner;
+    ++held.count;
+    held.tree = held.tree || request.tree;
+    held.renewed_ns = began_ns;
+    held.token.clear();
+  }
+  return found;
+}
+
+LockHash::Held* LockHash::find(const std::string& path, const std::string& owner) {
+  const auto at = held_.find(path);
+  return at != held_.end() && at->second.owner == owner ? &at->second : nullptr;
+}
+
+std::vector<std::string> LockHash::detach(const Requests& requests, const std::string& owner, bool parked) {
+  std::vector<std::string> unused;
+  const MutexLock lock(mutex_);
+  for (const LockRequest& request : requests) {
+    Held* const held = find(request.path, owner);
+    if (held == nullptr || (parked && held->parked == 0)) continue;
+    if (parked) --held->parked;
+    if (--held->count > 0) continue;
+    held_.erase(request.path);
+    unused.push_back(request.path);
+  }
+  return unused;
+}
+
+void LockHash::give_back(const std::vector<LockRequest>& requests, const std::string& owner) {
+  const std::vector<std::string> gone = detach(requests, owner, false);
+  if (!gone.empty() && !drop(gone, owner, 0)) owe(gone, owner);
+}
+
+void LockHash::stop_renewing(const Requests& requests, const std::string& owner) {
+  (void)detach(requests, owner, true);
+}
+
+bool LockHash::drop(const std::vector<std::string>& paths, const std::string& owner, int64_t min_age_ms) {
+  std::vector<std::string> arguments = {owner, adopter_suffix_, std::to_string(min_age_ms)};
+  arguments.insert(arguments.end(), paths.begin(), paths.end());
+  return run(drop_, paths, std::move(arguments)).has_value();
+}
+
+void LockHash::owe(const std::vector<std::string>& paths, const std::string& owner) {
+  const int64_t now_ns = Clock::system().monotonic_ns();
+  const MutexLock lock(mutex_);
+  for (const std::string& path : paths) {
+    if (owed_.size() < kMostOwed) owed_.push_back({path, owner, now_ns});
+  }
+}
+
+void LockHash::pay(const std::atomic<bool>& stop) {
+  while (!stop) {
+    Owed owed;
+    {
+      const MutexLock lock(mutex_);
+      if (owed_.empty()) return;
+      owed = owed_.front();
+    }
+    // A younger token of the same owner was taken since.
+    const int64_t age_ms = (Clock::system().monotonic_ns() - owed.since_ns) / kNsPerMs;
+    if (!drop({owed.path}, owed.owner, std::max<int64_t>(age_ms, 1))) return;
+    const MutexLock lock(mutex_);
+    owed_.pop_front();
+  }
+}
+
+Result<bool> LockHash::is_locked(const std::string& path, bool ignore_stale) {
+  const auto found = ask({{path, false, {}}}, "", ignore_stale ? "look" : "look_all");
+  if (!found) return std::unexpected(found.error());
+  return found->has_value();
+}
+
+Result<void> LockHash::renew_batch(std::span<const Renewal> batch, std::string_view mode) {
+  std::vector<std::string> paths;
+  std::vector<std::string> arguments = {std::to_string(expire_ms_), adopter_suffix_, std::string(mode)};
+  std::vector<std::string> expected;
+  std::vector<bool> trees;
+  {
+    const MutexLock lock(mutex_);
+    for (const auto& [path, owner] : batch) {
+      const Held* const held = find(path, owner);
+      // Upstream adopts a token without changing its owner, so any change to a parked token is an adoption.
+      const bool exact = held != nullptr && held->parked == held->count;
+      expected.push_back(exact ? held->token : "");
+      trees.push_back(held != nullptr && held->tree);
+      paths.push_back(path);
+      arguments.insert(arguments.end(), {path, owner, expected.back()});
+    }
+  }
+  const int64_t began_ns = Clock::system().wall_ns();
+  const auto results = run(renew_, paths, std::move(arguments));
+  if (!results) return std::unexpected(results.error());
+  if (results->items.size() != 2 * batch.size()) return fail(ErrorCode::internal, "lock I/O error: no answer");
+  for (size_t i = 0; i < batch.size(); ++i) {
+    const auto& [path, owner] = batch[i];
+    std::string token = results->items[2 * i].text.str();
+    // Upstream can take a conflicting lock without removing a stale token.
+    if (results->items[2 * i + 1].integer == 1) {
+      if (const auto found = ask({{path, trees[i], {}}}, owner, "check"); !found || *found) {
+        (void)drop({path}, owner, 0);
+        token.clear();
+      }
+    }
+    const MutexLock lock(mutex_);
+    Held* const held = find(path, owner);
+    if (held == nullptr) continue;
+    if (!token.empty()) {
+      held->renewed_ns = std::max(held->renewed_ns, began_ns);
+      // Replies of concurrent renewals arrive in any order. The times in the tokens have equal lengths.
+      const auto time_of = [](std::string_view text) { return text.substr(std::min(text.find(':'), text.size())); };
+      if (time_of(token) > time_of(held->token)) held->token = std::move(token);
+    } else if (held->renewed_ns <= began_ns && (expected[i].empty() || expected[i] == held->token)) {
+      held_.erase(path);  // otherwise another thread of this client changed it meanwhile
+    }
+  }
+  return {};
+}
+
+Result<bool> LockHash::renew_all(const Requests& requests, const std::string& owner, std::string_view mode) {
+  if (!holds(requests, owner)) return false;
+  std::vector<Renewal> batch;
+  for (const LockRequest& request : requests) batch.push_back({request.path, owner});
+  if (auto renewed = renew_batch(batch, mode); !renewed) return std::unexpected(std::move(renewed.error()));
+  return holds(requests, owner);
+}
+
+Result<bool> LockHash::verify(const Requests& requests, const std::string& owner) {
+  const Result<bool> held = renew_all(requests, owner, "renew");
+  if (held) return held;
+  // Other processes may still reach Redis, so the tokens count only while they cannot have expired.
+  const int64_t oldest_ns = Clock::system().wall_ns() - expire_ms_ * kNsPerMs / 2;
+  const MutexLock lock(mutex_);
+  for (const LockRequest& request : requests) {
+    const Held* const token = find(request.path, owner);
+    if (token == nullptr || token->renewed_ns < oldest_ns) return held;
+  }
+  return true;
+}
+
+bool LockHash::renew(const Requests& requests, const std::string& owner) {
+  return verify(requests, owner).value_or(false);
+}
+
+bool LockHash::park(const Requests& requests, const std::string& owner) {
+  const bool renewed = renew_all(requests, owner, "park").value_or(false);
+  const MutexLock lock(mutex_);
+  for (const LockRequest& request : requests) {
+    if (Held* const held = find(request.path, owner)) ++held->parked;
+  }
+  return renewed;
+}
+
+Result<bool> LockHash::resume(const Requests& requests, const std::string& owner) {
+  const Result<bool> held = renew_all(requests, owner, "resume");
+  if (!held || !*held) return held;
+  const MutexLock lock(mutex_);
+  for (const LockRequest& request : requests) {
+    if (Held* const token = find(request.path, owner); token != nullptr && token->parked > 0) --token->parked;
+  }
+  return true;
+}
+
+bool LockHash::holds(const std::vector<LockRequest>& requests, const std::string& owner) const {
+  const MutexLock lock(mutex_);
+  return std::ranges::all_of(requests, [&](const LockRequest& request) RAGFS_REQUIRES(mutex_) {
+    const auto at = held_.find(request.path);
+    return at != held_.end() && at->second.owner == owner;
+  });
+}
+
+void LockHash::renew_all(const std::atomic<bool>& stop) {
+  std::vector<Renewal> all;
+  {
+    const MutexLock lock(mutex_);
+    for (const auto& [path, held] : held_) all.push_back({path, held.owner});
+  }
+  for (size_t at = 0; at < all.size(); at += kMaxRenewalBatch) {
+    const auto batch = std::span(all).subspan(at, std::min(all.size() - at, kMaxRenewalBatch));
+    if (stop || !renew_batch(batch, "renew")) return;
+  }
+  pay(stop);
+}
+
+uint64_t LockHash::stale_removed() const {
+  const MutexLock lock(mutex_);
+  return stale_removed_;
+}
+
+Result<std::optional<LockHash::Requests>> LockHash::adopt(const LockHandoff& handoff) {
+  const std::vector<std::string>& paths = handoff.lock_paths;
+  const std::string& owner = handoff.owner_id;
+  std::vector<std::string> arguments = {owner, owner + adopter_suffix_, std::to_string(expire_ms_)};
+  arguments.insert(arguments.end(), paths.begin(), paths.end());
+  const int64_t began_ns = Clock::system().wall_ns();
+  const auto kinds = run(adopt_, paths, std::move(arguments));
+  if (!kinds) return std::unexpected(kinds.error());
+  if (kinds->items.size() != paths.size()) return std::nullopt;
+  Requests adopted;
+  const MutexLock lock(mutex_);
+  for (size_t i = 0; i < paths.size(); ++i) {
+    Held& held = held_[paths[i]];
+    if (held.owner != owner) held = Held();
+    held.owner = owner;
+    ++held.count;
+    held.tree = kinds->items[i].text.view() == "T";
+    held.renewed_ns = began_ns;
+    adopted.push_back({paths[i], held.tree, paths[i]});
+  }
+  return adopted;
+}
+
+}  // namespace ragfs::python

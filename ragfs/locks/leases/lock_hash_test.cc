@@ -1,0 +1,112 @@
+#include "ragfs/locks/leases/lock_hash.h"
+
+#include <fmt/format.h>
+#include <gtest/gtest.h>
+
+#include "ragfs/locks/leases/lease_manager.h"
+#include "ragfs/clock.h"
+#include "tests/redis/redis_server.h"
+
+namespace ragfs::python {
+namespace {
+
+constexpr int64_t kHashExpire_ms = 30'000;
+constexpr const char* kHash = "{s}:ov:pathlock:scope:account:a:tokens";
+
+class LockHashTest : public testing::Test {
+ protected:
+  std::shared_ptr<redis::RedisClient> client() {
+    redis::RedisConfig config;
+    config.endpoints = {redis::Endpoint::parse(server_.endpoint()).value()};
+    return redis::RedisClient::create(std::move(config)).value();
+  }
+  bool takes(LockHash& locks, const std::string& path, bool tree, const std::string& owner) {
+    const auto found = locks.take({{path, tree, path}}, owner);
+    EXPECT_TRUE(found) << found.error().text();
+    return found && !*found;
+  }
+
+  redis_test::RedisServer server_;
+  LockHash ours_{client(), "s", kHashExpire_ms};
+  LockHash theirs_{client(), "s", kHashExpire_ms};
+};
+
+TEST_F(LockHashTest, LocksExcludeThoseAboveAndBelow) {
+  ASSERT_TRUE(takes(ours_, "/local/a/d", true, "us"));
+  EXPECT_FALSE(takes(theirs_, "/local/a/d", false, "them"));
+  EXPECT_FALSE(takes(theirs_, "/local/a/d/f", false, "them"));
+  EXPECT_FALSE(takes(theirs_, "/local/a", true, "them"));
+  EXPECT_TRUE(takes(theirs_, "/local/a", false, "them")) << "an exact lock is of one path";
+  EXPECT_TRUE(takes(theirs_, "/local/a/dd", true, "them")) << "a name that begins alike";
+  EXPECT_EQ(theirs_.is_locked("/local/a/d/f", true).value(), true);
+  ours_.give_back({{"/local/a/d", true, {}}}, "us");
+  EXPECT_EQ(theirs_.is_locked("/local/a/d/f", true).value(), false);
+  EXPECT_TRUE(takes(theirs_, "/local/a/d", false, "them"));
+}
+
+TEST_F(LockHashTest, BatchOverAccountsIsTakenWholeOrNotAtAll) {
+  ASSERT_TRUE(takes(theirs_, "/local/b/f", false, "them"));
+  const std::vector<LockRequest> both = {{"/local/a/f", false, {}}, {"/local/b/f", false, {}}};
+  const auto refused = ours_.take(both, "us");
+  ASSERT_TRUE(refused && *refused);
+  EXPECT_EQ((*refused)->lock_path, "/local/b/f");
+  EXPECT_EQ((*refused)->owner, "them");
+  EXPECT_EQ(server_.cli({"EXISTS", kHash}), "0");
+  theirs_.give_back({{"/local/b/f", false, {}}}, "them");
+  EXPECT_FALSE(ours_.take(both, "us").value());
+}
+
+TEST_F(LockHashTest, TreeOverAllAccountsIsRefusedAndThatOfTheOriginalIsSeen) {
+  for (const char* path : {"/", "/local"}) {
+    EXPECT_EQ(ours_.take({{path, true, {}}}, "us").error().code, ErrorCode::invalid_argument);
+  }
+  const std::string token = fmt::format("them:{}:T", Clock::system().wall_ns());
+  server_.cli({"HSET", "{s}:ov:pathlock:global:tokens", "/local", token});
+  EXPECT_FALSE(takes(ours_, "/local/a/f", false, "us"));
+}
+
+TEST_F(LockHashTest, TokenOfTheDeadIsRemovedAndWhatIsNoneIsNot) {
+  const int64_t old_ns = Clock::system().wall_ns() - 2 * kHashExpire_ms * 1'000'000;
+  server_.cli({"HSET", kHash, "/local/a/f", fmt::format("dead:{}:E", old_ns), "/local/a/g", "what is this"});
+  EXPECT_TRUE(takes(ours_, "/local/a/f", false, "us"));
+  EXPECT_EQ(ours_.stale_removed(), 1U);
+  EXPECT_FALSE(takes(ours_, "/local/a/g", false, "us"));
+}
+
+TEST_F(LockHashTest, LostLockIsToldAndItsLeaseCoversNothing) {
+  LockBook book(kHashExpire_ms, &ours_);
+  const LeaseRef lease = book.acquire({{"/local/a/f", false, "/local/a/f"}}, 0, "").value();
+  EXPECT_TRUE(book.refresh(lease.lease_ref, lease.ownership_ref).value());
+  server_.cli({"DEL", kHash});  // a restart without a disk
+  EXPECT_FALSE(book.refresh(lease.lease_ref, lease.ownership_ref).value());
+  EXPECT_FALSE(book.check_covers(lease.lease_ref, lease.covered));
+  EXPECT_TRUE(takes(theirs_, "/local/a/f", false, "them"));
+  EXPECT_TRUE(book.release(lease.lease_ref, lease.ownership_ref));
+  EXPECT_TRUE(theirs_.renew({{"/local/a/f", false, {}}}, "them")) << "another's token was given back";
+}
+
+TEST_F(LockHashTest, AnotherProcessAdoptsOnce) {
+  LockBook book(kHashExpire_ms, &ours_);
+  LockBook other(kHashExpire_ms, &theirs_);
+  const LeaseRef lease = book.acquire({{"/local/a/d", true, "/local/a/d"}}, 0, "").value();
+  ASSERT_TRUE(book.hand_off(lease.lease_ref, lease.ownership_ref));
+  EXPECT_FALSE(takes(ours_, "/local/a/d/f", false, "us")) << "it is held for who adopts it";
+  const auto adopted = other.adopt({lease.lease_ref, lease.owner_id, lease.lock_paths, {}});
+  ASSERT_TRUE(adopted) << adopted.error().text();
+  EXPECT_TRUE(adopted->covered[0].tree);
+  EXPECT_EQ(book.adopt({lease.lease_ref, lease.owner_id, lease.lock_paths, {}}).error().code, ErrorCode::lock_conflict);
+  EXPECT_TRUE(other.release(adopted->lease_ref, adopted->ownership_ref));
+  EXPECT_TRUE(takes(ours_, "/local/a/d/f", false, "us"));
+}
+
+TEST_F(LockHashTest, WhatCouldNotBeGivenBackIsGivenBackLater) {
+  ASSERT_TRUE(takes(ours_, "/local/a/f", false, "us"));
+  server_.pause();
+  ours_.give_back({{"/local/a/f", false, {}}}, "us");
+  server_.resume();
+  ours_.renew_all(std::atomic<bool>(false));
+  EXPECT_EQ(server_.cli({"EXISTS", kHash}), "0");
+}
+
+}  // namespace
+}  // namespace ragfs::python

@@ -1,0 +1,30 @@
+#include "ragfs/locks/leases/lock_request.h"
+
+#include <algorithm>
+
+namespace ragfs::python {
+
+bool is_below(std::string_view path, std::string_view dir) {
+  if (dir == "/") return path.size() > 1;
+  return path.size() > dir.size() && path.starts_with(dir) && path[dir.size()] == '/';
+}
+
+std::vector<LockRequest> deduplicated(std::vector<LockRequest> requests) {
+  std::ranges::sort(requests, [](const LockRequest& a, const LockRequest& b) {
+    if (a.path.size() != b.path.size()) return a.path.size() < b.path.size();
+    return a.path != b.path ? a.path < b.path : a.tree > b.tree;
+  });
+  const auto same = std::ranges::unique(requests, {}, &LockRequest::path);
+  requests.erase(same.begin(), same.end());
+  return requests;
+}
+
+const LockRequest* find_cover(const std::vector<LockRequest>& held, const LockRequest& want) {
+  const auto at = std::ranges::find_if(held, [&](const LockRequest& have) {
+    if (have.tree) return have.path == want.path || is_below(want.path, have.path);
+    return !want.tree && have.path == want.path;
+  });
+  return at == held.end() ? nullptr : &*at;
+}
+
+}  // namespace ragfs::python

@@ -1,0 +1,36 @@
+#include "ragfs/locks/leases/lock_token.h"
+
+#include <fmt/format.h>
+
+#include <charconv>
+
+#include "ragfs/base/random.h"
+
+namespace ragfs::python {
+
+std::string lock_token_text(const LockToken& token) {
+  return fmt::format("{}:{}:{}", token.owner, token.time_ns, token.tree ? 'T' : 'E');
+}
+
+Result<LockToken> parse_lock_token(std::string_view text) {
+  const auto wrong = [&](std::string_view why) {
+    return fail(ErrorCode::internal, fmt::format("invalid lock token: {}: {}", why, text));
+  };
+  const size_t kind = text.rfind(':');
+  if (kind == std::string_view::npos) return wrong("missing ':' in token");
+  const size_t time = text.substr(0, kind).rfind(':');
+  if (time == std::string_view::npos) return wrong("missing ':' in token");
+  const std::string_view letter = text.substr(kind + 1);
+  if (letter != "E" && letter != "T") return wrong("unknown kind");
+  LockToken token;
+  token.owner = text.substr(0, time);
+  token.tree = letter == "T";
+  const std::string_view digits = text.substr(time + 1, kind - time - 1);
+  const auto parsed = std::from_chars(digits.data(), digits.data() + digits.size(), token.time_ns);
+  if (parsed.ec != std::errc() || parsed.ptr != digits.data() + digits.size()) return wrong("no time");
+  return token;
+}
+
+std::string adopter_suffix() { return fmt::format("~{:016x}", random_u64()); }
+
+}  // namespace ragfs::python

@@ -1,0 +1,30 @@
+// LockToken: the value that marks a path lock for other processes, in a lock file or in Redis (docs/formats.md).
+// Thread-safety: values and pure functions.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+
+#include "ragfs/error.h"
+
+namespace ragfs::python {
+
+struct LockToken {
+  std::string owner;    // the owner ID; after an adoption it is followed by adopter_suffix()
+  int64_t time_ns = 0;  // wall clock of the last renewal
+  bool tree = false;
+
+  // The owner ID without the adopter's suffix.
+  std::string_view owner_id() const { return std::string_view(owner).substr(0, owner.find('~')); }
+};
+
+std::string lock_token_text(const LockToken& token);
+// Errors: internal `invalid lock token: ...`.
+Result<LockToken> parse_lock_token(std::string_view text);
+
+// Returns a new unique suffix. An adopter appends it to the owner of a token, so that no other process can adopt,
+// renew or release that token.
+std::string adopter_suffix();
+
+}  // namespace ragfs::python

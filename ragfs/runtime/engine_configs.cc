@@ -1,0 +1,137 @@
+#include "ragfs/runtime/engine_configs.h"
+
+#include <dlfcn.h>
+#include <fmt/format.h>
+
+#include <filesystem>
+
+#include "ragfs/cache/recovery/state_dir.h"
+#include "ragfs/runtime/mooncake_python.h"
+
+namespace ragfs {
+namespace {
+
+// Finds a plugin or host relative to this binary, in the build tree or the installation. Returns "" if it is absent.
+std::string own_file(const std::string& name) {
+  std::error_code error;
+  std::filesystem::path self = std::filesystem::read_symlink("/proc/self/exe", error);
+  Dl_info about{};
+  // Inside another program this code is a module (Python's), which says where it is.
+  if (::dladdr(reinterpret_cast<const void*>(&own_file), &about) != 0 && about.dli_fname != nullptr) {
+    const std::filesystem::path module = std::filesystem::absolute(about.dli_fname, error);
+    if (module.extension() == ".so") self = module;
+  }
+  const std::filesystem::path beside = self.parent_path();
+  // In order: the build tree, the installed program, the installed library, the Python module in the build tree.
+  for (const auto& place : {beside, beside / RAGFS_PLUGIN_DIR_FROM_BINDIR, beside / "ragfs", beside / ".."}) {
+    if (std::filesystem::exists(place / name, error)) return (place / name).lexically_normal();
+  }
+  return {};
+}
+
+std::unexpected<Error> missing_engine_file(std::string_view provider, std::string_view file,
+                                           std::string_view advice = "see the install layout in docs/building.md") {
+  return fail(ErrorCode::config,
+              fmt::format("cache provider \"{}\" is not in this build: {} was not found; {}", provider, file, advice));
+}
+
+Result<void> use_plugin(engine::EngineConfig& config, const std::string& isolation,
+                        const std::vector<std::string>& environment) {
+  const std::string file = fmt::format("libragfs_engine_{}.so", config.name);
+  config.plugin = own_file(file);
+  const std::string host = own_file("ragfs-engine-host");
+  config.in_process = isolation == "in_process";
+  if (config.plugin.empty()) {
+    return missing_engine_file(config.name, file,
+                               fmt::format("rebuild with -D{}=ON (docs/engines.md)",
+                                           config.name == "mooncake" ? "RAGFS_WITH_MOONCAKE" : "RAGFS_WITH_YUANRONG"));
+  }
+  if (host.empty() && !config.in_process) return missing_engine_file(config.name, "ragfs-engine-host");
+  if (config.in_process && !environment.empty()) {
+    return fail(ErrorCode::config, fmt::format("{}.environment: needs isolation: process", config.name));
+  }
+  config.command = {"env", "--"};
+  config.command.insert(config.command.end(), environment.begin(), environment.end());
+  config.command.push_back(host);
+  config.command.push_back(config.plugin);
+  return {};
+}
+
+void add(engine::EngineConfig& config, std::string_view name, const std::string& value) {
+  if (!value.empty()) config.options.push_back(fmt::format("{}={}", name, value));
+}
+
+}  // namespace
+
+Result<engine::EngineConfig> yuanrong_engine(const YuanrongSection& section, const YuanrongSecrets& secrets) {
+  engine::EngineConfig config;
+  config.name = "yuanrong";
+  if (auto found = use_plugin(config, section.isolation, section.environment); !found) {
+    return std::unexpected(found.error());
+  }
+  std::string workers = fmt::format("{}:{}", section.host, section.port);
+  for (const std::string& other : section.other_workers) workers += "," + other;
+  std::string log_dir = section.log_dir.empty() ? StateDir::default_path("yuanrong-log") : section.log_dir;
+  if (!StateDir(log_dir).make()) log_dir = "";  // the SDK then chooses
+  add(config, "workers", workers);
+  add(config, "etcd_address", section.etcd_address);
+  add(config, "cluster_name", section.cluster_name);
+  add(config, "connect_timeout_ms", std::to_string(section.connect_timeout_ms));
+  add(config, "request_timeout_ms", std::to_string(section.request_timeout_ms));
+  add(config, "token", secrets.token);
+  add(config, "access_key", section.access_key);
+  add(config, "secret_key", secrets.secret_key);
+  add(config, "tenant_id", section.tenant_id);
+  add(config, "cross_node", section.cross_node ? "1" : "0");
+  add(config, "log_dir", log_dir);
+  // Each worker may take all of its time to refuse.
+  config.connect_timeout_ms += section.connect_timeout_ms * static_cast<int64_t>(1 + section.other_workers.size());
+  config.assumed.native_ttl = true;
+  config.assumed.atomic_put = 8;
+  return config;
+}
+
+Result<engine::EngineConfig> mooncake_engine(const MooncakeSection& section) {
+  engine::EngineConfig config;
+  config.name = "mooncake";
+  if (section.client == "library") {
+    if (auto found = use_plugin(config, section.isolation, section.environment); !found) {
+      return std::unexpected(found.error());
+    }
+  } else {
+    const std::string host = own_file("mooncake_host.py");
+    if (host.empty()) return missing_engine_file(config.name, "mooncake_host.py");
+    config.command = {"env", "--"};
+    config.command.insert(config.command.end(), section.environment.begin(), section.environment.end());
+    config.command.insert(config.command.end(), {mooncake_python(section.python, host), host});
+  }
+  add(config, "local_hostname", section.local_hostname);
+  add(config, "metadata_server", section.metadata_server);
+  add(config, "master", section.master_server_addr);
+  add(config, "protocol", section.protocol);
+  add(config, "device", section.device_name);
+  add(config, "segment_bytes", std::to_string(section.global_segment_size));
+  add(config, "buffer_bytes", std::to_string(section.local_buffer_size));
+  add(config, "replicas", std::to_string(section.replica_num));
+  add(config, "preferred_segment", section.preferred_segment);
+  add(config, "pin", section.pin);
+  add(config, "ssd_dir", section.ssd_dir);
+  add(config, "may_resurrect", section.may_resurrect ? "1" : "0");
+  config.connect_timeout_ms = 20'000;
+  config.assumed.may_resurrect = section.may_resurrect || !section.ssd_dir.empty();
+  return config;
+}
+
+Result<void> check_engine_files(const CacheConfig& cache) {
+  if (cache.provider == "yuanrong") {  // yuanrong_engine() would create the log directory
+    engine::EngineConfig config;
+    config.name = cache.provider;
+    return use_plugin(config, cache.yuanrong.isolation, cache.yuanrong.environment);
+  }
+  if (cache.provider == "mooncake") {
+    if (const auto config = mooncake_engine(cache.mooncake); !config) return std::unexpected(config.error());
+  }
+  return {};
+}
+
+}  // namespace ragfs

@@ -1,0 +1,412 @@
+#include "ragfs/runtime/factories.h"
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include <algorithm>
+#include <cstdlib>
+#include <iterator>
+#include <optional>
+
+#include "ragfs/backends/kv/kv_file_system.h"
+#include "ragfs/backends/local/local_file_system.h"
+#include "ragfs/backends/mem/mem_file_system.h"
+#include "ragfs/backends/queue/queue_file_system.h"
+#include "ragfs/backends/s3/s3_file_system.h"
+#include "ragfs/backends/serverinfo/server_info_file_system.h"
+#include "ragfs/backends/sql/sql_file_system.h"
+#include "ragfs/base/features.h"
+#include "ragfs/base/memory_limit.h"
+#include "ragfs/base/secret_file.h"
+#include "ragfs/build_config.h"
+#include "ragfs/runtime/engine_configs.h"
+#include "ragfs/providers/disabled/disabled_provider.h"
+#include "ragfs/providers/embedded/embedded_provider.h"
+#include "ragfs/providers/plugin/engine_provider.h"
+#include "ragfs/backends/queue/redis_queue_store.h"
+#include "ragfs/clients/redis/redis_client.h"
+#include "ragfs/providers/redis/redis_provider.h"
+
+namespace ragfs {
+namespace {
+
+Durability durability_of(const MountConfig& mount) {
+  return parse_durability(mount.durability).value_or(Durability::sync);
+}
+
+Result<std::shared_ptr<FileSystem>> open_localfs(const MountConfig& mount) {
+  LocalConfig config;
+  config.root_dir = mount.local_dir;
+  config.durability = durability_of(mount);
+  auto mount_path = Path::parse(mount.path);
+  if (!mount_path) return std::unexpected(mount_path.error());
+  config.mount_path = *std::move(mount_path);
+  auto opened = LocalFileSystem::open(config);
+  if (!opened) return std::unexpected(opened.error());
+  return std::shared_ptr<FileSystem>(std::move(*opened));
+}
+
+Result<std::shared_ptr<FileSystem>> open_memfs(const MountConfig& mount) {
+  MemConfig config;
+  config.capacity_bytes = mount.capacity_bytes;
+  config.max_entries = static_cast<uint64_t>(mount.max_entries);
+  auto opened = MemFileSystem::open(config);
+  if (!opened) return std::unexpected(opened.error());
+  return std::shared_ptr<FileSystem>(std::move(*opened));
+}
+
+Result<std::shared_ptr<FileSystem>> open_kvfs(const MountConfig& /*mount*/) {
+  auto opened = KvFileSystem::open({});
+  if (!opened) return std::unexpected(opened.error());
+  return std::shared_ptr<FileSystem>(std::move(*opened));
+}
+
+Result<std::shared_ptr<FileSystem>> open_queuefs(const MountConfig& mount) {
+  QueueConfig config;
+  config.db_path = mount.queue.db_path;
+  config.recover_stale_secs = mount.queue.recover_stale_sec;
+  config.visibility_timeout_secs = mount.queue.visibility_timeout_sec;
+  config.busy_timeout_ms = mount.queue.busy_timeout_ms;
+  config.durability = durability_of(mount);
+  auto opened = QueueFileSystem::open(config);
+  if (!opened) return std::unexpected(opened.error());
+  return std::shared_ptr<FileSystem>(std::move(*opened));
+}
+
+Result<std::shared_ptr<FileSystem>> open_redis_queues(const QueueSection& queue, const CacheConfig& cache) {
+  if constexpr (feature::kRedis.built) {
+    auto client = open_redis_client(cache);
+    if (!client) return std::unexpected(client.error());
+    redis::RedisQueueStore::Times times;
+    times.visibility_timeout_secs = queue.visibility_timeout_sec;
+    return std::make_shared<QueueFileSystem>(
+        std::make_unique<redis::RedisQueueStore>(*std::move(client), cache.name_space, times));
+  }
+  return feature::kRedis.missing();
+}
+
+Result<std::shared_ptr<FileSystem>> open_serverinfofs(const MountConfig& /*mount*/) {
+  return std::shared_ptr<FileSystem>(std::make_shared<ServerInfoFileSystem>(RAGFS_VERSION));
+}
+
+std::optional<SecondTierConfig> disk_config(const DiskSection& disk) {
+  if (disk.directories.empty()) return std::nullopt;
+  SecondTierConfig config;
+  for (const std::string& directory : disk.directories) {
+    DiskTierConfig one;
+    one.directory = directory;
+    one.capacity_bytes = disk.capacity_bytes;
+    one.bucket_bytes = disk.bucket_bytes;
+    one.min_free_bytes = disk.min_free_bytes;
+    one.hang_timeout_ms = disk.hang_timeout_ms;
+    one.read_threads = static_cast<uint32_t>(disk.read_threads);
+    one.direct_io = disk.direct_io;
+    config.disks.push_back(std::move(one));
+  }
+  config.offload_on_put = disk.admission == "on_put";
+  config.admit_all = disk.admission == "all" || config.offload_on_put;
+  config.promote_hits = static_cast<uint32_t>(disk.promote_hits);
+  config.queue_bytes = disk.queue_bytes;
+  config.flush_ms = disk.flush_ms;
+  return config;
+}
+
+Result<std::shared_ptr<CacheProvider>> open_embedded(const CacheConfig& cache, const std::shared_ptr<Log>& log) {
+  EmbeddedConfig config;
+  config.dram_bytes = cache.embedded.effective_dram_bytes(memory_limit_bytes());
+  config.max_objects = static_cast<uint64_t>(cache.embedded.max_objects);
+  config.max_object_bytes = std::min(cache.embedded.max_object_bytes, config.dram_bytes / 8);
+  config.shards = static_cast<uint32_t>(cache.embedded.shards);
+  config.account_share_percent = static_cast<uint32_t>(cache.embedded.account_share_percent);
+  config.disk = disk_config(cache.embedded.disk);
+  config.log = [log](std::string_view line) {
+    if (log != nullptr) {
+      log->write(LogLevel::warn, line);
+    } else {
+      fmt::print(stderr, "ragfs: {}\n", line);
+    }
+  };
+  auto created = EmbeddedProvider::create(config);
+  if (!created) return std::unexpected(created.error());
+  return std::shared_ptr<CacheProvider>(std::move(*created));
+}
+
+// The secret that was given, or that in an environment variable or a file (its last line end is no part of it); "" when
+// there is none.
+Result<std::string> secret(std::string_view field, const std::string& env, const std::string& file,
+                           const std::string& given = {}) {
+  if (!given.empty()) return given;
+  if (!env.empty()) {
+    const char* value = std::getenv(env.c_str());
+    if (value != nullptr && *value != '\0') return std::string(value);
+    return fail(ErrorCode::config, fmt::format("{}_env: the environment variable {} is not set or empty", field, env));
+  }
+  if (file.empty()) return std::string();
+  const auto unusable = [&](std::string_view why) {
+    return fail(ErrorCode::config, fmt::format("{}_file: {}", field, why));
+  };
+  auto text = read_secret_file(file);
+  if (!text) return unusable(text.error().message);
+  while (text->ends_with('\n') || text->ends_with('\r')) text->pop_back();
+  if (text->empty()) return unusable(file + " is empty");
+  // A second line would be sent to the server as part of the secret, and C libraries would stop at a NUL.
+  if (text->find_first_of(std::string_view("\0\r\n", 3)) != std::string::npos) {
+    return unusable(file + " must hold only the secret, as one line of text");
+  }
+  return text;
+}
+
+Result<std::shared_ptr<FileSystem>> open_s3fs(const MountConfig& mount) {
+  if constexpr (feature::kS3.built) {
+    const S3Section& section = mount.s3;
+    auto secret_key = secret("s3.secret_access_key", section.secret_access_key_env, section.secret_access_key_file);
+    if (!secret_key) return std::unexpected(secret_key.error());
+    auto token = secret("s3.session_token", section.session_token_env, "");
+    if (!token) return std::unexpected(token.error());
+    auto markers = s3::parse_marker_mode(section.directory_marker_mode);
+    if (!markers) return std::unexpected(markers.error());
+    s3::S3Config config;
+    config.bucket = section.bucket;
+    config.region = section.region;
+    config.endpoint = section.endpoint;
+    config.disable_tls = section.disable_ssl;
+    config.use_path_style = section.use_path_style;
+    config.prefix = section.prefix;
+    config.ca_file = section.ca_file;
+    config.access_key_id = section.access_key_id;
+    config.secret_access_key = *std::move(secret_key);
+    config.session_token = *std::move(token);
+    config.profile = section.profile;
+    config.encoded_chars = section.normalize_encoding_chars;
+    config.markers = *markers;
+    config.batch_delete = !section.disable_batch_delete;
+    config.detect_content_type = section.auto_detect_content_type;
+    config.confirm_writes = section.confirm_writes && mount.cache;  // without a cache nobody needs it
+    config.connect_timeout_ms = section.connect_timeout_ms;
+    config.stall_timeout_ms = section.stall_timeout_ms;
+    config.attempts = section.attempts;
+    config.max_parallel = section.max_parallel;
+    config.max_calls = section.max_calls;
+    config.part_bytes = section.part_bytes;
+    auto opened = s3::S3FileSystem::open(config);
+    if (!opened) return std::unexpected(opened.error());
+    return std::shared_ptr<FileSystem>(std::move(*opened));
+  }
+  return feature::kS3.missing();
+}
+
+Result<std::shared_ptr<FileSystem>> open_sqlfs(const MountConfig& mount) {
+  const SqlSection& section = mount.sql;
+  auto password = secret("sql.password", section.password_env, section.password_file);
+  if (!password) return std::unexpected(password.error());
+  SqlConfig config;
+  config.database = section.backend == "postgresql" ? SqlConfig::Database::postgresql
+                    : section.backend == "mariadb"  ? SqlConfig::Database::mariadb
+                                                    : SqlConfig::Database::sqlite;
+  if (!section.db_path.empty()) config.db_path = section.db_path;
+  config.server = {.host = section.host,
+                   .port = section.port,
+                   .user = section.user,
+                   .password = *std::move(password),
+                   .database = section.database,
+                   .tls = section.tls,
+                   .ca_file = section.ca_file,
+                   .connect_timeout_ms = section.connect_timeout_ms};
+  config.pool_size = section.pool_size;
+  config.busy_timeout_ms = section.busy_timeout_ms;
+  config.max_file_bytes = section.max_file_bytes;
+  config.durability = durability_of(mount);
+  auto opened = SqlFileSystem::open(config);
+  if (!opened) return std::unexpected(opened.error());
+  return std::shared_ptr<FileSystem>(std::move(*opened));
+}
+
+Result<redis::RedisConfig> redis_config(const CacheConfig& cache) {
+  const RedisSection& section = cache.redis;
+  redis::RedisConfig out;
+  out.mode = section.mode == "sentinel"  ? redis::Mode::sentinel
+             : section.mode == "cluster" ? redis::Mode::cluster
+                                         : redis::Mode::standalone;
+  for (const std::string& text : section.endpoints) {
+    auto endpoint = redis::Endpoint::parse(text);
+    if (!endpoint) return std::unexpected(endpoint.error());
+    out.endpoints.push_back(*std::move(endpoint));
+  }
+  auto password = secret("redis.password", section.password_env, section.password_file, section.given_password);
+  if (!password) return std::unexpected(password.error());
+  auto sentinel = secret("redis.sentinel_password", section.sentinel_password_env, section.sentinel_password_file,
+                         section.given_sentinel_password);
+  if (!sentinel) return std::unexpected(sentinel.error());
+  out.credentials = {section.username, *password};
+  out.sentinel_credentials = {section.sentinel_username, *sentinel};
+  out.master_name = section.master_name;
+  out.db = section.db;
+  out.key_prefix = section.key_prefix;
+  out.hash_tag = section.hash_tag;
+  out.pool_size = section.pool_size;
+  out.connect_timeout_ms = section.connect_timeout_ms;
+  out.max_batch_keys = section.max_batch_keys;
+  out.max_batch_bytes = static_cast<int64_t>(section.max_batch_bytes);
+  out.read_from_replica = section.read_from_replica;
+  out.wait_replicas = section.wait_replicas;
+  out.wait_aof = section.wait_aof;
+  out.wait_timeout_ms = section.wait_timeout_ms;
+  out.tls = {section.tls_ca_file, section.tls_cert_file, section.tls_key_file, section.tls_server_name,
+             section.tls_insecure_skip_verify};
+  return out;
+}
+
+Result<std::shared_ptr<CacheProvider>> open_redis(const CacheConfig& cache, const std::shared_ptr<Log>& /*log*/) {
+  auto config = redis_config(cache);
+  if (!config) return std::unexpected(config.error());
+  if constexpr (feature::kRedis.built) {
+    auto created = redis::RedisProvider::create(*std::move(config));
+    if (!created) return std::unexpected(created.error());
+    return std::shared_ptr<CacheProvider>(std::move(*created));
+  }
+  return feature::kRedis.missing();
+}
+
+Result<std::shared_ptr<CacheProvider>> open_engine(Result<engine::EngineConfig> config,
+                                                   const std::shared_ptr<Log>& log) {
+  if (!config) return std::unexpected(config.error());
+  if (log != nullptr) config->log = [log](std::string_view line) { log->write(LogLevel::warn, line); };
+  auto created = engine::EngineProvider::create(*std::move(config));
+  if (!created) return std::unexpected(created.error());
+  return std::shared_ptr<CacheProvider>(std::move(*created));
+}
+
+Result<std::shared_ptr<CacheProvider>> open_mooncake(const CacheConfig& cache, const std::shared_ptr<Log>& log) {
+  return open_engine(mooncake_engine(cache.mooncake), log);
+}
+
+Result<std::shared_ptr<CacheProvider>> open_yuanrong(const CacheConfig& cache, const std::shared_ptr<Log>& log) {
+  const YuanrongSection& section = cache.yuanrong;
+  auto token = secret("yuanrong.token", section.token_env, section.token_file);
+  if (!token) return std::unexpected(token.error());
+  auto key = secret("yuanrong.secret_key", section.secret_key_env, section.secret_key_file);
+  if (!key) return std::unexpected(key.error());
+  return open_engine(yuanrong_engine(section, {*token, *key}), log);
+}
+
+Result<std::shared_ptr<CacheProvider>> open_disabled(const CacheConfig&, const std::shared_ptr<Log>&) {
+  return std::make_shared<DisabledProvider>();
+}
+
+struct Backend {
+  const char* name;
+  Result<std::shared_ptr<FileSystem>> (*open)(const MountConfig&);
+  bool built = true;
+};
+constexpr Backend kBackends[] = {{"localfs", open_localfs},
+                                 {"memfs", open_memfs},
+                                 {"s3fs", open_s3fs, feature::kS3.built},
+                                 {"sqlfs", open_sqlfs},
+                                 {"kvfs", open_kvfs},
+                                 {"queuefs", open_queuefs},
+                                 {"serverinfofs", open_serverinfofs}};
+
+struct Provider {
+  const char* name;
+  Result<std::shared_ptr<CacheProvider>> (*open)(const CacheConfig&, const std::shared_ptr<Log>&);
+};
+constexpr Provider kProviders[] = {{"embedded", open_embedded},
+                                   {"redis", open_redis},
+                                   {"mooncake", open_mooncake},
+                                   {"yuanrong", open_yuanrong},
+                                   {"disabled", open_disabled}};
+
+}  // namespace
+
+std::vector<std::string> known_backends() {
+  std::vector<std::string> names;
+  for (const Backend& backend : kBackends) {
+    if (backend.built) names.emplace_back(backend.name);
+  }
+  return names;
+}
+
+std::vector<std::string> known_providers() {
+  std::vector<std::string> names;
+  for (const Provider& provider : kProviders) names.emplace_back(provider.name);
+  return names;
+}
+
+std::vector<std::string> available_providers() {
+  std::vector<std::string> names = known_providers();
+  std::erase_if(names, [](const std::string& name) {
+    CacheConfig cache;
+    cache.provider = name;
+    return !check_provider_available(cache);
+  });
+  return names;
+}
+
+Result<void> check_provider_available(const CacheConfig& cache) {
+  if (cache.provider == "redis" && !feature::kRedis.built) return feature::kRedis.missing();
+  return check_engine_files(cache);
+}
+
+Result<std::shared_ptr<FileSystem>> open_backend(const MountConfig& mount, const CacheConfig& cache) {
+  if (mount.type == "queuefs" && mount.queue.in_redis) return open_redis_queues(mount.queue, cache);
+  for (const Backend& backend : kBackends) {
+    if (mount.type == backend.name) return backend.open(mount);
+  }
+  return fail(ErrorCode::config, fmt::format("backend \"{}\" is not in this build; it has {}", mount.type,
+                                             fmt::join(known_backends(), ", ")));
+}
+
+std::vector<std::string> warnings_of(const FileSystem& backend) {
+  if constexpr (feature::kS3.built) {
+    if (const auto* store = dynamic_cast<const s3::S3FileSystem*>(&backend)) return store->warnings();
+  }
+  return {};
+}
+
+const s3::S3Stats* s3_stats_of(const FileSystem& backend) {
+  if constexpr (feature::kS3.built) {
+    if (const auto* store = dynamic_cast<const s3::S3FileSystem*>(&backend)) return &store->stats();
+  }
+  return nullptr;
+}
+
+Result<std::shared_ptr<CacheProvider>> open_provider(const CacheConfig& cache, std::shared_ptr<Log> log) {
+  for (const Provider& provider : kProviders) {
+    if (cache.provider == provider.name) return provider.open(cache, log);
+  }
+  return fail(ErrorCode::config, fmt::format("cache provider \"{}\" is not in this build; it has {}", cache.provider,
+                                             fmt::join(available_providers(), ", ")));
+}
+
+Result<std::unique_ptr<redis::RedisClient>> open_redis_client(const CacheConfig& cache) {
+  auto config = redis_config(cache);
+  if (!config) return std::unexpected(config.error());
+  if constexpr (feature::kRedis.built) {
+    return redis::RedisClient::create(*std::move(config));
+  }
+  return feature::kRedis.missing();
+}
+
+Result<std::shared_ptr<const KeyRing>> open_keys(const EncryptionConfig& encryption) {
+  if (!encryption.given()) return std::shared_ptr<const KeyRing>();
+  constexpr const char* kField = "encryption.root_key";
+  const auto text = secret(kField, encryption.root_key_env, encryption.root_key_file);
+  if (!text) return std::unexpected(text.error());
+  const auto root = parse_root_key(*text);
+  if (!root) return fail(ErrorCode::config, fmt::format("{}: {}", kField, root.error().message));
+  return std::make_shared<const KeyRing>(*root);
+}
+
+Result<std::shared_ptr<CacheProvider>> open_near_memory(const CacheConfig& cache, const CacheProvider& provider) {
+  if (cache.near_cache_bytes == 0 || provider.capabilities().zero_copy) return std::shared_ptr<CacheProvider>();
+  EmbeddedConfig config;
+  config.dram_bytes = cache.near_cache_bytes;
+  config.max_object_bytes = std::min(config.max_object_bytes, cache.near_cache_bytes / 8);
+  auto created = EmbeddedProvider::create(config);
+  if (!created) {
+    return fail(created.error().code, fmt::format("near_cache_bytes: {}", created.error().message));
+  }
+  return std::shared_ptr<CacheProvider>(std::move(*created));
+}
+
+}  // namespace ragfs

@@ -1,0 +1,26 @@
+// DiskRecord: one object on its way to a disk.
+//
+// For: the directory's tasks, and the disk tier, which writes it. Thread-safety: a value.
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+#include "ragfs/bytes.h"
+
+namespace ragfs {
+
+struct DiskRecord {
+  static constexpr uint64_t kHeaderBytes = 40;  // on the disk, before key and value
+
+  uint64_t hash = 0;  // hash64(key)
+  std::string key;    // 1 to 255 bytes
+  uint64_t generation = 0;
+  int64_t expires_at_ms = 0;  // since 1970; 0 = never
+  uint8_t flags = 0;          // kRecordPreferred
+  Bytes value;
+
+  uint64_t disk_bytes() const { return kHeaderBytes + key.size() + value.size(); }
+};
+
+}  // namespace ragfs

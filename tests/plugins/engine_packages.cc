@@ -1,0 +1,29 @@
+#include "tests/plugins/engine_packages.h"
+
+#include <filesystem>
+#include <stdexcept>
+
+#include "tests/support/temp_directories.h"
+#include "tests/plugins/engine_fixture.h"
+
+namespace ragfs::engine_test {
+
+std::string engine_python() {
+  redis_test::test_tool("venv/requirements.sha256");  // written last
+  return source_file("build/venv/bin/python3");
+}
+
+std::string engine_packages() {
+  const std::filesystem::path lib = std::filesystem::path(engine_python()).parent_path().parent_path() / "lib";
+  for (const auto& version : std::filesystem::directory_iterator(lib)) {
+    if (std::filesystem::exists(version.path() / "site-packages/mooncake")) return version.path() / "site-packages";
+  }
+  throw std::runtime_error("no engines in " + lib.string());
+}
+
+std::string missing_plugin(const std::string& name) {
+  if (std::filesystem::exists(built("libragfs_engine_" + name + ".so"))) return {};
+  return "its plug-in was not built: run `./test --integration` (openYuanrong has no wheel for Python 3.13)";
+}
+
+}  // namespace ragfs::engine_test

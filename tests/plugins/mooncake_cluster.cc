@@ -1,0 +1,150 @@
+#include "tests/plugins/mooncake_cluster.h"
+
+#include <signal.h>
+#include <unistd.h>
+
+#include <atomic>
+#include <filesystem>
+#include <fstream>
+#include <stdexcept>
+
+#include "ragfs/runtime/engine_configs.h"
+#include "tests/plugins/engine_fixture.h"
+#include "tests/plugins/engine_packages.h"
+
+namespace ragfs::engine_test {
+
+namespace {
+
+// With metadata that is not exchanged peer to peer its clients want an address besides loopback.
+constexpr std::string_view kNetwork =
+    "ip link set lo up && ip link add v0 type veth peer name v1 && ip address add 10.0.0.1/24 dev v0 && "
+    "ip link set v0 up && ip link set v1 up && ";
+
+}  // namespace
+
+MooncakeCluster::MooncakeCluster(bool offload) : offload_(offload) {
+  const std::string ready = dir_ / "ready";
+  // Without root a user namespace gives the right to it.
+  const std::string kinds = ::geteuid() == 0 ? "-n" : "-rn";
+  namespace_ = redis_test::start_program(
+      {"unshare", kinds, "sh", "-c", std::string(kNetwork) + "touch \"$0\" && exec sleep infinity", ready},
+      dir_ / "out");
+  if (!eventually([&] { return std::filesystem::exists(ready); })) {
+    throw std::runtime_error("no network namespace for Mooncake: " + redis_test::log_tail(dir_ / "out"));
+  }
+  start();
+}
+
+MooncakeCluster::~MooncakeCluster() {
+  redis_test::end_program(owner_);
+  kill();
+  redis_test::end_program(namespace_);
+}
+
+std::vector<std::string> MooncakeCluster::inside(const std::vector<std::string>& command) const {
+  std::vector<std::string> out = {"nsenter", "-t", std::to_string(namespace_), "-n"};
+  if (::geteuid() != 0) out.insert(out.end(), {"-U", "--preserve-credentials"});
+  out.push_back("--");
+  out.insert(out.end(), command.begin(), command.end());
+  return out;
+}
+
+std::string MooncakeCluster::python() const {
+  const std::string script = dir_ / "python";
+  std::ofstream out(script);
+  out << "#!/bin/sh\nexec";
+  for (const std::string& word : inside({engine_python()})) out << " '" << word << "'";
+  out << " \"$@\"\n";
+  out.close();
+  std::filesystem::permissions(script, std::filesystem::perms::owner_all);
+  return script;
+}
+
+void MooncakeCluster::start() {
+  std::vector<std::string> command = {engine_packages() + "/mooncake/mooncake_master",
+                                      "--rpc_address=127.0.0.1",
+                                      "--rpc_port=50051",
+                                      "--metrics_host=127.0.0.1",
+                                      "--metrics_port=9003",
+                                      "--enable_http_metadata_server=true",
+                                      "--http_metadata_server_host=127.0.0.1",
+                                      "--http_metadata_server_port=8080",
+                                      "--default_kv_lease_ttl=2s",
+                                      "--client_ttl=4",
+                                      "--logtostderr"};
+  if (offload_) command.emplace_back("--enable_offload=true");
+  master_ = redis_test::start_program(inside(command), dir_ / "master");
+  const auto listens = [&] {
+    std::ifstream in("/proc/" + std::to_string(namespace_) + "/net/tcp");
+    std::string sockets;
+    std::getline(in, sockets, '\0');
+    return sockets.contains(":C383 00000000:0000 0A");  // port 50051 in state LISTEN
+  };
+  if (eventually(listens)) return;
+  throw std::runtime_error("the Mooncake master does not start: " + redis_test::log_tail(dir_ / "master"));
+}
+
+void MooncakeCluster::add_owner() {
+  owner_ = redis_test::start_program(
+      inside({engine_packages() + "/mooncake/mooncake_client", "--host=127.0.0.1", "--global_segment_size=64 MB",
+              "--master_server_address=127.0.0.1:50051", "--metadata_server=P2PHANDSHAKE"}),
+      dir_ / "owner");
+}
+
+void MooncakeCluster::kill() {
+  redis_test::end_program(master_);
+  master_ = 0;
+}
+
+void MooncakeCluster::pause() { redis_test::stop_program(master_); }
+void MooncakeCluster::resume() { ::kill(master_, SIGCONT); }
+
+namespace {
+
+MooncakeSection section_for(uint64_t segment_bytes) {
+  MooncakeSection section;
+  section.python = engine_python();
+  section.metadata_server = "P2PHANDSHAKE";
+  section.global_segment_size = segment_bytes;
+  section.local_buffer_size = 1 << 20;
+  section.replica_num = 1;
+  return section;
+}
+
+}  // namespace
+
+engine::EngineConfig MooncakeCluster::config_of(const MooncakeSection& section) const {
+  static std::atomic<int> made{0};
+  engine::EngineConfig config = mooncake_engine(section).value();
+  config.command = inside(config.command);
+  config.key_prefix = "t" + std::to_string(++made);
+  config.start_wait_ms = 20'000;
+  return config;
+}
+
+engine::EngineConfig MooncakeCluster::config(uint64_t segment_bytes) const {
+  return config_of(section_for(segment_bytes));
+}
+
+engine::EngineConfig MooncakeCluster::library_config(bool in_process, uint64_t segment_bytes) const {
+  engine::EngineConfig config = this->config(segment_bytes);
+  std::string host;
+  for (const std::string& word : config.command) host += (host.empty() ? "" : "\n") + word;
+  config.in_process = in_process;
+  config.plugin = built("libragfs_engine_mooncake_tested.so");
+  config.command = {"env", "RAGFS_TEST_MOONCAKE_HOST=" + host, built("ragfs-engine-host"), config.plugin};
+  if (in_process) ::setenv("RAGFS_TEST_MOONCAKE_HOST", host.c_str(), 1);
+  return config;
+}
+
+engine::EngineConfig MooncakeCluster::config_with_ssd() const {
+  MooncakeSection section = section_for(uint64_t{16} << 20);
+  section.ssd_dir = dir_ / "ssd";
+  std::filesystem::create_directories(section.ssd_dir);
+  section.environment = {"MOONCAKE_OFFLOAD_LOCAL_BUFFER_SIZE_BYTES=67108864",
+                         "MOONCAKE_OFFLOAD_HEARTBEAT_INTERVAL_SECONDS=1", "MOONCAKE_OFFLOAD_BUCKET_KEYS_LIMIT=20"};
+  return config_of(section);
+}
+
+}  // namespace ragfs::engine_test

@@ -1,0 +1,171 @@
+// The property on the real code over a real Mooncake Store whose master is stopped and killed, whose segment owner is
+// killed with what it had put on an SSD, whose memory is full, and whose host process is killed.
+#include <gtest/gtest.h>
+#include <signal.h>
+
+#include <algorithm>
+
+#include "ragfs/backends/mem/mem_file_system.h"
+#include "ragfs/cache/cached_file_system.h"
+#include "ragfs/providers/plugin/engine_provider.h"
+#include "tests/plugins/engine_fixture.h"
+#include "tests/plugins/mooncake_cluster.h"
+#include "tests/redis/outage_run.h"
+
+namespace ragfs::engine_test {
+namespace {
+
+using redis_test::expect_new_epoch;
+using redis_test::let_run;
+using redis_test::OutageRun;
+using redis_test::repeated;
+using stress::Stack;
+
+class MooncakeCoherence : public ::testing::TestWithParam<bool> {
+ protected:
+  uint64_t run(const std::shared_ptr<CacheProvider>& provider, const std::function<void(Stack&)>& harm,
+               int64_t default_ttl_ms = 0) {
+    return OutageRun{.provider = provider,
+                     .near_tier = GetParam(),
+                     .harm = harm,
+                     .operation_timeout_ms = 200,
+                     .default_ttl_ms = default_ttl_ms}
+        .run();
+  }
+  static std::shared_ptr<CacheProvider> provider_for(engine::EngineConfig config) {
+    return engine::EngineProvider::create(std::move(config)).value();
+  }
+};
+
+TEST_P(MooncakeCoherence, MasterStopsAndGoesOn) {
+  MooncakeCluster cluster;
+  run(provider_for(cluster.config()), [&](Stack&) {
+    for (int i = 0; i < repeated(2, 5); ++i) {
+      cluster.pause();
+      let_run(300);
+      cluster.resume();
+      let_run(300);
+    }
+  });
+}
+
+TEST_P(MooncakeCoherence, MasterIsKilledAndStartsEmpty) {
+  MooncakeCluster cluster;
+  const uint64_t epochs = run(provider_for(cluster.config()), [&](Stack& stack) {
+    expect_new_epoch(stack, [&] {
+      cluster.kill();
+      let_run(300);
+      cluster.start();
+    });
+  });
+  EXPECT_GE(epochs, 1U);
+}
+
+// Its host owns the only segment.
+TEST_P(MooncakeCoherence, SegmentOwnerIsKilled) {
+  const MooncakeCluster cluster;
+  const auto provider = provider_for(cluster.config());
+  run(provider, [&](Stack&) {
+    for (int i = 0; i < repeated(1, 3); ++i) {
+      signal_host(*provider, SIGKILL);
+      let_run(1'500);
+    }
+  });
+}
+
+// Erased objects are there again when the owner of the SSD comes back, the store's life among them: nothing tells the
+// provider that something happened.
+class MooncakeWithSsd {
+ public:
+  MooncakeWithSsd() : owner_(engine::EngineProvider::create(cluster_.config_with_ssd()).value()) {
+    engine::EngineConfig config = cluster_.config(0);
+    config.options.emplace_back("may_resurrect=1");
+    provider_ = engine::EngineProvider::create(std::move(config)).value();
+    for (int i = 0; i < 100; ++i) witnesses_.emplace_back("witness:" + std::to_string(i));
+  }
+  const std::shared_ptr<CacheProvider>& provider() const { return provider_; }
+  // What was put before is on the SSD when it returns.
+  void wait_for_ssd() {
+    for (const CacheKey& key : witnesses_) (void)provider_->put(key, {"", "witness"}, {}, Deadline::in_ms(1'000));
+    EXPECT_TRUE(
+        eventually([&] { return redis_test::run_program({"grep", "-rqs", "witness:", cluster_.dir() / "ssd"}) == 0; }));
+    let_run(1'000);  // it is written once a second
+  }
+  void restart_owner() {
+    (void)provider_->erase_many(witnesses_, Deadline::in_ms(5'000));
+    signal_host(*owner_, SIGKILL);
+    EXPECT_TRUE(eventually([&] {
+      const auto got = provider_->get_many(witnesses_, Deadline::in_ms(1'000));
+      return std::ranges::any_of(got, [](const GetResult& one) { return one && one->has_value(); });
+    })) << "nothing came back, so nothing is tested";
+  }
+
+ private:
+  const MooncakeCluster cluster_{true};
+  const std::shared_ptr<CacheProvider> owner_;
+  std::shared_ptr<CacheProvider> provider_;
+  std::vector<CacheKey> witnesses_;
+};
+
+TEST_P(MooncakeCoherence, SegmentOwnerIsKilledWithItsSsd) {
+  MooncakeWithSsd store;
+  run(
+      store.provider(),
+      [&](Stack&) {
+        for (int i = 0; i < repeated(1, 3); ++i) {
+          store.wait_for_ssd();
+          store.restart_owner();
+          let_run(500);
+        }
+      },
+      3'000);
+}
+
+TEST(MooncakeSsdCoherence, FilesThatWereRemovedStaySoWhenTheirObjectsComeBack) {
+  MooncakeWithSsd store;
+  CoherenceConfig config;
+  config.guard.operation_timeout_ms = 5'000;
+  config.default_ttl_ms = 600'000;
+  const auto domain = std::make_shared<CoherenceDomain>(config, store.provider());
+  CachedFileSystem files(MemFileSystem::open({}).value(), domain, {});
+  std::vector<Path> paths;
+  for (int i = 0; i < 50; ++i) paths.push_back(Path::parse("/f" + std::to_string(i)).value());
+  for (const Path& path : paths) ASSERT_TRUE(files.write(Context(), path, "removed", 0, WriteFlag::create));
+  store.wait_for_ssd();
+  for (const Path& path : paths) ASSERT_TRUE(files.remove(Context(), path));
+  store.restart_owner();
+  for (const Path& path : paths) {
+    const auto got = files.read(Context(), path, 0, 0);
+    EXPECT_FALSE(got) << path.text() << " is there again";
+  }
+}
+
+// More than it holds, so that everything else is evicted; `leased`: each value is read at once, and nothing can be
+// evicted before its lease ends.
+void fill_up(CacheProvider& provider, bool leased) {
+  const std::string value(1 << 20, 'x');
+  for (int i = 0; i < 100; ++i) {
+    const CacheKey key("fill:" + std::to_string(i));
+    (void)provider.put(key, {"", value}, {}, Deadline::in_ms(1'000));
+    if (leased) (void)provider.get(key, Deadline::in_ms(1'000));
+  }
+}
+
+TEST_P(MooncakeCoherence, SegmentIsFull) {
+  const MooncakeCluster cluster;
+  const auto provider = provider_for(cluster.config());
+  run(provider, [&](Stack&) { fill_up(*provider, false); });
+}
+
+TEST_P(MooncakeCoherence, SegmentIsFullOfWhatIsLeased) {
+  const MooncakeCluster cluster;
+  const auto provider = provider_for(cluster.config());
+  run(provider, [&](Stack&) { fill_up(*provider, true); });
+  EXPECT_GT(metric(*provider, "answers_total{status=\"full\"}"), 0);
+}
+
+INSTANTIATE_TEST_SUITE_P(Near, MooncakeCoherence, ::testing::Bool(),
+                         [](const auto& info) { return info.param ? "WithNearTier" : "WithoutNearTier"; });
+
+}  // namespace
+}  // namespace ragfs::engine_test

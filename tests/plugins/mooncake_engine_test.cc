@@ -1,0 +1,107 @@
+// Mooncake Stores that are silent, gone or cannot work, and what the provider makes of it.
+#include <gtest/gtest.h>
+
+#include <algorithm>
+
+#include "ragfs/runtime/engine_configs.h"
+#include "tests/plugins/engine_fixture.h"
+#include "tests/plugins/engine_packages.h"
+#include "tests/plugins/mooncake_cluster.h"
+#include "tests/plugins/real_engine_checks.h"
+#include "tests/plugins/yuanrong_worker.h"
+
+namespace ragfs::engine_test {
+namespace {
+
+std::shared_ptr<EngineProvider> open(engine::EngineConfig config) {
+  return EngineProvider::create(std::move(config)).value();
+}
+
+TEST(Mooncake, AReaderNeverSeesBytesOfTwoValues) {
+  const MooncakeCluster cluster;
+  const engine::EngineConfig config = cluster.config();
+  expect_whole_values(*open(config), *open(config));
+}
+
+TEST(Mooncake, AStoppedMasterCostsAFewDeadlinesAndClosingItsOwn) {
+  MooncakeCluster cluster;
+  expect_bounded_harm(open(cluster.config()), [&] { cluster.pause(); });
+}
+
+TEST(Mooncake, ADeadMasterCostsAFewDeadlinesAndClosingItsOwn) {
+  MooncakeCluster cluster;
+  expect_bounded_harm(open(cluster.config()), [&] { cluster.kill(); });
+}
+
+// B26: a batch of 6,722 keys took longer than the lease on what it read, and failed as a whole.
+TEST(CaseB26, LargeBatchesAreDivided) {
+  const MooncakeCluster cluster;
+  expect_large_batches(*open(cluster.config()));
+}
+
+TEST(Mooncake, FilesAreServedWithoutItAndCachedOnceItIsThere) {
+  MooncakeCluster cluster;
+  cluster.kill();
+  expect_late_join("mooncake", "mooncake: {python: '" + cluster.python() + "', global_segment_size: 64MiB}",
+                   [&] { cluster.start(); });
+}
+
+// Peer to peer is what all other tests have; http is the master's own. openYuanrong's workers keep their list in what
+// speaks etcd's protocol.
+TEST(Mooncake, MetadataMayBeBehindHttpAndEtcd) {
+  if (const std::string why = missing_plugin("yuanrong"); !why.empty()) GTEST_SKIP() << "no etcd server: " << why;
+  const MooncakeCluster cluster;
+  const YuanrongWorker worker({.runner = cluster.inside({})});
+  for (const std::string& server :
+       {std::string("http://127.0.0.1:8080/metadata"), "etcd://" + worker.metadata_address()}) {
+    engine::EngineConfig config = cluster.config();
+    config.options.push_back("metadata_server=" + server);  // the last one counts
+    const auto provider = open(std::move(config));
+    const auto put = provider->put(CacheKey("file:a"), {"", server}, {}, Deadline::in_ms(20'000));
+    ASSERT_TRUE(put) << server << ": " << put.error().text();
+    EXPECT_EQ(provider->get(CacheKey("file:a"), Deadline::in_ms(20'000)).value().value().str(), server);
+  }
+}
+
+TEST(Mooncake, KeysOf255CharactersAreTaken) {
+  const MooncakeCluster cluster;
+  expect_long_keys(cluster.config());
+}
+
+TEST(Mooncake, WhatHasExpiredIsErasedInTheBackground) {
+  const MooncakeCluster cluster;
+  const auto provider = open(cluster.config());
+  const Deadline soon = Deadline::in_ms(20'000);
+  ASSERT_TRUE(provider->put(CacheKey("file:short"), {"", "v"}, {.ttl_ms = 500}, soon));
+  ASSERT_TRUE(provider->put(CacheKey("file:long"), {"", "v"}, {.ttl_ms = 600'000}, soon));
+  EXPECT_TRUE(eventually([&] {
+    const GetResult got = provider->get(CacheKey("file:short"), soon);
+    return got && !got->has_value();
+  }));
+  EXPECT_TRUE(provider->get(CacheKey("file:long"), soon).value().has_value());
+}
+
+TEST(Mooncake, WhatCanNeverWorkFailsAtStartAndSaysWhy) {
+  const MooncakeCluster cluster;
+  const auto refusal = [&](const std::string& option) -> std::string {
+    engine::EngineConfig config = cluster.config();
+    config.options.push_back(option);  // the last one counts
+    const auto made = EngineProvider::create(config);
+    if (made) return "it works";
+    EXPECT_EQ(made.error().code, ErrorCode::config) << made.error().text();
+    return made.error().message;
+  };
+  EXPECT_NE(refusal("colour=blue").find("option colour: is not known"), std::string::npos);
+  EXPECT_NE(refusal("protocol=rdma").find("there is no device"), std::string::npos);
+  EXPECT_NE(refusal("protocol=ub").find("/sys/class/ubcore"), std::string::npos);
+  EXPECT_NE(refusal("metadata_server=redis://127.0.0.1:6379").find("built without redis"), std::string::npos);
+  EXPECT_NE(refusal("ssd_dir=/none").find("is not a directory"), std::string::npos);
+  engine::EngineConfig config = cluster.config();
+  *std::ranges::find(config.command, config.command.end()[-2]) = "/usr/bin/python3";
+  const auto without = EngineProvider::create(config);
+  ASSERT_FALSE(without);
+  EXPECT_NE(without.error().message.find("pip install"), std::string::npos) << without.error().text();
+}
+
+}  // namespace
+}  // namespace ragfs::engine_test

@@ -1,0 +1,73 @@
+// Two openYuanrong workers that are one cluster: what one confirmed the other gives, and what is left when one dies.
+#include <fmt/format.h>
+#include <gtest/gtest.h>
+
+#include "ragfs/runtime/engine_configs.h"
+#include "tests/plugins/engine_fixture.h"
+#include "tests/plugins/engine_packages.h"
+#include "tests/plugins/yuanrong_worker.h"
+#include "tests/redis/outage_run.h"
+
+namespace ragfs::engine_test {
+namespace {
+
+using engine::EngineProvider;
+
+class YuanrongCluster : public ::testing::Test {
+ protected:
+  void SetUp() override {
+    if (const std::string why = missing_plugin("yuanrong"); !why.empty()) GTEST_SKIP() << why;
+    // A minute as they come: so long what a dead worker had can be neither read nor replaced.
+    const std::vector<std::string> flags = {"--node_timeout_s=3", "--node_dead_timeout_s=5"};
+    first_ = std::make_unique<YuanrongWorker>(YuanrongWorker::Options{.flags = flags});
+    second_ = std::make_unique<YuanrongWorker>(YuanrongWorker::Options{.of = first_.get(), .flags = flags});
+  }
+  // A provider whose keys are those of the others of this test.
+  static std::shared_ptr<EngineProvider> at(const YuanrongWorker& worker) {
+    engine::EngineConfig config = worker.config();
+    config.key_prefix = "cluster";
+    return EngineProvider::create(std::move(config)).value();
+  }
+
+  std::unique_ptr<YuanrongWorker> first_;  // keeps the list of who has what
+  std::unique_ptr<YuanrongWorker> second_;
+};
+
+TEST_F(YuanrongCluster, WhatOneWorkerConfirmedTheOtherGives) {
+  const std::array<std::shared_ptr<EngineProvider>, 2> sides = {at(*first_), at(*second_)};
+  const auto text = [](EngineProvider& side, const CacheKey& key) {
+    const GetResult got = side.get(key, soon());
+    return !got ? got.error().text() : got->has_value() ? (*got)->str() : "<miss>";
+  };
+  for (size_t i = 0; i < 60; ++i) {
+    EngineProvider& writer = *sides[i % 2];
+    EngineProvider& reader = *sides[(i + 1) % 2];
+    const CacheKey key(fmt::format("file:{}", i % 4 / 2));
+    const std::string value = fmt::format("{}:{}", i, std::string(i % 3 == 0 ? 600'000 : 400, 'v'));
+    ASSERT_TRUE(writer.put(key, {"", value}, {}, soon()));
+    ASSERT_TRUE(text(reader, key) == value) << "round " << i;
+    if (i % 5 != 4) continue;
+    ASSERT_TRUE(writer.erase(key, soon()));
+    ASSERT_EQ(text(reader, key), "<miss>") << "round " << i;
+  }
+}
+
+using YuanrongClusterCoherence = YuanrongCluster;
+
+// The provider goes on with the other worker, which has a part of the objects.
+TEST_F(YuanrongClusterCoherence, ItsWorkerIsKilledAndTheOtherTakesOver) {
+  YuanrongSection section;
+  section.port = second_->port();
+  section.other_workers = {first_->address()};
+  section.connect_timeout_ms = 2'000;
+  section.request_timeout_ms = 2'000;
+  engine::EngineConfig config = yuanrong_engine(section, {}).value();
+  config.start_wait_ms = 20'000;
+  const std::shared_ptr<CacheProvider> provider = EngineProvider::create(std::move(config)).value();
+  redis_test::OutageRun outage{.provider = provider, .operation_timeout_ms = 200};
+  outage.harm = [&](stress::Stack& stack) { redis_test::expect_new_epoch(stack, [&] { second_->kill(); }); };
+  EXPECT_GE(outage.run(), 1U);
+}
+
+}  // namespace
+}  // namespace ragfs::engine_test

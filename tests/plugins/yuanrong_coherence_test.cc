@@ -1,0 +1,85 @@
+// The property on the real code over real openYuanrong workers that are stopped, killed and filled up, and whose host
+// process is killed.
+#include <gtest/gtest.h>
+#include <signal.h>
+
+#include "ragfs/providers/plugin/engine_provider.h"
+#include "tests/plugins/engine_fixture.h"
+#include "tests/plugins/engine_packages.h"
+#include "tests/plugins/yuanrong_worker.h"
+#include "tests/redis/outage_run.h"
+
+namespace ragfs::engine_test {
+namespace {
+
+using redis_test::expect_new_epoch;
+using redis_test::let_run;
+using redis_test::OutageRun;
+using redis_test::repeated;
+using stress::Stack;
+
+class YuanrongCoherence : public ::testing::TestWithParam<bool> {
+ protected:
+  void SetUp() override {
+    if (const std::string why = missing_plugin("yuanrong"); !why.empty()) GTEST_SKIP() << why;
+    worker_ = std::make_unique<YuanrongWorker>();
+    provider_ = engine::EngineProvider::create(worker_->config()).value();
+  }
+  uint64_t run(const std::function<void(Stack&)>& harm) {
+    return OutageRun{.provider = provider_, .near_tier = GetParam(), .harm = harm, .operation_timeout_ms = 200}.run();
+  }
+
+  std::unique_ptr<YuanrongWorker> worker_;
+  std::shared_ptr<CacheProvider> provider_;
+};
+
+TEST_P(YuanrongCoherence, WorkerStopsAndGoesOn) {
+  run([&](Stack&) {
+    for (int i = 0; i < repeated(2, 5); ++i) {
+      worker_->pause();
+      let_run(300);
+      worker_->resume();
+      let_run(300);
+    }
+  });
+}
+
+TEST_P(YuanrongCoherence, WorkerIsKilledAndStartsEmpty) {
+  const int times = repeated(1, 3);
+  const uint64_t epochs = run([&](Stack& stack) {
+    for (int i = 0; i < times; ++i) {
+      expect_new_epoch(stack, [&] {
+        worker_->kill();
+        let_run(100);
+        worker_->start();
+      });
+    }
+  });
+  EXPECT_GE(epochs, static_cast<uint64_t>(times));
+}
+
+TEST_P(YuanrongCoherence, HostIsKilled) {
+  const int times = repeated(2, 5);
+  const uint64_t epochs = run([&](Stack& stack) {
+    for (int i = 0; i < times; ++i) {
+      expect_new_epoch(stack, [&] { signal_host(*provider_, SIGKILL); });
+    }
+  });
+  EXPECT_GE(epochs, static_cast<uint64_t>(times));
+}
+
+// Everything that is there is evicted by something else.
+TEST_P(YuanrongCoherence, WorkerIsFull) {
+  run([&](Stack&) {
+    const std::string value(1 << 20, 'x');
+    for (int i = 0; i < 80; ++i) {
+      (void)provider_->put(CacheKey("fill:" + std::to_string(i)), {"", value}, {}, Deadline::in_ms(1'000));
+    }
+  });
+}
+
+INSTANTIATE_TEST_SUITE_P(Near, YuanrongCoherence, ::testing::Bool(),
+                         [](const auto& info) { return info.param ? "WithNearTier" : "WithoutNearTier"; });
+
+}  // namespace
+}  // namespace ragfs::engine_test

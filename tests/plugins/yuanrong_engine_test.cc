@@ -1,0 +1,188 @@
+// openYuanrong workers that are silent, gone or out of reach, and what the provider makes of it.
+#include <fmt/format.h>
+#include <gtest/gtest.h>
+
+#include <thread>
+
+#include "ragfs/runtime/engine_configs.h"
+#include "tests/plugins/engine_fixture.h"
+#include "tests/plugins/engine_packages.h"
+#include "tests/plugins/real_engine_checks.h"
+#include "tests/plugins/yuanrong_worker.h"
+#include "tests/redis/outage_run.h"
+
+namespace ragfs::engine_test {
+namespace {
+
+class Yuanrong : public ::testing::Test {
+ protected:
+  void SetUp() override {
+    if (const std::string why = missing_plugin("yuanrong"); !why.empty()) GTEST_SKIP() << why;
+  }
+  static std::shared_ptr<EngineProvider> open(engine::EngineConfig config) {
+    return EngineProvider::create(std::move(config)).value();
+  }
+};
+using CaseC07 = Yuanrong;
+using CaseC08 = Yuanrong;
+using CaseC11 = Yuanrong;
+using CaseC13 = Yuanrong;
+
+TEST_F(Yuanrong, AReaderNeverSeesBytesOfTwoValues) {
+  const YuanrongWorker worker;
+  const engine::EngineConfig config = worker.config();
+  expect_whole_values(*open(config), *open(config));
+}
+
+TEST_F(Yuanrong, AStoppedWorkerCostsAFewDeadlinesAndClosingItsOwn) {
+  YuanrongWorker worker;
+  expect_bounded_harm(open(worker.config()), [&] { worker.pause(); });
+}
+
+TEST_F(Yuanrong, ADeadWorkerCostsAFewDeadlinesAndClosingItsOwn) {
+  YuanrongWorker worker;
+  expect_bounded_harm(open(worker.config()), [&] { worker.kill(); });
+}
+
+TEST_F(Yuanrong, LargeBatchesAreDivided) {
+  const YuanrongWorker worker;
+  expect_large_batches(*open(worker.config()));
+}
+
+TEST_F(Yuanrong, FilesAreServedWithoutItAndCachedOnceItIsThere) {
+  YuanrongWorker worker;
+  worker.kill();
+  expect_late_join("yuanrong", fmt::format("yuanrong: {{port: {}, connect_timeout_ms: 500}}", worker.port()),
+                   [&] { worker.start(); });
+}
+
+TEST_F(Yuanrong, KeysOf255CharactersAreTaken) {
+  const YuanrongWorker worker;
+  expect_long_keys(worker.config());
+}
+
+TEST_F(Yuanrong, AWorkerThatIsNotThereJoinsByItself) {
+  YuanrongWorker worker;
+  worker.kill();
+  engine::EngineConfig config = worker.config();
+  config.start_wait_ms = 0;
+  config.max_pause_ms = 200;
+  const auto provider = open(std::move(config));
+  EXPECT_FALSE(provider->get(CacheKey("file:a"), Deadline::in_ms(50)));
+  worker.start();
+  EXPECT_TRUE(eventually([&] { return provider->health(Deadline::in_ms(1'000)).has_value(); }));
+  EXPECT_TRUE(provider->put(CacheKey("file:a"), {"", "v"}, {}, soon()));
+}
+
+TEST_F(Yuanrong, TheSdkFindsAWorkerInTheListThatTheyKeep) {
+  const YuanrongWorker worker;
+  YuanrongSection section;
+  section.port = 1;  // nobody is there
+  section.etcd_address = worker.metadata_address();
+  engine::EngineConfig config = yuanrong_engine(section, {}).value();
+  config.start_wait_ms = 20'000;
+  const auto provider = open(std::move(config));
+  ASSERT_TRUE(provider->put(CacheKey("file:a"), {"", "v"}, {}, soon()));
+}
+
+TEST_F(Yuanrong, OnlyWhoHasTheSecretIsLetIn) {
+  const YuanrongWorker worker({.flags = {"--system_access_key=ragfs", "--system_secret_key=right-secret"}});
+  const auto answer = [&](const std::string& secret) {
+    YuanrongSection section;
+    section.port = worker.port();
+    section.access_key = "ragfs";
+    engine::EngineConfig config = yuanrong_engine(section, {.token = "", .secret_key = secret}).value();
+    config.start_wait_ms = 20'000;
+    const auto put = open(std::move(config))->put(CacheKey("file:a"), {"", "v"}, {}, soon());
+    return put ? "stored" : put.error().message;
+  };
+  EXPECT_EQ(answer("right-secret"), "stored");
+  const std::string refusal = answer("wrong-secret");
+  EXPECT_NE(refusal.find("Not authorized"), std::string::npos) << refusal;
+  EXPECT_EQ(refusal.find("wrong-secret"), std::string::npos) << "a secret is never shown";
+}
+
+// C07: the client always began with the same dead worker.
+TEST_F(CaseC07, WhenTheFirstWorkerIsDeadTheNextIsTaken) {
+  YuanrongWorker first;
+  const YuanrongWorker second;
+  YuanrongSection section;
+  section.port = first.port();
+  section.other_workers = {second.address()};
+  // Long enough that a slow worker is not mistaken for a dead one.
+  section.connect_timeout_ms = 3'000;
+  section.request_timeout_ms = 3'000;
+  first.kill();
+  engine::EngineConfig config = yuanrong_engine(section, {}).value();
+  config.start_wait_ms = 20'000;
+  const auto at_start = open(config);
+  EXPECT_TRUE(at_start->put(CacheKey("file:a"), {"", "v"}, {}, soon()));
+
+  first.start();
+  const auto later = open(config);
+  const std::string before = later->incarnation();
+  first.kill();
+  EXPECT_TRUE(eventually([&] { return later->health(Deadline::in_ms(1'000)).has_value(); }));
+  EXPECT_TRUE(later->put(CacheKey("file:b"), {"", "w"}, {}, soon()));
+  EXPECT_NE(later->incarnation(), before) << "another worker has other objects";
+}
+
+// C08: shared memory was chosen where it could not be used, and most gets timed out.
+TEST_F(CaseC08, WithoutTheSharedMemoryValuesTakeTheSocket) {
+  const YuanrongWorker worker;
+  engine::EngineConfig config = worker.config();
+  // In a mount namespace in which the worker's directory is empty.
+  std::vector<std::string> command = {"unshare",          "-m", "sh", "-c", "mount -t tmpfs none \"$0\" && exec \"$@\"",
+                                      worker.socket_dir()};
+  command.insert(command.end(), config.command.begin(), config.command.end());
+  config.command = command;
+  const auto provider = open(config);
+  for (const size_t size : {size_t{100}, size_t{100'000}, size_t{1} << 20}) {
+    const std::string value(size, 'v');
+    ASSERT_TRUE(provider->put(CacheKey("file:a"), {"", value}, {}, soon()));
+    EXPECT_TRUE(provider->get(CacheKey("file:a"), soon()).value().value().view() == value) << size;
+  }
+}
+
+// C11: a transfer that failed half-way freed a buffer that its repetition went on with.
+TEST_F(CaseC11, WorkersThatDieDuringLargeReadsCrashNobody) {
+  YuanrongWorker worker;
+  const auto provider = open(worker.config());
+  const std::string value(4 << 20, 'v');
+  for (int round = 0; round < redis_test::repeated(2, 3); ++round) {
+    ASSERT_TRUE(eventually([&] { return provider->health(Deadline::in_ms(1'000)).has_value(); }));
+    ASSERT_TRUE(provider->put(CacheKey("file:a"), {"", value}, {}, soon()));
+    std::jthread reading([&] {
+      for (int i = 0; i < 20; ++i) {
+        const GetResult got = provider->get(CacheKey("file:a"), Deadline::in_ms(200));
+        if (got && got->has_value()) {
+          EXPECT_TRUE((*got)->view() == value);
+        }
+      }
+    });
+    worker.kill();
+    worker.start();
+  }
+  EXPECT_EQ(metric(*provider, "host_ends_total"), 0) << "the client's process has survived";
+}
+
+// C13: the client went on reading the memory of a worker that had been started again.
+TEST_F(CaseC13, AfterAQuickRestartNothingOldIsRead) {
+  YuanrongWorker worker;
+  const auto provider = open(worker.config());
+  for (int round = 0; round < redis_test::repeated(2, 3); ++round) {
+    const std::string value(700'000, static_cast<char>('a' + round));  // large ones are read from shared memory
+    ASSERT_TRUE(eventually([&] { return provider->put(CacheKey("file:a"), {"", value}, {}, soon()).has_value(); }));
+    ASSERT_TRUE(provider->get(CacheKey("file:a"), soon()).value().value().view() == value);
+    worker.kill();
+    worker.start();
+    EXPECT_TRUE(eventually([&] {
+      const GetResult got = provider->get(CacheKey("file:a"), soon());
+      EXPECT_FALSE(got && got->has_value()) << "its memory went with the worker";
+      return got.has_value();
+    }));
+  }
+}
+
+}  // namespace
+}  // namespace ragfs::engine_test

@@ -1,0 +1,193 @@
+// Lives one after the other, drawn from a seed: with and without the cache, closed in order or killed on their way,
+// with mounts in one another, a near tier, reading ahead, and edits by others in between. What a life reads is what is
+// there.
+#include <fmt/format.h>
+#include <signal.h>
+
+#include <array>
+#include <cstdlib>
+#include <map>
+#include <optional>
+#include <random>
+
+#include "ragfs/backends/local/local_identity.h"
+#include "ragfs/base/file_io.h"
+#include "tests/recovery/instance_fixture.h"
+#include "tests/redis/redis_server.h"
+
+namespace ragfs {
+namespace {
+
+constexpr std::array kDirectories{"", "/a", "/a/b", "/a/b/c", "/d"};
+constexpr std::array kNames{"f", "g", ".abstract.md", ".overview.md"};
+
+class RandomLives : public InstanceFixture, public ::testing::WithParamInterface<Engine> {
+ protected:
+  void SetUp() override {
+    InstanceFixture::SetUp();
+    if (GetParam() == Engine::redis) redis.emplace();
+    std::filesystem::create_directories(root + "/disk");
+    const char* const given = std::getenv("RAGFS_STRESS_SEED");
+    seed = given != nullptr ? std::strtoull(given, nullptr, 10) : std::random_device{}();
+    random.seed(seed);
+  }
+  size_t below(size_t end) { return std::uniform_int_distribution<size_t>(0, end - 1)(random); }
+  bool one_in(size_t count) { return below(count) == 0; }
+  std::string directory() { return kDirectories[below(kDirectories.size())]; }
+  std::string file() { return directory() + "/" + kNames[below(kNames.size())]; }
+  std::string text() { return fmt::format("{:06}", below(1'000'000)); }  // all of one length
+
+  // One tree at three places: as a whole, and two of its directories, one in the other.
+  Config any_config() {
+    std::string cache = fmt::format("      state_dir: {}/state\n      operation_timeout_ms: 2000\n", root);
+    if (one_in(6)) cache += "      enabled: false\n";
+    if (one_in(2)) cache += "      prefetch: {enabled: true, cooldown_ms: 1000, busy_reads_per_second: 0}\n";
+    if (one_in(3)) cache += "      warm_on_start: true\n";
+    if (redis) {
+      cache += fmt::format("      provider: redis\n      near_cache_bytes: {}\n      redis: {{endpoints: ['{}']}}\n",
+                           one_in(2) ? "0" : "1MiB", redis->unix_endpoint());
+    } else {
+      cache += fmt::format(
+          "      embedded: {{dram_bytes: 1MiB, disk: {{directories: ['{}/disk'], capacity_bytes: 64MiB, bucket_bytes: "
+          "1MiB, min_free_bytes: 0}}}}\n",
+          root);
+    }
+    std::string mounts = mount("/all", "");
+    if (!one_in(3)) mounts += mount("/a", "/a");
+    if (!one_in(3)) mounts += mount("/b", "/a/b");
+    const auto parsed =
+        parse_config("storage:\n  agfs:\n    mounts:\n" + mounts + "    cache:\n" + cache, root + "/t.yaml");
+    EXPECT_TRUE(parsed) << parsed.error().message;
+    return *parsed;
+  }
+  std::string mount(std::string_view path, std::string_view shown) {
+    return fmt::format("      - {{path: {}, type: localfs, durability: none, local_dir: {}/files{}{}}}\n", path, root,
+                       shown, one_in(8) ? ", cache: false" : "");
+  }
+
+  // Which directory is there; a mount goes on showing the one that it opened.
+  std::string identity_of(const std::string& shown) const {
+    const std::string name = root + "/files" + shown;
+    const OwnedFd fd(PosixFiles::system(), PosixFiles::system().openat(AT_FDCWD, name.c_str(), O_PATH, 0));
+    return fd ? local_identity(PosixFiles::system(), fd.get(), name).value() : "none";
+  }
+  static std::string shown_at(std::string_view mount) { return mount == "/a" ? "/a" : mount == "/b" ? "/a/b" : ""; }
+
+  // The same file at one of the places where it is shown.
+  Path place_of(const Instance& instance, const std::string& path) {
+    std::vector<std::string> places = {"/all" + path};
+    for (const MountStatus& mount : instance.mounts()) {
+      const std::string shown = shown_at(mount.path);
+      if (shown.empty() || !path.starts_with(shown + "/") || identity_of(shown) != opened[shown]) continue;
+      places.push_back(mount.path + path.substr(shown.size()));
+    }
+    return Path::parse(places[below(places.size())]).value();
+  }
+
+  std::string file_truth(const std::string& path) const {
+    const std::string name = root + "/files" + path;
+    return std::filesystem::is_regular_file(name) ? truth(path) : "";
+  }
+  std::map<std::string, uint64_t> listing_truth(const std::string& path) const {
+    std::map<std::string, uint64_t> all;
+    std::error_code error;
+    for (const auto& entry : std::filesystem::directory_iterator(root + "/files" + path, error)) {
+      all[entry.path().filename()] = entry.is_regular_file() ? entry.file_size() : 0;
+    }
+    return all;
+  }
+
+  // "" or what is wrong.
+  std::string check(Instance& instance) {
+    const std::string wanted = file();
+    const Path place = place_of(instance, wanted);
+    const auto got = instance.fs().read(Context(), place, 0, 0);
+    if ((got ? got->str() : "") != file_truth(wanted)) {
+      return fmt::format("{}: read {}, there is {}", place.text(), got ? got->str() : got.error().text(),
+                         file_truth(wanted));
+    }
+    const bool there = instance.fs().exists(Context(), place).value_or(false);
+    if (there != std::filesystem::exists(root + "/files" + wanted)) return place.text() + ": exists() is wrong";
+    const std::string listed = directory();
+    std::map<std::string, uint64_t> names;
+    const auto entries = instance.fs().read_dir(Context(), *Path::parse("/all" + listed));
+    if (entries) {
+      for (const FileInfo& entry : *entries) names[entry.name] = entry.kind == FileKind::file ? entry.size : 0;
+    }
+    return names == listing_truth(listed) ? "" : fmt::format("/all{}: its listing is wrong", listed);
+  }
+
+  void change(Instance& instance) {
+    FileSystem& fs = instance.fs();
+    const Context ctx;
+    const Path path = place_of(instance, file());
+    const std::string from = kDirectories[1 + below(kDirectories.size() - 1)];
+    const std::string to = kDirectories[1 + below(kDirectories.size() - 1)];
+    switch (below(12)) {
+      case 0: (void)fs.remove(ctx, path); break;
+      case 1: (void)fs.remove_all(ctx, *Path::parse("/all" + from)); break;
+      case 2: (void)fs.rename(ctx, *Path::parse("/all" + from), *Path::parse("/all" + to)); break;
+      case 3: (void)fs.rename(ctx, path, *Path::parse("/all" + file())); break;
+      case 4: (void)fs.write(ctx, path, text(), 0, WriteFlag::append); break;
+      case 5: (void)fs.truncate(ctx, path, below(6)); break;
+      case 6: (void)fs.copy(ctx, path, *Path::parse("/all" + file())); break;
+      default:
+        (void)fs.ensure_parent_dirs(ctx, path, kDefaultDirMode);
+        (void)fs.write(ctx, path, text(), 0, WriteFlag::create);
+    }
+  }
+
+  // By somebody else, while nothing runs: as long as before, and with the time that it had.
+  void edit() {
+    const std::string name = root + "/files" + file();
+    std::error_code error;
+    const auto time = std::filesystem::last_write_time(name, error);
+    std::filesystem::create_directories(std::filesystem::path(name).parent_path(), error);
+    std::ofstream(name) << text();
+    if (!error) std::filesystem::last_write_time(name, time, error);
+  }
+
+  std::map<std::string, std::string> opened;  // the identities of inner mounts' directories
+  uint64_t seed = 0;
+  std::mt19937_64 random;
+  std::optional<redis_test::RedisServer> redis;
+};
+
+TEST_P(RandomLives, EachReadsWhatIsThere) {
+  const int lives = std::getenv("RAGFS_TEST_FULL") != nullptr ? 1'000 : 60;
+  constexpr int kSteps = 150;
+  int warm = 0;
+  for (int life = 0; life < lives; ++life) {
+    const Config config = any_config();
+    std::filesystem::create_directories(root + "/files/a/b");  // what may be mounted
+    random.discard(1);                                         // the child's draws are its own
+    Child child([&](Child&) {
+      auto instance = open(config);
+      if (!instance) return 1;
+      for (const std::string shown : {"/a", "/a/b"}) opened[shown] = identity_of(shown);
+      const bool is_warm = instance->cache_report().warm;
+      const size_t killed_at = one_in(3) ? below(kSteps) : kSteps;
+      for (size_t step = 0; step < kSteps; ++step) {
+        if (step == killed_at) (void)::kill(::getpid(), SIGKILL);
+        if (one_in(3)) change(*instance);
+        if (const std::string wrong = check(*instance); !wrong.empty()) {
+          fmt::print(stderr, "life {} step {}: {}\n", life, step, wrong);
+          return 2;
+        }
+      }
+      return close(*instance) ? (is_warm ? 10 : 0) : 3;
+    });
+    const int ended = child.wait();
+    warm += ended == 10 ? 1 : 0;
+    ASSERT_TRUE(ended == 0 || ended == 10 || ended == -SIGKILL) << ended << " in life " << life << " of seed " << seed;
+    random.discard(1'000);
+    while (one_in(2)) edit();
+  }
+  EXPECT_GT(warm, 0) << "of seed " << seed;
+}
+
+INSTANTIATE_TEST_SUITE_P(Engines, RandomLives, ::testing::Values(Engine::redis, Engine::disk),
+                         [](const auto& info) { return info.param == Engine::redis ? "redis" : "disk"; });
+
+}  // namespace
+}  // namespace ragfs
