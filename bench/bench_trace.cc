@@ -234,7 +234,7 @@ class AheadSide {
       if (thinks) std::this_thread::sleep_for(kThinks);
     });
     // What still runs for this side is not to be in the way of another one.
-    if (PrefetchLane* const lane = stack_.domain->prefetch_lane())
+    if (PrefetchExecutor* const lane = stack_.domain->prefetch_lane())
       (void)lane->wait_until_idle(Deadline::in_ms(kTurnMs));
   }
   const Times& times() const { return times_; }
@@ -322,7 +322,7 @@ int run(int argc, char** argv) {
   report.add("working_set_bytes", static_cast<double>(working_set));
   const bool only_ahead = !from_environment("RAGFS_BENCH_AHEAD").empty();
   for (const int part : only_ahead ? std::vector<int>() : std::vector<int>{8, 4, 2, 1}) {
-    const uint64_t budget = std::max<uint64_t>(working_set / part, MemoryTierConfig::kLeastCapacityBytes);
+    const uint64_t budget = std::max<uint64_t>(working_set / part, MemoryTierConfig::kMinCapacityBytes);
     const TempTree files(tree);
     const Stack stack = Stack::cached_over(files.backend(), budget);
     Times times;
@@ -336,7 +336,7 @@ int run(int argc, char** argv) {
     add_times(report, suffix, times);
   }
   for (const int part : {4, 1}) {
-    const uint64_t budget = std::max<uint64_t>(working_set / part, MemoryTierConfig::kLeastCapacityBytes);
+    const uint64_t budget = std::max<uint64_t>(working_set / part, MemoryTierConfig::kMinCapacityBytes);
     compare_ahead(report, tree, turns_of(calls), budget, fmt::format("_1_{}", part));
   }
   report.print();

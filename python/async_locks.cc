@@ -9,8 +9,8 @@
 namespace ragfs::python {
 namespace {
 
-constexpr int64_t kLookAgain_ms = 1'000;
-constexpr int64_t kLookAtFiles_ms = 50;
+constexpr int64_t kLookAgainMs = 1'000;
+constexpr int64_t kLookAtFilesMs = 50;
 
 // Every client's AsyncLocks, so that their threads can be ended before the interpreter goes.
 struct Registry {
@@ -115,7 +115,7 @@ py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::
                                int64_t timeout_ms, const std::string& owner_lease) {
   const py::object loop = py::module_::import("asyncio").attr("get_running_loop")();
   const py::object future = loop.attr("create_future")();
-  LockBook& book = client->client->locks();
+  LeaseManager& book = client->client->locks();
   if (!book.asks_others()) {
     auto granted = book.try_acquire(requests, owner_lease);
     if (!granted) {
@@ -166,7 +166,7 @@ void AsyncLocks::settle(BoundClient& bound, const std::weak_ptr<BoundClient>& we
 }
 
 Deadline AsyncLocks::try_all(BoundClient& client) {
-  LockBook& book = client.client->locks();
+  LeaseManager& book = client.client->locks();
   std::list<Waiter> settled;
   std::vector<Result<LeaseRef>> results;
   Deadline earliest;
@@ -204,9 +204,9 @@ Deadline AsyncLocks::try_all(BoundClient& client) {
 }
 
 void AsyncLocks::run(BoundClient& client) {
-  LockBook& book = client.client->locks();
+  LeaseManager& book = client.client->locks();
   // Releases in other processes send no notification.
-  const int64_t look_again_ms = book.asks_others() ? kLookAtFiles_ms : kLookAgain_ms;
+  const int64_t look_again_ms = book.asks_others() ? kLookAtFilesMs : kLookAgainMs;
   while (true) {
     const uint64_t seen = book.changes();
     const Deadline next = try_all(client);
@@ -214,7 +214,7 @@ void AsyncLocks::run(BoundClient& client) {
       const MutexLock lock(mutex_);
       if (stopping_) return;
     }
-    const auto jitter_ms = static_cast<int64_t>(random_u64() % kLookAtFiles_ms);
+    const auto jitter_ms = static_cast<int64_t>(random_u64() % kLookAtFilesMs);
     book.wait_for_change(seen, Deadline::earlier(next, Deadline::in_ms(look_again_ms + jitter_ms)));
   }
 }

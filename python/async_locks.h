@@ -2,7 +2,7 @@
 //
 // A lock that is free is granted at once; who must wait is kept in a list that one thread of the client tries again
 // whenever a lock is released, so waiting takes no thread of the caller's executor (which the release may need). What
-// is granted after the waiter was cancelled is released. Not for: granting (LockBook).
+// is granted after the waiter was cancelled is released. Not for: granting (LeaseManager).
 // Bounds: kMaxWaiters. Thread-safety: acquire() needs the GIL; stop() must be called without it.
 #pragma once
 
@@ -25,7 +25,7 @@ class AsyncLocks {
   static constexpr size_t kMaxWaiters = 16'384;
 
   // `book` must outlive the object.
-  explicit AsyncLocks(LockBook& book) : book_(book) {}
+  explicit AsyncLocks(LeaseManager& book) : book_(book) {}
   ~AsyncLocks();
 
   // True in a child of fork(). No other method, not even the destructor, may be called then.
@@ -58,7 +58,7 @@ class AsyncLocks {
   std::list<Waiter> waiters_ RAGFS_GUARDED_BY(mutex_);
   bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
   std::weak_ptr<BoundClient> client_;
-  LockBook& book_;
+  LeaseManager& book_;
   std::thread thread_;
   const pid_t owner_pid_ = ::getpid();
 };

@@ -53,7 +53,7 @@ py::object list_with_abstracts(BoundClient& self, py::handle path, py::handle le
   py::list out;
   for (const AgentEntry& entry : entries) {
     const auto level = static_cast<uint64_t>(std::ranges::count(entry.rel_path, '/')) + 1;
-    if (entry.info.is_dir() && level == AgentListingOptions::kMostLevels && options.levels > level) {
+    if (entry.info.is_dir() && level == AgentListingOptions::kMaxLevels && options.levels > level) {
       throw_raised({"ValueError", "list_with_abstracts cannot list more than 64 levels; pass levels=64 or less"});
     }
     py::dict one;

@@ -32,14 +32,14 @@ py::object read(BoundClient& self, py::handle path, py::handle offset, py::handl
   if (flag_of(stream, "stream")) throw_raised({"RuntimeError", kNoStream});
   const Context context = context_of(ctx);
   // A hit in this process's memory is over before another thread could have taken the GIL.
-  if (const auto hit = self.client->read_at_once(context, text, from, most)) return bytes_object(hit->view());
+  if (const auto hit = self.client->try_read(context, text, from, most)) return bytes_object(hit->view());
   return bytes_object(value(unlocked([&] { return self.client->read(context, text, from, most); })).view());
 }
 
 py::object stat(BoundClient& self, py::handle path, py::handle ctx) {
   const std::string_view text = text_of(path, "path");
   const Context context = context_of(ctx);
-  const auto known = self.client->stat_at_once(context, text);
+  const auto known = self.client->try_stat(context, text);
   if (known) return file_dict(*known);
   return file_dict(value(unlocked([&] { return self.client->stat(context, text); })));
 }

@@ -127,12 +127,12 @@ class TreeList {
 };
 
 // Nothing where tree() has to be asked.
-std::optional<py::list> tree_at_once(BoundClient& self, const Context& context, std::string_view path,
+std::optional<py::list> try_tree(BoundClient& self, const Context& context, std::string_view path,
                                      const TreeQuery& query) {
   const CollectorPause pause;
   TreeList list;
   bool failed = false;  // and Python knows how
-  const bool done = self.client->tree_at_once(context, path, query, [&](const TreeNode& node) {
+  const bool done = self.client->try_tree(context, path, query, [&](const TreeNode& node) {
     try {
       list.add(node);
       return true;
@@ -160,7 +160,7 @@ py::object tree(BoundClient& self, py::handle path, py::handle show_hidden, py::
   query.sort_by = sort_by_of(sort_by);
   query.descending = descending_of(sort_order, query.sort_by);
   query.directories_only = flag_of(directories_only, "directories_only");
-  if (auto known = tree_at_once(self, context, text, query)) return *std::move(known);
+  if (auto known = try_tree(self, context, text, query)) return *std::move(known);
   const auto entries = value(unlocked([&] { return self.client->tree(context, text, query); }));
   const CollectorPause pause;
   TreeList list;

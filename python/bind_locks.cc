@@ -19,8 +19,8 @@ int64_t timeout_ms_of(py::handle timeout_secs) {
     throw_raised({"ValueError", "timeout_secs must be a finite non-negative number"});
   }
   constexpr double kMsPerSec = 1000;
-  constexpr double kLongest_ms = 1e12;
-  return static_cast<int64_t>(std::min(secs * kMsPerSec, kLongest_ms));
+  constexpr double kMaxMs = 1e12;
+  return static_cast<int64_t>(std::min(secs * kMsPerSec, kMaxMs));
 }
 
 // The lease that a new one joins; "" for none.

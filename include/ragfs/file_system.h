@@ -233,7 +233,7 @@ class FileSystem {
   virtual Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) = 0;
   // What read() of the whole file would give, when that needs no wait for a disk, a peer or a long-held lock; nothing
   // otherwise, for whatever reason. For threads that must not be held up: ask this first, then read() on another.
-  virtual std::optional<Bytes> read_at_once(const Context& ctx, PathView path);
+  virtual std::optional<Bytes> try_read(const Context& ctx, PathView path);
   // The whole file with its meta, as one snapshot. Errors: not_found, is_a_directory, io when it kept changing.
   virtual Result<FileContent> read_file(const Context& ctx, PathView path) = 0;
   // Whole-file flags replace atomically: a reader sees the old bytes or the new ones.
@@ -260,8 +260,8 @@ class FileSystem {
   virtual Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path);
   // Errors: not_found.
   virtual Result<FileInfo> stat(const Context& ctx, PathView path) = 0;
-  // What stat() would give of something that is there, when that needs no wait; see read_at_once().
-  virtual std::optional<FileInfo> stat_at_once(const Context& ctx, PathView path);
+  // What stat() would give of something that is there, when that needs no wait; see try_read().
+  virtual std::optional<FileInfo> try_stat(const Context& ctx, PathView path);
   // False only for a true not_found; errors are errors.
   virtual Result<bool> exists(const Context& ctx, PathView path);
 
@@ -305,9 +305,9 @@ class FileSystem {
 
   // Depth first, each directory sorted (directories first, then lower-case name, then name); the root is not listed.
   virtual Result<std::vector<TreeEntry>> tree(const Context& ctx, PathView path, const TreeOptions& options);
-  // What tree() would give, shown to `sink` in its order, when that needs no wait; see read_at_once(). False, and
+  // What tree() would give, shown to `sink` in its order, when that needs no wait; see try_read(). False, and
   // nothing was shown, otherwise.
-  virtual bool tree_at_once(const Context& ctx, PathView path, const TreeOptions& options, const TreeSink& sink);
+  virtual bool try_tree(const Context& ctx, PathView path, const TreeOptions& options, const TreeSink& sink);
   // Errors: invalid_operation for a bad pattern, page size or token.
   virtual Result<GlobPage> glob(const Context& ctx, PathView path, std::string_view pattern,
                                 const GlobOptions& options);

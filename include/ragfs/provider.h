@@ -52,14 +52,14 @@ struct ValueParts {
 };
 
 struct PutOptions {
-  static constexpr int64_t kLongestTtl_ms = int64_t{1} << 40;  // some 35 years; longer is never
+  static constexpr int64_t kMaxTtlMs = int64_t{1} << 40;  // some 35 years; longer is never
 
   int64_t ttl_ms = 0;      // 0 = none
   bool preferred = false;  // keep under pressure (.abstract.md, .overview.md, listings)
   bool ahead = false;      // nobody asked for it yet: it may push out nothing that was used
   uint64_t note = 0;       // what the object's note() begins with, where it is kept in this process's memory
 
-  bool expires() const { return ttl_ms > 0 && ttl_ms < kLongestTtl_ms; }
+  bool expires() const { return ttl_ms > 0 && ttl_ms < kMaxTtlMs; }
 };
 
 struct PutItem {

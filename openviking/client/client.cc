@@ -26,7 +26,7 @@ namespace {
 
 using Json = nlohmann::json;
 
-constexpr int64_t kCloseTimeout_ms = 2'000;
+constexpr int64_t kCloseTimeoutMs = 2'000;
 
 int64_t expire_ms(const Options& options) { return static_cast<int64_t>(options.lock_expire_secs * 1000); }
 
@@ -93,7 +93,7 @@ Client::LockState& Client::lock_state() const {
       state->shared = std::make_unique<LockHash>(redis_, options_.config.cache.name_space, expire_ms(options_));
     }
   }
-  state->book = std::make_unique<LockBook>(expire_ms(options_), state->shared.get(),
+  state->book = std::make_unique<LeaseManager>(expire_ms(options_), state->shared.get(),
                                            [this](const auto& requests) { invalidate_locked(requests); });
   return lock_state_.compare_exchange_strong(known, state.get()) ? *state.release() : *known;
 }
@@ -166,7 +166,7 @@ void Client::close() {
   CacheLayer* const cache = cache_.load();
   if (cache == nullptr) return;
   cache->set_on(false);
-  (void)cache->close(Deadline::in_ms(kCloseTimeout_ms));
+  (void)cache->close(Deadline::in_ms(kCloseTimeoutMs));
 }
 
 Answer<void> Client::refuse(std::string_view text, Call call) const {

@@ -71,10 +71,10 @@ class Client {
   std::vector<std::pair<std::string, std::string>> mounts() const;
 
   // What a cache in this process has, without waiting; nothing otherwise. May be called with a lock held.
-  std::optional<Bytes> read_at_once(const Context& ctx, std::string_view path, uint64_t offset, uint64_t size);
-  std::optional<FileInfo> stat_at_once(const Context& ctx, std::string_view path);
+  std::optional<Bytes> try_read(const Context& ctx, std::string_view path, uint64_t offset, uint64_t size);
+  std::optional<FileInfo> try_stat(const Context& ctx, std::string_view path);
   // What tree() gives, shown to `sink`; false, and nothing was shown, where that needs a wait.
-  bool tree_at_once(const Context& ctx, std::string_view path, const TreeQuery& query, const TreeSink& sink);
+  bool try_tree(const Context& ctx, std::string_view path, const TreeQuery& query, const TreeSink& sink);
 
   Answer<Bytes> read(const Context& ctx, std::string_view path, uint64_t offset, uint64_t size);
   Answer<uint64_t> write(const Context& ctx, std::string_view path, std::string_view data);
@@ -114,7 +114,7 @@ class Client {
   Answer<void> invalidate(std::string_view path);
 
   // The path locks of this process. A child of fork() gets its own, without the parent's leases.
-  LockBook& locks() const { return *lock_state().book; }
+  LeaseManager& locks() const { return *lock_state().book; }
   // The lock file that a lock of `path` is known by; its directory is made when the lock is to be taken.
   Answer<LockRequest> lock_request(std::string_view path, bool tree, bool for_taking = true);
   const Options& options() const { return options_; }
@@ -137,9 +137,9 @@ class Client {
   };
 
   struct LockState {
-    std::unique_ptr<SharedLocks> shared;  // nullptr with the provider memory
+    std::unique_ptr<LeaseStore> shared;  // nullptr with the provider memory
     LockFiles* files = nullptr;           // `shared` with the provider filesystem
-    std::unique_ptr<LockBook> book;
+    std::unique_ptr<LeaseManager> book;
   };
 
   Client(Options options, std::shared_ptr<redis::RedisClient> redis);
@@ -172,7 +172,7 @@ class Client {
   // The caller's own touch(), before what the original makes of its failure.
   Answer<void> touch_once(const Context& ctx, const Place& place);
   // The automatic lock of a mutation. Without `make_parents`, a missing parent means that the first path is not found.
-  Answer<LockBook::Hold> lock(const Context& ctx, const std::vector<std::pair<const Place*, bool>>& wanted,
+  Answer<LeaseManager::Hold> lock(const Context& ctx, const std::vector<std::pair<const Place*, bool>>& wanted,
                               Call call = Call::write, bool make_parents = true);
   template <typename T>
   Answer<T> answer(Result<T> result, const Place& place, Call call) const;

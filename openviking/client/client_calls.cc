@@ -91,19 +91,19 @@ Answer<T> Client::answer(Result<T> result, const Place& place, Call call) const 
   }
 }
 
-Answer<LockBook::Hold> Client::lock(const Context& ctx, const std::vector<std::pair<const Place*, bool>>& wanted,
+Answer<LeaseManager::Hold> Client::lock(const Context& ctx, const std::vector<std::pair<const Place*, bool>>& wanted,
                                     Call call, bool make_parents) {
-  if (ctx.disable_auto_pathlock) return LockBook::Hold();
+  if (ctx.disable_auto_pathlock) return LeaseManager::Hold();
   std::vector<LockRequest> requests;
   for (const auto& [place, tree] : wanted) {
     if (place->mount.file_system->traits().control) continue;
     requests.push_back({std::string(place->path.text()), tree, {}, make_parents});
   }
-  if (requests.empty()) return LockBook::Hold();
+  if (requests.empty()) return LeaseManager::Hold();
   if (!ctx.lease_ref.empty()) {
     auto covered = locks().check_covers(ctx.lease_ref, requests);
     if (!covered) return std::unexpected(raised(covered.error(), "", Call::other));
-    return LockBook::Hold();
+    return LeaseManager::Hold();
   }
   auto hold = locks().hold(std::move(requests), static_cast<int64_t>(options_.lock_timeout_secs * 1000));
   if (hold) return std::move(*hold);
@@ -133,29 +133,29 @@ auto Client::with_parents(const Context& ctx, const Place& place, const Operatio
   return operation();
 }
 
-std::optional<Bytes> Client::read_at_once(const Context& ctx, std::string_view path, uint64_t offset, uint64_t size) {
+std::optional<Bytes> Client::try_read(const Context& ctx, std::string_view path, uint64_t offset, uint64_t size) {
   if (!cached_reads_.load(std::memory_order_relaxed)) return std::nullopt;
   if (!is_plain(path)) return std::nullopt;
-  std::optional<Bytes> whole = table_->read_at_once(ctx, PathView::from_normal(path));
+  std::optional<Bytes> whole = table_->try_read(ctx, PathView::from_normal(path));
   if (whole && (offset != 0 || size != 0)) whole = std::move(*whole).slice(offset, size == 0 ? SIZE_MAX : size);
   return whole;
 }
 
-std::optional<FileInfo> Client::stat_at_once(const Context& ctx, std::string_view path) {
+std::optional<FileInfo> Client::try_stat(const Context& ctx, std::string_view path) {
   Place place;
   if (!locate_cached(path, Call::stat, place)) return std::nullopt;
-  std::optional<FileInfo> info = place.mount.file_system->stat_at_once(ctx, place.within());
+  std::optional<FileInfo> info = place.mount.file_system->try_stat(ctx, place.within());
   if (info) place.show_mode(*info);
   return info;
 }
 
-bool Client::tree_at_once(const Context& ctx, std::string_view path, const TreeQuery& query, const TreeSink& sink) {
+bool Client::try_tree(const Context& ctx, std::string_view path, const TreeQuery& query, const TreeSink& sink) {
   const bool as_it_comes = query.offset == 0 && query.sort_by == SortBy::none && !query.directories_only;
   Place place;
   if (!as_it_comes || !locate_cached(path, Call::list, place)) return false;
   std::string dir;
   const char* known = nullptr;  // the text that `dir` was made of
-  return place.mount.file_system->tree_at_once(ctx, place.within(), query.options, [&](const TreeNode& node) {
+  return place.mount.file_system->try_tree(ctx, place.within(), query.options, [&](const TreeNode& node) {
     if (node.dir.data() != known) {
       known = node.dir.data();
       const Result<Path> whole = Path::concat(place.mount.path, PathView::from_normal(node.dir));

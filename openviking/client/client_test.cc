@@ -54,7 +54,7 @@ TEST_P(ClientUnderThreads, EveryCallAtOnceAndNoReadIsTorn) {
     for (int i = thread; !end.expired() || reads < kMinReads; ++i) {
       if (thread == 0 && without_cache.expired()) client->close();
       const std::string path = path_of(i);
-      const auto read = client->read_at_once(ctx, path, 0, 0);
+      const auto read = client->try_read(ctx, path, 0, 0);
       const Answer<Bytes> bytes = read ? Answer<Bytes>(*read) : client->read(ctx, path, 0, 0);
       ++reads;
       if (!bytes || bytes->size() != 100 || bytes->view().find_first_not_of(bytes->view()[0]) != std::string_view::npos)
@@ -89,7 +89,7 @@ TEST(ClientLocks, RemovalOfADirectoryLeavesAFileThatComesMeanwhile) {
   ASSERT_TRUE(client->mount("localfs", "/local", {{"local_dir", dir.path()}}).has_value());
   ASSERT_TRUE(client->mkdir(Context(), "/local/d", kDefaultDirMode).has_value());
   const std::string lock_file = sidecar_lock_path("/local/d/new");
-  std::optional<LockBook::Hold> writer = std::move(*client->locks().hold({{"/local/d/new", false, {}}}, 0));
+  std::optional<LeaseManager::Hold> writer = std::move(*client->locks().hold({{"/local/d/new", false, {}}}, 0));
   Context within_lock;
   within_lock.disable_auto_pathlock = true;
   PausePoints::set_handler("lock_files.listed", [&] { (void)client->write(within_lock, "/local/d/new", "kept"); });

@@ -162,7 +162,7 @@ Answer<void> parse_cache(const Json& section, Options& options) {
 }
 
 // Some thirty years. Longer times mean "never", and would not fit a clock that counts nanoseconds.
-constexpr double kLongestLock_secs = 1e9;
+constexpr double kMaxLockSecs = 1e9;
 
 Answer<void> parse_pathlock(const Json& section, bool has_cache, Options& options) {
   if (!section.is_object()) return bad_value("pathlock config must be an object");
@@ -202,8 +202,8 @@ Answer<void> parse_pathlock(const Json& section, bool has_cache, Options& option
   if (!std::isfinite(options.lock_timeout_secs) || options.lock_timeout_secs < 0) {
     return bad_value("pathlock.lock_timeout_secs must be a finite non-negative number");
   }
-  options.lock_expire_secs = std::min(options.lock_expire_secs, kLongestLock_secs);
-  options.lock_timeout_secs = std::min(options.lock_timeout_secs, kLongestLock_secs);
+  options.lock_expire_secs = std::min(options.lock_expire_secs, kMaxLockSecs);
+  options.lock_timeout_secs = std::min(options.lock_timeout_secs, kMaxLockSecs);
   return {};
 }
 

@@ -304,7 +304,7 @@ class Finder {
   void find_tokens() {
     constexpr std::array<Text, 11> kBegins = {U"sk-",  U"ak-",  U"ark-", U"AKLT", U"AKTP",       U"ghp_",
                                               U"gho_", U"ghu_", U"ghs_", U"ghr_", U"github_pat_"};
-    constexpr size_t kLeast = 16;
+    constexpr size_t kMin = 16;
     for (size_t i = 0; i < text_.size(); ++i) {
       if (!is_one_of(text_[i], U"sagA") || !begins_here(text_, i)) continue;
       const Text rest = text_.substr(i);
@@ -312,12 +312,12 @@ class Finder {
       for (const Text begin : kBegins) {
         if (!rest.starts_with(begin)) continue;
         const size_t token_end = skip(text_, i + begin.size(), is_token);
-        if (token_end - i - begin.size() >= kLeast) end = token_end;
+        if (token_end - i - begin.size() >= kMin) end = token_end;
       }
       if (rest.starts_with(U"AKIA") || rest.starts_with(U"ASIA")) {
         const size_t id_end = skip(text_, i + 4, [](char32_t c) { return is_digit(c) || (c >= 'A' && c <= 'Z'); });
         const char32_t next = at(text_, id_end);
-        if (id_end == i + 4 + kLeast && (next == '*' || !is_token(next))) end = id_end;
+        if (id_end == i + 4 + kMin && (next == '*' || !is_token(next))) end = id_end;
       }
       if (end == 0) continue;
       add({i, end}, 1, U"credential");

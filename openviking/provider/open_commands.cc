@@ -14,7 +14,7 @@ namespace ragfs::openviking {
 namespace {
 
 // OpenViking never caches a path again after one failed call, so a call is given time.
-constexpr int64_t kTimeout_ms = 1'000;
+constexpr int64_t kTimeoutMs = 1'000;
 
 // The library is only a key-value store: OpenViking names the keys and decides what is cached.
 Result<void> reject_unused_parameters(const Config& config) {
@@ -50,7 +50,7 @@ Result<std::unique_ptr<Commands>> open_commands(std::string_view parameters_json
   if (!config) return std::unexpected(config.error());
   if (auto used = reject_unused_parameters(*config); !used) return std::unexpected(used.error());
   const CacheConfig& cache = config->cache;
-  const int64_t timeout_ms = cache.operation_timeout_ms.value_or(kTimeout_ms);
+  const int64_t timeout_ms = cache.operation_timeout_ms.value_or(kTimeoutMs);
   if constexpr (feature::kRedis.built) {
     if (cache.provider == "redis") {
       auto client = open_redis_client(cache);

@@ -17,7 +17,7 @@ constexpr char kIsList = 'L';
 constexpr char kIsValue = 'V';
 // A version number of a directory, of which OpenViking asks for several at every read.
 constexpr size_t kSmallBytes = 64;
-constexpr int64_t kCloseTimeout_ms = 5'000;
+constexpr int64_t kCloseTimeoutMs = 5'000;
 
 int64_t now_ms() { return Clock::system().wall_ns() / kNsPerMs; }
 
@@ -47,7 +47,7 @@ void BusyKeys::end(uint64_t hash) {
   at.ended.notify_all();
 }
 
-Result<void> ProviderCommands::close() { return provider_->close(Deadline::in_ms(kCloseTimeout_ms)); }
+Result<void> ProviderCommands::close() { return provider_->close(Deadline::in_ms(kCloseTimeoutMs)); }
 
 Result<std::optional<ProviderCommands::Stored>> ProviderCommands::stored_in(GetResult found) {
   if (!found) return std::unexpected(std::move(found.error()));

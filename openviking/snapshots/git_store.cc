@@ -17,7 +17,7 @@
 namespace ragfs::python {
 namespace {
 
-constexpr size_t kLeastPrefix = 4;
+constexpr size_t kMinPrefix = 4;
 
 template <typename T, void (*Free)(T*)>
 struct Freed {
@@ -241,7 +241,7 @@ Answer<GitCommit> GitStore::commit(const Oid& oid) const {
 
 Answer<GitCommit> GitStore::resolve(const std::string& reference) const {
   const DeferFork defer_fork;
-  if (reference.size() >= kLeastPrefix && is_hex(reference)) {
+  if (reference.size() >= kMinPrefix && is_hex(reference)) {
     if (reference.size() == GIT_OID_HEXSZ) return commit(reference);
     git_oid prefix{};
     git_commit* found = nullptr;

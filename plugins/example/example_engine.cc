@@ -69,9 +69,9 @@ namespace {
 using Handle = ragfs_engine_v1_handle;
 using Item = ragfs_engine_v1_item;
 constexpr uint64_t kDefaultCapacity = 256ULL << 20;
-constexpr uint64_t kLeastCapacity = 1ULL << 20;
-constexpr uint32_t kMostAtOnce = 256;
-constexpr uint32_t kMostInTx = 8;
+constexpr uint64_t kMinCapacity = 1ULL << 20;
+constexpr uint32_t kMaxAtOnce = 256;
+constexpr uint32_t kMaxInTx = 8;
 
 void say(std::string_view text, char* out, size_t out_size) {
   if (out_size == 0) return;
@@ -87,9 +87,9 @@ int32_t create(const ragfs_engine_v1_option* options, size_t count, Handle** out
     if (std::string_view(options[i].name) == "capacity_bytes") {
       const std::string_view text = options[i].value;
       const auto parsed = std::from_chars(text.data(), text.data() + text.size(), capacity_bytes);
-      if (parsed.ec != std::errc() || parsed.ptr != text.data() + text.size() || capacity_bytes < kLeastCapacity) {
+      if (parsed.ec != std::errc() || parsed.ptr != text.data() + text.size() || capacity_bytes < kMinCapacity) {
         say("option capacity_bytes: " + std::string(text) + " is not allowed; it must be a number of at least " +
-                std::to_string(kLeastCapacity),
+                std::to_string(kMinCapacity),
             error, error_size);
         return RAGFS_ENGINE_INVALID_ARGUMENT;
       }
@@ -110,9 +110,9 @@ void abilities(Handle* handle, ragfs_engine_v1_abilities* out) {
   ragfs_engine_v1_abilities can{};
   can.struct_size = caller_size;
   can.native_ttl = 1;
-  can.atomic_put = kMostInTx;
+  can.atomic_put = kMaxInTx;
   can.whole_values = 1;
-  can.max_batch_keys = kMostAtOnce;
+  can.max_batch_keys = kMaxAtOnce;
   can.max_value_bytes = handle->max_value_bytes();
   std::memcpy(out, &can, caller_size < sizeof can ? caller_size : sizeof can);
 }

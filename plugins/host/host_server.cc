@@ -13,8 +13,8 @@
 namespace ragfs::engine {
 namespace {
 
-constexpr int64_t kSecond_ns = 1'000'000'000;
-constexpr size_t kMostFrames = 64;  // that one worker takes at once
+constexpr int64_t kSecondNs = 1'000'000'000;
+constexpr size_t kMaxFrames = 64;  // that one worker takes at once
 
 }  // namespace
 
@@ -39,7 +39,7 @@ void HostServer::work() {
     const bool taken = take_frame(true, requests);
     const bool last = --idle_ == 0;
     if (!taken) break;
-    while (last && requests.size() < kMostFrames && take_frame(false, requests)) {
+    while (last && requests.size() < kMaxFrames && take_frame(false, requests)) {
     }
     if (!stopped_) handle(requests);
   }
@@ -154,7 +154,7 @@ void HostServer::record_outcome(bool failed) {
 uint64_t HostServer::incarnation() {
   const int64_t now_ns = Clock::system().monotonic_ns();
   const uint64_t doubts = doubts_;
-  if (settled_doubts_ == doubts && now_ns - asked_at_ns_ <= kSecond_ns) return incarnation_;
+  if (settled_doubts_ == doubts && now_ns - asked_at_ns_ <= kSecondNs) return incarnation_;
   // Whoever doubts asks himself: nobody answers with the old one while another is still asking.
   const uint64_t turn = ++turns_;
   const uint64_t asked = hash64(plugin_.incarnation());

@@ -30,7 +30,7 @@ namespace {
 
 constexpr int kSocket = 3;
 constexpr int kArena = 4;
-constexpr int64_t kClose_ms = 3'000;
+constexpr int64_t kCloseMs = 3'000;
 constexpr int kHung = 3;  // exit status: the engine did not end in time
 
 struct Arena {
@@ -130,7 +130,7 @@ int serve(const std::string& file) {
   ::sigwait(&ends, &signal);
   server.stop();
   // An engine is ended when nobody is inside it any more, or not at all: the process ends without its workers.
-  const Deadline deadline = Deadline::in_ms(kClose_ms);
+  const Deadline deadline = Deadline::in_ms(kCloseMs);
   if (!ended.wait_until(deadline)) return kHung;
   return (*plugin)->close(deadline) ? 0 : kHung;
 }

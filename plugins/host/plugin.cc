@@ -13,7 +13,7 @@ namespace ragfs::engine {
 namespace {
 
 constexpr size_t kTextBytes = 1024;
-constexpr uint32_t kMostWarnings = 64;
+constexpr uint32_t kMaxWarnings = 64;
 
 int64_t timeout_ms_of(Deadline deadline) {
   return deadline.is_never() ? INT32_MAX : std::max<int64_t>(1, deadline.remaining_ns() / 1'000'000);
@@ -138,7 +138,7 @@ std::string Plugin::last_error() const {
 std::vector<std::string> Plugin::warnings() const {
   std::vector<std::string> out;
   std::array<char, kTextBytes> text{};
-  while (table_->warning != nullptr && out.size() < kMostWarnings &&
+  while (table_->warning != nullptr && out.size() < kMaxWarnings &&
          table_->warning(handle_, static_cast<uint32_t>(out.size()), text.data(), text.size()) != 0) {
     text.back() = '\0';
     out.emplace_back(text.data());

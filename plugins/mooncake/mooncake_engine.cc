@@ -47,7 +47,7 @@ using Handle = ragfs_engine_v1_handle;
 using Item = ragfs_engine_v1_item;
 using Clock = std::chrono::steady_clock;
 
-constexpr uint32_t kMostAtOnce = 256;
+constexpr uint32_t kMaxAtOnce = 256;
 constexpr uint64_t kMaxValueBytes = 64ULL << 20;
 constexpr auto kRetry = std::chrono::milliseconds(20);  // what the store needs to evict something
 constexpr const char* kLifeKey = "ragfs:life";
@@ -73,9 +73,9 @@ int32_t create(const ragfs_engine_v1_option* given, size_t count, Handle** out, 
   const std::string master = options.text("master", "127.0.0.1:50051");
   const std::string protocol = options.text("protocol", "tcp");
   const std::string device = options.text("device");
-  constexpr int64_t kMost = int64_t{1} << 40;
-  const int64_t segment_bytes = options.number("segment_bytes", 0, 0, kMost);
-  const int64_t buffer_bytes = options.number("buffer_bytes", 0, 0, kMost);
+  constexpr int64_t kMax = int64_t{1} << 40;
+  const int64_t segment_bytes = options.number("segment_bytes", 0, 0, kMax);
+  const int64_t buffer_bytes = options.number("buffer_bytes", 0, 0, kMax);
   handle->replicas = static_cast<size_t>(options.number("replicas", 1, 1, 16));
   handle->segment = options.text("preferred_segment");
   const std::string pin = options.text("pin", "soft");
@@ -118,7 +118,7 @@ void abilities(Handle* handle, ragfs_engine_v1_abilities* out) {
   can.struct_size = out->struct_size;
   can.may_resurrect = handle->may_resurrect ? 1 : 0;
   can.outlives_process = 1;
-  can.max_batch_keys = kMostAtOnce;
+  can.max_batch_keys = kMaxAtOnce;
   can.max_value_bytes = kMaxValueBytes;
   std::memcpy(out, &can, std::min<size_t>(out->struct_size, sizeof can));
 }

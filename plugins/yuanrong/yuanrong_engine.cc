@@ -31,8 +31,8 @@ using engine_plugin::say;
 using Handle = ragfs_engine_v1_handle;
 using Item = ragfs_engine_v1_item;
 
-constexpr uint32_t kMostAtOnce = 64;              // what the SDK's manual advises
-constexpr uint32_t kMostInTx = 8;                 // what the SDK allows
+constexpr uint32_t kMaxAtOnce = 64;              // what the SDK's manual advises
+constexpr uint32_t kMaxInTx = 8;                 // what the SDK allows
 constexpr uint64_t kMaxValueBytes = 64ULL << 20;  // the worker's memory sets the real bound
 
 thread_local std::string last_failure;
@@ -152,9 +152,9 @@ void abilities(Handle*, ragfs_engine_v1_abilities* out) {
   ragfs_engine_v1_abilities can{};
   can.struct_size = out->struct_size;
   can.native_ttl = 1;
-  can.atomic_put = kMostInTx;
+  can.atomic_put = kMaxInTx;
   can.outlives_process = 1;
-  can.max_batch_keys = kMostAtOnce;
+  can.max_batch_keys = kMaxAtOnce;
   can.max_value_bytes = kMaxValueBytes;
   std::memcpy(out, &can, std::min<size_t>(out->struct_size, sizeof can));
 }

@@ -59,7 +59,7 @@ class Turns {
   uint64_t switches() const { return switches_; }
 
   // --- what the seams ask for ---
-  int64_t monotonic_ns() { return now_ns_ += kStep_ns; }
+  int64_t monotonic_ns() { return now_ns_ += kStepNs; }
   int64_t wall_ns() { return monotonic_ns() + wall_offset_ns_; }
   uint64_t random();
   // Until somebody wakes who waits for `event`; false when the deadline came first.
@@ -74,7 +74,7 @@ class Turns {
   static bool has_ended(const Member* member);
 
  private:
-  static constexpr int64_t kStep_ns = 100;
+  static constexpr int64_t kStepNs = 100;
 
   // The next one to run. When all wait, time moves to the first deadline; without one they wait for each other for
   // ever, which ends the process with a message.

@@ -67,13 +67,13 @@ TEST(Turns, WhoFallsBackGoesOnWhenNoneBeforeItCan) {
 TEST(Turns, TimeJumpsToTheNextDeadlineWhenAllWait) {
   Turns turns(1);
   const int64_t began_ns = Clock::system().monotonic_ns();
-  constexpr int64_t kHour_ms = 3'600'000;
+  constexpr int64_t kHourMs = 3'600'000;
   Mutex mutex;
   CondVar never;
   MutexLock lock(mutex);
-  EXPECT_FALSE(never.wait_until(mutex, Deadline::in_ms(kHour_ms)));
+  EXPECT_FALSE(never.wait_until(mutex, Deadline::in_ms(kHourMs)));
   const int64_t passed_ms = (Clock::system().monotonic_ns() - began_ns) / kNsPerMs;
-  EXPECT_EQ(passed_ms, kHour_ms);
+  EXPECT_EQ(passed_ms, kHourMs);
 }
 
 TEST(Turns, AnEventWakesItsWaiters) {

@@ -11,7 +11,7 @@
 namespace ragfs {
 namespace {
 
-constexpr int64_t kFirstForkWait_ms = 500;
+constexpr int64_t kFirstForkWaitMs = 500;
 constexpr int64_t kForkWaitFactor = 4;
 
 // The threads inside a DeferFork. Both atomics are sequentially consistent: a thread that enters sees `pending`, or
@@ -52,7 +52,7 @@ void prepare_fork() {
   barrier.mutex.lock();
   barrier.pending = true;
   const int own = defer_depth++ > 0 ? 1 : 0;  // the callbacks may nest a DeferFork
-  for (int64_t wait_ms = kFirstForkWait_ms; barrier.deferring > own; wait_ms *= kForkWaitFactor) {
+  for (int64_t wait_ms = kFirstForkWaitMs; barrier.deferring > own; wait_ms *= kForkWaitFactor) {
     const Deadline deadline = Deadline::in_ms(wait_ms);
     while (barrier.deferring > own && barrier.changed.wait_until(barrier.mutex, deadline)) {
     }

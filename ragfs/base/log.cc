@@ -89,7 +89,7 @@ void Log::write_some(LogLevel level, std::string_view line) noexcept {
   const int64_t now = Clock::system().monotonic_ns() / kNsPerSecond + 1;
   int64_t seen = second_.load();
   if (seen != now && second_.compare_exchange_strong(seen, now)) in_second_.store(0);
-  if (in_second_.fetch_add(1) >= kMostPerSecond) {
+  if (in_second_.fetch_add(1) >= kMaxPerSecond) {
     left_out_.fetch_add(1);
     return;
   }

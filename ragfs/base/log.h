@@ -33,9 +33,9 @@ class Log {
   Result<void> reopen();
 
   void write(LogLevel level, std::string_view line) noexcept;
-  // As write(), but at most kMostPerSecond of them in a second; the others are counted, and told with the next one.
+  // As write(), but at most kMaxPerSecond of them in a second; the others are counted, and told with the next one.
   void write_some(LogLevel level, std::string_view line) noexcept;
-  static constexpr uint32_t kMostPerSecond = 20;
+  static constexpr uint32_t kMaxPerSecond = 20;
 
  private:
   Log(int fd, std::string file, LogLevel level) : fd_(fd), file_(std::move(file)), level_(level) {}

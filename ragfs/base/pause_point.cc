@@ -18,7 +18,7 @@ struct PausePoints::Armed::State {
 
 namespace {
 
-constexpr int64_t kLongestStopMs = 60'000;
+constexpr int64_t kMaxStopMs = 60'000;
 
 using State = PausePoints::Armed;
 
@@ -67,7 +67,7 @@ std::unique_ptr<PausePoints::Armed> PausePoints::arm(std::string_view name, int 
     --state->stops_left;
     ++state->arrived;
     state->changed.notify_all();
-    const Deadline longest = Deadline::in_ms(kLongestStopMs);
+    const Deadline longest = Deadline::in_ms(kMaxStopMs);
     while (!state->released && state->changed.wait_until(state->mutex, longest)) {
     }
   });

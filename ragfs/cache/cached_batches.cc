@@ -1,4 +1,4 @@
-// Many paths in one call: what is cached comes with one get_many, the rest from the backend side by side (ReadLane).
+// Many paths in one call: what is cached comes with one get_many, the rest from the backend side by side (ReadExecutor).
 //
 // The rules are those of the single calls, path by path; only how the provider and the backend are asked differs.
 #include <deque>
@@ -65,7 +65,7 @@ std::vector<Result<Bytes>> CachedFileSystem::read_many(const Context& ctx, std::
   for (size_t i = 0; i < paths.size(); ++i) {
     if (ctx.bypass_cache || !serves(paths[i])) {
       batch.leave_for_backend(i);
-    } else if (std::optional<Bytes> payload = payload_at_once(Target(*this, paths[i]))) {
+    } else if (std::optional<Bytes> payload = try_payload(Target(*this, paths[i]))) {
       answers[i] = *std::move(payload);
       count_hit(paths[i], *answers[i], false);
     } else {
@@ -121,7 +121,7 @@ std::vector<Result<FileInfo>> CachedFileSystem::stat_many(const Context& ctx, st
       batch.leave_for_backend(i);
       continue;
     }
-    if (std::optional<FileInfo> info = stat_at_once(ctx, path)) {
+    if (std::optional<FileInfo> info = try_stat(ctx, path)) {
       answers[i] = *std::move(info);
       continue;
     }
@@ -186,7 +186,7 @@ std::vector<std::optional<std::vector<FileInfo>>> CachedFileSystem::cached_listi
   };
   for (size_t i = 0; i < paths.size(); ++i) {
     if (!serves(paths[i])) continue;
-    const std::optional<CacheHit> hit = domain_->lookup_at_once(Target(*this, paths[i]).at, ObjectKind::listing);
+    const std::optional<CacheHit> hit = domain_->try_lookup(Target(*this, paths[i]).at, ObjectKind::listing);
     const bool ready = hit && serves_unasked(hit->envelope.info.filled_at_ns) && unpacked(*hit, i);
     if (!ready) numbers[i] = batch.want(paths[i], ObjectKind::listing);
   }

@@ -64,7 +64,7 @@ class CachedFileSystem final : public FileSystem {
   Result<void> remove(const Context& ctx, PathView path) override;
   Result<void> remove_all(const Context& ctx, PathView path) override;
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) override;
-  std::optional<Bytes> read_at_once(const Context& ctx, PathView path) override;
+  std::optional<Bytes> try_read(const Context& ctx, PathView path) override;
   Result<FileContent> read_file(const Context& ctx, PathView path) override;
   Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                             WriteFlag flag) override;
@@ -78,7 +78,7 @@ class CachedFileSystem final : public FileSystem {
   Result<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
   Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path) override;
   Result<FileInfo> stat(const Context& ctx, PathView path) override;
-  std::optional<FileInfo> stat_at_once(const Context& ctx, PathView path) override;
+  std::optional<FileInfo> try_stat(const Context& ctx, PathView path) override;
   Result<bool> exists(const Context& ctx, PathView path) override;
   std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths) override;
   std::vector<Result<FileInfo>> stat_many(const Context& ctx, std::span<const PathView> paths) override;
@@ -92,7 +92,7 @@ class CachedFileSystem final : public FileSystem {
   Result<WriteResult> copy(const Context& ctx, PathView from, PathView to) override;
   std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items) override;
   Result<std::vector<TreeEntry>> tree(const Context& ctx, PathView path, const TreeOptions& options) override;
-  bool tree_at_once(const Context& ctx, PathView path, const TreeOptions& options, const TreeSink& sink) override;
+  bool try_tree(const Context& ctx, PathView path, const TreeOptions& options, const TreeSink& sink) override;
   Result<GlobPage> glob(const Context& ctx, PathView path, std::string_view pattern,
                         const GlobOptions& options) override;
   Result<void> grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) override;
@@ -160,10 +160,10 @@ class CachedFileSystem final : public FileSystem {
   std::optional<CacheHit> find(const Context& ctx, const Target& target, ObjectKind kind);
   // As find() of a file, when its bytes are all that is wanted.
   std::optional<Bytes> find_payload(const Context& ctx, const Target& target);
-  // The same once payload_at_once() has found nothing.
+  // The same once try_payload() has found nothing.
   std::optional<Bytes> look_payload_up(const Context& ctx, const Target& target);
   // The part of it that never waits.
-  std::optional<Bytes> payload_at_once(const Target& target);
+  std::optional<Bytes> try_payload(const Target& target);
   // An object found without waiting may be served: this mount is where it was, and nothing is to be asked before.
   bool serves_unasked(int64_t filled_at_ns) const;
   // The second half of find(): what was looked up, if this mount may serve it.
@@ -220,7 +220,7 @@ class CachedFileSystem final : public FileSystem {
   std::vector<std::optional<std::vector<FileInfo>>> cached_listings(const Context& ctx,
                                                                     std::span<const PathView> paths);
 
-  // Walks (cached_walks.cc, tree_at_once.cc).
+  // Walks (cached_walks.cc, try_tree.cc).
   class Walk;
   class ListingsAtOnce;
   // A grep that leaves the cache as it is: from memory what is there, the rest from the backend.

@@ -66,7 +66,7 @@ bool CachedFileSystem::admits_unasked(const CoherenceDomain::Found& found) const
 }
 
 std::optional<Bytes> CachedFileSystem::find_payload(const Context& ctx, const Target& target) {
-  std::optional<Bytes> payload = payload_at_once(target);
+  std::optional<Bytes> payload = try_payload(target);
   if (!payload) payload = look_payload_up(ctx, target);
   return payload;
 }
@@ -78,9 +78,9 @@ std::optional<Bytes> CachedFileSystem::look_payload_up(const Context& ctx, const
   return std::move(*hit).payload();
 }
 
-std::optional<Bytes> CachedFileSystem::payload_at_once(const Target& target) {
+std::optional<Bytes> CachedFileSystem::try_payload(const Target& target) {
   int64_t filled_at_ns = 0;
-  std::optional<Bytes> payload = domain_->payload_at_once(target.at, ObjectKind::file, filled_at_ns);
+  std::optional<Bytes> payload = domain_->try_payload(target.at, ObjectKind::file, filled_at_ns);
   if (payload && !serves_unasked(filled_at_ns)) payload.reset();
   return payload;
 }
@@ -254,7 +254,7 @@ Result<T> CachedFileSystem::read_past(const Context& ctx, PathView path, const s
 
 Result<Bytes> CachedFileSystem::read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
   const Target target(*this, path);
-  std::optional<Bytes> payload = !ctx.bypass_cache && may_hit(path) ? payload_at_once(target) : std::nullopt;
+  std::optional<Bytes> payload = !ctx.bypass_cache && may_hit(path) ? try_payload(target) : std::nullopt;
   if (!payload && !serves(path)) {
     return read_past<Bytes>(ctx, path, [&] { return backend_->read(ctx, path, offset, size); });
   }
@@ -282,10 +282,10 @@ Result<Bytes> CachedFileSystem::read(const Context& ctx, PathView path, uint64_t
   return std::move(content->data);
 }
 
-std::optional<Bytes> CachedFileSystem::read_at_once(const Context& ctx, PathView path) {
+std::optional<Bytes> CachedFileSystem::try_read(const Context& ctx, PathView path) {
   if (ctx.bypass_cache || !may_hit(path)) return std::nullopt;
   const Target target(*this, path);
-  std::optional<Bytes> payload = payload_at_once(target);
+  std::optional<Bytes> payload = try_payload(target);
   if (payload && verify_one_in_ != 0 && is_sampled()) [[unlikely]] {
     owes_sample_.store(true);  // the backend cannot be asked here: the caller reads in the other way
     return std::nullopt;
@@ -437,9 +437,9 @@ CachedFileSystem::Known CachedFileSystem::stat_from_cache(const Context& ctx, Pa
   return stat_from_cache(ctx, path, find_object, info);
 }
 
-std::optional<FileInfo> CachedFileSystem::stat_at_once(const Context& ctx, PathView path) {
+std::optional<FileInfo> CachedFileSystem::try_stat(const Context& ctx, PathView path) {
   const auto find_object = [&](const Target& target, ObjectKind kind) {
-    std::optional<CacheHit> hit = domain_->lookup_at_once(target.at, kind);
+    std::optional<CacheHit> hit = domain_->try_lookup(target.at, kind);
     if (hit && !serves_unasked(hit->envelope.info.filled_at_ns)) hit.reset();
     return hit;
   };

@@ -29,7 +29,7 @@ bool CachedFileSystem::verify_object(const Context& ctx, PathView path, ObjectKi
   const std::optional<CacheHit> after = domain_->lookup(target.at, kind, ctx.deadline);
   if (!after || after->envelope.info.stamp != before->envelope.info.stamp) return true;
   ++report.wrong;
-  if (report.wrong_paths.size() < VerifyReport::kMostPaths) report.wrong_paths.emplace_back(path.text());
+  if (report.wrong_paths.size() < VerifyReport::kMaxPaths) report.wrong_paths.emplace_back(path.text());
   return false;
 }
 
@@ -69,7 +69,7 @@ Result<void> CachedFileSystem::verify(const Context& ctx, PathView path, VerifyR
       if (!child || !serves(*child)) continue;
       ++report.looked_at;
       if (entry.is_dir()) {
-        if (directories.size() < VerifyReport::kMostDirectories) {
+        if (directories.size() < VerifyReport::kMaxDirectories) {
           directories.push_back(*std::move(child));
         } else {
           ++report.left_out;

@@ -173,7 +173,7 @@ Result<void> CachedFileSystem::grep_past_cache(const Context& ctx, PathView path
   source.stat = [&](PathView file) { return stat(ctx, file); };
   source.read = [&](PathView file, uint64_t offset, uint64_t size) -> Result<Bytes> {
     std::optional<Bytes> payload;
-    if (serves(file)) payload = payload_at_once(Target(*this, file));
+    if (serves(file)) payload = try_payload(Target(*this, file));
     if (!payload) {
       counters_.add(CacheCounter::bypass);
       return backend_->read(ctx, file, offset, size);

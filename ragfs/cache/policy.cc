@@ -44,11 +44,11 @@ struct MountPolicy::Glob {
 };
 
 Result<void> CachePolicyConfig::validate() const {
-  constexpr uint64_t kMostBytes = uint64_t{1} << 30;
+  constexpr uint64_t kMaxBytes = uint64_t{1} << 30;
   for (const auto& [field, value] :
        {std::pair{"max_file_size_bytes", max_file_size_bytes}, std::pair{"max_listing_bytes", max_listing_bytes}}) {
-    if (value >= 1 && value <= kMostBytes) continue;
-    return fail(ErrorCode::config, fmt::format("{}: {} is not allowed; it must be 1 to {}", field, value, kMostBytes));
+    if (value >= 1 && value <= kMaxBytes) continue;
+    return fail(ErrorCode::config, fmt::format("{}: {} is not allowed; it must be 1 to {}", field, value, kMaxBytes));
   }
   if (auto ok = check_prefixes("cacheable_prefixes", cacheable_prefixes); !ok) return ok;
   if (auto ok = check_prefixes("bypass_prefixes", bypass_prefixes); !ok) return ok;

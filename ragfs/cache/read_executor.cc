@@ -6,7 +6,7 @@
 
 namespace ragfs {
 
-ReadLane::~ReadLane() {
+ReadExecutor::~ReadExecutor() {
   std::vector<Thread> threads;
   if (in_child_.load()) {
     // There are none to be waited for, and the lock may stand locked.
@@ -22,8 +22,8 @@ ReadLane::~ReadLane() {
   for (Thread& thread : threads) thread.join();
 }
 
-void ReadLane::ask_for_help(const std::shared_ptr<Batch>& batch, size_t helpers) {
-  for (size_t i = 0; i < helpers && tickets_.size() < kMostTickets; ++i) tickets_.push_back(batch);
+void ReadExecutor::ask_for_help(const std::shared_ptr<Batch>& batch, size_t helpers) {
+  for (size_t i = 0; i < helpers && tickets_.size() < kMaxTickets; ++i) tickets_.push_back(batch);
   for (size_t ready = idle_; ready < tickets_.size() && threads_.size() + 1 < width_; ++ready) {
     try {
       threads_.emplace_back([this] { run(); });
@@ -34,7 +34,7 @@ void ReadLane::ask_for_help(const std::shared_ptr<Batch>& batch, size_t helpers)
   wanted_.notify_all();
 }
 
-void ReadLane::for_each(size_t count, const std::function<void(size_t)>& work) {
+void ReadExecutor::for_each(size_t count, const std::function<void(size_t)>& work) {
   if (count <= 1 || width_ <= 1 || in_child_.load()) {
     for (size_t i = 0; i < count; ++i) work(i);
     return;
@@ -52,7 +52,7 @@ void ReadLane::for_each(size_t count, const std::function<void(size_t)>& work) {
   while (batch->helpers > 0) helped_.wait_until(mutex_, Deadline::never());
 }
 
-std::shared_ptr<ReadLane::Batch> ReadLane::next_batch(const std::shared_ptr<Batch>& done) {
+std::shared_ptr<ReadExecutor::Batch> ReadExecutor::next_batch(const std::shared_ptr<Batch>& done) {
   MutexLock lock(mutex_);
   if (done != nullptr) {
     --done->helpers;
@@ -70,7 +70,7 @@ std::shared_ptr<ReadLane::Batch> ReadLane::next_batch(const std::shared_ptr<Batc
   return batch;
 }
 
-void ReadLane::run() {
+void ReadExecutor::run() {
   std::shared_ptr<Batch> batch;
   while ((batch = next_batch(batch)) != nullptr) batch->take_pieces();
 }

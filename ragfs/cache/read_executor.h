@@ -1,9 +1,9 @@
-// ReadLane: a few threads that help with what one call has to ask the backends for.
+// ReadExecutor: a few threads that help with what one call has to ask the backends for.
 //
 // A batch whose answers are not cached is read by its caller and by the lane's threads side by side, so a batch costs
 // the backend at most `width` reads at once and a caller never waits for work that nobody has begun: what no helper is
 // free for it does itself. Threads are started by the first batch that wants them.
-// Bounds: width - 1 threads, kMostTickets requests for help.
+// Bounds: width - 1 threads, kMaxTickets requests for help.
 // Not for: work that outlives its call (prefetch has threads of its own).
 // Thread-safety: all methods may be called from any thread. No lock is held while work runs.
 #pragma once
@@ -20,14 +20,14 @@
 
 namespace ragfs {
 
-class ReadLane {
+class ReadExecutor {
  public:
   // `width`: most pieces of one batch that run at once, the caller's own included; at least 1.
-  explicit ReadLane(size_t width) : width_(width) {}
+  explicit ReadExecutor(size_t width) : width_(width) {}
   // Ends the threads. No batch may be running.
-  ~ReadLane();
-  ReadLane(const ReadLane&) = delete;
-  ReadLane& operator=(const ReadLane&) = delete;
+  ~ReadExecutor();
+  ReadExecutor(const ReadExecutor&) = delete;
+  ReadExecutor& operator=(const ReadExecutor&) = delete;
 
   // Calls work(0) to work(count - 1), each once, in no order; returns when all have returned. `work` must not throw.
   void for_each(size_t count, const std::function<void(size_t)>& work);
@@ -36,7 +36,7 @@ class ReadLane {
   void let_go_in_child() noexcept { in_child_.store(true); }
 
  private:
-  static constexpr size_t kMostTickets = 1024;
+  static constexpr size_t kMaxTickets = 1024;
   struct Batch {
     const std::function<void(size_t)>* work = nullptr;
     size_t count = 0;

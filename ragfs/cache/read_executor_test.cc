@@ -10,8 +10,8 @@
 namespace ragfs {
 namespace {
 
-TEST(ReadLane, DoesEachPieceOnce) {
-  ReadLane lane(4);
+TEST(ReadExecutor, DoesEachPieceOnce) {
+  ReadExecutor lane(4);
   for (const size_t count : {0U, 1U, 3U, 1000U}) {
     std::vector<std::atomic<int>> done(count);
     lane.for_each(count, [&](size_t i) { ++done[i]; });
@@ -19,8 +19,8 @@ TEST(ReadLane, DoesEachPieceOnce) {
   }
 }
 
-TEST(ReadLane, RunsNoMoreThanItsWidthAtOnce) {
-  ReadLane lane(3);
+TEST(ReadExecutor, RunsNoMoreThanItsWidthAtOnce) {
+  ReadExecutor lane(3);
   std::atomic<int> now{0};
   std::atomic<int> most{0};
   lane.for_each(200, [&](size_t) {
@@ -34,8 +34,8 @@ TEST(ReadLane, RunsNoMoreThanItsWidthAtOnce) {
   EXPECT_LE(most.load(), 3);
 }
 
-TEST(ReadLane, CallersAreNotHeldUpByEachOther) {
-  ReadLane lane(2);
+TEST(ReadExecutor, CallersAreNotHeldUpByEachOther) {
+  ReadExecutor lane(2);
   std::atomic<bool> let_go{false};
   std::atomic<int> waiting{0};
   std::thread stuck([&] {
@@ -52,8 +52,8 @@ TEST(ReadLane, CallersAreNotHeldUpByEachOther) {
   stuck.join();
 }
 
-TEST(ReadLane, ManyCallersAtOnce) {
-  ReadLane lane(4);
+TEST(ReadExecutor, ManyCallersAtOnce) {
+  ReadExecutor lane(4);
   std::atomic<uint64_t> done{0};
   std::vector<std::thread> callers;
   for (int t = 0; t < 8; ++t) {

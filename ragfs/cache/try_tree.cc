@@ -68,7 +68,7 @@ class CachedFileSystem::ListingsAtOnce {
   }
 
  private:
-  static constexpr size_t kMost = 4096;  // who asks may hold a lock
+  static constexpr size_t kMax = 4096;  // who asks may hold a lock
 
   struct Listing {
     Path dir;
@@ -87,8 +87,8 @@ class CachedFileSystem::ListingsAtOnce {
   }
 
   bool enter(std::vector<Level>& levels, Path dir) {
-    if (found_.size() == kMost || !fs_.serves(dir)) return false;
-    std::optional<CacheHit> hit = fs_.domain_->lookup_at_once(Target(fs_, dir).at, ObjectKind::listing);
+    if (found_.size() == kMax || !fs_.serves(dir)) return false;
+    std::optional<CacheHit> hit = fs_.domain_->try_lookup(Target(fs_, dir).at, ObjectKind::listing);
     if (!hit || !fs_.serves_unasked(hit->envelope.info.filled_at_ns)) return false;
     const std::optional<ListingView> view = ListingView::parse(hit->envelope.payload, false);
     if (!view) return false;
@@ -102,7 +102,7 @@ class CachedFileSystem::ListingsAtOnce {
   std::vector<Listing> found_;  // in the order of the tree
 };
 
-bool CachedFileSystem::tree_at_once(const Context& ctx, PathView path, const TreeOptions& options,
+bool CachedFileSystem::try_tree(const Context& ctx, PathView path, const TreeOptions& options,
                                     const TreeSink& sink) {
   const bool is_empty = options.node_limit == uint64_t{0} || options.level_limit == uint64_t{0};
   if (!cached_walks_ || ctx.bypass_cache || is_empty) return false;

@@ -67,7 +67,7 @@ ExitCode run_agent_listing(Session& session, const AgentCommandOptions& options)
     ExitCode code = ExitCode::ok;
     for (const AgentEntry& entry : *entries) {
       const auto level = static_cast<uint64_t>(std::ranges::count(entry.rel_path, '/')) + 1;
-      if (entry.info.is_dir() && level == AgentListingOptions::kMostLevels && options.levels > level) {
+      if (entry.info.is_dir() && level == AgentListingOptions::kMaxLevels && options.levels > level) {
         const std::string what = fmt::format("{}: not listed, because --agent stops at level {}", entry.path, level);
         code = worse(code, console.report(command, ErrorCode::not_supported, what));
       }

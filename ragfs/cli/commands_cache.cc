@@ -160,10 +160,10 @@ ExitCode run_cache_invalidate(Session& session, const std::string& typed) {
 namespace {
 
 // Without --timeout: for a provider that is asked once or twice.
-constexpr int64_t kLifeTimeout_ms = 10'000;
+constexpr int64_t kLifeTimeoutMs = 10'000;
 
 Deadline life_deadline(const Context& ctx) {
-  return ctx.deadline.is_never() ? Deadline::in_ms(kLifeTimeout_ms) : ctx.deadline;
+  return ctx.deadline.is_never() ? Deadline::in_ms(kLifeTimeoutMs) : ctx.deadline;
 }
 
 }  // namespace

@@ -49,7 +49,7 @@ class TreeCopy {
       const TreeEntry& entry = (*entries)[i];
       const bool has_more = i + 1 < entries->size() && (*entries)[i + 1].rel_path.starts_with(entry.rel_path + "/");
       code = worse(code, add(entry, to, has_more));
-      if (files_.size() == kMostTogether) code = worse(code, copy_files(progress));
+      if (files_.size() == kMaxTogether) code = worse(code, copy_files(progress));
       if (entry.info.is_dir()) progress.advance(1, 0);
     }
     return worse(code, copy_files(progress));
@@ -60,7 +60,7 @@ class TreeCopy {
   ExitCode copy_file(PathView from, PathView to) { return count(from, fs_.copy(context_, from, to)); }
 
  private:
-  static constexpr size_t kMostTogether = 256;
+  static constexpr size_t kMaxTogether = 256;
 
   struct File {
     Path from;

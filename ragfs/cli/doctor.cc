@@ -12,7 +12,7 @@
 namespace ragfs::cli {
 namespace {
 
-constexpr int64_t kCheckTimeout_ms = 5'000;
+constexpr int64_t kCheckTimeoutMs = 5'000;
 
 struct Finding {
   std::string what;  // "mount /local"
@@ -31,7 +31,7 @@ Finding check_mount(Instance& instance, const MountStatus& mount) {
   const auto path = Path::parse(mount.path);
   if (!path) return failed(what, path.error());
   Context context;
-  context.deadline = Deadline::in_ms(kCheckTimeout_ms);
+  context.deadline = Deadline::in_ms(kCheckTimeoutMs);
   context.bypass_cache = true;
   const int64_t start_ns = Clock::system().monotonic_ns();
   const auto entries = instance.fs().read_dir(context, *path);
@@ -52,10 +52,10 @@ Finding check_provider(Instance& instance) {
   const CacheReport report = instance.cache_report();
   if (!report.configured) return {"cache", true, "no mount has a cache", "", ExitCode::ok};
   const int64_t start_ns = Clock::system().monotonic_ns();
-  const auto health = instance.check_provider(Deadline::in_ms(kCheckTimeout_ms));
+  const auto health = instance.check_provider(Deadline::in_ms(kCheckTimeoutMs));
   const int64_t took_ns = Clock::system().monotonic_ns() - start_ns;
   const auto tried =
-      health ? instance.try_provider(Deadline::in_ms(kCheckTimeout_ms)) : std::unexpected(health.error());
+      health ? instance.try_provider(Deadline::in_ms(kCheckTimeoutMs)) : std::unexpected(health.error());
   if (!tried) {
     Finding finding = failed("cache provider " + report.provider, tried.error());
     finding.code = ExitCode::cache;
@@ -100,7 +100,7 @@ std::vector<Finding> examine(Session& session) {
   }
   findings.push_back(check_provider(**instance));
   if (!findings.back().good) return findings;
-  for (const std::string& warning : (*instance)->provider_warnings(Deadline::in_ms(kCheckTimeout_ms))) {
+  for (const std::string& warning : (*instance)->provider_warnings(Deadline::in_ms(kCheckTimeoutMs))) {
     findings.push_back({"cache provider", true, "warning: " + warning, "", ExitCode::ok});
   }
   return findings;

@@ -7,8 +7,8 @@
 
 namespace ragfs::cli {
 namespace {
-constexpr int64_t kFirstDraw_ns = 500'000'000;
-constexpr int64_t kRedraw_ns = 100'000'000;
+constexpr int64_t kFirstDrawNs = 500'000'000;
+constexpr int64_t kRedrawNs = 100'000'000;
 }  // namespace
 
 Progress::Progress(Console& console, std::string what, uint64_t total)
@@ -17,7 +17,7 @@ Progress::Progress(Console& console, std::string what, uint64_t total)
       total_(total),
       shown_(console.err_is_terminal() && !console.json()),
       start_ns_(Clock::system().monotonic_ns()),
-      next_draw_ns_(start_ns_ + kFirstDraw_ns) {}
+      next_draw_ns_(start_ns_ + kFirstDrawNs) {}
 
 Progress::~Progress() {
   if (drawn_) console_.err("\r\x1b[K");
@@ -32,7 +32,7 @@ void Progress::advance(uint64_t items, uint64_t bytes) {
 }
 
 void Progress::draw(int64_t now_ns) {
-  next_draw_ns_ = now_ns + kRedraw_ns;
+  next_draw_ns_ = now_ns + kRedrawNs;
   drawn_ = true;
   const double seconds = static_cast<double>(now_ns - start_ns_) / 1e9;
   const std::string of = total_ == 0 ? "" : fmt::format(" of {} ({}%)", grouped(total_), items_ * 100 / total_);

@@ -62,9 +62,9 @@ void fit_descriptor_limit(ServerConfig& config, Console& console) {
 // A thread that is blocked in a backend cannot be cancelled, so the process exits without it. The effect on data and
 // cache is that of a crash, which both tolerate.
 void stop_or_exit(server::HttpServer& server, int64_t drain_timeout_ms, Console& console) {
-  constexpr int64_t kCancelMargin_ms = 1'000;
+  constexpr int64_t kCancelMarginMs = 1'000;
   auto drained = std::async(std::launch::async, [&] { return server.stop(Deadline::in_ms(drain_timeout_ms)); });
-  if (drained.wait_for(std::chrono::milliseconds(drain_timeout_ms + kCancelMargin_ms)) == std::future_status::timeout) {
+  if (drained.wait_for(std::chrono::milliseconds(drain_timeout_ms + kCancelMarginMs)) == std::future_status::timeout) {
     console.warn("serve", "some requests could not be cancelled at server.drain_timeout_ms; exiting without them");
     std::_Exit(static_cast<int>(console.finish(ExitCode::ok)));
   }

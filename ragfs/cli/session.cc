@@ -17,12 +17,12 @@
 namespace ragfs::cli {
 namespace {
 constexpr const char* kDefaultFile = "ragfs.yaml";
-constexpr int64_t kSessionCloseTimeout_ms = 5'000;
+constexpr int64_t kSessionCloseTimeoutMs = 5'000;
 }  // namespace
 
 Session::~Session() {
   if (instance_ == nullptr) return;
-  const auto closed = instance_->close(Deadline::in_ms(kSessionCloseTimeout_ms));
+  const auto closed = instance_->close(Deadline::in_ms(kSessionCloseTimeoutMs));
   if (!closed) console_.warn("close", closed.error().text());
 }
 

@@ -14,7 +14,7 @@ namespace ragfs {
 namespace {
 
 const std::string kCache = "storage.agfs.cache.";
-constexpr uint64_t kLeastNearBytes = 1 << 20;
+constexpr uint64_t kMinNearBytes = 1 << 20;
 const std::string kMounts = "storage.agfs.mounts";
 
 class Validator {
@@ -148,7 +148,7 @@ class Validator {
       wrong(kCache + "negative.ttl_ms",
             fmt::format("{} is not allowed; 0 (off) or 100 to 1000 ms is expected", cache.negative.ttl_ms));
     }
-    if (cache.near_cache_bytes > 0 && cache.near_cache_bytes < kLeastNearBytes) {
+    if (cache.near_cache_bytes > 0 && cache.near_cache_bytes < kMinNearBytes) {
       wrong(kCache + "near_cache_bytes",
             fmt::format("{} is not allowed; 0 (off) or at least 1MiB is expected", cache.near_cache_bytes));
     }
@@ -291,9 +291,9 @@ int64_t CacheConfig::effective_operation_timeout_ms() const {
 
 uint64_t EmbeddedSection::effective_dram_bytes(uint64_t limit_bytes) const {
   constexpr uint64_t kDefault = 256ULL << 20;
-  constexpr uint64_t kLeast = 8ULL << 20;
+  constexpr uint64_t kMin = 8ULL << 20;
   if (dram_bytes != 0) return dram_bytes;
-  return std::max(std::min(kDefault, limit_bytes / 4), kLeast);
+  return std::max(std::min(kDefault, limit_bytes / 4), kMin);
 }
 
 std::string Config::place(const std::string& field_path) const {

@@ -5,7 +5,7 @@
 namespace ragfs {
 namespace {
 
-constexpr double kDay_ms = 86'400'000;
+constexpr double kDayMs = 86'400'000;
 constexpr const char* kNoSecret = "secrets are not kept in this file: name an environment variable (";
 
 const Section& mount_fields() {
@@ -44,7 +44,7 @@ const Section& mount_fields() {
               .says("Check cached objects older than this against the backend, for directories that others change too. "
                     "0: all changes pass through this process.")
               .in("ms")
-              .between(0, kDay_ms),
+              .between(0, kDayMs),
           field("warm", &MountConfig::warm)
               .says("What earlier runs cached: `verify` compares each file once with the backend's version, in case "
                     "somebody changed it while nothing ran; `trust` serves it as it is, which is safe only "
@@ -404,7 +404,7 @@ const Section& log_fields() {
           field("slow_operation_ms", &LogConfig::slow_operation_ms)
               .says("Calls to a backend that take this long are told, at most 20 lines a second; 0: none.")
               .in("ms")
-              .between(0, kDay_ms)
+              .between(0, kDayMs)
               .changes_live(),
       },
       {}};
@@ -459,23 +459,23 @@ const Section& server_fields() {
           field("header_timeout_ms", &ServerConfig::header_timeout_ms)
               .says("From a request's first byte to the end of its header.")
               .in("ms")
-              .between(10, kDay_ms),
+              .between(10, kDayMs),
           field("idle_timeout_ms", &ServerConfig::idle_timeout_ms)
               .says("A connection without a request is closed after this.")
               .in("ms")
-              .between(10, kDay_ms),
+              .between(10, kDayMs),
           field("stall_timeout_ms", &ServerConfig::stall_timeout_ms)
               .says("A client that falls this far behind a transfer rate of 4 KiB/s is dropped.")
               .in("ms")
-              .between(10, kDay_ms),
+              .between(10, kDayMs),
           field("request_timeout_ms", &ServerConfig::request_timeout_ms)
               .says("Time limit of one request, including its wait for a worker but not for the client.")
               .in("ms")
-              .between(10, kDay_ms),
+              .between(10, kDayMs),
           field("drain_timeout_ms", &ServerConfig::drain_timeout_ms)
               .says("After SIGTERM: what requests in flight get to end in.")
               .in("ms")
-              .between(0, kDay_ms),
+              .between(0, kDayMs),
       },
       {{"tokens", std::string(kNoSecret) + "tokens_env) or a file (tokens_file)"}}};
   return spec;

@@ -5,7 +5,7 @@
 namespace ragfs {
 namespace {
 
-constexpr double kHour_ms = 3'600'000;
+constexpr double kHourMs = 3'600'000;
 constexpr const char* kBusy =
     "Longest wait for others who write to the database, in this process or another; then the call fails.";
 
@@ -42,7 +42,7 @@ const Section& sql_fields() {
               .in("ms")
               .between(1, 600'000),
           field("pool_size", &SqlSection::pool_size).says("Most connections at once.").between(1, 1024),
-          field("busy_timeout_ms", &SqlSection::busy_timeout_ms).says(kBusy).in("ms").between(0, kHour_ms),
+          field("busy_timeout_ms", &SqlSection::busy_timeout_ms).says(kBusy).in("ms").between(0, kHourMs),
           field("max_file_bytes", &SqlSection::max_file_bytes)
               .says("Larger files are refused. The original reads none over the default, which it has too.")
               .in("bytes")
@@ -73,7 +73,7 @@ const Section& queue_fields() {
                     "0: only at start.")
               .in("s")
               .between(0, 315'360'000),
-          field("busy_timeout_ms", &QueueSection::busy_timeout_ms).says(kBusy).in("ms").between(0, kHour_ms),
+          field("busy_timeout_ms", &QueueSection::busy_timeout_ms).says(kBusy).in("ms").between(0, kHourMs),
       },
       {}};
   return spec;

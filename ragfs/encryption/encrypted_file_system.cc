@@ -19,14 +19,14 @@ namespace ragfs {
 namespace {
 
 // A larger file is opened where it may take its time.
-constexpr size_t kMostAtOnceBytes = size_t{64} << 10;
-constexpr int kMostAttempts = 1000;
+constexpr size_t kMaxAtOnceBytes = size_t{64} << 10;
+constexpr int kMaxAttempts = 1000;
 // Contents are held in memory while a part of them is changed.
-constexpr uint64_t kMostEditedBytes = uint64_t{1} << 30;
+constexpr uint64_t kMaxEditedBytes = uint64_t{1} << 30;
 // Larger files are not read before their turn in a search.
-constexpr uint64_t kMostAheadBytes = uint64_t{4} << 20;
+constexpr uint64_t kMaxAheadBytes = uint64_t{4} << 20;
 // Files that are looked at when a storage has no mark yet.
-constexpr int kMostProbed = 1000;
+constexpr int kMaxProbed = 1000;
 
 PathView guard_path() { return PathView::from_normal("/backend_meta.json"); }
 
@@ -112,7 +112,7 @@ Result<void> EncryptedFileSystem::check_storage() {
     return wrong_storage(*inner_, "its files are encrypted with another root key");
   }
   if (guard.error().code != ErrorCode::not_found) return std::unexpected(guard.error());
-  int left = kMostProbed;
+  int left = kMaxProbed;
   std::string plain;
   const DirectorySource listings{[&](PathView dir) { return inner_->read_dir(ctx, dir); }, {}};
   auto walked = walk(ctx, PathView(), {}, listings, [&](const WalkItem& item) -> Result<bool> {
@@ -137,9 +137,9 @@ Result<std::shared_ptr<FileSystem>> with_encryption(std::shared_ptr<FileSystem> 
     const KeyRule rule = path.text() == "/local" ? KeyRule::by_account : KeyRule::one;
     return EncryptedFileSystem::open(std::move(storage), std::move(keys), rule);
   }
-  constexpr int64_t kTimeout_ms = 1'000;  // a storage that does not answer now is mounted all the same
+  constexpr int64_t kTimeoutMs = 1'000;  // a storage that does not answer now is mounted all the same
   Context ctx;
-  ctx.deadline = Deadline::in_ms(kTimeout_ms);
+  ctx.deadline = Deadline::in_ms(kTimeoutMs);
   const Result<Bytes> guard = backend.read(ctx, guard_path(), 0, 0);
   if (!guard || !is_sealed(guard->view())) return storage;
   return wrong_storage(backend, "its files are encrypted, and no root key was given");
@@ -166,7 +166,7 @@ Result<Bytes> EncryptedFileSystem::unseal(const Context& ctx, PathView path, con
 
 Result<bool> EncryptedFileSystem::edit(const Context& ctx, PathView path, const Change& change) {
   const Context past = past_the_cache(ctx);
-  for (int attempt = 0; attempt < kMostAttempts && !ctx.deadline.expired(); ++attempt) {
+  for (int attempt = 0; attempt < kMaxAttempts && !ctx.deadline.expired(); ++attempt) {
     const Result<Bytes> stored = inner_->read(past, path, 0, 0);
     if (!stored) return std::unexpected(stored.error());
     const Result<Bytes> content = unseal(ctx, path, *stored);
@@ -233,9 +233,9 @@ Result<Bytes> EncryptedFileSystem::read(const Context& ctx, PathView path, uint6
   return content;
 }
 
-std::optional<Bytes> EncryptedFileSystem::read_at_once(const Context& ctx, PathView path) {
-  const std::optional<Bytes> stored = inner_->read_at_once(ctx, path);
-  if (!stored || stored->size() > kMostAtOnceBytes) return std::nullopt;
+std::optional<Bytes> EncryptedFileSystem::try_read(const Context& ctx, PathView path) {
+  const std::optional<Bytes> stored = inner_->try_read(ctx, path);
+  if (!stored || stored->size() > kMaxAtOnceBytes) return std::nullopt;
   Result<Bytes> content = unseal(ctx, path, *stored);
   if (!content) return std::nullopt;  // read() says what is wrong
   return std::move(*content);
@@ -261,7 +261,7 @@ Result<WriteResult> EncryptedFileSystem::write(const Context& ctx, PathView path
   }
   auto edited = edit(ctx, path, [&](std::string_view content) -> Result<std::optional<std::string>> {
     const uint64_t at = flag == WriteFlag::append ? content.size() : offset;
-    if (at > kMostEditedBytes || data.size() > kMostEditedBytes) {
+    if (at > kMaxEditedBytes || data.size() > kMaxEditedBytes) {
       return fail(ErrorCode::full,
                   fmt::format("{}: an encrypted file is changed in parts up to 1 GiB only", path.text()));
     }
@@ -305,7 +305,7 @@ Result<bool> EncryptedFileSystem::compare_and_remove(const Context& ctx, PathVie
 Result<void> EncryptedFileSystem::truncate(const Context& ctx, PathView path, uint64_t size) {
   if (is_internal_name(path.name())) return inner_->truncate(ctx, path, size);
   auto edited = edit(ctx, path, [&](std::string_view content) -> Result<std::optional<std::string>> {
-    if (size > kMostEditedBytes && size > content.size()) return fail(ErrorCode::full, std::string(path.text()));
+    if (size > kMaxEditedBytes && size > content.size()) return fail(ErrorCode::full, std::string(path.text()));
     std::string next(content.substr(0, size));
     next.resize(size);
     return next;
@@ -344,8 +344,8 @@ Result<FileInfo> EncryptedFileSystem::stat(const Context& ctx, PathView path) {
   return info;
 }
 
-std::optional<FileInfo> EncryptedFileSystem::stat_at_once(const Context& ctx, PathView path) {
-  std::optional<FileInfo> info = inner_->stat_at_once(ctx, path);
+std::optional<FileInfo> EncryptedFileSystem::try_stat(const Context& ctx, PathView path) {
+  std::optional<FileInfo> info = inner_->try_stat(ctx, path);
   if (info) show_content_size(*info);
   return info;
 }
@@ -400,7 +400,7 @@ Result<Path> EncryptedFileSystem::resolve(const Context& ctx, PathView path) { r
 
 Result<void> EncryptedFileSystem::move_to_account(const Context& ctx, PathView from, PathView to) {
   const Context past = past_the_cache(ctx);
-  for (int attempt = 0; attempt < kMostAttempts && !ctx.deadline.expired(); ++attempt) {
+  for (int attempt = 0; attempt < kMaxAttempts && !ctx.deadline.expired(); ++attempt) {
     const Result<Bytes> stored = inner_->read(past, from, 0, 0);
     if (!stored) return std::unexpected(stored.error());
     const Result<Bytes> content = unseal(ctx, from, *stored);
@@ -506,7 +506,7 @@ Result<void> EncryptedFileSystem::grep(const Context& ctx, PathView path, const 
     };
     auto files = files_to_search(ctx, path, options, directories);
     if (!files) return std::unexpected(std::move(files.error()));
-    ahead.emplace(*this, ctx, *std::move(files), kMostAheadBytes);
+    ahead.emplace(*this, ctx, *std::move(files), kMaxAheadBytes);
   }
   const auto read_ahead = [&](PathView file, uint64_t offset, uint64_t size) -> Result<Bytes> {
     std::optional<Result<Bytes>> piece = ahead ? ahead->read(file, offset, size) : std::nullopt;

@@ -20,7 +20,7 @@ Result<SecretKey> KeyRing::key_of(std::string_view account) const {
   if (!derived) return derived;
   const ForkSafeLock lock(mutex_);
   Keys next = *keys_.pin();
-  if (next.size() >= kMostKept) return derived;
+  if (next.size() >= kMaxKept) return derived;
   next.emplace(account, *derived);
   keys_.replace(std::make_shared<const Keys>(std::move(next)));
   return derived;

@@ -24,7 +24,7 @@ inline constexpr std::string_view kSystemAccount = "_system";
 class KeyRing {
  public:
   // Keys are kept for this many accounts; those of others are derived at each use.
-  static constexpr size_t kMostKept = 4096;
+  static constexpr size_t kMaxKept = 4096;
 
   explicit KeyRing(const SecretKey& root, uint8_t key_source = 1);
 

@@ -24,7 +24,7 @@ constexpr size_t kWrappedKeyBytes = SecretKey::kBytes + kTagBytes;
 constexpr size_t kHeaderBytes = kFixedBytes + kWrappedKeyBytes + 2 * kNonceBytes;
 static_assert(kHeaderBytes + kTagBytes == kSealedOverheadBytes);
 // OpenSSL counts in int.
-constexpr size_t kMostAtOnce = size_t{1} << 30;
+constexpr size_t kMaxAtOnce = size_t{1} << 30;
 
 constexpr std::string_view kSalt = "openviking-kek-salt-v1";
 constexpr std::string_view kInfo = "openviking:kek:v1:";
@@ -44,8 +44,8 @@ bool encrypt(const EVP_CIPHER* cipher, const unsigned char* key, const char* non
   const CipherContext context(EVP_CIPHER_CTX_new(), EVP_CIPHER_CTX_free);
   if (!context || EVP_EncryptInit_ex2(context.get(), cipher, key, bytes(nonce), nullptr) != 1) return false;
   int written = 0;
-  for (size_t at = 0; at < text.size(); at += kMostAtOnce) {
-    const auto size = static_cast<int>(std::min(text.size() - at, kMostAtOnce));
+  for (size_t at = 0; at < text.size(); at += kMaxAtOnce) {
+    const auto size = static_cast<int>(std::min(text.size() - at, kMaxAtOnce));
     if (EVP_EncryptUpdate(context.get(), bytes(to + at), &written, bytes(text.data() + at), size) != 1) return false;
   }
   char* const tag = to + text.size();
@@ -60,8 +60,8 @@ bool decrypt(const EVP_CIPHER* cipher, const unsigned char* key, const char* non
   if (!context || EVP_DecryptInit_ex2(context.get(), cipher, key, bytes(nonce), nullptr) != 1) return false;
   const size_t length = text.size() - kTagBytes;
   int written = 0;
-  for (size_t at = 0; at < length; at += kMostAtOnce) {
-    const auto size = static_cast<int>(std::min(length - at, kMostAtOnce));
+  for (size_t at = 0; at < length; at += kMaxAtOnce) {
+    const auto size = static_cast<int>(std::min(length - at, kMaxAtOnce));
     if (EVP_DecryptUpdate(context.get(), bytes(to + at), &written, bytes(text.data() + at), size) != 1) return false;
   }
   std::array<char, kTagBytes> tag;

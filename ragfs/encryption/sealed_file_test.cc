@@ -77,7 +77,7 @@ TEST(SealedFile, RefusesAFileOfWhichAnyByteWasChangedOrCut) {
 
 TEST(KeyRing, OpensForMoreAccountsThanItKeepsKeysOf) {
   const KeyRing keys(root_key());
-  for (size_t i = 0; i < KeyRing::kMostKept + 10; i += 409) {
+  for (size_t i = 0; i < KeyRing::kMaxKept + 10; i += 409) {
     const std::string account = "a" + std::to_string(i);
     const std::array<std::string_view, 1> owner = {account};
     EXPECT_EQ(kind_of(keys.open(owner, *keys.seal(account, account))), account);

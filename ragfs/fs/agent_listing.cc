@@ -25,7 +25,7 @@ class Collector {
   // Level by level. Of each, as many entries as are asked for in all: the first ones in order are among them.
   Result<void> collect() {
     levels_.push_back({ListingNode{Path(root_), FileInfo{.kind = FileKind::directory}, {}}});
-    const uint64_t most = std::min(options_.levels, AgentListingOptions::kMostLevels);
+    const uint64_t most = std::min(options_.levels, AgentListingOptions::kMaxLevels);
     for (uint64_t depth = 0; depth < most && !levels_.back().empty(); ++depth) {
       if (ctx_.is_over()) return fail(ErrorCode::timeout, std::string(root_.text()));
       Level next;
@@ -111,10 +111,10 @@ class Collector {
 // The first bytes of `text`, without a character of UTF-8 that would be cut in two.
 Bytes cut(Bytes text, uint64_t most) {
   if (text.size() <= most) return text;
-  constexpr int kMostContinuations = 3;
+  constexpr int kMaxContinuations = 3;
   size_t end = most;
   const auto is_continuation = [&](size_t at) { return (static_cast<unsigned char>(text.view()[at]) & 0xC0) == 0x80; };
-  for (int i = 0; i < kMostContinuations && end > 0 && is_continuation(end); ++i) --end;
+  for (int i = 0; i < kMaxContinuations && end > 0 && is_continuation(end); ++i) --end;
   return Bytes::copy(text.view().substr(0, end));  // a slice would keep the whole file in memory
 }
 

@@ -94,14 +94,14 @@ Result<bool> FileSystem::exists(const Context& ctx, PathView path) {
   return std::unexpected(std::move(info.error()));
 }
 
-bool FileSystem::tree_at_once(const Context& /*ctx*/, PathView /*path*/, const TreeOptions& /*options*/,
+bool FileSystem::try_tree(const Context& /*ctx*/, PathView /*path*/, const TreeOptions& /*options*/,
                               const TreeSink& /*sink*/) {
   return false;
 }
 
-std::optional<FileInfo> FileSystem::stat_at_once(const Context& /*ctx*/, PathView /*path*/) { return std::nullopt; }
+std::optional<FileInfo> FileSystem::try_stat(const Context& /*ctx*/, PathView /*path*/) { return std::nullopt; }
 
-std::optional<Bytes> FileSystem::read_at_once(const Context& /*ctx*/, PathView /*path*/) { return std::nullopt; }
+std::optional<Bytes> FileSystem::try_read(const Context& /*ctx*/, PathView /*path*/) { return std::nullopt; }
 
 Result<Path> FileSystem::resolve(const Context& /*ctx*/, PathView path) { return Path(path); }
 

@@ -100,7 +100,7 @@ bool LinePattern::matches(std::string_view line, SearchBudget& budget) const {
   const int64_t began_ns = timed ? thread_cpu_ns() : 0;
   const bool found = re2::RE2::PartialMatch(re2::StringPiece(line.data(), line.size()), *regex_);
   if (!timed) return found;
-  return budget.spend(static_cast<uint64_t>(thread_cpu_ns() - began_ns) / SearchBudget::kStep_ns) && found;
+  return budget.spend(static_cast<uint64_t>(thread_cpu_ns() - began_ns) / SearchBudget::kStepNs) && found;
 }
 
 LineSearch::LineSearch(const LinePattern& pattern, const LineSearchOptions& options, std::string label, uint64_t most,
@@ -218,7 +218,7 @@ void LineSearch::line(std::string_view raw) {
     replaced = lossy_utf8(raw);
     raw = replaced;
   }
-  if (pending_.size() * raw.size() > kMostHeldBytes) give_complete(true);
+  if (pending_.size() * raw.size() > kMaxHeldBytes) give_complete(true);
   for (GrepMatch& match : pending_) {
     if (match.after.size() == options_.after_context) continue;
     match.after.push_back({line_number_, std::string(raw)});
@@ -232,12 +232,12 @@ void LineSearch::line(std::string_view raw) {
   if (options_.before_context > 0) {
     before_.push_back({line_number_, std::string(raw)});
     before_bytes_ += raw.size();
-    while (before_.size() > options_.before_context || before_bytes_ > kMostHeldBytes) {
+    while (before_.size() > options_.before_context || before_bytes_ > kMaxHeldBytes) {
       before_bytes_ -= before_.front().content.size();
       before_.pop_front();
     }
   }
-  give_complete(held_bytes_ > kMostHeldBytes);
+  give_complete(held_bytes_ > kMaxHeldBytes);
 }
 
 // Gives the matches that have all their lines, or all of them.

@@ -29,7 +29,7 @@ class InterruptibleRegex;
 inline constexpr size_t kMaxLineBytes = size_t{16} << 20;
 inline constexpr uint64_t kMaxContextLines = 1000;
 // Matches that wait for the lines after them hold copies of lines. Past so many bytes they come with those they have.
-inline constexpr uint64_t kMostHeldBytes = uint64_t{64} << 20;
+inline constexpr uint64_t kMaxHeldBytes = uint64_t{64} << 20;
 // Limit for callers that collect all matches in memory, measured with match_bytes().
 inline constexpr uint64_t kMaxCollectedMatchBytes = uint64_t{256} << 20;
 

@@ -228,16 +228,16 @@ Result<void> MountTable::remove_all(const Context& ctx, PathView path) {
       path, [&](const Mount& m, PathView p) { return with_whole_path(m.file_system->remove_all(ctx, p), path, p); });
 }
 
-std::optional<FileInfo> MountTable::stat_at_once(const Context& ctx, PathView path) {
+std::optional<FileInfo> MountTable::try_stat(const Context& ctx, PathView path) {
   const auto table = table_.pin();
   const Mount* const found = table->find(path);
-  return found == nullptr ? std::nullopt : found->file_system->stat_at_once(ctx, path.relative_to(found->path));
+  return found == nullptr ? std::nullopt : found->file_system->try_stat(ctx, path.relative_to(found->path));
 }
 
-std::optional<Bytes> MountTable::read_at_once(const Context& ctx, PathView path) {
+std::optional<Bytes> MountTable::try_read(const Context& ctx, PathView path) {
   const auto table = table_.pin();
   const Mount* const found = table->find(path);
-  return found == nullptr ? std::nullopt : found->file_system->read_at_once(ctx, path.relative_to(found->path));
+  return found == nullptr ? std::nullopt : found->file_system->try_read(ctx, path.relative_to(found->path));
 }
 
 Result<Bytes> MountTable::read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {

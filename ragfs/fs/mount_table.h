@@ -51,7 +51,7 @@ class MountTable final : public FileSystem {
   Result<void> remove(const Context& ctx, PathView path) override;
   Result<void> remove_all(const Context& ctx, PathView path) override;
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) override;
-  std::optional<Bytes> read_at_once(const Context& ctx, PathView path) override;
+  std::optional<Bytes> try_read(const Context& ctx, PathView path) override;
   Result<FileContent> read_file(const Context& ctx, PathView path) override;
   Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                             WriteFlag flag) override;
@@ -67,7 +67,7 @@ class MountTable final : public FileSystem {
   // Sorted.
   Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path) override;
   Result<FileInfo> stat(const Context& ctx, PathView path) override;
-  std::optional<FileInfo> stat_at_once(const Context& ctx, PathView path) override;
+  std::optional<FileInfo> try_stat(const Context& ctx, PathView path) override;
   Result<bool> exists(const Context& ctx, PathView path) override;
   std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths) override;
   std::vector<Result<FileInfo>> stat_many(const Context& ctx, std::span<const PathView> paths) override;

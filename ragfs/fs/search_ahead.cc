@@ -13,12 +13,12 @@ SearchAhead::SearchAhead(FileSystem& fs, const Context& ctx, std::vector<Searche
 void SearchAhead::read_window() {
   std::vector<PathView> together;
   uint64_t bytes = 0;
-  for (; next_ < files_.size() && together.size() < window_ && bytes < kMostBytes; ++next_) {
+  for (; next_ < files_.size() && together.size() < window_ && bytes < kMaxBytes; ++next_) {
     if (files_[next_].size > most_bytes_) continue;
     together.push_back(files_[next_].path);
     bytes += files_[next_].size;
   }
-  window_ = std::min(window_ * 2, kMostFiles);
+  window_ = std::min(window_ * 2, kMaxFiles);
   std::vector<Result<Bytes>> contents = fs_.read_many(ctx_, together);
   contents_.clear();  // of files that nobody asked for after all
   for (size_t i = 0; i < together.size(); ++i) contents_.emplace(together[i].text(), std::move(contents[i]));

@@ -2,7 +2,7 @@
 //
 // For: grep over file systems where each read is a round trip. The search asks for its files in a known order; when it
 // comes to one that is not there yet, that one and those after it are read with one read_many(). The first of these
-// windows are small, so that a search that ends soon does not pay for many. Bounds: kMostFiles and kMostBytes a window.
+// windows are small, so that a search that ends soon does not pay for many. Bounds: kMaxFiles and kMaxBytes a window.
 // Not for: large files, which the search reads in parts by itself. Thread-safety: belongs to one thread.
 #pragma once
 
@@ -31,8 +31,8 @@ class SearchAhead {
 
  private:
   static constexpr size_t kFirstFiles = 16;
-  static constexpr size_t kMostFiles = 256;
-  static constexpr uint64_t kMostBytes = uint64_t{16} << 20;
+  static constexpr size_t kMaxFiles = 256;
+  static constexpr uint64_t kMaxBytes = uint64_t{16} << 20;
 
   void read_window();
 

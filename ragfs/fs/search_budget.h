@@ -1,6 +1,6 @@
 // SearchBudget: bounds the CPU time of one search, and stops it at its deadline or on cancellation.
 //
-// A token bucket of matcher steps (about kStep_ns each). Input earns steps and expensive matching spends them, so the
+// A token bucket of matcher steps (about kStepNs each). Input earns steps and expensive matching spends them, so the
 // cost of a search is linear in its input even without a deadline. Ordinary patterns earn far more than they spend. A
 // failure is permanent. Thread-safety: belongs to one thread.
 #pragma once
@@ -17,7 +17,7 @@ namespace ragfs {
 
 class SearchBudget {
  public:
-  static constexpr uint64_t kStep_ns = 10;
+  static constexpr uint64_t kStepNs = 10;
   static constexpr uint64_t kMaxSteps = 100'000'000;  // the bucket's capacity
   static constexpr uint64_t kStepsPerByte = 256;
 

@@ -115,14 +115,14 @@ Result<Bytes> StatsFileSystem::read(const Context& ctx, PathView path, uint64_t 
 }
 
 // What is answered at once is counted and never timed: a latency of its own kind would spoil the others' figures.
-std::optional<FileInfo> StatsFileSystem::stat_at_once(const Context& ctx, PathView path) {
-  std::optional<FileInfo> info = inner_->stat_at_once(ctx, path);
+std::optional<FileInfo> StatsFileSystem::try_stat(const Context& ctx, PathView path) {
+  std::optional<FileInfo> info = inner_->try_stat(ctx, path);
   if (info) stats_.begin(Operation::stat);
   return info;
 }
 
-std::optional<Bytes> StatsFileSystem::read_at_once(const Context& ctx, PathView path) {
-  std::optional<Bytes> whole = inner_->read_at_once(ctx, path);
+std::optional<Bytes> StatsFileSystem::try_read(const Context& ctx, PathView path) {
+  std::optional<Bytes> whole = inner_->try_read(ctx, path);
   if (whole) stats_.begin(Operation::read);
   return whole;
 }
@@ -200,9 +200,9 @@ Result<std::vector<TreeEntry>> StatsFileSystem::tree(const Context& ctx, PathVie
   return measure(ctx, Operation::tree, [&] { return inner_->tree(ctx, path, options); });
 }
 
-bool StatsFileSystem::tree_at_once(const Context& ctx, PathView path, const TreeOptions& options,
+bool StatsFileSystem::try_tree(const Context& ctx, PathView path, const TreeOptions& options,
                                    const TreeSink& sink) {
-  const bool done = inner_->tree_at_once(ctx, path, options, sink);
+  const bool done = inner_->try_tree(ctx, path, options, sink);
   if (done) stats_.begin(Operation::tree);
   return done;
 }

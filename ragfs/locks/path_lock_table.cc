@@ -218,7 +218,7 @@ class NodeTable {
     while (*at != &node) at = &(*at)->next_in_bucket;
     *at = node.next_in_bucket;
     --count_;
-    if (free_count_ >= kMostFree) {
+    if (free_count_ >= kMaxFree) {
       free_chain_of_one(&node);
       return;
     }
@@ -231,7 +231,7 @@ class NodeTable {
 
  private:
   static constexpr size_t kFirstBuckets = 256;
-  static constexpr size_t kMostFree = 1024;
+  static constexpr size_t kMaxFree = 1024;
 
   Node*& bucket(uint64_t hash) { return buckets_[hash & (buckets_.size() - 1)]; }
 
@@ -290,8 +290,8 @@ struct PathLockTable::State {
 };
 
 namespace {
-constexpr size_t kMostFreeBatches = 256;
-constexpr size_t kMostRecycledEntries = 16;
+constexpr size_t kMaxFreeBatches = 256;
+constexpr size_t kMaxRecycledEntries = 16;
 }  // namespace
 
 std::unique_ptr<PathLockTable::Batch> PathLockTable::State::take_batch() {
@@ -356,7 +356,7 @@ void PathLockTable::State::leave(std::unique_ptr<Batch> batch) {
     counts.held += waiter.used;
     waiter.wakeup.notify_one();
   }
-  if (batch->entries.size() <= kMostRecycledEntries && free_batches.size() < kMostFreeBatches) {
+  if (batch->entries.size() <= kMaxRecycledEntries && free_batches.size() < kMaxFreeBatches) {
     free_batches.push_back(std::move(batch));
   }
 }

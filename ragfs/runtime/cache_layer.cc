@@ -51,8 +51,8 @@ const char* breaker_text(BreakerState state) {
 }  // namespace
 
 CacheLayer::~CacheLayer() {
-  constexpr int64_t kTimeout_ms = 1'000;
-  (void)close(Deadline::in_ms(kTimeout_ms));
+  constexpr int64_t kTimeoutMs = 1'000;
+  (void)close(Deadline::in_ms(kTimeoutMs));
 }
 
 namespace {

@@ -221,8 +221,8 @@ Result<void> Instance::Parts::build_top() {
 Instance::Instance(std::unique_ptr<Parts> parts) : parts_(std::move(parts)) {}
 
 Instance::~Instance() {
-  constexpr int64_t kTimeout_ms = 1'000;
-  (void)close(Deadline::in_ms(kTimeout_ms));
+  constexpr int64_t kTimeoutMs = 1'000;
+  (void)close(Deadline::in_ms(kTimeoutMs));
 }
 
 Result<std::unique_ptr<Instance>> Instance::open(const Config& config) {

@@ -20,8 +20,8 @@
 namespace ragfs {
 namespace {
 
-constexpr int64_t kStartTimeout_ms = 2'000;
-constexpr int64_t kRegistryTimeout_ms = 60'000;  // for another client of this process to open or close
+constexpr int64_t kStartTimeoutMs = 2'000;
+constexpr int64_t kRegistryTimeoutMs = 60'000;  // for another client of this process to open or close
 
 // The namespaces that are open in this process.
 struct Registry {
@@ -112,7 +112,7 @@ Result<std::shared_ptr<ProcessCache>> ProcessCache::join(const Config& config, c
   if (!rule_enabled(Rule::kOneDomain)) return open_alone(config, backends, std::move(log), warnings);
   Registry& all = registry();
   const std::string& name = config.cache.name_space;
-  const Deadline until = Deadline::in_ms(kRegistryTimeout_ms);
+  const Deadline until = Deadline::in_ms(kRegistryTimeoutMs);
   std::shared_ptr<ProcessCache> cache;
   {
     MutexLock lock(all.mutex);
@@ -186,7 +186,7 @@ Result<bool> ProcessCache::open_provider_of(const Config& config, std::vector<st
   }
   provider_ = std::move(*provider);
   // An engine that is down joins by itself when it answers; who wants it at start says strict.
-  const Result<void> up = provider_->health(Deadline::in_ms(kStartTimeout_ms));
+  const Result<void> up = provider_->health(Deadline::in_ms(kStartTimeoutMs));
   if (up) return true;
   if (config.cache.failure_mode == "strict") {
     return fail(up.error().code, fmt::format("{}: {}", place, up.error().message), up.error().sys_errno);
@@ -237,7 +237,7 @@ Result<void> ProcessCache::open(const Config& config, const std::vector<BackendU
     const MutexLock lock(recalled_mutex_);
     recalled_ = HotKeysFile(StateDir(state_dir_)).read();
   }
-  LifeConfig life;
+  RecoveryConfig life;
   life.name_space = name_space_;
   life.state_dir = *std::move(directory);
   life.lock_dir = "/";
@@ -245,7 +245,7 @@ Result<void> ProcessCache::open(const Config& config, const std::vector<BackendU
   life.outlives = provider_->capabilities().outlives_process;
   life.shared = config.cache.shared;
   if (auto valid = life.validate(); !valid) return valid;
-  life_ = std::make_unique<Life>(std::move(life), provider_);
+  life_ = std::make_unique<RecoveryManager>(std::move(life), provider_);
   // All locks first: a process that may not write one of its backends does not claim the pointer.
   std::set<uint64_t> held;
   for (const BackendUse& backend : backends) {
@@ -332,10 +332,10 @@ bool ProcessCache::recall_hot_keys(BackendDomain& backend) {
     known = std::move(*found);
     recalled_.erase(found);
   }
-  constexpr uint64_t kMostReads = 1 << 18;
+  constexpr uint64_t kMaxReads = 1 << 18;
   uint64_t all = 0;
   for (const HotKey& key : known.keys) all += key.reads;
-  const uint64_t divisor = 2 + all / kMostReads;
+  const uint64_t divisor = 2 + all / kMaxReads;
   for (const HotKey& key : known.keys) {
     backend.hot.note(PathView::from_normal(key.path), key.kind, std::max<uint64_t>(key.reads / divisor, 1));
   }
@@ -347,7 +347,7 @@ void ProcessCache::keep_hot_keys() const {
   if (state_dir_.empty() || !domain_->config().hot_keys) return;
   std::vector<HotKeysOfBackend> all;
   for (const auto& backend : domain_->backends()) {
-    std::vector<HotKey> keys = backend->hot.top(PathView(), HotKeysFile::kMostKeys);
+    std::vector<HotKey> keys = backend->hot.top(PathView(), HotKeysFile::kMaxKeys);
     if (!keys.empty()) all.push_back({backend->identity_hash, std::move(keys)});
   }
   if (!all.empty()) (void)HotKeysFile(StateDir(state_dir_)).write(all);

@@ -72,7 +72,7 @@ class ProcessCache {
   static std::shared_ptr<CoherenceDomain> share_domain(const std::shared_ptr<ProcessCache>& whole) {
     return {whole, whole->domain_.get()};
   }
-  Life& life() { return *life_; }
+  RecoveryManager& life() { return *life_; }
   CacheProvider& provider() { return *provider_; }
   // The one that the first client brought.
   Log& log() { return *log_; }
@@ -98,7 +98,7 @@ class ProcessCache {
   std::string state_dir_;                                      // "" = none
   std::shared_ptr<Log> log_;
   std::shared_ptr<CacheProvider> provider_;
-  std::unique_ptr<Life> life_;  // outlives the domain
+  std::unique_ptr<RecoveryManager> life_;  // outlives the domain
   std::unique_ptr<CoherenceDomain> domain_;
   Mutex recalled_mutex_;
   std::vector<HotKeysOfBackend> recalled_ RAGFS_GUARDED_BY(recalled_mutex_);  // of the last run, not told yet

@@ -13,19 +13,19 @@
 namespace ragfs::server {
 namespace {
 
-constexpr size_t kMostPaths = 1'000;
-constexpr uint64_t kMostFileBytes = 1 << 20;  // larger ones are asked for alone, and sent in parts
-constexpr uint64_t kMostBytes = 16ULL << 20;  // of all files of one answer
-constexpr int64_t kMostEntries = 100'000;
+constexpr size_t kMaxPaths = 1'000;
+constexpr uint64_t kMaxFileBytes = 1 << 20;  // larger ones are asked for alone, and sent in parts
+constexpr uint64_t kMaxBytes = 16ULL << 20;  // of all files of one answer
+constexpr int64_t kMaxEntries = 100'000;
 constexpr uint64_t kMaxAbstractsBytes = 64ULL << 20;
 
-// The field "paths": 1 to kMostPaths texts. Errors: invalid_argument; those of checked_path().
+// The field "paths": 1 to kMaxPaths texts. Errors: invalid_argument; those of checked_path().
 Result<std::vector<Path>> paths_of(const Call& call) {
   const auto body = BodyFields::parse(call);
   if (!body) return std::unexpected(body.error());
   const auto found = body->json().find("paths");
-  const bool fits = found != body->json().end() && found->is_array() && !found->empty() && found->size() <= kMostPaths;
-  if (!fits) return fail(ErrorCode::invalid_argument, fmt::format("paths must be 1 to {} texts", kMostPaths));
+  const bool fits = found != body->json().end() && found->is_array() && !found->empty() && found->size() <= kMaxPaths;
+  if (!fits) return fail(ErrorCode::invalid_argument, fmt::format("paths must be 1 to {} texts", kMaxPaths));
   std::vector<Path> paths;
   for (const Json& one : *found) {
     if (!one.is_string()) return fail(ErrorCode::invalid_argument, "paths must be texts");
@@ -75,7 +75,7 @@ std::vector<std::optional<Error>> refusals(Services& services, const Call& call,
       refused[i] = infos[i].error();
     } else if (infos[i]->is_dir()) {
       refused[i] = Error{ErrorCode::is_a_directory, std::string(paths[i].text())};
-    } else if (infos[i]->size > kMostFileBytes || bytes + infos[i]->size > kMostBytes) {
+    } else if (infos[i]->size > kMaxFileBytes || bytes + infos[i]->size > kMaxBytes) {
       refused[i] = Error{ErrorCode::too_large, fmt::format("{}: ask for this file alone", paths[i].text())};
     } else {
       bytes += infos[i]->size;
@@ -113,9 +113,9 @@ HttpResponse read_many(Services& services, Call& call) {
 HttpResponse list_agent(Services& services, Call& call) {
   const auto path = path_parameter(call);
   if (!path) return error_reply(path.error());
-  const auto levels = integer_parameter(call, "levels", 1, AgentListingOptions::kMostLevels);
+  const auto levels = integer_parameter(call, "levels", 1, AgentListingOptions::kMaxLevels);
   if (!levels) return error_reply(levels.error());
-  const auto limit = integer_parameter(call, "node_limit", 0, kMostEntries);
+  const auto limit = integer_parameter(call, "node_limit", 0, kMaxEntries);
   if (!limit) return error_reply(limit.error());
   const auto hidden = flag_parameter(call, "show_hidden");
   if (!hidden) return error_reply(hidden.error());

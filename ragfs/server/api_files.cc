@@ -186,7 +186,7 @@ HttpResponse read_file(Services& services, Call& call) {
 std::optional<HttpResponse> read_cached_file(Services& services, Call& call) {
   auto request = parse_read(call);
   if (!request || request->stream) return std::nullopt;
-  std::optional<Bytes> whole = services.fs().read_at_once(call.context, request->path);
+  std::optional<Bytes> whole = services.fs().try_read(call.context, request->path);
   if (!whole || whole->size() > kMaxHashedBytes) return std::nullopt;
   HttpResponse response = begin_read(*request, content_etag(whole->view()), whole->size());
   if (has_content(response)) response.body = std::move(*whole).slice(request->span.offset, *request->span.size);

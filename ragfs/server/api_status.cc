@@ -112,11 +112,11 @@ HttpResponse cache_invalidate(Services& services, Call& call) {
 }
 
 HttpResponse cache_top(Services& services, Call& call) {
-  constexpr int64_t kMost = 10'000;
+  constexpr int64_t kMax = 10'000;
   constexpr int64_t kDefault = 20;
   const auto path = path_parameter(call);
   if (!path) return error_reply(path.error());
-  const auto limit = integer_parameter(call, "limit", 1, kMost);
+  const auto limit = integer_parameter(call, "limit", 1, kMax);
   if (!limit) return error_reply(limit.error());
   const auto keys = services.instance.hot_keys(*path, static_cast<size_t>(limit->value_or(kDefault)));
   if (!keys) return error_reply(keys.error());

@@ -20,14 +20,14 @@ namespace {
 constexpr size_t kReadBytes = 8 << 10;       // room for a request's header
 constexpr size_t kBodyReadBytes = 64 << 10;  // while a body comes in
 constexpr size_t kWriteBytes = 256 << 10;    // handed to the system at a time
-constexpr int64_t kLinger_ms = 2'000;
+constexpr int64_t kLingerMs = 2'000;
 constexpr uint64_t kLingerBytes = 64 << 20;
 constexpr int64_t kNever = INT64_MAX;
 constexpr int64_t kMinBytesPerSecond = 4 << 10;
 constexpr uint64_t kProgressBytes = 1 << 20;  // see ConnectionTable::Entry::waiting_since_ns
 constexpr uint64_t kMaxUnchargedResponseBytes = 1 << 20;
 // A client that shuts down only its sending side looks like one that has gone. It still gets quick answers.
-constexpr int64_t kOrphanedScan_ns = 1'000'000'000;
+constexpr int64_t kOrphanedScanNs = 1'000'000'000;
 
 HttpResponse out_of_body_memory() {
   return error_reply({ErrorCode::would_block, "too many message bodies in memory; nothing was done, try again"});
@@ -102,12 +102,12 @@ void Connection::note_transferred(uint64_t bytes) {
 void Connection::check(int64_t now_ns) {
   if (closed_) return;
   if (phase_ == Phase::work) {
-    if (job_class_.scan && now_ns - begun_ns_ >= kOrphanedScan_ns && transport_.peer_closed()) close();
+    if (job_class_.scan && now_ns - begun_ns_ >= kOrphanedScanNs && transport_.peer_closed()) close();
     return;
   }
   // Evicted before it started, or during execution: a client that does not take its response at once loses it.
   if (entry_->evicted && phase_ != Phase::sending) return evict();
-  if (entry_->evicted && now_ns - entered_ns_ > Loop::kSweep_ms * 1'000'000) return evict();
+  if (entry_->evicted && now_ns - entered_ns_ > Loop::kSweepMs * 1'000'000) return evict();
   if (now_ns < deadline_ns_) return;
   HttpCounters& counters = services_.counters;
   if (phase_ == Phase::idle) add(counters.idle_timeouts);
@@ -247,7 +247,7 @@ Connection::Awaitable<HttpResponse> Connection::answer(Admission& admission) {
     response = dispatcher_.handle(admission, request);
     co_return response;
   }
-  if (std::optional<HttpResponse> quick = dispatcher_.handle_at_once(admission, request)) {
+  if (std::optional<HttpResponse> quick = dispatcher_.try_handle(admission, request)) {
     add(services_.counters.answered_at_once);
     co_return *std::move(quick);
   }
@@ -408,7 +408,7 @@ Connection::Awaitable<bool> Connection::send_source(BodySource& source, bool chu
 // A client that is still sending its body would lose the answer to a reset: what it sends is read and dropped.
 Connection::Awaitable<void> Connection::linger() {
   if (closed_) co_return;
-  enter(Phase::lingering, kLinger_ms);
+  enter(Phase::lingering, kLingerMs);
   transport_.end_sending();
   uint64_t dropped = 0;
   while (dropped < kLingerBytes) {

@@ -208,7 +208,7 @@ HttpResponse Dispatcher::handle(const Admission& admission, HttpRequest& request
   }
 }
 
-std::optional<HttpResponse> Dispatcher::handle_at_once(const Admission& admission, HttpRequest& request) const {
+std::optional<HttpResponse> Dispatcher::try_handle(const Admission& admission, HttpRequest& request) const {
   if (!admission.route->quick) return std::nullopt;
   try {
     Call call = call_of(admission, request);

@@ -37,7 +37,7 @@ class Dispatcher {
   // Where admission.route says. Never throws; answers 500 for what should not have happened.
   HttpResponse handle(const Admission& admission, HttpRequest& request) const;
   // The answer when it can be given without waiting, on any thread; nothing = handle() it. Never throws.
-  std::optional<HttpResponse> handle_at_once(const Admission& admission, HttpRequest& request) const;
+  std::optional<HttpResponse> try_handle(const Admission& admission, HttpRequest& request) const;
 
   const Router& router() const { return router_; }
 

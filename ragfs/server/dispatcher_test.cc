@@ -31,7 +31,7 @@ class AtOnce : public DispatcherFixture {
     if (!range.empty()) request_.headers.emplace_back("range", range);
     admission_ = dispatcher_->admit(request_);
     if (admission_.refusal) return std::move(admission_.refusal);
-    return dispatcher_->handle_at_once(admission_, request_);
+    return dispatcher_->try_handle(admission_, request_);
   }
   HttpResponse later() { return dispatcher_->handle(admission_, request_); }
 
@@ -108,7 +108,7 @@ TEST_F(AtOnce, RightsAreLookedAtFirst) {
   request.headers = {{"authorization", "Bearer reader-token-0123456789"}};
   const Admission admission = guarded.admit(request);
   ASSERT_FALSE(admission.refusal);
-  EXPECT_FALSE(guarded.handle_at_once(admission, request)) << "outside its root";
+  EXPECT_FALSE(guarded.try_handle(admission, request)) << "outside its root";
   EXPECT_EQ(guarded.handle(admission, request).status, 403U);
 }
 

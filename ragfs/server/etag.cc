@@ -11,7 +11,7 @@
 namespace ragfs::server {
 namespace {
 
-constexpr int64_t kTimestampTick_ns = 20'000'000;  // Linux advances file times at least every 10 ms
+constexpr int64_t kTimestampTickNs = 20'000'000;  // Linux advances file times at least every 10 ms
 
 // Appends the members of one header line to `tags`. Returns false if the line is malformed.
 bool parse_tag_list(std::string_view text, std::vector<std::string>& tags) {
@@ -71,7 +71,7 @@ Result<TaggedFile> read_tagged(FileSystem& fs, const Context& ctx, PathView path
   if (!info) return std::unexpected(std::move(info.error()));
   // Two writes within one timestamp tick can have the same version, so a tag is used only after its tick has ended.
   const int64_t age_ns = Clock::system().wall_ns() - std::max<int64_t>(info->mtime_ns, 0);
-  if (age_ns >= 0 && age_ns < kTimestampTick_ns) OneShotEvent().wait_until(Deadline::in_ns(kTimestampTick_ns - age_ns));
+  if (age_ns >= 0 && age_ns < kTimestampTickNs) OneShotEvent().wait_until(Deadline::in_ns(kTimestampTickNs - age_ns));
   return TaggedFile{*std::move(info), *std::move(etag), std::nullopt};
 }
 

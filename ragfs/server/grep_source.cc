@@ -8,7 +8,7 @@
 namespace ragfs::server {
 namespace {
 
-constexpr int64_t kLookAhead_ms = 1'000;
+constexpr int64_t kLookAheadMs = 1'000;
 
 std::string grep_line(PathView root, const GrepMatch& match) {
   std::string file(root.text());
@@ -43,7 +43,7 @@ Result<GrepSummary> grep_lines(FileSystem& fs, Context& ctx, PathView root, Grep
   GrepSummary summary;
   bool stopped = false;
   const auto look_ahead_at_limit = [&] {
-    if (summary.count == limit) ctx.deadline = Deadline::earlier(ctx.deadline, Deadline::in_ms(kLookAhead_ms));
+    if (summary.count == limit) ctx.deadline = Deadline::earlier(ctx.deadline, Deadline::in_ms(kLookAheadMs));
   };
   look_ahead_at_limit();
   const Result<void> done = fs.grep(ctx, root, options, [&](GrepMatch&& match) {

@@ -22,10 +22,10 @@ class EndlessTree final : public TestingFileSystem {
   static constexpr uint64_t kAll = 50'000'000;
 
   Result<std::vector<FileInfo>> read_dir(const Context& /*ctx*/, PathView path) override {
-    constexpr size_t kLongestPath = 100;
+    constexpr size_t kMaxPath = 100;
     const uint64_t before = listed.fetch_add(1);
     listed.notify_all();
-    if (before >= kAll || path.text().size() > kLongestPath) return std::vector<FileInfo>();
+    if (before >= kAll || path.text().size() > kMaxPath) return std::vector<FileInfo>();
     return std::vector<FileInfo>{{.name = "a", .kind = FileKind::directory},
                                  {.name = "b", .kind = FileKind::directory}};
   }
@@ -36,10 +36,10 @@ class EndlessTree final : public TestingFileSystem {
 class AbandonedSearch : public testing::Test {
  protected:
   AbandonedSearch() {
-    constexpr int64_t kStall_ms = 60'000;
+    constexpr int64_t kStallMs = 60'000;
     source_ =
         std::make_unique<GrepSource>(tree_, Context(), Path(), GrepOptions{.pattern = "needle", .recursive = true},
-                                     kStall_ms, GrepSource::try_acquire_slot(running_));
+                                     kStallMs, GrepSource::try_acquire_slot(running_));
     tree_.listed.wait(0);
   }
 

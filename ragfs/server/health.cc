@@ -4,8 +4,8 @@
 
 namespace ragfs::server {
 namespace {
-constexpr int64_t kCheckTimeout_ms = 2'000;
-constexpr int64_t kMillisecond_ns = 1'000'000;
+constexpr int64_t kCheckTimeoutMs = 2'000;
+constexpr int64_t kMillisecondNs = 1'000'000;
 
 // A disk of the cache that is out of use, which no call fails for; the labels say which and why.
 bool is_disk_out_of_use(const ProviderMetric& metric) {
@@ -19,7 +19,7 @@ void HealthMonitor::tick() {
   {
     const MutexLock lock(mutex_);
     if (begun_at_ns_ != 0) return;
-    if (checked_at_ns_ != 0 && now_ns - checked_at_ns_ < kInterval_ms * kMillisecond_ns) return;
+    if (checked_at_ns_ != 0 && now_ns - checked_at_ns_ < kIntervalMs * kMillisecondNs) return;
     begun_at_ns_ = now_ns;
   }
   if (pool_.submit([this] { check(); })) return;
@@ -32,7 +32,7 @@ void HealthMonitor::check() {
   for (const MountStatus& mount : instance_.mounts()) {
     MountHealth health{mount.path, mount.type, ""};
     Context context;
-    context.deadline = Deadline::in_ms(kCheckTimeout_ms);
+    context.deadline = Deadline::in_ms(kCheckTimeoutMs);
     context.bypass_cache = true;
     const auto path = Path::parse(mount.path);
     const auto info = path ? instance_.fs().stat(context, *path) : std::unexpected(path.error());
@@ -42,7 +42,7 @@ void HealthMonitor::check() {
   }
   std::string provider;
   if (instance_.cache_report().configured) {
-    const auto works = instance_.check_provider(Deadline::in_ms(kCheckTimeout_ms));
+    const auto works = instance_.check_provider(Deadline::in_ms(kCheckTimeoutMs));
     if (!works) provider = works.error().text();
   }
   const MutexLock lock(mutex_);
@@ -74,9 +74,9 @@ HealthReport HealthMonitor::report() {
   const int64_t now_ns = Clock::system().monotonic_ns();
   const MutexLock lock(mutex_);
   report.mounts = mounts_;
-  report.age_ms = checked_at_ns_ == 0 ? -1 : (now_ns - checked_at_ns_) / kMillisecond_ns;
-  if (begun_at_ns_ != 0 && now_ns - begun_at_ns_ > kOverdue_ms * kMillisecond_ns) {
-    add(fmt::format("a look at the mounts hangs since {} s", (now_ns - begun_at_ns_) / (1000 * kMillisecond_ns)));
+  report.age_ms = checked_at_ns_ == 0 ? -1 : (now_ns - checked_at_ns_) / kMillisecondNs;
+  if (begun_at_ns_ != 0 && now_ns - begun_at_ns_ > kOverdueMs * kMillisecondNs) {
+    add(fmt::format("a look at the mounts hangs since {} s", (now_ns - begun_at_ns_) / (1000 * kMillisecondNs)));
   }
   if (!provider_error_.empty()) {
     add(fmt::format("cache provider {} fails its check (run `ragfs doctor`)", cache.provider), provider_error_);

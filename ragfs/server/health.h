@@ -1,6 +1,6 @@
 // HealthMonitor: whether the file system behind the server works, found out in the background.
 //
-// Every kInterval_ms a job on the worker pool looks at each mount's root and asks the provider. /health answers from
+// Every kIntervalMs a job on the worker pool looks at each mount's root and asks the provider. /health answers from
 // the last result at once, so that it answers also when nothing else does; a check that does not come back is itself a
 // finding. Not for: deciding anything about requests. Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -34,8 +34,8 @@ struct HealthReport {
 
 class HealthMonitor {
  public:
-  static constexpr int64_t kInterval_ms = 2'000;
-  static constexpr int64_t kOverdue_ms = 10'000;
+  static constexpr int64_t kIntervalMs = 2'000;
+  static constexpr int64_t kOverdueMs = 10'000;
 
   HealthMonitor(Instance& instance, WorkerPool& pool) : instance_(instance), pool_(pool) {}
   // Starts a check when one is due; to be called often.

@@ -21,7 +21,7 @@ namespace {
 
 constexpr int64_t kMaxLoops = 8;
 constexpr int kBacklog = 1024;
-constexpr int64_t kAcceptRetry_ms = 50;
+constexpr int64_t kAcceptRetryMs = 50;
 
 struct HostPort {
   std::string host;
@@ -139,7 +139,7 @@ void HttpServer::Parts::accept() {
     if (!acceptor->is_open()) return;  // an event that was queued is not cancelled
     if (!ec) return accept();
     // Out of descriptors or memory, or a client that went away: later again.
-    retry->expires_after(std::chrono::milliseconds(kAcceptRetry_ms));
+    retry->expires_after(std::chrono::milliseconds(kAcceptRetryMs));
     retry->async_wait([this](const error_code& cancelled) {
       if (!cancelled) accept();
     });
@@ -180,8 +180,8 @@ void HttpServer::Parts::log_forever() {
   services.health.tick();
   if (log->enabled()) services.pool.submit([this] { log->flush(); });
   services.counters.log_lines_lost.store(log->lost());
-  constexpr int64_t kEvery_ms = 200;
-  housework->expires_after(std::chrono::milliseconds(kEvery_ms));
+  constexpr int64_t kEveryMs = 200;
+  housework->expires_after(std::chrono::milliseconds(kEveryMs));
   housework->async_wait([this](const error_code& ec) {
     if (!ec && acceptor->is_open()) log_forever();  // as in accept()
   });
@@ -234,7 +234,7 @@ bool HttpServer::stop(Deadline deadline) {
   ConnectionTable& connections = all.services.connections;
   all.services.draining = true;
   // First everybody who asks is told; only then is nobody there to ask.
-  (void)connections.wait_for_none(Deadline::earlier(deadline, Deadline::in_ms(Loop::kGrace_ms)));
+  (void)connections.wait_for_none(Deadline::earlier(deadline, Deadline::in_ms(Loop::kGraceMs)));
   std::promise<void> closed;
   all.loops.front()->post([&all, &closed] {
     all.take_what_waits_and_close_acceptor();

@@ -45,10 +45,10 @@ void Loop::sweep() {
   const int64_t now_ns = Clock::system().monotonic_ns();
   for (Connection* connection : connections_) {
     connection->check(now_ns);
-    if (closing_ == Closing::idle) connection->close_if_idle_since(now_ns - kGrace_ms * 1'000'000);
+    if (closing_ == Closing::idle) connection->close_if_idle_since(now_ns - kGraceMs * 1'000'000);
   }
   if (!guard_.owns_work()) return;
-  timer_.expires_after(std::chrono::milliseconds(kSweep_ms));
+  timer_.expires_after(std::chrono::milliseconds(kSweepMs));
   timer_.async_wait([this](const boost::system::error_code& ec) {
     if (!ec) sweep();
   });

@@ -20,8 +20,8 @@ class Connection;
 
 class Loop {
  public:
-  static constexpr int64_t kSweep_ms = 100;
-  static constexpr int64_t kGrace_ms = 500;  // what is on its way to a server that drains still arrives
+  static constexpr int64_t kSweepMs = 100;
+  static constexpr int64_t kGraceMs = 500;  // what is on its way to a server that drains still arrives
 
   Loop();
   ~Loop();
@@ -40,7 +40,7 @@ class Loop {
   // A connection that comes after close_all() is closed at once.
   void add(Connection* connection);
   void remove(Connection* connection);
-  // From now on those that have waited for a request for kGrace_ms; or all of them.
+  // From now on those that have waited for a request for kGraceMs; or all of them.
   void close_idle();
   void close_all();
 

@@ -1,4 +1,4 @@
-// read_at_once(), stat_at_once() and tree_at_once(): a hit for those who must not wait; what read(), stat() and tree()
+// try_read(), try_stat() and try_tree(): a hit for those who must not wait; what read(), stat() and tree()
 // give, or nothing.
 #include <fmt/format.h>
 #include <gtest/gtest.h>
@@ -26,7 +26,7 @@ class AtOnce : public CacheFixture {
     cached = std::make_shared<CachedFileSystem>(backend, domain, mount);
   }
   std::string at_once(std::string_view path) {
-    const std::optional<Bytes> whole = cached->read_at_once(ctx, path_of(path));
+    const std::optional<Bytes> whole = cached->try_read(ctx, path_of(path));
     return whole ? whole->str() : "(nothing)";
   }
   // Until the records of what was written let a hit be judged without them.
@@ -60,8 +60,8 @@ TEST_F(AtOnce, IsStillAHitAfterAMutationOfAnotherTree) {
 TEST_F(AtOnce, SharesTheMemoryOfTheCache) {
   put_in_backend("/a.md", std::string(4096, 'x'));
   settle("/a.md");
-  const auto first = cached->read_at_once(ctx, path_of("/a.md"));
-  const auto second = cached->read_at_once(ctx, path_of("/a.md"));
+  const auto first = cached->try_read(ctx, path_of("/a.md"));
+  const auto second = cached->try_read(ctx, path_of("/a.md"));
   ASSERT_TRUE(first && second);
   EXPECT_EQ(first->data(), second->data()) << "no copy";
 }
@@ -80,7 +80,7 @@ TEST_F(AtOnce, ADamagedObjectIsRefusedAndDropped) {
   put_in_backend("/a.md", "hello");
   settle("/a.md");
   {
-    const auto whole = cached->read_at_once(ctx, path_of("/a.md"));
+    const auto whole = cached->try_read(ctx, path_of("/a.md"));
     ASSERT_TRUE(whole);
     const_cast<char*>(whole->data())[1] = 'a';  // as failing memory does
   }
@@ -112,10 +112,10 @@ TEST_F(AtOnce, NotWhereTheCacheIsOffOrPassedBy) {
   ASSERT_EQ(at_once("/a.md"), "hello");
   Context past = ctx;
   past.bypass_cache = true;
-  EXPECT_FALSE(cached->read_at_once(past, path_of("/a.md")));
+  EXPECT_FALSE(cached->try_read(past, path_of("/a.md")));
   cached->set_enabled(false);
   EXPECT_EQ(at_once("/a.md"), "(nothing)");
-  EXPECT_FALSE(backend->read_at_once(ctx, path_of("/a.md"))) << "a backend may have to wait";
+  EXPECT_FALSE(backend->try_read(ctx, path_of("/a.md"))) << "a backend may have to wait";
 }
 
 TEST_F(AtOnce, NotPastItsTimeToRevalidate) {
@@ -137,35 +137,35 @@ TEST_F(AtOnce, GoesThroughEveryLayerAndIsCounted) {
   auto counted = std::make_shared<StatsFileSystem>(
       std::make_shared<PathLockFileSystem>(table, std::make_shared<PathLocks>(PathLocksConfig())));
   AgfsView view(counted, table);
-  const auto found = view.read_at_once(ctx, path_of("/m/a.md"));
+  const auto found = view.try_read(ctx, path_of("/m/a.md"));
   ASSERT_TRUE(found);
   EXPECT_EQ(found->str(), "hello");
-  EXPECT_FALSE(view.read_at_once(ctx, path_of("/m/b.md")));
-  EXPECT_FALSE(view.read_at_once(ctx, path_of("/other/a.md"))) << "no mount";
+  EXPECT_FALSE(view.try_read(ctx, path_of("/m/b.md")));
+  EXPECT_FALSE(view.try_read(ctx, path_of("/other/a.md"))) << "no mount";
   EXPECT_EQ(counted->stats().snapshot(Operation::read).count, 1U) << "what was no answer is no read";
   EXPECT_EQ(per_mount->stats().snapshot(Operation::read).count, 1U);
-  ASSERT_TRUE(view.stat_at_once(ctx, path_of("/m/a.md")));
-  EXPECT_FALSE(view.stat_at_once(ctx, path_of("/m/b.md")));
+  ASSERT_TRUE(view.try_stat(ctx, path_of("/m/a.md")));
+  EXPECT_FALSE(view.try_stat(ctx, path_of("/m/b.md")));
   EXPECT_EQ(counted->stats().snapshot(Operation::stat).count, 1U);
 }
 
 TEST_F(AtOnce, StatsWhatAFileOrItsDirectoryTells) {
   put_in_backend("/d/a.md", "hello");
   put_in_backend("/d/b.md", "b");
-  EXPECT_FALSE(cached->stat_at_once(ctx, path_of("/d/a.md"))) << "not in the cache";
+  EXPECT_FALSE(cached->try_stat(ctx, path_of("/d/a.md"))) << "not in the cache";
   settle("/d/a.md");
-  ASSERT_TRUE(cached->stat_at_once(ctx, path_of("/d/a.md")));
-  EXPECT_EQ(cached->stat_at_once(ctx, path_of("/d/a.md"))->size, 5U);
-  EXPECT_FALSE(cached->stat_at_once(ctx, path_of("/d/b.md")));
+  ASSERT_TRUE(cached->try_stat(ctx, path_of("/d/a.md")));
+  EXPECT_EQ(cached->try_stat(ctx, path_of("/d/a.md"))->size, 5U);
+  EXPECT_FALSE(cached->try_stat(ctx, path_of("/d/b.md")));
   for (int i = 0; i < 3; ++i) EXPECT_EQ(list("/d"), "a.md b.md");
-  ASSERT_TRUE(cached->stat_at_once(ctx, path_of("/d/b.md")));
-  EXPECT_EQ(cached->stat_at_once(ctx, path_of("/d/b.md"))->name, "b.md");
-  EXPECT_FALSE(cached->stat_at_once(ctx, path_of("/d/nope"))) << "what is absent is for stat() to say";
+  ASSERT_TRUE(cached->try_stat(ctx, path_of("/d/b.md")));
+  EXPECT_EQ(cached->try_stat(ctx, path_of("/d/b.md"))->name, "b.md");
+  EXPECT_FALSE(cached->try_stat(ctx, path_of("/d/nope"))) << "what is absent is for stat() to say";
   ASSERT_TRUE(cached->chmod(ctx, path_of("/d/b.md"), 0600));
-  const auto changed = cached->stat_at_once(ctx, path_of("/d/b.md"));
+  const auto changed = cached->try_stat(ctx, path_of("/d/b.md"));
   EXPECT_TRUE(!changed || (changed->mode & 0777) == 0600);
   ASSERT_TRUE(cached->remove(ctx, path_of("/d/a.md")));
-  EXPECT_FALSE(cached->stat_at_once(ctx, path_of("/d/a.md")));
+  EXPECT_FALSE(cached->try_stat(ctx, path_of("/d/a.md")));
 }
 
 // A caller that held a lock waited for the backend's version of a file that others write too.
@@ -176,7 +176,7 @@ TEST_F(AtOnce, NeverAsksTheBackendOfASharedTree) {
   put_in_backend("/a.md", "hello");
   settle("/a.md");
   EXPECT_EQ(at_once("/a.md"), "(nothing)");
-  EXPECT_FALSE(cached->stat_at_once(ctx, path_of("/a.md")));
+  EXPECT_FALSE(cached->try_stat(ctx, path_of("/a.md")));
   EXPECT_EQ(read("/a.md"), "hello");
 }
 
@@ -200,9 +200,9 @@ class TreeAtOnce : public AtOnce {
     for (const TreeEntry& entry : *entries) text += line(entry.path, entry.info);
     return text;
   }
-  std::string tree_at_once(std::string_view path, const TreeOptions& options = {}) {
+  std::string try_tree(std::string_view path, const TreeOptions& options = {}) {
     std::string text;
-    const bool done = cached->tree_at_once(ctx, path_of(path), options, [&](const TreeNode& node) {
+    const bool done = cached->try_tree(ctx, path_of(path), options, [&](const TreeNode& node) {
       text += line((node.dir == "/" ? "" : std::string(node.dir)) + "/" + std::string(node.name), node.info());
       return true;
     });
@@ -215,45 +215,45 @@ class TreeAtOnce : public AtOnce {
 };
 
 TEST_F(TreeAtOnce, GivesWhatTreeGives) {
-  EXPECT_EQ(tree_at_once("/"), "(nothing)") << "not in the cache";
+  EXPECT_EQ(try_tree("/"), "(nothing)") << "not in the cache";
   settle_tree();
   for (const char* path : {"/", "/d", "/d/e/f", "/empty"}) {
     for (const bool hidden : {false, true}) {
       for (const std::optional<uint64_t> nodes : {std::optional<uint64_t>(), {1}, {2}, {5}, {100}}) {
         for (const std::optional<uint64_t> levels : {std::optional<uint64_t>(), {1}, {2}, {3}, {9}}) {
           const TreeOptions options{.show_hidden = hidden, .node_limit = nodes, .level_limit = levels};
-          EXPECT_EQ(tree_at_once(path, options), tree(path, options))
+          EXPECT_EQ(try_tree(path, options), tree(path, options))
               << path << " hidden " << hidden << " nodes " << nodes.value_or(0) << " levels " << levels.value_or(0);
         }
       }
     }
   }
-  EXPECT_EQ(tree_at_once("/b.md"), "(nothing)") << "a file";
-  EXPECT_EQ(tree_at_once("/none"), "(nothing)");
+  EXPECT_EQ(try_tree("/b.md"), "(nothing)") << "a file";
+  EXPECT_EQ(try_tree("/none"), "(nothing)");
 }
 
 TEST_F(TreeAtOnce, IsNeverStale) {
   settle_tree();
-  const std::string before = tree_at_once("/");
+  const std::string before = try_tree("/");
   ASSERT_TRUE(write("/d/e/new.md", "new"));
-  EXPECT_EQ(tree_at_once("/"), "(nothing)") << "one listing of many is out of date";
-  EXPECT_NE(tree_at_once("/c"), "(nothing)") << "the others are not";
+  EXPECT_EQ(try_tree("/"), "(nothing)") << "one listing of many is out of date";
+  EXPECT_NE(try_tree("/c"), "(nothing)") << "the others are not";
   settle_tree();
-  EXPECT_EQ(tree_at_once("/"), tree("/"));
-  EXPECT_NE(tree_at_once("/"), before);
+  EXPECT_EQ(try_tree("/"), tree("/"));
+  EXPECT_NE(try_tree("/"), before);
   ASSERT_TRUE(cached->remove_all(ctx, path_of("/d")));
-  EXPECT_EQ(tree_at_once("/"), "(nothing)");
-  EXPECT_EQ(tree_at_once("/d"), "(nothing)");
+  EXPECT_EQ(try_tree("/"), "(nothing)");
+  EXPECT_EQ(try_tree("/d"), "(nothing)");
 }
 
 TEST_F(TreeAtOnce, NotWhereTheCacheIsOffOrPassedBy) {
   settle_tree();
-  ASSERT_NE(tree_at_once("/"), "(nothing)");
+  ASSERT_NE(try_tree("/"), "(nothing)");
   ctx.bypass_cache = true;
-  EXPECT_EQ(tree_at_once("/"), "(nothing)");
+  EXPECT_EQ(try_tree("/"), "(nothing)");
   ctx.bypass_cache = false;
   cached->set_enabled(false);
-  EXPECT_EQ(tree_at_once("/"), "(nothing)");
+  EXPECT_EQ(try_tree("/"), "(nothing)");
 }
 
 TEST_F(TreeAtOnce, IsCountedAndEndsWhenItIsTold) {
@@ -261,11 +261,11 @@ TEST_F(TreeAtOnce, IsCountedAndEndsWhenItIsTold) {
   const uint64_t hits = cached->count(CacheCounter::directory_hit);
   StatsFileSystem counted(cached);
   int shown = 0;
-  EXPECT_TRUE(counted.tree_at_once(ctx, path_of("/"), {}, [&](const TreeNode&) { return ++shown < 3; }));
+  EXPECT_TRUE(counted.try_tree(ctx, path_of("/"), {}, [&](const TreeNode&) { return ++shown < 3; }));
   EXPECT_EQ(shown, 3);
   EXPECT_EQ(counted.stats().snapshot(Operation::tree).count, 1U);
   EXPECT_EQ(cached->count(CacheCounter::directory_hit), hits + 7) << "as many as there are directories";
-  EXPECT_FALSE(counted.tree_at_once(ctx, path_of("/none"), {}, [](const TreeNode&) { return true; }));
+  EXPECT_FALSE(counted.try_tree(ctx, path_of("/none"), {}, [](const TreeNode&) { return true; }));
   EXPECT_EQ(counted.stats().snapshot(Operation::tree).count, 1U);
 }
 

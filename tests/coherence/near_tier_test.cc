@@ -54,15 +54,15 @@ TEST_F(NearTierTest, AHitTakesNoRoundTripWhateverWasAsked) {
 }
 
 TEST_F(NearTierTest, AnswersAtOnceAsTheEmbeddedProviderDoes) {
-  EXPECT_FALSE(cached->read_at_once(ctx, path_of("/d/f")));
+  EXPECT_FALSE(cached->try_read(ctx, path_of("/d/f")));
   EXPECT_EQ(read("/d/f"), "old");
-  ASSERT_TRUE(cached->read_at_once(ctx, path_of("/d/f")));
-  EXPECT_EQ(cached->read_at_once(ctx, path_of("/d/f"))->str(), "old");
-  EXPECT_EQ(cached->stat_at_once(ctx, path_of("/d/f"))->size, 3U);
+  ASSERT_TRUE(cached->try_read(ctx, path_of("/d/f")));
+  EXPECT_EQ(cached->try_read(ctx, path_of("/d/f"))->str(), "old");
+  EXPECT_EQ(cached->try_stat(ctx, path_of("/d/f"))->size, 3U);
   // With records about, the first read judges the object, and those after it need not.
   ASSERT_TRUE(cached->invalidate(ctx, path_of("/d/g")));
   EXPECT_EQ(read("/d/f"), "old");
-  EXPECT_TRUE(cached->read_at_once(ctx, path_of("/d/f")));
+  EXPECT_TRUE(cached->try_read(ctx, path_of("/d/f")));
 }
 
 TEST_F(NearTierTest, WhatTheProviderGivesIsKeptNear) {
@@ -161,7 +161,7 @@ TEST_F(NearTierTest, AnotherIncarnationOfTheProviderEmptiesIt) {
 TEST_F(NearTierTest, ShutWhileTheDomainIsApart) {
   EXPECT_EQ(read("/d/f"), "old");
   domain->leave_epoch();
-  EXPECT_FALSE(cached->read_at_once(ctx, path_of("/d/f")));
+  EXPECT_FALSE(cached->try_read(ctx, path_of("/d/f")));
   put_in_backend("/d/f", "new");
   EXPECT_EQ(read("/d/f"), "new");
   EXPECT_EQ(calls_of([&] { EXPECT_EQ(read("/d/f"), "new"); }), 0U) << "neither place is asked or filled";

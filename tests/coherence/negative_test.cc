@@ -8,13 +8,13 @@
 namespace ragfs {
 namespace {
 
-constexpr int64_t kNegativeTtl_ms = 1'000;
+constexpr int64_t kNegativeTtlMs = 1'000;
 const char* const kPath = "/a/b/.abstract.md";
 
 class NegativeTest : public HookedFixture {
  protected:
   void SetUp() override {
-    mount.policy.negative_ttl_ms = kNegativeTtl_ms;
+    mount.policy.negative_ttl_ms = kNegativeTtlMs;
     open_hooked({}, mount, clock);
   }
   uint64_t negative_hits() const { return cached->count(CacheCounter::negative_hit); }
@@ -41,10 +41,10 @@ TEST_F(NegativeTest, EndsWithItsTimeWhichNoHitLengthens) {
   EXPECT_EQ(read("/.abstract.md"), "ERROR not_found");
   put_in_backend("/.abstract.md", "behind");
   for (int i = 0; i < 9; ++i) {
-    clock.advance_ms(kNegativeTtl_ms / 10);
+    clock.advance_ms(kNegativeTtlMs / 10);
     EXPECT_EQ(read("/.abstract.md"), "ERROR not_found");
   }
-  clock.advance_ms(kNegativeTtl_ms / 10);
+  clock.advance_ms(kNegativeTtlMs / 10);
   EXPECT_EQ(read("/.abstract.md"), "behind");
 }
 

@@ -25,7 +25,7 @@ namespace {
 constexpr uint64_t kOperations = 1'000'000;
 constexpr uint64_t kSanitizedOperations = 100'000;
 constexpr uint64_t kFullFactor = 10;
-constexpr int64_t kSearch_ms = 60'000;
+constexpr int64_t kSearchMs = 60'000;
 
 uint64_t operations_per_setting() {
   const uint64_t all = std::getenv("RAGFS_TEST_SANITIZER") != nullptr ? kSanitizedOperations : kOperations;
@@ -34,7 +34,7 @@ uint64_t operations_per_setting() {
 }
 
 std::string script_of(const StressReport& report) {
-  return search_outlines(report.outlines, report.seed, Deadline::in_ms(kSearch_ms)).value().text();
+  return search_outlines(report.outlines, report.seed, Deadline::in_ms(kSearchMs)).value().text();
 }
 
 class RandomizedCoherence : public ::testing::TestWithParam<StressSetting> {};

@@ -15,7 +15,7 @@ class CoherenceRegression : public WatchedFixture {};
 // A write that began beside a timed-out one stored its bytes after the timed-out one had landed and been let go.
 TEST_F(CoherenceRegression, PutBesideALateCallOutlivedItsRecord) {
   for (const bool rule : {true, false}) {
-    open_watched({}, {}, kLateBound_ms);
+    open_watched({}, {}, kLateBoundMs);
     put_in_backend("/d/f", "old");
     watched->force_next(Fate::time_out_late);
     // The settler must not end the first write's marks before the second write has begun.

@@ -87,7 +87,7 @@ bool RuleStories::unknown_backend_keeps_running(bool /*off*/) {
 }
 
 bool RuleStories::no_put_beside_late_call(bool /*off*/) {
-  open_watched({}, {}, kLateBound_ms);
+  open_watched({}, {}, kLateBoundMs);
   put_in_backend("/d/f", "old");
   watched->force_next(Fate::time_out_late);
   auto finish = PausePoints::arm("settler.before_finish_unknown");

@@ -24,7 +24,7 @@ constexpr uint64_t kSanitizedScripts = 250;
 constexpr uint64_t kScriptsPerSeed = 60;
 constexpr uint64_t kFullScriptsFactor = 80;
 constexpr uint64_t kScriptsToFindARule = 20'000;
-constexpr size_t kMostSteps = 10;  // of what is found, made short
+constexpr size_t kMaxSteps = 10;  // of what is found, made short
 
 // Not needed (docs/model.md), or told by links, which these files have none of.
 constexpr std::array kWithoutScript{Rule::kFillCheck, Rule::kFreshPointerLife, Rule::kFollowerRecheck,
@@ -182,7 +182,7 @@ TEST_P(RandomScriptsWithoutARule, FindWhatGoesWrongAndTellItInAFewSteps) {
   const Result<SearchReport> report = search_scripts(config);
   ASSERT_TRUE(report) << report.error().text();
   ASSERT_TRUE(report->found) << "nothing in " << report->told << " scripts";
-  EXPECT_LE(report->found->script.steps(), kMostSteps) << report->text();
+  EXPECT_LE(report->found->script.steps(), kMaxSteps) << report->text();
   off.reset();
   EXPECT_EQ(wrong_in(report->found->script), "") << "wrong with the rule too: " << report->text();
   fmt::print("after {} scripts; {} steps, {} of them needed\n", report->told, report->steps_before,

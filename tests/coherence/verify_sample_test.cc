@@ -71,7 +71,7 @@ TEST_F(VerifySample, WhereNothingMayWaitTheSampleIsTakenByTheNextRead) {
   EXPECT_EQ(read("/d/f"), "data");
   int at_once = 0;
   for (int i = 0; i < 30; ++i) {
-    if (cached->read_at_once(ctx, path_of("/d/f"))) {
+    if (cached->try_read(ctx, path_of("/d/f"))) {
       ++at_once;
     } else {
       EXPECT_EQ(read("/d/f"), "data");

@@ -16,7 +16,7 @@ namespace ragfs {
 class WatchedFixture : public CacheFixture {
  protected:
   // For those who wait until it has passed: a machine that stands still for so long is rare.
-  static constexpr int64_t kLateBound_ms = 500;
+  static constexpr int64_t kLateBoundMs = 500;
 
   using Fate = stress::WatchedFileSystem::Fate;
 

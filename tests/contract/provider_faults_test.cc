@@ -7,8 +7,8 @@
 namespace ragfs::contract {
 namespace {
 
-constexpr int64_t kShort_ms = 100;
-constexpr int64_t kSlack_ms = 5'000;  // what a busy machine may add
+constexpr int64_t kShortMs = 100;
+constexpr int64_t kSlackMs = 5'000;  // what a busy machine may add
 
 // A failure that says "the engine could not be asked", and neither a value, a miss nor the caller's fault.
 ::testing::AssertionResult failed(const auto& result) {
@@ -37,39 +37,39 @@ TEST_P(ProviderFaults, EveryCallFailsInTimeAndNoneIsAMissOrASuccess) {
   const auto in_time = [](std::string_view what, const std::function<void()>& call) {
     const int64_t began_ns = Clock::system().monotonic_ns();
     call();
-    EXPECT_LT((Clock::system().monotonic_ns() - began_ns) / 1'000'000, kShort_ms + kSlack_ms) << what;
+    EXPECT_LT((Clock::system().monotonic_ns() - began_ns) / 1'000'000, kShortMs + kSlackMs) << what;
   };
-  in_time("get", [&] { EXPECT_TRUE(failed(provider().get(keys[0], Deadline::in_ms(kShort_ms)))); });
-  in_time("get of an absent key", [&] { EXPECT_TRUE(failed(provider().get(keys[1], Deadline::in_ms(kShort_ms)))); });
-  in_time("put", [&] { EXPECT_TRUE(failed(provider().put(keys[0], {"", "w"}, {}, Deadline::in_ms(kShort_ms)))); });
-  in_time("erase", [&] { EXPECT_TRUE(failed(provider().erase(keys[0], Deadline::in_ms(kShort_ms)))); });
+  in_time("get", [&] { EXPECT_TRUE(failed(provider().get(keys[0], Deadline::in_ms(kShortMs)))); });
+  in_time("get of an absent key", [&] { EXPECT_TRUE(failed(provider().get(keys[1], Deadline::in_ms(kShortMs)))); });
+  in_time("put", [&] { EXPECT_TRUE(failed(provider().put(keys[0], {"", "w"}, {}, Deadline::in_ms(kShortMs)))); });
+  in_time("erase", [&] { EXPECT_TRUE(failed(provider().erase(keys[0], Deadline::in_ms(kShortMs)))); });
   in_time("get_many", [&] {
-    const auto results = provider().get_many(keys, Deadline::in_ms(kShort_ms));
+    const auto results = provider().get_many(keys, Deadline::in_ms(kShortMs));
     EXPECT_EQ(results.size(), keys.size());
     for (const GetResult& one : results) EXPECT_TRUE(failed(one));
   });
   in_time("put_many", [&] {
     const std::vector<PutItem> items{{keys[0], {"", "w"}, {}}, {keys[1], {"", "w"}, {}}};
-    const auto results = provider().put_many(items, Deadline::in_ms(kShort_ms));
+    const auto results = provider().put_many(items, Deadline::in_ms(kShortMs));
     EXPECT_EQ(results.size(), items.size());
     for (const Result<void>& one : results) EXPECT_TRUE(failed(one));
   });
   in_time("erase_many", [&] {
-    const auto results = provider().erase_many(keys, Deadline::in_ms(kShort_ms));
+    const auto results = provider().erase_many(keys, Deadline::in_ms(kShortMs));
     EXPECT_EQ(results.size(), keys.size());
     for (const Result<void>& one : results) EXPECT_TRUE(failed(one));
   });
   if (can().atomic_put > 0) {
     const std::vector<PutItem> items{{keys[0], {"", "w"}, {}}};
-    in_time("put_atomic", [&] { EXPECT_TRUE(failed(provider().put_atomic(items, Deadline::in_ms(kShort_ms)))); });
+    in_time("put_atomic", [&] { EXPECT_TRUE(failed(provider().put_atomic(items, Deadline::in_ms(kShortMs)))); });
   }
-  in_time("health", [&] { EXPECT_TRUE(failed(provider().health(Deadline::in_ms(kShort_ms)))); });
+  in_time("health", [&] { EXPECT_TRUE(failed(provider().health(Deadline::in_ms(kShortMs)))); });
 }
 
 TEST_P(ProviderFaults, ItWorksAgainWhenTheEngineDoes) {
   ASSERT_TRUE(put("file:before", "v"));
   harness_.set_fault(GetParam().fault);
-  EXPECT_TRUE(failed(provider().get(CacheKey("file:before"), Deadline::in_ms(kShort_ms))));
+  EXPECT_TRUE(failed(provider().get(CacheKey("file:before"), Deadline::in_ms(kShortMs))));
   harness_.set_fault(EngineFault::none);
   ASSERT_TRUE(wait_until_healthy(provider()));
   ASSERT_EQ(kind(put("file:after", "w")), "ok");
@@ -81,7 +81,7 @@ TEST_P(ProviderFaults, ItWorksAgainWhenTheEngineDoes) {
 TEST_P(ProviderFaults, TheCacheAboveItAnswersFromTheBackend) {
   const std::shared_ptr<FileSystem> backend = MemFileSystem::open({}).value();
   CoherenceConfig config;
-  config.guard.operation_timeout_ms = kShort_ms;
+  config.guard.operation_timeout_ms = kShortMs;
   config.guard.first_pause_ms = 1;
   config.guard.max_pause_ms = 10;
   config.retry_first_ms = 1;

@@ -20,7 +20,7 @@ namespace fs = std::filesystem;
 class TreeOverDisk : public DiskFaults {
  protected:
   static constexpr int kFiles = 1'000;
-  static constexpr int64_t kRound_ms = 20'000;  // for reading and writing them all, on a busy machine
+  static constexpr int64_t kRoundMs = 20'000;  // for reading and writing them all, on a busy machine
 
   // Files in memory, a cache in front of them that keeps a tenth in memory and the rest on these disks.
   void serve(SecondTierConfig disks) {
@@ -66,7 +66,7 @@ class TreeOverDisk : public DiskFaults {
   // Reads all, writes every tenth, reads all again; in bounded time.
   void use(const std::string& when) {
     SCOPED_TRACE(when);
-    const Deadline bound = Deadline::in_ms(kRound_ms);
+    const Deadline bound = Deadline::in_ms(kRoundMs);
     read_all();
     (void)second().flush(Deadline::in_ms(200));
     for (int file = 0; file < kFiles; file += 10) write(*cached_, file);

@@ -35,7 +35,7 @@ void decode_sealed(std::string_view bytes) {
     RecordHeader header;
     std::memcpy(&header, bytes.data(), sizeof header);
     const std::string_view rest = bytes.substr(sizeof header);
-    const std::string_view key = rest.substr(0, header.key_size % (kMostRecordKeyBytes + 2));
+    const std::string_view key = rest.substr(0, header.key_size % (kMaxRecordKeyBytes + 2));
     const RecordHeader good =
         make_record_header({header.generation, header.expires_at_ms, header.flags}, key, rest.substr(key.size()));
     std::string record(reinterpret_cast<const char*>(&good), sizeof good);

@@ -18,7 +18,7 @@ namespace ragfs::engine_test {
 
 void expect_whole_values(EngineProvider& writer, EngineProvider& reader) {
   constexpr size_t kBytes = 256 << 10;
-  constexpr int64_t kRun_ms = 2'000;
+  constexpr int64_t kRunMs = 2'000;
   const CacheKey key("file:torn");
   ASSERT_TRUE(writer.put(key, {"", std::string(kBytes, 'a')}, {}, soon()));
   std::jthread overwriting([&](const std::stop_token& ended) {
@@ -29,7 +29,7 @@ void expect_whole_values(EngineProvider& writer, EngineProvider& reader) {
   int whole = 0;
   int missed = 0;
   const int64_t began_ns = Clock::system().monotonic_ns();
-  while (ms_since(began_ns) < kRun_ms || (whole <= 20 && ms_since(began_ns) < 30'000)) {
+  while (ms_since(began_ns) < kRunMs || (whole <= 20 && ms_since(began_ns) < 30'000)) {
     const GetResult got = reader.get(key, soon());
     if (!got || !got->has_value()) {
       ++missed;
@@ -46,13 +46,13 @@ void expect_whole_values(EngineProvider& writer, EngineProvider& reader) {
 }
 
 void expect_bounded_harm(const std::shared_ptr<EngineProvider>& provider, const std::function<void()>& fail) {
-  constexpr int64_t kCall_ms = 50;
+  constexpr int64_t kCallMs = 50;
   const CacheKey key("file:a");
   ASSERT_TRUE(provider->put(key, {"", "v"}, {}, soon()));
   fail();
   GuardedProvider guarded(
       provider,
-      {.operation_timeout_ms = kCall_ms, .failures_to_open = 3, .first_pause_ms = 60'000, .max_pause_ms = 60'000});
+      {.operation_timeout_ms = kCallMs, .failures_to_open = 3, .first_pause_ms = 60'000, .max_pause_ms = 60'000});
   for (int i = 0; i < 3; ++i) {
     const int64_t began_ns = Clock::system().monotonic_ns();
     EXPECT_FALSE(guarded.get(key, Deadline::never()));

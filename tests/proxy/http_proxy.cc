@@ -14,7 +14,7 @@
 namespace ragfs::proxy_test {
 namespace {
 
-constexpr int kLook_ms = 50;  // how often a waiting relay looks whether the proxy is at its end
+constexpr int kLookMs = 50;  // how often a waiting relay looks whether the proxy is at its end
 
 int connect_to(uint16_t port) {
   const int fd = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
@@ -99,7 +99,7 @@ class HttpProxy::Wire {
   }
   bool fill() {
     pollfd wait{fd_, POLLIN, 0};
-    while (::poll(&wait, 1, kLook_ms) == 0) {
+    while (::poll(&wait, 1, kLookMs) == 0) {
       if (stop_.load()) return false;
     }
     char piece[65536];
@@ -156,7 +156,7 @@ void HttpProxy::judge(std::function<HttpFate(const HttpSeen&)> judge) {
 void HttpProxy::serve() {
   while (!stop_.load()) {
     pollfd wait{listener_, POLLIN, 0};
-    if (::poll(&wait, 1, kLook_ms) <= 0) continue;
+    if (::poll(&wait, 1, kLookMs) <= 0) continue;
     const int client = ::accept4(listener_, nullptr, nullptr, SOCK_CLOEXEC);
     if (client < 0) continue;
     ++connections_;
@@ -176,7 +176,7 @@ void HttpProxy::relay(int fd) {
 
 bool HttpProxy::stand_still(int client) {
   pollfd wait{client, POLLIN | POLLRDHUP, 0};
-  while (!stop_.load() && ::poll(&wait, 1, kLook_ms) == 0) {
+  while (!stop_.load() && ::poll(&wait, 1, kLookMs) == 0) {
   }
   return false;
 }

@@ -49,10 +49,10 @@ class Child {
 
  private:
   static bool take(int fd) {
-    constexpr int kTimeout_ms = 20'000;
+    constexpr int kTimeoutMs = 20'000;
     struct pollfd waits = {fd, POLLIN, 0};
     char byte = 0;
-    return ::poll(&waits, 1, kTimeout_ms) == 1 && ::read(fd, &byte, 1) == 1;
+    return ::poll(&waits, 1, kTimeoutMs) == 1 && ::read(fd, &byte, 1) == 1;
   }
   std::array<int, 2> up_{-1, -1};
   std::array<int, 2> down_{-1, -1};

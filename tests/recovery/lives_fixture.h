@@ -26,7 +26,7 @@
 namespace ragfs {
 
 struct RunOptions {
-  LifeConfig life;
+  RecoveryConfig life;
   CoherenceConfig domain;
   CachedMountConfig mount;
   const Clock* clock = &Clock::system();
@@ -39,7 +39,7 @@ class OneLife {
           const std::shared_ptr<CacheProvider>& provider) {
     CachedMountConfig mount = options.mount;
     mount.enabled = mount.enabled && !options.life.off;
-    life = std::make_unique<Life>(options.life, provider, PosixFiles::system(), *options.clock);
+    life = std::make_unique<RecoveryManager>(options.life, provider, PosixFiles::system(), *options.clock);
     if (mount.enabled && !mount.use.process_local) {
       const Result<LockKind> kind = life->hold({hash64(backend->traits().identity), {}});
       if (!kind) refusal = kind.error().message;
@@ -84,11 +84,11 @@ class OneLife {
     (void)read(path);
     return fs->count(CacheCounter::file_hit) > before;
   }
-  LifeStage stage() const { return life->report().stage; }
+  RecoveryStage stage() const { return life->report().stage; }
   bool warm() const { return life->report().warm; }
 
   Context ctx;
-  std::unique_ptr<Life> life;
+  std::unique_ptr<RecoveryManager> life;
   std::shared_ptr<CoherenceDomain> domain;
   std::shared_ptr<CachedFileSystem> fs;
   std::string refusal;  // why the lock was not got

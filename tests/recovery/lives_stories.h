@@ -36,7 +36,7 @@ class LivesStories : public LivesFixture {
     provider->set_down(true);
     {
       auto apart = begin();
-      EXPECT_EQ(apart->stage(), LifeStage::apart);
+      EXPECT_EQ(apart->stage(), RecoveryStage::apart);
       EXPECT_EQ(apart->write("/d/f", "new"), "ok");
     }
     provider->set_down(false);
@@ -54,7 +54,7 @@ class LivesStories : public LivesFixture {
     EXPECT_EQ(run->read("/d/f"), "new");
     provider->set_down(false);
     run->life->tend();
-    EXPECT_EQ(run->stage(), LifeStage::joined);
+    EXPECT_EQ(run->stage(), RecoveryStage::joined);
     return stale(*run, "/d/f");
   }
 
@@ -366,7 +366,7 @@ class LivesStories : public LivesFixture {
   // Another process wants to cache a directory inside the one that this process caches.
   bool lock_in_another() {
     const auto run = begin();
-    Life other(options.life, provider);
+    RecoveryManager other(options.life, provider);
     return other.hold({.identity_hash = 1, .enclosing = {hash64(backend->traits().identity)}}).has_value();
   }
 
@@ -375,7 +375,7 @@ class LivesStories : public LivesFixture {
     const auto server = begin();
     const auto command = begin();
     server->life->tend();
-    return server->stage() != LifeStage::joined;
+    return server->stage() != RecoveryStage::joined;
   }
 
   // An erase that failed is still to be made again when the life is killed.
@@ -422,11 +422,11 @@ class LivesStories : public LivesFixture {
     const auto run = begin();
     EXPECT_EQ(provider->land_all(), 1U);
     run->life->tend();
-    if (run->stage() != LifeStage::joined) return true;
+    if (run->stage() != RecoveryStage::joined) return true;
     const CacheKey key = epoch_pointer_key(encode_key_part(options.life.name_space));
     EXPECT_TRUE(provider->erase(key, Deadline::in_ms(1'000)));
     run->life->tend();
-    return run->stage() != LifeStage::joined;
+    return run->stage() != RecoveryStage::joined;
   }
 
   // A child of fork() reads after its parent has written.

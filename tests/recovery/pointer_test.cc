@@ -6,7 +6,7 @@ namespace {
 
 class PointerOfALife : public LivesFixture {
  protected:
-  static CacheKey pointer_key() { return epoch_pointer_key(encode_key_part(LifeConfig().name_space)); }
+  static CacheKey pointer_key() { return epoch_pointer_key(encode_key_part(RecoveryConfig().name_space)); }
   std::optional<EpochPointer> pointer() {
     const GetResult got = provider->get(pointer_key(), Deadline::in_ms(1'000));
     return got && got->has_value() ? decode_epoch_pointer((*got)->view()) : std::nullopt;
@@ -38,12 +38,12 @@ TEST_F(PointerOfALife, ALateWriteOfAnAttemptOfItsOwnIsNoOtherWriter) {
                       .action = ScriptedProvider::Action::land_late,
                       .times = 1});
   auto run = begin();
-  ASSERT_EQ(run->stage(), LifeStage::joined) << "the second attempt was confirmed";
+  ASSERT_EQ(run->stage(), RecoveryStage::joined) << "the second attempt was confirmed";
   EXPECT_EQ(run->life->report().claims_failed, 1U);
   (void)run->read("/d/f");
   EXPECT_EQ(provider->land_all(), 1U);
   run->life->tend();
-  EXPECT_EQ(run->stage(), LifeStage::joined);
+  EXPECT_EQ(run->stage(), RecoveryStage::joined);
   EXPECT_EQ(pointer()->life, run->life->life());
   EXPECT_TRUE(run->hits("/d/f"));
 }
@@ -58,7 +58,7 @@ TEST_F(PointerOfALife, AnotherWritersIsLeftToItUntilRejoin) {
     OneLife other(elsewhere, backend, provider);
     EXPECT_EQ(other.write("/d/f", "new"), "ok");
     run->life->tend();
-    EXPECT_EQ(run->stage(), LifeStage::left);
+    EXPECT_EQ(run->stage(), RecoveryStage::left);
     EXPECT_FALSE(stale(*run, "/d/f"));
     EXPECT_FALSE(run->hits("/d/f"));
     EXPECT_FALSE(run->close()) << "nothing to promise";
@@ -81,10 +81,10 @@ TEST_F(PointerOfALife, IsLookedAtWhenTheProviderComesBack) {
   RunOptions elsewhere = options;
   elsewhere.life.state_dir = root + "/elsewhere";
   OneLife other(elsewhere, backend, provider);
-  EXPECT_EQ(run->stage(), LifeStage::joined) << "it looks every ten minutes only";
+  EXPECT_EQ(run->stage(), RecoveryStage::joined) << "it looks every ten minutes only";
   const Deadline until = Deadline::in_ms(20'000);
-  while (run->stage() != LifeStage::left && !until.expired()) (void)run->read("/d/f");
-  EXPECT_EQ(run->stage(), LifeStage::left);
+  while (run->stage() != RecoveryStage::left && !until.expired()) (void)run->read("/d/f");
+  EXPECT_EQ(run->stage(), RecoveryStage::left);
 }
 
 TEST_F(PointerOfALife, AWallClockThatSteppedBackStartsCold) {

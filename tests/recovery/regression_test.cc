@@ -47,7 +47,7 @@ TEST_F(LivesRegression, LeftAgainAtTheMomentOfJoiningItJoinsOnceMore) {
   put_in_backend("/d/f", "text");
   provider->set_down(true);
   auto run = begin();
-  ASSERT_EQ(run->stage(), LifeStage::apart);
+  ASSERT_EQ(run->stage(), RecoveryStage::apart);
   provider->set_down(false);
   bool once = true;
   PausePoints::set_handler("life.after_begin_epoch", [&] {
@@ -55,9 +55,9 @@ TEST_F(LivesRegression, LeftAgainAtTheMomentOfJoiningItJoinsOnceMore) {
   });
   run->life->tend();
   ASSERT_FALSE(once);
-  EXPECT_EQ(run->stage(), LifeStage::apart);
+  EXPECT_EQ(run->stage(), RecoveryStage::apart);
   run->life->tend();
-  EXPECT_EQ(run->stage(), LifeStage::joined);
+  EXPECT_EQ(run->stage(), RecoveryStage::joined);
   EXPECT_FALSE(run->hits("/d/f"));
   EXPECT_TRUE(run->hits("/d/f"));
 }

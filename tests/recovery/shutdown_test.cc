@@ -22,12 +22,12 @@ int64_t took_ms(const std::function<void()>& work) {
 
 class Shutdown : public LivesFixture {
  protected:
-  static constexpr int64_t kClose_ms = 200;
-  static constexpr int64_t kBound_ms = 2'000;  // that, and what a busy machine adds
+  static constexpr int64_t kCloseMs = 200;
+  static constexpr int64_t kBoundMs = 2'000;  // that, and what a busy machine adds
 
   void SetUp() override {
     LivesFixture::SetUp();
-    options.life.call_timeout_ms = kClose_ms;
+    options.life.call_timeout_ms = kCloseMs;
     hooked = std::make_shared<HookedFileSystem>(backend);
     backend = hooked;
     put_in_backend("/d/f", "data");
@@ -80,7 +80,7 @@ TEST_F(Shutdown, AReadThatHangsInTheBackendIsNotWaitedForLonger) {
   std::string seen;
   std::jthread reader([&] { seen = run->read("/d/f"); });
   ASSERT_TRUE(gate.wait_for_arrivals());
-  EXPECT_LT(took_ms([&] { EXPECT_FALSE(run->close(kClose_ms)); }), kBound_ms);
+  EXPECT_LT(took_ms([&] { EXPECT_FALSE(run->close(kCloseMs)); }), kBoundMs);
   EXPECT_FALSE(has_marker());
   gate.open();
   reader.join();
@@ -94,7 +94,7 @@ TEST_F(Shutdown, AMutationThatHangsInTheBackendIsNotWaitedForLonger) {
   std::string done;
   std::jthread writer([&] { done = run->write("/d/f", "new"); });
   ASSERT_TRUE(gate.wait_for_arrivals());
-  EXPECT_LT(took_ms([&] { EXPECT_FALSE(run->close(kClose_ms)); }), kBound_ms);
+  EXPECT_LT(took_ms([&] { EXPECT_FALSE(run->close(kCloseMs)); }), kBoundMs);
   EXPECT_FALSE(has_marker());
   gate.open();
   writer.join();
@@ -108,7 +108,7 @@ TEST_F(Shutdown, AnEraseThatCannotBeMadeIsNotWaitedForLonger) {
   EXPECT_EQ(run->read("/d/f"), "data");
   provider->add_rule({.op = Op::erase, .key_prefix = "file:", .action = Action::fail});
   EXPECT_EQ(run->remove("/d/f"), "ok");
-  EXPECT_LT(took_ms([&] { EXPECT_FALSE(run->close(kClose_ms)); }), kBound_ms);
+  EXPECT_LT(took_ms([&] { EXPECT_FALSE(run->close(kCloseMs)); }), kBoundMs);
   EXPECT_FALSE(has_marker());
   run.reset();
   provider->clear_rules();
@@ -119,7 +119,7 @@ TEST_F(Shutdown, AProviderThatDoesNotAnswerIsNotWaitedForLonger) {
   auto run = begin();
   EXPECT_EQ(run->read("/d/f"), "data");
   provider->add_rule({.action = Action::lose, .delay_ms = 60'000});
-  EXPECT_LT(took_ms([&] { EXPECT_FALSE(run->close(10'000)); }), kBound_ms);
+  EXPECT_LT(took_ms([&] { EXPECT_FALSE(run->close(10'000)); }), kBoundMs);
   EXPECT_EQ(run->read("/d/f"), "data");
 }
 
@@ -132,7 +132,7 @@ TEST_F(Shutdown, ALookAtThePointerThatHangsIsNotWaitedForLonger) {
   ASSERT_TRUE(gate.wait_for_arrivals());
   provider->add_rule({.op = Op::get, .key_prefix = "epoch:", .action = Action::lose, .delay_ms = 60'000});
   gate.open();
-  EXPECT_LT(took_ms([&] { EXPECT_TRUE(run->close()); }), kBound_ms);
+  EXPECT_LT(took_ms([&] { EXPECT_TRUE(run->close()); }), kBoundMs);
 }
 
 class OpenAndClose : public InstanceFixture {

@@ -22,7 +22,7 @@ class StartOfALife : public LivesFixture {
     return named ? named->value_or(0) : 0;
   }
   std::optional<EpochPointer> pointer() {
-    const auto text = provider->peek(epoch_pointer_key(encode_key_part(LifeConfig().name_space)).text());
+    const auto text = provider->peek(epoch_pointer_key(encode_key_part(RecoveryConfig().name_space)).text());
     return text ? decode_epoch_pointer(*text) : std::nullopt;
   }
   static uint64_t count(OneLife& run, CacheCounter counter) { return run.domain->counters().read(counter); }
@@ -67,7 +67,7 @@ TEST_F(StartOfALife, WithoutAStateDirectoryEveryOneIsCold) {
   put_in_backend("/d/f", "text");
   for (int i = 0; i < 3; ++i) {
     auto run = begin();
-    EXPECT_EQ(run->stage(), LifeStage::joined);
+    EXPECT_EQ(run->stage(), RecoveryStage::joined);
     EXPECT_FALSE(run->warm());
     EXPECT_FALSE(run->hits("/d/f"));
     EXPECT_TRUE(run->hits("/d/f"));
@@ -79,14 +79,14 @@ TEST_F(StartOfALife, BeforeThePointerIsConfirmedNothingIsServedOrStored) {
   put_in_backend("/d/f", "text");
   provider->add_rule({.op = Op::put, .key_prefix = "epoch:", .action = Action::lose});
   auto run = begin();
-  EXPECT_EQ(run->stage(), LifeStage::apart);
+  EXPECT_EQ(run->stage(), RecoveryStage::apart);
   EXPECT_EQ(run->life->report().claims_failed, 3U);
   for (int i = 0; i < 3; ++i) EXPECT_FALSE(run->hits("/d/f"));
   EXPECT_EQ(run->write("/d/g", "x"), "ok");
   EXPECT_FALSE(has_key("file:"));
   provider->clear_rules();
   run->life->tend();
-  EXPECT_EQ(run->stage(), LifeStage::joined);
+  EXPECT_EQ(run->stage(), RecoveryStage::joined);
   EXPECT_FALSE(run->hits("/d/f"));
   EXPECT_TRUE(run->hits("/d/f"));
 }
@@ -97,7 +97,7 @@ TEST_F(StartOfALife, EachAttemptAtThePointerNamesAFreshLifeWhichTheWitnessNamesF
   PausePoints::set_handler("life.before_pointer", [&] { named.push_back(witness()); });
   provider->add_rule({.op = Op::put, .key_prefix = "epoch:", .action = Action::lose, .times = 2});
   auto run = begin();
-  ASSERT_EQ(run->stage(), LifeStage::joined);
+  ASSERT_EQ(run->stage(), RecoveryStage::joined);
   ASSERT_EQ(named.size(), 3U);
   EXPECT_NE(named[0], named[1]);
   EXPECT_NE(named[1], named[2]);
@@ -112,7 +112,7 @@ TEST_F(StartOfALife, ANewEpochInsideALifeTakesAFreshOne) {
   const uint64_t clock = run->domain->table().clock();
   run->domain->new_epoch();
   run->life->tend();
-  ASSERT_EQ(run->stage(), LifeStage::joined);
+  ASSERT_EQ(run->stage(), RecoveryStage::joined);
   EXPECT_NE(pointer()->life, before.life);
   EXPECT_NE(pointer()->epoch, before.epoch);
   EXPECT_EQ(witness(), pointer()->life);
@@ -247,13 +247,13 @@ TEST_F(SetBack, UnderALifeItsEpochEnds) {
   EXPECT_TRUE(run->domain->settler().drain(Deadline::in_ms(20'000)));
   provider->restore(std::move(before_its_start));
   run->life->tend();
-  EXPECT_EQ(run->stage(), LifeStage::joined);
+  EXPECT_EQ(run->stage(), RecoveryStage::joined);
   EXPECT_FALSE(stale(*run, "/d/f"));
   EXPECT_EQ(pointer()->life, run->life->life());
   // To a pointer of its own that it has replaced since.
   provider->restore(std::move(of_its_start));
   run->life->tend();
-  EXPECT_EQ(run->stage(), LifeStage::joined);
+  EXPECT_EQ(run->stage(), RecoveryStage::joined);
   EXPECT_FALSE(stale(*run, "/d/f"));
 }
 

@@ -12,10 +12,10 @@ namespace {
 
 using Fault = FaultProxy::Fault;
 
-constexpr int64_t kTimeout_ms = 50;
+constexpr int64_t kTimeoutMs = 50;
 
 std::unique_ptr<GuardedProvider> guarded(RedisConfig config) {
-  const GuardConfig guard{.operation_timeout_ms = kTimeout_ms, .first_pause_ms = 20, .max_pause_ms = 100};
+  const GuardConfig guard{.operation_timeout_ms = kTimeoutMs, .first_pause_ms = 20, .max_pause_ms = 100};
   return std::make_unique<GuardedProvider>(std::shared_ptr<CacheProvider>(provider_for(std::move(config))), guard);
 }
 
@@ -31,9 +31,9 @@ int64_t longest_get_ms(GuardedProvider& provider) {
 }
 
 void opens_within_deadlines(RedisConfig config) {
-  config.connect_timeout_ms = kLongConnect_ms;
+  config.connect_timeout_ms = kLongConnectMs;
   const auto provider = guarded(std::move(config));
-  EXPECT_LT(longest_get_ms(*provider), kLate_ms);
+  EXPECT_LT(longest_get_ms(*provider), kLateMs);
   EXPECT_NE(provider->state(), BreakerState::closed);
   EXPECT_EQ(provider->counts().opened, 1U);
   EXPECT_GT(provider->counts().shed, 0U) << "with the breaker open no call goes out";
@@ -75,7 +75,7 @@ TEST_P(RedisBreakerProxy, OpensAndAProbeClosesIt) {
   EXPECT_TRUE(provider->provider().get(key_of(1), soon()));
   proxy.set(GetParam());
 
-  EXPECT_LT(longest_get_ms(*provider), kLate_ms);
+  EXPECT_LT(longest_get_ms(*provider), kLateMs);
   EXPECT_EQ(provider->counts().opened, 1U);
   EXPECT_GT(provider->counts().shed, 0U);
   proxy.set(Fault::none);

@@ -170,7 +170,7 @@ TEST_P(RedisCoherence, OnlyTheEpochPointerIsDeleted) {
     // The pointer is there a moment before the life says so.
     EXPECT_TRUE(eventually([&] {
       const auto report = stack.life()->report();
-      return report.claims >= claims + 3 && report.stage == LifeStage::joined;
+      return report.claims >= claims + 3 && report.stage == RecoveryStage::joined;
     }));
   });
 }

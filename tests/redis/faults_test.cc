@@ -32,7 +32,7 @@ struct Tally {
 };
 
 void hammer(RedisProvider& provider, int threads, int calls, Tally& tally) {
-  constexpr int kDeadline_ms = 40;
+  constexpr int kDeadlineMs = 40;
   std::vector<std::jthread> all;
   for (int t = 0; t < threads; ++t) {
     all.emplace_back([&, t] {
@@ -40,13 +40,13 @@ void hammer(RedisProvider& provider, int threads, int calls, Tally& tally) {
         const int k = (t * 13 + i) % 50;
         const int64_t start_ns = Clock::system().monotonic_ns();
         if (i % 7 == 0) {
-          (void)put(provider, k, Deadline::in_ms(kDeadline_ms));
+          (void)put(provider, k, Deadline::in_ms(kDeadlineMs));
         } else {
-          const auto got = provider.get(key_of(k), Deadline::in_ms(kDeadline_ms));
+          const auto got = provider.get(key_of(k), Deadline::in_ms(kDeadlineMs));
           if (!got) ++tally.failed;
           if (got && got->has_value()) ++(shown(got) == value_of(k) ? tally.right : tally.wrong);
         }
-        if (Clock::system().monotonic_ns() - start_ns > kLate_ms * 1'000'000) ++tally.late;
+        if (Clock::system().monotonic_ns() - start_ns > kLateMs * 1'000'000) ++tally.late;
       }
     });
   }
@@ -138,7 +138,7 @@ TEST(RedisUnreachable, EveryWayOfNotAnsweringEndsWithinTheDeadline) {
   FaultProxy proxy(server.port());
   const auto timed = [](const std::string& endpoint) {
     RedisConfig config = config_for(endpoint);
-    config.connect_timeout_ms = kLongConnect_ms;
+    config.connect_timeout_ms = kLongConnectMs;
     const auto provider = provider_for(config);
     const int64_t start_ns = Clock::system().monotonic_ns();
     const auto got = provider->get(key_of(1), Deadline::in_ms(100));
@@ -149,13 +149,13 @@ TEST(RedisUnreachable, EveryWayOfNotAnsweringEndsWithinTheDeadline) {
     return (Clock::system().monotonic_ns() - start_ns) / 1'000'000;
   };
   const BlackHole hole;
-  EXPECT_LT(timed("redis://127.0.0.1:" + std::to_string(hole.port())), kLate_ms);
-  EXPECT_LT(timed("redis://no-such-host.invalid:6379"), kLate_ms);
+  EXPECT_LT(timed("redis://127.0.0.1:" + std::to_string(hole.port())), kLateMs);
+  EXPECT_LT(timed("redis://no-such-host.invalid:6379"), kLateMs);
   proxy.set(Fault::silence);
-  EXPECT_LT(timed(proxy.endpoint()), kLate_ms);
-  EXPECT_LT(timed(proxy.endpoint(true)), kLate_ms);
+  EXPECT_LT(timed(proxy.endpoint()), kLateMs);
+  EXPECT_LT(timed(proxy.endpoint(true)), kLateMs);
   proxy.set(Fault::refuse);
-  EXPECT_LT(timed(proxy.endpoint()), kLate_ms);
+  EXPECT_LT(timed(proxy.endpoint()), kLateMs);
 }
 
 RedisConfig tls_config(const RedisServer& server) {

@@ -21,10 +21,10 @@ using redis::RedisProvider;
 
 inline Deadline soon() { return Deadline::in_ms(20'000); }
 
-// Upper bound for a call with a short deadline. It allows for a loaded machine, and is below kLongConnect_ms, which
+// Upper bound for a call with a short deadline. It allows for a loaded machine, and is below kLongConnectMs, which
 // a call that ignores its deadline would wait for.
-inline constexpr int64_t kLate_ms = 2'000;
-inline constexpr int64_t kLongConnect_ms = 2'500;
+inline constexpr int64_t kLateMs = 2'000;
+inline constexpr int64_t kLongConnectMs = 2'500;
 
 inline RedisConfig config_for(const std::string& endpoint) {
   RedisConfig config;

@@ -144,7 +144,7 @@ TEST(CaseF17, RedisIsDownAtStartAndJoinsWhenItIsUp) {
 TEST(CaseF07, AStoppedServerCostsEachCallItsDeadlineAndNoMore) {
   RedisServer server;
   RedisConfig config = config_for(server.endpoint());
-  config.connect_timeout_ms = kLongConnect_ms;
+  config.connect_timeout_ms = kLongConnectMs;
   const auto provider = provider_for(config);
   ASSERT_TRUE(put(*provider, 1));
   server.pause();
@@ -154,7 +154,7 @@ TEST(CaseF07, AStoppedServerCostsEachCallItsDeadlineAndNoMore) {
     const int64_t took_ms = (Clock::system().monotonic_ns() - start_ns) / 1'000'000;
     ASSERT_FALSE(got);
     EXPECT_EQ(got.error().code, ErrorCode::timeout);
-    EXPECT_LT(took_ms, kLate_ms);
+    EXPECT_LT(took_ms, kLateMs);
   }
   server.resume();
   EXPECT_TRUE(eventually([&] { return shown(provider->get(key_of(1), soon())) == value_of(1); }));

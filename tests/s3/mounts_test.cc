@@ -111,7 +111,7 @@ TEST_F(S3Mounts, WalksAndSearchesAskByPages) {
 TEST_F(S3Mounts, ASearchComparesWhatIsCachedByTheListing) {
   constexpr size_t kFiles = 1'500;
   constexpr uint64_t kPages = 2;
-  constexpr uint64_t kMost = 2 * kPages + 4;  // besides the files that changed
+  constexpr uint64_t kMax = 2 * kPages + 4;  // besides the files that changed
   const std::string cache = "      operation_timeout_ms: 10000\n      embedded: {disk: {directories: [" +
                             (dir_ / "cache") + "], admission: on_put, flush_ms: 10}}\n";
   std::filesystem::create_directories(dir_ / "cache");
@@ -121,7 +121,7 @@ TEST_F(S3Mounts, ASearchComparesWhatIsCachedByTheListing) {
   for (size_t i = 0; i < kFiles; ++i) paths.push_back(fmt::format("/s3/w/{}/f{}.md", i % 3, i));
   for (size_t i = 0; i < kFiles; ++i) items.push_back({P(paths[i]), i % 100 == 0 ? "a needle\n" : "some hay\n"});
   for (const auto& written : instance_->fs().write_many(ctx, items)) ASSERT_EQ(kind(written), "ok");
-  EXPECT_LE(requests_of_grep("/s3", kFiles / 100), kMost);
+  EXPECT_LE(requests_of_grep("/s3", kFiles / 100), kMax);
 
   ASSERT_TRUE(instance_->close(Deadline::in_ms(10'000)));
   instance_.reset();
@@ -131,7 +131,7 @@ TEST_F(S3Mounts, ASearchComparesWhatIsCachedByTheListing) {
   put("/w/2/new.md", "a needle\n");
   ASSERT_EQ(kind(fs->remove(ctx, P("/w/1/f100.md"))), "ok");
   start(mount("/s3", config.prefix), cache);
-  EXPECT_LE(requests_of_grep("/s3", kFiles / 100), kMost + 3);
+  EXPECT_LE(requests_of_grep("/s3", kFiles / 100), kMax + 3);
   EXPECT_EQ(count("revalidated"), kFiles - 3);
   EXPECT_LE(requests_of_grep("/s3", kFiles / 100), 2U);
 
@@ -143,7 +143,7 @@ TEST_F(S3Mounts, ASearchComparesWhatIsCachedByTheListing) {
   const Deadline patience = Deadline::in_ms(30'000);
   while (read("/s3/w/0/f0.md") != "a needle\n" && !patience.expired()) {
   }
-  EXPECT_LE(requests_of_grep("/s3", kFiles / 100 + 1), kMost);
+  EXPECT_LE(requests_of_grep("/s3", kFiles / 100 + 1), kMax);
 }
 
 TEST_F(S3Mounts, MetricsTellWhatTheStoreWasAsked) {

@@ -14,12 +14,12 @@ namespace {
 
 constexpr uint64_t kYieldOneIn = 16;
 constexpr uint64_t kStopOneIn = 256;
-constexpr uint64_t kLongestStop_us = 2'000;
+constexpr uint64_t kMaxStopUs = 2'000;
 
 void disturb(std::atomic<uint64_t>& draws) {
   Random random(draws.fetch_add(1, std::memory_order_relaxed));
   if (random.below(kStopOneIn) == 0) {
-    rest(Deadline::in_ns(static_cast<int64_t>(random.below(kLongestStop_us)) * 1'000));
+    rest(Deadline::in_ns(static_cast<int64_t>(random.below(kMaxStopUs)) * 1'000));
   } else if (random.below(kYieldOneIn) == 0) {
     std::this_thread::yield();
   }

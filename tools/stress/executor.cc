@@ -36,13 +36,13 @@ bool asks_at_once(const Operation& op) { return op.number % 2 == 0; }
 
 Result<Bytes> read_whole(FileSystem& fs, const Context& ctx, PathView path, bool at_once) {
   std::optional<Bytes> known;
-  if (at_once) known = fs.read_at_once(ctx, path);
+  if (at_once) known = fs.try_read(ctx, path);
   return known ? Result<Bytes>(*std::move(known)) : fs.read(ctx, path, 0, 0);
 }
 
 Result<FileInfo> stat_of(FileSystem& fs, const Context& ctx, PathView path, bool at_once) {
   std::optional<FileInfo> known;
-  if (at_once) known = fs.stat_at_once(ctx, path);
+  if (at_once) known = fs.try_stat(ctx, path);
   return known ? Result<FileInfo>(*std::move(known)) : fs.stat(ctx, path);
 }
 
@@ -50,7 +50,7 @@ Result<std::vector<TreeEntry>> tree_of(FileSystem& fs, const Context& ctx, PathV
   TreeOptions options;
   options.show_hidden = true;
   std::vector<TreeEntry> entries;
-  const bool known = at_once && fs.tree_at_once(ctx, path, options, [&](const TreeNode& node) {
+  const bool known = at_once && fs.try_tree(ctx, path, options, [&](const TreeNode& node) {
     const std::string parent(node.dir == "/" ? "" : node.dir);
     entries.push_back({parent + "/" + std::string(node.name), {}, node.info()});
     return true;

@@ -11,8 +11,8 @@
 namespace ragfs::stress {
 namespace {
 
-constexpr int64_t kLateTimeout_ms = 1'000;  // a real engine may hang
-constexpr size_t kMostLate = 1024;
+constexpr int64_t kLateTimeoutMs = 1'000;  // a real engine may hang
+constexpr size_t kMaxLate = 1024;
 constexpr uint32_t kLandOneIn = 16;           // calls
 constexpr uint32_t kLandFromBeforeOneIn = 8;  // of those
 
@@ -65,7 +65,7 @@ void FaultyProvider::keep_late_calls(const std::string& dir) {
   kept_.emplace(dir);
   MutexLock lock(mutex_);
   for (const std::string& name : kept_->names()) {
-    if (from_before_.size() >= kMostLate) break;
+    if (from_before_.size() >= kMaxLate) break;
     const std::string text = kept_->read(name).value_or(std::nullopt).value_or("");
     const size_t key = 2;
     const size_t ttl = text.find(' ', key);
@@ -82,7 +82,7 @@ void FaultyProvider::keep_late_calls(const std::string& dir) {
 void FaultyProvider::defer(Late late) {
   if (kept_ && draw() % 2 == 0 && keep(late)) return;
   MutexLock lock(mutex_);
-  if (late_.size() >= kMostLate) late_.pop_front();  // lost for good
+  if (late_.size() >= kMaxLate) late_.pop_front();  // lost for good
   late_.push_back(std::move(late));
   late_count_.store(late_.size() + from_before_.size());
 }
@@ -107,15 +107,15 @@ void FaultyProvider::land_one() {
   if (!late->kept_as.empty()) landed_from_before_.fetch_add(1, std::memory_order_relaxed);
   landed_.fetch_add(1, std::memory_order_relaxed);
   if (late->value) {
-    (void)provider_->put(late->key, {*late->value, {}}, late->options, Deadline::in_ms(kLateTimeout_ms));
+    (void)provider_->put(late->key, {*late->value, {}}, late->options, Deadline::in_ms(kLateTimeoutMs));
   } else {
-    (void)provider_->erase(late->key, Deadline::in_ms(kLateTimeout_ms));
+    (void)provider_->erase(late->key, Deadline::in_ms(kLateTimeoutMs));
   }
 }
 
 void FaultyProvider::remember(const CacheKey& key) {
   if (!capabilities_.may_resurrect || !chance(faults_.resurrect)) return;
-  const GetResult old = provider_->get(key, Deadline::in_ms(kLateTimeout_ms));
+  const GetResult old = provider_->get(key, Deadline::in_ms(kLateTimeoutMs));
   if (old && *old) defer({key, (*old)->str(), {}, {}});
 }
 

@@ -20,10 +20,10 @@
 namespace ragfs::stress {
 namespace {
 
-constexpr uint64_t kFewestOperations = 200;  // of a life
-constexpr uint64_t kMostOperations = 2'800;
-constexpr int kPoll_ms = 1;
-constexpr int64_t kProgress_ms = 1'000;
+constexpr uint64_t kMinOperations = 200;  // of a life
+constexpr uint64_t kMaxOperations = 2'800;
+constexpr int kPollMs = 1;
+constexpr int64_t kProgressMs = 1'000;
 
 // Counts that outlive the process that counts.
 class SharedCounts {
@@ -79,7 +79,7 @@ class Process {
   // Waits a moment for what it tells; false when it has ended.
   bool runs_on() {
     struct pollfd waits = {told_.get(), POLLIN, 0};
-    if (::poll(&waits, 1, kPoll_ms) <= 0) return true;
+    if (::poll(&waits, 1, kPollMs) <= 0) return true;
     std::array<char, 4096> some;
     const ssize_t got = ::read(told_.get(), some.data(), some.size());
     if (got > 0) text_.append(some.data(), static_cast<size_t>(got));
@@ -105,7 +105,7 @@ class Process {
 };
 
 // A run has at least so many lives, however short it is.
-constexpr uint64_t kFewestLives = 8;
+constexpr uint64_t kMinLives = 8;
 
 void draw_end(Random& random, LifePlan& plan) {
   const uint64_t end = random.below(100);
@@ -121,7 +121,7 @@ LifePlan draw_plan(Random& random, const LivesReport& so_far, bool provider_fail
   LifePlan plan;
   plan.number = so_far.begun;
   plan.seed = random.next();
-  plan.operations = kFewestOperations + random.below(kMostOperations - kFewestOperations);
+  plan.operations = kMinOperations + random.below(kMaxOperations - kMinOperations);
   // What a short run must not miss comes first: an end that the next life can go on from, and a kill.
   if (so_far.warm == 0) return plan;
   if (so_far.killed == 0) {
@@ -153,7 +153,7 @@ class Chain {
     while (is_to_go_on()) {
       LifePlan plan = draw_plan(random_, report_.lives, setting_.provider_faults.sum() > 0);
       if (config_.operations != 0) {
-        const uint64_t most = std::min(config_.operations / kFewestLives + 1, config_.operations - done());
+        const uint64_t most = std::min(config_.operations / kMinLives + 1, config_.operations - done());
         plan.operations = std::min(plan.operations, most);
       }
       if (auto lived = live_once(plan); !lived) return std::unexpected(std::move(lived.error()));
@@ -232,7 +232,7 @@ class Chain {
       }
       if (!config_.progress || !next_progress_.expired()) continue;
       config_.progress(done());
-      next_progress_ = Deadline::in_ms(kProgress_ms);
+      next_progress_ = Deadline::in_ms(kProgressMs);
     }
     return killed;
   }
@@ -242,7 +242,7 @@ class Chain {
   LivesCounts& counts_;
   Random random_;
   StressReport report_;
-  Deadline next_progress_ = Deadline::in_ms(kProgress_ms);
+  Deadline next_progress_ = Deadline::in_ms(kProgressMs);
   bool after_killed_ = false;
   bool hung_ = false;
 };

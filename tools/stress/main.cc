@@ -59,9 +59,9 @@ Exit code 1 means that a result was wrong. The other exit codes are those of rag
 constexpr std::string_view kCommand = "stress";
 constexpr double kMaxMinutes = 7 * 24 * 60;
 constexpr uint64_t kDefaultOperations = 100'000;
-constexpr int64_t kCloseTimeout_ms = 5'000;
-constexpr int64_t kSearch_ms = 60'000;
-constexpr int64_t kObjects_ms = 3'600'000;  // then an engine lets go what a run has left in it
+constexpr int64_t kCloseTimeoutMs = 5'000;
+constexpr int64_t kSearchMs = 60'000;
+constexpr int64_t kObjectsMs = 3'600'000;  // then an engine lets go what a run has left in it
 
 struct Options {
   std::string config_file;
@@ -143,11 +143,11 @@ Result<StressSetting> setting_over_engine(const Options& options, const std::str
   if (name != "configured") cache.provider = name;
   Result<std::shared_ptr<CacheProvider>> engine = open_provider(cache);
   if (!engine) return std::unexpected(std::move(engine.error()));
-  if (auto up = (*engine)->health(Deadline::in_ms(kCloseTimeout_ms)); !up) return std::unexpected(up.error());
+  if (auto up = (*engine)->health(Deadline::in_ms(kCloseTimeoutMs)); !up) return std::unexpected(up.error());
   StressSetting setting = setting_over(*std::move(engine));
   setting.domain.name_space = fmt::format("stress-{:016x}", seed);
   setting.domain.guard.operation_timeout_ms = cache.effective_operation_timeout_ms();
-  setting.domain.default_ttl_ms = kObjects_ms;
+  setting.domain.default_ttl_ms = kObjectsMs;
   return setting;
 }
 
@@ -279,7 +279,7 @@ Result<StressReport> run_one(Console& console, const MakeSetting& make, const st
 
 // A short script that goes wrong as the run did, where this build can tell scripts and one is found in time.
 std::string script_of(const StressReport& report) {
-  const auto search = search_outlines(report.outlines, report.seed, Deadline::in_ms(kSearch_ms));
+  const auto search = search_outlines(report.outlines, report.seed, Deadline::in_ms(kSearchMs));
   return search ? search->text() : "";
 }
 

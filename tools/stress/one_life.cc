@@ -12,11 +12,11 @@
 namespace ragfs::stress {
 namespace {
 
-constexpr int64_t kLook_ms = 1;  // between two looks at how far the threads are
-constexpr int64_t kWorkAfterClose_ms = 5;
-constexpr int64_t kClose_ms = 5'000;
-constexpr int64_t kHopelessClose_ms = 50;  // while threads go on, or without the provider, it may never be quiet
-constexpr int64_t kKilledWithin_ms = 20'000;
+constexpr int64_t kLookMs = 1;  // between two looks at how far the threads are
+constexpr int64_t kWorkAfterCloseMs = 5;
+constexpr int64_t kCloseMs = 5'000;
+constexpr int64_t kHopelessCloseMs = 50;  // while threads go on, or without the provider, it may never be quiet
+constexpr int64_t kKilledWithinMs = 20'000;
 constexpr std::string_view kOutlineFollows = "outline";
 
 class OneLife {
@@ -36,13 +36,13 @@ class OneLife {
     counts_.step.store(LifeStep::works);
     StressReport report = run_over(stack, setting, config);
     if (report.passed() && !closed_) {
-      close(stack, away_ ? kHopelessClose_ms : kClose_ms);
+      close(stack, away_ ? kHopelessCloseMs : kCloseMs);
       config.beside = {};
       config.operations = plan_.works_after_close;
       config.seed = mix64(plan_.seed);
       if (plan_.works_after_close > 0) report = run_over(stack, setting, config);
     }
-    (void)stack.provider().close(Deadline::in_ms(kClose_ms));
+    (void)stack.provider().close(Deadline::in_ms(kCloseMs));
     counts_.publish(stack);
     return report;
   }
@@ -54,7 +54,7 @@ class OneLife {
   void watch(Stack& stack) {
     uint64_t done = 0;
     while (done < plan_.operations && !is_wrong() && !config_.deadline.expired()) {
-      rest(Deadline::in_ms(kLook_ms));
+      rest(Deadline::in_ms(kLookMs));
       counts_.publish(stack);
       done = counts_.all.operations.load() - before_;
       if (!away_ || done < plan_.without_provider) continue;
@@ -63,14 +63,14 @@ class OneLife {
       stack.life()->tend();  // its own thread may ask again only when all is over
     }
     counts_.step.store(LifeStep::has_worked);
-    const Deadline killed = Deadline::in_ms(kKilledWithin_ms);
+    const Deadline killed = Deadline::in_ms(kKilledWithinMs);
     while (plan_.killed_at == LifeStep::has_worked && !is_wrong() && !killed.expired()) {
-      rest(Deadline::in_ms(kLook_ms));
+      rest(Deadline::in_ms(kLookMs));
       counts_.publish(stack);
     }
     if (!plan_.closes_at_work || is_wrong()) return;
-    close(stack, kHopelessClose_ms);
-    rest(Deadline::in_ms(kWorkAfterClose_ms));
+    close(stack, kHopelessCloseMs);
+    rest(Deadline::in_ms(kWorkAfterCloseMs));
   }
 
   // As a process does that is told to end. A marker that could not be written makes the next start a cold one.

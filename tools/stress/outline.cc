@@ -6,8 +6,8 @@
 namespace ragfs::stress {
 namespace {
 
-constexpr size_t kShortest = 2;  // operations; each outline has twice as many as the one before
-constexpr size_t kLongest = 16;
+constexpr size_t kMin = 2;  // operations; each outline has twice as many as the one before
+constexpr size_t kMax = 16;
 constexpr size_t kFewRecords = 1'000;
 
 uint32_t traits_of(const StressSetting& setting) {
@@ -73,7 +73,7 @@ std::vector<Script> make_outlines(const Oracle& oracle, const StressSetting& set
     for (const OpKind kind : {OpKind::read, OpKind::append}) done.push_back({.op = {.kind = kind, .path = wrong}});
   }
   std::vector<Script> outlines;
-  for (size_t most = kShortest; most <= kLongest; most *= 2) {
+  for (size_t most = kMin; most <= kMax; most *= 2) {
     ScriptLife life;
     life.closes = true;
     std::map<uint32_t, size_t> threads;  // of the run; their place in the script

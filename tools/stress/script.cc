@@ -203,8 +203,8 @@ Result<void> Script::validate() const {
     return wrong("returns needs expires and remote");
   if (has(Trait::near) && !has(Trait::remote)) return wrong("near needs remote");
   for (const ScriptLife& life : lives) {
-    if (life.threads.size() > kMostScriptThreads)
-      return wrong(fmt::format("a life has more than {} threads", kMostScriptThreads));
+    if (life.threads.size() > kMaxScriptThreads)
+      return wrong(fmt::format("a life has more than {} threads", kMaxScriptThreads));
   }
   return {};
 }

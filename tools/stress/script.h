@@ -24,16 +24,16 @@ namespace ragfs::stress {
 enum class Trait : uint8_t {
   remote,      // the provider is another process: its answers are copies, and it lists nothing
   near,        // a near tier before it
-  expires,     // objects expire after kScriptAge_ms
+  expires,     // objects expire after kScriptAgeMs
   returns,     // what the provider erased or overwrote may come back until it expires
   absences,    // paths that are not there are remembered
-  revalidate,  // objects are checked when kScriptAge_ms old
+  revalidate,  // objects are checked when kScriptAgeMs old
   small,       // the tables hold a record or two of each kind
   lives,       // pointer, witness and marker: the cache outlives its process
 };
 inline constexpr size_t kTraitCount = static_cast<size_t>(Trait::lives) + 1;
-inline constexpr int64_t kScriptAge_ms = 1'000;
-inline constexpr size_t kMostScriptThreads = 32;  // of a life
+inline constexpr int64_t kScriptAgeMs = 1'000;
+inline constexpr size_t kMaxScriptThreads = 32;  // of a life
 constexpr uint32_t bit(Trait trait) { return 1U << static_cast<uint32_t>(trait); }
 
 enum class StepKind : uint8_t {

@@ -11,9 +11,9 @@ namespace ragfs::stress {
 namespace {
 
 constexpr uint64_t kTellings = 12;  // of one script, with other incidents each time
-constexpr uint64_t kMostIncidents = 4;
-constexpr size_t kMostSteps = 14;     // of a script that grows
-constexpr size_t kMostKept = 10'000;  // scripts to go on from, beside those known before
+constexpr uint64_t kMaxIncidents = 4;
+constexpr size_t kMaxSteps = 14;     // of a script that grows
+constexpr size_t kMaxKept = 10'000;  // scripts to go on from, beside those known before
 
 class Writer {
  public:
@@ -31,13 +31,13 @@ class Writer {
 
   // To go on from.
   void keep(Script script) {
-    if (pool_.size() < config_.known.size() + kMostKept) return pool_.push_back(std::move(script));
-    pool_[config_.known.size() + random_.below(kMostKept)] = std::move(script);
+    if (pool_.size() < config_.known.size() + kMaxKept) return pool_.push_back(std::move(script));
+    pool_[config_.known.size() + random_.below(kMaxKept)] = std::move(script);
   }
 
   // Incidents at places that the script's threads pass.
   void add_incidents(Script& script, const std::vector<std::vector<Place>>& passed) {
-    for (uint64_t count = 1 + random_.below(kMostIncidents); count > 0; --count) {
+    for (uint64_t count = 1 + random_.below(kMaxIncidents); count > 0; --count) {
       const size_t life = random_.below(passed.size());
       if (passed[life].empty()) continue;
       Incident incident;
@@ -66,7 +66,7 @@ class Writer {
   Script draw_changed() {
     const bool from_known = !config_.known.empty() && random_.below(2) == 0;
     Script script = pool_[random_.below(from_known ? config_.known.size() : pool_.size())];
-    if (script.steps() >= kMostSteps || random_.below(4) == 0) return script;  // other incidents may be enough
+    if (script.steps() >= kMaxSteps || random_.below(4) == 0) return script;  // other incidents may be enough
     draw_cast();
     if (random_.below(3) == 0) script.traits |= draw_traits() & ~bit(Trait::lives);
     ScriptLife& life = script.lives[random_.below(script.lives.size())];
@@ -141,9 +141,9 @@ class Writer {
   }
 
   Operation draw_operation() {
-    constexpr int kMostTries = 200;
+    constexpr int kMaxTries = 200;
     Operation op = workload_.next();
-    for (int i = 0; i < kMostTries && (kinds_ & 1U << static_cast<uint32_t>(op.kind)) == 0; ++i) op = workload_.next();
+    for (int i = 0; i < kMaxTries && (kinds_ & 1U << static_cast<uint32_t>(op.kind)) == 0; ++i) op = workload_.next();
     op.number >>= 48;
     const auto is_file = [&](size_t path) { return oracle_.subtree_end(path) == path + 1; };
     if (random_.below(5) != 0) op.path = is_file(op.path) ? file_ : oracle_.parent(file_);
@@ -173,8 +173,8 @@ class Writer {
     const bool counts = step.kind == StepKind::edit || step.kind == StepKind::fail_over ||
                         step.kind == StepKind::lose_writes || step.kind == StepKind::come_back;
     if (counts) step.op.number = 1 + random_.below(8);
-    constexpr std::array kWaits_ms{200, 900, 1'100};
-    if (step.kind == StepKind::wait) step.op.number = kWaits_ms[random_.below(kWaits_ms.size())];
+    constexpr std::array kWaitsMs{200, 900, 1'100};
+    if (step.kind == StepKind::wait) step.op.number = kWaitsMs[random_.below(kWaitsMs.size())];
     return step;
   }
 

@@ -298,7 +298,7 @@ Stack::~Stack() {
 Result<DomainStart> Stack::begin_life(const StressSetting& setting) {
   DomainStart start;
   if (setting.life) {
-    LifeConfig config;
+    RecoveryConfig config;
     config.state_dir = setting.kept_dir + "/state";
     if (setting.kept_dir.empty()) {
       auto scratch = ScratchDirectory::make();
@@ -310,7 +310,7 @@ Result<DomainStart> Stack::begin_life(const StressSetting& setting) {
     config.pointer_check_ms = 500;
     config.call_timeout_ms = 200;
     config.retry_ms = 50;
-    life_ = std::make_unique<Life>(std::move(config), provider_);
+    life_ = std::make_unique<RecoveryManager>(std::move(config), provider_);
     if (!setting.kept_dir.empty()) {  // a killed life must not keep the next one out
       const Result<LockKind> held = life_->hold({hash64(watched_->traits().identity), {}});
       if (!held) return std::unexpected(held.error());

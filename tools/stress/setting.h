@@ -80,7 +80,7 @@ class Stack {
   FaultyProvider& provider() { return *provider_; }
   CoherenceDomain& domain() { return *domain_; }
   // nullptr without one.
-  Life* life() { return life_.get(); }
+  RecoveryManager* life() { return life_.get(); }
   std::vector<FileSystem*> mounts() const;
   uint64_t count(CacheCounter counter) const;
   // Ends all faults. What the backend was late with has landed then; late writes of the provider may still come.
@@ -95,7 +95,7 @@ class Stack {
   std::shared_ptr<WatchedFileSystem> watched_;
   std::shared_ptr<FaultyProvider> provider_;
   std::shared_ptr<ScratchDirectory> scratch_;  // for the state of a life; nullptr = none
-  std::unique_ptr<Life> life_;                 // outlives the domain
+  std::unique_ptr<RecoveryManager> life_;                 // outlives the domain
   std::shared_ptr<CoherenceDomain> domain_;
   std::vector<std::shared_ptr<CachedFileSystem>> mounts_;
 };

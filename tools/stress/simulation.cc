@@ -26,9 +26,9 @@
 namespace ragfs::stress {
 namespace {
 
-constexpr int64_t kLongestStop_ns = 20'000 * kNsPerMs;  // then nothing else can go on
-constexpr int64_t kLongestWait_ms = 60'000;
-constexpr int64_t kSettleTimeout_ms = 10'000;
+constexpr int64_t kMaxStopNs = 20'000 * kNsPerMs;  // then nothing else can go on
+constexpr int64_t kMaxWaitMs = 60'000;
+constexpr int64_t kSettleTimeoutMs = 10'000;
 
 // Who goes first. A thread that fell back is between the others and whoever looks on.
 constexpr int kPromptBackground = 1'000;
@@ -68,7 +68,7 @@ ProviderCapabilities capabilities_of(const Script& script) {
 
 CoherenceConfig domain_config(const Script& script) {
   CoherenceConfig config;
-  if (script.has(Trait::expires)) config.default_ttl_ms = kScriptAge_ms;
+  if (script.has(Trait::expires)) config.default_ttl_ms = kScriptAgeMs;
   config.guard.failures_to_open = 1'000'000;  // the protocol is to meet the faults
   config.sweep_interval_ms = 0;
   config.retry_first_ms = 10;
@@ -81,9 +81,9 @@ CoherenceConfig domain_config(const Script& script) {
 
 CachedMountConfig mount_config(const Script& script) {
   CachedMountConfig config;
-  if (script.has(Trait::revalidate)) config.revalidate_ms = kScriptAge_ms;
+  if (script.has(Trait::revalidate)) config.revalidate_ms = kScriptAgeMs;
   if (script.has(Trait::absences)) {
-    config.policy.negative_ttl_ms = kScriptAge_ms;
+    config.policy.negative_ttl_ms = kScriptAgeMs;
     config.policy.negative_names = {".abstract.md", ".overview.md", "d0", "d1", "hot"};
   }
   return config;
@@ -149,7 +149,7 @@ class Simulation {
   std::vector<Thread> threads_;
   bool all_may_go_ = false;
   bool dead_ = false;  // killed: what its threads still do is not done
-  std::unique_ptr<Life> life_;
+  std::unique_ptr<RecoveryManager> life_;
   std::shared_ptr<CoherenceDomain> domain_;
   std::shared_ptr<CachedFileSystem> cached_;
   std::unique_ptr<Executor> executor_;
@@ -162,7 +162,7 @@ Result<void> Simulation::make_world() {
   if (auto seeded = seed_files(oracle_, layout_, *files); !seeded) return seeded;
   BackendFaults faults;
   faults.late_by_hand = true;
-  faults.late_apply_bound_ms = kScriptAge_ms;
+  faults.late_apply_bound_ms = kScriptAgeMs;
   backend_ = std::make_shared<WatchedFileSystem>(files, oracle_, faults, 1);
   backend_->observe_all();
   backend_->set_plan([this](bool changes) {
@@ -182,7 +182,7 @@ Result<void> Simulation::make_world() {
 
 void Simulation::stand(Actor& actor) {
   actor.stands = true;
-  const int64_t longest_ns = turns_.monotonic_ns() + kLongestStop_ns;
+  const int64_t longest_ns = turns_.monotonic_ns() + kMaxStopNs;
   while (!all_may_go_ && turns_.wait_for(&all_may_go_, longest_ns)) {
   }
   actor.stands = false;
@@ -223,7 +223,7 @@ void Simulation::take(const Step& step, size_t reader) {
   switch (step.kind) {
     case StepKind::operation: return note(executor_->run(step.op, reader).violation);
     case StepKind::wait: return turns_.advance_ns(static_cast<int64_t>(number) * kNsPerMs);
-    case StepKind::settle: return (void)domain_->settler().drain(Deadline::in_ms(kSettleTimeout_ms));
+    case StepKind::settle: return (void)domain_->settler().drain(Deadline::in_ms(kSettleTimeoutMs));
     case StepKind::sweep: return (void)domain_->settler().sweep();
     case StepKind::land: return provider_->land_all();
     case StepKind::land_change: return (void)backend_->land_now();
@@ -238,7 +238,7 @@ void Simulation::take(const Step& step, size_t reader) {
   }
   const Path& path = oracle_.path(step.op.path);
   backend_->edit(path, content_of(path.text(), number));
-  edits_end_ns_ = turns_.monotonic_ns() + kScriptAge_ms * kNsPerMs;
+  edits_end_ns_ = turns_.monotonic_ns() + kScriptAgeMs * kNsPerMs;
 }
 
 void Simulation::work(Actor& actor, const std::vector<Step>& steps) {
@@ -281,12 +281,12 @@ void Simulation::begin(const ScriptLife& life) {
   turns_.set_priority_of_next(life.late_background ? kLateBackground : kPromptBackground);
   DomainStart start;
   if (script_.has(Trait::lives)) {
-    LifeConfig config;
+    RecoveryConfig config;
     config.state_dir = scratch_->path();
     config.pointer_check_ms = 5'000;
     config.retry_ms = 50;
     config.off = life.begins == Begins::cache_off;
-    life_ = std::make_unique<Life>(config, provider_);
+    life_ = std::make_unique<RecoveryManager>(config, provider_);
     (void)life_->hold({hash64(backend_->traits().identity), {}});
     start = life_->start();
   }
@@ -310,14 +310,14 @@ void Simulation::begin(const ScriptLife& life) {
 void Simulation::look_on() {
   const auto is_quiet = [](const auto& actor) { return actor->ended || actor->stands; };
   turns_.give_way();
-  for (int64_t wait_ms = 1; wait_ms < kLongestWait_ms && !std::ranges::all_of(actors_, is_quiet); wait_ms *= 2) {
+  for (int64_t wait_ms = 1; wait_ms < kMaxWaitMs && !std::ranges::all_of(actors_, is_quiet); wait_ms *= 2) {
     (void)turns_.wait_for(this, turns_.monotonic_ns() + wait_ms * kNsPerMs);
   }
 }
 
 void Simulation::look_when_settled() {
   look_at_everything();
-  (void)domain_->settler().drain(Deadline::in_ms(kSettleTimeout_ms));
+  (void)domain_->settler().drain(Deadline::in_ms(kSettleTimeoutMs));
   look_at_everything();
   provider_->land_all();
   look_at_everything();
@@ -348,7 +348,7 @@ void Simulation::end(const ScriptLife& life) {
   const bool is_last = &life == &script_.lives.back();
   if (!is_last && life.closes && life_) {
     mine = nullptr;
-    (void)life_->close(Deadline::in_ms(kSettleTimeout_ms));
+    (void)life_->close(Deadline::in_ms(kSettleTimeoutMs));
     mine = &onlooker_;
     turns_.set_priority(kLookingOn);
   }

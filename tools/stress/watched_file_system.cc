@@ -11,7 +11,7 @@
 namespace ragfs::stress {
 namespace {
 
-constexpr size_t kMostLateCalls = 256;
+constexpr size_t kMaxLateCalls = 256;
 
 }  // namespace
 
@@ -159,7 +159,7 @@ void WatchedFileSystem::queue_late(std::function<void(int64_t last_ns)> apply) {
     late_.push_back({INT64_MAX, now_ns + faults_.late_apply_bound_ms * kNsPerMs, std::move(apply)});
     return;
   }
-  if (late_.size() >= kMostLateCalls || stop_) return;  // it is lost then
+  if (late_.size() >= kMaxLateCalls || stop_) return;  // it is lost then
   late_.push_back({now_ns + wait_ms * kNsPerMs, now_ns + faults_.late_apply_bound_ms * kNsPerMs / 2, std::move(apply)});
   late_changed_.notify_all();
 }

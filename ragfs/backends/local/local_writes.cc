@@ -36,7 +36,7 @@ class ScopedUnlock {
 };
 
 constexpr auto kMaxOffset = static_cast<uint64_t>(std::numeric_limits<off_t>::max());
-constexpr int64_t kMaxClockTick_ms = 2'000;  // the coarsest file times in use (FAT)
+constexpr int64_t kMaxClockTickMs = 2'000;  // the coarsest file times in use (FAT)
 
 }  // namespace
 
@@ -87,7 +87,7 @@ int LocalFileSystem::stamp_now(int fd) const {
   struct stat before = {};
   struct stat after = {};
   result = retry_interrupted([&] { return files_.fstat(fd, &before); });
-  for (const Deadline deadline = Deadline::in_ms(kMaxClockTick_ms); result == 0 && !deadline.expired();) {
+  for (const Deadline deadline = Deadline::in_ms(kMaxClockTickMs); result == 0 && !deadline.expired();) {
     result = retry_interrupted([&] { return files_.futimens(fd, nullptr); });
     if (result == 0) result = retry_interrupted([&] { return files_.fstat(fd, &after); });
     if (result < 0 || !same_state(before, after)) break;

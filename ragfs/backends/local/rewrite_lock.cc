@@ -10,7 +10,7 @@
 namespace ragfs {
 namespace {
 
-constexpr int64_t kMaxRewriteWait_ms = 30'000;
+constexpr int64_t kMaxRewriteWaitMs = 30'000;
 constexpr std::chrono::microseconds kRewritePollInterval(200);
 
 struct flock rewrite_range(short type) {
@@ -26,7 +26,7 @@ struct flock rewrite_range(short type) {
 
 Result<std::unique_ptr<RewriteLock>> RewriteLock::acquire(PosixFiles& files, int fd, Mode mode, PathView path,
                                                           Deadline deadline) {
-  deadline = Deadline::earlier(deadline, Deadline::in_ms(kMaxRewriteWait_ms));
+  deadline = Deadline::earlier(deadline, Deadline::in_ms(kMaxRewriteWaitMs));
   while (true) {
     struct flock range = rewrite_range(mode == Mode::shared ? F_RDLCK : F_WRLCK);
     int result = retry_interrupted([&] { return files.try_lock(fd, &range); });

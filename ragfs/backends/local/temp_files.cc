@@ -73,7 +73,7 @@ bool TempNames::is_stale(std::string_view name, int64_t mtime_ns, int64_t now_ns
 
 void LeftTemps::note(PathView dir) {
   ForkSafeLock lock(mutex_);
-  if (dirs_.size() < kMostDirectories) dirs_.emplace(dir.text());
+  if (dirs_.size() < kMaxDirectories) dirs_.emplace(dir.text());
   count_.store(dirs_.size());
 }
 

@@ -51,7 +51,7 @@ class LeftTemps {
   bool take(PathView dir);
 
  private:
-  static constexpr size_t kMostDirectories = 1024;  // beyond, others wait for a later listing
+  static constexpr size_t kMaxDirectories = 1024;  // beyond, others wait for a later listing
   std::atomic<size_t> count_{0};
   Mutex mutex_;
   std::set<std::string, std::less<>> dirs_ RAGFS_GUARDED_BY(mutex_);

@@ -14,7 +14,7 @@
 namespace ragfs::redis {
 namespace {
 
-constexpr int64_t kTimeout_ms = 2'000;
+constexpr int64_t kTimeoutMs = 2'000;
 
 // KEYS: names, message, pending, meta. ARGV: queue, id, message, now. False without the queue.
 constexpr std::string_view kPush = R"lua(
@@ -160,7 +160,7 @@ std::string RedisQueueStore::alive_key(std::string_view instance) const {
 }
 
 Result<RespValue> RedisQueueStore::call(std::initializer_list<std::string_view> words) {
-  auto answer = redis_->call(words, Repeat::yes, Deadline::in_ms(kTimeout_ms));
+  auto answer = redis_->call(words, Repeat::yes, Deadline::in_ms(kTimeoutMs));
   if (!answer) return io_error(answer.error());
   return answer;
 }
@@ -170,7 +170,7 @@ Result<RespValue> RedisQueueStore::run(const RedisScript& script, std::string_vi
                                        const std::vector<std::string>& arguments) {
   // A message must not be taken twice for one caller; every other script may run again.
   const Repeat repeat = &script == &take_ ? Repeat::no : Repeat::yes;
-  auto answer = redis_->run(script, keys, arguments, repeat, Deadline::in_ms(kTimeout_ms));
+  auto answer = redis_->run(script, keys, arguments, repeat, Deadline::in_ms(kTimeoutMs));
   if (!answer) return io_error(answer.error());
   if (answer->is_null()) return missing(queue);
   return answer;
@@ -288,7 +288,7 @@ Result<std::vector<QueueMessage>> RedisQueueStore::messages(std::string_view que
   std::vector<Words> commands;
   for (const std::string& name : keys) commands.push_back({"GET", name});
   std::vector<QueueMessage> messages;
-  for (const auto& answer : redis_->call_many(commands, Repeat::yes, Deadline::in_ms(kTimeout_ms))) {
+  for (const auto& answer : redis_->call_many(commands, Repeat::yes, Deadline::in_ms(kTimeoutMs))) {
     if (!answer) return io_error(answer.error());
     if (answer->is_null()) continue;
     auto message = parse_message(answer->text.view());

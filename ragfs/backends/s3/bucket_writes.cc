@@ -9,10 +9,10 @@
 namespace ragfs::s3 {
 namespace {
 
-constexpr size_t kMostDeletedAtOnce = 1000;
-constexpr size_t kMostParts = 10'000;
-constexpr int kMostCopyAttempts = 5;
-constexpr size_t kMostWriteIdBytes = 16 * 37 - 1;  // 16 of them; S3 keeps 2 KB of such headers
+constexpr size_t kMaxDeletedAtOnce = 1000;
+constexpr size_t kMaxParts = 10'000;
+constexpr int kMaxCopyAttempts = 5;
+constexpr size_t kMaxWriteIdBytes = 16 * 37 - 1;  // 16 of them; S3 keeps 2 KB of such headers
 
 // Stores that keep objects as files refuse what would be a file and a directory at once; each has its own words.
 std::optional<ErrorCode> refusal_of(const S3Answer& answer) {
@@ -31,7 +31,7 @@ Pairs headers_of(const PutOptions& options, std::string& id) {
   if (options.only_new || !options.only_if_etag.empty()) {
     id = random_uuid();
     const std::string ids = options.write_ids.empty() ? id : id + "," + options.write_ids;
-    headers.emplace_back(kWriteIdHeader, ids.substr(0, kMostWriteIdBytes));
+    headers.emplace_back(kWriteIdHeader, ids.substr(0, kMaxWriteIdBytes));
   }
   return headers;
 }
@@ -114,7 +114,7 @@ Bucket::Sent Bucket::send_upload(const Context& ctx, const Upload& upload, const
 }
 
 Bucket::Sent Bucket::send_large(const Context& ctx, const Put& put) const {
-  const uint64_t part_bytes = std::max(config().part_bytes, put.data.size() / kMostParts + 1);
+  const uint64_t part_bytes = std::max(config().part_bytes, put.data.size() / kMaxParts + 1);
   const auto part = [&](size_t i) {
     return S3Request{.method = "PUT", .key = put.key, .body = put.data.substr(i * part_bytes, part_bytes)};
   };
@@ -231,8 +231,8 @@ Result<void> Bucket::removed_of(const Result<S3Answer>& answer, std::string_view
 Result<bool> Bucket::remove_in_batches(ObjectCalls& calls, std::span<const ListedObject> objects, bool only_unchanged,
                                        std::vector<FailedKey>& left) const {
   std::vector<std::string> bodies;
-  for (size_t i = 0; i < objects.size(); i += kMostDeletedAtOnce) {
-    const auto batch = objects.subspan(i, std::min(kMostDeletedAtOnce, objects.size() - i));
+  for (size_t i = 0; i < objects.size(); i += kMaxDeletedAtOnce) {
+    const auto batch = objects.subspan(i, std::min(kMaxDeletedAtOnce, objects.size() - i));
     bodies.push_back(make_delete_body(batch, only_unchanged));
   }
   const auto make = [&](size_t i) {
@@ -337,7 +337,7 @@ Result<ObjectMeta> Bucket::copy_large(const Context& ctx, Copy wanted) const {
   for (int attempt = 1;; ++attempt) {
     Result<ObjectMeta> made = copy_in_parts(ctx, wanted);
     const bool may_be_refused = !made && made.error().code == ErrorCode::io;
-    if (!may_be_refused || attempt == kMostCopyAttempts) return made;
+    if (!may_be_refused || attempt == kMaxCopyAttempts) return made;
     Result<std::optional<ObjectMeta>> source = head(ctx, wanted.from);
     if (!source || !*source || (*source)->etag == wanted.etag) return made;
     wanted.size = (*source)->size;
@@ -347,7 +347,7 @@ Result<ObjectMeta> Bucket::copy_large(const Context& ctx, Copy wanted) const {
 }
 
 Result<ObjectMeta> Bucket::copy_in_parts(const Context& ctx, const Copy& copy) const {
-  const uint64_t part_bytes = std::max(config().copy_part_bytes, copy.size / kMostParts + 1);
+  const uint64_t part_bytes = std::max(config().copy_part_bytes, copy.size / kMaxParts + 1);
   const auto part = [&](size_t i) {
     S3Request request = request_copy(copy.from, copy.to);
     const uint64_t first = i * part_bytes;

@@ -24,7 +24,7 @@ bool KeyTree::add(const std::vector<ListedObject>& objects) {
   }
   keys_ += objects.size();
   if (!objects.empty()) last_ = objects.back().key;
-  return keys_ < kMostKeysKept;
+  return keys_ < kMaxKeysKept;
 }
 
 const std::vector<FileInfo>* KeyTree::find(const std::string& directory) const {

@@ -15,7 +15,7 @@
 
 namespace ragfs::s3 {
 
-inline constexpr size_t kMostKeysKept = 500'000;
+inline constexpr size_t kMaxKeysKept = 500'000;
 
 class KeyTree {
  public:

@@ -12,14 +12,14 @@ namespace ragfs::s3 {
 namespace {
 
 constexpr int64_t kNsPerSecond = 1'000'000'000;
-constexpr int64_t kFirstPause_ms = 50;
-constexpr int64_t kLongestPause_ms = 5'000;
+constexpr int64_t kFirstPauseMs = 50;
+constexpr int64_t kMaxPauseMs = 5'000;
 constexpr int64_t kSlowFactor = 15;              // of the silence that copies on the server's side may keep
 constexpr int64_t kToleratedClockError_s = 240;  // S3 refuses from 900 on
 
 // Half of the pause is left to chance, so that callers who failed together do not come back together.
 int64_t pause_ms(int attempt) {
-  const int64_t full = std::min(kFirstPause_ms << std::min(attempt - 1, 10), kLongestPause_ms);
+  const int64_t full = std::min(kFirstPauseMs << std::min(attempt - 1, 10), kMaxPauseMs);
   return full / 2 + static_cast<int64_t>(random_u64() % static_cast<uint64_t>(full / 2 + 1));
 }
 
@@ -273,7 +273,7 @@ void ObjectCalls::finish(Call& call, HttpAnswer http) {
     std::from_chars(later.data(), later.data() + later.size(), later_s);
     Error error = error_of(answer, name_of(call.request), endpoint_->config);
     error.code = busy || answer.status < 500 ? ErrorCode::io : ErrorCode::network;
-    return again(call, std::move(error), std::min<int64_t>(later_s * 1000, kLongestPause_ms));
+    return again(call, std::move(error), std::min<int64_t>(later_s * 1000, kMaxPauseMs));
   }
   if (answer.status == 401 || answer.status == 403) ++stats.refused;
   if (corrected(call, answer)) {
@@ -305,7 +305,7 @@ Result<S3Answer> ObjectCalls::wait(size_t number) {
     // Past the bound of parallel requests a call that is due waits for another to end.
     const bool full = under_way_ >= static_cast<size_t>(endpoint_->config.max_parallel);
     const Deadline until = full ? deadline_ : Deadline::at_ns(next_due_ns());
-    for (HttpLane::Ended& ended : lane_->wait(until)) finish(*calls_.at(ended.id), std::move(ended.answer));
+    for (HttpSession::Ended& ended : lane_->wait(until)) finish(*calls_.at(ended.id), std::move(ended.answer));
     send_due();
   }
   Result<S3Answer> result = *std::move(call.result);

@@ -6,7 +6,7 @@ namespace ragfs::s3 {
 namespace {
 
 constexpr uint64_t kBlockBytes = 4ULL << 20;
-constexpr uint64_t kMostAheadBytes = 64ULL << 20;
+constexpr uint64_t kMaxAheadBytes = 64ULL << 20;
 
 uint64_t first_block(uint64_t size) { return std::min(size, kBlockBytes); }
 
@@ -15,7 +15,7 @@ uint64_t first_block(uint64_t size) { return std::min(size, kBlockBytes); }
 void ReadAhead::fill() {
   while (next_ < files_.size() && started_.size() < calls_.most_parallel() * 2) {
     const File& file = files_[next_];
-    if (!started_.empty() && ahead_bytes_ + first_block(file.size) > kMostAheadBytes) return;
+    if (!started_.empty() && ahead_bytes_ + first_block(file.size) > kMaxAheadBytes) return;
     // The size may have grown since it was listed: a small file is asked for whole.
     const uint64_t asked = file.size > kBlockBytes ? kBlockBytes : 0;
     started_.push_back({next_++, calls_.start(Bucket::request_get(file.key, 0, asked))});

@@ -22,7 +22,7 @@ bool is_bucket_name(std::string_view name) {
 }  // namespace
 
 Result<void> S3Config::validate() const {
-  constexpr uint64_t kLeastPart = 5ULL << 20;  // S3 refuses smaller ones
+  constexpr uint64_t kMinPart = 5ULL << 20;  // S3 refuses smaller ones
   if (bucket.empty()) return fail(ErrorCode::config, "'bucket' is required for S3FS");
   if (!is_bucket_name(bucket))
     return refuse("bucket", bucket, "a bucket's name (3 to 255 letters, digits, '.', '-', '_')");
@@ -40,8 +40,8 @@ Result<void> S3Config::validate() const {
   if (attempts < 1 || attempts > 20) return refuse("attempts", attempts, "1 to 20");
   if (max_parallel < 1 || max_parallel > 256) return refuse("max_parallel", max_parallel, "1 to 256");
   if (max_calls < 1 || max_calls > 4096) return refuse("max_calls", max_calls, "1 to 4096");
-  if (part_bytes < kLeastPart) return refuse("part_bytes", part_bytes, "at least 5 MiB");
-  if (copy_part_bytes < kLeastPart) return refuse("copy_part_bytes", copy_part_bytes, "at least 5 MiB");
+  if (part_bytes < kMinPart) return refuse("part_bytes", part_bytes, "at least 5 MiB");
+  if (copy_part_bytes < kMinPart) return refuse("copy_part_bytes", copy_part_bytes, "at least 5 MiB");
   return {};
 }
 

@@ -13,9 +13,9 @@ namespace ragfs::s3 {
 namespace {
 
 // Longer than proxies and stores keep a request whose client has gone (60 s where nobody set it otherwise).
-constexpr int64_t kLateApply_ms = 120'000;
+constexpr int64_t kLateApplyMs = 120'000;
 constexpr int64_t kToldClockError_s = 60;
-constexpr uint64_t kMostOffset = uint64_t{1} << 62;
+constexpr uint64_t kMaxOffset = uint64_t{1} << 62;
 
 FileInfo file_info(PathView path, const ObjectMeta& meta) {
   return {std::string(path.name()), meta.size, kDefaultFileMode, meta.mtime_ns, FileKind::file};
@@ -59,7 +59,7 @@ S3FileSystem::S3FileSystem(const S3Config& config, std::unique_ptr<CredentialSou
   traits_.lists_below = true;
   traits_.durability = Durability::sync;  // the store acknowledges an object once it is stored
   traits_.listings_tell_versions = true;
-  traits_.late_apply_bound_ms = kLateApply_ms;
+  traits_.late_apply_bound_ms = kLateApplyMs;
 }
 
 std::vector<std::string> S3FileSystem::warnings() const {
@@ -230,11 +230,11 @@ Result<FileContent> S3FileSystem::read_file(const Context& ctx, PathView path) {
 }
 
 Result<Bytes> S3FileSystem::read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
-  if (offset >= kMostOffset) {  // stores count in signed 64 bits; no object goes that far
+  if (offset >= kMaxOffset) {  // stores count in signed 64 bits; no object goes that far
     const Result<std::string> there = version(ctx, path);
     return there ? Result<Bytes>{std::in_place} : std::unexpected(there.error());
   }
-  Result<Bucket::Content> content = fetch(ctx, path, offset, size >= kMostOffset ? 0 : size);
+  Result<Bucket::Content> content = fetch(ctx, path, offset, size >= kMaxOffset ? 0 : size);
   if (!content) return std::unexpected(std::move(content.error()));
   return std::move(content->data);
 }

@@ -10,7 +10,7 @@ namespace ragfs::s3 {
 namespace {
 
 // A change in place reads the object and writes it whole, through this process's memory.
-constexpr uint64_t kMostRewritten = uint64_t{1} << 30;
+constexpr uint64_t kMaxRewritten = uint64_t{1} << 30;
 constexpr int kRewriteAttempts = 20;
 
 struct ContentType {
@@ -34,7 +34,7 @@ WriteResult result_of(uint64_t bytes, const ObjectMeta& meta) { return {bytes, m
 
 // What the file holds after `data` was written at `offset`.
 Result<std::string> patched(PathView path, std::string_view old, std::string_view data, uint64_t offset) {
-  if (offset > kMostRewritten || offset + data.size() > kMostRewritten) {
+  if (offset > kMaxRewritten || offset + data.size() > kMaxRewritten) {
     return fail(ErrorCode::full, fmt::format("{} would pass 1 GiB, the most that s3fs changes in place", path.text()));
   }
   std::string text(old);

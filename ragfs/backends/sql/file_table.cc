@@ -21,7 +21,7 @@ using sql::Param;
 using sql::Row;
 
 constexpr uint64_t kPartBytes = 1 << 20;
-constexpr size_t kMostPaths = 512;  // of one statement
+constexpr size_t kMaxPaths = 512;  // of one statement
 constexpr int kReadAttempts = 8;
 
 // What entry_of() takes, from its first column on.
@@ -170,8 +170,8 @@ Result<std::vector<SqlFile>> FileTable::find_many(std::span<const PathView> path
   std::ranges::copy_if(paths, std::back_inserter(wanted), [](PathView path) { return is_valid_utf8(path.text()); });
   std::ranges::sort(wanted);
   wanted.erase(std::ranges::unique(wanted).begin(), wanted.end());
-  for (size_t at = 0; at < wanted.size(); at += kMostPaths) {
-    size_t count = std::min(wanted.size() - at, kMostPaths);
+  for (size_t at = 0; at < wanted.size(); at += kMaxPaths) {
+    size_t count = std::min(wanted.size() - at, kMaxPaths);
     std::vector<Param> params;
     for (size_t i = 0; i < count; ++i) params.emplace_back(wanted[at + i].text());
     const std::string list = list_for(count);
@@ -195,8 +195,8 @@ Result<std::vector<SqlListing>> FileTable::list(std::span<const PathView> dirs) 
   for (size_t i = 0; i < dirs.size(); ++i) {
     if (is_valid_utf8(dirs[i].text()) && places.emplace(dir_key(dirs[i]), i).second) asked.push_back(i);
   }
-  for (size_t at = 0; at < asked.size(); at += kMostPaths) {
-    size_t count = std::min(asked.size() - at, kMostPaths);
+  for (size_t at = 0; at < asked.size(); at += kMaxPaths) {
+    size_t count = std::min(asked.size() - at, kMaxPaths);
     std::vector<std::string> keys;
     for (size_t i = 0; i < count; ++i) keys.push_back(dir_key(dirs[asked[at + i]]));
     std::vector<Param> params;

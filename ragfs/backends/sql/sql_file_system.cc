@@ -121,10 +121,10 @@ template <typename Item, typename One>
 std::vector<Result<WriteResult>> SqlFileSystem::in_transactions(const Context& ctx, std::span<const Item> items,
                                                                 const One& one) {
   using Answers = std::vector<Result<WriteResult>>;
-  constexpr size_t kMost = 256;
+  constexpr size_t kMax = 256;
   Answers all;
-  for (size_t at = 0; at < items.size(); at += kMost) {
-    const std::span<const Item> some = items.subspan(at, std::min(items.size() - at, kMost));
+  for (size_t at = 0; at < items.size(); at += kMax) {
+    const std::span<const Item> some = items.subspan(at, std::min(items.size() - at, kMax));
     auto answers = change(ctx, Beside::others, [&](FileTable& table) -> Result<Answers> {
       Answers out;
       for (const Item& item : some) {

@@ -20,9 +20,9 @@ namespace {
 
 using Database = SqlConfig::Database;
 
-constexpr uint64_t kMostFileBytes = 1ULL << 30;
+constexpr uint64_t kMaxFileBytes = 1ULL << 30;
 // A COMMIT that got no answer may have been on its way: as long as the server's address takes to be given up.
-constexpr int64_t kLateCommit_ms = 60'000;
+constexpr int64_t kLateCommitMs = 60'000;
 
 Result<std::unique_ptr<sql::Connection>> open_sqlite(const SqlConfig& config, Deadline deadline) {
   auto opened = sql::SqliteConnection::open({config.db_path, config.busy_timeout_ms});
@@ -106,9 +106,9 @@ Result<void> SqlConfig::validate() const {
     return fail(ErrorCode::config,
                 fmt::format("busy_timeout_ms: {} is not allowed; 0 to {} is", busy_timeout_ms, INT32_MAX));
   }
-  if (max_file_bytes < 1 || max_file_bytes > kMostFileBytes) {
+  if (max_file_bytes < 1 || max_file_bytes > kMaxFileBytes) {
     return fail(ErrorCode::config,
-                fmt::format("max_file_bytes: {} is not allowed; 1 to {} is", max_file_bytes, kMostFileBytes));
+                fmt::format("max_file_bytes: {} is not allowed; 1 to {} is", max_file_bytes, kMaxFileBytes));
   }
   return sql::PoolConfig{.connections = pool_size, .writers = 1}.validate();
 }
@@ -133,7 +133,7 @@ Result<std::unique_ptr<SqlFileSystem>> SqlFileSystem::open(const SqlConfig& conf
   fs->traits_.listings_prove_absence = true;
   fs->traits_.listings_tell_versions = true;
   fs->traits_.process_local = in_memory;
-  fs->traits_.late_apply_bound_ms = embedded ? 0 : kLateCommit_ms;
+  fs->traits_.late_apply_bound_ms = embedded ? 0 : kLateCommitMs;
   if (auto probed = probe_durability(config, **first, fs->traits_); !probed) return std::unexpected(probed.error());
   return fs;
 }

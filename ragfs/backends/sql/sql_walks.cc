@@ -25,9 +25,9 @@ class ListingsAhead {
   Result<std::vector<FileInfo>> list(PathView dir) {
     while (!upcoming_.empty() && upcoming_.back().view() != dir) upcoming_.pop_back();
     if (!fetched_.contains(dir.text())) {
-      constexpr size_t kMost = 256;
+      constexpr size_t kMax = 256;
       std::vector<PathView> together = {dir};
-      for (auto next = upcoming_.rbegin(); next != upcoming_.rend() && together.size() < kMost; ++next) {
+      for (auto next = upcoming_.rbegin(); next != upcoming_.rend() && together.size() < kMax; ++next) {
         if (next->view() != dir && !fetched_.contains(next->text())) together.push_back(*next);
       }
       std::vector<Result<std::vector<FileInfo>>> listings = fs_.read_dir_many(ctx_, together);
@@ -72,7 +72,7 @@ class ContentsAhead {
 
  private:
   static constexpr uint64_t kSmallBytes = 64 << 10;
-  static constexpr size_t kMostFiles = 64;
+  static constexpr size_t kMaxFiles = 64;
 
   void fetch(PathView file) {
     const auto dir = small_.find(file.parent().text());
@@ -80,7 +80,7 @@ class ContentsAhead {
     const auto first = std::ranges::lower_bound(dir->second, file.name());
     if (first == dir->second.end() || *first != file.name()) return;
     std::vector<Path> paths;
-    for (auto name = first; name != dir->second.end() && paths.size() < kMostFiles; ++name) {
+    for (auto name = first; name != dir->second.end() && paths.size() < kMaxFiles; ++name) {
       if (auto path = Path::join(file.parent(), *name)) paths.push_back(std::move(*path));
     }
     const std::vector<PathView> together(paths.begin(), paths.end());

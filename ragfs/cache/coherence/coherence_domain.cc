@@ -106,9 +106,9 @@ CoherenceDomain::CoherenceDomain(CoherenceConfig config, std::shared_ptr<CachePr
     provider_.detach();
     if (near_) near_->shut();
   }
-  settler_ = std::make_unique<Settler>(*this);
+  settler_ = std::make_unique<InvalidationWorker>(*this);
   if (config_.prefetch.enabled || config_.warm_on_start)
-    prefetch_ = std::make_unique<PrefetchLane>(config_.prefetch, clock_);
+    prefetch_ = std::make_unique<PrefetchExecutor>(config_.prefetch, clock_);
   fork_guard_ = std::make_unique<ForkGuard>([this] { let_go_in_child(); });
 }
 
@@ -513,8 +513,8 @@ std::optional<DomainState> CoherenceDomain::state() const {
   state.epoch = epoch();
   state.seed = seed_;
   state.closed_at_ns = now_ns();
-  constexpr size_t kMostRecords = 1 << 16;  // more than a marker holds
-  if (apart() || !table_.save(state, kMostRecords)) return std::nullopt;
+  constexpr size_t kMaxRecords = 1 << 16;  // more than a marker holds
+  if (apart() || !table_.save(state, kMaxRecords)) return std::nullopt;
   ForkSafeLock lock(backends_mutex_);
   for (const auto& [identity_hash, backend] : backends_) {
     if (backend->cached.load() && backend->told_of_all.load() && !backend->use.shared)

@@ -56,7 +56,7 @@
 
 namespace ragfs {
 
-class Settler;
+class InvalidationWorker;
 
 enum class FailureMode : uint8_t {
   bypass,  // a mutation whose cache update failed succeeds; the record refuses what is stale
@@ -128,7 +128,7 @@ struct BackendDomain {
 
 // Where a domain begins.
 struct DomainStart {
-  EpochKeeper* keeper = nullptr;        // must outlive the domain's last call
+  EpochSource* keeper = nullptr;        // must outlive the domain's last call
   std::optional<uint64_t> epoch;        // absent = random; an even number = apart
   std::optional<DomainState> resumed;   // of a warm start, whose epoch it is
   std::string incarnation;              // of the provider, of which the epoch knows
@@ -253,14 +253,14 @@ class CoherenceDomain {
   }
   // The same where the object is in this process's memory and nothing has to be looked up to judge it: never waits.
   // What it does not find, lookup() may.
-  std::optional<CacheHit> lookup_at_once(const CachePath& at, ObjectKind kind);
+  std::optional<CacheHit> try_lookup(const CachePath& at, ObjectKind kind);
   // Whatever object of this epoch there is, unjudged: for a test that takes kStatListingRecord out.
   std::optional<CacheHit> lookup_unjudged(const CachePath& at, ObjectKind kind, Deadline deadline);
   // Whether there is such memory: the provider's or a near tier.
   bool answers_at_once() const { return near_ != nullptr || provider_.capabilities().by_hash; }
   // Its payload alone, for what a hit is made of most of the time. `filled_at_ns` is set on a hit.
-  std::optional<Bytes> payload_at_once(const CachePath& at, ObjectKind kind, int64_t& filled_at_ns);
-  // After payload_at_once() has found nothing: there is no object of `at` anywhere, nothing that lookup() could find.
+  std::optional<Bytes> try_payload(const CachePath& at, ObjectKind kind, int64_t& filled_at_ns);
+  // After try_payload() has found nothing: there is no object of `at` anywhere, nothing that lookup() could find.
   // False when it has to look.
   bool surely_absent(const CachePath& at, ObjectKind kind);
   // Nanoseconds since the object was filled, on this life's clock. The greatest value when it claims to be filled later
@@ -320,10 +320,10 @@ class CoherenceDomain {
   InflightTable<FileContent>& file_flights() { return file_flights_; }
   InflightTable<SharedListing>& listing_flights() { return listing_flights_; }
   NegativeCache& negatives() { return negatives_; }
-  Settler& settler() { return *settler_; }
-  ReadLane& lane() { return lane_; }
+  InvalidationWorker& settler() { return *settler_; }
+  ReadExecutor& lane() { return lane_; }
   // nullptr: nothing is read ahead, at the start neither.
-  PrefetchLane* prefetch_lane() { return prefetch_.get(); }
+  PrefetchExecutor* prefetch_lane() { return prefetch_.get(); }
   CacheCounters& counters() { return counters_; }
   const CacheCounters& counters() const { return counters_; }
   int64_t expiry_ns(int64_t filled_at_ns) const;
@@ -346,7 +346,7 @@ class CoherenceDomain {
   };
   // What comes from there was in this process's memory all the time since it was last verified.
   bool in_memory(Source source) const { return source == Source::near || provider_.capabilities().zero_copy; }
-  // Where find_at_once() looks.
+  // Where try_find() looks.
   Source source_at_hand() const { return near_ ? Source::near : Source::provider; }
   // Whether the checksum of the object that this thread looks at now is to be checked.
   bool takes_verification(Source source) const;
@@ -373,8 +373,8 @@ class CoherenceDomain {
   // The second and third way of lookup_at(), which decide alone.
   std::optional<CacheHit> lookup_by_records(const Question& asked);
   // The first and second way of lookup_at() for an object in this process's memory, without decoding its envelope
-  // (lookup_at_once.cc). False: not found this way; `object` and `seen` may hold anything then.
-  bool find_at_once(const CachePath& at, ObjectKind kind, Bytes& object, EnvelopeGlance& seen);
+  // (try_lookup.cc). False: not found this way; `object` and `seen` may hold anything then.
+  bool try_find(const CachePath& at, ObjectKind kind, Bytes& object, EnvelopeGlance& seen);
   // An object of this epoch that does not expire.
   bool glance_by_hash(const CachePath& at, ObjectKind kind, uint64_t key_hash, Bytes& object, EnvelopeGlance& seen);
   // What the note of an object must not be below, so that it is a hit; 0 while no record exists.
@@ -395,7 +395,7 @@ class CoherenceDomain {
   const CoherenceConfig config_;
   const Clock& clock_;
   const int64_t wall_offset_ns_;
-  EpochKeeper* const keeper_;
+  EpochSource* const keeper_;
   const std::optional<DomainState> resumed_;  // its records are in the table
   const uint64_t seed_;
   KeySpace keys_;
@@ -408,7 +408,7 @@ class CoherenceDomain {
   InflightTable<SharedListing> listing_flights_;
   NegativeCache negatives_;
   CacheCounters counters_;
-  ReadLane lane_;
+  ReadExecutor lane_;
   std::atomic<uint64_t> epoch_;
   std::atomic<uint64_t> leaves_{0};
   std::atomic<bool> in_child_{false};
@@ -424,8 +424,8 @@ class CoherenceDomain {
   CondVar direct_free_;
   size_t direct_reads_ RAGFS_GUARDED_BY(direct_mutex_) = 0;
 
-  std::unique_ptr<Settler> settler_;
-  std::unique_ptr<PrefetchLane> prefetch_;
+  std::unique_ptr<InvalidationWorker> settler_;
+  std::unique_ptr<PrefetchExecutor> prefetch_;
   std::unique_ptr<ForkGuard> fork_guard_;
 };
 

@@ -1,4 +1,4 @@
-// EpochKeeper: what a coherence domain asks of the life that it belongs to (lives/life.h): the next epoch, and leave to
+// EpochSource: what a coherence domain asks of the life that it belongs to (lives/life.h): the next epoch, and leave to
 // change a backend.
 //
 // A domain without a keeper (tests, tools) gives itself random epochs and may change everything.
@@ -14,9 +14,9 @@ namespace ragfs {
 
 struct BackendDomain;
 
-class EpochKeeper {
+class EpochSource {
  public:
-  virtual ~EpochKeeper() = default;
+  virtual ~EpochSource() = default;
   // The domain has left its epoch. The next one when it can be had without asking anybody; else 0, and the keeper calls
   // CoherenceDomain::begin_epoch() when it has one. Does not block.
   virtual uint64_t next_epoch() = 0;

@@ -4,7 +4,7 @@ namespace ragfs {
 
 std::optional<FillRegistry::Fill> FillRegistry::begin() {
   MutexLock lock(mutex_);
-  if (stopped_ || count_ >= max_fills_ || running_.size() >= kMostNumbers) return std::nullopt;
+  if (stopped_ || count_ >= max_fills_ || running_.size() >= kMaxNumbers) return std::nullopt;
   ++count_;
   running_.push_back(true);
   // The clock is read inside: a mutation that set its record and then asks last_issued() sees this fill, or this fill

@@ -5,7 +5,7 @@
 // go only by an erase issued after every fill that started below r had ended, or that fill's late put would outlive the
 // record. Tickets make this a comparison: fills get growing numbers; a fill with a start below r has a number at or
 // below the last one issued when r was set. So an erase settles r if, when it is issued, the oldest running number is
-// greater. Bounds: at most `max_fills` run, and at most `kMostNumbers` began since the oldest running one (a hung fill
+// greater. Bounds: at most `max_fills` run, and at most `kMaxNumbers` began since the oldest running one (a hung fill
 // must not make the table grow); past either, begin() says no, and the read goes on without filling. Thread-safety: all
 // methods may be called from any thread; short critical sections.
 #pragma once
@@ -43,7 +43,7 @@ class FillRegistry {
   size_t running() const;
 
  private:
-  static constexpr size_t kMostNumbers = 1 << 20;
+  static constexpr size_t kMaxNumbers = 1 << 20;
   const MutationTable& table_;
   const size_t max_fills_;
   mutable Mutex mutex_;

@@ -12,18 +12,18 @@ namespace ragfs {
 namespace {
 
 constexpr int64_t kExpiryEveryNs = 1'000'000'000;
-constexpr int64_t kLongestAbsence_ns = 1'000'000'000;  // CachePolicyConfig::negative_ttl_ms
-constexpr size_t kMostSamples = 8192;  // of one a second: more than two hours of TTL; older ones wait for the last
+constexpr int64_t kMaxAbsenceNs = 1'000'000'000;  // CachePolicyConfig::negative_ttl_ms
+constexpr size_t kMaxSamples = 8192;  // of one a second: more than two hours of TTL; older ones wait for the last
 
 }  // namespace
 
-Settler::Settler(CoherenceDomain& domain)
+InvalidationWorker::InvalidationWorker(CoherenceDomain& domain)
     : domain_(domain),
       next_sweep_ns_(domain.clock().monotonic_ns() + domain.config().sweep_interval_ms * kNsPerMs),
       next_expiry_ns_(domain.clock().monotonic_ns() + kExpiryEveryNs),
       thread_([this] { run(); }) {}
 
-Settler::~Settler() {
+InvalidationWorker::~InvalidationWorker() {
   if (in_child_.load()) {
     thread_.detach();  // there is none to be waited for, and the lock may stand locked
     return;
@@ -36,7 +36,7 @@ Settler::~Settler() {
   thread_.join();
 }
 
-void Settler::add(const AffectedObject& object, uint64_t value, const Horizon& horizon, Erased erased) {
+void InvalidationWorker::add(const AffectedObject& object, uint64_t value, const Horizon& horizon, Erased erased) {
   if (pending_count_.load(std::memory_order_relaxed) >= domain_.config().max_pending) {
     domain_.counters().add(CacheCounter::retry_queue_overflow);
     return;  // the record stays: it refuses what is stale for as long as it stands
@@ -54,7 +54,7 @@ void Settler::add(const AffectedObject& object, uint64_t value, const Horizon& h
   wake_.notify_one();
 }
 
-void Settler::add_unknown(std::vector<AffectedObject> objects, int64_t until_ns) {
+void InvalidationWorker::add_unknown(std::vector<AffectedObject> objects, int64_t until_ns) {
   MutexLock lock(mutex_);
   pending_count_.fetch_add(1, std::memory_order_relaxed);
   unknown_.push_back({std::move(objects), until_ns});
@@ -62,7 +62,7 @@ void Settler::add_unknown(std::vector<AffectedObject> objects, int64_t until_ns)
   wake_.notify_one();
 }
 
-void Settler::fill_ended() {
+void InvalidationWorker::fill_ended() {
   if (pending_count_.load(std::memory_order_seq_cst) == 0) return;
   MutexLock lock(mutex_);
   if (waiting_.empty()) return;
@@ -70,7 +70,7 @@ void Settler::fill_ended() {
   wake_.notify_one();
 }
 
-bool Settler::drain(Deadline deadline) {
+bool InvalidationWorker::drain(Deadline deadline) {
   MutexLock lock(mutex_);
   while (pending_count_.load() > 0) {
     if (!idle_.wait_until(mutex_, deadline)) return pending_count_.load() == 0;
@@ -78,7 +78,7 @@ bool Settler::drain(Deadline deadline) {
   return true;
 }
 
-void Settler::run() {
+void InvalidationWorker::run() {
   while (true) {
     const int64_t now_ns = domain_.clock().monotonic_ns();
     while (std::optional<Pending> entry = take_due(now_ns)) settle(*std::move(entry));
@@ -99,7 +99,7 @@ void Settler::run() {
   }
 }
 
-std::optional<Settler::Pending> Settler::take_due(int64_t now_ns) {
+std::optional<InvalidationWorker::Pending> InvalidationWorker::take_due(int64_t now_ns) {
   MutexLock lock(mutex_);
   if (stop_) return std::nullopt;
   if (!waiting_.empty() && all_ended_through(waiting_.front().horizon)) {
@@ -114,18 +114,18 @@ std::optional<Settler::Pending> Settler::take_due(int64_t now_ns) {
   return entry;
 }
 
-bool Settler::all_ended_through(const Horizon& horizon) const {
+bool InvalidationWorker::all_ended_through(const Horizon& horizon) const {
   return domain_.fills().all_ended_through(horizon.fills) && domain_.copies().all_ended_through(horizon.copies);
 }
 
-int64_t Settler::next_due_ns(int64_t now_ns) {
+int64_t InvalidationWorker::next_due_ns(int64_t now_ns) {
   int64_t next = std::min(next_expiry_ns_, now_ns + kExpiryEveryNs);
   for (const Pending& at : retries_) next = std::min(next, at.due_ns);
   for (const Unknown& at : unknown_) next = std::min(next, at.until_ns);
   return next;
 }
 
-void Settler::settle(Pending entry) {
+void InvalidationWorker::settle(Pending entry) {
   MutationTable& table = domain_.table();
   const bool superseded = table.observe_exactly(entry.object.record.trail, entry.object.kind).newest() > entry.value;
   // A newer mutation of the same object takes care of its key, and of this one's with it.
@@ -158,7 +158,7 @@ void Settler::settle(Pending entry) {
   pending_count_.fetch_sub(1);
 }
 
-bool Settler::confirm(const Pending& entry) {
+bool InvalidationWorker::confirm(const Pending& entry) {
   if (entry.erased == Erased::settled) return true;
   if (entry.erased == Erased::early && holds_nothing_older(entry)) return true;
   domain_.counters().add(entry.erased == Erased::early ? CacheCounter::second_erase : CacheCounter::delete_retried);
@@ -168,7 +168,7 @@ bool Settler::confirm(const Pending& entry) {
 
 // All fills that could put something older have ended when this is asked, so what is there now is what remains. Worth
 // it only where a look costs no round trip; it spares the object that a later fill or write has put there.
-bool Settler::holds_nothing_older(const Pending& entry) {
+bool InvalidationWorker::holds_nothing_older(const Pending& entry) {
   if (!domain_.provider().capabilities().zero_copy) return false;
   if (!domain_.fills().all_ended_through(entry.horizon.fills)) return false;
   const GetResult got = domain_.provider().get(entry.object.key, Deadline::never());
@@ -178,7 +178,7 @@ bool Settler::holds_nothing_older(const Pending& entry) {
   return decoded && decoded->info.stamp >= entry.value;
 }
 
-void Settler::finish_unknown(int64_t now_ns) {
+void InvalidationWorker::finish_unknown(int64_t now_ns) {
   std::vector<AffectedObject> objects;
   size_t finished = 0;
   {
@@ -204,13 +204,13 @@ void Settler::finish_unknown(int64_t now_ns) {
   pending_count_.fetch_sub(finished);
 }
 
-void Settler::expire(int64_t now_ns) {
+void InvalidationWorker::expire(int64_t now_ns) {
   next_expiry_ns_ = now_ns + kExpiryEveryNs;
   MutationTable& table = domain_.table();
   if (table.marked() > 0) table.expire_marks(now_ns);
   const int64_t ttl_ns = domain_.config().default_ttl_ms * kNsPerMs;
   if (ttl_ns == 0 || !domain_.provider().capabilities().may_resurrect) return;
-  if (samples_.size() < kMostSamples) samples_.push_back({table.clock(), domain_.fills().last_issued(), 0});
+  if (samples_.size() < kMaxSamples) samples_.push_back({table.clock(), domain_.fills().last_issued(), 0});
   for (Sample& sample : samples_) {
     if (sample.ended_ns != 0) continue;
     if (!domain_.fills().all_ended_through(sample.horizon)) break;
@@ -219,13 +219,13 @@ void Settler::expire(int64_t now_ns) {
   // What such a fill stored, it stored before its end was seen: a TTL later it has expired.
   while (!samples_.empty() && samples_.front().ended_ns != 0 && samples_.front().ended_ns + ttl_ns < now_ns) {
     // It is the records that end what is remembered as absent, too, if that may live longer than objects.
-    if (ttl_ns < kLongestAbsence_ns) domain_.negatives().clear();
+    if (ttl_ns < kMaxAbsenceNs) domain_.negatives().clear();
     table.drop_all_through(samples_.front().clock);
     samples_.pop_front();
   }
 }
 
-Result<uint64_t> Settler::sweep() {
+Result<uint64_t> InvalidationWorker::sweep() {
   MutationTable& table = domain_.table();
   const uint64_t through = table.clock();
   const Horizon horizon = domain_.horizon();
@@ -255,7 +255,7 @@ Result<uint64_t> Settler::sweep() {
   return erased;
 }
 
-void Settler::sweep_if_due(int64_t now_ns) {
+void InvalidationWorker::sweep_if_due(int64_t now_ns) {
   if (!domain_.provider().capabilities().enumerates) return;
   const size_t subtrees = domain_.table().subtree_records();
   if (subtrees == 0) return;

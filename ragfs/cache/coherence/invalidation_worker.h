@@ -1,4 +1,4 @@
-// Settler: lets records go, and makes erases again that failed. One background thread per coherence domain.
+// InvalidationWorker: lets records go, and makes erases again that failed. One background thread per coherence domain.
 //
 // A record of value r may be dropped only when no object older than r can be in the provider any more, or come there:
 // every fill that started below r has ended, and after that an erase (or an overwriting put, or a look that found
@@ -33,14 +33,14 @@ struct AffectedObject {
   CacheKey key;
 };
 
-class Settler {
+class InvalidationWorker {
  public:
   // Starts the thread. `domain` must outlive it.
-  explicit Settler(CoherenceDomain& domain);
+  explicit InvalidationWorker(CoherenceDomain& domain);
   // Ends the thread; what is pending stays undone (its records refuse what is stale as long as the domain lives).
-  ~Settler();
-  Settler(const Settler&) = delete;
-  Settler& operator=(const Settler&) = delete;
+  ~InvalidationWorker();
+  InvalidationWorker(const InvalidationWorker&) = delete;
+  InvalidationWorker& operator=(const InvalidationWorker&) = delete;
 
   // Whether the provider confirmed an erase (or an overwriting put) of a key.
   enum class Erased : uint8_t {

@@ -113,7 +113,7 @@ Mutation::~Mutation() {
   if (domain_ == nullptr || state_ == State::published) return;
   if (state_ == State::marked) settle();
   for (const AffectedObject& object : plan_.objects_) {
-    if (object.kind != ObjectKind::subtree) domain_->settler().add(object, stamp_, horizon_, Settler::Erased::no);
+    if (object.kind != ObjectKind::subtree) domain_->settler().add(object, stamp_, horizon_, InvalidationWorker::Erased::no);
   }
 }
 
@@ -263,7 +263,7 @@ void Mutation::let_go(const AffectedObject& object, bool erased) {
   if (!erased) {
     domain_->counters().add(CacheCounter::delete_failed);
     if (rule_enabled(Rule::kRecordsSurviveFailedErase)) {
-      domain_->settler().add(object, stamp_, horizon_, Settler::Erased::no);
+      domain_->settler().add(object, stamp_, horizon_, InvalidationWorker::Erased::no);
       return;
     }
   }
@@ -275,7 +275,7 @@ void Mutation::let_go(const AffectedObject& object, bool erased) {
     if (ends_absence(object.kind)) domain_->negatives().forget(object.record.trail.self());
     domain_->table().drop(object.record.trail, object.kind, stamp_);
   } else {
-    domain_->settler().add(object, stamp_, horizon_, fills_ended_ ? Settler::Erased::settled : Settler::Erased::early);
+    domain_->settler().add(object, stamp_, horizon_, fills_ended_ ? InvalidationWorker::Erased::settled : InvalidationWorker::Erased::early);
   }
 }
 

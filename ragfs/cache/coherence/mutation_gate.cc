@@ -5,8 +5,8 @@
 namespace ragfs {
 
 Result<MutationGate::Pass> MutationGate::enter(BackendDomain& backend) {
-  constexpr int kMostCloses = 8;  // each one makes a mutation ask again
-  for (int attempt = 0; attempt < kMostCloses; ++attempt) {
+  constexpr int kMaxCloses = 8;  // each one makes a mutation ask again
+  for (int attempt = 0; attempt < kMaxCloses; ++attempt) {
     // Counted before it is asked whether the gate is open: close() then either sees this mutation or is seen by it.
     running_.fetch_add(1, std::memory_order_seq_cst);
     Pass pass(this);

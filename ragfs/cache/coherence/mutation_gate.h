@@ -1,6 +1,6 @@
 // MutationGate: every mutation passes it, so that a close can wait for those that run and make later ones ask again.
 //
-// A backend is admitted once (EpochKeeper::admit), then a mutation costs two atomic operations here. close() makes all
+// A backend is admitted once (EpochSource::admit), then a mutation costs two atomic operations here. close() makes all
 // backends ask again: what they are told then decides (the witness moves first, or the mutation is refused).
 // Thread-safety: all methods may be called from any thread. admit() runs under no lock.
 #pragma once
@@ -33,7 +33,7 @@ class MutationGate {
   };
 
   // Without a keeper everything is admitted.
-  explicit MutationGate(EpochKeeper* keeper) : keeper_(keeper), generation_(keeper == nullptr ? 0 : 1) {}
+  explicit MutationGate(EpochSource* keeper) : keeper_(keeper), generation_(keeper == nullptr ? 0 : 1) {}
 
   // Errors: read_only, and the keeper's.
   Result<Pass> enter(BackendDomain& backend);
@@ -47,7 +47,7 @@ class MutationGate {
  private:
   void leave();
 
-  EpochKeeper* const keeper_;
+  EpochSource* const keeper_;
   std::atomic<uint64_t> generation_;
   std::atomic<uint64_t> running_{0};
   std::atomic<bool> in_child_{false};

@@ -45,8 +45,8 @@ void RecordTable::publish(Bucket& bucket) {
     running += at->running;
     value = std::max(value, at->value);
   }
-  constexpr uint64_t kMostRunning = 0xffff;  // a count beyond it still reads as "running"
-  bucket.word.store(std::min(running, kMostRunning) << kValueBits | value, std::memory_order_seq_cst);
+  constexpr uint64_t kMaxRunning = 0xffff;  // a count beyond it still reads as "running"
+  bucket.word.store(std::min(running, kMaxRunning) << kValueBits | value, std::memory_order_seq_cst);
 }
 
 RecordBound RecordTable::exact(uint64_t id) const {

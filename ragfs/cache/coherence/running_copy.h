@@ -15,7 +15,7 @@ namespace ragfs {
 
 class RunningCopy {
  public:
-  RunningCopy(FillRegistry& copies, Settler& settler) : copies_(copies), settler_(settler) {}
+  RunningCopy(FillRegistry& copies, InvalidationWorker& settler) : copies_(copies), settler_(settler) {}
   RunningCopy(const RunningCopy&) = delete;
   RunningCopy& operator=(const RunningCopy&) = delete;
   ~RunningCopy() {
@@ -28,7 +28,7 @@ class RunningCopy {
 
  private:
   FillRegistry& copies_;
-  Settler& settler_;
+  InvalidationWorker& settler_;
   std::optional<FillRegistry::Fill> copy_;
 };
 

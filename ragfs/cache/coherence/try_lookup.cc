@@ -41,7 +41,7 @@ bool CoherenceDomain::still_passes(const CachePath& at, uint64_t key_hash, std::
 // The rules of lookup()'s first ways in the same order (records, get, envelope, epoch, expiry, note); whatever is not
 // plainly a hit is left to lookup(). The envelope names kind, identity and path, so the key's hash finds it and its
 // text is not needed. A test that takes a rule out never comes this way.
-bool CoherenceDomain::find_at_once(const CachePath& at, ObjectKind kind, Bytes& object, EnvelopeGlance& seen) {
+bool CoherenceDomain::try_find(const CachePath& at, ObjectKind kind, Bytes& object, EnvelopeGlance& seen) {
   if (!all_rules_enabled() || !answers_at_once()) return false;
   const uint64_t key_hash = this->key_hash(at, kind);
   const uint64_t touch = newest_touch(key_hash);
@@ -57,10 +57,10 @@ bool CoherenceDomain::find_at_once(const CachePath& at, ObjectKind kind, Bytes& 
   return true;
 }
 
-std::optional<Bytes> CoherenceDomain::payload_at_once(const CachePath& at, ObjectKind kind, int64_t& filled_at_ns) {
+std::optional<Bytes> CoherenceDomain::try_payload(const CachePath& at, ObjectKind kind, int64_t& filled_at_ns) {
   std::optional<Bytes> payload(std::in_place);
   EnvelopeGlance seen;
-  if (find_at_once(at, kind, *payload, seen)) {
+  if (try_find(at, kind, *payload, seen)) {
     filled_at_ns = seen.filled_at_ns;
     payload->remove_prefix(seen.payload_at);
   } else {
@@ -74,10 +74,10 @@ bool CoherenceDomain::surely_absent(const CachePath& at, ObjectKind kind) {
   return provider_.is_absent(key_hash(at, kind));
 }
 
-std::optional<CacheHit> CoherenceDomain::lookup_at_once(const CachePath& at, ObjectKind kind) {
+std::optional<CacheHit> CoherenceDomain::try_lookup(const CachePath& at, ObjectKind kind) {
   Bytes object;
   EnvelopeGlance seen;
-  if (!find_at_once(at, kind, object, seen)) return std::nullopt;
+  if (!try_find(at, kind, object, seen)) return std::nullopt;
   const std::optional<DecodedEnvelope> decoded = decode_envelope(object.view(), false);
   if (!decoded) return std::nullopt;
   return CacheHit{std::move(object), *decoded};

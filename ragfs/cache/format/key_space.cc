@@ -8,7 +8,7 @@
 namespace ragfs {
 namespace {
 
-constexpr size_t kLongestPlainPart = 24;
+constexpr size_t kMaxPlainPart = 24;
 
 constexpr std::array<bool, 256> kIsKeyChar = [] {
   std::array<bool, 256> is{};
@@ -20,12 +20,12 @@ constexpr std::array<bool, 256> kIsKeyChar = [] {
 }();
 
 bool is_plain_part(std::string_view part) {
-  if (part.empty() || part.size() > kLongestPlainPart) return false;
+  if (part.empty() || part.size() > kMaxPlainPart) return false;
   for (const char c : part) {
     if (!kIsKeyChar[static_cast<unsigned char>(c)]) return false;
   }
   // "h_..." of full length is what a hash looks like; such a name is hashed too, so that the two never meet.
-  return !(part.size() == kLongestPlainPart && part.starts_with("h_"));
+  return !(part.size() == kMaxPlainPart && part.starts_with("h_"));
 }
 
 // The 32 hexadecimal digits of `hash`, all at once: each nibble in a byte of its own, then '0' or 'a' - 10 added.
@@ -78,7 +78,7 @@ KeySpace::KeySpace(std::string_view name_space)
   constexpr std::string_view kNames[] = {"file:", "dir:", "subtree:"};  // in the order of ObjectKind
   for (size_t i = 0; i < prefixes_.size(); ++i) {
     const std::string prefix = std::string(kNames[i]) + namespace_ + ":";
-    static_assert(std::string_view("subtree::").size() + kLongestPlainPart <= sizeof(Prefix::text));
+    static_assert(std::string_view("subtree::").size() + kMaxPlainPart <= sizeof(Prefix::text));
     std::ranges::copy(prefix, prefixes_[i].text.begin());
     prefixes_[i].size = prefix.size();
   }

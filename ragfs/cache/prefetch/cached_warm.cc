@@ -13,7 +13,7 @@
 namespace ragfs {
 namespace {
 
-constexpr size_t kMostHotKeys = 4096;  // that one call warms with
+constexpr size_t kMaxHotKeys = 4096;  // that one call warms with
 constexpr size_t kAtOnce = 256;        // that one look-up asks for
 
 }  // namespace
@@ -57,7 +57,7 @@ Result<CachedFileSystem::Filled> CachedFileSystem::fill(const Context& ctx, cons
 }
 
 Result<void> CachedFileSystem::warm(const Context& ctx, PathView path, WarmReport& report) {
-  const std::vector<HotKey> keys = hot_keys(path, kMostHotKeys);
+  const std::vector<HotKey> keys = hot_keys(path, kMaxHotKeys);
   for (size_t from = 0; from < keys.size(); from += kAtOnce) {
     if (ctx.deadline.expired()) return fail(ErrorCode::timeout, "warming the cache");
     std::deque<Target> targets;  // stay where they are
@@ -100,7 +100,7 @@ Result<void> CachedFileSystem::warm(const Context& ctx, PathView path, WarmRepor
 }
 
 void CachedFileSystem::warm_in_background() {
-  if (ahead_) ahead_->warm(identity_->hot.top(PathView(), kMostHotKeys));
+  if (ahead_) ahead_->warm(identity_->hot.top(PathView(), kMaxHotKeys));
 }
 
 }  // namespace ragfs

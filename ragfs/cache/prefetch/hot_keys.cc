@@ -21,11 +21,11 @@ std::vector<HotKey> hottest(std::vector<HotKey> keys, size_t most) {
 HotKeys::HotKeys() : sketch_(std::make_unique<std::array<Row, kRows>>()) {}
 
 uint64_t HotKeys::add(uint64_t hash, uint64_t reads) {
-  constexpr uint64_t kMost = std::numeric_limits<uint32_t>::max();
-  uint64_t estimate = kMost;
+  constexpr uint64_t kMax = std::numeric_limits<uint32_t>::max();
+  uint64_t estimate = kMax;
   for (size_t row = 0; row < kRows; ++row) {
     uint32_t& counter = (*sketch_)[row][mix64(hash + row) % kColumns];
-    counter = static_cast<uint32_t>(std::min(counter + reads, kMost));
+    counter = static_cast<uint32_t>(std::min(counter + reads, kMax));
     estimate = std::min<uint64_t>(estimate, counter);
   }
   return estimate;

@@ -1,6 +1,6 @@
 // PrefetchConfig: how much may be read ahead, in one coherence domain.
 //
-// Read by PrefetchLane (the bounds) and by CachedFileSystem::ReadAhead (the triggers). Thread-safety: a value.
+// Read by PrefetchExecutor (the bounds) and by CachedFileSystem::ReadAhead (the triggers). Thread-safety: a value.
 #pragma once
 
 #include <cstddef>

@@ -24,7 +24,7 @@ Result<void> PrefetchConfig::validate() const {
   return in_range("bytes_per_second", bytes_per_second, 4'096, uint64_t{1} << 40);
 }
 
-PrefetchLane::~PrefetchLane() {
+PrefetchExecutor::~PrefetchExecutor() {
   if (in_child_.load()) {
     // There are no threads to be waited for, and the lock may stand locked.
     for (Thread& thread : threads_) thread.detach();
@@ -40,23 +40,23 @@ PrefetchLane::~PrefetchLane() {
   for (Thread& thread : threads) thread.join();
 }
 
-size_t PrefetchLane::waiting() const {
+size_t PrefetchExecutor::waiting() const {
   size_t sum = 0;
   for (const auto& queue : queues_) sum += queue.size();
   return sum;
 }
 
-size_t PrefetchLane::queued() const {
+size_t PrefetchExecutor::queued() const {
   MutexLock lock(mutex_);
   return waiting();
 }
 
-bool PrefetchLane::dozes() const {
+bool PrefetchExecutor::dozes() const {
   MutexLock lock(mutex_);
   return !watched_ && running_ == 0 && idle_ == threads_.size();
 }
 
-bool PrefetchLane::make_room(PrefetchPriority priority) {
+bool PrefetchExecutor::make_room(PrefetchPriority priority) {
   for (size_t lower = 0; lower < static_cast<size_t>(priority); ++lower) {
     if (queues_[lower].empty()) continue;
     queues_[lower].front().owner->add(CacheCounter::prefetch_dropped);
@@ -66,7 +66,7 @@ bool PrefetchLane::make_room(PrefetchPriority priority) {
   return false;
 }
 
-void PrefetchLane::start_thread() {
+void PrefetchExecutor::start_thread() {
   if (idle_ >= waiting() || threads_.size() >= config_.concurrency) return;
   try {
     threads_.emplace_back([this] { run(); });
@@ -75,7 +75,7 @@ void PrefetchLane::start_thread() {
   }
 }
 
-void PrefetchLane::submit(CacheCounters& owner, PrefetchPriority priority, std::function<void()> task) {
+void PrefetchExecutor::submit(CacheCounters& owner, PrefetchPriority priority, std::function<void()> task) {
   if (in_child_.load()) return;
   std::function<void()> refused;  // destroyed after the lock
   MutexLock lock(mutex_);
@@ -93,7 +93,7 @@ void PrefetchLane::submit(CacheCounters& owner, PrefetchPriority priority, std::
 
 // --- how it gives way ---
 
-uint64_t PrefetchLane::reads() const {
+uint64_t PrefetchExecutor::reads() const {
   uint64_t sum = 0;
   for (const auto& [counters, owner] : owners_) {
     for (const CacheCounter counter :
@@ -104,16 +104,16 @@ uint64_t PrefetchLane::reads() const {
   return sum;
 }
 
-bool PrefetchLane::may_begin() const {
+bool PrefetchExecutor::may_begin() const {
   if (!paces()) return true;
   return !busy() && pace_.monotonic_ns() - seen_ns_ <= kFreshNs;
 }
 
-bool PrefetchLane::may_doze() const {
+bool PrefetchExecutor::may_doze() const {
   return waiting() == 0 && (!paces() || (!busy() && pace_.monotonic_ns() - asked_ns_ > kDozeNs));
 }
 
-void PrefetchLane::look() {
+void PrefetchExecutor::look() {
   const int64_t now_ns = pace_.monotonic_ns();
   const int64_t window_ns = now_ns - window_ns_;
   if (window_ns < kWindowNs) return;
@@ -134,7 +134,7 @@ void PrefetchLane::look() {
   if (busy && now_ns - quiet_ns_ > kGiveUpNs) give_up();
 }
 
-void PrefetchLane::give_up() {
+void PrefetchExecutor::give_up() {
   for (size_t priority = static_cast<size_t>(PrefetchPriority::low); priority < kPrefetchPriorities; ++priority) {
     for (const Task& task : queues_[priority]) task.owner->add(CacheCounter::prefetch_dropped);
     queues_[priority].clear();
@@ -142,7 +142,7 @@ void PrefetchLane::give_up() {
   ended_.notify_all();
 }
 
-bool PrefetchLane::goes_on(CacheCounters& owner) {
+bool PrefetchExecutor::goes_on(CacheCounters& owner) {
   {
     MutexLock lock(mutex_);
     if (stop_ || owners_[&owner].stopped) return false;
@@ -152,7 +152,7 @@ bool PrefetchLane::goes_on(CacheCounters& owner) {
   return false;
 }
 
-bool PrefetchLane::stop(CacheCounters& owner, Deadline deadline) {
+bool PrefetchExecutor::stop(CacheCounters& owner, Deadline deadline) {
   if (in_child_.load()) return true;
   std::vector<Task> dropped;  // destroyed after the lock
   MutexLock lock(mutex_);
@@ -175,13 +175,13 @@ bool PrefetchLane::stop(CacheCounters& owner, Deadline deadline) {
   return true;
 }
 
-void PrefetchLane::forget(const CacheCounters& owner) {
+void PrefetchExecutor::forget(const CacheCounters& owner) {
   if (in_child_.load()) return;
   MutexLock lock(mutex_);
   owners_.erase(&owner);
 }
 
-bool PrefetchLane::wait_until_idle(Deadline deadline) {
+bool PrefetchExecutor::wait_until_idle(Deadline deadline) {
   MutexLock lock(mutex_);
   while (running_ > 0 || waiting() > 0) {
     if (!ended_.wait_until(mutex_, deadline)) return running_ == 0 && waiting() == 0;
@@ -189,7 +189,7 @@ bool PrefetchLane::wait_until_idle(Deadline deadline) {
   return true;
 }
 
-PrefetchLane::Task PrefetchLane::next(CacheCounters* done) {
+PrefetchExecutor::Task PrefetchExecutor::next(CacheCounters* done) {
   MutexLock lock(mutex_);
   if (done != nullptr) {
     --running_;
@@ -210,7 +210,7 @@ PrefetchLane::Task PrefetchLane::next(CacheCounters* done) {
   return {};
 }
 
-PrefetchLane::Task PrefetchLane::take() {
+PrefetchExecutor::Task PrefetchExecutor::take() {
   if (idle_ > 0) wanted_.notify_one();  // for the next one, and to watch
   for (size_t priority = kPrefetchPriorities; priority-- > 0;) {
     if (queues_[priority].empty()) continue;
@@ -223,7 +223,7 @@ PrefetchLane::Task PrefetchLane::take() {
   return {};
 }
 
-void PrefetchLane::run() {
+void PrefetchExecutor::run() {
   // Of this thread alone; where it is not allowed, it runs as all others.
   constexpr int kNicer = 10;
   (void)::setpriority(PRIO_PROCESS, static_cast<id_t>(::gettid()), kNicer);

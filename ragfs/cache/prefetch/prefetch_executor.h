@@ -1,4 +1,4 @@
-// PrefetchLane: the threads that read ahead, the tasks that wait for them, and what they may spend.
+// PrefetchExecutor: the threads that read ahead, the tasks that wait for them, and what they may spend.
 //
 // Best effort: a task that finds no place is dropped, and counted where its owner counts. When the queue is full, the
 // oldest task of a lower priority makes room; low priority goes first. An owner is a mount, known by its counters; it
@@ -12,7 +12,7 @@
 //   busy_reads_per_second; busy() tells readers to pass their occasions over. Tasks that waited for kGiveUpNs of that
 //   are dropped, but for those of Priority::warm.
 // - submit() wakes nobody while that thread watches: it looks at the queue at its next tick.
-// Bounds: PrefetchConfig. Not for: anything that somebody waits for (ReadLane).
+// Bounds: PrefetchConfig. Not for: anything that somebody waits for (ReadExecutor).
 // Thread-safety: all methods may be called from any thread. No lock is held while a task runs.
 #pragma once
 
@@ -36,15 +36,15 @@ namespace ragfs {
 enum class PrefetchPriority : uint8_t { warm, low, normal, high };
 inline constexpr size_t kPrefetchPriorities = 4;
 
-class PrefetchLane {
+class PrefetchExecutor {
  public:
   // `config` must be valid. `clock` is that of the bytes per second, `pace` that of the readers' rate.
-  PrefetchLane(const PrefetchConfig& config, const Clock& clock, const Clock& pace = Clock::system())
+  PrefetchExecutor(const PrefetchConfig& config, const Clock& clock, const Clock& pace = Clock::system())
       : config_(config), budget_(config.bytes_per_second, clock), pace_(pace) {}
   // Drops what waits and waits for what runs. All owners have called stop().
-  ~PrefetchLane();
-  PrefetchLane(const PrefetchLane&) = delete;
-  PrefetchLane& operator=(const PrefetchLane&) = delete;
+  ~PrefetchExecutor();
+  PrefetchExecutor(const PrefetchExecutor&) = delete;
+  PrefetchExecutor& operator=(const PrefetchExecutor&) = delete;
 
   // Takes the task, or drops it and counts that. `task` must not throw.
   void submit(CacheCounters& owner, PrefetchPriority priority, std::function<void()> task);

@@ -12,13 +12,13 @@ namespace {
 
 using enum PrefetchPriority;
 
-class PrefetchLaneTest : public ::testing::Test {
+class PrefetchExecutorTest : public ::testing::Test {
  protected:
   void open(PrefetchConfig config) {
     config.enabled = true;
     if (!paced) config.busy_reads_per_second = 0;
     ASSERT_TRUE(config.validate());
-    lane = std::make_unique<PrefetchLane>(config, clock, pace);
+    lane = std::make_unique<PrefetchExecutor>(config, clock, pace);
   }
   void TearDown() override {
     go_on();
@@ -51,8 +51,8 @@ class PrefetchLaneTest : public ::testing::Test {
 
   // Time passes for the lane, in which readers asked so often each millisecond, until `holds` does.
   bool pass(uint64_t reads_each_ms, const std::function<bool()>& holds) {
-    constexpr int kMost = 5'000;
-    for (int i = 0; i < kMost && !holds(); ++i) {
+    constexpr int kMax = 5'000;
+    for (int i = 0; i < kMax && !holds(); ++i) {
       owner.add(CacheCounter::file_hit, reads_each_ms);
       pace.advance_ms(1);
       // A tick of the lane, which nothing tells of.
@@ -75,10 +75,10 @@ class PrefetchLaneTest : public ::testing::Test {
   Mutex mutex;
   CondVar never;
   std::string done;
-  std::unique_ptr<PrefetchLane> lane;
+  std::unique_ptr<PrefetchExecutor> lane;
 };
 
-TEST_F(PrefetchLaneTest, HighPriorityRunsFirst) {
+TEST_F(PrefetchExecutorTest, HighPriorityRunsFirst) {
   open({.concurrency = 1});
   hold();
   for (const auto& [priority, name] : {std::pair{low, 'l'}, {normal, 'n'}, {high, 'h'}, {low, 'm'}, {high, 'i'}}) {
@@ -89,7 +89,7 @@ TEST_F(PrefetchLaneTest, HighPriorityRunsFirst) {
   EXPECT_EQ(dropped(), 0U);
 }
 
-TEST_F(PrefetchLaneTest, WhenItIsFullLowPriorityIsDroppedFirstTheOldestOfIt) {
+TEST_F(PrefetchExecutorTest, WhenItIsFullLowPriorityIsDroppedFirstTheOldestOfIt) {
   open({.concurrency = 1, .max_queued = 3});
   hold();
   submit(low, 'a');
@@ -110,7 +110,7 @@ TEST_F(PrefetchLaneTest, WhenItIsFullLowPriorityIsDroppedFirstTheOldestOfIt) {
 }
 
 // 30 reads in a millisecond are too many, 10 are not.
-TEST_F(PrefetchLaneTest, TasksWaitWhileReadersAreBusy) {
+TEST_F(PrefetchExecutorTest, TasksWaitWhileReadersAreBusy) {
   paced = true;
   open({.concurrency = 2, .busy_reads_per_second = 20'000});
   submit(high, 'a');
@@ -126,7 +126,7 @@ TEST_F(PrefetchLaneTest, TasksWaitWhileReadersAreBusy) {
   EXPECT_EQ(finished(), "c");
 }
 
-TEST_F(PrefetchLaneTest, WhatAPersonAskedForIsNotGivenUpForReaders) {
+TEST_F(PrefetchExecutorTest, WhatAPersonAskedForIsNotGivenUpForReaders) {
   paced = true;
   open({.concurrency = 1, .busy_reads_per_second = 20'000});
   EXPECT_TRUE(pass(30, [&] {
@@ -140,7 +140,7 @@ TEST_F(PrefetchLaneTest, WhatAPersonAskedForIsNotGivenUpForReaders) {
 }
 
 // A lane that nobody watched knows nothing of the readers: what was seen long ago does not count.
-TEST_F(PrefetchLaneTest, AfterALongSleepItLooksAgain) {
+TEST_F(PrefetchExecutorTest, AfterALongSleepItLooksAgain) {
   paced = true;
   open({.concurrency = 1, .busy_reads_per_second = 20'000});
   submit(high, 'a');
@@ -153,7 +153,7 @@ TEST_F(PrefetchLaneTest, AfterALongSleepItLooksAgain) {
   EXPECT_FALSE(ran('b'));
 }
 
-TEST_F(PrefetchLaneTest, NoMoreRunAtOnceThanItIsAllowed) {
+TEST_F(PrefetchExecutorTest, NoMoreRunAtOnceThanItIsAllowed) {
   open({.concurrency = 3, .max_queued = 1'000});
   std::atomic<int> now{0};
   std::atomic<int> most{0};
@@ -172,7 +172,7 @@ TEST_F(PrefetchLaneTest, NoMoreRunAtOnceThanItIsAllowed) {
   EXPECT_GE(most.load(), 1);
 }
 
-TEST_F(PrefetchLaneTest, BytesAreBoundedBySeconds) {
+TEST_F(PrefetchExecutorTest, BytesAreBoundedBySeconds) {
   open({.concurrency = 1, .bytes_per_second = 10'000});
   EXPECT_TRUE(lane->goes_on(owner));
   lane->spend(9'999);
@@ -189,7 +189,7 @@ TEST_F(PrefetchLaneTest, BytesAreBoundedBySeconds) {
   EXPECT_FALSE(lane->goes_on(owner)) << "what was not used in a minute is not saved up";
 }
 
-TEST_F(PrefetchLaneTest, StoppingDropsWhatWaitsAndWaitsForWhatRunsWithinABound) {
+TEST_F(PrefetchExecutorTest, StoppingDropsWhatWaitsAndWaitsForWhatRunsWithinABound) {
   open({.concurrency = 1});
   CacheCounters other;
   hold();

@@ -18,7 +18,7 @@ class PrefetchYield {
   static constexpr size_t kReasons = 8;
   static constexpr uint32_t kWindow = 512;
   static constexpr uint32_t kEnough = 128;     // objects that tell something
-  static constexpr uint32_t kLeastPart = 8;    // one in so many has to be asked for
+  static constexpr uint32_t kMinPart = 8;    // one in so many has to be asked for
   static constexpr uint32_t kTrialEvery = 64;  // occasions of a reason that was given up
 
   void note_read(size_t reason) noexcept {
@@ -32,7 +32,7 @@ class PrefetchYield {
   bool is_worth(size_t reason) noexcept {
     Cell& cell = cells_[reason];
     const uint32_t read = cell.read.load(std::memory_order_relaxed);
-    if (read < kEnough || cell.used.load(std::memory_order_relaxed) * kLeastPart >= read) return true;
+    if (read < kEnough || cell.used.load(std::memory_order_relaxed) * kMinPart >= read) return true;
     return cell.passed_over.fetch_add(1, std::memory_order_relaxed) % kTrialEvery == kTrialEvery - 1;
   }
 

@@ -31,7 +31,7 @@ TEST(PrefetchYieldTest, OneInAFewIsEnough) {
   PrefetchYield yield;
   for (uint32_t i = 0; i < 10 * PrefetchYield::kWindow; ++i) {
     yield.note_read(kReason);
-    if (i % (PrefetchYield::kLeastPart / 2) == 0) yield.note_used(kReason);
+    if (i % (PrefetchYield::kMinPart / 2) == 0) yield.note_used(kReason);
   }
   EXPECT_EQ(taken(yield, 100), 100U);
 }

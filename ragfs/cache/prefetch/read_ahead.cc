@@ -36,7 +36,7 @@ size_t find_name(std::string_view text, std::string_view name) {
 
 }  // namespace
 
-CachedFileSystem::ReadAhead::ReadAhead(CachedFileSystem& fs, PrefetchLane& lane)
+CachedFileSystem::ReadAhead::ReadAhead(CachedFileSystem& fs, PrefetchExecutor& lane)
     : fs_(fs), lane_(lane), sees_occasions_(lane.config().enabled), cooldown_(lane.config().cooldown_ms) {}
 
 CachedFileSystem::ReadAhead::~ReadAhead() {

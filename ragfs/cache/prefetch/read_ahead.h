@@ -1,7 +1,7 @@
 // CachedFileSystem::ReadAhead: which objects of a mount are worth reading before anyone asks, and reading them.
 //
 // Private to CachedFileSystem's source files. Readers tell it what they asked for (seen_*); it decides in a few loads
-// whether that is an occasion, and leaves the rest to the threads of PrefetchLane:
+// whether that is an occasion, and leaves the rest to the threads of PrefetchExecutor:
 // - a listing: the `.abstract.md` of the directories in it at once, their `.overview.md` and listings at low priority;
 // - two files of a directory one after the other: those that follow, and again when half of them were asked for;
 // - a hit on `.overview.md`: the listing of its directory, and the files that the overview names, in its order;
@@ -32,7 +32,7 @@ namespace ragfs {
 class CachedFileSystem::ReadAhead {
  public:
   // Both must outlive it.
-  ReadAhead(CachedFileSystem& fs, PrefetchLane& lane);
+  ReadAhead(CachedFileSystem& fs, PrefetchExecutor& lane);
   // Waits for what runs.
   ~ReadAhead();
   ReadAhead(const ReadAhead&) = delete;
@@ -125,7 +125,7 @@ class CachedFileSystem::ReadAhead {
   int64_t now_ms() const { return fs_.domain_->clock().monotonic_ns() / 1'000'000; }
 
   CachedFileSystem& fs_;
-  PrefetchLane& lane_;
+  PrefetchExecutor& lane_;
   const bool sees_occasions_;  // else it only warms
   CooldownTable cooldown_;
   PrefetchLedger ledger_;

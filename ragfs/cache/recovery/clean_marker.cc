@@ -10,7 +10,7 @@ namespace {
 
 constexpr uint32_t kMarkerMagic = 0x4d464752;  // "RGFM"
 constexpr size_t kTermBytes = 16;
-constexpr size_t kLeastRecordBytes = 26;
+constexpr size_t kMinRecordBytes = 26;
 
 // False when it grows too large.
 bool write_records(FieldWriter& body, const std::vector<RecordSnapshot>& records) {
@@ -28,7 +28,7 @@ bool write_records(FieldWriter& body, const std::vector<RecordSnapshot>& records
 
 bool read_records(FieldReader& body, std::vector<RecordSnapshot>& records) {
   const auto count = body.number<uint32_t>();
-  if (count > body.left() / kLeastRecordBytes) return false;
+  if (count > body.left() / kMinRecordBytes) return false;
   records.reserve(count);
   for (uint32_t i = 0; i < count && body.ok(); ++i) {
     RecordSnapshot& record = records.emplace_back();

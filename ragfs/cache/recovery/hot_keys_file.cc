@@ -21,7 +21,7 @@ constexpr size_t kMaxHotKeysBytes = 4 << 20;
 
 std::string encode_hot_keys(const std::vector<HotKeysOfBackend>& backends) {
   FieldWriter body;
-  size_t left = HotKeysFile::kMostKeys;
+  size_t left = HotKeysFile::kMaxKeys;
   body.number(static_cast<uint32_t>(backends.size()));
   for (const HotKeysOfBackend& backend : backends) {
     const size_t count = std::min(left, backend.keys.size());
@@ -53,7 +53,7 @@ std::optional<std::vector<HotKeysOfBackend>> decode_hot_keys(std::string_view te
       key.reads = fields.number<uint64_t>();
       key.path = fields.text();
       const bool known = key.kind == ObjectKind::file || key.kind == ObjectKind::listing;
-      if (!known || !PathView::is_normal(key.path) || ++all > HotKeysFile::kMostKeys) return std::nullopt;
+      if (!known || !PathView::is_normal(key.path) || ++all > HotKeysFile::kMaxKeys) return std::nullopt;
       backend.keys.push_back(std::move(key));
     }
   }

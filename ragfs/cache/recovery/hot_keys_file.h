@@ -1,7 +1,7 @@
 // HotKeysFile: the hottest keys of each backend, kept in the state directory for the next run to warm its cache with.
 //
 // Format: docs/formats.md, "Hot keys". A file that is damaged, too large or absent reads as nothing: what it holds
-// decides what is read early, never what is served. Bounds: kMostKeys. Thread-safety: all methods may be called from
+// decides what is read early, never what is served. Bounds: kMaxKeys. Thread-safety: all methods may be called from
 // any thread.
 #pragma once
 
@@ -29,7 +29,7 @@ std::optional<std::vector<HotKeysOfBackend>> decode_hot_keys(std::string_view te
 
 class HotKeysFile {
  public:
-  static constexpr size_t kMostKeys = 4096;  // of all backends together
+  static constexpr size_t kMaxKeys = 4096;  // of all backends together
 
   explicit HotKeysFile(StateDir directory) : directory_(std::move(directory)) {}
 

@@ -98,8 +98,8 @@ TEST(HotKeysRecord, ReadsWhatWasWrittenAndNothingElse) {
   expect_damage_is_noticed(text, decode_hot_keys);
   EXPECT_FALSE(decode_hot_keys(encode_hot_keys({{7, {{"not/normal/", ObjectKind::file, 9}}}})));
   EXPECT_FALSE(decode_hot_keys(encode_hot_keys({{7, {{"/a", ObjectKind::subtree, 9}}}})));
-  const HotKeysOfBackend many{7, std::vector<HotKey>(HotKeysFile::kMostKeys + 1, {"/a", ObjectKind::file, 1})};
-  EXPECT_EQ(decode_hot_keys(encode_hot_keys({many}))->at(0).keys.size(), HotKeysFile::kMostKeys) << "cut when written";
+  const HotKeysOfBackend many{7, std::vector<HotKey>(HotKeysFile::kMaxKeys + 1, {"/a", ObjectKind::file, 1})};
+  EXPECT_EQ(decode_hot_keys(encode_hot_keys({many}))->at(0).keys.size(), HotKeysFile::kMaxKeys) << "cut when written";
 }
 
 TEST(SealedRecord, OfAnotherKindOrVersionIsNothing) {

@@ -15,7 +15,7 @@
 namespace ragfs {
 namespace {
 
-constexpr size_t kMostAttempts = 4096;  // remembered, to know a late write of one's own
+constexpr size_t kMaxAttempts = 4096;  // remembered, to know a late write of one's own
 constexpr int64_t kClockSlackNs = 1'000'000'000;
 constexpr uint64_t kApart = 2;
 
@@ -34,17 +34,17 @@ Result<void> in_range(std::string_view field, int64_t value, int64_t least) {
 
 }  // namespace
 
-std::string_view stage_name(LifeStage stage) {
+std::string_view stage_name(RecoveryStage stage) {
   switch (stage) {
-    case LifeStage::apart: return "apart";
-    case LifeStage::joined: return "joined";
-    case LifeStage::left: return "left";
-    case LifeStage::closed: return "closed";
+    case RecoveryStage::apart: return "apart";
+    case RecoveryStage::joined: return "joined";
+    case RecoveryStage::left: return "left";
+    case RecoveryStage::closed: return "closed";
   }
   return "closed";
 }
 
-Result<void> LifeConfig::validate() const {
+Result<void> RecoveryConfig::validate() const {
   if (name_space.empty()) return fail(ErrorCode::config, "namespace: must not be empty");
   if (auto ok = in_range("pointer_check_ms", pointer_check_ms, 10); !ok) return ok;
   if (auto ok = in_range("call_timeout_ms", call_timeout_ms, 1); !ok) return ok;
@@ -52,9 +52,9 @@ Result<void> LifeConfig::validate() const {
   return in_range("attempts_at_start", attempts_at_start, 1);
 }
 
-class Life::Turn {
+class RecoveryManager::Turn {
  public:
-  explicit Turn(Life& life) : life_(life) {
+  explicit Turn(RecoveryManager& life) : life_(life) {
     MutexLock lock(life_.mutex_);
     while (life_.turn_taken_) life_.changed_.wait_until(life_.mutex_, Deadline::never());
     life_.turn_taken_ = true;
@@ -68,10 +68,10 @@ class Life::Turn {
   Turn& operator=(const Turn&) = delete;
 
  private:
-  Life& life_;
+  RecoveryManager& life_;
 };
 
-Life::Life(LifeConfig config, std::shared_ptr<CacheProvider> provider, PosixFiles& files, const Clock& clock)
+RecoveryManager::RecoveryManager(RecoveryConfig config, std::shared_ptr<CacheProvider> provider, PosixFiles& files, const Clock& clock)
     : config_(std::move(config)),
       provider_(std::move(provider)),
       clock_(clock),
@@ -84,7 +84,7 @@ Life::Life(LifeConfig config, std::shared_ptr<CacheProvider> provider, PosixFile
       locks_(config_.lock_dir, config_.state_dir, files),
       fork_guard_(std::make_unique<ForkGuard>([this] { let_go_in_child(); })) {}
 
-Life::~Life() {
+RecoveryManager::~RecoveryManager() {
   fork_guard_.reset();
   if (in_child_.load()) {
     if (thread_.joinable()) thread_.detach();
@@ -93,7 +93,7 @@ Life::~Life() {
   stop_thread();
 }
 
-void Life::stop_thread() {
+void RecoveryManager::stop_thread() {
   if (in_child_.load()) return;
   {
     MutexLock lock(mutex_);
@@ -103,21 +103,21 @@ void Life::stop_thread() {
   if (thread_.joinable()) thread_.join();
 }
 
-void Life::let_go_in_child() noexcept {
+void RecoveryManager::let_go_in_child() noexcept {
   in_child_.store(true);
   locks_.close_in_child();
 }
 
 // --- the protocol's single steps, each under a turn ---
 
-Result<void> Life::move_witness(uint64_t life) {
+Result<void> RecoveryManager::move_witness(uint64_t life) {
   auto moved = witness_.move_to(life, writer_);
   // After an error it may name either life; only a later success makes it certain again.
   witness_moved_ = moved.has_value();
   return moved;
 }
 
-std::optional<EpochPointer> Life::read_pointer(bool& asked) {
+std::optional<EpochPointer> RecoveryManager::read_pointer(bool& asked) {
   const GetResult got = provider_->get(pointer_key_, call_deadline());
   asked = got.has_value();
   if (!got) {
@@ -127,7 +127,7 @@ std::optional<EpochPointer> Life::read_pointer(bool& asked) {
   return got->has_value() ? decode_epoch_pointer((*got)->view()) : std::nullopt;
 }
 
-bool Life::is_warm(const EpochPointer& pointer, const CleanMarker& marker, const std::string& incarnation) const {
+bool RecoveryManager::is_warm(const EpochPointer& pointer, const CleanMarker& marker, const std::string& incarnation) const {
   if (pointer.life != old_witness_ && rule_enabled(Rule::kWitness)) return false;
   const bool of_that_life = marker.life == pointer.life && marker.state.epoch == pointer.epoch;
   if (!of_that_life && rule_enabled(Rule::kMarkerNamedByLife)) return false;
@@ -136,7 +136,7 @@ bool Life::is_warm(const EpochPointer& pointer, const CleanMarker& marker, const
   return clock_.wall_ns() >= marker.state.closed_at_ns - kClockSlackNs || !rule_enabled(Rule::kClockNotBack);
 }
 
-std::optional<CleanMarker> Life::find_marker(const std::optional<EpochPointer>& pointer,
+std::optional<CleanMarker> RecoveryManager::find_marker(const std::optional<EpochPointer>& pointer,
                                              const std::string& incarnation) {
   if (!pointer) return std::nullopt;
   const GetResult got = provider_->get(clean_marker_key(keys_.encoded_namespace(), pointer->life), call_deadline());
@@ -146,11 +146,11 @@ std::optional<CleanMarker> Life::find_marker(const std::optional<EpochPointer>& 
   return marker;
 }
 
-Result<void> Life::claim(uint64_t epoch, const std::string& incarnation) {
+Result<void> RecoveryManager::claim(uint64_t epoch, const std::string& incarnation) {
   const bool again = !attempted_.empty() && !rule_enabled(Rule::kFreshPointerLife);
   const uint64_t life = again ? attempted_.back() : random_odd();
   attempted_.push_back(life);
-  if (attempted_.size() > kMostAttempts) attempted_.pop_front();
+  if (attempted_.size() > kMaxAttempts) attempted_.pop_front();
   claimed_life_ = 0;
   const auto failed = [&](const Error& error) -> Result<void> {
     MutexLock lock(mutex_);
@@ -171,7 +171,7 @@ Result<void> Life::claim(uint64_t epoch, const std::string& incarnation) {
   }
   if (directory_.configured() && !first) (void)move_witness(life);
   confirmed_.push_back(life);
-  if (confirmed_.size() > kMostAttempts) confirmed_.pop_front();
+  if (confirmed_.size() > kMaxAttempts) confirmed_.pop_front();
   claimed_life_ = life;
   claimed_epoch_ = epoch;
   incarnation_ = incarnation;
@@ -183,7 +183,7 @@ Result<void> Life::claim(uint64_t epoch, const std::string& incarnation) {
 
 // --- start ---
 
-DomainStart Life::start(bool provider_answers) {
+DomainStart RecoveryManager::start(bool provider_answers) {
   const Turn turn(*this);
   DomainStart start;
   start.keeper = this;
@@ -195,11 +195,11 @@ DomainStart Life::start(bool provider_answers) {
   }
   if (keeps_pointer()) return join_at_start();
   start.epoch = random_odd();
-  set_stage(LifeStage::joined);
+  set_stage(RecoveryStage::joined);
   return start;
 }
 
-DomainStart Life::join_at_start() {
+DomainStart RecoveryManager::join_at_start() {
   DomainStart start;
   start.keeper = this;
   start.epoch = kApart;
@@ -230,27 +230,27 @@ DomainStart Life::join_at_start() {
     // It has served its time; were it lost before, the start would have been cold.
     if (marker) (void)provider_->erase(clean_marker_key(keys_.encoded_namespace(), marker->life), call_deadline());
     MutexLock lock(mutex_);
-    report_.stage = LifeStage::joined;
+    report_.stage = RecoveryStage::joined;
     report_.warm = marker.has_value();
     return start;
   }
   return start;
 }
 
-void Life::attach(CoherenceDomain& domain) {
+void RecoveryManager::attach(CoherenceDomain& domain) {
   domain_ = &domain;
   if (keeps_pointer()) thread_ = Thread([this] { run(); });
 }
 
 // --- the thread ---
 
-void Life::run() {
+void RecoveryManager::run() {
   std::minstd_rand random(std::random_device{}());
   int64_t retry_ms = config_.retry_ms;
   while (true) {
     {
       MutexLock lock(mutex_);
-      const bool apart = report_.stage == LifeStage::apart;
+      const bool apart = report_.stage == RecoveryStage::apart;
       if (!apart) retry_ms = config_.retry_ms;
       const int64_t wait_ms = apart ? retry_ms : config_.pointer_check_ms;
       const Deadline until =
@@ -266,20 +266,20 @@ void Life::run() {
   }
 }
 
-void Life::tend() {
+void RecoveryManager::tend() {
   const Turn turn(*this);
-  LifeStage stage = LifeStage::closed;
+  RecoveryStage stage = RecoveryStage::closed;
   {
     MutexLock lock(mutex_);
     if (!stop_) stage = report_.stage;
   }
   if (!keeps_pointer()) return;
-  if (stage == LifeStage::apart) join();
-  if (stage == LifeStage::joined) look_at_pointer();
+  if (stage == RecoveryStage::apart) join();
+  if (stage == RecoveryStage::joined) look_at_pointer();
 }
 
 // Always a new epoch: what happened while nothing was told to the provider is not known there.
-void Life::join() {
+void RecoveryManager::join() {
   const uint64_t leaves = domain_->leaves();
   bool asked = false;
   const std::optional<EpochPointer> pointer = read_pointer(asked);
@@ -296,11 +296,11 @@ void Life::join() {
   RAGFS_PAUSE_POINT("life.after_begin_epoch");
   MutexLock lock(mutex_);
   // Left again already: next_epoch(), which found this life apart still, waits for another join.
-  report_.stage = domain_->apart() ? LifeStage::apart : LifeStage::joined;
+  report_.stage = domain_->apart() ? RecoveryStage::apart : RecoveryStage::joined;
   changed_.notify_all();
 }
 
-bool Life::is_foreign(const EpochPointer& pointer) const {
+bool RecoveryManager::is_foreign(const EpochPointer& pointer) const {
   if (!rule_enabled(Rule::kForeignPointer)) return false;
   {
     MutexLock lock(mutex_);
@@ -313,11 +313,11 @@ bool Life::is_foreign(const EpochPointer& pointer) const {
 }
 
 // A late write of an attempt that had failed shows nothing of the sort.
-bool Life::is_set_back(const EpochPointer& pointer) const {
+bool RecoveryManager::is_set_back(const EpochPointer& pointer) const {
   return std::ranges::count(attempted_, pointer.life) == 0 || std::ranges::count(confirmed_, pointer.life) > 0;
 }
 
-void Life::look_at_pointer() {
+void RecoveryManager::look_at_pointer() {
   bool asked = false;
   const std::optional<EpochPointer> pointer = read_pointer(asked);
   if (!asked) return;
@@ -339,10 +339,10 @@ void Life::look_at_pointer() {
   if (auto claimed = claim(claimed_epoch_, incarnation_); !claimed) say_why(claimed.error().text());
 }
 
-void Life::leave(const EpochPointer& pointer) {
+void RecoveryManager::leave(const EpochPointer& pointer) {
   domain_->leave_epoch();
   claimed_life_ = 0;
-  set_stage(LifeStage::left);
+  set_stage(RecoveryStage::left);
   say_why(
       fmt::format("{} writes namespace {} as well: this process goes on without the cache; stop the other one, then "
                   "`ragfs cache rejoin`",
@@ -351,59 +351,59 @@ void Life::leave(const EpochPointer& pointer) {
 
 // --- what the domain and the operator ask for ---
 
-uint64_t Life::next_epoch() {
+uint64_t RecoveryManager::next_epoch() {
   MutexLock lock(mutex_);
-  if (report_.stage == LifeStage::joined && (!config_.outlives || config_.shared)) return random_odd();
-  if (report_.stage == LifeStage::joined) report_.stage = LifeStage::apart;
+  if (report_.stage == RecoveryStage::joined && (!config_.outlives || config_.shared)) return random_odd();
+  if (report_.stage == RecoveryStage::joined) report_.stage = RecoveryStage::apart;
   woken_ = true;
   changed_.notify_all();
   return 0;
 }
 
-void Life::provider_returned() {
+void RecoveryManager::provider_returned() {
   MutexLock lock(mutex_);
-  if (report_.stage != LifeStage::joined) return;  // apart, the thread asks often enough
+  if (report_.stage != RecoveryStage::joined) return;  // apart, the thread asks often enough
   woken_ = true;
   changed_.notify_all();
 }
 
-std::string Life::why_not(LifeStage stage) const {
+std::string RecoveryManager::why_not(RecoveryStage stage) const {
   if (refused_.load()) return "another process has these files and their cache; ask its server";
   return fmt::format("the cache is {}", off() ? "off" : stage_name(stage));
 }
 
-Result<void> Life::new_epoch(Deadline deadline) {
-  const LifeStage stage = report().stage;
-  if (stage == LifeStage::closed || stage == LifeStage::left || domain_ == nullptr || off()) {
+Result<void> RecoveryManager::new_epoch(Deadline deadline) {
+  const RecoveryStage stage = report().stage;
+  if (stage == RecoveryStage::closed || stage == RecoveryStage::left || domain_ == nullptr || off()) {
     return fail(ErrorCode::unavailable, fmt::format("no new epoch: {}", why_not(stage)));
   }
   domain_->new_epoch();
   return wait_until_joined(deadline);
 }
 
-Result<void> Life::rejoin(Deadline deadline) {
+Result<void> RecoveryManager::rejoin(Deadline deadline) {
   {
     const Turn turn(*this);
-    if (const LifeStage stage = report().stage; stage == LifeStage::closed || off()) {
+    if (const RecoveryStage stage = report().stage; stage == RecoveryStage::closed || off()) {
       return fail(ErrorCode::unavailable, fmt::format("the cache cannot be joined again: {}", why_not(stage)));
     }
     bool asked = false;
     const std::optional<EpochPointer> pointer = read_pointer(asked);
     if (pointer) seen_at_start_ = pointer->life;
     MutexLock lock(mutex_);
-    if (report_.stage == LifeStage::left) report_.stage = LifeStage::apart;
+    if (report_.stage == RecoveryStage::left) report_.stage = RecoveryStage::apart;
     woken_ = true;
     changed_.notify_all();
   }
   return wait_until_joined(deadline);
 }
 
-Result<void> Life::wait_until_joined(Deadline deadline) {
+Result<void> RecoveryManager::wait_until_joined(Deadline deadline) {
   MutexLock lock(mutex_);
-  while (report_.stage == LifeStage::apart && changed_.wait_until(mutex_, deadline)) {
+  while (report_.stage == RecoveryStage::apart && changed_.wait_until(mutex_, deadline)) {
   }
-  if (report_.stage == LifeStage::joined) return {};
-  if (report_.stage == LifeStage::apart) return fail(ErrorCode::timeout, "the cache is not joined yet: " + report_.why);
+  if (report_.stage == RecoveryStage::joined) return {};
+  if (report_.stage == RecoveryStage::apart) return fail(ErrorCode::timeout, "the cache is not joined yet: " + report_.why);
   return fail(ErrorCode::unavailable, report_.why.empty() ? "the cache is closed" : report_.why);
 }
 
@@ -417,7 +417,7 @@ std::unexpected<Error> writer_conflict(std::string_view holder) {
 
 }  // namespace
 
-Result<LockKind> Life::hold(const LockedTree& tree, LockKind wish, std::string* problem) {
+Result<LockKind> RecoveryManager::hold(const LockedTree& tree, LockKind wish, std::string* problem) {
   if (config_.shared) wish = LockKind::shared;
   if (!rule_enabled(Rule::kIdentityLock)) return wish;
   const Turn turn(*this);
@@ -436,7 +436,7 @@ Result<LockKind> Life::hold(const LockedTree& tree, LockKind wish, std::string* 
   return lock->kind;
 }
 
-Result<void> Life::lock_for_mutations(IdentityLocks& locks, const BackendDomain& backend) const {
+Result<void> RecoveryManager::lock_for_mutations(IdentityLocks& locks, const BackendDomain& backend) const {
   (void)directory_.make();
   const Result<GrantedLock> lock =
       locks.acquire({backend.identity_hash, backend.use.enclosing, backend.use.directories}, LockKind::shared);
@@ -445,8 +445,8 @@ Result<void> Life::lock_for_mutations(IdentityLocks& locks, const BackendDomain&
   return std::unexpected(lock.error());
 }
 
-Result<void> Life::admit_in_child(const BackendDomain& backend) const {
-  if (!config_.off && !closed_) return EpochKeeper::admit_in_child(backend);
+Result<void> RecoveryManager::admit_in_child(const BackendDomain& backend) const {
+  if (!config_.off && !closed_) return EpochSource::admit_in_child(backend);
   if (backend.use.process_local) return {};
   IdentityLocks locks(config_.lock_dir, config_.state_dir, directory_.files());
   if (auto locked = lock_for_mutations(locks, backend); !locked) return locked;
@@ -457,7 +457,7 @@ Result<void> Life::admit_in_child(const BackendDomain& backend) const {
   return named->has_value() ? witness_.move_to(random_odd(), name_of_process()) : Result<void>();
 }
 
-Result<void> Life::admit(const BackendDomain& backend) {
+Result<void> RecoveryManager::admit(const BackendDomain& backend) {
   if (backend.use.process_local) return {};
   const Turn turn(*this);
   if (auto locked = lock_for_mutations(locks_, backend); !locked) return locked;
@@ -476,13 +476,13 @@ Result<void> Life::admit(const BackendDomain& backend) {
 
 // --- the end ---
 
-Result<bool> Life::close(Deadline deadline) {
+Result<bool> RecoveryManager::close(Deadline deadline) {
   if (in_child_.load()) return false;
   bool joined = false;
   {
     MutexLock lock(mutex_);
-    if (report_.stage == LifeStage::closed) return false;
-    joined = report_.stage == LifeStage::joined;
+    if (report_.stage == RecoveryStage::closed) return false;
+    joined = report_.stage == RecoveryStage::joined;
   }
   stop_thread();
   if (domain_ == nullptr) return false;
@@ -502,7 +502,7 @@ Result<bool> Life::close(Deadline deadline) {
   Result<bool> written = false;
   if (joined && quiet) written = write_marker(deadline);
   domain_->leave_epoch();
-  set_stage(LifeStage::closed);
+  set_stage(RecoveryStage::closed);
   closed_ = true;
   // Who was admitted since the gate was closed asks for the lock once more, and moves the witness: others may have come
   // and gone by then. While a mutation runs the locks are kept, until this life is destroyed.
@@ -512,7 +512,7 @@ Result<bool> Life::close(Deadline deadline) {
   return written;
 }
 
-Result<bool> Life::write_marker(Deadline deadline) {
+Result<bool> RecoveryManager::write_marker(Deadline deadline) {
   const bool kept = keeps_pointer() && directory_.configured();
   if (!kept || claimed_life_ == 0 || provider_->incarnation() != incarnation_) return false;
   std::optional<DomainState> state = domain_->state();
@@ -530,23 +530,23 @@ Result<bool> Life::write_marker(Deadline deadline) {
 
 // --- reporting ---
 
-void Life::say_why(std::string why) {
+void RecoveryManager::say_why(std::string why) {
   MutexLock lock(mutex_);
   report_.why = std::move(why);
 }
 
-void Life::set_stage(LifeStage stage) {
+void RecoveryManager::set_stage(RecoveryStage stage) {
   MutexLock lock(mutex_);
   report_.stage = stage;
   changed_.notify_all();
 }
 
-LifeReport Life::report() const {
+LifeReport RecoveryManager::report() const {
   MutexLock lock(mutex_);
   return report_;
 }
 
-uint64_t Life::life() {
+uint64_t RecoveryManager::life() {
   const Turn turn(*this);
   return claimed_life_;
 }

@@ -37,7 +37,7 @@
 
 namespace ragfs {
 
-struct LifeConfig {
+struct RecoveryConfig {
   std::string name_space = "openviking";
   std::string state_dir;             // of this machine; "" = none: every start is cold
   std::string lock_dir;              // a directory that all processes of the host can lock; "" = only state_dir
@@ -53,11 +53,11 @@ struct LifeConfig {
   Result<void> validate() const;
 };
 
-enum class LifeStage : uint8_t { apart, joined, left, closed };
-std::string_view stage_name(LifeStage stage);
+enum class RecoveryStage : uint8_t { apart, joined, left, closed };
+std::string_view stage_name(RecoveryStage stage);
 
 struct LifeReport {
-  LifeStage stage = LifeStage::apart;
+  RecoveryStage stage = RecoveryStage::apart;
   bool warm = false;    // it began with the epoch of the life before
   uint64_t claims = 0;  // pointers that were confirmed
   uint64_t claims_failed = 0;
@@ -65,15 +65,15 @@ struct LifeReport {
   std::string why;         // why it is apart or left; "" otherwise
 };
 
-class Life final : public EpochKeeper {
+class RecoveryManager final : public EpochSource {
  public:
   // `config` must be valid; `provider`, `files` and `clock` must outlive it.
-  Life(LifeConfig config, std::shared_ptr<CacheProvider> provider, PosixFiles& files = PosixFiles::system(),
+  RecoveryManager(RecoveryConfig config, std::shared_ptr<CacheProvider> provider, PosixFiles& files = PosixFiles::system(),
        const Clock& clock = Clock::system());
   // Ends the thread, and gives locks back. The domain must be gone, or must not be used any more.
-  ~Life() override;
-  Life(const Life&) = delete;
-  Life& operator=(const Life&) = delete;
+  ~RecoveryManager() override;
+  RecoveryManager(const RecoveryManager&) = delete;
+  RecoveryManager& operator=(const RecoveryManager&) = delete;
 
   // Where the domain begins: warm, in a new epoch, or apart when the provider could not be asked (report().why), as
   // when it is known not to answer. After the hold() of every mount: a process that may not write does not claim the
@@ -133,12 +133,12 @@ class Life final : public EpochKeeper {
   void run();
   void say_why(std::string why);
   // What an operator's command is told that finds no cache to act on.
-  std::string why_not(LifeStage stage) const;
-  void set_stage(LifeStage stage);
+  std::string why_not(RecoveryStage stage) const;
+  void set_stage(RecoveryStage stage);
   void let_go_in_child() noexcept;
   Deadline call_deadline() const { return Deadline::in_ms(config_.call_timeout_ms); }
 
-  const LifeConfig config_;
+  const RecoveryConfig config_;
   const std::shared_ptr<CacheProvider> provider_;
   const Clock& clock_;
   const StateDir directory_;

@@ -11,7 +11,7 @@
 namespace ragfs::redis {
 namespace {
 
-constexpr int kMostRedirects = 6;
+constexpr int kMaxRedirects = 6;
 
 const RespValue* first_error(std::span<const RespValue> answers) {
   const auto found = std::ranges::find_if(answers, [](const RespValue& at) { return at.is_error(); });
@@ -66,7 +66,7 @@ Result<std::vector<RespValue>> Executor::run(const KeyedCommands& keyed, Deadlin
     const RespValue* error = first_error(*answers);
     if (error == nullptr) return answers;
     const ReplyError kind = classify(error->text.view());
-    if (!redirects(kind) || redirect == kMostRedirects || deadline.expired()) {
+    if (!redirects(kind) || redirect == kMaxRedirects || deadline.expired()) {
       return std::unexpected(refused(**pool, *error));
     }
     context_.stats.add(kind);

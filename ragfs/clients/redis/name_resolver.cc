@@ -15,7 +15,7 @@
 namespace ragfs::redis {
 namespace {
 
-constexpr int kMostLookups = 8;
+constexpr int kMaxLookups = 8;
 
 using Answer = Result<std::vector<SocketAddress>>;
 
@@ -56,7 +56,7 @@ std::atomic<int>& lookups_under_way() {
 
 Answer resolve(const std::string& host, uint16_t port, Deadline deadline) {
   if (Answer numeric = look_up(host, port, AI_NUMERICHOST)) return numeric;
-  if (lookups_under_way().fetch_add(1) >= kMostLookups) {
+  if (lookups_under_way().fetch_add(1) >= kMaxLookups) {
     lookups_under_way().fetch_sub(1);
     return fail(ErrorCode::unavailable, fmt::format("redis host \"{}\": name servers do not answer", host));
   }

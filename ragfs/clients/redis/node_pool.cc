@@ -16,7 +16,7 @@ namespace {
 constexpr size_t kShareFrom = 1;
 // A connection unused for this long is looked at before it is used: the server may have closed it.
 constexpr int64_t kIdleNs = 500 * kNsPerMs;
-constexpr int kMostAttempts = 3;
+constexpr int kMaxAttempts = 3;
 
 std::unexpected<Error> pool_closed() { return fail(ErrorCode::unavailable, "the redis provider is closed"); }
 
@@ -35,7 +35,7 @@ NodePool::~NodePool() { close(); }
 Result<std::vector<RespValue>> NodePool::run(std::string_view commands, size_t replies, Deadline deadline,
                                              bool repeatable) {
   Error last{ErrorCode::unavailable, "no connection"};
-  for (int attempt = 0; attempt < kMostAttempts; ++attempt) {
+  for (int attempt = 0; attempt < kMaxAttempts; ++attempt) {
     auto connection = acquire(deadline);
     if (!connection) return std::unexpected(connection.error());
     Exchange exchange(commands, replies, deadline);

@@ -10,7 +10,7 @@
 namespace ragfs::redis {
 namespace {
 
-constexpr size_t kMostOutgoingBytes = 64 << 20;
+constexpr size_t kMaxOutgoingBytes = 64 << 20;
 
 }  // namespace
 
@@ -34,7 +34,7 @@ bool Pipeline::enter(Exchange& exchange) {
     exchange.error_ = broken_;
     return false;
   }
-  if (waiting_.size() >= kMostInFlight || outgoing_.size() >= kMostOutgoingBytes) {
+  if (waiting_.size() >= kMaxInFlight || outgoing_.size() >= kMaxOutgoingBytes) {
     exchange.error_ = Error{ErrorCode::would_block, fmt::format("redis {}: too many calls wait", server())};
     return false;
   }

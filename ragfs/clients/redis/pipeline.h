@@ -44,7 +44,7 @@ struct Exchange {
 
 class Pipeline {
  public:
-  static constexpr size_t kMostInFlight = 4096;
+  static constexpr size_t kMaxInFlight = 4096;
 
   explicit Pipeline(std::unique_ptr<Transport> transport, RespLimits limits = {});
 

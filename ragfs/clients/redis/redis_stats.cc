@@ -20,7 +20,7 @@ void RedisStats::ended(Command command, int64_t ns, const Error* error) {
 void RedisStats::server_reports(const std::string& run_id, uint64_t evicted, uint64_t expired) {
   if (run_id.empty()) return;
   MutexLock lock(mutex_);
-  if (removals_.size() >= kMostServers && !removals_.contains(run_id)) removals_.erase(removals_.begin());
+  if (removals_.size() >= kMaxServers && !removals_.contains(run_id)) removals_.erase(removals_.begin());
   removals_[run_id] = {evicted, expired};
 }
 

@@ -80,7 +80,7 @@ class RedisStats {
     uint64_t evicted = 0;
     uint64_t expired = 0;
   };
-  static constexpr size_t kMostServers = 256;
+  static constexpr size_t kMaxServers = 256;
   mutable Mutex mutex_;
   std::map<std::string, Removals> removals_ RAGFS_GUARDED_BY(mutex_);  // by run_id
 };

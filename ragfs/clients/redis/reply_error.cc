@@ -87,9 +87,9 @@ std::optional<Redirect> parse_redirect(std::string_view text) {
 }
 
 Error error_of_reply(std::string_view text, std::string_view server) {
-  constexpr size_t kMostShown = 200;
+  constexpr size_t kMaxShown = 200;
   const Kind& kind = kind_of(text);
-  std::string message = fmt::format("redis {} answers: {}", server, text.substr(0, kMostShown));
+  std::string message = fmt::format("redis {} answers: {}", server, text.substr(0, kMaxShown));
   if (!kind.advice.empty()) message += fmt::format(" ({})", kind.advice);
   return {kind.code, std::move(message)};
 }

@@ -10,7 +10,7 @@
 namespace ragfs::s3 {
 namespace {
 
-constexpr int64_t kLook_ms = 250;  // how often stalls are looked for
+constexpr int64_t kLookMs = 250;  // how often stalls are looked for
 constexpr long kKeptConnections = 16;
 
 // libcurl and OpenSSL take global locks, so calls that can reach those run inside a DeferFork.
@@ -38,7 +38,7 @@ HttpFault fault_of(CURLcode code) {
 
 }  // namespace
 
-struct HttpLane::Exchange {
+struct HttpSession::Exchange {
   size_t id = 0;
   CURL* easy = nullptr;
   curl_slist* headers = nullptr;
@@ -84,8 +84,8 @@ struct HttpLane::Exchange {
     if (body.empty()) {
       curl_off_t expected = 0;
       curl_easy_getinfo(exchange->easy, CURLINFO_CONTENT_LENGTH_DOWNLOAD_T, &expected);
-      constexpr curl_off_t kMostAhead = 64 << 20;  // a header is not believed to any length
-      if (expected > 0) body.reserve(static_cast<size_t>(std::min(expected, kMostAhead)));
+      constexpr curl_off_t kMaxAhead = 64 << 20;  // a header is not believed to any length
+      if (expected > 0) body.reserve(static_cast<size_t>(std::min(expected, kMaxAhead)));
     }
     body.append(data, size * count);
     return size * count;
@@ -99,24 +99,24 @@ std::string_view HttpAnswer::header(std::string_view name) const {
   return {};
 }
 
-HttpLane::HttpLane(const HttpLimits& limits) : limits_(limits), multi_(curl_is_ready() ? curl_multi_init() : nullptr) {
+HttpSession::HttpSession(const HttpLimits& limits) : limits_(limits), multi_(curl_is_ready() ? curl_multi_init() : nullptr) {
   if (multi_ != nullptr) curl_multi_setopt(multi_, CURLMOPT_MAXCONNECTS, kKeptConnections);
 }
 
-HttpLane::~HttpLane() {
+HttpSession::~HttpSession() {
   const DeferFork defer_fork;
   drop_all();
   for (void* easy : idle_) curl_easy_cleanup(easy);
   if (multi_ != nullptr) curl_multi_cleanup(multi_);
 }
 
-void HttpLane::watch_sockets(void* easy) {
+void HttpSession::watch_sockets(void* easy) {
   const curl_sockopt_callback opened = [](void* self, curl_socket_t fd, curlsocktype) {
-    static_cast<HttpLane*>(self)->socket_guards_[fd] = close_on_fork(fd);
+    static_cast<HttpSession*>(self)->socket_guards_[fd] = close_on_fork(fd);
     return int{CURL_SOCKOPT_OK};
   };
   const curl_closesocket_callback closing = [](void* self, curl_socket_t fd) {
-    static_cast<HttpLane*>(self)->socket_guards_.erase(fd);
+    static_cast<HttpSession*>(self)->socket_guards_.erase(fd);
     return ::close(fd);
   };
   curl_easy_setopt(easy, CURLOPT_SOCKOPTFUNCTION, opened);
@@ -125,7 +125,7 @@ void HttpLane::watch_sockets(void* easy) {
   curl_easy_setopt(easy, CURLOPT_CLOSESOCKETDATA, this);
 }
 
-Result<void> HttpLane::start(size_t id, const HttpRequest& request) {
+Result<void> HttpSession::start(size_t id, const HttpRequest& request) {
   auto exchange = std::make_unique<Exchange>();
   if (idle_.empty()) {
     exchange->easy = curl_easy_init();
@@ -177,7 +177,7 @@ Result<void> HttpLane::start(size_t id, const HttpRequest& request) {
   return {};
 }
 
-std::unique_ptr<HttpLane::Exchange> HttpLane::release(const void* easy) {
+std::unique_ptr<HttpSession::Exchange> HttpSession::release(const void* easy) {
   const auto at = std::ranges::find_if(exchanges_, [&](const auto& exchange) { return exchange->easy == easy; });
   std::unique_ptr<Exchange> exchange = std::move(*at);
   exchanges_.erase(at);
@@ -188,7 +188,7 @@ std::unique_ptr<HttpLane::Exchange> HttpLane::release(const void* easy) {
   return exchange;
 }
 
-void HttpLane::collect(std::vector<Ended>& ended) {
+void HttpSession::collect(std::vector<Ended>& ended) {
   int left = 0;
   while (const CURLMsg* message = curl_multi_info_read(multi_, &left)) {
     if (message->msg != CURLMSG_DONE) continue;
@@ -210,7 +210,7 @@ void HttpLane::collect(std::vector<Ended>& ended) {
   }
 }
 
-void HttpLane::end_stalled(std::vector<Ended>& ended) {
+void HttpSession::end_stalled(std::vector<Ended>& ended) {
   const int64_t now_ns = Clock::system().monotonic_ns();
   std::vector<const void*> stalled;
   for (const auto& exchange : exchanges_) {
@@ -233,7 +233,7 @@ void HttpLane::end_stalled(std::vector<Ended>& ended) {
   }
 }
 
-std::vector<HttpLane::Ended> HttpLane::wait(Deadline deadline) {
+std::vector<HttpSession::Ended> HttpSession::wait(Deadline deadline) {
   std::vector<Ended> ended;
   while (true) {
     {
@@ -246,11 +246,11 @@ std::vector<HttpLane::Ended> HttpLane::wait(Deadline deadline) {
     const int64_t left_ms = deadline.remaining_ns() / 1'000'000;
     if (!ended.empty() || left_ms == 0) return ended;
     // Returns at once when a socket moves; without exchanges it only sleeps, until a retry is due.
-    curl_multi_poll(multi_, nullptr, 0, static_cast<int>(std::min(left_ms, kLook_ms)), nullptr);
+    curl_multi_poll(multi_, nullptr, 0, static_cast<int>(std::min(left_ms, kLookMs)), nullptr);
   }
 }
 
-void HttpLane::drop_all() {
+void HttpSession::drop_all() {
   while (!exchanges_.empty()) release(exchanges_.back()->easy);
 }
 
@@ -264,15 +264,15 @@ Result<LanePool::Taken> LanePool::take(Deadline deadline) {
     }
     ++out_;
     if (!free_.empty()) {
-      std::unique_ptr<HttpLane> lane = std::move(free_.back());
+      std::unique_ptr<HttpSession> lane = std::move(free_.back());
       free_.pop_back();
       return Taken(*this, std::move(lane));
     }
   }
-  return Taken(*this, std::make_unique<HttpLane>(limits_));
+  return Taken(*this, std::make_unique<HttpSession>(limits_));
 }
 
-void LanePool::give_back(std::unique_ptr<HttpLane> lane) {
+void LanePool::give_back(std::unique_ptr<HttpSession> lane) {
   lane->drop_all();
   const MutexLock lock(mutex_);
   free_.push_back(std::move(lane));

@@ -1,4 +1,4 @@
-// HttpLane: HTTP requests of one thread, side by side, over connections that are kept. LanePool: the lanes of a mount.
+// HttpSession: HTTP requests of one thread, side by side, over connections that are kept. LanePool: the lanes of a mount.
 //
 // A call takes a lane for as long as it talks, and drives it itself: no thread of ours stands behind it (libcurl's
 // multi interface). Not for: what requests mean, signatures, retries (object_calls.h). Thread-safety: a lane belongs to
@@ -50,12 +50,12 @@ struct HttpAnswer {
   std::string_view header(std::string_view name) const;  // "" = absent
 };
 
-class HttpLane {
+class HttpSession {
  public:
-  explicit HttpLane(const HttpLimits& limits);
-  ~HttpLane();
-  HttpLane(const HttpLane&) = delete;
-  HttpLane& operator=(const HttpLane&) = delete;
+  explicit HttpSession(const HttpLimits& limits);
+  ~HttpSession();
+  HttpSession(const HttpSession&) = delete;
+  HttpSession& operator=(const HttpSession&) = delete;
 
   // Begins an exchange; `id` names it in what wait() gives. Errors: internal (no memory).
   Result<void> start(size_t id, const HttpRequest& request);
@@ -92,23 +92,23 @@ class LanePool {
   // Gives the lane back when destroyed.
   class Taken {
    public:
-    Taken(LanePool& pool, std::unique_ptr<HttpLane> lane) : pool_(&pool), lane_(std::move(lane)) {}
+    Taken(LanePool& pool, std::unique_ptr<HttpSession> lane) : pool_(&pool), lane_(std::move(lane)) {}
     Taken(Taken&& other) noexcept = default;
     Taken& operator=(Taken&&) = delete;
     ~Taken() {
       if (lane_) pool_->give_back(std::move(lane_));
     }
-    HttpLane* operator->() const { return lane_.get(); }
+    HttpSession* operator->() const { return lane_.get(); }
 
    private:
     LanePool* pool_;
-    std::unique_ptr<HttpLane> lane_;
+    std::unique_ptr<HttpSession> lane_;
   };
   // Errors: would_block when none became free by the deadline.
   Result<Taken> take(Deadline deadline);
 
  private:
-  void give_back(std::unique_ptr<HttpLane> lane);
+  void give_back(std::unique_ptr<HttpSession> lane);
 
   const HttpLimits limits_;
   const size_t most_;
@@ -116,7 +116,7 @@ class LanePool {
   CondVar freed_;
   size_t out_ RAGFS_GUARDED_BY(mutex_) = 0;
   // The one that was used last is taken first: its connections are the likeliest to be open.
-  std::vector<std::unique_ptr<HttpLane>> free_ RAGFS_GUARDED_BY(mutex_);
+  std::vector<std::unique_ptr<HttpSession>> free_ RAGFS_GUARDED_BY(mutex_);
   const ForkGuard fork_guard_;
 };
 

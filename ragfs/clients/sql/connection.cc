@@ -8,21 +8,21 @@ namespace ragfs::sql {
 namespace {
 
 // Giving up a transaction is not part of the call's own time.
-constexpr int64_t kRollbackTimeout_ms = 1'000;
+constexpr int64_t kRollbackTimeoutMs = 1'000;
 
 }  // namespace
 
 Result<Transaction> Transaction::begin(Connection& connection, std::string_view begin, Deadline deadline) {
   if (auto begun = connection.script(begin, deadline); !begun) {
     // A script of several statements may have begun it before it failed.
-    (void)connection.script("ROLLBACK", Deadline::in_ms(kRollbackTimeout_ms));
+    (void)connection.script("ROLLBACK", Deadline::in_ms(kRollbackTimeoutMs));
     return std::unexpected(std::move(begun.error()));
   }
   return Transaction(connection);
 }
 
 Transaction::~Transaction() {
-  if (connection_ != nullptr) (void)connection_->script("ROLLBACK", Deadline::in_ms(kRollbackTimeout_ms));
+  if (connection_ != nullptr) (void)connection_->script("ROLLBACK", Deadline::in_ms(kRollbackTimeoutMs));
 }
 
 Result<void> Transaction::commit(Deadline deadline) {

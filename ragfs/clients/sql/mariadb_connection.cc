@@ -67,7 +67,7 @@ Result<std::unique_ptr<Connection>> MariadbConnection::open(const ServerAddress&
   const int64_t left_secs = deadline.is_never() ? INT32_MAX : deadline.remaining_ns() / kNsPerSec;
   const auto connect_secs =
       static_cast<unsigned int>(std::max<int64_t>(1, std::min(left_secs, address.connect_timeout_ms / kMsPerSec)));
-  const unsigned int answer_secs = kAnswerTimeout_secs;
+  const unsigned int answer_secs = kAnswerTimeoutSecs;
   mysql_options(raw, MYSQL_OPT_CONNECT_TIMEOUT, &connect_secs);
   mysql_options(raw, MYSQL_OPT_READ_TIMEOUT, &answer_secs);
   mysql_options(raw, MYSQL_OPT_WRITE_TIMEOUT, &answer_secs);

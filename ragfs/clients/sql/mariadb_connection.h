@@ -1,6 +1,6 @@
 // MariadbConnection: a session with a MariaDB or MySQL server, or one that speaks like them (TiDB).
 //
-// Statements are kept prepared. The client waits for an answer in whole seconds and at most kAnswerTimeout_secs,
+// Statements are kept prepared. The client waits for an answer in whole seconds and at most kAnswerTimeoutSecs,
 // whatever the deadline says; a session that got none is given up. Thread-safety: one thread at a time.
 #pragma once
 
@@ -18,7 +18,7 @@ namespace ragfs::sql {
 
 class MariadbConnection final : public Connection {
  public:
-  static constexpr int kAnswerTimeout_secs = 30;
+  static constexpr int kAnswerTimeoutSecs = 30;
 
   // Errors: network (no server there), permission_denied (user or password), config (no such database).
   static Result<std::unique_ptr<Connection>> open(const ServerAddress& address, Deadline deadline);

@@ -7,9 +7,9 @@
 namespace ragfs::sql {
 
 Result<void> PoolConfig::validate() const {
-  constexpr int64_t kMost = 1024;
-  if (connections >= 1 && connections <= kMost && writers >= 1) return {};
-  return fail(ErrorCode::config, fmt::format("pool_size: {} is not allowed; 1 to {} is", connections, kMost));
+  constexpr int64_t kMax = 1024;
+  if (connections >= 1 && connections <= kMax && writers >= 1) return {};
+  return fail(ErrorCode::config, fmt::format("pool_size: {} is not allowed; 1 to {} is", connections, kMax));
 }
 
 Pool::Pool(const PoolConfig& config, Open open)

@@ -16,8 +16,8 @@ namespace ragfs::python {
 namespace {
 
 // Between two looks at other processes' lock files.
-constexpr int64_t kFirstPause_ms = 50;
-constexpr int64_t kLongestPause_ms = 500;
+constexpr int64_t kFirstPauseMs = 50;
+constexpr int64_t kMaxPauseMs = 500;
 
 std::string timed_out_text(int64_t timeout_ms) { return fmt::format("lock acquire timed out after {}ms", timeout_ms); }
 
@@ -52,7 +52,7 @@ std::unexpected<Error> no_longer_owned(const LockHandoff& handoff) {
 
 }  // namespace
 
-LockBook::~LockBook() {
+LeaseManager::~LeaseManager() {
   if (shared_ == nullptr) return;
   stop_renewal();
   for (const auto& [ref, lease] : leases_) {
@@ -64,7 +64,7 @@ LockBook::~LockBook() {
   }
 }
 
-Result<void> LockBook::start_renewal() {
+Result<void> LeaseManager::start_renewal() {
   const MutexLock lock(mutex_);
   if (stopping_ || renewal_.joinable()) return {};
   try {
@@ -76,7 +76,7 @@ Result<void> LockBook::start_renewal() {
   return {};
 }
 
-void LockBook::stop_renewal() {
+void LeaseManager::stop_renewal() {
   std::thread renewal;
   {
     const MutexLock lock(mutex_);
@@ -87,7 +87,7 @@ void LockBook::stop_renewal() {
   if (renewal.joinable()) renewal.join();
 }
 
-void LockBook::renew_until_stopped() {
+void LeaseManager::renew_until_stopped() {
   const int64_t interval_ms = std::max<int64_t>(expire_ms_ / 3, 1);
   Deadline next = Deadline::in_ms(interval_ms);
   while (true) {
@@ -103,7 +103,7 @@ void LockBook::renew_until_stopped() {
   }
 }
 
-void LockBook::erase_lost_handoffs() {
+void LeaseManager::erase_lost_handoffs() {
   std::vector<std::pair<std::string, Lease>> parked;
   {
     const MutexLock lock(mutex_);
@@ -123,7 +123,7 @@ void LockBook::erase_lost_handoffs() {
   }
 }
 
-std::optional<LockConflict> LockBook::conflict(const LockRequest& request, std::string_view owner) {
+std::optional<LockConflict> LeaseManager::conflict(const LockRequest& request, std::string_view owner) {
   const auto blocks = [&](const std::string& path, const Entry& entry) {
     return LockConflict{shown_lock_path(entry.lock_path, path, entry.tree), entry.owner, entry.tree};
   };
@@ -157,14 +157,14 @@ std::optional<LockConflict> LockBook::conflict(const LockRequest& request, std::
   return found;
 }
 
-std::optional<LockConflict> LockBook::conflict(const std::vector<LockRequest>& requests, std::string_view owner) {
+std::optional<LockConflict> LeaseManager::conflict(const std::vector<LockRequest>& requests, std::string_view owner) {
   for (const LockRequest& request : requests) {
     if (auto found = conflict(request, owner)) return found;
   }
   return std::nullopt;
 }
 
-void LockBook::add(const std::vector<LockRequest>& requests, const std::string& owner) {
+void LeaseManager::add(const std::vector<LockRequest>& requests, const std::string& owner) {
   for (const LockRequest& request : requests) {
     std::vector<Entry>& entries = held_[request.path];
     const auto same = std::ranges::find_if(
@@ -177,7 +177,7 @@ void LockBook::add(const std::vector<LockRequest>& requests, const std::string& 
   }
 }
 
-void LockBook::remove_one(const LockRequest& request, std::string_view owner) {
+void LeaseManager::remove_one(const LockRequest& request, std::string_view owner) {
   const auto at = held_.find(request.path);
   if (at == held_.end()) return;
   std::erase_if(at->second,
@@ -185,20 +185,20 @@ void LockBook::remove_one(const LockRequest& request, std::string_view owner) {
   if (at->second.empty()) held_.erase(at);
 }
 
-void LockBook::remove(const std::vector<LockRequest>& requests, std::string_view owner) {
+void LeaseManager::remove(const std::vector<LockRequest>& requests, std::string_view owner) {
   for (const LockRequest& request : requests) remove_one(request, owner);
   ++changes_;
   changed_.notify_all();
 }
 
-Error LockBook::refuse(const LockConflict& conflict, int64_t timeout_ms) {
+Error LeaseManager::refuse(const LockConflict& conflict, int64_t timeout_ms) {
   ++counts_.conflicts_total;
   conflicts_.push_back(conflict);
   if (conflicts_.size() > kMaxConflicts) conflicts_.pop_front();
   return {ErrorCode::lock_conflict, timed_out_text(timeout_ms)};
 }
 
-Result<void> LockBook::wait_until_free(const std::vector<LockRequest>& requests, const std::string& owner,
+Result<void> LeaseManager::wait_until_free(const std::vector<LockRequest>& requests, const std::string& owner,
                                        int64_t timeout_ms) {
   const Deadline deadline = Deadline::in_ms(timeout_ms);
   while (true) {
@@ -212,7 +212,7 @@ Result<void> LockBook::wait_until_free(const std::vector<LockRequest>& requests,
   return {};
 }
 
-Result<std::string> LockBook::owner_of(std::string_view owner_lease) {
+Result<std::string> LeaseManager::owner_of(std::string_view owner_lease) {
   if (leases_.size() >= kMaxLeases) return fail(ErrorCode::would_block, "too many path-lock leases");
   if (owner_lease.empty()) return random_uuid();
   const auto at = leases_.find(owner_lease);
@@ -222,7 +222,7 @@ Result<std::string> LockBook::owner_of(std::string_view owner_lease) {
   return at->second.owner_id;
 }
 
-LeaseRef LockBook::open_lease(const std::vector<LockRequest>& requests, const std::string& owner, bool adopted) {
+LeaseRef LeaseManager::open_lease(const std::vector<LockRequest>& requests, const std::string& owner, bool adopted) {
   if (on_lease_) on_lease_(requests);
   LeaseRef ref;
   ref.lease_ref = random_uuid();
@@ -236,7 +236,7 @@ LeaseRef LockBook::open_lease(const std::vector<LockRequest>& requests, const st
   return ref;
 }
 
-Result<bool> LockBook::take_shared(std::vector<LockRequest>& requests, const std::string& owner,
+Result<bool> LeaseManager::take_shared(std::vector<LockRequest>& requests, const std::string& owner,
                                    LockConflict& blocked) {
   // Before add(), so that a waiter for another process does not block this process's threads each time it polls.
   auto found = shared_->probe(requests, owner);
@@ -259,9 +259,9 @@ Result<bool> LockBook::take_shared(std::vector<LockRequest>& requests, const std
   return false;
 }
 
-Result<void> LockBook::obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms) {
+Result<void> LeaseManager::obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms) {
   const Deadline deadline = Deadline::in_ms(timeout_ms);
-  int64_t pause_ms = kFirstPause_ms;
+  int64_t pause_ms = kFirstPauseMs;
   while (true) {
     uint64_t seen = 0;
     {
@@ -289,11 +289,11 @@ Result<void> LockBook::obtain(std::vector<LockRequest>& requests, const std::str
     while (changes_ == seen && changed_.wait_until(mutex_, retry)) {
     }
     --counts_.waiting;
-    pause_ms = std::min(pause_ms + pause_ms / 2, kLongestPause_ms);
+    pause_ms = std::min(pause_ms + pause_ms / 2, kMaxPauseMs);
   }
 }
 
-Result<LeaseRef> LockBook::acquire(std::vector<LockRequest> requests, int64_t timeout_ms,
+Result<LeaseRef> LeaseManager::acquire(std::vector<LockRequest> requests, int64_t timeout_ms,
                                    std::string_view owner_lease) {
   requests = deduplicated(std::move(requests));
   Result<std::string> owner;
@@ -306,7 +306,7 @@ Result<LeaseRef> LockBook::acquire(std::vector<LockRequest> requests, int64_t ti
   return open_lease(requests, *owner);
 }
 
-Result<std::optional<LeaseRef>> LockBook::try_acquire(const std::vector<LockRequest>& requests,
+Result<std::optional<LeaseRef>> LeaseManager::try_acquire(const std::vector<LockRequest>& requests,
                                                       std::string_view owner_lease) {
   std::vector<LockRequest> wanted = deduplicated(requests);
   Result<std::string> owner;
@@ -324,38 +324,38 @@ Result<std::optional<LeaseRef>> LockBook::try_acquire(const std::vector<LockRequ
   return std::optional<LeaseRef>(open_lease(wanted, *owner));
 }
 
-bool LockBook::is_taken(const std::vector<LockRequest>& requests, std::string_view owner_lease) {
+bool LeaseManager::is_taken(const std::vector<LockRequest>& requests, std::string_view owner_lease) {
   const MutexLock lock(mutex_);
   const Result<std::string> owner = owner_of(owner_lease);
   return owner && conflict(requests, *owner).has_value();
 }
 
-Error LockBook::give_up(const std::vector<LockRequest>& requests, int64_t waited_ms) {
+Error LeaseManager::give_up(const std::vector<LockRequest>& requests, int64_t waited_ms) {
   const MutexLock lock(mutex_);
   const auto blocked = conflict(requests, "");
   return refuse(blocked.value_or(LockConflict()), waited_ms);
 }
 
-Result<LockBook::Hold> LockBook::hold(std::vector<LockRequest> requests, int64_t timeout_ms) {
+Result<LeaseManager::Hold> LeaseManager::hold(std::vector<LockRequest> requests, int64_t timeout_ms) {
   // A name in this process is enough, unless others read it.
   std::string owner = shared_ == nullptr ? fmt::format("operation-{}", next_operation_.fetch_add(1)) : random_uuid();
   if (auto granted = obtain(requests, owner, timeout_ms); !granted) return std::unexpected(std::move(granted.error()));
   return Hold(this, std::move(owner), std::move(requests));
 }
 
-LockBook::Hold::Hold(Hold&& other) noexcept
+LeaseManager::Hold::Hold(Hold&& other) noexcept
     : book_(std::exchange(other.book_, nullptr)),
       owner_(std::move(other.owner_)),
       requests_(std::move(other.requests_)) {}
 
-LockBook::Hold::~Hold() {
+LeaseManager::Hold::~Hold() {
   if (book_ == nullptr) return;
   if (book_->shared_ != nullptr) book_->shared_->give_back(requests_, owner_);
   const MutexLock lock(book_->mutex_);
   book_->remove(requests_, owner_);
 }
 
-Result<LockBook::Lease*> LockBook::owned(std::string_view lease_ref, std::string_view ownership_ref) {
+Result<LeaseManager::Lease*> LeaseManager::owned(std::string_view lease_ref, std::string_view ownership_ref) {
   const auto at = leases_.find(lease_ref);
   const bool gone = at == leases_.end() || at->second.parked || at->second.busy;
   if (gone || at->second.ownership_ref != ownership_ref) {
@@ -364,14 +364,14 @@ Result<LockBook::Lease*> LockBook::owned(std::string_view lease_ref, std::string
   return &at->second;
 }
 
-void LockBook::drop_lease(std::string_view lease_ref) {
+void LeaseManager::drop_lease(std::string_view lease_ref) {
   const auto at = leases_.find(lease_ref);
   if (at == leases_.end()) return;
   if (at->second.in_table) remove(at->second.requests, at->second.owner_id);
   leases_.erase(at);
 }
 
-Result<void> LockBook::release(std::string_view lease_ref, std::string_view ownership_ref) {
+Result<void> LeaseManager::release(std::string_view lease_ref, std::string_view ownership_ref) {
   Lease ended;
   {
     const MutexLock lock(mutex_);
@@ -387,7 +387,7 @@ Result<void> LockBook::release(std::string_view lease_ref, std::string_view owne
   return {};
 }
 
-Result<void> LockBook::release_selected(std::string_view lease_ref, std::string_view ownership_ref,
+Result<void> LeaseManager::release_selected(std::string_view lease_ref, std::string_view ownership_ref,
                                         const std::vector<std::string>& lock_paths) {
   std::string owner;
   std::vector<LockRequest> selected;
@@ -408,7 +408,7 @@ Result<void> LockBook::release_selected(std::string_view lease_ref, std::string_
   return {};
 }
 
-Result<bool> LockBook::refresh(std::string_view lease_ref, std::string_view ownership_ref) {
+Result<bool> LeaseManager::refresh(std::string_view lease_ref, std::string_view ownership_ref) {
   std::vector<LockRequest> requests;
   std::string owner;
   {
@@ -422,7 +422,7 @@ Result<bool> LockBook::refresh(std::string_view lease_ref, std::string_view owne
   return shared_->renew(requests, owner);
 }
 
-Result<LeaseRef> LockBook::show(std::string_view lease_ref, std::string_view ownership_ref) {
+Result<LeaseRef> LeaseManager::show(std::string_view lease_ref, std::string_view ownership_ref) {
   const MutexLock lock(mutex_);
   auto lease = owned(lease_ref, ownership_ref);
   if (!lease) return std::unexpected(std::move(lease.error()));
@@ -434,7 +434,7 @@ Result<LeaseRef> LockBook::show(std::string_view lease_ref, std::string_view own
   return ref;
 }
 
-Result<void> LockBook::hand_off(std::string_view lease_ref, std::string_view ownership_ref) {
+Result<void> LeaseManager::hand_off(std::string_view lease_ref, std::string_view ownership_ref) {
   Lease parked;
   {
     const MutexLock lock(mutex_);
@@ -453,7 +453,7 @@ Result<void> LockBook::hand_off(std::string_view lease_ref, std::string_view own
   return {};
 }
 
-Result<std::string> LockBook::find_handoff(const LockHandoff& handoff) {
+Result<std::string> LeaseManager::find_handoff(const LockHandoff& handoff) {
   const auto matches = [&](const Lease& lease) {
     return lease.owner_id == handoff.owner_id &&
            std::ranges::is_permutation(lease.requests, handoff.lock_paths, {}, &LockRequest::lock_path);
@@ -476,7 +476,7 @@ Result<std::string> LockBook::find_handoff(const LockHandoff& handoff) {
   return at->first;
 }
 
-Result<LeaseRef> LockBook::adopt(const LockHandoff& handoff) {
+Result<LeaseRef> LeaseManager::adopt(const LockHandoff& handoff) {
   if (handoff.lock_paths.empty()) return fail(ErrorCode::invalid_argument, "handoff_ref.lock_paths must not be empty");
   std::string lease_ref;
   Lease source;
@@ -499,7 +499,7 @@ Result<LeaseRef> LockBook::adopt(const LockHandoff& handoff) {
   return open_lease(source.requests, source.owner_id, true);
 }
 
-Result<LeaseRef> LockBook::adopt_local(const std::string& lease_ref, const Lease& source, const LockHandoff& handoff) {
+Result<LeaseRef> LeaseManager::adopt_local(const std::string& lease_ref, const Lease& source, const LockHandoff& handoff) {
   const Result<bool> resumed = shared_ == nullptr ? true : shared_->resume(source.requests, source.owner_id);
   {
     const MutexLock lock(mutex_);
@@ -515,7 +515,7 @@ Result<LeaseRef> LockBook::adopt_local(const std::string& lease_ref, const Lease
   return adopt_remote(handoff);  // the process that adopted it may have parked it again
 }
 
-Result<LeaseRef> LockBook::adopt_remote(const LockHandoff& handoff) {
+Result<LeaseRef> LeaseManager::adopt_remote(const LockHandoff& handoff) {
   if (shared_ == nullptr) return no_longer_owned(handoff);
   if (auto started = start_renewal(); !started) return std::unexpected(std::move(started.error()));
   const auto adopted = shared_->adopt(handoff);
@@ -528,7 +528,7 @@ Result<LeaseRef> LockBook::adopt_remote(const LockHandoff& handoff) {
   return open_lease(**adopted, handoff.owner_id, true);
 }
 
-Result<void> LockBook::check_covers(std::string_view lease_ref, const std::vector<LockRequest>& requests) {
+Result<void> LeaseManager::check_covers(std::string_view lease_ref, const std::vector<LockRequest>& requests) {
   std::vector<LockRequest> covering;
   std::string owner;
   {
@@ -554,7 +554,7 @@ Result<void> LockBook::check_covers(std::string_view lease_ref, const std::vecto
       fmt::format("pathlock lease ref '{}' was lost: another process may have had its locks", lease_ref));
 }
 
-Result<bool> LockBook::is_locked(const std::string& path, bool ignore_stale) {
+Result<bool> LeaseManager::is_locked(const std::string& path, bool ignore_stale) {
   {
     const MutexLock lock(mutex_);
     if (conflict(LockRequest{path, false, ""}, "")) return true;
@@ -563,7 +563,7 @@ Result<bool> LockBook::is_locked(const std::string& path, bool ignore_stale) {
   return shared_->is_locked(path, ignore_stale);
 }
 
-LockReport LockBook::report() {
+LockReport LeaseManager::report() {
   const MutexLock lock(mutex_);
   LockReport report = counts_;
   report.active = leases_.size();
@@ -572,19 +572,19 @@ LockReport LockBook::report() {
   return report;
 }
 
-uint64_t LockBook::changes() {
+uint64_t LeaseManager::changes() {
   const MutexLock lock(mutex_);
   return changes_;
 }
 
-void LockBook::wait_for_change(uint64_t seen, Deadline deadline) {
+void LeaseManager::wait_for_change(uint64_t seen, Deadline deadline) {
   const MutexLock lock(mutex_);
   while (changes_ == seen) {
     if (!changed_.wait_until(mutex_, deadline)) return;
   }
 }
 
-void LockBook::wake() {
+void LeaseManager::wake() {
   const MutexLock lock(mutex_);
   ++changes_;
   changed_.notify_all();

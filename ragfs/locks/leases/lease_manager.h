@@ -1,9 +1,9 @@
-// LockBook: the path locks of one client: leases, handoffs, and the automatic lock of each mutation.
+// LeaseManager: the path locks of one client: leases, handoffs, and the automatic lock of each mutation.
 //
 // exact(p) excludes other owners' exact(p) and tree(q) with p within q. tree(p) excludes all locks of other owners at
 // or below p, and their trees above it. A batch is granted completely or not at all. A lease is a set of locks of one
 // owner; further leases may join that owner. A handoff parks a lease until it is adopted, which succeeds once.
-// A lease is held until it is released. With SharedLocks, a lock also needs a token that excludes other processes.
+// A lease is held until it is released. With LeaseStore, a lock also needs a token that excludes other processes.
 // A background thread renews the tokens, and waiters poll them. Bounds: kMaxLeases, kMaxConflicts.
 // Thread-safety: all methods may be called from any thread; no mutex is held across I/O. A child of fork() must not use
 // or destroy the object.
@@ -28,7 +28,7 @@
 
 namespace ragfs::python {
 
-class SharedLocks;
+class LeaseStore;
 
 // What a holder shows for its lease.
 struct LeaseRef {
@@ -49,7 +49,7 @@ struct LockReport {
   std::vector<LockConflict> conflicts;  // the newest
 };
 
-class LockBook {
+class LeaseManager {
  public:
   static constexpr size_t kMaxLeases = 65'536;
   static constexpr size_t kMaxConflicts = 256;
@@ -58,12 +58,12 @@ class LockBook {
   using LeaseObserver = std::function<void(const std::vector<LockRequest>&)>;
 
   // `shared` must outlive the object; nullptr excludes no other process. Its tokens expire after `expire_ms`.
-  explicit LockBook(int64_t expire_ms, SharedLocks* shared = nullptr, LeaseObserver on_lease = {})
+  explicit LeaseManager(int64_t expire_ms, LeaseStore* shared = nullptr, LeaseObserver on_lease = {})
       : expire_ms_(expire_ms), shared_(shared), on_lease_(std::move(on_lease)) {}
   // Releases all leases. The tokens of parked leases remain, so that another process can adopt them.
-  ~LockBook();
-  LockBook(const LockBook&) = delete;
-  LockBook& operator=(const LockBook&) = delete;
+  ~LeaseManager();
+  LeaseManager(const LeaseManager&) = delete;
+  LeaseManager& operator=(const LeaseManager&) = delete;
 
   // Waits up to `timeout_ms` (0 = one attempt). `owner_lease` is the lease_ref of a lease to join, "" for a new owner.
   // Errors: lock_conflict `lock acquire timed out after Nms`; invalid_argument; would_block past kMaxLeases.
@@ -79,14 +79,14 @@ class LockBook {
   class Hold {
    public:
     Hold() = default;
-    Hold(LockBook* book, std::string owner, std::vector<LockRequest> requests)
+    Hold(LeaseManager* book, std::string owner, std::vector<LockRequest> requests)
         : book_(book), owner_(std::move(owner)), requests_(std::move(requests)) {}
     Hold(Hold&& other) noexcept;
     Hold& operator=(Hold&&) = delete;
     ~Hold();
 
    private:
-    LockBook* book_ = nullptr;
+    LeaseManager* book_ = nullptr;
     std::string owner_;
     std::vector<LockRequest> requests_;
   };
@@ -175,7 +175,7 @@ class LockBook {
   };
 
   const int64_t expire_ms_;
-  SharedLocks* const shared_;
+  LeaseStore* const shared_;
   const LeaseObserver on_lease_;
   std::atomic<uint64_t> next_operation_{1};
   Mutex mutex_;

@@ -1,4 +1,4 @@
-// SharedLocks: path locks that exclude other processes. LockBook calls it after excluding the threads of this process.
+// LeaseStore: path locks that exclude other processes. LeaseManager calls it after excluding the threads of this process.
 //
 // Each lock is a token in a lock file (LockFiles) or in Redis (LockHash). A token that is not renewed within the expiry
 // is stale, and any process may remove it. No method waits for a lock.
@@ -16,11 +16,11 @@
 
 namespace ragfs::python {
 
-class SharedLocks {
+class LeaseStore {
  public:
   using Requests = std::vector<LockRequest>;
 
-  virtual ~SharedLocks() = default;
+  virtual ~LeaseStore() = default;
 
   // Called before take(): returns a conflict that is visible without creating a token. Also updates the lock_path of a
   // lease's requests, which may depend on the state of the storage. Errors: as take().

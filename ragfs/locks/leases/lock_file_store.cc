@@ -17,7 +17,7 @@ namespace ragfs::python {
 namespace {
 
 // Upstream creates or truncates a lock file before it writes the token. An older empty file was left by a crash.
-constexpr int64_t kEmptyFileExpiry_ms = 2'000;
+constexpr int64_t kEmptyFileExpiryMs = 2'000;
 // Pages of one recursive listing. Directories beyond them are listed one by one.
 constexpr size_t kMaxListingPages = 1'000;
 
@@ -114,7 +114,7 @@ Result<std::optional<LockConflict>> LockFileStore::check(const Location& file, c
     if (!info) return lock_io_error(info.error());
     renewed_ns = info->mtime_ns;
   }
-  if (renewed_ns >= now_ns - (content->empty() ? kEmptyFileExpiry_ms : expire_ms_) * kNsPerMs) {
+  if (renewed_ns >= now_ns - (content->empty() ? kEmptyFileExpiryMs : expire_ms_) * kNsPerMs) {
     if (!token && !content->empty()) return std::unexpected(token.error());
     return conflict;
   }

@@ -22,7 +22,7 @@
 
 namespace ragfs::python {
 
-class LockFiles final : public SharedLocks {
+class LockFiles final : public LeaseStore {
   struct File;
   using FilePtr = std::shared_ptr<File>;
 
@@ -118,7 +118,7 @@ class LockFiles final : public SharedLocks {
   const std::string adopter_suffix_ = adopter_suffix();
   mutable Mutex mutex_;
   CondVar idle_;  // a File is no longer busy
-  // Both are bounded by the locks that LockBook has granted.
+  // Both are bounded by the locks that LeaseManager has granted.
   std::map<std::pair<std::string, std::string>, FilePtr> files_ RAGFS_GUARDED_BY(mutex_);  // by name and owner
   std::multimap<GrantKey, References> grants_ RAGFS_GUARDED_BY(mutex_);
 };

@@ -13,7 +13,7 @@
 namespace ragfs::python {
 namespace {
 
-constexpr int64_t kExpire_ms = 30'000;
+constexpr int64_t kExpireMs = 30'000;
 
 // One tree that two processes work on.
 class LockFilesTest : public testing::Test {
@@ -38,8 +38,8 @@ class LockFilesTest : public testing::Test {
   std::shared_ptr<FileSystem> mem_;
   std::shared_ptr<MountTable> one_ = std::make_shared<MountTable>();
   std::shared_ptr<MountTable> two_ = std::make_shared<MountTable>();
-  LockFiles ours_{one_, one_, kExpire_ms};
-  LockFiles theirs_{two_, two_, kExpire_ms};
+  LockFiles ours_{one_, one_, kExpireMs};
+  LockFiles theirs_{two_, two_, kExpireMs};
 };
 
 TEST_F(LockFilesTest, TokenTextIsReadBack) {
@@ -87,9 +87,9 @@ TEST_F(LockFilesTest, BatchIsTakenWholeOrNotAtAll) {
 TEST_F(LockFilesTest, OldTokenIsRemovedAndYoungOneIsNot) {
   const int64_t now_ns = Clock::system().wall_ns();
   const std::string file = sidecar_lock_path("/local/f");
-  write(file, lock_token_text({"dead", now_ns - (kExpire_ms - 5'000) * 1'000'000, false}));
+  write(file, lock_token_text({"dead", now_ns - (kExpireMs - 5'000) * 1'000'000, false}));
   EXPECT_TRUE((*ours_.take({request("/local/f")}, "us")).has_value());
-  write(file, lock_token_text({"dead", now_ns - (kExpire_ms + 1'000) * 1'000'000, false}));
+  write(file, lock_token_text({"dead", now_ns - (kExpireMs + 1'000) * 1'000'000, false}));
   EXPECT_FALSE((*ours_.take({request("/local/f")}, "us")).has_value());
   EXPECT_EQ(ours_.stale_removed(), 1U);
 }
@@ -105,7 +105,7 @@ class CaseA16LockFiles : public testing::Test {
     EXPECT_TRUE(tree->mount(*Path::parse("/local"), std::make_shared<StatsFileSystem>(mem)).has_value());
     const std::string file = sidecar_lock_path("/local/f");
     EXPECT_TRUE(tree->write(Context(), *Path::parse(file), text, 0, WriteFlag::create).has_value());
-    LockFiles files(tree, tree, kExpire_ms);
+    LockFiles files(tree, tree, kExpireMs);
     const auto taken = files.take({{"/local/f", false, {}}}, "us");
     const std::string now = tree->read(Context(), *Path::parse(file), 0, 0)->str();
     if (!taken.has_value() || taken->has_value()) {
@@ -124,13 +124,13 @@ TEST_F(CaseA16LockFiles, EmptyTruncatedGarbageAndFutureTokensAreRecoveredAfterEx
   const std::string future = lock_token_text({"dead", now_ns + 86'400'000 * kNsPerMs, false});
   const std::string broken[] = {"garbage", std::string("\0\0\0\0", 4), whole.substr(0, whole.size() - 1), "a:1:X", ":"};
   for (const std::string& text : broken) {
-    EXPECT_EQ(take_over(text, kExpire_ms + 1'000), "taken") << text;
-    EXPECT_TRUE(take_over(text, kExpire_ms - 5'000).find("invalid lock token") != std::string::npos) << text;
+    EXPECT_EQ(take_over(text, kExpireMs + 1'000), "taken") << text;
+    EXPECT_TRUE(take_over(text, kExpireMs - 5'000).find("invalid lock token") != std::string::npos) << text;
   }
-  EXPECT_EQ(take_over("", kExpire_ms + 1'000), "taken");
+  EXPECT_EQ(take_over("", kExpireMs + 1'000), "taken");
   EXPECT_EQ(take_over("", 0), "held");
-  EXPECT_EQ(take_over(future, kExpire_ms + 1'000), "taken") << "a clock that was ahead does not lock for a day";
-  EXPECT_EQ(take_over(future, kExpire_ms - 5'000), "held") << "its holder lives: the file is young";
+  EXPECT_EQ(take_over(future, kExpireMs + 1'000), "taken") << "a clock that was ahead does not lock for a day";
+  EXPECT_EQ(take_over(future, kExpireMs - 5'000), "held") << "its holder lives: the file is young";
 }
 
 // What could not be looked at may be held: an I/O error is no free lock, whichever call meets it.
@@ -149,7 +149,7 @@ TEST(LockFilesFaults, ALockFileThatCannotBeLookedAtIsNotFree) {
         if (operation != failing || path != file.view().relative_to(mount)) return std::nullopt;
         return Error{ErrorCode::io, "no luck"};
       });
-      LockFiles locks(table, table, kExpire_ms);
+      LockFiles locks(table, table, kExpireMs);
       const auto taken = locks.take({{"/m/f", false, {}}}, "us");
       ASSERT_FALSE(taken.has_value()) << failing << " of " << text;
       EXPECT_NE(taken.error().text().find("lock I/O error"), std::string::npos) << taken.error().text();
@@ -199,7 +199,7 @@ TEST_F(LockFilesTest, RefreshRenewsTheToken) {
 
 // What a process finds that was suspended for longer than the expiry.
 TEST_F(LockFilesTest, LeaseThatAnotherProcessHasTakenOverIsLost) {
-  LockBook book(kExpire_ms, &ours_);
+  LeaseManager book(kExpireMs, &ours_);
   const std::vector<LockRequest> wanted = {{"/local/f", false, sidecar_lock_path("/local/f")}};
   const auto lease = book.acquire(wanted, 0, "");
   ASSERT_TRUE(lease.has_value());
@@ -234,7 +234,7 @@ TEST_F(LockFilesTest, LockFileThatIsGoneWasLostUnlessItsHolderRemovedIt) {
 }
 
 TEST_F(LockFilesTest, BookWaitsForAnotherProcess) {
-  LockBook book(kExpire_ms, &ours_);
+  LeaseManager book(kExpireMs, &ours_);
   ASSERT_FALSE((*theirs_.take({request("/local/f")}, "they")).has_value());
   const auto refused = book.acquire({{"/local/f", false, sidecar_lock_path("/local/f")}}, 0, "");
   ASSERT_FALSE(refused.has_value());
@@ -280,7 +280,7 @@ TEST_F(LockFilesTest, OnlyOneProcessTakesOverAStaleLock) {
 }
 
 TEST_F(LockFilesTest, LeaseJoinsItsOwnersFile) {
-  LockBook book(kExpire_ms, &ours_);
+  LeaseManager book(kExpireMs, &ours_);
   const LockRequest wanted{"/local/d", false, directory_lock_path("/local/d")};
   const auto first = book.acquire({wanted}, 0, "");
   ASSERT_TRUE(first.has_value());

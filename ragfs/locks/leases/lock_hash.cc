@@ -13,7 +13,7 @@ namespace {
 using redis::RespValue;
 
 // For Redis to answer. More than OpenViking gives a look-up in its cache: a lock has nothing to fall back to.
-constexpr int64_t kTimeout_ms = 2'000;
+constexpr int64_t kTimeoutMs = 2'000;
 constexpr size_t kMaxRenewalBatch = 512;
 
 // KEYS: that of all paths outside accounts, then one a request. ARGV: owner, expiry in ms, what to do, then path and
@@ -164,7 +164,7 @@ Result<RespValue> LockHash::run(const redis::RedisScript& script, const std::vec
                                 std::vector<std::string> arguments) {
   std::vector<std::string> keys;
   for (const std::string& path : paths) keys.push_back(key_of(path));
-  auto answer = redis_->run(script, keys, arguments, redis::Repeat::yes, Deadline::in_ms(kTimeout_ms));
+  auto answer = redis_->run(script, keys, arguments, redis::Repeat::yes, Deadline::in_ms(kTimeoutMs));
   if (answer) return answer;
   return fail(ErrorCode::internal, "lock I/O error: Redis PathLock operation failed: " + answer.error().text());
 }
@@ -249,7 +249,7 @@ void LockHash::owe(const std::vector<std::string>& paths, const std::string& own
   const int64_t now_ns = Clock::system().monotonic_ns();
   const MutexLock lock(mutex_);
   for (const std::string& path : paths) {
-    if (owed_.size() < kMostOwed) owed_.push_back({path, owner, now_ns});
+    if (owed_.size() < kMaxOwed) owed_.push_back({path, owner, now_ns});
   }
 }
 

@@ -4,7 +4,7 @@
 // each account below /local and one for all other paths; field: the path; value: `owner:time in ns:E|T`. One script
 // takes a whole batch or nothing; times are the server's, so the clocks of the machines need not agree. A lock that
 // spans hashes, a tree at `/` or `/local`, is refused. What could not be given back is given back later, or expires.
-// Bounds: kMostOwed. Thread-safety: all methods may be called from any thread; no mutex is held while Redis is asked.
+// Bounds: kMaxOwed. Thread-safety: all methods may be called from any thread; no mutex is held while Redis is asked.
 #pragma once
 
 #include <deque>
@@ -22,9 +22,9 @@
 
 namespace ragfs::python {
 
-class LockHash final : public SharedLocks {
+class LockHash final : public LeaseStore {
  public:
-  static constexpr size_t kMostOwed = 65'536;
+  static constexpr size_t kMaxOwed = 65'536;
 
   LockHash(std::shared_ptr<redis::RedisClient> redis, std::string service_name, int64_t expire_ms);
 

@@ -10,7 +10,7 @@
 namespace ragfs::python {
 namespace {
 
-constexpr int64_t kHashExpire_ms = 30'000;
+constexpr int64_t kHashExpireMs = 30'000;
 constexpr const char* kHash = "{s}:ov:pathlock:scope:account:a:tokens";
 
 class LockHashTest : public testing::Test {
@@ -27,8 +27,8 @@ class LockHashTest : public testing::Test {
   }
 
   redis_test::RedisServer server_;
-  LockHash ours_{client(), "s", kHashExpire_ms};
-  LockHash theirs_{client(), "s", kHashExpire_ms};
+  LockHash ours_{client(), "s", kHashExpireMs};
+  LockHash theirs_{client(), "s", kHashExpireMs};
 };
 
 TEST_F(LockHashTest, LocksExcludeThoseAboveAndBelow) {
@@ -66,7 +66,7 @@ TEST_F(LockHashTest, TreeOverAllAccountsIsRefusedAndThatOfTheOriginalIsSeen) {
 }
 
 TEST_F(LockHashTest, TokenOfTheDeadIsRemovedAndWhatIsNoneIsNot) {
-  const int64_t old_ns = Clock::system().wall_ns() - 2 * kHashExpire_ms * 1'000'000;
+  const int64_t old_ns = Clock::system().wall_ns() - 2 * kHashExpireMs * 1'000'000;
   server_.cli({"HSET", kHash, "/local/a/f", fmt::format("dead:{}:E", old_ns), "/local/a/g", "what is this"});
   EXPECT_TRUE(takes(ours_, "/local/a/f", false, "us"));
   EXPECT_EQ(ours_.stale_removed(), 1U);
@@ -74,7 +74,7 @@ TEST_F(LockHashTest, TokenOfTheDeadIsRemovedAndWhatIsNoneIsNot) {
 }
 
 TEST_F(LockHashTest, LostLockIsToldAndItsLeaseCoversNothing) {
-  LockBook book(kHashExpire_ms, &ours_);
+  LeaseManager book(kHashExpireMs, &ours_);
   const LeaseRef lease = book.acquire({{"/local/a/f", false, "/local/a/f"}}, 0, "").value();
   EXPECT_TRUE(book.refresh(lease.lease_ref, lease.ownership_ref).value());
   server_.cli({"DEL", kHash});  // a restart without a disk
@@ -86,8 +86,8 @@ TEST_F(LockHashTest, LostLockIsToldAndItsLeaseCoversNothing) {
 }
 
 TEST_F(LockHashTest, AnotherProcessAdoptsOnce) {
-  LockBook book(kHashExpire_ms, &ours_);
-  LockBook other(kHashExpire_ms, &theirs_);
+  LeaseManager book(kHashExpireMs, &ours_);
+  LeaseManager other(kHashExpireMs, &theirs_);
   const LeaseRef lease = book.acquire({{"/local/a/d", true, "/local/a/d"}}, 0, "").value();
   ASSERT_TRUE(book.hand_off(lease.lease_ref, lease.ownership_ref));
   EXPECT_FALSE(takes(ours_, "/local/a/d/f", false, "us")) << "it is held for who adopts it";

@@ -1,6 +1,6 @@
 // Names of lock files and of everything else that the original's path locks make unique.
 //
-// Not for: locking (LockBook). Thread-safety: pure functions.
+// Not for: locking (LeaseManager). Thread-safety: pure functions.
 #pragma once
 
 #include <string>

@@ -20,10 +20,10 @@ MemoryTierConfig EmbeddedConfig::memory(EvictionSink* sink) const {
 
 Result<void> EmbeddedConfig::validate() const {
   // Checked here under its own name; the other fields are called the same below.
-  if (dram_bytes < MemoryTierConfig::kLeastCapacityBytes || dram_bytes > MemoryTierConfig::kMostCapacityBytes) {
+  if (dram_bytes < MemoryTierConfig::kMinCapacityBytes || dram_bytes > MemoryTierConfig::kMaxCapacityBytes) {
     return fail(ErrorCode::config,
-                fmt::format("dram_bytes is {}; allowed: {} to {}", dram_bytes, MemoryTierConfig::kLeastCapacityBytes,
-                            MemoryTierConfig::kMostCapacityBytes));
+                fmt::format("dram_bytes is {}; allowed: {} to {}", dram_bytes, MemoryTierConfig::kMinCapacityBytes,
+                            MemoryTierConfig::kMaxCapacityBytes));
   }
   if (disk.has_value()) {
     if (auto valid = disk->validate(); !valid) return valid;

@@ -12,7 +12,7 @@ namespace {
 
 constexpr size_t kPrefetchAhead = 8;
 constexpr int kPurgeRounds = 3;
-constexpr int64_t kLastPatience_ms = 1'000;  // of a destructor, for what nobody has closed
+constexpr int64_t kLastPatienceMs = 1'000;  // of a destructor, for what nobody has closed
 
 std::string random_incarnation() { return fmt::format("embedded-{:016x}{:016x}", random_u64(), random_u64()); }
 
@@ -25,7 +25,7 @@ ProviderCapabilities capabilities_of(const MemoryTier& memory, bool disk) {
   return {.native_ttl = true,
           .batch_get = true,
           .batch_put = true,
-          .atomic_put = MemoryTier::kMostAtomicItems,
+          .atomic_put = MemoryTier::kMaxAtomicItems,
           .by_hash = true,
           .zero_copy = true,
           .enumerates = !disk,  // what lies on a disk would have to be read to be judged
@@ -53,7 +53,7 @@ Result<std::unique_ptr<EmbeddedProvider>> EmbeddedProvider::create(const Embedde
   return std::unique_ptr<EmbeddedProvider>(new EmbeddedProvider(std::move(second), std::move(*memory), *config.clock));
 }
 
-EmbeddedProvider::~EmbeddedProvider() { (void)EmbeddedProvider::close(Deadline::in_ms(kLastPatience_ms)); }
+EmbeddedProvider::~EmbeddedProvider() { (void)EmbeddedProvider::close(Deadline::in_ms(kLastPatienceMs)); }
 
 EmbeddedProvider::EmbeddedProvider(std::unique_ptr<SecondTier> second, std::unique_ptr<MemoryTier> memory,
                                    const Clock& clock)

@@ -34,7 +34,7 @@ Arena::~Arena() {
 }
 
 size_t Arena::order_of(uint64_t size) {
-  return static_cast<size_t>(std::bit_width(std::bit_ceil(size < kLeastBlock ? kLeastBlock : size)) - 1);
+  return static_cast<size_t>(std::bit_width(std::bit_ceil(size < kMinBlock ? kMinBlock : size)) - 1);
 }
 
 bool Arena::take_one_locked(size_t order, std::vector<Block>& out) {

@@ -19,13 +19,13 @@ namespace ragfs::engine {
 
 class Arena {
  public:
-  static constexpr uint64_t kLeastBlock = 4096;
+  static constexpr uint64_t kMinBlock = 4096;
   struct Block {
     uint64_t offset = 0;
     uint64_t size = 0;
   };
 
-  // `size_bytes`: a power of two, at least kLeastBlock. Errors: full (no memory), with errno.
+  // `size_bytes`: a power of two, at least kMinBlock. Errors: full (no memory), with errno.
   static Result<std::unique_ptr<Arena>> create(uint64_t size_bytes);
   ~Arena();
   Arena(const Arena&) = delete;

@@ -14,13 +14,13 @@ TEST(EngineArena, BlocksDoNotOverlapAndAllComesBack) {
   const auto arena = Arena::create(1 << 20).value();
   std::minstd_rand random(1);
   std::map<uint64_t, Blocks> held;  // by the first offset
-  std::vector<bool> used((1 << 20) / Arena::kLeastBlock);
+  std::vector<bool> used((1 << 20) / Arena::kMinBlock);
   for (int round = 0; round < 5'000; ++round) {
     if (random() % 2 == 0 && !held.empty()) {
       const auto one = held.begin();
       for (const auto& block : one->second) {
-        for (uint64_t at = 0; at < block.size; at += Arena::kLeastBlock) {
-          used[(block.offset + at) / Arena::kLeastBlock] = false;
+        for (uint64_t at = 0; at < block.size; at += Arena::kMinBlock) {
+          used[(block.offset + at) / Arena::kMinBlock] = false;
         }
       }
       arena->give_back(one->second);
@@ -31,9 +31,9 @@ TEST(EngineArena, BlocksDoNotOverlapAndAllComesBack) {
     if (!taken) continue;
     for (const auto& block : *taken) {
       EXPECT_EQ(block.offset % block.size, 0U);
-      for (uint64_t at = 0; at < block.size; at += Arena::kLeastBlock) {
-        ASSERT_FALSE(used[(block.offset + at) / Arena::kLeastBlock]) << "two blocks share memory";
-        used[(block.offset + at) / Arena::kLeastBlock] = true;
+      for (uint64_t at = 0; at < block.size; at += Arena::kMinBlock) {
+        ASSERT_FALSE(used[(block.offset + at) / Arena::kMinBlock]) << "two blocks share memory";
+        used[(block.offset + at) / Arena::kMinBlock] = true;
       }
     }
     held[taken->front().offset] = *taken;

@@ -9,7 +9,7 @@
 namespace ragfs::engine {
 namespace {
 
-constexpr int64_t kAsk_ns = 1'000'000'000;
+constexpr int64_t kAskNs = 1'000'000'000;
 
 }  // namespace
 
@@ -99,7 +99,7 @@ void DirectChannel::observe(bool failed) {
   const int64_t now_ns = Clock::system().monotonic_ns();
   // The first success after a failure may come from another server.
   const uint64_t failures = failed ? ++failures_ : failures_.load();
-  if (failures == failures_at_last_success_ && now_ns - asked_at_ns_.load() < kAsk_ns) return;
+  if (failures == failures_at_last_success_ && now_ns - asked_at_ns_.load() < kAskNs) return;
   asked_at_ns_ = now_ns;
   const Inside inside(*shared_);
   if (inside.plugin() != nullptr) incarnation_.observe(hash64(inside.plugin()->incarnation()));

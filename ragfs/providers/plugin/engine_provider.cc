@@ -15,7 +15,7 @@ namespace {
 
 constexpr uint64_t kFirstGuessBytes = 64 << 10;
 constexpr int kAtomicTries = 3;
-constexpr uint64_t kLeastValueBytes = 4096;  // as EngineConfig's max_value_bytes
+constexpr uint64_t kMinValueBytes = 4096;  // as EngineConfig's max_value_bytes
 
 ErrorCode code_of(int32_t status) {
   switch (status) {
@@ -91,9 +91,9 @@ EngineProvider::~EngineProvider() = default;
 
 Result<void> EngineProvider::set_capabilities() {
   const Abilities can = channel_->abilities();
-  if (can.max_value_bytes < kLeastValueBytes) {
+  if (can.max_value_bytes < kMinValueBytes) {
     return fail(ErrorCode::config, fmt::format("{}: the engine takes values of {} bytes; {} are needed at least",
-                                               config_.name, can.max_value_bytes, kLeastValueBytes));
+                                               config_.name, can.max_value_bytes, kMinValueBytes));
   }
   capabilities_.native_ttl = can.native_ttl;
   capabilities_.batch_get = true;

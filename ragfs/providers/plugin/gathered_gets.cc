@@ -7,8 +7,8 @@ namespace ragfs::engine {
 namespace {
 
 constexpr uint32_t kUnderWay = 2;  // one in the engine, the next already at the host's door
-constexpr size_t kMostKeys = 32;
-constexpr int64_t kPatience_ms = 5;
+constexpr size_t kMaxKeys = 32;
+constexpr int64_t kPatienceMs = 5;
 
 }  // namespace
 
@@ -18,7 +18,7 @@ std::shared_ptr<GatheredGets::Group> GatheredGets::join(const ChannelItem& item,
     waiting_ = std::make_shared<Group>();
     waiting_->sent = session_.prepare();
   }
-  if (waiting_->keys.size() == kMostKeys) return nullptr;
+  if (waiting_->keys.size() == kMaxKeys) return nullptr;
   *at = waiting_->keys.size();
   waiting_->keys.emplace_back(item.key);
   waiting_->capacities.push_back(item.capacity);
@@ -58,7 +58,7 @@ Result<std::shared_ptr<HostSession::Sent>> GatheredGets::get(ChannelItem& item, 
   const std::shared_ptr<Group> group = join(item, deadline, &at);
   if (group == nullptr) return fail(ErrorCode::would_block, "too many wait already");
   start_waiting();
-  if (!session_.wait(*group->sent, Deadline::earlier(deadline, Deadline::in_ms(kPatience_ms)))) {
+  if (!session_.wait(*group->sent, Deadline::earlier(deadline, Deadline::in_ms(kPatienceMs)))) {
     const MutexLock lock(mutex_);
     if (waiting_ == group) {
       // The last to go takes the group along: sent without anybody to end it, it would be under way for ever.

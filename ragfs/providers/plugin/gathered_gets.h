@@ -19,7 +19,7 @@ namespace ragfs::engine {
 class GatheredGets {
  public:
   // Values of more expected bytes are not gathered: the time that they take is their own.
-  static constexpr uint64_t kMostBytes = 64 << 10;
+  static constexpr uint64_t kMaxBytes = 64 << 10;
 
   explicit GatheredGets(HostSession& session) : session_(session) {}
 

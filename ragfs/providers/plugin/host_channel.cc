@@ -12,9 +12,9 @@
 namespace ragfs::engine {
 namespace {
 
-constexpr int64_t kPing_ms = 1'000;
-constexpr int64_t kReplyPollInterval_ms = 50;  // for an answer, between two looks whether it is still wanted
-constexpr int64_t kMs_ns = 1'000'000;
+constexpr int64_t kPingMs = 1'000;
+constexpr int64_t kReplyPollIntervalMs = 50;  // for an answer, between two looks whether it is still wanted
+constexpr int64_t kMsNs = 1'000'000;
 
 // How many of `items` go into one request: by count, and by the bytes of the shared memory.
 size_t chunk_of(Op op, std::span<const ChannelItem> items, const EngineConfig& config, uint32_t most_keys) {
@@ -51,7 +51,7 @@ Result<std::shared_ptr<HostSession>> HostChannel::session() const {
 Result<std::string> HostChannel::call(Op op, std::span<ChannelItem> items, Deadline deadline) {
   const auto session = this->session();
   if (!session) return std::unexpected(session.error());
-  if (op == Op::get && items.size() == 1 && items[0].capacity <= GatheredGets::kMostBytes) {
+  if (op == Op::get && items.size() == 1 && items[0].capacity <= GatheredGets::kMaxBytes) {
     const auto got = (*session)->gathered().get(items[0], deadline);
     if (got) {
       incarnation_.observe((*got)->header.incarnation);
@@ -178,7 +178,7 @@ void HostChannel::supervise() {
     const int64_t began_ns = Clock::system().monotonic_ns();
     const bool lived = live();
     // One that served for a while is started again at once; one that cannot start is tried less and less often.
-    const int64_t lived_ms = (Clock::system().monotonic_ns() - began_ns) / kMs_ns;
+    const int64_t lived_ms = (Clock::system().monotonic_ns() - began_ns) / kMsNs;
     pause_ms = lived && lived_ms > config_.max_pause_ms ? config_.first_pause_ms : pause_ms;
     const auto jitter = static_cast<int64_t>(random_u64() % static_cast<uint64_t>(pause_ms / 2 + 1));
     const Deadline until = Deadline::in_ms(pause_ms / 2 + jitter);
@@ -224,7 +224,7 @@ bool HostChannel::live() {
   // What the engine is, before anybody is answered.
   if (auto sent = (*started)->send(Op::ping, {}, Deadline::in_ms(0), Deadline::in_ms(config_.connect_timeout_ms))) {
     const Deadline until = Deadline::in_ms(config_.connect_timeout_ms);
-    while (!(*started)->wait(**sent, Deadline::in_ms(kReplyPollInterval_ms))) {
+    while (!(*started)->wait(**sent, Deadline::in_ms(kReplyPollIntervalMs))) {
       if (until.expired() || given_up() || (*started)->ended()) break;
     }
     if ((*started)->receive(**sent, {}, Deadline::in_ms(0))) incarnation_.observe((*sent)->header.incarnation);
@@ -266,7 +266,7 @@ void HostChannel::watch(HostSession& session) {
   bool closing = false;
   while (!closing && !session.ended()) {
     const int64_t now_ns = Clock::system().monotonic_ns();
-    if (session.owing_ns() / kMs_ns > config_.hang_ms) {
+    if (session.owing_ns() / kMsNs > config_.hang_ms) {
       stats_.add(Event::host_kills);
       say(fmt::format("{}: the host owes an answer for {} ms and is killed", config_.name, config_.hang_ms));
       break;
@@ -277,10 +277,10 @@ void HostChannel::watch(HostSession& session) {
     }
     if (ping == nullptr && now_ns >= ping_at_ns) {
       if (auto sent = session.send(Op::ping, {}, Deadline::in_ms(0), Deadline::in_ms(0))) ping = *std::move(sent);
-      ping_at_ns = now_ns + kPing_ms * kMs_ns;
+      ping_at_ns = now_ns + kPingMs * kMsNs;
     }
     const MutexLock lock(mutex_);
-    if (!closing_ && !session.ended()) changed_.wait_until(mutex_, Deadline::in_ms(ping != nullptr ? 20 : kPing_ms));
+    if (!closing_ && !session.ended()) changed_.wait_until(mutex_, Deadline::in_ms(ping != nullptr ? 20 : kPingMs));
     closing = closing_;
   }
   if (closing) return;

@@ -28,13 +28,13 @@ namespace {
 constexpr int kHostSocket = 3;
 constexpr int kHostArena = 4;
 constexpr int kOutOfTheWay = 10;  // descriptors from here on are not those that a host gets
-constexpr int kReap_ms = 2;
-constexpr int64_t kKilled_ms = 1'000;  // for a process to end once it is killed
-constexpr int64_t kAskGivenUp_ms = 50;
+constexpr int kReapMs = 2;
+constexpr int64_t kKilledMs = 1'000;  // for a process to end once it is killed
+constexpr int64_t kAskGivenUpMs = 50;
 
 int poll_timeout_ms(Deadline deadline) {
-  constexpr int64_t kMost_ms = 1'000;
-  return static_cast<int>(std::min<int64_t>(kMost_ms, deadline.remaining_ns() / 1'000'000 + 1));
+  constexpr int64_t kMaxMs = 1'000;
+  return static_cast<int>(std::min<int64_t>(kMaxMs, deadline.remaining_ns() / 1'000'000 + 1));
 }
 
 // Waits for `events`; false at the deadline.
@@ -139,7 +139,7 @@ Result<void> HostSession::greet(const EngineConfig& config, Deadline deadline, c
   header.op = static_cast<uint16_t>(Op::hello);
   header.timeout_ms = deadline.remaining_ns() / 1'000'000;
   if (auto sent = send_frame(make_frame(header, body), deadline); !sent) return sent;
-  while (!wait_for(socket_, POLLIN, Deadline::earlier(deadline, Deadline::in_ms(kAskGivenUp_ms)))) {
+  while (!wait_for(socket_, POLLIN, Deadline::earlier(deadline, Deadline::in_ms(kAskGivenUpMs)))) {
     if (given_up()) return fail(ErrorCode::unavailable, "the provider was closed while its engine host started");
     if (deadline.expired()) return fail(ErrorCode::timeout, "the engine host did not answer in time");
   }
@@ -367,7 +367,7 @@ bool HostSession::reap(Deadline deadline) {
     const pid_t ended = ::waitpid(pid_, &status_, WNOHANG);
     reaped_ = ended == pid_ || (ended < 0 && errno != EINTR);
     if (reaped_ || deadline.expired()) return reaped_;
-    ::poll(nullptr, 0, kReap_ms);  // no descriptor tells of a child's end on every kernel
+    ::poll(nullptr, 0, kReapMs);  // no descriptor tells of a child's end on every kernel
   }
 }
 
@@ -380,7 +380,7 @@ Result<void> HostSession::end(Deadline deadline) {
     return fail(ErrorCode::unavailable, fmt::format("the engine host failed as it ended (wait status {})", status_));
   }
   ::kill(pid_, SIGKILL);
-  return fail(ErrorCode::timeout, reap(Deadline::in_ms(kKilled_ms)) ? "the engine host had to be killed"
+  return fail(ErrorCode::timeout, reap(Deadline::in_ms(kKilledMs)) ? "the engine host had to be killed"
                                                                     : "the engine host hangs and is left behind");
 }
 

@@ -18,7 +18,7 @@ namespace {
 
 constexpr size_t kTrailerBytes = 8;
 constexpr size_t kWordOverheadBytes = 8;  // "$123\r\n" and "\r\n"
-constexpr uint32_t kMostAtomicItems = 8;
+constexpr uint32_t kMaxAtomicItems = 8;
 constexpr size_t kMaxValueBytes = (512U << 20) - 1024;  // a string of Redis
 
 using Trailer = std::array<char, kTrailerBytes>;
@@ -43,7 +43,7 @@ ProviderCapabilities capabilities_of(const RedisConfig& config) {
   return {.native_ttl = true,
           .batch_get = true,
           .batch_put = true,
-          .atomic_put = one_slot ? kMostAtomicItems : 0,
+          .atomic_put = one_slot ? kMaxAtomicItems : 0,
           .may_resurrect = config.read_from_replica,
           .max_value_bytes = kMaxValueBytes,
           .max_batch_keys = static_cast<size_t>(config.max_batch_keys)};

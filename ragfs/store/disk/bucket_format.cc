@@ -77,7 +77,7 @@ std::optional<DecodedRecord> decode_record(std::string_view bytes) {
   if (bytes.size() <= sizeof(RecordHeader)) return std::nullopt;
   const auto header = read_as<RecordHeader>(bytes);
   if (header.magic != kRecordMagic || header.version != kDiskFormatVersion) return std::nullopt;
-  if (header.key_size == 0 || header.key_size > kMostRecordKeyBytes) return std::nullopt;
+  if (header.key_size == 0 || header.key_size > kMaxRecordKeyBytes) return std::nullopt;
   if (record_bytes(header.key_size, header.value_size) != bytes.size()) return std::nullopt;
   const std::string_view key = bytes.substr(sizeof(RecordHeader), header.key_size);
   const std::string_view value = bytes.substr(sizeof(RecordHeader) + header.key_size);

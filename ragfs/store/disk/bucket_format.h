@@ -23,7 +23,7 @@ static_assert(std::endian::native == std::endian::little, "the formats are writt
 
 inline constexpr size_t kBlockBytes = 4096;
 inline constexpr uint32_t kDiskFormatVersion = 1;
-inline constexpr size_t kMostRecordKeyBytes = 255;
+inline constexpr size_t kMaxRecordKeyBytes = 255;
 
 constexpr uint64_t round_up(uint64_t bytes, uint64_t unit) { return (bytes + unit - 1) / unit * unit; }
 

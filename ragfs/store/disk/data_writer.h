@@ -26,7 +26,7 @@ namespace ragfs {
 class DataWriter {
  public:
   static constexpr size_t kStageBytes = size_t{1} << 20;  // of one write
-  static constexpr size_t kMostStages = 4;
+  static constexpr size_t kMaxStages = 4;
 
   // `fd`, of a new file named `name`, and `io` must outlive it.
   DataWriter(DiskIo& io, int fd, const std::string& name) : io_(io), fd_(fd), name_(name) {}
@@ -85,7 +85,7 @@ class DataWriter {
     return 0;
   }
   std::unique_ptr<AlignedBuffer> empty_stage() {
-    if (made_ < kMostStages) {
+    if (made_ < kMaxStages) {
       ++made_;
       return std::make_unique<AlignedBuffer>(kStageBytes);
     }

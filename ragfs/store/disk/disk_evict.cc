@@ -12,11 +12,11 @@
 namespace ragfs {
 namespace {
 
-constexpr int64_t kRoomPatience_ms = 2'000;  // how long a write waits for the evictor
-constexpr int64_t kEvictRetry_ms = 500;
-constexpr int64_t kGrant_ns = int64_t{60} * 1'000'000'000;  // then the file system is asked for more again
-constexpr int64_t kNextRefusal_ns = int64_t{1} * 1'000'000'000;
-constexpr size_t kMostMetaBytes = size_t{1} << 30;
+constexpr int64_t kRoomPatienceMs = 2'000;  // how long a write waits for the evictor
+constexpr int64_t kEvictRetryMs = 500;
+constexpr int64_t kGrantNs = int64_t{60} * 1'000'000'000;  // then the file system is asked for more again
+constexpr int64_t kNextRefusalNs = int64_t{1} * 1'000'000'000;
+constexpr size_t kMaxMetaBytes = size_t{1} << 30;
 
 }  // namespace
 
@@ -34,16 +34,16 @@ bool DiskTier::has_room(uint64_t bytes, bool& overfull) {
 // Lowers the limit to what is used now, at most once in a while: a disk that takes nothing does not cost all it has.
 void DiskTier::note_refused_room() {
   const int64_t now_ns = config_.clock->monotonic_ns();
-  if (now_ns < granted_until_ns_.load() - kGrant_ns + kNextRefusal_ns) return;
+  if (now_ns < granted_until_ns_.load() - kGrantNs + kNextRefusalNs) return;
   granted_bytes_.store(used_bytes());
-  granted_until_ns_.store(now_ns + kGrant_ns);
+  granted_until_ns_.store(now_ns + kGrantNs);
   wake_evictor();
 }
 
 bool DiskTier::wait_for_room(uint64_t bytes) {
   bool overfull = false;
   if (has_room(bytes, overfull)) return true;
-  const Deadline patience = Deadline::in_ms(kRoomPatience_ms);
+  const Deadline patience = Deadline::in_ms(kRoomPatienceMs);
   while (usable() && !patience.expired()) {
     {
       const MutexLock lock(mutex_);
@@ -72,7 +72,7 @@ void DiskTier::evict_loop() {
     {
       const MutexLock lock(mutex_);
       while (!closing_.load() && !(room_wanted_ && usable())) {
-        changed_.wait_until(mutex_, Deadline::in_ms(kEvictRetry_ms));
+        changed_.wait_until(mutex_, Deadline::in_ms(kEvictRetryMs));
       }
       if (closing_.load()) return;
       room_wanted_ = false;
@@ -145,7 +145,7 @@ void DiskTier::retry_strays() {
 
 int DiskTier::read_meta(uint32_t id, std::optional<BucketMeta>& meta) {
   std::string bytes;
-  const int result = io_->read_file(bucket_meta_name(id), kMostMetaBytes, bytes);
+  const int result = io_->read_file(bucket_meta_name(id), kMaxMetaBytes, bytes);
   if (result == 0) meta = decode_meta(bytes);
   if (meta && (meta->header.bucket != id || meta->header.store != directory_.owner().store)) meta.reset();
   return result;

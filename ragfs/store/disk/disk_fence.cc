@@ -12,7 +12,7 @@
 namespace ragfs {
 
 namespace {
-constexpr int64_t kLogInterval_ns = 1'000'000'000;  // between two lines on errors that did not fence
+constexpr int64_t kLogIntervalNs = 1'000'000'000;  // between two lines on errors that did not fence
 }
 
 DiskFence::DiskFence(PosixFiles& files, Config config) : files_(files), config_(std::move(config)) {
@@ -163,7 +163,7 @@ void DiskFence::check(const Pending& pending) {
     return;
   }
   if (began < next_log_ns_) return;
-  next_log_ns_ = began + kLogInterval_ns;
+  next_log_ns_ = began + kLogIntervalNs;
   log(fmt::format("action=disk_error_not_fenced dir={} op={} errno={} check={} skipped_checks={} path={}",
                   config_.directory, disk_op_name(pending.op), errno_name(pending.sys_errno),
                   synced ? "syncfs+fstat" : "fstat", skipped, pending.path));

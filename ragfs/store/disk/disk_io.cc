@@ -14,7 +14,7 @@ namespace ragfs {
 
 namespace {
 
-constexpr size_t kMostTransferBytes = size_t{1} << 30;
+constexpr size_t kMaxTransferBytes = size_t{1} << 30;
 
 struct Dirent64 {  // what getdents64 fills in
   uint64_t inode;
@@ -89,7 +89,7 @@ int DiskIo::open(const std::string& name, int flags, OwnedFd& fd) {
 ssize_t DiskIo::read(int fd, char* buffer, size_t bytes, uint64_t offset, std::string_view name) {
   size_t done = 0;
   while (done < bytes) {
-    const size_t want = std::min(bytes - done, kMostTransferBytes);
+    const size_t want = std::min(bytes - done, kMaxTransferBytes);
     const ssize_t got = made(DiskOp::read, name,
                              [&] { return files_.pread(fd, buffer + done, want, static_cast<off_t>(offset + done)); });
     if (got < 0) return got;
@@ -110,7 +110,7 @@ ssize_t DiskIo::read_cached(int fd, char* buffer, size_t bytes, uint64_t offset)
 ssize_t DiskIo::write(int fd, std::string_view data, uint64_t offset, std::string_view name) {
   size_t done = 0;
   while (done < data.size()) {
-    const size_t want = std::min(data.size() - done, kMostTransferBytes);
+    const size_t want = std::min(data.size() - done, kMaxTransferBytes);
     const ssize_t put = made(DiskOp::write, name, [&] {
       return files_.pwrite(fd, data.data() + done, want, static_cast<off_t>(offset + done));
     });

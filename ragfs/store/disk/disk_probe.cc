@@ -22,7 +22,7 @@ constexpr const char* kProbeName = "PROBE";
 constexpr size_t kProbeBytes = 64 * 1024;
 constexpr uint32_t kBadReadsInARow = 8;
 constexpr int kProbesToFail = 3;
-constexpr int64_t kProbeInterval_ns = int64_t{10} * 1'000'000'000;
+constexpr int64_t kProbeIntervalNs = int64_t{10} * 1'000'000'000;
 
 }  // namespace
 
@@ -47,7 +47,7 @@ void DiskTier::note_failed_write(int result) {
 void DiskTier::probe_if_due() {
   const int64_t now_ns = config_.clock->monotonic_ns();
   if (bad_reads_in_a_row_.load() < kBadReadsInARow || now_ns < next_probe_ns_ || !usable()) return;
-  next_probe_ns_ = now_ns + kProbeInterval_ns;
+  next_probe_ns_ = now_ns + kProbeIntervalNs;
   bad_reads_in_a_row_.store(0);
   add(DiskCounter::probes);
   const int result = probe_until_sure();

@@ -11,7 +11,7 @@
 namespace ragfs {
 
 namespace {
-constexpr int64_t kReapInterval_ms = 20;
+constexpr int64_t kReapIntervalMs = 20;
 }
 
 std::string_view disk_counter_name(DiskCounter counter) {
@@ -62,7 +62,7 @@ Result<void> DiskTierConfig::validate() const {
     return fail(ErrorCode::config, fmt::format("{} is {}; allowed: {}", field, value, allowed));
   };
   if (directory.empty()) return fail(ErrorCode::config, "directory is empty; name an existing directory");
-  if (bucket_bytes < kLeastBucketBytes || bucket_bytes > kMostBucketBytes) {
+  if (bucket_bytes < kMinBucketBytes || bucket_bytes > kMaxBucketBytes) {
     return wrong("bucket_bytes", bucket_bytes, "64 KiB to 1 GiB");
   }
   if (capacity_bytes < 4 * bucket_bytes) return wrong("capacity_bytes", capacity_bytes, "at least four buckets");
@@ -154,7 +154,7 @@ Result<void> DiskTier::begin_log(std::vector<uint32_t>& metas) {
     }
     metas.clear();
   }
-  recovery_window_ = std::make_unique<Deaths::Window>(copies_->deaths());
+  recovery_window_ = std::make_unique<PendingTombstones::Window>(copies_->deaths());
   for (const Tombstone& tombstone : loaded->tombstones) copies_->deaths().note(tombstone.hash, tombstone.generation);
   Result<void> begun = tombstones_->begin(loaded->tombstones);
   while (!begun && begun.error().code == ErrorCode::full && give_room(metas)) {
@@ -254,7 +254,7 @@ void DiskTier::close(Deadline deadline) {
   if (readers_ != nullptr) readers_->stop();
   while (rings_ != nullptr && rings_->reap() > 0) {
     const MutexLock lock(mutex_);
-    changed_.wait_until(mutex_, Deadline::in_ms(kReapInterval_ms));
+    changed_.wait_until(mutex_, Deadline::in_ms(kReapIntervalMs));
   }
   if (recoverer_.joinable()) recoverer_.join();
   if (evictor_.joinable()) evictor_.join();

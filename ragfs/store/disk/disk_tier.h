@@ -39,9 +39,9 @@
 namespace ragfs {
 
 struct DiskTierConfig {
-  static constexpr uint64_t kLeastBucketBytes = uint64_t{64} << 10;
+  static constexpr uint64_t kMinBucketBytes = uint64_t{64} << 10;
   static constexpr const char* kDrainName = "DRAIN";
-  static constexpr uint64_t kMostBucketBytes = uint64_t{1} << 30;
+  static constexpr uint64_t kMaxBucketBytes = uint64_t{1} << 30;
 
   std::string directory;                          // must exist; ours alone
   uint64_t capacity_bytes = uint64_t{8} << 30;    // of all our files; at least four buckets
@@ -283,7 +283,7 @@ class DiskTier {
   std::vector<uint32_t> strays_ RAGFS_GUARDED_BY(mutex_);
   std::atomic<bool> has_strays_{false};
   // Open until recovery is over.
-  std::unique_ptr<Deaths::Window> recovery_window_;
+  std::unique_ptr<PendingTombstones::Window> recovery_window_;
 
   std::thread evictor_;
   std::thread recoverer_;

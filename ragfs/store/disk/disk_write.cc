@@ -16,7 +16,7 @@ Result<size_t> DiskTier::write(std::span<const DiskRecord> records,
   if (!usable()) return std::unexpected(write_refused(-ECANCELED).error());
   uint64_t data_end = 0;
   uint64_t oldest = UINT64_MAX;
-  Deaths::HashSet hashes;
+  PendingTombstones::HashSet hashes;
   for (const DiskRecord& record : records) {
     const uint64_t bytes = bytes_of(record);
     data_end = place_record(data_end, bytes) + bytes;
@@ -30,7 +30,7 @@ Result<size_t> DiskTier::write(std::span<const DiskRecord> records,
     return fail(ErrorCode::full, fmt::format("{}: no room for {} bytes", config_.directory, need));
   }
   // Opened before `alive` is asked, closed when the copies are in the index.
-  const Deaths::Window window(copies_->deaths(), std::move(hashes), oldest);
+  const PendingTombstones::Window window(copies_->deaths(), std::move(hashes), oldest);
   const uint32_t id = next_bucket_.fetch_add(1);
   std::vector<MetaEntry> entries;
   entries.reserve(records.size());

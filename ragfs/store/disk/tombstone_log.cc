@@ -12,9 +12,9 @@ namespace {
 
 constexpr const char* kName = "TOMBSTONES";
 constexpr const char* kTemporary = "TOMBSTONES.tmp";
-constexpr size_t kMostLogBytes = size_t{1} << 30;
-constexpr size_t kMostPending = 1 << 20;
-constexpr int64_t kRetry_ms = 200;
+constexpr size_t kMaxLogBytes = size_t{1} << 30;
+constexpr size_t kMaxPending = 1 << 20;
+constexpr int64_t kRetryMs = 200;
 
 std::string_view bytes_of(const std::vector<Tombstone>& batch) {
   return {reinterpret_cast<const char*>(batch.data()), batch.size() * sizeof(Tombstone)};
@@ -27,7 +27,7 @@ TombstoneLog::~TombstoneLog() { close(Deadline::in_ms(0)); }
 Result<TombstoneLog::Loaded> TombstoneLog::load() {
   Loaded loaded;
   std::string bytes;
-  const int result = io_.read_file(kName, kMostLogBytes, bytes);
+  const int result = io_.read_file(kName, kMaxLogBytes, bytes);
   loaded.missing = result == -ENOENT;
   if (result < 0 && !loaded.missing) return std::unexpected(error_from_errno(-result, kName));
   if (result == 0) {
@@ -64,7 +64,7 @@ bool TombstoneLog::append(uint64_t hash, uint64_t generation, Deadline deadline)
   const Tombstone tombstone = make_tombstone(store_, hash, generation);
   const MutexLock lock(mutex_);
   // A million removals that no disk takes: the life will not count as clean, whatever happens to the rest.
-  if (stopping_ || given_up_ || pending_.size() >= kMostPending) {
+  if (stopping_ || given_up_ || pending_.size() >= kMaxPending) {
     failures_.fetch_add(1, std::memory_order_relaxed);
     return false;
   }
@@ -111,7 +111,7 @@ void TombstoneLog::run() {
     batch.insert(batch.end(), pending_.begin(), pending_.end());
     pending_ = std::move(batch);
     if (stopping_) return;
-    if (!given_up_) changed_.wait_until(mutex_, Deadline::in_ms(kRetry_ms));
+    if (!given_up_) changed_.wait_until(mutex_, Deadline::in_ms(kRetryMs));
   }
 }
 
@@ -125,7 +125,7 @@ bool TombstoneLog::write_batch(const std::vector<Tombstone>& batch) {
   }
   // Part of a record may be there: begin a file without it, or the rest of the log could not be read.
   std::string bytes;
-  if (io_.read_file(kName, kMostLogBytes, bytes) < 0) return false;
+  if (io_.read_file(kName, kMaxLogBytes, bytes) < 0) return false;
   const DecodedTombstones decoded = decode_tombstones(bytes, store_);
   if (decoded.state != TombstoneLogState::damaged) begin_file(decoded.tombstones);
   return false;
@@ -133,7 +133,7 @@ bool TombstoneLog::write_batch(const std::vector<Tombstone>& batch) {
 
 void TombstoneLog::compact(uint64_t oldest_generation) {
   std::string bytes;
-  if (io_.read_file(kName, kMostLogBytes, bytes) < 0) return;
+  if (io_.read_file(kName, kMaxLogBytes, bytes) < 0) return;
   DecodedTombstones decoded = decode_tombstones(bytes, store_);
   if (decoded.state == TombstoneLogState::damaged) return;  // what the next start makes of it is right; this is not
   std::erase_if(decoded.tombstones, [&](const Tombstone& t) { return t.generation < oldest_generation; });

@@ -98,7 +98,7 @@ class DiskCopies {
   }
 
   // For those who are about to adopt copies.
-  Deaths& deaths() { return deaths_; }
+  PendingTombstones& deaths() { return deaths_; }
   uint64_t size() const {
     return sum([](const FlatTable<DiskCopy>& table) { return table.size(); });
   }
@@ -145,7 +145,7 @@ class DiskCopies {
   }
 
   std::array<Shard, 64> shards_;
-  Deaths deaths_;
+  PendingTombstones deaths_;
   std::atomic<uint64_t> generation_{0};
   std::atomic<bool> hidden_{false};
 };

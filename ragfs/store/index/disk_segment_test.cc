@@ -20,7 +20,7 @@ using Offer = OffloadQueue::Offer;
 
 class DiskSegmentTest : public testing::Test {
  protected:
-  static constexpr size_t kMostRecords = 100;
+  static constexpr size_t kMaxRecords = 100;
 
   static uint64_t hash(const std::string& key) { return hash64(key); }
   Offer offer(const std::string& key, const std::string& value = "value") {
@@ -58,7 +58,7 @@ class DiskSegmentTest : public testing::Test {
 
   ChangeMarks marks_;
   ManualClock clock_;
-  DiskSegment segment_{uint64_t{1} << 20, kMostRecords, clock_};
+  DiskSegment segment_{uint64_t{1} << 20, kMaxRecords, clock_};
 };
 
 TEST_F(DiskSegmentTest, AnObjectCanBeReadFromItsOfferOn) {
@@ -109,7 +109,7 @@ TEST_F(DiskSegmentTest, NoTaskKeepsItsKeyFromBeingChanged) {
   const auto batch = take();
   ASSERT_EQ(batch.size(), 2U);
   segment_.tasks.put_back({batch[0]});
-  const Deaths::Window writing(segment_.copies.deaths(), {batch[0].hash, batch[1].hash}, batch[0].generation);
+  const PendingTombstones::Window writing(segment_.copies.deaths(), {batch[0].hash, batch[1].hash}, batch[0].generation);
   change("queued");
   change("written");
   EXPECT_EQ(segment_.tasks.records(), 0U);
@@ -234,7 +234,7 @@ TEST_F(DiskSegmentTest, GenerationsOfALaterEpochAreHigher) {
 }
 
 TEST_F(DiskSegmentTest, AFullQueueRefuses) {
-  for (size_t i = 0; i < kMostRecords; ++i) ASSERT_EQ(offer(fmt::format("k{}", i)), Offer::queued);
+  for (size_t i = 0; i < kMaxRecords; ++i) ASSERT_EQ(offer(fmt::format("k{}", i)), Offer::queued);
   EXPECT_FALSE(segment_.tasks.has_room(1));
   EXPECT_EQ(offer("one more"), Offer::full);
   segment_.tasks.remove(hash("k0"));
@@ -260,9 +260,9 @@ TEST_F(DiskSegmentTest, EverybodyAtOnce) {
     while (!stop.load()) {
       const auto batch = segment_.tasks.take(1'000, 0, Deadline::in_ms(1));
       if (batch.empty()) continue;
-      Deaths::HashSet hashes;
+      PendingTombstones::HashSet hashes;
       for (const DiskRecord& record : batch) hashes.insert(record.hash);
-      const Deaths::Window writing(segment_.copies.deaths(), std::move(hashes), batch[0].generation);
+      const PendingTombstones::Window writing(segment_.copies.deaths(), std::move(hashes), batch[0].generation);
       finish(batch);
     }
   });

@@ -1,4 +1,4 @@
-// Deaths: which generations of which hashes died while somebody is about to make copies of them findable.
+// PendingTombstones: which generations of which hashes died while somebody is about to make copies of them findable.
 //
 // For: writers and recovery, which list copies (in a meta file, in the index) that may be removed at the same moment.
 // They open a Window before they look at what is alive; from then on every death that concerns the window is kept
@@ -21,20 +21,20 @@
 
 namespace ragfs {
 
-class Deaths {
+class PendingTombstones {
  public:
-  static constexpr size_t kMostKept = size_t{1} << 22;
+  static constexpr size_t kMaxKept = size_t{1} << 22;
   using HashSet = std::unordered_set<uint64_t>;
 
   class Window {
    public:
     // Concerned with these hashes alone, whose lowest generation is `oldest_generation`.
-    Window(Deaths& deaths, HashSet hashes, uint64_t oldest_generation) : deaths_(deaths) {
+    Window(PendingTombstones& deaths, HashSet hashes, uint64_t oldest_generation) : deaths_(deaths) {
       const MutexLock lock(deaths_.mutex_);
       at_ = deaths_.open_.insert(deaths_.open_.end(), {std::move(hashes), oldest_generation, false});
     }
     // Concerned with every hash.
-    explicit Window(Deaths& deaths) : deaths_(deaths) {
+    explicit Window(PendingTombstones& deaths) : deaths_(deaths) {
       const MutexLock lock(deaths_.mutex_);
       at_ = deaths_.open_.insert(deaths_.open_.end(), {{}, 0, true});
     }
@@ -49,13 +49,13 @@ class Deaths {
     Window& operator=(const Window&) = delete;
 
    private:
-    friend class Deaths;
+    friend class PendingTombstones;
     struct Open {
       HashSet hashes;
       uint64_t oldest_generation = 0;
       bool all = false;
     };
-    Deaths& deaths_;
+    PendingTombstones& deaths_;
     std::list<Open>::iterator at_;
   };
 
@@ -65,7 +65,7 @@ class Deaths {
     const MutexLock lock(mutex_);
     const auto concerned = [&](const Window::Open& open) { return open.all || open.hashes.contains(hash); };
     if (std::none_of(open_.begin(), open_.end(), concerned)) return false;
-    if (dead_.size() >= kMostKept && !dead_.contains(hash)) {
+    if (dead_.size() >= kMaxKept && !dead_.contains(hash)) {
       overflowed_ = true;
       return true;
     }

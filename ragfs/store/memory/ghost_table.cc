@@ -5,7 +5,7 @@
 namespace ragfs {
 
 namespace {
-constexpr size_t kMostSlots = size_t{1} << 31;  // as many as a fingerprint tells apart
+constexpr size_t kMaxSlots = size_t{1} << 31;  // as many as a fingerprint tells apart
 }  // namespace
 
 void GhostTable::grow() {
@@ -28,7 +28,7 @@ void GhostTable::grow() {
 }
 
 void GhostTable::add(uint64_t hash, size_t capacity) {
-  while (slots_.size() < capacity && slots_.size() < kMostSlots) grow();
+  while (slots_.size() < capacity && slots_.size() < kMaxSlots) grow();
   if (slots_.empty()) return;
   const uint32_t fingerprint = fingerprint_of(hash);
   uint32_t* set = set_of(fingerprint);

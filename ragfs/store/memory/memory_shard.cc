@@ -3,8 +3,8 @@
 namespace ragfs {
 
 namespace {
-constexpr size_t kMostCollected = 64;  // pinned at once
-constexpr size_t kMostBuckets = 64;    // looked at under one lock
+constexpr size_t kMaxCollected = 64;  // pinned at once
+constexpr size_t kMaxBuckets = 64;    // looked at under one lock
 }  // namespace
 
 Entry* MemoryShard::find_locked(std::string_view key, uint64_t hash) {
@@ -93,7 +93,7 @@ size_t MemoryShard::evict(uint64_t now_ms, uint64_t want_bytes, bool at_any_rate
 bool MemoryShard::collect(size_t& bucket, std::vector<Entry*>& out) {
   const SpinLockGuard guard(lock_);
   const size_t buckets = table_.bucket_count();
-  for (size_t looked_at = 0; bucket < buckets && looked_at < kMostBuckets && out.size() < kMostCollected; ++looked_at) {
+  for (size_t looked_at = 0; bucket < buckets && looked_at < kMaxBuckets && out.size() < kMaxCollected; ++looked_at) {
     table_.collect(bucket++, out);
   }
   for (Entry* entry : out) entry->add_ref();

@@ -12,22 +12,22 @@ namespace ragfs {
 
 namespace {
 
-constexpr uint64_t kMostExpiryMs = (uint64_t{1} << 40) - 1;
-constexpr uint64_t kLeastShardBytes = uint64_t{2} << 20;  // smaller shards would evict by chance, not by use
-constexpr uint64_t kLeastShardObjects = 64;
-constexpr uint64_t kLeastEntryBytes = 96;
+constexpr uint64_t kMaxExpiryMs = (uint64_t{1} << 40) - 1;
+constexpr uint64_t kMinShardBytes = uint64_t{2} << 20;  // smaller shards would evict by chance, not by use
+constexpr uint64_t kMinShardObjects = 64;
+constexpr uint64_t kMinEntryBytes = 96;
 constexpr uint64_t kScatteredShare = 16;  // of the capacity: more than this in scattered free cells is worth moving
-constexpr size_t kMostVictims = 8;        // taken out under one lock
+constexpr size_t kMaxVictims = 8;        // taken out under one lock
 constexpr size_t kLooksAtAShard = 64;     // for victims among one owner's objects, 64 of anybody's a look
-constexpr size_t kMostLooksAmongOwn = 512;
+constexpr size_t kMaxLooksAmongOwn = 512;
 constexpr size_t kPatientRounds = 8;  // through all shards, before the least used of a few entries must go
 
 uint32_t pick_shards(const MemoryTierConfig& config) {
   if (config.shards != 0) return config.shards;
   const uint64_t for_cpus = std::bit_ceil(std::max(4U * std::thread::hardware_concurrency(), 4U));
-  uint64_t most = std::max<uint64_t>(config.capacity_bytes / kLeastShardBytes, 1);
-  if (config.max_objects != 0) most = std::min(most, std::max<uint64_t>(config.max_objects / kLeastShardObjects, 1));
-  return static_cast<uint32_t>(std::min({for_cpus, std::bit_floor(most), uint64_t{MemoryTierConfig::kMostShards}}));
+  uint64_t most = std::max<uint64_t>(config.capacity_bytes / kMinShardBytes, 1);
+  if (config.max_objects != 0) most = std::min(most, std::max<uint64_t>(config.max_objects / kMinShardObjects, 1));
+  return static_cast<uint32_t>(std::min({for_cpus, std::bit_floor(most), uint64_t{MemoryTierConfig::kMaxShards}}));
 }
 
 void copy_value(Entry* entry, const MemoryTier::Item& item) {
@@ -40,17 +40,17 @@ void copy_value(Entry* entry, const MemoryTier::Item& item) {
 // --- configuration, making and ending ---
 
 Result<void> MemoryTierConfig::validate() const {
-  if (capacity_bytes < kLeastCapacityBytes || capacity_bytes > kMostCapacityBytes) {
+  if (capacity_bytes < kMinCapacityBytes || capacity_bytes > kMaxCapacityBytes) {
     return fail(ErrorCode::config, fmt::format("capacity_bytes is {}; allowed: {} to {}", capacity_bytes,
-                                               kLeastCapacityBytes, kMostCapacityBytes));
+                                               kMinCapacityBytes, kMaxCapacityBytes));
   }
-  if (max_object_bytes == 0 || max_object_bytes > kMostObjectBytes) {
+  if (max_object_bytes == 0 || max_object_bytes > kMaxObjectBytes) {
     return fail(ErrorCode::config,
-                fmt::format("max_object_bytes is {}; allowed: 1 to {}", max_object_bytes, kMostObjectBytes));
+                fmt::format("max_object_bytes is {}; allowed: 1 to {}", max_object_bytes, kMaxObjectBytes));
   }
-  if (shards > kMostShards || (shards != 0 && !std::has_single_bit(shards))) {
+  if (shards > kMaxShards || (shards != 0 && !std::has_single_bit(shards))) {
     return fail(ErrorCode::config,
-                fmt::format("shards is {}; allowed: 0 (by itself) or a power of two up to {}", shards, kMostShards));
+                fmt::format("shards is {}; allowed: 0 (by itself) or a power of two up to {}", shards, kMaxShards));
   }
   if (owner_share_percent < 1 || owner_share_percent > 100) {
     return fail(ErrorCode::config, fmt::format("owner_share_percent is {}; allowed: 1 to 100", owner_share_percent));
@@ -70,7 +70,7 @@ Result<std::unique_ptr<MemoryTier>> MemoryTier::create(const MemoryTierConfig& c
   size_t index_bytes = tier->shares_.counts() ? OwnerShare::memory_bytes() : 0;
   for (uint32_t i = 0; i < shards; ++i) {
     // Twice an even share: shards are never filled quite evenly.
-    Result<EntryTable> table = EntryTable::create(2 * config.capacity_bytes / kLeastEntryBytes / shards);
+    Result<EntryTable> table = EntryTable::create(2 * config.capacity_bytes / kMinEntryBytes / shards);
     if (!table) return std::unexpected(table.error());
     index_bytes += table->memory_bytes();
     tier->shards_.push_back(std::make_unique<MemoryShard>(std::move(*table)));
@@ -98,7 +98,7 @@ uint64_t MemoryTier::now_ms() const noexcept {
 uint64_t MemoryTier::expiry_ms(int64_t expires_at_ns) const noexcept {
   if (expires_at_ns == 0) return 0;
   if (expires_at_ns <= start_ns_) return 1;
-  return std::min(static_cast<uint64_t>(expires_at_ns - start_ns_) / 1'000'000 + 1, kMostExpiryMs);
+  return std::min(static_cast<uint64_t>(expires_at_ns - start_ns_) / 1'000'000 + 1, kMaxExpiryMs);
 }
 
 bool MemoryTier::is_expired(const Entry* entry) const noexcept {
@@ -292,10 +292,10 @@ bool MemoryTier::erase(std::string_view key, uint64_t hash) {
 
 Result<void> MemoryTier::put_atomic(std::span<const Item> items) {
   Result<void> result;
-  if (items.size() > kMostAtomicItems) {
-    result = fail(ErrorCode::too_large, fmt::format("{} items; at most {} at once", items.size(), kMostAtomicItems));
+  if (items.size() > kMaxAtomicItems) {
+    result = fail(ErrorCode::too_large, fmt::format("{} items; at most {} at once", items.size(), kMaxAtomicItems));
   }
-  std::array<Entry*, kMostAtomicItems> entries{};
+  std::array<Entry*, kMaxAtomicItems> entries{};
   size_t made = 0;
   for (size_t i = 0; i < items.size() && result.has_value(); ++i) {
     const auto named_again = [&](const Item& later) { return later.key == items[i].key; };
@@ -324,13 +324,13 @@ Result<void> MemoryTier::put_atomic(std::span<const Item> items) {
 // new one comes: whoever has seen a new one then finds the other keys new as well, or absent, and an absent key is
 // looked up again under the lock.
 Result<void> MemoryTier::link_all(std::span<Entry* const> entries) RAGFS_NO_THREAD_SAFETY_ANALYSIS {
-  std::array<MemoryShard*, kMostAtomicItems> shards{};
+  std::array<MemoryShard*, kMaxAtomicItems> shards{};
   for (size_t i = 0; i < entries.size(); ++i) shards[i] = &shard_for(entries[i]->hash());
   const auto shards_end = shards.begin() + static_cast<std::ptrdiff_t>(entries.size());
   std::sort(shards.begin(), shards_end);
   const auto distinct_end = std::unique(shards.begin(), shards_end);
 
-  std::array<MemoryShard::Linked, kMostAtomicItems> linked{};
+  std::array<MemoryShard::Linked, kMaxAtomicItems> linked{};
   for (Entry* entry : entries) entry->add_ref();  // its key is needed after it was linked
   for (auto shard = shards.begin(); shard != distinct_end; ++shard) (*shard)->lock().lock();
   for (size_t i = 0; i < entries.size(); ++i) {
@@ -448,7 +448,7 @@ size_t MemoryTier::take_victims(uint64_t want_bytes, std::span<Entry*> victims) 
 size_t MemoryTier::take_own_victims(std::string_view key, uint64_t want_bytes, std::span<Entry*> victims) {
   const uint64_t now = now_ms();
   const uint64_t first = next_victim_.fetch_add(1, std::memory_order_relaxed);
-  for (size_t tries = 0; tries < kMostLooksAmongOwn; ++tries) {
+  for (size_t tries = 0; tries < kMaxLooksAmongOwn; ++tries) {
     const bool impatient = tries % kLooksAtAShard >= kPatientRounds;
     MemoryShard& shard = *shards_[(first + tries / kLooksAtAShard) & (shards_.size() - 1)];
     const size_t count = shard.evict(now, want_bytes, impatient, {&shares_, key}, victims);
@@ -459,7 +459,7 @@ size_t MemoryTier::take_own_victims(std::string_view key, uint64_t want_bytes, s
 
 size_t MemoryTier::evict_some(uint64_t want_bytes, std::string_view key) {
   const uint64_t ticket = config_.sink == nullptr ? 0 : config_.sink->before_eviction();
-  std::array<Entry*, kMostVictims> victims;
+  std::array<Entry*, kMaxVictims> victims;
   size_t count = 0;
   if (shares_.is_over(key)) {
     count = take_own_victims(key, want_bytes, victims);

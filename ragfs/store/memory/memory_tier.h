@@ -34,10 +34,10 @@
 namespace ragfs {
 
 struct MemoryTierConfig {
-  static constexpr uint64_t kLeastCapacityBytes = uint64_t{1} << 20;
-  static constexpr uint64_t kMostCapacityBytes = uint64_t{512} << 30;
-  static constexpr uint64_t kMostObjectBytes = uint64_t{1} << 30;
-  static constexpr uint32_t kMostShards = 256;
+  static constexpr uint64_t kMinCapacityBytes = uint64_t{1} << 20;
+  static constexpr uint64_t kMaxCapacityBytes = uint64_t{512} << 30;
+  static constexpr uint64_t kMaxObjectBytes = uint64_t{1} << 30;
+  static constexpr uint32_t kMaxShards = 256;
 
   uint64_t capacity_bytes = uint64_t{256} << 20;  // resident memory, tables included; 1 MiB to 512 GiB
   uint64_t max_objects = 0;                       // objects in all; 0 = as many as fit
@@ -98,8 +98,8 @@ class MemoryTier {
   Result<bool> put_unless_changed(const Item& item, const ChangeMarks& marks, uint64_t ticket);
   // All or none. Readers who look the keys up one after the other in any order see: only old values or misses, then
   // only new ones; a lookup that would see a mixture waits for the end. After an error, as put(), all keys are absent.
-  // Errors: as put(); too_large also for more than kMostAtomicItems. A key named twice gets the later value.
-  static constexpr size_t kMostAtomicItems = 8;
+  // Errors: as put(); too_large also for more than kMaxAtomicItems. A key named twice gets the later value.
+  static constexpr size_t kMaxAtomicItems = 8;
   Result<void> put_atomic(std::span<const Item> items);
   // True if it was there (expired or not).
   bool erase(std::string_view key, uint64_t hash);

@@ -481,7 +481,7 @@ TEST(MemoryTier, BehavesAsAMapWhileThereIsRoom) {
 
 TEST(CaseE10, OddCapacitiesWorkOrAreRefusedByName) {
   for (const uint64_t capacity :
-       {uint64_t{0}, uint64_t{1}, uint64_t{4095}, (uint64_t{1} << 20) - 1, MemoryTierConfig::kMostCapacityBytes + 1}) {
+       {uint64_t{0}, uint64_t{1}, uint64_t{4095}, (uint64_t{1} << 20) - 1, MemoryTierConfig::kMaxCapacityBytes + 1}) {
     const auto refused = MemoryTier::create({.capacity_bytes = capacity});
     ASSERT_FALSE(refused) << capacity;
     EXPECT_EQ(refused.error().code, ErrorCode::config);

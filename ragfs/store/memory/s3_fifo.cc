@@ -8,8 +8,8 @@ namespace {
 
 constexpr uint64_t kSmallShare = 10;  // the small queue holds one part in so many
 constexpr uint8_t kHitsToMove = 2;    // from the small queue to the main one
-constexpr int kMostLookedAt = 64;     // in one call
-constexpr size_t kFewestGhosts = 64;
+constexpr int kMaxLookedAt = 64;     // in one call
+constexpr size_t kMinGhosts = 64;
 constexpr uint64_t kAheadShare = 32;  // on probation is one part in so many
 constexpr uint32_t kAheadTurn = 16;   // and within it one eviction in so many: what nobody asks for does not stay
 
@@ -74,15 +74,15 @@ bool S3Fifo::takes_small(const EvictionScope& scope, int passed_in_small, int pa
   // The last entry of the small queue has not had its chance yet, unless there is nothing else.
   const bool is_due = main_.count == 0 || (small_.count > 1 && small_.bytes * kSmallShare > bytes());
   if (scope.shares == nullptr) return is_due;
-  if (is_due) return passed_in_small < kMostLookedAt / 2 || main_.count == 0;
-  return passed_in_main >= kMostLookedAt / 2 && small_.count != 0;
+  if (is_due) return passed_in_small < kMaxLookedAt / 2 || main_.count == 0;
+  return passed_in_main >= kMaxLookedAt / 2 && small_.count != 0;
 }
 
 Entry* S3Fifo::evict_ahead(uint64_t now_ms, const EvictionScope& scope) {
   const bool is_alone = small_.count + main_.count == 0;
   if (!is_alone && ahead_.bytes * kAheadShare <= bytes() && ++since_ahead_ < kAheadTurn) return nullptr;
   since_ahead_ = 0;
-  for (int looked_at = 0; looked_at < kMostLookedAt && ahead_.count != 0; ++looked_at) {
+  for (int looked_at = 0; looked_at < kMaxLookedAt && ahead_.count != 0; ++looked_at) {
     Entry* entry = ahead_.oldest;
     if (!scope.covers(entry->key())) return nullptr;
     ahead_.remove(entry);
@@ -100,7 +100,7 @@ Entry* S3Fifo::evict(uint64_t now_ms, bool at_any_rate, const EvictionScope& sco
   Entry* least_used = nullptr;
   int passed_in_small = 0;
   int passed_in_main = 0;
-  for (int looked_at = 0; looked_at < kMostLookedAt && small_.count + main_.count != 0; ++looked_at) {
+  for (int looked_at = 0; looked_at < kMaxLookedAt && small_.count + main_.count != 0; ++looked_at) {
     const bool in_small = takes_small(scope, passed_in_small, passed_in_main);
     Queue& queue = in_small ? small_ : main_;
     Entry* entry = queue.oldest;
@@ -131,7 +131,7 @@ bool S3Fifo::evict_from_small(Entry* entry, uint64_t now_ms) {
       move_to_main(entry, 0);
       return false;
     }
-    ghosts_.add(entry->hash(), std::max(size(), kFewestGhosts));
+    ghosts_.add(entry->hash(), std::max(size(), kMinGhosts));
   }
   small_.remove(entry);
   return true;

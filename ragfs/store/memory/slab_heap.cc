@@ -12,11 +12,11 @@ namespace {
 
 constexpr size_t kSlabsPerBudget = 1024;  // a partly used slab in each of the ~80 classes then costs a few percent
 constexpr size_t kHeadroomShare = 128;    // of the budget is left for an index that grows between two evictions
-constexpr size_t kFewestSlabs = 256;      // but slabs that are too small share their pages badly
+constexpr size_t kMinSlabs = 256;      // but slabs that are too small share their pages badly
 constexpr size_t kSpareShare = 256;  // of a slab is left free where cells are large, so that its first one can move
 constexpr size_t kCacheLineBytes = 64;
 constexpr size_t kSmallSlabBytes = size_t{16} << 10;
-constexpr size_t kLargestSmallCellBytes = size_t{32} << 10;
+constexpr size_t kMaxSmallCellBytes = size_t{32} << 10;
 constexpr size_t kCommitStepBytes = kHugePageBytes;
 constexpr uint32_t kSlabsInTransit = 64;                // on their way from a list to another, in as many threads
 constexpr size_t kHugeFromBytes = 16 * kHugePageBytes;  // in a heap with twice that budget: one page is little then
@@ -25,7 +25,7 @@ size_t round_up(size_t bytes, size_t unit) { return (bytes + unit - 1) / unit * 
 
 size_t pick_slab_bytes(size_t budget_bytes) {
   const size_t fine = std::min(budget_bytes / kSlabsPerBudget, kHugePageBytes);
-  const size_t coarse = std::min(budget_bytes / kFewestSlabs, kSmallSlabBytes);
+  const size_t coarse = std::min(budget_bytes / kMinSlabs, kSmallSlabBytes);
   return std::bit_floor(std::max({fine, coarse, kPageBytes}));
 }
 
@@ -35,7 +35,7 @@ size_t pick_slab_bytes(size_t budget_bytes) {
 
 Result<SlabHeap::Ref> SlabHeap::create(size_t budget_bytes, size_t max_cell_bytes) {
   const size_t slab_bytes = pick_slab_bytes(budget_bytes);
-  const size_t small_limit = std::min(slab_bytes / 4, kLargestSmallCellBytes);
+  const size_t small_limit = std::min(slab_bytes / 4, kMaxSmallCellBytes);
   auto heap = std::unique_ptr<SlabHeap, Drop>(new SlabHeap(budget_bytes, slab_bytes, small_limit, max_cell_bytes));
   if (auto done = heap->lay_out(); !done) return std::unexpected(done.error());
   return heap;

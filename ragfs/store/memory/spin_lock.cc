@@ -9,7 +9,7 @@ namespace {
 
 constexpr int kSpins = 128;   // about the length of the longest critical section
 constexpr int kYields = 128;  // then the holder has lost its CPU to somebody more important than us
-constexpr long kSleep_ns = 50'000;
+constexpr long kSleepNs = 50'000;
 
 void pause_cpu() noexcept {
 #if defined(__x86_64__)
@@ -31,7 +31,7 @@ void SpinLock::lock_contended() noexcept {
     if (round < kYields) {
       sched_yield();
     } else {
-      const timespec nap{.tv_sec = 0, .tv_nsec = kSleep_ns};
+      const timespec nap{.tv_sec = 0, .tv_nsec = kSleepNs};
       nanosleep(&nap, nullptr);
     }
   }

@@ -11,10 +11,10 @@
 
 namespace ragfs {
 namespace {
-constexpr int64_t kTakePatience_ms = 500;
-constexpr int64_t kFirstRetry_ms = 50;
-constexpr int64_t kLastRetry_ms = 5'000;
-constexpr int64_t kOpenPatience_ms = 5'000;  // at least
+constexpr int64_t kTakePatienceMs = 500;
+constexpr int64_t kFirstRetryMs = 50;
+constexpr int64_t kLastRetryMs = 5'000;
+constexpr int64_t kOpenPatienceMs = 5'000;  // at least
 
 struct Opening {
   Mutex mutex;
@@ -36,7 +36,7 @@ Result<std::unique_ptr<DiskTier>> open_in_time(const DiskTierConfig& config, Dis
     opening->opened = std::move(opened);
     opening->changed.notify_all();
   }).detach();
-  const Deadline patience = Deadline::in_ms(std::max(config.hang_timeout_ms, kOpenPatience_ms));
+  const Deadline patience = Deadline::in_ms(std::max(config.hang_timeout_ms, kOpenPatienceMs));
   const MutexLock lock(opening->mutex);
   while (!opening->opened) {
     if (opening->changed.wait_until(opening->mutex, patience) || opening->opened) continue;
@@ -57,20 +57,20 @@ std::string_view lane_counter_name(LaneCounter counter) {
   return kNames[static_cast<size_t>(counter)];
 }
 
-DiskLane::DiskLane(Config config, std::shared_ptr<Shared> shared)
+DiskShard::DiskShard(Config config, std::shared_ptr<Shared> shared)
     : config_(std::move(config)),
       path_hash_(hash64(config_.disk.directory)),
       shared_(std::move(shared)),
       segment_(std::make_shared<DiskSegment>(config_.queue_bytes, config_.queue_records)) {}
 
-DiskLane::~DiskLane() {
+DiskShard::~DiskShard() {
   if (writer_.joinable()) writer_.detach();  // it is the one that runs this
 }
 
-std::shared_ptr<DiskLane> DiskLane::open(Config config, std::shared_ptr<Shared> shared, PosixFiles& files) {
-  std::shared_ptr<DiskLane> lane = std::unique_ptr<DiskLane>(new DiskLane(std::move(config), std::move(shared)));
+std::shared_ptr<DiskShard> DiskShard::open(Config config, std::shared_ptr<Shared> shared, PosixFiles& files) {
+  std::shared_ptr<DiskShard> lane = std::unique_ptr<DiskShard>(new DiskShard(std::move(config), std::move(shared)));
   // The disk belongs to the lane, so what it calls back lives.
-  DiskLane* const raw = lane.get();
+  DiskShard* const raw = lane.get();
   DiskTierEvents events;
   events.log = lane->shared_->log;
   events.on_fence = [shared = lane->shared_] { shared->ring(); };
@@ -94,13 +94,13 @@ std::shared_ptr<DiskLane> DiskLane::open(Config config, std::shared_ptr<Shared> 
   return lane;
 }
 
-bool DiskLane::usable() const {
+bool DiskShard::usable() const {
   if (disk_ == nullptr) return false;
   const DiskState state = disk_->state();
   return state == DiskState::serving || state == DiskState::recovering;
 }
 
-std::optional<DiskHit> DiskLane::get(std::string_view key, uint64_t hash, Deadline deadline) {
+std::optional<DiskHit> DiskShard::get(std::string_view key, uint64_t hash, Deadline deadline) {
   if (disk_ == nullptr) return std::nullopt;
   if (std::optional<DiskRecord> waiting = segment_->tasks.find(key, hash)) {
     const int64_t now_ms = config_.disk.clock->wall_ns() / 1'000'000;
@@ -112,7 +112,7 @@ std::optional<DiskHit> DiskLane::get(std::string_view key, uint64_t hash, Deadli
   return disk_->read(key, hash, deadline);
 }
 
-bool DiskLane::refuses(uint64_t hash, uint64_t bytes) {
+bool DiskShard::refuses(uint64_t hash, uint64_t bytes) {
   if (!usable()) {
     add(LaneCounter::skipped);
   } else if (bytes > disk_->most_record_bytes()) {
@@ -127,7 +127,7 @@ bool DiskLane::refuses(uint64_t hash, uint64_t bytes) {
   return true;
 }
 
-OffloadQueue::Offer DiskLane::offer(DiskRecord record, uint64_t ticket) {
+OffloadQueue::Offer DiskShard::offer(DiskRecord record, uint64_t ticket) {
   if (!usable()) {
     add(LaneCounter::skipped);
     return OffloadQueue::Offer::full;
@@ -142,7 +142,7 @@ OffloadQueue::Offer DiskLane::offer(DiskRecord record, uint64_t ticket) {
   return answer;
 }
 
-Result<uint64_t> DiskLane::purge(std::span<const std::string> prefixes, Deadline deadline) {
+Result<uint64_t> DiskShard::purge(std::span<const std::string> prefixes, Deadline deadline) {
   if (!usable()) {
     return fail(ErrorCode::unavailable, fmt::format("disk directory {} cannot be looked through: {}", directory(),
                                                     disk_ == nullptr ? reason_ : "it is fenced, suspended or closed"));
@@ -158,7 +158,7 @@ Result<uint64_t> DiskLane::purge(std::span<const std::string> prefixes, Deadline
   return waiting + *on_disk;
 }
 
-void DiskLane::kill(uint64_t hash, Deadline deadline) {
+void DiskShard::kill(uint64_t hash, Deadline deadline) {
   if (disk_ == nullptr) return;
   segment_->tasks.remove(hash);
   const Deadline until = Deadline::earlier(deadline, Deadline::in_ms(config_.removal_wait_ms));
@@ -167,14 +167,14 @@ void DiskLane::kill(uint64_t hash, Deadline deadline) {
 
 // --- the writer ---
 
-void DiskLane::wait_a_moment() {
-  retry_ms_ = std::clamp(2 * retry_ms_, kFirstRetry_ms, kLastRetry_ms);
+void DiskShard::wait_a_moment() {
+  retry_ms_ = std::clamp(2 * retry_ms_, kFirstRetryMs, kLastRetryMs);
   const Deadline until = Deadline::in_ms(retry_ms_);
   const MutexLock lock(mutex_);
   while (!closing_ && !until.expired()) changed_.wait_until(mutex_, until);
 }
 
-void DiskLane::write(const std::vector<DiskRecord>& batch) {
+void DiskShard::write(const std::vector<DiskRecord>& batch) {
   const auto written = disk_->write(batch, [this](const DiskRecord& record) { return segment_->tasks.alive(record); });
   if (written) {
     add(LaneCounter::written, *written);
@@ -193,11 +193,11 @@ void DiskLane::write(const std::vector<DiskRecord>& batch) {
   wait_a_moment();
 }
 
-void DiskLane::write_loop() {
+void DiskShard::write_loop() {
   Deadline until;
   while (true) {
     const std::vector<DiskRecord> batch =
-        segment_->tasks.take(disk_->most_record_bytes(), config_.flush_ms, Deadline::in_ms(kTakePatience_ms));
+        segment_->tasks.take(disk_->most_record_bytes(), config_.flush_ms, Deadline::in_ms(kTakePatienceMs));
     if (!batch.empty()) write(batch);
     disk_->drain_if_asked();  // here, where it may hang
     const MutexLock lock(mutex_);
@@ -210,7 +210,7 @@ void DiskLane::write_loop() {
   disk_->close(until);
 }
 
-bool DiskLane::close(Deadline deadline) {
+bool DiskShard::close(Deadline deadline) {
   if (disk_ == nullptr) return true;
   {
     const MutexLock lock(mutex_);
@@ -238,10 +238,10 @@ bool DiskLane::close(Deadline deadline) {
 
 // --- the control thread's part ---
 
-void DiskLane::expire_tasks() {
+void DiskShard::expire_tasks() {
   const int64_t now_ns = Clock::system().monotonic_ns();
   if (now_ns < next_expiry_ns_) return;
-  next_expiry_ns_ = now_ns + std::min(config_.task_timeout_ms, kLastRetry_ms) * 1'000'000 / 4;
+  next_expiry_ns_ = now_ns + std::min(config_.task_timeout_ms, kLastRetryMs) * 1'000'000 / 4;
   const size_t expired = segment_->tasks.expire(config_.flush_ms + config_.task_timeout_ms);
   if (expired == 0) return;
   add(LaneCounter::expired, expired);
@@ -249,7 +249,7 @@ void DiskLane::expire_tasks() {
                   config_.flush_ms + config_.task_timeout_ms));
 }
 
-void DiskLane::tick() {
+void DiskShard::tick() {
   if (disk_ == nullptr) return;
   disk_->watch();
   expire_tasks();
@@ -263,7 +263,7 @@ void DiskLane::tick() {
   disk_->release();
 }
 
-void DiskLane::log(const std::string& line) const {
+void DiskShard::log(const std::string& line) const {
   if (shared_->log) shared_->log(line);
 }
 

@@ -1,4 +1,4 @@
-// DiskLane: one disk of a node: its disk tier, its segment of the store's directory, and the thread that writes.
+// DiskShard: one disk of a node: its disk tier, its segment of the store's directory, and the thread that writes.
 //
 // A directory that cannot be used at start is a lane without a disk: everything misses, reason() says why. A fenced or
 // suspended one likewise, with its disk kept or let go. The writer ends by closing the disk, so nobody who closes a
@@ -40,7 +40,7 @@ enum class LaneCounter : uint8_t {
 inline constexpr size_t kLaneCounterCount = static_cast<size_t>(LaneCounter::late_removals) + 1;
 std::string_view lane_counter_name(LaneCounter counter);
 
-class DiskLane {
+class DiskShard {
  public:
   struct Config {
     DiskTierConfig disk;
@@ -64,10 +64,10 @@ class DiskLane {
     }
   };
 
-  static std::shared_ptr<DiskLane> open(Config config, std::shared_ptr<Shared> shared, PosixFiles& files);
-  ~DiskLane();
-  DiskLane(const DiskLane&) = delete;
-  DiskLane& operator=(const DiskLane&) = delete;
+  static std::shared_ptr<DiskShard> open(Config config, std::shared_ptr<Shared> shared, PosixFiles& files);
+  ~DiskShard();
+  DiskShard(const DiskShard&) = delete;
+  DiskShard& operator=(const DiskShard&) = delete;
 
   // nullptr without a disk.
   DiskTier* disk() const { return disk_.get(); }
@@ -101,7 +101,7 @@ class DiskLane {
   uint64_t count(LaneCounter counter) const { return counters_[static_cast<size_t>(counter)].load(); }
 
  private:
-  DiskLane(Config config, std::shared_ptr<Shared> shared);
+  DiskShard(Config config, std::shared_ptr<Shared> shared);
   void write_loop();
   void write(const std::vector<DiskRecord>& batch);
   void wait_a_moment();

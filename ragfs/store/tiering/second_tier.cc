@@ -11,11 +11,11 @@
 namespace ragfs {
 namespace {
 
-constexpr int64_t kLongestTick_ms = 250;
-constexpr int64_t kRecoveryPatience_ms = 1'000;  // at start
+constexpr int64_t kMaxTickMs = 250;
+constexpr int64_t kRecoveryPatienceMs = 1'000;  // at start
 constexpr uint64_t kSmallBytes = 1024;           // of a value
 constexpr uint64_t kTypicalBytes = 4096;
-constexpr int64_t kRoomPatience_ms = 20;  // until a full queue is asked again
+constexpr int64_t kRoomPatienceMs = 20;  // until a full queue is asked again
 
 uint64_t objects_on(const std::vector<DiskTierConfig>& disks) {
   uint64_t bytes = 0;
@@ -36,9 +36,9 @@ std::string escape_label(std::string_view text) {
 }  // namespace
 
 Result<void> SecondTierConfig::validate() const {
-  if (disks.empty() || disks.size() > kMostDirectories) {
+  if (disks.empty() || disks.size() > kMaxDirectories) {
     return fail(ErrorCode::config,
-                fmt::format("{} disk directories; allowed: 1 to {}", disks.size(), kMostDirectories));
+                fmt::format("{} disk directories; allowed: 1 to {}", disks.size(), kMaxDirectories));
   }
   std::set<std::string> names;
   for (const DiskTierConfig& disk : disks) {
@@ -58,7 +58,7 @@ Result<void> SecondTierConfig::validate() const {
 }
 
 SecondTier::SecondTier(SecondTierConfig config, StoreLog log)
-    : config_(std::move(config)), shared_(std::make_shared<DiskLane::Shared>()), touched_(objects_on(config_.disks)) {
+    : config_(std::move(config)), shared_(std::make_shared<DiskShard::Shared>()), touched_(objects_on(config_.disks)) {
   shared_->log = std::move(log);
 }
 
@@ -66,7 +66,7 @@ Result<std::unique_ptr<SecondTier>> SecondTier::open(SecondTierConfig config, St
   if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
   auto tier = std::unique_ptr<SecondTier>(new SecondTier(std::move(config), std::move(log)));
   for (const DiskTierConfig& disk : tier->config_.disks) {
-    DiskLane::Config lane;
+    DiskShard::Config lane;
     lane.disk = disk;
     lane.disk.clock = tier->config_.clock;
     lane.queue_bytes = tier->config_.queue_bytes;
@@ -74,11 +74,11 @@ Result<std::unique_ptr<SecondTier>> SecondTier::open(SecondTierConfig config, St
     lane.flush_ms = tier->config_.flush_ms;
     lane.task_timeout_ms = tier->config_.task_timeout_ms;
     lane.removal_wait_ms = tier->config_.removal_wait_ms;
-    tier->lanes_.push_back(DiskLane::open(std::move(lane), tier->shared_, files));
+    tier->lanes_.push_back(DiskShard::open(std::move(lane), tier->shared_, files));
   }
   tier->control_ = std::thread([raw = tier.get()] { raw->control_loop(); });
   // A short one is waited for: what is asked for first then is there.
-  const Deadline patience = Deadline::in_ms(kRecoveryPatience_ms);
+  const Deadline patience = Deadline::in_ms(kRecoveryPatienceMs);
   for (const auto& lane : tier->lanes_) {
     if (lane->disk() != nullptr) lane->disk()->wait_recovered(patience);
   }
@@ -142,7 +142,7 @@ void SecondTier::evicted(const EvictedObject& object, uint64_t ticket) {
     untouched_.fetch_add(1, std::memory_order_relaxed);
     return;
   }
-  DiskLane& lane = lane_for(object.hash);
+  DiskShard& lane = lane_for(object.hash);
   if (lane.refuses(object.hash, record_bytes(object.key.size(), object.value.size()))) return;
   lane.offer(record_of(object), ticket);
 }
@@ -152,7 +152,7 @@ void SecondTier::was_put(std::string_view key, uint64_t hash) {
   // What memory shows now may be another's put, which is newer; a change that comes later is seen by the ticket.
   const uint64_t ticket = shared_->marks.now();
   memory_->visit_one(key, hash, [&](const EvictedObject& object) {
-    DiskLane& lane = lane_for(hash);
+    DiskShard& lane = lane_for(hash);
     if (lane.refuses(hash, record_bytes(key.size(), object.value.size()))) return;
     lane.offer(record_of(object), ticket);
   });
@@ -188,11 +188,11 @@ void SecondTier::flush_memory(bool small, Deadline deadline) {
   const uint64_t ticket = shared_->marks.now();
   memory_->visit([&](const EvictedObject& object) {
     if ((object.value.size() <= kSmallBytes) != small) return !deadline.expired();
-    DiskLane& lane = lane_for(object.hash);
+    DiskShard& lane = lane_for(object.hash);
     const uint64_t bytes = record_bytes(object.key.size(), object.value.size());
     while (lane.usable() && !lane.queue().has_room(bytes) && !deadline.expired()) {
       lane.queue().hurry();
-      lane.queue().wait_empty(Deadline::earlier(deadline, Deadline::in_ms(kRoomPatience_ms)));
+      lane.queue().wait_empty(Deadline::earlier(deadline, Deadline::in_ms(kRoomPatienceMs)));
     }
     if (!lane.refuses(object.hash, bytes)) lane.offer(record_of(object), ticket);
     return !deadline.expired();
@@ -215,7 +215,7 @@ void SecondTier::close(Deadline deadline) {
 // --- the control thread: no write, read or removal waits for it ---
 
 void SecondTier::control_loop() {
-  int64_t tick_ms = kLongestTick_ms;
+  int64_t tick_ms = kMaxTickMs;
   for (const DiskTierConfig& disk : config_.disks) tick_ms = std::min(tick_ms, disk.hang_timeout_ms / 4 + 1);
   while (!control_ends_.load()) {
     for (const auto& lane : lanes_) lane->tick();
@@ -272,12 +272,12 @@ std::vector<NamedCount> SecondTier::metrics() const {
     out.push_back({std::move(name), sum, std::move(labels)});
   };
   const auto of_disk = [](auto figure) {
-    return [figure](const DiskLane& lane) { return lane.disk() == nullptr ? uint64_t{0} : figure(*lane.disk()); };
+    return [figure](const DiskShard& lane) { return lane.disk() == nullptr ? uint64_t{0} : figure(*lane.disk()); };
   };
   for (size_t i = 0; i < kLaneCounterCount; ++i) {
     const auto counter = static_cast<LaneCounter>(i);
     total(fmt::format("disk_{}_total", lane_counter_name(counter)),
-          [&](const DiskLane& l) { return l.count(counter); });
+          [&](const DiskShard& l) { return l.count(counter); });
   }
   for (size_t i = 0; i < kDiskCounterCount; ++i) {
     const auto counter = static_cast<DiskCounter>(i);
@@ -292,8 +292,8 @@ std::vector<NamedCount> SecondTier::metrics() const {
   out.push_back({"disk_offload_untouched_total", untouched_.load()});
   out.push_back({"disk_promotions_total", promotions_.load()});
   out.push_back({"disk_promotions_refused_total", promotions_refused_.load()});
-  total("disk_queue_objects", [](const DiskLane& lane) { return lane.queue().records(); });
-  total("disk_queue_bytes", [](const DiskLane& lane) { return lane.queue().bytes(); });
+  total("disk_queue_objects", [](const DiskShard& lane) { return lane.queue().records(); });
+  total("disk_queue_bytes", [](const DiskShard& lane) { return lane.queue().bytes(); });
   total("disk_objects", of_disk([](const DiskTier& disk) { return disk.objects(); }));
   total("disk_bytes", of_disk([](const DiskTier& disk) { return disk.used_bytes(); }));
   total("disk_capacity_bytes", of_disk([](const DiskTier& disk) { return disk.config().capacity_bytes; }));
@@ -314,11 +314,11 @@ std::vector<NamedCount> SecondTier::metrics() const {
     }
   };
   const auto in_state = [](DiskState state) {
-    return [state](const DiskLane& lane) { return lane.disk() != nullptr && lane.disk()->state() == state; };
+    return [state](const DiskShard& lane) { return lane.disk() != nullptr && lane.disk()->state() == state; };
   };
   gauge("disk_fenced", in_state(DiskState::fenced));
   gauge("disk_suspended", in_state(DiskState::suspended));
-  gauge("disk_absent", [](const DiskLane& lane) { return lane.disk() == nullptr; });
+  gauge("disk_absent", [](const DiskShard& lane) { return lane.disk() == nullptr; });
   for (const auto& lane : lanes_) {
     if (!in_state(DiskState::fenced)(*lane)) continue;
     const FenceReason why = lane->disk()->fence().reason();

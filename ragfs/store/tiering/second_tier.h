@@ -29,7 +29,7 @@
 namespace ragfs {
 
 struct SecondTierConfig {
-  static constexpr size_t kMostDirectories = 16;
+  static constexpr size_t kMaxDirectories = 16;
 
   std::vector<DiskTierConfig> disks;          // 1 to 16 directories
   bool admit_all = false;                     // else by second touch
@@ -118,12 +118,12 @@ class SecondTier final : public EvictionSink {
   std::vector<std::string> warnings() const;
   // Totals over the directories, and for each directory its gauges, with `dir` among the labels.
   std::vector<NamedCount> metrics() const;
-  const std::vector<std::shared_ptr<DiskLane>>& lanes() const { return lanes_; }
+  const std::vector<std::shared_ptr<DiskShard>>& lanes() const { return lanes_; }
 
  private:
   SecondTier(SecondTierConfig config, StoreLog log);
   // The one that weighs most for this key, whatever others there are and in whatever order; no two weigh the same.
-  DiskLane& lane_for(uint64_t hash) const {
+  DiskShard& lane_for(uint64_t hash) const {
     return **std::ranges::max_element(lanes_, {}, [&](const auto& lane) { return mix64(hash ^ lane->path_hash()); });
   }
   void begin(uint64_t hash, Deadline deadline);
@@ -133,8 +133,8 @@ class SecondTier final : public EvictionSink {
   void control_loop();
 
   const SecondTierConfig config_;
-  const std::shared_ptr<DiskLane::Shared> shared_;
-  std::vector<std::shared_ptr<DiskLane>> lanes_;
+  const std::shared_ptr<DiskShard::Shared> shared_;
+  std::vector<std::shared_ptr<DiskShard>> lanes_;
   MemoryTier* memory_ = nullptr;
   TouchFilter touched_;
   std::atomic<uint64_t> untouched_{0};

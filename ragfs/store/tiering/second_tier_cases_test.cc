@@ -197,7 +197,7 @@ TEST_F(CaseC04, WhatIsRemovedWhileItsBucketIsRewrittenStaysAway) {
 
 TEST_F(CaseC17, AnObjectAsLongAsABucketIsWrittenALongerOneIsRefused) {
   SecondTierConfig with = config();
-  with.disks[0].bucket_bytes = DiskTierConfig::kLeastBucketBytes;
+  with.disks[0].bucket_bytes = DiskTierConfig::kMinBucketBytes;
   start(with);
   const std::string key = "key";
   const size_t most = tier_->lanes()[0]->disk()->most_record_bytes() - record_bytes(key.size(), 0);

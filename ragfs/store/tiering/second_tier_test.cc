@@ -264,7 +264,7 @@ TEST_F(CaseE01SecondTier, AFenceReleasesTheQueueAndNothingTouchesTheDisk) {
 // An eviction looks at the disk, the fence falls and the queue is released, and then the offer comes.
 TEST_F(SecondTierTest, AnOfferThatComesAfterTheReleaseIsRefused) {
   start();
-  DiskLane& lane = *tier_->lanes().front();
+  DiskShard& lane = *tier_->lanes().front();
   lane.queue().release();
   const DiskRecord late{.hash = hash("k"), .key = "k", .value = Bytes::copy("v")};
   EXPECT_FALSE(lane.queue().has_room(1));

@@ -4,14 +4,14 @@ namespace ragfs::scripted {
 
 namespace {
 // A test that forgets to open its gate ends all the same.
-constexpr int64_t kLongestStop_ms = 60'000;
+constexpr int64_t kMaxStopMs = 60'000;
 }  // namespace
 
 Gate::Gate() : state_(std::make_shared<State>()) {}
 
 std::function<void(std::string_view)> Gate::hook() const {
   return [state = state_](std::string_view) {
-    const Deadline longest = Deadline::in_ms(kLongestStop_ms);
+    const Deadline longest = Deadline::in_ms(kMaxStopMs);
     const MutexLock lock(state->mutex);
     ++state->arrivals;
     state->changed.notify_all();
