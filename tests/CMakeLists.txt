@@ -92,5 +92,7 @@ add_custom_command(OUTPUT ${pytest_cases} DEPENDS ${pytest_inputs} WORKING_DIREC
                    VERBATIM)
 add_custom_target(pytest_cases ALL DEPENDS ${pytest_cases})
 
+include(mutants/mutants.cmake)
+
 configure_file(register.cmake.in register.cmake @ONLY)
 set_property(DIRECTORY APPEND PROPERTY TEST_INCLUDE_FILES ${CMAKE_CURRENT_BINARY_DIR}/register.cmake)

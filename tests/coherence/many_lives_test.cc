@@ -9,9 +9,11 @@
 #include <memory>
 #include <string>
 #include <utility>
+#include <vector>
 
 #include "ragfs/cache/coherence/rules.h"
 #include "tests/coherence/seed.h"
+#include "tests/mutants/mutants.h"
 #include "tools/stress/runner.h"
 
 namespace ragfs::stress {
@@ -34,14 +36,19 @@ std::string name_of_disabled_rule(const ::testing::TestParamInfo<Rule>& info) {
   return std::string(rule_info(info.param).name);
 }
 
+std::vector<Rule> switchable(std::vector<Rule> rules) {
+  std::erase_if(rules, [](Rule rule) { return !can_disable(rule_info(rule).name); });
+  return rules;
+}
+
 INSTANTIATE_TEST_SUITE_P(ManyLives, WithoutARule,
-                         ::testing::Values(Rule::kEpochOnHit, Rule::kMarkerNeeded, Rule::kMarkerRecords,
-                                           Rule::kColdJoin),
+                         ::testing::ValuesIn(switchable({Rule::kEpochOnHit, Rule::kMarkerNeeded, Rule::kMarkerRecords,
+                                                         Rule::kColdJoin})),
                          name_of_disabled_rule);
 // These need many more restarts.
 INSTANTIATE_TEST_SUITE_P(Full, WithoutARule,
-                         ::testing::Values(Rule::kWitness, Rule::kMarkerMarks, Rule::kMarkerClock,
-                                           Rule::kMarkerPromise),
+                         ::testing::ValuesIn(switchable({Rule::kWitness, Rule::kMarkerMarks, Rule::kMarkerClock,
+                                                         Rule::kMarkerPromise})),
                          name_of_disabled_rule);
 
 // A run whose lives start over `provider`; what is wrong with it.

@@ -13,6 +13,7 @@
 
 #include "ragfs/cache/coherence/rules.h"
 #include "tests/coherence/seed.h"
+#include "tests/mutants/mutants.h"
 #include "tools/stress/runner.h"
 #include "tools/stress/script_search.h"
 
@@ -110,6 +111,7 @@ std::vector<WithoutRule> taken_out() {
   }
   for (const Rule rule : {Rule::kEpochOnHit, Rule::kMarkerRecords}) rules.push_back({rule, "restarts"});
 #endif
+  std::erase_if(rules, [](const WithoutRule& without) { return !can_disable(rule_info(without.rule).name); });
   return rules;
 }
 

@@ -19,6 +19,7 @@
 #include "ragfs/backends/local/local_file_system.h"
 #include "tests/support/temp_directories.h"
 #include "tests/coherence/rule_stories.h"
+#include "tests/mutants/mutants.h"
 #include "tests/recovery/told_rules.h"
 
 namespace ragfs {
@@ -443,6 +444,7 @@ TEST_P(RuleSwitchTest, GoesRightWithTheRuleAndWrongWithoutIt) {
   EXPECT_FALSE((this->*GetParam().tell)(false)) << "with the rule: " << info.sentence;
   PausePoints::clear();
   close_watched();
+  if (!can_disable(info.name)) return;
   const RuleSwitch off(GetParam().rule);
   EXPECT_TRUE((this->*GetParam().tell)(true)) << "not needed any more? " << info.sentence;
   PausePoints::clear();
@@ -452,18 +454,21 @@ TEST_P(RuleSwitchTest, GoesRightWithTheRuleAndWrongWithoutIt) {
 INSTANTIATE_TEST_SUITE_P(AllRules, RuleSwitchTest, ::testing::ValuesIn(kStories),
                          [](const auto& info) { return std::string(rule_info(info.param.rule).name); });
 
-// The names after "Rule::" where ragfs/cache asks whether a rule holds.
+// The enumerators that the product and the mutant patches pass to rule_enabled().
 std::set<std::string> consulted_rules() {
   std::set<std::string> names;
   const std::regex pattern(R"(rule_enabled\(Rule::(k\w+)\))");
-  for (const auto& file : std::filesystem::recursive_directory_iterator(source_file("ragfs"))) {
-    const std::string name = file.path().filename().string();
-    if ((!name.ends_with(".cc") && !name.ends_with(".h")) || name == "rules.h" || name.ends_with("_test.cc")) continue;
-    std::ifstream stream(file.path());
-    std::stringstream text;
-    text << stream.rdbuf();
-    const std::string source = text.str();
-    for (std::sregex_iterator at(source.begin(), source.end(), pattern), end; at != end; ++at) names.insert((*at)[1]);
+  for (const char* folder : {"ragfs", "tests/mutants"}) {
+    for (const auto& file : std::filesystem::recursive_directory_iterator(source_file(folder))) {
+      const std::string name = file.path().filename().string();
+      const bool is_code = name.ends_with(".cc") || name.ends_with(".h") || name.ends_with(".patch");
+      if (!is_code || name == "rules.h" || name.ends_with("_test.cc")) continue;
+      std::ifstream stream(file.path());
+      std::stringstream text;
+      text << stream.rdbuf();
+      const std::string source = text.str();
+      for (std::sregex_iterator at(source.begin(), source.end(), pattern), end; at != end; ++at) names.insert((*at)[1]);
+    }
   }
   return names;
 }

@@ -14,6 +14,7 @@
 #include "tests/support/temp_directories.h"
 #include "ragfs/cache/coherence/rules.h"
 #include "tests/coherence/seed.h"
+#include "tests/mutants/mutants.h"
 #include "tools/stress/script_search.h"
 
 namespace ragfs::stress {
@@ -86,6 +87,7 @@ TEST_P(ScriptOfARule, GoesRightWithTheRuleAndWrongWithoutIt) {
   const Result<Script> script = Script::parse(GetParam().text);
   ASSERT_TRUE(script) << script.error().text();
   EXPECT_EQ(wrong_in(*script), "");
+  if (!can_disable(GetParam().name)) return;
   const RuleSwitch off(*rule);
   EXPECT_NE(wrong_in(*script), "") << "not needed any more? " << rule_info(*rule).sentence;
 }
@@ -189,7 +191,13 @@ TEST_P(RandomScriptsWithoutARule, FindWhatGoesWrongAndTellItInAFewSteps) {
              report->found->script.steps());
 }
 
-INSTANTIATE_TEST_SUITE_P(AllRules, RandomScriptsWithoutARule, ::testing::ValuesIn(known_scripts()),
+std::vector<Known> scripts_of_switchable_rules() {
+  std::vector<Known> scripts = known_scripts();
+  std::erase_if(scripts, [](const Known& known) { return !can_disable(known.name); });
+  return scripts;
+}
+
+INSTANTIATE_TEST_SUITE_P(AllRules, RandomScriptsWithoutARule, ::testing::ValuesIn(scripts_of_switchable_rules()),
                          [](const auto& info) { return info.param.name; });
 
 }  // namespace

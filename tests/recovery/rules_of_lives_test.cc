@@ -2,6 +2,7 @@
 // wrong without it.
 #include <algorithm>
 
+#include "tests/mutants/mutants.h"
 #include "tests/recovery/lives_stories.h"
 #include "tests/recovery/told_rules.h"
 
@@ -55,6 +56,7 @@ TEST_P(RulesOfLivesTest, GoesRightWithTheRuleAndWrongWithoutIt) {
   const RuleInfo& info = rule_info(GetParam().rule);
   EXPECT_FALSE((this->*GetParam().tell)()) << "with the rule: " << info.sentence;
   PausePoints::clear();
+  if (!can_disable(info.name)) return;
   fresh_world();
   const RuleSwitch off(GetParam().rule);
   EXPECT_TRUE((this->*GetParam().tell)()) << "not needed any more? " << info.sentence;

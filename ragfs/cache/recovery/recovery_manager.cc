@@ -287,9 +287,6 @@ void RecoveryManager::join() {
   if (pointer && is_foreign(*pointer)) return leave(*pointer);
   const std::string incarnation = provider_->incarnation();
   uint64_t epoch = random_odd();
-  if (!rule_enabled(Rule::kColdJoin)) {
-    if (const auto marker = find_marker(pointer, incarnation)) epoch = marker->state.epoch;
-  }
   if (auto claimed = claim(epoch, incarnation); !claimed) return say_why(claimed.error().text());
   RAGFS_PAUSE_POINT("life.before_begin_epoch");
   if (!domain_->begin_epoch(epoch, leaves, incarnation)) return;

@@ -9,6 +9,7 @@
 #include "ragfs/base/one_shot_event.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/store/disk/fence_rules.h"
+#include "tests/mutants/mutants.h"
 
 namespace ragfs {
 namespace {
@@ -127,22 +128,23 @@ struct Story {
   bool (*holds)();
 };
 const Story kStories[] = {
-    {FenceRule::kFenceNowClass, "FenceNowClass", fence_now_class},
-    {FenceRule::kCheckClass, "CheckClass", check_class},
-    {FenceRule::kIgnoreClass, "IgnoreClass", ignore_class},
-    {FenceRule::kVerdictIsFstat, "VerdictIsFstat", verdict_is_fstat},
-    {FenceRule::kSyncOnWriteKind, "SyncOnWriteKind", sync_on_write_kind},
-    {FenceRule::kNoSyncOnReadKind, "NoSyncOnReadKind", no_sync_on_read_kind},
-    {FenceRule::kSingleCheck, "SingleCheck", single_check},
-    {FenceRule::kSyncRateLimit, "SyncRateLimit", sync_rate_limit},
-    {FenceRule::kStatWithoutHandle, "StatWithoutHandle", stat_without_handle},
-    {FenceRule::kHandleClosed, "HandleClosed", handle_closed},
+    {FenceRule::kFenceNowClass, "fence_now_class", fence_now_class},
+    {FenceRule::kCheckClass, "check_class", check_class},
+    {FenceRule::kIgnoreClass, "ignore_class", ignore_class},
+    {FenceRule::kVerdictIsFstat, "verdict_is_fstat", verdict_is_fstat},
+    {FenceRule::kSyncOnWriteKind, "sync_on_write_kind", sync_on_write_kind},
+    {FenceRule::kNoSyncOnReadKind, "no_sync_on_read_kind", no_sync_on_read_kind},
+    {FenceRule::kSingleCheck, "single_check", single_check},
+    {FenceRule::kSyncRateLimit, "sync_rate_limit", sync_rate_limit},
+    {FenceRule::kStatWithoutHandle, "stat_without_handle", stat_without_handle},
+    {FenceRule::kHandleClosed, "handle_closed", handle_closed},
 };
 
 class FenceRuleTest : public testing::TestWithParam<Story> {};
 
 TEST_P(FenceRuleTest, HoldsAndIsNeeded) {
   EXPECT_TRUE(GetParam().holds());
+  if (!can_disable(GetParam().name)) return;
   const FenceRuleSwitch off(GetParam().rule);
   EXPECT_FALSE(GetParam().holds()) << "the story does not show the rule";
 }
