@@ -30,9 +30,9 @@ ragfs_library(clients_sql ragfs/clients/sql DEPS ragfs_base PkgConfig::SQLITE)
 ragfs_only_with(POSTGRES ragfs_clients_sql SOURCES ragfs/clients/sql/postgres_connection.cc DEPS PkgConfig::POSTGRES)
 ragfs_only_with(MARIADB ragfs_clients_sql SOURCES ragfs/clients/sql/mariadb_connection.cc DEPS PkgConfig::MARIADB)
 
-ragfs_library(locks ragfs/locks PROFILE hot DEPS ragfs_fs)
 ragfs_library(leases ragfs/locks/leases DEPS ragfs_fs)
-ragfs_only_with(REDIS ragfs_leases SOURCES ragfs/locks/leases/lock_hash.cc DEPS ragfs_clients_redis)
+ragfs_library(locks ragfs/locks PROFILE hot DEPS ragfs_leases)
+ragfs_library(locks_redis ragfs/locks/redis FEATURE REDIS DEPS ragfs_leases ragfs_clients_redis)
 
 ragfs_library(backends_local ragfs/backends/local PROFILE hot DEPS ragfs_fs)
 ragfs_library(backends_mem ragfs/backends/mem PROFILE hot DEPS ragfs_fs)
@@ -64,7 +64,8 @@ if(NOT RAGFS_HAVE_REDIS)
   target_sources(ragfs_config PRIVATE ragfs/clients/redis/redis_config.cc)  # every build parses the redis section
 endif()
 ragfs_library(runtime ragfs/runtime PROFILE cold
-              DEPS ragfs_config ragfs_cache_recovery ragfs_encryption ragfs_backends_local ragfs_backends_mem
+              DEPS ragfs_config ragfs_cache_recovery ragfs_encryption ragfs_locks_redis
+                   ragfs_backends_local ragfs_backends_mem
                    ragfs_backends_s3 ragfs_backends_kv ragfs_backends_sql ragfs_backends_queue ragfs_backends_serverinfo
                    ragfs_providers_embedded ragfs_providers_disabled ragfs_providers_plugin ragfs_providers_redis)
 ragfs_library(server ragfs/server FEATURE SERVER DEPS ragfs_runtime ragfs_asio)

@@ -24,7 +24,7 @@ Registry& registry() {
 
 Raised raised_of(const Error& error) {
   if (error.code == ErrorCode::invalid_argument) return {"ValueError", "invalid lock request: " + error.message};
-  return raised(error, "", Call::other);
+  return openviking::raised(error, "", openviking::Call::other);
 }
 
 // Runs on the loop: the waiter may have been cancelled meanwhile, then nobody will ever release what it was given.
@@ -50,7 +50,7 @@ void deliver(const std::weak_ptr<BoundClient>& weak, const py::object& future, c
 
 }  // namespace
 
-std::shared_ptr<AsyncLocks> make_async_locks(Client& client) {
+std::shared_ptr<AsyncLocks> make_async_locks(openviking::Client& client) {
   // A child of fork() leaks the parent's object: its mutex may be locked, and its waiters are not the child's.
   std::shared_ptr<AsyncLocks> locks(std::make_unique<AsyncLocks>(client.locks()).release(), [](AsyncLocks* unused) {
     if (!unused->is_inherited()) std::default_delete<AsyncLocks>()(unused);
@@ -98,9 +98,9 @@ void AsyncLocks::stop() {
     const MutexLock lock(mutex_);
     stopping_ = true;
   }
-  book_.stop_renewal();
+  leases_.stop_renewal();
   if (!thread_.joinable()) return;
-  book_.wake();
+  leases_.wake();
   thread_.join();
 }
 
@@ -115,9 +115,9 @@ py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::
                                int64_t timeout_ms, const std::string& owner_lease) {
   const py::object loop = py::module_::import("asyncio").attr("get_running_loop")();
   const py::object future = loop.attr("create_future")();
-  LeaseManager& book = client->client->locks();
-  if (!book.asks_others()) {
-    auto granted = book.try_acquire(requests, owner_lease);
+  LeaseManager& leases = client->client->locks();
+  if (!leases.has_store()) {
+    auto granted = leases.try_acquire(requests, owner_lease);
     if (!granted) {
       deliver(client, future, std::unexpected(granted.error()));
       return future;
@@ -127,7 +127,7 @@ py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::
       return future;
     }
     if (timeout_ms == 0) {
-      deliver(client, future, std::unexpected(book.give_up(requests, 0)));
+      deliver(client, future, std::unexpected(leases.report_timeout(requests, 0)));
       return future;
     }
   }
@@ -144,7 +144,7 @@ py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::
   if (full) {
     deliver(client, future, fail(ErrorCode::would_block, "too many requests wait for path locks"));
   }
-  book.wake();
+  leases.wake();
   return future;
 }
 
@@ -166,7 +166,7 @@ void AsyncLocks::settle(BoundClient& bound, const std::weak_ptr<BoundClient>& we
 }
 
 Deadline AsyncLocks::try_all(BoundClient& client) {
-  LeaseManager& book = client.client->locks();
+  LeaseManager& leases = client.client->locks();
   std::list<Waiter> settled;
   std::vector<Result<LeaseRef>> results;
   Deadline earliest;
@@ -178,7 +178,7 @@ Deadline AsyncLocks::try_all(BoundClient& client) {
   {
     for (auto at = waiters.begin(); at != waiters.end();) {
       const auto waiter = at++;
-      Result<std::optional<LeaseRef>> granted = book.try_acquire(waiter->requests, waiter->owner_lease);
+      Result<std::optional<LeaseRef>> granted = leases.try_acquire(waiter->requests, waiter->owner_lease);
       if (granted && !*granted && !waiter->deadline.expired()) {
         earliest = Deadline::earlier(earliest, waiter->deadline);
         continue;
@@ -188,7 +188,7 @@ Deadline AsyncLocks::try_all(BoundClient& client) {
       } else if (*granted) {
         results.emplace_back(std::move(**granted));
       } else {
-        results.emplace_back(std::unexpected(book.give_up(waiter->requests, waiter->timeout_ms)));
+        results.emplace_back(std::unexpected(leases.report_timeout(waiter->requests, waiter->timeout_ms)));
       }
       settled.splice(settled.end(), waiters, waiter);
     }
@@ -204,18 +204,18 @@ Deadline AsyncLocks::try_all(BoundClient& client) {
 }
 
 void AsyncLocks::run(BoundClient& client) {
-  LeaseManager& book = client.client->locks();
+  LeaseManager& leases = client.client->locks();
   // Releases in other processes send no notification.
-  const int64_t look_again_ms = book.asks_others() ? kLookAtFilesMs : kLookAgainMs;
+  const int64_t look_again_ms = leases.has_store() ? kLookAtFilesMs : kLookAgainMs;
   while (true) {
-    const uint64_t seen = book.changes();
+    const uint64_t seen = leases.changes();
     const Deadline next = try_all(client);
     {
       const MutexLock lock(mutex_);
       if (stopping_) return;
     }
     const auto jitter_ms = static_cast<int64_t>(random_u64() % kLookAtFilesMs);
-    book.wait_for_change(seen, Deadline::earlier(next, Deadline::in_ms(look_again_ms + jitter_ms)));
+    leases.wait_for_change(seen, Deadline::earlier(next, Deadline::in_ms(look_again_ms + jitter_ms)));
   }
 }
 

@@ -24,8 +24,8 @@ class AsyncLocks {
  public:
   static constexpr size_t kMaxWaiters = 16'384;
 
-  // `book` must outlive the object.
-  explicit AsyncLocks(LeaseManager& book) : book_(book) {}
+  // `leases` must outlive the object.
+  explicit AsyncLocks(LeaseManager& leases) : leases_(leases) {}
   ~AsyncLocks();
 
   // True in a child of fork(). No other method, not even the destructor, may be called then.
@@ -34,7 +34,7 @@ class AsyncLocks {
   // A future of the running loop. Errors: RuntimeError `no running event loop`.
   py::object acquire(const std::shared_ptr<BoundClient>& client, std::vector<LockRequest> requests, int64_t timeout_ms,
                      const std::string& owner_lease);
-  // Ends this thread and the renewal thread of the book. Waiters get no result.
+  // Ends this thread and the renewal thread of the leases. Waiters get no result.
   void stop();
 
  private:
@@ -58,7 +58,7 @@ class AsyncLocks {
   std::list<Waiter> waiters_ RAGFS_GUARDED_BY(mutex_);
   bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
   std::weak_ptr<BoundClient> client_;
-  LeaseManager& book_;
+  LeaseManager& leases_;
   std::thread thread_;
   const pid_t owner_pid_ = ::getpid();
 };

@@ -25,7 +25,7 @@ struct BoundClient {
   BoundClient(const BoundClient&) = delete;
   BoundClient& operator=(const BoundClient&) = delete;
 
-  std::unique_ptr<Client> client;
+  std::unique_ptr<openviking::Client> client;
   std::shared_ptr<AsyncLocks> async_locks;
 };
 
@@ -38,7 +38,7 @@ void bind_mounts(ClientClass& type);     // mount, health, get_stats, metrics, g
 void bind_locks(ClientClass& type);      // pathlock_*
 void bind_git(ClientClass& type);        // git_*
 void bind_privacy(py::module_& module);  // PrivacyMatcher, PrivacyExtractor
-std::shared_ptr<AsyncLocks> make_async_locks(Client& client);
+std::shared_ptr<AsyncLocks> make_async_locks(openviking::Client& client);
 // Ends the threads of all clients; before the interpreter goes.
 void stop_async_locks();
 

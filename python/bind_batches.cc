@@ -84,7 +84,7 @@ py::object write_context(BoundClient& self, py::handle path, py::handle content,
   if (overview_text) files.overview = *overview_text;
   const auto written = value(unlocked([&] { return self.client->write_context(context, text, files); }));
   py::list out;
-  for (const Client::WrittenPart& part : written) {
+  for (const openviking::Client::WrittenPart& part : written) {
     py::dict one;
     one["path"] = text_object(part.path);
     one["bytes"] = part.bytes ? py::object(py::int_(*part.bytes)) : py::object(py::none());

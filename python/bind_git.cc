@@ -4,8 +4,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "python/bind.h"
 #include "openviking/snapshots/git_snapshots.h"
+#include "python/bind.h"
 
 namespace ragfs::python {
 namespace {
@@ -60,7 +60,7 @@ class Given {
     if (!sound) refuse(fmt::format("kwarg {} must be a list of strings", name));
     return out;
   }
-  GitAuthor author() const { return {text("author_name"), text("author_email")}; }
+  openviking::GitAuthor author() const { return {text("author_name"), text("author_email")}; }
   Context context() const { return context_of(has("ctx") ? py::object(given_["ctx"]) : py::object(py::none())); }
 
  private:
@@ -68,13 +68,13 @@ class Given {
   const py::kwargs& given_;
 };
 
-GitSnapshots snapshots(BoundClient& self) {
+openviking::GitSnapshots snapshots(BoundClient& self) {
   const std::string& base_dir = self.client->options().git_dir;
   if (base_dir.empty()) throw_raised({"AGFSNotSupportedError", "git feature disabled"});
   return {*self.client, base_dir};
 }
 
-py::dict author_dict(const GitAuthor& author) {
+py::dict author_dict(const openviking::GitAuthor& author) {
   py::dict out;
   out["name"] = author.name;
   out["email"] = author.email;
@@ -83,12 +83,12 @@ py::dict author_dict(const GitAuthor& author) {
   return out;
 }
 
-py::dict commit_dict(const GitCommit& commit) {
+py::dict commit_dict(const openviking::GitCommit& commit) {
   py::dict out;
   out["oid"] = commit.oid;
   out["tree"] = commit.tree;
   py::list parents;
-  for (const Oid& parent : commit.parents) parents.append(parent);
+  for (const openviking::Oid& parent : commit.parents) parents.append(parent);
   out["parents"] = parents;
   out["author"] = author_dict(commit.author);
   out["committer"] = author_dict(commit.committer);
@@ -97,11 +97,11 @@ py::dict commit_dict(const GitCommit& commit) {
 }
 
 py::object git_commit(BoundClient& self, const py::kwargs& kwargs) {
-  GitSnapshots git = snapshots(self);
+  openviking::GitSnapshots git = snapshots(self);
   const Given given(kwargs, {"account", "branch", "message", "paths", "author_name", "author_email"});
-  CommitRequest request{given.text("account"), given.text("branch"), given.text("message"), given.author(),
-                        given.texts("paths")};
-  const CommitResult result = value(unlocked([&] { return git.commit(std::move(request)); }));
+  openviking::CommitRequest request{given.text("account"), given.text("branch"), given.text("message"), given.author(),
+                                    given.texts("paths")};
+  const openviking::CommitResult result = value(unlocked([&] { return git.commit(std::move(request)); }));
   py::dict out;
   out["result"] = result.created ? "created" : "noop";
   out["commit_oid"] = result.oid;
@@ -116,7 +116,7 @@ py::list text_list(const std::vector<std::string>& texts) {
   return out;
 }
 
-py::dict plan_dict(const RestoreResult& result) {
+py::dict plan_dict(const openviking::RestoreResult& result) {
   py::list to_write;
   for (const auto& [path, oid] : result.written) {
     py::dict one;
@@ -131,7 +131,7 @@ py::dict plan_dict(const RestoreResult& result) {
   return diff;
 }
 
-py::dict applied_dict(const RestoreResult& result) {
+py::dict applied_dict(const openviking::RestoreResult& result) {
   py::dict out;
   out["new_commit_oid"] = result.created;
   out["source_commit"] = result.source;
@@ -146,7 +146,7 @@ py::dict applied_dict(const RestoreResult& result) {
   return out;
 }
 
-[[noreturn]] void throw_partial(const RestoreResult& result) {
+[[noreturn]] void throw_partial(const openviking::RestoreResult& result) {
   const auto pairs = [](const std::vector<std::pair<std::string, std::string>>& failed) {
     py::list out;
     for (const auto& [path, why] : failed) out.append(py::make_tuple(path, why));
@@ -164,15 +164,15 @@ py::dict applied_dict(const RestoreResult& result) {
 }
 
 py::object git_restore(BoundClient& self, const py::kwargs& kwargs) {
-  GitSnapshots git = snapshots(self);
+  openviking::GitSnapshots git = snapshots(self);
   const Given given(kwargs, {"account", "branch", "source_commit", "project_dir", "message", "dry_run", "author_name",
                              "author_email"});
-  const RestoreRequest request{given.text("account"),          given.text("branch"),
-                               given.text("source_commit"),    given.optional_text("project_dir"),
-                               given.optional_text("message"), given.author(),
-                               given.flag("dry_run")};
+  const openviking::RestoreRequest request{given.text("account"),          given.text("branch"),
+                                           given.text("source_commit"),    given.optional_text("project_dir"),
+                                           given.optional_text("message"), given.author(),
+                                           given.flag("dry_run")};
   const Context context = given.context();
-  const RestoreResult result = value(unlocked([&] { return git.restore(context, request); }));
+  const openviking::RestoreResult result = value(unlocked([&] { return git.restore(context, request); }));
   if (!result.failed_writes.empty() || !result.failed_deletes.empty()) throw_partial(result);
   py::dict out;
   if (!result.created.empty()) out = applied_dict(result);
@@ -185,15 +185,15 @@ py::object git_restore(BoundClient& self, const py::kwargs& kwargs) {
 }
 
 py::object git_show(BoundClient& self, const py::kwargs& kwargs) {
-  const GitSnapshots git = snapshots(self);
+  const openviking::GitSnapshots git = snapshots(self);
   const Given given(kwargs, {"account", "target_ref", "path", "max_blob_bytes"});
   const std::string account = given.text("account");
   const std::string reference = given.text("target_ref");
   const auto path = given.optional_text("path");
   const auto most_bytes = given.number("max_blob_bytes");
-  if (path) value(check_git_path(*path, "invalid path", "path"));
+  if (path) value(openviking::check_git_path(*path, "invalid path", "path"));
   const auto store = value(git.store(account));
-  const GitCommit commit = value(unlocked([&] { return store->resolve(reference); }));
+  const openviking::GitCommit commit = value(unlocked([&] { return store->resolve(reference); }));
   if (!path) return commit_dict(commit);
   const auto entry = value(store->find(commit.tree, *path));
   if (!entry) throw_raised({"AGFSPathNotFoundError", fmt::format("path not found in tree: {}", *path)});
@@ -210,7 +210,7 @@ py::object git_show(BoundClient& self, const py::kwargs& kwargs) {
 
 py::object git_log(BoundClient& self, const py::kwargs& kwargs) {
   constexpr uint64_t kUsualLimit = 20;
-  const GitSnapshots git = snapshots(self);
+  const openviking::GitSnapshots git = snapshots(self);
   const Given given(kwargs, {"account", "branch", "limit", "paths"});
   const std::string account = given.text("account");
   const std::string branch = given.text("branch");
@@ -218,12 +218,12 @@ py::object git_log(BoundClient& self, const py::kwargs& kwargs) {
   const auto paths = given.texts("paths").value_or(std::vector<std::string>());
   const auto commits = value(unlocked([&] { return git.log(account, branch, limit, paths); }));
   py::list out;
-  for (const GitCommit& commit : commits) out.append(commit_dict(commit));
+  for (const openviking::GitCommit& commit : commits) out.append(commit_dict(commit));
   return out;
 }
 
 py::object git_diff_paths(BoundClient& self, const py::kwargs& kwargs) {
-  const GitSnapshots git = snapshots(self);
+  const openviking::GitSnapshots git = snapshots(self);
   const Given given(kwargs, {"account", "head", "base", "paths"});
   const std::string account = given.text("account");
   const std::string head = given.text("head");

@@ -9,23 +9,23 @@
 namespace ragfs::python {
 namespace {
 
-SortBy sort_by_of(py::handle sort_by) {
+openviking::SortBy sort_by_of(py::handle sort_by) {
   const auto text = optional_text(sort_by, "sort_by");
-  if (!text) return SortBy::none;
-  if (*text == "name") return SortBy::name;
+  if (!text) return openviking::SortBy::none;
+  if (*text == "name") return openviking::SortBy::name;
   if (*text != "mtime") {
     throw_raised({"ValueError", fmt::format("sort_by must be 'name' or 'mtime', got \"{}\"", *text)});
   }
-  return SortBy::mtime;
+  return openviking::SortBy::mtime;
 }
 
-bool descending_of(py::handle sort_order, SortBy sort_by) {
+bool descending_of(py::handle sort_order, openviking::SortBy sort_by) {
   const auto text = optional_text(sort_order, "sort_order");
   if (!text || *text == "asc") return false;
   if (*text != "desc") {
     throw_raised({"ValueError", fmt::format("sort_order must be 'asc' or 'desc', got \"{}\"", *text)});
   }
-  if (sort_by == SortBy::none) warn_ignored("sort_order without sort_by");
+  if (sort_by == openviking::SortBy::none) warn_ignored("sort_order without sort_by");
   return true;
 }
 
@@ -39,7 +39,7 @@ py::object list(BoundClient& self, py::handle path, py::handle ctx, py::handle o
                 py::handle sort_by, py::handle sort_order) {
   const std::string_view text = text_of(path, "path");
   const Context context = context_of(ctx);
-  ListOptions options;
+  openviking::ListOptions options;
   options.offset = offset_of(offset);
   if (!limit.is_none()) {
     const int64_t number = number_of(limit, "limit");
@@ -128,7 +128,7 @@ class TreeList {
 
 // Nothing where tree() has to be asked.
 std::optional<py::list> try_tree(BoundClient& self, const Context& context, std::string_view path,
-                                     const TreeQuery& query) {
+                                 const openviking::TreeQuery& query) {
   const CollectorPause pause;
   TreeList list;
   bool failed = false;  // and Python knows how
@@ -152,7 +152,7 @@ py::object tree(BoundClient& self, py::handle path, py::handle show_hidden, py::
                 py::handle directories_only) {
   const std::string_view text = text_of(path, "path");
   const Context context = context_of(ctx);
-  TreeQuery query;
+  openviking::TreeQuery query;
   query.options.show_hidden = flag_of(show_hidden, "show_hidden");
   query.options.node_limit = limit_of(node_limit, "node_limit");
   query.options.level_limit = limit_of(level_limit, "level_limit");

@@ -30,7 +30,7 @@ std::string owner_lease_of(py::handle owner) {
 
 Raised lock_raised(const Error& error) {
   if (error.code == ErrorCode::invalid_argument) return {"ValueError", "invalid lock request: " + error.message};
-  return raised(error, "", Call::other);
+  return openviking::raised(error, "", openviking::Call::other);
 }
 
 template <typename T>
@@ -52,7 +52,7 @@ std::vector<LockRequest> requests_of(BoundClient& self, const std::vector<std::p
 std::vector<LockRequest> requests_to_take(BoundClient& self, std::vector<std::pair<std::string, bool>> wanted,
                                           int64_t timeout_ms, const std::string& owner_lease) {
   std::vector<LockRequest> requests = requests_of(self, wanted);  // all names before any directory is made
-  if (timeout_ms == 0 && self.client->locks().is_taken(requests, owner_lease)) return requests;
+  if (timeout_ms == 0 && self.client->locks().has_local_conflict(requests, owner_lease)) return requests;
   std::ranges::sort(wanted);  // the one that fails ends it, and the original goes by name
   for (const auto& [path, tree] : wanted) {
     (void)value(unlocked([&] { return self.client->lock_request(path, tree, true); }));
@@ -149,12 +149,12 @@ void bind_acquire(ClientClass& type) {
 
 py::object as_borrowed(BoundClient& self, py::handle, py::handle owned) {
   const LeaseArgument lease = owned_lease_of(owned);
-  return lease_dict(lock_value(self.client->locks().show(lease.lease_ref, lease.ownership_ref)), false);
+  return lease_dict(lock_value(self.client->locks().describe(lease.lease_ref, lease.ownership_ref)), false);
 }
 
 py::object to_handoff(BoundClient& self, py::handle, py::handle owned) {
   const LeaseArgument argument = owned_lease_of(owned);
-  const LeaseRef lease = lock_value(self.client->locks().show(argument.lease_ref, argument.ownership_ref));
+  const LeaseRef lease = lock_value(self.client->locks().describe(argument.lease_ref, argument.ownership_ref));
   py::dict out;
   out["lease_ref"] = lease.lease_ref;
   out["owner_id"] = lease.owner_id;

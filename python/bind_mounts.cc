@@ -44,7 +44,7 @@ constexpr std::array<uint64_t, 11> kBounds = {100'000,       500'000,       1'00
                                               1'000'000'000, 5'000'000'000, 10'000'000'000};
 
 // Two operations that are shown as one.
-OperationSnapshot joined(const MountStats& stats, const Shown& shown) {
+OperationSnapshot joined(const openviking::MountStats& stats, const Shown& shown) {
   OperationSnapshot sum = stats.operations[static_cast<size_t>(shown.operations[0])];
   if (shown.operations[0] == shown.operations[1]) return sum;
   const OperationSnapshot& other = stats.operations[static_cast<size_t>(shown.operations[1])];
@@ -58,7 +58,7 @@ OperationSnapshot joined(const MountStats& stats, const Shown& shown) {
   return sum;
 }
 
-py::dict stats_dict(const MountStats& stats) {
+py::dict stats_dict(const openviking::MountStats& stats) {
   py::dict operations;
   for (const Shown& shown : kShown) {
     const OperationSnapshot sum = joined(stats, shown);
@@ -85,7 +85,7 @@ py::object get_stats(BoundClient& self, py::handle path) {
   const auto all = value(self.client->stats(wanted));
   if (wanted) return stats_dict(all.front());
   py::list mounts;
-  for (const MountStats& stats : all) mounts.append(stats_dict(stats));
+  for (const openviking::MountStats& stats : all) mounts.append(stats_dict(stats));
   py::dict out;
   out["mounts"] = mounts;
   return out;
@@ -145,10 +145,10 @@ py::dict labels(std::initializer_list<std::pair<const char*, std::string>> pairs
 }
 
 // Mounts of one plugin are one series each, as the original's.
-std::vector<MountStats> by_plugin(std::vector<MountStats> mounts) {
-  std::vector<MountStats> sums;
-  for (MountStats& mount : mounts) {
-    const auto same = std::ranges::find(sums, mount.plugin, &MountStats::plugin);
+std::vector<openviking::MountStats> by_plugin(std::vector<openviking::MountStats> mounts) {
+  std::vector<openviking::MountStats> sums;
+  for (openviking::MountStats& mount : mounts) {
+    const auto same = std::ranges::find(sums, mount.plugin, &openviking::MountStats::plugin);
     if (same == sums.end()) {
       sums.push_back(std::move(mount));
       continue;
@@ -195,7 +195,7 @@ py::object metrics(BoundClient& self) {
   out.gauge("lock_stale", 0.0);
   out.counter("lock_stale_leases_released_total", py::dict(), locks.stale_removed);
   out.gauge("lock_waiting", static_cast<double>(locks.waiting));
-  for (const MountStats& stats : by_plugin(value(self.client->stats(std::nullopt)))) {
+  for (const openviking::MountStats& stats : by_plugin(value(self.client->stats(std::nullopt)))) {
     for (const Shown& shown : kShown) {
       const OperationSnapshot sum = joined(stats, shown);
       out.histogram("ragfs_operation_duration_seconds", labels({{"operation", shown.name}, {"plugin", stats.plugin}}),

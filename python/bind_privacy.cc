@@ -1,9 +1,9 @@
 // PrivacyMatcher and PrivacyExtractor, for Python.
 #include <utility>
 
-#include "python/bind.h"
 #include "openviking/privacy/privacy_extractor.h"
 #include "openviking/privacy/privacy_matcher.h"
+#include "python/bind.h"
 
 namespace ragfs::python {
 namespace {
@@ -32,7 +32,7 @@ uint64_t limit(py::handle object, const char* argument) {
   return static_cast<uint64_t>(number);
 }
 
-std::unique_ptr<PrivacyMatcher> make_matcher(py::handle references, py::handle placeholder) {
+std::unique_ptr<openviking::PrivacyMatcher> make_matcher(py::handle references, py::handle placeholder) {
   constexpr const char* kArgument = "references_by_value";
   if (!PyDict_Check(references.ptr())) throw_cast_error(references, kArgument, "dict");
   std::map<std::string, std::vector<std::string>> out;
@@ -47,16 +47,16 @@ std::unique_ptr<PrivacyMatcher> make_matcher(py::handle references, py::handle p
     }
   }
   std::string shown(text_of(placeholder, "ambiguous_placeholder"));
-  return value(unlocked([&] { return PrivacyMatcher::compile(std::move(out), std::move(shown)); }));
+  return value(unlocked([&] { return openviking::PrivacyMatcher::compile(std::move(out), std::move(shown)); }));
 }
 
-py::list hits_list(const PrivacyHits& found) {
+py::list hits_list(const openviking::PrivacyHits& found) {
   py::list out;
-  for (const PrivacyHit& hit : found.hits) out.append(py::make_tuple(hit.begin, hit.end, hit.reference));
+  for (const openviking::PrivacyHit& hit : found.hits) out.append(py::make_tuple(hit.begin, hit.end, hit.reference));
   return out;
 }
 
-py::list ambiguous_list(const PrivacyHits& found) {
+py::list ambiguous_list(const openviking::PrivacyHits& found) {
   py::list out;
   for (const std::vector<std::string>& names : found.ambiguous) {
     py::list some;
@@ -66,7 +66,7 @@ py::list ambiguous_list(const PrivacyHits& found) {
   return out;
 }
 
-py::object sanitize_limited(const PrivacyMatcher& self, py::handle content, py::handle most) {
+py::object sanitize_limited(const openviking::PrivacyMatcher& self, py::handle content, py::handle most) {
   const std::string_view text = text_of(content, "content");
   const uint64_t bound = limit(most, "max_replacements");
   const auto found = unlocked([&] { return self.find(text, bound); });
@@ -74,7 +74,8 @@ py::object sanitize_limited(const PrivacyMatcher& self, py::handle content, py::
   return py::make_tuple(found->text, hits_list(*found), ambiguous_list(*found), false);
 }
 
-py::object find_limited(const PrivacyMatcher& self, py::handle content, py::handle most, py::handle most_bytes) {
+py::object find_limited(const openviking::PrivacyMatcher& self, py::handle content, py::handle most,
+                        py::handle most_bytes) {
   const std::string_view text = text_of(content, "content");
   const uint64_t bound = limit(most, "max_replacements");
   if (text.size() > limit(most_bytes, "max_content_bytes")) {
@@ -89,9 +90,10 @@ py::list extract(py::handle content, py::handle field_name) {
   const std::u32string text = characters_of(content, "content");
   std::optional<std::u32string> field;
   if (!field_name.is_none()) field = characters_of(field_name, "field_name");
-  const auto spans = value(unlocked([&] { return extract_credentials(text, field); }));
+  const auto spans = value(unlocked([&] { return openviking::extract_credentials(text, field); }));
   py::list out;
-  for (const PrivacySpan& span : spans) out.append(py::make_tuple(span.begin, span.end, text_object(span.kind)));
+  for (const openviking::PrivacySpan& span : spans)
+    out.append(py::make_tuple(span.begin, span.end, text_object(span.kind)));
   return out;
 }
 
@@ -100,12 +102,12 @@ struct Extractor {};
 }  // namespace
 
 void bind_privacy(py::module_& module) {
-  py::class_<PrivacyMatcher>(module, "PrivacyMatcher")
+  py::class_<openviking::PrivacyMatcher>(module, "PrivacyMatcher")
       .def(py::init(&make_matcher), arg("references_by_value"),
            arg("ambiguous_placeholder") = "{{ov_privacy:ambiguous}}")
       .def(
           "sanitize",
-          [](const PrivacyMatcher& self, py::handle content) {
+          [](const openviking::PrivacyMatcher& self, py::handle content) {
             const std::string_view text = text_of(content, "content");
             const auto found = unlocked([&] { return self.find(text, UINT64_MAX); });
             return py::make_tuple(found->text, hits_list(*found), ambiguous_list(*found));
@@ -120,7 +122,8 @@ void bind_privacy(py::module_& module) {
           arg("content"), arg("field_name") = py::none())
       .def(
           "is_sensitive_key",
-          [](const Extractor&, py::handle key) { return is_sensitive_name(characters_of(key, "key")); }, arg("key"));
+          [](const Extractor&, py::handle key) { return openviking::is_sensitive_name(characters_of(key, "key")); },
+          arg("key"));
 }
 
 }  // namespace ragfs::python

@@ -14,14 +14,17 @@
 #include <vector>
 
 #include "openviking/client/answer.h"
-#include "ragfs/locks/leases/lease_manager.h"
 #include "ragfs/bytes.h"
 #include "ragfs/context.h"
 #include "ragfs/file_system.h"
+#include "ragfs/locks/leases/lease_manager.h"
 
 namespace ragfs::python {
 
 namespace py = pybind11;
+
+using openviking::Answer;
+using openviking::Raised;
 
 // Throws the Python exception. Its class is looked up at this moment, as the original does.
 [[noreturn]] void throw_raised(const Raised& raised);

@@ -3,9 +3,9 @@
 
 #include <nlohmann/json.hpp>
 
-#include "python/bind.h"
 #include "openviking/client/module_log.h"
 #include "openviking/client/options.h"
+#include "python/bind.h"
 
 namespace ragfs::python {
 namespace {
@@ -20,9 +20,9 @@ std::shared_ptr<BoundClient> make_client(py::handle config_path, py::handle conf
     if (dict.contains("service_name")) (void)text_of(dict["service_name"], "service_name");
     sections = config_of(config);
   }
-  Options options = value(parse_options(path, sections, git_path));
+  openviking::Options options = value(openviking::parse_options(path, sections, git_path));
   auto bound = std::make_shared<BoundClient>();
-  bound->client = value(unlocked([&] { return Client::open(std::move(options)); }));
+  bound->client = value(unlocked([&] { return openviking::Client::open(std::move(options)); }));
   bound->async_locks = make_async_locks(*bound->client);
   return bound;
 }
@@ -44,7 +44,7 @@ PYBIND11_MODULE(ragfs_python, module) {
   rp::bind_mounts(type);
   rp::bind_locks(type);
   rp::bind_privacy(module);
-  module.def("reopen_tracing_file", [] { rp::value(rp::unlocked([] { return rp::reopen_log(); })); });
+  module.def("reopen_tracing_file", [] { rp::value(rp::unlocked([] { return ragfs::openviking::reopen_log(); })); });
   module.attr("__all__") =
       py::make_tuple("RAGFSBindingClient", "PrivacyMatcher", "PrivacyExtractor", "reopen_tracing_file");
   py::module_::import("atexit").attr("register")(

@@ -329,8 +329,4 @@ struct Config {
   static Config for_root(const std::string& directory);
 };
 
-// What changed between two configurations and cannot be changed in a running process; "restart" tells the operator.
-// Errors: config, one line for each such field.
-Result<void> check_reload(const Config& running, const Config& next);
-
 }  // namespace ragfs

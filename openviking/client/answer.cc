@@ -5,7 +5,7 @@
 
 #include <cerrno>
 
-namespace ragfs::python {
+namespace ragfs::openviking {
 namespace {
 
 std::string_view class_of(ErrorCode code) {
@@ -98,4 +98,4 @@ Raised raised(const Error& error, std::string_view plugin, Call call) {
   return out;
 }
 
-}  // namespace ragfs::python
+}  // namespace ragfs::openviking

@@ -10,7 +10,7 @@
 
 #include "ragfs/error.h"
 
-namespace ragfs::python {
+namespace ragfs::openviking {
 
 // A Python exception to be raised: the name of its class, as openviking.pyagfs or builtins has it, and its text.
 struct Raised {
@@ -44,4 +44,4 @@ enum class Call : uint8_t {
 // `plugin` is the type of the mount that was asked ("" = none).
 Raised raised(const Error& error, std::string_view plugin, Call call);
 
-}  // namespace ragfs::python
+}  // namespace ragfs::openviking

@@ -7,7 +7,7 @@
 #include <nlohmann/json.hpp>
 
 #include "openviking/client/ignored_options.h"
-#include "ragfs/locks/leases/lock_hash.h"
+#include "ragfs/locks/redis/redis_lease_store.h"
 #include "ragfs/locks/leases/lock_names.h"
 #include "openviking/client/module_log.h"
 #include "openviking/client/plugins.h"
@@ -21,7 +21,7 @@
 #include "ragfs/fs/utf8.h"
 #include "ragfs/backends/queue/redis_queue_store.h"
 
-namespace ragfs::python {
+namespace ragfs::openviking {
 namespace {
 
 using Json = nlohmann::json;
@@ -85,12 +85,12 @@ Client::LockState& Client::lock_state() const {
   if (known != nullptr) return *known;
   auto state = std::make_unique<LockState>();
   if (options_.lock_provider == LockProvider::filesystem) {
-    auto files = std::make_unique<LockFiles>(table_, shared_backends_, expire_ms(options_));
+    auto files = std::make_unique<FileLeaseStore>(table_, shared_backends_, expire_ms(options_));
     state->files = files.get();
     state->shared = std::move(files);
   } else if constexpr (feature::kRedis.built) {  // otherwise parse_options() has rejected the provider
     if (options_.lock_provider == LockProvider::cache) {
-      state->shared = std::make_unique<LockHash>(redis_, options_.config.cache.name_space, expire_ms(options_));
+      state->shared = std::make_unique<RedisLeaseStore>(redis_, options_.config.cache.name_space, expire_ms(options_));
     }
   }
   state->book = std::make_unique<LeaseManager>(expire_ms(options_), state->shared.get(),
@@ -418,8 +418,8 @@ Answer<LockRequest> Client::lock_request(std::string_view path, bool tree, bool 
   }
   std::string own(place.path.text());
   if (options_.lock_provider == LockProvider::cache) return LockRequest{own, tree, own};
-  // LockFiles chooses the file and creates its directory once the lock is free.
-  const LockFiles* const files = lock_state().files;
+  // FileLeaseStore chooses the file and creates its directory once the lock is free.
+  const FileLeaseStore* const files = lock_state().files;
   if (files != nullptr && files->is_shared(own)) return LockRequest{own, tree, lease_lock_path(own, tree)};
   bool is_dir = tree;
   if (place.mount.file_system != nullptr) {
@@ -464,4 +464,4 @@ Answer<void> Client::invalidate(std::string_view path) {
   return {};
 }
 
-}  // namespace ragfs::python
+}  // namespace ragfs::openviking

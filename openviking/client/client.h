@@ -19,7 +19,7 @@
 
 #include "openviking/client/answer.h"
 #include "ragfs/locks/leases/lease_manager.h"
-#include "ragfs/locks/leases/lock_files.h"
+#include "ragfs/locks/leases/file_lease_store.h"
 #include "openviking/client/metrics_endpoint.h"
 #include "openviking/client/options.h"
 #include "ragfs/base/fork_guard.h"
@@ -31,7 +31,7 @@
 #include "ragfs/fs/mount_table.h"
 #include "ragfs/fs/operation_stats.h"
 
-namespace ragfs::python {
+namespace ragfs::openviking {
 
 enum class SortBy : uint8_t { none, name, mtime };
 
@@ -138,7 +138,7 @@ class Client {
 
   struct LockState {
     std::unique_ptr<LeaseStore> shared;  // nullptr with the provider memory
-    LockFiles* files = nullptr;           // `shared` with the provider filesystem
+    FileLeaseStore* files = nullptr;           // `shared` with the provider filesystem
     std::unique_ptr<LeaseManager> book;
   };
 
@@ -147,7 +147,7 @@ class Client {
   // Drops cached objects that the previous holder of a lock may have changed in another process.
   void invalidate_locked(const std::vector<LockRequest>& requests) const;
   // Must exist while `path` is removed or renamed.
-  Answer<LockFiles::Removal> begin_removal(const Place& place, Call call);
+  Answer<FileLeaseStore::Removal> begin_removal(const Place& place, Call call);
   // Answers at the address of the options. Errors: RuntimeError for a text that is none; one that another process has
   // is told and done without: all workers of a service are given the same.
   Answer<void> show_metrics();
@@ -207,4 +207,4 @@ class Client {
   const ForkGuard fork_guard_;
 };
 
-}  // namespace ragfs::python
+}  // namespace ragfs::openviking

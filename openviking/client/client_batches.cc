@@ -4,7 +4,7 @@
 
 #include "openviking/client/client.h"
 
-namespace ragfs::python {
+namespace ragfs::openviking {
 
 template <typename T>
 std::vector<Answer<T>> Client::ask_many(std::span<const std::string> paths, Call call, const AskMany<T>& ask) {
@@ -93,4 +93,4 @@ Answer<std::vector<Client::WrittenPart>> Client::write_context(const Context& ct
   return out;
 }
 
-}  // namespace ragfs::python
+}  // namespace ragfs::openviking

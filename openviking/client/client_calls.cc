@@ -10,7 +10,7 @@
 #include "ragfs/fs/line_search.h"
 #include "ragfs/fs/names.h"
 
-namespace ragfs::python {
+namespace ragfs::openviking {
 namespace {
 
 bool is_missing(const Error& error) { return error.code == ErrorCode::not_found; }
@@ -114,9 +114,9 @@ Answer<LeaseManager::Hold> Client::lock(const Context& ctx, const std::vector<st
   return std::unexpected(raised(hold.error(), first.plugin(), call));
 }
 
-Answer<LockFiles::Removal> Client::begin_removal(const Place& place, Call call) {
-  LockFiles* const files = lock_state().files;
-  if (files == nullptr) return LockFiles::Removal();
+Answer<FileLeaseStore::Removal> Client::begin_removal(const Place& place, Call call) {
+  FileLeaseStore* const files = lock_state().files;
+  if (files == nullptr) return FileLeaseStore::Removal();
   return answer(files->begin_removal(place.path), place, call);
 }
 
@@ -432,4 +432,4 @@ Answer<std::vector<GrepMatch>> Client::grep(const Context& ctx, std::string_view
   return std::unexpected(raised(done.error(), place.plugin(), Call::list));
 }
 
-}  // namespace ragfs::python
+}  // namespace ragfs::openviking

@@ -8,7 +8,7 @@
 #include "ragfs/build_config.h"
 #include "ragfs/runtime/metrics_page.h"
 
-namespace ragfs::python {
+namespace ragfs::openviking {
 
 std::string Client::metrics_page() const {
   MetricsPage page;
@@ -52,4 +52,4 @@ Answer<void> Client::show_metrics() {
   return raise("RuntimeError", feature::kServer.missing_message());
 }
 
-}  // namespace ragfs::python
+}  // namespace ragfs::openviking

@@ -14,7 +14,7 @@
 #include "ragfs/base/pause_point.h"
 #include "tests/redis/redis_server.h"
 
-namespace ragfs::python {
+namespace ragfs::openviking {
 namespace {
 
 constexpr int kThreads = 64;
@@ -132,4 +132,4 @@ TEST(ClientLocks, HundredsOfYearsAreLong) {
 }
 
 }  // namespace
-}  // namespace ragfs::python
+}  // namespace ragfs::openviking

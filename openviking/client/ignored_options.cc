@@ -6,7 +6,7 @@
 #include <nlohmann/json.hpp>
 #include <string_view>
 
-namespace ragfs::python {
+namespace ragfs::openviking {
 namespace {
 
 using Json = nlohmann::json;
@@ -118,4 +118,4 @@ Result<std::vector<std::string>> ignored_mount_options(const std::string& type, 
   return warnings;
 }
 
-}  // namespace ragfs::python
+}  // namespace ragfs::openviking

@@ -10,7 +10,7 @@
 
 #include "ragfs/error.h"
 
-namespace ragfs::python {
+namespace ragfs::openviking {
 
 // Returns the warnings for the constructor's `config`, which parse_options() has accepted.
 std::vector<std::string> ignored_client_options(const nlohmann::json& config);
@@ -19,4 +19,4 @@ std::vector<std::string> ignored_client_options(const nlohmann::json& config);
 // Errors: config, for a key of the YAML file on which safety depends, and which mount() does not support.
 Result<std::vector<std::string>> ignored_mount_options(const std::string& type, const nlohmann::json& parameters);
 
-}  // namespace ragfs::python
+}  // namespace ragfs::openviking

@@ -14,7 +14,7 @@
 #include <thread>
 #include <utility>
 
-namespace ragfs::python {
+namespace ragfs::openviking {
 namespace {
 
 namespace asio = boost::asio;
@@ -129,4 +129,4 @@ uint16_t MetricsEndpoint::port() const {
   return server_ == nullptr ? 0 : server_->acceptor.local_endpoint(ignored).port();
 }
 
-}  // namespace ragfs::python
+}  // namespace ragfs::openviking

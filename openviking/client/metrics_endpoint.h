@@ -12,7 +12,7 @@
 #include "ragfs/error.h"
 #include "ragfs/base/fork_guard.h"
 
-namespace ragfs::python {
+namespace ragfs::openviking {
 
 class MetricsEndpoint {
  public:
@@ -33,4 +33,4 @@ class MetricsEndpoint {
   const ForkGuard fork_guard_;
 };
 
-}  // namespace ragfs::python
+}  // namespace ragfs::openviking

@@ -11,7 +11,7 @@
 #include <system_error>
 #include <utility>
 
-namespace ragfs::python {
+namespace ragfs::openviking {
 namespace {
 
 constexpr std::array<std::pair<std::string_view, LogLevel>, 8> kLevels = {{{"TRACE", LogLevel::debug},
@@ -72,4 +72,4 @@ Answer<void> reopen_log() {
   return {};
 }
 
-}  // namespace ragfs::python
+}  // namespace ragfs::openviking

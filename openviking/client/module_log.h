@@ -12,7 +12,7 @@
 #include "ragfs/base/log.h"
 #include "ragfs/config.h"
 
-namespace ragfs::python {
+namespace ragfs::openviking {
 
 // `wanted.level` as Python or RAGFS names it, in any case. Errors: RuntimeError, from the first client alone.
 Answer<void> choose_log(const LogConfig& wanted);
@@ -22,4 +22,4 @@ void warn(std::string_view line);
 // After its file was renamed. Errors: RuntimeError; lines go to the old file then.
 Answer<void> reopen_log();
 
-}  // namespace ragfs::python
+}  // namespace ragfs::openviking

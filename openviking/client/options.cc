@@ -21,7 +21,7 @@
 #include "ragfs/config/section_parser.h"
 #include "ragfs/config/unused_keys.h"
 
-namespace ragfs::python {
+namespace ragfs::openviking {
 namespace {
 
 using Json = nlohmann::json;
@@ -450,4 +450,4 @@ Answer<Options> parse_options(const std::string& config_path, const Json& config
   return options;
 }
 
-}  // namespace ragfs::python
+}  // namespace ragfs::openviking

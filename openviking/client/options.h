@@ -16,7 +16,7 @@
 #include "ragfs/config.h"
 #include "ragfs/encryption/key_ring.h"
 
-namespace ragfs::python {
+namespace ragfs::openviking {
 
 // Where path locks are kept besides the client's memory: nowhere, in lock files, or in Redis.
 enum class LockProvider : uint8_t { memory, filesystem, cache };
@@ -40,4 +40,4 @@ struct Options {
 Answer<Options> parse_options(const std::string& config_path, const nlohmann::json& config,
                               const std::string& git_config_path);
 
-}  // namespace ragfs::python
+}  // namespace ragfs::openviking

@@ -16,7 +16,7 @@
 #include "ragfs/base/features.h"
 #include "ragfs/build_config.h"
 
-namespace ragfs::python {
+namespace ragfs::openviking {
 namespace {
 
 using Json = nlohmann::json;
@@ -211,4 +211,4 @@ Result<std::shared_ptr<FileSystem>> open_plugin(const std::string& type, const J
   return fail(ErrorCode::plugin, fmt::format("Plugin '{}' not registered", type));
 }
 
-}  // namespace ragfs::python
+}  // namespace ragfs::openviking

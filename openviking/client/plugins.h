@@ -8,11 +8,11 @@
 #include "ragfs/error.h"
 #include "ragfs/file_system.h"
 
-namespace ragfs::python {
+namespace ragfs::openviking {
 
 // `cached`: a cache will stand in front of it. Errors: plugin (unknown name, bad directory), config (bad parameters),
 // not_supported (not in this build).
 Result<std::shared_ptr<FileSystem>> open_plugin(const std::string& type, const nlohmann::json& parameters, bool cached,
                                                 Durability durability);
 
-}  // namespace ragfs::python
+}  // namespace ragfs::openviking

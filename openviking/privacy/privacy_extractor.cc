@@ -6,7 +6,7 @@
 
 #include "openviking/privacy/privacy_names.h"
 
-namespace ragfs::python {
+namespace ragfs::openviking {
 namespace {
 
 using Text = std::u32string_view;
@@ -379,4 +379,4 @@ Answer<std::vector<PrivacySpan>> extract_credentials(Text text, std::optional<Te
   return Finder(text).run();
 }
 
-}  // namespace ragfs::python
+}  // namespace ragfs::openviking

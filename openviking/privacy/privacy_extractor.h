@@ -14,7 +14,7 @@
 
 #include "openviking/client/answer.h"
 
-namespace ragfs::python {
+namespace ragfs::openviking {
 
 inline constexpr size_t kMaxPrivacyCharacters = size_t{4} << 20;
 inline constexpr size_t kMaxPrivacyMatches = 100'000;
@@ -33,4 +33,4 @@ bool is_sensitive_name(std::u32string_view name);
 Answer<std::vector<PrivacySpan>> extract_credentials(std::u32string_view text,
                                                      std::optional<std::u32string_view> field);
 
-}  // namespace ragfs::python
+}  // namespace ragfs::openviking

@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <utility>
 
-namespace ragfs::python {
+namespace ragfs::openviking {
 namespace {
 
 constexpr int64_t kMaxProgramBytes = int64_t{1} << 30;
@@ -70,4 +70,4 @@ std::optional<PrivacyHits> PrivacyMatcher::find(std::string_view text, uint64_t 
   return found;
 }
 
-}  // namespace ragfs::python
+}  // namespace ragfs::openviking

@@ -19,7 +19,7 @@ namespace re2 {
 class RE2;
 }
 
-namespace ragfs::python {
+namespace ragfs::openviking {
 
 struct PrivacyHit {
   size_t begin = 0;  // characters of the text
@@ -52,4 +52,4 @@ class PrivacyMatcher {
   std::string placeholder_;
 };
 
-}  // namespace ragfs::python
+}  // namespace ragfs::openviking

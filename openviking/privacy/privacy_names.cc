@@ -4,7 +4,7 @@
 
 #include "openviking/privacy/privacy_extractor.h"
 
-namespace ragfs::python {
+namespace ragfs::openviking {
 namespace {
 
 // Without separators. A name that is one of them, alone or after one of kOwners, is sensitive.
@@ -87,4 +87,4 @@ bool is_authorization(std::u32string_view name) {
   return plain == U"authorization" || plain == U"proxyauthorization";
 }
 
-}  // namespace ragfs::python
+}  // namespace ragfs::openviking

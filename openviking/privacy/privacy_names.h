@@ -7,7 +7,7 @@
 #include <string>
 #include <string_view>
 
-namespace ragfs::python {
+namespace ragfs::openviking {
 
 inline bool is_space(char32_t c) { return Py_UNICODE_ISSPACE(c) != 0; }
 // Of a word in any language.
@@ -27,4 +27,4 @@ std::u32string shown_name(std::u32string_view name);
 // Of the header "Authorization", whose value begins with a scheme.
 bool is_authorization(std::u32string_view name);
 
-}  // namespace ragfs::python
+}  // namespace ragfs::openviking

@@ -9,7 +9,7 @@
 #include "openviking/snapshots/snapshot_filter.h"
 #include "ragfs/clock.h"
 
-namespace ragfs::python {
+namespace ragfs::openviking {
 namespace {
 
 constexpr size_t kShownDigits = 12;
@@ -337,4 +337,4 @@ Answer<std::vector<std::pair<std::string, std::string>>> GitSnapshots::diff(
   return out;
 }
 
-}  // namespace ragfs::python
+}  // namespace ragfs::openviking

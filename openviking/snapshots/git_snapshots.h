@@ -14,7 +14,7 @@
 #include "openviking/client/client.h"
 #include "openviking/snapshots/git_store.h"
 
-namespace ragfs::python {
+namespace ragfs::openviking {
 
 struct CommitRequest {
   std::string account;
@@ -92,4 +92,4 @@ class GitSnapshots {
   const std::string base_dir_;
 };
 
-}  // namespace ragfs::python
+}  // namespace ragfs::openviking

@@ -9,7 +9,7 @@
 #include "tests/support/faulty_files.h"
 #include "tests/redis/redis_server.h"
 
-namespace ragfs::python {
+namespace ragfs::openviking {
 namespace {
 
 const std::string kBranch = "main";
@@ -116,4 +116,4 @@ TEST_F(GitSnapshotsTest, RestoreTurnsADirectoryIntoAFileAndBack) {
 }
 
 }  // namespace
-}  // namespace ragfs::python
+}  // namespace ragfs::openviking

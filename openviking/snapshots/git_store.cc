@@ -14,7 +14,7 @@
 #include "ragfs/base/file_io.h"
 #include "ragfs/base/fork_guard.h"
 
-namespace ragfs::python {
+namespace ragfs::openviking {
 namespace {
 
 constexpr size_t kMinPrefix = 4;
@@ -398,4 +398,4 @@ Answer<void> check_git_path(const std::string& path, const std::string& what, co
   return {};
 }
 
-}  // namespace ragfs::python
+}  // namespace ragfs::openviking

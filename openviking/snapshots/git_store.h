@@ -18,7 +18,7 @@
 #include "openviking/client/answer.h"
 #include "ragfs/base/posix_files.h"
 
-namespace ragfs::python {
+namespace ragfs::openviking {
 
 // Hexadecimal.
 using Oid = std::string;
@@ -95,4 +95,4 @@ class GitStore {
 // Errors: AGFSInvalidPathError for what is no relative path in one spelling. `what` begins the message.
 Answer<void> check_git_path(const std::string& path, const std::string& what, const std::string& name);
 
-}  // namespace ragfs::python
+}  // namespace ragfs::openviking

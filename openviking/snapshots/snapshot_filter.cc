@@ -10,7 +10,7 @@
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/utf8.h"
 
-namespace ragfs::python {
+namespace ragfs::openviking {
 namespace {
 
 constexpr std::array<std::string_view, 5> kWorkAreas = {"temp", "_system", "tasks", "queue", "upload"};
@@ -84,4 +84,4 @@ bool SnapshotFilter::is_ignored(std::string_view file) const {
   });
 }
 
-}  // namespace ragfs::python
+}  // namespace ragfs::openviking

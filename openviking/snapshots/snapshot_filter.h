@@ -10,7 +10,7 @@
 #include "openviking/client/answer.h"
 #include "ragfs/fs/glob_pattern.h"
 
-namespace ragfs::python {
+namespace ragfs::openviking {
 
 class SnapshotFilter {
  public:
@@ -34,4 +34,4 @@ class SnapshotFilter {
   std::vector<Rule> rules_;
 };
 
-}  // namespace ragfs::python
+}  // namespace ragfs::openviking

@@ -191,25 +191,9 @@ TEST(Config, ShownYamlReadsBackAsTheSameConfig) {
   const std::string shown = config_as_yaml(*config);
   const auto again = parse_config(shown, "shown.yaml");
   ASSERT_TRUE(again) << again.error().message << "\n" << shown;
-  EXPECT_TRUE(check_reload(*config, *again)) << shown;
+  EXPECT_EQ(again->cache.bypass_globs, config->cache.bypass_globs) << shown;
+  EXPECT_EQ(again->cache.redis.db, 2) << shown;
   EXPECT_EQ(config_as_yaml(*again), shown);
-}
-
-TEST(Config, AReloadMayChangeTheLogAndNothingThatNeedsARestart) {
-  const auto running = parse_config(kOneMount, "t.yaml");
-  const auto louder = parse_config(kOneMount + "log: {level: debug}\n", "t.yaml");
-  ASSERT_TRUE(running && louder);
-  EXPECT_TRUE(check_reload(*running, *louder));
-  const auto other = parse_config(kOneMount + "    cache: {provider: redis}\n", "t.yaml");
-  ASSERT_TRUE(other);
-  const auto refused = check_reload(*running, *other);
-  ASSERT_FALSE(refused);
-  EXPECT_EQ(refused.error().message,
-            "t.yaml:4: storage.agfs.cache.provider: embedded -> redis cannot change in a running process; restart");
-  Config fewer = *running;
-  fewer.mounts.clear();
-  ASSERT_FALSE(check_reload(*running, fewer));
-  EXPECT_NE(check_reload(*running, fewer).error().message.find("mounts[0].path: \"/\" -> absent"), std::string::npos);
 }
 
 TEST(Config, ForRootIsValidAndRevalidatesAfterASecond) {

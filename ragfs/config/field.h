@@ -44,7 +44,6 @@ struct Field {
   const Section* section = nullptr;
   bool required = false;
   bool non_empty = false;   // text must not be ""
-  bool live = false;        // may change at a reload
   bool command = false;     // a program: a name without a slash is looked for in $PATH
   bool host_path = false;   // a path of this machine: "~/" is expanded, relative to the configuration file's directory
   bool tree_paths = false;  // absolute paths of the tree: must begin with '/'
@@ -64,7 +63,6 @@ struct Field {
   }
   Field&& must_be_given() && { return required = true, std::move(*this); }
   Field&& not_empty() && { return non_empty = true, std::move(*this); }
-  Field&& changes_live() && { return live = true, std::move(*this); }
   Field&& is_host_path() && { return host_path = true, std::move(*this); }
   Field&& is_command() && { return command = host_path = true, std::move(*this); }
   Field&& are_tree_paths() && { return tree_paths = true, std::move(*this); }

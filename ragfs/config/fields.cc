@@ -398,14 +398,12 @@ const Section& log_fields() {
       {
           field("level", &LogConfig::level)
               .says("The least important lines that are written.")
-              .one_of({"debug", "info", "warn", "error", "off"})
-              .changes_live(),
-          field("file", &LogConfig::file).says("Where to; empty: standard error.").is_host_path().changes_live(),
+              .one_of({"debug", "info", "warn", "error", "off"}),
+          field("file", &LogConfig::file).says("Where to; empty: standard error.").is_host_path(),
           field("slow_operation_ms", &LogConfig::slow_operation_ms)
               .says("Calls to a backend that take this long are told, at most 20 lines a second; 0: none.")
               .in("ms")
-              .between(0, kDayMs)
-              .changes_live(),
+              .between(0, kDayMs),
       },
       {}};
   return spec;

@@ -33,7 +33,7 @@ SLEEPS = {
     "ragfs/backends/local/rewrite_lock.cc": "the kernel has no wait with a timeout for a file lock",
     "ragfs/backends/local/local_writes.cc": "waits for the next tick of the kernel's file-time clock",
     "ragfs/encryption/encrypted_file_system.cc": "backoff while another process holds the file's lock",
-    "ragfs/locks/leases/lock_file_store.cc": "another process sends no notification when it has finished with a lock file",
+    "ragfs/locks/leases/lock_file_io.cc": "another process sends no notification when it has finished with a lock file",
     "plugins/mooncake/mooncake_engine.cc": "the store tells nobody when it has evicted something",
     "ragfs/store/memory/spin_lock.cc": "after spinning and yielding, a waiter leaves the processor to the holder",
     "bench/bench_trace.cc": "an agent that thinks between two calls",

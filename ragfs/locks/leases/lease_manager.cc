@@ -6,16 +6,16 @@
 #include <system_error>
 #include <utility>
 
-#include "ragfs/locks/leases/lock_names.h"
-#include "ragfs/locks/leases/lease_store.h"
-#include "ragfs/clock.h"
-#include "ragfs/path.h"
 #include "ragfs/base/random.h"
+#include "ragfs/clock.h"
+#include "ragfs/locks/leases/lease_store.h"
+#include "ragfs/locks/leases/lock_names.h"
+#include "ragfs/path.h"
 
-namespace ragfs::python {
+namespace ragfs {
 namespace {
 
-// Between two looks at other processes' lock files.
+// Bounds of the polling interval for locks that other processes hold.
 constexpr int64_t kFirstPauseMs = 50;
 constexpr int64_t kMaxPauseMs = 500;
 
@@ -53,13 +53,13 @@ std::unexpected<Error> no_longer_owned(const LockHandoff& handoff) {
 }  // namespace
 
 LeaseManager::~LeaseManager() {
-  if (shared_ == nullptr) return;
+  if (store_ == nullptr) return;
   stop_renewal();
   for (const auto& [ref, lease] : leases_) {
     if (lease.parked) {
-      shared_->stop_renewing(lease.requests, lease.owner_id);
+      store_->stop_renewing(lease.requests, lease.owner_id);
     } else {
-      shared_->give_back(lease.requests, lease.owner_id);
+      store_->release(lease.requests, lease.owner_id);
     }
   }
 }
@@ -98,7 +98,7 @@ void LeaseManager::renew_until_stopped() {
       if (stopping_) return;
     }
     next = Deadline::in_ms(interval_ms);  // includes the duration of this round
-    shared_->renew_all(stopping_);
+    store_->renew_all(stopping_);
     erase_lost_handoffs();
   }
 }
@@ -112,14 +112,14 @@ void LeaseManager::erase_lost_handoffs() {
     }
   }
   for (const auto& [ref, lease] : parked) {
-    if (shared_->holds(lease.requests, lease.owner_id)) continue;
+    if (store_->holds(lease.requests, lease.owner_id)) continue;
     {
       const MutexLock lock(mutex_);
       const auto at = leases_.find(ref);
       if (at == leases_.end() || at->second.busy) continue;
       drop_lease(ref);
     }
-    shared_->stop_renewing(lease.requests, lease.owner_id);
+    store_->stop_renewing(lease.requests, lease.owner_id);
   }
 }
 
@@ -148,7 +148,7 @@ std::optional<LockConflict> LeaseManager::conflict(const LockRequest& request, s
   std::optional<LockConflict> found;
   const std::string prefix = request.path == "/" ? "/" : request.path + "/";
   for (auto at = held_.lower_bound(prefix); !found && at != held_.end() && at->first.starts_with(prefix); ++at) {
-    if (!is_below(at->first, request.path)) continue;
+    if (!is_descendant(at->first, request.path)) continue;
     for (const Entry& entry : at->second) {
       if (entry.owner != owner) found = blocks(at->first, entry);
     }
@@ -191,7 +191,7 @@ void LeaseManager::remove(const std::vector<LockRequest>& requests, std::string_
   changed_.notify_all();
 }
 
-Error LeaseManager::refuse(const LockConflict& conflict, int64_t timeout_ms) {
+Error LeaseManager::record_conflict(const LockConflict& conflict, int64_t timeout_ms) {
   ++counts_.conflicts_total;
   conflicts_.push_back(conflict);
   if (conflicts_.size() > kMaxConflicts) conflicts_.pop_front();
@@ -199,12 +199,12 @@ Error LeaseManager::refuse(const LockConflict& conflict, int64_t timeout_ms) {
 }
 
 Result<void> LeaseManager::wait_until_free(const std::vector<LockRequest>& requests, const std::string& owner,
-                                       int64_t timeout_ms) {
+                                           int64_t timeout_ms) {
   const Deadline deadline = Deadline::in_ms(timeout_ms);
   while (true) {
     const auto blocked = conflict(requests, owner);
     if (!blocked) break;
-    if (timeout_ms == 0 || deadline.expired()) return std::unexpected(refuse(*blocked, timeout_ms));
+    if (timeout_ms == 0 || deadline.expired()) return std::unexpected(record_conflict(*blocked, timeout_ms));
     ++counts_.waiting;
     (void)changed_.wait_until(mutex_, deadline);
     --counts_.waiting;
@@ -236,10 +236,10 @@ LeaseRef LeaseManager::open_lease(const std::vector<LockRequest>& requests, cons
   return ref;
 }
 
-Result<bool> LeaseManager::take_shared(std::vector<LockRequest>& requests, const std::string& owner,
-                                   LockConflict& blocked) {
+Result<bool> LeaseManager::try_acquire_tokens(std::vector<LockRequest>& requests, const std::string& owner,
+                                              LockConflict& blocked) {
   // Before add(), so that a waiter for another process does not block this process's threads each time it polls.
-  auto found = shared_->probe(requests, owner);
+  auto found = store_->probe(requests, owner);
   if (found && !*found) {
     if (auto started = start_renewal(); !started) return std::unexpected(std::move(started.error()));
     const MutexLock lock(mutex_);
@@ -247,7 +247,7 @@ Result<bool> LeaseManager::take_shared(std::vector<LockRequest>& requests, const
     if (!*found) add(requests, owner);
   }
   if (found && !*found) {
-    found = shared_->take(requests, owner);
+    found = store_->acquire(requests, owner);
     if (found && !*found) return true;
     // Not counted in changes_: that would make polling waiters wake each other continuously.
     const MutexLock lock(mutex_);
@@ -270,18 +270,18 @@ Result<void> LeaseManager::obtain(std::vector<LockRequest>& requests, const std:
       if (auto free = wait_until_free(requests, owner, std::min(left_ms, timeout_ms)); !free) {
         return fail(free.error().code, timed_out_text(timeout_ms));
       }
-      if (shared_ == nullptr) {
+      if (store_ == nullptr) {
         add(requests, owner);
         return {};
       }
       seen = changes_;
     }
     LockConflict blocked;
-    const auto taken = take_shared(requests, owner, blocked);
+    const auto taken = try_acquire_tokens(requests, owner, blocked);
     if (!taken) return std::unexpected(taken.error());
     if (*taken) return {};
     const MutexLock lock(mutex_);
-    if (timeout_ms == 0 || deadline.expired()) return std::unexpected(refuse(blocked, timeout_ms));
+    if (timeout_ms == 0 || deadline.expired()) return std::unexpected(record_conflict(blocked, timeout_ms));
     // Jitter separates two processes that made each other back off.
     const auto jitter_ms = static_cast<int64_t>(random_u64() % static_cast<uint64_t>(pause_ms / 2));
     const Deadline retry = Deadline::earlier(deadline, Deadline::in_ms(pause_ms - jitter_ms));
@@ -294,7 +294,7 @@ Result<void> LeaseManager::obtain(std::vector<LockRequest>& requests, const std:
 }
 
 Result<LeaseRef> LeaseManager::acquire(std::vector<LockRequest> requests, int64_t timeout_ms,
-                                   std::string_view owner_lease) {
+                                       std::string_view owner_lease) {
   requests = deduplicated(std::move(requests));
   Result<std::string> owner;
   {
@@ -307,7 +307,7 @@ Result<LeaseRef> LeaseManager::acquire(std::vector<LockRequest> requests, int64_
 }
 
 Result<std::optional<LeaseRef>> LeaseManager::try_acquire(const std::vector<LockRequest>& requests,
-                                                      std::string_view owner_lease) {
+                                                          std::string_view owner_lease) {
   std::vector<LockRequest> wanted = deduplicated(requests);
   Result<std::string> owner;
   {
@@ -315,44 +315,44 @@ Result<std::optional<LeaseRef>> LeaseManager::try_acquire(const std::vector<Lock
     owner = owner_of(owner_lease);
     if (!owner) return std::unexpected(std::move(owner.error()));
     if (conflict(wanted, *owner)) return std::optional<LeaseRef>();
-    if (shared_ == nullptr) add(wanted, *owner);
+    if (store_ == nullptr) add(wanted, *owner);
   }
   LockConflict blocked;
-  const Result<bool> taken = shared_ == nullptr ? true : take_shared(wanted, *owner, blocked);
+  const Result<bool> taken = store_ == nullptr ? true : try_acquire_tokens(wanted, *owner, blocked);
   if (!taken) return std::unexpected(taken.error());
   if (!*taken) return std::optional<LeaseRef>();
   return std::optional<LeaseRef>(open_lease(wanted, *owner));
 }
 
-bool LeaseManager::is_taken(const std::vector<LockRequest>& requests, std::string_view owner_lease) {
+bool LeaseManager::has_local_conflict(const std::vector<LockRequest>& requests, std::string_view owner_lease) {
   const MutexLock lock(mutex_);
   const Result<std::string> owner = owner_of(owner_lease);
   return owner && conflict(requests, *owner).has_value();
 }
 
-Error LeaseManager::give_up(const std::vector<LockRequest>& requests, int64_t waited_ms) {
+Error LeaseManager::report_timeout(const std::vector<LockRequest>& requests, int64_t waited_ms) {
   const MutexLock lock(mutex_);
   const auto blocked = conflict(requests, "");
-  return refuse(blocked.value_or(LockConflict()), waited_ms);
+  return record_conflict(blocked.value_or(LockConflict()), waited_ms);
 }
 
 Result<LeaseManager::Hold> LeaseManager::hold(std::vector<LockRequest> requests, int64_t timeout_ms) {
-  // A name in this process is enough, unless others read it.
-  std::string owner = shared_ == nullptr ? fmt::format("operation-{}", next_operation_.fetch_add(1)) : random_uuid();
+  // The owner ID must be globally unique only if other processes see it.
+  std::string owner = store_ == nullptr ? fmt::format("operation-{}", next_operation_.fetch_add(1)) : random_uuid();
   if (auto granted = obtain(requests, owner, timeout_ms); !granted) return std::unexpected(std::move(granted.error()));
   return Hold(this, std::move(owner), std::move(requests));
 }
 
 LeaseManager::Hold::Hold(Hold&& other) noexcept
-    : book_(std::exchange(other.book_, nullptr)),
+    : manager_(std::exchange(other.manager_, nullptr)),
       owner_(std::move(other.owner_)),
       requests_(std::move(other.requests_)) {}
 
 LeaseManager::Hold::~Hold() {
-  if (book_ == nullptr) return;
-  if (book_->shared_ != nullptr) book_->shared_->give_back(requests_, owner_);
-  const MutexLock lock(book_->mutex_);
-  book_->remove(requests_, owner_);
+  if (manager_ == nullptr) return;
+  if (manager_->store_ != nullptr) manager_->store_->release(requests_, owner_);
+  const MutexLock lock(manager_->mutex_);
+  manager_->remove(requests_, owner_);
 }
 
 Result<LeaseManager::Lease*> LeaseManager::owned(std::string_view lease_ref, std::string_view ownership_ref) {
@@ -378,17 +378,17 @@ Result<void> LeaseManager::release(std::string_view lease_ref, std::string_view 
     auto lease = owned(lease_ref, ownership_ref);
     if (!lease) return std::unexpected(std::move(lease.error()));
     (*lease)->busy = true;
-    if (shared_ != nullptr) ended = **lease;
+    if (store_ != nullptr) ended = **lease;
   }
-  // The files go first: whoever is granted the lock next finds them gone.
-  if (shared_ != nullptr) shared_->give_back(ended.requests, ended.owner_id);
+  // Remove the tokens first, so that the next owner does not conflict with them.
+  if (store_ != nullptr) store_->release(ended.requests, ended.owner_id);
   const MutexLock lock(mutex_);
   drop_lease(lease_ref);
   return {};
 }
 
 Result<void> LeaseManager::release_selected(std::string_view lease_ref, std::string_view ownership_ref,
-                                        const std::vector<std::string>& lock_paths) {
+                                            const std::vector<std::string>& lock_paths) {
   std::string owner;
   std::vector<LockRequest> selected;
   {
@@ -402,7 +402,7 @@ Result<void> LeaseManager::release_selected(std::string_view lease_ref, std::str
       return named;
     });
   }
-  if (shared_ != nullptr) shared_->give_back(selected, owner);
+  if (store_ != nullptr) store_->release(selected, owner);
   const MutexLock lock(mutex_);
   remove(selected, owner);
   return {};
@@ -415,14 +415,14 @@ Result<bool> LeaseManager::refresh(std::string_view lease_ref, std::string_view 
     const MutexLock lock(mutex_);
     auto lease = owned(lease_ref, ownership_ref);
     if (!lease) return std::unexpected(std::move(lease.error()));
-    if (shared_ == nullptr) return true;
+    if (store_ == nullptr) return true;
     requests = (*lease)->requests;
     owner = (*lease)->owner_id;
   }
-  return shared_->renew(requests, owner);
+  return store_->renew(requests, owner);
 }
 
-Result<LeaseRef> LeaseManager::show(std::string_view lease_ref, std::string_view ownership_ref) {
+Result<LeaseRef> LeaseManager::describe(std::string_view lease_ref, std::string_view ownership_ref) {
   const MutexLock lock(mutex_);
   auto lease = owned(lease_ref, ownership_ref);
   if (!lease) return std::unexpected(std::move(lease.error()));
@@ -443,7 +443,7 @@ Result<void> LeaseManager::hand_off(std::string_view lease_ref, std::string_view
     (*lease)->busy = true;
     parked = **lease;
   }
-  const bool tokens_suffice = shared_ != nullptr && shared_->park(parked.requests, parked.owner_id);
+  const bool tokens_suffice = store_ != nullptr && store_->park(parked.requests, parked.owner_id);
   const MutexLock lock(mutex_);
   Lease& lease = leases_.find(lease_ref)->second;
   lease.busy = false;
@@ -499,8 +499,9 @@ Result<LeaseRef> LeaseManager::adopt(const LockHandoff& handoff) {
   return open_lease(source.requests, source.owner_id, true);
 }
 
-Result<LeaseRef> LeaseManager::adopt_local(const std::string& lease_ref, const Lease& source, const LockHandoff& handoff) {
-  const Result<bool> resumed = shared_ == nullptr ? true : shared_->resume(source.requests, source.owner_id);
+Result<LeaseRef> LeaseManager::adopt_local(const std::string& lease_ref, const Lease& source,
+                                           const LockHandoff& handoff) {
+  const Result<bool> resumed = store_ == nullptr ? true : store_->resume(source.requests, source.owner_id);
   {
     const MutexLock lock(mutex_);
     if (!resumed) {
@@ -511,14 +512,14 @@ Result<LeaseRef> LeaseManager::adopt_local(const std::string& lease_ref, const L
     drop_lease(lease_ref);
   }
   if (*resumed) return open_lease(source.requests, source.owner_id, true);
-  shared_->stop_renewing(source.requests, source.owner_id);
+  store_->stop_renewing(source.requests, source.owner_id);
   return adopt_remote(handoff);  // the process that adopted it may have parked it again
 }
 
 Result<LeaseRef> LeaseManager::adopt_remote(const LockHandoff& handoff) {
-  if (shared_ == nullptr) return no_longer_owned(handoff);
+  if (store_ == nullptr) return no_longer_owned(handoff);
   if (auto started = start_renewal(); !started) return std::unexpected(std::move(started.error()));
-  const auto adopted = shared_->adopt(handoff);
+  const auto adopted = store_->adopt(handoff);
   if (!adopted) return std::unexpected(adopted.error());
   if (!*adopted) return no_longer_owned(handoff);
   {
@@ -544,10 +545,10 @@ Result<void> LeaseManager::check_covers(std::string_view lease_ref, const std::v
       }
       if (covering.empty() || covering.back().path != cover->path) covering.push_back(*cover);
     }
-    if (shared_ == nullptr) return {};
+    if (store_ == nullptr) return {};
     owner = at->second.owner_id;
   }
-  const Result<bool> held = shared_->verify(covering, owner);
+  const Result<bool> held = store_->verify(covering, owner);
   if (!held) return std::unexpected(held.error());
   if (*held) return {};
   return lease_error(
@@ -559,15 +560,15 @@ Result<bool> LeaseManager::is_locked(const std::string& path, bool ignore_stale)
     const MutexLock lock(mutex_);
     if (conflict(LockRequest{path, false, ""}, "")) return true;
   }
-  if (shared_ == nullptr) return false;
-  return shared_->is_locked(path, ignore_stale);
+  if (store_ == nullptr) return false;
+  return store_->is_locked(path, ignore_stale);
 }
 
 LockReport LeaseManager::report() {
   const MutexLock lock(mutex_);
   LockReport report = counts_;
   report.active = leases_.size();
-  if (shared_ != nullptr) report.stale_removed = shared_->stale_removed();
+  if (store_ != nullptr) report.stale_removed = store_->stale_removed();
   report.conflicts.assign(conflicts_.begin(), conflicts_.end());
   return report;
 }
@@ -590,4 +591,4 @@ void LeaseManager::wake() {
   changed_.notify_all();
 }
 
-}  // namespace ragfs::python
+}  // namespace ragfs

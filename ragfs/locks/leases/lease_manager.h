@@ -1,4 +1,4 @@
-// LeaseManager: the path locks of one client: leases, handoffs, and the automatic lock of each mutation.
+// LeaseManager: the path locks of one Instance: leases, handoffs, and the automatic lock of each mutation.
 //
 // exact(p) excludes other owners' exact(p) and tree(q) with p within q. tree(p) excludes all locks of other owners at
 // or below p, and their trees above it. A batch is granted completely or not at all. A lease is a set of locks of one
@@ -21,20 +21,20 @@
 #include <unordered_map>
 #include <vector>
 
-#include "ragfs/locks/leases/lock_request.h"
+#include "ragfs/base/sync.h"
 #include "ragfs/context.h"
 #include "ragfs/error.h"
-#include "ragfs/base/sync.h"
+#include "ragfs/locks/leases/lock_request.h"
 
-namespace ragfs::python {
+namespace ragfs {
 
 class LeaseStore;
 
-// What a holder shows for its lease.
+// Identifies a lease to its holder.
 struct LeaseRef {
   std::string lease_ref;
   std::string owner_id;
-  std::string ownership_ref;  // "" in a borrowed reference and in a hand-over
+  std::string ownership_ref;  // "" in a borrowed reference and in a handoff
   std::vector<std::string> lock_paths;
   std::vector<LockRequest> covered;
 };
@@ -46,7 +46,7 @@ struct LockReport {
   uint64_t conflicts_total = 0;
   uint64_t descendant_scans = 0;
   uint64_t descendant_scan_ns = 0;
-  std::vector<LockConflict> conflicts;  // the newest
+  std::vector<LockConflict> conflicts;  // the most recent kMaxConflicts
 };
 
 class LeaseManager {
@@ -57,9 +57,9 @@ class LeaseManager {
   // Called with the locks of a new lease before it is returned. No mutex is held.
   using LeaseObserver = std::function<void(const std::vector<LockRequest>&)>;
 
-  // `shared` must outlive the object; nullptr excludes no other process. Its tokens expire after `expire_ms`.
-  explicit LeaseManager(int64_t expire_ms, LeaseStore* shared = nullptr, LeaseObserver on_lease = {})
-      : expire_ms_(expire_ms), shared_(shared), on_lease_(std::move(on_lease)) {}
+  // `store` must outlive the object; nullptr excludes no other process. Its tokens expire after `expire_ms`.
+  explicit LeaseManager(int64_t expire_ms, LeaseStore* store = nullptr, LeaseObserver on_lease = {})
+      : expire_ms_(expire_ms), store_(store), on_lease_(std::move(on_lease)) {}
   // Releases all leases. The tokens of parked leases remain, so that another process can adopt them.
   ~LeaseManager();
   LeaseManager(const LeaseManager&) = delete;
@@ -68,25 +68,25 @@ class LeaseManager {
   // Waits up to `timeout_ms` (0 = one attempt). `owner_lease` is the lease_ref of a lease to join, "" for a new owner.
   // Errors: lock_conflict `lock acquire timed out after Nms`; invalid_argument; would_block past kMaxLeases.
   Result<LeaseRef> acquire(std::vector<LockRequest> requests, int64_t timeout_ms, std::string_view owner_lease);
-  // The same without waiting; nothing on a conflict, which is not counted: the caller will ask again.
+  // Like acquire(), but returns nothing on a conflict. The conflict is not counted, because the caller will retry.
   Result<std::optional<LeaseRef>> try_acquire(const std::vector<LockRequest>& requests, std::string_view owner_lease);
-  // Whether somebody of this process has what is asked for; `owner_lease` as above.
-  bool is_taken(const std::vector<LockRequest>& requests, std::string_view owner_lease);
-  // What a caller says whose try_acquire had no success until its end.
-  Error give_up(const std::vector<LockRequest>& requests, int64_t waited_ms);
+  // Whether another owner in this process holds a conflicting lock.
+  bool has_local_conflict(const std::vector<LockRequest>& requests, std::string_view owner_lease);
+  // Counts a conflict and returns the error for a caller that stops retrying try_acquire().
+  Error report_timeout(const std::vector<LockRequest>& requests, int64_t waited_ms);
 
-  // The lock of one operation. Ends when destroyed.
+  // The automatic lock of one operation. The destructor releases it.
   class Hold {
    public:
     Hold() = default;
-    Hold(LeaseManager* book, std::string owner, std::vector<LockRequest> requests)
-        : book_(book), owner_(std::move(owner)), requests_(std::move(requests)) {}
+    Hold(LeaseManager* manager, std::string owner, std::vector<LockRequest> requests)
+        : manager_(manager), owner_(std::move(owner)), requests_(std::move(requests)) {}
     Hold(Hold&& other) noexcept;
     Hold& operator=(Hold&&) = delete;
     ~Hold();
 
    private:
-    LeaseManager* book_ = nullptr;
+    LeaseManager* manager_ = nullptr;
     std::string owner_;
     std::vector<LockRequest> requests_;
   };
@@ -94,14 +94,14 @@ class LeaseManager {
 
   // Errors of the following: invalid_argument `owned lease capability does not match ref 'R'`.
   Result<void> release(std::string_view lease_ref, std::string_view ownership_ref);
-  // Only those of the lease's locks whose lock file is named. The rest of the lease lives on.
+  // Releases the locks whose lock paths are listed. The lease keeps its other locks.
   Result<void> release_selected(std::string_view lease_ref, std::string_view ownership_ref,
                                 const std::vector<std::string>& lock_paths);
-  // True: it counts from now on again. False: it was lost, and another process may have had its locks.
+  // Renews the lease. Returns false if it was lost; another process may have held its locks since.
   Result<bool> refresh(std::string_view lease_ref, std::string_view ownership_ref);
-  // The lease as its holder sees it.
-  Result<LeaseRef> show(std::string_view lease_ref, std::string_view ownership_ref);
-  // Parks the lease: nobody holds it until somebody adopts it.
+  // Returns a borrowed reference to the lease.
+  Result<LeaseRef> describe(std::string_view lease_ref, std::string_view ownership_ref);
+  // Parks the lease. It keeps its locks, but cannot be used until it is adopted.
   Result<void> hand_off(std::string_view lease_ref, std::string_view ownership_ref);
   // Errors: lock_conflict `handoff/adopt failed: ...`; invalid_argument if the handoff claims more than was locked.
   Result<LeaseRef> adopt(const LockHandoff& handoff);
@@ -114,10 +114,10 @@ class LeaseManager {
   // Ends background renewal permanently. Afterwards a token is renewed only when its lease is used. Idempotent.
   void stop_renewal();
   LockReport report();
-  // Granting takes I/O: not to be done where a loop or a lock waits.
-  bool asks_others() const { return shared_ != nullptr; }
+  // If true, acquiring a lock does I/O and must not run on an event loop.
+  bool has_store() const { return store_ != nullptr; }
 
-  // Changes with every release; what a waiter outside of the book watches.
+  // A counter that every release increments, for callers that wait outside this class.
   uint64_t changes();
   // Waits for a release after `seen`, or the deadline, or wake().
   void wait_for_change(uint64_t seen, Deadline deadline);
@@ -148,8 +148,8 @@ class LeaseManager {
   void remove_one(const LockRequest& request, std::string_view owner) RAGFS_REQUIRES(mutex_);
   // Adds the locks and takes their tokens, waiting up to the timeout.
   Result<void> obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms);
-  // One attempt to add the locks and take their tokens. Requires shared_.
-  Result<bool> take_shared(std::vector<LockRequest>& requests, const std::string& owner, LockConflict& blocked);
+  // One attempt to add the locks and take their tokens. Requires store_.
+  Result<bool> try_acquire_tokens(std::vector<LockRequest>& requests, const std::string& owner, LockConflict& blocked);
   // Starts the thread with the first token. Errors: would_block.
   Result<void> start_renewal();
   void renew_until_stopped();
@@ -158,7 +158,7 @@ class LeaseManager {
   // Waits until no lock in the table conflicts with `requests`.
   Result<void> wait_until_free(const std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms)
       RAGFS_REQUIRES(mutex_);
-  // The lease of this client that a handoff refers to; "" if there is none. Errors: as adopt().
+  // The local lease that a handoff refers to; "" if there is none. Errors: as adopt().
   Result<std::string> find_handoff(const LockHandoff& handoff) RAGFS_REQUIRES(mutex_);
   Result<LeaseRef> adopt_local(const std::string& lease_ref, const Lease& source, const LockHandoff& handoff);
   Result<LeaseRef> adopt_remote(const LockHandoff& handoff);
@@ -166,7 +166,7 @@ class LeaseManager {
   LeaseRef open_lease(const std::vector<LockRequest>& requests, const std::string& owner, bool adopted = false)
       RAGFS_EXCLUDES(mutex_);
   Result<Lease*> owned(std::string_view lease_ref, std::string_view ownership_ref) RAGFS_REQUIRES(mutex_);
-  Error refuse(const LockConflict& conflict, int64_t timeout_ms) RAGFS_REQUIRES(mutex_);
+  Error record_conflict(const LockConflict& conflict, int64_t timeout_ms) RAGFS_REQUIRES(mutex_);
   void drop_lease(std::string_view lease_ref) RAGFS_REQUIRES(mutex_);
 
   struct TextHash {
@@ -175,7 +175,7 @@ class LeaseManager {
   };
 
   const int64_t expire_ms_;
-  LeaseStore* const shared_;
+  LeaseStore* const store_;
   const LeaseObserver on_lease_;
   std::atomic<uint64_t> next_operation_{1};
   Mutex mutex_;
@@ -190,4 +190,4 @@ class LeaseManager {
   std::thread renewal_ RAGFS_GUARDED_BY(mutex_);
 };
 
-}  // namespace ragfs::python
+}  // namespace ragfs

@@ -1,8 +1,9 @@
-// LeaseStore: path locks that exclude other processes. LeaseManager calls it after excluding the threads of this process.
+// LeaseStore: path locks that exclude other processes. LeaseManager calls it after excluding the threads of this
+// process.
 //
-// Each lock is a token in a lock file (LockFiles) or in Redis (LockHash). A token that is not renewed within the expiry
-// is stale, and any process may remove it. No method waits for a lock.
-// Thread-safety: all methods may be called from any thread. A child of fork() must not use or destroy the object.
+// Each lock is a token in a lock file (FileLeaseStore) or in Redis (RedisLeaseStore). A token that is not renewed
+// within the expiry is stale, and any process may remove it. No method waits for a lock. Thread-safety: all methods may
+// be called from any thread. A child of fork() must not use or destroy the object.
 #pragma once
 
 #include <atomic>
@@ -11,10 +12,10 @@
 #include <string>
 #include <vector>
 
-#include "ragfs/locks/leases/lock_request.h"
 #include "ragfs/error.h"
+#include "ragfs/locks/leases/lock_request.h"
 
-namespace ragfs::python {
+namespace ragfs {
 
 class LeaseStore {
  public:
@@ -22,16 +23,16 @@ class LeaseStore {
 
   virtual ~LeaseStore() = default;
 
-  // Called before take(): returns a conflict that is visible without creating a token. Also updates the lock_path of a
-  // lease's requests, which may depend on the state of the storage. Errors: as take().
+  // Called before acquire(): returns a conflict that is visible without creating a token. Also updates the lock_path of
+  // a lease's requests, which may depend on the state of the storage. Errors: as acquire().
   virtual Result<std::optional<LockConflict>> probe(Requests& /*requests*/, const std::string& /*owner*/) {
     return std::nullopt;
   }
   // Takes all locks, or takes none and returns a conflict. Tokens of the same owner are reference-counted.
   // Errors: internal `lock I/O error: ...`.
-  virtual Result<std::optional<LockConflict>> take(const Requests& requests, const std::string& owner) = 0;
-  // Releases the locks of one take() or adopt(). A token that cannot be removed expires.
-  virtual void give_back(const Requests& requests, const std::string& owner) = 0;
+  virtual Result<std::optional<LockConflict>> acquire(const Requests& requests, const std::string& owner) = 0;
+  // Releases the locks of one acquire() or adopt(). A token that cannot be removed expires.
+  virtual void release(const Requests& requests, const std::string& owner) = 0;
   // Whether an exact lock of `path` would conflict with a token.
   virtual Result<bool> is_locked(const std::string& path, bool ignore_stale) = 0;
   // Number of stale tokens that this object has removed.
@@ -41,7 +42,8 @@ class LeaseStore {
   virtual void renew_all(const std::atomic<bool>& stop) = 0;
   // Renews these tokens. Returns false if one is lost or cannot be confirmed.
   virtual bool renew(const Requests& requests, const std::string& owner) = 0;
-  // Asks the storage whether the tokens are still valid; called before each mutation under a lease. Errors: as take().
+  // Asks the storage whether the tokens are still valid; called before each mutation under a lease. Errors: as
+  // acquire().
   virtual Result<bool> verify(const Requests& requests, const std::string& owner) = 0;
   // False if a token is known to be lost. Does no I/O.
   virtual bool holds(const Requests& requests, const std::string& owner) const = 0;
@@ -49,13 +51,13 @@ class LeaseStore {
   // Offers the tokens for adoption. They are renewed until another process adopts them; holds() is false afterwards.
   // Returns true if every lock is represented by a token, which then excludes the other owners in this process too.
   virtual bool park(const Requests& requests, const std::string& owner) = 0;
-  // Adopts tokens that this object parked. Returns false, and leaves them parked, if one is lost. Errors: as take().
+  // Adopts tokens that this object parked. Returns false, and leaves them parked, if one is lost. Errors: as acquire().
   virtual Result<bool> resume(const Requests& requests, const std::string& owner) = 0;
   // Stops renewing parked tokens without removing them.
   virtual void stop_renewing(const Requests& requests, const std::string& owner) = 0;
   // Adopts the tokens of another process and returns the locks that they represent. Returns nothing if a token is
-  // missing or already adopted. Errors: as take(); invalid_argument if the handoff claims more than its tokens lock.
+  // missing or already adopted. Errors: as acquire(); invalid_argument if the handoff claims more than its tokens lock.
   virtual Result<std::optional<Requests>> adopt(const LockHandoff& handoff) = 0;
 };
 
-}  // namespace ragfs::python
+}  // namespace ragfs

@@ -2,13 +2,12 @@
 
 #include <fmt/format.h>
 #include <openssl/evp.h>
-#include <sys/random.h>
 
 #include <array>
 
 #include "ragfs/base/fork_guard.h"
 
-namespace ragfs::python {
+namespace ragfs {
 namespace {
 
 constexpr std::string_view kDirectoryLock = ".path.ovlock";
@@ -74,6 +73,4 @@ std::string guess_locked_path(std::string_view file) {
   return fmt::format("{}/{}", file.substr(0, slash), name.substr(0, name.rfind('.')));
 }
 
-bool is_lock_file_name(std::string_view name) { return name == kDirectoryLock || name.starts_with(kSidecarPrefix); }
-
-}  // namespace ragfs::python
+}  // namespace ragfs

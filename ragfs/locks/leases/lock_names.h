@@ -1,12 +1,10 @@
-// Names of lock files and of everything else that the original's path locks make unique.
-//
-// Not for: locking (LeaseManager). Thread-safety: pure functions.
+// Names of lock files. They match upstream RAGFS (docs/formats.md). Thread-safety: pure functions.
 #pragma once
 
 #include <string>
 #include <string_view>
 
-namespace ragfs::python {
+namespace ragfs {
 
 // The lock file of a directory: "/a/b" has "/a/b/.path.ovlock".
 std::string directory_lock_path(std::string_view dir);
@@ -16,7 +14,5 @@ std::string sidecar_lock_path(std::string_view path);
 std::string lease_lock_path(std::string_view path, bool is_dir);
 // The path that a lock file belongs to. Wrong if the name had to be changed for the sidecar, so callers must verify it.
 std::string guess_locked_path(std::string_view file);
-// Whether a name (the last component) is one of these.
-bool is_lock_file_name(std::string_view name);
 
-}  // namespace ragfs::python
+}  // namespace ragfs

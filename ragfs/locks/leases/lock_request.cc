@@ -2,9 +2,9 @@
 
 #include <algorithm>
 
-namespace ragfs::python {
+namespace ragfs {
 
-bool is_below(std::string_view path, std::string_view dir) {
+bool is_descendant(std::string_view path, std::string_view dir) {
   if (dir == "/") return path.size() > 1;
   return path.size() > dir.size() && path.starts_with(dir) && path[dir.size()] == '/';
 }
@@ -21,10 +21,10 @@ std::vector<LockRequest> deduplicated(std::vector<LockRequest> requests) {
 
 const LockRequest* find_cover(const std::vector<LockRequest>& held, const LockRequest& want) {
   const auto at = std::ranges::find_if(held, [&](const LockRequest& have) {
-    if (have.tree) return have.path == want.path || is_below(want.path, have.path);
+    if (have.tree) return have.path == want.path || is_descendant(want.path, have.path);
     return !want.tree && have.path == want.path;
   });
   return at == held.end() ? nullptr : &*at;
 }
 
-}  // namespace ragfs::python
+}  // namespace ragfs

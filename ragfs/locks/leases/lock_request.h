@@ -5,9 +5,9 @@
 #include <string_view>
 #include <vector>
 
-namespace ragfs::python {
+namespace ragfs {
 
-// Path and kind of one wanted lock.
+// Path and kind of one requested lock.
 struct LockRequest {
   std::string path;
   bool tree = false;
@@ -30,10 +30,10 @@ struct LockHandoff {
 };
 
 // Whether `path` is strictly below `dir`.
-bool is_below(std::string_view path, std::string_view dir);
+bool is_descendant(std::string_view path, std::string_view dir);
 // Tree wins over exact of the same path; sorted by length, then path.
 std::vector<LockRequest> deduplicated(std::vector<LockRequest> requests);
 // Returns the element of `held` that covers `want`, or nullptr.
 const LockRequest* find_cover(const std::vector<LockRequest>& held, const LockRequest& want);
 
-}  // namespace ragfs::python
+}  // namespace ragfs

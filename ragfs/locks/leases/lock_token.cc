@@ -6,7 +6,7 @@
 
 #include "ragfs/base/random.h"
 
-namespace ragfs::python {
+namespace ragfs {
 
 std::string lock_token_text(const LockToken& token) {
   return fmt::format("{}:{}:{}", token.owner, token.time_ns, token.tree ? 'T' : 'E');
@@ -33,4 +33,4 @@ Result<LockToken> parse_lock_token(std::string_view text) {
 
 std::string adopter_suffix() { return fmt::format("~{:016x}", random_u64()); }
 
-}  // namespace ragfs::python
+}  // namespace ragfs

@@ -8,7 +8,7 @@
 
 #include "ragfs/error.h"
 
-namespace ragfs::python {
+namespace ragfs {
 
 struct LockToken {
   std::string owner;    // the owner ID; after an adoption it is followed by adopter_suffix()
@@ -27,4 +27,4 @@ Result<LockToken> parse_lock_token(std::string_view text);
 // renew or release that token.
 std::string adopter_suffix();
 
-}  // namespace ragfs::python
+}  // namespace ragfs

@@ -1,4 +1,4 @@
-#include "ragfs/locks/leases/lock_files.h"
+#include "ragfs/locks/leases/file_lease_store.h"
 
 #include <fmt/format.h>
 
@@ -6,39 +6,40 @@
 #include <system_error>
 #include <thread>
 
-#include "ragfs/locks/leases/lock_names.h"
-#include "ragfs/clock.h"
 #include "ragfs/base/pause_point.h"
+#include "ragfs/clock.h"
+#include "ragfs/fs/names.h"
+#include "ragfs/locks/leases/lock_names.h"
 
-namespace ragfs::python {
+namespace ragfs {
 
-using StaleTokens = LockFileStore::StaleTokens;
-using Update = LockFileStore::Update;
+using StaleTokens = LockFileIo::StaleTokens;
+using Update = LockFileIo::Update;
 
-// A lock file of this client. The leases and operations of one owner share it.
-struct LockFiles::File {
+// A lock file of this store. The leases and operations of one owner share it.
+struct FileLeaseStore::File {
   File(const Target& target, std::string owner_id) : path(target.path), name(target.file), owner(std::move(owner_id)) {}
 
   const std::string path;  // what it locks
   const std::string name;
   const std::string owner;
   std::atomic<bool> gone{false};  // lost or released; never reset
-  bool busy = true;               // guarded by LockFiles::mutex_; the thread that set it owns the fields below
+  bool busy = true;               // guarded by FileLeaseStore::mutex_; the thread that set it owns the fields below
 
   LockToken stored;
   uint32_t references = 0;
   uint32_t tree_references = 0;
   uint32_t parked_references = 0;
   uint32_t removals = 0;   // Removal objects that include it
-  bool displaced = false;  // may be missing because this client removed or renamed its directory
+  bool displaced = false;  // may be missing because this store removed or renamed its directory
   FilePtr guard;           // holds the lock from beside the directory while this file is displaced
 };
 
 // Serializes the I/O on one File.
-class LockFiles::Exclusive {
+class FileLeaseStore::Exclusive {
  public:
   // With `already_busy`, takes over the flag of a new File.
-  Exclusive(LockFiles& locks, File& file, bool already_busy = false) : locks_(locks), file_(file) {
+  Exclusive(FileLeaseStore& locks, File& file, bool already_busy = false) : locks_(locks), file_(file) {
     if (already_busy) return;
     const MutexLock lock(locks.mutex_);
     while (file.busy) (void)locks.idle_.wait_until(locks.mutex_, Deadline::never());  // the backend's timeouts apply
@@ -53,7 +54,7 @@ class LockFiles::Exclusive {
   Exclusive& operator=(const Exclusive&) = delete;
 
  private:
-  LockFiles& locks_;
+  FileLeaseStore& locks_;
   File& file_;
 };
 
@@ -91,14 +92,14 @@ std::string normalized_lock_path(const std::string& lock_path) {
 
 }  // namespace
 
-LockFiles::GrantKey LockFiles::key_of(const LockRequest& request, const std::string& owner) {
+FileLeaseStore::GrantKey FileLeaseStore::key_of(const LockRequest& request, const std::string& owner) {
   return {owner, request.path, request.tree, request.lock_path};
 }
 
-Result<std::optional<LockConflict>> LockFiles::probe(Requests& requests, const std::string& owner) {
+Result<std::optional<LockConflict>> FileLeaseStore::probe(Requests& requests, const std::string& owner) {
   for (LockRequest& request : requests) {
     if (!request.lock_path.empty() && is_shared(request.path)) {
-      const auto kind = store_.kind_of(request.path, true);
+      const auto kind = io_.kind_of(request.path, true);
       if (!kind) return std::unexpected(kind.error());
       request.lock_path = lease_lock_path(request.path, *kind ? **kind == FileKind::directory : request.tree);
     }
@@ -109,13 +110,13 @@ Result<std::optional<LockConflict>> LockFiles::probe(Requests& requests, const s
   return std::nullopt;
 }
 
-Result<std::vector<LockFiles::Target>> LockFiles::targets_of(const LockRequest& request) const {
+Result<std::vector<FileLeaseStore::Target>> FileLeaseStore::targets_of(const LockRequest& request) const {
   std::vector<Target> targets;
   if (is_shared(request.path)) {
     std::string file = normalized_lock_path(request.lock_path);
     if (file.empty()) {
       // An automatic lock never creates its path, and stays outside a directory or link that may be removed.
-      const auto kind = request.tree ? store_.kind_of(request.path, false) : std::optional<FileKind>();
+      const auto kind = request.tree ? io_.kind_of(request.path, false) : std::optional<FileKind>();
       if (!kind) return std::unexpected(kind.error());
       file = *kind == FileKind::directory ? directory_lock_path(request.path) : sidecar_lock_path(request.path);
     }
@@ -124,23 +125,23 @@ Result<std::vector<LockFiles::Target>> LockFiles::targets_of(const LockRequest& 
   }
   if (!request.tree) return targets;
   // Another process may have mounted only the inner backend.
-  for (const std::string& mount : store_.mounts_below(request.path)) {
+  for (const std::string& mount : io_.mounts_below(request.path)) {
     targets.push_back({mount, directory_lock_path(mount), true});
   }
   return targets;
 }
 
-Result<std::optional<LockConflict>> LockFiles::find_conflict(const std::vector<Target>& targets,
-                                                             const std::string& owner) {
+Result<std::optional<LockConflict>> FileLeaseStore::find_conflict(const std::vector<Target>& targets,
+                                                                  const std::string& owner) {
   for (const Target& target : targets) {
-    auto found = store_.find_conflict(target.path, target.tree, owner, StaleTokens::remove);
+    auto found = io_.find_conflict(target.path, target.tree, owner, StaleTokens::remove);
     if (!found || *found) return found;
   }
   return std::nullopt;
 }
 
-Result<std::optional<LockConflict>> LockFiles::create_files(const LockRequest& request, const std::string& owner,
-                                                            std::vector<Target>& created, References& references) {
+Result<std::optional<LockConflict>> FileLeaseStore::create_files(const LockRequest& request, const std::string& owner,
+                                                                 std::vector<Target>& created, References& references) {
   const auto targets = targets_of(request);
   if (!targets) return std::unexpected(targets.error());
   for (const Target& target : *targets) {
@@ -158,7 +159,7 @@ Result<std::optional<LockConflict>> LockFiles::create_files(const LockRequest& r
   return std::nullopt;
 }
 
-Result<std::optional<LockConflict>> LockFiles::take(const Requests& requests, const std::string& owner) {
+Result<std::optional<LockConflict>> FileLeaseStore::acquire(const Requests& requests, const std::string& owner) {
   Result<std::optional<LockConflict>> outcome;
   const auto is_free = [&] { return outcome && !*outcome; };
   std::vector<Target> created;
@@ -178,7 +179,8 @@ Result<std::optional<LockConflict>> LockFiles::take(const Requests& requests, co
   return outcome;
 }
 
-Result<LockFiles::FilePtr> LockFiles::attach(const Target& target, const std::string& owner, const LockToken* adopted) {
+Result<FileLeaseStore::FilePtr> FileLeaseStore::attach(const Target& target, const std::string& owner,
+                                                       const LockToken* adopted) {
   FilePtr file;
   bool is_new = false;
   {
@@ -197,7 +199,7 @@ Result<LockFiles::FilePtr> LockFiles::attach(const Target& target, const std::st
     held = rewrite(*file, owner + adopter_suffix_);
   } else if (is_new) {
     file->stored = {owner, Clock::system().wall_ns(), target.tree};
-    const auto created = store_.create(file->name, file->stored, target.make_parents);
+    const auto created = io_.create(file->name, file->stored, target.make_parents);
     held = created.has_value();
     if (!created && created.error().code != ErrorCode::already_exists) held = std::unexpected(created.error());
   } else {
@@ -213,17 +215,17 @@ Result<LockFiles::FilePtr> LockFiles::attach(const Target& target, const std::st
   return FilePtr();
 }
 
-void LockFiles::forget(File& file) {
+void FileLeaseStore::forget(File& file) {
   if (file.gone.exchange(true)) return;
   const MutexLock lock(mutex_);
   files_.erase({file.name, file.owner});
 }
 
-void LockFiles::drop_guard(File& file) {
+void FileLeaseStore::drop_guard(File& file) {
   if (const FilePtr guard = std::exchange(file.guard, nullptr)) detach({guard, true}, false);
 }
 
-void LockFiles::detach(const Reference& reference, bool parked) {
+void FileLeaseStore::detach(const Reference& reference, bool parked) {
   File& file = *reference.file;
   const Exclusive exclusive(*this, file);
   file.tree_references -= reference.tree ? 1 : 0;
@@ -232,12 +234,12 @@ void LockFiles::detach(const Reference& reference, bool parked) {
     if (file.stored.tree && file.tree_references == 0) (void)rewrite(file, file.stored.owner);
     return;
   }
-  if (!file.gone && !parked) (void)store_.remove(file.name, file.stored);
+  if (!file.gone && !parked) (void)io_.remove(file.name, file.stored);
   forget(file);
   drop_guard(file);
 }
 
-void LockFiles::end_grants(const Requests& requests, const std::string& owner, bool parked) {
+void FileLeaseStore::end_grants(const Requests& requests, const std::string& owner, bool parked) {
   for (const LockRequest& request : requests) {
     References references;
     {
@@ -248,23 +250,25 @@ void LockFiles::end_grants(const Requests& requests, const std::string& owner, b
   }
 }
 
-void LockFiles::give_back(const Requests& requests, const std::string& owner) { end_grants(requests, owner, false); }
+void FileLeaseStore::release(const Requests& requests, const std::string& owner) { end_grants(requests, owner, false); }
 
-void LockFiles::stop_renewing(const Requests& requests, const std::string& owner) { end_grants(requests, owner, true); }
+void FileLeaseStore::stop_renewing(const Requests& requests, const std::string& owner) {
+  end_grants(requests, owner, true);
+}
 
-Result<bool> LockFiles::is_locked(const std::string& path, bool ignore_stale) {
-  const auto found = store_.find_conflict(path, false, {}, ignore_stale ? StaleTokens::ignore : StaleTokens::count);
+Result<bool> FileLeaseStore::is_locked(const std::string& path, bool ignore_stale) {
+  const auto found = io_.find_conflict(path, false, {}, ignore_stale ? StaleTokens::ignore : StaleTokens::count);
   if (!found) return std::unexpected(found.error());
   return found->has_value();
 }
 
 // --- renewal ---
 
-Result<bool> LockFiles::restore(File& file, const LockToken& token) {
-  const auto dir = store_.kind_of(PathView::from_normal(file.name).parent().text(), true);
+Result<bool> FileLeaseStore::restore(File& file, const LockToken& token) {
+  const auto dir = io_.kind_of(PathView::from_normal(file.name).parent().text(), true);
   if (!dir) return std::unexpected(dir.error());
   if (*dir != FileKind::directory) return true;
-  const auto created = store_.create(file.name, token, false);
+  const auto created = io_.create(file.name, token, false);
   if (created) {
     file.stored = token;
     file.displaced = false;
@@ -275,7 +279,7 @@ Result<bool> LockFiles::restore(File& file, const LockToken& token) {
   return fail(ErrorCode::internal, "lock I/O error: " + created.error().text());
 }
 
-Result<bool> LockFiles::rewrite(File& file, const std::string& token_owner, const std::atomic<bool>* stop) {
+Result<bool> FileLeaseStore::rewrite(File& file, const std::string& token_owner, const std::atomic<bool>* stop) {
   if (file.guard != nullptr && !file.gone) {
     const Exclusive exclusive(*this, *file.guard);
     const auto guarded = rewrite(*file.guard, file.guard->stored.owner, stop);
@@ -288,10 +292,10 @@ Result<bool> LockFiles::rewrite(File& file, const std::string& token_owner, cons
   const int64_t previous_ns = file.stored.time_ns;
   // Upstream adopts a token without changing its owner, so any change to a parked token is an adoption.
   const bool is_parked = file.parked_references > 0 && file.parked_references == file.references;
-  const auto updated = store_.replace(file.name, file.stored, next, is_parked, stop);
+  const auto updated = io_.replace(file.name, file.stored, next, is_parked, stop);
   if (!updated) return std::unexpected(updated.error());
   Result<bool> held = *updated == Update::done;
-  bool had_gap = Clock::system().wall_ns() - previous_ns > store_.expire_ms() * kNsPerMs;
+  bool had_gap = Clock::system().wall_ns() - previous_ns > io_.expire_ms() * kNsPerMs;
   if (*updated == Update::missing && file.displaced) {
     held = restore(file, next);
     if (!held || (*held && file.displaced)) return held;
@@ -299,9 +303,9 @@ Result<bool> LockFiles::rewrite(File& file, const std::string& token_owner, cons
   }
   // Upstream can take a conflicting lock without removing a stale token, and it does not see the guard of an ancestor.
   if (*held && had_gap) {
-    const auto found = store_.find_conflict(file.path, next.tree, file.owner, StaleTokens::remove);
+    const auto found = io_.find_conflict(file.path, next.tree, file.owner, StaleTokens::remove);
     held = found && !*found;
-    if (!*held) (void)store_.remove(file.name, file.stored);
+    if (!*held) (void)io_.remove(file.name, file.stored);
   }
   if (!*held) forget(file);
   file.displaced = false;
@@ -309,7 +313,7 @@ Result<bool> LockFiles::rewrite(File& file, const std::string& token_owner, cons
   return held;
 }
 
-void LockFiles::renew_all(const std::atomic<bool>& stop) {
+void FileLeaseStore::renew_all(const std::atomic<bool>& stop) {
   std::vector<FilePtr> all;
   {
     const MutexLock lock(mutex_);
@@ -333,7 +337,7 @@ void LockFiles::renew_all(const std::atomic<bool>& stop) {
   renew_files();
 }
 
-LockFiles::References LockFiles::references_of(const Requests& requests, const std::string& owner) const {
+FileLeaseStore::References FileLeaseStore::references_of(const Requests& requests, const std::string& owner) const {
   References all;
   const MutexLock lock(mutex_);
   for (const LockRequest& request : requests) {
@@ -346,22 +350,22 @@ LockFiles::References LockFiles::references_of(const Requests& requests, const s
   return all;
 }
 
-bool LockFiles::renew(const Requests& requests, const std::string& owner) {
+bool FileLeaseStore::renew(const Requests& requests, const std::string& owner) {
   return std::ranges::all_of(references_of(requests, owner), [&](const Reference& reference) {
     const Exclusive exclusive(*this, *reference.file);
     return rewrite(*reference.file, reference.file->stored.owner).value_or(false);
   });
 }
 
-Result<bool> LockFiles::verify(const Requests& requests, const std::string& owner) {
+Result<bool> FileLeaseStore::verify(const Requests& requests, const std::string& owner) {
   for (const Reference& reference : references_of(requests, owner)) {
     File& file = *reference.file;
     if (file.gone) return false;
-    const auto token = store_.read(file.name);
+    const auto token = io_.read(file.name);
     if (!token) return std::unexpected(token.error());
     // Renews the token if less than half of its expiry time remains for the mutation.
     const bool is_fresh = *token && ((*token)->owner == owner || (*token)->owner == owner + adopter_suffix_) &&
-                          Clock::system().wall_ns() - (*token)->time_ns < store_.expire_ms() * kNsPerMs / 2;
+                          Clock::system().wall_ns() - (*token)->time_ns < io_.expire_ms() * kNsPerMs / 2;
     if (is_fresh) continue;
     const Exclusive exclusive(*this, file);
     if (auto held = rewrite(file, file.stored.owner); !held || !*held) return held;
@@ -369,14 +373,14 @@ Result<bool> LockFiles::verify(const Requests& requests, const std::string& owne
   return true;
 }
 
-bool LockFiles::holds(const Requests& requests, const std::string& owner) const {
+bool FileLeaseStore::holds(const Requests& requests, const std::string& owner) const {
   return std::ranges::none_of(references_of(requests, owner),
                               [](const Reference& reference) { return reference.file->gone.load(); });
 }
 
 // --- handoff ---
 
-bool LockFiles::park(const Requests& requests, const std::string& owner) {
+bool FileLeaseStore::park(const Requests& requests, const std::string& owner) {
   bool complete = std::ranges::all_of(requests, [&](const LockRequest& request) { return is_shared(request.path); });
   for (const Reference& reference : references_of(requests, owner)) {
     File& file = *reference.file;
@@ -387,7 +391,7 @@ bool LockFiles::park(const Requests& requests, const std::string& owner) {
   return complete;
 }
 
-Result<bool> LockFiles::resume(const Requests& requests, const std::string& owner) {
+Result<bool> FileLeaseStore::resume(const Requests& requests, const std::string& owner) {
   References references = references_of(requests, owner);
   std::ranges::sort(references, {}, [](const Reference& reference) { return reference.file->name; });  // as adopt()
   for (const Reference& reference : references) {
@@ -401,12 +405,12 @@ Result<bool> LockFiles::resume(const Requests& requests, const std::string& owne
   return true;
 }
 
-Result<std::optional<LockRequest>> LockFiles::adopt_one(const LockHandoff& handoff, const std::string& lock_path,
-                                                        References& references) {
+Result<std::optional<LockRequest>> FileLeaseStore::adopt_one(const LockHandoff& handoff, const std::string& lock_path,
+                                                             References& references) {
   const std::string name = normalized_lock_path(lock_path);
   auto request = locked_by(name, handoff.covered);
   if (!request) return std::nullopt;
-  const auto primary = store_.read(name);
+  const auto primary = io_.read(name);
   if (!primary) return std::unexpected(primary.error());
   if (!*primary) return std::nullopt;
   if (request->tree && !(*primary)->tree && !handoff.covered.empty()) {
@@ -417,7 +421,7 @@ Result<std::optional<LockRequest>> LockFiles::adopt_one(const LockHandoff& hando
   const auto targets = targets_of(*request);
   if (!targets) return std::unexpected(targets.error());
   for (const Target& target : *targets) {
-    const auto token = target.file == name ? primary : store_.read(target.file);
+    const auto token = target.file == name ? primary : io_.read(target.file);
     if (!token) return std::unexpected(token.error());
     if (!*token || (*token)->owner != handoff.owner_id) return std::nullopt;
     const auto file = attach(target, handoff.owner_id, &**token);
@@ -428,7 +432,7 @@ Result<std::optional<LockRequest>> LockFiles::adopt_one(const LockHandoff& hando
   return request;
 }
 
-Result<std::optional<LockFiles::Requests>> LockFiles::adopt(const LockHandoff& handoff) {
+Result<std::optional<FileLeaseStore::Requests>> FileLeaseStore::adopt(const LockHandoff& handoff) {
   // Competing adopters go in the same order, so the first file decides between them.
   std::map<std::string, std::pair<LockRequest, References>> adopted;
   for (const std::string& lock_path : handoff.lock_paths) adopted[lock_path];
@@ -464,7 +468,7 @@ Result<std::optional<LockFiles::Requests>> LockFiles::adopt(const LockHandoff& h
 
 // --- removal of directories that contain lock files ---
 
-Result<LockFiles::Removal> LockFiles::begin_removal(PathView dir) {
+Result<FileLeaseStore::Removal> FileLeaseStore::begin_removal(PathView dir) {
   Removal removal;
   removal.locks_ = this;
   removal.dir_ = dir.text();
@@ -498,16 +502,16 @@ Result<LockFiles::Removal> LockFiles::begin_removal(PathView dir) {
   return removal;
 }
 
-LockFiles::Removal::~Removal() {
+FileLeaseStore::Removal::~Removal() {
   for (const FilePtr& file : files_) {
     const Exclusive exclusive(*locks_, *file);
     if (--file->removals == 0) (void)locks_->rewrite(*file, file->stored.owner);
   }
 }
 
-bool LockFiles::Removal::remove_lock_files() {
+bool FileLeaseStore::Removal::remove_lock_files() {
   if (locks_ == nullptr) return false;
-  const auto names = locks_->store_.list(dir_);
+  const auto names = locks_->io_.list(dir_);
   if (!names || !std::ranges::all_of(*names, is_lock_file_name)) return false;
   RAGFS_PAUSE_POINT("lock_files.listed");
   std::vector<FilePtr> own;
@@ -516,22 +520,22 @@ bool LockFiles::Removal::remove_lock_files() {
     const auto at = std::ranges::find(files_, file, [](const FilePtr& held) { return held->name; });
     if (at != files_.end()) {
       own.push_back(*at);
-    } else if (!locks_->store_.remove_if_stale(file)) {
+    } else if (!locks_->io_.remove_if_stale(file)) {
       return false;
     }
   }
   return std::ranges::all_of(own, [&](const FilePtr& file) {
     const Exclusive exclusive(*locks_, *file);
-    return locks_->store_.remove(file->name, file->stored).has_value();
+    return locks_->io_.remove(file->name, file->stored).has_value();
   });
 }
 
-void LockFiles::Removal::renamed_to(PathView target) {
+void FileLeaseStore::Removal::renamed_to(PathView target) {
   if (target.text() == dir_) return;
   for (const FilePtr& file : files_) {
     const Exclusive exclusive(*locks_, *file);
-    (void)locks_->store_.remove(std::string(target.text()) + file->name.substr(dir_.size()), file->stored);
+    (void)locks_->io_.remove(std::string(target.text()) + file->name.substr(dir_.size()), file->stored);
   }
 }
 
-}  // namespace ragfs::python
+}  // namespace ragfs

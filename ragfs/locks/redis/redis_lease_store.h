@@ -1,10 +1,10 @@
-// LockHash: path locks that other processes see, as tokens in Redis.
+// RedisLeaseStore: the `cache` lock provider. It keeps path locks as tokens in Redis.
 //
-// Keys, fields and values are the original's (docs/formats.md), so that both modules exclude each other: a hash for
-// each account below /local and one for all other paths; field: the path; value: `owner:time in ns:E|T`. One script
-// takes a whole batch or nothing; times are the server's, so the clocks of the machines need not agree. A lock that
-// spans hashes, a tree at `/` or `/local`, is refused. What could not be given back is given back later, or expires.
-// Bounds: kMaxOwed. Thread-safety: all methods may be called from any thread; no mutex is held while Redis is asked.
+// The layout is that of upstream RAGFS (docs/formats.md), so the two exclude each other. Each account below /local has
+// one hash, and all other paths share one. A field is a path; its value is `owner:time in ns:E|T`. One script acquires
+// a batch atomically. Times come from the server, so client clocks need not agree. A tree lock of `/` or `/local` would
+// span hashes and is rejected. A failed release is retried, up to kMaxPendingReleases; otherwise the token expires.
+// Thread-safety: all methods may be called from any thread; no mutex is held across I/O.
 #pragma once
 
 #include <deque>
@@ -15,22 +15,23 @@
 #include <string_view>
 #include <vector>
 
-#include "ragfs/locks/leases/lock_token.h"
-#include "ragfs/locks/leases/lease_store.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/clients/redis/redis_client.h"
+#include "ragfs/locks/leases/lease_store.h"
+#include "ragfs/locks/leases/lock_token.h"
 
-namespace ragfs::python {
+namespace ragfs {
 
-class LockHash final : public LeaseStore {
+class RedisLeaseStore final : public LeaseStore {
  public:
-  static constexpr size_t kMaxOwed = 65'536;
+  static constexpr size_t kMaxPendingReleases = 65'536;
 
-  LockHash(std::shared_ptr<redis::RedisClient> redis, std::string service_name, int64_t expire_ms);
+  RedisLeaseStore(std::shared_ptr<redis::RedisClient> redis, std::string service_name, int64_t expire_ms);
 
-  // Errors besides the usual: invalid_argument for a tree that spans hashes.
-  Result<std::optional<LockConflict>> take(const std::vector<LockRequest>& requests, const std::string& owner) override;
-  void give_back(const std::vector<LockRequest>& requests, const std::string& owner) override;
+  // Errors also: invalid_argument for a tree that spans hashes.
+  Result<std::optional<LockConflict>> acquire(const std::vector<LockRequest>& requests,
+                                              const std::string& owner) override;
+  void release(const std::vector<LockRequest>& requests, const std::string& owner) override;
   Result<bool> is_locked(const std::string& path, bool ignore_stale) override;
   uint64_t stale_removed() const override;
   void renew_all(const std::atomic<bool>& stop) override;
@@ -55,7 +56,7 @@ class LockHash final : public LeaseStore {
     std::string path;
     std::string owner;
   };
-  struct Owed {
+  struct PendingRelease {
     std::string path;
     std::string owner;
     int64_t since_ns = 0;
@@ -64,8 +65,8 @@ class LockHash final : public LeaseStore {
   // `paths` name the keys. Each script gives the same result when it runs twice. Errors: internal.
   Result<redis::RespValue> run(const redis::RedisScript& script, const std::vector<std::string>& paths,
                                std::vector<std::string> arguments);
-  Result<std::optional<LockConflict>> ask(const std::vector<LockRequest>& requests, const std::string& owner,
-                                          std::string_view what);
+  Result<std::optional<LockConflict>> run_acquire(const std::vector<LockRequest>& requests, const std::string& owner,
+                                                  std::string_view what);
   // Renews tokens in one script and forgets those that are lost. `mode` is described at the script.
   Result<void> renew_batch(std::span<const Renewal> batch, std::string_view mode);
   // Returns whether all tokens are still held.
@@ -73,23 +74,23 @@ class LockHash final : public LeaseStore {
   // Drops one reference to each token, and returns the paths of the tokens that have none left.
   std::vector<std::string> detach(const Requests& requests, const std::string& owner, bool parked);
   Held* find(const std::string& path, const std::string& owner) RAGFS_REQUIRES(mutex_);
-  // Removes the tokens of `owner` that are at least as old as that. False when Redis could not be asked.
+  // Removes the tokens of `owner` that are at least `min_age_ms` old. Returns false if Redis is unreachable.
   bool drop(const std::vector<std::string>& paths, const std::string& owner, int64_t min_age_ms);
-  void owe(const std::vector<std::string>& paths, const std::string& owner);
-  void pay(const std::atomic<bool>& stop);
+  void release_later(const std::vector<std::string>& paths, const std::string& owner);
+  void retry_releases(const std::atomic<bool>& stop);
 
   const std::shared_ptr<redis::RedisClient> redis_;
   const std::string service_name_;
   const int64_t expire_ms_;
-  const redis::RedisScript take_;
+  const redis::RedisScript acquire_;
   const redis::RedisScript drop_;
   const redis::RedisScript adopt_;
   const redis::RedisScript renew_;
   const std::string adopter_suffix_ = adopter_suffix();
   mutable Mutex mutex_;
   std::map<std::string, Held, std::less<>> held_ RAGFS_GUARDED_BY(mutex_);  // by path; bounded by the locks held
-  std::deque<Owed> owed_ RAGFS_GUARDED_BY(mutex_);                          // to be removed when Redis can be asked
+  std::deque<PendingRelease> pending_releases_ RAGFS_GUARDED_BY(mutex_);    // retried by renew_all()
   uint64_t stale_removed_ RAGFS_GUARDED_BY(mutex_) = 0;
 };
 
-}  // namespace ragfs::python
+}  // namespace ragfs

@@ -1,4 +1,4 @@
-#include "ragfs/locks/leases/lock_hash.h"
+#include "ragfs/locks/redis/redis_lease_store.h"
 
 #include <fmt/format.h>
 
@@ -7,19 +7,19 @@
 
 #include "ragfs/clock.h"
 
-namespace ragfs::python {
+namespace ragfs {
 namespace {
 
 using redis::RespValue;
 
-// For Redis to answer. More than OpenViking gives a look-up in its cache: a lock has nothing to fall back to.
+// Longer than the timeout of a cache lookup, because a lock has no fallback.
 constexpr int64_t kTimeoutMs = 2'000;
 constexpr size_t kMaxRenewalBatch = 512;
 
-// KEYS: that of all paths outside accounts, then one a request. ARGV: owner, expiry in ms, what to do, then path and
-// kind of each request. Answers {removed tokens}, and behind it path and token of what is in the way. "look" changes
-// nothing, "look_all" also counts stale tokens, and "check" only removes stale tokens.
-constexpr std::string_view kTake = R"lua(
+// KEYS: the global hash, then one per request. ARGV: owner, expiry in ms, mode, then path and kind of each request.
+// Returns the number of stale tokens removed, followed by the path and token of a conflict if there is one. Mode "take"
+// acquires, "look" changes nothing, "look_all" also counts stale tokens, and "check" only removes stale tokens.
+constexpr std::string_view kAcquireScript = R"lua(
 local owner, expire_ms = ARGV[1], tonumber(ARGV[2])
 local time = redis.call('TIME')
 local oldest = time[1] + time[2] / 1e6 - expire_ms / 1000
@@ -69,7 +69,7 @@ return {removed}
 )lua";
 
 // KEYS: one per path. ARGV: owner, adopter suffix, minimum age in ms, then the paths.
-constexpr std::string_view kDrop = R"lua(
+constexpr std::string_view kDropScript = R"lua(
 local time = redis.call('TIME')
 local youngest = time[1] + time[2] / 1e6 - ARGV[3] / 1000
 for i = 1, #KEYS do
@@ -83,7 +83,7 @@ return 1
 
 // KEYS: one per path. ARGV: owner, owner with adopter suffix, expiry in ms, then the paths. Returns the kinds, or
 // nothing if a token is missing, stale or already adopted.
-constexpr std::string_view kAdopt = R"lua(
+constexpr std::string_view kAdoptScript = R"lua(
 local time = redis.call('TIME')
 local oldest = time[1] + time[2] / 1e6 - ARGV[3] / 1000
 local kinds = {}
@@ -102,7 +102,7 @@ return kinds
 // KEYS: one per token. ARGV: expiry in ms, adopter suffix, mode, then path, owner and expected token ("" = any of the
 // owner) of each. Mode "park" removes the suffix from the owner, "resume" adds it, and "renew" leaves it as it is.
 // Returns two values per token: the new token ("" = lost), and 1 if the old one was stale.
-constexpr std::string_view kRenew = R"lua(
+constexpr std::string_view kRenewScript = R"lua(
 local time = redis.call('TIME')
 local oldest = time[1] + time[2] / 1e6 - ARGV[1] / 1000
 local results = {}
@@ -141,16 +141,16 @@ LockConflict conflict_in(const RespValue& answer) {
 
 }  // namespace
 
-LockHash::LockHash(std::shared_ptr<redis::RedisClient> redis, std::string service_name, int64_t expire_ms)
+RedisLeaseStore::RedisLeaseStore(std::shared_ptr<redis::RedisClient> redis, std::string service_name, int64_t expire_ms)
     : redis_(std::move(redis)),
       service_name_(std::move(service_name)),
       expire_ms_(expire_ms),
-      take_(kTake),
-      drop_(kDrop),
-      adopt_(kAdopt),
-      renew_(kRenew) {}
+      acquire_(kAcquireScript),
+      drop_(kDropScript),
+      adopt_(kAdoptScript),
+      renew_(kRenewScript) {}
 
-std::string LockHash::key_of(std::string_view path) const {
+std::string RedisLeaseStore::key_of(std::string_view path) const {
   std::string scope = "global";
   if (path.starts_with(kBelowAccounts) && path.size() > kBelowAccounts.size()) {
     const std::string_view account =
@@ -160,8 +160,8 @@ std::string LockHash::key_of(std::string_view path) const {
   return fmt::format("{{{}}}:ov:pathlock:{}:tokens", service_name_, scope);
 }
 
-Result<RespValue> LockHash::run(const redis::RedisScript& script, const std::vector<std::string>& paths,
-                                std::vector<std::string> arguments) {
+Result<RespValue> RedisLeaseStore::run(const redis::RedisScript& script, const std::vector<std::string>& paths,
+                                       std::vector<std::string> arguments) {
   std::vector<std::string> keys;
   for (const std::string& path : paths) keys.push_back(key_of(path));
   auto answer = redis_->run(script, keys, arguments, redis::Repeat::yes, Deadline::in_ms(kTimeoutMs));
@@ -169,15 +169,15 @@ Result<RespValue> LockHash::run(const redis::RedisScript& script, const std::vec
   return fail(ErrorCode::internal, "lock I/O error: Redis PathLock operation failed: " + answer.error().text());
 }
 
-Result<std::optional<LockConflict>> LockHash::ask(const std::vector<LockRequest>& requests, const std::string& owner,
-                                                  std::string_view what) {
+Result<std::optional<LockConflict>> RedisLeaseStore::run_acquire(const std::vector<LockRequest>& requests,
+                                                                 const std::string& owner, std::string_view what) {
   std::vector<std::string> paths = {"/"};
   std::vector<std::string> arguments = {owner, std::to_string(expire_ms_), std::string(what)};
   for (const LockRequest& request : requests) {
     paths.push_back(request.path);
     arguments.insert(arguments.end(), {request.path, request.tree ? "T" : "E"});
   }
-  const auto answer = run(take_, paths, std::move(arguments));
+  const auto answer = run(acquire_, paths, std::move(arguments));
   if (!answer) return std::unexpected(answer.error());
   if (!answer->is_array() || answer->items.empty()) return fail(ErrorCode::internal, "lock I/O error: no answer");
   const MutexLock lock(mutex_);
@@ -186,15 +186,16 @@ Result<std::optional<LockConflict>> LockHash::ask(const std::vector<LockRequest>
   return std::optional(conflict_in(*answer));
 }
 
-Result<std::optional<LockConflict>> LockHash::take(const std::vector<LockRequest>& requests, const std::string& owner) {
+Result<std::optional<LockConflict>> RedisLeaseStore::acquire(const std::vector<LockRequest>& requests,
+                                                             const std::string& owner) {
   if (std::ranges::any_of(requests, spans_hashes)) {
     return fail(ErrorCode::invalid_argument,
                 "a tree lock in Redis must be below '/local': name '/local/<account>' or what is in it");
   }
   const int64_t began_ns = Clock::system().wall_ns();
-  auto found = ask(requests, owner, "take");
+  auto found = run_acquire(requests, owner, "take");
   if (!found) {
-    owe(paths_of(requests), owner);  // it may have been done all the same
+    release_later(paths_of(requests), owner);  // the script may have run
     return found;
   }
   if (*found) return found;
@@ -211,12 +212,12 @@ Result<std::optional<LockConflict>> LockHash::take(const std::vector<LockRequest
   return found;
 }
 
-LockHash::Held* LockHash::find(const std::string& path, const std::string& owner) {
+RedisLeaseStore::Held* RedisLeaseStore::find(const std::string& path, const std::string& owner) {
   const auto at = held_.find(path);
   return at != held_.end() && at->second.owner == owner ? &at->second : nullptr;
 }
 
-std::vector<std::string> LockHash::detach(const Requests& requests, const std::string& owner, bool parked) {
+std::vector<std::string> RedisLeaseStore::detach(const Requests& requests, const std::string& owner, bool parked) {
   std::vector<std::string> unused;
   const MutexLock lock(mutex_);
   for (const LockRequest& request : requests) {
@@ -230,52 +231,52 @@ std::vector<std::string> LockHash::detach(const Requests& requests, const std::s
   return unused;
 }
 
-void LockHash::give_back(const std::vector<LockRequest>& requests, const std::string& owner) {
+void RedisLeaseStore::release(const std::vector<LockRequest>& requests, const std::string& owner) {
   const std::vector<std::string> gone = detach(requests, owner, false);
-  if (!gone.empty() && !drop(gone, owner, 0)) owe(gone, owner);
+  if (!gone.empty() && !drop(gone, owner, 0)) release_later(gone, owner);
 }
 
-void LockHash::stop_renewing(const Requests& requests, const std::string& owner) {
+void RedisLeaseStore::stop_renewing(const Requests& requests, const std::string& owner) {
   (void)detach(requests, owner, true);
 }
 
-bool LockHash::drop(const std::vector<std::string>& paths, const std::string& owner, int64_t min_age_ms) {
+bool RedisLeaseStore::drop(const std::vector<std::string>& paths, const std::string& owner, int64_t min_age_ms) {
   std::vector<std::string> arguments = {owner, adopter_suffix_, std::to_string(min_age_ms)};
   arguments.insert(arguments.end(), paths.begin(), paths.end());
   return run(drop_, paths, std::move(arguments)).has_value();
 }
 
-void LockHash::owe(const std::vector<std::string>& paths, const std::string& owner) {
+void RedisLeaseStore::release_later(const std::vector<std::string>& paths, const std::string& owner) {
   const int64_t now_ns = Clock::system().monotonic_ns();
   const MutexLock lock(mutex_);
   for (const std::string& path : paths) {
-    if (owed_.size() < kMaxOwed) owed_.push_back({path, owner, now_ns});
+    if (pending_releases_.size() < kMaxPendingReleases) pending_releases_.push_back({path, owner, now_ns});
   }
 }
 
-void LockHash::pay(const std::atomic<bool>& stop) {
+void RedisLeaseStore::retry_releases(const std::atomic<bool>& stop) {
   while (!stop) {
-    Owed owed;
+    PendingRelease pending;
     {
       const MutexLock lock(mutex_);
-      if (owed_.empty()) return;
-      owed = owed_.front();
+      if (pending_releases_.empty()) return;
+      pending = pending_releases_.front();
     }
-    // A younger token of the same owner was taken since.
-    const int64_t age_ms = (Clock::system().monotonic_ns() - owed.since_ns) / kNsPerMs;
-    if (!drop({owed.path}, owed.owner, std::max<int64_t>(age_ms, 1))) return;
+    // The minimum age protects a token that the same owner has acquired since.
+    const int64_t age_ms = (Clock::system().monotonic_ns() - pending.since_ns) / kNsPerMs;
+    if (!drop({pending.path}, pending.owner, std::max<int64_t>(age_ms, 1))) return;
     const MutexLock lock(mutex_);
-    owed_.pop_front();
+    pending_releases_.pop_front();
   }
 }
 
-Result<bool> LockHash::is_locked(const std::string& path, bool ignore_stale) {
-  const auto found = ask({{path, false, {}}}, "", ignore_stale ? "look" : "look_all");
+Result<bool> RedisLeaseStore::is_locked(const std::string& path, bool ignore_stale) {
+  const auto found = run_acquire({{path, false, {}}}, "", ignore_stale ? "look" : "look_all");
   if (!found) return std::unexpected(found.error());
   return found->has_value();
 }
 
-Result<void> LockHash::renew_batch(std::span<const Renewal> batch, std::string_view mode) {
+Result<void> RedisLeaseStore::renew_batch(std::span<const Renewal> batch, std::string_view mode) {
   std::vector<std::string> paths;
   std::vector<std::string> arguments = {std::to_string(expire_ms_), adopter_suffix_, std::string(mode)};
   std::vector<std::string> expected;
@@ -301,7 +302,7 @@ Result<void> LockHash::renew_batch(std::span<const Renewal> batch, std::string_v
     std::string token = results->items[2 * i].text.str();
     // Upstream can take a conflicting lock without removing a stale token.
     if (results->items[2 * i + 1].integer == 1) {
-      if (const auto found = ask({{path, trees[i], {}}}, owner, "check"); !found || *found) {
+      if (const auto found = run_acquire({{path, trees[i], {}}}, owner, "check"); !found || *found) {
         (void)drop({path}, owner, 0);
         token.clear();
       }
@@ -315,13 +316,13 @@ Result<void> LockHash::renew_batch(std::span<const Renewal> batch, std::string_v
       const auto time_of = [](std::string_view text) { return text.substr(std::min(text.find(':'), text.size())); };
       if (time_of(token) > time_of(held->token)) held->token = std::move(token);
     } else if (held->renewed_ns <= began_ns && (expected[i].empty() || expected[i] == held->token)) {
-      held_.erase(path);  // otherwise another thread of this client changed it meanwhile
+      held_.erase(path);  // otherwise another thread changed it meanwhile
     }
   }
   return {};
 }
 
-Result<bool> LockHash::renew_all(const Requests& requests, const std::string& owner, std::string_view mode) {
+Result<bool> RedisLeaseStore::renew_all(const Requests& requests, const std::string& owner, std::string_view mode) {
   if (!holds(requests, owner)) return false;
   std::vector<Renewal> batch;
   for (const LockRequest& request : requests) batch.push_back({request.path, owner});
@@ -329,7 +330,7 @@ Result<bool> LockHash::renew_all(const Requests& requests, const std::string& ow
   return holds(requests, owner);
 }
 
-Result<bool> LockHash::verify(const Requests& requests, const std::string& owner) {
+Result<bool> RedisLeaseStore::verify(const Requests& requests, const std::string& owner) {
   const Result<bool> held = renew_all(requests, owner, "renew");
   if (held) return held;
   // Other processes may still reach Redis, so the tokens count only while they cannot have expired.
@@ -342,11 +343,11 @@ Result<bool> LockHash::verify(const Requests& requests, const std::string& owner
   return true;
 }
 
-bool LockHash::renew(const Requests& requests, const std::string& owner) {
+bool RedisLeaseStore::renew(const Requests& requests, const std::string& owner) {
   return verify(requests, owner).value_or(false);
 }
 
-bool LockHash::park(const Requests& requests, const std::string& owner) {
+bool RedisLeaseStore::park(const Requests& requests, const std::string& owner) {
   const bool renewed = renew_all(requests, owner, "park").value_or(false);
   const MutexLock lock(mutex_);
   for (const LockRequest& request : requests) {
@@ -355,7 +356,7 @@ bool LockHash::park(const Requests& requests, const std::string& owner) {
   return renewed;
 }
 
-Result<bool> LockHash::resume(const Requests& requests, const std::string& owner) {
+Result<bool> RedisLeaseStore::resume(const Requests& requests, const std::string& owner) {
   const Result<bool> held = renew_all(requests, owner, "resume");
   if (!held || !*held) return held;
   const MutexLock lock(mutex_);
@@ -365,7 +366,7 @@ Result<bool> LockHash::resume(const Requests& requests, const std::string& owner
   return true;
 }
 
-bool LockHash::holds(const std::vector<LockRequest>& requests, const std::string& owner) const {
+bool RedisLeaseStore::holds(const std::vector<LockRequest>& requests, const std::string& owner) const {
   const MutexLock lock(mutex_);
   return std::ranges::all_of(requests, [&](const LockRequest& request) RAGFS_REQUIRES(mutex_) {
     const auto at = held_.find(request.path);
@@ -373,7 +374,7 @@ bool LockHash::holds(const std::vector<LockRequest>& requests, const std::string
   });
 }
 
-void LockHash::renew_all(const std::atomic<bool>& stop) {
+void RedisLeaseStore::renew_all(const std::atomic<bool>& stop) {
   std::vector<Renewal> all;
   {
     const MutexLock lock(mutex_);
@@ -383,15 +384,15 @@ void LockHash::renew_all(const std::atomic<bool>& stop) {
     const auto batch = std::span(all).subspan(at, std::min(all.size() - at, kMaxRenewalBatch));
     if (stop || !renew_batch(batch, "renew")) return;
   }
-  pay(stop);
+  retry_releases(stop);
 }
 
-uint64_t LockHash::stale_removed() const {
+uint64_t RedisLeaseStore::stale_removed() const {
   const MutexLock lock(mutex_);
   return stale_removed_;
 }
 
-Result<std::optional<LockHash::Requests>> LockHash::adopt(const LockHandoff& handoff) {
+Result<std::optional<RedisLeaseStore::Requests>> RedisLeaseStore::adopt(const LockHandoff& handoff) {
   const std::vector<std::string>& paths = handoff.lock_paths;
   const std::string& owner = handoff.owner_id;
   std::vector<std::string> arguments = {owner, owner + adopter_suffix_, std::to_string(expire_ms_)};
@@ -414,4 +415,4 @@ Result<std::optional<LockHash::Requests>> LockHash::adopt(const LockHandoff& han
   return adopted;
 }
 
-}  // namespace ragfs::python
+}  // namespace ragfs

@@ -1,4 +1,4 @@
-#include "ragfs/locks/leases/lock_file_store.h"
+#include "ragfs/locks/leases/lock_file_io.h"
 
 #include <fmt/format.h>
 
@@ -7,13 +7,14 @@
 #include <map>
 #include <thread>
 
-#include "ragfs/locks/leases/lock_names.h"
-#include "ragfs/clock.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
+#include "ragfs/clock.h"
+#include "ragfs/fs/names.h"
 #include "ragfs/fs/stats_file_system.h"
+#include "ragfs/locks/leases/lock_names.h"
 
-namespace ragfs::python {
+namespace ragfs {
 namespace {
 
 // Upstream creates or truncates a lock file before it writes the token. An older empty file was left by a crash.
@@ -34,12 +35,12 @@ std::unexpected<Error> lock_io_error(const Error& error) {
 void pause_before_retry(int attempt) { std::this_thread::sleep_for(std::chrono::milliseconds(attempt)); }
 
 // Where directories are implicit, a lock file makes its parents appear and disappear, so the cache must see it.
-FileSystem& LockFileStore::Location::writer() const {
+FileSystem& LockFileIo::Location::writer() const {
   if (!backend->traits().implicit_directories) return *backend;
   return static_cast<StatsFileSystem&>(*mount.file_system).inner();
 }
 
-std::optional<LockFileStore::Location> LockFileStore::locate(std::string_view text) const {
+std::optional<LockFileIo::Location> LockFileIo::locate(std::string_view text) const {
   auto path = Path::parse(text);
   if (!path) return std::nullopt;
   auto mount = table_->mount_of(*path);
@@ -48,7 +49,7 @@ std::optional<LockFileStore::Location> LockFileStore::locate(std::string_view te
   return Location{std::move(*path), std::move(*mount), std::move(backend->file_system)};
 }
 
-std::vector<std::string> LockFileStore::mounts_below(std::string_view path) const {
+std::vector<std::string> LockFileIo::mounts_below(std::string_view path) const {
   const PathView top = PathView::from_normal(path);
   std::vector<std::string> below;
   for (const Mount& mount : backends_->mounts()) {
@@ -57,7 +58,7 @@ std::vector<std::string> LockFileStore::mounts_below(std::string_view path) cons
   return below;
 }
 
-Result<std::optional<FileKind>> LockFileStore::kind_of(std::string_view path, bool follow_link) const {
+Result<std::optional<FileKind>> LockFileIo::kind_of(std::string_view path, bool follow_link) const {
   const auto at = locate(path);
   if (!at) return std::nullopt;
   const Context ctx;
@@ -74,7 +75,7 @@ Result<std::optional<FileKind>> LockFileStore::kind_of(std::string_view path, bo
   return lock_io_error(info.error());
 }
 
-Result<std::vector<std::string>> LockFileStore::list(std::string_view dir) const {
+Result<std::vector<std::string>> LockFileIo::list(std::string_view dir) const {
   std::vector<std::string> names;
   const auto at = locate(dir);
   if (!at) return names;
@@ -86,7 +87,7 @@ Result<std::vector<std::string>> LockFileStore::list(std::string_view dir) const
 
 // Some S3 servers ignore the condition of a DELETE, so two processes that both saw the stale token could delete each
 // other's new token. A conditional write first selects the one process that may delete.
-bool LockFileStore::remove_stale(const Location& file, std::string_view text, bool tree) {
+bool LockFileIo::remove_stale(const Location& file, std::string_view text, bool tree) {
   RAGFS_PAUSE_POINT("lock_files.stale");
   const LockToken claim{random_uuid(), Clock::system().wall_ns(), tree};
   const auto claimed = file.backend->compare_and_write(Context(), file.within(), text, lock_token_text(claim));
@@ -95,8 +96,8 @@ bool LockFileStore::remove_stale(const Location& file, std::string_view text, bo
   return true;
 }
 
-Result<std::optional<LockConflict>> LockFileStore::check(const Location& file, const Result<Bytes>& content,
-                                                         bool trees_only, std::string_view owner, StaleTokens stale) {
+Result<std::optional<LockConflict>> LockFileIo::check(const Location& file, const Result<Bytes>& content,
+                                                      bool trees_only, std::string_view owner, StaleTokens stale) {
   if (!content) {
     if (is_absent(content.error())) return std::nullopt;
     return lock_io_error(content.error());
@@ -123,8 +124,8 @@ Result<std::optional<LockConflict>> LockFileStore::check(const Location& file, c
 }
 
 // Reads consecutive candidates of one mount in one batch, which is one round trip on S3 and SQL.
-Result<std::optional<LockConflict>> LockFileStore::check_all(const std::vector<Candidate>& candidates,
-                                                             std::string_view owner, StaleTokens stale) {
+Result<std::optional<LockConflict>> LockFileIo::check_all(const std::vector<Candidate>& candidates,
+                                                          std::string_view owner, StaleTokens stale) {
   std::vector<std::pair<Location, bool>> files;
   files.reserve(candidates.size());
   for (const Candidate& candidate : candidates) {
@@ -145,7 +146,7 @@ Result<std::optional<LockConflict>> LockFileStore::check_all(const std::vector<C
   return std::nullopt;
 }
 
-Result<std::vector<LockFileStore::Candidate>> LockFileStore::lock_files_below(const std::string& dir) const {
+Result<std::vector<LockFileIo::Candidate>> LockFileIo::lock_files_below(const std::string& dir) const {
   std::vector<Candidate> found;
   const auto top = locate(dir);
   if (!top) return found;
@@ -179,8 +180,8 @@ Result<std::vector<LockFileStore::Candidate>> LockFileStore::lock_files_below(co
   return found;
 }
 
-Result<std::optional<LockConflict>> LockFileStore::find_conflict(const std::string& path, bool tree,
-                                                                 std::string_view owner, StaleTokens stale) {
+Result<std::optional<LockConflict>> LockFileIo::find_conflict(const std::string& path, bool tree,
+                                                              std::string_view owner, StaleTokens stale) {
   // The file inside a directory is read before the one beside it. A lock moves in that direction when its directory is
   // removed, so the search cannot miss both.
   std::vector<Candidate> candidates;
@@ -204,12 +205,12 @@ Result<std::optional<LockConflict>> LockFileStore::find_conflict(const std::stri
   return std::unexpected(below.error());
 }
 
-bool LockFileStore::remove_if_stale(const std::string& file) {
+bool LockFileIo::remove_if_stale(const std::string& file) {
   const auto found = check_all({{file, false}}, {}, StaleTokens::remove);
   return found && !*found;
 }
 
-Result<std::optional<LockToken>> LockFileStore::read(const std::string& file) const {
+Result<std::optional<LockToken>> LockFileIo::read(const std::string& file) const {
   const auto at = locate(file);
   if (!at) return std::nullopt;
   const auto content = at->backend->read(Context(), at->within(), 0, 0);
@@ -219,7 +220,7 @@ Result<std::optional<LockToken>> LockFileStore::read(const std::string& file) co
   return *std::move(token);
 }
 
-Result<void> LockFileStore::create(const std::string& file, const LockToken& token, bool make_parents) const {
+Result<void> LockFileIo::create(const std::string& file, const LockToken& token, bool make_parents) const {
   const auto at = locate(file);
   if (!at) return fail(ErrorCode::mount_point_not_found, file);
   const Context ctx;
@@ -237,8 +238,8 @@ Result<void> LockFileStore::create(const std::string& file, const LockToken& tok
   }
 }
 
-Result<LockFileStore::Update> LockFileStore::update(const std::string& file, LockToken& stored, const LockToken* next,
-                                                    bool exact, const std::atomic<bool>* stop) const {
+Result<LockFileIo::Update> LockFileIo::update(const std::string& file, LockToken& stored, const LockToken* next,
+                                              bool exact, const std::atomic<bool>* stop) const {
   const auto at = locate(file);
   if (!at) return Update::missing;
   Context ctx;
@@ -268,13 +269,13 @@ Result<LockFileStore::Update> LockFileStore::update(const std::string& file, Loc
   return lock_io_error({ErrorCode::would_block, file});
 }
 
-Result<LockFileStore::Update> LockFileStore::replace(const std::string& file, LockToken& stored, const LockToken& next,
-                                                     bool exact, const std::atomic<bool>* stop) const {
+Result<LockFileIo::Update> LockFileIo::replace(const std::string& file, LockToken& stored, const LockToken& next,
+                                               bool exact, const std::atomic<bool>* stop) const {
   return update(file, stored, &next, exact, stop);
 }
 
-Result<LockFileStore::Update> LockFileStore::remove(const std::string& file, LockToken stored) const {
+Result<LockFileIo::Update> LockFileIo::remove(const std::string& file, LockToken stored) const {
   return update(file, stored, nullptr, false, nullptr);
 }
 
-}  // namespace ragfs::python
+}  // namespace ragfs

@@ -1,37 +1,37 @@
-#include "ragfs/locks/leases/lock_hash.h"
+#include "ragfs/locks/redis/redis_lease_store.h"
 
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
-#include "ragfs/locks/leases/lease_manager.h"
 #include "ragfs/clock.h"
+#include "ragfs/locks/leases/lease_manager.h"
 #include "tests/redis/redis_server.h"
 
-namespace ragfs::python {
+namespace ragfs {
 namespace {
 
 constexpr int64_t kHashExpireMs = 30'000;
 constexpr const char* kHash = "{s}:ov:pathlock:scope:account:a:tokens";
 
-class LockHashTest : public testing::Test {
+class RedisLeaseStoreTest : public testing::Test {
  protected:
   std::shared_ptr<redis::RedisClient> client() {
     redis::RedisConfig config;
     config.endpoints = {redis::Endpoint::parse(server_.endpoint()).value()};
     return redis::RedisClient::create(std::move(config)).value();
   }
-  bool takes(LockHash& locks, const std::string& path, bool tree, const std::string& owner) {
-    const auto found = locks.take({{path, tree, path}}, owner);
+  bool takes(RedisLeaseStore& locks, const std::string& path, bool tree, const std::string& owner) {
+    const auto found = locks.acquire({{path, tree, path}}, owner);
     EXPECT_TRUE(found) << found.error().text();
     return found && !*found;
   }
 
   redis_test::RedisServer server_;
-  LockHash ours_{client(), "s", kHashExpireMs};
-  LockHash theirs_{client(), "s", kHashExpireMs};
+  RedisLeaseStore ours_{client(), "s", kHashExpireMs};
+  RedisLeaseStore theirs_{client(), "s", kHashExpireMs};
 };
 
-TEST_F(LockHashTest, LocksExcludeThoseAboveAndBelow) {
+TEST_F(RedisLeaseStoreTest, LocksExcludeThoseAboveAndBelow) {
   ASSERT_TRUE(takes(ours_, "/local/a/d", true, "us"));
   EXPECT_FALSE(takes(theirs_, "/local/a/d", false, "them"));
   EXPECT_FALSE(takes(theirs_, "/local/a/d/f", false, "them"));
@@ -39,33 +39,33 @@ TEST_F(LockHashTest, LocksExcludeThoseAboveAndBelow) {
   EXPECT_TRUE(takes(theirs_, "/local/a", false, "them")) << "an exact lock is of one path";
   EXPECT_TRUE(takes(theirs_, "/local/a/dd", true, "them")) << "a name that begins alike";
   EXPECT_EQ(theirs_.is_locked("/local/a/d/f", true).value(), true);
-  ours_.give_back({{"/local/a/d", true, {}}}, "us");
+  ours_.release({{"/local/a/d", true, {}}}, "us");
   EXPECT_EQ(theirs_.is_locked("/local/a/d/f", true).value(), false);
   EXPECT_TRUE(takes(theirs_, "/local/a/d", false, "them"));
 }
 
-TEST_F(LockHashTest, BatchOverAccountsIsTakenWholeOrNotAtAll) {
+TEST_F(RedisLeaseStoreTest, BatchOverAccountsIsTakenWholeOrNotAtAll) {
   ASSERT_TRUE(takes(theirs_, "/local/b/f", false, "them"));
   const std::vector<LockRequest> both = {{"/local/a/f", false, {}}, {"/local/b/f", false, {}}};
-  const auto refused = ours_.take(both, "us");
+  const auto refused = ours_.acquire(both, "us");
   ASSERT_TRUE(refused && *refused);
   EXPECT_EQ((*refused)->lock_path, "/local/b/f");
   EXPECT_EQ((*refused)->owner, "them");
   EXPECT_EQ(server_.cli({"EXISTS", kHash}), "0");
-  theirs_.give_back({{"/local/b/f", false, {}}}, "them");
-  EXPECT_FALSE(ours_.take(both, "us").value());
+  theirs_.release({{"/local/b/f", false, {}}}, "them");
+  EXPECT_FALSE(ours_.acquire(both, "us").value());
 }
 
-TEST_F(LockHashTest, TreeOverAllAccountsIsRefusedAndThatOfTheOriginalIsSeen) {
+TEST_F(RedisLeaseStoreTest, TreeOverAllAccountsIsRefusedAndThatOfTheOriginalIsSeen) {
   for (const char* path : {"/", "/local"}) {
-    EXPECT_EQ(ours_.take({{path, true, {}}}, "us").error().code, ErrorCode::invalid_argument);
+    EXPECT_EQ(ours_.acquire({{path, true, {}}}, "us").error().code, ErrorCode::invalid_argument);
   }
   const std::string token = fmt::format("them:{}:T", Clock::system().wall_ns());
   server_.cli({"HSET", "{s}:ov:pathlock:global:tokens", "/local", token});
   EXPECT_FALSE(takes(ours_, "/local/a/f", false, "us"));
 }
 
-TEST_F(LockHashTest, TokenOfTheDeadIsRemovedAndWhatIsNoneIsNot) {
+TEST_F(RedisLeaseStoreTest, TokenOfTheDeadIsRemovedAndWhatIsNoneIsNot) {
   const int64_t old_ns = Clock::system().wall_ns() - 2 * kHashExpireMs * 1'000'000;
   server_.cli({"HSET", kHash, "/local/a/f", fmt::format("dead:{}:E", old_ns), "/local/a/g", "what is this"});
   EXPECT_TRUE(takes(ours_, "/local/a/f", false, "us"));
@@ -73,40 +73,41 @@ TEST_F(LockHashTest, TokenOfTheDeadIsRemovedAndWhatIsNoneIsNot) {
   EXPECT_FALSE(takes(ours_, "/local/a/g", false, "us"));
 }
 
-TEST_F(LockHashTest, LostLockIsToldAndItsLeaseCoversNothing) {
-  LeaseManager book(kHashExpireMs, &ours_);
-  const LeaseRef lease = book.acquire({{"/local/a/f", false, "/local/a/f"}}, 0, "").value();
-  EXPECT_TRUE(book.refresh(lease.lease_ref, lease.ownership_ref).value());
+TEST_F(RedisLeaseStoreTest, LostLockIsToldAndItsLeaseCoversNothing) {
+  LeaseManager manager(kHashExpireMs, &ours_);
+  const LeaseRef lease = manager.acquire({{"/local/a/f", false, "/local/a/f"}}, 0, "").value();
+  EXPECT_TRUE(manager.refresh(lease.lease_ref, lease.ownership_ref).value());
   server_.cli({"DEL", kHash});  // a restart without a disk
-  EXPECT_FALSE(book.refresh(lease.lease_ref, lease.ownership_ref).value());
-  EXPECT_FALSE(book.check_covers(lease.lease_ref, lease.covered));
+  EXPECT_FALSE(manager.refresh(lease.lease_ref, lease.ownership_ref).value());
+  EXPECT_FALSE(manager.check_covers(lease.lease_ref, lease.covered));
   EXPECT_TRUE(takes(theirs_, "/local/a/f", false, "them"));
-  EXPECT_TRUE(book.release(lease.lease_ref, lease.ownership_ref));
+  EXPECT_TRUE(manager.release(lease.lease_ref, lease.ownership_ref));
   EXPECT_TRUE(theirs_.renew({{"/local/a/f", false, {}}}, "them")) << "another's token was given back";
 }
 
-TEST_F(LockHashTest, AnotherProcessAdoptsOnce) {
-  LeaseManager book(kHashExpireMs, &ours_);
+TEST_F(RedisLeaseStoreTest, AnotherProcessAdoptsOnce) {
+  LeaseManager manager(kHashExpireMs, &ours_);
   LeaseManager other(kHashExpireMs, &theirs_);
-  const LeaseRef lease = book.acquire({{"/local/a/d", true, "/local/a/d"}}, 0, "").value();
-  ASSERT_TRUE(book.hand_off(lease.lease_ref, lease.ownership_ref));
+  const LeaseRef lease = manager.acquire({{"/local/a/d", true, "/local/a/d"}}, 0, "").value();
+  ASSERT_TRUE(manager.hand_off(lease.lease_ref, lease.ownership_ref));
   EXPECT_FALSE(takes(ours_, "/local/a/d/f", false, "us")) << "it is held for who adopts it";
   const auto adopted = other.adopt({lease.lease_ref, lease.owner_id, lease.lock_paths, {}});
   ASSERT_TRUE(adopted) << adopted.error().text();
   EXPECT_TRUE(adopted->covered[0].tree);
-  EXPECT_EQ(book.adopt({lease.lease_ref, lease.owner_id, lease.lock_paths, {}}).error().code, ErrorCode::lock_conflict);
+  EXPECT_EQ(manager.adopt({lease.lease_ref, lease.owner_id, lease.lock_paths, {}}).error().code,
+            ErrorCode::lock_conflict);
   EXPECT_TRUE(other.release(adopted->lease_ref, adopted->ownership_ref));
   EXPECT_TRUE(takes(ours_, "/local/a/d/f", false, "us"));
 }
 
-TEST_F(LockHashTest, WhatCouldNotBeGivenBackIsGivenBackLater) {
+TEST_F(RedisLeaseStoreTest, WhatCouldNotBeGivenBackIsGivenBackLater) {
   ASSERT_TRUE(takes(ours_, "/local/a/f", false, "us"));
   server_.pause();
-  ours_.give_back({{"/local/a/f", false, {}}}, "us");
+  ours_.release({{"/local/a/f", false, {}}}, "us");
   server_.resume();
   ours_.renew_all(std::atomic<bool>(false));
   EXPECT_EQ(server_.cli({"EXISTS", kHash}), "0");
 }
 
 }  // namespace
-}  // namespace ragfs::python
+}  // namespace ragfs

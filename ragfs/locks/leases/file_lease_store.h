@@ -1,4 +1,5 @@
-// LockFiles: the `filesystem` lock provider. It tracks, renews and releases the lock files that a client holds.
+// FileLeaseStore: the `filesystem` lock provider. It tracks, renews and releases the lock files that this process
+// holds.
 //
 // Names and contents are upstream's (docs/formats.md), so the two modules exclude each other. To take a lock: search
 // for conflicts, create the lock file exclusively, and search again. If two processes race, at least one finds the
@@ -16,32 +17,32 @@
 #include <utility>
 #include <vector>
 
-#include "ragfs/locks/leases/lock_file_store.h"
-#include "ragfs/locks/leases/lease_store.h"
 #include "ragfs/base/sync.h"
+#include "ragfs/locks/leases/lease_store.h"
+#include "ragfs/locks/leases/lock_file_io.h"
 
-namespace ragfs::python {
+namespace ragfs {
 
-class LockFiles final : public LeaseStore {
+class FileLeaseStore final : public LeaseStore {
   struct File;
   using FilePtr = std::shared_ptr<File>;
 
  public:
   static constexpr size_t kMaxRenewalThreads = 16;
 
-  // See LockFileStore for the arguments.
-  LockFiles(std::shared_ptr<MountTable> table, std::shared_ptr<MountTable> backends, int64_t expire_ms)
-      : store_(std::move(table), std::move(backends), expire_ms) {}
+  // See LockFileIo for the arguments.
+  FileLeaseStore(std::shared_ptr<MountTable> table, std::shared_ptr<MountTable> backends, int64_t expire_ms)
+      : io_(std::move(table), std::move(backends), expire_ms) {}
 
   // Whether a lock of `path` gets a lock file.
-  bool is_shared(std::string_view path) const { return store_.is_shared(path); }
+  bool is_shared(std::string_view path) const { return io_.is_shared(path); }
 
   Result<std::optional<LockConflict>> probe(Requests& requests, const std::string& owner) override;
   // Errors also: those of the backend when it refuses to create the file.
-  Result<std::optional<LockConflict>> take(const Requests& requests, const std::string& owner) override;
-  void give_back(const Requests& requests, const std::string& owner) override;
+  Result<std::optional<LockConflict>> acquire(const Requests& requests, const std::string& owner) override;
+  void release(const Requests& requests, const std::string& owner) override;
   Result<bool> is_locked(const std::string& path, bool ignore_stale) override;
-  uint64_t stale_removed() const override { return store_.stale_removed(); }
+  uint64_t stale_removed() const override { return io_.stale_removed(); }
   void renew_all(const std::atomic<bool>& stop) override;
   bool renew(const Requests& requests, const std::string& owner) override;
   Result<bool> verify(const Requests& requests, const std::string& owner) override;
@@ -51,7 +52,7 @@ class LockFiles final : public LeaseStore {
   void stop_renewing(const Requests& requests, const std::string& owner) override;
   Result<std::optional<Requests>> adopt(const LockHandoff& handoff) override;
 
-  // Keeps this client's locks valid while the directory that contains their files is removed or renamed.
+  // Keeps this store's locks valid while the directory that contains their files is removed or renamed.
   //
   // The lock of the directory itself gets a second file beside the directory. The files inside are not renewed while
   // this object exists, because a renewal could recreate one. They are restored when their directory exists again.
@@ -62,18 +63,18 @@ class LockFiles final : public LeaseStore {
     Removal& operator=(Removal&&) = delete;
     ~Removal();
 
-    // Empties the directory if it contains only stale lock files and those of this client. Returns whether it did.
+    // Empties the directory if it contains only stale lock files and those of this store. Returns whether it did.
     bool remove_lock_files();
     // Removes the lock files that a rename has carried to `target`.
     void renamed_to(PathView target);
 
    private:
-    friend class LockFiles;
-    LockFiles* locks_ = nullptr;
+    friend class FileLeaseStore;
+    FileLeaseStore* locks_ = nullptr;
     std::string dir_;
     std::vector<FilePtr> files_;
   };
-  // Errors: as take().
+  // Errors: as acquire().
   Result<Removal> begin_removal(PathView dir);
 
  private:
@@ -114,7 +115,7 @@ class LockFiles final : public LeaseStore {
   void drop_guard(File& file);
   void forget(File& file);
 
-  LockFileStore store_;
+  LockFileIo io_;
   const std::string adopter_suffix_ = adopter_suffix();
   mutable Mutex mutex_;
   CondVar idle_;  // a File is no longer busy
@@ -123,4 +124,4 @@ class LockFiles final : public LeaseStore {
   std::multimap<GrantKey, References> grants_ RAGFS_GUARDED_BY(mutex_);
 };
 
-}  // namespace ragfs::python
+}  // namespace ragfs

@@ -1,7 +1,7 @@
-// LockFileStore: reads and changes individual lock files, and searches for lock files that conflict with a lock.
+// LockFileIo: reads and changes individual lock files, and searches for lock files that conflict with a lock.
 //
 // Lock files are accessed directly in the backend, below the cache and the encryption. All paths are absolute paths of
-// the client's tree. The object does not remember which locks are held (LockFiles does).
+// the mount table. The object does not remember which locks are held (FileLeaseStore does).
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -13,21 +13,21 @@
 #include <string_view>
 #include <vector>
 
+#include "ragfs/fs/mount_table.h"
 #include "ragfs/locks/leases/lock_request.h"
 #include "ragfs/locks/leases/lock_token.h"
-#include "ragfs/fs/mount_table.h"
 
-namespace ragfs::python {
+namespace ragfs {
 
 // Unless stated otherwise, the error of a method is internal `lock I/O error: ...`.
-class LockFileStore {
+class LockFileIo {
  public:
   enum class StaleTokens : uint8_t { remove, ignore, count };
   enum class Update : uint8_t { done, missing, foreign };
 
-  // `table` is the client's tree, whose mounts are StatsFileSystems. `backends` has, at the same paths, the backends of
+  // `table` is the mount table, whose mounts are StatsFileSystems. `backends` has, at the same paths, the backends of
   // the mounts that other processes can reach.
-  LockFileStore(std::shared_ptr<MountTable> table, std::shared_ptr<MountTable> backends, int64_t expire_ms)
+  LockFileIo(std::shared_ptr<MountTable> table, std::shared_ptr<MountTable> backends, int64_t expire_ms)
       : table_(std::move(table)), backends_(std::move(backends)), expire_ms_(expire_ms) {}
 
   // Whether other processes can reach `path`.
@@ -94,4 +94,4 @@ class LockFileStore {
 inline constexpr int kMaxLockFileAttempts = 20;
 void pause_before_retry(int attempt);
 
-}  // namespace ragfs::python
+}  // namespace ragfs

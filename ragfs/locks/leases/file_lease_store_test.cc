@@ -1,22 +1,22 @@
-#include "ragfs/locks/leases/lock_files.h"
+#include "ragfs/locks/leases/file_lease_store.h"
 
 #include <gtest/gtest.h>
 
+#include "ragfs/backends/mem/mem_file_system.h"
+#include "ragfs/base/pause_point.h"
+#include "ragfs/clock.h"
+#include "ragfs/fs/stats_file_system.h"
 #include "ragfs/locks/leases/lease_manager.h"
 #include "ragfs/locks/leases/lock_names.h"
-#include "ragfs/backends/mem/mem_file_system.h"
-#include "ragfs/clock.h"
-#include "ragfs/base/pause_point.h"
-#include "ragfs/fs/stats_file_system.h"
 #include "tests/support/fake_file_system.h"
 
-namespace ragfs::python {
+namespace ragfs {
 namespace {
 
 constexpr int64_t kExpireMs = 30'000;
 
 // One tree that two processes work on.
-class LockFilesTest : public testing::Test {
+class FileLeaseStoreTest : public testing::Test {
  protected:
   void SetUp() override {
     auto made = MemFileSystem::open(MemConfig());
@@ -38,11 +38,11 @@ class LockFilesTest : public testing::Test {
   std::shared_ptr<FileSystem> mem_;
   std::shared_ptr<MountTable> one_ = std::make_shared<MountTable>();
   std::shared_ptr<MountTable> two_ = std::make_shared<MountTable>();
-  LockFiles ours_{one_, one_, kExpireMs};
-  LockFiles theirs_{two_, two_, kExpireMs};
+  FileLeaseStore ours_{one_, one_, kExpireMs};
+  FileLeaseStore theirs_{two_, two_, kExpireMs};
 };
 
-TEST_F(LockFilesTest, TokenTextIsReadBack) {
+TEST_F(FileLeaseStoreTest, TokenTextIsReadBack) {
   const auto token = parse_lock_token("a:b:1700000000000000001:T");
   ASSERT_TRUE(token.has_value());
   EXPECT_EQ(token->owner, "a:b");
@@ -53,44 +53,44 @@ TEST_F(LockFilesTest, TokenTextIsReadBack) {
   }
 }
 
-TEST_F(LockFilesTest, NamesAreThoseOfTheOriginal) {
+TEST_F(FileLeaseStoreTest, NamesMatchUpstream) {
   EXPECT_EQ(directory_lock_path("/data/d"), "/data/d/.path.ovlock");
   EXPECT_EQ(sidecar_lock_path("/data/中文 name..txt"), "/data/.exact.ovlock.name..txt.591847f8876e86f7");
 }
 
-TEST_F(LockFilesTest, ExactLocksExcludeEachOtherAndGo) {
-  ASSERT_FALSE((*ours_.take({request("/local/d/f")}, "us")).has_value());
-  const auto blocked = theirs_.take({request("/local/d/f")}, "they");
+TEST_F(FileLeaseStoreTest, ExactLocksExcludeEachOtherAndGo) {
+  ASSERT_FALSE((*ours_.acquire({request("/local/d/f")}, "us")).has_value());
+  const auto blocked = theirs_.acquire({request("/local/d/f")}, "they");
   ASSERT_TRUE(blocked.has_value());
   ASSERT_TRUE(blocked->has_value());
   EXPECT_EQ((*blocked)->owner, "us");
   EXPECT_TRUE(*theirs_.is_locked("/local/d/f", true));
   EXPECT_FALSE(*theirs_.is_locked("/local/d/g", true));
-  ours_.give_back({request("/local/d/f")}, "us");
+  ours_.release({request("/local/d/f")}, "us");
   EXPECT_FALSE(is_there(sidecar_lock_path("/local/d/f")));
-  EXPECT_FALSE((*theirs_.take({request("/local/d/f")}, "they")).has_value());
+  EXPECT_FALSE((*theirs_.acquire({request("/local/d/f")}, "they")).has_value());
 }
 
-TEST_F(LockFilesTest, TreeExcludesWhatIsBelowAndAbove) {
-  ASSERT_FALSE((*ours_.take({request("/local/d", true)}, "us")).has_value());
-  EXPECT_TRUE((*theirs_.take({request("/local/d/sub/f")}, "they")).has_value());
-  EXPECT_TRUE((*theirs_.take({request("/local", true)}, "they")).has_value());
-  EXPECT_FALSE((*theirs_.take({request("/local/e")}, "they")).has_value());
+TEST_F(FileLeaseStoreTest, TreeExcludesWhatIsBelowAndAbove) {
+  ASSERT_FALSE((*ours_.acquire({request("/local/d", true)}, "us")).has_value());
+  EXPECT_TRUE((*theirs_.acquire({request("/local/d/sub/f")}, "they")).has_value());
+  EXPECT_TRUE((*theirs_.acquire({request("/local", true)}, "they")).has_value());
+  EXPECT_FALSE((*theirs_.acquire({request("/local/e")}, "they")).has_value());
 }
 
-TEST_F(LockFilesTest, BatchIsTakenWholeOrNotAtAll) {
-  ASSERT_FALSE((*theirs_.take({request("/local/b")}, "they")).has_value());
-  EXPECT_TRUE((*ours_.take({request("/local/a"), request("/local/b")}, "us")).has_value());
+TEST_F(FileLeaseStoreTest, BatchIsTakenWholeOrNotAtAll) {
+  ASSERT_FALSE((*theirs_.acquire({request("/local/b")}, "they")).has_value());
+  EXPECT_TRUE((*ours_.acquire({request("/local/a"), request("/local/b")}, "us")).has_value());
   EXPECT_FALSE(is_there(sidecar_lock_path("/local/a")));
 }
 
-TEST_F(LockFilesTest, OldTokenIsRemovedAndYoungOneIsNot) {
+TEST_F(FileLeaseStoreTest, OldTokenIsRemovedAndYoungOneIsNot) {
   const int64_t now_ns = Clock::system().wall_ns();
   const std::string file = sidecar_lock_path("/local/f");
   write(file, lock_token_text({"dead", now_ns - (kExpireMs - 5'000) * 1'000'000, false}));
-  EXPECT_TRUE((*ours_.take({request("/local/f")}, "us")).has_value());
+  EXPECT_TRUE((*ours_.acquire({request("/local/f")}, "us")).has_value());
   write(file, lock_token_text({"dead", now_ns - (kExpireMs + 1'000) * 1'000'000, false}));
-  EXPECT_FALSE((*ours_.take({request("/local/f")}, "us")).has_value());
+  EXPECT_FALSE((*ours_.acquire({request("/local/f")}, "us")).has_value());
   EXPECT_EQ(ours_.stale_removed(), 1U);
 }
 
@@ -105,8 +105,8 @@ class CaseA16LockFiles : public testing::Test {
     EXPECT_TRUE(tree->mount(*Path::parse("/local"), std::make_shared<StatsFileSystem>(mem)).has_value());
     const std::string file = sidecar_lock_path("/local/f");
     EXPECT_TRUE(tree->write(Context(), *Path::parse(file), text, 0, WriteFlag::create).has_value());
-    LockFiles files(tree, tree, kExpireMs);
-    const auto taken = files.take({{"/local/f", false, {}}}, "us");
+    FileLeaseStore files(tree, tree, kExpireMs);
+    const auto taken = files.acquire({{"/local/f", false, {}}}, "us");
     const std::string now = tree->read(Context(), *Path::parse(file), 0, 0)->str();
     if (!taken.has_value() || taken->has_value()) {
       EXPECT_EQ(now, text) << "whoever holds it keeps it";
@@ -134,7 +134,7 @@ TEST_F(CaseA16LockFiles, EmptyTruncatedGarbageAndFutureTokensAreRecoveredAfterEx
 }
 
 // What could not be looked at may be held: an I/O error is no free lock, whichever call meets it.
-TEST(LockFilesFaults, ALockFileThatCannotBeLookedAtIsNotFree) {
+TEST(FileLeaseStoreFaults, ALockFileThatCannotBeLookedAtIsNotFree) {
   const int64_t ahead_ns = Clock::system().wall_ns() + 86'400'000 * kNsPerMs;
   for (const std::string_view failing : {"read", "stat"}) {
     for (const std::string& text :
@@ -149,8 +149,8 @@ TEST(LockFilesFaults, ALockFileThatCannotBeLookedAtIsNotFree) {
         if (operation != failing || path != file.view().relative_to(mount)) return std::nullopt;
         return Error{ErrorCode::io, "no luck"};
       });
-      LockFiles locks(table, table, kExpireMs);
-      const auto taken = locks.take({{"/m/f", false, {}}}, "us");
+      FileLeaseStore locks(table, table, kExpireMs);
+      const auto taken = locks.acquire({{"/m/f", false, {}}}, "us");
       ASSERT_FALSE(taken.has_value()) << failing << " of " << text;
       EXPECT_NE(taken.error().text().find("lock I/O error"), std::string::npos) << taken.error().text();
     }
@@ -169,9 +169,9 @@ TEST(CaseA31LockFiles, LockFilesOfLongNamesAreShort) {
   }
 }
 
-TEST_F(LockFilesTest, RenameLeavesTheLockAtItsPath) {
+TEST_F(FileLeaseStoreTest, RenameLeavesTheLockAtItsPath) {
   const std::vector<LockRequest> both = {request("/local/d", true), request("/local/e")};
-  ASSERT_FALSE((*ours_.take(both, "us")).has_value());
+  ASSERT_FALSE((*ours_.acquire(both, "us")).has_value());
   {
     auto removal = ours_.begin_removal(path("/local/d"));
     ASSERT_TRUE(one_->rename(Context(), path("/local/d"), path("/local/e")).has_value());
@@ -180,117 +180,117 @@ TEST_F(LockFilesTest, RenameLeavesTheLockAtItsPath) {
   }
   EXPECT_TRUE(*theirs_.is_locked("/local/d/f", true));
   EXPECT_FALSE(is_there("/local/d"));
-  ours_.give_back(both, "us");
+  ours_.release(both, "us");
   EXPECT_FALSE(is_there("/local/e/.path.ovlock"));
   EXPECT_FALSE(is_there(sidecar_lock_path("/local/d")));
   EXPECT_FALSE(is_there(sidecar_lock_path("/local/e")));
 }
 
-TEST_F(LockFilesTest, RefreshRenewsTheToken) {
-  ASSERT_FALSE((*ours_.take({request("/local/f")}, "us")).has_value());
+TEST_F(FileLeaseStoreTest, RefreshRenewsTheToken) {
+  ASSERT_FALSE((*ours_.acquire({request("/local/f")}, "us")).has_value());
   const Path file = path(sidecar_lock_path("/local/f"));
   const auto before = parse_lock_token(one_->read(Context(), file, 0, 0)->view());
   ours_.renew_all(std::atomic<bool>(false));
   const auto after = parse_lock_token(one_->read(Context(), file, 0, 0)->view());
   EXPECT_GT(after->time_ns, before->time_ns);
-  ours_.give_back({request("/local/f")}, "us");
+  ours_.release({request("/local/f")}, "us");
   EXPECT_FALSE(is_there(file.text()));
 }
 
 // What a process finds that was suspended for longer than the expiry.
-TEST_F(LockFilesTest, LeaseThatAnotherProcessHasTakenOverIsLost) {
-  LeaseManager book(kExpireMs, &ours_);
+TEST_F(FileLeaseStoreTest, LeaseThatAnotherProcessHasTakenOverIsLost) {
+  LeaseManager manager(kExpireMs, &ours_);
   const std::vector<LockRequest> wanted = {{"/local/f", false, sidecar_lock_path("/local/f")}};
-  const auto lease = book.acquire(wanted, 0, "");
+  const auto lease = manager.acquire(wanted, 0, "");
   ASSERT_TRUE(lease.has_value());
-  EXPECT_TRUE(*book.refresh(lease->lease_ref, lease->ownership_ref));
-  EXPECT_TRUE(book.check_covers(lease->lease_ref, wanted).has_value());
+  EXPECT_TRUE(*manager.refresh(lease->lease_ref, lease->ownership_ref));
+  EXPECT_TRUE(manager.check_covers(lease->lease_ref, wanted).has_value());
 
   const std::string theirs = lock_token_text({"they", Clock::system().wall_ns(), false});
   write(wanted[0].lock_path, theirs);
-  EXPECT_FALSE(*book.refresh(lease->lease_ref, lease->ownership_ref));
-  const auto covered = book.check_covers(lease->lease_ref, wanted);
+  EXPECT_FALSE(*manager.refresh(lease->lease_ref, lease->ownership_ref));
+  const auto covered = manager.check_covers(lease->lease_ref, wanted);
   ASSERT_FALSE(covered.has_value());
   EXPECT_NE(covered.error().message.find("was lost"), std::string::npos) << covered.error().message;
-  ASSERT_TRUE(book.release(lease->lease_ref, lease->ownership_ref).has_value());
+  ASSERT_TRUE(manager.release(lease->lease_ref, lease->ownership_ref).has_value());
   EXPECT_EQ(one_->read(Context(), path(wanted[0].lock_path), 0, 0)->str(), theirs);
 }
 
-TEST_F(LockFilesTest, LockFileThatIsGoneWasLostUnlessItsHolderRemovedIt) {
+TEST_F(FileLeaseStoreTest, LockFileThatIsGoneWasLostUnlessItsHolderRemovedIt) {
   const std::vector<LockRequest> tree = {request("/local/d", true)};
-  ASSERT_FALSE((*ours_.take(tree, "us")).has_value());
+  ASSERT_FALSE((*ours_.acquire(tree, "us")).has_value());
   {
     const auto removal = ours_.begin_removal(path("/local/d"));
     ASSERT_TRUE(one_->remove_all(Context(), path("/local/d")).has_value());
   }
   EXPECT_TRUE(ours_.renew(tree, "us")) << "it went with its directory";
 
-  LockFiles suspended(one_, one_, 0);  // each token is too old at once
+  FileLeaseStore suspended(one_, one_, 0);  // each token is too old at once
   const std::vector<LockRequest> exact = {request("/local/f")};
-  ASSERT_FALSE((*suspended.take(exact, "us")).has_value());
+  ASSERT_FALSE((*suspended.acquire(exact, "us")).has_value());
   EXPECT_TRUE(suspended.renew(exact, "us")) << "nobody came";
   ASSERT_TRUE(one_->remove(Context(), path(sidecar_lock_path("/local/f"))).has_value());
   EXPECT_FALSE(suspended.renew(exact, "us")) << "another process had it, and has given it back";
 }
 
-TEST_F(LockFilesTest, BookWaitsForAnotherProcess) {
-  LeaseManager book(kExpireMs, &ours_);
-  ASSERT_FALSE((*theirs_.take({request("/local/f")}, "they")).has_value());
-  const auto refused = book.acquire({{"/local/f", false, sidecar_lock_path("/local/f")}}, 0, "");
+TEST_F(FileLeaseStoreTest, ManagerWaitsForAnotherProcess) {
+  LeaseManager manager(kExpireMs, &ours_);
+  ASSERT_FALSE((*theirs_.acquire({request("/local/f")}, "they")).has_value());
+  const auto refused = manager.acquire({{"/local/f", false, sidecar_lock_path("/local/f")}}, 0, "");
   ASSERT_FALSE(refused.has_value());
   EXPECT_EQ(refused.error().message, "lock acquire timed out after 0ms");
-  std::thread holder([&] { theirs_.give_back({request("/local/f")}, "they"); });
-  const auto lease = book.acquire({{"/local/f", false, sidecar_lock_path("/local/f")}}, 10'000, "");
+  std::thread holder([&] { theirs_.release({request("/local/f")}, "they"); });
+  const auto lease = manager.acquire({{"/local/f", false, sidecar_lock_path("/local/f")}}, 10'000, "");
   holder.join();
   ASSERT_TRUE(lease.has_value());
   EXPECT_TRUE(*theirs_.is_locked("/local/f", true));
-  ASSERT_TRUE(book.release(lease->lease_ref, lease->ownership_ref).has_value());
+  ASSERT_TRUE(manager.release(lease->lease_ref, lease->ownership_ref).has_value());
   EXPECT_FALSE(*theirs_.is_locked("/local/f", true));
 }
 
-TEST_F(LockFilesTest, ExactTokenThatBecameATreeIsRenewedAndGivenBack) {
+TEST_F(FileLeaseStoreTest, ExactTokenThatBecameATreeIsRenewedAndReleased) {
   const LockRequest exact{"/local/d", false, directory_lock_path("/local/d")};
   const LockRequest tree{"/local/d", true, directory_lock_path("/local/d")};
-  ASSERT_FALSE((*ours_.take({exact}, "us")).has_value());
-  ASSERT_FALSE((*ours_.take({tree}, "us")).has_value());
-  EXPECT_TRUE((*theirs_.take({request("/local/d/f")}, "they")).has_value());
+  ASSERT_FALSE((*ours_.acquire({exact}, "us")).has_value());
+  ASSERT_FALSE((*ours_.acquire({tree}, "us")).has_value());
+  EXPECT_TRUE((*theirs_.acquire({request("/local/d/f")}, "they")).has_value());
   const Path file = path(directory_lock_path("/local/d"));
   const auto before = parse_lock_token(one_->read(Context(), file, 0, 0)->view());
   EXPECT_TRUE(before->tree);
   ours_.renew_all(std::atomic<bool>(false));
   EXPECT_GT(parse_lock_token(one_->read(Context(), file, 0, 0)->view())->time_ns, before->time_ns);
-  ours_.give_back({tree}, "us");
+  ours_.release({tree}, "us");
   EXPECT_TRUE(is_there(file.text()));
-  ours_.give_back({exact}, "us");
+  ours_.release({exact}, "us");
   EXPECT_FALSE(is_there(file.text()));
 }
 
-TEST_F(LockFilesTest, OnlyOneProcessTakesOverAStaleLock) {
+TEST_F(FileLeaseStoreTest, OnlyOneProcessTakesOverAStaleLock) {
   write(sidecar_lock_path("/local/f"), "dead:1:E");
   bool raced = false;
   PausePoints::set_handler("lock_files.stale", [&] {
     if (std::exchange(raced, true)) return;
-    EXPECT_FALSE((*theirs_.take({request("/local/f")}, "they")).has_value());
+    EXPECT_FALSE((*theirs_.acquire({request("/local/f")}, "they")).has_value());
   });
-  const auto blocked = ours_.take({request("/local/f")}, "us");
+  const auto blocked = ours_.acquire({request("/local/f")}, "us");
   PausePoints::clear();
   EXPECT_TRUE(raced);
   EXPECT_TRUE(blocked->has_value());
   EXPECT_TRUE(*theirs_.verify({request("/local/f")}, "they"));
 }
 
-TEST_F(LockFilesTest, LeaseJoinsItsOwnersFile) {
-  LeaseManager book(kExpireMs, &ours_);
+TEST_F(FileLeaseStoreTest, LeaseJoinsItsOwnersFile) {
+  LeaseManager manager(kExpireMs, &ours_);
   const LockRequest wanted{"/local/d", false, directory_lock_path("/local/d")};
-  const auto first = book.acquire({wanted}, 0, "");
+  const auto first = manager.acquire({wanted}, 0, "");
   ASSERT_TRUE(first.has_value());
-  const auto second = book.acquire({wanted}, 0, first->lease_ref);
+  const auto second = manager.acquire({wanted}, 0, first->lease_ref);
   ASSERT_TRUE(second.has_value());
-  ASSERT_TRUE(book.release(first->lease_ref, first->ownership_ref).has_value());
+  ASSERT_TRUE(manager.release(first->lease_ref, first->ownership_ref).has_value());
   EXPECT_TRUE(*theirs_.is_locked("/local/d", true));
-  ASSERT_TRUE(book.release(second->lease_ref, second->ownership_ref).has_value());
+  ASSERT_TRUE(manager.release(second->lease_ref, second->ownership_ref).has_value());
   EXPECT_FALSE(*theirs_.is_locked("/local/d", true));
 }
 
 }  // namespace
-}  // namespace ragfs::python
+}  // namespace ragfs
