@@ -223,8 +223,8 @@ py::object cache_stats(BoundClient& self) {
   out["on"] = report.on;
   out["provider"] = report.provider;
   out["state"] = report.state;
-  out["life"] = report.life;
-  out["life_why"] = report.life_why;
+  out["availability"] = report.availability;
+  out["availability_reason"] = report.availability_reason;
   out["warm"] = report.warm;
   out["hits"] = report.hits;
   out["misses"] = report.misses;

@@ -1,8 +1,8 @@
 // CacheKey: the name of an object in a provider.
 //
-// Text: "file:{namespace}:{account}:{hash}", "dir:...", "subtree:...", "epoch:{namespace}", "clean:{namespace}:{life}",
-// at most 128 characters of [A-Za-z0-9:_-] (a limit of openYuanrong). The hash is XXH3-128 of backend identity and
-// path. Not for: building keys (KeySpace does that). Thread-safety: values.
+// Text: "file:{namespace}:{account}:{hash}", "dir:...", "subtree:...", "epoch:{namespace}",
+// "clean:{namespace}:{run_id}", at most 128 characters of [A-Za-z0-9:_-] (a limit of openYuanrong). The hash is
+// XXH3-128 of backend identity and path. Not for: building keys (KeySpace does that). Thread-safety: values.
 #pragma once
 
 #include <array>

@@ -222,10 +222,10 @@ class CommandLine {
                                "examples (in `ragfs shell`):\n  cache invalidate /docs",
                                [this] { return run_cache_invalidate(session_, invalidate_path_); });
     invalidate->add_option("PATH", invalidate_path_, "what to forget")->required();
-    add_cache_lives(*cache);
+    add_cache_recovery(*cache);
   }
 
-  void add_cache_lives(CLI::App& cache) {
+  void add_cache_recovery(CLI::App& cache) {
     command(cache, "new-epoch", "refuse all that was ever cached, by this run and by earlier ones",
             "examples:\n  ragfs -c ragfs.yaml cache new-epoch\n"
             "After a backup of the files was restored. Stop the server first, or use its API.",

@@ -27,7 +27,7 @@ enum class Effect : uint8_t {
 Result<void> check_effect(Session& session, Instance& instance, Effect effect) {
   const CacheReport report = instance.cache_report();
   if (!report.configured) return {};  // the command reports that
-  if (report.life == "off") {
+  if (report.availability == "off") {
     return fail(ErrorCode::unavailable,
                 "this process cannot use the cache; if a server holds it, use its HTTP API, else see `ragfs doctor`");
   }
@@ -76,9 +76,9 @@ void print_stats(Console& console, const CacheReport& report) {
                                                                 : console.styled(Style::warn, "off")));
   if (!report.configured) return;
   console.line(fmt::format("provider    {} (breaker {})", report.provider, report.state));
-  console.line(fmt::format("life        {}{}{}", report.life,
+  console.line(fmt::format("status      {}{}{}", report.availability,
                            report.warm ? ", went on with what was cached before" : "",
-                           report.life_why.empty() ? "" : ": " + report.life_why));
+                           report.availability_reason.empty() ? "" : ": " + report.availability_reason));
   console.line(asked == 0 ? std::string("hit rate    - (nothing was asked yet)")
                           : fmt::format("hit rate    {:.1f}% ({} of {})",
                                         100.0 * static_cast<double>(report.hits) / static_cast<double>(asked),
@@ -108,7 +108,9 @@ ExitCode run_cache_stats(Session& session) {
     JsonWriter json;
     json.begin_object().field("configured", report.configured).field("on", report.on);
     json.field("provider", report.provider).field("breaker", report.state);
-    json.field("life", report.life).field("life_why", report.life_why).field("warm", report.warm);
+    json.field("availability", report.availability)
+        .field("availability_reason", report.availability_reason)
+        .field("warm", report.warm);
     json.field("hits", report.hits).field("misses", report.misses).field("scope", "process");
     json.key("counters").begin_object();
     for (const auto& [name, value] : report.counters) json.field(name, value);
@@ -160,10 +162,10 @@ ExitCode run_cache_invalidate(Session& session, const std::string& typed) {
 namespace {
 
 // Without --timeout: for a provider that is asked once or twice.
-constexpr int64_t kLifeTimeoutMs = 10'000;
+constexpr int64_t kEpochChangeTimeoutMs = 10'000;
 
-Deadline life_deadline(const Context& ctx) {
-  return ctx.deadline.is_never() ? Deadline::in_ms(kLifeTimeoutMs) : ctx.deadline;
+Deadline epoch_change_deadline(const Context& ctx) {
+  return ctx.deadline.is_never() ? Deadline::in_ms(kEpochChangeTimeoutMs) : ctx.deadline;
 }
 
 }  // namespace
@@ -171,7 +173,7 @@ Deadline life_deadline(const Context& ctx) {
 ExitCode run_cache_new_epoch(Session& session) {
   return with_instance(session, "cache new-epoch", [&](Instance& instance, const Context& ctx) {
     Result<void> done = check_effect(session, instance, Effect::provider);
-    if (done) done = instance.new_epoch(life_deadline(ctx));
+    if (done) done = instance.new_epoch(epoch_change_deadline(ctx));
     return report_done(session, "cache new-epoch", done,
                        "a new epoch has begun; nothing that was cached before is served any more");
   });
@@ -180,7 +182,7 @@ ExitCode run_cache_new_epoch(Session& session) {
 ExitCode run_cache_rejoin(Session& session) {
   return with_instance(session, "cache rejoin", [&](Instance& instance, const Context& ctx) {
     Result<void> done = check_effect(session, instance, Effect::process);
-    if (done) done = instance.rejoin_cache(life_deadline(ctx));
+    if (done) done = instance.rejoin_cache(epoch_change_deadline(ctx));
     return report_done(session, "cache rejoin", done, "the cache is in use");
   });
 }

@@ -261,8 +261,8 @@ CacheReport CacheLayer::report() const {
   report.misses = sum({CacheCounter::file_miss, CacheCounter::directory_miss, CacheCounter::stat_miss});
   if (!own) {
     report.state = breaker_text(BreakerState::detached);
-    report.life = "off";
-    report.life_why = own.error().message;
+    report.availability = "off";
+    report.availability_reason = own.error().message;
     return report;
   }
   report.state = breaker_text(domain.provider().state());
@@ -270,10 +270,10 @@ CacheReport CacheLayer::report() const {
   if (const NearTier* near = domain.near()) {
     for (ProviderMetric& metric : near->metrics()) report.provider_metrics.push_back(std::move(metric));
   }
-  const LifeReport life = process_->life().report();
-  report.life = process_->life().off() ? "off" : stage_name(life.stage);
-  report.life_why = life.why;
-  report.warm = life.warm;
+  const RecoveryStatus recovery = process_->recovery().report();
+  report.availability = process_->recovery().off() ? "off" : stage_name(recovery.stage);
+  report.availability_reason = recovery.reason;
+  report.warm = recovery.warm;
   report_provider_calls(domain, report);
   return report;
 }
@@ -312,12 +312,12 @@ void CacheLayer::flush() {
 
 Result<void> CacheLayer::new_epoch(Deadline deadline) {
   if (auto own = check_process(); !own) return std::unexpected(own.error());
-  return process_->life().new_epoch(deadline);
+  return process_->recovery().new_epoch(deadline);
 }
 
 Result<void> CacheLayer::rejoin(Deadline deadline) {
   if (auto own = check_process(); !own) return std::unexpected(own.error());
-  return process_->life().rejoin(deadline);
+  return process_->recovery().rejoin(deadline);
 }
 
 Result<void> CacheLayer::for_mounts(PathView path, const std::function<Result<void>(const Mount&, PathView)>& act) {

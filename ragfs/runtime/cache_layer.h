@@ -59,8 +59,8 @@ struct CacheReport {
   std::vector<ProviderMetric> provider_metrics;
   uint64_t hits = 0;
   uint64_t misses = 0;
-  std::string life;      // "joined", "apart", "left", "closed"; "off" where the cache may not be used
-  std::string life_why;  // why it is not joined
+  std::string availability;  // "active", "bypassed", "superseded", "closed"; "off" where the cache may not be used
+  std::string availability_reason;  // why it is not active
   bool warm = false;     // it goes on with what the run before had cached
 };
 

@@ -111,8 +111,8 @@ void add_cache_metrics(MetricsPage& page, const CacheReport& report) {
   page.sample("ragfs_cache_provider_info", fmt::format("{{provider=\"{}\"}}", quote_label(report.provider)), 1);
   page.gauge("ragfs_cache_breaker_open", "1 while calls to the provider are not made because they fail.",
              report.state == "open" || report.state == "probing" ? 1 : 0);
-  page.gauge("ragfs_cache_joined", "1 while objects may be served; 0: apart, left to another writer, or closed.",
-             report.life == "joined" ? 1 : 0);
+  page.gauge("ragfs_cache_active", "1 while objects may be served; 0 when bypassed, superseded or closed.",
+             report.availability == "active" ? 1 : 0);
   page.gauge("ragfs_cache_inflight_active", "Backend reads that others may join.",
              static_cast<double>(report.inflight_active));
   page.gauge("ragfs_cache_retry_pending", "Erases that wait to be made again.",

@@ -237,15 +237,15 @@ Result<void> ProcessCache::open(const Config& config, const std::vector<BackendU
     const MutexLock lock(recalled_mutex_);
     recalled_ = HotKeysFile(StateDir(state_dir_)).read();
   }
-  RecoveryConfig life;
-  life.name_space = name_space_;
-  life.state_dir = *std::move(directory);
-  life.lock_dir = "/";
-  life.off = !with_cache_ || off_;
-  life.outlives = provider_->capabilities().outlives_process;
-  life.shared = config.cache.shared;
-  if (auto valid = life.validate(); !valid) return valid;
-  life_ = std::make_unique<RecoveryManager>(std::move(life), provider_);
+  RecoveryConfig recovery;
+  recovery.name_space = name_space_;
+  recovery.state_dir = *std::move(directory);
+  recovery.lock_dir = "/";
+  recovery.off = !with_cache_ || off_;
+  recovery.outlives = provider_->capabilities().outlives_process;
+  recovery.shared = config.cache.shared;
+  if (auto valid = recovery.validate(); !valid) return valid;
+  recovery_ = std::make_unique<RecoveryManager>(std::move(recovery), provider_);
   // All locks first: a process that may not write one of its backends does not claim the pointer.
   std::set<uint64_t> held;
   for (const BackendUse& backend : backends) {
@@ -254,20 +254,20 @@ Result<void> ProcessCache::open(const Config& config, const std::vector<BackendU
     if (leave->enabled) held.insert(hash64(backend.identity));
   }
   std::shared_ptr<CacheProvider> near;
-  if (!life_->off()) {
+  if (!recovery_->off()) {
     auto made = open_near_memory(config.cache, *provider_);
     if (!made) return std::unexpected(made.error());
     near = std::move(*made);
   }
-  DomainStart start = life_->start(*answers);
+  DomainStart start = recovery_->start(*answers);
   start.near = std::move(near);
-  // From others nobody keeps writers away now: when they are mounted, what an earlier life has cached of them may be
+  // From others nobody keeps writers away now: when they are mounted, what an earlier run has cached of them may be
   // old.
   if (start.resumed) {
     std::erase_if(start.resumed->identities, [&](const IdentityTerm& of) { return !held.contains(of.identity_hash); });
   }
   domain_ = std::make_unique<CoherenceDomain>(std::move(coherence), provider_, Clock::system(), start);
-  life_->attach(*domain_);
+  recovery_->attach(*domain_);
   return {};
 }
 
@@ -276,17 +276,17 @@ ProcessCache::~ProcessCache() {
   // all of it is left as it is.
   if (domain_ && domain_->in_child()) {
     (void)domain_.release();
-    (void)life_.release();
+    (void)recovery_.release();
     return;
   }
-  if (life_) life_->stop_thread();
+  if (recovery_) recovery_->stop_thread();
   domain_.reset();
 }
 
 Result<ProcessCache::Leave> ProcessCache::use(const BackendUse& backend) {
   Leave leave;
   if (!backend.cached) return leave;
-  if (life_->off()) {
+  if (recovery_->off()) {
     leave.refusal = refusal_;
     return leave;
   }
@@ -294,8 +294,8 @@ Result<ProcessCache::Leave> ProcessCache::use(const BackendUse& backend) {
   if (backend.process_local || backend.identity.empty()) return leave;
   // Where others are known to write, the lock only keeps those away who want to be alone.
   const LockKind wish = backend.changes_outside ? LockKind::shared : LockKind::exclusive;
-  const Result<LockKind> kind =
-      life_->hold({hash64(backend.identity), backend.enclosing, backend.directories}, wish, &leave.lock_problem);
+  const Result<LockKind> kind = recovery_->lock_backend(
+      {hash64(backend.identity), backend.enclosing, backend.directories}, wish, &leave.lock_problem);
   if (!kind && kind.error().code != ErrorCode::read_only) return std::unexpected(kind.error());
   leave.enabled = kind.has_value();
   if (!kind) leave.refusal = kind.error().message;
@@ -359,7 +359,7 @@ Result<void> ProcessCache::close(Deadline deadline) {
   constexpr int64_t kDrainPart = 4;  // of five
   const Deadline drain =
       deadline.is_never() ? deadline : Deadline::in_ns(deadline.remaining_ns() / (kDrainPart + 1) * kDrainPart);
-  const Result<bool> marked = life_->close(drain);
+  const Result<bool> marked = recovery_->close(drain);
   const Result<void> closed = provider_->close(deadline);
   if (!marked) return std::unexpected(marked.error());
   return closed;

@@ -1,9 +1,10 @@
-// ProcessCache: what all clients of one namespace share in a process: the provider, the life and the coherence domain.
+// ProcessCache: what all clients of one namespace share in a process: the provider, the recovery manager and the
+// coherence domain.
 //
 // The first client opens it with its configuration, later ones join it (a registry finds it by namespace), so two
 // clients of a process never disagree; the last one to leave closes it in order. With the cache turned off it is there
-// all the same: witness and locks belong to the namespace, not to the cache (docs/design.md 3.6, 3.9).
-// Not for: mounts (cache_layer.h); the protocol of lives (cache/lives/life.h).
+// all the same: last-writer record and locks belong to the namespace, not to the cache (docs/design.md 3.6, 3.9).
+// Not for: mounts (cache_layer.h); restart recovery (recovery/recovery_manager.h).
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -72,7 +73,7 @@ class ProcessCache {
   static std::shared_ptr<CoherenceDomain> share_domain(const std::shared_ptr<ProcessCache>& whole) {
     return {whole, whole->domain_.get()};
   }
-  RecoveryManager& life() { return *life_; }
+  RecoveryManager& recovery() { return *recovery_; }
   CacheProvider& provider() { return *provider_; }
   // The one that the first client brought.
   Log& log() { return *log_; }
@@ -98,7 +99,7 @@ class ProcessCache {
   std::string state_dir_;                                      // "" = none
   std::shared_ptr<Log> log_;
   std::shared_ptr<CacheProvider> provider_;
-  std::unique_ptr<RecoveryManager> life_;  // outlives the domain
+  std::unique_ptr<RecoveryManager> recovery_;  // outlives the domain
   std::unique_ptr<CoherenceDomain> domain_;
   Mutex recalled_mutex_;
   std::vector<HotKeysOfBackend> recalled_ RAGFS_GUARDED_BY(recalled_mutex_);  // of the last run, not told yet

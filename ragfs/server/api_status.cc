@@ -90,8 +90,8 @@ HttpResponse cache_stats(Services& services, Call& call) {
   json["on"] = report.on;
   json["provider"] = report.provider;
   json["state"] = report.state;
-  json["life"] = report.life;
-  json["life_why"] = report.life_why;
+  json["availability"] = report.availability;
+  json["availability_reason"] = report.availability_reason;
   json["warm"] = report.warm;
   json["hits"] = report.hits;
   json["misses"] = report.misses;

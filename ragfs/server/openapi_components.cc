@@ -132,7 +132,7 @@ constexpr std::string_view kSchemas = R"json({
 "Capabilities": {"type": "object", "additionalProperties": false, "required": ["version", "features"],
   "properties": {"version": {"type": "string"}, "features": {"type": "array", "items": {"type": "string"}}}},
 "CacheStats": {"type": "object", "additionalProperties": false,
-  "required": ["configured", "on", "provider", "state", "life", "life_why", "warm", "hits", "misses", "hit_rate",
+  "required": ["configured", "on", "provider", "state", "availability", "availability_reason", "warm", "hits", "misses", "hit_rate",
     "counters", "mounts", "latencies", "inflight_active", "retry_pending", "provider_metrics"],
   "properties": {
   "mounts": {"type": "object", "additionalProperties": false, "patternProperties": {"^/": {
@@ -143,7 +143,7 @@ constexpr std::string_view kSchemas = R"json({
       "properties": {"timed": {"type": "integer", "minimum": 0},
       "p50_ns": {"type": "integer", "minimum": 0}, "p99_ns": {"type": "integer", "minimum": 0}}}}},
   "inflight_active": {"type": "integer", "minimum": 0}, "retry_pending": {"type": "integer", "minimum": 0},
-  "life": {"enum": ["", "off", "apart", "joined", "left", "closed"]}, "life_why": {"type": "string"},
+  "availability": {"enum": ["", "off", "bypassed", "active", "superseded", "closed"]}, "availability_reason": {"type": "string"},
   "warm": {"type": "boolean"},
   "configured": {"type": "boolean"}, "on": {"type": "boolean"}, "provider": {"type": "string"},
   "state": {"type": "string"}, "hits": {"type": "integer", "minimum": 0}, "misses": {"type": "integer", "minimum": 0},

@@ -68,7 +68,7 @@ Error redact(const Caller& caller, Error error, std::string_view subject, Log* l
 
 CacheReport redact(const Caller& caller, CacheReport report) {
   if (caller.sees_host_details()) return report;
-  report.life_why.clear();
+  report.availability_reason.clear();
   std::map<std::string, size_t, std::less<>> numbers;
   for (ProviderMetric& metric : report.provider_metrics) metric.labels = redact_labels(metric.labels, numbers);
   return report;

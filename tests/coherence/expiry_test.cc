@@ -48,7 +48,7 @@ TEST_F(ExpiryTest, ListingsEndWithTheirTimeToo) {
   EXPECT_EQ(list("/d"), "f");
 }
 
-// Inside a life nothing is told by the wall clock: it can neither revive an object nor end it.
+// Inside a run nothing is told by the wall clock: it can neither revive an object nor end it.
 TEST_F(ExpiryTest, AWallClockThatStepsBackRevivesNothing) {
   ASSERT_TRUE(write("/f", "one"));
   put_in_backend("/f", "behind");
@@ -60,7 +60,7 @@ TEST_F(ExpiryTest, AWallClockThatStepsBackRevivesNothing) {
   EXPECT_EQ(read("/f"), "behind");
 }
 
-// An object of an earlier life, written under a clock that has stepped back since: how old it is cannot be known.
+// An object of an earlier run, written under a clock that has stepped back since: how old it is cannot be known.
 TEST_F(ExpiryTest, AnObjectFromTheFutureIsExpired) {
   ASSERT_TRUE(write("/f", "one"));
   EXPECT_EQ(read("/f"), "one");

@@ -146,7 +146,7 @@ TEST_F(PolicyOfTheCache, WritesOfWhatNobodyReadAreNotAdmitted) {
   EXPECT_EQ(read("/d/import1"), "newer");
 }
 
-// What is cached from another life, or was filled by a neighbour, is not known as read here: then the write erases it.
+// What is cached from another run, or was filled by a neighbour, is not known as read here: then the write erases it.
 TEST_F(PolicyOfTheCache, AWriteThatIsNotAdmittedLeavesNoOlderValue) {
   open_with({.write_admission = WriteAdmission::read_before});
   CachedMountConfig neighbour;

@@ -56,10 +56,10 @@ TEST_P(RandomizedCoherence, EveryAnswerIsWhatTheBackendHeld) {
     EXPECT_GT(report->landed_late, 0U) << report->text();
   }
   if (GetParam().lasting) {
-    EXPECT_GT(report->lives.warm, 0U) << report->text();
-    EXPECT_GT(report->lives.killed, 0U) << report->text();
+    EXPECT_GT(report->restarts.warm, 0U) << report->text();
+    EXPECT_GT(report->restarts.killed, 0U) << report->text();
     const bool any_late = GetParam().provider_faults.land_late > 0;
-    EXPECT_EQ(report->lives.landed_from_before > 0, any_late) << report->text();
+    EXPECT_EQ(report->restarts.landed_from_before > 0, any_late) << report->text();
   }
   if (GetParam().domain.prefetch.enabled) {
     EXPECT_GT(report->read_ahead, report->operations / 1'000) << report->text();

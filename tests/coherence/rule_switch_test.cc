@@ -20,13 +20,13 @@
 #include "tests/support/temp_directories.h"
 #include "tests/coherence/rule_stories.h"
 #include "tests/mutants/mutants.h"
-#include "tests/recovery/told_rules.h"
+#include "tests/recovery/covered_rules.h"
 
 namespace ragfs {
 namespace {
 
 // Expected to be safe without: they save work (docs/model.md).
-constexpr std::array kSafeWithout{Rule::kFillCheck, Rule::kFreshPointerLife};
+constexpr std::array kSafeWithout{Rule::kFillCheck, Rule::kFreshRunId};
 
 // Rules that the code does not consult.
 constexpr std::array kWithoutSwitch{Rule::kFollowerRecheck};
@@ -495,8 +495,9 @@ TEST(RuleCoverage, EveryRuleThatTheCodeConsultsHasAStory) {
     const bool has_story = std::ranges::any_of(kStories, [&](const Story& story) { return story.rule == info.rule; });
     const bool is_safe = std::ranges::count(kSafeWithout, info.rule) > 0;
     const bool is_absent = std::ranges::count(kWithoutSwitch, info.rule) > 0;
-    const bool is_of_lives = std::ranges::count(kToldInLives, info.rule) > 0;
-    EXPECT_EQ(has_story + is_safe + is_absent + is_of_lives, 1) << info.name << " must be in exactly one of the lists";
+    const bool is_recovery_rule = std::ranges::count(kRecoveryRules, info.rule) > 0;
+    EXPECT_EQ(has_story + is_safe + is_absent + is_recovery_rule, 1)
+        << info.name << " must be in exactly one of the lists";
     EXPECT_EQ(consulted.contains(enumerator_of(info.rule)), !is_absent) << info.name;
   }
 }

@@ -28,7 +28,7 @@ constexpr uint64_t kScriptsToFindARule = 20'000;
 constexpr size_t kMaxSteps = 10;  // of what is found, made short
 
 // Not needed (docs/model.md), or told by links, which these files have none of.
-constexpr std::array kWithoutScript{Rule::kFillCheck, Rule::kFreshPointerLife, Rule::kFollowerRecheck,
+constexpr std::array kWithoutScript{Rule::kFillCheck, Rule::kFreshRunId, Rule::kFollowerRecheck,
                                     Rule::kStatPlainEntries};
 
 // What a search finds without them within some hundred scripts. The others are races of three or four steps that must
@@ -41,8 +41,8 @@ constexpr std::array kFoundFromOthers{
     Rule::kParentListing,     Rule::kRecordBeforeUnmark,   Rule::kRecordsSurviveFailedErase,
     Rule::kRevalidate,        Rule::kRunningMark,          Rule::kSecondErase,
     Rule::kStampCheck,        Rule::kStatListingRecord,    Rule::kSubtreeCheck,
-    Rule::kUnknownPutMarks,   Rule::kVersionBeforeBytes,   Rule::kWitness,
-    Rule::kWitnessOrder};
+    Rule::kUnknownPutMarks,   Rule::kVersionBeforeBytes,   Rule::kLastWriter,
+    Rule::kLastWriterOrder};
 
 struct Known {
   std::string name;  // of the rule
@@ -110,7 +110,7 @@ TEST(Scripts, AreReadAsTheyWereWritten) {
 }
 
 TEST(Scripts, WhatCannotBeReadIsNamed) {
-  const Result<Script> script = Script::parse("with seed 1\nlife\nthread\n  read /nowhere 1\n");
+  const Result<Script> script = Script::parse("with seed 1\nrun\nthread\n  read /nowhere 1\n");
   ASSERT_FALSE(script);
   EXPECT_NE(script.error().message.find("line 4"), std::string::npos) << script.error().message;
   EXPECT_FALSE(Script::parse("with wings\n"));

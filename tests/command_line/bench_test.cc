@@ -43,7 +43,7 @@ TEST_F(BenchCoherence, RestartsAgainAndAgain) {
   const Outcome outcome = ragfs_stress({"--setting", "restarts", "--operations", "3000", "--json"});
   ASSERT_EQ(outcome.code, 0) << outcome.out << outcome.err;
   const auto run = nlohmann::json::parse(outcome.out).at("runs")[0];
-  EXPECT_GE(run.at("lives"), 8);
+  EXPECT_GE(run.at("processes"), 8);
   EXPECT_GT(run.at("killed"), 0);
   EXPECT_GT(run.at("warm"), 0);
   dir_.write("tree/kept.md", "kept");

@@ -113,7 +113,7 @@ class BackendRestarts : public ::testing::TestWithParam<StoreCase> {
     return data ? data->str() : "<" + std::string(kind_name(data.error().code)) + ">";
   }
   // A process that reads everything, and then ends.
-  void first_life(const std::function<int(Instance&)>& end) const {
+  void first_run(const std::function<int(Instance&)>& end) const {
     Child child([&](Child&) {
       const std::unique_ptr<Instance> instance = open();
       for (int round = 0; round < 2; ++round) {
@@ -171,7 +171,7 @@ INSTANTIATE_TEST_SUITE_P(Stores, BackendRestarts, ::testing::ValuesIn(kStores),
                          [](const auto& info) { return std::string(info.param.name); });
 
 TEST_P(BackendRestarts, AfterAnOrderlyEndWhatIsUnchangedIsServed) {
-  first_life([](Instance& instance) { return instance.close(Deadline::in_ms(10'000)) ? 0 : 3; });
+  first_run([](Instance& instance) { return instance.close(Deadline::in_ms(10'000)) ? 0 : 3; });
   ASSERT_EQ(ended_, 0);
   change_behind();
   EXPECT_EQ(expect_the_truth(), kFiles - 2);
@@ -179,7 +179,7 @@ TEST_P(BackendRestarts, AfterAnOrderlyEndWhatIsUnchangedIsServed) {
 
 // How much of the cache had reached the disk by then is chance.
 TEST_P(BackendRestarts, AfterAKillNothingIsStale) {
-  first_life([](Instance&) { return ::kill(::getpid(), SIGKILL); });
+  first_run([](Instance&) { return ::kill(::getpid(), SIGKILL); });
   ASSERT_EQ(ended_, -SIGKILL);
   change_behind();
   EXPECT_LE(expect_the_truth(), kFiles - 2);

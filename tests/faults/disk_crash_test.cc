@@ -1,4 +1,4 @@
-// kill -9 at every step of the disk tier's work and at random moments: the next life serves no older, removed or wrong
+// kill -9 at every step of the disk tier's work and at random moments: the next run serves no older, removed or wrong
 // object, and what had been flushed is there.
 //
 // The victim is a child process; what it was promised lies in memory that it shares with its parent.
@@ -26,7 +26,7 @@ constexpr int kKeys = 400;
 constexpr int kQuietKeys = 100;  // put and flushed once, then left alone
 constexpr int kThreads = 2;
 
-// One key's history: every put and erase has a number, growing over all lives.
+// One key's history: every put and erase has a number, growing over all runs.
 struct Promise {
   std::atomic<uint64_t> issued{0};
   std::atomic<uint64_t> acked{0};
@@ -52,9 +52,9 @@ uint64_t version_of(int key, std::string_view value) {
   return value == value_of(key, version) ? version : UINT64_MAX;
 }
 
-class Life {
+class TierRun {
  public:
-  Life(const std::string& directory, uint64_t most_tombstones) {
+  TierRun(const std::string& directory, uint64_t most_tombstones) {
     second_ = SecondTier::open({.disks = {{.directory = directory,
                                            .capacity_bytes = 2 << 20,
                                            .bucket_bytes = 256 << 10,
@@ -69,7 +69,7 @@ class Life {
         MemoryTier::create({.capacity_bytes = 4 << 20, .max_objects = 64, .shards = 1, .sink = second_.get()}).value();
     second_->attach(*memory_);
   }
-  ~Life() {
+  ~TierRun() {
     second_->close(Deadline::in_ms(10'000));
     memory_.reset();
   }
@@ -136,7 +136,7 @@ class DiskCrash : public testing::Test {
 
   // Changes keys until it is killed, or `rounds` are done; then ends in order.
   void live(uint64_t seed, int rounds, bool paced) {
-    Life life(directory_, most_tombstones_);
+    TierRun tier_run(directory_, most_tombstones_);
     shared_->ready.store(true);
     std::vector<std::jthread> threads;
     for (int thread = 0; thread < kThreads; ++thread) {
@@ -147,13 +147,13 @@ class DiskCrash : public testing::Test {
           if (key >= kKeys) continue;
           const uint64_t version = shared_->promises[static_cast<size_t>(key)].issued.load() + 1;
           if (random() % 4 == 0) {
-            life.erase(key, version, *shared_);
+            tier_run.erase(key, version, *shared_);
           } else {
-            life.put(key, version, *shared_);
+            tier_run.put(key, version, *shared_);
           }
           // Without this a starved writer sheds the objects and never reaches the step under test.
-          if (i % 100 == 99 && paced) life.flush();
-          if (random() % 3 == 0) (void)life.get(static_cast<int>(random() % kKeys));
+          if (i % 100 == 99 && paced) tier_run.flush();
+          if (random() % 3 == 0) (void)tier_run.get(static_cast<int>(random() % kKeys));
         }
       });
     }
@@ -183,11 +183,11 @@ class DiskCrash : public testing::Test {
     return WIFSIGNALED(status);
   }
   void check(const std::string& where) {
-    Life life(directory_, most_tombstones_);
-    ASSERT_TRUE(life.recovered());
+    TierRun tier_run(directory_, most_tombstones_);
+    ASSERT_TRUE(tier_run.recovered());
     for (int key = 0; key < kKeys; ++key) {
       const Promise& promise = shared_->promises[static_cast<size_t>(key)];
-      const auto found = life.get(key);
+      const auto found = tier_run.get(key);
       if (!found) continue;
       const uint64_t version = version_of(key, *found);
       const uint64_t acked = promise.acked.load();
@@ -198,16 +198,16 @@ class DiskCrash : public testing::Test {
     }
   }
   void put_quiet_keys() {
-    Life life(directory_, most_tombstones_);
-    for (int key = 0; key < kQuietKeys; ++key) life.put(key, 1, *shared_);
-    life.flood();
-    life.flush();
+    TierRun tier_run(directory_, most_tombstones_);
+    for (int key = 0; key < kQuietKeys; ++key) tier_run.put(key, 1, *shared_);
+    tier_run.flood();
+    tier_run.flush();
   }
   int quiet_survivors() {
-    Life life(directory_, most_tombstones_);
-    life.recovered();
+    TierRun tier_run(directory_, most_tombstones_);
+    tier_run.recovered();
     int found = 0;
-    for (int key = 0; key < kQuietKeys; ++key) found += life.get(key).has_value() ? 1 : 0;
+    for (int key = 0; key < kQuietKeys; ++key) found += tier_run.get(key).has_value() ? 1 : 0;
     return found;
   }
 
@@ -238,7 +238,7 @@ TEST_F(CaseB08E16, KilledAtEveryStep) {
   EXPECT_GT(killed, 26);
 }
 
-// Killed while the log of removals is compacted, then again by the life after it.
+// Killed while the log of removals is compacted, then again by the run after it.
 TEST_F(CaseC16, KilledAtEveryStepOfACompaction) {
   most_tombstones_ = 32;
   uint64_t seed = 100;

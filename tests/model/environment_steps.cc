@@ -44,9 +44,9 @@ void Steps::store(State& s, int key, const Object& object) const {
   stored = object;
 }
 
-// One marker a life; without that rule one for all, and a late one overwrites.
+// One marker a run; without that rule one for all, and a late one overwrites.
 void Steps::land_marker(State& s, int marker) const {
-  if (!on(Rule::kMarkerNamedByLife)) {
+  if (!on(Rule::kMarkerNamedByRun)) {
     for (int other = 0; other < kMaxMarkers; ++other) {
       if (other != marker && s.markers[other].state == 2) s.markers[other] = Marker{};
     }
@@ -70,7 +70,7 @@ void Steps::late_calls() {
     } else if (call.kind == Late::kPointer) {
       s.pointer = {call.at, call.object.epoch};
       out_->say([&] {
-        return fmt::format("a timed-out pointer write (life {}, epoch {}) lands late", call.at, call.object.epoch);
+        return fmt::format("a timed-out pointer write (run {}, epoch {}) lands late", call.at, call.object.epoch);
       });
     } else {
       Writer& w = s.writers[call.at];
@@ -97,7 +97,7 @@ void Steps::late_calls() {
     const bool under_way = now_->markers[i].state == 1;
     if (!under_way || (now_->process == Process::kClosing && now_->attempt == i)) continue;
     land_marker(add(), i);
-    out_->say([&] { return fmt::format("the timed-out marker of life {} lands late", now_->markers[i].life); });
+    out_->say([&] { return fmt::format("the timed-out marker of run {} lands late", now_->markers[i].run_id); });
   }
 }
 
@@ -113,7 +113,7 @@ void Steps::forget() {
       out_->say([&] { return fmt::format("the provider brings back v{} of key {}", s.keys[k].stored.version, k); });
     }
   }
-  if (world_.restarts && now_->pointer.life != 0) {
+  if (world_.restarts && now_->pointer.run_id != 0) {
     add().pointer = Pointer{};
     out_->say([] { return std::string("the provider evicts the epoch pointer"); });
   }
@@ -167,7 +167,7 @@ void Steps::notice() {
     s.epoch = 0;
     s.process = Process::kRejoin;
     out_->say(
-        [&] { return fmt::format("the new incarnation is seen: a new epoch is attempted as life {}", s.attempt); });
+        [&] { return fmt::format("the new incarnation is seen: a new epoch is attempted as run {}", s.attempt); });
     return;
   }
   // A start that was about to write its pointer begins again: what it took from the marker is void.

@@ -108,7 +108,7 @@ TEST(Explorer, EveryRuleHasASwitchAndAnExpectation) {
 
 // The design names the rules that may be taken out without harm; no other may be.
 TEST(Explorer, OnlyTheNamedRulesAreExpectedToBeSafe) {
-  const std::set<Rule> named{Rule::kFillCheck, Rule::kFollowerRecheck, Rule::kFreshPointerLife};
+  const std::set<Rule> named{Rule::kFillCheck, Rule::kFollowerRecheck, Rule::kFreshRunId};
   std::set<Rule> found;
   std::set<Rule> safe;
   for (const Experiment& experiment : experiments()) {

@@ -2,9 +2,9 @@
 // number of restarts, and small.
 //
 // Dead: an object that has expired, or whose epoch can never be the current one again, is as good as none: a read
-// refuses it, and overwriting with it is an eviction. A marker or pointer of a life that the witness cannot name again
-// is as good as none: the start is cold. Each holds only while the rule that refuses it does.
-// Renumbered: lives and epochs are compared for equality alone, so those in use are numbered 1, 2, ... by age.
+// refuses it, and overwriting with it is an eviction. A marker or pointer of a run that the last-writer record cannot
+// name again is as good as none: the start is cold. Each holds only while the rule that refuses it does. Renumbered:
+// runs and epochs are compared for equality alone, so those in use are numbered 1, 2, ... by age.
 #include <bit>
 
 #include "tests/model/steps.h"
@@ -12,21 +12,21 @@
 namespace ragfs::model {
 namespace {
 
-// Calls `visit(Byte&)` on every life or epoch in the state.
+// Calls `visit(Byte&)` on every run or epoch in the state.
 template <class AnyState, class Visit>
-void each_life(AnyState& s, Visit visit) {
+void each_run_id(AnyState& s, Visit visit) {
   visit(s.epoch);
-  visit(s.life);
+  visit(s.run_id);
   // While the process closes, `attempt` is the number of the marker.
   if (s.process != Process::kClosing) visit(s.attempt);
-  visit(s.old_witness);
-  visit(s.witness);
-  visit(s.pointer.life);
+  visit(s.old_last_writer);
+  visit(s.last_writer);
+  visit(s.pointer.run_id);
   visit(s.pointer.epoch);
-  visit(s.replica.pointer.life);
+  visit(s.replica.pointer.run_id);
   visit(s.replica.pointer.epoch);
   for (auto& marker : s.markers) {
-    visit(marker.life);
+    visit(marker.run_id);
     visit(marker.epoch);
   }
   for (auto& call : s.late) {
@@ -50,27 +50,27 @@ void each_life(AnyState& s, Visit visit) {
 
 }  // namespace
 
-// Bit n: life n is named somewhere.
-uint32_t Steps::lives_in_use(const State& s) {
+// Bit n: run n is named somewhere.
+uint32_t Steps::run_ids_in_use(const State& s) {
   uint32_t used = 0;
-  each_life(s, [&](Byte life) { used |= uint32_t{1} << life; });
+  each_run_id(s, [&](Byte run_id) { used |= uint32_t{1} << run_id; });
   return used & ~uint32_t{1};
 }
 
-Byte Steps::fresh_life(const State& s) { return static_cast<Byte>(std::bit_width(lives_in_use(s) | 1)); }
+Byte Steps::fresh_run_id(const State& s) { return static_cast<Byte>(std::bit_width(run_ids_in_use(s) | 1)); }
 
 void Steps::drop_dead(State& s) const {
-  if (on(Rule::kWitness)) {
-    auto named = [&](Byte life) { return life == s.witness || life == s.old_witness; };
-    auto ours = [&](Byte life) { return named(life) || life == s.life || life == s.attempt; };
+  if (on(Rule::kLastWriter)) {
+    auto named = [&](Byte run_id) { return run_id == s.last_writer || run_id == s.old_last_writer; };
+    auto ours = [&](Byte run_id) { return named(run_id) || run_id == s.run_id || run_id == s.attempt; };
     for (size_t i = 0; i < kMaxMarkers; ++i) {
       if (s.process == Process::kClosing && s.attempt == i) continue;
       const bool void_here = on(Rule::kMarkerIncarnation) && s.markers[i].old_incarnation != 0;
-      if (on(Rule::kMarkerNamedByLife) && (void_here || !named(s.markers[i].life))) s.markers[i] = Marker{};
+      if (on(Rule::kMarkerNamedByRun) && (void_here || !named(s.markers[i].run_id))) s.markers[i] = Marker{};
     }
     const bool closing = s.process == Process::kClosing;
-    if (!closing && !ours(s.pointer.life)) s.pointer = Pointer{};
-    if (!closing && !ours(s.replica.pointer.life)) s.replica.pointer = Pointer{};
+    if (!closing && !ours(s.pointer.run_id)) s.pointer = Pointer{};
+    if (!closing && !ours(s.replica.pointer.run_id)) s.replica.pointer = Pointer{};
     for (LateCall& call : s.late) {
       if (!closing && call.kind == Late::kPointer && !ours(call.at)) call = LateCall{};
     }
@@ -111,9 +111,10 @@ void Steps::normalise(State& s) const {
   drop_dead(s);
   sort_late(s);
   if (!world_.restarts) return;
-  const uint32_t used = lives_in_use(s);
+  const uint32_t used = run_ids_in_use(s);
   if (std::has_single_bit(used + 2)) return;  // 1, 2, ..., n already
-  each_life(s, [&](Byte& life) { life = static_cast<Byte>(std::popcount(used & ((uint32_t{2} << life) - 1))); });
+  each_run_id(s,
+              [&](Byte& run_id) { run_id = static_cast<Byte>(std::popcount(used & ((uint32_t{2} << run_id) - 1))); });
 }
 
 }  // namespace ragfs::model

@@ -1,4 +1,4 @@
-// Restarts and new epochs (3.6): witness, pointer, clean marker, bypass, orderly close, crash.
+// Restarts and new epochs (3.6): last-writer record, pointer, clean marker, bypass, orderly close, crash.
 #include <fmt/format.h>
 
 #include "tests/model/steps.h"
@@ -23,15 +23,15 @@ void Steps::process() {
     case Process::kClosing: return closing();
     case Process::kBypass: {
       State& s = add();
-      if (on(Rule::kColdJoin)) {
+      if (on(Rule::kColdActivation)) {
         fresh_attempt(s);
         s.process = Process::kRejoin;
-        out_->say([&] { return fmt::format("bypass ends: a new epoch is attempted as life {}", s.attempt); });
+        out_->say([&] { return fmt::format("bypass ends: a new epoch is attempted as run {}", s.attempt); });
         return;
       }
-      s.attempt = s.life;
+      s.attempt = s.run_id;
       s.process = Process::kReadMarker;
-      out_->say([] { return std::string("bypass ends as if the life began now"); });
+      out_->say([] { return std::string("bypass ends as if the run began now"); });
       return;
     }
     case Process::kClosed:
@@ -45,31 +45,31 @@ void Steps::process() {
   }
 }
 
-// The next fresh life for an attempt at the pointer.
+// The next fresh run ID for an attempt at the pointer.
 void Steps::fresh_attempt(State& s) const {
-  if (!on(Rule::kFreshPointerLife) && s.attempt != 0) return;
-  s.attempt = fresh_life(s);
-  if (on(Rule::kWitnessOrder)) s.witness = s.attempt;
+  if (!on(Rule::kFreshRunId) && s.attempt != 0) return;
+  s.attempt = fresh_run_id(s);
+  if (on(Rule::kLastWriterOrder)) s.last_writer = s.attempt;
 }
 
 void Steps::start() {
   State& s = add();
-  s.old_witness = s.witness;
+  s.old_last_writer = s.last_writer;
   fresh_attempt(s);
   s.process = Process::kReadMarker;
   out_->say([&] {
-    return fmt::format("start: the old witness is {}, this life {}; pointer: life {}", s.old_witness, s.attempt,
-                       s.pointer.life);
+    return fmt::format("start: the old last-writer record is {}, this run {}; pointer: run {}", s.old_last_writer,
+                       s.attempt, s.pointer.run_id);
   });
   if (world_.bypass) {
     State& bypass = add();
-    bypass.old_witness = bypass.witness;
+    bypass.old_last_writer = bypass.last_writer;
     fresh_attempt(bypass);
-    bypass.life = bypass.attempt;
+    bypass.run_id = bypass.attempt;
     bypass.attempt = 0;
-    if (on(Rule::kColdJoin)) bypass.old_witness = 0;
+    if (on(Rule::kColdActivation)) bypass.old_last_writer = 0;
     bypass.process = Process::kBypass;
-    out_->say([&] { return fmt::format("start as life {}: the provider is not reachable, bypass", bypass.life); });
+    out_->say([&] { return fmt::format("start as run {}: the provider is not reachable, bypass", bypass.run_id); });
   }
   if (world_.cache_off) {
     add().process = Process::kOff;
@@ -77,26 +77,26 @@ void Steps::start() {
   }
 }
 
-// Warm only if pointer, witness, marker and incarnation agree; else a new epoch.
+// Warm only if pointer, last-writer record, marker and incarnation agree; else a new epoch.
 void Steps::read_marker() {
   State& s = add();
   const Marker* found = nullptr;
   for (const Marker& marker : s.markers) {
-    const bool named = !on(Rule::kMarkerNamedByLife) || marker.life == s.pointer.life;
+    const bool named = !on(Rule::kMarkerNamedByRun) || marker.run_id == s.pointer.run_id;
     if (marker.state == 2 && named) found = &marker;
   }
-  const bool warm = found != nullptr && s.pointer.life != 0 &&
-                    (!on(Rule::kWitness) || s.pointer.life == s.old_witness) &&
+  const bool warm = found != nullptr && s.pointer.run_id != 0 &&
+                    (!on(Rule::kLastWriter) || s.pointer.run_id == s.old_last_writer) &&
                     (!on(Rule::kMarkerIncarnation) || found->old_incarnation == 0);
   s.process = Process::kWritePointer;
-  s.old_witness = 0;
+  s.old_last_writer = 0;
   if (!warm) {
-    s.life = 0;
-    out_->say([&] { return fmt::format("start: no valid marker, a new epoch is attempted as life {}", s.attempt); });
+    s.run_id = 0;
+    out_->say([&] { return fmt::format("start: no valid marker, a new epoch is attempted as run {}", s.attempt); });
     return;
   }
   s.warm = 1;
-  s.life = 0;
+  s.run_id = 0;
   s.epoch = found->epoch;
   if (on(Rule::kMarkerClock)) s.clock = found->clock;
   Key& key = s.keys[0];
@@ -112,17 +112,17 @@ void Steps::read_marker() {
 
 void Steps::write_pointer() {
   if (now_->noticed != 0) return;
-  const Byte life = now_->attempt;
-  const Byte epoch = now_->warm != 0 ? now_->epoch : life;
+  const Byte run_id = now_->attempt;
+  const Byte epoch = now_->warm != 0 ? now_->epoch : run_id;
   auto late = [&](State& s) {
     if (!room(s)) return false;
-    LateCall call{Late::kPointer, life, {}};
+    LateCall call{Late::kPointer, run_id, {}};
     call.object.epoch = epoch;
     put_late(s, call);
     return true;
   };
-  call([&] { return fmt::format("epoch: the pointer write (life {}, epoch {})", life, epoch); },
-       [&](State& s) { s.pointer = {life, epoch}; }, late,
+  call([&] { return fmt::format("epoch: the pointer write (run {}, epoch {})", run_id, epoch); },
+       [&](State& s) { s.pointer = {run_id, epoch}; }, late,
        [&](State& s, Outcome outcome) {
          if (outcome == Outcome::kConfirmed) return adopt(s);
          fresh_attempt(s);
@@ -131,15 +131,15 @@ void Steps::write_pointer() {
 
 // The pointer write was confirmed: the epoch begins, or goes on.
 void Steps::adopt(State& s) const {
-  s.life = s.attempt;
+  s.run_id = s.attempt;
   s.attempt = 0;
   s.process = Process::kUp;
-  if (!on(Rule::kWitnessOrder)) s.witness = s.life;
+  if (!on(Rule::kLastWriterOrder)) s.last_writer = s.run_id;
   if (s.warm != 0) {
     s.warm = 0;
     return;
   }
-  s.epoch = s.life;
+  s.epoch = s.run_id;
   const Byte clock = s.clock;
   bool guards = false;
   for (int k = 0; k < world_.keys; ++k) {
@@ -189,10 +189,10 @@ void Steps::close() {
   --s.closes;
   s.process = Process::kClosing;
   const Key& key = s.keys[0];
-  s.markers[free] = {1, s.life, s.epoch, 0, s.clock, key.record, key.has_record, key.mark, s.subtrees};
+  s.markers[free] = {1, s.run_id, s.epoch, 0, s.clock, key.record, key.has_record, key.mark, s.subtrees};
   for (Subtree& subtree : s.markers[free].subtrees) subtree.running = 0;
   s.attempt = static_cast<Byte>(free);  // which marker this close writes
-  out_->say([&] { return fmt::format("orderly close of life {}: the marker is issued (clock {})", s.life, s.clock); });
+  out_->say([&] { return fmt::format("orderly close of run {}: the marker is issued (clock {})", s.run_id, s.clock); });
 }
 
 void Steps::closing() {
@@ -244,7 +244,7 @@ void Steps::stop(State& s) const {
   }
   s.subtrees = {};
   s.settling = s.settle_value = s.folding = s.fold_value = s.dropping = 0;
-  s.epoch = s.clock = s.life = s.attempt = s.old_witness = s.warm = s.noticed = 0;
+  s.epoch = s.clock = s.run_id = s.attempt = s.old_last_writer = s.warm = s.noticed = 0;
 }
 
 }  // namespace ragfs::model

@@ -28,7 +28,7 @@ uint64_t hash_bytes(const State& state) {
 State first_state(const World& world, bool cached) {
   State state{};
   state.process = Process::kUp;
-  state.epoch = state.life = state.witness = 1;
+  state.epoch = state.run_id = state.last_writer = 1;
   state.pointer = {1, 1};
   state.crashes = static_cast<Byte>(world.crashes);
   state.closes = static_cast<Byte>(world.closes);

@@ -1,6 +1,6 @@
 // State: one moment of a world. Plain bytes, so that it is copied and hashed as raw memory.
 //
-// Words are those of docs/design.md, section 1. Clock values, versions, epochs and lives are small numbers; 0 is the
+// Words are those of docs/design.md, section 1. Clock values, versions, epochs and runs are small numbers; 0 is the
 // beginning, or none. A field that has no meaning at the moment is zero, so that equal moments are equal bytes.
 // Thread-safety: values.
 #pragma once
@@ -80,18 +80,18 @@ enum class Late : Byte { kNone, kPut, kPointer, kBackend };
 
 struct LateCall {
   Late kind;
-  Byte at;        // key of a put, mutation of a backend call, life of a pointer write
+  Byte at;        // key of a put, mutation of a backend call, run of a pointer write
   Object object;  // of a put; for a pointer write `epoch` alone
 };
 
 struct Marker {
   Byte state;  // 0 none, 1 under way, 2 there
-  Byte life, epoch, old_incarnation, clock, record, has_record, mark;
+  Byte run_id, epoch, old_incarnation, clock, record, has_record, mark;
   std::array<Subtree, 2> subtrees;
 };
 
 struct Pointer {
-  Byte life, epoch;
+  Byte run_id, epoch;
 };
 
 // What a replica of the provider holds.
@@ -110,16 +110,16 @@ enum class Process : Byte {
   kBypass,  // serves and mutates without its provider
   kClosing,
   kClosed,  // after an orderly close, and still there
-  kOff,     // a life with the cache off
+  kOff,     // a run with the cache off
 };
 
 struct State {
   Process process;
   Byte epoch;  // current one, 0 none
   Byte clock, now;
-  Byte life, attempt;           // this life; the one in the pointer write under way
-  Byte old_witness, warm;       // during a start
-  Byte witness, noticed;        // noticed: 1 the new incarnation is seen, and not yet acted on
+  Byte run_id, attempt;         // this run; the one in the pointer write under way
+  Byte old_last_writer, warm;   // during a start
+  Byte last_writer, noticed;    // noticed: 1 the new incarnation is seen, and not yet acted on
   Byte folding, fold_value;     // between the halves of a fold: 1 of a path's record, 2 of a subtree's; its value
   Byte sweeping;                // 1 + the clock value up to which the sweep under way lets records go
   Byte dropping;                // a new epoch: 1 + the clock value up to which records are still to be dropped

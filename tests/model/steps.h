@@ -149,8 +149,8 @@ class Steps {
   // normal_form.cc
   void normalise(State& s) const;
   void drop_dead(State& s) const;
-  static uint32_t lives_in_use(const State& s);
-  static Byte fresh_life(const State& s);
+  static uint32_t run_ids_in_use(const State& s);
+  static Byte fresh_run_id(const State& s);
 
   // environment_steps.cc
   void environment();

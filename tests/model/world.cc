@@ -137,7 +137,7 @@ World restarts(bool full) {
 World bypass(bool full) {
   World w;
   w.name = "bypass";
-  w.about = "a start without the provider serves, mutates and joins later; a life with the cache off";
+  w.about = "a start without the provider serves, mutates and joins later; a run with the cache off";
   w.mutations = one_or_two(full);
   w.crashes = 1;
   w.closes = 1;

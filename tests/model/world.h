@@ -79,9 +79,9 @@ struct World {
   int crashes = 0;
   int closes = 0;
   int failovers = 0;
-  bool restarts = false;            // lives end and begin; attempts at the pointer are not counted
+  bool restarts = false;            // runs end and begin; attempts at the pointer are not counted
   bool bypass = false;              // a start may find the provider unreachable
-  bool cache_off = false;           // a life may run with the cache off
+  bool cache_off = false;           // a run may run with the cache off
   bool mutate_after_close = false;  // mutations may follow an orderly close
   bool verify_inherited = false;    // objects of an earlier epoch are checked with the backend's version
 

@@ -37,10 +37,11 @@ bool Steps::excluded(int m) const {
 
 void Steps::begin_mutation(int m) {
   const Process process = now_->process;
-  const bool outside = process == Process::kClosed || process == Process::kOff;  // no cache: the witness alone counts
+  const bool outside =
+      process == Process::kClosed || process == Process::kOff;  // no cache: the last-writer record alone counts
   if (!serves(*now_) && process != Process::kBypass && !outside) return;
   if (excluded(m)) return;
-  const bool renews = process == Process::kClosed ? on(Rule::kMarkerPromise) : on(Rule::kWitnessCacheOff);
+  const bool renews = process == Process::kClosed ? on(Rule::kMarkerPromise) : on(Rule::kLastWriterCacheOff);
   State& s = add();
   if (touches_nothing(m)) {
     if (!outside) ++s.clock;
@@ -48,8 +49,8 @@ void Steps::begin_mutation(int m) {
     out_->say([&] { return fmt::format("writer {}: a mutation elsewhere, clock {}", m + 1, s.clock); });
     return;
   }
-  if (outside && renews && s.life == 0) {
-    s.life = s.witness = fresh_life(s);
+  if (outside && renews && s.run_id == 0) {
+    s.run_id = s.last_writer = fresh_run_id(s);
   }
   Writer& w = s.writers[m];
   w.pc = WritePc::kBackend;
@@ -62,8 +63,9 @@ void Steps::begin_mutation(int m) {
     if (!on(Rule::kClockAfterBackend)) w.value = ++s.clock;
   }
   out_->say([&] {
-    return fmt::format("writer {}: {} takes its lock{}", m + 1, world_.mutations[m].name,
-                       outside ? fmt::format(", witness {}", s.witness) : " and marks all that it affects as running");
+    return fmt::format(
+        "writer {}: {} takes its lock{}", m + 1, world_.mutations[m].name,
+        outside ? fmt::format(", last-writer record {}", s.last_writer) : " and marks all that it affects as running");
   });
 }
 

@@ -27,7 +27,7 @@ def is_refused(client, holder: str) -> None:
 
 
 def pointer() -> bytes:
-    """The life that the provider's objects belong to."""
+    """The run that the provider's objects belong to."""
     port = os.environ.get("REDIS_PORT")
     if port is None:
         return b""

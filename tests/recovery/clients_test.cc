@@ -347,7 +347,7 @@ TEST_F(Clients, AStartWhoseProviderCannotBeMadeGoesOnWithoutOneInBypassModeOnly)
       Instance& instance = **opened;
       if ((*opened)->warnings()[0].find("going on without the cache") == std::string::npos) return 4;
       const CacheReport report = instance.cache_report();
-      if (report.provider != "disabled" || report.life != "off") return 5;
+      if (report.provider != "disabled" || report.availability != "off") return 5;
       bool right = read(instance, "/f") == "old" && write(instance, "/f", "new").empty();
       right = right && read(instance, "/f") == "new" && !hits(instance, "/f");
       return right && close(instance) ? 0 : 6;

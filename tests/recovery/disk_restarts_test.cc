@@ -16,7 +16,7 @@ class DiskRestarts : public InstanceFixture {
     std::filesystem::create_directories(disk());
   }
   std::string disk() const { return root + "/disk"; }
-  // Objects of the life before are served as they are: no version check hides what the epoch should have refused.
+  // Objects of the run before are served as they are: no version check hides what the epoch should have refused.
   Config trusting() const { return configured("trust"); }
   Config verifying() const { return configured("verify"); }
 
@@ -125,7 +125,7 @@ TEST_F(DiskRestarts, AnEmptiedOrMissingDirectoryIsAColdStart) {
   EXPECT_EQ(run(trusting(), [&](Instance& instance) { return !instance.cache_report().warm && is_true(instance); }), 0);
 }
 
-// The directory as it was some lives ago, as a restored backup brings it.
+// The directory as it was some runs ago, as a restored backup brings it.
 TEST_F(DiskRestarts, AnOlderCopyOfTheDirectoryIsNotBelieved) {
   EXPECT_EQ(run(trusting(), [&](Instance& instance) { return is_true(instance); }), 0);
   std::filesystem::copy(disk(), root + "/backup", std::filesystem::copy_options::recursive);
@@ -137,8 +137,8 @@ TEST_F(DiskRestarts, AnOlderCopyOfTheDirectoryIsNotBelieved) {
 
 class DiskKilled : public DiskRestarts, public ::testing::WithParamInterface<const char*> {};
 
-// The life before was closed in order; this one is killed on its way through start, mutation and close.
-TEST_P(DiskKilled, AtThisStepTheNextLifeIsNeverStale) {
+// The run before was closed in order; this one is killed on its way through start, mutation and close.
+TEST_P(DiskKilled, NextRunIsNeverStale) {
   const char* const point = GetParam();
   EXPECT_EQ(run(trusting(), [&](Instance& instance) { return is_true(instance); }), 0);
   Child victim([&](Child&) {

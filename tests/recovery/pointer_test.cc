@@ -1,10 +1,10 @@
-// The pointer while a life runs, and the wall clock between lives (3.6, 3.9).
-#include "tests/recovery/lives_fixture.h"
+// The pointer while a run runs, and the wall clock between runs (3.6, 3.9).
+#include "tests/recovery/recovery_fixture.h"
 
 namespace ragfs {
 namespace {
 
-class PointerOfALife : public LivesFixture {
+class EpochPointerCheck : public RecoveryFixture {
  protected:
   static CacheKey pointer_key() { return epoch_pointer_key(encode_key_part(RecoveryConfig().name_space)); }
   std::optional<EpochPointer> pointer() {
@@ -13,52 +13,52 @@ class PointerOfALife : public LivesFixture {
   }
 };
 
-TEST_F(PointerOfALife, AnEvictedOneIsWrittenAgainUnderAFreshLifeAndNothingIsLost) {
+TEST_F(EpochPointerCheck, AnEvictedOneIsWrittenAgainUnderAFreshLifeAndNothingIsLost) {
   put_in_backend("/d/f", "text");
   auto run = begin();
   (void)run->read("/d/f");
   const std::optional<EpochPointer> before = pointer();
   ASSERT_TRUE(before);
   ASSERT_TRUE(provider->erase(pointer_key(), Deadline::in_ms(1'000)));
-  run->life->tend();
+  run->recovery->check_now();
   const std::optional<EpochPointer> after = pointer();
   ASSERT_TRUE(after);
-  EXPECT_NE(after->life, before->life);
+  EXPECT_NE(after->run_id, before->run_id);
   EXPECT_EQ(after->epoch, before->epoch);
-  EXPECT_EQ(run->life->report().rewritten, 1U);
+  EXPECT_EQ(run->recovery->report().rewritten, 1U);
   EXPECT_TRUE(run->hits("/d/f"));
   EXPECT_TRUE(run->close());
   EXPECT_TRUE(begin()->warm());
 }
 
-TEST_F(PointerOfALife, ALateWriteOfAnAttemptOfItsOwnIsNoOtherWriter) {
+TEST_F(EpochPointerCheck, ALateWriteOfAnAttemptOfItsOwnIsNoOtherWriter) {
   put_in_backend("/d/f", "text");
   provider->add_rule({.op = ScriptedProvider::Op::put,
                       .key_prefix = "epoch:",
                       .action = ScriptedProvider::Action::land_late,
                       .times = 1});
   auto run = begin();
-  ASSERT_EQ(run->stage(), RecoveryStage::joined) << "the second attempt was confirmed";
-  EXPECT_EQ(run->life->report().claims_failed, 1U);
+  ASSERT_EQ(run->stage(), RecoveryStage::active) << "the second attempt was confirmed";
+  EXPECT_EQ(run->recovery->report().claims_failed, 1U);
   (void)run->read("/d/f");
   EXPECT_EQ(provider->land_all(), 1U);
-  run->life->tend();
-  EXPECT_EQ(run->stage(), RecoveryStage::joined);
-  EXPECT_EQ(pointer()->life, run->life->life());
+  run->recovery->check_now();
+  EXPECT_EQ(run->stage(), RecoveryStage::active);
+  EXPECT_EQ(pointer()->run_id, run->recovery->run_id());
   EXPECT_TRUE(run->hits("/d/f"));
 }
 
-TEST_F(PointerOfALife, AnotherWritersIsLeftToItUntilRejoin) {
+TEST_F(EpochPointerCheck, AnotherWritersIsLeftToItUntilRejoin) {
   put_in_backend("/d/f", "old");
   auto run = begin();
   (void)run->read("/d/f");
   RunOptions elsewhere = options;
-  elsewhere.life.state_dir = root + "/elsewhere";
+  elsewhere.recovery.state_dir = root + "/elsewhere";
   {
-    OneLife other(elsewhere, backend, provider);
+    WriterRun other(elsewhere, backend, provider);
     EXPECT_EQ(other.write("/d/f", "new"), "ok");
-    run->life->tend();
-    EXPECT_EQ(run->stage(), RecoveryStage::left);
+    run->recovery->check_now();
+    EXPECT_EQ(run->stage(), RecoveryStage::superseded);
     EXPECT_FALSE(stale(*run, "/d/f"));
     EXPECT_FALSE(run->hits("/d/f"));
     EXPECT_FALSE(run->close()) << "nothing to promise";
@@ -66,7 +66,7 @@ TEST_F(PointerOfALife, AnotherWritersIsLeftToItUntilRejoin) {
 }
 
 // Not only every few seconds: whoever wrote while the provider was away for this process is seen as it comes back.
-TEST_F(PointerOfALife, IsLookedAtWhenTheProviderComesBack) {
+TEST_F(EpochPointerCheck, IsLookedAtWhenTheProviderComesBack) {
   remote_provider();
   put_in_backend("/d/f", "old");
   options.domain.guard.failures_to_open = 1;
@@ -79,26 +79,26 @@ TEST_F(PointerOfALife, IsLookedAtWhenTheProviderComesBack) {
   ASSERT_EQ(run->domain->provider().state(), BreakerState::open);
   provider->set_down(false);
   RunOptions elsewhere = options;
-  elsewhere.life.state_dir = root + "/elsewhere";
-  OneLife other(elsewhere, backend, provider);
-  EXPECT_EQ(run->stage(), RecoveryStage::joined) << "it looks every ten minutes only";
+  elsewhere.recovery.state_dir = root + "/elsewhere";
+  WriterRun other(elsewhere, backend, provider);
+  EXPECT_EQ(run->stage(), RecoveryStage::active) << "it looks every ten minutes only";
   const Deadline until = Deadline::in_ms(20'000);
-  while (run->stage() != RecoveryStage::left && !until.expired()) (void)run->read("/d/f");
-  EXPECT_EQ(run->stage(), RecoveryStage::left);
+  while (run->stage() != RecoveryStage::superseded && !until.expired()) (void)run->read("/d/f");
+  EXPECT_EQ(run->stage(), RecoveryStage::superseded);
 }
 
-TEST_F(PointerOfALife, AWallClockThatSteppedBackStartsCold) {
+TEST_F(EpochPointerCheck, AWallClockThatSteppedBackStartsCold) {
   put_in_backend("/d/f", "text");
   const int64_t now_ns = Clock::system().wall_ns();
   ManualClock first(now_ns);
   options.clock = &first;
-  live_and_close("/d/f");
+  read_and_close("/d/f");
   ManualClock earlier(now_ns - 60'000'000'000);
   options.clock = &earlier;
   EXPECT_FALSE(begin()->warm());
 }
 
-TEST_F(PointerOfALife, ADirectoryThatWasNotCachedAllThroughIsInheritedByNobody) {
+TEST_F(EpochPointerCheck, ADirectoryThatWasNotCachedAllThroughIsInheritedByNobody) {
   put_in_backend("/d/f", "text");
   {
     auto first = begin();
@@ -108,7 +108,7 @@ TEST_F(PointerOfALife, ADirectoryThatWasNotCachedAllThroughIsInheritedByNobody) 
   {
     RunOptions uncached = options;
     uncached.mount.enabled = false;
-    OneLife second(uncached, backend, provider);
+    WriterRun second(uncached, backend, provider);
     EXPECT_TRUE(second.warm());
     EXPECT_TRUE(second.close());
   }

@@ -24,7 +24,7 @@ class Restarts : public InstanceFixture {
     if (engine == Engine::redis) redis.emplace();
     if (engine == Engine::disk) std::filesystem::create_directories(root + "/disk");
   }
-  // Objects of the life before are served as they are: no version check hides what the epoch should have refused.
+  // Objects of the run before are served as they are: no version check hides what the epoch should have refused.
   Config trusting() const { return configured("trust"); }
   Config verifying() const { return configured("verify"); }
   Config without_cache() const { return config("      enabled: false\n"); }
@@ -119,7 +119,7 @@ TEST_P(RestartsOf, ALifeThatOnlyReadsWithoutTheCacheDoesNot) {
 TEST_P(RestartsOf, ACopiedStateDirectoryRemembersNothing) {
   EXPECT_EQ(run(trusting(), [&](Instance& instance) { return is_true(instance); }), 0);
   std::filesystem::copy(root + "/state", root + "/copy", std::filesystem::copy_options::recursive);
-  // The original moves on; the pointer still names the life that the copy names.
+  // The original moves on; the pointer still names the run that the copy names.
   EXPECT_EQ(run(without_cache(), [&](Instance& instance) { return write(instance, "/f", "new").empty(); }), 0);
   state = "./copy";
   EXPECT_EQ(run(trusting(), [&](Instance& instance) { return !instance.cache_report().warm && is_true(instance); }), 0);
@@ -151,7 +151,7 @@ TEST_F(RestartsBesideRedis, AStartWithoutTheProviderJoinsByItselfWithANewEpoch) 
   EXPECT_EQ(run(trusting(), [&](Instance& instance) { return is_true(instance); }), 0);
   redis->kill();
   const auto joins = [&](Instance& instance) {
-    if (instance.cache_report().life != "apart" || !write(instance, "/f", "new").empty()) return false;
+    if (instance.cache_report().recovery != "apart" || !write(instance, "/f", "new").empty()) return false;
     redis->start();
     return instance.rejoin_cache(Deadline::in_ms(20'000)).has_value() && is_true(instance) && hits(instance, "/f");
   };
@@ -201,10 +201,10 @@ TEST_F(RestartsBesideRedis, AnotherWriterInThePointerEndsTheCacheUntilRejoin) {
   elsewhere.go();
   EXPECT_EQ(elsewhere.wait(), 0);
   const Deadline until = Deadline::in_ms(30'000);  // the pointer is looked at every five seconds
-  while (instance->cache_report().life != "left" && !until.expired()) {
+  while (instance->cache_report().recovery != "left" && !until.expired()) {
     (void)::poll(nullptr, 0, 50);
   }
-  EXPECT_EQ(instance->cache_report().life, "left");
+  EXPECT_EQ(instance->cache_report().recovery, "left");
   EXPECT_EQ(read(*instance, "/f"), "by the other");
   EXPECT_FALSE(hits(*instance, "/f"));
   EXPECT_TRUE(instance->rejoin_cache(Deadline::in_ms(10'000)));
@@ -221,9 +221,9 @@ class Killed : public Restarts, public ::testing::WithParamInterface<Step> {
   }
 };
 
-// The life before was closed in order, so its objects wait for a life that may use them. This one is killed on its way
+// The run before was closed in order, so its objects wait for a run that may use them. This one is killed on its way
 // through start, mutation and close; whatever it had done by then, the next one is never stale.
-TEST_P(Killed, AtThisStepTheNextLifeIsNeverStale) {
+TEST_P(Killed, NextRunIsNeverStale) {
   const char* const point = std::get<const char*>(GetParam());
   EXPECT_EQ(run(trusting(), [&](Instance& instance) { return is_true(instance); }), 0);
   Child victim([&](Child&) {
@@ -245,10 +245,10 @@ TEST_P(Killed, AtThisStepTheNextLifeIsNeverStale) {
   EXPECT_EQ(run(trusting(), [&](Instance& instance) { return instance.cache_report().warm && is_true(instance); }), 0);
 }
 
-// A life without the cache tells nobody but the witness, and that before its first mutation.
+// A run without the cache tells nobody but the last-writer record, and that before its first mutation.
 class KilledWithoutTheCache : public Restarts, public ::testing::WithParamInterface<const char*> {};
 
-TEST_P(KilledWithoutTheCache, AtThisStepTheNextLifeIsNeverStale) {
+TEST_P(KilledWithoutTheCache, NextRunIsNeverStale) {
   begin(Engine::disk);
   EXPECT_EQ(run(trusting(), [&](Instance& instance) { return is_true(instance); }), 0);
   Child victim([&](Child&) {
@@ -262,9 +262,9 @@ TEST_P(KilledWithoutTheCache, AtThisStepTheNextLifeIsNeverStale) {
 }
 
 INSTANTIATE_TEST_SUITE_P(Everywhere, KilledWithoutTheCache,
-                         ::testing::Values("identity_lock.written", "life.before_admission", "witness.before_sync",
-                                           "witness.before_rename", "witness.moved", "mutation.before_backend",
-                                           "mutation.after_backend"),
+                         ::testing::Values("identity_lock.written", "recovery.before_admission",
+                                           "last_writer.before_sync", "last_writer.before_rename",
+                                           "last_writer.written", "mutation.before_backend", "mutation.after_backend"),
                          [](const auto& info) {
                            std::string name = info.param;
                            std::ranges::replace(name, '.', '_');
@@ -280,15 +280,16 @@ std::string name_of_step(const ::testing::TestParamInfo<Step>& info) {
 INSTANTIATE_TEST_SUITE_P(
     Everywhere, Killed,
     ::testing::Combine(::testing::ValuesIn(kEngines),
-                       ::testing::Values("identity_lock.opened", "identity_lock.written", "life.before_begin_epoch",
-                                         "life.after_begin_epoch", "epoch.before_reset", "mutation.before_asking_fills",
-                                         "close.prefetch_stopped", "life.marker_read", "witness.before_sync",
-                                         "witness.before_rename", "witness.moved", "life.before_pointer",
-                                         "life.after_pointer", "fill.before_put", "localfs.before_rename",
-                                         "mutation.marked", "mutation.before_backend", "mutation.after_backend",
-                                         "mutation.before_settle", "mutation.clock_advanced", "mutation.settled",
-                                         "mutation.before_publish", "close.stopped", "close.drained",
-                                         "close.before_marker", "close.after_marker")),
+                       ::testing::Values("identity_lock.opened", "identity_lock.written", "recovery.before_begin_epoch",
+                                         "recovery.after_begin_epoch", "epoch.before_reset",
+                                         "mutation.before_asking_fills", "close.prefetch_stopped",
+                                         "recovery.marker_read", "last_writer.before_sync", "last_writer.before_rename",
+                                         "last_writer.written", "recovery.before_pointer", "recovery.after_pointer",
+                                         "fill.before_put", "localfs.before_rename", "mutation.marked",
+                                         "mutation.before_backend", "mutation.after_backend", "mutation.before_settle",
+                                         "mutation.clock_advanced", "mutation.settled", "mutation.before_publish",
+                                         "close.stopped", "close.drained", "close.before_marker",
+                                         "close.after_marker")),
     name_of_step);
 // The end of the provider is a step of its own where it keeps something of this process.
 INSTANTIATE_TEST_SUITE_P(AtTheEndOfTheDisk, Killed,

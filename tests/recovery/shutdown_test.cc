@@ -6,7 +6,7 @@
 
 #include "tests/coherence/hooked_file_system.h"
 #include "tests/recovery/instance_fixture.h"
-#include "tests/recovery/lives_fixture.h"
+#include "tests/recovery/recovery_fixture.h"
 
 namespace ragfs {
 namespace {
@@ -20,14 +20,14 @@ int64_t took_ms(const std::function<void()>& work) {
   return (Clock::system().monotonic_ns() - start_ns) / 1'000'000;
 }
 
-class Shutdown : public LivesFixture {
+class Shutdown : public RecoveryFixture {
  protected:
   static constexpr int64_t kCloseMs = 200;
   static constexpr int64_t kBoundMs = 2'000;  // that, and what a busy machine adds
 
   void SetUp() override {
-    LivesFixture::SetUp();
-    options.life.call_timeout_ms = kCloseMs;
+    RecoveryFixture::SetUp();
+    options.recovery.call_timeout_ms = kCloseMs;
     hooked = std::make_shared<HookedFileSystem>(backend);
     backend = hooked;
     put_in_backend("/d/f", "data");
@@ -124,7 +124,7 @@ TEST_F(Shutdown, AProviderThatDoesNotAnswerIsNotWaitedForLonger) {
 }
 
 TEST_F(Shutdown, ALookAtThePointerThatHangsIsNotWaitedForLonger) {
-  options.life.pointer_check_ms = 10;
+  options.recovery.pointer_check_ms = 10;
   auto run = begin();
   EXPECT_EQ(run->read("/d/f"), "data");
   const scripted::Gate gate;

@@ -1,9 +1,9 @@
-// How a life begins (3.6): what it reads, what it writes first, and what it may take over from the lives before.
+// How a run begins (3.6): what it reads, what it writes first, and what it may take over from the runs before.
 #include <algorithm>
 #include <fstream>
 
 #include "tests/coherence/hooked_file_system.h"
-#include "tests/recovery/lives_fixture.h"
+#include "tests/recovery/recovery_fixture.h"
 
 namespace ragfs {
 namespace {
@@ -11,26 +11,26 @@ namespace {
 using Op = ScriptedProvider::Op;
 using Action = ScriptedProvider::Action;
 
-class StartOfALife : public LivesFixture {
+class Startup : public RecoveryFixture {
  protected:
   bool has_key(std::string_view prefix) {
     return std::ranges::any_of(provider->keys(), [&](const std::string& key) { return key.starts_with(prefix); });
   }
-  uint64_t witness() const {
-    const StateDir directory(options.life.state_dir);
-    const auto named = Witness(directory).read();
+  uint64_t last_writer() const {
+    const StateDir directory(options.recovery.state_dir);
+    const auto named = LastWriterFile(directory).read();
     return named ? named->value_or(0) : 0;
   }
   std::optional<EpochPointer> pointer() {
     const auto text = provider->peek(epoch_pointer_key(encode_key_part(RecoveryConfig().name_space)).text());
     return text ? decode_epoch_pointer(*text) : std::nullopt;
   }
-  static uint64_t count(OneLife& run, CacheCounter counter) { return run.domain->counters().read(counter); }
+  static uint64_t count(WriterRun& run, CacheCounter counter) { return run.domain->counters().read(counter); }
 };
 
-TEST_F(StartOfALife, AfterAKillThereIsNoMarkerAndTheEpochIsNew) {
+TEST_F(Startup, AfterAKillThereIsNoMarkerAndTheEpochIsNew) {
   put_in_backend("/d/f", "text");
-  live_and_close("/d/f");
+  read_and_close("/d/f");
   EXPECT_TRUE(has_key("clean:"));
   {
     auto killed = begin();
@@ -44,8 +44,8 @@ TEST_F(StartOfALife, AfterAKillThereIsNoMarkerAndTheEpochIsNew) {
   EXPECT_FALSE(next->hits("/d/f"));
 }
 
-TEST_F(StartOfALife, WithAProviderOfThisProcessNothingIsWrittenAnywhere) {
-  options.life.outlives = false;
+TEST_F(Startup, WithAProviderOfThisProcessNothingIsWrittenAnywhere) {
+  options.recovery.outlives = false;
   put_in_backend("/d/f", "text");
   uint64_t first_epoch = 0;
   {
@@ -57,17 +57,17 @@ TEST_F(StartOfALife, WithAProviderOfThisProcessNothingIsWrittenAnywhere) {
     EXPECT_FALSE(run->close()) << "there is nothing to promise";
   }
   EXPECT_FALSE(has_key("epoch:") || has_key("clean:"));
-  EXPECT_EQ(witness(), 0U);
+  EXPECT_EQ(last_writer(), 0U);
   EXPECT_NE(begin()->domain->epoch(), first_epoch);
 }
 
-TEST_F(StartOfALife, WithoutAStateDirectoryEveryOneIsCold) {
-  options.life.state_dir.clear();
-  options.life.lock_dir = root;
+TEST_F(Startup, WithoutAStateDirectoryEveryOneIsCold) {
+  options.recovery.state_dir.clear();
+  options.recovery.lock_dir = root;
   put_in_backend("/d/f", "text");
   for (int i = 0; i < 3; ++i) {
     auto run = begin();
-    EXPECT_EQ(run->stage(), RecoveryStage::joined);
+    EXPECT_EQ(run->stage(), RecoveryStage::active);
     EXPECT_FALSE(run->warm());
     EXPECT_FALSE(run->hits("/d/f"));
     EXPECT_TRUE(run->hits("/d/f"));
@@ -75,57 +75,57 @@ TEST_F(StartOfALife, WithoutAStateDirectoryEveryOneIsCold) {
   }
 }
 
-TEST_F(StartOfALife, BeforeThePointerIsConfirmedNothingIsServedOrStored) {
+TEST_F(Startup, BeforeThePointerIsConfirmedNothingIsServedOrStored) {
   put_in_backend("/d/f", "text");
   provider->add_rule({.op = Op::put, .key_prefix = "epoch:", .action = Action::lose});
   auto run = begin();
-  EXPECT_EQ(run->stage(), RecoveryStage::apart);
-  EXPECT_EQ(run->life->report().claims_failed, 3U);
+  EXPECT_EQ(run->stage(), RecoveryStage::bypassed);
+  EXPECT_EQ(run->recovery->report().claims_failed, 3U);
   for (int i = 0; i < 3; ++i) EXPECT_FALSE(run->hits("/d/f"));
   EXPECT_EQ(run->write("/d/g", "x"), "ok");
   EXPECT_FALSE(has_key("file:"));
   provider->clear_rules();
-  run->life->tend();
-  EXPECT_EQ(run->stage(), RecoveryStage::joined);
+  run->recovery->check_now();
+  EXPECT_EQ(run->stage(), RecoveryStage::active);
   EXPECT_FALSE(run->hits("/d/f"));
   EXPECT_TRUE(run->hits("/d/f"));
 }
 
-TEST_F(StartOfALife, EachAttemptAtThePointerNamesAFreshLifeWhichTheWitnessNamesFirst) {
+TEST_F(Startup, EachAttemptAtThePointerNamesAFreshLifeWhichTheWitnessNamesFirst) {
   put_in_backend("/d/f", "text");
   std::vector<uint64_t> named;
-  PausePoints::set_handler("life.before_pointer", [&] { named.push_back(witness()); });
+  PausePoints::set_handler("recovery.before_pointer", [&] { named.push_back(last_writer()); });
   provider->add_rule({.op = Op::put, .key_prefix = "epoch:", .action = Action::lose, .times = 2});
   auto run = begin();
-  ASSERT_EQ(run->stage(), RecoveryStage::joined);
+  ASSERT_EQ(run->stage(), RecoveryStage::active);
   ASSERT_EQ(named.size(), 3U);
   EXPECT_NE(named[0], named[1]);
   EXPECT_NE(named[1], named[2]);
-  EXPECT_EQ(pointer()->life, named[2]);
+  EXPECT_EQ(pointer()->run_id, named[2]);
 }
 
-TEST_F(StartOfALife, ANewEpochInsideALifeTakesAFreshOne) {
+TEST_F(Startup, ANewEpochInsideALifeTakesAFreshOne) {
   put_in_backend("/d/f", "text");
   auto run = begin();
   EXPECT_FALSE(run->hits("/d/f"));
   const EpochPointer before = *pointer();
   const uint64_t clock = run->domain->table().clock();
   run->domain->new_epoch();
-  run->life->tend();
-  ASSERT_EQ(run->stage(), RecoveryStage::joined);
-  EXPECT_NE(pointer()->life, before.life);
+  run->recovery->check_now();
+  ASSERT_EQ(run->stage(), RecoveryStage::active);
+  EXPECT_NE(pointer()->run_id, before.run_id);
   EXPECT_NE(pointer()->epoch, before.epoch);
-  EXPECT_EQ(witness(), pointer()->life);
+  EXPECT_EQ(last_writer(), pointer()->run_id);
   EXPECT_GE(run->domain->table().clock(), clock);
   EXPECT_FALSE(run->hits("/d/f"));
   EXPECT_TRUE(run->close());
   EXPECT_TRUE(begin()->warm());
 }
 
-TEST_F(StartOfALife, WithTheCacheOffTheWitnessMovesBeforeTheFirstMutationReachesTheBackendAndNotOtherwise) {
+TEST_F(Startup, WithTheCacheOffTheWitnessMovesBeforeTheFirstMutationReachesTheBackendAndNotOtherwise) {
   put_in_backend("/d/f", "old");
-  live_and_close("/d/f");
-  const uint64_t of_the_cache = witness();
+  read_and_close("/d/f");
+  const uint64_t of_the_cache = last_writer();
   ASSERT_NE(of_the_cache, 0U);
   const auto hooked = std::make_shared<HookedFileSystem>(backend);
   backend = hooked;
@@ -134,33 +134,33 @@ TEST_F(StartOfALife, WithTheCacheOffTheWitnessMovesBeforeTheFirstMutationReaches
     EXPECT_EQ(reads->read("/d/f"), "old");
     EXPECT_TRUE(reads->fs->read_dir(ctx, *Path::parse("/d")));
   }
-  EXPECT_EQ(witness(), of_the_cache);
+  EXPECT_EQ(last_writer(), of_the_cache);
   uint64_t seen = of_the_cache;
   hooked->set_before([&](std::string_view operation, PathView) {
-    if (operation == "write") seen = witness();
+    if (operation == "write") seen = last_writer();
     return std::optional<Error>();
   });
   EXPECT_EQ(begin_off()->write("/d/f", "new"), "ok");
   EXPECT_NE(seen, of_the_cache);
 }
 
-// Nobody may change a file whose change the next life would not hear of.
-TEST_F(StartOfALife, WithoutAWitnessThatCanBeWrittenNothingIsChanged) {
+// Nobody may change a file whose change the next run would not hear of.
+TEST_F(Startup, WithoutAWitnessThatCanBeWrittenNothingIsChanged) {
   put_in_backend("/d/f", "old");
-  live_and_close("/d/f");
+  read_and_close("/d/f");
   auto off = begin_off();
-  PausePoints::set_handler("life.before_admission", [&] {
-    std::filesystem::remove_all(options.life.state_dir);
-    std::ofstream(options.life.state_dir) << "no directory";
+  PausePoints::set_handler("recovery.before_admission", [&] {
+    std::filesystem::remove_all(options.recovery.state_dir);
+    std::ofstream(options.recovery.state_dir) << "no directory";
   });
   EXPECT_NE(off->write("/d/f", "new"), "ok");
   EXPECT_EQ(truth("/d/f"), "old");
 }
 
-class Inherited : public StartOfALife {
+class Inherited : public Startup {
  protected:
   void SetUp() override {
-    StartOfALife::SetUp();
+    Startup::SetUp();
     options.clock = &clock;
     hooked = std::make_shared<HookedFileSystem>(backend);
     backend = hooked;
@@ -169,12 +169,12 @@ class Inherited : public StartOfALife {
   }
   void TearDown() override {
     run.reset();  // before its clock
-    StartOfALife::TearDown();
+    Startup::TearDown();
   }
   // Ahead of the backend's own time, so that the file is not taken for just changed.
   ManualClock clock{Clock::system().wall_ns() + 60'000'000'000};
   std::shared_ptr<HookedFileSystem> hooked;
-  std::unique_ptr<OneLife> run;
+  std::unique_ptr<WriterRun> run;
 };
 
 TEST_F(Inherited, AFileIsCheckedOnceAndThenServed) {
@@ -217,12 +217,12 @@ TEST_F(Inherited, WithDiscardItIsAMissUnasked) {
   EXPECT_TRUE(run->hits("/d/f"));
 }
 
-class SetBack : public StartOfALife {};
+class SetBack : public Startup {};
 
-// All of it, pointer and marker too, to a state in which an earlier life had closed in order.
+// All of it, pointer and marker too, to a state in which an earlier run had closed in order.
 TEST_F(SetBack, BetweenTwoLivesTheNextOneIsCold) {
   put_in_backend("/d/f", "old");
-  live_and_close("/d/f");
+  read_and_close("/d/f");
   const ScriptedProvider::State snapshot = provider->snapshot();
   {
     auto second = begin();
@@ -235,10 +235,10 @@ TEST_F(SetBack, BetweenTwoLivesTheNextOneIsCold) {
   EXPECT_FALSE(stale(*third, "/d/f"));
 }
 
-// While a life runs, with no word of it in the incarnation: found out when the pointer is looked at.
+// While a run runs, with no word of it in the incarnation: found out when the pointer is looked at.
 TEST_F(SetBack, UnderALifeItsEpochEnds) {
   put_in_backend("/d/f", "old");
-  live_and_close("/d/f");
+  read_and_close("/d/f");
   ScriptedProvider::State before_its_start = provider->snapshot();
   auto run = begin();
   EXPECT_TRUE(run->warm());
@@ -246,14 +246,14 @@ TEST_F(SetBack, UnderALifeItsEpochEnds) {
   EXPECT_EQ(run->remove("/d/f"), "ok");
   EXPECT_TRUE(run->domain->settler().drain(Deadline::in_ms(20'000)));
   provider->restore(std::move(before_its_start));
-  run->life->tend();
-  EXPECT_EQ(run->stage(), RecoveryStage::joined);
+  run->recovery->check_now();
+  EXPECT_EQ(run->stage(), RecoveryStage::active);
   EXPECT_FALSE(stale(*run, "/d/f"));
-  EXPECT_EQ(pointer()->life, run->life->life());
+  EXPECT_EQ(pointer()->run_id, run->recovery->run_id());
   // To a pointer of its own that it has replaced since.
   provider->restore(std::move(of_its_start));
-  run->life->tend();
-  EXPECT_EQ(run->stage(), RecoveryStage::joined);
+  run->recovery->check_now();
+  EXPECT_EQ(run->stage(), RecoveryStage::active);
   EXPECT_FALSE(stale(*run, "/d/f"));
 }
 

@@ -161,16 +161,16 @@ TEST_P(RedisCoherence, ServerIsFullAndEvicts) {
 TEST_P(RedisCoherence, OnlyTheEpochPointerIsDeleted) {
   const RedisServer server;
   run(config_for(server.endpoint()), [&](Stack& stack) {
-    const uint64_t claims = stack.life()->report().claims;
+    const uint64_t claims = stack.recovery()->report().claims;
     for (int i = 0; i < 3; ++i) {
       const std::string key = server.cli({"--scan", "--pattern", "t:epoch:*"});
       EXPECT_EQ(server.cli({"DEL", key}), "1") << key;
       EXPECT_TRUE(eventually([&] { return server.cli({"EXISTS", key}) == "1"; }));
     }
-    // The pointer is there a moment before the life says so.
+    // The pointer is there a moment before the process says so.
     EXPECT_TRUE(eventually([&] {
-      const auto report = stack.life()->report();
-      return report.claims >= claims + 3 && report.stage == RecoveryStage::joined;
+      const auto report = stack.recovery()->report();
+      return report.claims >= claims + 3 && report.stage == RecoveryStage::active;
     }));
   });
 }

@@ -66,7 +66,7 @@ uint64_t OutageRun::run() const {
   stress::StressSetting setting = stress::setting_over(provider);
   setting.name = ::testing::UnitTest::GetInstance()->current_test_info()->name();
   setting.near_bytes = near_tier ? uint64_t{1} << 20 : 0;
-  setting.life = true;
+  setting.recovery = true;
   setting.mount.use.process_local = true;
   setting.provider_faults = {};  // they are real here
   setting.domain.guard = {.operation_timeout_ms = operation_timeout_ms, .concurrency = 16};

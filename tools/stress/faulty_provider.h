@@ -41,15 +41,15 @@ class FaultyProvider final : public CacheProvider {
   FaultyProvider(std::shared_ptr<CacheProvider> provider, const ProviderFaults& faults,
                  const ProviderCapabilities& capabilities, uint64_t seed);
 
-  // Half of what lands later from here on does so in a later life, out of `dir`; and what earlier lives left there
-  // lands in this one. Once, before the first call.
+  // Half of what lands later from here on does so in a later process, out of `dir`; and what earlier processes left
+  // there lands in this one. Once, before the first call.
   void keep_late_calls(const std::string& dir);
 
   void set_faults(bool on) { faulty_.store(on); }
   void come_back() { away_.store(false); }
   uint64_t injected() const { return injected_.load(); }
   uint64_t landed_late() const { return landed_.load(); }
-  // Of those, calls of earlier lives.
+  // Of those, calls of earlier processes.
   uint64_t landed_from_before() const { return landed_from_before_.load(); }
 
   std::string_view name() const override { return provider_->name(); }
@@ -78,7 +78,7 @@ class FaultyProvider final : public CacheProvider {
     CacheKey key;
     std::optional<std::string> value;
     PutOptions options;
-    std::string kept_as;  // the file of a call of an earlier life
+    std::string kept_as;  // the file of a call of an earlier process
   };
 
   uint32_t draw();
@@ -87,7 +87,7 @@ class FaultyProvider final : public CacheProvider {
   bool injects() const { return faults_.away || faults_.sum() > 0 || faults_.slow > 0 || faults_.resurrect > 0; }
   void wait_a_little();
   void defer(Late late);
-  // For a later life. False when it could not be.
+  // For a later process. False when it could not be.
   bool keep(const Late& late);
   void land_one();
   std::optional<Late> take_late();
@@ -107,7 +107,7 @@ class FaultyProvider final : public CacheProvider {
   std::optional<KeptFiles> kept_;
   Mutex mutex_;
   std::deque<Late> late_ RAGFS_GUARDED_BY(mutex_);
-  std::deque<Late> from_before_ RAGFS_GUARDED_BY(mutex_);  // all through this life, so fewer at a time
+  std::deque<Late> from_before_ RAGFS_GUARDED_BY(mutex_);  // all through this process, so fewer at a time
 };
 
 }  // namespace ragfs::stress

@@ -1,8 +1,8 @@
 // KeptFiles: small files in one directory, each of them whole or not there, whenever a process is killed.
 //
-// For: what must outlast the lives of a stress run (lives.h). Nothing is synced: a killed process loses no writes.
-// Not for: power cuts, or names that a directory does not take as they are.
-// Thread-safety: all methods may be called from any thread of one process at a time.
+// For: what must outlast the processes of a stress run (restarts.h). Nothing is synced: a killed process loses no
+// writes. Not for: power cuts, or names that a directory does not take as they are. Thread-safety: all methods may be
+// called from any thread of one process at a time.
 #pragma once
 
 #include <initializer_list>

@@ -1,7 +1,7 @@
 // KeptProvider: an engine that outlives whoever uses it, as a server does, and needs none: one file an object.
 //
-// For: stress runs of many lives, where a killed life must leave behind all that the engine had confirmed. It has no
-// optional ability. Not for: production, or measuring. Deadlines are not looked at: nothing here waits.
+// For: stress runs of many processes, where a killed process must leave behind all that the engine had confirmed. It
+// has no optional ability. Not for: production, or measuring. Deadlines are not looked at: nothing here waits.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 

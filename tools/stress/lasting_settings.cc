@@ -20,7 +20,7 @@ Result<std::shared_ptr<FileSystem>> open_lasting_database(const std::string& dir
   return std::shared_ptr<FileSystem>(*std::move(opened));
 }
 
-// Memory for a part of the objects, so that a killed life leaves some on the disk as well.
+// Memory for a part of the objects, so that a killed process leaves some on the disk as well.
 Result<std::shared_ptr<CacheProvider>> open_disk(const std::string& dir) {
   const std::string disk = dir + "/disk";
   std::error_code ignored;  // the provider says what is wrong
@@ -53,7 +53,7 @@ Result<std::shared_ptr<FileSystem>> open_lasting_files(const std::string& dir) {
 
 std::vector<StressSetting> lasting_settings(const StressSetting& faulty) {
   StressSetting base = faulty;
-  base.workload.cold_files = 200;  // every life looks at all of them, twice
+  base.workload.cold_files = 200;  // every process looks at all of them, twice
   // These backends take their time, so the promise is a longer one; a close waits for it, so few calls are late.
   base.backend_faults.late_apply_bound_ms = 500;
   base.backend_faults.time_out_late = 300;

@@ -1,4 +1,4 @@
-// Settings whose run is many lives of a process (lives.h), over engines and backends that need no server.
+// Settings whose run is many processes of a process (restarts.h), over engines and backends that need no server.
 //
 // Thread-safety: pure functions.
 #pragma once

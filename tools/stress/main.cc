@@ -237,9 +237,11 @@ void write_report(JsonWriter& json, const StressReport& report, const std::strin
   json.field("operations", report.operations).field("mutations", report.mutations).field("hits", report.hits);
   json.field("provider_faults", report.provider_faults).field("landed_late", report.landed_late);
   json.field("new_epochs", report.new_epochs).field("elapsed_ms", report.elapsed_ms);
-  if (report.lives.begun > 0) {
-    json.field("lives", report.lives.begun).field("killed", report.lives.killed).field("warm", report.lives.warm);
-    json.field("landed_from_before", report.lives.landed_from_before);
+  if (report.restarts.begun > 0) {
+    json.field("processes", report.restarts.begun)
+        .field("killed", report.restarts.killed)
+        .field("warm", report.restarts.warm);
+    json.field("landed_from_before", report.restarts.landed_from_before);
   }
   json.field("violations", report.violations);
   if (!script.empty()) json.field("script", script);

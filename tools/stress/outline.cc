@@ -22,7 +22,7 @@ uint32_t traits_of(const StressSetting& setting) {
   has(Trait::absences, setting.mount.policy.negative_ttl_ms > 0);
   has(Trait::revalidate, setting.mount.revalidate_ms > 0);
   has(Trait::small, setting.domain.table.max_path_records <= kFewRecords);
-  has(Trait::lives, setting.life || setting.lasting);
+  has(Trait::restarts, setting.recovery || setting.lasting);
   return traits;
 }
 
@@ -69,26 +69,26 @@ class PathMap {
 std::vector<Script> make_outlines(const Oracle& oracle, const StressSetting& setting, size_t wrong,
                                   std::vector<DoneOperation> done) {
   const PathMap map(oracle, wrong);
-  if (done.empty()) {  // a life before this one left the answer behind
+  if (done.empty()) {  // a run before this one left the answer behind
     for (const OpKind kind : {OpKind::read, OpKind::append}) done.push_back({.op = {.kind = kind, .path = wrong}});
   }
   std::vector<Script> outlines;
   for (size_t most = kMin; most <= kMax; most *= 2) {
-    ScriptLife life;
-    life.closes = true;
+    ScriptRun run;
+    run.closes = true;
     std::map<uint32_t, size_t> threads;  // of the run; their place in the script
     for (size_t at = done.size() - std::min(most, done.size()); at < done.size(); ++at) {
       const auto [thread, is_new] = threads.emplace(done[at].thread, threads.size());
-      if (is_new) life.threads.emplace_back();
+      if (is_new) run.threads.emplace_back();
       Step step{.op = done[at].op};
       step.op.path = map(step.op.path);
       step.op.other = takes_two_paths(step.op.kind) ? map(step.op.other) : 0;
       step.op.number = at + 1;
       step.op.mount = 0;
-      life.threads[thread->second].push_back(step);
+      run.threads[thread->second].push_back(step);
     }
-    Script script{.traits = traits_of(setting), .lives = {life}};
-    if (script.has(Trait::lives)) script.lives.push_back(life);
+    Script script{.traits = traits_of(setting), .runs = {run}};
+    if (script.has(Trait::restarts)) script.runs.push_back(run);
     outlines.push_back(std::move(script));
     if (most >= done.size()) break;
   }

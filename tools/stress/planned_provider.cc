@@ -71,7 +71,7 @@ Result<void> PlannedProvider::write(std::string_view point, std::function<Result
   const bool was_alive = reachable().has_value();
   const std::optional<Happens> happens = plan_(point);
   if (auto up = reachable(); !up) {
-    // Sent while the process lived: it may be under way.
+    // Sent while the process ran: it may be under way.
     if (was_alive && happens == Happens::lands_late) late_.push_back(std::move(write));
     return up;
   }

@@ -1,7 +1,7 @@
 // PlannedProvider: a provider whose every call asks a plan what becomes of it, and that can be set back in time.
 //
-// For: simulations. It stands for the engine outside the process: it outlives the lives of a script, and a call that
-// was lost in one life may land in another. Not for: load (FaultyProvider).
+// For: simulations. It stands for the engine outside the process: it outlives the runs of a script, and a call that
+// was lost in one run may land in another. Not for: load (FaultyProvider).
 // Thread-safety: for threads that take turns.
 #pragma once
 

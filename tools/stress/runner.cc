@@ -14,7 +14,7 @@
 #include "ragfs/base/sync.h"
 #include "tools/stress/disturbance.h"
 #include "tools/stress/executor.h"
-#include "tools/stress/lives.h"
+#include "tools/stress/restarts.h"
 #include "tools/stress/outline.h"
 
 namespace ragfs::stress {
@@ -41,7 +41,7 @@ class Run {
       if (config_.disturb) disturbance.emplace(config_.seed);
       work_on_threads();
     }
-    if (!config_.among_lives) {
+    if (!config_.between_restarts) {
       stack_.calm();
       if (!failed_.load()) look_at_everything(0, 1);
     }
@@ -80,7 +80,7 @@ class Run {
 
   void work(uint32_t number) {
     Workload workload(setting_.workload, stack_.layout(), mix64(config_.seed * 64 + number));
-    if (config_.among_lives) look_at_everything(number, config_.threads);
+    if (config_.between_restarts) look_at_everything(number, config_.threads);
     while (!failed_.load(std::memory_order_relaxed)) {
       if (config_.operations != 0 && taken_.fetch_add(1, std::memory_order_relaxed) >= config_.operations) return;
       if (config_.deadline.expired() || stopped_.load(std::memory_order_relaxed)) return;
@@ -187,9 +187,9 @@ std::string StressReport::text() const {
       "landed late, {} new epochs: {}",
       setting, seed, operations, mutations, hits, elapsed_ms, provider_faults, landed_late, new_epochs,
       passed() ? "no answer was wrong" : fmt::format("{} WRONG", violations));
-  if (lives.begun > 0) {
-    text += fmt::format("\n  {} lives, {} of them killed, {} began warm; {} provider writes landed in a later one",
-                        lives.begun, lives.killed, lives.warm, lives.landed_from_before);
+  if (restarts.begun > 0) {
+    text += fmt::format("\n  {} processes, {} of them killed, {} began warm; {} provider writes landed in a later one",
+                        restarts.begun, restarts.killed, restarts.warm, restarts.landed_from_before);
   }
   if (first) text += "\n" + first->text() + "\n  operations on the path, above and below it:";
   for (const std::string& line : history) text += "\n    " + line;
@@ -206,12 +206,12 @@ void StressReport::read_counters(Stack& stack) {
   landed_late = stack.provider().landed_late() + stack.backend().landed_late();
   new_epochs = stack.count(CacheCounter::new_epoch);
   read_ahead = stack.count(CacheCounter::prefetch_filled);
-  lives.landed_from_before = stack.provider().landed_from_before();
+  restarts.landed_from_before = stack.provider().landed_from_before();
 }
 
 Result<StressReport> run_stress(const StressSetting& setting, const StressConfig& config) {
   if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
-  if (setting.lasting) return run_lives(setting, config);
+  if (setting.lasting) return run_with_restarts(setting, config);
   Result<std::unique_ptr<Stack>> stack = Stack::build(setting, config.seed);
   if (!stack) return std::unexpected(std::move(stack.error()));
   return run_over(**stack, setting, config);

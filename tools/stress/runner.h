@@ -37,22 +37,22 @@ struct StressConfig {
   std::function<void(Stack& stack)> beside;
   // Called about every second from the calling thread, with the operations done. May be empty.
   std::function<void(uint64_t done)> progress;
-  // The stack has objects of earlier lives and leaves some to a later one: everything is looked at while the work
+  // The stack has objects of earlier processes and leaves some to a later one: everything is looked at while the work
   // begins, instead of after it, and faults go on to the end.
-  bool among_lives = false;
-  int64_t longest_silence_ms = 60'000;  // of a run of many lives: a life that does nothing for so long hangs
+  bool between_restarts = false;
+  int64_t longest_silence_ms = 60'000;  // of a run of many processes: a process that does nothing for so long hangs
   StressCounts* counts = nullptr;       // where to count; nullptr = in the report alone
 
   // Errors: config, naming field, value and what is allowed.
   Result<void> validate() const;
 };
 
-// Of a run of many (lives.h).
-struct LivesReport {
+// Of a run of many (restarts.h).
+struct RestartReport {
   uint64_t begun = 0;
   uint64_t killed = 0;
-  uint64_t warm = 0;                // went on with the epoch of the life before
-  uint64_t landed_from_before = 0;  // provider writes of earlier lives
+  uint64_t warm = 0;                // went on with the epoch of the process before
+  uint64_t landed_from_before = 0;  // provider writes of earlier processes
 };
 
 struct StressReport {
@@ -65,7 +65,7 @@ struct StressReport {
   uint64_t landed_late = 0;      // provider and backend writes that landed after a timeout
   uint64_t new_epochs = 0;
   uint64_t read_ahead = 0;  // objects
-  LivesReport lives;        // all 0 in a run of one life
+  RestartReport restarts;   // all 0 in a run of one process
   int64_t elapsed_ms = 0;
   uint64_t violations = 0;
   std::optional<Violation> first;

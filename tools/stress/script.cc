@@ -12,11 +12,11 @@ namespace ragfs::stress {
 namespace {
 
 constexpr std::array<std::string_view, kTraitCount> kTraits{"remote",   "near",       "expires", "returns",
-                                                            "absences", "revalidate", "small",   "lives"};
+                                                            "absences", "revalidate", "small",   "restarts"};
 constexpr std::array<std::string_view, kStepKindCount> kSteps{
     "operation",   "wait",      "settle", "sweep",     "land", "land_change", "fail_over",
     "lose_writes", "come_back", "evict",  "new_epoch", "down", "up",          "edit"};
-constexpr std::array<std::string_view, 3> kBeginnings{"joined", "apart", "cache_off"};
+constexpr std::array<std::string_view, 3> kBeginnings{"active", "bypassed", "cache_off"};
 constexpr std::array<std::string_view, kHappensCount> kHappens{"falls_back", "stands",         "fails",
                                                                "is_lost",    "answer_is_lost", "lands_late"};
 
@@ -44,26 +44,26 @@ std::string text_of(const Incident& incident) {
                      incident.at.nth);
 }
 
-std::string text_of(const ScriptLife& life, const Oracle& paths) {
-  const std::string_view begins = kBeginnings[static_cast<size_t>(life.begins)];
-  std::string text = life.begins == Begins::joined ? "life\n" : fmt::format("life {}\n", begins);
+std::string text_of(const ScriptRun& run, const Oracle& paths) {
+  const std::string_view begins = kBeginnings[static_cast<size_t>(run.begins)];
+  std::string text = run.begins == Begins::active ? "run\n" : fmt::format("run {}\n", begins);
   const auto add_incidents = [&](size_t thread, size_t step) {
-    for (const Incident& incident : life.incidents) {
+    for (const Incident& incident : run.incidents) {
       if (incident.at.thread == thread && incident.at.step == step) text += text_of(incident);
     }
   };
-  if (!life.before.empty()) text += "before\n";
-  for (const Step& step : life.before) text += "  " + text_of(step, paths) + "\n";
-  for (size_t thread = 0; thread < life.threads.size(); ++thread) {
+  if (!run.before.empty()) text += "before\n";
+  for (const Step& step : run.before) text += "  " + text_of(step, paths) + "\n";
+  for (size_t thread = 0; thread < run.threads.size(); ++thread) {
     text += "thread\n";
-    for (size_t step = 0; step < life.threads[thread].size(); ++step) {
-      text += "  " + text_of(life.threads[thread][step], paths) + "\n";
+    for (size_t step = 0; step < run.threads[thread].size(); ++step) {
+      text += "  " + text_of(run.threads[thread][step], paths) + "\n";
       add_incidents(thread + 1, step);
     }
   }
-  text += life.late_background ? "background late\n" : "background\n";
+  text += run.late_background ? "background late\n" : "background\n";
   add_incidents(0, 0);
-  return text + (life.closes ? "closes\n" : "killed\n");
+  return text + (run.closes ? "closes\n" : "killed\n");
 }
 
 // The words of one line, taken one after the other.
@@ -97,32 +97,32 @@ class Parser {
     const std::string first = words.next();
     if (first.empty() || first.starts_with('#')) return true;
     if (first == "with") return take_traits(words);
-    if (first == "life") {
+    if (first == "run") {
       const std::string begins = words.next();
       const size_t beginning = begins.empty() ? 0 : index_of(kBeginnings, begins);
-      script_.lives.emplace_back().begins = static_cast<Begins>(beginning);
+      script_.runs.emplace_back().begins = static_cast<Begins>(beginning);
       thread_ = 0;
       return beginning < kBeginnings.size();
     }
-    if (script_.lives.empty()) return false;
-    ScriptLife& life = script_.lives.back();
-    if (first == "before") return life.threads.empty();
+    if (script_.runs.empty()) return false;
+    ScriptRun& run = script_.runs.back();
+    if (first == "before") return run.threads.empty();
     if (first == "thread") {
-      life.threads.emplace_back();
-      thread_ = life.threads.size();
+      run.threads.emplace_back();
+      thread_ = run.threads.size();
       return true;
     }
     if (first == "background") {
       thread_ = 0;
-      life.late_background = words.next() == "late";
+      run.late_background = words.next() == "late";
       return true;
     }
     if (first == "closes" || first == "killed") {
-      life.closes = first == "closes";
+      run.closes = first == "closes";
       return true;
     }
-    if (index_of(kHappens, first) < kHappensCount) return take_incident(life, index_of(kHappens, first), words);
-    return take_step(life.threads.empty() ? life.before : life.threads.back(), first, words);
+    if (index_of(kHappens, first) < kHappensCount) return take_incident(run, index_of(kHappens, first), words);
+    return take_step(run.threads.empty() ? run.before : run.threads.back(), first, words);
   }
   Script script() { return std::move(script_); }
 
@@ -139,7 +139,7 @@ class Parser {
     }
     return true;
   }
-  bool take_incident(ScriptLife& life, size_t what, Words& words) const {
+  bool take_incident(ScriptRun& run, size_t what, Words& words) const {
     Incident incident;
     incident.what = static_cast<Happens>(what);
     bool valid = true;
@@ -149,11 +149,11 @@ class Parser {
       word = words.next();
     }
     incident.at.thread = thread_;
-    if (thread_ != 0 && life.threads[thread_ - 1].empty()) return false;
-    if (thread_ != 0) incident.at.step = life.threads[thread_ - 1].size() - 1;
+    if (thread_ != 0 && run.threads[thread_ - 1].empty()) return false;
+    if (thread_ != 0) incident.at.step = run.threads[thread_ - 1].size() - 1;
     incident.at.point = words.next();
     incident.at.nth = static_cast<uint32_t>(words.number(10, valid));
-    life.incidents.push_back(incident);
+    run.incidents.push_back(incident);
     return valid && word == "at" && !incident.at.point.empty();
   }
   bool take_step(std::vector<Step>& steps, std::string_view name, Words& words) const {
@@ -185,14 +185,13 @@ Layout script_layout(Oracle& oracle) {
 
 Result<void> Script::validate() const {
   const auto wrong = [](const std::string& what) { return fail(ErrorCode::invalid_argument, "the script: " + what); };
-  if (lives.empty()) return wrong("it has no life");
+  if (runs.empty()) return wrong("it has no run");
   const auto has_step = [&](StepKind kind) {
     const auto is_there = [&](const std::vector<Step>& steps) {
       return std::ranges::count(steps, kind, &Step::kind) > 0;
     };
-    return std::ranges::any_of(lives, [&](const ScriptLife& life) {
-      return is_there(life.before) || std::ranges::any_of(life.threads, is_there);
-    });
+    return std::ranges::any_of(
+        runs, [&](const ScriptRun& run) { return is_there(run.before) || std::ranges::any_of(run.threads, is_there); });
   };
   if (has_step(StepKind::edit) && !has(Trait::expires) && !has(Trait::revalidate)) {
     return wrong("an edit behind the cache is never seen unless it expires or revalidates");
@@ -202,18 +201,18 @@ Result<void> Script::validate() const {
   if (has(Trait::returns) && !(has(Trait::expires) && has(Trait::remote)))
     return wrong("returns needs expires and remote");
   if (has(Trait::near) && !has(Trait::remote)) return wrong("near needs remote");
-  for (const ScriptLife& life : lives) {
-    if (life.threads.size() > kMaxScriptThreads)
-      return wrong(fmt::format("a life has more than {} threads", kMaxScriptThreads));
+  for (const ScriptRun& run : runs) {
+    if (run.threads.size() > kMaxScriptThreads)
+      return wrong(fmt::format("a run has more than {} threads", kMaxScriptThreads));
   }
   return {};
 }
 
 size_t Script::steps() const {
   size_t count = 0;
-  for (const ScriptLife& life : lives) {
-    count += life.before.size();
-    for (const std::vector<Step>& thread : life.threads) count += thread.size();
+  for (const ScriptRun& run : runs) {
+    count += run.before.size();
+    for (const std::vector<Step>& thread : run.threads) count += thread.size();
   }
   return count;
 }
@@ -226,7 +225,7 @@ std::string Script::text() const {
     if (has(static_cast<Trait>(trait))) text += fmt::format(" {}", kTraits[trait]);
   }
   text += fmt::format(" seed {:x}\n", seed);
-  for (const ScriptLife& life : lives) text += text_of(life, paths);
+  for (const ScriptRun& run : runs) text += text_of(run, paths);
   return text;
 }
 

@@ -1,6 +1,6 @@
 // Script: a small story of the cache that happens the same way each time it is told (simulation.h).
 //
-// Lives of a process one after the other; in each of them threads that do one step after the other; and incidents: what
+// Runs of a process one after the other; in each of them threads that do one step after the other; and incidents: what
 // goes wrong, or stops a thread for a while, at a point that it passes. Threads run one at a time, the first one first;
 // a thread that falls back goes on when none before it can. A script is a value that can be written down, read back,
 // and made shorter (script_search.h). For: failures that somebody is to understand, and the tests that keep them from
@@ -29,11 +29,11 @@ enum class Trait : uint8_t {
   absences,    // paths that are not there are remembered
   revalidate,  // objects are checked when kScriptAgeMs old
   small,       // the tables hold a record or two of each kind
-  lives,       // pointer, witness and marker: the cache outlives its process
+  restarts,    // pointer, last-writer record and marker: the cache outlives its process
 };
-inline constexpr size_t kTraitCount = static_cast<size_t>(Trait::lives) + 1;
+inline constexpr size_t kTraitCount = static_cast<size_t>(Trait::restarts) + 1;
 inline constexpr int64_t kScriptAgeMs = 1'000;
-inline constexpr size_t kMaxScriptThreads = 32;  // of a life
+inline constexpr size_t kMaxScriptThreads = 32;  // of a run
 constexpr uint32_t bit(Trait trait) { return 1U << static_cast<uint32_t>(trait); }
 
 enum class StepKind : uint8_t {
@@ -86,14 +86,14 @@ struct Incident {
 };
 
 enum class Begins : uint8_t {
-  joined,
-  apart,      // the provider is down
+  active,
+  bypassed,   // the provider is down
   cache_off,  // as configured
 };
 
-struct ScriptLife {
+struct ScriptRun {
   std::vector<Step> before;  // while no process runs: what happens to the provider and the files
-  Begins begins = Begins::joined;
+  Begins begins = Begins::active;
   std::vector<std::vector<Step>> threads;
   std::vector<Incident> incidents;
   bool late_background = false;  // the cache's own threads run when all else waits
@@ -103,7 +103,7 @@ struct ScriptLife {
 struct Script {
   uint32_t traits = 0;
   uint64_t seed = 1;  // of everything that the cache draws
-  std::vector<ScriptLife> lives;
+  std::vector<ScriptRun> runs;
 
   bool has(Trait trait) const { return (traits & bit(trait)) != 0; }
   size_t steps() const;

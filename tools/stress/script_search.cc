@@ -38,13 +38,13 @@ class Writer {
   // Incidents at places that the script's threads pass.
   void add_incidents(Script& script, const std::vector<std::vector<Place>>& passed) {
     for (uint64_t count = 1 + random_.below(kMaxIncidents); count > 0; --count) {
-      const size_t life = random_.below(passed.size());
-      if (passed[life].empty()) continue;
+      const size_t run = random_.below(passed.size());
+      if (passed[run].empty()) continue;
       Incident incident;
-      incident.at = draw_place(passed[life]);
+      incident.at = draw_place(passed[run]);
       incident.what = draw_happening(incident.at.point);
       if (incident.what == Happens::falls_back) incident.rank = static_cast<uint32_t>(random_.below(4));
-      script.lives[life].incidents.push_back(std::move(incident));
+      script.runs[run].incidents.push_back(std::move(incident));
     }
   }
 
@@ -54,10 +54,10 @@ class Writer {
     script.seed = random_.next() >> 32;
     script.traits = draw_traits();
     draw_cast();
-    const uint64_t lives = script.has(Trait::lives) ? 2 + random_.below(2) : 1;
-    for (uint64_t life = 0; life < lives; ++life) {
-      script.lives.push_back(draw_life(script));
-      if (life > 0 && random_.below(4) == 0) script.lives.back().before.push_back(draw_event(script));
+    const uint64_t runs = script.has(Trait::restarts) ? 2 + random_.below(2) : 1;
+    for (uint64_t run = 0; run < runs; ++run) {
+      script.runs.push_back(draw_run(script));
+      if (run > 0 && random_.below(4) == 0) script.runs.back().before.push_back(draw_event(script));
     }
     return script;
   }
@@ -68,18 +68,18 @@ class Writer {
     Script script = pool_[random_.below(from_known ? config_.known.size() : pool_.size())];
     if (script.steps() >= kMaxSteps || random_.below(4) == 0) return script;  // other incidents may be enough
     draw_cast();
-    if (random_.below(3) == 0) script.traits |= draw_traits() & ~bit(Trait::lives);
-    ScriptLife& life = script.lives[random_.below(script.lives.size())];
-    if (life.threads.empty() || random_.below(3) == 0) life.threads.emplace_back();
-    std::vector<Step>& steps = life.threads[random_.below(life.threads.size())];
+    if (random_.below(3) == 0) script.traits |= draw_traits() & ~bit(Trait::restarts);
+    ScriptRun& run = script.runs[random_.below(script.runs.size())];
+    if (run.threads.empty() || random_.below(3) == 0) run.threads.emplace_back();
+    std::vector<Step>& steps = run.threads[random_.below(run.threads.size())];
     const size_t at = random_.below(steps.size() + 1);
-    const size_t thread = static_cast<size_t>(&steps - life.threads.data()) + 1;
-    for (Incident& incident : life.incidents) {
+    const size_t thread = static_cast<size_t>(&steps - run.threads.data()) + 1;
+    for (Incident& incident : run.incidents) {
       if (incident.at.thread == thread && incident.at.step >= at) ++incident.at.step;
     }
     steps.insert(steps.begin() + static_cast<std::ptrdiff_t>(at), draw_step(script));
-    if (random_.below(4) == 0) life.late_background = !life.late_background;
-    if (random_.below(4) == 0) life.closes = !life.closes;
+    if (random_.below(4) == 0) run.late_background = !run.late_background;
+    if (random_.below(4) == 0) run.closes = !run.closes;
     return script;
   }
 
@@ -118,17 +118,17 @@ class Writer {
     return traits;
   }
 
-  ScriptLife draw_life(const Script& script) {
-    ScriptLife life;
+  ScriptRun draw_run(const Script& script) {
+    ScriptRun run;
     for (uint64_t thread = 1 + random_.below(3); thread > 0; --thread) {
-      std::vector<Step>& steps = life.threads.emplace_back();
+      std::vector<Step>& steps = run.threads.emplace_back();
       for (uint64_t step = 1 + random_.below(4); step > 0; --step) steps.push_back(draw_step(script));
     }
-    const bool odd = script.has(Trait::lives) && random_.below(4) == 0;
-    if (odd) life.begins = random_.below(2) == 0 ? Begins::apart : Begins::cache_off;
-    life.late_background = random_.below(2) == 0;
-    life.closes = random_.below(3) != 0;
-    return life;
+    const bool odd = script.has(Trait::restarts) && random_.below(4) == 0;
+    if (odd) run.begins = random_.below(2) == 0 ? Begins::bypassed : Begins::cache_off;
+    run.late_background = random_.below(2) == 0;
+    run.closes = random_.below(3) != 0;
+    return run;
   }
 
   // Each script has a few kinds of operations, most of them on one file and where it lies ("swarm testing", Groce et
@@ -163,7 +163,7 @@ class Writer {
     std::vector<StepKind> kinds = {StepKind::settle,    StepKind::land,      StepKind::land_change,
                                    StepKind::fail_over, StepKind::new_epoch, StepKind::evict};
     if (!script.has(Trait::remote)) kinds.push_back(StepKind::sweep);
-    if (script.has(Trait::lives)) kinds.insert(kinds.end(), {StepKind::lose_writes, StepKind::down, StepKind::up});
+    if (script.has(Trait::restarts)) kinds.insert(kinds.end(), {StepKind::lose_writes, StepKind::down, StepKind::up});
     if (script.has(Trait::returns)) kinds.push_back(StepKind::come_back);
     if (script.has(Trait::expires) || script.has(Trait::revalidate)) {
       kinds.insert(kinds.end(), {StepKind::wait, StepKind::edit, StepKind::edit});
@@ -203,7 +203,7 @@ std::optional<Finding> told(const Script& script) {
   return Finding{script, *std::move(report->violation)};
 }
 
-// Leaves out what the failure can do without, one thing after the other: lives, threads, steps, incidents, traits.
+// Leaves out what the failure can do without, one thing after the other: runs, threads, steps, incidents, traits.
 class Shrinker {
  public:
   explicit Shrinker(Finding found) : best_(std::move(found)) {}
@@ -211,7 +211,7 @@ class Shrinker {
   Finding run() {
     bool shorter = true;
     while (shorter) {
-      shorter = drop_lives();
+      shorter = drop_runs();
       shorter |= drop_threads();
       shorter |= drop_steps();
       shorter |= drop_incidents();
@@ -227,21 +227,21 @@ class Shrinker {
     best_ = *std::move(found);
     return true;
   }
-  bool drop_lives() {
+  bool drop_runs() {
     bool any = false;
-    for (size_t life = best_.script.lives.size(); life-- > 0 && best_.script.lives.size() > 1;) {
+    for (size_t run = best_.script.runs.size(); run-- > 0 && best_.script.runs.size() > 1;) {
       Script candidate = best_.script;
-      candidate.lives.erase(candidate.lives.begin() + static_cast<std::ptrdiff_t>(life));
+      candidate.runs.erase(candidate.runs.begin() + static_cast<std::ptrdiff_t>(run));
       any |= keep_if_wrong(candidate);
     }
     return any;
   }
   bool drop_threads() {
     bool any = false;
-    for (size_t life = 0; life < best_.script.lives.size(); ++life) {
-      for (size_t thread = best_.script.lives[life].threads.size(); thread-- > 0;) {
+    for (size_t run = 0; run < best_.script.runs.size(); ++run) {
+      for (size_t thread = best_.script.runs[run].threads.size(); thread-- > 0;) {
         Script candidate = best_.script;
-        ScriptLife& at = candidate.lives[life];
+        ScriptRun& at = candidate.runs[run];
         at.threads.erase(at.threads.begin() + static_cast<std::ptrdiff_t>(thread));
         std::erase_if(at.incidents, [&](const Incident& incident) { return incident.at.thread == thread + 1; });
         for (Incident& incident : at.incidents) incident.at.thread -= incident.at.thread > thread + 1 ? 1 : 0;
@@ -252,24 +252,24 @@ class Shrinker {
   }
   bool drop_steps() {
     bool any = false;
-    for (size_t life = 0; life < best_.script.lives.size(); ++life) {
-      for (size_t thread = 0; thread < best_.script.lives[life].threads.size(); ++thread) {
-        for (size_t step = best_.script.lives[life].threads[thread].size(); step-- > 0;) {
-          any |= keep_if_wrong(without_step(life, thread, step));
+    for (size_t run = 0; run < best_.script.runs.size(); ++run) {
+      for (size_t thread = 0; thread < best_.script.runs[run].threads.size(); ++thread) {
+        for (size_t step = best_.script.runs[run].threads[thread].size(); step-- > 0;) {
+          any |= keep_if_wrong(without_step(run, thread, step));
         }
       }
-      for (size_t step = best_.script.lives[life].before.size(); step-- > 0;) {
+      for (size_t step = best_.script.runs[run].before.size(); step-- > 0;) {
         Script candidate = best_.script;
-        std::vector<Step>& before = candidate.lives[life].before;
+        std::vector<Step>& before = candidate.runs[run].before;
         before.erase(before.begin() + static_cast<std::ptrdiff_t>(step));
         any |= keep_if_wrong(candidate);
       }
     }
     return any;
   }
-  Script without_step(size_t life, size_t thread, size_t step) const {
+  Script without_step(size_t run, size_t thread, size_t step) const {
     Script candidate = best_.script;
-    ScriptLife& at = candidate.lives[life];
+    ScriptRun& at = candidate.runs[run];
     at.threads[thread].erase(at.threads[thread].begin() + static_cast<std::ptrdiff_t>(step));
     std::erase_if(at.incidents, [&](const Incident& incident) {
       return incident.at.thread == thread + 1 && incident.at.step == step;
@@ -281,10 +281,10 @@ class Shrinker {
   }
   bool drop_incidents() {
     bool any = false;
-    for (size_t life = 0; life < best_.script.lives.size(); ++life) {
-      for (size_t incident = best_.script.lives[life].incidents.size(); incident-- > 0;) {
+    for (size_t run = 0; run < best_.script.runs.size(); ++run) {
+      for (size_t incident = best_.script.runs[run].incidents.size(); incident-- > 0;) {
         Script candidate = best_.script;
-        std::vector<Incident>& incidents = candidate.lives[life].incidents;
+        std::vector<Incident>& incidents = candidate.runs[run].incidents;
         incidents.erase(incidents.begin() + static_cast<std::ptrdiff_t>(incident));
         any |= keep_if_wrong(candidate);
       }

@@ -290,14 +290,14 @@ StressSetting over_backend(StressSetting setting, std::function<Result<std::shar
 Stack::~Stack() {
   // The cache first: its background thread uses the provider, its callers the backend.
   mounts_.clear();
-  if (life_) life_->stop_thread();
+  if (recovery_) recovery_->stop_thread();
   domain_.reset();
-  life_.reset();
+  recovery_.reset();
 }
 
-Result<DomainStart> Stack::begin_life(const StressSetting& setting) {
+Result<DomainStart> Stack::start_recovery(const StressSetting& setting) {
   DomainStart start;
-  if (setting.life) {
+  if (setting.recovery) {
     RecoveryConfig config;
     config.state_dir = setting.kept_dir + "/state";
     if (setting.kept_dir.empty()) {
@@ -310,12 +310,12 @@ Result<DomainStart> Stack::begin_life(const StressSetting& setting) {
     config.pointer_check_ms = 500;
     config.call_timeout_ms = 200;
     config.retry_ms = 50;
-    life_ = std::make_unique<RecoveryManager>(std::move(config), provider_);
-    if (!setting.kept_dir.empty()) {  // a killed life must not keep the next one out
-      const Result<LockKind> held = life_->hold({hash64(watched_->traits().identity), {}});
+    recovery_ = std::make_unique<RecoveryManager>(std::move(config), provider_);
+    if (!setting.kept_dir.empty()) {  // a killed process must not keep the next one out
+      const Result<LockKind> held = recovery_->lock_backend({hash64(watched_->traits().identity), {}});
       if (!held) return std::unexpected(held.error());
     }
-    start = life_->start();
+    start = recovery_->start();
   }
   Result<std::shared_ptr<CacheProvider>> near = near_memory(setting.near_bytes);
   if (!near) return std::unexpected(std::move(near.error()));
@@ -359,13 +359,13 @@ Result<std::unique_ptr<Stack>> Stack::build(const StressSetting& setting, uint64
   stack->provider_ =
       std::make_shared<FaultyProvider>(*std::move(provider), setting.provider_faults, capabilities, mix64(seed ^ 0xf));
   if (!setting.kept_dir.empty()) stack->provider_->keep_late_calls(setting.kept_dir + "/late");
-  Result<DomainStart> start = stack->begin_life(setting);
+  Result<DomainStart> start = stack->start_recovery(setting);
   if (!start) return std::unexpected(std::move(start.error()));
   stack->domain_ = std::make_shared<CoherenceDomain>(setting.domain, stack->provider_, Clock::system(), *start);
   for (uint32_t i = 0; i < setting.workload.mounts; ++i) {
     stack->mounts_.push_back(std::make_shared<CachedFileSystem>(stack->watched_, stack->domain_, setting.mount));
   }
-  if (stack->life_) stack->life_->attach(*stack->domain_);
+  if (stack->recovery_) stack->recovery_->attach(*stack->domain_);
   return stack;
 }
 

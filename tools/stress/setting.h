@@ -21,7 +21,7 @@
 
 namespace ragfs::stress {
 
-// What outlives the process, in a directory of the run's own: each life of it opens both again.
+// What outlives the process, in a directory of the run's own: each process of it opens both again.
 struct Lasting {
   std::function<Result<std::shared_ptr<CacheProvider>>(const std::string& dir)> provider;
   std::function<Result<std::shared_ptr<FileSystem>>(const std::string& dir)> backend;
@@ -36,10 +36,11 @@ struct StressSetting {
   // Changes what the provider says of itself (it can only be made less able). Absent: as it is.
   std::function<void(ProviderCapabilities&)> limit;
   uint64_t near_bytes = 0;  // of a near tier in front of the provider; 0 = none
-  bool life = false;        // pointer and witness as a real process has them: the cache is left and joined again
-  // The run is many lives of a process, closed or killed (lives.h). `provider` and `backend` are made from it.
+  bool recovery =
+      false;  // pointer and last-writer record as a real process has them: the cache is left and joined again
+  // The run is many processes of a process, closed or killed (restarts.h). `provider` and `backend` are made from it.
   std::optional<Lasting> lasting;
-  std::string kept_dir;  // of such a run: what one life leaves for the next; "" = nothing stays
+  std::string kept_dir;  // of such a run: what one process leaves for the next; "" = nothing stays
   ProviderFaults provider_faults;
   BackendFaults backend_faults;
   CoherenceConfig domain;
@@ -63,7 +64,7 @@ StressSetting setting_over(std::shared_ptr<CacheProvider> engine);
 // are fewer files and changes.
 StressSetting over_backend(StressSetting setting, std::function<Result<std::shared_ptr<FileSystem>>()> backend);
 
-// Writes the files of the layout, unless an earlier life has left some.
+// Writes the files of the layout, unless an earlier process has left some.
 Result<void> seed_files(const Oracle& oracle, const Layout& layout, FileSystem& backend);
 
 class ScratchDirectory;
@@ -80,7 +81,7 @@ class Stack {
   FaultyProvider& provider() { return *provider_; }
   CoherenceDomain& domain() { return *domain_; }
   // nullptr without one.
-  RecoveryManager* life() { return life_.get(); }
+  RecoveryManager* recovery() { return recovery_.get(); }
   std::vector<FileSystem*> mounts() const;
   uint64_t count(CacheCounter counter) const;
   // Ends all faults. What the backend was late with has landed then; late writes of the provider may still come.
@@ -89,13 +90,13 @@ class Stack {
  private:
   Stack() = default;
   // Errors: those of the state directory.
-  Result<DomainStart> begin_life(const StressSetting& setting);
+  Result<DomainStart> start_recovery(const StressSetting& setting);
   Oracle oracle_;
   std::unique_ptr<Layout> layout_;
   std::shared_ptr<WatchedFileSystem> watched_;
   std::shared_ptr<FaultyProvider> provider_;
-  std::shared_ptr<ScratchDirectory> scratch_;  // for the state of a life; nullptr = none
-  std::unique_ptr<RecoveryManager> life_;                 // outlives the domain
+  std::shared_ptr<ScratchDirectory> scratch_;  // for the state of a process; nullptr = none
+  std::unique_ptr<RecoveryManager> recovery_;  // outlives the domain
   std::shared_ptr<CoherenceDomain> domain_;
   std::vector<std::shared_ptr<CachedFileSystem>> mounts_;
 };

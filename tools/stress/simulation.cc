@@ -105,8 +105,8 @@ class Simulation {
   Result<SimulationReport> run() {
     if (auto made = make_world(); !made) return std::unexpected(made.error());
     PausePoints::set_observer([this](std::string_view point) { (void)reach(point); });
-    for (const ScriptLife& life : script_.lives) {
-      live(life);
+    for (const ScriptRun& run : script_.runs) {
+      simulate_run(run);
       if (report_.violation) break;
     }
     PausePoints::clear();
@@ -116,10 +116,10 @@ class Simulation {
 
  private:
   Result<void> make_world();
-  void begin(const ScriptLife& life);
-  void live(const ScriptLife& life);
-  void end(const ScriptLife& life);
-  // Until each thread of the life has ended or stands.
+  void begin(const ScriptRun& run);
+  void simulate_run(const ScriptRun& run);
+  void end(const ScriptRun& run);
+  // Until each thread of the run has ended or stands.
   void look_on();
   void look_at_everything();
   void look_when_settled();
@@ -137,19 +137,19 @@ class Simulation {
   const Layout layout_;
   SimulationReport report_;
   Actor onlooker_{.thread = SIZE_MAX};
-  std::shared_ptr<ScratchDirectory> scratch_;  // for the state of lives
+  std::shared_ptr<ScratchDirectory> scratch_;  // for the state of runs
   std::shared_ptr<WatchedFileSystem> backend_;
   std::shared_ptr<PlannedProvider> provider_;
   int64_t edits_end_ns_ = 0;  // when what was before the last edit stops being right; 0 = there was none
 
-  // Of one life:
-  const ScriptLife* now_ = nullptr;
+  // Of one run:
+  const ScriptRun* now_ = nullptr;
   Actor background_;
   std::vector<std::unique_ptr<Actor>> actors_;
   std::vector<Thread> threads_;
   bool all_may_go_ = false;
   bool dead_ = false;  // killed: what its threads still do is not done
-  std::unique_ptr<RecoveryManager> life_;
+  std::unique_ptr<RecoveryManager> recovery_;
   std::shared_ptr<CoherenceDomain> domain_;
   std::shared_ptr<CachedFileSystem> cached_;
   std::unique_ptr<Executor> executor_;
@@ -171,7 +171,7 @@ Result<void> Simulation::make_world() {
   });
   provider_ = std::make_shared<PlannedProvider>([this](std::string_view point) { return reach(point); },
                                                 capabilities_of(script_));
-  if (!script_.has(Trait::lives)) return {};
+  if (!script_.has(Trait::restarts)) return {};
   auto scratch = ScratchDirectory::make();
   if (!scratch) return std::unexpected(std::move(scratch.error()));
   scratch_ = *std::move(scratch);
@@ -272,23 +272,23 @@ void Simulation::look_at_everything() {
   }
 }
 
-// --- lives ---
+// --- runs ---
 
-void Simulation::begin(const ScriptLife& life) {
+void Simulation::begin(const ScriptRun& run) {
   provider_->cut_off(false);
-  provider_->set_down(life.begins == Begins::apart);
+  provider_->set_down(run.begins == Begins::bypassed);
   mine = nullptr;  // what is asked for here is the cache's business
-  turns_.set_priority_of_next(life.late_background ? kLateBackground : kPromptBackground);
+  turns_.set_priority_of_next(run.late_background ? kLateBackground : kPromptBackground);
   DomainStart start;
-  if (script_.has(Trait::lives)) {
+  if (script_.has(Trait::restarts)) {
     RecoveryConfig config;
     config.state_dir = scratch_->path();
     config.pointer_check_ms = 5'000;
     config.retry_ms = 50;
-    config.off = life.begins == Begins::cache_off;
-    life_ = std::make_unique<RecoveryManager>(config, provider_);
-    (void)life_->hold({hash64(backend_->traits().identity), {}});
-    start = life_->start();
+    config.off = run.begins == Begins::cache_off;
+    recovery_ = std::make_unique<RecoveryManager>(config, provider_);
+    (void)recovery_->lock_backend({hash64(backend_->traits().identity), {}});
+    start = recovery_->start();
   }
   if (script_.has(Trait::near)) {
     EmbeddedConfig memory;
@@ -297,9 +297,9 @@ void Simulation::begin(const ScriptLife& life) {
   }
   domain_ = std::make_shared<CoherenceDomain>(domain_config(script_), provider_, Clock::system(), start);
   CachedMountConfig mount = mount_config(script_);
-  mount.enabled = life.begins != Begins::cache_off;
+  mount.enabled = run.begins != Begins::cache_off;
   cached_ = std::make_shared<CachedFileSystem>(backend_, domain_, mount);
-  if (life_) life_->attach(*domain_);
+  if (recovery_) recovery_->attach(*domain_);
   executor_ =
       std::make_unique<Executor>(oracle_, std::vector<FileSystem*>{cached_.get()}, backend_->backend(), true, false);
   turns_.set_priority_of_next(std::nullopt);
@@ -323,15 +323,15 @@ void Simulation::look_when_settled() {
   look_at_everything();
 }
 
-void Simulation::live(const ScriptLife& life) {
+void Simulation::simulate_run(const ScriptRun& run) {
   report_.passed.emplace_back();
   background_ = {};
   all_may_go_ = false;
   dead_ = false;
-  for (const Step& step : life.before) take(step, 0);
-  now_ = &life;
-  begin(life);
-  for (const std::vector<Step>& steps : life.threads) {
+  for (const Step& step : run.before) take(step, 0);
+  now_ = &run;
+  begin(run);
+  for (const std::vector<Step>& steps : run.threads) {
     actors_.push_back(std::make_unique<Actor>());
     Actor& actor = *actors_.back();
     actor.thread = actors_.size();
@@ -341,18 +341,18 @@ void Simulation::live(const ScriptLife& life) {
   turns_.set_priority_of_next(std::nullopt);
   look_on();
   look_at_everything();
-  end(life);
+  end(run);
 }
 
-void Simulation::end(const ScriptLife& life) {
-  const bool is_last = &life == &script_.lives.back();
-  if (!is_last && life.closes && life_) {
+void Simulation::end(const ScriptRun& run) {
+  const bool is_last = &run == &script_.runs.back();
+  if (!is_last && run.closes && recovery_) {
     mine = nullptr;
-    (void)life_->close(Deadline::in_ms(kSettleTimeoutMs));
+    (void)recovery_->close(Deadline::in_ms(kSettleTimeoutMs));
     mine = &onlooker_;
     turns_.set_priority(kLookingOn);
   }
-  dead_ = !is_last && !life.closes;
+  dead_ = !is_last && !run.closes;
   provider_->cut_off(dead_);
   all_may_go_ = true;
   turns_.wake(&all_may_go_, SIZE_MAX);
@@ -363,9 +363,9 @@ void Simulation::end(const ScriptLife& life) {
   if (is_last) look_when_settled();
   executor_.reset();
   cached_.reset();
-  if (life_) life_->stop_thread();
+  if (recovery_) recovery_->stop_thread();
   domain_.reset();
-  life_.reset();
+  recovery_.reset();
 }
 
 }  // namespace

@@ -44,15 +44,15 @@ bool read_records(FieldReader& body, std::vector<RecordSnapshot>& records) {
 
 }  // namespace
 
-CacheKey clean_marker_key(std::string_view encoded_namespace, uint64_t life) {
-  // One key for all lives is what a test of the rule takes apart.
-  if (!rule_enabled(Rule::kMarkerNamedByLife)) return CacheKey(fmt::format("clean:{}:any", encoded_namespace));
-  return CacheKey(fmt::format("clean:{}:{:016x}", encoded_namespace, life));
+CacheKey clean_marker_key(std::string_view encoded_namespace, uint64_t run_id) {
+  // One key for all runs is what a test of the rule takes apart.
+  if (!rule_enabled(Rule::kMarkerNamedByRun)) return CacheKey(fmt::format("clean:{}:any", encoded_namespace));
+  return CacheKey(fmt::format("clean:{}:{:016x}", encoded_namespace, run_id));
 }
 
 std::optional<std::string> encode_clean_marker(const CleanMarker& marker) {
   FieldWriter body;
-  body.number(marker.life);
+  body.number(marker.run_id);
   body.text(marker.incarnation);
   body.number(marker.state.epoch);
   body.number(marker.state.clock);
@@ -74,7 +74,7 @@ std::optional<CleanMarker> decode_clean_marker(std::string_view text) {
   if (!opened || text.size() > kMaxMarkerBytes) return std::nullopt;
   FieldReader body(*opened);
   CleanMarker marker;
-  marker.life = body.number<uint64_t>();
+  marker.run_id = body.number<uint64_t>();
   marker.incarnation = body.text();
   marker.state.epoch = body.number<uint64_t>();
   marker.state.clock = body.number<uint64_t>();
@@ -87,7 +87,7 @@ std::optional<CleanMarker> decode_clean_marker(std::string_view text) {
     marker.state.identities.push_back({identity_hash, body.number<uint64_t>()});
   }
   if (!read_records(body, marker.state.paths) || !read_records(body, marker.state.subtrees)) return std::nullopt;
-  if (!body.done() || marker.life == 0) return std::nullopt;
+  if (!body.done() || marker.run_id == 0) return std::nullopt;
   return marker;
 }
 

@@ -1,9 +1,9 @@
-// CleanMarker: the object `clean:{namespace}:{life}`, written by an orderly close: what the next life must know so that
-// the epoch can go on.
+// CleanMarker: the object `clean:{namespace}:{run_id}`, written by an orderly close: what the next run must know so
+// that the epoch can go on.
 //
-// It is a promise: the life that wrote it changes no backend any more without moving the witness first. At most 1 MiB;
-// what does not fit is not written, and the next start is cold. Format: docs/formats.md, "Records of lives".
-// Thread-safety: pure functions over values.
+// It is a promise: the run that wrote it changes no backend any more without moving the last-writer record first. At
+// most 1 MiB; what does not fit is not written, and the next start is cold. Format: docs/formats.md, "Recovery
+// records". Thread-safety: pure functions over values.
 #pragma once
 
 #include <cstdint>
@@ -21,14 +21,14 @@ inline constexpr size_t kMaxMarkerBytes = 1 << 20;
 inline constexpr uint8_t kCleanMarkerVersion = 2;
 
 struct CleanMarker {
-  uint64_t life = 0;
-  std::string incarnation;  // of the provider, all through the life
+  uint64_t run_id = 0;
+  std::string incarnation;  // of the provider, all through the run
   DomainState state;
   friend bool operator==(const CleanMarker&, const CleanMarker&) = default;
 };
 
-// Named by its life: one key for all lives could be taken for a later one's.
-CacheKey clean_marker_key(std::string_view encoded_namespace, uint64_t life);
+// Named by its run: one key for all runs could be taken for a later one's.
+CacheKey clean_marker_key(std::string_view encoded_namespace, uint64_t run_id);
 // Nothing when it is larger than kMaxMarkerBytes.
 std::optional<std::string> encode_clean_marker(const CleanMarker& marker);
 // Nothing for whatever is not an intact marker.

@@ -16,7 +16,7 @@ CacheKey epoch_pointer_key(std::string_view encoded_namespace) {
 
 std::string encode_epoch_pointer(const EpochPointer& pointer) {
   FieldWriter body;
-  body.number(pointer.life);
+  body.number(pointer.run_id);
   body.number(pointer.epoch);
   body.number(pointer.written_at_ns);
   body.text(pointer.writer);
@@ -28,11 +28,11 @@ std::optional<EpochPointer> decode_epoch_pointer(std::string_view text) {
   if (!body) return std::nullopt;
   FieldReader fields(*body);
   EpochPointer pointer;
-  pointer.life = fields.number<uint64_t>();
+  pointer.run_id = fields.number<uint64_t>();
   pointer.epoch = fields.number<uint64_t>();
   pointer.written_at_ns = fields.number<int64_t>();
   pointer.writer = fields.text();
-  if (!fields.done() || pointer.life == 0) return std::nullopt;
+  if (!fields.done() || pointer.run_id == 0) return std::nullopt;
   return pointer;
 }
 

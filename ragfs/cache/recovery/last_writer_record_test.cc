@@ -1,4 +1,4 @@
-// The witness and the locks on a real directory: modes, faults, copies, conflicts.
+// The last-writer record and the locks on a real directory: modes, faults, copies, conflicts.
 #include <gtest/gtest.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -20,7 +20,7 @@ namespace {
 
 namespace stdfs = std::filesystem;
 
-class WitnessTest : public ::testing::Test {
+class LastWriterFileTest : public ::testing::Test {
  protected:
   void SetUp() override {
     std::string name = ::testing::TempDir() + "witness-XXXXXX";
@@ -32,64 +32,64 @@ class WitnessTest : public ::testing::Test {
     struct stat status = {};
     return ::stat(path.c_str(), &status) == 0 ? status.st_mode & 07777 : 0;
   }
-  // "none", "invalid" or the life.
+  // "none", "invalid" or the run.
   static std::string named(const StateDir& directory) {
-    const Result<std::optional<uint64_t>> life = Witness(directory).read();
-    if (!life) return "ERROR " + std::string(kind_name(life.error().code));
-    if (!life->has_value()) return "none";
-    return **life == 0 ? "invalid" : std::to_string(**life);
+    const Result<std::optional<uint64_t>> run_id = LastWriterFile(directory).read();
+    if (!run_id) return "ERROR " + std::string(kind_name(run_id.error().code));
+    if (!run_id->has_value()) return "none";
+    return **run_id == 0 ? "invalid" : std::to_string(**run_id);
   }
 
   std::string root;
 };
 
-TEST_F(WitnessTest, IsNothingBeforeItIsWrittenAndNamesTheLifeAfter) {
+TEST_F(LastWriterFileTest, IsNothingBeforeItIsWrittenAndNamesTheLifeAfter) {
   const StateDir directory(root + "/a/b");
   EXPECT_EQ(named(directory), "none");
   EXPECT_FALSE(stdfs::exists(root + "/a")) << "asking makes nothing";
-  ASSERT_TRUE(Witness(directory).move_to(5, "me"));
+  ASSERT_TRUE(LastWriterFile(directory).write(5, "me"));
   EXPECT_EQ(named(directory), "5");
-  ASSERT_TRUE(Witness(directory).move_to(6, "me"));
+  ASSERT_TRUE(LastWriterFile(directory).write(6, "me"));
   EXPECT_EQ(named(directory), "6");
 }
 
-TEST_F(WitnessTest, FilesAreThePersonsAlone) {
+TEST_F(LastWriterFileTest, FilesAreThePersonsAlone) {
   const StateDir directory(root + "/a/b");
-  ASSERT_TRUE(Witness(directory).move_to(5, "me"));
+  ASSERT_TRUE(LastWriterFile(directory).write(5, "me"));
   EXPECT_EQ(mode_of(root + "/a"), 0700U);
   EXPECT_EQ(mode_of(root + "/a/b"), 0700U);
   EXPECT_EQ(mode_of(root + "/a/b/witness"), 0600U);
 }
 
-TEST_F(WitnessTest, ACopiedOrRestoredOneIsInvalid) {
+TEST_F(LastWriterFileTest, ACopiedOrRestoredOneIsInvalid) {
   const StateDir directory(root + "/a");
-  ASSERT_TRUE(Witness(directory).move_to(5, "me"));
+  ASSERT_TRUE(LastWriterFile(directory).write(5, "me"));
   stdfs::copy(root + "/a", root + "/b", stdfs::copy_options::recursive);
   EXPECT_EQ(named(StateDir(root + "/b")), "invalid");
   stdfs::copy_file(root + "/a/witness", root + "/backup");
-  ASSERT_TRUE(Witness(directory).move_to(6, "me"));
+  ASSERT_TRUE(LastWriterFile(directory).write(6, "me"));
   stdfs::remove(root + "/a/witness");
   stdfs::copy_file(root + "/backup", root + "/a/witness");
   EXPECT_EQ(named(directory), "invalid");
   stdfs::rename(root + "/a", root + "/moved");
-  ASSERT_TRUE(Witness(StateDir(root + "/moved")).move_to(7, "me"));
+  ASSERT_TRUE(LastWriterFile(StateDir(root + "/moved")).write(7, "me"));
   EXPECT_EQ(named(StateDir(root + "/moved")), "7");
 }
 
-TEST_F(WitnessTest, ADamagedOneIsInvalid) {
+TEST_F(LastWriterFileTest, ADamagedOneIsInvalid) {
   const StateDir directory(root + "/a");
-  ASSERT_TRUE(Witness(directory).move_to(5, "me"));
+  ASSERT_TRUE(LastWriterFile(directory).write(5, "me"));
   ASSERT_EQ(::truncate((root + "/a/witness").c_str(), 20), 0);
   EXPECT_EQ(named(directory), "invalid");
 }
 
-TEST_F(WitnessTest, AFailedStepIsAnErrorAndLeavesNoTempFile) {
+TEST_F(LastWriterFileTest, AFailedStepIsAnErrorAndLeavesNoTempFile) {
   for (const char* call : {"openat", "statx", "write", "fsync", "renameat2"}) {
     FaultyFiles files;
     const StateDir directory(root + "/" + call, files);
-    ASSERT_TRUE(Witness(directory).move_to(5, "me"));
+    ASSERT_TRUE(LastWriterFile(directory).write(5, "me"));
     files.add(FaultyFiles::Fault(call, ENOSPC).on("").after(std::string_view(call) == "openat" ? 1 : 0));
-    EXPECT_FALSE(Witness(directory).move_to(6, "me")) << call;
+    EXPECT_FALSE(LastWriterFile(directory).write(6, "me")) << call;
     files.clear();
     EXPECT_EQ(named(directory), "5") << call;
     const auto entries = std::distance(stdfs::directory_iterator(directory.path()), stdfs::directory_iterator());
@@ -97,15 +97,15 @@ TEST_F(WitnessTest, AFailedStepIsAnErrorAndLeavesNoTempFile) {
   }
 }
 
-TEST_F(WitnessTest, WhatCouldNotBeReadIsAnErrorAndNotNone) {
+TEST_F(LastWriterFileTest, WhatCouldNotBeReadIsAnErrorAndNotNone) {
   FaultyFiles files;
   const StateDir directory(root + "/a", files);
-  ASSERT_TRUE(Witness(directory).move_to(5, "me"));
+  ASSERT_TRUE(LastWriterFile(directory).write(5, "me"));
   files.add(FaultyFiles::Fault("pread", EIO));
   EXPECT_EQ(named(directory), "ERROR io");
 }
 
-TEST_F(WitnessTest, TheStateDirectoryIsBelowTheHomeOfStateByDefault) {
+TEST_F(LastWriterFileTest, TheStateDirectoryIsBelowTheHomeOfStateByDefault) {
   std::map<std::string, std::optional<std::string>> before;
   for (const char* name : {"XDG_STATE_HOME", "HOME"}) {
     const char* value = std::getenv(name);
@@ -123,7 +123,7 @@ TEST_F(WitnessTest, TheStateDirectoryIsBelowTheHomeOfStateByDefault) {
   }
 }
 
-TEST_F(WitnessTest, TheStateDirectoryMustNotBeServed) {
+TEST_F(LastWriterFileTest, TheStateDirectoryMustNotBeServed) {
   stdfs::create_directories(root + "/served/inner");
   stdfs::create_directory_symlink(root + "/served", root + "/link");
   EXPECT_FALSE(StateDir(root + "/served").check_outside({root + "/served"}));
@@ -133,7 +133,7 @@ TEST_F(WitnessTest, TheStateDirectoryMustNotBeServed) {
   EXPECT_TRUE(StateDir(root).check_outside({root + "/served"})) << "around it is not in it";
 }
 
-class SafetyIdentityLocks : public WitnessTest {
+class SafetyIdentityLocks : public LastWriterFileTest {
  protected:
   // Whether another process would get the lock.
   bool available(const LockedTree& tree, LockKind kind) const {

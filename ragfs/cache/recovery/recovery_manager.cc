@@ -36,9 +36,9 @@ Result<void> in_range(std::string_view field, int64_t value, int64_t least) {
 
 std::string_view stage_name(RecoveryStage stage) {
   switch (stage) {
-    case RecoveryStage::apart: return "apart";
-    case RecoveryStage::joined: return "joined";
-    case RecoveryStage::left: return "left";
+    case RecoveryStage::bypassed: return "bypassed";
+    case RecoveryStage::active: return "active";
+    case RecoveryStage::superseded: return "superseded";
     case RecoveryStage::closed: return "closed";
   }
   return "closed";
@@ -54,7 +54,7 @@ Result<void> RecoveryConfig::validate() const {
 
 class RecoveryManager::Turn {
  public:
-  explicit Turn(RecoveryManager& life) : life_(life) {
+  explicit Turn(RecoveryManager& run_id) : life_(run_id) {
     MutexLock lock(life_.mutex_);
     while (life_.turn_taken_) life_.changed_.wait_until(life_.mutex_, Deadline::never());
     life_.turn_taken_ = true;
@@ -110,9 +110,9 @@ void RecoveryManager::let_go_in_child() noexcept {
 
 // --- the protocol's single steps, each under a turn ---
 
-Result<void> RecoveryManager::move_witness(uint64_t life) {
-  auto moved = witness_.move_to(life, writer_);
-  // After an error it may name either life; only a later success makes it certain again.
+Result<void> RecoveryManager::move_witness(uint64_t run_id) {
+  auto moved = witness_.write(run_id, writer_);
+  // After an error it may name either run; only a later success makes it certain again.
   witness_moved_ = moved.has_value();
   return moved;
 }
@@ -128,9 +128,9 @@ std::optional<EpochPointer> RecoveryManager::read_pointer(bool& asked) {
 }
 
 bool RecoveryManager::is_warm(const EpochPointer& pointer, const CleanMarker& marker, const std::string& incarnation) const {
-  if (pointer.life != old_witness_ && rule_enabled(Rule::kWitness)) return false;
-  const bool of_that_life = marker.life == pointer.life && marker.state.epoch == pointer.epoch;
-  if (!of_that_life && rule_enabled(Rule::kMarkerNamedByLife)) return false;
+  if (pointer.run_id != old_witness_ && rule_enabled(Rule::kLastWriter)) return false;
+  const bool of_that_life = marker.run_id == pointer.run_id && marker.state.epoch == pointer.epoch;
+  if (!of_that_life && rule_enabled(Rule::kMarkerNamedByRun)) return false;
   if (marker.incarnation != incarnation && rule_enabled(Rule::kMarkerIncarnation)) return false;
   // What would have expired by now cannot be told under a clock that has stepped back.
   return clock_.wall_ns() >= marker.state.closed_at_ns - kClockSlackNs || !rule_enabled(Rule::kClockNotBack);
@@ -139,7 +139,7 @@ bool RecoveryManager::is_warm(const EpochPointer& pointer, const CleanMarker& ma
 std::optional<CleanMarker> RecoveryManager::find_marker(const std::optional<EpochPointer>& pointer,
                                              const std::string& incarnation) {
   if (!pointer) return std::nullopt;
-  const GetResult got = provider_->get(clean_marker_key(keys_.encoded_namespace(), pointer->life), call_deadline());
+  const GetResult got = provider_->get(clean_marker_key(keys_.encoded_namespace(), pointer->run_id), call_deadline());
   if (!got || !got->has_value()) return std::nullopt;
   std::optional<CleanMarker> marker = decode_clean_marker((*got)->view());
   if (!marker || !is_warm(*pointer, *marker, incarnation)) return std::nullopt;
@@ -147,9 +147,9 @@ std::optional<CleanMarker> RecoveryManager::find_marker(const std::optional<Epoc
 }
 
 Result<void> RecoveryManager::claim(uint64_t epoch, const std::string& incarnation) {
-  const bool again = !attempted_.empty() && !rule_enabled(Rule::kFreshPointerLife);
-  const uint64_t life = again ? attempted_.back() : random_odd();
-  attempted_.push_back(life);
+  const bool again = !attempted_.empty() && !rule_enabled(Rule::kFreshRunId);
+  const uint64_t run_id = again ? attempted_.back() : random_odd();
+  attempted_.push_back(run_id);
   if (attempted_.size() > kMaxAttempts) attempted_.pop_front();
   claimed_life_ = 0;
   const auto failed = [&](const Error& error) -> Result<void> {
@@ -157,27 +157,27 @@ Result<void> RecoveryManager::claim(uint64_t epoch, const std::string& incarnati
     ++report_.claims_failed;
     return std::unexpected(error);
   };
-  const bool first = rule_enabled(Rule::kWitnessOrder);
+  const bool first = rule_enabled(Rule::kLastWriterOrder);
   if (directory_.configured() && first) {
-    if (auto moved = move_witness(life); !moved) return failed(moved.error());
+    if (auto moved = move_witness(run_id); !moved) return failed(moved.error());
   }
-  RAGFS_PAUSE_POINT("life.before_pointer");
-  const std::string text = encode_epoch_pointer({life, epoch, clock_.wall_ns(), writer_});
+  RAGFS_PAUSE_POINT("recovery.before_pointer");
+  const std::string text = encode_epoch_pointer({run_id, epoch, clock_.wall_ns(), writer_});
   const Result<void> put = provider_->put(pointer_key_, {text, {}}, {.preferred = true}, call_deadline());
-  RAGFS_PAUSE_POINT("life.after_pointer");
+  RAGFS_PAUSE_POINT("recovery.after_pointer");
   if (!put) return failed(put.error());
   if (provider_->incarnation() != incarnation) {
     return failed({ErrorCode::unavailable, "the provider was replaced while its pointer was written"});
   }
-  if (directory_.configured() && !first) (void)move_witness(life);
-  confirmed_.push_back(life);
+  if (directory_.configured() && !first) (void)move_witness(run_id);
+  confirmed_.push_back(run_id);
   if (confirmed_.size() > kMaxAttempts) confirmed_.pop_front();
-  claimed_life_ = life;
+  claimed_life_ = run_id;
   claimed_epoch_ = epoch;
   incarnation_ = incarnation;
   MutexLock lock(mutex_);
   ++report_.claims;
-  report_.why.clear();
+  report_.reason.clear();
   return {};
 }
 
@@ -195,7 +195,7 @@ DomainStart RecoveryManager::start(bool provider_answers) {
   }
   if (keeps_pointer()) return join_at_start();
   start.epoch = random_odd();
-  set_stage(RecoveryStage::joined);
+  set_stage(RecoveryStage::active);
   return start;
 }
 
@@ -205,17 +205,17 @@ DomainStart RecoveryManager::join_at_start() {
   start.epoch = kApart;
   if (const Result<std::optional<uint64_t>> named = witness_.read()) old_witness_ = named->value_or(old_witness_);
   std::optional<CleanMarker> marker;
-  std::optional<uint64_t> unmarked;  // without the rule: the epoch of a life that left no marker
+  std::optional<uint64_t> unmarked;  // without the rule: the epoch of a run that left no marker
   bool read = false;
   for (int attempt = 0; attempt < config_.attempts_at_start; ++attempt) {
     if (!read) {
       const std::optional<EpochPointer> pointer = read_pointer(read);
       if (!read) continue;
-      seen_at_start_ = pointer ? pointer->life : 0;
+      seen_at_start_ = pointer ? pointer->run_id : 0;
       incarnation_ = provider_->incarnation();  // of the connection that answered; a look before it may have had none
       marker = find_marker(pointer, incarnation_);
       if (pointer && !rule_enabled(Rule::kMarkerNeeded)) unmarked = pointer->epoch;
-      RAGFS_PAUSE_POINT("life.marker_read");
+      RAGFS_PAUSE_POINT("recovery.marker_read");
     }
     const std::string incarnation = provider_->incarnation();
     if (incarnation != incarnation_) marker.reset();  // it spoke of another state of the provider
@@ -228,9 +228,9 @@ DomainStart RecoveryManager::join_at_start() {
     start.incarnation = incarnation;
     if (marker) start.resumed = marker->state;
     // It has served its time; were it lost before, the start would have been cold.
-    if (marker) (void)provider_->erase(clean_marker_key(keys_.encoded_namespace(), marker->life), call_deadline());
+    if (marker) (void)provider_->erase(clean_marker_key(keys_.encoded_namespace(), marker->run_id), call_deadline());
     MutexLock lock(mutex_);
-    report_.stage = RecoveryStage::joined;
+    report_.stage = RecoveryStage::active;
     report_.warm = marker.has_value();
     return start;
   }
@@ -250,7 +250,7 @@ void RecoveryManager::run() {
   while (true) {
     {
       MutexLock lock(mutex_);
-      const bool apart = report_.stage == RecoveryStage::apart;
+      const bool apart = report_.stage == RecoveryStage::bypassed;
       if (!apart) retry_ms = config_.retry_ms;
       const int64_t wait_ms = apart ? retry_ms : config_.pointer_check_ms;
       const Deadline until =
@@ -261,12 +261,12 @@ void RecoveryManager::run() {
       if (woken_) retry_ms = config_.retry_ms;
       woken_ = false;
     }
-    tend();
+    check_now();
     retry_ms = std::min(retry_ms * 2, std::max(config_.pointer_check_ms, config_.retry_ms));
   }
 }
 
-void RecoveryManager::tend() {
+void RecoveryManager::check_now() {
   const Turn turn(*this);
   RecoveryStage stage = RecoveryStage::closed;
   {
@@ -274,8 +274,8 @@ void RecoveryManager::tend() {
     if (!stop_) stage = report_.stage;
   }
   if (!keeps_pointer()) return;
-  if (stage == RecoveryStage::apart) join();
-  if (stage == RecoveryStage::joined) look_at_pointer();
+  if (stage == RecoveryStage::bypassed) join();
+  if (stage == RecoveryStage::active) look_at_pointer();
 }
 
 // Always a new epoch: what happened while nothing was told to the provider is not known there.
@@ -288,12 +288,12 @@ void RecoveryManager::join() {
   const std::string incarnation = provider_->incarnation();
   uint64_t epoch = random_odd();
   if (auto claimed = claim(epoch, incarnation); !claimed) return say_why(claimed.error().text());
-  RAGFS_PAUSE_POINT("life.before_begin_epoch");
+  RAGFS_PAUSE_POINT("recovery.before_begin_epoch");
   if (!domain_->begin_epoch(epoch, leaves, incarnation)) return;
-  RAGFS_PAUSE_POINT("life.after_begin_epoch");
+  RAGFS_PAUSE_POINT("recovery.after_begin_epoch");
   MutexLock lock(mutex_);
-  // Left again already: next_epoch(), which found this life apart still, waits for another join.
-  report_.stage = domain_->apart() ? RecoveryStage::apart : RecoveryStage::joined;
+  // Left again already: next_epoch(), which found this run apart still, waits for another join.
+  report_.stage = domain_->apart() ? RecoveryStage::bypassed : RecoveryStage::active;
   changed_.notify_all();
 }
 
@@ -301,17 +301,17 @@ bool RecoveryManager::is_foreign(const EpochPointer& pointer) const {
   if (!rule_enabled(Rule::kForeignPointer)) return false;
   {
     MutexLock lock(mutex_);
-    if (report_.claims == 0) return false;  // whoever was here before this life
+    if (report_.claims == 0) return false;  // whoever was here before this run
   }
-  const bool own = std::ranges::count(attempted_, pointer.life) > 0 && rule_enabled(Rule::kOwnPointer);
-  if (own || pointer.life == seen_at_start_) return false;
-  // A provider that was set back shows what was before this life began.
+  const bool own = std::ranges::count(attempted_, pointer.run_id) > 0 && rule_enabled(Rule::kOwnPointer);
+  if (own || pointer.run_id == seen_at_start_) return false;
+  // A provider that was set back shows what was before this run began.
   return pointer.written_at_ns >= began_ns_;
 }
 
 // A late write of an attempt that had failed shows nothing of the sort.
 bool RecoveryManager::is_set_back(const EpochPointer& pointer) const {
-  return std::ranges::count(attempted_, pointer.life) == 0 || std::ranges::count(confirmed_, pointer.life) > 0;
+  return std::ranges::count(attempted_, pointer.run_id) == 0 || std::ranges::count(confirmed_, pointer.run_id) > 0;
 }
 
 void RecoveryManager::look_at_pointer() {
@@ -322,7 +322,7 @@ void RecoveryManager::look_at_pointer() {
     domain_->new_epoch();
     return join();
   }
-  if (pointer && pointer->life == claimed_life_) return;
+  if (pointer && pointer->run_id == claimed_life_) return;
   if (pointer && is_foreign(*pointer)) return leave(*pointer);
   if (pointer && is_set_back(*pointer)) {
     domain_->new_epoch();
@@ -339,7 +339,7 @@ void RecoveryManager::look_at_pointer() {
 void RecoveryManager::leave(const EpochPointer& pointer) {
   domain_->leave_epoch();
   claimed_life_ = 0;
-  set_stage(RecoveryStage::left);
+  set_stage(RecoveryStage::superseded);
   say_why(
       fmt::format("{} writes namespace {} as well: this process goes on without the cache; stop the other one, then "
                   "`ragfs cache rejoin`",
@@ -350,8 +350,8 @@ void RecoveryManager::leave(const EpochPointer& pointer) {
 
 uint64_t RecoveryManager::next_epoch() {
   MutexLock lock(mutex_);
-  if (report_.stage == RecoveryStage::joined && (!config_.outlives || config_.shared)) return random_odd();
-  if (report_.stage == RecoveryStage::joined) report_.stage = RecoveryStage::apart;
+  if (report_.stage == RecoveryStage::active && (!config_.outlives || config_.shared)) return random_odd();
+  if (report_.stage == RecoveryStage::active) report_.stage = RecoveryStage::bypassed;
   woken_ = true;
   changed_.notify_all();
   return 0;
@@ -359,7 +359,7 @@ uint64_t RecoveryManager::next_epoch() {
 
 void RecoveryManager::provider_returned() {
   MutexLock lock(mutex_);
-  if (report_.stage != RecoveryStage::joined) return;  // apart, the thread asks often enough
+  if (report_.stage != RecoveryStage::active) return;  // apart, the thread asks often enough
   woken_ = true;
   changed_.notify_all();
 }
@@ -371,7 +371,7 @@ std::string RecoveryManager::why_not(RecoveryStage stage) const {
 
 Result<void> RecoveryManager::new_epoch(Deadline deadline) {
   const RecoveryStage stage = report().stage;
-  if (stage == RecoveryStage::closed || stage == RecoveryStage::left || domain_ == nullptr || off()) {
+  if (stage == RecoveryStage::closed || stage == RecoveryStage::superseded || domain_ == nullptr || off()) {
     return fail(ErrorCode::unavailable, fmt::format("no new epoch: {}", why_not(stage)));
   }
   domain_->new_epoch();
@@ -386,9 +386,9 @@ Result<void> RecoveryManager::rejoin(Deadline deadline) {
     }
     bool asked = false;
     const std::optional<EpochPointer> pointer = read_pointer(asked);
-    if (pointer) seen_at_start_ = pointer->life;
+    if (pointer) seen_at_start_ = pointer->run_id;
     MutexLock lock(mutex_);
-    if (report_.stage == RecoveryStage::left) report_.stage = RecoveryStage::apart;
+    if (report_.stage == RecoveryStage::superseded) report_.stage = RecoveryStage::bypassed;
     woken_ = true;
     changed_.notify_all();
   }
@@ -397,11 +397,12 @@ Result<void> RecoveryManager::rejoin(Deadline deadline) {
 
 Result<void> RecoveryManager::wait_until_joined(Deadline deadline) {
   MutexLock lock(mutex_);
-  while (report_.stage == RecoveryStage::apart && changed_.wait_until(mutex_, deadline)) {
+  while (report_.stage == RecoveryStage::bypassed && changed_.wait_until(mutex_, deadline)) {
   }
-  if (report_.stage == RecoveryStage::joined) return {};
-  if (report_.stage == RecoveryStage::apart) return fail(ErrorCode::timeout, "the cache is not joined yet: " + report_.why);
-  return fail(ErrorCode::unavailable, report_.why.empty() ? "the cache is closed" : report_.why);
+  if (report_.stage == RecoveryStage::active) return {};
+  if (report_.stage == RecoveryStage::bypassed)
+    return fail(ErrorCode::timeout, "the cache is not joined yet: " + report_.reason);
+  return fail(ErrorCode::unavailable, report_.reason.empty() ? "the cache is closed" : report_.reason);
 }
 
 namespace {
@@ -414,7 +415,7 @@ std::unexpected<Error> writer_conflict(std::string_view holder) {
 
 }  // namespace
 
-Result<LockKind> RecoveryManager::hold(const LockedTree& tree, LockKind wish, std::string* problem) {
+Result<LockKind> RecoveryManager::lock_backend(const LockedTree& tree, LockKind wish, std::string* problem) {
   if (config_.shared) wish = LockKind::shared;
   if (!rule_enabled(Rule::kIdentityLock)) return wish;
   const Turn turn(*this);
@@ -451,7 +452,7 @@ Result<void> RecoveryManager::admit_in_child(const BackendDomain& backend) const
   if (!directory_.configured()) return {};
   const Result<std::optional<uint64_t>> named = witness_.read();
   if (!named) return std::unexpected(named.error());
-  return named->has_value() ? witness_.move_to(random_odd(), name_of_process()) : Result<void>();
+  return named->has_value() ? witness_.write(random_odd(), name_of_process()) : Result<void>();
 }
 
 Result<void> RecoveryManager::admit(const BackendDomain& backend) {
@@ -459,15 +460,15 @@ Result<void> RecoveryManager::admit(const BackendDomain& backend) {
   const Turn turn(*this);
   if (auto locked = lock_for_mutations(locks_, backend); !locked) return locked;
   if (witness_moved_ || !directory_.configured()) return {};
-  if (off() && !rule_enabled(Rule::kWitnessCacheOff)) return {};
-  if (claimed_life_ == 0 && !rule_enabled(Rule::kWitnessOrder)) return {};
+  if (off() && !rule_enabled(Rule::kLastWriterCacheOff)) return {};
+  if (claimed_life_ == 0 && !rule_enabled(Rule::kLastWriterOrder)) return {};
   if (off() || !config_.outlives) {
-    // A namespace that never had a life to be remembered needs no witness against one.
+    // A namespace that never had a run to be remembered needs no last-writer record against one.
     const Result<std::optional<uint64_t>> named = witness_.read();
     if (!named) return std::unexpected(named.error());
     if (!named->has_value()) return {};
   }
-  RAGFS_PAUSE_POINT("life.before_admission");
+  RAGFS_PAUSE_POINT("recovery.before_admission");
   return move_witness(random_odd());
 }
 
@@ -479,13 +480,14 @@ Result<bool> RecoveryManager::close(Deadline deadline) {
   {
     MutexLock lock(mutex_);
     if (report_.stage == RecoveryStage::closed) return false;
-    joined = report_.stage == RecoveryStage::joined;
+    joined = report_.stage == RecoveryStage::active;
   }
   stop_thread();
   if (domain_ == nullptr) return false;
   {
     const Turn turn(*this);
-    // Together: whoever is admitted from here on has moved the witness away from the life that the marker will name.
+    // Together: whoever is admitted from here on has moved the last-writer record away from the run that the marker
+    // will name.
     if (rule_enabled(Rule::kMarkerPromise)) witness_moved_ = false;
     domain_->gate().close();
   }
@@ -501,8 +503,8 @@ Result<bool> RecoveryManager::close(Deadline deadline) {
   domain_->leave_epoch();
   set_stage(RecoveryStage::closed);
   closed_ = true;
-  // Who was admitted since the gate was closed asks for the lock once more, and moves the witness: others may have come
-  // and gone by then. While a mutation runs the locks are kept, until this life is destroyed.
+  // Who was admitted since the gate was closed asks for the lock once more, and moves the last-writer record: others
+  // may have come and gone by then. While a mutation runs the locks are kept, until this run is destroyed.
   if (rule_enabled(Rule::kMarkerPromise)) witness_moved_ = false;
   domain_->gate().close();
   if (domain_->gate().wait_until_empty(Deadline::in_ms(0))) locks_.release_all();
@@ -529,7 +531,7 @@ Result<bool> RecoveryManager::write_marker(Deadline deadline) {
 
 void RecoveryManager::say_why(std::string why) {
   MutexLock lock(mutex_);
-  report_.why = std::move(why);
+  report_.reason = std::move(why);
 }
 
 void RecoveryManager::set_stage(RecoveryStage stage) {
@@ -538,12 +540,12 @@ void RecoveryManager::set_stage(RecoveryStage stage) {
   changed_.notify_all();
 }
 
-LifeReport RecoveryManager::report() const {
+RecoveryStatus RecoveryManager::report() const {
   MutexLock lock(mutex_);
   return report_;
 }
 
-uint64_t RecoveryManager::life() {
+uint64_t RecoveryManager::run_id() {
   const Turn turn(*this);
   return claimed_life_;
 }

@@ -1,22 +1,24 @@
-// Life: one run of the writing process, seen from the provider: how it begins, which epoch it may use, how it ends.
+// Run: one run of the writing process, seen from the provider: how it begins, which epoch it may use, how it ends.
 //
 // The order of steps is the protocol (docs/design.md 3.6 and 3.9; docs/model.md explores it):
-// - start(): reads the witness, the provider's pointer and the marker that the pointer names. Warm, the epoch goes on,
-//   only if the pointer's life is the witness's, the marker is there and names the provider's incarnation, and the wall
-//   clock has not stepped back. Everything else is a new random epoch.
-// - A claim: the witness moves to a fresh life, then the pointer is written with it. Nothing is served before a claim
-//   was confirmed. Each attempt takes another fresh life, so a write that lands late names a life that never lived.
+// - start(): reads the last-writer record, the provider's pointer and the marker that the pointer names. Warm, the
+// epoch goes on,
+//   only if the pointer's run is the last-writer record's, the marker is there and names the provider's incarnation,
+//   and the wall clock has not stepped back. Everything else is a new random epoch.
+// - A claim: the last-writer record moves to a fresh run ID, then the pointer is written with it. Nothing is served
+// before a claim
+//   was confirmed. Each attempt takes another fresh run ID, so a write that lands late names a run that never lived.
 // - apart: without a confirmed claim reads and mutations go past the cache; a thread tries again, always with a new
 //   epoch. Another incarnation, a lost mark or `new-epoch` end an epoch the same way.
-// - The pointer is read again every `pointer_check_ms`, and when the provider had been away. A foreign life in it means
+// - The pointer is read again every `pointer_check_ms`, and when the provider had been away. A foreign run in it means
 //   another writer: left, until rejoin(). An older one of before: the provider was set back, so what it had confirmed
 //   may be undone, and the epoch ends.
 // - close(): no fill begins, running ones and mutations end, erases that wait are made, then the marker. It is a
-//   promise: admit() moves the witness before the next mutation.
-// Only a provider whose objects outlive the process needs pointer and marker; the witness and the locks belong to the
-// namespace and are kept without a cache too.
-// Thread-safety: all methods may be called from any thread, start() and attach() once, before the others. Steps that
-// wait for the disk or the provider run one at a time (a turn), under no mutex.
+//   promise: admit() moves the last-writer record before the next mutation.
+// Only a provider whose objects outlive the process needs pointer and marker; the last-writer record and the locks
+// belong to the namespace and are kept without a cache too. Thread-safety: all methods may be called from any thread,
+// start() and attach() once, before the others. Steps that wait for the disk or the provider run one at a time (a
+// turn), under no mutex.
 #pragma once
 
 #include <atomic>
@@ -41,8 +43,8 @@ struct RecoveryConfig {
   std::string name_space = "openviking";
   std::string state_dir;             // of this machine; "" = none: every start is cold
   std::string lock_dir;              // a directory that all processes of the host can lock; "" = only state_dir
-  bool off = false;                  // no cache: the domain stays apart, witness and locks are kept
-  bool outlives = true;              // the provider's objects are there in the next life
+  bool off = false;                  // no cache: the domain stays apart, last-writer record and locks are kept
+  bool outlives = true;              // the provider's objects are there in the next run
   bool shared = false;               // other processes with a cache write too: no pointer, every object is checked
   int64_t pointer_check_ms = 5'000;  // between two looks at the pointer
   int64_t call_timeout_ms = 1'000;   // of one call to the provider made here
@@ -53,16 +55,16 @@ struct RecoveryConfig {
   Result<void> validate() const;
 };
 
-enum class RecoveryStage : uint8_t { apart, joined, left, closed };
+enum class RecoveryStage : uint8_t { bypassed, active, superseded, closed };
 std::string_view stage_name(RecoveryStage stage);
 
-struct LifeReport {
-  RecoveryStage stage = RecoveryStage::apart;
-  bool warm = false;    // it began with the epoch of the life before
+struct RecoveryStatus {
+  RecoveryStage stage = RecoveryStage::bypassed;
+  bool warm = false;    // it began with the epoch of the run before
   uint64_t claims = 0;  // pointers that were confirmed
   uint64_t claims_failed = 0;
   uint64_t rewritten = 0;  // the pointer was missing, or a late write of this process
-  std::string why;         // why it is apart or left; "" otherwise
+  std::string reason;      // why it is apart or left; "" otherwise
 };
 
 class RecoveryManager final : public EpochSource {
@@ -86,16 +88,18 @@ class RecoveryManager final : public EpochSource {
   // shared, if other processes write the backend, or if they might not see the lock; `problem` receives the reason for
   // the last case. Errors: read_only, naming the holder (before start(), this also turns the cache off); transient
   // errors of IdentityLocks::acquire().
-  Result<LockKind> hold(const LockedTree& tree, LockKind wish = LockKind::exclusive, std::string* problem = nullptr);
+  Result<LockKind> lock_backend(const LockedTree& tree, LockKind wish = LockKind::exclusive,
+                                std::string* problem = nullptr);
   // The cache is not to be used, or may not be.
   bool off() const { return config_.off || refused_.load(); }
-  // Objects of the provider are there in the next life, so pointer, marker and the thread are needed.
+  // Objects of the provider are there in the next run, so pointer, marker and the thread are needed.
   bool keeps_pointer() const { return config_.outlives && !config_.shared && !off(); }
 
   uint64_t next_epoch() override;
   void provider_returned() override;
   Result<void> admit(const BackendDomain& backend) override;
-  // A child of a process without the cache goes on as one: with a lock of its own, until it ends, and its own witness.
+  // A child of a process without the cache goes on as one: with a lock of its own, until it ends, and its own
+  // last-writer record.
   Result<void> admit_in_child(const BackendDomain& backend) const override;
 
   // A new epoch for all objects, in place by the deadline. Errors: unavailable (left, closed), timeout.
@@ -105,13 +109,13 @@ class RecoveryManager final : public EpochSource {
   // The orderly end; true when the marker was written. Reads and mutations may go on, past the cache. Idempotent.
   Result<bool> close(Deadline deadline);
 
-  LifeReport report() const;
-  // The life that the pointer names since the last claim; 0 while that is in doubt. For tests.
-  uint64_t life();
+  RecoveryStatus report() const;
+  // The run that the pointer names since the last claim; 0 while that is in doubt. For tests.
+  uint64_t run_id();
   // Ends the thread, and nothing else: before the domain goes without a close().
   void stop_thread();
   // One round of what the thread does: joins, or looks at the pointer. For tests, which need not wait then.
-  void tend();
+  void check_now();
 
  private:
   class Turn;  // one step at a time
@@ -123,10 +127,10 @@ class RecoveryManager final : public EpochSource {
   void join();
   void look_at_pointer();
   bool is_foreign(const EpochPointer& pointer) const;
-  // It names what had been replaced by a pointer of this life that was confirmed.
+  // It names what had been replaced by a pointer of this run that was confirmed.
   bool is_set_back(const EpochPointer& pointer) const;
   void leave(const EpochPointer& pointer);
-  Result<void> move_witness(uint64_t life);
+  Result<void> move_witness(uint64_t run_id);
   Result<void> lock_for_mutations(IdentityLocks& locks, const BackendDomain& backend) const;
   Result<void> wait_until_joined(Deadline deadline);
   Result<bool> write_marker(Deadline deadline);
@@ -142,7 +146,7 @@ class RecoveryManager final : public EpochSource {
   const std::shared_ptr<CacheProvider> provider_;
   const Clock& clock_;
   const StateDir directory_;
-  const Witness witness_;
+  const LastWriterFile witness_;
   const KeySpace keys_;
   const CacheKey pointer_key_;
   const std::string writer_;  // how this process names itself
@@ -150,11 +154,11 @@ class RecoveryManager final : public EpochSource {
   CoherenceDomain* domain_ = nullptr;
 
   // Under a turn:
-  uint64_t old_witness_ = 0;   // what the witness named at the start; 0 = nothing
+  uint64_t old_witness_ = 0;   // what the last-writer record named at the start; 0 = nothing
   uint64_t claimed_life_ = 0;  // of the last confirmed claim; 0 = the last attempt is in doubt
   uint64_t claimed_epoch_ = 0;
-  uint64_t seen_at_start_ = 0;  // the life in the pointer that was there before this one
-  bool witness_moved_ = false;  // it names a life of this process, and no promise stands against a mutation
+  uint64_t seen_at_start_ = 0;  // the run in the pointer that was there before this one
+  bool witness_moved_ = false;  // it names a run of this process, and no promise stands against a mutation
   std::string incarnation_;
   std::deque<uint64_t> attempted_;
   std::deque<uint64_t> confirmed_;  // of those
@@ -169,7 +173,7 @@ class RecoveryManager final : public EpochSource {
   bool turn_taken_ RAGFS_GUARDED_BY(mutex_) = false;
   bool stop_ RAGFS_GUARDED_BY(mutex_) = false;
   bool woken_ RAGFS_GUARDED_BY(mutex_) = false;
-  LifeReport report_ RAGFS_GUARDED_BY(mutex_);
+  RecoveryStatus report_ RAGFS_GUARDED_BY(mutex_);
   std::unique_ptr<ForkGuard> fork_guard_;
   Thread thread_;  // last: it uses all of the above
 };

@@ -1,9 +1,8 @@
-// SealedRecord: the frame around the small things that lives leave for each other: magic, version, length, checksum.
+// SealedRecord: the frame around the small things that runs leave for each other: magic, version, length, checksum.
 //
-// For: epoch pointer, clean marker and witness (docs/formats.md, "Records of lives"). A frame that is damaged, of
-// another kind or of another version reads as nothing: whoever finds nothing starts a new epoch.
-// Not for: cache objects (envelope.h). Thread-safety: pure functions over values; a reader or writer belongs to one
-// thread.
+// For: epoch pointer, clean marker and last-writer record (docs/formats.md, "Recovery records"). A frame that is
+// damaged, of another kind or of another version reads as nothing: whoever finds nothing starts a new epoch. Not for:
+// cache objects (envelope.h). Thread-safety: pure functions over values; a reader or writer belongs to one thread.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,4 @@
-// StateDir: the directory of this machine where a namespace keeps its witness and its locks.
+// StateDir: the directory of this machine where a namespace keeps its last-writer record and its locks.
 //
 // Directories are 0700 and files 0600. It must not lie in a directory that is served: users of the tree could change
 // it. Nothing is made before make(). Not for: cached objects.

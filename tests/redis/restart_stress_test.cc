@@ -1,5 +1,5 @@
-// Lives of the cache's process over a real server that stays: closed in order or killed, they leave there what the next
-// one must not believe, and provider writes that land in it.
+// Processes of the cache's process over a real server that stays: closed in order or killed, they leave there what the
+// next one must not believe, and provider writes that land in it.
 #include <fmt/core.h>
 
 #include <cstdlib>
@@ -12,7 +12,7 @@
 namespace ragfs::redis_test {
 namespace {
 
-TEST(RedisLives, EveryAnswerIsWhatTheBackendHeld) {
+TEST(RedisRestartStress, EveryAnswerIsWhatTheBackendHeld) {
   const RedisServer server;
   stress::StressSetting setting = *stress::find_setting("restarts");
   setting.name = "restarts-redis";
@@ -29,9 +29,9 @@ TEST(RedisLives, EveryAnswerIsWhatTheBackendHeld) {
   ASSERT_TRUE(report) << report.error().text();
   EXPECT_TRUE(report->passed()) << report->text();
   EXPECT_GT(report->hits, report->operations / 20) << report->text();
-  EXPECT_GT(report->lives.warm, 0U) << report->text();
-  EXPECT_GT(report->lives.killed, 0U) << report->text();
-  EXPECT_GT(report->lives.landed_from_before, 0U) << report->text();
+  EXPECT_GT(report->restarts.warm, 0U) << report->text();
+  EXPECT_GT(report->restarts.killed, 0U) << report->text();
+  EXPECT_GT(report->restarts.landed_from_before, 0U) << report->text();
   fmt::print("  {}\n", report->text());
 }
 

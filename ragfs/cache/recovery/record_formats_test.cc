@@ -1,4 +1,4 @@
-// Epoch pointer, clean marker and witness as bytes: what was written is read, what is damaged is nothing.
+// Epoch pointer, clean marker and last-writer record as bytes: what was written is read, what is damaged is nothing.
 #include <gtest/gtest.h>
 
 #include "ragfs/cache/recovery/clean_marker.h"
@@ -11,7 +11,7 @@ namespace ragfs {
 namespace {
 
 CleanMarker full_marker() {
-  CleanMarker marker{.life = 7, .incarnation = "run-1", .state = {}};
+  CleanMarker marker{.run_id = 7, .incarnation = "run-1", .state = {}};
   marker.state = {.epoch = 9,
                   .clock = 77,
                   .seed = 3,
@@ -36,11 +36,11 @@ void expect_damage_is_noticed(const std::string& text, const Decode& decode) {
 }
 
 TEST(EpochPointer, ReadsWhatWasWrittenAndNothingElse) {
-  const EpochPointer pointer{.life = 4, .epoch = 5, .written_at_ns = -1, .writer = "pid 1 on host"};
+  const EpochPointer pointer{.run_id = 4, .epoch = 5, .written_at_ns = -1, .writer = "pid 1 on host"};
   const std::string text = encode_epoch_pointer(pointer);
   EXPECT_EQ(decode_epoch_pointer(text), pointer);
   expect_damage_is_noticed(text, decode_epoch_pointer);
-  EXPECT_FALSE(decode_epoch_pointer(encode_epoch_pointer({.life = 0, .epoch = 5, .written_at_ns = 0, .writer = ""})));
+  EXPECT_FALSE(decode_epoch_pointer(encode_epoch_pointer({.run_id = 0, .epoch = 5, .written_at_ns = 0, .writer = ""})));
 }
 
 TEST(EpochPointer, IsNamedByTheNamespace) { EXPECT_EQ(epoch_pointer_key("ns").text(), "epoch:ns"); }
@@ -83,11 +83,11 @@ TEST(CleanMarker, ACountThatTheBytesCannotHoldIsRefusedBeforeMemoryIsTaken) {
   EXPECT_FALSE(decode_clean_marker(seal_record(0x4d464752, kCleanMarkerVersion, std::move(body).take())));
 }
 
-TEST(WitnessRecord, ReadsWhatWasWrittenAndNothingElse) {
-  const WitnessRecord record{.life = 4, .place = 5, .written_at_ns = 6, .writer = "pid 1 on host"};
-  const std::string text = encode_witness(record);
-  EXPECT_EQ(decode_witness(text), record);
-  expect_damage_is_noticed(text, decode_witness);
+TEST(LastWriterRecord, ReadsWhatWasWrittenAndNothingElse) {
+  const LastWriterRecord record{.run_id = 4, .location = 5, .written_at_ns = 6, .writer = "pid 1 on host"};
+  const std::string text = encode_last_writer(record);
+  EXPECT_EQ(decode_last_writer(text), record);
+  expect_damage_is_noticed(text, decode_last_writer);
 }
 
 TEST(HotKeysRecord, ReadsWhatWasWrittenAndNothingElse) {

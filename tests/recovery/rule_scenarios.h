@@ -1,7 +1,7 @@
-// LivesStories: one story for each rule of restarts, failovers and other writers (3.6, 3.9); each goes wrong when its
-// rule is taken out.
+// RecoveryScenarios: one story for each rule of restarts, failovers and other writers (3.6, 3.9); each goes wrong when
+// its rule is taken out.
 //
-// For: rules_of_lives_test.cc, which tells them with the rule and without it. Thread-safety: one story at a time.
+// For: rules_test.cc, which tells them with the rule and without it. Thread-safety: one story at a time.
 #pragma once
 
 #include <array>
@@ -10,17 +10,17 @@
 
 #include "ragfs/runtime/instance.h"
 #include "tests/recovery/child.h"
-#include "tests/recovery/lives_fixture.h"
+#include "tests/recovery/recovery_fixture.h"
 
 namespace ragfs {
 
 // Each tells its story and answers whether an answer was wrong.
-class LivesStories : public LivesFixture {
+class RecoveryScenarios : public RecoveryFixture {
  public:
-  // A life with the cache off changes the file; the pointer still names the life before.
-  bool life_without_cache() {
+  // A run with the cache off changes the file; the pointer still names the run before.
+  bool run_without_cache() {
     put_in_backend("/d/f", "old");
-    live_and_close("/d/f");
+    read_and_close("/d/f");
     {
       auto off = begin_off();
       EXPECT_EQ(off->write("/d/f", "new"), "ok");
@@ -29,36 +29,36 @@ class LivesStories : public LivesFixture {
     return stale(*next, "/d/f");
   }
 
-  // A life without its provider changes the file and is killed.
-  bool witness_order() {
+  // A run without its provider changes the file and is killed.
+  bool last_writer_order() {
     put_in_backend("/d/f", "old");
-    live_and_close("/d/f");
+    read_and_close("/d/f");
     provider->set_down(true);
     {
-      auto apart = begin();
-      EXPECT_EQ(apart->stage(), RecoveryStage::apart);
-      EXPECT_EQ(apart->write("/d/f", "new"), "ok");
+      auto bypassed = begin();
+      EXPECT_EQ(bypassed->stage(), RecoveryStage::bypassed);
+      EXPECT_EQ(bypassed->write("/d/f", "new"), "ok");
     }
     provider->set_down(false);
     auto next = begin();
     return stale(*next, "/d/f");
   }
 
-  // The same life joins when the provider is back.
-  bool cold_join() {
+  // The same run joins when the provider is back.
+  bool cold_activation() {
     put_in_backend("/d/f", "old");
-    live_and_close("/d/f");
+    read_and_close("/d/f");
     provider->set_down(true);
     auto run = begin();
     EXPECT_EQ(run->write("/d/f", "new"), "ok");
     EXPECT_EQ(run->read("/d/f"), "new");
     provider->set_down(false);
-    run->life->tend();
-    EXPECT_EQ(run->stage(), RecoveryStage::joined);
+    run->recovery->check_now();
+    EXPECT_EQ(run->stage(), RecoveryStage::active);
     return stale(*run, "/d/f");
   }
 
-  // A marker lands late, after another life had changed the file without being able to tell the provider.
+  // A marker lands late, after another run had changed the file without being able to tell the provider.
   bool late_marker() {
     put_in_backend("/d/f", "old");
     {
@@ -106,7 +106,7 @@ class LivesStories : public LivesFixture {
     return stale(*next, "/d/f");
   }
 
-  // Failed erases in a life whose clock began anew: old objects have greater stamps than its records.
+  // Failed erases in a run whose clock began anew: old objects have greater stamps than its records.
   bool marker_clock() {
     put_in_backend("/d/f", "old");
     {
@@ -125,7 +125,7 @@ class LivesStories : public LivesFixture {
     return stale(*next, "/d/f");
   }
 
-  // What a subtree record refuses is still in the provider when the next life goes on.
+  // What a subtree record refuses is still in the provider when the next run goes on.
   bool marker_records() {
     remote_provider();
     put_in_backend("/d/f", "old");
@@ -140,14 +140,14 @@ class LivesStories : public LivesFixture {
     return stale(*next, "/d/f");
   }
 
-  // A put that timed out in one life lands in the next, after a removal was confirmed.
+  // A put that timed out in one run lands in the next, after a removal was confirmed.
   bool marker_marks() {
     put_in_backend("/d/f", "old");
     provider->add_rule({.op = ScriptedProvider::Op::put,
                         .key_prefix = "file:",
                         .action = ScriptedProvider::Action::land_late,
                         .times = 1});
-    live_and_close("/d/f");
+    read_and_close("/d/f");
     auto next = begin();
     EXPECT_TRUE(next->warm());
     EXPECT_EQ(next->remove("/d/f"), "ok");
@@ -156,7 +156,7 @@ class LivesStories : public LivesFixture {
     return stale(*next, "/d/f");
   }
 
-  // A fill of the life before is still under way when the next one begins.
+  // A fill of the run before is still under way when the next one begins.
   bool close_drains() {
     put_in_backend("/d/f", "old");
     auto first = begin();
@@ -173,7 +173,7 @@ class LivesStories : public LivesFixture {
     return stale(*next, "/d/f");
   }
 
-  // The first life goes on writing after it was closed.
+  // The first run goes on writing after it was closed.
   bool mutation_after_close() {
     put_in_backend("/d/f", "old");
     auto first = begin();
@@ -222,14 +222,14 @@ class LivesStories : public LivesFixture {
     return stale(*next, "/d/f");
   }
 
-  // A life with this mount uncached is left out of the marker: nobody told the provider of what changed there.
+  // A run with this mount uncached is left out of the marker: nobody told the provider of what changed there.
   bool uncached_mount() {
     put_in_backend("/d/f", "old");
-    live_and_close("/d/f");
+    read_and_close("/d/f");
     {
       RunOptions uncached = options;
       uncached.mount.enabled = false;
-      OneLife second(uncached, backend, provider);
+      WriterRun second(uncached, backend, provider);
       EXPECT_TRUE(second.warm());
       put_in_backend("/d/f", "new");  // by a mount that has no part in the cache at all
       EXPECT_TRUE(second.close());
@@ -244,7 +244,7 @@ class LivesStories : public LivesFixture {
     options.domain.verify_inherited = true;
     options.mount.use.verify_earlier_lives = true;
     put_in_backend("/d/f", "old");
-    live_and_close("/d/f");
+    read_and_close("/d/f");
     put_in_backend("/d/f", "new");
     auto next = begin();
     EXPECT_TRUE(next->warm());
@@ -254,19 +254,19 @@ class LivesStories : public LivesFixture {
   // The state directory is copied; the original moves on with the cache off.
   bool copied_state_directory() {
     put_in_backend("/d/f", "old");
-    live_and_close("/d/f");
-    const std::string copy = options.life.state_dir + "-copy";
-    std::filesystem::copy(options.life.state_dir, copy, std::filesystem::copy_options::recursive);
+    read_and_close("/d/f");
+    const std::string copy = options.recovery.state_dir + "-copy";
+    std::filesystem::copy(options.recovery.state_dir, copy, std::filesystem::copy_options::recursive);
     {
       auto off = begin_off();
       EXPECT_EQ(off->write("/d/f", "new"), "ok");
     }
-    options.life.state_dir = copy;
+    options.recovery.state_dir = copy;
     auto next = begin();
     return stale(*next, "/d/f");
   }
 
-  // The wall clock is set back between two lives, so that the object's time seems to go on.
+  // The wall clock is set back between two runs, so that the object's time seems to go on.
   bool clock_set_back() {
     const int64_t began_ns = Clock::system().wall_ns();
     options.domain.default_ttl_ms = 100'000;
@@ -294,7 +294,7 @@ class LivesStories : public LivesFixture {
   bool inherited_listing() {
     options.domain.verify_inherited = true;
     put_in_backend("/d/f", "x");
-    const auto names = [&](OneLife& run) { return run.fs->read_dir(ctx, *Path::parse("/d"))->size(); };
+    const auto names = [&](WriterRun& run) { return run.fs->read_dir(ctx, *Path::parse("/d"))->size(); };
     EXPECT_EQ(names(*begin()), 1U);
     put_in_backend("/d/g", "y");
     return names(*begin()) != 2;
@@ -306,9 +306,9 @@ class LivesStories : public LivesFixture {
     auto run = begin();
     (void)run->read("/d/f");
     RunOptions elsewhere = options;
-    elsewhere.life.state_dir = options.life.state_dir + "-elsewhere";
-    OneLife other(elsewhere, backend, provider);
-    run->life->tend();
+    elsewhere.recovery.state_dir = options.recovery.state_dir + "-elsewhere";
+    WriterRun other(elsewhere, backend, provider);
+    run->recovery->check_now();
     (void)run->read("/d/f");  // it would be served from now on
     changes_untold(other);
     return stale(*run, "/d/f");
@@ -329,7 +329,7 @@ class LivesStories : public LivesFixture {
     // Ahead of the backend's own time, so that the file is not taken for just changed.
     ManualClock clock(Clock::system().wall_ns() + 60'000'000'000);
     options.clock = &clock;
-    options.life.shared = true;
+    options.recovery.shared = true;
     put_in_backend("/d/f", "old");
     bool wrong = false;
     {
@@ -366,20 +366,20 @@ class LivesStories : public LivesFixture {
   // Another process wants to cache a directory inside the one that this process caches.
   bool lock_in_another() {
     const auto run = begin();
-    RecoveryManager other(options.life, provider);
-    return other.hold({.identity_hash = 1, .enclosing = {hash64(backend->traits().identity)}}).has_value();
+    RecoveryManager other(options.recovery, provider);
+    return other.lock_backend({.identity_hash = 1, .enclosing = {hash64(backend->traits().identity)}}).has_value();
   }
 
   // A command that gets no lock. Wrong is that the server is driven out of its cache.
   bool command_beside_a_server() {
     const auto server = begin();
     const auto command = begin();
-    server->life->tend();
-    return server->stage() != RecoveryStage::joined;
+    server->recovery->check_now();
+    return server->stage() != RecoveryStage::active;
   }
 
-  // An erase that failed is still to be made again when the life is killed.
-  bool killed_life() {
+  // An erase that failed is still to be made again when the run is killed.
+  bool killed_run() {
     options.domain.retry_first_ms = 600'000;
     put_in_backend("/d/f", "old");
     {
@@ -402,7 +402,7 @@ class LivesStories : public LivesFixture {
     return stale(*run, "/d/f");
   }
 
-  // Wrong is that an object of a life that was killed is served, though its version is still the file's.
+  // Wrong is that an object of a run that was killed is served, though its version is still the file's.
   bool inherited_discard() {
     // Ahead of the backend's own time, so that the file is not taken for just changed.
     ManualClock clock(Clock::system().wall_ns() + 60'000'000'000);
@@ -421,12 +421,12 @@ class LivesStories : public LivesFixture {
                         .times = 1});
     const auto run = begin();
     EXPECT_EQ(provider->land_all(), 1U);
-    run->life->tend();
-    if (run->stage() != RecoveryStage::joined) return true;
-    const CacheKey key = epoch_pointer_key(encode_key_part(options.life.name_space));
+    run->recovery->check_now();
+    if (run->stage() != RecoveryStage::active) return true;
+    const CacheKey key = epoch_pointer_key(encode_key_part(options.recovery.name_space));
     EXPECT_TRUE(provider->erase(key, Deadline::in_ms(1'000)));
-    run->life->tend();
-    return run->stage() != RecoveryStage::joined;
+    run->recovery->check_now();
+    return run->stage() != RecoveryStage::active;
   }
 
   // A child of fork() reads after its parent has written.
@@ -454,7 +454,7 @@ class LivesStories : public LivesFixture {
     mount.local_dir = root + directory;
     Config config;
     config.mounts = {mount};
-    config.cache.state_dir = options.life.state_dir;
+    config.cache.state_dir = options.recovery.state_dir;
     return Instance::open(config).value();
   }
   bool write(Instance& client, std::string_view path, std::string_view text) const {
@@ -465,7 +465,7 @@ class LivesStories : public LivesFixture {
   }
 
   // `run` writes /d/f, if it may, while the provider takes and forgets nothing.
-  void changes_untold(OneLife& run) {
+  void changes_untold(WriterRun& run) {
     using Op = ScriptedProvider::Op;
     for (const Op op : {Op::put, Op::erase}) {
       provider->add_rule({.op = op, .key_prefix = "file:", .action = ScriptedProvider::Action::fail});

@@ -1,4 +1,4 @@
-// The run of many lives (tools/stress/lives.h) must be able to fail: without a rule of restarts it finds a stale
+// The run of many processes (tools/stress/restarts.h) must be able to fail: without a rule of restarts it finds a stale
 // read. The run with all rules is one of the settings of randomized_test.cc.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -21,7 +21,7 @@ namespace {
 
 class WithoutARule : public ::testing::TestWithParam<Rule> {};
 
-TEST_P(WithoutARule, SomeLifeSeesAWrongAnswer) {
+TEST_P(WithoutARule, SomeRunSeesAStaleRead) {
   const RuleSwitch off(GetParam());
   StressConfig config;
   config.seed = fixed_seed();
@@ -29,7 +29,7 @@ TEST_P(WithoutARule, SomeLifeSeesAWrongAnswer) {
   const Result<StressReport> report = run_stress(*find_setting("restarts"), config);
   ASSERT_TRUE(report) << report.error().text();
   EXPECT_FALSE(report->passed()) << "not needed any more? " << rule_info(GetParam()).sentence << "\n" << report->text();
-  EXPECT_FALSE(report->outlines.empty()) << "the life that saw it told nothing";
+  EXPECT_FALSE(report->outlines.empty()) << "the process that saw it told nothing";
 }
 
 std::string name_of_disabled_rule(const ::testing::TestParamInfo<Rule>& info) {
@@ -41,17 +41,17 @@ std::vector<Rule> switchable(std::vector<Rule> rules) {
   return rules;
 }
 
-INSTANTIATE_TEST_SUITE_P(ManyLives, WithoutARule,
+INSTANTIATE_TEST_SUITE_P(RestartStress, WithoutARule,
                          ::testing::ValuesIn(switchable({Rule::kEpochOnHit, Rule::kMarkerNeeded, Rule::kMarkerRecords,
-                                                         Rule::kColdJoin})),
+                                                         Rule::kColdActivation})),
                          name_of_disabled_rule);
 // These need many more restarts.
 INSTANTIATE_TEST_SUITE_P(Full, WithoutARule,
-                         ::testing::ValuesIn(switchable({Rule::kWitness, Rule::kMarkerMarks, Rule::kMarkerClock,
+                         ::testing::ValuesIn(switchable({Rule::kLastWriter, Rule::kMarkerMarks, Rule::kMarkerClock,
                                                          Rule::kMarkerPromise})),
                          name_of_disabled_rule);
 
-// A run whose lives start over `provider`; what is wrong with it.
+// A run whose processes start over `provider`; what is wrong with it.
 std::string error_over(std::function<Result<std::shared_ptr<CacheProvider>>()> provider,
                        int64_t longest_silence_ms = 60'000) {
   StressSetting setting = *find_setting("restarts");
@@ -62,18 +62,18 @@ std::string error_over(std::function<Result<std::shared_ptr<CacheProvider>>()> p
   return report ? "none" : report.error().text();
 }
 
-TEST(ManyLives, ALifeThatBreaksOrHangsEndsTheRunWithItsName) {
+TEST(RestartStress, ReportsTheProcessThatCrashedOrHung) {
   EXPECT_THAT(error_over([] { return fail(ErrorCode::unavailable, "no engine"); }), ::testing::HasSubstr("no engine"));
   const auto breaks = []() -> Result<std::shared_ptr<CacheProvider>> {
     (void)::kill(::getpid(), SIGTERM);
     return fail(ErrorCode::internal, "lived on");
   };
-  EXPECT_THAT(error_over(breaks), ::testing::HasSubstr("life 0 of seed 1 ended with -15"));
+  EXPECT_THAT(error_over(breaks), ::testing::HasSubstr("process 0 of seed 1 ended with -15"));
   const auto hangs = []() -> Result<std::shared_ptr<CacheProvider>> {
     (void)::pause();
     return fail(ErrorCode::internal, "went on");
   };
-  EXPECT_THAT(error_over(hangs, 300), ::testing::HasSubstr("life 0 of seed 1 has done nothing for 300 ms"));
+  EXPECT_THAT(error_over(hangs, 300), ::testing::HasSubstr("process 0 of seed 1 has done nothing for 300 ms"));
 }
 
 }  // namespace

@@ -1,4 +1,4 @@
-#include "tools/stress/one_life.h"
+#include "tools/stress/writer_process.h"
 
 #include <fmt/format.h>
 
@@ -19,9 +19,9 @@ constexpr int64_t kHopelessCloseMs = 50;  // while threads go on, or without the
 constexpr int64_t kKilledWithinMs = 20'000;
 constexpr std::string_view kOutlineFollows = "outline";
 
-class OneLife {
+class WriterProcess {
  public:
-  OneLife(const StressConfig& config, const LifePlan& plan, LivesCounts& counts)
+  WriterProcess(const StressConfig& config, const ProcessPlan& plan, ProcessCounts& counts)
       : config_(config), plan_(plan), counts_(counts), before_(counts.all.operations.load()) {}
 
   StressReport run(Stack& stack, const StressSetting& setting) {
@@ -31,9 +31,9 @@ class OneLife {
     config.progress = {};
     if (plan_.looks_only) config.deadline = Deadline::in_ms(0);
     config.operations = 0;
-    config.among_lives = !plan_.looks_only;
+    config.between_restarts = !plan_.looks_only;
     if (!plan_.looks_only) config.beside = [this](Stack& at_work) { watch(at_work); };
-    counts_.step.store(LifeStep::works);
+    counts_.step.store(ProcessStep::works);
     StressReport report = run_over(stack, setting, config);
     if (report.passed() && !closed_) {
       close(stack, away_ ? kHopelessCloseMs : kCloseMs);
@@ -60,11 +60,11 @@ class OneLife {
       if (!away_ || done < plan_.without_provider) continue;
       away_ = false;
       stack.provider().come_back();
-      stack.life()->tend();  // its own thread may ask again only when all is over
+      stack.recovery()->check_now();  // its own thread may ask again only when all is over
     }
-    counts_.step.store(LifeStep::has_worked);
+    counts_.step.store(ProcessStep::has_worked);
     const Deadline killed = Deadline::in_ms(kKilledWithinMs);
-    while (plan_.killed_at == LifeStep::has_worked && !is_wrong() && !killed.expired()) {
+    while (plan_.killed_at == ProcessStep::has_worked && !is_wrong() && !killed.expired()) {
       rest(Deadline::in_ms(kLookMs));
       counts_.publish(stack);
     }
@@ -76,43 +76,43 @@ class OneLife {
   // As a process does that is told to end. A marker that could not be written makes the next start a cold one.
   void close(Stack& stack, int64_t timeout_ms) {
     closed_ = true;
-    counts_.step.store(LifeStep::closes);
-    (void)stack.life()->close(Deadline::in_ms(timeout_ms));
+    counts_.step.store(ProcessStep::closes);
+    (void)stack.recovery()->close(Deadline::in_ms(timeout_ms));
   }
 
   const StressConfig& config_;
-  const LifePlan& plan_;
-  LivesCounts& counts_;
-  const uint64_t before_;  // operations of earlier lives
+  const ProcessPlan& plan_;
+  ProcessCounts& counts_;
+  const uint64_t before_;  // operations of earlier processes
   bool away_ = plan_.without_provider > 0;
   bool closed_ = false;
 };
 
 }  // namespace
 
-void LivesCounts::begin_life() {
-  step.store(LifeStep::starts);
+void ProcessCounts::begin_process() {
+  step.store(ProcessStep::starts);
   warm.store(false);
   for (auto* count : {&hits, &provider_faults, &landed_late, &landed_from_before, &new_epochs, &read_ahead}) {
     count->store(0);
   }
 }
 
-void LivesCounts::publish(Stack& stack) {
+void ProcessCounts::publish(Stack& stack) {
   StressReport now;
   now.read_counters(stack);
   hits.store(now.hits);
   provider_faults.store(now.provider_faults);
   landed_late.store(now.landed_late);
-  landed_from_before.store(now.lives.landed_from_before);
+  landed_from_before.store(now.restarts.landed_from_before);
   new_epochs.store(now.new_epochs);
   read_ahead.store(now.read_ahead);
 }
 
-void LivesCounts::add_to(StressReport& report) const {
-  ++report.lives.begun;
-  report.lives.warm += warm.load() ? 1 : 0;
-  report.lives.landed_from_before += landed_from_before.load();
+void ProcessCounts::add_to(StressReport& report) const {
+  ++report.restarts.begun;
+  report.restarts.warm += warm.load() ? 1 : 0;
+  report.restarts.landed_from_before += landed_from_before.load();
   report.hits += hits.load();
   report.provider_faults += provider_faults.load();
   report.landed_late += landed_late.load();
@@ -120,22 +120,22 @@ void LivesCounts::add_to(StressReport& report) const {
   report.read_ahead += read_ahead.load();
 }
 
-int live(const StressSetting& setting, const StressConfig& config, const LifePlan& plan, LivesCounts& counts,
-         std::string* text) {
+int run_writer_process(const StressSetting& setting, const StressConfig& config, const ProcessPlan& plan,
+                       ProcessCounts& counts, std::string* text) {
   StressSetting own = setting;
   own.provider_faults.away = plan.without_provider > 0;
   Result<std::unique_ptr<Stack>> stack = Stack::build(own, plan.seed);
   if (!stack) {
     *text = stack.error().text();
-    return kLifeFailed;
+    return kProcessFailed;
   }
-  counts.warm.store((*stack)->life()->report().warm);
-  const StressReport report = OneLife(config, plan, counts).run(**stack, own);
-  if (report.passed()) return kLifeEnded;
+  counts.warm.store((*stack)->recovery()->report().warm);
+  const StressReport report = WriterProcess(config, plan, counts).run(**stack, own);
+  if (report.passed()) return kProcessPassed;
   *text = report.first->text();
   for (const std::string& line : report.history) *text += "\n  " + line;
   for (const Script& outline : report.outlines) *text += fmt::format("\n{}\n{}", kOutlineFollows, outline.text());
-  return kLifeWasWrong;
+  return kProcessSawViolation;
 }
 
 void read_told(const std::string& text, StressReport& report) {

@@ -1,4 +1,4 @@
-#include "tools/stress/lives.h"
+#include "tools/stress/restarts.h"
 
 #include <fmt/format.h>
 #include <poll.h>
@@ -14,13 +14,13 @@
 #include <utility>
 
 #include "ragfs/base/file_io.h"
-#include "tools/stress/one_life.h"
+#include "tools/stress/writer_process.h"
 #include "tools/stress/scratch.h"
 
 namespace ragfs::stress {
 namespace {
 
-constexpr uint64_t kMinOperations = 200;  // of a life
+constexpr uint64_t kMinOperations = 200;  // of a process
 constexpr uint64_t kMaxOperations = 2'800;
 constexpr int kPollMs = 1;
 constexpr int64_t kProgressMs = 1'000;
@@ -30,22 +30,22 @@ class SharedCounts {
  public:
   SharedCounts() {
     void* const memory =
-        ::mmap(nullptr, sizeof(LivesCounts), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-    if (memory != MAP_FAILED) counts_ = std::construct_at(static_cast<LivesCounts*>(memory));
+        ::mmap(nullptr, sizeof(ProcessCounts), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    if (memory != MAP_FAILED) counts_ = std::construct_at(static_cast<ProcessCounts*>(memory));
   }
   ~SharedCounts() {
-    if (counts_ != nullptr) ::munmap(counts_, sizeof(LivesCounts));
+    if (counts_ != nullptr) ::munmap(counts_, sizeof(ProcessCounts));
   }
   SharedCounts(const SharedCounts&) = delete;
   SharedCounts& operator=(const SharedCounts&) = delete;
 
-  LivesCounts* get() const { return counts_; }
+  ProcessCounts* get() const { return counts_; }
 
  private:
-  LivesCounts* counts_ = nullptr;
+  ProcessCounts* counts_ = nullptr;
 };
 
-// A running life. Killed with the object.
+// A running process. Killed with the object.
 class Process {
  public:
   // `work` leaves what is to be told in its argument, and answers the exit status.
@@ -57,7 +57,7 @@ class Process {
     pid_ = ::fork();
     if (pid_ == 0) {
       (void)::prctl(PR_SET_PDEATHSIG, SIGKILL);
-      if (::getppid() != parent) ::_exit(kLifeFailed);
+      if (::getppid() != parent) ::_exit(kProcessFailed);
       std::string text;
       const int status = work(&text);
       (void)write_fully(PosixFiles::system(), ends[1], text);
@@ -104,31 +104,31 @@ class Process {
   std::string text_;
 };
 
-// A run has at least so many lives, however short it is.
-constexpr uint64_t kMinLives = 8;
+// A run has at least so many processes, however short it is.
+constexpr uint64_t kMinProcesses = 8;
 
-void draw_end(Random& random, LifePlan& plan) {
+void draw_end(Random& random, ProcessPlan& plan) {
   const uint64_t end = random.below(100);
   const uint64_t delay_us = random.below(20'000);
   plan.closes_at_work = random.below(6) == 0;
   plan.works_after_close = random.below(6) == 0 ? 100 : 0;
   if (end < 50) return;
-  plan.killed_at = end < 80 ? LifeStep::has_worked : end < 90 ? LifeStep::closes : LifeStep::starts;
-  plan.killed_after_us = static_cast<int64_t>(plan.killed_at == LifeStep::has_worked ? delay_us / 10 : delay_us);
+  plan.killed_at = end < 80 ? ProcessStep::has_worked : end < 90 ? ProcessStep::closes : ProcessStep::starts;
+  plan.killed_after_us = static_cast<int64_t>(plan.killed_at == ProcessStep::has_worked ? delay_us / 10 : delay_us);
 }
 
-LifePlan draw_plan(Random& random, const LivesReport& so_far, bool provider_fails) {
-  LifePlan plan;
+ProcessPlan draw_plan(Random& random, const RestartReport& so_far, bool provider_fails) {
+  ProcessPlan plan;
   plan.number = so_far.begun;
   plan.seed = random.next();
   plan.operations = kMinOperations + random.below(kMaxOperations - kMinOperations);
-  // What a short run must not miss comes first: an end that the next life can go on from, and a kill.
+  // What a short run must not miss comes first: an end that the next process can go on from, and a kill.
   if (so_far.warm == 0) return plan;
   if (so_far.killed == 0) {
-    plan.killed_at = LifeStep::has_worked;
+    plan.killed_at = ProcessStep::has_worked;
     return plan;
   }
-  const uint64_t back_after = 1 + random.below(2 * plan.operations);  // half of them: not in this life
+  const uint64_t back_after = 1 + random.below(2 * plan.operations);  // half of them: not in this process
   if (random.below(6) == 0 && provider_fails) plan.without_provider = back_after;
   draw_end(random, plan);
   return plan;
@@ -136,11 +136,11 @@ LifePlan draw_plan(Random& random, const LivesReport& so_far, bool provider_fail
 
 class Chain {
  public:
-  Chain(const StressSetting& setting, const StressConfig& config, const std::string& dir, LivesCounts& counts)
+  Chain(const StressSetting& setting, const StressConfig& config, const std::string& dir, ProcessCounts& counts)
       : setting_(setting), config_(config), counts_(counts), random_(mix64(config.seed ^ 0x11)) {
     const Lasting lasting = *setting.lasting;
     setting_.lasting.reset();
-    setting_.life = true;
+    setting_.recovery = true;
     setting_.kept_dir = dir;
     setting_.provider = [lasting, dir] { return lasting.provider(dir); };
     setting_.backend = [lasting, dir] { return lasting.backend(dir); };
@@ -151,19 +151,19 @@ class Chain {
     report_.setting = setting_.name;
     report_.seed = config_.seed;
     while (is_to_go_on()) {
-      LifePlan plan = draw_plan(random_, report_.lives, setting_.provider_faults.sum() > 0);
+      ProcessPlan plan = draw_plan(random_, report_.restarts, setting_.provider_faults.sum() > 0);
       if (config_.operations != 0) {
-        const uint64_t most = std::min(config_.operations / kMinLives + 1, config_.operations - done());
+        const uint64_t most = std::min(config_.operations / kMinProcesses + 1, config_.operations - done());
         plan.operations = std::min(plan.operations, most);
       }
-      if (auto lived = live_once(plan); !lived) return std::unexpected(std::move(lived.error()));
+      if (auto ran = run_process(plan); !ran) return std::unexpected(std::move(ran.error()));
     }
     if (report_.passed()) {
-      LifePlan last;
-      last.number = report_.lives.begun;
+      ProcessPlan last;
+      last.number = report_.restarts.begun;
       last.seed = random_.next();
       last.looks_only = true;
-      if (auto lived = live_once(last); !lived) return std::unexpected(std::move(lived.error()));
+      if (auto ran = run_process(last); !ran) return std::unexpected(std::move(ran.error()));
     }
     report_.operations = done();
     report_.mutations = counts_.all.mutations.load();
@@ -178,13 +178,13 @@ class Chain {
   }
 
   // Errors: internal, timeout.
-  Result<void> live_once(const LifePlan& plan) {
-    counts_.begin_life();
-    Process process([&](std::string* text) { return live(setting_, config_, plan, counts_, text); });
-    if (!process.started()) return fail(ErrorCode::internal, "no process can be made for a life");
+  Result<void> run_process(const ProcessPlan& plan) {
+    counts_.begin_process();
+    Process process([&](std::string* text) { return run_writer_process(setting_, config_, plan, counts_, text); });
+    if (!process.started()) return fail(ErrorCode::internal, "no process can be made for a process");
     const bool killed = watch(process, plan);
     const int status = process.wait();
-    const std::string name = fmt::format("life {}{}{}", plan.number, counts_.warm.load() ? ", begun warm," : "",
+    const std::string name = fmt::format("process {}{}{}", plan.number, counts_.warm.load() ? ", begun warm," : "",
                                          after_killed_ ? " after a killed one" : "");
     after_killed_ = status == -SIGKILL;
     counts_.add_to(report_);
@@ -195,8 +195,8 @@ class Chain {
                               config_.longest_silence_ms, static_cast<int>(counts_.step.load())));
     }
     if (killed && after_killed_) {
-      ++report_.lives.killed;
-    } else if (status != kLifeEnded && status != kLifeWasWrong) {
+      ++report_.restarts.killed;
+    } else if (status != kProcessPassed && status != kProcessSawViolation) {
       return fail(ErrorCode::internal,
                   fmt::format("{} of seed {} ended with {}: {}", name, config_.seed, status, process.text()));
     }
@@ -207,13 +207,13 @@ class Chain {
   }
 
   // Until it ends; true when it was killed as planned.
-  bool watch(Process& process, const LifePlan& plan) {
-    std::pair<uint64_t, LifeStep> seen{UINT64_MAX, LifeStep::starts};
+  bool watch(Process& process, const ProcessPlan& plan) {
+    std::pair<uint64_t, ProcessStep> seen{UINT64_MAX, ProcessStep::starts};
     Deadline silence;
     Deadline kill;
     bool killed = false;
     while (process.runs_on()) {
-      const LifeStep step = counts_.step.load();
+      const ProcessStep step = counts_.step.load();
       if (const std::pair now{done(), step}; now != seen) {
         seen = now;
         silence = Deadline::in_ms(config_.longest_silence_ms);
@@ -239,7 +239,7 @@ class Chain {
 
   StressSetting setting_;
   const StressConfig& config_;
-  LivesCounts& counts_;
+  ProcessCounts& counts_;
   Random random_;
   StressReport report_;
   Deadline next_progress_ = Deadline::in_ms(kProgressMs);
@@ -249,14 +249,14 @@ class Chain {
 
 }  // namespace
 
-Result<StressReport> run_lives(const StressSetting& setting, const StressConfig& config) {
+Result<StressReport> run_with_restarts(const StressSetting& setting, const StressConfig& config) {
   if (setting.backend) {
     return fail(ErrorCode::invalid_argument,
-                fmt::format("setting {} keeps files of its own from life to life: no other backend goes with it",
+                fmt::format("setting {} keeps files of its own from process to process: no other backend goes with it",
                             setting.name));
   }
   const SharedCounts counts;
-  if (counts.get() == nullptr) return fail(ErrorCode::io, "no memory can be shared with the lives");
+  if (counts.get() == nullptr) return fail(ErrorCode::io, "no memory can be shared with the processes");
   const auto scratch = ScratchDirectory::make();
   if (!scratch) return std::unexpected(scratch.error());
   return Chain(setting, config, (*scratch)->path(), *counts.get()).run();

@@ -1,5 +1,5 @@
-// Lives one after the other, drawn from a seed: with and without the cache, closed in order or killed on their way,
-// with mounts in one another, a near tier, reading ahead, and edits by others in between. What a life reads is what is
+// Runs one after the other, drawn from a seed: with and without the cache, closed in order or killed on their way,
+// with mounts in one another, a near tier, reading ahead, and edits by others in between. What a run reads is what is
 // there.
 #include <fmt/format.h>
 #include <signal.h>
@@ -21,7 +21,7 @@ namespace {
 constexpr std::array kDirectories{"", "/a", "/a/b", "/a/b/c", "/d"};
 constexpr std::array kNames{"f", "g", ".abstract.md", ".overview.md"};
 
-class RandomLives : public InstanceFixture, public ::testing::WithParamInterface<Engine> {
+class RandomRestarts : public InstanceFixture, public ::testing::WithParamInterface<Engine> {
  protected:
   void SetUp() override {
     InstanceFixture::SetUp();
@@ -153,11 +153,11 @@ class RandomLives : public InstanceFixture, public ::testing::WithParamInterface
   std::optional<redis_test::RedisServer> redis;
 };
 
-TEST_P(RandomLives, EachReadsWhatIsThere) {
-  const int lives = std::getenv("RAGFS_TEST_FULL") != nullptr ? 1'000 : 60;
+TEST_P(RandomRestarts, EachReadsWhatIsThere) {
+  const int runs = std::getenv("RAGFS_TEST_FULL") != nullptr ? 1'000 : 60;
   constexpr int kSteps = 150;
   int warm = 0;
-  for (int life = 0; life < lives; ++life) {
+  for (int run_index = 0; run_index < runs; ++run_index) {
     const Config config = any_config();
     std::filesystem::create_directories(root + "/files/a/b");  // what may be mounted
     random.discard(1);                                         // the child's draws are its own
@@ -171,7 +171,7 @@ TEST_P(RandomLives, EachReadsWhatIsThere) {
         if (step == killed_at) (void)::kill(::getpid(), SIGKILL);
         if (one_in(3)) change(*instance);
         if (const std::string wrong = check(*instance); !wrong.empty()) {
-          fmt::print(stderr, "life {} step {}: {}\n", life, step, wrong);
+          fmt::print(stderr, "run {} step {}: {}\n", run_index, step, wrong);
           return 2;
         }
       }
@@ -179,14 +179,15 @@ TEST_P(RandomLives, EachReadsWhatIsThere) {
     });
     const int ended = child.wait();
     warm += ended == 10 ? 1 : 0;
-    ASSERT_TRUE(ended == 0 || ended == 10 || ended == -SIGKILL) << ended << " in life " << life << " of seed " << seed;
+    ASSERT_TRUE(ended == 0 || ended == 10 || ended == -SIGKILL)
+        << ended << " in run " << run_index << " of seed " << seed;
     random.discard(1'000);
     while (one_in(2)) edit();
   }
   EXPECT_GT(warm, 0) << "of seed " << seed;
 }
 
-INSTANTIATE_TEST_SUITE_P(Engines, RandomLives, ::testing::Values(Engine::redis, Engine::disk),
+INSTANTIATE_TEST_SUITE_P(Engines, RandomRestarts, ::testing::Values(Engine::redis, Engine::disk),
                          [](const auto& info) { return info.param == Engine::redis ? "redis" : "disk"; });
 
 }  // namespace

@@ -1,5 +1,5 @@
-// Epoch pointer, clean marker and witness: any bytes are decoded or refused without a crash, bare or well sealed; what
-// decodes is encoded to the same bytes.
+// Epoch pointer, clean marker and last-writer record: any bytes are decoded or refused without a crash, bare or well
+// sealed; what decodes is encoded to the same bytes.
 #include <cstdlib>
 #include <string_view>
 
@@ -16,7 +16,8 @@ void require(bool condition) {
 
 void decode(std::string_view text) {
   if (const auto pointer = ragfs::decode_epoch_pointer(text)) require(ragfs::encode_epoch_pointer(*pointer) == text);
-  if (const auto witness = ragfs::decode_witness(text)) require(ragfs::encode_witness(*witness) == text);
+  if (const auto last_writer = ragfs::decode_last_writer(text))
+    require(ragfs::encode_last_writer(*last_writer) == text);
   if (const auto marker = ragfs::decode_clean_marker(text)) require(ragfs::encode_clean_marker(*marker) == text);
 }
 

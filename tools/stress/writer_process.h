@@ -1,7 +1,7 @@
-// live(): what one process of a run of many lives does, from its start to its end (lives.h).
+// run_writer_process(): what one process of a run of many processes does, from its start to its end (restarts.h).
 //
-// What it counts lies in memory that the parent sees, so that what a killed life did counts too.
-// Not for: deciding how lives follow each other. Thread-safety: once in a process, on its only thread.
+// What it counts lies in memory that the parent sees, so that what a killed process did counts too.
+// Not for: deciding how processes follow each other. Thread-safety: once in a process, on its only thread.
 #pragma once
 
 #include <atomic>
@@ -13,9 +13,9 @@
 
 namespace ragfs::stress {
 
-enum class LifeStep : uint8_t { starts, works, has_worked, closes };
+enum class ProcessStep : uint8_t { starts, works, has_worked, closes };
 
-struct LifePlan {
+struct ProcessPlan {
   uint64_t number = 0;
   uint64_t seed = 0;
   uint64_t operations = 0;  // then it ends
@@ -25,15 +25,15 @@ struct LifePlan {
   uint64_t works_after_close = 0;  // operations past the cache, after a quiet close
   bool looks_only = false;         // at everything, without faults
   // Killed from outside, so long after it came to this step; one that has worked goes on until then.
-  std::optional<LifeStep> killed_at;
+  std::optional<ProcessStep> killed_at;
   int64_t killed_after_us = 0;
 };
 
 // Zeroed memory is one that has counted nothing.
-struct LivesCounts {
-  StressCounts all;  // of all lives together
-  // Of the present life:
-  std::atomic<LifeStep> step;
+struct ProcessCounts {
+  StressCounts all;  // of all processes together
+  // Of the present process:
+  std::atomic<ProcessStep> step;
   std::atomic<bool> warm;
   std::atomic<uint64_t> hits;
   std::atomic<uint64_t> provider_faults;
@@ -42,20 +42,20 @@ struct LivesCounts {
   std::atomic<uint64_t> new_epochs;
   std::atomic<uint64_t> read_ahead;
 
-  void begin_life();
+  void begin_process();
   void publish(Stack& stack);
   void add_to(StressReport& report) const;
 };
 
 // Exit statuses.
-inline constexpr int kLifeEnded = 0;
-inline constexpr int kLifeWasWrong = 3;
-inline constexpr int kLifeFailed = 4;
+inline constexpr int kProcessPassed = 0;
+inline constexpr int kProcessSawViolation = 3;
+inline constexpr int kProcessFailed = 4;
 
 // What the parent has to be told is left in *text: the violation, or what failed.
-int live(const StressSetting& setting, const StressConfig& config, const LifePlan& plan, LivesCounts& counts,
-         std::string* text);
-// What a life left in `text` that ended with kLifeWasWrong: adds the history and the outlines.
+int run_writer_process(const StressSetting& setting, const StressConfig& config, const ProcessPlan& plan,
+                       ProcessCounts& counts, std::string* text);
+// What a process left in `text` that ended with kProcessSawViolation: adds the history and the outlines.
 void read_told(const std::string& text, StressReport& report);
 
 }  // namespace ragfs::stress

@@ -1,7 +1,7 @@
-// LivesFixture: a backend and a provider that stay, and lives of the cache over them that come and go.
+// RecoveryFixture: a backend and a provider that stay, and runs of the cache over them that come and go.
 //
 // For: tests of restarts, closes, failovers and second writers. The provider is the scripted one, which outlives its
-// lives here; ending a OneLife without close() is a crash. The lives' own threads are kept quiet: tests call tend().
+// runs here; ending a WriterRun without close() is a crash. The runs' own threads are kept quiet: tests call tend().
 // Not for: real process ends (crash_test.cc). Thread-safety: as the parts.
 #pragma once
 
@@ -26,43 +26,43 @@
 namespace ragfs {
 
 struct RunOptions {
-  RecoveryConfig life;
+  RecoveryConfig recovery;
   CoherenceConfig domain;
   CachedMountConfig mount;
   const Clock* clock = &Clock::system();
 };
 
-// A life with its domain and one mount.
-class OneLife {
+// A run with its domain and one mount.
+class WriterRun {
  public:
-  OneLife(const RunOptions& options, const std::shared_ptr<FileSystem>& backend,
-          const std::shared_ptr<CacheProvider>& provider) {
+  WriterRun(const RunOptions& options, const std::shared_ptr<FileSystem>& backend,
+            const std::shared_ptr<CacheProvider>& provider) {
     CachedMountConfig mount = options.mount;
-    mount.enabled = mount.enabled && !options.life.off;
-    life = std::make_unique<RecoveryManager>(options.life, provider, PosixFiles::system(), *options.clock);
+    mount.enabled = mount.enabled && !options.recovery.off;
+    recovery = std::make_unique<RecoveryManager>(options.recovery, provider, PosixFiles::system(), *options.clock);
     if (mount.enabled && !mount.use.process_local) {
-      const Result<LockKind> kind = life->hold({hash64(backend->traits().identity), {}});
+      const Result<LockKind> kind = recovery->lock_backend({hash64(backend->traits().identity), {}});
       if (!kind) refusal = kind.error().message;
       if (!kind) mount.enabled = false;
       if (kind && *kind == LockKind::shared) mount.use.shared = true;
     }
-    domain = std::make_shared<CoherenceDomain>(options.domain, provider, *options.clock, life->start());
+    domain = std::make_shared<CoherenceDomain>(options.domain, provider, *options.clock, recovery->start());
     fs = std::make_shared<CachedFileSystem>(backend, domain, mount);
-    life->attach(*domain);
+    recovery->attach(*domain);
   }
-  ~OneLife() { end(); }
-  OneLife(const OneLife&) = delete;
-  OneLife& operator=(const OneLife&) = delete;
+  ~WriterRun() { end(); }
+  WriterRun(const WriterRun&) = delete;
+  WriterRun& operator=(const WriterRun&) = delete;
 
   // Without close() before it, the process was killed.
   void end() {
     fs.reset();
-    if (life) stop_life();
+    if (recovery) stop_recovery();
     domain.reset();
-    life.reset();
+    recovery.reset();
   }
   bool close(int64_t timeout_ms = 20'000) {
-    const Result<bool> written = life->close(Deadline::in_ms(timeout_ms));
+    const Result<bool> written = recovery->close(Deadline::in_ms(timeout_ms));
     return written && *written;
   }
 
@@ -84,24 +84,24 @@ class OneLife {
     (void)read(path);
     return fs->count(CacheCounter::file_hit) > before;
   }
-  RecoveryStage stage() const { return life->report().stage; }
-  bool warm() const { return life->report().warm; }
+  RecoveryStage stage() const { return recovery->report().stage; }
+  bool warm() const { return recovery->report().warm; }
 
   Context ctx;
-  std::unique_ptr<RecoveryManager> life;
+  std::unique_ptr<RecoveryManager> recovery;
   std::shared_ptr<CoherenceDomain> domain;
   std::shared_ptr<CachedFileSystem> fs;
   std::string refusal;  // why the lock was not got
 
  private:
   // The thread uses the domain, so it ends first; nothing is written.
-  void stop_life() { life->stop_thread(); }
+  void stop_recovery() { recovery->stop_thread(); }
 };
 
-class LivesFixture : public ::testing::Test {
+class RecoveryFixture : public ::testing::Test {
  protected:
   void SetUp() override {
-    std::string name = ::testing::TempDir() + "lives-XXXXXX";
+    std::string name = ::testing::TempDir() + "runs-XXXXXX";
     ASSERT_NE(::mkdtemp(name.data()), nullptr);
     root = name;
     fresh_world();
@@ -117,20 +117,20 @@ class LivesFixture : public ::testing::Test {
     backend = std::shared_ptr<FileSystem>(*std::move(memory));
     provider = std::make_shared<ScriptedProvider>();
     options = RunOptions();
-    options.life.state_dir = root + "/state" + std::to_string(++worlds);
-    options.life.pointer_check_ms = 600'000;
-    options.life.retry_ms = 600'000;
-    options.life.call_timeout_ms = 2'000;
+    options.recovery.state_dir = root + "/state" + std::to_string(++worlds);
+    options.recovery.pointer_check_ms = 600'000;
+    options.recovery.retry_ms = 600'000;
+    options.recovery.call_timeout_ms = 2'000;
     // Stories about epochs must not be saved by a version check, but where they are about it.
     options.domain.verify_inherited = false;
     options.domain.sweep_interval_ms = 0;
     options.domain.retry_first_ms = 5;
   }
-  std::unique_ptr<OneLife> begin() { return std::make_unique<OneLife>(options, backend, provider); }
-  std::unique_ptr<OneLife> begin_off() {
+  std::unique_ptr<WriterRun> begin() { return std::make_unique<WriterRun>(options, backend, provider); }
+  std::unique_ptr<WriterRun> begin_off() {
     RunOptions off = options;
-    off.life.off = true;
-    return std::make_unique<OneLife>(off, backend, provider);
+    off.recovery.off = true;
+    return std::make_unique<WriterRun>(off, backend, provider);
   }
   void remote_provider() {
     ProviderCapabilities capabilities = ScriptedProvider::all_capabilities();
@@ -148,9 +148,9 @@ class LivesFixture : public ::testing::Test {
     const Result<Bytes> got = backend->read(ctx, *Path::parse(path), 0, 0);
     return got ? got->str() : "ERROR " + std::string(kind_name(got.error().code));
   }
-  bool stale(OneLife& run, std::string_view path) { return run.read(path) != truth(path); }
-  // A life that reads `path` and closes in order; its marker was written.
-  void live_and_close(std::string_view path) {
+  bool stale(WriterRun& run, std::string_view path) { return run.read(path) != truth(path); }
+  // A run that reads `path` and closes in order; its marker was written.
+  void read_and_close(std::string_view path) {
     auto run = begin();
     (void)run->read(path);
     ASSERT_TRUE(run->close());

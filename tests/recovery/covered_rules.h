@@ -1,0 +1,23 @@
+// The rules of restarts, failovers and other writers (3.6, 3.9) that the code consults: each has a story in
+// rules_test.cc, told by rule_scenarios.h.
+//
+// For: that test, and the one that looks for rules without a story. Thread-safety: a constant.
+#pragma once
+
+#include <array>
+
+#include "ragfs/cache/coherence/rules.h"
+
+namespace ragfs {
+
+inline constexpr std::array kRecoveryRules{
+    Rule::kLastWriter,        Rule::kLastWriterOrder,   Rule::kLastWriterCacheOff, Rule::kColdActivation,
+    Rule::kMarkerNamedByRun,  Rule::kMarkerIncarnation, Rule::kMarkerClock,        Rule::kMarkerRecords,
+    Rule::kMarkerMarks,       Rule::kCloseDrains,       Rule::kMarkerPromise,      Rule::kRestampIsFill,
+    Rule::kMarkerIdentities,  Rule::kWarmVerify,        Rule::kLastWriterLocation, Rule::kClockNotBack,
+    Rule::kInheritedListings, Rule::kForeignPointer,    Rule::kIdentityLock,       Rule::kSharedVerifies,
+    Rule::kOneDomain,         Rule::kMarkerNeeded,      Rule::kConfirmedPointer,   Rule::kInheritedDiscard,
+    Rule::kOwnPointer,        Rule::kLocksFirst,        Rule::kOverlappingRoots,   Rule::kOverlappingLocks,
+    Rule::kForkLeaves};
+
+}  // namespace ragfs
