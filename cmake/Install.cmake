@@ -9,6 +9,16 @@ install(TARGETS ragfs_openviking OPTIONAL)  # part of a complete build, but ./ru
 install(TARGETS ragfs-engine-host DESTINATION ${RAGFS_PLUGIN_DIR})
 install(FILES docs/ragfs.1 DESTINATION ${CMAKE_INSTALL_MANDIR}/man1)
 
+# The library and its CMake package (docs/embedding.md). ./run does not wait for the library either.
+include(CMakePackageConfigHelpers)
+set(package_dir ${CMAKE_INSTALL_LIBDIR}/cmake/ragfs)
+set(version_file ${PROJECT_BINARY_DIR}/generated/ragfsConfigVersion.cmake)
+write_basic_package_version_file(${version_file} COMPATIBILITY SameMinorVersion)
+install(TARGETS ragfs_shared EXPORT ragfsTargets OPTIONAL)
+install(DIRECTORY include/ragfs TYPE INCLUDE)
+install(EXPORT ragfsTargets NAMESPACE ragfs:: DESTINATION ${package_dir})
+install(FILES cmake/ragfsConfig.cmake ${version_file} DESTINATION ${package_dir})
+
 # The program finds its plugins by a relative path, so an installation can be moved.
 file(RELATIVE_PATH plugin_dir ${CMAKE_INSTALL_FULL_BINDIR} ${CMAKE_INSTALL_FULL_LIBDIR}/ragfs)
 target_compile_definitions(ragfs_runtime PRIVATE RAGFS_PLUGIN_DIR_FROM_BINDIR="${plugin_dir}")

@@ -1,16 +1,15 @@
-// CacheKey: the name of an object in a provider.
+// CacheKey: the name of an object in a cache provider, with a precomputed 64-bit hash.
 //
-// Text: "file:{namespace}:{account}:{hash}", "dir:...", "subtree:...", "epoch:{namespace}",
-// "clean:{namespace}:{run_id}", at most 128 characters of [A-Za-z0-9:_-] (a limit of openYuanrong). The hash is
-// XXH3-128 of backend identity and path. Not for: building keys (KeySpace does that). Thread-safety: values.
+// A key has at most 128 characters of [A-Za-z0-9:_-], which is openYuanrong's limit. The keys of files and listings are
+// "file:{namespace}:{account}:{hash}" and "dir:...", where the hash is XXH3-128 of the backend identity and the path.
+// docs/formats.md lists all key formats. Providers should treat keys as opaque.
+// Thread safety: a value type that owns its text and never allocates.
 #pragma once
 
 #include <array>
 #include <cstdint>
 #include <cstring>
 #include <string_view>
-
-#include "ragfs/base/hash.h"
 
 namespace ragfs {
 
@@ -19,16 +18,16 @@ inline constexpr size_t kMaxKeyBytes = 128;
 class CacheKey {
  public:
   CacheKey() = default;
-  // `text` must be 1 to 128 characters; longer text is cut (asserted in debug builds).
-  explicit CacheKey(std::string_view text) : CacheKey(text, hash64(text)) {}
-  // With a hash that the caller has already: equal text must always come with an equal hash.
+  // `text` must have 1 to kMaxKeyBytes characters; longer text is truncated. The hash is XXH3-64 of the text.
+  explicit CacheKey(std::string_view text);
+  // Uses a precomputed hash. Equal text must always be given the same hash.
   CacheKey(std::string_view text, uint64_t hash)
       : hash_(hash), size_(static_cast<uint8_t>(text.size() < kMaxKeyBytes ? text.size() : kMaxKeyBytes)) {
     std::memcpy(text_.data(), text.data(), size_);
   }
 
-  // Written in place: `write(char* out)` puts at most kMaxKeyBytes characters at `out` and returns how many. Saves the
-  // hit path a copy.
+  // Builds the text in place, to avoid a copy. `write(char* out)` must write at most kMaxKeyBytes characters to `out`
+  // and return their number.
   template <typename Write>
   static CacheKey written(uint64_t hash, const Write& write) {
     CacheKey key;
@@ -37,8 +36,9 @@ class CacheKey {
     return key;
   }
 
+  // Valid as long as this key. Not NUL-terminated.
   std::string_view text() const noexcept { return {text_.data(), size_}; }
-  // Well mixed; for a provider's own index.
+  // Uniformly distributed, so a provider may use it for its index.
   uint64_t hash() const noexcept { return hash_; }
   friend bool operator==(const CacheKey& a, const CacheKey& b) noexcept {
     return a.hash_ == b.hash_ && a.text() == b.text();
@@ -47,10 +47,10 @@ class CacheKey {
  private:
   uint64_t hash_ = 0;
   uint8_t size_ = 0;
-  std::array<char, kMaxKeyBytes> text_;  // not zeroed: a key is made on every hit
+  std::array<char, kMaxKeyBytes> text_;  // left uninitialized, because every lookup constructs a key
 };
 
-// The account in the text of an object's key ("kind:namespace:account:hash"); "" where there is none.
+// Returns the account field of "kind:namespace:account:hash" as a view into `key`, or "" if the key has none.
 inline std::string_view account_of_key(std::string_view key) noexcept {
   const size_t name_space = key.find(':');
   if (name_space == std::string_view::npos) return {};

@@ -1,13 +1,14 @@
-// Config: everything a process is told at start.
+// Config: all settings of a RAGFS process, with their defaults.
 //
-// Each struct holds the default of its fields; unit, limits and meaning of every field stand in fields.cc, the table
-// that the parser, the JSON Schema and docs/config.md share. Secrets are no keys: only the names of the environment
-// variable or file that holds them are. Not for: state that changes while the process runs.
-// Thread-safety: values.
+// Fields mirror the keys of the configuration file; docs/config.md gives the meaning and the valid range of each.
+// A name ends in its unit. A file never contains secrets: a field *_env names an environment variable that holds the
+// secret, and *_file names a file. Set at most one of the two.
+// Thread safety: value types.
 #pragma once
 
 #include <cstdint>
 #include <map>
+#include <memory>
 #include <optional>
 #include <string>
 #include <vector>
@@ -16,18 +17,20 @@
 
 namespace ragfs {
 
-// The bucket of an s3fs. Names and defaults follow the original where it has them.
+class CacheProvider;
+
+// The bucket of an s3fs mount (docs/s3.md). Names and defaults match upstream RAGFS.
 struct S3Section {
   std::string bucket;
-  std::string region;    // "" = of the environment or the profile, else us-east-1
+  std::string region;    // "" = from the environment or the profile, else us-east-1
   std::string endpoint;  // "" = AWS
   std::string prefix;
   std::string profile;
   std::string access_key_id;
-  std::string secret_access_key_env;   // name of an environment variable
-  std::string secret_access_key_file;  // instead of secret_access_key_env
+  std::string secret_access_key_env;
+  std::string secret_access_key_file;
   std::string session_token_env;
-  std::string ca_file;  // "" = the system's authorities
+  std::string ca_file;  // "" = the system's CA certificates
   bool disable_ssl = false;
   bool use_path_style = true;
   std::string directory_marker_mode = "empty";
@@ -44,15 +47,15 @@ struct S3Section {
   friend bool operator==(const S3Section&, const S3Section&) = default;
 };
 
-// The database of a sqlfs. Names follow the original where it has them.
+// The database of a sqlfs mount (docs/sql.md). Names match upstream RAGFS.
 struct SqlSection {
   std::string backend = "sqlite";
   std::string db_path;  // sqlite: the file; "" = in memory
   std::string host = "127.0.0.1";
-  int64_t port = 0;  // 0 = the usual one
+  int64_t port = 0;  // 0 = the database's default port
   std::string user;
-  std::string password_env;   // name of an environment variable
-  std::string password_file;  // instead of password_env
+  std::string password_env;
+  std::string password_file;
   std::string database;
   std::string tls = "prefer";
   std::string ca_file;
@@ -63,9 +66,9 @@ struct SqlSection {
   friend bool operator==(const SqlSection&, const SqlSection&) = default;
 };
 
-// Where a queuefs keeps its messages.
+// The message store of a queuefs mount (docs/sql.md).
 struct QueueSection {
-  bool in_redis = false;  // of CacheConfig::redis, under the names of CacheConfig::name_space
+  bool in_redis = false;  // use the server CacheConfig::redis and the namespace CacheConfig::name_space
   std::string db_path;    // "" = in memory
   int64_t recover_stale_sec = 0;
   int64_t visibility_timeout_sec = 0;
@@ -74,32 +77,33 @@ struct QueueSection {
 };
 
 struct MountConfig {
-  std::string path;                      // in the tree, absolute
+  std::string path;                      // absolute mount point
   std::string type;                      // localfs, memfs, s3fs, sqlfs, kvfs, queuefs, serverinfofs
-  std::string local_dir;                 // localfs: the directory that is shown
-  std::string durability;                // sync, atomic, none; "" = sync where the mount is_persistent()
+  std::string local_dir;                 // localfs: an existing directory
+  std::string durability;                // sync, atomic, none; "" = sync if is_persistent()
   uint64_t capacity_bytes = 4ULL << 30;  // memfs
   int64_t max_entries = 4'000'000;       // memfs
   S3Section s3;                          // s3fs
   SqlSection sql;                        // sqlfs
   QueueSection queue;                    // queuefs
-  bool cache = true;                     // put the cache in front of it
-  bool encrypted = true;                 // where EncryptionConfig names a root key
-  int64_t revalidate_ms = 0;             // 0 = the backend is changed through this process alone
-  std::string warm = "verify";           // objects of earlier runs: verify, trust
-  bool cached_walks = true;              // tree and glob over cached listings
-  std::optional<bool> cached_grep;       // grep too, reading through the cache; absent: where reading is slow (s3fs)
+  bool cache = true;                     // cache this mount
+  bool encrypted = true;                 // applies only if EncryptionConfig has a root key
+  int64_t revalidate_ms = 0;             // revalidate older entries; 0 = only this process changes the backend
+  std::string warm = "verify";           // entries cached by earlier runs: verify, trust
+  bool cached_walks = true;              // tree and glob use cached listings
+  std::optional<bool> cached_grep;       // grep reads through the cache; unset = only for s3fs
 
   // Returns whether the data is in a local directory, a database or a bucket.
   bool is_persistent() const;
 };
 
+// Caches the absence of files with these names, in this process only.
 struct NegativeConfig {
   std::vector<std::string> names = {".abstract.md", ".overview.md"};
-  int64_t ttl_ms = 0;  // 0 = no negative entries
+  int64_t ttl_ms = 0;  // 0 = off
 };
 
-// What is read before anyone asks.
+// Background reads of objects that are likely to be requested next.
 struct PrefetchSection {
   bool enabled = false;
   int64_t concurrency = 2;
@@ -110,44 +114,46 @@ struct PrefetchSection {
   uint64_t bytes_per_second = 32ULL << 20;
 };
 
-// Local disks behind the embedded provider's memory.
+// The disk tier of the embedded provider (docs/store.md).
 struct DiskSection {
-  std::vector<std::string> directories;  // none = no disk tier
-  uint64_t capacity_bytes = 8ULL << 30;  // of each
+  std::vector<std::string> directories;  // one per disk; empty = no disk tier
+  uint64_t capacity_bytes = 8ULL << 30;  // per directory
   uint64_t bucket_bytes = 32ULL << 20;
   uint64_t min_free_bytes = 256ULL << 20;
   std::string admission = "second_touch";
   int64_t promote_hits = 2;
-  uint64_t queue_bytes = 64ULL << 20;  // of each
+  uint64_t queue_bytes = 64ULL << 20;  // per directory
   int64_t flush_ms = 2000;
   int64_t hang_timeout_ms = 5000;
-  int64_t read_threads = 8;  // of each
+  int64_t read_threads = 8;  // per directory
   bool direct_io = true;
 };
 
+// The provider that caches in this process.
 struct EmbeddedSection {
-  uint64_t dram_bytes = 0;  // 0 = by what this process may use
-  int64_t max_objects = 0;  // 0 = as many as fit
+  uint64_t dram_bytes = 0;  // 0 = see effective_dram_bytes()
+  int64_t max_objects = 0;  // 0 = limited only by memory
   uint64_t max_object_bytes = 16ULL << 20;
-  int64_t shards = 0;  // 0 = by memory and CPUs
+  int64_t shards = 0;  // a power of two; 0 = chosen from memory size and CPU count
   int64_t account_share_percent = 80;
   DiskSection disk;
 
-  // dram_bytes, or the default: 256 MiB, but no more than a quarter of `limit_bytes`.
+  // Returns dram_bytes if set. Otherwise returns a quarter of the memory limit, clamped to 8 to 256 MiB.
   uint64_t effective_dram_bytes(uint64_t limit_bytes) const;
 };
 
+// The Redis provider (docs/redis.md).
 struct RedisSection {
   std::string mode = "standalone";
   std::vector<std::string> endpoints = {"redis://127.0.0.1:6379"};
   std::string username;
-  std::string password_env;   // name of an environment variable; "" = no password
-  std::string password_file;  // instead of password_env
+  std::string password_env;
+  std::string password_file;
   std::string master_name;
   std::string sentinel_username;
   std::string sentinel_password_env;
   std::string sentinel_password_file;
-  // Not keys: passwords that a program has and hands on. They win, and are never shown.
+  // Set by programs only. These passwords override the fields above and are never printed.
   std::string given_password;
   std::string given_sentinel_password;
   int64_t db = 0;
@@ -161,13 +167,14 @@ struct RedisSection {
   int64_t wait_replicas = 0;
   bool wait_aof = false;
   int64_t wait_timeout_ms = 10;
-  std::string tls_ca_file;  // "" = the system's authorities
+  std::string tls_ca_file;  // "" = the system's CA certificates
   std::string tls_cert_file;
   std::string tls_key_file;
   std::string tls_server_name;  // "" = the endpoint's host
   bool tls_insecure_skip_verify = false;
 };
 
+// The Mooncake provider (docs/engines.md).
 struct MooncakeSection {
   std::string client = "wheel";  // wheel, library
   std::string isolation = "process";
@@ -177,46 +184,50 @@ struct MooncakeSection {
   std::string master_server_addr = "127.0.0.1:50051";
   std::string protocol = "tcp";
   std::string device_name;
-  uint64_t global_segment_size = 512ULL << 20;
-  uint64_t local_buffer_size = 128ULL << 20;
+  uint64_t global_segment_size = 512ULL << 20;  // bytes
+  uint64_t local_buffer_size = 128ULL << 20;    // bytes
   int64_t replica_num = 2;
   std::string preferred_segment;
   std::string pin = "soft";  // preferred objects: none, soft, hard
-  std::string ssd_dir;       // "" = no SSD behind this process's segment
+  std::string ssd_dir;       // "" = this process's segment does not offload to an SSD
   bool may_resurrect = false;
   std::vector<std::string> environment;  // NAME=VALUE
 };
 
+// The openYuanrong provider (docs/engines.md).
 struct YuanrongSection {
   std::string host = "127.0.0.1";
   int64_t port = 31501;
   std::vector<std::string> other_workers;  // HOST:PORT
-  std::string etcd_address;                // "" = host, port and other_workers
+  std::string etcd_address;                // "" = use host, port and other_workers
   std::string cluster_name;
   int64_t connect_timeout_ms = 5000;
   int64_t request_timeout_ms = 1000;
   std::string isolation = "process";
-  std::string token_env;  // name of an environment variable; "" = none
+  std::string token_env;
   std::string token_file;
   std::string access_key;
   std::string secret_key_env;
   std::string secret_key_file;
   std::string tenant_id;
   bool cross_node = false;
-  std::string log_dir;                   // "" = below the state directory of this user
+  std::string log_dir;                   // "" = $XDG_STATE_HOME/ragfs/yuanrong-log
   std::vector<std::string> environment;  // NAME=VALUE
 };
 
 struct CacheConfig {
   bool enabled = true;
-  std::string provider = "embedded";
-  std::string failure_mode = "bypass";
-  std::optional<int64_t> operation_timeout_ms;  // absent: 50, or 20 for redis
+  std::string provider = "embedded";  // embedded, redis, mooncake, yuanrong, disabled
+  // Set by programs only, for Ragfs::open(). Replaces `provider`. RAGFS shares ownership, and closes the provider when
+  // the last user of the namespace closes.
+  std::shared_ptr<CacheProvider> custom_provider;
+  std::string failure_mode = "bypass";  // when the provider fails: bypass (use the backend), strict (return an error)
+  std::optional<int64_t> operation_timeout_ms;  // per provider call; unset = 50, or 20 for redis
   int64_t sdk_concurrency = 16;
   std::string name_space = "openviking";
   std::string state_dir;             // "" = $XDG_STATE_HOME/ragfs/<namespace>
-  bool shared = false;               // other processes with a cache write the same files
-  std::string inherited = "verify";  // objects of earlier epochs: verify, discard
+  bool shared = false;               // other caching processes write the same files
+  std::string inherited = "verify";  // entries of earlier epochs: verify, discard
   uint64_t max_file_size_bytes = 1ULL << 20;
   uint64_t max_listing_bytes = 1ULL << 20;
   std::string write_admission = "all";
@@ -234,20 +245,20 @@ struct CacheConfig {
   uint64_t near_cache_bytes = 64ULL << 20;
   int64_t default_ttl_seconds = 0;
   std::string verify_dram = "sample";
-  int64_t verify_sample = 0;  // 0 = off
+  int64_t verify_sample = 0;  // compare one in this many hits with the backend; 0 = off
   EmbeddedSection embedded;
   RedisSection redis;
   MooncakeSection mooncake;
   YuanrongSection yuanrong;
 
-  // The deadline of one provider call, with the default of the provider filled in.
+  // Returns operation_timeout_ms, or the provider's default.
   int64_t effective_operation_timeout_ms() const;
 };
 
-// Where the root key is; neither = files are stored as they are.
+// The source of the root key. If neither field is set, files are stored unencrypted.
 struct EncryptionConfig {
-  std::string root_key_env;   // name of an environment variable
-  std::string root_key_file;  // instead of root_key_env
+  std::string root_key_env;
+  std::string root_key_file;
   bool given() const { return !root_key_env.empty() || !root_key_file.empty(); }
 };
 
@@ -259,20 +270,20 @@ struct PathLockConfig {
 struct LogConfig {
   std::string level = "info";
   std::string file;                  // "" = standard error
-  int64_t slow_operation_ms = 1000;  // 0 = not told
+  int64_t slow_operation_ms = 1000;  // log backend calls that take this long; 0 = off
 };
 
 // The HTTP server (`ragfs serve`).
 struct ServerConfig {
-  std::string address = "127.0.0.1:8080";  // HOST:PORT; port 0 = any free one
-  bool insecure = false;                   // another address than loopback without tokens and TLS
-  bool read_only = false;                  // refuse every request that changes files, mounts or the cache
-  std::string tokens_env;                  // name of an environment variable; "" = none
-  std::string tokens_file;                 // instead of tokens_env
-  std::string tls_certificate_file;        // PEM, with the chain; "" = no TLS
+  std::string address = "127.0.0.1:8080";  // HOST:PORT; port 0 = any free port
+  bool insecure = false;                   // allow a non-loopback address without tokens or TLS
+  bool read_only = false;                  // reject every request that changes files, mounts or the cache
+  std::string tokens_env;
+  std::string tokens_file;
+  std::string tls_certificate_file;  // PEM, with the chain; "" = no TLS
   std::string tls_key_file;
   std::string access_log;           // JSON lines; "" = none, "-" = standard error
-  bool allow_local_mounts = false;  // POST /mount may show what this machine can reach
+  bool allow_local_mounts = false;  // POST /mount may expose any storage that this machine can reach
   int64_t io_threads = 0;           // 0 = one per CPU, at most 8
   int64_t worker_threads = 16;
   int64_t queue_limit = 1024;
@@ -290,17 +301,17 @@ struct ServerConfig {
   bool operator==(const ServerConfig&) const = default;
 };
 
-// What the Python module alone has.
+// Settings of the Python module.
 struct PythonConfig {
-  std::string durability = "atomic";  // of mounts that name none
+  std::string durability = "atomic";  // for mounts that do not set it
 
-  std::string metrics_listen;  // HOST:PORT of its GET /metrics; "" = none
+  std::string metrics_listen;  // HOST:PORT that serves GET /metrics; "" = off
 };
 
-// Where a file gives a field, for messages.
+// The location of a field in the configuration file, for error messages.
 struct FieldPlace {
   int line = 0;
-  std::string shown;  // the field as the file names it
+  std::string shown;  // the name of the field in the file
 };
 
 struct Config {
@@ -312,20 +323,20 @@ struct Config {
   ServerConfig server;
   PythonConfig python;
 
-  // Not keys: where this came from, and what was ignored on the way.
-  std::string source;                        // the file; "" = made by a program
+  // These fields are not configuration keys. The parser fills in the first three.
+  std::string source;                        // the file name; "" = built by a program
   std::map<std::string, FieldPlace> places;  // by field path, "storage.agfs.mounts[0].path"
   std::vector<std::string> warnings;
-  bool mounts_come_later = false;  // a program mounts by itself: none need to be named here
+  bool mounts_come_later = false;  // the program mounts at run time, so `mounts` may be empty
 
-  // "FILE:LINE: FIELD" of a field path, as the operator knows it.
+  // Returns "FILE:LINE: FIELD" for an error message, or only the field path if there is no file.
   std::string place(const std::string& field_path) const;
 
-  // Rules between fields; the limits of single fields hold already when the parser made this. All that is wrong is in
-  // one message, a line each. Errors: config.
+  // Checks the rules between fields. Only the parser checks the range of each single field.
+  // Errors: config, with one line for each problem.
   Result<void> validate() const;
 
-  // One localfs mount at "/" over `directory`, embedded cache, changes from outside seen after 1 s.
+  // Mounts the local `directory` at "/" with the embedded cache. External changes become visible within one second.
   static Config for_root(const std::string& directory);
 };
 

@@ -16,10 +16,10 @@ std::string own_file(const std::string& name) {
   std::error_code error;
   std::filesystem::path self = std::filesystem::read_symlink("/proc/self/exe", error);
   Dl_info about{};
-  // Inside another program this code is a module (Python's), which says where it is.
+  // In a shared library or the Python module, search relative to that file instead of the program.
   if (::dladdr(reinterpret_cast<const void*>(&own_file), &about) != 0 && about.dli_fname != nullptr) {
     const std::filesystem::path module = std::filesystem::absolute(about.dli_fname, error);
-    if (module.extension() == ".so") self = module;
+    if (module.extension() == ".so" || module.filename().string().contains(".so.")) self = module;
   }
   const std::filesystem::path beside = self.parent_path();
   // In order: the build tree, the installed program, the installed library, the Python module in the build tree.

@@ -371,6 +371,7 @@ const s3::S3Stats* s3_stats_of(const FileSystem& backend) {
 }
 
 Result<std::shared_ptr<CacheProvider>> open_provider(const CacheConfig& cache, std::shared_ptr<Log> log) {
+  if (cache.custom_provider != nullptr) return cache.custom_provider;
   for (const Provider& provider : kProviders) {
     if (cache.provider == provider.name) return provider.open(cache, log);
   }

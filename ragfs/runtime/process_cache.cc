@@ -91,6 +91,7 @@ std::vector<std::pair<std::string, std::string>> shared_settings(const Config& c
       out.emplace_back(key, field_value_text(field, owner));
     }
   });
+  out.emplace_back("custom_provider", fmt::format("{}", fmt::ptr(config.cache.custom_provider.get())));
   return out;
 }
 

@@ -68,10 +68,12 @@ class Installation:
         [self.library] = self.prefix.rglob("libragfs_openviking.so")
         self.plugins = self.library.parent / "ragfs"
         sanitize = re.findall(r"^RAGFS_SANITIZE:\w+=(.+)", (build / "CMakeCache.txt").read_text(), re.M)
-        self.compiler = ["g++", "-I", ROOT, *(f"-fsanitize={names}" for names in sanitize), "-xc++", "-"]
+        self.compiler = ["g++", "-I", ROOT, "-I", self.prefix / "include",
+                         *(f"-fsanitize={names}" for names in sanitize), "-xc++", "-"]
 
     def binaries(self):
-        return [self.program, self.library, self.plugins / "ragfs-engine-host", *self.plugins.glob("*.so")]
+        return [self.program, *self.library.parent.glob("*.so"), self.plugins / "ragfs-engine-host",
+                *self.plugins.glob("*.so")]
 
     def config(self, mount=MEMFS, cache=None, **sections):
         file = self.folder / "ragfs.yaml"
@@ -84,10 +86,14 @@ class Installation:
         run(*self.compiler, "-o", client, stdin=LIBRARY_CLIENT)
         return run(client, self.library, json.dumps(parameters), code=code)
 
-    def check_plugin_host(self):
+    def install_example_plugin(self):
+        """Installs the example plugin under the name of another. Returns the cache section that selects it."""
         run(*self.compiler, "-shared", "-fPIC", f'-DEXAMPLE="{self.plugins}/libragfs_engine_example.so"',
             "-o", self.plugins / "libragfs_engine_yuanrong.so", stdin=PLUGIN_WRAPPER)
-        cache = {"provider": "yuanrong", "operation_timeout_ms": 10_000}
+        return {"provider": "yuanrong", "operation_timeout_ms": 10_000}
+
+    def check_plugin_host(self):
+        cache = self.install_example_plugin()
         report = run(self.program, "-c", self.config(cache=cache), "doctor")
         assert "stored and read back" in report and "example 1.0" in report
         self.ping_library(cache)
@@ -103,8 +109,12 @@ def test_installed_build_works(tmp_path):
              if path.is_file() and not path.is_relative_to(installed.plugins)}
     completions = {"bash": "share/bash-completion/completions/ragfs", "zsh": "share/zsh/site-functions/_ragfs",
                    "fish": "share/fish/vendor_completions.d/ragfs.fish"}
-    assert files == {"bin/ragfs", str(installed.library.relative_to(installed.prefix)), "share/man/man1/ragfs.1",
-                     *completions.values()}
+    lib = installed.library.parent.relative_to(installed.prefix)
+    headers = {str(header.relative_to(ROOT)) for header in (ROOT / "include/ragfs").iterdir()}
+    package = {file for file in files if file.startswith((f"{lib}/libragfs.so.", f"{lib}/cmake/ragfs/ragfsTargets"))}
+    assert files - package == {"bin/ragfs", f"{lib}/libragfs.so", f"{lib}/libragfs_openviking.so", *headers,
+                               f"{lib}/cmake/ragfs/ragfsConfig.cmake", f"{lib}/cmake/ragfs/ragfsConfigVersion.cmake",
+                               "share/man/man1/ragfs.1", *completions.values()}
     optional = {"libragfs_engine_mooncake.so", "libragfs_engine_yuanrong.so", "yuanrong"}
     assert set(os.listdir(installed.plugins)) - optional == {"ragfs-engine-host", "libragfs_engine_example.so",
                                                              "mooncake_host.py"}

@@ -12,6 +12,7 @@
 #include <string>
 #include <string_view>
 
+#include "ragfs/base/hash.h"
 #include "ragfs/path.h"
 #include "ragfs/cache_key.h"
 
