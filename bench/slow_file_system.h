@@ -32,28 +32,30 @@ class SlowFileSystem final : public FileSystem {
     std::this_thread::sleep_for(std::chrono::milliseconds(read_ms_));
     return inner_->read(ctx, path, offset, size);
   }
-  Result<void> create(const Context& ctx, PathView path) override { return inner_->create(ctx, path); }
-  Result<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override {
+  FlaggedResult<void> create(const Context& ctx, PathView path) override { return inner_->create(ctx, path); }
+  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override {
     return inner_->mkdir(ctx, path, mode);
   }
-  Result<void> remove(const Context& ctx, PathView path) override { return inner_->remove(ctx, path); }
-  Result<void> remove_all(const Context& ctx, PathView path) override { return inner_->remove_all(ctx, path); }
+  FlaggedResult<void> remove(const Context& ctx, PathView path) override { return inner_->remove(ctx, path); }
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override { return inner_->remove_all(ctx, path); }
   Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                             WriteFlag flag) override {
     return inner_->write(ctx, path, data, offset, flag);
   }
-  Result<void> truncate(const Context& ctx, PathView path, uint64_t size) override {
+  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size) override {
     return inner_->truncate(ctx, path, size);
   }
-  Result<void> touch(const Context& ctx, PathView path) override { return inner_->touch(ctx, path); }
-  Result<void> chmod(const Context& ctx, PathView path, uint32_t mode) override {
+  FlaggedResult<void> touch(const Context& ctx, PathView path) override { return inner_->touch(ctx, path); }
+  FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) override {
     return inner_->chmod(ctx, path, mode);
   }
-  Result<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override {
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override {
     return inner_->read_dir(ctx, path);
   }
   Result<FileInfo> stat(const Context& ctx, PathView path) override { return inner_->stat(ctx, path); }
-  Result<void> rename(const Context& ctx, PathView from, PathView to) override { return inner_->rename(ctx, from, to); }
+  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override {
+    return inner_->rename(ctx, from, to);
+  }
 
  private:
   const std::shared_ptr<FileSystem> inner_;

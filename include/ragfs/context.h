@@ -2,8 +2,7 @@
 //
 // For: the caller's account, its lock lease, its flags and its deadline. A Context is made by an interface (CLI, HTTP,
 // Python) for one call and passed by const reference. Not for: configuration, or anything that outlives the call.
-// Thread-safety: none, even through a const reference, because calls write the mutable fields. Concurrent calls each
-// need their own Context; see for_piece().
+// Thread-safety: calls never modify a Context, so concurrent calls may share one.
 #pragma once
 
 #include <atomic>
@@ -67,35 +66,9 @@ struct Context {
   // True from the moment that nobody waits for the answer any more; nullptr = somebody always does. Outlives the call.
   const std::atomic<bool>* abandoned = nullptr;
 
-  // Set by a backend that reached a path of this call through a symlink: the answer must not be cached, and what was
-  // changed has another name too. Whoever asks resets it first.
-  mutable bool via_symlink = false;
-
-  // Set by a backend that tried a mutation more than once, after an attempt that ended without an answer: that one may
-  // take effect later, or once more. Whoever asks resets it first.
-  mutable bool may_land_again = false;
-
-  // The two statistics layers of one call share one pair of clock reads: the outer sets it, the inner reads it.
-  // 0 = this call's latency is not sampled.
-  mutable int64_t sampled_start_ns = 0;
-
   // Work that goes on for long asks this between its steps, and ends as one that ran out of time.
   bool is_over() const {
     return deadline.expired() || (abandoned != nullptr && abandoned->load(std::memory_order_relaxed));
-  }
-
-  // For a piece of this call that runs beside others: the same caller and deadline, nothing noted yet. What the call
-  // notes is not even read: another piece may just be noting it.
-  Context for_piece() const {
-    return {.account = account,
-            .lease_ref = lease_ref,
-            .deadline = deadline,
-            .bypass_cache = bypass_cache,
-            .disable_auto_pathlock = disable_auto_pathlock,
-            .allow_destructive_reads = allow_destructive_reads,
-            .root = root,
-            .reads_ahead = reads_ahead,
-            .abandoned = abandoned};
   }
 };
 

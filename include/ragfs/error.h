@@ -59,12 +59,30 @@ std::string_view kind_name(ErrorCode code);
 // "not found": the prefix of Error::text(), as the RAGFS interface words it ("I/O error", "operation timed out", ...).
 std::string_view kind_label(ErrorCode code);
 
+// What a backend observed during one call that affects cache coherence. Set on success and on failure alike.
+struct ResultFlags {
+  // The call went through a symlink, or changed an object that other paths reach too (a hard link, a bind mount, the
+  // contents of a directory that became inaccessible). The result must not be cached, even if it is not_found, and a
+  // mutation also affects those other paths.
+  bool aliased = false;
+  // An attempt at a mutation got no response and may still be applied, even if a retry succeeded. See
+  // FileSystemTraits::late_apply_bound_ms.
+  bool outcome_unknown = false;
+
+  ResultFlags& operator|=(ResultFlags other) {
+    aliased = aliased || other.aliased;
+    outcome_unknown = outcome_unknown || other.outcome_unknown;
+    return *this;
+  }
+};
+
 struct Error {
   ErrorCode code = ErrorCode::internal;
   std::string message;  // the argument: usually the path, or a sentence that says what to do
   int sys_errno = 0;    // errno of the failing system call, 0 where none was involved
   // The message names nothing of the host or of other tenants, so the HTTP server may show it to any client.
   bool client_safe = false;
+  ResultFlags flags = {};  // of the failed FileSystem call
 
   // "<label>: <message>", what a user reads.
   std::string text() const;

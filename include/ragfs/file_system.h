@@ -15,6 +15,7 @@
 #include <string>
 #include <string_view>
 #include <tuple>
+#include <utility>
 #include <vector>
 
 #include "ragfs/bytes.h"
@@ -40,7 +41,7 @@ struct FileInfo {
   uint32_t mode = 0;     // permission bits
   int64_t mtime_ns = 0;  // since 1970-01-01 UTC, may be negative
   FileKind kind = FileKind::file;
-  bool aliased = false;  // has other names (hard links): may change without a mutation of this path
+  bool aliased = false;  // has hard links, or stat() followed a symlink: another path may change it
   // hash64() of the file's version, where a listing tells it by the way (traits().listings_tell_versions); 0 = unknown.
   uint64_t version_hash = 0;
   bool is_dir() const { return kind == FileKind::directory; }
@@ -79,7 +80,55 @@ enum class WriteFlag : uint8_t {
 struct WriteResult {
   uint64_t bytes = 0;  // of the caller's data that are in the file now
   FileMeta meta;       // of the file after the write, from the same descriptor or answer
+  ResultFlags flags = {};
 };
+
+// A Result that also has ResultFlags on success, for values that have no field for them. It converts to and from
+// Result<T>, so code that does not need the flags can ignore this type. Use flags_of() and add_flags().
+template <typename T>
+class FlaggedResult : public Result<T> {
+  static_assert(!std::same_as<T, WriteResult> && !std::same_as<T, FileContent> && !std::same_as<T, FileInfo>,
+                "these types store their own flags; use Result<T>");
+
+ public:
+  FlaggedResult() = default;
+  // NOLINTBEGIN(google-explicit-constructor): the same conversions as Result<T>
+  FlaggedResult(Result<T> result) : Result<T>(std::move(result)) {}
+  FlaggedResult(std::unexpected<Error> error) : Result<T>(std::move(error)) {}
+  template <std::convertible_to<T> U>
+  FlaggedResult(U&& from) : Result<T>(std::in_place, std::forward<U>(from)) {}
+  // NOLINTEND(google-explicit-constructor)
+
+  // Not for T = bool (use has_value()): std::expected<bool> would convert this object to bool instead of copying it.
+  explicit operator bool() const noexcept
+    requires(!std::same_as<T, bool>)
+  {
+    return this->has_value();
+  }
+
+  friend ResultFlags flags_of(const FlaggedResult& result) {
+    return result.has_value() ? result.flags_ : result.error().flags;
+  }
+  friend void add_flags(FlaggedResult& result, ResultFlags flags) {
+    (result.has_value() ? result.flags_ : result.error().flags) |= flags;
+  }
+
+ private:
+  ResultFlags flags_;  // on success; an Error has its own
+};
+
+// flags_of() returns the flags of a call, whether it succeeded or failed; add_flags() sets more of them. There are no
+// overloads for a FlaggedResult that was converted to a plain Result, because that conversion drops the flags.
+ResultFlags flags_of(const Result<Bytes>& result);  // none on success: the result of read() is never cached
+ResultFlags flags_of(const Result<FileContent>& result);
+ResultFlags flags_of(const Result<FileInfo>& result);
+ResultFlags flags_of(const Result<WriteResult>& result);
+ResultFlags flags_of(const std::vector<Result<WriteResult>>& results);  // the union
+void add_flags(Result<Bytes>& result, ResultFlags flags);
+void add_flags(Result<FileContent>& result, ResultFlags flags);
+void add_flags(Result<FileInfo>& result, ResultFlags flags);
+void add_flags(Result<WriteResult>& result, ResultFlags flags);
+void add_flags(std::vector<Result<WriteResult>>& results, ResultFlags flags);  // to each
 
 // Matches a forwarded argument that owns its text and is a temporary: a stored view of it would dangle.
 template <typename T>
@@ -216,18 +265,18 @@ class FileSystem {
   virtual const FileSystemTraits& traits() const = 0;
 
   // An empty file. Errors: already_exists, not_found (parent), not_a_directory (parent).
-  virtual Result<void> create(const Context& ctx, PathView path) = 0;
+  virtual FlaggedResult<void> create(const Context& ctx, PathView path) = 0;
   // One directory. kDefaultDirMode selects the backend's default; any other mode is applied exactly.
   // Errors: already_exists, not_found (parent), not_a_directory (parent), not_supported (a backend without modes).
-  virtual Result<void> mkdir(const Context& ctx, PathView path, uint32_t mode) = 0;
+  virtual FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) = 0;
   // All missing ancestors of `path`, not `path` itself. Existing directories are fine; concurrent callers all succeed.
   // Errors: not_a_directory when an ancestor is a file.
-  virtual Result<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode);
+  virtual FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode);
   // A file or an empty directory. Errors: not_found, directory_not_empty, invalid_operation (the root).
-  virtual Result<void> remove(const Context& ctx, PathView path) = 0;
+  virtual FlaggedResult<void> remove(const Context& ctx, PathView path) = 0;
   // A file, or a directory with everything below it. The root itself stays, emptied. Errors: not_found.
   // On an error part of it may be gone.
-  virtual Result<void> remove_all(const Context& ctx, PathView path) = 0;
+  virtual FlaggedResult<void> remove_all(const Context& ctx, PathView path) = 0;
 
   // Bytes from `offset`; size 0 = to the end; past the end = empty. Errors: not_found, is_a_directory.
   virtual Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) = 0;
@@ -241,21 +290,21 @@ class FileSystem {
   virtual Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                                     WriteFlag flag) = 0;
   // Replaces the content if it equals `expected`; false when missing or different. Errors: would_block, not_supported.
-  virtual Result<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                         std::string_view replacement);
-  virtual Result<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected);
+  virtual FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
+                                                std::string_view replacement);
+  virtual FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected);
   // Grows with zeros or cuts. Errors: not_found, is_a_directory.
-  virtual Result<void> truncate(const Context& ctx, PathView path, uint64_t size) = 0;
+  virtual FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size) = 0;
   // Creates an empty file, or sets the modification time to now. Errors: not_found (parent).
-  virtual Result<void> touch(const Context& ctx, PathView path) = 0;
+  virtual FlaggedResult<void> touch(const Context& ctx, PathView path) = 0;
   // Errors: not_found, not_supported (a backend without modes).
-  virtual Result<void> chmod(const Context& ctx, PathView path, uint32_t mode) = 0;
+  virtual FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) = 0;
   // Makes the current contents and name of `path` survive a power cut, whatever the configured durability.
   // Errors: not_found, not_supported (no stable storage).
   virtual Result<void> sync(const Context& ctx, PathView path);
 
   // Direct children, in no order. Errors: not_found, not_a_directory.
-  virtual Result<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) = 0;
+  virtual FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) = 0;
   // The same for internal readers (locks): never from a cache, internal names included.
   virtual Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path);
   // Errors: not_found.
@@ -273,15 +322,15 @@ class FileSystem {
   virtual std::vector<Result<std::vector<FileInfo>>> read_dir_many(const Context& ctx, std::span<const PathView> paths);
   // Directories at and below `path` with their entries, as many as so few questions to the store bring. Which ones is
   // up to the backend; none where traits().lists_below is false. For walks. Errors: as read_dir().
-  virtual Result<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
-                                                                size_t most_questions);
+  virtual FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
+                                                                       size_t most_questions);
   std::vector<Result<bool>> exists_many(const Context& ctx, std::span<const PathView> paths);
   // write() with WriteFlag::create for each item, in their order; each is tried whatever became of those before.
   // Readers may see some of them before the others. A path may come once only (invalid_operation for all otherwise).
   virtual std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items);
 
   // The backend's version of a file (FileMeta::version); "" = unknown. Errors: not_found, is_a_directory.
-  virtual Result<std::string> version(const Context& ctx, PathView path);
+  virtual FlaggedResult<std::string> version(const Context& ctx, PathView path);
 
   // Whether a file whose version is now `version` is sure to hold `data`, however shortly before it was changed. True
   // only for versions that come from the content itself (an MD5), or once in all time.
@@ -294,9 +343,9 @@ class FileSystem {
   // A file or a directory. One rule on every backend: an existing file is replaced by a file; an existing empty
   // directory by a directory; anything else fails: directory_not_empty, is_a_directory, not_a_directory,
   // invalid_operation (into itself). Onto itself succeeds and does nothing. Errors: not_found.
-  virtual Result<void> rename(const Context& ctx, PathView from, PathView to) = 0;
+  virtual FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) = 0;
   // Moves a file over another or none. Errors: not_found, invalid_operation (from is a directory), is_a_directory (to).
-  virtual Result<void> replace(const Context& ctx, PathView from, PathView to);
+  virtual FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to);
   // Copies a file over another or none, creating missing parents; the target appears whole or not at all.
   // Errors: not_found, is_a_directory.
   virtual Result<WriteResult> copy(const Context& ctx, PathView from, PathView to);

@@ -38,7 +38,7 @@ TEST(Context, IsOverWhenNobodyWaitsForItsAnswer) {
   Context context;
   EXPECT_FALSE(context.is_over());
   context.abandoned = &abandoned;
-  const Context piece = context.for_piece();
+  const Context piece = context;
   EXPECT_FALSE(piece.is_over());
   abandoned = true;
   EXPECT_TRUE(context.is_over());

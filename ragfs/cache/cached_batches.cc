@@ -40,9 +40,9 @@ class CachedFileSystem::Batch {
   }
 
   void leave_for_backend(size_t index) { left_.push_back(index); }
-  // Calls `one(ctx, index)` for each that was left, with a context of its own.
+  // Calls `one(ctx, index)` for each that was left.
   void ask_backend(const std::function<void(const Context&, size_t)>& one) {
-    fs_.domain_->lane().for_each(left_.size(), [&](size_t i) { one(ctx_.for_piece(), left_[i]); });
+    fs_.domain_->lane().for_each(left_.size(), [&](size_t i) { one(ctx_, left_[i]); });
   }
 
  private:
@@ -212,14 +212,13 @@ std::vector<Result<std::vector<FileInfo>>> CachedFileSystem::read_dir_many(const
   }
   domain_->lane().for_each(left.size(), [&](size_t piece) {
     const size_t i = left[piece];
-    const Context own = ctx.for_piece();
     if (ctx.bypass_cache || !serves(paths[i])) {
-      answers[i] = read_dir(own, paths[i]);
+      answers[i] = read_dir(ctx, paths[i]);
       return;
     }
     counters_.add(CacheCounter::directory_miss);
     if (ahead_) ahead_->seen_listing_miss(paths[i]);
-    const Result<SharedListing> listing = list_through(own, Target(*this, paths[i]));
+    const Result<SharedListing> listing = list_through(ctx, Target(*this, paths[i]));
     if (listing) {
       answers[i] = **listing;
     } else {

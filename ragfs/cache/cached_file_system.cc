@@ -81,7 +81,7 @@ Result<std::vector<FileInfo>> CachedFileSystem::read_internal_dir(const Context&
   return backend_->read_internal_dir(ctx, path);
 }
 
-Result<std::string> CachedFileSystem::version(const Context& ctx, PathView path) {
+FlaggedResult<std::string> CachedFileSystem::version(const Context& ctx, PathView path) {
   return backend_->version(ctx, path);
 }
 

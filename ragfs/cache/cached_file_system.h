@@ -58,24 +58,24 @@ class CachedFileSystem final : public FileSystem {
 
   const FileSystemTraits& traits() const override { return backend_->traits(); }
 
-  Result<void> create(const Context& ctx, PathView path) override;
-  Result<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
-  Result<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
-  Result<void> remove(const Context& ctx, PathView path) override;
-  Result<void> remove_all(const Context& ctx, PathView path) override;
+  FlaggedResult<void> create(const Context& ctx, PathView path) override;
+  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<void> remove(const Context& ctx, PathView path) override;
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override;
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) override;
   std::optional<Bytes> try_read(const Context& ctx, PathView path) override;
   Result<FileContent> read_file(const Context& ctx, PathView path) override;
   Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                             WriteFlag flag) override;
-  Result<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                 std::string_view replacement) override;
-  Result<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override;
-  Result<void> truncate(const Context& ctx, PathView path, uint64_t size) override;
-  Result<void> touch(const Context& ctx, PathView path) override;
-  Result<void> chmod(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
+                                        std::string_view replacement) override;
+  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override;
+  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size) override;
+  FlaggedResult<void> touch(const Context& ctx, PathView path) override;
+  FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) override;
   Result<void> sync(const Context& ctx, PathView path) override;
-  Result<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
   Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path) override;
   Result<FileInfo> stat(const Context& ctx, PathView path) override;
   std::optional<FileInfo> try_stat(const Context& ctx, PathView path) override;
@@ -85,10 +85,10 @@ class CachedFileSystem final : public FileSystem {
   std::vector<Result<std::vector<FileInfo>>> read_dir_many(const Context& ctx,
                                                            std::span<const PathView> paths) override;
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override;
-  Result<std::string> version(const Context& ctx, PathView path) override;
+  FlaggedResult<std::string> version(const Context& ctx, PathView path) override;
   Result<Path> resolve(const Context& ctx, PathView path) override;
-  Result<void> rename(const Context& ctx, PathView from, PathView to) override;
-  Result<void> replace(const Context& ctx, PathView from, PathView to) override;
+  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override;
+  FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to) override;
   Result<WriteResult> copy(const Context& ctx, PathView from, PathView to) override;
   std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items) override;
   Result<std::vector<TreeEntry>> tree(const Context& ctx, PathView path, const TreeOptions& options) override;
@@ -237,26 +237,25 @@ class CachedFileSystem final : public FileSystem {
   void refuse_aliases_of(const Context& ctx, PathView path);
   bool ends_in_a_link(const Context& ctx, PathView path, PathView parent) const;
   Path real_place(const Context& ctx, PathView path) const;
-  Result<void> both_sides(const Context& ctx, PathView from, Result<void> moved);
+  FlaggedResult<void> both_sides(const Context& ctx, PathView from, FlaggedResult<void> moved);
   MutationPlan plan() const { return MutationPlan(*domain_, identity_, backend_->traits()); }
   // What is affected cannot be told: everything of the identity.
   MutationPlan plan_everything() const;
-  template <typename T>
-  Result<T> carry_out(const Context& ctx, PathView path, Mutation& mutation,
-                      const std::function<Result<T>()>& operation,
-                      const std::function<std::optional<NewValue>(const T&)>& new_value);
-  template <typename T>
-  Result<T> mutate(const Context& ctx, PathView path, MutationPlan plan, const std::function<Result<T>()>& operation,
-                   const std::function<std::optional<NewValue>(const T&)>& new_value = {},
-                   const std::function<void(MutationPlan&)>& complete = {});
+  template <typename R>
+  R carry_out(const Context& ctx, PathView path, Mutation& mutation, const std::function<R()>& operation,
+              const std::function<std::optional<NewValue>(const typename R::value_type&)>& new_value);
+  template <typename R>
+  R mutate(const Context& ctx, PathView path, MutationPlan plan, const std::function<R()>& operation,
+           const std::function<std::optional<NewValue>(const typename R::value_type&)>& new_value = {},
+           const std::function<void(MutationPlan&)>& complete = {});
   Result<void> mutate_void(const Context& ctx, PathView path, MutationPlan plan,
-                           const std::function<Result<void>()>& operation,
+                           const std::function<FlaggedResult<void>()>& operation,
                            const std::function<void(MutationPlan&)>& complete = {});
   // What a whole-file write of `data` leaves to be stored.
   std::optional<NewValue> value_of(const Context& ctx, const Target& target, std::string_view data,
                                    const WriteResult& written) const;
-  Result<void> mutate_file(const Context& ctx, PathView path, const std::function<Result<void>()>& operation);
-  Result<void> mutate_path(const Context& ctx, PathView path, const std::function<Result<void>()>& operation);
+  Result<void> mutate_file(const Context& ctx, PathView path, const std::function<FlaggedResult<void>()>& operation);
+  Result<void> mutate_path(const Context& ctx, PathView path, const std::function<FlaggedResult<void>()>& operation);
   // Adds the ancestors of `path` to the plan, unless its parent is known to exist.
   void plan_missing_ancestors(const Context& ctx, PathView path, const Target& target, MutationPlan& plan) const;
   void plan_missing_ancestors(const Context& ctx, const std::deque<Target>& targets, MutationPlan& plan) const;

@@ -14,15 +14,16 @@
 namespace ragfs {
 namespace {
 
-// Answers that say for certain that the backend did nothing at all would be `false` of a compare; everything else may
-// have changed something, errors too.
-template <typename T>
-bool may_still_land(const Result<T>& result) {
-  return !result && (result.error().code == ErrorCode::timeout || result.error().code == ErrorCode::network);
+// Whether the backend may still apply the mutation after the call has returned.
+template <typename R>
+bool may_still_land(const R& result) {
+  if (flags_of(result).outcome_unknown) return true;
+  return !result.has_value() &&
+         (result.error().code == ErrorCode::timeout || result.error().code == ErrorCode::network);
 }
 
 // Errors that say for certain that a rename or removal did nothing.
-Result<void> come_back_if_nothing_happened(Result<void> done, const NestedRoots::Marked& marked) {
+FlaggedResult<void> come_back_if_nothing_happened(FlaggedResult<void> done, const NestedRoots::Marked& marked) {
   if (done) return done;
   switch (done.error().code) {
     case ErrorCode::not_found:
@@ -39,11 +40,10 @@ Result<void> come_back_if_nothing_happened(Result<void> done, const NestedRoots:
 }  // namespace
 
 // The one way through every mutation: lock and mark, backend, records, provider.
-template <typename T>
-Result<T> CachedFileSystem::mutate(const Context& ctx, PathView path, MutationPlan plan,
-                                   const std::function<Result<T>()>& operation,
-                                   const std::function<std::optional<NewValue>(const T&)>& new_value,
-                                   const std::function<void(MutationPlan&)>& complete) {
+template <typename R>
+R CachedFileSystem::mutate(const Context& ctx, PathView path, MutationPlan plan, const std::function<R()>& operation,
+                           const std::function<std::optional<NewValue>(const typename R::value_type&)>& new_value,
+                           const std::function<void(MutationPlan&)>& complete) {
   if (domain_->in_child()) {  // of fork(): nothing is cached there
     const auto pass = domain_->gate().enter(*identity_);
     return pass ? operation() : std::unexpected(pass.error());
@@ -51,12 +51,12 @@ Result<T> CachedFileSystem::mutate(const Context& ctx, PathView path, MutationPl
   if (!moved()) {
     Result<Mutation> mutation = Mutation::begin(*domain_, std::move(plan), ctx.deadline, complete);
     if (!mutation) return std::unexpected(std::move(mutation.error()));
-    if (!moved()) return carry_out<T>(ctx, path, *mutation, operation, new_value);
+    if (!moved()) return carry_out<R>(ctx, path, *mutation, operation, new_value);
     mutation->abandon();  // the root went elsewhere while this call waited for its lock
   }
   Result<Mutation> mutation = Mutation::begin(*domain_, plan_everything(), ctx.deadline);
   if (!mutation) return std::unexpected(std::move(mutation.error()));
-  return carry_out<T>(ctx, path, *mutation, operation, {});
+  return carry_out<R>(ctx, path, *mutation, operation, {});
 }
 
 MutationPlan CachedFileSystem::plan_everything() const {
@@ -67,19 +67,17 @@ MutationPlan CachedFileSystem::plan_everything() const {
   return everything;
 }
 
-template <typename T>
-Result<T> CachedFileSystem::carry_out(const Context& ctx, PathView path, Mutation& mutation,
-                                      const std::function<Result<T>()>& operation,
-                                      const std::function<std::optional<NewValue>(const T&)>& new_value) {
+template <typename R>
+R CachedFileSystem::carry_out(const Context& ctx, PathView path, Mutation& mutation,
+                              const std::function<R()>& operation,
+                              const std::function<std::optional<NewValue>(const typename R::value_type&)>& new_value) {
   if (!rule_enabled(Rule::kClockAfterBackend)) mutation.settle();
   RAGFS_PAUSE_POINT("mutation.before_backend");
-  ctx.via_symlink = false;
-  ctx.may_land_again = false;
-  Result<T> result = operation();
-  const bool aliased = ctx.via_symlink;
-  const bool late = ctx.may_land_again || may_still_land(result);
+  R result = operation();
+  const bool aliased = flags_of(result).aliased;
+  const bool late = may_still_land(result);
   RAGFS_PAUSE_POINT("mutation.after_backend");
-  if (!result && !rule_enabled(Rule::kFailedMutationRecords)) {
+  if (!result.has_value() && !rule_enabled(Rule::kFailedMutationRecords)) {
     mutation.abandon();
     return result;
   }
@@ -89,10 +87,10 @@ Result<T> CachedFileSystem::carry_out(const Context& ctx, PathView path, Mutatio
   if (aliased) refuse_aliases_of(ctx, path);
   if (ahead_) ahead_->seen_change(path);
   std::optional<NewValue> value;
-  if (result && new_value && !aliased && !late) value = new_value(*result);
+  if (result.has_value() && new_value && !aliased && !late) value = new_value(*result);
   const std::span<const NewValue> values = value ? std::span<const NewValue>(&*value, 1) : std::span<const NewValue>();
   const Result<void> published = mutation.publish(values, ctx.deadline);
-  if (result && !published) return std::unexpected(published.error());
+  if (result.has_value() && !published) return std::unexpected(published.error());
   return result;
 }
 
@@ -134,20 +132,22 @@ void CachedFileSystem::refuse_aliases_of(const Context& ctx, PathView path) {
 }
 
 Result<void> CachedFileSystem::mutate_void(const Context& ctx, PathView path, MutationPlan plan,
-                                           const std::function<Result<void>()>& operation,
+                                           const std::function<FlaggedResult<void>()>& operation,
                                            const std::function<void(MutationPlan&)>& complete) {
-  const auto as_value = [&]() -> Result<bool> {
-    Result<void> result = operation();
+  const auto as_value = [&]() -> FlaggedResult<bool> {
+    FlaggedResult<void> result = operation();
     if (!result) return std::unexpected(std::move(result.error()));
-    return true;
+    FlaggedResult<bool> succeeded = true;
+    add_flags(succeeded, flags_of(result));
+    return succeeded;
   };
-  Result<bool> done = mutate<bool>(ctx, path, std::move(plan), as_value, {}, complete);
+  Result<bool> done = mutate<FlaggedResult<bool>>(ctx, path, std::move(plan), as_value, {}, complete);
   if (!done) return std::unexpected(std::move(done.error()));
   return {};
 }
 
 Result<void> CachedFileSystem::mutate_file(const Context& ctx, PathView path,
-                                           const std::function<Result<void>()>& operation) {
+                                           const std::function<FlaggedResult<void>()>& operation) {
   const Target target(*this, path);
   MutationPlan affected = plan();
   affected.lock(target.identity_path(), PathLockKind::exact);
@@ -156,7 +156,7 @@ Result<void> CachedFileSystem::mutate_file(const Context& ctx, PathView path,
 }
 
 Result<void> CachedFileSystem::mutate_path(const Context& ctx, PathView path,
-                                           const std::function<Result<void>()>& operation) {
+                                           const std::function<FlaggedResult<void>()>& operation) {
   const Target target(*this, path);
   MutationPlan affected = plan();
   affected.lock(target.identity_path(), PathLockKind::exact);
@@ -164,15 +164,15 @@ Result<void> CachedFileSystem::mutate_path(const Context& ctx, PathView path,
   return mutate_void(ctx, path, std::move(affected), operation);
 }
 
-Result<void> CachedFileSystem::create(const Context& ctx, PathView path) {
+FlaggedResult<void> CachedFileSystem::create(const Context& ctx, PathView path) {
   return mutate_file(ctx, path, [&] { return backend_->create(ctx, path); });
 }
 
-Result<void> CachedFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> CachedFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
   return mutate_path(ctx, path, [&] { return backend_->mkdir(ctx, path, mode); });
 }
 
-Result<void> CachedFileSystem::remove(const Context& ctx, PathView path) {
+FlaggedResult<void> CachedFileSystem::remove(const Context& ctx, PathView path) {
   const Target target(*this, path);
   return mutate_path(ctx, path, [&] {
     const NestedRoots::Marked marked = identity_->nested.leave(real_place(ctx, path));
@@ -180,17 +180,17 @@ Result<void> CachedFileSystem::remove(const Context& ctx, PathView path) {
   });
 }
 
-Result<void> CachedFileSystem::truncate(const Context& ctx, PathView path, uint64_t size) {
+FlaggedResult<void> CachedFileSystem::truncate(const Context& ctx, PathView path, uint64_t size) {
   return mutate_file(ctx, path, [&] { return backend_->truncate(ctx, path, size); });
 }
 
-Result<void> CachedFileSystem::touch(const Context& ctx, PathView path) {
+FlaggedResult<void> CachedFileSystem::touch(const Context& ctx, PathView path) {
   return mutate_path(ctx, path, [&] { return backend_->touch(ctx, path); });
 }
 
 Result<void> CachedFileSystem::sync(const Context& ctx, PathView path) { return backend_->sync(ctx, path); }
 
-Result<void> CachedFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> CachedFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
   return mutate_path(ctx, path, [&] { return backend_->chmod(ctx, path, mode); });
 }
 
@@ -212,7 +212,7 @@ Result<WriteResult> CachedFileSystem::write(const Context& ctx, PathView path, s
   affected.lock(target.identity_path(), PathLockKind::exact);
   affected.affect_file(target.identity_path());
   const bool whole_file = flag == WriteFlag::create || flag == WriteFlag::create_new || flag == WriteFlag::truncate;
-  return mutate<WriteResult>(
+  return mutate<Result<WriteResult>>(
       ctx, path, std::move(affected), [&] { return backend_->write(ctx, path, data, offset, flag); },
       [&](const WriteResult& written) { return whole_file ? value_of(ctx, target, data, written) : std::nullopt; });
 }
@@ -229,13 +229,10 @@ std::optional<std::vector<Result<WriteResult>>> CachedFileSystem::mutate_many(
     return std::nullopt;
   }
   RAGFS_PAUSE_POINT("mutation.before_backend");
-  ctx.via_symlink = false;
-  ctx.may_land_again = false;
   std::vector<Result<WriteResult>> results = operation();
-  const bool aliased = ctx.via_symlink;  // maybe only some of them: all are treated alike
+  const bool aliased = flags_of(results).aliased;  // maybe only some of them: all are treated alike
   RAGFS_PAUSE_POINT("mutation.after_backend");
-  const bool late =
-      ctx.may_land_again || std::ranges::any_of(results, [](const auto& result) { return may_still_land(result); });
+  const bool late = std::ranges::any_of(results, [](const auto& result) { return may_still_land(result); });
   mutation->settle(late, backend_->traits().late_apply_bound_ms);
   std::vector<NewValue> values;
   for (size_t i = 0; i < targets.size(); ++i) {
@@ -271,26 +268,26 @@ std::vector<Result<WriteResult>> CachedFileSystem::write_many(const Context& ctx
   return written ? *std::move(written) : FileSystem::write_many(ctx, items);
 }
 
-Result<bool> CachedFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                                 std::string_view replacement) {
+FlaggedResult<bool> CachedFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
+                                                        std::string_view replacement) {
   const Target target(*this, path);
   MutationPlan affected = plan();
   affected.lock(target.identity_path(), PathLockKind::exact);
   affected.affect_file(target.identity_path());
-  return mutate<bool>(ctx, path, std::move(affected),
-                      [&] { return backend_->compare_and_write(ctx, path, expected, replacement); });
+  return mutate<FlaggedResult<bool>>(ctx, path, std::move(affected),
+                                     [&] { return backend_->compare_and_write(ctx, path, expected, replacement); });
 }
 
-Result<bool> CachedFileSystem::compare_and_remove(const Context& ctx, PathView path, std::string_view expected) {
+FlaggedResult<bool> CachedFileSystem::compare_and_remove(const Context& ctx, PathView path, std::string_view expected) {
   const Target target(*this, path);
   MutationPlan affected = plan();
   affected.lock(target.identity_path(), PathLockKind::exact);
   affected.affect_path(target.identity_path());
-  return mutate<bool>(ctx, path, std::move(affected),
-                      [&] { return backend_->compare_and_remove(ctx, path, expected); });
+  return mutate<FlaggedResult<bool>>(ctx, path, std::move(affected),
+                                     [&] { return backend_->compare_and_remove(ctx, path, expected); });
 }
 
-Result<void> CachedFileSystem::remove_all(const Context& ctx, PathView path) {
+FlaggedResult<void> CachedFileSystem::remove_all(const Context& ctx, PathView path) {
   const Target target(*this, path);
   MutationPlan affected = plan();
   affected.lock(target.identity_path(), PathLockKind::subtree);
@@ -310,12 +307,12 @@ Result<void> CachedFileSystem::invalidate(const Context& ctx, PathView path) {
 }
 
 // mutate() looks after the aliases of the target; a move changes the source's as well.
-Result<void> CachedFileSystem::both_sides(const Context& ctx, PathView from, Result<void> moved) {
-  if (ctx.via_symlink) refuse_aliases_of(ctx, from);
+FlaggedResult<void> CachedFileSystem::both_sides(const Context& ctx, PathView from, FlaggedResult<void> moved) {
+  if (flags_of(moved).aliased) refuse_aliases_of(ctx, from);
   return moved;
 }
 
-Result<void> CachedFileSystem::rename(const Context& ctx, PathView from, PathView to) {
+FlaggedResult<void> CachedFileSystem::rename(const Context& ctx, PathView from, PathView to) {
   const Target source(*this, from);
   const Target target(*this, to);
   MutationPlan affected = plan();
@@ -343,7 +340,7 @@ Result<void> CachedFileSystem::rename(const Context& ctx, PathView from, PathVie
       });
 }
 
-Result<void> CachedFileSystem::replace(const Context& ctx, PathView from, PathView to) {
+FlaggedResult<void> CachedFileSystem::replace(const Context& ctx, PathView from, PathView to) {
   const Target source(*this, from);
   const Target target(*this, to);
   MutationPlan affected = plan();
@@ -392,7 +389,7 @@ void CachedFileSystem::plan_missing_ancestors(const Context& ctx, const std::deq
   }
 }
 
-Result<void> CachedFileSystem::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> CachedFileSystem::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
   const Target target(*this, path);
   MutationPlan affected = plan();
   affected.lock(target.identity_path(), PathLockKind::exact);
@@ -410,7 +407,7 @@ Result<WriteResult> CachedFileSystem::copy(const Context& ctx, PathView from, Pa
   affected.lock(target.identity_path(), PathLockKind::exact);
   affected.may_create_ancestors(target.identity_path());
   affected.affect_file(target.identity_path());
-  return mutate<WriteResult>(
+  return mutate<Result<WriteResult>>(
       ctx, to, std::move(affected), [&] { return backend_->copy(ctx, from, to); }, {},
       [&](MutationPlan& more) { plan_missing_ancestors(ctx, to, target, more); });
 }

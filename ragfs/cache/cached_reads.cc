@@ -112,9 +112,8 @@ std::optional<CacheHit> CachedFileSystem::revalidate(const Context& ctx, const T
   };
   if (rule_enabled(Rule::kRestampIsFill)) begin();
   if (moved()) return std::nullopt;
-  ctx.via_symlink = false;
   const uint64_t listed = listed_version(ctx, target);
-  Result<std::string> version = std::string(info.version);
+  FlaggedResult<std::string> version = std::string(info.version);
   if (listed != hash64(info.version)) {
     version =
         listed == 0 ? backend_->version(ctx, target.path) : fail(ErrorCode::not_found, "another version is listed");
@@ -122,7 +121,7 @@ std::optional<CacheHit> CachedFileSystem::revalidate(const Context& ctx, const T
   RAGFS_PAUSE_POINT("revalidate.version_read");
   if (!rule_enabled(Rule::kRestampIsFill)) begin();
   const bool racy = info.filled_at_ns - info.mtime_ns < kRacyNs && rule_enabled(Rule::kRacyTimestamp);
-  const bool same = !ctx.via_symlink && version && *version == info.version;
+  const bool same = !flags_of(version).aliased && version && *version == info.version;
   if (!same || (racy && !backend_->proves_content(*version, hit.envelope.payload))) {
     domain_->counters().add(CacheCounter::revalidate_failed);
     return std::nullopt;
@@ -193,19 +192,18 @@ template CachedFileSystem::Turn<SharedListing> CachedFileSystem::take_turn<Share
 
 Result<FileContent> CachedFileSystem::lead_file(const Context& ctx, const Target& target, Turn<FileContent>& turn) {
   RAGFS_PAUSE_POINT("fill.before_backend_read");
-  ctx.via_symlink = false;
   Result<FileContent> content = backend_->read_file(ctx, target.path);
   backend_reads_.add(domain_->now_ns() - turn.began_ns());
   RAGFS_PAUSE_POINT("fill.after_backend_read");
   if (content && !rule_enabled(Rule::kVersionBeforeBytes)) {
     content->meta.version = backend_->version(ctx, target.path).value_or("");
   }
-  turn.publish(content, ctx.via_symlink || (content && !content->meta.cacheable));
+  turn.publish(content, flags_of(content).aliased);
   const CoherenceDomain::Fill* const fill = turn.fill();
   if (fill == nullptr) return content;
   if (!content) {
     // Reached through a link, the path may come into being without a mutation of it.
-    if (ctx.via_symlink) return content;
+    if (flags_of(content).aliased) return content;
     const CacheDecision policy = policy_.cache_policy(target.path, CacheOp::read, ctx);
     const bool absent = content.error().code == ErrorCode::not_found || !rule_enabled(Rule::kNegativeTrueNotFound);
     if (absent && !identity_->use.shared && policy.negative_ttl_ms > 0) {
@@ -244,10 +242,9 @@ Result<T> CachedFileSystem::read_past(const Context& ctx, PathView path, const s
     return fail(ErrorCode::not_found, std::string(path.text()));
   }
   const std::optional<CoherenceDomain::Fill> fill = domain_->begin_fill();
-  ctx.via_symlink = false;
   Result<T> result = read();
   const bool absent = !result && result.error().code == ErrorCode::not_found;
-  if (fill && absent && !ctx.via_symlink && !moved())
+  if (fill && absent && !flags_of(result).aliased && !moved())
     domain_->remember_absent(target.at, *fill, policy.negative_ttl_ms);
   return result;
 }
@@ -312,10 +309,9 @@ Result<FileContent> CachedFileSystem::read_file(const Context& ctx, PathView pat
 Result<SharedListing> CachedFileSystem::lead_listing(const Context& ctx, const Target& target,
                                                      Turn<SharedListing>& turn) {
   RAGFS_PAUSE_POINT("fill.before_backend_list");
-  ctx.via_symlink = false;
-  Result<std::vector<FileInfo>> entries = backend_->read_dir(ctx, target.path);
+  FlaggedResult<std::vector<FileInfo>> entries = backend_->read_dir(ctx, target.path);
   backend_listings_.add(domain_->now_ns() - turn.began_ns());
-  const bool through_link = ctx.via_symlink;
+  const bool through_link = flags_of(entries).aliased;
   RAGFS_PAUSE_POINT("fill.after_backend_list");
   if (!entries) {
     Result<SharedListing> failed = std::unexpected(std::move(entries.error()));
@@ -372,7 +368,7 @@ Result<SharedListing> CachedFileSystem::list(const Context& ctx, PathView path) 
   return list_through(ctx, target);
 }
 
-Result<std::vector<FileInfo>> CachedFileSystem::read_dir(const Context& ctx, PathView path) {
+FlaggedResult<std::vector<FileInfo>> CachedFileSystem::read_dir(const Context& ctx, PathView path) {
   if (!ahead_ || ctx.bypass_cache || !serves(path)) return entries_of(ctx, path);
   Result<SharedListing> listing = list(ctx, path);
   if (!listing) return std::unexpected(std::move(listing.error()));

@@ -102,11 +102,10 @@ void CachedFileSystem::Walk::fetch_below(PathView dir, size_t most_questions) {
   const Result<CoherenceDomain::DirectRead> place = fs_.domain_->enter_direct_read(ctx_.deadline);
   if (!place) return;
   RAGFS_PAUSE_POINT("walk.before_backend_list");
-  ctx_.via_symlink = false;
-  Result<std::vector<DirectoryListing>> found = fs_.backend_->read_dirs_below(ctx_, dir, most_questions);
+  FlaggedResult<std::vector<DirectoryListing>> found = fs_.backend_->read_dirs_below(ctx_, dir, most_questions);
   RAGFS_PAUSE_POINT("walk.after_backend_list");
   if (!found) return;  // who asks for them one by one learns why
-  if (ctx_.via_symlink) fill.reset();
+  if (flags_of(found).aliased) fill.reset();
   for (DirectoryListing& listing : *found) {
     tidy_listing(listing.entries);
     if (fill && fs_.serves(listing.path)) {

@@ -62,7 +62,7 @@ Result<WriteResult> as_copied(Result<WriteResult> result) {
 }
 
 Context past_the_cache(const Context& ctx) {
-  Context past = ctx.for_piece();
+  Context past = ctx;
   past.bypass_cache = true;
   return past;
 }
@@ -185,21 +185,21 @@ Result<bool> EncryptedFileSystem::edit(const Context& ctx, PathView path, const 
   return fail(ErrorCode::would_block, fmt::format("{}: others go on writing it", path.text()));
 }
 
-Result<void> EncryptedFileSystem::create(const Context& ctx, PathView path) {
+FlaggedResult<void> EncryptedFileSystem::create(const Context& ctx, PathView path) {
   if (is_internal_name(path.name())) return inner_->create(ctx, path);
   auto made = write(ctx, path, "", 0, WriteFlag::create_new);
   return made ? Result<void>{} : std::unexpected(std::move(made.error()));
 }
 
-Result<void> EncryptedFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> EncryptedFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
   return inner_->mkdir(ctx, path, mode);
 }
 
-Result<void> EncryptedFileSystem::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> EncryptedFileSystem::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
   return inner_->ensure_parent_dirs(ctx, path, mode);
 }
 
-Result<void> EncryptedFileSystem::remove(const Context& ctx, PathView path) {
+FlaggedResult<void> EncryptedFileSystem::remove(const Context& ctx, PathView path) {
   if (const auto allowed = refuse_mark(path); !allowed) return allowed;
   if (!path.is_root()) return inner_->remove(ctx, path);
   // The file that marks the tree as encrypted is in it and does not show.
@@ -209,7 +209,7 @@ Result<void> EncryptedFileSystem::remove(const Context& ctx, PathView path) {
   return fail(ErrorCode::invalid_operation, "the root cannot be removed");
 }
 
-Result<void> EncryptedFileSystem::remove_all(const Context& ctx, PathView path) {
+FlaggedResult<void> EncryptedFileSystem::remove_all(const Context& ctx, PathView path) {
   if (const auto allowed = refuse_mark(path); !allowed) return allowed;
   if (!path.is_root()) return inner_->remove_all(ctx, path);
   // All but the mark: without it the tree could be mounted, and written, as a plain one.
@@ -280,8 +280,8 @@ Result<WriteResult> EncryptedFileSystem::write(const Context& ctx, PathView path
                       .version = inner_->version(ctx, path).value_or(std::string())}};
 }
 
-Result<bool> EncryptedFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                                    std::string_view replacement) {
+FlaggedResult<bool> EncryptedFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
+                                                           std::string_view replacement) {
   if (is_internal_name(path.name())) return inner_->compare_and_write(ctx, path, expected, replacement);
   auto edited = edit(ctx, path, [&](std::string_view content) {
     return Result<std::optional<std::string>>(content == expected ? std::optional(std::string(replacement))
@@ -291,7 +291,8 @@ Result<bool> EncryptedFileSystem::compare_and_write(const Context& ctx, PathView
   return edited;
 }
 
-Result<bool> EncryptedFileSystem::compare_and_remove(const Context& ctx, PathView path, std::string_view expected) {
+FlaggedResult<bool> EncryptedFileSystem::compare_and_remove(const Context& ctx, PathView path,
+                                                            std::string_view expected) {
   if (const auto allowed = refuse_mark(path); !allowed) return std::unexpected(allowed.error());
   if (is_internal_name(path.name())) return inner_->compare_and_remove(ctx, path, expected);
   const Result<Bytes> stored = inner_->read(past_the_cache(ctx), path, 0, 0);
@@ -302,7 +303,7 @@ Result<bool> EncryptedFileSystem::compare_and_remove(const Context& ctx, PathVie
   return content->view() == expected ? inner_->compare_and_remove(ctx, path, stored->view()) : false;
 }
 
-Result<void> EncryptedFileSystem::truncate(const Context& ctx, PathView path, uint64_t size) {
+FlaggedResult<void> EncryptedFileSystem::truncate(const Context& ctx, PathView path, uint64_t size) {
   if (is_internal_name(path.name())) return inner_->truncate(ctx, path, size);
   auto edited = edit(ctx, path, [&](std::string_view content) -> Result<std::optional<std::string>> {
     if (size > kMaxEditedBytes && size > content.size()) return fail(ErrorCode::full, std::string(path.text()));
@@ -313,7 +314,7 @@ Result<void> EncryptedFileSystem::truncate(const Context& ctx, PathView path, ui
   return edited ? Result<void>{} : std::unexpected(std::move(edited.error()));
 }
 
-Result<void> EncryptedFileSystem::touch(const Context& ctx, PathView path) {
+FlaggedResult<void> EncryptedFileSystem::touch(const Context& ctx, PathView path) {
   if (is_internal_name(path.name())) return inner_->touch(ctx, path);
   Result<void> made = create(ctx, path);
   if (made || made.error().code != ErrorCode::already_exists) return made;
@@ -322,11 +323,11 @@ Result<void> EncryptedFileSystem::touch(const Context& ctx, PathView path) {
 
 Result<void> EncryptedFileSystem::sync(const Context& ctx, PathView path) { return inner_->sync(ctx, path); }
 
-Result<void> EncryptedFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> EncryptedFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
   return inner_->chmod(ctx, path, mode);
 }
 
-Result<std::vector<FileInfo>> EncryptedFileSystem::read_dir(const Context& ctx, PathView path) {
+FlaggedResult<std::vector<FileInfo>> EncryptedFileSystem::read_dir(const Context& ctx, PathView path) {
   auto entries = inner_->read_dir(ctx, path);
   if (entries) show_content_sizes(path, *entries);
   return entries;
@@ -392,7 +393,7 @@ std::vector<Result<WriteResult>> EncryptedFileSystem::write_many(const Context& 
   return results;
 }
 
-Result<std::string> EncryptedFileSystem::version(const Context& ctx, PathView path) {
+FlaggedResult<std::string> EncryptedFileSystem::version(const Context& ctx, PathView path) {
   return inner_->version(ctx, path);
 }
 
@@ -418,7 +419,7 @@ Result<void> EncryptedFileSystem::move_to_account(const Context& ctx, PathView f
   return fail(ErrorCode::would_block, fmt::format("{}: others go on writing it", from.text()));
 }
 
-Result<void> EncryptedFileSystem::rename(const Context& ctx, PathView from, PathView to) {
+FlaggedResult<void> EncryptedFileSystem::rename(const Context& ctx, PathView from, PathView to) {
   if (const auto allowed = refuse_mark(from, to); !allowed) return allowed;
   if (account_of(from) == account_of(to) || is_internal_name(from.name())) return inner_->rename(ctx, from, to);
   const Result<FileInfo> info = inner_->stat(ctx, from);
@@ -432,7 +433,7 @@ Result<void> EncryptedFileSystem::rename(const Context& ctx, PathView from, Path
                           account_of(from), to.text()));
 }
 
-Result<void> EncryptedFileSystem::replace(const Context& ctx, PathView from, PathView to) {
+FlaggedResult<void> EncryptedFileSystem::replace(const Context& ctx, PathView from, PathView to) {
   if (const auto allowed = refuse_mark(from, to); !allowed) return allowed;
   if (account_of(from) == account_of(to)) return inner_->replace(ctx, from, to);
   return FileSystem::replace(ctx, from, to);  // by rename()

@@ -90,7 +90,7 @@ bool AgfsView::is_virtual(const Error& error, const Below& below) const {
   return below.any && error.code == ErrorCode::not_found;
 }
 
-Result<std::vector<FileInfo>> AgfsView::read_dir(const Context& ctx, PathView path) {
+FlaggedResult<std::vector<FileInfo>> AgfsView::read_dir(const Context& ctx, PathView path) {
   const Below under = below(path);
   Result<std::vector<FileInfo>> entries = top_->read_dir(ctx, path);
   if (!entries) {
@@ -210,17 +210,19 @@ Result<void> AgfsView::grep(const Context& ctx, PathView path, const GrepOptions
   return {};
 }
 
-Result<void> AgfsView::create(const Context& ctx, PathView path) { return top_->create(ctx, path); }
+FlaggedResult<void> AgfsView::create(const Context& ctx, PathView path) { return top_->create(ctx, path); }
 
-Result<void> AgfsView::mkdir(const Context& ctx, PathView path, uint32_t mode) { return top_->mkdir(ctx, path, mode); }
+FlaggedResult<void> AgfsView::mkdir(const Context& ctx, PathView path, uint32_t mode) {
+  return top_->mkdir(ctx, path, mode);
+}
 
-Result<void> AgfsView::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> AgfsView::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
   return top_->ensure_parent_dirs(ctx, path, mode);
 }
 
-Result<void> AgfsView::remove(const Context& ctx, PathView path) { return top_->remove(ctx, path); }
+FlaggedResult<void> AgfsView::remove(const Context& ctx, PathView path) { return top_->remove(ctx, path); }
 
-Result<void> AgfsView::remove_all(const Context& ctx, PathView path) { return top_->remove_all(ctx, path); }
+FlaggedResult<void> AgfsView::remove_all(const Context& ctx, PathView path) { return top_->remove_all(ctx, path); }
 
 Result<Bytes> AgfsView::read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
   return top_->read(ctx, path, offset, size);
@@ -238,36 +240,42 @@ Result<WriteResult> AgfsView::write(const Context& ctx, PathView path, std::stri
   return top_->write(ctx, path, data, offset, flag);
 }
 
-Result<bool> AgfsView::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                         std::string_view replacement) {
+FlaggedResult<bool> AgfsView::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
+                                                std::string_view replacement) {
   return top_->compare_and_write(ctx, path, expected, replacement);
 }
 
-Result<bool> AgfsView::compare_and_remove(const Context& ctx, PathView path, std::string_view expected) {
+FlaggedResult<bool> AgfsView::compare_and_remove(const Context& ctx, PathView path, std::string_view expected) {
   return top_->compare_and_remove(ctx, path, expected);
 }
 
-Result<void> AgfsView::truncate(const Context& ctx, PathView path, uint64_t size) {
+FlaggedResult<void> AgfsView::truncate(const Context& ctx, PathView path, uint64_t size) {
   return top_->truncate(ctx, path, size);
 }
 
-Result<void> AgfsView::touch(const Context& ctx, PathView path) { return top_->touch(ctx, path); }
+FlaggedResult<void> AgfsView::touch(const Context& ctx, PathView path) { return top_->touch(ctx, path); }
 
 Result<void> AgfsView::sync(const Context& ctx, PathView path) { return top_->sync(ctx, path); }
 
-Result<void> AgfsView::chmod(const Context& ctx, PathView path, uint32_t mode) { return top_->chmod(ctx, path, mode); }
+FlaggedResult<void> AgfsView::chmod(const Context& ctx, PathView path, uint32_t mode) {
+  return top_->chmod(ctx, path, mode);
+}
 
 Result<std::vector<FileInfo>> AgfsView::read_internal_dir(const Context& ctx, PathView path) {
   return top_->read_internal_dir(ctx, path);
 }
 
-Result<std::string> AgfsView::version(const Context& ctx, PathView path) { return top_->version(ctx, path); }
+FlaggedResult<std::string> AgfsView::version(const Context& ctx, PathView path) { return top_->version(ctx, path); }
 
 Result<Path> AgfsView::resolve(const Context& ctx, PathView path) { return top_->resolve(ctx, path); }
 
-Result<void> AgfsView::rename(const Context& ctx, PathView from, PathView to) { return top_->rename(ctx, from, to); }
+FlaggedResult<void> AgfsView::rename(const Context& ctx, PathView from, PathView to) {
+  return top_->rename(ctx, from, to);
+}
 
-Result<void> AgfsView::replace(const Context& ctx, PathView from, PathView to) { return top_->replace(ctx, from, to); }
+FlaggedResult<void> AgfsView::replace(const Context& ctx, PathView from, PathView to) {
+  return top_->replace(ctx, from, to);
+}
 
 Result<WriteResult> AgfsView::copy(const Context& ctx, PathView from, PathView to) { return top_->copy(ctx, from, to); }
 

@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "ragfs/fs/tracked_call.h"
+
 namespace ragfs {
 
 DirectoryView::DirectoryView(std::shared_ptr<FileSystem> whole, const Path& directory)
@@ -32,32 +34,34 @@ auto DirectoryView::at(PathView from, PathView to, const Call& call) const -> de
   return call(source->view(), target->view());
 }
 
-Result<void> DirectoryView::create(const Context& ctx, PathView path) {
+FlaggedResult<void> DirectoryView::create(const Context& ctx, PathView path) {
   return at(path, [&](PathView p) { return whole_->create(ctx, p); });
 }
 
-Result<void> DirectoryView::mkdir(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> DirectoryView::mkdir(const Context& ctx, PathView path, uint32_t mode) {
   return at(path, [&](PathView p) { return whole_->mkdir(ctx, p, mode); });
 }
 
-Result<void> DirectoryView::remove(const Context& ctx, PathView path) {
+FlaggedResult<void> DirectoryView::remove(const Context& ctx, PathView path) {
   if (!path.is_root()) return at(path, [&](PathView p) { return whole_->remove(ctx, p); });
   const Result<std::vector<FileInfo>> entries = read_dir(ctx, path);
   if (!entries) return std::unexpected(entries.error());
   return fail(entries->empty() ? ErrorCode::invalid_operation : ErrorCode::directory_not_empty, "/");
 }
 
-Result<void> DirectoryView::remove_all(const Context& ctx, PathView path) {
+FlaggedResult<void> DirectoryView::remove_all(const Context& ctx, PathView path) {
   if (!path.is_root()) return at(path, [&](PathView p) { return whole_->remove_all(ctx, p); });
   const Result<std::vector<FileInfo>> entries = read_dir(ctx, path);
   if (!entries) return std::unexpected(entries.error());
-  for (const FileInfo& entry : *entries) {
-    const Result<Path> below = Path::join(directory_, entry.name);
-    if (!below) return std::unexpected(below.error());
-    const Result<void> gone = whole_->remove_all(ctx, *below);
-    if (!gone && gone.error().code != ErrorCode::not_found) return gone;
-  }
-  return {};
+  return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
+    for (const FileInfo& entry : *entries) {
+      const Result<Path> below = Path::join(directory_, entry.name);
+      if (!below) return std::unexpected(below.error());
+      const Result<void> gone = call.merge(whole_->remove_all(ctx, *below));
+      if (!gone && gone.error().code != ErrorCode::not_found) return gone;
+    }
+    return {};
+  });
 }
 
 Result<Bytes> DirectoryView::read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
@@ -73,20 +77,20 @@ Result<WriteResult> DirectoryView::write(const Context& ctx, PathView path, std:
   return at(path, [&](PathView p) { return whole_->write(ctx, p, data, offset, flag); });
 }
 
-Result<bool> DirectoryView::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                              std::string_view replacement) {
+FlaggedResult<bool> DirectoryView::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
+                                                     std::string_view replacement) {
   return at(path, [&](PathView p) { return whole_->compare_and_write(ctx, p, expected, replacement); });
 }
 
-Result<bool> DirectoryView::compare_and_remove(const Context& ctx, PathView path, std::string_view expected) {
+FlaggedResult<bool> DirectoryView::compare_and_remove(const Context& ctx, PathView path, std::string_view expected) {
   return at(path, [&](PathView p) { return whole_->compare_and_remove(ctx, p, expected); });
 }
 
-Result<void> DirectoryView::truncate(const Context& ctx, PathView path, uint64_t size) {
+FlaggedResult<void> DirectoryView::truncate(const Context& ctx, PathView path, uint64_t size) {
   return at(path, [&](PathView p) { return whole_->truncate(ctx, p, size); });
 }
 
-Result<void> DirectoryView::touch(const Context& ctx, PathView path) {
+FlaggedResult<void> DirectoryView::touch(const Context& ctx, PathView path) {
   return at(path, [&](PathView p) { return whole_->touch(ctx, p); });
 }
 
@@ -94,11 +98,11 @@ Result<void> DirectoryView::sync(const Context& ctx, PathView path) {
   return at(path, [&](PathView p) { return whole_->sync(ctx, p); });
 }
 
-Result<void> DirectoryView::chmod(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> DirectoryView::chmod(const Context& ctx, PathView path, uint32_t mode) {
   return at(path, [&](PathView p) { return whole_->chmod(ctx, p, mode); });
 }
 
-Result<std::vector<FileInfo>> DirectoryView::read_dir(const Context& ctx, PathView path) {
+FlaggedResult<std::vector<FileInfo>> DirectoryView::read_dir(const Context& ctx, PathView path) {
   return at(path, [&](PathView p) { return whole_->read_dir(ctx, p); });
 }
 
@@ -108,15 +112,15 @@ Result<FileInfo> DirectoryView::stat(const Context& ctx, PathView path) {
   return info;
 }
 
-Result<std::string> DirectoryView::version(const Context& ctx, PathView path) {
+FlaggedResult<std::string> DirectoryView::version(const Context& ctx, PathView path) {
   return at(path, [&](PathView p) { return whole_->version(ctx, p); });
 }
 
-Result<void> DirectoryView::rename(const Context& ctx, PathView from, PathView to) {
+FlaggedResult<void> DirectoryView::rename(const Context& ctx, PathView from, PathView to) {
   return at(from, to, [&](PathView f, PathView t) { return whole_->rename(ctx, f, t); });
 }
 
-Result<void> DirectoryView::replace(const Context& ctx, PathView from, PathView to) {
+FlaggedResult<void> DirectoryView::replace(const Context& ctx, PathView from, PathView to) {
   return at(from, to, [&](PathView f, PathView t) { return whole_->replace(ctx, f, t); });
 }
 

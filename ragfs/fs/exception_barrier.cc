@@ -9,20 +9,27 @@
 namespace ragfs {
 namespace {
 
+// An exception loses the call's ResultFlags, so the error has every flag that this backend can set.
+std::unexpected<Error> fail_thrown(const FileSystem& backend, std::string message) {
+  const FileSystemTraits& traits = backend.traits();
+  const ResultFlags flags{.aliased = traits.symlinks, .outcome_unknown = traits.late_apply_bound_ms > 0};
+  return std::unexpected(Error{.code = ErrorCode::internal, .message = std::move(message), .flags = flags});
+}
+
 template <typename Call>
-auto caught(PathView path, const Call& call) -> decltype(call()) {
+auto caught(const FileSystem& backend, PathView path, const Call& call) -> decltype(call()) {
   try {
     return call();
   } catch (const std::exception& thrown) {
-    return fail(ErrorCode::internal, fmt::format("{}: the backend threw: {}", path.text(), thrown.what()));
+    return fail_thrown(backend, fmt::format("{}: the backend threw: {}", path.text(), thrown.what()));
   } catch (...) {
-    return fail(ErrorCode::internal, fmt::format("{}: the backend threw", path.text()));
+    return fail_thrown(backend, fmt::format("{}: the backend threw", path.text()));
   }
 }
 
 // The same for an answer a path.
 template <typename Item, typename Call>
-auto caught_all(std::span<const Item> items, const Call& call) -> decltype(call()) {
+auto caught_all(const FileSystem& backend, std::span<const Item> items, const Call& call) -> decltype(call()) {
   using Answers = decltype(call());
   std::string why;
   try {
@@ -32,64 +39,65 @@ auto caught_all(std::span<const Item> items, const Call& call) -> decltype(call(
   } catch (...) {
     why = "the backend threw";
   }
-  return Answers(items.size(), typename Answers::value_type(fail(ErrorCode::internal, std::move(why))));
+  return Answers(items.size(), typename Answers::value_type(fail_thrown(backend, std::move(why))));
 }
 
 }  // namespace
 
 template <typename Call>
 auto ExceptionBarrier::guard(std::string_view operation, PathView path, const Call& call) -> decltype(call()) {
-  if (slow_.threshold_ns == 0) return caught(path, call);
+  if (slow_.threshold_ns == 0) return caught(*inner_, path, call);
   const int64_t start_ns = Clock::system().monotonic_ns();
-  auto result = caught(path, call);
+  auto result = caught(*inner_, path, call);
   const int64_t took_ns = Clock::system().monotonic_ns() - start_ns;
-  if (took_ns >= slow_.threshold_ns) slow_.told(operation, path, took_ns, result ? nullptr : &result.error());
+  if (took_ns >= slow_.threshold_ns)
+    slow_.told(operation, path, took_ns, result.has_value() ? nullptr : &result.error());
   return result;
 }
 
 std::vector<Result<Bytes>> ExceptionBarrier::read_many(const Context& ctx, std::span<const PathView> paths) {
-  return caught_all(paths, [&] { return inner_->read_many(ctx, paths); });
+  return caught_all(*inner_, paths, [&] { return inner_->read_many(ctx, paths); });
 }
 
 std::vector<Result<FileInfo>> ExceptionBarrier::stat_many(const Context& ctx, std::span<const PathView> paths) {
-  return caught_all(paths, [&] { return inner_->stat_many(ctx, paths); });
+  return caught_all(*inner_, paths, [&] { return inner_->stat_many(ctx, paths); });
 }
 
 std::vector<Result<std::vector<FileInfo>>> ExceptionBarrier::read_dir_many(const Context& ctx,
                                                                            std::span<const PathView> paths) {
-  return caught_all(paths, [&] { return inner_->read_dir_many(ctx, paths); });
+  return caught_all(*inner_, paths, [&] { return inner_->read_dir_many(ctx, paths); });
 }
 
-Result<std::vector<DirectoryListing>> ExceptionBarrier::read_dirs_below(const Context& ctx, PathView path,
-                                                                        size_t most_questions) {
+FlaggedResult<std::vector<DirectoryListing>> ExceptionBarrier::read_dirs_below(const Context& ctx, PathView path,
+                                                                               size_t most_questions) {
   return guard("read_dirs_below", path, [&] { return inner_->read_dirs_below(ctx, path, most_questions); });
 }
 
 std::vector<Result<WriteResult>> ExceptionBarrier::write_many(const Context& ctx, std::span<const WriteItem> items) {
-  return caught_all(items, [&] { return inner_->write_many(ctx, items); });
+  return caught_all(*inner_, items, [&] { return inner_->write_many(ctx, items); });
 }
 
 std::vector<Result<WriteResult>> ExceptionBarrier::copy_many(const Context& ctx, std::span<const CopyItem> items) {
-  return caught_all(items, [&] { return inner_->copy_many(ctx, items); });
+  return caught_all(*inner_, items, [&] { return inner_->copy_many(ctx, items); });
 }
 
-Result<void> ExceptionBarrier::create(const Context& ctx, PathView path) {
+FlaggedResult<void> ExceptionBarrier::create(const Context& ctx, PathView path) {
   return guard("create", path, [&] { return inner_->create(ctx, path); });
 }
 
-Result<void> ExceptionBarrier::mkdir(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> ExceptionBarrier::mkdir(const Context& ctx, PathView path, uint32_t mode) {
   return guard("mkdir", path, [&] { return inner_->mkdir(ctx, path, mode); });
 }
 
-Result<void> ExceptionBarrier::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> ExceptionBarrier::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
   return guard("ensure_parent_dirs", path, [&] { return inner_->ensure_parent_dirs(ctx, path, mode); });
 }
 
-Result<void> ExceptionBarrier::remove(const Context& ctx, PathView path) {
+FlaggedResult<void> ExceptionBarrier::remove(const Context& ctx, PathView path) {
   return guard("remove", path, [&] { return inner_->remove(ctx, path); });
 }
 
-Result<void> ExceptionBarrier::remove_all(const Context& ctx, PathView path) {
+FlaggedResult<void> ExceptionBarrier::remove_all(const Context& ctx, PathView path) {
   return guard("remove_all", path, [&] { return inner_->remove_all(ctx, path); });
 }
 
@@ -106,20 +114,20 @@ Result<WriteResult> ExceptionBarrier::write(const Context& ctx, PathView path, s
   return guard("write", path, [&] { return inner_->write(ctx, path, data, offset, flag); });
 }
 
-Result<bool> ExceptionBarrier::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                                 std::string_view replacement) {
+FlaggedResult<bool> ExceptionBarrier::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
+                                                        std::string_view replacement) {
   return guard("compare_and_write", path, [&] { return inner_->compare_and_write(ctx, path, expected, replacement); });
 }
 
-Result<bool> ExceptionBarrier::compare_and_remove(const Context& ctx, PathView path, std::string_view expected) {
+FlaggedResult<bool> ExceptionBarrier::compare_and_remove(const Context& ctx, PathView path, std::string_view expected) {
   return guard("compare_and_remove", path, [&] { return inner_->compare_and_remove(ctx, path, expected); });
 }
 
-Result<void> ExceptionBarrier::truncate(const Context& ctx, PathView path, uint64_t size) {
+FlaggedResult<void> ExceptionBarrier::truncate(const Context& ctx, PathView path, uint64_t size) {
   return guard("truncate", path, [&] { return inner_->truncate(ctx, path, size); });
 }
 
-Result<void> ExceptionBarrier::touch(const Context& ctx, PathView path) {
+FlaggedResult<void> ExceptionBarrier::touch(const Context& ctx, PathView path) {
   return guard("touch", path, [&] { return inner_->touch(ctx, path); });
 }
 
@@ -127,11 +135,11 @@ Result<void> ExceptionBarrier::sync(const Context& ctx, PathView path) {
   return guard("sync", path, [&] { return inner_->sync(ctx, path); });
 }
 
-Result<void> ExceptionBarrier::chmod(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> ExceptionBarrier::chmod(const Context& ctx, PathView path, uint32_t mode) {
   return guard("chmod", path, [&] { return inner_->chmod(ctx, path, mode); });
 }
 
-Result<std::vector<FileInfo>> ExceptionBarrier::read_dir(const Context& ctx, PathView path) {
+FlaggedResult<std::vector<FileInfo>> ExceptionBarrier::read_dir(const Context& ctx, PathView path) {
   return guard("read_dir", path, [&] { return inner_->read_dir(ctx, path); });
 }
 
@@ -147,7 +155,7 @@ Result<bool> ExceptionBarrier::exists(const Context& ctx, PathView path) {
   return guard("exists", path, [&] { return inner_->exists(ctx, path); });
 }
 
-Result<std::string> ExceptionBarrier::version(const Context& ctx, PathView path) {
+FlaggedResult<std::string> ExceptionBarrier::version(const Context& ctx, PathView path) {
   return guard("version", path, [&] { return inner_->version(ctx, path); });
 }
 
@@ -155,11 +163,11 @@ Result<Path> ExceptionBarrier::resolve(const Context& ctx, PathView path) {
   return guard("resolve", path, [&] { return inner_->resolve(ctx, path); });
 }
 
-Result<void> ExceptionBarrier::rename(const Context& ctx, PathView from, PathView to) {
+FlaggedResult<void> ExceptionBarrier::rename(const Context& ctx, PathView from, PathView to) {
   return guard("rename", from, [&] { return inner_->rename(ctx, from, to); });
 }
 
-Result<void> ExceptionBarrier::replace(const Context& ctx, PathView from, PathView to) {
+FlaggedResult<void> ExceptionBarrier::replace(const Context& ctx, PathView from, PathView to) {
   return guard("replace", from, [&] { return inner_->replace(ctx, from, to); });
 }
 

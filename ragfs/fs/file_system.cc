@@ -7,6 +7,7 @@
 #include "ragfs/fs/glob.h"
 #include "ragfs/fs/grep.h"
 #include "ragfs/fs/names.h"
+#include "ragfs/fs/tracked_call.h"
 #include "ragfs/fs/walk.h"
 
 namespace ragfs {
@@ -18,17 +19,17 @@ constexpr int kParentAttempts = 4;
 bool is_absence(ErrorCode code) { return code == ErrorCode::not_found || code == ErrorCode::not_a_directory; }
 
 // Makes `dir` and its missing ancestors.
-Result<void> ensure_dir(FileSystem& fs, const Context& ctx, PathView dir, uint32_t mode) {
+Result<void> ensure_dir(FileSystem& fs, TrackedCall& call, PathView dir, uint32_t mode) {
   if (dir.is_root()) return {};
-  Result<FileInfo> info = fs.stat(ctx, dir);
+  Result<FileInfo> info = fs.stat(call.ctx, dir);
   if (info && info->is_dir()) return {};
   if (info) return fail(ErrorCode::not_a_directory, std::string(dir.text()));
   if (info.error().code != ErrorCode::not_found) return std::unexpected(std::move(info.error()));
-  if (Result<void> above = ensure_dir(fs, ctx, dir.parent(), mode); !above) return above;
-  Result<void> made = fs.mkdir(ctx, dir, mode);
+  if (Result<void> above = ensure_dir(fs, call, dir.parent(), mode); !above) return above;
+  Result<void> made = call.merge(fs.mkdir(call.ctx, dir, mode));
   if (made || made.error().code != ErrorCode::already_exists) return made;
   // Somebody else made it first: fine, if it is a directory.
-  info = fs.stat(ctx, dir);
+  info = fs.stat(call.ctx, dir);
   if (info && !info->is_dir()) return fail(ErrorCode::not_a_directory, std::string(dir.text()));
   return info ? Result<void>{} : std::unexpected(std::move(info.error()));
 }
@@ -44,6 +45,46 @@ std::string durability_limit_of(const FileSystemTraits& traits) {
 }
 
 }  // namespace
+
+ResultFlags flags_of(const Result<Bytes>& result) { return result ? ResultFlags() : result.error().flags; }
+
+ResultFlags flags_of(const Result<FileContent>& result) {
+  return result ? ResultFlags{.aliased = !result->meta.cacheable} : result.error().flags;
+}
+
+ResultFlags flags_of(const Result<FileInfo>& result) {
+  return result ? ResultFlags{.aliased = result->aliased} : result.error().flags;
+}
+
+ResultFlags flags_of(const Result<WriteResult>& result) { return result ? result->flags : result.error().flags; }
+
+ResultFlags flags_of(const std::vector<Result<WriteResult>>& results) {
+  ResultFlags flags;
+  for (const Result<WriteResult>& result : results) flags |= flags_of(result);
+  return flags;
+}
+
+void add_flags(Result<Bytes>& result, ResultFlags flags) {
+  if (!result) result.error().flags |= flags;
+}
+
+void add_flags(Result<FileContent>& result, ResultFlags flags) {
+  if (!result) result.error().flags |= flags;
+  if (result && flags.aliased) result->meta.cacheable = false;
+}
+
+void add_flags(Result<FileInfo>& result, ResultFlags flags) {
+  if (!result) result.error().flags |= flags;
+  if (result && flags.aliased) result->aliased = true;
+}
+
+void add_flags(Result<WriteResult>& result, ResultFlags flags) {
+  (result ? result->flags : result.error().flags) |= flags;
+}
+
+void add_flags(std::vector<Result<WriteResult>>& results, ResultFlags flags) {
+  for (Result<WriteResult>& result : results) add_flags(result, flags);
+}
 
 Result<void> check_durability(const FileSystemTraits& traits, Durability wanted) {
   if (traits.durability >= wanted) return {};
@@ -65,20 +106,22 @@ Result<void> FileSystem::sync(const Context& ctx, PathView path) {
               fmt::format("{} cannot be synced: {}", path.text(), durability_limit_of(traits())));
 }
 
-Result<void> FileSystem::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
-  Result<void> done;
-  for (int attempt = 0; attempt < kParentAttempts; ++attempt) {
-    done = ensure_dir(*this, ctx, path.parent(), mode);
-    if (done || done.error().code != ErrorCode::not_found) return done;
-  }
-  return done;
+FlaggedResult<void> FileSystem::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
+  return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
+    Result<void> done;
+    for (int attempt = 0; attempt < kParentAttempts; ++attempt) {
+      done = ensure_dir(*this, call, path.parent(), mode);
+      if (done || done.error().code != ErrorCode::not_found) return done;
+    }
+    return done;
+  });
 }
 
-Result<bool> FileSystem::compare_and_write(const Context&, PathView path, std::string_view, std::string_view) {
+FlaggedResult<bool> FileSystem::compare_and_write(const Context&, PathView path, std::string_view, std::string_view) {
   return fail(ErrorCode::not_supported, fmt::format("compare_and_write is not supported: {}", path.text()));
 }
 
-Result<bool> FileSystem::compare_and_remove(const Context&, PathView path, std::string_view) {
+FlaggedResult<bool> FileSystem::compare_and_remove(const Context&, PathView path, std::string_view) {
   return fail(ErrorCode::not_supported, fmt::format("compare_and_remove is not supported: {}", path.text()));
 }
 
@@ -107,14 +150,16 @@ Result<Path> FileSystem::resolve(const Context& /*ctx*/, PathView path) { return
 
 bool FileSystem::proves_content(std::string_view /*version*/, std::string_view /*data*/) const { return false; }
 
-Result<std::string> FileSystem::version(const Context& ctx, PathView path) {
+FlaggedResult<std::string> FileSystem::version(const Context& ctx, PathView path) {
   Result<FileInfo> info = stat(ctx, path);
   if (!info) return std::unexpected(std::move(info.error()));
-  if (info->is_dir()) return fail(ErrorCode::is_a_directory, std::string(path.text()));
-  return std::string();
+  FlaggedResult<std::string> unknown = std::string();
+  if (info->is_dir()) unknown = fail(ErrorCode::is_a_directory, std::string(path.text()));
+  add_flags(unknown, flags_of(info));
+  return unknown;
 }
 
-Result<void> FileSystem::replace(const Context& ctx, PathView from, PathView to) {
+FlaggedResult<void> FileSystem::replace(const Context& ctx, PathView from, PathView to) {
   const Result<FileInfo> source = stat(ctx, from);
   if (!source) return std::unexpected(source.error());
   if (source->is_dir()) return fail(ErrorCode::invalid_operation, fmt::format("{} is a directory", from.text()));
@@ -128,10 +173,11 @@ Result<WriteResult> FileSystem::copy(const Context& ctx, PathView from, PathView
   const Result<FileContent> content = read_file(ctx, from);
   if (!content) return std::unexpected(content.error());
   if (from == to) return WriteResult{content->meta.size, content->meta};
-  if (Result<void> parents = ensure_parent_dirs(ctx, to, kDefaultDirMode); !parents) {
-    return std::unexpected(std::move(parents.error()));
-  }
-  return write(ctx, to, content->data.view(), 0, WriteFlag::create);
+  const FlaggedResult<void> parents = ensure_parent_dirs(ctx, to, kDefaultDirMode);
+  if (!parents) return std::unexpected(parents.error());
+  Result<WriteResult> written = write(ctx, to, content->data.view(), 0, WriteFlag::create);
+  add_flags(written, flags_of(parents));
+  return written;
 }
 
 Result<std::vector<TreeEntry>> FileSystem::tree(const Context& ctx, PathView path, const TreeOptions& options) {

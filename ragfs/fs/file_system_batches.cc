@@ -29,8 +29,8 @@ std::vector<Result<std::vector<FileInfo>>> FileSystem::read_dir_many(const Conte
   return answers;
 }
 
-Result<std::vector<DirectoryListing>> FileSystem::read_dirs_below(const Context& /*ctx*/, PathView /*path*/,
-                                                                  size_t /*most_questions*/) {
+FlaggedResult<std::vector<DirectoryListing>> FileSystem::read_dirs_below(const Context& /*ctx*/, PathView /*path*/,
+                                                                         size_t /*most_questions*/) {
   return std::vector<DirectoryListing>();
 }
 

@@ -31,7 +31,7 @@ void drop_internal(std::vector<FileInfo>& entries) {
 }
 
 // A removal names the path as the caller wrote it.
-Result<void> with_whole_path(Result<void> result, PathView whole, PathView within) {
+FlaggedResult<void> with_whole_path(FlaggedResult<void> result, PathView whole, PathView within) {
   const bool renames =
       !result && result.error().code == ErrorCode::not_found && result.error().message == within.text();
   if (renames) result.error().message = whole.text();
@@ -184,8 +184,8 @@ std::vector<Answer> MountTable::on_mounts(std::span<const Item> items, const Pat
 }
 
 template <typename Operation>
-Result<void> MountTable::on_one_mount(PathView from, PathView to, std::string_view verb,
-                                      const Operation& operation) const {
+FlaggedResult<void> MountTable::on_one_mount(PathView from, PathView to, std::string_view verb,
+                                             const Operation& operation) const {
   const auto table = table_.pin();
   const Mount* const source = table->find(from);
   if (source == nullptr) return no_mount(from);
@@ -206,24 +206,24 @@ const FileSystemTraits& MountTable::traits() const {
   return traits;
 }
 
-Result<void> MountTable::create(const Context& ctx, PathView path) {
+FlaggedResult<void> MountTable::create(const Context& ctx, PathView path) {
   return on_mount(path, [&](const Mount& m, PathView p) { return m.file_system->create(ctx, p); });
 }
 
-Result<void> MountTable::mkdir(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> MountTable::mkdir(const Context& ctx, PathView path, uint32_t mode) {
   return on_mount(path, [&](const Mount& m, PathView p) { return m.file_system->mkdir(ctx, p, mode); });
 }
 
-Result<void> MountTable::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> MountTable::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
   return on_mount(path, [&](const Mount& m, PathView p) { return m.file_system->ensure_parent_dirs(ctx, p, mode); });
 }
 
-Result<void> MountTable::remove(const Context& ctx, PathView path) {
+FlaggedResult<void> MountTable::remove(const Context& ctx, PathView path) {
   return on_mount(path,
                   [&](const Mount& m, PathView p) { return with_whole_path(m.file_system->remove(ctx, p), path, p); });
 }
 
-Result<void> MountTable::remove_all(const Context& ctx, PathView path) {
+FlaggedResult<void> MountTable::remove_all(const Context& ctx, PathView path) {
   return on_mount(
       path, [&](const Mount& m, PathView p) { return with_whole_path(m.file_system->remove_all(ctx, p), path, p); });
 }
@@ -253,23 +253,23 @@ Result<WriteResult> MountTable::write(const Context& ctx, PathView path, std::st
   return on_mount(path, [&](const Mount& m, PathView p) { return m.file_system->write(ctx, p, data, offset, flag); });
 }
 
-Result<bool> MountTable::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                           std::string_view replacement) {
+FlaggedResult<bool> MountTable::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
+                                                  std::string_view replacement) {
   return on_mount(path, [&](const Mount& m, PathView p) {
     return m.file_system->compare_and_write(ctx, p, expected, replacement);
   });
 }
 
-Result<bool> MountTable::compare_and_remove(const Context& ctx, PathView path, std::string_view expected) {
+FlaggedResult<bool> MountTable::compare_and_remove(const Context& ctx, PathView path, std::string_view expected) {
   return on_mount(path,
                   [&](const Mount& m, PathView p) { return m.file_system->compare_and_remove(ctx, p, expected); });
 }
 
-Result<void> MountTable::truncate(const Context& ctx, PathView path, uint64_t size) {
+FlaggedResult<void> MountTable::truncate(const Context& ctx, PathView path, uint64_t size) {
   return on_mount(path, [&](const Mount& m, PathView p) { return m.file_system->truncate(ctx, p, size); });
 }
 
-Result<void> MountTable::touch(const Context& ctx, PathView path) {
+FlaggedResult<void> MountTable::touch(const Context& ctx, PathView path) {
   return on_mount(path, [&](const Mount& m, PathView p) { return m.file_system->touch(ctx, p); });
 }
 
@@ -277,13 +277,13 @@ Result<void> MountTable::sync(const Context& ctx, PathView path) {
   return on_mount(path, [&](const Mount& m, PathView p) { return m.file_system->sync(ctx, p); });
 }
 
-Result<void> MountTable::chmod(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> MountTable::chmod(const Context& ctx, PathView path, uint32_t mode) {
   return on_mount(path, [&](const Mount& m, PathView p) { return m.file_system->chmod(ctx, p, mode); });
 }
 
-Result<std::vector<FileInfo>> MountTable::read_dir(const Context& ctx, PathView path) {
+FlaggedResult<std::vector<FileInfo>> MountTable::read_dir(const Context& ctx, PathView path) {
   return on_mount(path, [&](const Mount& m, PathView p) {
-    Result<std::vector<FileInfo>> entries = m.file_system->read_dir(ctx, p);
+    FlaggedResult<std::vector<FileInfo>> entries = m.file_system->read_dir(ctx, p);
     if (entries) {
       drop_internal(*entries);
       sort_entries(*entries);
@@ -308,7 +308,7 @@ Result<bool> MountTable::exists(const Context& ctx, PathView path) {
   return on_mount(path, [&](const Mount& m, PathView p) { return m.file_system->exists(ctx, p); });
 }
 
-Result<std::string> MountTable::version(const Context& ctx, PathView path) {
+FlaggedResult<std::string> MountTable::version(const Context& ctx, PathView path) {
   return on_mount(path, [&](const Mount& m, PathView p) { return m.file_system->version(ctx, p); });
 }
 
@@ -320,11 +320,11 @@ Result<Path> MountTable::resolve(const Context& ctx, PathView path) {
   });
 }
 
-Result<void> MountTable::rename(const Context& ctx, PathView from, PathView to) {
+FlaggedResult<void> MountTable::rename(const Context& ctx, PathView from, PathView to) {
   return on_one_mount(from, to, "rename", [&](FileSystem& fs, PathView f, PathView t) { return fs.rename(ctx, f, t); });
 }
 
-Result<void> MountTable::replace(const Context& ctx, PathView from, PathView to) {
+FlaggedResult<void> MountTable::replace(const Context& ctx, PathView from, PathView to) {
   return on_one_mount(from, to, "replace",
                       [&](FileSystem& fs, PathView f, PathView t) { return fs.replace(ctx, f, t); });
 }

@@ -44,26 +44,26 @@ class MountTable final : public FileSystem {
   Result<bool> same_mount(PathView a, PathView b) const;
 
   const FileSystemTraits& traits() const override;
-  Result<void> create(const Context& ctx, PathView path) override;
-  Result<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
-  Result<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<void> create(const Context& ctx, PathView path) override;
+  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
   // not_found names the whole path, for both removals.
-  Result<void> remove(const Context& ctx, PathView path) override;
-  Result<void> remove_all(const Context& ctx, PathView path) override;
+  FlaggedResult<void> remove(const Context& ctx, PathView path) override;
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override;
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) override;
   std::optional<Bytes> try_read(const Context& ctx, PathView path) override;
   Result<FileContent> read_file(const Context& ctx, PathView path) override;
   Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                             WriteFlag flag) override;
-  Result<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                 std::string_view replacement) override;
-  Result<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override;
-  Result<void> truncate(const Context& ctx, PathView path, uint64_t size) override;
-  Result<void> touch(const Context& ctx, PathView path) override;
-  Result<void> chmod(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
+                                        std::string_view replacement) override;
+  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override;
+  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size) override;
+  FlaggedResult<void> touch(const Context& ctx, PathView path) override;
+  FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) override;
   Result<void> sync(const Context& ctx, PathView path) override;
   // Sorted, without internal names.
-  Result<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
   // Sorted.
   Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path) override;
   Result<FileInfo> stat(const Context& ctx, PathView path) override;
@@ -74,11 +74,11 @@ class MountTable final : public FileSystem {
   std::vector<Result<std::vector<FileInfo>>> read_dir_many(const Context& ctx,
                                                            std::span<const PathView> paths) override;
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override;
-  Result<std::string> version(const Context& ctx, PathView path) override;
+  FlaggedResult<std::string> version(const Context& ctx, PathView path) override;
   Result<Path> resolve(const Context& ctx, PathView path) override;
   // Errors besides the backend's: invalid_operation across mounts.
-  Result<void> rename(const Context& ctx, PathView from, PathView to) override;
-  Result<void> replace(const Context& ctx, PathView from, PathView to) override;
+  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override;
+  FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to) override;
   // Within a mount the backend copies; across mounts the content is read and written.
   Result<WriteResult> copy(const Context& ctx, PathView from, PathView to) override;
   std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items) override;
@@ -99,7 +99,7 @@ class MountTable final : public FileSystem {
   std::vector<Answer> on_mounts(std::span<const Item> items, const PathOf& path_of, const Ask& ask) const;
   // The same for two paths of one mount; `verb` words the refusal.
   template <typename Operation>
-  Result<void> on_one_mount(PathView from, PathView to, std::string_view verb, const Operation& operation) const;
+  FlaggedResult<void> on_one_mount(PathView from, PathView to, std::string_view verb, const Operation& operation) const;
 
   Mutex mutex_;  // orders mount and unmount
   StripedSnapshot<Table> table_;

@@ -1,8 +1,7 @@
-// StatsFileSystem: counts and times the calls to the file system behind it, and changes nothing.
+// StatsFileSystem: counts and times the calls to the inner file system without changing them.
 //
-// One stands around the whole tree and one around each mount. Of one sampled call both record a latency with one pair
-// of clock reads: the outer's start and the inner's end (Context::sampled_start_ns). A call for many paths counts as
-// one operation a path, untimed. Not for: deciding anything. Thread-safety: all methods may be called from any thread.
+// One instance wraps the whole tree and one wraps each mount; each samples latencies independently. A batch call counts
+// as one operation per path and is not timed. Thread safety: all methods may be called from any thread.
 #pragma once
 
 #include <memory>
@@ -23,24 +22,24 @@ class StatsFileSystem final : public FileSystem {
   FileSystem& inner() { return *inner_; }
 
   const FileSystemTraits& traits() const override { return inner_->traits(); }
-  Result<void> create(const Context& ctx, PathView path) override;
-  Result<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
-  Result<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
-  Result<void> remove(const Context& ctx, PathView path) override;
-  Result<void> remove_all(const Context& ctx, PathView path) override;
+  FlaggedResult<void> create(const Context& ctx, PathView path) override;
+  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<void> remove(const Context& ctx, PathView path) override;
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override;
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) override;
   std::optional<Bytes> try_read(const Context& ctx, PathView path) override;
   Result<FileContent> read_file(const Context& ctx, PathView path) override;
   Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                             WriteFlag flag) override;
-  Result<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                 std::string_view replacement) override;
-  Result<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override;
-  Result<void> truncate(const Context& ctx, PathView path, uint64_t size) override;
-  Result<void> touch(const Context& ctx, PathView path) override;
-  Result<void> chmod(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
+                                        std::string_view replacement) override;
+  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override;
+  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size) override;
+  FlaggedResult<void> touch(const Context& ctx, PathView path) override;
+  FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) override;
   Result<void> sync(const Context& ctx, PathView path) override;
-  Result<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
   Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path) override;
   Result<FileInfo> stat(const Context& ctx, PathView path) override;
   std::optional<FileInfo> try_stat(const Context& ctx, PathView path) override;
@@ -50,10 +49,10 @@ class StatsFileSystem final : public FileSystem {
   std::vector<Result<std::vector<FileInfo>>> read_dir_many(const Context& ctx,
                                                            std::span<const PathView> paths) override;
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override;
-  Result<std::string> version(const Context& ctx, PathView path) override;
+  FlaggedResult<std::string> version(const Context& ctx, PathView path) override;
   Result<Path> resolve(const Context& ctx, PathView path) override;
-  Result<void> rename(const Context& ctx, PathView from, PathView to) override;
-  Result<void> replace(const Context& ctx, PathView from, PathView to) override;
+  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override;
+  FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to) override;
   Result<WriteResult> copy(const Context& ctx, PathView from, PathView to) override;
   std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items) override;
   Result<std::vector<TreeEntry>> tree(const Context& ctx, PathView path, const TreeOptions& options) override;
@@ -64,7 +63,7 @@ class StatsFileSystem final : public FileSystem {
 
  private:
   template <typename Call>
-  auto measure(const Context& ctx, Operation operation, const Call& call);
+  auto measure(Operation operation, const Call& call);
   template <typename T>
   std::vector<Result<T>> count_all(Operation operation, std::vector<Result<T>> answers);
 

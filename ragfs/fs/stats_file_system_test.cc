@@ -41,8 +41,8 @@ TEST_F(StatsTest, EveryMethodReachesTheBackendAndIsCounted) {
   EXPECT_EQ(outer_.read(ctx_, P("/f"), 1, 2)->view(), "at");
   EXPECT_EQ(outer_.read_file(ctx_, P("/f"))->data.view(), "data");
   EXPECT_EQ(outer_.write(ctx_, P("/f"), "more", 0, WriteFlag::append)->bytes, 4U);
-  EXPECT_FALSE(outer_.compare_and_write(ctx_, P("/f"), "", ""));
-  EXPECT_FALSE(outer_.compare_and_remove(ctx_, P("/f"), ""));
+  EXPECT_FALSE(outer_.compare_and_write(ctx_, P("/f"), "", "").has_value());
+  EXPECT_FALSE(outer_.compare_and_remove(ctx_, P("/f"), "").has_value());
   EXPECT_TRUE(outer_.truncate(ctx_, P("/f"), 4));
   EXPECT_TRUE(outer_.touch(ctx_, P("/f")));
   EXPECT_TRUE(outer_.chmod(ctx_, P("/f"), 0600));
@@ -111,30 +111,25 @@ TEST_F(StatsTest, HotOperationsAreSampledTheOthersAllTimed) {
   EXPECT_EQ(std::accumulate(read.buckets.begin(), read.buckets.end(), uint64_t{0}), 2U);
   EXPECT_EQ(outer(Operation::touch).timed, 128U);
   EXPECT_EQ(inner(Operation::touch).timed, 128U);
-  EXPECT_EQ(ctx_.sampled_start_ns, 0);
 }
 
-TEST_F(StatsTest, TwoLayersShareOnePairOfClockReads) {
-  EXPECT_TRUE(outer_.read(ctx_, P("/f"), 0, 0));  // the first call is a sampled one
+TEST_F(StatsTest, TheOuterLatencyIncludesTheInnerOne) {
+  EXPECT_TRUE(outer_.read(ctx_, P("/f"), 0, 0));  // the first call is sampled
   EXPECT_EQ(outer(Operation::read).timed, 1U);
   EXPECT_EQ(inner(Operation::read).timed, 1U);
-  // The same start and the same end, so the same latency to the nanosecond.
-  EXPECT_EQ(outer(Operation::read).max_ns, inner(Operation::read).max_ns);
-  EXPECT_EQ(ctx_.sampled_start_ns, 0);
+  EXPECT_GE(outer(Operation::read).max_ns, inner(Operation::read).max_ns);
 }
 
-TEST_F(StatsTest, AnOuterCallThatMakesSeveralInnerOnesCoversThemAll) {
-  // exists() of the testing backend asks stat(): the outer layer here is a caller that makes two inner calls.
-  ctx_.sampled_start_ns = Clock::system().monotonic_ns();
-  const int64_t start_ns = ctx_.sampled_start_ns;
+TEST_F(StatsTest, SuccessiveCallsWithOneContextAreTimedSeparately) {
+  const int64_t start_ns = Clock::system().monotonic_ns();
   EXPECT_TRUE(inner_->stat(ctx_, P("/f")));
-  const int64_t first_end_ns = -ctx_.sampled_start_ns;
-  EXPECT_GE(first_end_ns, start_ns);
+  const int64_t between_ns = Clock::system().monotonic_ns();
   EXPECT_TRUE(inner_->read(ctx_, P("/f"), 0, 0));
-  EXPECT_GE(-ctx_.sampled_start_ns, first_end_ns);
+  const int64_t end_ns = Clock::system().monotonic_ns();
   EXPECT_EQ(inner(Operation::stat).timed, 1U);
   EXPECT_EQ(inner(Operation::read).timed, 1U);
-  EXPECT_LE(static_cast<int64_t>(inner(Operation::read).max_ns), -ctx_.sampled_start_ns - first_end_ns);
+  EXPECT_LE(static_cast<int64_t>(inner(Operation::stat).max_ns), between_ns - start_ns);
+  EXPECT_LE(static_cast<int64_t>(inner(Operation::read).max_ns), end_ns - between_ns);
 }
 
 TEST(OperationStats, NothingTimedHasTheLargestMinimum) {

@@ -126,15 +126,17 @@ Result<std::vector<TreeEntry>> walk_tree(const Context& ctx, PathView root, cons
   return entries;
 }
 
-Result<std::vector<DirectoryListing>> list_below(const Context& ctx, FileSystem& fs, PathView root,
-                                                 size_t most_questions) {
+FlaggedResult<std::vector<DirectoryListing>> list_below(const Context& ctx, FileSystem& fs, PathView root,
+                                                        size_t most_questions) {
   constexpr size_t kDirectoriesAQuestion = 10;
   std::vector<DirectoryListing> found;
+  ResultFlags flags;
   std::deque<Path> next = {Path(root)};
   for (size_t left = most_questions * kDirectoriesAQuestion; left > 0 && !next.empty(); --left) {
     const Path dir = std::move(next.front());
     next.pop_front();
-    Result<std::vector<FileInfo>> entries = fs.read_dir(ctx, dir);
+    FlaggedResult<std::vector<FileInfo>> entries = fs.read_dir(ctx, dir);
+    flags |= flags_of(entries);
     if (!entries && dir == root) return std::unexpected(std::move(entries.error()));
     if (!entries) continue;
     for (const FileInfo& entry : *entries) {
@@ -143,7 +145,9 @@ Result<std::vector<DirectoryListing>> list_below(const Context& ctx, FileSystem&
     }
     found.push_back({dir, *std::move(entries)});
   }
-  return found;
+  FlaggedResult<std::vector<DirectoryListing>> result = std::move(found);
+  add_flags(result, flags);
+  return result;
 }
 
 }  // namespace ragfs

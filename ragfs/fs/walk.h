@@ -56,8 +56,8 @@ Result<void> walk(const Context& ctx, PathView root, const WalkRules& rules, con
                   const WalkVisitor& visit);
 
 // FileSystem::read_dirs_below for tests and trials of who uses it: breadth first, ten directories a question.
-Result<std::vector<DirectoryListing>> list_below(const Context& ctx, FileSystem& fs, PathView root,
-                                                 size_t most_questions);
+FlaggedResult<std::vector<DirectoryListing>> list_below(const Context& ctx, FileSystem& fs, PathView root,
+                                                        size_t most_questions);
 
 // FileSystem::tree over a source of listings.
 Result<std::vector<TreeEntry>> walk_tree(const Context& ctx, PathView root, const TreeOptions& options,

@@ -27,19 +27,19 @@ Result<PathLockTable::Held> PathLockFileSystem::lock(const Context& ctx, std::ve
   return PathLockTable::Held();
 }
 
-Result<void> PathLockFileSystem::create(const Context& ctx, PathView path) {
+FlaggedResult<void> PathLockFileSystem::create(const Context& ctx, PathView path) {
   Result<PathLockTable::Held> held = lock_exact(ctx, path);
   if (!held) return std::unexpected(std::move(held.error()));
   return inner_->create(ctx, path);
 }
 
-Result<void> PathLockFileSystem::remove(const Context& ctx, PathView path) {
+FlaggedResult<void> PathLockFileSystem::remove(const Context& ctx, PathView path) {
   Result<PathLockTable::Held> held = lock_exact(ctx, path);
   if (!held) return std::unexpected(std::move(held.error()));
   return inner_->remove(ctx, path);
 }
 
-Result<void> PathLockFileSystem::remove_all(const Context& ctx, PathView path) {
+FlaggedResult<void> PathLockFileSystem::remove_all(const Context& ctx, PathView path) {
   Result<PathLockTable::Held> held = lock(ctx, {{path, PathLockKind::subtree}});
   if (!held) return std::unexpected(std::move(held.error()));
   return inner_->remove_all(ctx, path);
@@ -78,32 +78,33 @@ std::vector<Result<std::vector<FileInfo>>> PathLockFileSystem::read_dir_many(con
   return inner_->read_dir_many(ctx, paths);
 }
 
-Result<bool> PathLockFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                                   std::string_view replacement) {
+FlaggedResult<bool> PathLockFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
+                                                          std::string_view replacement) {
   Result<PathLockTable::Held> held = lock_exact(ctx, path);
   if (!held) return std::unexpected(std::move(held.error()));
   return inner_->compare_and_write(ctx, path, expected, replacement);
 }
 
-Result<bool> PathLockFileSystem::compare_and_remove(const Context& ctx, PathView path, std::string_view expected) {
+FlaggedResult<bool> PathLockFileSystem::compare_and_remove(const Context& ctx, PathView path,
+                                                           std::string_view expected) {
   Result<PathLockTable::Held> held = lock_exact(ctx, path);
   if (!held) return std::unexpected(std::move(held.error()));
   return inner_->compare_and_remove(ctx, path, expected);
 }
 
-Result<void> PathLockFileSystem::truncate(const Context& ctx, PathView path, uint64_t size) {
+FlaggedResult<void> PathLockFileSystem::truncate(const Context& ctx, PathView path, uint64_t size) {
   Result<PathLockTable::Held> held = lock_exact(ctx, path);
   if (!held) return std::unexpected(std::move(held.error()));
   return inner_->truncate(ctx, path, size);
 }
 
-Result<void> PathLockFileSystem::touch(const Context& ctx, PathView path) {
+FlaggedResult<void> PathLockFileSystem::touch(const Context& ctx, PathView path) {
   Result<PathLockTable::Held> held = lock_exact(ctx, path);
   if (!held) return std::unexpected(std::move(held.error()));
   return inner_->touch(ctx, path);
 }
 
-Result<void> PathLockFileSystem::rename(const Context& ctx, PathView from, PathView to) {
+FlaggedResult<void> PathLockFileSystem::rename(const Context& ctx, PathView from, PathView to) {
   PathLockKind kind = PathLockKind::exact;
   if (!ctx.disable_auto_pathlock) {
     const Result<FileInfo> moved = inner_->stat(ctx, from);
@@ -114,7 +115,7 @@ Result<void> PathLockFileSystem::rename(const Context& ctx, PathView from, PathV
   return inner_->rename(ctx, from, to);
 }
 
-Result<void> PathLockFileSystem::replace(const Context& ctx, PathView from, PathView to) {
+FlaggedResult<void> PathLockFileSystem::replace(const Context& ctx, PathView from, PathView to) {
   Result<PathLockTable::Held> held = lock(ctx, {{from, PathLockKind::exact}, {to, PathLockKind::exact}});
   if (!held) return std::unexpected(std::move(held.error()));
   return inner_->replace(ctx, from, to);
@@ -135,17 +136,17 @@ Result<WriteResult> PathLockFileSystem::copy(const Context& ctx, PathView from, 
   return inner_->copy(ctx, from, to);
 }
 
-Result<void> PathLockFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> PathLockFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
   return inner_->mkdir(ctx, path, mode);
 }
 
-Result<void> PathLockFileSystem::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> PathLockFileSystem::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
   return inner_->ensure_parent_dirs(ctx, path, mode);
 }
 
 Result<void> PathLockFileSystem::sync(const Context& ctx, PathView path) { return inner_->sync(ctx, path); }
 
-Result<void> PathLockFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> PathLockFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
   return inner_->chmod(ctx, path, mode);
 }
 
@@ -165,7 +166,7 @@ Result<FileContent> PathLockFileSystem::read_file(const Context& ctx, PathView p
   return inner_->read_file(ctx, path);
 }
 
-Result<std::vector<FileInfo>> PathLockFileSystem::read_dir(const Context& ctx, PathView path) {
+FlaggedResult<std::vector<FileInfo>> PathLockFileSystem::read_dir(const Context& ctx, PathView path) {
   return inner_->read_dir(ctx, path);
 }
 
@@ -177,7 +178,7 @@ Result<FileInfo> PathLockFileSystem::stat(const Context& ctx, PathView path) { r
 
 Result<bool> PathLockFileSystem::exists(const Context& ctx, PathView path) { return inner_->exists(ctx, path); }
 
-Result<std::string> PathLockFileSystem::version(const Context& ctx, PathView path) {
+FlaggedResult<std::string> PathLockFileSystem::version(const Context& ctx, PathView path) {
   return inner_->version(ctx, path);
 }
 

@@ -101,7 +101,7 @@ Result<bool> write_if(Services& services, const Call& call, const WriteRequest& 
       return std::unexpected(created.error());
     }
     if (request.in_place() || !file->content) break;
-    auto swapped = fs.compare_and_write(call.context, request.path, file->content->view(), call.request.body);
+    Result<bool> swapped = fs.compare_and_write(call.context, request.path, file->content->view(), call.request.body);
     if (!swapped && swapped.error().code == ErrorCode::not_supported) break;
     if (swapped ? *swapped : swapped.error().code != ErrorCode::would_block) return swapped;
   }
@@ -170,7 +170,7 @@ Result<bool> remove_if(Services& services, const Call& call, const Path& path, c
     if (conditions.evaluate(&file.etag) != Preconditions::Outcome::passed) return false;
     // compare_and_remove() follows a symbolic link, but remove() must delete the link itself.
     if (const auto real = fs.resolve(call.context, path); !file.content || !real || *real != path) break;
-    auto removed = fs.compare_and_remove(call.context, path, file.content->view());
+    Result<bool> removed = fs.compare_and_remove(call.context, path, file.content->view());
     if (!removed && removed.error().code == ErrorCode::not_supported) break;
     if (removed ? *removed : removed.error().code != ErrorCode::would_block) return removed;
   }

@@ -21,7 +21,7 @@ class EndlessTree final : public TestingFileSystem {
  public:
   static constexpr uint64_t kAll = 50'000'000;
 
-  Result<std::vector<FileInfo>> read_dir(const Context& /*ctx*/, PathView path) override {
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& /*ctx*/, PathView path) override {
     constexpr size_t kMaxPath = 100;
     const uint64_t before = listed.fetch_add(1);
     listed.notify_all();

@@ -92,8 +92,7 @@ class CacheFixture : public ::testing::Test {
   }
   uint64_t hits() const { return cached->count(CacheCounter::file_hit); }
 
-  // One for each call: threads of a test share the fixture, and a call notes things in its context.
-  Context own() const { return ctx.for_piece(); }
+  Context own() const { return ctx; }
 
   Context ctx;
   std::shared_ptr<FileSystem> backend;

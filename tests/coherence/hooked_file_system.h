@@ -50,19 +50,19 @@ class HookedFileSystem final : public FileSystem {
   void give_every_file_the_version(std::string version) { only_version_ = std::move(version); }
 
   const FileSystemTraits& traits() const override { return traits_; }
-  Result<void> create(const Context& ctx, PathView path) override {
+  FlaggedResult<void> create(const Context& ctx, PathView path) override {
     return run("create", path, [&] { return inner_->create(ctx, path); });
   }
-  Result<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override {
+  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override {
     return run("mkdir", path, [&] { return inner_->mkdir(ctx, path, mode); });
   }
-  Result<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override {
+  FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override {
     return run("ensure_parent_dirs", path, [&] { return inner_->ensure_parent_dirs(ctx, path, mode); });
   }
-  Result<void> remove(const Context& ctx, PathView path) override {
+  FlaggedResult<void> remove(const Context& ctx, PathView path) override {
     return run("remove", path, [&] { return inner_->remove(ctx, path); });
   }
-  Result<void> remove_all(const Context& ctx, PathView path) override {
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override {
     return run("remove_all", path, [&] { return inner_->remove_all(ctx, path); });
   }
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) override {
@@ -79,27 +79,27 @@ class HookedFileSystem final : public FileSystem {
                             WriteFlag flag) override {
     return run("write", path, [&] { return inner_->write(ctx, path, data, offset, flag); });
   }
-  Result<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                 std::string_view replacement) override {
+  FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
+                                        std::string_view replacement) override {
     return run("compare_and_write", path, [&] { return inner_->compare_and_write(ctx, path, expected, replacement); });
   }
-  Result<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override {
+  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override {
     return run("compare_and_remove", path, [&] { return inner_->compare_and_remove(ctx, path, expected); });
   }
-  Result<void> truncate(const Context& ctx, PathView path, uint64_t size) override {
+  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size) override {
     return run("truncate", path, [&] { return inner_->truncate(ctx, path, size); });
   }
-  Result<void> touch(const Context& ctx, PathView path) override {
+  FlaggedResult<void> touch(const Context& ctx, PathView path) override {
     return run("touch", path, [&] { return inner_->touch(ctx, path); });
   }
-  Result<void> chmod(const Context& ctx, PathView path, uint32_t mode) override {
+  FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) override {
     return run("chmod", path, [&] { return inner_->chmod(ctx, path, mode); });
   }
-  Result<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override {
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override {
     return run("read_dir", path, [&] { return inner_->read_dir(ctx, path); });
   }
-  Result<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
-                                                        size_t most_questions) override {
+  FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
+                                                               size_t most_questions) override {
     return run("read_dirs_below", path, [&] {
       return inner_->traits().lists_below ? inner_->read_dirs_below(ctx, path, most_questions)
                                           : list_below(ctx, *inner_, path, most_questions);
@@ -114,20 +114,20 @@ class HookedFileSystem final : public FileSystem {
   Result<bool> exists(const Context& ctx, PathView path) override {
     return run("exists", path, [&] { return inner_->exists(ctx, path); });
   }
-  Result<std::string> version(const Context& ctx, PathView path) override {
+  FlaggedResult<std::string> version(const Context& ctx, PathView path) override {
     return run("version", path, [&] {
-      Result<std::string> version = inner_->version(ctx, path);
-      if (version && !only_version_.empty()) version = only_version_;
+      FlaggedResult<std::string> version = inner_->version(ctx, path);
+      if (version && !only_version_.empty()) *version = only_version_;
       return version;
     });
   }
   Result<Path> resolve(const Context& ctx, PathView path) override {
     return run("resolve", path, [&] { return inner_->resolve(ctx, path); });
   }
-  Result<void> rename(const Context& ctx, PathView from, PathView to) override {
+  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override {
     return run("rename", from, [&] { return inner_->rename(ctx, from, to); });
   }
-  Result<void> replace(const Context& ctx, PathView from, PathView to) override {
+  FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to) override {
     return run("replace", from, [&] { return inner_->replace(ctx, from, to); });
   }
   Result<WriteResult> copy(const Context& ctx, PathView from, PathView to) override {
@@ -160,7 +160,10 @@ class HookedFileSystem final : public FileSystem {
     }
     auto result = call();
     if (after) {
-      if (std::optional<Error> error = after(operation, path)) return std::unexpected(*std::move(error));
+      if (std::optional<Error> error = after(operation, path)) {
+        if constexpr (requires { flags_of(result); }) error->flags |= flags_of(result);
+        return std::unexpected(*std::move(error));
+      }
     }
     return result;
   }

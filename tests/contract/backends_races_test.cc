@@ -181,7 +181,7 @@ TEST_P(BackendRaces, CompareAndWriteLosesNoIncrement) {
         return;
       }
       const std::string next = std::to_string(std::stoi(seen->str()) + 1);
-      const auto swapped = fs().compare_and_write(ctx, P("/counter"), seen->view(), next);
+      const Result<bool> swapped = fs().compare_and_write(ctx, P("/counter"), seen->view(), next);
       if (swapped && *swapped) ++done;
       if (!swapped && swapped.error().code != ErrorCode::would_block) {
         ++failures;

@@ -109,11 +109,15 @@ TEST_F(S3Faults, AnAttemptWithoutAnAnswerIsNotForgotten) {
       if (seen.method != method) return HttpFate();
       return first->exchange(false) ? HttpFate{.kind = HttpFate::Kind::lose_answer} : HttpFate::status(503);
     });
-    ctx.may_land_again = false;
-    const bool writes = std::string(method) == "PUT";
-    EXPECT_EQ(writes ? kind(fs->write(ctx, P("/f"), "new", 0, WriteFlag::create)) : kind(fs->remove(ctx, P("/f"))),
-              "network");
-    EXPECT_TRUE(ctx.may_land_again);
+    const auto expect_unknown = [](const auto& result) {
+      EXPECT_EQ(kind(result), "network");
+      EXPECT_TRUE(flags_of(result).outcome_unknown);
+    };
+    if (std::string(method) == "PUT") {
+      expect_unknown(fs->write(ctx, P("/f"), "new", 0, WriteFlag::create));
+    } else {
+      expect_unknown(fs->remove(ctx, P("/f")));
+    }
   }
 }
 
@@ -121,8 +125,9 @@ TEST_F(S3Faults, AnAttemptWithoutAnAnswerIsNotForgotten) {
 TEST_F(S3Faults, AWriteUnderAConditionKnowsItself) {
   open();
   fail_first(1, {.kind = HttpFate::Kind::lose_answer}, is_put);
-  EXPECT_EQ(kind(fs->write(ctx, P("/lock"), "mine", 0, WriteFlag::create_new)), "ok");
-  EXPECT_TRUE(ctx.may_land_again);
+  const Result<WriteResult> retried = fs->write(ctx, P("/lock"), "mine", 0, WriteFlag::create_new);
+  EXPECT_EQ(kind(retried), "ok");
+  EXPECT_TRUE(flags_of(retried).outcome_unknown);
   EXPECT_EQ(kind(fs->write(ctx, P("/lock"), "mine", 0, WriteFlag::create_new)), "already_exists");
   fail_first(1, {.kind = HttpFate::Kind::lose_answer}, is_put);
   EXPECT_EQ(kind(fs->write(ctx, P("/lock"), "mine", 0, WriteFlag::create_new)), "already_exists");

@@ -50,13 +50,13 @@ class TestingFileSystem : public FileSystem {
 
   const FileSystemTraits& traits() const override { return traits_; }
 
-  Result<void> create(const Context& ctx, PathView path) override {
+  FlaggedResult<void> create(const Context& ctx, PathView path) override {
     if (auto error = enter("create", path)) return std::unexpected(*error);
     const Result<WriteResult> made = put_file(path, "", 0, WriteFlag::create_new);
     static_cast<void>(ctx);
     return made ? Result<void>{} : std::unexpected(made.error());
   }
-  Result<void> mkdir(const Context&, PathView path, uint32_t) override {
+  FlaggedResult<void> mkdir(const Context&, PathView path, uint32_t) override {
     if (auto error = enter("mkdir", path)) return std::unexpected(*error);
     const MutexLock lock(mutex_);
     if (nodes_.contains(path.text())) return fail(ErrorCode::already_exists, text(path));
@@ -64,7 +64,7 @@ class TestingFileSystem : public FileSystem {
     nodes_[text(path)] = {true, {}, ++time_};
     return {};
   }
-  Result<void> remove(const Context&, PathView path) override {
+  FlaggedResult<void> remove(const Context&, PathView path) override {
     if (auto error = enter("remove", path)) return std::unexpected(*error);
     const MutexLock lock(mutex_);
     if (path.is_root()) return fail(ErrorCode::invalid_operation, "/");
@@ -73,7 +73,7 @@ class TestingFileSystem : public FileSystem {
     nodes_.erase(text(path));
     return {};
   }
-  Result<void> remove_all(const Context&, PathView path) override {
+  FlaggedResult<void> remove_all(const Context&, PathView path) override {
     if (auto error = enter("remove_all", path)) return std::unexpected(*error);
     const MutexLock lock(mutex_);
     if (!nodes_.contains(path.text())) return fail(ErrorCode::not_found, text(path));
@@ -102,27 +102,27 @@ class TestingFileSystem : public FileSystem {
     if (auto error = enter("write", path)) return std::unexpected(*error);
     return put_file(path, data, offset, flag);
   }
-  Result<void> truncate(const Context&, PathView path, uint64_t size) override {
+  FlaggedResult<void> truncate(const Context&, PathView path, uint64_t size) override {
     if (auto error = enter("truncate", path)) return std::unexpected(*error);
     const MutexLock lock(mutex_);
     if (auto error = file_fault(path)) return std::unexpected(*error);
     nodes_[text(path)].data.resize(size);
     return {};
   }
-  Result<void> touch(const Context&, PathView path) override {
+  FlaggedResult<void> touch(const Context&, PathView path) override {
     if (auto error = enter("touch", path)) return std::unexpected(*error);
     const MutexLock lock(mutex_);
     if (auto error = parent_fault(path)) return std::unexpected(*error);
     nodes_[text(path)].mtime_ns = ++time_;
     return {};
   }
-  Result<void> chmod(const Context&, PathView path, uint32_t) override {
+  FlaggedResult<void> chmod(const Context&, PathView path, uint32_t) override {
     if (auto error = enter("chmod", path)) return std::unexpected(*error);
     const MutexLock lock(mutex_);
     if (!nodes_.contains(path.text())) return fail(ErrorCode::not_found, text(path));
     return {};
   }
-  Result<std::vector<FileInfo>> read_dir(const Context&, PathView path) override {
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context&, PathView path) override {
     if (auto error = enter("read_dir", path)) return std::unexpected(*error);
     const MutexLock lock(mutex_);
     const auto found = nodes_.find(path.text());
@@ -142,7 +142,7 @@ class TestingFileSystem : public FileSystem {
     if (found == nodes_.end()) return fail(ErrorCode::not_found, text(path));
     return info(path, found->second);
   }
-  Result<void> rename(const Context&, PathView from, PathView to) override {
+  FlaggedResult<void> rename(const Context&, PathView from, PathView to) override {
     if (auto error = enter("rename", from)) return std::unexpected(*error);
     const MutexLock lock(mutex_);
     if (!nodes_.contains(from.text())) return fail(ErrorCode::not_found, text(from));

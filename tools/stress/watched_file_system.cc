@@ -106,10 +106,9 @@ WatchedFileSystem::Fate WatchedFileSystem::draw_fate() {
   return chance(faults_.fail_after) ? Fate::fail_after : Fate::none;
 }
 
-template <typename T>
-Result<T> WatchedFileSystem::mutate(const Context& ctx, std::vector<Touched> touched,
-                                    const std::function<Result<T>(const Context&)>& change,
-                                    const std::function<void()>& half) {
+template <typename R>
+R WatchedFileSystem::mutate(const Context& ctx, std::vector<Touched> touched,
+                            const std::function<R(const Context&)>& change, const std::function<void()>& half) {
   wait_a_little();
   const Fate fate = draw_fate();
   if (fate == Fate::fail_before) return fail(ErrorCode::io, "injected: nothing was done");
@@ -124,7 +123,7 @@ Result<T> WatchedFileSystem::mutate(const Context& ctx, std::vector<Touched> tou
     return fail(ErrorCode::timeout, "injected: lands later");
   }
   const bool fails = fate == Fate::fail_after;
-  std::optional<Result<T>> result;
+  std::optional<R> result;
   apply(touched, [&] {
     if (fails && half) {
       half();
@@ -133,16 +132,18 @@ Result<T> WatchedFileSystem::mutate(const Context& ctx, std::vector<Touched> tou
     }
   });
   wait_a_little();
-  if (fails) return fail(ErrorCode::io, "injected: something was done");
-  return *std::move(result);
+  if (!fails) return *std::move(result);
+  R failed = fail(ErrorCode::io, "injected: something was done");
+  if (result) add_flags(failed, flags_of(*result));
+  return failed;
 }
 
-template <typename T>
-Result<T> WatchedFileSystem::ask(const std::function<Result<T>()>& question) {
+template <typename Question>
+auto WatchedFileSystem::ask(const Question& question) -> decltype(question()) {
   wait_a_little();
   const bool fails = plan_ ? plan_(false) != Fate::none : chance(faults_.read_error);
   if (fails) return fail(ErrorCode::io, "injected: unreadable");
-  Result<T> answer = [&] {
+  auto answer = [&] {
     if (!takes_turns_) return question();
     const ReaderLock lock(turns_);
     return question();
@@ -214,28 +215,29 @@ void WatchedFileSystem::stop_late_calls() {
 
 // --- mutations. Closures own their arguments: they may run after the call has returned. ---
 
-Result<void> WatchedFileSystem::create(const Context& ctx, PathView path) {
+FlaggedResult<void> WatchedFileSystem::create(const Context& ctx, PathView path) {
   const Path at(path);
-  return mutate<void>(ctx, {{at}}, [this, at](const Context& c) { return backend_->create(c, at); });
+  return mutate<FlaggedResult<void>>(ctx, {{at}}, [this, at](const Context& c) { return backend_->create(c, at); });
 }
 
-Result<void> WatchedFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> WatchedFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
   const Path at(path);
-  return mutate<void>(ctx, {{at}}, [this, at, mode](const Context& c) { return backend_->mkdir(c, at, mode); });
+  return mutate<FlaggedResult<void>>(ctx, {{at}},
+                                     [this, at, mode](const Context& c) { return backend_->mkdir(c, at, mode); });
 }
 
-Result<void> WatchedFileSystem::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> WatchedFileSystem::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
   const Path at(path);
-  return mutate<void>(ctx, {{at}},
-                      [this, at, mode](const Context& c) { return backend_->ensure_parent_dirs(c, at, mode); });
+  return mutate<FlaggedResult<void>>(
+      ctx, {{at}}, [this, at, mode](const Context& c) { return backend_->ensure_parent_dirs(c, at, mode); });
 }
 
-Result<void> WatchedFileSystem::remove(const Context& ctx, PathView path) {
+FlaggedResult<void> WatchedFileSystem::remove(const Context& ctx, PathView path) {
   const Path at(path);
-  return mutate<void>(ctx, {{at}}, [this, at](const Context& c) { return backend_->remove(c, at); });
+  return mutate<FlaggedResult<void>>(ctx, {{at}}, [this, at](const Context& c) { return backend_->remove(c, at); });
 }
 
-Result<void> WatchedFileSystem::remove_all(const Context& ctx, PathView path) {
+FlaggedResult<void> WatchedFileSystem::remove_all(const Context& ctx, PathView path) {
   const Path at(path);
   const auto half = [this, ctx, at] {
     const Result<std::vector<FileInfo>> entries = backend_->read_dir(ctx, at);
@@ -244,82 +246,89 @@ Result<void> WatchedFileSystem::remove_all(const Context& ctx, PathView path) {
     if (entries->empty()) return;
     if (const Result<Path> child = Path::join(at, entries->front().name)) (void)backend_->remove_all(ctx, *child);
   };
-  return mutate<void>(ctx, {{at, true}}, [this, at](const Context& c) { return backend_->remove_all(c, at); }, half);
+  return mutate<FlaggedResult<void>>(
+      ctx, {{at, true}}, [this, at](const Context& c) { return backend_->remove_all(c, at); }, half);
 }
 
 Result<WriteResult> WatchedFileSystem::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                                              WriteFlag flag) {
   const Path at(path);
-  return mutate<WriteResult>(ctx, {{at}}, [this, at, bytes = std::string(data), offset, flag](const Context& c) {
-    return backend_->write(c, at, bytes, offset, flag);
-  });
+  return mutate<Result<WriteResult>>(ctx, {{at}},
+                                     [this, at, bytes = std::string(data), offset, flag](const Context& c) {
+                                       return backend_->write(c, at, bytes, offset, flag);
+                                     });
 }
 
-Result<bool> WatchedFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                                  std::string_view replacement) {
+FlaggedResult<bool> WatchedFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
+                                                         std::string_view replacement) {
   const Path at(path);
-  return mutate<bool>(ctx, {{at}},
-                      [this, at, old = std::string(expected), next = std::string(replacement)](const Context& c) {
-                        return backend_->compare_and_write(c, at, old, next);
-                      });
+  return mutate<FlaggedResult<bool>>(
+      ctx, {{at}}, [this, at, old = std::string(expected), next = std::string(replacement)](const Context& c) {
+        return backend_->compare_and_write(c, at, old, next);
+      });
 }
 
-Result<bool> WatchedFileSystem::compare_and_remove(const Context& ctx, PathView path, std::string_view expected) {
+FlaggedResult<bool> WatchedFileSystem::compare_and_remove(const Context& ctx, PathView path,
+                                                          std::string_view expected) {
   const Path at(path);
-  return mutate<bool>(ctx, {{at}}, [this, at, old = std::string(expected)](const Context& c) {
+  return mutate<FlaggedResult<bool>>(ctx, {{at}}, [this, at, old = std::string(expected)](const Context& c) {
     return backend_->compare_and_remove(c, at, old);
   });
 }
 
-Result<void> WatchedFileSystem::truncate(const Context& ctx, PathView path, uint64_t size) {
+FlaggedResult<void> WatchedFileSystem::truncate(const Context& ctx, PathView path, uint64_t size) {
   const Path at(path);
-  return mutate<void>(ctx, {{at}}, [this, at, size](const Context& c) { return backend_->truncate(c, at, size); });
+  return mutate<FlaggedResult<void>>(ctx, {{at}},
+                                     [this, at, size](const Context& c) { return backend_->truncate(c, at, size); });
 }
 
-Result<void> WatchedFileSystem::touch(const Context& ctx, PathView path) {
+FlaggedResult<void> WatchedFileSystem::touch(const Context& ctx, PathView path) {
   const Path at(path);
-  return mutate<void>(ctx, {{at}}, [this, at](const Context& c) { return backend_->touch(c, at); });
+  return mutate<FlaggedResult<void>>(ctx, {{at}}, [this, at](const Context& c) { return backend_->touch(c, at); });
 }
 
-Result<void> WatchedFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> WatchedFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
   const Path at(path);
-  return mutate<void>(ctx, {{at}}, [this, at, mode](const Context& c) { return backend_->chmod(c, at, mode); });
+  return mutate<FlaggedResult<void>>(ctx, {{at}},
+                                     [this, at, mode](const Context& c) { return backend_->chmod(c, at, mode); });
 }
 
-Result<void> WatchedFileSystem::rename(const Context& ctx, PathView from, PathView to) {
+FlaggedResult<void> WatchedFileSystem::rename(const Context& ctx, PathView from, PathView to) {
   const Path source(from);
   const Path target(to);
-  return mutate<void>(ctx, {{source, true}, {target, true}},
-                      [this, source, target](const Context& c) { return backend_->rename(c, source, target); });
+  return mutate<FlaggedResult<void>>(ctx, {{source, true}, {target, true}}, [this, source, target](const Context& c) {
+    return backend_->rename(c, source, target);
+  });
 }
 
-Result<void> WatchedFileSystem::replace(const Context& ctx, PathView from, PathView to) {
+FlaggedResult<void> WatchedFileSystem::replace(const Context& ctx, PathView from, PathView to) {
   const Path source(from);
   const Path target(to);
-  return mutate<void>(ctx, {{source}, {target}},
-                      [this, source, target](const Context& c) { return backend_->replace(c, source, target); });
+  return mutate<FlaggedResult<void>>(ctx, {{source}, {target}}, [this, source, target](const Context& c) {
+    return backend_->replace(c, source, target);
+  });
 }
 
 Result<WriteResult> WatchedFileSystem::copy(const Context& ctx, PathView from, PathView to) {
   const Path source(from);
   const Path target(to);
-  return mutate<WriteResult>(ctx, {{target}},
-                             [this, source, target](const Context& c) { return backend_->copy(c, source, target); });
+  return mutate<Result<WriteResult>>(
+      ctx, {{target}}, [this, source, target](const Context& c) { return backend_->copy(c, source, target); });
 }
 
 // --- reads ---
 
 Result<Bytes> WatchedFileSystem::read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
-  return ask<Bytes>([&] { return backend_->read(ctx, path, offset, size); });
+  return ask([&] { return backend_->read(ctx, path, offset, size); });
 }
 
 Result<FileContent> WatchedFileSystem::read_file(const Context& ctx, PathView path) {
-  return ask<FileContent>([&] { return backend_->read_file(ctx, path); });
+  return ask([&] { return backend_->read_file(ctx, path); });
 }
 
-Result<std::vector<FileInfo>> WatchedFileSystem::read_dir(const Context& ctx, PathView path) {
-  return ask<std::vector<FileInfo>>([&] {
-    Result<std::vector<FileInfo>> entries = backend_->read_dir(ctx, path);
+FlaggedResult<std::vector<FileInfo>> WatchedFileSystem::read_dir(const Context& ctx, PathView path) {
+  return ask([&] {
+    FlaggedResult<std::vector<FileInfo>> entries = backend_->read_dir(ctx, path);
     if (entries) add_versions(ctx, path, *entries);
     return entries;
   });
@@ -336,11 +345,11 @@ void WatchedFileSystem::add_versions(const Context& ctx, PathView dir, std::vect
   }
 }
 
-Result<std::vector<DirectoryListing>> WatchedFileSystem::read_dirs_below(const Context& ctx, PathView path,
-                                                                         size_t most_questions) {
-  return ask<std::vector<DirectoryListing>>([&] {
+FlaggedResult<std::vector<DirectoryListing>> WatchedFileSystem::read_dirs_below(const Context& ctx, PathView path,
+                                                                                size_t most_questions) {
+  return ask([&] {
     if (backend_->traits().lists_below) return backend_->read_dirs_below(ctx, path, most_questions);
-    Result<std::vector<DirectoryListing>> found = list_below(ctx, *backend_, path, most_questions);
+    FlaggedResult<std::vector<DirectoryListing>> found = list_below(ctx, *backend_, path, most_questions);
     if (!found) return found;
     for (DirectoryListing& listing : *found) add_versions(ctx, listing.path, listing.entries);
     return found;
@@ -348,37 +357,37 @@ Result<std::vector<DirectoryListing>> WatchedFileSystem::read_dirs_below(const C
 }
 
 Result<std::vector<FileInfo>> WatchedFileSystem::read_internal_dir(const Context& ctx, PathView path) {
-  return ask<std::vector<FileInfo>>([&] { return backend_->read_internal_dir(ctx, path); });
+  return ask([&] { return backend_->read_internal_dir(ctx, path); });
 }
 
 Result<FileInfo> WatchedFileSystem::stat(const Context& ctx, PathView path) {
-  return ask<FileInfo>([&] { return backend_->stat(ctx, path); });
+  return ask([&] { return backend_->stat(ctx, path); });
 }
 
 Result<bool> WatchedFileSystem::exists(const Context& ctx, PathView path) {
-  return ask<bool>([&] { return backend_->exists(ctx, path); });
+  return ask([&] { return backend_->exists(ctx, path); });
 }
 
 Result<Path> WatchedFileSystem::resolve(const Context& ctx, PathView path) {
-  return ask<Path>([&] { return backend_->resolve(ctx, path); });
+  return ask([&] { return backend_->resolve(ctx, path); });
 }
 
-Result<std::string> WatchedFileSystem::version(const Context& ctx, PathView path) {
-  return ask<std::string>([&] { return backend_->version(ctx, path); });
+FlaggedResult<std::string> WatchedFileSystem::version(const Context& ctx, PathView path) {
+  return ask([&] { return backend_->version(ctx, path); });
 }
 
 Result<std::vector<TreeEntry>> WatchedFileSystem::tree(const Context& ctx, PathView path, const TreeOptions& options) {
-  return ask<std::vector<TreeEntry>>([&] { return backend_->tree(ctx, path, options); });
+  return ask([&] { return backend_->tree(ctx, path, options); });
 }
 
 Result<GlobPage> WatchedFileSystem::glob(const Context& ctx, PathView path, std::string_view pattern,
                                          const GlobOptions& options) {
-  return ask<GlobPage>([&] { return backend_->glob(ctx, path, pattern, options); });
+  return ask([&] { return backend_->glob(ctx, path, pattern, options); });
 }
 
 Result<void> WatchedFileSystem::grep(const Context& ctx, PathView path, const GrepOptions& options,
                                      const GrepSink& sink) {
-  return ask<void>([&] { return backend_->grep(ctx, path, options, sink); });
+  return ask([&] { return backend_->grep(ctx, path, options, sink); });
 }
 
 }  // namespace ragfs::stress

@@ -76,34 +76,34 @@ class WatchedFileSystem final : public FileSystem {
   uint64_t landed_late() const { return landed_.load(); }
 
   const FileSystemTraits& traits() const override { return traits_; }
-  Result<void> create(const Context& ctx, PathView path) override;
-  Result<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
-  Result<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
-  Result<void> remove(const Context& ctx, PathView path) override;
-  Result<void> remove_all(const Context& ctx, PathView path) override;
+  FlaggedResult<void> create(const Context& ctx, PathView path) override;
+  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<void> remove(const Context& ctx, PathView path) override;
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override;
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) override;
   Result<FileContent> read_file(const Context& ctx, PathView path) override;
   Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                             WriteFlag flag) override;
-  Result<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                 std::string_view replacement) override;
-  Result<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override;
-  Result<void> truncate(const Context& ctx, PathView path, uint64_t size) override;
-  Result<void> touch(const Context& ctx, PathView path) override;
-  Result<void> chmod(const Context& ctx, PathView path, uint32_t mode) override;
-  Result<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
-  Result<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
-                                                        size_t most_questions) override;
+  FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
+                                        std::string_view replacement) override;
+  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override;
+  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size) override;
+  FlaggedResult<void> touch(const Context& ctx, PathView path) override;
+  FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
+  FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
+                                                               size_t most_questions) override;
   Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path) override;
   Result<FileInfo> stat(const Context& ctx, PathView path) override;
   Result<bool> exists(const Context& ctx, PathView path) override;
-  Result<std::string> version(const Context& ctx, PathView path) override;
+  FlaggedResult<std::string> version(const Context& ctx, PathView path) override;
   bool proves_content(std::string_view version, std::string_view data) const override {
     return backend_->proves_content(version, data);
   }
   Result<Path> resolve(const Context& ctx, PathView path) override;
-  Result<void> rename(const Context& ctx, PathView from, PathView to) override;
-  Result<void> replace(const Context& ctx, PathView from, PathView to) override;
+  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override;
+  FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to) override;
   Result<WriteResult> copy(const Context& ctx, PathView from, PathView to) override;
   Result<std::vector<TreeEntry>> tree(const Context& ctx, PathView path, const TreeOptions& options) override;
   Result<GlobPage> glob(const Context& ctx, PathView path, std::string_view pattern,
@@ -130,11 +130,11 @@ class WatchedFileSystem final : public FileSystem {
   void apply(const std::vector<Touched>& touched, const std::function<void()>& change, bool edited = false);
   void observe(size_t index, uint64_t from, uint64_t to);
   // One mutation with its faults. `half`, when given, is what a failed recursive call did.
-  template <typename T>
-  Result<T> mutate(const Context& ctx, std::vector<Touched> touched,
-                   const std::function<Result<T>(const Context&)>& change, const std::function<void()>& half = {});
-  template <typename T>
-  Result<T> ask(const std::function<Result<T>()>& question);
+  template <typename R>
+  R mutate(const Context& ctx, std::vector<Touched> touched, const std::function<R(const Context&)>& change,
+           const std::function<void()>& half = {});
+  template <typename Question>
+  auto ask(const Question& question) -> decltype(question());
   void add_versions(const Context& ctx, PathView dir, std::vector<FileInfo>& entries);
   void queue_late(std::function<void(int64_t last_ns)> apply);
   void land_late_calls();

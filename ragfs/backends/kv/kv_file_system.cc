@@ -67,22 +67,22 @@ void KvFileSystem::erase(Values::const_iterator at) {
   values_.erase(at);
 }
 
-Result<void> KvFileSystem::create(const Context& ctx, PathView path) {
+FlaggedResult<void> KvFileSystem::create(const Context& ctx, PathView path) {
   const auto made = write(ctx, path, "", 0, WriteFlag::create_new);
   if (!made) return std::unexpected(made.error());
   return {};
 }
 
-Result<void> KvFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> KvFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
   if (auto fixed = check_fixed_mode(traits_, path, mode, kDefaultDirMode); !fixed) return fixed;
   return create(ctx, path);
 }
 
-Result<void> KvFileSystem::ensure_parent_dirs(const Context& /*ctx*/, PathView path, uint32_t mode) {
+FlaggedResult<void> KvFileSystem::ensure_parent_dirs(const Context& /*ctx*/, PathView path, uint32_t mode) {
   return check_fixed_mode(traits_, path.parent(), mode, kDefaultDirMode);
 }
 
-Result<void> KvFileSystem::remove(const Context& /*ctx*/, PathView path) {
+FlaggedResult<void> KvFileSystem::remove(const Context& /*ctx*/, PathView path) {
   const ForkSafeWriterLock lock(lock_);
   const auto at = find(path);
   if (!at) {
@@ -93,7 +93,7 @@ Result<void> KvFileSystem::remove(const Context& /*ctx*/, PathView path) {
   return {};
 }
 
-Result<void> KvFileSystem::remove_all(const Context& /*ctx*/, PathView path) {
+FlaggedResult<void> KvFileSystem::remove_all(const Context& /*ctx*/, PathView path) {
   const ForkSafeWriterLock lock(lock_);
   const auto own = values_.find(path.text());
   bool found = own != values_.end() || path.is_root();
@@ -145,8 +145,8 @@ Result<WriteResult> KvFileSystem::write(const Context& /*ctx*/, PathView path, s
   return WriteResult{.bytes = data.size(), .meta = (*at)->second.meta()};
 }
 
-Result<bool> KvFileSystem::compare_and_write(const Context& /*ctx*/, PathView path, std::string_view expected,
-                                             std::string_view replacement) {
+FlaggedResult<bool> KvFileSystem::compare_and_write(const Context& /*ctx*/, PathView path, std::string_view expected,
+                                                    std::string_view replacement) {
   const ForkSafeWriterLock lock(lock_);
   const auto at = values_.find(path.text());
   if (at == values_.end() || at->second.bytes.view() != expected) return false;
@@ -155,7 +155,7 @@ Result<bool> KvFileSystem::compare_and_write(const Context& /*ctx*/, PathView pa
   return true;
 }
 
-Result<bool> KvFileSystem::compare_and_remove(const Context& /*ctx*/, PathView path, std::string_view expected) {
+FlaggedResult<bool> KvFileSystem::compare_and_remove(const Context& /*ctx*/, PathView path, std::string_view expected) {
   const ForkSafeWriterLock lock(lock_);
   const auto at = values_.find(path.text());
   if (at == values_.end() || at->second.bytes.view() != expected) return false;
@@ -163,7 +163,7 @@ Result<bool> KvFileSystem::compare_and_remove(const Context& /*ctx*/, PathView p
   return true;
 }
 
-Result<void> KvFileSystem::truncate(const Context& /*ctx*/, PathView path, uint64_t size) {
+FlaggedResult<void> KvFileSystem::truncate(const Context& /*ctx*/, PathView path, uint64_t size) {
   const ForkSafeWriterLock lock(lock_);
   const auto at = find(path);
   if (!at) return std::unexpected(at.error());
@@ -175,7 +175,7 @@ Result<void> KvFileSystem::truncate(const Context& /*ctx*/, PathView path, uint6
   return {};
 }
 
-Result<void> KvFileSystem::touch(const Context& /*ctx*/, PathView path) {
+FlaggedResult<void> KvFileSystem::touch(const Context& /*ctx*/, PathView path) {
   const ForkSafeWriterLock lock(lock_);
   const auto at = values_.find(path.text());
   const auto done = put(path, at == values_.end() ? Bytes() : at->second.bytes);
@@ -183,13 +183,13 @@ Result<void> KvFileSystem::touch(const Context& /*ctx*/, PathView path) {
   return {};
 }
 
-Result<void> KvFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> KvFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
   const auto there = stat(ctx, path);
   if (!there) return std::unexpected(there.error());
   return check_fixed_mode(traits_, path, mode, there->mode);
 }
 
-Result<std::vector<FileInfo>> KvFileSystem::read_dir(const Context& /*ctx*/, PathView path) {
+FlaggedResult<std::vector<FileInfo>> KvFileSystem::read_dir(const Context& /*ctx*/, PathView path) {
   const ForkSafeReaderLock lock(lock_);
   std::vector<FileInfo> entries;
   const std::string prefix = prefix_of(path);
@@ -229,7 +229,7 @@ Result<FileInfo> KvFileSystem::stat(const Context& /*ctx*/, PathView path) {
   return directory_info(path.name());
 }
 
-Result<void> KvFileSystem::rename(const Context& /*ctx*/, PathView from, PathView to) {
+FlaggedResult<void> KvFileSystem::rename(const Context& /*ctx*/, PathView from, PathView to) {
   const ForkSafeWriterLock lock(lock_);
   const bool has_value = values_.contains(from.text());
   if (!has_value && first_below(from) == values_.end()) return fail_at(ErrorCode::not_found, from);

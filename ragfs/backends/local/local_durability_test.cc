@@ -67,9 +67,10 @@ TEST_F(SafetyLocalSyncs, ABatchOfCopiesKeepsItsOrderThroughLinks) {
   host_write(root / "b", "old");
   std::filesystem::create_symlink("b", root / "link");
   const std::vector<CopyItem> items = {{P("/a"), P("/b")}, {P("/link"), P("/c")}};
-  for (const auto& copied : fs->copy_many(ctx, items)) EXPECT_EQ(kind(copied), "ok");
+  const std::vector<Result<WriteResult>> results = fs->copy_many(ctx, items);
+  for (const auto& copied : results) EXPECT_EQ(kind(copied), "ok");
   EXPECT_EQ(get("/c"), "new");
-  EXPECT_TRUE(ctx.via_symlink);
+  EXPECT_TRUE(flags_of(results).aliased);
 }
 
 // Each fsync lasts until all callers have started. Those that queued behind it must share the next one and its error.

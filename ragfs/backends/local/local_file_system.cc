@@ -63,7 +63,7 @@ LocalFileSystem::LocalFileSystem(const LocalConfig& config, PosixFiles& files, c
     settling_device_ = root.st_dev;
 }
 
-Result<LocalFileSystem::Looked> LocalFileSystem::look(const Context& ctx, PathView path) const {
+Result<LocalFileSystem::Looked> LocalFileSystem::look(TrackedCall& call, PathView path) const {
   Looked looked;
   // A name in the root needs no descriptor, because only the name itself can be a link.
   if (path.depth() <= 1 && !TempNames::in_path(path)) {
@@ -73,7 +73,7 @@ Result<LocalFileSystem::Looked> LocalFileSystem::look(const Context& ctx, PathVi
     if (result < 0) return std::unexpected(paths_.lookup_error(result, path));
     if (!S_ISLNK(looked.status.st_mode)) return looked;
   }
-  auto opened = paths_.open(ctx, path, O_PATH);
+  auto opened = paths_.open(call, path, O_PATH);
   if (!opened) return std::unexpected(std::move(opened.error()));
   looked.via_symlink = opened->via_symlink;
   const int result = retry_interrupted([&] { return files_.fstat(opened->fd.get(), &looked.status); });
@@ -81,8 +81,8 @@ Result<LocalFileSystem::Looked> LocalFileSystem::look(const Context& ctx, PathVi
   return looked;
 }
 
-Result<LocalFileSystem::OpenFile> LocalFileSystem::open_file(const Context& ctx, PathView path, int flags) const {
-  auto opened = paths_.open(ctx, path, flags);
+Result<LocalFileSystem::OpenFile> LocalFileSystem::open_file(TrackedCall& call, PathView path, int flags) const {
+  auto opened = paths_.open(call, path, flags);
   if (!opened) return std::unexpected(std::move(opened.error()));
   OpenFile file{.fd = std::move(opened->fd), .status = {}, .via_symlink = opened->via_symlink};
   if (auto looked = look_at(path, file); !looked) return std::unexpected(std::move(looked.error()));
@@ -125,22 +125,24 @@ Result<std::unique_ptr<RewriteLock>> LocalFileSystem::block_rewrites(const Conte
 }
 
 Result<Bytes> LocalFileSystem::read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
-  auto file = open_file(ctx, path, O_RDONLY);
-  if (!file) return std::unexpected(std::move(file.error()));
-  const auto read_once = [&]() -> Result<Bytes> {
-    const auto file_size = static_cast<uint64_t>(file->status.st_size);
-    if (offset >= file_size) return Bytes();
-    const uint64_t rest = file_size - offset;
-    return read_range(path, file->fd.get(), offset, size == 0 ? rest : std::min(size, rest));
-  };
-  Result<Bytes> data = read_once();
-  if (!data) return data;
-  const Result<bool> changed = has_changed(path, *file);
-  if (!changed) return std::unexpected(changed.error());
-  if (!*changed) return data;
-  const auto lock = block_rewrites(ctx, path, *file);
-  if (!lock) return std::unexpected(lock.error());
-  return read_once();
+  return track_flags(ctx, [&](TrackedCall& call) -> Result<Bytes> {
+    auto file = open_file(call, path, O_RDONLY);
+    if (!file) return std::unexpected(std::move(file.error()));
+    const auto read_once = [&]() -> Result<Bytes> {
+      const auto file_size = static_cast<uint64_t>(file->status.st_size);
+      if (offset >= file_size) return Bytes();
+      const uint64_t rest = file_size - offset;
+      return read_range(path, file->fd.get(), offset, size == 0 ? rest : std::min(size, rest));
+    };
+    Result<Bytes> data = read_once();
+    if (!data) return data;
+    const Result<bool> changed = has_changed(path, *file);
+    if (!changed) return std::unexpected(changed.error());
+    if (!*changed) return data;
+    const auto lock = block_rewrites(call.ctx, path, *file);
+    if (!lock) return std::unexpected(lock.error());
+    return read_once();
+  });
 }
 
 std::optional<Result<FileContent>> LocalFileSystem::read_small(PathView path, OpenFile& file) const {
@@ -159,57 +161,64 @@ std::optional<Result<FileContent>> LocalFileSystem::read_small(PathView path, Op
                              meta_of(file.status, file.via_symlink));
 }
 
-Result<OpenedPath> LocalFileSystem::open_unnoticed(const Context& ctx, PathView path) {
+Result<OpenedPath> LocalFileSystem::open_unnoticed(TrackedCall& call, PathView path) {
   if (leaves_access_times_.load(std::memory_order_relaxed)) {
-    auto opened = paths_.open(ctx, path, O_RDONLY | O_NOATIME);
+    auto opened = paths_.open(call, path, O_RDONLY | O_NOATIME);
     if (opened || opened.error().sys_errno != EPERM) return opened;
     leaves_access_times_.store(false, std::memory_order_relaxed);  // another user's files
   }
-  return paths_.open(ctx, path, O_RDONLY);
+  return paths_.open(call, path, O_RDONLY);
 }
 
 Result<FileContent> LocalFileSystem::read_file(const Context& ctx, PathView path) {
-  auto opened = open_unnoticed(ctx, path);
-  if (!opened) return std::unexpected(std::move(opened.error()));
-  OpenFile file{.fd = std::move(opened->fd), .status = {}, .via_symlink = opened->via_symlink};
-  if (auto small = read_small(path, file)) return *std::move(small);
-  for (int attempt = 0; attempt < config_.snapshot_attempts; ++attempt) {
-    const auto lock = attempt == 0 ? nullptr : block_rewrites(ctx, path, file);
-    if (!lock) return std::unexpected(lock.error());
-    auto data = read_range(path, file.fd.get(), 0, static_cast<uint64_t>(file.status.st_size));
-    if (!data) return std::unexpected(std::move(data.error()));
-    const Result<bool> changed = has_changed(path, file);
-    if (!changed) return std::unexpected(changed.error());
-    if (static_cast<off_t>(data->size()) == file.status.st_size && !*changed) {
-      return FileContent{.data = std::move(*data), .meta = meta_of(file.status, file.via_symlink)};
+  return track_flags(ctx, [&](TrackedCall& call) -> Result<FileContent> {
+    auto opened = open_unnoticed(call, path);
+    if (!opened) return std::unexpected(std::move(opened.error()));
+    OpenFile file{.fd = std::move(opened->fd), .status = {}, .via_symlink = opened->via_symlink};
+    if (auto small = read_small(path, file)) return *std::move(small);
+    for (int attempt = 0; attempt < config_.snapshot_attempts; ++attempt) {
+      const auto lock = attempt == 0 ? nullptr : block_rewrites(call.ctx, path, file);
+      if (!lock) return std::unexpected(lock.error());
+      auto data = read_range(path, file.fd.get(), 0, static_cast<uint64_t>(file.status.st_size));
+      if (!data) return std::unexpected(std::move(data.error()));
+      const Result<bool> changed = has_changed(path, file);
+      if (!changed) return std::unexpected(changed.error());
+      if (static_cast<off_t>(data->size()) == file.status.st_size && !*changed) {
+        return FileContent{.data = std::move(*data), .meta = meta_of(file.status, file.via_symlink)};
+      }
     }
-  }
-  return fail(ErrorCode::io, fmt::format("{}: the file changed during each of {} reads; another program writes it",
-                                         path.text(), config_.snapshot_attempts));
+    return fail(ErrorCode::io, fmt::format("{}: the file changed during each of {} reads; another program writes it",
+                                           path.text(), config_.snapshot_attempts));
+  });
 }
 
 Result<FileInfo> LocalFileSystem::stat(const Context& ctx, PathView path) {
-  auto looked = look(ctx, path);
-  if (!looked) return std::unexpected(std::move(looked.error()));
-  // It is held open and looks empty then; nothing can be made in it any more.
-  if (path.is_root() && looked->status.st_nlink == 0) {
-    return fail(ErrorCode::io, "the directory that is shown here was removed", ENOENT);
-  }
-  return info_of(path.is_root() ? std::string_view("/") : path.name(), looked->status);
+  return track_flags(ctx, [&](TrackedCall& call) -> Result<FileInfo> {
+    auto looked = look(call, path);
+    if (!looked) return std::unexpected(std::move(looked.error()));
+    // It is held open and looks empty then; nothing can be made in it any more.
+    if (path.is_root() && looked->status.st_nlink == 0) {
+      return fail(ErrorCode::io, "the directory that is shown here was removed", ENOENT);
+    }
+    return info_of(path.is_root() ? std::string_view("/") : path.name(), looked->status);
+  });
 }
 
 Result<bool> LocalFileSystem::exists(const Context& ctx, PathView path) {
-  auto looked = look(ctx, path);
+  TrackedCall call{ctx};
+  auto looked = look(call, path);
   if (looked) return true;
   if (looked.error().code == ErrorCode::not_found) return false;
   return std::unexpected(std::move(looked.error()));
 }
 
-Result<std::string> LocalFileSystem::version(const Context& ctx, PathView path) {
-  auto looked = look(ctx, path);
-  if (!looked) return std::unexpected(std::move(looked.error()));
-  if (S_ISDIR(looked->status.st_mode)) return fail(ErrorCode::is_a_directory, std::string(path.text()), EISDIR);
-  return version_of(looked->status);
+FlaggedResult<std::string> LocalFileSystem::version(const Context& ctx, PathView path) {
+  return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<std::string> {
+    auto looked = look(call, path);
+    if (!looked) return std::unexpected(std::move(looked.error()));
+    if (S_ISDIR(looked->status.st_mode)) return fail(ErrorCode::is_a_directory, std::string(path.text()), EISDIR);
+    return version_of(looked->status);
+  });
 }
 
 Result<Path> LocalFileSystem::resolve(const Context& ctx, PathView path) { return paths_.real_path(ctx, path); }
@@ -223,35 +232,37 @@ FileKind kind_of(unsigned char type) {
 
 }  // namespace
 
-Result<std::vector<FileInfo>> LocalFileSystem::read_dir(const Context& ctx, PathView path) {
+FlaggedResult<std::vector<FileInfo>> LocalFileSystem::read_dir(const Context& ctx, PathView path) {
   return list(ctx, path, Detail::all);
 }
 
-Result<std::vector<FileInfo>> LocalFileSystem::list(const Context& ctx, PathView path, Detail detail) {
-  auto opened = paths_.open(ctx, path, O_RDONLY | O_DIRECTORY);
-  if (!opened) return std::unexpected(std::move(opened.error()));
-  const int dir_fd = opened->fd.get();
-  std::vector<FileInfo> entries;
-  DirReader reader(files_, dir_fd);
-  bool any_left = false;
-  while (const char* const name = reader.next()) {
-    if (TempNames::is_temp(name)) {
-      any_left = any_left || is_left_temp(dir_fd, name);
-      continue;
+FlaggedResult<std::vector<FileInfo>> LocalFileSystem::list(const Context& ctx, PathView path, Detail detail) {
+  return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<std::vector<FileInfo>> {
+    auto opened = paths_.open(call, path, O_RDONLY | O_DIRECTORY);
+    if (!opened) return std::unexpected(std::move(opened.error()));
+    const int dir_fd = opened->fd.get();
+    std::vector<FileInfo> entries;
+    DirReader reader(files_, dir_fd);
+    bool any_left = false;
+    while (const char* const name = reader.next()) {
+      if (TempNames::is_temp(name)) {
+        any_left = any_left || is_left_temp(dir_fd, name);
+        continue;
+      }
+      if (detail == Detail::kinds && reader.type() != DT_UNKNOWN) {
+        entries.push_back({.name = name, .kind = kind_of(reader.type())});
+        continue;
+      }
+      struct stat status = {};
+      const int result = retry_interrupted([&] { return files_.fstatat(dir_fd, name, &status, AT_SYMLINK_NOFOLLOW); });
+      if (result == -ENOENT) continue;  // removed since the directory was read
+      if (result < 0) return std::unexpected(error_from_errno(-result, fmt::format("{}: {}", path.text(), name)));
+      entries.push_back(info_of(name, status));
     }
-    if (detail == Detail::kinds && reader.type() != DT_UNKNOWN) {
-      entries.push_back({.name = name, .kind = kind_of(reader.type())});
-      continue;
-    }
-    struct stat status = {};
-    const int result = retry_interrupted([&] { return files_.fstatat(dir_fd, name, &status, AT_SYMLINK_NOFOLLOW); });
-    if (result == -ENOENT) continue;  // removed since the directory was read
-    if (result < 0) return std::unexpected(error_from_errno(-result, fmt::format("{}: {}", path.text(), name)));
-    entries.push_back(info_of(name, status));
-  }
-  if (reader.error() < 0) return std::unexpected(error_from_errno(-reader.error(), path.text()));
-  if (any_left) left_temps_.note(path);
-  return entries;
+    if (reader.error() < 0) return std::unexpected(error_from_errno(-reader.error(), path.text()));
+    if (any_left) left_temps_.note(path);
+    return entries;
+  });
 }
 
 Result<GlobPage> LocalFileSystem::glob(const Context& ctx, PathView path, std::string_view pattern,

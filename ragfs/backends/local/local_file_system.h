@@ -39,34 +39,34 @@ class LocalFileSystem final : public FileSystem {
   // The root directory's name on the host when it was opened, links resolved.
   const std::string& root_dir() const { return paths_.root_dir(); }
 
-  Result<void> create(const Context& ctx, PathView path) override;
-  Result<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
-  Result<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
-  Result<void> remove(const Context& ctx, PathView path) override;
-  Result<void> remove_all(const Context& ctx, PathView path) override;
+  FlaggedResult<void> create(const Context& ctx, PathView path) override;
+  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<void> remove(const Context& ctx, PathView path) override;
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override;
 
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) override;
   Result<FileContent> read_file(const Context& ctx, PathView path) override;
   Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                             WriteFlag flag) override;
-  Result<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                 std::string_view replacement) override;
-  Result<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override;
-  Result<void> truncate(const Context& ctx, PathView path, uint64_t size) override;
-  Result<void> touch(const Context& ctx, PathView path) override;
+  FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
+                                        std::string_view replacement) override;
+  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override;
+  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size) override;
+  FlaggedResult<void> touch(const Context& ctx, PathView path) override;
   // Errors: also permission_denied for set-user-ID or set-group-ID on a file.
-  Result<void> chmod(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) override;
   Result<void> sync(const Context& ctx, PathView path) override;
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override;
 
-  Result<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
   Result<FileInfo> stat(const Context& ctx, PathView path) override;
   Result<bool> exists(const Context& ctx, PathView path) override;
-  Result<std::string> version(const Context& ctx, PathView path) override;
+  FlaggedResult<std::string> version(const Context& ctx, PathView path) override;
   Result<Path> resolve(const Context& ctx, PathView path) override;
 
-  Result<void> rename(const Context& ctx, PathView from, PathView to) override;
-  Result<void> replace(const Context& ctx, PathView from, PathView to) override;
+  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override;
+  FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to) override;
   Result<WriteResult> copy(const Context& ctx, PathView from, PathView to) override;
   std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items) override;
 
@@ -82,7 +82,7 @@ class LocalFileSystem final : public FileSystem {
   };
   // What a listing is for: searches need names and kinds alone, and most directories tell those by themselves.
   enum class Detail : uint8_t { all, kinds };
-  Result<std::vector<FileInfo>> list(const Context& ctx, PathView path, Detail detail);
+  FlaggedResult<std::vector<FileInfo>> list(const Context& ctx, PathView path, Detail detail);
   // A regular file that is open, and its state at that moment.
   struct OpenFile {
     OwnedFd fd;
@@ -94,9 +94,9 @@ class LocalFileSystem final : public FileSystem {
                   FileSystemTraits traits);
 
   // --- local_file_system.cc: reads ---
-  Result<Looked> look(const Context& ctx, PathView path) const;
+  Result<Looked> look(TrackedCall& call, PathView path) const;
   // Errors: those of LocalPaths::open, is_a_directory, invalid_operation (a device, a socket).
-  Result<OpenFile> open_file(const Context& ctx, PathView path, int flags) const;
+  Result<OpenFile> open_file(TrackedCall& call, PathView path, int flags) const;
   // Asks for the state of the file and what it is. Errors: is_a_directory, invalid_operation, io.
   Result<void> look_at(PathView path, OpenFile& file) const;
   // Reads a small file whole, then asks for its state, which is left in `file` whatever comes of it; nothing when it is
@@ -104,7 +104,7 @@ class LocalFileSystem final : public FileSystem {
   std::optional<Result<FileContent>> read_small(PathView path, OpenFile& file) const;
   // For whole reads: they are the cache's misses, and leave access times as they are, as its hits do. The kernel allows
   // that to a file's owner. Errors: as LocalPaths::open().
-  Result<OpenedPath> open_unnoticed(const Context& ctx, PathView path);
+  Result<OpenedPath> open_unnoticed(TrackedCall& call, PathView path);
   // Bytes [offset, offset + size) or fewer at the end. Errors: io, too_large (no memory for it).
   Result<Bytes> read_range(PathView path, int fd, uint64_t offset, uint64_t size) const;
   // Returns whether `file` changed, or was being rewritten, since its status was read. Errors: io.
@@ -127,17 +127,17 @@ class LocalFileSystem final : public FileSystem {
   Result<void> check_writable(PathView path, const Target& target) const;
   // Creates an empty temporary file with the target's metadata. Returns null if the target must be rewritten in place.
   Result<std::unique_ptr<TempFile>> make_temp(PathView path, const Target& target) const;
-  Result<WriteResult> rewrite_in_place(const Context& ctx, PathView path, const Target& target, std::string_view data);
-  Result<Staged> stage(const Context& ctx, PathView path, Target target, std::string_view data);
-  Result<Staged> stage_write(const Context& ctx, PathView path, std::string_view data, WriteFlag flag);
-  Result<Staged> stage_copy(const Context& ctx, PathView from, PathView to, DirectorySyncs& directories);
-  Result<WriteResult> publish(const Context& ctx, Staged& staged, DirectorySyncs& directories);
+  Result<WriteResult> rewrite_in_place(TrackedCall& call, PathView path, const Target& target, std::string_view data);
+  Result<Staged> stage(TrackedCall& call, PathView path, Target target, std::string_view data);
+  Result<Staged> stage_write(TrackedCall& call, PathView path, std::string_view data, WriteFlag flag);
+  Result<Staged> stage_copy(TrackedCall& call, PathView from, PathView to, DirectorySyncs& directories);
+  Result<WriteResult> publish(TrackedCall& call, Staged& staged, DirectorySyncs& directories);
   // Syncs the temporary files, renames them in order, and syncs the directories, as far as the durability requires.
-  std::vector<Result<WriteResult>> commit(const Context& ctx, std::span<Result<Staged>> batch,
+  std::vector<Result<WriteResult>> commit(TrackedCall& call, std::span<Result<Staged>> batch,
                                           DirectorySyncs& directories);
-  Result<WriteResult> commit_one(const Context& ctx, Result<Staged> staged);
+  Result<WriteResult> commit_one(TrackedCall& call, Result<Staged> staged);
   // Stages and commits `count` items in bounded batches.
-  std::vector<Result<WriteResult>> commit_many(const Context& ctx, size_t count, const StageItem& stage_item);
+  std::vector<Result<WriteResult>> commit_many(TrackedCall& call, size_t count, const StageItem& stage_item);
 
   // --- local_writes.cc: changes in place ---
   Durability durability_of(PathView path) const;
@@ -146,9 +146,9 @@ class LocalFileSystem final : public FileSystem {
   Result<void> sync_parent(PathView path, int dir_fd);
   // Sets the modification time so that the file's version changes. Returns 0 or a negated errno.
   int stamp_now(int fd) const;
-  // Call before changing a file's contents in place. Clears set-ID bits and reports hard links through `ctx`.
-  Result<void> begin_change(const Context& ctx, PathView path, const OpenFile& file) const;
-  Result<WriteResult> write_in_place(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
+  // Call before changing a file's contents in place. Clears set-ID bits and reports hard links through `call`.
+  Result<void> begin_change(TrackedCall& call, PathView path, const OpenFile& file) const;
+  Result<WriteResult> write_in_place(TrackedCall& call, PathView path, std::string_view data, uint64_t offset,
                                      WriteFlag flag);
   // Creates a directory with exactly `mode`, unless that is the default. Returns 0 or a negated errno.
   int make_directory(const NamedEntry& entry, uint32_t mode) const;
@@ -160,14 +160,14 @@ class LocalFileSystem final : public FileSystem {
     OwnedFd fd;  // holds the lock
     ForkGuard fork_guard;
   };
-  Result<std::optional<Compared>> lock_and_compare(const Context& ctx, PathView path, std::string_view expected) const;
+  Result<std::optional<Compared>> lock_and_compare(TrackedCall& call, PathView path, std::string_view expected) const;
 
   // --- local_trees.cc: names and directories ---
   // Copies `size` bytes of `from` into `to`. 0, a negated errno, or -ENODATA when the source ended early.
   int copy_bytes(int from, int to, uint64_t size) const;
   // ensure_parent_dirs() and remove(), leaving the sync to the caller.
-  Result<void> make_parents(const Context& ctx, PathView path, uint32_t mode, DirectorySyncs& directories);
-  Result<NamedEntry> remove_entry(const Context& ctx, PathView path);
+  Result<void> make_parents(TrackedCall& call, PathView path, uint32_t mode, DirectorySyncs& directories);
+  Result<NamedEntry> remove_entry(TrackedCall& call, PathView path);
   // Syncs a file that is about to replace another, so that a power cut cannot leave the target empty.
   Result<void> sync_before_replacing(PathView from, const NamedEntry& entry, const struct stat& source);
   // Whether `name`, in the directory, is a temporary file that a crash left.
@@ -175,11 +175,11 @@ class LocalFileSystem final : public FileSystem {
   // Removes them; true when there were any. Only for mutations, which tell a cache that the directory has changed.
   bool clear_stale_temps(int dir_fd, const char* name) const;
   // Everything below a directory. Errors: those of remove_all.
-  Result<void> remove_below(const Context& ctx, PathView path);
+  Result<void> remove_below(TrackedCall& call, PathView path);
   // The files of one directory; its directories are added to `subdirs`.
-  Result<void> unlink_files(const Context& ctx, PathView dir_path, std::vector<Path>& subdirs);
+  Result<void> unlink_files(TrackedCall& call, PathView dir_path, std::vector<Path>& subdirs);
   // The entry of something that exists, links not followed, and its status. Errors: not_found naming `path`.
-  Result<NamedEntry> find_name(const Context& ctx, PathView path, struct stat& status) const;
+  Result<NamedEntry> find_name(TrackedCall& call, PathView path, struct stat& status) const;
   bool may_be_one_entry(const NamedEntry& a, const NamedEntry& b) const;
   Result<void> rename_entry(PathView from, const NamedEntry& old_entry, const struct stat& source, PathView to,
                             const NamedEntry& new_entry);

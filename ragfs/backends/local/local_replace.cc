@@ -79,7 +79,7 @@ Result<std::unique_ptr<TempFile>> LocalFileSystem::make_temp(PathView path, cons
   return fail_errno(result, path);
 }
 
-Result<WriteResult> LocalFileSystem::rewrite_in_place(const Context& ctx, PathView path, const Target& target,
+Result<WriteResult> LocalFileSystem::rewrite_in_place(TrackedCall& call, PathView path, const Target& target,
                                                       std::string_view data) {
   const int fd = retry_interrupted([&] {
     return files_.openat(target.entry.dir_fd, target.entry.name.c_str(),
@@ -88,10 +88,10 @@ Result<WriteResult> LocalFileSystem::rewrite_in_place(const Context& ctx, PathVi
   if (fd < 0) return fail_errno(fd, path);
   OpenFile file{.fd = OwnedFd(files_, fd), .status = {}, .via_symlink = target.entry.via_symlink};
   {
-    const auto lock = RewriteLock::acquire(files_, fd, RewriteLock::Mode::exclusive, path, ctx.deadline);
+    const auto lock = RewriteLock::acquire(files_, fd, RewriteLock::Mode::exclusive, path, call.ctx.deadline);
     if (!lock) return std::unexpected(lock.error());
     if (auto looked = look_at(path, file); !looked) return std::unexpected(std::move(looked.error()));
-    if (auto begun = begin_change(ctx, path, file); !begun) return std::unexpected(std::move(begun.error()));
+    if (auto begun = begin_change(call, path, file); !begun) return std::unexpected(std::move(begun.error()));
     int result = overwrite(files_, fd, file.status.st_size, data);
     const int stamped = stamp_now(fd);  // also after a failure, which readers may have seen in part
     if (result == 0) result = stamped;
@@ -106,13 +106,13 @@ Result<WriteResult> LocalFileSystem::rewrite_in_place(const Context& ctx, PathVi
   return result_of_write(data.size(), file.status, file.via_symlink);
 }
 
-Result<LocalFileSystem::Staged> LocalFileSystem::stage(const Context& ctx, PathView path, Target target,
+Result<LocalFileSystem::Staged> LocalFileSystem::stage(TrackedCall& call, PathView path, Target target,
                                                        std::string_view data) {
   auto temp = make_temp(path, target);
   if (!temp) return std::unexpected(std::move(temp.error()));
   Staged staged{.path = path, .target = std::move(target), .temp = std::move(*temp), .result = {}};
   if (staged.temp == nullptr) {
-    auto written = rewrite_in_place(ctx, path, staged.target, data);
+    auto written = rewrite_in_place(call, path, staged.target, data);
     if (!written) return std::unexpected(std::move(written.error()));
     staged.result = std::move(*written);
     return staged;
@@ -124,22 +124,22 @@ Result<LocalFileSystem::Staged> LocalFileSystem::stage(const Context& ctx, PathV
   return staged;
 }
 
-Result<LocalFileSystem::Staged> LocalFileSystem::stage_write(const Context& ctx, PathView path, std::string_view data,
+Result<LocalFileSystem::Staged> LocalFileSystem::stage_write(TrackedCall& call, PathView path, std::string_view data,
                                                              WriteFlag flag) {
   if (flag == WriteFlag::create_new) {
     if (path.is_root()) return fail(ErrorCode::already_exists, "/");
-    auto entry = paths_.open_parent(ctx, path);
+    auto entry = paths_.open_parent(call, path);
     if (!entry) return std::unexpected(std::move(entry.error()));
     struct stat status = {};
     const int found = retry_interrupted(
         [&] { return files_.fstatat(entry->dir_fd, entry->name.c_str(), &status, AT_SYMLINK_NOFOLLOW); });
     if (found == 0) return fail(ErrorCode::already_exists, std::string(path.text()), EEXIST);
     if (found != -ENOENT) return std::unexpected(paths_.lookup_error(found, path));
-    auto staged = stage(ctx, path, Target{.entry = std::move(*entry), .exists = false, .status = {}}, data);
+    auto staged = stage(call, path, Target{.entry = std::move(*entry), .exists = false, .status = {}}, data);
     if (staged) staged->exclusive = true;
     return staged;
   }
-  auto target = paths_.find_target(ctx, path);
+  auto target = paths_.find_target(call, path);
   if (!target) {
     // For a file that must exist, a missing parent or one that is a file both mean that it does not.
     if (flag == WriteFlag::truncate && target.error().code == ErrorCode::not_a_directory) {
@@ -149,10 +149,10 @@ Result<LocalFileSystem::Staged> LocalFileSystem::stage_write(const Context& ctx,
   }
   if (!target->exists && flag == WriteFlag::truncate)
     return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
-  return stage(ctx, path, std::move(*target), data);
+  return stage(call, path, std::move(*target), data);
 }
 
-Result<WriteResult> LocalFileSystem::publish(const Context& ctx, Staged& staged, DirectorySyncs& directories) {
+Result<WriteResult> LocalFileSystem::publish(TrackedCall& call, Staged& staged, DirectorySyncs& directories) {
   if (staged.temp == nullptr) return std::move(staged.result);
   const PathView path = staged.path;
   const NamedEntry& entry = staged.target.entry;
@@ -162,8 +162,8 @@ Result<WriteResult> LocalFileSystem::publish(const Context& ctx, Staged& staged,
   if (result < 0 && staged.target.exists && allows_rewrite(result)) {
     const auto data = read_range(path, temp.fd(), 0, staged.result.bytes);
     if (!data) return std::unexpected(data.error());
-    ctx.via_symlink = true;  // a bind-mounted file has another name
-    return rewrite_in_place(ctx, path, staged.target, data->view());
+    call.flags.aliased = true;  // a bind-mounted file has another name
+    return rewrite_in_place(call, path, staged.target, data->view());
   }
   if (result < 0) return fail_errno(result, path);
   if (left_temps_.take(path.parent())) clear_stale_temps(entry.dir_fd, ".");
@@ -177,7 +177,7 @@ Result<WriteResult> LocalFileSystem::publish(const Context& ctx, Staged& staged,
   return result_of_write(staged.result.bytes, status, entry.via_symlink);
 }
 
-std::vector<Result<WriteResult>> LocalFileSystem::commit(const Context& ctx, std::span<Result<Staged>> batch,
+std::vector<Result<WriteResult>> LocalFileSystem::commit(TrackedCall& call, std::span<Result<Staged>> batch,
                                                          DirectorySyncs& directories) {
   // The contents must reach the disk before the name does. Otherwise a power cut can leave an empty file.
   std::vector<Result<Staged>*> unsynced;
@@ -194,7 +194,7 @@ std::vector<Result<WriteResult>> LocalFileSystem::commit(const Context& ctx, std
   }
   std::vector<Result<WriteResult>> results;
   for (Result<Staged>& staged : batch) {
-    results.push_back(staged ? publish(ctx, *staged, directories) : std::unexpected(staged.error()));
+    results.push_back(staged ? publish(call, *staged, directories) : std::unexpected(staged.error()));
   }
   const int flushed = directories.flush();
   for (size_t i = 0; flushed < 0 && i < batch.size(); ++i) {
@@ -203,52 +203,58 @@ std::vector<Result<WriteResult>> LocalFileSystem::commit(const Context& ctx, std
   return results;
 }
 
-Result<WriteResult> LocalFileSystem::commit_one(const Context& ctx, Result<Staged> staged) {
+Result<WriteResult> LocalFileSystem::commit_one(TrackedCall& call, Result<Staged> staged) {
   DirectorySyncs directories(syncer_);
-  return std::move(commit(ctx, {&staged, 1}, directories).front());
+  return std::move(commit(call, {&staged, 1}, directories).front());
 }
 
-std::vector<Result<WriteResult>> LocalFileSystem::commit_many(const Context& ctx, size_t count,
+std::vector<Result<WriteResult>> LocalFileSystem::commit_many(TrackedCall& call, size_t count,
                                                               const StageItem& stage_item) {
   const size_t max_batch = config_.durability == Durability::none ? 1 : kMaxStagedFiles;
-  bool any_alias = ctx.via_symlink;
+  bool any_alias = call.flags.aliased;
   std::vector<Result<WriteResult>> results;
   while (results.size() < count) {
     DirectorySyncs directories(syncer_);
     std::vector<Result<Staged>> batch;
     for (bool alone = false; !alone && batch.size() < max_batch && results.size() + batch.size() < count;) {
-      any_alias = std::exchange(ctx.via_symlink, false) || any_alias;
+      any_alias = std::exchange(call.flags.aliased, false) || any_alias;
       Result<Staged> staged = stage_item(results.size() + batch.size(), directories);
       // Through a link, an item may depend on an uncommitted one. A failure may come from the space and the descriptors
       // that the batch holds. Such an item is staged again in a batch of its own.
-      alone = !staged || ctx.via_symlink;
+      alone = !staged || call.flags.aliased;
       if (!alone || batch.empty()) batch.push_back(std::move(staged));
     }
-    std::ranges::move(commit(ctx, batch, directories), std::back_inserter(results));
+    std::ranges::move(commit(call, batch, directories), std::back_inserter(results));
   }
-  ctx.via_symlink = ctx.via_symlink || any_alias;
+  call.flags.aliased = call.flags.aliased || any_alias;
   return results;
 }
 
 std::vector<Result<WriteResult>> LocalFileSystem::write_many(const Context& ctx, std::span<const WriteItem> items) {
-  if (auto distinct = check_distinct(items); !distinct) {
-    return {items.size(), Result<WriteResult>(std::unexpected(distinct.error()))};
-  }
-  return commit_many(ctx, items.size(), [&](size_t i, DirectorySyncs& /*directories*/) {
-    return stage_write(ctx, items[i].path, items[i].data, WriteFlag::create);
+  return track_flags(ctx, [&](TrackedCall& call) -> std::vector<Result<WriteResult>> {
+    if (auto distinct = check_distinct(items); !distinct) {
+      return {items.size(), Result<WriteResult>(std::unexpected(distinct.error()))};
+    }
+    return commit_many(call, items.size(), [&](size_t i, DirectorySyncs& /*directories*/) {
+      return stage_write(call, items[i].path, items[i].data, WriteFlag::create);
+    });
   });
 }
 
 Result<WriteResult> LocalFileSystem::copy(const Context& ctx, PathView from, PathView to) {
-  DirectorySyncs directories(syncer_);
-  Result<Staged> staged = stage_copy(ctx, from, to, directories);
-  return std::move(commit(ctx, {&staged, 1}, directories).front());
+  return track_flags(ctx, [&](TrackedCall& call) -> Result<WriteResult> {
+    DirectorySyncs directories(syncer_);
+    Result<Staged> staged = stage_copy(call, from, to, directories);
+    return std::move(commit(call, {&staged, 1}, directories).front());
+  });
 }
 
 std::vector<Result<WriteResult>> LocalFileSystem::copy_many(const Context& ctx, std::span<const CopyItem> items) {
-  if (!are_independent(items)) return FileSystem::copy_many(ctx, items);
-  return commit_many(ctx, items.size(), [&](size_t i, DirectorySyncs& directories) {
-    return stage_copy(ctx, items[i].from, items[i].to, directories);
+  return track_flags(ctx, [&](TrackedCall& call) -> std::vector<Result<WriteResult>> {
+    if (!are_independent(items)) return FileSystem::copy_many(call.ctx, items);
+    return commit_many(call, items.size(), [&](size_t i, DirectorySyncs& directories) {
+      return stage_copy(call, items[i].from, items[i].to, directories);
+    });
   });
 }
 

@@ -60,13 +60,15 @@ bool LocalFileSystem::clear_stale_temps(int dir_fd, const char* name) const {
   return cleared;
 }
 
-Result<void> LocalFileSystem::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
-  DirectorySyncs directories(syncer_);
-  if (auto made = make_parents(ctx, path, mode, directories); !made) return made;
-  return check_synced(directories.flush(), path.parent());
+FlaggedResult<void> LocalFileSystem::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
+  return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
+    DirectorySyncs directories(syncer_);
+    if (auto made = make_parents(call, path, mode, directories); !made) return made;
+    return check_synced(directories.flush(), path.parent());
+  });
 }
 
-Result<void> LocalFileSystem::make_parents(const Context& ctx, PathView path, uint32_t mode,
+Result<void> LocalFileSystem::make_parents(TrackedCall& call, PathView path, uint32_t mode,
                                            DirectorySyncs& directories) {
   const PathView parent = path.parent();
   if (parent.is_root()) return {};
@@ -78,7 +80,7 @@ Result<void> LocalFileSystem::make_parents(const Context& ctx, PathView path, ui
     PathView at = parent;
     std::vector<PathView> missing;
     while (!at.is_root()) {
-      auto found = paths_.open(ctx, at, O_PATH | O_DIRECTORY);
+      auto found = paths_.open(call, at, O_PATH | O_DIRECTORY);
       if (found) break;
       if (found.error().code != ErrorCode::not_found) return std::unexpected(std::move(found.error()));
       missing.push_back(at);
@@ -86,7 +88,7 @@ Result<void> LocalFileSystem::make_parents(const Context& ctx, PathView path, ui
     }
     int result = 0;
     for (; !missing.empty() && result == 0; missing.pop_back()) {
-      auto entry = paths_.open_parent(ctx, missing.back());
+      auto entry = paths_.open_parent(call, missing.back());
       if (!entry) {
         if (entry.error().code != ErrorCode::not_found) return std::unexpected(std::move(entry.error()));
         result = -ENOENT;
@@ -99,7 +101,7 @@ Result<void> LocalFileSystem::make_parents(const Context& ctx, PathView path, ui
     }
     if (result == 0) return {};
   }
-  auto found = paths_.open(ctx, parent, O_PATH | O_DIRECTORY);
+  auto found = paths_.open(call, parent, O_PATH | O_DIRECTORY);
   if (!found && found.error().code == ErrorCode::not_found) {
     return fail(
         ErrorCode::io,
@@ -109,20 +111,22 @@ Result<void> LocalFileSystem::make_parents(const Context& ctx, PathView path, ui
   return {};
 }
 
-Result<void> LocalFileSystem::remove(const Context& ctx, PathView path) {
-  auto entry = remove_entry(ctx, path);
-  if (!entry) return std::unexpected(std::move(entry.error()));
-  return sync_parent(path, entry->dir_fd);
+FlaggedResult<void> LocalFileSystem::remove(const Context& ctx, PathView path) {
+  return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
+    auto entry = remove_entry(call, path);
+    if (!entry) return std::unexpected(std::move(entry.error()));
+    return sync_parent(path, entry->dir_fd);
+  });
 }
 
-Result<NamedEntry> LocalFileSystem::remove_entry(const Context& ctx, PathView path) {
+Result<NamedEntry> LocalFileSystem::remove_entry(TrackedCall& call, PathView path) {
   if (path.is_root()) {
     auto entries = read_dir({}, path);
     if (!entries) return std::unexpected(std::move(entries.error()));
     if (!entries->empty()) return fail(ErrorCode::directory_not_empty, "/", ENOTEMPTY);
     return fail(ErrorCode::invalid_operation, "the root cannot be removed");
   }
-  auto entry = paths_.open_parent(ctx, path);
+  auto entry = paths_.open_parent(call, path);
   if (!entry) {
     if (not_there(entry.error().code)) return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
     return std::unexpected(std::move(entry.error()));
@@ -143,39 +147,41 @@ Result<NamedEntry> LocalFileSystem::remove_entry(const Context& ctx, PathView pa
   return entry;
 }
 
-Result<void> LocalFileSystem::remove_all(const Context& ctx, PathView path) {
-  // Only the topmost change needs a sync: it makes everything below unreachable.
-  if (path.is_root()) {
-    if (auto below = remove_below(ctx, path); !below) return below;
-    return sync_parent(path, paths_.root_fd());
-  }
-  auto entry = paths_.open_parent(ctx, path);
-  if (!entry) {
-    if (not_there(entry.error().code)) return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
-    return std::unexpected(std::move(entry.error()));
-  }
-  const char* const name = entry->name.c_str();
-  for (int attempt = 0; attempt < kRaceAttempts; ++attempt) {
-    int result = retry_interrupted([&] { return files_.unlinkat(entry->dir_fd, name, 0); });  // never through a link
-    if (result == -EISDIR) {
-      if (auto below = remove_below(ctx, path); !below && below.error().code != ErrorCode::not_found) return below;
-      result = retry_interrupted([&] { return files_.unlinkat(entry->dir_fd, name, AT_REMOVEDIR); });
+FlaggedResult<void> LocalFileSystem::remove_all(const Context& ctx, PathView path) {
+  return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
+    // Only the topmost change needs a sync: it makes everything below unreachable.
+    if (path.is_root()) {
+      if (auto below = remove_below(call, path); !below) return below;
+      return sync_parent(path, paths_.root_fd());
     }
-    if (result == -ENOENT && attempt == 0) return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
-    if (result == 0 || result == -ENOENT) return sync_parent(path, entry->dir_fd);
-    if (result != -ENOTEMPTY && result != -EEXIST && result != -ENOTDIR) return fail_errno(result, path);
-  }
-  return fail(ErrorCode::directory_not_empty, fmt::format("{}: is filled again and again", path.text()), ENOTEMPTY);
+    auto entry = paths_.open_parent(call, path);
+    if (!entry) {
+      if (not_there(entry.error().code)) return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
+      return std::unexpected(std::move(entry.error()));
+    }
+    const char* const name = entry->name.c_str();
+    for (int attempt = 0; attempt < kRaceAttempts; ++attempt) {
+      int result = retry_interrupted([&] { return files_.unlinkat(entry->dir_fd, name, 0); });  // never through a link
+      if (result == -EISDIR) {
+        if (auto below = remove_below(call, path); !below && below.error().code != ErrorCode::not_found) return below;
+        result = retry_interrupted([&] { return files_.unlinkat(entry->dir_fd, name, AT_REMOVEDIR); });
+      }
+      if (result == -ENOENT && attempt == 0) return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
+      if (result == 0 || result == -ENOENT) return sync_parent(path, entry->dir_fd);
+      if (result != -ENOTEMPTY && result != -EEXIST && result != -ENOTDIR) return fail_errno(result, path);
+    }
+    return fail(ErrorCode::directory_not_empty, fmt::format("{}: is filled again and again", path.text()), ENOTEMPTY);
+  });
 }
 
 // One directory at a time, opened by its path without links, so that neither the depth of the tree nor the size of a
 // directory needs more than one descriptor, and a link put there meanwhile is not walked through.
-Result<void> LocalFileSystem::remove_below(const Context& ctx, PathView path) {
+Result<void> LocalFileSystem::remove_below(TrackedCall& call, PathView path) {
   std::vector<Path> pending{Path(path)};  // each is emptied, then removed when it is met again
   while (!pending.empty()) {
     const Path dir_path = pending.back();
     std::vector<Path> subdirs;
-    if (auto emptied = unlink_files(ctx, dir_path, subdirs); !emptied) {
+    if (auto emptied = unlink_files(call, dir_path, subdirs); !emptied) {
       if (emptied.error().code != ErrorCode::not_found || pending.size() == 1) return emptied;
       pending.pop_back();  // removed by somebody else
       continue;
@@ -186,17 +192,17 @@ Result<void> LocalFileSystem::remove_below(const Context& ctx, PathView path) {
     }
     pending.pop_back();
     if (pending.empty()) return {};
-    auto removed = remove_entry(ctx, dir_path);
+    auto removed = remove_entry(call, dir_path);
     if (removed || removed.error().code == ErrorCode::not_found) continue;
     if (removed.error().code != ErrorCode::directory_not_empty) return std::unexpected(std::move(removed.error()));
     pending.push_back(dir_path);  // filled meanwhile: once more
-    if (ctx.deadline.expired()) return fail_deadline(dir_path, "a recursive removal");
+    if (call.ctx.deadline.expired()) return fail_deadline(dir_path, "a recursive removal");
   }
   return {};
 }
 
-Result<void> LocalFileSystem::unlink_files(const Context& ctx, PathView dir_path, std::vector<Path>& subdirs) {
-  auto opened = paths_.open(ctx, dir_path, O_RDONLY | O_DIRECTORY);
+Result<void> LocalFileSystem::unlink_files(TrackedCall& call, PathView dir_path, std::vector<Path>& subdirs) {
+  auto opened = paths_.open(call, dir_path, O_RDONLY | O_DIRECTORY);
   if (!opened) return std::unexpected(std::move(opened.error()));
   const int dir_fd = opened->fd.get();
   // Removing while reading may make a file system skip names, so it is read until a pass finds nothing to remove.
@@ -204,7 +210,7 @@ Result<void> LocalFileSystem::unlink_files(const Context& ctx, PathView dir_path
     again = false;
     DirReader reader(files_, dir_fd);
     while (const char* const name = reader.next()) {
-      if (ctx.deadline.expired()) return fail_deadline(dir_path, "a recursive removal");
+      if (call.ctx.deadline.expired()) return fail_deadline(dir_path, "a recursive removal");
       const int result = retry_interrupted([&] { return files_.unlinkat(dir_fd, name, 0); });
       if (result == 0) again = true;
       if (result == 0 || result == -ENOENT) continue;
@@ -222,27 +228,29 @@ Result<void> LocalFileSystem::unlink_files(const Context& ctx, PathView dir_path
   return {};
 }
 
-Result<void> LocalFileSystem::rename(const Context& ctx, PathView from, PathView to) {
-  struct stat source = {};
-  NamedEntry old_entry;
-  if (!from.is_root()) {
-    auto entry = find_name(ctx, from, source);
-    if (!entry) return std::unexpected(std::move(entry.error()));
-    old_entry = std::move(*entry);
-  }
-  if (from == to) return {};
-  if (from.is_root() || (S_ISDIR(source.st_mode) && to.is_within(from))) {
-    return fail(ErrorCode::invalid_operation,
-                fmt::format("{} cannot be moved into itself ({})", from.text(), to.text()));
-  }
-  if (from.is_within(to)) return fail(ErrorCode::directory_not_empty, std::string(to.text()), ENOTEMPTY);
-  auto new_entry = paths_.open_parent(ctx, to);
-  if (!new_entry) return std::unexpected(std::move(new_entry.error()));
-  return rename_entry(from, old_entry, source, to, *new_entry);
+FlaggedResult<void> LocalFileSystem::rename(const Context& ctx, PathView from, PathView to) {
+  return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
+    struct stat source = {};
+    NamedEntry old_entry;
+    if (!from.is_root()) {
+      auto entry = find_name(call, from, source);
+      if (!entry) return std::unexpected(std::move(entry.error()));
+      old_entry = std::move(*entry);
+    }
+    if (from == to) return {};
+    if (from.is_root() || (S_ISDIR(source.st_mode) && to.is_within(from))) {
+      return fail(ErrorCode::invalid_operation,
+                  fmt::format("{} cannot be moved into itself ({})", from.text(), to.text()));
+    }
+    if (from.is_within(to)) return fail(ErrorCode::directory_not_empty, std::string(to.text()), ENOTEMPTY);
+    auto new_entry = paths_.open_parent(call, to);
+    if (!new_entry) return std::unexpected(std::move(new_entry.error()));
+    return rename_entry(from, old_entry, source, to, *new_entry);
+  });
 }
 
-Result<NamedEntry> LocalFileSystem::find_name(const Context& ctx, PathView path, struct stat& status) const {
-  auto entry = paths_.open_parent(ctx, path);
+Result<NamedEntry> LocalFileSystem::find_name(TrackedCall& call, PathView path, struct stat& status) const {
+  auto entry = paths_.open_parent(call, path);
   if (!entry) {
     if (not_there(entry.error().code)) return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
     return entry;
@@ -305,19 +313,21 @@ Result<void> LocalFileSystem::rename_entry(PathView from, const NamedEntry& old_
   return check_synced(directories.flush(), to);
 }
 
-Result<void> LocalFileSystem::replace(const Context& ctx, PathView from, PathView to) {
-  if (from.is_root()) return fail(ErrorCode::invalid_operation, "/ is a directory; replace moves files");
-  struct stat source = {};
-  auto old_entry = find_name(ctx, from, source);
-  if (!old_entry) return std::unexpected(std::move(old_entry.error()));
-  if (S_ISDIR(source.st_mode)) {
-    return fail(ErrorCode::invalid_operation, fmt::format("{} is a directory; replace moves files", from.text()));
-  }
-  if (from == to) return {};
-  if (from.is_within(to)) return fail(ErrorCode::is_a_directory, std::string(to.text()), EISDIR);
-  auto new_entry = paths_.open_parent(ctx, to);
-  if (!new_entry) return std::unexpected(std::move(new_entry.error()));
-  return rename_entry(from, *old_entry, source, to, *new_entry);
+FlaggedResult<void> LocalFileSystem::replace(const Context& ctx, PathView from, PathView to) {
+  return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
+    if (from.is_root()) return fail(ErrorCode::invalid_operation, "/ is a directory; replace moves files");
+    struct stat source = {};
+    auto old_entry = find_name(call, from, source);
+    if (!old_entry) return std::unexpected(std::move(old_entry.error()));
+    if (S_ISDIR(source.st_mode)) {
+      return fail(ErrorCode::invalid_operation, fmt::format("{} is a directory; replace moves files", from.text()));
+    }
+    if (from == to) return {};
+    if (from.is_within(to)) return fail(ErrorCode::is_a_directory, std::string(to.text()), EISDIR);
+    auto new_entry = paths_.open_parent(call, to);
+    if (!new_entry) return std::unexpected(std::move(new_entry.error()));
+    return rename_entry(from, *old_entry, source, to, *new_entry);
+  });
 }
 
 int LocalFileSystem::copy_bytes(int from, int to, uint64_t size) const {
@@ -345,33 +355,33 @@ int LocalFileSystem::copy_bytes(int from, int to, uint64_t size) const {
   return 0;
 }
 
-Result<LocalFileSystem::Staged> LocalFileSystem::stage_copy(const Context& ctx, PathView from, PathView to,
+Result<LocalFileSystem::Staged> LocalFileSystem::stage_copy(TrackedCall& call, PathView from, PathView to,
                                                             DirectorySyncs& directories) {
-  auto source = open_file(ctx, from, O_RDONLY);
+  auto source = open_file(call, from, O_RDONLY);
   if (!source) return std::unexpected(std::move(source.error()));
   Staged staged{.path = to, .target = {}, .temp = nullptr, .result = {}};
   if (from == to) {
     staged.result = {static_cast<uint64_t>(source->status.st_size), meta_of(source->status, source->via_symlink)};
     return staged;
   }
-  if (ctx.deadline.expired()) return fail_deadline(from, "a copy");
-  if (auto parents = make_parents(ctx, to, kDefaultDirMode, directories); !parents) {
+  if (call.ctx.deadline.expired()) return fail_deadline(from, "a copy");
+  if (auto parents = make_parents(call, to, kDefaultDirMode, directories); !parents) {
     return std::unexpected(std::move(parents.error()));
   }
-  auto target = paths_.find_target(ctx, to);
+  auto target = paths_.find_target(call, to);
   if (!target) return std::unexpected(std::move(target.error()));
   staged.target = std::move(*target);
   for (int attempt = 0; attempt < config_.snapshot_attempts; ++attempt) {
-    if (ctx.deadline.expired()) return fail_deadline(from, "a copy");
+    if (call.ctx.deadline.expired()) return fail_deadline(from, "a copy");
     auto temp = make_temp(to, staged.target);
     if (!temp) return std::unexpected(std::move(temp.error()));
     if (*temp == nullptr) {
       // A rewrite in place cannot start over, so it needs a snapshot of the source.
-      const auto content = read_file(ctx, from);
+      const auto content = read_file(call.ctx, from);
       if (!content) return std::unexpected(content.error());
-      return stage(ctx, to, std::move(staged.target), content->data.view());
+      return stage(call, to, std::move(staged.target), content->data.view());
     }
-    const auto lock = attempt == 0 ? nullptr : block_rewrites(ctx, from, *source);
+    const auto lock = attempt == 0 ? nullptr : block_rewrites(call.ctx, from, *source);
     if (!lock) return std::unexpected(lock.error());
     staged.result.bytes = static_cast<uint64_t>(source->status.st_size);
     const int copied = copy_bytes(source->fd.get(), (*temp)->fd(), staged.result.bytes);

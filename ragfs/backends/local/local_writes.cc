@@ -57,17 +57,20 @@ Result<void> LocalFileSystem::sync_parent(PathView path, int dir_fd) {
 }
 
 Result<void> LocalFileSystem::sync(const Context& ctx, PathView path) {
-  auto opened = paths_.open(ctx, path, O_RDONLY);
-  if (!opened && opened.error().sys_errno == EACCES) opened = paths_.open(ctx, path, O_WRONLY);
+  TrackedCall call{ctx};
+  auto opened = paths_.open(call, path, O_RDONLY);
+  if (!opened && opened.error().sys_errno == EACCES) opened = paths_.open(call, path, O_WRONLY);
   if (!opened) return std::unexpected(std::move(opened.error()));
   if (auto synced = check_synced(syncer_.sync_file(opened->fd.get()), path); !synced) return synced;
   // The file is lost with any unsynced directory entry on its path, including those behind a symlink.
   const Result<Path> real = opened->via_symlink ? paths_.real_path(ctx, path) : Path(path);
   if (!real) return std::unexpected(real.error());
+  const Context unconfined;  // the path includes directories above the caller's root
+  TrackedCall lookup{unconfined};
   DirectorySyncs directories(syncer_);
   for (PathView at : {path, real->view()}) {
     for (; !at.is_root(); at = at.parent()) {
-      auto entry = paths_.open_parent(Context(), at);  // also above the caller's part of the tree
+      auto entry = paths_.open_parent(lookup, at);
       if (!entry) return std::unexpected(std::move(entry.error()));
       directories.add(entry->dir_fd);
     }
@@ -96,8 +99,8 @@ int LocalFileSystem::stamp_now(int fd) const {
   return result;
 }
 
-Result<void> LocalFileSystem::begin_change(const Context& ctx, PathView path, const OpenFile& file) const {
-  if (file.status.st_nlink > 1) ctx.via_symlink = true;  // another name may have been cached before it was linked
+Result<void> LocalFileSystem::begin_change(TrackedCall& call, PathView path, const OpenFile& file) const {
+  if (file.status.st_nlink > 1) call.flags.aliased = true;  // another name may have been cached before it was linked
   const mode_t mode = mode_after_write(file.status.st_mode);
   if (mode == (file.status.st_mode & kPermissionBits)) return {};
   const int result = retry_interrupted([&] { return files_.fchmod(file.fd.get(), mode); });
@@ -106,17 +109,19 @@ Result<void> LocalFileSystem::begin_change(const Context& ctx, PathView path, co
   return {};
 }
 
-Result<void> LocalFileSystem::create(const Context& ctx, PathView path) {
-  if (path.is_root()) return fail(ErrorCode::already_exists, "/");
-  auto entry = paths_.open_parent(ctx, path);
-  if (!entry) return std::unexpected(std::move(entry.error()));
-  const OwnedFd made(files_, retry_interrupted([&] {
-                       return files_.openat(entry->dir_fd, entry->name.c_str(),
-                                            O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, kNewFileMode);
-                     }));
-  if (!made) return fail_errno(made.get(), path);
-  if (auto synced = sync_change(path, made.get()); !synced) return synced;
-  return sync_parent(path, entry->dir_fd);
+FlaggedResult<void> LocalFileSystem::create(const Context& ctx, PathView path) {
+  return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
+    if (path.is_root()) return fail(ErrorCode::already_exists, "/");
+    auto entry = paths_.open_parent(call, path);
+    if (!entry) return std::unexpected(std::move(entry.error()));
+    const OwnedFd made(files_, retry_interrupted([&] {
+                         return files_.openat(entry->dir_fd, entry->name.c_str(),
+                                              O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, kNewFileMode);
+                       }));
+    if (!made) return fail_errno(made.get(), path);
+    if (auto synced = sync_change(path, made.get()); !synced) return synced;
+    return sync_parent(path, entry->dir_fd);
+  });
 }
 
 int LocalFileSystem::make_directory(const NamedEntry& entry, uint32_t mode) const {
@@ -140,22 +145,26 @@ int LocalFileSystem::make_directory(const NamedEntry& entry, uint32_t mode) cons
   return retry_interrupted([&] { return files_.fsync(made.get()); });
 }
 
-Result<void> LocalFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
-  if (path.is_root()) return fail(ErrorCode::already_exists, "/");
-  auto entry = paths_.open_parent(ctx, path);
-  if (!entry) return std::unexpected(std::move(entry.error()));
-  if (const int made = make_directory(*entry, mode); made < 0) return fail_errno(made, path);
-  return sync_parent(path, entry->dir_fd);
+FlaggedResult<void> LocalFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
+  return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
+    if (path.is_root()) return fail(ErrorCode::already_exists, "/");
+    auto entry = paths_.open_parent(call, path);
+    if (!entry) return std::unexpected(std::move(entry.error()));
+    if (const int made = make_directory(*entry, mode); made < 0) return fail_errno(made, path);
+    return sync_parent(path, entry->dir_fd);
+  });
 }
 
 Result<WriteResult> LocalFileSystem::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                                            WriteFlag flag) {
-  if (flag == WriteFlag::none || flag == WriteFlag::append) return write_in_place(ctx, path, data, offset, flag);
-  if (offset != 0) {
-    return fail(ErrorCode::invalid_operation,
-                fmt::format("{}: offset {} with a whole-file write", path.text(), offset));
-  }
-  return commit_one(ctx, stage_write(ctx, path, data, flag));
+  return track_flags(ctx, [&](TrackedCall& call) -> Result<WriteResult> {
+    if (flag == WriteFlag::none || flag == WriteFlag::append) return write_in_place(call, path, data, offset, flag);
+    if (offset != 0) {
+      return fail(ErrorCode::invalid_operation,
+                  fmt::format("{}: offset {} with a whole-file write", path.text(), offset));
+    }
+    return commit_one(call, stage_write(call, path, data, flag));
+  });
 }
 
 Result<FileMeta> LocalFileSystem::settle(PathView path, const OpenFile& file) const {
@@ -169,15 +178,15 @@ Result<FileMeta> LocalFileSystem::settle(PathView path, const OpenFile& file) co
   return meta_of(after, file.via_symlink);
 }
 
-Result<WriteResult> LocalFileSystem::write_in_place(const Context& ctx, PathView path, std::string_view data,
+Result<WriteResult> LocalFileSystem::write_in_place(TrackedCall& call, PathView path, std::string_view data,
                                                     uint64_t offset, WriteFlag flag) {
   const bool append = flag == WriteFlag::append;
-  auto file = open_file(ctx, path, append ? O_WRONLY | O_APPEND : O_WRONLY);
+  auto file = open_file(call, path, append ? O_WRONLY | O_APPEND : O_WRONLY);
   if (!file) return std::unexpected(std::move(file.error()));
   if (!append && (offset > kMaxOffset || data.size() > kMaxOffset - offset)) {
     return fail(ErrorCode::invalid_operation, fmt::format("{}: offset {} is out of range", path.text(), offset));
   }
-  if (auto begun = begin_change(ctx, path, *file); !begun) return std::unexpected(std::move(begun.error()));
+  if (auto begun = begin_change(call, path, *file); !begun) return std::unexpected(std::move(begun.error()));
   const int fd = file->fd.get();
   const WriteProgress wrote =
       append ? write_fully(files_, fd, data) : pwrite_fully(files_, fd, data, static_cast<off_t>(offset));
@@ -197,71 +206,77 @@ Result<WriteResult> LocalFileSystem::write_in_place(const Context& ctx, PathView
   return WriteResult{.bytes = data.size(), .meta = std::move(*meta)};
 }
 
-Result<void> LocalFileSystem::truncate(const Context& ctx, PathView path, uint64_t size) {
-  auto file = open_file(ctx, path, O_WRONLY);
-  if (!file) return std::unexpected(std::move(file.error()));
-  if (size > kMaxOffset) {
-    return fail(ErrorCode::invalid_operation, fmt::format("{}: size {} is out of range", path.text(), size));
-  }
-  if (auto begun = begin_change(ctx, path, *file); !begun) return begun;
-  const int result = retry_interrupted([&] { return files_.ftruncate(file->fd.get(), static_cast<off_t>(size)); });
-  if (result < 0) return fail_errno(result, path);
-  auto meta = settle(path, *file);
-  if (!meta) return std::unexpected(std::move(meta.error()));
-  return sync_change(path, file->fd.get());
+FlaggedResult<void> LocalFileSystem::truncate(const Context& ctx, PathView path, uint64_t size) {
+  return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
+    auto file = open_file(call, path, O_WRONLY);
+    if (!file) return std::unexpected(std::move(file.error()));
+    if (size > kMaxOffset) {
+      return fail(ErrorCode::invalid_operation, fmt::format("{}: size {} is out of range", path.text(), size));
+    }
+    if (auto begun = begin_change(call, path, *file); !begun) return begun;
+    const int result = retry_interrupted([&] { return files_.ftruncate(file->fd.get(), static_cast<off_t>(size)); });
+    if (result < 0) return fail_errno(result, path);
+    auto meta = settle(path, *file);
+    if (!meta) return std::unexpected(std::move(meta.error()));
+    return sync_change(path, file->fd.get());
+  });
 }
 
-Result<void> LocalFileSystem::touch(const Context& ctx, PathView path) {
-  auto file = open_file(ctx, path, O_WRONLY);
-  if (!file && file.error().code == ErrorCode::not_found) {
-    auto created = create(ctx, path);
-    if (created || created.error().code != ErrorCode::already_exists) return created;
-    file = open_file(ctx, path, O_WRONLY);  // somebody created it meanwhile, or it is a dangling link
-  }
-  if (!file) return std::unexpected(std::move(file.error()));
-  if (file->status.st_nlink > 1) ctx.via_symlink = true;
-  const int result = stamp_now(file->fd.get());
-  if (result < 0) return fail_errno(result, path);
-  return sync_change(path, file->fd.get());
+FlaggedResult<void> LocalFileSystem::touch(const Context& ctx, PathView path) {
+  return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
+    auto file = open_file(call, path, O_WRONLY);
+    if (!file && file.error().code == ErrorCode::not_found) {
+      auto created = call.merge(create(call.ctx, path));
+      if (created || created.error().code != ErrorCode::already_exists) return created;
+      file = open_file(call, path, O_WRONLY);  // somebody created it meanwhile, or it is a dangling link
+    }
+    if (!file) return std::unexpected(std::move(file.error()));
+    if (file->status.st_nlink > 1) call.flags.aliased = true;
+    const int result = stamp_now(file->fd.get());
+    if (result < 0) return fail_errno(result, path);
+    return sync_change(path, file->fd.get());
+  });
 }
 
-Result<void> LocalFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
-  auto looked = look(ctx, path);
-  if (!looked) return std::unexpected(std::move(looked.error()));
-  const struct stat& status = looked->status;
-  const bool is_dir = S_ISDIR(status.st_mode);
-  if (!is_dir && !S_ISREG(status.st_mode)) {
-    return fail(ErrorCode::invalid_operation, fmt::format("{}: not a regular file", path.text()));
-  }
-  mode &= kPermissionBits;
-  const bool sets_id = (mode & (S_ISUID | S_ISGID)) != 0;
-  if (sets_id && !is_dir) {
-    return fail_client_safe(
-        ErrorCode::permission_denied,
-        fmt::format("{}: set-user-ID and set-group-ID cannot be set on a file; use a mode below 2000 (octal)",
-                    path.text()));
-  }
-  // Other paths are affected too: the file's hard links, or everything below a directory that becomes inaccessible.
-  if (is_dir ? (mode & S_IXUSR) == 0 : status.st_nlink > 1) ctx.via_symlink = true;
-  auto opened = paths_.open(ctx, path, is_dir ? O_RDONLY | O_DIRECTORY : O_RDONLY);
-  if (opened) {
-    const int result = retry_interrupted([&] { return files_.fchmod(opened->fd.get(), mode); });
-    return result < 0 ? fail_errno(result, path) : sync_change(path, opened->fd.get());
-  }
-  if (opened.error().sys_errno != EACCES || sets_id || path.is_root()) return std::unexpected(opened.error());
-  // The owner may change the mode of a file that it cannot open.
-  auto target = paths_.find_target(ctx, path);
-  if (!target) return std::unexpected(std::move(target.error()));
-  const NamedEntry& entry = target->entry;
-  const int result = retry_interrupted([&] { return files_.fchmodat(entry.dir_fd, entry.name.c_str(), mode); });
-  if (result < 0) return fail_errno(result, path);
-  if (durability_of(path) != Durability::sync) return {};
-  return check_synced(syncer_.sync_device(status.st_dev), path);
+FlaggedResult<void> LocalFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
+  return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
+    auto looked = look(call, path);
+    if (!looked) return std::unexpected(std::move(looked.error()));
+    const struct stat& status = looked->status;
+    const bool is_dir = S_ISDIR(status.st_mode);
+    if (!is_dir && !S_ISREG(status.st_mode)) {
+      return fail(ErrorCode::invalid_operation, fmt::format("{}: not a regular file", path.text()));
+    }
+    mode &= kPermissionBits;
+    const bool sets_id = (mode & (S_ISUID | S_ISGID)) != 0;
+    if (sets_id && !is_dir) {
+      return fail_client_safe(
+          ErrorCode::permission_denied,
+          fmt::format("{}: set-user-ID and set-group-ID cannot be set on a file; use a mode below 2000 (octal)",
+                      path.text()));
+    }
+    // Other paths are affected too: the file's hard links, or everything below a directory that becomes inaccessible.
+    if (is_dir ? (mode & S_IXUSR) == 0 : status.st_nlink > 1) call.flags.aliased = true;
+    auto opened = paths_.open(call, path, is_dir ? O_RDONLY | O_DIRECTORY : O_RDONLY);
+    if (opened) {
+      const int result = retry_interrupted([&] { return files_.fchmod(opened->fd.get(), mode); });
+      return result < 0 ? fail_errno(result, path) : sync_change(path, opened->fd.get());
+    }
+    if (opened.error().sys_errno != EACCES || sets_id || path.is_root()) return std::unexpected(opened.error());
+    // The owner may change the mode of a file that it cannot open.
+    auto target = paths_.find_target(call, path);
+    if (!target) return std::unexpected(std::move(target.error()));
+    const NamedEntry& entry = target->entry;
+    const int result = retry_interrupted([&] { return files_.fchmodat(entry.dir_fd, entry.name.c_str(), mode); });
+    if (result < 0) return fail_errno(result, path);
+    if (durability_of(path) != Durability::sync) return {};
+    return check_synced(syncer_.sync_device(status.st_dev), path);
+  });
 }
 
-Result<std::optional<LocalFileSystem::Compared>> LocalFileSystem::lock_and_compare(const Context& ctx, PathView path,
+Result<std::optional<LocalFileSystem::Compared>> LocalFileSystem::lock_and_compare(TrackedCall& call, PathView path,
                                                                                    std::string_view expected) const {
-  auto target = paths_.find_target(ctx, path);
+  auto target = paths_.find_target(call, path);
   if (!target) {
     const ErrorCode code = target.error().code;
     if (code == ErrorCode::not_found || code == ErrorCode::not_a_directory) return std::nullopt;
@@ -304,36 +319,40 @@ Result<std::optional<LocalFileSystem::Compared>> LocalFileSystem::lock_and_compa
   return Compared{.target = std::move(*target), .fd = std::move(fd), .fork_guard = std::move(fork_guard)};
 }
 
-Result<bool> LocalFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                                std::string_view replacement) {
-  auto compared = lock_and_compare(ctx, path, expected);
-  if (!compared) return std::unexpected(std::move(compared.error()));
-  std::optional<Compared>& found = *compared;
-  if (!found) return false;
-  const ScopedUnlock unlock(found->fd.get());
-  if (is_lock_file_name(path.name()) && replacement.size() == expected.size()) {
-    // Renews a path lock in place. A rename would make ext4 write the file to disk each time.
-    const WriteProgress wrote = pwrite_fully(files_, found->fd.get(), replacement, 0);
-    if (wrote.error != 0) return fail_errno(wrote.error, path);
+FlaggedResult<bool> LocalFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
+                                                       std::string_view replacement) {
+  return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<bool> {
+    auto compared = lock_and_compare(call, path, expected);
+    if (!compared) return std::unexpected(std::move(compared.error()));
+    std::optional<Compared>& found = *compared;
+    if (!found) return false;
+    const ScopedUnlock unlock(found->fd.get());
+    if (is_lock_file_name(path.name()) && replacement.size() == expected.size()) {
+      // Renews a path lock in place. A rename would make ext4 write the file to disk each time.
+      const WriteProgress wrote = pwrite_fully(files_, found->fd.get(), replacement, 0);
+      if (wrote.error != 0) return fail_errno(wrote.error, path);
+      return true;
+    }
+    RAGFS_PAUSE_POINT("localfs.compared");
+    auto written = commit_one(call, stage(call, path, std::move(found->target), replacement));
+    if (!written) return std::unexpected(std::move(written.error()));
     return true;
-  }
-  RAGFS_PAUSE_POINT("localfs.compared");
-  auto written = commit_one(ctx, stage(ctx, path, std::move(found->target), replacement));
-  if (!written) return std::unexpected(std::move(written.error()));
-  return true;
+  });
 }
 
-Result<bool> LocalFileSystem::compare_and_remove(const Context& ctx, PathView path, std::string_view expected) {
-  auto compared = lock_and_compare(ctx, path, expected);
-  if (!compared) return std::unexpected(std::move(compared.error()));
-  const std::optional<Compared>& found = *compared;
-  if (!found) return false;
-  const ScopedUnlock unlock(found->fd.get());
-  const NamedEntry& entry = found->target.entry;
-  const int result = retry_interrupted([&] { return files_.unlinkat(entry.dir_fd, entry.name.c_str(), 0); });
-  if (result < 0) return fail_errno(result, path);
-  if (auto synced = sync_parent(path, entry.dir_fd); !synced) return std::unexpected(std::move(synced.error()));
-  return true;
+FlaggedResult<bool> LocalFileSystem::compare_and_remove(const Context& ctx, PathView path, std::string_view expected) {
+  return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<bool> {
+    auto compared = lock_and_compare(call, path, expected);
+    if (!compared) return std::unexpected(std::move(compared.error()));
+    const std::optional<Compared>& found = *compared;
+    if (!found) return false;
+    const ScopedUnlock unlock(found->fd.get());
+    const NamedEntry& entry = found->target.entry;
+    const int result = retry_interrupted([&] { return files_.unlinkat(entry.dir_fd, entry.name.c_str(), 0); });
+    if (result < 0) return fail_errno(result, path);
+    if (auto synced = sync_parent(path, entry.dir_fd); !synced) return std::unexpected(std::move(synced.error()));
+    return true;
+  });
 }
 
 }  // namespace ragfs

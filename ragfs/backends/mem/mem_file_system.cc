@@ -171,7 +171,7 @@ Result<void> MemFileSystem::write_part(PathView path, MemNode& node, std::string
 
 // --- the interface ---
 
-Result<void> MemFileSystem::create(const Context& /*ctx*/, PathView path) {
+FlaggedResult<void> MemFileSystem::create(const Context& /*ctx*/, PathView path) {
   const ForkSafeWriterLock lock(lock_);
   if (path.is_root()) return fail_at(ErrorCode::already_exists, path);
   auto parent = mem_find_parent(*root_, path);
@@ -182,7 +182,7 @@ Result<void> MemFileSystem::create(const Context& /*ctx*/, PathView path) {
   return {};
 }
 
-Result<void> MemFileSystem::mkdir(const Context& /*ctx*/, PathView path, uint32_t mode) {
+FlaggedResult<void> MemFileSystem::mkdir(const Context& /*ctx*/, PathView path, uint32_t mode) {
   const ForkSafeWriterLock lock(lock_);
   if (path.is_root()) return fail_at(ErrorCode::already_exists, path);
   auto parent = mem_find_parent(*root_, path);
@@ -193,12 +193,12 @@ Result<void> MemFileSystem::mkdir(const Context& /*ctx*/, PathView path, uint32_
   return {};
 }
 
-Result<void> MemFileSystem::ensure_parent_dirs(const Context& /*ctx*/, PathView path, uint32_t mode) {
+FlaggedResult<void> MemFileSystem::ensure_parent_dirs(const Context& /*ctx*/, PathView path, uint32_t mode) {
   const ForkSafeWriterLock lock(lock_);
   return add_parents(path, mode);
 }
 
-Result<void> MemFileSystem::remove(const Context& /*ctx*/, PathView path) {
+FlaggedResult<void> MemFileSystem::remove(const Context& /*ctx*/, PathView path) {
   std::unique_ptr<MemNode> removed;
   {
     const ForkSafeWriterLock lock(lock_);
@@ -212,7 +212,7 @@ Result<void> MemFileSystem::remove(const Context& /*ctx*/, PathView path) {
   return {};
 }
 
-Result<void> MemFileSystem::remove_all(const Context& /*ctx*/, PathView path) {
+FlaggedResult<void> MemFileSystem::remove_all(const Context& /*ctx*/, PathView path) {
   if (path.is_root()) {
     MemNode::Children removed;
     {
@@ -285,8 +285,8 @@ Result<WriteResult> MemFileSystem::write(const Context& /*ctx*/, PathView path, 
   return WriteResult{.bytes = data.size(), .meta = (*node)->meta()};
 }
 
-Result<bool> MemFileSystem::compare_and_write(const Context& /*ctx*/, PathView path, std::string_view expected,
-                                              std::string_view replacement) {
+FlaggedResult<bool> MemFileSystem::compare_and_write(const Context& /*ctx*/, PathView path, std::string_view expected,
+                                                     std::string_view replacement) {
   MemContent whole;
   if (!whole.assign(replacement)) return fail(ErrorCode::full, fmt::format("{}: no memory", path.text()));
   const ForkSafeWriterLock lock(lock_);
@@ -300,7 +300,8 @@ Result<bool> MemFileSystem::compare_and_write(const Context& /*ctx*/, PathView p
   return true;
 }
 
-Result<bool> MemFileSystem::compare_and_remove(const Context& /*ctx*/, PathView path, std::string_view expected) {
+FlaggedResult<bool> MemFileSystem::compare_and_remove(const Context& /*ctx*/, PathView path,
+                                                      std::string_view expected) {
   std::unique_ptr<MemNode> removed;
   {
     const ForkSafeWriterLock lock(lock_);
@@ -314,7 +315,7 @@ Result<bool> MemFileSystem::compare_and_remove(const Context& /*ctx*/, PathView 
   return true;
 }
 
-Result<void> MemFileSystem::truncate(const Context& /*ctx*/, PathView path, uint64_t size) {
+FlaggedResult<void> MemFileSystem::truncate(const Context& /*ctx*/, PathView path, uint64_t size) {
   MemContent old;  // freed after the lock
   const ForkSafeWriterLock lock(lock_);
   auto node = find_file(path);
@@ -327,7 +328,7 @@ Result<void> MemFileSystem::truncate(const Context& /*ctx*/, PathView path, uint
   return {};
 }
 
-Result<void> MemFileSystem::touch(const Context& /*ctx*/, PathView path) {
+FlaggedResult<void> MemFileSystem::touch(const Context& /*ctx*/, PathView path) {
   const ForkSafeWriterLock lock(lock_);
   auto node = find_or_add_file(path);
   if (!node) return std::unexpected(std::move(node.error()));
@@ -335,7 +336,7 @@ Result<void> MemFileSystem::touch(const Context& /*ctx*/, PathView path) {
   return {};
 }
 
-Result<void> MemFileSystem::chmod(const Context& /*ctx*/, PathView path, uint32_t mode) {
+FlaggedResult<void> MemFileSystem::chmod(const Context& /*ctx*/, PathView path, uint32_t mode) {
   const ForkSafeWriterLock lock(lock_);
   MemNode* node = mem_find(*root_, path);
   if (node == nullptr) return fail_at(ErrorCode::not_found, path);
@@ -344,7 +345,7 @@ Result<void> MemFileSystem::chmod(const Context& /*ctx*/, PathView path, uint32_
   return {};
 }
 
-Result<std::vector<FileInfo>> MemFileSystem::read_dir(const Context& /*ctx*/, PathView path) {
+FlaggedResult<std::vector<FileInfo>> MemFileSystem::read_dir(const Context& /*ctx*/, PathView path) {
   const ForkSafeReaderLock lock(lock_);
   const MemNode* node = mem_find(*root_, path);
   if (node == nullptr) return fail_at(ErrorCode::not_found, path);
@@ -367,14 +368,14 @@ Result<bool> MemFileSystem::exists(const Context& /*ctx*/, PathView path) {
   return mem_find(*root_, path) != nullptr;
 }
 
-Result<std::string> MemFileSystem::version(const Context& /*ctx*/, PathView path) {
+FlaggedResult<std::string> MemFileSystem::version(const Context& /*ctx*/, PathView path) {
   const ForkSafeReaderLock lock(lock_);
   auto node = find_file(path);
   if (!node) return std::unexpected(std::move(node.error()));
   return (*node)->meta().version;
 }
 
-Result<void> MemFileSystem::rename(const Context& /*ctx*/, PathView from, PathView to) {
+FlaggedResult<void> MemFileSystem::rename(const Context& /*ctx*/, PathView from, PathView to) {
   std::unique_ptr<MemNode> replaced;
   {
     const ForkSafeWriterLock lock(lock_);
@@ -396,7 +397,7 @@ Result<void> MemFileSystem::rename(const Context& /*ctx*/, PathView from, PathVi
   return {};
 }
 
-Result<void> MemFileSystem::replace(const Context& /*ctx*/, PathView from, PathView to) {
+FlaggedResult<void> MemFileSystem::replace(const Context& /*ctx*/, PathView from, PathView to) {
   std::unique_ptr<MemNode> replaced;
   {
     const ForkSafeWriterLock lock(lock_);

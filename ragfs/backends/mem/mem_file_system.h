@@ -29,30 +29,30 @@ class MemFileSystem final : public FileSystem {
 
   const FileSystemTraits& traits() const override { return traits_; }
 
-  Result<void> create(const Context& ctx, PathView path) override;
-  Result<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
-  Result<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
-  Result<void> remove(const Context& ctx, PathView path) override;
-  Result<void> remove_all(const Context& ctx, PathView path) override;
+  FlaggedResult<void> create(const Context& ctx, PathView path) override;
+  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<void> remove(const Context& ctx, PathView path) override;
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override;
 
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) override;
   Result<FileContent> read_file(const Context& ctx, PathView path) override;
   Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                             WriteFlag flag) override;
-  Result<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                 std::string_view replacement) override;
-  Result<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override;
-  Result<void> truncate(const Context& ctx, PathView path, uint64_t size) override;
-  Result<void> touch(const Context& ctx, PathView path) override;
-  Result<void> chmod(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
+                                        std::string_view replacement) override;
+  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override;
+  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size) override;
+  FlaggedResult<void> touch(const Context& ctx, PathView path) override;
+  FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) override;
 
-  Result<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
   Result<FileInfo> stat(const Context& ctx, PathView path) override;
   Result<bool> exists(const Context& ctx, PathView path) override;
-  Result<std::string> version(const Context& ctx, PathView path) override;
+  FlaggedResult<std::string> version(const Context& ctx, PathView path) override;
 
-  Result<void> rename(const Context& ctx, PathView from, PathView to) override;
-  Result<void> replace(const Context& ctx, PathView from, PathView to) override;
+  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override;
+  FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to) override;
   Result<WriteResult> copy(const Context& ctx, PathView from, PathView to) override;
 
   // Bytes and entries counted against the configuration.

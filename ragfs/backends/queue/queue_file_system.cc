@@ -113,14 +113,14 @@ Result<std::unique_ptr<QueueFileSystem>> QueueFileSystem::open(const QueueConfig
 QueueFileSystem::QueueFileSystem(std::unique_ptr<QueueStore> store, Durability durability)
     : traits_{.type = "queuefs", .control = true, .durability = durability}, store_(std::move(store)) {}
 
-Result<void> QueueFileSystem::create(const Context& /*ctx*/, PathView path) {
+FlaggedResult<void> QueueFileSystem::create(const Context& /*ctx*/, PathView path) {
   const Target target = target_of(path);
   if (target.is_bare()) return bare_name();
   if (target.control != nullptr) return {};
   return fail(ErrorCode::invalid_operation, "QueueFS only supports control files");
 }
 
-Result<void> QueueFileSystem::mkdir(const Context& /*ctx*/, PathView path, uint32_t mode) {
+FlaggedResult<void> QueueFileSystem::mkdir(const Context& /*ctx*/, PathView path, uint32_t mode) {
   if (auto fixed = check_fixed_mode(traits_, path, mode, kDefaultDirMode); !fixed) return fixed;
   if (path.is_root()) return {};
   const Target target = target_of(path);
@@ -130,7 +130,7 @@ Result<void> QueueFileSystem::mkdir(const Context& /*ctx*/, PathView path, uint3
   return store_->create(target.queue);
 }
 
-Result<void> QueueFileSystem::ensure_parent_dirs(const Context& /*ctx*/, PathView path, uint32_t mode) {
+FlaggedResult<void> QueueFileSystem::ensure_parent_dirs(const Context& /*ctx*/, PathView path, uint32_t mode) {
   const PathView parent = path.parent();
   if (auto fixed = check_fixed_mode(traits_, parent, mode, kDefaultDirMode); !fixed) return fixed;
   if (parent.is_root()) return {};
@@ -139,9 +139,9 @@ Result<void> QueueFileSystem::ensure_parent_dirs(const Context& /*ctx*/, PathVie
   return {};
 }
 
-Result<void> QueueFileSystem::remove(const Context& /*ctx*/, PathView /*path*/) { return refused("remove"); }
+FlaggedResult<void> QueueFileSystem::remove(const Context& /*ctx*/, PathView /*path*/) { return refused("remove"); }
 
-Result<void> QueueFileSystem::remove_all(const Context& /*ctx*/, PathView path) {
+FlaggedResult<void> QueueFileSystem::remove_all(const Context& /*ctx*/, PathView path) {
   if (path.is_root()) return fail(ErrorCode::invalid_operation, "cannot remove root directory");
   const Target target = target_of(path);
   if (target.control != nullptr) return refused("remove");
@@ -216,17 +216,17 @@ Result<WriteResult> QueueFileSystem::write(const Context& /*ctx*/, PathView path
   return result;
 }
 
-Result<void> QueueFileSystem::truncate(const Context& /*ctx*/, PathView /*path*/, uint64_t /*size*/) {
+FlaggedResult<void> QueueFileSystem::truncate(const Context& /*ctx*/, PathView /*path*/, uint64_t /*size*/) {
   return refused("truncate");
 }
 
-Result<void> QueueFileSystem::touch(const Context& ctx, PathView path) { return create(ctx, path); }
+FlaggedResult<void> QueueFileSystem::touch(const Context& ctx, PathView path) { return create(ctx, path); }
 
-Result<void> QueueFileSystem::chmod(const Context& /*ctx*/, PathView /*path*/, uint32_t /*mode*/) {
+FlaggedResult<void> QueueFileSystem::chmod(const Context& /*ctx*/, PathView /*path*/, uint32_t /*mode*/) {
   return refused("chmod");
 }
 
-Result<std::vector<FileInfo>> QueueFileSystem::read_dir(const Context& /*ctx*/, PathView path) {
+FlaggedResult<std::vector<FileInfo>> QueueFileSystem::read_dir(const Context& /*ctx*/, PathView path) {
   const Target target = target_of(path);
   if (target.control != nullptr) return fail(ErrorCode::not_a_directory, std::string(path.text()));
   const auto names = store_->names();
@@ -268,7 +268,7 @@ Result<void> QueueFileSystem::grep(const Context& ctx, PathView path, const Grep
   return there ? Result<void>() : std::unexpected(std::move(there.error()));
 }
 
-Result<void> QueueFileSystem::rename(const Context& /*ctx*/, PathView /*from*/, PathView /*to*/) {
+FlaggedResult<void> QueueFileSystem::rename(const Context& /*ctx*/, PathView /*from*/, PathView /*to*/) {
   return refused("rename");
 }
 

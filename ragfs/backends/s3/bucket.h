@@ -73,15 +73,15 @@ class Bucket {
   // Nothing: the condition did not hold. Errors: not_found with only_if_etag; not_a_directory, is_a_directory where the
   // store keeps objects as files and says so.
   using Written = Result<std::optional<ObjectMeta>>;
-  std::vector<Written> put_many(const Context& ctx, const std::vector<Put>& puts) const;
-  Written put(const Context& ctx, std::string key, std::string_view data, PutOptions options = {}) const {
-    return std::move(put_many(ctx, {{std::move(key), data, std::move(options)}}).front());
+  std::vector<Written> put_many(TrackedCall& call, const std::vector<Put>& puts) const;
+  Written put(TrackedCall& call, std::string key, std::string_view data, PutOptions options = {}) const {
+    return std::move(put_many(call, {{std::move(key), data, std::move(options)}}).front());
   }
   // An absent key is deleted already. `only_if_etag` "": whatever is there. False: the condition did not hold.
-  Result<bool> remove(const Context& ctx, const std::string& key, const std::string& only_if_etag) const;
+  Result<bool> remove(TrackedCall& call, const std::string& key, const std::string& only_if_etag) const;
   // `only_unchanged`: what has another ETag by then stays, where the store can tell. Errors: io, naming the first key
   // that is left and how many are.
-  Result<void> remove_many(const Context& ctx, std::span<const ListedObject> objects, bool only_unchanged) const;
+  Result<void> remove_many(TrackedCall& call, std::span<const ListedObject> objects, bool only_unchanged) const;
 
   struct Copy {
     std::string from;
@@ -92,7 +92,7 @@ class Bucket {
   enum class OnFailure : uint8_t { stop, go_on };
   // Inside the store, side by side. What each target became, in their order. Errors: not_found where the source is
   // gone; cancelled for what was not tried, as another had failed.
-  std::vector<Result<ObjectMeta>> copy(const Context& ctx, const std::vector<Copy>& copies, OnFailure then) const;
+  std::vector<Result<ObjectMeta>> copy(TrackedCall& call, const std::vector<Copy>& copies, OnFailure then) const;
 
  private:
   S3Request request_copy(const std::string& from, const std::string& to) const;
@@ -116,16 +116,16 @@ class Bucket {
     Result<S3Answer> answer;
     ObjectMeta meta;
   };
-  Sent send_upload(const Context& ctx, const Upload& upload, const PutOptions& options) const;
+  Sent send_upload(TrackedCall& call, const Upload& upload, const PutOptions& options) const;
   Result<S3Answer> send_upload(ObjectCalls& calls, const Upload& upload, const PutOptions& options, Sent& sent) const;
   Result<std::vector<std::string>> send_parts(ObjectCalls& calls, const Upload& upload,
                                               const std::string& upload_id) const;
-  Sent send_large(const Context& ctx, const Put& put) const;
+  Sent send_large(TrackedCall& call, const Put& put) const;
   // Asks for what was written, where that is of use, and says what became of each write.
   std::vector<Written> settle(const Context& ctx, const std::vector<std::string>& keys, std::vector<Sent> sent) const;
   Written judge(const std::string& key, Sent& sent, const Written& there) const;
-  Result<ObjectMeta> copy_large(const Context& ctx, Copy wanted) const;
-  Result<ObjectMeta> copy_in_parts(const Context& ctx, const Copy& copy) const;
+  Result<ObjectMeta> copy_large(TrackedCall& call, Copy wanted) const;
+  Result<ObjectMeta> copy_in_parts(TrackedCall& call, const Copy& copy) const;
 
   const std::unique_ptr<Endpoint> endpoint_;
 };

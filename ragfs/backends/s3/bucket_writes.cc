@@ -105,31 +105,31 @@ Result<S3Answer> Bucket::send_upload(ObjectCalls& calls, const Upload& upload, c
   return answer;
 }
 
-Bucket::Sent Bucket::send_upload(const Context& ctx, const Upload& upload, const PutOptions& options) const {
+Bucket::Sent Bucket::send_upload(TrackedCall& call, const Upload& upload, const PutOptions& options) const {
   Sent sent{"", fail(ErrorCode::internal, "not sent"), {}};
   sent.meta.size = upload.size;
-  Result<ObjectCalls> calls = ObjectCalls::begin(*endpoint_, ctx);
+  Result<ObjectCalls> calls = ObjectCalls::begin(*endpoint_, call);
   sent.answer = calls ? send_upload(*calls, upload, options, sent) : std::unexpected(calls.error());
   return sent;
 }
 
-Bucket::Sent Bucket::send_large(const Context& ctx, const Put& put) const {
+Bucket::Sent Bucket::send_large(TrackedCall& call, const Put& put) const {
   const uint64_t part_bytes = std::max(config().part_bytes, put.data.size() / kMaxParts + 1);
   const auto part = [&](size_t i) {
     return S3Request{.method = "PUT", .key = put.key, .body = put.data.substr(i * part_bytes, part_bytes)};
   };
   const size_t count = (put.data.size() + part_bytes - 1) / part_bytes;
-  return send_upload(ctx, {put.key, put.data.size(), count, part}, put.options);
+  return send_upload(call, {put.key, put.data.size(), count, part}, put.options);
 }
 
-std::vector<Bucket::Written> Bucket::put_many(const Context& ctx, const std::vector<Put>& puts) const {
+std::vector<Bucket::Written> Bucket::put_many(TrackedCall& call, const std::vector<Put>& puts) const {
   std::vector<Sent> sent;
   std::vector<std::string> keys;
   std::vector<size_t> small;
   for (size_t i = 0; i < puts.size(); ++i) {
     keys.push_back(puts[i].key);
     if (puts[i].data.size() > config().part_bytes) {
-      sent.push_back(send_large(ctx, puts[i]));
+      sent.push_back(send_large(call, puts[i]));
       continue;
     }
     sent.push_back({"", fail(ErrorCode::internal, "not sent"), {}});
@@ -150,14 +150,14 @@ std::vector<Bucket::Written> Bucket::put_many(const Context& ctx, const std::vec
     return {};
   };
   if (!small.empty()) {
-    Result<ObjectCalls> calls = ObjectCalls::begin(*endpoint_, ctx);
+    Result<ObjectCalls> calls = ObjectCalls::begin(*endpoint_, call);
     if (!calls) {
       for (const size_t i : small) sent[i].answer = std::unexpected(calls.error());
     } else {
       (void)ask_all(*calls, small.size(), make, take);  // fails only where take does
     }
   }
-  return settle(ctx, keys, std::move(sent));
+  return settle(call.ctx, keys, std::move(sent));
 }
 
 std::vector<Bucket::Written> Bucket::settle(const Context& ctx, const std::vector<std::string>& keys,
@@ -213,8 +213,8 @@ Bucket::Written Bucket::judge(const std::string& key, Sent& sent, const Written&
 
 // --- deletions ---
 
-Result<bool> Bucket::remove(const Context& ctx, const std::string& key, const std::string& only_if_etag) const {
-  Result<ObjectCalls> calls = ObjectCalls::begin(*endpoint_, ctx);
+Result<bool> Bucket::remove(TrackedCall& call, const std::string& key, const std::string& only_if_etag) const {
+  Result<ObjectCalls> calls = ObjectCalls::begin(*endpoint_, call);
   if (!calls) return std::unexpected(std::move(calls.error()));
   const Result<S3Answer> answer = calls->wait(calls->start(request_remove(key, only_if_etag)));
   if (answer && answer->status == 412) return false;
@@ -264,9 +264,9 @@ Result<void> Bucket::remove_singly(ObjectCalls& calls, std::span<const ListedObj
   });
 }
 
-Result<void> Bucket::remove_many(const Context& ctx, std::span<const ListedObject> objects, bool only_unchanged) const {
+Result<void> Bucket::remove_many(TrackedCall& call, std::span<const ListedObject> objects, bool only_unchanged) const {
   if (objects.empty()) return {};
-  Result<ObjectCalls> calls = ObjectCalls::begin(*endpoint_, ctx);
+  Result<ObjectCalls> calls = ObjectCalls::begin(*endpoint_, call);
   if (!calls) return std::unexpected(std::move(calls.error()));
   std::vector<FailedKey> left;
   if (config().batch_delete) {
@@ -304,8 +304,7 @@ Result<ObjectMeta> Bucket::copied_of(const Copy& copy, Result<S3Answer> answer) 
       .size = copy.size, .mtime_ns = made->mtime_ns, .etag = std::move(made->etag), .exact = made->mtime_ns != 0};
 }
 
-std::vector<Result<ObjectMeta>> Bucket::copy(const Context& ctx, const std::vector<Copy>& copies,
-                                             OnFailure then) const {
+std::vector<Result<ObjectMeta>> Bucket::copy(TrackedCall& call, const std::vector<Copy>& copies, OnFailure then) const {
   std::vector<Result<ObjectMeta>> made(copies.size(), fail(ErrorCode::cancelled, "another copy failed"));
   std::vector<size_t> small;
   for (size_t i = 0; i < copies.size(); ++i) {
@@ -313,10 +312,10 @@ std::vector<Result<ObjectMeta>> Bucket::copy(const Context& ctx, const std::vect
       small.push_back(i);
       continue;
     }
-    made[i] = copy_large(ctx, copies[i]);
+    made[i] = copy_large(call, copies[i]);
     if (!made[i] && then == OnFailure::stop) return made;
   }
-  Result<ObjectCalls> calls = ObjectCalls::begin(*endpoint_, ctx);
+  Result<ObjectCalls> calls = ObjectCalls::begin(*endpoint_, call);
   if (!calls) {
     for (const size_t i : small) made[i] = std::unexpected(calls.error());
     return made;
@@ -333,20 +332,20 @@ std::vector<Result<ObjectMeta>> Bucket::copy(const Context& ctx, const std::vect
 }
 
 // Parts of two contents would make neither: when the source is replaced on the way, all begins again.
-Result<ObjectMeta> Bucket::copy_large(const Context& ctx, Copy wanted) const {
+Result<ObjectMeta> Bucket::copy_large(TrackedCall& call, Copy wanted) const {
   for (int attempt = 1;; ++attempt) {
-    Result<ObjectMeta> made = copy_in_parts(ctx, wanted);
+    Result<ObjectMeta> made = copy_in_parts(call, wanted);
     const bool may_be_refused = !made && made.error().code == ErrorCode::io;
     if (!may_be_refused || attempt == kMaxCopyAttempts) return made;
-    Result<std::optional<ObjectMeta>> source = head(ctx, wanted.from);
+    Result<std::optional<ObjectMeta>> source = head(call.ctx, wanted.from);
     if (!source || !*source || (*source)->etag == wanted.etag) return made;
     wanted.size = (*source)->size;
     wanted.etag = std::move((*source)->etag);
-    if (wanted.size <= config().most_copy_bytes) return std::move(copy(ctx, {wanted}, OnFailure::stop).front());
+    if (wanted.size <= config().most_copy_bytes) return std::move(copy(call, {wanted}, OnFailure::stop).front());
   }
 }
 
-Result<ObjectMeta> Bucket::copy_in_parts(const Context& ctx, const Copy& copy) const {
+Result<ObjectMeta> Bucket::copy_in_parts(TrackedCall& call, const Copy& copy) const {
   const uint64_t part_bytes = std::max(config().copy_part_bytes, copy.size / kMaxParts + 1);
   const auto part = [&](size_t i) {
     S3Request request = request_copy(copy.from, copy.to);
@@ -360,8 +359,8 @@ Result<ObjectMeta> Bucket::copy_in_parts(const Context& ctx, const Copy& copy) c
   };
   const size_t parts = (copy.size + part_bytes - 1) / part_bytes;
   std::vector<Sent> sent;
-  sent.push_back(send_upload(ctx, {copy.to, copy.size, parts, part}, {}));
-  Written done = std::move(settle(ctx, {copy.to}, std::move(sent)).front());
+  sent.push_back(send_upload(call, {copy.to, copy.size, parts, part}, {}));
+  Written done = std::move(settle(call.ctx, {copy.to}, std::move(sent)).front());
   if (!done) return std::unexpected(std::move(done.error()));
   if (!*done) return fail(ErrorCode::io, copy.to + " was changed while it was copied to");
   return **std::move(done);

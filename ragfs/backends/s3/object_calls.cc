@@ -148,8 +148,14 @@ Result<ObjectCalls> ObjectCalls::begin(Endpoint& endpoint, const Context& ctx) {
   return ObjectCalls(endpoint, ctx, *std::move(lane));
 }
 
+Result<ObjectCalls> ObjectCalls::begin(Endpoint& endpoint, TrackedCall& call) {
+  Result<ObjectCalls> calls = begin(endpoint, call.ctx);
+  if (calls) calls->flags_ = &call.flags;
+  return calls;
+}
+
 ObjectCalls::ObjectCalls(Endpoint& endpoint, const Context& ctx, LanePool::Taken lane)
-    : endpoint_(&endpoint), ctx_(&ctx), deadline_(ctx.deadline), lane_(std::move(lane)) {}
+    : endpoint_(&endpoint), deadline_(ctx.deadline), lane_(std::move(lane)) {}
 ObjectCalls::ObjectCalls(ObjectCalls&&) noexcept = default;
 ObjectCalls::~ObjectCalls() = default;
 
@@ -310,7 +316,7 @@ Result<S3Answer> ObjectCalls::wait(size_t number) {
   }
   Result<S3Answer> result = *std::move(call.result);
   if (call.left_attempt || call.under_way) {
-    if (changes_objects(call.request)) ctx_->may_land_again = true;
+    if (flags_ != nullptr && changes_objects(call.request)) flags_->outcome_unknown = true;
     // Whatever ended the attempts after it: other errors would say that nothing was done.
     if (!result && result.error().code != ErrorCode::timeout) result.error().code = ErrorCode::network;
   }

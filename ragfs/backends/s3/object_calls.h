@@ -15,12 +15,12 @@
 #include <string>
 #include <string_view>
 
-#include "ragfs/clients/s3/credentials.h"
-#include "ragfs/clients/s3/http_session.h"
 #include "ragfs/backends/s3/s3_config.h"
 #include "ragfs/backends/s3/s3_stats.h"
 #include "ragfs/backends/s3/s3_xml.h"
-#include "ragfs/context.h"
+#include "ragfs/clients/s3/credentials.h"
+#include "ragfs/clients/s3/http_session.h"
+#include "ragfs/fs/tracked_call.h"
 
 namespace ragfs::s3 {
 
@@ -61,9 +61,10 @@ Error error_of(const S3Answer& answer, std::string_view what, const S3Config& co
 
 class ObjectCalls {
  public:
-  // `ctx` outlives it, and is told (may_land_again) of changes that may still take effect after their answer. Errors:
-  // would_block when too many calls are under way until the deadline.
+  // For requests that only read. Errors: would_block if too many calls are in progress until the deadline.
   static Result<ObjectCalls> begin(Endpoint& endpoint, const Context& ctx);
+  // For mutations. Sets `call.flags.outcome_unknown` if an attempt gets no response. `call` must outlive the result.
+  static Result<ObjectCalls> begin(Endpoint& endpoint, TrackedCall& call);
   ObjectCalls(ObjectCalls&&) noexcept;
   ~ObjectCalls();
 
@@ -87,7 +88,7 @@ class ObjectCalls {
   int64_t next_due_ns() const;
 
   Endpoint* endpoint_;
-  const Context* ctx_;
+  ResultFlags* flags_ = nullptr;  // null if the requests only read
   Deadline deadline_;
   LanePool::Taken lane_;
   size_t last_ = 0;

@@ -177,7 +177,7 @@ std::vector<Result<FileInfo>> S3FileSystem::stat_many(const Context& ctx, std::s
   return infos;
 }
 
-Result<std::string> S3FileSystem::version(const Context& ctx, PathView path) {
+FlaggedResult<std::string> S3FileSystem::version(const Context& ctx, PathView path) {
   if (path.is_root()) return fail_at(ErrorCode::is_a_directory, path);
   const Result<std::string> key = codec_.file_key(path);
   if (!key) return std::unexpected(key.error());
@@ -197,7 +197,7 @@ bool S3FileSystem::proves_content(std::string_view version, std::string_view dat
   return version.size() > kMd5Digits && version[kMd5Digits] == '-' && version.starts_with(md5_hex(data));
 }
 
-Result<void> S3FileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> S3FileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
   const Result<FileInfo> info = stat(ctx, path);
   return info ? check_fixed_mode(traits_, path, mode, info->mode) : std::unexpected(info.error());
 }
@@ -267,7 +267,7 @@ std::vector<Result<Bytes>> S3FileSystem::read_many(const Context& ctx, std::span
   return answers;
 }
 
-Result<std::vector<FileInfo>> S3FileSystem::read_dir(const Context& ctx, PathView path) {
+FlaggedResult<std::vector<FileInfo>> S3FileSystem::read_dir(const Context& ctx, PathView path) {
   const Result<std::string> key = codec_.directory_key(path);
   if (!key) return std::unexpected(key.error());
   Entries entries(codec_);

@@ -40,36 +40,36 @@ class S3FileSystem final : public FileSystem {
   std::vector<std::string> warnings() const;
   const S3Stats& stats() const { return bucket_.endpoint().stats; }
 
-  Result<void> create(const Context& ctx, PathView path) override;
-  Result<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<void> create(const Context& ctx, PathView path) override;
+  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
   // Succeeds and asks nothing: directories are there once something is in them.
-  Result<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
-  Result<void> remove(const Context& ctx, PathView path) override;
-  Result<void> remove_all(const Context& ctx, PathView path) override;
+  FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<void> remove(const Context& ctx, PathView path) override;
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override;
 
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) override;
   Result<FileContent> read_file(const Context& ctx, PathView path) override;
   Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                             WriteFlag flag) override;
-  Result<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                 std::string_view replacement) override;
-  Result<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override;
-  Result<void> truncate(const Context& ctx, PathView path, uint64_t size) override;
-  Result<void> touch(const Context& ctx, PathView path) override;
-  Result<void> chmod(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
+                                        std::string_view replacement) override;
+  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override;
+  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size) override;
+  FlaggedResult<void> touch(const Context& ctx, PathView path) override;
+  FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) override;
 
-  Result<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
   Result<FileInfo> stat(const Context& ctx, PathView path) override;
-  Result<std::string> version(const Context& ctx, PathView path) override;
+  FlaggedResult<std::string> version(const Context& ctx, PathView path) override;
   bool proves_content(std::string_view version, std::string_view data) const override;
   std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths) override;
   std::vector<Result<FileInfo>> stat_many(const Context& ctx, std::span<const PathView> paths) override;
-  Result<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
-                                                        size_t most_questions) override;
+  FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
+                                                               size_t most_questions) override;
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override;
 
-  Result<void> rename(const Context& ctx, PathView from, PathView to) override;
-  Result<void> replace(const Context& ctx, PathView from, PathView to) override;
+  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override;
+  FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to) override;
   Result<WriteResult> copy(const Context& ctx, PathView from, PathView to) override;
   std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items) override;
 
@@ -106,11 +106,11 @@ class S3FileSystem final : public FileSystem {
   Result<std::vector<ListedObject>> objects_below(const Context& ctx, const std::string& prefix) const;
   // Files first: stores that keep objects as files delete a marker only from an empty directory. `only_unchanged`:
   // files that have another ETag by then stay, which is an error.
-  Result<void> remove_objects(const Context& ctx, const std::vector<ListedObject>& objects, bool only_unchanged) const;
+  Result<void> remove_objects(TrackedCall& call, const std::vector<ListedObject>& objects, bool only_unchanged) const;
   using Etags = std::unordered_map<std::string, std::string>;  // by key
   // Of what is below `prefix` now, the objects in `known` as they are there: what others wrote since stays. Errors: io,
   // naming one of `known` that was written.
-  Result<void> remove_known(const Context& ctx, const std::string& prefix, const Etags& known) const;
+  Result<void> remove_known(TrackedCall& call, const std::string& prefix, const Etags& known) const;
 
   std::optional<Path> path_below(PathView root, std::string_view below) const;
   DirectorySource flat_source(const Context& ctx, PathView root, std::optional<KeyTree>& tree);
@@ -118,18 +118,18 @@ class S3FileSystem final : public FileSystem {
   Result<PathLockTable::Held> lock(const Context& ctx, const std::vector<PathLockRequest>& requests);
   // Reads the file, writes what `change` makes of it, and begins again when somebody else wrote meanwhile.
   using Change = std::function<Result<std::string>(std::string_view)>;
-  Result<WriteResult> rewrite(const Context& ctx, PathView path, const Change& change);
+  Result<WriteResult> rewrite(TrackedCall& call, PathView path, const Change& change);
   PutOptions put_options(PathView path) const;
   // Source and target are locked.
-  Result<WriteResult> copy_locked(const Context& ctx, PathView from, PathView to) const;
-  Result<WriteResult> copy_object(const Context& ctx, PathView from, PathView to, const ObjectMeta& source) const;
+  Result<WriteResult> copy_locked(TrackedCall& call, PathView from, PathView to) const;
+  Result<WriteResult> copy_object(TrackedCall& call, PathView from, PathView to, const ObjectMeta& source) const;
   // The target has been checked.
-  Result<void> move_file(const Context& ctx, PathView from, PathView to, const ObjectMeta& source) const;
+  Result<void> move_file(TrackedCall& call, PathView from, PathView to, const ObjectMeta& source) const;
   // `made`: what it left at the target, also when it fails.
-  Result<void> copy_all(const Context& ctx, const std::vector<Bucket::Copy>& copies,
+  Result<void> copy_all(TrackedCall& call, const std::vector<Bucket::Copy>& copies,
                         const std::vector<Bucket::Put>& markers, const std::string& to_key, Etags& made) const;
   // Both were looked at: the target is an empty directory or nothing.
-  Result<void> move_directory(const Context& ctx, PathView from, PathView to, const Found& source,
+  Result<void> move_directory(TrackedCall& call, PathView from, PathView to, const Found& source,
                               const Found& target) const;
 
   const Bucket bucket_;

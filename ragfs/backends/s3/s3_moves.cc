@@ -20,31 +20,33 @@ Result<WriteResult> copy_result(const Result<ObjectMeta>& made) {
 
 }  // namespace
 
-Result<WriteResult> S3FileSystem::copy_object(const Context& ctx, PathView from, PathView to,
+Result<WriteResult> S3FileSystem::copy_object(TrackedCall& call, PathView from, PathView to,
                                               const ObjectMeta& source) const {
   const Result<std::string> from_key = codec_.file_key(from);
   if (!from_key) return std::unexpected(from_key.error());
   const Result<std::string> to_key = codec_.file_key(to);
   if (!to_key) return std::unexpected(to_key.error());
   const Bucket::Copy copy{*from_key, *to_key, source.size, source.etag};
-  return copy_result(bucket_.copy(ctx, {copy}, Bucket::OnFailure::stop).front());
+  return copy_result(bucket_.copy(call, {copy}, Bucket::OnFailure::stop).front());
 }
 
 Result<WriteResult> S3FileSystem::copy(const Context& ctx, PathView from, PathView to) {
-  const auto held = lock(ctx, {{from, PathLockKind::shared}, {to, PathLockKind::exact}});
-  if (!held) return std::unexpected(held.error());
-  return copy_locked(ctx, from, to);
+  return track_flags(ctx, [&](TrackedCall& call) -> Result<WriteResult> {
+    const auto held = lock(call.ctx, {{from, PathLockKind::shared}, {to, PathLockKind::exact}});
+    if (!held) return std::unexpected(held.error());
+    return copy_locked(call, from, to);
+  });
 }
 
-Result<WriteResult> S3FileSystem::copy_locked(const Context& ctx, PathView from, PathView to) const {
-  const Result<Found> source = look(ctx, from);
+Result<WriteResult> S3FileSystem::copy_locked(TrackedCall& call, PathView from, PathView to) const {
+  const Result<Found> source = look(call.ctx, from);
   if (!source) return std::unexpected(source.error());
   if (!source->is_file()) return fail_at(source->is_dir() ? ErrorCode::is_a_directory : ErrorCode::not_found, from);
   if (from == to) return WriteResult{source->object->size, source->object->file_meta()};
-  const Result<Found> target = look(ctx, to);
+  const Result<Found> target = look(call.ctx, to);
   if (!target) return std::unexpected(target.error());
   if (target->is_dir()) return fail_at(ErrorCode::is_a_directory, to);
-  return copy_object(ctx, from, to, *source->object);
+  return copy_object(call, from, to, *source->object);
 }
 
 namespace {
@@ -126,83 +128,89 @@ Result<std::vector<Looked>> look_at(const Bucket& bucket, const Context& ctx, co
 // One request a file, side by side, after a look at the sources and targets. Where that leaves a question open (an
 // empty source, something below the target), copy() answers it.
 std::vector<Result<WriteResult>> S3FileSystem::copy_many(const Context& ctx, std::span<const CopyItem> items) {
-  std::vector<PathLockRequest> locks;
-  std::vector<Bucket::Copy> copies;
-  for (const CopyItem& item : items) {
-    Result<std::string> from = codec_.file_key(item.from);
-    Result<std::string> to = codec_.file_key(item.to);
-    if (!from || !to || item.from.is_root()) return FileSystem::copy_many(ctx, items);
-    locks.push_back({item.from, PathLockKind::shared});
-    locks.push_back({item.to, PathLockKind::exact});
-    copies.push_back({*std::move(from), *std::move(to)});
-  }
-  if (!are_independent(items)) return FileSystem::copy_many(ctx, items);
-  const auto held = lock(ctx, locks);
-  if (!held) return {items.size(), Result<WriteResult>(std::unexpected(held.error()))};
-  const Result<std::vector<Looked>> looked = look_at(bucket_, ctx, copies);
-  if (!looked) return {items.size(), Result<WriteResult>(std::unexpected(looked.error()))};
-  std::vector<size_t> plain;
-  std::vector<Bucket::Copy> plain_copies;
-  std::vector<Result<WriteResult>> answers(items.size());
-  for (size_t i = 0; i < items.size(); ++i) {
-    const auto& [source, is_clear] = (*looked)[i];
-    if (!source) {
-      answers[i] = std::unexpected(source.error());
-    } else if (is_clear && *source && (*source)->size > 0) {
-      plain.push_back(i);
-      plain_copies.push_back(std::move(copies[i]));
-      plain_copies.back().size = (*source)->size;
-      plain_copies.back().etag = (*source)->etag;
-    } else {
-      answers[i] = copy_locked(ctx, items[i].from, items[i].to);
+  return track_flags(ctx, [&](TrackedCall& call) -> std::vector<Result<WriteResult>> {
+    std::vector<PathLockRequest> locks;
+    std::vector<Bucket::Copy> copies;
+    for (const CopyItem& item : items) {
+      Result<std::string> from = codec_.file_key(item.from);
+      Result<std::string> to = codec_.file_key(item.to);
+      if (!from || !to || item.from.is_root()) return FileSystem::copy_many(call.ctx, items);
+      locks.push_back({item.from, PathLockKind::shared});
+      locks.push_back({item.to, PathLockKind::exact});
+      copies.push_back({*std::move(from), *std::move(to)});
     }
-  }
-  const std::vector<Result<ObjectMeta>> made = bucket_.copy(ctx, plain_copies, Bucket::OnFailure::go_on);
-  for (size_t n = 0; n < plain.size(); ++n) answers[plain[n]] = copy_result(made[n]);
-  return answers;
+    if (!are_independent(items)) return FileSystem::copy_many(call.ctx, items);
+    const auto held = lock(call.ctx, locks);
+    if (!held) return {items.size(), Result<WriteResult>(std::unexpected(held.error()))};
+    const Result<std::vector<Looked>> looked = look_at(bucket_, call.ctx, copies);
+    if (!looked) return {items.size(), Result<WriteResult>(std::unexpected(looked.error()))};
+    std::vector<size_t> plain;
+    std::vector<Bucket::Copy> plain_copies;
+    std::vector<Result<WriteResult>> answers(items.size());
+    for (size_t i = 0; i < items.size(); ++i) {
+      const auto& [source, is_clear] = (*looked)[i];
+      if (!source) {
+        answers[i] = std::unexpected(source.error());
+      } else if (is_clear && *source && (*source)->size > 0) {
+        plain.push_back(i);
+        plain_copies.push_back(std::move(copies[i]));
+        plain_copies.back().size = (*source)->size;
+        plain_copies.back().etag = (*source)->etag;
+      } else {
+        answers[i] = copy_locked(call, items[i].from, items[i].to);
+      }
+    }
+    const std::vector<Result<ObjectMeta>> made = bucket_.copy(call, plain_copies, Bucket::OnFailure::go_on);
+    for (size_t n = 0; n < plain.size(); ++n) answers[plain[n]] = copy_result(made[n]);
+    return answers;
+  });
 }
 
-Result<void> S3FileSystem::replace(const Context& ctx, PathView from, PathView to) {
-  const auto held = lock(ctx, {{from, PathLockKind::exact}, {to, PathLockKind::exact}});
-  if (!held) return std::unexpected(held.error());
-  const Result<Found> source = look(ctx, from);
-  if (!source) return std::unexpected(source.error());
-  if (source->is_nothing()) return fail_at(ErrorCode::not_found, from);
-  if (source->is_dir()) return fail(ErrorCode::invalid_operation, fmt::format("{} is a directory", from.text()));
-  if (from == to) return {};
-  const Result<Found> target = look(ctx, to);
-  if (!target) return std::unexpected(target.error());
-  if (target->is_dir()) return fail_at(ErrorCode::is_a_directory, to);
-  return move_file(ctx, from, to, *source->object);
-}
-
-Result<void> S3FileSystem::rename(const Context& ctx, PathView from, PathView to) {
-  const auto held = lock(ctx, {{from, PathLockKind::subtree}, {to, PathLockKind::subtree}});
-  if (!held) return std::unexpected(held.error());
-  const Result<Found> source = look(ctx, from);
-  if (!source) return std::unexpected(source.error());
-  if (source->is_nothing()) return fail_at(ErrorCode::not_found, from);
-  if (from == to) return {};
-  if (source->is_dir() && to.is_within(from)) {
-    return fail(ErrorCode::invalid_operation, fmt::format("{} cannot move into itself", from.text()));
-  }
-  if (from.is_within(to)) return fail_at(ErrorCode::directory_not_empty, to);
-  const Result<Found> target = look(ctx, to);
-  if (!target) return std::unexpected(target.error());
-  if (source->is_file()) {
+FlaggedResult<void> S3FileSystem::replace(const Context& ctx, PathView from, PathView to) {
+  return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
+    const auto held = lock(call.ctx, {{from, PathLockKind::exact}, {to, PathLockKind::exact}});
+    if (!held) return std::unexpected(held.error());
+    const Result<Found> source = look(call.ctx, from);
+    if (!source) return std::unexpected(source.error());
+    if (source->is_nothing()) return fail_at(ErrorCode::not_found, from);
+    if (source->is_dir()) return fail(ErrorCode::invalid_operation, fmt::format("{} is a directory", from.text()));
+    if (from == to) return {};
+    const Result<Found> target = look(call.ctx, to);
+    if (!target) return std::unexpected(target.error());
     if (target->is_dir()) return fail_at(ErrorCode::is_a_directory, to);
-    return move_file(ctx, from, to, *source->object);
-  }
-  if (target->is_file()) return fail_at(ErrorCode::not_a_directory, to);
-  if (target->occupied) return fail_at(ErrorCode::directory_not_empty, to);
-  return move_directory(ctx, from, to, *source, *target);
+    return move_file(call, from, to, *source->object);
+  });
 }
 
-Result<void> S3FileSystem::move_file(const Context& ctx, PathView from, PathView to, const ObjectMeta& source) const {
-  const Result<WriteResult> copied = copy_object(ctx, from, to, source);
+FlaggedResult<void> S3FileSystem::rename(const Context& ctx, PathView from, PathView to) {
+  return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
+    const auto held = lock(call.ctx, {{from, PathLockKind::subtree}, {to, PathLockKind::subtree}});
+    if (!held) return std::unexpected(held.error());
+    const Result<Found> source = look(call.ctx, from);
+    if (!source) return std::unexpected(source.error());
+    if (source->is_nothing()) return fail_at(ErrorCode::not_found, from);
+    if (from == to) return {};
+    if (source->is_dir() && to.is_within(from)) {
+      return fail(ErrorCode::invalid_operation, fmt::format("{} cannot move into itself", from.text()));
+    }
+    if (from.is_within(to)) return fail_at(ErrorCode::directory_not_empty, to);
+    const Result<Found> target = look(call.ctx, to);
+    if (!target) return std::unexpected(target.error());
+    if (source->is_file()) {
+      if (target->is_dir()) return fail_at(ErrorCode::is_a_directory, to);
+      return move_file(call, from, to, *source->object);
+    }
+    if (target->is_file()) return fail_at(ErrorCode::not_a_directory, to);
+    if (target->occupied) return fail_at(ErrorCode::directory_not_empty, to);
+    return move_directory(call, from, to, *source, *target);
+  });
+}
+
+Result<void> S3FileSystem::move_file(TrackedCall& call, PathView from, PathView to, const ObjectMeta& source) const {
+  const Result<WriteResult> copied = copy_object(call, from, to, source);
   if (!copied) return std::unexpected(copied.error());
   // What another program wrote there since stays.
-  const Result<bool> gone = bucket_.remove(ctx, *codec_.file_key(from), source.etag);
+  const Result<bool> gone = bucket_.remove(call, *codec_.file_key(from), source.etag);
   if (gone && *gone) return {};
   const std::string why = gone ? "it was written meanwhile" : gone.error().message;
   return fail(gone ? ErrorCode::io : gone.error().code,
@@ -217,11 +225,11 @@ bool may_be_made(const Error& error) { return error.code == ErrorCode::timeout |
 }  // namespace
 
 // All of it, and a look whether it is there.
-Result<void> S3FileSystem::copy_all(const Context& ctx, const std::vector<Bucket::Copy>& copies,
+Result<void> S3FileSystem::copy_all(TrackedCall& call, const std::vector<Bucket::Copy>& copies,
                                     const std::vector<Bucket::Put>& markers, const std::string& to_key,
                                     Etags& made) const {
   Result<void> done;
-  const std::vector<Result<ObjectMeta>> copied = bucket_.copy(ctx, copies, Bucket::OnFailure::stop);
+  const std::vector<Result<ObjectMeta>> copied = bucket_.copy(call, copies, Bucket::OnFailure::stop);
   for (size_t i = 0; i < copies.size(); ++i) {
     if (copied[i]) {
       made.emplace(copies[i].to, copied[i]->etag);
@@ -231,7 +239,7 @@ Result<void> S3FileSystem::copy_all(const Context& ctx, const std::vector<Bucket
     if (done && copied[i].error().code != ErrorCode::cancelled) done = std::unexpected(copied[i].error());
   }
   if (!done) return done;
-  const std::vector<Bucket::Written> marked = bucket_.put_many(ctx, markers);
+  const std::vector<Bucket::Written> marked = bucket_.put_many(call, markers);
   for (size_t i = 0; i < markers.size(); ++i) {
     if (marked[i]) {
       made.emplace(markers[i].key, "");
@@ -241,7 +249,7 @@ Result<void> S3FileSystem::copy_all(const Context& ctx, const std::vector<Bucket
     if (done) done = std::unexpected(marked[i].error());
   }
   if (!done) return done;
-  const Result<std::vector<ListedObject>> there = objects_below(ctx, to_key);
+  const Result<std::vector<ListedObject>> there = objects_below(call.ctx, to_key);
   if (!there) return std::unexpected(there.error());
   const size_t expected = copies.size() + markers.size();
   if (there->size() >= expected) return {};
@@ -249,8 +257,8 @@ Result<void> S3FileSystem::copy_all(const Context& ctx, const std::vector<Bucket
               fmt::format("{}: {} of {} objects are there after copying them", to_key, there->size(), expected));
 }
 
-Result<void> S3FileSystem::remove_known(const Context& ctx, const std::string& prefix, const Etags& known) const {
-  const Result<std::vector<ListedObject>> there = objects_below(ctx, prefix);
+Result<void> S3FileSystem::remove_known(TrackedCall& call, const std::string& prefix, const Etags& known) const {
+  const Result<std::vector<ListedObject>> there = objects_below(call.ctx, prefix);
   if (!there) return std::unexpected(there.error());
   std::vector<ListedObject> unchanged;
   std::string_view left;  // of those that stay, the next key
@@ -268,17 +276,17 @@ Result<void> S3FileSystem::remove_known(const Context& ctx, const std::string& p
     if (is_known && !is_marker(object)) all = fail(ErrorCode::io, object.key + " was written meanwhile");
   }
   // Between the listing and the deletion, conditions guard it where the store has them.
-  if (Result<void> gone = remove_objects(ctx, unchanged, true); !gone) return gone;
+  if (Result<void> gone = remove_objects(call, unchanged, true); !gone) return gone;
   return all;
 }
 
-Result<void> S3FileSystem::move_directory(const Context& ctx, PathView from, PathView to, const Found& source,
+Result<void> S3FileSystem::move_directory(TrackedCall& call, PathView from, PathView to, const Found& source,
                                           const Found& target) const {
   const Result<std::string> from_key = codec_.directory_key(from);
   if (!from_key) return std::unexpected(from_key.error());
   const Result<std::string> to_key = codec_.directory_key(to);
   if (!to_key) return std::unexpected(to_key.error());
-  const Result<std::vector<ListedObject>> objects = objects_below(ctx, *from_key);
+  const Result<std::vector<ListedObject>> objects = objects_below(call.ctx, *from_key);
   if (!objects) return std::unexpected(objects.error());
   std::vector<Bucket::Copy> copies;
   std::vector<Bucket::Put> markers;
@@ -297,16 +305,16 @@ Result<void> S3FileSystem::move_directory(const Context& ctx, PathView from, Pat
     }
   }
   Etags made;
-  if (const Result<void> complete = copy_all(ctx, copies, markers, *to_key, made); !complete) {
+  if (const Result<void> complete = copy_all(call, copies, markers, *to_key, made); !complete) {
     // The source is whole. What cannot be taken back stays beside it.
     if (target.marker) made.erase(*to_key);
-    (void)remove_known(ctx, *to_key, made);
+    (void)remove_known(call, *to_key, made);
     return complete;
   }
-  Result<void> gone = remove_known(ctx, *from_key, moved);
+  Result<void> gone = remove_known(call, *from_key, moved);
   if (gone && source.object) {
     // The empty object beside the directory would be a file now.
-    gone = remove_objects(ctx, {{.key = *codec_.file_key(from), .etag = source.object->etag}}, true);
+    gone = remove_objects(call, {{.key = *codec_.file_key(from), .etag = source.object->etag}}, true);
   }
   if (gone) return {};
   return fail(gone.error().code,

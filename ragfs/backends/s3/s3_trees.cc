@@ -31,8 +31,8 @@ DirectorySource S3FileSystem::flat_source(const Context& ctx, PathView root, std
   return {list, {}};
 }
 
-Result<std::vector<DirectoryListing>> S3FileSystem::read_dirs_below(const Context& ctx, PathView path,
-                                                                    size_t most_questions) {
+FlaggedResult<std::vector<DirectoryListing>> S3FileSystem::read_dirs_below(const Context& ctx, PathView path,
+                                                                           size_t most_questions) {
   const Result<std::string> key = codec_.directory_key(path);
   if (!key) return std::unexpected(key.error());
   KeyTree tree(codec_, *key);

@@ -61,172 +61,191 @@ Result<PathLockTable::Held> S3FileSystem::lock(const Context& ctx, const std::ve
 
 // --- files ---
 
-Result<void> S3FileSystem::create(const Context& ctx, PathView path) {
-  const Result<WriteResult> made = write(ctx, path, "", 0, WriteFlag::create_new);
-  return made ? Result<void>{} : std::unexpected(made.error());
+FlaggedResult<void> S3FileSystem::create(const Context& ctx, PathView path) {
+  return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
+    const Result<WriteResult> made = call.merge(write(call.ctx, path, "", 0, WriteFlag::create_new));
+    return made ? Result<void>{} : std::unexpected(made.error());
+  });
 }
 
 Result<WriteResult> S3FileSystem::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                                         WriteFlag flag) {
-  const bool only_new = flag == WriteFlag::create_new;
-  if (path.is_root()) return fail_at(only_new ? ErrorCode::already_exists : ErrorCode::is_a_directory, path);
-  const bool whole = flag == WriteFlag::create || only_new || flag == WriteFlag::truncate;
-  if (whole && offset != 0) {
-    return fail(ErrorCode::invalid_operation, fmt::format("{}: a whole-file write begins at 0", path.text()));
-  }
-  const Result<std::string> key = codec_.file_key(path);
-  if (!key) return std::unexpected(key.error());
-  const auto held = lock(ctx, {{path, PathLockKind::exact}});
-  if (!held) return std::unexpected(held.error());
-  if (!whole) {
-    Result<WriteResult> written = rewrite(ctx, path, [&](std::string_view old) {
-      return patched(path, old, data, flag == WriteFlag::append ? old.size() : offset);
-    });
-    if (written) written->bytes = data.size();
-    return written;
-  }
-  if (flag == WriteFlag::truncate) {
-    const Result<std::string> there = version(ctx, path);
-    if (!there) return std::unexpected(there.error());
-  }
-  PutOptions options = put_options(path);
-  options.only_new = only_new;
-  const Bucket::Written written = bucket_.put(ctx, *key, data, std::move(options));
-  if (!written) {
-    const bool taken = only_new && written.error().code == ErrorCode::is_a_directory;
-    return taken ? fail_at(ErrorCode::already_exists, path) : std::unexpected(written.error());
-  }
-  if (!*written) return fail_at(ErrorCode::already_exists, path);
-  return result_of(data.size(), **written);
+  return track_flags(ctx, [&](TrackedCall& call) -> Result<WriteResult> {
+    const bool only_new = flag == WriteFlag::create_new;
+    if (path.is_root()) return fail_at(only_new ? ErrorCode::already_exists : ErrorCode::is_a_directory, path);
+    const bool whole = flag == WriteFlag::create || only_new || flag == WriteFlag::truncate;
+    if (whole && offset != 0) {
+      return fail(ErrorCode::invalid_operation, fmt::format("{}: a whole-file write begins at 0", path.text()));
+    }
+    const Result<std::string> key = codec_.file_key(path);
+    if (!key) return std::unexpected(key.error());
+    const auto held = lock(call.ctx, {{path, PathLockKind::exact}});
+    if (!held) return std::unexpected(held.error());
+    if (!whole) {
+      Result<WriteResult> written = rewrite(call, path, [&](std::string_view old) {
+        return patched(path, old, data, flag == WriteFlag::append ? old.size() : offset);
+      });
+      if (written) written->bytes = data.size();
+      return written;
+    }
+    if (flag == WriteFlag::truncate) {
+      const Result<std::string> there = version(call.ctx, path);
+      if (!there) return std::unexpected(there.error());
+    }
+    PutOptions options = put_options(path);
+    options.only_new = only_new;
+    const Bucket::Written written = bucket_.put(call, *key, data, std::move(options));
+    if (!written) {
+      const bool taken = only_new && written.error().code == ErrorCode::is_a_directory;
+      return taken ? fail_at(ErrorCode::already_exists, path) : std::unexpected(written.error());
+    }
+    if (!*written) return fail_at(ErrorCode::already_exists, path);
+    return result_of(data.size(), **written);
+  });
 }
 
 std::vector<Result<WriteResult>> S3FileSystem::write_many(const Context& ctx, std::span<const WriteItem> items) {
-  if (auto distinct = check_distinct(items); !distinct) {
-    return {items.size(), Result<WriteResult>(std::unexpected(distinct.error()))};
-  }
-  std::vector<PathLockRequest> requests;
-  std::vector<Bucket::Put> puts;
-  for (const WriteItem& item : items) {
-    Result<std::string> key = codec_.file_key(item.path);
-    if (!key || item.path.is_root()) return FileSystem::write_many(ctx, items);  // one by one: only some of them fail
-    requests.push_back({item.path, PathLockKind::exact});
-    puts.push_back({*std::move(key), item.data, put_options(item.path)});
-  }
-  const auto held = lock(ctx, requests);
-  if (!held) return {items.size(), Result<WriteResult>(std::unexpected(held.error()))};
-  std::vector<Result<WriteResult>> answers;
-  answers.reserve(items.size());
-  for (const Bucket::Written& written : bucket_.put_many(ctx, puts)) {
-    if (written) {
-      answers.push_back(result_of(items[answers.size()].data.size(), **written));
-    } else {
-      answers.push_back(std::unexpected(written.error()));
+  return track_flags(ctx, [&](TrackedCall& call) -> std::vector<Result<WriteResult>> {
+    if (auto distinct = check_distinct(items); !distinct) {
+      return {items.size(), Result<WriteResult>(std::unexpected(distinct.error()))};
     }
-  }
-  return answers;
+    std::vector<PathLockRequest> requests;
+    std::vector<Bucket::Put> puts;
+    for (const WriteItem& item : items) {
+      Result<std::string> key = codec_.file_key(item.path);
+      if (!key || item.path.is_root())
+        return FileSystem::write_many(call.ctx, items);  // one by one: only some of them fail
+      requests.push_back({item.path, PathLockKind::exact});
+      puts.push_back({*std::move(key), item.data, put_options(item.path)});
+    }
+    const auto held = lock(call.ctx, requests);
+    if (!held) return {items.size(), Result<WriteResult>(std::unexpected(held.error()))};
+    std::vector<Result<WriteResult>> answers;
+    answers.reserve(items.size());
+    for (const Bucket::Written& written : bucket_.put_many(call, puts)) {
+      if (written) {
+        answers.push_back(result_of(items[answers.size()].data.size(), **written));
+      } else {
+        answers.push_back(std::unexpected(written.error()));
+      }
+    }
+    return answers;
+  });
 }
 
-Result<WriteResult> S3FileSystem::rewrite(const Context& ctx, PathView path, const Change& change) {
+Result<WriteResult> S3FileSystem::rewrite(TrackedCall& call, PathView path, const Change& change) {
   for (int attempt = 0; attempt < kRewriteAttempts; ++attempt) {
-    const Result<Bucket::Content> old = fetch(ctx, path, 0, 0);
+    const Result<Bucket::Content> old = fetch(call.ctx, path, 0, 0);
     if (!old) return std::unexpected(old.error());
     Result<std::string> text = change(old->data.view());
     if (!text) return std::unexpected(std::move(text.error()));
     PutOptions options = put_options(path);
     options.only_if_etag = old->meta.etag;
     options.write_ids = old->meta.write_ids;
-    const Bucket::Written written = bucket_.put(ctx, *codec_.file_key(path), *text, std::move(options));
+    const Bucket::Written written = bucket_.put(call, *codec_.file_key(path), *text, std::move(options));
     if (!written) return std::unexpected(written.error());
     if (*written) return result_of(text->size(), **written);
   }
   return fail(ErrorCode::would_block, fmt::format("{} is written by others all the time", path.text()));
 }
 
-Result<void> S3FileSystem::truncate(const Context& ctx, PathView path, uint64_t size) {
-  if (path.is_root()) return fail_at(ErrorCode::is_a_directory, path);
-  const auto held = lock(ctx, {{path, PathLockKind::exact}});
-  if (!held) return std::unexpected(held.error());
-  const Result<WriteResult> written = rewrite(ctx, path, [&](std::string_view old) -> Result<std::string> {
-    std::string text(old.substr(0, size));
-    if (size <= old.size()) return text;
-    Result<std::string> grown = patched(path, old, std::string_view("\0", 1), size - 1);
-    return grown;
+FlaggedResult<void> S3FileSystem::truncate(const Context& ctx, PathView path, uint64_t size) {
+  return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
+    if (path.is_root()) return fail_at(ErrorCode::is_a_directory, path);
+    const auto held = lock(call.ctx, {{path, PathLockKind::exact}});
+    if (!held) return std::unexpected(held.error());
+    const Result<WriteResult> written = rewrite(call, path, [&](std::string_view old) -> Result<std::string> {
+      std::string text(old.substr(0, size));
+      if (size <= old.size()) return text;
+      Result<std::string> grown = patched(path, old, std::string_view("\0", 1), size - 1);
+      return grown;
+    });
+    return written ? Result<void>{} : std::unexpected(written.error());
   });
-  return written ? Result<void>{} : std::unexpected(written.error());
 }
 
-Result<void> S3FileSystem::touch(const Context& ctx, PathView path) {
-  if (path.is_root()) return fail_at(ErrorCode::is_a_directory, path);
-  const Result<WriteResult> made = write(ctx, path, "", 0, WriteFlag::create_new);
-  if (made || made.error().code != ErrorCode::already_exists) {
-    return made ? Result<void>{} : std::unexpected(made.error());
-  }
-  const auto held = lock(ctx, {{path, PathLockKind::exact}});
-  if (!held) return std::unexpected(held.error());
-  // Written again: not every store gives an object that is copied onto itself a new time.
-  const Result<WriteResult> written =
-      rewrite(ctx, path, [](std::string_view old) -> Result<std::string> { return std::string(old); });
-  return written ? Result<void>{} : std::unexpected(written.error());
+FlaggedResult<void> S3FileSystem::touch(const Context& ctx, PathView path) {
+  return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
+    if (path.is_root()) return fail_at(ErrorCode::is_a_directory, path);
+    const Result<WriteResult> made = call.merge(write(call.ctx, path, "", 0, WriteFlag::create_new));
+    if (made || made.error().code != ErrorCode::already_exists) {
+      return made ? Result<void>{} : std::unexpected(made.error());
+    }
+    const auto held = lock(call.ctx, {{path, PathLockKind::exact}});
+    if (!held) return std::unexpected(held.error());
+    // Written again: not every store gives an object that is copied onto itself a new time.
+    const Result<WriteResult> written =
+        rewrite(call, path, [](std::string_view old) -> Result<std::string> { return std::string(old); });
+    return written ? Result<void>{} : std::unexpected(written.error());
+  });
 }
 
-Result<bool> S3FileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                             std::string_view replacement) {
-  const auto held = lock(ctx, {{path, PathLockKind::exact}});
-  if (!held) return std::unexpected(held.error());
-  const Result<Bucket::Content> old = fetch(ctx, path, 0, 0);
-  if (!old && old.error().code == ErrorCode::not_found) return false;
-  if (!old) return std::unexpected(old.error());
-  if (old->data.view() != expected) return false;
-  PutOptions options = put_options(path);
-  options.only_if_etag = old->meta.etag;
-  options.write_ids = old->meta.write_ids;
-  const Bucket::Written written = bucket_.put(ctx, *codec_.file_key(path), replacement, std::move(options));
-  if (!written && written.error().code == ErrorCode::not_found) return false;
-  if (!written) return std::unexpected(written.error());
-  return written->has_value();
+FlaggedResult<bool> S3FileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
+                                                    std::string_view replacement) {
+  return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<bool> {
+    const auto held = lock(call.ctx, {{path, PathLockKind::exact}});
+    if (!held) return std::unexpected(held.error());
+    const Result<Bucket::Content> old = fetch(call.ctx, path, 0, 0);
+    if (!old && old.error().code == ErrorCode::not_found) return false;
+    if (!old) return std::unexpected(old.error());
+    if (old->data.view() != expected) return false;
+    PutOptions options = put_options(path);
+    options.only_if_etag = old->meta.etag;
+    options.write_ids = old->meta.write_ids;
+    const Bucket::Written written = bucket_.put(call, *codec_.file_key(path), replacement, std::move(options));
+    if (!written && written.error().code == ErrorCode::not_found) return false;
+    if (!written) return std::unexpected(written.error());
+    return written->has_value();
+  });
 }
 
-Result<bool> S3FileSystem::compare_and_remove(const Context& ctx, PathView path, std::string_view expected) {
-  const auto held = lock(ctx, {{path, PathLockKind::exact}});
-  if (!held) return std::unexpected(held.error());
-  const Result<Bucket::Content> old = fetch(ctx, path, 0, 0);
-  if (!old && old.error().code == ErrorCode::not_found) return false;
-  if (!old) return std::unexpected(old.error());
-  if (old->data.view() != expected) return false;
-  return bucket_.remove(ctx, *codec_.file_key(path), old->meta.etag);
+FlaggedResult<bool> S3FileSystem::compare_and_remove(const Context& ctx, PathView path, std::string_view expected) {
+  return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<bool> {
+    const auto held = lock(call.ctx, {{path, PathLockKind::exact}});
+    if (!held) return std::unexpected(held.error());
+    const Result<Bucket::Content> old = fetch(call.ctx, path, 0, 0);
+    if (!old && old.error().code == ErrorCode::not_found) return false;
+    if (!old) return std::unexpected(old.error());
+    if (old->data.view() != expected) return false;
+    return bucket_.remove(call, *codec_.file_key(path), old->meta.etag);
+  });
 }
 
 // --- directories ---
 
-Result<void> S3FileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
-  if (auto fixed = check_fixed_mode(traits_, path, mode, kDefaultDirMode); !fixed) return fixed;
-  const auto held = lock(ctx, {{path, PathLockKind::exact}});
-  if (!held) return std::unexpected(held.error());
-  const Result<Found> found = look(ctx, path);
-  if (!found) return std::unexpected(found.error());
-  if (!found->is_nothing()) return fail_at(ErrorCode::already_exists, path);
-  if (bucket_.config().markers == MarkerMode::none) return {};
-  const std::string_view body = bucket_.config().markers == MarkerMode::nonempty ? "\n" : "";
-  const Bucket::Written made = bucket_.put(ctx, *codec_.directory_key(path), body);
-  return made ? Result<void>{} : std::unexpected(made.error());
+FlaggedResult<void> S3FileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
+  return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
+    if (auto fixed = check_fixed_mode(traits_, path, mode, kDefaultDirMode); !fixed) return fixed;
+    const auto held = lock(call.ctx, {{path, PathLockKind::exact}});
+    if (!held) return std::unexpected(held.error());
+    const Result<Found> found = look(call.ctx, path);
+    if (!found) return std::unexpected(found.error());
+    if (!found->is_nothing()) return fail_at(ErrorCode::already_exists, path);
+    if (bucket_.config().markers == MarkerMode::none) return {};
+    const std::string_view body = bucket_.config().markers == MarkerMode::nonempty ? "\n" : "";
+    const Bucket::Written made = bucket_.put(call, *codec_.directory_key(path), body);
+    return made ? Result<void>{} : std::unexpected(made.error());
+  });
 }
 
-Result<void> S3FileSystem::ensure_parent_dirs(const Context& /*ctx*/, PathView path, uint32_t mode) {
+FlaggedResult<void> S3FileSystem::ensure_parent_dirs(const Context& /*ctx*/, PathView path, uint32_t mode) {
   return check_fixed_mode(traits_, path.parent(), mode, kDefaultDirMode);
 }
 
-Result<void> S3FileSystem::remove(const Context& ctx, PathView path) {
-  const auto held = lock(ctx, {{path, PathLockKind::subtree}});
-  if (!held) return std::unexpected(held.error());
-  const Result<Found> found = look(ctx, path);
-  if (!found) return std::unexpected(found.error());
-  if (found->is_nothing()) return fail_at(ErrorCode::not_found, path);
-  if (found->is_dir() && found->occupied) return fail_at(ErrorCode::directory_not_empty, path);
-  if (path.is_root()) return fail(ErrorCode::invalid_operation, "the root cannot be removed");
-  std::vector<ListedObject> keys;
-  if (found->object) keys.push_back({*codec_.file_key(path)});
-  if (found->marker && found->is_dir()) keys.push_back({*codec_.directory_key(path)});
-  return remove_objects(ctx, keys, false);
+FlaggedResult<void> S3FileSystem::remove(const Context& ctx, PathView path) {
+  return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
+    const auto held = lock(call.ctx, {{path, PathLockKind::subtree}});
+    if (!held) return std::unexpected(held.error());
+    const Result<Found> found = look(call.ctx, path);
+    if (!found) return std::unexpected(found.error());
+    if (found->is_nothing()) return fail_at(ErrorCode::not_found, path);
+    if (found->is_dir() && found->occupied) return fail_at(ErrorCode::directory_not_empty, path);
+    if (path.is_root()) return fail(ErrorCode::invalid_operation, "the root cannot be removed");
+    std::vector<ListedObject> keys;
+    if (found->object) keys.push_back({*codec_.file_key(path)});
+    if (found->marker && found->is_dir()) keys.push_back({*codec_.directory_key(path)});
+    return remove_objects(call, keys, false);
+  });
 }
 
 Result<std::vector<ListedObject>> S3FileSystem::objects_below(const Context& ctx, const std::string& prefix) const {
@@ -239,36 +258,38 @@ Result<std::vector<ListedObject>> S3FileSystem::objects_below(const Context& ctx
   return objects;
 }
 
-Result<void> S3FileSystem::remove_objects(const Context& ctx, const std::vector<ListedObject>& objects,
+Result<void> S3FileSystem::remove_objects(TrackedCall& call, const std::vector<ListedObject>& objects,
                                           bool only_unchanged) const {
   std::vector<ListedObject> files;
   std::vector<ListedObject> markers;
   for (const ListedObject& object : objects) (object.key.ends_with('/') ? markers : files).push_back(object);
   if (files.size() == 1 && markers.empty()) {
-    const Result<bool> gone = bucket_.remove(ctx, files.front().key, only_unchanged ? files.front().etag : "");
+    const Result<bool> gone = bucket_.remove(call, files.front().key, only_unchanged ? files.front().etag : "");
     if (!gone) return std::unexpected(gone.error());
     return *gone ? Result<void>{} : fail(ErrorCode::io, files.front().key + " was written meanwhile");
   }
-  if (Result<void> gone = bucket_.remove_many(ctx, files, only_unchanged); !gone) return gone;
+  if (Result<void> gone = bucket_.remove_many(call, files, only_unchanged); !gone) return gone;
   std::ranges::sort(markers, std::greater(), &ListedObject::key);  // the deepest first
-  return bucket_.remove_many(ctx, markers, false);
+  return bucket_.remove_many(call, markers, false);
 }
 
-Result<void> S3FileSystem::remove_all(const Context& ctx, PathView path) {
-  const auto held = lock(ctx, {{path, PathLockKind::subtree}});
-  if (!held) return std::unexpected(held.error());
-  const Result<std::string> key = codec_.directory_key(path);
-  if (!key) return std::unexpected(key.error());
-  Result<std::vector<ListedObject>> objects = objects_below(ctx, *key);
-  if (!objects) return std::unexpected(std::move(objects.error()));
-  if (!path.is_root()) {
-    const std::string file_key = *codec_.file_key(path);
-    const Result<std::optional<ObjectMeta>> file = bucket_.head(ctx, file_key);
-    if (!file) return std::unexpected(file.error());
-    if (*file) objects->push_back({file_key});
-    if (objects->empty()) return fail_at(ErrorCode::not_found, path);
-  }
-  return remove_objects(ctx, *objects, false);
+FlaggedResult<void> S3FileSystem::remove_all(const Context& ctx, PathView path) {
+  return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
+    const auto held = lock(call.ctx, {{path, PathLockKind::subtree}});
+    if (!held) return std::unexpected(held.error());
+    const Result<std::string> key = codec_.directory_key(path);
+    if (!key) return std::unexpected(key.error());
+    Result<std::vector<ListedObject>> objects = objects_below(call.ctx, *key);
+    if (!objects) return std::unexpected(std::move(objects.error()));
+    if (!path.is_root()) {
+      const std::string file_key = *codec_.file_key(path);
+      const Result<std::optional<ObjectMeta>> file = bucket_.head(call.ctx, file_key);
+      if (!file) return std::unexpected(file.error());
+      if (*file) objects->push_back({file_key});
+      if (objects->empty()) return fail_at(ErrorCode::not_found, path);
+    }
+    return remove_objects(call, *objects, false);
+  });
 }
 
 }  // namespace ragfs::s3

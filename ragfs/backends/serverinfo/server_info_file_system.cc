@@ -95,7 +95,7 @@ Result<FileInfo> ServerInfoFileSystem::stat(const Context& /*ctx*/, PathView pat
   return FileInfo{.name = std::string(path.name()), .size = text->size(), .mode = kFileMode, .mtime_ns = now_ns};
 }
 
-Result<std::vector<FileInfo>> ServerInfoFileSystem::read_dir(const Context& ctx, PathView path) {
+FlaggedResult<std::vector<FileInfo>> ServerInfoFileSystem::read_dir(const Context& ctx, PathView path) {
   if (!path.is_root()) return fail(ErrorCode::not_a_directory, std::string(path.text()));
   std::vector<FileInfo> entries;
   for (const std::string_view name : kNames) {
@@ -108,24 +108,24 @@ Result<std::vector<FileInfo>> ServerInfoFileSystem::read_dir(const Context& ctx,
   return entries;
 }
 
-Result<void> ServerInfoFileSystem::create(const Context& /*ctx*/, PathView /*path*/) { return read_only(); }
-Result<void> ServerInfoFileSystem::mkdir(const Context& /*ctx*/, PathView /*path*/, uint32_t /*mode*/) {
+FlaggedResult<void> ServerInfoFileSystem::create(const Context& /*ctx*/, PathView /*path*/) { return read_only(); }
+FlaggedResult<void> ServerInfoFileSystem::mkdir(const Context& /*ctx*/, PathView /*path*/, uint32_t /*mode*/) {
   return read_only();
 }
-Result<void> ServerInfoFileSystem::remove(const Context& /*ctx*/, PathView /*path*/) { return read_only(); }
-Result<void> ServerInfoFileSystem::remove_all(const Context& /*ctx*/, PathView /*path*/) { return read_only(); }
+FlaggedResult<void> ServerInfoFileSystem::remove(const Context& /*ctx*/, PathView /*path*/) { return read_only(); }
+FlaggedResult<void> ServerInfoFileSystem::remove_all(const Context& /*ctx*/, PathView /*path*/) { return read_only(); }
 Result<WriteResult> ServerInfoFileSystem::write(const Context& /*ctx*/, PathView /*path*/, std::string_view /*data*/,
                                                 uint64_t /*offset*/, WriteFlag /*flag*/) {
   return read_only();
 }
-Result<void> ServerInfoFileSystem::truncate(const Context& /*ctx*/, PathView /*path*/, uint64_t /*size*/) {
+FlaggedResult<void> ServerInfoFileSystem::truncate(const Context& /*ctx*/, PathView /*path*/, uint64_t /*size*/) {
   return read_only();
 }
-Result<void> ServerInfoFileSystem::touch(const Context& /*ctx*/, PathView /*path*/) { return read_only(); }
-Result<void> ServerInfoFileSystem::chmod(const Context& /*ctx*/, PathView /*path*/, uint32_t /*mode*/) {
+FlaggedResult<void> ServerInfoFileSystem::touch(const Context& /*ctx*/, PathView /*path*/) { return read_only(); }
+FlaggedResult<void> ServerInfoFileSystem::chmod(const Context& /*ctx*/, PathView /*path*/, uint32_t /*mode*/) {
   return read_only();
 }
-Result<void> ServerInfoFileSystem::rename(const Context& /*ctx*/, PathView /*from*/, PathView /*to*/) {
+FlaggedResult<void> ServerInfoFileSystem::rename(const Context& /*ctx*/, PathView /*from*/, PathView /*to*/) {
   return read_only();
 }
 

@@ -101,7 +101,7 @@ Result<WriteResult> SqlFileSystem::write_in(FileTable& table, PathView path, std
 
 // --- changes ---
 
-Result<void> SqlFileSystem::create(const Context& ctx, PathView path) {
+FlaggedResult<void> SqlFileSystem::create(const Context& ctx, PathView path) {
   const auto made = write(ctx, path, "", 0, WriteFlag::create_new);
   if (!made) return std::unexpected(made.error());
   return {};
@@ -150,7 +150,7 @@ std::vector<Result<WriteResult>> SqlFileSystem::write_many(const Context& ctx, s
   });
 }
 
-Result<void> SqlFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> SqlFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
   return change(ctx, Beside::others, [&](FileTable& table) -> Result<void> {
     const auto found = table.find(path);
     if (!found) return std::unexpected(found.error());
@@ -160,7 +160,7 @@ Result<void> SqlFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mo
   });
 }
 
-Result<void> SqlFileSystem::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> SqlFileSystem::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
   // Mostly they are there, and nobody has to wait.
   const auto parent = stat(ctx, path.parent());
   if (parent && parent->is_dir()) return {};
@@ -168,7 +168,7 @@ Result<void> SqlFileSystem::ensure_parent_dirs(const Context& ctx, PathView path
                 [&](FileTable& table) { return add_parents(table, path, mode, clock_.wall_ns()); });
 }
 
-Result<void> SqlFileSystem::remove(const Context& ctx, PathView path) {
+FlaggedResult<void> SqlFileSystem::remove(const Context& ctx, PathView path) {
   return change(ctx, Beside::nobody, [&](FileTable& table) -> Result<void> {
     const auto found = table.find_to_change(path);
     if (!found) return std::unexpected(found.error());
@@ -183,7 +183,7 @@ Result<void> SqlFileSystem::remove(const Context& ctx, PathView path) {
   });
 }
 
-Result<void> SqlFileSystem::remove_all(const Context& ctx, PathView path) {
+FlaggedResult<void> SqlFileSystem::remove_all(const Context& ctx, PathView path) {
   return change(ctx, Beside::nobody, [&](FileTable& table) -> Result<void> {
     const auto found = table.find_to_change(path);
     if (!found) return std::unexpected(found.error());
@@ -195,8 +195,8 @@ Result<void> SqlFileSystem::remove_all(const Context& ctx, PathView path) {
   });
 }
 
-Result<bool> SqlFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                              std::string_view replacement) {
+FlaggedResult<bool> SqlFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
+                                                     std::string_view replacement) {
   if (auto fits = check_size(replacement.size()); !fits) return std::unexpected(std::move(fits.error()));
   return change(ctx, Beside::others, [&](FileTable& table) -> Result<bool> {
     const auto matching = file_with(table, path, expected);
@@ -208,7 +208,7 @@ Result<bool> SqlFileSystem::compare_and_write(const Context& ctx, PathView path,
   });
 }
 
-Result<bool> SqlFileSystem::compare_and_remove(const Context& ctx, PathView path, std::string_view expected) {
+FlaggedResult<bool> SqlFileSystem::compare_and_remove(const Context& ctx, PathView path, std::string_view expected) {
   return change(ctx, Beside::others, [&](FileTable& table) -> Result<bool> {
     const auto matching = file_with(table, path, expected);
     if (!matching) return std::unexpected(matching.error());
@@ -228,7 +228,7 @@ Result<std::optional<SqlEntry>> SqlFileSystem::file_with(FileTable& table, PathV
   return *file && (*file)->data == expected ? std::optional(*entry) : std::nullopt;
 }
 
-Result<void> SqlFileSystem::truncate(const Context& ctx, PathView path, uint64_t size) {
+FlaggedResult<void> SqlFileSystem::truncate(const Context& ctx, PathView path, uint64_t size) {
   if (auto fits = check_size(size); !fits) return fits;
   return change(ctx, Beside::others, [&](FileTable& table) -> Result<void> {
     const auto entry = file_at(table, path);
@@ -243,7 +243,7 @@ Result<void> SqlFileSystem::truncate(const Context& ctx, PathView path, uint64_t
   });
 }
 
-Result<void> SqlFileSystem::touch(const Context& ctx, PathView path) {
+FlaggedResult<void> SqlFileSystem::touch(const Context& ctx, PathView path) {
   return change(ctx, Beside::others, [&](FileTable& table) -> Result<void> {
     const auto found = table.find_to_change(path);
     if (!found) return std::unexpected(found.error());
@@ -255,7 +255,7 @@ Result<void> SqlFileSystem::touch(const Context& ctx, PathView path) {
   });
 }
 
-Result<void> SqlFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> SqlFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
   return change(ctx, Beside::others, [&](FileTable& table) -> Result<void> {
     const auto found = table.find_to_change(path);
     if (!found) return std::unexpected(found.error());
@@ -282,7 +282,7 @@ Result<void> SqlFileSystem::make_way(FileTable& table, PathView from, const SqlE
   return table.erase(to, **target);
 }
 
-Result<void> SqlFileSystem::rename(const Context& ctx, PathView from, PathView to) {
+FlaggedResult<void> SqlFileSystem::rename(const Context& ctx, PathView from, PathView to) {
   return change(ctx, Beside::nobody, [&](FileTable& table) -> Result<void> {
     const auto source = table.find_to_change(from);
     if (!source) return std::unexpected(source.error());
@@ -297,7 +297,7 @@ Result<void> SqlFileSystem::rename(const Context& ctx, PathView from, PathView t
   });
 }
 
-Result<void> SqlFileSystem::replace(const Context& ctx, PathView from, PathView to) {
+FlaggedResult<void> SqlFileSystem::replace(const Context& ctx, PathView from, PathView to) {
   return change(ctx, Beside::nobody, [&](FileTable& table) -> Result<void> {
     const auto source = table.find_to_change(from);
     if (!source) return std::unexpected(source.error());

@@ -49,7 +49,7 @@ Result<FileInfo> SqlFileSystem::stat(const Context& ctx, PathView path) {
   return (*entry)->info(shown_name(path));
 }
 
-Result<std::string> SqlFileSystem::version(const Context& ctx, PathView path) {
+FlaggedResult<std::string> SqlFileSystem::version(const Context& ctx, PathView path) {
   const auto entry = ask(ctx, [&](FileTable& table) { return table.find(path); });
   if (!entry) return std::unexpected(entry.error());
   if (!*entry) return fail_at(ErrorCode::not_found, path);
@@ -57,7 +57,7 @@ Result<std::string> SqlFileSystem::version(const Context& ctx, PathView path) {
   return (*entry)->meta().version;
 }
 
-Result<std::vector<FileInfo>> SqlFileSystem::read_dir(const Context& ctx, PathView path) {
+FlaggedResult<std::vector<FileInfo>> SqlFileSystem::read_dir(const Context& ctx, PathView path) {
   return std::move(read_dir_many(ctx, {&path, 1}).front());
 }
 

@@ -79,9 +79,9 @@ Result<void> CachedFileSystem::warm(const Context& ctx, PathView path, WarmRepor
       const Target& target = targets[absent[i]];
       // What an earlier life or epoch left is a hit once the backend has confirmed it, and not before.
       if (std::optional<CacheHit>& suspect = found[absent[i]].suspect) {
-        if (admit(ctx.for_piece(), target, std::nullopt, std::move(suspect))) return void(++verified);
+        if (admit(ctx, target, std::nullopt, std::move(suspect))) return void(++verified);
       }
-      const Result<Filled> filled = fill(ctx.for_piece(), target, wanted[absent[i]].kind);
+      const Result<Filled> filled = fill(ctx, target, wanted[absent[i]].kind);
       if (filled) {
         ++read;
         bytes += filled->bytes;

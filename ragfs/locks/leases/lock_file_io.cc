@@ -63,7 +63,7 @@ Result<std::optional<FileKind>> LockFileIo::kind_of(std::string_view path, bool 
   if (!at) return std::nullopt;
   const Context ctx;
   const auto info = at->backend->stat(ctx, at->within());
-  if (!follow_link && at->backend->traits().symlinks && (info ? ctx.via_symlink : !is_absent(info.error()))) {
+  if (!follow_link && at->backend->traits().symlinks && (info ? info->aliased : !is_absent(info.error()))) {
     const auto parent = at->backend->resolve(ctx, at->within().parent());
     const auto target = at->backend->resolve(ctx, at->within());
     if (parent && (!target || Path::join(*parent, at->within().name()).value_or(Path()) != *target)) {
@@ -90,7 +90,7 @@ Result<std::vector<std::string>> LockFileIo::list(std::string_view dir) const {
 bool LockFileIo::remove_stale(const Location& file, std::string_view text, bool tree) {
   RAGFS_PAUSE_POINT("lock_files.stale");
   const LockToken claim{random_uuid(), Clock::system().wall_ns(), tree};
-  const auto claimed = file.backend->compare_and_write(Context(), file.within(), text, lock_token_text(claim));
+  const Result<bool> claimed = file.backend->compare_and_write(Context(), file.within(), text, lock_token_text(claim));
   if (!claimed || !*claimed || !remove(file.path.text(), claim)) return false;
   ++stale_removed_;
   return true;
@@ -247,9 +247,9 @@ Result<LockFileIo::Update> LockFileIo::update(const std::string& file, LockToken
   for (int attempt = 0; attempt < kMaxLockFileAttempts && !ctx.is_over(); ++attempt) {
     pause_before_retry(attempt);
     const std::string expected = lock_token_text(stored);
-    const auto swapped = next != nullptr
-                             ? at->backend->compare_and_write(ctx, at->within(), expected, lock_token_text(*next))
-                             : at->writer().compare_and_remove(ctx, at->within(), expected);
+    const Result<bool> swapped =
+        next != nullptr ? at->backend->compare_and_write(ctx, at->within(), expected, lock_token_text(*next))
+                        : at->writer().compare_and_remove(ctx, at->within(), expected);
     if (swapped && *swapped) {
       if (next != nullptr) stored = *next;
       return Update::done;
