@@ -20,7 +20,7 @@ include(cmake/Dependencies.cmake)
 include(cmake/Targets.cmake)
 
 # A library depends only on those above it. ARCHITECTURE.md has the map; tests/tidy checks the #includes.
-ragfs_library(base ragfs/base PROFILE hot DEPS PkgConfig::FMT PkgConfig::XXHASH Threads::Threads)
+ragfs_library(base ragfs/base PROFILE hot DEPS PkgConfig::FMT PkgConfig::SPDLOG PkgConfig::XXHASH Threads::Threads)
 ragfs_library(fs ragfs/fs PROFILE hot DEPS ragfs_base ragfs_re2 PkgConfig::OPENSSL)
 ragfs_library(encryption ragfs/encryption DEPS ragfs_fs)
 
@@ -67,7 +67,8 @@ ragfs_library(runtime ragfs/runtime PROFILE cold
               DEPS ragfs_config ragfs_cache_recovery ragfs_encryption ragfs_locks_redis
                    ragfs_backends_local ragfs_backends_mem
                    ragfs_backends_s3 ragfs_backends_kv ragfs_backends_sql ragfs_backends_queue ragfs_backends_serverinfo
-                   ragfs_providers_embedded ragfs_providers_disabled ragfs_providers_plugin ragfs_providers_redis)
+                   ragfs_providers_embedded ragfs_providers_disabled ragfs_providers_plugin ragfs_providers_redis
+                   PkgConfig::PROMETHEUS)
 ragfs_library(server ragfs/server FEATURE SERVER DEPS ragfs_runtime ragfs_asio)
 ragfs_library(cli ragfs/cli PROFILE cold DEPS ragfs_runtime PkgConfig::CLI11)
 ragfs_only_with(SERVER ragfs_cli SOURCES ragfs/cli/serve.cc DEPS ragfs_server)

@@ -3,7 +3,7 @@ ragfs_library(openviking_client "openviking/client;openviking/privacy;openviking
               DEPS ragfs_runtime)
 ragfs_only_with(GIT ragfs_openviking_client SOURCES snapshots/git_snapshots.cc snapshots/git_store.cc
                 DEPS PkgConfig::GIT2)
-ragfs_only_with(SERVER ragfs_openviking_client SOURCES client/metrics_endpoint.cc DEPS ragfs_asio)
+ragfs_only_with(SERVER ragfs_openviking_client SOURCES client/metrics_endpoint.cc DEPS PkgConfig::PROMETHEUS_PULL)
 
 # The cache provider that an unmodified OpenViking loads (docs/openviking.md). It exports one symbol.
 add_library(ragfs_openviking_provider STATIC provider/list_value.cc provider/open_commands.cc

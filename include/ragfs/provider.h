@@ -19,6 +19,7 @@
 #include <span>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "ragfs/bytes.h"
@@ -75,9 +76,21 @@ using GetResult = Result<std::optional<Bytes>>;
 struct ProviderMetric {
   std::string name;  // Prometheus name without a prefix, such as "dram_bytes" or "evictions_total"
   double value = 0;
-  std::string labels;  // in Prometheus syntax, such as {dir="/d"}; "" = none
+  std::vector<std::pair<std::string, std::string>> labels;  // names and unescaped values
 
-  std::string full_name() const { return name + labels; }
+  // Returns the name and labels as one key, such as disk_fenced{dir="/d"}.
+  std::string full_name() const {
+    std::string out = name;
+    for (size_t i = 0; i < labels.size(); ++i) {
+      out += (i == 0 ? '{' : ',') + labels[i].first + "=\"";
+      for (const char c : labels[i].second) {
+        if (c == '"' || c == '\\') out += '\\';
+        out += c;
+      }
+      out += '"';
+    }
+    return labels.empty() ? out : out + '}';
+  }
 };
 
 class CacheProvider {

@@ -110,7 +110,7 @@ class Client {
   Answer<std::vector<MountStats>> stats(const std::optional<std::string>& path) const;
   CacheReport cache_report() const;
   // All figures in Prometheus' text format.
-  std::string metrics_page() const;
+  MetricsPage metrics_page() const;
   Answer<void> invalidate(std::string_view path);
 
   // The path locks of this process. A child of fork() gets its own, without the parent's leases.

@@ -10,10 +10,9 @@
 
 namespace ragfs::openviking {
 
-std::string Client::metrics_page() const {
+MetricsPage Client::metrics_page() const {
   MetricsPage page;
-  page.head("ragfs_build_info", "gauge", "The version of the module.");
-  page.sample("ragfs_build_info", fmt::format("{{version=\"{}\"}}", RAGFS_VERSION), 1);
+  page.gauge("ragfs_build_info", "The version of the module.", 1, {{"version", RAGFS_VERSION}});
   std::vector<MountOperations> mounts;
   for (MountStats& stats : this->stats(std::nullopt).value_or(std::vector<MountStats>())) {
     mounts.push_back({std::move(stats.path), std::move(stats.plugin), std::move(stats.operations)});
@@ -32,7 +31,7 @@ std::string Client::metrics_page() const {
     const ForkSafeLock lock(mutex_);
     return backends_;
   }());
-  return std::move(page).take();
+  return page;
 }
 
 Answer<void> Client::show_metrics() {

@@ -12,6 +12,7 @@
 
 #include "ragfs/locks/leases/lock_names.h"
 #include "ragfs/base/pause_point.h"
+#include "ragfs/runtime/metrics_page.h"
 #include "tests/redis/redis_server.h"
 
 namespace ragfs::openviking {
@@ -65,7 +66,7 @@ TEST_P(ClientUnderThreads, EveryCallAtOnceAndNoReadIsTorn) {
         case 2: failed += !client->tree(ctx, "/local", {}); break;
         case 3: failed += !client->stat(ctx, path); break;
         case 4: failed += client->read_many(ctx, std::vector<std::string>{path, path_of(i + 1)}).size() != 2; break;
-        case 5: (void)client->metrics_page(); break;
+        case 5: (void)client->metrics_page().text(); break;
         case 6: (void)client->mount("memfs", "/m" + std::to_string(thread % 4), nlohmann::json::object()); break;
         case 7: (void)client->unmount("/m" + std::to_string(thread % 4)); break;
         default: failed += !client->invalidate("/local"); break;

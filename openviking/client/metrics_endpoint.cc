@@ -1,132 +1,129 @@
 #include "openviking/client/metrics_endpoint.h"
 
+#include <arpa/inet.h>
 #include <fmt/format.h>
+#include <prometheus/collectable.h>
+#include <prometheus/exposer.h>
+#include <prometheus/metric_family.h>
+#include <sys/socket.h>
 
-#include <boost/asio/buffer.hpp>
-#include <boost/asio/io_context.hpp>
-#include <boost/asio/ip/tcp.hpp>
-#include <boost/asio/read_until.hpp>
-#include <boost/asio/steady_timer.hpp>
-#include <boost/asio/streambuf.hpp>
-#include <boost/asio/write.hpp>
-#include <chrono>
-#include <string_view>
-#include <thread>
+#include <charconv>
+#include <cstdint>
+#include <cstdlib>
+#include <cstring>
+#include <filesystem>
+#include <optional>
 #include <utility>
+#include <vector>
+
+#include "ragfs/runtime/metrics_page.h"
 
 namespace ragfs::openviking {
 namespace {
 
-namespace asio = boost::asio;
-using asio::ip::tcp;
-using Failure = boost::system::error_code;
+class PageCollector final : public prometheus::Collectable {
+ public:
+  explicit PageCollector(std::function<MetricsPage()> collect) : collect_(std::move(collect)) {}
 
-constexpr size_t kMaxRequestBytes = 8192;
-constexpr auto kTimeout = std::chrono::seconds(5);
-constexpr auto kPause = std::chrono::seconds(1);
+  std::vector<prometheus::MetricFamily> Collect() const override {
+    try {
+      return collect_().families();
+    } catch (const std::exception&) {  // must not unwind through the exposer's C code
+      return {};
+    }
+  }
 
-std::string answer_to(std::string_view request, const std::function<std::string()>& page) {
-  const bool known = request.starts_with("GET /metrics ") || request.starts_with("GET /metrics?");
-  const std::string body = known ? page() : "GET /metrics is all that is here\n";
-  return fmt::format(
-      "HTTP/1.1 {}\r\nContent-Type: text/plain; version=0.0.4; charset=utf-8\r\nContent-Length: {}\r\n"
-      "Connection: close\r\n\r\n{}",
-      known ? "200 OK" : "404 Not Found", body.size(), body);
+ private:
+  const std::function<MetricsPage()> collect_;
+};
+
+struct ListenAddress {
+  bool ipv6 = false;
+  in6_addr ip{};  // an IPv4 address uses the first four bytes
+  uint16_t port = 0;
+  std::string option;  // in the syntax of CivetWeb's listening_ports
+};
+
+// CivetWeb would also accept lists, host names and a bare port, which listens on all interfaces.
+std::optional<ListenAddress> parse_listen_address(const std::string& text) {
+  const size_t colon = text.rfind(':');
+  if (colon == std::string::npos) return std::nullopt;
+  ListenAddress address;
+  const char* const end = text.data() + text.size();
+  const auto parsed = std::from_chars(text.data() + colon + 1, end, address.port);
+  if (parsed.ec != std::errc() || parsed.ptr != end) return std::nullopt;
+  std::string host = text.substr(0, colon);
+  if (host.starts_with('[') && host.ends_with(']')) host = host.substr(1, host.size() - 2);
+  if (host == "localhost") host = "127.0.0.1";
+  address.ipv6 = host.contains(':');
+  if (::inet_pton(address.ipv6 ? AF_INET6 : AF_INET, host.c_str(), &address.ip) != 1) return std::nullopt;
+  const std::string port = std::to_string(address.port);
+  // "+PORT" accepts both IPv6 and IPv4.
+  address.option = host == "::" ? "+" + port : (address.ipv6 ? "[" + host + "]" : host) + ":" + port;
+  return address;
+}
+
+bool listens_on(int fd, const ListenAddress& address) {
+  int listening = 0;
+  socklen_t size = sizeof listening;
+  if (::getsockopt(fd, SOL_SOCKET, SO_ACCEPTCONN, &listening, &size) != 0 || listening == 0) return false;
+  sockaddr_in6 v6{};
+  size = sizeof v6;
+  if (::getsockname(fd, reinterpret_cast<sockaddr*>(&v6), &size) != 0) return false;
+  if (v6.sin6_family != (address.ipv6 ? AF_INET6 : AF_INET) || ntohs(v6.sin6_port) != address.port) return false;
+  if (address.ipv6) return std::memcmp(&v6.sin6_addr, &address.ip, sizeof v6.sin6_addr) == 0;
+  sockaddr_in v4{};
+  std::memcpy(&v4, &v6, sizeof v4);
+  return std::memcmp(&v4.sin_addr, &address.ip, sizeof v4.sin_addr) == 0;
+}
+
+// The exposer does not reveal its socket. Returns -1 if the socket cannot be found.
+int find_listening_socket(const ListenAddress& address) {
+  std::error_code error;
+  for (std::filesystem::directory_iterator at("/proc/self/fd", error), end; !error && at != end; at.increment(error)) {
+    const int fd = std::atoi(at->path().filename().c_str());
+    if (listens_on(fd, address)) return fd;
+  }
+  return -1;
 }
 
 }  // namespace
 
+// The exposer is destroyed first, because it uses the other members until it stops.
 struct MetricsEndpoint::Server {
-  explicit Server(std::function<std::string()> made_by) : page(std::move(made_by)) {}
-
-  Result<void> listen(const std::string& address) {
-    const size_t colon = address.rfind(':');
-    std::string host = address.substr(0, colon);
-    if (host.starts_with('[') && host.ends_with(']')) host = host.substr(1, host.size() - 2);
-    Failure failed;
-    const auto ip = asio::ip::make_address(host == "localhost" ? "127.0.0.1" : host, failed);
-    const std::string port = colon == std::string::npos ? "" : address.substr(colon + 1);
-    if (failed || port.empty() || port.size() > 5 || port.find_first_not_of("0123456789") != std::string::npos ||
-        std::stoul(port) > UINT16_MAX) {
-      return fail(ErrorCode::config, fmt::format("\"{}\" is not allowed; IP:PORT is expected", address));
-    }
-    const tcp::endpoint place(ip, static_cast<uint16_t>(std::stoul(port)));
-    const auto step = [&](auto&& call) {
-      if (!failed) call();
-    };
-    const DeferFork defer_fork;
-    step([&] { acceptor.open(place.protocol(), failed); });
-    acceptor_guard = close_on_fork(acceptor.native_handle());
-    step([&] { acceptor.set_option(tcp::acceptor::reuse_address(true), failed); });
-    step([&] { acceptor.bind(place, failed); });
-    step([&] { acceptor.listen(asio::socket_base::max_listen_connections, failed); });
-    if (failed) return fail(ErrorCode::io, fmt::format("{}: {}", address, failed.message()), failed.value());
-    accept();
-    thread = std::thread([this] { context.run(); });
-    return {};
-  }
-
-  // One connection after the other; each has kTimeout.
-  void accept() {
-    request.consume(request.size());
-    acceptor.async_accept(socket, [this](Failure failed) {
-      socket_guard = close_on_fork(socket.native_handle());
-      timer.expires_after(failed ? kPause : kTimeout);
-      timer.async_wait([this, failed](Failure cancelled) {
-        if (!cancelled) socket.close(ignored);
-        if (failed) accept();  // no descriptor was left, for one
-      });
-      if (!failed) read();
-    });
-  }
-
-  void read() {
-    asio::async_read_until(socket, request, "\r\n\r\n", [this](Failure failed, size_t) {
-      if (failed) return next();
-      const auto bytes = request.data();
-      answer = answer_to({static_cast<const char*>(bytes.data()), bytes.size()}, page);
-      asio::async_write(socket, asio::buffer(answer), [this](Failure, size_t) { next(); });
-    });
-  }
-
-  void next() {
-    timer.cancel();
-    socket.close(ignored);
-    accept();
-  }
-
-  const std::function<std::string()> page;
-  asio::io_context context{1};
-  tcp::acceptor acceptor{context};
-  tcp::socket socket{context};
-  ForkGuard acceptor_guard;
+  std::shared_ptr<PageCollector> collector;
+  int socket = -1;  // owned by the exposer
   ForkGuard socket_guard;
-  asio::steady_timer timer{context};
-  asio::streambuf request{kMaxRequestBytes};
-  std::string answer;
-  Failure ignored;
-  std::thread thread;
+  std::optional<prometheus::Exposer> exposer;
 };
 
 MetricsEndpoint::MetricsEndpoint(std::unique_ptr<Server> server)
     : server_(std::move(server)), fork_guard_([this] { abandon(&server_); }) {}
 
 Result<std::unique_ptr<MetricsEndpoint>> MetricsEndpoint::open(const std::string& address,
-                                                               std::function<std::string()> page) {
-  auto server = std::make_unique<Server>(std::move(page));
-  if (auto listening = server->listen(address); !listening) return std::unexpected(std::move(listening.error()));
+                                                               std::function<MetricsPage()> collect) {
+  std::optional<ListenAddress> parsed = parse_listen_address(address);
+  if (!parsed) return fail(ErrorCode::config, fmt::format("\"{}\" is not allowed; IP:PORT is expected", address));
+  auto server = std::make_unique<Server>();
+  server->collector = std::make_shared<PageCollector>(std::move(collect));
+  const DeferFork defer_fork;
+  try {
+    // With two threads and a timeout, one silent client cannot block scrapes.
+    server->exposer.emplace(
+        std::vector<std::string>{"listening_ports", parsed->option, "num_threads", "2", "request_timeout_ms", "5000"});
+    server->exposer->RegisterCollectable(server->collector);
+    parsed->port = static_cast<uint16_t>(server->exposer->GetListeningPorts().at(0));
+  } catch (const std::exception&) {
+    return fail(ErrorCode::io, fmt::format("cannot listen on {}; the address may be in use", address));
+  }
+  server->socket = find_listening_socket(*parsed);
+  server->socket_guard = close_on_fork(server->socket);
   return std::unique_ptr<MetricsEndpoint>(new MetricsEndpoint(std::move(server)));
 }
 
 MetricsEndpoint::~MetricsEndpoint() {
-  if (server_ == nullptr) return;
-  server_->context.stop();
-  if (server_->thread.joinable()) server_->thread.join();
-}
-
-uint16_t MetricsEndpoint::port() const {
-  Failure ignored;
-  return server_ == nullptr ? 0 : server_->acceptor.local_endpoint(ignored).port();
+  // Wakes the accepting thread, which otherwise notices the stop only after its two-second poll.
+  if (server_ != nullptr && server_->socket >= 0) ::shutdown(server_->socket, SHUT_RDWR);
 }
 
 }  // namespace ragfs::openviking

@@ -1,35 +1,37 @@
-// MetricsEndpoint: answers GET /metrics of a Prometheus server, from a thread of its own.
+// MetricsEndpoint: serves GET /metrics for the Python module with prometheus-cpp's HTTP exposer.
 //
-// For: the module inside OpenViking, which has no other place for its figures. Not for: anything else of HTTP; each
-// connection gets one answer. Thread-safety: the page is made on the endpoint's thread, one at a time.
+// A child of fork() serves nothing and does not keep the port open.
+// Thread-safety: `collect` runs on the exposer's threads, one call at a time.
 #pragma once
 
-#include <cstdint>
 #include <functional>
 #include <memory>
 #include <string>
 
-#include "ragfs/error.h"
 #include "ragfs/base/fork_guard.h"
+#include "ragfs/error.h"
+
+namespace ragfs {
+class MetricsPage;
+}
 
 namespace ragfs::openviking {
 
 class MetricsEndpoint {
  public:
-  // `address`: HOST:PORT, an IPv6 host in brackets; port 0 takes a free one. Errors: config (no such address), io
-  // (somebody has it).
-  static Result<std::unique_ptr<MetricsEndpoint>> open(const std::string& address, std::function<std::string()> page);
-  // Waits for an answer that is being made.
+  // `address` is IP:PORT or localhost:PORT, with an IPv6 address in brackets.
+  // Errors: config (malformed address), io (the address cannot be bound).
+  static Result<std::unique_ptr<MetricsEndpoint>> open(const std::string& address,
+                                                       std::function<MetricsPage()> collect);
+  // Waits for requests in progress.
   ~MetricsEndpoint();
   MetricsEndpoint(const MetricsEndpoint&) = delete;
   MetricsEndpoint& operator=(const MetricsEndpoint&) = delete;
 
-  uint16_t port() const;
-
  private:
   struct Server;
   explicit MetricsEndpoint(std::unique_ptr<Server> server);
-  std::unique_ptr<Server> server_;  // nullptr in a child of fork(), which serves no metrics
+  std::unique_ptr<Server> server_;  // nullptr in a child of fork()
   const ForkGuard fork_guard_;
 };
 

@@ -1,11 +1,8 @@
 #include "openviking/client/module_log.h"
 
-#include <fmt/format.h>
-
 #include <algorithm>
 #include <array>
 #include <atomic>
-#include <cstdio>
 #include <filesystem>
 #include <string>
 #include <system_error>
@@ -61,7 +58,7 @@ void warn(std::string_view line) {
   if (const auto log = chosen_log()) {
     log->write(LogLevel::warn, line);
   } else {
-    fmt::print(stderr, "ragfs_python: {}\n", line);
+    warn_on_stderr("ragfs_python", line);
   }
 }
 

@@ -1,8 +1,8 @@
-// Log: lines for the operator, to standard error or a file.
+// Log: messages for the operator, written to standard error or to a file.
 //
-// A line is one write, so that lines of several threads and processes do not mix. Control characters in it are shown
-// as \\xNN: a file's name cannot forge a line. Not for: requests (access_log.h) or anything on the way of a hit.
-// Thread-safety: all methods may be called from any thread.
+// Control characters are written as \xNN, so a file name cannot forge a line. Do not log on the path of a cache hit;
+// HTTP requests go to the access log.
+// Thread-safety: all methods may be called from any thread, also in a child of fork().
 #pragma once
 
 #include <atomic>
@@ -12,40 +12,40 @@
 #include <string_view>
 #include <utility>
 
+#include "ragfs/base/log_writer.h"
 #include "ragfs/error.h"
 
 namespace ragfs {
 
-enum class LogLevel : uint8_t { debug, info, warn, error, off };
-// "debug", "info", ...; anything else is info.
+// Parses "debug", "info", "warn", "error" or "off". Any other name means info.
 LogLevel log_level_of(std::string_view name);
 
 class Log {
  public:
-  // `file`: "" = standard error; else it is appended to, and made for its owner alone. Errors: those of opening it.
-  static Result<std::shared_ptr<Log>> open(const std::string& file, LogLevel level);
-  ~Log();
-  Log(const Log&) = delete;
-  Log& operator=(const Log&) = delete;
-
-  // Opens the file again by its name, once it was renamed; lines go on meanwhile. Errors: those of opening it, and the
-  // old one is written on.
-  Result<void> reopen();
-
-  void write(LogLevel level, std::string_view line) noexcept;
-  // As write(), but at most kMaxPerSecond of them in a second; the others are counted, and told with the next one.
-  void write_some(LogLevel level, std::string_view line) noexcept;
   static constexpr uint32_t kMaxPerSecond = 20;
 
- private:
-  Log(int fd, std::string file, LogLevel level) : fd_(fd), file_(std::move(file)), level_(level) {}
+  // Appends "TIME LEVEL message" lines to `file`, which is created with mode 0600. If `file` is empty, writes
+  // "PROGRAM: message" lines to standard error. Errors: those of open(2).
+  static Result<std::shared_ptr<Log>> open(const std::string& file, LogLevel level, std::string_view program = "ragfs");
 
-  const int fd_;
-  const std::string file_;  // "" = standard error, which is not ours to close
-  const LogLevel level_;
+  // Opens the file again by name, for log rotation. Errors: those of open(2); the old file then stays in use.
+  Result<void> reopen() { return writer_->reopen(); }
+
+  void write(LogLevel level, std::string_view line) noexcept;
+  // Like write(), but limited to kMaxPerSecond lines. The number of suppressed lines is logged before the next line.
+  void write_some(LogLevel level, std::string_view line) noexcept;
+
+ private:
+  Log(std::unique_ptr<LogWriter> writer, bool show_level) : writer_(std::move(writer)), show_level_(show_level) {}
+
+  const std::unique_ptr<LogWriter> writer_;
+  const bool show_level_;
   std::atomic<int64_t> second_{0};
   std::atomic<uint32_t> in_second_{0};
-  std::atomic<uint64_t> left_out_{0};
+  std::atomic<uint64_t> suppressed_{0};
 };
+
+// Writes "PROGRAM: line" to standard error, for callers that have no Log.
+void warn_on_stderr(std::string_view program, std::string_view line);
 
 }  // namespace ragfs

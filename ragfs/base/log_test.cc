@@ -8,6 +8,7 @@
 #include <filesystem>
 #include <fstream>
 #include <iterator>
+#include <regex>
 
 namespace ragfs {
 namespace {
@@ -45,6 +46,27 @@ TEST_F(LogTest, WritesWhatIsImportantEnoughToAFileOfItsOwner) {
   Log::open(file(), LogLevel::warn).value()->write(LogLevel::warn, "action=three");
   EXPECT_NE(text().find("action=one"), std::string::npos);
   EXPECT_NE(text().find("action=three"), std::string::npos);
+}
+
+TEST_F(LogTest, LinesStartWithTheTimeInUtcOrWithTheProgram) {
+  Log::open(file(), LogLevel::info).value()->write(LogLevel::info, "100% {}");
+  EXPECT_TRUE(std::regex_match(text(), std::regex(R"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z info 100% \{\}\n)")))
+      << text();
+  testing::internal::CaptureStderr();
+  warn_on_stderr("program", "a\nb");
+  EXPECT_EQ(testing::internal::GetCapturedStderr(), "program: a\\x0ab\n");
+}
+
+TEST_F(LogTest, BufferedWriterDropsLinesAboveItsLimit) {
+  auto writer = LogWriter::open({.file = file(), .buffer_bytes = 8}).value();
+  for (const char* line : {"one", "two", "three"}) writer->write(LogLevel::info, line);
+  EXPECT_EQ(text(), "");
+  writer->flush();
+  EXPECT_EQ(text(), "one\ntwo\n");
+  EXPECT_EQ(writer->lost(), 1U);
+  writer->write(LogLevel::info, "four");
+  writer.reset();
+  EXPECT_EQ(text(), "one\ntwo\nfour\n");
 }
 
 TEST_F(LogTest, OffWritesNothing) {

@@ -11,6 +11,7 @@
 #include <cstring>
 #include <sstream>
 
+#include "ragfs/base/encoding.h"
 #include "ragfs/config/json_check.h"
 
 namespace ragfs {
@@ -106,17 +107,10 @@ int second_document_line(const std::string& text) {
   return parser.HandleNextDocument(lines) && parser.HandleNextDocument(lines) ? lines.line() : 0;
 }
 
-int hex_value(std::string_view digits) {
-  int value = 0;
-  for (const char c : digits) {
-    const int digit = c >= '0' && c <= '9'   ? c - '0'
-                      : c >= 'a' && c <= 'f' ? c - 'a' + 10
-                      : c >= 'A' && c <= 'F' ? c - 'A' + 10
-                                             : -1;
-    if (digit < 0) return -1;
-    value = value * 16 + digit;
-  }
-  return value;
+// Returns the UTF-16 code unit that four hexadecimal digits denote, or -1.
+int code_unit(std::string_view digits) {
+  const auto bytes = from_hex(digits);
+  return bytes ? static_cast<unsigned char>((*bytes)[0]) << 8 | static_cast<unsigned char>((*bytes)[1]) : -1;
 }
 
 // JSON writes a character beyond U+FFFF as two \u escapes; YAML knows only \U with eight digits.
@@ -125,8 +119,8 @@ std::string join_surrogates(std::string_view text) {
   out.reserve(text.size());
   for (size_t at = 0; at < text.size();) {
     if (text[at] == '\\' && at + 12 <= text.size() && text[at + 1] == 'u' && text.substr(at + 6, 2) == "\\u") {
-      const int high = hex_value(text.substr(at + 2, 4));
-      const int low = hex_value(text.substr(at + 8, 4));
+      const int high = code_unit(text.substr(at + 2, 4));
+      const int low = code_unit(text.substr(at + 8, 4));
       if (high >= 0xD800 && high < 0xDC00 && low >= 0xDC00 && low < 0xE000) {
         out += fmt::format("\\U{:08x}", 0x10000 + ((high - 0xD800) << 10) + (low - 0xDC00));
         at += 12;

@@ -5,24 +5,18 @@
 #include <array>
 #include <string>
 
+#include "ragfs/base/encoding.h"
 #include "ragfs/encryption/key_ring.h"
 
 namespace ragfs {
 namespace {
-
-std::string unhex(std::string_view digits) {
-  std::string bytes;
-  for (size_t i = 0; i < digits.size(); i += 2)
-    bytes.push_back(static_cast<char>(std::stoi(std::string(digits.substr(i, 2)), nullptr, 16)));
-  return bytes;
-}
 
 // The root key 00 01 02 ... 1f.
 SecretKey root_key() { return *parse_root_key("000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f\n"); }
 
 // What OpenViking 0.5.2 stored of "hello" for the account "acme".
 const std::string& stored_by_openviking() {
-  static const std::string stored = unhex(
+  static const std::string stored = *from_hex(
       "4f56453101010030000c000cb319045fbd21dfc19f1ce2dd2558d05e63fb80cd0e99416a728cafc672b90200a4d665e0aaf658b9c712d474"
       "a2ce7bb7e34baf6013302558aae739b790b04a0eac0567cb17b14665df178272dfa9afe788b50e3fdf123344524ec8d061");
   return stored;
@@ -36,7 +30,7 @@ TEST(SealedFile, AccountKeysAreOpenVikings) {
   const auto key = derive_account_key(root_key(), "acme");
   ASSERT_TRUE(key.has_value());
   EXPECT_EQ(std::string(reinterpret_cast<const char*>(key->data()), SecretKey::kBytes),
-            unhex("64112c9ce7c7fd9ce3881cef6b7732ea022069fcc415e3a46e0d447ef2ea49f7"));
+            *from_hex("64112c9ce7c7fd9ce3881cef6b7732ea022069fcc415e3a46e0d447ef2ea49f7"));
 }
 
 TEST(SealedFile, OpensWhatOpenVikingStored) {

@@ -7,6 +7,7 @@
 #include <charconv>
 #include <limits>
 
+#include "ragfs/base/encoding.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/fs/glob_pattern.h"
 #include "ragfs/fs/names.h"
@@ -19,9 +20,7 @@ std::string sha256_hex(std::string_view text) {
   unsigned int size = 0;
   const DeferFork defer_fork;  // OpenSSL takes global locks
   if (EVP_Digest(text.data(), text.size(), digest.data(), &size, EVP_sha256(), nullptr) != 1) return {};
-  std::string hex;
-  for (unsigned int i = 0; i < size; ++i) hex += fmt::format("{:02x}", digest[i]);
-  return hex;
+  return to_hex(std::span(digest).first(size));
 }
 
 std::string scope_hash(const GlobScope& scope) {

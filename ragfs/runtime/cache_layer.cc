@@ -397,8 +397,7 @@ Result<std::string> CacheLayer::try_engine(Deadline deadline) {
   CacheProvider& provider = process_->provider();
   std::string about;
   for (const ProviderMetric& metric : provider.metrics()) {
-    const size_t from = metric.name == "engine_info" ? metric.labels.find('"') + 1 : 0;
-    if (from > 0) about = metric.labels.substr(from, metric.labels.rfind('"') - from);
+    if (metric.name == "engine_info" && !metric.labels.empty()) about = metric.labels.front().second;
   }
   const CacheKey key(fmt::format("doctor:{:016x}", random_u64()));
   const std::string value(4096, 'v');

@@ -123,7 +123,7 @@ Result<std::shared_ptr<CacheProvider>> open_embedded(const CacheConfig& cache, c
     if (log != nullptr) {
       log->write(LogLevel::warn, line);
     } else {
-      fmt::print(stderr, "ragfs: {}\n", line);
+      warn_on_stderr("ragfs", line);
     }
   };
   auto created = EmbeddedProvider::create(config);

@@ -319,7 +319,7 @@ TEST_F(InstanceTest, WhatBecomesOfACacheDiskIsOnThePageOfMetrics) {
   const auto value = [&](const std::string& series) {
     MetricsPage page;
     add_cache_metrics(page, instance().cache_report());
-    const std::string text = std::move(page).take();
+    const std::string text = page.text();
     const size_t at = text.find("\n" + series + " ");
     return at == std::string::npos ? -1 : std::stod(text.substr(at + series.size() + 2));
   };

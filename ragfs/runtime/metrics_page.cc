@@ -1,6 +1,8 @@
 #include "ragfs/runtime/metrics_page.h"
 
 #include <fmt/format.h>
+#include <prometheus/metric_family.h>
+#include <prometheus/text_serializer.h>
 
 #include <algorithm>
 
@@ -10,17 +12,14 @@
 namespace ragfs {
 namespace {
 
-std::string quote_label(std::string_view text) {
-  std::string out;
-  for (const char c : text) {
-    if (c == '\\' || c == '"') out += '\\';
-    out += c == '\n' ? ' ' : c;
-  }
-  return out;
+prometheus::ClientMetric& add_series(prometheus::MetricFamily& family, const MetricsPage::Labels& labels) {
+  prometheus::ClientMetric& series = family.metric.emplace_back();
+  for (const auto& [name, value] : labels) series.label.push_back({name, value});
+  return series;
 }
 
-// Those of one family follow each other.
-void add_provider(MetricsPage& page, const std::vector<ProviderMetric>& metrics) {
+// Providers list the samples of one family next to each other.
+void add_provider_metrics(MetricsPage& page, const std::vector<ProviderMetric>& metrics) {
   std::string last;
   for (const ProviderMetric& metric : metrics) {
     const std::string prefix = metric.name.starts_with("disk_")   ? "ragfs_store_"
@@ -28,181 +27,192 @@ void add_provider(MetricsPage& page, const std::vector<ProviderMetric>& metrics)
                                                                   : "ragfs_cache_provider_";
     const std::string name = prefix + metric.name;
     if (name != last) {
-      page.head(name, name.ends_with("_total") ? "counter" : "gauge", "Of the provider: " + metric.name + ".");
+      page.begin_family(name, name.ends_with("_total") ? MetricsPage::Type::counter : MetricsPage::Type::gauge,
+                        "Cache provider: " + metric.name + ".");
     }
     last = name;
-    page.sample(name, metric.labels, metric.value);
+    page.sample(metric.labels, metric.value);
   }
 }
 
-// Prometheus' histogram in seconds, every second bucket. `labels`: as written between braces, "" for none.
-void add_histogram(MetricsPage& page, const std::string& name, const std::string& labels,
-                   const LatencySnapshot& figures) {
-  const std::string comma = labels.empty() ? "" : ",";
-  double below = 0;
+// Exports every second bucket, in seconds.
+void add_latency(MetricsPage& page, const MetricsPage::Labels& labels, const LatencySnapshot& latency) {
+  std::vector<MetricsPage::Bucket> buckets;
+  uint64_t count = 0;
   for (size_t i = 0; i < kLatencyBuckets; ++i) {
-    below += static_cast<double>(figures.buckets[i]);
-    const bool last = i + 1 == kLatencyBuckets;
-    if (i % 2 != 0 && !last) continue;
-    const std::string bound =
-        last ? "+Inf" : fmt::format("{}", static_cast<double>(latency_bucket_bound_ns(i)) / 1'000'000'000);
-    page.sample(name + "_bucket", fmt::format("{{{}{}le=\"{}\"}}", labels, comma, bound), below);
+    count += latency.buckets[i];
+    if (i % 2 == 0 && i + 1 < kLatencyBuckets) {
+      buckets.push_back({static_cast<double>(latency_bucket_bound_ns(i)) / 1e9, count});
+    }
   }
-  const std::string braced = labels.empty() ? "" : fmt::format("{{{}}}", labels);
-  page.sample(name + "_sum", braced, static_cast<double>(figures.sum_ns) / 1e9);
-  page.sample(name + "_count", braced, below);
+  page.histogram(labels, buckets, count, static_cast<double>(latency.sum_ns) / 1e9);
 }
 
 void add_cache_latencies(MetricsPage& page, const CacheReport& report) {
   std::string last;
   std::vector<CacheLatency> sorted = report.latencies;
-  std::ranges::stable_sort(sorted, {}, &CacheLatency::name);  // those of one family follow each other
+  std::ranges::stable_sort(sorted, {}, &CacheLatency::name);  // groups them by family
   for (const CacheLatency& latency : sorted) {
     const std::string name = fmt::format("ragfs_cache_{}_latency_seconds", latency.name);
-    if (name != last) page.head(name, "histogram", "Cache: time of " + latency.name + ".");
+    if (name != last) page.begin_family(name, MetricsPage::Type::histogram, "Cache: latency of " + latency.name + ".");
     last = name;
-    std::string labels = fmt::format("provider=\"{}\"", quote_label(report.provider));
-    if (!latency.mount.empty()) labels += fmt::format(",mount=\"{}\"", quote_label(latency.mount));
-    add_histogram(page, name, labels, latency.figures);
+    MetricsPage::Labels labels = {{"provider", report.provider}};
+    if (!latency.mount.empty()) labels.emplace_back("mount", latency.mount);
+    add_latency(page, labels, latency.figures);
   }
 }
 
-// What mounts count is shown of each; what those counted that have gone since, as of mount "".
+// Counts of mounts that have been unmounted appear under mount="", so that the sum never decreases.
 void add_cache_counters(MetricsPage& page, const CacheReport& report) {
-  const std::string provider = fmt::format("provider=\"{}\"", quote_label(report.provider));
   for (size_t i = 0; i < report.counters.size(); ++i) {
     const auto& [name, value] = report.counters[i];
-    const std::string series = fmt::format("ragfs_cache_{}_total", name);
-    page.head(series, "counter", fmt::format("Cache: {}.", name));
+    page.begin_family(fmt::format("ragfs_cache_{}_total", name), MetricsPage::Type::counter,
+                      fmt::format("Cache: {}.", name));
     if (report.mounts.empty() || i >= report.mounts[0].counters.size()) {
-      page.sample(series, fmt::format("{{{}}}", provider), static_cast<double>(value));
+      page.sample({{"provider", report.provider}}, static_cast<double>(value));
       continue;
     }
-    uint64_t gone = value;
+    uint64_t unmounted = value;
     for (const CacheMountReport& mount : report.mounts) {
-      const uint64_t of_mount = mount.counters[i].second;
-      gone -= std::min(gone, of_mount);
-      page.sample(series, fmt::format("{{{},mount=\"{}\"}}", provider, quote_label(mount.path)),
-                  static_cast<double>(of_mount));
+      const uint64_t count = mount.counters[i].second;
+      unmounted -= std::min(unmounted, count);
+      page.sample({{"provider", report.provider}, {"mount", mount.path}}, static_cast<double>(count));
     }
-    if (gone != 0) page.sample(series, fmt::format("{{{},mount=\"\"}}", provider), static_cast<double>(gone));
+    if (unmounted != 0) page.sample({{"provider", report.provider}, {"mount", ""}}, static_cast<double>(unmounted));
   }
 }
 
 }  // namespace
 
-void MetricsPage::head(std::string_view name, std::string_view type, std::string_view help) {
-  text_ += fmt::format("# HELP {} {}\n# TYPE {} {}\n", name, help, name, type);
+MetricsPage::MetricsPage() = default;
+MetricsPage::MetricsPage(MetricsPage&&) noexcept = default;
+MetricsPage::~MetricsPage() = default;
+
+void MetricsPage::counter(std::string_view name, std::string_view help, double value) {
+  begin_family(name, Type::counter, help);
+  sample({}, value);
 }
 
-void MetricsPage::sample(std::string_view name, std::string_view labels, double value) {
-  text_ += fmt::format("{}{} {}\n", name, labels, value);
+void MetricsPage::gauge(std::string_view name, std::string_view help, double value, const Labels& labels) {
+  begin_family(name, Type::gauge, help);
+  sample(labels, value);
 }
 
-void MetricsPage::one(std::string_view name, std::string_view type, std::string_view help, double value) {
-  head(name, type, help);
-  sample(name, "", value);
+void MetricsPage::begin_family(std::string_view name, Type type, std::string_view help) {
+  prometheus::MetricFamily& family = families_.emplace_back();
+  family.name = name;
+  family.help = help;
+  family.type = type == Type::counter ? prometheus::MetricType::Counter
+                : type == Type::gauge ? prometheus::MetricType::Gauge
+                                      : prometheus::MetricType::Histogram;
 }
+
+void MetricsPage::sample(const Labels& labels, double value) {
+  prometheus::ClientMetric& series = add_series(families_.back(), labels);
+  // The family's type selects the field that is serialized.
+  series.counter.value = value;
+  series.gauge.value = value;
+}
+
+void MetricsPage::histogram(const Labels& labels, std::span<const Bucket> buckets, uint64_t count, double sum) {
+  prometheus::ClientMetric::Histogram& histogram = add_series(families_.back(), labels).histogram;
+  histogram.sample_count = count;
+  histogram.sample_sum = sum;
+  for (const Bucket& bucket : buckets) histogram.bucket.push_back({bucket.cumulative_count, bucket.upper_bound});
+}
+
+std::string MetricsPage::text() const { return prometheus::TextSerializer().Serialize(families_); }
 
 void add_cache_metrics(MetricsPage& page, const CacheReport& report) {
   page.gauge("ragfs_cache_enabled", "1 while the cache is in use.", report.configured && report.on ? 1 : 0);
   if (!report.configured) return;
-  page.head("ragfs_cache_provider_info", "gauge", "The provider behind the cache.");
-  page.sample("ragfs_cache_provider_info", fmt::format("{{provider=\"{}\"}}", quote_label(report.provider)), 1);
-  page.gauge("ragfs_cache_breaker_open", "1 while calls to the provider are not made because they fail.",
+  page.gauge("ragfs_cache_provider_info", "The cache provider.", 1, {{"provider", report.provider}});
+  page.gauge("ragfs_cache_breaker_open", "1 while the circuit breaker blocks calls to the provider.",
              report.state == "open" || report.state == "probing" ? 1 : 0);
   page.gauge("ragfs_cache_active", "1 while objects may be served; 0 when bypassed, superseded or closed.",
              report.availability == "active" ? 1 : 0);
-  page.gauge("ragfs_cache_inflight_active", "Backend reads that others may join.",
+  page.gauge("ragfs_cache_inflight_active", "Backend reads that other callers can share.",
              static_cast<double>(report.inflight_active));
-  page.gauge("ragfs_cache_retry_pending", "Erases that wait to be made again.",
+  page.gauge("ragfs_cache_retry_pending", "Failed deletes that wait for a retry.",
              static_cast<double>(report.retry_pending));
   add_cache_counters(page, report);
-  page.head("ragfs_cache_provider_errors_total", "counter", "Failed calls to the provider, by kind.");
+  page.begin_family("ragfs_cache_provider_errors_total", MetricsPage::Type::counter,
+                    "Failed calls to the provider, by kind.");
   for (const auto& [kind, count] : report.provider_errors) {
-    page.sample("ragfs_cache_provider_errors_total",
-                fmt::format("{{provider=\"{}\",kind=\"{}\"}}", quote_label(report.provider), kind),
-                static_cast<double>(count));
+    page.sample({{"provider", report.provider}, {"kind", std::string(kind)}}, static_cast<double>(count));
   }
   add_cache_latencies(page, report);
-  add_provider(page, report.provider_metrics);
+  add_provider_metrics(page, report.provider_metrics);
 }
 
 void add_operation_metrics(MetricsPage& page, const std::vector<MountOperations>& mounts) {
-  constexpr std::string_view kLatency = "ragfs_operation_duration_seconds";
   struct Family {
     const char* name;
     const char* help;
     uint64_t OperationSnapshot::* value;
   };
-  const auto labels = [](const MountOperations& mount, const OperationSnapshot& of) {
-    return fmt::format("mount=\"{}\",operation=\"{}\"", quote_label(mount.path), operation_name(of.operation));
+  const auto labels = [](const MountOperations& mount, const OperationSnapshot& stats) {
+    return MetricsPage::Labels{{"mount", mount.path}, {"operation", std::string(operation_name(stats.operation))}};
   };
   for (const Family& family :
        {Family{"ragfs_operations_total", "Calls by mount and operation.", &OperationSnapshot::count},
-        Family{"ragfs_operation_errors_total", "Those that failed.", &OperationSnapshot::errors}}) {
-    page.head(family.name, "counter", family.help);
+        Family{"ragfs_operation_errors_total", "Failed calls by mount and operation.", &OperationSnapshot::errors}}) {
+    page.begin_family(family.name, MetricsPage::Type::counter, family.help);
     for (const MountOperations& mount : mounts) {
-      for (const OperationSnapshot& of : mount.operations) {
-        if (of.count == 0) continue;
-        page.sample(family.name, fmt::format("{{{}}}", labels(mount, of)), static_cast<double>(of.*family.value));
+      for (const OperationSnapshot& stats : mount.operations) {
+        if (stats.count != 0) page.sample(labels(mount, stats), static_cast<double>(stats.*family.value));
       }
     }
   }
-  page.head(kLatency, "histogram", "Time of calls by mount and operation.");
+  page.begin_family("ragfs_operation_duration_seconds", MetricsPage::Type::histogram,
+                    "Duration of calls by mount and operation.");
   for (const MountOperations& mount : mounts) {
-    for (const OperationSnapshot& of : mount.operations) {
-      if (of.timed == 0) continue;
-      add_histogram(page, std::string(kLatency), labels(mount, of),
-                    {.count = of.timed, .sum_ns = of.avg_ns * of.timed, .buckets = of.buckets});
+    for (const OperationSnapshot& stats : mount.operations) {
+      if (stats.timed == 0) continue;
+      add_latency(page, labels(mount, stats),
+                  {.count = stats.timed, .sum_ns = stats.avg_ns * stats.timed, .buckets = stats.buckets});
     }
   }
 }
 
 void add_s3_metrics(MetricsPage& page, const std::vector<MountedBackend>& mounts) {
-  std::vector<std::pair<std::string, const s3::S3Stats*>> stores;  // with the mount's label
+  std::vector<std::pair<std::string, const s3::S3Stats*>> stores;  // by mount path
   for (const MountedBackend& mount : mounts) {
-    const s3::S3Stats* const stats = s3_stats_of(*mount.backend);
-    if (stats != nullptr) stores.emplace_back(fmt::format("mount=\"{}\"", quote_label(mount.path)), stats);
+    if (const s3::S3Stats* const stats = s3_stats_of(*mount.backend)) stores.emplace_back(mount.path, stats);
   }
   if (stores.empty()) return;
-  const auto family = [&](const char* name, const char* help, const auto& add) {
-    page.head(name, "counter", help);
-    for (const auto& [mount, stats] : stores) add(mount, *stats);
+  const auto sample = [&](const std::string& mount, std::string_view kind, const std::atomic<uint64_t>& count) {
+    page.sample({{"mount", mount}, {"kind", std::string(kind)}}, static_cast<double>(count.load()));
   };
-  const auto one = [&](const char* name, const char* help, std::atomic<uint64_t> s3::S3Stats::* value) {
-    family(name, help, [&](const std::string& mount, const s3::S3Stats& stats) {
-      page.sample(name, fmt::format("{{{}}}", mount), static_cast<double>((stats.*value).load()));
-    });
-  };
-  constexpr const char* kRequests = "ragfs_s3_requests_total";
-  family(kRequests, "Requests to the store by kind, repeated ones included.",
-         [&](const auto& mount, const auto& stats) {
-           for (size_t i = 0; i < s3::kS3CallCount; ++i) {
-             page.sample(kRequests, fmt::format("{{{},kind=\"{}\"}}", mount, s3::kS3CallNames[i]),
-                         static_cast<double>(stats.requests[i].load()));
-           }
-         });
-  one("ragfs_s3_retries_total", "Those that repeat a failed one.", &s3::S3Stats::repeated);
-  constexpr const char* kErrors = "ragfs_s3_errors_total";
-  family(kErrors, "Requests to the store that failed, by what was wrong.", [&](const auto& mount, const auto& stats) {
-    const std::pair<const char*, const std::atomic<uint64_t>*> kinds[] = {
-        {"throttled", &stats.throttled}, {"server", &stats.server_errors},
-        {"refused", &stats.refused},     {"unreachable", &stats.unreachable},
-        {"lost", &stats.lost},           {"stalled", &stats.stalled}};
-    for (const auto& [kind, count] : kinds) {
-      page.sample(kErrors, fmt::format("{{{},kind=\"{}\"}}", mount, kind), static_cast<double>(count->load()));
+  const auto per_mount = [&](const char* name, const char* help, std::atomic<uint64_t> s3::S3Stats::* count) {
+    page.begin_family(name, MetricsPage::Type::counter, help);
+    for (const auto& [mount, stats] : stores) {
+      page.sample({{"mount", mount}}, static_cast<double>((stats->*count).load()));
     }
-  });
-  one("ragfs_s3_sent_bytes_total", "Bytes of requests' bodies.", &s3::S3Stats::sent_bytes);
-  one("ragfs_s3_received_bytes_total", "Bytes of answers' bodies.", &s3::S3Stats::received_bytes);
-  const std::string latency = "ragfs_s3_request_duration_seconds";
-  page.head(latency, "histogram", "Time of requests to the store by kind.");
+  };
+  page.begin_family("ragfs_s3_requests_total", MetricsPage::Type::counter, "S3 requests by kind, including retries.");
+  for (const auto& [mount, stats] : stores) {
+    for (size_t i = 0; i < s3::kS3CallCount; ++i) sample(mount, s3::kS3CallNames[i], stats->requests[i]);
+  }
+  per_mount("ragfs_s3_retries_total", "Retried S3 requests.", &s3::S3Stats::repeated);
+  page.begin_family("ragfs_s3_errors_total", MetricsPage::Type::counter, "Failed S3 requests by cause.");
+  for (const auto& [mount, stats] : stores) {
+    sample(mount, "throttled", stats->throttled);
+    sample(mount, "server", stats->server_errors);
+    sample(mount, "refused", stats->refused);
+    sample(mount, "unreachable", stats->unreachable);
+    sample(mount, "lost", stats->lost);
+    sample(mount, "stalled", stats->stalled);
+  }
+  per_mount("ragfs_s3_sent_bytes_total", "Bytes of S3 request bodies.", &s3::S3Stats::sent_bytes);
+  per_mount("ragfs_s3_received_bytes_total", "Bytes of S3 response bodies.", &s3::S3Stats::received_bytes);
+  page.begin_family("ragfs_s3_request_duration_seconds", MetricsPage::Type::histogram,
+                    "Duration of S3 requests by kind.");
   for (const auto& [mount, stats] : stores) {
     for (size_t i = 0; i < s3::kS3CallCount; ++i) {
-      const LatencySnapshot figures = stats->latencies[i].snapshot();
-      if (figures.count == 0) continue;
-      add_histogram(page, latency, fmt::format("{},kind=\"{}\"", mount, s3::kS3CallNames[i]), figures);
+      const LatencySnapshot latency = stats->latencies[i].snapshot();
+      if (latency.count == 0) continue;
+      add_latency(page, {{"mount", mount}, {"kind", std::string(s3::kS3CallNames[i])}}, latency);
     }
   }
 }

@@ -1,38 +1,61 @@
-// MetricsPage: a page of figures in Prometheus' text format, and those that every interface has.
+// MetricsPage: a snapshot of metric families, serialized by prometheus-cpp.
 //
-// For: /metrics of the HTTP server and of the Python module. Not for: counting. docs/metrics.md explains the series.
-// Thread-safety: belongs to one thread.
+// Used for /metrics of the HTTP server and of the Python module. The counters stay with their owners, so the hot path
+// never calls prometheus-cpp. docs/metrics.md describes the series.
+// Thread-safety: not synchronized.
 #pragma once
 
+#include <cstdint>
+#include <span>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "ragfs/runtime/cache_layer.h"
 #include "ragfs/runtime/instance.h"
 
+namespace prometheus {
+struct MetricFamily;
+}
+
 namespace ragfs {
 
 class MetricsPage {
  public:
-  void counter(std::string_view name, std::string_view help, double value) { one(name, "counter", help, value); }
-  void gauge(std::string_view name, std::string_view help, double value) { one(name, "gauge", help, value); }
-  // Begins a family; its samples follow. `type`: "counter", "gauge", "histogram".
-  void head(std::string_view name, std::string_view type, std::string_view help);
-  // `labels` with their braces; "" for none.
-  void sample(std::string_view name, std::string_view labels, double value);
-  std::string take() && { return std::move(text_); }
+  enum class Type : uint8_t { counter, gauge, histogram };
+  using Labels = std::vector<std::pair<std::string, std::string>>;  // names and unescaped values
+  struct Bucket {
+    double upper_bound = 0;
+    uint64_t cumulative_count = 0;
+  };
+
+  MetricsPage();
+  MetricsPage(MetricsPage&&) noexcept;
+  ~MetricsPage();
+
+  // Add a family with a single sample.
+  void counter(std::string_view name, std::string_view help, double value);
+  void gauge(std::string_view name, std::string_view help, double value, const Labels& labels = {});
+
+  // Starts a family. sample() and histogram() add to the family that was started last.
+  void begin_family(std::string_view name, Type type, std::string_view help);
+  void sample(const Labels& labels, double value);
+  // `buckets` are the finite buckets in ascending order. The +Inf bucket is `count`.
+  void histogram(const Labels& labels, std::span<const Bucket> buckets, uint64_t count, double sum);
+
+  // Returns the page in the Prometheus text format.
+  std::string text() const;
+  const std::vector<prometheus::MetricFamily>& families() const { return families_; }
 
  private:
-  void one(std::string_view name, std::string_view type, std::string_view help, double value);
-  std::string text_;
+  std::vector<prometheus::MetricFamily> families_;
 };
 
 void add_cache_metrics(MetricsPage& page, const CacheReport& report);
-// Those of every mount with at least one call. Latencies of fast operations are sampled.
+// Omits operations that were never called. Latencies of fast operations are sampled.
 void add_operation_metrics(MetricsPage& page, const std::vector<MountOperations>& mounts);
-
-// What mounts of s3fs ask of their stores; nothing where there are none.
+// Adds nothing if there is no s3fs mount.
 void add_s3_metrics(MetricsPage& page, const std::vector<MountedBackend>& mounts);
 
 }  // namespace ragfs

@@ -1,9 +1,5 @@
 #include "ragfs/server/access_log.h"
 
-#include <fcntl.h>
-#include <unistd.h>
-
-#include <cerrno>
 #include <nlohmann/json.hpp>
 
 #include "ragfs/clock.h"
@@ -12,16 +8,11 @@
 namespace ragfs::server {
 
 Result<std::unique_ptr<AccessLog>> AccessLog::open(const std::string& file) {
-  if (file.empty()) return std::unique_ptr<AccessLog>(new AccessLog(-1, false));
-  if (file == "-") return std::unique_ptr<AccessLog>(new AccessLog(STDERR_FILENO, false));
-  const int fd = ::open(file.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0640);
-  if (fd < 0) return std::unexpected(error_from_errno(errno, "server.access_log: " + file));
-  return std::unique_ptr<AccessLog>(new AccessLog(fd, true));
-}
-
-AccessLog::~AccessLog() {
-  flush();
-  if (owned_) ::close(fd_);
+  constexpr size_t kBufferBytes = 4 << 20;
+  if (file.empty()) return std::unique_ptr<AccessLog>(new AccessLog(nullptr));
+  auto writer = LogWriter::open({.file = file == "-" ? "" : file, .mode = 0640, .buffer_bytes = kBufferBytes});
+  if (!writer) return std::unexpected(error_from_errno(writer.error().sys_errno, "server.access_log: " + file));
+  return std::unique_ptr<AccessLog>(new AccessLog(*std::move(writer)));
 }
 
 void AccessLog::add(const AccessEntry& entry) {
@@ -39,30 +30,7 @@ void AccessLog::add(const AccessEntry& entry) {
   json["bytes_out"] = entry.bytes_out;
   json["ms"] = static_cast<double>(entry.took_ns / 1000) / 1000.0;
   if (!entry.complete) json["complete"] = false;
-  std::string line = dump(json) + "\n";
-  const MutexLock lock(mutex_);
-  if (buffer_.size() + line.size() > kMaxBuffered_bytes) {
-    lost_.fetch_add(1, std::memory_order_relaxed);
-    return;
-  }
-  buffer_ += line;
-}
-
-void AccessLog::flush() {
-  std::string lines;
-  {
-    const MutexLock lock(mutex_);
-    lines.swap(buffer_);
-  }
-  for (size_t at = 0; at < lines.size();) {
-    const ssize_t n = ::write(fd_, lines.data() + at, lines.size() - at);
-    if (n < 0 && errno == EINTR) continue;
-    if (n <= 0) {
-      lost_.fetch_add(1, std::memory_order_relaxed);
-      return;
-    }
-    at += static_cast<size_t>(n);
-  }
+  writer_->write(LogLevel::info, dump(json));
 }
 
 }  // namespace ragfs::server

@@ -5,6 +5,7 @@
 #include <memory>
 #include <nlohmann/json.hpp>
 
+#include "ragfs/base/encoding.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/fs/line_search.h"
 #include "ragfs/server/api.h"
@@ -191,9 +192,7 @@ class Digest {
     std::array<unsigned char, EVP_MAX_MD_SIZE> bytes{};
     unsigned size = 0;
     EVP_DigestFinal_ex(context_.get(), bytes.data(), &size);
-    std::string text;
-    for (unsigned i = 0; i < size; ++i) text += fmt::format("{:02x}", bytes[i]);
-    return text;
+    return to_hex(std::span(bytes).first(size));
   }
 
  private:

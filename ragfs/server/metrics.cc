@@ -12,9 +12,9 @@ double number(const std::atomic<uint64_t>& counter) { return static_cast<double>
 
 void add_http(MetricsPage& page, const HttpCounters& counters) {
   page.counter("ragfs_http_requests_total", "Requests.", number(counters.requests_total));
-  page.head("ragfs_http_responses_total", "counter", "Answers by class of status.");
+  page.begin_family("ragfs_http_responses_total", MetricsPage::Type::counter, "Responses by status class.");
   for (size_t i = 2; i < counters.by_class.size(); ++i) {
-    page.sample("ragfs_http_responses_total", fmt::format("{{class=\"{}xx\"}}", i), number(counters.by_class[i]));
+    page.sample({{"class", fmt::format("{}xx", i)}}, number(counters.by_class[i]));
   }
   page.counter("ragfs_http_connections_total", "Connections.", number(counters.connections_total));
   page.counter("ragfs_http_connections_refused_total", "Connections past the limit.",
@@ -41,24 +41,23 @@ void add_http(MetricsPage& page, const HttpCounters& counters) {
              number(counters.buffered_bytes));
   page.counter("ragfs_http_access_log_lost_total", "Lines that the access log dropped.",
                number(counters.log_lines_lost));
-  page.head("ragfs_http_request_duration_seconds", "histogram", "From a request's first byte to its answer's last.");
-  double below = 0;
+  page.begin_family("ragfs_http_request_duration_seconds", MetricsPage::Type::histogram,
+                    "Time from the first byte of a request to the last byte of its response.");
+  std::vector<MetricsPage::Bucket> buckets;
+  uint64_t count = 0;
   for (size_t i = 0; i < HttpCounters::kBuckets; ++i) {
-    below += number(counters.latency[i]);
-    const bool last = i + 1 == HttpCounters::kBuckets;
-    const std::string bound = last ? "+Inf" : fmt::format("{}", static_cast<double>(HttpCounters::bound_us(i)) / 1e6);
-    page.sample("ragfs_http_request_duration_seconds_bucket", fmt::format("{{le=\"{}\"}}", bound), below);
+    count += counters.latency[i].load();
+    if (i + 1 < HttpCounters::kBuckets)
+      buckets.push_back({static_cast<double>(HttpCounters::bound_us(i)) / 1e6, count});
   }
-  page.sample("ragfs_http_request_duration_seconds_sum", "", number(counters.latency_sum_us) / 1e6);
-  page.sample("ragfs_http_request_duration_seconds_count", "", below);
+  page.histogram({}, buckets, count, number(counters.latency_sum_us) / 1e6);
 }
 
 }  // namespace
 
 std::string metrics_text(Services& services, const Caller& caller) {
   MetricsPage page;
-  page.head("ragfs_build_info", "gauge", "The version of the program.");
-  page.sample("ragfs_build_info", fmt::format("{{version=\"{}\"}}", services.version), 1);
+  page.gauge("ragfs_build_info", "The version of the program.", 1, {{"version", std::string(services.version)}});
   const HealthReport health = services.health.report();
   page.gauge("ragfs_degraded", "1 while /health names a problem.", health.problems.empty() ? 0 : 1);
   page.gauge("ragfs_mounts", "Mounts.", static_cast<double>(services.instance.mounts().size()));
@@ -74,7 +73,7 @@ std::string metrics_text(Services& services, const Caller& caller) {
                static_cast<double>(services.handles.expired_total()));
   page.counter("ragfs_http_handles_stale_total", "Calls on handles whose file had gone.",
                static_cast<double>(services.handles.stale_total()));
-  return std::move(page).take();
+  return page.text();
 }
 
 }  // namespace ragfs::server

@@ -2,7 +2,6 @@
 
 #include <fmt/format.h>
 
-#include <algorithm>
 #include <map>
 #include <string>
 
@@ -38,21 +37,9 @@ std::string_view advice_for(ErrorCode code) {
   }
 }
 
-// `labels` has the form {name="value",...}. Equal values get equal numbers, so series stay distinct.
-std::string redact_labels(std::string_view labels, std::map<std::string, size_t, std::less<>>& numbers) {
-  std::string out;
-  for (size_t open = 0; (open = labels.find('"')) != labels.npos;) {
-    size_t close = open + 1;
-    while (close < labels.size() && labels[close] != '"') close += labels[close] == '\\' ? 2 : 1;
-    const std::string_view name = labels.substr(1, open - 2);
-    std::string value(labels.substr(open + 1, close - open - 1));
-    if (name != "op" && name != "status" && name != "errno" && name != "reason") {
-      value = std::to_string(numbers.try_emplace(value, numbers.size()).first->second);
-    }
-    out += fmt::format("{}\"{}\"", labels.substr(0, open), value);
-    labels.remove_prefix(std::min(close + 1, labels.size()));
-  }
-  return out + std::string(labels);
+// The values of other labels may be host paths or server addresses.
+bool is_public_label(std::string_view name) {
+  return name == "op" || name == "status" || name == "errno" || name == "reason";
 }
 
 }  // namespace
@@ -69,8 +56,13 @@ Error redact(const Caller& caller, Error error, std::string_view subject, Log* l
 CacheReport redact(const Caller& caller, CacheReport report) {
   if (caller.sees_host_details()) return report;
   report.availability_reason.clear();
-  std::map<std::string, size_t, std::less<>> numbers;
-  for (ProviderMetric& metric : report.provider_metrics) metric.labels = redact_labels(metric.labels, numbers);
+  // Equal values get equal numbers, so series stay distinct.
+  std::map<std::string, size_t> numbers;
+  for (ProviderMetric& metric : report.provider_metrics) {
+    for (auto& [name, value] : metric.labels) {
+      if (!is_public_label(name)) value = std::to_string(numbers.try_emplace(value, numbers.size()).first->second);
+    }
+  }
   return report;
 }
 

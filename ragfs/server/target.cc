@@ -2,17 +2,9 @@
 
 #include <algorithm>
 
+#include "ragfs/base/encoding.h"
+
 namespace ragfs::server {
-namespace {
-
-int hex_digit(char c) {
-  if (c >= '0' && c <= '9') return c - '0';
-  if (c >= 'a' && c <= 'f') return c - 'a' + 10;
-  if (c >= 'A' && c <= 'F') return c - 'A' + 10;
-  return -1;
-}
-
-}  // namespace
 
 Result<std::string> percent_decode(std::string_view text, bool plus_is_space) {
   std::string out;
@@ -20,10 +12,9 @@ Result<std::string> percent_decode(std::string_view text, bool plus_is_space) {
   for (size_t i = 0; i < text.size(); ++i) {
     const char c = text[i];
     if (c == '%') {
-      const int high = i + 2 < text.size() ? hex_digit(text[i + 1]) : -1;
-      const int low = i + 2 < text.size() ? hex_digit(text[i + 2]) : -1;
-      if (high < 0 || low < 0) return fail(ErrorCode::invalid_argument, "a '%' without two hexadecimal digits");
-      out += static_cast<char>(high * 16 + low);
+      const auto byte = i + 2 < text.size() ? from_hex(text.substr(i + 1, 2)) : std::nullopt;
+      if (!byte) return fail(ErrorCode::invalid_argument, "a '%' without two hexadecimal digits");
+      out += *byte;
       i += 2;
     } else {
       out += c == '+' && plus_is_space ? ' ' : c;

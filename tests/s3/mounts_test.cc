@@ -157,7 +157,7 @@ TEST_F(S3Mounts, MetricsTellWhatTheStoreWasAsked) {
   EXPECT_EQ(kind(instance_->fs().remove(ctx, P("/s3/g.md"))), "ok");
   MetricsPage page;
   add_s3_metrics(page, instance_->backends());
-  const std::string text = std::move(page).take();
+  const std::string text = page.text();
   for (const char* line :
        {"ragfs_s3_requests_total{mount=\"/s3\",kind=\"put\"} 2", "ragfs_s3_retries_total{mount=\"/s3\"} 1",
         "ragfs_s3_errors_total{mount=\"/s3\",kind=\"throttled\"} 1",

@@ -17,6 +17,7 @@
 #include <thread>
 #include <vector>
 
+#include "ragfs/provider.h"
 #include "tests/support/faulty_files.h"
 #include "ragfs/store/tiering/second_tier.h"
 
@@ -82,7 +83,7 @@ class SecondTierTest : public testing::Test {
   bool flush() { return tier_->flush(Deadline::in_ms(20'000)); }
   double figure(std::string_view name) const {
     for (const NamedCount& count : tier_->metrics()) {
-      if (count.name + count.labels == name) return static_cast<double>(count.value);
+      if (ProviderMetric{count.name, 0, count.labels}.full_name() == name) return static_cast<double>(count.value);
     }
     return -1;
   }

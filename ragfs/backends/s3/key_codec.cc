@@ -2,20 +2,14 @@
 
 #include <fmt/format.h>
 
+#include "ragfs/base/encoding.h"
 #include "ragfs/fs/utf8.h"
 
 namespace ragfs::s3 {
 namespace {
 
-int hex_digit(char c) {
-  if (c >= '0' && c <= '9') return c - '0';
-  if (c >= 'A' && c <= 'F') return c - 'A' + 10;
-  if (c >= 'a' && c <= 'f') return c - 'a' + 10;
-  return -1;
-}
-
 bool is_code(std::string_view text, size_t at) {
-  return text[at] == '!' && at + 2 < text.size() && hex_digit(text[at + 1]) >= 0 && hex_digit(text[at + 2]) >= 0;
+  return text[at] == '!' && at + 2 < text.size() && from_hex(text.substr(at + 1, 2)).has_value();
 }
 
 std::string_view without_slashes(std::string_view text) {
@@ -75,7 +69,7 @@ std::optional<std::string> KeyCodec::name(std::string_view component) const {
     name.reserve(component.size());
     for (size_t at = 0; at < component.size(); ++at) {
       if (is_code(component, at)) {
-        name += static_cast<char>(hex_digit(component[at + 1]) * 16 + hex_digit(component[at + 2]));
+        name += *from_hex(component.substr(at + 1, 2));
         at += 2;
       } else {
         name += component[at];

@@ -6,6 +6,8 @@
 #include <ctime>
 #include <pugixml.hpp>
 
+#include "ragfs/base/encoding.h"
+
 namespace ragfs::s3 {
 namespace {
 
@@ -23,8 +25,9 @@ std::string text(const pugi::xml_node& parent, const char* name) { return parent
 std::string url_decoded(std::string text) {
   size_t out = 0;
   for (size_t at = 0; at < text.size(); ++at, ++out) {
-    if (text[at] == '%' && at + 2 < text.size()) {
-      text[out] = static_cast<char>(std::strtol(text.substr(at + 1, 2).c_str(), nullptr, 16));
+    const bool escape = text[at] == '%' && at + 2 < text.size();
+    if (const auto byte = escape ? from_hex(std::string_view(text).substr(at + 1, 2)) : std::nullopt) {
+      text[out] = byte->front();
       at += 2;
     } else {
       text[out] = text[at] == '+' ? ' ' : text[at];

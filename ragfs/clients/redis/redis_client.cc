@@ -6,6 +6,7 @@
 #include <array>
 #include <utility>
 
+#include "ragfs/base/encoding.h"
 #include "ragfs/clients/redis/cluster_router.h"
 #include "ragfs/clients/redis/key_slot.h"
 #include "ragfs/clients/redis/resp_command.h"
@@ -25,7 +26,7 @@ RedisScript::RedisScript(std::string_view text) : text_(text) {
   unsigned size = 0;
   const DeferFork defer_fork;  // OpenSSL takes global locks
   EVP_Digest(text.data(), text.size(), digest.data(), &size, EVP_sha1(), nullptr);
-  for (unsigned i = 0; i < size; ++i) digest_ += fmt::format("{:02x}", digest[i]);
+  digest_ = to_hex(std::span(digest).first(size));
 }
 
 Result<std::unique_ptr<RedisClient>> RedisClient::create(RedisConfig config) {

@@ -8,17 +8,11 @@
 #include <array>
 #include <ctime>
 
+#include "ragfs/base/encoding.h"
 #include "ragfs/base/fork_guard.h"
 
 namespace ragfs::s3 {
 namespace {
-
-std::string hex(std::string_view bytes) {
-  std::string out;
-  out.reserve(bytes.size() * 2);
-  for (const char byte : bytes) out += fmt::format("{:02x}", static_cast<unsigned char>(byte));
-  return out;
-}
 
 std::string digest(const EVP_MD* kind, std::string_view bytes) {
   std::array<unsigned char, EVP_MAX_MD_SIZE> out;
@@ -73,17 +67,11 @@ std::string canonical_query(Pairs query) {
   return out;
 }
 
-std::string sha256_hex(std::string_view bytes) { return hex(digest(EVP_sha256(), bytes)); }
+std::string sha256_hex(std::string_view bytes) { return to_hex(digest(EVP_sha256(), bytes)); }
 
-std::string md5_hex(std::string_view bytes) { return hex(digest(EVP_md5(), bytes)); }
+std::string md5_hex(std::string_view bytes) { return to_hex(digest(EVP_md5(), bytes)); }
 
-std::string md5_base64(std::string_view bytes) {
-  const std::string raw = digest(EVP_md5(), bytes);
-  std::array<unsigned char, 32> out;  // 16 bytes become 24 characters and a NUL
-  const int size =
-      EVP_EncodeBlock(out.data(), reinterpret_cast<const unsigned char*>(raw.data()), static_cast<int>(raw.size()));
-  return {reinterpret_cast<const char*>(out.data()), static_cast<size_t>(size)};
-}
+std::string md5_base64(std::string_view bytes) { return to_base64(digest(EVP_md5(), bytes)); }
 
 std::string amz_date(int64_t unix_seconds) {
   const time_t when = unix_seconds;
@@ -113,7 +101,7 @@ std::string authorization(const Signable& request, const Credentials& credential
     key = hmac(key, step);
   }
   return fmt::format("AWS4-HMAC-SHA256 Credential={}/{}, SignedHeaders={}, Signature={}", credentials.access_key_id,
-                     scope, names, hex(hmac(key, to_sign)));
+                     scope, names, to_hex(hmac(key, to_sign)));
 }
 
 }  // namespace ragfs::s3

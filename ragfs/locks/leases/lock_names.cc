@@ -5,6 +5,7 @@
 
 #include <array>
 
+#include "ragfs/base/encoding.h"
 #include "ragfs/base/fork_guard.h"
 
 namespace ragfs {
@@ -20,9 +21,7 @@ std::string sha1_prefix(std::string_view text) {
   unsigned size = 0;
   const DeferFork defer_fork;  // OpenSSL takes global locks
   EVP_Digest(text.data(), text.size(), digest.data(), &size, EVP_sha1(), nullptr);
-  std::string hex;
-  for (size_t i = 0; i < kHashBytes; ++i) hex += fmt::format("{:02x}", digest[i]);
-  return hex;
+  return to_hex(std::span(digest).first(kHashBytes));
 }
 
 bool is_safe(char c) {

@@ -323,7 +323,7 @@ std::vector<ProviderMetric> EngineProvider::metrics() const {
   channel_->append_metrics(out);
   std::string about = channel_->engine_text();
   std::ranges::replace(about, '"', ' ');
-  if (!about.empty()) out.push_back({"engine_info", 1, "{engine=\"" + about + "\"}"});
+  if (!about.empty()) out.push_back({"engine_info", 1, {{"engine", about}}});
   stats_.append_to(out);
   return out;
 }

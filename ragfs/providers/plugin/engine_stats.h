@@ -50,7 +50,7 @@ class EngineStats {
     }
     for (size_t i = 0; i < kStatusNames.size(); ++i) {
       out.push_back({"answers_total", static_cast<double>(statuses_[i].load(kRelaxed)),
-                     "{status=\"" + std::string(kStatusNames[i]) + "\"}"});
+                     {{"status", std::string(kStatusNames[i])}}});
     }
   }
 

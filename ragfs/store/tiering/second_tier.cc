@@ -23,16 +23,6 @@ uint64_t objects_on(const std::vector<DiskTierConfig>& disks) {
   return bytes / kTypicalBytes;
 }
 
-// As the value of a label.
-std::string escape_label(std::string_view text) {
-  std::string out;
-  for (const char c : text) {
-    if (c == '"' || c == '\\') out += '\\';
-    out += c;
-  }
-  return out;
-}
-
 }  // namespace
 
 Result<void> SecondTierConfig::validate() const {
@@ -266,7 +256,7 @@ std::vector<std::string> SecondTier::warnings() const {
 
 std::vector<NamedCount> SecondTier::metrics() const {
   std::vector<NamedCount> out;
-  const auto total = [&](std::string name, auto figure, std::string labels = {}) {
+  const auto total = [&](std::string name, auto figure, NamedCount::Labels labels = {}) {
     uint64_t sum = 0;
     for (const auto& lane : lanes_) sum += figure(*lane);
     out.push_back({std::move(name), sum, std::move(labels)});
@@ -287,7 +277,7 @@ std::vector<NamedCount> SecondTier::metrics() const {
   for (size_t i = 0; i < kDiskOpCount; ++i) {
     const auto op = static_cast<DiskOp>(i);
     total("disk_errors_total", of_disk([=](const DiskTier& disk) { return disk.errors(op); }),
-          fmt::format("{{op=\"{}\"}}", disk_op_name(op)));
+          {{"op", std::string(disk_op_name(op))}});
   }
   out.push_back({"disk_offload_untouched_total", untouched_.load()});
   out.push_back({"disk_promotions_total", promotions_.load()});
@@ -309,8 +299,7 @@ std::vector<NamedCount> SecondTier::metrics() const {
         of_disk([](const DiskTier& disk) { return disk.fence().stats().syncfs_deferred; }));
   const auto gauge = [&](std::string_view name, auto on) {
     for (const auto& lane : lanes_) {
-      out.push_back(
-          {std::string(name), on(*lane) ? 1U : 0U, fmt::format("{{dir=\"{}\"}}", escape_label(lane->directory()))});
+      out.push_back({std::string(name), on(*lane) ? 1U : 0U, {{"dir", lane->directory()}}});
     }
   };
   const auto in_state = [](DiskState state) {
@@ -322,9 +311,11 @@ std::vector<NamedCount> SecondTier::metrics() const {
   for (const auto& lane : lanes_) {
     if (!in_state(DiskState::fenced)(*lane)) continue;
     const FenceReason why = lane->disk()->fence().reason();
-    out.push_back({"disk_fence_info", 1,
-                   fmt::format("{{dir=\"{}\",reason=\"{}\",op=\"{}\",errno=\"{}\"}}", escape_label(lane->directory()),
-                               why.reason, disk_op_name(why.op), errno_name(why.sys_errno))});
+    NamedCount::Labels labels = {{"dir", lane->directory()},
+                                 {"reason", std::string(why.reason)},
+                                 {"op", std::string(disk_op_name(why.op))},
+                                 {"errno", std::string(errno_name(why.sys_errno))}};
+    out.push_back({"disk_fence_info", 1, std::move(labels)});
   }
   return out;
 }

@@ -19,6 +19,7 @@
 #include <string>
 #include <string_view>
 #include <thread>
+#include <utility>
 #include <vector>
 
 #include "ragfs/base/hash.h"
@@ -48,9 +49,11 @@ struct SecondTierConfig {
 };
 
 struct NamedCount {
+  using Labels = std::vector<std::pair<std::string, std::string>>;  // names and unescaped values
+
   std::string name;
   uint64_t value = 0;
-  std::string labels;  // as Prometheus writes them; "" = none
+  Labels labels;
 };
 
 class SecondTier final : public EvictionSink {
