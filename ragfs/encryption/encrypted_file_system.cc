@@ -88,7 +88,7 @@ std::unexpected<Error> wrong_storage(FileSystem& storage, std::string_view what)
 
 EncryptedFileSystem::EncryptedFileSystem(std::shared_ptr<FileSystem> inner, std::shared_ptr<const KeyRing> keys,
                                          KeyRule rule)
-    : inner_(std::move(inner)), keys_(std::move(keys)), rule_(rule), traits_(inner_->traits()) {
+    : FileSystemWrapper(std::move(inner)), keys_(std::move(keys)), rule_(rule), traits_(inner_->traits()) {
   traits_.greps_as_rg = false;
   traits_.reads_whole = true;
 }
@@ -189,14 +189,6 @@ FlaggedResult<void> EncryptedFileSystem::create(const Context& ctx, PathView pat
   if (is_internal_name(path.name())) return inner_->create(ctx, path);
   auto made = write(ctx, path, "", 0, WriteFlag::create_new);
   return made ? Result<void>{} : std::unexpected(std::move(made.error()));
-}
-
-FlaggedResult<void> EncryptedFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
-  return inner_->mkdir(ctx, path, mode);
-}
-
-FlaggedResult<void> EncryptedFileSystem::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
-  return inner_->ensure_parent_dirs(ctx, path, mode);
 }
 
 FlaggedResult<void> EncryptedFileSystem::remove(const Context& ctx, PathView path) {
@@ -321,12 +313,6 @@ FlaggedResult<void> EncryptedFileSystem::touch(const Context& ctx, PathView path
   return inner_->touch(ctx, path);
 }
 
-Result<void> EncryptedFileSystem::sync(const Context& ctx, PathView path) { return inner_->sync(ctx, path); }
-
-FlaggedResult<void> EncryptedFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
-  return inner_->chmod(ctx, path, mode);
-}
-
 FlaggedResult<std::vector<FileInfo>> EncryptedFileSystem::read_dir(const Context& ctx, PathView path) {
   auto entries = inner_->read_dir(ctx, path);
   if (entries) show_content_sizes(path, *entries);
@@ -350,8 +336,6 @@ std::optional<FileInfo> EncryptedFileSystem::try_stat(const Context& ctx, PathVi
   if (info) show_content_size(*info);
   return info;
 }
-
-Result<bool> EncryptedFileSystem::exists(const Context& ctx, PathView path) { return inner_->exists(ctx, path); }
 
 std::vector<Result<Bytes>> EncryptedFileSystem::read_many(const Context& ctx, std::span<const PathView> paths) {
   std::vector<Result<Bytes>> answers = inner_->read_many(ctx, paths);
@@ -392,12 +376,6 @@ std::vector<Result<WriteResult>> EncryptedFileSystem::write_many(const Context& 
   for (size_t i = 0; i < results.size(); ++i) results[i] = as_written(std::move(results[i]), items[i].data.size());
   return results;
 }
-
-FlaggedResult<std::string> EncryptedFileSystem::version(const Context& ctx, PathView path) {
-  return inner_->version(ctx, path);
-}
-
-Result<Path> EncryptedFileSystem::resolve(const Context& ctx, PathView path) { return inner_->resolve(ctx, path); }
 
 Result<void> EncryptedFileSystem::move_to_account(const Context& ctx, PathView from, PathView to) {
   const Context past = past_the_cache(ctx);

@@ -18,7 +18,7 @@
 #include <vector>
 
 #include "ragfs/encryption/key_ring.h"
-#include "ragfs/file_system.h"
+#include "ragfs/fs/file_system_wrapper.h"
 
 namespace ragfs {
 
@@ -31,7 +31,7 @@ enum class KeyRule : uint8_t {
   by_account,  // that of the first directory, as OpenViking has it below /local
 };
 
-class EncryptedFileSystem final : public FileSystem {
+class EncryptedFileSystem final : public FileSystemWrapper {
  public:
   // Looks at the storage first and marks it. Errors: config (it holds plain files, or was encrypted with another root
   // key); those of the storage.
@@ -39,12 +39,9 @@ class EncryptedFileSystem final : public FileSystem {
                                                            std::shared_ptr<const KeyRing> keys, KeyRule rule);
 
   const FileSystemTraits& traits() const override { return traits_; }
-  const FileSystem& inner() const { return *inner_; }
 
   // Besides the errors of FileSystem: invalid_data and permission_denied for what the keys do not open.
   FlaggedResult<void> create(const Context& ctx, PathView path) override;
-  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
-  FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
   FlaggedResult<void> remove(const Context& ctx, PathView path) override;
   FlaggedResult<void> remove_all(const Context& ctx, PathView path) override;
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) override;
@@ -57,20 +54,15 @@ class EncryptedFileSystem final : public FileSystem {
   FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override;
   FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size) override;
   FlaggedResult<void> touch(const Context& ctx, PathView path) override;
-  FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) override;
-  Result<void> sync(const Context& ctx, PathView path) override;
   FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
   Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path) override;
   Result<FileInfo> stat(const Context& ctx, PathView path) override;
   std::optional<FileInfo> try_stat(const Context& ctx, PathView path) override;
-  Result<bool> exists(const Context& ctx, PathView path) override;
   std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths) override;
   std::vector<Result<FileInfo>> stat_many(const Context& ctx, std::span<const PathView> paths) override;
   std::vector<Result<std::vector<FileInfo>>> read_dir_many(const Context& ctx,
                                                            std::span<const PathView> paths) override;
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override;
-  FlaggedResult<std::string> version(const Context& ctx, PathView path) override;
-  Result<Path> resolve(const Context& ctx, PathView path) override;
   // Between accounts a file is encrypted anew, for its new owner. invalid_operation for a directory with anything in
   // it.
   FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override;
@@ -81,6 +73,18 @@ class EncryptedFileSystem final : public FileSystem {
   Result<GlobPage> glob(const Context& ctx, PathView path, std::string_view pattern,
                         const GlobOptions& options) override;
   Result<void> grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) override;
+
+  // Not forwarded: the inner results would describe the ciphertext and include the storage guard file.
+  FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
+                                                               size_t most_questions) override {
+    return FileSystem::read_dirs_below(ctx, path, most_questions);
+  }
+  bool proves_content(std::string_view version, std::string_view data) const override {
+    return FileSystem::proves_content(version, data);
+  }
+  bool try_tree(const Context& ctx, PathView path, const TreeOptions& options, const TreeSink& sink) override {
+    return FileSystem::try_tree(ctx, path, options, sink);
+  }
 
  private:
   // What a file is to hold instead; nothing: it stays as it is.
@@ -95,7 +99,6 @@ class EncryptedFileSystem final : public FileSystem {
   Result<bool> edit(const Context& ctx, PathView path, const Change& change);
   Result<void> move_to_account(const Context& ctx, PathView from, PathView to);
 
-  const std::shared_ptr<FileSystem> inner_;
   const std::shared_ptr<const KeyRing> keys_;
   const KeyRule rule_;
   FileSystemTraits traits_;

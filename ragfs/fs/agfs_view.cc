@@ -68,7 +68,7 @@ class GrepParts {
 }  // namespace
 
 AgfsView::AgfsView(std::shared_ptr<FileSystem> top, std::shared_ptr<const MountTable> mounts)
-    : top_(std::move(top)), mounts_(std::move(mounts)) {}
+    : FileSystemWrapper(std::move(top)), mounts_(std::move(mounts)) {}
 
 AgfsView::Below AgfsView::below(PathView path) const {
   Below found;
@@ -92,7 +92,7 @@ bool AgfsView::is_virtual(const Error& error, const Below& below) const {
 
 FlaggedResult<std::vector<FileInfo>> AgfsView::read_dir(const Context& ctx, PathView path) {
   const Below under = below(path);
-  Result<std::vector<FileInfo>> entries = top_->read_dir(ctx, path);
+  Result<std::vector<FileInfo>> entries = inner_->read_dir(ctx, path);
   if (!entries) {
     if (!is_virtual(entries.error(), under)) return entries;
     if (!under.any && !path.is_root()) return fail(ErrorCode::not_found, std::string(path.text()));
@@ -112,7 +112,7 @@ FlaggedResult<std::vector<FileInfo>> AgfsView::read_dir(const Context& ctx, Path
 }
 
 Result<FileInfo> AgfsView::stat(const Context& ctx, PathView path) {
-  Result<FileInfo> info = top_->stat(ctx, path);
+  Result<FileInfo> info = inner_->stat(ctx, path);
   if (info) {
     if (!path.is_root() && info->name == "/") info->name = path.name();
     return info;
@@ -126,7 +126,7 @@ Result<FileInfo> AgfsView::stat(const Context& ctx, PathView path) {
 }
 
 std::vector<Result<FileInfo>> AgfsView::stat_many(const Context& ctx, std::span<const PathView> paths) {
-  std::vector<Result<FileInfo>> infos = top_->stat_many(ctx, paths);
+  std::vector<Result<FileInfo>> infos = inner_->stat_many(ctx, paths);
   for (size_t i = 0; i < infos.size(); ++i) {
     const bool mount_root = infos[i] && !paths[i].is_root() && infos[i]->name == "/";
     if (mount_root) infos[i]->name = paths[i].name();
@@ -158,7 +158,7 @@ std::vector<Result<std::vector<FileInfo>>> AgfsView::read_dir_many(const Context
       places.push_back(i);
     }
   }
-  std::vector<Result<std::vector<FileInfo>>> found = top_->read_dir_many(ctx, plain);
+  std::vector<Result<std::vector<FileInfo>>> found = inner_->read_dir_many(ctx, plain);
   for (size_t i = 0; i < places.size(); ++i) {
     const bool no_mount = !found[i] && found[i].error().code == ErrorCode::mount_point_not_found;
     listings[places[i]] = no_mount ? read_dir(ctx, plain[i]) : std::move(found[i]);
@@ -166,117 +166,36 @@ std::vector<Result<std::vector<FileInfo>>> AgfsView::read_dir_many(const Context
   return listings;
 }
 
-std::vector<Result<Bytes>> AgfsView::read_many(const Context& ctx, std::span<const PathView> paths) {
-  return top_->read_many(ctx, paths);
-}
-
-std::vector<Result<WriteResult>> AgfsView::write_many(const Context& ctx, std::span<const WriteItem> items) {
-  return top_->write_many(ctx, items);
-}
-
-std::vector<Result<WriteResult>> AgfsView::copy_many(const Context& ctx, std::span<const CopyItem> items) {
-  return top_->copy_many(ctx, items);
-}
-
 Result<std::vector<TreeEntry>> AgfsView::tree(const Context& ctx, PathView path, const TreeOptions& options) {
-  return below(path).any ? FileSystem::tree(ctx, path, options) : top_->tree(ctx, path, options);
+  return below(path).any ? FileSystem::tree(ctx, path, options) : inner_->tree(ctx, path, options);
 }
 
 Result<GlobPage> AgfsView::glob(const Context& ctx, PathView path, std::string_view pattern,
                                 const GlobOptions& options) {
-  return below(path).any ? FileSystem::glob(ctx, path, pattern, options) : top_->glob(ctx, path, pattern, options);
+  return below(path).any ? FileSystem::glob(ctx, path, pattern, options) : inner_->glob(ctx, path, pattern, options);
 }
 
 // Each mount searches its own part, with its own rules. What a mount covers is not searched.
 Result<void> AgfsView::grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) {
-  std::vector<Mount> inner = mounts_->mounts();
-  std::erase_if(inner,
+  std::vector<Mount> nested = mounts_->mounts();
+  std::erase_if(nested,
                 [&](const Mount& mount) { return mount.path.view() == path || !mount.path.view().is_within(path); });
-  if (inner.empty()) return top_->grep(ctx, path, options, sink);
+  if (nested.empty()) return inner_->grep(ctx, path, options, sink);
   const Result<LinePattern> pattern = LinePattern::compile(options.pattern, options.case_insensitive);
   if (!pattern) return std::unexpected(pattern.error());  // also where no mount would be asked
   if (options.node_limit == 0) return {};
   GrepParts parts(path, options, sink);
-  Result<void> own = top_->grep(ctx, path, parts.options_at(path), parts.sink_for(path, inner));
+  Result<void> own = inner_->grep(ctx, path, parts.options_at(path), parts.sink_for(path, nested));
   const ErrorCode code = own ? ErrorCode::internal : own.error().code;
   if (!own && code != ErrorCode::mount_point_not_found && code != ErrorCode::not_found) return own;
-  for (const Mount& mount : inner) {
+  for (const Mount& mount : nested) {
     if (parts.done() || !options.recursive) break;
     if (!parts.reaches(mount.path)) continue;
     Result<void> searched =
-        top_->grep(ctx, mount.path, parts.options_at(mount.path), parts.sink_for(mount.path, inner));
+        inner_->grep(ctx, mount.path, parts.options_at(mount.path), parts.sink_for(mount.path, nested));
     if (!searched) return searched;
   }
   return {};
 }
-
-FlaggedResult<void> AgfsView::create(const Context& ctx, PathView path) { return top_->create(ctx, path); }
-
-FlaggedResult<void> AgfsView::mkdir(const Context& ctx, PathView path, uint32_t mode) {
-  return top_->mkdir(ctx, path, mode);
-}
-
-FlaggedResult<void> AgfsView::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
-  return top_->ensure_parent_dirs(ctx, path, mode);
-}
-
-FlaggedResult<void> AgfsView::remove(const Context& ctx, PathView path) { return top_->remove(ctx, path); }
-
-FlaggedResult<void> AgfsView::remove_all(const Context& ctx, PathView path) { return top_->remove_all(ctx, path); }
-
-Result<Bytes> AgfsView::read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
-  return top_->read(ctx, path, offset, size);
-}
-
-std::optional<FileInfo> AgfsView::try_stat(const Context& ctx, PathView path) {
-  return top_->try_stat(ctx, path);
-}
-std::optional<Bytes> AgfsView::try_read(const Context& ctx, PathView path) { return top_->try_read(ctx, path); }
-
-Result<FileContent> AgfsView::read_file(const Context& ctx, PathView path) { return top_->read_file(ctx, path); }
-
-Result<WriteResult> AgfsView::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
-                                    WriteFlag flag) {
-  return top_->write(ctx, path, data, offset, flag);
-}
-
-FlaggedResult<bool> AgfsView::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                                std::string_view replacement) {
-  return top_->compare_and_write(ctx, path, expected, replacement);
-}
-
-FlaggedResult<bool> AgfsView::compare_and_remove(const Context& ctx, PathView path, std::string_view expected) {
-  return top_->compare_and_remove(ctx, path, expected);
-}
-
-FlaggedResult<void> AgfsView::truncate(const Context& ctx, PathView path, uint64_t size) {
-  return top_->truncate(ctx, path, size);
-}
-
-FlaggedResult<void> AgfsView::touch(const Context& ctx, PathView path) { return top_->touch(ctx, path); }
-
-Result<void> AgfsView::sync(const Context& ctx, PathView path) { return top_->sync(ctx, path); }
-
-FlaggedResult<void> AgfsView::chmod(const Context& ctx, PathView path, uint32_t mode) {
-  return top_->chmod(ctx, path, mode);
-}
-
-Result<std::vector<FileInfo>> AgfsView::read_internal_dir(const Context& ctx, PathView path) {
-  return top_->read_internal_dir(ctx, path);
-}
-
-FlaggedResult<std::string> AgfsView::version(const Context& ctx, PathView path) { return top_->version(ctx, path); }
-
-Result<Path> AgfsView::resolve(const Context& ctx, PathView path) { return top_->resolve(ctx, path); }
-
-FlaggedResult<void> AgfsView::rename(const Context& ctx, PathView from, PathView to) {
-  return top_->rename(ctx, from, to);
-}
-
-FlaggedResult<void> AgfsView::replace(const Context& ctx, PathView from, PathView to) {
-  return top_->replace(ctx, from, to);
-}
-
-Result<WriteResult> AgfsView::copy(const Context& ctx, PathView from, PathView to) { return top_->copy(ctx, from, to); }
 
 }  // namespace ragfs

@@ -12,7 +12,7 @@
 #include <span>
 #include <string_view>
 
-#include "ragfs/file_system.h"
+#include "ragfs/fs/file_system_wrapper.h"
 
 namespace ragfs {
 
@@ -23,12 +23,10 @@ struct SlowCalls {
   std::function<void(std::string_view operation, PathView path, int64_t took_ns, const Error* error)> told;
 };
 
-class ExceptionBarrier final : public FileSystem {
+class ExceptionBarrier final : public FileSystemWrapper {
  public:
   explicit ExceptionBarrier(std::shared_ptr<FileSystem> inner, SlowCalls slow = {})
-      : inner_(std::move(inner)), slow_(std::move(slow)) {}
-
-  const FileSystemTraits& traits() const override { return inner_->traits(); }
+      : FileSystemWrapper(std::move(inner)), slow_(std::move(slow)) {}
 
   FlaggedResult<void> create(const Context& ctx, PathView path) override;
   FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
@@ -58,9 +56,6 @@ class ExceptionBarrier final : public FileSystem {
                                                                size_t most_questions) override;
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override;
   FlaggedResult<std::string> version(const Context& ctx, PathView path) override;
-  bool proves_content(std::string_view version, std::string_view data) const override {
-    return inner_->proves_content(version, data);
-  }
   Result<Path> resolve(const Context& ctx, PathView path) override;
   FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override;
   FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to) override;
@@ -71,11 +66,19 @@ class ExceptionBarrier final : public FileSystem {
                         const GlobOptions& options) override;
   Result<void> grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) override;
 
+  // Not forwarded: these cannot return an error, and only a cache implements them.
+  std::optional<Bytes> try_read(const Context& ctx, PathView path) override { return FileSystem::try_read(ctx, path); }
+  std::optional<FileInfo> try_stat(const Context& ctx, PathView path) override {
+    return FileSystem::try_stat(ctx, path);
+  }
+  bool try_tree(const Context& ctx, PathView path, const TreeOptions& options, const TreeSink& sink) override {
+    return FileSystem::try_tree(ctx, path, options, sink);
+  }
+
  private:
   template <typename Call>
   auto guard(std::string_view operation, PathView path, const Call& call) -> decltype(call());
 
-  const std::shared_ptr<FileSystem> inner_;
   const SlowCalls slow_;
 };
 

@@ -6,7 +6,7 @@
 
 namespace ragfs {
 
-StatsFileSystem::StatsFileSystem(std::shared_ptr<FileSystem> inner) : inner_(std::move(inner)) {}
+StatsFileSystem::StatsFileSystem(std::shared_ptr<FileSystem> inner) : FileSystemWrapper(std::move(inner)) {}
 
 template <typename Call>
 auto StatsFileSystem::measure(Operation operation, const Call& call) {
@@ -111,8 +111,6 @@ FlaggedResult<void> StatsFileSystem::truncate(const Context& ctx, PathView path,
 FlaggedResult<void> StatsFileSystem::touch(const Context& ctx, PathView path) {
   return measure(Operation::touch, [&] { return inner_->touch(ctx, path); });
 }
-
-Result<void> StatsFileSystem::sync(const Context& ctx, PathView path) { return inner_->sync(ctx, path); }
 
 FlaggedResult<void> StatsFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
   return measure(Operation::chmod, [&] { return inner_->chmod(ctx, path, mode); });

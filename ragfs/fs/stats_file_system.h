@@ -9,19 +9,17 @@
 #include <string>
 #include <vector>
 
-#include "ragfs/file_system.h"
+#include "ragfs/fs/file_system_wrapper.h"
 #include "ragfs/fs/operation_stats.h"
 
 namespace ragfs {
 
-class StatsFileSystem final : public FileSystem {
+class StatsFileSystem final : public FileSystemWrapper {
  public:
   explicit StatsFileSystem(std::shared_ptr<FileSystem> inner);
 
   const OperationStats& stats() const { return stats_; }
-  FileSystem& inner() { return *inner_; }
 
-  const FileSystemTraits& traits() const override { return inner_->traits(); }
   FlaggedResult<void> create(const Context& ctx, PathView path) override;
   FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
   FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
@@ -38,7 +36,6 @@ class StatsFileSystem final : public FileSystem {
   FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size) override;
   FlaggedResult<void> touch(const Context& ctx, PathView path) override;
   FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) override;
-  Result<void> sync(const Context& ctx, PathView path) override;
   FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
   Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path) override;
   Result<FileInfo> stat(const Context& ctx, PathView path) override;
@@ -67,7 +64,6 @@ class StatsFileSystem final : public FileSystem {
   template <typename T>
   std::vector<Result<T>> count_all(Operation operation, std::vector<Result<T>> answers);
 
-  const std::shared_ptr<FileSystem> inner_;
   OperationStats stats_;
 };
 

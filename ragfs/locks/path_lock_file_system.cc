@@ -9,7 +9,7 @@ namespace ragfs {
 
 PathLockFileSystem::PathLockFileSystem(std::shared_ptr<FileSystem> inner, std::shared_ptr<PathLocks> locks,
                                        AutoLockConfig config)
-    : inner_(std::move(inner)), locks_(std::move(locks)), config_(std::move(config)) {}
+    : FileSystemWrapper(std::move(inner)), locks_(std::move(locks)), config_(std::move(config)) {}
 
 bool PathLockFileSystem::skips(PathView path) const {
   if (is_internal_name(path.name())) return true;
@@ -63,19 +63,6 @@ std::vector<Result<WriteResult>> PathLockFileSystem::write_many(const Context& c
   const Result<PathLockTable::Held> held = lock(ctx, std::move(requests));
   if (!held) return refuse(held.error());
   return inner_->write_many(ctx, items);
-}
-
-std::vector<Result<Bytes>> PathLockFileSystem::read_many(const Context& ctx, std::span<const PathView> paths) {
-  return inner_->read_many(ctx, paths);
-}
-
-std::vector<Result<FileInfo>> PathLockFileSystem::stat_many(const Context& ctx, std::span<const PathView> paths) {
-  return inner_->stat_many(ctx, paths);
-}
-
-std::vector<Result<std::vector<FileInfo>>> PathLockFileSystem::read_dir_many(const Context& ctx,
-                                                                             std::span<const PathView> paths) {
-  return inner_->read_dir_many(ctx, paths);
 }
 
 FlaggedResult<bool> PathLockFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
@@ -134,68 +121,6 @@ Result<WriteResult> PathLockFileSystem::copy(const Context& ctx, PathView from, 
   Result<PathLockTable::Held> held = lock_exact(ctx, to);
   if (!held) return std::unexpected(std::move(held.error()));
   return inner_->copy(ctx, from, to);
-}
-
-FlaggedResult<void> PathLockFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
-  return inner_->mkdir(ctx, path, mode);
-}
-
-FlaggedResult<void> PathLockFileSystem::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
-  return inner_->ensure_parent_dirs(ctx, path, mode);
-}
-
-Result<void> PathLockFileSystem::sync(const Context& ctx, PathView path) { return inner_->sync(ctx, path); }
-
-FlaggedResult<void> PathLockFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
-  return inner_->chmod(ctx, path, mode);
-}
-
-Result<Bytes> PathLockFileSystem::read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
-  return inner_->read(ctx, path, offset, size);
-}
-
-std::optional<FileInfo> PathLockFileSystem::try_stat(const Context& ctx, PathView path) {
-  return inner_->try_stat(ctx, path);
-}
-
-std::optional<Bytes> PathLockFileSystem::try_read(const Context& ctx, PathView path) {
-  return inner_->try_read(ctx, path);
-}
-
-Result<FileContent> PathLockFileSystem::read_file(const Context& ctx, PathView path) {
-  return inner_->read_file(ctx, path);
-}
-
-FlaggedResult<std::vector<FileInfo>> PathLockFileSystem::read_dir(const Context& ctx, PathView path) {
-  return inner_->read_dir(ctx, path);
-}
-
-Result<std::vector<FileInfo>> PathLockFileSystem::read_internal_dir(const Context& ctx, PathView path) {
-  return inner_->read_internal_dir(ctx, path);
-}
-
-Result<FileInfo> PathLockFileSystem::stat(const Context& ctx, PathView path) { return inner_->stat(ctx, path); }
-
-Result<bool> PathLockFileSystem::exists(const Context& ctx, PathView path) { return inner_->exists(ctx, path); }
-
-FlaggedResult<std::string> PathLockFileSystem::version(const Context& ctx, PathView path) {
-  return inner_->version(ctx, path);
-}
-
-Result<Path> PathLockFileSystem::resolve(const Context& ctx, PathView path) { return inner_->resolve(ctx, path); }
-
-Result<std::vector<TreeEntry>> PathLockFileSystem::tree(const Context& ctx, PathView path, const TreeOptions& options) {
-  return inner_->tree(ctx, path, options);
-}
-
-Result<GlobPage> PathLockFileSystem::glob(const Context& ctx, PathView path, std::string_view pattern,
-                                          const GlobOptions& options) {
-  return inner_->glob(ctx, path, pattern, options);
-}
-
-Result<void> PathLockFileSystem::grep(const Context& ctx, PathView path, const GrepOptions& options,
-                                      const GrepSink& sink) {
-  return inner_->grep(ctx, path, options, sink);
 }
 
 }  // namespace ragfs

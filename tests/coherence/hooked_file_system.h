@@ -14,16 +14,17 @@
 #include <utility>
 
 #include "ragfs/base/sync.h"
-#include "ragfs/file_system.h"
+#include "ragfs/fs/file_system_wrapper.h"
 #include "ragfs/fs/walk.h"
 
 namespace ragfs {
 
-class HookedFileSystem final : public FileSystem {
+class HookedFileSystem final : public FileSystemWrapper {
  public:
   using Hook = std::function<std::optional<Error>(std::string_view operation, PathView path)>;
 
-  explicit HookedFileSystem(std::shared_ptr<FileSystem> inner) : inner_(std::move(inner)), traits_(inner_->traits()) {}
+  explicit HookedFileSystem(std::shared_ptr<FileSystem> inner)
+      : FileSystemWrapper(std::move(inner)), traits_(inner_->traits()) {}
 
   void set_before(Hook hook) {
     MutexLock lock(mutex_);
@@ -144,6 +145,35 @@ class HookedFileSystem final : public FileSystem {
     return run("grep", path, [&] { return inner_->grep(ctx, path, options, sink); });
   }
 
+  // Not forwarded, so that no call bypasses the hooks or give_every_file_the_version().
+  std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths) override {
+    return FileSystem::read_many(ctx, paths);
+  }
+  std::vector<Result<FileInfo>> stat_many(const Context& ctx, std::span<const PathView> paths) override {
+    return FileSystem::stat_many(ctx, paths);
+  }
+  std::vector<Result<std::vector<FileInfo>>> read_dir_many(const Context& ctx,
+                                                           std::span<const PathView> paths) override {
+    return FileSystem::read_dir_many(ctx, paths);
+  }
+  std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override {
+    return FileSystem::write_many(ctx, items);
+  }
+  std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items) override {
+    return FileSystem::copy_many(ctx, items);
+  }
+  std::optional<Bytes> try_read(const Context& ctx, PathView path) override { return FileSystem::try_read(ctx, path); }
+  std::optional<FileInfo> try_stat(const Context& ctx, PathView path) override {
+    return FileSystem::try_stat(ctx, path);
+  }
+  bool try_tree(const Context& ctx, PathView path, const TreeOptions& options, const TreeSink& sink) override {
+    return FileSystem::try_tree(ctx, path, options, sink);
+  }
+  Result<void> sync(const Context& ctx, PathView path) override { return FileSystem::sync(ctx, path); }
+  bool proves_content(std::string_view version, std::string_view data) const override {
+    return FileSystem::proves_content(version, data);
+  }
+
  private:
   template <typename Call>
   auto run(std::string_view operation, PathView path, const Call& call) -> decltype(call()) {
@@ -168,7 +198,6 @@ class HookedFileSystem final : public FileSystem {
     return result;
   }
 
-  const std::shared_ptr<FileSystem> inner_;
   FileSystemTraits traits_;
   std::string only_version_;
   mutable Mutex mutex_;

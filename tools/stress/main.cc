@@ -17,9 +17,9 @@
 #include "ragfs/cli/console.h"
 #include "ragfs/cli/json_writer.h"
 #include "ragfs/cli/progress.h"
-#include "ragfs/runtime/factories.h"
 #include "ragfs/config/loader.h"
-#include "ragfs/fs/directory_view.h"
+#include "ragfs/runtime/factories.h"
+#include "tools/stress/directory_view.h"
 #include "tools/stress/runner.h"
 #include "tools/stress/script_search.h"
 

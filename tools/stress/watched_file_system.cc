@@ -17,10 +17,10 @@ constexpr size_t kMaxLateCalls = 256;
 
 WatchedFileSystem::WatchedFileSystem(std::shared_ptr<FileSystem> backend, Oracle& oracle, const BackendFaults& faults,
                                      uint64_t seed)
-    : backend_(std::move(backend)),
+    : FileSystemWrapper(std::move(backend)),
       oracle_(oracle),
       faults_(faults),
-      traits_(backend_->traits()),
+      traits_(inner_->traits()),
       takes_turns_(traits_.implicit_directories || (traits_.directory_times && !traits_.process_local)),
       draws_(seed) {
   if (faults_.any_late()) traits_.late_apply_bound_ms = faults_.late_apply_bound_ms;
@@ -50,14 +50,14 @@ void WatchedFileSystem::wait_a_little() {
 
 void WatchedFileSystem::observe(size_t index, uint64_t from, uint64_t to) {
   const Path& path = oracle_.path(index);
-  const Result<FileInfo> info = backend_->stat(quiet_, path);
+  const Result<FileInfo> info = inner_->stat(quiet_, path);
   const bool is_dir = info && info->is_dir();
   const Result<Bytes> content = !info    ? std::unexpected(info.error())
                                 : is_dir ? fail(ErrorCode::is_a_directory, "")
-                                         : backend_->read(quiet_, path, 0, 0);
+                                         : inner_->read(quiet_, path, 0, 0);
   const Result<std::vector<FileInfo>> listing = !info     ? std::unexpected(info.error())
                                                 : !is_dir ? fail(ErrorCode::not_a_directory, "")
-                                                          : backend_->read_dir(quiet_, path);
+                                                          : inner_->read_dir(quiet_, path);
   if (auto state = PathState::of_content(content)) oracle_.changed(index, Aspect::content, *std::move(state), from, to);
   if (auto state = PathState::of_entry(info)) oracle_.changed(index, Aspect::entry, *std::move(state), from, to);
   if (auto state = PathState::of_listing(listing, false)) {
@@ -93,7 +93,7 @@ void WatchedFileSystem::observe_all() {
 }
 
 void WatchedFileSystem::edit(PathView path, std::string_view data) {
-  apply({{Path(path)}}, [&] { (void)backend_->write(quiet_, path, data, 0, WriteFlag::create); }, true);
+  apply({{Path(path)}}, [&] { (void)inner_->write(quiet_, path, data, 0, WriteFlag::create); }, true);
 }
 
 WatchedFileSystem::Fate WatchedFileSystem::draw_fate() {
@@ -217,37 +217,37 @@ void WatchedFileSystem::stop_late_calls() {
 
 FlaggedResult<void> WatchedFileSystem::create(const Context& ctx, PathView path) {
   const Path at(path);
-  return mutate<FlaggedResult<void>>(ctx, {{at}}, [this, at](const Context& c) { return backend_->create(c, at); });
+  return mutate<FlaggedResult<void>>(ctx, {{at}}, [this, at](const Context& c) { return inner_->create(c, at); });
 }
 
 FlaggedResult<void> WatchedFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
   const Path at(path);
   return mutate<FlaggedResult<void>>(ctx, {{at}},
-                                     [this, at, mode](const Context& c) { return backend_->mkdir(c, at, mode); });
+                                     [this, at, mode](const Context& c) { return inner_->mkdir(c, at, mode); });
 }
 
 FlaggedResult<void> WatchedFileSystem::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
   const Path at(path);
   return mutate<FlaggedResult<void>>(
-      ctx, {{at}}, [this, at, mode](const Context& c) { return backend_->ensure_parent_dirs(c, at, mode); });
+      ctx, {{at}}, [this, at, mode](const Context& c) { return inner_->ensure_parent_dirs(c, at, mode); });
 }
 
 FlaggedResult<void> WatchedFileSystem::remove(const Context& ctx, PathView path) {
   const Path at(path);
-  return mutate<FlaggedResult<void>>(ctx, {{at}}, [this, at](const Context& c) { return backend_->remove(c, at); });
+  return mutate<FlaggedResult<void>>(ctx, {{at}}, [this, at](const Context& c) { return inner_->remove(c, at); });
 }
 
 FlaggedResult<void> WatchedFileSystem::remove_all(const Context& ctx, PathView path) {
   const Path at(path);
   const auto half = [this, ctx, at] {
-    const Result<std::vector<FileInfo>> entries = backend_->read_dir(ctx, at);
+    const Result<std::vector<FileInfo>> entries = inner_->read_dir(ctx, at);
     if (!entries) return;
     // One child: the backend shows each removal by itself, and the oracle hears of one step.
     if (entries->empty()) return;
-    if (const Result<Path> child = Path::join(at, entries->front().name)) (void)backend_->remove_all(ctx, *child);
+    if (const Result<Path> child = Path::join(at, entries->front().name)) (void)inner_->remove_all(ctx, *child);
   };
   return mutate<FlaggedResult<void>>(
-      ctx, {{at, true}}, [this, at](const Context& c) { return backend_->remove_all(c, at); }, half);
+      ctx, {{at, true}}, [this, at](const Context& c) { return inner_->remove_all(c, at); }, half);
 }
 
 Result<WriteResult> WatchedFileSystem::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
@@ -255,7 +255,7 @@ Result<WriteResult> WatchedFileSystem::write(const Context& ctx, PathView path, 
   const Path at(path);
   return mutate<Result<WriteResult>>(ctx, {{at}},
                                      [this, at, bytes = std::string(data), offset, flag](const Context& c) {
-                                       return backend_->write(c, at, bytes, offset, flag);
+                                       return inner_->write(c, at, bytes, offset, flag);
                                      });
 }
 
@@ -264,7 +264,7 @@ FlaggedResult<bool> WatchedFileSystem::compare_and_write(const Context& ctx, Pat
   const Path at(path);
   return mutate<FlaggedResult<bool>>(
       ctx, {{at}}, [this, at, old = std::string(expected), next = std::string(replacement)](const Context& c) {
-        return backend_->compare_and_write(c, at, old, next);
+        return inner_->compare_and_write(c, at, old, next);
       });
 }
 
@@ -272,32 +272,32 @@ FlaggedResult<bool> WatchedFileSystem::compare_and_remove(const Context& ctx, Pa
                                                           std::string_view expected) {
   const Path at(path);
   return mutate<FlaggedResult<bool>>(ctx, {{at}}, [this, at, old = std::string(expected)](const Context& c) {
-    return backend_->compare_and_remove(c, at, old);
+    return inner_->compare_and_remove(c, at, old);
   });
 }
 
 FlaggedResult<void> WatchedFileSystem::truncate(const Context& ctx, PathView path, uint64_t size) {
   const Path at(path);
   return mutate<FlaggedResult<void>>(ctx, {{at}},
-                                     [this, at, size](const Context& c) { return backend_->truncate(c, at, size); });
+                                     [this, at, size](const Context& c) { return inner_->truncate(c, at, size); });
 }
 
 FlaggedResult<void> WatchedFileSystem::touch(const Context& ctx, PathView path) {
   const Path at(path);
-  return mutate<FlaggedResult<void>>(ctx, {{at}}, [this, at](const Context& c) { return backend_->touch(c, at); });
+  return mutate<FlaggedResult<void>>(ctx, {{at}}, [this, at](const Context& c) { return inner_->touch(c, at); });
 }
 
 FlaggedResult<void> WatchedFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
   const Path at(path);
   return mutate<FlaggedResult<void>>(ctx, {{at}},
-                                     [this, at, mode](const Context& c) { return backend_->chmod(c, at, mode); });
+                                     [this, at, mode](const Context& c) { return inner_->chmod(c, at, mode); });
 }
 
 FlaggedResult<void> WatchedFileSystem::rename(const Context& ctx, PathView from, PathView to) {
   const Path source(from);
   const Path target(to);
   return mutate<FlaggedResult<void>>(ctx, {{source, true}, {target, true}}, [this, source, target](const Context& c) {
-    return backend_->rename(c, source, target);
+    return inner_->rename(c, source, target);
   });
 }
 
@@ -305,7 +305,7 @@ FlaggedResult<void> WatchedFileSystem::replace(const Context& ctx, PathView from
   const Path source(from);
   const Path target(to);
   return mutate<FlaggedResult<void>>(ctx, {{source}, {target}}, [this, source, target](const Context& c) {
-    return backend_->replace(c, source, target);
+    return inner_->replace(c, source, target);
   });
 }
 
@@ -313,22 +313,22 @@ Result<WriteResult> WatchedFileSystem::copy(const Context& ctx, PathView from, P
   const Path source(from);
   const Path target(to);
   return mutate<Result<WriteResult>>(
-      ctx, {{target}}, [this, source, target](const Context& c) { return backend_->copy(c, source, target); });
+      ctx, {{target}}, [this, source, target](const Context& c) { return inner_->copy(c, source, target); });
 }
 
 // --- reads ---
 
 Result<Bytes> WatchedFileSystem::read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
-  return ask([&] { return backend_->read(ctx, path, offset, size); });
+  return ask([&] { return inner_->read(ctx, path, offset, size); });
 }
 
 Result<FileContent> WatchedFileSystem::read_file(const Context& ctx, PathView path) {
-  return ask([&] { return backend_->read_file(ctx, path); });
+  return ask([&] { return inner_->read_file(ctx, path); });
 }
 
 FlaggedResult<std::vector<FileInfo>> WatchedFileSystem::read_dir(const Context& ctx, PathView path) {
   return ask([&] {
-    FlaggedResult<std::vector<FileInfo>> entries = backend_->read_dir(ctx, path);
+    FlaggedResult<std::vector<FileInfo>> entries = inner_->read_dir(ctx, path);
     if (entries) add_versions(ctx, path, *entries);
     return entries;
   });
@@ -336,11 +336,11 @@ FlaggedResult<std::vector<FileInfo>> WatchedFileSystem::read_dir(const Context& 
 
 // As a store far away tells them. One that is newer than its listing does no harm: what changed it refuses the listing.
 void WatchedFileSystem::add_versions(const Context& ctx, PathView dir, std::vector<FileInfo>& entries) {
-  if (!faults_.lists_below || backend_->traits().listings_tell_versions) return;
+  if (!faults_.lists_below || inner_->traits().listings_tell_versions) return;
   for (FileInfo& entry : entries) {
     const Result<Path> path = Path::join(dir, entry.name);
     if (entry.kind != FileKind::file || !path) continue;
-    const Result<std::string> version = backend_->version(ctx, *path);
+    const Result<std::string> version = inner_->version(ctx, *path);
     if (version && !version->empty()) entry.version_hash = hash64(*version);
   }
 }
@@ -348,8 +348,8 @@ void WatchedFileSystem::add_versions(const Context& ctx, PathView dir, std::vect
 FlaggedResult<std::vector<DirectoryListing>> WatchedFileSystem::read_dirs_below(const Context& ctx, PathView path,
                                                                                 size_t most_questions) {
   return ask([&] {
-    if (backend_->traits().lists_below) return backend_->read_dirs_below(ctx, path, most_questions);
-    FlaggedResult<std::vector<DirectoryListing>> found = list_below(ctx, *backend_, path, most_questions);
+    if (inner_->traits().lists_below) return inner_->read_dirs_below(ctx, path, most_questions);
+    FlaggedResult<std::vector<DirectoryListing>> found = list_below(ctx, *inner_, path, most_questions);
     if (!found) return found;
     for (DirectoryListing& listing : *found) add_versions(ctx, listing.path, listing.entries);
     return found;
@@ -357,37 +357,37 @@ FlaggedResult<std::vector<DirectoryListing>> WatchedFileSystem::read_dirs_below(
 }
 
 Result<std::vector<FileInfo>> WatchedFileSystem::read_internal_dir(const Context& ctx, PathView path) {
-  return ask([&] { return backend_->read_internal_dir(ctx, path); });
+  return ask([&] { return inner_->read_internal_dir(ctx, path); });
 }
 
 Result<FileInfo> WatchedFileSystem::stat(const Context& ctx, PathView path) {
-  return ask([&] { return backend_->stat(ctx, path); });
+  return ask([&] { return inner_->stat(ctx, path); });
 }
 
 Result<bool> WatchedFileSystem::exists(const Context& ctx, PathView path) {
-  return ask([&] { return backend_->exists(ctx, path); });
+  return ask([&] { return inner_->exists(ctx, path); });
 }
 
 Result<Path> WatchedFileSystem::resolve(const Context& ctx, PathView path) {
-  return ask([&] { return backend_->resolve(ctx, path); });
+  return ask([&] { return inner_->resolve(ctx, path); });
 }
 
 FlaggedResult<std::string> WatchedFileSystem::version(const Context& ctx, PathView path) {
-  return ask([&] { return backend_->version(ctx, path); });
+  return ask([&] { return inner_->version(ctx, path); });
 }
 
 Result<std::vector<TreeEntry>> WatchedFileSystem::tree(const Context& ctx, PathView path, const TreeOptions& options) {
-  return ask([&] { return backend_->tree(ctx, path, options); });
+  return ask([&] { return inner_->tree(ctx, path, options); });
 }
 
 Result<GlobPage> WatchedFileSystem::glob(const Context& ctx, PathView path, std::string_view pattern,
                                          const GlobOptions& options) {
-  return ask([&] { return backend_->glob(ctx, path, pattern, options); });
+  return ask([&] { return inner_->glob(ctx, path, pattern, options); });
 }
 
 Result<void> WatchedFileSystem::grep(const Context& ctx, PathView path, const GrepOptions& options,
                                      const GrepSink& sink) {
-  return ask([&] { return backend_->grep(ctx, path, options, sink); });
+  return ask([&] { return inner_->grep(ctx, path, options, sink); });
 }
 
 }  // namespace ragfs::stress

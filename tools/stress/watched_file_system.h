@@ -23,7 +23,7 @@
 
 #include "ragfs/base/sync.h"
 #include "ragfs/base/thread.h"
-#include "ragfs/file_system.h"
+#include "ragfs/fs/file_system_wrapper.h"
 #include "tools/stress/oracle.h"
 #include "tools/stress/random.h"
 
@@ -48,7 +48,7 @@ struct BackendFaults {
   bool any() const { return any_late() || read_error > 0 || fail_before > 0 || fail_after > 0; }
 };
 
-class WatchedFileSystem final : public FileSystem {
+class WatchedFileSystem final : public FileSystemWrapper {
  public:
   // What becomes of a mutation.
   enum class Fate : uint8_t { none, fail_before, fail_after, time_out_lost, time_out_late };
@@ -57,7 +57,7 @@ class WatchedFileSystem final : public FileSystem {
   ~WatchedFileSystem() override;
 
   // Changes behind the cache and without faults: the state before the run.
-  FileSystem& backend() { return *backend_; }
+  FileSystem& backend() { return *inner_; }
   // Looks at every tracked path.
   void observe_all();
   // Waits until no late call is left. Faults are to be off, or new ones come.
@@ -98,9 +98,6 @@ class WatchedFileSystem final : public FileSystem {
   Result<FileInfo> stat(const Context& ctx, PathView path) override;
   Result<bool> exists(const Context& ctx, PathView path) override;
   FlaggedResult<std::string> version(const Context& ctx, PathView path) override;
-  bool proves_content(std::string_view version, std::string_view data) const override {
-    return backend_->proves_content(version, data);
-  }
   Result<Path> resolve(const Context& ctx, PathView path) override;
   FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override;
   FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to) override;
@@ -109,6 +106,32 @@ class WatchedFileSystem final : public FileSystem {
   Result<GlobPage> glob(const Context& ctx, PathView path, std::string_view pattern,
                         const GlobOptions& options) override;
   Result<void> grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) override;
+
+  // Not forwarded, so that no call bypasses the oracle and the injected faults.
+  std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths) override {
+    return FileSystem::read_many(ctx, paths);
+  }
+  std::vector<Result<FileInfo>> stat_many(const Context& ctx, std::span<const PathView> paths) override {
+    return FileSystem::stat_many(ctx, paths);
+  }
+  std::vector<Result<std::vector<FileInfo>>> read_dir_many(const Context& ctx,
+                                                           std::span<const PathView> paths) override {
+    return FileSystem::read_dir_many(ctx, paths);
+  }
+  std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override {
+    return FileSystem::write_many(ctx, items);
+  }
+  std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items) override {
+    return FileSystem::copy_many(ctx, items);
+  }
+  std::optional<Bytes> try_read(const Context& ctx, PathView path) override { return FileSystem::try_read(ctx, path); }
+  std::optional<FileInfo> try_stat(const Context& ctx, PathView path) override {
+    return FileSystem::try_stat(ctx, path);
+  }
+  bool try_tree(const Context& ctx, PathView path, const TreeOptions& options, const TreeSink& sink) override {
+    return FileSystem::try_tree(ctx, path, options, sink);
+  }
+  Result<void> sync(const Context& ctx, PathView path) override { return FileSystem::sync(ctx, path); }
 
  private:
   // What a change may have touched, besides the ancestors: a path, or all below it.
@@ -139,7 +162,6 @@ class WatchedFileSystem final : public FileSystem {
   void queue_late(std::function<void(int64_t last_ns)> apply);
   void land_late_calls();
 
-  const std::shared_ptr<FileSystem> backend_;
   Oracle& oracle_;
   const BackendFaults faults_;
   FileSystemTraits traits_;

@@ -13,6 +13,43 @@ namespace host = std::filesystem;
 class LocalLinks : public LocalTestTree {};
 class CaseA13LocalEscapes : public LocalTestTree {};
 
+TEST_F(LocalLinks, CallsThroughASymlinkAreAliasedOnSuccessAndOnFailure) {
+  host::create_directory(root / "real");
+  host::create_symlink("real", root / "link");
+  for (const std::string dir : {"/real", "/link"}) {
+    SCOPED_TRACE(dir);
+    const std::string a = dir + "/a";
+    const std::string b = dir + "/b";
+    const std::string below_b = b + "/c";
+    const auto expect = [&](std::string_view outcome, const auto& result) {
+      EXPECT_EQ(kind(result), outcome);
+      EXPECT_EQ(flags_of(result).aliased, dir == "/link");
+    };
+    expect("not_found", fs->read(ctx, P(a), 0, 0));
+    expect("not_found", fs->read_file(ctx, P(a)));
+    expect("not_found", fs->read_dir(ctx, P(a)));
+    expect("not_found", fs->remove(ctx, P(a)));
+    expect("ok", fs->compare_and_write(ctx, P(a), "missing", "new"));
+    expect("ok", fs->read_dir(ctx, P(dir)));
+    expect("ok", fs->create(ctx, P(a)));
+    expect("ok", fs->write(ctx, P(a), "data", 0, WriteFlag::create));
+    expect("ok", fs->read_file(ctx, P(a)));
+    expect("ok", fs->stat(ctx, P(a)));
+    expect("ok", fs->version(ctx, P(a)));
+    expect("ok", fs->truncate(ctx, P(a), 2));
+    expect("ok", fs->touch(ctx, P(a)));
+    expect("ok", fs->chmod(ctx, P(a), 0600));
+    expect("ok", fs->copy(ctx, P(a), P(b)));
+    expect("ok", fs->replace(ctx, P(a), P(b)));
+    expect("ok", fs->rename(ctx, P(b), P(a)));
+    expect("ok", fs->compare_and_remove(ctx, P(a), "da"));
+    expect("ok", fs->ensure_parent_dirs(ctx, P(below_b), kDefaultDirMode));
+    expect("ok", fs->mkdir(ctx, P(below_b), kDefaultDirMode));
+    expect("ok", fs->remove(ctx, P(below_b)));
+    expect("ok", fs->remove_all(ctx, P(b)));
+  }
+}
+
 TEST_F(CaseA13LocalEscapes, NoLinkLeadsOutOfTheRoot) {
   host::create_directory(base / "outside");
   host_write(base / "outside/secret", "secret");

@@ -1,9 +1,8 @@
-// DirectoryView: a directory of a file system as a file system of its own.
+// DirectoryView: presents one directory of a file system as the root, for `ragfs-stress --mount` on shared storage.
 //
-// For: work that needs a place of its own in a storage that others use too (`ragfs-stress --mount`). Paths are
-// those below the directory; symlinks that lead out of it are followed as the file system itself does. The directory is
-// made by the first open() and stays when the view goes. Not for: keeping anybody out of the rest, or for speed:
-// walks and batches go one by one. Thread-safety: as the file system.
+// open() creates the directory, which outlives the view. The view is not a security boundary: symlinks may lead out.
+// It is not a FileSystemWrapper because every path must be translated, so no call can be forwarded unchanged. Batches
+// and walks use FileSystem's defaults. Thread safety: that of the underlying file system.
 #pragma once
 
 #include <memory>
@@ -13,7 +12,7 @@
 
 #include "ragfs/file_system.h"
 
-namespace ragfs {
+namespace ragfs::stress {
 
 class DirectoryView final : public FileSystem {
  public:
@@ -59,4 +58,4 @@ class DirectoryView final : public FileSystem {
   FileSystemTraits traits_;
 };
 
-}  // namespace ragfs
+}  // namespace ragfs::stress

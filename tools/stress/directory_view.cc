@@ -1,10 +1,10 @@
-#include "ragfs/fs/directory_view.h"
+#include "tools/stress/directory_view.h"
 
 #include <utility>
 
 #include "ragfs/fs/tracked_call.h"
 
-namespace ragfs {
+namespace ragfs::stress {
 
 DirectoryView::DirectoryView(std::shared_ptr<FileSystem> whole, const Path& directory)
     : whole_(std::move(whole)), directory_(directory), traits_(whole_->traits()) {
@@ -128,4 +128,4 @@ Result<WriteResult> DirectoryView::copy(const Context& ctx, PathView from, PathV
   return at(from, to, [&](PathView f, PathView t) { return whole_->copy(ctx, f, t); });
 }
 
-}  // namespace ragfs
+}  // namespace ragfs::stress
