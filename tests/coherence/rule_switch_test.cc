@@ -26,10 +26,10 @@ namespace ragfs {
 namespace {
 
 // Expected to be safe without: they save work (docs/model.md).
-constexpr std::array kSafeWithout{Rule::kFillCheck, Rule::kFreshRunId};
+constexpr std::array kSafeWithout{Rule::kFillCheck};
 
 // Rules that the code does not consult.
-constexpr std::array kWithoutSwitch{Rule::kFollowerRecheck};
+constexpr std::array kWithoutSwitch{Rule::kFollowerRecheck, Rule::kFreshRunId};
 
 }  // namespace
 

@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 
 #include "ragfs/cache/recovery/sealed_record.h"
-#include "ragfs/cache/coherence/rules.h"
 
 namespace ragfs {
 namespace {
@@ -12,7 +11,7 @@ constexpr uint32_t kMarkerMagic = 0x4d464752;  // "RGFM"
 constexpr size_t kTermBytes = 16;
 constexpr size_t kMinRecordBytes = 26;
 
-// False when it grows too large.
+// Returns false if the marker becomes too large.
 bool write_records(FieldWriter& body, const std::vector<RecordSnapshot>& records) {
   body.number(static_cast<uint32_t>(records.size()));
   for (const RecordSnapshot& record : records) {
@@ -28,7 +27,7 @@ bool write_records(FieldWriter& body, const std::vector<RecordSnapshot>& records
 
 bool read_records(FieldReader& body, std::vector<RecordSnapshot>& records) {
   const auto count = body.number<uint32_t>();
-  if (count > body.left() / kMinRecordBytes) return false;
+  if (count > body.remaining() / kMinRecordBytes) return false;
   records.reserve(count);
   for (uint32_t i = 0; i < count && body.ok(); ++i) {
     RecordSnapshot& record = records.emplace_back();
@@ -36,7 +35,7 @@ bool read_records(FieldReader& body, std::vector<RecordSnapshot>& records) {
     record.value = body.number<uint64_t>();
     record.marked_until_ns = body.number<int64_t>();
     const auto ancestors = body.number<uint16_t>();
-    if (ancestors > body.left() / sizeof(uint64_t)) return false;
+    if (ancestors > body.remaining() / sizeof(uint64_t)) return false;
     for (uint16_t at = 0; at < ancestors; ++at) record.ancestors.push_back(body.number<uint64_t>());
   }
   return body.ok();
@@ -45,8 +44,6 @@ bool read_records(FieldReader& body, std::vector<RecordSnapshot>& records) {
 }  // namespace
 
 CacheKey clean_marker_key(std::string_view encoded_namespace, uint64_t run_id) {
-  // One key for all runs is what a test of the rule takes apart.
-  if (!rule_enabled(Rule::kMarkerNamedByRun)) return CacheKey(fmt::format("clean:{}:any", encoded_namespace));
   return CacheKey(fmt::format("clean:{}:{:016x}", encoded_namespace, run_id));
 }
 
@@ -81,7 +78,7 @@ std::optional<CleanMarker> decode_clean_marker(std::string_view text) {
   marker.state.seed = body.number<uint64_t>();
   marker.state.closed_at_ns = body.number<int64_t>();
   const auto identities = body.number<uint32_t>();
-  if (identities > body.left() / kTermBytes) return std::nullopt;
+  if (identities > body.remaining() / kTermBytes) return std::nullopt;
   for (uint32_t i = 0; i < identities; ++i) {
     const auto identity_hash = body.number<uint64_t>();
     marker.state.identities.push_back({identity_hash, body.number<uint64_t>()});

@@ -1,9 +1,9 @@
-// CleanMarker: the object `clean:{namespace}:{run_id}`, written by an orderly close: what the next run must know so
-// that the epoch can go on.
+// CleanMarker: the provider entry `clean:{namespace}:{run_id}`, written by a clean shutdown. It holds the state that
+// the next run needs to resume the epoch.
 //
-// It is a promise: the run that wrote it changes no backend any more without moving the last-writer record first. At
-// most 1 MiB; what does not fit is not written, and the next start is cold. Format: docs/formats.md, "Recovery
-// records". Thread-safety: pure functions over values.
+// After writing the marker, a run must update the last-writer record before it modifies a backend. If the state exceeds
+// 1 MiB, no marker is written and the next start is cold. Format: docs/formats.md, "Recovery records".
+// Thread-safety: pure functions.
 #pragma once
 
 #include <cstdint>
@@ -17,21 +17,21 @@
 namespace ragfs {
 
 inline constexpr size_t kMaxMarkerBytes = 1 << 20;
-// To be raised whenever a field, or the way PathTrail makes the ids of records, changes.
+// Increment this when a field changes, or when PathTrail computes record IDs differently.
 inline constexpr uint8_t kCleanMarkerVersion = 2;
 
 struct CleanMarker {
   uint64_t run_id = 0;
-  std::string incarnation;  // of the provider, all through the run
+  std::string incarnation;  // of the provider when the run claimed its epoch
   DomainState state;
   friend bool operator==(const CleanMarker&, const CleanMarker&) = default;
 };
 
-// Named by its run: one key for all runs could be taken for a later one's.
+// The key contains the run ID, so that a delayed write cannot be mistaken for the marker of a later run.
 CacheKey clean_marker_key(std::string_view encoded_namespace, uint64_t run_id);
-// Nothing when it is larger than kMaxMarkerBytes.
+// Returns nullopt if the result would exceed kMaxMarkerBytes.
 std::optional<std::string> encode_clean_marker(const CleanMarker& marker);
-// Nothing for whatever is not an intact marker.
+// Returns nullopt if `text` is not an intact marker.
 std::optional<CleanMarker> decode_clean_marker(std::string_view text);
 
 }  // namespace ragfs

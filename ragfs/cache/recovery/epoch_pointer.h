@@ -1,8 +1,7 @@
-// EpochPointer: the object `epoch:{namespace}`, which says which epoch the provider's objects belong to, and which run
-// wrote that last.
+// EpochPointer: the provider entry `epoch:{namespace}`. It holds the current epoch and the run that last claimed it.
 //
-// Format: docs/formats.md, "Recovery records". Not for: deciding what follows from it (Run does).
-// Thread-safety: pure functions over values.
+// Format: docs/formats.md, "Recovery records". EpochClaims reads and writes it.
+// Thread-safety: pure functions.
 #pragma once
 
 #include <cstdint>
@@ -24,7 +23,7 @@ struct EpochPointer {
 
 CacheKey epoch_pointer_key(std::string_view encoded_namespace);
 std::string encode_epoch_pointer(const EpochPointer& pointer);
-// Nothing for whatever is not an intact pointer of a run.
+// Returns nullopt if `text` is not an intact pointer.
 std::optional<EpochPointer> decode_epoch_pointer(std::string_view text);
 
 }  // namespace ragfs

@@ -75,17 +75,17 @@ std::vector<HotKeysOfBackend> HotKeysFile::read() const {
 }
 
 Result<void> HotKeysFile::write(const std::vector<HotKeysOfBackend>& backends) const {
-  static std::atomic<uint64_t> counter{0};  // two threads must not share a name
+  static std::atomic<uint64_t> counter{0};  // keeps the names of concurrent writers distinct
   PosixFiles& files = directory_.files();
   const Result<OwnedFd> directory = directory_.open();
   if (!directory) return std::unexpected(directory.error());
   const std::string temp = fmt::format("{}.{}.{}.new", kHotKeysFileName, ::getpid(), counter.fetch_add(1));
-  const std::string shown = directory_.path() + "/" + kHotKeysFileName;
+  const std::string file_path = directory_.path() + "/" + kHotKeysFileName;
   OwnedFd fd(files, retry_interrupted([&] {
                return files.openat(directory->get(), temp.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC,
                                    kHotKeysFileMode);
              }));
-  if (!fd) return std::unexpected(error_from_errno(-fd.get(), shown));
+  if (!fd) return std::unexpected(error_from_errno(-fd.get(), file_path));
   int failed = -write_fully(files, fd.get(), encode_hot_keys(backends)).error;
   if (failed == 0) failed = -fd.close();
   if (failed == 0) {
@@ -94,7 +94,7 @@ Result<void> HotKeysFile::write(const std::vector<HotKeysOfBackend>& backends) c
   }
   if (failed == 0) return {};
   (void)files.unlinkat(directory->get(), temp.c_str(), 0);
-  return std::unexpected(error_from_errno(failed, shown));
+  return std::unexpected(error_from_errno(failed, file_path));
 }
 
 }  // namespace ragfs

@@ -1,8 +1,7 @@
-// HotKeysFile: the hottest keys of each backend, kept in the state directory for the next run to warm its cache with.
+// HotKeysFile: stores the most frequently read keys of each backend, so that the next run can prefetch them.
 //
-// Format: docs/formats.md, "Hot keys". A file that is damaged, too large or absent reads as nothing: what it holds
-// decides what is read early, never what is served. Bounds: kMaxKeys. Thread-safety: all methods may be called from
-// any thread.
+// The file is only a hint and never affects correctness. Format: docs/formats.md, "Hot keys".
+// Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <cstdint>
@@ -24,18 +23,18 @@ struct HotKeysOfBackend {
 };
 
 std::string encode_hot_keys(const std::vector<HotKeysOfBackend>& backends);
-// Nothing when it is damaged.
+// Returns nullopt if `text` is damaged.
 std::optional<std::vector<HotKeysOfBackend>> decode_hot_keys(std::string_view text);
 
 class HotKeysFile {
  public:
-  static constexpr size_t kMaxKeys = 4096;  // of all backends together
+  static constexpr size_t kMaxKeys = 4096;  // total for all backends
 
   explicit HotKeysFile(StateDir directory) : directory_(std::move(directory)) {}
 
-  // Empty when there is none, or none that can be read.
+  // Returns an empty list if the file is missing, damaged or too large.
   std::vector<HotKeysOfBackend> read() const;
-  // Replaces it at once; not synced: what a crash loses is only warmth. Errors: those of the system.
+  // Replaces the file atomically, without syncing it. Errors: system errors.
   Result<void> write(const std::vector<HotKeysOfBackend>& backends) const;
 
  private:

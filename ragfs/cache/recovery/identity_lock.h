@@ -9,7 +9,7 @@
 // the lock mode and the process ID. Read locks never conflict in the kernel, so acquire() first sets its own bytes and
 // then looks for conflicting ones. Of two concurrent callers, at least one sees the other.
 //
-// Not for: other hosts, or path locks (fs/path_locks.h).
+// Not for: other hosts, or path locks (locks/path_locks.h).
 // Thread-safety: not thread-safe, except for close_in_child().
 #pragma once
 
@@ -22,8 +22,8 @@
 #include <utility>
 #include <vector>
 
-#include "ragfs/error.h"
 #include "ragfs/base/file_io.h"
+#include "ragfs/error.h"
 
 namespace ragfs {
 

@@ -6,11 +6,11 @@
 #include <array>
 #include <atomic>
 
-#include "ragfs/clock.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/pause_point.h"
-#include "ragfs/cache/recovery/sealed_record.h"
 #include "ragfs/cache/coherence/rules.h"
+#include "ragfs/cache/recovery/sealed_record.h"
+#include "ragfs/clock.h"
 
 namespace ragfs {
 namespace {
@@ -21,13 +21,13 @@ constexpr mode_t kLastWriterFileMode = 0600;
 constexpr const char* kLastWriterFileName = "witness";
 constexpr size_t kMaxLastWriterBytes = 4096;
 
-// Inode and time of birth: a copy, or a file that was restored, has others. The device's number may change at a boot,
-// so it counts only where the file system knows no births.
-Result<uint64_t> place_of(PosixFiles& files, int fd, uint64_t seed) {
+// Hashes the inode and birth time, which differ in a copy or a restored file. Device numbers can change at boot, so
+// they are used only if the file system has no birth times.
+Result<uint64_t> location_of(PosixFiles& files, int fd, uint64_t seed) {
   struct statx status = {};
-  const int asked =
+  const int result =
       retry_interrupted([&] { return files.statx(fd, "", AT_EMPTY_PATH, STATX_INO | STATX_BTIME, &status); });
-  if (asked < 0) return std::unexpected(error_from_errno(-asked, kLastWriterFileName));
+  if (result < 0) return std::unexpected(error_from_errno(-result, kLastWriterFileName));
   std::string text = fmt::format("{}", status.stx_ino);
   if ((status.stx_mask & STATX_BTIME) != 0) {
     text += fmt::format(" {} {}", status.stx_btime.tv_sec, status.stx_btime.tv_nsec);
@@ -37,14 +37,14 @@ Result<uint64_t> place_of(PosixFiles& files, int fd, uint64_t seed) {
   return hash64(text, seed);
 }
 
-Result<uint64_t> place_of(PosixFiles& files, const OwnedFd& directory, const OwnedFd& file) {
-  const Result<uint64_t> outer = place_of(files, directory.get(), 0);
+Result<uint64_t> location_of(PosixFiles& files, const OwnedFd& directory, const OwnedFd& file) {
+  const Result<uint64_t> outer = location_of(files, directory.get(), 0);
   if (!outer) return outer;
-  return place_of(files, file.get(), *outer);
+  return location_of(files, file.get(), *outer);
 }
 
 std::string temp_name() {
-  static std::atomic<uint64_t> counter{0};  // two threads must not share a name
+  static std::atomic<uint64_t> counter{0};  // keeps the names of concurrent writers distinct
   return fmt::format("witness.{}.{}.new", ::getpid(), counter.fetch_add(1));
 }
 
@@ -89,43 +89,45 @@ Result<std::optional<uint64_t>> LastWriterFile::read() const {
   if (size < 0)
     return std::unexpected(error_from_errno(static_cast<int>(-size), directory_.path() + "/" + kLastWriterFileName));
   const std::optional<LastWriterRecord> record = decode_last_writer({buffer.data(), static_cast<size_t>(size)});
-  const Result<uint64_t> location = place_of(files, *directory, fd);
+  const Result<uint64_t> location = location_of(files, *directory, fd);
   if (!location) return std::unexpected(location.error());
-  const bool in_place = record && (record->location == *location || !rule_enabled(Rule::kLastWriterLocation));
-  return in_place ? record->run_id : 0;
+  const bool is_original = record && (record->location == *location || !rule_enabled(Rule::kLastWriterLocation));
+  return is_original ? record->run_id : 0;
 }
 
-Result<void> LastWriterFile::write(uint64_t run_id, std::string_view writer) const {
+Result<void> LastWriterFile::write(uint64_t run_id, std::string_view writer) {
+  current_ = false;
   if (auto made = directory_.make(); !made) return made;
   PosixFiles& files = directory_.files();
   Result<OwnedFd> directory = directory_.open();
   if (!directory) return std::unexpected(directory.error());
   const std::string temp = temp_name();
-  const std::string shown = directory_.path() + "/" + kLastWriterFileName;
+  const std::string file_path = directory_.path() + "/" + kLastWriterFileName;
   OwnedFd fd(files, retry_interrupted([&] {
                return files.openat(directory->get(), temp.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC,
                                    kLastWriterFileMode);
              }));
-  if (!fd) return std::unexpected(error_from_errno(-fd.get(), shown));
-  const auto give_up = [&](int negated_errno) -> Result<void> {
+  if (!fd) return std::unexpected(error_from_errno(-fd.get(), file_path));
+  const auto discard = [&](int negated_errno) -> Result<void> {
     (void)files.unlinkat(directory->get(), temp.c_str(), 0);
-    return std::unexpected(error_from_errno(-negated_errno, shown));
+    return std::unexpected(error_from_errno(-negated_errno, file_path));
   };
-  const Result<uint64_t> location = place_of(files, *directory, fd);
-  if (!location) return give_up(-EIO);
+  const Result<uint64_t> location = location_of(files, *directory, fd);
+  if (!location) return discard(-EIO);
   const std::string text = encode_last_writer({run_id, *location, Clock::system().wall_ns(), std::string(writer)});
   const WriteProgress wrote = write_fully(files, fd.get(), text);
-  if (wrote.error != 0) return give_up(wrote.error);
+  if (wrote.error != 0) return discard(wrote.error);
   RAGFS_PAUSE_POINT("last_writer.before_sync");
-  if (const int synced = retry_interrupted([&] { return files.fsync(fd.get()); }); synced < 0) return give_up(synced);
-  if (const int closed = fd.close(); closed < 0) return give_up(closed);
+  if (const int synced = retry_interrupted([&] { return files.fsync(fd.get()); }); synced < 0) return discard(synced);
+  if (const int closed = fd.close(); closed < 0) return discard(closed);
   RAGFS_PAUSE_POINT("last_writer.before_rename");
   const int renamed = retry_interrupted(
       [&] { return files.renameat2(directory->get(), temp.c_str(), directory->get(), kLastWriterFileName, 0); });
-  if (renamed < 0) return give_up(renamed);
+  if (renamed < 0) return discard(renamed);
   const int synced = retry_interrupted([&] { return files.fsync(directory->get()); });
-  if (synced < 0) return std::unexpected(error_from_errno(-synced, shown));
+  if (synced < 0) return std::unexpected(error_from_errno(-synced, file_path));
   RAGFS_PAUSE_POINT("last_writer.written");
+  current_ = true;
   return {};
 }
 

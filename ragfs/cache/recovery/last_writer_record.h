@@ -1,10 +1,9 @@
-// LastWriterFile: the file that names the last run which may have changed a backend of the namespace.
+// The last-writer record: a file that holds the ID of the last run that may have modified a backend of the namespace.
 //
-// A start is warm only if the provider's pointer names the same run: so no run that changed files without the cache,
-// or beside another state of the provider, is missed. It is written anew, synced and renamed before the first mutation
-// of every run and before each attempt at the pointer. It also names itself (directory and file): a copied or restored
-// last-writer record is none. Format: docs/formats.md, "Recovery records".
-// Thread-safety: all methods may be called from any thread; processes may write at once (the last one stands).
+// A start is warm only if the epoch pointer holds the same run ID. This detects runs that wrote without the cache or
+// with another provider. The record stores the identity of its own file and directory, so a copy or restored backup is
+// rejected. The file is named "witness"; docs/formats.md describes it under "Recovery records".
+// Thread-safety: not thread-safe. Several objects or processes may write the same file; the last write wins.
 #pragma once
 
 #include <cstdint>
@@ -12,36 +11,43 @@
 #include <string>
 #include <string_view>
 
-#include "ragfs/error.h"
 #include "ragfs/cache/recovery/state_dir.h"
+#include "ragfs/error.h"
 
 namespace ragfs {
 
 struct LastWriterRecord {
   uint64_t run_id = 0;
-  uint64_t location = 0;  // of the file that holds it: a copy lies elsewhere
-  int64_t written_at_ns = 0;
-  std::string writer;  // for the operator
+  uint64_t location = 0;      // hash of the inodes and birth times of the file and its directory
+  int64_t written_at_ns = 0;  // wall clock
+  std::string writer;         // for the operator: "pid 4711 on host"
   friend bool operator==(const LastWriterRecord&, const LastWriterRecord&) = default;
 };
 
 std::string encode_last_writer(const LastWriterRecord& record);
+// Returns nullopt if `text` is not an intact record.
 std::optional<LastWriterRecord> decode_last_writer(std::string_view text);
 
 class LastWriterFile {
  public:
-  // `directory` must outlive it.
+  // `directory` must outlive this object.
   explicit LastWriterFile(const StateDir& directory) : directory_(directory) {}
 
-  // The run that it names; 0 when there is a file that names none (damaged, copied). Nothing when there is no file.
-  // Errors: those of the system.
+  // False if there is no state directory.
+  bool configured() const { return directory_.configured(); }
+  // Returns the run ID, 0 if the file is damaged or a copy, or nullopt if it is missing. Errors: system errors.
   Result<std::optional<uint64_t>> read() const;
-  // Names `run`, on disk when this returns. Makes the directory when needed. Errors: those of the system: then it may
-  // name either run.
-  Result<void> write(uint64_t run_id, std::string_view writer) const;
+  // Replaces the record atomically and durably, creating the directory if necessary.
+  // Errors: system errors, after which the file may hold the old or the new record.
+  Result<void> write(uint64_t run_id, std::string_view writer);
+
+  // True if the last write() succeeded and require_rewrite() has not been called since.
+  bool is_current() const { return current_; }
+  void require_rewrite() { current_ = false; }
 
  private:
   const StateDir& directory_;
+  bool current_ = false;
 };
 
 }  // namespace ragfs

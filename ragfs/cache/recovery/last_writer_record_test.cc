@@ -1,4 +1,4 @@
-// The last-writer record and the locks on a real directory: modes, faults, copies, conflicts.
+// The last-writer record and the identity locks on a real directory: permissions, I/O errors, copies and conflicts.
 #include <gtest/gtest.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -10,10 +10,10 @@
 #include <string>
 #include <utility>
 
-#include "tests/support/faulty_files.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/cache/recovery/identity_lock.h"
 #include "ragfs/cache/recovery/last_writer_record.h"
+#include "tests/support/faulty_files.h"
 
 namespace ragfs {
 namespace {
@@ -23,7 +23,7 @@ namespace stdfs = std::filesystem;
 class LastWriterFileTest : public ::testing::Test {
  protected:
   void SetUp() override {
-    std::string name = ::testing::TempDir() + "witness-XXXXXX";
+    std::string name = ::testing::TempDir() + "last-writer-XXXXXX";
     ASSERT_NE(::mkdtemp(name.data()), nullptr);
     root = name;
   }
@@ -32,8 +32,8 @@ class LastWriterFileTest : public ::testing::Test {
     struct stat status = {};
     return ::stat(path.c_str(), &status) == 0 ? status.st_mode & 07777 : 0;
   }
-  // "none", "invalid" or the run.
-  static std::string named(const StateDir& directory) {
+  // Returns "none", "invalid" or the run ID.
+  static std::string stored_run_id(const StateDir& directory) {
     const Result<std::optional<uint64_t>> run_id = LastWriterFile(directory).read();
     if (!run_id) return "ERROR " + std::string(kind_name(run_id.error().code));
     if (!run_id->has_value()) return "none";
@@ -43,17 +43,17 @@ class LastWriterFileTest : public ::testing::Test {
   std::string root;
 };
 
-TEST_F(LastWriterFileTest, IsNothingBeforeItIsWrittenAndNamesTheLifeAfter) {
+TEST_F(LastWriterFileTest, ReturnsTheLastWrittenRunId) {
   const StateDir directory(root + "/a/b");
-  EXPECT_EQ(named(directory), "none");
-  EXPECT_FALSE(stdfs::exists(root + "/a")) << "asking makes nothing";
+  EXPECT_EQ(stored_run_id(directory), "none");
+  EXPECT_FALSE(stdfs::exists(root + "/a")) << "reading must not create the directory";
   ASSERT_TRUE(LastWriterFile(directory).write(5, "me"));
-  EXPECT_EQ(named(directory), "5");
+  EXPECT_EQ(stored_run_id(directory), "5");
   ASSERT_TRUE(LastWriterFile(directory).write(6, "me"));
-  EXPECT_EQ(named(directory), "6");
+  EXPECT_EQ(stored_run_id(directory), "6");
 }
 
-TEST_F(LastWriterFileTest, FilesAreThePersonsAlone) {
+TEST_F(LastWriterFileTest, OnlyTheOwnerHasAccess) {
   const StateDir directory(root + "/a/b");
   ASSERT_TRUE(LastWriterFile(directory).write(5, "me"));
   EXPECT_EQ(mode_of(root + "/a"), 0700U);
@@ -61,26 +61,26 @@ TEST_F(LastWriterFileTest, FilesAreThePersonsAlone) {
   EXPECT_EQ(mode_of(root + "/a/b/witness"), 0600U);
 }
 
-TEST_F(LastWriterFileTest, ACopiedOrRestoredOneIsInvalid) {
+TEST_F(LastWriterFileTest, CopiedOrRestoredRecordIsInvalid) {
   const StateDir directory(root + "/a");
   ASSERT_TRUE(LastWriterFile(directory).write(5, "me"));
   stdfs::copy(root + "/a", root + "/b", stdfs::copy_options::recursive);
-  EXPECT_EQ(named(StateDir(root + "/b")), "invalid");
+  EXPECT_EQ(stored_run_id(StateDir(root + "/b")), "invalid");
   stdfs::copy_file(root + "/a/witness", root + "/backup");
   ASSERT_TRUE(LastWriterFile(directory).write(6, "me"));
   stdfs::remove(root + "/a/witness");
   stdfs::copy_file(root + "/backup", root + "/a/witness");
-  EXPECT_EQ(named(directory), "invalid");
+  EXPECT_EQ(stored_run_id(directory), "invalid");
   stdfs::rename(root + "/a", root + "/moved");
   ASSERT_TRUE(LastWriterFile(StateDir(root + "/moved")).write(7, "me"));
-  EXPECT_EQ(named(StateDir(root + "/moved")), "7");
+  EXPECT_EQ(stored_run_id(StateDir(root + "/moved")), "7");
 }
 
-TEST_F(LastWriterFileTest, ADamagedOneIsInvalid) {
+TEST_F(LastWriterFileTest, DamagedRecordIsInvalid) {
   const StateDir directory(root + "/a");
   ASSERT_TRUE(LastWriterFile(directory).write(5, "me"));
   ASSERT_EQ(::truncate((root + "/a/witness").c_str(), 20), 0);
-  EXPECT_EQ(named(directory), "invalid");
+  EXPECT_EQ(stored_run_id(directory), "invalid");
 }
 
 TEST_F(LastWriterFileTest, AFailedStepIsAnErrorAndLeavesNoTempFile) {
@@ -91,21 +91,21 @@ TEST_F(LastWriterFileTest, AFailedStepIsAnErrorAndLeavesNoTempFile) {
     files.add(FaultyFiles::Fault(call, ENOSPC).on("").after(std::string_view(call) == "openat" ? 1 : 0));
     EXPECT_FALSE(LastWriterFile(directory).write(6, "me")) << call;
     files.clear();
-    EXPECT_EQ(named(directory), "5") << call;
+    EXPECT_EQ(stored_run_id(directory), "5") << call;
     const auto entries = std::distance(stdfs::directory_iterator(directory.path()), stdfs::directory_iterator());
     EXPECT_EQ(entries, 1) << call;
   }
 }
 
-TEST_F(LastWriterFileTest, WhatCouldNotBeReadIsAnErrorAndNotNone) {
+TEST_F(LastWriterFileTest, ReadErrorIsNotTreatedAsMissing) {
   FaultyFiles files;
   const StateDir directory(root + "/a", files);
   ASSERT_TRUE(LastWriterFile(directory).write(5, "me"));
   files.add(FaultyFiles::Fault("pread", EIO));
-  EXPECT_EQ(named(directory), "ERROR io");
+  EXPECT_EQ(stored_run_id(directory), "ERROR io");
 }
 
-TEST_F(LastWriterFileTest, TheStateDirectoryIsBelowTheHomeOfStateByDefault) {
+TEST_F(LastWriterFileTest, DefaultStateDirectoryFollowsXdg) {
   std::map<std::string, std::optional<std::string>> before;
   for (const char* name : {"XDG_STATE_HOME", "HOME"}) {
     const char* value = std::getenv(name);
@@ -130,7 +130,7 @@ TEST_F(LastWriterFileTest, TheStateDirectoryMustNotBeServed) {
   EXPECT_FALSE(StateDir(root + "/served/inner/new").check_outside({root + "/served/"}));
   EXPECT_FALSE(StateDir(root + "/link/new").check_outside({root + "/served"}));
   EXPECT_TRUE(StateDir(root + "/served-not").check_outside({root + "/served"}));
-  EXPECT_TRUE(StateDir(root).check_outside({root + "/served"})) << "around it is not in it";
+  EXPECT_TRUE(StateDir(root).check_outside({root + "/served"})) << "a parent of the served directory is allowed";
 }
 
 class SafetyIdentityLocks : public LastWriterFileTest {

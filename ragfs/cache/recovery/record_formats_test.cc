@@ -1,11 +1,11 @@
-// Epoch pointer, clean marker and last-writer record as bytes: what was written is read, what is damaged is nothing.
+// Encoding of the recovery records: round trips, and rejection of damaged input.
 #include <gtest/gtest.h>
 
 #include "ragfs/cache/recovery/clean_marker.h"
 #include "ragfs/cache/recovery/epoch_pointer.h"
 #include "ragfs/cache/recovery/hot_keys_file.h"
-#include "ragfs/cache/recovery/sealed_record.h"
 #include "ragfs/cache/recovery/last_writer_record.h"
+#include "ragfs/cache/recovery/sealed_record.h"
 
 namespace ragfs {
 namespace {
@@ -22,7 +22,7 @@ CleanMarker full_marker() {
   return marker;
 }
 
-// Every single damaged byte, and every cut, must read as nothing.
+// Every corrupted byte and every truncation must be rejected.
 template <typename Decode>
 void expect_damage_is_noticed(const std::string& text, const Decode& decode) {
   for (size_t at = 0; at < text.size(); ++at) {
@@ -35,7 +35,7 @@ void expect_damage_is_noticed(const std::string& text, const Decode& decode) {
   EXPECT_FALSE(decode(text + "x").has_value());
 }
 
-TEST(EpochPointer, ReadsWhatWasWrittenAndNothingElse) {
+TEST(EpochPointer, RoundTripsAndRejectsDamage) {
   const EpochPointer pointer{.run_id = 4, .epoch = 5, .written_at_ns = -1, .writer = "pid 1 on host"};
   const std::string text = encode_epoch_pointer(pointer);
   EXPECT_EQ(decode_epoch_pointer(text), pointer);
@@ -43,9 +43,9 @@ TEST(EpochPointer, ReadsWhatWasWrittenAndNothingElse) {
   EXPECT_FALSE(decode_epoch_pointer(encode_epoch_pointer({.run_id = 0, .epoch = 5, .written_at_ns = 0, .writer = ""})));
 }
 
-TEST(EpochPointer, IsNamedByTheNamespace) { EXPECT_EQ(epoch_pointer_key("ns").text(), "epoch:ns"); }
+TEST(EpochPointer, KeyContainsTheNamespace) { EXPECT_EQ(epoch_pointer_key("ns").text(), "epoch:ns"); }
 
-TEST(CleanMarker, ReadsWhatWasWrittenAndNothingElse) {
+TEST(CleanMarker, RoundTripsAndRejectsDamage) {
   const CleanMarker marker = full_marker();
   const std::optional<std::string> text = encode_clean_marker(marker);
   ASSERT_TRUE(text);
@@ -53,8 +53,8 @@ TEST(CleanMarker, ReadsWhatWasWrittenAndNothingElse) {
   expect_damage_is_noticed(*text, decode_clean_marker);
 }
 
-// Its records are named by path ids, which version 1 made in another way: they would refuse nothing.
-TEST(CleanMarker, OfAnotherVersionIsNothing) {
+// Version 1 computed path IDs differently, so its records would not invalidate any entries.
+TEST(CleanMarker, RejectsOtherVersions) {
   const std::string text = *encode_clean_marker(full_marker());
   const std::optional<std::string_view> body = open_record(0x4d464752, kCleanMarkerVersion, text);
   ASSERT_TRUE(body);
@@ -64,9 +64,9 @@ TEST(CleanMarker, OfAnotherVersionIsNothing) {
   }
 }
 
-TEST(CleanMarker, IsNamedByItsLife) { EXPECT_EQ(clean_marker_key("ns", 0xab).text(), "clean:ns:00000000000000ab"); }
+TEST(CleanMarker, KeyContainsTheRunId) { EXPECT_EQ(clean_marker_key("ns", 0xab).text(), "clean:ns:00000000000000ab"); }
 
-TEST(CleanMarker, IsNotMadeOverOneMebibyte) {
+TEST(CleanMarker, IsLimitedToOneMebibyte) {
   CleanMarker marker = full_marker();
   marker.state.paths.assign(30'000, {1, 2, 0, {}});
   EXPECT_TRUE(encode_clean_marker(marker));
@@ -74,7 +74,7 @@ TEST(CleanMarker, IsNotMadeOverOneMebibyte) {
   EXPECT_FALSE(encode_clean_marker(marker));
 }
 
-TEST(CleanMarker, ACountThatTheBytesCannotHoldIsRefusedBeforeMemoryIsTaken) {
+TEST(CleanMarker, RejectsOversizedCountBeforeAllocating) {
   FieldWriter body;
   body.number(uint64_t{7});
   body.text("run");
@@ -83,14 +83,14 @@ TEST(CleanMarker, ACountThatTheBytesCannotHoldIsRefusedBeforeMemoryIsTaken) {
   EXPECT_FALSE(decode_clean_marker(seal_record(0x4d464752, kCleanMarkerVersion, std::move(body).take())));
 }
 
-TEST(LastWriterRecord, ReadsWhatWasWrittenAndNothingElse) {
+TEST(LastWriterRecord, RoundTripsAndRejectsDamage) {
   const LastWriterRecord record{.run_id = 4, .location = 5, .written_at_ns = 6, .writer = "pid 1 on host"};
   const std::string text = encode_last_writer(record);
   EXPECT_EQ(decode_last_writer(text), record);
   expect_damage_is_noticed(text, decode_last_writer);
 }
 
-TEST(HotKeysRecord, ReadsWhatWasWrittenAndNothingElse) {
+TEST(HotKeysRecord, RoundTripsAndRejectsDamage) {
   const std::vector<HotKeysOfBackend> backends = {
       {7, {{"/a/b.md", ObjectKind::file, 9}, {"/a", ObjectKind::listing, 2}}}, {8, {}}};
   const std::string text = encode_hot_keys(backends);
@@ -99,10 +99,11 @@ TEST(HotKeysRecord, ReadsWhatWasWrittenAndNothingElse) {
   EXPECT_FALSE(decode_hot_keys(encode_hot_keys({{7, {{"not/normal/", ObjectKind::file, 9}}}})));
   EXPECT_FALSE(decode_hot_keys(encode_hot_keys({{7, {{"/a", ObjectKind::subtree, 9}}}})));
   const HotKeysOfBackend many{7, std::vector<HotKey>(HotKeysFile::kMaxKeys + 1, {"/a", ObjectKind::file, 1})};
-  EXPECT_EQ(decode_hot_keys(encode_hot_keys({many}))->at(0).keys.size(), HotKeysFile::kMaxKeys) << "cut when written";
+  EXPECT_EQ(decode_hot_keys(encode_hot_keys({many}))->at(0).keys.size(), HotKeysFile::kMaxKeys)
+      << "truncated when written";
 }
 
-TEST(SealedRecord, OfAnotherKindOrVersionIsNothing) {
+TEST(SealedRecord, RejectsOtherMagicOrVersion) {
   const std::string text = seal_record(1, 1, "body");
   EXPECT_EQ(open_record(1, 1, text), "body");
   EXPECT_FALSE(open_record(2, 1, text));

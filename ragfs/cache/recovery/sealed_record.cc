@@ -9,7 +9,7 @@
 namespace ragfs {
 namespace {
 
-static_assert(std::endian::native == std::endian::little, "the format is little-endian and written as it lies");
+static_assert(std::endian::native == std::endian::little, "records are little-endian and copied without conversion");
 
 struct Frame {
   uint32_t magic;
@@ -21,7 +21,7 @@ struct Frame {
 };
 static_assert(sizeof(Frame) == 24);
 
-// Of everything but itself: the head seeds the hash of the body.
+// Covers every byte except the checksum field.
 uint64_t checksum_of(std::string_view text) {
   const uint64_t head = hash64(text.substr(0, offsetof(Frame, checksum)));
   return hash64(text.substr(sizeof(Frame)), head);

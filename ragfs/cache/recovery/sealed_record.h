@@ -1,8 +1,8 @@
-// SealedRecord: the frame around the small things that runs leave for each other: magic, version, length, checksum.
+// The framing of the small recovery records: magic number, version, length and checksum.
 //
-// For: epoch pointer, clean marker and last-writer record (docs/formats.md, "Recovery records"). A frame that is
-// damaged, of another kind or of another version reads as nothing: whoever finds nothing starts a new epoch. Not for:
-// cache objects (envelope.h). Thread-safety: pure functions over values; a reader or writer belongs to one thread.
+// Used for the epoch pointer, clean marker, last-writer record and hot keys (docs/formats.md, "Recovery records").
+// Callers treat a damaged or unknown record like a missing one.
+// Thread-safety: the functions are pure. FieldWriter and FieldReader are not thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -14,12 +14,12 @@
 
 namespace ragfs {
 
-// The frame with `body` inside. `magic` names the kind; `body` is at most 4 GiB - 1.
+// Returns the header followed by `body`, which must be smaller than 4 GiB. `magic` identifies the record type.
 std::string seal_record(uint32_t magic, uint8_t version, std::string_view body);
-// The body of an intact frame of that magic and version. Points into `text`.
+// Returns a view of the body, or nullopt if `text` is damaged or has another magic number or version.
 std::optional<std::string_view> open_record(uint32_t magic, uint8_t version, std::string_view text);
 
-// Writes fixed-width little-endian numbers and short texts one after the other.
+// Appends fixed-width little-endian integers and length-prefixed strings to a buffer.
 class FieldWriter {
  public:
   template <typename T>
@@ -27,7 +27,7 @@ class FieldWriter {
     static_assert(std::is_integral_v<T>);
     text_.append(reinterpret_cast<const char*>(&value), sizeof value);
   }
-  // At most 65,535 bytes; more is cut.
+  // Truncates `value` to 65,535 bytes.
   void text(std::string_view value) {
     const std::string_view cut = value.substr(0, UINT16_MAX);
     number(static_cast<uint16_t>(cut.size()));
@@ -40,7 +40,7 @@ class FieldWriter {
   std::string text_;
 };
 
-// Reads what a FieldWriter wrote. After a read past the end every further answer is 0 or empty and ok() is false.
+// Parses a FieldWriter's output. After a read past the end, ok() is false and all reads return 0 or an empty string.
 class FieldReader {
  public:
   explicit FieldReader(std::string_view text) : rest_(text) {}
@@ -67,9 +67,9 @@ class FieldReader {
     return value;
   }
   bool ok() const { return ok_; }
-  // All was read and nothing is left over.
+  // True if all input was consumed without an error.
   bool done() const { return ok_ && rest_.empty(); }
-  size_t left() const { return rest_.size(); }
+  size_t remaining() const { return rest_.size(); }
 
  private:
   void fail() {

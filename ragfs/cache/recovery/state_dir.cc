@@ -10,7 +10,7 @@ namespace {
 
 constexpr mode_t kDirMode = 0700;
 
-// With links resolved as far as the path exists, and no trailing slash.
+// Resolves symbolic links in the part of the path that exists, and removes a trailing slash.
 std::filesystem::path real_path(const std::string& path) {
   std::error_code error;
   std::filesystem::path real = std::filesystem::weakly_canonical(std::filesystem::absolute(path, error), error);
@@ -37,26 +37,19 @@ Result<void> StateDir::check_outside(const std::vector<std::string>& served) con
     const std::filesystem::path outer = real_path(directory);
     const auto [in_outer, in_own] = std::mismatch(outer.begin(), outer.end(), own.begin(), own.end());
     if (in_outer != outer.end()) continue;
-    return fail(ErrorCode::config,
-                fmt::format("state_dir: {} lies in {}, which is served; choose another directory", path_, directory));
+    return fail(
+        ErrorCode::config,
+        fmt::format("state_dir: {} is inside the served directory {}; choose another directory", path_, directory));
   }
   return {};
 }
 
-Result<bool> StateDir::exists() const {
-  if (!configured()) return false;
-  const Result<OwnedFd> opened = open();
-  if (opened) return true;
-  if (opened.error().code == ErrorCode::not_found) return false;
-  return std::unexpected(opened.error());
-}
-
 Result<void> StateDir::make() const {
-  if (!configured()) return fail(ErrorCode::config, "there is no state directory: neither state_dir nor HOME is set");
+  if (!configured()) return fail(ErrorCode::config, "no state directory: neither state_dir nor HOME is set");
   for (size_t end = path_.find('/', 1);; end = path_.find('/', end + 1)) {
     const std::string part = path_.substr(0, end);
     const int made = files_.mkdirat(AT_FDCWD, part.c_str(), kDirMode);
-    if (end != std::string::npos) continue;  // of a parent, what is wrong shows at the last one
+    if (end != std::string::npos) continue;  // an error here also fails the last component
     if (made < 0 && made != -EEXIST) return std::unexpected(error_from_errno(-made, path_));
     return {};
   }

@@ -1,36 +1,34 @@
-// StateDir: the directory of this machine where a namespace keeps its last-writer record and its locks.
+// StateDir: the local directory that holds a namespace's last-writer record and hot-key list.
 //
-// Directories are 0700 and files 0600. It must not lie in a directory that is served: users of the tree could change
-// it. Nothing is made before make(). Not for: cached objects.
+// Only its owner has access. It must be outside all served directories, where clients could modify it.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <string>
+#include <string_view>
 #include <vector>
 
-#include "ragfs/error.h"
 #include "ragfs/base/file_io.h"
+#include "ragfs/error.h"
 
 namespace ragfs {
 
 class StateDir {
  public:
-  // `path`: of this machine, "" = there is none. `files` must outlive it.
+  // An empty `path` means that there is no state directory. `files` must outlive this object. Creates nothing.
   explicit StateDir(std::string path, PosixFiles& files = PosixFiles::system());
 
-  // $XDG_STATE_HOME/ragfs/<name>, or ~/.local/state/ragfs/<name>; "" when neither variable names a directory.
+  // Returns $XDG_STATE_HOME/ragfs/<name>, else ~/.local/state/ragfs/<name>, else "".
   static std::string default_path(std::string_view name);
 
-  // Errors: config when it is, or lies in, one of `served`. Links are followed.
+  // Errors: config if the directory is equal to or inside one of `served`, after resolving symbolic links.
   Result<void> check_outside(const std::vector<std::string>& served) const;
 
   bool configured() const { return !path_.empty(); }
   const std::string& path() const { return path_; }
-  // False when the directory is not there; an error when that could not be asked.
-  Result<bool> exists() const;
-  // Makes it, with its parents. Errors: config without a path; those of the system.
+  // Creates the directory and its parents if they are missing. Errors: config without a path; system errors.
   Result<void> make() const;
-  // Errors: not_found; those of the system.
+  // Errors: not_found; system errors.
   Result<OwnedFd> open() const;
   PosixFiles& files() const { return files_; }
 

@@ -1,0 +1,25 @@
+#include "ragfs/cache/recovery/recovery_config.h"
+
+#include <fmt/format.h>
+
+#include <string_view>
+
+namespace ragfs {
+namespace {
+
+Result<void> require_at_least(std::string_view field, int64_t value, int64_t minimum) {
+  if (value >= minimum) return {};
+  return fail(ErrorCode::config, fmt::format("{}: {} is not allowed; it must be at least {}", field, value, minimum));
+}
+
+}  // namespace
+
+Result<void> RecoveryConfig::validate() const {
+  if (name_space.empty()) return fail(ErrorCode::config, "namespace: must not be empty");
+  if (auto ok = require_at_least("pointer_check_ms", pointer_check_ms, 10); !ok) return ok;
+  if (auto ok = require_at_least("call_timeout_ms", call_timeout_ms, 1); !ok) return ok;
+  if (auto ok = require_at_least("retry_ms", retry_ms, 1); !ok) return ok;
+  return require_at_least("attempts_at_start", attempts_at_start, 1);
+}
+
+}  // namespace ragfs

@@ -1,0 +1,29 @@
+// RecoveryConfig: settings of the RecoveryManager and its parts.
+//
+// Thread-safety: a plain value; not synchronized.
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+#include "ragfs/error.h"
+
+namespace ragfs {
+
+struct RecoveryConfig {
+  std::string name_space = "openviking";
+  std::string state_dir;  // holds the last-writer record; if empty, every start is cold
+  std::string lock_dir;   // a directory that all processes of the host can lock; if empty, only state_dir is locked
+  bool off = false;       // bypass the cache, but still take locks and update the last-writer record
+  bool outlives = true;   // the provider's entries survive a restart of this process
+  bool shared = false;    // other caching processes write too: no epoch pointer, and every hit is revalidated
+  int64_t pointer_check_ms = 5'000;  // interval between reads of the epoch pointer
+  int64_t call_timeout_ms = 1'000;   // timeout of each provider call
+  int64_t retry_ms = 250;            // first delay between attempts to activate; doubles up to pointer_check_ms
+  int attempts_at_start = 3;         // attempts to write the epoch pointer before starting in bypass mode
+
+  // Errors: config, naming the field and its allowed range.
+  Result<void> validate() const;
+};
+
+}  // namespace ragfs

@@ -1,0 +1,37 @@
+// WriterLocks: decides which identity lock (identity_lock.h) this process needs to cache or modify a backend.
+//
+// Thread-safety: not thread-safe, except for lock_in_child() and close_in_child().
+#pragma once
+
+#include <string>
+
+#include "ragfs/cache/recovery/identity_lock.h"
+#include "ragfs/cache/recovery/state_dir.h"
+
+namespace ragfs {
+
+class WriterLocks {
+ public:
+  // Locks are set on `lock_dir`, which may be empty, and on `state_dir`, which must outlive this object.
+  WriterLocks(std::string lock_dir, const StateDir& state_dir);
+
+  // Locks a backend that will be cached. Falls back to a shared lock if other processes write the backend.
+  // Errors: read_only if another process holds the exclusive lock (the message names it); other errors of
+  // IdentityLocks::acquire().
+  Result<GrantedLock> lock_for_caching(const LockedTree& tree, LockKind preferred);
+  // Takes a shared lock unless this process already holds a lock on `tree`. Errors: as above.
+  Result<void> lock_for_writing(const LockedTree& tree);
+  // Like lock_for_writing(), for a child of fork(). The lock is held until the child exits.
+  Result<void> lock_in_child(const LockedTree& tree) const;
+
+  void release_all() { locks_.release_all(); }
+  // Closes the descriptors that a child of fork() inherited. Async-signal-safe.
+  void close_in_child() noexcept { locks_.close_in_child(); }
+
+ private:
+  const std::string lock_dir_;
+  const StateDir& state_dir_;
+  IdentityLocks locks_;
+};
+
+}  // namespace ragfs
