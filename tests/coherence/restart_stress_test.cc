@@ -1,5 +1,5 @@
-// The run of many processes (tools/stress/restarts.h) must be able to fail: without a rule of restarts it finds a stale
-// read. The run with all rules is one of the settings of randomized_test.cc.
+// The restart stress test (tools/stress/restarts.h) finds a stale read when a recovery rule is disabled.
+// randomized_test.cc runs it with all rules enabled.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <signal.h>
@@ -29,7 +29,7 @@ TEST_P(WithoutARule, SomeRunSeesAStaleRead) {
   const Result<StressReport> report = run_stress(*find_setting("restarts"), config);
   ASSERT_TRUE(report) << report.error().text();
   EXPECT_FALSE(report->passed()) << "not needed any more? " << rule_info(GetParam()).sentence << "\n" << report->text();
-  EXPECT_FALSE(report->outlines.empty()) << "the process that saw it told nothing";
+  EXPECT_FALSE(report->outlines.empty()) << "the failing process reported no outline";
 }
 
 std::string name_of_disabled_rule(const ::testing::TestParamInfo<Rule>& info) {
@@ -51,7 +51,7 @@ INSTANTIATE_TEST_SUITE_P(Full, WithoutARule,
                                                          Rule::kMarkerPromise})),
                          name_of_disabled_rule);
 
-// A run whose processes start over `provider`; what is wrong with it.
+// Runs the restart stress test over `provider` and returns its error.
 std::string error_over(std::function<Result<std::shared_ptr<CacheProvider>>()> provider,
                        int64_t longest_silence_ms = 60'000) {
   StressSetting setting = *find_setting("restarts");
@@ -66,7 +66,7 @@ TEST(RestartStress, ReportsTheProcessThatCrashedOrHung) {
   EXPECT_THAT(error_over([] { return fail(ErrorCode::unavailable, "no engine"); }), ::testing::HasSubstr("no engine"));
   const auto breaks = []() -> Result<std::shared_ptr<CacheProvider>> {
     (void)::kill(::getpid(), SIGTERM);
-    return fail(ErrorCode::internal, "lived on");
+    return fail(ErrorCode::internal, "survived SIGTERM");
   };
   EXPECT_THAT(error_over(breaks), ::testing::HasSubstr("process 0 of seed 1 ended with -15"));
   const auto hangs = []() -> Result<std::shared_ptr<CacheProvider>> {

@@ -1,7 +1,7 @@
-// Child: another process of a test, made by fork(), that runs one function and can be told to go on.
+// Child: runs a function in a forked process and synchronizes with it through pipes.
 //
-// Made while the test has no threads of its own beside its instances'. Killed, when it still runs, with the object.
-// Thread-safety: belongs to the test's thread.
+// Create it before the test starts threads. The destructor kills the process if it is still running.
+// Thread-safety: not thread-safe.
 #pragma once
 
 #include <poll.h>
@@ -16,7 +16,7 @@ namespace ragfs {
 
 class Child {
  public:
-  // `work` answers the exit status.
+  // `work` returns the exit status.
   explicit Child(const std::function<int(Child&)>& work) {
     if (::pipe(up_.data()) != 0 || ::pipe(down_.data()) != 0) return;
     pid_ = ::fork();
@@ -31,13 +31,13 @@ class Child {
   Child& operator=(const Child&) = delete;
 
   pid_t pid() const { return pid_; }
-  // In the child: tells the test that it came so far; waits for the test.
-  void say() { (void)!::write(up_[1], "x", 1); }
-  void wait_for_go() { (void)take(down_[0]); }
-  // In the test: the same from the other side. False after 20 s.
-  bool wait_for_word() { return take(up_[0]); }
-  void go() { (void)!::write(down_[1], "x", 1); }
-  // Its exit status; minus the signal that killed it.
+  // Called in the child.
+  void notify_parent() { (void)!::write(up_[1], "x", 1); }
+  void wait_for_parent() { (void)take(down_[0]); }
+  // Called in the parent. The wait returns false after 20 s.
+  bool wait_for_notification() { return take(up_[0]); }
+  void resume() { (void)!::write(down_[1], "x", 1); }
+  // Returns the exit status, or the negated number of the signal that killed the process.
   int wait() {
     if (pid_ <= 0) return status_;
     int status = 0;

@@ -1,4 +1,4 @@
-// More than one writer (3.9), with everything in place: clients of one process, processes, forks.
+// Several writers (docs/design.md, section 3.9): clients in one process, separate processes, and children of fork().
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -16,7 +16,7 @@ size_t entries_of(const std::string& directory) {
   return static_cast<size_t>(std::distance(std::filesystem::directory_iterator(directory), {}));
 }
 
-TEST_F(Clients, TwoOfAProcessNeverDisagree) {
+TEST_F(Clients, InOneProcessSeeEachOthersWrites) {
   auto one = open(config());
   auto other = open(config());
   auto without = open(config("      enabled: false\n"));
@@ -30,13 +30,13 @@ TEST_F(Clients, TwoOfAProcessNeverDisagree) {
     for (Instance* reader : {one.get(), other.get(), without.get()}) EXPECT_EQ(read(*reader, "/f"), text);
   }
   EXPECT_TRUE(close(*one));
-  EXPECT_TRUE(hits(*other, "/f")) << "the last one to go closes it";
+  EXPECT_TRUE(hits(*other, "/f")) << "the cache stays open until the last client closes";
   EXPECT_EQ(write(*other, "/f", "after"), "");
   EXPECT_EQ(read(*without, "/f"), "after");
 }
 
-// Each names the files by its own root, so neither is served from the cache while both are there.
-TEST_F(Clients, TwoThatShowDirectoriesInOneAnotherNeverDisagree) {
+// The two mounts use different cache keys for the same file, so neither is cached while both exist.
+TEST_F(Clients, WithNestedRootsSeeEachOthersWrites) {
   std::filesystem::create_directories(root + "/files/sub/deep");
   const auto listed = [](Instance& instance, std::string_view path) {
     const auto entries = instance.fs().read_dir(Context(), *Path::parse(path));
@@ -69,14 +69,14 @@ TEST_F(Clients, TwoThatShowDirectoriesInOneAnotherNeverDisagree) {
       EXPECT_EQ(listed(*first, inner_first ? "/" : "/sub"), 3U);
       EXPECT_TRUE(close(*second));
     }
-    EXPECT_EQ(read(*first, in_first), "2") << "not what was cached before";
-    EXPECT_TRUE(hits(*first, in_first)) << "alone again, it is cached again";
+    EXPECT_EQ(read(*first, in_first), "2") << "the earlier entry must be invalid";
+    EXPECT_TRUE(hits(*first, in_first)) << "caching resumes after the other client closes";
     std::filesystem::remove(root + "/files/sub/new");
   }
 }
 
-// What was cached under one name, then changed by the other while that was not mounted.
-TEST_F(Clients, ADirectoryThatComesBackAfterOneAroundItShowsNothingOld) {
+// A file is cached through an inner mount, and changed through an outer one while the inner one is unmounted.
+TEST_F(Clients, RemountedDirectorySeesWritesMadeThroughItsParent) {
   std::filesystem::create_directories(root + "/files/sub");
   put("sub/f", "old");
   const auto inner_reads = [&] {
@@ -99,7 +99,7 @@ TEST_F(Clients, ADirectoryThatComesBackAfterOneAroundItShowsNothingOld) {
   EXPECT_EQ(inner_reads(), "new");
 }
 
-TEST_F(Clients, AProcessThatShowsADirectoryInOrAroundAnothersIsReadOnly) {
+TEST_F(Clients, SecondProcessWithANestedRootIsReadOnly) {
   std::filesystem::create_directories(root + "/files/sub");
   put("sub/f", "old");
   for (const bool inner_first : {false, true}) {
@@ -108,51 +108,51 @@ TEST_F(Clients, AProcessThatShowsADirectoryInOrAroundAnothersIsReadOnly) {
     Child first([&](Child& self) {
       auto instance = open(of_first);
       const std::string path = inner_first ? "/f" : "/sub/f";
-      const bool good = instance && read(*instance, path) == truth("sub/f") && hits(*instance, path);
-      self.say();
-      self.wait_for_go();
-      return good && read(*instance, path) == truth("sub/f") && close(*instance) ? 0 : 1;
+      const bool good = instance && read(*instance, path) == backend_content("sub/f") && hits(*instance, path);
+      self.notify_parent();
+      self.wait_for_parent();
+      return good && read(*instance, path) == backend_content("sub/f") && close(*instance) ? 0 : 1;
     });
-    ASSERT_TRUE(first.wait_for_word());
+    ASSERT_TRUE(first.wait_for_notification());
     shown = inner_first ? "" : "/sub";
     for (const char* cache : {"", "      enabled: false\n"}) {
       auto second = open(config(cache));
       ASSERT_TRUE(second);
-      const std::string refusal = write(*second, inner_first ? "/sub/f" : "/f", "behind its back");
-      EXPECT_NE(refusal.find("pid " + std::to_string(first.pid())), std::string::npos) << refusal;
+      const std::string lock_error = write(*second, inner_first ? "/sub/f" : "/f", "behind its back");
+      EXPECT_NE(lock_error.find("pid " + std::to_string(first.pid())), std::string::npos) << lock_error;
     }
-    first.go();
+    first.resume();
     EXPECT_EQ(first.wait(), 0);
   }
 }
 
-TEST_F(Clients, AChildOfAProcessWithoutTheCacheGoesOnAsOne) {
-  Child newcomer([&](Child& self) {  // before there are threads
-    self.wait_for_go();
+TEST_F(Clients, ChildOfAnUncachedProcessMayWrite) {
+  Child newcomer([&](Child& self) {  // fork before any thread starts
+    self.wait_for_parent();
     auto late = open(config());
-    const bool told = late && late->warnings().size() == 1 &&
-                      late->warnings()[0].find("other processes write it too") != std::string::npos;
-    return told && read(*late, "/f") == "by the child" ? 0 : 1;
+    const bool warned = late && late->warnings().size() == 1 &&
+                        late->warnings()[0].find("other processes write it too") != std::string::npos;
+    return warned && read(*late, "/f") == "by the child" ? 0 : 1;
   });
   auto instance = open(config("      enabled: false\n"));
   ASSERT_TRUE(instance);
   Child child([&](Child& self) {
     bool good = write(*instance, "/f", "by the child").empty() && read(*instance, "/f") == "by the child";
     good = good && instance->fs().rename(Context(), *Path::parse("/g"), *Path::parse("/h")).has_value();
-    self.say();
-    self.wait_for_go();
+    self.notify_parent();
+    self.wait_for_parent();
     return good ? 0 : 1;
   });
-  ASSERT_TRUE(child.wait_for_word());
+  ASSERT_TRUE(child.wait_for_notification());
   EXPECT_TRUE(close(*instance));
   instance.reset();
-  newcomer.go();
+  newcomer.resume();
   EXPECT_EQ(newcomer.wait(), 0) << "the child has a lock of its own";
-  child.go();
+  child.resume();
   EXPECT_EQ(child.wait(), 0);
 }
 
-// Their caches know nothing of each other, but their locks do.
+// The namespaces have separate caches but use the same locks.
 TEST_F(Clients, AnotherNamespaceOnTheSameFilesIsReadOnly) {
   ASSERT_EQ(::setenv("XDG_STATE_HOME", (root + "/home").c_str(), 1), 0);
   state = "''";
@@ -166,7 +166,7 @@ TEST_F(Clients, AnotherNamespaceOnTheSameFilesIsReadOnly) {
   EXPECT_EQ(read(*other, "/f"), "new");
 }
 
-TEST_F(Clients, WhatOneCannotHaveBesideAnotherIsRefusedByName) {
+TEST_F(Clients, ConflictingSettingIsRejectedByName) {
   auto one = open(config());
   ASSERT_TRUE(one);
   const auto refused = Instance::open(config("      embedded: {dram_bytes: 1MiB}\n"));
@@ -175,31 +175,31 @@ TEST_F(Clients, WhatOneCannotHaveBesideAnotherIsRefusedByName) {
   EXPECT_NE(refused.error().message.find("embedded.dram_bytes: 0;"), std::string::npos) << refused.error().message;
   EXPECT_TRUE(Instance::open(config("      namespace: mine\n      enabled: false\n"))) << "a namespace of its own";
   one.reset();
-  EXPECT_TRUE(Instance::open(config("      embedded: {dram_bytes: 1MiB}\n"))) << "nobody is left";
+  EXPECT_TRUE(Instance::open(config("      embedded: {dram_bytes: 1MiB}\n"))) << "the first client is gone";
 }
 
-TEST_F(Clients, ASecondProcessIsReadOnlyAndToldByWhom) {
+TEST_F(Clients, SecondProcessIsReadOnlyAndLearnsTheHolder) {
   Child first([&](Child& self) {
     auto instance = open(config());
     const bool good = instance && read(*instance, "/f") == "old";
-    self.say();
-    self.wait_for_go();
+    self.notify_parent();
+    self.wait_for_parent();
     return good && write(*instance, "/f", "by the first").empty() && close(*instance) ? 0 : 1;
   });
-  ASSERT_TRUE(first.wait_for_word());
+  ASSERT_TRUE(first.wait_for_notification());
   {
     auto second = open(config());
     ASSERT_TRUE(second);
     EXPECT_EQ(read(*second, "/f"), "old");
     EXPECT_FALSE(hits(*second, "/f"));
-    const std::string refusal = write(*second, "/f", "by the second");
-    EXPECT_NE(refusal.find("pid " + std::to_string(first.pid())), std::string::npos) << refusal;
-    EXPECT_NE(refusal.find("shared: true"), std::string::npos) << refusal;
+    const std::string lock_error = write(*second, "/f", "by the second");
+    EXPECT_NE(lock_error.find("pid " + std::to_string(first.pid())), std::string::npos) << lock_error;
+    EXPECT_NE(lock_error.find("shared: true"), std::string::npos) << lock_error;
     EXPECT_EQ(second->warnings().size(), 1U);
     auto without = Instance::open(config("      enabled: false\n"));
     ASSERT_TRUE(without);
-    EXPECT_NE(write(**without, "/f", "by the second"), "") << "cache off is no way around";
-    first.go();
+    EXPECT_NE(write(**without, "/f", "by the second"), "") << "disabling the cache does not avoid the lock";
+    first.resume();
     EXPECT_EQ(first.wait(), 0);
     EXPECT_EQ(read(*second, "/f"), "by the first");
     EXPECT_TRUE(close(**without) && close(*second));
@@ -215,65 +215,65 @@ TEST_F(Clients, SharedProcessesSeeEachOthersWritesAtTheNextRead) {
   Child other([&](Child& self) {
     auto instance = open(config(shared));
     bool good = instance && read(*instance, "/f") == "old" && hits(*instance, "/f");
-    self.say();
-    self.wait_for_go();
+    self.notify_parent();
+    self.wait_for_parent();
     good = good && read(*instance, "/f") == "by the test" && write(*instance, "/f", "by the child").empty();
     return good ? 0 : 1;
   });
-  ASSERT_TRUE(other.wait_for_word());
+  ASSERT_TRUE(other.wait_for_notification());
   auto instance = open(config(shared));
   ASSERT_TRUE(instance);
   EXPECT_EQ(read(*instance, "/f"), "old");
   EXPECT_EQ(write(*instance, "/f", "by the test"), "");
-  other.go();
+  other.resume();
   EXPECT_EQ(other.wait(), 0);
   EXPECT_EQ(read(*instance, "/f"), "by the child");
   EXPECT_EQ(instance->fs().read_dir(Context(), PathView())->size(), 2U);
 }
 
-// Its operator has said that others write, and for how long its objects are trusted all the same.
-TEST_F(Clients, AMountWithRevalidateKeepsNobodyOut) {
+// With revalidate_ms the operator accepts other writers and bounded staleness.
+TEST_F(Clients, MountWithRevalidateAllowsOtherWriters) {
   const Config trusting = config("", ", revalidate_ms: 60000");
   Child other([&](Child& self) {
     auto instance = open(trusting);
     const bool good = instance && write(*instance, "/f", "by the child").empty();
-    self.say();
-    self.wait_for_go();
+    self.notify_parent();
+    self.wait_for_parent();
     return good && write(*instance, "/g", "by the child").empty() ? 0 : 1;
   });
-  ASSERT_TRUE(other.wait_for_word());
+  ASSERT_TRUE(other.wait_for_notification());
   auto instance = open(trusting);
   ASSERT_TRUE(instance);
   EXPECT_TRUE(instance->warnings().empty());
   EXPECT_EQ(read(*instance, "/f"), "by the child");
   EXPECT_TRUE(hits(*instance, "/f"));
   EXPECT_EQ(write(*instance, "/f", "by the test"), "");
-  other.go();
+  other.resume();
   EXPECT_EQ(other.wait(), 0);
 }
 
-TEST_F(Clients, BesideAWriterWithoutACacheEveryReadIsChecked) {
+TEST_F(Clients, UncachedWriterForcesRevalidation) {
   Child other([&](Child& self) {
     auto instance = open(config("      enabled: false\n"));
     bool good = instance && write(*instance, "/g", "by the child").empty();
-    self.say();
-    self.wait_for_go();
+    self.notify_parent();
+    self.wait_for_parent();
     good = good && write(*instance, "/f", "new").empty();
-    self.say();
-    self.wait_for_go();
+    self.notify_parent();
+    self.wait_for_parent();
     return good ? 0 : 1;
   });
-  ASSERT_TRUE(other.wait_for_word());
+  ASSERT_TRUE(other.wait_for_notification());
   auto instance = open(config());
   ASSERT_TRUE(instance);
   ASSERT_EQ(instance->warnings().size(), 1U);
   EXPECT_NE(instance->warnings()[0].find("other processes write it too"), std::string::npos);
   EXPECT_EQ(read(*instance, "/f"), "old");
-  EXPECT_TRUE(hits(*instance, "/f")) << "checked, and good";
-  other.go();
-  ASSERT_TRUE(other.wait_for_word());
+  EXPECT_TRUE(hits(*instance, "/f")) << "a revalidated entry counts as a hit";
+  other.resume();
+  ASSERT_TRUE(other.wait_for_notification());
   EXPECT_EQ(read(*instance, "/f"), "new");
-  other.go();
+  other.resume();
   EXPECT_EQ(other.wait(), 0);
 }
 
@@ -282,26 +282,26 @@ TEST_F(Clients, ProcessesWithoutACacheDoNotDisturbEachOther) {
   Child other([&](Child& self) {
     auto instance = open(config(off));
     bool good = instance && write(*instance, "/f", "by the child").empty();
-    self.say();
-    self.wait_for_go();
+    self.notify_parent();
+    self.wait_for_parent();
     good = good && read(*instance, "/f") == "by the test" && write(*instance, "/g", "by the child").empty();
     return good ? 0 : 1;
   });
-  ASSERT_TRUE(other.wait_for_word());
+  ASSERT_TRUE(other.wait_for_notification());
   auto instance = open(config(off));
   ASSERT_TRUE(instance);
   EXPECT_TRUE(instance->warnings().empty());
   EXPECT_EQ(read(*instance, "/f"), "by the child");
   EXPECT_EQ(write(*instance, "/f", "by the test"), "");
-  other.go();
+  other.resume();
   EXPECT_EQ(other.wait(), 0);
   EXPECT_EQ(read(*instance, "/g"), "by the child");
 }
 
-TEST_F(Clients, AChildOfForkLeavesCacheAndLockToItsParent) {
-  // Made before there are threads, as it starts some.
+TEST_F(Clients, ChildOfForkUsesNeitherCacheNorLock) {
+  // Fork before any thread starts.
   Child newcomer([&](Child& self) {
-    self.wait_for_go();
+    self.wait_for_parent();
     auto late = open(config());
     return late && write(*late, "/f", "by the newcomer").find("holds these files") != std::string::npos ? 0 : 1;
   });
@@ -309,29 +309,29 @@ TEST_F(Clients, AChildOfForkLeavesCacheAndLockToItsParent) {
   ASSERT_TRUE(instance);
   EXPECT_EQ(read(*instance, "/f"), "old");
   Child child([&](Child& self) {
-    self.say();
-    self.wait_for_go();
+    self.notify_parent();
+    self.wait_for_parent();
     const bool sees_it = read(*instance, "/f") == "by the parent" && !hits(*instance, "/f");
     const bool refused = write(*instance, "/f", "by the child").find("fork()") != std::string::npos;
-    self.say();
-    self.wait_for_go();
+    self.notify_parent();
+    self.wait_for_parent();
     instance.reset();
     return sees_it && refused ? 0 : 1;
   });
-  ASSERT_TRUE(child.wait_for_word());
+  ASSERT_TRUE(child.wait_for_notification());
   EXPECT_EQ(write(*instance, "/f", "by the parent"), "");
-  child.go();
-  ASSERT_TRUE(child.wait_for_word());
-  child.go();
+  child.resume();
+  ASSERT_TRUE(child.wait_for_notification());
+  child.resume();
   EXPECT_EQ(child.wait(), 0);
-  EXPECT_EQ(truth("f"), "by the parent");
+  EXPECT_EQ(backend_content("f"), "by the parent");
   EXPECT_TRUE(hits(*instance, "/f"));
-  newcomer.go();
-  EXPECT_EQ(newcomer.wait(), 0) << "the lock is the parent's still";
+  newcomer.resume();
+  EXPECT_EQ(newcomer.wait(), 0) << "the parent still holds the lock";
 }
 
-// A provider that cannot even be made (here: no address space for its memory) is not joined later: it is none.
-TEST_F(Clients, AStartWhoseProviderCannotBeMadeGoesOnWithoutOneInBypassModeOnly) {
+// If the provider cannot be created (here, for lack of address space), the cache stays off for the whole run.
+TEST_F(Clients, ProviderCreationFailureIsFatalOnlyInStrictMode) {
   for (const bool strict : {false, true}) {
     Child child([&](Child&) {
       // Relative to the current size, because a sanitizer has already reserved terabytes.
@@ -356,7 +356,7 @@ TEST_F(Clients, AStartWhoseProviderCannotBeMadeGoesOnWithoutOneInBypassModeOnly)
   }
 }
 
-TEST_F(Clients, TheStateDirectoryIsForItsOwnerAloneAndLocksLeaveNothing) {
+TEST_F(Clients, StateDirectoryIsPrivateAndHasNoLockFiles) {
   auto instance = open(config());
   ASSERT_TRUE(instance);
   const std::string directory = root + "/state";
@@ -368,7 +368,7 @@ TEST_F(Clients, TheStateDirectoryIsForItsOwnerAloneAndLocksLeaveNothing) {
   EXPECT_EQ(entries_of(directory), 0U);
 }
 
-TEST_F(Clients, AStateDirectoryBelowWhatIsShownIsRefused) {
+TEST_F(Clients, StateDirectoryInsideAMountIsRejected) {
   state = "./files/state";
   const auto refused = Instance::open(config());
   ASSERT_FALSE(refused);
@@ -376,7 +376,7 @@ TEST_F(Clients, AStateDirectoryBelowWhatIsShownIsRefused) {
   EXPECT_NE(refused.error().message.find("state_dir"), std::string::npos) << refused.error().message;
 }
 
-TEST_F(Clients, AfterTheEndNoThreadAndNoDescriptorIsLeft) {
+TEST_F(Clients, CloseLeaksNoThreadsOrDescriptors) {
   {
     auto warm_up = open(config());
   }

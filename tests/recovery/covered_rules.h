@@ -1,7 +1,6 @@
-// The rules of restarts, failovers and other writers (3.6, 3.9) that the code consults: each has a story in
-// rules_test.cc, told by rule_scenarios.h.
+// The rules that have a scenario in rule_scenarios.h. A coverage test checks that no rule is left without one.
 //
-// For: that test, and the one that looks for rules without a story. Thread-safety: a constant.
+// Thread-safety: a constant.
 #pragma once
 
 #include <array>

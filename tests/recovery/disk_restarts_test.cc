@@ -1,4 +1,4 @@
-// Restarts (3.6) over the disk tier: an orderly end is warm for the next process, any other end is never stale.
+// Restarts over the disk tier: a clean shutdown allows a warm start, and a crash never causes a stale read.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -16,11 +16,11 @@ class DiskRestarts : public InstanceFixture {
     std::filesystem::create_directories(disk());
   }
   std::string disk() const { return root + "/disk"; }
-  // Objects of the run before are served as they are: no version check hides what the epoch should have refused.
+  // Entries of the previous run are served without a version check, which would hide epoch bugs.
   Config trusting() const { return configured("trust"); }
   Config verifying() const { return configured("verify"); }
 
-  // A process that runs `work` with an instance and closes it in order; its exit status.
+  // Runs `work` in a child process that then shuts down cleanly. Returns the exit status.
   int run(const Config& config, const std::function<bool(Instance&)>& work) {
     Child child([&](Child&) {
       auto instance = open(config);
@@ -29,9 +29,9 @@ class DiskRestarts : public InstanceFixture {
     });
     return child.wait();
   }
-  bool is_true(Instance& instance) const {
+  bool matches_backend(Instance& instance) const {
     bool right = true;
-    for (const std::string name : {"f", "g"}) right = right && read(instance, "/" + name) == truth(name);
+    for (const std::string name : {"f", "g"}) right = right && read(instance, "/" + name) == backend_content(name);
     return right;
   }
 
@@ -44,7 +44,7 @@ class DiskRestarts : public InstanceFixture {
   }
 };
 
-TEST_F(DiskRestarts, AfterAnOrderlyCloseTheHitRateIsBack) {
+TEST_F(DiskRestarts, HitRateSurvivesACleanShutdown) {
   constexpr int kFiles = 300;
   for (int i = 0; i < kFiles; ++i) put(fmt::format("n{}", i), fmt::format("content {}", i));
   const auto read_all = [&](Instance& instance) {
@@ -59,12 +59,12 @@ TEST_F(DiskRestarts, AfterAnOrderlyCloseTheHitRateIsBack) {
       return read_all(instance) && instance.cache_report().warm && instance.cache_report().hits >= kFiles * 99 / 100;
     };
     EXPECT_EQ(run(config, is_warm), 0);
-    EXPECT_EQ(run(config, is_warm), 0) << "and once more";
+    EXPECT_EQ(run(config, is_warm), 0) << "second warm start";
   }
 }
 
-// A warm process keeps others from writing what it shows, not what an earlier one has shown.
-TEST_F(DiskRestarts, WhatIsShownLateIsNotTrustedFromAnEarlierLife) {
+// A process locks only the backends that it has mounted, so others may write a backend that it mounts later.
+TEST_F(DiskRestarts, LateMountDoesNotTrustEntriesOfEarlierRuns) {
   std::filesystem::create_directories(root + "/files/late");
   put("late/f", "old");
   shown = "/late";
@@ -84,29 +84,31 @@ TEST_F(DiskRestarts, WhatIsShownLateIsNotTrustedFromAnEarlierLife) {
   Child warm([&](Child& self) {
     auto first = open(early);
     const bool good = first && first->cache_report().warm && read(*first, "/f") == "early";
-    self.say();
-    self.wait_for_go();
+    self.notify_parent();
+    self.wait_for_parent();
     auto second = open(late);
     return good && second && read(*second, "/f") == "new" ? 0 : 1;
   });
-  ASSERT_TRUE(warm.wait_for_word());
+  ASSERT_TRUE(warm.wait_for_notification());
   EXPECT_EQ(run(late_uncached, [&](Instance& other) { return write(other, "/f", "new").empty(); }), 0);
-  warm.go();
+  warm.resume();
   EXPECT_EQ(warm.wait(), 0);
 }
 
-TEST_F(DiskRestarts, WhatWasEditedWhileNothingRanIsReadAnew) {
-  EXPECT_EQ(run(verifying(), [&](Instance& instance) { return is_true(instance); }), 0);
-  put("f", "new");  // as long as before, and its time is set back
-  EXPECT_EQ(run(verifying(), [&](Instance& instance) { return instance.cache_report().warm && is_true(instance); }), 0);
+TEST_F(DiskRestarts, EditBetweenRunsIsDetected) {
+  EXPECT_EQ(run(verifying(), [&](Instance& instance) { return matches_backend(instance); }), 0);
+  put("f", "new");  // same size, and an old modification time
+  EXPECT_EQ(
+      run(verifying(), [&](Instance& instance) { return instance.cache_report().warm && matches_backend(instance); }),
+      0);
 }
 
-TEST_F(DiskRestarts, WhatWasReplacedOrRemovedStaysSo) {
+TEST_F(DiskRestarts, OverwritesAndRemovalsPersist) {
   const auto change = [&](Instance& instance) {
-    return is_true(instance) && write(instance, "/f", "newer").empty() &&
+    return matches_backend(instance) && write(instance, "/f", "newer").empty() &&
            instance.fs().remove(Context(), *Path::parse("/g")).has_value();
   };
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return is_true(instance); }), 0);
+  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return matches_backend(instance); }), 0);
   EXPECT_EQ(run(trusting(), change), 0);
   const auto stays = [&](Instance& instance) {
     return instance.cache_report().warm && read(instance, "/f") == "newer" && read(instance, "/g") == "<not_found>";
@@ -115,46 +117,52 @@ TEST_F(DiskRestarts, WhatWasReplacedOrRemovedStaysSo) {
 }
 
 TEST_F(DiskRestarts, AnEmptiedOrMissingDirectoryIsAColdStart) {
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return is_true(instance); }), 0);
+  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return matches_backend(instance); }), 0);
   std::filesystem::remove_all(disk());
   std::filesystem::create_directories(disk());
   put("f", "behind");
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return !instance.cache_report().warm && is_true(instance); }), 0);
+  EXPECT_EQ(
+      run(trusting(), [&](Instance& instance) { return !instance.cache_report().warm && matches_backend(instance); }),
+      0);
   std::filesystem::remove_all(disk());
   put("f", "again");
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return !instance.cache_report().warm && is_true(instance); }), 0);
+  EXPECT_EQ(
+      run(trusting(), [&](Instance& instance) { return !instance.cache_report().warm && matches_backend(instance); }),
+      0);
 }
 
-// The directory as it was some runs ago, as a restored backup brings it.
-TEST_F(DiskRestarts, AnOlderCopyOfTheDirectoryIsNotBelieved) {
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return is_true(instance); }), 0);
+// Simulates restoring the cache directory from a backup.
+TEST_F(DiskRestarts, RestoredCacheDirectoryIsNotTrusted) {
+  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return matches_backend(instance); }), 0);
   std::filesystem::copy(disk(), root + "/backup", std::filesystem::copy_options::recursive);
   EXPECT_EQ(run(trusting(), [&](Instance& instance) { return write(instance, "/f", "new").empty(); }), 0);
   std::filesystem::remove_all(disk());
   std::filesystem::rename(root + "/backup", disk());
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return is_true(instance); }), 0);
+  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return matches_backend(instance); }), 0);
 }
 
 class DiskKilled : public DiskRestarts, public ::testing::WithParamInterface<const char*> {};
 
-// The run before was closed in order; this one is killed on its way through start, mutation and close.
+// After a clean shutdown, the next run is killed during its start, a mutation or its close.
 TEST_P(DiskKilled, NextRunIsNeverStale) {
   const char* const point = GetParam();
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return is_true(instance); }), 0);
+  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return matches_backend(instance); }), 0);
   Child victim([&](Child&) {
     PausePoints::set_handler(point, [] { (void)::kill(::getpid(), SIGKILL); });
     auto instance = open(trusting());
     if (!instance) return 1;
-    (void)is_true(*instance);
+    (void)matches_backend(*instance);
     (void)write(*instance, "/f", "new");
     (void)instance->invalidate(*Path::parse("/g"));
-    (void)is_true(*instance);
+    (void)matches_backend(*instance);
     (void)close(*instance);
     return 0;
   });
   EXPECT_EQ(victim.wait(), -SIGKILL) << point << " was not reached";
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return is_true(instance); }), 0);
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return instance.cache_report().warm && is_true(instance); }), 0);
+  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return matches_backend(instance); }), 0);
+  EXPECT_EQ(
+      run(trusting(), [&](Instance& instance) { return instance.cache_report().warm && matches_backend(instance); }),
+      0);
 }
 
 INSTANTIATE_TEST_SUITE_P(Everywhere, DiskKilled,

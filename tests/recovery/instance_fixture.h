@@ -1,6 +1,6 @@
-// InstanceFixture: a directory of files, a state directory, and whole instances over them.
+// InstanceFixture: complete RAGFS instances over a temporary data directory, for restart and multi-process tests.
 //
-// For: tests of restarts and of several processes with everything in place. Thread-safety: as gtest's.
+// Thread-safety: not thread-safe.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -14,8 +14,8 @@
 #include <memory>
 #include <string>
 
-#include "ragfs/runtime/instance.h"
 #include "ragfs/config/loader.h"
+#include "ragfs/runtime/instance.h"
 #include "tests/recovery/child.h"
 
 namespace ragfs {
@@ -32,17 +32,17 @@ class InstanceFixture : public ::testing::Test {
   }
   void TearDown() override { std::filesystem::remove_all(root); }
 
-  // Behind every cache; an hour old, so that its version can be trusted.
+  // Writes directly to the backend. The file is dated one hour back, so that its version can be trusted.
   void put(const std::string& name, const std::string& data) const {
     std::ofstream(root + "/files/" + name, std::ios::binary) << data;
     std::filesystem::last_write_time(root + "/files/" + name,
                                      std::filesystem::file_time_type::clock::now() - std::chrono::hours(1));
   }
-  std::string truth(const std::string& name) const {
+  std::string backend_content(const std::string& name) const {
     std::ifstream in(root + "/files/" + name, std::ios::binary);
     return {std::istreambuf_iterator<char>(in), std::istreambuf_iterator<char>()};
   }
-  // `cache`: more lines of that section; `mount`: more keys of the mount.
+  // `cache` adds lines to the cache section; `mount` adds keys to the mount.
   Config config(const std::string& cache = "", const std::string& mount = "") const {
     const std::string text = "storage:\n  agfs:\n    mounts:\n      - {path: /, type: localfs, local_dir: " + root +
                              "/files" + shown + mount + "}\n    cache:\n      state_dir: " + state + "\n" + cache;
@@ -59,7 +59,7 @@ class InstanceFixture : public ::testing::Test {
     const auto got = instance.fs().read(Context(), *Path::parse(path), 0, 0);
     return got ? got->str() : "<" + std::string(kind_name(got.error().code)) + ">";
   }
-  // "" or the error.
+  // Returns the error text, or "" on success.
   static std::string write(Instance& instance, std::string_view path, std::string_view data) {
     const auto done = instance.fs().write(Context(), *Path::parse(path), data, 0, WriteFlag::create);
     return done ? "" : done.error().text();
@@ -73,7 +73,7 @@ class InstanceFixture : public ::testing::Test {
 
   std::string root;
   std::string state = "./state";  // below root
-  std::string shown;              // the directory that config() shows, below files
+  std::string shown;              // the subdirectory of files/ that config() mounts
 };
 
 // The cache providers whose contents survive a restart.

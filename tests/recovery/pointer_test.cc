@@ -1,4 +1,4 @@
-// The pointer while a run runs, and the wall clock between runs (3.6, 3.9).
+// Checks of the epoch pointer during a run, and conditions that prevent reuse of entries after a restart.
 #include "tests/recovery/recovery_fixture.h"
 
 namespace ragfs {
@@ -13,7 +13,7 @@ class EpochPointerCheck : public RecoveryFixture {
   }
 };
 
-TEST_F(EpochPointerCheck, AnEvictedOneIsWrittenAgainUnderAFreshLifeAndNothingIsLost) {
+TEST_F(EpochPointerCheck, EvictedPointerIsRewrittenWithTheSameEpoch) {
   put_in_backend("/d/f", "text");
   auto run = begin();
   (void)run->read("/d/f");
@@ -31,7 +31,7 @@ TEST_F(EpochPointerCheck, AnEvictedOneIsWrittenAgainUnderAFreshLifeAndNothingIsL
   EXPECT_TRUE(begin()->warm());
 }
 
-TEST_F(EpochPointerCheck, ALateWriteOfAnAttemptOfItsOwnIsNoOtherWriter) {
+TEST_F(EpochPointerCheck, OwnDelayedWriteIsNotAnotherWriter) {
   put_in_backend("/d/f", "text");
   provider->add_rule({.op = ScriptedProvider::Op::put,
                       .key_prefix = "epoch:",
@@ -48,7 +48,7 @@ TEST_F(EpochPointerCheck, ALateWriteOfAnAttemptOfItsOwnIsNoOtherWriter) {
   EXPECT_TRUE(run->hits("/d/f"));
 }
 
-TEST_F(EpochPointerCheck, AnotherWritersIsLeftToItUntilRejoin) {
+TEST_F(EpochPointerCheck, AnotherWriterSupersedesTheRun) {
   put_in_backend("/d/f", "old");
   auto run = begin();
   (void)run->read("/d/f");
@@ -61,12 +61,12 @@ TEST_F(EpochPointerCheck, AnotherWritersIsLeftToItUntilRejoin) {
     EXPECT_EQ(run->stage(), RecoveryStage::superseded);
     EXPECT_FALSE(stale(*run, "/d/f"));
     EXPECT_FALSE(run->hits("/d/f"));
-    EXPECT_FALSE(run->close()) << "nothing to promise";
+    EXPECT_FALSE(run->close()) << "a superseded run writes no marker";
   }
 }
 
-// Not only every few seconds: whoever wrote while the provider was away for this process is seen as it comes back.
-TEST_F(EpochPointerCheck, IsLookedAtWhenTheProviderComesBack) {
+// Another process may have written during the outage, so the check must not wait for the next interval.
+TEST_F(EpochPointerCheck, RunsAfterAProviderOutage) {
   remote_provider();
   put_in_backend("/d/f", "old");
   options.domain.guard.failures_to_open = 1;
@@ -81,13 +81,13 @@ TEST_F(EpochPointerCheck, IsLookedAtWhenTheProviderComesBack) {
   RunOptions elsewhere = options;
   elsewhere.recovery.state_dir = root + "/elsewhere";
   WriterRun other(elsewhere, backend, provider);
-  EXPECT_EQ(run->stage(), RecoveryStage::active) << "it looks every ten minutes only";
+  EXPECT_EQ(run->stage(), RecoveryStage::active) << "the periodic check is not due yet";
   const Deadline until = Deadline::in_ms(20'000);
   while (run->stage() != RecoveryStage::superseded && !until.expired()) (void)run->read("/d/f");
   EXPECT_EQ(run->stage(), RecoveryStage::superseded);
 }
 
-TEST_F(EpochPointerCheck, AWallClockThatSteppedBackStartsCold) {
+TEST_F(EpochPointerCheck, StartIsColdIfTheClockWasSetBack) {
   put_in_backend("/d/f", "text");
   const int64_t now_ns = Clock::system().wall_ns();
   ManualClock first(now_ns);
@@ -98,7 +98,7 @@ TEST_F(EpochPointerCheck, AWallClockThatSteppedBackStartsCold) {
   EXPECT_FALSE(begin()->warm());
 }
 
-TEST_F(EpochPointerCheck, ADirectoryThatWasNotCachedAllThroughIsInheritedByNobody) {
+TEST_F(EpochPointerCheck, EntriesAreNotReusedAfterARunThatDidNotCacheTheirBackend) {
   put_in_backend("/d/f", "text");
   {
     auto first = begin();
@@ -114,7 +114,7 @@ TEST_F(EpochPointerCheck, ADirectoryThatWasNotCachedAllThroughIsInheritedByNobod
   }
   auto third = begin();
   EXPECT_TRUE(third->warm());
-  EXPECT_FALSE(third->hits("/d/f")) << "who knows what happened to it meanwhile";
+  EXPECT_FALSE(third->hits("/d/f")) << "the second run may have changed the file";
 }
 
 }  // namespace

@@ -1,6 +1,5 @@
-// Runs one after the other, drawn from a seed: with and without the cache, closed in order or killed on their way,
-// with mounts in one another, a near tier, reading ahead, and edits by others in between. What a run reads is what is
-// there.
+// A random sequence of runs: with and without the cache, closed cleanly or killed, with nested mounts, a near cache,
+// prefetching, and external edits between runs. Every read must match the backend.
 #include <fmt/format.h>
 #include <signal.h>
 
@@ -35,9 +34,9 @@ class RandomRestarts : public InstanceFixture, public ::testing::WithParamInterf
   bool one_in(size_t count) { return below(count) == 0; }
   std::string directory() { return kDirectories[below(kDirectories.size())]; }
   std::string file() { return directory() + "/" + kNames[below(kNames.size())]; }
-  std::string text() { return fmt::format("{:06}", below(1'000'000)); }  // all of one length
+  std::string text() { return fmt::format("{:06}", below(1'000'000)); }  // fixed length
 
-  // One tree at three places: as a whole, and two of its directories, one in the other.
+  // Mounts the whole tree and, at random, two nested subdirectories.
   Config any_config() {
     std::string cache = fmt::format("      state_dir: {}/state\n      operation_timeout_ms: 2000\n", root);
     if (one_in(6)) cache += "      enabled: false\n";
@@ -65,7 +64,7 @@ class RandomRestarts : public InstanceFixture, public ::testing::WithParamInterf
                        shown, one_in(8) ? ", cache: false" : "");
   }
 
-  // Which directory is there; a mount goes on showing the one that it opened.
+  // Identifies the directory now at this path. A mount keeps using the directory that it opened.
   std::string identity_of(const std::string& shown) const {
     const std::string name = root + "/files" + shown;
     const OwnedFd fd(PosixFiles::system(), PosixFiles::system().openat(AT_FDCWD, name.c_str(), O_PATH, 0));
@@ -73,7 +72,7 @@ class RandomRestarts : public InstanceFixture, public ::testing::WithParamInterf
   }
   static std::string shown_at(std::string_view mount) { return mount == "/a" ? "/a" : mount == "/b" ? "/a/b" : ""; }
 
-  // The same file at one of the places where it is shown.
+  // Returns a path to the file through a random one of the mounts that contain it.
   Path place_of(const Instance& instance, const std::string& path) {
     std::vector<std::string> places = {"/all" + path};
     for (const MountStatus& mount : instance.mounts()) {
@@ -84,11 +83,11 @@ class RandomRestarts : public InstanceFixture, public ::testing::WithParamInterf
     return Path::parse(places[below(places.size())]).value();
   }
 
-  std::string file_truth(const std::string& path) const {
+  std::string backend_file(const std::string& path) const {
     const std::string name = root + "/files" + path;
-    return std::filesystem::is_regular_file(name) ? truth(path) : "";
+    return std::filesystem::is_regular_file(name) ? backend_content(path) : "";
   }
-  std::map<std::string, uint64_t> listing_truth(const std::string& path) const {
+  std::map<std::string, uint64_t> backend_listing(const std::string& path) const {
     std::map<std::string, uint64_t> all;
     std::error_code error;
     for (const auto& entry : std::filesystem::directory_iterator(root + "/files" + path, error)) {
@@ -97,14 +96,14 @@ class RandomRestarts : public InstanceFixture, public ::testing::WithParamInterf
     return all;
   }
 
-  // "" or what is wrong.
+  // Returns a description of the mismatch, or "".
   std::string check(Instance& instance) {
     const std::string wanted = file();
     const Path place = place_of(instance, wanted);
     const auto got = instance.fs().read(Context(), place, 0, 0);
-    if ((got ? got->str() : "") != file_truth(wanted)) {
-      return fmt::format("{}: read {}, there is {}", place.text(), got ? got->str() : got.error().text(),
-                         file_truth(wanted));
+    if ((got ? got->str() : "") != backend_file(wanted)) {
+      return fmt::format("{}: read {}, expected {}", place.text(), got ? got->str() : got.error().text(),
+                         backend_file(wanted));
     }
     const bool there = instance.fs().exists(Context(), place).value_or(false);
     if (there != std::filesystem::exists(root + "/files" + wanted)) return place.text() + ": exists() is wrong";
@@ -114,7 +113,7 @@ class RandomRestarts : public InstanceFixture, public ::testing::WithParamInterf
     if (entries) {
       for (const FileInfo& entry : *entries) names[entry.name] = entry.kind == FileKind::file ? entry.size : 0;
     }
-    return names == listing_truth(listed) ? "" : fmt::format("/all{}: its listing is wrong", listed);
+    return names == backend_listing(listed) ? "" : fmt::format("/all{}: its listing is wrong", listed);
   }
 
   void change(Instance& instance) {
@@ -137,7 +136,7 @@ class RandomRestarts : public InstanceFixture, public ::testing::WithParamInterf
     }
   }
 
-  // By somebody else, while nothing runs: as long as before, and with the time that it had.
+  // An external edit between runs that preserves the file's size and modification time.
   void edit() {
     const std::string name = root + "/files" + file();
     std::error_code error;
@@ -153,14 +152,14 @@ class RandomRestarts : public InstanceFixture, public ::testing::WithParamInterf
   std::optional<redis_test::RedisServer> redis;
 };
 
-TEST_P(RandomRestarts, EachReadsWhatIsThere) {
+TEST_P(RandomRestarts, EveryReadMatchesTheBackend) {
   const int runs = std::getenv("RAGFS_TEST_FULL") != nullptr ? 1'000 : 60;
   constexpr int kSteps = 150;
   int warm = 0;
   for (int run_index = 0; run_index < runs; ++run_index) {
     const Config config = any_config();
-    std::filesystem::create_directories(root + "/files/a/b");  // what may be mounted
-    random.discard(1);                                         // the child's draws are its own
+    std::filesystem::create_directories(root + "/files/a/b");  // the mount points
+    random.discard(1);  // the child's random numbers do not advance this generator
     Child child([&](Child&) {
       auto instance = open(config);
       if (!instance) return 1;

@@ -1,8 +1,8 @@
-// RecoveryFixture: a backend and a provider that stay, and runs of the cache over them that come and go.
+// RecoveryFixture: starts and ends runs of the cache over one in-memory backend and one scripted provider.
 //
-// For: tests of restarts, closes, failovers and second writers. The provider is the scripted one, which outlives its
-// runs here; ending a WriterRun without close() is a crash. The runs' own threads are kept quiet: tests call tend().
-// Not for: real process ends (crash_test.cc). Thread-safety: as the parts.
+// Destroying a WriterRun without close() simulates a crash. The monitor's intervals are ten minutes, so tests call
+// check_now(). For real process exits, see instance_fixture.h.
+// Thread-safety: not thread-safe.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -18,9 +18,9 @@
 #include "ragfs/backends/mem/mem_file_system.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/cache/cached_file_system.h"
-#include "ragfs/cache/recovery/recovery_manager.h"
-#include "ragfs/cache/coherence/rules.h"
 #include "ragfs/cache/coherence/invalidation_worker.h"
+#include "ragfs/cache/coherence/rules.h"
+#include "ragfs/cache/recovery/recovery_manager.h"
 #include "tests/support/scripted/scripted_provider.h"
 
 namespace ragfs {
@@ -32,7 +32,7 @@ struct RunOptions {
   const Clock* clock = &Clock::system();
 };
 
-// A run with its domain and one mount.
+// One run: a RecoveryManager, its domain and one mount.
 class WriterRun {
  public:
   WriterRun(const RunOptions& options, const std::shared_ptr<FileSystem>& backend,
@@ -42,7 +42,7 @@ class WriterRun {
     recovery = std::make_unique<RecoveryManager>(options.recovery, provider, PosixFiles::system(), *options.clock);
     if (mount.enabled && !mount.use.process_local) {
       const Result<LockKind> kind = recovery->lock_backend({hash64(backend->traits().identity), {}});
-      if (!kind) refusal = kind.error().message;
+      if (!kind) lock_error = kind.error().message;
       if (!kind) mount.enabled = false;
       if (kind && *kind == LockKind::shared) mount.use.shared = true;
     }
@@ -54,10 +54,10 @@ class WriterRun {
   WriterRun(const WriterRun&) = delete;
   WriterRun& operator=(const WriterRun&) = delete;
 
-  // Without close() before it, the process was killed.
+  // Simulates a crash unless close() was called.
   void end() {
     fs.reset();
-    if (recovery) stop_recovery();
+    if (recovery) recovery->stop_thread();
     domain.reset();
     recovery.reset();
   }
@@ -78,7 +78,7 @@ class WriterRun {
     const auto done = fs->remove(ctx, *Path::parse(path));
     return done ? "ok" : std::string(kind_name(done.error().code));
   }
-  // Reads, and says whether the answer came from the cache.
+  // Reads `path` and returns true for a cache hit.
   bool hits(std::string_view path) {
     const uint64_t before = fs->count(CacheCounter::file_hit);
     (void)read(path);
@@ -91,37 +91,33 @@ class WriterRun {
   std::unique_ptr<RecoveryManager> recovery;
   std::shared_ptr<CoherenceDomain> domain;
   std::shared_ptr<CachedFileSystem> fs;
-  std::string refusal;  // why the lock was not got
-
- private:
-  // The thread uses the domain, so it ends first; nothing is written.
-  void stop_recovery() { recovery->stop_thread(); }
+  std::string lock_error;  // empty if the backend was locked
 };
 
 class RecoveryFixture : public ::testing::Test {
  protected:
   void SetUp() override {
-    std::string name = ::testing::TempDir() + "runs-XXXXXX";
+    std::string name = ::testing::TempDir() + "recovery-XXXXXX";
     ASSERT_NE(::mkdtemp(name.data()), nullptr);
     root = name;
-    fresh_world();
+    reset_environment();
   }
   void TearDown() override {
     PausePoints::clear();
     std::filesystem::remove_all(root);
   }
-  // Another backend, provider and state directory; nothing is remembered.
-  void fresh_world() {
+  // Replaces the backend, the provider and the state directory with empty ones.
+  void reset_environment() {
     auto memory = MemFileSystem::open({});
     ASSERT_TRUE(memory);
     backend = std::shared_ptr<FileSystem>(*std::move(memory));
     provider = std::make_shared<ScriptedProvider>();
     options = RunOptions();
-    options.recovery.state_dir = root + "/state" + std::to_string(++worlds);
+    options.recovery.state_dir = root + "/state" + std::to_string(++environments);
     options.recovery.pointer_check_ms = 600'000;
     options.recovery.retry_ms = 600'000;
     options.recovery.call_timeout_ms = 2'000;
-    // Stories about epochs must not be saved by a version check, but where they are about it.
+    // A version check would hide epoch bugs, so only the tests of revalidation enable it.
     options.domain.verify_inherited = false;
     options.domain.sweep_interval_ms = 0;
     options.domain.retry_first_ms = 5;
@@ -144,12 +140,12 @@ class RecoveryFixture : public ::testing::Test {
     ASSERT_TRUE(backend->ensure_parent_dirs(ctx, target, kDefaultDirMode));
     ASSERT_TRUE(backend->write(ctx, target, data, 0, WriteFlag::create));
   }
-  std::string truth(std::string_view path) {
+  std::string backend_content(std::string_view path) {
     const Result<Bytes> got = backend->read(ctx, *Path::parse(path), 0, 0);
     return got ? got->str() : "ERROR " + std::string(kind_name(got.error().code));
   }
-  bool stale(WriterRun& run, std::string_view path) { return run.read(path) != truth(path); }
-  // A run that reads `path` and closes in order; its marker was written.
+  bool stale(WriterRun& run, std::string_view path) { return run.read(path) != backend_content(path); }
+  // Starts a run, reads `path`, and shuts down cleanly.
   void read_and_close(std::string_view path) {
     auto run = begin();
     (void)run->read(path);
@@ -158,7 +154,7 @@ class RecoveryFixture : public ::testing::Test {
 
   Context ctx;
   std::string root;
-  int worlds = 0;
+  int environments = 0;
   RunOptions options;
   std::shared_ptr<FileSystem> backend;
   std::shared_ptr<ScriptedProvider> provider;

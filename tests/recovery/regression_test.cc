@@ -1,4 +1,4 @@
-// Bugs of the code of runs (3.6, 3.9), each with a test that has its name.
+// Regression tests for bugs in restart recovery.
 #include "tests/recovery/recovery_fixture.h"
 
 namespace ragfs {
@@ -6,9 +6,9 @@ namespace {
 
 using RecoveryRegression = RecoveryFixture;
 
-// A mutation that came while a close waited was admitted under a lock that the close gave back afterwards; the later
-// ones were not asked again, and went on beside the next holder.
-TEST_F(RecoveryRegression, WhoWasAdmittedDuringACloseAsksAgainAfterIt) {
+// A mutation admitted during close() relied on a lock that close() then released. Later mutations were not checked
+// again and ran concurrently with the next lock holder.
+TEST_F(RecoveryRegression, AdmissionDuringCloseIsRevoked) {
   put_in_backend("/d/f", "old");
   auto first = begin();
   (void)first->read("/d/f");
@@ -20,14 +20,14 @@ TEST_F(RecoveryRegression, WhoWasAdmittedDuringACloseAsksAgainAfterIt) {
   (void)first->close();
   ASSERT_FALSE(once);
   auto second = begin();
-  ASSERT_EQ(second->refusal, "");
+  ASSERT_EQ(second->lock_error, "");
   EXPECT_EQ(second->read("/d/f"), "old");
   EXPECT_EQ(first->write("/d/f", "new"), "read_only");
   EXPECT_FALSE(stale(*second, "/d/f"));
 }
 
-// The same, and the next holder has come and gone in order by then.
-TEST_F(RecoveryRegression, AMutationAfterACloseEndsTheEpochOfALifeInBetween) {
+// As above, but the next lock holder has already shut down cleanly.
+TEST_F(RecoveryRegression, MutationAfterCloseInvalidatesALaterMarker) {
   put_in_backend("/d/f", "old");
   auto first = begin();
   bool once = true;
@@ -42,8 +42,8 @@ TEST_F(RecoveryRegression, AMutationAfterACloseEndsTheEpochOfALifeInBetween) {
   EXPECT_FALSE(stale(*begin(), "/d/f"));
 }
 
-// A provider that was replaced just as a run had joined left it apart, for good: it took itself for joined.
-TEST_F(RecoveryRegression, LeftAgainAtTheMomentOfJoiningItJoinsOnceMore) {
+// If the epoch ended during activation, the cache stayed bypassed but was reported as active.
+TEST_F(RecoveryRegression, EpochEndingDuringActivationIsRetried) {
   put_in_backend("/d/f", "text");
   provider->set_down(true);
   auto run = begin();
@@ -62,15 +62,15 @@ TEST_F(RecoveryRegression, LeftAgainAtTheMomentOfJoiningItJoinsOnceMore) {
   EXPECT_TRUE(run->hits("/d/f"));
 }
 
-// Past the places that a child of fork() closes, a lock was taken all the same, and such a child kept it held.
-TEST_F(RecoveryRegression, ALockThatAChildCouldNotLetGoIsNotTaken) {
+// Locks beyond the table that a child of fork() closes were granted, and the child then kept them held.
+TEST_F(RecoveryRegression, NumberOfLocksIsBounded) {
   auto run = begin();
   Result<LockKind> held = LockKind::shared;
   uint64_t taken = 0;
   for (; taken < 2'000 && held; ++taken) held = run->recovery->lock_backend({1'000'000 + taken, {}});
   ASSERT_FALSE(held);
   EXPECT_EQ(held.error().code, ErrorCode::would_block) << held.error().text();
-  EXPECT_EQ(taken, 512U) << "with the one of the mount";
+  EXPECT_EQ(taken, 512U) << "including the lock of the mount";
 }
 
 }  // namespace

@@ -1,4 +1,5 @@
-// Restarts (3.6) with everything in place: a real engine that stays, processes that come, go and are killed.
+// Restarts (docs/design.md, section 3.6) of real processes over Redis and the disk tier, including SIGKILL at each
+// step.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -13,7 +14,7 @@
 namespace ragfs {
 namespace {
 
-// Where the cache is kept from one process to the next.
+// The providers whose entries survive a restart.
 constexpr std::array kEngines{Engine::redis, Engine::disk};
 std::string name_of(Engine engine) { return engine == Engine::redis ? "redis" : "disk"; }
 
@@ -24,12 +25,12 @@ class Restarts : public InstanceFixture {
     if (engine == Engine::redis) redis.emplace();
     if (engine == Engine::disk) std::filesystem::create_directories(root + "/disk");
   }
-  // Objects of the run before are served as they are: no version check hides what the epoch should have refused.
+  // Entries of the previous run are served without a version check, which would hide epoch bugs.
   Config trusting() const { return configured("trust"); }
   Config verifying() const { return configured("verify"); }
   Config without_cache() const { return config("      enabled: false\n"); }
 
-  // A process that runs `work` with an instance and closes it in order; its exit status.
+  // Runs `work` in a child process that then shuts down cleanly. Returns the exit status.
   int run(const Config& config, const std::function<bool(Instance&)>& work) {
     Child child([&](Child&) {
       auto instance = open(config);
@@ -38,9 +39,9 @@ class Restarts : public InstanceFixture {
     });
     return child.wait();
   }
-  bool is_true(Instance& instance) const {
+  bool matches_backend(Instance& instance) const {
     bool right = true;
-    for (const std::string name : {"f", "g"}) right = right && read(instance, "/" + name) == truth(name);
+    for (const std::string name : {"f", "g"}) right = right && read(instance, "/" + name) == backend_content(name);
     const auto listed = instance.fs().read_dir(Context(), PathView());
     return right && listed && listed->size() == 2;
   }
@@ -72,7 +73,7 @@ class RestartsOf : public Restarts, public ::testing::WithParamInterface<Engine>
 INSTANTIATE_TEST_SUITE_P(Engines, RestartsOf, ::testing::ValuesIn(kEngines),
                          [](const auto& info) { return name_of(info.param); });
 
-class RestartsBesideRedis : public Restarts {
+class RedisRestarts : public Restarts {
  protected:
   void SetUp() override {
     Restarts::SetUp();
@@ -80,7 +81,7 @@ class RestartsBesideRedis : public Restarts {
   }
 };
 
-TEST_P(RestartsOf, AfterAnOrderlyCloseTheHitRateIsBack) {
+TEST_P(RestartsOf, HitRateSurvivesACleanShutdown) {
   constexpr int kFiles = 200;
   for (int i = 0; i < kFiles; ++i) put(fmt::format("n{}", i), fmt::format("content {}", i));
   const auto read_all = [&](Instance& instance) {
@@ -98,98 +99,109 @@ TEST_P(RestartsOf, AfterAnOrderlyCloseTheHitRateIsBack) {
   }
 }
 
-TEST_P(RestartsOf, WhatWasEditedWhileNothingRanIsReadAnew) {
-  EXPECT_EQ(run(verifying(), [&](Instance& instance) { return is_true(instance); }), 0);
-  put("f", "new");  // as long as before, and its time is set back
-  EXPECT_EQ(run(verifying(), [&](Instance& instance) { return instance.cache_report().warm && is_true(instance); }), 0);
+TEST_P(RestartsOf, EditBetweenRunsIsDetected) {
+  EXPECT_EQ(run(verifying(), [&](Instance& instance) { return matches_backend(instance); }), 0);
+  put("f", "new");  // same size, and an old modification time
+  EXPECT_EQ(
+      run(verifying(), [&](Instance& instance) { return instance.cache_report().warm && matches_backend(instance); }),
+      0);
 }
 
-TEST_P(RestartsOf, ALifeWithoutTheCacheEndsTheEpoch) {
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return is_true(instance); }), 0);
+TEST_P(RestartsOf, UncachedWriteEndsTheEpoch) {
+  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return matches_backend(instance); }), 0);
   EXPECT_EQ(run(without_cache(), [&](Instance& instance) { return write(instance, "/f", "new").empty(); }), 0);
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return !instance.cache_report().warm && is_true(instance); }), 0);
+  EXPECT_EQ(
+      run(trusting(), [&](Instance& instance) { return !instance.cache_report().warm && matches_backend(instance); }),
+      0);
 }
 
-TEST_P(RestartsOf, ALifeThatOnlyReadsWithoutTheCacheDoesNot) {
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return is_true(instance); }), 0);
-  EXPECT_EQ(run(without_cache(), [&](Instance& instance) { return is_true(instance); }), 0);
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return instance.cache_report().warm && is_true(instance); }), 0);
+TEST_P(RestartsOf, UncachedReadKeepsTheEpoch) {
+  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return matches_backend(instance); }), 0);
+  EXPECT_EQ(run(without_cache(), [&](Instance& instance) { return matches_backend(instance); }), 0);
+  EXPECT_EQ(
+      run(trusting(), [&](Instance& instance) { return instance.cache_report().warm && matches_backend(instance); }),
+      0);
 }
 
-TEST_P(RestartsOf, ACopiedStateDirectoryRemembersNothing) {
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return is_true(instance); }), 0);
+TEST_P(RestartsOf, CopiedStateDirectoryCausesAColdStart) {
+  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return matches_backend(instance); }), 0);
   std::filesystem::copy(root + "/state", root + "/copy", std::filesystem::copy_options::recursive);
-  // The original moves on; the pointer still names the run that the copy names.
+  // This updates the original record. The pointer still matches the copy.
   EXPECT_EQ(run(without_cache(), [&](Instance& instance) { return write(instance, "/f", "new").empty(); }), 0);
   state = "./copy";
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return !instance.cache_report().warm && is_true(instance); }), 0);
+  EXPECT_EQ(
+      run(trusting(), [&](Instance& instance) { return !instance.cache_report().warm && matches_backend(instance); }),
+      0);
 }
 
-TEST_P(RestartsOf, ANewEpochByTheOperatorRefusesWhatEarlierRunsLeft) {
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return is_true(instance); }), 0);
+TEST_P(RestartsOf, NewEpochInvalidatesEntriesOfEarlierRuns) {
+  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return matches_backend(instance); }), 0);
   put("f", "from the backup");
   const auto new_epoch = [&](Instance& instance) {
-    return instance.new_epoch(Deadline::in_ms(10'000)).has_value() && is_true(instance);
+    return instance.new_epoch(Deadline::in_ms(10'000)).has_value() && matches_backend(instance);
   };
   EXPECT_EQ(run(trusting(), new_epoch), 0);
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return instance.cache_report().warm && is_true(instance); }), 0);
+  EXPECT_EQ(
+      run(trusting(), [&](Instance& instance) { return instance.cache_report().warm && matches_backend(instance); }),
+      0);
 }
 
-TEST_P(RestartsOf, VerifyFindsAndRefusesWhatWasChangedBehindTheCache) {
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return is_true(instance); }), 0);
+TEST_P(RestartsOf, VerifyInvalidatesExternallyChangedFiles) {
+  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return matches_backend(instance); }), 0);
   put("f", "behind");
   const auto verify = [&](Instance& instance) {
     const auto report = instance.verify_cache(Context(), PathView());
     if (!report || report->wrong == 0 || report->objects < 2) return false;
     const auto again = instance.verify_cache(Context(), PathView());
-    return again && again->wrong == 0 && is_true(instance);
+    return again && again->wrong == 0 && matches_backend(instance);
   };
   EXPECT_EQ(run(trusting(), verify), 0);
 }
 
-TEST_F(RestartsBesideRedis, AStartWithoutTheProviderJoinsByItselfWithANewEpoch) {
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return is_true(instance); }), 0);
+TEST_F(RedisRestarts, StartWithoutTheProviderActivatesLaterWithANewEpoch) {
+  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return matches_backend(instance); }), 0);
   redis->kill();
-  const auto joins = [&](Instance& instance) {
+  const auto activates = [&](Instance& instance) {
     if (instance.cache_report().recovery != "apart" || !write(instance, "/f", "new").empty()) return false;
     redis->start();
-    return instance.rejoin_cache(Deadline::in_ms(20'000)).has_value() && is_true(instance) && hits(instance, "/f");
+    return instance.rejoin_cache(Deadline::in_ms(20'000)).has_value() && matches_backend(instance) &&
+           hits(instance, "/f");
   };
   Child child([&](Child&) {
     auto instance = open(trusting());
-    const bool good = instance && joins(*instance) && close(*instance);
-    redis->kill();  // started here, so ended here
+    const bool good = instance && activates(*instance) && close(*instance);
+    redis->kill();  // this process started the server
     return good ? 0 : 1;
   });
   EXPECT_EQ(child.wait(), 0);
 }
 
-// A command beside a running server must not drive the server out of its cache.
-TEST_F(RestartsBesideRedis, WhoComesSecondLeavesTheCacheToTheFirst) {
-  Child second([&](Child& self) {  // before there are threads
-    self.wait_for_go();
+// Running a command must not deactivate the cache of a running server.
+TEST_F(RedisRestarts, SecondProcessDoesNotOverwriteThePointer) {
+  Child second([&](Child& self) {  // fork before any thread starts
+    self.wait_for_parent();
     auto instance = open(trusting());
     const bool refused = instance && !write(*instance, "/f", "behind its back").empty();
-    return refused && is_true(*instance) && close(*instance) ? 0 : 1;
+    return refused && matches_backend(*instance) && close(*instance) ? 0 : 1;
   });
   auto first = open(trusting());
   ASSERT_TRUE(first);
-  EXPECT_TRUE(is_true(*first));
+  EXPECT_TRUE(matches_backend(*first));
   const std::string pointer = redis->cli({"GET", "ragfs-cache:epoch:openviking"});
   EXPECT_GT(pointer.size(), 8U);
-  second.go();
+  second.resume();
   EXPECT_EQ(second.wait(), 0);
   EXPECT_EQ(redis->cli({"GET", "ragfs-cache:epoch:openviking"}), pointer);
   EXPECT_TRUE(hits(*first, "/f"));
 }
 
-TEST_F(RestartsBesideRedis, AnotherWriterInThePointerEndsTheCacheUntilRejoin) {
-  // On another machine: other locks, the same namespace. Made before there are threads, as it starts some.
+TEST_F(RedisRestarts, AnotherWriterDeactivatesTheCacheUntilRejoin) {
+  // Simulates another host: different locks, same namespace. Fork before any thread starts.
   Child elsewhere([&](Child& self) {
-    self.wait_for_go();
+    self.wait_for_parent();
     Config config = trusting();
     config.cache.state_dir = root + "/elsewhere";
-    config.mounts[0].local_dir = root + "/other-host";  // the locks of this host would stop it
+    config.mounts[0].local_dir = root + "/other-host";  // avoids this host's locks
     std::filesystem::create_directory(config.mounts[0].local_dir);
     auto other = open(config);
     put("f", "by the other");
@@ -197,10 +209,10 @@ TEST_F(RestartsBesideRedis, AnotherWriterInThePointerEndsTheCacheUntilRejoin) {
   });
   auto instance = open(trusting());
   ASSERT_TRUE(instance);
-  EXPECT_TRUE(is_true(*instance));
-  elsewhere.go();
+  EXPECT_TRUE(matches_backend(*instance));
+  elsewhere.resume();
   EXPECT_EQ(elsewhere.wait(), 0);
-  const Deadline until = Deadline::in_ms(30'000);  // the pointer is looked at every five seconds
+  const Deadline until = Deadline::in_ms(30'000);  // the pointer is checked every five seconds
   while (instance->cache_report().recovery != "left" && !until.expired()) {
     (void)::poll(nullptr, 0, 50);
   }
@@ -208,7 +220,7 @@ TEST_F(RestartsBesideRedis, AnotherWriterInThePointerEndsTheCacheUntilRejoin) {
   EXPECT_EQ(read(*instance, "/f"), "by the other");
   EXPECT_FALSE(hits(*instance, "/f"));
   EXPECT_TRUE(instance->rejoin_cache(Deadline::in_ms(10'000)));
-  EXPECT_TRUE(is_true(*instance));
+  EXPECT_TRUE(matches_backend(*instance));
   EXPECT_TRUE(hits(*instance, "/f"));
 }
 
@@ -221,36 +233,38 @@ class Killed : public Restarts, public ::testing::WithParamInterface<Step> {
   }
 };
 
-// The run before was closed in order, so its objects wait for a run that may use them. This one is killed on its way
-// through start, mutation and close; whatever it had done by then, the next one is never stale.
+// After a clean shutdown, the next run is killed during its start, a mutation or its close. The third run must never
+// read stale data.
 TEST_P(Killed, NextRunIsNeverStale) {
   const char* const point = std::get<const char*>(GetParam());
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return is_true(instance); }), 0);
+  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return matches_backend(instance); }), 0);
   Child victim([&](Child&) {
     PausePoints::set_handler(point, [] { (void)::kill(::getpid(), SIGKILL); });
     auto instance = open(trusting());
     if (!instance) return 1;
-    (void)is_true(*instance);
+    (void)matches_backend(*instance);
     (void)write(*instance, "/f", "new");
     (void)instance->invalidate(*Path::parse("/g"));
-    (void)is_true(*instance);
+    (void)matches_backend(*instance);
     (void)instance->new_epoch(Deadline::in_ms(10'000));
-    (void)is_true(*instance);
+    (void)matches_backend(*instance);
     (void)write(*instance, "/g", "newer");
     (void)close(*instance);
     return 0;
   });
   EXPECT_EQ(victim.wait(), -SIGKILL) << point << " was not reached";
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return is_true(instance); }), 0);
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return instance.cache_report().warm && is_true(instance); }), 0);
+  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return matches_backend(instance); }), 0);
+  EXPECT_EQ(
+      run(trusting(), [&](Instance& instance) { return instance.cache_report().warm && matches_backend(instance); }),
+      0);
 }
 
-// A run without the cache tells nobody but the last-writer record, and that before its first mutation.
+// A run without the cache must update the last-writer record before its first mutation.
 class KilledWithoutTheCache : public Restarts, public ::testing::WithParamInterface<const char*> {};
 
 TEST_P(KilledWithoutTheCache, NextRunIsNeverStale) {
   begin(Engine::disk);
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return is_true(instance); }), 0);
+  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return matches_backend(instance); }), 0);
   Child victim([&](Child&) {
     PausePoints::set_handler(GetParam(), [] { (void)::kill(::getpid(), SIGKILL); });
     auto instance = open(without_cache());
@@ -258,7 +272,7 @@ TEST_P(KilledWithoutTheCache, NextRunIsNeverStale) {
     return 0;
   });
   EXPECT_EQ(victim.wait(), -SIGKILL) << GetParam() << " was not reached";
-  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return is_true(instance); }), 0);
+  EXPECT_EQ(run(trusting(), [&](Instance& instance) { return matches_backend(instance); }), 0);
 }
 
 INSTANTIATE_TEST_SUITE_P(Everywhere, KilledWithoutTheCache,
@@ -291,7 +305,7 @@ INSTANTIATE_TEST_SUITE_P(
                                          "close.stopped", "close.drained", "close.before_marker",
                                          "close.after_marker")),
     name_of_step);
-// The end of the provider is a step of its own where it keeps something of this process.
+// The disk tier has shutdown steps of its own.
 INSTANTIATE_TEST_SUITE_P(AtTheEndOfTheDisk, Killed,
                          ::testing::Combine(::testing::Values(Engine::disk),
                                             ::testing::Values("disk.before_data", "disk.before_datasync",

@@ -1,7 +1,7 @@
-// RecoveryScenarios: one story for each rule of restarts, failovers and other writers (3.6, 3.9); each goes wrong when
-// its rule is taken out.
+// RecoveryScenarios: one scenario for each rule about restarts, failovers and competing writers (docs/design.md,
+// sections 3.6 and 3.9). rules_test.cc runs each with its rule enabled and disabled.
 //
-// For: rules_test.cc, which tells them with the rule and without it. Thread-safety: one story at a time.
+// Thread-safety: not thread-safe.
 #pragma once
 
 #include <array>
@@ -14,10 +14,10 @@
 
 namespace ragfs {
 
-// Each tells its story and answers whether an answer was wrong.
+// Each scenario returns true if it saw a failure. Unless its comment says otherwise, that is a stale read.
 class RecoveryScenarios : public RecoveryFixture {
  public:
-  // A run with the cache off changes the file; the pointer still names the run before.
+  // A run with the cache off changes the file. The pointer still names the previous run.
   bool run_without_cache() {
     put_in_backend("/d/f", "old");
     read_and_close("/d/f");
@@ -29,7 +29,7 @@ class RecoveryScenarios : public RecoveryFixture {
     return stale(*next, "/d/f");
   }
 
-  // A run without its provider changes the file and is killed.
+  // A run that cannot reach the provider changes the file and crashes.
   bool last_writer_order() {
     put_in_backend("/d/f", "old");
     read_and_close("/d/f");
@@ -44,7 +44,7 @@ class RecoveryScenarios : public RecoveryFixture {
     return stale(*next, "/d/f");
   }
 
-  // The same run joins when the provider is back.
+  // A run changes the file while the provider is down, and activates the cache when it returns.
   bool cold_activation() {
     put_in_backend("/d/f", "old");
     read_and_close("/d/f");
@@ -58,7 +58,7 @@ class RecoveryScenarios : public RecoveryFixture {
     return stale(*run, "/d/f");
   }
 
-  // A marker lands late, after another run had changed the file without being able to tell the provider.
+  // A delayed marker arrives after a later run has changed the file and failed to invalidate it.
   bool late_marker() {
     put_in_backend("/d/f", "old");
     {
@@ -78,7 +78,7 @@ class RecoveryScenarios : public RecoveryFixture {
       provider->add_rule(
           {.op = ScriptedProvider::Op::erase, .key_prefix = "file:", .action = ScriptedProvider::Action::fail});
       EXPECT_EQ(second->write("/d/f", "new"), "ok");
-      EXPECT_FALSE(second->close(50)) << "what could not be told is not settled";
+      EXPECT_FALSE(second->close(50)) << "a failed delete is still pending";
     }
     provider->clear_rules();
     EXPECT_EQ(provider->land_all(), 1U);
@@ -86,7 +86,7 @@ class RecoveryScenarios : public RecoveryFixture {
     return stale(*third, "/d/f");
   }
 
-  // The provider is set back to an older state of one shard: the pointer and the marker stay.
+  // One shard of the provider is rolled back. The pointer and the marker are on another shard.
   bool older_snapshot() {
     put_in_backend("/d/f", "old");
     {
@@ -106,7 +106,7 @@ class RecoveryScenarios : public RecoveryFixture {
     return stale(*next, "/d/f");
   }
 
-  // Failed erases in a run whose clock began anew: old objects have greater stamps than its records.
+  // If the mutation clock restarted, old entries would look newer than the records that invalidate them.
   bool marker_clock() {
     put_in_backend("/d/f", "old");
     {
@@ -125,7 +125,7 @@ class RecoveryScenarios : public RecoveryFixture {
     return stale(*next, "/d/f");
   }
 
-  // What a subtree record refuses is still in the provider when the next run goes on.
+  // An entry invalidated by a subtree record is still in the provider at the next warm start.
   bool marker_records() {
     remote_provider();
     put_in_backend("/d/f", "old");
@@ -140,7 +140,7 @@ class RecoveryScenarios : public RecoveryFixture {
     return stale(*next, "/d/f");
   }
 
-  // A put that timed out in one run lands in the next, after a removal was confirmed.
+  // A put that timed out in one run arrives in the next run, after the file was removed.
   bool marker_marks() {
     put_in_backend("/d/f", "old");
     provider->add_rule({.op = ScriptedProvider::Op::put,
@@ -156,7 +156,7 @@ class RecoveryScenarios : public RecoveryFixture {
     return stale(*next, "/d/f");
   }
 
-  // A fill of the run before is still under way when the next one begins.
+  // A fill of the previous run is still in progress when the next run starts.
   bool close_drains() {
     put_in_backend("/d/f", "old");
     auto first = begin();
@@ -173,7 +173,7 @@ class RecoveryScenarios : public RecoveryFixture {
     return stale(*next, "/d/f");
   }
 
-  // The first run goes on writing after it was closed.
+  // The first run writes after close().
   bool mutation_after_close() {
     put_in_backend("/d/f", "old");
     auto first = begin();
@@ -184,7 +184,7 @@ class RecoveryScenarios : public RecoveryFixture {
     return stale(*next, "/d/f");
   }
 
-  // A failover to a replica that never heard of the last write.
+  // The provider fails over to a replica that missed the last write.
   bool failover() {
     remote_provider();
     put_in_backend("/d/f", "old");
@@ -198,9 +198,9 @@ class RecoveryScenarios : public RecoveryFixture {
     return stale(*run, "/d/f");
   }
 
-  // A mutation comes between the version check of an inherited object and its re-stamping.
+  // A mutation occurs between the version check of an old entry and its update to the new epoch.
   bool restamp_is_fill() {
-    // Ahead of the backend's own time, so that the file is not taken for just changed.
+    // The clock runs ahead of the backend's, so that the file does not look recently modified.
     ManualClock clock(Clock::system().wall_ns() + 60'000'000'000);
     options.clock = &clock;
     options.domain.verify_inherited = true;
@@ -216,13 +216,13 @@ class RecoveryScenarios : public RecoveryFixture {
       if (!std::exchange(once, false)) return;
       EXPECT_EQ(next->remove("/d/f"), "ok");
     });
-    EXPECT_EQ(next->read("/d/f"), "old") << "it was the truth when it was checked";
+    EXPECT_EQ(next->read("/d/f"), "old") << "the entry was valid when it was checked";
     EXPECT_TRUE(next->domain->settler().drain(Deadline::in_ms(20'000)));
     PausePoints::clear();
     return stale(*next, "/d/f");
   }
 
-  // A run with this mount uncached is left out of the marker: nobody told the provider of what changed there.
+  // The file changes during a run that does not cache its mount, so that run's marker must omit the backend.
   bool uncached_mount() {
     put_in_backend("/d/f", "old");
     read_and_close("/d/f");
@@ -231,7 +231,7 @@ class RecoveryScenarios : public RecoveryFixture {
       uncached.mount.enabled = false;
       WriterRun second(uncached, backend, provider);
       EXPECT_TRUE(second.warm());
-      put_in_backend("/d/f", "new");  // by a mount that has no part in the cache at all
+      put_in_backend("/d/f", "new");  // as an uncached mount would
       EXPECT_TRUE(second.close());
     }
     auto next = begin();
@@ -239,7 +239,7 @@ class RecoveryScenarios : public RecoveryFixture {
     return stale(*next, "/d/f");
   }
 
-  // Somebody edits the file while nothing runs.
+  // The file is edited between two runs.
   bool edited_while_down() {
     options.domain.verify_inherited = true;
     options.mount.use.verify_earlier_lives = true;
@@ -251,7 +251,7 @@ class RecoveryScenarios : public RecoveryFixture {
     return stale(*next, "/d/f");
   }
 
-  // The state directory is copied; the original moves on with the cache off.
+  // The state directory is copied. A run with the cache off then updates the original.
   bool copied_state_directory() {
     put_in_backend("/d/f", "old");
     read_and_close("/d/f");
@@ -266,7 +266,7 @@ class RecoveryScenarios : public RecoveryFixture {
     return stale(*next, "/d/f");
   }
 
-  // The wall clock is set back between two runs, so that the object's time seems to go on.
+  // The wall clock is set back between two runs, so that an expired entry looks fresh.
   bool clock_set_back() {
     const int64_t began_ns = Clock::system().wall_ns();
     options.domain.default_ttl_ms = 100'000;
@@ -290,7 +290,7 @@ class RecoveryScenarios : public RecoveryFixture {
     return wrong;
   }
 
-  // A directory gets another file while nothing runs; its listing is of an epoch that was not closed.
+  // A file is added to a directory after the run that cached the listing has crashed.
   bool inherited_listing() {
     options.domain.verify_inherited = true;
     put_in_backend("/d/f", "x");
@@ -300,7 +300,7 @@ class RecoveryScenarios : public RecoveryFixture {
     return names(*begin()) != 2;
   }
 
-  // Another machine writes the same files, and cannot tell the provider of one of them.
+  // A process on another host writes the file and fails to invalidate it.
   bool foreign_pointer() {
     put_in_backend("/d/f", "old");
     auto run = begin();
@@ -309,24 +309,24 @@ class RecoveryScenarios : public RecoveryFixture {
     elsewhere.recovery.state_dir = options.recovery.state_dir + "-elsewhere";
     WriterRun other(elsewhere, backend, provider);
     run->recovery->check_now();
-    (void)run->read("/d/f");  // it would be served from now on
-    changes_untold(other);
+    (void)run->read("/d/f");  // would cache the file again
+    write_without_invalidating(other);
     return stale(*run, "/d/f");
   }
 
-  // A second process of the same machine.
+  // A second process on the same host writes the file.
   bool second_process() {
     put_in_backend("/d/f", "old");
     auto run = begin();
     (void)run->read("/d/f");
     auto second = begin();
-    changes_untold(*second);
+    write_without_invalidating(*second);
     return stale(*run, "/d/f");
   }
 
-  // Two processes that share the files, each with a cache.
+  // Two caching processes use `shared: true`.
   bool shared_processes() {
-    // Ahead of the backend's own time, so that the file is not taken for just changed.
+    // The clock runs ahead of the backend's, so that the file does not look recently modified.
     ManualClock clock(Clock::system().wall_ns() + 60'000'000'000);
     options.clock = &clock;
     options.recovery.shared = true;
@@ -336,24 +336,24 @@ class RecoveryScenarios : public RecoveryFixture {
       auto run = begin();
       auto other = begin();
       (void)run->read("/d/f");
-      changes_untold(*other);
+      write_without_invalidating(*other);
       wrong = stale(*run, "/d/f");
     }
     options.clock = &Clock::system();
     return wrong;
   }
 
-  // Two clients of one process, which knows nothing of the second one's write.
+  // Two clients in one process mount the same directory, and the second one writes.
   bool two_clients() {
     const auto one = client_of("/files");
     const auto other = client_of("/files");
     EXPECT_TRUE(write(*one, "/f", "old"));
     (void)read(*one, "/f");
-    if (!write(*other, "/f", "new")) return true;  // they are in each other's way
+    if (!write(*other, "/f", "new")) return true;  // a lock conflict is a failure too
     return read(*one, "/f") != "new";
   }
 
-  // One of them shows a directory of the other's.
+  // One client mounts a subdirectory of the other's mount.
   bool clients_in_one_another() {
     const auto outer = client_of("/files");
     const auto inner = client_of("/files/sub");
@@ -363,14 +363,14 @@ class RecoveryScenarios : public RecoveryFixture {
     return read(*inner, "/f") != "new";
   }
 
-  // Another process wants to cache a directory inside the one that this process caches.
+  // Fails if another process can lock a subdirectory of the cached directory.
   bool lock_in_another() {
     const auto run = begin();
     RecoveryManager other(options.recovery, provider);
     return other.lock_backend({.identity_hash = 1, .enclosing = {hash64(backend->traits().identity)}}).has_value();
   }
 
-  // A command that gets no lock. Wrong is that the server is driven out of its cache.
+  // Fails if a command that cannot get the lock makes the server stop using its cache.
   bool command_beside_a_server() {
     const auto server = begin();
     const auto command = begin();
@@ -378,20 +378,20 @@ class RecoveryScenarios : public RecoveryFixture {
     return server->stage() != RecoveryStage::active;
   }
 
-  // An erase that failed is still to be made again when the run is killed.
+  // The run crashes while a failed delete is waiting for its retry.
   bool killed_run() {
     options.domain.retry_first_ms = 600'000;
     put_in_backend("/d/f", "old");
     {
       const auto killed = begin();
       (void)killed->read("/d/f");
-      changes_untold(*killed);
+      write_without_invalidating(*killed);
     }
     const auto next = begin();
     return stale(*next, "/d/f");
   }
 
-  // The provider takes no pointer, so a writer on another machine cannot know of this process, nor it of that one.
+  // The provider loses all pointer writes, so writers on different hosts cannot detect each other.
   bool unconfirmed_pointer() {
     put_in_backend("/d/f", "old");
     provider->add_rule(
@@ -402,9 +402,9 @@ class RecoveryScenarios : public RecoveryFixture {
     return stale(*run, "/d/f");
   }
 
-  // Wrong is that an object of a run that was killed is served, though its version is still the file's.
+  // Fails if `inherited: discard` serves an entry of a crashed run, even one that is up to date.
   bool inherited_discard() {
-    // Ahead of the backend's own time, so that the file is not taken for just changed.
+    // The clock runs ahead of the backend's, so that the file does not look recently modified.
     ManualClock clock(Clock::system().wall_ns() + 60'000'000'000);
     options.clock = &clock;
     put_in_backend("/d/f", "text");
@@ -412,8 +412,7 @@ class RecoveryScenarios : public RecoveryFixture {
     return begin()->hits("/d/f");
   }
 
-  // An attempt at the pointer that had failed lands late; later the pointer is evicted. Wrong is that the cache is
-  // left.
+  // A timed-out pointer write arrives late, and then the pointer is evicted. Fails if the cache is deactivated.
   bool own_pointer() {
     provider->add_rule({.op = ScriptedProvider::Op::put,
                         .key_prefix = "epoch:",
@@ -435,17 +434,17 @@ class RecoveryScenarios : public RecoveryFixture {
     auto run = begin();
     (void)run->read("/d/f");
     Child child([&](Child& self) {
-      // What the parent does to files, which a child of a memory file system cannot see.
+      // Stands in for a write by the parent, which the child's copy of the in-memory backend would not show.
       put_in_backend("/d/f", "new");
-      self.say();
+      self.notify_parent();
       return run->read("/d/f") == "new" && run->write("/d/f", "by the child") == "read_only" ? 0 : 1;
     });
-    EXPECT_TRUE(child.wait_for_word());
+    EXPECT_TRUE(child.wait_for_notification());
     return child.wait() != 0;
   }
 
  private:
-  // A whole client of the files in a directory below the root.
+  // Opens an Instance that mounts `directory`, a path below root.
   std::unique_ptr<Instance> client_of(const std::string& directory) const {
     std::filesystem::create_directories(root + directory);
     MountConfig mount;
@@ -464,8 +463,8 @@ class RecoveryScenarios : public RecoveryFixture {
     return client.fs().read(ctx, *Path::parse(path), 0, 0)->str();
   }
 
-  // `run` writes /d/f, if it may, while the provider takes and forgets nothing.
-  void changes_untold(WriterRun& run) {
+  // Tries to write /d/f while all puts and deletes of file entries fail.
+  void write_without_invalidating(WriterRun& run) {
     using Op = ScriptedProvider::Op;
     for (const Op op : {Op::put, Op::erase}) {
       provider->add_rule({.op = op, .key_prefix = "file:", .action = ScriptedProvider::Action::fail});

@@ -1,4 +1,4 @@
-// The orderly end (3.6): its steps in their order, each within a bound, and nothing of it left afterwards.
+// Clean shutdown (docs/design.md, section 3.6): the order of its steps, their time limits, and resource leaks.
 #include <malloc.h>
 #include <sys/wait.h>
 
@@ -23,7 +23,7 @@ int64_t took_ms(const std::function<void()>& work) {
 class Shutdown : public RecoveryFixture {
  protected:
   static constexpr int64_t kCloseMs = 200;
-  static constexpr int64_t kBoundMs = 2'000;  // that, and what a busy machine adds
+  static constexpr int64_t kBoundMs = 2'000;  // kCloseMs plus slack for a busy machine
 
   void SetUp() override {
     RecoveryFixture::SetUp();
@@ -32,7 +32,7 @@ class Shutdown : public RecoveryFixture {
     backend = hooked;
     put_in_backend("/d/f", "data");
   }
-  // Calls of `operation` on the backend stand still until the gate opens.
+  // Blocks backend calls of `operation` until the gate opens.
   void hold(std::string_view operation, const scripted::Gate& gate) {
     hooked->set_before([stands = gate.hook(), operation](std::string_view called, PathView path) {
       if (called == operation) stands(path.text());
@@ -45,8 +45,8 @@ class Shutdown : public RecoveryFixture {
   std::shared_ptr<HookedFileSystem> hooked;
 };
 
-// Fills end first: a read still works, and leaves nothing. Then mutations and erases that wait; then the marker.
-TEST_F(Shutdown, FillsThenMutationsThenErasesThenTheMarker) {
+// Fills stop first, so a read succeeds but is not cached. Mutations and pending deletes finish before the marker.
+TEST_F(Shutdown, DrainsBeforeWritingTheMarker) {
   auto run = begin();
   EXPECT_EQ(run->read("/d/f"), "data");
   put_in_backend("/d/late", "late");
@@ -70,10 +70,10 @@ TEST_F(Shutdown, FillsThenMutationsThenErasesThenTheMarker) {
   });
   EXPECT_TRUE(run->close());
   EXPECT_EQ(steps, (std::vector<std::string>{"stopped", "drained", "marked"}));
-  EXPECT_EQ(run->read("/d/late"), "late") << "backends are open until the last";
+  EXPECT_EQ(run->read("/d/late"), "late") << "backends stay usable after close()";
 }
 
-TEST_F(Shutdown, AReadThatHangsInTheBackendIsNotWaitedForLonger) {
+TEST_F(Shutdown, MeetsDeadlineDespiteAHungRead) {
   auto run = begin();
   const scripted::Gate gate;
   hold("read_file", gate);
@@ -87,7 +87,7 @@ TEST_F(Shutdown, AReadThatHangsInTheBackendIsNotWaitedForLonger) {
   EXPECT_EQ(seen, "data");
 }
 
-TEST_F(Shutdown, AMutationThatHangsInTheBackendIsNotWaitedForLonger) {
+TEST_F(Shutdown, MeetsDeadlineDespiteAHungMutation) {
   auto run = begin();
   const scripted::Gate gate;
   hold("write", gate);
@@ -103,7 +103,7 @@ TEST_F(Shutdown, AMutationThatHangsInTheBackendIsNotWaitedForLonger) {
   EXPECT_EQ(begin()->read("/d/f"), "new");
 }
 
-TEST_F(Shutdown, AnEraseThatCannotBeMadeIsNotWaitedForLonger) {
+TEST_F(Shutdown, MeetsDeadlineDespiteAFailingDelete) {
   auto run = begin();
   EXPECT_EQ(run->read("/d/f"), "data");
   provider->add_rule({.op = Op::erase, .key_prefix = "file:", .action = Action::fail});
@@ -115,7 +115,7 @@ TEST_F(Shutdown, AnEraseThatCannotBeMadeIsNotWaitedForLonger) {
   EXPECT_EQ(begin()->read("/d/f"), "ERROR not_found");
 }
 
-TEST_F(Shutdown, AProviderThatDoesNotAnswerIsNotWaitedForLonger) {
+TEST_F(Shutdown, MeetsDeadlineDespiteAHungProvider) {
   auto run = begin();
   EXPECT_EQ(run->read("/d/f"), "data");
   provider->add_rule({.action = Action::lose, .delay_ms = 60'000});
@@ -123,7 +123,7 @@ TEST_F(Shutdown, AProviderThatDoesNotAnswerIsNotWaitedForLonger) {
   EXPECT_EQ(run->read("/d/f"), "data");
 }
 
-TEST_F(Shutdown, ALookAtThePointerThatHangsIsNotWaitedForLonger) {
+TEST_F(Shutdown, MeetsDeadlineDespiteAHungPointerCheck) {
   options.recovery.pointer_check_ms = 10;
   auto run = begin();
   EXPECT_EQ(run->read("/d/f"), "data");
@@ -137,7 +137,7 @@ TEST_F(Shutdown, ALookAtThePointerThatHangsIsNotWaitedForLonger) {
 
 class OpenAndClose : public InstanceFixture {
  protected:
-  struct Left {
+  struct Resources {
     size_t threads = 0;
     size_t descriptors = 0;
     size_t resident_bytes = 0;
@@ -145,7 +145,7 @@ class OpenAndClose : public InstanceFixture {
   static size_t entries_of(const std::string& directory) {
     return static_cast<size_t>(std::distance(std::filesystem::directory_iterator(directory), {}));
   }
-  static Left left() {
+  static Resources resources_in_use() {
     (void)::malloc_trim(0);
     std::ifstream statm("/proc/self/statm");
     size_t size = 0;
@@ -159,8 +159,8 @@ class OpenAndClose : public InstanceFixture {
     const Deadline until = Deadline::in_ms(5'000);
     while (entries_of("/proc/self/task") > threads && !until.expired()) (void)::poll(nullptr, 0, 1);
   }
-  void expect_nothing_left(const Config& config, int cycles) {
-    expect_nothing_left(cycles, [&](int i) {
+  void expect_no_leaks(const Config& config, int cycles) {
+    expect_no_leaks(cycles, [&](int i) {
       auto instance = open(config);
       ASSERT_TRUE(instance);
       ASSERT_EQ(write(*instance, "/f", std::to_string(i)), "");
@@ -168,12 +168,12 @@ class OpenAndClose : public InstanceFixture {
       ASSERT_TRUE(close(*instance));
     });
   }
-  static void expect_nothing_left(int cycles, const std::function<void(int)>& cycle) {
+  static void expect_no_leaks(int cycles, const std::function<void(int)>& cycle) {
     for (int i = 0; i < 20; ++i) cycle(i);
-    const Left before = left();
+    const Resources before = resources_in_use();
     for (int i = 0; i < cycles; ++i) cycle(i);
     wait_for_threads(before.threads);
-    const Left after = left();
+    const Resources after = resources_in_use();
     EXPECT_EQ(after.threads, before.threads);
     EXPECT_EQ(after.descriptors, before.descriptors);
     EXPECT_EQ(::waitpid(-1, nullptr, WNOHANG), -1) << "a child process is left";
@@ -185,12 +185,12 @@ class OpenAndClose : public InstanceFixture {
   }
 };
 
-TEST_F(OpenAndClose, AThousandTimesLeaveNoThreadDescriptorChildOrMemory) { expect_nothing_left(config(), 1'000); }
+TEST_F(OpenAndClose, RepeatedlyLeaksNothing) { expect_no_leaks(config(), 1'000); }
 
-TEST_F(OpenAndClose, MemoryThatIsMountedAndLetGoLeavesNothing) {
+TEST_F(OpenAndClose, MountingAndUnmountingMemfsLeaksNothing) {
   auto instance = open(config());
   ASSERT_TRUE(instance);
-  expect_nothing_left(300, [&](int i) {
+  expect_no_leaks(300, [&](int i) {
     ASSERT_TRUE(instance->mount({.path = "/memory", .type = "memfs"}));
     ASSERT_EQ(write(*instance, "/memory/f", std::to_string(i)), "");
     ASSERT_EQ(read(*instance, "/memory/f"), std::to_string(i));
@@ -199,15 +199,15 @@ TEST_F(OpenAndClose, MemoryThatIsMountedAndLetGoLeavesNothing) {
   EXPECT_TRUE(close(*instance));
 }
 
-TEST_F(OpenAndClose, AHundredTimesWithADiskLeaveNothingEither) {
+TEST_F(OpenAndClose, RepeatedlyWithADiskTierLeaksNothing) {
   std::filesystem::create_directories(root + "/disk");
-  expect_nothing_left(config("      embedded: {dram_bytes: 16MiB, disk: {directories: ['" + root +
-                             "/disk'], capacity_bytes: 256MiB, bucket_bytes: 8MiB, min_free_bytes: 0}}\n"),
-                      100);
+  expect_no_leaks(config("      embedded: {dram_bytes: 16MiB, disk: {directories: ['" + root +
+                         "/disk'], capacity_bytes: 256MiB, bucket_bytes: 8MiB, min_free_bytes: 0}}\n"),
+                  100);
 }
 
-// What a client holds of a cache that was closed is of no harm: it reads on, past the cache.
-TEST_F(OpenAndClose, PrefetchFillsDrainMarkerProviderAndBackendsInThatOrder) {
+// After close() the instance stays usable and bypasses the cache.
+TEST_F(OpenAndClose, ClosesComponentsInOrder) {
   std::filesystem::create_directories(root + "/disk");
   auto instance = open(config("      embedded: {dram_bytes: 16MiB, disk: {directories: ['" + root +
                               "/disk'], capacity_bytes: 256MiB, bucket_bytes: 8MiB, min_free_bytes: 0}}\n"));

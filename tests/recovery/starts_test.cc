@@ -1,4 +1,4 @@
-// How a run begins (3.6): what it reads, what it writes first, and what it may take over from the runs before.
+// Startup (docs/design.md, section 3.6): the order of its steps, and which entries of earlier runs may be reused.
 #include <algorithm>
 #include <fstream>
 
@@ -28,7 +28,7 @@ class Startup : public RecoveryFixture {
   static uint64_t count(WriterRun& run, CacheCounter counter) { return run.domain->counters().read(counter); }
 };
 
-TEST_F(Startup, AfterAKillThereIsNoMarkerAndTheEpochIsNew) {
+TEST_F(Startup, IsColdAfterACrash) {
   put_in_backend("/d/f", "text");
   read_and_close("/d/f");
   EXPECT_TRUE(has_key("clean:"));
@@ -36,7 +36,7 @@ TEST_F(Startup, AfterAKillThereIsNoMarkerAndTheEpochIsNew) {
     auto killed = begin();
     EXPECT_TRUE(killed->warm());
     EXPECT_TRUE(killed->hits("/d/f"));
-    EXPECT_FALSE(has_key("clean:")) << "its time is over as soon as it was used";
+    EXPECT_FALSE(has_key("clean:")) << "a warm start deletes the marker";
   }
   EXPECT_FALSE(has_key("clean:"));
   auto next = begin();
@@ -44,7 +44,7 @@ TEST_F(Startup, AfterAKillThereIsNoMarkerAndTheEpochIsNew) {
   EXPECT_FALSE(next->hits("/d/f"));
 }
 
-TEST_F(Startup, WithAProviderOfThisProcessNothingIsWrittenAnywhere) {
+TEST_F(Startup, WritesNoRecordsWithAVolatileProvider) {
   options.recovery.outlives = false;
   put_in_backend("/d/f", "text");
   uint64_t first_epoch = 0;
@@ -54,14 +54,14 @@ TEST_F(Startup, WithAProviderOfThisProcessNothingIsWrittenAnywhere) {
     EXPECT_TRUE(run->hits("/d/f"));
     EXPECT_EQ(run->write("/d/f", "new"), "ok");
     first_epoch = run->domain->epoch();
-    EXPECT_FALSE(run->close()) << "there is nothing to promise";
+    EXPECT_FALSE(run->close()) << "a volatile provider needs no marker";
   }
   EXPECT_FALSE(has_key("epoch:") || has_key("clean:"));
   EXPECT_EQ(last_writer(), 0U);
   EXPECT_NE(begin()->domain->epoch(), first_epoch);
 }
 
-TEST_F(Startup, WithoutAStateDirectoryEveryOneIsCold) {
+TEST_F(Startup, IsAlwaysColdWithoutAStateDirectory) {
   options.recovery.state_dir.clear();
   options.recovery.lock_dir = root;
   put_in_backend("/d/f", "text");
@@ -75,7 +75,7 @@ TEST_F(Startup, WithoutAStateDirectoryEveryOneIsCold) {
   }
 }
 
-TEST_F(Startup, BeforeThePointerIsConfirmedNothingIsServedOrStored) {
+TEST_F(Startup, BypassesTheCacheUntilThePointerIsWritten) {
   put_in_backend("/d/f", "text");
   provider->add_rule({.op = Op::put, .key_prefix = "epoch:", .action = Action::lose});
   auto run = begin();
@@ -91,7 +91,7 @@ TEST_F(Startup, BeforeThePointerIsConfirmedNothingIsServedOrStored) {
   EXPECT_TRUE(run->hits("/d/f"));
 }
 
-TEST_F(Startup, EachAttemptAtThePointerNamesAFreshLifeWhichTheWitnessNamesFirst) {
+TEST_F(Startup, EachClaimFirstRecordsANewRunId) {
   put_in_backend("/d/f", "text");
   std::vector<uint64_t> named;
   PausePoints::set_handler("recovery.before_pointer", [&] { named.push_back(last_writer()); });
@@ -104,7 +104,7 @@ TEST_F(Startup, EachAttemptAtThePointerNamesAFreshLifeWhichTheWitnessNamesFirst)
   EXPECT_EQ(pointer()->run_id, named[2]);
 }
 
-TEST_F(Startup, ANewEpochInsideALifeTakesAFreshOne) {
+TEST_F(Startup, NewEpochUsesANewRunId) {
   put_in_backend("/d/f", "text");
   auto run = begin();
   EXPECT_FALSE(run->hits("/d/f"));
@@ -122,7 +122,7 @@ TEST_F(Startup, ANewEpochInsideALifeTakesAFreshOne) {
   EXPECT_TRUE(begin()->warm());
 }
 
-TEST_F(Startup, WithTheCacheOffTheWitnessMovesBeforeTheFirstMutationReachesTheBackendAndNotOtherwise) {
+TEST_F(Startup, WithTheCacheOffOnlyAMutationUpdatesTheLastWriter) {
   put_in_backend("/d/f", "old");
   read_and_close("/d/f");
   const uint64_t of_the_cache = last_writer();
@@ -144,8 +144,8 @@ TEST_F(Startup, WithTheCacheOffTheWitnessMovesBeforeTheFirstMutationReachesTheBa
   EXPECT_NE(seen, of_the_cache);
 }
 
-// Nobody may change a file whose change the next run would not hear of.
-TEST_F(Startup, WithoutAWitnessThatCanBeWrittenNothingIsChanged) {
+// The next run could not detect such a change.
+TEST_F(Startup, MutationFailsIfTheLastWriterCannotBeRecorded) {
   put_in_backend("/d/f", "old");
   read_and_close("/d/f");
   auto off = begin_off();
@@ -154,10 +154,10 @@ TEST_F(Startup, WithoutAWitnessThatCanBeWrittenNothingIsChanged) {
     std::ofstream(options.recovery.state_dir) << "no directory";
   });
   EXPECT_NE(off->write("/d/f", "new"), "ok");
-  EXPECT_EQ(truth("/d/f"), "old");
+  EXPECT_EQ(backend_content("/d/f"), "old");
 }
 
-class Inherited : public Startup {
+class OlderEpoch : public Startup {
  protected:
   void SetUp() override {
     Startup::SetUp();
@@ -165,19 +165,19 @@ class Inherited : public Startup {
     hooked = std::make_shared<HookedFileSystem>(backend);
     backend = hooked;
     put_in_backend("/d/f", "old");
-    (void)begin()->read("/d/f");  // and is killed
+    (void)begin()->read("/d/f");  // the run then crashes
   }
   void TearDown() override {
-    run.reset();  // before its clock
+    run.reset();  // the run uses the clock
     Startup::TearDown();
   }
-  // Ahead of the backend's own time, so that the file is not taken for just changed.
+  // The clock runs ahead of the backend's, so that the file does not look recently modified.
   ManualClock clock{Clock::system().wall_ns() + 60'000'000'000};
   std::shared_ptr<HookedFileSystem> hooked;
   std::unique_ptr<WriterRun> run;
 };
 
-TEST_F(Inherited, AFileIsCheckedOnceAndThenServed) {
+TEST_F(OlderEpoch, EntryIsRevalidatedOnce) {
   options.domain.verify_inherited = true;
   run = begin();
   EXPECT_FALSE(run->warm());
@@ -189,7 +189,7 @@ TEST_F(Inherited, AFileIsCheckedOnceAndThenServed) {
   EXPECT_EQ(count(*run, CacheCounter::revalidated), 1U);
 }
 
-TEST_F(Inherited, AFileThatChangedIsReadAnew) {
+TEST_F(OlderEpoch, ChangedFileIsReadAgain) {
   put_in_backend("/d/f", "new");
   options.domain.verify_inherited = true;
   run = begin();
@@ -197,7 +197,7 @@ TEST_F(Inherited, AFileThatChangedIsReadAnew) {
   EXPECT_EQ(count(*run, CacheCounter::revalidate_failed), 1U);
 }
 
-TEST_F(Inherited, WhereTheBackendTellsNoVersionItIsAMiss) {
+TEST_F(OlderEpoch, EntryIsAMissIfTheBackendHasNoVersions) {
   options.domain.verify_inherited = true;
   run = begin();
   hooked->set_before([](std::string_view operation, PathView path) {
@@ -208,7 +208,7 @@ TEST_F(Inherited, WhereTheBackendTellsNoVersionItIsAMiss) {
   EXPECT_EQ(run->read("/d/f"), "old");
 }
 
-TEST_F(Inherited, WithDiscardItIsAMissUnasked) {
+TEST_F(OlderEpoch, DiscardSkipsTheVersionCheck) {
   options.domain.verify_inherited = false;
   run = begin();
   hooked->forget_calls();
@@ -217,10 +217,10 @@ TEST_F(Inherited, WithDiscardItIsAMissUnasked) {
   EXPECT_TRUE(run->hits("/d/f"));
 }
 
-class SetBack : public Startup {};
+class ProviderRollback : public Startup {};
 
-// All of it, pointer and marker too, to a state in which an earlier run had closed in order.
-TEST_F(SetBack, BetweenTwoLivesTheNextOneIsCold) {
+// The whole provider, including pointer and marker, is restored to its state after an earlier clean shutdown.
+TEST_F(ProviderRollback, BetweenRunsCausesAColdStart) {
   put_in_backend("/d/f", "old");
   read_and_close("/d/f");
   const ScriptedProvider::State snapshot = provider->snapshot();
@@ -235,8 +235,8 @@ TEST_F(SetBack, BetweenTwoLivesTheNextOneIsCold) {
   EXPECT_FALSE(stale(*third, "/d/f"));
 }
 
-// While a run runs, with no word of it in the incarnation: found out when the pointer is looked at.
-TEST_F(SetBack, UnderALifeItsEpochEnds) {
+// The incarnation does not change, so only the pointer check can detect the rollback.
+TEST_F(ProviderRollback, DuringARunEndsTheEpoch) {
   put_in_backend("/d/f", "old");
   read_and_close("/d/f");
   ScriptedProvider::State before_its_start = provider->snapshot();
@@ -250,7 +250,7 @@ TEST_F(SetBack, UnderALifeItsEpochEnds) {
   EXPECT_EQ(run->stage(), RecoveryStage::active);
   EXPECT_FALSE(stale(*run, "/d/f"));
   EXPECT_EQ(pointer()->run_id, run->recovery->run_id());
-  // To a pointer of its own that it has replaced since.
+  // Roll back to an earlier pointer of the same process.
   provider->restore(std::move(of_its_start));
   run->recovery->check_now();
   EXPECT_EQ(run->stage(), RecoveryStage::active);

@@ -167,7 +167,7 @@ TEST_P(RedisCoherence, OnlyTheEpochPointerIsDeleted) {
       EXPECT_EQ(server.cli({"DEL", key}), "1") << key;
       EXPECT_TRUE(eventually([&] { return server.cli({"EXISTS", key}) == "1"; }));
     }
-    // The pointer is there a moment before the process says so.
+    // The pointer is written shortly before the status reports it.
     EXPECT_TRUE(eventually([&] {
       const auto report = stack.recovery()->report();
       return report.claims >= claims + 3 && report.stage == RecoveryStage::active;

@@ -1,5 +1,4 @@
-// Processes of the cache's process over a real server that stays: closed in order or killed, they leave there what the
-// next one must not believe, and provider writes that land in it.
+// Restarts the writing process many times over one Redis server, by clean shutdown or SIGKILL. No read may be stale.
 #include <fmt/core.h>
 
 #include <cstdlib>

@@ -1,14 +1,11 @@
-// run_with_restarts: a stress run whose process ends again and again, closed in order or killed, over a backend and a
-// provider that stay.
+// run_with_restarts: a stress test that repeatedly restarts the writing process over one backend and one provider.
 //
-// Each process is a child process that builds the cache anew over what earlier ones left: the backend's files, the
-// engine's objects, the state directory, and provider writes that had timed out and land only now. The oracle begins
-// each process by looking at the whole backend, so an answer that is older than what lies there is wrong, whichever
-// process stored it. Each process begins with a look at everything through the cache, the last one does nothing else.
-// How a process ends is drawn from the seed: in order; closed while its threads go on; killed while it starts, works or
-// closes. Some begin without the provider. A process that hangs or breaks ends the run with an error. Not for: edits
-// behind the cache while nothing runs (tests/recovery/random_restarts_test.cc). Thread-safety: the calling process must
-// have no other thread: it forks.
+// Each child process inherits the backend's files, the provider's entries, the state directory, and delayed provider
+// writes. It initializes the oracle from the backend and reads everything through the cache, so it detects stale
+// entries of any earlier process. The seed decides how a process ends: a clean shutdown, a close while its threads keep
+// working, or SIGKILL. Some processes start without the provider. A process that hangs or crashes fails the test.
+// tests/recovery/random_restarts_test.cc covers external edits between processes.
+// Thread-safety: forks, so the calling process must have no other threads.
 #pragma once
 
 #include "tools/stress/runner.h"

@@ -36,8 +36,7 @@ struct StressSetting {
   // Changes what the provider says of itself (it can only be made less able). Absent: as it is.
   std::function<void(ProviderCapabilities&)> limit;
   uint64_t near_bytes = 0;  // of a near tier in front of the provider; 0 = none
-  bool recovery =
-      false;  // pointer and last-writer record as a real process has them: the cache is left and joined again
+  bool recovery = false;    // use a RecoveryManager, as a real process does
   // The run is many processes of a process, closed or killed (restarts.h). `provider` and `backend` are made from it.
   std::optional<Lasting> lasting;
   std::string kept_dir;  // of such a run: what one process leaves for the next; "" = nothing stays
