@@ -252,7 +252,7 @@ ExitCode run_cache_warm(Session& session, const std::string& typed) {
     }
     const auto report = instance.warm_cache(ctx, path);
     if (!report) return console.report("cache warm", report.error());
-    if (instance.cache_report().life != "joined") {
+    if (instance.cache_report().availability != "active") {
       return console.report("cache warm", ErrorCode::unavailable, "the cache is not in use; see `ragfs cache stats`");
     }
     const ExitCode code = report->failed == 0 ? ExitCode::ok : ExitCode::io;

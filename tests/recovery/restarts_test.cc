@@ -162,7 +162,7 @@ TEST_F(RedisRestarts, StartWithoutTheProviderActivatesLaterWithANewEpoch) {
   EXPECT_EQ(run(trusting(), [&](Instance& instance) { return matches_backend(instance); }), 0);
   redis->kill();
   const auto activates = [&](Instance& instance) {
-    if (instance.cache_report().recovery != "apart" || !write(instance, "/f", "new").empty()) return false;
+    if (instance.cache_report().availability != "bypassed" || !write(instance, "/f", "new").empty()) return false;
     redis->start();
     return instance.rejoin_cache(Deadline::in_ms(20'000)).has_value() && matches_backend(instance) &&
            hits(instance, "/f");
@@ -213,10 +213,10 @@ TEST_F(RedisRestarts, AnotherWriterDeactivatesTheCacheUntilRejoin) {
   elsewhere.resume();
   EXPECT_EQ(elsewhere.wait(), 0);
   const Deadline until = Deadline::in_ms(30'000);  // the pointer is checked every five seconds
-  while (instance->cache_report().recovery != "left" && !until.expired()) {
+  while (instance->cache_report().availability != "superseded" && !until.expired()) {
     (void)::poll(nullptr, 0, 50);
   }
-  EXPECT_EQ(instance->cache_report().recovery, "left");
+  EXPECT_EQ(instance->cache_report().availability, "superseded");
   EXPECT_EQ(read(*instance, "/f"), "by the other");
   EXPECT_FALSE(hits(*instance, "/f"));
   EXPECT_TRUE(instance->rejoin_cache(Deadline::in_ms(10'000)));
