@@ -1,10 +1,9 @@
-// Bytes: a reference-counted, immutable slice of memory.
+// Bytes: an immutable, reference-counted slice of memory, for passing file contents and cache objects without copying.
 //
-// For: handing file contents and cache objects around without copying. A DRAM hit returns a Bytes that pins the cache
-// entry; slicing it costs one reference. Not for: building content (use std::string or ByteBuffer, then take it over).
-//
-// Thread-safety: distinct Bytes of one buffer may be used from any threads (the count is atomic); one Bytes object is
-// not synchronised. The memory behind it never changes while any Bytes refers to it.
+// A memory hit returns a Bytes that pins the cache entry, so it stays valid after eviction. To build contents, fill a
+// std::string or a ByteBuffer and convert it. Functions that allocate throw std::bad_alloc, as the standard library
+// does.
+// Thread safety: different Bytes objects may share a buffer across threads. A single object is not synchronized.
 #pragma once
 
 #include <atomic>
@@ -16,17 +15,19 @@
 
 namespace ragfs {
 
-// What keeps the memory of a Bytes alive. A cache entry derives from it, so that pinning the entry is one increment.
-// `release` runs when the last reference is dropped, on the thread that dropped it, and must not block.
+// The intrusive reference count of the memory behind a Bytes. A cache entry derives from it, so pinning the entry is
+// one atomic increment. The count starts at 1.
 class BytesOwner {
  public:
+  // Frees the owner. Runs on the thread that drops the last reference and must not block.
   using Release = void (*)(BytesOwner*) noexcept;
   explicit BytesOwner(Release release) : release_(release) {}
   BytesOwner(const BytesOwner&) = delete;
   BytesOwner& operator=(const BytesOwner&) = delete;
 
+  // The caller must already hold a reference.
   void add_ref() noexcept { refs_.fetch_add(1, std::memory_order_relaxed); }
-  // Takes a reference only while others exist: for an owner found in an index without a lock.
+  // Adds a reference unless the count is 0. For an owner that was found in an index without holding a lock.
   bool try_add_ref() noexcept {
     uint32_t seen = refs_.load(std::memory_order_relaxed);
     while (seen != 0) {
@@ -36,28 +37,27 @@ class BytesOwner {
     return false;
   }
   void drop_ref() noexcept {
-    // acq_rel: what other holders did with the memory happens before its release.
+    // acq_rel: other holders' accesses to the memory happen before its release.
     if (refs_.fetch_sub(1, std::memory_order_acq_rel) == 1) release_(this);
   }
   uint32_t refs() const noexcept { return refs_.load(std::memory_order_relaxed); }
 
-  // A word that the cache may leave with the object ("validated through clock N"); 0 when nothing was left.
-  std::atomic<uint64_t>& note() noexcept { return note_; }
+  // One word that stays with the buffer, initially 0. The cache stores the sequence number of its last validation here.
+  std::atomic<uint64_t>& user_data() noexcept { return user_data_; }
 
  protected:
   ~BytesOwner() = default;
 
-  // For owners in memory that is reused in place while try_add_ref() may still look at it: begins a new life of an
-  // owner whose count is 0 (zeroed memory is one). What was written to the memory before is seen by whoever adds a
-  // reference.
-  void revive(Release release) noexcept {
-    note_.store(0, std::memory_order_relaxed);
+  // Reuses an owner whose count is 0 (zeroed memory qualifies) while try_add_ref() may run concurrently. Sets the count
+  // to 1. Earlier writes to the memory are visible to any thread that then adds a reference.
+  void reinitialize(Release release) noexcept {
+    user_data_.store(0, std::memory_order_relaxed);
     release_ = release;
     refs_.store(1, std::memory_order_release);
   }
 
  private:
-  std::atomic<uint64_t> note_{0};
+  std::atomic<uint64_t> user_data_{0};
   Release release_;
   std::atomic<uint32_t> refs_{1};
 };
@@ -80,34 +80,35 @@ class Bytes {
     if (owner_ != nullptr) owner_->drop_ref();
   }
 
-  // Copies `text` into memory of its own.
+  // Copies `text` into a new buffer.
   static Bytes copy(std::string_view text);
-  // Takes a string over without copying its characters.
+  // Takes ownership of `text` without copying its characters.
   static Bytes from_string(std::string text);
-  // Wraps memory that `owner` keeps alive; takes over one reference that the caller holds.
+  // Wraps memory that `owner` keeps alive. The caller transfers one reference to the result.
   static Bytes adopt(const char* data, size_t size, BytesOwner* owner) noexcept { return Bytes(data, size, owner); }
-  // Memory that outlives every Bytes, such as a literal.
+  // Wraps memory that outlives the result and all its copies, such as a string literal.
   static Bytes from_static(std::string_view text) noexcept { return Bytes(text.data(), text.size(), nullptr); }
 
+  // data() and view() are valid while any Bytes refers to the buffer. The data is not NUL-terminated.
   const char* data() const noexcept { return data_; }
   size_t size() const noexcept { return size_; }
   bool empty() const noexcept { return size_ == 0; }
   std::string_view view() const noexcept { return {data_, size_}; }
   std::string str() const { return std::string(view()); }
 
-  // The bytes from `offset` on, at most `size` of them; empty when offset is past the end. Shares the memory.
+  // Returns up to `size` bytes at `offset`, sharing the buffer. The result is empty if `offset` is past the end.
   Bytes slice(size_t offset, size_t size = SIZE_MAX) const& noexcept;
-  // The same out of a Bytes that is not needed any more: hands its reference over instead of taking one.
+  // The same, but moves this object's reference instead of adding one.
   Bytes slice(size_t offset, size_t size = SIZE_MAX) && noexcept;
 
-  // Leaves the first bytes out, in place; `size` is at most size(). As std::string_view's.
+  // Drops the first `size` bytes from this slice. Requires `size <= size()`.
   void remove_prefix(size_t size) noexcept {
     data_ += size;
     size_ -= size;
   }
 
-  // The owner's note, or nullptr where nothing owns the memory.
-  std::atomic<uint64_t>* note() const noexcept { return owner_ == nullptr ? nullptr : &owner_->note(); }
+  // Returns BytesOwner::user_data(), or nullptr if the memory has no owner.
+  std::atomic<uint64_t>* user_data() const noexcept { return owner_ == nullptr ? nullptr : &owner_->user_data(); }
 
   void swap(Bytes& other) noexcept {
     std::swap(data_, other.data_);
@@ -124,11 +125,10 @@ class Bytes {
   BytesOwner* owner_ = nullptr;
 };
 
-// Memory that is filled once and then becomes Bytes without a copy (a read buffer).
-// Not zeroed at start. Not synchronised.
+// A writable buffer that is filled once and then converted to Bytes without a copy. Not synchronized.
 class ByteBuffer {
  public:
-  // Never fails for sizes the process can allocate; a size of 0 gives an empty buffer.
+  // Allocates uninitialized memory. The capacity may be 0.
   explicit ByteBuffer(size_t capacity_bytes);
   ByteBuffer(ByteBuffer&& other) noexcept : owner_(std::exchange(other.owner_, nullptr)), capacity_(other.capacity_) {}
   ByteBuffer(const ByteBuffer&) = delete;
@@ -138,7 +138,7 @@ class ByteBuffer {
 
   char* data() noexcept;
   size_t capacity() const noexcept { return capacity_; }
-  // The first `size` bytes (<= capacity) as Bytes; the buffer is empty afterwards.
+  // Transfers the first `size` bytes, at most capacity(), to the result. The buffer must not be used afterwards.
   Bytes take(size_t size) && noexcept;
 
  private:

@@ -1,8 +1,9 @@
-// Context: what one call carries through all layers. Deadline: until when it may wait.
+// Context: the caller's identity, options and deadline for one FileSystem call. Deadline: the time at which a wait
+// ends.
 //
-// For: the caller's account, its lock lease, its flags and its deadline. A Context is made by an interface (CLI, HTTP,
-// Python) for one call and passed by const reference. Not for: configuration, or anything that outlives the call.
-// Thread-safety: calls never modify a Context, so concurrent calls may share one.
+// The caller creates a Context and every layer receives it by const reference. It holds inputs only; a call reports
+// everything through its result. A default Context has no deadline and no restrictions.
+// Thread safety: calls never modify a Context, so concurrent calls may share one.
 #pragma once
 
 #include <atomic>
@@ -15,11 +16,12 @@
 
 namespace ragfs {
 
-// A point of Clock::system()'s monotonic time. Value type.
+// A point in Clock::system()'s monotonic time. A value type.
 class Deadline {
  public:
   // Never expires.
   constexpr Deadline() = default;
+  // A deadline relative to now. A value of 0 or less has already expired.
   static Deadline in_ms(int64_t ms) { return in_ns(ms * 1'000'000); }
   static Deadline in_ns(int64_t ns) { return Deadline(Clock::system().monotonic_ns() + ns); }
   static constexpr Deadline at_ns(int64_t monotonic_ns) { return Deadline(monotonic_ns); }
@@ -27,10 +29,9 @@ class Deadline {
 
   bool is_never() const { return at_ns_ == kNever; }
   bool expired() const { return !is_never() && Clock::system().monotonic_ns() >= at_ns_; }
-  // Nanoseconds left; 0 when expired; the largest int64 when it never expires.
+  // Returns 0 after expiry, and the largest int64_t for a deadline that never expires.
   int64_t remaining_ns() const;
   int64_t at_monotonic_ns() const { return at_ns_; }
-  // The earlier of two.
   static Deadline earlier(Deadline a, Deadline b) { return a.at_ns_ < b.at_ns_ ? a : b; }
 
  private:
@@ -46,29 +47,34 @@ inline int64_t Deadline::remaining_ns() const {
 }
 
 struct Context {
-  std::string account;                 // tenant of the caller; "" where the interface has none
-  std::string lease_ref;               // a path-lock lease that covers this call's mutations; "" = none
-  Deadline deadline;                   // for every wait made on the call's behalf
-  bool bypass_cache = false;           // read, stat, ls, exists: ask the backend; the answer may still be cached
-  bool disable_auto_pathlock = false;  // mutate without taking the user path lock (the mutation lock is still taken)
+  // The caller's tenant; empty if there is none.
+  std::string account;
+  // A path-lock lease that must cover this call's mutations; empty if the caller holds none.
+  std::string lease_ref;
+  // Bounds every wait made on behalf of the call.
+  Deadline deadline;
+  // Read from the backend even if the object is cached. The result may still be stored in the cache.
+  bool bypass_cache = false;
+  // Mutate without taking the user-visible path lock. The cache's mutation lock is still taken.
+  bool disable_auto_pathlock = false;
 
-  // False: a read that changes state (queuefs dequeue) fails with permission_denied.
+  // If false, a read with side effects (a queuefs dequeue) fails with permission_denied.
   bool allow_destructive_reads = true;
 
-  // The caller's root, as a path of the whole tree, also below the mount table. The interface checks that the paths of
-  // a call are within it. Backends with symlinks must not follow a link out of it.
+  // The subtree that the caller is confined to. It is a path of the whole tree, even below the mount table. The caller
+  // must check that the paths of the call are within it; backends do not follow symlinks out of it.
   Path root;
   bool is_confined() const { return !root.view().is_root(); }
 
-  // Nobody asked for the answer yet: what it leaves in a cache may push out nothing that was used.
-  bool reads_ahead = false;
+  // The call is speculative: objects that it caches must not evict objects that have been used.
+  bool is_prefetch = false;
 
-  // True from the moment that nobody waits for the answer any more; nullptr = somebody always does. Outlives the call.
-  const std::atomic<bool>* abandoned = nullptr;
+  // Optional cancellation flag, set when the result is no longer needed. Not owned; must outlive the call.
+  const std::atomic<bool>* cancelled = nullptr;
 
-  // Work that goes on for long asks this between its steps, and ends as one that ran out of time.
-  bool is_over() const {
-    return deadline.expired() || (abandoned != nullptr && abandoned->load(std::memory_order_relaxed));
+  // Long operations check this between steps and fail with timeout when it returns true.
+  bool should_stop() const {
+    return deadline.expired() || (cancelled != nullptr && cancelled->load(std::memory_order_relaxed));
   }
 };
 

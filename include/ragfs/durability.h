@@ -1,5 +1,5 @@
-// Durability: what an acknowledged mutation is guaranteed to survive (docs/durability.md).
-// Thread-safety: a value and pure functions.
+// Durability: what an acknowledged mutation is guaranteed to survive. See docs/durability.md.
+// Thread safety: a value type and pure functions.
 #pragma once
 
 #include <cstdint>
@@ -9,15 +9,16 @@
 
 namespace ragfs {
 
-// Ordered from the weakest guarantee to the strongest. A backend may provide more than it is asked for.
+// Ordered from the weakest guarantee to the strongest. A backend may provide more than is requested.
 enum class Durability : uint8_t {
-  none,    // a power cut may lose recent mutations and leave recently written files empty
-  atomic,  // a power cut may lose recent mutations, but a whole-file write takes effect completely or not at all
-  sync,    // every acknowledged mutation survives a power cut
+  none,    // a power failure may lose recent mutations and leave recently written files empty
+  atomic,  // a power failure may lose recent mutations, but never leaves a partial whole-file write
+  sync,    // every acknowledged mutation survives a power failure
 };
 
 // Parses "sync", "atomic" or "none". Errors: config.
 Result<Durability> parse_durability(std::string_view text);
+// Returns the static name that parse_durability() accepts.
 std::string_view durability_name(Durability durability);
 
 }  // namespace ragfs

@@ -1,10 +1,7 @@
-// The one error type of the project.
+// Error and Result<T>: how every function of this library reports failure. Exceptions do not cross a public function.
 //
-// Error carries a code that a program can branch on, a sentence that a person can act on, and, where a system call
-// failed, its errno. Result<T> is std::expected<T, Error>: exceptions do not cross a public function.
-// Not for: control flow of the hot path. A cache miss is a value (an empty optional), never an Error.
-//
-// Thread-safety: values; no shared state.
+// Creating an Error allocates, so expected outcomes on hot paths are values: a cache miss is an empty optional.
+// Thread safety: value types and pure functions.
 #pragma once
 
 #include <cstdint>
@@ -15,8 +12,7 @@
 
 namespace ragfs {
 
-// Kinds of failure. The first block is what a user of the file system sees (the text of kind_label() and the order
-// follow the RAGFS interface); the second block is what a cache provider answers; the third is this project's own.
+// The first group matches upstream RAGFS in order and in kind_label() text.
 enum class ErrorCode : uint8_t {
   not_found,
   already_exists,
@@ -37,26 +33,26 @@ enum class ErrorCode : uint8_t {
   would_block,
   context_missing,
   internal,
-  // providers
-  unavailable,       // the engine could not be asked (connection refused, breaker open, closed)
-  invalid_argument,  // the key, the value or a limit is wrong: retrying cannot help
-  invalid_data,      // the engine answered something that is not a value
-  too_large,         // the value exceeds what the engine takes
+  // Returned by cache providers.
+  unavailable,       // the provider cannot be reached: connection refused, circuit breaker open, or closed
+  invalid_argument,  // invalid key, value or limit; a retry cannot succeed
+  invalid_data,      // malformed response or stored value
+  too_large,         // the value exceeds a size limit
   full,              // no space, and nothing could be evicted
-  // ours
-  cache_not_updated,  // strict mode: the backend WAS changed, the cache could not be told; do not repeat an append
-  read_only,          // this process may not mutate (another writer holds the namespace)
-  lock_conflict,      // a path lock is held by somebody else
-  stale_handle,       // the thing this handle named was renamed, removed or unmounted
-  not_supported,      // a feature that this build or this backend does not have
+  // Specific to this implementation.
+  cache_not_updated,  // strict mode: the backend was changed but invalidation failed; do not repeat an append
+  read_only,          // mutations are not allowed, for example because another writer owns the namespace
+  lock_conflict,      // another owner holds a conflicting path lock
+  stale_handle,       // the handle's file was renamed, removed or unmounted
+  not_supported,      // this build or backend lacks the feature
   cancelled,
 };
 
 inline constexpr size_t kErrorCodeCount = static_cast<size_t>(ErrorCode::cancelled) + 1;
 
-// "not_found": for metrics, JSON and logs.
+// Returns a static identifier such as "not_found", for metrics, JSON and logs.
 std::string_view kind_name(ErrorCode code);
-// "not found": the prefix of Error::text(), as the RAGFS interface words it ("I/O error", "operation timed out", ...).
+// Returns the static prefix of Error::text() in the wording of upstream RAGFS, such as "not found" or "I/O error".
 std::string_view kind_label(ErrorCode code);
 
 // What a backend observed during one call that affects cache coherence. Set on success and on failure alike.
@@ -65,8 +61,8 @@ struct ResultFlags {
   // contents of a directory that became inaccessible). The result must not be cached, even if it is not_found, and a
   // mutation also affects those other paths.
   bool aliased = false;
-  // An attempt at a mutation got no response and may still be applied, even if a retry succeeded. See
-  // FileSystemTraits::late_apply_bound_ms.
+  // An attempt at a mutation got no response and may still be applied, even if a retry succeeded. The codes timeout and
+  // network imply the same. See FileSystemTraits::late_apply_bound_ms.
   bool outcome_unknown = false;
 
   ResultFlags& operator|=(ResultFlags other) {
@@ -78,31 +74,31 @@ struct ResultFlags {
 
 struct Error {
   ErrorCode code = ErrorCode::internal;
-  std::string message;  // the argument: usually the path, or a sentence that says what to do
-  int sys_errno = 0;    // errno of the failing system call, 0 where none was involved
-  // The message names nothing of the host or of other tenants, so the HTTP server may show it to any client.
+  std::string message;  // the path, or a sentence that says what failed and what to do
+  int sys_errno = 0;    // errno of the failed system call; 0 if there was none
+  // The message reveals nothing about the host or other tenants, so the HTTP server may send it to any client.
   bool client_safe = false;
   ResultFlags flags = {};  // of the failed FileSystem call
 
-  // "<label>: <message>", what a user reads.
+  // Returns "<label>: <message>", for display.
   std::string text() const;
 };
 
 template <typename T>
 using Result = std::expected<T, Error>;
 
-// `return fail(ErrorCode::not_found, path)`.
+// Builds a failed Result of any type: `return fail(ErrorCode::not_found, "/a");`.
 inline std::unexpected<Error> fail(ErrorCode code, std::string message, int sys_errno = 0) {
   return std::unexpected<Error>(Error{code, std::move(message), sys_errno});
 }
 
-// As fail(), for a message that is Error::client_safe.
+// Like fail(), and sets Error::client_safe.
 inline std::unexpected<Error> fail_client_safe(ErrorCode code, std::string message, int sys_errno = 0) {
   return std::unexpected<Error>(Error{code, std::move(message), sys_errno, true});
 }
 
-// Maps an errno to the code a user expects (ENOENT not_found, EIO io, ...). `what` names the path or the step.
-// An errno with no code of its own becomes `io`, never `not_found`.
+// Maps a positive errno to an Error (ENOENT to not_found, EIO to io, ...). `what` names the path or the operation. An
+// errno without a matching code becomes io, never not_found.
 Error error_from_errno(int sys_errno, std::string_view what);
 
 }  // namespace ragfs

@@ -1,11 +1,10 @@
-// Path and PathView: a virtual path in its one spelling.
+// Path and PathView: a normalized path in the virtual tree (not a path of the host). Path owns its text; PathView
+// borrows it, like std::string_view.
 //
-// A normalised path begins with '/', has no empty, "." or ".." component, no NUL, no trailing '/' (but the root "/"),
-// names of at most 255 bytes, at most 4,095 bytes in all. Bytes are kept as they are: bytes that are not UTF-8 are
-// carried, and NFC and NFD spellings stay two paths. Everything below the interfaces takes a PathView, so a path is
-// checked once, where it enters. PathView does not own its text; Path does.
-// Not for: paths of the host (those are std::string or std::filesystem::path).
-// Thread-safety: values.
+// A normalized path starts with '/' and has no empty, "." or ".." component, no NUL and no trailing '/' except for the
+// root. Its length is limited by kMaxNameBytes and kMaxPathBytes. Paths are compared byte by byte: they need not be
+// UTF-8, and the NFC and NFD forms of a name are different paths. A path is validated once, when it is parsed.
+// Thread safety: value types.
 #pragma once
 
 #include <cstddef>
@@ -16,7 +15,7 @@
 
 namespace ragfs {
 
-inline constexpr size_t kMaxNameBytes = 255;
+inline constexpr size_t kMaxNameBytes = 255;  // of one component
 inline constexpr size_t kMaxPathBytes = 4095;
 
 class PathView {
@@ -24,24 +23,24 @@ class PathView {
   // The root.
   constexpr PathView() = default;
 
-  // True when `text` already is the one spelling, so that it can be used as it stands. No allocation.
+  // Returns true if `text` is a normalized path. Does not allocate.
   static bool is_normal(std::string_view text) noexcept;
-  // `text` must be normal (asserted in debug builds).
+  // Borrows `text`, which must be normalized (asserted in debug builds) and must outlive the result.
   static PathView from_normal(std::string_view text) noexcept;
 
   constexpr std::string_view text() const noexcept { return text_; }
   constexpr bool is_root() const noexcept { return text_.size() == 1; }
-  // The last component; "" for the root.
+  // Returns the last component; empty for the root.
   std::string_view name() const noexcept;
-  // The path without its last component; the root's parent is the root.
+  // Returns the path without its last component. The parent of the root is the root.
   PathView parent() const noexcept;
-  // Number of components; 0 for the root.
+  // Returns the number of components; 0 for the root.
   size_t depth() const noexcept;
-  // Length in bytes of the ancestor that has `components` components, or of the whole path when it has no more.
+  // Returns the length in bytes of the first `components` components, or of the whole path if it has no more.
   size_t prefix_bytes(size_t components) const noexcept;
-  // True for this == ancestor and for everything below it. "/ab" is not within "/a".
+  // Returns true if this path is `ancestor` or lies below it. "/ab" is not within "/a".
   bool is_within(PathView ancestor) const noexcept;
-  // This path as seen from `ancestor` (which it must be within): "/a/b" from "/a" is "/b", "/a" from "/a" is "/".
+  // Strips `ancestor`: "/a/b" relative to "/a" is "/b", and "/a" relative to "/a" is "/". Requires is_within(ancestor).
   PathView relative_to(PathView ancestor) const noexcept;
 
   friend bool operator==(PathView a, PathView b) noexcept { return a.text_ == b.text_; }
@@ -59,14 +58,16 @@ class Path {
   Path() : text_("/") {}
   explicit Path(PathView view) : text_(view.text()) {}
 
-  // Normalises: adds a missing leading '/', folds "//" and "/./", drops trailing '/'. "" is the root.
-  // Errors: invalid_path for "..", NUL, a name over 255 bytes, a path over 4,095 bytes.
+  // Normalizes `raw`: adds a leading '/', collapses "//" and "/./", and drops a trailing '/'. "" is the root.
+  // Errors: invalid_path (a ".." component, NUL, or a name or path that is too long).
   static Result<Path> parse(std::string_view raw);
-  // A child of `parent`. Errors: invalid_path when `name` is empty, ".", "..", has '/' or NUL, or is too long.
+  // Returns the child `name` of `parent`.
+  // Errors: invalid_path (`name` is empty, "." or "..", contains '/' or NUL, or it or the result is too long).
   static Result<Path> join(PathView parent, std::string_view name);
-  // `below` (as made by relative_to) seen from under `base`: ("/m", "/a") is "/m/a". Errors: invalid_path if too long.
+  // The inverse of relative_to(): ("/m", "/a") gives "/m/a". Errors: invalid_path (the result is too long).
   static Result<Path> concat(PathView base, PathView below);
 
+  // The view is valid until this Path is modified, moved or destroyed.
   PathView view() const noexcept { return PathView(text_); }
   operator PathView() const noexcept { return view(); }  // NOLINT(google-explicit-constructor): a Path is a PathView
   const std::string& text() const noexcept { return text_; }
@@ -79,10 +80,10 @@ class Path {
   std::string text_;
 };
 
-// A path argument as an interface received it: uses the caller's text when it is normal already, else a normalised
-// copy. The caller's text must outlive this object.
+// A parsed path argument that avoids a copy if the caller's text is already normalized. That text must outlive it.
 class PathArg {
  public:
+  // Errors: as Path::parse().
   static Result<PathArg> parse(std::string_view raw);
   PathView view() const noexcept {
     return owned_.empty() ? PathView::from_normal(raw_) : PathView::from_normal(owned_);
@@ -95,7 +96,7 @@ class PathArg {
   std::string owned_;
 };
 
-// An error whose message is `path`.
+// Like fail(), with `path` as the message.
 inline std::unexpected<Error> fail_at(ErrorCode code, PathView path) { return fail(code, std::string(path.text())); }
 
 }  // namespace ragfs

@@ -37,7 +37,7 @@ struct ProviderCapabilities {
   uint32_t atomic_put = 0;       // maximum number of items in put_atomic(); 0 = not supported
   bool partial_read = false;     // the store can read part of a value
   bool by_hash = false;          // get_by_hash() is supported
-  bool zero_copy = false;        // get() returns the stored buffer itself, so Bytes::note() persists with the object
+  bool zero_copy = false;  // get() returns the stored buffer itself, so Bytes::user_data() persists with the object
   bool may_resurrect = false;    // an erased or overwritten value can reappear without a change of incarnation()
   bool enumerates = false;       // erase_if() is supported
   bool outlives_process = true;  // stored objects may still exist after this process restarts
@@ -58,7 +58,7 @@ struct PutOptions {
   int64_t ttl_ms = 0;      // time to live; 0 = no expiry
   bool preferred = false;  // hint: evict last (.abstract.md, .overview.md, listings)
   bool ahead = false;      // hint: prefetched, so it should not evict an object that has been read
-  uint64_t note = 0;       // initial value of Bytes::note(), for providers with `zero_copy`
+  uint64_t user_data = 0;  // initial value of Bytes::user_data(), for providers with `zero_copy`
 
   bool expires() const { return ttl_ms > 0 && ttl_ms < kMaxTtlMs; }
 };

@@ -35,8 +35,8 @@ TEST(Bytes, BufferBecomesBytesWithoutCopy) {
   const Bytes bytes = std::move(buffer).take(3);
   EXPECT_EQ(bytes.data(), where);
   EXPECT_EQ(bytes.view(), "abc");
-  ASSERT_NE(bytes.note(), nullptr);
-  EXPECT_EQ(bytes.note()->load(), 0U);
+  ASSERT_NE(bytes.user_data(), nullptr);
+  EXPECT_EQ(bytes.user_data()->load(), 0U);
 }
 
 TEST(Bytes, CountsReferencesAcrossThreads) {

@@ -33,19 +33,19 @@ TEST(Deadline, TheEarlierOfTwo) {
   EXPECT_EQ(Deadline::earlier(late, Deadline::never()).at_monotonic_ns(), 2'000);
 }
 
-TEST(Context, IsOverWhenNobodyWaitsForItsAnswer) {
-  std::atomic<bool> abandoned{false};
+TEST(Context, ShouldStopAfterCancellationOrTheDeadline) {
+  std::atomic<bool> cancelled{false};
   Context context;
-  EXPECT_FALSE(context.is_over());
-  context.abandoned = &abandoned;
-  const Context piece = context;
-  EXPECT_FALSE(piece.is_over());
-  abandoned = true;
-  EXPECT_TRUE(context.is_over());
-  EXPECT_TRUE(piece.is_over());
-  context.abandoned = nullptr;
+  EXPECT_FALSE(context.should_stop());
+  context.cancelled = &cancelled;
+  const Context copy = context;
+  EXPECT_FALSE(copy.should_stop());
+  cancelled = true;
+  EXPECT_TRUE(context.should_stop());
+  EXPECT_TRUE(copy.should_stop());
+  context.cancelled = nullptr;
   context.deadline = Deadline::in_ms(-1);
-  EXPECT_TRUE(context.is_over());
+  EXPECT_TRUE(context.should_stop());
 }
 
 TEST(ManualClock, MovesOnlyWhenTold) {

@@ -92,7 +92,7 @@ bool CachedFileSystem::serves_unasked(int64_t filled_at_ns) const {
 // What a listing that is valid now tells is the version of this moment: each mutation of the file refuses the listing.
 uint64_t CachedFileSystem::listed_version(const Context& ctx, const Target& target) {
   // A listing that has to be fetched may cost more than the question for one version.
-  const bool is_cheap = traits().listings_tell_versions && domain_->answers_at_once();
+  const bool is_cheap = traits().listings_include_versions && domain_->answers_at_once();
   if (!is_cheap || target.path.is_root() || !serves(target.path.parent())) return 0;
   const Target parent(*this, target.path.parent());
   const std::optional<CacheHit> listing = find(ctx, parent, ObjectKind::listing);
@@ -215,7 +215,7 @@ Result<FileContent> CachedFileSystem::lead_file(const Context& ctx, const Target
   if (!content->meta.cacheable || content->data.size() > policy_.config().max_file_size_bytes) return content;
   if (const CacheDecision policy = policy_.cache_policy(target.path, CacheOp::read, ctx); policy.may_fill) {
     domain_->store(target.at, ObjectKind::file, *fill, content->meta, content->data.view(),
-                   {.preferred = policy.preferred, .ahead = ctx.reads_ahead}, ctx.deadline);
+                   {.preferred = policy.preferred, .ahead = ctx.is_prefetch}, ctx.deadline);
     if (filled_) filled_->add(domain_->key_hash(target.at, ObjectKind::file));
   }
   return content;
@@ -340,7 +340,7 @@ void CachedFileSystem::store_listing(const Context& ctx, const Target& target, c
   const std::string packed = pack_listing(entries);
   if (!policy.may_fill || packed.size() > policy.max_bytes) return;
   domain_->store(target.at, ObjectKind::listing, fill, FileMeta{}, packed,
-                 {.preferred = policy.preferred, .ahead = ctx.reads_ahead}, ctx.deadline);
+                 {.preferred = policy.preferred, .ahead = ctx.is_prefetch}, ctx.deadline);
 }
 
 Result<SharedListing> CachedFileSystem::list_through(const Context& ctx, const Target& target) {

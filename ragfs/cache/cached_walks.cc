@@ -23,7 +23,7 @@ class CachedFileSystem::Walk {
  public:
   // `searches`: it is asked for the same listings again, and for the files.
   Walk(CachedFileSystem& fs, const Context& ctx, bool searches = false)
-      : fs_(fs), ctx_(ctx), far_(fs.traits().lists_below), searches_(searches) {}
+      : fs_(fs), ctx_(ctx), far_(fs.traits().recursive_listing), searches_(searches) {}
 
   DirectorySource source() {
     if (!far_) return {[this](PathView dir) { return fs_.entries_of(ctx_, dir); }, {}};
@@ -44,7 +44,7 @@ class CachedFileSystem::Walk {
   void announce(std::span<const Path> dirs) { groups_.push_back({{dirs.begin(), dirs.end()}, false}); }
   Result<std::vector<FileInfo>> list(PathView dir);
   void fetch(const Group& group);
-  void fetch_below(PathView dir, size_t most_questions);
+  void fetch_below(PathView dir, size_t max_requests);
 
   CachedFileSystem& fs_;
   const Context& ctx_;
@@ -96,13 +96,13 @@ void CachedFileSystem::Walk::fetch(const Group& group) {
 }
 
 // A fill of many listings: it begins before the backend is asked, so each is refused where a mutation came between.
-void CachedFileSystem::Walk::fetch_below(PathView dir, size_t most_questions) {
+void CachedFileSystem::Walk::fetch_below(PathView dir, size_t max_requests) {
   std::optional<CoherenceDomain::Fill> fill = fs_.domain_->begin_fill();
   if (!fs_.serves(dir)) fill.reset();
   const Result<CoherenceDomain::DirectRead> place = fs_.domain_->enter_direct_read(ctx_.deadline);
   if (!place) return;
   RAGFS_PAUSE_POINT("walk.before_backend_list");
-  FlaggedResult<std::vector<DirectoryListing>> found = fs_.backend_->read_dirs_below(ctx_, dir, most_questions);
+  FlaggedResult<std::vector<DirectoryListing>> found = fs_.backend_->read_dirs_below(ctx_, dir, max_requests);
   RAGFS_PAUSE_POINT("walk.after_backend_list");
   if (!found) return;  // who asks for them one by one learns why
   if (flags_of(found).aliased) fill.reset();
@@ -146,8 +146,8 @@ Result<void> CachedFileSystem::grep(const Context& ctx, PathView path, const Gre
                                     const GrepSink& sink) {
   if (!cached_grep_) return grep_past_cache(ctx, path, options, sink);
   Walk search(*this, ctx, true);
-  const GrepStyle style = traits().greps_as_rg ? GrepStyle::local() : GrepStyle::everything();
-  bool planned = !traits().lists_below || traits().greps_as_rg;
+  const GrepStyle style = traits().ripgrep_semantics ? GrepStyle::local() : GrepStyle::everything();
+  bool planned = !traits().recursive_listing || traits().ripgrep_semantics;
   GrepSource source;
   source.directories = search.source();
   source.stat = [&](PathView file) { return stat(ctx, file); };
@@ -164,7 +164,8 @@ Result<void> CachedFileSystem::grep(const Context& ctx, PathView path, const Gre
 // A walk of ours over a local directory costs what the backend's own does, and what is in memory need not be read.
 Result<void> CachedFileSystem::grep_past_cache(const Context& ctx, PathView path, const GrepOptions& options,
                                                const GrepSink& sink) {
-  const bool spares_reads = cached_walks_ && traits().greps_as_rg && domain_->answers_at_once() && !ctx.bypass_cache;
+  const bool spares_reads =
+      cached_walks_ && traits().ripgrep_semantics && domain_->answers_at_once() && !ctx.bypass_cache;
   if (!spares_reads || !enabled()) return backend_->grep(ctx, path, options, sink);
   GrepSource source;
   Walk search(*this, ctx);

@@ -89,7 +89,7 @@ std::unexpected<Error> wrong_storage(FileSystem& storage, std::string_view what)
 EncryptedFileSystem::EncryptedFileSystem(std::shared_ptr<FileSystem> inner, std::shared_ptr<const KeyRing> keys,
                                          KeyRule rule)
     : FileSystemWrapper(std::move(inner)), keys_(std::move(keys)), rule_(rule), traits_(inner_->traits()) {
-  traits_.greps_as_rg = false;
+  traits_.ripgrep_semantics = false;
   traits_.reads_whole = true;
 }
 
@@ -470,7 +470,7 @@ Result<void> EncryptedFileSystem::grep(const Context& ctx, PathView path, const 
   DirectorySource directories{[&](PathView dir) { return read_dir(ctx, dir); }, {}};
   std::map<std::string, std::vector<FileInfo>, std::less<>> listings;
   std::optional<SearchAhead> ahead;
-  const auto info = traits_.lists_below ? stat(ctx, path) : fail(ErrorCode::not_supported, "");
+  const auto info = traits_.recursive_listing ? stat(ctx, path) : fail(ErrorCode::not_supported, "");
   if (info && info->is_dir()) {  // a store far away: few questions for all listings, and many files at once
     const std::optional<uint64_t> levels = options.recursive ? options.level_limit : 1;
     auto entries = tree(ctx, path, {.show_hidden = true, .node_limit = {}, .level_limit = levels});

@@ -76,8 +76,8 @@ class EncryptedFileSystem final : public FileSystemWrapper {
 
   // Not forwarded: the inner results would describe the ciphertext and include the storage guard file.
   FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
-                                                               size_t most_questions) override {
-    return FileSystem::read_dirs_below(ctx, path, most_questions);
+                                                               size_t max_requests) override {
+    return FileSystem::read_dirs_below(ctx, path, max_requests);
   }
   bool proves_content(std::string_view version, std::string_view data) const override {
     return FileSystem::proves_content(version, data);

@@ -27,7 +27,7 @@ class Collector {
     levels_.push_back({ListingNode{Path(root_), FileInfo{.kind = FileKind::directory}, {}}});
     const uint64_t most = std::min(options_.levels, AgentListingOptions::kMaxLevels);
     for (uint64_t depth = 0; depth < most && !levels_.back().empty(); ++depth) {
-      if (ctx_.is_over()) return fail(ErrorCode::timeout, std::string(root_.text()));
+      if (ctx_.should_stop()) return fail(ErrorCode::timeout, std::string(root_.text()));
       Level next;
       if (auto listed = list_level(levels_.back(), depth == 0, next); !listed) return listed;
       levels_.push_back(std::move(next));
@@ -49,7 +49,7 @@ class Collector {
     }
     for (size_t from = 0; from < directories.size() && (is_root || next.size() < options_.node_limit);
          from += kAtOnce) {
-      if (ctx_.is_over()) return fail(ErrorCode::timeout, std::string(root_.text()));
+      if (ctx_.should_stop()) return fail(ErrorCode::timeout, std::string(root_.text()));
       const size_t count = std::min(kAtOnce, directories.size() - from);
       std::vector<PathView> paths;
       for (size_t i = 0; i < count; ++i) paths.push_back(level[directories[from + i]].path);
@@ -158,7 +158,7 @@ Result<void> add_abstracts(FileSystem& fs, const Context& ctx, std::vector<Agent
   for (size_t from = 0; from < paths.size(); from += kAtOnce) {
     const std::vector<PathView> some(paths.begin() + static_cast<ptrdiff_t>(from),
                                      paths.begin() + static_cast<ptrdiff_t>(std::min(paths.size(), from + kAtOnce)));
-    if (ctx.is_over()) return fail(ErrorCode::timeout, std::string(some.front().text()));
+    if (ctx.should_stop()) return fail(ErrorCode::timeout, std::string(some.front().text()));
     std::vector<Result<Bytes>> abstracts =
         options.max_total_bytes ? read_prefixes(fs, ctx, some, options.abstract_bytes + 1) : fs.read_many(ctx, some);
     for (size_t i = 0; i < some.size(); ++i) {

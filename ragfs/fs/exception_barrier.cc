@@ -69,8 +69,8 @@ std::vector<Result<std::vector<FileInfo>>> ExceptionBarrier::read_dir_many(const
 }
 
 FlaggedResult<std::vector<DirectoryListing>> ExceptionBarrier::read_dirs_below(const Context& ctx, PathView path,
-                                                                               size_t most_questions) {
-  return guard("read_dirs_below", path, [&] { return inner_->read_dirs_below(ctx, path, most_questions); });
+                                                                               size_t max_requests) {
+  return guard("read_dirs_below", path, [&] { return inner_->read_dirs_below(ctx, path, max_requests); });
 }
 
 std::vector<Result<WriteResult>> ExceptionBarrier::write_many(const Context& ctx, std::span<const WriteItem> items) {

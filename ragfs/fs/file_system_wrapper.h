@@ -73,8 +73,8 @@ class FileSystemWrapper : public FileSystem {
     return inner_->read_dir_many(ctx, paths);
   }
   FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
-                                                               size_t most_questions) override {
-    return inner_->read_dirs_below(ctx, path, most_questions);
+                                                               size_t max_requests) override {
+    return inner_->read_dirs_below(ctx, path, max_requests);
   }
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override {
     return inner_->write_many(ctx, items);

@@ -87,8 +87,8 @@ class CallRecorder final : public FileSystem {
     return record<std::vector<Result<std::vector<FileInfo>>>>("read_dir_many", ctx, paths);
   }
   FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
-                                                               size_t most_questions) override {
-    return record<FlaggedResult<std::vector<DirectoryListing>>>("read_dirs_below", ctx, path, most_questions);
+                                                               size_t max_requests) override {
+    return record<FlaggedResult<std::vector<DirectoryListing>>>("read_dirs_below", ctx, path, max_requests);
   }
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override {
     return record<std::vector<Result<WriteResult>>>("write_many", ctx, items);

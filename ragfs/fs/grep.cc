@@ -145,7 +145,7 @@ class Grep {
     LineSearch search(pattern_, options, std::string(label), left_, sink_, budget_);
     uint64_t offset = 0;
     while (true) {
-      if (ctx_.is_over()) return fail(ErrorCode::timeout, std::string(path.text()));
+      if (ctx_.should_stop()) return fail(ErrorCode::timeout, std::string(path.text()));
       Result<Bytes> piece = source_.read(path, offset, kReadBytes);
       if (!piece) {
         const bool pass = path != root_ && (vanished(piece.error()) || skips(piece.error()));

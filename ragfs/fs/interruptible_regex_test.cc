@@ -57,7 +57,7 @@ TEST(SafetyInterruptibleRegex, SurvivesClearingItsCacheAndStopsWhenCancelled) {
   while (line.size() < 50'000) line += random() % 2 == 0 ? 'a' : 'b';
   const auto regex = InterruptibleRegex::compile("^x.*a[ab]{20}c", false);
   std::atomic<bool> cancelled{false};
-  const Context ctx{.abandoned = &cancelled};
+  const Context ctx{.cancelled = &cancelled};
   SearchBudget budget(ctx);
   const std::string matching = "x" + line + "a" + std::string(20, 'b') + "c";
   EXPECT_TRUE(regex->matches(matching, budget));

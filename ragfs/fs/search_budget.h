@@ -36,7 +36,7 @@ class SearchBudget {
     unchecked_bytes_ = 0;
     exhausted_ = exhausted_ || steps > steps_;
     steps_ -= std::min(steps, steps_);
-    timed_out_ = timed_out_ || ctx_.is_over();
+    timed_out_ = timed_out_ || ctx_.should_stop();
     return ok();
   }
 

@@ -41,7 +41,7 @@ class Walker {
         continue;
       }
       // Matching one name against a pattern can be expensive, so a large directory needs checks of its own.
-      if (frame.next % kCheckEntries == kCheckEntries - 1 && ctx_.is_over()) {
+      if (frame.next % kCheckEntries == kCheckEntries - 1 && ctx_.should_stop()) {
         return fail(ErrorCode::timeout, frame.dir.text());
       }
       const FileInfo& child = frame.children[frame.next++];
@@ -69,7 +69,7 @@ class Walker {
 
   // Lists `dir` into a new frame. A directory that is gone gives no frame.
   Result<void> open(PathView dir) {
-    if (ctx_.is_over()) return fail(ErrorCode::timeout, std::string(dir.text()));
+    if (ctx_.should_stop()) return fail(ErrorCode::timeout, std::string(dir.text()));
     Result<std::vector<FileInfo>> entries = source_.list(dir);
     if (!entries) {
       const ErrorCode code = entries.error().code;
@@ -89,7 +89,7 @@ class Walker {
     std::vector<Path> paths;
     for (const FileInfo& child : frame.children) {
       if (!child.is_dir()) continue;
-      if (ctx_.is_over()) return;
+      if (ctx_.should_stop()) return;
       Result<Path> path = Path::join(frame.dir, child.name);
       if (path && enters(item(*path, child, frames_.size()))) paths.push_back(*std::move(path));
     }
@@ -127,12 +127,12 @@ Result<std::vector<TreeEntry>> walk_tree(const Context& ctx, PathView root, cons
 }
 
 FlaggedResult<std::vector<DirectoryListing>> list_below(const Context& ctx, FileSystem& fs, PathView root,
-                                                        size_t most_questions) {
+                                                        size_t max_requests) {
   constexpr size_t kDirectoriesAQuestion = 10;
   std::vector<DirectoryListing> found;
   ResultFlags flags;
   std::deque<Path> next = {Path(root)};
-  for (size_t left = most_questions * kDirectoriesAQuestion; left > 0 && !next.empty(); --left) {
+  for (size_t left = max_requests * kDirectoriesAQuestion; left > 0 && !next.empty(); --left) {
     const Path dir = std::move(next.front());
     next.pop_front();
     FlaggedResult<std::vector<FileInfo>> entries = fs.read_dir(ctx, dir);

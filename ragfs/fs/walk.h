@@ -57,7 +57,7 @@ Result<void> walk(const Context& ctx, PathView root, const WalkRules& rules, con
 
 // FileSystem::read_dirs_below for tests and trials of who uses it: breadth first, ten directories a question.
 FlaggedResult<std::vector<DirectoryListing>> list_below(const Context& ctx, FileSystem& fs, PathView root,
-                                                        size_t most_questions);
+                                                        size_t max_requests);
 
 // FileSystem::tree over a source of listings.
 Result<std::vector<TreeEntry>> walk_tree(const Context& ctx, PathView root, const TreeOptions& options,

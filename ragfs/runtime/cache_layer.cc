@@ -130,7 +130,7 @@ Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, c
                 .directories = use.directories};
   config.revalidate_ms = mount.config->revalidate_ms;
   config.cached_walks = mount.config->cached_walks;
-  config.cached_grep = mount.config->cached_grep.value_or(mount.backend->traits().lists_below);
+  config.cached_grep = mount.config->cached_grep.value_or(mount.backend->traits().recursive_listing);
   config.verify_one_in = static_cast<uint32_t>(config_.verify_sample);
   config.policy = policy_config(config_);
   config.slow_calls = slow_calls(path);

@@ -217,7 +217,7 @@ HttpResponse digest(Services& services, Call& call) {
   FileSource source(services, call.context, *path, 0, std::nullopt);
   const auto sum = std::make_unique<Digest>(*algorithm == "md5");
   while (true) {
-    if (call.context.is_over()) return error_reply({ErrorCode::timeout, path->text()});
+    if (call.context.should_stop()) return error_reply({ErrorCode::timeout, path->text()});
     const auto part = source.next();
     if (!part) return error_reply(part.error());
     if (part->empty()) break;

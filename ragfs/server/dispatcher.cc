@@ -182,7 +182,7 @@ Call Dispatcher::call_of(const Admission& admission, HttpRequest& request) const
   // HEAD discards the body, so a dequeued message would be lost.
   call.context.allow_destructive_reads = admission.caller.scopes.write && request.method != "HEAD";
   call.context.deadline = Deadline::earlier(admission.deadline, Deadline::in_ms(services_.config.request_timeout_ms));
-  call.context.abandoned = admission.cancelled;
+  call.context.cancelled = admission.cancelled;
   return call;
 }
 
@@ -198,7 +198,8 @@ HttpResponse Dispatcher::redact_reply(const Admission& admission, const HttpRequ
 HttpResponse Dispatcher::handle(const Admission& admission, HttpRequest& request) const {
   try {
     Call call = call_of(admission, request);
-    if (call.context.is_over()) return error_reply({ErrorCode::would_block, "the server is busy; nothing was done"});
+    if (call.context.should_stop())
+      return error_reply({ErrorCode::would_block, "the server is busy; nothing was done"});
     if (auto refusal = admission.rules->check_body(request)) return *std::move(refusal);
     return redact_reply(admission, request, admission.route->handler(call));
   } catch (const std::bad_alloc&) {

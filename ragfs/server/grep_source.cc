@@ -78,7 +78,7 @@ GrepSource::GrepSource(FileSystem& fs, Context context, Path root, GrepOptions o
       options_(std::move(options)),
       stall_ms_(stall_ms),
       slot_(std::move(slot)) {
-  context_.abandoned = &abandoned_;
+  context_.cancelled = &abandoned_;
   RAGFS_PAUSE_POINT("search.before_thread");
   thread_ = std::thread([this] { run(); });
 }

@@ -185,7 +185,7 @@ TEST_F(CachedTraversal, OverMemfsItGivesWhatTheBackendGives) {
 // What is not cached comes in listings of many directories and windows of many files.
 TEST_F(CachedTraversal, OverAStoreFarAwayItGivesWhatTheBackendGives) {
   open_hooked({}, {});
-  hooked->mutable_traits().lists_below = true;
+  hooked->mutable_traits().recursive_listing = true;
   open_over({}, over_the_cache());
   be_random();
   EXPECT_GT(hooked->calls("read_dirs_below"), 0U);
@@ -194,7 +194,7 @@ TEST_F(CachedTraversal, OverAStoreFarAwayItGivesWhatTheBackendGives) {
 // A mutation between the listing and its fill: what was listed is not cached.
 TEST_F(CachedTraversal, AMutationBesideAListingOfManyDirectoriesIsSeen) {
   open_hooked({}, {});
-  hooked->mutable_traits().lists_below = true;
+  hooked->mutable_traits().recursive_listing = true;
   open_over({}, over_the_cache());
   for (const char* path : {"/acct/a/f.md", "/acct/b/f.md", "/acct/c/f.md"}) put_in_backend(path, "x");
   hooked->set_after([&](std::string_view operation, PathView) -> std::optional<Error> {

@@ -9,7 +9,7 @@ namespace ragfs::stress {
 DirectoryView::DirectoryView(std::shared_ptr<FileSystem> whole, const Path& directory)
     : whole_(std::move(whole)), directory_(directory), traits_(whole_->traits()) {
   if (!traits_.identity.empty()) traits_.identity += directory_.text();
-  traits_.lists_below = false;
+  traits_.recursive_listing = false;
 }
 
 Result<std::unique_ptr<DirectoryView>> DirectoryView::open(std::shared_ptr<FileSystem> whole, const Path& directory) {

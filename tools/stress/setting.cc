@@ -151,7 +151,7 @@ void add_remote_settings(std::vector<StressSetting>& settings) {
   settings.push_back(small_near);
 
   StressSetting far = base("far-backend");
-  far.backend_faults.lists_below = true;
+  far.backend_faults.recursive_listing = true;
   far.mount.cached_grep = true;
   settings.push_back(far);
 
@@ -178,7 +178,7 @@ void add_revalidating_settings(std::vector<StressSetting>& settings) {
   StressSetting by_listings = revalidating;  // whose versions come with the listings
   by_listings.name = "revalidating-by-listings";
   by_listings.mount.revalidate_ms = 5;
-  by_listings.backend_faults.lists_below = true;
+  by_listings.backend_faults.recursive_listing = true;
   settings.push_back(by_listings);
 }
 

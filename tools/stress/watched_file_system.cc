@@ -24,8 +24,8 @@ WatchedFileSystem::WatchedFileSystem(std::shared_ptr<FileSystem> backend, Oracle
       takes_turns_(traits_.implicit_directories || (traits_.directory_times && !traits_.process_local)),
       draws_(seed) {
   if (faults_.any_late()) traits_.late_apply_bound_ms = faults_.late_apply_bound_ms;
-  traits_.lists_below = traits_.lists_below || faults_.lists_below;
-  traits_.listings_tell_versions = traits_.listings_tell_versions || faults_.lists_below;
+  traits_.recursive_listing = traits_.recursive_listing || faults_.recursive_listing;
+  traits_.listings_include_versions = traits_.listings_include_versions || faults_.recursive_listing;
   if (!faults_.late_by_hand) lander_ = Thread([this] { land_late_calls(); });
 }
 
@@ -336,7 +336,7 @@ FlaggedResult<std::vector<FileInfo>> WatchedFileSystem::read_dir(const Context& 
 
 // As a store far away tells them. One that is newer than its listing does no harm: what changed it refuses the listing.
 void WatchedFileSystem::add_versions(const Context& ctx, PathView dir, std::vector<FileInfo>& entries) {
-  if (!faults_.lists_below || inner_->traits().listings_tell_versions) return;
+  if (!faults_.recursive_listing || inner_->traits().listings_include_versions) return;
   for (FileInfo& entry : entries) {
     const Result<Path> path = Path::join(dir, entry.name);
     if (entry.kind != FileKind::file || !path) continue;
@@ -346,10 +346,10 @@ void WatchedFileSystem::add_versions(const Context& ctx, PathView dir, std::vect
 }
 
 FlaggedResult<std::vector<DirectoryListing>> WatchedFileSystem::read_dirs_below(const Context& ctx, PathView path,
-                                                                                size_t most_questions) {
+                                                                                size_t max_requests) {
   return ask([&] {
-    if (inner_->traits().lists_below) return inner_->read_dirs_below(ctx, path, most_questions);
-    FlaggedResult<std::vector<DirectoryListing>> found = list_below(ctx, *inner_, path, most_questions);
+    if (inner_->traits().recursive_listing) return inner_->read_dirs_below(ctx, path, max_requests);
+    FlaggedResult<std::vector<DirectoryListing>> found = list_below(ctx, *inner_, path, max_requests);
     if (!found) return found;
     for (DirectoryListing& listing : *found) add_versions(ctx, listing.path, listing.entries);
     return found;

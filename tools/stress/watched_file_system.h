@@ -42,7 +42,7 @@ struct BackendFaults {
   int64_t late_most_ms = 4;          // longest time until a late call lands
   int64_t late_apply_bound_ms = 60;  // what the traits promise; far above late_most_ms
 
-  bool lists_below = false;  // one question tells of many directories, as of a store far away
+  bool recursive_listing = false;  // one question tells of many directories, as of a store far away
 
   bool any_late() const { return time_out_late > 0 || time_out_lost > 0 || late_by_hand; }
   bool any() const { return any_late() || read_error > 0 || fail_before > 0 || fail_after > 0; }
@@ -93,7 +93,7 @@ class WatchedFileSystem final : public FileSystemWrapper {
   FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) override;
   FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
   FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
-                                                               size_t most_questions) override;
+                                                               size_t max_requests) override;
   Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path) override;
   Result<FileInfo> stat(const Context& ctx, PathView path) override;
   Result<bool> exists(const Context& ctx, PathView path) override;

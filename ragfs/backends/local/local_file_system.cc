@@ -49,7 +49,7 @@ Result<std::unique_ptr<LocalFileSystem>> LocalFileSystem::open(const LocalConfig
   traits.listings_prove_absence = true;
   traits.directory_times = true;
   traits.symlinks = true;
-  traits.greps_as_rg = true;
+  traits.ripgrep_semantics = true;
   traits.durability = config.durability;
   std::unique_ptr<LocalFileSystem> made(new LocalFileSystem(config, files, clock, std::move(*paths), traits));
   return made;

@@ -107,8 +107,8 @@ Result<void> Bucket::list(const Context& ctx, const std::string& prefix, bool by
     token = page->next;
     if (!take(*std::move(page))) return {};
     // A listing of one directory may be waited for by others, too.
-    const bool is_over = by_directory ? ctx.deadline.expired() : ctx.is_over();
-    if (!token.empty() && is_over) return fail(ErrorCode::timeout, "s3 listing: " + prefix);
+    const bool must_stop = by_directory ? ctx.deadline.expired() : ctx.should_stop();
+    if (!token.empty() && must_stop) return fail(ErrorCode::timeout, "s3 listing: " + prefix);
   } while (!token.empty());
   return {};
 }

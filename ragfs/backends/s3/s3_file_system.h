@@ -65,7 +65,7 @@ class S3FileSystem final : public FileSystem {
   std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths) override;
   std::vector<Result<FileInfo>> stat_many(const Context& ctx, std::span<const PathView> paths) override;
   FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
-                                                               size_t most_questions) override;
+                                                               size_t max_requests) override;
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override;
 
   FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override;

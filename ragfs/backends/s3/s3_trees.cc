@@ -32,11 +32,11 @@ DirectorySource S3FileSystem::flat_source(const Context& ctx, PathView root, std
 }
 
 FlaggedResult<std::vector<DirectoryListing>> S3FileSystem::read_dirs_below(const Context& ctx, PathView path,
-                                                                           size_t most_questions) {
+                                                                           size_t max_requests) {
   const Result<std::string> key = codec_.directory_key(path);
   if (!key) return std::unexpected(key.error());
   KeyTree tree(codec_, *key);
-  size_t left = most_questions;
+  size_t left = max_requests;
   bool whole = true;
   const Result<void> listed = bucket_.list(ctx, *key, false, [&](ListingPage&& page) {
     const bool wanted = tree.add(page.objects) && --left > 0;

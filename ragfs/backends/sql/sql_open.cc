@@ -131,7 +131,7 @@ Result<std::unique_ptr<SqlFileSystem>> SqlFileSystem::open(const SqlConfig& conf
   fs->traits_.type = "sqlfs";
   fs->traits_.identity = std::move(*identity);
   fs->traits_.listings_prove_absence = true;
-  fs->traits_.listings_tell_versions = true;
+  fs->traits_.listings_include_versions = true;
   fs->traits_.process_local = in_memory;
   fs->traits_.late_apply_bound_ms = embedded ? 0 : kLateCommitMs;
   if (auto probed = probe_durability(config, **first, fs->traits_); !probed) return std::unexpected(probed.error());

@@ -277,7 +277,7 @@ namespace {
 
 // Until a mutation leaves a later value in a word that the object shares, the next hit may skip the records.
 void leave_note(const CacheHit& hit, const Observation& seen) {
-  std::atomic<uint64_t>* note = hit.object.note();
+  std::atomic<uint64_t>* note = hit.object.user_data();
   if (note != nullptr) note->store(seen.clock, std::memory_order_release);
 }
 
@@ -335,7 +335,7 @@ std::optional<CacheHit> CoherenceDomain::lookup_at(const Question& asked) {
   if (rule_enabled(Rule::kRecordsBeforeGet) && (no_records || in_memory(asked.source))) {
     std::optional<CacheHit> hit = fetch(asked);
     if (!hit || no_records) return hit;
-    std::atomic<uint64_t>* note = hit->object.note();
+    std::atomic<uint64_t>* note = hit->object.user_data();
     const bool passes = note != nullptr && (note->load(std::memory_order_acquire) >= touch ||
                                             still_passes(asked.at, asked.key.hash(), *note));
     if (passes) return hit;
@@ -410,7 +410,7 @@ void CoherenceDomain::store(const CachePath& at, ObjectKind kind, const Fill& fi
   PutOptions put_options = options;
   put_options.ttl_ms = config_.default_ttl_ms;
   // It was judged just now, as its first reader would.
-  put_options.note = refused ? 0 : seen.clock;
+  put_options.user_data = refused ? 0 : seen.clock;
   const CacheKey object_key = key(at, kind);
   keep_near(*at.backend, object_key, {header, payload}, put_options);
   if (provider_.is_silent()) {

@@ -23,7 +23,7 @@ bool CoherenceDomain::judge_at_once(const CachePath& at, ObjectKind kind, uint64
     const Observation bound = exactly ? table_.observe_exactly(at.trail(), kind) : table_.observe(at.trail(), kind);
     if (!glance_by_hash(at, kind, key_hash, object, seen)) return false;
     if (bound.running() || seen.stamp < bound.newest()) continue;
-    object.note()->store(bound.clock, std::memory_order_release);
+    object.user_data()->store(bound.clock, std::memory_order_release);
     return true;
   }
   return false;
@@ -46,8 +46,9 @@ bool CoherenceDomain::try_find(const CachePath& at, ObjectKind kind, Bytes& obje
   const uint64_t key_hash = this->key_hash(at, kind);
   const uint64_t touch = newest_touch(key_hash);
   if (!glance_by_hash(at, kind, key_hash, object, seen)) return false;
-  const bool passes = object.note()->load(std::memory_order_acquire) >= touch ||
-                      still_passes(at, key_hash, *object.note()) || judge_at_once(at, kind, key_hash, object, seen);
+  const bool passes = object.user_data()->load(std::memory_order_acquire) >= touch ||
+                      still_passes(at, key_hash, *object.user_data()) ||
+                      judge_at_once(at, kind, key_hash, object, seen);
   if (!passes) return false;
   if (takes_verification(source_at_hand()) && !decode_envelope(object.view(), true)) {
     drop_damaged(key(at, kind), source_at_hand(), Deadline::in_ms(0));

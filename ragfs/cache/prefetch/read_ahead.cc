@@ -173,7 +173,7 @@ SharedListing CachedFileSystem::ReadAhead::listing_of(const Path& directory, Rea
   if (SharedListing listing = cached_listing(target)) return listing;
   if (!lane_.goes_on(fs_.counters_)) return nullptr;
   Context ctx;
-  ctx.reads_ahead = true;
+  ctx.is_prefetch = true;
   if (!read_item(ctx, {directory, ObjectKind::listing, reason}, target)) return nullptr;
   return cached_listing(target);
 }
@@ -272,10 +272,10 @@ void CachedFileSystem::ReadAhead::read_items(const std::vector<Item>& items) {
   }
   if (wanted.empty()) return;
   Context ctx;
-  ctx.reads_ahead =
+  ctx.is_prefetch =
       items.front().reason != Reason::warm;  // what is warmed was asked for, by a person or in the last run
   using enum CoherenceDomain::NearCopies;
-  const auto found = fs_.domain_->lookup_many(wanted, ctx.deadline, ctx.reads_ahead ? ahead : yes);
+  const auto found = fs_.domain_->lookup_many(wanted, ctx.deadline, ctx.is_prefetch ? ahead : yes);
   RAGFS_PAUSE_POINT("prefetch.looked_up");
   size_t read = 0;
   for (size_t i = 0; i < asked.size(); ++i) {

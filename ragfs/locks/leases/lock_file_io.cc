@@ -152,7 +152,7 @@ Result<std::vector<LockFileIo::Candidate>> LockFileIo::lock_files_below(const st
   if (!top) return found;
   const Context ctx;
   std::map<Path, std::vector<FileInfo>> listed;
-  if (top->backend->traits().lists_below) {
+  if (top->backend->traits().recursive_listing) {
     // Only saves round trips: after a failure the loop below lists each directory.
     if (auto all = top->backend->read_dirs_below(ctx, top->within(), kMaxListingPages)) {
       for (DirectoryListing& listing : *all) listed.emplace(std::move(listing.path), std::move(listing.entries));
@@ -243,8 +243,8 @@ Result<LockFileIo::Update> LockFileIo::update(const std::string& file, LockToken
   const auto at = locate(file);
   if (!at) return Update::missing;
   Context ctx;
-  ctx.abandoned = stop;
-  for (int attempt = 0; attempt < kMaxLockFileAttempts && !ctx.is_over(); ++attempt) {
+  ctx.cancelled = stop;
+  for (int attempt = 0; attempt < kMaxLockFileAttempts && !ctx.should_stop(); ++attempt) {
     pause_before_retry(attempt);
     const std::string expected = lock_token_text(stored);
     const Result<bool> swapped =

@@ -21,8 +21,8 @@ TEST(EmbeddedProvider, AHitPinsTheStoredBytesAndTheirNote) {
   const Bytes second = provider->get(key, kNever).value().value_or(Bytes());
   EXPECT_EQ(first.view(), "headerpayload");
   EXPECT_EQ(first.data(), second.data());
-  first.note()->store(17);
-  EXPECT_EQ(second.note()->load(), 17U);
+  first.user_data()->store(17);
+  EXPECT_EQ(second.user_data()->load(), 17U);
 }
 
 TEST(EmbeddedProvider, EachInstanceIsAnotherIncarnation) {

@@ -214,7 +214,7 @@ Entry* MemoryTier::make_entry(const Item& item) {
   Entry* entry = Entry::begin(cell, heap_.get(), item.key, item.hash, value_bytes,
                               expiry_ms(item.options.expires_at_ns), &SlabHeap::release_entry);
   entry->set_state((item.options.preferred ? Entry::kPreferred : 0) | (item.options.ahead ? Entry::kAhead : 0));
-  entry->note().store(item.options.note, std::memory_order_relaxed);
+  entry->user_data().store(item.options.user_data, std::memory_order_relaxed);
   copy_value(entry, item);
   return entry;
 }
@@ -510,7 +510,7 @@ void MemoryTier::move_elsewhere(Entry* entry) {
   Entry* copy = Entry::begin(cell, heap_.get(), entry->key(), entry->hash(), entry->value_size(), entry->expires_ms(),
                              &SlabHeap::release_entry);
   std::memcpy(copy->value(), entry->value(), entry->value_size());
-  copy->note().store(entry->note().load(std::memory_order_relaxed), std::memory_order_relaxed);
+  copy->user_data().store(entry->user_data().load(std::memory_order_relaxed), std::memory_order_relaxed);
   if (!shard_for(entry->hash()).relocate(entry, copy)) {
     copy->drop_ref();
     return;

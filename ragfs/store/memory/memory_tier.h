@@ -59,7 +59,7 @@ class MemoryTier {
     int64_t expires_at_ns = 0;  // on the clock's monotonic time, in steps of 1 ms, never re-armed; 0 = never
     bool preferred = false;     // outlives others under pressure
     bool ahead = false;         // nobody asked for it yet: on probation until somebody does (s3_fifo.h)
-    uint64_t note = 0;          // what note() of the object begins with
+    uint64_t user_data = 0;     // initial value of Bytes::user_data()
   };
   // Key and value are borrowed for the call; the value is `head` followed by `tail`.
   struct Item {

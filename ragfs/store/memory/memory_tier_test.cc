@@ -108,8 +108,8 @@ TEST(MemoryTier, AHandleKeepsItsBytesThroughEraseOverwriteEvictionAndTheEndOfThe
   const std::string value = value_of(1, 3000);
   ASSERT_TRUE(put(*tier, "k", value));
   const Bytes handle = get(*tier, "k").value_or(Bytes());
-  handle.note()->store(42);
-  EXPECT_EQ(get(*tier, "k").value_or(Bytes()).note()->load(), 42U);
+  handle.user_data()->store(42);
+  EXPECT_EQ(get(*tier, "k").value_or(Bytes()).user_data()->load(), 42U);
   ASSERT_TRUE(put(*tier, "k", "new"));
   EXPECT_GT(tier->stats().detached_bytes, 3000U);
   for (int i = 0; i < 5000; ++i) ASSERT_TRUE(put(*tier, fmt::format("fill{}", i), value_of(i, 1000)));
