@@ -22,6 +22,7 @@ include(cmake/Targets.cmake)
 # A library depends only on those above it. ARCHITECTURE.md has the map; tests/tidy checks the #includes.
 ragfs_library(base ragfs/base PROFILE hot DEPS PkgConfig::FMT PkgConfig::SPDLOG PkgConfig::XXHASH Threads::Threads)
 ragfs_library(fs ragfs/fs PROFILE hot DEPS ragfs_base ragfs_re2 PkgConfig::OPENSSL)
+ragfs_library(json ragfs/json DEPS ragfs_fs PkgConfig::JSON)
 ragfs_library(encryption ragfs/encryption DEPS ragfs_fs)
 
 ragfs_library(clients_redis ragfs/clients/redis FEATURE REDIS DEPS ragfs_base PkgConfig::OPENSSL)
@@ -38,10 +39,10 @@ ragfs_library(backends_local ragfs/backends/local PROFILE hot DEPS ragfs_fs)
 ragfs_library(backends_mem ragfs/backends/mem PROFILE hot DEPS ragfs_fs)
 ragfs_library(backends_kv ragfs/backends/kv DEPS ragfs_fs)
 ragfs_library(backends_sql ragfs/backends/sql DEPS ragfs_fs ragfs_clients_sql)
-ragfs_library(backends_queue ragfs/backends/queue DEPS ragfs_fs ragfs_clients_sql PkgConfig::JSON)
+ragfs_library(backends_queue ragfs/backends/queue DEPS ragfs_fs ragfs_clients_sql ragfs_json)
 ragfs_only_with(REDIS ragfs_backends_queue SOURCES ragfs/backends/queue/redis_queue_store.cc DEPS ragfs_clients_redis)
 ragfs_library(backends_s3 ragfs/backends/s3 FEATURE S3 DEPS ragfs_locks ragfs_clients_s3)
-ragfs_library(backends_serverinfo ragfs/backends/serverinfo PROFILE cold DEPS ragfs_fs)
+ragfs_library(backends_serverinfo ragfs/backends/serverinfo PROFILE cold DEPS ragfs_fs ragfs_json)
 
 ragfs_library(cache "ragfs/cache;ragfs/cache/coherence;ragfs/cache/format;ragfs/cache/prefetch" PROFILE hot
               DEPS ragfs_locks)
@@ -59,7 +60,7 @@ ragfs_library(providers_disabled ragfs/providers/disabled DEPS ragfs_cache)
 ragfs_library(providers_plugin ragfs/providers/plugin DEPS ragfs_cache ragfs_plugin_host)
 ragfs_library(providers_redis ragfs/providers/redis FEATURE REDIS DEPS ragfs_cache ragfs_clients_redis)
 
-ragfs_library(config ragfs/config PROFILE cold DEPS ragfs_base ragfs_clients_redis PkgConfig::YAML PkgConfig::JSON)
+ragfs_library(config ragfs/config PROFILE cold DEPS ragfs_base ragfs_clients_redis ragfs_json PkgConfig::YAML)
 if(NOT RAGFS_HAVE_REDIS)
   target_sources(ragfs_config PRIVATE ragfs/clients/redis/redis_config.cc)  # every build parses the redis section
 endif()
@@ -70,6 +71,9 @@ ragfs_library(runtime ragfs/runtime PROFILE cold
                    ragfs_providers_embedded ragfs_providers_disabled ragfs_providers_plugin ragfs_providers_redis
                    PkgConfig::PROMETHEUS)
 ragfs_library(server ragfs/server FEATURE SERVER DEPS ragfs_runtime ragfs_asio)
+if(RAGFS_HAVE_SERVER)
+  ragfs_embed_text(ragfs_server ragfs/server/openapi.yaml ragfs/server/openapi.h ragfs::server::openapi_yaml)
+endif()
 ragfs_library(cli ragfs/cli PROFILE cold DEPS ragfs_runtime PkgConfig::CLI11)
 ragfs_only_with(SERVER ragfs_cli SOURCES ragfs/cli/serve.cc DEPS ragfs_server)
 

@@ -6,7 +6,7 @@ if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
 endif()
 
 add_library(ragfs_bench_support STATIC support.cc policies.cc turns.cc)
-target_link_libraries(ragfs_bench_support PUBLIC ragfs_base)
+target_link_libraries(ragfs_bench_support PUBLIC ragfs_base PkgConfig::JSON)
 
 file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/bench_*.cc)
 foreach(source ${sources})

@@ -10,6 +10,7 @@
 #include <cstdio>
 #include <cstdlib>
 #include <fstream>
+#include <nlohmann/json.hpp>
 #include <numeric>
 #include <random>
 
@@ -162,9 +163,9 @@ void Report::add(std::string_view key, double value) { figures_.emplace_back(key
 void Report::print() const {
   fmt::print("{}\n", name_);
   for (const auto& [key, value] : figures_) fmt::print("  {:<32} {:.4g}\n", key, value);
-  std::string line;
-  for (const auto& [key, value] : figures_) fmt::format_to(std::back_inserter(line), ", \"{}\": {:.6g}", key, value);
-  fmt::print("{{\"bench\": \"{}\"{}}}\n", name_, line);
+  nlohmann::ordered_json line = {{"bench", name_}};
+  for (const auto& [key, value] : figures_) line[key] = value;
+  fmt::print("{}\n", line.dump());
   std::fflush(stdout);
 }
 

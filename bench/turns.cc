@@ -4,10 +4,10 @@
 
 #include <algorithm>
 #include <cctype>
-#include <charconv>
 #include <filesystem>
 #include <fstream>
 #include <map>
+#include <nlohmann/json.hpp>
 #include <random>
 
 #include "ragfs/base/hash.h"
@@ -178,15 +178,11 @@ std::vector<Request> requests_of(const std::string& file, size_t most, uint64_t 
   }
   std::ifstream lines(file);
   for (std::string line; requests.size() < most && std::getline(lines, line);) {
-    size_t at = line.find("\"hash_ids\": [");
-    if (at == std::string::npos) continue;
+    const auto row = nlohmann::json::parse(line, nullptr, false);
+    if (!row.contains("hash_ids")) continue;
     Request request;
-    for (at = line.find('[', at) + 1; at < line.size() && line[at] != ']';) {
-      uint64_t block = 0;
-      const auto [end, error] = std::from_chars(line.data() + at, line.data() + line.size(), block);
-      if (error != std::errc()) break;
-      if (block != 0) request.blocks.push_back(block);
-      at = line.find_first_of("0123456789]", static_cast<size_t>(end - line.data()));
+    for (const auto& block : row["hash_ids"]) {
+      if (block.is_number_unsigned() && block != 0) request.blocks.push_back(block.get<uint64_t>());
     }
     requests.push_back(std::move(request));
   }

@@ -43,7 +43,7 @@ ragfs_test(cache FOLDERS ragfs/cache DEPS ragfs_cache_recovery)
 ragfs_test(store FOLDERS ragfs/store DEPS ragfs_store_tiering)
 ragfs_test(providers FOLDERS ragfs/providers plugins/host tests/support/scripted
            DEPS ragfs_runtime ragfs_scripted_provider)
-ragfs_test(config FOLDERS ragfs/config ragfs/runtime DEPS ragfs_runtime RUNS ragfs-engine-host)
+ragfs_test(config FOLDERS ragfs/config ragfs/json ragfs/runtime DEPS ragfs_runtime RUNS ragfs-engine-host)
 ragfs_test(server FOLDERS ragfs/server DEPS ragfs_server)
 ragfs_test(python FOLDERS openviking/client openviking/snapshots DEPS ragfs_openviking_client ragfs_test_servers)
 ragfs_test(openviking FOLDERS openviking/provider SOURCES ../openviking/provider/library.cc

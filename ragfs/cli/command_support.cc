@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include <nlohmann/json.hpp>
+
 #include "ragfs/cli/text.h"
 
 namespace ragfs::cli {
@@ -14,10 +16,19 @@ ExitCode report_path(Session& session, std::string_view command, PathView path, 
   return session.console().report(command, error);
 }
 
-void write_info(JsonWriter& json, const FileInfo& info) {
-  json.name("name", info.name).field("kind", kind_text(info.kind)).field("size", info.size);
-  json.field("mode", fmt::format("{:04o}", info.mode & 07777)).field("mtime", rfc3339(info.mtime_ns));
-  json.field("mtime_ns", info.mtime_ns);
+Json json_with_name(const std::string& key, std::string_view bytes) {
+  Json object;
+  add_name(object, key, bytes);
+  return object;
+}
+
+void add_file_info(Json& object, const FileInfo& info) {
+  add_name(object, "name", info.name);
+  object["kind"] = kind_text(info.kind);
+  object["size"] = info.size;
+  object["mode"] = fmt::format("{:04o}", info.mode & 07777);
+  object["mtime"] = rfc3339(info.mtime_ns);
+  object["mtime_ns"] = info.mtime_ns;
 }
 
 }  // namespace ragfs::cli

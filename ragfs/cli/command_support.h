@@ -8,9 +8,9 @@
 #include <string_view>
 #include <vector>
 
-#include "ragfs/cli/json_writer.h"
 #include "ragfs/cli/session.h"
 #include "ragfs/file_system.h"
+#include "ragfs/json/json.h"
 
 namespace ragfs::cli {
 
@@ -75,7 +75,9 @@ bool truncate_to_limit(Session& session, std::string_view command, std::string_v
 // An error of the tree, with the path when its message does not name it.
 ExitCode report_path(Session& session, std::string_view command, PathView path, Error error);
 
-// {"name", "kind", "size", "mode", "mtime", "mtime_ns"} into an open object.
-void write_info(JsonWriter& json, const FileInfo& info);
+// Returns an object whose first field is `key`, set with add_name().
+Json json_with_name(const std::string& key, std::string_view bytes);
+// Adds the fields name, kind, size, mode, mtime and mtime_ns to `object`.
+void add_file_info(Json& object, const FileInfo& info);
 
 }  // namespace ragfs::cli

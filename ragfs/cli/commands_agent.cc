@@ -2,6 +2,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <nlohmann/json.hpp>
 
 #include "ragfs/cli/command_support.h"
 #include "ragfs/cli/commands.h"
@@ -32,14 +33,17 @@ void print_agent_entries(Console& console, const std::vector<AgentEntry>& entrie
   }
 }
 
-void write_entries(JsonWriter& json, const std::vector<AgentEntry>& entries) {
+JsonArrayBuffer agent_entries_json(const std::vector<AgentEntry>& entries) {
+  JsonArrayBuffer list;
   for (const AgentEntry& entry : entries) {
-    json.begin_object().name("path", entry.path).name("rel_path", entry.rel_path);
-    write_info(json, entry.info);
-    if (entry.abstract) json.name("abstract", entry.abstract->view());
-    if (entry.error) json.field("abstract_error", entry.error->text());
-    json.end_object();
+    Json json = json_with_name("path", entry.path);
+    add_name(json, "rel_path", entry.rel_path);
+    add_file_info(json, entry.info);
+    if (entry.abstract) add_name(json, "abstract", entry.abstract->view());
+    if (entry.error) json["abstract_error"] = entry.error->text();
+    list.add(json_text(std::move(json)));
   }
+  return list;
 }
 
 }  // namespace
@@ -57,10 +61,10 @@ ExitCode run_agent_listing(Session& session, const AgentCommandOptions& options)
     const bool more = truncate_to_limit(session, command, "--limit", options.limit, *entries);
     Console& console = session.console();
     if (console.json()) {
-      JsonWriter json;
-      json.begin_object().name("path", path.text()).field("more", more).key("entries").begin_array();
-      write_entries(json, *entries);
-      console.line(json.end_array().end_object().text());
+      Json json = json_with_name("path", path.text());
+      json["more"] = more;
+      json["entries"] = Json::array();
+      console.print_json(std::move(json), "entries", agent_entries_json(*entries));
     } else {
       print_agent_entries(console, *entries);
     }

@@ -1,6 +1,8 @@
 // cache stats, on, off, flush, invalidate, new-epoch, rejoin, verify, top, warm, purge: the cache of this process.
 #include <fmt/format.h>
 
+#include <nlohmann/json.hpp>
+
 #include "ragfs/cli/command_support.h"
 #include "ragfs/cli/commands.h"
 #include "ragfs/cli/text.h"
@@ -40,7 +42,7 @@ Result<void> check_effect(Session& session, Instance& instance, Effect effect) {
 ExitCode report_done(Session& session, std::string_view command, const Result<void>& done, std::string_view what) {
   if (!done) return session.console().report(command, done.error());
   if (session.console().json()) {
-    session.console().line(JsonWriter().begin_object().field("done", what).end_object().text());
+    session.console().print_json({{"done", what}});
   } else {
     session.console().line(what);
   }
@@ -94,6 +96,41 @@ void print_stats(Console& console, const CacheReport& report) {
   }
 }
 
+Json stats_json(const CacheReport& report) {
+  const auto counters_json = [](const auto& counters) {
+    Json object = Json::object();
+    for (const auto& [name, value] : counters) object[std::string(name)] = value;
+    return object;
+  };
+  Json json = {{"configured", report.configured},
+               {"on", report.on},
+               {"provider", report.provider},
+               {"breaker", report.state},
+               {"availability", report.availability},
+               {"availability_reason", report.availability_reason},
+               {"warm", report.warm},
+               {"hits", report.hits},
+               {"misses", report.misses},
+               {"scope", "process"},
+               {"counters", counters_json(report.counters)},
+               {"mounts", Json::object()},
+               {"latencies", Json::object()},
+               {"provider_metrics", Json::object()}};
+  for (const CacheMountReport& mount : report.mounts) {
+    json["mounts"][replace_invalid_bytes(mount.path)] = counters_json(mount.counters);
+  }
+  for (const CacheLatency& latency : report.latencies) {
+    const std::string name = latency.mount.empty() ? latency.name : latency.name + " " + latency.mount;
+    json["latencies"][replace_invalid_bytes(name)] = {{"timed", latency.figures.count},
+                                                      {"p50_ns", latency.figures.quantile_ns(0.5)},
+                                                      {"p99_ns", latency.figures.quantile_ns(0.99)}};
+  }
+  for (const ProviderMetric& metric : report.provider_metrics) {
+    json["provider_metrics"][metric.full_name()] = json_number(metric.value);
+  }
+  return json;
+}
+
 }  // namespace
 
 ExitCode run_cache_stats(Session& session) {
@@ -105,30 +142,7 @@ ExitCode run_cache_stats(Session& session) {
       note_own_process(session, "cache stats");
       return ExitCode::ok;
     }
-    JsonWriter json;
-    json.begin_object().field("configured", report.configured).field("on", report.on);
-    json.field("provider", report.provider).field("breaker", report.state);
-    json.field("availability", report.availability)
-        .field("availability_reason", report.availability_reason)
-        .field("warm", report.warm);
-    json.field("hits", report.hits).field("misses", report.misses).field("scope", "process");
-    json.key("counters").begin_object();
-    for (const auto& [name, value] : report.counters) json.field(name, value);
-    json.end_object().key("mounts").begin_object();
-    for (const CacheMountReport& mount : report.mounts) {
-      json.key(utf8_lossy(mount.path)).begin_object();
-      for (const auto& [name, value] : mount.counters) json.field(name, value);
-      json.end_object();
-    }
-    json.end_object().key("latencies").begin_object();
-    for (const CacheLatency& latency : report.latencies) {
-      json.key(latency.mount.empty() ? latency.name : latency.name + " " + utf8_lossy(latency.mount)).begin_object();
-      json.field("timed", latency.figures.count).field("p50_ns", latency.figures.quantile_ns(0.5));
-      json.field("p99_ns", latency.figures.quantile_ns(0.99)).end_object();
-    }
-    json.end_object().key("provider_metrics").begin_object();
-    for (const ProviderMetric& metric : report.provider_metrics) json.field(metric.full_name(), metric.value);
-    console.line(json.end_object().end_object().text());
+    console.print_json(stats_json(report));
     return ExitCode::ok;
   });
 }
@@ -196,12 +210,12 @@ ExitCode run_cache_verify(Session& session, const std::string& typed) {
     const auto report = instance.verify_cache(ctx, path);
     if (!report) return console.report("cache verify", report.error());
     if (console.json()) {
-      JsonWriter json;
-      json.begin_object().field("looked_at", report->looked_at).field("objects", report->objects);
-      json.field("unreadable", report->unreadable).field("left_out", report->left_out).field("wrong", report->wrong);
-      json.key("wrong_paths").begin_array();
-      for (const std::string& wrong : report->wrong_paths) json.value(wrong);
-      console.line(json.end_array().end_object().text());
+      console.print_json({{"looked_at", report->looked_at},
+                          {"objects", report->objects},
+                          {"unreadable", report->unreadable},
+                          {"left_out", report->left_out},
+                          {"wrong", report->wrong},
+                          {"wrong_paths", report->wrong_paths}});
     } else {
       for (const std::string& wrong : report->wrong_paths) console.line("wrong: " + console.name(wrong));
       if (const uint64_t more = report->wrong - report->wrong_paths.size(); more > 0) {
@@ -226,13 +240,12 @@ ExitCode run_cache_top(Session& session, const std::string& typed, size_t most) 
     if (!keys) return console.report("cache top", keys.error());
     const bool more = truncate_to_limit(session, "cache top", "--number", most, *keys);
     if (console.json()) {
-      JsonWriter json;
-      json.begin_object().field("more", more).key("keys").begin_array();
+      Json list = Json::array();
       for (const HotKey& key : *keys) {
-        json.begin_object().field("path", key.path).field("reads", key.reads);
-        json.field("kind", key.kind == ObjectKind::file ? "file" : "listing").end_object();
+        list.push_back(
+            {{"path", key.path}, {"reads", key.reads}, {"kind", key.kind == ObjectKind::file ? "file" : "listing"}});
       }
-      console.line(json.end_array().end_object().text());
+      console.print_json({{"more", more}, {"keys", std::move(list)}});
       return ExitCode::ok;
     }
     for (const HotKey& key : *keys) {
@@ -257,10 +270,12 @@ ExitCode run_cache_warm(Session& session, const std::string& typed) {
     }
     const ExitCode code = report->failed == 0 ? ExitCode::ok : ExitCode::io;
     if (console.json()) {
-      JsonWriter json;
-      json.begin_object().field("keys", report->keys).field("cached", report->cached).field("read", report->read);
-      json.field("bytes", report->bytes).field("gone", report->gone).field("failed", report->failed);
-      console.line(json.end_object().text());
+      console.print_json({{"keys", report->keys},
+                          {"cached", report->cached},
+                          {"read", report->read},
+                          {"bytes", report->bytes},
+                          {"gone", report->gone},
+                          {"failed", report->failed}});
       return code;
     }
     console.line(fmt::format("{}: {} cached already, {} read, {} gone, {} failed",
@@ -279,7 +294,7 @@ ExitCode run_cache_purge(Session& session, const std::string& account) {
     const Result<uint64_t> erased = instance.purge_account(account, ctx.deadline);
     if (!erased) return console.report("cache purge", erased.error());
     if (console.json()) {
-      console.line(JsonWriter().begin_object().field("erased", *erased).end_object().text());
+      console.print_json({{"erased", *erased}});
     } else {
       console.line(fmt::format("{} of {} erased", counted(*erased, "object", "objects"), console.name(account)));
     }

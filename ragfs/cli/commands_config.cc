@@ -1,6 +1,8 @@
 // config check, show, schema: what the program was told.
 #include <fmt/format.h>
 
+#include <nlohmann/json.hpp>
+
 #include "ragfs/cli/command_support.h"
 #include "ragfs/cli/commands.h"
 #include "ragfs/runtime/factories.h"
@@ -25,10 +27,10 @@ ExitCode run_config_check(Session& session, const std::string& file) {
     return console.report("config check", available.error());
   }
   if (console.json()) {
-    JsonWriter json;
-    json.begin_object().name("source", source).field("ok", true).key("warnings").begin_array();
-    for (const std::string& warning : config->warnings) json.value(warning);
-    console.line(json.end_array().end_object().text());
+    Json json = json_with_name("source", source);
+    json["ok"] = true;
+    json["warnings"] = config->warnings;
+    console.print_json(std::move(json));
     return ExitCode::ok;
   }
   for (const std::string& warning : config->warnings) console.warn("config check", warning);

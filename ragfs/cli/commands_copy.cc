@@ -1,6 +1,7 @@
 // mv and cp: commands with a source and a target.
 #include <fmt/format.h>
 
+#include <nlohmann/json.hpp>
 #include <vector>
 
 #include "ragfs/cli/command_support.h"
@@ -154,9 +155,9 @@ ExitCode run_mv(Session& session, const MvOptions& options) {
                             return report_path(session, "mv", from, done.error());
                           }
                           if (session.console().json()) {
-                            JsonWriter json;
-                            json.begin_object().name("moved", from.text()).name("to", to.text()).end_object();
-                            session.console().line(json.text());
+                            Json json = json_with_name("moved", from.text());
+                            add_name(json, "to", to.text());
+                            session.console().print_json(std::move(json));
                           }
                           return ExitCode::ok;
                         });
@@ -177,11 +178,13 @@ ExitCode run_cp(Session& session, const CpOptions& options) {
           return session.console().report("cp", ErrorCode::is_a_directory, std::string(from.text()));
         }
         if (session.console().json()) {
-          JsonWriter json;
-          json.begin_object().name("copied", from.text()).name("to", to.text());
-          json.field("files", copy.counts().files).field("directories", copy.counts().directories);
-          json.field("bytes", copy.counts().bytes).field("failed", copy.counts().failed).end_object();
-          session.console().line(json.text());
+          Json json = json_with_name("copied", from.text());
+          add_name(json, "to", to.text());
+          json["files"] = copy.counts().files;
+          json["directories"] = copy.counts().directories;
+          json["bytes"] = copy.counts().bytes;
+          json["failed"] = copy.counts().failed;
+          session.console().print_json(std::move(json));
         } else if (copy.counts().failed > 0 && copy.counts().files + copy.counts().directories > 0) {
           session.console().warn(
               "cp", fmt::format("{} not copied; the rest is", counted(copy.counts().failed, "entry", "entries")));

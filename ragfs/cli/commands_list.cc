@@ -2,6 +2,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <nlohmann/json.hpp>
 
 #include "ragfs/cli/command_support.h"
 #include "ragfs/cli/commands.h"
@@ -79,15 +80,15 @@ ExitCode run_ls(Session& session, const LsOptions& options) {
       print_entries(console, *entries, options);
       return ExitCode::ok;
     }
-    JsonWriter json;
-    json.begin_object().name("path", path.text()).key("entries").begin_array();
+    JsonArrayBuffer list;
     for (const FileInfo& info : *entries) {
-      json.begin_object();
-      write_info(json, info);
-      json.end_object();
+      Json item;
+      add_file_info(item, info);
+      list.add(json_text(std::move(item)));
     }
-    json.end_array().end_object();
-    console.line(json.text());
+    Json json = json_with_name("path", path.text());
+    json["entries"] = Json::array();
+    console.print_json(std::move(json), "entries", std::move(list));
     return ExitCode::ok;
   });
 }
@@ -117,24 +118,26 @@ ExitCode run_tree(Session& session, const TreeCommandOptions& options) {
                                counted(entries->size() - directories, "file", "files")));
       return ExitCode::ok;
     }
-    JsonWriter json;
-    json.begin_object().name("path", path.text()).field("directories", directories);
-    json.field("files", entries->size() - directories).field("more", more).key("entries").begin_array();
+    JsonArrayBuffer list;
     for (const TreeEntry& entry : *entries) {
-      json.begin_object().name("path", entry.path).name("rel_path", entry.rel_path);
-      write_info(json, entry.info);
-      json.end_object();
+      Json item = json_with_name("path", entry.path);
+      add_name(item, "rel_path", entry.rel_path);
+      add_file_info(item, entry.info);
+      list.add(json_text(std::move(item)));
     }
-    json.end_array().end_object();
-    console.line(json.text());
+    Json json = json_with_name("path", path.text());
+    json["directories"] = directories;
+    json["files"] = entries->size() - directories;
+    json["more"] = more;
+    json["entries"] = Json::array();
+    console.print_json(std::move(json), "entries", std::move(list));
     return ExitCode::ok;
   });
 }
 
 ExitCode run_stat(Session& session, const StatOptions& options) {
   Console& console = session.console();
-  JsonWriter json;
-  json.begin_object().key("files").begin_array();
+  JsonArrayBuffer files;
   const auto show = [&](Instance& instance, const Context& context, std::span<const PathView> paths) {
     ExitCode code = ExitCode::ok;
     const auto infos = instance.fs().stat_many(context, paths);
@@ -143,9 +146,9 @@ ExitCode run_stat(Session& session, const StatOptions& options) {
       if (!info) {
         code = worse(code, report_path(session, "stat", paths[i], info.error()));
       } else if (console.json()) {
-        json.begin_object().name("path", paths[i].text());
-        write_info(json, *info);
-        json.end_object();
+        Json item = json_with_name("path", paths[i].text());
+        add_file_info(item, *info);
+        files.add(json_text(std::move(item)));
       } else {
         console.out(fmt::format("{}\n  kind   {}\n  size   {} ({})\n  mode   {:04o} ({})\n  mtime  {}\n",
                                 console.name(paths[i].text()), kind_text(info->kind), info->size,
@@ -156,7 +159,7 @@ ExitCode run_stat(Session& session, const StatOptions& options) {
     return code;
   };
   const ExitCode code = with_paths(session, "stat", options.paths, 1'000, show);
-  if (console.json()) console.line(json.end_array().end_object().text());
+  if (console.json()) console.print_json({{"files", Json::array()}}, "files", std::move(files));
   return code;
 }
 
@@ -170,14 +173,19 @@ ExitCode run_glob(Session& session, const GlobCommandOptions& options) {
     if (!page) return report_path(session, "glob", path, page.error());
     Console& console = session.console();
     if (console.json()) {
-      JsonWriter json;
-      json.begin_object().name("path", path.text()).name("pattern", options.pattern).key("entries").begin_array();
+      JsonArrayBuffer list;
       for (const GlobEntry& entry : page->entries) {
-        json.begin_object().name("path", entry.path).name("rel_path", entry.rel_path).name("name", entry.name);
-        json.field("kind", entry.is_dir ? "directory" : "file").end_object();
+        Json item = json_with_name("path", entry.path);
+        add_name(item, "rel_path", entry.rel_path);
+        add_name(item, "name", entry.name);
+        item["kind"] = entry.is_dir ? "directory" : "file";
+        list.add(json_text(std::move(item)));
       }
-      json.end_array().field("more", !page->next_token.empty()).end_object();
-      console.line(json.text());
+      Json json = json_with_name("path", path.text());
+      add_name(json, "pattern", options.pattern);
+      json["entries"] = Json::array();
+      json["more"] = !page->next_token.empty();
+      console.print_json(std::move(json), "entries", std::move(list));
     } else {
       for (const GlobEntry& entry : page->entries) {
         if (console.out_closed()) break;

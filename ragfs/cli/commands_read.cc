@@ -2,6 +2,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <nlohmann/json.hpp>
 
 #include "ragfs/cli/command_support.h"
 #include "ragfs/cli/commands.h"
@@ -11,11 +12,14 @@
 namespace ragfs::cli {
 namespace {
 
-void write_lines(JsonWriter& json, std::string_view key, const std::vector<GrepLine>& lines) {
-  json.key(key).begin_array();
-  for (const GrepLine& line : lines)
-    json.begin_object().field("line", line.line).name("content", line.content).end_object();
-  json.end_array();
+Json context_lines_json(const std::vector<GrepLine>& lines) {
+  Json list = Json::array();
+  for (const GrepLine& line : lines) {
+    Json item = {{"line", line.line}};
+    add_name(item, "content", line.content);
+    list.push_back(std::move(item));
+  }
+  return list;
 }
 
 // A match names its file relative to where the search began; people and scripts want a path they can use.
@@ -73,8 +77,7 @@ class MatchPrinter {
 
 ExitCode run_cat(Session& session, const CatOptions& options) {
   Console& console = session.console();
-  JsonWriter json;
-  json.begin_object().key("files").begin_array();
+  JsonArrayBuffer files;
   const bool whole = options.offset == 0 && options.size == 0;
   const auto show = [&](Instance& instance, const Context& context, std::span<const PathView> paths) {
     ExitCode code = ExitCode::ok;
@@ -91,8 +94,10 @@ ExitCode run_cat(Session& session, const CatOptions& options) {
       if (!data) {
         code = worse(code, report_path(session, "cat", paths[i], data.error()));
       } else if (console.json()) {
-        json.begin_object().name("path", paths[i].text()).field("size", data->size());
-        json.name("content", data->view()).end_object();
+        Json item = json_with_name("path", paths[i].text());
+        item["size"] = data->size();
+        add_name(item, "content", data->view());
+        files.add(json_text(std::move(item)));
       } else {
         console.out(data->view());
       }
@@ -101,7 +106,7 @@ ExitCode run_cat(Session& session, const CatOptions& options) {
   };
   constexpr size_t kFilesInMemory = 16;
   const ExitCode code = with_paths(session, "cat", options.paths, kFilesInMemory, show);
-  if (console.json()) console.line(json.end_array().end_object().text());
+  if (console.json()) console.print_json({{"files", Json::array()}}, "files", std::move(files));
   return code;
 }
 
@@ -124,30 +129,34 @@ ExitCode run_grep(Session& session, const GrepCommandOptions& options) {
     ExitCode skipped = ExitCode::ok;
     ask.on_unreadable = [&](const Error& error) { skipped = console.report("grep", error); };
     MatchPrinter printer(console, path, ask.before_context + ask.after_context > 0);
-    JsonWriter json;
+    JsonArrayBuffer matches;
     uint64_t count = 0;
-    json.begin_object().name("path", path.text()).name("pattern", options.pattern).key("matches").begin_array();
     const auto found = instance.fs().grep(context, path, ask, [&](GrepMatch&& match) {
       ++count;
       if (!console.json()) {
         printer.print(std::move(match));
         return !console.out_closed();
       }
-      json.begin_object()
-          .name("path", absolute(path, match.file))
-          .name("file", match.file)
-          .field("line", match.line)
-          .name("content", match.content);
-      if (ask.before_context > 0) write_lines(json, "before", match.before);
-      if (ask.after_context > 0) write_lines(json, "after", match.after);
-      json.end_object();
-      return json.text().size() <= kMaxCollectedMatchBytes;
+      Json item = json_with_name("path", absolute(path, match.file));
+      add_name(item, "file", match.file);
+      item["line"] = match.line;
+      add_name(item, "content", match.content);
+      if (ask.before_context > 0) item["before"] = context_lines_json(match.before);
+      if (ask.after_context > 0) item["after"] = context_lines_json(match.after);
+      matches.add(json_text(std::move(item)));
+      return matches.size_bytes() <= kMaxCollectedMatchBytes;
     });
     if (!found) return report_path(session, "grep", path, found.error());
-    if (json.text().size() > kMaxCollectedMatchBytes) {
+    if (matches.size_bytes() > kMaxCollectedMatchBytes) {
       return console.report("grep", ErrorCode::too_large, "the matches exceed 256 MiB; use --limit, or omit --json");
     }
-    if (console.json()) console.line(json.end_array().field("count", count).end_object().text());
+    if (console.json()) {
+      Json json = json_with_name("path", path.text());
+      add_name(json, "pattern", options.pattern);
+      json["matches"] = Json::array();
+      json["count"] = count;
+      console.print_json(std::move(json), "matches", std::move(matches));
+    }
     if (count == options.limit && !console.json())
       console.warn("grep", "stopped at --limit; there may be more matches");
     return worse(skipped, count == 0 ? ExitCode::negative : ExitCode::ok);

@@ -5,6 +5,7 @@
 
 #include <cerrno>
 #include <cstring>
+#include <nlohmann/json.hpp>
 
 #include "ragfs/cli/command_support.h"
 #include "ragfs/cli/commands.h"
@@ -68,7 +69,7 @@ Result<WriteResult> write_with(FileSystem& fs, const Context& context, PathView 
 
 // "done" for commands whose answer is only that they worked: nothing for people, one object for programs.
 void print_done(Console& console, std::string_view verb, PathView path) {
-  if (console.json()) console.line(JsonWriter().begin_object().name(verb, path.text()).end_object().text());
+  if (console.json()) console.print_json(json_with_name(std::string(verb), path.text()));
 }
 
 }  // namespace
@@ -89,9 +90,11 @@ ExitCode run_write(Session& session, const WriteOptions& options) {
     const auto done = write_with(instance.fs(), context, path, *data, options);
     if (!done) return report_path(session, "write", path, done.error());
     if (console.json()) {
-      JsonWriter json;
-      json.begin_object().name("written", path.text()).field("bytes", done->bytes).field("size", done->meta.size);
-      console.line(json.field("mtime_ns", done->meta.mtime_ns).end_object().text());
+      Json json = json_with_name("written", path.text());
+      json["bytes"] = done->bytes;
+      json["size"] = done->meta.size;
+      json["mtime_ns"] = done->meta.mtime_ns;
+      console.print_json(std::move(json));
     }
     return ExitCode::ok;
   });

@@ -7,9 +7,11 @@
 #include <cerrno>
 #include <cstdlib>
 #include <cstring>
+#include <nlohmann/json.hpp>
+#include <utility>
 
-#include "ragfs/cli/json_writer.h"
 #include "ragfs/cli/text.h"
+#include "ragfs/fs/utf8.h"
 
 namespace ragfs::cli {
 namespace {
@@ -52,7 +54,20 @@ std::string_view code_of(Style style) {
   return "";
 }
 
+void replace_invalid_strings(Json& json) {
+  if (json.is_structured()) {
+    for (Json& element : json) replace_invalid_strings(element);
+  } else if (auto* const text = json.get_ptr<std::string*>(); text != nullptr && !is_valid_utf8(*text)) {
+    *text = replace_invalid_bytes(*text);
+  }
+}
+
 }  // namespace
+
+std::string json_text(Json json) {
+  replace_invalid_strings(json);
+  return dump(json);
+}
 
 Console::Console(int out_fd, int err_fd)
     : out_fd_(out_fd), err_fd_(err_fd), out_terminal_(is_terminal(out_fd)), err_terminal_(is_terminal(err_fd)) {}
@@ -73,6 +88,12 @@ void Console::out(std::string_view text) {
   }
   buffer_ += text;
   if (buffer_.size() >= kBufferBytes) flush();
+}
+
+void Console::print_json(Json json) { line(json_text(std::move(json))); }
+
+void Console::print_json(Json json, std::string_view key, JsonArrayBuffer elements) {
+  line(std::move(elements).insert_into(json_text(std::move(json)), key));
 }
 
 void Console::flush() {
@@ -100,12 +121,11 @@ ExitCode Console::report(std::string_view command, const Error& error) {
   const ExitCode code = exit_code_of(error.code);
   const std::string_view hint = hint_for(error.code);
   if (json_) {
-    JsonWriter json;
-    json.begin_object().key("error").begin_object();
-    json.field("command", command).field("kind", kind_name(error.code)).name("message", error.message);
-    if (!hint.empty()) json.field("hint", hint);
-    json.field("exit_code", static_cast<int>(code)).end_object().end_object();
-    err(json.text() + "\n");
+    Json json = {{"command", command}, {"kind", kind_name(error.code)}};
+    add_name(json, "message", error.message);
+    if (!hint.empty()) json["hint"] = hint;
+    json["exit_code"] = static_cast<int>(code);
+    err(json_text({{"error", std::move(json)}}) + "\n");
     return code;
   }
   const bool color = colored(err_terminal_);

@@ -10,10 +10,14 @@
 
 #include "ragfs/error.h"
 #include "ragfs/cli/exit_code.h"
+#include "ragfs/json/json.h"
 
 namespace ragfs::cli {
 
 enum class Style : uint8_t { plain, directory, other, good, bad, warn, dim, match };
+
+// Serializes `json` for --json. Each byte of a string value that is not valid UTF-8 becomes U+FFFD.
+std::string json_text(Json json);
 
 class Console {
  public:
@@ -35,6 +39,10 @@ class Console {
     out(text);
     out("\n");
   }
+  // Writes `json` as one line.
+  void print_json(Json json);
+  // Writes `json` as one line, with `elements` in its empty array `key`.
+  void print_json(Json json, std::string_view key, JsonArrayBuffer elements);
   void err(std::string_view text);
   // True when nobody reads standard output any more: long work may stop.
   bool out_closed() const { return out_errno_ != 0; }

@@ -2,6 +2,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <nlohmann/json.hpp>
 
 #include "ragfs/clock.h"
 #include "ragfs/cli/command_support.h"
@@ -54,8 +55,7 @@ Finding check_provider(Instance& instance) {
   const int64_t start_ns = Clock::system().monotonic_ns();
   const auto health = instance.check_provider(Deadline::in_ms(kCheckTimeoutMs));
   const int64_t took_ns = Clock::system().monotonic_ns() - start_ns;
-  const auto tried =
-      health ? instance.try_provider(Deadline::in_ms(kCheckTimeoutMs)) : std::unexpected(health.error());
+  const auto tried = health ? instance.try_provider(Deadline::in_ms(kCheckTimeoutMs)) : std::unexpected(health.error());
   if (!tried) {
     Finding finding = failed("cache provider " + report.provider, tried.error());
     finding.code = ExitCode::cache;
@@ -112,13 +112,12 @@ ExitCode run_doctor(Session& session) {
   Console& console = session.console();
   const std::vector<Finding> findings = examine(session);
   ExitCode code = ExitCode::ok;
-  JsonWriter json;
-  json.begin_object().key("findings").begin_array();
+  Json list = Json::array();
   for (const Finding& finding : findings) {
     code = worse(code, finding.code);
     if (console.json()) {
-      json.begin_object().field("what", finding.what).field("ok", finding.good).field("detail", finding.detail);
-      json.field("advice", finding.advice).end_object();
+      list.push_back(
+          {{"what", finding.what}, {"ok", finding.good}, {"detail", finding.detail}, {"advice", finding.advice}});
       continue;
     }
     const std::string mark = finding.good ? console.styled(Style::good, "ok  ") : console.styled(Style::bad, "FAIL");
@@ -132,7 +131,7 @@ ExitCode run_doctor(Session& session) {
     if (!finding.advice.empty()) console.line("      " + finding.advice);
   }
   if (console.json()) {
-    console.line(json.end_array().field("ok", code == ExitCode::ok).end_object().text());
+    console.print_json({{"findings", std::move(list)}, {"ok", code == ExitCode::ok}});
   } else {
     console.line(code == ExitCode::ok ? "all is well" : "not well: see FAIL above");
   }

@@ -3,6 +3,8 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include <nlohmann/json.hpp>
+
 #include "ragfs/base/features.h"
 #include "ragfs/build_config.h"
 #include "ragfs/cli/app.h"
@@ -111,9 +113,7 @@ ExitCode run_page(Session& session, const std::string& format) {
 ExitCode run_completion(Session& session, const std::string& shell) {
   Console& console = session.console();
   if (console.json()) {
-    JsonWriter json;
-    console.line(
-        json.begin_object().field("shell", shell).field("script", completion_script(shell)).end_object().text());
+    console.print_json({{"shell", shell}, {"script", completion_script(shell)}});
     return ExitCode::ok;
   }
   console.out(completion_script(shell));
@@ -146,16 +146,11 @@ ExitCode run_version(Session& session) {
   }
   Console& console = session.console();
   if (console.json()) {
-    JsonWriter json;
-    json.begin_object().field("version", RAGFS_VERSION).field("compiler", __VERSION__);
-    json.key("backends").begin_array();
-    for (const std::string& name : known_backends()) json.value(name);
-    json.end_array().key("providers").begin_array();
-    for (const std::string& name : available_providers()) json.value(name);
-    json.end_array().key("features").begin_array();
-    for (const std::string& name : features) json.value(name);
-    json.end_array().end_object();
-    console.line(json.text());
+    console.print_json({{"version", RAGFS_VERSION},
+                        {"compiler", __VERSION__},
+                        {"backends", known_backends()},
+                        {"providers", available_providers()},
+                        {"features", features}});
     return ExitCode::ok;
   }
   if (features.empty()) features.emplace_back("none");

@@ -9,6 +9,7 @@
 #include <chrono>
 #include <cstdlib>
 #include <future>
+#include <nlohmann/json.hpp>
 
 #include "ragfs/build_config.h"
 #include "ragfs/cli/command_support.h"
@@ -89,9 +90,7 @@ ExitCode run_serve(Session& session, const ServeOptions& options) {
   if (!server) return console.report("serve", server.error());
   for (const std::string& warning : (*instance)->warnings()) console.warn("serve", warning);
   if (console.json()) {
-    JsonWriter json;
-    json.begin_object().field("url", (*server)->url()).end_object();
-    console.line(json.text());
+    console.print_json({{"url", (*server)->url()}});
   } else {
     const std::string_view mode = whole.server.read_only ? " read-only" : "";
     console.line(fmt::format("serving {}{} at {}", session.source(), mode, (*server)->url()));

@@ -4,25 +4,10 @@
 
 #include <ctime>
 
+#include "ragfs/fs/utf8.h"
+
 namespace ragfs::cli {
 namespace {
-
-// The length of the UTF-8 sequence at `at` and its code point; 0 when the bytes there are not UTF-8.
-size_t decode_utf8(std::string_view text, size_t at, uint32_t& code) {
-  const auto byte = [&](size_t i) { return static_cast<unsigned char>(text[i]); };
-  const unsigned char first = byte(at);
-  if (first < 0x80) return code = first, 1;
-  const size_t length = first >= 0xC2 && first < 0xE0 ? 2 : first >= 0xE0 && first < 0xF0 ? 3 : 4;
-  if (first < 0xC2 || first > 0xF4 || at + length > text.size()) return 0;
-  code = first & (0xFFu >> (length + 1));
-  for (size_t i = 1; i < length; ++i) {
-    if ((byte(at + i) & 0xC0) != 0x80) return 0;
-    code = (code << 6) | (byte(at + i) & 0x3Fu);
-  }
-  const bool too_long = (length == 3 && code < 0x800) || (length == 4 && code < 0x10000);
-  if (too_long || code > 0x10FFFF || (code >= 0xD800 && code < 0xE000)) return 0;
-  return length;
-}
 
 bool steers_terminal(uint32_t code) {
   return code < 0x20 || (code >= 0x7F && code < 0xA0) || (code >= 0x200B && code <= 0x200F) ||
@@ -47,78 +32,27 @@ struct tm split_time(int64_t ns, bool local, int64_t& rest_ns) {
 std::string printable(std::string_view name) {
   bool clean = true;
   std::string out;
-  for (size_t at = 0; at < name.size();) {
-    uint32_t code = 0;
-    const size_t length = decode_utf8(name, at, code);
-    if (length == 0 || steers_terminal(code)) {
+  for (std::string_view rest = name; !rest.empty();) {
+    const std::string_view from = rest;
+    const char32_t code = take_code_point(rest);
+    const std::string_view bytes = from.substr(0, from.size() - rest.size());
+    if (code > kMaxCodePoint || steers_terminal(code)) {
       clean = false;
-      for (size_t i = 0; i < (length == 0 ? 1 : length); ++i) {
-        out += fmt::format("\\x{:02x}", static_cast<unsigned char>(name[at + i]));
-      }
+      for (const char byte : bytes) out += fmt::format("\\x{:02x}", static_cast<unsigned char>(byte));
     } else {
-      out += code == '\\' ? std::string_view("\\\\") : name.substr(at, length);
+      out += code == '\\' ? std::string_view("\\\\") : bytes;
     }
-    at += length == 0 ? 1 : length;
   }
   return clean ? std::string(name) : out;
 }
 
-bool is_utf8(std::string_view text) {
-  for (size_t at = 0; at < text.size();) {
-    uint32_t code = 0;
-    const size_t length = decode_utf8(text, at, code);
-    if (length == 0) return false;
-    at += length;
-  }
-  return true;
-}
-
-std::string utf8_lossy(std::string_view text) {
+std::string replace_invalid_bytes(std::string_view text) {
   std::string out;
-  for (size_t at = 0; at < text.size();) {
-    uint32_t code = 0;
-    const size_t length = decode_utf8(text, at, code);
-    out += length == 0 ? std::string_view("\xEF\xBF\xBD") : text.substr(at, length);
-    at += length == 0 ? 1 : length;
+  while (!text.empty()) {
+    const char32_t code = take_code_point(text);
+    append_utf8(out, code > kMaxCodePoint ? U'\uFFFD' : code);
   }
   return out;
-}
-
-std::string base64(std::string_view bytes) {
-  static constexpr char kDigits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-  std::string out;
-  out.reserve((bytes.size() + 2) / 3 * 4);
-  for (size_t at = 0; at < bytes.size(); at += 3) {
-    const size_t left = bytes.size() - at;
-    uint32_t group = static_cast<unsigned char>(bytes[at]) << 16;
-    if (left > 1) group |= static_cast<unsigned char>(bytes[at + 1]) << 8;
-    if (left > 2) group |= static_cast<unsigned char>(bytes[at + 2]);
-    out += kDigits[group >> 18];
-    out += kDigits[(group >> 12) & 63];
-    out += left > 1 ? kDigits[(group >> 6) & 63] : '=';
-    out += left > 2 ? kDigits[group & 63] : '=';
-  }
-  return out;
-}
-
-std::string json_quoted(std::string_view text) {
-  std::string out = "\"";
-  for (const char c : text) {
-    switch (c) {
-      case '"': out += "\\\""; break;
-      case '\\': out += "\\\\"; break;
-      case '\n': out += "\\n"; break;
-      case '\r': out += "\\r"; break;
-      case '\t': out += "\\t"; break;
-      default:
-        if (static_cast<unsigned char>(c) < 0x20 || c == 0x7f) {
-          out += fmt::format("\\u{:04x}", static_cast<unsigned char>(c));
-        } else {
-          out += c;
-        }
-    }
-  }
-  return out += '"';
 }
 
 std::string human_bytes(uint64_t bytes) {

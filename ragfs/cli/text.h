@@ -14,12 +14,8 @@ namespace ragfs::cli {
 // \xNN; a backslash as \\ when anything was escaped, so that the result stays unambiguous.
 std::string printable(std::string_view name);
 
-bool is_utf8(std::string_view text);
-// Bytes that are not UTF-8 replaced by U+FFFD, for fields of JSON that have a base64 twin.
-std::string utf8_lossy(std::string_view text);
-std::string base64(std::string_view bytes);
-// Text in the quotes of JSON.
-std::string json_quoted(std::string_view text);
+// Replaces each byte that is not part of a valid UTF-8 sequence with U+FFFD.
+std::string replace_invalid_bytes(std::string_view text);
 
 // "1.5 MiB", "312 B".
 std::string human_bytes(uint64_t bytes);

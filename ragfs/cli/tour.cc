@@ -3,6 +3,7 @@
 
 #include <algorithm>
 #include <cmath>
+#include <nlohmann/json.hpp>
 
 #include "ragfs/clock.h"
 #include "ragfs/cli/command_support.h"
@@ -85,10 +86,14 @@ void print_pass(Console& console, std::string_view name, const Pass& pass) {
                            human_bytes(static_cast<uint64_t>(static_cast<double>(pass.bytes) / seconds)), rate(pass)));
 }
 
-void write_pass(JsonWriter& json, std::string_view name, const Pass& pass) {
-  json.key(name).begin_object().field("files", pass.files).field("bytes", pass.bytes).field("failed", pass.failed);
-  json.field("duration_ns", pass.took_ns).field("hits", pass.hits).field("misses", pass.misses);
-  json.field("hit_rate_percent", rate(pass)).end_object();
+Json pass_json(const Pass& pass) {
+  return {{"files", pass.files},
+          {"bytes", pass.bytes},
+          {"failed", pass.failed},
+          {"duration_ns", pass.took_ns},
+          {"hits", pass.hits},
+          {"misses", pass.misses},
+          {"hit_rate_percent", json_number(rate(pass))}};
 }
 
 void print_inventory(Console& console, const std::string& source, const Inventory& inventory) {
@@ -142,13 +147,14 @@ ExitCode run_tour(Session& session, const TourOptions& options) {
     const Pass cold = read_every_file(session, instance, inventory, "cold");
     const Pass warm = read_every_file(session, instance, inventory, "warm");
     if (console.json()) {
-      JsonWriter json;
-      json.begin_object().name("source", session.source()).field("files", inventory.all_files);
-      json.field("directories", inventory.directories).field("bytes", inventory.bytes);
-      write_pass(json, "cold", cold);
-      write_pass(json, "warm", warm);
-      json.field("speedup", static_cast<double>(cold.took_ns) / static_cast<double>(warm.took_ns)).end_object();
-      console.line(json.text());
+      Json json = json_with_name("source", session.source());
+      json["files"] = inventory.all_files;
+      json["directories"] = inventory.directories;
+      json["bytes"] = inventory.bytes;
+      json["cold"] = pass_json(cold);
+      json["warm"] = pass_json(warm);
+      json["speedup"] = json_number(static_cast<double>(cold.took_ns) / static_cast<double>(warm.took_ns));
+      console.print_json(std::move(json));
     } else {
       console.line(fmt::format("reading    {} one after the other, twice", counted(cold.files, "file", "files")));
       print_pass(console, "cold", cold);

@@ -1,25 +1,18 @@
 #include "ragfs/config/schema.h"
 
-#include <cmath>
 #include <nlohmann/json.hpp>
 
 #include "ragfs/config.h"
 #include "ragfs/config/field_text.h"
 #include "ragfs/config/fields.h"
+#include "ragfs/json/json.h"
 
 namespace ragfs {
 namespace {
 
-using Json = nlohmann::ordered_json;
-
-Json number_json(double value) {
-  if (value == std::floor(value) && std::abs(value) < 9e15) return static_cast<int64_t>(value);
-  return value;
-}
-
 void add_range(Json& out, const Field& field) {
-  if (field.min > std::numeric_limits<double>::lowest()) out["minimum"] = number_json(field.min);
-  if (field.max < std::numeric_limits<double>::max()) out["maximum"] = number_json(field.max);
+  if (field.min > std::numeric_limits<double>::lowest()) out["minimum"] = json_number(field.min);
+  if (field.max < std::numeric_limits<double>::max()) out["maximum"] = json_number(field.max);
 }
 
 Json section_json(const Section& section, const void* owner);
@@ -67,7 +60,7 @@ Json default_json(const Field& field, const void* owner) {
     case FieldKind::boolean: return *static_cast<const bool*>(at);
     case FieldKind::integer: return *static_cast<const int64_t*>(at);
     case FieldKind::bytes: return *static_cast<const uint64_t*>(at);
-    case FieldKind::number: return number_json(*static_cast<const double*>(at));
+    case FieldKind::number: return json_number(*static_cast<const double*>(at));
     case FieldKind::text:
     case FieldKind::choice: return *static_cast<const std::string*>(at);
     case FieldKind::text_list: return *static_cast<const std::vector<std::string>*>(at);
@@ -135,11 +128,9 @@ std::string config_schema_json() {
   out["title"] = "RAGFS configuration";
   const Json top = section_json(config_section(), &defaults);
   for (const auto& [key, value] : top.items()) out[key] = value;
-  return out.dump(2) + "\n";
+  return dump(out, 2) + "\n";
 }
 
-std::string config_as_json(const Config& config) {
-  return as_json(config_section(), &config).dump(2, ' ', false, Json::error_handler_t::replace) + "\n";
-}
+std::string config_as_json(const Config& config) { return dump(as_json(config_section(), &config), 2) + "\n"; }
 
 }  // namespace ragfs

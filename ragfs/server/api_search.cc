@@ -89,20 +89,22 @@ HttpResponse grep(Services& services, Call& call) {
                                                    services.config.stall_timeout_ms, std::move(slot));
     return response;
   }
-  std::string text = request->stream ? "" : "{\"matches\":[";
-  const size_t empty_size = text.size();
+  std::string lines;
+  JsonArrayBuffer matches;
+  const auto fits = [&] { return lines.size() + matches.size_bytes() < kMaxAnswerBytes; };
   const auto summary = grep_lines(services.fs(), call.context, request->path, request->options, [&](std::string line) {
-    if (!request->stream && text.size() > empty_size) text += ',';
-    text += line;
-    if (request->stream) text += '\n';
-    return text.size() < kMaxAnswerBytes;
+    if (request->stream) {
+      lines.append(line).append("\n");
+    } else {
+      matches.add(line);
+    }
+    return fits();
   });
-  if (text.size() >= kMaxAnswerBytes) {
-    return error_reply({ErrorCode::too_large, "too many matches for one answer; set limit or stream"});
-  }
+  if (!fits()) return error_reply({ErrorCode::too_large, "too many matches for one answer; set limit or stream"});
   if (!summary) return error_reply(summary.error());
-  text += request->stream ? summary->line()
-                          : fmt::format("],\"count\":{},\"truncated\":{}}}\n", summary->count, summary->truncated);
+  const Json document = {{"matches", Json::array()}, {"count", summary->count}, {"truncated", summary->truncated}};
+  std::string text = request->stream ? std::move(lines) + summary->line()
+                                     : std::move(matches).insert_into(dump(document) + "\n", "matches");
   response.body = Bytes::from_string(std::move(text));
   return response;
 }

@@ -1,74 +1,82 @@
 #include "ragfs/server/openapi.h"
 
-#include <algorithm>
-#include <memory>
+#include <cctype>
 #include <nlohmann/json.hpp>
+#include <string>
+
+#include "ragfs/config/node.h"
 
 namespace ragfs::server {
 namespace {
 
-std::string lower_case(std::string text) {
-  std::ranges::transform(text, text.begin(), [](char c) { return c >= 'A' && c <= 'Z' ? c - 'A' + 'a' : c; });
-  return text;
-}
-
-std::string_view rights_of(Access access) {
-  switch (access) {
-    case Access::open: return "Needs no token.";
-    case Access::token: return "Needs any token.";
-    case Access::read: return "Needs the read scope.";
-    case Access::write: return "Needs the write scope.";
-    case Access::admin: return "Needs the admin scope.";
-    case Access::metrics: return "Needs the metrics scope.";
+Json yaml_to_json(const Node& node) {
+  Json json;
+  switch (node.kind) {
+    case Node::Kind::null: break;
+    case Node::Kind::scalar:
+      if (!node.quoted) json = Json::parse(node.text, nullptr, /*allow_exceptions=*/false);
+      if (!json.is_number() && !json.is_boolean()) json = node.text;
+      break;
+    case Node::Kind::sequence:
+      json = Json::array();
+      for (const Node& item : node.items) json.push_back(yaml_to_json(item));
+      break;
+    case Node::Kind::map:
+      json = Json::object();
+      for (const NodeEntry& entry : node.entries) {
+        if (entry.key != "<<") {
+          json[entry.key] = yaml_to_json(entry.value);
+          continue;
+        }
+        // yaml-cpp does not expand merge keys. The map's own keys take precedence.
+        for (const NodeEntry& merged : entry.value.entries) json.emplace(merged.key, yaml_to_json(merged.value));
+      }
+      break;
   }
-  return "";
-}
-
-Json operation_of(const OperationDoc& doc, Access access, bool with_tokens) {
-  Json operation;
-  operation["operationId"] = doc.id;
-  operation["summary"] = doc.summary;
-  operation["description"] = rights_of(access);
-  if (!doc.parameters.empty()) operation["parameters"] = doc.parameters;
-  if (!doc.body.is_null()) operation["requestBody"] = doc.body;
-  operation["responses"] = doc.answers;
-  if (with_tokens) operation["security"] = access == Access::open ? Json::array() : Json::parse(R"([{"bearer": []}])");
-  return operation;
+  return json;
 }
 
 }  // namespace
 
-Json openapi_document(const Router& router, std::string_view version, bool with_tokens) {
-  Json document;
-  document["openapi"] = "3.1.0";
-  document["info"] = {{"title", "RAGFS"},
-                      {"version", version},
-                      {"description", "A tree of files for AI agents, with the API of AGFS."},
-                      {"license", {{"name", "Apache-2.0"}, {"identifier", "Apache-2.0"}}}};
-  document["jsonSchemaDialect"] = "https://json-schema.org/draft/2020-12/schema";
-  Json paths = Json::object();
-  const std::vector<OperationDoc> docs = described_operations();
-  for (const Route& route : router.routes()) {
-    const auto same = [&](const OperationDoc& doc) { return doc.method == route.method && doc.path == route.path; };
-    const auto doc = std::ranges::find_if(docs, same);
-    if (doc != docs.end()) paths[route.path][lower_case(route.method)] = operation_of(*doc, route.access, with_tokens);
+const Json& openapi_source() {
+  static const Json source = [] {
+    const Result<Node> root = parse_document(openapi_yaml(), "openapi.yaml");
+    // A syntax error fails openapi_test.cc. With an empty document, no route accepts any input.
+    return root ? yaml_to_json(*root) : Json{{"paths", Json::object()}, {"components", Json::object()}};
+  }();
+  return source;
+}
+
+const Json* find_operation(const Route& route) {
+  std::string method = route.method;
+  for (char& c : method) c = static_cast<char>(std::tolower(c));
+  const Json& paths = openapi_source().at("paths");
+  const auto item = paths.find(route.path);
+  return item != paths.end() && item->contains(method) ? &item->at(method) : nullptr;
+}
+
+Json openapi_document(std::string_view version, bool with_tokens) {
+  Json document = openapi_source();
+  document.erase("x-fragments");
+  document["info"]["version"] = version;
+  for (Json& item : document["paths"]) {
+    for (Json& operation : item) {
+      operation.erase("x-scan");
+      if (!with_tokens) operation.erase("security");
+    }
   }
-  document["paths"] = std::move(paths);
-  document["components"] = openapi_components();
-  if (with_tokens) document["components"]["securitySchemes"]["bearer"] = {{"type", "http"}, {"scheme", "bearer"}};
+  if (!with_tokens) document["components"].erase("securitySchemes");
   return document;
 }
 
 void add_openapi_routes(Router& router, std::string_view version, bool with_tokens) {
-  const auto text = std::make_shared<Bytes>();
-  const Handler handler = [text](Call&) {
+  const Handler handler = [text = Bytes::from_string(dump(openapi_document(version, with_tokens)) + "\n")](Call&) {
     HttpResponse response;
-    response.body = *text;
+    response.body = text;
     return response;
   };
   router.add({"GET", "/openapi.json", Access::token, Place::connection, handler});
   router.add({"GET", "/api/v1/openapi.json", Access::token, Place::connection, handler});
-  *text = Bytes::from_string(dump(openapi_document(router, version, with_tokens)) + "\n");
 }
 
 }  // namespace ragfs::server

@@ -3,9 +3,13 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include <cstdint>
+#include <map>
 #include <nlohmann/json.hpp>
 #include <set>
 
+#include "ragfs/config/node.h"
+#include "ragfs/server/request_rules.h"
 #include "tests/support/dispatcher_fixture.h"
 
 namespace ragfs::server {
@@ -20,7 +24,7 @@ class OpenApi : public DispatcherFixture {
   OpenApi() : DispatcherFixture("/") {}
 
   const Router& router() const { return dispatcher_->router(); }
-  Json document(bool with_tokens = false) const { return openapi_document(router(), "1.2.3", with_tokens); }
+  Json document(bool with_tokens = false) const { return openapi_document("1.2.3", with_tokens); }
 };
 
 std::string upper(std::string text) {
@@ -36,16 +40,37 @@ void each_operation(const Json& document, const Look& look) {
   }
 }
 
+// The parser also rejects a path or method that is described twice.
+TEST_F(OpenApi, IsValidYaml) {
+  const Result<Node> root = parse_document(openapi_yaml(), "openapi.yaml");
+  EXPECT_TRUE(root) << root.error().message;
+}
+
+TEST_F(OpenApi, ExpandsFragmentsAndKeepsScalarTypes) {
+  const Json whole = document();
+  EXPECT_EQ(whole["info"]["version"], "1.2.3");
+  EXPECT_EQ(whole["paths"]["/api/v1/stat"]["get"]["responses"]["404"]["$ref"], "#/components/responses/Error");
+  EXPECT_EQ(whole["components"]["parameters"]["id"]["schema"]["minimum"], INT64_MIN);
+  EXPECT_EQ(whole["components"]["parameters"]["id"]["required"], true);
+  for (const char* key : {"\"<<\"", "x-fragments", "x-scan"})
+    EXPECT_EQ(dump(whole).find(key), std::string::npos) << key;
+}
+
+TEST_F(OpenApi, MarksTheScans) {
+  std::set<std::string> scans;
+  const std::vector<RequestRules> rules = RequestRules::of_routes(router());
+  for (size_t i = 0; i < rules.size(); ++i) {
+    if (rules[i].is_scan()) scans.insert(router().routes()[i].path);
+  }
+  EXPECT_THAT(scans, ElementsAreArray({"/api/v1/abstracts", "/api/v1/cache/warm", "/api/v1/digest", "/api/v1/glob",
+                                       "/api/v1/grep", "/api/v1/tree"}));
+}
+
 TEST_F(OpenApi, ShowsEveryRouteAndNothingElse) {
   std::set<std::string> routes;
   for (const Route& route : router().routes()) routes.insert(route.method + " " + route.path);
-  std::set<std::string> described;
-  for (const OperationDoc& doc : described_operations()) {
-    EXPECT_TRUE(described.insert(doc.method + " " + doc.path).second) << doc.path << " is described twice";
-  }
   std::set<std::string> shown;
   each_operation(document(), [&](const std::string& name, const Json&) { shown.insert(name); });
-  EXPECT_THAT(described, ElementsAreArray(routes)) << "descriptions and routes";
   EXPECT_THAT(shown, ElementsAreArray(routes)) << "the document and routes";
 }
 
@@ -116,12 +141,17 @@ TEST_F(OpenApi, NamesAreUniqueAndReferencesLeadSomewhere) {
 }
 
 TEST_F(OpenApi, RightsAreThoseOfTheRoutes) {
+  const std::map<Access, std::string> descriptions = {
+      {Access::open, "Requires no token."},         {Access::token, "Requires a valid token."},
+      {Access::read, "Requires the read scope."},   {Access::write, "Requires the write scope."},
+      {Access::admin, "Requires the admin scope."}, {Access::metrics, "Requires the metrics scope."}};
   const Json with = document(true);
   for (const Route& route : router().routes()) {
     std::string method = route.method;
     for (char& c : method) c = static_cast<char>(std::tolower(c));
     const Json& security = with["paths"][route.path][method]["security"];
     EXPECT_EQ(security.empty(), route.access == Access::open) << route.method << " " << route.path;
+    EXPECT_EQ(with["paths"][route.path][method]["description"], descriptions.at(route.access)) << route.path;
   }
   each_operation(document(false), [](const std::string& name, const Json& operation) {
     EXPECT_FALSE(operation.contains("security")) << name << ": no tokens, nothing to show";

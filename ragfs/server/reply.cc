@@ -1,28 +1,11 @@
 #include "ragfs/server/reply.h"
 
 #include <fmt/format.h>
-#include <openssl/evp.h>
 
 #include <ctime>
 #include <nlohmann/json.hpp>
 
-#include "ragfs/fs/utf8.h"
-
 namespace ragfs::server {
-namespace {
-
-std::string base64(std::string_view bytes) {
-  std::string out(4 * ((bytes.size() + 2) / 3) + 1, '\0');
-  const int size =
-      EVP_EncodeBlock(reinterpret_cast<unsigned char*>(out.data()),
-                      reinterpret_cast<const unsigned char*>(bytes.data()), static_cast<int>(bytes.size()));
-  out.resize(static_cast<size_t>(size));
-  return out;
-}
-
-}  // namespace
-
-std::string dump(const Json& json) { return json.dump(-1, ' ', false, Json::error_handler_t::replace); }
 
 HttpResponse json_reply(const Json& json, unsigned status) {
   HttpResponse response;
@@ -74,11 +57,6 @@ unsigned status_of(ErrorCode code) {
     case ErrorCode::full: return 507;
     default: return 500;
   }
-}
-
-void add_name(Json& object, const std::string& key, std::string_view bytes) {
-  object[key] = bytes;
-  if (!is_valid_utf8(bytes)) object[key + "_b64"] = base64(bytes);
 }
 
 Json file_json(const FileInfo& info) {

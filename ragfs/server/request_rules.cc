@@ -10,6 +10,7 @@
 
 #include "ragfs/server/arguments.h"
 #include "ragfs/server/openapi.h"
+#include "ragfs/server/reply.h"
 
 namespace ragfs::server {
 namespace {
@@ -97,16 +98,14 @@ bool has_json_type(const HttpRequest& request) {
 }
 
 std::vector<RequestRules> RequestRules::of_routes(const Router& router) {
-  const std::vector<OperationDoc> docs = described_operations();
-  const Json shared = openapi_components()["parameters"];
   std::vector<RequestRules> all;
   for (const Route& route : router.routes()) {
     RequestRules& rules = all.emplace_back();
-    const auto doc = std::ranges::find_if(
-        docs, [&](const OperationDoc& one) { return one.method == route.method && one.path == route.path; });
-    if (doc == docs.end()) continue;
-    rules.scan_ = doc->scan;
-    for (const Json& given : doc->parameters) {
+    const Json* const operation = find_operation(route);
+    if (operation == nullptr) continue;
+    rules.scan_ = operation->value("x-scan", false);
+    const Json& shared = openapi_source().at("components").at("parameters");
+    for (const Json& given : operation->value("parameters", Json::array())) {
       const std::string reference = given.value("$ref", "");
       const Json& parameter = reference.empty() ? given : shared.at(reference.substr(reference.rfind('/') + 1));
       std::string name = parameter.value("name", "");
@@ -115,8 +114,8 @@ std::vector<RequestRules> RequestRules::of_routes(const Router& router) {
       for (char& c : name) c = static_cast<char>(std::tolower(c));
       if (in == "header") rules.headers_.push_back(name);
     }
-    if (doc->body.is_null()) continue;
-    const Json& content = doc->body.at("content");
+    if (!operation->contains("requestBody")) continue;
+    const Json& content = operation->at("requestBody").at("content");
     rules.takes_bytes_ = content.contains("application/octet-stream");
     rules.takes_json_ = content.contains("application/json");
     if (!rules.takes_json_) continue;

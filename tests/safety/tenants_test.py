@@ -80,7 +80,7 @@ def server():
 
 
 def operations(server):
-    """Maps (method, route) to its OpenAPI operation. The server generates the document from its route table."""
+    """Maps (method, route) to its OpenAPI operation. openapi_test.cc checks that the document has every route."""
     document = server.json("GET", "/openapi.json", headers=bearer("operator"))[1]
     found = {}
     for route, item in document["paths"].items():

@@ -9,13 +9,13 @@
 #include <filesystem>
 #include <fstream>
 #include <functional>
+#include <nlohmann/json.hpp>
 #include <optional>
 #include <sstream>
 #include <utility>
 
 #include "ragfs/base/random.h"
 #include "ragfs/cli/console.h"
-#include "ragfs/cli/json_writer.h"
 #include "ragfs/cli/progress.h"
 #include "ragfs/config/loader.h"
 #include "ragfs/runtime/factories.h"
@@ -28,7 +28,6 @@ namespace {
 
 using cli::Console;
 using cli::ExitCode;
-using cli::JsonWriter;
 using cli::Progress;
 
 constexpr std::string_view kUsage = R"(Usage: ragfs-stress [OPTIONS]
@@ -232,22 +231,26 @@ Result<std::shared_ptr<OwnPlace>> place_in_mount(const Options& options, const s
   return place;
 }
 
-void write_report(JsonWriter& json, const StressReport& report, const std::string& script) {
-  json.begin_object().field("setting", report.setting).field("seed", report.seed);
-  json.field("operations", report.operations).field("mutations", report.mutations).field("hits", report.hits);
-  json.field("provider_faults", report.provider_faults).field("landed_late", report.landed_late);
-  json.field("new_epochs", report.new_epochs).field("elapsed_ms", report.elapsed_ms);
+Json report_json(const StressReport& report, const std::string& script) {
+  Json json = {{"setting", report.setting},
+               {"seed", report.seed},
+               {"operations", report.operations},
+               {"mutations", report.mutations},
+               {"hits", report.hits},
+               {"provider_faults", report.provider_faults},
+               {"landed_late", report.landed_late},
+               {"new_epochs", report.new_epochs},
+               {"elapsed_ms", report.elapsed_ms}};
   if (report.restarts.begun > 0) {
-    json.field("processes", report.restarts.begun)
-        .field("killed", report.restarts.killed)
-        .field("warm", report.restarts.warm);
-    json.field("landed_from_before", report.restarts.landed_from_before);
+    json["processes"] = report.restarts.begun;
+    json["killed"] = report.restarts.killed;
+    json["warm"] = report.restarts.warm;
+    json["landed_from_before"] = report.restarts.landed_from_before;
   }
-  json.field("violations", report.violations);
-  if (!script.empty()) json.field("script", script);
-  json.key("history").begin_array();
-  for (const std::string& line : report.history) json.value(line);
-  json.end_array().end_object();
+  json["violations"] = report.violations;
+  if (!script.empty()) json["script"] = script;
+  json["history"] = report.history;
+  return json;
 }
 
 StressSetting over_place(StressSetting setting, const std::shared_ptr<OwnPlace>& place) {
@@ -296,9 +299,7 @@ ExitCode replay_script(Console& console, const std::string& file) {
   if (!report) return console.report(kCommand, report.error());
   const std::string wrong = report->violation ? report->violation->text() : "";
   if (console.json()) {
-    JsonWriter json;
-    json.begin_object().field("script", file).field("passed", wrong.empty()).field("violation", wrong).end_object();
-    console.line(json.text());
+    console.print_json({{"script", file}, {"passed", wrong.empty()}, {"violation", wrong}});
   } else {
     console.line(fmt::format("{}: {}", file, wrong.empty() ? "no answer was wrong" : wrong));
   }
@@ -324,8 +325,7 @@ ExitCode run_tool(Console& console, int argc, char** argv) {
     if (!made) return console.report(kCommand, made.error());
     place = *std::move(made);
   }
-  JsonWriter json;
-  json.begin_object().field("seed", seed).key("runs").begin_array();
+  Json runs = Json::array();
   ExitCode code = ExitCode::ok;
   for (const MakeSetting& make : *settings) {
     const Result<StressReport> report = run_one(console, make, place, options, seed);
@@ -337,13 +337,12 @@ ExitCode run_tool(Console& console, int argc, char** argv) {
       script = script_of(*report);
     }
     if (console.json()) {
-      write_report(json, *report, script);
+      runs.push_back(report_json(*report, script));
     } else if (!script.empty()) {
       console.line("Replay with --script:\n" + script);
     }
   }
-  json.end_array().field("passed", code == ExitCode::ok).end_object();
-  if (console.json()) console.line(json.text());
+  if (console.json()) console.print_json({{"seed", seed}, {"runs", std::move(runs)}, {"passed", code == ExitCode::ok}});
   return code;
 }
 

@@ -6,8 +6,10 @@
 
 #include <cmath>
 #include <nlohmann/json.hpp>
-#include "ragfs/clock.h"
+
 #include "ragfs/base/fork_guard.h"
+#include "ragfs/clock.h"
+#include "ragfs/json/json.h"
 
 namespace ragfs {
 namespace {
@@ -33,13 +35,13 @@ int64_t parse_rfc3339(const std::string& text) {
 }  // namespace
 
 std::string message_text(const QueueMessage& message) {
-  nlohmann::ordered_json row;
+  Json row;
   row["id"] = message.id;
-  auto bytes = nlohmann::ordered_json::array();
+  auto bytes = Json::array();
   for (const char byte : message.data) bytes.push_back(static_cast<unsigned char>(byte));
   row["data"] = std::move(bytes);
   row["timestamp"] = rfc3339(message.timestamp_ns);
-  return row.dump();
+  return dump(row);
 }
 
 Result<QueueMessage> parse_message(std::string_view text) {

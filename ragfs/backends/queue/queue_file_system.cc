@@ -10,6 +10,7 @@
 #include "ragfs/clock.h"
 #include "ragfs/base/random.h"
 #include "ragfs/fs/line_search.h"
+#include "ragfs/json/json.h"
 
 namespace ragfs {
 namespace {
@@ -59,8 +60,8 @@ std::unexpected<Error> refused(std::string_view what) {
   return fail(ErrorCode::invalid_operation, fmt::format("QueueFS does not support {}", what));
 }
 
-nlohmann::ordered_json shown(const QueueMessage& message) {
-  nlohmann::ordered_json out;
+Json shown(const QueueMessage& message) {
+  Json out;
   out["id"] = message.id;
   out["data"] = message.data;
   constexpr double kNsPerSec = 1e9;
@@ -68,9 +69,7 @@ nlohmann::ordered_json shown(const QueueMessage& message) {
   return out;
 }
 
-Bytes text_of(const nlohmann::ordered_json& json) {
-  return Bytes::from_string(json.dump(-1, ' ', false, nlohmann::ordered_json::error_handler_t::replace));
-}
+Bytes text_of(const Json& json) { return Bytes::from_string(dump(json)); }
 
 Result<Bytes> one_message(Result<std::optional<QueueMessage>> message) {
   if (!message) return std::unexpected(std::move(message.error()));
@@ -171,14 +170,14 @@ Result<Bytes> QueueFileSystem::read(const Context& ctx, PathView path, uint64_t 
   if (name == "messages") {
     const auto messages = store_->messages(target.queue);
     if (!messages) return std::unexpected(messages.error());
-    auto list = nlohmann::ordered_json::array();
+    auto list = Json::array();
     for (const QueueMessage& message : *messages) list.push_back(shown(message));
     return text_of(list);
   }
   const auto status = store_->status(target.queue);
   if (!status) return std::unexpected(status.error());
   if (name == "size") return Bytes::from_string(std::to_string(status->pending));
-  nlohmann::ordered_json out;
+  Json out;
   out["pending"] = status->pending;
   out["processing"] = status->processing;
   return text_of(out);

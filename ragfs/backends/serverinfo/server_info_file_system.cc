@@ -4,10 +4,12 @@
 #include <time.h>
 
 #include <array>
+#include <nlohmann/json.hpp>
 #include <utility>
 
 #include "ragfs/clock.h"
 #include "ragfs/base/fork_guard.h"
+#include "ragfs/json/json.h"
 
 namespace ragfs {
 namespace {
@@ -59,12 +61,11 @@ Result<std::string> ServerInfoFileSystem::content(PathView path) const {
   if (name == "README") return std::string(kReadme);
   if (name == "version") return version_ + "\n";
   if (name == "uptime") return uptime_text(secs) + "\n";
-  if (name == "stats") {
-    return fmt::format("{{\n  \"uptime_seconds\": {},\n  \"uptime\": \"{}\"\n}}\n", secs, uptime_text(secs));
-  }
+  if (name == "stats") return dump({{"uptime_seconds", secs}, {"uptime", uptime_text(secs)}}, 2) + "\n";
   if (name == "server_info") {
-    return fmt::format("{{\n  \"version\": \"{}\",\n  \"uptime\": \"{}\",\n  \"start_time\": \"{}\"\n}}\n", version_,
-                       uptime_text(secs), time_text(started_wall_ns_));
+    const Json info = {
+        {"version", version_}, {"uptime", uptime_text(secs)}, {"start_time", time_text(started_wall_ns_)}};
+    return dump(info, 2) + "\n";
   }
   return fail(ErrorCode::not_found, std::string(path.text()));
 }

@@ -1,0 +1,41 @@
+#include "ragfs/json/json.h"
+
+#include <cmath>
+#include <cstdint>
+#include <nlohmann/json.hpp>
+#include <utility>
+
+#include "ragfs/base/encoding.h"
+#include "ragfs/fs/utf8.h"
+
+namespace ragfs {
+
+std::string dump(const Json& json, int indent) { return json.dump(indent, ' ', false, Json::error_handler_t::replace); }
+
+Json json_number(double value) {
+  const bool whole = std::abs(value) < 9e15 && value == std::floor(value);  // exact below 2^53
+  return whole ? Json(static_cast<int64_t>(value)) : Json(value);
+}
+
+void add_name(Json& object, const std::string& key, std::string_view bytes) {
+  object[key] = bytes;
+  if (!is_valid_utf8(bytes)) object[key + "_b64"] = to_base64(bytes);
+}
+
+void JsonArrayBuffer::add(std::string_view element) {
+  if (!elements_.empty()) elements_ += ',';
+  elements_ += element;
+}
+
+std::string JsonArrayBuffer::insert_into(std::string document, std::string_view key) && {
+  // This cannot match inside a string value, where quotes are escaped.
+  const std::string empty_array = dump(Json(key)) + ":[]";
+  const size_t found = document.find(empty_array);
+  if (found == std::string::npos) return document;
+  const size_t at = found + empty_array.size() - 1;
+  elements_.insert(0, document, 0, at);
+  elements_.append(document, at);
+  return std::move(elements_);
+}
+
+}  // namespace ragfs

@@ -1,0 +1,40 @@
+// JSON output with nlohmann-json, for text that may not be valid UTF-8.
+//
+// nlohmann/json.hpp is slow to compile, so this header only declares Json. Include it in the .cc files that need it.
+// Thread-safety: pure functions; a JsonArrayBuffer is not synchronized.
+#pragma once
+
+#include <cstddef>
+#include <nlohmann/json_fwd.hpp>
+#include <string>
+#include <string_view>
+
+namespace ragfs {
+
+// Keeps fields in the order of insertion.
+using Json = nlohmann::ordered_json;
+
+// Serializes `json` on one line, or with `indent` spaces per level. Invalid UTF-8 becomes U+FFFD instead of an
+// exception.
+std::string dump(const Json& json, int indent = -1);
+
+// Returns `value` as an integer if it is a whole number, so that it is printed without ".0".
+Json json_number(double value);
+
+// Sets `key` to `bytes`. If they are not valid UTF-8, also sets `key`_b64 to the exact bytes in base64.
+void add_name(Json& object, const std::string& key, std::string_view bytes);
+
+// Collects the elements of a large array in serialized form. A Json tree would need several times as much memory.
+class JsonArrayBuffer {
+ public:
+  // `element` is a serialized JSON value.
+  void add(std::string_view element);
+  size_t size_bytes() const { return elements_.size(); }
+  // Returns `document` with the elements inserted. `document` is one line from dump() and has an empty array `key`.
+  std::string insert_into(std::string document, std::string_view key) &&;
+
+ private:
+  std::string elements_;
+};
+
+}  // namespace ragfs

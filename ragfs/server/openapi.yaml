@@ -1,0 +1,1526 @@
+# The HTTP API of `ragfs serve` (docs/http.md). This file is compiled into the server and served at /openapi.json.
+#
+# The server rejects every parameter, header and JSON field that an operation does not list here. `x-scan` marks
+# operations whose cost grows with the size of the tree or file; the server limits how many run at the same time.
+# openapi_test.cc compares this file with the routes.
+openapi: 3.1.0
+info:
+  title: RAGFS
+  version: replaced by the server
+  description: A file system for AI agents with an AGFS-compatible API.
+  license: {name: Apache-2.0, identifier: Apache-2.0}
+jsonSchemaDialect: 'https://json-schema.org/draft/2020-12/schema'
+
+# Fragments that the operations share. The served document has them expanded.
+x-fragments:
+  - &public {description: Requires no token., security: []}
+  - &needs_token {description: Requires a valid token., security: [{bearer: []}]}
+  - &needs_read {description: Requires the read scope., security: [{bearer: []}]}
+  - &needs_write {description: Requires the write scope., security: [{bearer: []}]}
+  - &needs_admin {description: Requires the admin scope., security: [{bearer: []}]}
+  - &needs_metrics {description: Requires the metrics scope., security: [{bearer: []}]}
+  - &error {$ref: '#/components/responses/Error'}
+  - &message
+    description: Success.
+    content: {application/json: {schema: {$ref: '#/components/schemas/Message'}}}
+  - &common_errors
+    '400': *error
+    '401': *error
+    '403': *error
+    '404': *error
+    '413': *error
+    '415': *error
+    '421': *error
+    '431': *error
+    '503': *error
+    '504': *error
+
+paths:
+  /api/v1/files:
+    get:
+      operationId: readFile
+      summary: Read a file or a range of it.
+      <<: *needs_read
+      parameters:
+        - {$ref: '#/components/parameters/path'}
+        - {$ref: '#/components/parameters/offset'}
+        - {name: size, in: query, required: false, schema: {type: integer, minimum: -1, maximum: 9223372036854775807}}
+        - {name: stream, in: query, required: false, schema: {type: boolean}}
+        - {$ref: '#/components/parameters/If-Match'}
+        - {$ref: '#/components/parameters/If-None-Match'}
+        - {$ref: '#/components/parameters/Range'}
+        - {$ref: '#/components/parameters/If-Range'}
+      responses:
+        '200':
+          description: Success.
+          content: {application/octet-stream: {schema: {}}}
+          headers: {ETag: {schema: {type: string}}}
+        '206':
+          description: Success.
+          content: {application/octet-stream: {schema: {}}}
+          headers: {ETag: {schema: {type: string}}, Content-Range: {required: true, schema: {type: string}}}
+        '304':
+          description: The file matches If-None-Match.
+          headers: {ETag: {schema: {type: string}}}
+        '412': *error
+        '416': *error
+        <<: *common_errors
+    put:
+      operationId: writeFile
+      summary: Create or replace a file, append to it, or write at an offset.
+      <<: *needs_write
+      parameters:
+        - {$ref: '#/components/parameters/path'}
+        - {$ref: '#/components/parameters/append'}
+        - {$ref: '#/components/parameters/offset'}
+        - {$ref: '#/components/parameters/If-Match'}
+        - {$ref: '#/components/parameters/If-None-Match'}
+      requestBody: {content: {application/octet-stream: {schema: {}}}}
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Message'}}}
+          headers: {ETag: {schema: {type: string}}}
+        '409': *error
+        '412': *error
+        '507': *error
+        <<: *common_errors
+    post:
+      operationId: createFile
+      summary: Create an empty file.
+      <<: *needs_write
+      parameters:
+        - {$ref: '#/components/parameters/path'}
+      responses:
+        '201': *message
+        '409': *error
+        '507': *error
+        <<: *common_errors
+    delete:
+      operationId: removeFile
+      summary: Remove a file or directory.
+      <<: *needs_write
+      parameters:
+        - {$ref: '#/components/parameters/path'}
+        - {$ref: '#/components/parameters/recursive'}
+        - {name: force, in: query, required: false, schema: {type: boolean}}
+        - {$ref: '#/components/parameters/If-Match'}
+        - {$ref: '#/components/parameters/If-None-Match'}
+      responses:
+        '200': *message
+        '409': *error
+        '412': *error
+        '507': *error
+        <<: *common_errors
+
+  /api/v1/directories:
+    get:
+      operationId: listDirectory
+      summary: List a directory.
+      <<: *needs_read
+      parameters:
+        - {$ref: '#/components/parameters/path'}
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Listing'}}}
+        <<: *common_errors
+    post:
+      operationId: makeDirectory
+      summary: Create a directory.
+      <<: *needs_write
+      parameters:
+        - {$ref: '#/components/parameters/path'}
+        - {$ref: '#/components/parameters/mode'}
+      responses:
+        '201': *message
+        '409': *error
+        '501': *error
+        '507': *error
+        <<: *common_errors
+    delete:
+      operationId: removeDirectory
+      summary: Remove a file or directory.
+      <<: *needs_write
+      parameters:
+        - {$ref: '#/components/parameters/path'}
+        - {$ref: '#/components/parameters/recursive'}
+        - {name: force, in: query, required: false, schema: {type: boolean}}
+        - {$ref: '#/components/parameters/If-Match'}
+        - {$ref: '#/components/parameters/If-None-Match'}
+      responses:
+        '200': *message
+        '409': *error
+        '412': *error
+        '507': *error
+        <<: *common_errors
+
+  /api/v1/stat:
+    get:
+      operationId: stat
+      summary: Get the metadata of a file or directory.
+      <<: *needs_read
+      parameters:
+        - {$ref: '#/components/parameters/path'}
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/FileInfo'}}}
+        <<: *common_errors
+
+  /api/v1/rename:
+    post:
+      operationId: rename
+      summary: Move a file or directory.
+      <<: *needs_write
+      parameters:
+        - {$ref: '#/components/parameters/path'}
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              required: [newPath]
+              properties:
+                newPath: {type: string, minLength: 1}
+      responses:
+        '200': *message
+        '409': *error
+        '507': *error
+        <<: *common_errors
+
+  /api/v1/chmod:
+    post:
+      operationId: chmod
+      summary: Set the permission bits.
+      <<: *needs_write
+      parameters:
+        - {$ref: '#/components/parameters/path'}
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              required: [mode]
+              properties:
+                mode: {type: integer, minimum: 0, maximum: 4095}
+      responses:
+        '200': *message
+        '409': *error
+        '501': *error
+        '507': *error
+        <<: *common_errors
+
+  /api/v1/truncate:
+    post:
+      operationId: truncate
+      summary: Shrink a file, or extend it with zeros.
+      <<: *needs_write
+      parameters:
+        - {$ref: '#/components/parameters/path'}
+        - {name: size, in: query, required: true, schema: {type: integer, minimum: 0}}
+      responses:
+        '200': *message
+        '409': *error
+        '507': *error
+        <<: *common_errors
+
+  /api/v1/touch:
+    post:
+      operationId: touch
+      summary: Create an empty file, or set the modification time to now.
+      <<: *needs_write
+      parameters:
+        - {$ref: '#/components/parameters/path'}
+      responses:
+        '200': *message
+        '409': *error
+        '507': *error
+        <<: *common_errors
+
+  /api/v1/symlink:
+    post:
+      operationId: symlink
+      summary: Not supported. Symbolic links are followed but cannot be created.
+      <<: *needs_write
+      parameters:
+        - {$ref: '#/components/parameters/path'}
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              required: []
+              properties:
+                target: {type: string}
+      responses:
+        '200': *message
+        '409': *error
+        '501': *error
+        '507': *error
+        <<: *common_errors
+
+  /api/v1/readlink:
+    get:
+      operationId: readlink
+      summary: Not supported. Symbolic links are followed but cannot be read.
+      <<: *needs_read
+      parameters:
+        - {$ref: '#/components/parameters/path'}
+      responses:
+        '200': *message
+        '501': *error
+        <<: *common_errors
+
+  /api/v1/mkdir:
+    post:
+      operationId: mkdirAlias
+      summary: Alias of POST /directories.
+      <<: *needs_write
+      parameters:
+        - {$ref: '#/components/parameters/path'}
+        - {$ref: '#/components/parameters/mode'}
+      responses:
+        '201': *message
+        '409': *error
+        '501': *error
+        '507': *error
+        <<: *common_errors
+
+  /api/v1/write:
+    post:
+      operationId: writeAlias
+      summary: Alias of PUT /files that also accepts the content as the JSON field data.
+      <<: *needs_write
+      parameters:
+        - {$ref: '#/components/parameters/path'}
+        - {$ref: '#/components/parameters/append'}
+        - {$ref: '#/components/parameters/offset'}
+        - {$ref: '#/components/parameters/If-Match'}
+        - {$ref: '#/components/parameters/If-None-Match'}
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              required: [data]
+              properties:
+                data: {type: string}
+          application/octet-stream: {schema: {}}
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Message'}}}
+          headers: {ETag: {schema: {type: string}}}
+        '409': *error
+        '412': *error
+        '507': *error
+        <<: *common_errors
+
+  /api/v1/list:
+    get:
+      operationId: listAlias
+      summary: Alias of GET /directories.
+      <<: *needs_read
+      parameters:
+        - {$ref: '#/components/parameters/path'}
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Listing'}}}
+        <<: *common_errors
+
+  /api/v1/read_many:
+    post:
+      operationId: readMany
+      summary: Read several small files.
+      <<: *needs_read
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              required: [paths]
+              properties:
+                paths: {type: array, minItems: 1, maxItems: 1000, items: {type: string, minLength: 1}}
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/ReadFiles'}}}
+        <<: *common_errors
+
+  /api/v1/stat_many:
+    post:
+      operationId: statMany
+      summary: Get the metadata of several files or directories.
+      <<: *needs_read
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              required: [paths]
+              properties:
+                paths: {type: array, minItems: 1, maxItems: 1000, items: {type: string, minLength: 1}}
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/StatFiles'}}}
+        <<: *common_errors
+
+  /api/v1/abstracts:
+    get:
+      operationId: listWithAbstracts
+      summary: List a directory with the abstract of each subdirectory.
+      <<: *needs_read
+      x-scan: true
+      parameters:
+        - {$ref: '#/components/parameters/path'}
+        - {name: levels, in: query, required: false, schema: {type: integer, minimum: 1, maximum: 64, default: 1}}
+        - {name: node_limit, in: query, required: false, schema: {type: integer, minimum: 0, maximum: 100000}}
+        - {$ref: '#/components/parameters/show_hidden'}
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/AgentListing'}}}
+        <<: *common_errors
+
+  /api/v1/context:
+    post:
+      operationId: writeContext
+      summary: Write the content, abstract and overview of a directory. An error lists the result of each file.
+      <<: *needs_write
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              required: [path]
+              properties:
+                path: {type: string, minLength: 1}
+                content: {type: string}
+                content_name: {type: string, minLength: 1}
+                abstract: {type: string}
+                overview: {type: string}
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/WrittenFiles'}}}
+        '409': *error
+        '507': *error
+        <<: *common_errors
+
+  /api/v1/grep:
+    post:
+      operationId: grep
+      summary: Search for matching lines. With stream, the response has one JSON object per line and a summary.
+      <<: *needs_read
+      x-scan: true
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              required: [path, pattern]
+              properties:
+                path: {type: string, minLength: 1}
+                pattern: {type: string}
+                recursive: {type: boolean}
+                case_insensitive: {type: boolean}
+                stream: {type: boolean}
+                limit: {type: integer, minimum: 0, maximum: 9223372036854775807}
+                node_limit: {type: integer, minimum: 0, maximum: 9223372036854775807}
+                level_limit: {type: integer, minimum: 0, maximum: 9223372036854775807}
+                before_context: {type: integer, minimum: 0, maximum: 1000}
+                after_context: {type: integer, minimum: 0, maximum: 1000}
+                exclude_path: {type: string}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Matches'}}
+            application/x-ndjson: {schema: {}}
+        <<: *common_errors
+
+  /api/v1/digest:
+    post:
+      operationId: digest
+      summary: Compute the hash of a file.
+      <<: *needs_read
+      x-scan: true
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              required: [path]
+              properties:
+                path: {type: string, minLength: 1}
+                algorithm: {enum: [xxh3, md5]}
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Digest'}}}
+        <<: *common_errors
+
+  /api/v1/glob:
+    get:
+      operationId: glob
+      summary: List the paths that match a pattern, one page at a time.
+      <<: *needs_read
+      x-scan: true
+      parameters:
+        - {$ref: '#/components/parameters/path'}
+        - {name: pattern, in: query, required: true, schema: {type: string}}
+        - {$ref: '#/components/parameters/show_hidden'}
+        - {name: page_size, in: query, required: false, schema: {type: integer, minimum: 1, maximum: 1000000}}
+        - {$ref: '#/components/parameters/level_limit'}
+        - {name: continuation_token, in: query, required: false, schema: {type: string}}
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/GlobPage'}}}
+        <<: *common_errors
+
+  /api/v1/tree:
+    get:
+      operationId: tree
+      summary: List a directory recursively.
+      <<: *needs_read
+      x-scan: true
+      parameters:
+        - {$ref: '#/components/parameters/path'}
+        - {$ref: '#/components/parameters/show_hidden'}
+        - {name: node_limit, in: query, required: false, schema: {type: integer, minimum: 0, maximum: 1000000}}
+        - {$ref: '#/components/parameters/level_limit'}
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Tree'}}}
+        <<: *common_errors
+
+  /api/v1/handles:
+    get:
+      operationId: listHandles
+      summary: List the caller's open handles.
+      <<: *needs_read
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Handles'}}}
+        <<: *common_errors
+
+  /api/v1/handles/open:
+    post:
+      operationId: openHandle
+      summary: Open a file. The flags have the same values as in AGFS.
+      <<: *needs_read
+      parameters:
+        - {$ref: '#/components/parameters/path'}
+        - {name: flags, in: query, required: false, schema: {type: integer, minimum: 0, maximum: 123}}
+        - {$ref: '#/components/parameters/open_mode'}
+        - {$ref: '#/components/parameters/lease'}
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Handle'}}}
+        '409': *error
+        '410': *error
+        '507': *error
+        <<: *common_errors
+
+  '/api/v1/handles/{id}':
+    get:
+      operationId: showHandle
+      summary: Get the path, flags and lease of a handle.
+      <<: *needs_read
+      parameters:
+        - {$ref: '#/components/parameters/id'}
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Handle'}}}
+        '409': *error
+        '410': *error
+        '507': *error
+        <<: *common_errors
+    delete:
+      operationId: closeHandle
+      summary: Close a handle.
+      <<: *needs_read
+      parameters:
+        - {$ref: '#/components/parameters/id'}
+      responses:
+        '200': *message
+        '409': *error
+        '410': *error
+        '507': *error
+        <<: *common_errors
+
+  '/api/v1/handles/{id}/read':
+    get:
+      operationId: readHandle
+      summary: Read at an offset or at the current position.
+      <<: *needs_read
+      parameters:
+        - {$ref: '#/components/parameters/id'}
+        - {name: size, in: query, required: false, schema: {type: integer, minimum: -1, maximum: 9223372036854775807}}
+        - {$ref: '#/components/parameters/offset'}
+      responses:
+        '200':
+          description: Success.
+          content: {application/octet-stream: {schema: {}}}
+          headers: {X-Bytes-Read: {required: true, schema: {type: string}}}
+        '409': *error
+        '410': *error
+        '507': *error
+        <<: *common_errors
+
+  '/api/v1/handles/{id}/write':
+    put:
+      operationId: writeHandle
+      summary: Write at an offset or at the current position.
+      <<: *needs_write
+      parameters:
+        - {$ref: '#/components/parameters/id'}
+        - {$ref: '#/components/parameters/offset'}
+      requestBody: {content: {application/octet-stream: {schema: {}}}}
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Written'}}}
+        '409': *error
+        '410': *error
+        '507': *error
+        <<: *common_errors
+
+  '/api/v1/handles/{id}/seek':
+    post:
+      operationId: seekHandle
+      summary: Set the current position.
+      <<: *needs_read
+      parameters:
+        - {$ref: '#/components/parameters/id'}
+        - name: offset
+          in: query
+          required: false
+          schema: {type: integer, minimum: -9223372036854775808, maximum: 9223372036854775807}
+        - {name: whence, in: query, required: false, schema: {type: integer, minimum: 0, maximum: 2}}
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Position'}}}
+        '409': *error
+        '410': *error
+        '507': *error
+        <<: *common_errors
+
+  '/api/v1/handles/{id}/sync':
+    post:
+      operationId: syncHandle
+      summary: Flush the file to stable storage, regardless of the mount's durability setting.
+      <<: *needs_read
+      parameters:
+        - {$ref: '#/components/parameters/id'}
+      responses:
+        '200': *message
+        '409': *error
+        '410': *error
+        '501': *error
+        '507': *error
+        <<: *common_errors
+
+  '/api/v1/handles/{id}/stat':
+    get:
+      operationId: statHandle
+      summary: Get the metadata of the open file.
+      <<: *needs_read
+      parameters:
+        - {$ref: '#/components/parameters/id'}
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/FileInfo'}}}
+        '409': *error
+        '410': *error
+        '507': *error
+        <<: *common_errors
+
+  '/api/v1/handles/{id}/stream':
+    get:
+      operationId: streamHandle
+      summary: Read from the current position to the end of the file.
+      <<: *needs_read
+      parameters:
+        - {$ref: '#/components/parameters/id'}
+      responses:
+        '200':
+          description: Success.
+          content: {application/octet-stream: {schema: {}}}
+        '409': *error
+        '410': *error
+        '507': *error
+        <<: *common_errors
+
+  '/api/v1/handles/{id}/truncate':
+    post:
+      operationId: truncateHandle
+      summary: Shrink the open file, or extend it with zeros.
+      <<: *needs_write
+      parameters:
+        - {$ref: '#/components/parameters/id'}
+        - {name: size, in: query, required: true, schema: {type: integer, minimum: 0}}
+      responses:
+        '200': *message
+        '409': *error
+        '410': *error
+        '507': *error
+        <<: *common_errors
+
+  '/api/v1/handles/{id}/renew':
+    post:
+      operationId: renewHandle
+      summary: Renew the lease of a handle.
+      <<: *needs_read
+      parameters:
+        - {$ref: '#/components/parameters/id'}
+        - {$ref: '#/components/parameters/lease'}
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Handle'}}}
+        '409': *error
+        '410': *error
+        '507': *error
+        <<: *common_errors
+
+  /api/v1/mounts:
+    get:
+      operationId: listMounts
+      summary: List the mounts.
+      <<: *needs_admin
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Mounts'}}}
+        <<: *common_errors
+
+  /api/v1/mount:
+    post:
+      operationId: mount
+      summary: Mount a backend.
+      <<: *needs_admin
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              required: [fstype, path]
+              properties:
+                fstype: {type: string}
+                path: {type: string, minLength: 1}
+                config: {type: [object, 'null']}
+      responses:
+        '200': *message
+        '409': *error
+        '507': *error
+        <<: *common_errors
+
+  /api/v1/unmount:
+    post:
+      operationId: unmount
+      summary: Remove a mount.
+      <<: *needs_admin
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              required: [path]
+              properties:
+                path: {type: string, minLength: 1}
+      responses:
+        '200': *message
+        <<: *common_errors
+
+  /api/v1/plugins:
+    get:
+      operationId: listPlugins
+      summary: List the backend types in this build.
+      <<: *needs_admin
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Plugins'}}}
+        <<: *common_errors
+
+  /api/v1/plugins/load:
+    post:
+      operationId: loadPlugin
+      summary: Not supported. Backends are built in.
+      <<: *needs_admin
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              required: [library_path]
+              properties:
+                library_path: {type: string}
+      responses:
+        '200': *message
+        '501': *error
+        <<: *common_errors
+
+  /api/v1/plugins/unload:
+    post:
+      operationId: unloadPlugin
+      summary: Not supported. Backends are built in.
+      <<: *needs_admin
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              required: [library_path]
+              properties:
+                library_path: {type: string}
+      responses:
+        '200': *message
+        '501': *error
+        <<: *common_errors
+
+  /health:
+    get:
+      operationId: health
+      summary: Report the health of the server and its mounts.
+      <<: *public
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Health'}}}
+        <<: *common_errors
+
+  /ready:
+    get:
+      operationId: ready
+      summary: Report readiness. Returns 503 once shutdown has begun.
+      <<: *public
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Ready'}}}
+        <<: *common_errors
+
+  /metrics:
+    get:
+      operationId: metrics
+      summary: Get all metrics in the Prometheus text format.
+      <<: *needs_metrics
+      responses:
+        '200':
+          description: Success.
+          content: {text/plain: {schema: {type: string}}}
+        <<: *common_errors
+
+  /api/v1/health:
+    get:
+      operationId: healthOfApi
+      summary: Report the health of the server and its mounts.
+      <<: *public
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Health'}}}
+        <<: *common_errors
+
+  /api/v1/ready:
+    get:
+      operationId: readyOfApi
+      summary: Report readiness. Returns 503 once shutdown has begun.
+      <<: *public
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Ready'}}}
+        <<: *common_errors
+
+  /api/v1/metrics:
+    get:
+      operationId: metricsOfApi
+      summary: Get all metrics in the Prometheus text format.
+      <<: *needs_metrics
+      responses:
+        '200':
+          description: Success.
+          content: {text/plain: {schema: {type: string}}}
+        <<: *common_errors
+
+  /:
+    get:
+      operationId: front
+      summary: Identify the service.
+      <<: *public
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Front'}}}
+        <<: *common_errors
+
+  /api/v1:
+    get:
+      operationId: frontOfApi
+      summary: Identify the service.
+      <<: *public
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Front'}}}
+        <<: *common_errors
+
+  /api/v1/capabilities:
+    get:
+      operationId: capabilities
+      summary: List the features of this server.
+      <<: *needs_token
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Capabilities'}}}
+        <<: *common_errors
+
+  /api/v1/cache/stats:
+    get:
+      operationId: cacheStats
+      summary: Get the cache statistics and the provider's metrics.
+      <<: *needs_metrics
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/CacheStats'}}}
+        <<: *common_errors
+
+  /api/v1/cache/invalidate:
+    post:
+      operationId: invalidateCache
+      summary: Invalidate the cached entries at and below a path.
+      <<: *needs_admin
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              required: [path]
+              properties:
+                path: {type: string, minLength: 1}
+      responses:
+        '200': *message
+        '501': *error
+        <<: *common_errors
+
+  /api/v1/cache/top:
+    get:
+      operationId: hottestKeys
+      summary: List the most frequently read entries at and below a path. Counts are estimates.
+      <<: *needs_admin
+      parameters:
+        - {$ref: '#/components/parameters/path'}
+        - {name: limit, in: query, required: false, schema: {type: integer, minimum: 1, maximum: 10000}}
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/HotKeys'}}}
+        '501': *error
+        <<: *common_errors
+
+  /api/v1/cache/warm:
+    post:
+      operationId: warmCache
+      summary: Load the most frequently read entries at and below a path into the cache.
+      <<: *needs_admin
+      x-scan: true
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              required: [path]
+              properties:
+                path: {type: string, minLength: 1}
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Warmed'}}}
+        '501': *error
+        <<: *common_errors
+
+  /api/v1/cache/new-epoch:
+    post:
+      operationId: beginEpoch
+      summary: Start a new epoch, which invalidates all cached entries, including those of earlier runs.
+      <<: *needs_admin
+      responses:
+        '200': *message
+        '501': *error
+        <<: *common_errors
+
+  /api/v1/cache/rejoin:
+    post:
+      operationId: rejoinCache
+      summary: Resume using the cache after another process has written.
+      <<: *needs_admin
+      responses:
+        '200': *message
+        '501': *error
+        <<: *common_errors
+
+  /api/v1/version:
+    get:
+      operationId: version
+      summary: Get the server version.
+      <<: *needs_token
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Version'}}}
+        <<: *common_errors
+
+  /openapi.json:
+    get:
+      operationId: openapi
+      summary: Get this document.
+      <<: *needs_token
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/OpenApi'}}}
+        <<: *common_errors
+
+  /api/v1/openapi.json:
+    get:
+      operationId: openapiOfApi
+      summary: Get this document.
+      <<: *needs_token
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/OpenApi'}}}
+        <<: *common_errors
+
+components:
+  # Objects are closed. A field NAME_b64 appears if NAME is not valid UTF-8, and holds its exact bytes in base64.
+  schemas:
+    Error:
+      type: object
+      additionalProperties: false
+      required: [error, kind]
+      properties:
+        error: {type: string}
+        kind: {type: string}
+        files: {type: array, items: {$ref: '#/components/schemas/WrittenFile'}}
+    WrittenFile:
+      type: object
+      additionalProperties: false
+      required: [path]
+      properties:
+        path: {type: string}
+        path_b64: {type: string}
+        bytes: {type: integer, minimum: 0}
+        error: {type: string}
+        kind: {type: string}
+    WrittenFiles:
+      type: object
+      additionalProperties: false
+      required: [files]
+      properties:
+        files: {type: array, items: {$ref: '#/components/schemas/WrittenFile'}}
+    ReadFiles:
+      type: object
+      additionalProperties: false
+      required: [files]
+      properties:
+        files:
+          type: array
+          items:
+            type: object
+            additionalProperties: false
+            required: [path]
+            properties:
+              path: {type: string}
+              path_b64: {type: string}
+              data: {type: string}
+              data_b64: {type: string}
+              error: {type: string}
+              kind: {type: string}
+    StatFiles:
+      type: object
+      additionalProperties: false
+      required: [files]
+      properties:
+        files:
+          type: array
+          items:
+            type: object
+            additionalProperties: false
+            required: [path]
+            properties:
+              path: {type: string}
+              path_b64: {type: string}
+              info: {$ref: '#/components/schemas/FileInfo'}
+              error: {type: string}
+              kind: {type: string}
+    AgentListing:
+      type: object
+      additionalProperties: false
+      required: [entries, count, truncated]
+      properties:
+        truncated: {type: boolean}
+        count: {type: integer, minimum: 0}
+        entries:
+          type: array
+          items:
+            type: object
+            additionalProperties: false
+            required: [path, rel_path, info]
+            properties:
+              path: {type: string}
+              path_b64: {type: string}
+              rel_path: {type: string}
+              rel_path_b64: {type: string}
+              info: {$ref: '#/components/schemas/FileInfo'}
+              abstract: {type: string}
+              abstract_b64: {type: string}
+              abstract_truncated: {const: true}
+              abstract_error: {type: string}
+    Message:
+      type: object
+      additionalProperties: false
+      required: [message]
+      properties:
+        message: {type: string}
+    HotKeys:
+      type: object
+      additionalProperties: false
+      required: [keys]
+      properties:
+        keys:
+          type: array
+          items:
+            type: object
+            additionalProperties: false
+            required: [path, kind, reads]
+            properties:
+              path: {type: string}
+              path_b64: {type: string}
+              kind: {type: string, enum: [file, listing]}
+              reads: {type: integer, minimum: 0}
+    Warmed:
+      type: object
+      additionalProperties: false
+      required: [keys, cached, read, bytes, gone, failed]
+      properties:
+        keys: {type: integer, minimum: 0}
+        cached: {type: integer, minimum: 0}
+        read: {type: integer, minimum: 0}
+        bytes: {type: integer, minimum: 0}
+        gone: {type: integer, minimum: 0}
+        failed: {type: integer, minimum: 0}
+    FileInfo:
+      type: object
+      additionalProperties: false
+      required: [name, size, mode, modTime, isDir, meta]
+      properties:
+        name: {type: string}
+        name_b64: {type: string}
+        size: {type: integer, minimum: 0}
+        mode: {type: integer, minimum: 0, maximum: 4095}
+        modTime: {type: string, format: date-time}
+        isDir: {type: boolean}
+        meta:
+          type: object
+          additionalProperties: false
+          required: [Name, Type, Content]
+          properties:
+            Name: {type: string}
+            Type: {enum: [file, directory, other]}
+            Content: {type: object, additionalProperties: false}
+    Listing:
+      type: object
+      additionalProperties: false
+      required: [files]
+      properties:
+        files: {type: array, items: {$ref: '#/components/schemas/FileInfo'}}
+    Line:
+      type: object
+      additionalProperties: false
+      required: [line, content]
+      properties:
+        line: {type: integer, minimum: 1}
+        content: {type: string}
+    Match:
+      type: object
+      additionalProperties: false
+      required: [file, line, content]
+      properties:
+        file: {type: string}
+        file_b64: {type: string}
+        line: {type: integer, minimum: 1}
+        content: {type: string}
+        metadata:
+          type: object
+          additionalProperties: false
+          required: [before, after]
+          properties:
+            before: {type: array, items: {$ref: '#/components/schemas/Line'}}
+            after: {type: array, items: {$ref: '#/components/schemas/Line'}}
+    Matches:
+      type: object
+      additionalProperties: false
+      required: [matches, count, truncated]
+      properties:
+        truncated: {type: boolean}
+        matches: {type: array, items: {$ref: '#/components/schemas/Match'}}
+        count: {type: integer, minimum: 0}
+    Digest:
+      type: object
+      additionalProperties: false
+      required: [algorithm, path, digest]
+      properties:
+        algorithm: {enum: [xxh3, md5]}
+        path: {type: string}
+        path_b64: {type: string}
+        digest: {type: string, pattern: '^[0-9a-f]+$'}
+    GlobPage:
+      type: object
+      additionalProperties: false
+      required: [entries, next_token, truncated]
+      properties:
+        truncated: {type: boolean}
+        next_token: {type: [string, 'null']}
+        entries:
+          type: array
+          items:
+            type: object
+            additionalProperties: false
+            required: [path, rel_path, name, is_dir]
+            properties:
+              path: {type: string}
+              path_b64: {type: string}
+              rel_path: {type: string}
+              rel_path_b64: {type: string}
+              name: {type: string}
+              name_b64: {type: string}
+              is_dir: {type: boolean}
+    Tree:
+      type: object
+      additionalProperties: false
+      required: [entries, count, truncated]
+      properties:
+        truncated: {type: boolean}
+        count: {type: integer, minimum: 0}
+        entries:
+          type: array
+          items:
+            type: object
+            additionalProperties: false
+            required: [path, rel_path, info]
+            properties:
+              path: {type: string}
+              path_b64: {type: string}
+              rel_path: {type: string}
+              rel_path_b64: {type: string}
+              info: {$ref: '#/components/schemas/FileInfo'}
+    Handle:
+      type: object
+      additionalProperties: false
+      required: [handle_id, path, flags, lease, expires_at]
+      properties:
+        handle_id: {type: integer, minimum: 1}
+        path: {type: string}
+        path_b64: {type: string}
+        flags: {type: integer}
+        lease: {type: integer, minimum: 1}
+        expires_at: {type: string, format: date-time}
+    Handles:
+      type: object
+      additionalProperties: false
+      required: [handles, count, max]
+      properties:
+        handles: {type: array, items: {$ref: '#/components/schemas/Handle'}}
+        count: {type: integer, minimum: 0}
+        max: {type: integer, minimum: 1}
+    Written:
+      type: object
+      additionalProperties: false
+      required: [bytes_written, position]
+      properties:
+        bytes_written: {type: integer, minimum: 0}
+        position: {type: integer, minimum: 0}
+    Position:
+      type: object
+      additionalProperties: false
+      required: [position]
+      properties:
+        position: {type: integer, minimum: 0}
+    Mounts:
+      type: object
+      additionalProperties: false
+      required: [mounts]
+      properties:
+        mounts:
+          type: array
+          items:
+            type: object
+            additionalProperties: false
+            required: [path, pluginName, status, config]
+            properties:
+              path: {type: string}
+              path_b64: {type: string}
+              pluginName: {type: string}
+              status: {enum: [mounted]}
+              config:
+                type: object
+                additionalProperties: false
+                required: [cache]
+                properties:
+                  cache: {type: boolean}
+    Plugins:
+      type: object
+      additionalProperties: false
+      required: [plugins]
+      properties:
+        plugins:
+          type: array
+          items:
+            type: object
+            additionalProperties: false
+            required: [name, library_path, is_external, mounted_paths, config_params]
+            properties:
+              name: {type: string}
+              library_path: {type: string}
+              is_external: {type: boolean}
+              mounted_paths:
+                type: array
+                items:
+                  type: object
+                  additionalProperties: false
+                  required: [path, config]
+                  properties:
+                    path: {type: string}
+                    config: {type: object, additionalProperties: false}
+              config_params: {type: array, maxItems: 0}
+    Health:
+      type: object
+      additionalProperties: false
+      required: [status, version, gitCommit, buildTime, ready, degraded, mounts, problems, checked_ms_ago]
+      properties:
+        status: {enum: [healthy, degraded]}
+        version: {type: string}
+        gitCommit: {type: string}
+        buildTime: {type: string}
+        ready: {type: boolean}
+        degraded: {type: boolean}
+        mounts:
+          type: object
+          additionalProperties: false
+          required: [total, pending, mounted, failed]
+          properties:
+            total: {type: integer, minimum: 0}
+            pending: {type: integer, minimum: 0}
+            mounted: {type: integer, minimum: 0}
+            failed: {type: integer, minimum: 0}
+        problems: {type: array, items: {type: string}}
+        checked_ms_ago: {type: integer, minimum: -1}
+    Ready:
+      type: object
+      additionalProperties: false
+      required: [ready]
+      properties:
+        ready: {enum: [true]}
+    Version:
+      type: object
+      additionalProperties: false
+      required: [version, gitCommit, buildTime]
+      properties:
+        version: {type: string}
+        gitCommit: {type: string}
+        buildTime: {type: string}
+    Front:
+      type: object
+      additionalProperties: false
+      required: [service, version, status]
+      properties:
+        service: {enum: [ragfs]}
+        version: {type: string}
+        status: {enum: [running]}
+    Capabilities:
+      type: object
+      additionalProperties: false
+      required: [version, features]
+      properties:
+        version: {type: string}
+        features: {type: array, items: {type: string}}
+    CacheStats:
+      type: object
+      additionalProperties: false
+      required: [configured, 'on', provider, state, availability, availability_reason, warm, hits, misses, hit_rate,
+                 counters, mounts, latencies, inflight_active, retry_pending, provider_metrics]
+      properties:
+        mounts:
+          type: object
+          additionalProperties: false
+          patternProperties:
+            '^/':
+              type: object
+              additionalProperties: false
+              patternProperties: {'^[a-z][a-z0-9_]*$': {type: integer, minimum: 0}}
+        latencies:
+          type: object
+          additionalProperties: false
+          patternProperties:
+            '^[a-z]':
+              type: object
+              additionalProperties: false
+              required: [timed, p50_ns, p99_ns]
+              properties:
+                timed: {type: integer, minimum: 0}
+                p50_ns: {type: integer, minimum: 0}
+                p99_ns: {type: integer, minimum: 0}
+        inflight_active: {type: integer, minimum: 0}
+        retry_pending: {type: integer, minimum: 0}
+        availability: {enum: ['', 'off', bypassed, active, superseded, closed]}
+        availability_reason: {type: string}
+        warm: {type: boolean}
+        configured: {type: boolean}
+        'on': {type: boolean}
+        provider: {type: string}
+        state: {type: string}
+        hits: {type: integer, minimum: 0}
+        misses: {type: integer, minimum: 0}
+        hit_rate: {type: number, minimum: 0, maximum: 1}
+        counters:
+          type: object
+          additionalProperties: false
+          patternProperties: {'^[a-z][a-z0-9_]*$': {type: integer, minimum: 0}}
+        provider_metrics:
+          type: object
+          additionalProperties: false
+          patternProperties: {'^[a-z][a-z0-9_]*': {type: number}}
+    OpenApi:
+      type: object
+      additionalProperties: false
+      required: [openapi, info, jsonSchemaDialect, paths, components]
+      properties:
+        openapi: {const: '3.1.0'}
+        jsonSchemaDialect: {type: string}
+        info: {type: object, additionalProperties: false, patternProperties: {'^[a-z]+$': {}}}
+        paths: {type: object, additionalProperties: false, patternProperties: {'^/': {}}}
+        components: {type: object, additionalProperties: false, patternProperties: {'^[a-zA-Z]+$': {}}}
+  parameters:
+    path:
+      name: path
+      in: query
+      required: true
+      description: Absolute path in the file system.
+      schema: {type: string, minLength: 1}
+    id:
+      name: id
+      in: path
+      required: true
+      description: Handle ID returned by POST /handles/open.
+      schema: {type: integer, minimum: -9223372036854775808, maximum: 9223372036854775807}
+    offset:
+      name: offset
+      in: query
+      description: Offset of the first byte.
+      schema: {type: integer, minimum: 0, maximum: 9223372036854775807}
+    recursive:
+      name: recursive
+      in: query
+      description: Include everything below the path.
+      schema: {type: boolean}
+    mode:
+      name: mode
+      in: query
+      description: Permission bits in octal.
+      schema: {type: string, pattern: '^0*[0-7]{1,4}$'}
+    open_mode:
+      name: mode
+      in: query
+      description: Permission bits of a new file. Octal with a leading 0, or decimal up to 511 as sent by pyagfs.
+      schema: {type: string, pattern: '^(0*[0-7]{1,4}|[1-4]?[0-9]{1,2}|50[0-9])$'}
+    append:
+      name: append
+      in: query
+      description: Append to the file, creating it if it does not exist.
+      schema: {type: boolean}
+    If-Match:
+      name: If-Match
+      in: header
+      description: Proceed only if the file has one of these entity tags. * matches any existing file.
+      schema: {type: string}
+    If-None-Match:
+      name: If-None-Match
+      in: header
+      description: Proceed only if the file has none of these entity tags. * matches any existing file.
+      schema: {type: string}
+    Range:
+      name: Range
+      in: header
+      description: A single byte range.
+      schema: {type: string}
+    If-Range:
+      name: If-Range
+      in: header
+      description: Apply Range only if the file has this entity tag.
+      schema: {type: string}
+    lease:
+      name: lease
+      in: query
+      description: Seconds for which the handle stays open without a request.
+      schema: {type: integer, minimum: 1, maximum: 86400, default: 60}
+    show_hidden:
+      name: show_hidden
+      in: query
+      description: Include names that start with a dot.
+      schema: {type: boolean}
+    level_limit:
+      name: level_limit
+      in: query
+      description: Maximum depth below the path.
+      schema: {type: integer, minimum: 0, maximum: 9223372036854775807}
+  responses:
+    Error:
+      description: The request failed.
+      content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}
+  securitySchemes: {bearer: {type: http, scheme: bearer}}
