@@ -8,12 +8,13 @@ import source
 from support import BUILD
 
 # What a folder's files may include besides their own folder (docs/design.md section 2).
-EVERYTHING = {"base", "fs", "sql", "backends", "cache", "encryption", "engine", "providers", "store", "config"}
+EVERYTHING = {"base", "fs", "json", "sql", "backends", "cache", "encryption", "engine", "providers", "store", "config"}
 MAY_INCLUDE = {
     "base": set(),
     "fs": {"base"},
+    "json": {"base", "fs"},
     "sql": {"base"},
-    "backends": {"base", "fs", "sql"},
+    "backends": {"base", "fs", "json", "sql"},
     "cache": {"base", "fs"},
     "encryption": {"base", "fs"},
     "store": {"base", "fs"},
