@@ -22,7 +22,6 @@ foreach(source ${sources})
   endif()
 endforeach()
 
-pkg_check_modules(HIREDIS REQUIRED IMPORTED_TARGET hiredis)
 target_link_libraries(bench_redis PRIVATE ragfs_providers_redis PkgConfig::HIREDIS)
 
 # It starts the program.

@@ -201,7 +201,7 @@ def test_build_without_optional_features(tmp_path):
     run("cmake", "--install", build, "--prefix", site, "--component", "python")
     # The optional libraries are installed on this machine, so check that their headers were not used.
     headers = run("ninja", "-C", build, "-t", "deps")
-    assert not re.findall(r"/(?:boost/|curl/|pugixml|libpq|mysql\.h|liburing|git2)\S*", headers)
+    assert not re.findall(r"/(?:boost/|curl/|hiredis/|pugixml|libpq|mysql\.h|liburing|git2)\S*", headers)
     shutil.rmtree(build)
 
     [module] = site.iterdir()

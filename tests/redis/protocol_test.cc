@@ -24,7 +24,10 @@ uint64_t calls_of(const RedisServer& server, const std::string& command) {
   return number_in(server.cli({"INFO", "commandstats"}), "cmdstat_" + command + ":calls=");
 }
 
-void talks(const RedisServer& server, const std::string& version, redis::Credentials credentials = {}) {
+// Counts write pipelines by their final PING. Two PINGs come from the server's start-up check and from the login.
+uint64_t pipelines_of(const RedisServer& server) { return calls_of(server, "ping") - 2; }
+
+void talks(const RedisServer& server, redis::Credentials credentials = {}) {
   RedisConfig config = config_for(server.endpoint());
   config.credentials = std::move(credentials);
   const auto provider = provider_for(config);
@@ -36,30 +39,28 @@ void talks(const RedisServer& server, const std::string& version, redis::Credent
   EXPECT_EQ(shown(got[1]), "(absent)");
   EXPECT_TRUE(provider->erase(key_of(1), soon()));
   EXPECT_NE(provider->incarnation(), "");
-  const std::string clients =
-      server.cli({"--no-auth-warning", "-a", config.credentials.password, "CLIENT", "LIST", "TYPE", "normal"});
-  EXPECT_NE(clients.find("resp=" + version), std::string::npos) << clients;
 }
 
-TEST(RedisProtocol, SpeaksTheThirdVersionWhereTheServerHasIt) { talks(RedisServer(), "3"); }
+TEST(RedisProtocol, WorksWithRedis) { talks(RedisServer()); }
 
-// A server that knows no HELLO speaks the second version of the protocol.
-TEST(RedisProtocol, SpeaksToAServerWithoutTheThirdVersion) {
+TEST(RedisProtocol, WorksWithoutTheHelloCommand) {
   RedisServer::Options options;
   options.arguments = {"--rename-command", "HELLO", ""};
-  talks(RedisServer(options), "2");
+  talks(RedisServer(options));
 }
 
-TEST(RedisProtocol, LogsInToAServerWithoutTheThirdVersion) {
+TEST(RedisProtocol, AuthenticatesWithoutTheHelloCommand) {
   RedisServer::Options options;
   options.arguments = {"--rename-command", "HELLO", "", "--requirepass", "right"};
-  talks(RedisServer(options), "2", {"", "right"});
+  talks(RedisServer(options), {"", "right"});
 }
 
-TEST(RedisProtocol, SpeaksToValkey) {
+TEST(RedisProtocol, AcceptsAPasswordThatTheServerDoesNotNeed) { talks(RedisServer(), {"", "unused"}); }
+
+TEST(RedisProtocol, WorksWithValkey) {
   RedisServer::Options options;
   options.program = valkey_server();
-  talks(RedisServer(options), "3");
+  talks(RedisServer(options));
 }
 
 TEST(RedisPipeline, OneCallerPaysOneRoundTripACall) {
@@ -122,11 +123,11 @@ TEST(RedisBatches, StayWithinTheirMostKeys) {
   for (const CacheKey& key : keys) items.push_back({key, {"", "v"}, {}});
   constexpr uint64_t kPieces = 15;  // of 100 keys by 7
   for (const auto& stored : provider->put_many(items, soon())) ASSERT_TRUE(stored);
-  EXPECT_EQ(calls_of(server, "ping") - 1, kPieces) << "one ends each pipeline; the first is redis-cli's";
+  EXPECT_EQ(pipelines_of(server), kPieces);
   for (const auto& got : provider->get_many(keys, soon())) EXPECT_EQ(shown(got), "v");
   EXPECT_EQ(calls_of(server, "mget"), kPieces);
   for (const auto& erased : provider->erase_many(keys, soon())) ASSERT_TRUE(erased);
-  EXPECT_EQ(calls_of(server, "ping") - 1, 2 * kPieces);
+  EXPECT_EQ(pipelines_of(server), 2 * kPieces);
   EXPECT_EQ(calls_of(server, "del"), 100U);
 }
 
@@ -142,12 +143,12 @@ TEST(RedisBatches, StayWithinTheirMostBytes) {
   const std::string value(1'000, 'v');
   for (const CacheKey& key : keys) items.push_back({key, {"", value}, {}});
   for (const auto& stored : provider->put_many(items, soon())) ASSERT_TRUE(stored);
-  EXPECT_EQ(calls_of(server, "ping") - 1, 100U) << "each is more than the limit";
+  EXPECT_EQ(pipelines_of(server), 100U) << "each is more than the limit";
   for (const auto& got : provider->get_many(keys, soon())) EXPECT_EQ(shown(got), value);
   EXPECT_GE(calls_of(server, "mget"), 10U) << "keys of 120 bytes, in pieces of 1024";
   EXPECT_LE(calls_of(server, "mget"), 13U);
   for (const auto& erased : provider->erase_many(keys, soon())) ASSERT_TRUE(erased);
-  EXPECT_GE(calls_of(server, "ping") - 1, 110U);
+  EXPECT_GE(pipelines_of(server), 110U);
 }
 
 // One replica is asked for and there is none: the write is there, and is not called confirmed.

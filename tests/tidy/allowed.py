@@ -24,6 +24,7 @@ THROWS = {
     "tests/plugins/yuanrong_worker.cc": "a test whose engine does not start fails, whatever it is about",
     "tests/sql/sql_server.cc": "a test whose server does not start fails, whatever it is about",
     "ragfs/base/bytes.cc": "no memory: what operator new does too, and nobody catches it",
+    "ragfs/clients/redis/resp_command.cc": "reports an allocation failure in hiredis as operator new would",
     "ragfs/server/connection_test.cc": "what the standard library throws when memory runs out",
     "ragfs/server/grep_source_test.cc": "what the standard library throws when memory or threads run out",
 }

@@ -8,37 +8,33 @@
 namespace ragfs::redis {
 namespace {
 
-// Errors that another way of logging in would meet again.
-bool final_refusal(ReplyError kind) {
+// True for errors that make the connection useless, whatever form of AUTH is tried next.
+bool is_fatal_login_error(ReplyError kind) {
   return kind == ReplyError::no_auth || kind == ReplyError::wrong_pass || kind == ReplyError::max_clients;
 }
 
+// The first command is sent alone, because a server at its client limit sends one error and closes the connection.
 Result<void> log_in(ClientContext& context, Connection& connection, const Credentials& credentials, Deadline deadline) {
-  std::string hello;
+  std::string command;
   if (credentials.password.empty()) {
-    append_command(hello, {"HELLO", "3"});
+    append_command(command, {"PING"});
   } else {
-    append_command(hello, {"HELLO", "3", "AUTH", credentials.username.empty() ? "default" : credentials.username,
-                           credentials.password});
+    append_command(command, {"AUTH", credentials.username.empty() ? "default" : credentials.username, credentials.password});
   }
-  Exchange greeting(hello, 1, deadline);
-  if (auto done = connection.pipeline.run(greeting); !done) return done;
-  const RespValue& answer = greeting.answers[0];
+  Exchange exchange(command, 1, deadline);
+  if (auto done = connection.pipeline.run(exchange); !done) return done;
+  const RespValue& answer = exchange.answers[0];
   if (!answer.is_error()) return {};
   const ReplyError kind = classify(answer.text.view());
-  if (final_refusal(kind)) {
+  if (credentials.password.empty() && !is_fatal_login_error(kind)) return {};
+  if (is_fatal_login_error(kind) || !credentials.username.empty()) {
     context.stats.add(kind);
     return std::unexpected(error_of_reply(answer.text.view(), connection.pipeline.server()));
   }
-  // A server before 6.0, or a proxy: RESP2 it is.
-  if (credentials.password.empty()) return {};
-  std::string auth;
-  if (credentials.username.empty()) {
-    append_command(auth, {"AUTH", credentials.password});
-  } else {
-    append_command(auth, {"AUTH", credentials.username, credentials.password});
-  }
-  auto done = ask(context, connection, auth, 1, deadline);
+  // Servers before 6.0 and some proxies do not accept a user name.
+  command.clear();
+  append_command(command, {"AUTH", credentials.password});
+  auto done = ask(context, connection, command, 1, deadline);
   if (!done) return std::unexpected(done.error());
   return {};
 }

@@ -16,7 +16,7 @@ bool Incarnation::observe(const std::string& position, const ServerIdentity& ide
     known = shown;
     renew_locked();
   }
-  listener_.tell();
+  listener_.invoke();
   return true;
 }
 
@@ -26,7 +26,7 @@ void Incarnation::changed() {
     salt_ = random_u64();
     renew_locked();
   }
-  listener_.tell();
+  listener_.invoke();
 }
 
 void Incarnation::renew_locked() {

@@ -13,7 +13,7 @@
 #include <utility>
 
 #include "ragfs/base/sync.h"
-#include "ragfs/cache/incarnation_listener.h"
+#include "ragfs/base/callback_slot.h"
 #include "ragfs/clients/redis/server_identity.h"
 
 namespace ragfs::redis {
@@ -28,11 +28,11 @@ class Incarnation {
   std::string text() const;
   uint64_t changes() const { return changes_.load(); }
   // As CacheProvider::watch_incarnation().
-  void watch(std::function<void()> listener) { listener_.watch(std::move(listener)); }
+  void watch(std::function<void()> listener) { listener_.set(std::move(listener)); }
   // All connections to a primary had been lost; the new one shows that it is as it was.
-  void reconnected() { returned_.tell(); }
+  void reconnected() { returned_.invoke(); }
   // As CacheProvider::watch_return().
-  void watch_return(std::function<void()> listener) { returned_.watch(std::move(listener)); }
+  void watch_return(std::function<void()> listener) { returned_.set(std::move(listener)); }
 
  private:
   void renew_locked() RAGFS_REQUIRES(mutex_);
@@ -41,8 +41,8 @@ class Incarnation {
   std::map<std::string, std::string> identities_ RAGFS_GUARDED_BY(mutex_);
   std::string text_ RAGFS_GUARDED_BY(mutex_);
   uint64_t salt_ RAGFS_GUARDED_BY(mutex_) = 0;  // of changes that identities do not show
-  IncarnationListener listener_;
-  IncarnationListener returned_;
+  CallbackSlot listener_;
+  CallbackSlot returned_;
   std::atomic<uint64_t> changes_{0};
 };
 

@@ -101,7 +101,6 @@ bool Pipeline::hand_out(Exchange& reader) {
   for (;;) {
     Result<std::optional<RespValue>> reply = parser_.next();
     if (reply && !reply->has_value()) return true;
-    if (reply && (*reply)->type == RespType::push) continue;
     MutexLock lock(mutex_);
     if (!reply) {
       break_locked({reply.error().code, fmt::format("redis {}: {}", server(), reply.error().message)}, &reader);

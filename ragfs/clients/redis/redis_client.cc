@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include <openssl/evp.h>
 
+#include <algorithm>
 #include <array>
 #include <utility>
 
@@ -14,9 +15,8 @@
 namespace ragfs::redis {
 namespace {
 
-void append(std::string& out, std::span<const std::string_view> words) {
-  begin_command(out, words.size());
-  for (const std::string_view word : words) append_word(out, word);
+std::unexpected<Error> command_too_large() {
+  return fail(ErrorCode::too_large, fmt::format("redis: a command is limited to {} bytes", kMaxCommandBytes));
 }
 
 }  // namespace
@@ -68,8 +68,10 @@ void RedisClient::replace_session_in_child() {
 
 uint16_t RedisClient::slot_of(std::string_view key) const { return session_->router->clustered() ? key_slot(key) : 0; }
 
-Result<RespValue> RedisClient::ask(std::string_view key, const std::string& commands, Repeat repeat,
-                                   Deadline deadline) {
+Result<RespValue> RedisClient::execute(std::string_view key, const Words& words, Repeat repeat, Deadline deadline) {
+  if (!fits_in_command(words)) return command_too_large();
+  std::string commands;
+  append_command(commands, words);
   auto answers = session_->executor.run(
       {.slot = slot_of(key), .commands = commands, .repeatable = repeat == Repeat::yes}, deadline);
   if (!answers) return std::unexpected(std::move(answers.error()));
@@ -77,35 +79,32 @@ Result<RespValue> RedisClient::ask(std::string_view key, const std::string& comm
 }
 
 Result<RespValue> RedisClient::call(const Words& words, Repeat repeat, Deadline deadline) {
-  std::string commands;
-  append(commands, words);
-  return ask(words[1], commands, repeat, deadline);
+  return execute(words[1], words, repeat, deadline);
 }
 
 std::vector<Result<RespValue>> RedisClient::call_many(std::span<const Words> commands, Repeat repeat,
                                                       Deadline deadline) {
+  if (!std::ranges::all_of(commands, fits_in_command)) {
+    return std::vector<Result<RespValue>>(commands.size(), command_too_large());
+  }
   return session_->executor.run_many({.count = commands.size(),
                                       .slot = [&](size_t i) { return slot_of(commands[i][1]); },
-                                      .append = [&](size_t i, std::string& out) { append(out, commands[i]); },
+                                      .append = [&](size_t i, std::string& out) { append_command(out, commands[i]); },
                                       .repeatable = repeat == Repeat::yes},
                                      deadline);
 }
 
 Result<RespValue> RedisClient::run(const RedisScript& script, std::span<const std::string> keys,
                                    std::span<const std::string> arguments, Repeat repeat, Deadline deadline) {
-  const auto evaluate = [&](std::string_view how, std::string_view what) {
-    std::string commands;
-    begin_command(commands, 3 + keys.size() + arguments.size());
-    append_word(commands, how);
-    append_word(commands, what);
-    append_word(commands, fmt::format_int(keys.size()).c_str());
-    for (const std::string& key : keys) append_word(commands, key);
-    for (const std::string& argument : arguments) append_word(commands, argument);
-    return ask(keys.front(), commands, repeat, deadline);
-  };
-  auto answer = evaluate("EVALSHA", script.digest());
+  const std::string key_count = std::to_string(keys.size());
+  Words words = {"EVALSHA", script.digest(), key_count};
+  words.insert(words.end(), keys.begin(), keys.end());
+  words.insert(words.end(), arguments.begin(), arguments.end());
+  auto answer = execute(keys.front(), words, repeat, deadline);
   if (answer || !answer.error().message.contains("NOSCRIPT")) return answer;
-  return evaluate("EVAL", script.text());
+  words[0] = "EVAL";
+  words[1] = script.text();
+  return execute(keys.front(), words, repeat, deadline);
 }
 
 Result<void> RedisClient::health(Deadline deadline) { return session_->executor.ping_all(deadline); }

@@ -57,7 +57,7 @@ class RedisClient {
  private:
   RedisClient(RedisConfig config, std::shared_ptr<const TlsContext> tls);
   uint16_t slot_of(std::string_view key) const;
-  Result<RespValue> ask(std::string_view key, const std::string& commands, Repeat repeat, Deadline deadline);
+  Result<RespValue> execute(std::string_view key, const Words& words, Repeat repeat, Deadline deadline);
   void replace_session_in_child();
 
   struct Session;  // the connections and threads of one process

@@ -37,7 +37,8 @@ double RedisStats::percentile_us(const Calls& calls, double share) {
   return static_cast<double>(uint64_t{1} << (kBuckets - 1)) / 1e3;
 }
 
-void RedisStats::append_to(std::vector<ProviderMetric>& out) const {
+std::vector<std::pair<std::string, double>> RedisStats::snapshot() const {
+  std::vector<std::pair<std::string, double>> out;
   for (size_t i = 0; i < kCommandCount; ++i) {
     const Calls& calls = calls_[i];
     const std::string_view name = kCommandNames[i];
@@ -65,6 +66,7 @@ void RedisStats::append_to(std::vector<ProviderMetric>& out) const {
   }
   out.push_back({"server_evicted_keys", static_cast<double>(all.evicted)});
   out.push_back({"server_expired_keys", static_cast<double>(all.expired)});
+  return out;
 }
 
 }  // namespace ragfs::redis

@@ -11,11 +11,11 @@
 #include <map>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "ragfs/error.h"
 #include "ragfs/base/sync.h"
-#include "ragfs/provider.h"
 #include "ragfs/clients/redis/reply_error.h"
 
 namespace ragfs::redis {
@@ -59,7 +59,8 @@ class RedisStats {
   // What a server said of itself; `run_id` tells servers, and lives of one server, apart. The metrics are the sums of
   // what each said last.
   void server_reports(const std::string& run_id, uint64_t evicted, uint64_t expired);
-  void append_to(std::vector<ProviderMetric>& out) const;
+  // Returns the name and current value of every metric.
+  std::vector<std::pair<std::string, double>> snapshot() const;
 
  private:
   static constexpr std::memory_order kRelaxed = std::memory_order_relaxed;

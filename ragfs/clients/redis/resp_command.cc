@@ -1,32 +1,43 @@
 #include "ragfs/clients/redis/resp_command.h"
 
-#include <charconv>
+#include <hiredis/hiredis.h>
+
+#include <memory>
+#include <new>
+#include <vector>
 
 namespace ragfs::redis {
-namespace {
 
-void append_header(std::string& out, char kind, size_t number) {
-  char digits[24];
-  const auto end = std::to_chars(digits, digits + sizeof digits, number).ptr;
-  out.push_back(kind);
-  out.append(digits, end);
-  out.append("\r\n");
+bool fits_in_command(std::span<const std::string_view> argv) {
+  constexpr size_t kMaxFramingBytes = 16;  // "$<length>\r\n" and "\r\n"
+  size_t bytes = 0;
+  for (const std::string_view argument : argv) bytes += argument.size() + kMaxFramingBytes;
+  return bytes <= kMaxCommandBytes;
 }
 
-}  // namespace
-
-void begin_command(std::string& out, size_t count) { append_header(out, '*', count); }
-
-void append_word(std::string& out, std::string_view word) { append_word(out, word, {}); }
-
-void append_word(std::string& out, std::string_view first, std::string_view second, std::string_view third) {
-  append_header(out, '$', first.size() + second.size() + third.size());
-  out.append(first).append(second).append(third).append("\r\n");
+void append_command(std::string& out, std::span<const std::string_view> argv) {
+  std::vector<const char*> pointers(argv.size());
+  std::vector<size_t> sizes(argv.size());
+  for (size_t i = 0; i < argv.size(); ++i) {
+    pointers[i] = argv[i].empty() ? "" : argv[i].data();
+    sizes[i] = argv[i].size();
+  }
+  char* encoded = nullptr;
+  const auto size = redisFormatCommandArgv(&encoded, static_cast<int>(argv.size()), pointers.data(), sizes.data());
+  if (size < 0) throw std::bad_alloc();
+  const std::unique_ptr<char, void (*)(char*)> owner(encoded, redisFreeCommand);
+  out.append(encoded, static_cast<size_t>(size));
 }
 
-void append_command(std::string& out, std::initializer_list<std::string_view> words) {
-  begin_command(out, words.size());
-  for (const std::string_view word : words) append_word(out, word);
+void fill_empty_argument(std::string& out, std::initializer_list<std::string_view> parts) {
+  size_t size = 0;
+  for (const std::string_view part : parts) size += part.size();
+  const size_t length_at = out.rfind("$0\r\n\r\n") + 1;
+  const std::string tail = out.substr(length_at + 3);  // from the CRLF that ends the argument
+  out.resize(length_at);
+  out.append(std::to_string(size)).append("\r\n");
+  for (const std::string_view part : parts) out.append(part);
+  out.append(tail);
 }
 
 }  // namespace ragfs::redis

@@ -1,19 +1,29 @@
-// Commands in the form that a Redis server reads: arrays of bulk strings.
+// Encodes Redis commands with hiredis and appends them to a send buffer.
 //
-// For: filling the buffer that one request sends. Not for: replies (resp_parser.h). Thread-safety: pure functions.
+// Thread-safety: the functions keep no state.
 #pragma once
 
 #include <initializer_list>
+#include <span>
 #include <string>
 #include <string_view>
 
 namespace ragfs::redis {
 
-// Begins a command of `count` words, the name included; append_word() exactly as often follows.
-void begin_command(std::string& out, size_t count);
-void append_word(std::string& out, std::string_view word);
-// One word, in two parts that are joined.
-void append_word(std::string& out, std::string_view first, std::string_view second, std::string_view third = {});
-void append_command(std::string& out, std::initializer_list<std::string_view> words);
+// Limit for the arguments of one command. hiredis 0.14 returns the encoded size as an int.
+inline constexpr size_t kMaxCommandBytes = size_t{1} << 30;
+
+// True if the command is within kMaxCommandBytes, including the framing of its arguments.
+bool fits_in_command(std::span<const std::string_view> argv);
+
+// Appends one command; argv[0] is its name. Requires fits_in_command(argv).
+void append_command(std::string& out, std::span<const std::string_view> argv);
+inline void append_command(std::string& out, std::initializer_list<std::string_view> argv) {
+  append_command(out, std::span(argv.begin(), argv.size()));
+}
+
+// Replaces the last empty argument in `out`, which must exist, with the concatenation of `parts`.
+// This copies a large value once. Passing it through hiredis would copy it three times.
+void fill_empty_argument(std::string& out, std::initializer_list<std::string_view> parts);
 
 }  // namespace ragfs::redis

@@ -1,196 +1,198 @@
 #include "ragfs/clients/redis/resp_parser.h"
 
-#include <fmt/format.h>
+#include <hiredis/hiredis.h>
 
 #include <algorithm>
 #include <charconv>
 #include <cstring>
+#include <string>
+#include <utility>
 
 namespace ragfs::redis {
 namespace {
 
-constexpr size_t kBufferBytes = 32 << 10;
-// Smaller strings are copied out of the buffer: that is cheaper than receiving them alone.
-constexpr size_t kLargeBytes = 12 << 10;
-constexpr size_t kLineEnd = 2;         // "\r\n"
-constexpr size_t kVerbatimPrefix = 4;  // "txt:"
-constexpr size_t kFirstReserve = 1024;
+constexpr size_t kReceiveBufferBytes = 32 << 10;
+// For smaller strings, copying is cheaper than a separate recv() call.
+constexpr size_t kLargeStringBytes = 12 << 10;
+// An array header alone must not cause a large allocation.
+constexpr size_t kMaxReservedElements = 1024;
+constexpr std::string_view kCrlf = "\r\n";
 
-std::optional<int64_t> number_in(std::string_view text) {
-  if (text.starts_with('+')) text.remove_prefix(1);
-  int64_t value = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
-  if (error != std::errc() || end != text.data() + text.size() || text.empty()) return std::nullopt;
-  return value;
+constexpr const char* kNotResp2 = "RESP3 types are not supported";
+constexpr const char* kLineTooLong = "line is too long";
+constexpr const char* kMissingCrlf = "missing CRLF";
+constexpr const char* kStringTooLarge = "bulk string or reply is too large";
+
+// Returns the REDIS_REPLY_* type of the element that the reader has started.
+int current_element_type(const redisReader& reader) {
+#if HIREDIS_MAJOR >= 1
+  return reader.task[reader.ridx]->type;
+#else
+  return reader.rstack[reader.ridx].type;
+#endif
 }
-
-Bytes without_prefix(Bytes bytes, bool verbatim) { return verbatim ? std::move(bytes).slice(kVerbatimPrefix) : bytes; }
 
 }  // namespace
 
-RespParser::RespParser(RespLimits limits)
-    : limits_(limits), buffer_(std::make_unique_for_overwrite<char[]>(kBufferBytes)), capacity_(kBufferBytes) {}
+// Makes hiredis build RespValue objects instead of redisReply objects.
+struct RespParser::Callbacks : redisReplyObjectFunctions {
+  using Task = const redisReadTask*;
+  static RespParser& parser(Task task) { return *static_cast<RespParser*>(task->privdata); }
 
-std::unexpected<Error> RespParser::broken(std::string_view why) {
-  broken_ = true;
-  return fail(ErrorCode::invalid_data, fmt::format("the answer is not RESP: {}", why));
+  Callbacks() : redisReplyObjectFunctions{} {
+    createString = [](Task task, char* text, size_t size) -> void* {
+      return parser(task).add_string(*task, {text, size});
+    };
+    // The count is an int in hiredis 0.14 and a size_t in 1.x.
+    createArray = [](Task task, auto count) -> void* {
+      return parser(task).add_array(*task, static_cast<size_t>(count));
+    };
+    createInteger = [](Task task, long long number) -> void* {
+      RespValue* value = parser(task).add_element(*task, RespType::integer);
+      value->integer = number;
+      return value;
+    };
+    createNil = [](Task task) -> void* {
+      if (task->type != REDIS_REPLY_STRING && task->type != REDIS_REPLY_ARRAY) return parser(task).reject(kNotResp2);
+      return parser(task).add_element(*task, RespType::null);
+    };
+#if HIREDIS_MAJOR >= 1
+    createDouble = [](Task task, double, char*, size_t) -> void* { return parser(task).reject(kNotResp2); };
+    createBool = [](Task task, int) -> void* { return parser(task).reject(kNotResp2); };
+#endif
+    freeObject = [](void*) {};  // reply_ owns all elements
+  }
+
+  static redisReader* create_reader() {
+    static Callbacks callbacks;  // never modified, but hiredis takes a non-const pointer
+    return redisReaderCreateWithFunctions(&callbacks);
+  }
+};
+
+RespParser::RespParser(RespLimits limits)
+    : limits_(limits),
+      buffer_(std::make_unique_for_overwrite<char[]>(kReceiveBufferBytes)),
+      reader_(Callbacks::create_reader()) {
+  if (reader_ == nullptr) {
+    reject("out of memory");
+    return;
+  }
+  reader_->privdata = this;
+  reader_->maxbuf = 0;  // keep the reader's buffer between replies; large strings never enter it
+}
+
+RespParser::~RespParser() {
+  if (reader_ != nullptr) redisReaderFree(reader_);
 }
 
 std::span<char> RespParser::space() {
-  if (large_) return {large_->buffer.data() + large_->filled, large_->size + kLineEnd - large_->filled};
-  if (begin_ == end_) begin_ = end_ = 0;
-  // Room for the longest thing that is not received on its own.
-  const size_t wanted = std::max(limits_.max_line_bytes, kLargeBytes + 64);
-  if (capacity_ - end_ < wanted && begin_ > 0) {
-    std::memmove(buffer_.get(), buffer_.get() + begin_, end_ - begin_);
-    end_ -= begin_;
-    begin_ = 0;
-  }
-  if (capacity_ == end_) {
-    auto larger = std::make_unique_for_overwrite<char[]>(capacity_ * 2);
-    std::memcpy(larger.get(), buffer_.get(), end_);
-    buffer_ = std::move(larger);
-    capacity_ *= 2;
-  }
-  return {buffer_.get() + end_, capacity_ - end_};
+  if (large_) return std::span(large_->buffer.data(), large_->buffer.capacity()).subspan(large_->filled);
+  return {buffer_.get(), kReceiveBufferBytes};
 }
 
+// If redisReaderFeed() fails, the next redisReaderGetReply() reports the error.
 void RespParser::commit(size_t count) {
   if (large_) {
     large_->filled += count;
-  } else {
-    end_ += count;
+  } else if (error_ == nullptr) {
+    redisReaderFeed(reader_, buffer_.get(), count);
   }
 }
 
 Result<std::optional<RespValue>> RespParser::next() {
-  if (broken_) return broken("it was broken before");
-  for (;;) {
-    RespValue value;
-    const Result<Step> step = large_ ? finish_large(value) : read_element(value);
-    if (!step) return std::unexpected(step.error());
-    if (*step == Step::need_bytes) return std::nullopt;
-    if (*step == Step::opened) continue;
-    if (!place(value)) continue;
-    elements_ = 0;
-    reply_bytes_ = 0;
-    return std::optional<RespValue>(std::move(value));
+  if (large_) {
+    if (large_->filled < large_->buffer.capacity()) return std::nullopt;
+    // Let the reader complete an empty string. add_string() substitutes the received content.
+    constexpr std::string_view kEmptyString = "0\r\n\r\n";
+    redisReaderFeed(reader_, kEmptyString.data(), kEmptyString.size());
+  }
+  void* complete = nullptr;
+  if (error_ == nullptr && redisReaderGetReply(reader_, &complete) != REDIS_OK) reject(reader_->errstr);
+  if (error_ == nullptr && complete == nullptr) check_incomplete_element();
+  if (error_ != nullptr) {
+    large_.reset();
+    return fail(ErrorCode::invalid_data, std::string("invalid RESP reply: ") + error_);
+  }
+  if (complete == nullptr) return std::nullopt;
+  nested_elements_ = 0;
+  bulk_bytes_ = 0;
+  return std::optional(std::exchange(reply_, {}));
+}
+
+// The reader has consumed the type byte. It leaves the rest of an element in its buffer until all of it has arrived.
+void RespParser::check_incomplete_element() {
+  const std::string_view pending(reader_->buf + reader_->pos, reader_->len - reader_->pos);
+  const size_t newline = pending.find('\n');
+  if (newline == std::string_view::npos) {
+    if (1 + pending.size() >= limits_.max_line_bytes) reject(kLineTooLong);
+    return;
+  }
+  // Only a bulk string continues after its first line. The reader has already validated the length in that line.
+  const std::string_view header = pending.substr(0, newline + 1);
+  if (!header.ends_with(kCrlf) || current_element_type(*reader_) != REDIS_REPLY_STRING) {
+    reject(header.ends_with(kCrlf) ? kNotResp2 : kMissingCrlf);
+    return;
+  }
+  size_t size = SIZE_MAX;
+  std::from_chars(header.data(), header.data() + header.size(), size);
+  if (!bulk_fits(size)) {
+    reject(kStringTooLarge);
+  } else if (size >= kLargeStringBytes) {
+    const std::string_view received = pending.substr(header.size());
+    large_.emplace(LargeString{ByteBuffer(size + kCrlf.size()), received.size()});
+    std::memcpy(large_->buffer.data(), received.data(), received.size());
+    reader_->pos = reader_->len;
   }
 }
 
-bool RespParser::place(RespValue& value) {
-  while (!open_.empty()) {
-    Open& top = open_.back();
-    if (!top.attribute) top.value.items.push_back(std::move(value));
-    if (--top.missing > 0) return false;
-    const bool dropped = top.attribute;
-    value = std::move(top.value);
-    open_.pop_back();
-    if (dropped) return false;  // what it describes comes next
-  }
-  return true;
+bool RespParser::bulk_fits(size_t size) const {
+  return size <= limits_.max_bulk_bytes && size <= limits_.max_reply_bytes - bulk_bytes_;
 }
 
-Result<RespParser::Step> RespParser::read_element(RespValue& value) {
-  const std::string_view bytes = unread();
-  const size_t at = bytes.substr(0, limits_.max_line_bytes).find('\n');
-  if (at == std::string_view::npos) {
-    if (bytes.size() >= limits_.max_line_bytes) return broken("a line is too long");
-    return Step::need_bytes;
-  }
-  if (at < kLineEnd || bytes[at - 1] != '\r') return broken("a line does not end in CR LF");
-  const std::string_view line = bytes.substr(1, at - kLineEnd);
-  const char kind = bytes[0];
-  const size_t header_size = at + 1;
-  if (kind == '$' || kind == '=' || kind == '!') return read_bulk(bytes.substr(0, at - 1), header_size, value);
-  // `line` stays valid: nothing is received before it has been looked at.
-  begin_ += header_size;
-  if (++elements_ > limits_.max_elements) return broken("it has too many elements");
-  switch (kind) {
-    case '+': value.type = RespType::status; break;
-    case '-': value.type = RespType::error; break;
-    case ',':
-    case '(': value.type = RespType::text; break;
-    case '_': return Step::value;
-    case ':': {
-      const auto number = number_in(line);
-      if (!number) return broken("an integer is none");
-      value.type = RespType::integer;
-      value.integer = *number;
-      return Step::value;
-    }
-    case '#':
-      if (line != "t" && line != "f") return broken("a boolean is none");
-      value.type = RespType::integer;
-      value.integer = line == "t" ? 1 : 0;
-      return Step::value;
-    case '*':
-    case '~':
-    case '%':
-    case '>':
-    case '|': return open_aggregate(kind, line, value);
-    default: return broken(fmt::format("a reply begins with byte {:#04x}", static_cast<unsigned char>(kind)));
-  }
-  value.text = Bytes::copy(line);
-  return Step::value;
+// Keeps the first reason, because hiredis reports every failed callback as "Out of memory".
+std::nullptr_t RespParser::reject(const char* reason) {
+  if (error_ == nullptr) error_ = reason;
+  return nullptr;
 }
 
-Result<RespParser::Step> RespParser::read_bulk(std::string_view line, size_t header_size, RespValue& value) {
-  const auto size = number_in(line.substr(1));
-  const bool verbatim = line[0] == '=';
-  if (!size || *size < -1 || *size > static_cast<int64_t>(limits_.max_bulk_bytes)) {
-    return broken("a string has an impossible length");
-  }
-  if (*size == -1) {
-    begin_ += header_size;
-    if (++elements_ > limits_.max_elements) return broken("it has too many elements");
-    return Step::value;
-  }
-  const size_t length = static_cast<size_t>(*size);
-  if (verbatim && length < kVerbatimPrefix) return broken("a verbatim string without its kind");
-  if (reply_bytes_ + length > limits_.max_reply_bytes) return broken("it is too large");
-  value.type = line[0] == '!' ? RespType::error : RespType::text;
-  const std::string_view body = unread().substr(header_size);
-  if (body.size() < length + kLineEnd && length < kLargeBytes) return Step::need_bytes;
-  if (++elements_ > limits_.max_elements) return broken("it has too many elements");
-  reply_bytes_ += length;
-  if (body.size() >= length + kLineEnd) {
-    if (body.substr(length, kLineEnd) != "\r\n") return broken("a string is longer than it says");
-    value.text = without_prefix(Bytes::copy(body.substr(0, length)), verbatim);
-    begin_ += header_size + length + kLineEnd;
-    return Step::value;
-  }
-  large_.emplace(LargeBulk{ByteBuffer(length + kLineEnd), length, body.size(), value.type, verbatim});
-  std::memcpy(large_->buffer.data(), body.data(), body.size());
-  begin_ = end_ = 0;
-  return Step::need_bytes;
+// The reader keeps a pointer to an unfinished array. It stays valid because the array's parent cannot grow meanwhile.
+RespValue* RespParser::add_element(const redisReadTask& task, RespType type) {
+  RespValue& value = task.parent == nullptr ? reply_ : static_cast<RespValue*>(task.parent->obj)->items.emplace_back();
+  value.type = type;
+  return &value;
 }
 
-Result<RespParser::Step> RespParser::finish_large(RespValue& value) {
-  if (large_->filled < large_->size + kLineEnd) return Step::need_bytes;
-  if (std::memcmp(large_->buffer.data() + large_->size, "\r\n", kLineEnd) != 0) {
-    return broken("a string is longer than it says");
+RespValue* RespParser::add_string(const redisReadTask& task, std::string_view text) {
+  RespType type = RespType::text;
+  if (task.type == REDIS_REPLY_STRING) {
+    if (large_) text = {large_->buffer.data(), large_->buffer.capacity() - kCrlf.size()};
+    if (!bulk_fits(text.size())) return reject(kStringTooLarge);
+    // hiredis waits for the two bytes after the content, but does not check them.
+    if (std::string_view(text.data() + text.size(), kCrlf.size()) != kCrlf) return reject(kMissingCrlf);
+    bulk_bytes_ += text.size();
+  } else if (task.type == REDIS_REPLY_STATUS || task.type == REDIS_REPLY_ERROR) {
+    if (1 + text.size() + kCrlf.size() > limits_.max_line_bytes) return reject(kLineTooLong);
+    if (text.contains('\n')) return reject(kMissingCrlf);
+    type = task.type == REDIS_REPLY_STATUS ? RespType::status : RespType::error;
+  } else {
+    return reject(kNotResp2);
   }
-  value.type = large_->type;
-  value.text = without_prefix(std::move(large_->buffer).take(large_->size), large_->verbatim);
+  RespValue* value = add_element(task, type);
+  value->text = large_ ? std::move(large_->buffer).take(text.size()) : Bytes::copy(text);
   large_.reset();
-  return Step::value;
+  return value;
 }
 
-Result<RespParser::Step> RespParser::open_aggregate(char kind, std::string_view line, RespValue& value) {
-  const auto count = number_in(line);
-  const bool pairs = kind == '%' || kind == '|';
-  if (!count || *count < -1 || (*count == -1 && kind != '*')) return broken("an array has an impossible length");
-  if (*count == -1) return Step::value;  // RESP2's null array
-  if (*count > static_cast<int64_t>(limits_.max_elements)) return broken("it has too many elements");
-  if (open_.size() >= limits_.max_depth) return broken("it is nested too deeply");
-  const size_t missing = static_cast<size_t>(*count) * (pairs ? 2 : 1);
-  if (elements_ + missing > limits_.max_elements) return broken("it has too many elements");
-  value.type = kind == '>' ? RespType::push : RespType::array;
-  if (missing == 0) return kind == '|' ? Step::opened : Step::value;
-  value.items.reserve(std::min(missing, kFirstReserve));
-  open_.push_back({std::move(value), missing, kind == '|'});
-  return Step::opened;
+RespValue* RespParser::add_array(const redisReadTask& task, size_t count) {
+  if (task.type != REDIS_REPLY_ARRAY) return reject(kNotResp2);
+  size_t depth = 1;
+  for (const redisReadTask* outer = task.parent; outer != nullptr; outer = outer->parent) ++depth;
+  if (depth > limits_.max_depth) return reject("arrays are nested too deeply");
+  nested_elements_ += count;
+  if (1 + nested_elements_ > limits_.max_elements) return reject("too many elements");
+  RespValue* value = add_element(task, RespType::array);
+  value->items.reserve(std::min(count, kMaxReservedElements));
+  return value;
 }
 
 }  // namespace ragfs::redis

@@ -1,10 +1,10 @@
-// RespParser: bytes of a Redis connection in, replies out.
+// RespParser: turns the bytes received from a Redis server into RESP2 replies, using the hiredis reader.
 //
-// Incremental: the caller receives into space(), says how much came with commit(), and asks next() until it has no
-// complete reply. A large bulk string is received straight into the memory that becomes its Bytes. Bounded: line, bulk,
-// nesting, elements and bytes of one reply; what exceeds a bound or is no RESP makes the stream unusable for good.
-// Not for: telling what an error reply means (reply_error.h).
-// Thread-safety: none; one thread at a time.
+// Receive into space(), call commit(), then call next() until it returns no reply.
+//
+// This class adds two things to hiredis. It enforces RespLimits before it allocates or buffers the announced data.
+// It also receives a large bulk string directly into the buffer that the reply will own, which saves two copies.
+// Thread-safety: one thread at a time.
 #pragma once
 
 #include <cstddef>
@@ -12,66 +12,63 @@
 #include <optional>
 #include <span>
 #include <string_view>
-#include <vector>
 
-#include "ragfs/error.h"
 #include "ragfs/clients/redis/resp_value.h"
+#include "ragfs/error.h"
+
+struct redisReader;
+struct redisReadTask;
 
 namespace ragfs::redis {
 
 struct RespLimits {
-  size_t max_line_bytes = 16 << 10;    // statuses, errors, headers
-  size_t max_bulk_bytes = 512U << 20;  // what Redis itself allows
-  size_t max_reply_bytes = 1U << 30;   // bulk strings of one reply together
-  size_t max_elements = 1U << 20;      // of one reply, nested ones included
-  size_t max_depth = 8;
+  size_t max_line_bytes = 16 << 10;    // one status, error or header line
+  size_t max_bulk_bytes = 512U << 20;  // one bulk string; the default limit of Redis
+  size_t max_reply_bytes = 1U << 30;   // all bulk strings of one reply
+  size_t max_elements = 1U << 20;      // all elements of one reply, including nested ones
+  size_t max_depth = 8;                // nested arrays; hiredis 0.14 supports at most 8
 };
 
 class RespParser {
  public:
   explicit RespParser(RespLimits limits = {});
+  ~RespParser();
+  RespParser(const RespParser&) = delete;
+  RespParser& operator=(const RespParser&) = delete;
 
-  // Where the next bytes go; never empty. Valid until the next call.
+  // Returns the buffer for the next received bytes. It is never empty and is valid until the next call of any method.
   std::span<char> space();
-  // The first `count` bytes of space() have been filled.
+  // Reports that the first `count` bytes of space() were filled.
   void commit(size_t count);
-  // The next complete reply; nothing when more bytes are needed. Errors: invalid_data, from then on always.
+  // Returns the next complete reply, or nullopt if more bytes are needed.
+  // Errors: invalid_data if the input is malformed or exceeds a limit. All later calls then fail too.
   Result<std::optional<RespValue>> next();
 
  private:
-  struct Open {  // an aggregate whose elements are still coming
-    RespValue value;
-    size_t missing;
-    bool attribute;  // RESP3 attributes are read and dropped
-  };
-  struct LargeBulk {
-    ByteBuffer buffer;
-    size_t size;
+  struct Callbacks;
+  struct LargeString {
+    ByteBuffer buffer;  // the content and its CRLF
     size_t filled;
-    RespType type;
-    bool verbatim;
   };
-  enum class Step : uint8_t { need_bytes, opened, value };
 
-  std::string_view unread() const { return {buffer_.get() + begin_, end_ - begin_}; }
-  std::unexpected<Error> broken(std::string_view why);
-  Result<Step> read_element(RespValue& value);
-  Result<Step> read_bulk(std::string_view line, size_t header_size, RespValue& value);
-  Result<Step> finish_large(RespValue& value);
-  Result<Step> open_aggregate(char kind, std::string_view line, RespValue& value);
-  // Puts a finished value where it belongs; true when it completes the reply, which is then in `value`.
-  bool place(RespValue& value);
+  // Reader callbacks. Each returns the new element, or nullptr to stop the reader.
+  RespValue* add_element(const redisReadTask& task, RespType type);
+  RespValue* add_string(const redisReadTask& task, std::string_view text);
+  RespValue* add_array(const redisReadTask& task, size_t count);
+  std::nullptr_t reject(const char* reason);
+
+  bool bulk_fits(size_t size) const;
+  // Applies the limits to the element that the reader is waiting to complete, and takes over a large string.
+  void check_incomplete_element();
 
   const RespLimits limits_;
-  std::unique_ptr<char[]> buffer_;
-  size_t capacity_;
-  size_t begin_ = 0;
-  size_t end_ = 0;
-  std::vector<Open> open_;
-  std::optional<LargeBulk> large_;
-  size_t elements_ = 0;     // of the reply that is being read
-  size_t reply_bytes_ = 0;  // likewise
-  bool broken_ = false;
+  const std::unique_ptr<char[]> buffer_;
+  redisReader* const reader_;
+  std::optional<LargeString> large_;  // a string whose content bypasses the reader
+  RespValue reply_;                   // the reply being parsed
+  size_t nested_elements_ = 0;        // announced by the array headers of reply_
+  size_t bulk_bytes_ = 0;             // in reply_
+  const char* error_ = nullptr;
 };
 
 }  // namespace ragfs::redis

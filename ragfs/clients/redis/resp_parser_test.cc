@@ -7,6 +7,7 @@
 #include "ragfs/clients/redis/key_slot.h"
 #include "ragfs/clients/redis/redis_config.h"
 #include "ragfs/clients/redis/reply_error.h"
+#include "ragfs/clients/redis/resp_command.h"
 #include "ragfs/clients/redis/server_identity.h"
 #include "tests/support/resp.h"
 
@@ -20,10 +21,9 @@ std::string shown(const RespValue& value) {
     case RespType::integer: return std::to_string(value.integer);
     case RespType::text: return "'" + value.text.str() + "'";
     case RespType::null: return "null";
-    case RespType::array:
-    case RespType::push: break;
+    case RespType::array: break;
   }
-  std::string out = value.type == RespType::push ? ">[" : "[";
+  std::string out = "[";
   for (const RespValue& at : value.items) out += shown(at) + " ";
   return out + "]";
 }
@@ -38,12 +38,8 @@ std::string parse(std::string_view bytes, size_t piece, RespLimits limits = {}) 
 
 TEST(RespParser, GivesEveryTypeOfBothVersionsInPiecesOfAnySize) {
   const std::string bytes =
-      "+OK\r\n-ERR no\r\n:-7\r\n$3\r\na\r\n\r\n$0\r\n\r\n$-1\r\n*-1\r\n*0\r\n*3\r\n:1\r\n*1\r\n$1\r\nx\r\n_\r\n"
-      "#t\r\n,1.5\r\n(123\r\n=7\r\ntxt:abc\r\n!4\r\nERR!\r\n%1\r\n+k\r\n:2\r\n~1\r\n:3\r\n>1\r\n+p\r\n"
-      "|1\r\n+a\r\n:1\r\n:9\r\n*2\r\n|1\r\n+a\r\n:1\r\n:4\r\n:5\r\n";
-  const std::string expected =
-      "+OK;-ERR no;-7;'a\r\n';'';null;null;[];[1 ['x' ] null ];1;'1.5';'123';'abc';-ERR!;[+k 2 ];[3 ];>[+p ];9;"
-      "[4 5 ];";
+      "+OK\r\n-ERR no\r\n:-7\r\n$3\r\na\r\n\r\n$0\r\n\r\n$-1\r\n*-1\r\n*0\r\n*3\r\n:1\r\n*1\r\n$1\r\nx\r\n$-1\r\n";
+  const std::string expected = "+OK;-ERR no;-7;'a\r\n';'';null;null;[];[1 ['x' ] null ];";
   // "a\r\n" is three bytes long: a string may hold line ends.
   for (const size_t piece : {size_t{1}, size_t{2}, size_t{3}, size_t{7}, size_t{1'000}}) {
     EXPECT_EQ(parse(bytes, piece), expected) << piece;
@@ -67,6 +63,41 @@ TEST(RespParser, WhatIsNoRespIsRefusedForGood) {
     EXPECT_EQ(parse(bytes, 100), "broken") << bytes;
     EXPECT_EQ(parse(bytes, 1), "broken") << bytes;
   }
+}
+
+TEST(RespParser, RejectsResp3) {
+  for (const char* bytes : {"_\r\n", "#t\r\n", ",1.5\r\n", "(123\r\n", "=7\r\ntxt:abc\r\n", "!4\r\nERR!\r\n", "%1\r\n", "~1\r\n", ">1\r\n", "|1\r\n", "*2\r\n#t\r\n,1\r\n"}) {
+    EXPECT_EQ(parse(bytes, 100), "broken") << bytes;
+    EXPECT_EQ(parse(bytes, 1), "broken") << bytes;
+  }
+}
+
+TEST(RespParser, ReceivesALargeStringInPlace) {
+  RespParser parser;
+  ASSERT_TRUE(feed_in_pieces(parser, "$100000\r\nab", 100, [](const RespValue&) { ADD_FAILURE(); }));
+  const char* const destination = parser.space().data();
+  Bytes text;
+  const std::string rest = std::string(99'998, 'x') + "\r\n";
+  ASSERT_TRUE(feed_in_pieces(parser, rest, 30'000, [&](const RespValue& reply) { text = reply.text; }));
+  EXPECT_TRUE(text.data() + 2 == destination);
+  EXPECT_EQ(parse("$100000\r\nabc" + rest, 30'000), "broken") << "the content is longer than announced";
+}
+
+TEST(RespParser, RejectsOversizedRepliesAtTheirHeader) {
+  for (const char* header : {"$536870913\r\n", "$9223372036854775807\r\n", "*1048576\r\n", "*4294967297\r\n", "*600000\r\n*600000\r\n"}) {
+    EXPECT_EQ(parse(header, 100), "broken") << header;
+  }
+  for (const char* type : {"+", "-", ":", "$", "*"}) {
+    EXPECT_EQ(parse(type + std::string(16 << 10, '1'), 1'000), "broken") << type << " without a line end";
+  }
+}
+
+TEST(RespCommand, EncodesBinaryAndMultipartArguments) {
+  std::string out;
+  append_command(out, {"GET", std::string_view("a\0 %s", 5), ""});
+  append_command(out, {"SET", "k", "", "PX", "5"});
+  fill_empty_argument(out, {"head", "", "payload"});
+  EXPECT_EQ(parse(out, 100), std::string("['GET' 'a\0 %s' '' ];", 20) + "['SET' 'k' 'headpayload' 'PX' '5' ];");
 }
 
 TEST(RespParser, BoundsHold) {

@@ -1,8 +1,6 @@
-// RespValue: one reply of a Redis server, RESP2 and RESP3 alike.
+// RespValue: one RESP2 reply from a Redis server. Copies share the string buffers.
 //
-// For: what RespParser gives. A map is an array of keys and values in turn, a set is an array; doubles, big numbers and
-// verbatim text stay text. Not for: cache objects (a bulk reply's bytes are handed on without a copy).
-// Thread-safety: values.
+// Thread-safety: a value type; concurrent reads are safe.
 #pragma once
 
 #include <cstdint>
@@ -15,18 +13,17 @@ namespace ragfs::redis {
 
 enum class RespType : uint8_t {
   status,   // +OK
-  error,    // -ERR ..., and RESP3's blob error
-  integer,  // also RESP3's booleans
-  text,     // bulk and verbatim strings, doubles, big numbers
-  null,
-  array,  // also maps and sets
-  push,   // out of band: belongs to no request
+  error,    // -ERR ...
+  integer,  // :42
+  text,     // bulk string
+  null,     // null bulk string or null array
+  array,
 };
 
 struct RespValue {
   RespType type = RespType::null;
   int64_t integer = 0;
-  Bytes text;  // status, error, text
+  Bytes text;  // set for status, error and text
   std::vector<RespValue> items;
 
   bool is_null() const { return type == RespType::null; }

@@ -18,7 +18,7 @@ void EngineIncarnation::observe(uint64_t hash) {
     ++changes_;
     current_.store(hash, std::memory_order_release);
   }
-  listener_.tell();
+  listener_.invoke();
 }
 
 void EngineIncarnation::host_gone() {
@@ -29,7 +29,7 @@ void EngineIncarnation::host_gone() {
     current_.store(0, std::memory_order_release);
     ++changes_;
   }
-  listener_.tell();
+  listener_.invoke();
 }
 
 std::string EngineIncarnation::text() const {

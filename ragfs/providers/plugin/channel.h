@@ -14,7 +14,7 @@
 
 #include "ragfs/bytes.h"
 #include "ragfs/context.h"
-#include "ragfs/cache/incarnation_listener.h"
+#include "ragfs/base/callback_slot.h"
 #include "plugins/host/wire.h"
 #include "ragfs/providers/plugin/engine_config.h"
 #include "ragfs/providers/plugin/engine_stats.h"
@@ -67,7 +67,7 @@ class EngineIncarnation {
   void host_gone();
   std::string text() const;
   uint64_t changes() const;
-  void watch(std::function<void()> listener) { listener_.watch(std::move(listener)); }
+  void watch(std::function<void()> listener) { listener_.set(std::move(listener)); }
 
  private:
   static constexpr size_t kRemembered = 64;
@@ -77,7 +77,7 @@ class EngineIncarnation {
   std::vector<uint64_t> seen_ RAGFS_GUARDED_BY(mutex_);
   uint64_t salt_ RAGFS_GUARDED_BY(mutex_) = 0;
   uint64_t changes_ RAGFS_GUARDED_BY(mutex_) = 0;
-  IncarnationListener listener_;
+  CallbackSlot listener_;
 };
 
 }  // namespace ragfs::engine

@@ -110,36 +110,38 @@ RedisProvider::RedisProvider(RedisConfig config, std::shared_ptr<const TlsContex
 
 RedisProvider::~RedisProvider() { router_->close(); }
 
+std::string RedisProvider::redis_key(const CacheKey& key) const {
+  std::string out;
+  out.reserve(key_base_.size() + key.text().size());
+  out.append(key_base_).append(key.text());
+  return out;
+}
+
 uint16_t RedisProvider::slot_of(const CacheKey& key) const {
   if (!router_->clustered()) return 0;
   // The base has the hash tag, if there is one; else the whole key counts, which has no braces.
   if (!context_.config.hash_tag.empty()) return key_slot(key_base_);
-  return key_slot(key_base_ + std::string(key.text()));
+  return key_slot(redis_key(key));
 }
 
 void RedisProvider::append_get(std::string& out, const CacheKey& key) const {
-  begin_command(out, 2);
-  append_word(out, "GET");
-  append_word(out, key_base_, key.text());
+  append_command(out, {"GET", redis_key(key)});
 }
 
 void RedisProvider::append_set(std::string& out, const CacheKey& key, const ValueParts& value,
                                const PutOptions& options) const {
   const Trailer trailer = trailer_of(key);
   out.reserve(out.size() + value.size() + 256);
-  begin_command(out, options.expires() ? 5 : 3);
-  append_word(out, "SET");
-  append_word(out, key_base_, key.text());
-  append_word(out, value.header, value.payload, {trailer.data(), trailer.size()});
-  if (!options.expires()) return;
-  append_word(out, "PX");
-  append_word(out, fmt::format_int(options.ttl_ms).c_str());
+  if (options.expires()) {
+    append_command(out, {"SET", redis_key(key), "", "PX", std::to_string(options.ttl_ms)});
+  } else {
+    append_command(out, {"SET", redis_key(key), ""});
+  }
+  fill_empty_argument(out, {value.header, value.payload, {trailer.data(), trailer.size()}});
 }
 
 void RedisProvider::append_del(std::string& out, const CacheKey& key) const {
-  begin_command(out, 2);
-  append_word(out, "DEL");
-  append_word(out, key_base_, key.text());
+  append_command(out, {"DEL", redis_key(key)});
 }
 
 Error RedisProvider::foreign(std::string_view what) {
@@ -268,10 +270,13 @@ size_t RedisProvider::fit_one_mget(std::span<const CacheKey> keys) const {
 }
 
 std::vector<GetResult> RedisProvider::mget(std::span<const CacheKey> keys, Deadline deadline) {
+  std::vector<std::string> names;
+  names.reserve(keys.size());
+  for (const CacheKey& key : keys) names.push_back(redis_key(key));
+  std::vector<std::string_view> argv = {"MGET"};
+  argv.insert(argv.end(), names.begin(), names.end());
   std::string commands;
-  begin_command(commands, keys.size() + 1);
-  append_word(commands, "MGET");
-  for (const CacheKey& key : keys) append_word(commands, key_base_, key.text());
+  append_command(commands, argv);
   auto answers = executor_.run({.commands = commands, .repeatable = true, .replica_may_answer = true}, deadline);
   Error error;
   if (answers && answers->front().items.size() == keys.size()) {
@@ -496,7 +501,7 @@ std::vector<std::string> RedisProvider::warnings(Deadline deadline) {
 
 std::vector<ProviderMetric> RedisProvider::metrics() const {
   std::vector<ProviderMetric> out;
-  context_.stats.append_to(out);
+  for (auto& [name, value] : context_.stats.snapshot()) out.push_back({std::move(name), value});
   size_t connections = 0;
   size_t in_flight = 0;
   if (auto pools = router_->primaries(Deadline::in_ms(0))) {

@@ -52,6 +52,7 @@ class RedisProvider final : public CacheProvider {
  private:
   explicit RedisProvider(RedisConfig config, std::shared_ptr<const TlsContext> tls);
 
+  std::string redis_key(const CacheKey& key) const;
   uint16_t slot_of(const CacheKey& key) const;
   void append_get(std::string& out, const CacheKey& key) const;
   void append_set(std::string& out, const CacheKey& key, const ValueParts& value, const PutOptions& options) const;

@@ -140,7 +140,7 @@ void ScriptedProvider::new_incarnation() {
     const MutexLock lock(mutex_);
     ++incarnation_;
   }
-  listener_.tell();
+  listener_.invoke();
 }
 
 ScriptedProvider::State ScriptedProvider::snapshot() const {

@@ -22,7 +22,7 @@
 
 #include "ragfs/clock.h"
 #include "ragfs/base/sync.h"
-#include "ragfs/cache/incarnation_listener.h"
+#include "ragfs/base/callback_slot.h"
 #include "ragfs/provider.h"
 #include "tests/support/scripted/script.h"
 
@@ -104,7 +104,7 @@ class ScriptedProvider final : public CacheProvider {
                             Deadline deadline) override;
   Result<void> health(Deadline deadline) override;
   std::string incarnation() const override;
-  void watch_incarnation(std::function<void()> changed) override { listener_.watch(std::move(changed)); }
+  void watch_incarnation(std::function<void()> changed) override { listener_.set(std::move(changed)); }
   Result<void> close(Deadline deadline) override;
 
  private:
@@ -161,7 +161,7 @@ class ScriptedProvider final : public CacheProvider {
   std::vector<ActiveRule> rules_ RAGFS_GUARDED_BY(mutex_);
   RuleId next_rule_ RAGFS_GUARDED_BY(mutex_) = 1;
   uint64_t incarnation_ RAGFS_GUARDED_BY(mutex_) = 1;
-  IncarnationListener listener_;
+  CallbackSlot listener_;
   std::map<std::pair<Op, std::string>, uint64_t> key_calls_ RAGFS_GUARDED_BY(mutex_);
 };
 
