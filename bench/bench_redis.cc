@@ -1,7 +1,7 @@
-// A hit in Redis beside a bare hiredis GET loop of the same size, latency and hits/s by threads; batches; Unix socket.
+// Compares RedisProvider with plain hiredis calls: GET latency over TCP and a Unix socket, throughput by thread count,
+// and batches.
 //
-// Starts a redis-server of its own on a free loopback port. The ratio compares what a reader of the provider waits with
-// what the bare loop waits, in one run, both reading the value's first byte.
+// The benchmark starts its own redis-server. Both sides run in alternation and read the first byte of each value.
 #include <arpa/inet.h>
 #include <fmt/format.h>
 #include <hiredis/hiredis.h>
@@ -41,7 +41,7 @@ uint16_t free_port() {
   return ntohs(address.sin_port);
 }
 
-// A redis-server in a directory of its own; ended with the object.
+// Runs redis-server in a temporary directory until the object is destroyed.
 class Server {
  public:
   Server() : port_(free_port()) {
@@ -84,19 +84,19 @@ std::shared_ptr<redis::RedisProvider> provider_at(const std::string& endpoint) {
 
 Deadline soon() { return Deadline::in_ms(5'000); }
 
-[[noreturn]] void give_up(std::string_view why) {
-  fmt::print(stderr, "bench redis: {}\n", why);
+[[noreturn]] void die(std::string_view reason) {
+  fmt::print(stderr, "bench redis: {}\n", reason);
   std::exit(1);
 }
 
-// Median microseconds of one provider get.
+// Returns the median latency of a provider get, in microseconds.
 double provider_get_us(redis::RedisProvider& provider, int gets) {
   std::vector<double> samples;
   for (int i = 0; i < gets; ++i) {
     const CacheKey key = key_of(i % kKeys);
     const int64_t start_ns = now_ns();
     const GetResult got = provider.get(key, soon());
-    if (!got || !got->has_value()) give_up("a value is missing");
+    if (!got || !got->has_value()) die("a value is missing");
     keep((*got)->data()[0]);
     samples.push_back(static_cast<double>(now_ns() - start_ns) / 1e3);
   }
@@ -109,7 +109,7 @@ double bare_get_us(redisContext* connection, int gets) {
     const std::string key = fmt::format("b:{}", key_of(i % kKeys).text());
     const int64_t start_ns = now_ns();
     auto* reply = static_cast<redisReply*>(redisCommand(connection, "GET %b", key.data(), key.size()));
-    if (reply == nullptr || reply->type != REDIS_REPLY_STRING) give_up("hiredis got no value");
+    if (reply == nullptr || reply->type != REDIS_REPLY_STRING) die("hiredis got no value");
     keep(reply->str[0]);
     freeReplyObject(reply);
     samples.push_back(static_cast<double>(now_ns() - start_ns) / 1e3);
@@ -125,14 +125,14 @@ double provider_hits_per_s(redis::RedisProvider& provider, int threads, int64_t 
     for (int t = 0; t < threads; ++t) {
       readers.emplace_back([&, t] {
         pin_thread_to_nth(static_cast<size_t>(t) % cpu_count());
-        uint64_t mine = 0;
+        uint64_t thread_hits = 0;
         for (int i = t * 37; now_ns() < end_ns; ++i) {
           const GetResult got = provider.get(key_of(i % kKeys), soon());
-          if (!got || !got->has_value()) give_up("a value is missing");
+          if (!got || !got->has_value()) die("a value is missing");
           keep((*got)->data()[0]);
-          ++mine;
+          ++thread_hits;
         }
-        hits += mine;
+        hits += thread_hits;
       });
     }
   }
@@ -148,16 +148,16 @@ double bare_hits_per_s(const Server& server, int threads, int64_t run_ms) {
       readers.emplace_back([&, t] {
         pin_thread_to_nth(static_cast<size_t>(t) % cpu_count());
         redisContext* connection = redisConnect("127.0.0.1", server.port());
-        uint64_t mine = 0;
+        uint64_t thread_hits = 0;
         for (int i = t * 37; now_ns() < end_ns; ++i) {
           const std::string key = fmt::format("b:{}", key_of(i % kKeys).text());
           auto* reply = static_cast<redisReply*>(redisCommand(connection, "GET %b", key.data(), key.size()));
-          if (reply == nullptr) give_up("hiredis got no answer");
+          if (reply == nullptr) die("hiredis got no reply");
           keep(reply->str[0]);
           freeReplyObject(reply);
-          ++mine;
+          ++thread_hits;
         }
-        hits += mine;
+        hits += thread_hits;
         redisFree(connection);
       });
     }
@@ -173,12 +173,12 @@ double get_many_us(redis::RedisProvider& provider, int count, int rounds) {
     const int64_t start_ns = now_ns();
     const auto got = provider.get_many(keys, soon());
     samples.push_back(static_cast<double>(now_ns() - start_ns) / 1e3);
-    if (!got.back() || !got.back()->has_value()) give_up("a value is missing");
+    if (!got.back() || !got.back()->has_value()) die("a value is missing");
   }
   return median(samples);
 }
 
-// One MGET of as many keys by hiredis.
+// Returns the median latency of a hiredis MGET of `count` keys, in microseconds.
 double bare_mget_us(redisContext* connection, int count, int rounds) {
   std::vector<std::string> words = {"MGET"};
   for (int i = 0; i < count; ++i) words.push_back(fmt::format("b:{}", key_of(i).text()));
@@ -193,13 +193,13 @@ double bare_mget_us(redisContext* connection, int count, int rounds) {
     const int64_t start_ns = now_ns();
     void* reply = redisCommandArgv(connection, static_cast<int>(texts.size()), texts.data(), sizes.data());
     samples.push_back(static_cast<double>(now_ns() - start_ns) / 1e3);
-    if (reply == nullptr) give_up("hiredis got no answer");
+    if (reply == nullptr) die("hiredis got no reply");
     freeReplyObject(reply);
   }
   return median(samples);
 }
 
-// Requests a second of redis-benchmark: one connection, and fifty; 0 where it does not run.
+// Returns the GET rate that redis-benchmark reports, or 0 if it cannot be run.
 double redis_benchmark_per_s(const Server& server, int clients, int requests) {
   const std::string command =
       fmt::format("redis-benchmark -p {} -c {} -n {} -d {} -r 1000 -t get --csv 2>/dev/null | tail -1", server.port(),
@@ -213,7 +213,7 @@ double redis_benchmark_per_s(const Server& server, int clients, int requests) {
   return comma == nullptr ? 0 : std::atof(comma + 2);  // "GET","12345.67",...
 }
 
-// A hit through the Python modules with Redis, the original's and ours; what this machine lacks is left out.
+// Measures a Redis hit through our Python module and the upstream one. Skips a module that is not installed.
 void measure_modules(Report& report, const Server& server, int rounds) {
   const std::string command = fmt::format("python3 bench/redis_modules.py {} {}", server.port(), rounds);
   FILE* pipe = ::popen(command.c_str(), "r");
@@ -230,12 +230,12 @@ int run(int argc, char** argv) {
   const auto tcp = provider_at(fmt::format("redis://127.0.0.1:{}", server.port()));
   const Deadline up = Deadline::in_ms(10'000);
   while (!tcp->health(soon())) {
-    if (up.expired()) give_up("redis-server does not start");
+    if (up.expired()) die("redis-server did not start");
   }
   const auto unix_socket = provider_at("unix://" + server.socket());
   const std::string value(kValueBytes, 'v');
   for (int i = 0; i < kKeys; ++i) {
-    if (!tcp->put(key_of(i), {"", value}, {}, soon())) give_up("a put failed");
+    if (!tcp->put(key_of(i), {"", value}, {}, soon())) die("a put failed");
   }
   redisContext* bare = redisConnect("127.0.0.1", server.port());
   redisContext* bare_unix = redisConnectUnix(server.socket().c_str());

@@ -81,7 +81,7 @@ void measure_far_store(const Options& options, Report& report) {
   for (uint32_t i = 0; i < kFiles; ++i) {
     if (!plain.top->write(ctx, path(i), std::string(2048, 'v'), 0, WriteFlag::create)) std::abort();
   }
-  proxy.judge([](const proxy_test::HttpSeen&) { return proxy_test::HttpFate{.delay_ms = kLatencyMs}; });
+  proxy.set_handler([](const proxy_test::ProxyRequest&) { return proxy_test::ProxyAction{.delay_ms = kLatencyMs}; });
 
   const auto draws = zipf_draws(kFiles, 1.0, options.quick ? 200 : 1'000, 7);
   const std::vector<uint32_t> once = {0};

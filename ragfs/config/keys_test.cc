@@ -95,7 +95,7 @@ const std::vector<Row>& rows() {
       {disk + "direct_io", "false", "false", "no", "true or false is expected", ""},
       {redis + "mode", "cluster", "cluster", "singleton", "one of standalone, sentinel, cluster", ""},
       {redis + "endpoints", "[\"rediss://h:1\"]", "[\"rediss://h:1\"]", "[\"h:1\"]",
-       "\"h:1\" is not allowed in it; redis://HOST:PORT", ""},
+       "\"h:1\" is not a valid endpoint: unknown scheme; use redis://HOST:PORT", ""},
       {redis + "username", "app", "\"app\"", "[]", "a list is not allowed; a text", ""},
       {redis + "password_env", "PW", "\"PW\"", "{}", "a section is not allowed", ""},
       {redis + "password_file", "/run/pw", "\"/run/pw\"", "[/x]", "a list is not allowed", ""},

@@ -42,10 +42,12 @@ TEST_F(S3DoctorCommand, NamesWhatIsWrong) {
 
 TEST_F(S3DoctorCommand, TellsOfAClockThatIsOff) {
   proxy_test::HttpProxy proxy(S3Server::shared().port());
-  proxy.judge([](const proxy_test::HttpSeen& seen) {
+  proxy.set_handler([](const proxy_test::ProxyRequest& seen) {
     constexpr const char* kEmpty = "<ListBucketResult><IsTruncated>false</IsTruncated></ListBucketResult>";
-    if (seen.head.find("x-amz-date: 20300101") != std::string::npos) return proxy_test::HttpFate::status(200, kEmpty);
-    proxy_test::HttpFate fate = proxy_test::HttpFate::status(403, "<Error><Code>RequestTimeTooSkewed</Code></Error>");
+    if (seen.head.find("x-amz-date: 20300101") != std::string::npos)
+      return proxy_test::ProxyAction::status(200, kEmpty);
+    proxy_test::ProxyAction fate =
+        proxy_test::ProxyAction::status(403, "<Error><Code>RequestTimeTooSkewed</Code></Error>");
     fate.text.insert(fate.text.find("\r\n") + 2, "Date: Tue, 01 Jan 2030 10:00:00 GMT\r\n");
     return fate;
   });

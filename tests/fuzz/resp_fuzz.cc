@@ -1,4 +1,4 @@
-// The RESP parser: any bytes are parsed or refused without a crash; how they are cut into pieces changes nothing.
+// Checks that no input crashes the RESP parser, and that the result does not depend on how the input is split.
 #include <cstdlib>
 #include <string>
 #include <string_view>
@@ -14,18 +14,18 @@ void show(const RespValue& value, std::string& out) {
   out += static_cast<char>('a' + static_cast<int>(value.type));
   out += std::to_string(value.integer);
   out.append(value.text.view());
-  for (const RespValue& at : value.items) show(at, out);
+  for (const RespValue& item : value.items) show(item, out);
   out += ')';
 }
 
-std::string parse(std::string_view bytes, size_t piece) {
+std::string parse(std::string_view bytes, size_t chunk_size) {
   ragfs::redis::RespParser parser({.max_bulk_bytes = 1 << 16, .max_reply_bytes = 1 << 17, .max_elements = 1000});
   std::string out;
-  const bool good = ragfs::redis::feed_in_pieces(parser, bytes, piece, [&](const RespValue& reply) {
+  const bool good = ragfs::redis::feed_in_chunks(parser, bytes, chunk_size, [&](const RespValue& reply) {
     show(reply, out);
     if (reply.is_error()) (void)ragfs::redis::parse_redirect(reply.text.view());
   });
-  // Room for more is always there until a reply is refused.
+  // space() must never be empty, even after an error.
   if (!good && parser.space().empty()) std::abort();
   return good ? out : out + "!";
 }

@@ -16,18 +16,18 @@ namespace ragfs::engine_test {
 namespace {
 
 using redis_test::expect_new_epoch;
-using redis_test::let_run;
+using redis_test::run_workload_for;
 using redis_test::OutageRun;
 using redis_test::repeated;
 using stress::Stack;
 
 class MooncakeCoherence : public ::testing::TestWithParam<bool> {
  protected:
-  uint64_t run(const std::shared_ptr<CacheProvider>& provider, const std::function<void(Stack&)>& harm,
+  uint64_t run(const std::shared_ptr<CacheProvider>& provider, const std::function<void(Stack&)>& inject_fault,
                int64_t default_ttl_ms = 0) {
     return OutageRun{.provider = provider,
                      .near_tier = GetParam(),
-                     .harm = harm,
+                     .inject_fault = inject_fault,
                      .operation_timeout_ms = 200,
                      .default_ttl_ms = default_ttl_ms}
         .run();
@@ -42,9 +42,9 @@ TEST_P(MooncakeCoherence, MasterStopsAndGoesOn) {
   run(provider_for(cluster.config()), [&](Stack&) {
     for (int i = 0; i < repeated(2, 5); ++i) {
       cluster.pause();
-      let_run(300);
+      run_workload_for(300);
       cluster.resume();
-      let_run(300);
+      run_workload_for(300);
     }
   });
 }
@@ -54,7 +54,7 @@ TEST_P(MooncakeCoherence, MasterIsKilledAndStartsEmpty) {
   const uint64_t epochs = run(provider_for(cluster.config()), [&](Stack& stack) {
     expect_new_epoch(stack, [&] {
       cluster.kill();
-      let_run(300);
+      run_workload_for(300);
       cluster.start();
     });
   });
@@ -68,7 +68,7 @@ TEST_P(MooncakeCoherence, SegmentOwnerIsKilled) {
   run(provider, [&](Stack&) {
     for (int i = 0; i < repeated(1, 3); ++i) {
       signal_host(*provider, SIGKILL);
-      let_run(1'500);
+      run_workload_for(1'500);
     }
   });
 }
@@ -89,7 +89,7 @@ class MooncakeWithSsd {
     for (const CacheKey& key : witnesses_) (void)provider_->put(key, {"", "witness"}, {}, Deadline::in_ms(1'000));
     EXPECT_TRUE(
         eventually([&] { return redis_test::run_program({"grep", "-rqs", "witness:", cluster_.dir() / "ssd"}) == 0; }));
-    let_run(1'000);  // it is written once a second
+    run_workload_for(1'000);  // it is written once a second
   }
   void restart_owner() {
     (void)provider_->erase_many(witnesses_, Deadline::in_ms(5'000));
@@ -115,7 +115,7 @@ TEST_P(MooncakeCoherence, SegmentOwnerIsKilledWithItsSsd) {
         for (int i = 0; i < repeated(1, 3); ++i) {
           store.wait_for_ssd();
           store.restart_owner();
-          let_run(500);
+          run_workload_for(500);
         }
       },
       3'000);

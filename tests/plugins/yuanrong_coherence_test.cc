@@ -13,9 +13,9 @@ namespace ragfs::engine_test {
 namespace {
 
 using redis_test::expect_new_epoch;
-using redis_test::let_run;
 using redis_test::OutageRun;
 using redis_test::repeated;
+using redis_test::run_workload_for;
 using stress::Stack;
 
 class YuanrongCoherence : public ::testing::TestWithParam<bool> {
@@ -25,8 +25,10 @@ class YuanrongCoherence : public ::testing::TestWithParam<bool> {
     worker_ = std::make_unique<YuanrongWorker>();
     provider_ = engine::EngineProvider::create(worker_->config()).value();
   }
-  uint64_t run(const std::function<void(Stack&)>& harm) {
-    return OutageRun{.provider = provider_, .near_tier = GetParam(), .harm = harm, .operation_timeout_ms = 200}.run();
+  uint64_t run(const std::function<void(Stack&)>& inject_fault) {
+    return OutageRun{
+        .provider = provider_, .near_tier = GetParam(), .inject_fault = inject_fault, .operation_timeout_ms = 200}
+        .run();
   }
 
   std::unique_ptr<YuanrongWorker> worker_;
@@ -37,9 +39,9 @@ TEST_P(YuanrongCoherence, WorkerStopsAndGoesOn) {
   run([&](Stack&) {
     for (int i = 0; i < repeated(2, 5); ++i) {
       worker_->pause();
-      let_run(300);
+      run_workload_for(300);
       worker_->resume();
-      let_run(300);
+      run_workload_for(300);
     }
   });
 }
@@ -50,7 +52,7 @@ TEST_P(YuanrongCoherence, WorkerIsKilledAndStartsEmpty) {
     for (int i = 0; i < times; ++i) {
       expect_new_epoch(stack, [&] {
         worker_->kill();
-        let_run(100);
+        run_workload_for(100);
         worker_->start();
       });
     }

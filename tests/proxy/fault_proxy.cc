@@ -30,7 +30,7 @@ sockaddr_in loopback(uint16_t port) {
   return address;
 }
 
-// A socket that listens on a loopback port of the system's choice, which is put into *port.
+// Listens on a free loopback port and stores its number in `port`.
 int listen_on(int backlog, uint16_t& port) {
   const int listener = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
   sockaddr_in address = loopback(0);
@@ -78,21 +78,21 @@ void FaultProxy::serve() {
   }
 }
 
-bool FaultProxy::pass(int client, std::string piece, std::string& held) {
+bool FaultProxy::forward(int client, std::string chunk, std::string& held) {
   const Fault fault = fault_;
-  const bool chosen = ++pieces_ % static_cast<uint64_t>(one_in_.load()) == 0;
+  const bool chosen = ++chunks_ % static_cast<uint64_t>(one_in_.load()) == 0;
   if (fault == Fault::delay) std::this_thread::sleep_for(std::chrono::milliseconds(delay_ms_.load()));
-  if (fault == Fault::swallow && chosen) return true;
+  if (fault == Fault::drop && chosen) return true;
   if (fault == Fault::silence) return true;
   if (fault == Fault::cut && chosen) {
-    (void)send_all(client, piece.substr(0, piece.size() / 2));
+    (void)send_all(client, chunk.substr(0, chunk.size() / 2));
     return false;
   }
   if (fault == Fault::reorder && chosen && held.empty()) {
-    held = std::move(piece);
+    held = std::move(chunk);
     return true;
   }
-  if (!send_all(client, piece)) return false;
+  if (!send_all(client, chunk)) return false;
   if (held.empty()) return true;
   const std::string late = std::move(held);
   held.clear();
@@ -102,8 +102,8 @@ bool FaultProxy::pass(int client, std::string piece, std::string& held) {
 void FaultProxy::relay(int client) {
   const int server = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
   const sockaddr_in address = loopback(server_port_);
-  const bool wanted = fault_ != Fault::refuse;
-  bool open = wanted && ::connect(server, reinterpret_cast<const sockaddr*>(&address), sizeof address) == 0;
+  const bool accepting = fault_ != Fault::refuse;
+  bool open = accepting && ::connect(server, reinterpret_cast<const sockaddr*>(&address), sizeof address) == 0;
   std::string held;
   std::string buffer(64 << 10, '\0');
   while (open && !stop_ && fault_ != Fault::refuse) {
@@ -115,8 +115,8 @@ void FaultProxy::relay(int client) {
       if (got <= 0) {
         open = false;
       } else {
-        std::string piece(buffer.data(), static_cast<size_t>(got));
-        open = i == 0 ? send_all(server, piece) : pass(client, std::move(piece), held);
+        std::string chunk(buffer.data(), static_cast<size_t>(got));
+        open = i == 0 ? send_all(server, chunk) : forward(client, std::move(chunk), held);
       }
     }
   }
@@ -137,24 +137,25 @@ BlackHole::~BlackHole() {
   ::close(listener_);
 }
 
-ParrotServer::ParrotServer(std::string answer) : answer_(std::move(answer)), listener_(listen_on(16, port_)) {
+FixedResponseServer::FixedResponseServer(std::string response)
+    : response_(std::move(response)), listener_(listen_on(16, port_)) {
   server_ = std::thread([this] { serve(); });
 }
 
-ParrotServer::~ParrotServer() {
+FixedResponseServer::~FixedResponseServer() {
   stop_ = true;
   server_.join();
   ::close(listener_);
 }
 
-void ParrotServer::serve() {
+void FixedResponseServer::serve() {
   while (!stop_) {
     pollfd at{listener_, POLLIN, 0};
     if (::poll(&at, 1, kTickMs) <= 0) continue;
     const int client = ::accept4(listener_, nullptr, nullptr, SOCK_CLOEXEC);
     if (client < 0) continue;
-    char asked[4096];
-    if (::recv(client, asked, sizeof asked, 0) > 0) (void)send_all(client, answer_);
+    char request[4096];
+    if (::recv(client, request, sizeof request, 0) > 0) (void)send_all(client, response_);
     ::close(client);
   }
 }

@@ -1,7 +1,7 @@
-// FaultProxy: a TCP proxy on a loopback port that does to replies what bad networks and bad proxies do.
+// Loopback TCP servers that simulate network faults.
 //
-// For: tests of anything that speaks over TCP (Redis here; HTTP as well, it looks at no byte). Faults work on what the
-// server sends, in the pieces in which it arrives. Not for: anything but tests.
+// FaultProxy forwards to a server and injects faults into the responses. It does not parse the protocol; a fault
+// applies to one chunk, which is the result of one recv() call.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -20,12 +20,12 @@ class FaultProxy {
  public:
   enum class Fault : uint8_t {
     none,
-    delay,    // every piece later by delay_ms
-    swallow,  // one piece in `one_in` is lost
-    cut,      // one piece in `one_in` ends the connection, half of it sent
-    reorder,  // one piece in `one_in` is held back until after the next
-    silence,  // accepts, and never answers
-    refuse,   // closes at once, what is open too
+    delay,    // delays every chunk by delay_ms
+    drop,     // drops one in `one_in` chunks
+    cut,      // sends half of one in `one_in` chunks, then closes the connection
+    reorder,  // swaps one in `one_in` chunks with the next
+    silence,  // drops all responses
+    refuse,   // closes new and existing connections
   };
   explicit FaultProxy(uint16_t server_port);
   ~FaultProxy();
@@ -42,8 +42,8 @@ class FaultProxy {
  private:
   void serve();
   void relay(int client);
-  // Sends a piece of the server's to the client, with the fault of the moment. False ends the connection.
-  bool pass(int client, std::string piece, std::string& held);
+  // Forwards one chunk to the client and applies the current fault. Returns false to close the connection.
+  bool forward(int client, std::string chunk, std::string& held);
 
   const uint16_t server_port_;
   uint16_t port_ = 0;
@@ -51,7 +51,7 @@ class FaultProxy {
   std::atomic<Fault> fault_{Fault::none};
   std::atomic<int> one_in_{1};
   std::atomic<int> delay_ms_{0};
-  std::atomic<uint64_t> pieces_{0};
+  std::atomic<uint64_t> chunks_{0};
   std::atomic<uint64_t> accepted_{0};
   std::atomic<bool> stop_{false};
   Mutex mutex_;
@@ -59,7 +59,7 @@ class FaultProxy {
   std::thread server_;
 };
 
-// A loopback port that takes no connection and refuses none: its queue is full, so the system drops what comes.
+// A port on which connect() hangs. Its accept queue is full, so the kernel drops new SYN packets.
 class BlackHole {
  public:
   BlackHole();
@@ -75,18 +75,18 @@ class BlackHole {
   std::vector<int> fillers_;
 };
 
-// A loopback port where whoever connects is told the same bytes, whatever is asked.
-class ParrotServer {
+// A server that sends a fixed response to any request and closes the connection.
+class FixedResponseServer {
  public:
-  explicit ParrotServer(std::string answer);
-  ~ParrotServer();
-  ParrotServer(const ParrotServer&) = delete;
-  ParrotServer& operator=(const ParrotServer&) = delete;
+  explicit FixedResponseServer(std::string response);
+  ~FixedResponseServer();
+  FixedResponseServer(const FixedResponseServer&) = delete;
+  FixedResponseServer& operator=(const FixedResponseServer&) = delete;
   uint16_t port() const { return port_; }
 
  private:
   void serve();
-  const std::string answer_;
+  const std::string response_;
   uint16_t port_ = 0;
   int listener_;
   std::atomic<bool> stop_{false};

@@ -14,7 +14,7 @@
 namespace ragfs::proxy_test {
 namespace {
 
-constexpr int kLookMs = 50;  // how often a waiting relay looks whether the proxy is at its end
+constexpr int kStopCheckMs = 50;  // interval at which waiting threads check the stop flag
 
 int connect_to(uint16_t port) {
   const int fd = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
@@ -42,18 +42,18 @@ std::string header(const std::string& head, const std::string& name) {
 
 }  // namespace
 
-// One end of a connection, read message by message.
-class HttpProxy::Wire {
+// A socket with a buffer for reading HTTP messages.
+class HttpProxy::Socket {
  public:
-  Wire(int fd, const std::atomic<bool>& stop) : fd_(fd), stop_(stop) {
+  Socket(int fd, const std::atomic<bool>& stop) : fd_(fd), stop_(stop) {
     const int on = 1;
     ::setsockopt(fd_, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
   }
-  ~Wire() {
+  ~Socket() {
     if (fd_ >= 0) ::close(fd_);
   }
-  Wire(const Wire&) = delete;
-  Wire& operator=(const Wire&) = delete;
+  Socket(const Socket&) = delete;
+  Socket& operator=(const Socket&) = delete;
   int fd() const { return fd_; }
 
   bool send(std::string_view bytes) const {
@@ -64,8 +64,8 @@ class HttpProxy::Wire {
     }
     return true;
   }
-  // Up to the empty line, which is part of it.
-  bool take_head(std::string& head) {
+  // Reads the start line and headers, including the final empty line.
+  bool read_head(std::string& head) {
     size_t end = 0;
     while ((end = buffer_.find("\r\n\r\n")) == std::string::npos) {
       if (!fill()) return false;
@@ -73,7 +73,7 @@ class HttpProxy::Wire {
     head = take(end + 4);
     return true;
   }
-  bool take_body(const std::string& head, std::string& body) {
+  bool read_body(const std::string& head, std::string& body) {
     if (header(head, "transfer-encoding") == "chunked") {
       size_t end = 0;
       while ((end = buffer_.find("0\r\n\r\n")) == std::string::npos) {
@@ -99,13 +99,13 @@ class HttpProxy::Wire {
   }
   bool fill() {
     pollfd wait{fd_, POLLIN, 0};
-    while (::poll(&wait, 1, kLookMs) == 0) {
+    while (::poll(&wait, 1, kStopCheckMs) == 0) {
       if (stop_.load()) return false;
     }
-    char piece[65536];
-    const ssize_t got = ::recv(fd_, piece, sizeof piece, 0);
+    char chunk[65536];
+    const ssize_t got = ::recv(fd_, chunk, sizeof chunk, 0);
     if (got <= 0) return false;
-    buffer_.append(piece, static_cast<size_t>(got));
+    buffer_.append(chunk, static_cast<size_t>(got));
     return true;
   }
 
@@ -114,12 +114,12 @@ class HttpProxy::Wire {
   std::string buffer_;
 };
 
-HttpFate HttpFate::status(int status, const std::string& body) {
-  HttpFate fate;
-  fate.kind = Kind::answer;
-  fate.text = "HTTP/1.1 " + std::to_string(status) + " X\r\nContent-Length: " + std::to_string(body.size()) +
-              "\r\nContent-Type: application/xml\r\n\r\n" + body;
-  return fate;
+ProxyAction ProxyAction::status(int status, const std::string& body) {
+  ProxyAction action;
+  action.kind = Kind::respond;
+  action.text = "HTTP/1.1 " + std::to_string(status) + " X\r\nContent-Length: " + std::to_string(body.size()) +
+                "\r\nContent-Type: application/xml\r\n\r\n" + body;
+  return action;
 }
 
 HttpProxy::HttpProxy(uint16_t server_port)
@@ -148,15 +148,15 @@ HttpProxy::~HttpProxy() {
   for (std::thread& relay : relays) relay.join();
 }
 
-void HttpProxy::judge(std::function<HttpFate(const HttpSeen&)> judge) {
+void HttpProxy::set_handler(std::function<ProxyAction(const ProxyRequest&)> handler) {
   const MutexLock lock(mutex_);
-  judge_ = std::move(judge);
+  handler_ = std::move(handler);
 }
 
 void HttpProxy::serve() {
   while (!stop_.load()) {
     pollfd wait{listener_, POLLIN, 0};
-    if (::poll(&wait, 1, kLookMs) <= 0) continue;
+    if (::poll(&wait, 1, kStopCheckMs) <= 0) continue;
     const int client = ::accept4(listener_, nullptr, nullptr, SOCK_CLOEXEC);
     if (client < 0) continue;
     ++connections_;
@@ -166,59 +166,62 @@ void HttpProxy::serve() {
 }
 
 void HttpProxy::relay(int fd) {
-  Wire client(fd, stop_);
+  Socket client(fd, stop_);
   const int server_fd = connect_to(server_port_);
   if (server_fd < 0) return;
-  Wire server(server_fd, stop_);
-  while (exchange(client, server)) {
+  Socket server(server_fd, stop_);
+  while (handle_request(client, server)) {
   }
 }
 
-bool HttpProxy::stand_still(int client) {
+bool HttpProxy::wait_for_close(int client) {
   pollfd wait{client, POLLIN | POLLRDHUP, 0};
-  while (!stop_.load() && ::poll(&wait, 1, kLookMs) == 0) {
+  while (!stop_.load() && ::poll(&wait, 1, kStopCheckMs) == 0) {
   }
   return false;
 }
 
-bool HttpProxy::exchange(Wire& client, Wire& server) {
-  HttpSeen seen;
-  if (!client.take_head(seen.head) || !client.take_body(seen.head, seen.body)) return false;
+bool HttpProxy::handle_request(Socket& client, Socket& server) {
+  ProxyRequest request;
+  if (!client.read_head(request.head) || !client.read_body(request.head, request.body)) return false;
   ++requests_;
   std::unique_ptr<std::atomic<uint64_t>, void (*)(std::atomic<uint64_t>*)> counted(
-      &under_way_, [](std::atomic<uint64_t>* under_way) { --*under_way; });
-  const uint64_t together = ++under_way_;
-  for (uint64_t most = most_at_once_; most < together && !most_at_once_.compare_exchange_weak(most, together);) {
+      &in_flight_, [](std::atomic<uint64_t>* in_flight) { --*in_flight; });
+  const uint64_t current = ++in_flight_;
+  for (uint64_t peak = peak_concurrency_; peak < current && !peak_concurrency_.compare_exchange_weak(peak, current);) {
   }
-  const size_t space = seen.head.find(' ');
-  seen.method = seen.head.substr(0, space);
-  seen.target = seen.head.substr(space + 1, seen.head.find(' ', space + 1) - space - 1);
-  std::function<HttpFate(const HttpSeen&)> judge;
+  const size_t space = request.head.find(' ');
+  request.method = request.head.substr(0, space);
+  request.target = request.head.substr(space + 1, request.head.find(' ', space + 1) - space - 1);
+  std::function<ProxyAction(const ProxyRequest&)> handler;
   {
     const MutexLock lock(mutex_);
-    judge = judge_;
+    handler = handler_;
   }
-  const HttpFate fate = judge ? judge(seen) : HttpFate();
-  if (fate.delay_ms > 0 && fate.kind != HttpFate::Kind::trickle)
-    std::this_thread::sleep_for(std::chrono::milliseconds(fate.delay_ms));
-  if (fate.kind == HttpFate::Kind::answer) {
+  const ProxyAction action = handler ? handler(request) : ProxyAction();
+  if (action.delay_ms > 0 && action.kind != ProxyAction::Kind::trickle) {
+    std::this_thread::sleep_for(std::chrono::milliseconds(action.delay_ms));
+  }
+  if (action.kind == ProxyAction::Kind::respond) {
     counted.reset();
-    return client.send(fate.text);
+    return client.send(action.text);
   }
   std::string head;
   std::string body;
-  if (!server.send(seen.head) || !server.send(seen.body) || !server.take_head(head)) return false;
-  if (seen.method != "HEAD" && !server.take_body(head, body)) return false;
-  counted.reset();  // who has an answer may ask for the next thing at once
-  switch (fate.kind) {
-    case HttpFate::Kind::lose_answer: return false;
-    case HttpFate::Kind::cut: client.send(head + body.substr(0, fate.after_bytes)); return false;
-    case HttpFate::Kind::stall: client.send(head + body.substr(0, fate.after_bytes)); return stand_still(client.fd());
-    case HttpFate::Kind::trickle:
+  if (!server.send(request.head) || !server.send(request.body) || !server.read_head(head)) return false;
+  if (request.method != "HEAD" && !server.read_body(head, body)) return false;
+  counted.reset();  // before responding, because the client may send its next request immediately
+  switch (action.kind) {
+    case ProxyAction::Kind::drop_response: return false;
+    case ProxyAction::Kind::cut: client.send(head + body.substr(0, action.after_bytes)); return false;
+    case ProxyAction::Kind::stall:
+      client.send(head + body.substr(0, action.after_bytes));
+      return wait_for_close(client.fd());
+    case ProxyAction::Kind::trickle:
       if (!client.send(head)) return false;
-      for (size_t at = 0; at < body.size(); at += fate.after_bytes) {
-        std::this_thread::sleep_for(std::chrono::milliseconds(fate.delay_ms));
-        if (!client.send(std::string_view(body).substr(at, fate.after_bytes))) return false;
+      for (size_t at = 0; at < body.size(); at += action.after_bytes) {
+        std::this_thread::sleep_for(std::chrono::milliseconds(action.delay_ms));
+        if (!client.send(std::string_view(body).substr(at, action.after_bytes))) return false;
       }
       return true;
     default: return client.send(head + body);

@@ -1,8 +1,8 @@
-// HttpProxy: stands between a client and an HTTP server on loopback, and does to exchanges what a test says.
+// HttpProxy: a loopback HTTP proxy that counts requests and injects faults chosen by the test.
 //
-// For: faults that have a meaning (an answer of 503, half a body, silence after the headers, an answer that is lost
-// though the server did what was asked), delays, and counting requests. For faults of bytes that it need not understand
-// there is FaultProxy. Not for: anything but tests. Thread-safety: all methods may be called from any thread.
+// Unlike FaultProxy it parses HTTP, so it can return a status such as 503, truncate a body, or drop the response to a
+// request that the server has executed.
+// Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <atomic>
@@ -16,29 +16,29 @@
 
 namespace ragfs::proxy_test {
 
-struct HttpSeen {
+struct ProxyRequest {
   std::string method;
   std::string target;  // "/bucket/key?list-type=2"
   std::string head;    // request line and headers
   std::string body;
 };
 
-// What becomes of one exchange.
-struct HttpFate {
+// Specifies how the proxy handles one request.
+struct ProxyAction {
   enum class Kind : uint8_t {
     pass,
-    answer,       // `text` instead of the server's, which is not asked
-    lose_answer,  // the server is asked; the client's connection ends without a word
-    cut,          // the answer ends after `after_bytes` of its body
-    stall,        // the same, but the connection stays open and silent
-    trickle,      // the body comes in pieces of `after_bytes`, with a pause of `delay_ms` before each
+    respond,        // responds with `text` and does not contact the server
+    drop_response,  // forwards the request, then closes the connection without a response
+    cut,            // closes the connection after `after_bytes` of the body
+    stall,          // stops after `after_bytes` of the body, but keeps the connection open
+    trickle,        // sends the body in chunks of `after_bytes`, waiting `delay_ms` before each
   };
   Kind kind = Kind::pass;
   std::string text;
   size_t after_bytes = 0;
-  int delay_ms = 0;  // before the answer begins
+  int delay_ms = 0;  // delay before the request is handled
 
-  static HttpFate status(int status, const std::string& body = "");
+  static ProxyAction status(int status, const std::string& body = "");
 };
 
 class HttpProxy {
@@ -49,20 +49,21 @@ class HttpProxy {
   HttpProxy& operator=(const HttpProxy&) = delete;
 
   std::string endpoint() const { return "http://127.0.0.1:" + std::to_string(port_); }
-  // Decides about every request from now on; is called by several threads. None: everything passes.
-  void judge(std::function<HttpFate(const HttpSeen&)> judge);
+  // Sets the function that chooses the action for each later request. It is called from several threads. Without one,
+  // all requests are forwarded.
+  void set_handler(std::function<ProxyAction(const ProxyRequest&)> handler);
   uint64_t requests() const { return requests_.load(); }
   uint64_t connections() const { return connections_.load(); }
-  // Most requests that waited for an answer together.
-  uint64_t most_at_once() const { return most_at_once_.load(); }
+  // Returns the peak number of concurrent requests.
+  uint64_t peak_concurrency() const { return peak_concurrency_.load(); }
 
  private:
-  class Wire;
+  class Socket;
   void serve();
   void relay(int client);
-  // False ends the connection.
-  bool exchange(Wire& client, Wire& server);
-  bool stand_still(int client);
+  // Handles one request. Returns false to close the connection.
+  bool handle_request(Socket& client, Socket& server);
+  bool wait_for_close(int client);
 
   const uint16_t server_port_;
   uint16_t port_ = 0;
@@ -70,10 +71,10 @@ class HttpProxy {
   std::atomic<bool> stop_{false};
   std::atomic<uint64_t> requests_{0};
   std::atomic<uint64_t> connections_{0};
-  std::atomic<uint64_t> under_way_{0};
-  std::atomic<uint64_t> most_at_once_{0};
+  std::atomic<uint64_t> in_flight_{0};
+  std::atomic<uint64_t> peak_concurrency_{0};
   Mutex mutex_;
-  std::function<HttpFate(const HttpSeen&)> judge_ RAGFS_GUARDED_BY(mutex_);
+  std::function<ProxyAction(const ProxyRequest&)> handler_ RAGFS_GUARDED_BY(mutex_);
   std::vector<std::thread> relays_ RAGFS_GUARDED_BY(mutex_);
   std::thread server_;
 };

@@ -1,5 +1,5 @@
-// The breaker over Redis that cannot be reached, in each way: no call takes longer than its deadline, the breaker
-// opens, and a probe closes it when Redis answers again.
+// Tests the circuit breaker with each kind of unreachable Redis server. No call may exceed its deadline, the breaker
+// must open, and a probe must close it when Redis recovers.
 #include <algorithm>
 #include <memory>
 
@@ -19,7 +19,7 @@ std::unique_ptr<GuardedProvider> guarded(RedisConfig config) {
   return std::make_unique<GuardedProvider>(std::shared_ptr<CacheProvider>(provider_for(std::move(config))), guard);
 }
 
-// The longest of twenty gets, in ms.
+// Returns the maximum latency of twenty failing gets, in milliseconds.
 int64_t longest_get_ms(GuardedProvider& provider) {
   int64_t longest_ns = 0;
   for (int i = 0; i < 20; ++i) {
@@ -30,39 +30,37 @@ int64_t longest_get_ms(GuardedProvider& provider) {
   return longest_ns / 1'000'000;
 }
 
-void opens_within_deadlines(RedisConfig config) {
+void expect_breaker_opens(RedisConfig config) {
   config.connect_timeout_ms = kLongConnectMs;
   const auto provider = guarded(std::move(config));
   EXPECT_LT(longest_get_ms(*provider), kLateMs);
   EXPECT_NE(provider->state(), BreakerState::closed);
   EXPECT_EQ(provider->counts().opened, 1U);
-  EXPECT_GT(provider->counts().shed, 0U) << "with the breaker open no call goes out";
+  EXPECT_GT(provider->counts().shed, 0U) << "an open breaker must reject calls";
 }
 
-TEST(RedisBreaker, OpensOverABlackHole) {
+TEST(RedisBreaker, OpensWhenConnectHangs) {
   const BlackHole hole;
-  opens_within_deadlines(config_for("redis://127.0.0.1:" + std::to_string(hole.port())));
+  expect_breaker_opens(config_for("redis://127.0.0.1:" + std::to_string(hole.port())));
 }
 
-TEST(RedisBreaker, OpensOverAServerThatIsNoRedis) {
-  const ParrotServer http("HTTP/1.1 400 Bad Request\r\n\r\n");
-  opens_within_deadlines(config_for("redis://127.0.0.1:" + std::to_string(http.port())));
+TEST(RedisBreaker, OpensWhenTheServerIsNotRedis) {
+  const FixedResponseServer http("HTTP/1.1 400 Bad Request\r\n\r\n");
+  expect_breaker_opens(config_for("redis://127.0.0.1:" + std::to_string(http.port())));
 }
 
-TEST(RedisBreaker, OpensOverANameThatIsNotFound) {
-  opens_within_deadlines(config_for("redis://no-such-host.invalid:6379"));
-}
+TEST(RedisBreaker, OpensWhenTheHostIsUnknown) { expect_breaker_opens(config_for("redis://no-such-host.invalid:6379")); }
 
-TEST(RedisBreaker, OpensOverAPortThatSpeaksNoTls) {
+TEST(RedisBreaker, OpensWhenTlsIsUsedOnAPlainPort) {
   const RedisServer plain;
-  opens_within_deadlines(config_for("rediss://127.0.0.1:" + std::to_string(plain.port())));
+  expect_breaker_opens(config_for("rediss://127.0.0.1:" + std::to_string(plain.port())));
 }
 
-TEST(RedisBreaker, OpensOverATlsPortThatIsSpokenToPlainly) {
+TEST(RedisBreaker, OpensWhenPlainTcpIsUsedOnATlsPort) {
   RedisServer::Options options;
   options.tls = true;
   const RedisServer tls(options);
-  opens_within_deadlines(config_for("redis://127.0.0.1:" + std::to_string(tls.port())));
+  expect_breaker_opens(config_for("redis://127.0.0.1:" + std::to_string(tls.port())));
 }
 
 class RedisBreakerProxy : public ::testing::TestWithParam<Fault> {};

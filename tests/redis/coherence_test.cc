@@ -1,6 +1,5 @@
-// The property on the real code over real servers: threads read and mutate through the cache while the servers are
-// stopped, killed, failed over, resharded, emptied and filled up. No answer may be one that the backend did not hold
-// while the call ran, and the cache answers again within seconds. With and without a near tier.
+// Runs the consistency workload (outage_run.h) while Redis servers are paused, killed, failed over, resharded, flushed
+// or out of memory. Each test runs with and without a near cache.
 #include <functional>
 
 #include "ragfs/clients/redis/key_slot.h"
@@ -15,11 +14,11 @@ using stress::Stack;
 
 class RedisCoherence : public ::testing::TestWithParam<bool> {
  protected:
-  // Runs the workload over `config` and `harm` beside it.
-  void run(RedisConfig config, const std::function<void(Stack&)>& harm) {
+  // Runs the workload against `config` and calls `inject_fault` concurrently.
+  void run(RedisConfig config, const std::function<void(Stack&)>& inject_fault) {
     new_epochs_ = OutageRun{.provider = provider_for(std::move(config)),
                             .near_tier = GetParam(),
-                            .harm = harm,
+                            .inject_fault = inject_fault,
                             .operation_timeout_ms = operation_timeout_ms_}
                       .run();
   }
@@ -28,14 +27,14 @@ class RedisCoherence : public ::testing::TestWithParam<bool> {
   uint64_t new_epochs_ = 0;
 };
 
-TEST_P(RedisCoherence, ServerStopsAndGoesOn) {
+TEST_P(RedisCoherence, ServerIsPausedAndResumed) {
   RedisServer server;
   run(config_for(server.endpoint()), [&](Stack&) {
     for (int i = 0; i < repeated(2, 5); ++i) {
       server.pause();
-      let_run(200);
+      run_workload_for(200);
       server.resume();
-      let_run(200);
+      run_workload_for(200);
     }
   });
 }
@@ -46,7 +45,7 @@ TEST_P(RedisCoherence, ServerIsKilledAndStartsEmpty) {
     for (int i = 0; i < repeated(2, 3); ++i) {
       expect_new_epoch(stack, [&] {
         server.kill();
-        let_run(100);
+        run_workload_for(100);
         server.start();
       });
     }
@@ -54,13 +53,13 @@ TEST_P(RedisCoherence, ServerIsKilledAndStartsEmpty) {
   EXPECT_GE(new_epochs_, static_cast<uint64_t>(repeated(2, 3)));
 }
 
-// The snapshot is older than what was erased after it.
-TEST_P(RedisCoherence, ServerIsKilledAndComesBackWithAnOldSnapshot) {
+// The snapshot contains keys that were deleted later.
+TEST_P(RedisCoherence, ServerRestartsFromAnOldSnapshot) {
   RedisServer server;
   run(config_for(server.endpoint()), [&](Stack& stack) {
     for (int i = 0; i < repeated(2, 3); ++i) {
       server.cli({"SAVE"});
-      let_run(300);
+      run_workload_for(300);
       expect_new_epoch(stack, [&] {
         server.kill();
         server.start();
@@ -85,25 +84,25 @@ TEST_P(RedisCoherence, ServerIsKilledAndReplaysItsAppendOnlyFile) {
   EXPECT_GE(new_epochs_, 2U);
 }
 
-// The promoted replica lacks what was erased while it did not run; the old primary comes back and is demoted.
-TEST_P(RedisCoherence, FailoverToAReplicaThatLacksOurErases) {
+// The replica is paused while deletes are issued, and is then promoted. The old primary returns and is demoted.
+TEST_P(RedisCoherence, FailoverToAReplicaThatMissedDeletes) {
   SentinelGroup group;
   RedisConfig config = config_for(group.endpoints()[0]);
   config.mode = redis::Mode::sentinel;
   config.master_name = SentinelGroup::kName;
   config.endpoints.clear();
-  for (const std::string& at : group.endpoints()) config.endpoints.push_back(*Endpoint::parse(at));
+  for (const std::string& endpoint : group.endpoints()) config.endpoints.push_back(*Endpoint::parse(endpoint));
   run(std::move(config), [&](Stack& stack) {
     const uint64_t epoch = stack.domain().epoch();
     group.replica().pause();
-    let_run(300);
+    run_workload_for(300);
     group.primary().pause();
     group.replica().resume();
     group.enable_failover();
     EXPECT_TRUE(eventually([&] { return group.primary_port() == std::to_string(group.replica().port()); }));
     EXPECT_TRUE(eventually([&] { return !stack.domain().apart() && stack.domain().epoch() != epoch; }));
     group.primary().resume();
-    let_run(500);
+    run_workload_for(500);
   });
 }
 
@@ -113,7 +112,7 @@ TEST_P(RedisCoherence, SlotsMoveUnderLoad) {
   RedisConfig config = config_for(group.endpoints()[0]);
   config.mode = redis::Mode::cluster;
   config.endpoints.clear();
-  for (const std::string& at : group.endpoints()) config.endpoints.push_back(*Endpoint::parse(at));
+  for (const std::string& endpoint : group.endpoints()) config.endpoints.push_back(*Endpoint::parse(endpoint));
   run(std::move(config), [&](Stack& stack) {
     const uint64_t epoch = stack.domain().epoch();
     for (size_t i = 0; i < 20; ++i) {
@@ -123,7 +122,7 @@ TEST_P(RedisCoherence, SlotsMoveUnderLoad) {
       const size_t from = group.owner(slot);
       group.migrate(slot, from, (from + 1) % 3);
     }
-    EXPECT_EQ(stack.domain().epoch(), epoch) << "slots that move in order lose nothing";
+    EXPECT_EQ(stack.domain().epoch(), epoch) << "an orderly migration must not start a new epoch";
   });
 }
 
@@ -132,28 +131,28 @@ TEST_P(RedisCoherence, EverythingIsFlushed) {
   run(config_for(server.endpoint()), [&](Stack&) {
     for (int i = 0; i < 10; ++i) {
       server.cli({"FLUSHALL"});
-      let_run(100);
+      run_workload_for(100);
     }
   });
 }
 
-void fill_up(const RedisServer& server, const std::string& policy) {
+void exhaust_memory(const RedisServer& server, const std::string& policy) {
   server.cli({"CONFIG", "SET", "maxmemory-policy", policy});
-  // Less than it has: from now on every write finds it full.
+  // The limit is below the current usage, so the server is full for every write.
   server.cli({"CONFIG", "SET", "maxmemory", "1mb"});
-  let_run(1'500);
+  run_workload_for(1'500);
   server.cli({"CONFIG", "SET", "maxmemory", "0"});
 }
 
-TEST_P(RedisCoherence, ServerIsFullAndEvictsNothing) {
+TEST_P(RedisCoherence, ServerIsFullWithoutEviction) {
   const RedisServer server;
-  run(config_for(server.endpoint()), [&](Stack&) { fill_up(server, "noeviction"); });
+  run(config_for(server.endpoint()), [&](Stack&) { exhaust_memory(server, "noeviction"); });
 }
 
 TEST_P(RedisCoherence, ServerIsFullAndEvicts) {
   const RedisServer server;
   run(config_for(server.endpoint()), [&](Stack&) {
-    fill_up(server, "allkeys-lfu");
+    exhaust_memory(server, "allkeys-lfu");
     EXPECT_NE(server.cli({"INFO", "stats"}).find("evicted_keys:"), std::string::npos);
   });
 }
@@ -180,7 +179,7 @@ TEST_P(RedisCoherence, ConnectionsAreKilled) {
   run(config_for(server.endpoint()), [&](Stack&) {
     for (int i = 0; i < 20; ++i) {
       server.cli({"CLIENT", "KILL", "TYPE", "normal"});
-      let_run(50);
+      run_workload_for(50);
     }
   });
 }

@@ -1,5 +1,4 @@
-// The provider as it comes from a configuration: secrets from the environment and from files, a server that comes
-// later than the process.
+// Tests Redis through the configuration file: password sources, a server that starts late, and queue mounts.
 #include <stdlib.h>
 
 #include <fstream>
@@ -7,9 +6,9 @@
 #include <thread>
 #include <vector>
 
+#include "ragfs/config/loader.h"
 #include "ragfs/runtime/factories.h"
 #include "ragfs/runtime/instance.h"
-#include "ragfs/config/loader.h"
 #include "tests/redis/redis_fixture.h"
 
 namespace ragfs::redis_test {
@@ -25,33 +24,33 @@ Config configured(const std::string& redis) {
   return *std::move(config);
 }
 
-TEST(RedisConfigured, TheSecretComesFromTheEnvironmentOrAFile) {
+TEST(RedisConfigured, ReadsThePasswordFromTheEnvironmentOrAFile) {
   RedisServer::Options options;
   options.arguments = {"--requirepass", "s3cret"};
   const RedisServer server(options);
   const std::string endpoint = "endpoints: ['" + server.endpoint() + "'], ";
-  const auto works = [&](const std::string& secret) -> std::string {
+  const auto try_put = [&](const std::string& secret) -> std::string {
     auto provider = open_provider(configured(endpoint + secret).cache);
     if (!provider) return provider.error().message;
     const auto stored = put(**provider, 1);
     return stored ? "stored" : stored.error().message;
   };
   ::setenv("RAGFS_TEST_SECRET", "s3cret", 1);
-  EXPECT_EQ(works("password_env: RAGFS_TEST_SECRET"), "stored");
+  EXPECT_EQ(try_put("password_env: RAGFS_TEST_SECRET"), "stored");
   const std::string file = server.dir() / "secret";
   std::ofstream(file) << "s3cret\n";
-  EXPECT_EQ(works("password_file: '" + file + "'"), "stored");
+  EXPECT_EQ(try_put("password_file: '" + file + "'"), "stored");
 
   ::unsetenv("RAGFS_TEST_SECRET");
-  EXPECT_NE(works("password_env: RAGFS_TEST_SECRET").find("RAGFS_TEST_SECRET is not set"), std::string::npos);
-  EXPECT_NE(works("password_file: '" + file + ".none'").find("cannot be read"), std::string::npos);
+  EXPECT_NE(try_put("password_env: RAGFS_TEST_SECRET").find("RAGFS_TEST_SECRET is not set"), std::string::npos);
+  EXPECT_NE(try_put("password_file: '" + file + ".none'").find("cannot be read"), std::string::npos);
   std::ofstream(file) << "another";
-  const std::string wrong = works("password_file: '" + file + "'");
+  const std::string wrong = try_put("password_file: '" + file + "'");
   EXPECT_NE(wrong.find("WRONGPASS"), std::string::npos) << wrong;
-  EXPECT_EQ(wrong.find("another"), std::string::npos) << "a secret is never shown";
+  EXPECT_EQ(wrong.find("another"), std::string::npos) << "the message must not contain the password";
 }
 
-TEST(CaseF17, AProcessThatStartsWithoutRedisServesAndCachesOnceItIsUp) {
+TEST(CaseF17, ServesWithoutRedisAndCachesOnceItIsUp) {
   RedisServer server;
   server.kill();
   auto opened = Instance::open(configured("endpoints: ['" + server.endpoint() + "']"));
@@ -75,8 +74,8 @@ TEST(CaseF17, AProcessThatStartsWithoutRedisServesAndCachesOnceItIsUp) {
   for (int i = 0; i < 5; ++i) EXPECT_EQ(read(), "text");
 }
 
-// Two processes' mounts of one queue: each message goes to one reader, and everybody sees what is left.
-TEST(RedisConfigured, QueuesInRedisAreSharedAndGiveEachMessageOnce) {
+// Two instances mount the same queue. Each message must be delivered to exactly one consumer.
+TEST(RedisConfigured, SharedQueueDeliversEachMessageOnce) {
   const RedisServer server;
   Config config = configured("endpoints: ['" + server.endpoint() + "']");
   config.mounts.push_back({.path = "/queue", .type = "queuefs"});
@@ -115,8 +114,8 @@ TEST(RedisConfigured, QueuesInRedisAreSharedAndGiveEachMessageOnce) {
   EXPECT_EQ(all.size(), kMessages);
 }
 
-// The timeout was taken for queues in files and in memory alone.
-TEST(RedisConfigured, QueuesInRedisTakeAMessageFromAReaderThatIsLate) {
+// Regression test: visibility_timeout_sec was applied only to SQLite and in-memory queues.
+TEST(RedisConfigured, QueueRedeliversAfterTheVisibilityTimeout) {
   const RedisServer server;
   Config config = configured("endpoints: ['" + server.endpoint() + "']");
   config.mounts.push_back({.path = "/queue", .type = "queuefs"});

@@ -1,4 +1,5 @@
-// What networks and proxies do to replies: nobody gets another key's value, connections are replaced, others go on.
+// Tests the Redis provider with network faults and TLS errors. A get must never return another key's value, and failed
+// connections must be replaced.
 #include <atomic>
 #include <vector>
 
@@ -11,7 +12,7 @@ namespace {
 
 using Fault = FaultProxy::Fault;
 
-// A server, a proxy before it, and a provider with a pool of so many connections that knows the proxy alone.
+// A provider that reaches its server through a FaultProxy.
 struct BehindProxy {
   explicit BehindProxy(int64_t pool_size) {
     RedisConfig config = config_for(proxy.endpoint());
@@ -23,15 +24,15 @@ struct BehindProxy {
   decltype(provider_for(RedisConfig())) provider;
 };
 
-// Many readers and some writers, of keys whose value is known, for `calls` each. Writers write what is there.
-struct Tally {
-  std::atomic<int> right{0};
+struct Outcomes {
+  std::atomic<int> correct{0};
   std::atomic<int> wrong{0};
   std::atomic<int> late{0};
   std::atomic<int> failed{0};
 };
 
-void hammer(RedisProvider& provider, int threads, int calls, Tally& tally) {
+// Each thread makes `calls` gets and puts. Every key always has the same value, so each result can be checked.
+void run_mixed_load(RedisProvider& provider, int threads, int calls, Outcomes& outcomes) {
   constexpr int kDeadlineMs = 40;
   std::vector<std::jthread> all;
   for (int t = 0; t < threads; ++t) {
@@ -43,10 +44,10 @@ void hammer(RedisProvider& provider, int threads, int calls, Tally& tally) {
           (void)put(provider, k, Deadline::in_ms(kDeadlineMs));
         } else {
           const auto got = provider.get(key_of(k), Deadline::in_ms(kDeadlineMs));
-          if (!got) ++tally.failed;
-          if (got && got->has_value()) ++(shown(got) == value_of(k) ? tally.right : tally.wrong);
+          if (!got) ++outcomes.failed;
+          if (got && got->has_value()) ++(describe(got) == value_of(k) ? outcomes.correct : outcomes.wrong);
         }
-        if (Clock::system().monotonic_ns() - start_ns > kLateMs * 1'000'000) ++tally.late;
+        if (Clock::system().monotonic_ns() - start_ns > kLateMs * 1'000'000) ++outcomes.late;
       }
     });
   }
@@ -54,32 +55,32 @@ void hammer(RedisProvider& provider, int threads, int calls, Tally& tally) {
 
 class RedisFaults : public ::testing::TestWithParam<Fault> {};
 
-TEST_P(RedisFaults, NobodyGetsAnotherKeysValueAndOthersGoOn) {
-  BehindProxy behind(2);
-  FaultProxy& proxy = behind.proxy;
-  const auto& provider = behind.provider;
+TEST_P(RedisFaults, NeverReturnsAnotherKeysValueAndRecovers) {
+  BehindProxy setup(2);
+  FaultProxy& proxy = setup.proxy;
+  const auto& provider = setup.provider;
   for (int i = 0; i < 50; ++i) ASSERT_TRUE(put(*provider, i));
   const uint64_t before = proxy.accepted();
   proxy.set(GetParam(), 37, 60);
-  Tally tally;
-  hammer(*provider, 8, GetParam() == Fault::delay ? repeated(30, 150) : 150, tally);
-  EXPECT_EQ(tally.wrong, 0);
-  EXPECT_EQ(tally.late, 0);
+  Outcomes outcomes;
+  run_mixed_load(*provider, 8, GetParam() == Fault::delay ? repeated(30, 150) : 150, outcomes);
+  EXPECT_EQ(outcomes.wrong, 0);
+  EXPECT_EQ(outcomes.late, 0);
   EXPECT_GT(proxy.accepted(), before) << "no connection was replaced";
   if (GetParam() != Fault::delay) {
-    EXPECT_GT(tally.right, 0);
+    EXPECT_GT(outcomes.correct, 0);
   }
   proxy.set(Fault::none);
-  EXPECT_TRUE(eventually([&] { return shown(provider->get(key_of(1), soon())) == value_of(1); }));
+  EXPECT_TRUE(eventually([&] { return describe(provider->get(key_of(1), soon())) == value_of(1); }));
 }
 
-INSTANTIATE_TEST_SUITE_P(All, RedisFaults, ::testing::Values(Fault::delay, Fault::swallow, Fault::cut, Fault::reorder));
+INSTANTIATE_TEST_SUITE_P(All, RedisFaults, ::testing::Values(Fault::delay, Fault::drop, Fault::cut, Fault::reorder));
 
-// F01: the reply of k1 comes after its caller has gone; k2 on the same pool must not get it.
-TEST(CaseF01, AReplyThatComesTooLateIsNobodys) {
-  BehindProxy behind(1);
-  FaultProxy& proxy = behind.proxy;
-  const auto& provider = behind.provider;
+// The reply for key 1 arrives after its caller has timed out. The next get must not receive it.
+TEST(CaseF01, LateReplyIsDiscarded) {
+  BehindProxy setup(1);
+  FaultProxy& proxy = setup.proxy;
+  const auto& provider = setup.provider;
   ASSERT_TRUE(put(*provider, 1));
   ASSERT_TRUE(put(*provider, 2));
   proxy.set(Fault::delay, 1, 1'000);
@@ -87,15 +88,15 @@ TEST(CaseF01, AReplyThatComesTooLateIsNobodys) {
   ASSERT_FALSE(late);
   EXPECT_EQ(late.error().code, ErrorCode::timeout);
   proxy.set(Fault::none);
-  EXPECT_EQ(shown(provider->get(key_of(2), soon())), value_of(2));
+  EXPECT_EQ(describe(provider->get(key_of(2), soon())), value_of(2));
   EXPECT_EQ(provider->stats().read(redis::Event::connections_lost), 1u);
 }
 
-// F02: one reply never comes; those behind it on the connection end well, on another one.
-TEST(CaseF02, OneSwallowedReplyDoesNotHoldTheOthers) {
-  BehindProxy behind(1);
-  FaultProxy& proxy = behind.proxy;
-  const auto& provider = behind.provider;
+// One reply is lost. Later requests must succeed on a new connection.
+TEST(CaseF02, LostReplyDoesNotBlockLaterRequests) {
+  BehindProxy setup(1);
+  FaultProxy& proxy = setup.proxy;
+  const auto& provider = setup.provider;
   for (int i = 0; i < 10; ++i) ASSERT_TRUE(put(*provider, i));
   proxy.set(Fault::silence);
   const auto never = provider->get(key_of(1), Deadline::in_ms(200));
@@ -106,15 +107,15 @@ TEST(CaseF02, OneSwallowedReplyDoesNotHoldTheOthers) {
     std::vector<std::jthread> threads;
     for (int t = 0; t < 20; ++t) {
       threads.emplace_back([&, t] {
-        if (shown(provider->get(key_of(t % 10), soon())) != value_of(t % 10)) ++wrong;
+        if (describe(provider->get(key_of(t % 10), soon())) != value_of(t % 10)) ++wrong;
       });
     }
   }
   EXPECT_EQ(wrong, 0);
 }
 
-// A put whose answer was lost is sent once: the server has seen one SET.
-TEST(RedisFaultsOfWrites, APutIsNeverSentAgain) {
+// The server must receive exactly one SET, although the reply is lost.
+TEST(RedisWriteFaults, PutIsNeverRetried) {
   const RedisServer server;
   FaultProxy proxy(server.port());
   const auto provider = provider_for(config_for(proxy.endpoint()));
@@ -133,7 +134,7 @@ TEST(RedisFaultsOfWrites, APutIsNeverSentAgain) {
   EXPECT_EQ(calls_of_set(), before + 1);
 }
 
-TEST(RedisUnreachable, EveryWayOfNotAnsweringEndsWithinTheDeadline) {
+TEST(RedisUnreachable, CallsFailWithinTheDeadline) {
   const RedisServer server;
   FaultProxy proxy(server.port());
   const auto timed = [](const std::string& endpoint) {
@@ -164,7 +165,7 @@ RedisConfig tls_config(const RedisServer& server) {
   return config;
 }
 
-TEST(CaseF14, TlsAndPlainMixedUpEndInAnErrorThatSaysSo) {
+TEST(CaseF14, TlsMismatchIsReported) {
   const RedisServer plain;
   RedisServer::Options options;
   options.tls = true;
@@ -181,22 +182,23 @@ TEST(CaseF14, TlsAndPlainMixedUpEndInAnErrorThatSaysSo) {
   EXPECT_FALSE(put(*provider_for(config), 1));
 }
 
-TEST(CaseF14, ACertificateThatIsNotTheServersIsRefused) {
+TEST(CaseF14, InvalidCertificateIsRejected) {
   RedisServer::Options options;
   options.tls = true;
   const RedisServer server(options);
   RedisConfig config = tls_config(server);
-  config.tls.ca_file.clear();  // the machine's authorities do not know the test's
+  config.tls.ca_file.clear();  // the system does not trust the test CA
   const auto unknown = put(*provider_for(config), 1);
   ASSERT_FALSE(unknown);
-  EXPECT_NE(unknown.error().message.find("certificate is refused"), std::string::npos) << unknown.error().message;
+  EXPECT_NE(unknown.error().message.find("certificate was rejected"), std::string::npos) << unknown.error().message;
   config.tls.skip_verify = true;
   EXPECT_TRUE(put(*provider_for(config), 1));
   config = tls_config(server);
   config.tls.server_name = "example.org";
   const auto other_name = put(*provider_for(config), 1);
   ASSERT_FALSE(other_name);
-  EXPECT_NE(other_name.error().message.find("certificate is refused"), std::string::npos) << other_name.error().message;
+  EXPECT_NE(other_name.error().message.find("certificate was rejected"), std::string::npos)
+      << other_name.error().message;
   config.tls.ca_file = server.dir() / "none.crt";
   const auto no_file = RedisProvider::create(config);
   ASSERT_FALSE(no_file);

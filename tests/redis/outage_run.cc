@@ -17,27 +17,27 @@ using stress::Stack;
 
 uint64_t hits_of(const Stack& stack) {
   uint64_t sum = 0;
-  for (const CacheCounter at : {CacheCounter::file_hit, CacheCounter::directory_hit, CacheCounter::stat_hit}) {
-    sum += stack.count(at);
+  for (const CacheCounter counter : {CacheCounter::file_hit, CacheCounter::directory_hit, CacheCounter::stat_hit}) {
+    sum += stack.count(counter);
   }
   return sum;
 }
 
 uint64_t lookups_of(const Stack& stack) {
   uint64_t sum = hits_of(stack);
-  for (const CacheCounter at : {CacheCounter::file_miss, CacheCounter::directory_miss, CacheCounter::stat_miss}) {
-    sum += stack.count(at);
+  for (const CacheCounter counter : {CacheCounter::file_miss, CacheCounter::directory_miss, CacheCounter::stat_miss}) {
+    sum += stack.count(counter);
   }
   return sum;
 }
 
-// Hits per look-up over the next so many milliseconds.
+// Measures the hit rate over the next `ms` milliseconds.
 double hit_rate(const Stack& stack, int64_t ms = 300) {
   const uint64_t hits = hits_of(stack);
   const uint64_t lookups = lookups_of(stack);
-  let_run(ms);
-  const uint64_t asked = lookups_of(stack) - lookups;
-  return asked == 0 ? 0 : static_cast<double>(hits_of(stack) - hits) / static_cast<double>(asked);
+  run_workload_for(ms);
+  const uint64_t total = lookups_of(stack) - lookups;
+  return total == 0 ? 0 : static_cast<double>(hits_of(stack) - hits) / static_cast<double>(total);
 }
 
 // Samples the hit rate until it exceeds `minimum`, for at most 20 s. Returns the last sample.
@@ -55,10 +55,10 @@ void expect_new_epoch(const Stack& stack, const std::function<void()>& restart) 
   restart();
   EXPECT_TRUE(eventually([&] { return stack.count(CacheCounter::new_epoch) > before; }));
   EXPECT_GT(await_hit_rate(stack, 0), 0);
-  let_run(300);
+  run_workload_for(300);
 }
 
-void let_run(int64_t ms) { std::this_thread::sleep_for(std::chrono::milliseconds(ms)); }
+void run_workload_for(int64_t ms) { std::this_thread::sleep_for(std::chrono::milliseconds(ms)); }
 
 int repeated(int few, int many) { return std::getenv("RAGFS_TEST_FULL") == nullptr ? few : many; }
 
@@ -68,7 +68,7 @@ uint64_t OutageRun::run() const {
   setting.near_bytes = near_tier ? uint64_t{1} << 20 : 0;
   setting.recovery = true;
   setting.mount.use.process_local = true;
-  setting.provider_faults = {};  // they are real here
+  setting.provider_faults = {};  // no simulated faults; the test injects real ones
   setting.domain.guard = {.operation_timeout_ms = operation_timeout_ms, .concurrency = 16};
   setting.domain.default_ttl_ms = default_ttl_ms;
   setting.workload.cold_files = 300;
@@ -79,10 +79,10 @@ uint64_t OutageRun::run() const {
   config.threads = 6;
   config.deadline = Deadline::in_ms(120'000);
   config.beside = [&](Stack& stack) {
-    let_run(500);
+    run_workload_for(500);
     const double before = await_hit_rate(stack, 0.05);
-    EXPECT_GT(before, 0.05) << "the cache hardly answers, so little is tested";
-    harm(stack);
+    EXPECT_GT(before, 0.05) << "the hit rate is too low for a meaningful test";
+    inject_fault(stack);
     if (!recovers) return;
     EXPECT_GT(await_hit_rate(stack, before / 2), before / 2) << "the hit rate did not recover";
   };

@@ -1,8 +1,8 @@
-// OutageRun: the randomized property of the cache over a real engine, while something is done to that engine.
+// OutageRun: runs the randomized consistency workload against a real cache server while the test injects a fault.
 //
-// Threads read and mutate through the cache; no answer may be one that the backend did not hold while the call ran, and
-// the cache answers again within seconds. Not for: engines that are made up (stress settings have faults of their own).
-// Thread-safety: one run at a time in a process.
+// Threads read and write through the cache. Every read must return a value that the backend held at some time during
+// the call, and the hit rate must recover after the fault.
+// Thread-safety: one run at a time per process.
 #pragma once
 
 #include <cstdint>
@@ -13,10 +13,10 @@
 
 namespace ragfs::redis_test {
 
-// What is done takes its time in another process; how long readers meet it is the test's measure.
-void let_run(int64_t ms);
+// Sleeps for `ms` while the workload keeps running.
+void run_workload_for(int64_t ms);
 
-// How often something is done: `few` times, or `many` under --full.
+// Returns a repetition count: `many` under ./test --full, otherwise `few`.
 int repeated(int few, int many);
 
 // Runs `restart`, waits until the cache has begun a new epoch and serves hits again, then lets the workload run
@@ -26,12 +26,12 @@ void expect_new_epoch(const stress::Stack& stack, const std::function<void()>& r
 struct OutageRun {
   std::shared_ptr<CacheProvider> provider;
   bool near_tier = false;
-  std::function<void(stress::Stack&)> harm;
-  bool recovers = true;  // the hit rate is to be half of what it was before
+  std::function<void(stress::Stack&)> inject_fault;
+  bool recovers = true;  // require the hit rate to return to at least half of its initial value
   int64_t operation_timeout_ms = 50;
   int64_t default_ttl_ms = 0;
 
-  // The epochs that began meanwhile. Fails the test that runs.
+  // Returns the number of new cache epochs. Reports violations as failures of the current test.
   uint64_t run() const;
 };
 

@@ -1,5 +1,4 @@
-// How the provider talks: both versions of the protocol, Valkey, what goes out in how many pieces, what is waited for,
-// what is counted.
+// Tests the provider's use of the protocol: login, pipelining, batch limits, WAIT, metrics and retries.
 #include <algorithm>
 #include <atomic>
 #include <filesystem>
@@ -14,68 +13,70 @@ namespace {
 
 using Fault = FaultProxy::Fault;
 
-// A number in the text of an INFO section, such as "total_reads_processed:12"; 0 when it is not there.
-uint64_t number_in(const std::string& info, const std::string& name) {
+// Returns the number after `name` in INFO output, or 0 if `name` is absent.
+uint64_t info_number(const std::string& info, const std::string& name) {
   const size_t at = info.find(name);
   return at == std::string::npos ? 0 : std::stoull(info.substr(at + name.size()));
 }
 
 uint64_t calls_of(const RedisServer& server, const std::string& command) {
-  return number_in(server.cli({"INFO", "commandstats"}), "cmdstat_" + command + ":calls=");
+  return info_number(server.cli({"INFO", "commandstats"}), "cmdstat_" + command + ":calls=");
 }
 
 // Counts write pipelines by their final PING. Two PINGs come from the server's start-up check and from the login.
 uint64_t pipelines_of(const RedisServer& server) { return calls_of(server, "ping") - 2; }
 
-void talks(const RedisServer& server, redis::Credentials credentials = {}) {
+void expect_basic_commands_work(const RedisServer& server, redis::Credentials credentials = {}) {
   RedisConfig config = config_for(server.endpoint());
   config.credentials = std::move(credentials);
   const auto provider = provider_for(config);
   ASSERT_TRUE(put(*provider, 1));
-  EXPECT_EQ(shown(provider->get(key_of(1), soon())), value_of(1));
+  EXPECT_EQ(describe(provider->get(key_of(1), soon())), value_of(1));
   const std::vector<CacheKey> keys = {key_of(1), key_of(2)};
   const auto got = provider->get_many(keys, soon());
-  EXPECT_EQ(shown(got[0]), value_of(1));
-  EXPECT_EQ(shown(got[1]), "(absent)");
+  EXPECT_EQ(describe(got[0]), value_of(1));
+  EXPECT_EQ(describe(got[1]), "(absent)");
   EXPECT_TRUE(provider->erase(key_of(1), soon()));
   EXPECT_NE(provider->incarnation(), "");
 }
 
-TEST(RedisProtocol, WorksWithRedis) { talks(RedisServer()); }
+TEST(RedisProtocol, WorksWithRedis) { expect_basic_commands_work(RedisServer()); }
 
 TEST(RedisProtocol, WorksWithoutTheHelloCommand) {
   RedisServer::Options options;
   options.arguments = {"--rename-command", "HELLO", ""};
-  talks(RedisServer(options));
+  expect_basic_commands_work(RedisServer(options));
 }
 
 TEST(RedisProtocol, AuthenticatesWithoutTheHelloCommand) {
   RedisServer::Options options;
   options.arguments = {"--rename-command", "HELLO", "", "--requirepass", "right"};
-  talks(RedisServer(options), {"", "right"});
+  expect_basic_commands_work(RedisServer(options), {"", "right"});
 }
 
-TEST(RedisProtocol, AcceptsAPasswordThatTheServerDoesNotNeed) { talks(RedisServer(), {"", "unused"}); }
+TEST(RedisProtocol, AcceptsAPasswordThatTheServerDoesNotNeed) {
+  expect_basic_commands_work(RedisServer(), {"", "unused"});
+}
 
 TEST(RedisProtocol, WorksWithValkey) {
   RedisServer::Options options;
   options.program = valkey_server();
-  talks(RedisServer(options));
+  expect_basic_commands_work(RedisServer(options));
 }
 
-TEST(RedisPipeline, OneCallerPaysOneRoundTripACall) {
+TEST(RedisPipeline, SingleCallerNeedsOneRoundTripPerCall) {
   const RedisServer server;
   const auto provider = provider_for(config_for(server.endpoint()));
   ASSERT_TRUE(put(*provider, 1));
   constexpr uint64_t kCalls = 200;
-  const uint64_t before = number_in(server.cli({"INFO", "stats"}), "total_reads_processed:");
+  const uint64_t before = info_number(server.cli({"INFO", "stats"}), "total_reads_processed:");
   for (uint64_t i = 0; i < kCalls; ++i) ASSERT_TRUE(provider->get(key_of(1), soon()));
-  const uint64_t reads = number_in(server.cli({"INFO", "stats"}), "total_reads_processed:") - before;
+  const uint64_t reads = info_number(server.cli({"INFO", "stats"}), "total_reads_processed:") - before;
   EXPECT_GE(reads, kCalls);
-  EXPECT_LT(reads, kCalls + 20) << "each call arrives in one piece; the rest is redis-cli's";
+  EXPECT_LT(reads, kCalls + 20) << "each call needs one read on the server; the margin is for redis-cli";
 }
 
-TEST(RedisPipeline, ManyCallersShareTheBatchesOfOneConnection) {
+TEST(RedisPipeline, ConcurrentCallsAreCoalesced) {
   const RedisServer server;
   RedisConfig config = config_for(server.endpoint());
   config.pool_size = 1;
@@ -83,21 +84,21 @@ TEST(RedisPipeline, ManyCallersShareTheBatchesOfOneConnection) {
   ASSERT_TRUE(put(*provider, 1));
   constexpr uint64_t kThreads = 32;
   constexpr uint64_t kCalls = 300;
-  const uint64_t before = number_in(server.cli({"INFO", "stats"}), "total_reads_processed:");
+  const uint64_t before = info_number(server.cli({"INFO", "stats"}), "total_reads_processed:");
   {
     std::vector<std::jthread> threads;
     for (uint64_t t = 0; t < kThreads; ++t) {
       threads.emplace_back([&] {
-        for (uint64_t i = 0; i < kCalls; ++i) EXPECT_EQ(shown(provider->get(key_of(1), soon())), value_of(1));
+        for (uint64_t i = 0; i < kCalls; ++i) EXPECT_EQ(describe(provider->get(key_of(1), soon())), value_of(1));
       });
     }
   }
-  const uint64_t reads = number_in(server.cli({"INFO", "stats"}), "total_reads_processed:") - before;
+  const uint64_t reads = info_number(server.cli({"INFO", "stats"}), "total_reads_processed:") - before;
   EXPECT_EQ(provider->stats().read(redis::Event::connects), 1U);
   EXPECT_LT(reads, kThreads * kCalls * 3 / 4) << "for " << kThreads * kCalls << " calls";
 }
 
-TEST(RedisPipeline, HasNoThreadOfItsOwn) {
+TEST(RedisPipeline, HasNoBackgroundThread) {
   const auto threads = [] {
     using Entries = std::filesystem::directory_iterator;
     return std::distance(Entries("/proc/self/task"), Entries());
@@ -106,12 +107,12 @@ TEST(RedisPipeline, HasNoThreadOfItsOwn) {
   const auto before = threads();
   const auto provider = provider_for(config_for(server.endpoint()));
   ASSERT_TRUE(put(*provider, 1));
-  EXPECT_TRUE(eventually([&] { return threads() == before; })) << "the thread that connects ends";
+  EXPECT_TRUE(eventually([&] { return threads() == before; })) << "the connection thread must exit";
   EXPECT_TRUE(provider->get(key_of(1), soon()));
   EXPECT_EQ(threads(), before);
 }
 
-TEST(RedisBatches, StayWithinTheirMostKeys) {
+TEST(RedisBatches, RespectMaxBatchKeys) {
   const RedisServer server;
   RedisConfig config = config_for(server.endpoint());
   config.max_batch_keys = 7;
@@ -121,17 +122,17 @@ TEST(RedisBatches, StayWithinTheirMostKeys) {
   std::vector<PutItem> items;
   for (int i = 0; i < 100; ++i) keys.push_back(key_of(i));
   for (const CacheKey& key : keys) items.push_back({key, {"", "v"}, {}});
-  constexpr uint64_t kPieces = 15;  // of 100 keys by 7
+  constexpr uint64_t kBatches = 15;  // 100 keys in batches of 7
   for (const auto& stored : provider->put_many(items, soon())) ASSERT_TRUE(stored);
-  EXPECT_EQ(pipelines_of(server), kPieces);
-  for (const auto& got : provider->get_many(keys, soon())) EXPECT_EQ(shown(got), "v");
-  EXPECT_EQ(calls_of(server, "mget"), kPieces);
+  EXPECT_EQ(pipelines_of(server), kBatches);
+  for (const auto& got : provider->get_many(keys, soon())) EXPECT_EQ(describe(got), "v");
+  EXPECT_EQ(calls_of(server, "mget"), kBatches);
   for (const auto& erased : provider->erase_many(keys, soon())) ASSERT_TRUE(erased);
-  EXPECT_EQ(pipelines_of(server), 2 * kPieces);
+  EXPECT_EQ(pipelines_of(server), 2 * kBatches);
   EXPECT_EQ(calls_of(server, "del"), 100U);
 }
 
-TEST(RedisBatches, StayWithinTheirMostBytes) {
+TEST(RedisBatches, RespectMaxBatchBytes) {
   const RedisServer server;
   RedisConfig config = config_for(server.endpoint());
   config.max_batch_bytes = 1'024;
@@ -143,24 +144,24 @@ TEST(RedisBatches, StayWithinTheirMostBytes) {
   const std::string value(1'000, 'v');
   for (const CacheKey& key : keys) items.push_back({key, {"", value}, {}});
   for (const auto& stored : provider->put_many(items, soon())) ASSERT_TRUE(stored);
-  EXPECT_EQ(pipelines_of(server), 100U) << "each is more than the limit";
-  for (const auto& got : provider->get_many(keys, soon())) EXPECT_EQ(shown(got), value);
-  EXPECT_GE(calls_of(server, "mget"), 10U) << "keys of 120 bytes, in pieces of 1024";
+  EXPECT_EQ(pipelines_of(server), 100U) << "each item exceeds the limit on its own";
+  for (const auto& got : provider->get_many(keys, soon())) EXPECT_EQ(describe(got), value);
+  EXPECT_GE(calls_of(server, "mget"), 10U) << "120-byte keys in batches of 1024 bytes";
   EXPECT_LE(calls_of(server, "mget"), 13U);
   for (const auto& erased : provider->erase_many(keys, soon())) ASSERT_TRUE(erased);
   EXPECT_GE(pipelines_of(server), 110U);
 }
 
-// One replica is asked for and there is none: the write is there, and is not called confirmed.
-TEST(RedisWait, AWriteThatTooFewReplicasHaveIsNotConfirmed) {
+// The server has no replica, so it executes the write but WAIT cannot confirm it.
+TEST(RedisWait, WriteFailsWithTooFewReplicas) {
   const RedisServer server;
   RedisConfig config = config_for(server.endpoint());
   config.wait_replicas = 1;
   const auto provider = provider_for(config);
-  const auto alone = put(*provider, 1);
-  ASSERT_FALSE(alone);
-  EXPECT_TRUE(outcome_unknown(alone.error()));
-  EXPECT_NE(alone.error().message.find("0 of 1 replicas"), std::string::npos) << alone.error().message;
+  const auto unconfirmed = put(*provider, 1);
+  ASSERT_FALSE(unconfirmed);
+  EXPECT_TRUE(outcome_unknown(unconfirmed.error()));
+  EXPECT_NE(unconfirmed.error().message.find("0 of 1 replicas"), std::string::npos) << unconfirmed.error().message;
 }
 
 TEST(RedisWait, AWriteIsConfirmedWhenItIsInTheAppendOnlyFile) {
@@ -178,9 +179,9 @@ TEST(RedisWait, AWriteIsConfirmedWhenItIsInTheAppendOnlyFile) {
 
   config.wait_replicas = 1;
   config.wait_timeout_ms = 1'000;
-  const auto alone = put(*provider_for(config), 2);
-  ASSERT_FALSE(alone);
-  EXPECT_NE(alone.error().message.find("0 of 1 replicas"), std::string::npos) << alone.error().message;
+  const auto unconfirmed = put(*provider_for(config), 2);
+  ASSERT_FALSE(unconfirmed);
+  EXPECT_NE(unconfirmed.error().message.find("0 of 1 replicas"), std::string::npos) << unconfirmed.error().message;
   server.cli({"CONFIG", "SET", "appendonly", "no"});
   config.wait_replicas = 0;
   const auto no_file = put(*provider_for(config), 3);
@@ -227,7 +228,7 @@ TEST(RedisMetrics, CountTimeoutsAndReconnects) {
   EXPECT_EQ(metric(*provider, "connects_total"), 2);
 }
 
-TEST(RedisMetrics, TellWhatTheServerEvictedAndExpired) {
+TEST(RedisMetrics, ReportServerEvictionsAndExpirations) {
   RedisServer::Options options;
   options.arguments = {"--maxmemory", "3mb", "--maxmemory-policy", "allkeys-lru"};
   const RedisServer server(options);
@@ -236,7 +237,7 @@ TEST(RedisMetrics, TellWhatTheServerEvictedAndExpired) {
   const auto provider = provider_for(config);
   ASSERT_TRUE(provider->put(key_of(0), {"", "v"}, {.ttl_ms = 1}, soon()));
   EXPECT_TRUE(eventually([&] {
-    EXPECT_EQ(shown(provider->get(key_of(0), soon())).find("error"), std::string::npos);
+    EXPECT_EQ(describe(provider->get(key_of(0), soon())).find("error"), std::string::npos);
     return metric(*provider, "server_expired_keys") == 1;
   }));
   const std::string value(100'000, 'v');
@@ -249,8 +250,8 @@ TEST(RedisMetrics, TellWhatTheServerEvictedAndExpired) {
 
 class RedisTimedOutWrites : public ::testing::TestWithParam<Fault> {};
 
-// Its first copy may be there, or come there later: on no other connection it is sent a second time.
-TEST_P(RedisTimedOutWrites, AreNeverSentAgain) {
+// The first attempt may still be executed, so the put must not be resent on another connection.
+TEST_P(RedisTimedOutWrites, AreNeverRetried) {
   const RedisServer server;
   FaultProxy proxy(server.port());
   RedisConfig config = config_for(proxy.endpoint());
@@ -267,7 +268,7 @@ TEST_P(RedisTimedOutWrites, AreNeverSentAgain) {
   EXPECT_EQ(calls_of(server, "set"), before + 1);
 }
 
-INSTANTIATE_TEST_SUITE_P(All, RedisTimedOutWrites, ::testing::Values(Fault::delay, Fault::silence, Fault::swallow));
+INSTANTIATE_TEST_SUITE_P(All, RedisTimedOutWrites, ::testing::Values(Fault::delay, Fault::silence, Fault::drop));
 
 }  // namespace
 }  // namespace ragfs::redis_test

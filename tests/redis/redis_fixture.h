@@ -1,5 +1,5 @@
-// What the tests of the redis provider share: a provider for a server, keys, values, a wait with an end.
-// Thread-safety: functions over values; what they are given decides.
+// Helpers shared by the Redis provider tests: configurations, sample keys and values, and polling.
+// Thread-safety: the functions keep no state.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -35,9 +35,9 @@ inline RedisConfig config_for(const std::string& endpoint) {
 }
 
 inline std::unique_ptr<RedisProvider> provider_for(RedisConfig config) {
-  auto made = RedisProvider::create(std::move(config));
-  EXPECT_TRUE(made) << made.error().text();
-  return *std::move(made);
+  auto created = RedisProvider::create(std::move(config));
+  EXPECT_TRUE(created) << created.error().text();
+  return *std::move(created);
 }
 
 inline CacheKey key_of(int i) { return CacheKey("file:n:a:" + std::to_string(i)); }
@@ -50,16 +50,16 @@ inline Result<void> put(CacheProvider& provider, int i, Deadline deadline = soon
   return provider.put(key_of(i), {.header = "", .payload = value}, {}, deadline);
 }
 
-// What a get gave, as text.
-inline std::string shown(const GetResult& got) {
+// Returns the value, "(absent)", or "error: " and the message.
+inline std::string describe(const GetResult& got) {
   if (!got) return "error: " + got.error().text();
   return got->has_value() ? (*got)->str() : "(absent)";
 }
 
-// Other processes change their state when they like: asked again and again, for a minute at most.
-inline bool eventually(const std::function<bool()>& holds) {
+// Polls `condition` for up to a minute. Returns false on timeout.
+inline bool eventually(const std::function<bool()>& condition) {
   const auto until = std::chrono::steady_clock::now() + std::chrono::seconds(60);
-  while (!holds()) {
+  while (!condition()) {
     if (std::chrono::steady_clock::now() > until) return false;
     std::this_thread::sleep_for(std::chrono::milliseconds(10));
   }

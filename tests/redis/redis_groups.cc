@@ -12,8 +12,8 @@
 namespace ragfs::redis_test {
 namespace {
 
-void require(bool holds, const std::string& what) {
-  if (!holds) throw std::runtime_error("redis test group: " + what);
+void require(bool condition, const std::string& message) {
+  if (!condition) throw std::runtime_error("redis test group: " + message);
 }
 
 }  // namespace
@@ -26,7 +26,7 @@ SentinelGroup::SentinelGroup(bool tls) {
   options.arguments.insert(options.arguments.end(), {"--replicaof", "127.0.0.1 " + std::to_string(primary_->port())});
   options.certificates_of = primary_->dir().path();
   replica_ = std::make_unique<RedisServer>(options);
-  require(replica_->wait_for({"INFO", "replication"}, "master_link_status:up"), "the replica does not come into step");
+  require(replica_->wait_for({"INFO", "replication"}, "master_link_status:up"), "the replica did not synchronize");
   // The configuration lists all members, because discovery takes two seconds.
   const std::vector<uint16_t> ports = {free_port(), free_port(), free_port()};
   const auto id_of = [](uint16_t port) { return fmt::format("{:040}", port); };
@@ -48,46 +48,48 @@ SentinelGroup::SentinelGroup(bool tls) {
     sentinel.sentinel_lines = lines.str();
     sentinels_.push_back(std::make_unique<RedisServer>(sentinel));
   }
-  for (const auto& at : sentinels_) {
-    require(at->wait_for({"SENTINEL", "REPLICAS", kName}, "master-link-status\nok"), "no replica can be promoted");
-    require(at->wait_for({"SENTINEL", "REPLICAS", kName}, "flags\nslave\n"), "the replica is disconnected");
+  for (const auto& server : sentinels_) {
+    require(server->wait_for({"SENTINEL", "REPLICAS", kName}, "master-link-status\nok"), "no replica can be promoted");
+    require(server->wait_for({"SENTINEL", "REPLICAS", kName}, "flags\nslave\n"), "the replica is disconnected");
   }
 }
 
 void SentinelGroup::enable_failover() const {
-  for (const auto& at : sentinels_) {
-    require(eventually([&] { return !at->cli({"SENTINEL", "SENTINELS", kName}).contains("disconnected"); }),
+  for (const auto& server : sentinels_) {
+    require(eventually([&] { return !server->cli({"SENTINEL", "SENTINELS", kName}).contains("disconnected"); }),
             "the Sentinels are not connected to each other");
   }
-  for (const auto& at : sentinels_) {
-    const std::string answer =
-        at->cli({"SENTINEL", "SET", kName, "down-after-milliseconds", "1000", "failover-timeout", "3000"});
-    require(answer == "OK", answer);
+  for (const auto& server : sentinels_) {
+    const std::string reply =
+        server->cli({"SENTINEL", "SET", kName, "down-after-milliseconds", "1000", "failover-timeout", "3000"});
+    require(reply == "OK", reply);
   }
 }
 
 std::vector<std::string> SentinelGroup::endpoints() const {
   std::vector<std::string> out;
-  for (const auto& at : sentinels_) out.push_back(at->endpoint());
+  for (const auto& server : sentinels_) out.push_back(server->endpoint());
   return out;
 }
 
 std::string SentinelGroup::primary_port() const {
-  const std::string answer = sentinels_[0]->cli({"SENTINEL", "GET-MASTER-ADDR-BY-NAME", kName});
-  return answer.substr(answer.find('\n') + 1);
+  const std::string reply = sentinels_[0]->cli({"SENTINEL", "GET-MASTER-ADDR-BY-NAME", kName});
+  return reply.substr(reply.find('\n') + 1);
 }
 
 bool SentinelGroup::has_one_primary() const {
-  const auto is = [](const RedisServer& at, std::string_view role) { return at.cli({"ROLE"}).starts_with(role); };
+  const auto is = [](const RedisServer& server, std::string_view role) {
+    return server.cli({"ROLE"}).starts_with(role);
+  };
   return eventually([&] {
     return (is(*primary_, "slave") && is(*replica_, "master")) || (is(*primary_, "master") && is(*replica_, "slave"));
   });
 }
 
-std::string SentinelGroup::story() const {
+std::string SentinelGroup::describe_state() const {
   std::string out = "first: " + primary_->cli({"ROLE"}) + "\nsecond: " + replica_->cli({"ROLE"});
-  for (const auto& at : sentinels_) {
-    out += "\nSentinel: " + at->cli({"SENTINEL", "MASTER", kName}) + at->cli({"SENTINEL", "REPLICAS", kName});
+  for (const auto& server : sentinels_) {
+    out += "\nSentinel: " + server->cli({"SENTINEL", "MASTER", kName}) + server->cli({"SENTINEL", "REPLICAS", kName});
   }
   return out;
 }
@@ -103,16 +105,16 @@ ClusterGroup::ClusterGroup(bool tls, size_t nodes) : tls_(tls) {
   }
   std::vector<std::string> create = cli_arguments();
   create.insert(create.end(), {"--cluster", "create"});
-  for (const auto& at : nodes_) create.push_back("127.0.0.1:" + std::to_string(at->port()));
+  for (const auto& server : nodes_) create.push_back("127.0.0.1:" + std::to_string(server->port()));
   create.insert(create.end(), {"--cluster-replicas", nodes >= 2 * kPrimaries ? "1" : "0", "--cluster-yes"});
   std::string out;
   require(run_program(create, &out) == 0, out);
-  for (const auto& at : nodes_) {
-    require(at->wait_for({"CLUSTER", "INFO"}, "cluster_state:ok"), "the cluster does not come up");
+  for (const auto& server : nodes_) {
+    require(server->wait_for({"CLUSTER", "INFO"}, "cluster_state:ok"), "the cluster did not start");
     // Without replicas no test needs failure detection, and a slow node must not take the cluster down.
-    if (nodes == kPrimaries) at->cli({"CONFIG", "SET", "cluster-node-timeout", "60000"});
-    if (at->cli({"ROLE"}).starts_with("slave")) {
-      require(at->wait_for({"INFO", "replication"}, "master_link_status:up"), "a replica does not come into step");
+    if (nodes == kPrimaries) server->cli({"CONFIG", "SET", "cluster-node-timeout", "60000"});
+    if (server->cli({"ROLE"}).starts_with("slave")) {
+      require(server->wait_for({"INFO", "replication"}, "master_link_status:up"), "a replica did not synchronize");
     }
   }
 }
@@ -124,18 +126,16 @@ std::vector<std::string> ClusterGroup::cli_arguments() const {
 
 std::vector<std::string> ClusterGroup::endpoints() const {
   std::vector<std::string> out;
-  for (const auto& at : nodes_) out.push_back(at->endpoint());
+  for (const auto& server : nodes_) out.push_back(server->endpoint());
   return out;
 }
 
 std::string ClusterGroup::id_of(size_t i) const { return nodes_[i]->cli({"CLUSTER", "MYID"}); }
 
-size_t ClusterGroup::owner(int slot, size_t asked) {
-  std::istringstream lines(nodes_[asked]->cli({"CLUSTER", "SLOTS"}));
-  std::string first;
-  std::string last;
-  std::string host;
-  // Every range: first, last, then nodes of host, port, id, (metadata); the first node is the primary.
+size_t ClusterGroup::owner(int slot, size_t observer) {
+  std::istringstream lines(nodes_[observer]->cli({"CLUSTER", "SLOTS"}));
+  // Each range lists its first and last slot, then the host, port, ID and metadata of each node, starting with the
+  // primary.
   std::vector<std::string> all;
   for (std::string line; std::getline(lines, line);) all.push_back(line);
   for (size_t i = 0; i + 3 < all.size(); ++i) {

@@ -1,5 +1,8 @@
-// Redis servers that belong together: a primary with a replica and three Sentinels; a cluster of three primaries with a
-// replica each. Ready for use when made. Not for: anything but tests. Thread-safety: none.
+// Multi-server Redis setups for tests. The constructors return when the servers are ready.
+//
+// SentinelGroup has a primary, a replica and three Sentinels. ClusterGroup has three primaries and, by default, one
+// replica for each.
+// Thread-safety: one thread at a time.
 #pragma once
 
 #include <memory>
@@ -22,13 +25,13 @@ class SentinelGroup {
   std::string ca_file() const { return primary_->dir() / "ca.crt"; }
   // Makes the Sentinels detect a failure within a second. Until then a slow machine cannot cause a failover.
   void enable_failover() const;
-  // The port that the first Sentinel names.
+  // Returns the primary's port according to the first Sentinel.
   std::string primary_port() const;
-  // Waits until one of the two servers is a replica of the other, whichever: on a machine that stood still for a
-  // second, Sentinels may have failed over once more.
+  // Waits until one server is the primary and the other a replica. Either order is accepted, because a stalled machine
+  // can cause a second failover.
   bool has_one_primary() const;
-  // What the servers and the Sentinels say of each other, for the message of a test that fails.
-  std::string story() const;
+  // Describes the state of all servers and Sentinels, for failure messages.
+  std::string describe_state() const;
 
  private:
   std::unique_ptr<RedisServer> primary_;
@@ -44,13 +47,13 @@ class ClusterGroup {
   std::vector<std::string> endpoints() const;
   size_t size() const { return nodes_.size(); }
   RedisServer& node(size_t i) { return *nodes_[i]; }
-  // The index of the node that owns `slot`, as node `asked` sees it.
-  size_t owner(int slot, size_t asked = 0);
+  // Returns the index of the node that owns `slot`, according to node `observer`.
+  size_t owner(int slot, size_t observer = 0);
   std::string id_of(size_t i) const;
   std::string ca_file() const { return nodes_[0]->dir() / "ca.crt"; }
-  // The slot is on its way, and no key of it yet.
+  // Marks the slot as migrating, without moving any keys.
   void begin_migration(int slot, size_t from, size_t to);
-  // Moves a slot with its keys, in the order that redis-cli does it.
+  // Migrates a slot and its keys, with the same steps as redis-cli.
   void migrate(int slot, size_t from, size_t to);
 
  private:

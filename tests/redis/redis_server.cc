@@ -23,8 +23,8 @@
 namespace ragfs::redis_test {
 namespace {
 
-// A Sentinel takes its time to make a returned primary a replica, more so on a busy machine.
-constexpr auto kPatience = std::chrono::seconds(60);
+// Generous, because a Sentinel can be slow to demote a restarted primary on a busy machine.
+constexpr auto kWaitTimeout = std::chrono::seconds(60);
 
 std::vector<char*> argv_of(const std::vector<std::string>& arguments) {
   std::vector<char*> out;
@@ -33,7 +33,7 @@ std::vector<char*> argv_of(const std::vector<std::string>& arguments) {
   return out;
 }
 
-// Another process's state is what is waited for: there is nothing to be notified by.
+// The state of another process can only be polled.
 void pause_briefly() { std::this_thread::sleep_for(std::chrono::milliseconds(20)); }
 
 bool can_listen(int port) {
@@ -73,7 +73,7 @@ TempDir::~TempDir() {
 }
 
 uint16_t free_port() {
-  // Below the ports that the system gives to clients, and with the port that a cluster node uses beside it.
+  // Stay below the ephemeral port range. A cluster node also listens on its port + 10000.
   constexpr int kFirst = 12'000;
   constexpr int kCount = 9'000;
   constexpr int kClusterOffset = 10'000;
@@ -90,7 +90,7 @@ pid_t start_program(const std::vector<std::string>& arguments, const std::string
   const std::vector<char*> argv = argv_of(arguments);
   const pid_t pid = ::fork();
   if (pid != 0) return pid;
-  ::prctl(PR_SET_PDEATHSIG, SIGKILL);  // a test that dies takes its servers along
+  ::prctl(PR_SET_PDEATHSIG, SIGKILL);  // kill the server if the test process dies
   const int out = ::open(log.c_str(), O_WRONLY | O_CREAT | O_APPEND, 0600);
   if (out < 0) ::_exit(126);
   ::dup2(out, 1);
@@ -107,7 +107,7 @@ void end_program(pid_t pid) {
 
 namespace {
 
-// As in /proc/PID/task/TID/stat: the letter behind the program's name is T for a stopped thread.
+// In /proc/PID/task/TID/stat, the state after the program name is T for a stopped thread.
 bool is_stopped(const std::filesystem::path& thread) {
   std::ifstream in(thread / "stat");
   const std::string text{std::istreambuf_iterator<char>(in), std::istreambuf_iterator<char>()};
@@ -120,11 +120,11 @@ bool is_stopped(const std::filesystem::path& thread) {
 void stop_program(pid_t pid) {
   if (pid <= 1) return;
   ::kill(pid, SIGSTOP);
-  // A thread that runs on another CPU stops a moment later, and could still answer.
-  const auto until = std::chrono::steady_clock::now() + kPatience;
+  // Threads on other CPUs stop slightly later and could still serve a request.
+  const auto until = std::chrono::steady_clock::now() + kWaitTimeout;
   while (std::chrono::steady_clock::now() < until) {
-    std::error_code gone;
-    const std::filesystem::directory_iterator threads("/proc/" + std::to_string(pid) + "/task", gone);
+    std::error_code ignored;
+    const std::filesystem::directory_iterator threads("/proc/" + std::to_string(pid) + "/task", ignored);
     if (std::ranges::all_of(threads, [](const auto& thread) { return is_stopped(thread.path()); })) return;
     pause_briefly();
   }
@@ -225,11 +225,11 @@ void RedisServer::start_without_waiting() {
 
 void RedisServer::start() {
   start_without_waiting();
-  // With a password PING is refused, which is an answer too.
-  const auto until = std::chrono::steady_clock::now() + kPatience;
+  // NOAUTH also shows that the server is ready.
+  const auto until = std::chrono::steady_clock::now() + kWaitTimeout;
   while (std::chrono::steady_clock::now() < until && !has_exited(pid_)) {
-    const std::string answer = cli({"PING"});
-    if (answer.find("PONG") != std::string::npos || answer.find("NOAUTH") != std::string::npos) return;
+    const std::string reply = cli({"PING"});
+    if (reply.find("PONG") != std::string::npos || reply.find("NOAUTH") != std::string::npos) return;
     pause_briefly();
   }
   kill();
@@ -255,7 +255,7 @@ std::string RedisServer::cli(const std::vector<std::string>& command) const {
 }
 
 bool RedisServer::wait_for(const std::vector<std::string>& command, const std::string& expected) const {
-  const auto until = std::chrono::steady_clock::now() + kPatience;
+  const auto until = std::chrono::steady_clock::now() + kWaitTimeout;
   while (std::chrono::steady_clock::now() < until) {
     if (cli(command).find(expected) != std::string::npos) return true;
     pause_briefly();

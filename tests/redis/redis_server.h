@@ -1,6 +1,6 @@
-// RedisServer: a real redis-server of a test's own, on a loopback port and a Unix socket in a fresh directory.
-//
-// Ended by its process id when the object goes, with its directory. Not for: anything but tests. Thread-safety: none.
+// RedisServer: runs a private redis-server on a loopback port and a Unix socket. The destructor kills the process and
+// removes its temporary directory. This header also has the process helpers that other test servers use.
+// Thread-safety: one thread at a time.
 #pragma once
 
 #include <sys/types.h>
@@ -11,7 +11,7 @@
 
 namespace ragfs::redis_test {
 
-// A directory that goes with the object.
+// A temporary directory that the destructor removes.
 class TempDir {
  public:
   TempDir();
@@ -28,13 +28,13 @@ class TempDir {
 // Returns an unused loopback TCP port. The port and port + 10000 stay reserved against other test processes until this
 // process exits, so a server can be restarted on it.
 uint16_t free_port();
-// Starts a program, its output in `log`; its process id.
+// Starts a program with its output appended to the file `log`. Returns its process ID.
 pid_t start_program(const std::vector<std::string>& arguments, const std::string& log);
-// Signals it and waits for its end.
+// Kills the process with SIGKILL and reaps it.
 void end_program(pid_t pid);
-// Stops every thread of it (SIGSTOP), and returns when none runs any more.
+// Sends SIGSTOP and waits until all threads of the process have stopped.
 void stop_program(pid_t pid);
-// The exit status of a program that is run to its end; its output in *out.
+// Runs a program to completion, appends its output to `*out`, and returns its exit status.
 int run_program(const std::vector<std::string>& arguments, std::string* out = nullptr);
 
 // Returns the path of a file that scripts/install_test_tools.sh installs below build/. Throws if it is missing.
@@ -49,12 +49,12 @@ class RedisServer {
  public:
   struct Options {
     std::string program = "redis-server";
-    std::vector<std::string> arguments;  // more of it
-    uint16_t port = 0;                   // 0 = a free one
-    bool tls = false;                    // serves TLS on the port, with make_certificates() of `directory`
-    std::string certificates_of;         // a directory that has them already
+    std::vector<std::string> arguments;  // additional command-line arguments
+    uint16_t port = 0;                   // 0 = any free port
+    bool tls = false;                    // serve TLS instead of plain TCP
+    std::string certificates_of;         // directory with existing certificates; "" = generate new ones
     bool sentinel = false;
-    std::string sentinel_lines;  // of its configuration file
+    std::string sentinel_lines;  // content of sentinel.conf
   };
   explicit RedisServer(Options options);
   RedisServer() : RedisServer(Options{}) {}
@@ -68,15 +68,15 @@ class RedisServer {
   const TempDir& dir() const { return dir_; }
   pid_t pid() const { return pid_; }
 
-  void start();  // the same port and directory
+  void start();  // restarts on the same port and directory, and waits until the server is ready
   void start_without_waiting();
   void kill();   // SIGKILL
   void pause();  // SIGSTOP
   void resume();
   bool running() const { return pid_ > 0; }
-  // What redis-cli prints for a command, without its last line end.
+  // Runs a command with redis-cli and returns its output without trailing newlines.
   std::string cli(const std::vector<std::string>& command) const;
-  // Waits until `command` prints something that contains `expected`; false after 60 s.
+  // Repeats `command` until its output contains `expected`. Returns false after 60 s.
   bool wait_for(const std::vector<std::string>& command, const std::string& expected) const;
 
  private:
@@ -86,7 +86,8 @@ class RedisServer {
   pid_t pid_ = 0;
 };
 
-// ca.crt, server.crt/.key (for 127.0.0.1 and localhost), other.crt/.key (for example.org), in `dir`; made by openssl.
+// Creates ca.crt, server.crt and server.key (for 127.0.0.1 and localhost), and other.crt and other.key (for
+// example.org) in `dir`.
 void make_certificates(const std::string& dir);
 
 }  // namespace ragfs::redis_test

@@ -11,15 +11,15 @@
 namespace ragfs::redis_test {
 namespace {
 
-TEST(RedisRestartStress, EveryAnswerIsWhatTheBackendHeld) {
+TEST(RedisRestartStress, ReadsAreNeverStale) {
   const RedisServer server;
   stress::StressSetting setting = *stress::find_setting("restarts");
   setting.name = "restarts-redis";
   setting.lasting->backend = stress::open_lasting_files;
   setting.lasting->provider = [&](const std::string&) -> Result<std::shared_ptr<CacheProvider>> {
-    auto made = RedisProvider::create(config_for(server.unix_endpoint()));
-    if (!made) return std::unexpected(std::move(made.error()));
-    return std::shared_ptr<CacheProvider>(*std::move(made));
+    auto created = RedisProvider::create(config_for(server.unix_endpoint()));
+    if (!created) return std::unexpected(std::move(created.error()));
+    return std::shared_ptr<CacheProvider>(*std::move(created));
   };
   stress::StressConfig config;
   config.seed = stress::seed_of_run();

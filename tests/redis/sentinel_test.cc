@@ -1,4 +1,4 @@
-// The redis provider behind Sentinels: discovery and failover.
+// Tests primary discovery and failover with Redis Sentinel.
 #include "tests/redis/redis_fixture.h"
 #include "tests/redis/redis_groups.h"
 
@@ -10,16 +10,16 @@ RedisConfig config_of(const SentinelGroup& group) {
   config.mode = redis::Mode::sentinel;
   config.master_name = SentinelGroup::kName;
   config.endpoints.clear();
-  for (const std::string& at : group.endpoints()) config.endpoints.push_back(*Endpoint::parse(at));
+  for (const std::string& endpoint : group.endpoints()) config.endpoints.push_back(*Endpoint::parse(endpoint));
   return config;
 }
 
-TEST(RedisSentinel, FindsThePrimaryAndSaysWhatItDoesNotFind) {
+TEST(RedisSentinel, FindsThePrimaryAndReportsAnUnknownName) {
   const SentinelGroup group;
   RedisConfig config = config_of(group);
   const auto provider = provider_for(config);
   ASSERT_TRUE(put(*provider, 1));
-  EXPECT_EQ(shown(provider->get(key_of(1), soon())), value_of(1));
+  EXPECT_EQ(describe(provider->get(key_of(1), soon())), value_of(1));
   config.master_name = "nobody";
   const auto unknown = provider_for(config)->get(key_of(1), soon());
   ASSERT_FALSE(unknown);
@@ -27,8 +27,8 @@ TEST(RedisSentinel, FindsThePrimaryAndSaysWhatItDoesNotFind) {
       << unknown.error().message;
 }
 
-// The promoted replica lacks what was written last, and what was erased last is there again.
-TEST(CaseF13, AFailoverToAReplicaThatLacksOurErasesIsAnotherIncarnation) {
+// The promoted replica may have missed the last delete, so the deleted key can reappear.
+TEST(CaseF13, FailoverToALaggingReplicaChangesTheIncarnation) {
   SentinelGroup group;
   const auto provider = provider_for(config_of(group));
   ASSERT_TRUE(put(*provider, 1));
@@ -40,13 +40,13 @@ TEST(CaseF13, AFailoverToAReplicaThatLacksOurErasesIsAnotherIncarnation) {
   group.primary().pause();
   group.replica().resume();
   group.enable_failover();
-  std::atomic<bool> told = false;
-  provider->watch_incarnation([&] { told = true; });
+  std::atomic<bool> notified = false;
+  provider->watch_incarnation([&] { notified = true; });
   EXPECT_TRUE(eventually([&] {
     const auto got = provider->get(key_of(1), Deadline::in_ms(200));
     if (!got) return false;
-    // Whoever gets an answer of the new primary has been told before.
-    EXPECT_TRUE(told);
+    // The listener must run before any caller receives a reply from the new primary.
+    EXPECT_TRUE(notified);
     return true;
   }));
   EXPECT_NE(provider->incarnation(), before);
@@ -54,8 +54,8 @@ TEST(CaseF13, AFailoverToAReplicaThatLacksOurErasesIsAnotherIncarnation) {
   provider->watch_incarnation({});
 }
 
-// An orderly failover: the old primary lives on as a replica.
-TEST(RedisSentinel, AnOldPrimaryThatLivesOnAsAReplicaIsLeft) {
+// In a manual failover, the old primary stays up and becomes a replica.
+TEST(RedisSentinel, SwitchesAwayFromADemotedPrimary) {
   SentinelGroup group;
   const auto provider = provider_for(config_of(group));
   ASSERT_TRUE(put(*provider, 1));
@@ -67,7 +67,7 @@ TEST(RedisSentinel, AnOldPrimaryThatLivesOnAsAReplicaIsLeft) {
   EXPECT_NE(provider->incarnation(), before);
 }
 
-TEST(CaseF04, AllServersAreRestartedWithAnotherPrimary) {
+TEST(CaseF04, RecoversWhenThePrimaryIsKilledAndRestarted) {
   SentinelGroup group;
   const auto provider = provider_for(config_of(group));
   ASSERT_TRUE(put(*provider, 1));
@@ -76,8 +76,9 @@ TEST(CaseF04, AllServersAreRestartedWithAnotherPrimary) {
   EXPECT_TRUE(eventually([&] { return put(*provider, 2, Deadline::in_ms(200)).has_value(); }));
   EXPECT_EQ(group.primary_port(), std::to_string(group.replica().port()));
   group.primary().start();
-  EXPECT_TRUE(group.has_one_primary()) << group.story();
-  EXPECT_TRUE(eventually([&] { return put(*provider, 3, Deadline::in_ms(500)).has_value(); })) << group.story();
+  EXPECT_TRUE(group.has_one_primary()) << group.describe_state();
+  EXPECT_TRUE(eventually([&] { return put(*provider, 3, Deadline::in_ms(500)).has_value(); }))
+      << group.describe_state();
 }
 
 }  // namespace

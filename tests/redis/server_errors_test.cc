@@ -1,5 +1,4 @@
-// What a server answers when it cannot serve, provoked on real servers: each kind is told apart, costs no connection
-// that works, and ends when the server can serve again.
+// Provokes error replies on real servers. The provider must classify each error and recover when the server does.
 #include <vector>
 
 #include "ragfs/clients/redis/key_slot.h"
@@ -11,9 +10,9 @@ namespace {
 
 using redis::ReplyError;
 
-TEST(CaseF16, AServerThatLoadsItsDataIsUnavailableUntilItHasThem) {
+TEST(CaseF16, ServerIsUnavailableWhileLoading) {
   RedisServer::Options options;
-  // Per key so many microseconds; commands are answered in between.
+  // Delay loading by 10 ms per key, and let the server process commands in between.
   options.arguments = {"--key-load-delay", "10000", "--loading-process-events-interval-bytes", "1024"};
   RedisServer server(options);
   const auto provider = provider_for(config_for(server.endpoint()));
@@ -36,30 +35,30 @@ TEST(CaseF16, AServerThatLoadsItsDataIsUnavailableUntilItHasThem) {
   }));
   EXPECT_NE(error.find("LOADING"), std::string::npos) << error;
   EXPECT_GT(provider->stats().read(ReplyError::loading), 0U);
-  EXPECT_EQ(shown(provider->get(key_of(1), soon())), value_of(1));
+  EXPECT_EQ(describe(provider->get(key_of(1), soon())), value_of(1));
 }
 
 TEST(CaseF16, AClusterWithoutAnOwnerForASlotIsUnavailable) {
   ClusterGroup group(false, 3);
   RedisConfig config = config_for(group.endpoints()[0]);
   config.mode = redis::Mode::cluster;
-  for (const std::string& at : group.endpoints()) config.endpoints.push_back(*Endpoint::parse(at));
+  for (const std::string& endpoint : group.endpoints()) config.endpoints.push_back(*Endpoint::parse(endpoint));
   const auto provider = provider_for(config);
   ASSERT_TRUE(put(*provider, 1));
   const int slot = redis::key_slot("t:" + std::string(key_of(1).text()));
   RedisServer& owner = group.node(group.owner(slot));
   owner.cli({"CLUSTER", "DELSLOTS", std::to_string(slot)});
-  const auto refused = provider->get(key_of(1), soon());
-  ASSERT_FALSE(refused);
-  EXPECT_EQ(refused.error().code, ErrorCode::unavailable);
-  EXPECT_NE(refused.error().message.find("CLUSTERDOWN"), std::string::npos) << refused.error().message;
+  const auto rejected = provider->get(key_of(1), soon());
+  ASSERT_FALSE(rejected);
+  EXPECT_EQ(rejected.error().code, ErrorCode::unavailable);
+  EXPECT_NE(rejected.error().message.find("CLUSTERDOWN"), std::string::npos) << rejected.error().message;
   EXPECT_GT(provider->stats().read(ReplyError::cluster_down), 0U);
   owner.cli({"CLUSTER", "ADDSLOTS", std::to_string(slot)});
   EXPECT_TRUE(eventually([&] { return provider->get(key_of(1), soon()).has_value(); }));
 }
 
-// The replica has lost its primary and says so; the primary answers instead.
-TEST(CaseF16, AReplicaWithoutItsPrimaryIsPassedOver) {
+// The replica replies MASTERDOWN, so the read falls back to the primary.
+TEST(CaseF16, DisconnectedReplicaIsSkipped) {
   RedisServer::Options primary_options;
   primary_options.arguments = {"--repl-diskless-sync-delay", "0"};
   const RedisServer primary(primary_options);
@@ -74,15 +73,15 @@ TEST(CaseF16, AReplicaWithoutItsPrimaryIsPassedOver) {
   const auto provider = provider_for(config);
   ASSERT_TRUE(put(*provider, 1));
   EXPECT_TRUE(eventually([&] {
-    EXPECT_NE(shown(provider->get(key_of(1), soon())).substr(0, 6), "error:");
+    EXPECT_NE(describe(provider->get(key_of(1), soon())).substr(0, 6), "error:");
     return provider->stats().read(redis::Event::replica_reads) > 0;
   }));
   replica.cli({"REPLICAOF", "127.0.0.1", std::to_string(free_port())});
-  EXPECT_EQ(shown(provider->get(key_of(1), soon())), value_of(1));
+  EXPECT_EQ(describe(provider->get(key_of(1), soon())), value_of(1));
   EXPECT_GT(provider->stats().read(ReplyError::master_down), 0U);
 }
 
-TEST(CaseF16, AFullHouseIsToldApart) {
+TEST(CaseF16, ClientLimitIsReported) {
   RedisServer::Options options;
   options.arguments = {"--maxclients", "2"};
   const RedisServer server(options);

@@ -1,4 +1,4 @@
-// The redis provider over one real server.
+// Tests the Redis provider against a single real server.
 #include <atomic>
 #include <vector>
 
@@ -7,24 +7,24 @@
 namespace ragfs::redis_test {
 namespace {
 
-TEST(RedisStandalone, StoresGivesAndErases) {
+TEST(RedisStandalone, PutsGetsAndErases) {
   const RedisServer server;
   const auto provider = provider_for(config_for(server.endpoint()));
-  EXPECT_EQ(shown(provider->get(key_of(1), soon())), "(absent)");
+  EXPECT_EQ(describe(provider->get(key_of(1), soon())), "(absent)");
   ASSERT_TRUE(put(*provider, 1));
-  EXPECT_EQ(shown(provider->get(key_of(1), soon())), value_of(1));
+  EXPECT_EQ(describe(provider->get(key_of(1), soon())), value_of(1));
   ASSERT_TRUE(provider->put(key_of(1), {"head", "tail"}, {}, soon()));
-  EXPECT_EQ(shown(provider->get(key_of(1), soon())), "headtail");
+  EXPECT_EQ(describe(provider->get(key_of(1), soon())), "headtail");
   EXPECT_TRUE(provider->erase(key_of(1), soon()));
   EXPECT_TRUE(provider->erase(key_of(1), soon()));
-  EXPECT_EQ(shown(provider->get(key_of(1), soon())), "(absent)");
+  EXPECT_EQ(describe(provider->get(key_of(1), soon())), "(absent)");
 }
 
-TEST(RedisStandalone, ServesTheSameOverAUnixSocket) {
+TEST(RedisStandalone, WorksOverAUnixSocket) {
   const RedisServer server;
   const auto provider = provider_for(config_for(server.unix_endpoint()));
   ASSERT_TRUE(put(*provider, 1));
-  EXPECT_EQ(shown(provider->get(key_of(1), soon())), value_of(1));
+  EXPECT_EQ(describe(provider->get(key_of(1), soon())), value_of(1));
 }
 
 TEST(RedisStandalone, KeepsEmptyAndLargeValues) {
@@ -34,7 +34,7 @@ TEST(RedisStandalone, KeepsEmptyAndLargeValues) {
     std::string value(size, 'v');
     for (size_t i = 0; i < size; i += 997) value[i] = static_cast<char>(i);
     ASSERT_TRUE(provider->put(key_of(1), {"", value}, {}, soon())) << size;
-    EXPECT_EQ(shown(provider->get(key_of(1), soon())), value) << size;
+    EXPECT_EQ(describe(provider->get(key_of(1), soon())), value) << size;
   }
 }
 
@@ -42,7 +42,7 @@ TEST(RedisStandalone, AnObjectExpires) {
   const RedisServer server;
   const auto provider = provider_for(config_for(server.endpoint()));
   ASSERT_TRUE(provider->put(key_of(1), {"", "v"}, {.ttl_ms = 1}, soon()));
-  EXPECT_TRUE(eventually([&] { return shown(provider->get(key_of(1), soon())) == "(absent)"; }));
+  EXPECT_TRUE(eventually([&] { return describe(provider->get(key_of(1), soon())) == "(absent)"; }));
   ASSERT_TRUE(provider->put(key_of(2), {"", "v"}, {.ttl_ms = 100'000}, soon()));
   const int ttl_ms = std::stoi(server.cli({"PTTL", "t:" + std::string(key_of(2).text())}));
   EXPECT_GT(ttl_ms, 50'000);
@@ -70,10 +70,10 @@ TEST(RedisStandalone, BatchesKeepOrderAndLimits) {
   const auto got = provider->get_many(keys, soon());
   ASSERT_EQ(got.size(), keys.size());
   for (int i = 0; i < kCount; ++i) {
-    EXPECT_EQ(shown(got[static_cast<size_t>(i)]), i % 2 == 0 ? value_of(i) : "(absent)");
+    EXPECT_EQ(describe(got[static_cast<size_t>(i)]), i % 2 == 0 ? value_of(i) : "(absent)");
   }
   for (const auto& erased : provider->erase_many(keys, soon())) ASSERT_TRUE(erased) << erased.error().text();
-  for (const auto& gone : provider->get_many(keys, soon())) EXPECT_EQ(shown(gone), "(absent)");
+  for (const auto& gone : provider->get_many(keys, soon())) EXPECT_EQ(describe(gone), "(absent)");
 }
 
 TEST(RedisStandalone, PutAtomicStoresAllOrNothing) {
@@ -81,23 +81,23 @@ TEST(RedisStandalone, PutAtomicStoresAllOrNothing) {
   const auto provider = provider_for(config_for(server.endpoint()));
   const std::vector<PutItem> items = {{key_of(1), {"", "one"}, {}}, {key_of(2), {"", "two"}, {.ttl_ms = 60'000}}};
   ASSERT_TRUE(provider->put_atomic(items, soon()));
-  EXPECT_EQ(shown(provider->get(key_of(1), soon())), "one");
-  EXPECT_EQ(shown(provider->get(key_of(2), soon())), "two");
+  EXPECT_EQ(describe(provider->get(key_of(1), soon())), "one");
+  EXPECT_EQ(describe(provider->get(key_of(2), soon())), "two");
   const std::vector<PutItem> many(9, items[0]);
-  const auto refused = provider->put_atomic(many, soon());
-  ASSERT_FALSE(refused);
-  EXPECT_EQ(refused.error().code, ErrorCode::too_large);
+  const auto rejected = provider->put_atomic(many, soon());
+  ASSERT_FALSE(rejected);
+  EXPECT_EQ(rejected.error().code, ErrorCode::too_large);
 }
 
-TEST(RedisStandalone, AFullServerThatEvictsNothingIsFull) {
+TEST(RedisStandalone, PutFailsOnAFullServerWithoutEviction) {
   const RedisServer server;
   const auto provider = provider_for(config_for(server.endpoint()));
   ASSERT_TRUE(put(*provider, 1));
   server.cli({"CONFIG", "SET", "maxmemory", "1"});
-  const auto refused = put(*provider, 2);
-  ASSERT_FALSE(refused);
-  EXPECT_EQ(refused.error().code, ErrorCode::full);
-  EXPECT_EQ(shown(provider->get(key_of(1), soon())), value_of(1));
+  const auto rejected = put(*provider, 2);
+  ASSERT_FALSE(rejected);
+  EXPECT_EQ(rejected.error().code, ErrorCode::full);
+  EXPECT_EQ(describe(provider->get(key_of(1), soon())), value_of(1));
   EXPECT_TRUE(provider->erase(key_of(1), soon()));
   EXPECT_EQ(provider->stats().read(redis::ReplyError::oom), 1u);
 }
@@ -115,7 +115,7 @@ TEST(RedisStandalone, ManyThreadsShareFewConnections) {
       threads.emplace_back([&, t] {
         for (int i = 0; i < 50; ++i) {
           const int k = (t * 7 + i) % 100;
-          if (shown(provider->get(key_of(k), soon())) != value_of(k)) ++wrong;
+          if (describe(provider->get(key_of(k), soon())) != value_of(k)) ++wrong;
           if (i % 10 == 0 && !put(*provider, k)) ++wrong;
         }
       });
@@ -125,7 +125,7 @@ TEST(RedisStandalone, ManyThreadsShareFewConnections) {
   EXPECT_LE(provider->stats().read(redis::Event::connects), 2u);
 }
 
-TEST(CaseF17, RedisIsDownAtStartAndJoinsWhenItIsUp) {
+TEST(CaseF17, ConnectsWhenRedisStartsLater) {
   auto server = std::make_unique<RedisServer>();
   const RedisConfig config = config_for(server->endpoint());
   server->kill();
@@ -141,7 +141,7 @@ TEST(CaseF17, RedisIsDownAtStartAndJoinsWhenItIsUp) {
   EXPECT_NE(provider->incarnation(), "");
 }
 
-TEST(CaseF07, AStoppedServerCostsEachCallItsDeadlineAndNoMore) {
+TEST(CaseF07, CallsToAPausedServerTimeOutAtTheirDeadline) {
   RedisServer server;
   RedisConfig config = config_for(server.endpoint());
   config.connect_timeout_ms = kLongConnectMs;
@@ -157,25 +157,25 @@ TEST(CaseF07, AStoppedServerCostsEachCallItsDeadlineAndNoMore) {
     EXPECT_LT(took_ms, kLateMs);
   }
   server.resume();
-  EXPECT_TRUE(eventually([&] { return shown(provider->get(key_of(1), soon())) == value_of(1); }));
+  EXPECT_TRUE(eventually([&] { return describe(provider->get(key_of(1), soon())) == value_of(1); }));
 }
 
-TEST(RedisIncarnation, IsAnotherBeforeTheFirstAnswerOfARestartedServer) {
+TEST(RedisIncarnation, ChangesBeforeTheFirstReplyOfARestartedServer) {
   RedisServer server;
   const auto provider = provider_for(config_for(server.endpoint()));
   ASSERT_TRUE(put(*provider, 1));
   const std::string before = provider->incarnation();
-  std::atomic<int> told{0};
-  provider->watch_incarnation([&] { ++told; });
+  std::atomic<int> notified{0};
+  provider->watch_incarnation([&] { ++notified; });
   server.kill();
   server.start();
   EXPECT_TRUE(eventually([&] { return provider->get(key_of(1), soon()).has_value(); }));
-  EXPECT_EQ(told, 1);
+  EXPECT_EQ(notified, 1);
   EXPECT_NE(provider->incarnation(), before);
   provider->watch_incarnation({});
 }
 
-TEST(RedisIncarnation, StaysWhileTheSameServerAnswersOnNewConnections) {
+TEST(RedisIncarnation, IsUnchangedAfterReconnectingToTheSameServer) {
   const RedisServer server;
   const auto provider = provider_for(config_for(server.endpoint()));
   ASSERT_TRUE(put(*provider, 1));
@@ -185,12 +185,13 @@ TEST(RedisIncarnation, StaysWhileTheSameServerAnswersOnNewConnections) {
   server.cli({"CLIENT", "KILL", "TYPE", "normal"});
   EXPECT_TRUE(eventually([&] { return provider->get(key_of(1), soon()).has_value(); }));
   EXPECT_EQ(provider->incarnation(), before);
-  EXPECT_TRUE(eventually([&] { return returned > 0; })) << "who else may have written meanwhile is looked for";
+  EXPECT_TRUE(eventually([&] { return returned > 0; }))
+      << "the cache needs this notification to check for other writers";
   provider->watch_return({});
   EXPECT_GE(provider->stats().read(redis::Event::connects), 2u);
 }
 
-TEST(RedisIncarnation, AServerThatBecomesAReplicaIsLeft) {
+TEST(RedisIncarnation, ChangesAfterDemotionAndPromotion) {
   const RedisServer server;
   const RedisServer other;
   RedisConfig config = config_for(server.endpoint());
@@ -198,9 +199,9 @@ TEST(RedisIncarnation, AServerThatBecomesAReplicaIsLeft) {
   const auto provider = provider_for(config);
   ASSERT_TRUE(put(*provider, 1));
   server.cli({"REPLICAOF", "127.0.0.1", std::to_string(other.port())});
-  const auto refused = put(*provider, 2);
-  ASSERT_FALSE(refused);
-  EXPECT_EQ(refused.error().code, ErrorCode::unavailable);
+  const auto rejected = put(*provider, 2);
+  ASSERT_FALSE(rejected);
+  EXPECT_EQ(rejected.error().code, ErrorCode::unavailable);
   const auto got = provider->get(key_of(1), soon());
   ASSERT_FALSE(got);
   EXPECT_NE(got.error().message.find("replica"), std::string::npos) << got.error().message;
@@ -210,27 +211,27 @@ TEST(RedisIncarnation, AServerThatBecomesAReplicaIsLeft) {
   EXPECT_NE(provider->incarnation(), before);
 }
 
-// Two servers are named and change their roles: READONLY drops the connection, and the other is found.
-TEST(RedisStandalone, AServerThatRefusesWritesIsLeftForTheOtherOne) {
+// Two servers are configured and the first becomes a replica. READONLY must make the provider switch to the second.
+TEST(RedisStandalone, SwitchesEndpointAfterReadonly) {
   const RedisServer server;
   const RedisServer other;
   RedisConfig config = config_for(server.endpoint());
   config.endpoints.push_back(*Endpoint::parse(other.endpoint()));
-  config.verify_interval_ms = 60'000;  // so that READONLY is what shows it
+  config.verify_interval_ms = 60'000;  // so that READONLY, not the identity check, detects the change
   const auto provider = provider_for(config);
   ASSERT_TRUE(put(*provider, 1));
   const std::string before = provider->incarnation();
   server.cli({"REPLICAOF", "127.0.0.1", std::to_string(other.port())});
-  const auto refused = put(*provider, 2);
-  ASSERT_FALSE(refused);
-  EXPECT_NE(refused.error().message.find("READONLY"), std::string::npos) << refused.error().message;
+  const auto rejected = put(*provider, 2);
+  ASSERT_FALSE(rejected);
+  EXPECT_NE(rejected.error().message.find("READONLY"), std::string::npos) << rejected.error().message;
   EXPECT_EQ(provider->stats().read(redis::ReplyError::read_only), 1U);
   EXPECT_TRUE(put(*provider, 2));
   EXPECT_EQ(other.cli({"EXISTS", "t:" + std::string(key_of(2).text())}), "1");
   EXPECT_NE(provider->incarnation(), before);
 }
 
-TEST(CaseF16, ErrorsOfALogInSayWhatToDo) {
+TEST(CaseF16, LoginErrorsSuggestAFix) {
   RedisServer::Options options;
   options.arguments = {"--requirepass", "right"};
   const RedisServer server(options);
@@ -246,7 +247,7 @@ TEST(CaseF16, ErrorsOfALogInSayWhatToDo) {
   EXPECT_TRUE(put(*provider_for(config), 1));
 }
 
-TEST(RedisAcl, AUserWithTheDocumentedRightsDoes) {
+TEST(RedisAcl, TheDocumentedPermissionsAreSufficient) {
   const RedisServer server;
   server.cli({"ACL", "SETUSER", "cache", "on", ">pw", "~t:*", "+get", "+set", "+del", "+mget", "+multi", "+exec",
               "+ping", "+info", "+role"});
@@ -254,7 +255,7 @@ TEST(RedisAcl, AUserWithTheDocumentedRightsDoes) {
   config.credentials = {"cache", "pw"};
   const auto provider = provider_for(config);
   EXPECT_TRUE(put(*provider, 1));
-  EXPECT_EQ(shown(provider->get(key_of(1), soon())), value_of(1));
+  EXPECT_EQ(describe(provider->get(key_of(1), soon())), value_of(1));
   EXPECT_TRUE(provider->erase(key_of(1), soon()));
   const std::string before = provider->incarnation();
   server.cli({"CLIENT", "KILL", "USER", "cache"});
@@ -262,9 +263,9 @@ TEST(RedisAcl, AUserWithTheDocumentedRightsDoes) {
   EXPECT_EQ(provider->incarnation(), before);
 }
 
-class RedisAclRefusals : public ::testing::TestWithParam<const char*> {};
+class RedisAclDenials : public ::testing::TestWithParam<const char*> {};
 
-TEST_P(RedisAclRefusals, WhereInfoOrRoleIsRefusedEveryReconnectCounts) {
+TEST_P(RedisAclDenials, ReconnectChangesTheIncarnationWithoutInfoOrRole) {
   const RedisServer server;
   server.cli({"ACL", "SETUSER", "cache", "on", ">pw", "~t:*", "+get", "+set", "+del", "+ping", GetParam()});
   RedisConfig config = config_for(server.endpoint());
@@ -277,21 +278,21 @@ TEST_P(RedisAclRefusals, WhereInfoOrRoleIsRefusedEveryReconnectCounts) {
   EXPECT_NE(provider->incarnation(), before);
 }
 
-INSTANTIATE_TEST_SUITE_P(Allowed, RedisAclRefusals, ::testing::Values("+ping", "+info", "+role"));
+INSTANTIATE_TEST_SUITE_P(Allowed, RedisAclDenials, ::testing::Values("+ping", "+info", "+role"));
 
-TEST(RedisAcl, ARefusedKeyIsToldApart) {
+TEST(RedisAcl, DeniedKeyIsReported) {
   const RedisServer server;
   server.cli({"ACL", "SETUSER", "cache", "on", ">pw", "~other:*", "+@all"});
   RedisConfig config = config_for(server.endpoint());
   config.credentials = {"cache", "pw"};
   const auto provider = provider_for(config);
-  const auto refused = put(*provider, 1);
-  ASSERT_FALSE(refused);
-  EXPECT_NE(refused.error().message.find("docs/redis.md"), std::string::npos) << refused.error().message;
+  const auto rejected = put(*provider, 1);
+  ASSERT_FALSE(rejected);
+  EXPECT_NE(rejected.error().message.find("docs/redis.md"), std::string::npos) << rejected.error().message;
   EXPECT_EQ(provider->stats().read(redis::ReplyError::no_perm), 1u);
 }
 
-TEST(RedisReplica, ReadsFromAReplicaWhenToldTo) {
+TEST(RedisReplica, ReadsFromAReplicaWhenConfigured) {
   RedisServer::Options primary_options;
   primary_options.arguments = {"--repl-diskless-sync-delay", "0"};
   const RedisServer primary(primary_options);
@@ -307,12 +308,12 @@ TEST(RedisReplica, ReadsFromAReplicaWhenToldTo) {
   EXPECT_TRUE(provider->capabilities().may_resurrect);
   ASSERT_TRUE(put(*provider, 1));
   EXPECT_TRUE(eventually([&] {
-    return shown(provider->get(key_of(1), soon())) == value_of(1) &&
+    return describe(provider->get(key_of(1), soon())) == value_of(1) &&
            provider->stats().read(redis::Event::replica_reads) > 0;
   }));
 }
 
-TEST(RedisDoctor, WarnsOfAServerThatIsNoCache) {
+TEST(RedisDoctor, WarnsAboutUnsuitableServerSettings) {
   RedisServer::Options options;
   options.arguments = {"--appendonly", "yes", "--save", "60 1"};
   const RedisServer server(options);

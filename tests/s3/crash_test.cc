@@ -24,16 +24,16 @@ class S3Crash : public S3Test {
     open();
     for (int steps = 0;; ++steps) {
       SCOPED_TRACE("after " + std::to_string(steps) + " requests");
-      proxy.judge({});
+      proxy.set_handler({});
       prepare();
       std::atomic<int> left = steps;
       std::atomic<bool> dead = false;
-      proxy.judge([&](const HttpSeen& seen) {
+      proxy.set_handler([&](const ProxyRequest& seen) {
         if (seen.method != "GET" && seen.method != "HEAD" && left.fetch_sub(1) <= 0) dead = true;
-        return dead ? HttpFate::status(403) : HttpFate();
+        return dead ? ProxyAction::status(403) : ProxyAction();
       });
       const bool done = change();
-      proxy.judge({});
+      proxy.set_handler({});
       check();
       if (HasFailure() || (done && !dead)) {
         EXPECT_GE(steps, least) << "it has fewer steps than this test is about";

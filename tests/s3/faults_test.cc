@@ -12,15 +12,16 @@ class S3Faults : public S3Test {
  protected:
   explicit S3Faults(S3Server::Kind store = S3Server::Kind::minio) : S3Test(store) { config.attempts = 3; }
   // The first `count` requests that `chosen` picks fare like `fate`.
-  void fail_first(int count, const HttpFate& fate, std::function<bool(const HttpSeen&)> chosen) {
+  void fail_first(int count, const ProxyAction& fate, std::function<bool(const ProxyRequest&)> chosen) {
     auto left = std::make_shared<std::atomic<int>>(count);
-    proxy.judge([=](const HttpSeen& seen) { return chosen(seen) && left->fetch_sub(1) > 0 ? fate : HttpFate(); });
+    proxy.set_handler(
+        [=](const ProxyRequest& seen) { return chosen(seen) && left->fetch_sub(1) > 0 ? fate : ProxyAction(); });
   }
 };
 
-bool everything(const HttpSeen&) { return true; }
-bool is_put(const HttpSeen& seen) { return seen.method == "PUT"; }
-bool is_get(const HttpSeen& seen) { return seen.method == "GET" && seen.target.find('?') == std::string::npos; }
+bool everything(const ProxyRequest&) { return true; }
+bool is_put(const ProxyRequest& seen) { return seen.method == "PUT"; }
+bool is_get(const ProxyRequest& seen) { return seen.method == "GET" && seen.target.find('?') == std::string::npos; }
 
 std::string error_body(const std::string& code) {
   return "<?xml version=\"1.0\"?><Error><Code>" + code + "</Code><Message>said the proxy</Message></Error>";
@@ -30,10 +31,10 @@ TEST_F(S3Faults, WhatFailsInPassingIsRepeated) {
   open();
   put("/f", "content");
   for (const int status : {500, 502, 503, 504, 429}) {
-    fail_first(2, HttpFate::status(status, error_body("SlowDown")), everything);
+    fail_first(2, ProxyAction::status(status, error_body("SlowDown")), everything);
     EXPECT_EQ(get("/f"), "content") << status;
   }
-  fail_first(1, {.kind = HttpFate::Kind::cut, .after_bytes = 3}, is_get);
+  fail_first(1, {.kind = ProxyAction::Kind::cut, .after_bytes = 3}, is_get);
   EXPECT_EQ(get("/f"), "content") << "half a body is no answer";
   EXPECT_GT(fs->stats().repeated.load(), 10U);
   EXPECT_GT(fs->stats().lost.load(), 0U);
@@ -42,14 +43,14 @@ TEST_F(S3Faults, WhatFailsInPassingIsRepeated) {
 TEST_F(S3Faults, WhatStaysAwayIsAnErrorOfItsOwnKind) {
   open();
   put("/f", "content");
-  proxy.judge([](const HttpSeen&) { return HttpFate::status(503, error_body("SlowDown")); });
+  proxy.set_handler([](const ProxyRequest&) { return ProxyAction::status(503, error_body("SlowDown")); });
   EXPECT_EQ(get("/f"), "<io>");
   EXPECT_EQ(kind(fs->stat(ctx, P("/f"))), "io") << "never not_found";
   EXPECT_EQ(kind(fs->read_dir(ctx, P("/"))), "io") << "never empty";
   EXPECT_EQ(kind(fs->exists(ctx, P("/f"))), "io");
-  proxy.judge([](const HttpSeen&) { return HttpFate{.kind = HttpFate::Kind::lose_answer}; });
+  proxy.set_handler([](const ProxyRequest&) { return ProxyAction{.kind = ProxyAction::Kind::drop_response}; });
   EXPECT_EQ(kind(fs->write(ctx, P("/f"), "x", 0, WriteFlag::create)), "network") << "it may have been written";
-  proxy.judge({});
+  proxy.set_handler({});
   config.endpoint = "http://127.0.0.1:1";
   open();
   const auto read = fs->read(ctx, P("/f"), 0, 0);
@@ -65,9 +66,10 @@ TEST_F(CaseA29, AStalledBodyEnds) {
   config.stall_timeout_ms = 1'000;
   open();
   const int64_t start_ns = Clock::system().monotonic_ns();
-  fail_first(1, {.kind = HttpFate::Kind::stall, .after_bytes = 50'000}, is_get);
+  fail_first(1, {.kind = ProxyAction::Kind::stall, .after_bytes = 50'000}, is_get);
   EXPECT_EQ(get("/f"), std::string(100'000, 'x'));
-  proxy.judge([](const HttpSeen&) { return HttpFate{.kind = HttpFate::Kind::stall, .after_bytes = 10}; });
+  proxy.set_handler(
+      [](const ProxyRequest&) { return ProxyAction{.kind = ProxyAction::Kind::stall, .after_bytes = 10}; });
   EXPECT_EQ(get("/f"), "<timeout>");
   EXPECT_LT(Clock::system().monotonic_ns() - start_ns, 19'000'000'000) << "the default stall timeout is 20 s";
 }
@@ -78,8 +80,9 @@ TEST_F(S3Faults, ASlowBodyIsWholeOrATimeout) {
   open();
   const std::string content(100'000, 'x');
   put("/f", content);
-  proxy.judge([](const HttpSeen& seen) {
-    return is_get(seen) ? HttpFate{.kind = HttpFate::Kind::trickle, .after_bytes = 1'000, .delay_ms = 25} : HttpFate();
+  proxy.set_handler([](const ProxyRequest& seen) {
+    return is_get(seen) ? ProxyAction{.kind = ProxyAction::Kind::trickle, .after_bytes = 1'000, .delay_ms = 25}
+                        : ProxyAction();
   });
   EXPECT_EQ(get("/f"), content) << "which took longer than a silence may";
   EXPECT_EQ(fs->stats().repeated.load(), 0U);
@@ -91,7 +94,7 @@ TEST_F(S3Faults, TheDeadlineOfTheCallerHolds) {
   config.stall_timeout_ms = 60'000;
   open();
   put("/f", "content");
-  proxy.judge([](const HttpSeen&) { return HttpFate{.kind = HttpFate::Kind::stall}; });
+  proxy.set_handler([](const ProxyRequest&) { return ProxyAction{.kind = ProxyAction::Kind::stall}; });
   const int64_t start_ns = Clock::system().monotonic_ns();
   ctx.deadline = Deadline::in_ms(200);
   EXPECT_EQ(get("/f"), "<timeout>");
@@ -105,9 +108,9 @@ TEST_F(S3Faults, AnAttemptWithoutAnAnswerIsNotForgotten) {
   open();
   put("/f", "old");
   for (const char* method : {"PUT", "DELETE"}) {
-    proxy.judge([=, first = std::make_shared<std::atomic<bool>>(true)](const HttpSeen& seen) {
-      if (seen.method != method) return HttpFate();
-      return first->exchange(false) ? HttpFate{.kind = HttpFate::Kind::lose_answer} : HttpFate::status(503);
+    proxy.set_handler([=, first = std::make_shared<std::atomic<bool>>(true)](const ProxyRequest& seen) {
+      if (seen.method != method) return ProxyAction();
+      return first->exchange(false) ? ProxyAction{.kind = ProxyAction::Kind::drop_response} : ProxyAction::status(503);
     });
     const auto expect_unknown = [](const auto& result) {
       EXPECT_EQ(kind(result), "network");
@@ -124,16 +127,16 @@ TEST_F(S3Faults, AnAttemptWithoutAnAnswerIsNotForgotten) {
 // The store did it, the answer got lost: the second attempt must not say "already exists".
 TEST_F(S3Faults, AWriteUnderAConditionKnowsItself) {
   open();
-  fail_first(1, {.kind = HttpFate::Kind::lose_answer}, is_put);
+  fail_first(1, {.kind = ProxyAction::Kind::drop_response}, is_put);
   const Result<WriteResult> retried = fs->write(ctx, P("/lock"), "mine", 0, WriteFlag::create_new);
   EXPECT_EQ(kind(retried), "ok");
   EXPECT_TRUE(flags_of(retried).outcome_unknown);
   EXPECT_EQ(kind(fs->write(ctx, P("/lock"), "mine", 0, WriteFlag::create_new)), "already_exists");
-  fail_first(1, {.kind = HttpFate::Kind::lose_answer}, is_put);
+  fail_first(1, {.kind = ProxyAction::Kind::drop_response}, is_put);
   EXPECT_EQ(kind(fs->write(ctx, P("/lock"), "mine", 0, WriteFlag::create_new)), "already_exists");
-  fail_first(1, {.kind = HttpFate::Kind::lose_answer}, is_put);
+  fail_first(1, {.kind = ProxyAction::Kind::drop_response}, is_put);
   EXPECT_EQ(fs->compare_and_write(ctx, P("/lock"), "mine", "still mine").value(), true);
-  fail_first(1, {.kind = HttpFate::Kind::lose_answer}, is_put);
+  fail_first(1, {.kind = ProxyAction::Kind::drop_response}, is_put);
   EXPECT_EQ(kind(fs->write(ctx, P("/lock"), "!", 0, WriteFlag::append)), "ok");
   EXPECT_EQ(get("/lock"), "still mine!") << "appended once";
 }
@@ -146,14 +149,14 @@ TEST_F(S3Faults, AWriteUnderAConditionKnowsItselfBelowLaterOnes) {
     return kind(to.write(Context(), P("/f"), text, 0, WriteFlag::append));
   };
   const auto lose_first_put = [&] {
-    proxy.judge([&, puts = std::make_shared<std::atomic<int>>(0)](const HttpSeen& seen) {
-      if (!is_put(seen)) return HttpFate();
+    proxy.set_handler([&, puts = std::make_shared<std::atomic<int>>(0)](const ProxyRequest& seen) {
+      if (!is_put(seen)) return ProxyAction();
       const int before = puts->fetch_add(1);
-      if (before == 0) return HttpFate{.kind = HttpFate::Kind::lose_answer};
+      if (before == 0) return ProxyAction{.kind = ProxyAction::Kind::drop_response};
       if (before == 1) {
         for (const char* text : {"theirs,", "theirs too,"}) EXPECT_EQ(append(*others, text), "ok");
       }
-      return HttpFate();
+      return ProxyAction();
     });
   };
   put("/f", "");
@@ -171,19 +174,19 @@ TEST_F(CaseA04, KeysThatWereNotDeletedAreNamed) {
   open();
   for (const char* path : {"/t/a", "/t/b", "/t/c", "/tt/f"}) put(path, path);
   const std::string left = config.prefix + "/t/b";
-  proxy.judge([&](const HttpSeen& seen) {
-    if (seen.method != "POST" || seen.target.find("delete") == std::string::npos) return HttpFate();
+  proxy.set_handler([&](const ProxyRequest& seen) {
+    if (seen.method != "POST" || seen.target.find("delete") == std::string::npos) return ProxyAction();
     for (const char* gone : {"/t/a", "/t/c"}) {
       server.remove_object(config.prefix + gone);
     }
-    return HttpFate::status(200, "<DeleteResult><Error><Key>" + left +
-                                     "</Key><Code>AccessDenied</Code><Message>no</Message></Error></DeleteResult>");
+    return ProxyAction::status(200, "<DeleteResult><Error><Key>" + left +
+                                        "</Key><Code>AccessDenied</Code><Message>no</Message></Error></DeleteResult>");
   });
   const auto removed = fs->remove_all(ctx, P("/t"));
   ASSERT_FALSE(removed);
   EXPECT_NE(removed.error().message.find(left), std::string::npos) << removed.error().message;
   EXPECT_EQ(kind(removed), "permission_denied");
-  proxy.judge({});
+  proxy.set_handler({});
   EXPECT_EQ(get("/t/a"), "<not_found>");
   EXPECT_EQ(get("/t/b"), "/t/b");
   EXPECT_EQ(get("/tt/f"), "/tt/f");
@@ -195,13 +198,13 @@ TEST_F(S3Faults, AClockThatIsOffIsPutRight) {
   put("/f", "content");
   // As a store answers whose clock is ahead by an hour; it takes the second signature only if that clock made it.
   std::atomic<bool> corrected = false;
-  proxy.judge([&](const HttpSeen& seen) {
+  proxy.set_handler([&](const ProxyRequest& seen) {
     const size_t at = seen.head.find("x-amz-date: ") + 12;
     if (seen.head.substr(at, 8) == "20300101") {
       corrected = true;
-      return HttpFate::status(404, error_body("NoSuchKey"));
+      return ProxyAction::status(404, error_body("NoSuchKey"));
     }
-    HttpFate fate = HttpFate::status(403, error_body("RequestTimeTooSkewed"));
+    ProxyAction fate = ProxyAction::status(403, error_body("RequestTimeTooSkewed"));
     fate.text.insert(fate.text.find("\r\n") + 2, "Date: Tue, 01 Jan 2030 10:00:00 GMT\r\n");
     return fate;
   });
@@ -229,8 +232,8 @@ TEST_F(S3Faults, CredentialsThatWereRenewedInTheProfileAreUsed) {
   EXPECT_EQ(kind(refused), "permission_denied");
   EXPECT_NE(refused.error().message.find("secret access key"), std::string::npos) << refused.error().message;
   write_profile(S3Server::kSecretKey);
-  proxy.judge([old = std::make_shared<std::atomic<bool>>(true)](const HttpSeen&) {
-    return old->exchange(false) ? HttpFate::status(400, error_body("ExpiredToken")) : HttpFate();
+  proxy.set_handler([old = std::make_shared<std::atomic<bool>>(true)](const ProxyRequest&) {
+    return old->exchange(false) ? ProxyAction::status(400, error_body("ExpiredToken")) : ProxyAction();
   });
   EXPECT_EQ(kind(fs->read_dir(ctx, P("/"))), "ok");
   EXPECT_EQ(fs->stats().credential_refreshes.load(), 1U);
@@ -241,9 +244,9 @@ TEST_F(S3Faults, ASessionTokenIsSentAndSigned) {
   config.session_token = "a session";
   open();
   std::string head;
-  proxy.judge([&](const HttpSeen& seen) {
+  proxy.set_handler([&](const ProxyRequest& seen) {
     head = seen.head;
-    return HttpFate();
+    return ProxyAction();
   });
   const auto listed = fs->read_dir(ctx, P("/"));
   // The server's root credentials have no session token.
@@ -272,17 +275,17 @@ TEST_F(S3Faults, ALargeCopyIsOfOneContentWhenTheSourceIsReplaced) {
   const std::string old(11 << 20, 'o');
   for (const std::string& replacement : {std::string(12 << 20, 'n'), std::string("small")}) {
     put("/large", old);
-    proxy.judge([&, replaced = std::make_shared<std::atomic<bool>>(false)](const HttpSeen& seen) {
+    proxy.set_handler([&, replaced = std::make_shared<std::atomic<bool>>(false)](const ProxyRequest& seen) {
       if (seen.target.find("partNumber=2&") != std::string::npos && !replaced->exchange(true)) {
         EXPECT_EQ(kind(others->write(Context(), P("/large"), replacement, 0, WriteFlag::create)), "ok");
       }
-      return HttpFate();
+      return ProxyAction();
     });
     const auto copied = fs->copy(ctx, P("/large"), P("/copy"));
     ASSERT_EQ(kind(copied), "ok");
     EXPECT_EQ(copied->bytes, replacement.size());
     EXPECT_TRUE(get("/copy") == replacement);
-    proxy.judge({});
+    proxy.set_handler({});
   }
 }
 
@@ -293,22 +296,22 @@ TEST_F(S3Faults, AFailedRenameLosesNothing) {
   ASSERT_EQ(kind(fs->mkdir(ctx, P("/from/empty"), 0755)), "ok");
   const std::set<std::string> all = names("/from");
   std::atomic<int> copies = 0;
-  proxy.judge([&](const HttpSeen& seen) {
+  proxy.set_handler([&](const ProxyRequest& seen) {
     const bool copy = seen.head.find("x-amz-copy-source") != std::string::npos;
-    return copy && ++copies > 10 ? HttpFate::status(403, error_body("AccessDenied")) : HttpFate();
+    return copy && ++copies > 10 ? ProxyAction::status(403, error_body("AccessDenied")) : ProxyAction();
   });
   const auto refused = fs->rename(ctx, P("/from"), P("/to"));
   EXPECT_EQ(kind(refused), "permission_denied") << refused.error().message;
-  proxy.judge({});
+  proxy.set_handler({});
   EXPECT_EQ(names("/from"), all);
   EXPECT_EQ(kind(fs->stat(ctx, P("/to"))), "not_found");
   // The copies are there, the deletion fails: both stay.
-  proxy.judge([&](const HttpSeen& seen) {
-    return seen.method == "POST" ? HttpFate::status(403, error_body("AccessDenied")) : HttpFate();
+  proxy.set_handler([&](const ProxyRequest& seen) {
+    return seen.method == "POST" ? ProxyAction::status(403, error_body("AccessDenied")) : ProxyAction();
   });
   const auto renamed = fs->rename(ctx, P("/from"), P("/to"));
   EXPECT_NE(renamed.error().message.find("/to is complete"), std::string::npos) << renamed.error().message;
-  proxy.judge({});
+  proxy.set_handler({});
   EXPECT_EQ(names("/from"), all);
   EXPECT_EQ(names("/to"), all);
 }
@@ -319,10 +322,10 @@ TEST_F(S3Faults, ARenamedDirectoryLeavesNoFileOfItsName) {
   open();
   put("/d/f", "content");
   std::atomic<bool> there = true;
-  proxy.judge([&](const HttpSeen& seen) {
-    if (!seen.target.ends_with("/d")) return HttpFate();
+  proxy.set_handler([&](const ProxyRequest& seen) {
+    if (!seen.target.ends_with("/d")) return ProxyAction();
     if (seen.method == "DELETE") there = false;
-    return HttpFate::status(seen.method == "DELETE" ? 204 : there ? 200 : 404);
+    return ProxyAction::status(seen.method == "DELETE" ? 204 : there ? 200 : 404);
   });
   ASSERT_EQ(fs->stat(ctx, P("/d"))->kind, FileKind::directory);
   EXPECT_EQ(kind(fs->rename(ctx, P("/d"), P("/e"))), "ok");
@@ -336,7 +339,7 @@ TEST_F(S3Faults, ARenameLeavesWhatOthersWroteMeanwhile) {
   const std::unique_ptr<s3::S3FileSystem> others = other();
   for (const char* path : {"/d/x", "/d/y", "/d/sub/z"}) put(path, "old");
   for (const char* path : {"/d/empty", "/d/sub2"}) ASSERT_EQ(kind(fs->mkdir(ctx, P(path), 0755)), "ok");
-  proxy.judge([&, written = std::make_shared<std::atomic<bool>>(false)](const HttpSeen& seen) {
+  proxy.set_handler([&, written = std::make_shared<std::atomic<bool>>(false)](const ProxyRequest& seen) {
     const bool looks_for_all =
         seen.target.find("%2Fe%2F") != std::string::npos && seen.target.find("max-keys") == std::string::npos;
     if (looks_for_all && !written->exchange(true)) {
@@ -344,7 +347,7 @@ TEST_F(S3Faults, ARenameLeavesWhatOthersWroteMeanwhile) {
         EXPECT_EQ(kind(others->write(Context(), P(path), "new", 0, WriteFlag::create)), "ok");
       }
     }
-    return HttpFate();
+    return ProxyAction();
   });
   const auto renamed = fs->rename(ctx, P("/d"), P("/e"));
   ASSERT_EQ(kind(renamed), "io");
@@ -367,11 +370,11 @@ TEST_F(S3ConditionalDelete, TheDeletionsOfARenameAreConditional) {
   open();
   const std::unique_ptr<s3::S3FileSystem> others = other();
   for (const char* path : {"/d/x", "/d/y"}) put(path, "old");
-  proxy.judge([&](const HttpSeen& seen) {
+  proxy.set_handler([&](const ProxyRequest& seen) {
     if (seen.method == "DELETE" && seen.target.ends_with("/d/x")) {
       EXPECT_EQ(kind(others->write(Context(), P("/d/x"), "new", 0, WriteFlag::create)), "ok");
     }
-    return HttpFate();
+    return ProxyAction();
   });
   EXPECT_EQ(kind(fs->rename(ctx, P("/d"), P("/e"))), "io");
   EXPECT_EQ(get("/d/x") + get("/d/y"), "new<not_found>");
@@ -379,10 +382,10 @@ TEST_F(S3ConditionalDelete, TheDeletionsOfARenameAreConditional) {
   config.batch_delete = true;
   open();
   std::atomic<int> conditional = 0;
-  proxy.judge([&](const HttpSeen& seen) {
-    if (seen.body.find("</Key><ETag>") == std::string::npos) return HttpFate();
+  proxy.set_handler([&](const ProxyRequest& seen) {
+    if (seen.body.find("</Key><ETag>") == std::string::npos) return ProxyAction();
     ++conditional;
-    return HttpFate::status(400, error_body("MalformedXML"));
+    return ProxyAction::status(400, error_body("MalformedXML"));
   });
   EXPECT_EQ(kind(fs->rename(ctx, P("/e"), P("/f"))), "ok");
   EXPECT_EQ(conditional, 1);
@@ -397,12 +400,12 @@ TEST_F(S3Faults, AFailedRenameTakesBackItsOwnAlone) {
   for (const char* path : {"/from", "/from/sub", "/to"}) ASSERT_EQ(kind(fs->mkdir(ctx, P(path), 0755)), "ok");
   for (const char* path : {"/from/a", "/from/b"}) put(path, "ours");
   for (const bool others_write : {false, true}) {
-    proxy.judge([&](const HttpSeen& seen) {
-      if (seen.method != "PUT" || !seen.target.ends_with("/to/sub/")) return HttpFate();
+    proxy.set_handler([&](const ProxyRequest& seen) {
+      if (seen.method != "PUT" || !seen.target.ends_with("/to/sub/")) return ProxyAction();
       if (others_write) {
         EXPECT_EQ(kind(others->write(Context(), P("/to/a"), "theirs", 0, WriteFlag::create)), "ok");
       }
-      return HttpFate::status(403, error_body("AccessDenied"));
+      return ProxyAction::status(403, error_body("AccessDenied"));
     });
     EXPECT_EQ(kind(fs->rename(ctx, P("/from"), P("/to"))), "permission_denied");
     EXPECT_EQ(names("/to"), others_write ? std::set<std::string>{"a"} : std::set<std::string>{});

@@ -24,8 +24,8 @@ TEST_F(S3Layout, KeysAreThoseOfTheOriginal) {
 TEST_F(S3Layout, UnencodedListingsAreNotDecoded) {
   config.encoded_chars = "";
   open();
-  proxy.judge([&](const HttpSeen&) {
-    return HttpFate::status(
+  proxy.set_handler([&](const ProxyRequest&) {
+    return ProxyAction::status(
         200, fmt::format("<ListBucketResult><IsTruncated>false</IsTruncated><Contents><Key>{}</Key><Size>1</"
                          "Size><ETag>e</ETag><LastModified>2020-01-01T00:00:00.000Z</LastModified></"
                          "Contents><CommonPrefixes><Prefix>{}</Prefix></CommonPrefixes></ListBucketResult>",
@@ -93,7 +93,7 @@ TEST_F(CaseA35, WalksAskByPagesNotByDirectories) {
         i % 100 == 0 ? "a needle\n" : "hay\n";
   }
   server.put_objects(objects);
-  proxy.judge([](const HttpSeen&) { return HttpFate{.delay_ms = 20}; });
+  proxy.set_handler([](const ProxyRequest&) { return ProxyAction{.delay_ms = 20}; });
   const uint64_t pages = (kObjects + 999) / 1000;
   std::vector<TreeEntry> tree;
   EXPECT_LE(requests_of([&] { tree = *fs->tree(ctx, P("/w"), {}); }), pages + 1);
@@ -111,7 +111,7 @@ TEST_F(CaseA35, WalksAskByPagesNotByDirectories) {
   });
   EXPECT_EQ(found, kObjects / 100);
   EXPECT_LE(asked, kObjects + pages + 2);
-  EXPECT_GE(proxy.most_at_once(), 8U) << "files are read in parallel";
+  EXPECT_GE(proxy.peak_concurrency(), 8U) << "files are read in parallel";
   // Who stops early does not pay for the rest.
   EXPECT_LT(requests_of([&] {
               const auto done =
@@ -155,7 +155,7 @@ TEST_F(S3Layout, CopyAndRenameOfManyCostOneRequestAFileAndPages) {
 TEST_F(S3Layout, RequestsOfOneCallShareFewConnections) {
   config.max_parallel = 4;
   open();
-  proxy.judge([](const HttpSeen&) { return HttpFate{.delay_ms = 5}; });
+  proxy.set_handler([](const ProxyRequest&) { return ProxyAction{.delay_ms = 5}; });
   std::vector<std::string> paths;
   for (int i = 0; i < 100; ++i) paths.push_back("/many/f" + std::to_string(i));
   std::vector<WriteItem> items;
@@ -167,7 +167,7 @@ TEST_F(S3Layout, RequestsOfOneCallShareFewConnections) {
   for (size_t i = 0; i < paths.size(); ++i) EXPECT_EQ(contents[i]->str(), paths[i]);
   for (const std::string& path : paths) EXPECT_EQ(get(path), path);
   EXPECT_GE(proxy.requests(), 400U);
-  EXPECT_EQ(proxy.most_at_once(), 4U);
+  EXPECT_EQ(proxy.peak_concurrency(), 4U);
   EXPECT_LE(proxy.connections(), 4U);
 }
 
@@ -206,10 +206,10 @@ TEST_F(S3Layout, TheBucketMayStandInTheHostsName) {
   open();
   std::string target;
   std::string head;
-  proxy.judge([&](const HttpSeen& seen) {
+  proxy.set_handler([&](const ProxyRequest& seen) {
     target = seen.target;
     head = seen.head;
-    return HttpFate::status(404, "<Error><Code>NoSuchKey</Code></Error>");
+    return ProxyAction::status(404, "<Error><Code>NoSuchKey</Code></Error>");
   });
   (void)fs->read(ctx, P("/a b"), 0, 0).has_value();
   EXPECT_NE(head.find("Host: test-bucket.localhost:"), std::string::npos) << head;
@@ -221,9 +221,9 @@ TEST_F(S3Layout, DeletesKeyByKeyWhereAStoreKnowsNoBatches) {
   open();
   for (int i = 0; i < 30; ++i) put("/d/f" + std::to_string(i), "x");
   std::atomic<bool> batch{false};
-  proxy.judge([&](const HttpSeen& seen) {
+  proxy.set_handler([&](const ProxyRequest& seen) {
     if (seen.method == "POST") batch = true;
-    return HttpFate();
+    return ProxyAction();
   });
   EXPECT_EQ(kind(fs->remove_all(ctx, P("/d"))), "ok");
   EXPECT_TRUE(names("/").empty());
@@ -234,10 +234,10 @@ TEST_F(S3Layout, ContentTypesFollowTheNameWhereAsked) {
   config.detect_content_type = true;
   open();
   std::string type;
-  proxy.judge([&](const HttpSeen& seen) {
+  proxy.set_handler([&](const ProxyRequest& seen) {
     const size_t at = seen.head.find("content-type: ");
     if (seen.method == "PUT") type = seen.head.substr(at + 14, seen.head.find("\r\n", at) - at - 14);
-    return HttpFate();
+    return ProxyAction();
   });
   put("/a.md", "x");
   EXPECT_EQ(type, "text/markdown");

@@ -148,8 +148,8 @@ TEST_F(S3Mounts, ASearchComparesWhatIsCachedByTheListing) {
 
 TEST_F(S3Mounts, MetricsTellWhatTheStoreWasAsked) {
   start(mount("/s3", config.prefix) + "      - {path: /memory, type: memfs}\n", "      provider: embedded\n");
-  proxy.judge([first = std::make_shared<std::atomic<bool>>(true)](const HttpSeen&) {
-    return first->exchange(false) ? HttpFate::status(503) : HttpFate();
+  proxy.set_handler([first = std::make_shared<std::atomic<bool>>(true)](const ProxyRequest&) {
+    return first->exchange(false) ? ProxyAction::status(503) : ProxyAction();
   });
   write("/s3/f.md", "twelve bytes");
   EXPECT_EQ(kind(instance_->fs().copy(ctx, P("/s3/f.md"), P("/s3/g.md"))), "ok");

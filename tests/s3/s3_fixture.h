@@ -17,8 +17,8 @@
 
 namespace ragfs::s3_test {
 
-using proxy_test::HttpFate;
-using proxy_test::HttpSeen;
+using proxy_test::ProxyAction;
+using proxy_test::ProxyRequest;
 
 // The paths of tests are literals in their one spelling.
 inline PathView P(std::string_view text) { return PathView::from_normal(text); }

@@ -149,16 +149,16 @@ void S3Server::backdate_object(const std::string& key) const {
 }
 
 std::unique_ptr<proxy_test::HttpProxy> S3Server::hierarchical_proxy() const {
-  using proxy_test::HttpFate;
+  using proxy_test::ProxyAction;
   struct Written {
     Mutex mutex;
     std::set<std::string> keys RAGFS_GUARDED_BY(mutex);  // includes deleted keys
   };
   auto proxy = std::make_unique<proxy_test::HttpProxy>(port_);
-  proxy->judge([this, written = std::make_shared<Written>()](const proxy_test::HttpSeen& seen) {
-    if (seen.method != "PUT") return HttpFate();
+  proxy->set_handler([this, written = std::make_shared<Written>()](const proxy_test::ProxyRequest& seen) {
+    if (seen.method != "PUT") return ProxyAction();
     const auto conflict = [](const std::string& code) {
-      return HttpFate::status(409, "<Error><Code>" + code + "</Code></Error>");
+      return ProxyAction::status(409, "<Error><Code>" + code + "</Code></Error>");
     };
     const std::string key = object_key(seen.target);
     const MutexLock lock(written->mutex);
@@ -171,7 +171,7 @@ std::unique_ptr<proxy_test::HttpProxy> S3Server::hierarchical_proxy() const {
       if (has_object(*child)) return conflict("ExistingObjectIsDirectory");
     }
     keys.insert(key);
-    return HttpFate();
+    return ProxyAction();
   });
   return proxy;
 }

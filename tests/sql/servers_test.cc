@@ -53,7 +53,7 @@ TEST_P(CaseA44, SessionsThatTheServerEndedAreReplaced) {
   for (int i = 0; i < 4; ++i) readers.emplace_back([&] { EXPECT_EQ(get("/f"), "x"); });
   for (std::thread& reader : readers) reader.join();
   const bool postgres = GetParam() == Database::postgresql;
-  const sql::Answer sessions = SqlServer::run(
+  const sql::QueryResult sessions = SqlServer::run(
       config_, postgres
                    ? "SELECT pid::bigint FROM pg_stat_activity WHERE datname = current_database() AND "
                      "pid <> pg_backend_pid()"
@@ -157,7 +157,7 @@ TEST_P(SqlServers, TwoProcessesLeaveNoOrphans) {
   done = true;
   for (std::thread& writer : writers) writer.join();
   EXPECT_GT(made.load(), 0);
-  const sql::Answer orphans =
+  const sql::QueryResult orphans =
       SqlServer::run(config_,
                      "SELECT path FROM files f WHERE path <> '/' AND dir <> '/' AND NOT EXISTS "
                      "(SELECT 1 FROM files p WHERE p.is_dir = 1 AND p.path = substr(f.dir, 1, length(f.dir) - 1))");

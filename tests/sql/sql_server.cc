@@ -203,7 +203,7 @@ SqlConfig SqlServer::fresh_config() {
   return config;
 }
 
-sql::Answer SqlServer::run(const SqlConfig& config, std::string_view statement) {
+sql::QueryResult SqlServer::run(const SqlConfig& config, std::string_view statement) {
   const auto connection = connect(config);
   if (!connection) throw std::runtime_error(connection.error().text());
   auto answer = (*connection)->run(statement, {}, Deadline::in_ms(60'000));

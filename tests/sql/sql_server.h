@@ -27,7 +27,7 @@ class SqlServer {
   // An empty database that no other call gives.
   SqlConfig fresh_config();
   // As another client of that database. Throws what the server refuses.
-  static sql::Answer run(const SqlConfig& config, std::string_view statement);
+  static sql::QueryResult run(const SqlConfig& config, std::string_view statement);
 
   void start();  // the same port and directory
   void kill();   // at once, as in a crash

@@ -1,5 +1,5 @@
-// feed_in_pieces: gives bytes to a RESP parser as a socket would, for its unit test and its fuzzer.
-// Thread-safety: a pure function over what it is given.
+// Feeds bytes to a RespParser in chunks, as a socket would. Used by the parser's unit test and fuzzer.
+// Thread-safety: keeps no state.
 #pragma once
 
 #include <algorithm>
@@ -11,12 +11,13 @@
 
 namespace ragfs::redis {
 
-// `bytes` in pieces of `piece` at most; each whole reply goes to `take`. False when the parser refuses them.
-template <typename Take>
-bool feed_in_pieces(RespParser& parser, std::string_view bytes, size_t piece, const Take& take) {
+// Feeds at most `chunk_size` bytes at a time and passes each complete reply to `on_reply`. Returns false on a parse
+// error.
+template <typename OnReply>
+bool feed_in_chunks(RespParser& parser, std::string_view bytes, size_t chunk_size, const OnReply& on_reply) {
   while (!bytes.empty()) {
     const std::span<char> space = parser.space();
-    const size_t count = std::min({piece, bytes.size(), space.size()});
+    const size_t count = std::min({chunk_size, bytes.size(), space.size()});
     if (count == 0) return false;
     std::memcpy(space.data(), bytes.data(), count);
     parser.commit(count);
@@ -25,7 +26,7 @@ bool feed_in_pieces(RespParser& parser, std::string_view bytes, size_t piece, co
       auto reply = parser.next();
       if (!reply) return false;
       if (!reply->has_value()) break;
-      take(**reply);
+      on_reply(**reply);
     }
   }
   return true;

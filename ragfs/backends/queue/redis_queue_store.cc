@@ -8,15 +8,16 @@
 #include <utility>
 
 #include "ragfs/backends/queue/message_text.h"
-#include "ragfs/clock.h"
 #include "ragfs/base/random.h"
+#include "ragfs/clock.h"
 
 namespace ragfs::redis {
 namespace {
 
 constexpr int64_t kTimeoutMs = 2'000;
 
-// KEYS: names, message, pending, meta. ARGV: queue, id, message, now. False without the queue.
+// KEYS: names, message, pending, meta. ARGV: queue, message ID, message, current time.
+// Returns false if the queue does not exist.
 constexpr std::string_view kPush = R"lua(
 if redis.call('SISMEMBER', KEYS[1], ARGV[1]) == 0 then return false end
 if redis.call('SET', KEYS[2], ARGV[3], 'NX') then
@@ -26,9 +27,10 @@ end
 return 1
 )lua";
 
-// KEYS: names, pending, processing, sign of life. ARGV: queue, what messages' keys begin with, instance, how long the
-// sign counts, the seconds after which a reader is late ('0': never), another id for what such a reader has. The
-// message, '' when there is none, false without the queue. Redis may have evicted a message.
+// KEYS: names, pending, processing, heartbeat.
+// ARGV: queue, message key prefix, instance ID, heartbeat TTL in ms, visibility timeout in seconds ('0' = none), new ID
+// for a redelivered message.
+// Returns the message, '' if the queue is empty, or false if it does not exist. Skips messages that Redis has evicted.
 constexpr std::string_view kTake = R"lua(
 if redis.call('SISMEMBER', KEYS[1], ARGV[1]) == 0 then return false end
 redis.call('SET', KEYS[4], '1', 'PX', ARGV[4])
@@ -41,14 +43,14 @@ while ARGV[5] ~= '0' do
   local message = redis.call('GET', ARGV[2] .. old)
   local first, last = string.find(message or '', '"' .. old .. '"', 1, true)
   if first then
-    -- The late reader's acknowledgement names a message that is no more.
+    -- Assign a new ID, so that a late acknowledgement from the previous consumer has no effect.
     message = string.sub(message, 1, first) .. ARGV[6] .. string.sub(message, last)
     redis.call('DEL', ARGV[2] .. old)
     redis.call('SET', ARGV[2] .. ARGV[6], message)
     redis.call('ZADD', KEYS[3], now, ARGV[6] .. '|' .. ARGV[3])
     return message
   end
-  -- No message: taken anew, so that it keeps none of the others back.
+  -- The message is malformed. Restart its timeout, so that it does not block the others.
   if message then redis.call('ZADD', KEYS[3], now, late) end
 end
 local id = redis.call('LPOP', KEYS[2])
@@ -63,7 +65,7 @@ end
 return ''
 )lua";
 
-// KEYS: names, processing, message. ARGV: queue, id.
+// KEYS: names, processing, message. ARGV: queue, message ID.
 constexpr std::string_view kAcknowledge = R"lua(
 if redis.call('SISMEMBER', KEYS[1], ARGV[1]) == 0 then return false end
 for _, member in ipairs(redis.call('ZRANGE', KEYS[2], 0, -1)) do
@@ -75,7 +77,7 @@ end
 return 0
 )lua";
 
-// KEYS: pending, processing. ARGV: what messages' keys begin with.
+// KEYS: pending, processing. ARGV: message key prefix.
 constexpr std::string_view kClear = R"lua(
 for _, id in ipairs(redis.call('LRANGE', KEYS[1], 0, -1)) do redis.call('DEL', ARGV[1] .. id) end
 for _, member in ipairs(redis.call('ZRANGE', KEYS[2], 0, -1)) do
@@ -84,23 +86,23 @@ end
 return redis.call('DEL', KEYS[1], KEYS[2])
 )lua";
 
-// KEYS: leader. ARGV: instance, how long it leads.
-constexpr std::string_view kLead = R"lua(
+// Acquires or renews the leadership, and returns 1 on success. KEYS: leader. ARGV: instance ID, TTL in ms.
+constexpr std::string_view kElectLeader = R"lua(
 local leader = redis.call('GET', KEYS[1]) or ARGV[1]
 if leader ~= ARGV[1] then return 0 end
 redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2])
 return 1
 )lua";
 
-// KEYS: processing, pending. ARGV: members of processing, the latest first: each goes to the front.
-constexpr std::string_view kPutBack = R"lua(
+// Moves messages to the front of the queue. KEYS: processing, pending. ARGV: members of processing, newest first.
+constexpr std::string_view kRequeue = R"lua(
 for _, member in ipairs(ARGV) do
   if redis.call('ZREM', KEYS[1], member) == 1 then redis.call('LPUSH', KEYS[2], (string.match(member, '^[^|]*'))) end
 end
 return 1
 )lua";
 
-std::unexpected<Error> missing(std::string_view queue) {
+std::unexpected<Error> queue_not_found(std::string_view queue) {
   return fail(ErrorCode::not_found, fmt::format("queue '{}' not found", queue));
 }
 
@@ -108,7 +110,7 @@ std::unexpected<Error> io_error(const Error& error) { return fail(ErrorCode::io,
 
 int64_t now_secs() { return Clock::system().wall_ns() / kNsPerSec; }
 
-std::string id_in(std::string_view member) { return std::string(member.substr(0, member.find('|'))); }
+std::string message_id_of(std::string_view member) { return std::string(member.substr(0, member.find('|'))); }
 
 }  // namespace
 
@@ -121,38 +123,38 @@ RedisQueueStore::RedisQueueStore(std::shared_ptr<RedisClient> redis, std::string
       take_(kTake),
       acknowledge_(kAcknowledge),
       clear_(kClear),
-      lead_(kLead),
-      put_back_(kPutBack),
+      elect_leader_(kElectLeader),
+      requeue_(kRequeue),
       fork_guard_([this] { reset_in_child(); }) {
   start_heartbeat();
 }
 
 void RedisQueueStore::start_heartbeat() {
   const MutexLock lock(mutex_);
-  if (!keeper_.joinable()) keeper_ = std::thread([this] { keep_alive(); });
+  if (!heartbeat_thread_.joinable()) heartbeat_thread_ = std::thread([this] { heartbeat_loop(); });
 }
 
 void RedisQueueStore::reset_in_child() {
-  abandon(&mutex_, &changed_, &taken_, &keeper_);
+  abandon(&mutex_, &changed_, &taken_, &heartbeat_thread_);
   instance_ = random_uuid();
 }
 
 RedisQueueStore::~RedisQueueStore() {
-  if (!keeper_.joinable()) return;  // a child that took no message
+  if (!heartbeat_thread_.joinable()) return;  // a forked child that never called take()
   {
     const MutexLock lock(mutex_);
     stopping_ = true;
     changed_.notify_all();
   }
-  keeper_.join();
+  heartbeat_thread_.join();
   (void)call({"DEL", alive_key(instance_)});
   const std::string leader = prefix_ + "recovery:leader";
-  const auto leads = call({"GET", leader});
-  if (leads && leads->text.view() == instance_) (void)call({"DEL", leader});
+  const auto is_leader = call({"GET", leader});
+  if (is_leader && is_leader->text.view() == instance_) (void)call({"DEL", leader});
 }
 
-std::string RedisQueueStore::key(std::string_view queue, std::string_view what) const {
-  return fmt::format("{}{}:{}", prefix_, queue, what);
+std::string RedisQueueStore::key(std::string_view queue, std::string_view suffix) const {
+  return fmt::format("{}{}:{}", prefix_, queue, suffix);
 }
 
 std::string RedisQueueStore::alive_key(std::string_view instance) const {
@@ -160,26 +162,26 @@ std::string RedisQueueStore::alive_key(std::string_view instance) const {
 }
 
 Result<RespValue> RedisQueueStore::call(std::initializer_list<std::string_view> words) {
-  auto answer = redis_->call(words, Repeat::yes, Deadline::in_ms(kTimeoutMs));
-  if (!answer) return io_error(answer.error());
-  return answer;
+  auto reply = redis_->call(words, Repeat::yes, Deadline::in_ms(kTimeoutMs));
+  if (!reply) return io_error(reply.error());
+  return reply;
 }
 
 Result<RespValue> RedisQueueStore::run(const RedisScript& script, std::string_view queue,
                                        const std::vector<std::string>& keys,
                                        const std::vector<std::string>& arguments) {
-  // A message must not be taken twice for one caller; every other script may run again.
+  // Retrying the take script could dequeue a second message. The other scripts are idempotent.
   const Repeat repeat = &script == &take_ ? Repeat::no : Repeat::yes;
-  auto answer = redis_->run(script, keys, arguments, repeat, Deadline::in_ms(kTimeoutMs));
-  if (!answer) return io_error(answer.error());
-  if (answer->is_null()) return missing(queue);
-  return answer;
+  auto reply = redis_->run(script, keys, arguments, repeat, Deadline::in_ms(kTimeoutMs));
+  if (!reply) return io_error(reply.error());
+  if (reply->is_null()) return queue_not_found(queue);
+  return reply;
 }
 
 Result<void> RedisQueueStore::check_exists(std::string_view queue) {
-  const auto there = exists(queue);
-  if (!there) return std::unexpected(there.error());
-  if (!*there) return missing(queue);
+  const auto found = exists(queue);
+  if (!found) return std::unexpected(found.error());
+  if (!*found) return queue_not_found(queue);
   return {};
 }
 
@@ -188,8 +190,8 @@ Result<void> RedisQueueStore::create(std::string_view queue) {
   if (!added) return std::unexpected(added.error());
   if (added->integer == 0) return fail(ErrorCode::already_exists, fmt::format("queue '{}' already exists", queue));
   const std::string now = std::to_string(now_secs());
-  const auto noted = call({"HSET", key(queue, "meta"), "created_at", now, "last_updated", now});
-  if (!noted) return std::unexpected(noted.error());
+  const auto stored = call({"HSET", key(queue, "meta"), "created_at", now, "last_updated", now});
+  if (!stored) return std::unexpected(stored.error());
   return {};
 }
 
@@ -208,7 +210,7 @@ Result<bool> RedisQueueStore::exists(std::string_view queue) {
   return member->integer == 1;
 }
 
-Result<void> RedisQueueStore::empty(std::string_view queue) {
+Result<void> RedisQueueStore::delete_messages(std::string_view queue) {
   forget(queue);
   const auto cleared = run(clear_, queue, {key(queue, "pending"), key(queue, "processing")}, {key(queue, "msg:")});
   if (!cleared) return std::unexpected(cleared.error());
@@ -221,11 +223,11 @@ Result<uint64_t> RedisQueueStore::remove(std::string_view queue) {
   uint64_t removed = 0;
   for (const std::string& name : *all) {
     if (!is_queue_or_below(name, queue)) continue;
-    // Its name first: from then on nothing is pushed.
+    // Remove the name first, so that concurrent pushes fail.
     const auto taken = call({"SREM", prefix_ + "names", name});
     if (!taken) return std::unexpected(taken.error());
-    if (auto emptied = empty(name); !emptied) return std::unexpected(std::move(emptied.error()));
-    if (auto gone = call({"DEL", key(name, "meta")}); !gone) return std::unexpected(std::move(gone.error()));
+    if (auto emptied = delete_messages(name); !emptied) return std::unexpected(std::move(emptied.error()));
+    if (auto deleted = call({"DEL", key(name, "meta")}); !deleted) return std::unexpected(std::move(deleted.error()));
     ++removed;
   }
   return removed;
@@ -243,7 +245,7 @@ Result<std::optional<QueueMessage>> RedisQueueStore::take(std::string_view queue
   start_heartbeat();
   const auto taken =
       run(take_, queue, {prefix_ + "names", key(queue, "pending"), key(queue, "processing"), alive_key(instance_)},
-          {std::string(queue), key(queue, "msg:"), instance_, std::to_string(times_.alive_ms),
+          {std::string(queue), key(queue, "msg:"), instance_, std::to_string(times_.heartbeat_ttl_ms),
            std::to_string(times_.visibility_timeout_secs), random_uuid()});
   if (!taken) return std::unexpected(taken.error());
   if (taken->text.empty()) return std::optional<QueueMessage>();
@@ -255,8 +257,8 @@ Result<std::optional<QueueMessage>> RedisQueueStore::take(std::string_view queue
 }
 
 Result<std::optional<QueueMessage>> RedisQueueStore::peek(std::string_view queue) {
-  if (auto there = check_exists(queue); !there) return std::unexpected(std::move(there.error()));
-  // Past what was taken and acknowledged meanwhile, and what was evicted.
+  if (auto found = check_exists(queue); !found) return std::unexpected(std::move(found.error()));
+  // Skip messages that were evicted or have just been acknowledged.
   for (int index = 0;; ++index) {
     const auto id = call({"LINDEX", key(queue, "pending"), std::to_string(index)});
     if (!id) return std::unexpected(id.error());
@@ -271,8 +273,8 @@ Result<std::optional<QueueMessage>> RedisQueueStore::peek(std::string_view queue
 }
 
 Result<std::vector<QueueMessage>> RedisQueueStore::messages(std::string_view queue) {
-  if (auto there = check_exists(queue); !there) return std::unexpected(std::move(there.error()));
-  // In this order a message that is being taken is seen twice rather than never.
+  if (auto found = check_exists(queue); !found) return std::unexpected(std::move(found.error()));
+  // Read pending first, so that a message that is dequeued concurrently appears in both lists rather than in neither.
   const auto pending = call({"LRANGE", key(queue, "pending"), "0", "-1"});
   if (!pending) return std::unexpected(pending.error());
   const auto processing = call({"ZRANGE", key(queue, "processing"), "0", "-1"});
@@ -281,17 +283,17 @@ Result<std::vector<QueueMessage>> RedisQueueStore::messages(std::string_view que
   std::set<std::string> seen;
   for (const RespValue* part : {&*processing, &*pending}) {
     for (const RespValue& member : part->items) {
-      const std::string id = id_in(member.text.view());
+      const std::string id = message_id_of(member.text.view());
       if (seen.insert(id).second) keys.push_back(key(queue, "msg:" + id));
     }
   }
   std::vector<Words> commands;
   for (const std::string& name : keys) commands.push_back({"GET", name});
   std::vector<QueueMessage> messages;
-  for (const auto& answer : redis_->call_many(commands, Repeat::yes, Deadline::in_ms(kTimeoutMs))) {
-    if (!answer) return io_error(answer.error());
-    if (answer->is_null()) continue;
-    auto message = parse_message(answer->text.view());
+  for (const auto& reply : redis_->call_many(commands, Repeat::yes, Deadline::in_ms(kTimeoutMs))) {
+    if (!reply) return io_error(reply.error());
+    if (reply->is_null()) continue;
+    auto message = parse_message(reply->text.view());
     if (!message) return std::unexpected(std::move(message.error()));
     messages.push_back(std::move(*message));
   }
@@ -299,7 +301,7 @@ Result<std::vector<QueueMessage>> RedisQueueStore::messages(std::string_view que
 }
 
 Result<QueueStatus> RedisQueueStore::status(std::string_view queue) {
-  if (auto there = check_exists(queue); !there) return std::unexpected(std::move(there.error()));
+  if (auto found = check_exists(queue); !found) return std::unexpected(std::move(found.error()));
   const auto pending = call({"LLEN", key(queue, "pending")});
   if (!pending) return std::unexpected(pending.error());
   const auto processing = call({"ZCARD", key(queue, "processing")});
@@ -308,8 +310,8 @@ Result<QueueStatus> RedisQueueStore::status(std::string_view queue) {
 }
 
 Result<void> RedisQueueStore::clear(std::string_view queue) {
-  if (auto there = check_exists(queue); !there) return there;
-  return empty(queue);
+  if (auto found = check_exists(queue); !found) return found;
+  return delete_messages(queue);
 }
 
 Result<void> RedisQueueStore::acknowledge(std::string_view queue, std::string_view id) {
@@ -327,10 +329,10 @@ void RedisQueueStore::forget(std::string_view queue) {
   std::erase_if(taken_, [&](const auto& entry) { return entry.second == queue; });
 }
 
-void RedisQueueStore::keep_alive() {
+void RedisQueueStore::heartbeat_loop() {
   while (true) {
-    beat();
-    const Deadline next = Deadline::in_ms(times_.beat_ms);
+    heartbeat();
+    const Deadline next = Deadline::in_ms(times_.heartbeat_interval_ms);
     const MutexLock lock(mutex_);
     while (!stopping_ && changed_.wait_until(mutex_, next)) {
     }
@@ -338,53 +340,53 @@ void RedisQueueStore::keep_alive() {
   }
 }
 
-void RedisQueueStore::beat() {
-  const std::string alive_ms = std::to_string(times_.alive_ms);
-  if (!call({"SET", alive_key(instance_), "1", "PX", alive_ms})) return;
-  const auto leads = run(lead_, "", {prefix_ + "recovery:leader"}, {instance_, alive_ms});
+void RedisQueueStore::heartbeat() {
+  const std::string heartbeat_ttl_ms = std::to_string(times_.heartbeat_ttl_ms);
+  if (!call({"SET", alive_key(instance_), "1", "PX", heartbeat_ttl_ms})) return;
+  const auto is_leader = run(elect_leader_, "", {prefix_ + "recovery:leader"}, {instance_, heartbeat_ttl_ms});
   const auto queues = names();
-  if (!leads || !queues) return;
+  if (!is_leader || !queues) return;
   for (const std::string& queue : *queues) {
-    if (!recover(queue, leads->integer == 1)) return;  // the next beat goes on
+    if (!recover(queue, is_leader->integer == 1)) return;  // retried at the next heartbeat
   }
 }
 
-Result<bool> RedisQueueStore::lives(std::string_view instance, std::map<std::string, bool, std::less<>>& known) {
+Result<bool> RedisQueueStore::is_alive(std::string_view instance, std::map<std::string, bool, std::less<>>& known) {
   const auto at = known.find(instance);
   if (at != known.end()) return at->second;
-  const auto sign = call({"EXISTS", alive_key(instance)});
-  if (!sign) return std::unexpected(sign.error());
-  return known.emplace(instance, sign->integer == 1).first->second;
+  const auto reply = call({"EXISTS", alive_key(instance)});
+  if (!reply) return std::unexpected(reply.error());
+  return known.emplace(instance, reply->integer == 1).first->second;
 }
 
-Result<bool> RedisQueueStore::is_here(std::string_view queue, std::string_view member) {
+Result<bool> RedisQueueStore::is_in_progress(std::string_view queue, std::string_view member) {
   {
     const MutexLock lock(mutex_);
-    if (taken_.contains(id_in(member))) return true;
+    if (taken_.contains(message_id_of(member))) return true;
   }
   const auto score = call({"ZSCORE", key(queue, "processing"), member});
   if (!score) return std::unexpected(score.error());
   int64_t taken_at_secs = now_secs();
   (void)std::from_chars(score->text.data(), score->text.data() + score->text.size(), taken_at_secs);
-  return taken_at_secs + times_.lost_secs >= now_secs();
+  return taken_at_secs + times_.lost_reply_secs >= now_secs();
 }
 
-Result<void> RedisQueueStore::recover(const std::string& queue, bool leads) {
+Result<void> RedisQueueStore::recover(const std::string& queue, bool is_leader) {
   const auto members = call({"ZREVRANGE", key(queue, "processing"), "0", "-1"});
   if (!members) return std::unexpected(members.error());
   std::map<std::string, bool, std::less<>> known;
-  std::vector<std::string> back;
+  std::vector<std::string> abandoned;
   for (const RespValue& item : members->items) {
     const std::string_view member = item.text.view();
     const std::string_view instance = member.substr(std::min(member.find('|'), member.size() - 1) + 1);
     const bool ours = instance == instance_;
-    if (!ours && !leads) continue;
-    const auto worked_on = ours ? is_here(queue, member) : lives(instance, known);
-    if (!worked_on) return std::unexpected(worked_on.error());
-    if (!*worked_on) back.emplace_back(member);
+    if (!ours && !is_leader) continue;
+    const auto in_progress = ours ? is_in_progress(queue, member) : is_alive(instance, known);
+    if (!in_progress) return std::unexpected(in_progress.error());
+    if (!*in_progress) abandoned.emplace_back(member);
   }
-  if (back.empty()) return {};
-  const auto done = run(put_back_, queue, {key(queue, "processing"), key(queue, "pending")}, back);
+  if (abandoned.empty()) return {};
+  const auto done = run(requeue_, queue, {key(queue, "processing"), key(queue, "pending")}, abandoned);
   if (!done) return std::unexpected(done.error());
   return {};
 }

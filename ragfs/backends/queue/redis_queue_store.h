@@ -1,10 +1,12 @@
-// RedisQueueStore: queues in Redis, for all processes of a service name, under the original's keys (docs/formats.md).
+// RedisQueueStore: message queues in Redis, shared by all processes with the same service name. The keys are those of
+// upstream RAGFS (docs/formats.md).
 //
-// At least once: who takes messages shows every ten seconds that it lives. When it does not for half a minute, one of
-// the others, the leader, puts what it has not acknowledged back to the front of the queue. So does a store with what
-// it may have taken when the answer was lost. Bounds: none of its own but memory for the ids that are being worked on.
-// A child of fork() is another consumer: it has its own instance ID, and starts its heartbeat with its first take().
-// Thread-safety: all methods may be called from any thread; no mutex is held while Redis is asked.
+// Delivery is at least once. Each consumer refreshes a heartbeat key. When that key expires, an elected leader moves
+// the consumer's unacknowledged messages back to the front of the queue. A consumer also requeues its own messages if
+// the reply to take() was lost. Queue length is not limited.
+//
+// A child of fork() is a separate consumer. It gets a new instance ID and starts its heartbeat at its first take().
+// Thread-safety: all methods may be called from any thread. No mutex is held during a Redis call.
 #pragma once
 
 #include <map>
@@ -24,16 +26,17 @@ namespace ragfs::redis {
 class RedisQueueStore final : public QueueStore {
  public:
   struct Times {
-    int64_t beat_ms = 10'000;   // between two signs of life, and two looks for what the dead have left
-    int64_t alive_ms = 30'000;  // how long a sign counts
-    int64_t lost_secs = 10;     // a message that was taken so long ago and never arrived here is not on its way
-    int64_t visibility_timeout_secs = 0;  // as in QueueConfig; 0 = who lives keeps what it has taken
+    int64_t heartbeat_interval_ms = 10'000;  // interval between heartbeats, each of which also runs recovery
+    int64_t heartbeat_ttl_ms = 30'000;       // lifetime of the heartbeat and leader keys
+    int64_t lost_reply_secs = 10;            // time after which a missing reply to take() is considered lost
+    int64_t visibility_timeout_secs = 0;     // see QueueConfig; 0 = a live consumer keeps its messages indefinitely
   };
 
   RedisQueueStore(std::shared_ptr<RedisClient> redis, std::string_view service_name)
       : RedisQueueStore(std::move(redis), service_name, Times()) {}
   RedisQueueStore(std::shared_ptr<RedisClient> redis, std::string_view service_name, Times times);
-  // What it has not acknowledged is free for others at once.
+  // Deletes the heartbeat key, so that other consumers can recover unacknowledged messages without waiting for it to
+  // expire.
   ~RedisQueueStore() override;
 
   Result<void> create(std::string_view queue) override;
@@ -49,40 +52,41 @@ class RedisQueueStore final : public QueueStore {
   Result<void> acknowledge(std::string_view queue, std::string_view id) override;
 
  private:
-  std::string key(std::string_view queue, std::string_view what) const;
+  std::string key(std::string_view queue, std::string_view suffix) const;
   std::string alive_key(std::string_view instance) const;
-  // Errors: io; not_found when Redis says that there is no such queue.
+  // Errors: io. run() also returns not_found if the script reports that the queue does not exist.
   Result<RespValue> call(std::initializer_list<std::string_view> words);
   Result<RespValue> run(const RedisScript& script, std::string_view queue, const std::vector<std::string>& keys,
                         const std::vector<std::string>& arguments);
   Result<void> check_exists(std::string_view queue);
-  Result<void> empty(std::string_view queue);
+  Result<void> delete_messages(std::string_view queue);
   void start_heartbeat();
   void reset_in_child();
-  void keep_alive();
-  void beat();
-  // Puts back what nobody works on; of others only when it `leads`.
-  Result<void> recover(const std::string& queue, bool leads);
-  // Whether a message that this store took has arrived, or may still.
-  Result<bool> is_here(std::string_view queue, std::string_view member);
-  Result<bool> lives(std::string_view instance, std::map<std::string, bool, std::less<>>& known);
+  void heartbeat_loop();
+  void heartbeat();
+  // Requeues abandoned messages. Only the leader examines the messages of other consumers.
+  Result<void> recover(const std::string& queue, bool is_leader);
+  // Returns true if this store has received the message, or if the reply may still arrive.
+  Result<bool> is_in_progress(std::string_view queue, std::string_view member);
+  Result<bool> is_alive(std::string_view instance, std::map<std::string, bool, std::less<>>& known);
   void forget(std::string_view queue);
 
   const std::shared_ptr<RedisClient> redis_;
-  const std::string prefix_;  // of all keys
+  const std::string prefix_;  // common prefix of all keys
   std::string instance_;      // UUID; changes only during fork()
   const Times times_;
   const RedisScript push_;
   const RedisScript take_;
   const RedisScript acknowledge_;
   const RedisScript clear_;
-  const RedisScript lead_;
-  const RedisScript put_back_;
+  const RedisScript elect_leader_;
+  const RedisScript requeue_;
   Mutex mutex_;
   CondVar changed_;
   bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
-  std::map<std::string, std::string, std::less<>> taken_ RAGFS_GUARDED_BY(mutex_);  // queue by id
-  std::thread keeper_;                                                              // started under mutex_
+  std::map<std::string, std::string, std::less<>> taken_
+      RAGFS_GUARDED_BY(mutex_);   // unacknowledged message ID -> queue
+  std::thread heartbeat_thread_;  // started under mutex_
   const ForkGuard fork_guard_;
 };
 

@@ -13,19 +13,19 @@
 
 #include "ragfs/backends/queue/message_text.h"
 #include "ragfs/backends/queue/queue_store.h"
-#include "ragfs/clock.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
 #include "ragfs/clients/sql/pool.h"
 #include "ragfs/clients/sql/sqlite_connection.h"
+#include "ragfs/clock.h"
 
 namespace ragfs {
 namespace {
 
-using sql::Answer;
 using sql::Connection;
 using sql::Param;
+using sql::QueryResult;
 
 constexpr std::string_view kBegin = "BEGIN IMMEDIATE";
 
@@ -124,12 +124,13 @@ class SqliteQueueStore final : public QueueStore {
 
  private:
   static Result<std::unique_ptr<Connection>> connect(const QueueConfig& config);
-  static Result<Answer> run(Connection& connection, std::string_view statement, std::initializer_list<Param> params) {
+  static Result<QueryResult> run(Connection& connection, std::string_view statement,
+                                 std::initializer_list<Param> params) {
     return connection.run(statement, {params.begin(), params.size()}, Deadline::never());
   }
   Deadline patience() const { return Deadline::in_ms(config_.busy_timeout_ms); }
   // One statement that changes nothing.
-  Result<Answer> ask(std::string_view statement, std::initializer_list<Param> params);
+  Result<QueryResult> ask(std::string_view statement, std::initializer_list<Param> params);
   // `act` in a transaction, committed unless it fails.
   template <typename Act>
   std::invoke_result_t<Act, Connection&> change(Act act);
@@ -156,7 +157,7 @@ Result<std::unique_ptr<Connection>> SqliteQueueStore::connect(const QueueConfig&
   return std::unique_ptr<Connection>(std::move(*opened));
 }
 
-Result<Answer> SqliteQueueStore::ask(std::string_view statement, std::initializer_list<Param> params) {
+Result<QueryResult> SqliteQueueStore::ask(std::string_view statement, std::initializer_list<Param> params) {
   auto connection = pool_.take(patience(), false);
   if (!connection) return std::unexpected(std::move(connection.error()));
   return run(**connection, statement, params);

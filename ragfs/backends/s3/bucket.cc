@@ -7,7 +7,7 @@
 namespace ragfs::s3 {
 namespace {
 
-ObjectMeta meta_from(const HttpAnswer& answer, uint64_t size) {
+ObjectMeta meta_from(const HttpResponse& answer, uint64_t size) {
   ObjectMeta meta;
   meta.size = size;
   meta.mtime_ns = parse_http_time(answer.header("last-modified"));

@@ -69,7 +69,7 @@ bool is_token_error(std::string_view code) {
 Endpoint::Endpoint(const S3Config& given, std::unique_ptr<CredentialSource> source)
     : config(given),
       credentials(std::move(source)),
-      lanes({given.connect_timeout_ms, given.ca_file}, static_cast<size_t>(given.max_calls)) {
+      sessions({given.connect_timeout_ms, given.ca_file}, static_cast<size_t>(given.max_calls)) {
   std::string_view rest = config.endpoint;
   std::string scheme = config.disable_tls ? "http://" : "https://";
   if (const size_t at = rest.find("://"); at != std::string_view::npos) {
@@ -143,9 +143,9 @@ Error error_of(const S3Answer& answer, std::string_view what, const S3Config& co
 }
 
 Result<ObjectCalls> ObjectCalls::begin(Endpoint& endpoint, const Context& ctx) {
-  Result<LanePool::Taken> lane = endpoint.lanes.take(ctx.deadline);
-  if (!lane) return std::unexpected(std::move(lane.error()));
-  return ObjectCalls(endpoint, ctx, *std::move(lane));
+  Result<HttpSessionPool::Lease> session = endpoint.sessions.acquire(ctx.deadline);
+  if (!session) return std::unexpected(std::move(session.error()));
+  return ObjectCalls(endpoint, ctx, *std::move(session));
 }
 
 Result<ObjectCalls> ObjectCalls::begin(Endpoint& endpoint, TrackedCall& call) {
@@ -154,8 +154,8 @@ Result<ObjectCalls> ObjectCalls::begin(Endpoint& endpoint, TrackedCall& call) {
   return calls;
 }
 
-ObjectCalls::ObjectCalls(Endpoint& endpoint, const Context& ctx, LanePool::Taken lane)
-    : endpoint_(&endpoint), deadline_(ctx.deadline), lane_(std::move(lane)) {}
+ObjectCalls::ObjectCalls(Endpoint& endpoint, const Context& ctx, HttpSessionPool::Lease session)
+    : endpoint_(&endpoint), deadline_(ctx.deadline), session_(std::move(session)) {}
 ObjectCalls::ObjectCalls(ObjectCalls&&) noexcept = default;
 ObjectCalls::~ObjectCalls() = default;
 
@@ -208,7 +208,7 @@ void ObjectCalls::send(size_t number, Call& call) {
   endpoint_->stats.sent_bytes += call.request.body.size();
   if (call.attempt > 1) ++endpoint_->stats.repeated;
   call.sent_ns = Clock::system().monotonic_ns();
-  if (Result<void> started = lane_->start(number, http); !started) {
+  if (Result<void> started = session_->start(number, http); !started) {
     call.result = std::unexpected(std::move(started.error()));
     return;
   }
@@ -245,7 +245,7 @@ void ObjectCalls::again(Call& call, Error otherwise, int64_t at_least_ms) {
   call.due_ns = Clock::system().monotonic_ns() + wait_ms * kNsPerMs;
 }
 
-void ObjectCalls::finish(Call& call, HttpAnswer http) {
+void ObjectCalls::finish(Call& call, HttpResponse http) {
   call.under_way = false;
   --under_way_;
   S3Stats& stats = endpoint_->stats;
@@ -254,7 +254,7 @@ void ObjectCalls::finish(Call& call, HttpAnswer http) {
   const std::string what = fmt::format("s3 {} at {}", name_of(call.request), endpoint_->scheme_and_host);
   switch (http.fault) {
     case HttpFault::none: break;
-    case HttpFault::refused: call.result = fail(ErrorCode::config, fmt::format("{}: {}", what, http.problem)); return;
+    case HttpFault::permanent: call.result = fail(ErrorCode::config, fmt::format("{}: {}", what, http.problem)); return;
     case HttpFault::not_sent:
       ++stats.unreachable;
       return again(call, {ErrorCode::io, fmt::format("{}: {}", what, http.problem)}, 0);
@@ -311,7 +311,7 @@ Result<S3Answer> ObjectCalls::wait(size_t number) {
     // Past the bound of parallel requests a call that is due waits for another to end.
     const bool full = under_way_ >= static_cast<size_t>(endpoint_->config.max_parallel);
     const Deadline until = full ? deadline_ : Deadline::at_ns(next_due_ns());
-    for (HttpSession::Ended& ended : lane_->wait(until)) finish(*calls_.at(ended.id), std::move(ended.answer));
+    for (auto& done : session_->wait(until)) finish(*calls_.at(done.id), std::move(done.response));
     send_due();
   }
   Result<S3Answer> result = *std::move(call.result);
@@ -320,7 +320,7 @@ Result<S3Answer> ObjectCalls::wait(size_t number) {
     // Whatever ended the attempts after it: other errors would say that nothing was done.
     if (!result && result.error().code != ErrorCode::timeout) result.error().code = ErrorCode::network;
   }
-  calls_.erase(at);  // with an exchange still under way, the lane is dropped when this object goes
+  calls_.erase(at);  // a transfer that is still running is cancelled when the session is released
   return result;
 }
 

@@ -34,7 +34,7 @@ struct Endpoint {
   std::string path_base;        // "/bucket" with path style, "" without
   const std::unique_ptr<CredentialSource> credentials;
   std::atomic<int64_t> clock_offset_s{0};  // what the store's clock is ahead of ours
-  LanePool lanes;
+  HttpSessionPool sessions;
   S3Stats stats;
 };
 
@@ -49,7 +49,7 @@ struct S3Request {
 
 struct S3Answer {
   int status = 0;
-  HttpAnswer http;
+  HttpResponse http;
   std::optional<S3Error> error;  // of a status of 400 and more, where the body says
   // An earlier attempt ended without an answer: it may still take effect, or has done so already.
   bool left_attempt = false;
@@ -78,10 +78,10 @@ class ObjectCalls {
 
  private:
   struct Call;
-  ObjectCalls(Endpoint& endpoint, const Context& ctx, LanePool::Taken lane);
+  ObjectCalls(Endpoint& endpoint, const Context& ctx, HttpSessionPool::Lease session);
   void send_due();
   void send(size_t number, Call& call);
-  void finish(Call& call, HttpAnswer answer);
+  void finish(Call& call, HttpResponse answer);
   // Puts right what a refused request was signed with; true when it may go again at once.
   bool corrected(Call& call, const S3Answer& answer);
   void again(Call& call, Error otherwise, int64_t at_least_ms);
@@ -90,7 +90,7 @@ class ObjectCalls {
   Endpoint* endpoint_;
   ResultFlags* flags_ = nullptr;  // null if the requests only read
   Deadline deadline_;
-  LanePool::Taken lane_;
+  HttpSessionPool::Lease session_;
   size_t last_ = 0;
   size_t under_way_ = 0;
   std::map<size_t, std::unique_ptr<Call>> calls_;

@@ -16,7 +16,7 @@
 namespace ragfs {
 namespace {
 
-using sql::Answer;
+using sql::QueryResult;
 using sql::Param;
 using sql::Row;
 
@@ -82,7 +82,7 @@ FileInfo SqlEntry::info(std::string_view name) const {
           .version_hash = is_dir ? 0 : hash64(meta().version)};
 }
 
-Result<Answer> FileTable::run(PathView path, std::string_view statement, std::span<const Param> params) {
+Result<QueryResult> FileTable::run(PathView path, std::string_view statement, std::span<const Param> params) {
   RAGFS_PAUSE_POINT("sql.statement");
   auto answer = connection_.run(statement, params, deadline_);
   if (answer) return answer;
@@ -93,7 +93,7 @@ Result<Answer> FileTable::run(PathView path, std::string_view statement, std::sp
   return fail(error.code, fmt::format("{}: {}", path.text(), error.message), error.sys_errno);
 }
 
-Result<Answer> FileTable::run(PathView path, std::string_view statement, std::initializer_list<Param> params) {
+Result<QueryResult> FileTable::run(PathView path, std::string_view statement, std::initializer_list<Param> params) {
   return run(path, statement, std::span<const Param>(params.begin(), params.size()));
 }
 

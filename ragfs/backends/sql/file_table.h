@@ -82,8 +82,8 @@ class FileTable {
   Result<void> move(PathView from, PathView to, bool is_dir);
 
  private:
-  Result<sql::Answer> run(PathView path, std::string_view statement, std::span<const sql::Param> params);
-  Result<sql::Answer> run(PathView path, std::string_view statement, std::initializer_list<sql::Param> params);
+  Result<sql::QueryResult> run(PathView path, std::string_view statement, std::span<const sql::Param> params);
+  Result<sql::QueryResult> run(PathView path, std::string_view statement, std::initializer_list<sql::Param> params);
   Result<std::optional<SqlEntry>> find_one(PathView path, std::string_view lock);
   Result<void> put_parts(PathView path, int64_t owner, std::string_view data);
   Result<void> drop_parts(PathView path, int64_t owner);

@@ -56,12 +56,12 @@ class SqlFileSystemTest : public ::testing::Test {
     fs_ = std::move(*opened);
   }
   // As another program that has the file open.
-  sql::Answer ask(std::string_view statement) {
+  sql::QueryResult ask(std::string_view statement) {
     auto connection = sql::SqliteConnection::open({config_.db_path, 5'000});
     EXPECT_TRUE(connection.has_value());
     auto answer = (*connection)->run(statement, {}, Deadline::never());
     EXPECT_TRUE(answer.has_value()) << answer.error().text();
-    return answer ? *answer : sql::Answer();
+    return answer ? *answer : sql::QueryResult();
   }
   void put(std::string_view path, std::string_view data) {
     const auto written = fs_->write(ctx_, P(path), data, 0, WriteFlag::create);

@@ -7,37 +7,37 @@
 #include <system_error>
 #include <utility>
 
-#include "ragfs/clock.h"
 #include "ragfs/clients/redis/resp_command.h"
+#include "ragfs/clock.h"
 
 namespace ragfs::redis {
 namespace {
 
 constexpr int64_t kRefreshEveryNs = 100 * kNsPerMs;
 
-Endpoint endpoint_at(const std::string& position, bool tls) {
-  auto endpoint = Endpoint::parse((tls ? "rediss://" : "redis://") + position);
-  return endpoint ? *endpoint : Endpoint{.host = position, .port = 0, .tls = tls};
+Endpoint endpoint_at(const std::string& address, bool tls) {
+  auto endpoint = Endpoint::parse((tls ? "rediss://" : "redis://") + address);
+  return endpoint ? *endpoint : Endpoint{.host = address, .port = 0, .tls = tls};
 }
 
-std::string node_position(const std::string& host, int64_t port) {
+std::string node_address(const std::string& host, int64_t port) {
   return Endpoint{.host = host, .port = static_cast<uint16_t>(port)}.text();
 }
 
 }  // namespace
 
-SlotOwners parse_slots(const RespValue& answer, const std::string& asked_host) {
+SlotOwners parse_slots(const RespValue& reply, const std::string& queried_host) {
   SlotOwners owners(kSlots);
   bool any = false;
-  for (const RespValue& range : answer.items) {
+  for (const RespValue& range : reply.items) {
     if (!range.is_array() || range.items.size() < 3 || range.items[2].items.size() < 2) return {};
     const int64_t first = range.items[0].integer;
     const int64_t last = range.items[1].integer;
     if (first < 0 || last >= kSlots || first > last) return {};
     const RespValue& node = range.items[2];
-    const std::string host = node.items[0].text.empty() ? asked_host : node.items[0].text.str();
-    const std::string position = node_position(host, node.items[1].integer);
-    std::fill(owners.begin() + first, owners.begin() + last + 1, position);
+    const std::string host = node.items[0].text.empty() ? queried_host : node.items[0].text.str();
+    const std::string address = node_address(host, node.items[1].integer);
+    std::fill(owners.begin() + first, owners.begin() + last + 1, address);
     any = true;
   }
   return any ? owners : SlotOwners();
@@ -48,11 +48,11 @@ ClusterRouter::ClusterRouter(ClientContext& context, Incarnation& incarnation)
 
 ClusterRouter::~ClusterRouter() { close(); }
 
-std::shared_ptr<NodePool> ClusterRouter::pool_locked(const std::string& position) {
-  std::shared_ptr<NodePool>& pool = pools_[position];
+std::shared_ptr<NodePool> ClusterRouter::pool_locked(const std::string& address) {
+  std::shared_ptr<NodePool>& pool = pools_[address];
   if (pool == nullptr) {
-    const Endpoint endpoint = endpoint_at(position, context_.config.endpoints.front().tls);
-    pool = std::make_shared<NodePool>(context_, incarnation_, position, ServerRole::primary,
+    const Endpoint endpoint = endpoint_at(address, context_.config.endpoints.front().tls);
+    pool = std::make_shared<NodePool>(context_, incarnation_, address, ServerRole::primary,
                                       [endpoint](Deadline) { return std::vector<Endpoint>{endpoint}; });
   }
   return pool;
@@ -66,8 +66,8 @@ Result<void> ClusterRouter::wait_for_map_locked(Deadline deadline) {
     if (!owners_.empty()) return {};
     if (failures_ != failures_before) return std::unexpected(error_);
     if (!refreshed_.wait_until(mutex_, deadline) && owners_.empty() && failures_ == failures_before) {
-      return fail(ErrorCode::timeout, fmt::format("redis cluster: no node told its slots in time{}{}",
-                                                  error_.message.empty() ? "" : "; before: ", error_.message));
+      return fail(ErrorCode::timeout, fmt::format("redis cluster: timed out waiting for the slot map{}{}",
+                                                  error_.message.empty() ? "" : "; previous error: ", error_.message));
     }
   }
 }
@@ -75,8 +75,8 @@ Result<void> ClusterRouter::wait_for_map_locked(Deadline deadline) {
 Result<std::shared_ptr<NodePool>> ClusterRouter::owner(uint16_t slot, Deadline deadline) {
   MutexLock lock(mutex_);
   if (auto known = wait_for_map_locked(deadline); !known) return std::unexpected(known.error());
-  const std::string& position = owners_[slot];
-  if (!position.empty()) return pool_locked(position);
+  const std::string& address = owners_[slot];
+  if (!address.empty()) return pool_locked(address);
   stale_ = true;
   refresh_if_due_locked();
   return fail(ErrorCode::unavailable, fmt::format("redis cluster: no node owns slot {}", slot));
@@ -84,27 +84,28 @@ Result<std::shared_ptr<NodePool>> ClusterRouter::owner(uint16_t slot, Deadline d
 
 Result<std::shared_ptr<NodePool>> ClusterRouter::redirected(NodePool& from, const Redirect& to, bool moved,
                                                             Deadline deadline) {
-  const std::string host = to.host.empty() ? endpoint_at(from.position(), false).host : to.host;
-  const std::string target = node_position(host, to.port);
+  const std::string host = to.host.empty() ? endpoint_at(from.name(), false).host : to.host;
+  const std::string target = node_address(host, to.port);
   if (!moved) {
     MutexLock lock(mutex_);
     return pool_locked(target);
   }
-  // The owner's word counts while it is the primary that it was; a demoted one only repeats what was done to it.
-  const bool by_owner = from.verify(deadline);
-  if (!by_owner) {
+  // MOVED proves a migration only if the sender is still the same primary. A demoted node also sends it after a
+  // failover.
+  const bool migrated = from.verify(deadline);
+  if (!migrated) {
     context_.stats.add(Event::slot_takeovers);
-    incarnation_.changed();
+    incarnation_.force_change();
   }
   MutexLock lock(mutex_);
   if (closed_) return fail(ErrorCode::unavailable, "the redis provider is closed");
-  if (to.slot < kSlots && !owners_.empty() && owners_[to.slot] == from.position()) owners_[to.slot] = target;
+  if (to.slot < kSlots && !owners_.empty() && owners_[to.slot] == from.name()) owners_[to.slot] = target;
   stale_ = true;
   refresh_if_due_locked();
   return pool_locked(target);
 }
 
-void ClusterRouter::doubt(NodePool&) {
+void ClusterRouter::suspect_topology_change(NodePool&) {
   MutexLock lock(mutex_);
   stale_ = true;
   refresh_if_due_locked();
@@ -114,8 +115,8 @@ Result<std::vector<std::shared_ptr<NodePool>>> ClusterRouter::primaries(Deadline
   MutexLock lock(mutex_);
   if (auto known = wait_for_map_locked(deadline); !known) return std::unexpected(known.error());
   std::vector<std::shared_ptr<NodePool>> out;
-  for (const std::string& position : std::set<std::string>(owners_.begin(), owners_.end())) {
-    if (!position.empty()) out.push_back(pool_locked(position));
+  for (const std::string& address : std::set<std::string>(owners_.begin(), owners_.end())) {
+    if (!address.empty()) out.push_back(pool_locked(address));
   }
   return out;
 }
@@ -124,14 +125,15 @@ void ClusterRouter::refresh_if_due_locked() {
   if (!stale_ || refreshing_ || closed_) return;
   const int64_t now_ns = Clock::system().monotonic_ns();
   if (refreshed_ns_ != 0 && now_ns - refreshed_ns_ < kRefreshEveryNs && !owners_.empty()) return;
-  if (refresher_.joinable()) refresher_.join();  // clearing refreshing_ was the last that it did
+  if (refresher_.joinable()) refresher_.join();  // does not block: the thread has cleared refreshing_ and is exiting
   try {
     refresher_ = std::thread([this] { refresh(); });
     refreshing_ = true;
     stale_ = false;
   } catch (const std::system_error& error) {
     ++failures_;
-    error_ = {ErrorCode::unavailable, fmt::format("no thread to ask the redis cluster: {}", error.what())};
+    error_ = {ErrorCode::unavailable,
+              fmt::format("cannot start a thread to read the redis slot map: {}", error.what())};
   }
 }
 
@@ -145,10 +147,10 @@ void ClusterRouter::refresh() {
       before = owners_;
     }
     if (before.empty()) {
-      meet_all(*owners);
-    } else if (!changes_are_orderly(before, *owners)) {
+      connect_to_all(*owners);
+    } else if (!all_changes_are_migrations(before, *owners)) {
       context_.stats.add(Event::slot_takeovers);
-      incarnation_.changed();
+      incarnation_.force_change();
     }
     publish(*std::move(owners));
     return;
@@ -167,16 +169,16 @@ Result<SlotOwners> ClusterRouter::read_map() {
   {
     MutexLock lock(mutex_);
     const bool tls = context_.config.endpoints.front().tls;
-    for (const auto& [position, pool] : pools_) seeds.push_back(endpoint_at(position, tls));
+    for (const auto& [address, pool] : pools_) seeds.push_back(endpoint_at(address, tls));
     for (const Endpoint& endpoint : context_.config.endpoints) {
       if (std::ranges::find(seeds, endpoint) == seeds.end()) seeds.push_back(endpoint);
     }
-    // Another one each time: the first must not be the dead one for ever.
+    // Start with a different node each time, so that a dead node does not delay every refresh.
     std::ranges::rotate(seeds, seeds.begin() + static_cast<ptrdiff_t>(seed_++ % seeds.size()));
   }
   std::string commands;
   append_command(commands, {"CLUSTER", "SLOTS"});
-  Error last{ErrorCode::unavailable, "no node of the redis cluster is known"};
+  Error last_error{ErrorCode::unavailable, "no node of the redis cluster is known"};
   for (const Endpoint& seed : seeds) {
     {
       MutexLock lock(mutex_);
@@ -185,59 +187,60 @@ Result<SlotOwners> ClusterRouter::read_map() {
     const Deadline deadline = Deadline::in_ms(std::max<int64_t>(context_.config.connect_timeout_ms / 2, 1));
     auto connection = open_connection(context_, seed, {context_.config.credentials, 0, false}, deadline);
     if (!connection) {
-      last = connection.error();
+      last_error = connection.error();
       continue;
     }
-    auto answers = ask(context_, **connection, commands, 1, deadline);
-    if (!answers) {
-      last = answers.error();
+    auto replies = run_checked(context_, **connection, commands, 1, deadline);
+    if (!replies) {
+      last_error = replies.error();
       continue;
     }
-    SlotOwners owners = parse_slots(answers->front(), seed.host);
+    SlotOwners owners = parse_slots(replies->front(), seed.host);
     if (!owners.empty()) return owners;
-    last = {ErrorCode::unavailable, fmt::format("redis {}: its cluster has no slots yet", seed.text())};
+    last_error = {ErrorCode::unavailable, fmt::format("redis {}: the cluster has no assigned slots", seed.text())};
   }
-  return std::unexpected(std::move(last));
+  return std::unexpected(std::move(last_error));
 }
 
-bool ClusterRouter::changes_are_orderly(const SlotOwners& before, const SlotOwners& after) {
+bool ClusterRouter::all_changes_are_migrations(const SlotOwners& before, const SlotOwners& after) {
   std::map<std::string, std::vector<size_t>> lost;  // by old owner
   for (size_t slot = 0; slot < kSlots; ++slot) {
     if (!before[slot].empty() && before[slot] != after[slot]) lost[before[slot]].push_back(slot);
   }
   std::string commands;
   append_command(commands, {"CLUSTER", "SLOTS"});
-  for (const auto& [position, slots] : lost) {
+  for (const auto& [address, slots] : lost) {
     std::shared_ptr<NodePool> old_owner;
     {
       MutexLock lock(mutex_);
-      old_owner = pool_locked(position);
+      old_owner = pool_locked(address);
     }
     const Deadline deadline = Deadline::in_ms(std::max<int64_t>(context_.config.connect_timeout_ms / 2, 1));
-    auto answers = old_owner->run(commands, 1, deadline, true);
-    if (!answers || !old_owner->verify(deadline)) return false;
-    const SlotOwners its_view = parse_slots(answers->front(), endpoint_at(position, false).host);
-    if (its_view.empty()) return false;
+    auto replies = old_owner->run(commands, 1, deadline, true);
+    if (!replies || !old_owner->verify(deadline)) return false;
+    const SlotOwners old_owner_map = parse_slots(replies->front(), endpoint_at(address, false).host);
+    if (old_owner_map.empty()) return false;
     for (const size_t slot : slots) {
-      if (its_view[slot] == position) return false;
+      if (old_owner_map[slot] == address) return false;
     }
   }
   return true;
 }
 
-// Who the nodes are must be known before the first object comes from one of them.
-void ClusterRouter::meet_all(const SlotOwners& owners) {
+// Records the identity of every node before the first map is used, so that later first connections are not seen as
+// changes.
+void ClusterRouter::connect_to_all(const SlotOwners& owners) {
   std::string commands;
   append_command(commands, {"PING"});
-  for (const std::string& position : std::set<std::string>(owners.begin(), owners.end())) {
-    if (position.empty()) continue;
+  for (const std::string& address : std::set<std::string>(owners.begin(), owners.end())) {
+    if (address.empty()) continue;
     std::shared_ptr<NodePool> pool;
     {
       MutexLock lock(mutex_);
       if (closed_) return;
-      pool = pool_locked(position);
+      pool = pool_locked(address);
     }
-    // One that does not answer now is met, as a change, when it does.
+    // An unreachable node changes the incarnation when it is first connected.
     (void)pool->run(commands, 1, Deadline::in_ms(context_.config.connect_timeout_ms), true);
   }
 }
@@ -258,18 +261,18 @@ void ClusterRouter::publish(SlotOwners owners) {
     refreshed_ns_ = Clock::system().monotonic_ns();
     refreshed_.notify_all();
   }
-  end_retired();
+  destroy_retired_pools();
   MutexLock lock(mutex_);
-  refreshing_ = false;  // last: who starts the next refresh waits for this thread
+  refreshing_ = false;  // must be last, because the next refresh joins this thread while holding the mutex
 }
 
-// A pool whose node went away may be connecting to it still, and its end waits for that. So it ends here, where nobody
-// else waits, and only when no caller is left in it who would have to end it himself.
-void ClusterRouter::end_retired() {
-  std::vector<std::shared_ptr<NodePool>> over;  // destroyed after the lock is gone
+// Destroying a pool waits for its connection attempt, which can be slow if the node is gone. Retired pools are
+// therefore destroyed on the refresh thread, and only when no caller holds a reference.
+void ClusterRouter::destroy_retired_pools() {
+  std::vector<std::shared_ptr<NodePool>> unused;  // destroyed after the lock is released
   MutexLock lock(mutex_);
   for (std::shared_ptr<NodePool>& pool : retired_) {
-    if (pool.use_count() == 1) over.push_back(std::move(pool));
+    if (pool.use_count() == 1) unused.push_back(std::move(pool));
   }
   std::erase(retired_, nullptr);
 }
@@ -283,7 +286,7 @@ void ClusterRouter::close() {
     refreshed_.notify_all();
     pools = pools_;
   }
-  for (const auto& [position, pool] : pools) pool->close();
+  for (const auto& [address, pool] : pools) pool->close();
   {
     MutexLock lock(mutex_);
     refresher.swap(refresher_);

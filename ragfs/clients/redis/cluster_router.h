@@ -1,10 +1,12 @@
-// ClusterRouter: the slot map of a Redis cluster.
+// ClusterRouter: maintains the slot map of a Redis Cluster.
 //
-// The map is read from any node that answers, on a connection of its own (never one of a pool), by a helper thread, at
-// most one at a time and not more often than every 100 ms; callers go on with the map there is. A slot that moves by
-// its owner's own word (MOVED, or the owner's own map, while the owner is the primary it always was) took its objects
-// along. A slot that another node took over without it may have lost acknowledged writes: that is another incarnation,
-// told before the new owner is asked anything.
+// A background thread reads the map from any reachable node, on a dedicated connection and at most every 100 ms.
+// Callers keep using the current map meanwhile.
+//
+// A slot that changes owner was either migrated or taken over. It counts as migrated if the old owner is still a
+// primary with the same identity and confirms the move, by MOVED or in its own slot map. A migration preserves the
+// data. A takeover, as in a failover, may lose acknowledged writes, so the Incarnation changes before the new map is
+// used.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -20,14 +22,15 @@
 
 namespace ragfs::redis {
 
-// Who owns which slots, as one node sees it: "host:port" for each slot, "" for none.
+// The "host:port" of each slot's owner, or "" for an unassigned slot.
 using SlotOwners = std::vector<std::string>;
-// Of an answer to CLUSTER SLOTS; nodes without an address are at `asked`. Empty when it is none.
-SlotOwners parse_slots(const RespValue& answer, const std::string& asked_host);
+// Parses a CLUSTER SLOTS reply. A node without a host is assumed to be on `queried_host`. Returns an empty map if the
+// reply is malformed or assigns no slots.
+SlotOwners parse_slots(const RespValue& reply, const std::string& queried_host);
 
 class ClusterRouter final : public Router {
  public:
-  // Both must outlive the router.
+  // Both arguments must outlive the router.
   ClusterRouter(ClientContext& context, Incarnation& incarnation);
   ~ClusterRouter() override;
 
@@ -36,22 +39,22 @@ class ClusterRouter final : public Router {
   std::shared_ptr<NodePool> replica() override { return nullptr; }
   Result<std::shared_ptr<NodePool>> redirected(NodePool& from, const Redirect& to, bool moved,
                                                Deadline deadline) override;
-  void doubt(NodePool& pool) override;
+  void suspect_topology_change(NodePool& pool) override;
   Result<std::vector<std::shared_ptr<NodePool>>> primaries(Deadline deadline) override;
   void close() override;
 
  private:
-  // Waits until there is a map.
+  // Waits until the first slot map has been read.
   Result<void> wait_for_map_locked(Deadline deadline) RAGFS_REQUIRES(mutex_);
   void refresh_if_due_locked() RAGFS_REQUIRES(mutex_);
-  std::shared_ptr<NodePool> pool_locked(const std::string& position) RAGFS_REQUIRES(mutex_);
+  std::shared_ptr<NodePool> pool_locked(const std::string& address) RAGFS_REQUIRES(mutex_);
   void refresh();
   Result<SlotOwners> read_map();
-  // True when every slot that changed did so by its old owner's word.
-  bool changes_are_orderly(const SlotOwners& before, const SlotOwners& after);
-  void meet_all(const SlotOwners& owners);
+  // Returns true if every slot with a new owner was migrated rather than taken over.
+  bool all_changes_are_migrations(const SlotOwners& before, const SlotOwners& after);
+  void connect_to_all(const SlotOwners& owners);
   void publish(SlotOwners owners);
-  void end_retired();
+  void destroy_retired_pools();
 
   ClientContext& context_;
   Incarnation& incarnation_;
@@ -59,7 +62,7 @@ class ClusterRouter final : public Router {
   CondVar refreshed_;
   SlotOwners owners_ RAGFS_GUARDED_BY(mutex_);
   std::map<std::string, std::shared_ptr<NodePool>> pools_ RAGFS_GUARDED_BY(mutex_);
-  std::vector<std::shared_ptr<NodePool>> retired_ RAGFS_GUARDED_BY(mutex_);  // of nodes that own nothing any more
+  std::vector<std::shared_ptr<NodePool>> retired_ RAGFS_GUARDED_BY(mutex_);  // pools of nodes without slots
   std::thread refresher_ RAGFS_GUARDED_BY(mutex_);
   bool refreshing_ RAGFS_GUARDED_BY(mutex_) = false;
   bool stale_ RAGFS_GUARDED_BY(mutex_) = true;
@@ -70,7 +73,7 @@ class ClusterRouter final : public Router {
   Error error_ RAGFS_GUARDED_BY(mutex_);
 };
 
-// The router that the configuration asks for. Both must outlive it.
+// Creates the router for the configured mode. Both arguments must outlive it.
 std::unique_ptr<Router> make_router(ClientContext& context, Incarnation& incarnation);
 
 }  // namespace ragfs::redis

@@ -2,13 +2,13 @@
 
 #include <fmt/format.h>
 
-#include "ragfs/clock.h"
 #include "ragfs/clients/redis/resp_command.h"
+#include "ragfs/clock.h"
 
 namespace ragfs::redis {
 namespace {
 
-// True for errors that make the connection useless, whatever form of AUTH is tried next.
+// Returns true for errors that make the connection useless, whatever form of AUTH is tried next.
 bool is_fatal_login_error(ReplyError kind) {
   return kind == ReplyError::no_auth || kind == ReplyError::wrong_pass || kind == ReplyError::max_clients;
 }
@@ -19,45 +19,46 @@ Result<void> log_in(ClientContext& context, Connection& connection, const Creden
   if (credentials.password.empty()) {
     append_command(command, {"PING"});
   } else {
-    append_command(command, {"AUTH", credentials.username.empty() ? "default" : credentials.username, credentials.password});
+    append_command(command,
+                   {"AUTH", credentials.username.empty() ? "default" : credentials.username, credentials.password});
   }
-  Exchange exchange(command, 1, deadline);
-  if (auto done = connection.pipeline.run(exchange); !done) return done;
-  const RespValue& answer = exchange.answers[0];
-  if (!answer.is_error()) return {};
-  const ReplyError kind = classify(answer.text.view());
+  Request request(command, 1, deadline);
+  if (auto done = connection.pipeline.run(request); !done) return done;
+  const RespValue& reply = request.replies[0];
+  if (!reply.is_error()) return {};
+  const ReplyError kind = classify(reply.text.view());
   if (credentials.password.empty() && !is_fatal_login_error(kind)) return {};
   if (is_fatal_login_error(kind) || !credentials.username.empty()) {
     context.stats.add(kind);
-    return std::unexpected(error_of_reply(answer.text.view(), connection.pipeline.server()));
+    return std::unexpected(error_of_reply(reply.text.view(), connection.pipeline.server()));
   }
   // Servers before 6.0 and some proxies do not accept a user name.
   command.clear();
   append_command(command, {"AUTH", credentials.password});
-  auto done = ask(context, connection, command, 1, deadline);
+  auto done = run_checked(context, connection, command, 1, deadline);
   if (!done) return std::unexpected(done.error());
   return {};
 }
 
 Result<void> identify(Connection& connection, Deadline deadline) {
-  Exchange exchange(identity_commands(), kIdentityReplies, deadline);
-  if (auto done = connection.pipeline.run(exchange); !done) return done;
-  connection.identity = identity_in(exchange.answers);
+  Request request(identity_commands(), kIdentityReplies, deadline);
+  if (auto done = connection.pipeline.run(request); !done) return done;
+  connection.identity = parse_identity(request.replies);
   return {};
 }
 
 }  // namespace
 
-Result<std::vector<RespValue>> ask(ClientContext& context, Connection& connection, std::string_view commands,
-                                   size_t replies, Deadline deadline) {
-  Exchange exchange(commands, replies, deadline);
-  if (auto done = connection.pipeline.run(exchange); !done) return std::unexpected(done.error());
-  for (const RespValue& answer : exchange.answers) {
-    if (!answer.is_error()) continue;
-    context.stats.add(classify(answer.text.view()));
-    return std::unexpected(error_of_reply(answer.text.view(), connection.pipeline.server()));
+Result<std::vector<RespValue>> run_checked(ClientContext& context, Connection& connection, std::string_view commands,
+                                           size_t reply_count, Deadline deadline) {
+  Request request(commands, reply_count, deadline);
+  if (auto done = connection.pipeline.run(request); !done) return std::unexpected(done.error());
+  for (const RespValue& reply : request.replies) {
+    if (!reply.is_error()) continue;
+    context.stats.add(classify(reply.text.view()));
+    return std::unexpected(error_of_reply(reply.text.view(), connection.pipeline.server()));
   }
-  return std::move(exchange.answers);
+  return std::move(request.replies);
 }
 
 namespace {
@@ -73,20 +74,21 @@ Result<std::shared_ptr<Connection>> connect_and_log_in(ClientContext& context, c
   if (options.db != 0) {
     std::string select;
     append_command(select, {"SELECT", fmt::format("{}", options.db)});
-    if (auto done = ask(context, *connection, select, 1, deadline); !done) return std::unexpected(done.error());
+    if (auto done = run_checked(context, *connection, select, 1, deadline); !done) return std::unexpected(done.error());
   }
   if (options.identify) {
     if (auto done = identify(*connection, deadline); !done) return std::unexpected(done.error());
-    // Without a password the first commands are refused one by one; who we are is then nobody.
+    // If the identity commands were denied, check that the server accepts commands at all.
     if (!connection->identity.known) {
       std::string ping;
       append_command(ping, {"PING"});
-      if (auto done = ask(context, *connection, ping, 1, deadline); !done && done.error().code != ErrorCode::internal) {
+      if (auto done = run_checked(context, *connection, ping, 1, deadline);
+          !done && done.error().code != ErrorCode::internal) {
         return std::unexpected(done.error());
       }
     }
     const ServerIdentity& identity = connection->identity;
-    context.stats.server_reports(identity.run_id, identity.evicted_keys, identity.expired_keys);
+    context.stats.record_server_counts(identity.run_id, identity.evicted_keys, identity.expired_keys);
   }
   const int64_t now_ns = Clock::system().monotonic_ns();
   connection->verified_ns.store(now_ns);
@@ -100,7 +102,7 @@ Result<std::shared_ptr<Connection>> open_connection(ClientContext& context, cons
                                                     const ConnectOptions& options, Deadline deadline) {
   auto opened = connect_and_log_in(context, endpoint, options, deadline);
   if (opened || opened.error().code != ErrorCode::invalid_data) return opened;
-  // Not one bad answer of an engine that works: there is no engine.
+  // A protocol error during setup means that the peer is not a Redis server.
   return fail(ErrorCode::unavailable, opened.error().message + " (is a Redis server there?)");
 }
 

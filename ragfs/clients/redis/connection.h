@@ -1,8 +1,8 @@
-// Connection: a pipeline to a server that has let us in and has said who it is.
+// Connection: an authenticated Pipeline to a Redis server, with the identity of that server.
 //
-// Opening one resolves, connects, shakes hands (TLS), logs in (HELLO 3 with RESP2 and AUTH as the fallback), selects
-// the database and asks for the server's identity, all within one deadline: so who answers is known before any answer
-// is used. Thread-safety: as Pipeline; the identity is fixed.
+// open_connection() resolves the name, connects, performs the TLS handshake, authenticates, selects the database and
+// reads the server's identity, all within one deadline. The identity is therefore known before any reply is used.
+// Thread-safety: as for Pipeline. `identity` does not change after the connection is opened.
 #pragma once
 
 #include <atomic>
@@ -15,33 +15,34 @@
 
 namespace ragfs::redis {
 
-// What all connections of a provider share. Immutable but for the counters.
+// State shared by all connections of one client. Only `stats` changes after construction.
 struct ClientContext {
   RedisConfig config;
-  std::shared_ptr<const TlsContext> tls;  // nullptr without TLS endpoints
+  std::shared_ptr<const TlsContext> tls;  // nullptr if no endpoint uses TLS
   RedisStats stats;
 };
 
 struct ConnectOptions {
   Credentials credentials;
   int64_t db = 0;
-  bool identify = true;  // false: for Sentinels, which hold no data
+  bool identify = true;  // read the server's identity; false for topology queries
 };
 
 struct Connection {
   explicit Connection(std::unique_ptr<Transport> transport) : pipeline(std::move(transport)) {}
   Pipeline pipeline;
   ServerIdentity identity;
-  std::atomic<int64_t> verified_ns{0};  // when the identity was last told
-  std::atomic<int64_t> used_ns{0};
+  std::atomic<int64_t> verified_ns{0};  // monotonic time of the last identity check
+  std::atomic<int64_t> used_ns{0};      // monotonic time of the last request
 };
 
-// Errors: timeout, unavailable; messages name server and step. Reply errors are counted in the context's stats.
+// Errors: timeout, unavailable. The message names the server and the failed step. Error replies are counted in
+// `context.stats`.
 Result<std::shared_ptr<Connection>> open_connection(ClientContext& context, const Endpoint& endpoint,
                                                     const ConnectOptions& options, Deadline deadline);
 
-// `commands` alone on a connection, each reply checked to be no error. Errors: those of Pipeline::run, of the replies.
-Result<std::vector<RespValue>> ask(ClientContext& context, Connection& connection, std::string_view commands,
-                                   size_t replies, Deadline deadline);
+// Sends `commands` and returns their replies. Errors: those of Pipeline::run(), or the first error reply.
+Result<std::vector<RespValue>> run_checked(ClientContext& context, Connection& connection, std::string_view commands,
+                                           size_t reply_count, Deadline deadline);
 
 }  // namespace ragfs::redis

@@ -13,73 +13,73 @@ namespace {
 
 constexpr int kMaxRedirects = 6;
 
-const RespValue* first_error(std::span<const RespValue> answers) {
-  const auto found = std::ranges::find_if(answers, [](const RespValue& at) { return at.is_error(); });
-  return found == answers.end() ? nullptr : &*found;
+const RespValue* first_error(std::span<const RespValue> replies) {
+  const auto found = std::ranges::find_if(replies, [](const RespValue& reply) { return reply.is_error(); });
+  return found == replies.end() ? nullptr : &*found;
 }
 
-bool redirects(ReplyError kind) {
+bool is_redirect(ReplyError kind) {
   return kind == ReplyError::moved || kind == ReplyError::ask || kind == ReplyError::try_again;
 }
 
 }  // namespace
 
-Error Executor::refused(NodePool& pool, const RespValue& reply) {
+Error Executor::handle_error_reply(NodePool& pool, const RespValue& reply) {
   const ReplyError kind = classify(reply.text.view());
   context_.stats.add(kind);
   switch (kind) {
     case ReplyError::read_only:
     case ReplyError::cluster_down:
-    case ReplyError::moved: router_.doubt(pool); break;
-    // Logged in no longer: the next connection logs in with what is right by then.
+    case ReplyError::moved: router_.suspect_topology_change(pool); break;
+    // The user's credentials or permissions have changed. A new connection authenticates again.
     case ReplyError::no_auth:
-    case ReplyError::no_perm: pool.drop_connections("the server refuses this user"); break;
+    case ReplyError::no_perm: pool.drop_connections("the server denied access"); break;
     default: break;
   }
-  return error_of_reply(reply.text.view(), pool.position());
+  return error_of_reply(reply.text.view(), pool.name());
 }
 
 Result<std::vector<RespValue>> Executor::run(const KeyedCommands& keyed, Deadline deadline) {
-  if (keyed.replica_may_answer) {
+  if (keyed.allow_replica) {
     if (const auto replica = router_.replica()) {
-      auto answers = replica->run(keyed.commands, keyed.replies, deadline, true);
-      const RespValue* refused = answers ? first_error(*answers) : nullptr;
-      if (answers && refused == nullptr) {
+      auto replies = replica->run(keyed.commands, keyed.reply_count, deadline, true);
+      const RespValue* error = replies ? first_error(*replies) : nullptr;
+      if (replies && error == nullptr) {
         context_.stats.add(Event::replica_reads);
-        return answers;
+        return replies;
       }
-      if (refused != nullptr) context_.stats.add(classify(refused->text.view()));
+      if (error != nullptr) context_.stats.add(classify(error->text.view()));
     }
   }
   auto pool = router_.owner(keyed.slot, deadline);
   if (!pool) return std::unexpected(pool.error());
-  std::string asking;
+  std::string with_asking;
   for (int redirect = 0;; ++redirect) {
-    const std::string_view commands = asking.empty() ? keyed.commands : std::string_view(asking);
-    const size_t extra = asking.empty() ? 0 : 1;
-    auto answers = (*pool)->run(commands, keyed.replies + extra, deadline, keyed.repeatable);
-    if (!answers) {
-      if (router_.clustered()) router_.doubt(**pool);
-      return answers;
+    const std::string_view commands = with_asking.empty() ? keyed.commands : std::string_view(with_asking);
+    const size_t extra = with_asking.empty() ? 0 : 1;
+    auto replies = (*pool)->run(commands, keyed.reply_count + extra, deadline, keyed.repeatable);
+    if (!replies) {
+      if (router_.clustered()) router_.suspect_topology_change(**pool);
+      return replies;
     }
-    if (extra == 1) answers->erase(answers->begin());
-    const RespValue* error = first_error(*answers);
-    if (error == nullptr) return answers;
+    if (extra == 1) replies->erase(replies->begin());
+    const RespValue* error = first_error(*replies);
+    if (error == nullptr) return replies;
     const ReplyError kind = classify(error->text.view());
-    if (!redirects(kind) || redirect == kMaxRedirects || deadline.expired()) {
-      return std::unexpected(refused(**pool, *error));
+    if (!is_redirect(kind) || redirect == kMaxRedirects || deadline.expired()) {
+      return std::unexpected(handle_error_reply(**pool, *error));
     }
     context_.stats.add(kind);
-    asking.clear();
+    with_asking.clear();
     if (kind == ReplyError::try_again) continue;
     const auto to = parse_redirect(error->text.view());
-    if (!to) return std::unexpected(refused(**pool, *error));
+    if (!to) return std::unexpected(handle_error_reply(**pool, *error));
     context_.stats.add(Event::redirects_followed);
     pool = router_.redirected(**pool, *to, kind == ReplyError::moved, deadline);
     if (!pool) return std::unexpected(pool.error());
     if (kind == ReplyError::ask) {
-      append_command(asking, {"ASKING"});
-      asking.append(keyed.commands);
+      append_command(with_asking, {"ASKING"});
+      with_asking.append(keyed.commands);
     }
   }
 }
@@ -90,18 +90,18 @@ Result<void> Executor::ping_all(Deadline deadline) {
   std::string commands;
   append_command(commands, {"PING"});
   for (const auto& pool : *pools) {
-    const auto answers = pool->run(commands, 1, deadline, true);
-    if (!answers) {
-      if (router_.clustered()) router_.doubt(*pool);
-      return std::unexpected(answers.error());
+    const auto replies = pool->run(commands, 1, deadline, true);
+    if (!replies) {
+      if (router_.clustered()) router_.suspect_topology_change(*pool);
+      return std::unexpected(replies.error());
     }
-    if (answers->front().is_error()) return std::unexpected(refused(*pool, answers->front()));
+    if (replies->front().is_error()) return std::unexpected(handle_error_reply(*pool, replies->front()));
   }
   return {};
 }
 
 std::vector<Result<RespValue>> Executor::run_many(const Batch& batch, Deadline deadline) {
-  Results results(batch.count, fail(ErrorCode::internal, "not asked"));
+  Results results(batch.count, fail(ErrorCode::internal, "request not sent"));
   std::map<std::shared_ptr<NodePool>, std::vector<size_t>> by_server;
   for (size_t i = 0; i < batch.count; ++i) {
     auto pool = router_.owner(batch.slot(i), deadline);
@@ -111,63 +111,67 @@ std::vector<Result<RespValue>> Executor::run_many(const Batch& batch, Deadline d
       results[i] = std::unexpected(pool.error());
     }
   }
-  const auto most_keys = static_cast<size_t>(context_.config.max_batch_keys);
-  const auto most_bytes = static_cast<size_t>(context_.config.max_batch_bytes);
+  const auto max_keys = static_cast<size_t>(context_.config.max_batch_keys);
+  const auto max_bytes = static_cast<size_t>(context_.config.max_batch_bytes);
   std::string commands;
   for (const auto& [pool, items] : by_server) {
     size_t first = 0;
     while (first < items.size()) {
       commands.clear();
       size_t last = first;
-      while (last < items.size() && last - first < most_keys && (last == first || commands.size() < most_bytes)) {
+      while (last < items.size() && last - first < max_keys && (last == first || commands.size() < max_bytes)) {
         batch.append(items[last++], commands);
       }
-      run_piece(*pool, batch, std::span(items).subspan(first, last - first), commands, results, deadline);
+      run_pipeline(*pool, batch, std::span(items).subspan(first, last - first), commands, results, deadline);
       first = last;
     }
   }
   return results;
 }
 
-void Executor::run_piece(NodePool& pool, const Batch& batch, std::span<const size_t> items, const std::string& commands,
-                         Results& results, Deadline deadline) {
+void Executor::run_pipeline(NodePool& pool, const Batch& batch, std::span<const size_t> items,
+                            const std::string& commands, Results& results, Deadline deadline) {
   std::string all = commands;
-  if (batch.close) batch.close(all);
-  auto answers = pool.run(all, items.size() + batch.closing, deadline, batch.repeatable);
-  Result<void> good = answers ? Result<void>{} : std::unexpected(answers.error());
-  if (!answers && router_.clustered()) router_.doubt(pool);
-  if (good && batch.closed) good = batch.closed(std::span<const RespValue>(*answers).subspan(items.size()));
+  if (batch.append_suffix) batch.append_suffix(all);
+  auto replies = pool.run(all, items.size() + batch.suffix_replies, deadline, batch.repeatable);
+  Result<void> status = replies ? Result<void>{} : std::unexpected(replies.error());
+  if (!replies && router_.clustered()) router_.suspect_topology_change(pool);
+  if (status && batch.check_suffix) {
+    status = batch.check_suffix(std::span<const RespValue>(*replies).subspan(items.size()));
+  }
   for (size_t i = 0; i < items.size(); ++i) {
     Result<RespValue>& result = results[items[i]];
-    if (!good) {
-      result = std::unexpected(good.error());
+    if (!status) {
+      result = std::unexpected(status.error());
       continue;
     }
-    RespValue& answer = (*answers)[i];
-    if (!answer.is_error()) {
-      result = std::move(answer);
-    } else if (redirects(classify(answer.text.view()))) {
-      result = run_alone(batch, items[i], deadline);
+    RespValue& reply = (*replies)[i];
+    if (!reply.is_error()) {
+      result = std::move(reply);
+    } else if (is_redirect(classify(reply.text.view()))) {
+      result = run_single(batch, items[i], deadline);
     } else {
-      result = std::unexpected(refused(pool, answer));
+      result = std::unexpected(handle_error_reply(pool, reply));
     }
   }
 }
 
-Result<RespValue> Executor::run_alone(const Batch& batch, size_t item, Deadline deadline) {
+Result<RespValue> Executor::run_single(const Batch& batch, size_t item, Deadline deadline) {
   std::string commands;
   batch.append(item, commands);
-  if (batch.close) batch.close(commands);
-  auto answers = run(
-      {.slot = batch.slot(item), .commands = commands, .replies = 1 + batch.closing, .repeatable = batch.repeatable},
-      deadline);
-  if (!answers) return std::unexpected(answers.error());
-  if (batch.closed) {
-    if (auto good = batch.closed(std::span<const RespValue>(*answers).subspan(1)); !good) {
-      return std::unexpected(good.error());
+  if (batch.append_suffix) batch.append_suffix(commands);
+  auto replies = run({.slot = batch.slot(item),
+                      .commands = commands,
+                      .reply_count = 1 + batch.suffix_replies,
+                      .repeatable = batch.repeatable},
+                     deadline);
+  if (!replies) return std::unexpected(replies.error());
+  if (batch.check_suffix) {
+    if (auto status = batch.check_suffix(std::span<const RespValue>(*replies).subspan(1)); !status) {
+      return std::unexpected(status.error());
     }
   }
-  return std::move(answers->front());
+  return std::move(replies->front());
 }
 
 }  // namespace ragfs::redis

@@ -1,8 +1,7 @@
-// Executor: commands to whoever has their key, redirects followed.
+// Executor: sends commands to the server that owns their key, and follows cluster redirects.
 //
-// An error reply that says "somebody else" (MOVED, ASK) or "not now" (TRYAGAIN) means that the server did nothing, so
-// the commands may go elsewhere, writes too, a few times. A connection that was lost means that it may have done it:
-// then only what is repeatable is sent again.
+// After MOVED, ASK or TRYAGAIN the server has not executed the command, so even a write is safe to resend. After a lost
+// connection the outcome is unknown, so only repeatable commands are resent.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -15,48 +14,49 @@
 
 namespace ragfs::redis {
 
-// Commands about one key.
+// Encoded commands whose keys are all in one slot.
 struct KeyedCommands {
   uint16_t slot = 0;
   std::string_view commands;
-  size_t replies = 1;
-  bool repeatable = false;
-  bool replica_may_answer = false;
+  size_t reply_count = 1;
+  bool repeatable = false;  // safe to execute twice
+  bool allow_replica = false;
 };
 
 class Executor {
  public:
   Executor(ClientContext& context, Router& router) : context_(context), router_(router) {}
 
-  // The replies; none of them an error. Errors: as NodePool::run, and those of error replies.
+  // Returns the replies. Errors: those of NodePool::run(), or the first error reply.
   Result<std::vector<RespValue>> run(const KeyedCommands& keyed, Deadline deadline);
 
-  // Many at once: pipelines by server, in pieces within the configured keys and bytes. `append(i, out)` writes the one
-  // command of item i; `slot(i)` says where it belongs. One reply an item, in their order. `close(out)` may append
-  // commands behind each piece (`closing` replies), which `closed` judges; its error is that of all items of the piece.
+  // A set of items with one command each.
   struct Batch {
     size_t count = 0;
-    std::function<uint16_t(size_t)> slot;
-    std::function<void(size_t, std::string&)> append;
-    std::function<void(std::string&)> close;
-    size_t closing = 0;
-    std::function<Result<void>(std::span<const RespValue>)> closed;
+    std::function<uint16_t(size_t)> slot;              // returns the slot of an item
+    std::function<void(size_t, std::string&)> append;  // encodes the command of an item
+    // Optional commands at the end of each pipeline. If check_suffix() rejects their replies, all its items fail.
+    std::function<void(std::string&)> append_suffix;
+    size_t suffix_replies = 0;
+    std::function<Result<void>(std::span<const RespValue>)> check_suffix;
     bool repeatable = false;
   };
+  // Groups the items by server and sends them in pipelines limited by max_batch_keys and max_batch_bytes.
+  // Returns one result per item, in order.
   std::vector<Result<RespValue>> run_many(const Batch& batch, Deadline deadline);
 
-  // A PING to every primary.
+  // Sends PING to every primary.
   Result<void> ping_all(Deadline deadline);
 
-  // Counts an error reply of `pool` and does what it asks for.
-  Error refused(NodePool& pool, const RespValue& reply);
+  // Counts an error reply from `pool`, refreshes the topology or reconnects if necessary, and converts it to an Error.
+  Error handle_error_reply(NodePool& pool, const RespValue& reply);
 
  private:
   using Results = std::vector<Result<RespValue>>;
-  void run_piece(NodePool& pool, const Batch& batch, std::span<const size_t> items, const std::string& commands,
-                 Results& results, Deadline deadline);
-  // The same item on its own, redirects followed.
-  Result<RespValue> run_alone(const Batch& batch, size_t item, Deadline deadline);
+  void run_pipeline(NodePool& pool, const Batch& batch, std::span<const size_t> items, const std::string& commands,
+                    Results& results, Deadline deadline);
+  // Resends one item and follows its redirects.
+  Result<RespValue> run_single(const Batch& batch, size_t item, Deadline deadline);
 
   ClientContext& context_;
   Router& router_;

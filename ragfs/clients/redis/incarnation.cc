@@ -7,31 +7,31 @@
 
 namespace ragfs::redis {
 
-bool Incarnation::observe(const std::string& position, const ServerIdentity& identity) {
+bool Incarnation::observe(const std::string& name, const ServerIdentity& identity) {
   {
     MutexLock lock(mutex_);
-    const std::string shown = identity.known ? identity.text() : fmt::format("unknown-{:016x}", random_u64());
-    std::string& known = identities_[position];
-    if (known == shown) return false;
-    known = shown;
-    renew_locked();
+    const std::string observed = identity.known ? identity.text() : fmt::format("unknown-{:016x}", random_u64());
+    std::string& known = identities_[name];
+    if (known == observed) return false;
+    known = observed;
+    update_id_locked();
   }
   listener_.invoke();
   return true;
 }
 
-void Incarnation::changed() {
+void Incarnation::force_change() {
   {
     MutexLock lock(mutex_);
     salt_ = random_u64();
-    renew_locked();
+    update_id_locked();
   }
   listener_.invoke();
 }
 
-void Incarnation::renew_locked() {
+void Incarnation::update_id_locked() {
   std::string all = fmt::format("{:016x}", salt_);
-  for (const auto& [position, identity] : identities_) all += fmt::format("\n{} {}", position, identity);
+  for (const auto& [name, identity] : identities_) all += fmt::format("\n{} {}", name, identity);
   const Hash128 hash = hash128(all);
   text_ = fmt::format("redis-{:016x}{:016x}", hash.high, hash.low);
   changes_.fetch_add(1);

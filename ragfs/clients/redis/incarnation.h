@@ -1,8 +1,8 @@
-// Incarnation: one opaque id over all servers that hold our objects, and who wants to know when it changes.
+// Incarnation: an opaque ID for the set of primaries that hold the cached objects.
 //
-// Each server has a position (a primary's name; in a cluster a node). A position that shows another identity, or a slot
-// that another node took over without its owner's word, is a change: acknowledged writes may be gone.
-// Thread-safety: all methods may be called from any thread. The listener is called without a lock.
+// The ID changes whenever acknowledged writes may have been lost: when a server reports a different identity, or when a
+// cluster slot gets a new owner without an orderly migration. The cache must then discard its entries.
+// Thread-safety: all methods may be called from any thread. Listeners are called without a lock held.
 #pragma once
 
 #include <atomic>
@@ -12,37 +12,38 @@
 #include <string>
 #include <utility>
 
-#include "ragfs/base/sync.h"
 #include "ragfs/base/callback_slot.h"
+#include "ragfs/base/sync.h"
 #include "ragfs/clients/redis/server_identity.h"
 
 namespace ragfs::redis {
 
 class Incarnation {
  public:
-  // A new connection to `position` is about to be used. True when that is a change; the listener has been called then.
-  bool observe(const std::string& position, const ServerIdentity& identity);
-  // A change that no connection showed.
-  void changed();
-  // "" before anything was observed.
+  // Records the identity that a new connection to the logical server `name` reported. If it differs from the previous
+  // one or is unknown, changes the ID, calls the listener and returns true.
+  bool observe(const std::string& name, const ServerIdentity& identity);
+  // Changes the ID for a reason that identities do not show, and calls the listener.
+  void force_change();
+  // Returns the ID, or "" before the first connection.
   std::string text() const;
   uint64_t changes() const { return changes_.load(); }
-  // As CacheProvider::watch_incarnation().
+  // Sets the listener for ID changes. See CallbackSlot::set().
   void watch(std::function<void()> listener) { listener_.set(std::move(listener)); }
-  // All connections to a primary had been lost; the new one shows that it is as it was.
-  void reconnected() { returned_.invoke(); }
-  // As CacheProvider::watch_return().
-  void watch_return(std::function<void()> listener) { returned_.set(std::move(listener)); }
+  // Reports that a primary is reachable again, with the same identity, after all connections to it were lost.
+  void reconnected() { reconnect_listener_.invoke(); }
+  // Sets the listener for reconnected().
+  void watch_return(std::function<void()> listener) { reconnect_listener_.set(std::move(listener)); }
 
  private:
-  void renew_locked() RAGFS_REQUIRES(mutex_);
+  void update_id_locked() RAGFS_REQUIRES(mutex_);
 
   mutable Mutex mutex_;
   std::map<std::string, std::string> identities_ RAGFS_GUARDED_BY(mutex_);
   std::string text_ RAGFS_GUARDED_BY(mutex_);
-  uint64_t salt_ RAGFS_GUARDED_BY(mutex_) = 0;  // of changes that identities do not show
+  uint64_t salt_ RAGFS_GUARDED_BY(mutex_) = 0;  // replaced by force_change()
   CallbackSlot listener_;
-  CallbackSlot returned_;
+  CallbackSlot reconnect_listener_;
   std::atomic<uint64_t> changes_{0};
 };
 

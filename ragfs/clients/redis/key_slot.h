@@ -1,4 +1,5 @@
-// The slot of a key in a Redis cluster: CRC-16 (XMODEM) of the key, or of what stands between its first braces.
+// Computes the hash slot of a key as the Redis Cluster specification defines it: CRC-16 (XMODEM) modulo 16384. If the
+// key contains a non-empty {hash tag}, only the tag is hashed.
 //
 // Thread-safety: pure functions.
 #pragma once

@@ -1,8 +1,8 @@
-// resolve: a host name to addresses, within a deadline.
+// Resolves a host name within a deadline.
 //
-// For: connecting. The C library's look-up cannot be interrupted, so a name (not an address) is looked up on a thread
-// of its own that is left behind when the deadline passes; at most a few are under way in a process, beyond that a
-// look-up fails at once. Thread-safety: may be called from any thread.
+// getaddrinfo() cannot be interrupted, so each lookup runs on a detached thread that may outlive the deadline. The
+// number of these threads per process is limited; further lookups fail immediately. Numeric addresses need no thread.
+// Thread-safety: may be called from any thread.
 #pragma once
 
 #include <sys/socket.h>
@@ -21,7 +21,7 @@ struct SocketAddress {
   socklen_t size = 0;
 };
 
-// Errors: unavailable (the name is not known), timeout.
+// Errors: unavailable (unknown name, or too many pending lookups), timeout.
 Result<std::vector<SocketAddress>> resolve(const std::string& host, uint16_t port, Deadline deadline);
 
 }  // namespace ragfs::redis

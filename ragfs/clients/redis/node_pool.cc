@@ -11,10 +11,10 @@
 namespace ragfs::redis {
 namespace {
 
-// Calls on every connection before another is opened. Measured: two callers who hand one connection to each other wait
-// longer than two with one each; sharing pays where connections are fewer than callers.
-constexpr size_t kShareFrom = 1;
-// A connection unused for this long is looked at before it is used: the server may have closed it.
+// Another connection is opened when every connection has this many pending requests. In measurements, two callers were
+// faster with one connection each than with a shared one.
+constexpr size_t kBusyLoad = 1;
+// A connection that was idle for this long is checked before use, because the server may have closed it.
 constexpr int64_t kIdleNs = 500 * kNsPerMs;
 constexpr int kMaxAttempts = 3;
 
@@ -22,81 +22,77 @@ std::unexpected<Error> pool_closed() { return fail(ErrorCode::unavailable, "the 
 
 }  // namespace
 
-NodePool::NodePool(ClientContext& context, Incarnation& incarnation, std::string position, ServerRole role,
-                   Locate locate)
-    : context_(context),
-      incarnation_(incarnation),
-      position_(std::move(position)),
-      role_(role),
-      locate_(std::move(locate)) {}
+NodePool::NodePool(ClientContext& context, Incarnation& incarnation, std::string name, ServerRole role, Locate locate)
+    : context_(context), incarnation_(incarnation), name_(std::move(name)), role_(role), locate_(std::move(locate)) {}
 
 NodePool::~NodePool() { close(); }
 
-Result<std::vector<RespValue>> NodePool::run(std::string_view commands, size_t replies, Deadline deadline,
+Result<std::vector<RespValue>> NodePool::run(std::string_view commands, size_t reply_count, Deadline deadline,
                                              bool repeatable) {
-  Error last{ErrorCode::unavailable, "no connection"};
+  Error last_error{ErrorCode::unavailable, "no connection"};
   for (int attempt = 0; attempt < kMaxAttempts; ++attempt) {
     auto connection = acquire(deadline);
     if (!connection) return std::unexpected(connection.error());
-    Exchange exchange(commands, replies, deadline);
-    Result<void> done = run_on(**connection, exchange);
-    if (done) return std::move(exchange.answers);
-    last = std::move(done.error());
-    const bool lost = last.code == ErrorCode::unavailable;
-    if (!lost || (exchange.sent && !repeatable) || deadline.expired()) break;
-    if (exchange.sent) context_.stats.add(Event::repeated_reads);
+    Request request(commands, reply_count, deadline);
+    Result<void> done = run_on(**connection, request);
+    if (done) return std::move(request.replies);
+    last_error = std::move(done.error());
+    const bool lost = last_error.code == ErrorCode::unavailable;
+    if (!lost || (request.sent && !repeatable) || deadline.expired()) break;
+    if (request.sent) context_.stats.add(Event::retries);
   }
-  return std::unexpected(std::move(last));
+  return std::unexpected(std::move(last_error));
 }
 
-Result<void> NodePool::run_on(Connection& connection, Exchange& exchange) {
+Result<void> NodePool::run_on(Connection& connection, Request& request) {
   const int64_t now_ns = Clock::system().monotonic_ns();
   connection.used_ns.store(now_ns, std::memory_order_relaxed);
   int64_t verified_ns = connection.verified_ns.load(std::memory_order_relaxed);
   const bool due = connection.identity.known && now_ns - verified_ns > context_.config.verify_interval_ms * kNsPerMs;
-  const bool mine = due && connection.verified_ns.compare_exchange_strong(verified_ns, now_ns);
+  const bool must_verify = due && connection.verified_ns.compare_exchange_strong(verified_ns, now_ns);
   const bool was_usable = connection.pipeline.usable();
-  Result<void> done = mine ? run_verifying(connection, exchange) : connection.pipeline.run(exchange);
+  Result<void> done = must_verify ? run_with_identity_check(connection, request) : connection.pipeline.run(request);
   if (!done && was_usable && !connection.pipeline.usable()) context_.stats.add(Event::connections_lost);
   return done;
 }
 
-// The same commands behind those that ask who the server is: one round trip still.
-Result<void> NodePool::run_verifying(Connection& connection, Exchange& exchange) {
+// Pipelines the identity commands in front of the request, so the check costs no extra round trip.
+Result<void> NodePool::run_with_identity_check(Connection& connection, Request& request) {
   std::string all(identity_commands());
-  all.append(exchange.commands);
-  Exchange longer(all, exchange.replies + kIdentityReplies, exchange.deadline);
-  Result<void> done = connection.pipeline.run(longer);
-  exchange.sent = longer.sent;
+  all.append(request.commands);
+  Request combined(all, request.reply_count + kIdentityReplies, request.deadline);
+  Result<void> done = connection.pipeline.run(combined);
+  request.sent = combined.sent;
   if (!done) return done;
-  const ServerIdentity now = identity_in(longer.answers);
-  context_.stats.server_reports(now.run_id, now.evicted_keys, now.expired_keys);
-  if (now.text() != connection.identity.text()) {
-    drop_connections("the server is not the one it was");
-    return fail(ErrorCode::unavailable, fmt::format("redis {}: its role changed", connection.pipeline.server()));
+  const ServerIdentity current = parse_identity(combined.replies);
+  context_.stats.record_server_counts(current.run_id, current.evicted_keys, current.expired_keys);
+  if (current.text() != connection.identity.text()) {
+    drop_connections("the server's identity changed");
+    return fail(ErrorCode::unavailable,
+                fmt::format("redis {}: the server's role or identity changed", connection.pipeline.server()));
   }
-  exchange.answers.assign(std::make_move_iterator(longer.answers.begin() + kIdentityReplies),
-                          std::make_move_iterator(longer.answers.end()));
+  request.replies.assign(std::make_move_iterator(combined.replies.begin() + kIdentityReplies),
+                         std::make_move_iterator(combined.replies.end()));
   return {};
 }
 
 bool NodePool::verify(Deadline deadline) {
   auto connection = acquire(deadline);
   if (!connection || !(*connection)->identity.known) return false;
-  Exchange nothing_else({}, 0, deadline);
-  return run_verifying(**connection, nothing_else).has_value();
+  Request empty_request({}, 0, deadline);
+  return run_with_identity_check(**connection, empty_request).has_value();
 }
 
-size_t NodePool::most_locked() const {
-  // Where a server does not say who it is, every connection counts as a change: one must do.
+size_t NodePool::max_connections_locked() const {
+  // If the server's identity is unknown, each new connection invalidates the cache, so only one is opened.
   return unidentified_ ? 1 : static_cast<size_t>(context_.config.pool_size);
 }
 
 std::shared_ptr<Connection> NodePool::pick_locked() {
-  std::erase_if(connections_, [](const auto& at) { return !at->pipeline.usable(); });
+  std::erase_if(connections_, [](const auto& connection) { return !connection->pipeline.usable(); });
   std::shared_ptr<Connection> best;
-  for (const auto& at : connections_) {
-    if (best == nullptr || at->pipeline.load() < best->pipeline.load()) best = at;
+  for (const auto& connection : connections_) {
+    if (best == nullptr || connection->pipeline.load() < best->pipeline.load()) best = connection;
     if (best->pipeline.load() == 0) break;
   }
   return best;
@@ -109,9 +105,9 @@ Result<std::shared_ptr<Connection>> NodePool::acquire(Deadline deadline) {
   for (;;) {
     if (closed_) return pool_closed();
     std::shared_ptr<Connection> best = pick_locked();
-    const bool busy = best == nullptr || best->pipeline.load() >= kShareFrom;
+    const bool busy = best == nullptr || best->pipeline.load() >= kBusyLoad;
     if (best == nullptr && failed_openings_ != failed_before) return std::unexpected(open_error_);
-    if (busy && !opening_ && connections_.size() < most_locked()) start_opening_locked();
+    if (busy && !opening_ && connections_.size() < max_connections_locked()) start_opening_locked();
     if (best != nullptr) {
       const int64_t now_ns = Clock::system().monotonic_ns();
       if (waited_since_ns != 0) {
@@ -128,21 +124,22 @@ Result<std::shared_ptr<Connection>> NodePool::acquire(Deadline deadline) {
       context_.stats.add(Event::pool_waits);
     }
     if (!opened_.wait_until(mutex_, deadline) && connections_.empty() && failed_openings_ == failed_before) {
-      const std::string before = open_error_.message.empty() ? "" : fmt::format("; before: {}", open_error_.message);
-      // Nothing was sent, but the caller waited its time: the server counts as silent.
-      return fail(ErrorCode::timeout, fmt::format("redis {}: no connection in time{}", position_, before));
+      const std::string previous =
+          open_error_.message.empty() ? "" : fmt::format("; previous error: {}", open_error_.message);
+      // Nothing was sent, but the caller waited until its deadline, so this counts as a server timeout.
+      return fail(ErrorCode::timeout, fmt::format("redis {}: timed out waiting for a connection{}", name_, previous));
     }
   }
 }
 
 void NodePool::start_opening_locked() {
-  if (opener_.joinable()) opener_.join();  // it has cleared opening_: nothing is left for it to do
+  if (opener_.joinable()) opener_.join();  // does not block: the thread has cleared opening_ and is exiting
   try {
     opener_ = std::thread([this] { open_one(); });
     opening_ = true;
   } catch (const std::system_error& error) {
     ++failed_openings_;
-    open_error_ = {ErrorCode::unavailable, fmt::format("no thread to connect to redis: {}", error.what())};
+    open_error_ = {ErrorCode::unavailable, fmt::format("cannot start a thread to connect to redis: {}", error.what())};
   }
 }
 
@@ -155,11 +152,11 @@ void NodePool::open_one() {
     {
       MutexLock lock(mutex_);
       reconnected = connections_.empty() && !identity.empty() && identity == identity_;
-      drop_others_locked(identity);
+      drop_stale_connections_locked(identity);
       unidentified_ = identity.empty();
     }
-    // The old server's connections are gone and the new one's is not in the pool: nothing is believed in between.
-    if (role_ == ServerRole::primary && incarnation_.observe(position_, (*opened)->identity)) {
+    // The old connections are closed and the new one is not yet in the pool, so no reply can precede this update.
+    if (role_ == ServerRole::primary && incarnation_.observe(name_, (*opened)->identity)) {
       context_.stats.add(Event::identity_changes);
     }
   } else {
@@ -181,33 +178,33 @@ Result<std::shared_ptr<Connection>> NodePool::open_any(Deadline deadline) {
   auto candidates = locate_(deadline);
   if (!candidates) return std::unexpected(candidates.error());
   const ConnectOptions options{context_.config.credentials, context_.config.db, true};
-  Error last{ErrorCode::unavailable, fmt::format("redis {}: no server is known", position_)};
+  Error last_error{ErrorCode::unavailable, fmt::format("redis {}: no server address is known", name_)};
   for (size_t i = 0; i < candidates->size(); ++i) {
     const int64_t share_ns = deadline.remaining_ns() / static_cast<int64_t>(candidates->size() - i);
     auto opened = open_connection(context_, (*candidates)[i], options, Deadline::in_ns(share_ns));
     if (!opened) {
-      last = opened.error();
+      last_error = opened.error();
       continue;
     }
     const ServerIdentity& identity = (*opened)->identity;
     if (role_ == ServerRole::replica || !identity.known || identity.primary) return opened;
-    last = {ErrorCode::unavailable,
-            fmt::format("redis {}: it is a replica; its primary is wanted", (*candidates)[i].text())};
+    last_error = {ErrorCode::unavailable,
+                  fmt::format("redis {}: the server is a replica, but a primary is required", (*candidates)[i].text())};
   }
-  return std::unexpected(std::move(last));
+  return std::unexpected(std::move(last_error));
 }
 
-void NodePool::drop_others_locked(const std::string& identity) {
+void NodePool::drop_stale_connections_locked(const std::string& identity) {
   if (identity == identity_ && !identity.empty()) return;
   identity_ = identity;
-  const Error gone{ErrorCode::unavailable, fmt::format("redis {}: another server took its place", position_)};
-  for (const auto& at : connections_) at->pipeline.close(gone);
+  const Error replaced{ErrorCode::unavailable, fmt::format("redis {}: the server was replaced", name_)};
+  for (const auto& connection : connections_) connection->pipeline.close(replaced);
   connections_.clear();
 }
 
-void NodePool::drop_connections(const std::string& why) {
+void NodePool::drop_connections(const std::string& reason) {
   MutexLock lock(mutex_);
-  for (const auto& at : connections_) at->pipeline.close({ErrorCode::unavailable, why});
+  for (const auto& connection : connections_) connection->pipeline.close({ErrorCode::unavailable, reason});
   connections_.clear();
 }
 
@@ -216,7 +213,8 @@ void NodePool::close() {
   {
     MutexLock lock(mutex_);
     closed_ = true;
-    for (const auto& at : connections_) at->pipeline.close({ErrorCode::unavailable, "the redis provider is closed"});
+    for (const auto& connection : connections_)
+      connection->pipeline.close({ErrorCode::unavailable, "the redis provider is closed"});
     connections_.clear();
     opened_.notify_all();
     opener.swap(opener_);
@@ -232,7 +230,7 @@ size_t NodePool::connections() const {
 size_t NodePool::load() const {
   MutexLock lock(mutex_);
   size_t sum = 0;
-  for (const auto& at : connections_) sum += at->pipeline.load();
+  for (const auto& connection : connections_) sum += connection->pipeline.load();
   return sum;
 }
 

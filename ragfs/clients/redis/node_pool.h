@@ -1,14 +1,13 @@
-// NodePool: the connections to one server (one position: the primary, a node of a cluster).
+// NodePool: the connection pool for one logical server, such as the primary or one cluster node.
 //
-// A call takes the least loaded connection; another is opened, up to the configured number, only when all of them are
-// busy; beyond that callers share connections and their system calls. Connections are opened on a helper thread, one at
-// a time, with the connect timeout: a caller waits for it no longer than its own deadline, and what was begun is there
-// for the next one.
+// A request uses the least loaded connection. If all are busy, another one is opened, up to pool_size. Connections are
+// opened one at a time on a background thread with connect_timeout_ms. A caller stops waiting at its own deadline, but
+// the attempt continues for later callers.
 //
-// Where the server is, `locate` says at each opening. A connection whose server is another than that of the open
-// connections ends those first, tells the incarnation, and only then is used. A connection in use asks its server again
-// who it is every verify_interval_ms, in front of somebody's commands.
-// Thread-safety: all methods may be called from any thread. No lock is held across I/O.
+// The server behind a pool can change, for example in a failover. If a new connection reports a different identity, the
+// pool closes the old connections and updates the Incarnation before it uses the new one. Active connections repeat the
+// identity check every verify_interval_ms, pipelined with a regular request.
+// Thread-safety: all methods may be called from any thread. No lock is held during I/O.
 #pragma once
 
 #include <functional>
@@ -27,51 +26,52 @@ enum class ServerRole : uint8_t { primary, replica };
 
 class NodePool {
  public:
-  // Where the server may be, best first. Errors: unavailable, timeout.
+  // Returns the candidate addresses in order of preference. Called for each new connection. Errors: unavailable,
+  // timeout.
   using Locate = std::function<Result<std::vector<Endpoint>>(Deadline)>;
 
-  // `incarnation` is told about primaries; both references must outlive the pool.
-  NodePool(ClientContext& context, Incarnation& incarnation, std::string position, ServerRole role, Locate locate);
+  // `name` identifies the logical server in messages and in `incarnation`, which only pools of primaries update.
+  // `context` and `incarnation` must outlive the pool.
+  NodePool(ClientContext& context, Incarnation& incarnation, std::string name, ServerRole role, Locate locate);
   ~NodePool();
   NodePool(const NodePool&) = delete;
   NodePool& operator=(const NodePool&) = delete;
 
-  // Sends `commands` in one piece and gives their replies, error replies among them. With `repeatable`, they are sent
-  // once more when a connection is lost under them; else never. Errors: timeout, unavailable, invalid_data,
-  // would_block.
-  Result<std::vector<RespValue>> run(std::string_view commands, size_t replies, Deadline deadline, bool repeatable);
+  // Sends `commands` together and returns their replies, including error replies. After a lost connection the commands
+  // are retried if they are `repeatable` or were not sent. Errors: timeout, unavailable, invalid_data, would_block.
+  Result<std::vector<RespValue>> run(std::string_view commands, size_t reply_count, Deadline deadline, bool repeatable);
 
-  // Asks the server who it is: true when it answers that it is the one it was (then a primary still).
+  // Runs an identity check. Returns true if the server replies and its identity, including its role, is unchanged.
   bool verify(Deadline deadline);
-  // Ends all connections; the next call finds the server anew.
-  void drop_connections(const std::string& why);
-  // Final: calls fail from now on.
+  // Closes all connections. The next request locates the server again.
+  void drop_connections(const std::string& reason);
+  // Closes the pool permanently. Later requests fail.
   void close();
   size_t connections() const;
   size_t load() const;
-  const std::string& position() const { return position_; }
+  const std::string& name() const { return name_; }
 
  private:
   Result<std::shared_ptr<Connection>> acquire(Deadline deadline);
   std::shared_ptr<Connection> pick_locked() RAGFS_REQUIRES(mutex_);
-  size_t most_locked() const RAGFS_REQUIRES(mutex_);
+  size_t max_connections_locked() const RAGFS_REQUIRES(mutex_);
   void start_opening_locked() RAGFS_REQUIRES(mutex_);
   void open_one();
   Result<std::shared_ptr<Connection>> open_any(Deadline deadline);
-  void drop_others_locked(const std::string& identity) RAGFS_REQUIRES(mutex_);
-  Result<void> run_on(Connection& connection, Exchange& exchange);
-  Result<void> run_verifying(Connection& connection, Exchange& exchange);
+  void drop_stale_connections_locked(const std::string& identity) RAGFS_REQUIRES(mutex_);
+  Result<void> run_on(Connection& connection, Request& request);
+  Result<void> run_with_identity_check(Connection& connection, Request& request);
 
   ClientContext& context_;
   Incarnation& incarnation_;
-  const std::string position_;
+  const std::string name_;
   const ServerRole role_;
   const Locate locate_;
 
   mutable Mutex mutex_;
   CondVar opened_;
   std::vector<std::shared_ptr<Connection>> connections_ RAGFS_GUARDED_BY(mutex_);
-  std::string identity_ RAGFS_GUARDED_BY(mutex_);  // of the open connections
+  std::string identity_ RAGFS_GUARDED_BY(mutex_);  // of the server behind connections_
   bool unidentified_ RAGFS_GUARDED_BY(mutex_) = false;
   bool opening_ RAGFS_GUARDED_BY(mutex_) = false;
   bool closed_ RAGFS_GUARDED_BY(mutex_) = false;

@@ -17,93 +17,93 @@ constexpr size_t kMaxOutgoingBytes = 64 << 20;
 Pipeline::Pipeline(std::unique_ptr<Transport> transport, RespLimits limits)
     : transport_(std::move(transport)), parser_(limits) {}
 
-Result<void> Pipeline::run(Exchange& exchange) {
-  exchange.answers.reserve(exchange.replies);
-  if (enter(exchange)) {
-    if (exchange.writes_) write_out(exchange);
+Result<void> Pipeline::run(Request& request) {
+  request.replies.reserve(request.reply_count);
+  if (enqueue(request)) {
+    if (request.is_writer_) flush(request);
     RAGFS_PAUSE_POINT("redis.sent");
-    while (wait_for_turn(exchange) == Turn::reads) read_replies(exchange);
+    while (wait_or_become_reader(request) == WaitResult::became_reader) read_replies(request);
   }
-  if (exchange.error_) return std::unexpected(*std::move(exchange.error_));
+  if (request.error_) return std::unexpected(*std::move(request.error_));
   return {};
 }
 
-bool Pipeline::enter(Exchange& exchange) {
+bool Pipeline::enqueue(Request& request) {
   MutexLock lock(mutex_);
   if (broken_) {
-    exchange.error_ = broken_;
+    request.error_ = broken_;
     return false;
   }
-  if (waiting_.size() >= kMaxInFlight || outgoing_.size() >= kMaxOutgoingBytes) {
-    exchange.error_ = Error{ErrorCode::would_block, fmt::format("redis {}: too many calls wait", server())};
+  if (pending_.size() >= kMaxInFlight || outgoing_.size() >= kMaxOutgoingBytes) {
+    request.error_ = Error{ErrorCode::would_block, fmt::format("redis {}: too many pending requests", server())};
     return false;
   }
-  waiting_.push_back(&exchange);
-  load_.store(waiting_.size(), std::memory_order_relaxed);
-  exchange.sent = true;
-  exchange.writes_ = !writing_;
-  if (writing_) outgoing_.append(exchange.commands);
+  pending_.push_back(&request);
+  load_.store(pending_.size(), std::memory_order_relaxed);
+  request.sent = true;
+  request.is_writer_ = !writing_;
+  if (writing_) outgoing_.append(request.commands);
   writing_ = true;
   return true;
 }
 
-void Pipeline::write_out(Exchange& exchange) {
-  std::string gathered;
-  std::string_view bytes = exchange.commands;
+void Pipeline::flush(Request& request) {
+  std::string queued;
+  std::string_view bytes = request.commands;
   for (;;) {
-    const Result<void> written = transport_->write_all(bytes, exchange.deadline);
+    const Result<void> written = transport_->write_all(bytes, request.deadline);
     MutexLock lock(mutex_);
-    if (!written) break_locked(written.error(), &exchange);
+    if (!written) fail_all_locked(written.error(), &request);
     if (broken_ || outgoing_.empty()) {
       writing_ = false;
-      exchange.writes_ = false;
+      request.is_writer_ = false;
       return;
     }
-    gathered.clear();
-    gathered.swap(outgoing_);
-    bytes = gathered;
+    queued.clear();
+    queued.swap(outgoing_);
+    bytes = queued;
   }
 }
 
-Pipeline::Turn Pipeline::wait_for_turn(Exchange& exchange) {
+Pipeline::WaitResult Pipeline::wait_or_become_reader(Request& request) {
   MutexLock lock(mutex_);
-  while (!exchange.done_) {
+  while (!request.done_) {
     if (!reading_) {
       reading_ = true;
-      return Turn::reads;
+      return WaitResult::became_reader;
     }
-    if (exchange.changed_.wait_until(mutex_, exchange.deadline) || exchange.done_) continue;
-    break_locked({ErrorCode::timeout, fmt::format("redis {}: no answer in time", server())}, &exchange);
+    if (request.changed_.wait_until(mutex_, request.deadline) || request.done_) continue;
+    fail_all_locked({ErrorCode::timeout, fmt::format("redis {}: timed out waiting for a reply", server())}, &request);
   }
-  return Turn::done;
+  return WaitResult::done;
 }
 
-void Pipeline::read_replies(Exchange& exchange) {
+void Pipeline::read_replies(Request& request) {
   bool expect_wait = true;
   for (;;) {
-    const bool intact = hand_out(exchange);
+    const bool healthy = dispatch_replies(request);
     {
       MutexLock lock(mutex_);
-      if (exchange.done_ || broken_ || !intact) return leave_reading_locked();
+      if (request.done_ || broken_ || !healthy) return release_reader_locked();
     }
-    const Result<size_t> got = transport_->read_some(parser_.space(), expect_wait, exchange.deadline);
+    const Result<size_t> got = transport_->read_some(parser_.space(), expect_wait, request.deadline);
     if (!got) {
       MutexLock lock(mutex_);
-      break_locked(got.error(), &exchange);
-      return leave_reading_locked();
+      fail_all_locked(got.error(), &request);
+      return release_reader_locked();
     }
     parser_.commit(*got);
     expect_wait = false;
   }
 }
 
-bool Pipeline::hand_out(Exchange& reader) {
+bool Pipeline::dispatch_replies(Request& reader) {
   for (;;) {
     Result<std::optional<RespValue>> reply = parser_.next();
     if (reply && !reply->has_value()) return true;
     MutexLock lock(mutex_);
     if (!reply) {
-      break_locked({reply.error().code, fmt::format("redis {}: {}", server(), reply.error().message)}, &reader);
+      fail_all_locked({reply.error().code, fmt::format("redis {}: {}", server(), reply.error().message)}, &reader);
       return false;
     }
     if (broken_) return false;
@@ -111,47 +111,47 @@ bool Pipeline::hand_out(Exchange& reader) {
   }
 }
 
-void Pipeline::deliver_locked(RespValue reply, const Exchange& reader) {
-  if (waiting_.empty()) {
-    return break_locked({ErrorCode::invalid_data, fmt::format("redis {}: an answer nobody asked for", server())},
-                        nullptr);
+void Pipeline::deliver_locked(RespValue reply, const Request& reader) {
+  if (pending_.empty()) {
+    return fail_all_locked(
+        {ErrorCode::invalid_data, fmt::format("redis {}: received a reply without a request", server())}, nullptr);
   }
-  Exchange& first = *waiting_.front();
-  first.answers.push_back(std::move(reply));
-  if (first.answers.size() < first.replies) return;
-  waiting_.pop_front();
-  load_.store(waiting_.size(), std::memory_order_relaxed);
+  Request& first = *pending_.front();
+  first.replies.push_back(std::move(reply));
+  if (first.replies.size() < first.reply_count) return;
+  pending_.pop_front();
+  load_.store(pending_.size(), std::memory_order_relaxed);
   first.done_ = true;
   if (&first != &reader) first.changed_.notify_one();
 }
 
-void Pipeline::leave_reading_locked() {
+void Pipeline::release_reader_locked() {
   reading_ = false;
-  // Not one that still writes: it would read only later.
-  const auto next = std::ranges::find_if(waiting_, [](const Exchange* at) { return !at->writes_; });
-  if (next != waiting_.end()) (*next)->changed_.notify_one();
+  // Wake the next reader. Skip the writer, which cannot read until its write has finished.
+  const auto next = std::ranges::find_if(pending_, [](const Request* pending) { return !pending->is_writer_; });
+  if (next != pending_.end()) (*next)->changed_.notify_one();
 }
 
-void Pipeline::break_locked(const Error& error, const Exchange* cause) {
+void Pipeline::fail_all_locked(const Error& error, const Request* cause) {
   if (broken_) return;
-  // What is known about others' calls is only that their answers will not come.
-  const Error lost{ErrorCode::unavailable, fmt::format("the connection was given up: {}", error.message)};
+  // The other requests did not cause the error. They only lose their replies.
+  const Error lost{ErrorCode::unavailable, fmt::format("connection closed: {}", error.message)};
   broken_ = lost;
   broken_flag_.store(true, std::memory_order_release);
   transport_->shut_down();
-  for (Exchange* at : waiting_) {
-    at->error_ = at == cause ? error : lost;
-    at->done_ = true;
-    at->changed_.notify_one();
+  for (Request* pending : pending_) {
+    pending->error_ = pending == cause ? error : lost;
+    pending->done_ = true;
+    pending->changed_.notify_one();
   }
-  waiting_.clear();
+  pending_.clear();
   outgoing_.clear();
   load_.store(0, std::memory_order_relaxed);
 }
 
 void Pipeline::close(const Error& error) {
   MutexLock lock(mutex_);
-  break_locked(error, nullptr);
+  fail_all_locked(error, nullptr);
 }
 
 }  // namespace ragfs::redis

@@ -1,13 +1,12 @@
-// Pipeline: one connection that many callers use at once, without a thread of its own.
+// Pipeline: multiplexes the requests of many threads on one connection, without a background thread.
 //
-// A caller alone writes its commands and reads its replies on its own thread: one round trip, no hand-over. When
-// several call, whoever finds nobody writing writes what has gathered (one system call for all of it), and whoever
-// finds nobody reading reads, hands each reply to the caller it belongs to, and passes the reading on once its own is
-// there.
+// A single caller writes its commands and reads its replies on its own thread. With concurrent callers, one acts as the
+// writer and sends the queued commands of the others in one system call. One acts as the reader and dispatches replies
+// until its own have arrived; another caller then takes over.
 //
-// Redis answers in order and replies carry no name, so a connection is worth nothing after one reply did not come: when
-// a call times out or anything breaks, the connection is shut down, all calls on it fail, and it is never used again.
-// Thread-safety: all methods may be called from any thread. No lock is held across I/O.
+// Replies are matched to requests only by their order. After a timeout or any other error the connection is therefore
+// shut down, and all pending and later requests fail.
+// Thread-safety: all methods may be called from any thread. No lock is held during I/O.
 #pragma once
 
 #include <atomic>
@@ -24,20 +23,21 @@
 
 namespace ragfs::redis {
 
-// Commands that go out in one piece, and their replies. Lives on the caller's stack.
-struct Exchange {
-  Exchange(std::string_view commands_in, size_t replies_in, Deadline deadline_in)
-      : commands(commands_in), replies(replies_in), deadline(deadline_in) {}
+// Encoded commands that are sent together, and their replies. The caller owns the object and the command buffer.
+struct Request {
+  Request(std::string_view commands_in, size_t reply_count_in, Deadline deadline_in)
+      : commands(commands_in), reply_count(reply_count_in), deadline(deadline_in) {}
   const std::string_view commands;
-  const size_t replies;  // that the commands get
+  const size_t reply_count;
   const Deadline deadline;
-  std::vector<RespValue> answers;  // complete when run() succeeded
-  bool sent = false;               // some of it may have reached the server
+  std::vector<RespValue> replies;  // complete if run() succeeded
+  bool sent = false;               // true if any part may have reached the server
 
  private:
   friend class Pipeline;
-  CondVar changed_;  // and below: of the pipeline, under its mutex
-  bool writes_ = false;
+  // Guarded by the pipeline's mutex.
+  CondVar changed_;
+  bool is_writer_ = false;
   bool done_ = false;
   std::optional<Error> error_;
 };
@@ -48,40 +48,41 @@ class Pipeline {
 
   explicit Pipeline(std::unique_ptr<Transport> transport, RespLimits limits = {});
 
-  // Errors: timeout; unavailable (the connection is gone); invalid_data; would_block (too many calls wait). Error
-  // replies are answers, not errors. With exchange.sent false nothing has left this process.
-  Result<void> run(Exchange& exchange);
+  // Sends the request and waits for its replies. An error reply is returned like any other reply.
+  // Errors: timeout, unavailable (connection lost), invalid_data (protocol error), would_block (queue is full).
+  Result<void> run(Request& request);
 
   bool usable() const { return !broken_flag_.load(std::memory_order_acquire); }
-  // Calls that wait for replies.
+  // Returns the number of requests that are waiting for replies.
   size_t load() const { return load_.load(std::memory_order_relaxed); }
-  // Fails what waits with `error`; final.
+  // Closes the connection permanently and fails all pending requests. Their messages include `error`.
   void close(const Error& error);
-  // False when the server has closed an idle connection. Does not wait.
+  // Returns false if the server has closed the idle connection. Does not block.
   bool looks_alive() const { return transport_->looks_alive(); }
   const std::string& server() const { return transport_->server(); }
 
  private:
-  enum class Turn : uint8_t { done, reads };
+  enum class WaitResult : uint8_t { done, became_reader };
 
-  bool enter(Exchange& exchange);
-  void write_out(Exchange& exchange);
-  Turn wait_for_turn(Exchange& exchange);
-  void read_replies(Exchange& exchange);
-  // Hands out the replies that are here already; false when the stream is broken.
-  bool hand_out(Exchange& reader);
-  void deliver_locked(RespValue reply, const Exchange& reader) RAGFS_REQUIRES(mutex_);
-  void leave_reading_locked() RAGFS_REQUIRES(mutex_);
-  // `cause` is the call that saw the error: it gets it as it is.
-  void break_locked(const Error& error, const Exchange* cause) RAGFS_REQUIRES(mutex_);
+  bool enqueue(Request& request);
+  void flush(Request& request);
+  // Waits until the request has completed or this thread has become the reader.
+  WaitResult wait_or_become_reader(Request& request);
+  void read_replies(Request& request);
+  // Dispatches all replies received so far. Returns false if the connection has failed.
+  bool dispatch_replies(Request& reader);
+  void deliver_locked(RespValue reply, const Request& reader) RAGFS_REQUIRES(mutex_);
+  void release_reader_locked() RAGFS_REQUIRES(mutex_);
+  // Shuts the connection down. `cause`, which may be null, fails with `error`; all other requests fail as unavailable.
+  void fail_all_locked(const Error& error, const Request* cause) RAGFS_REQUIRES(mutex_);
 
   const std::unique_ptr<Transport> transport_;
-  RespParser parser_;  // of whoever reads
+  RespParser parser_;  // used only by the current reader
   std::atomic<bool> broken_flag_{false};
   std::atomic<size_t> load_{0};
   Mutex mutex_;
-  std::deque<Exchange*> waiting_ RAGFS_GUARDED_BY(mutex_);  // in the order of their commands
-  std::string outgoing_ RAGFS_GUARDED_BY(mutex_);           // gathered while somebody writes
+  std::deque<Request*> pending_ RAGFS_GUARDED_BY(mutex_);  // in send order
+  std::string outgoing_ RAGFS_GUARDED_BY(mutex_);          // commands queued while another thread is writing
   bool writing_ RAGFS_GUARDED_BY(mutex_) = false;
   bool reading_ RAGFS_GUARDED_BY(mutex_) = false;
   std::optional<Error> broken_ RAGFS_GUARDED_BY(mutex_);

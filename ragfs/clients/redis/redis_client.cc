@@ -59,10 +59,10 @@ void RedisClient::close() {
   session_->router->close();
 }
 
-// A session connects and starts its threads on first use.
+// The parent's session is leaked, because its threads do not exist in the child. The new session connects on first use.
 void RedisClient::replace_session_in_child() {
-  const ClientContext& inherited = session_.release()->context;
-  session_ = std::make_unique<Session>(inherited.config, inherited.tls);
+  const ClientContext& parent = session_.release()->context;
+  session_ = std::make_unique<Session>(parent.config, parent.tls);
   if (closed_) close();
 }
 
@@ -72,10 +72,10 @@ Result<RespValue> RedisClient::execute(std::string_view key, const Words& words,
   if (!fits_in_command(words)) return command_too_large();
   std::string commands;
   append_command(commands, words);
-  auto answers = session_->executor.run(
+  auto replies = session_->executor.run(
       {.slot = slot_of(key), .commands = commands, .repeatable = repeat == Repeat::yes}, deadline);
-  if (!answers) return std::unexpected(std::move(answers.error()));
-  return std::move(answers->front());
+  if (!replies) return std::unexpected(std::move(replies.error()));
+  return std::move(replies->front());
 }
 
 Result<RespValue> RedisClient::call(const Words& words, Repeat repeat, Deadline deadline) {
@@ -100,8 +100,8 @@ Result<RespValue> RedisClient::run(const RedisScript& script, std::span<const st
   Words words = {"EVALSHA", script.digest(), key_count};
   words.insert(words.end(), keys.begin(), keys.end());
   words.insert(words.end(), arguments.begin(), arguments.end());
-  auto answer = execute(keys.front(), words, repeat, deadline);
-  if (answer || !answer.error().message.contains("NOSCRIPT")) return answer;
+  auto reply = execute(keys.front(), words, repeat, deadline);
+  if (reply || !reply.error().message.contains("NOSCRIPT")) return reply;
   words[0] = "EVAL";
   words[1] = script.text();
   return execute(keys.front(), words, repeat, deadline);

@@ -1,8 +1,8 @@
-// RedisClient: commands and scripts of the caller's own, on Redis as a store rather than a cache: path locks, queues.
+// RedisClient: runs arbitrary commands and Lua scripts, for path locks, queues and OpenViking's cache commands.
 //
-// It connects, finds the server of a key, follows redirects and fails over as the provider does (RedisProvider), whose
-// key prefix and trailer it does not use. Keys of one script are in one slot of a cluster: the caller gives them a hash
-// tag. A child of fork() opens its own connections. Not for: cache objects.
+// It routes by key, follows redirects and handles failover like RedisProvider, but sends keys and values unchanged. In
+// a cluster, the caller must give all keys of one script the same hash tag. A child of fork() opens its own
+// connections.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -19,12 +19,13 @@
 
 namespace ragfs::redis {
 
+// A command name followed by its arguments.
 using Words = std::vector<std::string_view>;
 
-// Whether a command may be sent again when a connection was lost under it: it then may have run already.
+// Whether a command may be retried after a lost connection, although the server may already have executed it.
 enum class Repeat : uint8_t { no, yes };
 
-// Text in Lua with the SHA-1 that servers know it by.
+// A Lua script and its SHA-1 digest for EVALSHA.
 class RedisScript {
  public:
   explicit RedisScript(std::string_view text);
@@ -32,26 +33,28 @@ class RedisScript {
   const std::string& digest() const { return digest_; }
 
  private:
-  std::string_view text_;  // a literal
+  std::string_view text_;  // not owned; must outlive this object
   std::string digest_;
 };
 
 class RedisClient {
  public:
-  // Does not connect. Errors: config, naming the field.
+  // Does not connect yet. Errors: config; the message names the field.
   static Result<std::unique_ptr<RedisClient>> create(RedisConfig config);
   ~RedisClient();
 
-  // words[1] is the key. Errors: timeout, unavailable, and those of error replies (error_of_reply()).
+  // Runs one command, routed by the key in words[1]. Errors: timeout, unavailable, too_large, and error replies as
+  // converted by error_of_reply().
   Result<RespValue> call(const Words& words, Repeat repeat, Deadline deadline);
-  // Many at once, pipelined; an answer each.
+  // Pipelines the commands and returns one result for each, in order.
   std::vector<Result<RespValue>> call_many(std::span<const Words> commands, Repeat repeat, Deadline deadline);
-  // By its digest; in full when the server does not know it. Errors: as call().
+  // Runs a script with EVALSHA, or with EVAL if the server has not cached it. `keys` must not be empty. Errors: as for
+  // call().
   Result<RespValue> run(const RedisScript& script, std::span<const std::string> keys,
                         std::span<const std::string> arguments, Repeat repeat, Deadline deadline);
-  // A PING to every primary.
+  // Sends PING to every primary.
   Result<void> health(Deadline deadline);
-  // Final.
+  // Closes the client permanently.
   void close();
 
  private:

@@ -8,18 +8,19 @@ namespace ragfs::redis {
 namespace {
 
 constexpr uint16_t kDefaultPort = 6379;
-// Keys of the cache are at most 128 characters; this bounds what a key costs.
+// Cache keys have at most 128 characters, so this also bounds the length of a Redis key.
 constexpr size_t kMaxPrefixBytes = 64;
 
-std::unexpected<Error> wrong(std::string_view text, std::string_view why) {
-  return fail(ErrorCode::config, fmt::format("\"{}\" is not allowed in it; redis://HOST:PORT, rediss://HOST:PORT or "
-                                             "unix:///PATH is expected ({})",
-                                             text, why));
+std::unexpected<Error> invalid_endpoint(std::string_view text, std::string_view reason) {
+  return fail(
+      ErrorCode::config,
+      fmt::format("\"{}\" is not a valid endpoint: {}; use redis://HOST:PORT, rediss://HOST:PORT or unix:///PATH", text,
+                  reason));
 }
 
-Result<void> in_range(std::string_view field, int64_t value, int64_t least, int64_t most) {
-  if (value >= least && value <= most) return {};
-  return fail(ErrorCode::config, fmt::format("{}: {} is not allowed; it must be {} to {}", field, value, least, most));
+Result<void> in_range(std::string_view field, int64_t value, int64_t min, int64_t max) {
+  if (value >= min && value <= max) return {};
+  return fail(ErrorCode::config, fmt::format("{}: {} is not allowed; it must be {} to {}", field, value, min, max));
 }
 
 }  // namespace
@@ -29,21 +30,21 @@ Result<Endpoint> Endpoint::parse(std::string_view text) {
   std::string_view rest = text;
   if (rest.starts_with("unix://")) {
     out.path = rest.substr(7);
-    if (!out.path.starts_with('/')) return wrong(text, "the path is not absolute");
-    if (out.path.size() > 100) return wrong(text, "a socket's path has at most 100 bytes");
+    if (!out.path.starts_with('/')) return invalid_endpoint(text, "the path is not absolute");
+    if (out.path.size() > 100) return invalid_endpoint(text, "the socket path is longer than 100 bytes");
     return out;
   }
   out.tls = rest.starts_with("rediss://");
-  if (!out.tls && !rest.starts_with("redis://")) return wrong(text, "it names no known kind of address");
+  if (!out.tls && !rest.starts_with("redis://")) return invalid_endpoint(text, "unknown scheme");
   rest.remove_prefix(out.tls ? 9 : 8);
   if (rest.ends_with('/')) rest.remove_suffix(1);
   if (rest.find_first_of("@/?# ") != std::string_view::npos) {
-    return wrong(text, "users, passwords, databases and options have keys of their own");
+    return invalid_endpoint(text, "the user, password, database and options are separate configuration keys");
   }
   std::string_view port;
   if (rest.starts_with('[')) {  // an IPv6 address
     const size_t close = rest.find(']');
-    if (close == std::string_view::npos) return wrong(text, "'[' without ']'");
+    if (close == std::string_view::npos) return invalid_endpoint(text, "'[' without ']'");
     out.host = rest.substr(1, close - 1);
     port = rest.substr(close + 1);
   } else {
@@ -51,12 +52,12 @@ Result<Endpoint> Endpoint::parse(std::string_view text) {
     out.host = rest.substr(0, colon);
     port = colon == std::string_view::npos ? "" : rest.substr(colon);
   }
-  if (out.host.empty()) return wrong(text, "it names no host");
+  if (out.host.empty()) return invalid_endpoint(text, "the host is missing");
   out.port = kDefaultPort;
   if (port.empty()) return out;
   const auto [end, error] = std::from_chars(port.data() + 1, port.data() + port.size(), out.port);
   if (port[0] != ':' || error != std::errc() || end != port.data() + port.size() || out.port == 0) {
-    return wrong(text, "its port is no number from 1 to 65535");
+    return invalid_endpoint(text, "the port must be a number from 1 to 65535");
   }
   return out;
 }
@@ -67,19 +68,21 @@ std::string Endpoint::text() const {
 }
 
 Result<void> RedisConfig::validate() const {
-  if (endpoints.empty()) return fail(ErrorCode::config, "endpoints: is empty; name at least one server");
+  if (endpoints.empty()) return fail(ErrorCode::config, "endpoints: is empty; list at least one server");
   if (mode == Mode::sentinel && master_name.empty()) {
     return fail(ErrorCode::config, "master_name: is missing; mode sentinel needs it");
   }
   if (mode == Mode::cluster && db != 0) {
-    return fail(ErrorCode::config, fmt::format("db: {} is not allowed; a cluster has database 0 only", db));
+    return fail(ErrorCode::config, fmt::format("db: {} is not allowed; a cluster supports only database 0", db));
   }
   if (!hash_tag.empty() && hash_tag.find_first_of("{}") != std::string::npos) {
-    return fail(ErrorCode::config, fmt::format("hash_tag: \"{}\" is not allowed; it must have no braces", hash_tag));
+    return fail(ErrorCode::config,
+                fmt::format("hash_tag: \"{}\" is not allowed; it must not contain braces", hash_tag));
   }
   if (key_prefix.size() + hash_tag.size() > kMaxPrefixBytes) {
     return fail(ErrorCode::config,
-                fmt::format("key_prefix: is too long; with hash_tag it has at most {} bytes", kMaxPrefixBytes));
+                fmt::format("key_prefix: is too long; key_prefix and hash_tag together are limited to {} bytes",
+                            kMaxPrefixBytes));
   }
   if (tls.cert_file.empty() != tls.key_file.empty()) {
     return fail(ErrorCode::config, "tls_cert_file, tls_key_file: one is missing; a client certificate needs both");

@@ -6,33 +6,33 @@
 
 namespace ragfs::redis {
 
-void RedisStats::ended(Command command, int64_t ns, const Error* error) {
+void RedisStats::record_call(Command command, int64_t ns, const Error* error) {
   Calls& calls = calls_[static_cast<size_t>(command)];
-  const uint64_t took = static_cast<uint64_t>(std::max<int64_t>(ns, 1));
+  const uint64_t elapsed_ns = static_cast<uint64_t>(std::max<int64_t>(ns, 1));
   calls.count.fetch_add(1, kRelaxed);
-  calls.ns.fetch_add(took, kRelaxed);
-  calls.buckets[std::min<size_t>(static_cast<size_t>(std::bit_width(took)), kBuckets - 1)].fetch_add(1, kRelaxed);
+  calls.ns.fetch_add(elapsed_ns, kRelaxed);
+  calls.buckets[std::min<size_t>(static_cast<size_t>(std::bit_width(elapsed_ns)), kBuckets - 1)].fetch_add(1, kRelaxed);
   if (error == nullptr) return;
   calls.failures.fetch_add(1, kRelaxed);
   if (error->code == ErrorCode::timeout) calls.timeouts.fetch_add(1, kRelaxed);
 }
 
-void RedisStats::server_reports(const std::string& run_id, uint64_t evicted, uint64_t expired) {
+void RedisStats::record_server_counts(const std::string& run_id, uint64_t evicted, uint64_t expired) {
   if (run_id.empty()) return;
   MutexLock lock(mutex_);
   if (removals_.size() >= kMaxServers && !removals_.contains(run_id)) removals_.erase(removals_.begin());
   removals_[run_id] = {evicted, expired};
 }
 
-double RedisStats::percentile_us(const Calls& calls, double share) {
+double RedisStats::percentile_us(const Calls& calls, double quantile) {
   uint64_t all = 0;
   for (const auto& bucket : calls.buckets) all += bucket.load(kRelaxed);
   if (all == 0) return 0;
-  const auto wanted = static_cast<uint64_t>(static_cast<double>(all) * share);
+  const auto rank = static_cast<uint64_t>(static_cast<double>(all) * quantile);
   uint64_t seen = 0;
   for (size_t i = 0; i < kBuckets; ++i) {
     seen += calls.buckets[i].load(kRelaxed);
-    if (seen > wanted) return static_cast<double>(uint64_t{1} << i) / 1e3;
+    if (seen > rank) return static_cast<double>(uint64_t{1} << i) / 1e3;
   }
   return static_cast<double>(uint64_t{1} << (kBuckets - 1)) / 1e3;
 }
@@ -59,9 +59,9 @@ std::vector<std::pair<std::string, double>> RedisStats::snapshot() const {
   Removals all;
   {
     MutexLock lock(mutex_);
-    for (const auto& [run_id, of_one] : removals_) {
-      all.evicted += of_one.evicted;
-      all.expired += of_one.expired;
+    for (const auto& [run_id, server] : removals_) {
+      all.evicted += server.evicted;
+      all.expired += server.expired;
     }
   }
   out.push_back({"server_evicted_keys", static_cast<double>(all.evicted)});

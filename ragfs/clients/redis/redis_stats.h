@@ -1,6 +1,6 @@
-// RedisStats: what the redis provider counts.
+// RedisStats: the counters and latency histograms of a Redis client.
 //
-// Latencies are kept as log2 buckets, so percentiles are upper bounds within a factor of two.
+// Histogram buckets are powers of two, so a percentile is an upper bound within a factor of two.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -14,9 +14,9 @@
 #include <utility>
 #include <vector>
 
-#include "ragfs/error.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/clients/redis/reply_error.h"
+#include "ragfs/error.h"
 
 namespace ragfs::redis {
 
@@ -27,24 +27,24 @@ inline constexpr std::array<std::string_view, kCommandCount> kCommandNames = {
 
 enum class Event : uint8_t {
   connects,                 // connections opened
-  connect_failures,         // attempts that failed
+  connect_failures,         // failed connection attempts
   connections_lost,         // closed because of an error or a timeout
-  connections_idle_closed,  // found closed by the server
+  connections_idle_closed,  // idle connections that the server had closed
   pool_waits,               // calls that had to wait for a connection
   pool_wait_ns,
-  repeated_reads,  // reads sent again after a connection was lost
-  foreign_values,  // answers that belong to another key or call
+  retries,             // repeatable requests that were resent after a lost connection
+  mismatched_replies,  // replies that did not match their key or command
   redirects_followed,
   topology_refreshes,
   topology_failures,
-  slot_takeovers,    // slots whose owner changed without its word
-  identity_changes,  // servers that turned out to be another
+  slot_takeovers,    // slot ownership changes without an orderly migration
+  identity_changes,  // connections that reported a new server identity
   replica_reads,
 };
 inline constexpr size_t kEventCount = static_cast<size_t>(Event::replica_reads) + 1;
 inline constexpr std::array<std::string_view, kEventCount> kEventNames = {
     "connects_total",           "connect_failures_total",   "connections_lost_total",  "connections_idle_closed_total",
-    "pool_waits_total",         "pool_wait_ns_total",       "repeated_reads_total",    "foreign_values_total",
+    "pool_waits_total",         "pool_wait_ns_total",       "retries_total",           "mismatched_replies_total",
     "redirects_followed_total", "topology_refreshes_total", "topology_failures_total", "slot_takeovers_total",
     "identity_changes_total",   "replica_reads_total"};
 
@@ -54,17 +54,17 @@ class RedisStats {
   uint64_t read(Event event) const { return events_[static_cast<size_t>(event)].load(kRelaxed); }
   void add(ReplyError error) { replies_[static_cast<size_t>(error)].fetch_add(1, kRelaxed); }
   uint64_t read(ReplyError error) const { return replies_[static_cast<size_t>(error)].load(kRelaxed); }
-  // A call that took `ns` and ended with `error` (nullptr: well).
-  void ended(Command command, int64_t ns, const Error* error);
-  // What a server said of itself; `run_id` tells servers, and lives of one server, apart. The metrics are the sums of
-  // what each said last.
-  void server_reports(const std::string& run_id, uint64_t evicted, uint64_t expired);
+  // Records a finished call. `error` is nullptr on success.
+  void record_call(Command command, int64_t ns, const Error* error);
+  // Records the latest eviction and expiry counts of the server process `run_id`. The metrics are sums over all
+  // processes.
+  void record_server_counts(const std::string& run_id, uint64_t evicted, uint64_t expired);
   // Returns the name and current value of every metric.
   std::vector<std::pair<std::string, double>> snapshot() const;
 
  private:
   static constexpr std::memory_order kRelaxed = std::memory_order_relaxed;
-  static constexpr size_t kBuckets = 40;  // of nanoseconds
+  static constexpr size_t kBuckets = 40;  // bucket i counts latencies below 2^i ns
   struct Calls {
     std::atomic<uint64_t> count{0};
     std::atomic<uint64_t> timeouts{0};
@@ -72,7 +72,7 @@ class RedisStats {
     std::atomic<uint64_t> ns{0};
     std::array<std::atomic<uint64_t>, kBuckets> buckets{};
   };
-  static double percentile_us(const Calls& calls, double share);
+  static double percentile_us(const Calls& calls, double quantile);
 
   std::array<Calls, kCommandCount> calls_;
   std::array<std::atomic<uint64_t>, kEventCount> events_{};

@@ -22,7 +22,7 @@ constexpr Kind kKinds[] = {
     {"CLUSTERDOWN", ReplyError::cluster_down, "clusterdown", ErrorCode::unavailable, "check `redis-cli cluster info`"},
     {"CROSSSLOT", ReplyError::cross_slot, "crossslot", ErrorCode::invalid_argument,
      "keys of one command must share a slot"},
-    {"LOADING", ReplyError::loading, "loading", ErrorCode::unavailable, "the server is reading its data from disk"},
+    {"LOADING", ReplyError::loading, "loading", ErrorCode::unavailable, "the server is loading its data from disk"},
     {"MASTERDOWN", ReplyError::master_down, "masterdown", ErrorCode::unavailable, "the replica has lost its primary"},
     {"READONLY", ReplyError::read_only, "readonly", ErrorCode::unavailable, "the server is a replica"},
     {"BUSY", ReplyError::busy, "busy", ErrorCode::unavailable, "a script blocks the server"},
@@ -30,7 +30,7 @@ constexpr Kind kKinds[] = {
     {"WRONGPASS", ReplyError::wrong_pass, "wrongpass", ErrorCode::unavailable,
      "check redis.username and the password in its variable or file"},
     {"NOPERM", ReplyError::no_perm, "noperm", ErrorCode::unavailable,
-     "the ACL of redis.username must allow this; docs/redis.md has the rule"},
+     "the ACL of redis.username must allow this; see docs/redis.md"},
     {"OOM", ReplyError::oom, "oom", ErrorCode::full, "maxmemory is reached; set an allkeys-* maxmemory-policy"},
     {"MISCONF", ReplyError::misconfigured, "misconf", ErrorCode::unavailable, "the server cannot save to its disk"},
     {"NOREPLICAS", ReplyError::misconfigured, "misconf", ErrorCode::unavailable, "too few replicas are connected"},
@@ -40,7 +40,7 @@ constexpr Kind kKinds[] = {
     {"ERR unknown subcommand", ReplyError::unknown_command, "unknown_command", ErrorCode::internal, ""},
 };
 constexpr Kind kOther{"", ReplyError::other, "other", ErrorCode::internal, ""};
-// Before ACLs (Redis 5), a wrong password had no prefix of its own.
+// Redis 5 and older report a wrong password as a generic ERR.
 constexpr std::string_view kOldWrongPass[] = {"ERR invalid password", "ERR Client sent AUTH, but no password is set"};
 
 const Kind& kind_of(std::string_view text) {
@@ -78,7 +78,7 @@ std::optional<Redirect> parse_redirect(std::string_view text) {
   const size_t space = text.find(' ');
   if (space == std::string_view::npos) return std::nullopt;
   const std::string_view address = text.substr(space + 1);
-  const size_t colon = address.rfind(':');  // an IPv6 address has some of its own
+  const size_t colon = address.rfind(':');  // the last colon, because an IPv6 address contains colons too
   if (colon == std::string_view::npos) return std::nullopt;
   const auto slot = parse_uint16(text.substr(0, space));
   const auto port = parse_uint16(address.substr(colon + 1));
@@ -89,7 +89,7 @@ std::optional<Redirect> parse_redirect(std::string_view text) {
 Error error_of_reply(std::string_view text, std::string_view server) {
   constexpr size_t kMaxShown = 200;
   const Kind& kind = kind_of(text);
-  std::string message = fmt::format("redis {} answers: {}", server, text.substr(0, kMaxShown));
+  std::string message = fmt::format("redis {} replied: {}", server, text.substr(0, kMaxShown));
   if (!kind.advice.empty()) message += fmt::format(" ({})", kind.advice);
   return {kind.code, std::move(message)};
 }

@@ -14,7 +14,7 @@
 namespace ragfs::redis {
 namespace {
 
-std::string shown(const RespValue& value) {
+std::string describe(const RespValue& value) {
   switch (value.type) {
     case RespType::status: return "+" + value.text.str();
     case RespType::error: return "-" + value.text.str();
@@ -24,40 +24,41 @@ std::string shown(const RespValue& value) {
     case RespType::array: break;
   }
   std::string out = "[";
-  for (const RespValue& at : value.items) out += shown(at) + " ";
+  for (const RespValue& item : value.items) out += describe(item) + " ";
   return out + "]";
 }
 
-// The replies in `bytes`, fed in pieces, as text.
-std::string parse(std::string_view bytes, size_t piece, RespLimits limits = {}) {
+// Feeds `bytes` in chunks and returns the parsed replies as text, followed by "broken" after a parse error.
+std::string parse(std::string_view bytes, size_t chunk_size, RespLimits limits = {}) {
   RespParser parser(limits);
   std::string out;
-  const bool good = feed_in_pieces(parser, bytes, piece, [&](const RespValue& at) { out += shown(at) + ";"; });
+  const bool good =
+      feed_in_chunks(parser, bytes, chunk_size, [&](const RespValue& item) { out += describe(item) + ";"; });
   return good ? out : out + "broken";
 }
 
-TEST(RespParser, GivesEveryTypeOfBothVersionsInPiecesOfAnySize) {
+TEST(RespParser, ParsesEveryTypeInChunksOfAnySize) {
   const std::string bytes =
       "+OK\r\n-ERR no\r\n:-7\r\n$3\r\na\r\n\r\n$0\r\n\r\n$-1\r\n*-1\r\n*0\r\n*3\r\n:1\r\n*1\r\n$1\r\nx\r\n$-1\r\n";
   const std::string expected = "+OK;-ERR no;-7;'a\r\n';'';null;null;[];[1 ['x' ] null ];";
-  // "a\r\n" is three bytes long: a string may hold line ends.
-  for (const size_t piece : {size_t{1}, size_t{2}, size_t{3}, size_t{7}, size_t{1'000}}) {
-    EXPECT_EQ(parse(bytes, piece), expected) << piece;
+  // The bulk string "a\r\n" checks that content may contain CRLF.
+  for (const size_t chunk_size : {size_t{1}, size_t{2}, size_t{3}, size_t{7}, size_t{1'000}}) {
+    EXPECT_EQ(parse(bytes, chunk_size), expected) << chunk_size;
   }
 }
 
-TEST(RespParser, LargeStringsArriveWhole) {
+TEST(RespParser, ParsesLargeStrings) {
   for (const size_t size : {size_t{12 << 10}, size_t{40'000}, size_t{1} << 20}) {
     std::string body(size, 'v');
     for (size_t i = 0; i < size; i += 101) body[i] = static_cast<char>(i);
     const std::string bytes = "*2\r\n$" + std::to_string(size) + "\r\n" + body + "\r\n:1\r\n+OK\r\n";
-    for (const size_t piece : {size_t{1'001}, size_t{16'384}, size_t{10} << 20}) {
-      EXPECT_TRUE(parse(bytes, piece) == "['" + body + "' 1 ];+OK;") << size << " in " << piece;
+    for (const size_t chunk_size : {size_t{1'001}, size_t{16'384}, size_t{10} << 20}) {
+      EXPECT_TRUE(parse(bytes, chunk_size) == "['" + body + "' 1 ];+OK;") << size << " in " << chunk_size;
     }
   }
 }
 
-TEST(RespParser, WhatIsNoRespIsRefusedForGood) {
+TEST(RespParser, RejectsMalformedInput) {
   for (const char* bytes : {"hello\r\n", "+OK\n", ":x\r\n", "$-2\r\n", "$3\r\nabcd\r\n", "#x\r\n", "*-2\r\n",
                             "=2\r\nab\r\n", "$99999999999999999999\r\n", "HTTP/1.1 400 Bad Request\r\n"}) {
     EXPECT_EQ(parse(bytes, 100), "broken") << bytes;
@@ -66,7 +67,8 @@ TEST(RespParser, WhatIsNoRespIsRefusedForGood) {
 }
 
 TEST(RespParser, RejectsResp3) {
-  for (const char* bytes : {"_\r\n", "#t\r\n", ",1.5\r\n", "(123\r\n", "=7\r\ntxt:abc\r\n", "!4\r\nERR!\r\n", "%1\r\n", "~1\r\n", ">1\r\n", "|1\r\n", "*2\r\n#t\r\n,1\r\n"}) {
+  for (const char* bytes : {"_\r\n", "#t\r\n", ",1.5\r\n", "(123\r\n", "=7\r\ntxt:abc\r\n", "!4\r\nERR!\r\n", "%1\r\n",
+                            "~1\r\n", ">1\r\n", "|1\r\n", "*2\r\n#t\r\n,1\r\n"}) {
     EXPECT_EQ(parse(bytes, 100), "broken") << bytes;
     EXPECT_EQ(parse(bytes, 1), "broken") << bytes;
   }
@@ -74,17 +76,18 @@ TEST(RespParser, RejectsResp3) {
 
 TEST(RespParser, ReceivesALargeStringInPlace) {
   RespParser parser;
-  ASSERT_TRUE(feed_in_pieces(parser, "$100000\r\nab", 100, [](const RespValue&) { ADD_FAILURE(); }));
+  ASSERT_TRUE(feed_in_chunks(parser, "$100000\r\nab", 100, [](const RespValue&) { ADD_FAILURE(); }));
   const char* const destination = parser.space().data();
   Bytes text;
   const std::string rest = std::string(99'998, 'x') + "\r\n";
-  ASSERT_TRUE(feed_in_pieces(parser, rest, 30'000, [&](const RespValue& reply) { text = reply.text; }));
+  ASSERT_TRUE(feed_in_chunks(parser, rest, 30'000, [&](const RespValue& reply) { text = reply.text; }));
   EXPECT_TRUE(text.data() + 2 == destination);
   EXPECT_EQ(parse("$100000\r\nabc" + rest, 30'000), "broken") << "the content is longer than announced";
 }
 
 TEST(RespParser, RejectsOversizedRepliesAtTheirHeader) {
-  for (const char* header : {"$536870913\r\n", "$9223372036854775807\r\n", "*1048576\r\n", "*4294967297\r\n", "*600000\r\n*600000\r\n"}) {
+  for (const char* header :
+       {"$536870913\r\n", "$9223372036854775807\r\n", "*1048576\r\n", "*4294967297\r\n", "*600000\r\n*600000\r\n"}) {
     EXPECT_EQ(parse(header, 100), "broken") << header;
   }
   for (const char* type : {"+", "-", ":", "$", "*"}) {
@@ -100,7 +103,7 @@ TEST(RespCommand, EncodesBinaryAndMultipartArguments) {
   EXPECT_EQ(parse(out, 100), std::string("['GET' 'a\0 %s' '' ];", 20) + "['SET' 'k' 'headpayload' 'PX' '5' ];");
 }
 
-TEST(RespParser, BoundsHold) {
+TEST(RespParser, EnforcesLimits) {
   RespLimits limits;
   limits.max_line_bytes = 64;
   limits.max_bulk_bytes = 100;
@@ -116,7 +119,7 @@ TEST(RespParser, BoundsHold) {
   EXPECT_EQ(parse(hundred + hundred, 1'000, limits).size(), 2 * 103u);
 }
 
-TEST(ReplyError, TellsKindsApart) {
+TEST(ReplyError, ClassifiesErrorsAndParsesRedirects) {
   EXPECT_EQ(classify("LOADING Redis is loading the dataset in memory"), ReplyError::loading);
   EXPECT_EQ(classify("MASTERDOWN Link with MASTER is down"), ReplyError::master_down);
   EXPECT_EQ(classify("NOAUTH Authentication required."), ReplyError::no_auth);
@@ -134,7 +137,7 @@ TEST(ReplyError, TellsKindsApart) {
   EXPECT_FALSE(parse_redirect("ERR 1 h:1"));
 }
 
-TEST(KeySlot, IsWhatRedisComputes) {
+TEST(KeySlot, MatchesRedis) {
   EXPECT_EQ(crc16("123456789"), 0x31C3);
   EXPECT_EQ(key_slot("foo"), 12182);
   EXPECT_EQ(key_slot("{user1000}.following"), key_slot("user1000"));
@@ -142,7 +145,7 @@ TEST(KeySlot, IsWhatRedisComputes) {
   EXPECT_EQ(key_slot("foo{{bar}}zap"), crc16("{bar") % kSlots);
 }
 
-TEST(RedisEndpoint, ReadsAddressesAndRefusesTheRest) {
+TEST(RedisEndpoint, ParsesValidAddressesOnly) {
   EXPECT_EQ(Endpoint::parse("redis://h")->text(), "h:6379");
   EXPECT_TRUE(Endpoint::parse("rediss://h:1")->tls);
   EXPECT_EQ(Endpoint::parse("redis://[::1]:7")->text(), "[::1]:7");
@@ -153,10 +156,10 @@ TEST(RedisEndpoint, ReadsAddressesAndRefusesTheRest) {
   }
 }
 
-TEST(ServerIdentity, ReadsInfo) {
+TEST(ServerIdentity, ParsesInfoFields) {
   EXPECT_EQ(info_field("# Server\r\nrun_id:abc\r\nrun:x\r\n", "run_id"), "abc");
   EXPECT_EQ(info_field("a:1\r\n", "b"), "");
-  EXPECT_FALSE(identity_in({}).known);
+  EXPECT_FALSE(parse_identity({}).known);
 }
 
 }  // namespace

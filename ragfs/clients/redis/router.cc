@@ -9,18 +9,18 @@
 namespace ragfs::redis {
 namespace {
 
-uint16_t port_in(std::string_view text) {
+uint16_t parse_port(std::string_view text) {
   uint16_t port = 0;
   std::from_chars(text.data(), text.data() + text.size(), port);
   return port;
 }
 
-std::string position_of(const RedisConfig& config) {
+std::string primary_name(const RedisConfig& config) {
   return config.mode == Mode::sentinel ? "primary " + config.master_name : config.endpoints.front().text();
 }
 
-// "ip=127.0.0.1,port=6380,state=online,..." of INFO's slave lines.
-std::string_view part_of(std::string_view line, std::string_view name) {
+// Returns a field of a replica line in INFO, such as "ip=127.0.0.1,port=6380,state=online".
+std::string_view replica_info_field(std::string_view line, std::string_view name) {
   while (!line.empty()) {
     const size_t comma = std::min(line.find(','), line.size());
     const std::string_view part = line.substr(0, comma);
@@ -32,8 +32,8 @@ std::string_view part_of(std::string_view line, std::string_view name) {
   return {};
 }
 
-// The value of `name` in a Sentinel's flat list of fields.
-std::string_view field_of(const RespValue& fields, std::string_view name) {
+// Returns the value of `name` in a Sentinel reply that alternates names and values.
+std::string_view sentinel_field(const RespValue& fields, std::string_view name) {
   for (size_t i = 0; i + 1 < fields.items.size(); i += 2) {
     if (fields.items[i].text.view() == name) return fields.items[i + 1].text.view();
   }
@@ -44,10 +44,10 @@ std::string_view field_of(const RespValue& fields, std::string_view name) {
 
 SingleRouter::SingleRouter(ClientContext& context, Incarnation& incarnation)
     : context_(context),
-      primary_(std::make_shared<NodePool>(context, incarnation, position_of(context.config), ServerRole::primary,
+      primary_(std::make_shared<NodePool>(context, incarnation, primary_name(context.config), ServerRole::primary,
                                           [this](Deadline deadline) { return locate_primary(deadline); })),
       replica_(context.config.read_from_replica
-                   ? std::make_shared<NodePool>(context, incarnation, "replica of " + position_of(context.config),
+                   ? std::make_shared<NodePool>(context, incarnation, "replica of " + primary_name(context.config),
                                                 ServerRole::replica,
                                                 [this](Deadline deadline) { return locate_replicas(deadline); })
                    : nullptr) {}
@@ -56,10 +56,12 @@ Result<std::shared_ptr<NodePool>> SingleRouter::owner(uint16_t, Deadline) { retu
 
 Result<std::shared_ptr<NodePool>> SingleRouter::redirected(NodePool& from, const Redirect&, bool, Deadline) {
   return fail(ErrorCode::unavailable,
-              fmt::format("redis {} is a node of a cluster: set redis.mode to cluster", from.position()));
+              fmt::format("redis {} is a node of a cluster: set redis.mode to cluster", from.name()));
 }
 
-void SingleRouter::doubt(NodePool& pool) { pool.drop_connections("the server is no primary any more"); }
+void SingleRouter::suspect_topology_change(NodePool& pool) {
+  pool.drop_connections("the server is no longer a primary");
+}
 
 Result<std::vector<std::shared_ptr<NodePool>>> SingleRouter::primaries(Deadline) {
   return std::vector<std::shared_ptr<NodePool>>{primary_};
@@ -70,29 +72,30 @@ void SingleRouter::close() {
   primary_->close();
 }
 
-Result<RespValue> SingleRouter::ask_sentinels(std::string_view commands, Deadline deadline) {
+Result<RespValue> SingleRouter::query_sentinels(std::string_view commands, Deadline deadline) {
   const RedisConfig& config = context_.config;
-  Error last{ErrorCode::unavailable, "no Sentinel is configured"};
+  Error last_error{ErrorCode::unavailable, "no Sentinel is configured"};
   for (size_t i = 0; i < config.endpoints.size(); ++i) {
-    // One part is left for the server itself.
+    // Split the remaining time, and keep one share for the connection to the server itself.
     const auto parts = static_cast<int64_t>(config.endpoints.size() - i + 1);
     const Deadline share = Deadline::in_ns(deadline.remaining_ns() / parts);
     auto sentinel = open_connection(context_, config.endpoints[i], {config.sentinel_credentials, 0, false}, share);
     if (!sentinel) {
-      last = sentinel.error();
+      last_error = sentinel.error();
       continue;
     }
-    auto answers = ask(context_, **sentinel, commands, 1, share);
-    if (answers && answers->front().is_array()) {
+    auto replies = run_checked(context_, **sentinel, commands, 1, share);
+    if (replies && replies->front().is_array()) {
       context_.stats.add(Event::topology_refreshes);
-      return std::move(answers->front());
+      return std::move(replies->front());
     }
-    last = answers ? Error{ErrorCode::unavailable, fmt::format("Sentinel {} does not know redis.master_name \"{}\"",
-                                                               config.endpoints[i].text(), config.master_name)}
-                   : answers.error();
+    last_error = replies
+                     ? Error{ErrorCode::unavailable, fmt::format("Sentinel {} does not know redis.master_name \"{}\"",
+                                                                 config.endpoints[i].text(), config.master_name)}
+                     : replies.error();
   }
   context_.stats.add(Event::topology_failures);
-  return std::unexpected(std::move(last));
+  return std::unexpected(std::move(last_error));
 }
 
 Result<std::vector<Endpoint>> SingleRouter::locate_primary(Deadline deadline) {
@@ -100,11 +103,11 @@ Result<std::vector<Endpoint>> SingleRouter::locate_primary(Deadline deadline) {
   if (config.mode == Mode::standalone) return config.endpoints;
   std::string commands;
   append_command(commands, {"SENTINEL", "GET-MASTER-ADDR-BY-NAME", config.master_name});
-  auto answer = ask_sentinels(commands, deadline);
-  if (!answer) return std::unexpected(answer.error());
-  if (answer->items.size() < 2) return fail(ErrorCode::unavailable, "a Sentinel's answer names no address");
-  return std::vector<Endpoint>{Endpoint{.host = answer->items[0].text.str(),
-                                        .port = port_in(answer->items[1].text.view()),
+  auto reply = query_sentinels(commands, deadline);
+  if (!reply) return std::unexpected(reply.error());
+  if (reply->items.size() < 2) return fail(ErrorCode::unavailable, "the Sentinel reply contains no address");
+  return std::vector<Endpoint>{Endpoint{.host = reply->items[0].text.str(),
+                                        .port = parse_port(reply->items[1].text.view()),
                                         .tls = config.endpoints.front().tls}};
 }
 
@@ -115,27 +118,30 @@ Result<std::vector<Endpoint>> SingleRouter::locate_replicas(Deadline deadline) {
   std::string commands;
   if (config.mode == Mode::sentinel) {
     append_command(commands, {"SENTINEL", "REPLICAS", config.master_name});
-    auto answer = ask_sentinels(commands, deadline);
-    if (!answer) return std::unexpected(answer.error());
-    for (const RespValue& fields : answer->items) {
-      const std::string_view flags = field_of(fields, "flags");
+    auto reply = query_sentinels(commands, deadline);
+    if (!reply) return std::unexpected(reply.error());
+    for (const RespValue& fields : reply->items) {
+      const std::string_view flags = sentinel_field(fields, "flags");
       if (flags.find("down") != std::string_view::npos || flags.find("disconnected") != std::string_view::npos) {
         continue;
       }
-      out.push_back(
-          {.host = std::string(field_of(fields, "ip")), .port = port_in(field_of(fields, "port")), .tls = tls});
+      out.push_back({.host = std::string(sentinel_field(fields, "ip")),
+                     .port = parse_port(sentinel_field(fields, "port")),
+                     .tls = tls});
     }
   } else {
     append_command(commands, {"INFO", "replication"});
-    auto answers = primary_->run(commands, 1, deadline, true);
-    if (!answers) return std::unexpected(answers.error());
+    auto replies = primary_->run(commands, 1, deadline, true);
+    if (!replies) return std::unexpected(replies.error());
     for (int i = 0; i < 16; ++i) {
-      const std::string_view line = info_field(answers->front().text.view(), fmt::format("slave{}", i));
-      if (part_of(line, "state") != "online") continue;
-      out.push_back({.host = std::string(part_of(line, "ip")), .port = port_in(part_of(line, "port")), .tls = tls});
+      const std::string_view line = info_field(replies->front().text.view(), fmt::format("slave{}", i));
+      if (replica_info_field(line, "state") != "online") continue;
+      out.push_back({.host = std::string(replica_info_field(line, "ip")),
+                     .port = parse_port(replica_info_field(line, "port")),
+                     .tls = tls});
     }
   }
-  if (out.empty()) return fail(ErrorCode::unavailable, "redis has no replica that is in step");
+  if (out.empty()) return fail(ErrorCode::unavailable, "redis has no online replica");
   return out;
 }
 

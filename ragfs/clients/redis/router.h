@@ -1,5 +1,5 @@
-// Router: which server has a key. SingleRouter: one primary, fixed or found through Sentinels. (ClusterRouter is in
-// cluster_router.h.)
+// Router: maps a hash slot to the connection pool of its server. SingleRouter serves the standalone and Sentinel modes;
+// ClusterRouter (cluster_router.h) serves Redis Cluster.
 //
 // Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -17,25 +17,26 @@ class Router {
  public:
   virtual ~Router() = default;
 
-  // True when keys have slots, and slots have owners that redirect.
+  // Returns true in cluster mode.
   virtual bool clustered() const = 0;
-  // Who has `slot` (0 where there are none). Errors: unavailable, timeout.
+  // Returns the pool of the primary that owns `slot`. The slot is ignored outside cluster mode. Errors: unavailable,
+  // timeout.
   virtual Result<std::shared_ptr<NodePool>> owner(uint16_t slot, Deadline deadline) = 0;
-  // A replica to read from; nullptr where reads go to primaries.
+  // Returns the pool for replica reads, or nullptr if reads go to the primaries.
   virtual std::shared_ptr<NodePool> replica() = 0;
-  // `from` answered MOVED or ASK: where to. Errors: unavailable.
+  // Handles a MOVED (`moved` is true) or ASK reply from `from`, and returns the target's pool. Errors: unavailable.
   virtual Result<std::shared_ptr<NodePool>> redirected(NodePool& from, const Redirect& to, bool moved,
                                                        Deadline deadline) = 0;
-  // `pool` answered an error that says that the topology is another, or did not answer.
-  virtual void doubt(NodePool& pool) = 0;
-  // All primaries that are known, for health checks. Errors: unavailable, timeout.
+  // Reports that the topology may have changed, because `pool` failed or returned an error such as READONLY.
+  virtual void suspect_topology_change(NodePool& pool) = 0;
+  // Returns the pools of all known primaries. Errors: unavailable, timeout.
   virtual Result<std::vector<std::shared_ptr<NodePool>>> primaries(Deadline deadline) = 0;
   virtual void close() = 0;
 };
 
 class SingleRouter final : public Router {
  public:
-  // Both must outlive the router.
+  // Both arguments must outlive the router.
   SingleRouter(ClientContext& context, Incarnation& incarnation);
 
   bool clustered() const override { return false; }
@@ -43,15 +44,15 @@ class SingleRouter final : public Router {
   std::shared_ptr<NodePool> replica() override { return replica_; }
   Result<std::shared_ptr<NodePool>> redirected(NodePool& from, const Redirect& to, bool moved,
                                                Deadline deadline) override;
-  void doubt(NodePool& pool) override;
+  void suspect_topology_change(NodePool& pool) override;
   Result<std::vector<std::shared_ptr<NodePool>>> primaries(Deadline deadline) override;
   void close() override;
 
  private:
   Result<std::vector<Endpoint>> locate_primary(Deadline deadline);
   Result<std::vector<Endpoint>> locate_replicas(Deadline deadline);
-  // The first Sentinel's answer to `commands`.
-  Result<RespValue> ask_sentinels(std::string_view commands, Deadline deadline);
+  // Tries the Sentinels in order and returns the first array reply.
+  Result<RespValue> query_sentinels(std::string_view commands, Deadline deadline);
 
   ClientContext& context_;
   const std::shared_ptr<NodePool> primary_;

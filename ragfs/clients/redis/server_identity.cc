@@ -9,7 +9,7 @@
 namespace ragfs::redis {
 namespace {
 
-uint64_t number_of(std::string_view text) {
+uint64_t parse_counter(std::string_view text) {
   uint64_t value = 0;
   std::from_chars(text.data(), text.data() + text.size(), value);
   return value;
@@ -45,7 +45,7 @@ std::string_view info_field(std::string_view info, std::string_view name) {
   return {};
 }
 
-ServerIdentity identity_in(std::span<const RespValue> replies) {
+ServerIdentity parse_identity(std::span<const RespValue> replies) {
   ServerIdentity out;
   if (replies.size() < kIdentityReplies) return out;
   const auto text_of = [&](size_t i) {
@@ -58,12 +58,12 @@ ServerIdentity identity_in(std::span<const RespValue> replies) {
   out.replication_id = info_field(replication, "master_replid");
   const std::string_view role =
       replies[0].is_array() && !replies[0].items.empty() ? replies[0].items[0].text.view() : std::string_view();
-  if (out.role != role) out.run_id.clear();  // refused, or it changed between the two: not known
+  if (out.role != role) out.run_id.clear();  // a command was denied, or the role changed between the two
   if (!role.empty()) out.role = role;
   out.primary = out.role == "master";
   out.known = !out.run_id.empty() && !out.role.empty();
-  out.evicted_keys = number_of(info_field(text_of(3), "evicted_keys"));
-  out.expired_keys = number_of(info_field(text_of(3), "expired_keys"));
+  out.evicted_keys = parse_counter(info_field(text_of(3), "evicted_keys"));
+  out.expired_keys = parse_counter(info_field(text_of(3), "expired_keys"));
   return out;
 }
 

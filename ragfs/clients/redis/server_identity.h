@@ -1,7 +1,7 @@
-// ServerIdentity: who answers on a connection, as far as it matters for what was acknowledged before.
+// ServerIdentity: the process, role and replication history of a Redis server, from ROLE and INFO.
 //
-// For: noticing that acknowledged writes may be gone: another process, another role, another replication history.
-// Thread-safety: values.
+// If any of the three changes, acknowledged writes may have been lost.
+// Thread-safety: a value type; concurrent reads are safe.
 #pragma once
 
 #include <cstdint>
@@ -14,7 +14,7 @@
 namespace ragfs::redis {
 
 struct ServerIdentity {
-  bool known = false;  // run_id and role were told; else every connection counts as another server
+  bool known = false;  // run_id and role are available; if not, each connection counts as a new server
   bool primary = false;
   std::string run_id;
   std::string role;
@@ -23,18 +23,18 @@ struct ServerIdentity {
   uint64_t evicted_keys = 0;
   uint64_t expired_keys = 0;
 
-  // Equal for the same server in the same role with the same history.
+  // Returns a string that is equal for the same process, role and replication history.
   std::string text() const;
 };
 
-// The commands that ask, and how many replies they get.
+// Returns the encoded commands that query the identity. They produce kIdentityReplies replies.
 std::string_view identity_commands();
 inline constexpr size_t kIdentityReplies = 4;
 
-// Of the replies to them. Replies may be errors (an ACL): then `known` is false.
-ServerIdentity identity_in(std::span<const RespValue> replies);
+// Parses the replies to identity_commands(). If an ACL denies ROLE or INFO, `known` is false.
+ServerIdentity parse_identity(std::span<const RespValue> replies);
 
-// The value of `name` in the text of INFO ("run_id:abc"); "" when it is not there.
+// Returns the value of the line "name:value" in INFO output, or "" if there is none.
 std::string_view info_field(std::string_view info, std::string_view name);
 
 }  // namespace ragfs::redis

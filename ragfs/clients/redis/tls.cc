@@ -28,26 +28,26 @@ std::string openssl_reason() {
   return text;
 }
 
-std::unexpected<Error> unusable(std::string_view field, const std::string& file) {
+std::unexpected<Error> load_error(std::string_view field, const std::string& file) {
   return fail(ErrorCode::config, fmt::format("{}: {} cannot be used: {}", field, file, openssl_reason()));
 }
 
-// OpenSSL's own socket BIO writes without MSG_NOSIGNAL: a peer that went away would end the process.
+// A custom BIO is needed because OpenSSL's socket BIO writes without MSG_NOSIGNAL, so a closed peer raises SIGPIPE.
 int fd_of(BIO* bio) { return static_cast<int>(reinterpret_cast<intptr_t>(BIO_get_data(bio))); }
 
-bool again(int sys_errno) { return sys_errno == EAGAIN || sys_errno == EWOULDBLOCK || sys_errno == EINTR; }
+bool is_retryable(int sys_errno) { return sys_errno == EAGAIN || sys_errno == EWOULDBLOCK || sys_errno == EINTR; }
 
 int socket_write(BIO* bio, const char* bytes, int size) {
   BIO_clear_retry_flags(bio);
   const ssize_t sent = ::send(fd_of(bio), bytes, static_cast<size_t>(size), MSG_NOSIGNAL);
-  if (sent < 0 && again(errno)) BIO_set_retry_write(bio);
+  if (sent < 0 && is_retryable(errno)) BIO_set_retry_write(bio);
   return static_cast<int>(sent);
 }
 
 int socket_read(BIO* bio, char* bytes, int size) {
   BIO_clear_retry_flags(bio);
   const ssize_t got = ::recv(fd_of(bio), bytes, static_cast<size_t>(size), 0);
-  if (got < 0 && again(errno)) BIO_set_retry_read(bio);
+  if (got < 0 && is_retryable(errno)) BIO_set_retry_read(bio);
   return static_cast<int>(got);
 }
 
@@ -55,55 +55,55 @@ long socket_control(BIO*, int command, long, void*) { return command == BIO_CTRL
 
 BIO_METHOD* socket_method() {
   static BIO_METHOD* const method = [] {
-    BIO_METHOD* made = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "ragfs socket");
-    BIO_meth_set_write(made, socket_write);
-    BIO_meth_set_read(made, socket_read);
-    BIO_meth_set_ctrl(made, socket_control);
-    return made;
+    BIO_METHOD* created = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "ragfs socket");
+    BIO_meth_set_write(created, socket_write);
+    BIO_meth_set_read(created, socket_read);
+    BIO_meth_set_ctrl(created, socket_control);
+    return created;
   }();
   return method;
 }
 
-bool is_address(const std::string& host) {
-  in6_addr six{};
-  in_addr four{};
-  return ::inet_pton(AF_INET, host.c_str(), &four) == 1 || ::inet_pton(AF_INET6, host.c_str(), &six) == 1;
+bool is_ip_address(const std::string& host) {
+  in6_addr ipv6{};
+  in_addr ipv4{};
+  return ::inet_pton(AF_INET, host.c_str(), &ipv4) == 1 || ::inet_pton(AF_INET6, host.c_str(), &ipv6) == 1;
 }
 
 bool expect_name(SSL* ssl, const std::string& name) {
-  if (is_address(name)) return X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(ssl), name.c_str()) == 1;
+  if (is_ip_address(name)) return X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(ssl), name.c_str()) == 1;
   return SSL_set_tlsext_host_name(ssl, name.c_str()) == 1 && SSL_set1_host(ssl, name.c_str()) == 1;
 }
 
 }  // namespace
 
 Result<std::shared_ptr<const TlsContext>> TlsContext::create(const TlsConfig& config) {
-  // The detour keeps the constructor private.
-  const std::shared_ptr<TlsContext> made = std::unique_ptr<TlsContext>(new TlsContext(config));
+  // make_shared cannot call the private constructor.
+  const std::shared_ptr<TlsContext> created = std::unique_ptr<TlsContext>(new TlsContext(config));
   const DeferFork defer_fork;  // OpenSSL takes global locks
-  made->context_ = SSL_CTX_new(TLS_client_method());
-  SSL_CTX* context = made->context_;
+  created->context_ = SSL_CTX_new(TLS_client_method());
+  SSL_CTX* context = created->context_;
   if (context == nullptr) return fail(ErrorCode::internal, "OpenSSL: " + openssl_reason());
   SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION);
-  // What a later call sends again after "not now" may lie elsewhere; parts may go out.
+  // Allow partial writes, and allow a retried write to pass the same data at a different address.
   SSL_CTX_set_mode(context, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
   SSL_CTX_set_verify(context, config.skip_verify ? SSL_VERIFY_NONE : SSL_VERIFY_PEER, nullptr);
   if (!config.ca_file.empty()) {
     if (SSL_CTX_load_verify_locations(context, config.ca_file.c_str(), nullptr) != 1) {
-      return unusable("tls_ca_file", config.ca_file);
+      return load_error("tls_ca_file", config.ca_file);
     }
   } else {
     SSL_CTX_set_default_verify_paths(context);
   }
   if (!config.cert_file.empty()) {
     if (SSL_CTX_use_certificate_chain_file(context, config.cert_file.c_str()) != 1) {
-      return unusable("tls_cert_file", config.cert_file);
+      return load_error("tls_cert_file", config.cert_file);
     }
     if (SSL_CTX_use_PrivateKey_file(context, config.key_file.c_str(), SSL_FILETYPE_PEM) != 1) {
-      return unusable("tls_key_file", config.key_file);
+      return load_error("tls_key_file", config.key_file);
     }
   }
-  return made;
+  return created;
 }
 
 Result<std::shared_ptr<const TlsContext>> TlsContext::for_endpoints(const RedisConfig& config) {
@@ -139,7 +139,7 @@ TlsStream::~TlsStream() {
   SSL_free(ssl_);
 }
 
-Result<TlsStream::Progress> TlsStream::after(int result, std::string_view doing) {
+Result<TlsStream::Progress> TlsStream::to_progress(int result, std::string_view operation) {
   if (result > 0) return Progress{static_cast<size_t>(result), Want::nothing};
   const int sys_errno = errno;
   switch (SSL_get_error(ssl_, result)) {
@@ -147,7 +147,7 @@ Result<TlsStream::Progress> TlsStream::after(int result, std::string_view doing)
     case SSL_ERROR_WANT_WRITE: return Progress{0, Want::write};
     case SSL_ERROR_ZERO_RETURN: return fail(ErrorCode::unavailable, "the server closed the connection");
     case SSL_ERROR_SYSCALL:
-      return fail(ErrorCode::unavailable, fmt::format("TLS {}: {}", doing,
+      return fail(ErrorCode::unavailable, fmt::format("TLS {}: {}", operation,
                                                       result == 0 || sys_errno == 0 ? "the server closed the connection"
                                                                                     : ::strerror(sys_errno)));
     default: break;
@@ -155,31 +155,31 @@ Result<TlsStream::Progress> TlsStream::after(int result, std::string_view doing)
   const long verified = SSL_get_verify_result(ssl_);
   if (verified != X509_V_OK) {
     ERR_clear_error();
-    return fail(ErrorCode::unavailable, fmt::format("TLS {}: the server's certificate is refused: {}", doing,
+    return fail(ErrorCode::unavailable, fmt::format("TLS {}: the server's certificate was rejected: {}", operation,
                                                     X509_verify_cert_error_string(verified)));
   }
-  return fail(ErrorCode::unavailable, fmt::format("TLS {}: {}", doing, openssl_reason()));
+  return fail(ErrorCode::unavailable, fmt::format("TLS {}: {}", operation, openssl_reason()));
 }
 
 Result<TlsStream::Progress> TlsStream::handshake() {
   ForkSafeLock lock(mutex_);
   ERR_clear_error();
   errno = 0;
-  return after(SSL_do_handshake(ssl_), "handshake");
+  return to_progress(SSL_do_handshake(ssl_), "handshake");
 }
 
 Result<TlsStream::Progress> TlsStream::read(std::span<char> to) {
   ForkSafeLock lock(mutex_);
   ERR_clear_error();
   errno = 0;
-  return after(SSL_read(ssl_, to.data(), static_cast<int>(std::min<size_t>(to.size(), INT_MAX))), "read");
+  return to_progress(SSL_read(ssl_, to.data(), static_cast<int>(std::min<size_t>(to.size(), INT_MAX))), "read");
 }
 
 Result<TlsStream::Progress> TlsStream::write(std::string_view bytes) {
   ForkSafeLock lock(mutex_);
   ERR_clear_error();
   errno = 0;
-  return after(SSL_write(ssl_, bytes.data(), static_cast<int>(std::min<size_t>(bytes.size(), INT_MAX))), "write");
+  return to_progress(SSL_write(ssl_, bytes.data(), static_cast<int>(std::min<size_t>(bytes.size(), INT_MAX))), "write");
 }
 
 }  // namespace ragfs::redis

@@ -1,9 +1,9 @@
-// TlsContext and TlsStream: TLS over a socket of ours, by OpenSSL.
+// TLS for Redis connections, using OpenSSL on a non-blocking socket.
 //
-// TlsContext holds authorities, certificate and rules; one serves all connections. TlsStream is one connection's state;
-// its calls never block: they say what the socket must become first. The server's certificate is verified, its name
-// too, unless the configuration says otherwise.
-// Thread-safety: TlsContext is immutable. A TlsStream may be read by one thread while another writes.
+// TlsContext holds the trusted CAs and the client certificate, and is shared by all connections. TlsStream holds the
+// state of one connection. Its methods never block; they report which socket event to wait for. The server's
+// certificate and host name are verified unless `skip_verify` is set.
+// Thread-safety: TlsContext is immutable. One thread may read a TlsStream while another writes to it.
 #pragma once
 
 #include <openssl/types.h>
@@ -13,17 +13,17 @@
 #include <string>
 #include <string_view>
 
-#include "ragfs/error.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/clients/redis/redis_config.h"
+#include "ragfs/error.h"
 
 namespace ragfs::redis {
 
 class TlsContext {
  public:
-  // Errors: config, naming the file that cannot be used.
+  // Errors: config; the message names the file that could not be loaded.
   static Result<std::shared_ptr<const TlsContext>> create(const TlsConfig& config);
-  // nullptr when no endpoint wants TLS.
+  // Returns nullptr if no endpoint uses TLS.
   static Result<std::shared_ptr<const TlsContext>> for_endpoints(const RedisConfig& config);
   ~TlsContext();
   TlsContext(const TlsContext&) = delete;
@@ -40,28 +40,28 @@ class TlsStream {
  public:
   enum class Want : uint8_t { nothing, read, write };
   struct Progress {
-    size_t bytes = 0;           // moved
-    Want want = Want::nothing;  // what to wait for when bytes is 0
+    size_t bytes = 0;           // bytes transferred
+    Want want = Want::nothing;  // the socket event to wait for if `bytes` is 0
   };
 
-  // `fd` is borrowed, non-blocking and connected. Errors: internal.
+  // `fd` must be a connected non-blocking socket; the caller keeps ownership. Errors: internal.
   static Result<std::unique_ptr<TlsStream>> create(std::shared_ptr<const TlsContext> context, int fd,
                                                    const std::string& host);
   ~TlsStream();
   TlsStream(const TlsStream&) = delete;
   TlsStream& operator=(const TlsStream&) = delete;
 
-  // `bytes` of the answer is 1 when the handshake is done. Errors: unavailable, with the reason.
+  // Each call makes one attempt. handshake() sets `bytes` to 1 when it has finished. Errors: unavailable.
   Result<Progress> handshake();
   Result<Progress> read(std::span<char> to);
   Result<Progress> write(std::string_view bytes);
 
  private:
   explicit TlsStream(std::shared_ptr<const TlsContext> context) : context_(std::move(context)) {}
-  Result<Progress> after(int result, std::string_view doing) RAGFS_REQUIRES(mutex_);
+  Result<Progress> to_progress(int result, std::string_view operation) RAGFS_REQUIRES(mutex_);
 
   const std::shared_ptr<const TlsContext> context_;
-  Mutex mutex_;  // around single calls of OpenSSL, none of which blocks
+  Mutex mutex_;  // held during each OpenSSL call; none of them blocks
   SSL* ssl_ RAGFS_GUARDED_BY(mutex_) = nullptr;
 };
 

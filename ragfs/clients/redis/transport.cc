@@ -14,20 +14,20 @@
 #include <climits>
 #include <cstring>
 
-#include "ragfs/clock.h"
 #include "ragfs/clients/redis/name_resolver.h"
+#include "ragfs/clock.h"
 
 namespace ragfs::redis {
 namespace {
 
-// Rounded up, so that a deadline that is near is not spun on.
+// Rounds up, so that the last millisecond is not spent in a busy loop.
 int poll_ms(Deadline deadline) {
   if (deadline.is_never()) return -1;
   const int64_t ms = (deadline.remaining_ns() + kNsPerMs - 1) / kNsPerMs;
   return static_cast<int>(std::min<int64_t>(ms, INT_MAX));
 }
 
-// True when an event came, false at the deadline.
+// Returns true if an event occurred before the deadline.
 bool poll_until(int fd, short events, Deadline deadline) {
   for (;;) {
     pollfd at{.fd = fd, .events = events, .revents = 0};
@@ -47,7 +47,7 @@ Result<std::vector<SocketAddress>> addresses_of(const Endpoint& endpoint, Deadli
   return std::vector<SocketAddress>{address};
 }
 
-// A connected non-blocking socket, or the negated errno.
+// Returns a connected non-blocking socket, or the negated errno.
 int connect_to(const SocketAddress& address, Deadline deadline, ForkGuard& socket_guard) {
   int fd = -1;
   {
@@ -80,12 +80,12 @@ int connect_to(const SocketAddress& address, Deadline deadline, ForkGuard& socke
 
 }  // namespace
 
-std::unexpected<Error> Transport::failed(std::string_view doing, int sys_errno) const {
+std::unexpected<Error> Transport::io_error(std::string_view operation, int sys_errno) const {
   const ErrorCode code = sys_errno == ETIMEDOUT ? ErrorCode::timeout : ErrorCode::unavailable;
-  const std::string why = sys_errno == 0           ? "the server closed the connection"
-                          : sys_errno == ETIMEDOUT ? "no answer in time"
-                                                   : ::strerror(sys_errno);
-  return fail(code, fmt::format("redis {}: {}: {}", server_, doing, why), sys_errno);
+  const std::string reason = sys_errno == 0           ? "the server closed the connection"
+                             : sys_errno == ETIMEDOUT ? "timed out"
+                                                      : ::strerror(sys_errno);
+  return fail(code, fmt::format("redis {}: {}: {}", server_, operation, reason), sys_errno);
 }
 
 Result<std::unique_ptr<Transport>> Transport::connect(const Endpoint& endpoint, std::shared_ptr<const TlsContext> tls,
@@ -95,20 +95,20 @@ Result<std::unique_ptr<Transport>> Transport::connect(const Endpoint& endpoint, 
   int fd = -EHOSTUNREACH;
   ForkGuard socket_guard;
   for (size_t i = 0; i < addresses->size() && fd < 0; ++i) {
-    // One address that swallows packets must not eat the others' time.
+    // Split the remaining time, so that one unreachable address cannot use all of it.
     const auto share = deadline.is_never()
                            ? deadline
                            : Deadline::in_ns(deadline.remaining_ns() / static_cast<int64_t>(addresses->size() - i));
     fd = connect_to((*addresses)[i], share, socket_guard);
   }
-  std::unique_ptr<Transport> made(new Transport(fd, std::move(socket_guard), endpoint.text()));
-  if (fd < 0) return made->failed("connect", -fd);
-  if (!endpoint.tls) return made;
+  std::unique_ptr<Transport> created(new Transport(fd, std::move(socket_guard), endpoint.text()));
+  if (fd < 0) return created->io_error("connect", -fd);
+  if (!endpoint.tls) return created;
   auto stream = TlsStream::create(std::move(tls), fd, endpoint.host);
   if (!stream) return std::unexpected(stream.error());
-  made->tls_ = std::move(*stream);
-  if (auto done = made->shake_hands(deadline); !done) return std::unexpected(done.error());
-  return made;
+  created->tls_ = std::move(*stream);
+  if (auto done = created->tls_handshake(deadline); !done) return std::unexpected(done.error());
+  return created;
 }
 
 Transport::~Transport() {
@@ -118,16 +118,16 @@ Transport::~Transport() {
 
 void Transport::shut_down() noexcept { ::shutdown(fd_, SHUT_RDWR); }
 
-Result<void> Transport::wait(short events, std::string_view doing, Deadline deadline) const {
+Result<void> Transport::wait(short events, std::string_view operation, Deadline deadline) const {
   if (poll_until(fd_, events, deadline)) return {};
-  return failed(doing, ETIMEDOUT);
+  return io_error(operation, ETIMEDOUT);
 }
 
-Result<void> Transport::wait_for(TlsStream::Want want, std::string_view doing, Deadline deadline) const {
-  return wait(want == TlsStream::Want::write ? POLLOUT : POLLIN, doing, deadline);
+Result<void> Transport::wait_for(TlsStream::Want want, std::string_view operation, Deadline deadline) const {
+  return wait(want == TlsStream::Want::write ? POLLOUT : POLLIN, operation, deadline);
 }
 
-Result<void> Transport::shake_hands(Deadline deadline) {
+Result<void> Transport::tls_handshake(Deadline deadline) {
   for (;;) {
     const auto progress = tls_->handshake();
     if (!progress) return fail(progress.error().code, fmt::format("redis {}: {}", server_, progress.error().message));
@@ -147,7 +147,7 @@ Result<void> Transport::write_all(std::string_view bytes, Deadline deadline) {
       want = progress->want;
     } else {
       const ssize_t result = ::send(fd_, bytes.data(), bytes.size(), MSG_NOSIGNAL);
-      if (result < 0 && errno != EAGAIN && errno != EINTR) return failed("send", errno);
+      if (result < 0 && errno != EAGAIN && errno != EINTR) return io_error("send", errno);
       sent = result < 0 ? 0 : static_cast<size_t>(result);
     }
     bytes.remove_prefix(sent);
@@ -159,7 +159,7 @@ Result<void> Transport::write_all(std::string_view bytes, Deadline deadline) {
 
 Result<size_t> Transport::read_some(std::span<char> to, bool expect_wait, Deadline deadline) {
   if (expect_wait && tls_ == nullptr) {
-    if (auto ready = wait(POLLIN, "answer", deadline); !ready) return std::unexpected(ready.error());
+    if (auto ready = wait(POLLIN, "receive", deadline); !ready) return std::unexpected(ready.error());
   }
   for (;;) {
     TlsStream::Want want = TlsStream::Want::read;
@@ -171,16 +171,16 @@ Result<size_t> Transport::read_some(std::span<char> to, bool expect_wait, Deadli
     } else {
       const ssize_t got = ::recv(fd_, to.data(), to.size(), 0);
       if (got > 0) return static_cast<size_t>(got);
-      if (got == 0) return failed("answer", 0);
-      if (errno != EAGAIN && errno != EINTR) return failed("answer", errno);
+      if (got == 0) return io_error("receive", 0);
+      if (errno != EAGAIN && errno != EINTR) return io_error("receive", errno);
     }
-    if (auto ready = wait_for(want, "answer", deadline); !ready) return std::unexpected(ready.error());
+    if (auto ready = wait_for(want, "receive", deadline); !ready) return std::unexpected(ready.error());
   }
 }
 
 bool Transport::looks_alive() const {
   pollfd at{.fd = fd_, .events = POLLIN | POLLRDHUP, .revents = 0};
-  // TLS may have sent tickets; only an end counts there.
+  // A TLS server may send session tickets at any time, so readable data is not an error there.
   const short bad = tls_ != nullptr ? POLLRDHUP | POLLHUP | POLLERR : POLLIN | POLLRDHUP | POLLHUP | POLLERR;
   return ::poll(&at, 1, 0) <= 0 || (at.revents & bad) == 0;
 }

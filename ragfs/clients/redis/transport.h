@@ -1,8 +1,7 @@
-// Transport: a byte stream to one server: TCP or Unix socket, with or without TLS. Every step has a deadline.
+// Transport: a byte stream to one server over TCP or a Unix socket, optionally with TLS. Every blocking call has a
+// deadline.
 //
-// Not for: what the bytes mean (RespParser, Pipeline).
-// Thread-safety: one thread may read while another writes; shut_down() may be called by any thread at any time and
-// makes both fail.
+// Thread-safety: one thread may read while another writes. Any thread may call shut_down(), which makes both fail.
 #pragma once
 
 #include <memory>
@@ -10,18 +9,18 @@
 #include <string>
 #include <string_view>
 
-#include "ragfs/context.h"
-#include "ragfs/error.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/clients/redis/redis_config.h"
 #include "ragfs/clients/redis/tls.h"
+#include "ragfs/context.h"
+#include "ragfs/error.h"
 
 namespace ragfs::redis {
 
 class Transport {
  public:
-  // Resolves, connects and, for a TLS endpoint, shakes hands (`tls` is then set). Errors: unavailable, timeout; each
-  // names the endpoint and the step.
+  // Resolves the name, connects, and performs the handshake if the endpoint uses TLS; `tls` must then be set.
+  // Errors: unavailable, timeout. The message names the endpoint and the failed step.
   static Result<std::unique_ptr<Transport>> connect(const Endpoint& endpoint, std::shared_ptr<const TlsContext> tls,
                                                     Deadline deadline);
   ~Transport();
@@ -29,9 +28,10 @@ class Transport {
   Transport& operator=(const Transport&) = delete;
 
   Result<void> write_all(std::string_view bytes, Deadline deadline);
-  // At least one byte. `expect_wait` says that nothing has been sent to us yet, most likely: waits before it asks.
+  // Reads at least one byte. Set `expect_wait` if no data is likely to be ready; polling first then saves a recv()
+  // call.
   Result<size_t> read_some(std::span<char> to, bool expect_wait, Deadline deadline);
-  // False when the server has closed its side, or sent what nobody asked for. Does not wait.
+  // Returns false if the server has closed the connection or sent unsolicited data. Does not block.
   bool looks_alive() const;
   void shut_down() noexcept;
   const std::string& server() const { return server_; }
@@ -39,10 +39,10 @@ class Transport {
  private:
   Transport(int fd, ForkGuard socket_guard, std::string server)
       : fd_(fd), socket_guard_(std::move(socket_guard)), server_(std::move(server)) {}
-  Result<void> wait(short events, std::string_view doing, Deadline deadline) const;
-  Result<void> wait_for(TlsStream::Want want, std::string_view doing, Deadline deadline) const;
-  Result<void> shake_hands(Deadline deadline);
-  std::unexpected<Error> failed(std::string_view doing, int sys_errno) const;
+  Result<void> wait(short events, std::string_view operation, Deadline deadline) const;
+  Result<void> wait_for(TlsStream::Want want, std::string_view operation, Deadline deadline) const;
+  Result<void> tls_handshake(Deadline deadline);
+  std::unexpected<Error> io_error(std::string_view operation, int sys_errno) const;
 
   const int fd_;
   const ForkGuard socket_guard_;

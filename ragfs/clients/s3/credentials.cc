@@ -6,9 +6,8 @@
 #include <map>
 #include <sstream>
 
-#include "ragfs/base/secret_file.h"
-
 #include "ragfs/base/fork_guard.h"
+#include "ragfs/base/secret_file.h"
 
 namespace ragfs::s3 {
 namespace {
@@ -21,7 +20,7 @@ std::string_view trimmed(std::string_view text) {
   return text.substr(first, text.find_last_not_of(" \t\r") - first + 1);
 }
 
-// Adds the keys of one section of an INI file to `values`; true when the section is there.
+// Adds the keys of one INI section to `values`. Returns true if the section exists.
 bool read_section(const std::string& file, std::string_view section, Values& values) {
   std::istringstream in(read_secret_file(file).value_or(""));  // both files are optional
   bool inside = false;
@@ -35,7 +34,7 @@ bool read_section(const std::string& file, std::string_view section, Values& val
       continue;
     }
     const size_t equals = text.find('=');
-    // Indented lines belong to a key with keys of its own ("s3 =").
+    // Indented lines belong to a nested setting such as "s3 =".
     if (!inside || equals == std::string_view::npos || line[0] == ' ' || line[0] == '\t') continue;
     values[std::string(trimmed(text.substr(0, equals)))] = trimmed(text.substr(equals + 1));
   }
@@ -56,17 +55,17 @@ Result<AwsProfile> read_aws_profile(const std::string& profile, const Environmen
   AwsProfile out;
   out.region = first_of(environment, {"AWS_REGION", "AWS_DEFAULT_REGION"});
   out.endpoint = first_of(environment, {"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"});
-  if (profile.empty()) {  // a profile that is named comes before the environment
+  if (profile.empty()) {  // an explicit profile takes precedence over the environment
     out.credentials = {first_of(environment, {"AWS_ACCESS_KEY_ID"}), first_of(environment, {"AWS_SECRET_ACCESS_KEY"}),
                        first_of(environment, {"AWS_SESSION_TOKEN"})};
-    out.source = "AWS_ACCESS_KEY_ID of the environment";
+    out.source = "AWS_ACCESS_KEY_ID in the environment";
   }
   const std::string named = profile.empty() ? first_of(environment, {"AWS_PROFILE"}) : profile;
   const std::string name = named.empty() ? "default" : named;
   const std::string home = first_of(environment, {"HOME"}) + "/.aws/";
-  const auto file = [&](const char* variable, const char* otherwise) {
+  const auto file = [&](const char* variable, const char* default_name) {
     const std::string given = first_of(environment, {variable});
-    return given.empty() ? home + otherwise : given;
+    return given.empty() ? home + default_name : given;
   };
   const std::string credentials_file = file("AWS_SHARED_CREDENTIALS_FILE", "credentials");
   const std::string config_file = file("AWS_CONFIG_FILE", "config");
@@ -86,7 +85,7 @@ Result<AwsProfile> read_aws_profile(const std::string& profile, const Environmen
   }
   if (out.region.empty()) out.region = values["region"];
   if (out.endpoint.empty()) out.endpoint = values["endpoint_url"];
-  // A key in the environment without its secret stays incomplete: the profile would be another identity.
+  // If the environment has a key but no secret, do not fall back to the profile, which may be a different identity.
   if (out.credentials.access_key_id.empty()) {
     out.credentials = {values["aws_access_key_id"], values["aws_secret_access_key"], values["aws_session_token"]};
     out.source = fmt::format("profile {} of {}", name, credentials_file);
@@ -97,22 +96,22 @@ Result<AwsProfile> read_aws_profile(const std::string& profile, const Environmen
 CredentialSource::CredentialSource(Credentials given)
     : fixed_(true), current_(std::make_shared<const Credentials>(std::move(given))) {}
 
-CredentialSource::CredentialSource(std::string profile, Credentials first)
-    : fixed_(false), profile_(std::move(profile)), current_(std::make_shared<const Credentials>(std::move(first))) {}
+CredentialSource::CredentialSource(std::string profile, Credentials initial)
+    : fixed_(false), profile_(std::move(profile)), current_(std::make_shared<const Credentials>(std::move(initial))) {}
 
 std::shared_ptr<const Credentials> CredentialSource::current() const {
   const ForkSafeLock lock(mutex_);
   return current_;
 }
 
-bool CredentialSource::refresh(const Credentials& refused) {
+bool CredentialSource::refresh(const Credentials& rejected) {
   if (fixed_) return false;
   Result<AwsProfile> read = read_aws_profile(profile_, [](const char* name) { return std::getenv(name); });
   const ForkSafeLock lock(mutex_);
   if (read && !read->credentials.access_key_id.empty() && read->credentials != *current_) {
     current_ = std::make_shared<const Credentials>(std::move(read->credentials));
   }
-  return *current_ != refused;
+  return *current_ != rejected;
 }
 
 }  // namespace ragfs::s3

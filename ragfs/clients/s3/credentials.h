@@ -1,8 +1,9 @@
-// CredentialSource: the keys that requests are signed with, and where they come from.
+// Finds the AWS credentials that sign S3 requests.
 //
-// In this order: given ones; AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN; the profile in the files
-// that AWS_SHARED_CREDENTIALS_FILE and AWS_CONFIG_FILE name, or ~/.aws/credentials and ~/.aws/config. Not for: what a
-// machine of AWS gets over the network (instance roles): let a program that can write the profile file.
+// The sources are, in order: explicit credentials; AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN; a
+// profile in ~/.aws/credentials and ~/.aws/config. AWS_SHARED_CREDENTIALS_FILE and AWS_CONFIG_FILE override these
+// paths. EC2 instance roles are not supported; an external program can write temporary credentials to the profile
+// instead.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -11,35 +12,35 @@
 #include <optional>
 #include <string>
 
+#include "ragfs/base/sync.h"
 #include "ragfs/clients/s3/signature.h"
 #include "ragfs/error.h"
-#include "ragfs/base/sync.h"
 
 namespace ragfs::s3 {
 
-// What the environment and the files say; each "" where they say nothing.
+// Settings from the environment and the AWS files. A missing value is "".
 struct AwsProfile {
   Credentials credentials;
   std::string region;
   std::string endpoint;
-  std::string source;  // for messages: "AWS_ACCESS_KEY_ID", "profile default of /root/.aws/credentials"
+  std::string source;  // origin of the credentials, for messages
 };
 
 using Environment = std::function<const char*(const char*)>;
 
-// `profile`: "" = $AWS_PROFILE or "default". Errors: config when a named profile is nowhere.
+// An empty `profile` selects $AWS_PROFILE, or else "default". Errors: config if a named profile does not exist.
 Result<AwsProfile> read_aws_profile(const std::string& profile, const Environment& environment);
 
 class CredentialSource {
  public:
-  // Credentials that do not change.
+  // Uses fixed credentials.
   explicit CredentialSource(Credentials given);
-  // Those of the environment and the files, read again by refresh().
-  CredentialSource(std::string profile, Credentials first);
+  // Starts with `initial`. refresh() reloads `profile` from the environment and the files.
+  CredentialSource(std::string profile, Credentials initial);
 
   std::shared_ptr<const Credentials> current() const;
-  // After a store refused `refused` (expired, unknown): looks whether there are others by now. True when there are.
-  bool refresh(const Credentials& refused);
+  // Reloads the credentials after the server has rejected `rejected`. Returns true if the current ones are different.
+  bool refresh(const Credentials& rejected);
 
  private:
   const bool fixed_;

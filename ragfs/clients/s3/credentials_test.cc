@@ -61,7 +61,7 @@ TEST_F(AwsProfiles, ProfileFilesAreRead) {
   EXPECT_EQ(read("")->credentials, (Credentials{"second", "two = 2", "t"}));
   EXPECT_EQ(read("")->region, "us-west-2");
   EXPECT_EQ(read("")->endpoint, "");
-  // One that is named by the configuration comes before the environment's keys.
+  // An explicit profile takes precedence over the keys in the environment.
   environment["AWS_ACCESS_KEY_ID"] = "key";
   environment["AWS_SECRET_ACCESS_KEY"] = "secret";
   EXPECT_EQ(read("")->credentials.access_key_id, "key");

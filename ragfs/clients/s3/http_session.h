@@ -1,8 +1,9 @@
-// HttpSession: HTTP requests of one thread, side by side, over connections that are kept. LanePool: the lanes of a mount.
+// HttpSession: runs concurrent HTTP requests over persistent connections, using libcurl's multi interface.
+// HttpSessionPool: lends the sessions of one mount to callers.
 //
-// A call takes a lane for as long as it talks, and drives it itself: no thread of ours stands behind it (libcurl's
-// multi interface). Not for: what requests mean, signatures, retries (object_calls.h). Thread-safety: a lane belongs to
-// who took it; a LanePool may be used from any thread.
+// There is no background thread; transfers progress only while the caller is in wait(). Signing and retries are in
+// backends/s3/object_calls.h.
+// Thread-safety: a session is used by one thread at a time. The pool may be used from any thread.
 #pragma once
 
 #include <cstdint>
@@ -12,38 +13,38 @@
 #include <string_view>
 #include <vector>
 
+#include "ragfs/base/fork_guard.h"
+#include "ragfs/base/sync.h"
 #include "ragfs/clients/s3/signature.h"
 #include "ragfs/context.h"
 #include "ragfs/error.h"
-#include "ragfs/base/fork_guard.h"
-#include "ragfs/base/sync.h"
 
 namespace ragfs::s3 {
 
 struct HttpLimits {
   int64_t connect_timeout_ms = 3'000;
-  std::string ca_file;  // "" = the system's authorities
+  std::string ca_file;  // "" = the system's CA certificates
 };
 
 struct HttpRequest {
   std::string method;
   std::string url;
   Pairs headers;
-  std::string_view body;         // borrowed until the exchange has ended
-  int64_t stall_timeout_ms = 0;  // without a byte in either direction it ends
+  std::string_view body;         // must stay valid until the request has completed
+  int64_t stall_timeout_ms = 0;  // the request fails if no byte is transferred for this long
 };
 
 enum class HttpFault : uint8_t {
   none,
-  not_sent,  // no connection, or none that could be trusted: the server saw nothing
-  lost,      // sent, at least in part; the answer did not come, or not whole
-  stalled,   // the same, by time
-  refused,   // asking again cannot help: no such host's certificate, a malformed URL
+  not_sent,   // connecting failed, so the server received nothing
+  lost,       // the request may have been sent, but no complete response arrived
+  stalled,    // like `lost`, but caused by the stall timeout
+  permanent,  // a retry cannot help, as with an invalid certificate or a malformed URL
 };
 
-struct HttpAnswer {
+struct HttpResponse {
   HttpFault fault = HttpFault::none;
-  std::string problem;  // of a fault, in words
+  std::string problem;  // describes the fault
   int status = 0;
   Pairs headers;  // names in lower case
   std::string body;
@@ -57,65 +58,66 @@ class HttpSession {
   HttpSession(const HttpSession&) = delete;
   HttpSession& operator=(const HttpSession&) = delete;
 
-  // Begins an exchange; `id` names it in what wait() gives. Errors: internal (no memory).
+  // Starts a request. `id` identifies it in the result of wait(). Errors: internal (out of memory).
   Result<void> start(size_t id, const HttpRequest& request);
-  struct Ended {
+  struct Completion {
     size_t id;
-    HttpAnswer answer;
+    HttpResponse response;
   };
-  // Moves all exchanges on until one has ended or `deadline` passed; what ended by then.
-  std::vector<Ended> wait(Deadline deadline);
-  size_t under_way() const { return exchanges_.size(); }
-  // Ends all exchanges; their connections are closed.
-  void drop_all();
+  // Runs the transfers until at least one completes or `deadline` passes, and returns the completed ones.
+  std::vector<Completion> wait(Deadline deadline);
+  // Cancels all running requests and closes their connections.
+  void cancel_all();
 
  private:
-  struct Exchange;
-  void collect(std::vector<Ended>& ended);
-  void end_stalled(std::vector<Ended>& ended);
-  std::unique_ptr<Exchange> release(const void* easy);
+  struct Transfer;
+  void collect(std::vector<Completion>& completed);
+  void fail_stalled(std::vector<Completion>& completed);
+  std::unique_ptr<Transfer> release(const void* easy);
   void watch_sockets(void* easy);
 
   const HttpLimits limits_;
   void* multi_;              // CURLM
-  std::vector<void*> idle_;  // CURL handles that are used again
-  std::vector<std::unique_ptr<Exchange>> exchanges_;
+  std::vector<void*> idle_;  // CURL handles kept for reuse
+  std::vector<std::unique_ptr<Transfer>> transfers_;
   std::map<int, ForkGuard> socket_guards_;  // by descriptor
 };
 
-class LanePool {
+class HttpSessionPool {
  public:
-  // At most `most` lanes are out at once. A child of fork() starts with none.
-  LanePool(HttpLimits limits, size_t most)
-      : limits_(std::move(limits)), most_(most), fork_guard_([this] { abandon(&mutex_, &freed_, &out_, &free_); }) {}
+  // Lends at most `max_sessions` sessions at a time. A child of fork() starts with an empty pool.
+  HttpSessionPool(HttpLimits limits, size_t max_sessions)
+      : limits_(std::move(limits)),
+        max_sessions_(max_sessions),
+        fork_guard_([this] { abandon(&mutex_, &freed_, &in_use_, &free_); }) {}
 
-  // Gives the lane back when destroyed.
-  class Taken {
+  // Returns the session to the pool when destroyed.
+  class Lease {
    public:
-    Taken(LanePool& pool, std::unique_ptr<HttpSession> lane) : pool_(&pool), lane_(std::move(lane)) {}
-    Taken(Taken&& other) noexcept = default;
-    Taken& operator=(Taken&&) = delete;
-    ~Taken() {
-      if (lane_) pool_->give_back(std::move(lane_));
+    Lease(HttpSessionPool& pool, std::unique_ptr<HttpSession> session) : pool_(&pool), session_(std::move(session)) {}
+    Lease(Lease&& other) noexcept = default;
+    Lease& operator=(Lease&&) = delete;
+    ~Lease() {
+      if (session_) pool_->release(std::move(session_));
     }
-    HttpSession* operator->() const { return lane_.get(); }
+    HttpSession* operator->() const { return session_.get(); }
 
    private:
-    LanePool* pool_;
-    std::unique_ptr<HttpSession> lane_;
+    HttpSessionPool* pool_;
+    std::unique_ptr<HttpSession> session_;
   };
-  // Errors: would_block when none became free by the deadline.
-  Result<Taken> take(Deadline deadline);
+  // Waits for a free session. Errors: would_block if the deadline passes first.
+  Result<Lease> acquire(Deadline deadline);
 
  private:
-  void give_back(std::unique_ptr<HttpSession> lane);
+  void release(std::unique_ptr<HttpSession> session);
 
   const HttpLimits limits_;
-  const size_t most_;
+  const size_t max_sessions_;
   Mutex mutex_;
   CondVar freed_;
-  size_t out_ RAGFS_GUARDED_BY(mutex_) = 0;
-  // The one that was used last is taken first: its connections are the likeliest to be open.
+  size_t in_use_ RAGFS_GUARDED_BY(mutex_) = 0;
+  // Used as a stack, because the most recently used session is the most likely to have open connections.
   std::vector<std::unique_ptr<HttpSession>> free_ RAGFS_GUARDED_BY(mutex_);
   const ForkGuard fork_guard_;
 };

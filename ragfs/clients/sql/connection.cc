@@ -7,14 +7,14 @@
 namespace ragfs::sql {
 namespace {
 
-// Giving up a transaction is not part of the call's own time.
+// A rollback has its own timeout, because the caller's deadline may already have passed.
 constexpr int64_t kRollbackTimeoutMs = 1'000;
 
 }  // namespace
 
 Result<Transaction> Transaction::begin(Connection& connection, std::string_view begin, Deadline deadline) {
   if (auto begun = connection.script(begin, deadline); !begun) {
-    // A script of several statements may have begun it before it failed.
+    // `begin` may contain several statements and may have failed after opening the transaction.
     (void)connection.script("ROLLBACK", Deadline::in_ms(kRollbackTimeoutMs));
     return std::unexpected(std::move(begun.error()));
   }

@@ -1,8 +1,7 @@
-// Connection: one session with an SQL database, whichever it is.
+// Connection: the common interface for a session with SQLite, PostgreSQL or MariaDB.
 //
-// For: backends that keep their data in tables. Statements are written once, with '?' for each parameter in order;
-// values are always bound, never part of the text. Not for: pooling (Pool), or hiding that dialects differ (whoever
-// writes a statement knows its database).
+// Statements use '?' for positional parameters, and values are always bound. The interface does not hide differences
+// between SQL dialects.
 // Thread-safety: a connection is used by one thread at a time.
 #pragma once
 
@@ -21,13 +20,13 @@ namespace ragfs::sql {
 
 inline constexpr size_t kMaxPreparedStatements = 128;  // per connection
 
-// Bytes that are no text. Borrowed, as all parameters are, for the call.
+// A binary parameter. Like text parameters, it must stay valid until the call returns.
 struct Blob {
   std::string_view bytes;
 };
 using Param = std::variant<int64_t, std::string_view, Blob>;
 
-// One value of an answer: a number, or text or bytes, or neither.
+// One value of a result: an integer in `number`, text or binary data in `text`, or NULL.
 struct Cell {
   int64_t number = 0;
   std::string text;
@@ -35,38 +34,38 @@ struct Cell {
 };
 using Row = std::vector<Cell>;
 
-struct Answer {
+struct QueryResult {
   std::vector<Row> rows;
-  uint64_t changed = 0;  // rows that an INSERT, UPDATE or DELETE changed
+  uint64_t changed = 0;  // rows affected by INSERT, UPDATE or DELETE
 };
 
 class Connection {
  public:
   virtual ~Connection() = default;
 
-  // Errors of both: would_block (somebody else holds a lock, or a deadlock was broken: the transaction is to be begun
-  // anew), already_exists (a key is there already), timeout, network (the session is lost), full, read_only,
-  // permission_denied, io.
-  virtual Result<Answer> run(std::string_view statement, std::span<const Param> params, Deadline deadline) = 0;
-  // Several statements without parameters and answers.
+  // Runs one statement. Errors: would_block (lock conflict or deadlock; restart the transaction), already_exists
+  // (duplicate key), timeout, network (connection lost), full, read_only, permission_denied, io.
+  virtual Result<QueryResult> run(std::string_view statement, std::span<const Param> params, Deadline deadline) = 0;
+  // Runs several statements that have no parameters, and discards their results. Errors: as for run().
   virtual Result<void> script(std::string_view statements, Deadline deadline) = 0;
 
-  // False once the session is lost, or in a state that nobody knows: it is to be closed.
+  // Returns false if the connection is lost or in an unknown state. It must then be closed.
   virtual bool usable() const = 0;
   // True if the database is a file that this process locks itself.
   virtual bool locks_file() const { return false; }
 };
 
-// A transaction that is rolled back unless it was committed. `begin` is the database's own words.
+// A transaction that is rolled back on destruction unless it was committed.
 class Transaction {
  public:
+  // `begin` is the SQL that starts a transaction in the connection's dialect.
   static Result<Transaction> begin(Connection& connection, std::string_view begin, Deadline deadline);
   Transaction(Transaction&& other) noexcept : connection_(std::exchange(other.connection_, nullptr)) {}
   Transaction(const Transaction&) = delete;
   Transaction& operator=(const Transaction&) = delete;
   Transaction& operator=(Transaction&&) = delete;
   ~Transaction();
-  // Errors: as Connection. After timeout or network nobody knows whether it took effect.
+  // Errors: as for Connection::run(). After timeout or network, the commit may or may not have taken effect.
   Result<void> commit(Deadline deadline);
 
  private:

@@ -15,7 +15,7 @@ namespace {
 constexpr int64_t kMsPerSec = 1'000;
 
 ErrorCode mariadb_error_code(unsigned int code) {
-  constexpr unsigned int kStatementTimeout = 1969;  // ER_STATEMENT_TIMEOUT, of MariaDB alone
+  constexpr unsigned int kStatementTimeout = 1969;  // ER_STATEMENT_TIMEOUT; MariaDB only
   switch (code) {
     case ER_LOCK_DEADLOCK:
     case ER_LOCK_WAIT_TIMEOUT: return ErrorCode::would_block;
@@ -38,18 +38,18 @@ bool is_number(enum_field_types type) {
          type == MYSQL_TYPE_LONGLONG;
 }
 
-std::vector<MYSQL_BIND> bound(std::span<const Param> params) {
+std::vector<MYSQL_BIND> make_bindings(std::span<const Param> params) {
   std::vector<MYSQL_BIND> binds(params.size());
   for (size_t i = 0; i < params.size(); ++i) {
     MYSQL_BIND& bind = binds[i];
     if (const auto* number = std::get_if<int64_t>(&params[i])) {
       bind.buffer_type = MYSQL_TYPE_LONGLONG;
-      bind.buffer = const_cast<int64_t*>(number);  // it only reads parameters
+      bind.buffer = const_cast<int64_t*>(number);  // the library does not modify parameters
       continue;
     }
     const auto* text = std::get_if<std::string_view>(&params[i]);
     const std::string_view bytes = text == nullptr ? std::get<Blob>(params[i]).bytes : *text;
-    bind.buffer_type = MYSQL_TYPE_BLOB;  // text too: no character set touches it
+    bind.buffer_type = MYSQL_TYPE_BLOB;  // also for text, to avoid character set conversion
     bind.buffer = const_cast<char*>(bytes.data() == nullptr ? "" : bytes.data());
     bind.buffer_length = bytes.size();
   }
@@ -62,19 +62,19 @@ Result<std::unique_ptr<Connection>> MariadbConnection::open(const ServerAddress&
   const std::string name = address.text("mysql");
   std::optional<DeferFork> defer_fork(std::in_place);  // until the socket is known, at most connect_timeout_ms
   Handle connection(mysql_init(nullptr));
-  if (connection == nullptr) return fail(ErrorCode::network, fmt::format("{}: no memory", name));
+  if (connection == nullptr) return fail(ErrorCode::network, fmt::format("{}: out of memory", name));
   MYSQL* const raw = connection.get();
   const int64_t left_secs = deadline.is_never() ? INT32_MAX : deadline.remaining_ns() / kNsPerSec;
   const auto connect_secs =
       static_cast<unsigned int>(std::max<int64_t>(1, std::min(left_secs, address.connect_timeout_ms / kMsPerSec)));
-  const unsigned int answer_secs = kAnswerTimeoutSecs;
+  const unsigned int io_secs = kIoTimeoutSecs;
   mysql_options(raw, MYSQL_OPT_CONNECT_TIMEOUT, &connect_secs);
-  mysql_options(raw, MYSQL_OPT_READ_TIMEOUT, &answer_secs);
-  mysql_options(raw, MYSQL_OPT_WRITE_TIMEOUT, &answer_secs);
+  mysql_options(raw, MYSQL_OPT_READ_TIMEOUT, &io_secs);
+  mysql_options(raw, MYSQL_OPT_WRITE_TIMEOUT, &io_secs);
   mysql_options(raw, MYSQL_SET_CHARSET_NAME, "utf8mb4");
-  const my_bool yes = 1;
-  if (address.tls == "require" || address.tls == "verify") mysql_options(raw, MYSQL_OPT_SSL_ENFORCE, &yes);
-  if (address.tls == "verify") mysql_options(raw, MYSQL_OPT_SSL_VERIFY_SERVER_CERT, &yes);
+  const my_bool enable = 1;
+  if (address.tls == "require" || address.tls == "verify") mysql_options(raw, MYSQL_OPT_SSL_ENFORCE, &enable);
+  if (address.tls == "verify") mysql_options(raw, MYSQL_OPT_SSL_VERIFY_SERVER_CERT, &enable);
   if (!address.ca_file.empty()) mysql_options(raw, MYSQL_OPT_SSL_CA, address.ca_file.c_str());
   const bool is_socket = address.host.starts_with('/');
   if (mysql_real_connect(raw, is_socket ? nullptr : address.host.c_str(), address.user.c_str(),
@@ -94,15 +94,16 @@ Result<std::unique_ptr<Connection>> MariadbConnection::open(const ServerAddress&
   return opened;
 }
 
-std::unexpected<Error> MariadbConnection::failed(unsigned int code, const char* message) {
+std::unexpected<Error> MariadbConnection::make_error(unsigned int code, const char* message) {
   const ErrorCode kind = mariadb_error_code(code);
   if (kind == ErrorCode::network) usable_ = false;
-  if (kind == ErrorCode::invalid_argument) return fail(kind, message);  // any HTTP client may see this kind
+  if (kind == ErrorCode::invalid_argument)
+    return fail(kind, message);  // omits the server URL, because any HTTP client can see this error
   return fail(kind, fmt::format("{}: {}", name_, message));
 }
 
-std::unexpected<Error> MariadbConnection::failed(MYSQL_STMT* statement) {
-  return failed(mysql_stmt_errno(statement), mysql_stmt_error(statement));
+std::unexpected<Error> MariadbConnection::make_error(MYSQL_STMT* statement) {
+  return make_error(mysql_stmt_errno(statement), mysql_stmt_error(statement));
 }
 
 Result<MYSQL_STMT*> MariadbConnection::prepared(std::string_view text) {
@@ -110,18 +111,18 @@ Result<MYSQL_STMT*> MariadbConnection::prepared(std::string_view text) {
   if (const auto found = statements_.find(key); found != statements_.end()) return found->second.get();
   if (statements_.size() >= kMaxPreparedStatements) statements_.clear();
   Statement statement(mysql_stmt_init(connection_.get()));
-  if (statement == nullptr) return failed(mysql_errno(connection_.get()), mysql_error(connection_.get()));
-  // So that the answer's buffers can be made as long as its longest values.
-  const my_bool yes = 1;
-  mysql_stmt_attr_set(statement.get(), STMT_ATTR_UPDATE_MAX_LENGTH, &yes);
-  if (mysql_stmt_prepare(statement.get(), text.data(), text.size()) != 0) return failed(statement.get());
+  if (statement == nullptr) return make_error(mysql_errno(connection_.get()), mysql_error(connection_.get()));
+  // Makes the library report each column's longest value, which determines the buffer sizes.
+  const my_bool enable = 1;
+  mysql_stmt_attr_set(statement.get(), STMT_ATTR_UPDATE_MAX_LENGTH, &enable);
+  if (mysql_stmt_prepare(statement.get(), text.data(), text.size()) != 0) return make_error(statement.get());
   return statements_.emplace(std::move(key), std::move(statement)).first->second.get();
 }
 
-Result<std::vector<Row>> MariadbConnection::rows_of(MYSQL_STMT* statement) {
+Result<std::vector<Row>> MariadbConnection::fetch_rows(MYSQL_STMT* statement) {
   const std::unique_ptr<MYSQL_RES, Close> meta(mysql_stmt_result_metadata(statement));
   if (meta == nullptr) return std::vector<Row>();
-  if (mysql_stmt_store_result(statement) != 0) return failed(statement);
+  if (mysql_stmt_store_result(statement) != 0) return make_error(statement);
   const size_t columns = mysql_num_fields(meta.get());
   struct Column {
     int64_t number = 0;
@@ -131,7 +132,7 @@ Result<std::vector<Row>> MariadbConnection::rows_of(MYSQL_STMT* statement) {
   };
   std::vector<Column> buffers(columns);
   std::vector<MYSQL_BIND> binds(columns);
-  const std::unique_ptr<MYSQL_RES, Close> stored(mysql_stmt_result_metadata(statement));  // knows the lengths now
+  const std::unique_ptr<MYSQL_RES, Close> stored(mysql_stmt_result_metadata(statement));  // max_length is set only now
   const MYSQL_FIELD* const fields = mysql_fetch_fields(stored.get());
   for (size_t i = 0; i < columns; ++i) {
     binds[i].is_null = &buffers[i].null;
@@ -146,7 +147,7 @@ Result<std::vector<Row>> MariadbConnection::rows_of(MYSQL_STMT* statement) {
     binds[i].buffer = buffers[i].text.data();
     binds[i].buffer_length = buffers[i].text.size();
   }
-  if (mysql_stmt_bind_result(statement, binds.data()) != 0) return failed(statement);
+  if (mysql_stmt_bind_result(statement, binds.data()) != 0) return make_error(statement);
   std::vector<Row> rows;
   rows.reserve(mysql_stmt_num_rows(statement));
   int code = mysql_stmt_fetch(statement);
@@ -161,23 +162,23 @@ Result<std::vector<Row>> MariadbConnection::rows_of(MYSQL_STMT* statement) {
   }
   mysql_stmt_free_result(statement);
   if (code == MYSQL_NO_DATA) return rows;
-  return code == MYSQL_DATA_TRUNCATED ? fail(ErrorCode::io, fmt::format("{}: a value was cut", name_))
-                                      : failed(statement);
+  return code == MYSQL_DATA_TRUNCATED ? fail(ErrorCode::io, fmt::format("{}: a value was truncated", name_))
+                                      : make_error(statement);
 }
 
-Result<Answer> MariadbConnection::run(std::string_view text, std::span<const Param> params, Deadline deadline) {
+Result<QueryResult> MariadbConnection::run(std::string_view text, std::span<const Param> params, Deadline deadline) {
   if (deadline.expired()) return fail(ErrorCode::timeout, name_);
   const auto statement = prepared(text);
   if (!statement) return std::unexpected(statement.error());
-  std::vector<MYSQL_BIND> binds = bound(params);
-  if (!binds.empty() && mysql_stmt_bind_param(*statement, binds.data()) != 0) return failed(*statement);
-  if (mysql_stmt_execute(*statement) != 0) return failed(*statement);
-  Answer answer;
-  if (mysql_stmt_field_count(*statement) == 0) answer.changed = mysql_stmt_affected_rows(*statement);
-  auto rows = rows_of(*statement);
+  std::vector<MYSQL_BIND> binds = make_bindings(params);
+  if (!binds.empty() && mysql_stmt_bind_param(*statement, binds.data()) != 0) return make_error(*statement);
+  if (mysql_stmt_execute(*statement) != 0) return make_error(*statement);
+  QueryResult result;
+  if (mysql_stmt_field_count(*statement) == 0) result.changed = mysql_stmt_affected_rows(*statement);
+  auto rows = fetch_rows(*statement);
   if (!rows) return std::unexpected(std::move(rows.error()));
-  answer.rows = std::move(*rows);
-  return answer;
+  result.rows = std::move(*rows);
+  return result;
 }
 
 Result<void> MariadbConnection::script(std::string_view statements, Deadline deadline) {
@@ -187,9 +188,9 @@ Result<void> MariadbConnection::script(std::string_view statements, Deadline dea
   while (code == 0) {
     const std::unique_ptr<MYSQL_RES, Close> ignored(mysql_store_result(raw));
     code = mysql_next_result(raw);
-    if (code == -1) return {};  // that was the last
+    if (code == -1) return {};  // no more results
   }
-  return failed(mysql_errno(raw), mysql_error(raw));
+  return make_error(mysql_errno(raw), mysql_error(raw));
 }
 
 }  // namespace ragfs::sql

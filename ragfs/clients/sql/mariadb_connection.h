@@ -1,7 +1,8 @@
-// MariadbConnection: a session with a MariaDB or MySQL server, or one that speaks like them (TiDB).
+// MariadbConnection: a session with MariaDB, MySQL or a compatible server such as TiDB.
 //
-// Statements are kept prepared. The client waits for an answer in whole seconds and at most kAnswerTimeoutSecs,
-// whatever the deadline says; a session that got none is given up. Thread-safety: one thread at a time.
+// Prepared statements are cached. The deadline is checked only before a statement is sent. The wait for its result is
+// limited by kIoTimeoutSecs, after which the connection is unusable.
+// Thread-safety: one thread at a time.
 #pragma once
 
 #include <mysql.h>
@@ -18,12 +19,12 @@ namespace ragfs::sql {
 
 class MariadbConnection final : public Connection {
  public:
-  static constexpr int kAnswerTimeoutSecs = 30;
+  static constexpr int kIoTimeoutSecs = 30;
 
-  // Errors: network (no server there), permission_denied (user or password), config (no such database).
+  // Errors: network (server unreachable), permission_denied (login failed), config (no such database).
   static Result<std::unique_ptr<Connection>> open(const ServerAddress& address, Deadline deadline);
 
-  Result<Answer> run(std::string_view statement, std::span<const Param> params, Deadline deadline) override;
+  Result<QueryResult> run(std::string_view statement, std::span<const Param> params, Deadline deadline) override;
   Result<void> script(std::string_view statements, Deadline deadline) override;
   bool usable() const override { return usable_; }
 
@@ -40,16 +41,16 @@ class MariadbConnection final : public Connection {
       : connection_(std::move(connection)),
         socket_guard_(close_on_fork(mysql_get_socket(connection_.get()))),
         name_(std::move(name)) {}
-  std::unexpected<Error> failed(unsigned int code, const char* message);
-  std::unexpected<Error> failed(MYSQL_STMT* statement);
+  std::unexpected<Error> make_error(unsigned int code, const char* message);
+  std::unexpected<Error> make_error(MYSQL_STMT* statement);
   Result<MYSQL_STMT*> prepared(std::string_view statement);
-  Result<std::vector<Row>> rows_of(MYSQL_STMT* statement);
+  Result<std::vector<Row>> fetch_rows(MYSQL_STMT* statement);
 
   Handle connection_;
   const ForkGuard socket_guard_;
-  const std::string name_;  // what messages call it
+  const std::string name_;  // server URL for error messages
   bool usable_ = true;
-  std::unordered_map<std::string, Statement> statements_;  // goes before the connection
+  std::unordered_map<std::string, Statement> statements_;  // declared last, so it is destroyed first
 };
 
 }  // namespace ragfs::sql

@@ -9,7 +9,7 @@ namespace ragfs::sql {
 Result<void> PoolConfig::validate() const {
   constexpr int64_t kMax = 1024;
   if (connections >= 1 && connections <= kMax && writers >= 1) return {};
-  return fail(ErrorCode::config, fmt::format("pool_size: {} is not allowed; 1 to {} is", connections, kMax));
+  return fail(ErrorCode::config, fmt::format("pool_size: {} is not allowed; it must be 1 to {}", connections, kMax));
 }
 
 Pool::Pool(const PoolConfig& config, Open open)
@@ -30,11 +30,11 @@ void Pool::before_fork() {
 }
 
 void Pool::in_child() {
-  if (!config_.embedded) abandon(&mutex_, &freed_, &idle_, &lent_, &writing_);
+  if (!config_.embedded) abandon(&mutex_, &freed_, &idle_, &in_use_, &writing_);
 }
 
 bool Pool::is_free(bool for_writing) const {
-  return lent_ < config_.connections && (!for_writing || writing_ < config_.writers);
+  return in_use_ < config_.connections && (!for_writing || writing_ < config_.writers);
 }
 
 Result<Pool::Lease> Pool::take(Deadline deadline, bool for_writing) {
@@ -47,7 +47,7 @@ Result<Pool::Lease> Pool::take(Deadline deadline, bool for_writing) {
         return fail(ErrorCode::timeout, fmt::format("all {} database connections are in use", config_.connections));
       }
     }
-    ++lent_;
+    ++in_use_;
     if (for_writing) ++writing_;
     if (!idle_.empty()) {
       connection = std::move(idle_.back());
@@ -57,7 +57,7 @@ Result<Pool::Lease> Pool::take(Deadline deadline, bool for_writing) {
   if (connection == nullptr) {
     auto opened = open_(deadline);
     if (!opened) {
-      give_back(nullptr, for_writing);
+      release(nullptr, for_writing);
       return std::unexpected(std::move(opened.error()));
     }
     connection = std::move(*opened);
@@ -65,23 +65,23 @@ Result<Pool::Lease> Pool::take(Deadline deadline, bool for_writing) {
   return Lease(*this, std::move(connection), for_writing);
 }
 
-void Pool::give_back(std::unique_ptr<Connection> connection, bool writes) {
-  std::vector<std::unique_ptr<Connection>> lost;  // closed without the lock
+void Pool::release(std::unique_ptr<Connection> connection, bool writes) {
+  std::vector<std::unique_ptr<Connection>> lost;  // closed after the lock is released
   const MutexLock lock(mutex_);
   if (connection != nullptr && !connection->usable()) {
-    // Who ended one session has most likely ended those that were idle beside it.
+    // The cause of the failure, such as a server restart, has probably broken the idle connections too.
     lost.swap(idle_);
     lost.push_back(std::move(connection));
   }
-  --lent_;
+  --in_use_;
   if (writes) --writing_;
   if (connection != nullptr) idle_.push_back(std::move(connection));
-  // All: who waits to write may not be able to use what one who reads gave back, and the other way round.
+  // Wake all waiters, because readers and writers wait for different conditions.
   freed_.notify_all();
 }
 
 Pool::Lease::~Lease() {
-  if (connection_ != nullptr) pool_->give_back(std::move(connection_), writes_);
+  if (connection_ != nullptr) pool_->release(std::move(connection_), writes_);
 }
 
 }  // namespace ragfs::sql

@@ -1,9 +1,9 @@
-// Pool: a bounded number of connections, opened as they are needed and lent to one caller at a time.
+// Pool: a bounded set of SQL connections, opened on demand and lent to one caller at a time.
 //
-// A child of fork() opens its own connections. SQLite tracks its file locks in global memory, which would be wrong in
-// a child, so fork() waits for the leases of an embedded pool and closes the connections to files first.
-// Not for: what is said over them. Thread-safety: all methods may be called from any thread; a Lease belongs to one
-// thread and must go before the pool does.
+// A child of fork() opens its own connections. SQLite tracks its file locks in global memory, which would be wrong in a
+// child. fork() therefore waits for the leases of an embedded pool and closes its connections to files first.
+// Thread-safety: all methods may be called from any thread. A Lease belongs to one thread and must not outlive the
+// pool.
 #pragma once
 
 #include <cstdint>
@@ -19,8 +19,8 @@
 namespace ragfs::sql {
 
 struct PoolConfig {
-  int64_t connections = 8;  // most at once
-  int64_t writers = 8;      // most of them lent for writing: 1 where a database has one writer at a time
+  int64_t connections = 8;  // maximum number of connections
+  int64_t writers = 8;      // maximum number lent for writing; 1 for a single-writer database
   bool embedded = false;    // SQLite: the database engine runs in this process
 
   // Errors: config.
@@ -54,12 +54,12 @@ class Pool {
     bool writes_;
   };
 
-  // Waits for a free one. Errors: timeout; those of opening.
+  // Waits for a free connection, or opens one. Errors: timeout, and those of the Open function.
   Result<Lease> take(Deadline deadline, bool for_writing);
 
  private:
   bool is_free(bool for_writing) const RAGFS_REQUIRES(mutex_);
-  void give_back(std::unique_ptr<Connection> connection, bool writes);
+  void release(std::unique_ptr<Connection> connection, bool writes);
   std::optional<DeferFork> defer_fork() const;
   void before_fork() RAGFS_NO_THREAD_SAFETY_ANALYSIS;
   void in_child() RAGFS_NO_THREAD_SAFETY_ANALYSIS;
@@ -69,7 +69,7 @@ class Pool {
   Mutex mutex_;
   CondVar freed_;
   std::vector<std::unique_ptr<Connection>> idle_ RAGFS_GUARDED_BY(mutex_);
-  int64_t lent_ RAGFS_GUARDED_BY(mutex_) = 0;
+  int64_t in_use_ RAGFS_GUARDED_BY(mutex_) = 0;
   int64_t writing_ RAGFS_GUARDED_BY(mutex_) = 0;
   const ForkGuard fork_guard_;
 };

@@ -16,11 +16,12 @@ namespace ragfs::sql {
 namespace {
 
 constexpr int kBinary = 1;
-// Of the system table pg_type.
+// Type OIDs from the pg_type catalog.
 constexpr Oid kInt8 = 20;
 constexpr Oid kInt4 = 23;
 
-// https://www.postgresql.org/docs/15/errcodes-appendix.html: a class is the first two characters.
+// Maps an SQLSTATE, whose first two characters are its class. See
+// https://www.postgresql.org/docs/15/errcodes-appendix.html.
 ErrorCode postgres_error_code(std::string_view state) {
   if (state == "40001" || state == "40P01" || state == "55P03") return ErrorCode::would_block;
   if (state == "23505") return ErrorCode::already_exists;
@@ -42,19 +43,19 @@ std::string trimmed(const char* text) {
   return line;
 }
 
-// Waits for the socket; false when the deadline has passed.
+// Waits for a socket event. Returns false if the deadline passes first.
 bool wait_for(int socket, short events, Deadline deadline) {
   pollfd wanted{.fd = socket, .events = events, .revents = 0};
   for (;;) {
     const int64_t left_ms = deadline.is_never() ? -1 : (deadline.remaining_ns() + kNsPerMs - 1) / kNsPerMs;
     const int ready = ::poll(&wanted, 1, static_cast<int>(std::min<int64_t>(left_ms, INT32_MAX)));
-    if (ready > 0 || (ready < 0 && errno != EINTR)) return true;  // an error shows at the next read
+    if (ready > 0 || (ready < 0 && errno != EINTR)) return true;  // the next read reports a poll error
     if (ready == 0) return false;
   }
 }
 
-// '?' as PostgreSQL writes it: $1, $2, ...
-std::string numbered(std::string_view statement) {
+// Replaces each '?' with $1, $2, and so on.
+std::string number_placeholders(std::string_view statement) {
   std::string out;
   int count = 0;
   for (const char c : statement) {
@@ -89,9 +90,9 @@ Cell postgres_cell(const PGresult* result, int row, int column) {
   return cell;
 }
 
-// Parameters as libpq takes them. Numbers go as text, for the server knows which width it wants.
-struct Bound {
-  explicit Bound(std::span<const Param> params) {
+// Parameter arrays for libpq. Integers are sent as text, because only the server knows the column width.
+struct BoundParams {
+  explicit BoundParams(std::span<const Param> params) {
     texts.reserve(params.size());
     for (const Param& param : params) {
       if (const auto* number = std::get_if<int64_t>(&param)) {
@@ -136,7 +137,7 @@ Result<std::unique_ptr<Connection>> PostgresConnection::open(const ServerAddress
       {"sslrootcert", address.ca_file.empty() ? nullptr : address.ca_file.c_str()},
       {"options", options.c_str()},
       {"application_name", "ragfs"},
-      // What was sent and never arrived is given up before long, so that it cannot land much later.
+      // Stop retransmitting after 10 s, so that an abandoned statement cannot reach the server much later.
       {"tcp_user_timeout", "10000"},
       {"keepalives_idle", "10"},
       {nullptr, nullptr},
@@ -152,13 +153,13 @@ Result<std::unique_ptr<Connection>> PostgresConnection::open(const ServerAddress
     connection.reset(PQconnectStartParams(keys.data(), values.data(), 0));
     socket_guard = close_on_fork(PQsocket(connection.get()));
   }
-  if (connection == nullptr) return fail(ErrorCode::network, fmt::format("{}: no memory", name));
+  if (connection == nullptr) return fail(ErrorCode::network, fmt::format("{}: out of memory", name));
   deadline = Deadline::earlier(deadline, Deadline::in_ms(address.connect_timeout_ms));
   auto state = PQstatus(connection.get()) == CONNECTION_BAD ? PGRES_POLLING_FAILED : PGRES_POLLING_WRITING;
   while (state != PGRES_POLLING_OK && state != PGRES_POLLING_FAILED) {
     const short events = state == PGRES_POLLING_READING ? POLLIN : POLLOUT;
     if (!wait_for(PQsocket(connection.get()), events, deadline)) {
-      return fail(ErrorCode::timeout, fmt::format("{}: no connection in time", name));
+      return fail(ErrorCode::timeout, fmt::format("{}: timed out while connecting", name));
     }
     const DeferFork defer_fork;  // each step may replace the socket
     state = PQconnectPoll(connection.get());
@@ -166,15 +167,15 @@ Result<std::unique_ptr<Connection>> PostgresConnection::open(const ServerAddress
   }
   if (state == PGRES_POLLING_FAILED) {
     const std::string why = trimmed(PQerrorMessage(connection.get()));
-    const bool refused = why.find("authentication") != std::string::npos || why.find("role") != std::string::npos;
+    const bool denied = why.find("authentication") != std::string::npos || why.find("role") != std::string::npos;
     const bool absent = why.find("does not exist") != std::string::npos;
-    const ErrorCode code = refused ? ErrorCode::permission_denied : absent ? ErrorCode::config : ErrorCode::network;
+    const ErrorCode code = denied ? ErrorCode::permission_denied : absent ? ErrorCode::config : ErrorCode::network;
     return fail(code, fmt::format("{}: {}", name, why));
   }
   return std::unique_ptr<Connection>(new PostgresConnection(std::move(connection), std::move(socket_guard), name));
 }
 
-std::unexpected<Error> PostgresConnection::lost(ErrorCode code, std::string_view why) {
+std::unexpected<Error> PostgresConnection::mark_unusable(ErrorCode code, std::string_view why) {
   usable_ = false;
   return fail(code, fmt::format("{}: {}", name_, why));
 }
@@ -186,24 +187,24 @@ Error PostgresConnection::error(const PGresult* result) const {
           fmt::format("{}: {}", name_, message == nullptr ? trimmed(PQresultErrorMessage(result)) : message)};
 }
 
-Result<PostgresConnection::Reply> PostgresConnection::reply(bool sent, Deadline deadline) {
-  if (!usable_ || !sent) return lost(ErrorCode::network, trimmed(PQerrorMessage(connection_.get())));
+Result<PostgresConnection::Reply> PostgresConnection::await_result(bool sent, Deadline deadline) {
+  if (!usable_ || !sent) return mark_unusable(ErrorCode::network, trimmed(PQerrorMessage(connection_.get())));
   Reply last;
   for (;;) {
     while (PQisBusy(connection_.get())) {
       if (!wait_for(PQsocket(connection_.get()), POLLIN, deadline)) {
-        return lost(ErrorCode::timeout, "no answer in time");
+        return mark_unusable(ErrorCode::timeout, "timed out waiting for the server");
       }
       if (PQconsumeInput(connection_.get()) == 0) {
-        return lost(ErrorCode::network, trimmed(PQerrorMessage(connection_.get())));
+        return mark_unusable(ErrorCode::network, trimmed(PQerrorMessage(connection_.get())));
       }
     }
     Reply next(PQgetResult(connection_.get()));
     if (next == nullptr) break;
-    // Of several statements, the first that failed says why.
+    // If several statements ran, report the first failure.
     if (last == nullptr || PQresultStatus(last.get()) != PGRES_FATAL_ERROR) last = std::move(next);
   }
-  if (last == nullptr) return lost(ErrorCode::network, "no answer");
+  if (last == nullptr) return mark_unusable(ErrorCode::network, "the server returned no result");
   const ExecStatusType status = PQresultStatus(last.get());
   if (status == PGRES_COMMAND_OK || status == PGRES_TUPLES_OK || status == PGRES_EMPTY_QUERY) return last;
   Error why = error(last.get());
@@ -219,36 +220,37 @@ Result<std::string> PostgresConnection::prepared(std::string_view statement, Dea
     prepared_.clear();
   }
   std::string name = fmt::format("s{}", prepared_.size());
-  const int sent = PQsendPrepare(connection_.get(), name.c_str(), numbered(statement).c_str(), 0, nullptr);
-  if (auto done = reply(sent == 1, deadline); !done) return std::unexpected(std::move(done.error()));
+  const int sent = PQsendPrepare(connection_.get(), name.c_str(), number_placeholders(statement).c_str(), 0, nullptr);
+  if (auto done = await_result(sent == 1, deadline); !done) return std::unexpected(std::move(done.error()));
   prepared_.emplace(std::move(key), name);
   return name;
 }
 
-Result<Answer> PostgresConnection::run(std::string_view statement, std::span<const Param> params, Deadline deadline) {
+Result<QueryResult> PostgresConnection::run(std::string_view statement, std::span<const Param> params,
+                                            Deadline deadline) {
   const auto name = prepared(statement, deadline);
   if (!name) return std::unexpected(name.error());
-  const Bound bound(params);
+  const BoundParams bound(params);
   const int sent = PQsendQueryPrepared(connection_.get(), name->c_str(), static_cast<int>(params.size()),
                                        bound.values.data(), bound.lengths.data(), bound.formats.data(), kBinary);
-  const auto result = reply(sent == 1, deadline);
+  const auto result = await_result(sent == 1, deadline);
   if (!result) return std::unexpected(result.error());
-  Answer answer;
+  QueryResult out;
   const int columns = PQnfields(result->get());
-  answer.rows.resize(static_cast<size_t>(PQntuples(result->get())));
-  for (size_t row = 0; row < answer.rows.size(); ++row) {
-    answer.rows[row].reserve(static_cast<size_t>(columns));
+  out.rows.resize(static_cast<size_t>(PQntuples(result->get())));
+  for (size_t row = 0; row < out.rows.size(); ++row) {
+    out.rows[row].reserve(static_cast<size_t>(columns));
     for (int column = 0; column < columns; ++column) {
-      answer.rows[row].push_back(postgres_cell(result->get(), static_cast<int>(row), column));
+      out.rows[row].push_back(postgres_cell(result->get(), static_cast<int>(row), column));
     }
   }
-  answer.changed = std::strtoull(PQcmdTuples(result->get()), nullptr, 10);
-  return answer;
+  out.changed = std::strtoull(PQcmdTuples(result->get()), nullptr, 10);
+  return out;
 }
 
 Result<void> PostgresConnection::script(std::string_view statements, Deadline deadline) {
   const int sent = PQsendQuery(connection_.get(), std::string(statements).c_str());
-  if (auto done = reply(sent == 1, deadline); !done) return std::unexpected(std::move(done.error()));
+  if (auto done = await_result(sent == 1, deadline); !done) return std::unexpected(std::move(done.error()));
   return {};
 }
 

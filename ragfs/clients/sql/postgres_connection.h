@@ -1,7 +1,8 @@
-// PostgresConnection: a session with a PostgreSQL server, over libpq.
+// PostgresConnection: a session with a PostgreSQL server, using libpq.
 //
-// Waits end at the deadline: the session is then given up, for nobody knows what the server still does in it.
-// Statements are kept prepared; values travel in binary form. Thread-safety: one thread at a time.
+// A call that reaches its deadline makes the connection unusable, because the server may still be running the
+// statement. Prepared statements are cached, and results use the binary format.
+// Thread-safety: one thread at a time.
 #pragma once
 
 #include <libpq-fe.h>
@@ -18,10 +19,10 @@ namespace ragfs::sql {
 
 class PostgresConnection final : public Connection {
  public:
-  // Errors: network (no server there), permission_denied (user or password), timeout, config (no such database).
+  // Errors: network (server unreachable), permission_denied (login failed), timeout, config (no such database).
   static Result<std::unique_ptr<Connection>> open(const ServerAddress& address, Deadline deadline);
 
-  Result<Answer> run(std::string_view statement, std::span<const Param> params, Deadline deadline) override;
+  Result<QueryResult> run(std::string_view statement, std::span<const Param> params, Deadline deadline) override;
   Result<void> script(std::string_view statements, Deadline deadline) override;
   bool usable() const override { return usable_; }
 
@@ -34,17 +35,17 @@ class PostgresConnection final : public Connection {
 
   PostgresConnection(std::unique_ptr<PGconn, Finish> connection, ForkGuard socket_guard, std::string name)
       : connection_(std::move(connection)), socket_guard_(std::move(socket_guard)), name_(std::move(name)) {}
-  // The last reply to what was sent.
-  Result<Reply> reply(bool sent, Deadline deadline);
+  // Waits for the results of the last query. Returns the first error, or else the last result.
+  Result<Reply> await_result(bool sent, Deadline deadline);
   Result<std::string> prepared(std::string_view statement, Deadline deadline);
-  std::unexpected<Error> lost(ErrorCode code, std::string_view why);
+  std::unexpected<Error> mark_unusable(ErrorCode code, std::string_view why);
   Error error(const PGresult* result) const;
 
   std::unique_ptr<PGconn, Finish> connection_;
   const ForkGuard socket_guard_;
-  const std::string name_;  // what messages call it
+  const std::string name_;  // server URL for error messages
   bool usable_ = true;
-  std::unordered_map<std::string, std::string> prepared_;  // statement: its name at the server
+  std::unordered_map<std::string, std::string> prepared_;  // SQL text -> prepared statement name
 };
 
 }  // namespace ragfs::sql

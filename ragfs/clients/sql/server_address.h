@@ -1,4 +1,5 @@
-// ServerAddress: where an SQL server is, who logs in there, and which database is meant. Thread-safety: a value.
+// ServerAddress: the address, credentials and connection settings of an SQL server.
+// Thread-safety: a value type; concurrent reads are safe.
 #pragma once
 
 #include <cstdint>
@@ -8,17 +9,17 @@
 namespace ragfs::sql {
 
 struct ServerAddress {
-  std::string host = "127.0.0.1";  // a name, an address, or a directory or file with the server's socket
-  int64_t port = 0;                // 0: the usual one
+  std::string host = "127.0.0.1";  // host name, IP address, or path of the server's Unix socket or its directory
+  int64_t port = 0;                // 0 = the default port
   std::string user;
   std::string password;
   std::string database;
-  std::string tls = "prefer";          // off, prefer, require, verify: its certificate and name are checked
-  std::string ca_file;                 // verify: "" = the system's authorities
-  int64_t connect_timeout_ms = 5'000;  // look-up, connection and log-in together
-  int64_t lock_timeout_ms = 5'000;     // waiting for a lock that others hold
+  std::string tls = "prefer";          // off, prefer, require, or verify (checks the certificate and host name)
+  std::string ca_file;                 // for verify; "" = the system's CA certificates
+  int64_t connect_timeout_ms = 5'000;  // total for name resolution, connect and login
+  int64_t lock_timeout_ms = 5'000;     // maximum wait for a database lock
 
-  // "postgresql://user@host:port/database", without the password.
+  // Returns a URL without the password, such as "postgresql://user@host:port/database".
   std::string text(std::string_view scheme) const;
 };
 

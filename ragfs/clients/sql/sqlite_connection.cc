@@ -27,17 +27,17 @@ ErrorCode sqlite_error_code(int code) {
 }
 
 void bind(sqlite3_stmt* statement, std::span<const Param> params) {
-  int at = 0;
+  int index = 0;
   for (const Param& param : params) {
-    ++at;
-    if (const auto* number = std::get_if<int64_t>(&param)) sqlite3_bind_int64(statement, at, *number);
+    ++index;
+    if (const auto* number = std::get_if<int64_t>(&param)) sqlite3_bind_int64(statement, index, *number);
     if (const auto* text = std::get_if<std::string_view>(&param)) {
-      sqlite3_bind_text64(statement, at, text->data(), text->size(), SQLITE_STATIC, SQLITE_UTF8);
+      sqlite3_bind_text64(statement, index, text->data(), text->size(), SQLITE_STATIC, SQLITE_UTF8);
     }
     if (const auto* blob = std::get_if<Blob>(&param)) {
-      // A null pointer would make it NULL, which is no empty value.
+      // A null pointer would bind NULL instead of an empty blob.
       const char* bytes = blob->bytes.empty() ? "" : blob->bytes.data();
-      sqlite3_bind_blob64(statement, at, bytes, blob->bytes.size(), SQLITE_STATIC);
+      sqlite3_bind_blob64(statement, index, bytes, blob->bytes.size(), SQLITE_STATIC);
     }
   }
 }
@@ -73,7 +73,7 @@ Result<std::unique_ptr<SqliteConnection>> SqliteConnection::open(const SqliteOpt
   std::unique_ptr<sqlite3, Close> owned(db);
   if (code != SQLITE_OK) {
     return fail(sqlite_error_code(code),
-                fmt::format("database {}: {}", options.path, db == nullptr ? "no memory" : sqlite3_errmsg(db)),
+                fmt::format("database {}: {}", options.path, db == nullptr ? "out of memory" : sqlite3_errmsg(db)),
                 db == nullptr ? 0 : sqlite3_system_errno(db));
   }
   sqlite3_extended_result_codes(db, 1);
@@ -86,7 +86,7 @@ SqliteConnection::SqliteConnection(const SqliteOptions& options, std::unique_ptr
   sqlite3_progress_handler(db_.get(), kStepsBetweenChecks, expired, this);
 }
 
-void SqliteConnection::wait_no_longer_than(Deadline deadline) {
+void SqliteConnection::set_deadline(Deadline deadline) {
   deadline_ = deadline;
   const int64_t left_ms = deadline.is_never() ? options_.busy_timeout_ms : deadline.remaining_ns() / kNsPerMs;
   sqlite3_busy_timeout(db_.get(), static_cast<int>(std::min(left_ms, options_.busy_timeout_ms)));
@@ -109,32 +109,32 @@ Result<sqlite3_stmt*> SqliteConnection::prepared(std::string_view text) {
   return statement;
 }
 
-Result<Answer> SqliteConnection::run(std::string_view text, std::span<const Param> params, Deadline deadline) {
-  wait_no_longer_than(deadline);
+Result<QueryResult> SqliteConnection::run(std::string_view text, std::span<const Param> params, Deadline deadline) {
+  set_deadline(deadline);
   const auto statement = prepared(text);
   if (!statement) return std::unexpected(statement.error());
   bind(*statement, params);
-  Answer answer;
+  QueryResult output;
   const int columns = sqlite3_column_count(*statement);
   int code = sqlite3_step(*statement);
   for (; code == SQLITE_ROW; code = sqlite3_step(*statement)) {
-    Row& row = answer.rows.emplace_back();
+    Row& row = output.rows.emplace_back();
     row.reserve(static_cast<size_t>(columns));
     for (int column = 0; column < columns; ++column) row.push_back(sqlite_cell(*statement, column));
   }
-  Result<Answer> result = std::move(answer);
+  Result<QueryResult> result = std::move(output);
   if (code == SQLITE_DONE) {
     result->changed = sqlite3_stmt_readonly(*statement) ? 0 : static_cast<uint64_t>(sqlite3_changes64(db_.get()));
   } else {
     result = std::unexpected(error(code));
   }
   sqlite3_reset(*statement);
-  sqlite3_clear_bindings(*statement);  // they were borrowed
+  sqlite3_clear_bindings(*statement);  // the bindings point into the caller's memory
   return result;
 }
 
 Result<void> SqliteConnection::script(std::string_view statements, Deadline deadline) {
-  wait_no_longer_than(deadline);
+  set_deadline(deadline);
   const int code = sqlite3_exec(db_.get(), std::string(statements).c_str(), nullptr, nullptr, nullptr);
   if (code != SQLITE_OK) return std::unexpected(error(code));
   return {};

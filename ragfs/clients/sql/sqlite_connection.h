@@ -1,7 +1,8 @@
-// SqliteConnection: a session with an SQLite database file.
+// SqliteConnection: a session with an SQLite database.
 //
-// Statements are kept prepared. Waiting for another process that writes ends at the deadline or after busy_timeout_ms,
-// whichever comes first. Thread-safety: one thread at a time; several connections to one file may be used at once.
+// Prepared statements are cached. A wait for another writer ends at the deadline or after busy_timeout_ms, whichever
+// comes first.
+// Thread-safety: one thread at a time. Several connections to one file may be used concurrently.
 #pragma once
 
 #include <sqlite3.h>
@@ -15,8 +16,8 @@
 namespace ragfs::sql {
 
 struct SqliteOptions {
-  std::string path;                 // ":memory:" for a database that ends with the connection
-  int64_t busy_timeout_ms = 5'000;  // waiting for another process that writes
+  std::string path;                 // ":memory:" = a private in-memory database
+  int64_t busy_timeout_ms = 5'000;  // maximum wait for another writer
 };
 
 // Returns the statement that makes a connection in WAL mode sync every commit, or only checkpoints. OFF is not offered,
@@ -25,15 +26,15 @@ constexpr std::string_view synchronous_pragma(bool sync_commits) {
   return sync_commits ? "PRAGMA synchronous = FULL" : "PRAGMA synchronous = NORMAL";
 }
 
-// `path` in a form that names the same database after chdir(). A pool opens connections at any time.
+// Makes a file path absolute, so that connections opened after a chdir() use the same database.
 std::string absolute_sqlite_path(const std::string& path);
 
 class SqliteConnection final : public Connection {
  public:
-  // Makes the file when it is missing. Errors: io, permission_denied.
+  // Creates the file if it does not exist. Errors: io, permission_denied.
   static Result<std::unique_ptr<SqliteConnection>> open(const SqliteOptions& options);
 
-  Result<Answer> run(std::string_view statement, std::span<const Param> params, Deadline deadline) override;
+  Result<QueryResult> run(std::string_view statement, std::span<const Param> params, Deadline deadline) override;
   Result<void> script(std::string_view statements, Deadline deadline) override;
   bool usable() const override { return true; }
   bool locks_file() const override { return *sqlite3_db_filename(db_.get(), "main") != '\0'; }
@@ -46,14 +47,14 @@ class SqliteConnection final : public Connection {
   using Statement = std::unique_ptr<sqlite3_stmt, Close>;
 
   SqliteConnection(const SqliteOptions& options, std::unique_ptr<sqlite3, Close> db);
-  void wait_no_longer_than(Deadline deadline);
+  void set_deadline(Deadline deadline);
   Result<sqlite3_stmt*> prepared(std::string_view statement);
   Error error(int code) const;
 
   const SqliteOptions options_;
-  Deadline deadline_;  // of the call that runs
+  Deadline deadline_;  // of the current call
   std::unique_ptr<sqlite3, Close> db_;
-  std::unordered_map<std::string, Statement> statements_;  // goes before the database
+  std::unordered_map<std::string, Statement> statements_;  // declared last, so it is destroyed first
 };
 
 }  // namespace ragfs::sql

@@ -1,7 +1,7 @@
-// DisabledProvider: holds nothing and says so: every call is `unavailable`, but health and close.
+// DisabledProvider: a provider that stores nothing. Every call except health() and close() fails as unavailable.
 //
-// For: running on the backend alone when the configured provider could not be started (failure_mode bypass), or when no
-// provider was asked for. Not for: hiding that a provider is missing; the reason it was made with is in every error.
+// It is used when caching is turned off, or when the configured provider fails to start under `failure_mode: bypass`.
+// Reads then go to the backend.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -14,7 +14,7 @@ namespace ragfs {
 
 class DisabledProvider final : public CacheProvider {
  public:
-  // `reason` is read by an operator: "disabled by configuration", "redis at start: connection refused".
+  // `reason` is included in every error message.
   explicit DisabledProvider(std::string reason = "disabled by configuration");
 
   std::string_view name() const override { return "disabled"; }
@@ -27,9 +27,9 @@ class DisabledProvider final : public CacheProvider {
   Result<void> put_atomic(std::span<const PutItem> items, Deadline deadline) override;
   Result<uint64_t> erase_if(const std::function<bool(std::string_view, std::string_view)>& covered,
                             Deadline deadline) override;
-  // Always well: there is nothing that could break.
+  // Always succeeds.
   Result<void> health(Deadline deadline) override;
-  // The same for ever: nothing is acknowledged, so nothing can be lost.
+  // Constant, because this provider has no writes to lose.
   std::string incarnation() const override { return "disabled"; }
   Result<void> close(Deadline deadline) override;
 

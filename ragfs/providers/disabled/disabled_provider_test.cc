@@ -20,10 +20,10 @@ TEST(DisabledProvider, EveryCallIsUnavailableAndNamesTheReason) {
   const std::vector<CacheKey> keys{key, key, key};
   const auto many = provider.get_many(keys, never);
   ASSERT_EQ(many.size(), 3U);
-  for (const GetResult& one : many) EXPECT_EQ(one.error().code, ErrorCode::unavailable);
+  for (const GetResult& result : many) EXPECT_EQ(result.error().code, ErrorCode::unavailable);
 }
 
-TEST(DisabledProvider, IsHealthyAndClosesTwice) {
+TEST(DisabledProvider, IsHealthyAndCloseIsIdempotent) {
   DisabledProvider provider;
   EXPECT_TRUE(provider.health(Deadline::never()));
   EXPECT_TRUE(provider.close(Deadline::never()));

@@ -1,10 +1,10 @@
-// RedisProvider: cache objects in Redis or Valkey: one server, a primary found through Sentinels, or a cluster.
+// RedisProvider: stores cache objects in Redis or Valkey, in standalone, Sentinel or cluster mode.
 //
-// An object is one string: the value, and behind it eight bytes of hash of its key, so that an answer that belongs to
-// another key (a proxy that lost or swapped replies) is never taken for this one's. Writes carry a PING with a token of
-// their own, for the same reason. Reads ask primaries only, unless the configuration says otherwise (then a confirmed
-// erase may be unseen for a while: may_resurrect).
-// Sending: a put is sent once. A read or an erase is sent again when a connection was lost under it.
+// A faulty proxy can drop or reorder replies, so every reply is checked against its request. Each stored value ends
+// with an 8-byte hash of its key, and each write is followed by a PING with a unique token.
+//
+// Reads go to primaries unless read_from_replica is set. A replica may still return a deleted value (may_resurrect).
+// Reads and deletes are retried after a lost connection; puts are never retried.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -14,15 +14,15 @@
 #include <string_view>
 #include <vector>
 
-#include "ragfs/provider.h"
 #include "ragfs/clients/redis/executor.h"
 #include "ragfs/clients/redis/redis_config.h"
+#include "ragfs/provider.h"
 
 namespace ragfs::redis {
 
 class RedisProvider final : public CacheProvider {
  public:
-  // Does not connect: a server that is down joins when it is up. Errors: config, naming the field.
+  // Connects on first use, so the server may be down at start-up. Errors: config; the message names the field.
   static Result<std::unique_ptr<RedisProvider>> create(RedisConfig config);
   ~RedisProvider() override;
 
@@ -34,11 +34,11 @@ class RedisProvider final : public CacheProvider {
   std::vector<GetResult> get_many(std::span<const CacheKey> keys, Deadline deadline) override;
   std::vector<Result<void>> put_many(std::span<const PutItem> items, Deadline deadline) override;
   std::vector<Result<void>> erase_many(std::span<const CacheKey> keys, Deadline deadline) override;
-  // One transaction; in a cluster only with a hash_tag.
+  // Uses MULTI and EXEC. In a cluster it requires hash_tag.
   Result<void> put_atomic(std::span<const PutItem> items, Deadline deadline) override;
-  // SCAN and UNLINK on every primary. A cluster that moves slots meanwhile may keep some: unavailable, call again.
+  // Runs SCAN and UNLINK on every primary. A concurrent slot migration can make it fail as unavailable; call it again.
   Result<uint64_t> erase_prefixes(std::span<const std::string> prefixes, Deadline deadline) override;
-  // A PING to every primary.
+  // Sends PING to every primary.
   Result<void> health(Deadline deadline) override;
   std::string incarnation() const override { return incarnation_.text(); }
   void watch_incarnation(std::function<void()> changed) override { incarnation_.watch(std::move(changed)); }
@@ -57,30 +57,31 @@ class RedisProvider final : public CacheProvider {
   void append_get(std::string& out, const CacheKey& key) const;
   void append_set(std::string& out, const CacheKey& key, const ValueParts& value, const PutOptions& options) const;
   void append_del(std::string& out, const CacheKey& key) const;
-  // The value of `key` in an answer to GET. Errors: invalid_data when it is not this key's.
-  GetResult value_in(const CacheKey& key, const RespValue& answer);
-  // What stands behind every write: WAIT where configured, and the token.
-  std::string end_of_write(std::string_view token) const;
-  size_t replies_to_end() const;
-  Result<void> check_end(std::string_view token, std::span<const RespValue> answers);
-  // Of WAIT or WAITAOF, where configured.
-  Result<void> check_wait(const RespValue& waited) const;
+  // Extracts the value from a GET reply. Errors: invalid_data if the key hash does not match.
+  GetResult extract_value(const CacheKey& key, const RespValue& reply);
+  // Returns the commands that follow every write: WAIT or WAITAOF if configured, and PING `token`.
+  std::string write_suffix(std::string_view token) const;
+  size_t write_suffix_replies() const;
+  Result<void> check_write_suffix(std::string_view token, std::span<const RespValue> replies);
+  // Checks the reply to WAIT or WAITAOF.
+  Result<void> check_wait(const RespValue& wait_reply) const;
   std::string next_token();
-  // Commands of one write, with their end. Errors as put().
-  Result<std::vector<RespValue>> write(uint16_t slot, std::string commands, size_t replies, bool repeatable,
+  // Sends `commands` followed by the write suffix, and checks the replies to the suffix.
+  Result<std::vector<RespValue>> write(uint16_t slot, std::string commands, size_t reply_count, bool repeatable,
                                        Deadline deadline);
-  // How many of `keys` one MGET may ask for; at least one.
-  size_t fit_one_mget(std::span<const CacheKey> keys) const;
+  // Returns how many leading keys fit in one MGET; at least one.
+  size_t mget_batch_size(std::span<const CacheKey> keys) const;
   std::vector<GetResult> mget(std::span<const CacheKey> keys, Deadline deadline);
-  Error foreign(std::string_view what);
-  // The keys below `prefix` of one server.
+  // Counts a reply that does not match its request, closes the connections to all primaries, and returns the error.
+  Error reply_mismatch(std::string_view reason);
+  // Deletes the keys that start with `prefix` from one server, and returns their number.
   Result<uint64_t> purge(NodePool& pool, std::string_view prefix, Deadline deadline);
 
   ClientContext context_;
   Incarnation incarnation_;
   std::unique_ptr<Router> router_;
   Executor executor_;
-  const std::string key_base_;  // before every key
+  const std::string key_base_;  // hash tag and key prefix
   const ProviderCapabilities capabilities_;
   std::atomic<uint64_t> tokens_{0};
   std::atomic<bool> closed_{false};
