@@ -32,7 +32,8 @@ void deliver(const std::weak_ptr<BoundClient>& weak, const py::object& future, c
   const bool done = future.attr("done")().cast<bool>();
   if (result && done) {
     if (const auto client = weak.lock()) {
-      (void)unlocked([&] { return client->client->locks().release(result->lease_ref, result->ownership_ref); });
+      (void)unlocked(
+          [&] { return client->client->locks().leases().release(result->lease_ref, result->ownership_ref); });
     }
     return;
   }
@@ -52,9 +53,10 @@ void deliver(const std::weak_ptr<BoundClient>& weak, const py::object& future, c
 
 std::shared_ptr<AsyncLocks> make_async_locks(openviking::Client& client) {
   // A child of fork() leaks the parent's object: its mutex may be locked, and its waiters are not the child's.
-  std::shared_ptr<AsyncLocks> locks(std::make_unique<AsyncLocks>(client.locks()).release(), [](AsyncLocks* unused) {
-    if (!unused->is_inherited()) std::default_delete<AsyncLocks>()(unused);
-  });
+  std::shared_ptr<AsyncLocks> locks(std::make_unique<AsyncLocks>(client.locks().leases()).release(),
+                                    [](AsyncLocks* unused) {
+                                      if (!unused->is_inherited()) std::default_delete<AsyncLocks>()(unused);
+                                    });
   const ForkSafeLock lock(registry().mutex);
   registry().all.insert(locks.get());
   return locks;
@@ -115,7 +117,7 @@ py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::
                                int64_t timeout_ms, const std::string& owner_lease) {
   const py::object loop = py::module_::import("asyncio").attr("get_running_loop")();
   const py::object future = loop.attr("create_future")();
-  LeaseManager& leases = client->client->locks();
+  LeaseManager& leases = client->client->locks().leases();
   if (!leases.has_store()) {
     auto granted = leases.try_acquire(requests, owner_lease);
     if (!granted) {
@@ -160,13 +162,13 @@ void AsyncLocks::settle(BoundClient& bound, const std::weak_ptr<BoundClient>& we
     loop.attr("call_soon_threadsafe")(py::cpp_function([weak, future, result] { deliver(weak, future, result); }));
   } catch (py::error_already_set&) {
     // The loop is closed: nobody waits.
-    if (result) (void)bound.client->locks().release(result->lease_ref, result->ownership_ref);
+    if (result) (void)bound.client->locks().leases().release(result->lease_ref, result->ownership_ref);
   }
   if (collects) PyGC_Enable();
 }
 
 Deadline AsyncLocks::try_all(BoundClient& client) {
-  LeaseManager& leases = client.client->locks();
+  LeaseManager& leases = client.client->locks().leases();
   std::list<Waiter> settled;
   std::vector<Result<LeaseRef>> results;
   Deadline earliest;
@@ -204,7 +206,7 @@ Deadline AsyncLocks::try_all(BoundClient& client) {
 }
 
 void AsyncLocks::run(BoundClient& client) {
-  LeaseManager& leases = client.client->locks();
+  LeaseManager& leases = client.client->locks().leases();
   // Releases in other processes send no notification.
   const int64_t look_again_ms = leases.has_store() ? kLookAtFilesMs : kLookAgainMs;
   while (true) {

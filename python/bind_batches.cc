@@ -21,7 +21,7 @@ py::object exception_object(const Raised& raised) {
 py::object read_many(BoundClient& self, py::handle paths, py::handle ctx) {
   const std::vector<std::string> texts = texts_of(paths, "paths");
   const Context context = context_of(ctx);
-  const auto answers = unlocked([&] { return self.client->read_many(context, texts); });
+  const auto answers = unlocked([&] { return self.client->reader().read_many(context, texts); });
   py::list out;
   for (const Answer<Bytes>& answer : answers) {
     out.append(answer ? bytes_object(answer->view()) : exception_object(answer.error()));
@@ -32,7 +32,7 @@ py::object read_many(BoundClient& self, py::handle paths, py::handle ctx) {
 py::object stat_many(BoundClient& self, py::handle paths, py::handle ctx) {
   const std::vector<std::string> texts = texts_of(paths, "paths");
   const Context context = context_of(ctx);
-  const auto answers = unlocked([&] { return self.client->stat_many(context, texts); });
+  const auto answers = unlocked([&] { return self.client->reader().stat_many(context, texts); });
   py::list out;
   for (const Answer<FileInfo>& answer : answers) {
     out.append(answer ? file_dict(*answer) : exception_object(answer.error()));
@@ -49,7 +49,8 @@ py::object list_with_abstracts(BoundClient& self, py::handle path, py::handle le
   options.node_limit = limit_of(node_limit, "node_limit").value_or(UINT64_MAX);
   options.abstract_bytes = UINT64_MAX;
   options.show_hidden = flag_of(show_hidden, "show_hidden");
-  const auto entries = value(unlocked([&] { return self.client->list_with_abstracts(context, text, options); }));
+  const auto entries =
+      value(unlocked([&] { return self.client->reader().list_with_abstracts(context, text, options); }));
   py::list out;
   for (const AgentEntry& entry : entries) {
     const auto level = static_cast<uint64_t>(std::ranges::count(entry.rel_path, '/')) + 1;
@@ -82,9 +83,9 @@ py::object write_context(BoundClient& self, py::handle path, py::handle content,
   const auto overview_text = optional_text(overview, "overview");
   if (abstract_text) files.abstract = *abstract_text;
   if (overview_text) files.overview = *overview_text;
-  const auto written = value(unlocked([&] { return self.client->write_context(context, text, files); }));
+  const auto written = value(unlocked([&] { return self.client->writer().write_context(context, text, files); }));
   py::list out;
-  for (const openviking::Client::WrittenPart& part : written) {
+  for (const openviking::WrittenPart& part : written) {
     py::dict one;
     one["path"] = text_object(part.path);
     one["bytes"] = part.bytes ? py::object(py::int_(*part.bytes)) : py::object(py::none());

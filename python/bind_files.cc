@@ -32,16 +32,16 @@ py::object read(BoundClient& self, py::handle path, py::handle offset, py::handl
   if (flag_of(stream, "stream")) throw_raised({"RuntimeError", kNoStream});
   const Context context = context_of(ctx);
   // A hit in this process's memory is over before another thread could have taken the GIL.
-  if (const auto hit = self.client->try_read(context, text, from, most)) return bytes_object(hit->view());
-  return bytes_object(value(unlocked([&] { return self.client->read(context, text, from, most); })).view());
+  if (const auto hit = self.client->reader().try_read(context, text, from, most)) return bytes_object(hit->view());
+  return bytes_object(value(unlocked([&] { return self.client->reader().read(context, text, from, most); })).view());
 }
 
 py::object stat(BoundClient& self, py::handle path, py::handle ctx) {
   const std::string_view text = text_of(path, "path");
   const Context context = context_of(ctx);
-  const auto known = self.client->try_stat(context, text);
+  const auto known = self.client->reader().try_stat(context, text);
   if (known) return file_dict(*known);
-  return file_dict(value(unlocked([&] { return self.client->stat(context, text); })));
+  return file_dict(value(unlocked([&] { return self.client->reader().stat(context, text); })));
 }
 
 py::object write(BoundClient& self, py::handle path, py::handle data, py::handle max_retries, py::handle ctx) {
@@ -49,7 +49,7 @@ py::object write(BoundClient& self, py::handle path, py::handle data, py::handle
   const WriteData bytes(data);
   if (number_of(max_retries, "max_retries") != kDefaultMaxRetries) warn_ignored("max_retries");
   const Context context = context_of(ctx);
-  const uint64_t written = value(unlocked([&] { return self.client->write(context, text, bytes.view()); }));
+  const uint64_t written = value(unlocked([&] { return self.client->writer().write(context, text, bytes.view()); }));
   return py::str(fmt::format("Written {} bytes", written));
 }
 
@@ -80,7 +80,7 @@ py::object glob(BoundClient& self, py::handle path, py::handle pattern, py::hand
   const auto given = optional_text(token, "continuation_token");
   options.token = given.value_or("");
   const auto page =
-      value(unlocked([&] { return self.client->glob(context, text, wanted, options, given.has_value()); }));
+      value(unlocked([&] { return self.client->reader().glob(context, text, wanted, options, given.has_value()); }));
   const py::str path_key("path");
   const py::str rel_key("rel_path");
   const py::str name_key("name");
@@ -129,7 +129,7 @@ py::object grep(BoundClient& self, py::handle path, py::handle pattern, py::hand
   options.after_context = non_negative(after_context, "after_context");
   const bool with_before = options.before_context > 0;
   const bool with_after = options.after_context > 0;
-  const auto matches = value(unlocked([&] { return self.client->grep(context, text, std::move(options)); }));
+  const auto matches = value(unlocked([&] { return self.client->reader().grep(context, text, std::move(options)); }));
   py::list found;
   for (const GrepMatch& match : matches) {
     py::dict item;
@@ -161,13 +161,13 @@ void bind_mutations(ClientClass& type) {
   type.def(
       "create",
       [](BoundClient& self, py::handle path, py::handle ctx) {
-        return mutate(path, ctx, "created", [&](auto& c, auto text) { return self.client->create(c, text); });
+        return mutate(path, ctx, "created", [&](auto& c, auto text) { return self.client->writer().create(c, text); });
       },
       arg("path"), arg("ctx") = none);
   type.def(
       "touch",
       [](BoundClient& self, py::handle path, py::handle ctx) {
-        return mutate(path, ctx, "touched", [&](auto& c, auto text) { return self.client->touch(c, text); });
+        return mutate(path, ctx, "touched", [&](auto& c, auto text) { return self.client->writer().touch(c, text); });
       },
       arg("path"), arg("ctx") = none);
   type.def(
@@ -176,7 +176,8 @@ void bind_mutations(ClientClass& type) {
         (void)text_of(path, "path");
         (void)context_of(ctx);
         const uint32_t bits = mode_of(mode);
-        return mutate(path, ctx, "created", [&](auto& c, auto text) { return self.client->mkdir(c, text, bits); });
+        return mutate(path, ctx, "created",
+                      [&](auto& c, auto text) { return self.client->writer().mkdir(c, text, bits); });
       },
       arg("path"), arg("mode") = "755", arg("ctx") = none);
   type.def(
@@ -186,7 +187,7 @@ void bind_mutations(ClientClass& type) {
         (void)context_of(ctx);
         const uint32_t bits = mode_of(mode);
         return mutate(path, ctx, "parent directories ensured",
-                      [&](auto& c, auto text) { return self.client->ensure_parent_dirs(c, text, bits); });
+                      [&](auto& c, auto text) { return self.client->writer().ensure_parent_dirs(c, text, bits); });
       },
       arg("path"), arg("mode") = "755", arg("ctx") = none);
   type.def(
@@ -194,7 +195,8 @@ void bind_mutations(ClientClass& type) {
       [](BoundClient& self, py::handle path, py::handle recursive, py::handle ctx) {
         (void)text_of(path, "path");
         const bool all = flag_of(recursive, "recursive");
-        return mutate(path, ctx, "deleted", [&](auto& c, auto text) { return self.client->remove(c, text, all); });
+        return mutate(path, ctx, "deleted",
+                      [&](auto& c, auto text) { return self.client->writer().remove(c, text, all); });
       },
       arg("path"), arg("recursive") = false, arg("ctx") = none);
   type.def(
@@ -206,8 +208,9 @@ void bind_mutations(ClientClass& type) {
           throw_raised({"OverflowError", bits < 0 ? "number too small to fit in target type"
                                                   : "number too large to fit in target type"});
         }
-        return mutate(path, ctx, "chmod ok",
-                      [&](auto& c, auto text) { return self.client->chmod(c, text, static_cast<uint32_t>(bits)); });
+        return mutate(path, ctx, "chmod ok", [&](auto& c, auto text) {
+          return self.client->writer().chmod(c, text, static_cast<uint32_t>(bits));
+        });
       },
       arg("path"), arg("mode"), arg("ctx") = none);
 }
@@ -218,7 +221,8 @@ void bind_moves(ClientClass& type) {
       "mv",
       [](BoundClient& self, py::handle from, py::handle to, py::handle ctx) {
         const std::string_view target = text_of(to, "new_path");
-        return mutate(from, ctx, "renamed", [&](auto& c, auto text) { return self.client->rename(c, text, target); });
+        return mutate(from, ctx, "renamed",
+                      [&](auto& c, auto text) { return self.client->writer().rename(c, text, target); });
       },
       arg("old_path"), arg("new_path"), arg("ctx") = none);
   type.def(
@@ -228,7 +232,8 @@ void bind_moves(ClientClass& type) {
         const std::string_view target = text_of(to, "dst_path");
         const Context context = context_of(ctx);
         py::dict out;
-        out["performed"] = value(unlocked([&] { return self.client->copy_within_mount(context, source, target); }));
+        out["performed"] =
+            value(unlocked([&] { return self.client->writer().copy_within_mount(context, source, target); }));
         return out;
       },
       arg("src_path"), arg("dst_path"), arg("ctx") = none);

@@ -48,7 +48,7 @@ py::object list(BoundClient& self, py::handle path, py::handle ctx, py::handle o
   }
   options.sort_by = sort_by_of(sort_by);
   options.descending = descending_of(sort_order, options.sort_by);
-  const auto entries = value(unlocked([&] { return self.client->list(context, text, options); }));
+  const auto entries = value(unlocked([&] { return self.client->reader().list(context, text, options); }));
   const CollectorPause pause;
   py::list out(entries.size());
   FileDicts dicts;
@@ -132,7 +132,7 @@ std::optional<py::list> try_tree(BoundClient& self, const Context& context, std:
   const CollectorPause pause;
   TreeList list;
   bool failed = false;  // and Python knows how
-  const bool done = self.client->try_tree(context, path, query, [&](const TreeNode& node) {
+  const bool done = self.client->reader().try_tree(context, path, query, [&](const TreeNode& node) {
     try {
       list.add(node);
       return true;
@@ -161,7 +161,7 @@ py::object tree(BoundClient& self, py::handle path, py::handle show_hidden, py::
   query.descending = descending_of(sort_order, query.sort_by);
   query.directories_only = flag_of(directories_only, "directories_only");
   if (auto known = try_tree(self, context, text, query)) return *std::move(known);
-  const auto entries = value(unlocked([&] { return self.client->tree(context, text, query); }));
+  const auto entries = value(unlocked([&] { return self.client->reader().tree(context, text, query); }));
   const CollectorPause pause;
   TreeList list;
   for (const TreeEntry& entry : entries) list.add(entry);

@@ -43,7 +43,7 @@ std::vector<LockRequest> requests_of(BoundClient& self, const std::vector<std::p
   if (wanted.empty()) throw_raised({"ValueError", "pathlock request batch must not be empty"});
   std::vector<LockRequest> requests;
   for (const auto& [path, tree] : wanted) {
-    requests.push_back(value(unlocked([&] { return self.client->lock_request(path, tree, false); })));
+    requests.push_back(value(unlocked([&] { return self.client->locks().request_for(path, tree, false); })));
   }
   return requests;
 }
@@ -52,10 +52,10 @@ std::vector<LockRequest> requests_of(BoundClient& self, const std::vector<std::p
 std::vector<LockRequest> requests_to_take(BoundClient& self, std::vector<std::pair<std::string, bool>> wanted,
                                           int64_t timeout_ms, const std::string& owner_lease) {
   std::vector<LockRequest> requests = requests_of(self, wanted);  // all names before any directory is made
-  if (timeout_ms == 0 && self.client->locks().has_local_conflict(requests, owner_lease)) return requests;
+  if (timeout_ms == 0 && self.client->locks().leases().has_local_conflict(requests, owner_lease)) return requests;
   std::ranges::sort(wanted);  // the one that fails ends it, and the original goes by name
   for (const auto& [path, tree] : wanted) {
-    (void)value(unlocked([&] { return self.client->lock_request(path, tree, true); }));
+    (void)value(unlocked([&] { return self.client->locks().request_for(path, tree, true); }));
   }
   return requests;
 }
@@ -92,7 +92,7 @@ py::object acquire(BoundClient& self, py::handle ctx, const std::vector<std::pai
   const std::string owner_lease = owner_lease_of(owner);
   std::vector<LockRequest> requests = requests_to_take(self, wanted, timeout_ms, owner_lease);
   Result<LeaseRef> lease =
-      unlocked([&] { return self.client->locks().acquire(std::move(requests), timeout_ms, owner_lease); });
+      unlocked([&] { return self.client->locks().leases().acquire(std::move(requests), timeout_ms, owner_lease); });
   return lease_dict(lock_value(std::move(lease)), true);
 }
 
@@ -149,12 +149,12 @@ void bind_acquire(ClientClass& type) {
 
 py::object as_borrowed(BoundClient& self, py::handle, py::handle owned) {
   const LeaseArgument lease = owned_lease_of(owned);
-  return lease_dict(lock_value(self.client->locks().describe(lease.lease_ref, lease.ownership_ref)), false);
+  return lease_dict(lock_value(self.client->locks().leases().describe(lease.lease_ref, lease.ownership_ref)), false);
 }
 
 py::object to_handoff(BoundClient& self, py::handle, py::handle owned) {
   const LeaseArgument argument = owned_lease_of(owned);
-  const LeaseRef lease = lock_value(self.client->locks().describe(argument.lease_ref, argument.ownership_ref));
+  const LeaseRef lease = lock_value(self.client->locks().leases().describe(argument.lease_ref, argument.ownership_ref));
   py::dict out;
   out["lease_ref"] = lease.lease_ref;
   out["owner_id"] = lease.owner_id;
@@ -188,12 +188,12 @@ py::object adopt(BoundClient& self, py::handle, py::handle handoff) {
   if (dict.contains("covered_paths") && !dict["covered_paths"].is_none()) {
     for (auto& [path, tree] : batch_of(dict["covered_paths"])) wanted.covered.push_back({std::move(path), tree, {}});
   }
-  return lease_dict(lock_value(unlocked([&] { return self.client->locks().adopt(wanted); })), true);
+  return lease_dict(lock_value(unlocked([&] { return self.client->locks().leases().adopt(wanted); })), true);
 }
 
 py::object observe(BoundClient& self, py::handle ctx) {
   (void)context_of(ctx);
-  const LockReport report = self.client->locks().report();
+  const LockReport report = self.client->locks().leases().report();
   py::list conflicts;
   for (const LockConflict& conflict : report.conflicts) {
     py::dict one;
@@ -219,8 +219,8 @@ void bind_locks(ClientClass& type) {
       "pathlock_refresh",
       [](BoundClient& self, py::handle, py::handle owned) {
         const LeaseArgument lease = owned_lease_of(owned);
-        const bool held =
-            lock_value(unlocked([&] { return self.client->locks().refresh(lease.lease_ref, lease.ownership_ref); }));
+        const bool held = lock_value(
+            unlocked([&] { return self.client->locks().leases().refresh(lease.lease_ref, lease.ownership_ref); }));
         return held ? "refreshed" : "failed";
       },
       arg("ctx"), arg("owned_lease_ref"));
@@ -228,7 +228,8 @@ void bind_locks(ClientClass& type) {
       "pathlock_release",
       [](BoundClient& self, py::handle, py::handle owned) {
         const LeaseArgument lease = owned_lease_of(owned);
-        lock_value(unlocked([&] { return self.client->locks().release(lease.lease_ref, lease.ownership_ref); }));
+        lock_value(
+            unlocked([&] { return self.client->locks().leases().release(lease.lease_ref, lease.ownership_ref); }));
       },
       arg("ctx"), arg("owned_lease_ref"));
   type.def(
@@ -236,8 +237,9 @@ void bind_locks(ClientClass& type) {
       [](BoundClient& self, py::handle, py::handle owned, py::handle lock_paths) {
         const LeaseArgument lease = owned_lease_of(owned);
         const auto paths = texts_of(lock_paths, "lock_paths");
-        lock_value(unlocked(
-            [&] { return self.client->locks().release_selected(lease.lease_ref, lease.ownership_ref, paths); }));
+        lock_value(unlocked([&] {
+          return self.client->locks().leases().release_selected(lease.lease_ref, lease.ownership_ref, paths);
+        }));
       },
       arg("ctx"), arg("owned_lease_ref"), arg("lock_paths"));
   type.def("pathlock_to_handoff", to_handoff, arg("ctx"), arg("owned_lease_ref"));
@@ -245,7 +247,8 @@ void bind_locks(ClientClass& type) {
       "pathlock_handoff",
       [](BoundClient& self, py::handle, py::handle owned) {
         const LeaseArgument lease = owned_lease_of(owned);
-        lock_value(unlocked([&] { return self.client->locks().hand_off(lease.lease_ref, lease.ownership_ref); }));
+        lock_value(
+            unlocked([&] { return self.client->locks().leases().hand_off(lease.lease_ref, lease.ownership_ref); }));
       },
       arg("ctx"), arg("owned_lease_ref"));
   type.def("pathlock_adopt", adopt, arg("ctx"), arg("handoff_ref"));
@@ -254,7 +257,7 @@ void bind_locks(ClientClass& type) {
       [](BoundClient& self, py::handle, py::handle path, py::handle ignore_stale) {
         const bool live_only = flag_of(ignore_stale, "ignore_stale");
         const LockRequest request = requests_of(self, {{std::string(text_of(path, "path")), false}}).front();
-        return lock_value(unlocked([&] { return self.client->locks().is_locked(request.path, live_only); }));
+        return lock_value(unlocked([&] { return self.client->locks().leases().is_locked(request.path, live_only); }));
       },
       arg("ctx"), arg("path"), arg("ignore_stale") = true);
   type.def("pathlock_observe", observe, arg("ctx") = py::none());

@@ -44,7 +44,7 @@ constexpr std::array<uint64_t, 11> kBounds = {100'000,       500'000,       1'00
                                               1'000'000'000, 5'000'000'000, 10'000'000'000};
 
 // Two operations that are shown as one.
-OperationSnapshot joined(const openviking::MountStats& stats, const Shown& shown) {
+OperationSnapshot joined(const MountOperations& stats, const Shown& shown) {
   OperationSnapshot sum = stats.operations[static_cast<size_t>(shown.operations[0])];
   if (shown.operations[0] == shown.operations[1]) return sum;
   const OperationSnapshot& other = stats.operations[static_cast<size_t>(shown.operations[1])];
@@ -58,7 +58,7 @@ OperationSnapshot joined(const openviking::MountStats& stats, const Shown& shown
   return sum;
 }
 
-py::dict stats_dict(const openviking::MountStats& stats) {
+py::dict stats_dict(const MountOperations& stats) {
   py::dict operations;
   for (const Shown& shown : kShown) {
     const OperationSnapshot sum = joined(stats, shown);
@@ -75,17 +75,17 @@ py::dict stats_dict(const openviking::MountStats& stats) {
   inner["operations"] = operations;
   py::dict out;
   out["path"] = stats.path;
-  out["plugin"] = stats.plugin;
+  out["plugin"] = stats.type;
   out["stats"] = inner;
   return out;
 }
 
 py::object get_stats(BoundClient& self, py::handle path) {
   const auto wanted = optional_text(path, "path");
-  const auto all = value(self.client->stats(wanted));
+  const auto all = value(self.client->mounts().stats(wanted));
   if (wanted) return stats_dict(all.front());
   py::list mounts;
-  for (const openviking::MountStats& stats : all) mounts.append(stats_dict(stats));
+  for (const MountOperations& stats : all) mounts.append(stats_dict(stats));
   py::dict out;
   out["mounts"] = mounts;
   return out;
@@ -145,10 +145,10 @@ py::dict labels(std::initializer_list<std::pair<const char*, std::string>> pairs
 }
 
 // Mounts of one plugin are one series each, as the original's.
-std::vector<openviking::MountStats> by_plugin(std::vector<openviking::MountStats> mounts) {
-  std::vector<openviking::MountStats> sums;
-  for (openviking::MountStats& mount : mounts) {
-    const auto same = std::ranges::find(sums, mount.plugin, &openviking::MountStats::plugin);
+std::vector<MountOperations> by_plugin(std::vector<MountOperations> mounts) {
+  std::vector<MountOperations> sums;
+  for (MountOperations& mount : mounts) {
+    const auto same = std::ranges::find(sums, mount.type, &MountOperations::type);
     if (same == sums.end()) {
       sums.push_back(std::move(mount));
       continue;
@@ -187,7 +187,7 @@ void cache_metrics(const CacheReport& report, MetricList& out) {
 
 py::object metrics(BoundClient& self) {
   MetricList out;
-  const LockReport locks = self.client->locks().report();
+  const LockReport locks = self.client->locks().leases().report();
   out.gauge("lock_active", static_cast<double>(locks.active));
   out.counter("lock_conflicts_total", py::dict(), locks.conflicts_total);
   out.counter("lock_descendant_scan_duration_seconds_total", py::dict(), locks.descendant_scan_ns, 1e-9);
@@ -195,25 +195,25 @@ py::object metrics(BoundClient& self) {
   out.gauge("lock_stale", 0.0);
   out.counter("lock_stale_leases_released_total", py::dict(), locks.stale_removed);
   out.gauge("lock_waiting", static_cast<double>(locks.waiting));
-  for (const openviking::MountStats& stats : by_plugin(value(self.client->stats(std::nullopt)))) {
+  for (const MountOperations& stats : by_plugin(value(self.client->mounts().stats(std::nullopt)))) {
     for (const Shown& shown : kShown) {
       const OperationSnapshot sum = joined(stats, shown);
-      out.histogram("ragfs_operation_duration_seconds", labels({{"operation", shown.name}, {"plugin", stats.plugin}}),
+      out.histogram("ragfs_operation_duration_seconds", labels({{"operation", shown.name}, {"plugin", stats.type}}),
                     sum);
       for (const char* status : {"success", "error"}) {
         out.counter("ragfs_operation_results_total",
-                    labels({{"operation", shown.name}, {"plugin", stats.plugin}, {"status", status}}),
+                    labels({{"operation", shown.name}, {"plugin", stats.type}, {"status", status}}),
                     *status == 'e' ? sum.errors : sum.count - std::min(sum.errors, sum.count));
       }
     }
   }
-  const CacheReport cache = self.client->cache_report();
+  const CacheReport cache = self.client->instance().cache_report();
   if (cache.configured) cache_metrics(cache, out);
   return out.take();
 }
 
 py::object cache_stats(BoundClient& self) {
-  const CacheReport report = self.client->cache_report();
+  const CacheReport report = self.client->instance().cache_report();
   py::dict counters;
   for (const auto& [name, count] : report.counters) counters[name.c_str()] = count;
   py::dict provider;
@@ -277,7 +277,7 @@ void bind_mount_calls(ClientClass& type) {
         const std::string name(text_of(fstype, "fstype"));
         const std::string at(text_of(path, "path"));
         const nlohmann::json parameters = parameters_of(config);
-        value(unlocked([&] { return self.client->mount(name, at, parameters); }));
+        value(unlocked([&] { return self.client->mounts().mount(name, at, parameters); }));
         return mount_message(fmt::format("mounted {} at {}", name, at));
       },
       arg("fstype"), arg("path"), arg("config") = py::none());
@@ -285,13 +285,13 @@ void bind_mount_calls(ClientClass& type) {
       "unmount",
       [](BoundClient& self, py::handle path) {
         const std::string at(text_of(path, "path"));
-        value(unlocked([&] { return self.client->unmount(at); }));
+        value(unlocked([&] { return self.client->mounts().unmount(at); }));
         return mount_message(fmt::format("unmounted {}", at));
       },
       arg("path"));
   type.def("mounts", [](BoundClient& self) {
     py::list out;
-    for (const auto& [path, plugin] : self.client->mounts()) {
+    for (const auto& [path, plugin] : self.client->mounts().list()) {
       py::dict one;
       one["path"] = path;
       one["fstype"] = plugin;
@@ -321,7 +321,7 @@ void bind_mounts(ClientClass& type) {
       "cache_invalidate",
       [](BoundClient& self, py::handle path) {
         const std::string at(text_of(path, "path"));
-        value(unlocked([&] { return self.client->invalidate(at); }));
+        value(unlocked([&] { return self.client->mounts().invalidate(at); }));
       },
       arg("path") = "/");
   type.def("close", [](BoundClient& self) { unlocked([&] { self.client->close(); }); });

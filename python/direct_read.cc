@@ -28,7 +28,7 @@ void fetch_early(std::string_view data) {
 PyObject* hit_of(PyObject* self, PyObject* path) noexcept try {
   const BoundClient* const bound = client_of(self);
   if (bound == nullptr || bound->client == nullptr) return nullptr;
-  const auto hit = bound->client->try_read(Context(), text_of(path, "path"), 0, 0);
+  const auto hit = bound->client->reader().try_read(Context(), text_of(path, "path"), 0, 0);
   if (!hit) return nullptr;
   fetch_early(hit->view());
   return bytes_object(hit->view()).release().ptr();

@@ -44,6 +44,9 @@ struct S3Section {
   int64_t max_parallel = 16;
   int64_t max_calls = 64;
   uint64_t part_bytes = 16ULL << 20;
+  // Not keys: secrets that a program passes directly. They override the fields above and are never printed.
+  std::string given_secret_access_key;
+  std::string given_session_token;
   friend bool operator==(const S3Section&, const S3Section&) = default;
 };
 
@@ -63,6 +66,7 @@ struct SqlSection {
   int64_t pool_size = 8;
   int64_t busy_timeout_ms = 5'000;
   uint64_t max_file_bytes = 5ULL << 20;
+  std::string given_password;  // not a key; see S3Section::given_secret_access_key
   friend bool operator==(const SqlSection&, const SqlSection&) = default;
 };
 
@@ -73,6 +77,7 @@ struct QueueSection {
   int64_t recover_stale_sec = 0;
   int64_t visibility_timeout_sec = 0;
   int64_t busy_timeout_ms = 5'000;
+  std::optional<std::string> service_name;  // not a key; replaces CacheConfig::name_space in Redis keys
   friend bool operator==(const QueueSection&, const QueueSection&) = default;
 };
 
@@ -263,8 +268,12 @@ struct EncryptionConfig {
 };
 
 struct PathLockConfig {
-  std::string provider = "memory";
-  double lock_timeout_secs = 10.0;
+  std::string provider = "memory";  // memory, filesystem, or cache: the server of CacheConfig::redis
+  double lock_timeout_secs = 10.0;  // how long a mutation waits for its lock
+  double lock_expire_secs = 30.0;   // other processes may take a lock that was not renewed for this long
+  std::string service_name;         // prefix of the keys in Redis; "" = CacheConfig::name_space
+
+  int64_t timeout_ms() const { return static_cast<int64_t>(lock_timeout_secs * 1000); }
 };
 
 struct LogConfig {

@@ -10,8 +10,9 @@
 #include <thread>
 #include <vector>
 
-#include "ragfs/locks/leases/lock_names.h"
+#include "openviking/client/client_metrics.h"
 #include "ragfs/base/pause_point.h"
+#include "ragfs/locks/leases/lock_names.h"
 #include "ragfs/runtime/metrics_page.h"
 #include "tests/redis/redis_server.h"
 
@@ -31,7 +32,7 @@ std::unique_ptr<Client> open_client(bool encrypted) {
   options.cache_on = true;
   options.config.cache.provider = "embedded";
   options.config.cache.name_space = encrypted ? "threads-sealed" : "threads-plain";
-  options.lock_timeout_secs = 60.0;
+  options.pathlock.lock_timeout_secs = 60.0;
   if (encrypted) options.keys = std::make_shared<const KeyRing>(SecretKey());
   return std::move(*Client::open(std::move(options)));
 }
@@ -40,7 +41,7 @@ class ClientUnderThreads : public ::testing::TestWithParam<bool> {};
 
 TEST_P(ClientUnderThreads, EveryCallAtOnceAndNoReadIsTorn) {
   const std::unique_ptr<Client> client = open_client(GetParam());
-  ASSERT_TRUE(client->mount("memfs", "/local", nlohmann::json::object()).has_value());
+  ASSERT_TRUE(client->mounts().mount("memfs", "/local", nlohmann::json::object()).has_value());
   const Deadline end = Deadline::in_ms(length_ms());
   const Deadline without_cache = Deadline::in_ms(length_ms() / 2);  // from then on calls go on without it
   std::atomic<uint64_t> torn{0};
@@ -49,27 +50,32 @@ TEST_P(ClientUnderThreads, EveryCallAtOnceAndNoReadIsTorn) {
   const auto path_of = [](int number) {
     return "/local/a" + std::to_string(number % 3) + "/f" + std::to_string(number % 7);
   };
-  for (int i = 0; i < 21; ++i) ASSERT_TRUE(client->write(Context(), path_of(i), std::string(100, 'a')).has_value());
+  for (int i = 0; i < 21; ++i)
+    ASSERT_TRUE(client->writer().write(Context(), path_of(i), std::string(100, 'a')).has_value());
   const auto work = [&](int thread) {
     const Context ctx;  // not shared between threads, as in the bindings
     for (int i = thread; !end.expired() || reads < kMinReads; ++i) {
       if (thread == 0 && without_cache.expired()) client->close();
       const std::string path = path_of(i);
-      const auto read = client->try_read(ctx, path, 0, 0);
-      const Answer<Bytes> bytes = read ? Answer<Bytes>(*read) : client->read(ctx, path, 0, 0);
+      const auto read = client->reader().try_read(ctx, path, 0, 0);
+      const Answer<Bytes> bytes = read ? Answer<Bytes>(*read) : client->reader().read(ctx, path, 0, 0);
       ++reads;
       if (!bytes || bytes->size() != 100 || bytes->view().find_first_not_of(bytes->view()[0]) != std::string_view::npos)
         ++torn;
       switch ((i + thread) % 9) {
-        case 0: failed += !client->write(ctx, path, std::string(100, static_cast<char>('a' + i % 26))); break;
-        case 1: failed += !client->list(ctx, "/local", {}); break;
-        case 2: failed += !client->tree(ctx, "/local", {}); break;
-        case 3: failed += !client->stat(ctx, path); break;
-        case 4: failed += client->read_many(ctx, std::vector<std::string>{path, path_of(i + 1)}).size() != 2; break;
-        case 5: (void)client->metrics_page().text(); break;
-        case 6: (void)client->mount("memfs", "/m" + std::to_string(thread % 4), nlohmann::json::object()); break;
-        case 7: (void)client->unmount("/m" + std::to_string(thread % 4)); break;
-        default: failed += !client->invalidate("/local"); break;
+        case 0: failed += !client->writer().write(ctx, path, std::string(100, static_cast<char>('a' + i % 26))); break;
+        case 1: failed += !client->reader().list(ctx, "/local", {}); break;
+        case 2: failed += !client->reader().tree(ctx, "/local", {}); break;
+        case 3: failed += !client->reader().stat(ctx, path); break;
+        case 4:
+          failed += client->reader().read_many(ctx, std::vector<std::string>{path, path_of(i + 1)}).size() != 2;
+          break;
+        case 5: (void)collect_metrics(client->instance()).text(); break;
+        case 6:
+          (void)client->mounts().mount("memfs", "/m" + std::to_string(thread % 4), nlohmann::json::object());
+          break;
+        case 7: (void)client->mounts().unmount("/m" + std::to_string(thread % 4)); break;
+        default: failed += !client->mounts().invalidate("/local"); break;
       }
     }
   };
@@ -87,23 +93,26 @@ INSTANTIATE_TEST_SUITE_P(Storages, ClientUnderThreads, ::testing::Bool(),
 TEST(ClientLocks, RemovalOfADirectoryLeavesAFileThatComesMeanwhile) {
   const redis_test::TempDir dir;
   const std::unique_ptr<Client> client = std::move(*Client::open(Options()));
-  ASSERT_TRUE(client->mount("localfs", "/local", {{"local_dir", dir.path()}}).has_value());
-  ASSERT_TRUE(client->mkdir(Context(), "/local/d", kDefaultDirMode).has_value());
+  ASSERT_TRUE(client->mounts().mount("localfs", "/local", {{"local_dir", dir.path()}}).has_value());
+  ASSERT_TRUE(client->writer().mkdir(Context(), "/local/d", kDefaultDirMode).has_value());
   const std::string lock_file = sidecar_lock_path("/local/d/new");
-  std::optional<LeaseManager::Hold> writer = std::move(*client->locks().hold({{"/local/d/new", false, {}}}, 0));
+  std::optional<LeaseManager::Hold> writer =
+      std::move(*client->locks().leases().hold({{"/local/d/new", false, {}}}, 0));
   Context within_lock;
   within_lock.disable_auto_pathlock = true;
-  PausePoints::set_handler("lock_files.listed", [&] { (void)client->write(within_lock, "/local/d/new", "kept"); });
-  const auto refused = client->remove(Context(), "/local/d", false);
+  PausePoints::set_handler("lock_files.listed",
+                           [&] { (void)client->writer().write(within_lock, "/local/d/new", "kept"); });
+  const auto refused = client->writer().remove(Context(), "/local/d", false);
   PausePoints::clear();
   EXPECT_FALSE(refused.has_value());
-  const auto kept = client->read(Context(), "/local/d/new", 0, 0);
+  const auto kept = client->reader().read(Context(), "/local/d/new", 0, 0);
   ASSERT_TRUE(kept.has_value()) << kept.error().message;
   EXPECT_EQ(kept->view(), "kept");
-  EXPECT_TRUE(client->read(Context(), lock_file, 0, 0).has_value()) << "the writer holds its lock still";
+  EXPECT_TRUE(client->reader().read(Context(), lock_file, 0, 0).has_value()) << "the writer holds its lock still";
 
-  ASSERT_TRUE(client->remove(within_lock, "/local/d/new", false).has_value());
-  EXPECT_TRUE(client->remove(Context(), "/local/d", false).has_value()) << "a lock file alone does not keep it";
+  ASSERT_TRUE(client->writer().remove(within_lock, "/local/d/new", false).has_value());
+  EXPECT_TRUE(client->writer().remove(Context(), "/local/d", false).has_value())
+      << "a lock file alone does not keep it";
   writer.reset();
 }
 
@@ -114,20 +123,21 @@ TEST(ClientLocks, HundredsOfYearsAreLong) {
   auto options = parse_options("", config, "");
   ASSERT_TRUE(options.has_value()) << options.error().message;
   const std::unique_ptr<Client> client = std::move(*Client::open(std::move(*options)));
-  ASSERT_TRUE(client->mount("memfs", "/local", nlohmann::json::object()).has_value());
-  const auto lease = client->locks().acquire({{"/local/f", false, {}}}, 0, "");
+  ASSERT_TRUE(client->mounts().mount("memfs", "/local", nlohmann::json::object()).has_value());
+  const auto lease = client->locks().leases().acquire({{"/local/f", false, {}}}, 0, "");
   ASSERT_TRUE(lease.has_value());
-  EXPECT_TRUE(client->locks().refresh(lease->lease_ref, lease->ownership_ref).has_value()) << "it expired at once";
+  EXPECT_TRUE(client->locks().leases().refresh(lease->lease_ref, lease->ownership_ref).has_value())
+      << "it expired at once";
 
   std::atomic<bool> ended{false};
   bool written = false;
   std::thread writer([&] {
-    written = client->write(Context(), "/local/f", "x").has_value();
+    written = client->writer().write(Context(), "/local/f", "x").has_value();
     ended = true;
   });
-  while (!ended && client->locks().report().waiting == 0) std::this_thread::yield();
+  while (!ended && client->locks().leases().report().waiting == 0) std::this_thread::yield();
   EXPECT_FALSE(ended) << "it did not wait for the lock";
-  (void)client->locks().release(lease->lease_ref, lease->ownership_ref);
+  (void)client->locks().leases().release(lease->lease_ref, lease->ownership_ref);
   writer.join();
   EXPECT_TRUE(written);
 }

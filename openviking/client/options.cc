@@ -16,10 +16,10 @@
 
 #include "openviking/client/ignored_options.h"
 #include "ragfs/base/features.h"
-#include "ragfs/runtime/factories.h"
 #include "ragfs/config/loader.h"
 #include "ragfs/config/section_parser.h"
 #include "ragfs/config/unused_keys.h"
+#include "ragfs/runtime/factories.h"
 
 namespace ragfs::openviking {
 namespace {
@@ -177,12 +177,10 @@ Answer<void> parse_pathlock(const Json& section, bool has_cache, Options& option
   if (provider == "cache") {
     if (!feature::kRedis.built) return bad_value("pathlock.provider cache: " + feature::kRedis.missing_message());
     if (!has_cache) return bad_value("top-level cache config is required for cache-backed PathLock");
-    options.lock_provider = LockProvider::cache;
-  } else if (provider == "memory") {
-    options.lock_provider = LockProvider::memory;
-  } else if (provider != "filesystem") {
+  } else if (provider != "memory" && provider != "filesystem") {
     return bad_value(fmt::format("unsupported pathlock.provider: {}; expected filesystem, memory, or cache", provider));
   }
+  options.pathlock.provider = provider;
   const auto number = [&](const char* key, double& into) {
     const auto at = section.find(key);
     if (at == section.end() || at->is_null()) return true;
@@ -190,20 +188,20 @@ Answer<void> parse_pathlock(const Json& section, bool has_cache, Options& option
     into = at->get<double>();
     return true;
   };
-  if (!number("lock_expire_secs", options.lock_expire_secs)) {
+  if (!number("lock_expire_secs", options.pathlock.lock_expire_secs)) {
     return bad_value("pathlock.lock_expire_secs must be a number");
   }
-  if (!std::isfinite(options.lock_expire_secs) || options.lock_expire_secs < 1.0) {
+  if (!std::isfinite(options.pathlock.lock_expire_secs) || options.pathlock.lock_expire_secs < 1.0) {
     return bad_value("pathlock.lock_expire_secs must be finite and >= 1.0");
   }
-  if (!number("lock_timeout_secs", options.lock_timeout_secs)) {
+  if (!number("lock_timeout_secs", options.pathlock.lock_timeout_secs)) {
     return bad_value("pathlock.lock_timeout_secs must be a number");
   }
-  if (!std::isfinite(options.lock_timeout_secs) || options.lock_timeout_secs < 0) {
+  if (!std::isfinite(options.pathlock.lock_timeout_secs) || options.pathlock.lock_timeout_secs < 0) {
     return bad_value("pathlock.lock_timeout_secs must be a finite non-negative number");
   }
-  options.lock_expire_secs = std::min(options.lock_expire_secs, kMaxLockSecs);
-  options.lock_timeout_secs = std::min(options.lock_timeout_secs, kMaxLockSecs);
+  options.pathlock.lock_expire_secs = std::min(options.pathlock.lock_expire_secs, kMaxLockSecs);
+  options.pathlock.lock_timeout_secs = std::min(options.pathlock.lock_timeout_secs, kMaxLockSecs);
   return {};
 }
 
@@ -442,7 +440,7 @@ Answer<Options> parse_options(const std::string& config_path, const Json& config
   if (parsed && sections.contains("git")) parsed = parse_git(sections["git"], options);
   if (parsed) parsed = parse_own_file(given, options);
   if (!parsed) return std::unexpected(parsed.error());
-  if (options.lock_provider == LockProvider::cache && !options.redis) {
+  if (options.pathlock.provider == "cache" && !options.redis) {
     return bad_value("pathlock.provider cache needs the cache provider redis, enabled or runtime_enabled");
   }
   for (std::string& warning : ignored_client_options(sections)) options.warnings.push_back(std::move(warning));

@@ -18,15 +18,11 @@
 
 namespace ragfs::openviking {
 
-// Where path locks are kept besides the client's memory: nowhere, in lock files, or in Redis.
-enum class LockProvider : uint8_t { memory, filesystem, cache };
-
 struct Options {
   bool cache_on = false;
-  Config config;                   // its cache section is what counts
-  double lock_expire_secs = 30.0;  // other processes may take a lock that was not renewed for this long
-  double lock_timeout_secs = 0.0;  // how long an operation waits for its lock
-  LockProvider lock_provider = LockProvider::filesystem;
+  Config config;  // its cache section is what counts
+  // Upstream's defaults differ from those of config.pathlock, which the module ignores.
+  PathLockConfig pathlock{.provider = "filesystem", .lock_timeout_secs = 0.0};
   std::optional<LogConfig> log;            // where warnings go (module_log.h)
   std::optional<CacheConfig> redis;        // OpenViking's own: what is kept there besides the cache; none without it
   std::shared_ptr<const KeyRing> keys;     // of all mounts but queues; nullptr = files are stored as they are

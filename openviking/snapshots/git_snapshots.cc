@@ -58,7 +58,7 @@ Answer<std::set<std::string>> GitSnapshots::list_files(const Context& ctx, const
   std::set<std::string> files;
   for (const std::string& path : paths) {
     const std::string top = tree_path(ctx.account, path);
-    const auto info = client_.stat(ctx, top);
+    const auto info = client_.reader().stat(ctx, top);
     if (!info && (path.empty() || info.error().type != "AGFSNotFoundError")) return tree_failed(info.error());
     if (!info || !info->is_dir()) {
       files.insert(path);
@@ -66,7 +66,7 @@ Answer<std::set<std::string>> GitSnapshots::list_files(const Context& ctx, const
     }
     TreeQuery query;
     query.options.show_hidden = true;
-    const auto entries = client_.tree(ctx, top, query);
+    const auto entries = client_.reader().tree(ctx, top, query);
     if (!entries) return tree_failed(entries.error());
     for (const TreeEntry& entry : *entries) {
       if (!entry.info.is_dir()) files.insert(path.empty() ? entry.rel_path : path + "/" + entry.rel_path);
@@ -79,7 +79,7 @@ Answer<uint64_t> GitSnapshots::collect(GitStore& store, const CommitRequest& req
                                        GitFiles& into) {
   Context ctx;
   ctx.account = request.account;
-  const auto rules = client_.read(ctx, tree_path(request.account, SnapshotFilter::kIgnoreFile), 0, 0);
+  const auto rules = client_.reader().read(ctx, tree_path(request.account, SnapshotFilter::kIgnoreFile), 0, 0);
   if (!rules && rules.error().type != "AGFSNotFoundError") return tree_failed(rules.error());
   const auto filter = SnapshotFilter::parse(rules ? rules->view() : "");
   if (!filter) return std::unexpected(filter.error());
@@ -93,7 +93,7 @@ Answer<uint64_t> GitSnapshots::collect(GitStore& store, const CommitRequest& req
       ++ignored;
       continue;
     }
-    const auto bytes = client_.read(ctx, tree_path(request.account, file), 0, 0);
+    const auto bytes = client_.reader().read(ctx, tree_path(request.account, file), 0, 0);
     if (!bytes && bytes.error().type == "AGFSNotFoundError") continue;
     if (!bytes) return tree_failed(bytes.error());
     auto oid = GitStore::hash(bytes->view());
@@ -152,7 +152,8 @@ void GitSnapshots::write_back(const Context& ctx, const std::string& account, Gi
     for (auto& file : files) {
       const auto content = store.read_file(file.second, std::nullopt);
       const std::string path = tree_path(account, file.first);
-      auto done = content ? client_.write(ctx, path, *content) : Answer<uint64_t>(std::unexpected(content.error()));
+      auto done =
+          content ? client_.writer().write(ctx, path, *content) : Answer<uint64_t>(std::unexpected(content.error()));
       if (!done) result.failed_writes.emplace_back(file.first, "vfs: " + done.error().message);
       (done ? result.written : left).push_back(std::move(file));
     }
@@ -160,12 +161,12 @@ void GitSnapshots::write_back(const Context& ctx, const std::string& account, Gi
   };
   Files left = write(std::exchange(result.written, {}));
   const auto is_dir = [&](const std::string& path) {
-    const auto there = client_.stat(ctx, path);
+    const auto there = client_.reader().stat(ctx, path);
     return there && there->is_dir();
   };
   std::vector<std::string> deleted;
   for (std::string& file : result.deleted) {
-    const auto done = client_.remove(ctx, tree_path(account, file), false);
+    const auto done = client_.writer().remove(ctx, tree_path(account, file), false);
     if (!done && done.error().type != "AGFSNotFoundError" && done.error().type != "AGFSNotADirectoryError") {
       result.failed_deletes.emplace_back(file, "vfs: " + done.error().message);
       continue;
@@ -173,7 +174,7 @@ void GitSnapshots::write_back(const Context& ctx, const std::string& account, Gi
     // Directories that held nothing else go too, but not a file that has taken the place of one.
     for (size_t slash = file.rfind('/'); slash != std::string::npos; slash = file.rfind('/', slash - 1)) {
       const std::string above = tree_path(account, file.substr(0, slash));
-      if (!is_dir(above) || !client_.remove(ctx, above, false) || slash == 0) break;
+      if (!is_dir(above) || !client_.writer().remove(ctx, above, false) || slash == 0) break;
     }
     deleted.push_back(std::move(file));
   }
@@ -190,7 +191,7 @@ Answer<void> GitSnapshots::check_unlocked(const Context& ctx, const std::string&
   for (const std::string& file : files) {
     const std::string path = tree_path(account, file);
     // If the check fails, the write reports the error.
-    if (!client_.locks().is_locked(path).value_or(false)) continue;
+    if (!client_.locks().leases().is_locked(path).value_or(false)) continue;
     return raise("LockAcquisitionError", fmt::format("{} is locked; nothing was restored. Try again later", path));
   }
   return {};

@@ -6,8 +6,8 @@
 #include <fstream>
 #include <nlohmann/json.hpp>
 
-#include "tests/support/faulty_files.h"
 #include "tests/redis/redis_server.h"
+#include "tests/support/faulty_files.h"
 
 namespace ragfs::openviking {
 namespace {
@@ -19,15 +19,15 @@ class GitSnapshotsTest : public testing::Test {
  protected:
   void SetUp() override {
     client_ = std::move(*Client::open(Options()));
-    ASSERT_TRUE(client_->mount("memfs", "/local", nlohmann::json::object()).has_value());
+    ASSERT_TRUE(client_->mounts().mount("memfs", "/local", nlohmann::json::object()).has_value());
     git_.emplace(*client_, dir_.path());
   }
 
   void put(const std::string& path, std::string_view data) {
-    ASSERT_TRUE(client_->write(Context(), "/local/acme/" + path, data).has_value());
+    ASSERT_TRUE(client_->writer().write(Context(), "/local/acme/" + path, data).has_value());
   }
   std::string get(const std::string& path) {
-    const auto bytes = client_->read(Context(), "/local/acme/" + path, 0, 0);
+    const auto bytes = client_->reader().read(Context(), "/local/acme/" + path, 0, 0);
     return bytes ? bytes->str() : bytes.error().type;
   }
   Answer<CommitResult> commit() { return git_->commit({"acme", kBranch, "message", {"N", "n@e", 0}, std::nullopt}); }
@@ -89,7 +89,7 @@ TEST_F(GitSnapshotsTest, RestoreTurnsADirectoryIntoAFileAndBack) {
   put("notes", "a file");
   const auto file = commit();
   ASSERT_TRUE(file.has_value());
-  ASSERT_TRUE(client_->remove(Context(), "/local/acme/notes", false).has_value());
+  ASSERT_TRUE(client_->writer().remove(Context(), "/local/acme/notes", false).has_value());
   put("notes/a.md", "in a directory");
   const auto directory = commit();
   ASSERT_TRUE(directory.has_value());
@@ -108,7 +108,7 @@ TEST_F(GitSnapshotsTest, RestoreTurnsADirectoryIntoAFileAndBack) {
   EXPECT_TRUE(to_directory->failed_writes.empty());
   EXPECT_EQ(get("notes/a.md"), "in a directory");
 
-  ASSERT_TRUE(client_->remove(Context(), "/local/acme/notes", true).has_value());
+  ASSERT_TRUE(client_->writer().remove(Context(), "/local/acme/notes", true).has_value());
   const auto to_free_place = restore(file->oid);
   ASSERT_TRUE(to_free_place.has_value());
   EXPECT_TRUE(to_free_place->failed_deletes.empty());

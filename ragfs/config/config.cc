@@ -54,6 +54,7 @@ class Validator {
       if (mount.queue.in_redis) require(feature::kRedis, field + ".queue.in_redis");
     }
     if (config_.cache.enabled && config_.cache.provider == "redis") require(feature::kRedis, kCache + "provider");
+    if (config_.pathlock.provider == "cache") require(feature::kRedis, "storage.agfs.pathlock.provider");
     if (config_.server != ServerConfig()) require(feature::kServer, "server");
     if (!config_.python.metrics_listen.empty()) require(feature::kServer, "python.metrics_listen");
   }

@@ -378,17 +378,26 @@ const Section& encryption_fields() {
 }
 
 const Section& pathlock_fields() {
-  static const Section spec{"Locks on paths that users of the tree see.",
-                            {
-                                field("provider", &PathLockConfig::provider)
-                                    .says("Where locks are kept: in this process, until they are released.")
-                                    .one_of({"memory"}),
-                                field("lock_timeout_secs", &PathLockConfig::lock_timeout_secs)
-                                    .says("How long an operation waits for a lock; 0: not at all.")
-                                    .in("s")
-                                    .between(0, 86'400),
-                            },
-                            {}};
+  static const Section spec{
+      "Locks on paths that users of the tree see.",
+      {
+          field("provider", &PathLockConfig::provider)
+              .says("Where locks are kept. memory: in this process only. filesystem: in lock files in the mounts. "
+                    "cache: in the server of cache.redis. All processes must use the same provider.")
+              .one_of({"memory", "filesystem", "cache"}),
+          field("lock_timeout_secs", &PathLockConfig::lock_timeout_secs)
+              .says("How long an operation waits for a lock; 0: not at all.")
+              .in("s")
+              .between(0, 86'400),
+          field("lock_expire_secs", &PathLockConfig::lock_expire_secs)
+              .says("Other processes may take a lock that was not renewed for this long. All processes must use the "
+                    "same value.")
+              .in("s")
+              .between(1, 86'400),
+          field("service_name", &PathLockConfig::service_name)
+              .says("Provider cache: the service name in the Redis keys; empty: cache.namespace."),
+      },
+      {}};
   return spec;
 }
 

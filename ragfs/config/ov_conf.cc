@@ -58,9 +58,10 @@ class Translator {
     mounts.line = agfs.line;
     mounts.items.push_back(mount(storage));
     put(agfs, "mounts", std::move(mounts));
-    put(agfs, "cache", cache());
+    Node cache_out = cache();
     put(agfs, "encryption", encryption());
-    check_pathlock();
+    put(agfs, "pathlock", pathlock(cache_out));
+    put(agfs, "cache", std::move(cache_out));
     Node storage_out = section_at(root_.line);
     put(storage_out, "agfs", std::move(agfs));
     Node out = section_at(root_.line);
@@ -279,24 +280,53 @@ class Translator {
     return out;
   }
 
-  // Only the Python module implements the providers that exclude other processes.
-  void check_pathlock() {
+  // Without a provider in the file, OpenViking uses lock files but this program keeps its default, `memory`.
+  Node pathlock(Node& cache_out) {
     const Node* theirs = in_agfs("pathlock");
-    const Node* named = theirs == nullptr ? nullptr : theirs->find("provider");
-    const std::string provider =
-        choice(named, "storage.agfs.pathlock.provider", {"filesystem", "memory", "cache"}, "filesystem");
-    const Node* backend = in_agfs("backend");
-    const bool is_private = named == nullptr && backend != nullptr && backend->text == "memory";
-    if ((provider == "filesystem" || provider == "cache") && !is_private) {
-      warning(named == nullptr ? root_.line : named->line, "storage.agfs.pathlock.provider",
-              fmt::format("{}{} is implemented only by the Python module; this program does not wait for OpenViking's "
-                          "locks. Stop OpenViking before you change its files",
-                          provider, named == nullptr ? " (the default)" : ""));
-    }
-    for (const std::string key : {"lock_expire_secs", "lock_timeout_secs"}) {
+    const auto given = [&](std::string_view key) {
       const Node* node = theirs == nullptr ? nullptr : theirs->find(key);
-      if (node != nullptr) warning(node->line, "storage.agfs.pathlock." + key, "applies only to OpenViking's locks");
+      return node != nullptr && node->kind != Node::Kind::null ? node : nullptr;
+    };
+    const std::string prefix = "storage.agfs.pathlock.";
+    Node out = section_at(theirs == nullptr ? root_.line : theirs->line);
+    const Node* named = given("provider");
+    const std::string chosen = choice(named, prefix + "provider", {"filesystem", "memory", "cache"}, "memory");
+    const Node* backend = in_agfs("backend");
+    if (named == nullptr && (backend == nullptr || backend->text != "memory")) {
+      warning(root_.line, prefix + "provider",
+              "is not set, so this program does not wait for OpenViking's locks. Set it to \"filesystem\", which is "
+              "OpenViking's default");
     }
+    const bool is_shared = chosen == "filesystem" || chosen == "cache";
+    if (is_shared) put(out, "provider", scalar(chosen, named->line, prefix + "provider"));
+    for (const std::string key : {"lock_expire_secs", "lock_timeout_secs"}) {
+      const Node* node = given(key);
+      if (node == nullptr) continue;
+      if (is_shared && key == "lock_expire_secs") {
+        put(out, key, *node);
+      } else {
+        warning(node->line, prefix + key, "applies only to OpenViking's locks");
+      }
+    }
+    if (chosen == "cache") redis_locks(*named, out, cache_out);
+    return out;
+  }
+
+  // Adds the server and the service name under which OpenViking keeps its locks.
+  void redis_locks(const Node& named, Node& pathlock_out, Node& cache_out) {
+    const Node* cache = root_.find("cache");
+    const Node* name = cache == nullptr ? nullptr : cache->find("provider");
+    if (name == nullptr || name->text != "redis") {
+      return error(named, "storage.agfs.pathlock.provider", "\"cache\" requires cache.provider \"redis\"");
+    }
+    const Node* service = root_.find("service_name");
+    const bool has_service = service != nullptr && is_text(*service) && !service->text.empty();
+    put(pathlock_out, "service_name",
+        scalar(has_service ? service->text : "openviking-server", named.line, "service_name"));
+    if (cache_out.find("redis") != nullptr) return;
+    Node translated = section_at(cache->line);
+    provider(translated);
+    if (const Node* redis = translated.find("redis")) put(cache_out, "redis", *redis);
   }
 
   Node log() {

@@ -102,7 +102,25 @@ TEST(OvConf, ABucketOfOpenViking) {
   EXPECT_EQ(s3.directory_marker_mode, "none");
   ASSERT_EQ(config->warnings.size(), 2U);
   EXPECT_NE(config->warnings[0].find("AWS_SECRET_ACCESS_KEY must hold it"), std::string::npos);
-  EXPECT_NE(config->warnings[1].find("pathlock.provider: filesystem (the default)"), std::string::npos);
+  EXPECT_NE(config->warnings[1].find("pathlock.provider: is not set"), std::string::npos);
+}
+
+TEST(OvConf, LockProviderIsUsed) {
+  const auto files = parse_config(
+      R"({"storage": {"agfs": {"pathlock": {"provider": "filesystem", "lock_expire_secs": 5}}}})", "ov.conf");
+  ASSERT_TRUE(files) << files.error().message;
+  EXPECT_EQ(files->pathlock.provider, "filesystem");
+  EXPECT_EQ(files->pathlock.lock_expire_secs, 5.0);
+  EXPECT_EQ(parse_config("{}", "ov.conf")->pathlock.provider, "memory");
+
+  const std::string locks = R"("storage": {"agfs": {"pathlock": {"provider": "cache"}}})";
+  const auto redis = parse_config(
+      R"({"service_name": "s", "cache": {"provider": "redis", "params": {"db": 3}}, )" + locks + "}", "ov.conf");
+  ASSERT_TRUE(redis) << redis.error().message;
+  EXPECT_EQ(redis->pathlock.service_name, "s");
+  EXPECT_EQ(redis->cache.redis.db, 3);
+  EXPECT_FALSE(redis->cache.enabled);
+  EXPECT_NE(ov_conf_error("{" + locks + "}").find("requires cache.provider"), std::string::npos);
 }
 
 TEST(OvConf, ParamsAreLeftAloneWhileTheCacheIsOff) {
@@ -161,7 +179,7 @@ TEST(OvConf, WhatIsNotUsedHereIsSaidAsAWarning) {
       "\"cache\", \"odd\": 1}, \"pathlock\": {\"provider\": \"filesystem\"}}}}",
       "ov.conf");
   ASSERT_TRUE(config) << config.error().message;
-  ASSERT_EQ(config->warnings.size(), 4u);
+  ASSERT_EQ(config->warnings.size(), 3u);
   EXPECT_EQ(config->warnings[0], "ov.conf:1: storage.agfs.cachefs.odd: is not known here and ignored");
 }
 

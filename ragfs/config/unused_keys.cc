@@ -35,6 +35,8 @@ class UnusedKeyRules {
     redis();
     prefix_ = "storage.agfs.cache.";
     engines();
+    prefix_ = "storage.agfs.pathlock.";
+    pathlock();
     for (size_t i = 0; i < config.mounts.size(); ++i) {
       prefix_ = fmt::format("storage.agfs.mounts[{}].", i);
       mount(config.mounts[i]);
@@ -52,14 +54,15 @@ class UnusedKeyRules {
   }
 
   bool cache_is_on() const { return config_.cache.enabled && config_.cache.provider != "disabled"; }
-  bool has_redis_queues() const {
-    return std::ranges::any_of(config_.mounts, [](const MountConfig& mount) { return mount.queue.in_redis; });
+  bool uses_redis_besides_cache() const {
+    return config_.pathlock.provider == "cache" ||
+           std::ranges::any_of(config_.mounts, [](const MountConfig& mount) { return mount.queue.in_redis; });
   }
 
   void providers() {
     const CacheConfig& cache = config_.cache;
     for (const std::string_view name : {"embedded", "redis", "mooncake", "yuanrong"}) {
-      if (name == "redis" && has_redis_queues()) continue;
+      if (name == "redis" && uses_redis_besides_cache()) continue;
       unused_if(cache.provider != name && cache.provider != "disabled", {name},
                 fmt::format("with provider {}; set `provider: {}`", cache.provider, name), RuleKind::if_mentioned);
     }
@@ -70,7 +73,7 @@ class UnusedKeyRules {
                                                 "state_dir",
                                                 "shared",
                                                 cache.provider == "disabled" ? "provider" : "",
-                                                has_redis_queues() ? "redis" : ""};
+                                                uses_redis_besides_cache() ? "redis" : ""};
     visit_fields(config_section(), &config_, "", [&](const std::string& path, const Field&, const void*) {
       if (!path.starts_with(prefix_)) return;
       const std::string key = path.substr(prefix_.size(), path.find('.', prefix_.size()) - prefix_.size());
@@ -115,7 +118,7 @@ class UnusedKeyRules {
               "without wait_replicas or wait_aof; set one of them");
     unused_if(config_.cache.provider != "redis",
               {"key_prefix", "hash_tag", "read_from_replica", "wait_replicas", "wait_aof", "wait_timeout_ms"},
-              "on queues; set `provider: redis`");
+              "on queues and locks; set `provider: redis`");
   }
 
   void engines() {
@@ -125,6 +128,12 @@ class UnusedKeyRules {
     const bool etcd = !config_.cache.yuanrong.etcd_address.empty();
     unused_if(etcd, {"yuanrong.host", "yuanrong.port", "yuanrong.other_workers"}, "with etcd_address; unset that");
     unused_if(!etcd, {"yuanrong.cluster_name"}, "without etcd_address; set that");
+  }
+
+  void pathlock() {
+    const std::string& provider = config_.pathlock.provider;
+    unused_if(provider == "memory", {"lock_expire_secs"}, "with provider memory; choose filesystem or cache");
+    unused_if(provider != "cache", {"service_name"}, fmt::format("with provider {}; set `provider: cache`", provider));
   }
 
   void mount(const MountConfig& mount) {

@@ -17,37 +17,61 @@ bool PathLockFileSystem::skips(PathView path) const {
                              [&](const std::string& prefix) { return path.is_within(PathView::from_normal(prefix)); });
 }
 
-Result<PathLockTable::Held> PathLockFileSystem::lock(const Context& ctx, std::vector<PathLockRequest> requests) {
-  if (ctx.disable_auto_pathlock) return PathLockTable::Held();
+Result<PathLocks::Guard> PathLockFileSystem::lock(const Context& ctx, std::vector<PathLockRequest> requests,
+                                                  bool make_parents) {
+  if (ctx.disable_auto_pathlock) return PathLocks::Guard();
   std::erase_if(requests, [&](const PathLockRequest& request) { return skips(request.path); });
-  if (requests.empty()) return PathLockTable::Held();
-  if (ctx.lease_ref.empty()) return locks_->hold(requests, config_.timeout_ms);
+  if (requests.empty()) return PathLocks::Guard();
+  if (ctx.lease_ref.empty()) {
+    if (locks_->file_store() != nullptr) return hold_lock_files(ctx, requests, make_parents);
+    return locks_->hold(requests, config_.timeout_ms);
+  }
   Result<void> covered = locks_->check_covers(ctx.lease_ref, requests);
   if (!covered) return std::unexpected(std::move(covered.error()));
-  return PathLockTable::Held();
+  return PathLocks::Guard();
+}
+
+Result<PathLocks::Guard> PathLockFileSystem::hold_lock_files(const Context& ctx,
+                                                             std::span<const PathLockRequest> requests,
+                                                             bool make_parents) {
+  // Lock files are written without the caller's root, so a symlink that leaves the root must be rejected first.
+  for (const PathLockRequest& request : requests) {
+    if (!ctx.is_confined() || request.path == ctx.root.view()) continue;
+    auto parent = inner_->stat(ctx, request.path.parent());
+    if (!parent && parent.error().code != ErrorCode::not_found) return std::unexpected(std::move(parent.error()));
+  }
+  Result<PathLocks::Guard> held = locks_->hold(requests, config_.timeout_ms, make_parents);
+  if (held || held.error().code != ErrorCode::not_found) return held;
+  // A parent is missing or is a file. Name the caller's path instead of the lock file.
+  for (const PathLockRequest& request : requests) {
+    const auto parent = inner_->stat(ctx, request.path.parent());
+    if (parent && parent->is_dir()) continue;
+    return fail(parent ? ErrorCode::not_a_directory : parent.error().code, std::string(request.path.text()));
+  }
+  return held;
 }
 
 FlaggedResult<void> PathLockFileSystem::create(const Context& ctx, PathView path) {
-  Result<PathLockTable::Held> held = lock_exact(ctx, path);
+  Result<PathLocks::Guard> held = lock_exact(ctx, path);
   if (!held) return std::unexpected(std::move(held.error()));
   return inner_->create(ctx, path);
 }
 
 FlaggedResult<void> PathLockFileSystem::remove(const Context& ctx, PathView path) {
-  Result<PathLockTable::Held> held = lock_exact(ctx, path);
+  Result<PathLocks::Guard> held = lock_exact(ctx, path);
   if (!held) return std::unexpected(std::move(held.error()));
-  return inner_->remove(ctx, path);
+  return locks_->remove(*inner_, ctx, path, false);
 }
 
 FlaggedResult<void> PathLockFileSystem::remove_all(const Context& ctx, PathView path) {
-  Result<PathLockTable::Held> held = lock(ctx, {{path, PathLockKind::subtree}});
+  Result<PathLocks::Guard> held = lock(ctx, {{path, PathLockKind::subtree}});
   if (!held) return std::unexpected(std::move(held.error()));
-  return inner_->remove_all(ctx, path);
+  return locks_->remove(*inner_, ctx, path, true);
 }
 
 Result<WriteResult> PathLockFileSystem::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                                               WriteFlag flag) {
-  Result<PathLockTable::Held> held = lock_exact(ctx, path);
+  Result<PathLocks::Guard> held = lock_exact(ctx, path);
   if (!held) return std::unexpected(std::move(held.error()));
   return inner_->write(ctx, path, data, offset, flag);
 }
@@ -60,33 +84,33 @@ std::vector<Result<WriteResult>> PathLockFileSystem::write_many(const Context& c
   std::vector<PathLockRequest> requests;
   requests.reserve(items.size());
   for (const WriteItem& item : items) requests.push_back({item.path, PathLockKind::exact});
-  const Result<PathLockTable::Held> held = lock(ctx, std::move(requests));
+  const Result<PathLocks::Guard> held = lock(ctx, std::move(requests));
   if (!held) return refuse(held.error());
   return inner_->write_many(ctx, items);
 }
 
 FlaggedResult<bool> PathLockFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
                                                           std::string_view replacement) {
-  Result<PathLockTable::Held> held = lock_exact(ctx, path);
+  Result<PathLocks::Guard> held = lock_exact(ctx, path);
   if (!held) return std::unexpected(std::move(held.error()));
   return inner_->compare_and_write(ctx, path, expected, replacement);
 }
 
 FlaggedResult<bool> PathLockFileSystem::compare_and_remove(const Context& ctx, PathView path,
                                                            std::string_view expected) {
-  Result<PathLockTable::Held> held = lock_exact(ctx, path);
+  Result<PathLocks::Guard> held = lock_exact(ctx, path);
   if (!held) return std::unexpected(std::move(held.error()));
   return inner_->compare_and_remove(ctx, path, expected);
 }
 
 FlaggedResult<void> PathLockFileSystem::truncate(const Context& ctx, PathView path, uint64_t size) {
-  Result<PathLockTable::Held> held = lock_exact(ctx, path);
+  Result<PathLocks::Guard> held = lock_exact(ctx, path);
   if (!held) return std::unexpected(std::move(held.error()));
   return inner_->truncate(ctx, path, size);
 }
 
 FlaggedResult<void> PathLockFileSystem::touch(const Context& ctx, PathView path) {
-  Result<PathLockTable::Held> held = lock_exact(ctx, path);
+  Result<PathLocks::Guard> held = lock_exact(ctx, path);
   if (!held) return std::unexpected(std::move(held.error()));
   return inner_->touch(ctx, path);
 }
@@ -97,13 +121,17 @@ FlaggedResult<void> PathLockFileSystem::rename(const Context& ctx, PathView from
     const Result<FileInfo> moved = inner_->stat(ctx, from);
     if (moved && moved->is_dir()) kind = PathLockKind::subtree;
   }
-  Result<PathLockTable::Held> held = lock(ctx, {{from, kind}, {to, PathLockKind::exact}});
+  Result<PathLocks::Guard> held = lock(ctx, {{from, kind}, {to, PathLockKind::exact}});
   if (!held) return std::unexpected(std::move(held.error()));
-  return inner_->rename(ctx, from, to);
+  auto removal = locks_->begin_removal(from);
+  if (!removal) return std::unexpected(std::move(removal.error()));
+  FlaggedResult<void> renamed = inner_->rename(ctx, from, to);
+  if (renamed) removal->renamed_to(to);
+  return renamed;
 }
 
 FlaggedResult<void> PathLockFileSystem::replace(const Context& ctx, PathView from, PathView to) {
-  Result<PathLockTable::Held> held = lock(ctx, {{from, PathLockKind::exact}, {to, PathLockKind::exact}});
+  Result<PathLocks::Guard> held = lock(ctx, {{from, PathLockKind::exact}, {to, PathLockKind::exact}});
   if (!held) return std::unexpected(std::move(held.error()));
   return inner_->replace(ctx, from, to);
 }
@@ -112,13 +140,19 @@ std::vector<Result<WriteResult>> PathLockFileSystem::copy_many(const Context& ct
   std::vector<PathLockRequest> requests;
   requests.reserve(items.size());
   for (const CopyItem& item : items) requests.push_back({item.to, PathLockKind::exact});
-  const Result<PathLockTable::Held> held = lock(ctx, std::move(requests));
+  const Result<PathLocks::Guard> held = lock(ctx, std::move(requests), true);
   if (!held) return {items.size(), Result<WriteResult>(std::unexpected(held.error()))};
   return inner_->copy_many(ctx, items);
 }
 
 Result<WriteResult> PathLockFileSystem::copy(const Context& ctx, PathView from, PathView to) {
-  Result<PathLockTable::Held> held = lock_exact(ctx, to);
+  // A copy creates the parents of its target. Its lock file must not create them for a copy that will fail.
+  if (locks_->file_store() != nullptr) {
+    auto source = inner_->stat(ctx, from);
+    if (!source) return std::unexpected(std::move(source.error()));
+    if (source->is_dir()) return fail(ErrorCode::is_a_directory, std::string(from.text()));
+  }
+  Result<PathLocks::Guard> held = lock(ctx, {{to, PathLockKind::exact}}, true);
   if (!held) return std::unexpected(std::move(held.error()));
   return inner_->copy(ctx, from, to);
 }

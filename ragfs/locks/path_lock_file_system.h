@@ -1,11 +1,9 @@
-// PathLockFileSystem: takes the user-visible path lock around every mutation, and forwards everything else.
+// PathLockFileSystem: takes the user-visible path lock around each mutation.
 //
-// create, write, truncate, touch, remove, copy (target), compare_and_*: exact; write_many, copy_many (targets): all at
-// once. remove_all: subtree. rename: a directory takes its subtree and the exact target, a file both exact; replace
-// both exact. mkdir, chmod, ensure_parent_dirs and reads take none. A call with disable_auto_pathlock takes none; a
-// call with a lease must be covered by it. Lock files themselves and the configured prefixes (queues, server info) are
-// left alone. Not for: coherence of the cache (its mutation lock is taken below, always). Thread-safety: all methods
-// may be called from any thread.
+// remove_all and the rename of a directory lock the subtree. Other mutations lock their exact paths; a copy locks only
+// its target. A batch takes all its locks together. mkdir, chmod, ensure_parent_dirs and reads take no lock, nor do
+// calls with disable_auto_pathlock. A call with a lease must be covered by it. Internal files and skip_prefixes are not
+// locked. Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <memory>
@@ -27,10 +25,7 @@ class PathLockFileSystem final : public FileSystemWrapper {
  public:
   PathLockFileSystem(std::shared_ptr<FileSystem> inner, std::shared_ptr<PathLocks> locks, AutoLockConfig config = {});
 
-  PathLocks& locks() { return *locks_; }
-
-  // Mutations: besides the errors of the file system below, lock_conflict `lock acquire timed out after Nms` and
-  // internal `lock lease error: ...`.
+  // Errors also: those of PathLocks::hold() and PathLocks::check_covers().
   FlaggedResult<void> create(const Context& ctx, PathView path) override;
   FlaggedResult<void> remove(const Context& ctx, PathView path) override;
   FlaggedResult<void> remove_all(const Context& ctx, PathView path) override;
@@ -49,10 +44,13 @@ class PathLockFileSystem final : public FileSystemWrapper {
 
  private:
   // The lock of one mutation; empty where none is needed.
-  Result<PathLockTable::Held> lock(const Context& ctx, std::vector<PathLockRequest> requests);
-  Result<PathLockTable::Held> lock_exact(const Context& ctx, PathView path) {
+  Result<PathLocks::Guard> lock(const Context& ctx, std::vector<PathLockRequest> requests, bool make_parents = false);
+  Result<PathLocks::Guard> lock_exact(const Context& ctx, PathView path) {
     return lock(ctx, {{path, PathLockKind::exact}});
   }
+  // Like PathLocks::hold(), with the checks and errors that lock files need.
+  Result<PathLocks::Guard> hold_lock_files(const Context& ctx, std::span<const PathLockRequest> requests,
+                                           bool make_parents);
   bool skips(PathView path) const;
 
   const std::shared_ptr<PathLocks> locks_;

@@ -10,9 +10,8 @@ namespace {
 class PathLockFileSystemTest : public ::testing::Test {
  protected:
   static PathView at(std::string_view path) { return PathView::from_normal(path); }
-  std::string lease_on(std::string_view path, PathLockKind kind) {
-    const PathLockRequest request{at(path), kind};
-    return *locks->acquire({&request, 1}, 0);
+  LeaseRef lease_on(std::string path, PathLockKind kind) {
+    return locks->leases().acquire({{std::move(path), kind == PathLockKind::subtree, {}}}, 0, "").value();
   }
   static std::string outcome(const Result<void>& result) { return result ? "ok" : result.error().text(); }
 
@@ -24,7 +23,7 @@ class PathLockFileSystemTest : public ::testing::Test {
 
 TEST_F(PathLockFileSystemTest, MutationsMeetForeignLeasesAndReadsDoNot) {
   inner->put("/d/f", "x");
-  const std::string lease = lease_on("/d", PathLockKind::subtree);
+  const LeaseRef lease = lease_on("/d", PathLockKind::subtree);
   const std::string refused = "lock conflict: lock acquire timed out after 0ms";
   EXPECT_EQ(outcome(fs.create(ctx, at("/d/new"))), refused);
   EXPECT_EQ(outcome(fs.remove(ctx, at("/d/f"))), refused);
@@ -35,25 +34,26 @@ TEST_F(PathLockFileSystemTest, MutationsMeetForeignLeasesAndReadsDoNot) {
   EXPECT_TRUE(fs.read(ctx, at("/d/f"), 0, 0));
   EXPECT_TRUE(fs.read_dir(ctx, at("/d")));
   EXPECT_TRUE(fs.mkdir(ctx, at("/d/sub"), kDefaultDirMode));
-  ASSERT_TRUE(locks->release(lease));
+  ASSERT_TRUE(locks->leases().release(lease.lease_ref, lease.ownership_ref));
   EXPECT_EQ(outcome(fs.create(ctx, at("/d/new"))), "ok");
-  EXPECT_EQ(locks->counts().table.held, 0U);
+  EXPECT_EQ(outcome(fs.remove_all(ctx, at("/d"))), "ok") << "no lock is left";
 }
 
 TEST_F(PathLockFileSystemTest, TheHolderOfALeaseWritesUnderIt) {
   inner->put("/d/f", "x");
-  ctx.lease_ref = lease_on("/d", PathLockKind::subtree);
+  ctx.lease_ref = lease_on("/d", PathLockKind::subtree).lease_ref;
+  const std::string prefix = "internal error: lock lease error: invalid lock request: ";
   EXPECT_TRUE(fs.write(ctx, at("/d/f"), "y", 0, WriteFlag::create));
   EXPECT_EQ(outcome(fs.create(ctx, at("/other"))),
-            "internal error: lock lease error: lease does not cover /other (exact)");
+            prefix + "pathlock lease ref '" + ctx.lease_ref + "' does not cover the requested operation");
   ctx.lease_ref = "forged";
-  EXPECT_EQ(outcome(fs.create(ctx, at("/d/g"))), "internal error: lock lease error: unknown lease 'forged'");
+  EXPECT_EQ(outcome(fs.create(ctx, at("/d/g"))), prefix + "unknown pathlock lease ref 'forged'");
 }
 
 TEST_F(PathLockFileSystemTest, DisabledInternalAndSkippedPathsTakeNoLock) {
   inner->put("/queue/q/enqueue", "");
   inner->put("/d/f", "x");
-  const std::string root = lease_on("/", PathLockKind::subtree);
+  const LeaseRef root = lease_on("/", PathLockKind::subtree);
   EXPECT_TRUE(fs.write(ctx, at("/queue/q/enqueue"), "m", 0, WriteFlag::create));
   EXPECT_TRUE(fs.write(ctx, at("/d/.path.ovlock"), "t", 0, WriteFlag::create));
   ctx.disable_auto_pathlock = true;
@@ -63,7 +63,7 @@ TEST_F(PathLockFileSystemTest, DisabledInternalAndSkippedPathsTakeNoLock) {
 TEST_F(PathLockFileSystemTest, ADirectoryMovesUnderItsSubtreeLockAFileUnderAnExactOne) {
   inner->put("/d/f", "x");
   inner->put("/e/g", "x");
-  const std::string inside = lease_on("/d/f", PathLockKind::exact);
+  const LeaseRef inside = lease_on("/d/f", PathLockKind::exact);
   EXPECT_EQ(outcome(fs.rename(ctx, at("/d"), at("/moved"))), "lock conflict: lock acquire timed out after 0ms");
   EXPECT_EQ(outcome(fs.rename(ctx, at("/e/g"), at("/e/h"))), "ok");
 }

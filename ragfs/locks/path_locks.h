@@ -1,99 +1,80 @@
-// PathLocks: the path locks that users see, as leases.
+// PathLocks: the user-visible path locks of one Instance in this process.
 //
-// For: callers that keep a path or a subtree to themselves over several operations (OpenViking does, by lease), and the
-// automatic lock of each mutation. In memory: it binds the users of this process. Not for: the cache's mutation lock,
-// which every mutation takes besides, whatever its caller asks for.
+// Owns the LeaseManager and the LeaseStore of the configured provider. A child of fork() gets new ones, without the
+// parent's leases. The cache's per-path mutation lock is separate and is always taken as well.
 //
-// A lease is held until it is released: its holder is in this process, so nothing needs to expire. The holder of a
-// lease may ask for more: what it covers already is not locked again, and what it holds is not in the way (an exact
-// lock becomes a subtree lock that way). Locks that several leases rely on are released with the last of them.
-// A child of fork() starts without locks.
-// Bounds: at most `max_leases`; waiting and held locks by PathLockLimits.
-// Thread-safety: all methods may be called from any thread. No lock of this object is held while a caller waits.
+// hold() first queues in a PathLockTable, which serves conflicting mutations in arrival order and does not allocate.
+// It then locks in the LeaseManager, unless there is no store and leases() was never called, so that no lease can
+// exist. Thread-safety: all methods except shut_down() may be called from any thread.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
-#include <map>
+#include <functional>
 #include <memory>
 #include <span>
-#include <string>
 #include <string_view>
-#include <vector>
 
 #include "ragfs/base/fork_guard.h"
-#include "ragfs/base/sync.h"
+#include "ragfs/file_system.h"
+#include "ragfs/locks/leases/file_lease_store.h"
+#include "ragfs/locks/leases/lease_manager.h"
 #include "ragfs/locks/path_lock_table.h"
 
 namespace ragfs {
 
 struct PathLocksConfig {
-  size_t max_leases = 65'536;
-  PathLockLimits table;
-};
-
-struct PathLocksCounts {
-  uint64_t leases = 0;
-  uint64_t conflicts_total = 0;  // acquisitions that ended without the lock
-  PathLockCounts table;
+  int64_t expire_ms = 30'000;  // of the tokens in the store
+  // Called once per process. Empty for the provider `memory`.
+  std::function<std::unique_ptr<LeaseStore>()> make_store;
+  // Not called in a child of fork().
+  LeaseManager::LeaseObserver on_lease;
 };
 
 class PathLocks {
  public:
   explicit PathLocks(PathLocksConfig config = {});
+  ~PathLocks();
 
-  // A new lease over all `requests`, waiting up to `timeout_ms` (0 = one attempt). `owner_lease` may name a lease of
-  // the caller whose cover is not locked again; either may be released first. Returns the new lease's name. Errors:
-  // lock_conflict `lock acquire timed out after Nms`; invalid_argument for no requests or an unknown owner_lease;
-  // would_block when a bound is reached.
-  Result<std::string> acquire(std::span<const PathLockRequest> requests, int64_t timeout_ms,
-                              std::string_view owner_lease = {});
-  // Errors: invalid_argument when the lease is unknown or already released.
-  Result<void> release(std::string_view lease);
-  // Whether the lease lives and covers all requests. A subtree covers what is below it; exact covers itself.
-  // Errors: internal `lock lease error: ...` saying what is not covered.
-  Result<void> check_covers(std::string_view lease, std::span<const PathLockRequest> requests);
-  // Whether an exact lock of `path` could not be had now.
-  bool is_locked(PathView path);
+  // The first call in a process waits for the Guards that bypassed the LeaseManager; the caller must not own one.
+  LeaseManager& leases() { return state().leases; }
+  // Returns nullptr unless the provider is `filesystem`.
+  FileLeaseStore* file_store() { return config_.make_store ? state().files : nullptr; }
 
-  // A lock for the time of one operation. Errors: as acquire.
-  Result<PathLockTable::Held> hold(std::span<const PathLockRequest> requests, int64_t timeout_ms);
+  // The automatic lock of one mutation. The destructor releases it.
+  struct Guard {
+    PathLockTable::Held queued;
+    LeaseManager::Hold granted;
+  };
+  // Waits up to `timeout_ms` (0 = one attempt). `make_parents` allows creating the directories of lock files.
+  // Errors: lock_conflict `lock acquire timed out after Nms`; would_block if too many wait; those of the LeaseStore.
+  Result<Guard> hold(std::span<const PathLockRequest> requests, int64_t timeout_ms, bool make_parents = false);
+  // See LeaseManager::check_covers().
+  Result<void> check_covers(std::string_view lease_ref, std::span<const PathLockRequest> requests);
 
-  PathLocksCounts counts();
+  // Removes a locked path from `tree`. Lock files do not count as contents of a directory.
+  FlaggedResult<void> remove(FileSystem& tree, const Context& ctx, PathView path, bool recursive);
+  // The result must exist while a locked path is removed or renamed. Errors: as FileLeaseStore::begin_removal().
+  Result<FileLeaseStore::Removal> begin_removal(PathView path);
+
+  // See LeaseManager::stop_renewal().
+  void stop_renewal();
+  // Releases all leases. No Guard may exist, and no other thread may use this object.
+  void shut_down();
 
  private:
-  struct Owned {
-    std::string path;
-    PathLockKind kind;
+  struct State {
+    State(const PathLocksConfig& config, bool in_child);
+    const std::unique_ptr<LeaseStore> store;
+    FileLeaseStore* const files;  // `store`, if it has that type
+    LeaseManager leases;
   };
-  // What one acquisition got, for the leases that rely on it.
-  struct Grant {
-    std::vector<Owned> paths;
-    PathLockTable::Held held;
-  };
-  struct Lease {
-    std::vector<Owned> covered;
-    std::vector<std::shared_ptr<const Grant>> grants;  // at least one
-  };
-
-  static bool covers(std::span<const Owned> owned, const PathLockRequest& request);
-  // Takes out of `requests` what the owner's lease covers, and returns the grants that cover it and, first, one of the
-  // owner's (they share one ticket).
-  Result<std::vector<std::shared_ptr<const Grant>>> relied_on(std::string_view owner_lease,
-                                                              std::vector<PathLockRequest>& requests)
-      RAGFS_REQUIRES(mutex_);
-  // hold(), for the holder of `owner` where that is not nullptr.
-  Result<PathLockTable::Held> hold_more(const PathLockTable::Held* owner, std::span<const PathLockRequest> requests,
-                                        int64_t timeout_ms);
-  Error conflict(int64_t timeout_ms);
-  void reset_in_child();
+  State& state();
 
   const PathLocksConfig config_;
-  PathLockTable table_;
-  Mutex mutex_;
-  uint64_t next_ RAGFS_GUARDED_BY(mutex_) = 1;
-  std::map<std::string, Lease, std::less<>> leases_ RAGFS_GUARDED_BY(mutex_);
-  uint64_t conflicts_ RAGFS_GUARDED_BY(mutex_) = 0;
-  uint64_t seed_;  // changes only during fork()
+  PathLockTable queue_;
+  std::atomic<State*> state_{nullptr};  // owned; created on first use in each process
+  bool in_child_ = false;               // changes only during fork()
   const ForkGuard fork_guard_;
 };
 

@@ -3,6 +3,8 @@
 #include <gtest/gtest.h>
 
 #include <array>
+#include <atomic>
+#include <map>
 #include <thread>
 
 namespace ragfs {
@@ -11,107 +13,137 @@ namespace {
 PathLockRequest exact_lock(std::string_view path) { return {PathView::from_normal(path), PathLockKind::exact}; }
 PathLockRequest subtree_lock(std::string_view path) { return {PathView::from_normal(path), PathLockKind::subtree}; }
 
-std::string take(PathLocks& locks, PathLockRequest request, std::string_view owner = {}) {
-  auto lease = locks.acquire({&request, 1}, 0, owner);
-  return lease ? *lease : "ERROR " + lease.error().text();
+std::vector<LockRequest> lease_requests(std::span<const PathLockRequest> requests) {
+  std::vector<LockRequest> all;
+  for (const PathLockRequest& request : requests) {
+    all.push_back({std::string(request.path.text()), request.kind == PathLockKind::subtree, {}});
+  }
+  return all;
 }
 
-TEST(PathLocks, ALeaseExcludesOthersUntilItIsReleased) {
+class PathLocksTest : public ::testing::Test {
+ protected:
+  // Returns the lease's reference, or "ERROR ...".
+  std::string take(PathLockRequest request, std::string_view owner = {}) {
+    const auto lease = locks.leases().acquire(lease_requests({&request, 1}), 0, owner);
+    if (!lease) return "ERROR " + lease.error().text();
+    ownership[lease->lease_ref] = lease->ownership_ref;
+    return lease->lease_ref;
+  }
+  Result<void> release(const std::string& lease) { return locks.leases().release(lease, ownership.at(lease)); }
+  bool is_locked(const std::string& path) { return locks.leases().is_locked(path).value(); }
+
   PathLocks locks;
-  const std::string lease = take(locks, exact_lock("/a/f"));
-  EXPECT_EQ(take(locks, exact_lock("/a/f")), "ERROR lock conflict: lock acquire timed out after 0ms");
-  EXPECT_EQ(take(locks, subtree_lock("/a")), "ERROR lock conflict: lock acquire timed out after 0ms");
-  EXPECT_TRUE(locks.is_locked(PathView::from_normal("/a/f")));
-  EXPECT_FALSE(locks.is_locked(PathView::from_normal("/a/g")));
-  ASSERT_TRUE(locks.release(lease));
-  EXPECT_FALSE(locks.is_locked(PathView::from_normal("/a/f")));
-  EXPECT_FALSE(locks.release(lease));
-  EXPECT_EQ(locks.counts().conflicts_total, 2U);
+  std::map<std::string, std::string> ownership;
+};
+using CaseA19 = PathLocksTest;
+
+TEST_F(PathLocksTest, ALeaseExcludesOthersUntilItIsReleased) {
+  const std::string lease = take(exact_lock("/a/f"));
+  EXPECT_EQ(take(exact_lock("/a/f")), "ERROR lock conflict: lock acquire timed out after 0ms");
+  EXPECT_EQ(take(subtree_lock("/a")), "ERROR lock conflict: lock acquire timed out after 0ms");
+  EXPECT_TRUE(is_locked("/a/f"));
+  EXPECT_FALSE(is_locked("/a/g"));
+  ASSERT_TRUE(release(lease));
+  EXPECT_FALSE(is_locked("/a/f"));
+  EXPECT_FALSE(release(lease));
+  EXPECT_EQ(locks.leases().report().conflicts_total, 2U);
 }
 
-TEST(PathLocks, AWaiterGetsTheLockWhenItIsReleased) {
-  PathLocks locks;
-  const std::string lease = take(locks, subtree_lock("/a"));
+TEST_F(PathLocksTest, AWaiterGetsTheLockWhenItIsReleased) {
+  const std::string lease = take(subtree_lock("/a"));
   std::jthread releaser([&] {
-    while (locks.counts().table.waiting == 0) std::this_thread::yield();
-    ASSERT_TRUE(locks.release(lease));
+    while (locks.leases().report().waiting == 0) std::this_thread::yield();
+    ASSERT_TRUE(release(lease));
   });
   const PathLockRequest request = exact_lock("/a/b/c");
-  EXPECT_TRUE(locks.acquire({&request, 1}, 20'000));
+  EXPECT_TRUE(locks.hold({&request, 1}, 20'000));
 }
 
-TEST(PathLocks, CoverIsCheckedRequestByRequest) {
-  PathLocks locks;
-  const std::string lease = take(locks, subtree_lock("/a"));
+TEST_F(PathLocksTest, CoverIsCheckedRequestByRequest) {
+  const std::string lease = take(subtree_lock("/a"));
   const std::array inside{exact_lock("/a/x"), subtree_lock("/a/y")};
   EXPECT_TRUE(locks.check_covers(lease, inside));
   const std::array outside{exact_lock("/ab")};
   EXPECT_EQ(locks.check_covers(lease, outside).error().text(),
-            "internal error: lock lease error: lease does not cover /ab (exact)");
+            "internal error: lock lease error: invalid lock request: pathlock lease ref '" + lease +
+                "' does not cover the requested operation");
   EXPECT_FALSE(locks.check_covers("nobody", inside));
 }
 
-TEST(PathLocks, WhatALeaseCoversIsNotLockedAgainForItsOwner) {
-  PathLocks locks;
-  const std::string outer = take(locks, subtree_lock("/a"));
-  const std::string inner = take(locks, exact_lock("/a/f"), outer);
+TEST_F(PathLocksTest, WhatALeaseCoversIsNotLockedAgainForItsOwner) {
+  const std::string outer = take(subtree_lock("/a"));
+  const std::string inner = take(exact_lock("/a/f"), outer);
   EXPECT_FALSE(inner.starts_with("ERROR")) << inner;
-  ASSERT_TRUE(locks.release(inner));
-  EXPECT_TRUE(locks.is_locked(PathView::from_normal("/a/f")));
+  ASSERT_TRUE(release(inner));
+  EXPECT_TRUE(is_locked("/a/f"));
 }
 
-TEST(PathLocks, AnExactLockBecomesASubtreeLockForItsOwner) {
-  PathLocks locks;
-  const std::string file = take(locks, exact_lock("/a"));
-  EXPECT_TRUE(take(locks, subtree_lock("/a")).starts_with("ERROR lock conflict")) << "for a stranger it is in the way";
-  const std::string tree = take(locks, subtree_lock("/a"), file);
+TEST_F(PathLocksTest, AnExactLockBecomesASubtreeLockForItsOwner) {
+  const std::string file = take(exact_lock("/a"));
+  EXPECT_TRUE(take(subtree_lock("/a")).starts_with("ERROR lock conflict")) << "for a stranger it is in the way";
+  const std::string tree = take(subtree_lock("/a"), file);
   ASSERT_FALSE(tree.starts_with("ERROR")) << tree;
-  EXPECT_TRUE(locks.is_locked(PathView::from_normal("/a/below")));
-  EXPECT_FALSE(take(locks, exact_lock("/a/below"), tree).starts_with("ERROR")) << "and what it covers is entered again";
-  ASSERT_TRUE(locks.release(file));
-  EXPECT_TRUE(locks.is_locked(PathView::from_normal("/a"))) << "the wider lock stands alone";
+  EXPECT_TRUE(is_locked("/a/below"));
+  EXPECT_FALSE(take(exact_lock("/a/below"), tree).starts_with("ERROR")) << "and what it covers is entered again";
+  ASSERT_TRUE(release(file));
+  EXPECT_TRUE(is_locked("/a")) << "the wider lock stands alone";
 }
 
-TEST(PathLocks, AStrangersLockBelowKeepsAnExactLockFromBecomingASubtreeLock) {
-  PathLocks locks;
-  const std::string mine = take(locks, exact_lock("/a"));
-  const std::string other = take(locks, exact_lock("/a/b/c"));
-  EXPECT_TRUE(take(locks, subtree_lock("/a"), mine).starts_with("ERROR lock conflict"));
-  EXPECT_TRUE(locks.is_locked(PathView::from_normal("/a"))) << "and what was held is held";
-  ASSERT_TRUE(locks.release(other));
-  EXPECT_FALSE(take(locks, subtree_lock("/a"), mine).starts_with("ERROR"));
+TEST_F(PathLocksTest, AStrangersLockBelowKeepsAnExactLockFromBecomingASubtreeLock) {
+  const std::string mine = take(exact_lock("/a"));
+  const std::string other = take(exact_lock("/a/b/c"));
+  EXPECT_TRUE(take(subtree_lock("/a"), mine).starts_with("ERROR lock conflict"));
+  EXPECT_TRUE(is_locked("/a")) << "and what was held is held";
+  ASSERT_TRUE(release(other));
+  EXPECT_FALSE(take(subtree_lock("/a"), mine).starts_with("ERROR"));
 }
 
-TEST(PathLocks, ALockThatANestedLeaseReliesOnOutlivesTheOuterOne) {
-  PathLocks locks;
-  const std::string outer = take(locks, subtree_lock("/a"));
-  const std::string inner = take(locks, exact_lock("/a/f"), outer);
-  ASSERT_TRUE(locks.release(outer));
-  EXPECT_TRUE(locks.is_locked(PathView::from_normal("/a/f")));
-  ASSERT_TRUE(locks.release(inner));
-  EXPECT_FALSE(locks.is_locked(PathView::from_normal("/a/f")));
-  EXPECT_FALSE(locks.is_locked(PathView::from_normal("/a/g")));
-  EXPECT_EQ(locks.counts().table.held, 0U);
+TEST_F(PathLocksTest, ALockThatANestedLeaseReliesOnOutlivesTheOuterOne) {
+  const std::string outer = take(subtree_lock("/a"));
+  const std::string inner = take(exact_lock("/a/f"), outer);
+  ASSERT_TRUE(release(outer));
+  EXPECT_TRUE(is_locked("/a/f"));
+  ASSERT_TRUE(release(inner));
+  EXPECT_FALSE(is_locked("/a/f"));
+  EXPECT_FALSE(is_locked("/a/g"));
+  EXPECT_FALSE(take(subtree_lock("/")).starts_with("ERROR")) << "no lock is left";
 }
 
 // OpenViking: a nested lock that failed let the caller's outer lock go.
-TEST(CaseA19, AFailedNestedLockLeavesTheOuterOneHeld) {
-  PathLocks locks;
-  const std::string outer = take(locks, subtree_lock("/a"));
-  const std::string other = take(locks, exact_lock("/b/f"));
+TEST_F(CaseA19, AFailedNestedLockLeavesTheOuterOneHeld) {
+  const std::string outer = take(subtree_lock("/a"));
+  const std::string other = take(exact_lock("/b/f"));
   const std::array both{exact_lock("/a/f"), exact_lock("/b/f")};
-  EXPECT_FALSE(locks.acquire(both, 0, outer));
-  EXPECT_TRUE(locks.is_locked(PathView::from_normal("/a/x")));
+  EXPECT_FALSE(locks.leases().acquire(lease_requests(both), 0, outer));
+  EXPECT_TRUE(is_locked("/a/x"));
   EXPECT_TRUE(locks.check_covers(outer, {both.data(), 1}));
 }
 
-TEST(PathLocks, LeasesAreBounded) {
-  PathLocksConfig config;
-  config.max_leases = 2;
-  PathLocks locks(config);
-  (void)take(locks, exact_lock("/1"));
-  (void)take(locks, exact_lock("/2"));
-  EXPECT_EQ(take(locks, exact_lock("/3")), "ERROR operation would block: too many path-lock leases");
+TEST_F(PathLocksTest, FirstLeaseWaitsForEarlierMutations) {
+  const PathLockRequest written = exact_lock("/a/f");
+  const PathLockRequest unrelated = exact_lock("/b");
+  std::atomic<bool> ended{false};
+  std::jthread first_lease;
+  {
+    const auto mutation = locks.hold({&written, 1}, 0);
+    ASSERT_TRUE(mutation);
+    first_lease = std::jthread([&] {
+      EXPECT_FALSE(take(subtree_lock("/a")).starts_with("ERROR"));
+      EXPECT_TRUE(ended);
+    });
+    while (locks.hold({&unrelated, 1}, 0)) std::this_thread::yield();  // until leases() waits in the queue
+    ended = true;
+  }
+  first_lease.join();
+  EXPECT_FALSE(locks.hold({&written, 1}, 0));
+}
+
+TEST_F(PathLocksTest, LeasesAreBounded) {
+  for (size_t i = 0; i < LeaseManager::kMaxLeases; ++i) {
+    ASSERT_TRUE(locks.leases().acquire({{"/f" + std::to_string(i), false, {}}}, 0, ""));
+  }
+  EXPECT_EQ(take(exact_lock("/3")), "ERROR operation would block: too many path-lock leases");
 }
 
 }  // namespace

@@ -12,6 +12,7 @@
 #include "ragfs/backends/local/local_file_system.h"
 #include "ragfs/backends/mem/mem_file_system.h"
 #include "ragfs/backends/queue/queue_file_system.h"
+#include "ragfs/backends/queue/redis_queue_store.h"
 #include "ragfs/backends/s3/s3_file_system.h"
 #include "ragfs/backends/serverinfo/server_info_file_system.h"
 #include "ragfs/backends/sql/sql_file_system.h"
@@ -19,13 +20,14 @@
 #include "ragfs/base/memory_limit.h"
 #include "ragfs/base/secret_file.h"
 #include "ragfs/build_config.h"
-#include "ragfs/runtime/engine_configs.h"
+#include "ragfs/clients/redis/redis_client.h"
+#include "ragfs/locks/path_locks.h"
+#include "ragfs/locks/redis/redis_lease_store.h"
 #include "ragfs/providers/disabled/disabled_provider.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "ragfs/providers/plugin/engine_provider.h"
-#include "ragfs/backends/queue/redis_queue_store.h"
-#include "ragfs/clients/redis/redis_client.h"
 #include "ragfs/providers/redis/redis_provider.h"
+#include "ragfs/runtime/engine_configs.h"
 
 namespace ragfs {
 namespace {
@@ -73,14 +75,16 @@ Result<std::shared_ptr<FileSystem>> open_queuefs(const MountConfig& mount) {
   return std::shared_ptr<FileSystem>(std::move(*opened));
 }
 
-Result<std::shared_ptr<FileSystem>> open_redis_queues(const QueueSection& queue, const CacheConfig& cache) {
+Result<std::shared_ptr<FileSystem>> open_redis_queues(const QueueSection& queue, const CacheConfig& cache,
+                                                      [[maybe_unused]] std::shared_ptr<redis::RedisClient> shared) {
   if constexpr (feature::kRedis.built) {
-    auto client = open_redis_client(cache);
+    Result<std::shared_ptr<redis::RedisClient>> client = std::move(shared);
+    if (*client == nullptr) client = open_shared_redis_client(cache);
     if (!client) return std::unexpected(client.error());
     redis::RedisQueueStore::Times times;
     times.visibility_timeout_secs = queue.visibility_timeout_sec;
-    return std::make_shared<QueueFileSystem>(
-        std::make_unique<redis::RedisQueueStore>(*std::move(client), cache.name_space, times));
+    return std::make_shared<QueueFileSystem>(std::make_unique<redis::RedisQueueStore>(
+        *std::move(client), queue.service_name.value_or(cache.name_space), times));
   }
   return feature::kRedis.missing();
 }
@@ -159,9 +163,10 @@ Result<std::string> secret(std::string_view field, const std::string& env, const
 Result<std::shared_ptr<FileSystem>> open_s3fs(const MountConfig& mount) {
   if constexpr (feature::kS3.built) {
     const S3Section& section = mount.s3;
-    auto secret_key = secret("s3.secret_access_key", section.secret_access_key_env, section.secret_access_key_file);
+    auto secret_key = secret("s3.secret_access_key", section.secret_access_key_env, section.secret_access_key_file,
+                             section.given_secret_access_key);
     if (!secret_key) return std::unexpected(secret_key.error());
-    auto token = secret("s3.session_token", section.session_token_env, "");
+    auto token = secret("s3.session_token", section.session_token_env, "", section.given_session_token);
     if (!token) return std::unexpected(token.error());
     auto markers = s3::parse_marker_mode(section.directory_marker_mode);
     if (!markers) return std::unexpected(markers.error());
@@ -197,7 +202,7 @@ Result<std::shared_ptr<FileSystem>> open_s3fs(const MountConfig& mount) {
 
 Result<std::shared_ptr<FileSystem>> open_sqlfs(const MountConfig& mount) {
   const SqlSection& section = mount.sql;
-  auto password = secret("sql.password", section.password_env, section.password_file);
+  auto password = secret("sql.password", section.password_env, section.password_file, section.given_password);
   if (!password) return std::unexpected(password.error());
   SqlConfig config;
   config.database = section.backend == "postgresql" ? SqlConfig::Database::postgresql
@@ -347,8 +352,9 @@ Result<void> check_provider_available(const CacheConfig& cache) {
   return check_engine_files(cache);
 }
 
-Result<std::shared_ptr<FileSystem>> open_backend(const MountConfig& mount, const CacheConfig& cache) {
-  if (mount.type == "queuefs" && mount.queue.in_redis) return open_redis_queues(mount.queue, cache);
+Result<std::shared_ptr<FileSystem>> open_backend(const MountConfig& mount, const CacheConfig& cache,
+                                                 std::shared_ptr<redis::RedisClient> redis) {
+  if (mount.type == "queuefs" && mount.queue.in_redis) return open_redis_queues(mount.queue, cache, std::move(redis));
   for (const Backend& backend : kBackends) {
     if (mount.type == backend.name) return backend.open(mount);
   }
@@ -386,6 +392,34 @@ Result<std::unique_ptr<redis::RedisClient>> open_redis_client(const CacheConfig&
     return redis::RedisClient::create(*std::move(config));
   }
   return feature::kRedis.missing();
+}
+
+Result<std::shared_ptr<redis::RedisClient>> open_shared_redis_client(const CacheConfig& cache) {
+  if constexpr (feature::kRedis.built) {
+    auto client = open_redis_client(cache);
+    if (!client) return std::unexpected(std::move(client.error()));
+    return std::shared_ptr<redis::RedisClient>(std::move(*client));
+  }
+  return feature::kRedis.missing();
+}
+
+PathLocksConfig path_locks_config(const Config& config, std::shared_ptr<MountTable> table,
+                                  std::shared_ptr<MountTable> shared_backends,
+                                  [[maybe_unused]] std::shared_ptr<redis::RedisClient> redis) {
+  const PathLockConfig& pathlock = config.pathlock;
+  const auto expire_ms = static_cast<int64_t>(pathlock.lock_expire_secs * 1000);
+  PathLocksConfig locks;
+  locks.expire_ms = expire_ms;
+  if (pathlock.provider == "filesystem") {
+    locks.make_store = [=] { return std::make_unique<FileLeaseStore>(table, shared_backends, expire_ms); };
+  }
+  if constexpr (feature::kRedis.built) {  // otherwise validation has rejected the provider
+    if (pathlock.provider == "cache") {
+      const std::string service = pathlock.service_name.empty() ? config.cache.name_space : pathlock.service_name;
+      locks.make_store = [=] { return std::make_unique<RedisLeaseStore>(redis, service, expire_ms); };
+    }
+  }
+  return locks;
 }
 
 Result<std::shared_ptr<const KeyRing>> open_keys(const EncryptionConfig& encryption) {

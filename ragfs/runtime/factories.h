@@ -7,12 +7,12 @@
 #include <string>
 #include <vector>
 
-#include "ragfs/error.h"
 #include "ragfs/base/log.h"
-#include "ragfs/provider.h"
 #include "ragfs/config.h"
 #include "ragfs/encryption/key_ring.h"
+#include "ragfs/error.h"
 #include "ragfs/file_system.h"
+#include "ragfs/provider.h"
 
 namespace ragfs::redis {
 class RedisClient;
@@ -22,6 +22,9 @@ struct S3Stats;
 }
 
 namespace ragfs {
+
+class MountTable;
+struct PathLocksConfig;
 
 // The backend types in this build.
 std::vector<std::string> known_backends();
@@ -33,8 +36,9 @@ std::vector<std::string> available_providers();
 Result<void> check_provider_available(const CacheConfig& cache);
 
 // Errors: config, naming the kind, when it is unknown or not in this build; those of the backend itself, such as a
-// directory that does not exist. `cache` says where Redis is, for queues that are kept there.
-Result<std::shared_ptr<FileSystem>> open_backend(const MountConfig& mount, const CacheConfig& cache);
+// directory that does not exist. Queues in Redis use `redis`, or else a new client for the server in `cache`.
+Result<std::shared_ptr<FileSystem>> open_backend(const MountConfig& mount, const CacheConfig& cache,
+                                                 std::shared_ptr<redis::RedisClient> redis = nullptr);
 
 // What an operator should know of a backend that works, a sentence each. Asks nobody.
 std::vector<std::string> warnings_of(const FileSystem& backend);
@@ -47,6 +51,14 @@ Result<std::shared_ptr<CacheProvider>> open_provider(const CacheConfig& cache, s
 
 // Redis itself, where `cache` says it is, for what is kept there besides the cache. Errors: config.
 Result<std::unique_ptr<redis::RedisClient>> open_redis_client(const CacheConfig& cache);
+// Like open_redis_client(), for callers that are also built without Redis support.
+Result<std::shared_ptr<redis::RedisClient>> open_shared_redis_client(const CacheConfig& cache);
+
+// Selects the LeaseStore of config.pathlock.provider. See FileLeaseStore for the two tables. The provider `cache`
+// requires `redis`.
+PathLocksConfig path_locks_config(const Config& config, std::shared_ptr<MountTable> table,
+                                  std::shared_ptr<MountTable> shared_backends,
+                                  std::shared_ptr<redis::RedisClient> redis);
 
 // Memory of this process for the near tier in front of `provider`; nullptr where it is turned off or of no use (the
 // provider is in this process itself). Errors: full (no address space).

@@ -1,116 +1,147 @@
-// Instance: a running RAGFS, put together from a Config.
+// Instance: the runtime behind the CLI, the HTTP server and the Python module.
 //
-// Opens every backend, joins the mounts to one tree, puts the cache before those that want it, and statistics and path
-// locks around all of it. Interfaces (CLI, server, Python) own one Instance and call fs(). Not for: deciding anything
-// about a single call. Thread-safety: all methods but close() may be called from any thread at any time; fs() and what
-// it returns may be used until close() is called.
+// Opens the backends and the cache, builds the mounts (MountManager) and the path locks, and collects their statistics.
+// fs() is AgfsView(StatsFileSystem(PathLockFileSystem(MountTable))).
+// Thread-safety: all methods may be called from any thread.
 #pragma once
 
+#include <atomic>
 #include <memory>
 #include <string>
+#include <string_view>
 #include <vector>
 
+#include "ragfs/base/sync.h"
+#include "ragfs/config.h"
 #include "ragfs/context.h"
 #include "ragfs/error.h"
+#include "ragfs/file_system.h"
 #include "ragfs/path.h"
 #include "ragfs/runtime/cache_layer.h"
-#include "ragfs/config.h"
-#include "ragfs/file_system.h"
-#include "ragfs/fs/operation_stats.h"
+#include "ragfs/runtime/mount_manager.h"
+
+namespace ragfs::redis {
+class RedisClient;
+}
 
 namespace ragfs {
 
-struct MountStatus {
-  std::string path;
-  std::string type;
-  std::string detail;   // what the operator knows it by: the directory
-  bool cached = false;  // a cache is in use in front of it
-};
-
-// Calls of one mount, whether they were answered by the cache or not.
-struct MountOperations {
-  std::string path;
-  std::string type;
-  std::vector<OperationSnapshot> operations;
-};
-
-// A mount's storage, without anything in front of it.
-struct MountedBackend {
-  std::string path;
-  std::shared_ptr<const FileSystem> backend;
-};
+class PathLocks;
+struct LockRequest;
 
 class Instance {
  public:
-  // Errors: config (a provider that is unknown or not in this build, a directory that does not exist, ...); in strict
-  // mode those of a provider that cannot be started.
+  // Validates `config`, then opens its mounts and its cache. Errors: config (such as a missing directory or a provider
+  // that is not in this build); in strict mode, those of a provider that cannot be started.
   static Result<std::unique_ptr<Instance>> open(const Config& config);
-  // Closes, when that has not been done.
+  // Releases all leases and calls close().
   ~Instance();
   Instance(const Instance&) = delete;
   Instance& operator=(const Instance&) = delete;
 
-  FileSystem& fs();
-  const Config& config() const;
-  std::vector<MountStatus> mounts() const;
-  // FileSystemTraits::reads_whole of the mount that answers for `path`.
-  bool reads_whole(PathView path) const;
-  // True for "/" and for the root of a mount.
-  bool is_mount_root(PathView path) const;
-  // FileSystemTraits::control of the mount that answers for `path`.
-  bool is_control(PathView path) const;
-  // One more mount while the process runs. Errors: mount_point_exists; config, as at start.
-  Result<void> mount(const MountConfig& config);
-  // Calls in flight end on what they began with. Errors: mount_point_not_found.
-  Result<void> unmount(PathView path);
-  // What the operator should know and that was no reason not to start.
+  FileSystem& fs() { return *top_; }
+  // The mounts alone, without automatic path locks and without the virtual directories above mount points.
+  MountTable& table() const { return *mounts_.table(); }
+  PathLocks& locks() const { return *locks_; }
+  const Config& config() const { return config_; }
+  // Problems that did not prevent the start or a mount.
   std::vector<std::string> warnings() const;
 
-  CacheReport cache_report() const;
+  // --- Mounts ---
+
+  std::vector<MountStatus> mounts() const;
   std::vector<MountOperations> operations() const;
-  // Off: reads ask the backends and nothing is stored; mutations are recorded all the same, so that turning it on again
-  // serves nothing stale. Errors: not_supported without a cache.
-  Result<void> set_cache_on(bool on);
-  // Refuses every object that was cached until now. Errors: not_supported without a cache.
-  Result<void> flush_cache();
-  // As flush_cache(), for the runs to come too; in place by the deadline. After a backup was restored beside the cache.
-  // Errors: not_supported without a cache; unavailable (another process writes, or the cache is off); timeout.
-  Result<void> new_epoch(Deadline deadline);
-  // Back into the cache after another writer was seen there. Errors: as new_epoch().
-  Result<void> rejoin_cache(Deadline deadline);
-  // Refuses what was cached of `path` and all below it until now. Errors: not_supported without a cache; timeout.
-  Result<void> invalidate(PathView path);
-  // Compares what is cached at and below `path` with the backends; what is wrong is refused from then on. Errors:
-  // not_supported without a cache; not_found; timeout.
-  Result<VerifyReport> verify_cache(const Context& ctx, PathView path);
-  // Erases the objects of an account (the first name below a mount) from the cache, its disks and this process's
-  // copies; how many copies. What is read of it later is cached anew. Errors: not_supported without a cache, or where
-  // the provider cannot look through its objects; timeout, and those of the provider: some may be left.
-  Result<uint64_t> purge_account(std::string_view account, Deadline deadline = Deadline::never());
-  // What was read most at and below `path`, by this run and faintly by the last one, hottest first. Errors:
-  // not_supported without a cache.
-  Result<std::vector<HotKey>> hot_keys(PathView path, size_t most);
-  // Reads of these what is not cached. Errors: not_supported without a cache; timeout.
-  Result<WarmReport> warm_cache(const Context& ctx, PathView path);
-  // Asks the provider whether it works. Errors: not_supported without a cache; those of the provider.
-  Result<void> check_provider(Deadline deadline);
-  // Stores a value in it, reads it back and erases it; its engine's name and version where it tells them. Errors: as
-  // check_provider(); invalid_data when another value, or none, came back.
-  Result<std::string> try_provider(Deadline deadline);
-  // The backends that are mounted, as they were opened.
   std::vector<MountedBackend> backends() const;
-  // What an operator should know of the backends that are mounted, "/local: ...".
+  // Warnings of the backends, each prefixed with its mount path.
   std::vector<std::string> backend_warnings() const;
-  // What an operator should know about how the provider's engine is set up, a sentence each.
+  // FileSystemTraits::reads_whole of the mount that contains `path`.
+  bool reads_whole(PathView path) const;
+  // True for "/" and for mount points.
+  bool is_mount_root(PathView path) const;
+  // FileSystemTraits::control of the mount that contains `path`.
+  bool is_control(PathView path) const;
+  // Errors: mount_point_exists; config, as for open() or if the storage overlaps that of another mount.
+  Result<void> mount(const MountConfig& config);
+  // Calls in progress finish on the old mount. Errors: mount_point_not_found.
+  Result<void> unmount(PathView path);
+
+  // --- The steps of open() and mount(), for an interface with its own validation and error messages ---
+
+  // Creates an instance without mounts and without a cache. `keys` may be nullptr. `redis` names the server for locks
+  // and queues; it may be nullptr unless the lock provider is `cache`. Errors: config, for the Redis settings.
+  static Result<std::unique_ptr<Instance>> create(Config config, std::shared_ptr<const KeyRing> keys,
+                                                  const CacheConfig* redis);
+  // Errors: see ragfs::open_backend().
+  Result<std::shared_ptr<FileSystem>> open_backend(const MountConfig& mount) const;
+  // Must precede attach(). Opens the cache layer for the first mount that is not a control backend, and enables caching
+  // if that mount asks for it. Later calls do nothing. Errors: see CacheLayer::open().
+  Result<void> start_cache(const OpenedMount& first, std::shared_ptr<Log> log, std::vector<std::string>& warnings);
+  // See MountManager::attach().
+  Result<void> attach(const OpenedMount& mount, const AttachOptions& options, AttachReport& report);
+
+  // --- The cache. Unless it is configured, methods that return a Result fail with not_supported. ---
+
+  // Returns nullptr before the layer is opened. The layer also exists with caching disabled, because it reports
+  // mutations to other instances and processes.
+  CacheLayer* cache() const { return cache_.load(); }
+  // False if the cache is disabled, not yet opened, or closed.
+  bool is_caching() const { return caching_.load(std::memory_order_relaxed); }
+  CacheReport cache_report() const;
+  // While the cache is off, reads go to the backends. Mutations still invalidate, so it is safe to turn it on again.
+  Result<void> set_cache_on(bool on);
+  // Invalidates every cached object.
+  Result<void> flush_cache();
+  // Like flush_cache(), but also for later runs; needed after restoring a backup.
+  // Errors: unavailable (another process writes, or the cache is off); timeout.
+  Result<void> new_epoch(Deadline deadline);
+  // Resumes caching after another writer was detected. Errors: as new_epoch().
+  Result<void> rejoin_cache(Deadline deadline);
+  // Invalidates `path` and everything below it. Errors: timeout.
+  Result<void> invalidate(PathView path);
+  // Compares the cached objects at and below `path` with the backends, and invalidates those that differ.
+  // Errors: not_found; timeout.
+  Result<VerifyReport> verify_cache(const Context& ctx, PathView path);
+  // Erases the objects of an account (the first name below a mount) from all tiers, and returns the number of copies.
+  // Errors: not_supported if the provider cannot scan; timeout and those of the provider, which may leave some objects.
+  Result<uint64_t> purge_account(std::string_view account, Deadline deadline = Deadline::never());
+  // The most frequently read paths at and below `path`, hottest first. Reads of the previous run count less.
+  Result<std::vector<HotKey>> hot_keys(PathView path, size_t limit);
+  // Reads the hot keys that are not cached. Errors: timeout.
+  Result<WarmReport> warm_cache(const Context& ctx, PathView path);
+  // Runs the provider's health check. Errors: those of the provider.
+  Result<void> check_provider(Deadline deadline);
+  // Stores, reads and erases a test value. Returns the name and version of the engine, if the provider reports them.
+  // Errors: those of the provider; invalid_data if the value is not read back.
+  Result<std::string> try_provider(Deadline deadline);
+  // Warnings about the configuration of the provider's engine.
   std::vector<std::string> provider_warnings(Deadline deadline);
 
-  // Ends work in flight within the deadline, then takes everything down in order. Final and idempotent.
+  // Finishes the cache's pending work within the deadline and closes the cache. Final and idempotent.
   Result<void> close(Deadline deadline);
 
  private:
-  struct Parts;
-  explicit Instance(std::unique_ptr<Parts> parts);
-  std::unique_ptr<Parts> parts_;
+  Instance(Config config, std::shared_ptr<const KeyRing> keys, std::shared_ptr<redis::RedisClient> redis);
+  Result<void> mount_configured();
+  Result<OpenedMount> open_mount(const MountConfig& mount) const;
+  Result<void> open_cache(const Config& config, const std::vector<OpenedMount>& mounts, std::shared_ptr<Log> log,
+                          std::vector<std::string>& warnings);
+  Result<void> attach_and_warn(const OpenedMount& mount, const AttachOptions& options);
+  // Drops cached objects that the previous holder of a lock may have changed in another process.
+  void invalidate_leased(const std::vector<LockRequest>& requests);
+  void add_warnings(const std::vector<std::string>& warnings);
+  bool has_cache() const;
+
+  const Config config_;
+  const std::shared_ptr<redis::RedisClient> redis_;  // for locks and queues; may be nullptr
+  std::unique_ptr<CacheLayer> cache_owner_;          // written only by the thread that sets cache_
+  std::atomic<CacheLayer*> cache_{nullptr};
+  std::atomic<bool> caching_{false};
+  std::atomic<bool> closed_{false};
+  MountManager mounts_;
+  std::shared_ptr<PathLocks> locks_;
+  std::shared_ptr<FileSystem> top_;
+  mutable Mutex mutex_;
+  std::vector<std::string> warnings_ RAGFS_GUARDED_BY(mutex_);
 };
 
 }  // namespace ragfs

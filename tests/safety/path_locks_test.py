@@ -1,10 +1,8 @@
 """Path locks exclude other processes, including upstream's module, and do not expire while they are held."""
 
 import contextlib
-import json
 import os
 import sqlite3
-import subprocess
 import tempfile
 import threading
 import time
@@ -17,7 +15,7 @@ from database_servers import mariadb, postgresql  # noqa: F401
 from lock_peer import PATIENCE_S, Peer, Refused, under
 from s3_test import KEY, SECRET, minio  # noqa: F401
 from served import Server
-from support import BUILD, wait_until
+from support import wait_until
 from workers import EMBEDDED, OURS
 
 D = "/local/a/d"
@@ -441,14 +439,3 @@ def test_child_renews_only_its_own_lease(store):
 def test_removed_option_is_rejected(store):
     with pytest.raises(Refused, match="unsupported pathlock field: shared"):
         store.start(shared=True)
-
-
-@pytest.mark.parametrize("pathlock", [{}, {"provider": "filesystem"}, {"provider": "cache"}, {"provider": "memory"}],
-                         ids=["default", "filesystem", "cache", "memory"])
-def test_command_line_warns_that_it_ignores_the_locks_of_openviking(tmp_path, pathlock):
-    (tmp_path / "viking").mkdir()
-    conf = tmp_path / "ov.conf"
-    conf.write_text(json.dumps({"storage": {"workspace": str(tmp_path), "agfs": {"pathlock": pathlock}}}))
-    done = subprocess.run([BUILD / "ragfs", "-c", conf, "config", "check"], capture_output=True, text=True,
-                          check=True)
-    assert ("does not wait for OpenViking's locks" in done.stderr) == (pathlock.get("provider") != "memory")

@@ -19,8 +19,6 @@ namespace {
 constexpr int64_t kFirstPauseMs = 50;
 constexpr int64_t kMaxPauseMs = 500;
 
-std::string timed_out_text(int64_t timeout_ms) { return fmt::format("lock acquire timed out after {}ms", timeout_ms); }
-
 std::string_view parent_view(std::string_view path) {
   const size_t slash = path.rfind('/');
   return slash == 0 ? std::string_view("/") : path.substr(0, slash);
@@ -195,7 +193,7 @@ Error LeaseManager::record_conflict(const LockConflict& conflict, int64_t timeou
   ++counts_.conflicts_total;
   conflicts_.push_back(conflict);
   if (conflicts_.size() > kMaxConflicts) conflicts_.pop_front();
-  return {ErrorCode::lock_conflict, timed_out_text(timeout_ms)};
+  return lock_timeout_error(timeout_ms);
 }
 
 Result<void> LeaseManager::wait_until_free(const std::vector<LockRequest>& requests, const std::string& owner,
@@ -268,7 +266,7 @@ Result<void> LeaseManager::obtain(std::vector<LockRequest>& requests, const std:
       const MutexLock lock(mutex_);
       const int64_t left_ms = timeout_ms == 0 ? 0 : std::max<int64_t>(deadline.remaining_ns() / kNsPerMs, 0);
       if (auto free = wait_until_free(requests, owner, std::min(left_ms, timeout_ms)); !free) {
-        return fail(free.error().code, timed_out_text(timeout_ms));
+        return std::unexpected(lock_timeout_error(timeout_ms));
       }
       if (store_ == nullptr) {
         add(requests, owner);

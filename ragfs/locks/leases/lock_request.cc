@@ -1,8 +1,14 @@
 #include "ragfs/locks/leases/lock_request.h"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 
 namespace ragfs {
+
+Error lock_timeout_error(int64_t timeout_ms) {
+  return {ErrorCode::lock_conflict, fmt::format("lock acquire timed out after {}ms", timeout_ms)};
+}
 
 bool is_descendant(std::string_view path, std::string_view dir) {
   if (dir == "/") return path.size() > 1;

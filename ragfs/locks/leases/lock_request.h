@@ -1,9 +1,12 @@
 // LockRequest, LockConflict and LockHandoff: the arguments and results of path-lock calls. Thread-safety: values.
 #pragma once
 
+#include <cstdint>
 #include <string>
 #include <string_view>
 #include <vector>
+
+#include "ragfs/error.h"
 
 namespace ragfs {
 
@@ -29,6 +32,8 @@ struct LockHandoff {
   std::vector<LockRequest> covered;  // without lock_path; empty in handoffs of old OpenViking versions
 };
 
+// lock_conflict `lock acquire timed out after Nms`.
+Error lock_timeout_error(int64_t timeout_ms);
 // Whether `path` is strictly below `dir`.
 bool is_descendant(std::string_view path, std::string_view dir);
 // Tree wins over exact of the same path; sorted by length, then path.

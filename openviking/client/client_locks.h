@@ -1,0 +1,52 @@
+// ClientLocks: translates the lock requests and the automatic locks of the Python module into LeaseManager calls.
+//
+// It names lock files, creates their directories and reports errors as upstream RAGFS does.
+// Thread-safety: all methods may be called from any thread.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "openviking/client/path_resolver.h"
+#include "ragfs/config.h"
+#include "ragfs/locks/path_locks.h"
+
+namespace ragfs::openviking {
+
+class ClientLocks {
+ public:
+  ClientLocks(MountTable& table, PathLocks& locks, const PathLockConfig& config)
+      : table_(table),
+        resolver_(table),
+        locks_(locks),
+        in_redis_(config.provider == "cache"),
+        timeout_ms_(config.timeout_ms()) {}
+
+  // The leases of this process. A child of fork() starts without any.
+  LeaseManager& leases() const { return locks_.leases(); }
+  // Returns the request for a lease on `path`. With `to_acquire`, also creates the directory of its lock file.
+  Answer<LockRequest> request_for(std::string_view path, bool tree, bool to_acquire);
+
+  struct Target {
+    const ResolvedPath* at;
+    bool tree;
+  };
+  // Takes the automatic lock of a mutation, or checks the lease in `ctx`. Without `make_parents`, a missing parent is
+  // reported as "not found" for the first target.
+  Answer<LeaseManager::Hold> hold(const Context& ctx, const std::vector<Target>& targets, Call call = Call::write,
+                                  bool make_parents = true);
+
+ private:
+  // Upstream creates the directory of the lock file, so it is created even where no such file is written.
+  Answer<void> make_lock_dir(const std::string& path, const ResolvedPath& at, bool is_dir);
+
+  MountTable& table_;
+  const PathResolver resolver_;
+  PathLocks& locks_;
+  const bool in_redis_;
+  const int64_t timeout_ms_;
+};
+
+}  // namespace ragfs::openviking

@@ -1,0 +1,73 @@
+// ClientReader: the reads, listings and searches of the Python module, with the results and errors of upstream RAGFS.
+// Thread-safety: all methods may be called from any thread.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <span>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "openviking/client/path_resolver.h"
+#include "ragfs/fs/agent_context.h"
+#include "ragfs/runtime/instance.h"
+
+namespace ragfs::openviking {
+
+enum class SortBy : uint8_t { none, name, mtime };
+
+struct ListOptions {
+  uint64_t offset = 0;
+  std::optional<uint64_t> limit;
+  SortBy sort_by = SortBy::none;
+  bool descending = false;
+};
+
+struct TreeQuery {
+  TreeOptions options;
+  uint64_t offset = 0;
+  SortBy sort_by = SortBy::none;
+  bool descending = false;
+  bool directories_only = false;
+};
+
+class ClientReader {
+ public:
+  explicit ClientReader(const Instance& instance) : instance_(instance), table_(instance.table()), resolver_(table_) {}
+
+  // The try_ methods answer only from this process's memory and never block, so the caller may hold the GIL.
+  std::optional<Bytes> try_read(const Context& ctx, std::string_view path, uint64_t offset, uint64_t size);
+  std::optional<FileInfo> try_stat(const Context& ctx, std::string_view path);
+  // Passes the entries of tree() to `sink`. If it returns false, `sink` was not called.
+  bool try_tree(const Context& ctx, std::string_view path, const TreeQuery& query, const TreeSink& sink);
+
+  Answer<Bytes> read(const Context& ctx, std::string_view path, uint64_t offset, uint64_t size);
+  Answer<FileInfo> stat(const Context& ctx, std::string_view path);
+  Answer<std::vector<FileInfo>> list(const Context& ctx, std::string_view path, const ListOptions& options);
+  Answer<std::vector<TreeEntry>> tree(const Context& ctx, std::string_view path, const TreeQuery& query);
+  Answer<GlobPage> glob(const Context& ctx, std::string_view path, std::string_view pattern, const GlobOptions& options,
+                        bool has_token);
+  Answer<std::vector<GrepMatch>> grep(const Context& ctx, std::string_view path, GrepOptions options);
+
+  // One result per path, the same as from read() or stat().
+  std::vector<Answer<Bytes>> read_many(const Context& ctx, std::span<const std::string> paths);
+  std::vector<Answer<FileInfo>> stat_many(const Context& ctx, std::span<const std::string> paths);
+  Answer<std::vector<AgentEntry>> list_with_abstracts(const Context& ctx, std::string_view path,
+                                                      const AgentListingOptions& options);
+
+ private:
+  // Returns false if the cache cannot answer for `path`.
+  bool resolve_cached(std::string_view path, Call call, ResolvedPath& at);
+  // Resolves `paths` and passes the valid ones to `batch`, which returns a Result<T> for each.
+  template <typename T, typename Batch>
+  std::vector<Answer<T>> run_batch(std::span<const std::string> paths, Call call, const Batch& batch);
+  // Upstream reports a missing path before an invalid pattern or token.
+  static Answer<void> check_exists(const Context& ctx, const ResolvedPath& at);
+
+  const Instance& instance_;
+  MountTable& table_;
+  const PathResolver resolver_;
+};
+
+}  // namespace ragfs::openviking

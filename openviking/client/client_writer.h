@@ -1,0 +1,53 @@
+// ClientWriter: the mutations of the Python module, with the automatic locks and the errors of upstream RAGFS.
+//
+// write, create, touch and rename create missing parent directories unless automatic locks are disabled. Upstream does
+// this as a side effect of locking. Thread-safety: all methods may be called from any thread.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "openviking/client/client_locks.h"
+#include "openviking/client/path_resolver.h"
+#include "ragfs/fs/agent_context.h"
+
+namespace ragfs::openviking {
+
+struct WrittenPart {
+  std::string path;
+  Answer<uint64_t> bytes;
+};
+
+class ClientWriter {
+ public:
+  ClientWriter(MountTable& table, PathLocks& path_locks, ClientLocks& locks)
+      : table_(table), resolver_(table), path_locks_(path_locks), locks_(locks) {}
+
+  Answer<uint64_t> write(const Context& ctx, std::string_view path, std::string_view data);
+  Answer<void> create(const Context& ctx, std::string_view path);
+  Answer<void> touch(const Context& ctx, std::string_view path);
+  Answer<void> mkdir(const Context& ctx, std::string_view path, uint32_t mode);
+  Answer<void> ensure_parent_dirs(const Context& ctx, std::string_view path, uint32_t mode);
+  Answer<void> remove(const Context& ctx, std::string_view path, bool recursive);
+  Answer<void> rename(const Context& ctx, std::string_view from, std::string_view to);
+  // Returns false, and copies nothing, if the paths are in different mounts.
+  Answer<bool> copy_within_mount(const Context& ctx, std::string_view from, std::string_view to);
+  Answer<void> chmod(const Context& ctx, std::string_view path, uint32_t mode);
+  // Writes the files of a context directory under one batch of locks, and returns the result for each.
+  Answer<std::vector<WrittenPart>> write_context(const Context& ctx, std::string_view path, const ContextFiles& files);
+
+ private:
+  // Runs `operation`. If a parent is missing, creates it and runs `operation` again.
+  template <typename Operation>
+  auto with_parents(const Context& ctx, const ResolvedPath& at, const Operation& operation);
+  Answer<void> lock_and_touch(const Context& ctx, const ResolvedPath& at);
+
+  MountTable& table_;
+  const PathResolver resolver_;
+  PathLocks& path_locks_;
+  ClientLocks& locks_;
+};
+
+}  // namespace ragfs::openviking

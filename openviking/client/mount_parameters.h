@@ -1,0 +1,15 @@
+// Translates the parameters of the Python module's mount() into a MountConfig. Thread-safety: a pure function.
+#pragma once
+
+#include <nlohmann/json_fwd.hpp>
+
+#include "ragfs/config.h"
+#include "ragfs/error.h"
+
+namespace ragfs::openviking {
+
+// Fills the backend's section of `mount`, whose type must be set. `has_redis` allows queues in Redis.
+// Errors, worded as upstream's: plugin (unknown type, no directory); config (invalid parameter).
+Result<void> parse_mount_parameters(const nlohmann::json& parameters, bool has_redis, MountConfig& mount);
+
+}  // namespace ragfs::openviking

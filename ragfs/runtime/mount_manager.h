@@ -1,0 +1,116 @@
+// MountManager: builds the layers around each backend and keeps the mount table of an Instance.
+//
+// A mount is StatsFileSystem(EncryptedFileSystem?(CachedFileSystem(backend))). A control backend, such as queuefs, gets
+// only the statistics. Thread-safety: all methods may be called from any thread, also in a child of fork().
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "ragfs/base/sync.h"
+#include "ragfs/error.h"
+#include "ragfs/file_system.h"
+#include "ragfs/fs/mount_table.h"
+#include "ragfs/fs/operation_stats.h"
+#include "ragfs/path.h"
+#include "ragfs/runtime/cache_layer.h"
+
+namespace ragfs {
+
+class KeyRing;
+
+struct MountStatus {
+  std::string path;
+  std::string type;
+  std::string detail;   // the directory, bucket or database
+  bool cached = false;  // reads may be served from the cache
+};
+
+// Statistics of the calls to one mount, including cache hits.
+struct MountOperations {
+  std::string path;
+  std::string type;
+  std::vector<OperationSnapshot> operations;  // indexed by Operation
+};
+
+// The backend of a mount, without the layers around it.
+struct MountedBackend {
+  std::string path;
+  std::shared_ptr<const FileSystem> backend;
+};
+
+struct AttachOptions {
+  // If not empty, a failure to build the mount is reported as a config error that starts with this text.
+  std::string error_prefix;
+  // Invalidates the mount's cached objects. Needed after start-up: the storage may have been mounted and changed
+  // before.
+  bool invalidate = false;
+  // Called with the layer below the encryption, before the mount becomes visible. Not called for control backends.
+  std::function<Result<void>(FileSystem&)> prepare;
+};
+
+struct AttachReport {
+  bool cached = false;
+  std::vector<std::string> warnings;
+};
+
+class MountManager {
+ public:
+  // Without `keys`, files are stored unencrypted.
+  explicit MountManager(std::shared_ptr<const KeyRing> keys) : keys_(std::move(keys)) {}
+
+  // Mounts a backend. `cache` must outlive the mount; it may be nullptr for a control backend. `report` is also filled
+  // if a later step fails. Errors: mount_point_exists; those of the cache, of `prepare` and of the encryption.
+  Result<void> attach(const OpenedMount& mount, CacheLayer* cache, const AttachOptions& options, AttachReport& report);
+  // Calls in progress finish on the old mount. Errors: mount_point_not_found.
+  Result<void> detach(PathView path);
+
+  // Claims a storage_location() for a mount that is being opened, until unreserve().
+  // Errors: mount_point_exists; config if the location overlaps that of another mount.
+  Result<void> reserve(const Path& path, const std::string& location);
+  void unreserve(const std::string& location);
+
+  const std::shared_ptr<MountTable>& table() const { return table_; }
+  // The backends that other processes can reach, at their mount paths. Lock files are kept in them.
+  const std::shared_ptr<MountTable>& shared_backends() const { return shared_backends_; }
+  std::vector<MountStatus> statuses() const;
+  std::vector<MountedBackend> backends() const;
+
+ private:
+  struct Record {
+    MountStatus status;
+    std::string location;  // storage_location()
+    std::shared_ptr<FileSystem> backend;
+    CacheLayer* cache = nullptr;              // nullptr for a control backend
+    const FileSystem* cache_layer = nullptr;  // the result of CacheLayer::wrap()
+    const FileSystem* top_layer = nullptr;    // the entry in table_
+  };
+
+  // Adds the encryption and the statistics to `storage`, and enters the result in the tables.
+  Result<void> publish(const MountConfig& config, const Path& path, std::shared_ptr<FileSystem> storage, Record record);
+  // Removes and returns the record of a mount; an empty one if there is none.
+  Record extract(const FileSystem* top_layer);
+
+  const std::shared_ptr<const KeyRing> keys_;
+  const std::shared_ptr<MountTable> table_ = std::make_shared<MountTable>();
+  const std::shared_ptr<MountTable> shared_backends_ = std::make_shared<MountTable>();
+  mutable Mutex mutex_;
+  std::vector<Record> records_ RAGFS_GUARDED_BY(mutex_);
+  std::vector<std::string> reserved_ RAGFS_GUARDED_BY(mutex_);
+};
+
+// `mount` must come from MountManager::table().
+MountOperations operations_of(const Mount& mount);
+
+// The directory or bucket prefix of a mount, as an absolute path; "" for other backends. If one location contains
+// another, the two mounts share files.
+std::string storage_location(const MountConfig& mount);
+// Whether `inner` is strictly below `outer`.
+bool location_contains(const std::string& outer, const std::string& inner);
+
+// Returns `error` as a config error that starts with `prefix`, or unchanged if `prefix` is empty.
+std::unexpected<Error> mount_error(const std::string& prefix, const Error& error);
+
+}  // namespace ragfs

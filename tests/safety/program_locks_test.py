@@ -1,0 +1,153 @@
+"""The command line and the HTTP server share path locks with the Python module in another process."""
+
+import contextlib
+import json
+import shutil
+import signal
+import sqlite3
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from lock_peer import PATIENCE_S, Peer, Refused
+from served import Server
+from support import BUILD, wait_until
+
+D = "/local/a/d"
+PROVIDERS = pytest.mark.parametrize("provider", ["filesystem", "cache"])
+
+
+class Setup:
+    """The same lock provider, configured for the module and for the program."""
+
+    def __init__(self, provider: str, request):
+        self.sections = {"pathlock": {"provider": provider}}
+        self.cache, self.pathlock = {"enabled": False}, {"provider": provider, "lock_timeout_secs": 0}
+        if provider == "cache":
+            redis = {"endpoints": [request.getfixturevalue("redis").url]}
+            self.sections["cache"] = {"runtime_enabled": True, "provider": "redis",
+                                      "redis": {**redis, "command_timeout_ms": 5000}}
+            self.cache["redis"] = redis
+            self.pathlock["service_name"] = "t"  # that of Peer
+
+    @contextlib.contextmanager
+    def peer(self, plugin: str, **parameters):
+        peer = Peer({"/local": (plugin, parameters)}, self.sections)
+        try:
+            yield peer
+        finally:
+            peer.exit()
+            peer.process.stdout.close()
+
+    def program(self, folder: Path, **mount) -> list:
+        """Returns the start of a command line."""
+        agfs = {"mounts": [{"path": "/local", **mount}], "cache": self.cache, "pathlock": self.pathlock}
+        (folder / "ragfs.yaml").write_text(f"storage:\n  agfs: {json.dumps(agfs)}\n")
+        return [BUILD / "ragfs", "-c", folder / "ragfs.yaml"]
+
+
+def run(*arguments) -> subprocess.CompletedProcess:
+    return subprocess.run(arguments, input="new", capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+
+
+@PROVIDERS
+def test_command_line_respects_a_lease(tmp_path, provider, request):
+    setup, root = Setup(provider, request), tmp_path / "root"
+    root.mkdir()
+    program = setup.program(tmp_path, type="localfs", local_dir=str(root))
+    commands = [("write", f"{D}/f"), ("cp", "/local/a/free", f"{D}/g"), ("rm", f"{D}/f"), ("mv", D, "/local/a/e")]
+    with setup.peer("localfs", local_dir=str(root)) as peer:
+        for path in (f"{D}/f", "/local/a/free"):
+            peer.write(path, b"old")
+        lease = peer.acquire(D, "tree")
+        for command in [*commands, ("rm", "-r", D)]:
+            done = run(*program, *command)
+            assert done.returncode != 0 and "lock acquire timed out" in done.stderr, (command, done.stderr)
+        assert peer.read(f"{D}/f") == b"old"
+        assert run(*program, "write", "/local/a/free").returncode == 0
+        peer.release(lease)
+        for command in commands:
+            done = run(*program, *command)
+            assert done.returncode == 0, (command, done.stderr)
+        assert peer.read("/local/a/e/g") == b"new"
+        assert not peer.is_locked("/local/a/e/g"), "no lock file moved with the directory"
+        assert run(*program, "rm", "-r", "/local/a/e").returncode == 0
+        assert not list(root.rglob("*ovlock*"))
+
+
+@PROVIDERS
+def test_server_respects_a_lease(provider, request):
+    setup = Setup(provider, request)
+    locks = f"    pathlock: {json.dumps(setup.pathlock)}\n"
+    with Server(cache=json.dumps(setup.cache), mounts=locks) as server:
+        assert not server.refusal
+        with setup.peer("localfs", local_dir=str(server.data)) as peer:
+            peer.write(f"{D}/f", b"old")
+            lease = peer.acquire(f"{D}/f", "exact")
+            assert server.ask("PUT", f"/api/v1/files?path={D}/f", b"new")[0] == 409
+            assert server.ask("DELETE", f"/api/v1/files?path={D}&recursive=true")[0] == 409
+            assert peer.read(f"{D}/f") == b"old"
+            peer.release(lease)
+            assert server.ask("PUT", f"/api/v1/files?path={D}/f", b"new")[0] == 200
+            assert peer.read(f"{D}/f") == b"new"
+            peer.release(peer.acquire(D, "tree"))
+
+
+def test_lease_respects_a_write_in_progress(tmp_path, request):
+    """The write has its lock in Redis and then waits for a database that the test keeps busy."""
+    setup, database = Setup("cache", request), tmp_path / "tree.db"
+    mount = f"      - {{path: /sql, type: sqlfs, sql: {{db_path: {database}, busy_timeout_ms: 60000}}}}\n"
+    with Server(cache=json.dumps(setup.cache), mounts=f"{mount}    pathlock: {json.dumps(setup.pathlock)}\n") as server:
+        assert not server.refusal
+        with setup.peer("memfs") as peer, contextlib.closing(sqlite3.connect(database)) as blocker, \
+                contextlib.closing(server.connection()) as connection:
+            blocker.execute("BEGIN IMMEDIATE")
+            connection.request("PUT", "/api/v1/files?path=/sql/f", body=b"new")
+            assert wait_until(lambda: peer.is_locked("/sql/f"))
+            with pytest.raises(Refused, match="^LockAcquisitionError"):
+                peer.acquire("/sql/f", "exact")
+            blocker.rollback()
+            assert connection.getresponse().status == 200
+            peer.release(peer.acquire("/sql/f", "exact"))
+
+
+def test_lease_respects_the_lock_file_of_a_removal(tmp_path, request):
+    """The command is suspended while it holds its lock. If it finishes first, the test tries again."""
+    setup, root = Setup("filesystem", request), tmp_path / "root"
+    root.mkdir()
+    program = setup.program(tmp_path, type="localfs", local_dir=str(root))
+    with setup.peer("localfs", local_dir=str(root)) as peer:
+        for _ in range(20):
+            (root / "a/d").mkdir(parents=True)
+            for number in range(3000):
+                (root / "a/d" / str(number)).touch()
+            with subprocess.Popen([*program, "rm", "-r", D]) as removal:
+                while removal.poll() is None and not list((root / "a").glob(".exact.ovlock.d.*")):
+                    pass
+                removal.send_signal(signal.SIGSTOP)
+                try:
+                    peer.release(peer.acquire(f"{D}/0", "exact"))
+                    excluded = False
+                except Refused as error:
+                    assert "lock acquire timed out" in str(error)
+                    excluded = True
+                finally:
+                    removal.send_signal(signal.SIGCONT)
+            assert removal.returncode == 0
+            if excluded:
+                return
+            shutil.rmtree(root / "a")
+    pytest.fail("the removal never excluded the lease")
+
+
+@pytest.mark.parametrize("pathlock", [{}, {"provider": "filesystem"}, {"provider": "cache"}, {"provider": "memory"}],
+                         ids=["default", "filesystem", "cache", "memory"])
+def test_ov_conf_without_a_provider_causes_a_warning(tmp_path, pathlock):
+    (tmp_path / "viking").mkdir()
+    conf = tmp_path / "ov.conf"
+    conf.write_text(json.dumps({"cache": {"provider": "redis"},
+                                "storage": {"workspace": str(tmp_path), "agfs": {"pathlock": pathlock}}}))
+    done = run(BUILD / "ragfs", "-c", conf, "config", "check")
+    assert done.returncode == 0, done.stderr
+    assert ("does not wait for OpenViking's locks" in done.stderr) == (not pathlock)
