@@ -1,8 +1,8 @@
-// Mooncake and openYuanrong as providers, beside their own clients called directly: hit, miss, put, erase, get_many.
+// Latency of the Mooncake and openYuanrong providers against their native clients: hit, miss, put, erase, get_many.
 //
-// Each engine's own client runs in a program of its own and is asked for a figure in turn with ours. Mooncake's has a
-// store of its own, so that both sides own the segment that they use. RAGFS_BENCH_ONLY=mooncake.get_many64: only the
-// figures whose names begin so.
+// Each native client runs in a separate program, and its measurements alternate with ours. Mooncake's native client
+// gets a separate store, so that each side owns the segment that it uses. RAGFS_BENCH_ONLY=mooncake.get_many64 runs
+// only the measurements with that name prefix.
 #include <fmt/format.h>
 #include <sched.h>
 #include <sys/stat.h>
@@ -14,13 +14,13 @@
 #include "bench/engine_calls.h"
 #include "bench/near_tier.h"
 #include "bench/support.h"
-#include "tests/support/temp_directories.h"
 #include "plugins/host/plugin.h"
 #include "ragfs/providers/plugin/engine_provider.h"
 #include "tests/plugins/engine_fixture.h"
 #include "tests/plugins/engine_packages.h"
 #include "tests/plugins/mooncake_cluster.h"
 #include "tests/plugins/yuanrong_worker.h"
+#include "tests/support/temp_directories.h"
 
 namespace ragfs::bench {
 namespace {
@@ -28,121 +28,121 @@ namespace {
 constexpr int kKeys = 64;
 constexpr uint64_t kSegmentBytes = uint64_t{512} << 20;
 
-[[noreturn]] void give_up(const std::string& why) {
+[[noreturn]] void die(const std::string& why) {
   fmt::print(stderr, "bench_engines: {}\n", why);
   std::exit(1);
 }
 Deadline soon() { return Deadline::in_ms(20'000); }
 
-// A program that measures an engine's own client when it is asked to.
-class Direct {
+// Drives a child program that measures an engine's native client.
+class NativeClient {
  public:
-  explicit Direct(const std::vector<std::string>& command) {
-    // popen() goes one way; the questions take the other by a named pipe.
-    if (::mkfifo((dir_ / "ask").c_str(), 0600) != 0) give_up("no named pipe");
+  explicit NativeClient(const std::vector<std::string>& command) {
+    // popen() carries the replies; requests go through a named pipe.
+    if (::mkfifo((dir_ / "requests").c_str(), 0600) != 0) die("cannot create a named pipe");
     std::string line;
     for (const std::string& word : command) line += "'" + word + "' ";
-    answers_ = ::popen((line + "< " + (dir_ / "ask")).c_str(), "r");
-    questions_ = std::fopen((dir_ / "ask").c_str(), "w");
+    replies_ = ::popen((line + "< " + (dir_ / "requests")).c_str(), "r");
+    requests_ = std::fopen((dir_ / "requests").c_str(), "w");
     char ready[16] = {};
-    if (answers_ == nullptr || questions_ == nullptr || std::fscanf(answers_, "%15s", ready) != 1) {
-      give_up(line + "does not start");
+    if (replies_ == nullptr || requests_ == nullptr || std::fscanf(replies_, "%15s", ready) != 1) {
+      die(line + "did not start");
     }
   }
-  ~Direct() {
-    std::fclose(questions_);
-    ::pclose(answers_);
+  ~NativeClient() {
+    std::fclose(requests_);
+    ::pclose(replies_);
   }
-  Direct(const Direct&) = delete;
-  Direct& operator=(const Direct&) = delete;
+  NativeClient(const NativeClient&) = delete;
+  NativeClient& operator=(const NativeClient&) = delete;
 
-  CallFigures measure(const std::string& op, size_t size, int threads, int64_t ms) {
-    fmt::print(questions_, "{} {} {} {}\n", op, size, threads, ms);
-    std::fflush(questions_);
-    CallFigures out;
-    if (std::fscanf(answers_, "%lf %lf", &out.p50_us, &out.per_s) != 2) give_up("an engine's own client ended");
+  CallStats measure(const std::string& op, size_t size, int threads, int64_t ms) {
+    fmt::print(requests_, "{} {} {} {}\n", op, size, threads, ms);
+    std::fflush(requests_);
+    CallStats out;
+    if (std::fscanf(replies_, "%lf %lf", &out.p50_us, &out.per_s) != 2) die("the native client exited");
     return out;
   }
 
  private:
   redis_test::TempDir dir_;
-  FILE* answers_ = nullptr;
-  FILE* questions_ = nullptr;
+  FILE* replies_ = nullptr;
+  FILE* requests_ = nullptr;
 };
 
-class Ours {
+class ProviderClient {
  public:
-  explicit Ours(engine::EngineConfig config) {
-    config.arena_bytes = uint64_t{256} << 20;  // for 64 values of 1 MiB at once
+  explicit ProviderClient(engine::EngineConfig config) {
+    config.arena_bytes = uint64_t{256} << 20;  // room for 64 values of 1 MiB
     auto made = engine::EngineProvider::create(std::move(config));
-    if (!made) give_up(made.error().text());
+    if (!made) die(made.error().text());
     provider_ = *std::move(made);
-    if (auto up = provider_->health(soon()); !up) give_up(up.error().text());
+    if (auto up = provider_->health(soon()); !up) die(up.error().text());
   }
-  ~Ours() { (void)provider_->close(soon()); }
-  Ours(const Ours&) = delete;
-  Ours& operator=(const Ours&) = delete;
+  ~ProviderClient() { (void)provider_->close(soon()); }
+  ProviderClient(const ProviderClient&) = delete;
+  ProviderClient& operator=(const ProviderClient&) = delete;
   const std::shared_ptr<CacheProvider>& provider() const { return provider_; }
 
-  CallFigures measure(const std::string& op, size_t size, int threads, int64_t ms) {
+  CallStats measure(const std::string& op, size_t size, int threads, int64_t ms) {
     const std::string value(size, 'v');
     std::vector<CacheKey> keys;
-    std::vector<CacheKey> none;
+    std::vector<CacheKey> absent;
     for (int k = 0; k < kKeys; ++k) {
       keys.emplace_back(fmt::format("k{}:{}", size, k));
-      none.emplace_back(fmt::format("none:{}", k));
-      if (op.starts_with("get") && !provider_->put(keys.back(), {"", value}, {}, soon())) give_up("a put failed");
+      absent.emplace_back(fmt::format("none:{}", k));
+      if (op.starts_with("get") && !provider_->put(keys.back(), {"", value}, {}, soon())) die("a put failed");
     }
     return measure_calls(threads, ms, [&](int i) {
       const auto at = static_cast<size_t>(i % kKeys);
-      if (op == "put") return must(op, provider_->put(keys[at], {"", value}, {}, soon()));
-      if (op == "erase") return must(op, provider_->erase(none[at], soon()));
-      if (op == "miss") return must(op, provider_->get(none[at], soon()));
-      if (op == "get") return must_hit(provider_->get(keys[at], soon()));
-      for (const GetResult& got : provider_->get_many(keys, soon())) must_hit(got);
+      if (op == "put") return require_ok(op, provider_->put(keys[at], {"", value}, {}, soon()));
+      if (op == "erase") return require_ok(op, provider_->erase(absent[at], soon()));
+      if (op == "miss") return require_ok(op, provider_->get(absent[at], soon()));
+      if (op == "get") return require_hit(provider_->get(keys[at], soon()));
+      for (const GetResult& got : provider_->get_many(keys, soon())) require_hit(got);
     });
   }
 
  private:
-  static void must(const std::string& op, const auto& result) {
-    if (!result) give_up(op + " failed: " + result.error().text());
+  static void require_ok(const std::string& op, const auto& result) {
+    if (!result) die(op + " failed: " + result.error().text());
   }
-  static void must_hit(const GetResult& got) {
-    must("get", got);
-    if (!got->has_value()) give_up("what was put is not there");
+  static void require_hit(const GetResult& got) {
+    require_ok("get", got);
+    if (!got->has_value()) die("a stored key is missing");
   }
 
   std::shared_ptr<CacheProvider> provider_;
 };
 
-// The plug-in that is an engine by itself, called as a host calls it: what is left is the way there.
+// Calls the example plugin directly. It has no network, so the comparison shows only the provider's overhead.
 class ExampleCalls {
  public:
   ExampleCalls() {
     auto opened = engine::Plugin::open(built_program("libragfs_engine_example.so"), {});
-    if (!opened) give_up(opened.error().text());
+    if (!opened) die(opened.error().text());
     plugin_ = *std::move(opened);
   }
 
-  CallFigures measure(const std::string& op, size_t size, int threads, int64_t ms) {
+  CallStats measure(const std::string& op, size_t size, int threads, int64_t ms) {
     const std::string value(size, 'v');
     std::vector<std::string> keys;
     for (int k = 0; k < kKeys; ++k) keys.push_back(fmt::format("k{}:{}", size, k));
-    for (const std::string& key : keys) ask(engine::Op::put, std::span(&key, 1), value);
-    const std::string none = "none";
+    for (const std::string& key : keys) call(engine::Op::put, std::span(&key, 1), value);
+    const std::string absent = "none";
     return measure_calls(threads, ms, [&](int i) {
       const std::span<const std::string> one(&keys[static_cast<size_t>(i % kKeys)], 1);
-      if (op == "put") return ask(engine::Op::put, one, value);
-      if (op == "erase") return ask(engine::Op::erase, std::span(&none, 1), "");
-      if (op == "miss") return ask(engine::Op::get, std::span(&none, 1), value);
-      ask(engine::Op::get, op == "get" ? one : std::span<const std::string>(keys), value);
+      if (op == "put") return call(engine::Op::put, one, value);
+      if (op == "erase") return call(engine::Op::erase, std::span(&absent, 1), "");
+      if (op == "miss") return call(engine::Op::get, std::span(&absent, 1), value);
+      call(engine::Op::get, op == "get" ? one : std::span<const std::string>(keys), value);
     });
   }
 
  private:
-  void ask(engine::Op op, std::span<const std::string> keys, std::string_view value) {
+  void call(engine::Op op, std::span<const std::string> keys, std::string_view value) {
     std::vector<ragfs_engine_v1_item> items;
-    std::vector<std::string> values;  // of the caller's own
+    std::vector<std::string> values;  // buffers for gets
     for (const std::string& key : keys) {
       ragfs_engine_v1_item item{};
       item.key = key.data();
@@ -163,9 +163,9 @@ class ExampleCalls {
   std::unique_ptr<engine::Plugin> plugin_;
 };
 
-struct Side {
+struct Contender {
   std::string name;
-  std::function<CallFigures(const std::string& op, size_t size, int threads, int64_t ms)> measure;
+  std::function<CallStats(const std::string& op, size_t size, int threads, int64_t ms)> measure;
 };
 
 struct Case {
@@ -174,7 +174,7 @@ struct Case {
   int threads;
 };
 
-bool chosen(std::string_view name) {
+bool is_selected(std::string_view name) {
   const char* const only = std::getenv("RAGFS_BENCH_ONLY");
   return only == nullptr || name.starts_with(only) || std::string_view(only).starts_with(name);
 }
@@ -189,52 +189,53 @@ std::vector<Case> cases(bool quick) {
   return out;
 }
 
-// Median of b - a over pairs that ran next to each other.
-double more(const std::vector<double>& a, const std::vector<double>& b) {
+// The median of b[i] - a[i]. The two samples of a pair were measured back to back.
+double median_difference(const std::vector<double>& a, const std::vector<double>& b) {
   std::vector<double> out;
   for (size_t i = 0; i < a.size(); ++i) out.push_back(b[i] - a[i]);
   return median(out);
 }
 
-// The first side is the engine's own client; each other one is compared with it, in pairs that ran next to each other.
-void compare(Report& report, const std::string& engine, std::vector<Side>& sides, const Options& options) {
+// Compares each contender with the first one, the native client. The order alternates between passes.
+void compare(Report& report, const std::string& engine, std::vector<Contender>& contenders, const Options& options) {
   const int64_t ms = options.quick ? 100 : 200;
   for (const Case& one : cases(options.quick)) {
     const std::string name =
         fmt::format("{}.{}{}_{}k", engine, one.op, one.op == "get_many" ? "64" : "", one.size >> 10);
-    if (!chosen(name)) continue;
-    const bool has_a_goal = one.size == 4096 && one.op.starts_with("get");
-    const int passes = options.quick ? 3 : has_a_goal ? 15 : 5;
-    std::vector<std::vector<CallFigures>> figures(sides.size());
+    if (!is_selected(name)) continue;
+    const bool has_target = one.size == 4096 && one.op.starts_with("get");
+    const int passes = options.quick ? 3 : has_target ? 15 : 5;
+    std::vector<std::vector<CallStats>> stats(contenders.size());
     for (int pass = 0; pass < passes; ++pass) {
-      for (size_t i = 0; i < sides.size(); ++i) {
-        const size_t at = pass % 2 == 0 ? i : sides.size() - 1 - i;
-        figures[at].push_back(sides[at].measure(one.op, one.size, one.threads, ms));
+      for (size_t i = 0; i < contenders.size(); ++i) {
+        const size_t at = pass % 2 == 0 ? i : contenders.size() - 1 - i;
+        stats[at].push_back(contenders[at].measure(one.op, one.size, one.threads, ms));
       }
     }
-    const auto column = [&](size_t side) {
+    const auto column = [&](size_t contender) {
       std::vector<double> out;
-      for (const CallFigures& at : figures[side]) out.push_back(one.threads == 1 ? at.p50_us : at.per_s);
+      for (const CallStats& at : stats[contender]) out.push_back(one.threads == 1 ? at.p50_us : at.per_s);
       return out;
     };
     const std::string unit = one.threads == 1 ? "us" : fmt::format("per_s_{}", one.threads);
-    for (size_t i = 0; i < sides.size(); ++i) {
-      report.add(fmt::format("{}_{}_{}", name, sides[i].name, unit), median(column(i)));
+    for (size_t i = 0; i < contenders.size(); ++i) {
+      report.add(fmt::format("{}_{}_{}", name, contenders[i].name, unit), median(column(i)));
     }
     if (one.op == "get_many" && one.size == 4096) {
       report.add(engine + ".get_many64_ratio", median_ratio(column(0), column(1)));
     }
-    for (size_t i = 1; i < sides.size(); ++i) {
-      report.add(fmt::format("{}_{}_ratio{}", name, sides[i].name, one.threads == 1 ? "" : "_16"),
+    for (size_t i = 1; i < contenders.size(); ++i) {
+      report.add(fmt::format("{}_{}_ratio{}", name, contenders[i].name, one.threads == 1 ? "" : "_16"),
                  median_ratio(column(0), column(i)));
-      if (one.threads == 1) report.add(fmt::format("{}_{}_more_us", name, sides[i].name), more(column(0), column(i)));
+      if (one.threads == 1)
+        report.add(fmt::format("{}_{}_more_us", name, contenders[i].name), median_difference(column(0), column(i)));
     }
   }
 }
 
-// What packing 64 small files into one object would save beside get_many of 64 objects.
-void measure_blobs(Report& report, const std::string& engine, Ours& ours, const Options& options) {
-  if (!chosen(engine + ".blob")) return;
+// Compares get_many of 64 small objects with one get of a blob that packs all 64.
+void measure_blobs(Report& report, const std::string& engine, ProviderClient& ours, const Options& options) {
+  if (!is_selected(engine + ".blob")) return;
   const int64_t ms = options.quick ? 200 : 500;
   for (const size_t size : {size_t{400}, size_t{1'000}, size_t{4'096}}) {
     const double many_us = ours.measure("get_many", size, 1, ms).p50_us;
@@ -245,56 +246,60 @@ void measure_blobs(Report& report, const std::string& engine, Ours& ours, const 
   }
 }
 
-Side side_of(std::string name, auto& measured) {
+Contender make_contender(std::string name, auto& measured) {
   return {std::move(name), [&measured](const std::string& op, size_t size, int threads, int64_t ms) {
             return measured.measure(op, size, threads, ms);
           }};
 }
 
 void run_mooncake(Report& report, const Options& options) {
-  const engine_test::MooncakeCluster theirs;
+  const engine_test::MooncakeCluster native_cluster;
   const engine_test::MooncakeCluster cluster;
-  Direct direct(theirs.inside({engine_test::engine_python(), source_file("bench/peers/mooncake_calls.py"),
-                               "127.0.0.1:50051", std::to_string(kSegmentBytes)}));
-  Ours ours(cluster.config(kSegmentBytes));
-  std::vector<Side> sides = {side_of("direct", direct), side_of("ours", ours)};
-  compare(report, "mooncake", sides, options);
+  NativeClient direct(native_cluster.inside({engine_test::engine_python(), source_file("bench/peers/mooncake_calls.py"),
+                                             "127.0.0.1:50051", std::to_string(kSegmentBytes)}));
+  ProviderClient ours(cluster.config(kSegmentBytes));
+  std::vector<Contender> contenders = {make_contender("direct", direct), make_contender("ours", ours)};
+  compare(report, "mooncake", contenders, options);
   measure_blobs(report, "mooncake", ours, options);
-  if (chosen("mooncake.near")) measure_near(report, "mooncake.", ours.provider(), 5, options.quick ? 100'000 : 500'000);
+  if (is_selected("mooncake.near"))
+    measure_near(report, "mooncake.", ours.provider(), 5, options.quick ? 100'000 : 500'000);
 }
 
 void run_yuanrong(Report& report, const Options& options) {
   const engine_test::YuanrongWorker worker({.memory_mb = 1'024});
-  Direct direct({built_program("bench/yuanrong_calls"), "127.0.0.1", std::to_string(worker.port())});
-  Ours ours(worker.config(false));
-  Ours in_process(worker.config(true));
-  std::vector<Side> sides = {side_of("direct", direct), side_of("ours", ours), side_of("in_process", in_process)};
-  compare(report, "yuanrong", sides, options);
+  NativeClient direct({built_program("bench/yuanrong_calls"), "127.0.0.1", std::to_string(worker.port())});
+  ProviderClient ours(worker.config(false));
+  ProviderClient in_process(worker.config(true));
+  std::vector<Contender> contenders = {make_contender("direct", direct), make_contender("ours", ours),
+                                       make_contender("in_process", in_process)};
+  compare(report, "yuanrong", contenders, options);
   measure_blobs(report, "yuanrong", ours, options);
-  if (chosen("yuanrong.near")) measure_near(report, "yuanrong.", ours.provider(), 5, options.quick ? 100'000 : 500'000);
+  if (is_selected("yuanrong.near"))
+    measure_near(report, "yuanrong.", ours.provider(), 5, options.quick ? 100'000 : 500'000);
 }
 
 void run_example(Report& report, const Options& options) {
   const engine_test::ExampleEngine engine;
   ExampleCalls direct;
-  Ours ours(engine.config(false));
-  Ours in_process(engine.config(true));
-  std::vector<Side> sides = {side_of("direct", direct), side_of("ours", ours), side_of("in_process", in_process)};
-  compare(report, "example", sides, options);
+  ProviderClient ours(engine.config(false));
+  ProviderClient in_process(engine.config(true));
+  std::vector<Contender> contenders = {make_contender("direct", direct), make_contender("ours", ours),
+                                       make_contender("in_process", in_process)};
+  compare(report, "example", contenders, options);
 }
 
 int run(int argc, char** argv) {
-  cpu_set_t all;  // for the engines too, which inherit it
+  cpu_set_t all;  // undo the pinning of start(); the engines inherit the affinity
   (void)::sched_getaffinity(0, sizeof all, &all);
   const Options options = start(argc, argv);
   (void)::sched_setaffinity(0, sizeof all, &all);
   Report report("engines");
-  if (chosen("example")) run_example(report, options);
-  if (chosen("mooncake")) run_mooncake(report, options);
-  if (chosen("yuanrong")) run_yuanrong(report, options);  // its client leaves threads behind
+  if (is_selected("example")) run_example(report, options);
+  if (is_selected("mooncake")) run_mooncake(report, options);
+  if (is_selected("yuanrong")) run_yuanrong(report, options);  // last, because its SDK leaves threads running
   report.print();
   std::fflush(stdout);
-  std::_Exit(0);  // threads of an engine's client in this process would go on
+  std::_Exit(0);  // do not run destructors while SDK threads are running
 }
 
 }  // namespace

@@ -1,6 +1,6 @@
-// EngineCalls: what bench_engines measures of a side: one kind of call, repeated by some threads for a while.
+// The measurement loop shared by bench_engines and yuanrong_calls: several threads repeat one call for a fixed time.
 //
-// For: bench_engines and the program that calls openYuanrong's own client. Thread-safety: measure() is called by one.
+// Thread safety: call measure_calls() from one thread.
 #pragma once
 
 #include <algorithm>
@@ -12,35 +12,35 @@
 
 namespace ragfs::bench {
 
-struct CallFigures {
+struct CallStats {
   double p50_us = 0;
   double per_s = 0;
 };
 
-// `call` is given the number of the call; those of a thread follow on each other.
-inline CallFigures measure_calls(int threads, int64_t ms, const std::function<void(int)>& call) {
+// `call` receives a counter that increases by one on each thread.
+inline CallStats measure_calls(int threads, int64_t ms, const std::function<void(int)>& call) {
   using Clock = std::chrono::steady_clock;
-  std::vector<std::vector<double>> of_threads(static_cast<size_t>(threads));
+  std::vector<std::vector<double>> per_thread(static_cast<size_t>(threads));
   {
     std::vector<std::jthread> all;
     all.reserve(static_cast<size_t>(threads));
     for (int t = 0; t < threads; ++t) {
       all.emplace_back([&, t] {
-        std::vector<double>& mine = of_threads[static_cast<size_t>(t)];
+        std::vector<double>& samples = per_thread[static_cast<size_t>(t)];
         const auto until = Clock::now() + std::chrono::milliseconds(ms);
         for (int i = t * 7; Clock::now() < until; ++i) {
           const auto began = Clock::now();
           call(i);
-          mine.push_back(std::chrono::duration<double, std::micro>(Clock::now() - began).count());
+          samples.push_back(std::chrono::duration<double, std::micro>(Clock::now() - began).count());
         }
       });
     }
   }
-  std::vector<double> took_us;
-  for (const auto& some : of_threads) took_us.insert(took_us.end(), some.begin(), some.end());
-  const auto middle = took_us.begin() + static_cast<ptrdiff_t>(took_us.size() / 2);
-  std::nth_element(took_us.begin(), middle, took_us.end());
-  return {*middle, static_cast<double>(took_us.size()) * 1000 / static_cast<double>(ms)};
+  std::vector<double> latencies_us;
+  for (const auto& samples : per_thread) latencies_us.insert(latencies_us.end(), samples.begin(), samples.end());
+  const auto middle = latencies_us.begin() + static_cast<ptrdiff_t>(latencies_us.size() / 2);
+  std::nth_element(latencies_us.begin(), middle, latencies_us.end());
+  return {*middle, static_cast<double>(latencies_us.size()) * 1000 / static_cast<double>(ms)};
 }
 
 }  // namespace ragfs::bench

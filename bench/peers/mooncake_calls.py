@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
-# Mooncake's own client, called directly, for bench_engines: what one call takes beside ours.
-"""Reads lines "OP SIZE THREADS MS" (OP: get, miss, put, erase, get_many), and answers each with the median of a call in
-microseconds and calls a second. Arguments: the master's address and bytes of the segment."""
+"""Measures Mooncake's native client for bench_engines. Arguments: the master's address and the segment size in bytes.
+
+Reads lines "OP SIZE THREADS MS", where OP is get, miss, put, erase or get_many. For each line, prints the median
+latency in microseconds and the calls per second.
+"""
 
 import ctypes
 import sys
@@ -13,7 +15,7 @@ import mooncake.store
 KEYS = 64
 
 
-class Side:
+class NativeClient:
     def __init__(self, master: str, segment_bytes: int):
         self.store = mooncake.store.MooncakeDistributedStore()
         if self.store.setup("127.0.0.1", "P2PHANDSHAKE", segment_bytes, 0, "tcp", "", master) != 0:
@@ -27,14 +29,14 @@ class Side:
             self.store.upsert_from(f"k{size}:{i}", self.at, size)
 
     def call(self, op: str, size: int, i: int) -> None:
-        place = self.at + (i % KEYS << 20)
+        address = self.at + (i % KEYS << 20)
         if op == "get":
-            assert self.store.get_into(f"k{size}:{i % KEYS}", place, size) == size
-            ctypes.string_at(place, size)  # as a caller wants it: bytes of his own
+            assert self.store.get_into(f"k{size}:{i % KEYS}", address, size) == size
+            ctypes.string_at(address, size)  # copy the value out, as the provider does
         elif op == "miss":
-            self.store.get_into(f"none:{i % KEYS}", place, size)
+            self.store.get_into(f"none:{i % KEYS}", address, size)
         elif op == "put":
-            assert self.store.upsert_from(f"k{size}:{i % KEYS}", place, size) == 0
+            assert self.store.upsert_from(f"k{size}:{i % KEYS}", address, size) == 0
         elif op == "erase":
             self.store.remove(f"none:{i % KEYS}", True)
         else:
@@ -44,34 +46,34 @@ class Side:
             [ctypes.string_at(self.at + (k << 20), size) for k in range(KEYS)]
 
     def measure(self, op: str, size: int, threads: int, ms: int) -> str:
-        took: list[float] = []
+        latencies: list[float] = []
 
         def work(first: int) -> None:
-            mine, i, until = [], first, time.perf_counter() + ms / 1000
+            samples, i, until = [], first, time.perf_counter() + ms / 1000
             while time.perf_counter() < until:
                 began = time.perf_counter()
                 self.call(op, size, i)
-                mine.append(time.perf_counter() - began)
+                samples.append(time.perf_counter() - began)
                 i += 1
-            took.extend(mine)
+            latencies.extend(samples)
 
         all_threads = [threading.Thread(target=work, args=(t * 7,)) for t in range(threads)]
         for one in all_threads:
             one.start()
         for one in all_threads:
             one.join()
-        took.sort()
+        latencies.sort()
         return f"{took[len(took) // 2] * 1e6:.1f} {len(took) * 1000 / ms:.0f}"
 
 
 def main() -> int:
-    side = Side(sys.argv[1], int(sys.argv[2]))
+    client = NativeClient(sys.argv[1], int(sys.argv[2]))
     print("ready", flush=True)
     for line in sys.stdin:
         op, size, threads, ms = line.split()
         if op in ("get", "get_many"):
-            side.fill(int(size))
-        print(side.measure(op, int(size), int(threads), int(ms)), flush=True)
+            client.fill(int(size))
+        print(client.measure(op, int(size), int(threads), int(ms)), flush=True)
     return 0
 
 

@@ -1,7 +1,7 @@
-"""Mooncake Store's disk tier: fills it, then reads what only the disk has. bench/run disk_peers runs it beside ours.
+"""Fills Mooncake Store's disk tier, then reads objects that are only on disk. Run by `bench/run disk_peers`.
 
-Usage: mooncake_disk.py DIR VALUE_BYTES OBJECTS READS; the last line is one JSON object. Its client listens on every
-address of the machine, so all of it runs in a network namespace of its own, as root.
+Usage: mooncake_disk.py DIR VALUE_BYTES OBJECTS READS. The last line of output is a JSON object. Mooncake's client
+listens on all addresses, so the script enters a private network namespace, which needs root.
 """
 
 import ctypes
@@ -17,8 +17,8 @@ import urllib.request
 from pathlib import Path
 
 SEGMENT_BYTES = 64 << 20
-RPC_PORT, METRICS_PORT = 51051, 59003  # its own namespace: nobody else is there
-FULL = -200  # its segment has no room until an eviction is done
+RPC_PORT, METRICS_PORT = 51051, 59003  # always free in the private namespace
+FULL = -200  # the segment is full until an eviction completes
 DEADLINE_S = 120
 INSIDE = "RAGFS_BENCH_NAMESPACE"
 
@@ -35,7 +35,7 @@ def start_master(package: Path) -> subprocess.Popen:
             return master
         except OSError:
             time.sleep(0.05)
-    raise RuntimeError("its master does not answer")
+    raise RuntimeError("the Mooncake master did not start")
 
 
 def drop_page_cache(directory: Path) -> None:
@@ -64,7 +64,7 @@ def main() -> None:
         code = store.setup("127.0.0.1", "P2PHANDSHAKE", SEGMENT_BYTES, 16 << 20, "tcp", "", f"127.0.0.1:{RPC_PORT}",
                            enable_ssd_offload=True, ssd_offload_path=str(directory))
         if code != 0:
-            raise RuntimeError(f"setup answered {code}")
+            raise RuntimeError(f"setup returned {code}")
         buffer = ctypes.create_string_buffer(b"v" * value_bytes, value_bytes)
         address = ctypes.addressof(buffer)
         store.register_buffer(address, value_bytes)
@@ -74,15 +74,15 @@ def main() -> None:
         for key in keys:
             while (code := store.put_from(key, address, value_bytes)) == FULL:
                 if time.monotonic() > began + DEADLINE_S:
-                    raise RuntimeError("its segment stays full")
+                    raise RuntimeError("the segment is still full")
                 time.sleep(0.02)
             if code != 0:
-                raise RuntimeError(f"a put answered {code}")
+                raise RuntimeError(f"put returned {code}")
         fill_s = time.monotonic() - began
-        time.sleep(3)  # two of its heartbeats: what is queued is written
+        time.sleep(3)  # at least two heartbeats, so that queued objects are written
         drop_page_cache(directory)
 
-        # The newest objects are in memory still.
+        # Skip the newest objects, which are still in memory.
         old = keys[:max(len(keys) - 2 * SEGMENT_BYTES // value_bytes, len(keys) // 4)]
         wanted = random.Random(7).sample(old, min(reads, len(old)))
         times = []
@@ -100,7 +100,7 @@ def main() -> None:
     finally:
         master.send_signal(signal.SIGTERM)
         master.wait(20)
-    os._exit(0)  # its close takes seconds
+    os._exit(0)  # closing the client takes seconds
 
 
 if __name__ == "__main__":

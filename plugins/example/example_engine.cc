@@ -1,7 +1,7 @@
-// The example of an engine plug-in (include/ragfs/ragfs_engine_v1.h): values in this process's own memory.
+// A complete example of an engine plugin (include/ragfs/ragfs_engine_v1.h). It stores values in its own memory.
 //
-// Whole, and as simple as one can be: a map under a mutex, the oldest values go when it is full. A plug-in for an
-// engine elsewhere has the same functions; each must end by its timeout. Options: capacity_bytes.
+// The store is a map behind a mutex, with FIFO eviction. A plugin for a remote engine has the same functions, but must
+// also respect their timeouts. The only option is capacity_bytes.
 #include <charconv>
 #include <chrono>
 #include <cstring>
@@ -19,22 +19,22 @@ struct ragfs_engine_v1_handle {
   struct Value {
     std::string bytes;
     Clock::time_point expires_at;
-    std::list<std::string>::iterator place;  // in `order`
+    std::list<std::string>::iterator position;  // in `order`
   };
   const uint64_t capacity_bytes;
   const std::string incarnation;
   std::mutex mutex;
   std::unordered_map<std::string, Value> values;
-  std::list<std::string> order;  // the oldest first
+  std::list<std::string> order;  // keys, oldest first
   uint64_t used_bytes = 0;
 
-  // So small that the values of one put_if_absent_tx never evict each other.
+  // Small enough that the values of one put_if_absent_tx never evict each other.
   uint64_t max_value_bytes() const { return capacity_bytes / 16; }
   void erase(const std::string& key) {
     const auto found = values.find(key);
     if (found == values.end()) return;
     used_bytes -= found->second.bytes.size();
-    order.erase(found->second.place);
+    order.erase(found->second.position);
     values.erase(found);
   }
   int32_t put(const ragfs_engine_v1_item& item) {
@@ -42,10 +42,10 @@ struct ragfs_engine_v1_handle {
     const std::string key(item.key, item.key_size);
     erase(key);
     while (used_bytes + item.size > capacity_bytes) erase(std::string(order.front()));
-    const auto place = order.insert(order.end(), key);
+    const auto position = order.insert(order.end(), key);
     const auto expires_at =
         item.ttl_ms > 0 ? Clock::now() + std::chrono::milliseconds(item.ttl_ms) : Clock::time_point::max();
-    values.emplace(key, Value{std::string(static_cast<const char*>(item.data), item.size), expires_at, place});
+    values.emplace(key, Value{std::string(static_cast<const char*>(item.data), item.size), expires_at, position});
     used_bytes += item.size;
     return RAGFS_ENGINE_OK;
   }
@@ -70,10 +70,10 @@ using Handle = ragfs_engine_v1_handle;
 using Item = ragfs_engine_v1_item;
 constexpr uint64_t kDefaultCapacity = 256ULL << 20;
 constexpr uint64_t kMinCapacity = 1ULL << 20;
-constexpr uint32_t kMaxAtOnce = 256;
-constexpr uint32_t kMaxInTx = 8;
+constexpr uint32_t kMaxBatchKeys = 256;
+constexpr uint32_t kMaxTransactionKeys = 8;
 
-void say(std::string_view text, char* out, size_t out_size) {
+void copy_string(std::string_view text, char* out, size_t out_size) {
   if (out_size == 0) return;
   const size_t size = text.size() < out_size - 1 ? text.size() : out_size - 1;
   std::memcpy(out, text.data(), size);
@@ -88,13 +88,13 @@ int32_t create(const ragfs_engine_v1_option* options, size_t count, Handle** out
       const std::string_view text = options[i].value;
       const auto parsed = std::from_chars(text.data(), text.data() + text.size(), capacity_bytes);
       if (parsed.ec != std::errc() || parsed.ptr != text.data() + text.size() || capacity_bytes < kMinCapacity) {
-        say("option capacity_bytes: " + std::string(text) + " is not allowed; it must be a number of at least " +
-                std::to_string(kMinCapacity),
-            error, error_size);
+        copy_string("option capacity_bytes: " + std::string(text) + " is invalid; expected a number of at least " +
+                        std::to_string(kMinCapacity),
+                    error, error_size);
         return RAGFS_ENGINE_INVALID_ARGUMENT;
       }
     } else {
-      say(std::string("option ") + options[i].name + ": is not known; there is capacity_bytes", error, error_size);
+      copy_string(std::string("option ") + options[i].name + ": unknown option; use capacity_bytes", error, error_size);
       return RAGFS_ENGINE_INVALID_ARGUMENT;
     }
   }
@@ -107,14 +107,14 @@ void destroy(Handle* handle) { delete handle; }
 
 void abilities(Handle* handle, ragfs_engine_v1_abilities* out) {
   const uint32_t caller_size = out->struct_size;
-  ragfs_engine_v1_abilities can{};
-  can.struct_size = caller_size;
-  can.native_ttl = 1;
-  can.atomic_put = kMaxInTx;
-  can.whole_values = 1;
-  can.max_batch_keys = kMaxAtOnce;
-  can.max_value_bytes = handle->max_value_bytes();
-  std::memcpy(out, &can, caller_size < sizeof can ? caller_size : sizeof can);
+  ragfs_engine_v1_abilities reported{};
+  reported.struct_size = caller_size;
+  reported.native_ttl = 1;
+  reported.atomic_put = kMaxTransactionKeys;
+  reported.whole_values = 1;
+  reported.max_batch_keys = kMaxBatchKeys;
+  reported.max_value_bytes = handle->max_value_bytes();
+  std::memcpy(out, &reported, caller_size < sizeof reported ? caller_size : sizeof reported);
 }
 
 void get_many(Handle* handle, Item* items, size_t count, int64_t) {
@@ -149,11 +149,12 @@ int32_t put_if_absent_tx(Handle* handle, Item* items, size_t count, int64_t) {
 }
 
 int32_t health(Handle*, int64_t) { return RAGFS_ENGINE_OK; }
-void incarnation(Handle* handle, char* out, size_t out_size) { say(handle->incarnation, out, out_size); }
-void last_error(Handle*, char* out, size_t out_size) { say("", out, out_size); }
+void incarnation(Handle* handle, char* out, size_t out_size) { copy_string(handle->incarnation, out, out_size); }
+void last_error(Handle*, char* out, size_t out_size) { copy_string("", out, out_size); }
 int32_t warning(Handle*, uint32_t number, char* out, size_t out_size) {
   if (number > 0) return 0;
-  say("the example engine keeps values in the memory of its host alone; they go with it", out, out_size);
+  copy_string("the example engine keeps values in the memory of its host process and loses them when it exits", out,
+              out_size);
   return 1;
 }
 

@@ -7,14 +7,14 @@
 #include <cerrno>
 #include <thread>
 
-#include "ragfs/clock.h"
 #include "ragfs/base/hash.h"
+#include "ragfs/clock.h"
 
 namespace ragfs::engine {
 namespace {
 
 constexpr int64_t kSecondNs = 1'000'000'000;
-constexpr size_t kMaxFrames = 64;  // that one worker takes at once
+constexpr size_t kMaxFrames = 64;  // per worker and round
 
 }  // namespace
 
@@ -36,24 +36,24 @@ void HostServer::work() {
   while (!stopped_) {
     requests.clear();
     ++idle_;
-    const bool taken = take_frame(true, requests);
-    const bool last = --idle_ == 0;
-    if (!taken) break;
-    while (last && requests.size() < kMaxFrames && take_frame(false, requests)) {
+    const bool received = receive_frame(true, requests);
+    const bool last_idle = --idle_ == 0;
+    if (!received) break;
+    while (last_idle && requests.size() < kMaxFrames && receive_frame(false, requests)) {
     }
     if (!stopped_) handle(requests);
   }
   stop();
 }
 
-bool HostServer::take_frame(bool wait, std::vector<Request>& out) {
+bool HostServer::receive_frame(bool wait, std::vector<Request>& out) {
   thread_local std::array<char, sizeof(FrameHeader) + kMaxBodyBytes> packet;
-  ssize_t got = 0;
+  ssize_t size = 0;
   do {
-    got = ::recv(config_.socket_fd, packet.data(), packet.size(), wait ? 0 : MSG_DONTWAIT);
-  } while (got < 0 && errno == EINTR);
-  if (got <= 0) return false;
-  const auto frame = read_frame({packet.data(), static_cast<size_t>(got)});
+    size = ::recv(config_.socket_fd, packet.data(), packet.size(), wait ? 0 : MSG_DONTWAIT);
+  } while (size < 0 && errno == EINTR);
+  if (size <= 0) return false;
+  const auto frame = read_frame({packet.data(), static_cast<size_t>(size)});
   out.push_back({});
   if (frame) {
     out.back().header = frame->header;
@@ -65,7 +65,7 @@ bool HostServer::take_frame(bool wait, std::vector<Request>& out) {
     }
   }
   out.clear();
-  stop();  // a client that breaks the protocol is served no more
+  stop();  // protocol violation
   return false;
 }
 
@@ -109,11 +109,11 @@ void HostServer::handle_gets(std::vector<Request*>& gets) {
   }
   record_outcome(plugin_.call(Op::get, all, Deadline::in_ms(timeout_ms)));
   const std::string message = plugin_.last_error();
-  size_t at = 0;
+  size_t offset = 0;
   for (const Request* request : gets) {
     const size_t count = request->view.items.size();
-    answer(*request, RAGFS_ENGINE_OK, std::span(all).subspan(at, count), message);
-    at += count;
+    send_reply(*request, RAGFS_ENGINE_OK, std::span(all).subspan(offset, count), message);
+    offset += count;
   }
 }
 
@@ -141,46 +141,46 @@ void HostServer::handle_other(const Request& request) {
     case Op::ping: break;
     default: status = RAGFS_ENGINE_NOT_SUPPORTED; break;
   }
-  answer(request, status, items, message);
+  send_reply(request, status, items, message);
 }
 
 void HostServer::record_outcome(bool failed) {
   const uint64_t failures = failed ? ++failures_ : failures_.load();
   if (failures == failures_at_last_success_) return;
-  ++doubts_;
+  ++invalidations_;
   if (!failed) failures_at_last_success_ = failures;
 }
 
 uint64_t HostServer::incarnation() {
   const int64_t now_ns = Clock::system().monotonic_ns();
-  const uint64_t doubts = doubts_;
-  if (settled_doubts_ == doubts && now_ns - asked_at_ns_ <= kSecondNs) return incarnation_;
-  // Whoever doubts asks himself: nobody answers with the old one while another is still asking.
-  const uint64_t turn = ++turns_;
-  const uint64_t asked = hash64(plugin_.incarnation());
+  const uint64_t invalidations = invalidations_;
+  if (handled_invalidations_ == invalidations && now_ns - refreshed_at_ns_ <= kSecondNs) return incarnation_;
+  // Every caller queries the engine itself, so no reply carries the old incarnation while another thread refreshes it.
+  const uint64_t sequence = ++refresh_sequence_;
+  const uint64_t hash = hash64(plugin_.incarnation());
   const MutexLock lock(incarnation_mutex_);
-  if (turn < last_turn_) return asked;  // who began later knows better
-  last_turn_ = turn;
-  incarnation_ = asked;
-  asked_at_ns_ = now_ns;
-  settled_doubts_ = doubts;
-  return asked;
+  if (sequence < published_sequence_) return hash;  // a later refresh has already published its result
+  published_sequence_ = sequence;
+  incarnation_ = hash;
+  refreshed_at_ns_ = now_ns;
+  handled_invalidations_ = invalidations;
+  return hash;
 }
 
-void HostServer::answer(const Request& request, int32_t status, std::span<const ragfs_engine_v1_item> items,
-                        std::string_view message) {
+void HostServer::send_reply(const Request& request, int32_t status, std::span<const ragfs_engine_v1_item> items,
+                            std::string_view message) {
   std::vector<WireResult> results;
   results.reserve(items.size());
   for (const ragfs_engine_v1_item& item : items) {
     results.push_back({item.status, static_cast<uint32_t>(item.size), item.engine_code, 0});
   }
   FrameHeader header;
-  header.op = request.header.op | kAnswerBit;
+  header.op = request.header.op | kReplyBit;
   header.id = request.header.id;
   header.incarnation = incarnation();
   header.count = static_cast<uint32_t>(results.size());
   header.status = status;
-  const std::string frame = make_frame(header, answer_body(results, message));
+  const std::string frame = make_frame(header, reply_body(results, message));
   ssize_t sent = 0;
   do {
     sent = ::send(config_.socket_fd, frame.data(), frame.size(), MSG_NOSIGNAL);

@@ -1,8 +1,8 @@
-// HostServer: serves one engine to one client over a socket, with values in memory that both share.
+// HostServer: serves one engine to one client over a socket. Values are exchanged in shared memory.
 //
-// Each worker takes a frame from the socket and does its work. The last one that is not busy takes all frames that have
-// come: so a lone frame is handled by the thread that read it, and gets that came while all workers were busy become
-// one call of the engine. Not for: more than one client. Thread-safety: run() is called once; stop() from any thread.
+// Each worker thread receives a frame and executes it itself. The last idle worker also drains all queued frames, so
+// gets that arrived while every worker was busy are combined into one engine call.
+// Thread safety: call run() once. stop() may be called from any thread.
 #pragma once
 
 #include <atomic>
@@ -12,9 +12,9 @@
 #include <string_view>
 #include <vector>
 
-#include "ragfs/base/sync.h"
 #include "plugins/host/plugin.h"
 #include "plugins/host/wire.h"
+#include "ragfs/base/sync.h"
 
 namespace ragfs::engine {
 
@@ -28,7 +28,7 @@ struct HostServerConfig {
 class HostServer {
  public:
   HostServer(HostServerConfig config, Plugin& plugin);
-  // Until the client has gone, breaks the protocol, or stop().
+  // Serves until the client disconnects or violates the protocol, or until stop().
   void run();
   void stop();
 
@@ -36,38 +36,39 @@ class HostServer {
   struct Request {
     FrameHeader header;
     std::string body;
-    RequestView view;  // of `body`
+    RequestView view;  // points into `body`
   };
   void work();
-  // Adds the next frame. False when there is none (without waiting for it) or no more.
-  bool take_frame(bool wait, std::vector<Request>& out);
+  // Appends the next frame to `out`. Returns false if the connection is closed, or if `wait` is false and no frame is
+  // queued.
+  bool receive_frame(bool wait, std::vector<Request>& out);
   void handle(std::vector<Request>& requests);
   void handle_gets(std::vector<Request*>& gets);
   void handle_other(const Request& request);
   std::vector<ragfs_engine_v1_item> items_of(const Request& request) const;
-  void answer(const Request& request, int32_t status, std::span<const ragfs_engine_v1_item> items,
-              std::string_view message);
+  void send_reply(const Request& request, int32_t status, std::span<const ragfs_engine_v1_item> items,
+                  std::string_view message);
   // Invalidates the cached incarnation after a failed call, and again after the next successful call, because the
   // engine may have reconnected to another server in between.
   void record_outcome(bool failed);
-  // Asks for the engine's incarnation when a second has gone by or a call has failed since.
+  // Returns the hash of the engine's incarnation. The cached value is refreshed every second and when invalidated.
   uint64_t incarnation();
 
   const HostServerConfig config_;
   Plugin& plugin_;
   std::atomic<bool> stopped_{false};
-  std::atomic<uint64_t> turns_{0};
-  Mutex incarnation_mutex_;  // orders those who have asked
-  uint64_t last_turn_ RAGFS_GUARDED_BY(incarnation_mutex_) = 0;
-  // Each call that failed doubts the incarnation; it is asked for anew when some are not settled.
-  std::atomic<uint64_t> doubts_{1};
-  std::atomic<uint64_t> settled_doubts_{0};
+  std::atomic<uint64_t> refresh_sequence_{0};
+  Mutex incarnation_mutex_;  // orders the results of concurrent refreshes
+  uint64_t published_sequence_ RAGFS_GUARDED_BY(incarnation_mutex_) = 0;
+  // The cached incarnation is valid while these two counters are equal.
+  std::atomic<uint64_t> invalidations_{1};
+  std::atomic<uint64_t> handled_invalidations_{0};
   std::atomic<uint64_t> failures_{0};
   std::atomic<uint64_t> failures_at_last_success_{0};
-  std::atomic<int64_t> asked_at_ns_{0};
+  std::atomic<int64_t> refreshed_at_ns_{0};
   std::atomic<uint64_t> incarnation_{0};
 
-  std::atomic<uint32_t> idle_{0};  // workers that wait for a frame
+  std::atomic<uint32_t> idle_{0};  // workers waiting for a frame
 };
 
 }  // namespace ragfs::engine

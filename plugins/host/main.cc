@@ -1,8 +1,7 @@
-// ragfs-engine-host PLUGIN: serves an engine's client, loaded from a plug-in, to the program that started this one.
+// ragfs-engine-host PLUGIN: loads an engine plugin and serves it to the parent process.
 //
-// Descriptor 3 is a socket to that program, descriptor 4 the memory in which values lie. The first frame is a hello
-// with the options. Ends when the other side of the socket does, or by SIGTERM, and gives the engine a bounded time for
-// it.
+// Descriptor 3 is a socket to the parent, and descriptor 4 is the shared memory for values. The first frame is a hello
+// with the options. The host exits when the socket closes or on SIGTERM, and gives the engine a limited time to stop.
 #include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
@@ -20,18 +19,18 @@
 #include <thread>
 #include <vector>
 
-#include "ragfs/base/one_shot_event.h"
 #include "plugins/host/host_server.h"
 #include "plugins/host/plugin.h"
 #include "plugins/host/wire.h"
+#include "ragfs/base/one_shot_event.h"
 
 namespace ragfs::engine {
 namespace {
 
 constexpr int kSocket = 3;
 constexpr int kArena = 4;
-constexpr int64_t kCloseMs = 3'000;
-constexpr int kHung = 3;  // exit status: the engine did not end in time
+constexpr int64_t kCloseTimeoutMs = 3'000;
+constexpr int kExitHung = 3;  // exit status if the engine did not stop in time
 
 struct Arena {
   char* memory = nullptr;
@@ -39,14 +38,14 @@ struct Arena {
 };
 
 Arena map_arena() {
-  struct stat about{};
-  if (::fstat(kArena, &about) != 0 || about.st_size <= 0) return {};
-  void* memory = ::mmap(nullptr, static_cast<size_t>(about.st_size), PROT_READ | PROT_WRITE, MAP_SHARED, kArena, 0);
+  struct stat status{};
+  if (::fstat(kArena, &status) != 0 || status.st_size <= 0) return {};
+  void* memory = ::mmap(nullptr, static_cast<size_t>(status.st_size), PROT_READ | PROT_WRITE, MAP_SHARED, kArena, 0);
   if (memory == MAP_FAILED) return {};
-  return {static_cast<char*>(memory), static_cast<uint64_t>(about.st_size)};
+  return {static_cast<char*>(memory), static_cast<uint64_t>(status.st_size)};
 }
 
-// The frame that begins a conversation, with its body kept in *body.
+// Receives the first frame. Returns false unless it is a valid hello.
 bool read_hello(FrameHeader* header, std::string* body) {
   std::string packet(sizeof(FrameHeader) + kMaxBodyBytes, '\0');
   ssize_t got = 0;
@@ -60,7 +59,7 @@ bool read_hello(FrameHeader* header, std::string* body) {
   return true;
 }
 
-std::vector<std::string> options_in(std::string_view body) {
+std::vector<std::string> parse_options(std::string_view body) {
   std::vector<std::string> out;
   while (!body.empty()) {
     const size_t end = body.find('\0');
@@ -70,9 +69,9 @@ std::vector<std::string> options_in(std::string_view body) {
   return out;
 }
 
-void answer_hello(const FrameHeader& request, int32_t status, const HelloAnswer& hello, std::string_view message) {
+void send_hello_reply(const FrameHeader& request, int32_t status, const HelloReply& hello, std::string_view message) {
   FrameHeader header;
-  header.op = request.op | kAnswerBit;
+  header.op = request.op | kReplyBit;
   header.id = request.id;
   header.status = status;
   std::string body(reinterpret_cast<const char*>(&hello), sizeof hello);
@@ -87,52 +86,58 @@ int32_t status_of(const Error& error) {
 }
 
 int serve(const std::string& file) {
-  sigset_t ends;
-  sigemptyset(&ends);
-  sigaddset(&ends, SIGTERM);
-  sigaddset(&ends, SIGUSR1);
-  ::pthread_sigmask(SIG_BLOCK, &ends, nullptr);
+  sigset_t signals;
+  sigemptyset(&signals);
+  sigaddset(&signals, SIGTERM);
+  sigaddset(&signals, SIGUSR1);
+  ::pthread_sigmask(SIG_BLOCK, &signals, nullptr);
   const Arena arena = map_arena();
   FrameHeader request;
   std::string body;
   if (arena.memory == nullptr || !read_hello(&request, &body)) {
-    std::fputs("ragfs-engine-host: is started by ragfs, with a socket and its memory\n", stderr);
+    std::fputs("ragfs-engine-host: no socket or shared memory; this program must be started by ragfs\n", stderr);
     return 2;
   }
-  auto plugin = Plugin::open(file, options_in(body));
+  auto plugin = Plugin::open(file, parse_options(body));
   if (!plugin) {
-    answer_hello(request, status_of(plugin.error()), {}, plugin.error().message);
+    send_hello_reply(request, status_of(plugin.error()), {}, plugin.error().message);
     return 1;
   }
-  const ragfs_engine_v1_abilities& can = (*plugin)->abilities();
+  const ragfs_engine_v1_abilities& reported = (*plugin)->abilities();
   const ragfs_engine_v1& table = (*plugin)->table();
   if (table.register_memory != nullptr) (void)table.register_memory((*plugin)->handle(), arena.memory, arena.size);
-  const HelloAnswer hello{kWireVersion,       can.native_ttl,       can.atomic_put,     can.whole_values,
-                          can.may_resurrect,  can.outlives_process, can.max_batch_keys, 0,
-                          can.max_value_bytes};
-  answer_hello(request, RAGFS_ENGINE_OK, hello, std::string(table.name) + "\n" + table.engine);
+  const HelloReply hello{kWireVersion,
+                         reported.native_ttl,
+                         reported.atomic_put,
+                         reported.whole_values,
+                         reported.may_resurrect,
+                         reported.outlives_process,
+                         reported.max_batch_keys,
+                         0,
+                         reported.max_value_bytes};
+  send_hello_reply(request, RAGFS_ENGINE_OK, hello, std::string(table.name) + "\n" + table.engine);
 
   HostServer server({.socket_fd = kSocket, .arena = arena.memory, .arena_bytes = arena.size}, **plugin);
   const pid_t self = ::getpid();
-  OneShotEvent ended;
-  std::thread([&server, &ended, self] {
+  OneShotEvent stopped;
+  std::thread([&server, &stopped, self] {
     server.run();
-    ended.set();
+    stopped.set();
     ::kill(self, SIGUSR1);
   }).detach();
-  std::thread([self] {  // noticed even while every worker hangs in the engine
+  std::thread([self] {  // detects a disconnect even if every worker hangs in the engine
     char byte = 0;
     while (::recv(kSocket, &byte, 1, MSG_PEEK | MSG_DONTWAIT) != 0) ::poll(nullptr, 0, 200);
     ::kill(self, SIGUSR1);
   })
       .detach();
   int signal = 0;
-  ::sigwait(&ends, &signal);
+  ::sigwait(&signals, &signal);
   server.stop();
-  // An engine is ended when nobody is inside it any more, or not at all: the process ends without its workers.
-  const Deadline deadline = Deadline::in_ms(kCloseMs);
-  if (!ended.wait_until(deadline)) return kHung;
-  return (*plugin)->close(deadline) ? 0 : kHung;
+  // The engine may be destroyed only when no call is running. If a worker hangs, exit without destroying it.
+  const Deadline deadline = Deadline::in_ms(kCloseTimeoutMs);
+  if (!stopped.wait_until(deadline)) return kExitHung;
+  return (*plugin)->close(deadline) ? 0 : kExitHung;
 }
 
 }  // namespace
@@ -143,6 +148,6 @@ int main(int argc, char** argv) {
     std::fputs("usage: ragfs-engine-host PLUGIN.so   (started by ragfs)\n", stderr);
     return 2;
   }
-  // What still hangs in an SDK's exit handlers would keep the process: its descriptors and memory go with it anyway.
+  // Skip exit handlers, because an SDK's handler may hang. The kernel releases all resources.
   ::_exit(ragfs::engine::serve(argv[1]));
 }

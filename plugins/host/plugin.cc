@@ -20,7 +20,7 @@ int64_t timeout_ms_of(Deadline deadline) {
 }
 
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
-constexpr int kDeepBind = 0;  // sanitizers replace functions by being found first
+constexpr int kDeepBind = 0;  // RTLD_DEEPBIND would bypass the sanitizer's interceptors
 #elif defined(__has_feature)
 #if __has_feature(address_sanitizer) || __has_feature(thread_sanitizer)
 constexpr int kDeepBind = 0;
@@ -34,18 +34,18 @@ constexpr int kDeepBind = RTLD_DEEPBIND;
 Result<const ragfs_engine_v1*> load(const std::string& file) {
   void* library = ::dlopen(file.c_str(), RTLD_NOW | RTLD_LOCAL | kDeepBind);
   if (library == nullptr) {
-    const char* why = ::dlerror();
-    return fail(ErrorCode::config, fmt::format("{}: cannot be loaded: {}", file, why == nullptr ? "" : why));
+    const char* reason = ::dlerror();
+    return fail(ErrorCode::config, fmt::format("{}: cannot be loaded: {}", file, reason == nullptr ? "" : reason));
   }
   const auto get = reinterpret_cast<ragfs_engine_v1_get_function>(::dlsym(library, RAGFS_ENGINE_V1_SYMBOL));
   const ragfs_engine_v1* table = get == nullptr ? nullptr : get();
   if (table == nullptr) {
     return fail(ErrorCode::config,
-                fmt::format("{}: is no engine plug-in (it has no {})", file, RAGFS_ENGINE_V1_SYMBOL));
+                fmt::format("{}: not an engine plugin: the symbol {} is missing", file, RAGFS_ENGINE_V1_SYMBOL));
   }
   if (table->version != RAGFS_ENGINE_V1_VERSION || table->struct_size < sizeof(ragfs_engine_v1)) {
-    return fail(ErrorCode::config, fmt::format("{}: speaks version {} of the engine interface; this program has {}",
-                                               file, table->version, RAGFS_ENGINE_V1_VERSION));
+    return fail(ErrorCode::config, fmt::format("{}: implements engine ABI version {}, but this program needs {}", file,
+                                               table->version, RAGFS_ENGINE_V1_VERSION));
   }
   return table;
 }
@@ -75,7 +75,8 @@ Result<std::unique_ptr<Plugin>> Plugin::open(const std::string& file, const std:
   std::vector<std::string> values;
   for (const std::string& option : options) {
     const size_t equals = option.find('=');
-    if (equals == std::string::npos) return fail(ErrorCode::config, fmt::format("option {}: has no '='", option));
+    if (equals == std::string::npos)
+      return fail(ErrorCode::config, fmt::format("option {}: expected name=value", option));
     names.push_back(option.substr(0, equals));
     values.push_back(option.substr(equals + 1));
   }
@@ -92,29 +93,29 @@ Result<std::unique_ptr<Plugin>> Plugin::open(const std::string& file, const std:
 }
 
 bool Plugin::call(Op op, std::span<ragfs_engine_v1_item> items, Deadline deadline) const {
-  const size_t most = op == Op::put_if_absent_tx ? items.size() : abilities_.max_batch_keys;
+  const size_t batch_size = op == Op::put_if_absent_tx ? items.size() : abilities_.max_batch_keys;
   bool failed = false;
   for (std::span<ragfs_engine_v1_item> rest = items; !rest.empty();) {
-    const std::span<ragfs_engine_v1_item> now = rest.first(std::min(most, rest.size()));
-    rest = rest.subspan(now.size());
-    const auto answer_all = [&](int32_t status) {
-      for (ragfs_engine_v1_item& item : now) item.status = status;
+    const std::span<ragfs_engine_v1_item> batch = rest.first(std::min(batch_size, rest.size()));
+    rest = rest.subspan(batch.size());
+    const auto set_all = [&](int32_t status) {
+      for (ragfs_engine_v1_item& item : batch) item.status = status;
     };
     const int64_t timeout_ms = timeout_ms_of(deadline);
     if (deadline.expired()) {
-      answer_all(RAGFS_ENGINE_TIMEOUT);
+      set_all(RAGFS_ENGINE_TIMEOUT);
     } else if (op == Op::get) {
-      table_->get_many(handle_, now.data(), now.size(), timeout_ms);
+      table_->get_many(handle_, batch.data(), batch.size(), timeout_ms);
     } else if (op == Op::put) {
-      table_->put_many(handle_, now.data(), now.size(), timeout_ms);
+      table_->put_many(handle_, batch.data(), batch.size(), timeout_ms);
     } else if (op == Op::erase) {
-      table_->erase_many(handle_, now.data(), now.size(), timeout_ms);
+      table_->erase_many(handle_, batch.data(), batch.size(), timeout_ms);
     } else if (op == Op::put_if_absent_tx && table_->put_if_absent_tx != nullptr) {
-      answer_all(table_->put_if_absent_tx(handle_, now.data(), now.size(), timeout_ms));
+      set_all(table_->put_if_absent_tx(handle_, batch.data(), batch.size(), timeout_ms));
     } else {
-      answer_all(RAGFS_ENGINE_NOT_SUPPORTED);
+      set_all(RAGFS_ENGINE_NOT_SUPPORTED);
     }
-    for (const ragfs_engine_v1_item& item : now) failed = failed || engine_failed(item.status);
+    for (const ragfs_engine_v1_item& item : batch) failed = failed || engine_failed(item.status);
   }
   return failed;
 }
@@ -147,22 +148,22 @@ std::vector<std::string> Plugin::warnings() const {
 }
 
 Result<void> Plugin::close(Deadline deadline) {
-  struct Ending {
+  struct CloseState {
     Mutex mutex;
     CondVar changed;
-    bool ended RAGFS_GUARDED_BY(mutex) = false;
+    bool done RAGFS_GUARDED_BY(mutex) = false;
   };
-  const auto ending = std::make_shared<Ending>();
-  std::thread([table = table_, handle = handle_, ending] {
+  const auto state = std::make_shared<CloseState>();
+  std::thread([table = table_, handle = handle_, state] {
     table->destroy(handle);
-    const MutexLock lock(ending->mutex);
-    ending->ended = true;
-    ending->changed.notify_all();
+    const MutexLock lock(state->mutex);
+    state->done = true;
+    state->changed.notify_all();
   }).detach();
-  const MutexLock lock(ending->mutex);
-  while (!ending->ended) {
-    if (!ending->changed.wait_until(ending->mutex, deadline) && !ending->ended) {
-      return fail(ErrorCode::timeout, "the engine's client did not end in time; it is left behind");
+  const MutexLock lock(state->mutex);
+  while (!state->done) {
+    if (!state->changed.wait_until(state->mutex, deadline) && !state->done) {
+      return fail(ErrorCode::timeout, "the engine client did not shut down in time and was abandoned");
     }
   }
   return {};

@@ -1,8 +1,8 @@
-// Plugin: an engine plug-in that is loaded into this process, and the one engine that was made from it.
+// Plugin: an engine plugin loaded into this process, with the one engine handle created from it.
 //
-// The library is never unloaded: SDKs leave threads behind. A name of a plug-in's own is not searched in the program
-// first (RTLD_DEEPBIND), because SDKs bring other versions of libraries that the program may have too.
-// Thread-safety: all methods but close() may be called from any thread; nothing may be called after close().
+// The library is never unloaded, because SDKs leave threads running. It is loaded with RTLD_DEEPBIND, because SDKs
+// bundle their own versions of libraries that this program also uses.
+// Thread safety: all methods except close() may be called from any thread. Nothing may be called after close().
 #pragma once
 
 #include <memory>
@@ -11,24 +11,24 @@
 #include <string_view>
 #include <vector>
 
+#include "plugins/host/wire.h"
 #include "ragfs/context.h"
 #include "ragfs/error.h"
 #include "ragfs/ragfs_engine_v1.h"
-#include "plugins/host/wire.h"
 
 namespace ragfs::engine {
 
-// An answer by which an engine shows that it, and not what it was asked for, is in trouble.
+// Returns whether `status` reports a failure of the engine rather than a problem with one key or value.
 inline bool engine_failed(int32_t status) {
   return status == RAGFS_ENGINE_UNAVAILABLE || status == RAGFS_ENGINE_TIMEOUT || status == RAGFS_ENGINE_INTERNAL;
 }
 
 class Plugin {
  public:
-  // `options`: "name=value" each. Errors: config (no such file, no plug-in, another version, wrong options),
-  // unavailable and timeout (the engine cannot be reached: trying again may help).
+  // Each option is "name=value". Errors: config (the file is not a compatible plugin, or an option is invalid);
+  // unavailable or timeout (the engine cannot be reached; a retry may succeed).
   static Result<std::unique_ptr<Plugin>> open(const std::string& file, const std::vector<std::string>& options);
-  ~Plugin() = default;  // an engine that was not closed goes on until the process ends
+  ~Plugin() = default;  // without close(), the engine runs until the process exits
   Plugin(const Plugin&) = delete;
   Plugin& operator=(const Plugin&) = delete;
 
@@ -36,20 +36,20 @@ class Plugin {
   ragfs_engine_v1_handle* handle() const { return handle_; }
   const ragfs_engine_v1_abilities& abilities() const { return abilities_; }
 
-  // get, put, erase or put_if_absent_tx; of more than max_batch_keys items as several calls (never of the last). Each
-  // item has a status afterwards: TIMEOUT where the deadline had come before its call. True when the engine failed for
-  // one of them, so that its incarnation may be another.
+  // Runs get, put, erase or put_if_absent_tx and sets the status of every item. All but put_if_absent_tx are split into
+  // batches of max_batch_keys; batches that would start after the deadline get TIMEOUT. Returns true if any status is
+  // an engine failure, in which case the incarnation may have changed.
   bool call(Op op, std::span<ragfs_engine_v1_item> items, Deadline deadline) const;
-  // A ragfs_engine_v1_status.
+  // Returns a ragfs_engine_v1_status.
   int32_t health(Deadline deadline) const;
-  // Not empty; another one when acknowledged writes may be gone.
+  // Changes whenever acknowledged writes may have been lost.
   std::string incarnation() const;
-  // Of the calling thread's last failure; "" = nothing to say.
+  // Describes the calling thread's last failure, or returns "".
   std::string last_error() const;
-  // At most 64 sentences.
+  // Returns at most 64 configuration warnings.
   std::vector<std::string> warnings() const;
-  // Ends the engine on a thread of its own, which is given up at the deadline. No call may be inside. Errors: timeout.
-  // The thread does not use this object, which may be destroyed after a timeout.
+  // Destroys the engine on a separate thread, which is abandoned at the deadline. No call may be running. The thread
+  // does not use this object, so the object may be destroyed after a timeout. Errors: timeout.
   Result<void> close(Deadline deadline);
 
  private:

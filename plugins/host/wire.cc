@@ -34,7 +34,7 @@ uint32_t checksum_of(FrameHeader header, std::string_view body) {
   return add_crc32(add_crc32(0, bytes_of(header)), body);
 }
 
-std::unexpected<Error> bad(const char* what) { return fail(ErrorCode::invalid_data, what); }
+std::unexpected<Error> malformed(const char* reason) { return fail(ErrorCode::invalid_data, reason); }
 
 }  // namespace
 
@@ -53,7 +53,7 @@ std::string request_body(std::span<const WireItem> items, std::span<const std::s
   return out;
 }
 
-std::string answer_body(std::span<const WireResult> results, std::string_view message) {
+std::string reply_body(std::span<const WireResult> results, std::string_view message) {
   std::string out(bytes_of(results));
   out.append(message);
   return out;
@@ -61,39 +61,40 @@ std::string answer_body(std::span<const WireResult> results, std::string_view me
 
 Result<RequestView> read_request(const Frame& frame, uint64_t arena_bytes) {
   const size_t count = frame.header.count;
-  if (count > kMaxItems || frame.body.size() < count * sizeof(WireItem)) return bad("a request shorter than its items");
+  if (count > kMaxItems || frame.body.size() < count * sizeof(WireItem)) return malformed("truncated request");
   RequestView out;
   out.items = values_of<WireItem>(frame.body, count);
   out.keys.reserve(count);
   std::string_view rest = frame.body.substr(count * sizeof(WireItem));
   for (const WireItem& item : out.items) {
-    if (item.key_size == 0 || item.key_size > 255 || item.key_size > rest.size()) return bad("a key of a wrong length");
+    if (item.key_size == 0 || item.key_size > 255 || item.key_size > rest.size())
+      return malformed("invalid key length");
     out.keys.push_back(rest.substr(0, item.key_size));
     rest.remove_prefix(item.key_size);
     const uint64_t used = item.size > item.capacity ? item.size : item.capacity;
-    if (item.offset > arena_bytes || used > arena_bytes - item.offset) return bad("memory outside the arena");
+    if (item.offset > arena_bytes || used > arena_bytes - item.offset) return malformed("item outside the arena");
   }
-  if (!rest.empty()) return bad("a request longer than its items");
+  if (!rest.empty()) return malformed("trailing bytes in request");
   return out;
 }
 
-Result<AnswerView> read_answer(const Frame& frame) {
+Result<ReplyView> read_reply(const Frame& frame) {
   const size_t count = frame.header.count;
-  if (count > kMaxItems || frame.body.size() < count * sizeof(WireResult)) return bad("an answer without its results");
-  return AnswerView{values_of<WireResult>(frame.body, count), frame.body.substr(count * sizeof(WireResult))};
+  if (count > kMaxItems || frame.body.size() < count * sizeof(WireResult)) return malformed("truncated reply");
+  return ReplyView{values_of<WireResult>(frame.body, count), frame.body.substr(count * sizeof(WireResult))};
 }
 
 Result<Frame> read_frame(std::string_view packet) {
   Frame frame;
-  if (packet.size() < sizeof(FrameHeader)) return bad("a packet shorter than a frame's header");
+  if (packet.size() < sizeof(FrameHeader)) return malformed("truncated frame header");
   std::memcpy(&frame.header, packet.data(), sizeof(FrameHeader));
   frame.body = packet.substr(sizeof(FrameHeader));
-  if (frame.header.magic != kFrameMagic) return bad("a packet that is no frame");
-  if (frame.header.version != kWireVersion) return bad("a frame of another version");
+  if (frame.header.magic != kFrameMagic) return malformed("wrong frame magic number");
+  if (frame.header.version != kWireVersion) return malformed("unsupported frame version");
   if (frame.header.body_size != frame.body.size() || frame.body.size() > kMaxBodyBytes) {
-    return bad("a frame of a wrong size");
+    return malformed("wrong frame size");
   }
-  if (frame.header.checksum != checksum_of(frame.header, frame.body)) return bad("a frame with a wrong checksum");
+  if (frame.header.checksum != checksum_of(frame.header, frame.body)) return malformed("wrong frame checksum");
   return frame;
 }
 

@@ -1,10 +1,8 @@
-// Wire format between the engine provider and an engine host (docs/formats.md, "Engine frames").
+// Encodes and decodes the frames between the engine provider and an engine host (docs/formats.md, "Engine frames").
 //
-// A frame is a header of 48 bytes and a body. Requests carry items and their keys, answers carry results and a
-// sentence; values do not travel: they lie in the memory that both sides share, at the items' offsets. Numbers are
-// little-endian, structures have no padding. A frame is one packet of a SOCK_SEQPACKET socket. For: taking bytes apart
-// and putting them together. Not for: sockets, or what a frame means to an engine. Thread-safety: pure functions on
-// values.
+// A frame is one SOCK_SEQPACKET packet: a 48-byte header and a body. A request carries items and their keys; a reply
+// carries results and a message. Values are not sent: they are in shared memory (the arena), at the items' offsets.
+// Integers are little-endian and structs have no padding. Thread safety: pure functions.
 #pragma once
 
 #include <cstdint>
@@ -19,41 +17,41 @@ namespace ragfs::engine {
 
 inline constexpr uint32_t kFrameMagic = 0x31454752;  // "RGE1"
 inline constexpr uint16_t kWireVersion = 1;
-inline constexpr uint32_t kMaxBodyBytes = 96 << 10;  // what a packet can hold
+inline constexpr uint32_t kMaxBodyBytes = 96 << 10;  // fits into one packet
 inline constexpr uint32_t kMaxItems = 256;
 
-// What a frame asks for. An answer has the code of its request and kAnswerBit.
+// The operation of a request. Its reply has the same code with kReplyBit set.
 enum class Op : uint16_t {
-  hello = 1,   // body: options, "name=value" each ended by a 0; the answer's body: see HelloAnswer
-  ping = 2,    // answered by the host itself
-  health = 3,  // asks the engine
+  hello = 1,   // body: NUL-terminated "name=value" options; reply: HelloReply
+  ping = 2,    // handled by the host without calling the engine
+  health = 3,  // probes the engine
   get = 4,
   put = 5,
   erase = 6,
   put_if_absent_tx = 7,
-  warnings = 8,  // the answer's message: a sentence a line
+  warnings = 8,  // reply message: one warning per line
 };
-inline constexpr uint16_t kAnswerBit = 0x8000;
+inline constexpr uint16_t kReplyBit = 0x8000;
 
 struct FrameHeader {
   uint32_t magic = kFrameMagic;
   uint16_t version = kWireVersion;
   uint16_t op = 0;
-  uint64_t id = 0;           // of the request; its answer has the same
-  uint64_t incarnation = 0;  // answers: a hash of the engine's incarnation when the answer was made
-  int64_t timeout_ms = 0;    // requests: how long the asker waits
-  uint32_t count = 0;        // items or results
+  uint64_t id = 0;           // request ID, repeated in the reply
+  uint64_t incarnation = 0;  // replies: hash of the engine's incarnation at the time of the reply
+  int64_t timeout_ms = 0;    // requests: how long the caller waits
+  uint32_t count = 0;        // number of items or results
   uint32_t body_size = 0;
-  int32_t status = 0;     // answers: of the whole (hello, health)
-  uint32_t checksum = 0;  // CRC-32 of the header with 0 here, and of the body
+  int32_t status = 0;     // replies to hello and health: a ragfs_engine_v1_status
+  uint32_t checksum = 0;  // CRC-32 of the header (with this field 0) and the body
 };
 static_assert(sizeof(FrameHeader) == 48);
 
-// One key of a request; the keys follow the items, one after the other.
+// One item of a request. In the body, the concatenated keys follow the array of items.
 struct WireItem {
-  uint64_t offset = 0;    // into the shared memory
-  uint32_t size = 0;      // put: bytes of the value
-  uint32_t capacity = 0;  // get: bytes there are
+  uint64_t offset = 0;    // of the value or buffer in the arena
+  uint32_t size = 0;      // put: length of the value in bytes
+  uint32_t capacity = 0;  // get: size of the buffer in bytes
   int64_t ttl_ms = 0;
   uint32_t flags = 0;
   uint32_t key_size = 0;
@@ -68,8 +66,8 @@ struct WireResult {
 };
 static_assert(sizeof(WireResult) == 16);
 
-// The body of the answer to hello, before its sentence (name and version of engine and host, or what is wrong).
-struct HelloAnswer {
+// The start of the reply to hello. A message follows: the plugin's name and the SDK version, or an error.
+struct HelloReply {
   uint32_t wire_version = kWireVersion;
   uint32_t native_ttl = 0;
   uint32_t atomic_put = 0;
@@ -80,37 +78,37 @@ struct HelloAnswer {
   uint32_t reserved = 0;
   uint64_t max_value_bytes = 0;
 };
-static_assert(sizeof(HelloAnswer) == 40);
+static_assert(sizeof(HelloReply) == 40);
 
-// A whole frame: its body is `body`, of at most kMaxBodyBytes; size and checksum are filled in.
+// Builds a frame and fills in its size and checksum. `body` must have at most kMaxBodyBytes.
 std::string make_frame(FrameHeader header, std::string_view body);
-// At most kMaxItems items, with the key of each, whose key_size it is.
+// Takes at most kMaxItems items. keys[i] must have items[i].key_size bytes.
 std::string request_body(std::span<const WireItem> items, std::span<const std::string_view> keys);
-// A result for each item of the request, and a sentence of at most 64 KiB.
-std::string answer_body(std::span<const WireResult> results, std::string_view message);
+// Takes one result per item of the request and a message of at most 64 KiB.
+std::string reply_body(std::span<const WireResult> results, std::string_view message);
 
 struct Frame {
   FrameHeader header;
-  std::string_view body;  // of the packet
-  bool is_answer() const { return (header.op & kAnswerBit) != 0; }
-  Op op() const { return static_cast<Op>(header.op & ~kAnswerBit); }
+  std::string_view body;  // points into the packet
+  bool is_reply() const { return (header.op & kReplyBit) != 0; }
+  Op op() const { return static_cast<Op>(header.op & ~kReplyBit); }
 };
 
 struct RequestView {
   std::vector<WireItem> items;
-  std::vector<std::string_view> keys;  // of the frame's memory
+  std::vector<std::string_view> keys;  // point into the frame's body
 };
-// Errors: invalid_data: sizes that do not add up, a key of no or more than 255 bytes, memory outside `arena_bytes`.
+// Errors: invalid_data if sizes are inconsistent, a key is not 1 to 255 bytes long, or an item is outside the arena.
 Result<RequestView> read_request(const Frame& frame, uint64_t arena_bytes);
 
-struct AnswerView {
+struct ReplyView {
   std::vector<WireResult> results;
-  std::string_view message;  // of the frame's memory
+  std::string_view message;  // points into the frame's body
 };
-// Errors: invalid_data: fewer bytes than results.
-Result<AnswerView> read_answer(const Frame& frame);
+// Errors: invalid_data if the body is too short for its results.
+Result<ReplyView> read_reply(const Frame& frame);
 
-// The frame that a packet is. Errors: invalid_data: too short, another magic or version, wrong size or checksum.
+// Parses a packet. Errors: invalid_data for a wrong magic number, version, size or checksum.
 Result<Frame> read_frame(std::string_view packet);
 
 }  // namespace ragfs::engine

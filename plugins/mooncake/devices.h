@@ -1,6 +1,6 @@
-// device_problem(): why this machine cannot speak a transport of Mooncake's that needs a device.
+// Checks that this machine has the devices that a Mooncake transport needs. mooncake_host.py has the same check.
 //
-// Thread-safety: a function of files and libraries that do not change.
+// Thread safety: may be called from any thread.
 #pragma once
 
 #include <dlfcn.h>
@@ -11,24 +11,25 @@
 
 namespace ragfs::mooncake {
 
-// "" = nothing is known against it. tcp is never used in its place. `classes`: where the kernel lists devices.
+// Returns why `protocol` cannot be used with the comma-separated `devices`, or "" if no problem is found. There is no
+// fallback to tcp. `classes` is the sysfs directory of device classes.
 inline std::string device_problem(const std::string& protocol, const std::string& devices,
                                   const std::string& classes = "/sys/class") {
   const std::string folder = classes + (protocol == "rdma" ? "/infiniband" : "/ubcore");
-  if (protocol != "rdma" && protocol != "ub") return {};  // ubshmem is shared memory, whatever its name says
+  if (protocol != "rdma" && protocol != "ub") return {};  // ubshmem is shared memory and needs no UB device
   std::error_code error;
   for (size_t from = 0; from <= devices.size();) {
     const size_t end = std::min(devices.find(',', from), devices.size());
-    const std::string one = devices.substr(from, end - from);
-    if (one.empty() || !std::filesystem::exists(folder + "/" + one, error)) {
-      return "protocol " + protocol + ": there is no device " + one + " in " + folder;
+    const std::string device = devices.substr(from, end - from);
+    if (device.empty() || !std::filesystem::exists(folder + "/" + device, error)) {
+      return "protocol " + protocol + ": there is no device " + device + " in " + folder;
     }
     from = end + 1;
   }
   if (protocol == "rdma") return {};
   void* library = ::dlopen("liburma.so.0", RTLD_NOW | RTLD_LOCAL);
   if (library == nullptr) return std::string("protocol ub: ") + ::dlerror();
-  // Builds for machines without the hardware bring a library that has the names and no devices behind them.
+  // Builds for machines without the hardware ship a mock library that reports no devices.
   using GetDevices = void** (*)(int*);
   const auto get_devices = reinterpret_cast<GetDevices>(::dlsym(library, "urma_get_device_list"));
   int count = 0;

@@ -1,6 +1,6 @@
-// What the codes of a Mooncake Store mean to a cache. mooncake_host.py has the same table.
+// Maps Mooncake Store error codes to engine statuses. mooncake_host.py has the same table.
 //
-// Thread-safety: a pure function.
+// Thread safety: a pure function.
 #pragma once
 
 #include <cstdint>

@@ -1,6 +1,7 @@
-// Options: what create() of a plug-in was given, read by name; whatever was not read is an option nobody knows.
+// Options: parses the options passed to a plugin's create(). Reading an option consumes it; any that remain are
+// unknown.
 //
-// For: the plug-ins of this folder. Thread-safety: none; it lives as long as create() does.
+// Thread safety: none. Use it only within create().
 #pragma once
 
 #include <charconv>
@@ -13,8 +14,8 @@
 
 namespace ragfs::engine_plugin {
 
-// `text` and a 0 into memory of the caller's, cut where it ends.
-inline void say(std::string_view text, char* out, size_t out_size) {
+// Copies `text` to the caller's buffer, truncated if necessary and NUL-terminated.
+inline void copy_string(std::string_view text, char* out, size_t out_size) {
   if (out_size == 0) return;
   const size_t size = text.size() < out_size - 1 ? text.size() : out_size - 1;
   std::memcpy(out, text.data(), size);
@@ -33,31 +34,31 @@ class Options {
     values_.erase(found);
     return value;
   }
-  int64_t number(const std::string& name, int64_t fallback, int64_t least, int64_t most) {
-    const std::string given = text(name);
-    if (given.empty()) return fallback;
+  int64_t number(const std::string& name, int64_t fallback, int64_t min_value, int64_t max_value) {
+    const std::string raw = text(name);
+    if (raw.empty()) return fallback;
     int64_t value = 0;
-    const auto parsed = std::from_chars(given.data(), given.data() + given.size(), value);
-    if (parsed.ec == std::errc() && parsed.ptr == given.data() + given.size() && value >= least && value <= most) {
+    const auto parsed = std::from_chars(raw.data(), raw.data() + raw.size(), value);
+    if (parsed.ec == std::errc() && parsed.ptr == raw.data() + raw.size() && value >= min_value && value <= max_value) {
       return value;
     }
-    complain(name + ": " + given + " is not allowed; it must be " + std::to_string(least) + " to " +
-             std::to_string(most));
+    reject(name + ": " + raw + " is invalid; expected " + std::to_string(min_value) + " to " +
+           std::to_string(max_value));
     return fallback;
   }
   bool flag(const std::string& name) { return number(name, 0, 0, 1) != 0; }
-  void complain(const std::string& sentence) {
-    if (problem_.empty()) problem_ = "option " + sentence;
+  void reject(const std::string& message) {
+    if (error_.empty()) error_ = "option " + message;
   }
-  // What is wrong, once all that is known was read; "" = nothing.
-  std::string problem() const {
-    if (!problem_.empty() || values_.empty()) return problem_;
-    return "option " + values_.begin()->first + ": is not known";
+  // Call after reading all known options. Returns "" if every option was known and valid.
+  std::string first_error() const {
+    if (!error_.empty() || values_.empty()) return error_;
+    return "option " + values_.begin()->first + ": unknown option";
   }
 
  private:
   std::map<std::string, std::string> values_;
-  std::string problem_;
+  std::string error_;
 };
 
 }  // namespace ragfs::engine_plugin

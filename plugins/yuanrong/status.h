@@ -1,6 +1,6 @@
-// What openYuanrong's status codes mean to a cache.
+// Maps openYuanrong status codes to engine statuses.
 //
-// Thread-safety: a pure function.
+// Thread safety: a pure function.
 #pragma once
 
 #include <datasystem/utils/status.h>

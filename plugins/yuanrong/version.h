@@ -1,6 +1,6 @@
-// Whether openYuanrong's SDK is the one that the plug-in was made for, by its version.
+// Checks the version of the openYuanrong SDK against the versions that the plugin was built and tested with.
 //
-// Thread-safety: pure functions, but for a file that one reads.
+// Thread safety: may be called from any thread.
 #pragma once
 
 #include <filesystem>
@@ -11,7 +11,7 @@ namespace ragfs::yuanrong {
 
 constexpr const char* kTestedVersion = "0.8.1";
 
-// Of the SDK that `library` belongs to: a file beside the folder of its libraries says it. "" = it is not known.
+// Reads the file VERSION next to the SDK's library directory. Returns "" if the file is missing.
 inline std::string version_of(const std::filesystem::path& library) {
   std::ifstream file(library.parent_path().parent_path() / "VERSION");
   std::string version;
@@ -19,13 +19,13 @@ inline std::string version_of(const std::filesystem::path& library) {
   return version;
 }
 
-// What an operator should know of the SDK whose headers were `built` with and the one that is `loaded`; "" = nothing.
+// Returns a warning for the operator, or "". `built` is the SDK version at build time, `loaded` the one at run time.
 inline std::string version_warning(const std::string& built, const std::string& loaded) {
   if (!loaded.empty() && loaded != built) {
-    return "openYuanrong's SDK is " + loaded + ", and the plug-in was built for " + built + ": build it again";
+    return "openYuanrong's SDK is " + loaded + ", but the plugin was built for " + built + "; rebuild the plugin";
   }
   if (built == kTestedVersion) return {};
-  return "openYuanrong's SDK is " + built + "; " + kTestedVersion + " is what was tested";
+  return "openYuanrong's SDK is " + built + "; only " + kTestedVersion + " has been tested";
 }
 
 }  // namespace ragfs::yuanrong

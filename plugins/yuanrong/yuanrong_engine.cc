@@ -1,7 +1,7 @@
-// The engine plug-in for openYuanrong DataSystem, over the KVClient of its C++ SDK.
+// The engine plugin for openYuanrong DataSystem, using the KVClient of its C++ SDK.
 //
-// All keys are written in one mode, which a full worker may evict (NONE_L2_CACHE_EVICT): a key keeps the mode that it
-// was created with. A call takes as long as the SDK lets it, request_timeout_ms, whatever its own timeout is.
+// A key keeps the write mode that it was created with, so all keys use NONE_L2_CACHE_EVICT, which lets a full worker
+// evict them. Calls ignore their own timeout; they are bounded by the SDK's request_timeout_ms.
 #include <dlfcn.h>
 #include <sys/stat.h>
 
@@ -13,12 +13,12 @@
 #include <utility>
 
 #include "plugins/support/options.h"
+#include "plugins/yuanrong/failover_client.h"
 #include "plugins/yuanrong/status.h"
 #include "plugins/yuanrong/version.h"
-#include "plugins/yuanrong/workers.h"
 
 struct ragfs_engine_v1_handle {
-  std::shared_ptr<ragfs::yuanrong::Workers> workers;
+  std::shared_ptr<ragfs::yuanrong::FailoverClient> connection;
 };
 
 namespace ragfs::yuanrong {
@@ -26,30 +26,30 @@ namespace {
 
 using datasystem::Status;
 using datasystem::StringView;
+using engine_plugin::copy_string;
 using engine_plugin::Options;
-using engine_plugin::say;
 using Handle = ragfs_engine_v1_handle;
 using Item = ragfs_engine_v1_item;
 
-constexpr uint32_t kMaxAtOnce = 64;              // what the SDK's manual advises
-constexpr uint32_t kMaxInTx = 8;                 // what the SDK allows
-constexpr uint64_t kMaxValueBytes = 64ULL << 20;  // the worker's memory sets the real bound
+constexpr uint32_t kMaxBatchKeys = 64;            // recommended by the SDK's manual
+constexpr uint32_t kMaxTransactionKeys = 8;       // the SDK's limit
+constexpr uint64_t kMaxValueBytes = 64ULL << 20;  // the worker's memory is the real limit
 
 thread_local std::string last_failure;
 
-int32_t note(const Status& status) {
+int32_t record_status(const Status& status) {
   if (!status.IsOk() && status.GetCode() != datasystem::K_NOT_FOUND) last_failure = status.ToString();
   return status_of(status.GetCode());
 }
-void answer_all(Item* items, size_t count, const Status& status) {
-  const int32_t noted = note(status);
+void set_results(Item* items, size_t count, const Status& status) {
+  const int32_t mapped = record_status(status);
   for (size_t i = 0; i < count; ++i) {
-    items[i].status = noted;
+    items[i].status = mapped;
     items[i].engine_code = static_cast<int32_t>(status.GetCode());
   }
 }
-// A key that is read while it is deleted and created can be missed by the worker itself: a failure of the whole call.
-bool vanished(const Status& status) {
+// The worker fails a whole call with this error if one of its keys is concurrently deleted and recreated.
+bool lost_race_with_delete(const Status& status) {
   return status.GetCode() == datasystem::K_RUNTIME_ERROR &&
          status.GetMsg().find("not exists in metaTable") != std::string::npos;
 }
@@ -62,7 +62,7 @@ std::vector<std::string> keys_of(const Item* items, size_t count) {
   return keys;
 }
 
-// Whole seconds, and none too few: the object says itself when it is old.
+// Rounds up to whole seconds. RAGFS checks the exact expiry time when it reads the value.
 uint32_t ttl_seconds_of(const Item& item) {
   if (item.ttl_ms <= 0) return 0;
   return static_cast<uint32_t>(std::min<int64_t>((item.ttl_ms + 999) / 1000, std::numeric_limits<uint32_t>::max()));
@@ -76,36 +76,36 @@ datasystem::MSetParam param_of(uint32_t ttl_seconds, datasystem::ExistenceOpt ex
   return param;
 }
 
-// "HOST:PORT,HOST:PORT"; what is no address is complained about.
-std::vector<WorkerAddress> addresses_in(const std::string& text, Options& options) {
+// Parses "HOST:PORT,HOST:PORT". Reports an invalid address to `options`.
+std::vector<WorkerAddress> parse_addresses(const std::string& text, Options& options) {
   std::vector<WorkerAddress> out;
   for (size_t from = 0; from < text.size();) {
     const size_t end = std::min(text.find(',', from), text.size());
-    const std::string one = text.substr(from, end - from);
-    const size_t colon = one.rfind(':');
-    const int port = colon == std::string::npos ? 0 : std::atoi(one.c_str() + colon + 1);
+    const std::string address = text.substr(from, end - from);
+    const size_t colon = address.rfind(':');
+    const int port = colon == std::string::npos ? 0 : std::atoi(address.c_str() + colon + 1);
     if (colon == 0 || port < 1 || port > 65'535) {
-      options.complain("workers: " + one + " is not allowed; it must be HOST:PORT");
+      options.reject("workers: " + address + " is invalid; expected HOST:PORT");
       return {};
     }
-    out.push_back({one.substr(0, colon), port});
+    out.push_back({address.substr(0, colon), port});
     from = end + 1;
   }
   return out;
 }
 
-// The SDK reads these when its first client is made. What the environment says already stays.
-void keep_the_log_small(const std::string& log_dir) {
+// The SDK reads these variables when its first client is created. Existing values are kept.
+void configure_sdk_logging(const std::string& log_dir) {
   if (!log_dir.empty()) ::setenv("DATASYSTEM_CLIENT_LOG_DIR", log_dir.c_str(), 0);
   ::setenv("DATASYSTEM_MIN_LOG_LEVEL", "2", 0);
   ::setenv("DATASYSTEM_LOG_MONITOR_ENABLE", "false", 0);
 }
 
-int32_t create(const ragfs_engine_v1_option* given, size_t count, Handle** out, char* error, size_t error_size) {
+int32_t create(const ragfs_engine_v1_option* raw, size_t count, Handle** out, char* error, size_t error_size) {
   *out = nullptr;
-  Options options(given, count);
+  Options options(raw, count);
   datasystem::ConnectOptions connect;
-  std::vector<WorkerAddress> addresses = addresses_in(options.text("workers"), options);
+  std::vector<WorkerAddress> addresses = parse_addresses(options.text("workers"), options);
   connect.connectTimeoutMs = static_cast<int32_t>(options.number("connect_timeout_ms", 5'000, 500, 60'000));
   connect.requestTimeoutMs = static_cast<int32_t>(options.number("request_timeout_ms", 1'000, 1, 60'000));
   connect.token = options.text("token");
@@ -115,10 +115,10 @@ int32_t create(const ragfs_engine_v1_option* given, size_t count, Handle** out, 
   connect.enableCrossNodeConnection = options.flag("cross_node");
   const std::string etcd = options.text("etcd_address");
   const std::string cluster = options.text("cluster_name");
-  keep_the_log_small(options.text("log_dir"));
-  if (addresses.empty() && etcd.empty()) options.complain("workers: is missing");
-  if (const std::string problem = options.problem(); !problem.empty()) {
-    say(problem, error, error_size);
+  configure_sdk_logging(options.text("log_dir"));
+  if (addresses.empty() && etcd.empty()) options.reject("workers: required unless etcd_address is set");
+  if (const std::string first_error = options.first_error(); !first_error.empty()) {
+    copy_string(first_error, error, error_size);
     return RAGFS_ENGINE_INVALID_ARGUMENT;
   }
   if (!etcd.empty()) {
@@ -127,43 +127,43 @@ int32_t create(const ragfs_engine_v1_option* given, size_t count, Handle** out, 
     discovery.clusterName = cluster;
     connect.serviceDiscovery = std::make_shared<datasystem::ServiceDiscovery>(discovery);
     if (const Status found = connect.serviceDiscovery->Init(); !found.IsOk()) {
-      say("etcd at " + etcd + ": " + found.ToString(), error, error_size);
+      copy_string("etcd at " + etcd + ": " + found.ToString(), error, error_size);
       return RAGFS_ENGINE_UNAVAILABLE;
     }
     addresses.clear();
   }
-  auto workers = std::make_shared<Workers>(connect, std::move(addresses));
-  if (const Status done = workers->connect(); !done.IsOk()) {
-    say("the worker cannot be reached: " + done.ToString(), error, error_size);
-    const bool hopeless =
+  auto connection = std::make_shared<FailoverClient>(connect, std::move(addresses));
+  if (const Status done = connection->connect(); !done.IsOk()) {
+    copy_string("the worker cannot be reached: " + done.ToString(), error, error_size);
+    const bool permanent =
         done.GetCode() == datasystem::K_INVALID || done.GetCode() == datasystem::K_CLIENT_WORKER_VERSION_MISMATCH;
-    return hopeless ? RAGFS_ENGINE_INVALID_ARGUMENT : RAGFS_ENGINE_UNAVAILABLE;
+    return permanent ? RAGFS_ENGINE_INVALID_ARGUMENT : RAGFS_ENGINE_UNAVAILABLE;
   }
-  *out = std::make_unique<Handle>(Handle{std::move(workers)}).release();
+  *out = std::make_unique<Handle>(Handle{std::move(connection)}).release();
   return RAGFS_ENGINE_OK;
 }
 
 void destroy(Handle* handle) {
-  const std::unique_ptr<Handle> last(handle);
-  last->workers->end();
+  const std::unique_ptr<Handle> owned(handle);
+  owned->connection->shut_down();
 }
 
 void abilities(Handle*, ragfs_engine_v1_abilities* out) {
-  ragfs_engine_v1_abilities can{};
-  can.struct_size = out->struct_size;
-  can.native_ttl = 1;
-  can.atomic_put = kMaxInTx;
-  can.outlives_process = 1;
-  can.max_batch_keys = kMaxAtOnce;
-  can.max_value_bytes = kMaxValueBytes;
-  std::memcpy(out, &can, std::min<size_t>(out->struct_size, sizeof can));
+  ragfs_engine_v1_abilities reported{};
+  reported.struct_size = out->struct_size;
+  reported.native_ttl = 1;
+  reported.atomic_put = kMaxTransactionKeys;
+  reported.outlives_process = 1;
+  reported.max_batch_keys = kMaxBatchKeys;
+  reported.max_value_bytes = kMaxValueBytes;
+  std::memcpy(out, &reported, std::min<size_t>(out->struct_size, sizeof reported));
 }
 
 void get_many(Handle* handle, Item* items, size_t count, int64_t) {
   last_failure.clear();
   std::vector<datasystem::Optional<datasystem::ReadOnlyBuffer>> values;
-  const Status got = handle->workers->client()->Get(keys_of(items, count), values);
-  answer_all(items, count, got);
+  const Status got = handle->connection->client()->Get(keys_of(items, count), values);
+  set_results(items, count, got);
   if (!got.IsOk() || values.size() != count) return;
   for (size_t i = 0; i < count; ++i) {
     if (!values[i]) {
@@ -179,50 +179,50 @@ void get_many(Handle* handle, Item* items, size_t count, int64_t) {
   }
 }
 
-// One call for all keys that expire together.
-void put_together(datasystem::KVClient& client, const std::vector<Item*>& items, uint32_t ttl_seconds) {
+// MSet takes one TTL for all keys.
+void put_with_same_ttl(datasystem::KVClient& client, const std::vector<Item*>& items, uint32_t ttl_seconds) {
   std::vector<std::string> keys;
   std::vector<StringView> values;
   for (const Item* item : items) {
     keys.push_back(key_of(*item));
     values.push_back(value_of(*item));
   }
-  std::vector<std::string> refused;
+  std::vector<std::string> failed_keys;
   const auto param = param_of(ttl_seconds, datasystem::ExistenceOpt::NONE);
-  const Status done = client.MSet(keys, values, refused, param);
+  const Status done = client.MSet(keys, values, failed_keys, param);
   for (size_t i = 0; i < items.size(); ++i) {
-    answer_all(items[i], 1, done);
-    if (!done.IsOk() || std::find(refused.begin(), refused.end(), keys[i]) == refused.end()) continue;
+    set_results(items[i], 1, done);
+    if (!done.IsOk() || std::find(failed_keys.begin(), failed_keys.end(), keys[i]) == failed_keys.end()) continue;
     items[i]->status = RAGFS_ENGINE_INTERNAL;  // the SDK does not say why
-    last_failure = "one value of a batch was not stored";
+    last_failure = "a value in the batch was not stored";
   }
 }
 
 void put_many(Handle* handle, Item* items, size_t count, int64_t) {
   last_failure.clear();
-  const auto client = handle->workers->client();
+  const auto client = handle->connection->client();
   if (count == 1) {
     datasystem::SetParam param;
     param.writeMode = datasystem::WriteMode::NONE_L2_CACHE_EVICT;
     param.ttlSecond = ttl_seconds_of(items[0]);
-    answer_all(items, 1, client->Set(key_of(items[0]), value_of(items[0]), param));
+    set_results(items, 1, client->Set(key_of(items[0]), value_of(items[0]), param));
     return;
   }
   std::map<uint32_t, std::vector<Item*>> by_ttl;
   for (size_t i = 0; i < count; ++i) by_ttl[ttl_seconds_of(items[i])].push_back(&items[i]);
-  for (const auto& [ttl_seconds, together] : by_ttl) put_together(*client, together, ttl_seconds);
+  for (const auto& [ttl_seconds, group] : by_ttl) put_with_same_ttl(*client, group, ttl_seconds);
 }
 
 void erase_many(Handle* handle, Item* items, size_t count, int64_t) {
   last_failure.clear();
-  std::vector<std::string> refused;
+  std::vector<std::string> failed_keys;
   const std::vector<std::string> keys = keys_of(items, count);
-  answer_all(items, count, handle->workers->client()->Del(keys, refused));
+  set_results(items, count, handle->connection->client()->Del(keys, failed_keys));
   for (size_t i = 0; i < count; ++i) {
     if (items[i].status == RAGFS_ENGINE_MISS) items[i].status = RAGFS_ENGINE_OK;
-    if (std::find(refused.begin(), refused.end(), keys[i]) == refused.end()) continue;
+    if (std::find(failed_keys.begin(), failed_keys.end(), keys[i]) == failed_keys.end()) continue;
     items[i].status = RAGFS_ENGINE_INTERNAL;
-    last_failure = "one key of a batch was not deleted";
+    last_failure = "a key in the batch was not deleted";
   }
 }
 
@@ -232,31 +232,33 @@ int32_t put_if_absent_tx(Handle* handle, Item* items, size_t count, int64_t) {
   std::vector<StringView> values;
   for (size_t i = 0; i < count; ++i) {
     values.push_back(value_of(items[i]));
-    // One time for all: the longest, none being longer than any.
-    const uint32_t its = ttl_seconds_of(items[i]);
-    ttl_seconds = its == 0 || ttl_seconds == 0 ? 0 : std::max(ttl_seconds, its);
+    // A transaction has one TTL, so use the longest. 0 means no expiry.
+    const uint32_t item_ttl = ttl_seconds_of(items[i]);
+    ttl_seconds = item_ttl == 0 || ttl_seconds == 0 ? 0 : std::max(ttl_seconds, item_ttl);
   }
   const auto param = param_of(ttl_seconds, datasystem::ExistenceOpt::NX);
-  const Status done = handle->workers->client()->MSetTx(keys_of(items, count), values, param);
-  if (vanished(done)) return RAGFS_ENGINE_EXISTS;  // the caller erases them and tries again
-  return note(done);
+  const Status done = handle->connection->client()->MSetTx(keys_of(items, count), values, param);
+  if (lost_race_with_delete(done)) return RAGFS_ENGINE_EXISTS;  // the caller erases the keys and retries
+  return record_status(done);
 }
 
 int32_t health(Handle* handle, int64_t) {
   last_failure.clear();
-  const int32_t status = note(handle->workers->ask());
-  if (status != RAGFS_ENGINE_OK) handle->workers->look_further();
+  const int32_t status = record_status(handle->connection->probe());
+  if (status != RAGFS_ENGINE_OK) handle->connection->start_failover();
   return status;
 }
 
-void incarnation(Handle* handle, char* out, size_t out_size) { say(handle->workers->incarnation(), out, out_size); }
-void last_error(Handle*, char* out, size_t out_size) { say(last_failure, out, out_size); }
+void incarnation(Handle* handle, char* out, size_t out_size) {
+  copy_string(handle->connection->incarnation(), out, out_size);
+}
+void last_error(Handle*, char* out, size_t out_size) { copy_string(last_failure, out, out_size); }
 
 int32_t warning(Handle*, uint32_t number, char* out, size_t out_size) {
   Dl_info sdk{};
   const bool found = ::dladdr(reinterpret_cast<const void*>(&datasystem::KVClient::EmbeddedInstance), &sdk) != 0;
   const std::string text = version_warning(RAGFS_YUANRONG_VERSION, found ? version_of(sdk.dli_fname) : "");
-  say(text, out, out_size);
+  copy_string(text, out, out_size);
   return number == 0 && !text.empty() ? 1 : 0;
 }
 

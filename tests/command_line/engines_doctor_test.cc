@@ -46,11 +46,11 @@ TEST_F(EnginesDoctorCommand, TellsWhichMooncakeAnswersOrWhatItLacks) {
   expect_in(well, {"a value was stored and read back", "Mooncake client 0.3.13"});
   const Outcome without_memory = doctor("mooncake", start + "0}");
   EXPECT_NE(without_memory.code, 0);
-  expect_in(without_memory, {"FAIL  cache provider mooncake", "no segment that takes a value"});
+  expect_in(without_memory, {"FAIL  cache provider mooncake", "no writable segment"});
   cluster.kill();
   const Outcome ill = doctor("mooncake", start + "64MiB}");
   EXPECT_NE(ill.code, 0);
-  expect_in(ill, {"FAIL  cache provider mooncake", "the engine has not answered yet"});
+  expect_in(ill, {"FAIL  cache provider mooncake", "the engine has not responded yet"});
 }
 
 }  // namespace

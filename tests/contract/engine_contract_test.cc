@@ -17,10 +17,10 @@ ProviderHarness harness_over(bool in_process) {
           .pass_time = engine_test::wait_ms,
           .set_fault = [example, provider](EngineFault fault) {
             engine_test::signal_host(*provider, SIGCONT);
-            example->bring_back();
+            example->restore_plugin();
             if (fault == EngineFault::hangs) engine_test::signal_host(*provider, SIGSTOP);
             if (fault != EngineFault::gone) return;
-            example->take_away();
+            example->remove_plugin();
             const double starts = engine_test::metric(*provider, "host_failures_total");
             engine_test::signal_host(*provider, SIGKILL);
             engine_test::eventually([&] { return engine_test::metric(*provider, "host_failures_total") > starts; });

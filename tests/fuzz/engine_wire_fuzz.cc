@@ -17,7 +17,7 @@ void take_apart(std::string_view packet) {
       if (item.offset + item.size > kArena || item.offset + item.capacity > kArena) std::abort();
     }
   }
-  if (const auto answer = ragfs::engine::read_answer(*frame)) {
+  if (const auto answer = ragfs::engine::read_reply(*frame)) {
     if (answer->message.size() > frame->body.size()) std::abort();
   }
 }

@@ -6,8 +6,8 @@
 #include <filesystem>
 #include <thread>
 
-#include "tests/support/temp_directories.h"
 #include "tests/redis/redis_server.h"
+#include "tests/support/temp_directories.h"
 
 namespace ragfs::engine_test {
 
@@ -24,7 +24,7 @@ bool eventually(const std::function<bool()>& condition) {
   const Deadline until = Deadline::in_ms(60'000);
   while (!condition()) {
     if (until.expired()) return false;
-    std::this_thread::sleep_for(std::chrono::milliseconds(5));  // another process's state has no event
+    std::this_thread::sleep_for(std::chrono::milliseconds(5));  // the state of another process can only be polled
   }
   return true;
 }
@@ -41,11 +41,11 @@ void signal_host(const CacheProvider& provider, int signal) {
   }
 }
 
-ExampleEngine::ExampleEngine() { bring_back(); }
+ExampleEngine::ExampleEngine() { restore_plugin(); }
 
-void ExampleEngine::take_away() const { std::filesystem::remove(dir_ / "engine.so"); }
+void ExampleEngine::remove_plugin() const { std::filesystem::remove(dir_ / "engine.so"); }
 
-void ExampleEngine::bring_back() const {
+void ExampleEngine::restore_plugin() const {
   if (std::filesystem::exists(dir_ / "engine.so")) return;
   std::filesystem::create_symlink(built("libragfs_engine_example.so"), dir_ / "engine.so");
 }

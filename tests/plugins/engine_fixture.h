@@ -1,6 +1,6 @@
-// Engine hosts of a test's own: the example plug-in, made to fail from outside.
+// Helpers for tests of the engine provider: the example plugin, and ways to make its host fail.
 //
-// For: tests of the engine provider. Not for: anything else. Thread-safety: none.
+// Thread safety: none.
 #pragma once
 
 #include <sys/types.h>
@@ -15,24 +15,24 @@
 
 namespace ragfs::engine_test {
 
-// A file beside the program that this test is of.
+// Returns the path of a file in the build directory.
 std::string built(std::string_view name);
-// A figure of the provider's metrics; -1 when it has none.
+// Returns the value of a provider metric, or -1 if it is absent.
 double metric(const CacheProvider& provider, std::string_view name);
-// Waits until `condition` holds; false after 60 s.
+// Polls until `condition` holds. Returns false after 60 s.
 bool eventually(const std::function<bool()>& condition);
-// For engines whose own clock is what counts.
+// Sleeps, for engines whose clock a test cannot control.
 void wait_ms(int64_t ms);
-// Kills a host's process, or stops it and lets it go on.
+// Sends `signal` to the provider's host process.
 void signal_host(const CacheProvider& provider, int signal);
 
-// The example plug-in under a name of its own, so that it can be taken away.
+// The example plugin behind a private symlink that a test can remove.
 class ExampleEngine {
  public:
   ExampleEngine();
-  // Hosts that start from now on find no plug-in.
-  void take_away() const;
-  void bring_back() const;
+  // Makes later host starts fail.
+  void remove_plugin() const;
+  void restore_plugin() const;
   engine::EngineConfig config(bool in_process) const;
 
  private:

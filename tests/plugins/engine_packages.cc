@@ -3,8 +3,8 @@
 #include <filesystem>
 #include <stdexcept>
 
-#include "tests/support/temp_directories.h"
 #include "tests/plugins/engine_fixture.h"
+#include "tests/support/temp_directories.h"
 
 namespace ragfs::engine_test {
 
@@ -18,12 +18,12 @@ std::string engine_packages() {
   for (const auto& version : std::filesystem::directory_iterator(lib)) {
     if (std::filesystem::exists(version.path() / "site-packages/mooncake")) return version.path() / "site-packages";
   }
-  throw std::runtime_error("no engines in " + lib.string());
+  throw std::runtime_error("no engine wheels in " + lib.string());
 }
 
 std::string missing_plugin(const std::string& name) {
   if (std::filesystem::exists(built("libragfs_engine_" + name + ".so"))) return {};
-  return "its plug-in was not built: run `./test --integration` (openYuanrong has no wheel for Python 3.13)";
+  return "the plugin was not built: run `./test --integration` (openYuanrong has no wheel for Python 3.13)";
 }
 
 }  // namespace ragfs::engine_test

@@ -7,9 +7,9 @@
 
 namespace ragfs::engine_test {
 
-std::string engine_python();    // the interpreter that has them
+std::string engine_python();    // the interpreter with the wheels
 std::string engine_packages();  // its site-packages
-// Why the plug-in of an engine is not there: its SDK came after the build was configured; "" = it is.
+// Returns a reason to skip the test if the engine's plugin was not built, and otherwise "".
 std::string missing_plugin(const std::string& name);
 
 }  // namespace ragfs::engine_test

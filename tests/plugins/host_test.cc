@@ -1,4 +1,4 @@
-// The engine host: its supervision, what late answers leave behind, versions, and what a broken plug-in says.
+// Tests of the engine host: supervision, late replies, protocol versions and invalid plugins.
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <gtest/gtest.h>
@@ -26,7 +26,7 @@ bool healthy(EngineProvider& provider) {
   return eventually([&] { return provider.health(Deadline::in_ms(1'000)).has_value(); });
 }
 
-TEST(EngineHost, AHostThatIsKilledIsStartedAgainAsAnotherIncarnation) {
+TEST(EngineHost, KilledHostRestartsWithNewIncarnation) {
   const ExampleEngine example;
   const auto provider = EngineProvider::create(example.config(false)).value();
   std::atomic<int> changes{0};
@@ -39,12 +39,13 @@ TEST(EngineHost, AHostThatIsKilledIsStartedAgainAsAnotherIncarnation) {
   ASSERT_TRUE(healthy(*provider));
   EXPECT_NE(provider->incarnation(), before);
   EXPECT_GE(changes, 1);
-  EXPECT_FALSE(provider->get(CacheKey("file:a"), soon()).value().has_value()) << "its memory went with it";
-  EXPECT_EQ(metric(*provider, "host_ends_total"), 1);
+  EXPECT_FALSE(provider->get(CacheKey("file:a"), soon()).value().has_value())
+      << "the values must be lost with the host";
+  EXPECT_EQ(metric(*provider, "host_exits_total"), 1);
   EXPECT_TRUE(provider->close(soon()));
 }
 
-TEST(EngineHost, AStoppedHostCostsACallItsDeadlineAndLateAnswersGiveTheirMemoryBack) {
+TEST(EngineHost, SuspendedHostTimesOutAndLateRepliesReleaseMemory) {
   const ExampleEngine example;
   const auto provider = EngineProvider::create(example.config(false)).value();
   ASSERT_TRUE(provider->put(CacheKey("file:a"), {"", std::string(100'000, 'a')}, {}, soon()));
@@ -59,12 +60,12 @@ TEST(EngineHost, AStoppedHostCostsACallItsDeadlineAndLateAnswersGiveTheirMemoryB
   EXPECT_GE(metric(*provider, "arena_used_bytes"), 4 * 100'000) << "the host may still write there";
   signal_host(*provider, SIGCONT);
   EXPECT_TRUE(eventually([&] { return metric(*provider, "arena_used_bytes") == 0; }));
-  EXPECT_GE(metric(*provider, "late_answers_total"), 4);
+  EXPECT_GE(metric(*provider, "late_replies_total"), 4);
   EXPECT_EQ(provider->get(CacheKey("file:a"), soon()).value().value().size(), 100'000U);
-  EXPECT_EQ(metric(*provider, "host_starts_total"), 1) << "a host that was slow goes on";
+  EXPECT_EQ(metric(*provider, "host_starts_total"), 1) << "a slow host must not be restarted";
 }
 
-TEST(EngineHost, CallsWaitForRoomInTheSharedMemoryNoLongerThanTheirDeadline) {
+TEST(EngineHost, WaitForArenaSpaceEndsAtDeadline) {
   const ExampleEngine example;
   EngineConfig config = example.config(false);
   config.arena_bytes = 1 << 20;
@@ -83,7 +84,7 @@ TEST(EngineHost, CallsWaitForRoomInTheSharedMemoryNoLongerThanTheirDeadline) {
   EXPECT_TRUE(provider->put(CacheKey("file:a"), {"", value}, {}, soon()));
 }
 
-TEST(EngineHost, AHostThatOwesAnAnswerForTooLongIsKilled) {
+TEST(EngineHost, UnresponsiveHostIsKilled) {
   const ExampleEngine example;
   EngineConfig config = example.config(false);
   config.hang_ms = 1'000;
@@ -94,33 +95,34 @@ TEST(EngineHost, AHostThatOwesAnAnswerForTooLongIsKilled) {
   EXPECT_TRUE(provider->put(CacheKey("file:a"), {"", "v"}, {}, soon()));
 }
 
-TEST(EngineHost, AnEngineThatIsNotThereJoinsByItselfWhenItIs) {
+TEST(EngineHost, ConnectsWhenEngineBecomesAvailable) {
   const ExampleEngine example;
   EngineConfig config = example.config(false);
   config.command = {"/bin/sh", "-c", "test -e \"$1\" && exec \"$0\" \"$1\"", config.command[0], config.command[1]};
-  example.take_away();
+  example.remove_plugin();
   const auto provider = EngineProvider::create(config).value();
   const auto got = provider->get(CacheKey("file:a"), soon());
   ASSERT_FALSE(got);
-  EXPECT_EQ(got.error().code, ErrorCode::unavailable) << "at once, with a deadline far away";
-  EXPECT_EQ(provider->capabilities().atomic_put, 0U) << "what it can do is not known";
+  EXPECT_EQ(got.error().code, ErrorCode::unavailable) << "must fail without waiting for the deadline";
+  EXPECT_EQ(provider->capabilities().atomic_put, 0U) << "the capabilities are still unknown";
   std::atomic<int> changes{0};
   provider->watch_incarnation([&] { ++changes; });
-  example.bring_back();
+  example.restore_plugin();
   ASSERT_TRUE(healthy(*provider));
   EXPECT_GE(changes, 1);
   ASSERT_TRUE(provider->put(CacheKey("file:a"), {"", "v"}, {.ttl_ms = 600'000}, soon()));
   EXPECT_EQ(provider->get(CacheKey("file:a"), soon()).value().value().str(), "v");
 }
 
-TEST(EngineHost, WhatCanNeverWorkFailsAtStartAndSaysWhy) {
+TEST(EngineHost, InvalidConfigurationFailsAtStart) {
   const ExampleEngine example;
   EngineConfig unknown = example.config(false);
   unknown.options = {"colour=blue"};
-  const auto refused = EngineProvider::create(unknown);
-  ASSERT_FALSE(refused);
-  EXPECT_EQ(refused.error().code, ErrorCode::config);
-  EXPECT_NE(refused.error().message.find("option colour: is not known"), std::string::npos) << refused.error().message;
+  const auto rejected = EngineProvider::create(unknown);
+  ASSERT_FALSE(rejected);
+  EXPECT_EQ(rejected.error().code, ErrorCode::config);
+  EXPECT_NE(rejected.error().message.find("option colour: unknown option"), std::string::npos)
+      << rejected.error().message;
   for (const char* value : {"", "much", "64k", "-1", "1"}) {
     EngineConfig wrong = example.config(false);
     wrong.options = {fmt::format("capacity_bytes={}", value)};
@@ -143,20 +145,20 @@ TEST(EngineHost, WhatCanNeverWorkFailsAtStartAndSaysWhy) {
   }
 }
 
-TEST(EngineHost, AHostOfAnotherProtocolIsRefused) {
+TEST(EngineHost, RejectsOtherProtocolVersion) {
   const ExampleEngine example;
   EngineConfig config = example.config(false);
   config.command = {"python3", "-c",
                     "import socket; s = socket.socket(fileno=3); s.recv(99999); "
                     "s.send(b'RGE1\\2\\0' + bytes(60)); s.recv(9)"};
-  const auto refused = EngineProvider::create(config);
-  ASSERT_FALSE(refused);
-  EXPECT_EQ(refused.error().code, ErrorCode::config);
-  EXPECT_NE(refused.error().message.find("another version of the protocol"), std::string::npos);
+  const auto rejected = EngineProvider::create(config);
+  ASSERT_FALSE(rejected);
+  EXPECT_EQ(rejected.error().code, ErrorCode::config);
+  EXPECT_NE(rejected.error().message.find("incompatible protocol version"), std::string::npos);
 }
 
-// A host in another language: its frames are as docs/formats.md says. Values of 100 bytes are of no use to a cache.
-TEST(EngineHost, AnEngineOfSmallValuesAloneIsRefused) {
+// The host is written in Python from docs/formats.md. It reports a value limit of 100 bytes.
+TEST(EngineHost, RejectsEngineWithTinyValueLimit) {
   const ExampleEngine example;
   EngineConfig config = example.config(false);
   config.command = {"python3", "-c", R"(
@@ -169,13 +171,13 @@ def header(checksum):
 s.send(header(zlib.crc32(header(0) + body)) + body)
 s.recv(9)
 )"};
-  const auto refused = EngineProvider::create(config);
-  ASSERT_FALSE(refused);
-  EXPECT_EQ(refused.error().code, ErrorCode::config);
-  EXPECT_NE(refused.error().message.find("takes values of 100 bytes"), std::string::npos) << refused.error().message;
+  const auto rejected = EngineProvider::create(config);
+  ASSERT_FALSE(rejected);
+  EXPECT_EQ(rejected.error().code, ErrorCode::config);
+  EXPECT_NE(rejected.error().message.find("limits values to 100 bytes"), std::string::npos) << rejected.error().message;
 }
 
-TEST(EngineHost, AnAtomicPutThatHasNoRoomIsRefusedAndNotDivided) {
+TEST(EngineHost, OversizedAtomicPutIsRejectedNotSplit) {
   const ExampleEngine example;
   EngineConfig config = example.config(false);
   config.arena_bytes = 1 << 20;
@@ -184,16 +186,16 @@ TEST(EngineHost, AnAtomicPutThatHasNoRoomIsRefusedAndNotDivided) {
   const std::string value(100'000, 'v');
   std::vector<PutItem> items;
   for (const char* key : {"file:a", "file:b", "file:c", "file:d"}) items.push_back({CacheKey(key), {"", value}, {}});
-  const auto refused = provider->put_atomic(items, soon());
-  ASSERT_FALSE(refused);
-  EXPECT_EQ(refused.error().code, ErrorCode::too_large) << refused.error().message;
+  const auto rejected = provider->put_atomic(items, soon());
+  ASSERT_FALSE(rejected);
+  EXPECT_EQ(rejected.error().code, ErrorCode::too_large) << rejected.error().message;
   for (const PutItem& item : items) EXPECT_FALSE(provider->get(item.key, soon()).value().has_value());
   items.resize(2);
   EXPECT_TRUE(provider->put_atomic(items, soon()));
 }
 
-// The host ended its engine while a worker was inside it.
-TEST(EngineHost, AnEngineIsEndedWhenNobodyIsInsideItAnyMore) {
+// Regression test: the host destroyed its engine while a worker was still calling it.
+TEST(EngineHost, DestroysEngineOnlyAfterRunningCallsFinish) {
   EngineConfig config = ExampleEngine().config(false);
   config.command = {built("ragfs-engine-host"), built("libragfs_engine_slow.so")};
   const auto provider = EngineProvider::create(config).value();
@@ -204,7 +206,7 @@ TEST(EngineHost, AnEngineIsEndedWhenNobodyIsInsideItAnyMore) {
   EXPECT_TRUE(closed) << closed.error().message;
 }
 
-TEST(EngineHost, ClosingDoesNotWaitForAHostThatStarts) {
+TEST(EngineHost, CloseDoesNotWaitForStartingHost) {
   const ExampleEngine example;
   EngineConfig config = example.config(false);
   config.command = {"sleep", "1000"};
@@ -218,7 +220,7 @@ TEST(EngineHost, ClosingDoesNotWaitForAHostThatStarts) {
   EXPECT_LT(ms_since(began_ns), 10'000);
 }
 
-TEST(EngineHost, ClosingAStoppedHostTakesItsDeadlineAndLeavesNoProcess) {
+TEST(EngineHost, CloseKillsSuspendedHostAtDeadline) {
   const ExampleEngine example;
   const auto provider = EngineProvider::create(example.config(false)).value();
   const auto pid = static_cast<pid_t>(metric(*provider, "host_pid"));
@@ -228,10 +230,10 @@ TEST(EngineHost, ClosingAStoppedHostTakesItsDeadlineAndLeavesNoProcess) {
   ASSERT_FALSE(closed);
   EXPECT_EQ(closed.error().code, ErrorCode::timeout);
   EXPECT_LT(ms_since(began_ns), 5'000);
-  EXPECT_NE(::kill(pid, 0), 0) << "the host was killed, and waited for";
+  EXPECT_NE(::kill(pid, 0), 0) << "the host must be killed and reaped";
 }
 
-TEST(EngineHost, TheBreakerKeepsCallsFromAHostThatIsGone) {
+TEST(EngineHost, BreakerShedsCallsToSuspendedHost) {
   const ExampleEngine example;
   const std::shared_ptr<EngineProvider> provider = EngineProvider::create(example.config(false)).value();
   GuardedProvider guarded(
@@ -240,12 +242,12 @@ TEST(EngineHost, TheBreakerKeepsCallsFromAHostThatIsGone) {
   for (int i = 0; i < 3; ++i) EXPECT_FALSE(guarded.get(CacheKey("file:a"), Deadline::never()));
   const int64_t began_ns = Clock::system().monotonic_ns();
   for (int i = 0; i < 1'000; ++i) EXPECT_FALSE(guarded.get(CacheKey("file:a"), Deadline::never()));
-  EXPECT_LT(ms_since(began_ns), 10'000) << "none of them waited";
+  EXPECT_LT(ms_since(began_ns), 10'000) << "shed calls must not wait";
   EXPECT_EQ(guarded.counts().shed, 1'000U);
   signal_host(*provider, SIGCONT);
 }
 
-// A host with no provider behind it: it has been greeted, and its end is looked at.
+// A host process that has completed the handshake, without a provider. For tests of how it exits.
 class BareHost {
  public:
   BareHost(const std::string& plugin, std::string_view options) {
@@ -267,12 +269,12 @@ class BareHost {
     socket_ = ends[0];
     engine::FrameHeader hello;
     hello.op = static_cast<uint16_t>(engine::Op::hello);
-    const timeval patience{.tv_sec = 20, .tv_usec = 0};
-    EXPECT_EQ(::setsockopt(socket_, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience), 0);
+    const timeval timeout{.tv_sec = 20, .tv_usec = 0};
+    EXPECT_EQ(::setsockopt(socket_, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout), 0);
     const std::string frame = engine::make_frame(hello, options);
     EXPECT_EQ(::send(socket_, frame.data(), frame.size(), 0), static_cast<ssize_t>(frame.size()));
-    char answer[4096];
-    EXPECT_GT(::recv(socket_, answer, sizeof answer, 0), 0);
+    char reply[4096];
+    EXPECT_GT(::recv(socket_, reply, sizeof reply, 0), 0);
   }
   ~BareHost() { hang_up(); }
   BareHost(const BareHost&) = delete;
@@ -283,7 +285,7 @@ class BareHost {
     if (socket_ >= 0) ::close(socket_);
     socket_ = -1;
   }
-  // Its exit status, once it has ended by itself; -1 when it did not, or by a signal.
+  // Waits for the host to exit and returns its status, or -1 after a timeout or a signal.
   int exit_status() const {
     int status = 0;
     const bool ended = eventually([&] { return ::waitpid(pid_, &status, WNOHANG) == pid_; });
@@ -299,22 +301,22 @@ class BareHost {
   int socket_ = -1;
 };
 
-TEST(EngineHost, WhenItsProgramGoesTheHostGoes) {
+TEST(EngineHost, ExitsWhenParentDisconnects) {
   BareHost host("libragfs_engine_example.so", "");
   host.hang_up();
   EXPECT_EQ(host.exit_status(), 0);
 }
 
-TEST(EngineHost, AHostThatIsToldToEndClosesItsEngineOrGivesItUp) {
+TEST(EngineHost, SigtermClosesOrAbandonsEngine) {
   const BareHost host("libragfs_engine_example.so", "");
   ::kill(host.pid(), SIGTERM);
   EXPECT_EQ(host.exit_status(), 0);
   const BareHost hanging("libragfs_engine_slow.so", std::string_view("hang=1\0", 7));
   ::kill(hanging.pid(), SIGTERM);
-  EXPECT_EQ(hanging.exit_status(), 3) << "its engine never ends";
+  EXPECT_EQ(hanging.exit_status(), 3) << "destroy() hangs";
 }
 
-TEST(EngineHost, GetsThatWaitForAWorkerBecomeOneCallOfTheEngine) {
+TEST(EngineHost, QueuedGetsAreBatched) {
   constexpr int kGets = 60;
   EngineConfig config = ExampleEngine().config(false);
   config.command = {built("ragfs-engine-host"), built("libragfs_engine_slow.so")};
@@ -322,23 +324,24 @@ TEST(EngineHost, GetsThatWaitForAWorkerBecomeOneCallOfTheEngine) {
   engine::EngineStats stats;
   engine::HostChannel channel(config, incarnation, stats);
   ASSERT_TRUE(channel.wait_for_start(soon()));
-  std::atomic<uint64_t> most{0};
+  std::atomic<uint64_t> largest_batch{0};
   {
-    std::vector<std::jthread> asking;
+    std::vector<std::jthread> threads;
     for (int i = 0; i < kGets; ++i) {
-      asking.emplace_back([&] {
+      threads.emplace_back([&] {
         engine::ChannelItem item{.key = "file:a", .capacity = 64};
-        const auto answered = channel.call(engine::Op::get, std::span(&item, 1), soon());
-        ASSERT_TRUE(answered) << answered.error().text();
-        uint64_t together = 0;
-        ASSERT_EQ(item.value.size(), sizeof together);
-        std::memcpy(&together, item.value.data(), sizeof together);
-        for (uint64_t seen = most; together > seen && !most.compare_exchange_weak(seen, together);) {
+        const auto reply = channel.call(engine::Op::get, std::span(&item, 1), soon());
+        ASSERT_TRUE(reply) << reply.error().text();
+        uint64_t batch_size = 0;
+        ASSERT_EQ(item.value.size(), sizeof batch_size);
+        std::memcpy(&batch_size, item.value.data(), sizeof batch_size);
+        for (uint64_t seen = largest_batch;
+             batch_size > seen && !largest_batch.compare_exchange_weak(seen, batch_size);) {
         }
       });
     }
   }
-  EXPECT_GE(most, 10U) << "each took a call of its own";
+  EXPECT_GE(largest_batch, 10U) << "the gets were not batched";
 }
 
 TEST(EngineHost, TheFirstSuccessAfterAFailureReportsTheNewIncarnation) {
@@ -355,7 +358,7 @@ TEST(EngineHost, TheFirstSuccessAfterAFailureReportsTheNewIncarnation) {
   }
 }
 
-TEST(EngineHost, AnOperatorIsToldWhatThePlugInSaysOfItself) {
+TEST(EngineHost, ForwardsPluginWarnings) {
   const ExampleEngine example;
   for (const bool in_process : {false, true}) {
     const auto provider = EngineProvider::create(example.config(in_process)).value();
@@ -365,13 +368,13 @@ TEST(EngineHost, AnOperatorIsToldWhatThePlugInSaysOfItself) {
   }
 }
 
-TEST(EngineHost, ValuesOfEverySizeAreFoundAtOnceTheSecondTime) {
+TEST(EngineHost, SizeHintFromPutAvoidsBufferRetry) {
   const ExampleEngine example;
   const auto provider = EngineProvider::create(example.config(false)).value();
   const std::string value(1 << 20, 'm');
   ASSERT_TRUE(provider->put(CacheKey("file:a"), {"", value}, {}, soon()));
   for (int i = 0; i < 3; ++i) EXPECT_EQ(provider->get(CacheKey("file:a"), soon()).value().value().size(), 1U << 20);
-  EXPECT_EQ(metric(*provider, "repeated_gets_total"), 0) << "whoever put it knows its size";
+  EXPECT_EQ(metric(*provider, "buffer_retries_total"), 0) << "the put must set the size hint";
 }
 
 }  // namespace

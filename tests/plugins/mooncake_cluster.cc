@@ -16,7 +16,7 @@ namespace ragfs::engine_test {
 
 namespace {
 
-// With metadata that is not exchanged peer to peer its clients want an address besides loopback.
+// With an HTTP or etcd metadata server, clients need a non-loopback address.
 constexpr std::string_view kNetwork =
     "ip link set lo up && ip link add v0 type veth peer name v1 && ip address add 10.0.0.1/24 dev v0 && "
     "ip link set v0 up && ip link set v1 up && ";
@@ -25,7 +25,7 @@ constexpr std::string_view kNetwork =
 
 MooncakeCluster::MooncakeCluster(bool offload) : offload_(offload) {
   const std::string ready = dir_ / "ready";
-  // Without root a user namespace gives the right to it.
+  // Without root, a user namespace grants the right to create a network namespace.
   const std::string kinds = ::geteuid() == 0 ? "-n" : "-rn";
   namespace_ = redis_test::start_program(
       {"unshare", kinds, "sh", "-c", std::string(kNetwork) + "touch \"$0\" && exec sleep infinity", ready},
@@ -82,7 +82,7 @@ void MooncakeCluster::start() {
     return sockets.contains(":C383 00000000:0000 0A");  // port 50051 in state LISTEN
   };
   if (eventually(listens)) return;
-  throw std::runtime_error("the Mooncake master does not start: " + redis_test::log_tail(dir_ / "master"));
+  throw std::runtime_error("the Mooncake master did not start: " + redis_test::log_tail(dir_ / "master"));
 }
 
 void MooncakeCluster::add_owner() {

@@ -1,8 +1,7 @@
-// MooncakeCluster: a real Mooncake master, and owners of segments, of a test's own, from the wheel.
+// MooncakeCluster: a private Mooncake master and segment owners, started from the wheel.
 //
-// The store's clients listen at all addresses, so all of it, the provider's host too, runs in a network namespace that
-// has nothing but loopback. Ended by process ids when the object goes. Not for: anything but tests. Thread-safety:
-// none.
+// Mooncake clients listen on all addresses, so every process, including the provider's host, runs in an isolated
+// network namespace. The destructor kills the processes. Thread safety: none.
 #pragma once
 
 #include <sys/types.h>
@@ -18,29 +17,29 @@ namespace ragfs::engine_test {
 
 class MooncakeCluster {
  public:
-  // `offload`: owners may put what they evict on an SSD.
+  // `offload` lets segment owners move evicted objects to an SSD.
   explicit MooncakeCluster(bool offload = false);
   ~MooncakeCluster();
   MooncakeCluster(const MooncakeCluster&) = delete;
   MooncakeCluster& operator=(const MooncakeCluster&) = delete;
 
-  // A process that gives 64 MiB to the store, until the cluster goes.
+  // Starts a process that contributes a 64 MiB segment.
   void add_owner();
-  void start();  // the master
+  void start();  // these five methods control the master
   void kill();
   void pause();
   void resume();
   bool running() const { return master_ > 0; }
 
-  // For a provider with a segment of so many bytes in its host (0 = it has none); its keys are nobody else's.
+  // A provider with a unique key prefix, whose host contributes a segment of this size (0 = none).
   engine::EngineConfig config(uint64_t segment_bytes = uint64_t{64} << 20) const;
-  // The same, with an SSD behind it that is written every second; only in a cluster with `offload`.
+  // Like config(), with a segment that offloads to an SSD every second. Requires `offload`.
   engine::EngineConfig config_with_ssd() const;
-  // The plug-in over libmooncake_store instead, on the library that tests/plugins/mooncake_library makes.
+  // Like config(), but uses the native plugin with the stand-in library from tests/plugins/mooncake_library.
   engine::EngineConfig library_config(bool in_process, uint64_t segment_bytes = uint64_t{64} << 20) const;
-  // What a configuration names as mooncake.python: a script that starts the wheel's in the namespace.
+  // A value for mooncake.python: a script that runs the wheel's interpreter in the namespace.
   std::string python() const;
-  // `command`, to be run in the namespace.
+  // Wraps `command` so that it runs in the namespace.
   std::vector<std::string> inside(const std::vector<std::string>& command) const;
   const redis_test::TempDir& dir() const { return dir_; }
 
@@ -49,7 +48,7 @@ class MooncakeCluster {
 
   const bool offload_;
   redis_test::TempDir dir_;
-  pid_t namespace_ = 0;  // a process that keeps it
+  pid_t namespace_ = 0;  // a process that keeps the namespace alive
   pid_t master_ = 0;
   pid_t owner_ = 0;
 };

@@ -1,5 +1,5 @@
-// The property on the real code over a real Mooncake Store whose master is stopped and killed, whose segment owner is
-// killed with what it had put on an SSD, whose memory is full, and whose host process is killed.
+// Checks for stale reads with a real Mooncake Store while its master is suspended or killed, a segment owner with an
+// SSD is killed, its memory is full, or the host process is killed.
 #include <gtest/gtest.h>
 #include <signal.h>
 
@@ -37,7 +37,7 @@ class MooncakeCoherence : public ::testing::TestWithParam<bool> {
   }
 };
 
-TEST_P(MooncakeCoherence, MasterStopsAndGoesOn) {
+TEST_P(MooncakeCoherence, MasterIsSuspendedAndResumed) {
   MooncakeCluster cluster;
   run(provider_for(cluster.config()), [&](Stack&) {
     for (int i = 0; i < repeated(2, 5); ++i) {
@@ -61,7 +61,7 @@ TEST_P(MooncakeCoherence, MasterIsKilledAndStartsEmpty) {
   EXPECT_GE(epochs, 1U);
 }
 
-// Its host owns the only segment.
+// The provider's host owns the only segment.
 TEST_P(MooncakeCoherence, SegmentOwnerIsKilled) {
   const MooncakeCluster cluster;
   const auto provider = provider_for(cluster.config());
@@ -73,38 +73,38 @@ TEST_P(MooncakeCoherence, SegmentOwnerIsKilled) {
   });
 }
 
-// Erased objects are there again when the owner of the SSD comes back, the store's life among them: nothing tells the
-// provider that something happened.
+// When the owner of an SSD restarts, erased objects reappear. So does the incarnation key, which means that the
+// provider cannot detect the restart.
 class MooncakeWithSsd {
  public:
   MooncakeWithSsd() : owner_(engine::EngineProvider::create(cluster_.config_with_ssd()).value()) {
     engine::EngineConfig config = cluster_.config(0);
     config.options.emplace_back("may_resurrect=1");
     provider_ = engine::EngineProvider::create(std::move(config)).value();
-    for (int i = 0; i < 100; ++i) witnesses_.emplace_back("witness:" + std::to_string(i));
+    for (int i = 0; i < 100; ++i) markers_.emplace_back("marker:" + std::to_string(i));
   }
   const std::shared_ptr<CacheProvider>& provider() const { return provider_; }
-  // What was put before is on the SSD when it returns.
+  // Waits until all earlier puts have reached the SSD.
   void wait_for_ssd() {
-    for (const CacheKey& key : witnesses_) (void)provider_->put(key, {"", "witness"}, {}, Deadline::in_ms(1'000));
+    for (const CacheKey& key : markers_) (void)provider_->put(key, {"", "marker"}, {}, Deadline::in_ms(1'000));
     EXPECT_TRUE(
-        eventually([&] { return redis_test::run_program({"grep", "-rqs", "witness:", cluster_.dir() / "ssd"}) == 0; }));
-    run_workload_for(1'000);  // it is written once a second
+        eventually([&] { return redis_test::run_program({"grep", "-rqs", "marker:", cluster_.dir() / "ssd"}) == 0; }));
+    run_workload_for(1'000);  // the offload interval
   }
   void restart_owner() {
-    (void)provider_->erase_many(witnesses_, Deadline::in_ms(5'000));
+    (void)provider_->erase_many(markers_, Deadline::in_ms(5'000));
     signal_host(*owner_, SIGKILL);
     EXPECT_TRUE(eventually([&] {
-      const auto got = provider_->get_many(witnesses_, Deadline::in_ms(1'000));
+      const auto got = provider_->get_many(markers_, Deadline::in_ms(1'000));
       return std::ranges::any_of(got, [](const GetResult& one) { return one && one->has_value(); });
-    })) << "nothing came back, so nothing is tested";
+    })) << "no erased object reappeared, so the test proves nothing";
   }
 
  private:
   const MooncakeCluster cluster_{true};
   const std::shared_ptr<CacheProvider> owner_;
   std::shared_ptr<CacheProvider> provider_;
-  std::vector<CacheKey> witnesses_;
+  std::vector<CacheKey> markers_;
 };
 
 TEST_P(MooncakeCoherence, SegmentOwnerIsKilledWithItsSsd) {
@@ -121,7 +121,7 @@ TEST_P(MooncakeCoherence, SegmentOwnerIsKilledWithItsSsd) {
       3'000);
 }
 
-TEST(MooncakeSsdCoherence, FilesThatWereRemovedStaySoWhenTheirObjectsComeBack) {
+TEST(MooncakeSsdCoherence, RemovedFilesStayRemovedWhenObjectsReappear) {
   MooncakeWithSsd store;
   CoherenceConfig config;
   config.guard.operation_timeout_ms = 5'000;
@@ -136,12 +136,12 @@ TEST(MooncakeSsdCoherence, FilesThatWereRemovedStaySoWhenTheirObjectsComeBack) {
   store.restart_owner();
   for (const Path& path : paths) {
     const auto got = files.read(Context(), path, 0, 0);
-    EXPECT_FALSE(got) << path.text() << " is there again";
+    EXPECT_FALSE(got) << path.text() << " reappeared";
   }
 }
 
-// More than it holds, so that everything else is evicted; `leased`: each value is read at once, and nothing can be
-// evicted before its lease ends.
+// Writes more than the store holds, to evict everything else. With `leased`, each value is also read, which prevents
+// its eviction until the lease expires.
 void fill_up(CacheProvider& provider, bool leased) {
   const std::string value(1 << 20, 'x');
   for (int i = 0; i < 100; ++i) {
@@ -157,11 +157,11 @@ TEST_P(MooncakeCoherence, SegmentIsFull) {
   run(provider, [&](Stack&) { fill_up(*provider, false); });
 }
 
-TEST_P(MooncakeCoherence, SegmentIsFullOfWhatIsLeased) {
+TEST_P(MooncakeCoherence, SegmentIsFullOfLeasedObjects) {
   const MooncakeCluster cluster;
   const auto provider = provider_for(cluster.config());
   run(provider, [&](Stack&) { fill_up(*provider, true); });
-  EXPECT_GT(metric(*provider, "answers_total{status=\"full\"}"), 0);
+  EXPECT_GT(metric(*provider, "results_total{status=\"full\"}"), 0);
 }
 
 INSTANTIATE_TEST_SUITE_P(Near, MooncakeCoherence, ::testing::Bool(),

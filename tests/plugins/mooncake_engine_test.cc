@@ -1,4 +1,4 @@
-// Mooncake Stores that are silent, gone or cannot work, and what the provider makes of it.
+// Tests of the provider with a Mooncake Store that is suspended, dead or misconfigured.
 #include <gtest/gtest.h>
 
 #include <algorithm>
@@ -17,45 +17,45 @@ std::shared_ptr<EngineProvider> open(engine::EngineConfig config) {
   return EngineProvider::create(std::move(config)).value();
 }
 
-TEST(Mooncake, AReaderNeverSeesBytesOfTwoValues) {
+TEST(Mooncake, NeverReturnsTornValues) {
   const MooncakeCluster cluster;
   const engine::EngineConfig config = cluster.config();
-  expect_whole_values(*open(config), *open(config));
+  expect_no_torn_reads(*open(config), *open(config));
 }
 
-TEST(Mooncake, AStoppedMasterCostsAFewDeadlinesAndClosingItsOwn) {
+TEST(Mooncake, SuspendedMasterCausesBoundedDelay) {
   MooncakeCluster cluster;
-  expect_bounded_harm(open(cluster.config()), [&] { cluster.pause(); });
+  expect_bounded_delay(open(cluster.config()), [&] { cluster.pause(); });
 }
 
-TEST(Mooncake, ADeadMasterCostsAFewDeadlinesAndClosingItsOwn) {
+TEST(Mooncake, DeadMasterCausesBoundedDelay) {
   MooncakeCluster cluster;
-  expect_bounded_harm(open(cluster.config()), [&] { cluster.kill(); });
+  expect_bounded_delay(open(cluster.config()), [&] { cluster.kill(); });
 }
 
-// B26: a batch of 6,722 keys took longer than the lease on what it read, and failed as a whole.
-TEST(CaseB26, LargeBatchesAreDivided) {
+// B26: a batch of 6,722 keys outlasted its read leases, and the whole batch failed.
+TEST(CaseB26, LargeBatchesAreSplit) {
   const MooncakeCluster cluster;
   expect_large_batches(*open(cluster.config()));
 }
 
-TEST(Mooncake, FilesAreServedWithoutItAndCachedOnceItIsThere) {
+TEST(Mooncake, BypassesCacheUntilEngineStarts) {
   MooncakeCluster cluster;
   cluster.kill();
-  expect_late_join("mooncake", "mooncake: {python: '" + cluster.python() + "', global_segment_size: 64MiB}",
-                   [&] { cluster.start(); });
+  expect_late_connection("mooncake", "mooncake: {python: '" + cluster.python() + "', global_segment_size: 64MiB}",
+                         [&] { cluster.start(); });
 }
 
-// Peer to peer is what all other tests have; http is the master's own. openYuanrong's workers keep their list in what
-// speaks etcd's protocol.
-TEST(Mooncake, MetadataMayBeBehindHttpAndEtcd) {
+// All other tests use peer-to-peer metadata. The master serves the HTTP variant, and an openYuanrong worker provides an
+// etcd-compatible server.
+TEST(Mooncake, SupportsHttpAndEtcdMetadata) {
   if (const std::string why = missing_plugin("yuanrong"); !why.empty()) GTEST_SKIP() << "no etcd server: " << why;
   const MooncakeCluster cluster;
   const YuanrongWorker worker({.runner = cluster.inside({})});
   for (const std::string& server :
        {std::string("http://127.0.0.1:8080/metadata"), "etcd://" + worker.metadata_address()}) {
     engine::EngineConfig config = cluster.config();
-    config.options.push_back("metadata_server=" + server);  // the last one counts
+    config.options.push_back("metadata_server=" + server);  // overrides the earlier value
     const auto provider = open(std::move(config));
     const auto put = provider->put(CacheKey("file:a"), {"", server}, {}, Deadline::in_ms(20'000));
     ASSERT_TRUE(put) << server << ": " << put.error().text();
@@ -63,12 +63,12 @@ TEST(Mooncake, MetadataMayBeBehindHttpAndEtcd) {
   }
 }
 
-TEST(Mooncake, KeysOf255CharactersAreTaken) {
+TEST(Mooncake, AcceptsKeysOf255Characters) {
   const MooncakeCluster cluster;
   expect_long_keys(cluster.config());
 }
 
-TEST(Mooncake, WhatHasExpiredIsErasedInTheBackground) {
+TEST(Mooncake, ErasesExpiredKeysInBackground) {
   const MooncakeCluster cluster;
   const auto provider = open(cluster.config());
   const Deadline soon = Deadline::in_ms(20'000);
@@ -81,21 +81,21 @@ TEST(Mooncake, WhatHasExpiredIsErasedInTheBackground) {
   EXPECT_TRUE(provider->get(CacheKey("file:long"), soon).value().has_value());
 }
 
-TEST(Mooncake, WhatCanNeverWorkFailsAtStartAndSaysWhy) {
+TEST(Mooncake, InvalidConfigurationFailsAtStart) {
   const MooncakeCluster cluster;
-  const auto refusal = [&](const std::string& option) -> std::string {
+  const auto rejection = [&](const std::string& option) -> std::string {
     engine::EngineConfig config = cluster.config();
-    config.options.push_back(option);  // the last one counts
+    config.options.push_back(option);  // overrides the earlier value
     const auto made = EngineProvider::create(config);
-    if (made) return "it works";
+    if (made) return "no error";
     EXPECT_EQ(made.error().code, ErrorCode::config) << made.error().text();
     return made.error().message;
   };
-  EXPECT_NE(refusal("colour=blue").find("option colour: is not known"), std::string::npos);
-  EXPECT_NE(refusal("protocol=rdma").find("there is no device"), std::string::npos);
-  EXPECT_NE(refusal("protocol=ub").find("/sys/class/ubcore"), std::string::npos);
-  EXPECT_NE(refusal("metadata_server=redis://127.0.0.1:6379").find("built without redis"), std::string::npos);
-  EXPECT_NE(refusal("ssd_dir=/none").find("is not a directory"), std::string::npos);
+  EXPECT_NE(rejection("colour=blue").find("option colour: unknown option"), std::string::npos);
+  EXPECT_NE(rejection("protocol=rdma").find("there is no device"), std::string::npos);
+  EXPECT_NE(rejection("protocol=ub").find("/sys/class/ubcore"), std::string::npos);
+  EXPECT_NE(rejection("metadata_server=redis://127.0.0.1:6379").find("built without redis"), std::string::npos);
+  EXPECT_NE(rejection("ssd_dir=/none").find("is not a directory"), std::string::npos);
   engine::EngineConfig config = cluster.config();
   *std::ranges::find(config.command, config.command.end()[-2]) = "/usr/bin/python3";
   const auto without = EngineProvider::create(config);

@@ -8,15 +8,15 @@
 #include <thread>
 
 #include "ragfs/cache/guarded_provider.h"
-#include "ragfs/runtime/instance.h"
 #include "ragfs/config/loader.h"
-#include "ragfs/ragfs_engine_v1.h"
 #include "ragfs/providers/plugin/host_channel.h"
+#include "ragfs/ragfs_engine_v1.h"
+#include "ragfs/runtime/instance.h"
 #include "tests/plugins/engine_fixture.h"
 
 namespace ragfs::engine_test {
 
-void expect_whole_values(EngineProvider& writer, EngineProvider& reader) {
+void expect_no_torn_reads(EngineProvider& writer, EngineProvider& reader) {
   constexpr size_t kBytes = 256 << 10;
   constexpr int64_t kRunMs = 2'000;
   const CacheKey key("file:torn");
@@ -37,15 +37,15 @@ void expect_whole_values(EngineProvider& writer, EngineProvider& reader) {
     }
     const std::string_view value = (*got)->view();
     ASSERT_EQ(value.size(), kBytes);
-    ASSERT_EQ(value.find_first_not_of(value[0]), std::string_view::npos) << "bytes of two values";
+    ASSERT_EQ(value.find_first_not_of(value[0]), std::string_view::npos) << "torn value";
     ++whole;
   }
-  fmt::print("  {} whole values, {} missed, {} torn ones found out\n", whole, missed,
-             metric(reader, "repeated_reads_total"));
+  fmt::print("  {} whole values, {} missed, {} torn values detected\n", whole, missed,
+             metric(reader, "torn_value_retries_total"));
   EXPECT_GT(whole, 20);
 }
 
-void expect_bounded_harm(const std::shared_ptr<EngineProvider>& provider, const std::function<void()>& fail) {
+void expect_bounded_delay(const std::shared_ptr<EngineProvider>& provider, const std::function<void()>& fail) {
   constexpr int64_t kCallMs = 50;
   const CacheKey key("file:a");
   ASSERT_TRUE(provider->put(key, {"", "v"}, {}, soon()));
@@ -60,7 +60,7 @@ void expect_bounded_harm(const std::shared_ptr<EngineProvider>& provider, const 
   }
   const int64_t began_ns = Clock::system().monotonic_ns();
   for (int i = 0; i < 1'000; ++i) EXPECT_FALSE(guarded.get(key, Deadline::never()));
-  EXPECT_LT(ms_since(began_ns), 10'000) << "none of them waited";
+  EXPECT_LT(ms_since(began_ns), 10'000) << "shed calls must not wait";
   const int64_t closing_ns = Clock::system().monotonic_ns();
   (void)provider->close(Deadline::in_ms(500));
   EXPECT_LT(ms_since(closing_ns), 5'000);
@@ -84,7 +84,7 @@ void expect_large_batches(EngineProvider& provider) {
   for (int i = 0; i < kKeys; ++i) {
     const auto at = static_cast<size_t>(i);
     ASSERT_TRUE(got[at]) << got[at].error().text();
-    if (i % 50 >= 48) continue;  // of a key that is named twice the last put counts
+    if (i % 50 >= 48) continue;  // duplicate keys
     ASSERT_EQ(got[at]->has_value(), i % 3 != 0) << i;
     if (i % 3 != 0) {
       ASSERT_EQ((*got[at])->str(), values[at]);
@@ -94,7 +94,8 @@ void expect_large_batches(EngineProvider& provider) {
   for (const GetResult& one : provider.get_many(keys, soon())) ASSERT_TRUE(one && !one->has_value());
 }
 
-void expect_late_join(const std::string& provider, const std::string& section, const std::function<void()>& start) {
+void expect_late_connection(const std::string& provider, const std::string& section,
+                            const std::function<void()>& start) {
   const auto config = parse_config(
       fmt::format("storage:\n  agfs:\n    mounts:\n      - {{path: /m, type: memfs}}\n    cache:\n      provider: {}\n"
                   "      near_cache_bytes: 0\n      operation_timeout_ms: 500\n      {}\n",
@@ -126,20 +127,20 @@ void expect_long_keys(const engine::EngineConfig& config) {
   ASSERT_TRUE(channel.wait_for_start(soon()));
   ASSERT_TRUE(eventually([&] { return channel.health(Deadline::in_ms(1'000)).has_value(); }));
   const std::string stem(254, 'k');
-  const std::array<std::string, 2> keys = {stem + "a", stem + "b"};  // of 255 characters, the last one differs
-  const auto ask = [&](engine::Op op, std::array<engine::ChannelItem, 2> items) {
-    const auto answered = channel.call(op, items, soon());
-    EXPECT_TRUE(answered) << answered.error().text();
+  const std::array<std::string, 2> keys = {stem + "a", stem + "b"};  // 255 characters; only the last one differs
+  const auto call = [&](engine::Op op, std::array<engine::ChannelItem, 2> items) {
+    const auto reply = channel.call(op, items, soon());
+    EXPECT_TRUE(reply) << reply.error().text();
     return items;
   };
-  for (const auto& put : ask(engine::Op::put, {{{.key = keys[0], .parts = {"the value of a"}},
-                                                {.key = keys[1], .parts = {"the value of b"}}}})) {
+  for (const auto& put : call(engine::Op::put, {{{.key = keys[0], .parts = {"the value of a"}},
+                                                 {.key = keys[1], .parts = {"the value of b"}}}})) {
     EXPECT_EQ(put.status, RAGFS_ENGINE_OK);
   }
-  const auto got = ask(engine::Op::get, {{{.key = keys[0], .capacity = 64}, {.key = keys[1], .capacity = 64}}});
+  const auto got = call(engine::Op::get, {{{.key = keys[0], .capacity = 64}, {.key = keys[1], .capacity = 64}}});
   EXPECT_EQ(got[0].value.str(), "the value of a");
   EXPECT_EQ(got[1].value.str(), "the value of b");
-  for (const auto& erased : ask(engine::Op::erase, {{{.key = keys[0]}, {.key = keys[1]}}})) {
+  for (const auto& erased : call(engine::Op::erase, {{{.key = keys[0]}, {.key = keys[1]}}})) {
     EXPECT_EQ(erased.status, RAGFS_ENGINE_OK);
   }
   (void)channel.close(soon());

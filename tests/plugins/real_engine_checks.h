@@ -1,6 +1,6 @@
-// What is asked of every real engine beyond the contract of all providers.
+// Checks that every real engine must pass in addition to the provider contract.
 //
-// Thread-safety: functions of a test's own thread.
+// Thread safety: call them from the test's main thread.
 #pragma once
 
 #include <functional>
@@ -13,20 +13,21 @@ namespace ragfs::engine_test {
 
 using engine::EngineProvider;
 
-// One provider overwrites a value of 256 KiB in place, another one in another process reads it: never a byte of two.
-void expect_whole_values(EngineProvider& writer, EngineProvider& reader);
+// `writer` keeps overwriting a 256 KiB value while `reader`, with another host process, must see only complete values.
+void expect_no_torn_reads(EngineProvider& writer, EngineProvider& reader);
 
-// An engine that `fail` has stopped or ended costs callers a few deadlines, then nothing, and closing ends by its own.
-void expect_bounded_harm(const std::shared_ptr<EngineProvider>& provider, const std::function<void()>& fail);
+// After `fail` suspends or kills the engine, a few calls time out, the breaker opens, and close() meets its deadline.
+void expect_bounded_delay(const std::shared_ptr<EngineProvider>& provider, const std::function<void()>& fail);
 
-// 5,000 keys in one call, every third of them absent and some named twice.
+// Uses 5,000 keys in one call. Every third key is absent, and some are duplicates.
 void expect_large_batches(EngineProvider& provider);
 
-// Files are served while the engine is down, and from the cache once `start` has started it. `section` is the
-// configuration of the provider, as in "yuanrong: {port: 1}".
-void expect_late_join(const std::string& provider, const std::string& section, const std::function<void()>& start);
+// Reads must succeed while the engine is down, and must hit the cache after `start` has started it. `section` is the
+// provider's configuration, such as "yuanrong: {port: 1}".
+void expect_late_connection(const std::string& provider, const std::string& section,
+                            const std::function<void()>& start);
 
-// The longest keys of the engines' interface, which are longer than the cache's own.
+// Uses keys of 255 characters, the limit of the plugin ABI. Cache keys are shorter.
 void expect_long_keys(const engine::EngineConfig& config);
 
 }  // namespace ragfs::engine_test

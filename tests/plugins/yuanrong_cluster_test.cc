@@ -1,4 +1,4 @@
-// Two openYuanrong workers that are one cluster: what one confirmed the other gives, and what is left when one dies.
+// Tests with a cluster of two openYuanrong workers: visibility of writes, and failover.
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
@@ -17,24 +17,24 @@ class YuanrongCluster : public ::testing::Test {
  protected:
   void SetUp() override {
     if (const std::string why = missing_plugin("yuanrong"); !why.empty()) GTEST_SKIP() << why;
-    // A minute as they come: so long what a dead worker had can be neither read nor replaced.
+    // By default, a dead worker's objects can be neither read nor replaced for a minute.
     const std::vector<std::string> flags = {"--node_timeout_s=3", "--node_dead_timeout_s=5"};
     first_ = std::make_unique<YuanrongWorker>(YuanrongWorker::Options{.flags = flags});
-    second_ = std::make_unique<YuanrongWorker>(YuanrongWorker::Options{.of = first_.get(), .flags = flags});
+    second_ = std::make_unique<YuanrongWorker>(YuanrongWorker::Options{.cluster_of = first_.get(), .flags = flags});
   }
-  // A provider whose keys are those of the others of this test.
-  static std::shared_ptr<EngineProvider> at(const YuanrongWorker& worker) {
+  // All providers of a test share one key prefix.
+  static std::shared_ptr<EngineProvider> connect_to(const YuanrongWorker& worker) {
     engine::EngineConfig config = worker.config();
     config.key_prefix = "cluster";
     return EngineProvider::create(std::move(config)).value();
   }
 
-  std::unique_ptr<YuanrongWorker> first_;  // keeps the list of who has what
+  std::unique_ptr<YuanrongWorker> first_;  // also holds the cluster's metadata
   std::unique_ptr<YuanrongWorker> second_;
 };
 
-TEST_F(YuanrongCluster, WhatOneWorkerConfirmedTheOtherGives) {
-  const std::array<std::shared_ptr<EngineProvider>, 2> sides = {at(*first_), at(*second_)};
+TEST_F(YuanrongCluster, ConfirmedWritesAreVisibleOnOtherWorker) {
+  const std::array<std::shared_ptr<EngineProvider>, 2> sides = {connect_to(*first_), connect_to(*second_)};
   const auto text = [](EngineProvider& side, const CacheKey& key) {
     const GetResult got = side.get(key, soon());
     return !got ? got.error().text() : got->has_value() ? (*got)->str() : "<miss>";
@@ -54,8 +54,8 @@ TEST_F(YuanrongCluster, WhatOneWorkerConfirmedTheOtherGives) {
 
 using YuanrongClusterCoherence = YuanrongCluster;
 
-// The provider goes on with the other worker, which has a part of the objects.
-TEST_F(YuanrongClusterCoherence, ItsWorkerIsKilledAndTheOtherTakesOver) {
+// The provider switches to the other worker, which holds some of the objects.
+TEST_F(YuanrongClusterCoherence, FailsOverWhenWorkerIsKilled) {
   YuanrongSection section;
   section.port = second_->port();
   section.other_workers = {first_->address()};

@@ -1,4 +1,4 @@
-// The property on the real code over real openYuanrong workers that are stopped, killed and filled up, and whose host
+// Checks for stale reads with a real openYuanrong worker while it is suspended, killed or full, or while the host
 // process is killed.
 #include <gtest/gtest.h>
 #include <signal.h>
@@ -35,7 +35,7 @@ class YuanrongCoherence : public ::testing::TestWithParam<bool> {
   std::shared_ptr<CacheProvider> provider_;
 };
 
-TEST_P(YuanrongCoherence, WorkerStopsAndGoesOn) {
+TEST_P(YuanrongCoherence, WorkerIsSuspendedAndResumed) {
   run([&](Stack&) {
     for (int i = 0; i < repeated(2, 5); ++i) {
       worker_->pause();
@@ -70,7 +70,7 @@ TEST_P(YuanrongCoherence, HostIsKilled) {
   EXPECT_GE(epochs, static_cast<uint64_t>(times));
 }
 
-// Everything that is there is evicted by something else.
+// Unrelated values evict all cached objects.
 TEST_P(YuanrongCoherence, WorkerIsFull) {
   run([&](Stack&) {
     const std::string value(1 << 20, 'x');

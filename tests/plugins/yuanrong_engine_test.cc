@@ -1,4 +1,4 @@
-// openYuanrong workers that are silent, gone or out of reach, and what the provider makes of it.
+// Tests of the provider with openYuanrong workers that are suspended, dead or unreachable.
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
@@ -28,40 +28,40 @@ using CaseC08 = Yuanrong;
 using CaseC11 = Yuanrong;
 using CaseC13 = Yuanrong;
 
-TEST_F(Yuanrong, AReaderNeverSeesBytesOfTwoValues) {
+TEST_F(Yuanrong, NeverReturnsTornValues) {
   const YuanrongWorker worker;
   const engine::EngineConfig config = worker.config();
-  expect_whole_values(*open(config), *open(config));
+  expect_no_torn_reads(*open(config), *open(config));
 }
 
-TEST_F(Yuanrong, AStoppedWorkerCostsAFewDeadlinesAndClosingItsOwn) {
+TEST_F(Yuanrong, SuspendedWorkerCausesBoundedDelay) {
   YuanrongWorker worker;
-  expect_bounded_harm(open(worker.config()), [&] { worker.pause(); });
+  expect_bounded_delay(open(worker.config()), [&] { worker.pause(); });
 }
 
-TEST_F(Yuanrong, ADeadWorkerCostsAFewDeadlinesAndClosingItsOwn) {
+TEST_F(Yuanrong, DeadWorkerCausesBoundedDelay) {
   YuanrongWorker worker;
-  expect_bounded_harm(open(worker.config()), [&] { worker.kill(); });
+  expect_bounded_delay(open(worker.config()), [&] { worker.kill(); });
 }
 
-TEST_F(Yuanrong, LargeBatchesAreDivided) {
+TEST_F(Yuanrong, LargeBatchesAreSplit) {
   const YuanrongWorker worker;
   expect_large_batches(*open(worker.config()));
 }
 
-TEST_F(Yuanrong, FilesAreServedWithoutItAndCachedOnceItIsThere) {
+TEST_F(Yuanrong, BypassesCacheUntilEngineStarts) {
   YuanrongWorker worker;
   worker.kill();
-  expect_late_join("yuanrong", fmt::format("yuanrong: {{port: {}, connect_timeout_ms: 500}}", worker.port()),
-                   [&] { worker.start(); });
+  expect_late_connection("yuanrong", fmt::format("yuanrong: {{port: {}, connect_timeout_ms: 500}}", worker.port()),
+                         [&] { worker.start(); });
 }
 
-TEST_F(Yuanrong, KeysOf255CharactersAreTaken) {
+TEST_F(Yuanrong, AcceptsKeysOf255Characters) {
   const YuanrongWorker worker;
   expect_long_keys(worker.config());
 }
 
-TEST_F(Yuanrong, AWorkerThatIsNotThereJoinsByItself) {
+TEST_F(Yuanrong, ConnectsWhenWorkerStarts) {
   YuanrongWorker worker;
   worker.kill();
   engine::EngineConfig config = worker.config();
@@ -74,10 +74,10 @@ TEST_F(Yuanrong, AWorkerThatIsNotThereJoinsByItself) {
   EXPECT_TRUE(provider->put(CacheKey("file:a"), {"", "v"}, {}, soon()));
 }
 
-TEST_F(Yuanrong, TheSdkFindsAWorkerInTheListThatTheyKeep) {
+TEST_F(Yuanrong, FindsWorkerByServiceDiscovery) {
   const YuanrongWorker worker;
   YuanrongSection section;
-  section.port = 1;  // nobody is there
+  section.port = 1;  // unused port
   section.etcd_address = worker.metadata_address();
   engine::EngineConfig config = yuanrong_engine(section, {}).value();
   config.start_wait_ms = 20'000;
@@ -85,9 +85,9 @@ TEST_F(Yuanrong, TheSdkFindsAWorkerInTheListThatTheyKeep) {
   ASSERT_TRUE(provider->put(CacheKey("file:a"), {"", "v"}, {}, soon()));
 }
 
-TEST_F(Yuanrong, OnlyWhoHasTheSecretIsLetIn) {
+TEST_F(Yuanrong, RequiresCorrectSecretKey) {
   const YuanrongWorker worker({.flags = {"--system_access_key=ragfs", "--system_secret_key=right-secret"}});
-  const auto answer = [&](const std::string& secret) {
+  const auto put_result = [&](const std::string& secret) {
     YuanrongSection section;
     section.port = worker.port();
     section.access_key = "ragfs";
@@ -96,14 +96,14 @@ TEST_F(Yuanrong, OnlyWhoHasTheSecretIsLetIn) {
     const auto put = open(std::move(config))->put(CacheKey("file:a"), {"", "v"}, {}, soon());
     return put ? "stored" : put.error().message;
   };
-  EXPECT_EQ(answer("right-secret"), "stored");
-  const std::string refusal = answer("wrong-secret");
-  EXPECT_NE(refusal.find("Not authorized"), std::string::npos) << refusal;
-  EXPECT_EQ(refusal.find("wrong-secret"), std::string::npos) << "a secret is never shown";
+  EXPECT_EQ(put_result("right-secret"), "stored");
+  const std::string rejection = put_result("wrong-secret");
+  EXPECT_NE(rejection.find("Not authorized"), std::string::npos) << rejection;
+  EXPECT_EQ(rejection.find("wrong-secret"), std::string::npos) << "the message must not contain the secret";
 }
 
-// C07: the client always began with the same dead worker.
-TEST_F(CaseC07, WhenTheFirstWorkerIsDeadTheNextIsTaken) {
+// C07: the client always tried the same dead worker first.
+TEST_F(CaseC07, UsesNextWorkerWhenFirstIsDead) {
   YuanrongWorker first;
   const YuanrongWorker second;
   YuanrongSection section;
@@ -124,14 +124,14 @@ TEST_F(CaseC07, WhenTheFirstWorkerIsDeadTheNextIsTaken) {
   first.kill();
   EXPECT_TRUE(eventually([&] { return later->health(Deadline::in_ms(1'000)).has_value(); }));
   EXPECT_TRUE(later->put(CacheKey("file:b"), {"", "w"}, {}, soon()));
-  EXPECT_NE(later->incarnation(), before) << "another worker has other objects";
+  EXPECT_NE(later->incarnation(), before) << "a failover must change the incarnation";
 }
 
-// C08: shared memory was chosen where it could not be used, and most gets timed out.
-TEST_F(CaseC08, WithoutTheSharedMemoryValuesTakeTheSocket) {
+// C08: the client chose shared memory although it was inaccessible, and most gets timed out.
+TEST_F(CaseC08, FallsBackToSocketWithoutSharedMemory) {
   const YuanrongWorker worker;
   engine::EngineConfig config = worker.config();
-  // In a mount namespace in which the worker's directory is empty.
+  // Run the host in a mount namespace that hides the worker's socket directory.
   std::vector<std::string> command = {"unshare",          "-m", "sh", "-c", "mount -t tmpfs none \"$0\" && exec \"$@\"",
                                       worker.socket_dir()};
   command.insert(command.end(), config.command.begin(), config.command.end());
@@ -144,8 +144,8 @@ TEST_F(CaseC08, WithoutTheSharedMemoryValuesTakeTheSocket) {
   }
 }
 
-// C11: a transfer that failed half-way freed a buffer that its repetition went on with.
-TEST_F(CaseC11, WorkersThatDieDuringLargeReadsCrashNobody) {
+// C11: a failed transfer freed a buffer that its retry still used.
+TEST_F(CaseC11, HostSurvivesWorkerCrashDuringLargeReads) {
   YuanrongWorker worker;
   const auto provider = open(worker.config());
   const std::string value(4 << 20, 'v');
@@ -163,22 +163,22 @@ TEST_F(CaseC11, WorkersThatDieDuringLargeReadsCrashNobody) {
     worker.kill();
     worker.start();
   }
-  EXPECT_EQ(metric(*provider, "host_ends_total"), 0) << "the client's process has survived";
+  EXPECT_EQ(metric(*provider, "host_exits_total"), 0) << "the host must not crash";
 }
 
-// C13: the client went on reading the memory of a worker that had been started again.
-TEST_F(CaseC13, AfterAQuickRestartNothingOldIsRead) {
+// C13: the client kept reading the old shared memory of a worker that had restarted.
+TEST_F(CaseC13, NoStaleReadAfterQuickRestart) {
   YuanrongWorker worker;
   const auto provider = open(worker.config());
   for (int round = 0; round < redis_test::repeated(2, 3); ++round) {
-    const std::string value(700'000, static_cast<char>('a' + round));  // large ones are read from shared memory
+    const std::string value(700'000, static_cast<char>('a' + round));  // large enough to use shared memory
     ASSERT_TRUE(eventually([&] { return provider->put(CacheKey("file:a"), {"", value}, {}, soon()).has_value(); }));
     ASSERT_TRUE(provider->get(CacheKey("file:a"), soon()).value().value().view() == value);
     worker.kill();
     worker.start();
     EXPECT_TRUE(eventually([&] {
       const GetResult got = provider->get(CacheKey("file:a"), soon());
-      EXPECT_FALSE(got && got->has_value()) << "its memory went with the worker";
+      EXPECT_FALSE(got && got->has_value()) << "the value must be lost with the worker";
       return got.has_value();
     }));
   }

@@ -1,4 +1,4 @@
-// What the plug-in makes of the SDK's status codes and of its version. No worker is needed.
+// Tests of how the plugin maps the SDK's status codes and checks its version. Needs no worker.
 #include <gtest/gtest.h>
 
 #include <map>
@@ -13,7 +13,7 @@ namespace ragfs::engine_test {
 namespace {
 
 // All codes of the SDK 0.8.1.
-const std::map<int32_t, std::vector<uint32_t>> kCodes = {
+const std::map<int32_t, std::vector<uint32_t>> kYuanrongCodes = {
     {RAGFS_ENGINE_OK, {0}},
     {RAGFS_ENGINE_MISS, {3, 26, 2005}},
     {RAGFS_ENGINE_UNAVAILABLE,
@@ -28,23 +28,23 @@ const std::map<int32_t, std::vector<uint32_t>> kCodes = {
                              3002, 3003, 3004, 3005, 3006, 3007, 3008, 3009, 3010, 5000, 5001, 5003, 5004}},
 };
 
-TEST(YuanrongSdk, EachOfItsCodesHasItsMeaning) {
-  for (const auto& [meaning, codes] : kCodes) {
+TEST(YuanrongSdk, MapsEveryErrorCode) {
+  for (const auto& [status, codes] : kYuanrongCodes) {
     for (const uint32_t code : codes) {
-      EXPECT_EQ(yuanrong::status_of(static_cast<datasystem::StatusCode>(code)), meaning) << code;
+      EXPECT_EQ(yuanrong::status_of(static_cast<datasystem::StatusCode>(code)), status) << code;
     }
   }
 }
 
-TEST(YuanrongSdk, AnotherVersionIsToldByItsName) {
+TEST(YuanrongSdk, WarnsAboutOtherVersions) {
   EXPECT_EQ(yuanrong::version_warning("0.8.1", "0.8.1"), "");
-  EXPECT_EQ(yuanrong::version_warning("0.8.1", ""), "") << "not known";
-  EXPECT_EQ(yuanrong::version_warning("0.9.0", "0.9.0"), "openYuanrong's SDK is 0.9.0; 0.8.1 is what was tested");
+  EXPECT_EQ(yuanrong::version_warning("0.8.1", ""), "") << "unknown run-time version";
+  EXPECT_EQ(yuanrong::version_warning("0.9.0", "0.9.0"), "openYuanrong's SDK is 0.9.0; only 0.8.1 has been tested");
   EXPECT_EQ(yuanrong::version_warning("0.8.1", "0.9.0"),
-            "openYuanrong's SDK is 0.9.0, and the plug-in was built for 0.8.1: build it again");
+            "openYuanrong's SDK is 0.9.0, but the plugin was built for 0.8.1; rebuild the plugin");
 }
 
-TEST(YuanrongSdk, ItsVersionIsFoundBesideItsLibrary) {
+TEST(YuanrongSdk, ReadsVersionFileNextToLibrary) {
   EXPECT_EQ(yuanrong::version_of(engine_packages() + "/yr/datasystem/lib/libdatasystem.so"), "0.8.1");
   const redis_test::TempDir dir;
   EXPECT_EQ(yuanrong::version_of(dir / "lib/libdatasystem.so"), "");

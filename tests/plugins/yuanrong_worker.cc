@@ -16,8 +16,8 @@ namespace ragfs::engine_test {
 YuanrongWorker::YuanrongWorker(Options options)
     : options_(std::move(options)),
       port_(redis_test::free_port()),
-      metadata_port_(options_.of == nullptr ? redis_test::free_port() : options_.of->metadata_port_),
-      master_(options_.of == nullptr ? address() : options_.of->master_) {
+      metadata_port_(options_.cluster_of == nullptr ? redis_test::free_port() : options_.cluster_of->metadata_port_),
+      master_(options_.cluster_of == nullptr ? address() : options_.cluster_of->master_) {
   start();
 }
 
@@ -39,7 +39,7 @@ void YuanrongWorker::start() {
       "--health_check_path=" + (dir_ / "healthy"), "--liveness_check_path=" + (dir_ / "live"),
       "--rocksdb_store_dir=" + (dir_ / "rocks"), "--rocksdb_write_mode=none",
       "--monitor_config_file=" + (dir_ / "ds.config"), "--log_monitor=false",
-      // No more threads than it needs: it has two processors, and the tests use them too.
+      // Use few threads, because the worker shares the CPUs with the tests.
       "--oc_thread_num=4", "--rpc_thread_num=4", "--sc_thread_num=1", "--master_sc_thread_num=1",
       "--sc_scan_thread_num=1", "--sc_regular_socket_num=0", "--sc_stream_socket_num=0", "--remote_send_thread_num=1",
       "--l2_cache_delete_thread_num=1", "--rocksdb_background_threads=1", "--spill_thread_num=1",
@@ -49,7 +49,7 @@ void YuanrongWorker::start() {
   command.insert(command.end(), options_.flags.begin(), options_.flags.end());
   pid_ = redis_test::start_program(command, dir_ / "out");
   if (eventually([&] { return std::filesystem::exists(ready); })) return;
-  throw std::runtime_error("the openYuanrong worker does not start: " + redis_test::log_tail(dir_ / "out"));
+  throw std::runtime_error("the openYuanrong worker did not start: " + redis_test::log_tail(dir_ / "out"));
 }
 
 void YuanrongWorker::kill() {

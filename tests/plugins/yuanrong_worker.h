@@ -1,6 +1,6 @@
-// YuanrongWorker: a real openYuanrong DataSystem worker of a test's own, from the wheel, on loopback ports.
+// YuanrongWorker: a private openYuanrong DataSystem worker on loopback ports, started from the wheel.
 //
-// Ended by its process id when the object goes, with its directory. Not for: anything but tests. Thread-safety: none.
+// The destructor kills the worker and deletes its directory. Thread safety: none.
 #pragma once
 
 #include <sys/types.h>
@@ -16,10 +16,10 @@ namespace ragfs::engine_test {
 class YuanrongWorker {
  public:
   struct Options {
-    const YuanrongWorker* of = nullptr;  // whose cluster this one joins; nullptr = one of its own
+    const YuanrongWorker* cluster_of = nullptr;  // join this worker's cluster; nullptr = start a new cluster
     int memory_mb = 64;
-    std::vector<std::string> flags = {};   // more of its command line
-    std::vector<std::string> runner = {};  // a command that runs it, such as one of another network namespace
+    std::vector<std::string> flags = {};   // additional command-line flags
+    std::vector<std::string> runner = {};  // command prefix, for example to enter a network namespace
   };
   explicit YuanrongWorker(Options options);
   YuanrongWorker() : YuanrongWorker(Options{}) {}
@@ -29,15 +29,17 @@ class YuanrongWorker {
 
   std::string address() const { return "127.0.0.1:" + std::to_string(port_); }
   uint16_t port() const { return port_; }
-  std::string metadata_address() const { return "127.0.0.1:" + std::to_string(metadata_port_); }  // as an etcd
-  std::string socket_dir() const { return dir_ / "u"; }  // over which it hands out its shared memory
-  void start();                                          // the same port and directory
+  std::string metadata_address() const {
+    return "127.0.0.1:" + std::to_string(metadata_port_);
+  }                                                      // speaks the etcd protocol
+  std::string socket_dir() const { return dir_ / "u"; }  // clients get the shared memory through this socket
+  void start();                                          // reuses the port and the directory
   void kill();                                           // SIGKILL
   void pause();                                          // SIGSTOP
   void resume();
   bool running() const { return pid_ > 0; }
 
-  // For a provider of this worker alone, whose keys nobody else of the tests has.
+  // A provider for this worker, with a unique key prefix.
   engine::EngineConfig config(bool in_process = false) const;
 
  private:

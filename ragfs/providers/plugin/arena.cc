@@ -10,7 +10,7 @@ namespace ragfs::engine {
 
 Result<std::unique_ptr<Arena>> Arena::create(uint64_t size_bytes) {
   const int fd = ::memfd_create("ragfs-engine", MFD_CLOEXEC);
-  if (fd < 0) return fail(ErrorCode::full, "the memory for an engine's values", errno);
+  if (fd < 0) return fail(ErrorCode::full, "cannot allocate shared memory for the engine host", errno);
   void* memory = MAP_FAILED;
   if (::ftruncate(fd, static_cast<off_t>(size_bytes)) == 0) {
     memory = ::mmap(nullptr, size_bytes, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
@@ -18,7 +18,7 @@ Result<std::unique_ptr<Arena>> Arena::create(uint64_t size_bytes) {
   if (memory == MAP_FAILED) {
     const int error = errno;
     ::close(fd);
-    return fail(ErrorCode::full, "the memory for an engine's values", error);
+    return fail(ErrorCode::full, "cannot allocate shared memory for the engine host", error);
   }
   return std::unique_ptr<Arena>(new Arena(fd, static_cast<char*>(memory), size_bytes));  // NOLINT: private constructor
 }
@@ -37,7 +37,7 @@ size_t Arena::order_of(uint64_t size) {
   return static_cast<size_t>(std::bit_width(std::bit_ceil(size < kMinBlock ? kMinBlock : size)) - 1);
 }
 
-bool Arena::take_one_locked(size_t order, std::vector<Block>& out) {
+bool Arena::allocate_one_locked(size_t order, std::vector<Block>& out) {
   size_t from = order;
   while (from < kOrders && free_[from].empty()) ++from;
   if (from >= kOrders) return false;
@@ -49,17 +49,17 @@ bool Arena::take_one_locked(size_t order, std::vector<Block>& out) {
   return true;
 }
 
-bool Arena::take_locked(const std::vector<uint64_t>& sizes, std::vector<Block>& out) {
+bool Arena::allocate_locked(const std::vector<uint64_t>& sizes, std::vector<Block>& out) {
   out.clear();
   for (const uint64_t size : sizes) {
-    if (take_one_locked(order_of(size), out)) continue;
-    for (const Block& block : out) give_back_locked(block);
+    if (allocate_one_locked(order_of(size), out)) continue;
+    for (const Block& block : out) release_locked(block);
     return false;
   }
   return true;
 }
 
-void Arena::give_back_locked(const Block& block) {
+void Arena::release_locked(const Block& block) {
   used_bytes_ -= block.size;
   uint64_t offset = block.offset;
   size_t order = order_of(block.size);
@@ -71,21 +71,21 @@ void Arena::give_back_locked(const Block& block) {
   free_[order].insert(offset);
 }
 
-std::optional<std::vector<Arena::Block>> Arena::take(const std::vector<uint64_t>& sizes, Deadline deadline) {
+std::optional<std::vector<Arena::Block>> Arena::allocate(const std::vector<uint64_t>& sizes, Deadline deadline) {
   std::vector<Block> out;
   out.reserve(sizes.size());
   const MutexLock lock(mutex_);
-  while (!take_locked(sizes, out)) {
-    if (deadline.expired() || !given_back_.wait_until(mutex_, deadline)) return std::nullopt;
+  while (!allocate_locked(sizes, out)) {
+    if (deadline.expired() || !released_.wait_until(mutex_, deadline)) return std::nullopt;
   }
   return out;
 }
 
-void Arena::give_back(const std::vector<Block>& blocks) {
+void Arena::release(const std::vector<Block>& blocks) {
   if (blocks.empty()) return;
   const MutexLock lock(mutex_);
-  for (const Block& block : blocks) give_back_locked(block);
-  given_back_.notify_all();
+  for (const Block& block : blocks) release_locked(block);
+  released_.notify_all();
 }
 
 uint64_t Arena::used_bytes() const {

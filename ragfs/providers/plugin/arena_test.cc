@@ -10,10 +10,10 @@ namespace {
 
 using Blocks = std::vector<Arena::Block>;
 
-TEST(EngineArena, BlocksDoNotOverlapAndAllComesBack) {
+TEST(EngineArena, BlocksDoNotOverlapAndCoalesceOnRelease) {
   const auto arena = Arena::create(1 << 20).value();
   std::minstd_rand random(1);
-  std::map<uint64_t, Blocks> held;  // by the first offset
+  std::map<uint64_t, Blocks> held;  // keyed by the offset of the first block
   std::vector<bool> used((1 << 20) / Arena::kMinBlock);
   for (int round = 0; round < 5'000; ++round) {
     if (random() % 2 == 0 && !held.empty()) {
@@ -23,11 +23,11 @@ TEST(EngineArena, BlocksDoNotOverlapAndAllComesBack) {
           used[(block.offset + at) / Arena::kMinBlock] = false;
         }
       }
-      arena->give_back(one->second);
+      arena->release(one->second);
       held.erase(one);
       continue;
     }
-    const auto taken = arena->take({random() % 70'000 + 1, random() % 9'000}, Deadline::in_ms(0));
+    const auto taken = arena->allocate({random() % 70'000 + 1, random() % 9'000}, Deadline::in_ms(0));
     if (!taken) continue;
     for (const auto& block : *taken) {
       EXPECT_EQ(block.offset % block.size, 0U);
@@ -38,21 +38,21 @@ TEST(EngineArena, BlocksDoNotOverlapAndAllComesBack) {
     }
     held[taken->front().offset] = *taken;
   }
-  for (const auto& [offset, blocks] : held) arena->give_back(blocks);
+  for (const auto& [offset, blocks] : held) arena->release(blocks);
   EXPECT_EQ(arena->used_bytes(), 0U);
-  EXPECT_TRUE(arena->take({1 << 20}, Deadline::in_ms(0))) << "neighbours became one again";
+  EXPECT_TRUE(arena->allocate({1 << 20}, Deadline::in_ms(0))) << "free blocks must coalesce";
 }
 
-TEST(EngineArena, ABatchGetsAllItsBlocksOrNone) {
+TEST(EngineArena, AllocatesAllBlocksOrNone) {
   const auto arena = Arena::create(1 << 16).value();
-  EXPECT_FALSE(arena->take({1 << 15, 1 << 15, 1}, Deadline::in_ms(1)));
+  EXPECT_FALSE(arena->allocate({1 << 15, 1 << 15, 1}, Deadline::in_ms(1)));
   EXPECT_EQ(arena->used_bytes(), 0U);
-  EXPECT_TRUE(arena->take({1 << 15, 1 << 15}, Deadline::in_ms(0)));
+  EXPECT_TRUE(arena->allocate({1 << 15, 1 << 15}, Deadline::in_ms(0)));
 }
 
-TEST(EngineArena, WhatIsLargerThanAllNeverFits) {
+TEST(EngineArena, RejectsBlockLargerThanArena) {
   const auto arena = Arena::create(1 << 16).value();
-  EXPECT_FALSE(arena->take({(1 << 16) + 1}, Deadline::in_ms(0)));
+  EXPECT_FALSE(arena->allocate({(1 << 16) + 1}, Deadline::in_ms(0)));
 }
 
 }  // namespace

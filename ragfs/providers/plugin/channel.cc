@@ -13,7 +13,7 @@ void EngineIncarnation::observe(uint64_t hash) {
   {
     const MutexLock lock(mutex_);
     if (std::ranges::find(seen_, hash) != seen_.end()) return;
-    if (seen_.size() == kRemembered) seen_.erase(seen_.begin());
+    if (seen_.size() == kHistorySize) seen_.erase(seen_.begin());
     seen_.push_back(hash);
     ++changes_;
     current_.store(hash, std::memory_order_release);
@@ -21,11 +21,11 @@ void EngineIncarnation::observe(uint64_t hash) {
   listener_.invoke();
 }
 
-void EngineIncarnation::host_gone() {
+void EngineIncarnation::host_exited() {
   {
     const MutexLock lock(mutex_);
     salt_ = random_u64() | 1;
-    seen_.clear();  // the same engine, asked by another host
+    seen_.clear();  // the next host may report the same hash
     current_.store(0, std::memory_order_release);
     ++changes_;
   }

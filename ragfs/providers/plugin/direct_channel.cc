@@ -9,7 +9,7 @@
 namespace ragfs::engine {
 namespace {
 
-constexpr int64_t kAskNs = 1'000'000'000;
+constexpr int64_t kRefreshIntervalNs = 1'000'000'000;
 
 }  // namespace
 
@@ -17,7 +17,7 @@ struct DirectChannel::Shared {
   explicit Shared(EngineConfig from) : config(std::move(from)) {}
   // Closes an engine that finished opening after close() had timed out.
   ~Shared() {
-    if (plugin != nullptr && inside == 0) (void)plugin->close(Deadline::in_ms(0));
+    if (plugin != nullptr && active_calls == 0) (void)plugin->close(Deadline::in_ms(0));
   }
   const EngineConfig config;
   Mutex mutex;
@@ -26,49 +26,49 @@ struct DirectChannel::Shared {
   std::optional<Error> last_failure RAGFS_GUARDED_BY(mutex);
   uint64_t starts RAGFS_GUARDED_BY(mutex) = 0;
   uint64_t failures RAGFS_GUARDED_BY(mutex) = 0;
-  uint32_t inside RAGFS_GUARDED_BY(mutex) = 0;
+  uint32_t active_calls RAGFS_GUARDED_BY(mutex) = 0;
   bool closing RAGFS_GUARDED_BY(mutex) = false;
   bool opening RAGFS_GUARDED_BY(mutex) = true;
 };
 
-class DirectChannel::Inside {
+class DirectChannel::CallGuard {
  public:
-  explicit Inside(Shared& shared) : shared_(shared) {
+  explicit CallGuard(Shared& shared) : shared_(shared) {
     const MutexLock lock(shared_.mutex);
     if (shared_.closing) {
-      why_ = "the provider is closed";
+      error_ = "the provider is closed";
     } else if (shared_.plugin == nullptr) {
-      why_ = shared_.last_failure ? shared_.last_failure->message : "the engine is being reached";
+      error_ = shared_.last_failure ? shared_.last_failure->message : "still connecting to the engine";
     } else {
       plugin_ = shared_.plugin.get();
-      ++shared_.inside;
+      ++shared_.active_calls;
     }
   }
-  ~Inside() {
+  ~CallGuard() {
     if (plugin_ == nullptr) return;
     const MutexLock lock(shared_.mutex);
-    if (--shared_.inside == 0 && shared_.closing) shared_.changed.notify_all();
+    if (--shared_.active_calls == 0 && shared_.closing) shared_.changed.notify_all();
   }
-  Inside(const Inside&) = delete;
-  Inside& operator=(const Inside&) = delete;
-  // nullptr when the engine cannot be asked.
+  CallGuard(const CallGuard&) = delete;
+  CallGuard& operator=(const CallGuard&) = delete;
+  // nullptr if the engine is unavailable; error() then gives the reason.
   Plugin* plugin() const { return plugin_; }
-  const std::string& why() const { return why_; }
+  const std::string& error() const { return error_; }
 
  private:
   Shared& shared_;
   Plugin* plugin_ = nullptr;
-  std::string why_;
+  std::string error_;
 };
 
 DirectChannel::DirectChannel(EngineConfig config, EngineIncarnation& incarnation)
     : shared_(std::make_shared<Shared>(std::move(config))), incarnation_(incarnation) {
-  std::thread([shared = shared_] { open_until_done(shared); }).detach();
+  std::thread([shared = shared_] { open_with_retries(shared); }).detach();
 }
 
 DirectChannel::~DirectChannel() { (void)close(Deadline::in_ms(0)); }
 
-void DirectChannel::open_until_done(const std::shared_ptr<Shared>& shared) {
+void DirectChannel::open_with_retries(const std::shared_ptr<Shared>& shared) {
   int64_t pause_ms = shared->config.first_pause_ms;
   while (true) {
     auto opened = Plugin::open(shared->config.plugin, shared->config.options);
@@ -95,20 +95,20 @@ void DirectChannel::open_until_done(const std::shared_ptr<Shared>& shared) {
   }
 }
 
-void DirectChannel::observe(bool failed) {
+void DirectChannel::refresh_incarnation(bool failed) {
   const int64_t now_ns = Clock::system().monotonic_ns();
   // The first success after a failure may come from another server.
   const uint64_t failures = failed ? ++failures_ : failures_.load();
-  if (failures == failures_at_last_success_ && now_ns - asked_at_ns_.load() < kAskNs) return;
-  asked_at_ns_ = now_ns;
-  const Inside inside(*shared_);
-  if (inside.plugin() != nullptr) incarnation_.observe(hash64(inside.plugin()->incarnation()));
+  if (failures == failures_at_last_success_ && now_ns - refreshed_at_ns_.load() < kRefreshIntervalNs) return;
+  refreshed_at_ns_ = now_ns;
+  const CallGuard guard(*shared_);
+  if (guard.plugin() != nullptr) incarnation_.observe(hash64(guard.plugin()->incarnation()));
   if (!failed) failures_at_last_success_ = failures;
 }
 
 Result<std::string> DirectChannel::call(Op op, std::span<ChannelItem> items, Deadline deadline) {
-  const Inside inside(*shared_);
-  if (inside.plugin() == nullptr) return fail(ErrorCode::unavailable, inside.why());
+  const CallGuard guard(*shared_);
+  if (guard.plugin() == nullptr) return fail(ErrorCode::unavailable, guard.error());
   std::vector<ragfs_engine_v1_item> calls(items.size());
   std::vector<ByteBuffer> buffers;
   std::vector<std::string> joined(op == Op::get ? 0 : items.size());
@@ -129,7 +129,7 @@ Result<std::string> DirectChannel::call(Op op, std::span<ChannelItem> items, Dea
       call.size = joined[i].size();
     }
   }
-  const bool failed = inside.plugin()->call(op, calls, deadline);
+  const bool failed = guard.plugin()->call(op, calls, deadline);
   for (size_t i = 0; i < items.size(); ++i) {
     items[i].status = calls[i].status;
     items[i].engine_code = calls[i].engine_code;
@@ -139,25 +139,25 @@ Result<std::string> DirectChannel::call(Op op, std::span<ChannelItem> items, Dea
     items[i].value =
         mostly_used ? std::move(buffers[i]).take(calls[i].size) : Bytes::copy({buffers[i].data(), calls[i].size});
   }
-  std::string message = inside.plugin()->last_error();
-  observe(failed);
+  std::string message = guard.plugin()->last_error();
+  refresh_incarnation(failed);
   return message;
 }
 
 Result<void> DirectChannel::health(Deadline deadline) {
-  const Inside inside(*shared_);
-  if (inside.plugin() == nullptr) return fail(ErrorCode::unavailable, inside.why());
-  const int32_t status = inside.plugin()->health(deadline);
-  observe(true);
+  const CallGuard guard(*shared_);
+  if (guard.plugin() == nullptr) return fail(ErrorCode::unavailable, guard.error());
+  const int32_t status = guard.plugin()->health(deadline);
+  refresh_incarnation(true);
   if (status == RAGFS_ENGINE_OK) return {};
   return fail(status == RAGFS_ENGINE_TIMEOUT ? ErrorCode::timeout : ErrorCode::unavailable,
-              inside.plugin()->last_error());
+              guard.plugin()->last_error());
 }
 
 std::vector<std::string> DirectChannel::warnings(Deadline) {
-  const Inside inside(*shared_);
-  if (inside.plugin() == nullptr) return {};
-  return inside.plugin()->warnings();
+  const CallGuard guard(*shared_);
+  if (guard.plugin() == nullptr) return {};
+  return guard.plugin()->warnings();
 }
 
 Result<void> DirectChannel::wait_for_start(Deadline deadline) {
@@ -169,24 +169,24 @@ Result<void> DirectChannel::wait_for_start(Deadline deadline) {
       return std::unexpected(*shared_->last_failure);
     }
   }
-  observe(true);
+  refresh_incarnation(true);
   return {};
 }
 
 Abilities DirectChannel::abilities() const {
   const MutexLock lock(shared_->mutex);
   if (shared_->plugin == nullptr) return shared_->config.assumed;
-  const ragfs_engine_v1_abilities& can = shared_->plugin->abilities();
-  return {.native_ttl = can.native_ttl != 0,
-          .whole_values = can.whole_values != 0,
-          .may_resurrect = can.may_resurrect != 0,
-          .outlives_process = can.outlives_process != 0,
-          .atomic_put = can.atomic_put,
-          .max_batch_keys = std::clamp(can.max_batch_keys, 1U, kMaxItems),
-          .max_value_bytes = can.max_value_bytes};
+  const ragfs_engine_v1_abilities& reported = shared_->plugin->abilities();
+  return {.native_ttl = reported.native_ttl != 0,
+          .whole_values = reported.whole_values != 0,
+          .may_resurrect = reported.may_resurrect != 0,
+          .outlives_process = reported.outlives_process != 0,
+          .atomic_put = reported.atomic_put,
+          .max_batch_keys = std::clamp(reported.max_batch_keys, 1U, kMaxItems),
+          .max_value_bytes = reported.max_value_bytes};
 }
 
-std::string DirectChannel::engine_text() const {
+std::string DirectChannel::engine_version() const {
   const MutexLock lock(shared_->mutex);
   if (shared_->plugin == nullptr) return "";
   return fmt::format("{} {}", shared_->plugin->table().name, shared_->plugin->table().engine);
@@ -197,7 +197,7 @@ void DirectChannel::append_metrics(std::vector<ProviderMetric>& out) const {
   out.push_back({"host_up", shared_->plugin != nullptr ? 1.0 : 0.0});
   out.push_back({"opens_total", static_cast<double>(shared_->starts)});
   out.push_back({"open_failures_total", static_cast<double>(shared_->failures)});
-  out.push_back({"calls_inside", static_cast<double>(shared_->inside)});
+  out.push_back({"active_calls", static_cast<double>(shared_->active_calls)});
 }
 
 Result<void> DirectChannel::close(Deadline deadline) {
@@ -206,9 +206,9 @@ Result<void> DirectChannel::close(Deadline deadline) {
     const MutexLock lock(shared_->mutex);
     shared_->closing = true;
     shared_->changed.notify_all();
-    while (shared_->opening || shared_->inside > 0) {
-      if (!shared_->changed.wait_until(shared_->mutex, deadline) && (shared_->opening || shared_->inside > 0)) {
-        return fail(ErrorCode::timeout, "a call is still inside the engine's client; it is left behind");
+    while (shared_->opening || shared_->active_calls > 0) {
+      if (!shared_->changed.wait_until(shared_->mutex, deadline) && (shared_->opening || shared_->active_calls > 0)) {
+        return fail(ErrorCode::timeout, "a call to the engine client is still running; the client was abandoned");
       }
     }
     plugin = std::move(shared_->plugin);

@@ -1,24 +1,23 @@
-// DirectChannel: an engine's plug-in in this process: a call runs on its caller's thread.
+// DirectChannel: calls an engine plugin in this process, on the caller's thread.
 //
-// No hop to another process, and none of its distance: a call ends when the engine's client ends it, and what breaks in
-// that client breaks this process. How many calls are inside is bounded by the cache (sdk_concurrency). One thread
-// opens the plug-in, again and again while the engine cannot be reached. Thread-safety: all methods may be called from
-// any thread.
+// This avoids the round trip to a host process but provides no isolation: a call lasts as long as the SDK blocks, and a
+// crash in the SDK ends this process. The cache limits concurrent calls (sdk_concurrency). A background thread opens
+// the plugin and retries while the engine is unreachable. Thread safety: all methods may be called from any thread.
 #pragma once
 
 #include <memory>
 #include <optional>
 #include <thread>
 
-#include "ragfs/base/sync.h"
 #include "plugins/host/plugin.h"
+#include "ragfs/base/sync.h"
 #include "ragfs/providers/plugin/channel.h"
 
 namespace ragfs::engine {
 
 class DirectChannel final : public Channel {
  public:
-  // `config` must be valid; `incarnation` outlives it.
+  // `config` must be valid. `incarnation` must outlive the channel.
   DirectChannel(EngineConfig config, EngineIncarnation& incarnation);
   ~DirectChannel() override;
 
@@ -27,23 +26,23 @@ class DirectChannel final : public Channel {
   std::vector<std::string> warnings(Deadline deadline) override;
   Result<void> wait_for_start(Deadline deadline) override;
   Abilities abilities() const override;
-  std::string engine_text() const override;
+  std::string engine_version() const override;
   void append_metrics(std::vector<ProviderMetric>& out) const override;
-  // Waits for calls inside too.
+  // Also waits for running calls.
   Result<void> close(Deadline deadline) override;
 
  private:
-  // A call inside the plug-in; close() waits for it.
-  class Inside;
-  struct Shared;  // with the opening thread, which may outlive this object while an SDK hangs in its start
-  static void open_until_done(const std::shared_ptr<Shared>& shared);
-  void observe(bool failed);
+  // Counts a running call, so that close() can wait for it.
+  class CallGuard;
+  struct Shared;  // state shared with the opening thread, which outlives this object if the SDK hangs
+  static void open_with_retries(const std::shared_ptr<Shared>& shared);
+  void refresh_incarnation(bool failed);
 
   const std::shared_ptr<Shared> shared_;
   EngineIncarnation& incarnation_;
   std::atomic<uint64_t> failures_{0};
   std::atomic<uint64_t> failures_at_last_success_{0};
-  std::atomic<int64_t> asked_at_ns_{0};
+  std::atomic<int64_t> refreshed_at_ns_{0};
 };
 
 }  // namespace ragfs::engine

@@ -1,6 +1,6 @@
-// EngineConfig: what the engine provider is told at start.
+// EngineConfig: the settings of an EngineProvider.
 //
-// Thread-safety: values.
+// Thread safety: value types.
 #pragma once
 
 #include <cstdint>
@@ -13,7 +13,7 @@
 
 namespace ragfs::engine {
 
-// What an engine can do (ragfs_engine_v1_abilities).
+// The features and limits of an engine; see ragfs_engine_v1_abilities.
 struct Abilities {
   bool native_ttl = false;
   bool whole_values = false;
@@ -25,23 +25,23 @@ struct Abilities {
 };
 
 struct EngineConfig {
-  std::string name = "engine";       // of the provider
-  std::vector<std::string> command;  // process: a host, which gets the socket as descriptor 3 and the memory as 4
-  std::string plugin;                // in_process: the plug-in
+  std::string name = "engine";       // the provider's name
+  std::vector<std::string> command;  // starts the host; it gets the socket as descriptor 3 and the arena as 4
+  std::string plugin;                // path of the plugin, if in_process
   bool in_process = false;
-  std::vector<std::string> options;  // for the engine, "name=value"
-  std::string key_prefix;            // before every key, with a ':' between; "" = nothing
+  std::vector<std::string> options;  // "name=value" options for the engine
+  std::string key_prefix;            // keys become "prefix:key"; "" = no prefix
   uint64_t arena_bytes = 64ULL << 20;
   uint64_t max_value_bytes = 8ULL << 20;
-  int64_t connect_timeout_ms = 10'000;  // for a host to start and reach its engine
-  int64_t start_wait_ms = 2'000;        // that making a provider waits for its engine
-  int64_t first_pause_ms = 100;         // before a host is started again
+  int64_t connect_timeout_ms = 10'000;  // for a host to start and connect to its engine
+  int64_t start_wait_ms = 2'000;        // how long create() waits for the first connection
+  int64_t first_pause_ms = 100;         // initial backoff before restarting a host
   int64_t max_pause_ms = 5'000;
-  int64_t hang_ms = 40'000;  // a host that has owed an answer for so long is killed
-  Abilities assumed;         // while the engine was never reached: nothing it may turn out not to have
+  int64_t hang_ms = 40'000;  // a host is killed if a request is pending for this long
+  Abilities assumed;         // used until the first connection; the engine must provide at least these
   std::function<void(std::string_view)> log;
 
-  // Errors: config, naming field, value and what is allowed.
+  // Errors: config, with the field, its value and the valid range.
   Result<void> validate() const;
 };
 

@@ -6,16 +6,16 @@
 #include <bit>
 #include <unordered_map>
 
-#include "ragfs/ragfs_engine_v1.h"
 #include "ragfs/providers/plugin/direct_channel.h"
 #include "ragfs/providers/plugin/host_channel.h"
+#include "ragfs/ragfs_engine_v1.h"
 
 namespace ragfs::engine {
 namespace {
 
 constexpr uint64_t kFirstGuessBytes = 64 << 10;
 constexpr int kAtomicTries = 3;
-constexpr uint64_t kMinValueBytes = 4096;  // as EngineConfig's max_value_bytes
+constexpr uint64_t kMinValueBytes = 4096;  // the lower limit of EngineConfig::max_value_bytes
 
 ErrorCode code_of(int32_t status) {
   switch (status) {
@@ -40,33 +40,33 @@ bool is_key(std::string_view text) {
 }  // namespace
 
 struct EngineProvider::Batch {
-  std::vector<std::string> keys;   // as they are stored, each once
-  std::vector<std::string> seals;  // of puts
+  std::vector<std::string> keys;  // including the key prefix
+  std::vector<std::string> tags;  // puts only
   std::vector<uint64_t> hashes;
-  std::vector<ChannelItem> items;  // of `keys`
-  std::unordered_map<std::string_view, size_t> places;
+  std::vector<ChannelItem> items;  // parallel to `keys`
+  std::unordered_map<std::string_view, size_t> indexes;
 
-  explicit Batch(size_t most) {  // nothing may move: items and places refer to keys and seals
-    keys.reserve(most);
-    seals.reserve(most);
-    hashes.reserve(most);
-    items.reserve(most);
+  explicit Batch(size_t max_items) {  // no reallocation: `items` and `indexes` point into the strings
+    keys.reserve(max_items);
+    tags.reserve(max_items);
+    hashes.reserve(max_items);
+    items.reserve(max_items);
   }
-  // The place of a key's item, which is made when it is new.
+  // Returns the index of the key's item, and adds the item if the key is new.
   size_t add(std::string key, uint64_t hash) {
-    if (const auto found = places.find(key); found != places.end()) return found->second;
+    if (const auto found = indexes.find(key); found != indexes.end()) return found->second;
     keys.push_back(std::move(key));
-    seals.emplace_back();
+    tags.emplace_back();
     hashes.push_back(hash);
     items.push_back({.key = keys.back()});
-    places.emplace(keys.back(), items.size() - 1);
+    indexes.emplace(keys.back(), items.size() - 1);
     return items.size() - 1;
   }
-  void set_value(size_t at, SealKind kind, const ValueParts& value, const PutOptions& options) {
-    seals[at] = make_seal(kind, keys[at], value.header, value.payload);
-    items[at].parts = {seals[at], value.header, value.payload};
-    items[at].ttl_ms = options.expires() ? options.ttl_ms : 0;
-    items[at].preferred = options.preferred && !options.ahead;
+  void set_value(size_t index, TagKind kind, const ValueParts& value, const PutOptions& options) {
+    tags[index] = make_tag(kind, keys[index], value.header, value.payload);
+    items[index].parts = {tags[index], value.header, value.payload};
+    items[index].ttl_ms = options.expires() ? options.ttl_ms : 0;
+    items[index].preferred = options.preferred && !options.ahead;
   }
 };
 
@@ -90,19 +90,19 @@ EngineProvider::EngineProvider(EngineConfig config) : config_(std::move(config))
 EngineProvider::~EngineProvider() = default;
 
 Result<void> EngineProvider::set_capabilities() {
-  const Abilities can = channel_->abilities();
-  if (can.max_value_bytes < kMinValueBytes) {
-    return fail(ErrorCode::config, fmt::format("{}: the engine takes values of {} bytes; {} are needed at least",
-                                               config_.name, can.max_value_bytes, kMinValueBytes));
+  const Abilities reported = channel_->abilities();
+  if (reported.max_value_bytes < kMinValueBytes) {
+    return fail(ErrorCode::config, fmt::format("{}: the engine limits values to {} bytes, but at least {} are required",
+                                               config_.name, reported.max_value_bytes, kMinValueBytes));
   }
-  capabilities_.native_ttl = can.native_ttl;
+  capabilities_.native_ttl = reported.native_ttl;
   capabilities_.batch_get = true;
   capabilities_.batch_put = true;
-  capabilities_.atomic_put = can.atomic_put;
-  capabilities_.may_resurrect = can.may_resurrect;
-  capabilities_.outlives_process = can.outlives_process;
-  capabilities_.max_value_bytes = std::min(can.max_value_bytes, config_.max_value_bytes) - kSealBytes;
-  seal_kind_ = can.whole_values ? SealKind::key_and_size : SealKind::all_bytes;
+  capabilities_.atomic_put = reported.atomic_put;
+  capabilities_.may_resurrect = reported.may_resurrect;
+  capabilities_.outlives_process = reported.outlives_process;
+  capabilities_.max_value_bytes = std::min(reported.max_value_bytes, config_.max_value_bytes) - kTagBytes;
+  tag_kind_ = reported.whole_values ? TagKind::key_and_size : TagKind::all_bytes;
   return {};
 }
 
@@ -113,37 +113,37 @@ std::string EngineProvider::stored_key(const CacheKey& key) const {
 
 Result<void> EngineProvider::check(const CacheKey& key, const ValueParts* value) const {
   if (!is_key(key.text())) {
-    return fail(ErrorCode::invalid_argument, "a key has 1 to 128 characters of [A-Za-z0-9:_-]");
+    return fail(ErrorCode::invalid_argument, "a key must have 1 to 128 characters of [A-Za-z0-9:_-]");
   }
   if (value != nullptr && value->size() > capabilities_.max_value_bytes) {
-    return fail(ErrorCode::too_large, fmt::format("a value of {} bytes; {} takes {}", value->size(), config_.name,
-                                                  capabilities_.max_value_bytes));
+    return fail(ErrorCode::too_large, fmt::format("the value has {} bytes, but {} accepts at most {}", value->size(),
+                                                  config_.name, capabilities_.max_value_bytes));
   }
   return {};
 }
 
 uint64_t EngineProvider::expected_bytes(uint64_t key_hash) const {
-  const uint8_t order = expected_[key_hash % expected_.size()].load(std::memory_order_relaxed);
+  const uint8_t order = size_hints_[key_hash % size_hints_.size()].load(std::memory_order_relaxed);
   const uint64_t guess = order == 0 ? kFirstGuessBytes : uint64_t{1} << order;
-  return std::min(guess, capabilities_.max_value_bytes + kSealBytes);
+  return std::min(guess, capabilities_.max_value_bytes + kTagBytes);
 }
 
-void EngineProvider::expect_bytes(uint64_t key_hash, uint64_t size) {
+void EngineProvider::record_size(uint64_t key_hash, uint64_t size) {
   const auto order = static_cast<uint8_t>(std::bit_width(std::max<uint64_t>(size, 8192) - 1));
-  std::atomic<uint8_t>& kept = expected_[key_hash % expected_.size()];
-  if (kept.load(std::memory_order_relaxed) != order) kept.store(order, std::memory_order_relaxed);
+  std::atomic<uint8_t>& hint = size_hints_[key_hash % size_hints_.size()];
+  if (hint.load(std::memory_order_relaxed) != order) hint.store(order, std::memory_order_relaxed);
 }
 
 Error EngineProvider::error_of(const ChannelItem& item, std::string_view message) const {
   const auto status = static_cast<size_t>(item.status);
   std::string text = fmt::format("{}: {}", config_.name,
                                  status < kStatusNames.size() ? kStatusNames[status] : std::string_view("internal"));
-  if (item.engine_code != 0) text += fmt::format(" (its code {})", item.engine_code);
+  if (item.engine_code != 0) text += fmt::format(" (engine code {})", item.engine_code);
   if (!message.empty()) text += fmt::format(": {}", message);
   return Error{code_of(item.status), std::move(text)};
 }
 
-Result<void> EngineProvider::answer_of(const ChannelItem& item, std::string_view message) {
+Result<void> EngineProvider::result_of(const ChannelItem& item, std::string_view message) {
   stats_.add_status(item.status);
   if (item.status == RAGFS_ENGINE_OK) return {};
   return std::unexpected(error_of(item, message));
@@ -163,81 +163,82 @@ Result<void> EngineProvider::erase(const CacheKey& key, Deadline deadline) {
   return std::move(erase_many(std::span(&key, 1), deadline).front());
 }
 
-Result<std::string> EngineProvider::fetch(Batch& batch, std::vector<size_t> wanted, Deadline deadline) {
+Result<std::string> EngineProvider::fetch(Batch& batch, std::vector<size_t> pending, Deadline deadline) {
   std::string message;
-  for (int round = 0; round < 3 && !wanted.empty(); ++round) {
+  for (int round = 0; round < 3 && !pending.empty(); ++round) {
     std::vector<ChannelItem> items;
-    items.reserve(wanted.size());
-    for (const size_t at : wanted) items.push_back({.key = batch.keys[at], .capacity = batch.items[at].capacity});
-    auto answered = channel_->call(Op::get, items, deadline);
-    if (!answered) return answered;
-    if (!answered->empty()) message = *std::move(answered);
+    items.reserve(pending.size());
+    for (const size_t index : pending)
+      items.push_back({.key = batch.keys[index], .capacity = batch.items[index].capacity});
+    auto reply = channel_->call(Op::get, items, deadline);
+    if (!reply) return reply;
+    if (!reply->empty()) message = *std::move(reply);
     std::vector<size_t> larger;
     for (size_t i = 0; i < items.size(); ++i) {
-      ChannelItem& item = batch.items[wanted[i]];
+      ChannelItem& item = batch.items[pending[i]];
       item = std::move(items[i]);
       if (item.status != RAGFS_ENGINE_TOO_SMALL) continue;
-      if (item.size > capabilities_.max_value_bytes + kSealBytes) {
+      if (item.size > capabilities_.max_value_bytes + kTagBytes) {
         item.status = RAGFS_ENGINE_INVALID_DATA;
         continue;
       }
-      expect_bytes(batch.hashes[wanted[i]], item.size);
-      item.capacity = std::max(item.size, expected_bytes(batch.hashes[wanted[i]]));
-      larger.push_back(wanted[i]);
+      record_size(batch.hashes[pending[i]], item.size);
+      item.capacity = std::max(item.size, expected_bytes(batch.hashes[pending[i]]));
+      larger.push_back(pending[i]);
     }
-    stats_.add(Event::repeated_gets, larger.size());
-    wanted = std::move(larger);
+    stats_.add(Event::buffer_retries, larger.size());
+    pending = std::move(larger);
   }
   return message;
 }
 
 std::vector<GetResult> EngineProvider::get_many(std::span<const CacheKey> keys, Deadline deadline) {
   std::vector<GetResult> out(keys.size(), GetResult(std::optional<Bytes>()));
-  std::vector<size_t> places(keys.size(), SIZE_MAX);
+  std::vector<size_t> indexes(keys.size(), SIZE_MAX);
   Batch batch(keys.size());
   for (size_t i = 0; i < keys.size(); ++i) {
-    if (auto fine = check(keys[i], nullptr); !fine) {
-      out[i] = std::unexpected(fine.error());
+    if (auto valid = check(keys[i], nullptr); !valid) {
+      out[i] = std::unexpected(valid.error());
       continue;
     }
-    places[i] = batch.add(stored_key(keys[i]), keys[i].hash());
-    batch.items[places[i]].capacity = expected_bytes(keys[i].hash());
+    indexes[i] = batch.add(stored_key(keys[i]), keys[i].hash());
+    batch.items[indexes[i]].capacity = expected_bytes(keys[i].hash());
   }
   if (batch.items.empty()) return out;
-  std::vector<size_t> wanted(batch.items.size());
-  for (size_t i = 0; i < wanted.size(); ++i) wanted[i] = i;
-  Result<std::string> fetched = fetch(batch, wanted, deadline);
-  // Takes the intact ones out of `wanted`; each value is summed up once.
+  std::vector<size_t> pending(batch.items.size());
+  for (size_t i = 0; i < pending.size(); ++i) pending[i] = i;
+  Result<std::string> fetched = fetch(batch, pending, deadline);
+  // Removes valid values from `pending`, so that each value is hashed only once.
   const auto keep_torn = [&] {
-    std::erase_if(wanted, [&](size_t at) {
-      const ChannelItem& item = batch.items[at];
-      return item.status != RAGFS_ENGINE_OK || seal_is_intact(batch.keys[at], item.value.view());
+    std::erase_if(pending, [&](size_t index) {
+      const ChannelItem& item = batch.items[index];
+      return item.status != RAGFS_ENGINE_OK || tag_is_valid(batch.keys[index], item.value.view());
     });
   };
   if (fetched) {
     keep_torn();
-    stats_.add(Event::repeated_reads, wanted.size());
-    if (!wanted.empty()) {
-      fetched = fetch(batch, wanted, deadline);
+    stats_.add(Event::torn_value_retries, pending.size());
+    if (!pending.empty()) {
+      fetched = fetch(batch, pending, deadline);
       keep_torn();
     }
   }
   for (size_t i = 0; i < keys.size(); ++i) {
-    if (places[i] == SIZE_MAX) continue;
+    if (indexes[i] == SIZE_MAX) continue;
     if (!fetched) {
       out[i] = std::unexpected(fetched.error());
       continue;
     }
-    const ChannelItem& item = batch.items[places[i]];
+    const ChannelItem& item = batch.items[indexes[i]];
     stats_.add_status(item.status);
     if (item.status == RAGFS_ENGINE_MISS) continue;
     if (item.status != RAGFS_ENGINE_OK) {
       out[i] = std::unexpected(error_of(item, *fetched));
-    } else if (std::ranges::find(wanted, places[i]) != wanted.end()) {
+    } else if (std::ranges::find(pending, indexes[i]) != pending.end()) {
       stats_.add(Event::torn_values);
     } else {
-      expect_bytes(batch.hashes[places[i]], item.value.size());
-      out[i] = std::optional<Bytes>(item.value.slice(kSealBytes));
+      record_size(batch.hashes[indexes[i]], item.value.size());
+      out[i] = std::optional<Bytes>(item.value.slice(kTagBytes));
     }
   }
   return out;
@@ -245,73 +246,76 @@ std::vector<GetResult> EngineProvider::get_many(std::span<const CacheKey> keys, 
 
 std::vector<Result<void>> EngineProvider::put_many(std::span<const PutItem> items, Deadline deadline) {
   std::vector<Result<void>> out(items.size());
-  std::vector<size_t> places(items.size(), SIZE_MAX);
+  std::vector<size_t> indexes(items.size(), SIZE_MAX);
   Batch batch(items.size());
   for (size_t i = 0; i < items.size(); ++i) {
-    if (auto fine = check(items[i].key, &items[i].value); !fine) {
-      out[i] = fine;
+    if (auto valid = check(items[i].key, &items[i].value); !valid) {
+      out[i] = valid;
       continue;
     }
-    places[i] = batch.add(stored_key(items[i].key), items[i].key.hash());
-    batch.set_value(places[i], seal_kind_, items[i].value, items[i].options);  // of one key the last counts
-    expect_bytes(items[i].key.hash(), items[i].value.size() + kSealBytes);
+    indexes[i] = batch.add(stored_key(items[i].key), items[i].key.hash());
+    batch.set_value(indexes[i], tag_kind_, items[i].value, items[i].options);  // the last duplicate wins
+    record_size(items[i].key.hash(), items[i].value.size() + kTagBytes);
   }
   if (batch.items.empty()) return out;
-  const auto answered = channel_->call(Op::put, batch.items, deadline);
+  const auto reply = channel_->call(Op::put, batch.items, deadline);
   for (size_t i = 0; i < items.size(); ++i) {
-    if (places[i] == SIZE_MAX) continue;
-    out[i] = answered ? answer_of(batch.items[places[i]], *answered) : std::unexpected(answered.error());
+    if (indexes[i] == SIZE_MAX) continue;
+    out[i] = reply ? result_of(batch.items[indexes[i]], *reply) : std::unexpected(reply.error());
   }
   return out;
 }
 
 std::vector<Result<void>> EngineProvider::erase_many(std::span<const CacheKey> keys, Deadline deadline) {
   std::vector<Result<void>> out(keys.size());
-  std::vector<size_t> places(keys.size(), SIZE_MAX);
+  std::vector<size_t> indexes(keys.size(), SIZE_MAX);
   Batch batch(keys.size());
   for (size_t i = 0; i < keys.size(); ++i) {
-    if (auto fine = check(keys[i], nullptr); !fine) {
-      out[i] = fine;
+    if (auto valid = check(keys[i], nullptr); !valid) {
+      out[i] = valid;
     } else {
-      places[i] = batch.add(stored_key(keys[i]), keys[i].hash());
+      indexes[i] = batch.add(stored_key(keys[i]), keys[i].hash());
     }
   }
   if (batch.items.empty()) return out;
-  const auto answered = channel_->call(Op::erase, batch.items, deadline);
+  const auto reply = channel_->call(Op::erase, batch.items, deadline);
   for (size_t i = 0; i < keys.size(); ++i) {
-    if (places[i] == SIZE_MAX) continue;
-    out[i] = answered ? answer_of(batch.items[places[i]], *answered) : std::unexpected(answered.error());
+    if (indexes[i] == SIZE_MAX) continue;
+    out[i] = reply ? result_of(batch.items[indexes[i]], *reply) : std::unexpected(reply.error());
   }
   return out;
 }
 
 Result<void> EngineProvider::put_atomic(std::span<const PutItem> items, Deadline deadline) {
-  const uint32_t most = capabilities_.atomic_put;
-  if (most == 0) return fail(ErrorCode::not_supported, fmt::format("{} has no atomic put", config_.name));
-  if (items.size() > most) {
-    return fail(ErrorCode::too_large, fmt::format("{} values at once; {} takes {}", items.size(), config_.name, most));
+  const uint32_t max_items = capabilities_.atomic_put;
+  if (max_items == 0)
+    return fail(ErrorCode::not_supported, fmt::format("{} does not support atomic puts", config_.name));
+  if (items.size() > max_items) {
+    return fail(ErrorCode::too_large, fmt::format("the atomic put has {} values, but {} accepts at most {}",
+                                                  items.size(), config_.name, max_items));
   }
   if (items.empty()) return {};
   Batch batch(items.size());
   for (const PutItem& item : items) {
-    if (auto fine = check(item.key, &item.value); !fine) return fine;
-    batch.set_value(batch.add(stored_key(item.key), item.key.hash()), seal_kind_, item.value, item.options);
-    expect_bytes(item.key.hash(), item.value.size() + kSealBytes);
+    if (auto valid = check(item.key, &item.value); !valid) return valid;
+    batch.set_value(batch.add(stored_key(item.key), item.key.hash()), tag_kind_, item.value, item.options);
+    record_size(item.key.hash(), item.value.size() + kTagBytes);
   }
   for (int attempt = 0; attempt < kAtomicTries; ++attempt) {
     std::vector<ChannelItem> erased;
     for (const std::string& key : batch.keys) erased.push_back({.key = key});
-    const auto gone = channel_->call(Op::erase, erased, deadline);
-    if (!gone) return std::unexpected(gone.error());
+    const auto erase_reply = channel_->call(Op::erase, erased, deadline);
+    if (!erase_reply) return std::unexpected(erase_reply.error());
     for (const ChannelItem& item : erased) {
-      if (auto fine = answer_of(item, *gone); !fine) return fine;
+      if (auto valid = result_of(item, *erase_reply); !valid) return valid;
     }
-    const auto answered = channel_->call(Op::put_if_absent_tx, batch.items, deadline);
-    if (!answered) return std::unexpected(answered.error());
-    if (batch.items[0].status == RAGFS_ENGINE_EXISTS) continue;  // somebody put one of them in between
-    return answer_of(batch.items[0], *answered);
+    const auto reply = channel_->call(Op::put_if_absent_tx, batch.items, deadline);
+    if (!reply) return std::unexpected(reply.error());
+    if (batch.items[0].status == RAGFS_ENGINE_EXISTS) continue;  // a concurrent put recreated a key
+    return result_of(batch.items[0], *reply);
   }
-  return fail(ErrorCode::unavailable, fmt::format("{}: others keep putting the same keys", config_.name));
+  return fail(ErrorCode::unavailable,
+              fmt::format("{}: the atomic put kept conflicting with concurrent puts", config_.name));
 }
 
 Result<void> EngineProvider::health(Deadline deadline) { return channel_->health(deadline); }
@@ -321,9 +325,9 @@ std::vector<std::string> EngineProvider::warnings(Deadline deadline) { return ch
 std::vector<ProviderMetric> EngineProvider::metrics() const {
   std::vector<ProviderMetric> out;
   channel_->append_metrics(out);
-  std::string about = channel_->engine_text();
-  std::ranges::replace(about, '"', ' ');
-  if (!about.empty()) out.push_back({"engine_info", 1, {{"engine", about}}});
+  std::string version = channel_->engine_version();
+  std::ranges::replace(version, '"', ' ');
+  if (!version.empty()) out.push_back({"engine_info", 1, {{"engine", version}}});
   stats_.append_to(out);
   return out;
 }

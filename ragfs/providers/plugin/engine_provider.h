@@ -1,11 +1,12 @@
-// EngineProvider: cache objects in an engine that is reached through its own client: Mooncake, openYuanrong, or a
-// plug-in of somebody else (include/ragfs/ragfs_engine_v1.h).
+// EngineProvider: a cache provider for engines that need their own SDK: Mooncake, openYuanrong, or any plugin that
+// implements include/ragfs/ragfs_engine_v1.h.
 //
-// Every value has a seal of 16 bytes before it, which finds out another key's value and a mixture of two: read once
-// more, and a miss if it is still none. How large a value is expected to be is remembered by key; one that is larger is
-// asked for again. Keys named twice are sent once, the last put counting. An atomic put erases its keys first, because
-// engines create together only what is not there: readers may miss it for a moment, and never see the old.
-// Thread-safety: all methods may be called from any thread.
+// - Every value has an integrity tag (value_tag.h). A value with an invalid tag is read once more, then reported as a
+//   miss.
+// - A get must supply a buffer. Its size comes from a hint for the key; if it is too small, the get is repeated.
+// - Duplicate keys in a batch are sent once. For puts, the last value wins.
+// - Engines can only create absent keys atomically, so put_atomic() erases its keys first. Readers may briefly miss.
+// Thread safety: all methods may be called from any thread.
 #pragma once
 
 #include <array>
@@ -17,14 +18,14 @@
 
 #include "ragfs/provider.h"
 #include "ragfs/providers/plugin/channel.h"
-#include "ragfs/providers/plugin/value_seal.h"
+#include "ragfs/providers/plugin/value_tag.h"
 
 namespace ragfs::engine {
 
 class EngineProvider final : public CacheProvider {
  public:
-  // Waits a little for the engine; one that is down joins when it is up. Errors: config: fields, options that the
-  // engine refuses, a plug-in that cannot be loaded, an engine that takes small values alone.
+  // Waits up to start_wait_ms for the engine. If it is down, the provider connects later in the background.
+  // Errors: config (invalid settings or options, a plugin that cannot be loaded, or too small a value size limit).
   static Result<std::unique_ptr<EngineProvider>> create(EngineConfig config);
   ~EngineProvider() override;
 
@@ -47,29 +48,29 @@ class EngineProvider final : public CacheProvider {
   const EngineStats& stats() const { return stats_; }
 
  private:
-  // The keys of one call, each once.
+  // The distinct keys of one call.
   struct Batch;
   explicit EngineProvider(EngineConfig config);
   std::string stored_key(const CacheKey& key) const;
   // Errors: invalid_argument, too_large.
   Result<void> check(const CacheKey& key, const ValueParts* value) const;
-  // Errors: config: values that the engine takes are too small to be of use.
+  // Errors: config if the engine's maximum value size is too small for a cache.
   Result<void> set_capabilities();
   uint64_t expected_bytes(uint64_t key_hash) const;
-  void expect_bytes(uint64_t key_hash, uint64_t size);
-  // One round of gets, of those that `wanted` names; what was larger than expected is asked for once more.
-  Result<std::string> fetch(Batch& batch, std::vector<size_t> wanted, Deadline deadline);
+  void record_size(uint64_t key_hash, uint64_t size);
+  // Gets the items at the indexes in `pending`, and retries those whose buffer was too small.
+  Result<std::string> fetch(Batch& batch, std::vector<size_t> pending, Deadline deadline);
   Error error_of(const ChannelItem& item, std::string_view message) const;
-  Result<void> answer_of(const ChannelItem& item, std::string_view message);
+  Result<void> result_of(const ChannelItem& item, std::string_view message);
 
   const EngineConfig config_;
   EngineStats stats_;
   EngineIncarnation incarnation_;
   std::unique_ptr<Channel> channel_;
   ProviderCapabilities capabilities_;
-  SealKind seal_kind_ = SealKind::all_bytes;
-  // The power of two that a value of a key of this hash last had; 0 = not known.
-  std::array<std::atomic<uint8_t>, 4096> expected_{};
+  TagKind tag_kind_ = TagKind::all_bytes;
+  // log2 of the buffer size that a key last needed, indexed by key hash; 0 = unknown.
+  std::array<std::atomic<uint8_t>, 4096> size_hints_{};
 };
 
 }  // namespace ragfs::engine

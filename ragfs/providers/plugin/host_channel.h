@@ -1,8 +1,8 @@
-// HostChannel: an engine in a host process of its own, which is started again when it goes.
+// HostChannel: calls an engine in a separate host process, and restarts that process when it exits.
 //
-// One thread keeps a HostSession: it starts a host, pings it, kills one that owes an answer for too long, and starts
-// the next after a pause that doubles. Calls without a host fail at once. Thread-safety: all methods may be called from
-// any thread.
+// A supervisor thread starts a host (HostSession), pings it, kills it if a request is pending for too long, and starts
+// the next one with exponential backoff. While there is no host, calls fail immediately.
+// Thread safety: all methods may be called from any thread.
 #pragma once
 
 #include <memory>
@@ -17,7 +17,7 @@ namespace ragfs::engine {
 
 class HostChannel final : public Channel {
  public:
-  // `config` must be valid; `incarnation` and `stats` outlive it.
+  // `config` must be valid. `incarnation` and `stats` must outlive the channel.
   HostChannel(EngineConfig config, EngineIncarnation& incarnation, EngineStats& stats);
   ~HostChannel() override;
 
@@ -26,21 +26,21 @@ class HostChannel final : public Channel {
   std::vector<std::string> warnings(Deadline deadline) override;
   Result<void> wait_for_start(Deadline deadline) override;
   Abilities abilities() const override;
-  std::string engine_text() const override;
+  std::string engine_version() const override;
   void append_metrics(std::vector<ProviderMetric>& out) const override;
   Result<void> close(Deadline deadline) override;
 
  private:
   Result<std::shared_ptr<HostSession>> session() const;
-  // A request without items. Its message.
-  Result<std::string> ask(Op op, Deadline deadline);
+  // Returns the message of the reply.
+  Result<std::string> call_without_items(Op op, Deadline deadline);
   void supervise();
-  // One host's life, from its start to its end; false when it could not be started.
-  bool live();
-  void watch(HostSession& session);
-  // Whether the engine is what callers were told at the first start.
-  Result<void> check(const HostSession& session);
-  void say(std::string_view line) const;
+  // Starts one host and monitors it until it exits or the channel closes. Returns false if it did not start.
+  bool run_host();
+  void monitor(HostSession& session);
+  // Errors: config if the engine lacks an ability that has already been reported to the cache.
+  Result<void> check_abilities(const HostSession& session);
+  void log(std::string_view line) const;
 
   const EngineConfig config_;
   EngineIncarnation& incarnation_;
@@ -50,9 +50,9 @@ class HostChannel final : public Channel {
   CondVar changed_;
   std::shared_ptr<HostSession> session_ RAGFS_GUARDED_BY(mutex_);
   std::optional<Abilities> abilities_ RAGFS_GUARDED_BY(mutex_);
-  std::string engine_text_ RAGFS_GUARDED_BY(mutex_);
+  std::string engine_version_ RAGFS_GUARDED_BY(mutex_);
   std::optional<Error> last_failure_ RAGFS_GUARDED_BY(mutex_);
-  bool settled_ RAGFS_GUARDED_BY(mutex_) = false;  // the first start is over, well or not
+  bool first_start_done_ RAGFS_GUARDED_BY(mutex_) = false;  // whether it succeeded or failed
   bool closing_ RAGFS_GUARDED_BY(mutex_) = false;
   std::thread supervisor_;
 };

@@ -1,9 +1,9 @@
-// HostSession: one life of an engine host: its process, the socket to it, the memory shared with it, what it owes.
+// HostSession: one engine host process, with its socket, its shared memory and its pending requests.
 //
-// A call that stops waiting leaves its blocks of memory with the host until the late answer comes; they are never
-// handed out before. Answers are read by the caller who waits alone: a thread in between would be one more to wake.
-// When he has his and others are owed some, a thread of the session goes on until nothing is owed. For: HostChannel,
-// which starts the next one. Thread-safety: all methods may be called from any thread.
+// A request's arena blocks stay allocated until its reply arrives, even if the caller has timed out. One thread at a
+// time reads the socket. A waiting caller takes that role if it is free, which saves a thread wake-up. If other
+// requests are still pending when the caller is done, it hands the role to the session's thread, which reads until none
+// remain. Thread safety: all methods may be called from any thread.
 #pragma once
 
 #include <sys/types.h>
@@ -25,84 +25,85 @@
 
 namespace ragfs::engine {
 
-class GatheredGets;
+class GetBatcher;
 
 class HostSession {
  public:
-  // Starts a host and waits for it to reach its engine. Errors: config (trying again cannot help), unavailable,
-  // timeout; the process is gone then. `ended` is called, from a thread of the session, when the host has hung up;
-  // `given_up` is asked now and then while the host starts, and true ends the wait for it.
+  // Starts a host and waits until it has connected to its engine. `cancelled` is polled during the wait. `ended` is
+  // called on the session's thread when the host disconnects.
+  // Errors: config (permanent), unavailable, timeout. After an error, the process has been terminated.
   static Result<std::shared_ptr<HostSession>> start(const EngineConfig& config, EngineStats& stats, Deadline deadline,
-                                                    std::function<void()> ended, const std::function<bool()>& given_up);
+                                                    std::function<void()> ended,
+                                                    const std::function<bool()>& cancelled);
   ~HostSession();
   HostSession(const HostSession&) = delete;
   HostSession& operator=(const HostSession&) = delete;
 
-  // A request under way. The session holds it too until the answer has come, so its memory comes back no sooner.
-  struct Sent {
-    explicit Sent(std::shared_ptr<Arena> from) : arena(std::move(from)) {}
-    ~Sent() { arena->give_back(blocks); }
-    Sent(const Sent&) = delete;
-    Sent& operator=(const Sent&) = delete;
+  // Shared by the caller and the session, so that its blocks are released only after the reply has arrived.
+  struct Request {
+    explicit Request(std::shared_ptr<Arena> from) : arena(std::move(from)) {}
+    ~Request() { arena->release(blocks); }
+    Request(const Request&) = delete;
+    Request& operator=(const Request&) = delete;
     const std::shared_ptr<Arena> arena;
     std::vector<Arena::Block> blocks;
     uint64_t id = 0;
-    int64_t since_ns = 0;
-    // The answer, written before `answered` is set.
-    std::optional<Error> failure;  // it was not sent, or the host is gone
+    int64_t sent_at_ns = 0;
+    // The reply. Written before `completed` is set.
+    std::optional<Error> failure;  // sending failed, or the host exited
     FrameHeader header;
     std::vector<WireResult> results;
     std::string message;
-    OneShotEvent answered;
+    OneShotEvent completed;
   };
-  // Sends at most kMaxItems items. Errors: unavailable, would_block (no room in the memory until `room`, or kMaxOwed
-  // requests are unanswered), timeout.
-  static constexpr size_t kMaxOwed = 4096;
-  Result<std::shared_ptr<Sent>> send(Op op, std::span<const ChannelItem> items, Deadline room, Deadline deadline);
-  // The same for a request that others wait for already: where it cannot be sent, that is its answer.
-  std::shared_ptr<Sent> prepare() const { return std::make_shared<Sent>(arena_); }
-  Result<void> send(const std::shared_ptr<Sent>& sent, Op op, std::span<const ChannelItem> items, Deadline room,
-                    Deadline deadline);
-  // Waits for the answer and writes that of the request's items from `first` on into `items`. Errors: unavailable (the
-  // host is gone), timeout, and why it could not be sent.
-  Result<void> receive(Sent& sent, std::span<ChannelItem> items, Deadline deadline, size_t first = 0);
-  // Waits for the answer alone; false at the deadline.
-  bool wait(Sent& sent, Deadline deadline);
-  GatheredGets& gathered() { return *gathered_; }
+  static constexpr size_t kMaxPending = 4096;
+  // Sends at most kMaxItems items. Errors: unavailable; timeout; would_block if there is no arena space by
+  // `space_deadline`, or if kMaxPending requests are pending.
+  Result<std::shared_ptr<Request>> send(Op op, std::span<const ChannelItem> items, Deadline space_deadline,
+                                        Deadline deadline);
+  // Two-step form of send(), for a request that other threads already wait for. An error also completes the request.
+  std::shared_ptr<Request> prepare() const { return std::make_shared<Request>(arena_); }
+  Result<void> send(const std::shared_ptr<Request>& request, Op op, std::span<const ChannelItem> items,
+                    Deadline space_deadline, Deadline deadline);
+  // Waits for the reply and copies its results, starting at index `first`, into `items`.
+  // Errors: unavailable (the host exited), timeout, or the error of send().
+  Result<void> receive(Request& request, std::span<ChannelItem> items, Deadline deadline, size_t first = 0);
+  // Waits for the reply without copying results. Returns false at the deadline.
+  bool wait(Request& request, Deadline deadline);
+  GetBatcher& get_batcher() { return *get_batcher_; }
 
   const Abilities& abilities() const { return abilities_; }
-  const std::string& engine_text() const { return engine_text_; }
+  const std::string& engine_version() const { return engine_version_; }
   bool ended() const { return ended_.load(); }
-  // How long the oldest request has been unanswered; 0 = none.
-  int64_t owing_ns() const;
+  // The age of the oldest pending request, or 0 if there is none.
+  int64_t oldest_pending_ns() const;
   pid_t pid() const { return pid_; }
   uint64_t used_bytes() const { return arena_->used_bytes(); }
-  size_t owed() const;
+  size_t pending_count() const;
 
-  // Hangs up, waits for the process to end, and kills it at the deadline. Errors: timeout, when it had to be killed;
-  // unavailable, when it ended with a failure, as a host does whose engine did not end. A
-  // process that not even that ends within a second (it hangs in the kernel) is left behind.
+  // Disconnects and waits for the process to exit. Kills it at the deadline, and abandons it if it still exists a
+  // second later. Errors: timeout if it had to be killed; unavailable if it exited with an error.
   Result<void> end(Deadline deadline);
 
  private:
   HostSession(EngineStats& stats, std::shared_ptr<Arena> arena, std::function<void()> ended);
   Result<void> spawn(const EngineConfig& config);
-  Result<void> greet(const EngineConfig& config, Deadline deadline, const std::function<bool()>& given_up);
-  Result<void> try_to_send(const std::shared_ptr<Sent>& sent, Op op, std::span<const ChannelItem> items, Deadline room,
-                           Deadline deadline);
+  Result<void> handshake(const EngineConfig& config, Deadline deadline, const std::function<bool()>& cancelled);
+  Result<void> try_to_send(const std::shared_ptr<Request>& request, Op op, std::span<const ChannelItem> items,
+                           Deadline space_deadline, Deadline deadline);
   Result<void> send_frame(std::string_view frame, Deadline deadline);
-  // Whose it is reads from the socket. False when somebody reads already.
+  // Takes the reader role. Returns false if another thread has it.
   bool begin_reading();
-  // True when nothing is owed: nobody reads any more.
+  // Releases the reader role and returns true, unless requests are pending.
   bool end_reading();
-  // Waits for an answer and delivers it. False when none will come.
+  // Waits for one reply and delivers it. Returns false if the connection is closed.
   bool receive_one();
-  // The session's thread: reads for those who do not, and notices the host's end.
+  // The session's thread. Reads replies after a handover and detects the host's exit.
   void watch();
   void deliver(const Frame& frame);
-  void lose_all();
-  // Waits for the process to end; false at the deadline.
-  bool reap(Deadline deadline) RAGFS_REQUIRES(reaping_);
+  void fail_pending();
+  // Waits for the process to exit. Returns false at the deadline.
+  bool reap(Deadline deadline) RAGFS_REQUIRES(reap_mutex_);
 
   EngineStats& stats_;
   const std::shared_ptr<Arena> arena_;
@@ -111,21 +112,21 @@ class HostSession {
   ForkGuard socket_guard_;  // the host exits when the last copy of socket_ is closed
   pid_t pid_ = 0;
   Abilities abilities_;
-  std::string engine_text_;
+  std::string engine_version_;
   std::atomic<bool> ended_{false};
-  int hand_over_ = -1;  // an eventfd: the session's thread is to read
-  std::string packet_;  // of whoever reads
+  int handover_fd_ = -1;  // an eventfd that hands the reader role to the session's thread
+  std::string packet_;    // receive buffer, owned by the thread with the reader role
   std::thread watcher_;
-  const std::unique_ptr<GatheredGets> gathered_;
+  const std::unique_ptr<GetBatcher> get_batcher_;
 
-  // Held while the process is waited for, by those who end the session alone.
-  Mutex reaping_;
-  bool reaped_ RAGFS_GUARDED_BY(reaping_) = false;
-  int status_ RAGFS_GUARDED_BY(reaping_) = 0;  // as waitpid() tells it
+  // Held while waiting for the process to exit. Only end() takes it.
+  Mutex reap_mutex_;
+  bool reaped_ RAGFS_GUARDED_BY(reap_mutex_) = false;
+  int status_ RAGFS_GUARDED_BY(reap_mutex_) = 0;  // from waitpid()
   mutable Mutex mutex_;
   bool reading_ RAGFS_GUARDED_BY(mutex_) = false;
   uint64_t last_id_ RAGFS_GUARDED_BY(mutex_) = 0;
-  std::map<uint64_t, std::shared_ptr<Sent>> owed_ RAGFS_GUARDED_BY(mutex_);
+  std::map<uint64_t, std::shared_ptr<Request>> pending_ RAGFS_GUARDED_BY(mutex_);
 };
 
 }  // namespace ragfs::engine

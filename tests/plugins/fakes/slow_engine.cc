@@ -1,6 +1,7 @@
-// An engine plug-in whose gets take a while, and which ends the process when it is ended around one of them. A value is
-// the number of keys that its call had. Option hang=1: it never ends by itself.
-// Erases fail, and each put reconnects to a server with a new incarnation.
+// A fake engine plugin for tests of the host.
+//
+// Gets are slow and return the size of their batch as the value. Erases fail. Each put changes the incarnation.
+// destroy() aborts if a get is running, and hangs if any option is given.
 #include <atomic>
 #include <charconv>
 #include <chrono>
@@ -12,7 +13,7 @@
 #include "ragfs/ragfs_engine_v1.h"
 
 struct ragfs_engine_v1_handle {
-  std::atomic<int> inside{0};
+  std::atomic<int> active_calls{0};
   std::atomic<int> server{0};
   bool hangs = false;
 };
@@ -21,7 +22,7 @@ namespace {
 
 using Handle = ragfs_engine_v1_handle;
 using Item = ragfs_engine_v1_item;
-constexpr auto kGetTakes = std::chrono::milliseconds(500);
+constexpr auto kGetLatency = std::chrono::milliseconds(500);
 
 int32_t create(const ragfs_engine_v1_option*, size_t count, Handle** out, char*, size_t) {
   *out = std::make_unique<Handle>().release();
@@ -29,8 +30,8 @@ int32_t create(const ragfs_engine_v1_option*, size_t count, Handle** out, char*,
   return RAGFS_ENGINE_OK;
 }
 void destroy(Handle* handle) {
-  if (handle->inside > 0) std::abort();
-  while (handle->hangs) std::this_thread::sleep_for(kGetTakes);
+  if (handle->active_calls > 0) std::abort();
+  while (handle->hangs) std::this_thread::sleep_for(kGetLatency);
   delete handle;
 }
 void abilities(Handle*, ragfs_engine_v1_abilities* out) {
@@ -38,15 +39,15 @@ void abilities(Handle*, ragfs_engine_v1_abilities* out) {
   out->max_value_bytes = 1 << 20;
 }
 void get_many(Handle* handle, Item* items, size_t count, int64_t) {
-  ++handle->inside;
-  std::this_thread::sleep_for(kGetTakes);
+  ++handle->active_calls;
+  std::this_thread::sleep_for(kGetLatency);
   const uint64_t value = count;
   for (size_t i = 0; i < count; ++i) {
     items[i].status = RAGFS_ENGINE_OK;
     items[i].size = sizeof value;
     std::memcpy(items[i].data, &value, sizeof value);
   }
-  --handle->inside;
+  --handle->active_calls;
 }
 void erase_many(Handle*, Item* items, size_t count, int64_t) {
   for (size_t i = 0; i < count; ++i) items[i].status = RAGFS_ENGINE_TIMEOUT;
@@ -59,7 +60,7 @@ int32_t health(Handle*, int64_t) { return RAGFS_ENGINE_OK; }
 void incarnation(Handle* handle, char* out, size_t size) {
   *std::to_chars(out, out + size - 1, handle->server.load()).ptr = '\0';
 }
-void say_nothing(Handle*, char* out, size_t) { out[0] = '\0'; }
+void last_error(Handle*, char* out, size_t) { out[0] = '\0'; }
 int32_t warning(Handle*, uint32_t, char*, size_t) { return 0; }
 
 }  // namespace
@@ -79,7 +80,7 @@ extern "C" __attribute__((visibility("default"))) const ragfs_engine_v1* ragfs_e
                                         nullptr,
                                         health,
                                         incarnation,
-                                        say_nothing,
+                                        last_error,
                                         warning};
   return &table;
 }

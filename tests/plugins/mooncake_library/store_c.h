@@ -1,8 +1,7 @@
-// What our plug-in uses of the C interface of libmooncake_store, for a build without that library.
+// The part of libmooncake_store's C API that the plugin uses, so that tests can build it without that library.
 //
-// Signatures alone, as Mooncake documents them for other languages; library.cc beside it implements them over the
-// wheel's client, so that the plug-in's mapping runs against a real store. Not for: real use. Thread-safety: all
-// functions but create and destroy may be called from any thread.
+// The signatures follow Mooncake's documentation; library.cc implements them.
+// Thread safety: all functions except create and destroy may be called from any thread.
 #pragma once
 
 #include <stddef.h>

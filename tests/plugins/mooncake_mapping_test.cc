@@ -1,4 +1,4 @@
-// What the plug-in and the host on the wheel make of Mooncake's codes, devices and versions. No store is needed.
+// Checks that the plugin and mooncake_host.py handle error codes, devices and versions alike. Needs no store.
 #include <dlfcn.h>
 #include <gtest/gtest.h>
 
@@ -11,25 +11,25 @@
 
 #include "plugins/mooncake/devices.h"
 #include "plugins/mooncake/status.h"
-#include "tests/support/temp_directories.h"
 #include "tests/redis/redis_server.h"
+#include "tests/support/temp_directories.h"
 
 namespace ragfs::engine_test {
 namespace {
 
-// What Python prints of an expression in which `host` is the module of the host on the wheel.
-std::string host_says(const std::string& expression, const std::vector<std::string>& environment = {}) {
+// Prints a Python expression, in which `host` is the module mooncake_host, and returns the output.
+std::string eval_in_host(const std::string& expression, const std::vector<std::string>& environment = {}) {
   std::vector<std::string> command = {"env"};
   command.insert(command.end(), environment.begin(), environment.end());
   const std::string program =
       "import sys, types; sys.path.insert(0, sys.argv[1]); import mooncake_host as host; print(" + expression + ")";
-  command.insert(command.end(), {"python3", "-B", "-c", program, source_file("engines")});
+  command.insert(command.end(), {"python3", "-B", "-c", program, source_file("plugins/mooncake")});
   std::string out;
   EXPECT_EQ(redis_test::run_program(command, &out), 0) << out;
   return out.substr(0, out.find_last_not_of('\n') + 1);
 }
 
-const std::map<int32_t, std::vector<int64_t>> kCodes = {
+const std::map<int32_t, std::vector<int64_t>> kMooncakeCodes = {
     {RAGFS_ENGINE_MISS, {-702, -703, -704, -707, -710, -712, -1101, -1102}},
     {RAGFS_ENGINE_UNAVAILABLE, {-101,  -103,  -706,  -708,  -714,  -800,  -900,  -1000, -1001, -1002,
                                 -1003, -1004, -1005, -1006, -1007, -1008, -1009, -1010, -1011, -1601}},
@@ -42,20 +42,21 @@ const std::map<int32_t, std::vector<int64_t>> kCodes = {
     {RAGFS_ENGINE_INTERNAL, {-1, -500, -601, -1100, -1103, -1500}},
 };
 
-TEST(MooncakeRules, EachOfItsCodesHasItsMeaning) {
-  std::string asked;
+TEST(MooncakeMapping, MapsEveryErrorCode) {
+  std::string code_list;
   std::string expected;
-  for (const auto& [meaning, codes] : kCodes) {
+  for (const auto& [status, codes] : kMooncakeCodes) {
     for (const int64_t code : codes) {
-      EXPECT_EQ(mooncake::status_of(code), meaning) << code;
-      asked += std::to_string(code) + ",";
-      expected += (expected.empty() ? "" : " ") + std::to_string(code) + ":" + std::to_string(meaning);
+      EXPECT_EQ(mooncake::status_of(code), status) << code;
+      code_list += std::to_string(code) + ",";
+      expected += (expected.empty() ? "" : " ") + std::to_string(code) + ":" + std::to_string(status);
     }
   }
-  EXPECT_EQ(host_says("*[f'{code}:{host.STATUS.get(code, host.INTERNAL)}' for code in (" + asked + ")]"), expected);
+  EXPECT_EQ(eval_in_host("*[f'{code}:{host.STATUS.get(code, host.INTERNAL)}' for code in (" + code_list + ")]"),
+            expected);
 }
 
-// A machine with the device ub0, and a liburma that finds as many as MOCK_URMA_DEVICES says.
+// A fake sysfs with the device ub0, and a liburma that reports MOCK_URMA_DEVICES devices.
 class MockUrma {
  public:
   MockUrma() {
@@ -81,38 +82,38 @@ class MockUrma {
 
 using Problem = std::function<std::string(const std::string& protocol, const std::string& device, int found)>;
 
-void expect_real_devices(const Problem& problem) {
+void expect_device_checks(const Problem& problem) {
   EXPECT_EQ(problem("ub", "ub0", 0), "protocol ub: liburma finds no device; it may be a mock");
   EXPECT_EQ(problem("ub", "ub0", 1), "");
   EXPECT_NE(problem("ub", "ub1", 1).find("there is no device ub1"), std::string::npos);
-  EXPECT_EQ(problem("ubshmem", "ub1", 0), "") << "another transport, which needs no device";
+  EXPECT_EQ(problem("ubshmem", "ub1", 0), "") << "ubshmem needs no device";
 }
 
-TEST(MooncakeRules, ThePlugInRefusesUbWithAMockAndTakesUbshmem) {
+TEST(MooncakeMapping, PluginRejectsMockUbAndAcceptsUbshmem) {
   const MockUrma urma;
-  // Whoever asks for a library of this name from now on gets this one.
+  // Later dlopen() calls for this soname return the library that is already loaded.
   ASSERT_NE(::dlopen(urma.library().c_str(), RTLD_NOW | RTLD_LOCAL), nullptr) << ::dlerror();
-  expect_real_devices([&](const std::string& protocol, const std::string& device, int found) {
+  expect_device_checks([&](const std::string& protocol, const std::string& device, int found) {
     ::setenv("MOCK_URMA_DEVICES", std::to_string(found).c_str(), 1);
     return mooncake::device_problem(protocol, device, urma.classes());
   });
 }
 
-TEST(MooncakeRules, TheHostRefusesUbWithAMockAndTakesUbshmem) {
+TEST(MooncakeMapping, HostRejectsMockUbAndAcceptsUbshmem) {
   const MockUrma urma;
-  expect_real_devices([&](const std::string& protocol, const std::string& device, int found) {
-    return host_says("host.device_problem('" + protocol + "', '" + device + "', '" + urma.classes() + "')",
-                     {"LD_LIBRARY_PATH=" + urma.classes(), "MOCK_URMA_DEVICES=" + std::to_string(found)});
+  expect_device_checks([&](const std::string& protocol, const std::string& device, int found) {
+    return eval_in_host("host.device_problem('" + protocol + "', '" + device + "', '" + urma.classes() + "')",
+                        {"LD_LIBRARY_PATH=" + urma.classes(), "MOCK_URMA_DEVICES=" + std::to_string(found)});
   });
 }
 
-TEST(MooncakeRules, AnotherVersionIsToldByItsName) {
+TEST(MooncakeMapping, WarnsAboutOtherVersions) {
   const auto warnings = [](const std::string& version) {
-    return host_says("*host.Store.warnings(types.SimpleNamespace(version=lambda: '" + version +
-                     "', may_resurrect=False))");
+    return eval_in_host("*host.Store.warnings(types.SimpleNamespace(version=lambda: '" + version +
+                        "', may_resurrect=False))");
   };
   EXPECT_EQ(warnings("0.3.13.post1"), "");
-  EXPECT_EQ(warnings("0.4.0"), "Mooncake's client is 0.4.0; 0.3.13 is what was tested");
+  EXPECT_EQ(warnings("0.4.0"), "Mooncake's client is 0.4.0; only 0.3.13 has been tested");
 }
 
 }  // namespace

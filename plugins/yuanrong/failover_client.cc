@@ -1,0 +1,99 @@
+#include "plugins/yuanrong/failover_client.h"
+
+#include <thread>
+#include <utility>
+
+namespace ragfs::yuanrong {
+namespace {
+
+using datasystem::KVClient;
+using datasystem::Status;
+
+constexpr const char* kProbeKey = "ragfs:health";  // never stored
+
+void destroy_in_background(std::shared_ptr<KVClient> client) {
+  std::thread([client = std::move(client)]() mutable { client.reset(); }).detach();
+}
+
+}  // namespace
+
+FailoverClient::FailoverClient(datasystem::ConnectOptions options, std::vector<WorkerAddress> addresses)
+    : options_(std::move(options)), addresses_(std::move(addresses)) {}
+
+Status FailoverClient::connect_to(size_t index, std::shared_ptr<KVClient>* unused) {
+  datasystem::ConnectOptions options = options_;
+  options.host = addresses_.empty() ? "" : addresses_[index].host;
+  options.port = addresses_.empty() ? 0 : addresses_[index].port;
+  *unused = std::make_shared<KVClient>(options);
+  Status done = (*unused)->Init();
+  if (!done.IsOk()) return done;
+  const std::lock_guard lock(mutex_);
+  client_.swap(*unused);
+  current_index_ = index;
+  return done;
+}
+
+Status FailoverClient::connect() {
+  Status done;
+  size_t index = 0;
+  do {
+    std::shared_ptr<KVClient> unused;
+    done = connect_to(index, &unused);
+    if (unused != nullptr) destroy_in_background(std::move(unused));
+  } while (!done.IsOk() && ++index < addresses_.size());
+  return done;
+}
+
+std::shared_ptr<KVClient> FailoverClient::client() const {
+  const std::lock_guard lock(mutex_);
+  return client_;
+}
+
+Status FailoverClient::probe() const {
+  datasystem::Optional<datasystem::ReadOnlyBuffer> value;
+  Status got = client()->Get(std::string(kProbeKey), value);
+  return got.GetCode() == datasystem::K_NOT_FOUND ? Status() : got;
+}
+
+void FailoverClient::start_failover() {
+  if (addresses_.size() < 2 || failing_over_.exchange(true)) return;
+  std::thread([self = shared_from_this()] {
+    size_t failed_index = 0;
+    {
+      const std::lock_guard lock(self->mutex_);
+      failed_index = self->current_index_;
+    }
+    for (size_t step = 1; step < self->addresses_.size(); ++step) {
+      std::shared_ptr<KVClient> unused;
+      if (!self->connect_to((failed_index + step) % self->addresses_.size(), &unused).IsOk()) continue;
+      destroy_in_background(std::move(unused));
+      break;
+    }
+    self->failing_over_ = false;
+  }).detach();
+}
+
+std::string FailoverClient::incarnation() const {
+  const std::shared_ptr<KVClient> client = this->client();
+  std::string key;
+  const Status generated = client->GenerateKey("life", key);  // returns "life;<ID of the worker process>"
+  const std::lock_guard lock(mutex_);
+  if (generated.IsOk() && !key.empty()) last_incarnation_ = std::to_string(current_index_) + key;
+  return last_incarnation_;
+}
+
+void FailoverClient::shut_down() {
+  std::shared_ptr<KVClient> client;
+  const bool reachable = probe().IsOk();
+  {
+    const std::lock_guard lock(mutex_);
+    client = std::move(client_);
+  }
+  if (reachable) {
+    (void)client->ShutDown();
+  } else {
+    destroy_in_background(std::move(client));
+  }
+}
+
+}  // namespace ragfs::yuanrong

@@ -1,0 +1,56 @@
+// FailoverClient: an SDK client for one of several openYuanrong workers, which switches workers when its own fails.
+//
+// The SDK reconnects to a worker that restarts, but never leaves one that stays down. After a failed probe the caller
+// therefore calls start_failover(). Destroying an SDK client takes seconds if its worker is dead and blocks while the
+// worker is suspended, so replaced clients are destroyed on detached threads. Clients of failed failover attempts are
+// destroyed on the failover thread instead, which bounds the number of threads.
+// Thread safety: all methods may be called from any thread.
+#pragma once
+
+#include <datasystem/kv_client.h>
+
+#include <atomic>
+#include <memory>
+#include <mutex>
+#include <string>
+#include <vector>
+
+namespace ragfs::yuanrong {
+
+struct WorkerAddress {
+  std::string host;
+  int32_t port = 0;
+};
+
+class FailoverClient : public std::enable_shared_from_this<FailoverClient> {
+ public:
+  // The host and port in `options` are ignored. If `addresses` is empty, the SDK's service discovery selects a worker.
+  FailoverClient(datasystem::ConnectOptions options, std::vector<WorkerAddress> addresses);
+
+  // Connects to the first reachable worker. If there is none, returns the status of the last attempt.
+  datasystem::Status connect();
+  std::shared_ptr<datasystem::KVClient> client() const;
+  // Checks the worker with a get of an absent key. Takes at most the SDK's request timeout.
+  datasystem::Status probe() const;
+  // Tries each other worker once, on a background thread. Does nothing if a failover is already running.
+  void start_failover();
+  // Changes when the client switches workers and when the worker restarts.
+  std::string incarnation() const;
+  // Shuts the client down, in the background if its worker is unreachable.
+  void shut_down();
+
+ private:
+  // Connects to addresses_[index] and makes it the current worker. *unused receives the client that the caller must
+  // destroy: the previous one on success, the new one on failure.
+  datasystem::Status connect_to(size_t index, std::shared_ptr<datasystem::KVClient>* unused);
+
+  const datasystem::ConnectOptions options_;
+  const std::vector<WorkerAddress> addresses_;
+  std::atomic<bool> failing_over_{false};
+  mutable std::mutex mutex_;  // guards the members below
+  std::shared_ptr<datasystem::KVClient> client_;
+  size_t current_index_ = 0;
+  mutable std::string last_incarnation_;
+};
+
+}  // namespace ragfs::yuanrong
