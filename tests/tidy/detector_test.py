@@ -1,4 +1,4 @@
-"""The detectors themselves: each finds what it should in a small bad example, and nothing in a good one."""
+"""Tests of the detectors: each must flag small bad examples and accept good ones."""
 
 import re
 
@@ -8,14 +8,14 @@ import text_test
 
 
 def functions_of(text: str) -> list[tuple[str, int]]:
-    """Feeds the text to the function detector as if it were a file of the project."""
-    original = source.text
+    """Runs the function detector on `text` as if it were a project file."""
+    real_text = source.text
     source.code.cache_clear()
-    source.text = lambda name: text if name == "example.cc" else original(name)
+    source.text = lambda name: text if name == "example.cc" else real_text(name)
     try:
         return [(name, count) for name, _, count in text_test.functions("example.cc")]
     finally:
-        source.text = original
+        source.text = real_text
         source.code.cache_clear()
 
 
@@ -50,32 +50,51 @@ def test_detects_banned_words():
             "using namespace std::literals;", "std::unique_ptr<A>(new A(b))", "std::unique_ptr<A> a(new A);",
             'GTEST_SKIP() << "no disk";', "asleep();", "cond.new_value = 1;"]
     for line in bad:
-        assert any(re.search(pattern, line) for pattern, *_ in text_test.BANNED), f"{line} is found"
+        assert any(re.search(word, line) and re.search(pattern, line) for word, pattern, *_ in text_test.BANNED), line
     for line in good:
-        code = text_test.OWNED_AT_ONCE.sub("", line)
-        hits = [pattern for pattern, *_ in text_test.BANNED if re.search(pattern, code)]
-        assert hits == [], f"{line} is fine"
+        code = text_test.OWNED_NEW.sub("", line)
+        hits = [pattern for _, pattern, *_ in text_test.BANNED if re.search(pattern, code)]
+        assert hits == [], line
 
 
 def test_detects_wrong_includes():
     wrong = [("ragfs/base/a.cc", "ragfs/fs/b.h"), ("ragfs/store/a.h", "ragfs/cache/b.h"),
              ("ragfs/cache/a.cc", "ragfs/providers/embedded/b.h"), ("ragfs/cache/a.cc", "ragfs/backends/mem/b.h"),
              ("ragfs/backends/mem/a.cc", "ragfs/backends/local/b.h"), ("ragfs/providers/redis/a.cc", "ragfs/store/b.h"),
-             ("ragfs/config/a.cc", "ragfs/cli/b.h"), ("ragfs/cli/a.cc", "tests/support/scripted/b.h")]
+             ("ragfs/config/a.cc", "ragfs/cli/b.h"), ("ragfs/cli/a.cc", "tests/support/scripted/b.h"),
+             ("ragfs/config/a.cc", "ragfs/runtime/b.h"), ("ragfs/clients/s3/a.cc", "ragfs/clients/redis/b.h"),
+             ("ragfs/locks/a.cc", "ragfs/clients/redis/b.h"), ("include/ragfs/a.h", "ragfs/base/b.h"),
+             ("plugins/example/a.cc", "include/ragfs/error.h"), ("ragfs/runtime/a.cc", "openviking/client/b.h"),
+             ("openviking/client/a.cc", "python/b.h"), ("python/a.cc", "tools/stress/b.h")]
     right = [("ragfs/cache/a.cc", "ragfs/fs/b.h"), ("ragfs/cache/a_test.cc", "ragfs/backends/mem/b.h"),
              ("ragfs/providers/embedded/a.cc", "ragfs/store/memory/b.h"), ("ragfs/store/disk/a.cc", "ragfs/store/b.h"),
-             ("ragfs/cli/a.cc", "ragfs/config/b.h"), ("ragfs/cli/a.cc", "ragfs/server/b.h")]
+             ("ragfs/cli/a.cc", "ragfs/config/b.h"), ("ragfs/cli/a.cc", "ragfs/server/b.h"),
+             ("ragfs/base/a.cc", "include/ragfs/error.h"), ("ragfs/base/a_test.cc", "tests/support/b.h"),
+             ("ragfs/locks/redis/a.cc", "ragfs/clients/redis/b.h"), ("python/a.cc", "openviking/client/b.h")]
     for name, included in wrong:
         assert not layout_test.allowed(name, included), f"{name} must not include {included}"
     for name, included in right:
         assert layout_test.allowed(name, included), f"{name} may include {included}"
 
 
+def test_detects_file_local_names():
+    example = """namespace {
+constexpr int kLimit = 1;
+struct Slot {
+  int member() const;
+};
+Result<void> helper(int value) {}
+}  // namespace
+void exported() {}
+"""
+    assert layout_test.file_local_names(example) == {"kLimit", "Slot", "helper"}
+
+
 def test_blanks_comments_and_strings():
     example = ('int a = 10\'000; // throw\nauto s = "throw \\" x"; /* new\n Foo */ auto r = R"x(throw")x"; '
                'char c = \'"\';\n')
     blanked = re.sub(r"[^\n]", "", example)
-    text = source.TOKEN.sub(source._blank, re.sub(r"(?<=[0-9a-fA-F])'(?=[0-9a-fA-F]{3})", "_", example))
+    text = source.strip(example)
     assert len(text) == len(example), "length"
     assert re.sub(r"[^\n]", "", text) == blanked, "line ends"
-    assert "throw" not in text and "Foo" not in text and "char c" in text, f"only code is left: {text!r}"
+    assert "throw" not in text and "Foo" not in text and "char c" in text, f"only code must remain: {text!r}"

@@ -1,4 +1,4 @@
-"""Rules on what people read: links, the change log, the list of packages."""
+"""Rules about documentation: links, paths, the changelog and the package lists."""
 
 import re
 import shutil
@@ -11,13 +11,13 @@ import source
 
 
 def prose(name: str) -> str:
-    """The page without its code blocks and code spans."""
+    """Returns the page without its code blocks and code spans."""
     text = re.sub(r"^```.*?^```", "", source.text(name), flags=re.M | re.S)
     return re.sub(r"`[^`\n]*`", "", text)
 
 
 def anchors(name: str) -> set[str]:
-    """The anchors that a page's headings get."""
+    """Returns the anchors of the page's headings."""
     found = set()
     for heading in re.findall(r"^#+\s+(.*)$", re.sub(r"^```.*?^```", "", source.text(name), flags=re.M | re.S), re.M):
         found.add(re.sub(r"[^\w\- ]", "", heading.strip().lower()).replace(" ", "-"))
@@ -25,7 +25,7 @@ def anchors(name: str) -> set[str]:
 
 
 def test_docs_links():
-    """Every link inside the project leads somewhere."""
+    """Every relative link points to an existing file and heading."""
     problems = []
     for name in source.matching(".md"):
         for match in re.finditer(r"\]\(([^)\s]+)\)", prose(name)):
@@ -36,15 +36,35 @@ def test_docs_links():
             place = (Path(name).parent / path) if path else Path(name)
             resolved = (source.ROOT / place).resolve()
             if not resolved.exists() or not resolved.is_relative_to(source.ROOT):
-                problems.append(f"{name}: the link {target} leads nowhere")
+                problems.append(f"{name}: broken link {target}")
             elif anchor and resolved.suffix == ".md":
                 page = str(resolved.relative_to(source.ROOT))
                 assert anchor in anchors(page), f"{name}: {page} has no heading #{anchor}"
     assert not problems, "\n".join(problems)
 
 
+def test_mentioned_paths_exist():
+    """Source paths that are mentioned in comments, scripts and documentation exist."""
+    folders = "include/ragfs|ragfs|plugins|openviking|python|tools|tests|bench|examples|cmake|scripts|docs"
+    mention = re.compile(rf"(?:{folders})/[\w/-]+\.(?:h|cc|py|md|sh|cmake)\b(?!\.\w)")
+    known = {*source.files(), *source.public_headers(), "ragfs/build_config.h"}
+    problems = []
+    for name in source.text_files():
+        if name == "CHANGELOG.md" or name.startswith("tests/tidy/"):
+            continue
+        text = source.text(name)
+        for match in mention.finditer(text):
+            path = match.group(0)
+            is_suffix = re.match(r"[\w/.}-]", text[max(match.start() - 1, 0):match.start()])
+            # NAME is a placeholder, and docs/ is also a common directory name in sample data.
+            is_sample = "NAME" in path or (path.startswith("docs/") and name.endswith(("_test.cc", "_test.py")))
+            if not is_suffix and not is_sample and path not in known and f"{Path(name).parent}/{path}" not in known:
+                problems.append(f"{name}:{source.line_of(text, match.start())}: {path} does not exist")
+    assert not problems, "\n".join(problems)
+
+
 def test_changelog():
-    """One line a change, newest release first: '## Unreleased' or '## 1.2.3 (2026-12-31)', then '- what changed'."""
+    """One line per change, newest release first: '## Unreleased' or '## 1.2.3 (2026-12-31)', then '- what changed'."""
     problems = []
     name = "CHANGELOG.md"
     content = source.lines(name)
@@ -54,10 +74,10 @@ def test_changelog():
         if line.startswith("#"):
             section = line
             if not re.fullmatch(r"## (Unreleased|\d+\.\d+\.\d+ \(\d{4}-\d\d-\d\d\))", line):
-                problems.append(f"{name}:{number}: a section is '## Unreleased' or '## 1.2.3 (2026-12-31)'")
+                problems.append(f"{name}:{number}: expected '## Unreleased' or '## 1.2.3 (2026-12-31)'")
         elif section and line and not re.fullmatch(r"- [A-Za-z`./].{8,180}", line):
             problems.append(
-                f"{name}:{number}: one line a change, '- what changed for the user', at most 180 characters"
+                f"{name}:{number}: expected '- what changed for the user', in at most 180 characters"
             )
     assert section is not None, f"{name} has no section"
     assert not problems, "\n".join(problems)
@@ -92,7 +112,7 @@ def listed_packages() -> set[str]:
 
 
 def installed_with(packages: set[str]) -> set[str]:
-    """Those packages and all that they depend on, as far as it is installed."""
+    """Returns the packages and their installed transitive dependencies."""
     shown = subprocess.run(["dpkg-query", "-W", "-f", "${Package}\t${Provides}\t${Pre-Depends}, ${Depends}\n"],
                            capture_output=True, text=True, check=True).stdout
     needs, providers = {}, {}
@@ -109,8 +129,8 @@ def installed_with(packages: set[str]) -> set[str]:
 
 
 @pytest.mark.skipif(not shutil.which("dpkg-query"), reason="requires dpkg")
-def test_packages_bring_headers():
-    """Headers of libraries come with packages/*.txt, not with what this machine has besides."""
+def test_packages_provide_headers():
+    """Every third-party header comes from a package in packages/*.txt or from one of its dependencies."""
     problems = []
     places = [Path("/usr/include"), *Path("/usr/include").glob("*-linux-gnu*")]
     included = {}
@@ -119,19 +139,19 @@ def test_packages_bring_headers():
             included.setdefault(header, name)
     paths = {str(place / header): header for header in included for place in places if (place / header).is_file()}
     owners = subprocess.run(["dpkg-query", "-S", *paths], capture_output=True, text=True, check=False).stdout
-    brought = installed_with(listed_packages())
+    provided = installed_with(listed_packages())
     assert owners, "dpkg knows none of the headers"
     for line in owners.splitlines():
         names, path = line.rsplit(": ", 1)
         owning = {name.strip().split(":")[0] for name in names.split(",")}
-        if not owning & brought:
+        if not owning & provided:
             header = paths[path]
             problems.append(f"{included[header]}: <{header}> needs {sorted(owning)} in packages/*.txt")
     assert not problems, "\n".join(problems)
 
 
 def test_pages_exist():
-    """What a newcomer looks for first."""
+    """The standard entry points of the repository exist."""
     for name in ("README.md", "LICENSE", "CHANGELOG.md", "CONTRIBUTING.md", "docs/design.md", "docs/formats.md",
                  "packages/build.txt", "run", "test", ".ci/run"):
         assert name in source.files(), f"{name} is missing"
@@ -142,7 +162,7 @@ CASES_IN = {"_test.cc": re.compile(r"\bTEST(?:_[FP])?\(\s*Case((?:[A-F]\d\d)+)")
 
 
 def test_cases_page():
-    """docs/cases.md names for each report files whose tests carry its ID, at least one where there is any."""
+    """For each bug report, docs/cases.md lists only files with a test of that ID, and at least one if any exists."""
     tested = {}
     for ending, pattern in CASES_IN.items():
         for name in source.matching(ending):
@@ -156,7 +176,7 @@ def test_cases_page():
         if row:
             listed[row.group(1)] = set(re.findall(r"`([\w/.]+)`", row.group(2)))
             there = tested.get(row.group(1), set())
-            assert sorted(listed[row.group(1)] - there) == [], f"{page}:{number}: files without a test of it"
+            assert sorted(listed[row.group(1)] - there) == [], f"{page}:{number}: these files do not test the case"
             assert bool(listed[row.group(1)]) or not there, f"{page}:{number}: is tested in {sorted(there)}"
-    assert sorted(set(tested) - set(listed)) == [], f"{page} has no row of these"
-    assert len(listed) > 100, f"{page} has a row for each report"
+    assert sorted(set(tested) - set(listed)) == [], f"{page} lacks rows for these cases"
+    assert len(listed) > 100, f"too few rows were found in {page}"

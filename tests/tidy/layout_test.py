@@ -1,76 +1,103 @@
-"""Rules on how files stand together: folders, headers, what the build reaches."""
+"""Rules about the layout: folder dependencies, headers, and which files the build uses."""
 
 import json
 import re
+from collections import defaultdict
+from functools import cache
 from pathlib import Path
 
 import source
 from support import BUILD
 
-# What a folder's files may include besides their own folder (docs/design.md section 2).
-EVERYTHING = {"base", "fs", "json", "sql", "backends", "cache", "encryption", "engine", "providers", "store", "config"}
+CORE = ["ragfs/base", "ragfs/fs"]
+RUNTIME = [*CORE, "ragfs/backends", "ragfs/cache", "ragfs/clients", "ragfs/config", "ragfs/encryption", "ragfs/json",
+           "ragfs/locks", "ragfs/providers", "ragfs/runtime", "ragfs/store"]
+# Component -> the folders that it may include, besides itself and the public headers. A file belongs to the longest
+# matching entry. "*" makes each subfolder a separate component, so that one backend cannot include another.
 MAY_INCLUDE = {
-    "base": set(),
-    "fs": {"base"},
-    "json": {"base", "fs"},
-    "sql": {"base"},
-    "backends": {"base", "fs", "json", "sql"},
-    "cache": {"base", "fs"},
-    "encryption": {"base", "fs"},
-    "store": {"base", "fs"},
-    "engine": {"base"},
-    "providers": {"base", "fs", "cache", "engine"},
-    "config": EVERYTHING,
-    "server": EVERYTHING,
-    "fuse": EVERYTHING,
-    "cli": EVERYTHING | {"server", "fuse"},
+    "include": [],
+    "examples": [],
+    "ragfs/base": [],
+    "ragfs/fs": ["ragfs/base"],
+    "ragfs/json": CORE,
+    "ragfs/encryption": CORE,
+    "ragfs/store": CORE,
+    "ragfs/clients/*": ["ragfs/base"],
+    "ragfs/locks": CORE,
+    "ragfs/locks/redis": [*CORE, "ragfs/locks", "ragfs/clients/redis"],
+    "ragfs/backends/*": [*CORE, "ragfs/clients", "ragfs/json", "ragfs/locks"],
+    "ragfs/cache": [*CORE, "ragfs/locks"],
+    "ragfs/providers/*": [*CORE, "ragfs/cache"],
+    "ragfs/providers/embedded": [*CORE, "ragfs/cache", "ragfs/store"],
+    "ragfs/providers/plugin": [*CORE, "ragfs/cache", "plugins/host"],
+    "ragfs/providers/redis": [*CORE, "ragfs/cache", "ragfs/clients/redis"],
+    "ragfs/config": ["ragfs/base", "ragfs/clients/redis", "ragfs/json"],
+    "ragfs/runtime": RUNTIME,
+    "ragfs/api": ["ragfs/config", "ragfs/runtime"],
+    "ragfs/server": RUNTIME,
+    "ragfs/cli": [*RUNTIME, "ragfs/server"],
+    "plugins/*": ["plugins/support"],
+    "plugins/host": ["ragfs/base"],
+    "openviking": RUNTIME,
+    "python": [*RUNTIME, "openviking"],
+    "tools/*": [*RUNTIME, "ragfs/cli", "tests/support/scripted"],
 }
-# providers/embedded joins the cache's interface and the store; queues in Redis, that of the queues and Redis' client.
-ALSO = {"ragfs/providers/embedded": {"ragfs/store"},
-        "ragfs/providers/redis/queues": {"ragfs/providers/redis", "ragfs/backends/queue"}}
-# Unit tests may stand on the in-memory backend and the scripted provider.
-TEST_DOUBLES = ("ragfs/backends/mem/", "tests/support/scripted/")
+UNRESTRICTED = ("tests/", "bench/")
+# What unit tests may include in addition to the dependencies of their component.
+TEST_FIXTURES = ["tests", "ragfs/backends/mem", "ragfs/locks"]
+
+
+def component(name: str) -> tuple[str, list[str]] | None:
+    """Returns the root folder of the file's component and the folders that it may include."""
+    for folder in Path(name).parents:
+        for key in (str(folder), f"{folder.parent}/*"):
+            if key in MAY_INCLUDE:
+                return str(folder), MAY_INCLUDE[key]
+    return None
 
 
 def allowed(name: str, included: str) -> bool:
-    top, target = name.split("/")[1], included.split("/")[1]
-    folder, target_folder = str(Path(name).parent), str(Path(included).parent)
-    if name.endswith("_test.cc") and included.startswith(TEST_DOUBLES):
+    """Both paths are relative to the project root."""
+    if name.startswith(UNRESTRICTED):
         return True
-    if target_folder == "tests/support/scripted":  # for tests and tools only
-        return folder == target_folder
-    if any(included.startswith(extra + "/") for extra in ALSO.get(folder, ())):
-        return True
-    if top == target:  # one backend or provider knows nothing of its neighbours
-        return top not in ("backends", "providers") or folder == target_folder
-    return target in MAY_INCLUDE.get(top, set())
+    root, folders = component(name)
+    if included.startswith("include/"):
+        # Plugins are loaded through the C ABI and are not linked with the library.
+        is_plugin = root.startswith("plugins/") and root != "plugins/host"
+        return not is_plugin or included == "include/ragfs/ragfs_engine_v1.h"
+    if name.endswith("_test.cc"):
+        folders = [*folders, *TEST_FIXTURES]
+    same_component = (component(included) or ("",))[0] == root
+    return same_component or included.startswith(tuple(f"{folder}/" for folder in folders))
 
 
 def test_folder_dependencies():
     problems = []
     for name in source.cpp():
+        if not name.startswith(UNRESTRICTED) and not component(name):
+            problems.append(f"{name}: add its folder to MAY_INCLUDE in tests/tidy/layout_test.py")
+            continue
         for line, included in source.includes(name):
-            if included == "ragfs/build_config.h":  # generated by CMake
+            if included == "ragfs/build_config.h" and not name.startswith("include/"):  # generated by CMake
                 continue
             if not (source.ROOT / included).is_file():
-                problems.append(
-                    f'{name}:{line}: #include "{included}": quotes are for the project\'s files, by their whole path'
-                )
-            elif name.startswith("ragfs/") and not included.startswith("ragfs/"):
-                problems.append(f"{name}:{line}: {included}: code of the library does not include tests or tools")
-            elif name.startswith("tools/") and not included.startswith(("ragfs/", "tools/")):
-                problems.append(f"{name}:{line}: {included}: tools depend only on the library")
-            elif name.startswith("ragfs/") and not allowed(name, included):
-                problems.append(f"{name}:{line}: {Path(name).parent} must not depend on {Path(included).parent}")
+                problems.append(f'{name}:{line}: "{included}" is not below include/ or the project root')
+            elif not allowed(name, included):
+                problems.append(f"{name}:{line}: {Path(name).parent} must not include {included}")
     assert not problems, "\n".join(problems)
 
 
-def test_folders_are_known():
-    for name in source.cpp():
-        if name.startswith("ragfs/"):
-            assert name.count("/") >= 2 and name.split("/")[1] in MAY_INCLUDE, (
-                f"{name}: say in tests/tidy/layout_test.py what its folder may depend on"
-            )
+def test_public_headers_need_only_the_standard_library():
+    """Users of the installed library have neither our dependencies nor our build options."""
+    problems = []
+    for name in source.headers():
+        if name.startswith("include/"):
+            problems += [f"{name}: includes <{header}>"
+                         for header in re.findall(r"^#include <(.*[./].*)>", source.text(name), re.MULTILINE)
+                         if header not in ("stddef.h", "stdint.h")]
+            problems += [f"{name}: depends on the macro {macro}" for macro in
+                         re.findall(r"\b(?:NDEBUG|RAGFS_TEST_HOOKS|RAGFS_SANITIZED|RAGFS_WITH_\w+)", source.code(name))]
+    assert not problems, "\n".join(problems)
 
 
 def test_pragma_once():
@@ -82,44 +109,51 @@ def test_pragma_once():
 
 
 def test_header_comment():
-    """A header begins with what it is for, and says whether it may be used from several threads."""
+    """A header begins with a comment that states its purpose and its thread safety."""
     problems = []
     for name in source.headers():
-        top = []
-        for line in source.lines(name):
-            if not line.startswith("//"):
-                break
-            top.append(line)
-        comment = "\n".join(top)
-        if len(comment) < 40:
-            problems.append(f"{name}: a header begins with a comment that says what it is for")
-        elif not re.search(r"thread.?safe|any\s+(//\s*)?threads?\b|synchroni[sz]ed|one thread", comment, re.IGNORECASE):
-            problems.append(f"{name}: the comment at the top says nothing of thread-safety")
+        comment = " ".join(re.match(r"(?://.*\n)*", source.text(name)).group(0).replace("//", " ").split())
+        if len(comment) < 37:
+            problems.append(f"{name}: a header must begin with a comment that states its purpose")
+        elif not re.search(r"thread.?safe|any threads?\b|synchroni[sz]ed|one thread", comment, re.IGNORECASE):
+            problems.append(f"{name}: the first comment does not mention thread safety")
     assert not problems, "\n".join(problems)
 
 
+@cache
+def sources_by_target() -> dict[str, set[str]]:
+    """Returns the project's .cc files that each CMake target of the existing build compiles."""
+    targets = defaultdict(set)
+    for entry in json.loads((BUILD / "compile_commands.json").read_text()):
+        file = Path(entry["file"])
+        paths = re.findall(r'#include "(.+)"', file.read_text()) if file.parent.name == "Unity" else [str(file)]
+        target = re.search(r" -o \S*?CMakeFiles/(\S+?)\.dir/", entry["command"]).group(1)
+        targets[target].update(path.removeprefix(f"{source.ROOT}/") for path in paths)
+    return {target: paths.intersection(source.cpp()) for target, paths in targets.items()}
+
+
 def test_reachable_from_cmake():
-    """No source that nothing builds, no header that nothing includes, no script that nothing names."""
+    """Every source file is built, every header is included, and every script is mentioned."""
     problems = []
-    built = {entry["file"] for entry in json.loads((BUILD / "compile_commands.json").read_text())}
-    for unity in [Path(file) for file in built if Path(file).parent.name == "Unity"]:
-        built.update(re.findall(r'#include "(.+)"', unity.read_text()))
+    built = set().union(*sources_by_target().values())
     included = {path for name in source.cpp() for _, path in source.includes(name)}
     for name in source.cpp():
         if name.endswith(".h"):
-            assert name in included, f"{name} is included by no file"
-        elif str(source.ROOT / name) not in built and not in_a_cmake_list(name):
+            if name not in included:
+                problems.append(f"{name}: no file includes this header")
+        elif name not in built and not in_a_cmake_list(name):
             problems.append(f"{name}: no target is built from this file")
-    names = "\n".join(source.text(name) for name in source.files() if not name.startswith("docs/"))
+    text = "\n".join(source.text(name) for name in source.text_files() if not name.startswith("docs/"))
     for name in source.scripts():
-        stem = Path(name).stem
-        if not name.endswith(("_test.py", "/conftest.py")) and not re.search(rf"\b{re.escape(stem)}\b", names):
-            problems.append(f"{name}: no file names this script")
+        stem = re.escape(Path(name).stem)
+        # The literal comes first because a search that begins with \b is much slower.
+        if not name.endswith(("_test.py", "/conftest.py")) and not re.search(rf"{stem}\b(?<!\w{stem})", text):
+            problems.append(f"{name}: no file mentions this script")
     assert not problems, "\n".join(problems)
 
 
 def in_a_cmake_list(name: str) -> bool:
-    """For optional targets: a CMakeLists.txt in the file's folder or its parent names the file or globs it."""
+    """For optional targets: whether a CMakeLists.txt in the file's folder or its parent names or globs the file."""
     path = Path(name)
     lists = f"{path.parent}/CMakeLists.txt"
     if lists not in source.files():
@@ -130,13 +164,24 @@ def in_a_cmake_list(name: str) -> bool:
     return bool(re.search(rf"\b{re.escape(path.stem)}\b", text)) or any(re.fullmatch(g, path.name) for g in globs)
 
 
-def test_file_local_functions_have_unique_names():
-    """A unity build merges the anonymous namespaces of a folder, so a call could bind to another file's overload."""
-    files_of = {}
-    for name in source.matching(".cc"):
-        if name.startswith(("tests/", "bench/")) or name.endswith(("_test.cc", "/main.cc")):
-            continue
-        for block in re.findall(r"^namespace \{\n(.*?)^\}  // namespace$", source.text(name), re.DOTALL | re.MULTILINE):
-            for function in re.findall(r"^[A-Za-z][^\n(=]*[ &*]([a-z_0-9]+)\(", block, re.MULTILINE):
-                files_of.setdefault((name.rpartition("/")[0], function), set()).add(name)
-    assert not {function: files for (_, function), files in files_of.items() if len(files) > 1}
+def file_local_names(text: str) -> set[str]:
+    """Returns the functions, types and constants that are declared in anonymous namespaces."""
+    names = set()
+    for block in re.findall(r"^namespace \{\n(.*?)^\}  // namespace$", text, re.DOTALL | re.MULTILINE):
+        for pattern in (r"^[A-Za-z][^\n(=]*[ &*]([a-z_0-9]+)\(", r"^(?:class|struct|enum class) (\w+)[^;\n]*\{",
+                        r"^const(?:expr)? [^\n(={]*[ &*](k[A-Z]\w*)"):
+            names.update(re.findall(pattern, block, re.MULTILINE))
+    return names
+
+
+def test_file_local_names_are_unique_in_each_library():
+    """A unity build merges a library's anonymous namespaces, so a call could bind to another file's overload."""
+    files_of = defaultdict(list)
+    for target, names in sources_by_target().items():
+        for name in sorted(names):
+            if not name.startswith(UNRESTRICTED) and not name.endswith("_test.cc"):
+                for local in file_local_names(source.text(name)):
+                    files_of[target, local].append(name)
+    assert files_of, "no file-local names were found"
+    problems = [f"{target}: {local} is defined in {files}" for (target, local), files in files_of.items() if files[1:]]
+    assert not problems, "\n".join(problems)

@@ -1,4 +1,4 @@
-"""The project's files, and C++ text without its comments and strings. Read once a run."""
+"""Lists and reads the project's files, and strips comments and strings from C++. Results are cached."""
 
 import re
 import subprocess
@@ -10,7 +10,7 @@ from support import ROOT
 
 @cache
 def files() -> list[str]:
-    """Every file of the project, relative to its root: tracked, or new and not ignored."""
+    """Returns all tracked files and all new files that are not ignored, relative to the project root."""
     done = subprocess.run(["git", "ls-files", "-co", "--exclude-standard"], cwd=ROOT, capture_output=True, text=True,
                           check=True)
     return sorted(name for name in set(done.stdout.splitlines()) if (ROOT / name).is_file())
@@ -20,6 +20,11 @@ def matching(*endings: str) -> list[str]:
     return [name for name in files() if name.endswith(endings)]
 
 
+def text_files() -> list[str]:
+    return [name for name in files() if not name.endswith((".zst", ".png", ".bin"))]
+
+
+@cache
 def cpp() -> list[str]:
     return matching(".cc", ".h")
 
@@ -29,7 +34,7 @@ def headers() -> list[str]:
 
 
 def scripts() -> list[str]:
-    """Python and shell, those without an ending too."""
+    """Returns the Python and shell scripts, including those without a file extension."""
     found = matching(".py", ".sh")
     for name in files():
         if "." not in Path(name).name or name.startswith(".ci/"):
@@ -51,20 +56,28 @@ def lines(name: str) -> list[str]:
 TOKEN = re.compile(
     r"""//[^\n]*|/\*.*?\*/|R"(?P<mark>[^()\\ ]{0,16})\(.*?\)(?P=mark)"|"(?:\\.|[^"\\\n])*"|'(?:\\.|[^'\\\n])+'""",
     re.DOTALL)
+DIGIT_SEPARATOR = re.compile(r"'(?<=[0-9a-fA-F]')(?=[0-9a-fA-F]{3})")
 
 
-def _blank(match: re.Match) -> str:
-    token = match.group(0)
-    if token[0] in "\"R":
-        return '"' + re.sub(r"[^\n]", " ", token[1:-1]) + '"'
-    return re.sub(r"[^\n]", " ", token)
+def blank(content: str) -> str:
+    """Replaces every character except newlines with a space."""
+    return "\n".join(" " * len(line) for line in content.split("\n"))
+
+
+def strip(content: str) -> str:
+    """Blanks the comments, strings and character literals of C++ code. Every line keeps its number and length."""
+
+    def replace(match: re.Match) -> str:
+        token = match.group(0)
+        return f'"{blank(token[1:-1])}"' if token[0] in '"R' else blank(token)
+
+    # Digit separators (10'000) would look like character literals.
+    return TOKEN.sub(replace, DIGIT_SEPARATOR.sub("_", content))
 
 
 @cache
 def code(name: str) -> str:
-    """The file with comments, strings and character literals blanked; every line keeps its number and length."""
-    # A digit separator (10'000) is no literal: hide it first, with as many characters.
-    return TOKEN.sub(_blank, re.sub(r"(?<=[0-9a-fA-F])'(?=[0-9a-fA-F]{3})", "_", text(name)))
+    return strip(text(name))
 
 
 def line_of(content: str, offset: int) -> int:
@@ -72,15 +85,21 @@ def line_of(content: str, offset: int) -> int:
 
 
 @cache
+def public_headers() -> frozenset[str]:
+    return frozenset(name.removeprefix("include/") for name in headers() if name.startswith("include/"))
+
+
+@cache
 def includes(name: str) -> list[tuple[int, str]]:
-    """(line, path) of every #include "..."."""
-    found = re.finditer(r'^\s*#\s*include\s+"([^"]+)"', text(name), re.MULTILINE)
-    return [(line_of(text(name), match.start(1)), match.group(1)) for match in found]
+    """Returns (line, path relative to the project root) for each #include "..." and each #include <ragfs/...>."""
+    found = re.finditer(r'#include (?:"|<(?=ragfs/))([^">]+)[">]', text(name))
+    return [(line_of(text(name), match.start()), f"include/{match[1]}" if match[1] in public_headers() else match[1])
+            for match in found if match.start() == 0 or text(name)[match.start() - 1] == "\n"]
 
 
 @cache
 def closure(name: str) -> frozenset[str]:
-    """The file and all of the project's headers it includes, directly or not."""
+    """Returns the file and all project headers that it includes, directly or indirectly."""
     seen, todo = set(), [name]
     while todo:
         current = todo.pop()

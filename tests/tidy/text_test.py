@@ -1,4 +1,4 @@
-"""Rules on the text of one file: lengths, banned words, assertions."""
+"""Rules about the text of single files: length limits, banned constructs, and assertions in tests."""
 
 import ast
 import re
@@ -28,25 +28,25 @@ def test_file_length():
         if count > MAX_FILE_LINES:
             needed.add(name)
             if name not in allowed.LONG_FILES:
-                problems.append(f"{name}: {count} lines, at most {MAX_FILE_LINES}: split it by idea")
+                problems.append(f"{name}: {count} lines, at most {MAX_FILE_LINES}: split it by responsibility")
     check_needed("LONG_FILES", allowed.LONG_FILES, needed)
     assert not problems, "\n".join(problems)
 
 
 def check_needed(table: str, entries: dict, needed: set) -> None:
     for name in entries:
-        assert name in needed, f"tests/tidy/allowed.py {table}: {name} needs no exception any more"
+        assert name in needed, f"tests/tidy/allowed.py {table}: {name} no longer needs an exception"
 
 
 def blank(match: re.Match) -> str:
-    return re.sub(r"[^\n]", " ", match.group(0))
+    return source.blank(match.group(0))
 
 
 def functions(name: str):
-    """(name, first line, lines) of each function body: a brace that opens after a parameter list or a class-less head.
+    """Yields (name, first line, number of lines) for each function body.
 
-    Goes by braces alone: a body is a block whose head (the text since the last ';', '{' or '}') has parentheses and is
-    no namespace, type, initialiser or statement. Lambdas inside count with their function.
+    This is a heuristic. A block is a function body if its head (the text since the last ';', '{' or '}') contains
+    parentheses and is not a namespace, type, initializer or statement. Lambdas count as part of their function.
     """
     code = re.sub(r"^\s*#.*?(?<!\\)$", blank, source.code(name), flags=re.M | re.S)
     stack, head_start = [], 0
@@ -85,68 +85,68 @@ def test_function_length():
             if f"{name}:{function}" not in allowed.LONG_FUNCTIONS:
                 problems.append(f"{name}:{line}: {function} has {count} lines, at most {MAX_FUNCTION_LINES}")
     check_needed("LONG_FUNCTIONS", allowed.LONG_FUNCTIONS, needed)
-    assert len(found) > 50, f"the detector finds functions at all: {len(found)}"
+    assert len(found) > 50, f"the detector found only {len(found)} functions"
     assert not problems, "\n".join(problems)
 
 
-# (what to look for in the code, why, files where it is right, files it applies to)
 EVERY = r".*"
-# unique_ptr<T>(new T(...)) is how a private constructor is reached.
-OWNED_AT_ONCE = re.compile(r"\b(?:unique_ptr<[^;()]*>|Ref)\s*\w*\(new\b")
+# unique_ptr<T>(new T(...)) is needed to call a private constructor.
+OWNED_NEW = re.compile(r"(?:unique_ptr<[^;()]*>|Ref(?<!\wRef))\s*\w*\(new\b")
+# (keyword, pattern, advice, exempt files, pattern of the files to check). The slow pattern runs only on files that
+# contain the keyword. Plugins and examples cannot use ragfs/base.
 BANNED = [
-    (r"\bstd::(mutex|recursive_mutex|shared_mutex|timed_mutex|lock_guard|unique_lock|scoped_lock|shared_lock"
-     r"|condition_variable)\b", "use ragfs/base/sync.h: the compiler checks its locks",
-     {"ragfs/base/sync.h", "ragfs/base/sync.cc"}, r"(?!plugins/(example|mooncake|support|yuanrong)/).*"),  # plug-ins know nothing of the library
-    (r"\bnew\s+[\w:(<]", "no raw new: make_unique, a container or Bytes", allowed.RAW_NEW,
+    ("std::(?:[a-z_]*(?:mutex|lock)|condition)",
+     r"\bstd::(mutex|recursive_mutex|shared_mutex|timed_mutex|lock_guard|unique_lock|scoped_lock|shared_lock"
+     r"|condition_variable)\b", "use ragfs/base/sync.h, which has thread-safety annotations",
+     {"ragfs/base/sync.h", "ragfs/base/sync.cc"}, r"(?!examples/|plugins/(?!host/)).*"),
+    ("new", r"\bnew\s+[\w:(<]", "use make_unique, a container or Bytes", allowed.RAW_NEW,
      r"(ragfs|tools|tests|bench)/.*"),
-    (r"\bthrow\b", "errors are values: Result<T>", allowed.THROWS, r"(ragfs|tools|tests)/.*"),
-    (r"\b(f|s|sn|v|vf|vs|vsn)?printf\s*\(", "fmt instead of printf", set(), EVERY),
-    (r"\bstd::(cout|cerr|clog)\b", "only the command line writes to the console", allowed.CONSOLE,
-     r"(?!ragfs/cli/).*"),
-    (r"\busing\s+namespace\s+(?!std::(\w+::)?\w*literals)", "no using namespace", set(), EVERY),
-    (r"\b(sleep_for|sleep_until|usleep|nanosleep)\b|(?<![\w.:>])sleep\s*\(",
-     "no sleeps: a deadline in code, a pause point (ragfs/base/pause_point.h) in tests", allowed.SLEEPS, EVERY),
-    (r"\bDISABLED_", "no disabled tests: repair it or take it out", set(), EVERY),
-    (r"\bGTEST_SKIP\s*\(\s*\)\s*;", "a skip says why: GTEST_SKIP() << reason", set(), EVERY),
+    ("throw", r"\bthrow\b", "return Result<T> instead", allowed.THROWS, r"(ragfs|tools|tests)/.*"),
+    ("printf", r"\b(f|s|sn|v|vf|vs|vsn)?printf\s*\(", "use fmt", set(), EVERY),
+    ("std::c[oel]", r"\bstd::(cout|cerr|clog)\b", "only the CLI may write to the console", allowed.CONSOLE,
+     r"(?!ragfs/cli/|examples/).*"),
+    ("using", r"\busing\s+namespace\s+(?!std::(\w+::)?\w*literals)", "qualify the names instead", set(), EVERY),
+    ("sleep", r"\b(sleep_for|sleep_until|usleep|nanosleep)\b|(?<![\w.:>])sleep\s*\(",
+     "use a deadline, or in tests a pause point (ragfs/base/pause_point.h)", allowed.SLEEPS, EVERY),
+    ("DISABLED_", r"\bDISABLED_", "fix or delete the test", set(), EVERY),
+    ("GTEST_SKIP", r"\bGTEST_SKIP\s*\(\s*\)\s*;", "give a reason: GTEST_SKIP() << reason", set(), EVERY),
 ]
 
 
 def test_banned_words():
     problems = []
-    for pattern, why, allow, where in BANNED:
+    codes = {name: OWNED_NEW.sub(blank, source.code(name)) for name in source.cpp()}
+    for keyword, pattern, why, allow, where in BANNED:
         needed = set()
-        for name in source.cpp():
-            if not re.fullmatch(where, name):
+        for name, code in codes.items():
+            if not re.search(keyword, code) or not re.fullmatch(where, name):
                 continue
-            code = OWNED_AT_ONCE.sub(blank, source.code(name))
             for match in re.finditer(pattern, code):
                 needed.add(name)
                 if name not in allow:
                     problems.append(f"{name}:{source.line_of(code, match.start())}: {match.group(0)}: {why}")
         if isinstance(allow, dict):
-            check_needed("(table of " + why + ")", allow, needed)
+            check_needed(f"({keyword})", allow, needed)
     assert not problems, "\n".join(problems)
 
 
-def test_no_promises():
-    """Work left undone is an issue, not a comment."""
+def test_no_deferred_work_comments():
+    """Unfinished work belongs in the issue tracker."""
     problems = []
     words = re.compile(r"\b(" + "|".join(["TO" + "DO", "FIX" + "ME", "X" + "XX", "HA" + "CK"]) + r")\b")
     for name in source.cpp() + source.scripts() + source.matching(".md", ".cmake", "CMakeLists.txt"):
         for number, line in enumerate(source.lines(name), 1):
             found = words.search(line)
             if found:
-                problems.append(f"{name}:{number}: {found.group(0)}: do it or take it out")
+                problems.append(f"{name}:{number}: {found.group(0)}: finish the work or remove the comment")
     assert not problems, "\n".join(problems)
 
 
 def test_no_machine_paths():
-    """Nothing depends on where one person's checkout or home directory is. Tests may invent the home of "me"."""
+    """No file contains the path of a checkout or home directory. Tests may use the fictitious user "me"."""
     problems = []
     places = re.compile(r"(?<![\w.$}~/-])/(?:" + "|".join(["wo" + "rk", "ro" + "ot", "ho" + "me(?!/me\\b)"]) + r")/\w")
-    for name in source.files():
-        if name.endswith((".zst", ".png", ".bin")):
-            continue
+    for name in source.text_files():
         for number, line in enumerate(source.lines(name), 1):
             found = places.search(line)
             if found:
@@ -158,7 +158,7 @@ ASSERTION = r"\b(EXPECT|ASSERT)_\w+|\bADD_FAILURE|\bFAIL\(|\bRC_ASSERT"
 
 
 def test_every_test_asserts():
-    """A test that cannot fail tests nothing. Assertions may stand in helpers, in the file itself or in a header."""
+    """Every test contains an assertion, directly or in a helper function."""
     problems = []
     tests = [name for name in source.cpp() if name.endswith("_test.cc") or name.startswith("tests/")]
     helpers = set()
@@ -176,12 +176,12 @@ def test_every_test_asserts():
                 problems.append(
                     f"{name}:{source.line_of(code, match.start())}: {match.group(1)}.{match.group(2)} asserts nothing"
                 )
-    assert count > 0, "the detector finds tests at all"
+    assert count > 0, "the detector found no tests"
     assert not problems, "\n".join(problems)
 
 
 def block(code: str, start: int) -> str:
-    """The text from the brace at `start` to the one that closes it."""
+    """Returns the text from the brace at `start` to its closing brace."""
     depth = 0
     for match in re.finditer(r"[{}]", code[start:]):
         depth += 1 if match.group(0) == "{" else -1
@@ -191,7 +191,7 @@ def block(code: str, start: int) -> str:
 
 
 def bodies(name: str):
-    """(function name, text from its first line on) of the functions and function-like macros of a file."""
+    """Yields (name, text) for each function and function-like macro of a file."""
     text = source.lines(name)
     for function, first, count in functions(name):
         yield re.sub(r".*::", "", function), "\n".join(text[first - 1 : first + count])

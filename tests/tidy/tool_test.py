@@ -1,7 +1,7 @@
-"""Rules that a compiler or analyser checks. What was clean once is not looked at again: results are kept by content.
+"""Rules that a compiler, formatter or static analyzer checks.
 
-The cache of clean results is $RAGFS_TIDY_CACHE, by default $XDG_CACHE_HOME/ragfs-tidy: empty files named by the hash of
-all that a result depends on. Deleting it costs time only.
+Clean results are cached in $RAGFS_TIDY_CACHE (default: $XDG_CACHE_HOME/ragfs-tidy), as empty files named by the hash of
+their inputs. The cache can be deleted at any time.
 """
 
 import hashlib
@@ -21,7 +21,7 @@ from support import CLANG_BUILD, JOBS, build_with_clang, run
 
 CACHE = Path(os.environ.get("RAGFS_TIDY_CACHE")
              or Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "ragfs-tidy")
-SPARED_IN_TESTS = ("--checks=-clang-analyzer-*,-performance-*,-bugprone-narrowing-conversions,"
+DISABLED_FOR_TESTS = ("--checks=-clang-analyzer-*,-performance-*,-bugprone-narrowing-conversions,"
                    "-bugprone-unused-return-value,-bugprone-string-constructor")
 DEFAULT_FLAGS = ["-std=c++23", "-Wall", "-Wextra", "-Werror", "-DRAGFS_TEST_HOOKS"]
 
@@ -33,7 +33,7 @@ def version(tool: str) -> str:
 
 @cache
 def commands() -> dict[str, list[str]]:
-    """File -> its compiler flags in the clang preset, without outputs and paths of this checkout."""
+    """Maps each file to its compiler flags in the clang preset, without output files and absolute paths."""
     database = CLANG_BUILD / "compile_commands.json"
     found = {}
     for entry in json.loads(database.read_text()):
@@ -46,10 +46,10 @@ def commands() -> dict[str, list[str]]:
 
 
 def flags_for(name: str) -> list[str]:
-    """The flags of the file, or of a source beside it, or the common ones."""
+    """Returns the flags of the file, else those of another source in its folder, else the defaults."""
     folder = str(Path(name).parent)
     beside = [file for file in commands() if str(Path(file).parent) == folder]
-    return commands().get(name) or (commands()[beside[0]] if beside else ["-I.", *DEFAULT_FLAGS])
+    return commands().get(name) or (commands()[beside[0]] if beside else ["-I.", "-Iinclude", *DEFAULT_FLAGS])
 
 
 def key(kind: str, name: str, *also: str) -> Path:
@@ -60,7 +60,7 @@ def key(kind: str, name: str, *also: str) -> Path:
 
 
 def run_cached(kind: str, names: list[str], command, *also: str) -> None:
-    """Runs command(name) for each file without a clean result, JOBS at a time; keeps the clean ones."""
+    """Runs command(name), JOBS at a time, for each file that has no cached clean result."""
     problems = []
 
     def one(name: str):
@@ -85,10 +85,10 @@ def run_cached(kind: str, names: list[str], command, *also: str) -> None:
 
 @pytest.mark.full
 def test_headers_self_contained():
-    """Each header compiles as the only one that a source includes."""
+    """Each header compiles on its own."""
     build_with_clang()
-    names = [name for name in source.headers() if name.startswith(("ragfs/", "tools/", "tests/"))]
-    # -include: as a main file its #pragma once would be an error.
+    names = [name for name in source.headers() if name.startswith(("include/", "ragfs/", "tools/", "tests/"))]
+    # Use -include, because #pragma once is an error in a main file.
     run_cached(
         "self-contained",
         names,
@@ -110,18 +110,18 @@ def test_clang_build():
 
 @pytest.mark.full
 def test_clang_tidy():
-    """All sources of the clang preset; headers come along. Tests are spared what is slow or petty there."""
+    """Checks all sources of the clang preset and their headers. Tests skip slow and pedantic checks."""
     build_with_clang()
 
     def command(name: str) -> list[str]:
-        spared = [SPARED_IN_TESTS] if name.endswith("_test.cc") else []
+        disabled = [DISABLED_FOR_TESTS] if name.endswith("_test.cc") else []
         if name.startswith("ragfs/server/"):
-            spared = ["--checks=-clang-analyzer-*"]  # it reports Boost.Asio's own coroutines and flags
-        return ["clang-tidy-19", "-p", "build/clang", "--quiet", *spared,
+            disabled = ["--checks=-clang-analyzer-*"]  # false positives in Boost.Asio
+        return ["clang-tidy-19", "-p", "build/clang", "--quiet", *disabled,
                 "--extra-arg=-Wno-unknown-warning-option", name]
 
     names = [name for name in source.cpp() if name.endswith(".cc") and name in commands()]
-    # The big ones first: the last to start decides when it ends.
+    # Start the largest files first, to shorten the total time.
     names.sort(key=lambda name: -len(source.text(name)))
     run_cached("clang-tidy", names, command, version("clang-tidy-19"), source.text(".clang-tidy"))
 

@@ -1,5 +1,5 @@
 //! foyer_bench DIR VALUE_BYTES OBJECTS READS: fills foyer's disk cache, then reads it in random order, with O_DIRECT.
-//! Its last line is one JSON object. bench/disk_peers.py runs it beside ours.
+//! Its last line is one JSON object. bench/bench_disk_peers.cc runs it beside ours.
 use std::time::Instant;
 
 use foyer::{
