@@ -16,8 +16,8 @@ foreach(source ${sources})
   if(name MATCHES "^bench_disk") # the store alone, which is built sooner
     target_link_libraries(${name} PRIVATE ragfs_store_tiering PkgConfig::JSON)
   else()
-    target_link_libraries(${name} PRIVATE ragfs_providers_embedded ragfs_providers_disabled ragfs_store_tiering ragfs_cache
-                          ragfs_backends_local ragfs_backends_mem ragfs_store_memory ragfs_fs ragfs_base
+    target_link_libraries(${name} PRIVATE ragfs_providers_embedded ragfs_providers_disabled ragfs_store_tiering
+                          ragfs_cache ragfs_backends_local ragfs_backends_mem ragfs_store_memory ragfs_fs ragfs_base
                           RocksDB::rocksdb-shared)
   endif()
 endforeach()

@@ -2,7 +2,7 @@
 // not.
 //
 // Statistics and path locks around a mount table; per mount, statistics around the cache around the backend. Not for:
-// the product (config/instance.h does it there). Thread-safety: that of the file system it gives.
+// the product (runtime/instance.h does it there). Thread-safety: that of the file system it gives.
 #pragma once
 
 #include <memory>
@@ -11,8 +11,8 @@
 
 #include "ragfs/cache/cached_file_system.h"
 #include "ragfs/fs/mount_table.h"
-#include "ragfs/locks/path_lock_file_system.h"
 #include "ragfs/fs/stats_file_system.h"
+#include "ragfs/locks/path_lock_file_system.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
 
 namespace ragfs::bench {

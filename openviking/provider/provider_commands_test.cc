@@ -7,7 +7,7 @@
 namespace ragfs::openviking {
 namespace {
 
-// An engine that lives in a process of its own and knows keys and bytes: what every engine plug-in can do.
+// An engine that lives in a process of its own and knows keys and bytes: what every engine plugin can do.
 TEST(ProviderCommands, EveryEngineGivesThem) {
   const engine_test::ExampleEngine example;
   ProviderCommands commands(engine::EngineProvider::create(example.config(false)).value(), 10'000);

@@ -1,8 +1,8 @@
 // Thread: a thread that is joined with its object, and that takes part in the Turns of whoever starts it.
 //
-// For: every thread that works in or under the cache, so that a simulation can decide when it runs (base/turns.h). Not
-// for: threads that never meet the cache (std::jthread does).
-// Thread-safety: an object belongs to one thread at a time.
+// For: every thread that works in or under the cache, so that a simulation can decide when it runs
+// (deterministic_scheduler.h). Not for: threads that never meet the cache (std::jthread does). Thread-safety: an object
+// belongs to one thread at a time.
 #pragma once
 
 #include <functional>

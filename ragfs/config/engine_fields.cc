@@ -18,9 +18,8 @@ const Section& mooncake_fields() {
       "Provider `mooncake`: a Mooncake Store (docs/engines.md).",
       {
           field("client", &MooncakeSection::client)
-              .says(
-                  "`wheel`: the client of the Python package; `library`: the plug-in over libmooncake_store, where it "
-                  "was built.")
+              .says("`wheel`: the client of the Python package; `library`: the plugin over libmooncake_store, where it "
+                    "was built.")
               .one_of({"wheel", "library"}),
           field("isolation", &MooncakeSection::isolation)
               .says(std::string(kIsolation) + " The wheel's client always has its own.")

@@ -1,4 +1,4 @@
-// The engine provider over the example plug-in, by the contract of all providers, in both isolation modes.
+// The engine provider over the example plugin, by the contract of all providers, in both isolation modes.
 #include <signal.h>
 
 #include "tests/contract/provider_contract.h"

@@ -1,5 +1,5 @@
 // The provider mooncake over a real store, by the contract of all providers: on the client of the wheel, and, for what
-// is its own, the plug-in over libmooncake_store.
+// is its own, the plugin over libmooncake_store.
 #include "ragfs/providers/plugin/engine_provider.h"
 #include "tests/contract/provider_contract.h"
 #include "tests/plugins/engine_fixture.h"

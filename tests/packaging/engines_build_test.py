@@ -29,5 +29,5 @@ def test_an_engine_that_does_not_link_stops_the_build(tmp_path):
     assert done.returncode == 0, done.stderr[-400:]
     built = subprocess.run(["ninja", "-C", build, "ragfs_engine_mooncake"], capture_output=True, text=True,
                            timeout=600, check=False)
-    assert built.returncode != 0, "a plug-in without Mooncake's functions was built"
+    assert built.returncode != 0, "a plugin without Mooncake's functions was built"
     assert "mooncake_store_setup" in built.stdout, f"it does not say what is missing: {built.stdout[-400:]}"
