@@ -89,7 +89,7 @@ class Ours {
   // Records over other paths of the same accounts.
   void add_records() {
     MutationTable& table = stack_.domain->table();
-    const PathSeeds seeds = stack_.domain->backend(stack_.backend->traits().identity)->seeds;
+    const PathSeeds seeds = stack_.domain->backends().get(stack_.backend->traits().identity)->seeds;
     const auto record = [&](const std::string& path, ObjectKind kind) {
       table.record_now(RecordPath(seeds, PathView::from_normal(path)), kind);
     };

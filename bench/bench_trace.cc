@@ -234,7 +234,7 @@ class AheadSide {
       if (thinks) std::this_thread::sleep_for(kThinks);
     });
     // What still runs for this side is not to be in the way of another one.
-    if (PrefetchExecutor* const lane = stack_.domain->prefetch_lane())
+    if (PrefetchExecutor* const lane = stack_.domain->prefetch_executor())
       (void)lane->wait_until_idle(Deadline::in_ms(kTurnMs));
   }
   const Times& times() const { return times_; }

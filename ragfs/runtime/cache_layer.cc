@@ -123,7 +123,7 @@ Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, c
   config.mount_path = path.text();
   config.identity = mount.place.identity;
   config.identity_prefix = mount.place.prefix;
-  config.use = {.verify_earlier_lives = mount.config->warm == "verify",
+  config.use = {.verify_earlier_runs = mount.config->warm == "verify",
                 .shared = leave->shared,
                 .process_local = use.process_local,
                 .enclosing = use.enclosing,
@@ -136,7 +136,7 @@ Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, c
   config.slow_calls = slow_calls(path);
   if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
   // How an identity is used is settled by its first mount; what that leaves open is not cached here.
-  const bool known_shared = process_->domain().backend(use.identity, config.use)->use.shared;
+  const bool known_shared = process_->domain().backends().get(use.identity, config.use)->use.shared;
   cached = leave->enabled && (known_shared || !leave->shared);
   if (wants_cache && !leave->refusal.empty()) {
     warnings.push_back(fmt::format("{}: not cached, and not to be written: {}", path.text(), leave->refusal));
@@ -158,7 +158,8 @@ Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, c
                     path.text()));
     cached = false;
   }
-  const bool recalled = cached && process_->recall_hot_keys(*process_->domain().backend(use.identity, config.use));
+  const bool recalled =
+      cached && process_->recall_hot_keys(*process_->domain().backends().get(use.identity, config.use));
   if (recalled && config_.warm_on_start) wrapped->warm_in_background();
   if (cached && !on_) wrapped->set_enabled(false);
   const ForkSafeLock lock(mutex_);
@@ -205,7 +206,8 @@ namespace {
 void report_provider_calls(CoherenceDomain& domain, CacheReport& report) {
   const auto count = [&](const char* name, uint64_t value) { report.counters.emplace_back(name, value); };
   const auto both = [&](std::atomic<uint64_t> InflightCounts::* counter) {
-    return (domain.file_flights().counts().*counter).load() + (domain.listing_flights().counts().*counter).load();
+    return (domain.fills().file_flights().counts().*counter).load() +
+           (domain.fills().listing_flights().counts().*counter).load();
   };
   const uint64_t followers = both(&InflightCounts::followers);
   const uint64_t timeouts = both(&InflightCounts::follower_timeouts);
@@ -228,14 +230,14 @@ void report_provider_calls(CoherenceDomain& domain, CacheReport& report) {
   count("breaker_opened", calls.opened);
   count("breaker_probe", calls.probes);
   count("bypass_ms", calls.open_ns / 1'000'000);
-  report.inflight_active = domain.file_flights().active() + domain.listing_flights().active();
-  report.retry_pending = domain.settler().pending();
+  report.inflight_active = domain.fills().file_flights().active() + domain.fills().listing_flights().active();
+  report.retry_pending = domain.invalidation_worker().pending();
   const GuardLatencies latencies = domain.provider().latencies();
   report.latencies.push_back({"get", "", latencies.gets});
   report.latencies.push_back({"set", "", latencies.puts});
   report.latencies.push_back({"delete", "", latencies.erases});
-  LatencySnapshot waits = domain.file_flights().counts().waits.snapshot();
-  waits += domain.listing_flights().counts().waits.snapshot();
+  LatencySnapshot waits = domain.fills().file_flights().counts().waits.snapshot();
+  waits += domain.fills().listing_flights().counts().waits.snapshot();
   report.latencies.push_back({"inflight_wait", "", waits});
 }
 
@@ -384,7 +386,7 @@ Result<WarmReport> CacheLayer::warm(const Context& ctx, PathView path) {
 
 Result<uint64_t> CacheLayer::purge(std::string_view account, Deadline deadline) {
   if (auto own = check_process(); !own) return std::unexpected(own.error());
-  return process_->domain().purge_account(account, deadline);
+  return process_->domain().tiers().purge_account(account, deadline);
 }
 
 Result<void> CacheLayer::check(Deadline deadline) {

@@ -117,7 +117,7 @@ class CacheLayer {
   std::vector<HotKey> hot_keys(PathView path, size_t most);
   // Reads of these what is not cached. Errors: timeout.
   Result<WarmReport> warm(const Context& ctx, PathView path);
-  // CoherenceDomain::purge_account().
+  // CacheTiers::purge_account().
   Result<uint64_t> purge(std::string_view account, Deadline deadline);
   Result<void> check(Deadline deadline);
   // Stores a value, reads it back and erases it; the engine's name and version where the provider tells them.

@@ -334,7 +334,7 @@ bool ProcessCache::recall_hot_keys(BackendDomain& backend) {
 void ProcessCache::keep_hot_keys() const {
   if (state_dir_.empty() || !domain_->config().hot_keys) return;
   std::vector<HotKeysOfBackend> all;
-  for (const auto& backend : domain_->backends()) {
+  for (const auto& backend : domain_->backends().all()) {
     std::vector<HotKey> keys = backend->hot.top(PathView(), HotKeysFile::kMaxKeys);
     if (!keys.empty()) all.push_back({backend->identity_hash, std::move(keys)});
   }

@@ -183,7 +183,7 @@ TEST_F(CaseA26Cached, NamespacesDoNotCross) {
   const std::vector<std::string> keys = provider->keys();
   ASSERT_EQ(keys.size(), 2U);
   ASSERT_TRUE(other.invalidate(ctx, path_of("/")));
-  ASSERT_TRUE(other_domain->settler().sweep());
+  ASSERT_TRUE(other_domain->invalidation_worker().sweep());
   const uint64_t before = hits();
   EXPECT_EQ(read("/b/f"), "one");
   EXPECT_EQ(hits(), before + 1) << "clearing one namespace left the other's entry";

@@ -204,7 +204,7 @@ TEST_P(CaseF19, ALostLeaderIsOneErrorAndNoStampede) {
     std::vector<std::jthread> readers;
     for (size_t i = 0; i < kReaders; ++i) readers.emplace_back([&, i] { answers[i] = read("/f"); });
     const Deadline until = Deadline::in_ms(20'000);
-    const auto& counts = domain->file_flights().counts();
+    const auto& counts = domain->fills().file_flights().counts();
     while (counts.followers.load() + counts.leaders.load() < kReaders && !until.expired()) std::this_thread::yield();
     gate.open();
   }
@@ -230,7 +230,7 @@ TEST_P(CaseF20, TheSlowReadersStoreIsRefused) {
     slow.join();
     PausePoints::clear();
     expect_read("/f", "new");
-    EXPECT_TRUE(domain->settler().drain(Deadline::in_ms(10'000)));
+    EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(10'000)));
     expect_read("/f", "new");
   }
 }

@@ -37,7 +37,7 @@ class AliasTest : public CacheFixture {
   // Until so many readers wait for another's read.
   bool wait_for_followers(uint64_t count) const {
     const Deadline patience = Deadline::in_ms(20'000);
-    while (domain->file_flights().counts().followers.load() < followed_ + count) {
+    while (domain->fills().file_flights().counts().followers.load() < followed_ + count) {
       if (patience.expired()) return false;
       std::this_thread::yield();
     }
@@ -121,7 +121,8 @@ TEST_F(AliasTest, WriteThroughALinkInALinkedDirectoryIsSeenWhereItLeads) {
 TEST_F(AliasTest, WhatWasOvertakenIsNotCachedWhenTheRecordOfItIsGone) {
   ASSERT_TRUE(mkdir("/real"));
   std::filesystem::create_directory_symlink("real", root + "/link");
-  const std::function<void()> forgets[] = {[&] { (void)domain->settler().sweep(); }, [&] { domain->new_epoch(); }};
+  const std::function<void()> forgets[] = {[&] { (void)domain->invalidation_worker().sweep(); },
+                                           [&] { domain->new_epoch(); }};
   for (const auto& forget : forgets) {
     auto stands = PausePoints::arm("mutation.after_backend");
     std::jthread writer([&] { EXPECT_TRUE(write("/real/f", "first")); });

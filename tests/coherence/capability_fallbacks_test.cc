@@ -82,7 +82,7 @@ TEST_F(CapabilityFallback, WhatMayResurrectKeepsItsRecords) {
     put_in_backend("/f", "old");
     EXPECT_EQ(read("/f"), "old");
     ASSERT_TRUE(cached->remove(ctx, path_of("/f")));
-    EXPECT_TRUE(domain->settler().drain(Deadline::in_ms(10'000)));
+    EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(10'000)));
     EXPECT_EQ(domain->table().path_records() > 0, may) << "a confirmed erase ends a record only where it is final";
   }
 }
@@ -93,7 +93,7 @@ TEST_F(CapabilityFallback, WithoutEnumerationSubtreeRecordsStayInsteadOfASweep) 
     put_in_backend("/d/f", "old");
     EXPECT_EQ(read("/d/f"), "old");
     ASSERT_TRUE(cached->remove_all(ctx, path_of("/d")));
-    EXPECT_EQ(kind_of(domain->settler().sweep()), can ? "ok" : "not_supported");
+    EXPECT_EQ(kind_of(domain->invalidation_worker().sweep()), can ? "ok" : "not_supported");
     EXPECT_EQ(domain->table().subtree_records() == 0, can);
     EXPECT_EQ(read("/d/f"), "ERROR not_found");
   }

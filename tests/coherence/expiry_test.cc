@@ -113,7 +113,7 @@ TEST_F(ExpiryTest, AMarkStandsUntilTheLatePutWouldHaveExpired) {
   ASSERT_TRUE(write("/f", "doubtful"));
   EXPECT_EQ(domain->table().marked(), 1U);
   ASSERT_TRUE(cached->remove(ctx, path_of("/f")));
-  EXPECT_TRUE(domain->settler().drain(Deadline::in_ms(10'000)));
+  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(10'000)));
   EXPECT_GE(domain->table().path_records(), 1U) << "a marked key keeps its record";
   EXPECT_EQ(provider->land_all(), 1U);
   EXPECT_EQ(read("/f"), "ERROR not_found");
@@ -129,7 +129,7 @@ TEST_F(ExpiryTest, WithoutATimeAMarkStandsForTheEpoch) {
   provider->add_rule({.op = scripted::Op::put, .action = scripted::Action::land_late, .times = 1});
   ASSERT_TRUE(write("/f", "doubtful"));
   ASSERT_TRUE(cached->remove(ctx, path_of("/f")));
-  EXPECT_TRUE(domain->settler().drain(Deadline::in_ms(10'000)));
+  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(10'000)));
   clock.advance_ms(365LL * 86'400'000);
   EXPECT_EQ(provider->land_all(), 1U);
   EXPECT_EQ(read("/f"), "ERROR not_found");
@@ -162,7 +162,7 @@ TEST_F(ResurrectTest, AConfirmedEraseThatIsForgottenIsStillRefused) {
   ASSERT_TRUE(write("/f", "old"));
   ScriptedProvider::State before = provider->snapshot();
   ASSERT_TRUE(cached->remove(ctx, path_of("/f")));
-  EXPECT_TRUE(domain->settler().drain(Deadline::in_ms(10'000)));
+  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(10'000)));
   provider->restore(before);
   EXPECT_EQ(read("/f"), "ERROR not_found");
   ASSERT_TRUE(write("/f", "new"));
@@ -175,7 +175,7 @@ TEST_F(ResurrectTest, AForgottenSubtreeEraseIsStillRefused) {
   EXPECT_EQ(read("/d/f"), "old");
   ScriptedProvider::State before = provider->snapshot();
   ASSERT_TRUE(cached->remove_all(ctx, path_of("/d")));
-  ASSERT_TRUE(domain->settler().sweep());
+  ASSERT_TRUE(domain->invalidation_worker().sweep());
   provider->restore(std::move(before));
   EXPECT_EQ(read("/d/f"), "ERROR not_found");
 }

@@ -5,6 +5,7 @@
 #include <functional>
 
 #include "tests/coherence/fixture.h"
+#include "tests/support/rules/rule_catalog.h"
 
 namespace ragfs {
 namespace {
@@ -66,7 +67,7 @@ TEST_P(FillRace, ASlowFillDoesNotBringOldBytesBack) {
   reader.join();
   EXPECT_TRUE(slow_read == "old" || slow_read == mutation.expected) << slow_read;
   EXPECT_EQ(read("/d/f"), mutation.expected) << "after the fill";
-  EXPECT_TRUE(domain->settler().drain(Deadline::in_ms(5'000)));
+  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(5'000)));
   EXPECT_EQ(read("/d/f"), mutation.expected) << "after the records are settled";
   EXPECT_EQ(domain->table().path_records(), 0U);
 }

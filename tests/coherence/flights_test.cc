@@ -33,7 +33,7 @@ class FlightsTest : public HookedFixture {
   // One leads and the others wait for it.
   void wait_for_readers(size_t count) {
     ASSERT_TRUE(gate.wait_for_arrivals());
-    const auto& counts = domain->file_flights().counts();
+    const auto& counts = domain->fills().file_flights().counts();
     const Deadline until = Deadline::in_ms(20'000);
     while (counts.followers.load() + counts.leaders.load() < count && !until.expired()) std::this_thread::yield();
     ASSERT_EQ(counts.leaders.load(), 1U);
@@ -49,8 +49,8 @@ TEST_F(FlightsTest, AHundredReadersOfAColdKeyMakeOneBackendRead) {
   EXPECT_EQ(hooked->calls("read_file"), 1U);
   EXPECT_EQ(read("/f.md"), "shared");
   EXPECT_EQ(hooked->calls("read_file"), 1U) << "it was filled";
-  EXPECT_EQ(domain->file_flights().active(), 0U);
-  EXPECT_EQ(domain->fills().running(), 0U);
+  EXPECT_EQ(domain->fills().file_flights().active(), 0U);
+  EXPECT_EQ(domain->running_fills().fills.running(), 0U);
 }
 
 TEST_F(FlightsTest, AHundredReadersShareTheError) {
@@ -88,8 +88,8 @@ TEST_F(FlightsTest, AnExceptionInTheBackendIsAnErrorForAll) {
   for (const std::string& answer : read_by(50, "/f.md")) EXPECT_EQ(answer, "ERROR internal");
   hooked->set_before({});
   EXPECT_EQ(read("/f.md"), "fine");
-  EXPECT_EQ(domain->fills().running(), 0U);
-  EXPECT_EQ(domain->file_flights().active(), 0U);
+  EXPECT_EQ(domain->running_fills().fills.running(), 0U);
+  EXPECT_EQ(domain->fills().file_flights().active(), 0U);
 }
 
 TEST_F(FlightsTest, NoOperationLetsAnExceptionThrough) {
@@ -127,7 +127,7 @@ TEST_F(FlightsTest, NoOperationLetsAnExceptionThrough) {
   hooked->set_before({});
   EXPECT_EQ(read("/d/f.md"), "x");
   EXPECT_EQ(list("/d"), "f.md");
-  EXPECT_TRUE(domain->settler().drain(Deadline::in_ms(5'000)));
+  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(5'000)));
 }
 
 // An exception after the backend did its work: the records are set all the same.
@@ -152,7 +152,7 @@ TEST_F(FlightsTest, AFollowerWithADeadlineGetsATimeoutAndStartsNoSecondRead) {
   hurried.deadline = Deadline::in_ms(20);
   EXPECT_EQ(text_of(cached->read(hurried, path_of("/f.md"), 0, 0)), "ERROR timeout");
   EXPECT_EQ(hooked->calls("read_file"), 1U);
-  EXPECT_EQ(domain->file_flights().counts().follower_timeouts.load(), 1U);
+  EXPECT_EQ(domain->fills().file_flights().counts().follower_timeouts.load(), 1U);
   gate.open();
   leader.join();
   EXPECT_EQ(led, "late");
@@ -185,11 +185,11 @@ TEST_F(FlightsTest, ALeaderPastItsTimeIsReplaced) {
   const Deadline until = Deadline::in_ms(2);
   while (!until.expired()) std::this_thread::yield();
   EXPECT_EQ(read("/f.md"), "fine");
-  EXPECT_EQ(domain->file_flights().counts().leaders_replaced.load(), 1U);
+  EXPECT_EQ(domain->fills().file_flights().counts().leaders_replaced.load(), 1U);
   gate.open();
   hung.join();
   EXPECT_EQ(read("/f.md"), "fine");
-  EXPECT_EQ(domain->file_flights().active(), 0U);
+  EXPECT_EQ(domain->fills().file_flights().active(), 0U);
 }
 
 TEST_F(FlightsTest, PastAFullTableReadersGoThroughABoundedGate) {

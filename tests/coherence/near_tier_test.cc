@@ -81,7 +81,7 @@ TEST_F(NearTierTest, APurgeEmptiesItOfTheAccountWhateverTheProviderCan) {
     ProviderCapabilities capabilities = provider->capabilities();
     capabilities.enumerates = enumerates;
     provider->set_capabilities(capabilities);
-    const auto purged = domain->purge_account("d", Deadline::in_ms(5'000));
+    const auto purged = domain->tiers().purge_account("d", Deadline::in_ms(5'000));
     if (enumerates) {
       EXPECT_EQ(purged.value(), 1U);
     } else {
@@ -143,7 +143,7 @@ TEST_F(NearTierTest, GoesOnWhileTheProviderIsDownAndIsRightAfterIt) {
   EXPECT_EQ(read("/d/g"), "other");
   EXPECT_EQ(near_count(NearCounter::hits), hits_before + 3);
   provider->set_down(false);
-  EXPECT_TRUE(domain->settler().drain(Deadline::in_ms(20'000)));
+  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
   EXPECT_EQ(read("/d/f"), "new");
   domain->near()->clear();
   EXPECT_EQ(read("/d/f"), "new") << "the provider's old copy was erased, or is refused";
@@ -160,12 +160,12 @@ TEST_F(NearTierTest, AnotherIncarnationOfTheProviderEmptiesIt) {
 
 TEST_F(NearTierTest, ShutWhileTheDomainIsApart) {
   EXPECT_EQ(read("/d/f"), "old");
-  domain->leave_epoch();
+  domain->epochs().leave();
   EXPECT_FALSE(cached->try_read(ctx, path_of("/d/f")));
   put_in_backend("/d/f", "new");
   EXPECT_EQ(read("/d/f"), "new");
   EXPECT_EQ(calls_of([&] { EXPECT_EQ(read("/d/f"), "new"); }), 0U) << "neither place is asked or filled";
-  ASSERT_TRUE(domain->begin_epoch(7, domain->leaves(), provider->incarnation()));
+  ASSERT_TRUE(domain->epochs().begin(7, domain->epochs().leave_count(), provider->incarnation()));
   EXPECT_EQ(read("/d/f"), "new");
   EXPECT_EQ(calls_of([&] { EXPECT_EQ(read("/d/f"), "new"); }), 0U);
   EXPECT_GT(near_count(NearCounter::hits), 0U);
@@ -237,7 +237,7 @@ TEST_F(NearTierTest, AWriteThatMeetsARunningCopyNeedsNoSecondEraseOfTheProvider)
   EXPECT_EQ(read("/d/f"), "new");
   copies->release();
   reader.join();
-  EXPECT_TRUE(domain->settler().drain(Deadline::in_ms(20'000)));
+  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
   EXPECT_EQ(read("/d/f"), "new");
   EXPECT_EQ(provider->key_calls(Op::erase, key_of("/d/f", ObjectKind::file).text()), erases);
   EXPECT_EQ(domain->counters().read(CacheCounter::second_erase), 0U);

@@ -37,6 +37,15 @@ TEST_F(NegativeTest, RemembersTheNamesOfThePolicyOnly) {
   EXPECT_EQ(hooked->calls("read_file"), 4U);
 }
 
+TEST_F(NegativeTest, ReadFileUsesItToo) {
+  const Path path = path_of("/.abstract.md");
+  for (int i = 0; i < 3; ++i) EXPECT_EQ(kind_of(cached->read_file(ctx, path)), "not_found");
+  EXPECT_EQ(hooked->calls("read_file"), 1U);
+  EXPECT_EQ(negative_hits(), 2U);
+  ASSERT_TRUE(write("/.abstract.md", "created"));
+  EXPECT_EQ(cached->read_file(ctx, path).value().data.str(), "created");
+}
+
 TEST_F(NegativeTest, EndsWithItsTimeWhichNoHitLengthens) {
   EXPECT_EQ(read("/.abstract.md"), "ERROR not_found");
   put_in_backend("/.abstract.md", "behind");
@@ -140,7 +149,7 @@ TEST_P(NegativeEnds, ForASlowReadThatRemembersAfterwards) {
     reader.join();
     PausePoints::clear();
     EXPECT_NE(read(kPath), "ERROR not_found") << point;
-    EXPECT_TRUE(domain->settler().drain(Deadline::in_ms(10'000)));
+    EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(10'000)));
     EXPECT_NE(read(kPath), "ERROR not_found") << point;
   }
 }

@@ -189,7 +189,7 @@ TEST_F(NestedMounts, AWriteThatWaitedForTheRenameIsSeenAtTheNewPlace) {
   bool written = false;
   std::jthread writer(
       [&] { written = inner->write(Context{}, path_of("/f"), "written meanwhile", 0, WriteFlag::create).has_value(); });
-  PathLockTable& locks = domain->backend(backend->traits().identity)->mutation_locks;
+  PathLockTable& locks = domain->backends().get(backend->traits().identity)->mutation_locks;
   const Deadline until = Deadline::in_ms(20'000);
   while (locks.counts().waiting == 0 && !until.expired()) std::this_thread::yield();
   ASSERT_EQ(locks.counts().waiting, 1U);

@@ -97,7 +97,7 @@ TEST_F(OverflowTest, AFullRetryQueueKeepsTheRecords) {
   EXPECT_GT(domain->counters().read(CacheCounter::retry_queue_overflow), 0U);
   expect_new(100);
   provider->clear_rules();
-  EXPECT_TRUE(domain->settler().drain(Deadline::in_ms(10'000)));
+  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(10'000)));
   expect_new(100);
 }
 

@@ -30,8 +30,8 @@ class PolicyOfTheCache : public HookedFixture {
   }
   bool provider_holds(std::string_view path, ObjectKind kind) {
     const Path at = path_of(path);
-    const auto identity = domain->backend(backend->traits().identity);
-    const auto got = provider->get(domain->key(CachePath(*identity, at), kind), Deadline::never());
+    const auto identity = domain->backends().get(backend->traits().identity);
+    const auto got = provider->get(domain->tiers().key(CachePath(*identity, at), kind), Deadline::never());
     return got && got->has_value();
   }
   ManualClock clock;

@@ -66,7 +66,7 @@ class Prefetch : public HookedFixture {
     return static_cast<size_t>(
         std::ranges::count_if(all, [&](const std::string& read) { return read.contains(part); }));
   }
-  bool idle() { return domain->prefetch_lane()->wait_until_idle(Deadline::in_ms(20'000)); }
+  bool idle() { return domain->prefetch_executor()->wait_until_idle(Deadline::in_ms(20'000)); }
   uint64_t count(CacheCounter counter) const { return cached->count(counter); }
   uint64_t triggered() const { return count(CacheCounter::prefetch_triggered); }
 
@@ -311,7 +311,7 @@ TEST_F(Prefetch, WithTheCacheOffOrTheProviderDownNothingIsReadAhead) {
 
 TEST_F(Prefetch, IsOffUnlessItIsAskedFor) {
   open_hooked({}, {});
-  EXPECT_EQ(domain->prefetch_lane(), nullptr);
+  EXPECT_EQ(domain->prefetch_executor(), nullptr);
   make_directory("/r/a");
   (void)list("/r");
   EXPECT_EQ(read("/r/a/.abstract.md"), "abstract of /r/a");
@@ -388,8 +388,8 @@ TEST_F(Prefetch, AReaderJoinsTheReadAheadThatRuns) {
   std::string seen;
   std::jthread reader([&] { seen = read("/r/a/.abstract.md"); });
   const Deadline longest = Deadline::in_ms(20'000);
-  while (domain->file_flights().counts().followers.load() == 0 && !longest.expired()) std::this_thread::yield();
-  EXPECT_EQ(domain->file_flights().counts().followers.load(), 1U);
+  while (domain->fills().file_flights().counts().followers.load() == 0 && !longest.expired()) std::this_thread::yield();
+  EXPECT_EQ(domain->fills().file_flights().counts().followers.load(), 1U);
   held->release();
   reader.join();
   ASSERT_TRUE(idle());
@@ -506,11 +506,11 @@ TEST_F(Prefetch, ReadersWhoAskWithoutAPauseAreNotAnOccasion) {
   }
   EXPECT_GT(count(CacheCounter::prefetch_held_back), 0U);
   // A pause, and the next one who asks is an occasion again.
-  while (domain->prefetch_lane()->busy() && !until.expired()) std::this_thread::yield();
-  EXPECT_FALSE(domain->prefetch_lane()->busy());
+  while (domain->prefetch_executor()->busy() && !until.expired()) std::this_thread::yield();
+  EXPECT_FALSE(domain->prefetch_executor()->busy());
   const auto filled = [&] { return count(CacheCounter::prefetch_filled); };
   while (filled() == 0 && !until.expired()) {
-    while (domain->prefetch_lane()->busy() && !until.expired()) std::this_thread::yield();
+    while (domain->prefetch_executor()->busy() && !until.expired()) std::this_thread::yield();
     clock.advance_ms(10'000);  // past the cooldown
     list();
     EXPECT_TRUE(idle());

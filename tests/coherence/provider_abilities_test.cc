@@ -4,6 +4,7 @@
 #include <functional>
 
 #include "tests/coherence/hooked_fixture.h"
+#include "tests/support/rules/rule_catalog.h"
 
 namespace ragfs {
 namespace {
@@ -82,13 +83,13 @@ TEST_P(ProviderAbilities, DoNotChangeAnAnswer) {
   agree("rename");
   ASSERT_TRUE(cached->rename(ctx, path_of("/d"), path_of("/e")));
   agree("rename of the directory");
-  if (const auto swept = domain->settler().sweep(); !swept) {
+  if (const auto swept = domain->invalidation_worker().sweep(); !swept) {
     EXPECT_EQ(swept.error().code, ErrorCode::not_supported);
   }
   agree("sweep");
   ASSERT_TRUE(cached->remove_all(ctx, path_of("/e")));
   agree("remove_all");
-  EXPECT_TRUE(domain->settler().drain(Deadline::in_ms(10'000)));
+  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(10'000)));
   agree("settled");
 }
 
@@ -101,7 +102,7 @@ TEST_F(UnknownPutTest, AWriteThatLandsAfterTheEraseIsNeverServed) {
   provider->add_rule({.op = scripted::Op::put, .action = scripted::Action::land_late, .times = 1});
   ASSERT_TRUE(write("/f", "first"));
   ASSERT_TRUE(cached->remove(ctx, path_of("/f")));
-  EXPECT_TRUE(domain->settler().drain(Deadline::in_ms(10'000)));
+  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(10'000)));
   EXPECT_EQ(provider->land_all(), 1U);
   EXPECT_EQ(read("/f"), "ERROR not_found");
   ASSERT_TRUE(write("/f", "second"));
@@ -113,7 +114,7 @@ TEST_F(UnknownPutTest, AFillThatLandsAfterTheEraseIsNeverServed) {
   provider->add_rule({.op = scripted::Op::put, .action = scripted::Action::land_late, .times = 1});
   EXPECT_EQ(read("/f"), "old");
   ASSERT_TRUE(cached->write(ctx, path_of("/f"), "+new", 0, WriteFlag::append));
-  EXPECT_TRUE(domain->settler().drain(Deadline::in_ms(10'000)));
+  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(10'000)));
   EXPECT_EQ(provider->land_all(), 1U);
   EXPECT_EQ(read("/f"), "old+new");
 }
@@ -123,7 +124,7 @@ TEST_F(UnknownPutTest, UnderASubtreeMutationAMarkKeepsTheSubtreeRecord) {
   provider->add_rule({.op = scripted::Op::put, .action = scripted::Action::land_late, .times = 1});
   EXPECT_EQ(read("/d/f"), "old");
   ASSERT_TRUE(cached->remove_all(ctx, path_of("/d")));
-  ASSERT_TRUE(domain->settler().sweep());
+  ASSERT_TRUE(domain->invalidation_worker().sweep());
   EXPECT_GE(domain->table().subtree_records(), 1U);
   EXPECT_EQ(provider->land_all(), 1U);
   EXPECT_EQ(read("/d/f"), "ERROR not_found");
@@ -135,7 +136,7 @@ TEST_F(UnknownPutTest, WithoutTheMarkTheLatePutIsServed) {
   provider->add_rule({.op = scripted::Op::put, .action = scripted::Action::land_late, .times = 1});
   EXPECT_EQ(read("/f"), "old");
   ASSERT_TRUE(cached->remove(ctx, path_of("/f")));
-  EXPECT_TRUE(domain->settler().drain(Deadline::in_ms(10'000)));
+  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(10'000)));
   EXPECT_EQ(provider->land_all(), 1U);
   EXPECT_EQ(read("/f"), "old") << "the rule is not what keeps this right any more";
 }

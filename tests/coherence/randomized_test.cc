@@ -11,7 +11,7 @@
 #include <string>
 #include <vector>
 
-#include "ragfs/cache/coherence/rules.h"
+#include "tests/support/rules/rule_catalog.h"
 #include "tests/coherence/seed.h"
 #include "tests/mutants/mutants.h"
 #include "tools/stress/runner.h"

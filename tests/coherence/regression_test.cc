@@ -4,6 +4,7 @@
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "tests/coherence/hooked_fixture.h"
 #include "tests/coherence/watched_fixture.h"
+#include "tests/support/rules/rule_catalog.h"
 
 namespace ragfs {
 namespace {
@@ -28,7 +29,7 @@ TEST_F(CoherenceRegression, PutBesideALateCallOutlivedItsRecord) {
     ASSERT_TRUE(publish->wait_for_arrival());
     ASSERT_EQ(watched->land_now(), 1U);
     finish->release();
-    ASSERT_TRUE(domain->settler().drain(Deadline::in_ms(20'000)));
+    ASSERT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
     publish->release();
     writer.join();
     EXPECT_EQ(read("/d/f"), rule ? "late" : "second");
@@ -84,7 +85,7 @@ TEST_F(CoherenceRegression, NewEpochDroppedAMarkOfItsOwnTime) {
   reset->release();
   changer.join();
   ASSERT_TRUE(cached->remove(ctx, kFile));
-  ASSERT_TRUE(domain->settler().drain(Deadline::in_ms(20'000)));
+  ASSERT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
   EXPECT_EQ(provider->land_all(), 1U);
   EXPECT_EQ(read("/d/f"), "ERROR not_found");
 }

@@ -97,7 +97,7 @@ bool RuleStories::no_put_beside_late_call(bool /*off*/) {
   EXPECT_TRUE(publish->wait_for_arrival());
   EXPECT_EQ(watched->land_now(), 1U);
   finish->release();
-  EXPECT_TRUE(domain->settler().drain(Deadline::in_ms(20'000)));
+  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
   publish->release();
   writer.join();
   return answers("/d/f");

@@ -21,7 +21,7 @@ bool RuleStories::near_erase(bool /*off*/) {
   begin_near();
   (void)read("/d/f");
   EXPECT_TRUE(append("/d/f", "+"));
-  EXPECT_TRUE(domain->settler().drain(Deadline::in_ms(20'000)));
+  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
   return answers("/d/f");
 }
 
@@ -38,7 +38,7 @@ bool RuleStories::local_erase_after_fills(bool /*off*/) {
   reader.join();
   asks->release();
   writer.join();
-  EXPECT_TRUE(domain->settler().drain(Deadline::in_ms(20'000)));
+  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
   return answers("/d/f");
 }
 
@@ -54,7 +54,7 @@ bool RuleStories::near_registered_before_get(bool /*off*/) {
   copies->release();
   reader.join();
   const bool wrong = answers("/d/f");
-  EXPECT_TRUE(domain->settler().drain(Deadline::in_ms(20'000)));
+  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
   return wrong || answers("/d/f");
 }
 

@@ -21,6 +21,7 @@
 #include "tests/coherence/rule_stories.h"
 #include "tests/mutants/mutants.h"
 #include "tests/recovery/covered_rules.h"
+#include "tests/support/rules/rule_catalog.h"
 
 namespace ragfs {
 namespace {
@@ -83,7 +84,7 @@ bool RuleStories::records_before_get(bool /*off*/) {
   std::jthread reader([&] { seen = read("/d/f"); });
   EXPECT_TRUE(has_got->wait_for_arrival());
   hold->release();
-  EXPECT_TRUE(domain->settler().drain(Deadline::in_ms(20'000)));
+  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
   has_got->release();
   reader.join();
   return seen == "old";
@@ -104,7 +105,7 @@ bool RuleStories::epoch_after_get(bool /*off*/) {
   (void)read("/d/f");
   const ScriptedProvider::State before = provider->snapshot();
   EXPECT_TRUE(append("/d/f", "+"));
-  EXPECT_TRUE(domain->settler().drain(Deadline::in_ms(20'000)));
+  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
   auto gets = PausePoints::arm("lookup.before_get");
   std::string seen;
   std::jthread reader([&] { seen = read("/d/f"); });
@@ -122,7 +123,7 @@ bool RuleStories::epoch_on_incarnation(bool /*off*/) {
   (void)read("/d/f");
   const ScriptedProvider::State before = provider->snapshot();
   EXPECT_TRUE(append("/d/f", "+"));
-  EXPECT_TRUE(domain->settler().drain(Deadline::in_ms(20'000)));
+  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
   provider->restore(before);
   provider->new_incarnation();
   return answers("/d/f");
@@ -195,7 +196,7 @@ bool RuleStories::joins_a_flight(const std::function<void()>& mutation_around, s
     done = true;
   });
   const Deadline longest = Deadline::in_ms(20'000);
-  while (!done && domain->file_flights().counts().followers.load() == 0 && !longest.expired()) {
+  while (!done && domain->fills().file_flights().counts().followers.load() == 0 && !longest.expired()) {
     std::this_thread::yield();
   }
   leader_stands.release();
@@ -274,7 +275,7 @@ bool RuleStories::late_put_comes_back(bool /*off*/) {
   provider->add_rule({.op = ScriptedProvider::Op::put, .action = ScriptedProvider::Action::land_late, .times = 1});
   (void)read("/d/f");
   EXPECT_TRUE(cached->remove(ctx, path_of("/d/f")));
-  EXPECT_TRUE(domain->settler().drain(Deadline::in_ms(20'000)));
+  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
   EXPECT_EQ(provider->land_all(), 1U);
   return answers("/d/f");
 }
@@ -287,7 +288,7 @@ bool RuleStories::mark_until_expiry(bool /*off*/) {
   (void)read("/d/f");
   domain->table().expire_marks(domain->clock().monotonic_ns());
   EXPECT_TRUE(cached->remove(ctx, path_of("/d/f")));
-  EXPECT_TRUE(domain->settler().drain(Deadline::in_ms(20'000)));
+  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
   EXPECT_EQ(provider->land_all(), 1U);
   return answers("/d/f");
 }
@@ -303,7 +304,7 @@ bool RuleStories::resurrect_keeps_records(bool /*off*/) {
   (void)read("/d/f");
   const ScriptedProvider::State before = provider->snapshot();
   EXPECT_TRUE(append("/d/f", "+"));
-  EXPECT_TRUE(domain->settler().drain(Deadline::in_ms(20'000)));
+  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
   provider->restore(before);
   return answers("/d/f");
 }
@@ -314,7 +315,7 @@ bool RuleStories::sweep_after_fills(bool /*off*/) {
   std::jthread reader([&] { (void)read("/d/f"); });
   EXPECT_TRUE(put->wait_for_arrival());
   EXPECT_TRUE(cached->remove_all(ctx, path_of("/d")));
-  (void)domain->settler().sweep();
+  (void)domain->invalidation_worker().sweep();
   auto hold = PausePoints::arm("settler.before_erase", 1'000);
   put->release();
   reader.join();
@@ -329,7 +330,7 @@ bool RuleStories::sweep_sees_running(bool /*off*/) {
   std::jthread remover([&] { EXPECT_TRUE(cached->remove_all(ctx, path_of("/d"))); });
   EXPECT_TRUE(has_value->wait_for_arrival());
   auto swept = PausePoints::arm("settler.swept");
-  std::jthread sweeper([&] { (void)domain->settler().sweep(); });
+  std::jthread sweeper([&] { (void)domain->invalidation_worker().sweep(); });
   EXPECT_TRUE(swept->wait_for_arrival());
   auto hold = PausePoints::arm("settler.before_erase", 1'000);
   has_value->release();

@@ -12,7 +12,7 @@
 #include <sstream>
 
 #include "tests/support/temp_directories.h"
-#include "ragfs/cache/coherence/rules.h"
+#include "tests/support/rules/rule_catalog.h"
 #include "tests/coherence/seed.h"
 #include "tests/mutants/mutants.h"
 #include "tools/stress/script_search.h"

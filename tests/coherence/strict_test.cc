@@ -29,7 +29,7 @@ TEST_F(StrictTest, AFailedEraseIsCacheNotUpdatedAndNothingOldIsServed) {
   EXPECT_EQ(read("/f"), "old+");
   EXPECT_EQ(domain->counters().read(CacheCounter::cache_not_updated), 1U);
   provider->clear_rules();
-  EXPECT_TRUE(domain->settler().drain(Deadline::in_ms(10'000))) << "the erase is made again";
+  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(10'000))) << "the erase is made again";
   EXPECT_EQ(read("/f"), "old+");
 }
 
@@ -126,7 +126,7 @@ TEST_F(BypassTest, ADyingProviderNeverGivesOldBytesBack) {
   provider->set_down(false);  // the old object is still in there
   const uint64_t before = hits();
   for (int i = 0; i < 1'000 && hits() == before; ++i) EXPECT_EQ(read("/f"), "new");
-  EXPECT_TRUE(domain->settler().drain(Deadline::in_ms(10'000)));
+  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(10'000)));
   const Deadline until = Deadline::in_ms(10'000);
   while (hits() == before && !until.expired()) EXPECT_EQ(read("/f"), "new");
   EXPECT_GT(hits(), before) << "the cache is in use again";

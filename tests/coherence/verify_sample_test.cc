@@ -44,6 +44,17 @@ TEST_F(VerifySample, WhatIsWrongIsCountedRefusedAndReadAnew) {
   EXPECT_EQ(sampled(), 2U);
 }
 
+TEST_F(VerifySample, ReadFileIsSampledToo) {
+  open_with(1);
+  EXPECT_EQ(cached->read_file(ctx, path_of("/d/f")).value().meta.size, 4U);
+  EXPECT_EQ(sampled(), 1U);
+  put_in_backend("/d/f", "edited");
+  const FileContent file = cached->read_file(ctx, path_of("/d/f")).value();
+  EXPECT_EQ(file.data.str(), "edited");
+  EXPECT_EQ(file.meta.size, 6U);
+  EXPECT_EQ(wrong(), 1U);
+}
+
 // A mutation between the hit and the look at the backend makes them differ rightly.
 TEST_F(VerifySample, AMutationBesideTheComparisonIsNothingWrong) {
   open_with(1);

@@ -65,8 +65,8 @@ class WatchedFixture : public CacheFixture {
   bool append(std::string_view path, std::string_view data) { return write(path, data, WriteFlag::append); }
   CacheKey key_of(std::string_view path, ObjectKind kind) {
     const Path at = path_of(path);
-    const std::shared_ptr<BackendDomain> identity = domain->backend(backend->traits().identity);
-    return domain->key(CachePath(*identity, at), kind);
+    const std::shared_ptr<BackendDomain> identity = domain->backends().get(backend->traits().identity);
+    return domain->tiers().key(CachePath(*identity, at), kind);
   }
   // The next erase of the file object of `path` fails; the settler makes no other until `held` goes.
   std::unique_ptr<PausePoints::Armed> fail_next_erase(std::string_view path) {

@@ -59,8 +59,8 @@ class WriteContext : public HookedFixture {
   }
   std::string listing_key() {
     const Path at = path_of("/acct/d");
-    const auto identity = domain->backend(backend->traits().identity);
-    return std::string(domain->key(CachePath(*identity, at), ObjectKind::listing).text());
+    const auto identity = domain->backends().get(backend->traits().identity);
+    return std::string(domain->tiers().key(CachePath(*identity, at), ObjectKind::listing).text());
   }
 
   static constexpr const char* kPaths[] = {"/acct/d/content.md", "/acct/d/.abstract.md", "/acct/d/.overview.md"};

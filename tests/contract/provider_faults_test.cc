@@ -112,7 +112,7 @@ TEST_P(ProviderFaults, TheCacheAboveItAnswersFromTheBackend) {
     EXPECT_EQ(read("/f"), "two");
     EXPECT_EQ(read("/g"), "<not_found>");
   }
-  EXPECT_TRUE(domain->settler().drain(soon())) << "the erases that failed are made good";
+  EXPECT_TRUE(domain->invalidation_worker().drain(soon())) << "the erases that failed are made good";
   EXPECT_EQ(read("/f"), "two");
   EXPECT_EQ(read("/g"), "<not_found>");
 }

@@ -1,4 +1,5 @@
 #include "tests/model/experiments.h"
+#include "tests/support/rules/rule_catalog.h"
 
 #include <fmt/format.h>
 

@@ -14,6 +14,7 @@
 #include "tests/model/experiments.h"
 #include "tests/model/search.h"
 #include "tests/model/world.h"
+#include "tests/support/rules/rule_catalog.h"
 
 namespace ragfs::model {
 namespace {

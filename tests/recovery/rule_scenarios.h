@@ -151,7 +151,7 @@ class RecoveryScenarios : public RecoveryFixture {
     auto next = begin();
     EXPECT_TRUE(next->warm());
     EXPECT_EQ(next->remove("/d/f"), "ok");
-    EXPECT_TRUE(next->domain->settler().drain(Deadline::in_ms(20'000)));
+    EXPECT_TRUE(next->domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
     EXPECT_EQ(provider->land_all(), 1U);
     return stale(*next, "/d/f");
   }
@@ -167,7 +167,7 @@ class RecoveryScenarios : public RecoveryFixture {
     (void)first->close(100);
     auto next = begin();
     EXPECT_EQ(next->remove("/d/f"), "ok");
-    EXPECT_TRUE(next->domain->settler().drain(Deadline::in_ms(20'000)));
+    EXPECT_TRUE(next->domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
     gate.open();
     reader.join();
     return stale(*next, "/d/f");
@@ -192,7 +192,7 @@ class RecoveryScenarios : public RecoveryFixture {
     (void)run->read("/d/f");
     const ScriptedProvider::State before = provider->snapshot();
     EXPECT_EQ(run->write("/d/f", "new"), "ok");
-    EXPECT_TRUE(run->domain->settler().drain(Deadline::in_ms(20'000)));
+    EXPECT_TRUE(run->domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
     provider->restore(before);
     provider->new_incarnation();
     return stale(*run, "/d/f");
@@ -217,7 +217,7 @@ class RecoveryScenarios : public RecoveryFixture {
       EXPECT_EQ(next->remove("/d/f"), "ok");
     });
     EXPECT_EQ(next->read("/d/f"), "old") << "the entry was valid when it was checked";
-    EXPECT_TRUE(next->domain->settler().drain(Deadline::in_ms(20'000)));
+    EXPECT_TRUE(next->domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
     PausePoints::clear();
     return stale(*next, "/d/f");
   }
@@ -242,7 +242,7 @@ class RecoveryScenarios : public RecoveryFixture {
   // The file is edited between two runs.
   bool edited_while_down() {
     options.domain.verify_inherited = true;
-    options.mount.use.verify_earlier_lives = true;
+    options.mount.use.verify_earlier_runs = true;
     put_in_backend("/d/f", "old");
     read_and_close("/d/f");
     put_in_backend("/d/f", "new");

@@ -4,6 +4,7 @@
 #include "tests/mutants/mutants.h"
 #include "tests/recovery/covered_rules.h"
 #include "tests/recovery/rule_scenarios.h"
+#include "tests/support/rules/rule_catalog.h"
 
 namespace ragfs {
 namespace {

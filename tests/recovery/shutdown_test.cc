@@ -61,7 +61,7 @@ TEST_F(Shutdown, DrainsBeforeWritingTheMarker) {
   });
   PausePoints::set_handler("close.drained", [&] {
     steps.emplace_back("drained");
-    EXPECT_EQ(run->domain->settler().pending(), 0U);
+    EXPECT_EQ(run->domain->invalidation_worker().pending(), 0U);
     EXPECT_FALSE(has_marker());
   });
   PausePoints::set_handler("close.after_marker", [&] {

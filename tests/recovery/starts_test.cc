@@ -53,12 +53,12 @@ TEST_F(Startup, WritesNoRecordsWithAVolatileProvider) {
     EXPECT_FALSE(run->hits("/d/f"));
     EXPECT_TRUE(run->hits("/d/f"));
     EXPECT_EQ(run->write("/d/f", "new"), "ok");
-    first_epoch = run->domain->epoch();
+    first_epoch = run->domain->epochs().current();
     EXPECT_FALSE(run->close()) << "a volatile provider needs no marker";
   }
   EXPECT_FALSE(has_key("epoch:") || has_key("clean:"));
   EXPECT_EQ(last_writer(), 0U);
-  EXPECT_NE(begin()->domain->epoch(), first_epoch);
+  EXPECT_NE(begin()->domain->epochs().current(), first_epoch);
 }
 
 TEST_F(Startup, IsAlwaysColdWithoutAStateDirectory) {
@@ -244,7 +244,7 @@ TEST_F(ProviderRollback, DuringARunEndsTheEpoch) {
   EXPECT_TRUE(run->warm());
   ScriptedProvider::State of_its_start = provider->snapshot();
   EXPECT_EQ(run->remove("/d/f"), "ok");
-  EXPECT_TRUE(run->domain->settler().drain(Deadline::in_ms(20'000)));
+  EXPECT_TRUE(run->domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
   provider->restore(std::move(before_its_start));
   run->recovery->check_now();
   EXPECT_EQ(run->stage(), RecoveryStage::active);

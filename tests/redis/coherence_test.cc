@@ -93,14 +93,15 @@ TEST_P(RedisCoherence, FailoverToAReplicaThatMissedDeletes) {
   config.endpoints.clear();
   for (const std::string& endpoint : group.endpoints()) config.endpoints.push_back(*Endpoint::parse(endpoint));
   run(std::move(config), [&](Stack& stack) {
-    const uint64_t epoch = stack.domain().epoch();
+    const uint64_t epoch = stack.domain().epochs().current();
     group.replica().pause();
     run_workload_for(300);
     group.primary().pause();
     group.replica().resume();
     group.enable_failover();
     EXPECT_TRUE(eventually([&] { return group.primary_port() == std::to_string(group.replica().port()); }));
-    EXPECT_TRUE(eventually([&] { return !stack.domain().apart() && stack.domain().epoch() != epoch; }));
+    EXPECT_TRUE(eventually(
+        [&] { return !stack.domain().epochs().is_bypassed() && stack.domain().epochs().current() != epoch; }));
     group.primary().resume();
     run_workload_for(500);
   });
@@ -114,7 +115,7 @@ TEST_P(RedisCoherence, SlotsMoveUnderLoad) {
   config.endpoints.clear();
   for (const std::string& endpoint : group.endpoints()) config.endpoints.push_back(*Endpoint::parse(endpoint));
   run(std::move(config), [&](Stack& stack) {
-    const uint64_t epoch = stack.domain().epoch();
+    const uint64_t epoch = stack.domain().epochs().current();
     for (size_t i = 0; i < 20; ++i) {
       const std::string key = group.node(i % 3).cli({"RANDOMKEY"});
       if (key.find(':') == std::string::npos) continue;
@@ -122,7 +123,7 @@ TEST_P(RedisCoherence, SlotsMoveUnderLoad) {
       const size_t from = group.owner(slot);
       group.migrate(slot, from, (from + 1) % 3);
     }
-    EXPECT_EQ(stack.domain().epoch(), epoch) << "an orderly migration must not start a new epoch";
+    EXPECT_EQ(stack.domain().epochs().current(), epoch) << "an orderly migration must not start a new epoch";
   });
 }
 

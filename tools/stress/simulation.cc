@@ -223,8 +223,8 @@ void Simulation::take(const Step& step, size_t reader) {
   switch (step.kind) {
     case StepKind::operation: return note(executor_->run(step.op, reader).violation);
     case StepKind::wait: return turns_.advance_ns(static_cast<int64_t>(number) * kNsPerMs);
-    case StepKind::settle: return (void)domain_->settler().drain(Deadline::in_ms(kSettleTimeoutMs));
-    case StepKind::sweep: return (void)domain_->settler().sweep();
+    case StepKind::settle: return (void)domain_->invalidation_worker().drain(Deadline::in_ms(kSettleTimeoutMs));
+    case StepKind::sweep: return (void)domain_->invalidation_worker().sweep();
     case StepKind::land: return provider_->land_all();
     case StepKind::land_change: return (void)backend_->land_now();
     case StepKind::fail_over: return provider_->fail_over(number, false);
@@ -317,7 +317,7 @@ void Simulation::look_on() {
 
 void Simulation::look_when_settled() {
   look_at_everything();
-  (void)domain_->settler().drain(Deadline::in_ms(kSettleTimeoutMs));
+  (void)domain_->invalidation_worker().drain(Deadline::in_ms(kSettleTimeoutMs));
   look_at_everything();
   provider_->land_all();
   look_at_everything();

@@ -1,7 +1,7 @@
 // EpochSource: what a coherence domain asks of the life that it belongs to (lives/life.h): the next epoch, and leave to
 // change a backend.
 //
-// A domain without a keeper (tests, tools) gives itself random epochs and may change everything.
+// A domain without an EpochSource (tests, tools) gives itself random epochs and may change everything.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -17,8 +17,8 @@ struct BackendDomain;
 class EpochSource {
  public:
   virtual ~EpochSource() = default;
-  // The domain has left its epoch. The next one when it can be had without asking anybody; else 0, and the keeper calls
-  // CoherenceDomain::begin_epoch() when it has one. Does not block.
+  // The domain has left its epoch. The next one when it can be had without asking anybody; else 0, and the source calls
+  // EpochState::begin() when it has one. Does not block.
   virtual uint64_t next_epoch() = 0;
   // The provider answers again after a time in which it did not. Does not block.
   virtual void provider_returned() {}

@@ -54,4 +54,23 @@ class FillRegistry {
   size_t count_ RAGFS_GUARDED_BY(mutex_) = 0;
 };
 
+// The numbers of the last fill and the last near copy that had begun at some moment.
+struct FillWatermark {
+  uint64_t fills = 0;
+  uint64_t near_copies = 0;
+};
+
+// Near copies are tracked separately because they do not store into the provider, so they need no second delete there.
+struct RunningFills {
+  RunningFills(const MutationTable& table, size_t max_fills) : fills(table, max_fills), near_copies(table, max_fills) {}
+
+  FillWatermark watermark() const { return {fills.last_issued(), near_copies.last_issued()}; }
+  bool all_ended_through(const FillWatermark& watermark) const {
+    return fills.all_ended_through(watermark.fills) && near_copies.all_ended_through(watermark.near_copies);
+  }
+
+  FillRegistry fills;
+  FillRegistry near_copies;
+};
+
 }  // namespace ragfs

@@ -1,15 +1,12 @@
-// InvalidationWorker: lets records go, and makes erases again that failed. One background thread per coherence domain.
+// InvalidationWorker: garbage-collects mutation records and retries failed deletes, on one background thread.
 //
-// A record of value r may be dropped only when no object older than r can be in the provider any more, or come there:
-// every fill that started below r has ended, and after that an erase (or an overwriting put, or a look that found
-// nothing older) of its key was confirmed. A mutation that overlaps no older fill settles its own records at once; the
-// others are handed over here, with the number of the last fill that may still put (FillRegistry). Erases that failed
-// come here too and are made again with doubling, jittered pauses.
+// A record with sequence number r may be dropped only when no older entry is in the cache or can appear there. That
+// requires a confirmed delete (or overwrite) that was issued after every fill that started below r had ended. A
+// mutation that overlaps no such fill drops its own records. The others wait here (docs/design.md 3.5).
 //
-// Also here: sweeps (a provider that enumerates is cleared of everything that records cover, then all subtree records
-// up to that point go), mutations whose outcome is unknown (they stay running until the backend cannot apply them any
-// more), and the end of marks.
-// Bounds: at most `max_pending` entries; past it a record simply stays, which only refuses more.
+// The worker also sweeps providers that can enumerate their entries, commits mutations whose backend call timed out,
+// and expires the marks of puts with an unknown outcome.
+// Bounds: at most `max_pending` queued records. Further records stay in the table, which is safe.
 // Thread-safety: all methods may be called from any thread. No lock is held across a provider call.
 #pragma once
 
@@ -17,91 +14,102 @@
 #include <cstdint>
 #include <deque>
 #include <optional>
-#include <string>
+#include <span>
 #include <vector>
 
 #include "ragfs/base/sync.h"
 #include "ragfs/base/thread.h"
-#include "ragfs/cache/coherence/coherence_domain.h"
+#include "ragfs/cache/cache_counters.h"
+#include "ragfs/cache/coherence/backend_registry.h"
+#include "ragfs/cache/coherence/cache_tiers.h"
+#include "ragfs/cache/coherence/coherence_config.h"
+#include "ragfs/cache/coherence/domain_clock.h"
+#include "ragfs/cache/coherence/fill_registry.h"
+#include "ragfs/cache/coherence/mutation_plan.h"
 
 namespace ragfs {
 
-// An object that a mutation affected: whose record it is, and the key to erase.
-struct AffectedObject {
-  RecordPath record;
-  ObjectKind kind;
-  CacheKey key;
+// The progress of deleting (or overwriting) a stale entry in the provider.
+enum class DeleteState : uint8_t {
+  needed,       // not confirmed
+  provisional,  // confirmed while an older fill was running, which may store the entry again
+  final,        // confirmed after all older fills; a copy may still reach the near cache
 };
 
 class InvalidationWorker {
  public:
-  // Starts the thread. `domain` must outlive it.
-  explicit InvalidationWorker(CoherenceDomain& domain);
-  // Ends the thread; what is pending stays undone (its records refuse what is stale as long as the domain lives).
+  InvalidationWorker(const CoherenceConfig& config, const DomainClock& clock, MutationTable& table, CacheTiers& tiers,
+                     NegativeCache& negatives, const RunningFills& running, const BackendRegistry& backends,
+                     CacheCounters& counters);
+  // Stops the thread and discards pending work.
   ~InvalidationWorker();
   InvalidationWorker(const InvalidationWorker&) = delete;
   InvalidationWorker& operator=(const InvalidationWorker&) = delete;
 
-  // Whether the provider confirmed an erase (or an overwriting put) of a key.
-  enum class Erased : uint8_t {
-    no,       // it is still to be made
-    early,    // while an older fill could still put: a look, or a second one, when that has ended
-    settled,  // after all of them; only the near tier is left to be cleared, when older copies into it have ended
-  };
-  // The record `value` of `object` waits for what had begun up to `horizon` to end.
-  void add(const AffectedObject& object, uint64_t value, const Horizon& horizon, Erased erased);
-  // A mutation that may still land: its running marks come off at `until_ns` (monotonic), with fresh records.
-  void add_unknown(std::vector<AffectedObject> objects, int64_t until_ns);
-  // A fill ended: something may have become due.
-  void fill_ended();
+  // Starts the thread. Call it once, before all other methods.
+  void start();
 
-  // Waits until nothing is pending; false at the deadline. For an orderly close, and for tests.
+  // Drops the record `sequence` of `object` once the fills up to `watermark` have ended and the delete is final.
+  void add(const AffectedObject& object, uint64_t sequence, const FillWatermark& watermark, DeleteState state);
+  // Drops it now. The delete must be final.
+  void drop_record(const AffectedObject& object, uint64_t sequence);
+  // True if the provider can bring deleted entries back. Records then stay until those entries have expired.
+  bool deletes_may_be_undone() const;
+  // Ends a mutation that the backend may still apply, at the monotonic time `due_ns`.
+  void commit_later(std::span<const AffectedObject> objects, int64_t due_ns);
+  void on_fill_ended();
+
+  // Waits until nothing is pending. Returns false at the deadline.
   bool drain(Deadline deadline);
-  // Clears the provider of what records cover. Errors: not_supported, or the provider's.
+  // Deletes all entries that records invalidate, drops those records, and returns the number of entries.
+  // Errors: would_block (fills are running), not_supported, the provider's.
   Result<uint64_t> sweep();
-
-  // In a child of fork(), where the thread is not.
-  void let_go_in_child() noexcept { in_child_.store(true); }
-
   size_t pending() const { return pending_count_.load(std::memory_order_relaxed); }
 
+  // For a child of fork(), in which the thread does not exist.
+  void abandon_in_child() noexcept { in_child_.store(true); }
+
  private:
-  struct Pending {
+  struct PendingRecord {
     AffectedObject object;
-    uint64_t value;
-    Horizon horizon;  // last fill, and last near copy, that may still put something older
-    Erased erased;
-    int64_t due_ns;    // of a retry
-    int64_t pause_ms;  // before the next one
+    uint64_t sequence;
+    FillWatermark watermark;
+    DeleteState state;
+    int64_t due_ns;      // of the next retry
+    int64_t backoff_ms;  // before the retry after that
   };
-  struct Unknown {
+  struct LateMutation {
     std::vector<AffectedObject> objects;
-    int64_t until_ns;
+    int64_t due_ns;
   };
-  // A point in time for providers that may resurrect: what was stored by the fills that had begun by then has expired
-  // one TTL after the last of them ended.
-  struct Sample {
-    uint64_t clock;
-    uint64_t horizon;
-    int64_t ended_ns;  // when all fills up to the horizon were seen to have ended; 0 = not yet
+  // For providers that can undo deletes: all entries older than `sequence` have expired one TTL after `ended_ns`.
+  struct Checkpoint {
+    uint64_t sequence;
+    uint64_t last_fill;
+    int64_t ended_ns;  // when all fills up to `last_fill` were seen to have ended; 0 = not yet
   };
 
   void run();
-  // The next entry whose fills have ended, or whose retry is due.
-  std::optional<Pending> take_due(int64_t now_ns);
-  // When something without a notification becomes due.
+  // The next record whose fills have ended or whose retry is due.
+  std::optional<PendingRecord> take_due(int64_t now_ns);
   int64_t next_due_ns(int64_t now_ns) RAGFS_REQUIRES(mutex_);
-  void settle(Pending entry);
-  // True when all that had begun up to `horizon` has ended.
-  bool all_ended_through(const Horizon& horizon) const;
-  // True when the provider holds nothing older than the entry's value under its key.
-  bool confirm(const Pending& entry);
-  bool holds_nothing_older(const Pending& entry);
-  void finish_unknown(int64_t now_ns);
+  void retire(PendingRecord record);
+  // True if the provider holds no entry older than the record.
+  bool ensure_deleted(const PendingRecord& record);
+  bool holds_nothing_older(const PendingRecord& record);
+  void commit_late_mutations(int64_t now_ns);
   void expire(int64_t now_ns);
   void sweep_if_due(int64_t now_ns);
 
-  CoherenceDomain& domain_;
+  const CoherenceConfig& config_;
+  const DomainClock& clock_;
+  MutationTable& table_;
+  CacheTiers& tiers_;
+  NegativeCache& negatives_;
+  const RunningFills& running_;
+  const BackendRegistry& backends_;
+  CacheCounters& counters_;
+
   std::atomic<size_t> pending_count_{0};
   std::atomic<bool> in_child_{false};
   mutable Mutex mutex_;
@@ -109,14 +117,14 @@ class InvalidationWorker {
   CondVar idle_;
   bool stop_ RAGFS_GUARDED_BY(mutex_) = false;
   bool woken_ RAGFS_GUARDED_BY(mutex_) = false;
-  std::deque<Pending> waiting_ RAGFS_GUARDED_BY(mutex_);  // for fills, in the order of their horizons
-  std::deque<Pending> retries_ RAGFS_GUARDED_BY(mutex_);
-  std::deque<Unknown> unknown_ RAGFS_GUARDED_BY(mutex_);
-  // The thread's own:
+  std::deque<PendingRecord> waiting_ RAGFS_GUARDED_BY(mutex_);  // for fills, in watermark order
+  std::deque<PendingRecord> retries_ RAGFS_GUARDED_BY(mutex_);
+  std::deque<LateMutation> late_ RAGFS_GUARDED_BY(mutex_);
+  // Used only by the thread.
   int64_t next_sweep_ns_;
   int64_t next_expiry_ns_;
-  std::deque<Sample> samples_;
-  Thread thread_;  // last: it uses all of the above
+  std::deque<Checkpoint> checkpoints_;
+  Thread thread_;
 };
 
 }  // namespace ragfs

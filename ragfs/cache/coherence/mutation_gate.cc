@@ -1,6 +1,6 @@
 #include "ragfs/cache/coherence/mutation_gate.h"
 
-#include "ragfs/cache/coherence/coherence_domain.h"
+#include "ragfs/cache/coherence/backend_domain.h"
 
 namespace ragfs {
 
@@ -12,7 +12,7 @@ Result<MutationGate::Pass> MutationGate::enter(BackendDomain& backend) {
     Pass pass(this);
     const uint64_t generation = generation_.load(std::memory_order_seq_cst);
     if (backend.admitted.load(std::memory_order_seq_cst) == generation) return pass;
-    auto admitted = in_child_.load() ? keeper_->admit_in_child(backend) : keeper_->admit(backend);
+    auto admitted = in_child_.load() ? source_->admit_in_child(backend) : source_->admit(backend);
     if (!admitted) return std::unexpected(std::move(admitted.error()));
     // Of the generation that asked: a close that came between makes it ask once more.
     backend.admitted.store(generation, std::memory_order_seq_cst);
@@ -37,7 +37,7 @@ bool MutationGate::wait_until_empty(Deadline deadline) {
 }
 
 void MutationGate::ask_anew_in_child() noexcept {
-  if (keeper_ == nullptr) return;
+  if (source_ == nullptr) return;
   in_child_.store(true);
   awaited_.store(false);  // so that leave() does not take the inherited mutex
   generation_.fetch_add(1);

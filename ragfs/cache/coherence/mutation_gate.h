@@ -32,12 +32,12 @@ class MutationGate {
     MutationGate* gate_;
   };
 
-  // Without a keeper everything is admitted.
-  explicit MutationGate(EpochSource* keeper) : keeper_(keeper), generation_(keeper == nullptr ? 0 : 1) {}
+  // Without an EpochSource everything is admitted.
+  explicit MutationGate(EpochSource* source) : source_(source), generation_(source == nullptr ? 0 : 1) {}
 
-  // Errors: read_only, and the keeper's.
+  // Errors: read_only, and the source's.
   Result<Pass> enter(BackendDomain& backend);
-  // From here on every backend asks the keeper again.
+  // From here on every backend asks the source again.
   void close() { generation_.fetch_add(1, std::memory_order_seq_cst); }
   // Waits until no mutation runs; false at the deadline. Those that were admitted after close() are waited for as well.
   bool wait_until_empty(Deadline deadline);
@@ -47,7 +47,7 @@ class MutationGate {
  private:
   void leave();
 
-  EpochSource* const keeper_;
+  EpochSource* const source_;
   std::atomic<uint64_t> generation_;
   std::atomic<uint64_t> running_{0};
   std::atomic<bool> in_child_{false};

@@ -69,11 +69,7 @@ Observation MutationTable::observe(const PathTrail& trail, ObjectKind kind) cons
   if (empty()) return Observation::of_nothing(seen.clock);
   seen.own = paths_.bucket(record_id(trail, kind));
   if (!rule_enabled(Rule::kSubtreeCheck)) return seen;
-  if (rule_enabled(Rule::kLeafBeforeRoot)) {
-    for (size_t i = trail.size(); i-- > 0;) seen.above.include(subtrees_.bucket(trail[i]));
-  } else {
-    for (size_t i = 0; i < trail.size(); ++i) seen.above.include(subtrees_.bucket(trail[i]));
-  }
+  for (size_t i = trail.size(); i-- > 0;) seen.above.include(subtrees_.bucket(trail[i]));
   return seen;
 }
 
@@ -83,16 +79,9 @@ Observation MutationTable::observe_exactly(const PathTrail& trail, ObjectKind ki
   seen.clock = clock();
   seen.own = paths_.exact(record_id(trail, kind));
   if (!rule_enabled(Rule::kSubtreeCheck)) return seen;
-  if (rule_enabled(Rule::kLeafBeforeRoot)) {
-    for (size_t i = trail.size(); i-- > 0;) {
-      if (i + 2 == trail.size()) RAGFS_PAUSE_POINT("observe.between_leaf_and_root");
-      seen.above.include(subtrees_.exact(trail[i]));
-    }
-  } else {
-    for (size_t i = 0; i < trail.size(); ++i) {
-      if (i + 2 == trail.size()) RAGFS_PAUSE_POINT("observe.between_leaf_and_root");
-      seen.above.include(subtrees_.exact(trail[i]));
-    }
+  for (size_t i = trail.size(); i-- > 0;) {
+    if (i + 2 == trail.size()) RAGFS_PAUSE_POINT("observe.between_leaf_and_root");
+    seen.above.include(subtrees_.exact(trail[i]));
   }
   return seen;
 }
@@ -109,31 +98,16 @@ RecordName name_of(const RecordPath& path, uint64_t id) {
 }  // namespace
 
 void MutationTable::begin(const RecordPath& path, ObjectKind kind) {
-  if (!rule_enabled(Rule::kRunningMark)) return;
   table(kind).begin(name_of(path, record_id(path.trail, kind)));
   begin_touch(path, kind);
 }
 
 void MutationTable::end(const RecordPath& path, ObjectKind kind, uint64_t value) {
-  const RecordName name = name_of(path, record_id(path.trail, kind));
-  if (!rule_enabled(Rule::kRunningMark)) {
-    table(kind).set(name, value);
-    begin_touch(path, kind);
-    end_touch(path, kind, value);
-    return;
-  }
-  if (!rule_enabled(Rule::kRecordBeforeUnmark)) {
-    table(kind).unmark(name.id);
-    RAGFS_PAUSE_POINT("mutation.between_unmark_and_record");
-    table(kind).set(name, value);
-  } else {
-    table(kind).end(name, value);
-  }
+  table(kind).end(name_of(path, record_id(path.trail, kind)), value);
   end_touch(path, kind, value);
 }
 
 void MutationTable::abandon(const RecordPath& path, ObjectKind kind) {
-  if (!rule_enabled(Rule::kRunningMark)) return;
   table(kind).unmark(record_id(path.trail, kind));
   end_touch(path, kind, 0);
 }

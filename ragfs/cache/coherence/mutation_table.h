@@ -24,9 +24,9 @@
 #include <memory>
 #include <string_view>
 
-#include "ragfs/cache/format/key_space.h"
 #include "ragfs/cache/coherence/path_trail.h"
 #include "ragfs/cache/coherence/record_table.h"
+#include "ragfs/cache/format/key_space.h"
 
 namespace ragfs {
 
@@ -55,6 +55,7 @@ struct Observation {
   static Observation of_nothing(uint64_t clock) { return {.own = {}, .above = {}, .clock = clock, .exact = true}; }
   bool running() const { return own.running || above.running; }
   uint64_t newest() const { return own.value > above.value ? own.value : above.value; }
+  bool changed_since(uint64_t sequence) const { return running() || newest() > sequence; }
 };
 
 class MutationTable {
@@ -62,7 +63,6 @@ class MutationTable {
   explicit MutationTable(MutationTableLimits limits = {});
 
   uint64_t clock() const noexcept { return clock_.load(std::memory_order_seq_cst); }
-  void restart_clock() noexcept { clock_.store(1, std::memory_order_seq_cst); }  // for a test of kClockKeptInLife
   uint64_t advance_clock() noexcept { return clock_.fetch_add(1, std::memory_order_seq_cst) + 1; }
 
   // No record exists: nothing is refused. One acquire load.

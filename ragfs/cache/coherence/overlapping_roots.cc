@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "ragfs/cache/coherence/coherence_domain.h"
+#include "ragfs/cache/coherence/backend_domain.h"
 #include "ragfs/cache/coherence/rules.h"
 
 namespace ragfs {
@@ -28,10 +28,10 @@ void OverlappingRoots::mounted(const std::shared_ptr<BackendDomain>& backend) {
     const std::shared_ptr<BackendDomain> other = root.backend.lock();
     if (!other || !overlap(*backend, *other)) continue;
     root.changed_untold = true;
-    other->told_of_all.store(false);
+    other->saw_all_mutations.store(false);
     if (root.mounts == 0) continue;
     own->changed_untold = true;
-    backend->told_of_all.store(false);
+    backend->saw_all_mutations.store(false);
     other->overlaps.fetch_add(1);
     backend->overlaps.fetch_add(1);
   }

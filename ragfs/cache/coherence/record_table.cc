@@ -67,8 +67,7 @@ void RecordTable::end(const RecordName& name, uint64_t value) {
   MutexLock lock(stripe_of(name.id));
   Bucket& bucket = buckets_[index_of(name.id)];
   Record& record = find_or_add(bucket, name);
-  const bool keep_maximum = rule_enabled(Rule::kRecordMaximum);
-  record.value = keep_maximum ? std::max(record.value, value) : value;
+  record.value = std::max(record.value, value);
   if (record.running > 0) --record.running;
   publish(bucket);
 }
@@ -214,14 +213,11 @@ size_t RecordTable::fold(size_t limit, const std::function<void(const RecordName
     }
   }
   size_t dropped = 0;
-  const bool parent_first = rule_enabled(Rule::kFoldParentFirst);
   for (const Candidate& child : candidates) {
-    if (!parent_first && drop(child.id, child.value)) ++dropped;
-    if (!parent_first) RAGFS_PAUSE_POINT("fold.between_parent_and_child");
     const std::span<const uint64_t> ancestors(child.ancestors);
     fold({ancestors.back(), ancestors.first(ancestors.size() - 1)}, child.value);
-    if (parent_first) RAGFS_PAUSE_POINT("fold.between_parent_and_child");
-    if (parent_first && drop(child.id, child.value)) ++dropped;
+    RAGFS_PAUSE_POINT("fold.between_parent_and_child");
+    if (drop(child.id, child.value)) ++dropped;
   }
   return dropped;
 }

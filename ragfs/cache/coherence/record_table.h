@@ -61,7 +61,7 @@ class RecordTable {
   void begin(const RecordName& name);
   // It ends: the record becomes max(record, value), the running mark goes, in one step for readers.
   void end(const RecordName& name, uint64_t value);
-  // Takes the running mark off without a record (tests of a rule; a mutation that never reached the backend).
+  // Takes the running mark off without a record, for a mutation that never reached the backend.
   void unmark(uint64_t id);
   // Sets a record without a running mark: ancestors known only afterwards, folds.
   void set(const RecordName& name, uint64_t value);

@@ -1,17 +1,14 @@
-// Rules: the one list of what keeps a cached read from being stale (docs/design.md, section 3).
+// Rule: the rules that keep cached reads from being stale (docs/design.md, section 3).
 //
-// Each rule has a name, a section and a sentence. The code asks `rule_enabled(Rule::kStampCheck)` where it applies one;
-// a test takes a rule out with `RuleSwitch off(Rule::kStampCheck);` and must then see a stale read. tests/model has a
-// switch for most rules of this list as well, and explores the protocol without it (docs/model.md).
-// Not for configuration: without RAGFS_TEST_HOOKS the answer is `true` at compile time and RuleSwitch does not exist.
+// `rule_enabled(Rule::kStampCheck)` marks a check that a test can skip, to show that a stale read follows. Rules about
+// the order of steps are broken by the patches in tests/mutants instead. tests/support/rules describes each rule.
+// Without RAGFS_TEST_HOOKS, rule_enabled() is the constant `true`.
 // Thread-safety: all functions may be called from any thread.
 #pragma once
 
 #include <array>
 #include <cstddef>
 #include <cstdint>
-#include <optional>
-#include <string_view>
 
 #if defined(RAGFS_TEST_HOOKS)
 #include <atomic>
@@ -110,60 +107,25 @@ enum class Rule : uint8_t {
 };
 
 inline constexpr size_t kRuleCount = static_cast<size_t>(Rule::kForkLeaves) + 1;
-// tests/model has a switch for it.
-constexpr bool is_modelled(Rule rule) { return rule <= Rule::kRestampIsFill; }
-
-struct RuleInfo {
-  Rule rule;
-  std::string_view name;      // as in docs/model.md and the model's flags
-  std::string_view section;   // of docs/design.md
-  std::string_view sentence;  // what holds, and for whom
-};
-
-// In the order of the enum.
-const std::array<RuleInfo, kRuleCount>& rules();
-const RuleInfo& rule_info(Rule rule);
-std::optional<Rule> find_rule(std::string_view name);
 
 #if defined(RAGFS_TEST_HOOKS)
 
 namespace rules_detail {
-// Bit n: the n-th rule is taken out.
+// Bit n: the n-th rule is disabled.
 inline std::array<std::atomic<uint64_t>, (kRuleCount + 63) / 64> rules_off{};
 constexpr size_t word_of(Rule rule) { return static_cast<size_t>(rule) / 64; }
 constexpr uint64_t bit_of(Rule rule) { return uint64_t{1} << static_cast<size_t>(rule) % 64; }
 }  // namespace rules_detail
 
-// One relaxed load. False only while a RuleSwitch for the rule lives.
+// One relaxed load. False only while a test holds a RuleSwitch for the rule.
 inline bool rule_enabled(Rule rule) noexcept {
   const uint64_t off = rules_detail::rules_off[rules_detail::word_of(rule)].load(std::memory_order_relaxed);
   return (off & rules_detail::bit_of(rule)) == 0;
 }
 
-inline bool all_rules_enabled() noexcept {
-  uint64_t off = 0;
-  for (const auto& word : rules_detail::rules_off) off |= word.load(std::memory_order_relaxed);
-  return off == 0;
-}
-
-// Takes one rule out of the whole process while it lives. Made and destroyed while no call of the cache is running;
-// switches of one rule may nest.
-class RuleSwitch {
- public:
-  explicit RuleSwitch(Rule rule) noexcept;
-  ~RuleSwitch();
-  RuleSwitch(const RuleSwitch&) = delete;
-  RuleSwitch& operator=(const RuleSwitch&) = delete;
-
- private:
-  const Rule rule_;
-  const bool was_off_;
-};
-
 #else
 
 constexpr bool rule_enabled(Rule) noexcept { return true; }
-constexpr bool all_rules_enabled() noexcept { return true; }
 
 #endif
 

@@ -118,8 +118,8 @@ std::optional<DecodedEnvelope> decode_envelope(std::string_view object, bool ver
   return decoded;
 }
 
-bool glance_at_envelope(std::string_view object, ObjectKind kind, uint64_t identity_hash, std::string_view path,
-                        EnvelopeGlance& seen) {
+bool peek_header(std::string_view object, ObjectKind kind, uint64_t identity_hash, std::string_view path,
+                 PeekedHeader& seen) {
   if (object.size() < sizeof(Header) + path.size()) return false;
   const char* const at = object.data();
   const auto field = [at]<typename T>(T, size_t offset) {

@@ -11,8 +11,8 @@
 #include <string>
 #include <string_view>
 
-#include "ragfs/error.h"
 #include "ragfs/cache/format/key_space.h"
+#include "ragfs/error.h"
 #include "ragfs/provider.h"
 
 namespace ragfs {
@@ -49,18 +49,18 @@ std::string encode_envelope(const EnvelopeInfo& info, std::string_view payload);
 // An empty optional for whatever is not an intact envelope: a damaged object is a miss, never an error to a user.
 std::optional<DecodedEnvelope> decode_envelope(std::string_view object, bool verify);
 
-// The few fields that decide over a hit, read where they lie.
-struct EnvelopeGlance {
+// The fields that validation needs.
+struct PeekedHeader {
   uint64_t epoch = 0;
   uint64_t stamp = 0;
   int64_t filled_at_ns = 0;
   int64_t expires_at_ns = 0;
   size_t payload_at = 0;  // where in the object the payload begins
 };
-// True, and `seen` is what lies in `object`, if that is an envelope of this kind, identity and path, with all lengths
-// right; the checksum is not looked at. For objects that never left this process's memory; everything else goes through
-// decode_envelope(). Written in place: a std::optional that is handed up from call to call costs a hit a tenth.
-bool glance_at_envelope(std::string_view object, ObjectKind kind, uint64_t identity_hash, std::string_view path,
-                        EnvelopeGlance& seen);
+// Fills `seen` and returns true if `object` is an envelope of this kind, identity and path with consistent lengths.
+// Does not verify the checksum, so use it only for objects in this process's memory. Returning a std::optional instead
+// would make a hit 10 % slower.
+bool peek_header(std::string_view object, ObjectKind kind, uint64_t identity_hash, std::string_view path,
+                 PeekedHeader& seen);
 
 }  // namespace ragfs

@@ -1,17 +1,20 @@
 #include "ragfs/cache/prefetch/read_ahead.h"
 
 #include <algorithm>
+#include <deque>
+#include <iterator>
 #include <utility>
 
 #include "ragfs/base/pause_point.h"
+#include "ragfs/cache/format/listing_codec.h"
 
 namespace ragfs {
 namespace {
 
 constexpr std::string_view kAbstract = ".abstract.md";
 constexpr std::string_view kOverview = ".overview.md";
-constexpr int64_t kUnreadForMs = 600'000;  // what nobody asked for in this time was read for nothing
-constexpr uint64_t kHot = 2;               // reads that make a key worth reading ahead
+constexpr int64_t kUnreadForMs = 600'000;  // a prefetch that stays unread for this long counts as waste
+constexpr uint64_t kHot = 2;               // the number of reads that makes a key worth prefetching
 constexpr int64_t kSweepEveryMs = 60'000;
 
 std::optional<Path> below(PathView directory, std::string_view name) {
@@ -22,7 +25,7 @@ std::optional<Path> below(PathView directory, std::string_view name) {
 bool is_plain_directory(const FileInfo& entry) { return entry.kind == FileKind::directory && !entry.aliased; }
 bool is_readable_file(const FileInfo& entry) { return entry.kind == FileKind::file && !entry.aliased; }
 
-// Where `name` stands in `text` as a word of its own; npos when it does not.
+// The position of `name` as a whole word in `text`, or npos.
 size_t find_name(std::string_view text, std::string_view name) {
   const auto is_part = [](char c) {
     return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '_' || c == '-';
@@ -36,29 +39,38 @@ size_t find_name(std::string_view text, std::string_view name) {
 
 }  // namespace
 
-CachedFileSystem::ReadAhead::ReadAhead(CachedFileSystem& fs, PrefetchExecutor& lane)
-    : fs_(fs), lane_(lane), sees_occasions_(lane.config().enabled), cooldown_(lane.config().cooldown_ms) {}
+ReadAhead::ReadAhead(MountState& mount, const DomainClock& clock, const EpochState& epochs, CacheTiers& tiers,
+                     CacheReader& reader, FillCoordinator& fills, PrefetchExecutor& executor)
+    : mount_(mount),
+      clock_(clock),
+      epochs_(epochs),
+      tiers_(tiers),
+      reader_(reader),
+      fills_(fills),
+      executor_(executor),
+      predicts_(executor.config().enabled),
+      cooldown_(executor.config().cooldown_ms) {}
 
-CachedFileSystem::ReadAhead::~ReadAhead() {
+ReadAhead::~ReadAhead() {
   (void)stop(Deadline::never());
-  lane_.forget(fs_.counters_);
+  executor_.forget(mount_.counters());
 }
 
-bool CachedFileSystem::ReadAhead::stop(Deadline deadline) { return lane_.stop(fs_.counters_, deadline); }
+bool ReadAhead::stop(Deadline deadline) { return executor_.stop(mount_.counters(), deadline); }
 
-bool CachedFileSystem::ReadAhead::provider_answers() const {
-  const BreakerState state = fs_.domain_->provider().state();
-  return !fs_.domain_->apart() && (state == BreakerState::closed || state == BreakerState::probing);
+bool ReadAhead::provider_available() const {
+  const BreakerState state = tiers_.provider().state();
+  return !epochs_.is_bypassed() && (state == BreakerState::closed || state == BreakerState::probing);
 }
 
-bool CachedFileSystem::ReadAhead::may_read(PathView path, ObjectKind kind) const {
+bool ReadAhead::may_read(PathView path, ObjectKind kind) const {
   const CacheOp op = kind == ObjectKind::listing ? CacheOp::list : CacheOp::read;
-  return fs_.serves(path) && fs_.policy_.cache_policy(path, op, Context()).may_prefetch;
+  return mount_.serves(path) && mount_.policy().cache_policy(path, op, Context()).may_prefetch;
 }
 
-bool CachedFileSystem::ReadAhead::begins(Occasion occasion, PathView path) {
-  if (!sees_occasions_ || gives_way() || !provider_answers()) return false;
-  if (!cooldown_.enter(hash64(path.text(), static_cast<uint64_t>(occasion) << 8), now_ms())) {
+bool ReadAhead::fires(Trigger trigger, PathView path) {
+  if (!predicts_ || throttled() || !provider_available()) return false;
+  if (!cooldown_.enter(hash64(path.text(), static_cast<uint64_t>(trigger) << 8), now_ms())) {
     count(CacheCounter::prefetch_cooldown);
     return false;
   }
@@ -66,128 +78,127 @@ bool CachedFileSystem::ReadAhead::begins(Occasion occasion, PathView path) {
   return true;
 }
 
-void CachedFileSystem::ReadAhead::submit(PrefetchPriority priority, std::function<void()> task) {
-  lane_.submit(fs_.counters_, priority, std::move(task));
+void ReadAhead::submit(PrefetchPriority priority, std::function<void()> task) {
+  executor_.submit(mount_.counters(), priority, std::move(task));
 }
 
-// --- what readers tell ---
+// --- Triggers ---
 
-void CachedFileSystem::ReadAhead::note_use(PathView path, PrefetchLedger::Note note, bool single) {
+void ReadAhead::count_use(PathView path, PrefetchLedger::Note note, bool may_trigger) {
   count(CacheCounter::prefetch_hit);
   yield_.note_used(note.reason);
-  if (note.marked && single) follow(path);
+  if (note.marked && may_trigger) continue_sequence(path);
 }
 
-void CachedFileSystem::ReadAhead::seen_miss(PathView path, bool single) {
-  // It was read ahead and is not there any more: changed or pushed out before anyone asked.
-  seen_loss(path, ObjectKind::file);
-  if (!single || !sees_occasions_ || gives_way()) return;
-  seen_sequence(path);
+void ReadAhead::on_miss(PathView path, bool may_trigger) {
+  // If the file was prefetched, it was changed or evicted before this read.
+  count_waste(path, ObjectKind::file);
+  if (!may_trigger || !predicts_ || throttled()) return;
+  detect_sequence(path);
   enter_scope(path);
 }
 
-void CachedFileSystem::ReadAhead::seen_listing_hit(PathView path) {
-  if (const auto note = ledger_.take(id_of(path, ObjectKind::listing))) note_use(path, *note, false);
+void ReadAhead::on_listing_hit(PathView path) {
+  if (const auto note = ledger_.take(id_of(path, ObjectKind::listing))) count_use(path, *note, false);
 }
 
-void CachedFileSystem::ReadAhead::seen_listing(PathView path, const SharedListing& listing) {
-  if (!sees_occasions_ || gives_way()) return;
+void ReadAhead::on_listing(PathView path, const SharedListing& listing) {
+  if (!predicts_ || throttled()) return;
   enter_scope(path);
   if (std::ranges::none_of(*listing, is_plain_directory) || !may_read(path, ObjectKind::listing)) return;
-  if (!begins(Occasion::listing, path)) return;
+  if (!fires(Trigger::listing, path)) return;
   const auto listed = std::make_shared<const Listed>(Path(path), listing);
   submit(PrefetchPriority::high, [this, listed] { read_items(items_below(*listed, true)); });
   submit(PrefetchPriority::low, [this, listed] { read_items(items_below(*listed, false)); });
 }
 
-void CachedFileSystem::ReadAhead::seen_overview(PathView path, const Bytes& payload) {
-  if (!sees_occasions_ || gives_way()) return;
+void ReadAhead::on_overview(PathView path, const Bytes& payload) {
+  if (!predicts_ || throttled()) return;
   const PathView directory = path.parent();
-  if (!may_read(directory, ObjectKind::listing) || !begins(Occasion::overview, directory)) return;
+  if (!may_read(directory, ObjectKind::listing) || !fires(Trigger::overview, directory)) return;
   submit(PrefetchPriority::normal, [this, at = Path(directory), text = payload] { read_below_overview(at, text); });
 }
 
-void CachedFileSystem::ReadAhead::seen_sequence(PathView path) {
+void ReadAhead::detect_sequence(PathView path) {
   if (path.is_root() || path.name().starts_with('.')) return;
   const PathView directory = path.parent();
   std::string before = sequences_.note(id_of(directory, ObjectKind::listing), path.name());
-  if (before.empty() || !may_read(path, ObjectKind::file) || !begins(Occasion::sequence, path)) return;
+  if (before.empty() || !may_read(path, ObjectKind::file) || !fires(Trigger::sequence, path)) return;
   submit(PrefetchPriority::high, [this, at = Path(directory), before = std::move(before),
                                   name = std::string(path.name())] { read_sequence(at, before, name); });
 }
 
-void CachedFileSystem::ReadAhead::follow(PathView path) {
-  if (!may_read(path, ObjectKind::file) || !begins(Occasion::sequence, path)) return;
+void ReadAhead::continue_sequence(PathView path) {
+  if (!may_read(path, ObjectKind::file) || !fires(Trigger::sequence, path)) return;
   submit(PrefetchPriority::high,
          [this, at = Path(path.parent()), name = std::string(path.name())] { read_sequence(at, "", name); });
 }
 
-// Every miss asks: what costs most comes last.
-void CachedFileSystem::ReadAhead::enter_scope(PathView path) {
-  if (!sees_occasions_ || !fs_.notes_hot_ || !may_read(path, ObjectKind::file) || !provider_answers()) return;
-  const Target target(fs_, path);
-  const std::string_view scope = target.identity_path().text().substr(0, scope_length(target.identity_path()));
-  if (!cooldown_.enter(hash64(scope, static_cast<uint64_t>(Occasion::scope) << 8), now_ms())) return;
+// Runs on every miss, so the cheap tests come first.
+void ReadAhead::enter_scope(PathView path) {
+  if (!predicts_ || !mount_.tracks_hot_keys() || !may_read(path, ObjectKind::file) || !provider_available()) return;
+  const MountPath target(mount_, path);
+  const std::string_view scope = target.at.path.text().substr(0, scope_length(target.at.path));
+  if (!cooldown_.enter(hash64(scope, static_cast<uint64_t>(Trigger::scope) << 8), now_ms())) return;
   submit(PrefetchPriority::normal, [this, at = Path(PathView::from_normal(scope))] { read_hot(at); });
 }
 
-std::vector<CachedFileSystem::ReadAhead::Item> CachedFileSystem::ReadAhead::items_of(const std::vector<HotKey>& keys,
-                                                                                     Reason reason) const {
+std::vector<ReadAhead::Item> ReadAhead::items_of(const std::vector<HotKey>& keys, Reason reason) const {
   std::vector<Item> items;
   for (const HotKey& key : keys) {
-    if (const std::optional<PathView> path = fs_.in_mount(key.path)) items.push_back({Path(*path), key.kind, reason});
+    if (const std::optional<PathView> path = mount_.to_mount_path(key.path))
+      items.push_back({Path(*path), key.kind, reason});
   }
   return items;
 }
 
-void CachedFileSystem::ReadAhead::warm(const std::vector<HotKey>& keys) {
+void ReadAhead::warm(const std::vector<HotKey>& keys) {
   std::vector<Item> all = items_of(keys, Reason::warm);
-  const size_t at_once = lane_.config().max_objects;
-  for (size_t from = 0; from < all.size(); from += at_once) {
-    const size_t to = std::min(all.size(), from + at_once);
+  const size_t batch_size = executor_.config().max_objects;
+  for (size_t from = 0; from < all.size(); from += batch_size) {
+    const size_t to = std::min(all.size(), from + batch_size);
     std::vector<Item> some(std::make_move_iterator(all.begin() + static_cast<ptrdiff_t>(from)),
                            std::make_move_iterator(all.begin() + static_cast<ptrdiff_t>(to)));
     submit(PrefetchPriority::warm, [this, items = std::move(some)] { read_items(items); });
   }
 }
 
-// --- what tasks do ---
+// --- Tasks ---
 
-bool CachedFileSystem::ReadAhead::is_worth(Reason reason) {
+bool ReadAhead::is_worthwhile(Reason reason) {
   if (yield_.is_worth(static_cast<size_t>(reason))) return true;
   count(CacheCounter::prefetch_doubtful);
   return false;
 }
 
-SharedListing CachedFileSystem::ReadAhead::cached_listing(const Target& target) {
-  const CoherenceDomain::Wanted wanted{&target.at, ObjectKind::listing};
-  const auto found = fs_.domain_->lookup_many({&wanted, 1}, Deadline::never(), CoherenceDomain::NearCopies::ahead);
+SharedListing ReadAhead::cached_listing(const MountPath& target) {
+  const LookupKey wanted{&target.at, ObjectKind::listing};
+  const auto found = reader_.lookup_many({&wanted, 1}, Deadline::never(), NearCopy::prefetch);
   if (!found.front().hit) return nullptr;
   const auto view = ListingView::parse(found.front().hit->envelope.payload, false);
   return view ? std::make_shared<const std::vector<FileInfo>>(view->entries()) : nullptr;
 }
 
-SharedListing CachedFileSystem::ReadAhead::listing_of(const Path& directory, Reason reason) {
+SharedListing ReadAhead::listing_of(const Path& directory, Reason reason) {
   if (!may_read(directory, ObjectKind::listing)) return nullptr;
-  const Target target(fs_, directory);
+  const MountPath target(mount_, directory);
   if (SharedListing listing = cached_listing(target)) return listing;
-  if (!lane_.goes_on(fs_.counters_)) return nullptr;
+  if (!executor_.goes_on(mount_.counters())) return nullptr;
   Context ctx;
   ctx.is_prefetch = true;
   if (!read_item(ctx, {directory, ObjectKind::listing, reason}, target)) return nullptr;
   return cached_listing(target);
 }
 
-std::vector<CachedFileSystem::ReadAhead::Item> CachedFileSystem::ReadAhead::items_below(const Listed& listed,
-                                                                                        bool at_once) {
-  const bool abstracts = at_once && is_worth(Reason::abstract);
-  const bool overviews = !at_once && is_worth(Reason::overview);
-  const bool listings = !at_once && is_worth(Reason::listing);
+std::vector<ReadAhead::Item> ReadAhead::items_below(const Listed& listed, bool urgent) {
+  const bool abstracts = urgent && is_worthwhile(Reason::abstract);
+  const bool overviews = !urgent && is_worthwhile(Reason::overview);
+  const bool listings = !urgent && is_worthwhile(Reason::listing);
   std::vector<Item> items;
   if (!abstracts && !overviews && !listings) return items;
-  const size_t most = lane_.config().max_objects * kCandidatesPerObject;
+  const size_t limit = executor_.config().max_objects * kCandidatesPerObject;
   for (const FileInfo& entry : *listed.entries) {
-    if (items.size() + 2 > most) break;
+    if (items.size() + 2 > limit) break;
     const std::optional<Path> child =
         is_plain_directory(entry) ? below(listed.directory, entry.name) : std::optional<Path>();
     if (!child) continue;
@@ -201,18 +212,17 @@ std::vector<CachedFileSystem::ReadAhead::Item> CachedFileSystem::ReadAhead::item
   return items;
 }
 
-void CachedFileSystem::ReadAhead::read_hot(const Path& scope) {
-  std::vector<HotKey> hot = fs_.identity_->hot.of_scope(scope, lane_.config().max_objects);
+void ReadAhead::read_hot(const Path& scope) {
+  std::vector<HotKey> hot = mount_.identity()->hot.of_scope(scope, executor_.config().max_objects);
   std::erase_if(hot, [](const HotKey& key) { return key.reads < kHot; });
-  if (hot.empty() || !is_worth(Reason::hot)) return;
+  if (hot.empty() || !is_worthwhile(Reason::hot)) return;
   count(CacheCounter::prefetch_triggered);
   read_items(items_of(hot, Reason::hot));
 }
 
-// `before` empty: the sequence is known to go on.
-void CachedFileSystem::ReadAhead::read_sequence(const Path& directory, const std::string& before,
-                                                const std::string& name) {
-  if (!is_worth(Reason::sequence)) return;
+// `before` is the file that was read before `name`; empty if the sequence is already established.
+void ReadAhead::read_sequence(const Path& directory, const std::string& before, const std::string& name) {
+  if (!is_worthwhile(Reason::sequence)) return;
   const SharedListing listing = listing_of(directory, Reason::sequence);
   if (listing == nullptr) return;
   std::vector<const FileInfo*> files;
@@ -223,8 +233,8 @@ void CachedFileSystem::ReadAhead::read_sequence(const Path& directory, const std
   if (at == files.end()) return;
   if (!before.empty() && (at == files.begin() || (*std::prev(at))->name != before)) return;
   std::vector<Item> items;
-  for (auto next = std::next(at); next != files.end() && items.size() < lane_.config().max_objects; ++next) {
-    if ((*next)->size > fs_.policy_.config().max_file_size_bytes) continue;
+  for (auto next = std::next(at); next != files.end() && items.size() < executor_.config().max_objects; ++next) {
+    if ((*next)->size > mount_.policy().config().max_file_size_bytes) continue;
     if (auto path = below(directory, (*next)->name))
       items.push_back({*std::move(path), ObjectKind::file, Reason::sequence});
   }
@@ -232,14 +242,14 @@ void CachedFileSystem::ReadAhead::read_sequence(const Path& directory, const std
   read_items(items);
 }
 
-void CachedFileSystem::ReadAhead::read_below_overview(const Path& directory, const Bytes& overview) {
-  if (!is_worth(Reason::named)) return;
+void ReadAhead::read_below_overview(const Path& directory, const Bytes& overview) {
+  if (!is_worthwhile(Reason::named)) return;
   const SharedListing listing = listing_of(directory, Reason::named);
   if (listing == nullptr) return;
-  // By where the overview names them. An overview that names nothing says nothing about what comes next.
+  // Only the entries that the overview names, in its order.
   std::vector<std::pair<size_t, Item>> named;
   for (const FileInfo& entry : *listing) {
-    const bool is_file = is_readable_file(entry) && entry.size <= fs_.policy_.config().max_file_size_bytes;
+    const bool is_file = is_readable_file(entry) && entry.size <= mount_.policy().config().max_file_size_bytes;
     if (entry.name.starts_with('.') || (!is_file && entry.kind != FileKind::directory)) continue;
     const size_t at = find_name(overview.view(), entry.name);
     std::optional<Path> path = at == std::string_view::npos ? std::nullopt : below(directory, entry.name);
@@ -252,18 +262,18 @@ void CachedFileSystem::ReadAhead::read_below_overview(const Path& directory, con
   read_items(items);
 }
 
-void CachedFileSystem::ReadAhead::read_items(const std::vector<Item>& items) {
-  forget_old();
-  if (!provider_answers()) return count(CacheCounter::prefetch_dropped);
-  const size_t most = lane_.config().max_objects;
-  std::deque<Target> targets;
+void ReadAhead::read_items(const std::vector<Item>& items) {
+  expire_ledger();
+  if (!provider_available()) return count(CacheCounter::prefetch_dropped);
+  const size_t limit = executor_.config().max_objects;
+  std::deque<MountPath> targets;
   std::vector<const Item*> asked;
-  std::vector<CoherenceDomain::Wanted> wanted;
+  std::vector<LookupKey> wanted;
   for (const Item& item : items) {
-    if (asked.size() >= most * kCandidatesPerObject) break;
+    if (asked.size() >= limit * kCandidatesPerObject) break;
     if (!may_read(item.path, item.kind)) continue;
-    const Target& target = targets.emplace_back(fs_, item.path);
-    if (fs_.domain_->may_be_at_hand(target.at, item.kind)) {
+    const MountPath& target = targets.emplace_back(mount_, item.path);
+    if (tiers_.may_hold_in_memory(target.at, item.kind)) {
       targets.pop_back();
       continue;
     }
@@ -272,44 +282,42 @@ void CachedFileSystem::ReadAhead::read_items(const std::vector<Item>& items) {
   }
   if (wanted.empty()) return;
   Context ctx;
-  ctx.is_prefetch =
-      items.front().reason != Reason::warm;  // what is warmed was asked for, by a person or in the last run
-  using enum CoherenceDomain::NearCopies;
-  const auto found = fs_.domain_->lookup_many(wanted, ctx.deadline, ctx.is_prefetch ? ahead : yes);
+  ctx.is_prefetch = items.front().reason != Reason::warm;  // hot keys have been read before
+  const auto found = reader_.lookup_many(wanted, ctx.deadline, ctx.is_prefetch ? NearCopy::prefetch : NearCopy::yes);
   RAGFS_PAUSE_POINT("prefetch.looked_up");
   size_t read = 0;
   for (size_t i = 0; i < asked.size(); ++i) {
-    if (found[i].hit || found[i].suspect) {
-      // Into this process's memory: a reader would have had to wait for it.
-      if (found[i].copied) note_filled(*asked[i], found[i].hit->envelope.payload.size());
+    if (found[i].hit || found[i].old_epoch) {
+      // A copy to the near cache saves a later reader the round trip.
+      if (found[i].copied_to_near) count_fill(*asked[i], found[i].hit->envelope.payload.size());
       continue;
     }
-    if (read >= most) break;
-    if (!lane_.goes_on(fs_.counters_)) return;
+    if (read >= limit) break;
+    if (!executor_.goes_on(mount_.counters())) return;
     if (!may_read(asked[i]->path, asked[i]->kind)) continue;
-    if (asked[i]->kind == ObjectKind::file && fs_.domain_->known_absent(targets[i].at)) continue;
+    if (asked[i]->kind == ObjectKind::file && reader_.is_known_absent(targets[i].at)) continue;
     ++read;
     (void)read_item(ctx, *asked[i], targets[i]);
   }
 }
 
-bool CachedFileSystem::ReadAhead::read_item(const Context& ctx, const Item& item, const Target& target) {
+bool ReadAhead::read_item(const Context& ctx, const Item& item, const MountPath& target) {
   RAGFS_PAUSE_POINT("prefetch.before_read");
-  const Result<Filled> filled = fs_.fill(ctx, target, item.kind);
-  if (!filled) {
-    if (filled.error().code != ErrorCode::not_found) count(CacheCounter::prefetch_failed);
+  const Result<Prefetched> loaded = fills_.prefetch(ctx, mount_, target, item.kind);
+  if (!loaded) {
+    if (loaded.error().code != ErrorCode::not_found) count(CacheCounter::prefetch_failed);
     return false;
   }
-  if (!filled->led) return true;  // a reader reads it right now
-  lane_.spend(filled->bytes);
-  note_filled(item, filled->bytes);
+  if (!loaded->filled) return true;  // another caller is reading it
+  executor_.spend(loaded->bytes);
+  count_fill(item, loaded->bytes);
   return true;
 }
 
-void CachedFileSystem::ReadAhead::note_filled(const Item& item, uint64_t bytes) {
-  const uint64_t most =
-      item.kind == ObjectKind::file ? fs_.policy_.config().max_file_size_bytes : fs_.policy_.config().max_listing_bytes;
-  if (bytes > most) return;  // too large to be kept
+void ReadAhead::count_fill(const Item& item, uint64_t bytes) {
+  const uint64_t limit = item.kind == ObjectKind::file ? mount_.policy().config().max_file_size_bytes
+                                                       : mount_.policy().config().max_listing_bytes;
+  if (bytes > limit) return;  // too large to be cached
   count(CacheCounter::prefetch_filled);
   yield_.note_read(static_cast<size_t>(item.reason));
   const PrefetchLedger::Note note{static_cast<uint8_t>(item.reason), item.marked};
@@ -317,7 +325,7 @@ void CachedFileSystem::ReadAhead::note_filled(const Item& item, uint64_t bytes) 
   if (unread > 0) count(CacheCounter::prefetch_waste, unread);
 }
 
-void CachedFileSystem::ReadAhead::forget_old() {
+void ReadAhead::expire_ledger() {
   const int64_t now = now_ms();
   int64_t swept = swept_ms_.load(std::memory_order_relaxed);
   if (now - swept < kSweepEveryMs || !swept_ms_.compare_exchange_strong(swept, now)) return;

@@ -1,27 +1,25 @@
-// CachedFileSystem::ReadAhead: which objects of a mount are worth reading before anyone asks, and reading them.
+// ReadAhead: predicts which entries of one mount will be read next and prefetches them on the PrefetchExecutor.
 //
-// Private to CachedFileSystem's source files. Readers tell it what they asked for (seen_*); it decides in a few loads
-// whether that is an occasion, and leaves the rest to the threads of PrefetchExecutor:
-// - a listing: the `.abstract.md` of the directories in it at once, their `.overview.md` and listings at low priority;
-// - two files of a directory one after the other: those that follow, and again when half of them were asked for;
-// - a hit on `.overview.md`: the listing of its directory, and the files that the overview names, in its order;
-// - a miss or a listing in a scope whose hot keys are known: those.
-// What it reads goes the way of a reader's miss (take_turn(), lead_file(), lead_listing()): the same flights, stamps
-// and policy, so it cannot leave behind what a reader could not. It counts no hit and no miss of readers, and what it
-// looks up does not count as used. What it reads is on probation in memory until somebody asks for it
-// (store/memory/s3_fifo.h), but for warming; and what readers made little use of lately is not read (prefetch_yield.h).
-// Not for: batches and walks, which ask for everything they want anyway.
+// Readers report their accesses (on_*), which costs them a few loads. These accesses trigger a prefetch:
+// - a listing: the `.abstract.md` of its subdirectories, and at low priority their `.overview.md` and listings;
+// - two consecutive files of a directory: the following files, and more once half of those have been read;
+// - a hit on `.overview.md`: the listing of its directory and the files that the overview names;
+// - a miss or a listing in a scope with known hot keys: those keys.
+// Prefetches are ordinary fills, but count neither as hits nor as misses. Their entries are evicted first until they
+// are read (store/memory/s3_fifo.h). Predictions that have rarely been used are suspended (prefetch_yield.h).
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
+#include <atomic>
+#include <functional>
 #include <memory>
-#include <span>
 #include <string>
 #include <vector>
 
-#include "ragfs/cache/cached_file_system.h"
-#include "ragfs/cache/cached_target.h"
+#include "ragfs/cache/coherence/cache_reader.h"
+#include "ragfs/cache/coherence/fill_coordinator.h"
 #include "ragfs/cache/cooldown_table.h"
+#include "ragfs/cache/mount_state.h"
 #include "ragfs/cache/prefetch/prefetch_executor.h"
 #include "ragfs/cache/prefetch/prefetch_ledger.h"
 #include "ragfs/cache/prefetch/prefetch_yield.h"
@@ -29,52 +27,51 @@
 
 namespace ragfs {
 
-class CachedFileSystem::ReadAhead {
+class ReadAhead {
  public:
-  // Both must outlive it.
-  ReadAhead(CachedFileSystem& fs, PrefetchExecutor& lane);
-  // Waits for what runs.
+  ReadAhead(MountState& mount, const DomainClock& clock, const EpochState& epochs, CacheTiers& tiers,
+            CacheReader& reader, FillCoordinator& fills, PrefetchExecutor& executor);
+  // Waits for running tasks.
   ~ReadAhead();
   ReadAhead(const ReadAhead&) = delete;
   ReadAhead& operator=(const ReadAhead&) = delete;
 
-  // A file came from the cache. Of a batch (`single` false), only whether it had been read ahead is noted.
-  void seen_hit(PathView path, const Bytes& payload, bool single = true) {
+  // Without `may_trigger`, the access only updates the statistics of earlier prefetches.
+  void on_hit(PathView path, const Bytes& payload, bool may_trigger) {
     if (ledger_.size() != 0) {
       if (const auto note = ledger_.take(id_of(path, ObjectKind::file))) [[unlikely]]
-        note_use(path, *note, single);
+        count_use(path, *note, may_trigger);
     }
-    if (single && path.text().ends_with(kOverviewEnd)) [[unlikely]]
-      seen_overview(path, payload);
+    if (may_trigger && path.text().ends_with(kOverviewEnd)) [[unlikely]]
+      on_overview(path, payload);
   }
-  // A file has to be asked for at the backend.
-  void seen_miss(PathView path, bool single = true);
-  // A listing was asked for. `single`: by a caller who lists this directory alone.
-  void seen_listing_hit(PathView path);
-  void seen_listing_miss(PathView path) { seen_loss(path, ObjectKind::listing); }
-  void seen_listing(PathView path, const SharedListing& listing);
-  // A mutation of `path` makes what was read ahead of it worthless. What lay below it is found out by the next reader.
-  void seen_change(PathView path) {
-    seen_loss(path, ObjectKind::file);
-    if (!path.is_root()) seen_loss(path.parent(), ObjectKind::listing);
+  void on_miss(PathView path, bool may_trigger);
+  void on_listing_hit(PathView path);
+  void on_listing_miss(PathView path) { count_waste(path, ObjectKind::listing); }
+  void on_listing(PathView path, const SharedListing& listing);
+  // Wasted prefetches below `path` are counted when a reader misses them.
+  void on_change(PathView path) {
+    count_waste(path, ObjectKind::file);
+    if (!path.is_root()) count_waste(path.parent(), ObjectKind::listing);
   }
 
-  // Reads these in the background, past the occasions; `paths` are of the mount.
+  // Loads these keys in the background. Their paths are relative to the identity's root.
   void warm(const std::vector<HotKey>& keys);
 
-  // No task begins from here on; waits for those that run. False when some still run at the deadline.
+  // Starts no more tasks and waits for the running ones. Returns false at the deadline.
   bool stop(Deadline deadline);
 
  private:
   static constexpr std::string_view kOverviewEnd = "/.overview.md";
-  static constexpr size_t kCandidatesPerObject = 4;  // that are looked up for one that is read
-  // Why an object is read. What follows is judged by what became of those read before for the same reason.
+  static constexpr size_t kCandidatesPerObject = 4;  // lookups per backend read
+  enum class Trigger : uint8_t { listing = 1, sequence, overview, scope };
+  // Why an entry is prefetched. The share of used prefetches is tracked per reason.
   enum class Reason : uint8_t { abstract, overview, listing, sequence, named, hot, warm };
   struct Item {
     Path path;
     ObjectKind kind = ObjectKind::file;
     Reason reason = Reason::warm;
-    bool marked = false;  // the one whose use means: go on from here
+    bool marked = false;  // reading this item continues the sequence
   };
   struct Listed {
     Path directory;
@@ -82,51 +79,55 @@ class CachedFileSystem::ReadAhead {
   };
 
   static uint64_t id_of(PathView path, ObjectKind kind) { return hash64(path.text(), static_cast<uint64_t>(kind)); }
-  enum class Occasion : uint8_t { listing = 1, sequence, overview, scope };
-  // Readers are busy: nothing is looked at. Counted.
-  bool gives_way() {
-    if (!lane_.busy()) [[likely]]
+  // True, and counted, while the read rate is too high for prefetching.
+  bool throttled() {
+    if (!executor_.busy()) [[likely]]
       return false;
     count(CacheCounter::prefetch_held_back);
     return true;
   }
-  // True when the occasion counts now: reading ahead is possible and the last one of this path is long enough ago.
-  bool begins(Occasion occasion, PathView path);
+  // True if prefetching is possible and the cooldown of this trigger and path has passed.
+  bool fires(Trigger trigger, PathView path);
   void submit(PrefetchPriority priority, std::function<void()> task);
-  bool is_worth(Reason reason);
+  bool is_worthwhile(Reason reason);
 
-  void seen_loss(PathView path, ObjectKind kind) {
+  void count_waste(PathView path, ObjectKind kind) {
     if (ledger_.take(id_of(path, kind))) count(CacheCounter::prefetch_waste);
   }
-  void note_use(PathView path, PrefetchLedger::Note note, bool single);
-  void seen_overview(PathView path, const Bytes& payload);
-  void seen_sequence(PathView path);
-  void follow(PathView path);
+  void count_use(PathView path, PrefetchLedger::Note note, bool may_trigger);
+  void on_overview(PathView path, const Bytes& payload);
+  void detect_sequence(PathView path);
+  void continue_sequence(PathView path);
   void enter_scope(PathView path);
 
-  // What tasks do, on the lane's threads.
-  // Of the directories listed: their abstracts, or what is read later.
-  std::vector<Item> items_below(const Listed& listed, bool at_once);
+  // These run on the executor's threads.
+  // For each subdirectory: its abstract if `urgent`, otherwise its overview and listing.
+  std::vector<Item> items_below(const Listed& listed, bool urgent);
   void read_hot(const Path& scope);
   void read_sequence(const Path& directory, const std::string& before, const std::string& name);
   void read_below_overview(const Path& directory, const Bytes& overview);
-  // Looks all items up with one get_many and reads up to max_objects of those that are absent.
+  // Looks up all items with one get_many and reads up to max_objects of the missing ones.
   void read_items(const std::vector<Item>& items);
-  bool read_item(const Context& ctx, const Item& item, const Target& target);
+  bool read_item(const Context& ctx, const Item& item, const MountPath& target);
   std::vector<Item> items_of(const std::vector<HotKey>& keys, Reason reason) const;
-  // The listing of a directory, from the cache or read ahead; nullptr when it is not to be had.
+  // From the cache, after a prefetch if necessary. nullptr if that fails.
   SharedListing listing_of(const Path& directory, Reason reason);
-  SharedListing cached_listing(const Target& target);
+  SharedListing cached_listing(const MountPath& target);
   bool may_read(PathView path, ObjectKind kind) const;
-  bool provider_answers() const;
-  void count(CacheCounter counter, uint64_t by = 1) { fs_.counters_.add(counter, by); }
-  void note_filled(const Item& item, uint64_t bytes);
-  void forget_old();
-  int64_t now_ms() const { return fs_.domain_->clock().monotonic_ns() / 1'000'000; }
+  bool provider_available() const;
+  void count(CacheCounter counter, uint64_t by = 1) { mount_.counters().add(counter, by); }
+  void count_fill(const Item& item, uint64_t bytes);
+  void expire_ledger();
+  int64_t now_ms() const { return clock_.monotonic_ns() / kNsPerMs; }
 
-  CachedFileSystem& fs_;
-  PrefetchExecutor& lane_;
-  const bool sees_occasions_;  // else it only warms
+  MountState& mount_;
+  const DomainClock& clock_;
+  const EpochState& epochs_;
+  CacheTiers& tiers_;
+  CacheReader& reader_;
+  FillCoordinator& fills_;
+  PrefetchExecutor& executor_;
+  const bool predicts_;  // false: only warm() prefetches
   CooldownTable cooldown_;
   PrefetchLedger ledger_;
   PrefetchYield yield_;

@@ -107,7 +107,7 @@ void EpochMonitor::check(CoherenceDomain& domain) {
 
 // Always uses a new epoch, because writes made while the cache was bypassed did not invalidate any entries.
 void EpochMonitor::activate(CoherenceDomain& domain) {
-  const uint64_t leaves = domain.leaves();
+  const uint64_t leaves = domain.epochs().leave_count();
   const Result<std::optional<EpochPointer>> pointer = read_pointer();
   if (!pointer) return;
   if (claims_.classify(*pointer) == PointerState::foreign) return yield_to(**pointer, domain);
@@ -115,11 +115,11 @@ void EpochMonitor::activate(CoherenceDomain& domain) {
   const uint64_t epoch = random_active_epoch();
   if (!record_claim(claims_.claim(epoch, incarnation))) return;
   RAGFS_PAUSE_POINT("recovery.before_begin_epoch");
-  if (!domain.begin_epoch(epoch, leaves, incarnation)) return;
+  if (!domain.epochs().begin(epoch, leaves, incarnation)) return;
   RAGFS_PAUSE_POINT("recovery.after_begin_epoch");
   const MutexLock lock(mutex_);
   // The new epoch may have ended already. In that case on_epoch_ended() has requested another attempt.
-  status_.stage = domain.apart() ? RecoveryStage::bypassed : RecoveryStage::active;
+  status_.stage = domain.epochs().is_bypassed() ? RecoveryStage::bypassed : RecoveryStage::active;
   changed_.notify_all();
 }
 
@@ -141,7 +141,7 @@ void EpochMonitor::check_pointer(CoherenceDomain& domain) {
 }
 
 void EpochMonitor::yield_to(const EpochPointer& pointer, CoherenceDomain& domain) {
-  domain.leave_epoch();
+  domain.epochs().leave();
   claims_.abandon();
   set_stage(RecoveryStage::superseded);
   set_reason(

@@ -69,7 +69,7 @@ Result<LockKind> RecoveryManager::lock_backend(const LockedTree& tree, LockKind 
 DomainStart RecoveryManager::start(bool provider_reachable) {
   const StepLock::Guard step(steps_);
   DomainStart start;
-  start.keeper = this;
+  start.epoch_source = this;
   start.epoch = kBypassEpoch;
   start.incarnation = provider_->incarnation();
   if (off()) return start;
@@ -177,16 +177,16 @@ Result<bool> RecoveryManager::close(Deadline deadline) {
     const StepLock::Guard step(steps_);
     revoke_admissions();
   }
-  domain_->fills().stop();
+  domain_->running_fills().fills.stop();
   RAGFS_PAUSE_POINT("close.stopped");
   const bool drained = !rule_enabled(Rule::kCloseDrains) ||
-                       (domain_->fills().wait_until_none(deadline) && domain_->gate().wait_until_empty(deadline) &&
-                        domain_->settler().drain(deadline));
+                       (domain_->running_fills().fills.wait_until_none(deadline) &&
+                        domain_->gate().wait_until_empty(deadline) && domain_->invalidation_worker().drain(deadline));
   RAGFS_PAUSE_POINT("close.drained");
   const StepLock::Guard step(steps_);
   Result<bool> written = false;
   if (stage == RecoveryStage::active && drained) written = write_marker(deadline);
-  domain_->leave_epoch();
+  domain_->epochs().leave();
   monitor_.set_stage(RecoveryStage::closed);
   closed_ = true;
   // Mutations may have been admitted while draining, and other writers may run once the locks are released.

@@ -1,4 +1,4 @@
-#include "ragfs/cache/coherence/rules.h"
+#include "tests/support/rules/rule_catalog.h"
 
 #include <algorithm>
 

@@ -1,0 +1,194 @@
+#include "ragfs/cache/batch_reader.h"
+
+#include <deque>
+#include <map>
+#include <string>
+#include <utility>
+
+#include "ragfs/cache/format/listing_codec.h"
+
+namespace ragfs {
+namespace {
+
+constexpr size_t kNoSlot = SIZE_MAX;
+
+}  // namespace
+
+// The cache lookups of one batch. Each has a slot number.
+class BatchReader::Lookups {
+ public:
+  Lookups(const MountState& mount, ReadPath& reads) : mount_(mount), reads_(reads) {}
+
+  size_t add(PathView path, ObjectKind kind) {
+    keys_.push_back({&targets_.emplace_back(mount_, path).at, kind});
+    return keys_.size() - 1;
+  }
+  void run(CacheReader& reader, Deadline deadline) {
+    if (!keys_.empty()) results_ = reader.lookup_many(keys_, deadline);
+  }
+
+  const MountPath& target(size_t slot) const { return targets_[slot]; }
+  // nullptr unless the entry can be served without a backend call. Accepts kNoSlot.
+  const CacheHit* hit(size_t slot) const {
+    if (slot == kNoSlot || !results_[slot].hit || needs_revalidation(slot) || mount_.root_moved()) return nullptr;
+    return &*results_[slot].hit;
+  }
+  bool needs_revalidation(size_t slot) const { return reads_.needs_revalidation(results_[slot]); }
+  // Consumes the slot.
+  std::optional<CacheHit> revalidate(const Context& ctx, size_t slot) {
+    return reads_.accept(ctx, targets_[slot], std::move(results_[slot]));
+  }
+
+ private:
+  const MountState& mount_;
+  ReadPath& reads_;
+  std::deque<MountPath> targets_;  // a deque, because `keys_` points into it
+  std::vector<LookupKey> keys_;
+  std::vector<LookupResult> results_;
+};
+
+std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<const PathView> paths) {
+  std::vector<Result<Bytes>> results(paths.size());
+  std::vector<size_t> slots(paths.size(), kNoSlot);
+  std::vector<size_t> for_backend;
+  Lookups lookups(mount_, reads_);
+  const auto serve = [&](size_t i, Bytes payload) {
+    reads_.count_hit(paths[i], payload, false);
+    results[i] = std::move(payload);
+  };
+  for (size_t i = 0; i < paths.size(); ++i) {
+    if (ctx.bypass_cache || !mount_.serves(paths[i])) {
+      for_backend.push_back(i);
+    } else if (std::optional<Bytes> payload = reads_.try_payload(MountPath(mount_, paths[i]))) {
+      serve(i, *std::move(payload));
+    } else {
+      slots[i] = lookups.add(paths[i], ObjectKind::file);
+    }
+  }
+  lookups.run(reader_, ctx.deadline);
+  for (size_t i = 0; i < paths.size(); ++i) {
+    if (slots[i] == kNoSlot) continue;
+    if (const CacheHit* const hit = lookups.hit(slots[i])) {
+      serve(i, CacheHit(*hit).payload());
+    } else if (reads_.is_known_absent(lookups.target(slots[i]))) {
+      results[i] = fail(ErrorCode::not_found, std::string(paths[i].text()));
+    } else {
+      for_backend.push_back(i);
+    }
+  }
+  executor_.for_each(for_backend.size(), [&](size_t n) {
+    const size_t i = for_backend[n];
+    if (slots[i] == kNoSlot) {
+      results[i] = reads_.read(ctx, paths[i], 0, 0);
+      return;
+    }
+    if (lookups.needs_revalidation(slots[i])) {
+      if (std::optional<CacheHit> hit = lookups.revalidate(ctx, slots[i])) return serve(i, std::move(*hit).payload());
+    }
+    reads_.count_miss(paths[i], false);
+    results[i] = reads_.load_file(ctx, lookups.target(slots[i]));
+  });
+  return results;
+}
+
+std::vector<Result<FileInfo>> BatchReader::stat_many(const Context& ctx, std::span<const PathView> paths) {
+  std::vector<Result<FileInfo>> results(paths.size());
+  std::vector<size_t> files(paths.size(), kNoSlot);
+  std::vector<size_t> listings(paths.size(), kNoSlot);
+  std::map<std::string_view, size_t> listing_slots;  // each directory is looked up once
+  std::vector<size_t> for_backend;
+  Lookups lookups(mount_, reads_);
+  for (size_t i = 0; i < paths.size(); ++i) {
+    const PathView path = paths[i];
+    if (path.is_root() || ctx.bypass_cache || !mount_.serves(path)) {
+      for_backend.push_back(i);
+    } else if (std::optional<FileInfo> info = reads_.try_stat(ctx, path)) {
+      results[i] = *std::move(info);
+    } else {
+      files[i] = lookups.add(path, ObjectKind::file);
+      if (!mount_.serves(path.parent())) continue;
+      const auto [slot, is_new] = listing_slots.try_emplace(path.parent().text(), 0);
+      if (is_new) slot->second = lookups.add(path.parent(), ObjectKind::listing);
+      listings[i] = slot->second;
+    }
+  }
+  lookups.run(reader_, ctx.deadline);
+  // Serves path `i` from `file`, or from its parent's listing if `file` is nullptr.
+  const auto serve = [&](size_t i, const CacheHit* file) {
+    if (file != nullptr) {
+      results[i] = ReadPath::stat_from_file(paths[i], *file);
+    } else {
+      const CacheHit* const listing = lookups.hit(listings[i]);
+      CachedStat listed = listing != nullptr ? reads_.stat_from_listing(paths[i], *listing) : std::nullopt;
+      if (!listed) return false;
+      results[i] = *std::move(listed);
+    }
+    mount_.counters().add(CacheCounter::stat_hit);
+    return true;
+  };
+  for (size_t i = 0; i < paths.size(); ++i) {
+    if (files[i] == kNoSlot) continue;
+    if (lookups.needs_revalidation(files[i]) || !serve(i, lookups.hit(files[i]))) for_backend.push_back(i);
+  }
+  executor_.for_each(for_backend.size(), [&](size_t n) {
+    const size_t i = for_backend[n];
+    if (files[i] != kNoSlot && lookups.needs_revalidation(files[i])) {
+      const std::optional<CacheHit> file = lookups.revalidate(ctx, files[i]);
+      if (serve(i, file ? &*file : nullptr)) return;
+    }
+    mount_.counters().add(CacheCounter::stat_miss);
+    results[i] = mount_.backend().stat(ctx, paths[i]);
+  });
+  return results;
+}
+
+std::vector<std::optional<std::vector<FileInfo>>> BatchReader::cached_listings(const Context& ctx,
+                                                                               std::span<const PathView> paths) {
+  std::vector<std::optional<std::vector<FileInfo>>> results(paths.size());
+  if (ctx.bypass_cache) return results;
+  std::vector<size_t> slots(paths.size(), kNoSlot);
+  Lookups lookups(mount_, reads_);
+  const auto serve = [&](size_t i, const CacheHit& hit) {
+    const auto view = ListingView::parse(hit.envelope.payload, false);
+    if (!view) return;
+    reads_.count_listing_hit(paths[i]);
+    results[i] = view->entries();
+  };
+  for (size_t i = 0; i < paths.size(); ++i) {
+    if (!mount_.serves(paths[i])) continue;
+    if (const auto hit = reads_.try_find(MountPath(mount_, paths[i]), ObjectKind::listing)) serve(i, *hit);
+    if (!results[i]) slots[i] = lookups.add(paths[i], ObjectKind::listing);
+  }
+  lookups.run(reader_, ctx.deadline);
+  for (size_t i = 0; i < paths.size(); ++i) {
+    if (const CacheHit* const hit = lookups.hit(slots[i])) serve(i, *hit);
+  }
+  return results;
+}
+
+std::vector<Result<std::vector<FileInfo>>> BatchReader::read_dir_many(const Context& ctx,
+                                                                      std::span<const PathView> paths) {
+  std::vector<Result<std::vector<FileInfo>>> results(paths.size());
+  std::vector<std::optional<std::vector<FileInfo>>> cached = cached_listings(ctx, paths);
+  std::vector<size_t> for_backend;
+  for (size_t i = 0; i < paths.size(); ++i) {
+    if (cached[i]) {
+      results[i] = *std::move(cached[i]);
+    } else {
+      for_backend.push_back(i);
+    }
+  }
+  executor_.for_each(for_backend.size(), [&](size_t n) {
+    const size_t i = for_backend[n];
+    if (ctx.bypass_cache || !mount_.serves(paths[i])) {
+      results[i] = reads_.read_dir(ctx, paths[i], false);
+    } else if (const Result<SharedListing> listing = reads_.load_listing(ctx, MountPath(mount_, paths[i]))) {
+      results[i] = **listing;
+    } else {
+      results[i] = std::unexpected(listing.error());
+    }
+  });
+  return results;
+}
+
+}  // namespace ragfs

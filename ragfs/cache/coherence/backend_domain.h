@@ -1,0 +1,74 @@
+// BackendDomain: the coherence state of one backend identity, shared by all its mounts. CachePath: a path in it.
+//
+// Thread-safety: a BackendDomain may be used from any thread. A CachePath belongs to one call.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "ragfs/cache/coherence/nested_roots.h"
+#include "ragfs/cache/coherence/path_trail.h"
+#include "ragfs/cache/prefetch/hot_keys.h"
+#include "ragfs/locks/path_lock_table.h"
+
+namespace ragfs {
+
+// How a backend identity is used. Its first mount decides.
+struct IdentityUse {
+  bool verify_earlier_runs = false;  // `warm: verify`: revalidate entries of earlier runs, even after a warm start
+  bool shared = false;               // other processes write it too, so every hit is revalidated
+  bool process_local = false;        // unreachable for other processes: no writer lock, no last-writer record
+  std::vector<uint64_t> enclosing;   // hashes of the identities that contain this one
+  std::map<uint64_t, std::string> directories;  // local directories of this identity and the enclosing ones, by hash
+};
+
+struct BackendDomain {
+  BackendDomain(uint64_t identity_hash_in, PathSeeds seeds_in, uint64_t term_in, uint64_t write_term_in,
+                IdentityUse use_in)
+      : identity_hash(identity_hash_in),
+        seeds(seeds_in),
+        term(term_in),
+        write_term(write_term_in),
+        use(std::move(use_in)) {}
+
+  const uint64_t identity_hash;  // stable across runs; part of keys and envelopes
+  const PathSeeds seeds;
+  // Entries are valid if they carry the epoch XOR `term`, and are written with the epoch XOR `write_term`. The two
+  // differ if every hit must be revalidated.
+  const uint64_t term;
+  const uint64_t write_term;
+  std::atomic<uint32_t> overlaps{0};  // mounted identities that share files with this one; no hits unless 0
+  const IdentityUse use;
+  std::atomic<uint64_t> admitted{0};  // the MutationGate generation that last admitted it
+  std::atomic<bool> cached{false};    // a mount started with the cache enabled
+  // False if files may have changed through an overlapping identity (overlapping_roots.h).
+  std::atomic<bool> saw_all_mutations{true};
+  PathLockTable mutation_locks;
+  NestedRoots nested;
+  HotKeys hot;
+};
+
+// The text of the path must outlive this object.
+class CachePath {
+ public:
+  CachePath(const BackendDomain& backend_in, PathView path_in) : backend(&backend_in), path(path_in) {}
+
+  // Computed on first use, because most hits do not need it.
+  const PathTrail& trail() const {
+    if (!trail_) trail_.emplace(backend->seeds, path);
+    return *trail_;
+  }
+
+  const BackendDomain* backend;
+  PathView path;  // relative to the identity's root
+
+ private:
+  mutable std::optional<PathTrail> trail_;
+};
+
+}  // namespace ragfs

@@ -1,0 +1,70 @@
+#include "ragfs/cache/coherence/backend_registry.h"
+
+#include "ragfs/base/fork_guard.h"
+#include "ragfs/base/hash.h"
+#include "ragfs/base/random.h"
+#include "ragfs/cache/coherence/rules.h"
+
+namespace ragfs {
+
+BackendRegistry::BackendRegistry(const KeySpace& keys, MutationTable& table, NegativeCache& negatives,
+                                 const std::optional<DomainState>& resumed)
+    : keys_(keys),
+      seed_(resumed ? resumed->seed : random_u64()),
+      resumed_terms_(resumed ? std::optional(resumed->identities) : std::nullopt),
+      roots_([&table, &negatives](const BackendDomain& backend) {
+        table.record_now(RecordPath(backend.seeds, PathView()), ObjectKind::subtree);
+        negatives.clear();
+      }) {}
+
+// After a warm start, entries of earlier runs still carry the current epoch. They stay valid only for the identities
+// that the previous run listed. A new term makes all others need revalidation.
+uint64_t BackendRegistry::choose_term(uint64_t identity_hash, const IdentityUse& use) const {
+  const bool revalidates = use.verify_earlier_runs && rule_enabled(Rule::kWarmVerify);
+  if (resumed_terms_ && !revalidates) {
+    for (const IdentityTerm& listed : *resumed_terms_) {
+      if (listed.identity_hash == identity_hash) return listed.term;
+    }
+  }
+  const bool distrusts = resumed_terms_ && (revalidates || rule_enabled(Rule::kMarkerIdentities));
+  return distrusts || use.process_local ? random_u64() | 1 : 0;
+}
+
+std::shared_ptr<BackendDomain> BackendRegistry::get(std::string_view identity, const IdentityUse& use) {
+  const uint64_t identity_hash = hash64(identity);
+  ForkSafeLock lock(mutex_);
+  if (const auto found = backends_.find(identity_hash); found != backends_.end()) return found->second;
+  std::erase_if(backends_,
+                [](const auto& each) { return each.second->use.process_local && each.second.use_count() == 1; });
+  const uint64_t term = choose_term(identity_hash, use);
+  const uint64_t write_term = use.shared && rule_enabled(Rule::kSharedVerifies) ? random_u64() | 1 : term;
+  const PathSeeds seeds{.root_id = hash64(identity, seed_), .text = keys_.text_seed(identity_hash)};
+  auto backend = std::make_shared<BackendDomain>(identity_hash, seeds, term, write_term, use);
+  backends_.emplace(identity_hash, backend);
+  return backend;
+}
+
+std::shared_ptr<BackendDomain> BackendRegistry::find(uint64_t identity_hash) const {
+  ForkSafeLock lock(mutex_);
+  const auto found = backends_.find(identity_hash);
+  return found == backends_.end() ? nullptr : found->second;
+}
+
+std::vector<std::shared_ptr<BackendDomain>> BackendRegistry::all() const {
+  std::vector<std::shared_ptr<BackendDomain>> all;
+  ForkSafeLock lock(mutex_);
+  for (const auto& [identity_hash, backend] : backends_) all.push_back(backend);
+  return all;
+}
+
+void BackendRegistry::save(DomainState& state) const {
+  state.seed = seed_;
+  ForkSafeLock lock(mutex_);
+  for (const auto& [identity_hash, backend] : backends_) {
+    if (backend->cached.load() && backend->saw_all_mutations.load() && !backend->use.shared) {
+      state.identities.push_back({identity_hash, backend->term});
+    }
+  }
+}
+
+}  // namespace ragfs

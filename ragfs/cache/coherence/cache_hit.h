@@ -1,0 +1,30 @@
+// CacheHit: a cache entry together with its decoded envelope.
+//
+// Thread-safety: a value.
+#pragma once
+
+#include <string>
+#include <utility>
+
+#include "ragfs/bytes.h"
+#include "ragfs/cache/format/envelope.h"
+#include "ragfs/file_system.h"
+
+namespace ragfs {
+
+struct CacheHit {
+  Bytes object;  // owns the memory that `envelope` points into
+  DecodedEnvelope envelope;
+
+  Bytes payload() && { return std::move(object).slice(object.size() - envelope.payload.size()); }
+  FileMeta meta() const {
+    FileMeta meta;
+    meta.size = envelope.info.size;
+    meta.mode = envelope.info.mode;
+    meta.mtime_ns = envelope.info.mtime_ns;
+    meta.version = std::string(envelope.info.version);
+    return meta;
+  }
+};
+
+}  // namespace ragfs

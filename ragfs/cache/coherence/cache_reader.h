@@ -1,0 +1,113 @@
+// CacheReader: finds valid entries in the cache. Non-blocking, blocking and batch lookups all use validate_entry().
+//
+// Guarantee: a lookup that starts after a mutation returned never yields older data. An entry whose delete failed, or
+// that a slow fill stored after the delete, is rejected by its sequence number. Correctness therefore never depends on
+// a provider call succeeding. This class does not call backends.
+// Thread-safety: all methods may be called from any thread.
+#pragma once
+
+#include <atomic>
+#include <optional>
+#include <span>
+#include <vector>
+
+#include "ragfs/cache/cache_counters.h"
+#include "ragfs/cache/coherence/cache_hit.h"
+#include "ragfs/cache/coherence/cache_tiers.h"
+#include "ragfs/cache/coherence/coherence_config.h"
+#include "ragfs/cache/coherence/epoch_state.h"
+#include "ragfs/cache/coherence/validation.h"
+#include "ragfs/cache/negative_cache.h"
+
+namespace ragfs {
+
+class FillCoordinator;
+
+struct LookupKey {
+  const CachePath* at;
+  ObjectKind kind;
+};
+
+struct LookupResult {
+  std::optional<CacheHit> hit;
+  // An intact file entry of another epoch. It may be served once the backend confirms its version.
+  std::optional<CacheHit> old_epoch;
+  bool copied_to_near = false;  // set by lookup_many() only
+};
+
+// Whether lookup_many() copies the provider's entries to the near cache. With `prefetch`, the lookup does not count as
+// a use and the copies are the first to be evicted.
+enum class NearCopy : uint8_t { no, yes, prefetch };
+
+class CacheReader {
+ public:
+  CacheReader(const CoherenceConfig& config, const DomainClock& clock, const EpochState& epochs,
+              const MutationTable& table, CacheTiers& tiers, NegativeCache& negatives, FillCoordinator& fills,
+              CacheCounters& counters);
+
+  // Looks in the near cache, then in the provider. A provider error counts as a miss.
+  LookupResult lookup(const CachePath& at, ObjectKind kind, Deadline deadline);
+  // One result per key. Takes one round trip, or two if records of unrelated paths share a bucket with a key.
+  std::vector<LookupResult> lookup_many(std::span<const LookupKey> keys, Deadline deadline,
+                                        NearCopy near_copy = NearCopy::no);
+
+  // Looks only in this process's memory and never blocks. lookup() may still find what these miss.
+  std::optional<CacheHit> try_lookup(const CachePath& at, ObjectKind kind);
+  // The same without decoding the envelope. Sets `filled_at_ns` on a hit.
+  std::optional<Bytes> try_payload(const CachePath& at, ObjectKind kind, int64_t& filled_at_ns);
+  bool has_memory_tier() const { return tiers_.has_memory_tier(); }
+  // After a non-blocking lookup missed: true if lookup() would certainly miss too.
+  bool is_certain_miss(const CachePath& at, ObjectKind kind);
+
+  // True if the negative cache has a valid entry for `at`.
+  bool is_known_absent(const CachePath& at);
+
+ private:
+  enum class Tier : uint8_t { provider, near };
+  struct Query {
+    const CachePath& at;
+    ObjectKind kind;
+    const CacheKey& key;
+    Deadline deadline;
+    Tier tier;
+    bool prefetch = false;
+  };
+
+  // `get()` fetches the entry into `object` and `header`, and returns false if there is none.
+  template <typename Header, typename Get>
+  Validity find_valid(const CachePath& at, ObjectKind kind, uint64_t key_hash, bool in_memory, const Bytes& object,
+                      const Header& header, const Get& get);
+  template <typename Header, typename Get>
+  Validity find_by_records(const CachePath& at, ObjectKind kind, const Bytes& object, const Header& header,
+                           const Get& get);
+  template <typename Header, typename Get>
+  Validity get_and_validate(const CachePath& at, const Observation& records, const Header& header, const Get& get);
+  Observation observe(const CachePath& at, ObjectKind kind, bool exactly) const;
+  bool skip_unrelated_subtrees(const CachePath& at, uint64_t key_hash, std::atomic<uint64_t>& validated_at) const;
+
+  bool try_find(const CachePath& at, ObjectKind kind, Bytes& object, PeekedHeader& header);
+  LookupResult lookup_in_tier(const Query& query);
+  // One round trip for the keys with these indexes. Returns the indexes that need the exact records.
+  std::vector<size_t> lookup_round(std::span<const LookupKey> keys, std::span<const size_t> indexes, bool exactly,
+                                   bool prefetch, Deadline deadline, std::span<LookupResult> results);
+  // Moves the result of a get into `entry`. False if there is no intact entry of the queried path.
+  bool decode(const Query& query, GetResult fetched, CacheHit& entry);
+  LookupResult make_result(const Query& query, Validity validity, CacheHit&& entry);
+
+  bool is_in_memory(Tier tier) const { return tier == Tier::near || tiers_.provider().capabilities().zero_copy; }
+  bool should_verify_checksum(Tier tier) const;
+  void drop_damaged(const CacheKey& key, Tier tier, Deadline deadline);
+
+  const VerifyDram verify_dram_;
+  const bool revalidates_other_epochs_;
+  const DomainClock& clock_;
+  const EpochState& epochs_;
+  const MutationTable& table_;
+  CacheTiers& tiers_;
+  NearTier* const near_;  // of tiers_; may be nullptr
+  NegativeCache& negatives_;
+  FillCoordinator& fills_;
+  CacheCounters& counters_;
+};
+
+}  // namespace ragfs

@@ -1,0 +1,61 @@
+// CacheTiers: where entries are stored: the provider, the optional near cache in front of it, and the keys of both.
+//
+// It does not validate entries.
+// Thread-safety: all methods may be called from any thread.
+#pragma once
+
+#include <memory>
+#include <string>
+#include <string_view>
+
+#include "ragfs/cache/coherence/backend_domain.h"
+#include "ragfs/cache/format/key_space.h"
+#include "ragfs/cache/guarded_provider.h"
+#include "ragfs/cache/near_tier.h"
+
+namespace ragfs {
+
+class CacheTiers {
+ public:
+  // `near`: the memory of the near cache, or nullptr.
+  CacheTiers(std::string_view name_space, std::shared_ptr<CacheProvider> provider, const GuardConfig& guard,
+             std::shared_ptr<CacheProvider> near);
+
+  const KeySpace& keys() const { return keys_; }
+  GuardedProvider& provider() { return provider_; }
+  // nullptr if there is no near cache.
+  NearTier* near() const { return near_.get(); }
+
+  CacheKey key(const CachePath& at, ObjectKind kind) const {
+    return keys_.key(kind, at.backend->identity_hash, at.path);
+  }
+  // Equals key().hash() and is four times faster.
+  uint64_t key_hash(const CachePath& at, ObjectKind kind) const {
+    return keys_.key_hash(kind, at.backend->identity_hash, at.path);
+  }
+
+  // True if entries can be found in this process's memory, without blocking.
+  bool has_memory_tier() const { return near_ != nullptr || provider_.capabilities().by_hash; }
+  // True if that memory probably holds the entry, valid or not.
+  bool may_hold_in_memory(const CachePath& at, ObjectKind kind) const noexcept {
+    const uint64_t hash = key_hash(at, kind);
+    return near_ ? near_->may_hold(hash) : provider_.may_hold(hash);
+  }
+
+  // Stores an entry in the near cache, if there is one. The caller holds a fill registration or the mutation lock.
+  void put_near(const BackendDomain& backend, const CacheKey& key, const ValueParts& value, const PutOptions& options);
+  void clear_near();
+  // Deletes all entries of an account and returns their number. Errors: not_supported, timeout, the provider's.
+  Result<uint64_t> purge_account(std::string_view account, Deadline deadline);
+
+  // Both tiers reject all calls from detach() until attach(). detach() takes no lock, so a forked child may call it.
+  void detach() noexcept;
+  void attach(const std::string& incarnation);
+
+ private:
+  const KeySpace keys_;
+  GuardedProvider provider_;
+  const std::unique_ptr<NearTier> near_;
+};
+
+}  // namespace ragfs

@@ -1,0 +1,31 @@
+#include "ragfs/cache/coherence/coherence_config.h"
+
+#include <fmt/format.h>
+
+namespace ragfs {
+namespace {
+
+Result<void> in_range(std::string_view field, int64_t value, int64_t least, int64_t most) {
+  if (value >= least && value <= most) return {};
+  return fail(ErrorCode::config, fmt::format("{}: {} is not allowed; it must be {} to {}", field, value, least, most));
+}
+
+}  // namespace
+
+Result<void> CoherenceConfig::validate() const {
+  constexpr int64_t kDayMs = 86'400'000;
+  if (name_space.empty()) return fail(ErrorCode::config, "namespace: must not be empty");
+  if (auto ok = in_range("default_ttl_ms", default_ttl_ms, 0, 3650 * kDayMs); !ok) return ok;
+  if (auto ok = in_range("mutation_lock_timeout_ms", mutation_lock_timeout_ms, 1, kDayMs); !ok) return ok;
+  if (auto ok = in_range("retry_first_ms", retry_first_ms, 1, kDayMs); !ok) return ok;
+  if (auto ok = in_range("retry_most_ms", retry_most_ms, retry_first_ms, kDayMs); !ok) return ok;
+  if (auto ok = in_range("sweep_interval_ms", sweep_interval_ms, 0, kDayMs); !ok) return ok;
+  if (auto ok = in_range("max_direct_reads", static_cast<int64_t>(max_direct_reads), 1, 1 << 20); !ok) return ok;
+  if (auto ok = in_range("batch_width", static_cast<int64_t>(batch_width), 1, 256); !ok) return ok;
+  if (auto ok = in_range("inflight.leader_timeout_ms", inflight.leader_timeout_ms, 1, kDayMs); !ok) return ok;
+  if (auto ok = in_range("inflight.follower_timeout_ms", inflight.follower_timeout_ms, 1, kDayMs); !ok) return ok;
+  if (auto ok = prefetch.validate(); !ok) return ok;
+  return guard.validate();
+}
+
+}  // namespace ragfs

@@ -1,0 +1,44 @@
+// DomainClock: the time base of cache entries, for their age and expiry.
+//
+// Thread-safety: immutable after construction.
+#pragma once
+
+#include <cstdint>
+
+#include "ragfs/cache/coherence/rules.h"
+#include "ragfs/clock.h"
+
+namespace ragfs {
+
+class DomainClock {
+ public:
+  static constexpr int64_t kUnknownAge = INT64_MAX;
+
+  // `clock` must outlive this object. `ttl_ms`: the lifetime of entries; 0 = unlimited.
+  DomainClock(const Clock& clock, int64_t ttl_ms)
+      : clock_(clock), wall_offset_ns_(clock.wall_ns() - clock.monotonic_ns()), ttl_ms_(ttl_ms) {}
+
+  // Nanoseconds since 1970 that never decrease: the wall clock at construction plus monotonic time.
+  int64_t now_ns() const { return wall_offset_ns_ + clock_.monotonic_ns(); }
+  int64_t monotonic_ns() const { return clock_.monotonic_ns(); }
+  int64_t wall_offset_ns() const { return wall_offset_ns_; }
+  int64_t ttl_ms() const { return ttl_ms_; }
+
+  // kUnknownAge for a time in the future: the wall clock has stepped back since an earlier run stored the entry.
+  int64_t age_ns(int64_t filled_at_ns) const {
+    const int64_t now = now_ns();
+    const bool in_future = filled_at_ns > now + kClockStepSlackNs && rule_enabled(Rule::kFutureExpired);
+    return in_future ? kUnknownAge : now - filled_at_ns;
+  }
+  // 0 = never.
+  int64_t expiry_ns(int64_t filled_at_ns) const { return ttl_ms_ == 0 ? 0 : filled_at_ns + ttl_ms_ * kNsPerMs; }
+
+ private:
+  static constexpr int64_t kClockStepSlackNs = 1'000'000'000;
+
+  const Clock& clock_;
+  const int64_t wall_offset_ns_;
+  const int64_t ttl_ms_;
+};
+
+}  // namespace ragfs

@@ -1,0 +1,61 @@
+#include "ragfs/cache/mount_state.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+namespace ragfs {
+namespace {
+
+std::string_view identity_of(const CachedMountConfig& config, const FileSystem& backend) {
+  return config.identity.empty() ? std::string_view(backend.traits().identity) : config.identity;
+}
+
+int64_t limit_ns(int64_t ms) { return ms > 0 ? ms * kNsPerMs : INT64_MAX; }
+
+}  // namespace
+
+Result<void> CachedMountConfig::validate() const {
+  if (!PathView::is_normal(mount_path)) {
+    return fail(ErrorCode::config, fmt::format("mount path: '{}' is not a normalised absolute path", mount_path));
+  }
+  if (!PathView::is_normal(identity_prefix)) {
+    return fail(ErrorCode::config, fmt::format("identity prefix: '{}' is not a normalised path", identity_prefix));
+  }
+  if (revalidate_ms < 0) {
+    return fail(ErrorCode::config,
+                fmt::format("revalidate_ms: {} is not allowed; it must be at least 0", revalidate_ms));
+  }
+  return policy.validate();
+}
+
+MountState::MountState(FileSystem& backend, const CachedMountConfig& config, BackendRegistry& backends,
+                       const DomainClock& clock, bool tracks_hot_keys)
+    : backend_(backend),
+      clock_(clock),
+      identity_(backends.get(identity_of(config, backend), config.use)),
+      prefix_(config.identity_prefix == "/" ? "" : config.identity_prefix),
+      nested_root_(prefix_.empty() ? nullptr : identity_->nested.add(prefix_)),
+      cacheable_(!identity_of(config, backend).empty() && !backend.traits().case_insensitive),
+      tracks_hot_keys_(tracks_hot_keys && cacheable_),
+      revalidate_ns_(config.revalidate_ms * kNsPerMs),
+      max_age_ns_(std::min(limit_ns(config.revalidate_ms), limit_ns(clock.ttl_ms()))),
+      policy_(config.policy, PathView::from_normal(config.mount_path)),
+      filled_keys_(config.policy.write_admission == WriteAdmission::read_before ? std::make_unique<FilledKeys>()
+                                                                                : nullptr),
+      enabled_(config.enabled) {
+  if (config.enabled && cacheable_) identity_->cached.store(true);
+}
+
+std::optional<PathView> MountState::to_mount_path(const std::string& identity_path) const {
+  const PathView path = PathView::from_normal(identity_path);
+  if (prefix_.empty()) return path;
+  const PathView prefix = PathView::from_normal(prefix_);
+  return path.is_within(prefix) ? std::optional(path.relative_to(prefix)) : std::nullopt;
+}
+
+void MountState::add_hot_key(PathView path, ObjectKind kind, uint64_t reads) {
+  identity_->hot.note(MountPath(*this, path).at.path, kind, reads);
+}
+
+}  // namespace ragfs

@@ -1,0 +1,135 @@
+// MountState: the backend, cache settings and statistics of one cached mount. MountPath: a path of one call to it.
+//
+// Thread-safety: all methods of MountState may be called from any thread. A MountPath belongs to one call.
+#pragma once
+
+#include <atomic>
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "ragfs/base/latency_histogram.h"
+#include "ragfs/cache/cache_counters.h"
+#include "ragfs/cache/coherence/backend_registry.h"
+#include "ragfs/cache/coherence/domain_clock.h"
+#include "ragfs/cache/coherence/filled_keys.h"
+#include "ragfs/cache/policy.h"
+#include "ragfs/file_system.h"
+#include "ragfs/fs/exception_barrier.h"
+
+namespace ragfs {
+
+struct CachedMountConfig {
+  std::string mount_path = "/";       // policy prefixes are resolved against it
+  std::string identity;               // for keys and records; "" = the backend's own
+  std::string identity_prefix = "/";  // the backend's root within the identity, for nested mounts of one tree
+  bool enabled = true;
+  IdentityUse use;             // applies if this is the identity's first mount
+  int64_t revalidate_ms = 0;   // older entries are compared with the backend's version; 0 = never
+  bool cached_walks = true;    // tree and glob use cached listings instead of the backend's implementation
+  bool cached_grep = false;    // grep reads files through the cache and fills it
+  uint32_t verify_one_in = 0;  // compare one in this many file hits with the backend; 0 = none
+  CachePolicyConfig policy;
+  SlowCalls slow_calls;  // of the backend; paths are relative to the mount
+
+  // Errors: config, naming the field, its value and the allowed range.
+  Result<void> validate() const;
+};
+
+class MountState {
+ public:
+  // `config` must be valid. `backend` and `clock` must outlive this object.
+  MountState(FileSystem& backend, const CachedMountConfig& config, BackendRegistry& backends, const DomainClock& clock,
+             bool tracks_hot_keys);
+
+  FileSystem& backend() const { return backend_; }
+  const std::shared_ptr<BackendDomain>& identity() const { return identity_; }
+  const MountPolicy& policy() const { return policy_; }
+  bool is_shared() const { return identity_->use.shared; }
+  // False if the backend has no identity or ignores case.
+  bool is_cacheable() const { return cacheable_; }
+
+  void set_enabled(bool enabled) { enabled_.store(enabled); }
+  // Switched on, and no other mount shows the same files under another identity.
+  bool enabled() const {
+    return enabled_.load(std::memory_order_relaxed) && identity_->overlaps.load(std::memory_order_acquire) == 0;
+  }
+  // True once the root of a nested mount has been renamed or removed (nested_roots.h). Callers check it before a call
+  // and again after each step that the result depends on.
+  bool root_moved() const { return nested_root_ != nullptr && nested_root_->moved(); }
+  bool uses_cache() const { return enabled() && cacheable_ && !root_moved(); }
+  // True if `path` may be served and filled.
+  bool serves(PathView path) const { return uses_cache() && !policy_.bypasses(path); }
+  // A cheaper test for hits: it skips the names that are never stored.
+  bool may_hit(PathView path) const { return uses_cache() && !policy_.refuses_hit(path); }
+
+  bool revalidates() const { return revalidate_ns_ != 0; }
+  bool is_due_for_revalidation(int64_t filled_at_ns) const {
+    return revalidates() && clock_.age_ns(filled_at_ns) >= revalidate_ns_;
+  }
+  // How long an external edit may stay unnoticed; INT64_MAX = no limit.
+  int64_t max_age_ns() const { return max_age_ns_; }
+
+  // Converts a path of the identity; empty if it lies outside this mount. The result points into the argument.
+  std::optional<PathView> to_mount_path(const std::string& identity_path) const;
+
+  bool tracks_hot_keys() const { return tracks_hot_keys_; }
+  void track_read(PathView path, ObjectKind kind) {
+    const uint64_t reads = tracks_hot_keys_ ? identity_->hot.sample() : 0;
+    if (reads != 0) [[unlikely]]
+      add_hot_key(path, kind, reads);
+  }
+  // nullptr unless write admission depends on earlier reads.
+  FilledKeys* filled_keys() const { return filled_keys_.get(); }
+
+  CacheCounters& counters() { return counters_; }
+  const CacheCounters& counters() const { return counters_; }
+  // Of the backend calls for missed files and listings.
+  LatencyHistogram& read_latency() const { return read_latency_; }
+  LatencyHistogram& list_latency() const { return list_latency_; }
+
+ private:
+  friend class MountPath;
+  void add_hot_key(PathView path, ObjectKind kind, uint64_t reads);
+
+  FileSystem& backend_;
+  const DomainClock& clock_;
+  const std::shared_ptr<BackendDomain> identity_;
+  const std::string prefix_;                       // "" if the backend's root is the identity's root
+  const std::shared_ptr<NestedRoot> nested_root_;  // nullptr in that case
+  const bool cacheable_;
+  const bool tracks_hot_keys_;
+  const int64_t revalidate_ns_;
+  const int64_t max_age_ns_;
+  const MountPolicy policy_;
+  const std::unique_ptr<FilledKeys> filled_keys_;
+  std::atomic<bool> enabled_;
+  CacheCounters counters_;
+  mutable LatencyHistogram read_latency_;
+  mutable LatencyHistogram list_latency_;
+};
+
+// Borrows the caller's text, and allocates only for a nested mount.
+class MountPath {
+ public:
+  MountPath(const MountState& mount, PathView path_in)
+      : path(path_in),
+        prefixed_(add_prefix(mount.prefix_, path_in)),
+        at(*mount.identity_, prefixed_.empty() ? path_in : PathView::from_normal(prefixed_)) {}
+  MountPath(const MountPath&) = delete;
+  MountPath& operator=(const MountPath&) = delete;
+
+  const PathView path;  // for the backend
+
+ private:
+  static std::string add_prefix(const std::string& prefix, PathView path) {
+    if (prefix.empty()) return {};
+    return path.is_root() ? prefix : prefix + std::string(path.text());
+  }
+  const std::string prefixed_;
+
+ public:
+  const CachePath at;  // for keys, records and locks
+};
+
+}  // namespace ragfs

@@ -1,0 +1,40 @@
+// CacheWarmer: reports the most frequently read entries of one mount and loads them into the cache (`ragfs cache
+// warm`).
+//
+// Thread-safety: all methods may be called from any thread.
+#pragma once
+
+#include <cstdint>
+#include <span>
+#include <vector>
+
+#include "ragfs/cache/prefetch/hot_keys.h"
+#include "ragfs/cache/prefetch/warm_report.h"
+#include "ragfs/cache/read_executor.h"
+#include "ragfs/cache/read_path.h"
+
+namespace ragfs {
+
+class CacheWarmer {
+ public:
+  static constexpr size_t kMaxKeys = 4096;  // of one warm-up
+
+  CacheWarmer(MountState& mount, CacheReader& reader, FillCoordinator& fills, ReadPath& reads, ReadExecutor& executor)
+      : mount_(mount), reader_(reader), fills_(fills), reads_(reads), executor_(executor) {}
+
+  // The hot keys at and below `path`, hottest first. Paths are relative to the mount.
+  std::vector<HotKey> hot_keys(PathView path, size_t max_keys) const;
+  // Loads those that are not cached, and adds to `report`. Errors: timeout (the report is partial).
+  Result<void> warm(const Context& ctx, PathView path, WarmReport& report);
+
+ private:
+  void warm_batch(const Context& ctx, std::span<const HotKey> batch, WarmReport& report);
+
+  MountState& mount_;
+  CacheReader& reader_;
+  FillCoordinator& fills_;
+  ReadPath& reads_;
+  ReadExecutor& executor_;
+};
+
+}  // namespace ragfs

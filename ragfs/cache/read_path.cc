@@ -1,0 +1,260 @@
+#include "ragfs/cache/read_path.h"
+
+#include <string>
+#include <utility>
+
+#include "ragfs/cache/coherence/rules.h"
+#include "ragfs/cache/format/listing_codec.h"
+#include "ragfs/cache/prefetch/read_ahead.h"
+#include "ragfs/cache/verifier.h"
+
+namespace ragfs {
+namespace {
+
+// Both return the data, and store the metadata unless `meta` is nullptr.
+std::optional<Bytes> data_of_hit(std::optional<CacheHit> hit, FileMeta* meta) {
+  if (!hit) return std::nullopt;
+  if (meta != nullptr) *meta = hit->meta();
+  return std::move(*hit).payload();
+}
+
+Result<Bytes> data_of_file(Result<FileContent> content, FileMeta* meta) {
+  if (!content) return std::unexpected(std::move(content.error()));
+  if (meta != nullptr) *meta = std::move(content->meta);
+  return std::move(content->data);
+}
+
+}  // namespace
+
+// --- Files ---
+
+Result<Bytes> ReadPath::read(const Context& ctx, PathView path, uint64_t offset, uint64_t size, FileMeta* meta) {
+  const MountPath target(mount_, path);
+  const bool is_range = offset != 0 || size != 0;
+  std::optional<Bytes> data = ctx.bypass_cache || !mount_.may_hit(path) ? std::nullopt
+                              : meta == nullptr                         ? try_payload(target)
+                                                : data_of_hit(try_find(target, ObjectKind::file), meta);
+  if (!data && !mount_.serves(path)) return read_uncached(ctx, target, offset, size, meta);
+  if (ctx.bypass_cache) {
+    mount_.counters().add(CacheCounter::bypass);
+  } else {
+    if (!data) data = data_of_hit(find_file(ctx, target), meta);
+    if (data && verifier_.accepts_hit(ctx, path)) {
+      if (is_range) data = std::move(*data).slice(offset, size == 0 ? SIZE_MAX : size);
+      count_hit(path, *data, true);
+      return *std::move(data);
+    }
+    if (is_known_absent(target)) return fail(ErrorCode::not_found, std::string(path.text()));
+    count_miss(path, true);
+  }
+  return is_range ? mount_.backend().read(ctx, path, offset, size) : load_file(ctx, target, meta);
+}
+
+Result<FileContent> ReadPath::read_file(const Context& ctx, PathView path) {
+  FileMeta meta;
+  Result<Bytes> data = read(ctx, path, 0, 0, &meta);
+  if (!data) return std::unexpected(std::move(data.error()));
+  return FileContent{*std::move(data), std::move(meta)};
+}
+
+std::optional<Bytes> ReadPath::try_read(const Context& ctx, PathView path) {
+  if (ctx.bypass_cache || !mount_.may_hit(path)) return std::nullopt;
+  const MountPath target(mount_, path);
+  std::optional<Bytes> data = try_payload(target);
+  if (data && verifier_.defers_hit()) data.reset();
+  if (data) count_hit(path, *data, true);
+  return data;
+}
+
+// The policy may still allow the absence of an uncached path to be cached.
+Result<Bytes> ReadPath::read_uncached(const Context& ctx, const MountPath& target, uint64_t offset, uint64_t size,
+                                      FileMeta* meta) {
+  mount_.counters().add(CacheCounter::bypass);
+  const auto read_backend = [&] {
+    return meta == nullptr ? mount_.backend().read(ctx, target.path, offset, size)
+                           : data_of_file(mount_.backend().read_file(ctx, target.path), meta);
+  };
+  if (!mount_.policy().has_negative_only() || !mount_.uses_cache() || mount_.is_shared()) return read_backend();
+  const CacheDecision policy = mount_.policy().cache_policy(target.path, CacheOp::read, ctx);
+  if (policy.negative_ttl_ms == 0) return read_backend();
+  if (policy.may_hit && is_known_absent(target)) return fail(ErrorCode::not_found, std::string(target.path.text()));
+  return fills_.read_caching_absence(mount_, target, policy.negative_ttl_ms, read_backend);
+}
+
+Result<Bytes> ReadPath::load_file(const Context& ctx, const MountPath& target, FileMeta* meta) {
+  return data_of_file(fills_.read_file(ctx, mount_, target), meta);
+}
+
+// --- Lookups ---
+
+std::optional<Bytes> ReadPath::try_payload(const MountPath& target) {
+  int64_t filled_at_ns = 0;
+  std::optional<Bytes> payload = reader_.try_payload(target.at, ObjectKind::file, filled_at_ns);
+  if (payload && !may_serve(filled_at_ns)) payload.reset();
+  return payload;
+}
+
+std::optional<CacheHit> ReadPath::try_find(const MountPath& target, ObjectKind kind) {
+  std::optional<CacheHit> hit = reader_.try_lookup(target.at, kind);
+  if (hit && !may_serve(hit->envelope.info.filled_at_ns)) hit.reset();
+  return hit;
+}
+
+std::optional<CacheHit> ReadPath::find_file(const Context& ctx, const MountPath& target) {
+  if (reader_.is_certain_miss(target.at, ObjectKind::file)) return std::nullopt;
+  return find(ctx, target, ObjectKind::file);
+}
+
+std::optional<CacheHit> ReadPath::find(const Context& ctx, const MountPath& target, ObjectKind kind) {
+  return accept(ctx, target, reader_.lookup(target.at, kind, ctx.deadline));
+}
+
+bool ReadPath::needs_revalidation(const LookupResult& found) const {
+  return found.hit ? mount_.is_due_for_revalidation(found.hit->envelope.info.filled_at_ns)
+                   : found.old_epoch.has_value();
+}
+
+std::optional<CacheHit> ReadPath::accept(const Context& ctx, const MountPath& target, LookupResult found) {
+  if (mount_.root_moved()) return std::nullopt;
+  std::optional<CacheHit>& entry = found.hit ? found.hit : found.old_epoch;
+  if (needs_revalidation(found) && rule_enabled(Rule::kRevalidate)) {
+    const auto from_listing = [&] { return listed_version(ctx, target.path); };
+    if (!fills_.revalidate(ctx, mount_, target, *entry, from_listing)) return std::nullopt;
+  }
+  return std::move(entry);
+}
+
+// The hash of a file's version according to its parent's cached listing; 0 = unknown. A valid listing is current,
+// because every mutation of the file invalidates it.
+uint64_t ReadPath::listed_version(const Context& ctx, PathView path) {
+  // Fetching a listing from a remote provider may cost more than asking the backend for one version.
+  const bool is_cheap = mount_.backend().traits().listings_include_versions && reader_.has_memory_tier();
+  if (!is_cheap || path.is_root() || !mount_.serves(path.parent())) return 0;
+  const std::optional<CacheHit> listing = find(ctx, MountPath(mount_, path.parent()), ObjectKind::listing);
+  const CachedStat listed = listing ? stat_from_listing(path, *listing) : std::nullopt;
+  return listed && *listed && (*listed)->kind == FileKind::file ? (*listed)->version_hash : 0;
+}
+
+bool ReadPath::is_known_absent(const MountPath& target) {
+  if (!reader_.is_known_absent(target.at) || mount_.root_moved()) return false;
+  mount_.counters().add(CacheCounter::negative_hit);
+  return true;
+}
+
+void ReadPath::count_hit(PathView path, const Bytes& payload, bool triggers_read_ahead) {
+  mount_.counters().add(CacheCounter::file_hit);
+  mount_.counters().add(CacheCounter::bytes_from_cache, payload.size());
+  mount_.track_read(path, ObjectKind::file);
+  if (read_ahead_ != nullptr) [[unlikely]]
+    read_ahead_->on_hit(path, payload, triggers_read_ahead);
+}
+
+void ReadPath::count_miss(PathView path, bool triggers_read_ahead) {
+  mount_.counters().add(CacheCounter::file_miss);
+  if (read_ahead_ != nullptr) [[unlikely]]
+    read_ahead_->on_miss(path, triggers_read_ahead);
+  mount_.track_read(path, ObjectKind::file);
+}
+
+// --- Listings ---
+
+Result<std::vector<FileInfo>> ReadPath::read_dir(const Context& ctx, PathView path, bool triggers_read_ahead) {
+  if (!mount_.serves(path)) {
+    mount_.counters().add(CacheCounter::bypass);
+    Result<std::vector<FileInfo>> entries = mount_.backend().read_dir(ctx, path);
+    if (entries) std::erase_if(*entries, [](const FileInfo& entry) { return is_internal_lock_name(entry.name); });
+    return entries;
+  }
+  Result<SharedListing> listing = list(ctx, path);
+  if (!listing) return std::unexpected(std::move(listing.error()));
+  if (read_ahead_ != nullptr && triggers_read_ahead && !ctx.bypass_cache) read_ahead_->on_listing(path, *listing);
+  return **listing;
+}
+
+Result<SharedListing> ReadPath::list(const Context& ctx, PathView path) {
+  const MountPath target(mount_, path);
+  if (ctx.bypass_cache) {
+    mount_.counters().add(CacheCounter::bypass);
+    return fills_.read_dir(ctx, mount_, target);
+  }
+  mount_.track_read(path, ObjectKind::listing);
+  if (const std::optional<CacheHit> hit = find(ctx, target, ObjectKind::listing)) {
+    if (const auto view = ListingView::parse(hit->envelope.payload, false)) {
+      count_listing_hit(path);
+      return std::make_shared<const std::vector<FileInfo>>(view->entries());
+    }
+  }
+  return load_listing(ctx, target);
+}
+
+Result<SharedListing> ReadPath::load_listing(const Context& ctx, const MountPath& target) {
+  mount_.counters().add(CacheCounter::directory_miss);
+  if (read_ahead_ != nullptr) read_ahead_->on_listing_miss(target.path);
+  return fills_.read_dir(ctx, mount_, target);
+}
+
+void ReadPath::count_listing_hit(PathView path) {
+  mount_.counters().add(CacheCounter::directory_hit);
+  if (read_ahead_ != nullptr) read_ahead_->on_listing_hit(path);
+}
+
+// --- Stat ---
+
+FileInfo ReadPath::stat_from_file(PathView path, const CacheHit& file) {
+  const EnvelopeInfo& info = file.envelope.info;
+  return FileInfo{.name = std::string(path.name()),
+                  .size = info.size,
+                  .mode = info.mode,
+                  .mtime_ns = info.mtime_ns,
+                  .kind = FileKind::file};
+}
+
+CachedStat ReadPath::stat_from_listing(PathView path, const CacheHit& parent_listing) const {
+  const std::optional<ListingView> view = ListingView::parse(parent_listing.envelope.payload, false);
+  if (!view) return std::nullopt;
+  if (std::optional<FileInfo> entry = view->find(path.name())) {
+    // A listing describes a symlink itself, whereas stat() follows it.
+    if (entry->kind == FileKind::other && rule_enabled(Rule::kStatPlainEntries)) return std::nullopt;
+    return CachedStat(std::in_place, *std::move(entry));
+  }
+  if (!mount_.backend().traits().listings_prove_absence || view->size() == 0) return std::nullopt;
+  return CachedStat(std::in_place, fail(ErrorCode::not_found, std::string(path.text())));
+}
+
+template <typename Find>
+CachedStat ReadPath::stat_with(const Context& ctx, PathView path, const Find& find_entry) {
+  if (path.is_root() || ctx.bypass_cache || !mount_.serves(path)) return std::nullopt;
+  if (const std::optional<CacheHit> file = find_entry(MountPath(mount_, path), ObjectKind::file)) {
+    return CachedStat(std::in_place, stat_from_file(path, *file));
+  }
+  if (!mount_.serves(path.parent())) return std::nullopt;
+  const std::optional<CacheHit> listing = find_entry(MountPath(mount_, path.parent()), ObjectKind::listing);
+  return listing ? stat_from_listing(path, *listing) : std::nullopt;
+}
+
+CachedStat ReadPath::stat_from_cache(const Context& ctx, PathView path) {
+  return stat_with(ctx, path, [&](const MountPath& target, ObjectKind kind) { return find(ctx, target, kind); });
+}
+
+std::optional<FileInfo> ReadPath::try_stat(const Context& ctx, PathView path) {
+  CachedStat cached =
+      stat_with(ctx, path, [&](const MountPath& target, ObjectKind kind) { return try_find(target, kind); });
+  if (!cached || !*cached) return std::nullopt;
+  mount_.counters().add(CacheCounter::stat_hit);
+  return **std::move(cached);
+}
+
+Result<FileInfo> ReadPath::stat(const Context& ctx, PathView path) {
+  CachedStat cached = stat_from_cache(ctx, path);
+  mount_.counters().add(cached ? CacheCounter::stat_hit : CacheCounter::stat_miss);
+  return cached ? *std::move(cached) : mount_.backend().stat(ctx, path);
+}
+
+Result<bool> ReadPath::exists(const Context& ctx, PathView path) {
+  const CachedStat cached = stat_from_cache(ctx, path);
+  mount_.counters().add(cached ? CacheCounter::stat_hit : CacheCounter::stat_miss);
+  if (!cached) return mount_.backend().exists(ctx, path);
+  return cached->has_value();
+}
+
+}  // namespace ragfs

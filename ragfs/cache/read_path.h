@@ -1,0 +1,87 @@
+// ReadPath: reads, listings and stats of single paths in one cached mount.
+//
+// A read tries this process's memory, then the provider, then the negative cache, and finally the backend through the
+// FillCoordinator. This class applies the mount's policy and revalidation, and counts hits and misses.
+// Thread-safety: all methods may be called from any thread.
+#pragma once
+
+#include <optional>
+#include <vector>
+
+#include "ragfs/cache/coherence/cache_reader.h"
+#include "ragfs/cache/coherence/fill_coordinator.h"
+#include "ragfs/cache/mount_state.h"
+
+namespace ragfs {
+
+class ReadAhead;
+class Verifier;
+
+// A stat result from the cache: the file's information or not_found. Empty if the backend must be asked.
+using CachedStat = std::optional<Result<FileInfo>>;
+
+class ReadPath {
+ public:
+  // `read_ahead` may be nullptr.
+  ReadPath(MountState& mount, CacheReader& reader, FillCoordinator& fills, Verifier& verifier, ReadAhead* read_ahead)
+      : mount_(mount), reader_(reader), fills_(fills), verifier_(verifier), read_ahead_(read_ahead) {}
+
+  // As in FileSystem.
+  Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
+    return read(ctx, path, offset, size, nullptr);
+  }
+  Result<FileContent> read_file(const Context& ctx, PathView path);
+  std::optional<Bytes> try_read(const Context& ctx, PathView path);
+  Result<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path, bool triggers_read_ahead);
+  Result<FileInfo> stat(const Context& ctx, PathView path);
+  std::optional<FileInfo> try_stat(const Context& ctx, PathView path);
+  Result<bool> exists(const Context& ctx, PathView path);
+
+  // The remaining methods are the steps of those calls, for batches, walks and warm-up.
+
+  // Non-blocking lookups. They miss if the entry needs revalidation.
+  std::optional<Bytes> try_payload(const MountPath& target);
+  std::optional<CacheHit> try_find(const MountPath& target, ObjectKind kind);
+  // The blocking lookup of a file, after a non-blocking one has missed.
+  std::optional<CacheHit> find_file(const Context& ctx, const MountPath& target);
+  bool needs_revalidation(const LookupResult& found) const;
+  // Returns the entry if it may be served, after revalidating it if necessary.
+  std::optional<CacheHit> accept(const Context& ctx, const MountPath& target, LookupResult found);
+  // Counts a hit of the negative cache if it returns true.
+  bool is_known_absent(const MountPath& target);
+  // Reads the backend after a miss, and fills the cache.
+  Result<Bytes> load_file(const Context& ctx, const MountPath& target, FileMeta* meta = nullptr);
+  // The same for a listing; also counts the miss.
+  Result<SharedListing> load_listing(const Context& ctx, const MountPath& target);
+
+  CachedStat stat_from_cache(const Context& ctx, PathView path);
+  static FileInfo stat_from_file(PathView path, const CacheHit& file);
+  CachedStat stat_from_listing(PathView path, const CacheHit& parent_listing) const;
+
+  // Batches and walks do not trigger read-ahead.
+  void count_hit(PathView path, const Bytes& payload, bool triggers_read_ahead);
+  void count_miss(PathView path, bool triggers_read_ahead);
+  void count_listing_hit(PathView path);
+
+ private:
+  // If `meta` is given, reads the whole file and sets `*meta` on success.
+  Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size, FileMeta* meta);
+  Result<Bytes> read_uncached(const Context& ctx, const MountPath& target, uint64_t offset, uint64_t size,
+                              FileMeta* meta);
+  Result<SharedListing> list(const Context& ctx, PathView path);
+  std::optional<CacheHit> find(const Context& ctx, const MountPath& target, ObjectKind kind);
+  bool may_serve(int64_t filled_at_ns) const {
+    return !mount_.root_moved() && !mount_.is_due_for_revalidation(filled_at_ns);
+  }
+  uint64_t listed_version(const Context& ctx, PathView path);
+  template <typename Find>
+  CachedStat stat_with(const Context& ctx, PathView path, const Find& find_entry);
+
+  MountState& mount_;
+  CacheReader& reader_;
+  FillCoordinator& fills_;
+  Verifier& verifier_;
+  ReadAhead* const read_ahead_;
+};
+
+}  // namespace ragfs

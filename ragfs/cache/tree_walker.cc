@@ -1,0 +1,293 @@
+#include "ragfs/cache/tree_walker.h"
+
+#include <map>
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "ragfs/cache/format/listing_codec.h"
+#include "ragfs/fs/glob.h"
+#include "ragfs/fs/grep.h"
+#include "ragfs/fs/names.h"
+#include "ragfs/fs/search_ahead.h"
+#include "ragfs/fs/walk.h"
+
+namespace ragfs {
+namespace {
+
+// All listings of a tree, pinned in this process's memory and still packed. Never blocks.
+class PinnedTree {
+ public:
+  PinnedTree(MountState& mount, ReadPath& reads, const TreeOptions& options)
+      : mount_(mount), reads_(reads), options_(options) {}
+
+  // False if a listing is not in memory or needs revalidation.
+  bool pin(PathView root) {
+    std::vector<Level> levels;
+    if (!enter(levels, Path(root))) return false;
+    while (!levels.empty()) {
+      Level& level = levels.back();
+      const Listing& listing = listings_[level.listing];
+      // Directories are sorted first.
+      const PackedEntry entry =
+          level.next < listing.view.size() ? listing.view.packed_entry(level.next) : PackedEntry();
+      if (entry.kind != FileKind::directory) {
+        levels.pop_back();
+        continue;
+      }
+      ++level.next;
+      if (!descends_into(entry, levels.size())) continue;
+      Result<Path> child = Path::join(listing.dir, entry.name);
+      if (!child || !enter(levels, *std::move(child))) return false;
+    }
+    return true;
+  }
+
+  void count_hits() const {
+    for (const Listing& listing : listings_) {
+      mount_.track_read(listing.dir, ObjectKind::listing);
+      reads_.count_listing_hit(listing.dir);
+    }
+  }
+
+  // Visits the directories in the same order as pin(), so the next directory has the next listing.
+  void emit(const TreeSink& sink) const {
+    uint64_t remaining = options_.node_limit.value_or(UINT64_MAX);
+    size_t entered = 1;
+    for (std::vector<Level> levels = {Level()}; !levels.empty();) {
+      Level& level = levels.back();
+      const Listing& listing = listings_[level.listing];
+      if (level.next == listing.view.size()) {
+        levels.pop_back();
+        continue;
+      }
+      const PackedEntry entry = listing.view.packed_entry(level.next++);
+      const bool is_dir = entry.kind == FileKind::directory;
+      if (is_internal_name(entry.name) || (!is_dir && !options_.show_hidden && is_hidden_name(entry.name))) continue;
+      const TreeNode node{listing.dir.text(), entry.name, entry.size, entry.mode, entry.mtime_ns, entry.kind};
+      if (!sink(node) || --remaining == 0) return;
+      if (descends_into(entry, levels.size())) levels.push_back({entered++, 0});
+    }
+  }
+
+ private:
+  static constexpr size_t kMaxListings = 4096;  // bounds the time, because the caller may hold a lock
+
+  struct Listing {
+    Path dir;
+    Bytes object;  // owns the memory of `view`
+    ListingView view;
+  };
+  // The position in one directory between the root and the current entry.
+  struct Level {
+    size_t listing = 0;
+    size_t next = 0;
+  };
+
+  bool descends_into(const PackedEntry& entry, uint64_t depth) const {
+    return entry.kind == FileKind::directory && !is_internal_name(entry.name) &&
+           (!options_.level_limit || depth < *options_.level_limit);
+  }
+
+  bool enter(std::vector<Level>& levels, Path dir) {
+    if (listings_.size() == kMaxListings || !mount_.serves(dir)) return false;
+    std::optional<CacheHit> hit = reads_.try_find(MountPath(mount_, dir), ObjectKind::listing);
+    if (!hit) return false;
+    const std::optional<ListingView> view = ListingView::parse(hit->envelope.payload, false);
+    if (!view) return false;
+    levels.push_back({listings_.size(), 0});
+    listings_.push_back({std::move(dir), std::move(hit->object), *view});
+    return true;
+  }
+
+  MountState& mount_;
+  ReadPath& reads_;
+  const TreeOptions& options_;
+  std::vector<Listing> listings_;  // in depth-first order
+};
+
+}  // namespace
+
+// Supplies the listings of one walk. For a remote backend it fetches sibling directories together.
+class TreeWalker::ListingSource {
+ public:
+  // `keeps_listings`: the walk will ask for the same directories twice.
+  ListingSource(TreeWalker& walker, const Context& ctx, bool keeps_listings = false)
+      : walker_(walker), ctx_(ctx), keeps_listings_(keeps_listings) {}
+
+  DirectorySource source() {
+    if (!walker_.mount_.backend().traits().recursive_listing)
+      return {[this](PathView dir) { return list_one(dir); }, {}};
+    return {[this](PathView dir) { return list(dir); },
+            [this](std::span<const Path> dirs) { groups_.push_back({{dirs.begin(), dirs.end()}, false}); }};
+  }
+  void forget_upcoming() { groups_.clear(); }
+
+ private:
+  // Sibling directories that the walk will enter.
+  struct Group {
+    std::vector<Path> dirs;
+    bool fetched = false;
+  };
+
+  Result<std::vector<FileInfo>> list_one(PathView dir) { return walker_.reads_.read_dir(ctx_, dir, false); }
+
+  Result<std::vector<FileInfo>> list(PathView dir) {
+    while (!groups_.empty() && groups_.back().dirs.front().view().parent() != dir.parent()) groups_.pop_back();
+    auto found = fetched_.find(dir.text());
+    if (found == fetched_.end() && !groups_.empty() && !groups_.back().fetched) {
+      groups_.back().fetched = true;
+      fetch(groups_.back());
+      found = fetched_.find(dir.text());
+    }
+    if (found == fetched_.end()) {
+      Result<std::vector<FileInfo>> entries = list_one(dir);
+      if (entries && keeps_listings_) fetched_.emplace(dir.text(), *entries);
+      return entries;
+    }
+    if (keeps_listings_) return found->second;
+    return std::move(fetched_.extract(found).mapped());
+  }
+
+  // The uncached directories cost at most twice as many backend requests as listing them one by one.
+  void fetch(const Group& group) {
+    std::vector<PathView> wanted;
+    for (const Path& dir : group.dirs) {
+      if (!fetched_.contains(dir.text())) wanted.push_back(dir);
+    }
+    std::vector<std::optional<std::vector<FileInfo>>> cached = walker_.batches_.cached_listings(ctx_, wanted);
+    std::vector<PathView> missing;
+    for (size_t i = 0; i < wanted.size(); ++i) {
+      if (cached[i]) {
+        fetched_.emplace(wanted[i].text(), *std::move(cached[i]));
+      } else {
+        missing.push_back(wanted[i]);
+      }
+    }
+    if (missing.size() == 1) fetch_below(missing.front(), 1);
+    // Listing everything below the parent pays off only if at least half of the group is missing.
+    if (missing.size() > 1 && missing.size() * 2 >= group.dirs.size()) {
+      fetch_below(missing.front().parent(), missing.size());
+    }
+  }
+
+  // Ignores errors: list_one() reports them.
+  void fetch_below(PathView dir, size_t max_requests) {
+    for (DirectoryListing& listing : walker_.fills_.read_dirs_below(ctx_, walker_.mount_, dir, max_requests)) {
+      fetched_.try_emplace(listing.path.text(), std::move(listing.entries));
+    }
+  }
+
+  TreeWalker& walker_;
+  const Context& ctx_;
+  const bool keeps_listings_;
+  std::vector<Group> groups_;  // one per level above the current directory
+  std::map<std::string, std::vector<FileInfo>, std::less<>> fetched_;
+};
+
+TreeWalker::TreeWalker(MountState& mount, ReadPath& reads, BatchReader& batches, FillCoordinator& fills,
+                       const CachedMountConfig& config, bool has_memory_tier)
+    : mount_(mount),
+      reads_(reads),
+      batches_(batches),
+      fills_(fills),
+      cached_walks_(config.cached_walks),
+      cached_grep_(config.cached_grep),
+      has_memory_tier_(has_memory_tier) {}
+
+Result<std::vector<TreeEntry>> TreeWalker::tree(const Context& ctx, PathView path, const TreeOptions& options) {
+  if (!cached_walks_) return mount_.backend().tree(ctx, path, options);
+  return walk_tree(ctx, path, options, ListingSource(*this, ctx).source());
+}
+
+bool TreeWalker::try_tree(const Context& ctx, PathView path, const TreeOptions& options, const TreeSink& sink) {
+  const bool is_empty = options.node_limit == uint64_t{0} || options.level_limit == uint64_t{0};
+  if (!cached_walks_ || ctx.bypass_cache || is_empty) return false;
+  PinnedTree tree(mount_, reads_, options);
+  if (!tree.pin(path)) return false;
+  tree.count_hits();
+  tree.emit(sink);
+  return true;
+}
+
+Result<GlobPage> TreeWalker::glob(const Context& ctx, PathView path, std::string_view pattern,
+                                  const GlobOptions& options) {
+  // Without the cache the backend's glob is faster, because it needs only names.
+  if (!cached_walks_ || !mount_.enabled()) return mount_.backend().glob(ctx, path, pattern, options);
+  return walk_glob(ctx, path, pattern, options, ListingSource(*this, ctx).source());
+}
+
+Result<void> TreeWalker::grep(const Context& ctx, FileSystem& cached, PathView path, const GrepOptions& options,
+                              const GrepSink& sink) {
+  if (!cached_grep_) return grep_without_filling(ctx, path, options, sink);
+  const FileSystemTraits& traits = mount_.backend().traits();
+  ListingSource listings(*this, ctx, true);
+  // For a remote backend, the first read below `path` determines all files of the search, to read them in batches.
+  const bool reads_in_batches = traits.recursive_listing && !traits.ripgrep_semantics;
+  std::optional<SearchAhead> batched;
+  bool planned = false;
+  GrepSource source;
+  source.directories = listings.source();
+  source.stat = [&](PathView file) { return reads_.stat(ctx, file); };
+  source.read = [&](PathView file, uint64_t offset, uint64_t size) -> Result<Bytes> {
+    if (reads_in_batches && !planned && file != path) {
+      planned = true;
+      Result<std::vector<SearchedFile>> files = files_to_search(ctx, path, options, listings.source());
+      if (!files) return std::unexpected(std::move(files.error()));
+      listings.forget_upcoming();
+      batched.emplace(cached, ctx, *std::move(files), mount_.policy().config().max_file_size_bytes);
+    }
+    if (batched) {
+      if (std::optional<Result<Bytes>> part = batched->read(file, offset, size)) return *std::move(part);
+    }
+    return read_for_grep(ctx, file, offset, size);
+  };
+  const GrepStyle style = traits.ripgrep_semantics ? GrepStyle::local() : GrepStyle::everything();
+  return walk_grep(ctx, path, options, style, source, sink);
+}
+
+// For a local directory our walk costs as much as the backend's, and it saves reading the files that are in memory.
+Result<void> TreeWalker::grep_without_filling(const Context& ctx, PathView path, const GrepOptions& options,
+                                              const GrepSink& sink) {
+  FileSystem& backend = mount_.backend();
+  const bool saves_reads = cached_walks_ && backend.traits().ripgrep_semantics && has_memory_tier_ && !ctx.bypass_cache;
+  if (!saves_reads || !mount_.enabled()) return backend.grep(ctx, path, options, sink);
+  ListingSource listings(*this, ctx);
+  GrepSource source;
+  source.directories = listings.source();
+  source.stat = [&](PathView file) { return reads_.stat(ctx, file); };
+  source.read = [&](PathView file, uint64_t offset, uint64_t size) -> Result<Bytes> {
+    std::optional<Bytes> payload;
+    if (mount_.serves(file)) payload = reads_.try_payload(MountPath(mount_, file));
+    if (!payload) {
+      mount_.counters().add(CacheCounter::bypass);
+      return backend.read(ctx, file, offset, size);
+    }
+    reads_.count_hit(file, *payload, false);
+    return std::move(*payload).slice(offset, size == 0 ? SIZE_MAX : size);
+  };
+  return walk_grep(ctx, path, options, GrepStyle::local(), source, sink);
+}
+
+Result<Bytes> TreeWalker::read_for_grep(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
+  // The size usually comes from the cached listing that led to this file.
+  const CachedStat info = offset == 0 ? reads_.stat_from_cache(ctx, path) : std::nullopt;
+  const bool is_small_file =
+      info && *info && (*info)->kind == FileKind::file && (*info)->size <= mount_.policy().config().max_file_size_bytes;
+  if (!is_small_file) return reads_.read(ctx, path, offset, size);
+  const MountPath target(mount_, path);
+  std::optional<Bytes> payload = reads_.try_payload(target);
+  if (!payload) {
+    if (std::optional<CacheHit> hit = reads_.find_file(ctx, target)) payload = std::move(*hit).payload();
+  }
+  if (payload) {
+    reads_.count_hit(path, *payload, false);
+    return std::move(*payload).slice(0, size);
+  }
+  reads_.count_miss(path, false);
+  Result<Bytes> data = reads_.load_file(ctx, target);
+  if (!data) return data;
+  return std::move(*data).slice(0, size);
+}
+
+}  // namespace ragfs

@@ -1,0 +1,47 @@
+// TreeWalker: tree, glob and grep over the cached listings and files of one mount.
+//
+// It uses the same walk functions as the backends (ragfs/fs/walk.h), so the results are identical. For a remote backend
+// it fetches the missing listings and files in batches.
+// Thread-safety: all methods may be called from any thread.
+#pragma once
+
+#include <string_view>
+#include <vector>
+
+#include "ragfs/cache/batch_reader.h"
+#include "ragfs/cache/read_path.h"
+
+namespace ragfs {
+
+class TreeWalker {
+ public:
+  // `has_memory_tier`: see CacheTiers.
+  TreeWalker(MountState& mount, ReadPath& reads, BatchReader& batches, FillCoordinator& fills,
+             const CachedMountConfig& config, bool has_memory_tier);
+
+  // As in FileSystem.
+  Result<std::vector<TreeEntry>> tree(const Context& ctx, PathView path, const TreeOptions& options);
+  bool try_tree(const Context& ctx, PathView path, const TreeOptions& options, const TreeSink& sink);
+  Result<GlobPage> glob(const Context& ctx, PathView path, std::string_view pattern, const GlobOptions& options);
+  // `cached`: this mount as a FileSystem, for reading files in batches.
+  Result<void> grep(const Context& ctx, FileSystem& cached, PathView path, const GrepOptions& options,
+                    const GrepSink& sink);
+
+ private:
+  class ListingSource;
+
+  Result<void> grep_without_filling(const Context& ctx, PathView path, const GrepOptions& options,
+                                    const GrepSink& sink);
+  // Fills the cache with the whole file if it is small enough; otherwise reads only the range.
+  Result<Bytes> read_for_grep(const Context& ctx, PathView path, uint64_t offset, uint64_t size);
+
+  MountState& mount_;
+  ReadPath& reads_;
+  BatchReader& batches_;
+  FillCoordinator& fills_;
+  const bool cached_walks_;
+  const bool cached_grep_;
+  const bool has_memory_tier_;
+};
+
+}  // namespace ragfs

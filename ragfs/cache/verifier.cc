@@ -1,0 +1,96 @@
+#include "ragfs/cache/verifier.h"
+
+#include <deque>
+#include <utility>
+
+#include "ragfs/cache/coherence/fill_coordinator.h"
+#include "ragfs/cache/format/listing_codec.h"
+#include "ragfs/cache/write_path.h"
+
+namespace ragfs {
+
+Result<std::string> Verifier::read_backend(const Context& ctx, PathView path, ObjectKind kind) {
+  if (kind == ObjectKind::file) {
+    const Result<Bytes> content = mount_.backend().read(ctx, path, 0, 0);
+    if (!content) return std::unexpected(content.error());
+    return content->str();
+  }
+  Result<std::vector<FileInfo>> entries = mount_.backend().read_dir(ctx, path);
+  if (!entries) return std::unexpected(entries.error());
+  normalize_listing(*entries);
+  return pack_listing(*entries);
+}
+
+// A difference counts only if the same entry is valid before and after the backend read. Otherwise a concurrent
+// mutation may explain it.
+bool Verifier::verify_entry(const Context& ctx, PathView path, ObjectKind kind, VerifyReport& report) {
+  const MountPath target(mount_, path);
+  const std::optional<CacheHit> before = reader_.lookup(target.at, kind, ctx.deadline).hit;
+  if (!before) return true;
+  ++report.objects;
+  const Result<std::string> expected = read_backend(ctx, path, kind);
+  if (!expected) ++report.unreadable;
+  if (!expected || before->envelope.payload == *expected) return true;
+  const std::optional<CacheHit> after = reader_.lookup(target.at, kind, ctx.deadline).hit;
+  if (!after || after->envelope.info.stamp != before->envelope.info.stamp) return true;
+  ++report.wrong;
+  if (report.wrong_paths.size() < VerifyReport::kMaxPaths) report.wrong_paths.emplace_back(path.text());
+  return false;
+}
+
+bool Verifier::is_sample_due() const {
+  thread_local uint32_t hits = 0;
+  return ++hits % sample_one_in_ == 0;
+}
+
+bool Verifier::defer_sample() {
+  if (!is_sample_due()) return false;
+  sample_deferred_.store(true);
+  return true;
+}
+
+bool Verifier::sample_hit(const Context& ctx, PathView path) {
+  if (!sample_deferred_.exchange(false) && !is_sample_due()) return true;
+  mount_.counters().add(CacheCounter::verify_sampled);
+  VerifyReport report;
+  if (verify_entry(ctx, path, ObjectKind::file, report)) return true;
+  mount_.counters().add(CacheCounter::verify_wrong);
+  (void)writes_.invalidate(ctx, path);  // after a failure, a later sample finds the entry again
+  return false;
+}
+
+Result<void> Verifier::verify(const Context& ctx, PathView path, VerifyReport& report) {
+  if (!mount_.serves(path)) return {};
+  const Result<FileInfo> top =
+      path.is_root() ? Result<FileInfo>(FileInfo{.kind = FileKind::directory}) : mount_.backend().stat(ctx, path);
+  if (!top) return std::unexpected(top.error());
+  if (!top->is_dir()) {
+    ++report.looked_at;
+    return verify_entry(ctx, path, ObjectKind::file, report) ? Result<void>{} : writes_.invalidate(ctx, path);
+  }
+  std::deque<Path> directories{Path(path)};
+  while (!directories.empty()) {
+    if (ctx.deadline.expired()) return fail(ErrorCode::timeout, directories.front().text());
+    const Path directory = std::move(directories.front());
+    directories.pop_front();
+    bool matches = verify_entry(ctx, directory, ObjectKind::listing, report);
+    // verify_entry() has already counted an unreadable directory.
+    for (const FileInfo& entry : mount_.backend().read_dir(ctx, directory).value_or(std::vector<FileInfo>())) {
+      Result<Path> child = Path::join(directory, entry.name);
+      if (!child || !mount_.serves(*child)) continue;
+      ++report.looked_at;
+      if (!entry.is_dir()) {
+        matches = verify_entry(ctx, *child, ObjectKind::file, report) && matches;
+      } else if (directories.size() < VerifyReport::kMaxDirectories) {
+        directories.push_back(*std::move(child));
+      } else {
+        ++report.left_out;
+      }
+    }
+    if (matches) continue;
+    if (Result<void> invalidated = writes_.invalidate(ctx, directory); !invalidated) return invalidated;
+  }
+  return {};
+}
+
+}  // namespace ragfs

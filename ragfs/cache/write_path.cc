@@ -1,0 +1,448 @@
+#include "ragfs/cache/write_path.h"
+
+#include <algorithm>
+#include <concepts>
+#include <iterator>
+#include <map>
+#include <type_traits>
+#include <utility>
+
+#include "ragfs/base/pause_point.h"
+#include "ragfs/cache/prefetch/read_ahead.h"
+
+namespace ragfs {
+namespace {
+
+using BatchResults = std::vector<Result<WriteResult>>;
+
+// These two let Write::run() treat a single result as a batch of one.
+template <typename R>
+auto as_batch(R& result) {
+  if constexpr (std::same_as<R, BatchResults>) {
+    return std::span<Result<WriteResult>>(result);
+  } else {
+    return std::span<R>(&result, 1);
+  }
+}
+
+template <typename R>
+R fail_all([[maybe_unused]] size_t count, const Error& error) {
+  if constexpr (std::same_as<R, BatchResults>) {
+    return BatchResults(count, Result<WriteResult>(std::unexpected(error)));
+  } else {
+    return std::unexpected(error);
+  }
+}
+
+// True if the backend may still apply the operation after the call has returned.
+template <typename R>
+bool may_land_late(const R& result) {
+  if (flags_of(result).outcome_unknown) return true;
+  return !result.has_value() &&
+         (result.error().code == ErrorCode::timeout || result.error().code == ErrorCode::network);
+}
+
+// True for the errors after which a rename or removal has certainly not happened.
+bool had_no_effect(const Result<void>& result) {
+  if (result) return false;
+  switch (result.error().code) {
+    case ErrorCode::not_found:
+    case ErrorCode::already_exists:
+    case ErrorCode::not_a_directory:
+    case ErrorCode::is_a_directory:
+    case ErrorCode::directory_not_empty:
+    case ErrorCode::permission_denied: return true;
+    default: return false;
+  }
+}
+
+}  // namespace
+
+// One write, of one path or of a batch. The constructor performs step 1 and run() the others.
+class WritePath::Write {
+ public:
+  // Step 1: take the locks. A child of fork() caches nothing and needs none.
+  Write(WritePath& writes, const Context& ctx, MutationPlan plan) : writes_(writes), ctx_(ctx) {
+    if (writes_.epochs_.in_child()) return;
+    if (writes_.mount_.root_moved()) {
+      lock_whole_backend();
+    } else {
+      lock(std::move(plan));
+    }
+  }
+
+  // For invalidations that can only be determined under the lock. nullptr if none are needed.
+  MutationPlan* locked_plan() { return mutation_ && locked_ && !whole_backend_ ? &mutation_->plan() : nullptr; }
+
+  // `call_backend` returns a result, or a vector with one result per change.
+  template <typename Call, typename R = std::invoke_result_t<const Call&>>
+  R run(std::span<const Change> changes, const Call& call_backend) {
+    if (!mutation_) {
+      const Result<MutationGate::Pass> pass = writes_.gate_.enter(*writes_.mount_.identity());
+      return pass ? call_backend() : fail_all<R>(changes.size(), pass.error());
+    }
+
+    // Step 2: mark the affected entries as running, so that readers bypass them.
+    begin();
+    if (!locked_) return fail_all<R>(changes.size(), locked_.error());
+
+    // Step 3: change the backend.
+    RAGFS_PAUSE_POINT("mutation.before_backend");
+    R result = call_backend();
+    RAGFS_PAUSE_POINT("mutation.after_backend");
+    const auto results = as_batch(result);
+    const bool aliased = flags_of(result).aliased;
+    const bool late = std::ranges::any_of(results, [](const auto& one) { return may_land_late(one); });
+
+    // Step 4: invalidate the affected entries, even if the call failed.
+    mutation_->commit(late);
+    for (const Change& change : changes) {
+      if (aliased) writes_.invalidate_aliases(ctx_, change.target->path);
+      if (writes_.read_ahead_ != nullptr) writes_.read_ahead_->on_change(change.target->path);
+    }
+
+    // Step 5: store the new contents and delete the other entries.
+    std::vector<NewValue> values;
+    if constexpr (std::same_as<R, Result<WriteResult>> || std::same_as<R, BatchResults>) {
+      if (!aliased && !late && !whole_backend_) values = values_to_store(changes, results);
+    }
+    if (const Result<void> published = mutation_->publish(values, ctx_.deadline); !published) {
+      for (auto& one : results) {
+        if (one.has_value()) one = std::unexpected(published.error());
+      }
+    }
+    return result;
+  }
+
+  template <typename Call>
+  auto run(const MountPath& target, const Call& call_backend) {
+    const Change change{&target};
+    return run(std::span(&change, 1), call_backend);
+  }
+
+ private:
+  void lock(MutationPlan plan) {
+    mutation_.emplace(writes_.recorder_, writes_.writer_, std::move(plan));
+    locked_ = mutation_->lock(writes_.gate_, ctx_.deadline, writes_.lock_timeout_ms_);
+  }
+
+  // After the mount's root has moved, its paths no longer identify the affected entries.
+  void lock_whole_backend() {
+    whole_backend_ = true;
+    lock(writes_.plan_subtree(PathView()));
+  }
+
+  void begin() {
+    if (!locked_) return;
+    mutation_->begin();
+    if (whole_backend_ || !writes_.mount_.root_moved()) return;
+    // The root moved while this call waited for its locks.
+    mutation_->abort();
+    lock_whole_backend();
+    if (locked_) mutation_->begin();
+  }
+
+  std::vector<NewValue> values_to_store(std::span<const Change> changes,
+                                        std::span<const Result<WriteResult>> results) const {
+    std::vector<NewValue> values;
+    for (size_t i = 0; i < changes.size(); ++i) {
+      if (!changes[i].content || !results[i]) continue;
+      if (auto value = writes_.value_to_store(ctx_, changes[i], *results[i])) values.push_back(*std::move(value));
+    }
+    return values;
+  }
+
+  WritePath& writes_;
+  const Context& ctx_;
+  std::optional<Mutation> mutation_;  // absent in a child of fork()
+  Result<void> locked_;
+  bool whole_backend_ = false;
+};
+
+WritePath::WritePath(MountState& mount, const KeySpace& keys, const EpochState& epochs, MutationGate& gate,
+                     MutationRecorder& recorder, CacheWriter& writer, ReadAhead* read_ahead, int64_t lock_timeout_ms)
+    : mount_(mount),
+      backend_(mount.backend()),
+      keys_(keys),
+      epochs_(epochs),
+      gate_(gate),
+      recorder_(recorder),
+      writer_(writer),
+      read_ahead_(read_ahead),
+      lock_timeout_ms_(lock_timeout_ms) {}
+
+// --- Operations on one path ---
+
+FlaggedResult<void> WritePath::create(const Context& ctx, PathView path) {
+  const MountPath target(mount_, path);
+  return Write(*this, ctx, plan_file(target)).run(target, [&] { return backend_.create(ctx, path); });
+}
+
+Result<WriteResult> WritePath::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
+                                     WriteFlag flag) {
+  const MountPath target(mount_, path);
+  const bool whole_file = flag == WriteFlag::create || flag == WriteFlag::create_new || flag == WriteFlag::truncate;
+  const Change change{&target, whole_file ? std::optional(data) : std::nullopt};
+  Write write(*this, ctx, plan_file(target));
+  return write.run(std::span(&change, 1), [&] { return backend_.write(ctx, path, data, offset, flag); });
+}
+
+FlaggedResult<bool> WritePath::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
+                                                 std::string_view replacement) {
+  const MountPath target(mount_, path);
+  Write write(*this, ctx, plan_file(target));
+  return write.run(target, [&] { return backend_.compare_and_write(ctx, path, expected, replacement); });
+}
+
+FlaggedResult<void> WritePath::truncate(const Context& ctx, PathView path, uint64_t size) {
+  const MountPath target(mount_, path);
+  return Write(*this, ctx, plan_file(target)).run(target, [&] { return backend_.truncate(ctx, path, size); });
+}
+
+FlaggedResult<void> WritePath::mkdir(const Context& ctx, PathView path, uint32_t mode) {
+  const MountPath target(mount_, path);
+  return Write(*this, ctx, plan_path(target)).run(target, [&] { return backend_.mkdir(ctx, path, mode); });
+}
+
+FlaggedResult<void> WritePath::touch(const Context& ctx, PathView path) {
+  const MountPath target(mount_, path);
+  return Write(*this, ctx, plan_path(target)).run(target, [&] { return backend_.touch(ctx, path); });
+}
+
+FlaggedResult<void> WritePath::chmod(const Context& ctx, PathView path, uint32_t mode) {
+  const MountPath target(mount_, path);
+  return Write(*this, ctx, plan_path(target)).run(target, [&] { return backend_.chmod(ctx, path, mode); });
+}
+
+FlaggedResult<bool> WritePath::compare_and_remove(const Context& ctx, PathView path, std::string_view expected) {
+  const MountPath target(mount_, path);
+  Write write(*this, ctx, plan_path(target));
+  return write.run(target, [&] { return backend_.compare_and_remove(ctx, path, expected); });
+}
+
+FlaggedResult<void> WritePath::remove(const Context& ctx, PathView path) {
+  const MountPath target(mount_, path);
+  return Write(*this, ctx, plan_path(target)).run(target, [&] {
+    const NestedRoots::Marked moved_roots = mount_.identity()->nested.leave(real_identity_path(ctx, path));
+    FlaggedResult<void> result = backend_.remove(ctx, path);
+    if (had_no_effect(result)) NestedRoots::come_back(moved_roots);
+    return result;
+  });
+}
+
+FlaggedResult<void> WritePath::remove_all(const Context& ctx, PathView path) {
+  const MountPath target(mount_, path);
+  return Write(*this, ctx, plan_subtree(target.at.path)).run(target, [&] {
+    mount_.identity()->nested.leave_with_all_below(real_identity_path(ctx, path));
+    return backend_.remove_all(ctx, path);
+  });
+}
+
+Result<void> WritePath::invalidate(const Context& ctx, PathView path) {
+  const MountPath target(mount_, path);
+  return Write(*this, ctx, plan_subtree(target.at.path)).run(target, [] { return FlaggedResult<void>(); });
+}
+
+FlaggedResult<void> WritePath::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
+  const MountPath target(mount_, path);
+  MutationPlan plan = new_plan();
+  plan.lock(target.at.path, PathLockKind::exact);
+  plan.may_create_ancestors(target.at.path);
+  Write write(*this, ctx, std::move(plan));
+  if (MutationPlan* locked = write.locked_plan()) plan_missing_ancestors(ctx, target, *locked);
+  return write.run(target, [&] { return backend_.ensure_parent_dirs(ctx, path, mode); });
+}
+
+// --- Operations on several paths ---
+
+FlaggedResult<void> WritePath::rename(const Context& ctx, PathView from, PathView to) {
+  const MountPath source(mount_, from);
+  const MountPath target(mount_, to);
+  MutationPlan plan = new_plan();
+  plan.lock(source.at.path, PathLockKind::subtree);
+  plan.lock(target.at.path, PathLockKind::subtree);
+  Write write(*this, ctx, std::move(plan));
+  if (MutationPlan* locked = write.locked_plan()) {
+    // Subtree records stay for a long time, so they are avoided if the source is known to be a file.
+    const Result<FileInfo> info = backend_.stat(ctx, from);
+    for (const PathView side : {source.at.path, target.at.path}) {
+      if (info && info->kind == FileKind::file) {
+        locked->affect_path(side);
+      } else {
+        locked->affect_subtree(side);
+      }
+    }
+  }
+  return write.run(target, [&] {
+    NestedRoots& roots = mount_.identity()->nested;
+    NestedRoots::Marked moved_roots = roots.leave_with_all_below(real_identity_path(ctx, from));
+    std::ranges::move(roots.leave(real_identity_path(ctx, to)), std::back_inserter(moved_roots));
+    FlaggedResult<void> result = backend_.rename(ctx, from, to);
+    if (had_no_effect(result)) NestedRoots::come_back(moved_roots);
+    if (flags_of(result).aliased) invalidate_aliases(ctx, from);
+    return result;
+  });
+}
+
+FlaggedResult<void> WritePath::replace(const Context& ctx, PathView from, PathView to) {
+  const MountPath source(mount_, from);
+  const MountPath target(mount_, to);
+  MutationPlan plan = plan_path(source);
+  plan.lock(target.at.path, PathLockKind::exact);
+  plan.affect_path(target.at.path);
+  Write write(*this, ctx, std::move(plan));
+  if (MutationPlan* locked = write.locked_plan(); locked != nullptr && backend_.traits().symlinks) {
+    // If the source is a symlink to a directory, paths appear below the target.
+    const Result<FileInfo> info = backend_.stat(ctx, from);
+    if (!info || info->kind != FileKind::file) locked->affect_subtree(target.at.path);
+  }
+  return write.run(target, [&] {
+    FlaggedResult<void> result = backend_.replace(ctx, from, to);
+    if (flags_of(result).aliased) invalidate_aliases(ctx, from);
+    return result;
+  });
+}
+
+Result<WriteResult> WritePath::copy(const Context& ctx, PathView from, PathView to) {
+  const MountPath source(mount_, from);
+  const MountPath target(mount_, to);
+  MutationPlan plan = new_plan();
+  plan_copy(source, target, plan);
+  Write write(*this, ctx, std::move(plan));
+  if (MutationPlan* locked = write.locked_plan()) plan_missing_ancestors(ctx, target, *locked);
+  return write.run(target, [&] { return backend_.copy(ctx, from, to); });
+}
+
+std::vector<Result<WriteResult>> WritePath::write_many(const Context& ctx, std::span<const WriteItem> items) {
+  std::deque<MountPath> targets;
+  std::vector<Change> changes;
+  MutationPlan plan = new_plan();
+  for (const WriteItem& item : items) {
+    const MountPath& target = targets.emplace_back(mount_, item.path);
+    changes.push_back({&target, item.data});
+    plan.lock(target.at.path, PathLockKind::exact);
+    plan.affect_file(target.at.path);
+  }
+  return Write(*this, ctx, std::move(plan)).run(changes, [&] { return backend_.write_many(ctx, items); });
+}
+
+std::vector<Result<WriteResult>> WritePath::copy_many(const Context& ctx, std::span<const CopyItem> items) {
+  std::deque<MountPath> sources;
+  std::deque<MountPath> targets;
+  std::vector<Change> changes;
+  MutationPlan plan = new_plan();
+  for (const CopyItem& item : items) {
+    const MountPath& target = targets.emplace_back(mount_, item.to);
+    changes.push_back({&target});
+    plan_copy(sources.emplace_back(mount_, item.from), target, plan);
+  }
+  Write write(*this, ctx, std::move(plan));
+  if (MutationPlan* locked = write.locked_plan()) plan_missing_ancestors(ctx, targets, *locked);
+  return write.run(changes, [&] { return backend_.copy_many(ctx, items); });
+}
+
+// --- Plans ---
+
+MutationPlan WritePath::plan_file(const MountPath& target) const {
+  MutationPlan plan = new_plan();
+  plan.lock(target.at.path, PathLockKind::exact);
+  plan.affect_file(target.at.path);
+  return plan;
+}
+
+MutationPlan WritePath::plan_path(const MountPath& target) const {
+  MutationPlan plan = new_plan();
+  plan.lock(target.at.path, PathLockKind::exact);
+  plan.affect_path(target.at.path);
+  return plan;
+}
+
+MutationPlan WritePath::plan_subtree(PathView identity_path) const {
+  MutationPlan plan = new_plan();
+  plan.lock(identity_path, PathLockKind::subtree);
+  plan.affect_subtree(identity_path);
+  return plan;
+}
+
+void WritePath::plan_copy(const MountPath& source, const MountPath& target, MutationPlan& plan) {
+  plan.lock(source.at.path, PathLockKind::shared);
+  plan.lock(target.at.path, PathLockKind::exact);
+  plan.may_create_ancestors(target.at.path);
+  plan.affect_file(target.at.path);
+}
+
+// Our lock keeps other mutations away from the directory, but a removal that timed out may still land.
+bool WritePath::may_vanish(PathView directory) const {
+  return recorder_.is_running(MountPath(mount_, directory).at.trail(), ObjectKind::listing);
+}
+
+void WritePath::plan_missing_ancestors(const Context& ctx, const MountPath& target, MutationPlan& plan) const {
+  if (target.path.is_root()) return;
+  const bool unstable = may_vanish(target.path.parent());  // checked before the stat
+  const Result<FileInfo> parent = backend_.stat(ctx, target.path.parent());
+  if (unstable || !parent || !parent->is_dir()) plan.affect_ancestors(target.at.path);
+}
+
+void WritePath::plan_missing_ancestors(const Context& ctx, const std::deque<MountPath>& targets,
+                                       MutationPlan& plan) const {
+  std::map<PathView, const MountPath*> by_parent;
+  for (const MountPath& target : targets) {
+    if (!target.path.is_root()) by_parent.try_emplace(target.path.parent(), &target);
+  }
+  std::vector<PathView> parents;
+  std::vector<bool> unstable;
+  for (const auto& [parent, target] : by_parent) {
+    parents.push_back(parent);
+    unstable.push_back(may_vanish(parent));
+  }
+  const std::vector<Result<FileInfo>> infos = backend_.stat_many(ctx, parents);
+  for (size_t i = 0; i < parents.size(); ++i) {
+    if (unstable[i] || !infos[i] || !infos[i]->is_dir()) plan.affect_ancestors(by_parent.at(parents[i])->at.path);
+  }
+}
+
+std::optional<NewValue> WritePath::value_to_store(const Context& ctx, const Change& change,
+                                                  const WriteResult& written) const {
+  const MountPath& target = *change.target;
+  const std::string_view data = *change.content;
+  const CacheDecision policy = mount_.policy().cache_policy(target.path, CacheOp::write, ctx);
+  const FilledKeys* const filled = mount_.filled_keys();
+  const bool admitted = filled == nullptr || policy.preferred ||
+                        filled->has(keys_.key_hash(ObjectKind::file, target.at.backend->identity_hash, target.at.path));
+  const bool allowed = mount_.serves(target.path) && policy.may_fill && admitted && data.size() <= policy.max_bytes;
+  // The backend must confirm that the file consists of exactly these bytes.
+  const bool complete = written.bytes == data.size() && written.meta.size == data.size();
+  if (!allowed || !complete || !written.meta.cacheable) return std::nullopt;
+  return NewValue{target.at.path, data, written.meta, {.preferred = policy.preferred}};
+}
+
+// --- Symlinks ---
+
+// Invalidates the directory that a mutation reached through a symlink. That directory was not marked as running, so
+// concurrent reads may see the old or the new state; reads that start after the mutation see the new one. If the
+// directory cannot be determined, the whole mount is invalidated.
+void WritePath::invalidate_aliases(const Context& ctx, PathView path) {
+  if (epochs_.in_child()) return;
+  const Result<Path> parent = backend_.resolve(ctx, path.parent());
+  const bool known = parent && parent->view() != path.parent() && !ends_in_symlink(ctx, path, *parent);
+  recorder_.record_subtree(MountPath(mount_, known ? parent->view() : PathView()).at);
+}
+
+bool WritePath::ends_in_symlink(const Context& ctx, PathView path, PathView real_parent) const {
+  const Result<Path> resolved = backend_.resolve(ctx, path);
+  if (!resolved) return resolved.error().code != ErrorCode::not_found;
+  const Result<Path> plain = Path::join(real_parent, path.name());
+  return !plain || *plain != *resolved;
+}
+
+// The roots of nested mounts are registered under their real paths.
+Path WritePath::real_identity_path(const Context& ctx, PathView path) const {
+  Path real(path);
+  if (backend_.traits().symlinks && mount_.identity()->nested.any() && !path.is_root()) {
+    const Result<Path> parent = backend_.resolve(ctx, path.parent());
+    if (Result<Path> joined = parent ? Path::join(*parent, path.name()) : parent) real = *std::move(joined);
+  }
+  return Path(MountPath(mount_, real).at.path);
+}
+
+}  // namespace ragfs

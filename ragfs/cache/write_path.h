@@ -1,0 +1,91 @@
+// WritePath: the mutations of one cached mount.
+//
+// Each method plans the locks and invalidations of its operation. Write::run() in write_path.cc then performs the steps
+// that all of them share. Mutations are recorded even if the mount's cache is off, because another mount of the same
+// backend may have it on.
+// Thread-safety: all methods may be called from any thread.
+#pragma once
+
+#include <deque>
+#include <optional>
+#include <span>
+#include <string_view>
+#include <vector>
+
+#include "ragfs/cache/coherence/mutation.h"
+#include "ragfs/cache/mount_state.h"
+
+namespace ragfs {
+
+class ReadAhead;
+
+class WritePath {
+ public:
+  // `read_ahead` may be nullptr. `lock_timeout_ms` applies to calls without a deadline.
+  WritePath(MountState& mount, const KeySpace& keys, const EpochState& epochs, MutationGate& gate,
+            MutationRecorder& recorder, CacheWriter& writer, ReadAhead* read_ahead, int64_t lock_timeout_ms);
+
+  // As in FileSystem, with the additional errors of Mutation.
+  FlaggedResult<void> create(const Context& ctx, PathView path);
+  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode);
+  FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode);
+  FlaggedResult<void> remove(const Context& ctx, PathView path);
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path);
+  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset, WriteFlag flag);
+  FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
+                                        std::string_view replacement);
+  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected);
+  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size);
+  FlaggedResult<void> touch(const Context& ctx, PathView path);
+  FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode);
+  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to);
+  FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to);
+  Result<WriteResult> copy(const Context& ctx, PathView from, PathView to);
+
+  // False if the items of a batch should be written one by one.
+  bool should_batch(size_t items) const { return items > 1 && !mount_.root_moved() && !epochs_.in_child(); }
+  // Each runs as one mutation. The paths must be distinct, and the copies independent.
+  std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items);
+  std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items);
+
+  // Invalidates everything at and below `path` without changing the backend.
+  Result<void> invalidate(const Context& ctx, PathView path);
+
+ private:
+  // A path that a backend call changes.
+  struct Change {
+    const MountPath* target;
+    std::optional<std::string_view> content = {};  // of a whole-file write
+  };
+  class Write;
+
+  MutationPlan new_plan() const { return MutationPlan(keys_, *mount_.identity(), backend_.traits()); }
+  // Each locks and affects one path.
+  MutationPlan plan_file(const MountPath& target) const;
+  MutationPlan plan_path(const MountPath& target) const;
+  MutationPlan plan_subtree(PathView identity_path) const;
+  static void plan_copy(const MountPath& source, const MountPath& target, MutationPlan& plan);
+  // Under the lock: affects all ancestors of a target unless its parent is known to exist.
+  void plan_missing_ancestors(const Context& ctx, const MountPath& target, MutationPlan& plan) const;
+  void plan_missing_ancestors(const Context& ctx, const std::deque<MountPath>& targets, MutationPlan& plan) const;
+  bool may_vanish(PathView directory) const;
+
+  // The value to store after a whole-file write, if the policy admits it.
+  std::optional<NewValue> value_to_store(const Context& ctx, const Change& change, const WriteResult& written) const;
+  void invalidate_aliases(const Context& ctx, PathView path);
+  bool ends_in_symlink(const Context& ctx, PathView path, PathView real_parent) const;
+  // `path` within the identity, with the symlinks in its parent resolved.
+  Path real_identity_path(const Context& ctx, PathView path) const;
+
+  MountState& mount_;
+  FileSystem& backend_;
+  const KeySpace& keys_;
+  const EpochState& epochs_;
+  MutationGate& gate_;
+  MutationRecorder& recorder_;
+  CacheWriter& writer_;
+  ReadAhead* const read_ahead_;
+  const int64_t lock_timeout_ms_;
+};
+
+}  // namespace ragfs
