@@ -50,7 +50,7 @@ def test_mentioned_paths_exist():
     known = {*source.files(), *source.public_headers(), "ragfs/build_config.h"}
     problems = []
     for name in source.text_files():
-        if name == "CHANGELOG.md" or name.startswith("tests/tidy/"):
+        if name == "CHANGELOG.md" or name.startswith(("tests/tidy/", "tests/fuzz/corpus/")):
             continue
         text = source.text(name)
         for match in mention.finditer(text):
