@@ -1,9 +1,10 @@
-// The disk tier: hits beside a bare pread, fill beside fio, recovery, and a replayed trace with and without the filter.
+// Disk tier benchmarks. They run in a new directory below RAGFS_BENCH_DIR (default: the temporary directory).
 //
-// In a directory of its own below RAGFS_BENCH_DIR (default: the temporary directory). Hits: 4 KiB blocks, in random
-// order, one thread, O_DIRECT on both sides; then both from the page cache. Fill: buckets of 32 MiB beside `fio`
-// writing 1 MiB blocks with a fdatasync every 32. The trace: DRAM 5,000 + disk
-// 50,000 blocks of the file that RAGFS_BENCH_TRACE names (JSON lines, compressed or not); without it left out.
+// - Hit latency compared with a plain pread: random reads on one thread, with O_DIRECT and from the page cache.
+// - Write throughput compared with fio: 32 MiB buckets, against 1 MiB blocks with an fdatasync after every 32.
+// - Recovery time.
+// - Hit rates with and without the admission filter, for 5,000 blocks in memory and 50,000 on disk. This replays the
+//   trace in RAGFS_BENCH_TRACE (JSON lines, optionally zstd-compressed), and is skipped if that is not set.
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <unistd.h>
@@ -24,45 +25,46 @@
 namespace ragfs::bench {
 namespace {
 
-// p50 and p99 of hits on objects that fill `block_bytes` of the disk, and of preads of as much.
-// Both with O_DIRECT, or both from the page cache.
-void hits(Report& report, const Place& place, size_t block_bytes, uint64_t objects, int reads, bool direct = true) {
+// Reports p50 and p99 latency for hits on records of `block_bytes`, and for preads of the same size. Both use O_DIRECT,
+// or both use the page cache.
+void hits(Report& report, const ScratchDirectory& scratch, size_t block_bytes, uint64_t objects, int reads,
+          bool direct = true) {
   const std::string label = fmt::format("{}k{}", block_bytes / 1024, direct ? "" : "_buffered");
-  const std::string directory = place.sub("hits_" + label);
+  const std::string directory = scratch.sub("hits_" + label);
   const auto tier = open_tier(directory, uint64_t{32} << 20, direct);
   const size_t value_bytes = block_bytes - record_bytes(kKeyBytes, 0);
   fill(*tier, 0, objects, Bytes::from_string(std::string(value_bytes, 'v')));
   const std::string bare_file = directory + "/../bare_" + label;
   const int fd = ::open(bare_file.c_str(), O_RDWR | O_CREAT | (direct ? O_DIRECT : 0), 0600);
-  if (fd < 0) die("no O_DIRECT here");
+  if (fd < 0) die("cannot open the reference file; the file system may not support O_DIRECT");
   AlignedBuffer buffer(block_bytes);
   std::memset(buffer.data(), 'b', block_bytes);
   for (uint64_t i = 0; i < objects; ++i) {
-    if (::pwrite(fd, buffer.data(), block_bytes, static_cast<off_t>(i * block_bytes)) < 0) die("a bare write failed");
+    if (::pwrite(fd, buffer.data(), block_bytes, static_cast<off_t>(i * block_bytes)) < 0) die("pwrite failed");
   }
   ::fdatasync(fd);
   std::vector<double> bare_us, ours_us;
-  const Deadline no_end;
+  const Deadline no_deadline;
   std::mt19937_64 random(7);
   const auto bare = [&] {
     const auto at = static_cast<off_t>(random() % objects * block_bytes);
     const int64_t start = now_ns();
-    if (::pread(fd, buffer.data(), block_bytes, at) != static_cast<ssize_t>(block_bytes)) die("a bare read failed");
+    if (::pread(fd, buffer.data(), block_bytes, at) != static_cast<ssize_t>(block_bytes)) die("pread failed");
     bare_us.push_back(static_cast<double>(now_ns() - start) / 1e3);
   };
   const auto ours = [&] {
     const std::string key = key_of(random() % objects);
     const int64_t start = now_ns();
-    const auto hit = tier->read(key, hash64(key), no_end);
-    if (!hit) die("a miss");
+    const auto hit = tier->read(key, hash64(key), no_deadline);
+    if (!hit) die("unexpected miss");
     keep(hit->value.data()[0]);
     ours_us.push_back(static_cast<double>(now_ns() - start) / 1e3);
   };
-  // In turn, a few reads at a time: a disk that others use too is not the same a second later.
-  constexpr int kInARow = 16;
-  for (int i = 0; i < 5 * reads; i += kInARow) {
-    for (int k = 0; k < kInARow; ++k) bare();
-    for (int k = 0; k < kInARow; ++k) ours();
+  // Alternate in small batches, because the latency of a shared disk changes from second to second.
+  constexpr int kBatchReads = 16;
+  for (int i = 0; i < 5 * reads; i += kBatchReads) {
+    for (int k = 0; k < kBatchReads; ++k) bare();
+    for (int k = 0; k < kBatchReads; ++k) ours();
   }
   report.add(fmt::format("pread_{}_p50_us", label), median(bare_us));
   report.add(fmt::format("hit_{}_p50_us", label), median(ours_us));
@@ -89,12 +91,12 @@ double fio_mib_per_s(const std::string& directory, uint64_t mib) {
   return at == std::string::npos || line.empty() ? 0 : std::atof(line.c_str() + at + 1) / 1024;
 }
 
-void fills(Report& report, const Place& place, uint64_t mib) {
+void fills(Report& report, const ScratchDirectory& scratch, uint64_t mib) {
   std::vector<double> ours, fio;
   for (int pass = 0; pass < 9; ++pass) {
     const std::string name = fmt::format("fill{}", pass);
     {
-      const auto tier = open_tier(place.sub(name));
+      const auto tier = open_tier(scratch.sub(name));
       const double seconds =
           fill(*tier, 0, mib * 16, Bytes::from_string(std::string((64 << 10) - record_bytes(kKeyBytes, 0), 'v')));
       ours.push_back(static_cast<double>(mib) / seconds);
@@ -103,8 +105,8 @@ void fills(Report& report, const Place& place, uint64_t mib) {
                                               static_cast<double>(tier->count(DiskCounter::payload_bytes)));
       }
     }
-    std::filesystem::remove_all(place.sub(name));
-    const std::string other = place.sub("fio");
+    std::filesystem::remove_all(scratch.sub(name));
+    const std::string other = scratch.sub("fio");
     if (const double rate = fio_mib_per_s(other, mib); rate > 0) fio.push_back(rate);
     std::filesystem::remove_all(other);
   }
@@ -114,8 +116,8 @@ void fills(Report& report, const Place& place, uint64_t mib) {
   report.add("fill_ratio", median_ratio(fio, ours));
 }
 
-void recovery(Report& report, const Place& place, uint64_t objects) {
-  const std::string directory = place.sub("recovery");
+void recovery(Report& report, const ScratchDirectory& scratch, uint64_t objects) {
+  const std::string directory = scratch.sub("recovery");
   {
     const auto tier = open_tier(directory, uint64_t{4} << 20);
     fill(*tier, 0, objects, Bytes::from_string(std::string(100, 'v')));
@@ -126,10 +128,10 @@ void recovery(Report& report, const Place& place, uint64_t objects) {
   const double open_ms = static_cast<double>(now_ns() - start) / 1e6;
   const std::string newest = key_of(objects - 1);
   while (!tier->read(newest, hash64(newest), Deadline::in_ms(1'000))) {
-    if (now_ns() - start > int64_t{60} * 1'000'000'000) die("no hit after a start");
+    if (now_ns() - start > int64_t{60} * 1'000'000'000) die("no hit after the restart");
   }
   const double first_hit_ms = static_cast<double>(now_ns() - start) / 1e6;
-  if (!tier->wait_recovered(Deadline::in_ms(600'000))) die("recovery did not end");
+  if (!tier->wait_recovered(Deadline::in_ms(600'000))) die("recovery timed out");
   report.add("recovery_open_ms", open_ms);
   report.add("recovery_first_hit_ms", first_hit_ms);
   report.add("recovery_ms_per_million",
@@ -138,14 +140,14 @@ void recovery(Report& report, const Place& place, uint64_t objects) {
   report.add("index_bytes_per_object", static_cast<double>(tier->index_bytes()) / static_cast<double>(tier->objects()));
 }
 
-std::vector<uint32_t> read_trace(size_t most) {
+std::vector<uint32_t> read_trace(size_t limit) {
   std::vector<uint32_t> blocks;
   const char* file = std::getenv("RAGFS_BENCH_TRACE");
   std::FILE* pipe = file == nullptr ? nullptr : ::popen(fmt::format("zstd -dcf '{}' 2>/dev/null", file).c_str(), "r");
   if (pipe == nullptr) return blocks;
   char* line = nullptr;
   size_t capacity = 0;
-  while (blocks.size() < most && ::getline(&line, &capacity, pipe) > 0) {
+  while (blocks.size() < limit && ::getline(&line, &capacity, pipe) > 0) {
     const char* at = std::strstr(line, "\"hash_ids\"");
     at = at == nullptr ? nullptr : std::strchr(at, '[');
     while (at != nullptr && *at != ']' && *at != '\0') {
@@ -160,11 +162,11 @@ std::vector<uint32_t> read_trace(size_t most) {
   return blocks;
 }
 
-void replay(Report& report, const Place& place, const std::vector<uint32_t>& trace, bool filter) {
+void replay(Report& report, const ScratchDirectory& scratch, const std::vector<uint32_t>& trace, bool filter) {
   const std::string label = filter ? "second_touch" : "all";
   constexpr uint64_t kBlock = 4096;
   SecondTierConfig config;
-  config.disks = {{.directory = place.sub("trace_" + label),
+  config.disks = {{.directory = scratch.sub("trace_" + label),
                    .capacity_bytes = 50'000 * kBlock,
                    .bucket_bytes = uint64_t{4} << 20,
                    .min_free_bytes = 0}};
@@ -176,21 +178,21 @@ void replay(Report& report, const Place& place, const std::vector<uint32_t>& tra
   (*second)->attach(**memory);
   const std::string value(kBlock - record_bytes(kKeyBytes, 0), 'v');
   uint64_t dram_hits = 0, disk_hits = 0;
-  const Deadline no_end;
+  const Deadline no_deadline;
   for (const uint32_t block : trace) {
     const std::string key = key_of(block);
     const uint64_t hash = hash64(key);
     if ((*memory)->get(key, hash)) {
       ++dram_hits;
-    } else if ((*second)->get(key, hash, no_end)) {
+    } else if ((*second)->get(key, hash, no_deadline)) {
       ++disk_hits;
     } else {
-      const SecondTier::Change change(**second, hash, no_end);
+      const SecondTier::ChangeGuard change(**second, hash, no_deadline);
       (void)(*memory)->put({.key = key, .hash = hash, .head = value});
     }
   }
   const auto total = static_cast<double>(trace.size());
-  const uint64_t written = (*second)->lanes()[0]->disk()->count(DiskCounter::records_written);
+  const uint64_t written = (*second)->shards()[0]->disk()->count(DiskCounter::records_written);
   report.add(fmt::format("trace_{}_dram_hits", label), static_cast<double>(dram_hits) / total);
   report.add(fmt::format("trace_{}_disk_hits", label), static_cast<double>(disk_hits) / total);
   report.add(fmt::format("trace_{}_writes_per_disk_hit", label),
@@ -200,19 +202,19 @@ void replay(Report& report, const Place& place, const std::vector<uint32_t>& tra
 
 int run(int argc, char** argv) {
   const Options options = start(argc, argv);
-  // The disk's own threads and the reader may share the machine as they like.
+  // Let the scheduler place the reader and the tier's background threads freely.
   unpin_thread();
-  const Place place;
+  const ScratchDirectory scratch;
   Report report("disk");
-  hits(report, place, 4096, options.quick ? 20'000 : 100'000, options.quick ? 1'000 : 10'000);
-  hits(report, place, 65'536, options.quick ? 1'000 : 8'000, options.quick ? 400 : 4'000);
-  hits(report, place, 4096, options.quick ? 20'000 : 50'000, options.quick ? 5'000 : 50'000, false);
-  fills(report, place, options.quick ? 256 : 512);
-  recovery(report, place, options.quick ? 200'000 : 1'000'000);
+  hits(report, scratch, 4096, options.quick ? 20'000 : 100'000, options.quick ? 1'000 : 10'000);
+  hits(report, scratch, 65'536, options.quick ? 1'000 : 8'000, options.quick ? 400 : 4'000);
+  hits(report, scratch, 4096, options.quick ? 20'000 : 50'000, options.quick ? 5'000 : 50'000, false);
+  fills(report, scratch, options.quick ? 256 : 512);
+  recovery(report, scratch, options.quick ? 200'000 : 1'000'000);
   const auto trace = read_trace(options.quick ? 100'000 : SIZE_MAX);
   if (!trace.empty()) {
-    replay(report, place, trace, true);
-    replay(report, place, trace, false);
+    replay(report, scratch, trace, true);
+    replay(report, scratch, trace, false);
   }
   report.print();
   return 0;

@@ -1,6 +1,6 @@
-// What the benchmarks of the disk tier share: a directory that goes with the benchmark, keys, and filling a tier.
+// Helpers for the disk tier benchmarks: a scratch directory, keys, and a function that fills a tier.
 //
-// Not for: the library itself. Thread-safety: none.
+// Thread-safety: none.
 #pragma once
 
 #include <fmt/format.h>
@@ -27,17 +27,17 @@ inline constexpr size_t kKeyBytes = 57;
   std::exit(1);
 }
 
-// Below RAGFS_BENCH_DIR, or the temporary directory.
-class Place {
+// A new directory below RAGFS_BENCH_DIR or the temporary directory. The destructor removes it.
+class ScratchDirectory {
  public:
-  Place() {
+  ScratchDirectory() {
     const char* wanted = std::getenv("RAGFS_BENCH_DIR");
     std::string name = (wanted == nullptr ? std::filesystem::temp_directory_path() : std::filesystem::path(wanted)) /
                        "ragfs_bench_XXXXXX";
-    if (::mkdtemp(name.data()) == nullptr) die("no directory: " + name);
+    if (::mkdtemp(name.data()) == nullptr) die("cannot create directory " + name);
     path_ = name;
   }
-  ~Place() { std::filesystem::remove_all(path_); }
+  ~ScratchDirectory() { std::filesystem::remove_all(path_); }
   std::string sub(const std::string& name) const {
     std::filesystem::create_directories(path_ / name);
     return path_ / name;
@@ -64,10 +64,10 @@ inline std::unique_ptr<DiskTier> open_tier(const std::string& directory, uint64_
   return std::move(*opened);
 }
 
-// Writes objects [from, to) in buckets; the seconds it took.
+// Writes the objects [from, to) in full buckets. Returns the elapsed seconds.
 inline double fill(DiskTier& tier, uint64_t from, uint64_t to, const Bytes& value) {
   const int64_t start = now_ns();
-  const uint64_t most = tier.most_record_bytes();
+  const uint64_t limit = tier.max_record_bytes();
   std::vector<DiskRecord> batch;
   uint64_t bytes = 0;
   const auto write = [&] {
@@ -79,10 +79,10 @@ inline double fill(DiskTier& tier, uint64_t from, uint64_t to, const Bytes& valu
     DiskRecord record;
     record.key = key_of(i);
     record.hash = hash64(record.key);
-    record.generation = tier.copies().next_generation();
+    record.generation = tier.index().next_generation();
     record.value = value;
-    const uint64_t more = round_up(DiskTier::bytes_of(record), 8);
-    if (bytes + more > most) write();
+    const uint64_t more = round_up(record.disk_bytes(), 8);
+    if (bytes + more > limit) write();
     bytes += more;
     batch.push_back(std::move(record));
   }

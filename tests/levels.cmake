@@ -18,7 +18,7 @@ set(integration
 set(full "^coherence[.]Full/")
 
 # Must run alone, because it checks a latency bound.
-set(serial "^faults[.]DiskFaults[.](XfsThatWasShutDown|ADeadDeviceIsFenced|MemoryKeepsItsPace)")
+set(serial "^faults[.]DiskFaults[.](XfsShutdownFences|DeadDeviceIsFenced|MemoryLatencyIsUnaffected)")
 
 # The cache and the store, which ./test --integration also runs under sanitizers. The target core_tests builds them.
 set(core "^(cache|coherence|store)[.]")

@@ -1,7 +1,7 @@
-// kill -9 at every step of the disk tier's work and at random moments: the next run serves no older, removed or wrong
-// object, and what had been flushed is there.
+// Crash tests: a child process is killed with SIGKILL at each step of the disk tier's work, and at random times. The
+// next run must serve no stale, deleted or corrupt object, and must still have the flushed objects.
 //
-// The victim is a child process; what it was promised lies in memory that it shares with its parent.
+// The child records its acknowledged operations in memory that it shares with the parent.
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 #include <sys/mman.h>
@@ -23,19 +23,18 @@ namespace ragfs::faults {
 namespace {
 
 constexpr int kKeys = 400;
-constexpr int kQuietKeys = 100;  // put and flushed once, then left alone
+constexpr int kStableKeys = 100;  // written and flushed once, then never changed
 constexpr int kThreads = 2;
 
-// One key's history: every put and erase has a number, growing over all runs.
-struct Promise {
+// The expected state of one key. Each put and erase has a version number that increases across runs.
+struct KeyHistory {
   std::atomic<uint64_t> issued{0};
   std::atomic<uint64_t> acked{0};
   std::atomic<bool> acked_is_erase{false};
 };
 struct Shared {
-  std::array<Promise, kKeys> promises;
-  std::atomic<bool> quiet_flushed{false};
-  std::atomic<bool> ready{false};  // the child is past its start
+  std::array<KeyHistory, kKeys> histories;
+  std::atomic<bool> ready{false};  // the child has opened the store
 };
 
 std::string key_of(int key) { return fmt::format("key{}", key); }
@@ -52,14 +51,15 @@ uint64_t version_of(int key, std::string_view value) {
   return value == value_of(key, version) ? version : UINT64_MAX;
 }
 
+// One run of the store: a memory tier over a SecondTier.
 class TierRun {
  public:
-  TierRun(const std::string& directory, uint64_t most_tombstones) {
+  TierRun(const std::string& directory, uint64_t max_tombstones) {
     second_ = SecondTier::open({.disks = {{.directory = directory,
                                            .capacity_bytes = 2 << 20,
                                            .bucket_bytes = 256 << 10,
                                            .min_free_bytes = 0,
-                                           .most_tombstones = most_tombstones}},
+                                           .max_tombstones = max_tombstones}},
                                 .admit_all = true,
                                 .promote_hits = 2,
                                 .flush_ms = 2},
@@ -74,27 +74,27 @@ class TierRun {
     memory_.reset();
   }
   void put(int key, uint64_t version, Shared& shared) {
-    Promise& promise = shared.promises[static_cast<size_t>(key)];
-    promise.issued.store(version);
+    KeyHistory& history = shared.histories[static_cast<size_t>(key)];
+    history.issued.store(version);
     const std::string text = key_of(key), value = value_of(key, version);
     bool kept = false;
     {
-      const SecondTier::Change change(*second_, hash64(text), Deadline::in_ms(10'000));
+      const SecondTier::ChangeGuard change(*second_, hash64(text), Deadline::in_ms(10'000));
       kept = memory_->put({.key = text, .hash = hash64(text), .head = value}).has_value();
     }
-    promise.acked_is_erase.store(!kept);
-    promise.acked.store(version);
+    history.acked_is_erase.store(!kept);
+    history.acked.store(version);
   }
   void erase(int key, uint64_t version, Shared& shared) {
-    Promise& promise = shared.promises[static_cast<size_t>(key)];
-    promise.issued.store(version);
+    KeyHistory& history = shared.histories[static_cast<size_t>(key)];
+    history.issued.store(version);
     const std::string text = key_of(key);
     {
-      const SecondTier::Change change(*second_, hash64(text), Deadline::in_ms(10'000));
+      const SecondTier::ChangeGuard change(*second_, hash64(text), Deadline::in_ms(10'000));
       memory_->erase(text, hash64(text));
     }
-    promise.acked_is_erase.store(true);
-    promise.acked.store(version);
+    history.acked_is_erase.store(true);
+    history.acked.store(version);
   }
   std::optional<std::string> get(int key) {
     const std::string text = key_of(key);
@@ -106,14 +106,14 @@ class TierRun {
   void flood() {
     for (int i = 0; i < 200; ++i) {
       const std::string text = fmt::format("flood{}", i);
-      const SecondTier::Change change(*second_, hash64(text), Deadline::in_ms(10'000));
+      const SecondTier::ChangeGuard change(*second_, hash64(text), Deadline::in_ms(10'000));
       (void)memory_->put({.key = text, .hash = hash64(text), .head = "x"});
     }
   }
   bool recovered() {
-    EXPECT_NE(second_->lanes()[0]->disk(), nullptr) << second_->lanes()[0]->reason();
-    if (second_->lanes()[0]->disk() == nullptr) return false;
-    return second_->lanes()[0]->disk()->wait_recovered(Deadline::in_ms(10'000));
+    EXPECT_NE(second_->shards()[0]->disk(), nullptr) << second_->shards()[0]->reason();
+    if (second_->shards()[0]->disk() == nullptr) return false;
+    return second_->shards()[0]->disk()->wait_recovered(Deadline::in_ms(10'000));
   }
 
  private:
@@ -134,18 +134,19 @@ class DiskCrash : public testing::Test {
     std::filesystem::remove_all(directory_);
   }
 
-  // Changes keys until it is killed, or `rounds` are done; then ends in order.
-  void live(uint64_t seed, int rounds, bool paced) {
-    TierRun tier_run(directory_, most_tombstones_);
+  // Changes keys until the process is killed. After `rounds` operations per thread, shuts down cleanly.
+  void run_workload(uint64_t seed, int rounds, bool paced) {
+    TierRun tier_run(directory_, max_tombstones_);
     shared_->ready.store(true);
     std::vector<std::jthread> threads;
     for (int thread = 0; thread < kThreads; ++thread) {
       threads.emplace_back([&, thread] {
         std::mt19937_64 random(seed * 31 + static_cast<uint64_t>(thread));
         for (int i = 0; i < rounds; ++i) {
-          const int key = kQuietKeys + static_cast<int>(random() % (kKeys - kQuietKeys)) / kThreads * kThreads + thread;
+          const int key =
+              kStableKeys + static_cast<int>(random() % (kKeys - kStableKeys)) / kThreads * kThreads + thread;
           if (key >= kKeys) continue;
-          const uint64_t version = shared_->promises[static_cast<size_t>(key)].issued.load() + 1;
+          const uint64_t version = shared_->histories[static_cast<size_t>(key)].issued.load() + 1;
           if (random() % 4 == 0) {
             tier_run.erase(key, version, *shared_);
           } else {
@@ -158,8 +159,9 @@ class DiskCrash : public testing::Test {
       });
     }
   }
-  // The child, killed at the `nth` arrival at `point`, or after `delay_us` when there is none. Whether it was killed.
-  bool kill_one(const std::string& point, int nth, uint64_t seed, int64_t delay_us, int rounds = 1'500) {
+  // Forks a child and kills it when it reaches `point` for the `nth` time, or after `delay_us` if `point` is empty.
+  // Returns true if the child was killed.
+  bool run_and_kill(const std::string& point, int nth, uint64_t seed, int64_t delay_us, int rounds = 1'500) {
     shared_->ready.store(false);
     const pid_t child = ::fork();
     if (child == 0) {
@@ -169,7 +171,7 @@ class DiskCrash : public testing::Test {
           if (++arrivals == nth) ::kill(::getpid(), SIGKILL);
         });
       }
-      live(seed, point.empty() ? 1'000'000 : rounds, !point.empty());
+      run_workload(seed, point.empty() ? 1'000'000 : rounds, !point.empty());
       ::_exit(0);
     }
     if (point.empty()) {
@@ -183,36 +185,37 @@ class DiskCrash : public testing::Test {
     return WIFSIGNALED(status);
   }
   void check(const std::string& where) {
-    TierRun tier_run(directory_, most_tombstones_);
+    TierRun tier_run(directory_, max_tombstones_);
     ASSERT_TRUE(tier_run.recovered());
     for (int key = 0; key < kKeys; ++key) {
-      const Promise& promise = shared_->promises[static_cast<size_t>(key)];
+      const KeyHistory& history = shared_->histories[static_cast<size_t>(key)];
       const auto found = tier_run.get(key);
       if (!found) continue;
       const uint64_t version = version_of(key, *found);
-      const uint64_t acked = promise.acked.load();
-      ASSERT_NE(version, UINT64_MAX) << where << ": wrong bytes of key " << key;
-      ASSERT_LE(version, promise.issued.load()) << where;
+      const uint64_t acked = history.acked.load();
+      ASSERT_NE(version, UINT64_MAX) << where << ": corrupt value for key " << key;
+      ASSERT_LE(version, history.issued.load()) << where;
       ASSERT_GE(version, acked) << where << ": key " << key << " is older than acknowledged";
-      ASSERT_FALSE(version == acked && promise.acked_is_erase.load()) << where << ": key " << key << " came back";
+      ASSERT_FALSE(version == acked && history.acked_is_erase.load())
+          << where << ": key " << key << " reappeared after its erase";
     }
   }
-  void put_quiet_keys() {
-    TierRun tier_run(directory_, most_tombstones_);
-    for (int key = 0; key < kQuietKeys; ++key) tier_run.put(key, 1, *shared_);
+  void put_stable_keys() {
+    TierRun tier_run(directory_, max_tombstones_);
+    for (int key = 0; key < kStableKeys; ++key) tier_run.put(key, 1, *shared_);
     tier_run.flood();
     tier_run.flush();
   }
-  int quiet_survivors() {
-    TierRun tier_run(directory_, most_tombstones_);
+  int stable_survivors() {
+    TierRun tier_run(directory_, max_tombstones_);
     tier_run.recovered();
     int found = 0;
-    for (int key = 0; key < kQuietKeys; ++key) found += tier_run.get(key).has_value() ? 1 : 0;
+    for (int key = 0; key < kStableKeys; ++key) found += tier_run.get(key).has_value() ? 1 : 0;
     return found;
   }
 
   std::string directory_;
-  uint64_t most_tombstones_ = 512;
+  uint64_t max_tombstones_ = 512;
   Shared* shared_ = nullptr;
 };
 
@@ -229,7 +232,7 @@ TEST_F(CaseB08E16, KilledAtEveryStep) {
   uint64_t seed = 1;
   for (const char* step : kSteps) {
     for (const int nth : {1, 2, 7}) {
-      const bool was_killed = kill_one(step, nth, ++seed, 0);
+      const bool was_killed = run_and_kill(step, nth, ++seed, 0);
       killed += was_killed ? 1 : 0;
       EXPECT_TRUE(was_killed || nth > 1) << step << " is not reached";
       ASSERT_NO_FATAL_FAILURE(check(fmt::format("{} #{}", step, nth)));
@@ -238,13 +241,13 @@ TEST_F(CaseB08E16, KilledAtEveryStep) {
   EXPECT_GT(killed, 26);
 }
 
-// Killed while the log of removals is compacted, then again by the run after it.
+// The process is killed during a compaction of the tombstone log, in two consecutive runs per step.
 TEST_F(CaseC16, KilledAtEveryStepOfACompaction) {
-  most_tombstones_ = 32;
+  max_tombstones_ = 32;
   uint64_t seed = 100;
   for (const char* step : {"disk.compact", "disk.log_rewrite", "disk.log_rewritten"}) {
     for (const int nth : {1, 2}) {
-      EXPECT_TRUE(kill_one(step, nth, ++seed, 0, 50'000)) << step << " is not reached";
+      EXPECT_TRUE(run_and_kill(step, nth, ++seed, 0, 50'000)) << step << " is not reached";
       ASSERT_NO_FATAL_FAILURE(check(fmt::format("{} #{}", step, nth)));
     }
   }
@@ -254,15 +257,15 @@ TEST_F(DiskCrash, KilledAtRandomMoments) {
   const int rounds = std::getenv("RAGFS_TEST_FULL") != nullptr ? 1'000 : 40;
   std::mt19937_64 random(20261202);
   for (int round = 0; round < rounds; ++round) {
-    EXPECT_TRUE(kill_one("", 0, random(), static_cast<int64_t>(random() % 60'000)));
+    EXPECT_TRUE(run_and_kill("", 0, random(), static_cast<int64_t>(random() % 60'000)));
     ASSERT_NO_FATAL_FAILURE(check(fmt::format("round {}", round)));
   }
 }
 
-TEST_F(CaseE25, WhatWasFlushedSurvives) {
-  put_quiet_keys();
-  kill_one("disk.before_rename", 1, 5, 0);
-  EXPECT_GE(quiet_survivors(), kQuietKeys * 95 / 100);
+TEST_F(CaseE25, FlushedObjectsSurviveACrash) {
+  put_stable_keys();
+  run_and_kill("disk.before_rename", 1, 5, 0);
+  EXPECT_GE(stable_survivors(), kStableKeys * 95 / 100);
 }
 
 }  // namespace

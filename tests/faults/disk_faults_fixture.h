@@ -1,5 +1,6 @@
-// DiskFaults: a memory tier over a second tier on a FaultDisk, with what tests of them need.
-// Not for: anything but tests. Thread-safety: what put(), get_from_disk() and logged() touch may be used by any thread.
+// DiskFaults: a test fixture with a memory tier over a SecondTier on a FaultDisk.
+//
+// Thread-safety: put(), get_from_disk() and logged() may be called from any thread.
 #pragma once
 
 #include <fmt/format.h>
@@ -16,18 +17,18 @@
 #include <thread>
 #include <vector>
 
-#include "tests/support/faulty_files.h"
 #include "ragfs/store/disk/fence_rules.h"
 #include "ragfs/store/tiering/second_tier.h"
 #include "tests/faults/fault_disk.h"
+#include "tests/support/faulty_files.h"
 
 namespace ragfs::faults {
 
 inline constexpr size_t kValueBytes = 4000;
 
-// What the tier logs. A thread that a disk keeps may log when the test is over.
-struct Lines {
-  void note(std::string_view line) {
+// The tier's log lines. Shared, because a thread that was blocked on the disk may log after the test has ended.
+struct LogLines {
+  void append(std::string_view line) {
     const MutexLock lock(mutex);
     if (line.starts_with("action=disk_fenced")) fenced_at_ns.store(Clock::system().monotonic_ns());
     all.emplace_back(line);
@@ -41,14 +42,14 @@ class DiskFaults : public testing::Test {
  protected:
   ~DiskFaults() override { stop(); }
 
-  // False: the machine cannot, and the test is skipped.
+  // Returns false if this machine cannot create the disk. NEEDS_DISK then skips the test.
   bool make_disk(const FaultDisk::Options& options) {
-    auto made = FaultDisk::make(options);
-    if (!made) {
-      skip_reason_ = made.error().text();
+    auto created = FaultDisk::make(options);
+    if (!created) {
+      skip_reason_ = created.error().text();
       return false;
     }
-    disk_ = std::move(*made);
+    disk_ = std::move(*created);
     return true;
   }
   SecondTierConfig config() const {
@@ -63,10 +64,10 @@ class DiskFaults : public testing::Test {
   }
   // For tests of the watchdog: a call counts as hung only after pass_hang_timeout(), however slow the machine is.
   SecondTierConfig watchdog_config() const {
-    SecondTierConfig with = config();
-    with.disks[0].hang_timeout_ms = 200;
-    with.clock = &clock_;
-    return with;
+    SecondTierConfig options = config();
+    options.disks[0].hang_timeout_ms = 200;
+    options.clock = &clock_;
+    return options;
   }
   static void pass_hang_timeout() { clock_.advance_ms(201); }
   bool wait_until_suspended() {
@@ -75,10 +76,10 @@ class DiskFaults : public testing::Test {
       return wait_until([&] { return tier().state() == DiskState::suspended; }, 100);
     });
   }
-  void start(SecondTierConfig with) { start(std::move(with), files_); }
-  void start(SecondTierConfig with, PosixFiles& files) {
-    const auto log = [lines = lines_](std::string_view line) { lines->note(line); };
-    tier_ = SecondTier::open(std::move(with), log, files).value();
+  void start(SecondTierConfig options) { start(std::move(options), files_); }
+  void start(SecondTierConfig options, PosixFiles& files) {
+    const auto log = [lines = lines_](std::string_view line) { lines->append(line); };
+    tier_ = SecondTier::open(std::move(options), log, files).value();
     memory_ =
         MemoryTier::create({.capacity_bytes = 8 << 20, .max_objects = 256, .shards = 1, .sink = tier_.get()}).value();
     tier_->attach(*memory_);
@@ -97,14 +98,14 @@ class DiskFaults : public testing::Test {
   bool put(const std::string& key) {
     const uint64_t hash = hash64(key);
     const std::string value = value_of(key);
-    const SecondTier::Change change(*tier_, hash, Deadline::in_ms(20'000));
+    const SecondTier::ChangeGuard change(*tier_, hash, Deadline::in_ms(20'000));
     return memory_->put({.key = key, .hash = hash, .head = value}).has_value();
   }
-  // Puts a thousand objects of this name, of which memory keeps a quarter.
+  // Puts `count` objects whose keys start with `name`. Memory holds only 256 of them.
   void put_many(const std::string& name, int count = 1'000) {
     for (int i = 0; i < count; ++i) ASSERT_TRUE(put(fmt::format("{}{}", name, i)));
   }
-  // 1 = hit, 0 = miss; wrong bytes fail the test.
+  // Returns 1 for a hit and 0 for a miss. Wrong data fails the test.
   int get_from_disk(const std::string& key, int64_t timeout_ms = 5'000) {
     const auto found = tier_->get(key, hash64(key), Deadline::in_ms(timeout_ms));
     EXPECT_TRUE(!found || found->view() == value_of(key)) << key;
@@ -115,9 +116,9 @@ class DiskFaults : public testing::Test {
     for (int i = 0; i < count; ++i) sum += get_from_disk(fmt::format("{}{}", name, i));
     return sum;
   }
-  // Tests that only prove something after minutes run so long under ./test --full.
-  static bool at_full_length() { return std::getenv("RAGFS_TEST_FULL") != nullptr; }
-  DiskTier& tier() { return *tier_->lanes()[0]->disk(); }
+  // True under ./test --full, where some tests run for minutes.
+  static bool is_full_run() { return std::getenv("RAGFS_TEST_FULL") != nullptr; }
+  DiskTier& tier() { return *tier_->shards()[0]->disk(); }
   bool wait_until(const std::function<bool()>& condition, int64_t timeout_ms = 20'000) {
     const Deadline until = Deadline::in_ms(timeout_ms);
     while (!condition()) {
@@ -130,7 +131,7 @@ class DiskFaults : public testing::Test {
     const MutexLock lock(lines_->mutex);
     return std::ranges::any_of(lines_->all, [&](const auto& line) { return line.find(part) != line.npos; });
   }
-  // From then until the fence fell (it is logged a moment after): 0 when it had fallen before, infinity when never.
+  // Milliseconds from `from_ns` until the fence was logged: 0 if that was earlier, and infinity if it never is.
   double ms_since(int64_t from_ns) {
     const std::atomic<int64_t>& at_ns = lines_->fenced_at_ns;
     if (!wait_until([&] { return at_ns.load() != 0; })) return std::numeric_limits<double>::infinity();
@@ -143,7 +144,7 @@ class DiskFaults : public testing::Test {
   FaultyFiles files_;
   std::unique_ptr<SecondTier> tier_;
   std::unique_ptr<MemoryTier> memory_;
-  const std::shared_ptr<Lines> lines_ = std::make_shared<Lines>();
+  const std::shared_ptr<LogLines> lines_ = std::make_shared<LogLines>();
 };
 
 #define NEEDS_DISK(...) \

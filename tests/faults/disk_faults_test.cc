@@ -1,4 +1,4 @@
-// The disk tier and its fence on real file systems whose disk dies, hangs, fills up or is bad in places.
+// The disk tier on real file systems whose device fails, is frozen or has bad blocks (docs/design.md 8.1, rule 6).
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <gtest/gtest.h>
@@ -18,9 +18,8 @@
 namespace ragfs::faults {
 namespace {
 
-// E1 of docs/design.md 8.1, rule 6, and after it: memory serves, every key can be overwritten, the dead file system can
-// be unmounted while the process goes on.
-TEST_F(DiskFaults, XfsThatWasShutDownIsFencedAtTheFirstFailingCall) {
+// After the fence, memory keeps serving, every key can be overwritten, and the file system can be unmounted.
+TEST_F(DiskFaults, XfsShutdownFencesAtTheFirstFailingCall) {
   NEEDS_DISK({});
   start(config());
   put_many("k", 1'200);
@@ -48,19 +47,18 @@ TEST_F(DiskFaults, XfsThatWasShutDownIsFencedAtTheFirstFailingCall) {
   EXPECT_GT(in_memory, 200);
   EXPECT_EQ(files_.all_calls() - files_.calls("close"), 0);
   EXPECT_TRUE(wait_until([&] { return files_.open_fds() == 0; }, 5'000)) << files_.open_fds();
-  EXPECT_TRUE(disk_->unmount()) << "the dead file system can be replaced while the process goes on";
+  EXPECT_TRUE(disk_->unmount()) << "the file system can be unmounted while the process runs";
 }
 
-// What was put in the last seconds before the fence, waits for its bucket or is being written, is let go with it: every
-// key can be replaced and evicted right afterwards.
-TEST_F(DiskFaults, NoKeyPutBeforeTheFenceIsHeldAfterIt) {
+// A fence discards the objects that are queued or being written, so each key can be overwritten and evicted at once.
+TEST_F(DiskFaults, FenceLeavesNoKeyPinned) {
   NEEDS_DISK({});
   constexpr int kKeys = 1'200;
   start(config());
   const int64_t began_ns = Clock::system().monotonic_ns();
-  const int64_t apart_ns = at_full_length() ? 10'000'000 : 0;
+  const int64_t interval_ns = is_full_run() ? 10'000'000 : 0;
   for (int i = 0; i < kKeys; ++i) {
-    while (Clock::system().monotonic_ns() < began_ns + i * apart_ns) std::this_thread::yield();
+    while (Clock::system().monotonic_ns() < began_ns + i * interval_ns) std::this_thread::yield();
     ASSERT_TRUE(put(fmt::format("k{}", i)));
   }
   ASSERT_TRUE(disk_->shut_down());
@@ -74,11 +72,11 @@ TEST_F(DiskFaults, NoKeyPutBeforeTheFenceIsHeldAfterIt) {
   }
   put_many("flood");
   for (int i = 0; i < kKeys; ++i) EXPECT_FALSE(in_memory(fmt::format("k{}", i)));
-  EXPECT_EQ(tier_->lanes()[0]->queue().records(), 0U);
+  EXPECT_EQ(tier_->shards()[0]->queue().records(), 0U);
 }
 
-// E2: the device is gone; nothing reads.
-TEST_F(DiskFaults, ADeadDeviceIsFencedByTheWritePathAlone) {
+// The device fails while there are no reads.
+TEST_F(DiskFaults, DeadDeviceIsFencedByWritesAlone) {
   NEEDS_DISK({.can_die = true});
   start(config());
   put_many("k");
@@ -93,13 +91,13 @@ TEST_F(DiskFaults, ADeadDeviceIsFencedByTheWritePathAlone) {
   stop = true;
   writer.join();
   EXPECT_LT(ms_since(died_ns), 500);
-  const FenceReason why = tier().fence().reason();
+  const FenceReason reason = tier().fence().reason();
   GTEST_LOG_(INFO) << fmt::format("fenced {:.1f} ms after the device died, by {} with {}", ms_since(died_ns),
-                                  disk_op_name(why.op), errno_name(why.sys_errno));
-  EXPECT_TRUE(is_write_kind(why.op));
+                                  disk_op_name(reason.op), errno_name(reason.sys_errno));
+  EXPECT_TRUE(is_write_kind(reason.op));
 }
 
-// Hashes of the objects of a bucket that lie, in part at least, where its file cannot be read.
+// Returns the hashes of a bucket's records that overlap an unreadable block.
 std::set<uint64_t> unreadable_objects(std::filesystem::path data) {
   std::set<uint64_t> hashes;
   const int fd = ::open(data.c_str(), O_RDONLY | O_DIRECT | O_CLOEXEC);
@@ -117,15 +115,15 @@ std::set<uint64_t> unreadable_objects(std::filesystem::path data) {
   return hashes;
 }
 
-// E3: part of one bucket's file cannot be read; the file system is well. Exactly the objects there are missed, and the
-// file system is asked, but never made to sync.
-TEST_F(DiskFaults, ABadPlaceOnTheDiskIsMissesAndNeverAFence) {
+// Part of one data file is unreadable on a healthy file system. Exactly the affected objects miss, and the checks never
+// call syncfs.
+TEST_F(DiskFaults, BadBlocksCauseMissesButNoFence) {
   NEEDS_DISK({});
-  SecondTierConfig with = config();
-  with.flush_ms = 60'000;  // full buckets
-  start(with);
+  SecondTierConfig options = config();
+  options.flush_ms = 60'000;  // full buckets
+  start(options);
   put_many("k");
-  stop();  // all of them are on the disk
+  stop();  // writes all objects to disk
   std::filesystem::path bad_file;
   for (const auto& file : std::filesystem::directory_iterator(disk_->directory())) {
     if (file.path().extension() == ".data" && file.file_size() > 512 * 1024) bad_file = file.path();
@@ -134,10 +132,10 @@ TEST_F(DiskFaults, ABadPlaceOnTheDiskIsMissesAndNeverAFence) {
   ASSERT_TRUE(disk_->remount_with_bad(disk_->extents_of(bad_file)));
   const std::set<uint64_t> bad = unreadable_objects(bad_file);
   EXPECT_GT(bad.size(), 50U);
-  start(with);
+  start(options);
   ASSERT_TRUE(tier().wait_recovered(Deadline::in_ms(20'000)));
   files_.reset_calls();
-  const Deadline end = Deadline::in_ms(at_full_length() ? 150'000 : 1'000);
+  const Deadline end = Deadline::in_ms(is_full_run() ? 150'000 : 1'000);
   int rounds = 0;
   for (; rounds < 3 || !end.expired(); ++rounds) {
     for (int i = 0; i < 1'000; ++i) {
@@ -154,8 +152,8 @@ TEST_F(DiskFaults, ABadPlaceOnTheDiskIsMissesAndNeverAFence) {
   EXPECT_FALSE(tier().fence().fenced());
 }
 
-// A frozen file system: writers hang, nobody else does; thawed, it is used again.
-TEST_F(DiskFaults, AFrozenFileSystemIsSuspendedUntilItIsThawed) {
+// Only the writer blocks on a frozen file system.
+TEST_F(DiskFaults, FrozenFileSystemIsSuspendedUntilThawed) {
   NEEDS_DISK({});
   start(watchdog_config());
   put_many("k");
@@ -163,9 +161,9 @@ TEST_F(DiskFaults, AFrozenFileSystemIsSuspendedUntilItIsThawed) {
   ASSERT_TRUE(disk_->freeze());
   put_many("later", 600);
   EXPECT_TRUE(wait_until_suspended());
-  const Deadline soon = Deadline::in_ms(2'000);
+  const Deadline deadline = Deadline::in_ms(2'000);
   EXPECT_EQ(hits("k", 700), 0);
-  EXPECT_FALSE(soon.expired()) << "a reader waited for the disk";
+  EXPECT_FALSE(deadline.expired()) << "a reader waited for the disk";
   ASSERT_TRUE(disk_->thaw());
   EXPECT_TRUE(wait_until([&] { return tier().state() == DiskState::serving; }));
   EXPECT_GT(hits("k", 700), 600);

@@ -29,8 +29,8 @@ int shell(const std::string& command, std::string* output) {
 }
 
 Result<std::unique_ptr<FaultDisk>> FaultDisk::make(const Options& options) {
-  const auto cannot = [](const std::string& what) { return fail(ErrorCode::not_supported, what); };
-  if (::geteuid() != 0) return cannot("not root");
+  const auto unsupported = [](const std::string& what) { return fail(ErrorCode::not_supported, what); };
+  if (::geteuid() != 0) return unsupported("not root");
   const std::string mkfs = "mkfs." + options.file_system;
   const bool no_device = options.file_system == "tmpfs";
   std::vector<std::string> tools = {"mount"};
@@ -38,15 +38,15 @@ Result<std::unique_ptr<FaultDisk>> FaultDisk::make(const Options& options) {
   if (options.can_die || options.can_hang || options.can_drop || options.write_delay_ms != 0)
     tools.insert(tools.end(), {"nbdkit", "nbdfuse"});
   for (const std::string& tool : tools) {
-    if (shell("command -v " + tool) != 0) return cannot("no " + tool);
+    if (shell("command -v " + tool) != 0) return unsupported("no " + tool);
   }
   std::unique_ptr<FaultDisk> disk(new FaultDisk(options));
   std::string name = (std::filesystem::temp_directory_path() / "fault_disk_XXXXXX").string();
-  if (::mkdtemp(name.data()) == nullptr) return cannot("no temporary directory");
+  if (::mkdtemp(name.data()) == nullptr) return unsupported("no temporary directory");
   disk->base_ = name;
   std::filesystem::create_directories(disk->mount_point());
   {
-    const std::ofstream made(disk->image());
+    const std::ofstream created(disk->image());
   }
   std::filesystem::resize_file(disk->image(), options.size_bytes);
   bool attached = no_device;
@@ -65,11 +65,11 @@ Result<std::unique_ptr<FaultDisk>> FaultDisk::make(const Options& options) {
   } else if (!no_device) {
     attached = disk->attach(disk->image());
   }
-  if (!attached) return cannot("no loop device, or no FUSE");
+  if (!attached) return unsupported("no loop device, or no FUSE");
   std::string output;
   const std::string make = fmt::format("{} -q {} {}", mkfs, options.mkfs_options, disk->loop_);
-  if (!no_device && shell(make, &output) != 0) return cannot(output);
-  if (!disk->mount()) return cannot("mount failed");
+  if (!no_device && shell(make, &output) != 0) return unsupported(output);
+  if (!disk->mount()) return unsupported("mount failed");
   std::filesystem::create_directory(disk->directory());
   shell("sync -f " + disk->directory());
   return disk;
@@ -97,27 +97,27 @@ bool FaultDisk::serve_by_script() {
 bool FaultDisk::mount_served() {
   std::filesystem::create_directories(base_ + "/nbd");
   served_ = true;
-  // It stays in the foreground; it ends when its mount goes.
+  // nbdfuse does not daemonize. It exits when it is unmounted.
   shell(fmt::format("nbdfuse {0}/nbd --unix {0}/socket </dev/null >/dev/null 2>&1 9>&- &", base_));
   const Deadline until = Deadline::in_ms(10'000);
   while (!std::filesystem::exists(base_ + "/nbd/nbd")) {
     if (until.expired()) return false;
     std::this_thread::yield();
   }
-  // It goes to the background first and writes this file then, but before it serves.
+  // nbdkit writes this file after it daemonizes and before it serves requests.
   std::ifstream(base_ + "/nbdkit.pid") >> nbdkit_pid_;
   return !nbdkit_pid_.empty();
 }
 
-// The protocol of nbdkit's pause filter.
-bool FaultDisk::control(char command, char answer) {
+// Sends a command to nbdkit's pause filter and checks the reply.
+bool FaultDisk::control(char command, char reply) {
   const int fd = ::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
   sockaddr_un address{};
   address.sun_family = AF_UNIX;
   (base_ + "/pause").copy(address.sun_path, sizeof address.sun_path - 1);
   char got = 0;
   const bool done = ::connect(fd, reinterpret_cast<const sockaddr*>(&address), sizeof address) == 0 &&
-                    ::write(fd, &command, 1) == 1 && ::read(fd, &got, 1) == 1 && got == answer;
+                    ::write(fd, &command, 1) == 1 && ::read(fd, &got, 1) == 1 && got == reply;
   ::close(fd);
   return done;
 }
@@ -146,9 +146,9 @@ void FaultDisk::detach() {
 FaultDisk::~FaultDisk() {
   if (base_.empty()) return;
   if (frozen_) thaw();
-  if (options_.can_hang) go_on();
+  if (options_.can_hang) resume();
   std::error_code ignored;
-  std::filesystem::remove(base_ + "/dead", ignored);  // or unmounting would fail
+  std::filesystem::remove(base_ + "/dead", ignored);  // otherwise unmounting would fail
   std::filesystem::remove(base_ + "/drop", ignored);
   shell(fmt::format("umount {0} || umount -l {0}", mount_point()));
   detach();
@@ -157,14 +157,14 @@ FaultDisk::~FaultDisk() {
 
 bool FaultDisk::shut_down() { return shell("xfs_io -x -c 'shutdown -f' " + mount_point()) == 0; }
 
-bool FaultDisk::note_ext4_error() {
+bool FaultDisk::trigger_ext4_error() {
   const std::string device = std::filesystem::path(loop_).filename();
   return shell(fmt::format("echo test > /sys/fs/ext4/{}/trigger_fs_error", device)) == 0;
 }
 
-void FaultDisk::kill_device() { const std::ofstream made(base_ + "/dead"); }
+void FaultDisk::kill_device() { const std::ofstream created(base_ + "/dead"); }
 
-void FaultDisk::drop_writes() { const std::ofstream made(base_ + "/drop"); }
+void FaultDisk::drop_writes() { const std::ofstream created(base_ + "/drop"); }
 
 bool FaultDisk::freeze() {
   frozen_ = shell("fsfreeze -f " + mount_point()) == 0;
@@ -179,7 +179,7 @@ bool FaultDisk::thaw() {
 std::vector<FaultDisk::Range> FaultDisk::extents_of(const std::string& path) {
   std::vector<Range> ranges;
   std::string output;
-  // Lines such as "0: 0.. 255: 4352.. 4607: 256: ..." in blocks of 512.
+  // Parses lines such as "0: 0.. 255: 4352.. 4607: 256: ...", in units of 512 bytes.
   if (shell("filefrag -b512 -v " + path, &output) != 0) return ranges;
   for (size_t at = 0; at < output.size();) {
     const size_t end = std::min(output.find('\n', at), output.size());
@@ -197,7 +197,7 @@ std::vector<FaultDisk::Range> FaultDisk::extents_of(const std::string& path) {
 bool FaultDisk::remount_with_bad(const std::vector<Range>& ranges) {
   if (!unmount()) return false;
   detach();
-  // A map of GNU ddrescue: '+' can be read, '-' is bad; without gaps.
+  // A GNU ddrescue map file. It must cover the whole device: '+' marks readable ranges and '-' bad ones.
   std::ofstream map(base_ + "/map");
   map << "0x00000000 +\n";
   uint64_t at = 0;

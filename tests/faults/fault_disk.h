@@ -1,8 +1,8 @@
-// FaultDisk: a real file system on a loop device whose disk a test can kill, freeze, or make bad in places.
+// FaultDisk: a real file system on a loop device, into which a test can inject device failures.
 //
-// For: tests of the disk tier. The device is a file (plain), or that file served by nbdkit with its error and ddrescue
-// filters through nbdfuse. Needs root, loop devices and, for the latter, FUSE: make() says what the machine cannot, and
-// the test is skipped. Everything it started or mounted is undone when it goes.
+// The loop device is backed by an image file, either directly or through nbdkit filters and nbdfuse. This requires
+// root, loop devices and, for nbdkit, FUSE. The destructor undoes all mounts and stops all processes.
+//
 // Thread-safety: one thread at a time.
 #pragma once
 
@@ -15,65 +15,65 @@
 
 namespace ragfs::faults {
 
-// Runs a shell command; its exit status, 0 = success. `output`, where given, gets what it printed.
+// Runs a shell command and returns its exit status. If `output` is set, it receives stdout and stderr.
 int shell(const std::string& command, std::string* output = nullptr);
 
 class FaultDisk {
  public:
   struct Options {
-    std::string file_system = "xfs";  // xfs, ext4, btrfs or tmpfs, which has no device
+    std::string file_system = "xfs";  // xfs, ext4, btrfs, or tmpfs (which has no device)
     std::string mkfs_options;
     std::string mount_options;
     uint64_t size_bytes = uint64_t{400} << 20;
-    bool can_hang = false;   // through nbdkit: hang() and go_on()
-    bool can_die = false;    // through nbdkit: kill_device()
-    bool can_drop = false;   // through nbdkit: drop_writes()
-    int write_delay_ms = 0;  // through nbdkit: how long every write to the device takes
+    bool can_hang = false;   // enables hang() and resume(); uses nbdkit
+    bool can_die = false;    // enables kill_device(); uses nbdkit
+    bool can_drop = false;   // enables drop_writes(); uses nbdkit
+    int write_delay_ms = 0;  // latency added to each device write; uses nbdkit
   };
-  // Errors: not_supported, with what the machine lacks.
+  // Errors: not_supported; the message names the missing prerequisite.
   static Result<std::unique_ptr<FaultDisk>> make(const Options& options);
   ~FaultDisk();
   FaultDisk(const FaultDisk&) = delete;
   FaultDisk& operator=(const FaultDisk&) = delete;
 
-  // An empty directory on it.
+  // An initially empty directory on the file system.
   std::string directory() const { return mount_point() + "/cache"; }
   std::string mount_point() const { return base_ + "/mount"; }
 
-  // The file system shuts itself down, as after an error of its log.
+  // Forces a file system shutdown, as after a journal error.
   bool shut_down();
-  // Every call on the device fails with EIO from here on. Only with can_die.
+  // Makes all further device requests fail with EIO. Requires can_die.
   void kill_device();
-  // Writes to the device are acknowledged and not made, from here on. Only with can_drop.
+  // Makes the device acknowledge and discard all further writes. Requires can_drop.
   void drop_writes();
-  // Calls on the device are not answered until go_on(). Only with can_hang.
+  // Blocks all device requests until resume(). Requires can_hang.
   bool hang() { return control('p', 'P'); }
-  bool go_on() { return control('r', 'R'); }
-  // ext4 notes an error of its own, as it does for broken metadata; errors=... of the mount options says what follows.
-  bool note_ext4_error();
+  bool resume() { return control('r', 'R'); }
+  // Makes ext4 report a metadata error. The mount option errors=... determines the effect.
+  bool trigger_ext4_error();
   bool freeze();
   bool thaw();
   bool unmount();
   bool mount() { return mount(options_.mount_options); }
   bool mount(const std::string& mount_options);
-  // Mounts again through a device where these bytes of the disk cannot be read, as far as they are whole blocks of
-  // 64 KiB (the cow filter reads such). Only without can_die and can_hang.
+  // For remount_with_bad(), which remounts with these byte ranges unreadable. Only whole 64 KiB blocks are affected,
+  // because nbdkit's cow filter reads in that unit. Not available with can_die or can_hang.
   struct Range {
     uint64_t offset = 0;
     uint64_t bytes = 0;
   };
   bool remount_with_bad(const std::vector<Range>& ranges);
-  // Where a file of it lies on the device.
+  // Returns the file's byte ranges on the device.
   std::vector<Range> extents_of(const std::string& path);
 
  private:
   explicit FaultDisk(Options options) : options_(std::move(options)) {}
   bool serve(const std::string& filters, const std::string& parameters);
-  // By a script for each call, whose writes come to nothing once the file "drop" is there.
+  // Serves the image with nbdkit's eval plugin. Writes are discarded once the file "drop" exists.
   bool serve_by_script();
-  // Makes what nbdkit serves a file, base_/nbd/nbd.
+  // Exposes nbdkit's export as the file base_/nbd/nbd.
   bool mount_served();
-  bool control(char command, char answer);
+  bool control(char command, char reply);
   bool attach(const std::string& file);
   void detach();
   std::string image() const { return base_ + "/image"; }

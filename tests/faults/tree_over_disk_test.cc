@@ -1,5 +1,4 @@
-// The whole cache over a disk that misbehaves: whatever the disk does, every read of the tree is right and every write
-// of it succeeds.
+// CachedFileSystem over a failing cache disk. Every read must return the correct data and every write must succeed.
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
@@ -20,16 +19,16 @@ namespace fs = std::filesystem;
 class TreeOverDisk : public DiskFaults {
  protected:
   static constexpr int kFiles = 1'000;
-  static constexpr int64_t kRoundMs = 20'000;  // for reading and writing them all, on a busy machine
+  static constexpr int64_t kRoundMs = 20'000;  // time limit for exercise(), allowing for a busy machine
 
-  // Files in memory, a cache in front of them that keeps a tenth in memory and the rest on these disks.
+  // Creates an in-memory backend and a cache that holds a tenth of its files in memory and the rest on `disks`.
   void serve(SecondTierConfig disks) {
     EmbeddedConfig config;
     config.dram_bytes = 4 << 20;
     config.max_objects = kFiles / 10;
     config.shards = 1;
     config.disk = std::move(disks);
-    config.log = [lines = lines_](std::string_view line) { lines->note(line); };
+    config.log = [lines = lines_](std::string_view line) { lines->append(line); };
     cached_.reset();
     domain_.reset();
     provider_.reset();
@@ -63,17 +62,17 @@ class TreeOverDisk : public DiskFaults {
       ASSERT_EQ(found->view(), text_of(file));
     }
   }
-  // Reads all, writes every tenth, reads all again; in bounded time.
-  void use(const std::string& when) {
+  // Reads all files, writes every tenth, and reads all again, within kRoundMs.
+  void exercise(const std::string& when) {
     SCOPED_TRACE(when);
     const Deadline bound = Deadline::in_ms(kRoundMs);
     read_all();
     (void)second().flush(Deadline::in_ms(200));
     for (int file = 0; file < kFiles; file += 10) write(*cached_, file);
     read_all();
-    EXPECT_FALSE(bound.expired()) << "the disk held it up";
+    EXPECT_FALSE(bound.expired()) << "the disk delayed the requests";
   }
-  uint64_t disk_hits() { return second().lanes()[0]->disk()->count(DiskCounter::hits); }
+  uint64_t disk_hits() { return second().shards()[0]->disk()->count(DiskCounter::hits); }
 
   std::vector<int> versions_ = std::vector<int>(kFiles);
   std::shared_ptr<FileSystem> backend_;
@@ -86,71 +85,71 @@ using CaseD01E17 = TreeOverDisk;
 using CaseD23D38 = TreeOverDisk;
 using CaseE14 = TreeOverDisk;
 
-// A hundredth, a tenth, all of the disk's calls fail with EIO.
-TEST_F(CaseD01E17, ErrorsOfAPartOfTheCallsOrOfAllAreMisses) {
+// 1 %, 10 % and then all of the system calls on the disk fail with EIO.
+TEST_F(CaseD01E17, IoErrorsAtAnyRateAreMisses) {
   NEEDS_DISK({.file_system = "tmpfs"});
   for (const int nth : {100, 10, 1}) {
-    SecondTierConfig with = config();
-    with.disks[0].directory += std::to_string(nth);
-    fs::create_directory(with.disks[0].directory);
-    serve(with);
+    SecondTierConfig options = config();
+    options.disks[0].directory += std::to_string(nth);
+    fs::create_directory(options.disks[0].directory);
+    serve(options);
     read_all();
     ASSERT_TRUE(second().flush(Deadline::in_ms(20'000)));
-    use("well");
+    exercise("healthy");
     EXPECT_GT(disk_hits(), 500U);
     for (const char* call : {"pread", "pwrite", "fdatasync", "fsync", "openat", "unlinkat", "renameat2"}) {
       files_.add(Fault(call, EIO).times(-1).each(nth));
     }
-    use(fmt::format("every {}th call fails", nth));
-    use(fmt::format("every {}th call fails still", nth));
+    exercise(fmt::format("every {}th call fails", nth));
+    exercise(fmt::format("every {}th call still fails", nth));
     if (nth == 1) {
-      ASSERT_TRUE(wait_until([&] { return second().lanes()[0]->disk()->fence().fenced(); }));
-      use("fenced");
+      ASSERT_TRUE(wait_until([&] { return second().shards()[0]->disk()->fence().fenced(); }));
+      exercise("fenced");
     }
     files_.clear();
   }
 }
 
-// The limit is far above what the file system has, and somebody else fills that up to the last byte.
-TEST_F(CaseD23D38, ADiskWithoutRoomIsNotSeenByReadersAndWriters) {
+// The capacity far exceeds the file system's size, and another program fills the file system completely.
+TEST_F(CaseD23D38, FullDiskDoesNotAffectReadsAndWrites) {
   NEEDS_DISK({.file_system = "tmpfs", .size_bytes = 12 << 20});
-  SecondTierConfig with = config();
-  with.disks[0].capacity_bytes = uint64_t{50} << 30;
-  serve(with);
-  use("well");
+  SecondTierConfig options = config();
+  options.disks[0].capacity_bytes = uint64_t{50} << 30;
+  serve(options);
+  exercise("healthy");
   shell(fmt::format("dd if=/dev/zero of={}/others bs=1M", disk_->mount_point()));
-  use("full");
-  use("full still");
+  exercise("full");
+  exercise("still full");
   fs::remove(disk_->mount_point() + "/others");
   const uint64_t before = disk_hits();
   ASSERT_TRUE(wait_until([&] {
-    use("room again");
+    exercise("space available again");
     return HasFatalFailure() || disk_hits() > before + 500;
   }));
-  EXPECT_FALSE(second().lanes()[0]->disk()->fence().fenced());
+  EXPECT_FALSE(second().shards()[0]->disk()->fence().fenced());
 }
 
-TEST_F(CaseE14, ACacheDirectoryThatIsHarmedHidesNoData) {
+TEST_F(CaseE14, InaccessibleCacheDirectoryDoesNotAffectReadsAndWrites) {
   NEEDS_DISK({.file_system = "tmpfs"});
   const std::string directory = disk_->directory();
   files_.add(Fault("openat", EACCES).on(directory).times(-1));
   serve(config());
-  EXPECT_EQ(second().lanes()[0]->disk(), nullptr);
-  use("unreadable at start");
+  EXPECT_EQ(second().shards()[0]->disk(), nullptr);
+  exercise("unreadable at start");
   files_.clear();
 
   serve(config());
-  use("well");
+  exercise("healthy");
   ASSERT_EQ(shell("mount -t tmpfs tmpfs " + directory), 0);
-  use("another file system over it");
+  exercise("hidden by another mount");
   ASSERT_EQ(shell("umount " + directory), 0);
   files_.add(Fault("openat", EACCES).times(-1));
   files_.add(Fault("unlinkat", EACCES).times(-1));
-  use("without permission");
+  exercise("without permission");
   files_.clear();
   fs::remove_all(directory);
-  use("removed");
-  EXPECT_FALSE(second().lanes()[0]->disk()->fence().fenced());
+  exercise("removed");
+  EXPECT_FALSE(second().shards()[0]->disk()->fence().fenced());
   provider_->close(Deadline::in_ms(10'000)).value();
 }
 

@@ -1,6 +1,6 @@
-// DiskTierTest: a disk tier in a directory of its own whose system calls a test can fail.
+// DiskTierTest: a test fixture with a disk tier in a temporary directory, and injectable system call failures.
 //
-// For: the tests of the disk tier. Thread-safety: one thread at a time, but for the log.
+// Thread-safety: one thread at a time, except for logging.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -13,8 +13,8 @@
 #include <string>
 #include <vector>
 
-#include "tests/support/faulty_files.h"
 #include "ragfs/store/disk/disk_tier.h"
+#include "tests/support/faulty_files.h"
 
 namespace ragfs {
 
@@ -32,12 +32,12 @@ class DiskTierTest : public testing::Test {
   DiskTierConfig config() const {
     return {.directory = directory_, .capacity_bytes = 16 << 20, .bucket_bytes = 1 << 20, .min_free_bytes = 0};
   }
-  Result<void> start(DiskTierConfig with, DiskTierEvents events = {}) {
+  Result<void> start(DiskTierConfig options, DiskTierEvents events = {}) {
     events.log = [this](std::string_view line) {
       const MutexLock lock(log_mutex_);
       lines_.emplace_back(line);
     };
-    auto opened = DiskTier::open(std::move(with), std::move(events), files_);
+    auto opened = DiskTier::open(std::move(options), std::move(events), files_);
     if (!opened) return std::unexpected(opened.error());
     tier_ = std::move(*opened);
     tier_->wait_recovered(Deadline::in_ms(20'000));
@@ -50,7 +50,7 @@ class DiskTierTest : public testing::Test {
     start();
   }
   DiskRecord record(const std::string& key, const std::string& value) {
-    generation_ = tier_->copies().next_generation();
+    generation_ = tier_->index().next_generation();
     return {.hash = hash64(key), .key = key, .generation = generation_, .value = Bytes::copy(value)};
   }
   Result<size_t> write(const std::vector<DiskRecord>& records) {
@@ -61,10 +61,10 @@ class DiskTierTest : public testing::Test {
     return hit ? std::optional(hit->value.str()) : std::nullopt;
   }
   bool erase(const std::string& key) { return tier_->erase(hash64(key), generation_, Deadline::in_ms(10'000)); }
-  std::string only_file(std::string_view ending) {
+  std::string only_file(std::string_view suffix) {
     std::string found;
     for (const auto& entry : std::filesystem::directory_iterator(directory_)) {
-      if (entry.path().string().ends_with(ending)) found = entry.path().string();
+      if (entry.path().string().ends_with(suffix)) found = entry.path().string();
     }
     return found;
   }

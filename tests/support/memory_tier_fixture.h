@@ -1,6 +1,6 @@
-// What the tests of the memory tier share: a tier, and puts and gets by text alone.
+// Helpers for memory tier tests: create a tier, and put and get without passing a hash.
 //
-// Not for: the product. Thread-safety: that of the tier.
+// Thread-safety: the same as MemoryTier.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -29,8 +29,8 @@ inline Result<void> put(MemoryTier& tier, std::string_view key, std::string_view
 
 inline std::optional<Bytes> get(MemoryTier& tier, std::string_view key) { return tier.get(key, hash64(key)); }
 
-// The value, or "<miss>".
-inline std::string look(MemoryTier& tier, std::string_view key) {
+// Returns the value, or "<miss>".
+inline std::string get_text(MemoryTier& tier, std::string_view key) {
   return get(tier, key).value_or(Bytes::from_static("<miss>")).str();
 }
 

@@ -1,7 +1,7 @@
-// SecondTierTest: a memory tier of a few objects over disks, put together as the embedded provider does, in a directory
-// of its own whose system calls a test can fail.
+// SecondTierTest: a test fixture that connects a 64-object memory tier to a SecondTier, as the embedded provider does.
+// It uses a temporary directory with injectable system call failures.
 //
-// For: the tests of the second tier. Thread-safety: what get(), put() and logged() touch may be used by any thread.
+// Thread-safety: get(), put() and logged() may be called from any thread.
 #pragma once
 
 #include <fmt/format.h>
@@ -18,8 +18,8 @@
 #include <vector>
 
 #include "ragfs/provider.h"
-#include "tests/support/faulty_files.h"
 #include "ragfs/store/tiering/second_tier.h"
+#include "tests/support/faulty_files.h"
 
 namespace ragfs {
 
@@ -40,10 +40,10 @@ class SecondTierTest : public testing::Test {
         .promote_hits = 0,
         .flush_ms = 1};
   }
-  void start(const SecondTierConfig& with) { start(with, files_); }
-  void start(const SecondTierConfig& with, PosixFiles& files) {
+  void start(const SecondTierConfig& options) { start(options, files_); }
+  void start(const SecondTierConfig& options, PosixFiles& files) {
     auto opened = SecondTier::open(
-        with,
+        options,
         [this](std::string_view line) {
           const MutexLock lock(log_mutex_);
           lines_.emplace_back(line);
@@ -64,11 +64,11 @@ class SecondTierTest : public testing::Test {
   }
   static uint64_t hash(const std::string& key) { return hash64(key); }
   void put(const std::string& key, const std::string& value) {
-    const SecondTier::Change change(*tier_, hash(key), Deadline::in_ms(20'000));
+    const SecondTier::ChangeGuard change(*tier_, hash(key), Deadline::in_ms(20'000));
     ASSERT_TRUE(memory_->put({.key = key, .hash = hash(key), .head = value}).has_value());
   }
   void erase(const std::string& key) {
-    const SecondTier::Change change(*tier_, hash(key), Deadline::in_ms(20'000));
+    const SecondTier::ChangeGuard change(*tier_, hash(key), Deadline::in_ms(20'000));
     memory_->erase(key, hash(key));
   }
   std::optional<std::string> get(const std::string& key) {
@@ -76,12 +76,12 @@ class SecondTierTest : public testing::Test {
     if (!found) found = tier_->get(key, hash(key), Deadline::in_ms(20'000));
     return found ? std::optional(found->str()) : std::nullopt;
   }
-  // Pushes everything else out of memory.
+  // Evicts the existing objects from memory by putting new ones.
   void flood(int count = 200) {
     for (int i = 0; i < count; ++i) put(fmt::format("flood{}", flooded_++), "x");
   }
   bool flush() { return tier_->flush(Deadline::in_ms(20'000)); }
-  double figure(std::string_view name) const {
+  double metric(std::string_view name) const {
     for (const NamedCount& count : tier_->metrics()) {
       if (ProviderMetric{count.name, 0, count.labels}.full_name() == name) return static_cast<double>(count.value);
     }
@@ -92,9 +92,9 @@ class SecondTierTest : public testing::Test {
     return std::any_of(lines_.begin(), lines_.end(), [&](const auto& l) { return l.find(part) != l.npos; });
   }
   static bool wait_until(const std::function<bool()>& condition) {
-    const Deadline soon = Deadline::in_ms(20'000);
+    const Deadline deadline = Deadline::in_ms(20'000);
     while (!condition()) {
-      if (soon.expired()) return false;
+      if (deadline.expired()) return false;
       std::this_thread::yield();
     }
     return true;

@@ -19,7 +19,7 @@ MemoryTierConfig EmbeddedConfig::memory(EvictionSink* sink) const {
 }
 
 Result<void> EmbeddedConfig::validate() const {
-  // Checked here under its own name; the other fields are called the same below.
+  // Checked here so that the error says `dram_bytes`; MemoryTierConfig calls this field `capacity_bytes`.
   if (dram_bytes < MemoryTierConfig::kMinCapacityBytes || dram_bytes > MemoryTierConfig::kMaxCapacityBytes) {
     return fail(ErrorCode::config,
                 fmt::format("dram_bytes is {}; allowed: {} to {}", dram_bytes, MemoryTierConfig::kMinCapacityBytes,

@@ -1,6 +1,6 @@
-// EmbeddedConfig: what the embedded provider is made of.
+// EmbeddedConfig: the settings of the embedded provider, with their defaults.
 //
-// For: the config reader and tests. Not for: defaults elsewhere; they are here. Thread-safety: a value.
+// Thread-safety: a plain value.
 #pragma once
 
 #include <cstdint>
@@ -15,15 +15,15 @@ namespace ragfs {
 
 struct EmbeddedConfig {
   uint64_t dram_bytes = uint64_t{256} << 20;       // memory for objects and index; 1 MiB to 512 GiB
-  uint64_t max_objects = 0;                        // objects in all; 0 = as many as fit
-  uint64_t max_object_bytes = uint64_t{16} << 20;  // key and value; never more than an eighth of dram_bytes
-  uint32_t shards = 0;                             // power of two up to 256; 0 = by memory and CPUs
-  uint32_t account_share_percent = 80;             // of dram_bytes, while it is full; 1 to 100 (no limit)
+  uint64_t max_objects = 0;                        // 0 = limited only by dram_bytes
+  uint64_t max_object_bytes = uint64_t{16} << 20;  // key plus value; capped at dram_bytes / 8
+  uint32_t shards = 0;                             // a power of two up to 256; 0 = automatic
+  uint32_t account_share_percent = 80;             // one account's share of a full cache; 1 to 100 (no limit)
   const Clock* clock = &Clock::system();           // for TTLs; must outlive the provider
-  std::optional<SecondTierConfig> disk;            // local disks behind the memory; none without. Its clock is ours
-  StoreLog log;                                    // lines for the operator about the disks
+  std::optional<SecondTierConfig> disk;            // optional disk tier; its clock is replaced by `clock`
+  StoreLog log;                                    // receives the disk tier's log lines
 
-  // Errors: config; the message names the field, its value and what is allowed.
+  // Errors: config; the message names the field, its value and the allowed range.
   Result<void> validate() const;
   // `sink` must outlive the memory tier.
   MemoryTierConfig memory(EvictionSink* sink = nullptr) const;

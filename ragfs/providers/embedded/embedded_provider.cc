@@ -12,13 +12,13 @@ namespace {
 
 constexpr size_t kPrefetchAhead = 8;
 constexpr int kPurgeRounds = 3;
-constexpr int64_t kLastPatienceMs = 1'000;  // of a destructor, for what nobody has closed
+constexpr int64_t kDestructorTimeoutMs = 1'000;  // for a provider that was not closed explicitly
 
 std::string random_incarnation() { return fmt::format("embedded-{:016x}{:016x}", random_u64(), random_u64()); }
 
 std::string incarnation_of(const SecondTier* second) {
-  const std::string of_disks = second == nullptr ? std::string() : second->incarnation();
-  return of_disks.empty() ? random_incarnation() : "embedded-" + of_disks;
+  const std::string disk_id = second == nullptr ? std::string() : second->incarnation();
+  return disk_id.empty() ? random_incarnation() : "embedded-" + disk_id;
 }
 
 ProviderCapabilities capabilities_of(const MemoryTier& memory, bool disk) {
@@ -28,7 +28,7 @@ ProviderCapabilities capabilities_of(const MemoryTier& memory, bool disk) {
           .atomic_put = MemoryTier::kMaxAtomicItems,
           .by_hash = true,
           .zero_copy = true,
-          .enumerates = !disk,  // what lies on a disk would have to be read to be judged
+          .enumerates = !disk,  // enumeration would have to read every record from disk
           .outlives_process = disk,
           .max_value_bytes = memory.max_object_bytes() - std::min<uint64_t>(kMaxKeyBytes, memory.max_object_bytes())};
 }
@@ -53,7 +53,7 @@ Result<std::unique_ptr<EmbeddedProvider>> EmbeddedProvider::create(const Embedde
   return std::unique_ptr<EmbeddedProvider>(new EmbeddedProvider(std::move(second), std::move(*memory), *config.clock));
 }
 
-EmbeddedProvider::~EmbeddedProvider() { (void)EmbeddedProvider::close(Deadline::in_ms(kLastPatienceMs)); }
+EmbeddedProvider::~EmbeddedProvider() { (void)EmbeddedProvider::close(Deadline::in_ms(kDestructorTimeoutMs)); }
 
 EmbeddedProvider::EmbeddedProvider(std::unique_ptr<SecondTier> second, std::unique_ptr<MemoryTier> memory,
                                    const Clock& clock)
@@ -63,9 +63,9 @@ EmbeddedProvider::EmbeddedProvider(std::unique_ptr<SecondTier> second, std::uniq
       capabilities_(capabilities_of(*memory_, second_ != nullptr)),
       incarnation_(incarnation_of(second_.get())) {}
 
-std::optional<SecondTier::Change> EmbeddedProvider::change(const CacheKey& key, Deadline deadline) {
+std::optional<SecondTier::ChangeGuard> EmbeddedProvider::begin_change(const CacheKey& key, Deadline deadline) {
   if (second_ == nullptr) return std::nullopt;
-  return std::optional<SecondTier::Change>(std::in_place, *second_, key.hash(), deadline);
+  return std::optional<SecondTier::ChangeGuard>(std::in_place, *second_, key.hash(), deadline);
 }
 
 MemoryTier::Item EmbeddedProvider::item_for(const CacheKey& key, const ValueParts& value,
@@ -102,16 +102,16 @@ Result<void> EmbeddedProvider::put(const CacheKey& key, const ValueParts& value,
   if (closed_.load(std::memory_order_relaxed)) return closed();
   Result<void> stored;
   {
-    const auto change_here = change(key, deadline);
+    const auto guard = begin_change(key, deadline);
     stored = memory_->put(item_for(key, value, options));
   }
-  if (stored && second_ != nullptr) second_->was_put(key.text(), key.hash());
+  if (stored && second_ != nullptr) second_->after_put(key.text(), key.hash());
   return stored;
 }
 
 Result<void> EmbeddedProvider::erase(const CacheKey& key, Deadline deadline) {
   if (closed_.load(std::memory_order_relaxed)) return closed();
-  const auto change_here = change(key, deadline);
+  const auto guard = begin_change(key, deadline);
   memory_->erase(key.text(), key.hash());
   return {};
 }
@@ -143,7 +143,7 @@ std::vector<GetResult> EmbeddedProvider::peek_many(std::span<const CacheKey> key
 
 Result<void> EmbeddedProvider::put_atomic(std::span<const PutItem> items, Deadline deadline) {
   if (closed_.load(std::memory_order_relaxed)) return closed();
-  std::vector<SecondTier::Change> changes;
+  std::vector<SecondTier::ChangeGuard> changes;
   if (second_ != nullptr) {
     changes.reserve(items.size());
     for (const PutItem& item : items) changes.emplace_back(*second_, item.key.hash(), deadline);
@@ -154,7 +154,7 @@ Result<void> EmbeddedProvider::put_atomic(std::span<const PutItem> items, Deadli
   Result<void> stored = memory_->put_atomic(all);
   changes.clear();
   for (const PutItem& item : items) {
-    if (stored && second_ != nullptr) second_->was_put(item.key.text(), item.key.hash());
+    if (stored && second_ != nullptr) second_->after_put(item.key.text(), item.key.hash());
   }
   return stored;
 }
@@ -169,19 +169,19 @@ Result<uint64_t> EmbeddedProvider::erase_if(const std::function<bool(std::string
 Result<uint64_t> EmbeddedProvider::erase_prefixes(std::span<const std::string> prefixes, Deadline deadline) {
   if (closed_.load(std::memory_order_relaxed)) return closed();
   const auto covered = [&](std::string_view key, std::string_view) { return begins_with_any(key, prefixes); };
-  // What one hands back to the disk another may have looked for in vain.
-  if (purging_.exchange(true)) return fail(ErrorCode::would_block, "objects are being removed already; try again");
-  struct Turn {
+  // One purge at a time: records that one purge reinserts could be missed by another.
+  if (purging_.exchange(true)) return fail(ErrorCode::would_block, "another purge is in progress; try again later");
+  struct PurgeGuard {
     std::atomic<bool>& purging;
-    ~Turn() { purging.store(false); }
+    ~PurgeGuard() { purging.store(false); }
   };
-  const Turn turn{purging_};
-  std::optional<SecondTier::Standstill> standstill;
-  if (second_ != nullptr) standstill.emplace(*second_);
+  const PurgeGuard purge_guard{purging_};
+  std::optional<SecondTier::ScanGuard> scan_guard;
+  if (second_ != nullptr) scan_guard.emplace(*second_);
   auto in_memory = memory_->erase_if(covered, deadline);
   if (!in_memory || second_ == nullptr) return in_memory;
   uint64_t erased = *in_memory;
-  // What readers brought from disk to memory meanwhile may have gone back to disk: until memory had none.
+  // A concurrent read may have promoted an object that was then offloaded again. Repeat until memory has no match.
   for (int round = 0; round < kPurgeRounds && (round == 0 || *in_memory > 0); ++round) {
     const auto on_disk = second_->purge(prefixes, deadline);
     if (!on_disk) return on_disk;
@@ -210,23 +210,23 @@ std::vector<std::string> EmbeddedProvider::warnings(Deadline /*deadline*/) {
 
 std::vector<ProviderMetric> EmbeddedProvider::metrics() const {
   const MemoryTierStats stats = memory_->stats();
-  const auto figure = [](const char* name, uint64_t value) { return ProviderMetric{name, static_cast<double>(value)}; };
-  std::vector<ProviderMetric> all = {figure("dram_capacity_bytes", stats.capacity_bytes),
-                                     figure("dram_bytes", stats.resident_bytes),
-                                     figure("dram_index_bytes", stats.index_bytes),
-                                     figure("dram_detached_bytes", stats.detached_bytes),
-                                     figure("dram_objects", stats.objects),
-                                     figure("dram_hits_total", stats.hits),
-                                     figure("dram_misses_total", stats.misses),
-                                     figure("dram_expired_total", stats.expired),
-                                     figure("dram_inserts_total", stats.inserts),
-                                     figure("dram_updates_total", stats.updates),
-                                     figure("dram_erases_total", stats.erases),
-                                     figure("dram_evictions_total", stats.evictions),
-                                     figure("dram_share_evictions_total", stats.share_evictions),
-                                     figure("dram_rejected_too_large_total", stats.rejected_too_large),
-                                     figure("dram_rejected_full_total", stats.rejected_full),
-                                     figure("dram_relocations_total", stats.relocations)};
+  const auto metric = [](const char* name, uint64_t value) { return ProviderMetric{name, static_cast<double>(value)}; };
+  std::vector<ProviderMetric> all = {metric("dram_capacity_bytes", stats.capacity_bytes),
+                                     metric("dram_bytes", stats.resident_bytes),
+                                     metric("dram_index_bytes", stats.index_bytes),
+                                     metric("dram_detached_bytes", stats.detached_bytes),
+                                     metric("dram_objects", stats.objects),
+                                     metric("dram_hits_total", stats.hits),
+                                     metric("dram_misses_total", stats.misses),
+                                     metric("dram_expired_total", stats.expired),
+                                     metric("dram_inserts_total", stats.inserts),
+                                     metric("dram_updates_total", stats.updates),
+                                     metric("dram_erases_total", stats.erases),
+                                     metric("dram_evictions_total", stats.evictions),
+                                     metric("dram_share_evictions_total", stats.share_evictions),
+                                     metric("dram_rejected_too_large_total", stats.rejected_too_large),
+                                     metric("dram_rejected_full_total", stats.rejected_full),
+                                     metric("dram_relocations_total", stats.relocations)};
   if (second_ == nullptr) return all;
   for (NamedCount& count : second_->metrics()) {
     all.push_back({std::move(count.name), static_cast<double>(count.value), std::move(count.labels)});

@@ -1,14 +1,12 @@
-// EmbeddedProvider: the cache in this process's own memory, with local disks behind it if wanted. The default.
+// EmbeddedProvider: the default cache provider. Stores objects in this process's memory, and optionally on local disks.
 //
-// For: objects that are read by the process that filled them: a get returns a pin on the stored bytes, without a copy
-// or a system call. With disks, what memory evicts is kept there, and an orderly close keeps all of it for the next
-// process; while every disk was closed in order the incarnation stays the same, else it is another one. Without disks
-// it is random. Not for: sharing between processes.
+// A memory hit returns a reference to the stored bytes without a copy or a system call. With disks, evicted objects are
+// written to disk, and close() writes the rest for the next process. The incarnation is preserved only if all disks
+// were shut down cleanly; without disks it is always random. The cache cannot be shared between processes.
 //
-// put_atomic: readers that look its keys up one after the other never see an old value after a new one
-// (MemoryTier::put_atomic). A put that fails leaves the key absent. Deadlines are only looked at by erase_if: nothing
-// else here waits.
-// Thread-safety: all methods may be called from any thread. Bytes may outlive the provider.
+// After a failed put the key is absent. See MemoryTier::put_atomic() for the guarantees of put_atomic().
+//
+// Thread-safety: all methods may be called from any thread. Returned Bytes may outlive the provider.
 #pragma once
 
 #include <atomic>
@@ -29,7 +27,7 @@ class EmbeddedProvider final : public CacheProvider {
   // Errors: config (see EmbeddedConfig::validate()), full (no address space).
   static Result<std::unique_ptr<EmbeddedProvider>> create(const EmbeddedConfig& config,
                                                           PosixFiles& files = PosixFiles::system());
-  // Closes it, within a second.
+  // Calls close() with a deadline of one second.
   ~EmbeddedProvider() override;
 
   std::string_view name() const override { return "embedded"; }
@@ -47,26 +45,26 @@ class EmbeddedProvider final : public CacheProvider {
   Result<void> put_atomic(std::span<const PutItem> items, Deadline deadline) override;
   Result<uint64_t> erase_if(const std::function<bool(std::string_view, std::string_view)>& covered,
                             Deadline deadline) override;
-  // From memory and from the disks.
+  // Removes the keys from memory and from the disks.
   Result<uint64_t> erase_prefixes(std::span<const std::string> prefixes, Deadline deadline) override;
   Result<void> health(Deadline deadline) override;
   std::string incarnation() const override { return incarnation_; }
   std::vector<std::string> warnings(Deadline deadline) override;
   std::vector<ProviderMetric> metrics() const override;
-  // Gives the memory back, but for what readers hold.
+  // Frees all memory except the objects that readers still hold.
   Result<void> close(Deadline deadline) override;
 
   const MemoryTier& memory() const { return *memory_; }
-  // nullptr = none.
+  // Returns nullptr if no disks are configured.
   SecondTier* second() const { return second_.get(); }
 
  private:
   EmbeddedProvider(std::unique_ptr<SecondTier> second, std::unique_ptr<MemoryTier> memory, const Clock& clock);
   MemoryTier::Item item_for(const CacheKey& key, const ValueParts& value, const PutOptions& options) const;
 
-  std::optional<SecondTier::Change> change(const CacheKey& key, Deadline deadline);
+  std::optional<SecondTier::ChangeGuard> begin_change(const CacheKey& key, Deadline deadline);
 
-  const std::unique_ptr<SecondTier> second_;  // nullptr = none; outlives the memory tier, whose sink it is
+  const std::unique_ptr<SecondTier> second_;  // may be null; must outlive memory_, which evicts into it
   const std::unique_ptr<MemoryTier> memory_;
   const Clock& clock_;
   const ProviderCapabilities capabilities_;

@@ -13,7 +13,7 @@ std::unique_ptr<EmbeddedProvider> make_provider(const EmbeddedConfig& config = {
   return std::move(provider.value());
 }
 
-TEST(EmbeddedProvider, AHitPinsTheStoredBytesAndTheirNote) {
+TEST(EmbeddedProvider, HitsShareTheStoredBytesAndUserData) {
   auto provider = make_provider();
   const CacheKey key("file:ns:acc:1");
   ASSERT_TRUE(provider->put(key, {"header", "payload"}, {}, kNever));
@@ -25,7 +25,7 @@ TEST(EmbeddedProvider, AHitPinsTheStoredBytesAndTheirNote) {
   EXPECT_EQ(second.user_data()->load(), 17U);
 }
 
-TEST(EmbeddedProvider, EachInstanceIsAnotherIncarnation) {
+TEST(EmbeddedProvider, EachInstanceHasItsOwnIncarnation) {
   auto one = make_provider();
   auto other = make_provider();
   EXPECT_EQ(one->incarnation(), one->incarnation());
@@ -41,20 +41,20 @@ TEST(EmbeddedProvider, BytesOutliveTheProvider) {
   EXPECT_EQ(held.view(), "v");
 }
 
-TEST(EmbeddedProvider, TheLargestValueItNamesIsTakenAndOneMoreIsNot) {
+TEST(EmbeddedProvider, MaxValueBytesIsAnExactLimit) {
   auto provider = make_provider({.dram_bytes = 16 << 20, .max_object_bytes = 100'000});
-  const size_t most = provider->capabilities().max_value_bytes;
+  const size_t limit = provider->capabilities().max_value_bytes;
   const CacheKey key(std::string(kMaxKeyBytes, 'k'));
-  EXPECT_TRUE(provider->put(key, {"", std::string(most, 'v')}, {}, kNever));
-  EXPECT_EQ(provider->put(key, {"", std::string(most + 1, 'v')}, {}, kNever).error().code, ErrorCode::too_large);
+  EXPECT_TRUE(provider->put(key, {"", std::string(limit, 'v')}, {}, kNever));
+  EXPECT_EQ(provider->put(key, {"", std::string(limit + 1, 'v')}, {}, kNever).error().code, ErrorCode::too_large);
 }
 
-TEST(CaseE10, AWrongSizeIsRefusedByTheNameOfItsField) {
+TEST(CaseE10, InvalidSizeErrorNamesTheField) {
   for (const uint64_t bytes : {uint64_t{0}, uint64_t{1000}, uint64_t{1} << 60}) {
-    const auto refused = EmbeddedProvider::create({.dram_bytes = bytes});
-    ASSERT_FALSE(refused);
-    EXPECT_EQ(refused.error().code, ErrorCode::config);
-    EXPECT_NE(refused.error().message.find("dram_bytes"), std::string::npos);
+    const auto rejected = EmbeddedProvider::create({.dram_bytes = bytes});
+    ASSERT_FALSE(rejected);
+    EXPECT_EQ(rejected.error().code, ErrorCode::config);
+    EXPECT_NE(rejected.error().message.find("dram_bytes"), std::string::npos);
   }
   EXPECT_EQ(EmbeddedProvider::create({.shards = 12}).error().code, ErrorCode::config);
 }
@@ -66,7 +66,7 @@ double metric_of(const EmbeddedProvider& provider, std::string_view name) {
   return -1;
 }
 
-TEST(EmbeddedProvider, WhatIsAbsentIsToldByTheHashAloneAndCountedAsAMiss) {
+TEST(EmbeddedProvider, IsAbsentUsesTheHashAndCountsAMiss) {
   auto provider = make_provider();
   const CacheKey key("k");
   EXPECT_TRUE(provider->is_absent(key.hash()));
@@ -76,10 +76,10 @@ TEST(EmbeddedProvider, WhatIsAbsentIsToldByTheHashAloneAndCountedAsAMiss) {
   ASSERT_TRUE(provider->erase(key, kNever));
   EXPECT_TRUE(provider->is_absent(key.hash()));
   ASSERT_TRUE(provider->close(kNever));
-  EXPECT_FALSE(provider->is_absent(key.hash())) << "a closed provider knows nothing";
+  EXPECT_FALSE(provider->is_absent(key.hash())) << "a closed provider never reports absence";
 }
 
-TEST(EmbeddedProvider, MetricsFollowWhatHappens) {
+TEST(EmbeddedProvider, MetricsCountHitsMissesAndObjects) {
   auto provider = make_provider();
   ASSERT_TRUE(provider->put(CacheKey("k"), {"", "v"}, {}, kNever));
   EXPECT_TRUE(provider->get(CacheKey("k"), kNever).has_value());

@@ -19,7 +19,7 @@ void AlignedBuffer::Free::operator()(char* block) const noexcept { std::free(blo
 AlignedBuffer::AlignedBuffer(size_t bytes, size_t alignment)
     : block_(static_cast<char*>(std::aligned_alloc(alignment, round_up(bytes == 0 ? 1 : bytes, kBlockBytes)))),
       capacity_(round_up(bytes == 0 ? 1 : bytes, kBlockBytes)) {
-  if (block_ == nullptr) std::abort();  // as operator new would end it
+  if (block_ == nullptr) std::abort();  // out of memory is fatal, as with operator new
 }
 
 Bytes AlignedBuffer::take(size_t offset, size_t size) && {

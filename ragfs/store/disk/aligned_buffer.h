@@ -1,8 +1,8 @@
-// AlignedBuffer: memory that direct I/O may read into, and that then becomes Bytes without a copy.
+// AlignedBuffer: a buffer for direct I/O that can be converted to Bytes without a copy.
 //
-// For: reads of records and the staging of bucket writes. Aligned to a block, a whole number of blocks. A read that its
-// caller gave up keeps its buffer by itself. Not for: small values that live long (they would pin a block).
-// Thread-safety: one thread at a time, until take() makes it immutable.
+// Its size is a whole number of blocks. Do not use it for small, long-lived values: each would pin a full block.
+//
+// Thread-safety: one thread at a time. The Bytes returned by take() are immutable.
 #pragma once
 
 #include <cstddef>
@@ -15,8 +15,8 @@ namespace ragfs {
 
 class AlignedBuffer {
  public:
-  // `bytes` is rounded up to whole blocks. Contents are not set. A lower alignment, a power of two, is cheaper to have:
-  // for reads through the page cache.
+  // Rounds `bytes` up to whole blocks and leaves the contents uninitialized. `alignment` is a power of two; buffered
+  // reads can use a smaller one, which is cheaper to allocate.
   explicit AlignedBuffer(size_t bytes, size_t alignment = kBlockBytes);
   AlignedBuffer(AlignedBuffer&& other) noexcept = default;
   AlignedBuffer& operator=(AlignedBuffer&& other) noexcept = default;
@@ -25,7 +25,7 @@ class AlignedBuffer {
   char* data() noexcept { return block_.get(); }
   const char* data() const noexcept { return block_.get(); }
   size_t capacity() const noexcept { return capacity_; }
-  // The bytes [offset, offset + size) as Bytes; the buffer is empty afterwards.
+  // Transfers ownership to a Bytes that covers [offset, offset + size). The buffer is empty afterwards.
   Bytes take(size_t offset, size_t size) &&;
 
  private:

@@ -4,7 +4,7 @@
 #include <cstring>
 
 #if defined(__x86_64__)
-extern "C" uint64_t XXH3_64bits_withSeed_dispatch(const void* bytes, size_t size, uint64_t seed);  // of libxxhash
+extern "C" uint64_t XXH3_64bits_withSeed_dispatch(const void* bytes, size_t size, uint64_t seed);  // from libxxhash
 #endif
 
 namespace ragfs {
@@ -19,7 +19,7 @@ constexpr uint32_t kMetaMagic = magic_of("RGM1");
 constexpr uint32_t kTombstoneMagic = magic_of("RGT1");
 constexpr uint32_t kOwnerMagic = magic_of("RGO1");
 
-// The same as hash64(), with the widest instructions that this processor has: twice as fast for long values.
+// Same result as hash64(), using the widest SIMD instructions available. About twice as fast for long values.
 uint64_t wide_hash64(std::string_view bytes, uint64_t seed) {
 #if defined(__x86_64__)
   return XXH3_64bits_withSeed_dispatch(bytes.data(), bytes.size(), seed);
@@ -28,13 +28,13 @@ uint64_t wide_hash64(std::string_view bytes, uint64_t seed) {
 #endif
 }
 
-// All of a structure before its checksum, which is its last field.
+// The bytes of a structure that precede its last field, the checksum.
 template <typename T>
-std::string_view covered(const T& value) {
+std::string_view checksummed_bytes(const T& value) {
   return {reinterpret_cast<const char*>(&value), sizeof(T) - sizeof(uint64_t)};
 }
 template <typename T>
-std::string_view whole(const T& value) {
+std::string_view raw_bytes(const T& value) {
   return {reinterpret_cast<const char*>(&value), sizeof(T)};
 }
 template <typename T>
@@ -45,14 +45,14 @@ T read_as(std::string_view bytes) {
 }
 
 uint64_t record_checksum(const RecordHeader& header, std::string_view key, std::string_view value) {
-  return wide_hash64(value, hash64(key, hash64(covered(header))));
+  return wide_hash64(value, hash64(key, hash64(checksummed_bytes(header))));
 }
 
 uint64_t meta_checksum(const MetaHeader& header, std::string_view entries) {
-  return hash64(entries, hash64(covered(header)));
+  return hash64(entries, hash64(checksummed_bytes(header)));
 }
 
-bool entry_is_possible(const MetaEntry& entry, uint64_t data_bytes) {
+bool entry_is_valid(const MetaEntry& entry, uint64_t data_bytes) {
   if (entry.size <= sizeof(RecordHeader) || entry.offset % 8 != 0) return false;
   if (uint64_t{entry.offset} + entry.size > data_bytes) return false;
   return place_record(entry.offset, entry.size) == entry.offset;
@@ -101,7 +101,7 @@ std::string encode_meta(uint64_t bucket, uint64_t data_bytes, const Hash128& sto
   }
   const std::string_view body(reinterpret_cast<const char*>(entries.data()), entries.size_bytes());
   header.checksum = meta_checksum(header, body);
-  std::string out(whole(header));
+  std::string out(raw_bytes(header));
   out.append(body);
   return out;
 }
@@ -117,8 +117,8 @@ std::optional<BucketMeta> decode_meta(std::string_view bytes) {
   if (meta_checksum(header, body) != header.checksum) return std::nullopt;
   meta.entries.resize(header.count);
   std::memcpy(meta.entries.data(), body.data(), body.size());
-  const auto impossible = [&](const MetaEntry& entry) { return !entry_is_possible(entry, header.data_bytes); };
-  if (std::any_of(meta.entries.begin(), meta.entries.end(), impossible)) return std::nullopt;
+  const auto invalid = [&](const MetaEntry& entry) { return !entry_is_valid(entry, header.data_bytes); };
+  if (std::any_of(meta.entries.begin(), meta.entries.end(), invalid)) return std::nullopt;
   return meta;
 }
 
@@ -127,20 +127,20 @@ TombstoneHeader make_tombstone_header(const Hash128& store) {
   header.magic = kTombstoneMagic;
   header.version = kDiskFormatVersion;
   header.store = store;
-  header.checksum = hash64(covered(header));
+  header.checksum = hash64(checksummed_bytes(header));
   return header;
 }
 
 Tombstone make_tombstone(const Hash128& store, uint64_t hash, uint64_t generation) {
   Tombstone tombstone{hash, generation, 0};
-  tombstone.checksum = hash64(covered(tombstone), store.low);
+  tombstone.checksum = hash64(checksummed_bytes(tombstone), store.low);
   return tombstone;
 }
 
 DecodedTombstones decode_tombstones(std::string_view bytes, const Hash128& store) {
   DecodedTombstones out;
   const TombstoneHeader expected = make_tombstone_header(store);
-  if (bytes.substr(0, sizeof(TombstoneHeader)) != whole(expected)) {
+  if (bytes.substr(0, sizeof(TombstoneHeader)) != raw_bytes(expected)) {
     out.state = TombstoneLogState::damaged;
     return out;
   }
@@ -160,15 +160,15 @@ DecodedTombstones decode_tombstones(std::string_view bytes, const Hash128& store
 std::string encode_owner(OwnerRecord owner) {
   owner.magic = kOwnerMagic;
   owner.version = kDiskFormatVersion;
-  owner.checksum = hash64(covered(owner));
-  return std::string(whole(owner));
+  owner.checksum = hash64(checksummed_bytes(owner));
+  return std::string(raw_bytes(owner));
 }
 
 std::optional<OwnerRecord> decode_owner(std::string_view bytes) {
   if (bytes.size() != sizeof(OwnerRecord)) return std::nullopt;
   const auto owner = read_as<OwnerRecord>(bytes);
   if (owner.magic != kOwnerMagic || owner.version != kDiskFormatVersion) return std::nullopt;
-  if (owner.checksum != hash64(covered(owner)) || owner.clean > 1) return std::nullopt;
+  if (owner.checksum != hash64(checksummed_bytes(owner)) || owner.clean > 1) return std::nullopt;
   return owner;
 }
 

@@ -1,8 +1,9 @@
-// The disk tier's formats (docs/formats.md, "Disk tier"): records, bucket metas, tombstones and the owner file.
+// The on-disk structures of the disk tier: records, bucket meta files, tombstones and the owner record.
 //
-// For: encoding what the tier writes and deciding what may be believed of what it reads. Every structure has a magic, a
-// version and a checksum; whatever does not match is refused, never guessed at. Change a structure: raise its version.
-// Not for: I/O. Numbers are little-endian, as on every machine this runs on. Thread-safety: pure functions.
+// Each file format has a magic number, a version and checksums. Decoding rejects any mismatch and never repairs data.
+// Integers are little-endian. See docs/formats.md, "Disk tier". Increment the version when a structure changes.
+//
+// Thread-safety: pure functions.
 #pragma once
 
 #include <bit>
@@ -19,7 +20,7 @@
 
 namespace ragfs {
 
-static_assert(std::endian::native == std::endian::little, "the formats are written as they lie in memory");
+static_assert(std::endian::native == std::endian::little, "structures are written in their in-memory layout");
 
 inline constexpr size_t kBlockBytes = 4096;
 inline constexpr uint32_t kDiskFormatVersion = 1;
@@ -27,7 +28,7 @@ inline constexpr size_t kMaxRecordKeyBytes = 255;
 
 constexpr uint64_t round_up(uint64_t bytes, uint64_t unit) { return (bytes + unit - 1) / unit * unit; }
 
-// --- records: header, key, value; in the data file of a bucket ---
+// --- data file: a sequence of records, each with a header, a key and a value ---
 
 struct RecordHeader {
   uint32_t magic = 0;
@@ -37,8 +38,8 @@ struct RecordHeader {
   uint32_t value_size = 0;
   uint32_t reserved = 0;
   uint64_t generation = 0;
-  int64_t expires_at_ms = 0;  // since 1970; 0 = never
-  uint64_t checksum = 0;      // XXH3-64 of header (before this field), key and value
+  int64_t expires_at_ms = 0;  // Unix time; 0 = never
+  uint64_t checksum = 0;      // XXH3-64 of the preceding fields, the key and the value
 };
 static_assert(sizeof(RecordHeader) == 40, "on disk: raise kDiskFormatVersion");
 inline constexpr uint8_t kRecordPreferred = 1;
@@ -49,19 +50,19 @@ struct RecordInfo {
   uint8_t flags = 0;
 };
 
-static_assert(sizeof(RecordHeader) == DiskRecord::kHeaderBytes, "the directory counts with it");
+static_assert(sizeof(RecordHeader) == DiskRecord::kHeaderBytes, "DiskRecord::disk_bytes() depends on it");
 constexpr size_t record_bytes(size_t key_bytes, size_t value_bytes) {
   return sizeof(RecordHeader) + key_bytes + value_bytes;
 }
-// Where a record of `bytes` goes when the file is filled up to `at`: behind it on the next multiple of 8 if it then
-// ends in the same block, else on the next block. So a record of up to one block is read with one block.
+// Returns the offset for a record of `bytes` in a file that is filled up to `at`. This is the next multiple of 8 if the
+// record fits into the current block, and otherwise the next block. A small record thus never spans two blocks.
 constexpr uint64_t place_record(uint64_t at, size_t bytes) {
   const uint64_t start = round_up(at, 8);
-  const uint64_t room = round_up(start, kBlockBytes) - start;
-  return bytes <= room || room == 0 ? start : round_up(start, kBlockBytes);
+  const uint64_t remaining = round_up(start, kBlockBytes) - start;
+  return bytes <= remaining || remaining == 0 ? start : round_up(start, kBlockBytes);
 }
 
-// The header of this record, checksum included.
+// Builds the header, including the checksum.
 RecordHeader make_record_header(const RecordInfo& info, std::string_view key, std::string_view value);
 
 struct DecodedRecord {
@@ -69,17 +70,17 @@ struct DecodedRecord {
   std::string_view key;
   std::string_view value;
 };
-// `bytes` is exactly one record. An empty optional for whatever is not an intact one.
+// `bytes` must be exactly one record. Returns nullopt if it is damaged. The result points into `bytes`.
 std::optional<DecodedRecord> decode_record(std::string_view bytes);
 
-// --- meta: which records a bucket's data file holds ---
+// --- meta file: lists the records of a bucket's data file ---
 
 struct MetaEntry {
   uint64_t hash = 0;
   uint64_t generation = 0;
   int64_t expires_at_ms = 0;
   uint32_t offset = 0;
-  uint32_t size = 0;  // of the record
+  uint32_t size = 0;  // of the whole record, in bytes
 };
 static_assert(sizeof(MetaEntry) == 32, "on disk: raise kDiskFormatVersion");
 
@@ -93,20 +94,25 @@ struct MetaHeader {
   Hash128 store;
   uint32_t count = 0;
   uint32_t reserved = 0;
-  uint64_t checksum = 0;  // XXH3-64 of header (before this field) and entries
+  uint64_t checksum = 0;  // XXH3-64 of the preceding fields and the entries
 };
 static_assert(sizeof(MetaHeader) == 72, "on disk: raise kDiskFormatVersion");
+
+// The disk space that a meta file with `records` entries occupies.
+constexpr uint64_t meta_disk_bytes(size_t records) {
+  return round_up(sizeof(MetaHeader) + records * sizeof(MetaEntry), kBlockBytes);
+}
 
 struct BucketMeta {
   MetaHeader header;
   std::vector<MetaEntry> entries;
 };
-// Fills in magic, version, counts, generations and checksum; `bucket`, `data_bytes` and `store` are the caller's.
+// Computes the remaining header fields from `entries`.
 std::string encode_meta(uint64_t bucket, uint64_t data_bytes, const Hash128& store, std::span<const MetaEntry> entries);
-// Checks also that every record lies inside the data file and straddles no block it need not.
+// Also checks that each record lies within the data file and is placed according to place_record().
 std::optional<BucketMeta> decode_meta(std::string_view bytes);
 
-// --- tombstones: what was removed or replaced while a bucket still holds it ---
+// --- tombstone log: records that were deleted or replaced but may still be in a bucket ---
 
 struct TombstoneHeader {
   uint32_t magic = 0;
@@ -116,7 +122,7 @@ struct TombstoneHeader {
 };
 static_assert(sizeof(TombstoneHeader) == 32, "on disk: raise kDiskFormatVersion");
 
-// Every copy of `hash` with this generation or an older one is dead.
+// Deletes all records of `hash` up to and including `generation`.
 struct Tombstone {
   uint64_t hash = 0;
   uint64_t generation = 0;
@@ -128,26 +134,26 @@ TombstoneHeader make_tombstone_header(const Hash128& store);
 Tombstone make_tombstone(const Hash128& store, uint64_t hash, uint64_t generation);
 
 enum class TombstoneLogState : uint8_t {
-  whole,
-  torn,     // ends in part of a record or in zeros, as an interrupted write leaves it
-  damaged,  // what was removed cannot be known any more
+  intact,
+  torn,     // ends in a partial record or in zeros after an interrupted write; the rest is valid
+  damaged,  // tombstones may have been lost
 };
 struct DecodedTombstones {
-  TombstoneLogState state = TombstoneLogState::whole;
+  TombstoneLogState state = TombstoneLogState::intact;
   std::vector<Tombstone> tombstones;
 };
 DecodedTombstones decode_tombstones(std::string_view bytes, const Hash128& store);
 
-// --- owner: whose directory it is ---
+// --- owner record: identifies the directory and describes its latest run ---
 
 struct OwnerRecord {
   uint32_t magic = 0;
   uint32_t version = 0;
-  Hash128 store;              // random, made with the directory
-  Hash128 incarnation;        // goes on from life to life while nothing acknowledged can be gone
-  uint64_t start_number = 0;  // lives so far; the high bits of this life's generations
-  uint64_t boot_hash = 0;     // of the machine's boot id
-  uint32_t clean = 0;         // 1 after an orderly close
+  Hash128 store;              // random ID, assigned when the directory is first used
+  Hash128 incarnation;        // random ID; changes after an unclean shutdown, which may have lost tombstones
+  uint64_t start_number = 0;  // number of runs so far; forms the high bits of this run's generations
+  uint64_t boot_hash = 0;     // hash of the kernel's boot ID
+  uint32_t clean = 0;         // 1 after a clean shutdown
   uint32_t reserved = 0;
   uint64_t checksum = 0;
 };

@@ -7,30 +7,43 @@
 namespace ragfs {
 
 namespace {
-// "0000002a.data"; made for every read, so it takes no formatter.
-std::string name_of(uint32_t id, std::string_view ending) {
+// For example "0000002a.data". Avoids fmt because it runs for every read.
+std::string bucket_file_name(uint32_t id, std::string_view suffix) {
   std::string name(8, '0');
   for (size_t at = 8; id != 0; id >>= 4) name[--at] = "0123456789abcdef"[id & 15];
-  return name.append(ending);
+  return name.append(suffix);
 }
 }  // namespace
 
-std::string bucket_data_name(uint32_t id) { return name_of(id, ".data"); }
-std::string bucket_meta_name(uint32_t id) { return name_of(id, ".meta"); }
-std::string bucket_temporary_name(uint32_t id) { return name_of(id, ".tmp"); }
+std::string bucket_data_name(uint32_t id) { return bucket_file_name(id, ".data"); }
+std::string bucket_meta_name(uint32_t id) { return bucket_file_name(id, ".meta"); }
+std::string bucket_temporary_name(uint32_t id) { return bucket_file_name(id, ".tmp"); }
 
-void BucketSet::add(std::shared_ptr<Bucket> bucket) {
+DiskIndexEntry to_index_entry(const MetaEntry& entry, uint32_t bucket) {
+  return {.hash = entry.hash,
+          .generation = entry.generation,
+          .expires_at_ms = entry.expires_at_ms,
+          .bucket = bucket,
+          .offset = entry.offset,
+          .size = entry.size};
+}
+
+void BucketSet::add(uint32_t id, uint64_t data_bytes, size_t records, uint64_t oldest_generation) {
+  auto bucket = std::make_shared<Bucket>();
+  bucket->id = id;
+  bucket->data_bytes = data_bytes;
+  bucket->meta_bytes = meta_disk_bytes(records);
+  bucket->oldest_generation = oldest_generation;
   const MutexLock lock(mutex_);
   bytes_ += bucket->data_bytes + bucket->meta_bytes;
-  const uint32_t id = bucket->id;
   buckets_[id].bucket = std::move(bucket);
 }
 
-std::shared_ptr<Bucket> BucketSet::find(uint32_t id, std::shared_ptr<OwnedFd>& kept) const {
+std::shared_ptr<Bucket> BucketSet::find(uint32_t id, std::shared_ptr<OwnedFd>& open_fd) const {
   const MutexLock lock(mutex_);
   const auto found = buckets_.find(id);
   if (found == buckets_.end()) return nullptr;
-  kept = found->second.fd;
+  open_fd = found->second.fd;
   return found->second.bucket;
 }
 
@@ -38,7 +51,7 @@ std::vector<std::shared_ptr<Bucket>> BucketSet::all() const {
   const MutexLock lock(mutex_);
   std::vector<std::shared_ptr<Bucket>> out;
   out.reserve(buckets_.size());
-  for (const auto& [id, held] : buckets_) out.push_back(held.bucket);
+  for (const auto& [id, slot] : buckets_) out.push_back(slot.bucket);
   return out;
 }
 
@@ -48,21 +61,21 @@ std::shared_ptr<Bucket> BucketSet::oldest() const {
 }
 
 void BucketSet::remove(uint32_t id) {
-  Held held;  // its descriptor is closed outside the lock
+  Slot slot;  // declared here so that the descriptor is closed outside the lock
   {
     const MutexLock lock(mutex_);
     const auto found = buckets_.find(id);
     if (found == buckets_.end()) return;
-    held = std::move(found->second);
+    slot = std::move(found->second);
     buckets_.erase(found);
-    bytes_ -= held.bucket->data_bytes + held.bucket->meta_bytes;
-    if (held.fd != nullptr) --open_;
+    bytes_ -= slot.bucket->data_bytes + slot.bucket->meta_bytes;
+    if (slot.fd != nullptr) --open_;
   }
-  held.bucket->gone.store(true);
+  slot.bucket->gone.store(true);
 }
 
 void BucketSet::clear() {
-  std::map<uint32_t, Held> all;
+  std::map<uint32_t, Slot> all;
   {
     const MutexLock lock(mutex_);
     all.swap(buckets_);
@@ -76,21 +89,21 @@ std::shared_ptr<OwnedFd> BucketSet::descriptor(const Bucket& bucket, int& result
   if (find(bucket.id, fd) != nullptr && fd != nullptr) return fd;
   fd = std::make_shared<OwnedFd>();
   const std::string name = bucket_data_name(bucket.id);
-  // When a file was last read is nobody's concern, and takes time of every read.
+  // O_NOATIME avoids an inode update on reads.
   const auto open = [&](int flags) {
     const int opened = io_.open(name, O_RDONLY | O_NOATIME | flags, *fd);
-    return opened == -EPERM ? io_.open(name, O_RDONLY | flags, *fd) : opened;  // somebody else owns it
+    return opened == -EPERM ? io_.open(name, O_RDONLY | flags, *fd) : opened;  // O_NOATIME requires file ownership
   };
   result = open(direct() ? O_DIRECT : 0);
   if (result == -EINVAL && direct()) {
-    give_up_direct();
+    disable_direct();
     result = open(0);
   }
   if (result < 0) return nullptr;
   const MutexLock lock(mutex_);
   const auto found = buckets_.find(bucket.id);
-  // Beyond the bound a descriptor lives for one read.
-  if (found == buckets_.end() || found->second.fd != nullptr || open_ >= most_open_) return fd;
+  // If the descriptor is not cached, it is closed after this read.
+  if (found == buckets_.end() || found->second.fd != nullptr || open_ >= max_open_) return fd;
   ++open_;
   return found->second.fd = fd;
 }
@@ -108,7 +121,7 @@ size_t BucketSet::count() const {
 uint64_t BucketSet::oldest_generation() const {
   const MutexLock lock(mutex_);
   uint64_t oldest = UINT64_MAX;
-  for (const auto& [id, held] : buckets_) oldest = std::min(oldest, held.bucket->oldest_generation);
+  for (const auto& [id, slot] : buckets_) oldest = std::min(oldest, slot.bucket->oldest_generation);
   return oldest;
 }
 

@@ -1,8 +1,9 @@
-// BucketSet: the bucket files of one disk directory: which there are, their descriptors and their bytes.
+// BucketSet: the buckets of one directory that are in service, with their sizes and open descriptors.
 //
-// For: DiskTier. A bucket is a data file and a meta file, never changed once its meta has its name. Descriptors are
-// opened at the first read and kept, up to a bound. Not for: what lies in them (disk_copies.h).
-// Thread-safety: all methods may be called from any thread; no lock is held across a system call.
+// A bucket is a data file plus a meta file that lists its records. It is immutable once the meta file has its final
+// name. A data file is opened on its first read, and a limited number of descriptors is cached.
+//
+// Thread-safety: all methods may be called from any thread. No lock is held across a system call.
 #pragma once
 
 #include <atomic>
@@ -14,7 +15,9 @@
 #include <vector>
 
 #include "ragfs/base/sync.h"
+#include "ragfs/store/disk/bucket_format.h"
 #include "ragfs/store/disk/disk_io.h"
+#include "ragfs/store/index/disk_index.h"
 
 namespace ragfs {
 
@@ -22,49 +25,50 @@ std::string bucket_data_name(uint32_t id);
 std::string bucket_meta_name(uint32_t id);
 std::string bucket_temporary_name(uint32_t id);
 
+DiskIndexEntry to_index_entry(const MetaEntry& entry, uint32_t bucket);
+
 struct Bucket {
   uint32_t id = 0;
   uint64_t data_bytes = 0;
   uint64_t meta_bytes = 0;
   uint64_t oldest_generation = 0;
-  uint32_t count = 0;
-  std::atomic<bool> gone{false};  // its file vanished or was taken out: reads miss without a call
+  std::atomic<bool> gone{false};  // the data file is missing or was evicted; reads miss without a system call
 };
 
 class BucketSet {
  public:
-  BucketSet(DiskIo& io, size_t most_open) : io_(io), most_open_(most_open) {}
+  BucketSet(DiskIo& io, size_t max_open) : io_(io), max_open_(max_open) {}
 
-  void add(std::shared_ptr<Bucket> bucket);
-  // `kept` is set to its descriptor if that is open already.
-  std::shared_ptr<Bucket> find(uint32_t id, std::shared_ptr<OwnedFd>& kept) const;
+  void add(uint32_t id, uint64_t data_bytes, size_t records, uint64_t oldest_generation);
+  // Sets `open_fd` to the cached descriptor, if there is one.
+  std::shared_ptr<Bucket> find(uint32_t id, std::shared_ptr<OwnedFd>& open_fd) const;
   std::shared_ptr<Bucket> oldest() const;
-  // Those that there are now, oldest first.
+  // A snapshot, oldest first.
   std::vector<std::shared_ptr<Bucket>> all() const;
-  // Takes it out and closes its descriptor when the last reader is done.
+  // The bucket's descriptor is closed when its last reader finishes.
   void remove(uint32_t id);
   void clear();
-  // The descriptor of its data file, for reading; nullptr: `result` is the negated errno.
+  // Returns a read descriptor for the data file. On failure, returns nullptr and sets `result` to the negated errno.
   std::shared_ptr<OwnedFd> descriptor(const Bucket& bucket, int& result);
 
   uint64_t bytes() const;
   size_t count() const;
-  // Of all buckets; UINT64_MAX when there is none.
+  // The minimum over all buckets, or UINT64_MAX if there are none.
   uint64_t oldest_generation() const;
   bool direct() const { return direct_.load(std::memory_order_relaxed); }
-  // The file system refuses O_DIRECT: buffered I/O from now on.
-  void give_up_direct() { direct_.store(false, std::memory_order_relaxed); }
+  // Switches to buffered I/O permanently.
+  void disable_direct() { direct_.store(false, std::memory_order_relaxed); }
 
  private:
-  struct Held {
+  struct Slot {
     std::shared_ptr<Bucket> bucket;
     std::shared_ptr<OwnedFd> fd;
   };
   DiskIo& io_;
-  const size_t most_open_;
+  const size_t max_open_;
   std::atomic<bool> direct_{true};
   mutable Mutex mutex_;
-  std::map<uint32_t, Held> buckets_ RAGFS_GUARDED_BY(mutex_);
+  std::map<uint32_t, Slot> buckets_ RAGFS_GUARDED_BY(mutex_);
   uint64_t bytes_ RAGFS_GUARDED_BY(mutex_) = 0;
   size_t open_ RAGFS_GUARDED_BY(mutex_) = 0;
 };

@@ -1,8 +1,9 @@
-// DataWriter: writes a bucket's data file from beginning to end, in aligned stages.
+// DataWriter: writes a bucket's data file sequentially, in aligned chunks. The caller syncs the file.
 //
-// A short file is written by the caller; of a longer one a thread writes the stages while the next ones are filled, so
-// that neither checksums and copies nor waking each other costs time of the disk. Not for: syncing. Thread-safety: one
-// thread at a time.
+// A file smaller than one chunk is written on the caller's thread. For a larger file, a background thread writes full
+// chunks while the caller fills the next ones, so that checksums and copies overlap with disk I/O.
+//
+// Thread-safety: one thread at a time.
 #pragma once
 
 #include <algorithm>
@@ -25,16 +26,16 @@ namespace ragfs {
 
 class DataWriter {
  public:
-  static constexpr size_t kStageBytes = size_t{1} << 20;  // of one write
-  static constexpr size_t kMaxStages = 4;
+  static constexpr size_t kChunkBytes = size_t{1} << 20;  // size of one write
+  static constexpr size_t kMaxChunks = 4;
 
-  // `fd`, of a new file named `name`, and `io` must outlive it.
+  // `fd` refers to a new, empty file. `io`, `fd` and `name` must outlive this object.
   DataWriter(DiskIo& io, int fd, const std::string& name) : io_(io), fd_(fd), name_(name) {}
   ~DataWriter() {
     if (!thread_.joinable()) return;
     {
       const MutexLock lock(mutex_);
-      ended_ = true;
+      stopping_ = true;
       changed_.notify_all();
     }
     thread_.join();
@@ -42,89 +43,89 @@ class DataWriter {
   DataWriter(const DataWriter&) = delete;
   DataWriter& operator=(const DataWriter&) = delete;
 
-  // Zeros up to `offset`, then `bytes`. An error may be of an earlier stage.
+  // Pads with zeros up to `offset`, then appends `bytes`. Returns 0 or a negated errno, possibly of an earlier chunk.
   int put(uint64_t offset, std::string_view bytes) {
-    while (at_ < offset) {
+    while (size_ < offset) {
       static constexpr char kZeros[kBlockBytes] = {};
-      if (const int result = append({kZeros, std::min<uint64_t>(offset - at_, sizeof kZeros)}); result < 0)
+      if (const int result = append({kZeros, std::min<uint64_t>(offset - size_, sizeof kZeros)}); result < 0)
         return result;
     }
     return append(bytes);
   }
-  // The last stage, filled up to a block; returns when everything is written.
+  // Pads the file to a block boundary and waits until everything is written.
   int finish() {
-    const uint64_t end = round_up(at_, kBlockBytes);
+    const uint64_t end = round_up(size_, kBlockBytes);
     if (const int result = put(end, {}); result < 0) return result;
     if (!thread_.joinable()) return filled_ == 0 ? 0 : write(*filling_, filled_);
     if (filled_ > 0) {
-      if (const int result = hand_over(); result < 0) return result;
+      if (const int result = submit(); result < 0) return result;
     }
     const MutexLock lock(mutex_);
-    while (!full_.empty()) changed_.wait_until(mutex_, Deadline::never());
+    while (!queue_.empty()) changed_.wait_until(mutex_, Deadline::never());
     return result_;
   }
-  uint64_t size() const { return at_; }
+  uint64_t size() const { return size_; }
 
  private:
-  struct Stage {
+  struct Chunk {
     std::unique_ptr<AlignedBuffer> buffer;
     size_t bytes = 0;
   };
 
   int append(std::string_view bytes) {
     while (!bytes.empty()) {
-      if (filling_ == nullptr) filling_ = empty_stage();
-      const size_t part = std::min(bytes.size(), kStageBytes - filled_);
+      if (filling_ == nullptr) filling_ = acquire_buffer();
+      const size_t part = std::min(bytes.size(), kChunkBytes - filled_);
       std::memcpy(filling_->data() + filled_, bytes.data(), part);
       filled_ += part;
-      at_ += part;
+      size_ += part;
       bytes.remove_prefix(part);
-      if (filled_ < kStageBytes) continue;
-      if (const int result = hand_over(); result < 0) return result;
+      if (filled_ < kChunkBytes) continue;
+      if (const int result = submit(); result < 0) return result;
     }
     return 0;
   }
-  std::unique_ptr<AlignedBuffer> empty_stage() {
-    if (made_ < kMaxStages) {
-      ++made_;
-      return std::make_unique<AlignedBuffer>(kStageBytes);
+  std::unique_ptr<AlignedBuffer> acquire_buffer() {
+    if (allocated_ < kMaxChunks) {
+      ++allocated_;
+      return std::make_unique<AlignedBuffer>(kChunkBytes);
     }
     const MutexLock lock(mutex_);
-    while (empty_.empty()) changed_.wait_until(mutex_, Deadline::never());
-    std::unique_ptr<AlignedBuffer> stage = std::move(empty_.back());
-    empty_.pop_back();
-    return stage;
+    while (free_buffers_.empty()) changed_.wait_until(mutex_, Deadline::never());
+    std::unique_ptr<AlignedBuffer> chunk = std::move(free_buffers_.back());
+    free_buffers_.pop_back();
+    return chunk;
   }
-  // Gives the stage to the thread.
-  int hand_over() {
+  // Queues the current chunk for the background thread, and starts the thread if necessary.
+  int submit() {
     const MutexLock lock(mutex_);
-    full_.push_back({std::move(filling_), std::exchange(filled_, 0)});
+    queue_.push_back({std::move(filling_), std::exchange(filled_, 0)});
     changed_.notify_all();
-    if (!thread_.joinable()) thread_ = std::thread([this] { write_stages(); });
+    if (!thread_.joinable()) thread_ = std::thread([this] { write_chunks(); });
     return result_;
   }
-  void write_stages() {
+  void write_chunks() {
     int result = 0;
-    while (const Stage* stage = next_stage()) {
-      if (result == 0) result = write(*stage->buffer, stage->bytes);
+    while (const Chunk* chunk = next_chunk()) {
+      if (result == 0) result = write(*chunk->buffer, chunk->bytes);
       const MutexLock lock(mutex_);
       result_ = result;
-      empty_.push_back(std::move(full_.front().buffer));
-      full_.pop_front();
+      free_buffers_.push_back(std::move(queue_.front().buffer));
+      queue_.pop_front();
       changed_.notify_all();
     }
   }
-  // nullptr at the end. It stays where it is while others are added behind it.
-  const Stage* next_stage() {
+  // Returns nullptr when stopping. The pointer stays valid because deque::push_back() does not move elements.
+  const Chunk* next_chunk() {
     const MutexLock lock(mutex_);
-    while (full_.empty() && !ended_) changed_.wait_until(mutex_, Deadline::never());
-    return full_.empty() ? nullptr : &full_.front();
+    while (queue_.empty() && !stopping_) changed_.wait_until(mutex_, Deadline::never());
+    return queue_.empty() ? nullptr : &queue_.front();
   }
-  int write(const AlignedBuffer& stage, size_t bytes) {
+  int write(const AlignedBuffer& chunk, size_t bytes) {
     RAGFS_PAUSE_POINT("disk.write_data");
-    const ssize_t put = io_.write(fd_, {stage.data(), bytes}, written_, name_);
+    const ssize_t put = io_.write(fd_, {chunk.data(), bytes}, written_, name_);
     if (put < 0) return static_cast<int>(put);
-    if (static_cast<size_t>(put) < bytes) return -ENOSPC;  // a short write: what the next one would say
+    if (static_cast<size_t>(put) < bytes) return -ENOSPC;  // the write after a short write would fail with ENOSPC
     written_ += bytes;
     return 0;
   }
@@ -134,14 +135,14 @@ class DataWriter {
   const std::string& name_;
   std::unique_ptr<AlignedBuffer> filling_;
   size_t filled_ = 0;
-  size_t made_ = 0;
-  uint64_t at_ = 0;
-  uint64_t written_ = 0;  // of whoever writes: the thread once there is one
+  size_t allocated_ = 0;
+  uint64_t size_ = 0;
+  uint64_t written_ = 0;  // used only by the background thread once it exists
   Mutex mutex_;
   CondVar changed_;
-  std::deque<Stage> full_ RAGFS_GUARDED_BY(mutex_);  // the first is being written
-  std::vector<std::unique_ptr<AlignedBuffer>> empty_ RAGFS_GUARDED_BY(mutex_);
-  bool ended_ RAGFS_GUARDED_BY(mutex_) = false;
+  std::deque<Chunk> queue_ RAGFS_GUARDED_BY(mutex_);  // the front chunk is being written
+  std::vector<std::unique_ptr<AlignedBuffer>> free_buffers_ RAGFS_GUARDED_BY(mutex_);
+  bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
   int result_ RAGFS_GUARDED_BY(mutex_) = 0;
   std::thread thread_;
 };

@@ -1,5 +1,4 @@
-// DiskTier: reports of what went wrong with other caches' disks (docs/cases.md), and what the fence makes of errors
-// that come at an odd moment.
+// DiskTier: failures reported for other disk caches (docs/cases.md), and I/O errors at unusual times.
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
@@ -23,7 +22,7 @@ namespace fs = std::filesystem;
 class DiskCases : public DiskTierTest {
  protected:
   static std::string value_of(const std::string& key) { return key + std::string(3'000, 'v'); }
-  // Objects of one bucket, all of the same length.
+  // Records of equal size for one bucket.
   std::vector<DiskRecord> objects(std::string_view name, int count = 20) {
     std::vector<DiskRecord> records;
     for (int i = 10; i < 10 + count; ++i) {
@@ -32,7 +31,7 @@ class DiskCases : public DiskTierTest {
     }
     return records;
   }
-  // How many of them are there. Wrong bytes fail the test.
+  // Returns how many of the records can be read. Wrong data fails the test.
   int hits(const std::vector<DiskRecord>& records) {
     int found = 0;
     for (const DiskRecord& record : records) {
@@ -42,10 +41,10 @@ class DiskCases : public DiskTierTest {
     }
     return found;
   }
-  std::vector<fs::path> files(std::string_view ending) const {
+  std::vector<fs::path> files(std::string_view suffix) const {
     std::vector<fs::path> found;
     for (const auto& entry : fs::directory_iterator(directory_)) {
-      if (entry.path().string().ends_with(ending)) found.push_back(entry.path());
+      if (entry.path().string().ends_with(suffix)) found.push_back(entry.path());
     }
     std::ranges::sort(found);
     return found;
@@ -54,18 +53,18 @@ class DiskCases : public DiskTierTest {
     tier_->close(Deadline::in_ms(5'000));
     tier_.reset();
   }
-  // As kill -9 leaves it.
+  // Leaves the directory in the state that kill -9 would.
   void crash() {
-    const std::string aside = directory_ + "_crash";
-    fs::copy(directory_, aside);
+    const std::string backup = directory_ + "_crash";
+    fs::copy(directory_, backup);
     tier_.reset();
     fs::remove_all(directory_);
-    fs::rename(aside, directory_);
+    fs::rename(backup, directory_);
   }
   bool wait_until(const std::function<bool()>& condition) {
-    const Deadline soon = Deadline::in_ms(20'000);
+    const Deadline deadline = Deadline::in_ms(20'000);
     while (!condition()) {
-      if (soon.expired()) return false;
+      if (deadline.expired()) return false;
       std::this_thread::yield();
     }
     return true;
@@ -81,7 +80,7 @@ using CaseE02 = DiskCases;
 using CaseE13E20 = DiskCases;
 using CaseE23 = DiskCases;
 
-TEST_F(CaseB10, WhatIsClearedLeavesNoFilesAndDoesNotComeBack) {
+TEST_F(CaseB10, PurgingEverythingLeavesNoFilesOrObjects) {
   start();
   const auto all = objects("k");
   ASSERT_TRUE(write(all));
@@ -96,8 +95,8 @@ TEST_F(CaseB10, WhatIsClearedLeavesNoFilesAndDoesNotComeBack) {
   EXPECT_EQ(tier_->objects(), 0U);
 }
 
-// One error among few calls, and errors at every call for a while, on a file system that is well: no threshold to pass.
-TEST_F(CaseD04, ErrorsDoNotAddUpToAFence) {
+// There is no error-rate threshold: a healthy file system is not fenced, however many reads fail.
+TEST_F(CaseD04, RepeatedReadErrorsDoNotFence) {
   start();
   const auto all = objects("k");
   ASSERT_TRUE(write(all));
@@ -113,13 +112,13 @@ TEST_F(CaseD04, ErrorsDoNotAddUpToAFence) {
   EXPECT_FALSE(tier_->fence().fenced());
 }
 
-// Many calls that hang at once suspend the directory, for as long as they do, as often as they do.
-TEST_F(CaseD04, ManyCallsThatHangSuspendTheDirectoryWhileTheyDo) {
-  DiskTierConfig with = config();
-  with.read_threads = 100;
-  with.hang_timeout_ms = 1;
-  with.clock = &clock_;
-  ASSERT_TRUE(start(with).has_value());
+// The directory is suspended each time calls hang, and resumes when they return.
+TEST_F(CaseD04, ManyHungCallsSuspendTheDirectoryTemporarily) {
+  DiskTierConfig options = config();
+  options.read_threads = 100;
+  options.hang_timeout_ms = 1;
+  options.clock = &clock_;
+  ASSERT_TRUE(start(options).has_value());
   const auto all = objects("k");
   ASSERT_TRUE(write(all));
   for (int flap = 0; flap < 3; ++flap) {
@@ -134,37 +133,37 @@ TEST_F(CaseD04, ManyCallsThatHangSuspendTheDirectoryWhileTheyDo) {
     }
     ASSERT_TRUE(hung->wait_for_arrival());
     clock_.advance_ms(2);
-    ASSERT_TRUE(tier_->watch());
+    ASSERT_TRUE(tier_->check_for_hangs());
     EXPECT_EQ(hits(all), 0);
     hung->release();
-    ASSERT_TRUE(wait_until([&] { return !tier_->watch(); }));
+    ASSERT_TRUE(wait_until([&] { return !tier_->check_for_hangs(); }));
     files_.clear();
     EXPECT_EQ(hits(all), 20) << flap;
   }
   EXPECT_FALSE(tier_->fence().fenced());
 }
 
-TEST_F(CaseD22, DataAndMetaOutOfStepAreMisses) {
+TEST_F(CaseD22, MismatchedDataAndMetaFilesCauseMisses) {
   const auto swapped = [](const fs::path& a, const fs::path& b) {
-    const fs::path aside = a.string() + ".aside";
-    fs::rename(a, aside);
+    const fs::path backup = a.string() + ".aside";
+    fs::rename(a, backup);
     fs::rename(b, a);
-    fs::rename(aside, b);
+    fs::rename(backup, b);
   };
   const auto sparse = [](const fs::path& path) {
     const auto bytes = fs::file_size(path);
     fs::resize_file(path, 0);
     fs::resize_file(path, bytes);
   };
-  const std::map<std::string, std::function<void()>> harms = {
+  const std::map<std::string, std::function<void()>> faults = {
       {"data removed", [&] { fs::remove(files(".data")[0]); }},
       {"meta removed", [&] { fs::remove(files(".meta")[0]); }},
       {"data of two buckets swapped", [&] { swapped(files(".data")[0], files(".data")[1]); }},
       {"metas of two buckets swapped", [&] { swapped(files(".meta")[0], files(".meta")[1]); }},
       {"data all zeros", [&] { sparse(files(".data")[0]); }},
-      {"data cut", [&] { fs::resize_file(files(".data")[0], kBlockBytes); }}};
+      {"data truncated", [&] { fs::resize_file(files(".data")[0], kBlockBytes); }}};
   for (const bool running : {true, false}) {
-    for (const auto& [what, harm] : harms) {
+    for (const auto& [fault_name, inject_fault] : faults) {
       start();
       const auto first = objects("a"), second = objects("b");
       ASSERT_TRUE(write(first));
@@ -172,15 +171,15 @@ TEST_F(CaseD22, DataAndMetaOutOfStepAreMisses) {
       ASSERT_EQ(files(".data").size(), 2U);
       ASSERT_EQ(fs::file_size(files(".data")[0]), fs::file_size(files(".data")[1]));
       if (!running) stop();
-      harm();
+      inject_fault();
       if (!running) start();
       (void)hits(first);  // checks each byte
       (void)hits(second);
-      EXPECT_FALSE(tier_->fence().fenced()) << what;
+      EXPECT_FALSE(tier_->fence().fenced()) << fault_name;
       if (!running) {
-        EXPECT_EQ(hits(first), 0) << what;
+        EXPECT_EQ(hits(first), 0) << fault_name;
       }
-      ASSERT_TRUE(write(objects("c"))) << what;
+      ASSERT_TRUE(write(objects("c"))) << fault_name;
       stop();
       fs::remove_all(directory_);
       fs::create_directory(directory_);
@@ -188,30 +187,30 @@ TEST_F(CaseD22, DataAndMetaOutOfStepAreMisses) {
   }
 }
 
-// The disk fills up at each of the calls that write a bucket: no part of it is ever served, now or by the next life.
-TEST_F(CaseD40, AFullDiskAtAnyStepOfAWriteLeavesNoPartOfIt) {
+// The disk fills up at each system call of a bucket write. No part of that bucket is served, even after a crash.
+TEST_F(CaseD40, FullDiskAtAnyWriteStepLeavesNoPartialBucket) {
   for (const int error : {ENOSPC, EDQUOT}) {
     start();
     const auto before = objects("before");
     ASSERT_TRUE(write(before));
-    std::vector<DiskRecord> refused;
+    std::vector<DiskRecord> rejected;
     for (const char* call : {"openat", "pwrite", "fdatasync", "fsync", "renameat2"}) {
       for (const int passing : {0, 1, 2}) {
         files_.add(Fault(call, error).after(passing));
-        const auto of_step = objects(fmt::format("{}{}", call, passing), 3);
-        const auto written = write(of_step);
+        const auto records = objects(fmt::format("{}{}", call, passing), 3);
+        const auto written = write(records);
         files_.clear();
         EXPECT_TRUE(written || written.error().code == ErrorCode::full) << call;
-        EXPECT_EQ(hits(of_step), written ? 3 : 0) << call << passing;
-        if (!written) refused.insert(refused.end(), of_step.begin(), of_step.end());
+        EXPECT_EQ(hits(records), written ? 3 : 0) << call << passing;
+        if (!written) rejected.insert(rejected.end(), records.begin(), records.end());
       }
     }
-    EXPECT_GE(refused.size(), 15U);
+    EXPECT_GE(rejected.size(), 15U);
     EXPECT_FALSE(tier_->fence().fenced());
     crash();
     start();
-    EXPECT_EQ(hits(refused), 0);
-    // A quota says nothing of how much room there is: some of what was there may have had to go.
+    EXPECT_EQ(hits(rejected), 0);
+    // EDQUOT lowers the capacity, so older buckets may have been evicted.
     EXPECT_TRUE(hits(before) == 20 || error == EDQUOT);
     stop();
     fs::remove_all(directory_);
@@ -219,12 +218,12 @@ TEST_F(CaseD40, AFullDiskAtAnyStepOfAWriteLeavesNoPartOfIt) {
   }
 }
 
-// What was read while the fence fell is not believed, however whole it is.
-TEST_F(CaseE01, AHundredReadsInFlightWhenTheFenceFallsAreMisses) {
-  DiskTierConfig with = config();
-  with.read_threads = 100;
-  with.direct_io = false;
-  ASSERT_TRUE(start(with).has_value());
+// Data that was being read when the directory was fenced is discarded, even if it is intact.
+TEST_F(CaseE01, ReadsInFlightDuringAFenceAreMisses) {
+  DiskTierConfig options = config();
+  options.read_threads = 100;
+  options.direct_io = false;
+  ASSERT_TRUE(start(options).has_value());
   const auto all = objects("k", 100);
   ASSERT_TRUE(write(all));
   std::atomic<int> in_flight{0}, found{0};
@@ -248,35 +247,36 @@ TEST_F(CaseE01, AHundredReadsInFlightWhenTheFenceFallsAreMisses) {
   EXPECT_TRUE(wait_until([&] {
     tier_->release();
     return files_.open_fds() == 0;
-  })) << "descriptors go when the last call is back";
+  })) << "descriptors are closed after the last call returns";
 }
 
-// The fence is not noted anywhere: the next life begins with a probe, as after every end that was not in order.
-TEST_F(CaseE02, ADiskThatFailedIsTakenAgainOnlyWhenItKeepsWhatItIsGiven) {
-  DiskTierConfig with = config();
-  with.direct_io = false;
-  ASSERT_TRUE(start(with).has_value());
+// A fence is not persisted. The next run starts with a probe, as after any unclean shutdown.
+TEST_F(CaseE02, FailedDiskIsReusedOnlyAfterPassingAProbe) {
+  DiskTierConfig options = config();
+  options.direct_io = false;
+  ASSERT_TRUE(start(options).has_value());
   const auto all = objects("k");
   ASSERT_TRUE(write(all));
   tier_->fence().fence("operator", DiskOp::write, EIO);
   stop();
   files_.add(Fault("pwrite").on("PROBE").drop().times(-1));
-  const auto refused = start(with);
-  ASSERT_FALSE(refused);
-  EXPECT_NE(refused.error().text().find("does not keep what is written"), std::string::npos) << refused.error().text();
+  const auto rejected = start(options);
+  ASSERT_FALSE(rejected);
+  EXPECT_NE(rejected.error().text().find("failed a write and read-back test"), std::string::npos)
+      << rejected.error().text();
   files_.clear();
   files_.add(Fault("fdatasync", EIO).on("PROBE").times(-1));
-  EXPECT_FALSE(start(with));
+  EXPECT_FALSE(start(options));
   files_.clear();
-  ASSERT_TRUE(start(with)) << "it was repaired";
+  ASSERT_TRUE(start(options)) << "the disk works again";
   EXPECT_EQ(hits(all), 20);
   stop();
   files_.add(Fault("pwrite", EIO).on("PROBE").times(-1));
-  EXPECT_TRUE(start(with)) << "no probe after an orderly end";
+  EXPECT_TRUE(start(options)) << "no probe after a clean shutdown";
 }
 
-// Not one byte is left, for the owner record or for the log of removals: the oldest buckets make room.
-TEST_F(CaseE13E20, AStartOnAFullDiskKeepsWhatItCan) {
+// There is no space for the owner record or the tombstone log, so the oldest buckets are deleted.
+TEST_F(CaseE13E20, StartOnAFullDiskDeletesOnlyTheOldestBuckets) {
   for (const char* file : {"OWNER.tmp", "TOMBSTONES.tmp"}) {
     start();
     const auto first = objects("a"), second = objects("b"), third = objects("c");
@@ -296,16 +296,16 @@ TEST_F(CaseE13E20, AStartOnAFullDiskKeepsWhatItCan) {
     fs::create_directory(directory_);
   }
   files_.add(Fault("pwrite", ENOSPC).on("OWNER.tmp").times(-1));
-  const auto refused = start(config());
-  ASSERT_FALSE(refused) << "an empty directory has nothing to give";
-  EXPECT_EQ(refused.error().code, ErrorCode::full);
+  const auto rejected = start(config());
+  ASSERT_FALSE(rejected) << "an empty directory has nothing to delete";
+  EXPECT_EQ(rejected.error().code, ErrorCode::full);
 }
 
-// Nor do they cost more than a little of what the disk has: room is made once, and again only after a while.
-TEST_F(CaseE23, AThousandFailedWritesLeaveNoFileBehind) {
-  DiskTierConfig with = config();
-  with.clock = &clock_;
-  ASSERT_TRUE(start(with).has_value());
+// The failures also evict few buckets, because lowering the capacity is rate limited.
+TEST_F(CaseE23, ManyFailedWritesLeakNoFiles) {
+  DiskTierConfig options = config();
+  options.clock = &clock_;
+  ASSERT_TRUE(start(options).has_value());
   for (int i = 0; i < 9; ++i) ASSERT_TRUE(write(objects(fmt::format("older{}", i))));
   const auto kept = objects("kept");
   ASSERT_TRUE(write(kept));
@@ -324,8 +324,8 @@ TEST_F(CaseE23, AThousandFailedWritesLeaveNoFileBehind) {
   EXPECT_EQ(read("k"), "v");
 }
 
-// A meta that cannot be read when the process starts: the file system is asked, and decides.
-TEST_F(DiskCases, AnErrorWhileMetasAreRecoveredIsChecked) {
+// A read error on a meta file at startup triggers a check, which decides whether to fence.
+TEST_F(DiskCases, ReadErrorDuringRecoveryTriggersACheck) {
   start();
   const auto first = objects("a"), second = objects("b");
   ASSERT_TRUE(write(first));
@@ -338,7 +338,7 @@ TEST_F(DiskCases, AnErrorWhileMetasAreRecoveredIsChecked) {
   EXPECT_FALSE(tier_->fence().fenced());
   EXPECT_EQ(hits(first) + hits(second), 20);
   restart();
-  EXPECT_EQ(hits(first) + hits(second), 40) << "nothing was deleted for it";
+  EXPECT_EQ(hits(first) + hits(second), 40) << "the error deleted nothing";
   stop();
   files_.add(Fault("pread", EIO).on(".meta").times(-1));
   files_.add(Fault("fstat", EIO).times(-1));
@@ -348,14 +348,14 @@ TEST_F(DiskCases, AnErrorWhileMetasAreRecoveredIsChecked) {
   EXPECT_EQ(hits(first), 0);
 }
 
-// A process that starts over a million objects answers from them within a second.
-TEST_F(DiskCases, AStartOverManyObjectsServesAtOnce) {
+// With a million objects on disk, the first hit comes within a second of startup.
+TEST_F(DiskCases, StartWithManyObjectsServesImmediately) {
   const bool full = std::getenv("RAGFS_TEST_FULL") != nullptr && std::getenv("RAGFS_TEST_SANITIZER") == nullptr;
   const int buckets = full ? 100 : 5;
-  DiskTierConfig with = config();
-  with.bucket_bytes = 4 << 20;
-  with.capacity_bytes = uint64_t{1} << 30;
-  ASSERT_TRUE(start(with).has_value());
+  DiskTierConfig options = config();
+  options.bucket_bytes = 4 << 20;
+  options.capacity_bytes = uint64_t{1} << 30;
+  ASSERT_TRUE(start(options).has_value());
   for (int bucket = 0; bucket < buckets; ++bucket) {
     std::vector<DiskRecord> records;
     for (int i = 0; i < 10'000; ++i) records.push_back(record(fmt::format("{}:{}", bucket, i), "v"));
@@ -364,33 +364,33 @@ TEST_F(DiskCases, AStartOverManyObjectsServesAtOnce) {
   stop();
   const int64_t began_ns = Clock::system().monotonic_ns();
   const Deadline bound = Deadline::in_ms(1'000);
-  tier_ = DiskTier::open(with, {}).value();
+  tier_ = DiskTier::open(options, {}).value();
   const std::string newest = fmt::format("{}:0", buckets - 1);
   while (!read(newest) && !bound.expired()) std::this_thread::yield();
   const auto ms = [&] { return static_cast<double>(Clock::system().monotonic_ns() - began_ns) / 1e6; };
   const double first_ms = ms();
   EXPECT_FALSE(bound.expired());
   ASSERT_TRUE(tier_->wait_recovered(Deadline::in_ms(20'000)));
-  GTEST_LOG_(INFO) << fmt::format("{} objects: first hit after {:.0f} ms, all known after {:.0f} ms", tier_->objects(),
+  GTEST_LOG_(INFO) << fmt::format("{} objects: first hit after {:.0f} ms, recovered after {:.0f} ms", tier_->objects(),
                                   first_ms, ms());
   EXPECT_EQ(tier_->objects(), static_cast<uint64_t>(buckets) * 10'000);
   EXPECT_EQ(read("0:9999"), "v");
 }
 
-// Newest first; what is written and removed meanwhile counts.
-TEST_F(DiskCases, WhatIsKnownIsServedWhileTheRestIsScanned) {
+// The newest bucket is recovered first. Writes and deletes during recovery take effect.
+TEST_F(DiskCases, RecoveredBucketsAreServedDuringRecovery) {
   start();
   const auto old = objects("old");
   ASSERT_TRUE(write(old));
-  const auto young = objects("young");
-  ASSERT_TRUE(write(young));
+  const auto recent = objects("young");
+  ASSERT_TRUE(write(recent));
   stop();
   const auto scanning = PausePoints::arm("scan");
   files_.add(Fault("pread").on("00000000.meta").run([] { PausePoints::reach("scan"); }));
   tier_ = DiskTier::open(config(), {}, files_).value();
   ASSERT_TRUE(scanning->wait_for_arrival());
   EXPECT_EQ(tier_->state(), DiskState::recovering);
-  EXPECT_EQ(hits(young), 20);
+  EXPECT_EQ(hits(recent), 20);
   EXPECT_EQ(hits(old), 0);
   const auto fresh = objects("fresh");
   ASSERT_TRUE(write(fresh));
@@ -402,26 +402,26 @@ TEST_F(DiskCases, WhatIsKnownIsServedWhileTheRestIsScanned) {
   EXPECT_EQ(read(old[0].key), std::nullopt);
 }
 
-// A dead region answers with fewer bytes than were asked for, and no errno: misses where it is; a fence when nothing
-// that is written now comes back whole either.
-TEST_F(DiskCases, ShortReadsOfADeadRegionAreMissesOfADeadDiskAFence) {
-  DiskTierConfig with = config();
-  with.direct_io = false;
-  ASSERT_TRUE(start(with).has_value());
-  const auto dead = objects("a"), well = objects("b");
+// A dead region returns short reads without an errno, which are misses. The disk is fenced only if the probe's read is
+// also short.
+TEST_F(DiskCases, ShortReadsFenceOnlyIfTheProbeFails) {
+  DiskTierConfig options = config();
+  options.direct_io = false;
+  ASSERT_TRUE(start(options).has_value());
+  const auto dead = objects("a"), healthy = objects("b");
   ASSERT_TRUE(write(dead));
-  ASSERT_TRUE(write(well));
+  ASSERT_TRUE(write(healthy));
   files_.add(Fault("pread").on(files(".data")[0].filename()).at_most(100).times(-1));
   EXPECT_EQ(hits(dead), 0);
-  EXPECT_EQ(hits(well), 20);
+  EXPECT_EQ(hits(healthy), 20);
   EXPECT_EQ(tier_->count(DiskCounter::short_reads), 20U);
   ASSERT_TRUE(wait_until([&] { return logged("action=disk_probe_passed"); }));
   EXPECT_FALSE(tier_->fence().fenced());
   stop();
   files_.clear();
-  ASSERT_TRUE(start(with).has_value());
+  ASSERT_TRUE(start(options).has_value());
   files_.add(Fault("pread").at_most(100).times(-1));
-  EXPECT_EQ(hits(well), 0);
+  EXPECT_EQ(hits(healthy), 0);
   ASSERT_TRUE(wait_until([&] { return tier_->fence().fenced(); }));
   EXPECT_TRUE(tier_->fence().reason().reason.starts_with("probe"));
 }

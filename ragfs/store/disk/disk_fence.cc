@@ -12,7 +12,7 @@
 namespace ragfs {
 
 namespace {
-constexpr int64_t kLogIntervalNs = 1'000'000'000;  // between two lines on errors that did not fence
+constexpr int64_t kLogIntervalNs = 1'000'000'000;  // rate limit for disk_error_not_fenced
 }
 
 DiskFence::DiskFence(PosixFiles& files, Config config) : files_(files), config_(std::move(config)) {
@@ -35,18 +35,17 @@ DiskFence::~DiskFence() {
 }
 
 void DiskFence::report(DiskOp op, int sys_errno, std::string_view path) {
-  const ErrnoClass kind = errno_class(sys_errno);
-  if (kind != ErrnoClass::ignore) {
+  const ErrnoClass error_class = errno_class(sys_errno);
+  if (error_class != ErrnoClass::ignore) {
     const MutexLock lock(mutex_);
     if (first_failure_ns_ == 0) first_failure_ns_ = config_.clock->monotonic_ns();
   }
-  if (kind == ErrnoClass::fence_now) fence("errno", op, sys_errno);
+  if (error_class == ErrnoClass::fence_now) fence("errno", op, sys_errno);
   const MutexLock lock(mutex_);
   ++stats_.failures[static_cast<size_t>(op)];
-  if (kind != ErrnoClass::check || fenced()) return;
-  if (checking_ && fence_rule(FenceRule::kSingleCheck)) ++stats_.checks_skipped;
+  if (error_class != ErrnoClass::check || fenced()) return;
+  if (checking_) ++stats_.checks_skipped;
   const bool write_kind = is_write_kind(op);
-  if (pending_.due && !fence_rule(FenceRule::kSingleCheck)) ++extra_checks_;
   if (!pending_.due) {
     pending_ = {true, write_kind, op, sys_errno, std::string(path)};
   } else {
@@ -65,58 +64,52 @@ void DiskFence::fence(std::string_view reason, DiskOp op, int sys_errno) {
     fenced_.store(true, std::memory_order_release);
     changed_.notify_all();
   }
-  log(
-      fmt::format("action=disk_fenced dir={} reason={} op={} errno={} - the disk tier of this directory is off until a "
-                  "restart; memory goes on serving. Replace or repair the disk, then restart.",
-                  config_.directory, reason, disk_op_name(op), errno_name(sys_errno)));
+  store_log(config_.log, fmt::format("action=disk_fenced dir={} reason={} op={} errno={} - this directory is out of "
+                                     "service; serving from memory. Replace or repair the disk, then restart.",
+                                     config_.directory, reason, disk_op_name(op), errno_name(sys_errno)));
   if (config_.on_fence) config_.on_fence();
 }
 
 void DiskFence::run() {
   while (true) {
-    Pending next;
+    CheckRequest next;
     {
       const MutexLock lock(mutex_);
       while (!stopping_ && !pending_.due) {
         const Deadline until =
-            owed_.due ? Deadline::in_ns(next_sync_ns_ - config_.clock->monotonic_ns()) : Deadline::never();
+            deferred_.due ? Deadline::in_ns(next_sync_ns_ - config_.clock->monotonic_ns()) : Deadline::never();
         changed_.wait_until(mutex_, until);
-        // The trailing run: what the rate limit held back is made up for.
-        if (owed_.due && !pending_.due && config_.clock->monotonic_ns() >= next_sync_ns_) pending_ = owed_;
+        // Run the check whose syncfs was deferred by the rate limit.
+        if (deferred_.due && !pending_.due && config_.clock->monotonic_ns() >= next_sync_ns_) pending_ = deferred_;
       }
       if (stopping_) return;
-      next = pending_;
-      if (extra_checks_ > 0) {
-        --extra_checks_;
-      } else {
-        pending_ = Pending{};
-      }
+      next = std::exchange(pending_, CheckRequest{});
       checking_ = true;
     }
     if (!fenced()) check(next);
     const MutexLock lock(mutex_);
     checking_ = false;
-    if (fenced()) owed_ = Pending{};  // nobody will make up for it: kept, it would be due for ever
+    if (fenced()) deferred_ = CheckRequest{};  // otherwise it would stay due and this loop would spin
     changed_.notify_all();
   }
 }
 
-bool DiskFence::may_sync_now(const Pending& pending) {
+bool DiskFence::acquire_sync_slot(const CheckRequest& pending) {
   const MutexLock lock(mutex_);
   const int64_t now = config_.clock->monotonic_ns();
   if (now < next_sync_ns_ && fence_rule(FenceRule::kSyncRateLimit)) {
     ++stats_.syncfs_deferred;
-    owed_ = pending;
-    owed_.due = true;
+    deferred_ = pending;
+    deferred_.due = true;
     return false;
   }
   next_sync_ns_ = now + config_.syncfs_interval_ms * 1'000'000;
-  owed_ = Pending{};
+  deferred_ = CheckRequest{};
   ++stats_.syncfs_calls;
   return handle_.get() >= 0;
 }
 
-int DiskFence::ask_file_system() {
+int DiskFence::stat_directory() {
   int fd = -1;
   {
     const MutexLock lock(mutex_);
@@ -128,45 +121,43 @@ int DiskFence::ask_file_system() {
   return -files_.fstatat(AT_FDCWD, config_.directory.c_str(), &unused, 0);
 }
 
-void DiskFence::check(const Pending& pending) {
+void DiskFence::check(const CheckRequest& pending) {
   const int64_t began = config_.clock->monotonic_ns();
   check_began_ns_.store(began, std::memory_order_relaxed);
   RAGFS_PAUSE_POINT("fence.check");
-  const bool wants_sync = (pending.write_kind && fence_rule(FenceRule::kSyncOnWriteKind)) ||
-                          (!pending.write_kind && !fence_rule(FenceRule::kNoSyncOnReadKind));
-  int sync_errno = 0;
+  const bool wants_sync = pending.write_kind && fence_rule(FenceRule::kSyncOnWriteKind);
   bool synced = false;
-  if (wants_sync && may_sync_now(pending)) {
+  if (wants_sync && acquire_sync_slot(pending)) {
     int fd = -1;
     {
       const MutexLock lock(mutex_);
       fd = handle_.get();
     }
-    sync_errno = -files_.syncfs(fd);
+    (void)files_.syncfs(fd);  // the result is ignored: a single bad block also makes syncfs fail
     synced = true;
   }
-  const int found = ask_file_system();
-  const bool dead =
-      errno_class(found) != ErrnoClass::ignore || (!fence_rule(FenceRule::kVerdictIsFstat) && sync_errno != 0);
+  const int stat_errno = stat_directory();
+  const bool dead = errno_class(stat_errno) != ErrnoClass::ignore;
   uint64_t skipped = 0;
   {
     const MutexLock lock(mutex_);
     ++stats_.checks;
     stats_.check_ns += static_cast<uint64_t>(config_.clock->monotonic_ns() - began);
     if (!dead) ++stats_.checks_passed;
-    if (!dead && !pending_.due && !owed_.due) first_failure_ns_ = 0;
+    if (!dead && !pending_.due && !deferred_.due) first_failure_ns_ = 0;
     skipped = stats_.checks_skipped;
   }
   check_began_ns_.store(0, std::memory_order_relaxed);
   if (dead) {
-    fence("check", pending.op, found != 0 ? found : sync_errno);
+    fence("check", pending.op, stat_errno);
     return;
   }
   if (began < next_log_ns_) return;
   next_log_ns_ = began + kLogIntervalNs;
-  log(fmt::format("action=disk_error_not_fenced dir={} op={} errno={} check={} skipped_checks={} path={}",
-                  config_.directory, disk_op_name(pending.op), errno_name(pending.sys_errno),
-                  synced ? "syncfs+fstat" : "fstat", skipped, pending.path));
+  store_log(config_.log,
+            fmt::format("action=disk_error_not_fenced dir={} op={} errno={} check={} skipped_checks={} path={}",
+                        config_.directory, disk_op_name(pending.op), errno_name(pending.sys_errno),
+                        synced ? "syncfs+fstat" : "fstat", skipped, pending.path));
 }
 
 bool DiskFence::wait_idle(Deadline deadline) {
@@ -180,7 +171,7 @@ bool DiskFence::wait_idle(Deadline deadline) {
 void DiskFence::release_handle() {
   if (!fence_rule(FenceRule::kHandleClosed)) return;
   const MutexLock lock(mutex_);
-  // A check that runs uses the descriptor; the control thread comes again.
+  // A running check uses the descriptor. In that case the control thread retries later.
   if (fenced() && !checking_) handle_.close();
 }
 
@@ -192,10 +183,6 @@ FenceReason DiskFence::reason() const {
 FenceStats DiskFence::stats() const {
   const MutexLock lock(mutex_);
   return stats_;
-}
-
-void DiskFence::log(std::string line) const {
-  if (config_.log) config_.log(line);
 }
 
 }  // namespace ragfs

@@ -1,20 +1,23 @@
-// DiskFence: decides whether a failing disk directory is given up, and keeps that decision.
+// DiskFence: decides from I/O errors whether a disk has failed. A fenced directory is out of service until a restart.
 //
-// A failing call is reported with its op and errno; the thread that saw it goes on at once: report() makes no system
-// call and takes only the fence's own lock, for a few instructions. Some errnos fence at once, most are ignored, and
-// some ask for a check: `fstat` on a descriptor of the directory held since the start (its path where that could not be
-// opened), after `syncfs` when a write-kind call failed. Only fstat's errno decides. On XFS the first EIO of a dead
-// device comes before the file system shuts down; syncfs makes the log write that shuts it down, and fstat then sees
-// EIO; one bad block of a healthy disk fails syncfs once, and fstat goes on succeeding.
+// Every failed system call is passed to report(), which makes no system call and does not wait for a check. Depending
+// on errno_class(), an error is ignored, fences immediately, or triggers a check.
 //
-//   healthy --report(fence_now)-------------------------------> fenced, for the life of the process
+// The check calls fstat() on a directory descriptor opened at startup, or on the path if there is no descriptor. After
+// a failed write-kind call, it calls syncfs() first. Only the result of fstat() counts, for two reasons:
+// - When a device dies, XFS returns the first EIO before it shuts down. syncfs() forces a journal write, which causes
+//   the shutdown, and fstat() then fails with EIO.
+// - A single bad block on a healthy disk makes syncfs() fail once, but not fstat().
+//
+//   healthy --report(fence_now)-------------------------------> fenced
 //      |  ^--- check passed (logged) ---.                          ^
 //      '--report(check)--> checking ----+--- fstat failed ---------'
-//                             ^  | (meanwhile: counted, one more check queued)
+//                             ^  | further errors are counted and queue one more check
 //                             '--'
 //
-// The check runs on a thread of its own, where it can hang alone. Only syncfs is rate limited, with one trailing run.
-// Not for: the effects of a fence (StoreNode has them, on its control thread): `on_fence` is called once, and wakes it.
+// Checks run on a dedicated thread because they can hang. syncfs() is rate limited; a deferred call is made when the
+// interval ends. DiskShard::tick() releases resources after a fence.
+//
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -26,32 +29,37 @@
 #include <string_view>
 #include <thread>
 
-#include "ragfs/clock.h"
 #include "ragfs/base/file_io.h"
 #include "ragfs/base/sync.h"
+#include "ragfs/clock.h"
 #include "ragfs/store/disk/disk_op.h"
 
 namespace ragfs {
 
-// Writes one line for the operator. Called by background threads, under no lock; one that a hung disk keeps may do so
-// when its tier is gone, so it owns what it uses.
+// Writes one log line. Called from background threads with no lock held. A thread that was blocked on a hung disk may
+// call it after the tier is destroyed, so the function must own everything it uses.
 using StoreLog = std::function<void(std::string_view line)>;
 
+// Calls `log` if it is set.
+inline void store_log(const StoreLog& log, std::string_view line) {
+  if (log) log(line);
+}
+
 struct FenceReason {
-  std::string reason;  // "errno" or "check"; "" = not fenced
+  std::string reason;  // for example "errno", "check" or "drained"; empty if not fenced
   DiskOp op = DiskOp::open;
   int sys_errno = 0;
 };
 
 struct FenceStats {
-  std::array<uint64_t, kDiskOpCount> failures{};  // by op
+  std::array<uint64_t, kDiskOpCount> failures{};  // indexed by DiskOp
   uint64_t checks = 0;
   uint64_t check_ns = 0;
   uint64_t syncfs_calls = 0;
-  uint64_t syncfs_deferred = 0;  // held back by the rate limit
-  uint64_t checks_skipped = 0;   // failures that follow a running check
-  uint64_t checks_passed = 0;    // not fenced
-  int64_t fenced_after_ns = 0;   // from the first failing call since the last check that passed; 0 = not fenced
+  uint64_t syncfs_deferred = 0;  // delayed by the rate limit
+  uint64_t checks_skipped = 0;   // errors reported while a check was running
+  uint64_t checks_passed = 0;    // checks that did not fence
+  int64_t fenced_after_ns = 0;   // time from the first error after the last passed check to the fence; 0 if not fenced
 };
 
 class DiskFence {
@@ -61,26 +69,26 @@ class DiskFence {
     int64_t syncfs_interval_ms = 10'000;
     const Clock* clock = &Clock::system();
     StoreLog log;
-    std::function<void()> on_fence;  // must not block
+    std::function<void()> on_fence;  // called at most once; must not block
   };
 
-  // Opens the directory's descriptor; where that fails, checks go by its path.
+  // Opens the directory. If that fails, checks use its path instead.
   DiskFence(PosixFiles& files, Config config);
-  // Waits for a running check: a hung one is waited for until it returns.
+  // Waits for a running check, even if it hangs.
   ~DiskFence();
   DiskFence(const DiskFence&) = delete;
   DiskFence& operator=(const DiskFence&) = delete;
 
   bool fenced() const noexcept { return fenced_.load(std::memory_order_acquire); }
-  // A call on the directory failed. `path` is for the log. Errnos of the ignored class are counted only.
+  // Reports a failed system call. `path` is used for logging only.
   void report(DiskOp op, int sys_errno, std::string_view path);
-  // Gives the directory up by decision of an operator or a probe. Idempotent.
+  // Fences the directory without a check. Idempotent.
   void fence(std::string_view reason, DiskOp op, int sys_errno);
-  // When the running check began on the clock's monotonic time; 0 = none runs. For the watchdog.
+  // Monotonic start time of the running check, or 0 if none is running. Used for hang detection.
   int64_t check_began_ns() const noexcept { return check_began_ns_.load(std::memory_order_relaxed); }
-  // Waits until no check runs or is due (a deferred syncfs does not count); false when the deadline came first.
+  // Waits until no check is running or due, ignoring a deferred syncfs. Returns false on timeout.
   bool wait_idle(Deadline deadline);
-  // Closes the descriptor, so that a dead file system can be unmounted and replaced. After a fence only.
+  // After a fence, closes the directory descriptor so that the file system can be unmounted.
   void release_handle();
 
   FenceReason reason() const;
@@ -88,7 +96,7 @@ class DiskFence {
   const std::string& directory() const { return config_.directory; }
 
  private:
-  struct Pending {
+  struct CheckRequest {
     bool due = false;
     bool write_kind = false;
     DiskOp op = DiskOp::open;
@@ -97,10 +105,11 @@ class DiskFence {
   };
 
   void run();
-  void check(const Pending& pending);
-  int ask_file_system();
-  bool may_sync_now(const Pending& pending) RAGFS_EXCLUDES(mutex_);
-  void log(std::string line) const;
+  void check(const CheckRequest& pending);
+  // Returns 0 or an errno.
+  int stat_directory();
+  // Returns true if syncfs may be called now. If the rate limit forbids it, defers the request.
+  bool acquire_sync_slot(const CheckRequest& pending) RAGFS_EXCLUDES(mutex_);
 
   PosixFiles& files_;
   const Config config_;
@@ -109,16 +118,15 @@ class DiskFence {
   mutable Mutex mutex_;
   CondVar changed_;
   OwnedFd handle_ RAGFS_GUARDED_BY(mutex_);
-  Pending pending_ RAGFS_GUARDED_BY(mutex_);
-  uint64_t extra_checks_ RAGFS_GUARDED_BY(mutex_) = 0;  // with the single-check rule taken out
+  CheckRequest pending_ RAGFS_GUARDED_BY(mutex_);
   bool checking_ RAGFS_GUARDED_BY(mutex_) = false;
   bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
   int64_t next_sync_ns_ RAGFS_GUARDED_BY(mutex_) = 0;
-  Pending owed_ RAGFS_GUARDED_BY(mutex_);                  // whose syncfs was held back
+  CheckRequest deferred_ RAGFS_GUARDED_BY(mutex_);         // waits for the syncfs rate limit
   int64_t first_failure_ns_ RAGFS_GUARDED_BY(mutex_) = 0;  // since the last check that passed
   FenceReason reason_ RAGFS_GUARDED_BY(mutex_);
   FenceStats stats_ RAGFS_GUARDED_BY(mutex_);
-  int64_t next_log_ns_ = 0;  // of the checking thread
+  int64_t next_log_ns_ = 0;  // used only by checker_
   std::thread checker_;
 };
 

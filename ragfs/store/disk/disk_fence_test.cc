@@ -1,28 +1,28 @@
-// Each rule of the fence as a story that holds with the rule and fails without it.
+// DiskFence: one scenario per FenceRule. Each must pass with the rule and fail without it.
 #include "ragfs/store/disk/disk_fence.h"
 
 #include <gtest/gtest.h>
 
 #include <cerrno>
 
-#include "tests/support/faulty_files.h"
 #include "ragfs/base/one_shot_event.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/store/disk/fence_rules.h"
 #include "tests/mutants/mutants.h"
+#include "tests/support/faulty_files.h"
 
 namespace ragfs {
 namespace {
 
 using Fault = FaultyFiles::Fault;
 
-struct Bench {
-  explicit Bench(const std::string& directory = testing::TempDir())
+struct FenceFixture {
+  explicit FenceFixture(const std::string& directory = testing::TempDir())
       : fence(files, {.directory = directory, .clock = &clock, .on_fence = [this] { ++fences; }}) {}
-  bool settle() { return fence.wait_idle(Deadline::in_ms(20'000)); }
+  bool wait_idle() { return fence.wait_idle(Deadline::in_ms(20'000)); }
   bool report(DiskOp op, int error) {
     fence.report(op, error, "x.data");
-    return settle();
+    return wait_idle();
   }
   ManualClock clock;
   FaultyFiles files;
@@ -32,102 +32,102 @@ struct Bench {
 
 bool fence_now_class() {
   for (const int error : {ENODEV, ENXIO, EROFS, ESHUTDOWN}) {
-    Bench bench;
-    bench.report(DiskOp::read, error);
-    if (!bench.fence.fenced() || bench.fences != 1 || bench.fence.stats().checks != 0) return false;
+    FenceFixture fixture;
+    fixture.report(DiskOp::read, error);
+    if (!fixture.fence.fenced() || fixture.fences != 1 || fixture.fence.stats().checks != 0) return false;
   }
   return true;
 }
 
 bool check_class() {
   for (const int error : {EIO, EUCLEAN, EBADMSG, ENODATA, EREMOTEIO, EILSEQ, ETIMEDOUT, ENOLINK}) {
-    Bench bench;
-    bench.files.add(Fault("fstat", EIO));
-    bench.report(DiskOp::read, error);
-    if (!bench.fence.fenced()) return false;
+    FenceFixture fixture;
+    fixture.files.add(Fault("fstat", EIO));
+    fixture.report(DiskOp::read, error);
+    if (!fixture.fence.fenced()) return false;
   }
   return true;
 }
 
 bool ignore_class() {
-  Bench bench;
-  bench.files.add(Fault("fstat", EIO).times(-1));
+  FenceFixture fixture;
+  fixture.files.add(Fault("fstat", EIO).times(-1));
   for (const int error : {0, ENOSPC, EDQUOT, EFBIG, ENOENT, EEXIST, EACCES, EMFILE, ENOMEM, EBADF, EINVAL}) {
-    bench.report(DiskOp::write, error);
+    fixture.report(DiskOp::write, error);
   }
-  return !bench.fence.fenced() && bench.fence.stats().checks == 0;
+  return !fixture.fence.fenced() && fixture.fence.stats().checks == 0;
 }
 
 bool verdict_is_fstat() {
-  Bench bench;
-  bench.files.add(Fault("syncfs", EIO));
-  bench.report(DiskOp::write, EIO);
-  return !bench.fence.fenced() && bench.fence.stats().checks_passed == 1;
+  FenceFixture fixture;
+  fixture.files.add(Fault("syncfs", EIO));
+  fixture.report(DiskOp::write, EIO);
+  return !fixture.fence.fenced() && fixture.fence.stats().checks_passed == 1;
 }
 
-// As XFS: fstat sees the death only once syncfs made the log write that shut the file system down.
+// Simulates XFS: fstat fails only after syncfs has forced the journal write that shuts the file system down.
 bool sync_on_write_kind() {
-  Bench bench;
+  FenceFixture fixture;
   std::atomic<bool> shut{false};
-  bench.files.add(Fault("syncfs", EIO).run([&] {
+  fixture.files.add(Fault("syncfs", EIO).run([&] {
     shut = true;
-    bench.files.add(Fault("fstat", EIO).times(-1));
+    fixture.files.add(Fault("fstat", EIO).times(-1));
   }));
-  bench.report(DiskOp::fdatasync, EIO);
-  return shut && bench.fence.fenced();
+  fixture.report(DiskOp::fdatasync, EIO);
+  return shut && fixture.fence.fenced();
 }
 
 bool no_sync_on_read_kind() {
-  Bench bench;
+  FenceFixture fixture;
   for (int i = 0; i < 20; ++i) {
-    bench.report(DiskOp::read, EIO);
-    bench.clock.advance_ms(20'000);
+    fixture.report(DiskOp::read, EIO);
+    fixture.clock.advance_ms(20'000);
   }
-  return !bench.fence.fenced() && bench.files.calls("syncfs") == 0 && bench.files.calls("fstat") == 20;
+  return !fixture.fence.fenced() && fixture.files.calls("syncfs") == 0 && fixture.files.calls("fstat") == 20;
 }
 
 bool single_check() {
-  Bench bench;
+  FenceFixture fixture;
   const auto paused = PausePoints::arm("fence.check");
-  bench.fence.report(DiskOp::read, EIO, "first");
+  fixture.fence.report(DiskOp::read, EIO, "first");
   if (!paused->wait_for_arrival()) return false;
-  for (int i = 0; i < 50; ++i) bench.fence.report(DiskOp::read, EIO, "meanwhile");
+  for (int i = 0; i < 50; ++i) fixture.fence.report(DiskOp::read, EIO, "meanwhile");
   paused->release();
-  return bench.settle() && bench.fence.stats().checks == 2 && bench.fence.stats().checks_skipped == 50;
+  return fixture.wait_idle() && fixture.fence.stats().checks == 2 && fixture.fence.stats().checks_skipped == 50;
 }
 
 bool sync_rate_limit() {
-  Bench bench;
-  for (int i = 0; i < 30; ++i) bench.report(DiskOp::open, EIO);
-  if (bench.files.calls("syncfs") != 1 || bench.files.calls("fstat") != 30) return false;
-  bench.clock.advance_ms(10'001);
-  bench.report(DiskOp::open, EIO);
-  return bench.files.calls("syncfs") == 2;
+  FenceFixture fixture;
+  for (int i = 0; i < 30; ++i) fixture.report(DiskOp::open, EIO);
+  if (fixture.files.calls("syncfs") != 1 || fixture.files.calls("fstat") != 30) return false;
+  fixture.clock.advance_ms(10'001);
+  fixture.report(DiskOp::open, EIO);
+  return fixture.files.calls("syncfs") == 2;
 }
 
 bool stat_without_handle() {
-  Bench bench(testing::TempDir() + "no_such_directory");
-  bench.report(DiskOp::read, EIO);
-  // ENOENT of the path is not the disk's death.
-  if (bench.fence.fenced() || bench.files.calls("fstatat") != 1) return false;
-  bench.files.add(Fault("fstatat", EIO));
-  bench.report(DiskOp::read, EIO);
-  return bench.fence.fenced();
+  FenceFixture fixture(testing::TempDir() + "no_such_directory");
+  fixture.report(DiskOp::read, EIO);
+  // ENOENT for the path does not indicate a disk failure.
+  if (fixture.fence.fenced() || fixture.files.calls("fstatat") != 1) return false;
+  fixture.files.add(Fault("fstatat", EIO));
+  fixture.report(DiskOp::read, EIO);
+  return fixture.fence.fenced();
 }
 
 bool handle_closed() {
-  Bench bench;
-  bench.report(DiskOp::write, EROFS);
-  bench.fence.release_handle();
-  return bench.files.open_fds() == 0;
+  FenceFixture fixture;
+  fixture.report(DiskOp::write, EROFS);
+  fixture.fence.release_handle();
+  return fixture.files.open_fds() == 0;
 }
 
-struct Story {
+struct Scenario {
   FenceRule rule;
   const char* name;
-  bool (*holds)();
+  bool (*passes)();
 };
-const Story kStories[] = {
+const Scenario kScenarios[] = {
     {FenceRule::kFenceNowClass, "fence_now_class", fence_now_class},
     {FenceRule::kCheckClass, "check_class", check_class},
     {FenceRule::kIgnoreClass, "ignore_class", ignore_class},
@@ -140,41 +140,41 @@ const Story kStories[] = {
     {FenceRule::kHandleClosed, "handle_closed", handle_closed},
 };
 
-class FenceRuleTest : public testing::TestWithParam<Story> {};
+class FenceRuleTest : public testing::TestWithParam<Scenario> {};
 
-TEST_P(FenceRuleTest, HoldsAndIsNeeded) {
-  EXPECT_TRUE(GetParam().holds());
+TEST_P(FenceRuleTest, PassesOnlyWithTheRule) {
+  EXPECT_TRUE(GetParam().passes());
   if (!can_disable(GetParam().name)) return;
   const FenceRuleSwitch off(GetParam().rule);
-  EXPECT_FALSE(GetParam().holds()) << "the story does not show the rule";
+  EXPECT_FALSE(GetParam().passes()) << "the scenario does not depend on the rule";
 }
 
-INSTANTIATE_TEST_SUITE_P(All, FenceRuleTest, testing::ValuesIn(kStories),
+INSTANTIATE_TEST_SUITE_P(All, FenceRuleTest, testing::ValuesIn(kScenarios),
                          [](const auto& info) { return std::string(info.param.name); });
 
-TEST(CaseE04, ManyErrorsAtOnceFenceOnce) {
-  Bench bench;
+TEST(CaseE04, ConcurrentErrorsFenceOnce) {
+  FenceFixture fixture;
   std::vector<std::jthread> threads;
-  for (int i = 0; i < 50; ++i) threads.emplace_back([&] { bench.fence.report(DiskOp::write, EROFS, "x"); });
+  for (int i = 0; i < 50; ++i) threads.emplace_back([&] { fixture.fence.report(DiskOp::write, EROFS, "x"); });
   threads.clear();
-  bench.fence.fence("operator", DiskOp::write, EROFS);
-  EXPECT_EQ(bench.fences, 1);
-  EXPECT_EQ(bench.fence.reason().reason, "errno");
+  fixture.fence.fence("operator", DiskOp::write, EROFS);
+  EXPECT_EQ(fixture.fences, 1);
+  EXPECT_EQ(fixture.fence.reason().reason, "errno");
 }
 
 class CountingClock final : public Clock {
  public:
   int64_t monotonic_ns() const override {
-    ++asked;
+    ++calls;
     return clock.monotonic_ns();
   }
   int64_t wall_ns() const override { return clock.wall_ns(); }
   ManualClock clock;
-  mutable std::atomic<uint64_t> asked{0};
+  mutable std::atomic<uint64_t> calls{0};
 };
 
-// The second syncfs was owed when the directory was fenced; its time came, and the control thread never slept again.
-TEST(DiskFence, WhatWasOwedAtTheFenceIsOwedNoMore) {
+// Regression test: a syncfs that was still deferred at the time of the fence made the checker thread spin.
+TEST(DiskFence, FenceDiscardsTheDeferredSyncfs) {
   CountingClock clock;
   FaultyFiles files;
   DiskFence fence(files, {.directory = testing::TempDir(), .clock = &clock});
@@ -185,10 +185,10 @@ TEST(DiskFence, WhatWasOwedAtTheFenceIsOwedNoMore) {
   ASSERT_EQ(fence.stats().syncfs_deferred, 1U);
   clock.clock.advance_ms(10'001);
   fence.fence("operator", DiskOp::write, EROFS);
-  const uint64_t before = clock.asked;
+  const uint64_t before = clock.calls;
   OneShotEvent never;
   EXPECT_FALSE(never.wait_until(Deadline::in_ms(50)));
-  EXPECT_LT(clock.asked - before, 20U);
+  EXPECT_LT(clock.calls - before, 20U);
 }
 
 }  // namespace

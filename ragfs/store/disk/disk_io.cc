@@ -16,7 +16,7 @@ namespace {
 
 constexpr size_t kMaxTransferBytes = size_t{1} << 30;
 
-struct Dirent64 {  // what getdents64 fills in
+struct Dirent64 {  // struct linux_dirent64
   uint64_t inode;
   int64_t offset;
   uint16_t length;
@@ -27,19 +27,19 @@ struct Dirent64 {  // what getdents64 fills in
 }  // namespace
 
 template <typename Call>
-auto DiskIo::made(DiskOp op, std::string_view name, Call call) -> decltype(call()) {
+auto DiskIo::invoke(DiskOp op, std::string_view name, Call call) -> decltype(call()) {
   decltype(call()) result = -ECANCELED;
-  under_way_.fetch_add(1);
+  in_flight_.fetch_add(1);
   if (!fence_.fenced() || !fence_rule(FenceRule::kReadsStop)) {
     const HangWatch::Call watched(watch_, clock_);
     result = retry_interrupted(call);
-    note(op, result, name);
+    record_result(op, result, name);
   }
-  under_way_.fetch_sub(1);
+  in_flight_.fetch_sub(1);
   return result;
 }
 
-void DiskIo::note(DiskOp op, ssize_t result, std::string_view name) {
+void DiskIo::record_result(DiskOp op, ssize_t result, std::string_view name) {
   if (result >= 0) return;
   errors_[static_cast<size_t>(op)].fetch_add(1, std::memory_order_relaxed);
   fence_.report(op, static_cast<int>(-result), name);
@@ -47,38 +47,38 @@ void DiskIo::note(DiskOp op, ssize_t result, std::string_view name) {
 
 class DiskIo::RingRead final : public PendingRead {
  public:
-  RingRead(DiskIo& io, std::string_view name, std::shared_ptr<void> keep)
-      : io_(io), name_(name), keep_(std::move(keep)), watched_(io.watch_, io.clock_) {}
-  void came_back(ssize_t result) override { io_.note(DiskOp::read, result, name_); }
+  RingRead(DiskIo& io, std::string_view name, std::shared_ptr<void> keep_alive)
+      : io_(io), name_(name), keep_alive_(std::move(keep_alive)), watched_(io.watch_, io.clock_) {}
+  void on_late_completion(ssize_t result) override { io_.record_result(DiskOp::read, result, name_); }
 
  private:
   DiskIo& io_;
   const std::string name_;
-  const std::shared_ptr<void> keep_;
+  const std::shared_ptr<void> keep_alive_;
   const HangWatch::Call watched_;
 };
 
-RingPool::Outcome DiskIo::read_within(RingPool& rings, int fd, char* buffer, unsigned bytes, uint64_t offset,
-                                      std::string_view name, std::shared_ptr<void> keep, Deadline deadline,
-                                      ssize_t& got) {
+RingPool::Outcome DiskIo::read_with_ring(RingPool& rings, int fd, char* buffer, unsigned bytes, uint64_t offset,
+                                         std::string_view name, std::shared_ptr<void> keep_alive, Deadline deadline,
+                                         ssize_t& got) {
   got = -ECANCELED;
   if (fence_.fenced() && fence_rule(FenceRule::kReadsStop)) return RingPool::Outcome::done;
-  const auto read = std::make_shared<RingRead>(*this, name, std::move(keep));
+  const auto read = std::make_shared<RingRead>(*this, name, std::move(keep_alive));
   const RingPool::Outcome outcome = rings.read(fd, buffer, bytes, offset, read, deadline, got);
-  if (outcome == RingPool::Outcome::done) note(DiskOp::read, got, name);
+  if (outcome == RingPool::Outcome::done) record_result(DiskOp::read, got, name);
   return outcome;
 }
 
 int DiskIo::open_directory(const std::string& path) {
-  const int fd = made(DiskOp::open, path,
-                      [&] { return files_.openat(AT_FDCWD, path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC, 0); });
+  const int fd = invoke(DiskOp::open, path,
+                        [&] { return files_.openat(AT_FDCWD, path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC, 0); });
   if (fd < 0) return fd;
   directory_ = OwnedFd(files_, fd);
   return 0;
 }
 
 int DiskIo::open(const std::string& name, int flags, OwnedFd& fd) {
-  const int opened = made(DiskOp::open, name, [&] {
+  const int opened = invoke(DiskOp::open, name, [&] {
     return files_.openat(directory_.get(), name.c_str(), flags | O_CLOEXEC | O_NOFOLLOW, 0600);
   });
   if (opened < 0) return opened;
@@ -90,11 +90,11 @@ ssize_t DiskIo::read(int fd, char* buffer, size_t bytes, uint64_t offset, std::s
   size_t done = 0;
   while (done < bytes) {
     const size_t want = std::min(bytes - done, kMaxTransferBytes);
-    const ssize_t got = made(DiskOp::read, name,
-                             [&] { return files_.pread(fd, buffer + done, want, static_cast<off_t>(offset + done)); });
+    const ssize_t got = invoke(
+        DiskOp::read, name, [&] { return files_.pread(fd, buffer + done, want, static_cast<off_t>(offset + done)); });
     if (got < 0) return got;
     done += static_cast<size_t>(got);
-    // The end of the file; or direct I/O that stopped inside a block and cannot go on from there.
+    // Stop at the end of the file, or inside a block, where direct I/O cannot continue.
     if (got == 0 || done % kBlockBytes != 0) break;
   }
   return static_cast<ssize_t>(done);
@@ -111,7 +111,7 @@ ssize_t DiskIo::write(int fd, std::string_view data, uint64_t offset, std::strin
   size_t done = 0;
   while (done < data.size()) {
     const size_t want = std::min(data.size() - done, kMaxTransferBytes);
-    const ssize_t put = made(DiskOp::write, name, [&] {
+    const ssize_t put = invoke(DiskOp::write, name, [&] {
       return files_.pwrite(fd, data.data() + done, want, static_cast<off_t>(offset + done));
     });
     if (put < 0) return put;
@@ -121,7 +121,7 @@ ssize_t DiskIo::write(int fd, std::string_view data, uint64_t offset, std::strin
   return static_cast<ssize_t>(done);
 }
 
-void DiskIo::reserve(int fd, uint64_t bytes) {
+void DiskIo::preallocate(int fd, uint64_t bytes) {
   if (!files_.is_kernel() || fence_.fenced()) return;
   const HangWatch::Call watched(watch_, clock_);
   (void)::fallocate(fd, 0, 0, static_cast<off_t>(bytes));
@@ -131,7 +131,7 @@ ssize_t DiskIo::append(int fd, std::string_view data, std::string_view name) {
   size_t done = 0;
   while (done < data.size()) {
     const ssize_t put =
-        made(DiskOp::write, name, [&] { return files_.write(fd, data.data() + done, data.size() - done); });
+        invoke(DiskOp::write, name, [&] { return files_.write(fd, data.data() + done, data.size() - done); });
     if (put < 0) return put;
     if (put == 0) break;
     done += static_cast<size_t>(put);
@@ -140,41 +140,41 @@ ssize_t DiskIo::append(int fd, std::string_view data, std::string_view name) {
 }
 
 int DiskIo::fdatasync(int fd, std::string_view name) {
-  return made(DiskOp::fdatasync, name, [&] { return files_.fdatasync(fd); });
+  return invoke(DiskOp::fdatasync, name, [&] { return files_.fdatasync(fd); });
 }
 
 int DiskIo::fsync(int fd, std::string_view name) {
-  return made(DiskOp::fsync, name, [&] { return files_.fsync(fd); });
+  return invoke(DiskOp::fsync, name, [&] { return files_.fsync(fd); });
 }
 
 int DiskIo::fsync_directory() {
-  return made(DiskOp::fsync, ".", [&] { return files_.fsync(directory_.get()); });
+  return invoke(DiskOp::fsync, ".", [&] { return files_.fsync(directory_.get()); });
 }
 
 int DiskIo::rename(const std::string& from, const std::string& to) {
-  return made(DiskOp::rename, to,
-              [&] { return files_.renameat2(directory_.get(), from.c_str(), directory_.get(), to.c_str(), 0); });
+  return invoke(DiskOp::rename, to,
+                [&] { return files_.renameat2(directory_.get(), from.c_str(), directory_.get(), to.c_str(), 0); });
 }
 
 int DiskIo::unlink(const std::string& name) {
-  return made(DiskOp::unlink, name, [&] { return files_.unlinkat(directory_.get(), name.c_str(), 0); });
+  return invoke(DiskOp::unlink, name, [&] { return files_.unlinkat(directory_.get(), name.c_str(), 0); });
 }
 
 int DiskIo::close(OwnedFd& fd, std::string_view name) {
   const int result = fd.close();
-  note(DiskOp::close, result, name);
+  record_result(DiskOp::close, result, name);
   return result;
 }
 
 int DiskIo::list(std::vector<std::string>& names) {
   OwnedFd fd;
-  const int opened = made(DiskOp::open, ".",
-                          [&] { return files_.openat(directory_.get(), ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC, 0); });
+  const int opened = invoke(
+      DiskOp::open, ".", [&] { return files_.openat(directory_.get(), ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC, 0); });
   if (opened < 0) return opened;
   fd = OwnedFd(files_, opened);
   alignas(8) char buffer[1 << 15];
   while (true) {
-    const ssize_t got = made(DiskOp::list, ".", [&] { return files_.getdents64(fd.get(), buffer, sizeof buffer); });
+    const ssize_t got = invoke(DiskOp::list, ".", [&] { return files_.getdents64(fd.get(), buffer, sizeof buffer); });
     if (got < 0) return static_cast<int>(got);
     if (got == 0) return 0;
     for (ssize_t at = 0; at < got;) {
@@ -188,27 +188,27 @@ int DiskIo::list(std::vector<std::string>& names) {
 
 bool DiskIo::exists(const char* name) {
   struct stat found;
-  bool there = false;
-  const int result = made(DiskOp::stat, name, [&] {
-    const int answer = files_.fstatat(directory_.get(), name, &found, AT_SYMLINK_NOFOLLOW);
-    there = answer == 0;
-    return answer == -ENOENT ? 0 : answer;
+  bool present = false;
+  const int result = invoke(DiskOp::stat, name, [&] {
+    const int status = files_.fstatat(directory_.get(), name, &found, AT_SYMLINK_NOFOLLOW);
+    present = status == 0;
+    return status == -ENOENT ? 0 : status;
   });
-  return result == 0 && there;
+  return result == 0 && present;
 }
 
 int DiskIo::size_of(const std::string& name, uint64_t& bytes) {
   struct stat found;
-  const int result = made(DiskOp::stat, name,
-                          [&] { return files_.fstatat(directory_.get(), name.c_str(), &found, AT_SYMLINK_NOFOLLOW); });
+  const int result = invoke(
+      DiskOp::stat, name, [&] { return files_.fstatat(directory_.get(), name.c_str(), &found, AT_SYMLINK_NOFOLLOW); });
   if (result == 0) bytes = static_cast<uint64_t>(found.st_size);
   return result;
 }
 
-int DiskIo::read_file(const std::string& name, size_t most_bytes, std::string& out) {
+int DiskIo::read_file(const std::string& name, size_t max_bytes, std::string& out) {
   uint64_t size = 0;
   if (const int result = size_of(name, size); result < 0) return result;
-  if (size > most_bytes) return -EFBIG;
+  if (size > max_bytes) return -EFBIG;
   OwnedFd fd;
   if (const int result = open(name, O_RDONLY, fd); result < 0) return result;
   out.resize(size);
@@ -220,7 +220,7 @@ int DiskIo::read_file(const std::string& name, size_t most_bytes, std::string& o
 
 int DiskIo::free_bytes(uint64_t& bytes) {
   struct statvfs found;
-  const int result = made(DiskOp::stat, "statvfs", [&] { return files_.fstatvfs(directory_.get(), &found); });
+  const int result = invoke(DiskOp::stat, "statvfs", [&] { return files_.fstatvfs(directory_.get(), &found); });
   if (result == 0) bytes = uint64_t{found.f_bavail} * found.f_frsize;
   return result;
 }

@@ -1,10 +1,12 @@
-// DiskIo: the one way from the disk tier to the system calls of its directory.
+// DiskIo: the system calls that the disk tier makes on its directory.
 //
-// Every call is refused with -ECANCELED once the directory is fenced, so that nothing reaches a dead device; is known
-// to the HangWatch while it runs; and, when it fails, is reported to the fence with its op and errno and counted. Names
-// are relative to the directory. Results are 0 or a byte count, or the negated errno. A transfer that stops short
-// answers what it moved: a logical error, not one of the disk. Not for: the fence's own check. Thread-safety: all
-// methods may be called from any thread.
+// Calls are registered with the HangWatch while they run, and failures are counted and reported to the DiskFence. Once
+// the directory is fenced, calls return -ECANCELED without reaching the device.
+//
+// File names are relative to the directory. Methods return 0 or a byte count on success, and a negated errno on
+// failure. A short transfer returns its byte count and is not reported as a disk error.
+//
+// Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <array>
@@ -25,30 +27,29 @@ class DiskIo {
   DiskIo(PosixFiles& files, DiskFence& fence, HangWatch& watch, const Clock& clock)
       : files_(files), fence_(fence), watch_(watch), clock_(clock) {}
 
-  // Opens the directory itself. Errors: negated errno.
+  // Opens the directory to which all file names are relative.
   int open_directory(const std::string& path);
-  // Gives up the directory's descriptor, after a fence: unless calls that began before it are under way; then the
-  // caller comes again.
+  // After a fence, closes the directory descriptor. Does nothing while calls are in flight; the caller retries later.
   void close_directory() {
-    // A call that counts itself in after this sees the fence.
-    if (under_way_.fetch_add(0) == 0) directory_.close();
+    // A read-modify-write, so that any call that increments the counter afterwards also sees the fence.
+    if (in_flight_.fetch_add(0) == 0) directory_.close();
   }
 
-  // `fd` is set when 0 is returned.
+  // Sets `fd` on success.
   int open(const std::string& name, int flags, OwnedFd& fd);
   ssize_t read(int fd, char* buffer, size_t bytes, uint64_t offset, std::string_view name);
-  // Copies what the page cache has, past the seam and without waiting for the disk; -EAGAIN when that is not all of it.
+  // Reads from the page cache without blocking, bypassing PosixFiles. Returns -EAGAIN unless all bytes are cached.
   ssize_t read_cached(int fd, char* buffer, size_t bytes, uint64_t offset);
-  // A read by one of the rings; `keep` keeps the buffer. The result is in `got`, unless the outcome says otherwise.
-  RingPool::Outcome read_within(RingPool& rings, int fd, char* buffer, unsigned bytes, uint64_t offset,
-                                std::string_view name, std::shared_ptr<void> keep, Deadline deadline, ssize_t& got);
+  // Reads with io_uring. `keep_alive` must own the buffer and the descriptor. `got` is valid if the outcome is `done`.
+  RingPool::Outcome read_with_ring(RingPool& rings, int fd, char* buffer, unsigned bytes, uint64_t offset,
+                                   std::string_view name, std::shared_ptr<void> keep_alive, Deadline deadline,
+                                   ssize_t& got);
   bool is_kernel() const { return files_.is_kernel(); }
-  // Bytes written; fewer than data.size() is a short write.
+  // Returns the number of bytes written, which may be less than data.size().
   ssize_t write(int fd, std::string_view data, uint64_t offset, std::string_view name);
-  // Room for a new file of this length, in one piece where there is one: its writes then take less time. Whatever goes
-  // wrong with it, they will say.
-  void reserve(int fd, uint64_t bytes);
-  // At the end of a file that was opened with O_APPEND.
+  // Calls fallocate() to speed up the writes to a new file. Errors are ignored because the writes will report them.
+  void preallocate(int fd, uint64_t bytes);
+  // `fd` must have been opened with O_APPEND.
   ssize_t append(int fd, std::string_view data, std::string_view name);
   int fdatasync(int fd, std::string_view name);
   int fsync(int fd, std::string_view name);
@@ -56,29 +57,29 @@ class DiskIo {
   int rename(const std::string& from, const std::string& to);
   int unlink(const std::string& name);
   int close(OwnedFd& fd, std::string_view name);
-  // All names but "." and "..".
+  // Lists all names except "." and "..".
   int list(std::vector<std::string>& names);
-  // The whole of a file of at most `most_bytes`; -EFBIG when it is longer.
-  int read_file(const std::string& name, size_t most_bytes, std::string& out);
+  // Reads a whole file. Returns -EFBIG if it is larger than `max_bytes`.
+  int read_file(const std::string& name, size_t max_bytes, std::string& out);
   int size_of(const std::string& name, uint64_t& bytes);
-  // Whether there is a file of this name; that there is none is no error.
+  // ENOENT is not counted as an error.
   bool exists(const char* name);
-  // Bytes that an ordinary user may still write to the file system.
+  // Free space available to unprivileged users.
   int free_bytes(uint64_t& bytes);
-  // F_OFD_SETLK for writing; never waits.
+  // Takes an exclusive F_OFD_SETLK lock without waiting.
   int try_lock(int fd);
   int unlock(int fd);
-  // Writes `data` to a new file and renames it to `name`: it is there whole and on the disk, or as before.
+  // Atomically and durably replaces `name` with `data`, by way of the file `temporary`.
   int replace_file(const std::string& name, const std::string& temporary, std::string_view data);
 
   uint64_t errors(DiskOp op) const { return errors_[static_cast<size_t>(op)].load(std::memory_order_relaxed); }
 
  private:
   class RingRead;
-  void note(DiskOp op, ssize_t result, std::string_view name);
-  // Runs `call` under the watch and reports what it answers.
+  void record_result(DiskOp op, ssize_t result, std::string_view name);
+  // Runs `call` unless the directory is fenced, with hang detection and error reporting.
   template <typename Call>
-  auto made(DiskOp op, std::string_view name, Call call) -> decltype(call());
+  auto invoke(DiskOp op, std::string_view name, Call call) -> decltype(call());
 
   PosixFiles& files_;
   DiskFence& fence_;
@@ -86,7 +87,7 @@ class DiskIo {
   const Clock& clock_;
   OwnedFd directory_;
   std::array<std::atomic<uint64_t>, kDiskOpCount> errors_{};
-  std::atomic<int> under_way_{0};
+  std::atomic<int> in_flight_{0};
 };
 
 }  // namespace ragfs

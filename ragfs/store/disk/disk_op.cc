@@ -53,7 +53,7 @@ ErrnoClass errno_class(int sys_errno) {
     case EILSEQ:
     case ETIMEDOUT:
     case ENOLINK: return fence_rule(FenceRule::kCheckClass) ? ErrnoClass::check : ErrnoClass::ignore;
-    default: return fence_rule(FenceRule::kIgnoreClass) ? ErrnoClass::ignore : ErrnoClass::fence_now;
+    default: return ErrnoClass::ignore;
   }
 }
 

@@ -1,6 +1,6 @@
-// DiskOp: the system calls of the disk path by name, and the classes of their errnos (docs/design.md 8.1, rules 1, 2).
+// DiskOp and ErrnoClass: classify the disk tier's system calls and their errors (docs/design.md 8.1, rules 1 and 2).
 //
-// For: telling the fence, the counters and the operator which call failed and how. Thread-safety: pure functions.
+// Thread-safety: pure functions.
 #pragma once
 
 #include <cstdint>
@@ -23,16 +23,16 @@ enum class DiskOp : uint8_t {
 inline constexpr size_t kDiskOpCount = static_cast<size_t>(DiskOp::stat) + 1;
 
 std::string_view disk_op_name(DiskOp op);
-// A failed one leaves something for the log: the check forces it out. Every open counts as one.
+// True if the call may modify the file system, so that a check after its failure needs syncfs. Includes every open.
 bool is_write_kind(DiskOp op);
 
 enum class ErrnoClass : uint8_t {
-  ignore,     // of one file or of this process: full, missing, too many descriptors; 0 = a short transfer
-  check,      // may be the disk: ask the file system
-  fence_now,  // the disk is gone or may not be written
+  ignore,     // concerns one file or this process (ENOSPC, ENOENT, EMFILE, ...), or 0 for a short transfer
+  check,      // may indicate a disk failure; DiskFence runs a check
+  fence_now,  // the device is gone or read-only
 };
 ErrnoClass errno_class(int sys_errno);
-// "EIO", or the number for one without a name here.
+// Returns a name such as "EIO", or "0" if the errno has no name.
 std::string_view errno_name(int sys_errno);
 
 }  // namespace ragfs

@@ -1,4 +1,4 @@
-// DiskTier: what a purge leaves in the directory, byte for byte.
+// DiskTier::purge(): checks the raw bytes that remain in the directory.
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
@@ -9,7 +9,7 @@
 #include <thread>
 
 #include "ragfs/base/pause_point.h"
-#include "ragfs/store/index/change_marks.h"
+#include "ragfs/store/index/change_tracker.h"
 #include "tests/support/disk_tier_fixture.h"
 
 namespace ragfs {
@@ -17,9 +17,9 @@ namespace {
 
 class DiskPurge : public DiskTierTest {
  protected:
-  static inline const std::vector<std::string> kTheirs = {"file:t:a:", "dir:t:a:"};
-  static std::string key(std::string_view begin, int i) { return fmt::format("{}{}", begin, i); }
-  // Whether a file of the directory holds this text anywhere.
+  static inline const std::vector<std::string> kTenantPrefixes = {"file:t:a:", "dir:t:a:"};
+  static std::string key(std::string_view prefix, int i) { return fmt::format("{}{}", prefix, i); }
+  // True if any file in the directory contains `text`.
   bool on_disk(std::string_view text) const {
     for (const auto& entry : std::filesystem::directory_iterator(directory_)) {
       std::ifstream file(entry.path(), std::ios::binary);
@@ -28,12 +28,15 @@ class DiskPurge : public DiskTierTest {
     }
     return false;
   }
-  Result<uint64_t> purge(Deadline deadline = Deadline::in_ms(20'000)) { return tier_->purge(kTheirs, deadline); }
+  Result<uint64_t> purge(Deadline deadline = Deadline::in_ms(20'000)) {
+    return tier_->purge(kTenantPrefixes, deadline);
+  }
 };
 
-TEST_F(DiskPurge, NoByteOfTheirsIsLeftAndTheOthersAreHandedBack) {
-  std::vector<DiskRecord> kept;
-  ASSERT_TRUE(start(config(), {.keep = [&](DiskRecord record, uint64_t) { kept.push_back(std::move(record)); }}));
+TEST_F(DiskPurge, RemovesAllMatchingBytesAndReinsertsOtherRecords) {
+  std::vector<DiskRecord> reinserted;
+  ASSERT_TRUE(
+      start(config(), {.reinsert = [&](DiskRecord record, uint64_t) { reinserted.push_back(std::move(record)); }}));
   std::vector<DiskRecord> mixed;
   for (int i = 0; i < 20; ++i) {
     mixed.push_back(record(key("file:t:a:", i), "their secret"));
@@ -49,26 +52,26 @@ TEST_F(DiskPurge, NoByteOfTheirsIsLeftAndTheOthersAreHandedBack) {
   EXPECT_FALSE(on_disk("their secret"));
   EXPECT_FALSE(on_disk("file:t:a:"));
   EXPECT_EQ(read(key("file:t:a:", 3)), std::nullopt);
-  EXPECT_EQ(read(key("file:t:b:", 1)), "far away") << "a bucket without theirs stays";
-  ASSERT_EQ(kept.size(), 20U);
-  EXPECT_EQ(kept[0].value.view(), "another's");
+  EXPECT_EQ(read(key("file:t:b:", 1)), "far away") << "a bucket without a match is kept";
+  ASSERT_EQ(reinserted.size(), 20U);
+  EXPECT_EQ(reinserted[0].value.view(), "another's");
   restart();
   EXPECT_EQ(read(key("file:t:a:", 3)), std::nullopt);
   EXPECT_EQ(read(key("file:t:b:", 1)), "far away");
 }
 
-// What a tombstone covers cannot be read, but is there until its bucket goes.
-TEST_F(DiskPurge, DeadCopiesGoToo) {
+// A deleted record is unreadable, but its bytes stay on disk until its bucket is removed.
+TEST_F(DiskPurge, RemovesDeletedRecordsToo) {
   start();
   ASSERT_TRUE(write({record(key("file:t:a:", 1), "their secret"), record("file:t:b:1", "v")}));
-  EXPECT_TRUE(tier_->erase(hash64(key("file:t:a:", 1)), tier_->copies().latest_generation(), Deadline::in_ms(10'000)));
+  EXPECT_TRUE(tier_->erase(hash64(key("file:t:a:", 1)), tier_->index().latest_generation(), Deadline::in_ms(10'000)));
   ASSERT_TRUE(on_disk("their secret"));
-  EXPECT_EQ(purge().value(), 0U) << "none could be read";
+  EXPECT_EQ(purge().value(), 0U) << "no live record matched";
   EXPECT_FALSE(on_disk("their secret"));
 }
 
-// A key that lies across two pieces of what is read at once is found.
-TEST_F(DiskPurge, KeysAtEveryPlaceOfALongFileAreFound) {
+// Includes keys that span two read chunks.
+TEST_F(DiskPurge, FindsKeysAtAnyOffsetOfALargeFile) {
   DiskTierConfig large = config();
   large.bucket_bytes = 8 << 20;
   large.capacity_bytes = 64 << 20;
@@ -81,12 +84,12 @@ TEST_F(DiskPurge, KeysAtEveryPlaceOfALongFileAreFound) {
   }
 }
 
-// Removed between the look and the removal of the bucket: what is handed back carries a ticket from before.
-TEST_F(DiskPurge, WhatChangesWhileABucketIsTakenOutIsNotHandedBackAsNew) {
+// The ticket is taken before the records are read, so a key that changes during the purge is not reinserted.
+TEST_F(DiskPurge, ReinsertedRecordsCarryATicketFromBeforeTheRead) {
   uint64_t tickets = 0;
   std::vector<uint64_t> seen;
-  ASSERT_TRUE(start(config(), {.before_keeping = [&] { return ++tickets; },
-                               .keep = [&](const DiskRecord&, uint64_t ticket) { seen.push_back(ticket); }}));
+  ASSERT_TRUE(start(config(), {.before_reinsert = [&] { return ++tickets; },
+                               .reinsert = [&](const DiskRecord&, uint64_t ticket) { seen.push_back(ticket); }}));
   ASSERT_TRUE(write({record("file:t:a:1", "theirs"), record("file:t:b:1", "v")}));
   const auto paused = PausePoints::arm("disk.purge");
   std::jthread purger([&] { EXPECT_EQ(purge().value(), 1U); });
@@ -94,10 +97,10 @@ TEST_F(DiskPurge, WhatChangesWhileABucketIsTakenOutIsNotHandedBackAsNew) {
   EXPECT_EQ(tickets, 1U);
   paused->release();
   purger.join();
-  EXPECT_EQ(seen, std::vector<uint64_t>{ChangeMarks::by_search(1)});
+  EXPECT_EQ(seen, std::vector<uint64_t>{ChangeTracker::for_scan(1)});
 }
 
-TEST_F(DiskPurge, WhatCannotBeRemovedIsAnError) {
+TEST_F(DiskPurge, TimeoutAndUnlinkFailureAreErrors) {
   start();
   ASSERT_TRUE(write({record("file:t:a:1", "their secret")}));
   EXPECT_EQ(purge(Deadline::at_ns(1)).error().code, ErrorCode::timeout);

@@ -10,15 +10,15 @@
 #include <random>
 
 #include "ragfs/base/pause_point.h"
-#include "tests/support/disk_tier_fixture.h"
 #include "ragfs/store/disk/fence_rules.h"
+#include "tests/support/disk_tier_fixture.h"
 
 namespace ragfs {
 namespace {
 
 using Fault = FaultyFiles::Fault;
 
-// The suites of the cases that this file covers (docs/cases.md).
+// One suite per case in docs/cases.md.
 using CaseB01 = DiskTierTest;
 using CaseB08 = DiskTierTest;
 using CaseB23 = DiskTierTest;
@@ -30,7 +30,7 @@ using CaseD14 = DiskTierTest;
 using CaseD20 = DiskTierTest;
 using CaseE22 = DiskTierTest;
 
-TEST_F(DiskTierTest, WhatWasWrittenIsRead) {
+TEST_F(DiskTierTest, ReadsBackWrittenRecords) {
   start();
   std::vector<DiskRecord> records;
   std::map<std::string, std::string> expected;
@@ -44,8 +44,8 @@ TEST_F(DiskTierTest, WhatWasWrittenIsRead) {
   EXPECT_EQ(read("absent"), std::nullopt);
 }
 
-// Past the seam that the other tests inject faults at: by io_uring where the kernel has it.
-TEST_F(DiskTierTest, WhatWasWrittenIsReadByTheKernelsOwnWay) {
+// Uses the real system calls instead of FaultyFiles, and therefore io_uring where the kernel supports it.
+TEST_F(DiskTierTest, ReadsBackWrittenRecordsWithIoUring) {
   tier_ = DiskTier::open(config(), {}).value();
   std::vector<DiskRecord> records;
   for (int i = 0; i < 200; ++i)
@@ -55,7 +55,7 @@ TEST_F(DiskTierTest, WhatWasWrittenIsReadByTheKernelsOwnWay) {
     for (const DiskRecord& record : records) EXPECT_EQ(read(record.key), record.value.str()) << record.key;
   }
   std::vector<std::jthread> readers;
-  for (int t = 0; t < 20; ++t) {  // more than there are rings
+  for (int t = 0; t < 20; ++t) {  // more threads than rings
     readers.emplace_back([&] {
       for (const DiskRecord& record : records) EXPECT_EQ(read(record.key), record.value.str());
     });
@@ -64,8 +64,8 @@ TEST_F(DiskTierTest, WhatWasWrittenIsReadByTheKernelsOwnWay) {
   EXPECT_EQ(tier_->count(DiskCounter::misses), 0u);
 }
 
-// What is cached may be anybody's: nobody but the owner reads it, whatever the process's umask.
-TEST_F(DiskTierTest, FilesAreTheOwnersAlone) {
+// Cached data may be private, so only the owner can read the files, whatever the umask.
+TEST_F(DiskTierTest, FilesAreAccessibleOnlyToTheOwner) {
   const mode_t before = ::umask(0);
   start();
   ASSERT_TRUE(write({record("a", "1"), record("b", "2")}).has_value());
@@ -84,7 +84,7 @@ TEST_F(DiskTierTest, FilesAreTheOwnersAlone) {
   EXPECT_GE(files, 4);
 }
 
-TEST_F(DiskTierTest, AnOrderlyRestartKeepsEverythingAndTheIncarnation) {
+TEST_F(DiskTierTest, CleanRestartKeepsObjectsAndIncarnation) {
   start();
   ASSERT_TRUE(write({record("a", "1"), record("b", "2")}).has_value());
   const Hash128 incarnation = tier_->owner().incarnation;
@@ -95,16 +95,16 @@ TEST_F(DiskTierTest, AnOrderlyRestartKeepsEverythingAndTheIncarnation) {
   EXPECT_EQ(read("b"), "2");
 }
 
-TEST_F(DiskTierTest, HotObjectsOfAnEvictedBucketAreHandedBack) {
-  DiskTierConfig with = config();
-  with.capacity_bytes = 4 << 20;
+TEST_F(DiskTierTest, EvictionReinsertsHotObjects) {
+  DiskTierConfig options = config();
+  options.capacity_bytes = 4 << 20;
   std::vector<DiskRecord> kept;
-  ASSERT_TRUE(start(with, {.before_keeping = [] { return uint64_t{7}; },
-                           .keep =
-                               [&](DiskRecord r, uint64_t ticket) {
-                                 EXPECT_EQ(ticket, 7u);
-                                 kept.push_back(std::move(r));
-                               }})
+  ASSERT_TRUE(start(options, {.before_reinsert = [] { return uint64_t{7}; },
+                              .reinsert =
+                                  [&](DiskRecord r, uint64_t ticket) {
+                                    EXPECT_EQ(ticket, 7u);
+                                    kept.push_back(std::move(r));
+                                  }})
                   .has_value());
   ASSERT_TRUE(write({record("hot", "value"), record("cold", std::string(900'000, 'x'))}).has_value());
   EXPECT_TRUE(read("hot").has_value());
@@ -118,10 +118,10 @@ TEST_F(DiskTierTest, HotObjectsOfAnEvictedBucketAreHandedBack) {
   EXPECT_EQ(tier_->count(DiskCounter::records_reinserted), 1u);
 }
 
-TEST_F(DiskTierTest, WhatCouldNotBeReadIsWrittenAnew) {
-  DiskTierConfig with = config();
-  with.direct_io = false;
-  ASSERT_TRUE(start(with).has_value());
+TEST_F(DiskTierTest, UnreadableRecordCanBeWrittenAgain) {
+  DiskTierConfig options = config();
+  options.direct_io = false;
+  ASSERT_TRUE(start(options).has_value());
   ASSERT_TRUE(write({record("k", "v")}).has_value());
   files_.add(Fault("pread").at_most(10));
   EXPECT_EQ(read("k"), std::nullopt);
@@ -129,18 +129,18 @@ TEST_F(DiskTierTest, WhatCouldNotBeReadIsWrittenAnew) {
   EXPECT_EQ(read("k"), "v");
 }
 
-TEST_F(DiskTierTest, SmallBucketsDoNotPileUp) {
-  DiskTierConfig with = config();
-  with.most_buckets = 4;
-  ASSERT_TRUE(start(with).has_value());
+TEST_F(DiskTierTest, BucketCountIsLimited) {
+  DiskTierConfig options = config();
+  options.max_buckets = 4;
+  ASSERT_TRUE(start(options).has_value());
   for (int i = 0; i < 12; ++i) ASSERT_TRUE(write({record(fmt::format("k{}", i), "x")}).has_value());
-  const Deadline soon = Deadline::in_ms(20'000);
-  while (tier_->buckets() > with.most_buckets && !soon.expired()) std::this_thread::yield();
-  EXPECT_LE(tier_->buckets(), with.most_buckets);
+  const Deadline deadline = Deadline::in_ms(20'000);
+  while (tier_->buckets() > options.max_buckets && !deadline.expired()) std::this_thread::yield();
+  EXPECT_LE(tier_->buckets(), options.max_buckets);
   EXPECT_EQ(read("k11"), "x");
 }
 
-TEST_F(DiskTierTest, ARecordThatIsRefusedAtTheEndIsNotServed) {
+TEST_F(DiskTierTest, RecordThatIsNoLongerLiveIsNotServed) {
   start();
   const std::vector<DiskRecord> records = {record("replaced", "old"), record("kept", "v")};
   ASSERT_TRUE(tier_->write(records, [](const DiskRecord& r) { return r.key != "replaced"; }).has_value());
@@ -148,10 +148,10 @@ TEST_F(DiskTierTest, ARecordThatIsRefusedAtTheEndIsNotServed) {
   EXPECT_EQ(read("kept"), "v");
 }
 
-TEST_F(CaseC14, ExpiredObjectsMissAfterARestartToo) {
-  DiskTierConfig with = config();
-  with.clock = &clock_;
-  ASSERT_TRUE(start(with).has_value());
+TEST_F(CaseC14, ExpiryIsEnforcedAfterRestart) {
+  DiskTierConfig options = config();
+  options.clock = &clock_;
+  ASSERT_TRUE(start(options).has_value());
   DiskRecord short_lived = record("k", "v");
   short_lived.expires_at_ms = clock_.wall_ns() / 1'000'000 + 1'000;
   ASSERT_TRUE(write({short_lived}).has_value());
@@ -159,26 +159,26 @@ TEST_F(CaseC14, ExpiredObjectsMissAfterARestartToo) {
   tier_->close(Deadline::in_ms(5'000));
   tier_.reset();
   clock_.advance_ms(1'001);
-  ASSERT_TRUE(start(with).has_value());
+  ASSERT_TRUE(start(options).has_value());
   EXPECT_EQ(read("k"), std::nullopt);
 }
 
-TEST_F(CaseD20, EvictionKeepsTheBudgetAndTheNewest) {
-  DiskTierConfig with = config();
-  with.capacity_bytes = 4 << 20;
-  ASSERT_TRUE(start(with).has_value());
+TEST_F(CaseD20, EvictionEnforcesCapacityAndKeepsNewestObjects) {
+  DiskTierConfig options = config();
+  options.capacity_bytes = 4 << 20;
+  ASSERT_TRUE(start(options).has_value());
   for (int i = 0; i < 20; ++i) {
     ASSERT_TRUE(write({record(fmt::format("k{}", i), std::string(900'000, 'x'))}).has_value()) << i;
-    EXPECT_LE(tier_->used_bytes(), with.capacity_bytes);
+    EXPECT_LE(tier_->used_bytes(), options.capacity_bytes);
   }
   EXPECT_EQ(read("k0"), std::nullopt);
   EXPECT_TRUE(read("k19").has_value());
   EXPECT_GT(tier_->count(DiskCounter::buckets_evicted), 0u);
 }
 
-// The tests below damage the directory between two lives or fail the calls of one.
+// The tests below damage the directory between two runs, or inject system call failures.
 
-TEST_F(CaseD05, AFlippedByteAnywhereIsNeverServed) {
+TEST_F(CaseD05, CorruptedByteInAnyFileIsNeverServed) {
   start();
   std::map<std::string, std::string> expected;
   std::vector<DiskRecord> records;
@@ -194,30 +194,30 @@ TEST_F(CaseD05, AFlippedByteAnywhereIsNeverServed) {
   ASSERT_TRUE(erase("k3"));
   tier_->close(Deadline::in_ms(5'000));
   tier_.reset();
-  for (const char* ending : {".data", ".meta", "TOMBSTONES", "OWNER"}) {
-    const std::string path = only_file(ending);
+  for (const char* suffix : {".data", ".meta", "TOMBSTONES", "OWNER"}) {
+    const std::string path = only_file(suffix);
     std::ifstream in(path, std::ios::binary);
     const std::string good((std::istreambuf_iterator<char>(in)), {});
     for (int round = 0; round < 12; ++round) {
-      const std::string aside = directory_ + "_aside";
-      std::filesystem::copy(directory_, aside);
+      const std::string backup = directory_ + "_aside";
+      std::filesystem::copy(directory_, backup);
       std::string bad = good;
       bad[random() % bad.size()] ^= static_cast<char>(1 + random() % 255);
       std::ofstream(path, std::ios::binary).write(bad.data(), static_cast<std::streamsize>(bad.size()));
       if (start(config()).has_value()) {
         for (const auto& [key, value] : expected) {
           const auto got = read(key);
-          EXPECT_TRUE(!got || (*got == value && key != "k3")) << ending << " " << key;
+          EXPECT_TRUE(!got || (*got == value && key != "k3")) << suffix << " " << key;
         }
       }
       tier_.reset();
       std::filesystem::remove_all(directory_);
-      std::filesystem::rename(aside, directory_);
+      std::filesystem::rename(backup, directory_);
     }
   }
 }
 
-TEST_F(DiskTierTest, TruncatedAndSwappedFilesAreSetAsideNotDeleted) {
+TEST_F(DiskTierTest, TruncatedDataFileIsQuarantined) {
   start();
   ASSERT_TRUE(write({record("a", std::string(5'000, 'a'))}).has_value());
   tier_->close(Deadline::in_ms(5'000));
@@ -241,7 +241,7 @@ TEST_F(CaseB08, OrphansOfAnInterruptedWriteAreRemoved) {
   EXPECT_GT(tier_->count(DiskCounter::orphans_removed), 0u);
 }
 
-TEST_F(DiskTierTest, ATransientErrorInRecoveryDeletesNothing) {
+TEST_F(DiskTierTest, TransientErrorInRecoveryDeletesNothing) {
   start();
   ASSERT_TRUE(write({record("a", "1")}).has_value());
   tier_->close(Deadline::in_ms(5'000));
@@ -254,10 +254,10 @@ TEST_F(DiskTierTest, ATransientErrorInRecoveryDeletesNothing) {
   EXPECT_EQ(read("a"), "1");
 }
 
-TEST_F(DiskTierTest, ErrorsOfOneFileOrOfThisProcessNeverFence) {
+TEST_F(DiskTierTest, FileAndProcessErrorsNeverFence) {
   start();
   ASSERT_TRUE(write({record("a", "1")}).has_value());
-  for (const int error : {ENOSPC, EMFILE, ENOMEM, EFBIG}) {  // EDQUOT: disk_cases_test.cc
+  for (const int error : {ENOSPC, EMFILE, ENOMEM, EFBIG}) {  // disk_cases_test.cc covers EDQUOT
     for (const char* call : {"pwrite", "fdatasync", "fsync", "renameat2", "openat"}) {
       files_.add(Fault(call, error));
       EXPECT_FALSE(write({record("b", "2")}).has_value()) << call << " " << error;
@@ -276,8 +276,8 @@ TEST_F(DiskTierTest, ErrorsOfOneFileOrOfThisProcessNeverFence) {
   EXPECT_EQ(read("b"), "2");
 }
 
-// What a file system tells late: at the close of a file, at the sync of its directory, at a removal.
-TEST_F(DiskTierTest, ErrorsOfCloseOfTheDirectoryAndOfRemovalsAreReported) {
+// A file system may report errors late: from close, fsync or unlink.
+TEST_F(DiskTierTest, CloseFsyncAndUnlinkErrorsAreReported) {
   start();
   for (const auto& [call, op] : {std::pair("close", DiskOp::close), std::pair("fsync", DiskOp::fsync)}) {
     const uint64_t before = tier_->errors(op);
@@ -290,16 +290,16 @@ TEST_F(DiskTierTest, ErrorsOfCloseOfTheDirectoryAndOfRemovalsAreReported) {
   EXPECT_GE(tier_->fence().stats().checks, 2U);
   EXPECT_FALSE(tier_->fence().fenced());
   files_.add(Fault("pwrite", ENOSPC));
-  files_.add(Fault("unlinkat", EROFS));  // of what was given up
+  files_.add(Fault("unlinkat", EROFS));  // during cleanup of the failed write
   EXPECT_FALSE(write({record("a", "1")}).has_value());
   EXPECT_TRUE(tier_->fence().fenced());
   EXPECT_EQ(tier_->fence().reason().op, DiskOp::unlink);
 }
 
-TEST_F(CaseB01, ShortReadsAndWritesAreLogicalErrors) {
-  DiskTierConfig with = config();
-  with.direct_io = false;  // direct I/O refuses to read ten bytes
-  ASSERT_TRUE(start(with).has_value());
+TEST_F(CaseB01, ShortReadsAndWritesFailWithoutFencing) {
+  DiskTierConfig options = config();
+  options.direct_io = false;  // direct I/O would reject a read of ten bytes
+  ASSERT_TRUE(start(options).has_value());
   files_.add(Fault("pwrite").at_most(100).times(-1));
   EXPECT_FALSE(write({record("a", std::string(9'000, 'a'))}).has_value());
   files_.clear();
@@ -310,7 +310,7 @@ TEST_F(CaseB01, ShortReadsAndWritesAreLogicalErrors) {
   EXPECT_FALSE(tier_->fence().fenced());
 }
 
-TEST_F(CaseD13, AVanishedFileIsAMiss) {
+TEST_F(CaseD13, MissingDataFileIsAMiss) {
   start();
   ASSERT_TRUE(write({record("a", "1")}).has_value());
   std::filesystem::remove(only_file(".data"));
@@ -319,62 +319,62 @@ TEST_F(CaseD13, AVanishedFileIsAMiss) {
   EXPECT_FALSE(tier_->fence().fenced());
 }
 
-// The disk says that it wrote, and did not: reads turn bad, the probe finds out.
-TEST_F(DiskTierTest, ADiskThatDropsWritesIsFoundOutByTheProbe) {
-  DiskTierConfig with = config();
-  with.direct_io = false;
-  ASSERT_TRUE(start(with).has_value());
+// The disk acknowledges writes but drops them. The resulting bad reads trigger a probe.
+TEST_F(DiskTierTest, ProbeDetectsDroppedWrites) {
+  DiskTierConfig options = config();
+  options.direct_io = false;
+  ASSERT_TRUE(start(options).has_value());
   files_.add(Fault("pwrite").on(".data").drop().times(-1));
   files_.add(Fault("pwrite").on("PROBE").drop().times(-1));
   std::vector<DiskRecord> records;
   for (int i = 0; i < 20; ++i) records.push_back(record(fmt::format("k{}", i), std::string(3'000, 'v')));
   ASSERT_TRUE(write(records).has_value());
   for (const DiskRecord& lost : records) EXPECT_EQ(read(lost.key), std::nullopt);
-  const Deadline soon = Deadline::in_ms(20'000);
-  while (!tier_->fence().fenced() && !soon.expired()) std::this_thread::yield();
+  const Deadline deadline = Deadline::in_ms(20'000);
+  while (!tier_->fence().fenced() && !deadline.expired()) std::this_thread::yield();
   EXPECT_TRUE(tier_->fence().reason().reason.starts_with("probe"));
 }
 
-// Bad bytes in one bucket of a disk that works: the probe says so, nothing is fenced.
-TEST_F(DiskTierTest, BadReadsOfADiskThatWorksDoNotFence) {
+// One bucket on a healthy disk is corrupt, so the probe passes.
+TEST_F(DiskTierTest, BadReadsOnAHealthyDiskDoNotFence) {
   start();
   std::vector<DiskRecord> records;
   for (int i = 0; i < 20; ++i) records.push_back(record(fmt::format("k{}", i), std::string(3'000, 'v')));
   ASSERT_TRUE(write(records).has_value());
   std::filesystem::resize_file(only_file(".data"), 0);
   for (const DiskRecord& lost : records) EXPECT_EQ(read(lost.key), std::nullopt);
-  const Deadline soon = Deadline::in_ms(20'000);
-  while (!logged("action=disk_probe_passed") && !soon.expired()) std::this_thread::yield();
+  const Deadline deadline = Deadline::in_ms(20'000);
+  while (!logged("action=disk_probe_passed") && !deadline.expired()) std::this_thread::yield();
   EXPECT_TRUE(logged("action=disk_probe_passed"));
   EXPECT_FALSE(tier_->fence().fenced());
 }
 
-// As ext4 after its shutdown: every call fails with EIO, and fstat() finds nothing wrong.
-TEST_F(DiskTierTest, ADirectoryInWhichNoFileCanBeWrittenIsFoundOutByTheProbe) {
+// Simulates ext4 after a shutdown: writes fail with EIO, but fstat() succeeds.
+TEST_F(DiskTierTest, ProbeDetectsAnUnwritableDirectory) {
   start();
   ASSERT_TRUE(write({record("a", "1")}).has_value());
   files_.add(Fault("pwrite", EIO).times(-1));
   EXPECT_FALSE(write({record("b", "2")}).has_value());
-  const Deadline soon = Deadline::in_ms(20'000);
-  while (!tier_->fence().fenced() && !soon.expired()) std::this_thread::yield();
-  EXPECT_EQ(tier_->fence().reason().reason, "probe: no file can be written");
+  const Deadline deadline = Deadline::in_ms(20'000);
+  while (!tier_->fence().fenced() && !deadline.expired()) std::this_thread::yield();
+  EXPECT_EQ(tier_->fence().reason().reason, "probe: cannot write a file");
   EXPECT_EQ(tier_->fence().reason().sys_errno, EIO);
 }
 
-// A bad place on a disk that works: the probe finds room for its file elsewhere.
-TEST_F(DiskTierTest, AWriteThatFailsOnADiskThatWorksDoesNotFence) {
+// Simulates a bad block on a healthy disk: a retry of the probe succeeds.
+TEST_F(DiskTierTest, FailedWriteOnAHealthyDiskDoesNotFence) {
   start();
-  files_.add(Fault("pwrite", EIO).times(3));  // the bucket's, and two of the probe's
+  files_.add(Fault("pwrite", EIO).times(3));  // one bucket write and two probe attempts
   EXPECT_FALSE(write({record("a", "1")}).has_value());
-  const Deadline soon = Deadline::in_ms(20'000);
-  while (!logged("action=disk_probe_passed") && !soon.expired()) std::this_thread::yield();
+  const Deadline deadline = Deadline::in_ms(20'000);
+  while (!logged("action=disk_probe_passed") && !deadline.expired()) std::this_thread::yield();
   EXPECT_TRUE(logged("action=disk_probe_passed"));
   EXPECT_FALSE(tier_->fence().fenced());
   ASSERT_TRUE(write({record("b", "2")}).has_value());
   EXPECT_EQ(read("b"), "2");
 }
 
-TEST_F(DiskTierTest, ReadOnlyFilesystemFencesAndAfterItNoCallIsMade) {
+TEST_F(DiskTierTest, ReadOnlyFileSystemFencesAndStopsAllCalls) {
   start();
   ASSERT_TRUE(write({record("a", "1")}).has_value());
   EXPECT_EQ(read("a"), "1");
@@ -389,7 +389,7 @@ TEST_F(DiskTierTest, ReadOnlyFilesystemFencesAndAfterItNoCallIsMade) {
   EXPECT_EQ(files_.calls_except("close"), 0);
 }
 
-// Each rule of the fence that the tier applies, taken out.
+// The next two tests disable a FenceRule to show that it is needed.
 TEST_F(DiskTierTest, WithoutTheRuleAFencedDirectoryIsStillRead) {
   start();
   ASSERT_TRUE(write({record("a", "1")}).has_value());
@@ -403,21 +403,21 @@ TEST_F(DiskTierTest, WithoutTheRuleAFencedDirectoryIsStillRead) {
 }
 
 TEST_F(DiskTierTest, WithoutTheRuleAHungDirectoryStaysInUse) {
-  DiskTierConfig with = config();
-  with.hang_timeout_ms = 1;
-  ASSERT_TRUE(start(with).has_value());
+  DiskTierConfig options = config();
+  options.hang_timeout_ms = 1;
+  ASSERT_TRUE(start(options).has_value());
   ASSERT_TRUE(write({record("a", "1")}).has_value());
   const FenceRuleSwitch off(FenceRule::kSuspendOnHang);
   const auto hung = PausePoints::arm("hung_disk");
   files_.add(Fault("pread").run([] { PausePoints::reach("hung_disk"); }));
   EXPECT_FALSE(tier_->read("a", hash64(std::string_view("a")), Deadline::in_ms(30)).has_value());
   ASSERT_TRUE(hung->wait_for_arrival());
-  EXPECT_FALSE(tier_->watch());
+  EXPECT_FALSE(tier_->check_for_hangs());
   EXPECT_EQ(tier_->state(), DiskState::serving);
   hung->release();
 }
 
-TEST_F(CaseB23, DirectIoThatIsRefusedFallsBackOnceWithoutAFence) {
+TEST_F(CaseB23, RejectedDirectIoFallsBackOnceWithoutFencing) {
   start();
   files_.add(Fault("openat", EINVAL).on(".data"));
   ASSERT_TRUE(write({record("a", "1")}).has_value());
@@ -426,57 +426,57 @@ TEST_F(CaseB23, DirectIoThatIsRefusedFallsBackOnceWithoutAFence) {
   EXPECT_FALSE(tier_->fence().fenced());
 }
 
-TEST_F(CaseD07, AHungReadLeavesItsCallerAndSuspendsTheDirectory) {
-  DiskTierConfig with = config();
-  with.hang_timeout_ms = 1;
-  ASSERT_TRUE(start(with).has_value());
+TEST_F(CaseD07, HungReadTimesOutAndSuspendsTheDirectory) {
+  DiskTierConfig options = config();
+  options.hang_timeout_ms = 1;
+  ASSERT_TRUE(start(options).has_value());
   ASSERT_TRUE(write({record("a", "1")}).has_value());
   const auto hung = PausePoints::arm("hung_disk");
   files_.add(Fault("pread").run([] { PausePoints::reach("hung_disk"); }));
   EXPECT_FALSE(tier_->read("a", hash64(std::string_view("a")), Deadline::in_ms(30)).has_value());
   ASSERT_TRUE(hung->wait_for_arrival());
-  const Deadline soon = Deadline::in_ms(20'000);
-  while (!tier_->watch() && !soon.expired()) {
+  const Deadline deadline = Deadline::in_ms(20'000);
+  while (!tier_->check_for_hangs() && !deadline.expired()) {
   }
   EXPECT_EQ(tier_->state(), DiskState::suspended);
   EXPECT_EQ(read("a"), std::nullopt);
   EXPECT_EQ(tier_->count(DiskCounter::reads_skipped), 1u);
   hung->release();
-  while (tier_->watch() && !soon.expired()) {
+  while (tier_->check_for_hangs() && !deadline.expired()) {
   }
   EXPECT_EQ(read("a"), "1");
 }
 
-TEST_F(CaseD14, BadDirectoriesAreRefusedWithAReason) {
+TEST_F(CaseD14, UnusableDirectoriesAreRejectedWithAReason) {
   const auto reason = [&](const std::string& path) {
-    DiskTierConfig with = config();
-    with.directory = path;
-    const auto opened = start(with);
+    DiskTierConfig options = config();
+    options.directory = path;
+    const auto opened = start(options);
     return opened ? std::string() : opened.error().text();
   };
   EXPECT_NE(reason(directory_ + "/missing").find("opening the directory"), std::string::npos);
   std::ofstream(directory_ + "/file") << "x";
   EXPECT_NE(reason(directory_ + "/file").find("opening the directory"), std::string::npos);
-  EXPECT_NE(reason(directory_).find("not RAGFS's"), std::string::npos);
+  EXPECT_NE(reason(directory_).find("do not belong to RAGFS"), std::string::npos);
   EXPECT_TRUE(std::filesystem::exists(directory_ + "/file"));
 }
 
-TEST_F(CaseE22, TwoOwnersOfOneDirectoryAreKeptApart) {
+TEST_F(CaseE22, DirectoryCannotBeOpenedTwice) {
   start();
   const auto second = DiskTier::open(config(), {}, files_);
   ASSERT_FALSE(second.has_value());
   EXPECT_NE(second.error().text().find("in use by another process"), std::string::npos);
 }
 
-TEST_F(DiskTierTest, ALifeThatWasNotClosedBeginsAnotherIncarnation) {
+TEST_F(DiskTierTest, UncleanShutdownChangesTheIncarnation) {
   start();
   const Hash128 incarnation = tier_->owner().incarnation;
   ASSERT_TRUE(write({record("a", "1")}).has_value());
-  const std::string aside = directory_ + "_crash";
-  std::filesystem::copy(directory_, aside);  // as kill -9 leaves it
+  const std::string backup = directory_ + "_crash";
+  std::filesystem::copy(directory_, backup);  // the state that kill -9 would leave
   tier_.reset();
   std::filesystem::remove_all(directory_);
-  std::filesystem::rename(aside, directory_);
+  std::filesystem::rename(backup, directory_);
   start();
   EXPECT_FALSE(tier_->owner().incarnation == incarnation);
   EXPECT_EQ(read("a"), "1");

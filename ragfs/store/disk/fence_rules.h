@@ -1,7 +1,9 @@
-// FenceRules: the one list of what makes the disk fence right (docs/store.md, docs/design.md 8.1).
+// FenceRule: test switches that each disable one rule of disk failure handling (docs/design.md 8.1).
 //
-// The code asks `fence_rule(FenceRule::kX)` where it applies a rule; a test takes one out with `FenceRuleSwitch` and
-// must then fail. Not for configuration: without RAGFS_TEST_HOOKS the answer is `true` at compile time.
+// A test disables a rule with FenceRuleSwitch to show that the rule is needed. Without RAGFS_TEST_HOOKS, fence_rule()
+// is the constant `true`. Rules marked "patch" are disabled by code in tests/mutants, which the product does not
+// contain.
+//
 // Thread-safety: all functions may be called from any thread.
 #pragma once
 
@@ -14,19 +16,19 @@
 namespace ragfs {
 
 enum class FenceRule : uint8_t {
-  kFenceNowClass,      // ENODEV, ENXIO, EROFS, ESHUTDOWN fence without a check
-  kCheckClass,         // EIO and its like are checked
-  kIgnoreClass,        // ENOSPC, EMFILE, ... never fence
-  kVerdictIsFstat,     // the result of syncfs decides nothing
-  kSyncOnWriteKind,    // a failed write makes the check force the log out
-  kNoSyncOnReadKind,   // a failed read does not
-  kSingleCheck,        // one check at a time; what fails meanwhile queues one more
-  kSyncRateLimit,      // syncfs at most once in its interval, with one trailing run
-  kStatWithoutHandle,  // a directory that could not be opened is checked by its path
-  kReadsStop,          // a fenced directory answers reads without a system call
-  kReleaseQueue,       // queued and taken tasks go back, pins are dropped
-  kHandleClosed,       // after the fence nothing keeps the dead file system busy
-  kSuspendOnHang,      // stuck calls suspend the directory
+  kFenceNowClass,      // ENODEV, ENXIO, EROFS and ESHUTDOWN fence without a check
+  kCheckClass,         // EIO and similar errors trigger a check
+  kIgnoreClass,        // patch: ENOSPC, EMFILE and other errors never fence
+  kVerdictIsFstat,     // patch: the result of syncfs is ignored
+  kSyncOnWriteKind,    // the check after a failed write calls syncfs
+  kNoSyncOnReadKind,   // patch: the check after a failed read does not call syncfs
+  kSingleCheck,        // patch: errors during a check queue only one more check
+  kSyncRateLimit,      // syncfs runs at most once per interval
+  kStatWithoutHandle,  // without a directory descriptor, the check uses the path
+  kReadsStop,          // a fenced directory receives no system calls
+  kReleaseQueue,       // a fence ends all offload tasks
+  kHandleClosed,       // a fence closes all descriptors, so that the file system can be unmounted
+  kSuspendOnHang,      // a hung system call suspends the directory
 };
 
 #if defined(RAGFS_TEST_HOOKS)
@@ -39,7 +41,7 @@ inline bool fence_rule(FenceRule rule) noexcept {
   return (fence_rules_detail::rules_off.load(std::memory_order_relaxed) >> static_cast<unsigned>(rule) & 1U) == 0;
 }
 
-// Takes one rule out of the process while it lives.
+// Disables one rule in the whole process for the lifetime of this object.
 class FenceRuleSwitch {
  public:
   explicit FenceRuleSwitch(FenceRule rule) noexcept : bit_(1U << static_cast<unsigned>(rule)) {

@@ -1,7 +1,7 @@
-// HangWatch: which calls on a disk are under way, and since when.
+// HangWatch: records the start times of system calls in flight. A hung disk returns no error, so it can only be
+// detected by the age of these calls.
 //
-// For: the watchdog: a hung disk gives no errno, only calls that do not come back. Not for: latency figures.
-// Thread-safety: all methods may be called from any thread; no lock.
+// Thread-safety: lock-free; all methods may be called from any thread.
 #pragma once
 
 #include <array>
@@ -15,25 +15,25 @@ namespace ragfs {
 
 class HangWatch {
  public:
-  // A call under way while it lives. When all places are taken it is not watched (others are).
+  // Registers a call for the lifetime of this object. If all slots are in use, the call is not tracked.
   class Call {
    public:
-    Call(HangWatch& watch, const Clock& clock) : place_(watch.claim(clock.monotonic_ns())) {}
+    Call(HangWatch& watch, const Clock& clock) : slot_(watch.claim(clock.monotonic_ns())) {}
     ~Call() {
-      if (place_ != nullptr) place_->store(0, std::memory_order_release);
+      if (slot_ != nullptr) slot_->store(0, std::memory_order_release);
     }
     Call(const Call&) = delete;
     Call& operator=(const Call&) = delete;
 
    private:
-    std::atomic<int64_t>* place_;
+    std::atomic<int64_t>* slot_;
   };
 
-  // How many calls have been under way for longer than `limit_ns`.
+  // Returns the number of calls that have been running for more than `limit_ns`.
   size_t stuck(int64_t now_ns, int64_t limit_ns) const {
     size_t count = 0;
-    for (const auto& place : places_) {
-      const int64_t began = place.load(std::memory_order_acquire);
+    for (const auto& slot : slots_) {
+      const int64_t began = slot.load(std::memory_order_acquire);
       if (began != 0 && now_ns - began > limit_ns) ++count;
     }
     return count;
@@ -41,13 +41,13 @@ class HangWatch {
 
  private:
   std::atomic<int64_t>* claim(int64_t now_ns) {
-    for (auto& place : places_) {
+    for (auto& slot : slots_) {
       int64_t free = 0;
-      if (place.load(std::memory_order_relaxed) == 0 && place.compare_exchange_strong(free, now_ns)) return &place;
+      if (slot.load(std::memory_order_relaxed) == 0 && slot.compare_exchange_strong(free, now_ns)) return &slot;
     }
     return nullptr;
   }
-  std::array<std::atomic<int64_t>, 64> places_{};
+  std::array<std::atomic<int64_t>, 64> slots_{};
 };
 
 }  // namespace ragfs

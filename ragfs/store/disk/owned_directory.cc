@@ -26,47 +26,48 @@ uint64_t boot_hash() {
   return hash64(id);
 }
 
-std::unexpected<Error> refused(int result, const std::string& path, std::string_view step) {
+std::unexpected<Error> step_failed(int result, const std::string& path, std::string_view step) {
   Error error = error_from_errno(-result, path);
   error.message = fmt::format("{}: {} failed ({})", path, step, errno_name(-result));
   return std::unexpected<Error>(std::move(error));
 }
 
-bool may_be_there_before_us(const std::string& name) {
+bool allowed_in_new_directory(const std::string& name) {
   return name == kLockName || name == kOwnerTemporary || name == "lost+found";
 }
 
 }  // namespace
 
 Result<OwnedDirectory> OwnedDirectory::open(DiskIo& io, const std::string& path) {
-  if (const int result = io.open_directory(path); result < 0) return refused(result, path, "opening the directory");
+  if (const int result = io.open_directory(path); result < 0) return step_failed(result, path, "opening the directory");
   OwnedDirectory opened;
   std::vector<std::string> names;
-  if (const int result = io.list(names); result < 0) return refused(result, path, "listing the directory");
+  if (const int result = io.list(names); result < 0) return step_failed(result, path, "listing the directory");
   const bool has_owner = std::find(names.begin(), names.end(), kOwnerName) != names.end();
-  if (!has_owner && !std::all_of(names.begin(), names.end(), may_be_there_before_us)) {
+  if (!has_owner && !std::all_of(names.begin(), names.end(), allowed_in_new_directory)) {
     return fail(ErrorCode::invalid_data,
-                fmt::format("{} holds files that are not RAGFS's; name an empty directory", path));
+                fmt::format("{} contains files that do not belong to RAGFS; specify an empty directory", path));
   }
   if (const int result = io.open(kLockName, O_RDWR | O_CREAT, opened.lock_); result < 0) {
-    return refused(result, path, "opening LOCK");
+    return step_failed(result, path, "opening LOCK");
   }
   // Without a DeferFork, because a disk can hang. release() covers a fork() between the two calls.
   opened.lock_guard_ = close_on_fork(opened.lock_.get());
   if (const int result = io.try_lock(opened.lock_.get()); result < 0) {
-    if (result != -EAGAIN && result != -EACCES) return refused(result, path, "locking LOCK");
+    if (result != -EAGAIN && result != -EACCES) return step_failed(result, path, "locking LOCK");
     return fail(ErrorCode::already_exists, fmt::format("{} is in use by another process", path), -result);
   }
   opened.locked_by_ = ::getpid();
   if (has_owner) {
     std::string bytes;
     if (const int result = io.read_file(kOwnerName, kBlockBytes, bytes); result < 0) {
-      return refused(result, path, "reading OWNER");
+      return step_failed(result, path, "reading OWNER");
     }
     const auto owner = decode_owner(bytes);
     if (!owner) {
-      return fail(ErrorCode::invalid_data,
-                  fmt::format("{}/OWNER is damaged or of another version; empty the directory to begin anew", path));
+      return fail(
+          ErrorCode::invalid_data,
+          fmt::format("{}/OWNER is damaged or has an unsupported version; empty the directory and restart", path));
     }
     opened.owner_ = *owner;
   } else {
@@ -90,7 +91,7 @@ void OwnedDirectory::release(DiskIo& io) {
 
 Result<void> OwnedDirectory::write(DiskIo& io) {
   const int result = io.replace_file(kOwnerName, kOwnerTemporary, encode_owner(owner_));
-  if (result < 0) return refused(result, kOwnerName, "writing");
+  if (result < 0) return step_failed(result, kOwnerName, "writing");
   return {};
 }
 

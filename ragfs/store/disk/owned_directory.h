@@ -1,7 +1,8 @@
-// OwnedDirectory: a disk directory that is ours alone: locked, with an owner record that says which life this is.
+// OwnedDirectory: holds the exclusive lock on a cache directory and maintains its owner record.
 //
-// For: keeping two processes out of one directory, refusing a directory that holds somebody else's files, and telling
-// whether the last life ended in order. Nothing foreign is changed or deleted. Not for: buckets.
+// The lock keeps other processes out. The owner record shows whether the previous run shut down cleanly. A non-empty
+// directory without an owner record is rejected and left unchanged.
+//
 // Thread-safety: one thread at a time.
 #pragma once
 
@@ -9,8 +10,8 @@
 
 #include <string>
 
-#include "ragfs/error.h"
 #include "ragfs/base/fork_guard.h"
+#include "ragfs/error.h"
 #include "ragfs/store/disk/bucket_format.h"
 #include "ragfs/store/disk/disk_io.h"
 
@@ -18,23 +19,24 @@ namespace ragfs {
 
 class OwnedDirectory {
  public:
-  // Locks `path`, which must exist, and reads whose it is. Errors, each saying what to do: not_found, not_a_directory,
-  // permission_denied, read_only, already_exists (locked by another process), invalid_data (foreign or damaged), io.
+  // Locks the existing directory `path` and reads its owner record.
+  // Errors: not_found, not_a_directory, permission_denied, read_only, already_exists (locked by another process),
+  // invalid_data (unrelated files, or a damaged owner record), io.
   static Result<OwnedDirectory> open(DiskIo& io, const std::string& path);
-  // Notes that a life has begun; may be called again after an error. Errors: full, read_only, io.
-  Result<void> begin_life(DiskIo& io) { return write(io); }
+  // Durably marks the directory as in use. May be retried after an error. Errors: full, read_only, io.
+  Result<void> begin_run(DiskIo& io) { return write(io); }
 
   const OwnerRecord& owner() const { return owner_; }
-  // The last life was closed in order.
+  // True if the previous run shut down cleanly.
   bool was_clean() const { return was_clean_; }
-  // Gives the lock up: the directory is not used any more. In a child of fork() the lock stays its parent's.
+  // Unlocks the directory. In a child of fork(), the parent keeps the lock.
   void release(DiskIo& io);
-  // The same of a disk that no other call may reach any more, so that it can be unmounted.
+  // Closes the lock file without any other system call. Used after a fence, so that the disk can be unmounted.
   void close() {
     lock_guard_ = {};
     lock_.close();
   }
-  // Notes an orderly close. After it nothing may be written.
+  // Records a clean shutdown. Nothing may be written to the directory afterwards.
   Result<void> mark_clean(DiskIo& io);
 
  private:

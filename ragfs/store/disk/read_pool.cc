@@ -4,27 +4,27 @@
 
 namespace ragfs {
 
-ReadPool::ReadPool(size_t threads, size_t most_queued) : most_queued_(most_queued) {
+ReadPool::ReadPool(size_t threads, size_t max_queued) : max_queued_(max_queued) {
   for (size_t i = 0; i < threads; ++i) threads_.emplace_back([this] { work(); });
 }
 
 ReadPool::~ReadPool() { stop(); }
 
 ReadPool::Outcome ReadPool::run(std::function<void()> job, Deadline deadline) {
-  auto mine = std::make_shared<Job>();
-  mine->work = std::move(job);
+  auto queued = std::make_shared<Job>();
+  queued->work = std::move(job);
   {
     const MutexLock lock(mutex_);
     if (stopping_) return Outcome::stopped;
-    if (queue_.size() >= most_queued_) return Outcome::full;
-    queue_.push_back(mine);
+    if (queue_.size() >= max_queued_) return Outcome::full;
+    queue_.push_back(queued);
     changed_.notify_one();
   }
-  const MutexLock lock(mine->mutex);
-  while (!mine->done) {
-    if (!mine->changed.wait_until(mine->mutex, deadline) && !mine->done) return Outcome::timed_out;
+  const MutexLock lock(queued->mutex);
+  while (!queued->done) {
+    if (!queued->changed.wait_until(queued->mutex, deadline) && !queued->done) return Outcome::timed_out;
   }
-  return mine->dropped ? Outcome::stopped : Outcome::done;
+  return queued->dropped ? Outcome::stopped : Outcome::done;
 }
 
 void ReadPool::finish(Job& job, bool dropped) {
@@ -51,14 +51,14 @@ void ReadPool::work() {
 }
 
 void ReadPool::stop() {
-  std::deque<std::shared_ptr<Job>> left;
+  std::deque<std::shared_ptr<Job>> cancelled;
   {
     const MutexLock lock(mutex_);
     stopping_ = true;
-    left.swap(queue_);
+    cancelled.swap(queue_);
     changed_.notify_all();
   }
-  for (const auto& job : left) finish(*job, true);
+  for (const auto& job : cancelled) finish(*job, true);
   for (std::thread& thread : threads_) {
     if (thread.joinable()) thread.join();
   }

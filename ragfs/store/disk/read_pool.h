@@ -1,8 +1,9 @@
-// ReadPool: threads that read from a disk, so that no reader waits longer than his deadline, however the disk hangs.
+// ReadPool: a thread pool with a bounded queue for blocking disk reads.
 //
-// A reader hands a job in and waits; when his deadline passes he leaves, and the job keeps what it needs until its call
-// returns. So a hung disk holds the pool's threads and nobody else. The queue is bounded: a full one answers at once.
-// Not for: writes. Thread-safety: all methods may be called from any thread; stop() once.
+// A caller submits a job and waits until its deadline, so a hung disk blocks only the pool's threads. The job may
+// outlive the call and must own everything it uses.
+//
+// Thread-safety: stop() by one thread at a time; run() from any thread.
 #pragma once
 
 #include <cstddef>
@@ -13,22 +14,22 @@
 #include <thread>
 #include <vector>
 
-#include "ragfs/context.h"
 #include "ragfs/base/sync.h"
+#include "ragfs/context.h"
 
 namespace ragfs {
 
 class ReadPool {
  public:
-  ReadPool(size_t threads, size_t most_queued);
+  ReadPool(size_t threads, size_t max_queued);
   ~ReadPool();
   ReadPool(const ReadPool&) = delete;
   ReadPool& operator=(const ReadPool&) = delete;
 
   enum class Outcome : uint8_t { done, timed_out, full, stopped };
-  // Runs `job` on a thread of the pool. Unless `done` is answered it may run later, or never.
+  // Runs `job` on a pool thread and waits for it. After `timed_out`, the job may still run.
   Outcome run(std::function<void()> job, Deadline deadline);
-  // Ends the threads after the job they are at; what is queued does not run.
+  // Waits for running jobs and discards queued ones.
   void stop();
 
  private:
@@ -42,7 +43,7 @@ class ReadPool {
   static void finish(Job& job, bool dropped);
   void work();
 
-  const size_t most_queued_;
+  const size_t max_queued_;
   Mutex mutex_;
   CondVar changed_;
   std::deque<std::shared_ptr<Job>> queue_ RAGFS_GUARDED_BY(mutex_);

@@ -38,19 +38,19 @@ Result<TombstoneLog::Loaded> TombstoneLog::load() {
   return loaded;
 }
 
-Result<void> TombstoneLog::begin(const std::vector<Tombstone>& kept) {
-  // A new file: a torn tail must not stay before what is appended.
-  if (const int begun = begin_file(kept); begun < 0) return std::unexpected(error_from_errno(-begun, kName));
+Result<void> TombstoneLog::start(const std::vector<Tombstone>& kept) {
+  // Always write a new file, so that records are never appended after a torn tail.
+  if (const int result = rewrite_file(kept); result < 0) return std::unexpected(error_from_errno(-result, kName));
   thread_ = std::thread([this] { run(); });
   return {};
 }
 
-int TombstoneLog::begin_file(const std::vector<Tombstone>& kept) {
+int TombstoneLog::rewrite_file(const std::vector<Tombstone>& kept) {
   const TombstoneHeader header = make_tombstone_header(store_);
   std::string data(reinterpret_cast<const char*>(&header), sizeof header);
   data.append(bytes_of(kept));
   const int replaced = io_.replace_file(kName, kTemporary, data);
-  // Whatever it said, the name may stand for another file now: nothing more goes to the old one.
+  // Reopen even after an error: the rename may have succeeded, and appends to the old file would be lost.
   OwnedFd fd;
   const int opened = io_.open(kName, O_WRONLY | O_APPEND, fd);
   fd_ = std::move(fd);
@@ -63,16 +63,16 @@ int TombstoneLog::begin_file(const std::vector<Tombstone>& kept) {
 bool TombstoneLog::append(uint64_t hash, uint64_t generation, Deadline deadline) {
   const Tombstone tombstone = make_tombstone(store_, hash, generation);
   const MutexLock lock(mutex_);
-  // A million removals that no disk takes: the life will not count as clean, whatever happens to the rest.
-  if (stopping_ || given_up_ || pending_.size() >= kMaxPending) {
+  // Dropping a tombstone counts as a failure, which prevents a clean shutdown.
+  if (stopping_ || abandoned_ || pending_.size() >= kMaxPending) {
     failures_.fetch_add(1, std::memory_order_relaxed);
     return false;
   }
   pending_.push_back(tombstone);
-  const uint64_t mine = ++appended_;
+  const uint64_t sequence = ++appended_;
   changed_.notify_all();
-  while (written_ < mine) {
-    if (!changed_.wait_until(mutex_, deadline) && written_ < mine) return false;
+  while (written_ < sequence) {
+    if (!changed_.wait_until(mutex_, deadline) && written_ < sequence) return false;
   }
   return true;
 }
@@ -89,9 +89,9 @@ void TombstoneLog::run() {
     uint64_t compact_below = 0;
     {
       const MutexLock lock(mutex_);
-      while (!stopping_ && !given_up_ && pending_.empty() && compact_below_ == 0)
+      while (!stopping_ && !abandoned_ && pending_.empty() && compact_below_ == 0)
         changed_.wait_until(mutex_, Deadline::never());
-      if (given_up_) {
+      if (abandoned_) {
         fd_.close();
         return;
       }
@@ -111,7 +111,7 @@ void TombstoneLog::run() {
     batch.insert(batch.end(), pending_.begin(), pending_.end());
     pending_ = std::move(batch);
     if (stopping_) return;
-    if (!given_up_) changed_.wait_until(mutex_, Deadline::in_ms(kRetryMs));
+    if (!abandoned_) changed_.wait_until(mutex_, Deadline::in_ms(kRetryMs));
   }
 }
 
@@ -123,11 +123,11 @@ bool TombstoneLog::write_batch(const std::vector<Tombstone>& batch) {
     records_.fetch_add(batch.size(), std::memory_order_relaxed);
     return true;
   }
-  // Part of a record may be there: begin a file without it, or the rest of the log could not be read.
+  // A partial record would make all later ones unreadable, so rewrite the file without it.
   std::string bytes;
   if (io_.read_file(kName, kMaxLogBytes, bytes) < 0) return false;
   const DecodedTombstones decoded = decode_tombstones(bytes, store_);
-  if (decoded.state != TombstoneLogState::damaged) begin_file(decoded.tombstones);
+  if (decoded.state != TombstoneLogState::damaged) rewrite_file(decoded.tombstones);
   return false;
 }
 
@@ -135,16 +135,16 @@ void TombstoneLog::compact(uint64_t oldest_generation) {
   std::string bytes;
   if (io_.read_file(kName, kMaxLogBytes, bytes) < 0) return;
   DecodedTombstones decoded = decode_tombstones(bytes, store_);
-  if (decoded.state == TombstoneLogState::damaged) return;  // what the next start makes of it is right; this is not
+  if (decoded.state == TombstoneLogState::damaged) return;  // keep the damage visible to the next recovery
   std::erase_if(decoded.tombstones, [&](const Tombstone& t) { return t.generation < oldest_generation; });
   RAGFS_PAUSE_POINT("disk.log_rewrite");
-  begin_file(decoded.tombstones);
+  rewrite_file(decoded.tombstones);
   RAGFS_PAUSE_POINT("disk.log_rewritten");
 }
 
-void TombstoneLog::give_up() {
+void TombstoneLog::abandon() {
   const MutexLock lock(mutex_);
-  given_up_ = true;
+  abandoned_ = true;
   changed_.notify_all();
 }
 
@@ -158,10 +158,10 @@ bool TombstoneLog::close(Deadline deadline) {
   bool all = true;
   {
     const MutexLock lock(mutex_);
-    while (written_ < appended_ && !given_up_) {
+    while (written_ < appended_ && !abandoned_) {
       if (!changed_.wait_until(mutex_, deadline)) break;
     }
-    all = written_ == appended_ && !given_up_;
+    all = written_ == appended_ && !abandoned_;
     stopping_ = true;
     changed_.notify_all();
   }

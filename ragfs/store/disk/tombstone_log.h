@@ -1,18 +1,18 @@
-// TombstoneLog: what was removed or replaced while a bucket still holds its bytes, so that no restart brings it back.
+// TombstoneLog: an append-only log of deletes, so that a restart does not recover deleted or replaced records.
 //
-// append() hands a tombstone to the log's thread and waits until write() took it, so it outlives this process (kill -9)
-// by the time a removal is acknowledged; callers that come together share one write. A disk that hangs or fails delays
-// nobody past his deadline: what is not written stays pending and is tried again, and the life is then not closed as
-// clean. Bounded: compact() drops what no bucket needs any more. Not for: deciding what is dead in this life (the index
-// does). Thread-safety: all methods may be called from any thread, load() and close() by one.
+// append() passes a tombstone to the log's thread and waits for the write() call, so an acknowledged delete survives
+// kill -9. Concurrent appends share one write. The log is synced only when it is rewritten or closed. A failed write is
+// retried and prevents a clean shutdown. Compaction drops the tombstones that no bucket needs any more.
+//
+// Thread-safety: load(), start() and close() by one thread at a time; all other methods from any thread.
 #pragma once
 
 #include <atomic>
 #include <thread>
 #include <vector>
 
-#include "ragfs/error.h"
 #include "ragfs/base/sync.h"
+#include "ragfs/error.h"
 #include "ragfs/store/disk/bucket_format.h"
 #include "ragfs/store/disk/disk_io.h"
 
@@ -27,23 +27,22 @@ class TombstoneLog {
 
   struct Loaded {
     bool missing = false;
-    bool damaged = false;  // what was removed is not known: no old bucket may be served
+    bool damaged = false;  // tombstones may be lost, so no existing bucket may be served
     std::vector<Tombstone> tombstones;
   };
-  // Reads the log and changes nothing. Errors: io.
+  // Reads the log without modifying it. Errors: io.
   Result<Loaded> load();
-  // Begins a log of these and starts the thread. When load() said `damaged` or `missing`, every old bucket must be out
-  // of the way before. Errors: io.
-  Result<void> begin(const std::vector<Tombstone>& kept);
+  // Writes a new log that contains `kept`, and starts the thread. If load() reported `damaged` or `missing`, all
+  // existing buckets must be quarantined first. Errors: full, io.
+  Result<void> start(const std::vector<Tombstone>& kept);
 
-  // True when it is written; false when the deadline came first or the disk refused (it stays pending).
+  // Returns true once the tombstone is written. After a timeout it stays pending and is written later.
   bool append(uint64_t hash, uint64_t generation, Deadline deadline);
-  // Rewrites the log without tombstones below `oldest_generation`, the oldest that any bucket holds.
+  // Asynchronously rewrites the log without the tombstones below `oldest_generation`.
   void request_compaction(uint64_t oldest_generation);
-  // The directory is given up: nothing more is written or waited for, and the file is closed as soon as the call that
-  // is under way returns.
-  void give_up();
-  // Waits for what is pending, syncs, ends the thread. True if everything is on the disk.
+  // Stops writing after a fence. The file is closed as soon as the current system call returns.
+  void abandon();
+  // Waits for pending tombstones, stops the thread and syncs. Returns true if all tombstones are durable.
   bool close(Deadline deadline);
 
   uint64_t records() const { return records_.load(std::memory_order_relaxed); }
@@ -54,19 +53,19 @@ class TombstoneLog {
   void run();
   bool write_batch(const std::vector<Tombstone>& batch);
   void compact(uint64_t oldest_generation);
-  int begin_file(const std::vector<Tombstone>& kept);
+  int rewrite_file(const std::vector<Tombstone>& kept);
 
   DiskIo& io_;
   const Hash128 store_;
-  OwnedFd fd_;  // of the log's thread, once it runs
+  OwnedFd fd_;  // used only by thread_ while it runs
   mutable Mutex mutex_;
   CondVar changed_;
   std::vector<Tombstone> pending_ RAGFS_GUARDED_BY(mutex_);
-  uint64_t appended_ RAGFS_GUARDED_BY(mutex_) = 0;  // handed in
-  uint64_t written_ RAGFS_GUARDED_BY(mutex_) = 0;   // of them, in order
+  uint64_t appended_ RAGFS_GUARDED_BY(mutex_) = 0;  // tombstones accepted so far
+  uint64_t written_ RAGFS_GUARDED_BY(mutex_) = 0;   // of these, the number written, in order
   uint64_t compact_below_ RAGFS_GUARDED_BY(mutex_) = 0;
   bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
-  bool given_up_ RAGFS_GUARDED_BY(mutex_) = false;
+  bool abandoned_ RAGFS_GUARDED_BY(mutex_) = false;
   std::atomic<uint64_t> records_{0};
   std::atomic<uint64_t> failures_{0};
   std::thread thread_;

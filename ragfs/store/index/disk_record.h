@@ -1,6 +1,6 @@
-// DiskRecord: one object on its way to a disk.
+// DiskRecord: one object that is queued for, or being written to, a disk.
 //
-// For: the directory's tasks, and the disk tier, which writes it. Thread-safety: a value.
+// Thread-safety: a plain value.
 #pragma once
 
 #include <cstdint>
@@ -11,12 +11,12 @@
 namespace ragfs {
 
 struct DiskRecord {
-  static constexpr uint64_t kHeaderBytes = 40;  // on the disk, before key and value
+  static constexpr uint64_t kHeaderBytes = 40;  // sizeof(RecordHeader)
 
   uint64_t hash = 0;  // hash64(key)
   std::string key;    // 1 to 255 bytes
   uint64_t generation = 0;
-  int64_t expires_at_ms = 0;  // since 1970; 0 = never
+  int64_t expires_at_ms = 0;  // Unix time; 0 = never
   uint8_t flags = 0;          // kRecordPreferred
   Bytes value;
 

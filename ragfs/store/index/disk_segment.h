@@ -1,43 +1,39 @@
-// DiskSegment: what the store's directory knows of one disk of one node: its copies, and the tasks that make them.
+// DiskSegment: the in-memory state of one disk: its index and its queue of offload tasks.
 //
-// The directory says which objects there are outside of memory, the node moves their bytes. In one process the two meet
-// by plain calls; they carry hashes and generations, so that they could as well be messages.
+//   an object is evicted from memory   tasks.offer(); reads are served from the queue
+//   the writer starts a bucket         tasks.take()
+//   the bucket is durable              index.insert(), then tasks.complete()
+//   the write fails                    tasks.nack()
+//   startup                            index.insert_recovered()
+//   a key is put or erased             tasks.remove() and index.remove(), whatever the state of the task
+//   a task times out                   tasks.expire(), on the control thread
+//   the disk is fenced                 unmount()
 //
-//   evicted from memory   tasks.offer      the object waits, and is read from there
-//   the node writes       tasks.take       a bucket's worth of them
-//   the bucket is there   copies.adopt     each copy is found, unless its key was changed meanwhile
-//                         tasks.complete   its task has ended; or tasks.nack, when the write was given up
-//   a start               copies.adopt_recovered, for what an earlier life left
-//   a key is changed      tasks.remove, copies.remove: at once, whatever its task's state
-//   a task takes too long tasks.expire     by the control thread, though the disk hangs
-//   a fence, a close      unmount()
+// Unmounting is permanent, so a delayed call, for example from a write that hung, has no effect.
 //
-// One segment is one epoch of its disk: once unmounted it stays so, and who mounts the disk again begins another one
-// with higher generations. So whatever comes late, from a write that hung or a reader that slept, changes nothing.
-// A hit in memory does not come here. Thread-safety: all methods may be called from any thread.
+// Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <cstddef>
 #include <cstdint>
 
-#include "ragfs/store/index/disk_copies.h"
+#include "ragfs/store/index/disk_index.h"
 #include "ragfs/store/index/offload_queue.h"
 
 namespace ragfs {
 
 struct DiskSegment {
-  // Of the tasks: their records' bytes, and how many.
-  DiskSegment(uint64_t most_bytes, size_t most_records, const Clock& clock = Clock::system())
-      : tasks(most_bytes, most_records, clock) {}
+  // The limits apply to the task queue.
+  DiskSegment(uint64_t max_bytes, size_t max_records, const Clock& clock = Clock::system())
+      : tasks(max_bytes, max_records, clock) {}
 
-  // Hides every copy at once, however many there are, and ends every task; how many tasks. Their memory is freed by
-  // copies.sweep(), in the background.
+  // Disables the index and ends all tasks. Returns the number of tasks. Call index.free_memory() afterwards.
   size_t unmount() {
-    copies.hide();
+    index.disable();
     return tasks.release();
   }
 
-  DiskCopies copies;
+  DiskIndex index;
   OffloadQueue tasks;
 };
 

@@ -24,57 +24,57 @@ class DiskSegmentTest : public testing::Test {
 
   static uint64_t hash(const std::string& key) { return hash64(key); }
   Offer offer(const std::string& key, const std::string& value = "value") {
-    return offer_with(key, value, marks_.now());
+    return offer_with(key, value, changes_.now());
   }
   Offer offer_with(const std::string& key, const std::string& value, uint64_t ticket) {
     DiskRecord record{.hash = hash(key), .key = key, .value = Bytes::copy(value)};
-    return segment_.tasks.offer(std::move(record), segment_.copies, marks_, ticket);
+    return segment_.tasks.offer(std::move(record), segment_.index, changes_, ticket);
   }
-  std::vector<DiskRecord> take(uint64_t most_bytes = 1 << 20) {
-    return segment_.tasks.take(most_bytes, 0, Deadline::in_ms(0));
+  std::vector<DiskRecord> take(uint64_t max_bytes = 1 << 20) {
+    return segment_.tasks.take(max_bytes, 0, Deadline::in_ms(0));
   }
-  static DiskCopy copy_of(const DiskRecord& record, uint32_t bucket = 1) {
+  static DiskIndexEntry entry_of(const DiskRecord& record, uint32_t bucket = 1) {
     return {.hash = record.hash,
             .generation = record.generation,
             .bucket = bucket,
             .size = static_cast<uint32_t>(record.disk_bytes())};
   }
-  // As a writer that has its bucket on the disk.
+  // Simulates a writer whose bucket has become durable.
   void finish(const std::vector<DiskRecord>& batch) {
     for (const DiskRecord& record : batch) {
-      if (segment_.tasks.alive(record)) segment_.copies.adopt(copy_of(record));
+      if (segment_.tasks.is_live(record)) segment_.index.insert(entry_of(record));
     }
     segment_.tasks.complete(batch);
   }
-  // As a put or an erase of the key.
+  // Simulates a put or an erase of the key.
   void change(const std::string& key) {
-    marks_.begin(hash(key));
+    changes_.begin(hash(key));
     segment_.tasks.remove(hash(key));
-    segment_.copies.remove(hash(key), segment_.copies.latest_generation());
-    marks_.end(hash(key));
+    segment_.index.remove(hash(key), segment_.index.latest_generation());
+    changes_.end(hash(key));
   }
-  bool waits(const std::string& key) { return segment_.tasks.find(key, hash(key)).has_value(); }
-  bool on_disk(const std::string& key) { return segment_.copies.peek(hash(key)).has_value(); }
+  bool queued(const std::string& key) { return segment_.tasks.find(key, hash(key)).has_value(); }
+  bool on_disk(const std::string& key) { return segment_.index.peek(hash(key)).has_value(); }
 
-  ChangeMarks marks_;
+  ChangeTracker changes_;
   ManualClock clock_;
   DiskSegment segment_{uint64_t{1} << 20, kMaxRecords, clock_};
 };
 
-TEST_F(DiskSegmentTest, AnObjectCanBeReadFromItsOfferOn) {
+TEST_F(DiskSegmentTest, ObjectIsReadableFromOfferUntilIndexed) {
   EXPECT_EQ(offer("k"), Offer::queued);
-  EXPECT_TRUE(waits("k"));
+  EXPECT_TRUE(queued("k"));
   const auto batch = take();
   ASSERT_EQ(batch.size(), 1U);
-  EXPECT_TRUE(waits("k")) << "while it is being written";
+  EXPECT_TRUE(queued("k")) << "while it is being written";
   finish(batch);
-  EXPECT_FALSE(waits("k"));
+  EXPECT_FALSE(queued("k"));
   EXPECT_TRUE(on_disk("k"));
   EXPECT_EQ(segment_.tasks.bytes(), 0U);
 }
 
-// Each way a task can end; the others then find nothing to end, and change nothing of a newer task of the same key.
-TEST_F(DiskSegmentTest, ATaskEndsOnceAndItsGenerationTellsItFromTheNext) {
+// After a task has ended in any way, further calls for it do not affect a newer task of the same key.
+TEST_F(DiskSegmentTest, TaskEndsOnceAndIsIdentifiedByGeneration) {
   const auto ends = std::to_array<std::pair<const char*, std::function<void(const std::vector<DiskRecord>&)>>>({
       {"complete", [&](const auto& batch) { segment_.tasks.complete(batch); }},
       {"nack", [&](const auto& batch) { EXPECT_EQ(segment_.tasks.nack(batch), 1U); }},
@@ -87,13 +87,13 @@ TEST_F(DiskSegmentTest, ATaskEndsOnceAndItsGenerationTellsItFromTheNext) {
     const auto old = take();
     ASSERT_EQ(old.size(), 1U);
     end(old);
-    EXPECT_FALSE(waits("k"));
+    EXPECT_FALSE(queued("k"));
     ASSERT_EQ(offer("k", "new"), Offer::queued);
     EXPECT_EQ(segment_.tasks.nack(old), 0U);
     segment_.tasks.complete(old);
-    segment_.tasks.put_back(old);
-    EXPECT_FALSE(segment_.tasks.alive(old[0]));
-    ASSERT_TRUE(waits("k"));
+    segment_.tasks.requeue(old);
+    EXPECT_FALSE(segment_.tasks.is_live(old[0]));
+    ASSERT_TRUE(queued("k"));
     const auto next = take();
     ASSERT_EQ(next.size(), 1U);
     EXPECT_EQ(next[0].value.view(), "new");
@@ -102,44 +102,45 @@ TEST_F(DiskSegmentTest, ATaskEndsOnceAndItsGenerationTellsItFromTheNext) {
   }
 }
 
-// Whatever the state of its task, a key can be changed at once, and the copy that was on its way is not adopted.
-TEST_F(DiskSegmentTest, NoTaskKeepsItsKeyFromBeingChanged) {
+// A key can be changed in any state of its task, and the old record is then not inserted.
+TEST_F(DiskSegmentTest, TaskNeverBlocksAChangeOfItsKey) {
   offer("queued");
   offer("written");
   const auto batch = take();
   ASSERT_EQ(batch.size(), 2U);
-  segment_.tasks.put_back({batch[0]});
-  const PendingTombstones::Window writing(segment_.copies.deaths(), {batch[0].hash, batch[1].hash}, batch[0].generation);
+  segment_.tasks.requeue({batch[0]});
+  const PendingTombstones::Window writing(segment_.index.pending_tombstones(), {batch[0].hash, batch[1].hash},
+                                          batch[0].generation);
   change("queued");
   change("written");
   EXPECT_EQ(segment_.tasks.records(), 0U);
-  EXPECT_FALSE(segment_.copies.adopt(copy_of(batch[0])));
-  EXPECT_FALSE(segment_.copies.adopt(copy_of(batch[1])));
-  EXPECT_EQ(offer("written"), Offer::queued) << "its next value";
+  EXPECT_FALSE(segment_.index.insert(entry_of(batch[0])));
+  EXPECT_FALSE(segment_.index.insert(entry_of(batch[1])));
+  EXPECT_EQ(offer("written"), Offer::queued) << "the new value is accepted";
 }
 
-TEST_F(DiskSegmentTest, AnOfferFromBeforeAChangeIsRefused) {
-  const uint64_t before = marks_.now();
+TEST_F(DiskSegmentTest, OfferWithATicketFromBeforeAChangeIsRejected) {
+  const uint64_t before = changes_.now();
   change("k");
   EXPECT_EQ(offer_with("k", "old", before), Offer::changed);
-  marks_.begin(hash("k"));
-  EXPECT_EQ(offer("k"), Offer::changed) << "while the change is under way";
-  marks_.end(hash("k"));
+  changes_.begin(hash("k"));
+  EXPECT_EQ(offer("k"), Offer::changed) << "while the change is in progress";
+  changes_.end(hash("k"));
   EXPECT_EQ(offer("k"), Offer::queued);
 }
 
-TEST_F(DiskSegmentTest, AnOfferFromBeforeASearchThroughAllTiersIsRefused) {
-  const uint64_t before = marks_.now();
-  marks_.begin_all();
-  EXPECT_EQ(offer("k"), Offer::changed) << "while it is under way";
-  EXPECT_EQ(offer_with("seen", "v", ChangeMarks::by_search(before)), Offer::queued) << "by the search itself";
-  marks_.end_all();
+TEST_F(DiskSegmentTest, OfferWithATicketFromBeforeAScanIsRejected) {
+  const uint64_t before = changes_.now();
+  changes_.begin_all();
+  EXPECT_EQ(offer("k"), Offer::changed) << "while the scan is in progress";
+  EXPECT_EQ(offer_with("seen", "v", ChangeTracker::for_scan(before)), Offer::queued) << "offered by the scan itself";
+  changes_.end_all();
   EXPECT_EQ(offer_with("k", "old", before), Offer::changed);
   EXPECT_EQ(offer("k"), Offer::queued);
 }
 
-// Who removes a tenant's objects waits for an empty queue, and then looks through the buckets.
-TEST_F(DiskSegmentTest, WhatTheWriterHasStaysInTheQueueUntilItIsInABucket) {
+// A purge relies on this: it waits for an empty queue and then searches the buckets.
+TEST_F(DiskSegmentTest, TakenTasksStayQueuedUntilWritten) {
   const std::vector<std::string> all{"k"};
   offer("k1");
   const auto batch = take();
@@ -151,27 +152,27 @@ TEST_F(DiskSegmentTest, WhatTheWriterHasStaysInTheQueueUntilItIsInABucket) {
   EXPECT_TRUE(segment_.tasks.wait_empty(Deadline::in_ms(0)));
 }
 
-TEST_F(DiskSegmentTest, OfTwoCopiesTheLaterGenerationCounts) {
+TEST_F(DiskSegmentTest, HigherGenerationWins) {
   offer("k", "old");
   const auto old = take();
   segment_.tasks.complete(old);
   offer("k", "new");
   const auto next = take();
-  EXPECT_TRUE(segment_.copies.adopt(copy_of(next[0], 2)));
-  EXPECT_FALSE(segment_.copies.adopt(copy_of(old[0], 1)));
-  EXPECT_FALSE(segment_.copies.adopt_recovered(copy_of(old[0], 1)));
-  EXPECT_FALSE(segment_.copies.adopt_recovered(copy_of(next[0], 1))) << "the one that is there stays";
-  EXPECT_TRUE(segment_.copies.adopt(copy_of(next[0], 3))) << "it was moved";
-  EXPECT_FALSE(segment_.copies.drop(hash("k"), 2));
-  EXPECT_EQ(segment_.copies.find(hash("k"))->bucket, 3U);
+  EXPECT_TRUE(segment_.index.insert(entry_of(next[0], 2)));
+  EXPECT_FALSE(segment_.index.insert(entry_of(old[0], 1)));
+  EXPECT_FALSE(segment_.index.insert_recovered(entry_of(old[0], 1)));
+  EXPECT_FALSE(segment_.index.insert_recovered(entry_of(next[0], 1))) << "the existing entry is kept";
+  EXPECT_TRUE(segment_.index.insert(entry_of(next[0], 3))) << "the record has moved";
+  EXPECT_FALSE(segment_.index.drop(hash("k"), 2));
+  EXPECT_EQ(segment_.index.find(hash("k"))->bucket, 3U);
 }
 
-// The deadline is that of the offer, whoever has the task; only what is too old ends.
-TEST_F(DiskSegmentTest, TasksThatNobodyFinishesExpire) {
+// A task's age counts from its offer, whether it is waiting, taken or requeued.
+TEST_F(DiskSegmentTest, UnfinishedTasksExpire) {
   for (int i = 0; i < 10; ++i) offer(fmt::format("old{}", i));
   const auto taken = take(4 * DiskRecord{.key = "old0", .value = Bytes::copy("value")}.disk_bytes());
   ASSERT_EQ(taken.size(), 4U);
-  segment_.tasks.put_back({taken[0], taken[1]});
+  segment_.tasks.requeue({taken[0], taken[1]});
   EXPECT_EQ(segment_.tasks.expire(60'000), 0U);
   clock_.advance_ms(60'000);
   EXPECT_EQ(segment_.tasks.expire(60'000), 0U);
@@ -179,71 +180,71 @@ TEST_F(DiskSegmentTest, TasksThatNobodyFinishesExpire) {
   offer("young");
   EXPECT_EQ(segment_.tasks.expire(60'000), 10U);
   EXPECT_EQ(segment_.tasks.records(), 1U);
-  EXPECT_TRUE(waits("young"));
-  EXPECT_EQ(take().size(), 1U) << "what expired is not written any more";
+  EXPECT_TRUE(queued("young"));
+  EXPECT_EQ(take().size(), 1U) << "expired tasks are not written";
 }
 
-// Nothing is looked at one by one: the copies still take their memory when none of them is found any more.
-TEST_F(DiskSegmentTest, UnmountingHidesAllCopiesAndEndsAllTasksAtOnce) {
+// unmount() does not visit the entries: they still use memory although lookups no longer find them.
+TEST_F(DiskSegmentTest, UnmountDisablesTheIndexAndEndsAllTasks) {
   constexpr int kCopies = 1'000;
   for (int i = 0; i < kCopies; ++i) {
     const std::string key = fmt::format("k{}", i);
-    segment_.copies.adopt({.hash = hash(key), .generation = segment_.copies.next_generation(), .bucket = 1});
+    segment_.index.insert({.hash = hash(key), .generation = segment_.index.next_generation(), .bucket = 1});
   }
   offer("queued");
   const auto hung = take();
   offer("later");
   EXPECT_EQ(segment_.unmount(), 2U);
-  EXPECT_EQ(segment_.copies.size(), kCopies);
+  EXPECT_EQ(segment_.index.size(), kCopies);
   for (int i = 0; i < kCopies; ++i) {
     EXPECT_FALSE(on_disk(fmt::format("k{}", i)));
-    EXPECT_FALSE(segment_.copies.find(hash(fmt::format("k{}", i))));
+    EXPECT_FALSE(segment_.index.find(hash(fmt::format("k{}", i))));
   }
   EXPECT_EQ(segment_.tasks.records(), 0U);
   EXPECT_EQ(segment_.tasks.bytes(), 0U);
 
-  segment_.copies.sweep();
-  EXPECT_EQ(segment_.copies.size(), 0U);
-  EXPECT_EQ(segment_.copies.memory_bytes(), 0U);
+  segment_.index.free_memory();
+  EXPECT_EQ(segment_.index.size(), 0U);
+  EXPECT_EQ(segment_.index.memory_bytes(), 0U);
 
-  // What comes late is of an epoch that is over.
-  EXPECT_FALSE(segment_.copies.adopt(copy_of(hung[0])));
-  EXPECT_FALSE(segment_.copies.adopt_recovered(copy_of(hung[0])));
+  // Delayed calls have no effect.
+  EXPECT_FALSE(segment_.index.insert(entry_of(hung[0])));
+  EXPECT_FALSE(segment_.index.insert_recovered(entry_of(hung[0])));
   segment_.tasks.complete(hung);
-  segment_.tasks.put_back(hung);
+  segment_.tasks.requeue(hung);
   EXPECT_EQ(offer("new"), Offer::full);
   EXPECT_EQ(segment_.tasks.records(), 0U);
-  EXPECT_EQ(segment_.copies.size(), 0U);
+  EXPECT_EQ(segment_.index.size(), 0U);
   EXPECT_EQ(segment_.unmount(), 0U);
 }
 
-// As an orderly end needs it: a removal that meets a hidden copy is told so, and is logged.
-TEST_F(DiskSegmentTest, ARemovalStillMeetsAHiddenCopy) {
-  segment_.copies.adopt({.hash = hash("k"), .generation = segment_.copies.next_generation(), .bucket = 1});
-  segment_.copies.hide();
-  EXPECT_TRUE(segment_.copies.remove(hash("k"), segment_.copies.latest_generation()).was_there);
-  EXPECT_FALSE(segment_.copies.remove(hash("k"), segment_.copies.latest_generation()).was_there);
+// remove() must still report the entry, so that a tombstone is logged.
+TEST_F(DiskSegmentTest, RemoveFindsEntriesOfADisabledIndex) {
+  segment_.index.insert({.hash = hash("k"), .generation = segment_.index.next_generation(), .bucket = 1});
+  segment_.index.disable();
+  EXPECT_TRUE(segment_.index.remove(hash("k"), segment_.index.latest_generation()).was_indexed);
+  EXPECT_FALSE(segment_.index.remove(hash("k"), segment_.index.latest_generation()).was_indexed);
 }
 
-TEST_F(DiskSegmentTest, GenerationsOfALaterEpochAreHigher) {
-  segment_.copies.begin_epoch(3);
-  const uint64_t earlier = segment_.copies.next_generation();
-  DiskCopies next_life;
-  next_life.begin_epoch(4);
-  EXPECT_GT(next_life.next_generation(), earlier + 1'000'000'000);
+TEST_F(DiskSegmentTest, LaterRunHasHigherGenerations) {
+  segment_.index.begin_run(3);
+  const uint64_t earlier = segment_.index.next_generation();
+  DiskIndex next_run;
+  next_run.begin_run(4);
+  EXPECT_GT(next_run.next_generation(), earlier + 1'000'000'000);
 }
 
-TEST_F(DiskSegmentTest, AFullQueueRefuses) {
+TEST_F(DiskSegmentTest, FullQueueRejectsOffers) {
   for (size_t i = 0; i < kMaxRecords; ++i) ASSERT_EQ(offer(fmt::format("k{}", i)), Offer::queued);
-  EXPECT_FALSE(segment_.tasks.has_room(1));
+  EXPECT_FALSE(segment_.tasks.has_space(1));
   EXPECT_EQ(offer("one more"), Offer::full);
   segment_.tasks.remove(hash("k0"));
   EXPECT_EQ(offer("one more"), Offer::queued);
   EXPECT_EQ(offer("too long", std::string(1 << 20, 'v')), Offer::full);
 }
 
-// Offers, changes, a writer and the end of it all at once: nothing is left, and no copy of an older value is found.
-TEST_F(DiskSegmentTest, EverybodyAtOnce) {
+// Offers, changes and a writer race with unmount(). No entry or task may remain.
+TEST_F(DiskSegmentTest, UnmountDuringConcurrentUseLeavesNothing) {
   constexpr int kKeys = 40;
   std::atomic<bool> stop{false};
   std::vector<std::jthread> threads;
@@ -262,20 +263,21 @@ TEST_F(DiskSegmentTest, EverybodyAtOnce) {
       if (batch.empty()) continue;
       PendingTombstones::HashSet hashes;
       for (const DiskRecord& record : batch) hashes.insert(record.hash);
-      const PendingTombstones::Window writing(segment_.copies.deaths(), std::move(hashes), batch[0].generation);
+      const PendingTombstones::Window writing(segment_.index.pending_tombstones(), std::move(hashes),
+                                              batch[0].generation);
       finish(batch);
     }
   });
   std::atomic<uint64_t> found{0};
   for (int i = 0; found.load() < 1'000 && i < 50'000'000; ++i) {
-    if (segment_.copies.find(hash(fmt::format("k{}", i % kKeys)))) ++found;
+    if (segment_.index.find(hash(fmt::format("k{}", i % kKeys)))) ++found;
   }
   EXPECT_GE(found.load(), 1'000U);
   segment_.unmount();
-  segment_.copies.sweep();
+  segment_.index.free_memory();
   stop = true;
   threads.clear();
-  EXPECT_EQ(segment_.copies.size(), 0U);
+  EXPECT_EQ(segment_.index.size(), 0U);
   EXPECT_EQ(segment_.tasks.records(), 0U);
 }
 

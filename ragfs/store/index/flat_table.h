@@ -1,8 +1,9 @@
-// FlatTable: hash -> small entry, in one array, by linear probing.
+// FlatTable: an open-addressing hash table with linear probing and backward-shift deletion.
 //
-// For: the index of the disk tier, where a million entries of 40 bytes must not cost a
-// hundred. Entry has `uint64_t hash` and `bool used`; one entry a hash. Erasing shifts back, so there are no graves.
-// Not for: values with destructors. Thread-safety: none; belongs to its owner's lock.
+// It avoids the per-node overhead of std::unordered_map, which matters for millions of 40-byte index entries. `Entry`
+// must be trivially destructible and have the members `uint64_t hash` and `bool used`. There is one entry per hash.
+//
+// Thread-safety: none; the owner provides a lock.
 #pragma once
 
 #include <cstddef>
@@ -24,8 +25,8 @@ class FlatTable {
     }
     return nullptr;
   }
-  // The entry of the hash, made (with nothing but `hash` and `used` set) where there is none. Valid until the next
-  // call.
+  // Returns the entry for `hash` and whether it was created. A new entry has only `hash` and `used` set. The pointer is
+  // valid until the next insert() or erase().
   std::pair<Entry*, bool> insert(uint64_t hash) {
     if (Entry* found = find(hash)) return {found, false};
     if ((count_ + 1) * 4 > slots_.size() * 3) grow();
@@ -40,7 +41,7 @@ class FlatTable {
   void erase(Entry* entry) {
     size_t hole = static_cast<size_t>(entry - slots_.data());
     for (size_t at = next(hole); slots_[at].used; at = next(at)) {
-      // An entry moves into the hole unless its home lies behind the hole.
+      // Shift the entry into the hole unless that would place it before its home slot.
       if (((at - home(slots_[at].hash)) & mask()) >= ((at - hole) & mask())) {
         slots_[hole] = slots_[at];
         hole = at;

@@ -6,34 +6,34 @@
 
 namespace ragfs {
 
-bool OffloadQueue::has_room(uint64_t bytes) const {
+bool OffloadQueue::has_space(uint64_t bytes) const {
   const MutexLock lock(mutex_);
-  return !stopped_ && !released_ && items_.size() < most_records_ && bytes_ + bytes <= most_bytes_;
+  return !stopped_ && !released_ && items_.size() < max_records_ && bytes_ + bytes <= max_bytes_;
 }
 
-OffloadQueue::Offer OffloadQueue::offer(DiskRecord record, DiskCopies& copies, const ChangeMarks& marks,
+OffloadQueue::Offer OffloadQueue::offer(DiskRecord record, DiskIndex& index, const ChangeTracker& changes,
                                         uint64_t ticket) {
   const uint64_t bytes = record.disk_bytes();
   const MutexLock lock(mutex_);
-  // Under the lock that remove() takes: a change of the key either finds the record here or is seen here.
-  if (marks.changed_since(record.hash, ticket)) return Offer::changed;
-  // A writer may have finished one since the caller looked.
-  if (items_.contains(record.hash) || copies.peek(record.hash)) return Offer::there;
-  if (stopped_ || released_ || items_.size() >= most_records_ || bytes_ + bytes > most_bytes_) return Offer::full;
-  // Places of what has ended, which nobody takes while the disk is suspended.
-  for (std::deque<Place>* places : {&order_, &by_age_}) {
-    if (places->size() <= 2 * items_.size() + 64) continue;
-    std::erase_if(*places, [this](const Place& place) RAGFS_REQUIRES(mutex_) { return item_at(place) == nullptr; });
+  // Checked under the lock that remove() takes: a concurrent change either removes this record or is detected here.
+  if (changes.changed_since(record.hash, ticket)) return Offer::changed;
+  // The writer may have indexed this hash since the caller checked.
+  if (items_.contains(record.hash) || index.peek(record.hash)) return Offer::already_present;
+  if (stopped_ || released_ || items_.size() >= max_records_ || bytes_ + bytes > max_bytes_) return Offer::full;
+  // Drop the IDs of ended tasks. They would accumulate while the disk is suspended and take() is not called.
+  for (std::deque<TaskId>* ids : {&order_, &by_age_}) {
+    if (ids->size() <= 2 * items_.size() + 64) continue;
+    std::erase_if(*ids, [this](const TaskId& id) RAGFS_REQUIRES(mutex_) { return find_task(id) == nullptr; });
   }
-  record.generation = copies.next_generation();
+  record.generation = index.next_generation();
   order_.emplace_back(record.hash, record.generation);
   by_age_.emplace_back(record.hash, record.generation);
   bytes_ += bytes;
   waiting_bytes_ += bytes;
   const uint64_t hash = record.hash;
   items_[hash] = {std::move(record), clock_.monotonic_ns(), false};
-  // The writer looks at the time by itself once something waits: it is not woken for every object.
-  if (order_.size() == 1 || waiting_bytes_ >= wanted_bytes_) changed_.notify_all();
+  // Once the queue is non-empty the writer uses a timed wait, so it need not be woken for every record.
+  if (order_.size() == 1 || waiting_bytes_ >= batch_bytes_) changed_.notify_all();
   return Offer::queued;
 }
 
@@ -44,7 +44,7 @@ std::optional<DiskRecord> OffloadQueue::find(std::string_view key, uint64_t hash
   return found->second.record;
 }
 
-void OffloadQueue::forget(std::unordered_map<uint64_t, Item>::iterator item) {
+void OffloadQueue::erase_item(std::unordered_map<uint64_t, Item>::iterator item) {
   const uint64_t bytes = item->second.record.disk_bytes();
   bytes_ -= bytes;
   if (!item->second.taken) waiting_bytes_ -= bytes;
@@ -54,12 +54,12 @@ void OffloadQueue::forget(std::unordered_map<uint64_t, Item>::iterator item) {
 
 void OffloadQueue::remove(uint64_t hash) {
   const MutexLock lock(mutex_);
-  if (const auto found = items_.find(hash); found != items_.end()) forget(found);
+  if (const auto found = items_.find(hash); found != items_.end()) erase_item(found);
 }
 
-OffloadQueue::Item* OffloadQueue::item_at(const Place& place) {
-  const auto found = items_.find(place.first);
-  if (found == items_.end() || found->second.record.generation != place.second) return nullptr;
+OffloadQueue::Item* OffloadQueue::find_task(const TaskId& id) {
+  const auto found = items_.find(id.first);
+  if (found == items_.end() || found->second.record.generation != id.second) return nullptr;
   return &found->second;
 }
 
@@ -69,10 +69,10 @@ size_t OffloadQueue::remove_prefixes(std::span<const std::string> prefixes) {
   for (auto item = items_.begin(); item != items_.end();) {
     const auto next = std::next(item);
     const std::string& key = item->second.record.key;
-    // What the writer has stays, so that who waits for an empty queue waits for the bucket that it is in.
-    const bool waits = !item->second.taken;
-    if (waits && std::ranges::any_of(prefixes, [&](const std::string& prefix) { return key.starts_with(prefix); })) {
-      forget(item);
+    // Taken tasks stay, so that wait_empty() waits until their bucket is written.
+    const bool waiting = !item->second.taken;
+    if (waiting && std::ranges::any_of(prefixes, [&](const std::string& prefix) { return key.starts_with(prefix); })) {
+      erase_item(item);
       ++removed;
     }
     item = next;
@@ -81,38 +81,38 @@ size_t OffloadQueue::remove_prefixes(std::span<const std::string> prefixes) {
   return removed;
 }
 
-bool OffloadQueue::alive(const DiskRecord& record) const {
+bool OffloadQueue::is_live(const DiskRecord& record) const {
   const MutexLock lock(mutex_);
   const auto found = items_.find(record.hash);
   return found != items_.end() && found->second.record.generation == record.generation;
 }
 
-bool OffloadQueue::due(uint64_t most_bytes, int64_t patience_ms) {
-  while (!order_.empty() && item_at(order_.front()) == nullptr) order_.pop_front();
+bool OffloadQueue::batch_ready(uint64_t max_bytes, int64_t max_delay_ms) {
+  while (!order_.empty() && find_task(order_.front()) == nullptr) order_.pop_front();
   if (order_.empty()) return false;
-  if (hurried_ || stopped_ || waiting_bytes_ >= most_bytes) return true;
-  const int64_t waited_ns = clock_.monotonic_ns() - item_at(order_.front())->since_ns;
-  return waited_ns >= patience_ms * 1'000'000;
+  if (flush_requested_ || stopped_ || waiting_bytes_ >= max_bytes) return true;
+  const int64_t waited_ns = clock_.monotonic_ns() - find_task(order_.front())->queued_at_ns;
+  return waited_ns >= max_delay_ms * 1'000'000;
 }
 
-std::vector<DiskRecord> OffloadQueue::take(uint64_t most_bytes, int64_t patience_ms, Deadline until) {
+std::vector<DiskRecord> OffloadQueue::take(uint64_t max_bytes, int64_t max_delay_ms, Deadline until) {
   std::vector<DiskRecord> batch;
   const MutexLock lock(mutex_);
-  wanted_bytes_ = most_bytes;
-  while (!due(most_bytes, patience_ms)) {
+  batch_bytes_ = max_bytes;
+  while (!batch_ready(max_bytes, max_delay_ms)) {
     if (stopped_ || until.expired()) return batch;
-    const Deadline next = order_.empty() ? until : Deadline::earlier(until, Deadline::in_ms(patience_ms));
+    const Deadline next = order_.empty() ? until : Deadline::earlier(until, Deadline::in_ms(max_delay_ms));
     changed_.wait_until(mutex_, next);
   }
   uint64_t bytes = 0;
   while (!order_.empty()) {
-    Item* item = item_at(order_.front());
+    Item* item = find_task(order_.front());
     if (item == nullptr) {
       order_.pop_front();
       continue;
     }
     const uint64_t more = item->record.disk_bytes();
-    if (!batch.empty() && bytes + more > most_bytes) break;
+    if (!batch.empty() && bytes + more > max_bytes) break;
     bytes += more;
     waiting_bytes_ -= more;
     item->taken = true;
@@ -128,11 +128,11 @@ size_t OffloadQueue::end(const std::vector<DiskRecord>& batch) {
   for (const DiskRecord& record : batch) {
     const auto found = items_.find(record.hash);
     if (found == items_.end() || found->second.record.generation != record.generation) continue;
-    forget(found);
+    erase_item(found);
     ++ended;
   }
   if (items_.empty()) {
-    hurried_ = false;
+    flush_requested_ = false;
     changed_.notify_all();
   }
   return ended;
@@ -143,19 +143,19 @@ size_t OffloadQueue::expire(int64_t older_than_ms) {
   const int64_t before_ns = clock_.monotonic_ns() - older_than_ms * 1'000'000;
   size_t expired = 0;
   for (; !by_age_.empty(); by_age_.pop_front()) {
-    const Item* oldest = item_at(by_age_.front());
+    const Item* oldest = find_task(by_age_.front());
     if (oldest == nullptr) continue;
-    if (oldest->since_ns >= before_ns) break;
-    forget(items_.find(by_age_.front().first));
+    if (oldest->queued_at_ns >= before_ns) break;
+    erase_item(items_.find(by_age_.front().first));
     ++expired;
   }
   return expired;
 }
 
-void OffloadQueue::put_back(const std::vector<DiskRecord>& batch) {
+void OffloadQueue::requeue(const std::vector<DiskRecord>& batch) {
   const MutexLock lock(mutex_);
   for (auto record = batch.rbegin(); record != batch.rend(); ++record) {
-    Item* item = item_at({record->hash, record->generation});
+    Item* item = find_task({record->hash, record->generation});
     if (item == nullptr) continue;
     item->taken = false;
     waiting_bytes_ += record->disk_bytes();
@@ -163,9 +163,9 @@ void OffloadQueue::put_back(const std::vector<DiskRecord>& batch) {
   }
 }
 
-void OffloadQueue::hurry() {
+void OffloadQueue::request_flush() {
   const MutexLock lock(mutex_);
-  hurried_ = !items_.empty();
+  flush_requested_ = !items_.empty();
   changed_.notify_all();
 }
 

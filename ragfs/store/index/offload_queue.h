@@ -1,13 +1,16 @@
-// OffloadQueue: what waits to be written to one disk directory, and what is being written: the open tasks of its lane.
+// OffloadQueue: the objects that are waiting for, or being written to, one disk. Each is called a task.
 //
-// A task is known by hash and generation, and belongs to the disk whose queue it is in. It ends in exactly one of:
-// complete (its copy is readable), nack (the write was given up), remove (its key was changed: nobody waits for a
-// task), expire (its deadline passed: a disk that hangs holds no memory for ever) or release (all of them at once).
-// Whatever comes later for a task that ended changes nothing. An object is here from the moment the memory tier evicted
-// it until its bucket is readable, so it can be read from here all the time; it pins nothing in memory. One object a
-// hash; bounded by bytes and count: a full queue sheds. Removing an object whose bucket is being written keeps it from
-// becoming readable (alive()). Not for: deciding what is worth writing. Thread-safety: all methods may be called from
-// any thread; nothing blocks but take() and wait_empty().
+// An object stays here, and is readable, from its eviction from memory until its bucket is in the index. The queue owns
+// a copy of the value. It holds one task per hash and is limited in bytes and in records.
+//
+// A task is identified by hash and generation. It ends exactly once, and later calls for it have no effect:
+//   complete()  it was written
+//   nack()      the write failed
+//   remove()    its key was put or erased
+//   expire()    it timed out, so a hung disk cannot hold memory indefinitely
+//   release()   the disk was fenced or closed
+//
+// Thread-safety: all methods may be called from any thread. Only take() and wait_empty() block.
 #pragma once
 
 #include <cstdint>
@@ -19,53 +22,53 @@
 #include <unordered_map>
 #include <vector>
 
+#include "ragfs/base/sync.h"
 #include "ragfs/clock.h"
 #include "ragfs/context.h"
-#include "ragfs/base/sync.h"
-#include "ragfs/store/index/change_marks.h"
-#include "ragfs/store/index/disk_copies.h"
+#include "ragfs/store/index/change_tracker.h"
+#include "ragfs/store/index/disk_index.h"
 #include "ragfs/store/index/disk_record.h"
 
 namespace ragfs {
 
 class OffloadQueue {
  public:
-  // `clock`, for the age of tasks, must outlive it.
-  OffloadQueue(uint64_t most_bytes, size_t most_records, const Clock& clock = Clock::system())
-      : most_bytes_(most_bytes), most_records_(most_records), clock_(clock) {}
+  // `clock` measures the age of tasks and must outlive the queue.
+  OffloadQueue(uint64_t max_bytes, size_t max_records, const Clock& clock = Clock::system())
+      : max_bytes_(max_bytes), max_records_(max_records), clock_(clock) {}
 
-  // Cheap, before a value is copied; offer() decides.
-  bool has_room(uint64_t bytes) const;
+  // A cheap check before copying a value. offer() may still return `full`.
+  bool has_space(uint64_t bytes) const;
 
-  enum class Offer : uint8_t { queued, full, changed, there };
-  // Takes the record and gives it its generation, unless its key was changed since the ticket, or is here already.
-  Offer offer(DiskRecord record, DiskCopies& copies, const ChangeMarks& marks, uint64_t ticket);
-  // The object that waits or is being written.
+  enum class Offer : uint8_t { queued, full, changed, already_present };
+  // Queues the record and assigns its generation, unless its key has changed since `ticket` or is already present.
+  Offer offer(DiskRecord record, DiskIndex& index, const ChangeTracker& changes, uint64_t ticket);
+  // Returns the record if it is waiting or being written.
   std::optional<DiskRecord> find(std::string_view key, uint64_t hash) const;
   void remove(uint64_t hash);
-  // Every object whose key begins with one of these; how many.
+  // Removes the waiting records whose keys start with one of `prefixes`. Returns their number.
   size_t remove_prefixes(std::span<const std::string> prefixes);
-  // True while the record, which was taken, has not been removed.
-  bool alive(const DiskRecord& record) const;
+  // True if the record's task has not ended.
+  bool is_live(const DiskRecord& record) const;
 
-  // What to write next, oldest first, up to `most_bytes` of records: when that much waits, when the oldest has waited
-  // for `patience_ms`, or at once after hurry(). Empty after stop(), or when `until` came first.
-  std::vector<DiskRecord> take(uint64_t most_bytes, int64_t patience_ms, Deadline until);
-  // They were written.
+  // Returns the oldest records, up to `max_bytes`. Waits until that many bytes are queued, the oldest record has waited
+  // `max_delay_ms`, or request_flush() or stop() is called. Returns an empty batch if `until` passes first.
+  std::vector<DiskRecord> take(uint64_t max_bytes, int64_t max_delay_ms, Deadline until);
+  // Ends the tasks of a batch that was written.
   void complete(const std::vector<DiskRecord>& batch) { end(batch); }
-  // They will not be; how many had not ended otherwise.
+  // Ends the tasks of a batch whose write failed. Returns how many had not already ended.
   size_t nack(const std::vector<DiskRecord>& batch) { return end(batch); }
-  // Ends every task that is older than this, taken or not; how many. Looks at no other ones.
+  // Ends all tasks older than `older_than_ms`, including taken ones. Returns their number.
   size_t expire(int64_t older_than_ms);
-  // They are to be written later: back to the head of the queue.
-  void put_back(const std::vector<DiskRecord>& batch);
-  void hurry();
-  // Ends every task, and takes no more; how many. An offer that looked at the disk before its fence and comes after
-  // this is refused here.
+  // Returns a taken batch to the front of the queue.
+  void requeue(const std::vector<DiskRecord>& batch);
+  // Makes take() return the queued records without waiting for a full batch.
+  void request_flush();
+  // Ends all tasks and returns their number. Later offers are rejected, including one that raced with a fence.
   size_t release();
-  // Waits until nothing waits or is written; false when the deadline came first.
+  // Waits until all tasks have ended. Returns false on timeout.
   bool wait_empty(Deadline deadline);
-  // take() answers at once from now on.
+  // Rejects further offers, and makes take() return without waiting.
   void stop();
 
   size_t records() const;
@@ -75,28 +78,28 @@ class OffloadQueue {
   size_t end(const std::vector<DiskRecord>& batch);
   struct Item {
     DiskRecord record;
-    int64_t since_ns = 0;
+    int64_t queued_at_ns = 0;
     bool taken = false;
   };
-  using Place = std::pair<uint64_t, uint64_t>;  // hash and generation
-  bool due(uint64_t most_bytes, int64_t patience_ms) RAGFS_REQUIRES(mutex_);
-  void forget(std::unordered_map<uint64_t, Item>::iterator item) RAGFS_REQUIRES(mutex_);
-  // Its item, unless the task has ended.
-  Item* item_at(const Place& place) RAGFS_REQUIRES(mutex_);
+  using TaskId = std::pair<uint64_t, uint64_t>;  // hash and generation
+  bool batch_ready(uint64_t max_bytes, int64_t max_delay_ms) RAGFS_REQUIRES(mutex_);
+  void erase_item(std::unordered_map<uint64_t, Item>::iterator item) RAGFS_REQUIRES(mutex_);
+  // Returns nullptr if the task has ended.
+  Item* find_task(const TaskId& id) RAGFS_REQUIRES(mutex_);
 
-  const uint64_t most_bytes_;
-  const size_t most_records_;
+  const uint64_t max_bytes_;
+  const size_t max_records_;
   const Clock& clock_;
   mutable Mutex mutex_;
   CondVar changed_;
   std::unordered_map<uint64_t, Item> items_ RAGFS_GUARDED_BY(mutex_);
-  // The same tasks by hash and generation, and some that have ended.
-  std::deque<Place> order_ RAGFS_GUARDED_BY(mutex_);     // what waits, next first
-  std::deque<Place> by_age_ RAGFS_GUARDED_BY(mutex_);    // all, oldest first
+  // These two may also contain the IDs of ended tasks.
+  std::deque<TaskId> order_ RAGFS_GUARDED_BY(mutex_);    // waiting tasks, in write order
+  std::deque<TaskId> by_age_ RAGFS_GUARDED_BY(mutex_);   // all tasks, oldest first
   uint64_t bytes_ RAGFS_GUARDED_BY(mutex_) = 0;          // of all items
-  uint64_t waiting_bytes_ RAGFS_GUARDED_BY(mutex_) = 0;  // of those not taken
-  uint64_t wanted_bytes_ RAGFS_GUARDED_BY(mutex_) = 0;   // what take() waits for
-  bool hurried_ RAGFS_GUARDED_BY(mutex_) = false;
+  uint64_t waiting_bytes_ RAGFS_GUARDED_BY(mutex_) = 0;  // of the items not yet taken
+  uint64_t batch_bytes_ RAGFS_GUARDED_BY(mutex_) = 0;    // the batch size that take() waits for
+  bool flush_requested_ RAGFS_GUARDED_BY(mutex_) = false;
   bool stopped_ RAGFS_GUARDED_BY(mutex_) = false;
   bool released_ RAGFS_GUARDED_BY(mutex_) = false;
 };

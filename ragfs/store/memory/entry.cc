@@ -14,7 +14,7 @@ Entry* Entry::begin(void* cell, SlabHeap* heap, std::string_view key, uint64_t h
   entry->set_frequency(0);
   entry->set_state(0);
   std::memcpy(entry->value() + value_bytes, key.data(), key.size());
-  // Last: from here on a reader with an old pointer can hold the cell, so nothing may be left unset.
+  // This must come last: afterwards, a reader with a stale pointer can pin the cell.
   entry->reinitialize(release);
   return entry;
 }

@@ -1,15 +1,14 @@
-// Entry: one object of the memory tier: this header, the value, the key, in one cell of the SlabHeap.
+// Entry: one object in the memory tier. A SlabHeap cell holds this header, then the value, then the key.
 //
-// An entry is a BytesOwner, so a hit hands out a Bytes that pins it, without a copy. Its references are: one while it
-// is in the index, one for each Bytes, one for each operation that is at work with it. The last one gives the cell
-// back.
+// An entry is a BytesOwner, so a hit returns a Bytes that pins it without a copy. The index, each Bytes and each
+// operation in progress hold one reference. Dropping the last reference frees the cell.
 //
-// Cells are never unmapped and never change their size class, so the reference count of an entry stays at its place
-// for ever: a reader may try_add_ref() through an old pointer, and learns from the index whether it got what it wanted
-// (see entry_table.h). For the same reason no constructor ever runs: a cell starts as zeros, which is a free entry.
+// Cells are never unmapped and never change size class, so the reference count stays at a fixed address. A lock-free
+// reader may therefore call try_add_ref() on a stale pointer and validate it afterwards (see entry_table.h). For the
+// same reason no constructor runs: a zeroed cell is a valid free entry.
 //
-// Thread-safety: what is set before publication is constant until the last reference is dropped; links belong to the
-// shard's lock; frequency and state are atomic.
+// Thread-safety: key, value and expiry are immutable after publication. The shard's lock protects the links. Frequency
+// and state are atomic.
 #pragma once
 
 #include <atomic>
@@ -24,11 +23,11 @@ namespace ragfs {
 class SlabHeap;
 class Entry;
 
-// Apart, and first: what a lookup does not touch. The rest of the header then adjoins the value, and the key, which a
-// lookup by hash does not touch either, lies behind it: a hit takes fewer cache lines from the others.
+// The fields that lookups do not read. They come first so that the rest of the header is adjacent to the value, which
+// reduces the number of cache lines that a hit touches.
 struct EntryLinks {
-  Entry* prev;  // towards the head (newer) of its queue; a free cell: unused
-  Entry* next;  // towards the tail (older); a free cell: the next free one of its slab
+  Entry* prev;  // the next newer entry in the queue; unused in a free cell
+  Entry* next;  // the next older entry in the queue; in a free cell, the slab's next free cell
   SlabHeap* heap;
 };
 
@@ -36,20 +35,20 @@ class Entry final : public EntryLinks, public BytesOwner {
  public:
   static constexpr size_t kMaxKeyBytes = 255;
   static constexpr uint8_t kMaxFrequency = 3;
-  // Bits of the state.
-  static constexpr uint8_t kIndexed = 1;    // in the index
-  static constexpr uint8_t kInMain = 2;     // in the main queue, else in the small one
-  static constexpr uint8_t kPreferred = 4;  // stays longer
-  static constexpr uint8_t kDetached = 8;   // left the index while readers held it
-  static constexpr uint8_t kAhead = 16;     // on probation: stored before anyone asked for it, and not asked for yet
+  // State bits.
+  static constexpr uint8_t kIndexed = 1;     // in the index
+  static constexpr uint8_t kInMain = 2;      // in the main queue instead of the small one
+  static constexpr uint8_t kPreferred = 4;   // evicted later than other entries
+  static constexpr uint8_t kDetached = 8;    // removed from the index while readers held it
+  static constexpr uint8_t kProbation = 16;  // prefetched and not yet requested; see s3_fifo.h
 
   Entry() = delete;
 
   static constexpr size_t bytes_for(size_t key_bytes, size_t value_bytes);
   size_t bytes() const noexcept;
 
-  // Fills a free cell: key and room for the value; one reference, the caller's.
-  // `expires_ms` is in the tier's own time; 0 = never; at most 2^40 - 1.
+  // Initializes a free cell except for the value bytes, and returns it with one reference for the caller. `expires_ms`
+  // is relative to the tier's start and below 2^40; 0 = never.
   static Entry* begin(void* cell, SlabHeap* heap, std::string_view key, uint64_t hash, size_t value_bytes,
                       uint64_t expires_ms, Release release) noexcept;
 
@@ -63,21 +62,21 @@ class Entry final : public EntryLinks, public BytesOwner {
   bool has_key(std::string_view key_text) const noexcept { return key() == key_text; }
   bool is(std::string_view key_text, uint64_t hash) const noexcept { return hash_ == hash && has_key(key_text); }
 
-  // How often it was hit, up to kMaxFrequency. Concurrent hits may count as one.
+  // The hit count, saturating at kMaxFrequency. Concurrent hits may count as one.
   uint8_t frequency() const noexcept { return frequency_.load(std::memory_order_relaxed); }
   void set_frequency(uint8_t frequency) noexcept { frequency_.store(frequency, std::memory_order_relaxed); }
   void count_hit() noexcept {
     const uint8_t seen = frequency();
     if (seen < kMaxFrequency) set_frequency(seen + 1);
   }
-  // Acquire: with kIndexed everything of the entry is visible.
+  // An acquire load: if kIndexed is set, the whole entry is visible.
   uint8_t state() const noexcept { return state_.load(std::memory_order_acquire); }
   bool in_main() const noexcept { return (state_.load(std::memory_order_relaxed) & kInMain) != 0; }
-  bool is_ahead() const noexcept { return (state_.load(std::memory_order_relaxed) & kAhead) != 0; }
+  bool on_probation() const noexcept { return (state_.load(std::memory_order_relaxed) & kProbation) != 0; }
   void set_state(uint8_t state) noexcept { state_.store(state, std::memory_order_release); }
 
-  // The lines a hit needs, asked for together: the header, then what a cache object begins with (its envelope's fields,
-  // its path, the first bytes of its payload). No more than that: each takes the place of another.
+  // Prefetches the cache lines that a hit reads: the header and the start of the value (envelope, path and first
+  // payload bytes). Prefetching more would displace useful lines.
   static void prefetch(const Entry* entry) noexcept {
     const char* const at = reinterpret_cast<const char*>(entry);
     __builtin_prefetch(at + 40, 1);
@@ -94,7 +93,7 @@ class Entry final : public EntryLinks, public BytesOwner {
   std::atomic<uint8_t> state_;
 };
 
-static_assert(sizeof(Entry) == 64, "the index memory of every object counts");
+static_assert(sizeof(Entry) == 64, "this is the header overhead per object");
 
 constexpr size_t Entry::bytes_for(size_t key_bytes, size_t value_bytes) {
   return sizeof(Entry) + key_bytes + value_bytes;

@@ -8,7 +8,7 @@ namespace ragfs {
 
 namespace {
 
-// The table is filled in steps that grow with it, so that a small one is small; a big one has huge pages.
+// Memory is committed in steps proportional to the table's size. Tables of at least this size use huge pages.
 constexpr size_t kMinHugePageTableBytes = 4 * kHugePageBytes;
 
 // Grows `committed` so that at least `needed` bytes of the range are usable.
@@ -39,10 +39,10 @@ Result<EntryTable> EntryTable::create(size_t max_entries) {
   }
   table.buckets_ = reinterpret_cast<Bucket*>(table.range_.base());
   table.overflow_ = reinterpret_cast<Bucket*>(table.overflow_range_.base());
-  // A lookup without a lock may follow the link of a bucket that is being reused: the first pages are always there.
+  // A lock-free lookup may follow the link of a bucket that is being reused, so the first pages are always committed.
   if (!commit_to(table.range_, table.committed_, sizeof(Bucket)) ||
       !commit_to(table.overflow_range_, table.overflow_committed_, sizeof(Bucket))) {
-    return fail(ErrorCode::full, "no memory for the index of a shard");
+    return fail(ErrorCode::full, "out of memory for a shard's index");
   }
   return table;
 }
@@ -61,7 +61,7 @@ EntryTable::EntryTable(EntryTable&& other) noexcept
       range_(std::move(other.range_)),
       overflow_range_(std::move(other.overflow_range_)) {}
 
-// --- finding ---
+// --- lookup ---
 
 Entry* EntryTable::find(std::string_view key, uint64_t hash) const noexcept {
   for (const Bucket* bucket = &bucket_for(hash); bucket != nullptr; bucket = next_of(*bucket)) {
@@ -105,7 +105,7 @@ void EntryTable::collect(size_t bucket_index, std::vector<Entry*>& out) const {
   }
 }
 
-// --- changing ---
+// --- insertion and removal ---
 
 uint32_t EntryTable::take_overflow_bucket() {
   if (!free_overflow_.empty()) {
@@ -135,7 +135,7 @@ bool EntryTable::insert_into(Bucket& first, uint64_t word) {
     if (next == nullptr) break;
     bucket = next;
   }
-  // Full: the last entry and the new one move to another bucket, and the last slot becomes the link to it.
+  // The chain is full. Move the last entry and the new one to an overflow bucket, and link to it from the last slot.
   const uint32_t index = take_overflow_bucket();
   if (index == UINT32_MAX) return false;
   auto& last = bucket->slots[kSlots - 1];
@@ -170,7 +170,7 @@ void EntryTable::shorten(Bucket& first) noexcept {
   auto& last = first.slots[kSlots - 1];
   const uint64_t link = last.load(std::memory_order_relaxed);
   if (!is_link(link)) return;
-  // Only a chain's first link is looked at; longer chains are rare and shorten as their turn comes.
+  // Only the first overflow bucket is checked. Longer chains are rare and shrink on later removals.
   Bucket& next = link_of(link);
   for (const auto& slot : next.slots) {
     if (const uint64_t word = slot.load(std::memory_order_relaxed); word != 0 && !is_link(word)) return;
@@ -180,7 +180,7 @@ void EntryTable::shorten(Bucket& first) noexcept {
   free_overflow_.push_back(static_cast<uint32_t>(link >> 1));
 }
 
-// --- growing ---
+// --- growth ---
 
 void EntryTable::grow() {
   const size_t n = bucket_count();
@@ -202,7 +202,7 @@ void EntryTable::clear_chain(Bucket& first) noexcept {
   }
 }
 
-// What moves is put into the new bucket, then that one is made known, then it leaves the old one.
+// Copies the moving entries to the new bucket, publishes that bucket, and only then removes them from the old one.
 void EntryTable::split(size_t from, size_t to, uint64_t bit) {
   for (int phase = 0; phase < 2; ++phase) {
     for (Bucket* bucket = &buckets_[from]; bucket != nullptr;) {
@@ -215,7 +215,7 @@ void EntryTable::split(size_t from, size_t to, uint64_t bit) {
           if (phase == 1) {
             slot.store(0, std::memory_order_release);
           } else if (!insert_into(buckets_[to], word)) {
-            return clear_chain(buckets_[to]);  // no memory for its chain: stay as it was
+            return clear_chain(buckets_[to]);  // out of overflow buckets: undo the split
           }
         }
       }

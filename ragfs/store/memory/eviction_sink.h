@@ -1,7 +1,6 @@
-// EvictionSink: where a memory tier offers what it evicts.
+// EvictionSink: receives the objects that a memory tier evicts. Erased, replaced and expired objects are not passed on.
 //
-// For: a second tier behind it. Not for: what is erased, replaced or expired; that is gone. Thread-safety:
-// implementations are called by any thread that puts, under no lock, and must not block.
+// Thread-safety: called from any thread that puts, with no lock held. Implementations must not block.
 #pragma once
 
 #include <cstdint>
@@ -9,20 +8,20 @@
 
 namespace ragfs {
 
-// Borrowed for the call.
+// The views are valid only during the call.
 struct EvictedObject {
   std::string_view key;
   uint64_t hash = 0;
   std::string_view value;
-  int64_t expires_at_ns = 0;  // on the tier's clock; 0 = never
+  int64_t expires_at_ns = 0;  // monotonic time on the tier's clock; 0 = never
   bool preferred = false;
-  bool touched = false;  // was hit since it came in, or had come back after an eviction
+  bool touched = false;  // was hit while in memory, or was inserted again soon after an eviction
 };
 
 class EvictionSink {
  public:
   virtual ~EvictionSink() = default;
-  // Asked before victims are taken out; the answer comes back with each of them.
+  // Called before victims are selected. The result is passed to evicted() as `ticket`.
   virtual uint64_t before_eviction() noexcept = 0;
   virtual void evicted(const EvictedObject& object, uint64_t ticket) = 0;
 };

@@ -5,7 +5,7 @@
 namespace ragfs {
 
 namespace {
-constexpr size_t kMaxSlots = size_t{1} << 31;  // as many as a fingerprint tells apart
+constexpr size_t kMaxSlots = size_t{1} << 31;  // the number of distinct fingerprints
 }  // namespace
 
 void GhostTable::grow() {
@@ -13,7 +13,7 @@ void GhostTable::grow() {
     slots_.resize(kWays);
     return;
   }
-  // The set's number is the low bits of the fingerprint: each set is dealt out to two, in order.
+  // The set index comes from the fingerprint's low bits, so each set splits into two. The order is preserved.
   std::vector<uint32_t> old(slots_.size() * 2);
   old.swap(slots_);
   for (size_t set = 0; set < old.size(); set += kWays) {

@@ -1,8 +1,9 @@
-// GhostTable: remembers, in 4 bytes each, which objects were evicted lately.
+// GhostTable: S3-FIFO's ghost queue. Stores a 4-byte fingerprint of each recently evicted object.
 //
-// For: S3-FIFO: what comes back soon after it was evicted from the small queue goes into the main one. Not for: exact
-// answers; a false "yes" (about 1 in 10^8) only puts an object into the other queue. Sets of 16, oldest out first.
-// Thread-safety: none; belongs to a shard's lock.
+// The table is 16-way set associative, with FIFO replacement in each set. A false positive (about 1 in 10^8) only
+// places an object in the main queue instead of the small one.
+//
+// Thread-safety: none; protected by the shard's lock.
 #pragma once
 
 #include <cstddef>
@@ -13,9 +14,9 @@ namespace ragfs {
 
 class GhostTable {
  public:
-  // Keeps about the last `capacity` evictions; grows to it when needed, never shrinks.
+  // Remembers about the last `capacity` hashes. The table grows as needed and never shrinks.
   void add(uint64_t hash, size_t capacity);
-  // True if it was there; it is forgotten then.
+  // Removes the hash and returns true if it was present.
   bool take(uint64_t hash) noexcept;
   size_t memory_bytes() const noexcept { return slots_.capacity() * sizeof(uint32_t); }
 

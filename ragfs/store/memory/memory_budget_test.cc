@@ -1,4 +1,4 @@
-// What the memory tier takes from the system, whatever is put, held and erased.
+// MemoryTier: resident memory stays within the capacity for any pattern of puts, pins and erases.
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
@@ -13,12 +13,12 @@ namespace ragfs {
 namespace {
 
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
-constexpr bool kResidentMemoryTellsTheTruth = false;
+constexpr bool kRssIsAccurate = false;
 #else
-constexpr bool kResidentMemoryTellsTheTruth = true;
+constexpr bool kRssIsAccurate = true;
 #endif
 
-// Resident memory of this process without what is shared with files.
+// The resident memory of this process, excluding file-backed pages.
 size_t resident_bytes() {
   std::ifstream statm("/proc/self/statm");
   size_t size = 0;
@@ -28,16 +28,16 @@ size_t resident_bytes() {
   return (resident - shared) * 4096;
 }
 
-TEST(MemoryTier, ResidentMemoryStaysInTheBudgetWhateverTheSizesAndTheHandles) {
-  constexpr size_t kCapacity = kResidentMemoryTellsTheTruth ? 64 << 20 : 16 << 20;
+TEST(MemoryTier, ResidentMemoryStaysInBudgetWithChangingSizesAndPins) {
+  constexpr size_t kCapacity = kRssIsAccurate ? 64 << 20 : 16 << 20;
   const size_t before = resident_bytes();
   auto tier = make_tier({.capacity_bytes = kCapacity});
   std::mt19937_64 random(1);
   std::vector<Bytes> held(300);
   size_t worst = 0;
-  // Each phase another size, so that slabs of one class must be won for another; readers hold some of all.
+  // Each phase uses another size, so memory must move between size classes. Readers pin some objects of every size.
   for (const size_t bytes : {100UL, 3000UL, 400UL, 200'000UL, 1200UL, 60'000UL, 64UL}) {
-    const size_t puts = (kResidentMemoryTellsTheTruth ? 3 : 2) * kCapacity / (bytes + 150);
+    const size_t puts = (kRssIsAccurate ? 3 : 2) * kCapacity / (bytes + 150);
     for (size_t i = 0; i < puts; ++i) {
       const std::string key = fmt::format("{}-{}", bytes, i);
       ASSERT_TRUE(put(*tier, key, std::string(bytes / 2 + random() % bytes, 'v')));
@@ -46,11 +46,11 @@ TEST(MemoryTier, ResidentMemoryStaysInTheBudgetWhateverTheSizesAndTheHandles) {
     }
     worst = std::max(worst, resident_bytes());
     const MemoryTierStats stats = tier->stats();
-    // In the small tier of a sanitizer run, slabs that held objects keep alive weigh more: the promise is 10 %.
-    EXPECT_LE(stats.resident_bytes, kResidentMemoryTellsTheTruth ? kCapacity : kCapacity + kCapacity / 10) << bytes;
+    // Sanitizer runs use a small tier, in which pinned slabs matter more. The guarantee is capacity plus 10 %.
+    EXPECT_LE(stats.resident_bytes, kRssIsAccurate ? kCapacity : kCapacity + kCapacity / 10) << bytes;
     EXPECT_GE(stats.resident_bytes, kCapacity * 8 / 10) << bytes;
   }
-  if (kResidentMemoryTellsTheTruth) {
+  if (kRssIsAccurate) {
     EXPECT_LE(worst - before, kCapacity + kCapacity / 10);
   }
   tier->clear();
@@ -61,9 +61,9 @@ TEST(MemoryTier, ResidentMemoryStaysInTheBudgetWhateverTheSizesAndTheHandles) {
   EXPECT_LE(tier->stats().resident_bytes, tier->stats().index_bytes);
 }
 
-// An agent tree's sizes, all at once and for long: most files are small, a few are not.
+// A long run with the size distribution of an agent's file tree: mostly small files and a few large ones.
 TEST(MemoryTier, MillionsOfPutsOfMixedSizesStayInTheBudget) {
-  if (!kResidentMemoryTellsTheTruth) return;  // the test above covers the tier's own accounts there
+  if (!kRssIsAccurate) return;  // under sanitizers, the previous test checks the tier's own accounting
   constexpr size_t kCapacity = 256 << 20;
   const size_t puts = std::getenv("RAGFS_TEST_FULL") != nullptr ? 10'000'000 : 1'000'000;
   const std::string text(256 << 10, 'v');
@@ -85,12 +85,12 @@ TEST(MemoryTier, MillionsOfPutsOfMixedSizesStayInTheBudget) {
   EXPECT_LE(worst - before, kCapacity + kCapacity / 10);
 }
 
-TEST(MemoryTier, MemoryOfErasedObjectsGoesBackToTheSystem) {
+TEST(MemoryTier, MemoryOfErasedObjectsIsReturnedToTheSystem) {
   auto tier = make_tier({.capacity_bytes = 64 << 20});
   for (int i = 0; i < 40'000; ++i) ASSERT_TRUE(put(*tier, fmt::format("k{}", i), std::string(1000, 'v')));
   const size_t full = resident_bytes();
   for (int i = 0; i < 40'000; ++i) tier->erase(fmt::format("k{}", i), hash64(fmt::format("k{}", i)));
-  if (kResidentMemoryTellsTheTruth) {
+  if (kRssIsAccurate) {
     EXPECT_LE(resident_bytes() + (30 << 20), full);
   }
   EXPECT_LE(tier->stats().resident_bytes, size_t{8} << 20);

@@ -3,8 +3,8 @@
 namespace ragfs {
 
 namespace {
-constexpr size_t kMaxCollected = 64;  // pinned at once
-constexpr size_t kMaxBuckets = 64;    // looked at under one lock
+constexpr size_t kMaxCollected = 64;  // entries pinned per collect() call
+constexpr size_t kMaxBuckets = 64;    // buckets scanned per collect() call
 }  // namespace
 
 Entry* MemoryShard::find_locked(std::string_view key, uint64_t hash) {
@@ -74,16 +74,16 @@ bool MemoryShard::relocate(Entry* from, Entry* to) {
   return true;
 }
 
-size_t MemoryShard::evict(uint64_t now_ms, uint64_t want_bytes, bool at_any_rate, const EvictionScope& scope,
+size_t MemoryShard::evict(uint64_t now_ms, uint64_t want_bytes, bool force, const EvictionScope& scope,
                           std::span<Entry*> out) {
   const SpinLockGuard guard(lock_);
   size_t count = 0;
   for (uint64_t bytes = 0; count < out.size() && bytes < want_bytes; bytes += out[count++]->bytes()) {
-    Entry* victim = fifo_.evict(now_ms, at_any_rate, scope);
+    Entry* victim = fifo_.evict(now_ms, force, scope);
     if (victim == nullptr) break;
     table_.remove(victim);
-    // For whom it is offered to. What nobody asked for is worth no place there.
-    const uint8_t kept = victim->is_ahead() ? 0 : Entry::kInMain | Entry::kPreferred;
+    // Keep the bits that the eviction sink uses for admission, except for prefetched entries that were never requested.
+    const uint8_t kept = victim->on_probation() ? 0 : Entry::kInMain | Entry::kPreferred;
     victim->set_state(victim->state() & kept);
     out[count] = victim;
   }
@@ -93,7 +93,7 @@ size_t MemoryShard::evict(uint64_t now_ms, uint64_t want_bytes, bool at_any_rate
 bool MemoryShard::collect(size_t& bucket, std::vector<Entry*>& out) {
   const SpinLockGuard guard(lock_);
   const size_t buckets = table_.bucket_count();
-  for (size_t looked_at = 0; bucket < buckets && looked_at < kMaxBuckets && out.size() < kMaxCollected; ++looked_at) {
+  for (size_t scanned = 0; bucket < buckets && scanned < kMaxBuckets && out.size() < kMaxCollected; ++scanned) {
     table_.collect(bucket++, out);
   }
   for (Entry* entry : out) entry->add_ref();

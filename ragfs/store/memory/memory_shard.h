@@ -1,8 +1,8 @@
-// MemoryShard: one part of a memory tier: the index, the eviction order and the lock of the objects whose hash falls
-// into it.
+// MemoryShard: the index, eviction queues and lock for one hash partition of a MemoryTier.
 //
-// For: MemoryTier. It knows entries, not memory: cells come from outside, and every Entry* it returns carries a
-// reference that the caller drops, outside the lock. Not for: values, budgets, statistics.
+// It does not allocate or free entries. Every returned Entry* carries a reference, which the caller drops outside the
+// lock.
+//
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -23,47 +23,47 @@ class alignas(64) MemoryShard {
  public:
   explicit MemoryShard(EntryTable table) : table_(std::move(table)), reported_bytes_(table_.memory_bytes()) {}
 
-  // What link() did. `replaced` is the former entry of the key, or nullptr.
+  // The result of link(). `replaced` is the key's previous entry, or nullptr.
   struct Linked {
-    bool done = false;  // false: no memory for the index
+    bool done = false;  // false if the index is out of memory
     Entry* replaced = nullptr;
-    int64_t index_bytes = 0;  // by which index and ghosts grew since the last link
+    int64_t index_bytes = 0;  // growth of the index and ghost table since the last report
   };
 
-  // The entry, pinned, or nullptr.
+  // Returns nullptr if the key is absent.
   Entry* find(std::string_view key, uint64_t hash) RAGFS_EXCLUDES(lock_) {
     if (Entry* entry = table_.find_unlocked(key, hash)) return entry;
     return find_locked(key, hash);
   }
-  // The entry of this hash, pinned, or nullptr: not there, or not found without the lock.
+  // A lock-free lookup that ignores the key. nullptr does not prove absence.
   Entry* find_by_hash(uint64_t hash) const noexcept {
     return table_.find_unlocked(hash, [](const Entry&) { return true; });
   }
-  // No entry of this hash is there: decided under the lock, unlike may_hold().
+  // True only if no entry has this hash. Unlike may_hold(), it takes the lock and is never wrong about absence.
   bool is_absent(uint64_t hash) RAGFS_EXCLUDES(lock_) {
     const SpinLockGuard guard(lock_);
     return !table_.holds_tag(hash);
   }
   // See EntryTable::may_hold().
   bool may_hold(uint64_t hash) const noexcept { return table_.may_hold(hash); }
-  // Takes the caller's reference over when done.
+  // Inserts or replaces. On success, the index takes over the caller's reference.
   Linked link(Entry* entry) RAGFS_EXCLUDES(lock_);
-  // Takes the object out; nullptr when it is absent.
+  // Removes and returns the key's entry, or returns nullptr.
   Entry* unlink(std::string_view key, uint64_t hash) RAGFS_EXCLUDES(lock_);
-  // Takes this very entry out; false when it is not in the index any more.
+  // Removes this exact entry. Returns false if it is no longer in the index.
   bool unlink_exact(Entry* entry) RAGFS_EXCLUDES(lock_);
-  // Puts `to`, a copy of `from`, in its place; false when `from` is not in the index any more. Takes the caller's
-  // reference on `to` over; the index's on `from` passes to the caller.
+  // Replaces `from` with its copy `to`. On success, the index takes over the caller's reference on `to`, and the caller
+  // receives the index's reference on `from`. Returns false if `from` is no longer in the index.
   bool relocate(Entry* from, Entry* to) RAGFS_EXCLUDES(lock_);
-  // Takes victims out until they have `want_bytes` in all, at most out.size(); how many. See S3Fifo::evict().
-  size_t evict(uint64_t now_ms, uint64_t want_bytes, bool at_any_rate, const EvictionScope& scope,
-               std::span<Entry*> out) RAGFS_EXCLUDES(lock_);
-  // Pins the entries of some buckets from `bucket` on and moves it past them; false when there are no more buckets.
+  // Removes victims until they total `want_bytes` or fill `out`, and returns their number. See S3Fifo::evict().
+  size_t evict(uint64_t now_ms, uint64_t want_bytes, bool force, const EvictionScope& scope, std::span<Entry*> out)
+      RAGFS_EXCLUDES(lock_);
+  // Pins a batch of entries starting at `bucket`, and advances `bucket`. Returns false at the end of the table.
   bool collect(size_t& bucket, std::vector<Entry*>& out) RAGFS_EXCLUDES(lock_);
-  // Asks for the memory that a lookup of this hash will touch first.
+  // See EntryTable::prefetch().
   void prefetch(uint64_t hash) const noexcept { table_.prefetch(hash); }
 
-  // --- for several changes that are seen as one ---
+  // --- for callers that combine several steps under the lock ---
   SpinLock& lock() RAGFS_RETURN_CAPABILITY(lock_) { return lock_; }
   Linked link_locked(Entry* entry) RAGFS_REQUIRES(lock_);
   Entry* unlink_locked(std::string_view key, uint64_t hash) RAGFS_REQUIRES(lock_);
@@ -71,7 +71,7 @@ class alignas(64) MemoryShard {
  private:
   Entry* find_locked(std::string_view key, uint64_t hash) RAGFS_EXCLUDES(lock_);
 
-  EntryTable table_;  // changed under lock_, read without
+  EntryTable table_;  // modified under lock_, read without it
   SpinLock lock_;
   S3Fifo fifo_ RAGFS_GUARDED_BY(lock_);
   size_t reported_bytes_ RAGFS_GUARDED_BY(lock_);

@@ -1,7 +1,8 @@
-// MemoryTierStats and the counters behind it.
+// MemoryTierStats and MemoryTierCounters: the statistics of a memory tier.
 //
-// For: /metrics and tests. The counters are exact; threads do not share a cache line when they count a hit.
-// Thread-safety: add() and sum() from any threads.
+// The counters are exact. They are striped so that threads do not contend for a cache line on a hit.
+//
+// Thread-safety: add() and sum() may be called from any thread.
 #pragma once
 
 #include <cstdint>
@@ -12,21 +13,21 @@ namespace ragfs {
 
 struct MemoryTierStats {
   uint64_t hits = 0;
-  uint64_t misses = 0;   // with the expired ones
-  uint64_t expired = 0;  // of the misses: was there, its time was over
+  uint64_t misses = 0;   // includes `expired`
+  uint64_t expired = 0;  // misses that found an expired object
   uint64_t inserts = 0;  // puts of absent keys
-  uint64_t updates = 0;  // puts over a present one
-  uint64_t erases = 0;   // of objects that were there
+  uint64_t updates = 0;  // puts of existing keys
+  uint64_t erases = 0;   // erases of existing keys
   uint64_t evictions = 0;
-  uint64_t share_evictions = 0;  // of these: made for an owner above its share, of its own objects
+  uint64_t share_evictions = 0;  // evictions of an owner's own objects because it exceeded its share
   uint64_t rejected_too_large = 0;
-  uint64_t rejected_full = 0;  // nothing could be evicted: readers hold too much
-  uint64_t relocations = 0;    // entries moved so that a slab could be given back
+  uint64_t rejected_full = 0;  // puts that failed because readers had pinned too much memory
+  uint64_t relocations = 0;    // entries moved to free a slab
   uint64_t objects = 0;
   uint64_t capacity_bytes = 0;
-  uint64_t resident_bytes = 0;  // memory of all kinds, never above the capacity by more than a growing index
-  uint64_t index_bytes = 0;     // of these: tables and ghosts
-  uint64_t detached_bytes = 0;  // of these: in objects that were removed or replaced while readers held them
+  uint64_t resident_bytes = 0;  // all memory; exceeds the capacity only by index growth
+  uint64_t index_bytes = 0;     // the part of resident_bytes in hash tables and ghost tables
+  uint64_t detached_bytes = 0;  // the part in removed or replaced objects that readers still hold
 };
 
 class MemoryTierCounters {

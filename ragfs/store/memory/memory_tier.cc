@@ -13,21 +13,21 @@ namespace ragfs {
 namespace {
 
 constexpr uint64_t kMaxExpiryMs = (uint64_t{1} << 40) - 1;
-constexpr uint64_t kMinShardBytes = uint64_t{2} << 20;  // smaller shards would evict by chance, not by use
+constexpr uint64_t kMinShardBytes = uint64_t{2} << 20;  // in smaller shards, eviction would be nearly random
 constexpr uint64_t kMinShardObjects = 64;
 constexpr uint64_t kMinEntryBytes = 96;
-constexpr uint64_t kScatteredShare = 16;  // of the capacity: more than this in scattered free cells is worth moving
-constexpr size_t kMaxVictims = 8;        // taken out under one lock
-constexpr size_t kLooksAtAShard = 64;     // for victims among one owner's objects, 64 of anybody's a look
-constexpr size_t kMaxLooksAmongOwn = 512;
-constexpr size_t kPatientRounds = 8;  // through all shards, before the least used of a few entries must go
+constexpr uint64_t kFragmentedShare = 16;  // drain slabs when more than 1/16 of the capacity is fragmented
+constexpr size_t kMaxVictims = 8;          // per acquisition of a shard's lock
+constexpr size_t kScansPerShard = 64;      // for an eviction restricted to one owner
+constexpr size_t kMaxOwnerScans = 512;
+constexpr size_t kRoundsBeforeForce = 8;  // scans of a shard before the least used entry is evicted regardless
 
 uint32_t pick_shards(const MemoryTierConfig& config) {
   if (config.shards != 0) return config.shards;
   const uint64_t for_cpus = std::bit_ceil(std::max(4U * std::thread::hardware_concurrency(), 4U));
-  uint64_t most = std::max<uint64_t>(config.capacity_bytes / kMinShardBytes, 1);
-  if (config.max_objects != 0) most = std::min(most, std::max<uint64_t>(config.max_objects / kMinShardObjects, 1));
-  return static_cast<uint32_t>(std::min({for_cpus, std::bit_floor(most), uint64_t{MemoryTierConfig::kMaxShards}}));
+  uint64_t limit = std::max<uint64_t>(config.capacity_bytes / kMinShardBytes, 1);
+  if (config.max_objects != 0) limit = std::min(limit, std::max<uint64_t>(config.max_objects / kMinShardObjects, 1));
+  return static_cast<uint32_t>(std::min({for_cpus, std::bit_floor(limit), uint64_t{MemoryTierConfig::kMaxShards}}));
 }
 
 void copy_value(Entry* entry, const MemoryTier::Item& item) {
@@ -37,7 +37,7 @@ void copy_value(Entry* entry, const MemoryTier::Item& item) {
 
 }  // namespace
 
-// --- configuration, making and ending ---
+// --- configuration and construction ---
 
 Result<void> MemoryTierConfig::validate() const {
   if (capacity_bytes < kMinCapacityBytes || capacity_bytes > kMaxCapacityBytes) {
@@ -50,7 +50,7 @@ Result<void> MemoryTierConfig::validate() const {
   }
   if (shards > kMaxShards || (shards != 0 && !std::has_single_bit(shards))) {
     return fail(ErrorCode::config,
-                fmt::format("shards is {}; allowed: 0 (by itself) or a power of two up to {}", shards, kMaxShards));
+                fmt::format("shards is {}; allowed: 0 (automatic) or a power of two up to {}", shards, kMaxShards));
   }
   if (owner_share_percent < 1 || owner_share_percent > 100) {
     return fail(ErrorCode::config, fmt::format("owner_share_percent is {}; allowed: 1 to 100", owner_share_percent));
@@ -67,15 +67,15 @@ Result<std::unique_ptr<MemoryTier>> MemoryTier::create(const MemoryTierConfig& c
   auto tier = std::unique_ptr<MemoryTier>(new MemoryTier(config, std::move(*heap)));
   tier->max_object_bytes_ = max_object;
   const uint32_t shards = pick_shards(config);
-  size_t index_bytes = tier->shares_.counts() ? OwnerShare::memory_bytes() : 0;
+  size_t index_bytes = tier->shares_.enabled() ? OwnerShare::memory_bytes() : 0;
   for (uint32_t i = 0; i < shards; ++i) {
-    // Twice an even share: shards are never filled quite evenly.
+    // Twice the average, because the shards do not fill evenly.
     Result<EntryTable> table = EntryTable::create(2 * config.capacity_bytes / kMinEntryBytes / shards);
     if (!table) return std::unexpected(table.error());
     index_bytes += table->memory_bytes();
     tier->shards_.push_back(std::make_unique<MemoryShard>(std::move(*table)));
   }
-  tier->heap_->charge_outside(static_cast<int64_t>(index_bytes));
+  tier->heap_->charge_external(static_cast<int64_t>(index_bytes));
   tier->index_bytes_ = static_cast<int64_t>(index_bytes);
   return tier;
 }
@@ -89,7 +89,7 @@ MemoryTier::MemoryTier(const MemoryTierConfig& config, SlabHeap::Ref heap)
 
 MemoryTier::~MemoryTier() { clear(); }
 
-// --- time: milliseconds since the tier began, from 1, because an entry has 40 bits for it and 0 is never ---
+// --- time: milliseconds since the tier's start, plus 1. An entry stores 40 bits, and 0 means "never". ---
 
 uint64_t MemoryTier::now_ms() const noexcept {
   return static_cast<uint64_t>(config_.clock->monotonic_ns() - start_ns_) / 1'000'000 + 1;
@@ -115,7 +115,7 @@ std::optional<Bytes> MemoryTier::get(std::string_view key, uint64_t hash) {
     return std::nullopt;
   }
   if (is_expired(entry)) {
-    if (shard.unlink_exact(entry)) forget(entry);
+    if (shard.unlink_exact(entry)) release_unlinked(entry);
     entry->drop_ref();
     counters_.add(MemoryTierCounters::kExpired);
     counters_.add(MemoryTierCounters::kMisses);
@@ -157,9 +157,9 @@ std::optional<Bytes> MemoryTier::peek(std::string_view key, uint64_t hash) {
 bool MemoryTier::contains(std::string_view key, uint64_t hash) {
   Entry* entry = shard_for(hash).find(key, hash);
   if (entry == nullptr) return false;
-  const bool there = !is_expired(entry);
+  const bool present = !is_expired(entry);
   entry->drop_ref();
-  return there;
+  return present;
 }
 
 // --- writing ---
@@ -167,40 +167,41 @@ bool MemoryTier::contains(std::string_view key, uint64_t hash) {
 Result<void> MemoryTier::check(const Item& item) {
   if (item.key.empty() || item.key.size() > Entry::kMaxKeyBytes) {
     return fail(ErrorCode::invalid_argument,
-                fmt::format("a key of {} bytes; allowed: 1 to {}", item.key.size(), Entry::kMaxKeyBytes));
+                fmt::format("key length is {} bytes; allowed: 1 to {}", item.key.size(), Entry::kMaxKeyBytes));
   }
-  // Each part is compared alone first, so that the sum cannot wrap.
-  const uint64_t most = max_object_bytes_;
-  if (item.head.size() > most || item.tail.size() > most ||
-      item.key.size() + item.head.size() + item.tail.size() > most) {
+  // Check each part first so that the sum cannot overflow.
+  const uint64_t limit = max_object_bytes_;
+  if (item.head.size() > limit || item.tail.size() > limit ||
+      item.key.size() + item.head.size() + item.tail.size() > limit) {
     return reject(item, ErrorCode::too_large);
   }
   return {};
 }
 
 Result<void> MemoryTier::reject(const Item& item, ErrorCode code) {
-  // An older value must not survive a put that failed.
+  // An old value must not survive a failed put.
   erase(item.key, item.hash);
   if (code == ErrorCode::too_large) {
     counters_.add(MemoryTierCounters::kRejectedTooLarge);
-    return fail(code, fmt::format("{} + {} + {} bytes; at most {} are taken", item.key.size(), item.head.size(),
-                                  item.tail.size(), max_object_bytes_));
+    return fail(code, fmt::format("object of {} + {} + {} bytes exceeds the limit of {}", item.key.size(),
+                                  item.head.size(), item.tail.size(), max_object_bytes_));
   }
   counters_.add(MemoryTierCounters::kRejectedFull);
-  return fail(code, fmt::format("no room for {} bytes: readers hold {} of {}", item.head.size() + item.tail.size(),
-                                heap_->detached_bytes(), config_.capacity_bytes));
+  return fail(code, fmt::format("no memory for {} bytes: readers have pinned {} of {}",
+                                item.head.size() + item.tail.size(), heap_->detached_bytes(), config_.capacity_bytes));
 }
 
 void* MemoryTier::allocate(size_t bytes, std::string_view key) {
   void* cell = heap_->allocate(bytes);
-  // Enough to empty slabs of another class even if all that is evicted lies scattered; then readers must be in the way.
-  const uint64_t most_evicted = 4 * bytes + config_.capacity_bytes / 4;
-  for (uint64_t evicted = 0; cell == nullptr && evicted <= most_evicted;) {
-    const bool scattered = heap_->scattered_bytes() > config_.capacity_bytes / kScatteredShare;
-    if (!scattered || !drain_one_slab()) {
-      const size_t won = evict_some(bytes, key);
-      if (won == 0 && !drain_one_slab()) return heap_->allocate(bytes);
-      evicted += won;
+  // Enough to empty slabs of another class even if the victims are spread out. Beyond this, pinned entries are the
+  // cause.
+  const uint64_t max_evicted = 4 * bytes + config_.capacity_bytes / 4;
+  for (uint64_t evicted = 0; cell == nullptr && evicted <= max_evicted;) {
+    const bool fragmented = heap_->fragmented_bytes() > config_.capacity_bytes / kFragmentedShare;
+    if (!fragmented || !drain_one_slab()) {
+      const size_t freed = evict_some(bytes, key);
+      if (freed == 0 && !drain_one_slab()) return heap_->allocate(bytes);
+      evicted += freed;
     }
     cell = heap_->allocate(bytes);
   }
@@ -213,7 +214,7 @@ Entry* MemoryTier::make_entry(const Item& item) {
   if (cell == nullptr) return nullptr;
   Entry* entry = Entry::begin(cell, heap_.get(), item.key, item.hash, value_bytes,
                               expiry_ms(item.options.expires_at_ns), &SlabHeap::release_entry);
-  entry->set_state((item.options.preferred ? Entry::kPreferred : 0) | (item.options.ahead ? Entry::kAhead : 0));
+  entry->set_state((item.options.preferred ? Entry::kPreferred : 0) | (item.options.ahead ? Entry::kProbation : 0));
   entry->user_data().store(item.options.user_data, std::memory_order_relaxed);
   copy_value(entry, item);
   return entry;
@@ -231,20 +232,20 @@ Result<void> MemoryTier::put(const Item& item) {
   return {};
 }
 
-Result<bool> MemoryTier::put_unless_changed(const Item& item, const ChangeMarks& marks, uint64_t ticket) {
-  if (marks.changed_since(item.hash, ticket)) return false;
+Result<bool> MemoryTier::put_unless_changed(const Item& item, const ChangeTracker& changes, uint64_t ticket) {
+  if (changes.changed_since(item.hash, ticket)) return false;
   if (item.key.size() + item.head.size() + item.tail.size() > max_object_bytes_) {
-    return fail(ErrorCode::too_large, "larger than the memory tier takes");
+    return fail(ErrorCode::too_large, "the object exceeds the memory tier's size limit");
   }
   enforce_object_limit(item.key);
   Entry* entry = make_entry(item);
-  if (entry == nullptr) return fail(ErrorCode::full, "readers hold too much");
+  if (entry == nullptr) return fail(ErrorCode::full, "readers have pinned too much memory");
   const size_t bytes = entry->bytes();
   MemoryShard& shard = shard_for(item.hash);
   MemoryShard::Linked linked;
   {
     const SpinLockGuard guard(shard.lock());
-    if (!marks.changed_since(item.hash, ticket)) linked = shard.link_locked(entry);
+    if (!changes.changed_since(item.hash, ticket)) linked = shard.link_locked(entry);
   }
   const bool stored = finish_link(linked, entry, item.key, bytes).has_value();
   heap_->trim();
@@ -254,12 +255,12 @@ Result<bool> MemoryTier::put_unless_changed(const Item& item, const ChangeMarks&
 Result<void> MemoryTier::finish_link(const MemoryShard::Linked& linked, Entry* entry, std::string_view key,
                                      size_t bytes) {
   if (linked.index_bytes != 0) {
-    heap_->charge_outside(linked.index_bytes);
+    heap_->charge_external(linked.index_bytes);
     index_bytes_.fetch_add(linked.index_bytes, std::memory_order_relaxed);
   }
   if (!linked.done) {
     entry->drop_ref();
-    return fail(ErrorCode::full, "no memory for the index");
+    return fail(ErrorCode::full, "out of memory for the index");
   }
   shares_.add(key, static_cast<int64_t>(bytes));
   if (linked.replaced != nullptr) {
@@ -273,7 +274,7 @@ Result<void> MemoryTier::finish_link(const MemoryShard::Linked& linked, Entry* e
   return {};
 }
 
-void MemoryTier::forget(Entry* entry) noexcept {
+void MemoryTier::release_unlinked(Entry* entry) noexcept {
   objects_.fetch_sub(1, std::memory_order_relaxed);
   shares_.add(entry->key(), -static_cast<int64_t>(entry->bytes()));
   heap_->detach(entry);
@@ -282,25 +283,25 @@ void MemoryTier::forget(Entry* entry) noexcept {
 bool MemoryTier::erase(std::string_view key, uint64_t hash) {
   Entry* entry = shard_for(hash).unlink(key, hash);
   if (entry == nullptr) return false;
-  forget(entry);
+  release_unlinked(entry);
   counters_.add(MemoryTierCounters::kErases);
   heap_->trim();
   return true;
 }
 
-// --- several as one ---
+// --- operations on several objects ---
 
 Result<void> MemoryTier::put_atomic(std::span<const Item> items) {
   Result<void> result;
   if (items.size() > kMaxAtomicItems) {
-    result = fail(ErrorCode::too_large, fmt::format("{} items; at most {} at once", items.size(), kMaxAtomicItems));
+    result = fail(ErrorCode::too_large, fmt::format("{} items exceed the limit of {}", items.size(), kMaxAtomicItems));
   }
   std::array<Entry*, kMaxAtomicItems> entries{};
   size_t made = 0;
   for (size_t i = 0; i < items.size() && result.has_value(); ++i) {
-    const auto named_again = [&](const Item& later) { return later.key == items[i].key; };
+    const auto same_key = [&](const Item& later) { return later.key == items[i].key; };
     result = check(items[i]);
-    if (!result || std::any_of(items.begin() + static_cast<std::ptrdiff_t>(i) + 1, items.end(), named_again)) continue;
+    if (!result || std::any_of(items.begin() + static_cast<std::ptrdiff_t>(i) + 1, items.end(), same_key)) continue;
     enforce_object_limit(items[i].key);
     entries[made] = make_entry(items[i]);
     if (entries[made] == nullptr) {
@@ -320,9 +321,8 @@ Result<void> MemoryTier::put_atomic(std::span<const Item> items) {
   return result;
 }
 
-// The locks of all shards concerned are taken in the order of their addresses. All old values leave before the first
-// new one comes: whoever has seen a new one then finds the other keys new as well, or absent, and an absent key is
-// looked up again under the lock.
+// Locks the affected shards in address order, and removes all old values before it inserts the first new one. A reader
+// that has seen a new value then finds each other key either new or absent. It retries an absent key under the lock.
 Result<void> MemoryTier::link_all(std::span<Entry* const> entries) RAGFS_NO_THREAD_SAFETY_ANALYSIS {
   std::array<MemoryShard*, kMaxAtomicItems> shards{};
   for (size_t i = 0; i < entries.size(); ++i) shards[i] = &shard_for(entries[i]->hash());
@@ -331,7 +331,7 @@ Result<void> MemoryTier::link_all(std::span<Entry* const> entries) RAGFS_NO_THRE
   const auto distinct_end = std::unique(shards.begin(), shards_end);
 
   std::array<MemoryShard::Linked, kMaxAtomicItems> linked{};
-  for (Entry* entry : entries) entry->add_ref();  // its key is needed after it was linked
+  for (Entry* entry : entries) entry->add_ref();  // the key is used after the link
   for (auto shard = shards.begin(); shard != distinct_end; ++shard) (*shard)->lock().lock();
   for (size_t i = 0; i < entries.size(); ++i) {
     Entry* entry = entries[i];
@@ -349,23 +349,23 @@ Result<void> MemoryTier::link_all(std::span<Entry* const> entries) RAGFS_NO_THRE
   Result<void> result;
   for (size_t i = 0; i < entries.size(); ++i) {
     const bool lost_old = !linked[i].done && linked[i].replaced != nullptr;
-    if (lost_old) forget(linked[i].replaced);
+    if (lost_old) release_unlinked(linked[i].replaced);
     if (auto done = finish_link(linked[i], entries[i], entries[i]->key(), entries[i]->bytes()); !done) result = done;
     entries[i]->drop_ref();
   }
   return result;
 }
 
-// A slab that is being emptied may have moved the object since it was collected, pinned or not: what is there now is
-// looked at again.
+// A drain may have relocated the object since it was collected, even though it is pinned. If the unlink fails, check
+// the key's current entry.
 bool MemoryTier::erase_covered(MemoryShard& shard, Entry* entry, const Covered& covered) {
   bool erased = false;
   while (entry != nullptr && !erased && covered(entry->key(), entry->value_view())) {
     erased = shard.unlink_exact(entry);
-    if (erased) forget(entry);
-    Entry* const there_now = erased ? nullptr : shard.find(entry->key(), entry->hash());
+    if (erased) release_unlinked(entry);
+    Entry* const current = erased ? nullptr : shard.find(entry->key(), entry->hash());
     entry->drop_ref();
-    entry = there_now;
+    entry = current;
   }
   if (entry != nullptr) entry->drop_ref();
   return erased;
@@ -381,7 +381,7 @@ Result<uint64_t> MemoryTier::erase_if(const Covered& covered, Deadline deadline)
       pinned.clear();
       if (deadline.expired()) {
         counters_.add(MemoryTierCounters::kErases, erased);
-        return fail(ErrorCode::timeout, fmt::format("the sweep was cut off after {} objects were erased", erased));
+        return fail(ErrorCode::timeout, fmt::format("the sweep timed out after erasing {} objects", erased));
       }
     }
   }
@@ -402,12 +402,12 @@ EvictedObject MemoryTier::describe(const Entry& entry) const noexcept {
 
 void MemoryTier::visit(const std::function<bool(const EvictedObject&)>& visit) {
   std::vector<Entry*> pinned;
-  bool go_on = true;
+  bool keep_going = true;
   for (const auto& shard : shards_) {
     size_t bucket = 0;
-    while (go_on && shard->collect(bucket, pinned)) {
+    while (keep_going && shard->collect(bucket, pinned)) {
       for (Entry* entry : pinned) {
-        if (go_on && !is_expired(entry)) go_on = visit(describe(*entry));
+        if (keep_going && !is_expired(entry)) keep_going = visit(describe(*entry));
         entry->drop_ref();
       }
       pinned.clear();
@@ -429,29 +429,29 @@ void MemoryTier::clear() {
   heap_->purge_empty();
 }
 
-// --- making room ---
+// --- eviction and defragmentation ---
 
 size_t MemoryTier::take_victims(uint64_t want_bytes, std::span<Entry*> victims) {
   const uint64_t now = now_ms();
-  // Every look without a victim uses up hits that somebody made, so a put pays for few of them on average.
-  for (size_t tries = 0; tries < kPatientRounds * shards_.size(); ++tries) {
-    const uint64_t turn = next_victim_.fetch_add(1, std::memory_order_relaxed);
-    const bool last_round = tries >= (kPatientRounds - 1) * shards_.size();
-    MemoryShard& shard = *shards_[turn & (shards_.size() - 1)];
+  // A scan that finds no victim lowers frequencies that earlier hits raised, so the amortized cost per put is small.
+  for (size_t tries = 0; tries < kRoundsBeforeForce * shards_.size(); ++tries) {
+    const uint64_t cursor = next_victim_.fetch_add(1, std::memory_order_relaxed);
+    const bool last_round = tries >= (kRoundsBeforeForce - 1) * shards_.size();
+    MemoryShard& shard = *shards_[cursor & (shards_.size() - 1)];
     if (const size_t count = shard.evict(now, want_bytes, last_round, {}, victims); count != 0) return count;
   }
   return 0;
 }
 
-// Each look sends what others own round, so a shard is stayed with: what was passed is not met again soon, and a put
-// pays for few of many looks on average.
-size_t MemoryTier::take_own_victims(std::string_view key, uint64_t want_bytes, std::span<Entry*> victims) {
+// Stays on one shard for several scans. Each scan moves other owners' entries to the head of the queue, where the next
+// scans do not see them again, so the amortized cost per put is small.
+size_t MemoryTier::take_owner_victims(std::string_view key, uint64_t want_bytes, std::span<Entry*> victims) {
   const uint64_t now = now_ms();
   const uint64_t first = next_victim_.fetch_add(1, std::memory_order_relaxed);
-  for (size_t tries = 0; tries < kMaxLooksAmongOwn; ++tries) {
-    const bool impatient = tries % kLooksAtAShard >= kPatientRounds;
-    MemoryShard& shard = *shards_[(first + tries / kLooksAtAShard) & (shards_.size() - 1)];
-    const size_t count = shard.evict(now, want_bytes, impatient, {&shares_, key}, victims);
+  for (size_t tries = 0; tries < kMaxOwnerScans; ++tries) {
+    const bool force = tries % kScansPerShard >= kRoundsBeforeForce;
+    MemoryShard& shard = *shards_[(first + tries / kScansPerShard) & (shards_.size() - 1)];
+    const size_t count = shard.evict(now, want_bytes, force, {&shares_, key}, victims);
     if (count != 0) return count;
   }
   return 0;
@@ -462,16 +462,16 @@ size_t MemoryTier::evict_some(uint64_t want_bytes, std::string_view key) {
   std::array<Entry*, kMaxVictims> victims;
   size_t count = 0;
   if (shares_.is_over(key)) {
-    count = take_own_victims(key, want_bytes, victims);
+    count = take_owner_victims(key, want_bytes, victims);
     counters_.add(MemoryTierCounters::kShareEvictions, count);
   }
-  // One that finds none of its own behind a great many of others takes one of theirs.
+  // Also the fallback if the bounded search found none of the owner's objects.
   if (count == 0) count = take_victims(want_bytes, victims);
   size_t bytes = 0;
   for (size_t i = 0; i < count; ++i) {
     bytes += victims[i]->bytes();
     if (config_.sink != nullptr && !is_expired(victims[i])) config_.sink->evicted(describe(*victims[i]), ticket);
-    forget(victims[i]);
+    release_unlinked(victims[i]);
   }
   counters_.add(MemoryTierCounters::kEvictions, count);
   return bytes;
@@ -479,32 +479,32 @@ size_t MemoryTier::evict_some(uint64_t want_bytes, std::string_view key) {
 
 void MemoryTier::enforce_object_limit(std::string_view key) {
   if (config_.max_objects == 0) return;
-  const auto most = static_cast<int64_t>(config_.max_objects);
-  while (objects_.load(std::memory_order_relaxed) >= most && evict_some(1, key) != 0) {
+  const auto limit = static_cast<int64_t>(config_.max_objects);
+  while (objects_.load(std::memory_order_relaxed) >= limit && evict_some(1, key) != 0) {
   }
 }
 
 bool MemoryTier::drain_one_slab() {
-  if (heap_->scattered_bytes() < drain_again_from_.load(std::memory_order_relaxed)) return false;
+  if (heap_->fragmented_bytes() < drain_retry_threshold_.load(std::memory_order_relaxed)) return false;
   if (draining_.exchange(true, std::memory_order_acquire)) return false;
   bool emptied = false;
   if (const auto drain = heap_->begin_drain(); drain.has_value()) {
     for (uint32_t i = 0; i < drain->cells; ++i) {
       auto* entry = reinterpret_cast<Entry*>(drain->first_cell + i * drain->cell_bytes);
-      if (!entry->try_add_ref()) continue;  // free
-      // Not in the index: being filled by a put, or left to its last readers.
-      if ((entry->state() & Entry::kIndexed) != 0) move_elsewhere(entry);
+      if (!entry->try_add_ref()) continue;  // a free cell
+      // An entry that is not indexed is still being filled by a put, or is held only by readers.
+      if ((entry->state() & Entry::kIndexed) != 0) relocate_entry(entry);
       entry->drop_ref();
     }
     emptied = heap_->end_drain(*drain);
   }
-  // Readers hold some of it, or there was nothing to win: not again before more is scattered.
-  drain_again_from_ = emptied ? 0 : heap_->scattered_bytes() + heap_->slab_bytes();
+  // If readers pin part of the slab, or no slab qualified, wait for more fragmentation before trying again.
+  drain_retry_threshold_ = emptied ? 0 : heap_->fragmented_bytes() + heap_->slab_bytes();
   draining_.store(false, std::memory_order_release);
   return emptied;
 }
 
-void MemoryTier::move_elsewhere(Entry* entry) {
+void MemoryTier::relocate_entry(Entry* entry) {
   void* cell = heap_->allocate(entry->bytes());
   if (cell == nullptr) return;
   Entry* copy = Entry::begin(cell, heap_.get(), entry->key(), entry->hash(), entry->value_size(), entry->expires_ms(),
@@ -519,7 +519,7 @@ void MemoryTier::move_elsewhere(Entry* entry) {
   counters_.add(MemoryTierCounters::kRelocations);
 }
 
-// --- figures ---
+// --- statistics ---
 
 MemoryTierStats MemoryTier::stats() const {
   using C = MemoryTierCounters;

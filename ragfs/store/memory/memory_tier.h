@@ -1,13 +1,12 @@
-// MemoryTier: a cache of byte strings in this process's memory, with a hard budget.
+// MemoryTier: an in-process cache of byte strings with a hard memory limit.
 //
-// For: the DRAM tier of the store and everything that wants one (the embedded provider, the near tier). A hit is one
-// probe of a table, one reference count and no lock, no copy, no system call. Eviction is by S3-FIFO (s3_fifo.h), so a
-// scan does not flush the working set. Resident memory, with tables, fragmentation and what readers still hold, stays
-// within the budget (slab_heap.h). Not for: keeping anything safe (any object may be evicted at any time), or knowing
-// what the bytes mean.
+// The embedded provider and the near cache use it. A hit costs one table probe and one reference count increment, with
+// no lock, copy or system call. Eviction uses S3-FIFO (s3_fifo.h), which is scan resistant. The limit covers the
+// tables, fragmentation, and objects that readers still hold (slab_heap.h). Any object may be evicted at any time.
 //
-// Every key comes with its hash: 64 well-mixed bits, always the same for the same key.
-// Thread-safety: all methods may be called from any thread. Bytes may outlive the tier.
+// Callers pass each key together with a well-mixed 64-bit hash of it.
+//
+// Thread-safety: all methods may be called from any thread. Returned Bytes may outlive the tier.
 #pragma once
 
 #include <atomic>
@@ -24,7 +23,7 @@
 #include "ragfs/clock.h"
 #include "ragfs/context.h"
 #include "ragfs/error.h"
-#include "ragfs/store/index/change_marks.h"
+#include "ragfs/store/index/change_tracker.h"
 #include "ragfs/store/memory/eviction_sink.h"
 #include "ragfs/store/memory/memory_shard.h"
 #include "ragfs/store/memory/memory_stats.h"
@@ -39,29 +38,28 @@ struct MemoryTierConfig {
   static constexpr uint64_t kMaxObjectBytes = uint64_t{1} << 30;
   static constexpr uint32_t kMaxShards = 256;
 
-  uint64_t capacity_bytes = uint64_t{256} << 20;  // resident memory, tables included; 1 MiB to 512 GiB
-  uint64_t max_objects = 0;                       // objects in all; 0 = as many as fit
-  uint64_t max_object_bytes = uint64_t{16}
-                              << 20;      // key and value; at most 1 GiB and an eighth of the capacity is taken
-  uint32_t shards = 0;                    // power of two, at most 256; 0 = by capacity and CPUs
-  const Clock* clock = &Clock::system();  // for expiry; must outlive the tier
-  EvictionSink* sink = nullptr;           // is offered what is evicted; must outlive the tier
-  OwnerOf owner_of = nullptr;             // tells objects' owners apart; nullptr = nobody owns anything
-  uint32_t owner_share_percent = 100;     // of the capacity: above it, an owner's new objects evict its own; 1 to 100
+  uint64_t capacity_bytes = uint64_t{256} << 20;   // resident memory, tables included; 1 MiB to 512 GiB
+  uint64_t max_objects = 0;                        // 0 = limited only by capacity_bytes
+  uint64_t max_object_bytes = uint64_t{16} << 20;  // key plus value; up to 1 GiB, capped at capacity_bytes / 8
+  uint32_t shards = 0;                             // a power of two up to 256; 0 = automatic
+  const Clock* clock = &Clock::system();           // for expiry; must outlive the tier
+  EvictionSink* sink = nullptr;                    // receives evicted objects; must outlive the tier
+  OwnerOf owner_of = nullptr;                      // maps a key to its tenant; nullptr disables shares
+  uint32_t owner_share_percent = 100;              // 1 to 100; see owner_share.h
 
-  // Errors: config; the message names the field, its value and what is allowed.
+  // Errors: config; the message names the field, its value and the allowed range.
   Result<void> validate() const;
 };
 
 class MemoryTier {
  public:
   struct PutOptions {
-    int64_t expires_at_ns = 0;  // on the clock's monotonic time, in steps of 1 ms, never re-armed; 0 = never
-    bool preferred = false;     // outlives others under pressure
-    bool ahead = false;         // nobody asked for it yet: on probation until somebody does (s3_fifo.h)
-    uint64_t user_data = 0;     // initial value of Bytes::user_data()
+    int64_t expires_at_ns = 0;  // monotonic time, 1 ms resolution; not extended by hits; 0 = never
+    bool preferred = false;     // evicted later than other objects
+    bool ahead = false;         // prefetched: on probation until it is requested (s3_fifo.h)
+    uint64_t user_data = 0;     // initial value of the object's Bytes::user_data()
   };
-  // Key and value are borrowed for the call; the value is `head` followed by `tail`.
+  // The views need to be valid only during the call. The value is `head` followed by `tail`.
   struct Item {
     std::string_view key;
     uint64_t hash = 0;
@@ -70,53 +68,53 @@ class MemoryTier {
     PutOptions options = {};
   };
 
-  // Errors: config (see validate()), full (no address space or memory for empty tables).
+  // Errors: config (see validate()), full (out of address space or memory).
   static Result<std::unique_ptr<MemoryTier>> create(const MemoryTierConfig& config);
   ~MemoryTier();
   MemoryTier(const MemoryTier&) = delete;
   MemoryTier& operator=(const MemoryTier&) = delete;
 
-  // The value, pinned: it stays readable and counts against the budget until the last Bytes is gone. nullopt = miss.
+  // Returns nullopt for a miss. The value stays valid, and counts against the capacity, until its last Bytes is gone.
   std::optional<Bytes> get(std::string_view key, uint64_t hash);
-  // The object that has this hash, whatever its key, or an empty Bytes. Counts as a hit when there is one.
+  // Looks up by hash alone, without comparing keys. Returns an empty Bytes if nothing is found. Counts only hits.
   Bytes get_by_hash(uint64_t hash) noexcept;
-  // True if get() would miss with any key of this hash; counts as that miss.
+  // True only if get() would miss for every key with this hash. A true result counts as a miss.
   bool is_absent(uint64_t hash) noexcept;
-  // Asks for the memory that get() will touch first; worth it a few hundred nanoseconds ahead, as in a batch.
+  // Prefetches the memory that get() reads first. Useful a few hundred nanoseconds in advance, as in a batch.
   void prefetch(uint64_t hash) const noexcept { shard_for(hash).prefetch(hash); }
-  // As get(), but the object does not count as used: neither for eviction nor as hit or miss.
+  // Like get(), but does not affect eviction or statistics.
   std::optional<Bytes> peek(std::string_view key, uint64_t hash);
-  // True if an object of this hash is there, as far as a glance tells: nearly always right, and no reader notices it.
+  // A cheap lock-free hint that is occasionally wrong in either direction. Does not affect eviction or statistics.
   bool may_hold(uint64_t hash) const noexcept { return shard_for(hash).may_hold(hash); }
-  // True if get() would hit now; counts as neither hit nor miss.
+  // True if get() would hit. Does not affect eviction or statistics.
   bool contains(std::string_view key, uint64_t hash);
-  // Stores or overwrites. When it fails the key is absent: never is an older value left behind a failed put.
-  // Errors: invalid_argument (empty key, over 255 bytes), too_large, full (readers hold too much to make room).
+  // Inserts or overwrites. After a failure the key is absent, so an old value never survives a put.
+  // Errors: invalid_argument (key empty or over 255 bytes), too_large, full (readers have pinned too much memory).
   Result<void> put(const Item& item);
-  // Stores a copy taken from elsewhere, unless its key was changed since `ticket` (change_marks.h); true if it was
-  // stored. Errors: as put(), but the key is not made absent.
-  Result<bool> put_unless_changed(const Item& item, const ChangeMarks& marks, uint64_t ticket);
-  // All or none. Readers who look the keys up one after the other in any order see: only old values or misses, then
-  // only new ones; a lookup that would see a mixture waits for the end. After an error, as put(), all keys are absent.
-  // Errors: as put(); too_large also for more than kMaxAtomicItems. A key named twice gets the later value.
+  // Stores a value from another tier unless its key has changed since `ticket` (change_tracker.h). Returns true if it
+  // was stored. Errors: as for put(), but an existing value is kept.
+  Result<bool> put_unless_changed(const Item& item, const ChangeTracker& changes, uint64_t ticket);
+  // Stores all items or none. A reader that has seen one new value never sees an old value of the other keys. If a key
+  // appears twice, the later value wins. After a failure all the keys are absent.
+  // Errors: as for put(); also too_large for more than kMaxAtomicItems items.
   static constexpr size_t kMaxAtomicItems = 8;
   Result<void> put_atomic(std::span<const Item> items);
-  // True if it was there (expired or not).
+  // Returns true if the key was present, even if expired.
   bool erase(std::string_view key, uint64_t hash);
   using Covered = std::function<bool(std::string_view key, std::string_view value)>;
-  // Erases what `covered` is true for, which runs under no lock. Meets every object that was there all the time; of
-  // those put or replaced meanwhile any. The count of erased. Errors: timeout (part of it is done).
+  // Erases the objects for which `covered` returns true, and returns their number. `covered` runs with no lock held.
+  // Objects that are put during the call may be skipped. Errors: timeout (some objects may have been erased).
   Result<uint64_t> erase_if(const Covered& covered, Deadline deadline);
-  // Shows every object that was there all the time, pinned meanwhile, under no lock; of those put or erased meanwhile
-  // any. Ends early when `visit` answers false.
+  // Calls `visit` for each object, with no lock held, until it returns false. Objects that are put or erased during the
+  // call may be skipped.
   void visit(const std::function<bool(const EvictedObject&)>& visit);
-  // Shows one object, pinned meanwhile, under no lock; nothing when it is absent. Counts as neither hit nor miss.
+  // Calls `visit` for the key's object, if present, with no lock held. Does not affect eviction or statistics.
   void visit_one(std::string_view key, uint64_t hash, const std::function<void(const EvictedObject&)>& visit);
-  // Erases everything and gives its memory back, but for what readers hold.
+  // Erases everything and frees all memory except the objects that readers still hold.
   void clear();
 
   const MemoryTierConfig& config() const noexcept { return config_; }
-  // The largest key + value that put() takes.
+  // The largest key plus value that put() accepts.
   uint64_t max_object_bytes() const noexcept { return max_object_bytes_; }
   MemoryTierStats stats() const;
 
@@ -130,28 +128,27 @@ class MemoryTier {
 
   EvictedObject describe(const Entry& entry) const noexcept;
   Result<void> check(const Item& item);
-  // A filled entry with the caller's reference, or nullptr when no room could be made.
+  // Returns an initialized entry with one reference, or nullptr if no memory could be freed.
   Entry* make_entry(const Item& item);
   void* allocate(size_t bytes, std::string_view key);
-  // Counts what a link did, and lets the replaced entry go.
-  // `entry` is not touched when it was linked: somebody may have evicted it by now.
+  // Updates the accounting after a link and releases the replaced entry. After a successful link it must not access
+  // `entry`, which another thread may already have evicted.
   Result<void> finish_link(const MemoryShard::Linked& linked, Entry* entry, std::string_view key, size_t bytes);
-  // Erases the object of `entry` if it is covered; takes over the caller's reference.
+  // Erases the entry's key if `covered` matches it. Consumes the caller's reference.
   bool erase_covered(MemoryShard& shard, Entry* entry, const Covered& covered);
-  // An entry that was taken out of the index for good.
-  void forget(Entry* entry) noexcept;
+  // Updates the accounting for an entry that was removed from the index, and drops the index's reference.
+  void release_unlinked(Entry* entry) noexcept;
   Result<void> reject(const Item& item, ErrorCode code);
-  // Takes objects of at least `want_bytes` in all out of one shard, the next one that has any; how many.
+  // Removes up to about `want_bytes` of entries from the next shard that yields any. Returns their number.
   size_t take_victims(uint64_t want_bytes, std::span<Entry*> victims);
-  // The same among those of the key's owner.
-  size_t take_own_victims(std::string_view key, uint64_t want_bytes, std::span<Entry*> victims);
-  // Evicts objects of at least `want_bytes` in all from the shards in turn, so that one of `key` finds room; the bytes
-  // won, 0 when nothing can be.
+  // The same, restricted to the objects of the key's owner.
+  size_t take_owner_victims(std::string_view key, uint64_t want_bytes, std::span<Entry*> victims);
+  // Evicts up to about `want_bytes` to make space for `key`. Returns the bytes freed, or 0 if nothing can be evicted.
   size_t evict_some(uint64_t want_bytes, std::string_view key);
   void enforce_object_limit(std::string_view key);
-  // Moves the entries of a sparse slab elsewhere; true if that emptied it.
+  // Moves the entries out of a sparsely used slab. Returns true if the slab is then empty.
   bool drain_one_slab();
-  void move_elsewhere(Entry* entry);
+  void relocate_entry(Entry* entry);
   Result<void> link_all(std::span<Entry* const> entries);
 
   const MemoryTierConfig config_;
@@ -161,11 +158,11 @@ class MemoryTier {
   std::vector<std::unique_ptr<MemoryShard>> shards_;
   MemoryTierCounters counters_;
   OwnerShare shares_;
-  alignas(64) std::atomic<int64_t> objects_{0};  // a racing erase may count before its put: below 0 for a moment
+  alignas(64) std::atomic<int64_t> objects_{0};  // briefly negative if an erase is counted before its put
   std::atomic<uint64_t> next_victim_{0};
   std::atomic<int64_t> index_bytes_{0};
   std::atomic<bool> draining_{false};
-  std::atomic<size_t> drain_again_from_{0};  // scattered bytes at which another try is worth it after one that failed
+  std::atomic<size_t> drain_retry_threshold_{0};  // after a failed drain, the fragmented bytes needed to try again
 };
 
 }  // namespace ragfs

@@ -14,23 +14,23 @@
 namespace ragfs {
 namespace {
 
-// A value that tells whose it is in every byte.
+// A value in which every byte depends on `seed`.
 std::string value_of(uint64_t seed, size_t bytes) {
   std::string value(bytes, '\0');
   for (size_t i = 0; i < bytes; ++i) value[i] = static_cast<char>(mix64(seed + i / 8) >> (i % 8 * 8));
   return value;
 }
 
-TEST(MemoryTier, KeepsWhatWasPutUntilItIsErased) {
+TEST(MemoryTier, PutGetOverwriteAndErase) {
   auto tier = make_tier();
   ASSERT_TRUE(tier->put({.key = "k", .hash = hash64("k"), .head = "head-", .tail = "tail"}));
-  EXPECT_EQ(look(*tier, "k"), "head-tail");
+  EXPECT_EQ(get_text(*tier, "k"), "head-tail");
   ASSERT_TRUE(put(*tier, "k", "other"));
-  EXPECT_EQ(look(*tier, "k"), "other");
+  EXPECT_EQ(get_text(*tier, "k"), "other");
   EXPECT_TRUE(tier->contains("k", hash64("k")));
   EXPECT_TRUE(tier->erase("k", hash64("k")));
   EXPECT_FALSE(tier->erase("k", hash64("k")));
-  EXPECT_EQ(look(*tier, "k"), "<miss>");
+  EXPECT_EQ(get_text(*tier, "k"), "<miss>");
   EXPECT_FALSE(tier->contains("k", hash64("k")));
   const MemoryTierStats stats = tier->stats();
   EXPECT_EQ(stats.hits, 2U);
@@ -41,7 +41,7 @@ TEST(MemoryTier, KeepsWhatWasPutUntilItIsErased) {
   EXPECT_EQ(stats.objects, 0U);
 }
 
-TEST(CaseB22, AnEmptyValueIsAHitAndNotAMiss) {
+TEST(CaseB22, EmptyValueIsAHit) {
   auto tier = make_tier();
   ASSERT_TRUE(put(*tier, "empty", ""));
   const auto found = get(*tier, "empty");
@@ -50,7 +50,7 @@ TEST(CaseB22, AnEmptyValueIsAHitAndNotAMiss) {
   EXPECT_FALSE(get(*tier, "absent").has_value());
 }
 
-TEST(MemoryTier, KeysWithOneHashAreToldApartByTheirText) {
+TEST(MemoryTier, CollidingKeysAreDistinguished) {
   auto tier = make_tier();
   for (int i = 0; i < 40; ++i) {
     const std::string key = fmt::format("key{}", i);
@@ -64,7 +64,7 @@ TEST(MemoryTier, KeysWithOneHashAreToldApartByTheirText) {
   for (int i = 0; i < 40; ++i) EXPECT_EQ(tier->contains(fmt::format("key{}", i), 7), i % 2 == 1);
 }
 
-TEST(MemoryTier, RefusesBadKeysAndOversizedValues) {
+TEST(MemoryTier, RejectsInvalidKeysAndOversizedValues) {
   auto tier = make_tier({.capacity_bytes = 8 << 20, .max_object_bytes = 1000});
   EXPECT_EQ(put(*tier, "", "v").error().code, ErrorCode::invalid_argument);
   EXPECT_EQ(put(*tier, std::string(256, 'k'), "v").error().code, ErrorCode::invalid_argument);
@@ -74,36 +74,36 @@ TEST(MemoryTier, RefusesBadKeysAndOversizedValues) {
   EXPECT_EQ(tier->stats().rejected_too_large, 1U);
 }
 
-TEST(CaseE05Memory, ARefusedOverwriteLeavesNoOlderValue) {
+TEST(CaseE05Memory, RejectedOverwriteLeavesNoOldValue) {
   auto tier = make_tier({.capacity_bytes = 8 << 20, .max_object_bytes = 1000});
   ASSERT_TRUE(put(*tier, "k", "v1"));
   EXPECT_EQ(put(*tier, "k", std::string(2000, '2')).error().code, ErrorCode::too_large);
-  EXPECT_EQ(look(*tier, "k"), "<miss>");
+  EXPECT_EQ(get_text(*tier, "k"), "<miss>");
 }
 
-TEST(MemoryTier, ExpiresOnTimeHoweverOftenItIsHit) {
+TEST(MemoryTier, HitsDoNotExtendExpiry) {
   ManualClock clock;
   auto tier = make_tier({.clock = &clock});
   ASSERT_TRUE(put(*tier, "k", "v", {.expires_at_ns = clock.monotonic_ns() + 100'000'000}));
   for (int i = 0; i < 99; ++i) {
-    EXPECT_EQ(look(*tier, "k"), "v");
+    EXPECT_EQ(get_text(*tier, "k"), "v");
     clock.advance_ms(1);
   }
   EXPECT_TRUE(tier->contains("k", hash64("k")));
   clock.advance_ms(1);
   EXPECT_FALSE(tier->contains("k", hash64("k")));
-  EXPECT_EQ(look(*tier, "k"), "<miss>");
+  EXPECT_EQ(get_text(*tier, "k"), "<miss>");
   EXPECT_EQ(tier->stats().expired, 1U);
   EXPECT_EQ(tier->stats().objects, 0U);
 }
 
-TEST(MemoryTier, AnExpiryInThePastIsAMissAtOnce) {
+TEST(MemoryTier, ExpiryInThePastIsAnImmediateMiss) {
   auto tier = make_tier();
   ASSERT_TRUE(put(*tier, "k", "v", {.expires_at_ns = 1}));
-  EXPECT_EQ(look(*tier, "k"), "<miss>");
+  EXPECT_EQ(get_text(*tier, "k"), "<miss>");
 }
 
-TEST(MemoryTier, AHandleKeepsItsBytesThroughEraseOverwriteEvictionAndTheEndOfTheTier) {
+TEST(MemoryTier, BytesStayValidAfterOverwriteEvictionAndDestruction) {
   auto tier = make_tier({.capacity_bytes = 1 << 20});
   const std::string value = value_of(1, 3000);
   ASSERT_TRUE(put(*tier, "k", value));
@@ -118,19 +118,19 @@ TEST(MemoryTier, AHandleKeepsItsBytesThroughEraseOverwriteEvictionAndTheEndOfThe
   EXPECT_EQ(handle.view(), value);
 }
 
-TEST(CaseB07, EvictsByCountAndGoesOnTakingTinyObjects) {
+TEST(CaseB07, ObjectLimitEvictsInsteadOfRejecting) {
   auto tier = make_tier({.capacity_bytes = 64 << 20, .max_objects = 1000});
   for (int i = 0; i < 20'000; ++i) {
     const std::string key = fmt::format("k{}", i);
     ASSERT_TRUE(put(*tier, key, "x"));
-    ASSERT_EQ(look(*tier, key), "x");
+    ASSERT_EQ(get_text(*tier, key), "x");
     ASSERT_LE(tier->stats().objects, 1000U);
   }
   EXPECT_GE(tier->stats().objects, 990U);
   EXPECT_GE(tier->stats().evictions, 19'000U);
 }
 
-TEST(CaseB11, AFreshObjectIsThereRightAfterItsPutInAFullTier) {
+TEST(CaseB11, NewObjectIsReadableInAFullTier) {
   auto tier = make_tier({.capacity_bytes = 4 << 20});
   for (int i = 0; i < 20'000; ++i) {
     const std::string key = fmt::format("k{}", i);
@@ -140,9 +140,9 @@ TEST(CaseB11, AFreshObjectIsThereRightAfterItsPutInAFullTier) {
   EXPECT_GT(tier->stats().evictions, 0U);
 }
 
-TEST(CaseC10, TheLatestObjectsOfAFloodAreStillThere) {
+TEST(CaseC10, NewestObjectsOfABurstAreKept) {
   auto tier = make_tier({.capacity_bytes = 16 << 20});
-  // A working set that has proved itself, so that the flood has the small queue only.
+  // Establish a hot working set, so that the burst can use only the small queue.
   for (int i = 0; i < 8000; ++i) ASSERT_TRUE(put(*tier, fmt::format("hot{}", i), std::string(1000, 'h')));
   for (int round = 0; round < 3; ++round) {
     for (int i = 0; i < 8000; ++i) get(*tier, fmt::format("hot{}", i));
@@ -168,34 +168,34 @@ TEST(MemoryTier, AScanDoesNotFlushTheWorkingSet) {
 // The owner of "a:1" is "a".
 uint64_t owner_before_colon(std::string_view key) { return hash64(key.substr(0, key.find(':'))); }
 
-TEST(MemoryTier, AnOwnerAboveItsShareEvictsItsOwnOnceMemoryIsFull) {
+TEST(MemoryTier, OwnerAboveItsShareEvictsItsOwnObjectsWhenFull) {
   auto tier = make_tier({.capacity_bytes = 16 << 20, .owner_of = owner_before_colon, .owner_share_percent = 50});
   const std::string value(1000, 'v');
   const auto count = [&](const char* owner, int objects) {
-    int there = 0;
+    int present = 0;
     for (int i = 0; i < objects; ++i) {
       const std::string key = fmt::format("{}:{}", owner, i);
-      there += tier->contains(key, hash64(key)) ? 1 : 0;
+      present += tier->contains(key, hash64(key)) ? 1 : 0;
     }
-    return there;
+    return present;
   };
-  // Alone, it may have everything.
+  // A single owner may use all memory.
   for (int i = 0; i < 14'000; ++i) ASSERT_TRUE(put(*tier, fmt::format("greedy:{}", i), value));
   EXPECT_GT(count("greedy", 14'000), 12'500);
-  // Others push it back.
+  // Another owner's puts evict its objects.
   for (int i = 0; i < 4'000; ++i) ASSERT_TRUE(put(*tier, fmt::format("small:{}", i), value));
   EXPECT_EQ(count("small", 4'000), 4'000);
-  // Objects that are used all the time count no less for it: what is above the share goes for its own.
+  // Above its share it evicts its own objects, however often they are hit.
   for (int i = 0; i < 60'000; ++i) {
     const std::string key = fmt::format("greedy:{}", 20'000 + i);
     ASSERT_TRUE(put(*tier, key, value));
-    for (int hit = 0; hit < 3; ++hit) ASSERT_TRUE(get(*tier, key)) << "the latest object is there";
+    for (int hit = 0; hit < 3; ++hit) ASSERT_TRUE(get(*tier, key)) << "the newest object is cached";
   }
   EXPECT_GE(count("small", 4'000), 3'990);
   EXPECT_GT(tier->stats().share_evictions, 50'000U);
 }
 
-TEST(MemoryTier, WithoutSharesTheOneThatIsUsedMoreTakesAll) {
+TEST(MemoryTier, WithoutSharesTheBusiestOwnerTakesAllMemory) {
   auto tier = make_tier({.capacity_bytes = 16 << 20, .owner_of = owner_before_colon, .owner_share_percent = 100});
   const std::string value(1000, 'v');
   for (int i = 0; i < 4'000; ++i) ASSERT_TRUE(put(*tier, fmt::format("small:{}", i), value));
@@ -204,17 +204,17 @@ TEST(MemoryTier, WithoutSharesTheOneThatIsUsedMoreTakesAll) {
     ASSERT_TRUE(put(*tier, key, value));
     for (int hit = 0; hit < 3; ++hit) get(*tier, key);
   }
-  int there = 0;
+  int present = 0;
   for (int i = 0; i < 4'000; ++i) {
     const std::string key = fmt::format("small:{}", i);
-    there += tier->contains(key, hash64(key)) ? 1 : 0;
+    present += tier->contains(key, hash64(key)) ? 1 : 0;
   }
-  EXPECT_LT(there, 100);
+  EXPECT_LT(present, 100);
   EXPECT_EQ(tier->stats().share_evictions, 0U);
 }
 
-// What is counted of an owner is right after every way in and out: else a share would close or vanish with time.
-TEST(MemoryTier, SharesAreKeptRightByEveryWayInAndOut) {
+// An accounting error in any operation would make an owner's usage drift over time.
+TEST(MemoryTier, ShareAccountingIsExactForAllOperations) {
   auto tier = make_tier({.capacity_bytes = 4 << 20, .owner_of = owner_before_colon, .owner_share_percent = 50});
   std::mt19937_64 random(7);
   for (int i = 0; i < 30'000; ++i) {
@@ -234,7 +234,7 @@ TEST(MemoryTier, SharesAreKeptRightByEveryWayInAndOut) {
     }
   }
   tier->clear();
-  // Nothing is left of the owner, so all of its share is free again: it fills half before it evicts its own.
+  // The owner has no objects left, so its whole share is available again.
   for (int i = 0; i < 1'500; ++i) ASSERT_TRUE(put(*tier, fmt::format("a:{}", i), std::string(1000, 'z')));
   ASSERT_EQ(tier->stats().objects, 1'500U);
   for (int i = 0; i < 1'500; ++i) ASSERT_TRUE(put(*tier, fmt::format("b:{}", i), std::string(1000, 'z')));
@@ -243,7 +243,7 @@ TEST(MemoryTier, SharesAreKeptRightByEveryWayInAndOut) {
   EXPECT_GT(tier->stats().share_evictions, before);
 }
 
-TEST(MemoryTier, PreferredObjectsOutliveOthersOfTheSameUse) {
+TEST(MemoryTier, PreferredObjectsAreEvictedLater) {
   auto tier = make_tier({.capacity_bytes = 8 << 20});
   for (int i = 0; i < 2000; ++i) {
     ASSERT_TRUE(put(*tier, fmt::format("plain{}", i), std::string(1000, 'p')));
@@ -260,7 +260,7 @@ TEST(MemoryTier, PreferredObjectsOutliveOthersOfTheSameUse) {
   EXPECT_LT(plain, 500);
 }
 
-TEST(MemoryTier, PreferredObjectsAloneCanBeEvicted) {
+TEST(MemoryTier, TierWithOnlyPreferredObjectsStillEvicts) {
   auto tier = make_tier({.capacity_bytes = 4 << 20});
   for (int i = 0; i < 20'000; ++i) {
     ASSERT_TRUE(put(*tier, fmt::format("k{}", i), std::string(1000, 'p'), {.preferred = true}));
@@ -268,7 +268,7 @@ TEST(MemoryTier, PreferredObjectsAloneCanBeEvicted) {
   EXPECT_GT(tier->stats().evictions, 15'000U);
 }
 
-TEST(MemoryTier, ObjectsThatReadersHoldAreNotReplacedByNewOnes) {
+TEST(MemoryTier, PutFailsWhenAllMemoryIsPinned) {
   auto tier = make_tier({.capacity_bytes = 4 << 20});
   std::vector<Bytes> held;
   for (int i = 0; i < 10'000; ++i) {
@@ -276,29 +276,29 @@ TEST(MemoryTier, ObjectsThatReadersHoldAreNotReplacedByNewOnes) {
     if (!put(*tier, key, std::string(2000, 'v'))) break;
     held.push_back(get(*tier, key).value_or(Bytes()));
   }
-  // Everything is held, so there was no room at last, and an attempt says so and leaves nothing behind.
+  // All objects are pinned, so the next put fails and leaves its key absent.
   ASSERT_LT(held.size(), 2100U);
   ASSERT_GT(held.size(), 1500U);
-  const auto refused = put(*tier, "k0", std::string(2000, 'w'));
-  ASSERT_FALSE(refused);
-  EXPECT_EQ(refused.error().code, ErrorCode::full);
-  EXPECT_EQ(look(*tier, "k0"), "<miss>");
+  const auto rejected = put(*tier, "k0", std::string(2000, 'w'));
+  ASSERT_FALSE(rejected);
+  EXPECT_EQ(rejected.error().code, ErrorCode::full);
+  EXPECT_EQ(get_text(*tier, "k0"), "<miss>");
   EXPECT_GE(tier->stats().rejected_full, 1U);
   EXPECT_LE(tier->stats().resident_bytes, size_t{4} << 20);
   held.clear();
   EXPECT_TRUE(put(*tier, "k0", std::string(2000, 'w')));
 }
 
-// A sweep collects some objects, looks at each, and erases it; meanwhile a put may move it out of a sparse slab.
-TEST(MemoryTier, ASweepErasesWhatWasMovedMeanwhile) {
+// A concurrent put may relocate an object after the sweep has collected it and before the sweep erases it.
+TEST(MemoryTier, SweepErasesConcurrentlyRelocatedObjects) {
   auto tier = make_tier({.capacity_bytes = 32 << 20});
   for (int i = 0; i < 100'000; ++i) ASSERT_TRUE(put(*tier, fmt::format("s{}", i), value_of(i, 100)));
   for (int round = 0; round < 3; ++round) {
     for (int i = 0; i < 100'000; i += 10) get(*tier, fmt::format("s{}", i));
   }
-  int looked_at = 0;
+  int scanned = 0;
   const auto covered = [&](std::string_view key, std::string_view) {
-    if (++looked_at == 1) {
+    if (++scanned == 1) {
       for (int i = 0; i < 20'000; ++i) (void)put(*tier, fmt::format("b{}", i), value_of(i, 5000));
     }
     return key.starts_with('s');
@@ -306,13 +306,13 @@ TEST(MemoryTier, ASweepErasesWhatWasMovedMeanwhile) {
   ASSERT_TRUE(tier->erase_if(covered, Deadline::never()));
   EXPECT_GT(tier->stats().relocations, 0U);
   int left = 0;
-  for (int i = 0; i < 100'000; ++i) left += look(*tier, fmt::format("s{}", i)) == "<miss>" ? 0 : 1;
+  for (int i = 0; i < 100'000; ++i) left += get_text(*tier, fmt::format("s{}", i)) == "<miss>" ? 0 : 1;
   EXPECT_EQ(left, 0);
 }
 
-TEST(MemoryTier, SparseSlabsAreEmptiedByMovingWhatIsLeft) {
+TEST(MemoryTier, SparseSlabsAreDrainedByRelocation) {
   auto tier = make_tier({.capacity_bytes = 32 << 20});
-  // Every tenth small object is hot: every slab keeps survivors when the big ones come.
+  // Every tenth small object is hot, so each slab still has entries when the large objects arrive.
   for (int i = 0; i < 100'000; ++i) ASSERT_TRUE(put(*tier, fmt::format("s{}", i), value_of(i, 100)));
   for (int round = 0; round < 3; ++round) {
     for (int i = 0; i < 100'000; i += 10) get(*tier, fmt::format("s{}", i));
@@ -329,20 +329,20 @@ TEST(MemoryTier, SparseSlabsAreEmptiedByMovingWhatIsLeft) {
   EXPECT_GE(kept, 9500);
   int big = 0;
   for (int i = 0; i < 20'000; ++i) big += get(*tier, fmt::format("b{}", i)).has_value() ? 1 : 0;
-  EXPECT_GE(big, 4500);  // of the 6,100 that would fit if there were nothing else
+  EXPECT_GE(big, 4500);  // 6,100 would fit into an empty tier
 }
 
-TEST(MemoryTier, ErasesWhatThePredicateCoversAndNothingElse) {
+TEST(MemoryTier, EraseIfErasesOnlyMatchingObjects) {
   auto tier = make_tier();
   for (int i = 0; i < 10'000; ++i) ASSERT_TRUE(put(*tier, fmt::format("k{}", i), i % 3 == 0 ? "old" : "new"));
   const auto erased =
       tier->erase_if([](std::string_view, std::string_view value) { return value == "old"; }, Deadline::never());
   EXPECT_EQ(erased.value_or(0), 3334U);
-  for (int i = 0; i < 10'000; ++i) ASSERT_EQ(look(*tier, fmt::format("k{}", i)), i % 3 == 0 ? "<miss>" : "new");
+  for (int i = 0; i < 10'000; ++i) ASSERT_EQ(get_text(*tier, fmt::format("k{}", i)), i % 3 == 0 ? "<miss>" : "new");
   EXPECT_EQ(tier->erase_if([](auto, auto) { return true; }, Deadline::at_ns(1)).error().code, ErrorCode::timeout);
 }
 
-TEST(MemoryTier, ASweepMeetsAllThatWasThereWhileTheTableGrows) {
+TEST(MemoryTier, SweepSeesAllExistingObjectsWhileTheTableGrows) {
   auto tier = make_tier();
   for (int i = 0; i < 5000; ++i) ASSERT_TRUE(put(*tier, fmt::format("k{}", i), "old"));
   int n = 0;
@@ -353,7 +353,7 @@ TEST(MemoryTier, ASweepMeetsAllThatWasThereWhileTheTableGrows) {
       },
       Deadline::never());
   ASSERT_TRUE(erased.has_value());
-  for (int i = 0; i < 5000; ++i) ASSERT_EQ(look(*tier, fmt::format("k{}", i)), "<miss>");
+  for (int i = 0; i < 5000; ++i) ASSERT_EQ(get_text(*tier, fmt::format("k{}", i)), "<miss>");
 }
 
 TEST(MemoryTier, AtomicPutIsAllOrNone) {
@@ -362,22 +362,22 @@ TEST(MemoryTier, AtomicPutIsAllOrNone) {
   std::vector<MemoryTier::Item> items(8);
   for (int i = 0; i < 8; ++i) items[i] = {.key = keys[i], .hash = hash64(keys[i]), .head = "v", .tail = keys[i]};
   ASSERT_TRUE(tier->put_atomic(items));
-  for (int i = 0; i < 8; ++i) EXPECT_EQ(look(*tier, keys[i]), "v" + keys[i]);
+  for (int i = 0; i < 8; ++i) EXPECT_EQ(get_text(*tier, keys[i]), "v" + keys[i]);
   const std::string big(2000, 'b');
   items[5].tail = big;
   EXPECT_EQ(tier->put_atomic(items).error().code, ErrorCode::too_large);
-  for (int i = 0; i < 8; ++i) EXPECT_EQ(look(*tier, keys[i]), "<miss>");
+  for (int i = 0; i < 8; ++i) EXPECT_EQ(get_text(*tier, keys[i]), "<miss>");
   items[5].tail = "";
   items.push_back({.key = keys[8], .hash = hash64(keys[8]), .head = "v", .tail = ""});
   EXPECT_EQ(tier->put_atomic(items).error().code, ErrorCode::too_large);
   const std::vector<MemoryTier::Item> twice{{.key = "a", .hash = hash64("a"), .head = "1", .tail = ""},
                                             {.key = "a", .hash = hash64("a"), .head = "2", .tail = ""}};
   ASSERT_TRUE(tier->put_atomic(twice));
-  EXPECT_EQ(look(*tier, "a"), "2");
+  EXPECT_EQ(get_text(*tier, "a"), "2");
   EXPECT_EQ(tier->stats().objects, 1U);
 }
 
-TEST(MemoryTier, ReadersNeverSeeAMixtureOfAnAtomicPut) {
+TEST(MemoryTier, ReadersNeverSeeAPartialAtomicPut) {
   auto tier = make_tier();
   const std::vector<std::string> keys{"k0", "k1", "k2", "k3"};
   std::atomic<bool> stop{false};
@@ -396,9 +396,9 @@ TEST(MemoryTier, ReadersNeverSeeAMixtureOfAnAtomicPut) {
   std::jthread reader([&] {
     std::mt19937 random(7);
     while (!stop) {
-      int before = 0;  // values may only grow along one reader's lookups
+      int before = 0;  // the values that one reader sees must never decrease
       for (int i = 0; i < 8; ++i) {
-        const std::string value = look(*tier, keys[random() % keys.size()]);
+        const std::string value = get_text(*tier, keys[random() % keys.size()]);
         if (value == "<miss>") continue;
         const int round = std::stoi(value);
         if (round < before) ++mixtures;
@@ -411,8 +411,8 @@ TEST(MemoryTier, ReadersNeverSeeAMixtureOfAnAtomicPut) {
   EXPECT_EQ(mixtures, 0);
 }
 
-// Every operation from several threads on few keys and little memory; what a reader holds must stay whole.
-TEST(MemoryTier, ConcurrentUseKeepsEveryValueWhole) {
+// Several threads run all operations on few keys with little memory. Pinned values must stay intact.
+TEST(MemoryTier, ConcurrentUseKeepsValuesIntact) {
   auto tier = make_tier({.capacity_bytes = 2 << 20, .max_objects = 3000, .shards = 2});
   std::atomic<int> broken{0};
   const auto work = [&](uint64_t seed) {
@@ -452,8 +452,8 @@ TEST(MemoryTier, ConcurrentUseKeepsEveryValueWhole) {
   EXPECT_LE(stats.resident_bytes, stats.index_bytes);
 }
 
-// Against a map, with no eviction: each answer is the one the map gives.
-TEST(MemoryTier, BehavesAsAMapWhileThereIsRoom) {
+// Without eviction, every result must match that of a std::map.
+TEST(MemoryTier, BehavesLikeAMapWithoutEviction) {
   auto tier = make_tier();
   std::map<std::string, std::string> model;
   std::mt19937_64 random(3);
@@ -471,7 +471,7 @@ TEST(MemoryTier, BehavesAsAMapWhileThereIsRoom) {
         const auto found = model.find(key);
         ASSERT_EQ(get(*tier, key).has_value(), found != model.end());
         if (found != model.end()) {
-          ASSERT_EQ(look(*tier, key), found->second);
+          ASSERT_EQ(get_text(*tier, key), found->second);
         }
       }
     }
@@ -479,13 +479,13 @@ TEST(MemoryTier, BehavesAsAMapWhileThereIsRoom) {
   EXPECT_EQ(tier->stats().objects, model.size());
 }
 
-TEST(CaseE10, OddCapacitiesWorkOrAreRefusedByName) {
+TEST(CaseE10, UnusualCapacitiesWorkOrAreRejectedByName) {
   for (const uint64_t capacity :
        {uint64_t{0}, uint64_t{1}, uint64_t{4095}, (uint64_t{1} << 20) - 1, MemoryTierConfig::kMaxCapacityBytes + 1}) {
-    const auto refused = MemoryTier::create({.capacity_bytes = capacity});
-    ASSERT_FALSE(refused) << capacity;
-    EXPECT_EQ(refused.error().code, ErrorCode::config);
-    EXPECT_NE(refused.error().message.find("capacity_bytes"), std::string::npos);
+    const auto rejected = MemoryTier::create({.capacity_bytes = capacity});
+    ASSERT_FALSE(rejected) << capacity;
+    EXPECT_EQ(rejected.error().code, ErrorCode::config);
+    EXPECT_NE(rejected.error().message.find("capacity_bytes"), std::string::npos);
   }
   EXPECT_EQ(MemoryTier::create({.max_object_bytes = 0}).error().code, ErrorCode::config);
   EXPECT_EQ(MemoryTier::create({.max_object_bytes = uint64_t{5} << 30}).error().code, ErrorCode::config);
@@ -505,18 +505,18 @@ TEST(CaseE10, OddCapacitiesWorkOrAreRefusedByName) {
   }
 }
 
-TEST(CaseB13, ObjectsOverTheLimitAreRefusedCleanly) {
+TEST(CaseB13, HugeObjectsAreRejectedWithoutOverflow) {
   auto tier = make_tier({.capacity_bytes = 64 << 20});
-  // Lengths alone decide: the bytes are never looked at, so they need not exist.
+  // Only the lengths are checked, so the bytes need not exist.
   const char byte = 'x';
   for (const size_t bytes : {(size_t{2} << 30) - 1, size_t{2} << 30, (size_t{4} << 30) + 1, SIZE_MAX - 10}) {
-    const auto refused = tier->put({.key = "k", .hash = hash64("k"), .head = {&byte, 1}, .tail = {&byte, bytes}});
-    ASSERT_FALSE(refused);
-    EXPECT_EQ(refused.error().code, ErrorCode::too_large);
+    const auto rejected = tier->put({.key = "k", .hash = hash64("k"), .head = {&byte, 1}, .tail = {&byte, bytes}});
+    ASSERT_FALSE(rejected);
+    EXPECT_EQ(rejected.error().code, ErrorCode::too_large);
   }
 }
 
-TEST(CaseE07, ABurstIsBoundedAndEveryAnswerIsRight) {
+TEST(CaseE07, BurstStaysInBudgetAndReturnsCorrectValues) {
   auto tier = make_tier({.capacity_bytes = 4 << 20});
   for (int i = 0; i < 40'000; ++i) ASSERT_TRUE(put(*tier, fmt::format("k{}", i), value_of(i, 1000)));
   uint64_t found = 0;

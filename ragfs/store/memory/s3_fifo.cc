@@ -6,12 +6,12 @@ namespace ragfs {
 
 namespace {
 
-constexpr uint64_t kSmallShare = 10;  // the small queue holds one part in so many
-constexpr uint8_t kHitsToMove = 2;    // from the small queue to the main one
-constexpr int kMaxLookedAt = 64;     // in one call
+constexpr uint64_t kSmallShare = 10;   // the small queue holds 1/10 of the bytes
+constexpr uint8_t kHitsToPromote = 2;  // from the small queue to the main queue
+constexpr int kMaxScanned = 64;        // entries per call
 constexpr size_t kMinGhosts = 64;
-constexpr uint64_t kAheadShare = 32;  // on probation is one part in so many
-constexpr uint32_t kAheadTurn = 16;   // and within it one eviction in so many: what nobody asks for does not stay
+constexpr uint64_t kProbationShare = 32;     // the probation queue holds 1/32 of the bytes
+constexpr uint32_t kProbationInterval = 16;  // below that share, every 16th eviction still scans it
 
 bool is_pinned(const Entry* entry) { return entry->refs() > 1; }
 bool is_expired(const Entry* entry, uint64_t now_ms) {
@@ -38,7 +38,7 @@ void S3Fifo::Queue::remove(Entry* entry) noexcept {
 }
 
 void S3Fifo::insert(Entry* entry) {
-  if (!entry->is_ahead() && ghosts_.take(entry->hash())) entry->set_state(entry->state() | Entry::kInMain);
+  if (!entry->on_probation() && ghosts_.take(entry->hash())) entry->set_state(entry->state() | Entry::kInMain);
   queue_of(entry).push(entry);
 }
 
@@ -53,8 +53,8 @@ void S3Fifo::replace(Entry* old_entry, Entry* entry) noexcept {
 }
 
 void S3Fifo::renew(Entry* old_entry, Entry* entry) noexcept {
-  // Read ahead once more: somebody had asked for it before.
-  if (!old_entry->is_ahead()) entry->set_state(entry->state() & ~Entry::kAhead);
+  // Prefetching an object that was already requested does not put it back on probation.
+  if (!old_entry->on_probation()) entry->set_state(entry->state() & ~Entry::kProbation);
   if (old_entry->in_main()) entry->set_state(entry->state() | Entry::kInMain);
   entry->set_frequency(old_entry->frequency());
   queue_of(old_entry).remove(old_entry);
@@ -70,45 +70,46 @@ void S3Fifo::move_to_main(Entry* entry, uint8_t frequency) noexcept {
   main_.push(entry);
 }
 
-bool S3Fifo::takes_small(const EvictionScope& scope, int passed_in_small, int passed_in_main) const noexcept {
-  // The last entry of the small queue has not had its chance yet, unless there is nothing else.
+bool S3Fifo::use_small_queue(const EvictionScope& scope, int skipped_in_small, int skipped_in_main) const noexcept {
+  // The only entry of the small queue is the newest object, so keep it unless the main queue is empty.
   const bool is_due = main_.count == 0 || (small_.count > 1 && small_.bytes * kSmallShare > bytes());
   if (scope.shares == nullptr) return is_due;
-  if (is_due) return passed_in_small < kMaxLookedAt / 2 || main_.count == 0;
-  return passed_in_main >= kMaxLookedAt / 2 && small_.count != 0;
+  if (is_due) return skipped_in_small < kMaxScanned / 2 || main_.count == 0;
+  return skipped_in_main >= kMaxScanned / 2 && small_.count != 0;
 }
 
-Entry* S3Fifo::evict_ahead(uint64_t now_ms, const EvictionScope& scope) {
-  const bool is_alone = small_.count + main_.count == 0;
-  if (!is_alone && ahead_.bytes * kAheadShare <= bytes() && ++since_ahead_ < kAheadTurn) return nullptr;
-  since_ahead_ = 0;
-  for (int looked_at = 0; looked_at < kMaxLookedAt && ahead_.count != 0; ++looked_at) {
-    Entry* entry = ahead_.oldest;
+Entry* S3Fifo::evict_probation(uint64_t now_ms, const EvictionScope& scope) {
+  const bool only_probation = small_.count + main_.count == 0;
+  if (!only_probation && probation_.bytes * kProbationShare <= bytes() && ++since_probation_ < kProbationInterval)
+    return nullptr;
+  since_probation_ = 0;
+  for (int scanned = 0; scanned < kMaxScanned && probation_.count != 0; ++scanned) {
+    Entry* entry = probation_.oldest;
     if (!scope.covers(entry->key())) return nullptr;
-    ahead_.remove(entry);
+    probation_.remove(entry);
     const uint8_t frequency = entry->frequency();
     if (is_expired(entry, now_ms) || (frequency == 0 && !is_pinned(entry))) return entry;
-    entry->set_state(entry->state() & ~Entry::kAhead);
+    entry->set_state(entry->state() & ~Entry::kProbation);
     entry->set_frequency(frequency == 0 ? 0 : frequency - 1);
     insert(entry);
   }
   return nullptr;
 }
 
-Entry* S3Fifo::evict(uint64_t now_ms, bool at_any_rate, const EvictionScope& scope) {
-  if (Entry* entry = evict_ahead(now_ms, scope)) return entry;
+Entry* S3Fifo::evict(uint64_t now_ms, bool force, const EvictionScope& scope) {
+  if (Entry* entry = evict_probation(now_ms, scope)) return entry;
   Entry* least_used = nullptr;
-  int passed_in_small = 0;
-  int passed_in_main = 0;
-  for (int looked_at = 0; looked_at < kMaxLookedAt && small_.count + main_.count != 0; ++looked_at) {
-    const bool in_small = takes_small(scope, passed_in_small, passed_in_main);
+  int skipped_in_small = 0;
+  int skipped_in_main = 0;
+  for (int scanned = 0; scanned < kMaxScanned && small_.count + main_.count != 0; ++scanned) {
+    const bool in_small = use_small_queue(scope, skipped_in_small, skipped_in_main);
     Queue& queue = in_small ? small_ : main_;
     Entry* entry = queue.oldest;
     if (entry->prev != nullptr) Entry::prefetch(entry->prev);
     if (!scope.covers(entry->key())) {
       queue.remove(entry);
       queue.push(entry);
-      ++(in_small ? passed_in_small : passed_in_main);
+      ++(in_small ? skipped_in_small : skipped_in_main);
       continue;
     }
     if (in_small ? evict_from_small(entry, now_ms) : evict_from_main(entry, now_ms)) return entry;
@@ -116,7 +117,7 @@ Entry* S3Fifo::evict(uint64_t now_ms, bool at_any_rate, const EvictionScope& sco
       least_used = entry;
     }
   }
-  if (!at_any_rate || least_used == nullptr) return nullptr;
+  if (!force || least_used == nullptr) return nullptr;
   main_.remove(least_used);
   return least_used;
 }
@@ -127,7 +128,7 @@ bool S3Fifo::evict_from_small(Entry* entry, uint64_t now_ms) {
       move_to_main(entry, Entry::kMaxFrequency);
       return false;
     }
-    if (is_pinned(entry) || entry->frequency() >= kHitsToMove) {
+    if (is_pinned(entry) || entry->frequency() >= kHitsToPromote) {
       move_to_main(entry, 0);
       return false;
     }

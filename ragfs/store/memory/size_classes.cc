@@ -7,7 +7,7 @@ namespace ragfs {
 
 namespace {
 
-constexpr size_t kSmallestCellBytes = 72;  // an entry's header and a key of 8
+constexpr size_t kSmallestCellBytes = 72;  // an entry header plus an 8-byte key
 
 size_t step_after(size_t bytes) {
   if (bytes < 256) return 8;

@@ -1,7 +1,8 @@
-// SizeClasses: which cell sizes the heap of the memory tier hands out.
+// SizeClasses: the cell sizes of the SlabHeap.
 //
-// Small cells share a slab; steps of 8 bytes up to 256, then a sixteenth of the power of two up to 1 KiB, then an
-// eighth. Large cells have a slab of addresses of their own, a power of two; only the pages they need are filled.
+// Small cells share a slab. Their sizes grow in steps of 8 bytes up to 256 bytes, then in 16 steps per doubling up to 1
+// KiB, then in 8. A large cell has its own power-of-two address span, of which only the needed pages are resident.
+//
 // Thread-safety: immutable.
 #pragma once
 
@@ -17,7 +18,7 @@ class SizeClasses {
   SizeClasses(size_t small_limit_bytes, size_t max_bytes);
 
   size_t count() const noexcept { return sizes_.size(); }
-  // Bytes of a cell of this class; for a large class the most it can hold.
+  // The cell size of a class. For a large class, this is the size of the span.
   size_t cell_bytes(size_t index) const noexcept { return sizes_[index]; }
   bool is_large(size_t index) const noexcept { return index >= first_large_; }
   // The class for `bytes`, which must not exceed max_bytes.
@@ -27,7 +28,7 @@ class SizeClasses {
   static constexpr size_t kDirectLimitBytes = 1024;
   std::vector<size_t> sizes_;
   size_t first_large_ = 0;
-  uint8_t direct_[kDirectLimitBytes / 8 + 1] = {};  // class by (bytes + 7) / 8
+  uint8_t direct_[kDirectLimitBytes / 8 + 1] = {};  // class index by (bytes + 7) / 8
 };
 
 }  // namespace ragfs

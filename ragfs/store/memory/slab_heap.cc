@@ -10,16 +10,16 @@ namespace ragfs {
 
 namespace {
 
-constexpr size_t kSlabsPerBudget = 1024;  // a partly used slab in each of the ~80 classes then costs a few percent
-constexpr size_t kHeadroomShare = 128;    // of the budget is left for an index that grows between two evictions
-constexpr size_t kMinSlabs = 256;      // but slabs that are too small share their pages badly
-constexpr size_t kSpareShare = 256;  // of a slab is left free where cells are large, so that its first one can move
+constexpr size_t kSlabsPerBudget = 1024;  // one partly used slab in each of ~80 classes then costs a few percent
+constexpr size_t kHeadroomShare = 128;    // 1/128 of the budget is reserved for index growth between evictions
+constexpr size_t kMinSlabs = 256;         // for small budgets, where tiny slabs would waste space
+constexpr size_t kSpareShare = 256;       // up to 1/256 of a slab is left free for coloring
 constexpr size_t kCacheLineBytes = 64;
 constexpr size_t kSmallSlabBytes = size_t{16} << 10;
 constexpr size_t kMaxSmallCellBytes = size_t{32} << 10;
 constexpr size_t kCommitStepBytes = kHugePageBytes;
-constexpr uint32_t kSlabsInTransit = 64;                // on their way from a list to another, in as many threads
-constexpr size_t kHugeFromBytes = 16 * kHugePageBytes;  // in a heap with twice that budget: one page is little then
+constexpr uint32_t kSlabsInTransit = 64;                // extra slabs for those that threads are moving between lists
+constexpr size_t kHugeFromBytes = 16 * kHugePageBytes;  // huge pages start here, if the budget is at least twice this
 
 size_t round_up(size_t bytes, size_t unit) { return (bytes + unit - 1) / unit * unit; }
 
@@ -31,13 +31,13 @@ size_t pick_slab_bytes(size_t budget_bytes) {
 
 }  // namespace
 
-// --- making and ending ---
+// --- construction and destruction ---
 
 Result<SlabHeap::Ref> SlabHeap::create(size_t budget_bytes, size_t max_cell_bytes) {
   const size_t slab_bytes = pick_slab_bytes(budget_bytes);
   const size_t small_limit = std::min(slab_bytes / 4, kMaxSmallCellBytes);
   auto heap = std::unique_ptr<SlabHeap, Drop>(new SlabHeap(budget_bytes, slab_bytes, small_limit, max_cell_bytes));
-  if (auto done = heap->lay_out(); !done) return std::unexpected(done.error());
+  if (auto done = heap->reserve_address_space(); !done) return std::unexpected(done.error());
   return heap;
 }
 
@@ -48,10 +48,10 @@ SlabHeap::SlabHeap(size_t budget_bytes, size_t slab_bytes, size_t small_limit_by
       sizes_(small_limit_bytes, max_cell_bytes),
       classes_(std::make_unique<SizeClass[]>(sizes_.count())) {}
 
-Result<void> SlabHeap::lay_out() {
+Result<void> SlabHeap::reserve_address_space() {
   size_t small_classes = 0;
   while (small_classes < sizes_.count() && !sizes_.is_large(small_classes)) ++small_classes;
-  // Every small class may once have had the whole budget.
+  // Addresses never change class, so each small class needs enough of them for the whole budget.
   slab_limit_ = static_cast<uint32_t>(small_classes * (budget_ / slab_bytes_ + kSlabsInTransit));
   size_t total = round_up(size_t{slab_limit_} * slab_bytes_, kHugePageBytes);
   uint32_t records = slab_limit_;
@@ -67,7 +67,7 @@ Result<void> SlabHeap::lay_out() {
       size_class.spare_lines = static_cast<uint32_t>((slab_bytes_ - in_cells) / kCacheLineBytes);
       continue;
     }
-    // A large cell fills more than half of its span, or a page at the least.
+    // A large cell fills more than half of its span, and at least one page.
     size_class.span_limit = static_cast<uint32_t>(budget_ / std::max(size_class.cell_bytes / 2, kPageBytes));
     size_class.span_limit += kSlabsInTransit;
     size_class.first_span = records;
@@ -81,8 +81,7 @@ Result<void> SlabHeap::lay_out() {
     *range = std::move(*reserved);
     range->advise(0, range->reserved_bytes(), PageSize::small);
   }
-  if (!records_.commit(0, records_.reserved_bytes()))
-    return fail(ErrorCode::full, "no memory for the records of slabs");
+  if (!records_.commit(0, records_.reserved_bytes())) return fail(ErrorCode::full, "out of memory for slab metadata");
   return {};
 }
 
@@ -93,7 +92,7 @@ size_t SlabHeap::offset_of(const SizeClass& size_class, uint32_t number) const n
 
 char* SlabHeap::first_cell_of(const SizeClass& size_class, uint32_t number) const noexcept {
   char* const begin = range_.base() + offset_of(size_class, number);
-  // Mixed, as the slabs of one class may well be every second or fourth.
+  // Hash the number, because a class may own exactly every second or fourth slab.
   return begin + mix64(number) % (size_class.spare_lines + 1) * kCacheLineBytes;
 }
 
@@ -125,17 +124,17 @@ bool SlabHeap::charge_or_reclaim(size_t bytes) {
   return true;
 }
 
-void SlabHeap::empty_memory(const SizeClass& size_class, uint32_t number, size_t from_page, size_t pages) {
+void SlabHeap::release_pages(const SizeClass& size_class, uint32_t number, size_t from_page, size_t pages) {
   const size_t offset = offset_of(size_class, number);
   if (!size_class.large && slab_bytes_ < kHugePageBytes && offset >= kHugeFromBytes) {
-    // Else the kernel could fill the hole again to make a huge page.
+    // Otherwise the kernel could make the pages resident again to form a huge page.
     range_.advise(offset / kHugePageBytes * kHugePageBytes, kHugePageBytes, PageSize::small);
   }
   range_.purge(offset + from_page * kPageBytes, pages * kPageBytes);
   uncharge(pages * kPageBytes);
 }
 
-bool SlabHeap::reclaim_one(SizeClass& size_class, size_t& given_back) {
+bool SlabHeap::reclaim_one(SizeClass& size_class, size_t& released) {
   uint32_t number = kNone;
   uint32_t pages = 0;
   {
@@ -145,9 +144,9 @@ bool SlabHeap::reclaim_one(SizeClass& size_class, size_t& given_back) {
     unlist(size_class, number);
     pages = std::exchange(slab(number).resident_pages, 0);
   }
-  // On no list now, so the system calls need no lock.
-  empty_memory(size_class, number, 0, pages);
-  given_back += size_t{pages} * kPageBytes;
+  // The slab is on no list now, so the system calls need no lock.
+  release_pages(size_class, number, 0, pages);
+  released += size_t{pages} * kPageBytes;
   const SpinLockGuard guard(size_class.lock);
   slab(number).carved = 0;
   slab(number).free_cells = nullptr;
@@ -156,14 +155,14 @@ bool SlabHeap::reclaim_one(SizeClass& size_class, size_t& given_back) {
 }
 
 size_t SlabHeap::reclaim(size_t bytes) {
-  size_t given_back = 0;
-  for (size_t i = 0; i < sizes_.count() && given_back < bytes; ++i) {
+  size_t released = 0;
+  for (size_t i = 0; i < sizes_.count() && released < bytes; ++i) {
     SizeClass& size_class = classes_[i];
-    while (given_back < bytes && size_class.empty_slabs.load(std::memory_order_relaxed) != 0) {
-      if (!reclaim_one(size_class, given_back)) break;
+    while (released < bytes && size_class.empty_slabs.load(std::memory_order_relaxed) != 0) {
+      if (!reclaim_one(size_class, released)) break;
     }
   }
-  return given_back;
+  return released;
 }
 
 void SlabHeap::trim() {
@@ -171,57 +170,57 @@ void SlabHeap::trim() {
   if (empty > budget_ / 16) reclaim(empty - budget_ / 32);
 }
 
-void SlabHeap::add_scattered(SizeClass& size_class, int64_t bytes) noexcept {
-  size_class.scattered.fetch_add(static_cast<size_t>(bytes), std::memory_order_relaxed);
-  scattered_.fetch_add(static_cast<size_t>(bytes), std::memory_order_relaxed);
+void SlabHeap::add_fragmented(SizeClass& size_class, int64_t bytes) noexcept {
+  size_class.fragmented.fetch_add(static_cast<size_t>(bytes), std::memory_order_relaxed);
+  fragmented_.fetch_add(static_cast<size_t>(bytes), std::memory_order_relaxed);
 }
 
-// --- lists of slabs ---
+// --- slab lists ---
 
 void SlabHeap::push(SizeClass& size_class, uint32_t number, uint8_t list) {
-  Slab& one = slab(number);
-  one.list = list;
-  one.prev = kNone;
-  one.next = size_class.heads[list];
-  if (one.next != kNone) slab(one.next).prev = number;
+  Slab& info = slab(number);
+  info.list = list;
+  info.prev = kNone;
+  info.next = size_class.heads[list];
+  if (info.next != kNone) slab(info.next).prev = number;
   size_class.heads[list] = number;
   if (list == kEmptyList) {
     size_class.empty_slabs.fetch_add(1, std::memory_order_relaxed);
-    empty_resident_.fetch_add(size_t{one.resident_pages} * kPageBytes, std::memory_order_relaxed);
+    empty_resident_.fetch_add(size_t{info.resident_pages} * kPageBytes, std::memory_order_relaxed);
   }
 }
 
 void SlabHeap::unlist(SizeClass& size_class, uint32_t number) {
-  Slab& one = slab(number);
-  if (one.list == kNoList) return;
-  if (one.prev != kNone) {
-    slab(one.prev).next = one.next;
+  Slab& info = slab(number);
+  if (info.list == kNoList) return;
+  if (info.prev != kNone) {
+    slab(info.prev).next = info.next;
   } else {
-    size_class.heads[one.list] = one.next;
+    size_class.heads[info.list] = info.next;
   }
-  if (one.next != kNone) slab(one.next).prev = one.prev;
-  if (one.list == kEmptyList) {
+  if (info.next != kNone) slab(info.next).prev = info.prev;
+  if (info.list == kEmptyList) {
     size_class.empty_slabs.fetch_sub(1, std::memory_order_relaxed);
-    empty_resident_.fetch_sub(size_t{one.resident_pages} * kPageBytes, std::memory_order_relaxed);
+    empty_resident_.fetch_sub(size_t{info.resident_pages} * kPageBytes, std::memory_order_relaxed);
   }
-  one.list = kNoList;
+  info.list = kNoList;
 }
 
 void SlabHeap::relist(SizeClass& size_class, uint32_t number) {
-  const Slab& one = slab(number);
-  if (one.draining) return;
+  const Slab& info = slab(number);
+  if (info.draining) return;
   uint8_t list = kNoList;
-  if (one.used == 0) {
+  if (info.used == 0) {
     list = kEmptyList;
-  } else if (one.used < size_class.cells_per_slab) {
-    list = static_cast<uint8_t>(uint64_t{one.used} * kFillLists / size_class.cells_per_slab);
+  } else if (info.used < size_class.cells_per_slab) {
+    list = static_cast<uint8_t>(uint64_t{info.used} * kFillLists / size_class.cells_per_slab);
   }
-  if (list == one.list) return;
+  if (list == info.list) return;
   unlist(size_class, number);
   if (list != kNoList) push(size_class, number, list);
 }
 
-// --- addresses ---
+// --- address space ---
 
 uint32_t SlabHeap::fresh_slab() {
   const MutexLock lock(fresh_mutex_);
@@ -256,17 +255,17 @@ void* SlabHeap::take_small(SizeClass& size_class) {
   for (size_t list = kFillLists; list-- > 0 && number == kNone;) number = size_class.heads[list];
   if (number == kNone) number = size_class.heads[kEmptyList];
   if (number == kNone) return nullptr;
-  Slab& one = slab(number);
+  Slab& info = slab(number);
   const auto cell_bytes = static_cast<int64_t>(size_class.cell_bytes);
-  if (one.used == 0) add_scattered(size_class, cell_bytes * size_class.cells_per_slab);
-  void* cell = one.free_cells;
+  if (info.used == 0) add_fragmented(size_class, cell_bytes * size_class.cells_per_slab);
+  void* cell = info.free_cells;
   if (cell != nullptr) {
-    one.free_cells = one.free_cells->next;
+    info.free_cells = info.free_cells->next;
   } else {
-    cell = first_cell_of(size_class, number) + size_class.cell_bytes * one.carved++;
+    cell = first_cell_of(size_class, number) + size_class.cell_bytes * info.carved++;
   }
-  ++one.used;
-  add_scattered(size_class, -cell_bytes);
+  ++info.used;
+  add_fragmented(size_class, -cell_bytes);
   relist(size_class, number);
   return cell;
 }
@@ -297,9 +296,9 @@ void* SlabHeap::allocate_small(SizeClass& size_class) {
     return nullptr;
   }
   const SpinLockGuard guard(size_class.lock);
-  Slab& one = slab(number);
-  if (fresh) one = Slab{.list = kNoList};
-  one.resident_pages = static_cast<uint32_t>(slab_bytes_ / kPageBytes);
+  Slab& info = slab(number);
+  if (fresh) info = Slab{.list = kNoList};
+  info.resident_pages = static_cast<uint32_t>(slab_bytes_ / kPageBytes);
   push(size_class, number, kEmptyList);
   return take_small(size_class);
 }
@@ -320,23 +319,23 @@ void* SlabHeap::allocate_large(SizeClass& size_class, size_t bytes) {
     unlist(size_class, number);
     resident = slab(number).resident_pages;
   }
-  // What a bigger object left behind its successor's end goes back, unless it is little.
+  // Release the pages left over from a larger previous object, unless there are only a few.
   if (resident > pages + pages / 4) {
-    empty_memory(size_class, number, pages, resident - pages);
+    release_pages(size_class, number, pages, resident - pages);
     resident = pages;
   }
   const size_t missing = pages - std::min(pages, resident);
   const bool charged = charge_or_reclaim(missing * kPageBytes);
   const SpinLockGuard guard(size_class.lock);
-  Slab& one = slab(number);
+  Slab& info = slab(number);
   if (!charged) {
-    one.resident_pages = resident;
+    info.resident_pages = resident;
     push(size_class, number, resident != 0 ? kEmptyList : kUnusedList);
     return nullptr;
   }
-  one.resident_pages = std::max(pages, resident);
-  one.used = 1;
-  one.carved = 1;
+  info.resident_pages = std::max(pages, resident);
+  info.used = 1;
+  info.carved = 1;
   return range_.base() + offset_of(size_class, number);
 }
 
@@ -344,14 +343,14 @@ void SlabHeap::free_cell(SizeClass& size_class, Entry* entry) noexcept {
   const uint32_t number = number_of(size_class, entry);
   const auto cell_bytes = static_cast<int64_t>(size_class.cell_bytes);
   const SpinLockGuard guard(size_class.lock);
-  Slab& one = slab(number);
-  --one.used;
+  Slab& info = slab(number);
+  --info.used;
   if (!size_class.large) {
-    entry->next = one.free_cells;
-    one.free_cells = entry;
-    if (!one.draining) {
-      add_scattered(size_class, cell_bytes);
-      if (one.used == 0) add_scattered(size_class, -cell_bytes * size_class.cells_per_slab);
+    entry->next = info.free_cells;
+    info.free_cells = entry;
+    if (!info.draining) {
+      add_fragmented(size_class, cell_bytes);
+      if (info.used == 0) add_fragmented(size_class, -cell_bytes * size_class.cells_per_slab);
     }
   }
   relist(size_class, number);
@@ -381,8 +380,8 @@ void SlabHeap::detach(Entry* entry) noexcept {
 std::optional<SlabHeap::Drain> SlabHeap::begin_drain() {
   size_t best = 0;
   for (size_t i = 1; i < sizes_.count(); ++i) {
-    if (classes_[i].scattered.load(std::memory_order_relaxed) >
-        classes_[best].scattered.load(std::memory_order_relaxed)) {
+    if (classes_[i].fragmented.load(std::memory_order_relaxed) >
+        classes_[best].fragmented.load(std::memory_order_relaxed)) {
       best = i;
     }
   }
@@ -391,30 +390,30 @@ std::optional<SlabHeap::Drain> SlabHeap::begin_drain() {
   uint32_t number = kNone;
   for (size_t list = 0; list < kFillLists && number == kNone; ++list) number = size_class.heads[list];
   if (number == kNone) return std::nullopt;
-  Slab& one = slab(number);
-  const size_t free_here = (size_class.cells_per_slab - one.used) * size_class.cell_bytes;
-  const size_t free_elsewhere = size_class.scattered.load(std::memory_order_relaxed) - free_here;
-  if (free_elsewhere < one.used * size_class.cell_bytes) return std::nullopt;
+  Slab& info = slab(number);
+  const size_t free_here = (size_class.cells_per_slab - info.used) * size_class.cell_bytes;
+  const size_t free_elsewhere = size_class.fragmented.load(std::memory_order_relaxed) - free_here;
+  if (free_elsewhere < info.used * size_class.cell_bytes) return std::nullopt;
   unlist(size_class, number);
-  one.draining = true;
-  add_scattered(size_class, -static_cast<int64_t>(free_here));
+  info.draining = true;
+  add_fragmented(size_class, -static_cast<int64_t>(free_here));
   return Drain{.size_class = size_class.number,
                .slab = number,
                .first_cell = first_cell_of(size_class, number),
                .cell_bytes = size_class.cell_bytes,
-               .cells = one.carved};
+               .cells = info.carved};
 }
 
 bool SlabHeap::end_drain(const Drain& drain) {
   SizeClass& size_class = classes_[drain.size_class];
   const SpinLockGuard guard(size_class.lock);
-  Slab& one = slab(drain.slab);
-  one.draining = false;
-  if (one.used != 0) {
-    add_scattered(size_class, static_cast<int64_t>((size_class.cells_per_slab - one.used) * size_class.cell_bytes));
+  Slab& info = slab(drain.slab);
+  info.draining = false;
+  if (info.used != 0) {
+    add_fragmented(size_class, static_cast<int64_t>((size_class.cells_per_slab - info.used) * size_class.cell_bytes));
   }
   relist(size_class, drain.slab);
-  return one.used == 0;
+  return info.used == 0;
 }
 
 }  // namespace ragfs

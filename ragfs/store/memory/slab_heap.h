@@ -1,24 +1,24 @@
-// SlabHeap: the memory of a memory tier's entries, bounded by construction.
+// SlabHeap: the slab allocator for the memory tier's entries, with a hard limit on resident memory.
 //
-// For: cells of 72 bytes to 1 GiB whose resident memory, free cells and fragmentation included, never exceeds the
-// budget. Not for: general allocation; it does not evict (allocate() answers nullptr and MemoryTier makes room).
+// Cells range from 72 bytes to 1 GiB. The budget includes free cells and fragmentation. The heap does not evict:
+// allocate() returns nullptr and MemoryTier frees memory.
 //
-// Small cells are cut from slabs, large ones have a span of addresses each. A slab is filled with memory when it is
-// used, and emptied (MADV_DONTNEED) when it has no cell in use and another class wants its memory, or when much is
-// empty; its addresses stay with its class, so nothing is ever unmapped or changes its class, which is what lock-free
-// readers rely on (entry.h), and there is no fragmentation between classes. Within a class, half-empty slabs cost
-// memory: begin_drain() hands the emptiest one to MemoryTier, which moves its entries elsewhere.
+// Small cells are carved from slabs; each large cell has its own address span. The pages of an empty slab are released
+// (MADV_DONTNEED) when another size class needs memory, or when many slabs are empty. Its addresses stay with its
+// class, so nothing is ever unmapped or changes class, which lock-free readers rely on (entry.h). To reduce
+// fragmentation within a class, begin_drain() selects a sparsely used slab and MemoryTier moves its entries elsewhere.
 //
-// Slabs are cut off one range from the front, so that those of all classes share huge pages (a hit is mostly misses of
-// the TLB). A huge page fills 2 MiB at once: the first 32 MiB of a heap, and a huge page of which a slab was
-// emptied, have small pages, so that the budget is exceeded by one huge page at most.
+// All slabs come from one address range so that they share huge pages, because TLB misses dominate the cost of a hit. A
+// huge page makes 2 MiB resident at once. The first 32 MiB, and huge pages that contain a released slab, therefore use
+// small pages, and the budget is exceeded by at most one huge page.
 //
-// Each slab begins with another offset of whole cache lines. Cells of 4.5 KiB that all began at the same places of
-// their slabs would have their first lines, which every hit reads, in an eighth of the sets of a core's cache.
+// The first cell of each slab starts at a different cache line (slab coloring). Otherwise the headers of 4.5 KiB cells,
+// for example, would map to only an eighth of the CPU's cache sets.
 //
-// Life: references are counted, one for the tier and one for each cell in use, so that a Bytes may outlive its tier.
-// Thread-safety: all methods may be called from any thread. Locks: a spin lock a class and one mutex, never two at
-// once.
+// The tier and each allocated cell hold a reference to the heap, so a Bytes may outlive its tier.
+//
+// Thread-safety: all methods may be called from any thread. There is one spin lock per class and one mutex; no two are
+// held together.
 #pragma once
 
 #include <atomic>
@@ -27,8 +27,8 @@
 #include <memory>
 #include <optional>
 
-#include "ragfs/error.h"
 #include "ragfs/base/sync.h"
+#include "ragfs/error.h"
 #include "ragfs/store/memory/entry.h"
 #include "ragfs/store/memory/size_classes.h"
 #include "ragfs/store/memory/spin_lock.h"
@@ -43,63 +43,63 @@ class SlabHeap {
   };
   using Ref = std::unique_ptr<SlabHeap, Drop>;
 
-  // Resident memory is at most `budget_bytes` with what charge() added. Errors: full (no address space).
+  // `budget_bytes` includes the memory reported by charge_external(). Errors: full (out of address space).
   static Result<Ref> create(size_t budget_bytes, size_t max_cell_bytes);
 
-  // A free cell of at least `bytes` (<= max_cell_bytes), or nullptr when the budget has no room. Never evicts.
+  // Returns a cell of at least `bytes` (<= max_cell_bytes), or nullptr if the budget is exhausted.
   void* allocate(size_t bytes);
-  // Gives the cell of an entry back; what BytesOwner::Release calls.
+  // The BytesOwner::Release function of an entry: frees its cell.
   static void release_entry(BytesOwner* owner) noexcept;
-  // Drops the index's reference on an entry that left it. What readers still hold is counted until they let go.
+  // Drops the index's reference on a removed entry. If readers still hold it, it counts as detached until they finish.
   void detach(Entry* entry) noexcept;
 
-  // Counts memory outside the heap (the index) against the budget, which it may exceed; negative = given back.
-  void charge_outside(int64_t bytes) noexcept { resident_.fetch_add(static_cast<uint64_t>(bytes)); }
-  // Gives memory of empty slabs back when more than a sixteenth of the budget is empty.
+  // Charges memory outside the heap (the index) to the budget, even beyond the limit. A negative value is a refund.
+  void charge_external(int64_t bytes) noexcept { resident_.fetch_add(static_cast<uint64_t>(bytes)); }
+  // Releases the pages of empty slabs if they exceed a sixteenth of the budget.
   void trim();
-  // Gives back all memory of empty slabs.
+  // Releases the pages of all empty slabs.
   void purge_empty() { reclaim(SIZE_MAX); }
 
-  // An emptying slab: none of its cells is handed out until end_drain().
+  // A slab that is being emptied. None of its cells is allocated until end_drain().
   struct Drain {
     uint8_t size_class = 0;
     uint32_t slab = 0;
     char* first_cell = nullptr;
     size_t cell_bytes = 0;
-    uint32_t cells = 0;  // that were ever used
+    uint32_t cells = 0;  // the number of cells that have been carved
   };
-  // The emptiest slab of the class with the most free cells, if its entries fit into free cells of other slabs.
+  // Selects a sparsely used slab of the most fragmented class, provided that its entries fit into the other slabs.
   std::optional<Drain> begin_drain();
-  // True if the slab is empty now.
+  // Returns true if the slab is now empty.
   bool end_drain(const Drain& drain);
 
   size_t budget_bytes() const noexcept { return budget_; }
-  // Bytes of memory the heap may hold resident now, with what charge_outside() added.
+  // An upper bound on the heap's resident memory, plus the external charges.
   size_t resident_bytes() const noexcept { return resident_.load(std::memory_order_relaxed); }
-  // Free cells in slabs that are in use: what draining could win.
-  size_t scattered_bytes() const noexcept { return scattered_.load(std::memory_order_relaxed); }
-  // In objects that left the index while a reader held them.
+  // The size of the free cells in partly used slabs, which draining could recover.
+  size_t fragmented_bytes() const noexcept { return fragmented_.load(std::memory_order_relaxed); }
+  // The size of the removed entries that readers still hold.
   size_t detached_bytes() const noexcept { return detached_.load(std::memory_order_relaxed); }
   size_t slab_bytes() const noexcept { return slab_bytes_; }
   uint64_t cells_in_use() const noexcept { return references_.load(std::memory_order_relaxed) - 1; }
 
  private:
   static constexpr uint32_t kNone = UINT32_MAX;
-  static constexpr size_t kFillLists = 4;  // partly used slabs by quarter of use; allocation takes from the fullest
-  static constexpr uint8_t kEmptyList = kFillLists;       // no cell used, memory still resident
-  static constexpr uint8_t kUnusedList = kFillLists + 1;  // no memory
+  static constexpr size_t kFillLists = 4;  // partly used slabs, by quartile of use; allocation prefers the fullest
+  static constexpr uint8_t kEmptyList = kFillLists;       // no cell in use, pages still resident
+  static constexpr uint8_t kUnusedList = kFillLists + 1;  // pages released
   static constexpr size_t kListCount = kFillLists + 2;
-  static constexpr uint8_t kNoList = kListCount;  // full, or being drained, or in somebody's hands
+  static constexpr uint8_t kNoList = kListCount;  // full, draining, or temporarily owned by one thread
 
   struct Slab {
     uint32_t prev;
     uint32_t next;
     uint32_t used;
-    uint32_t carved;          // cells ever used since it was filled; those after are still zeros
+    uint32_t carved;          // cells handed out at least once; the rest are still zero
     uint32_t resident_pages;  // charged to the budget
     uint8_t list;
     bool draining;
-    Entry* free_cells;  // a list through EntryLinks::next
+    Entry* free_cells;  // linked through EntryLinks::next
   };
 
   struct alignas(64) SizeClass {
@@ -108,12 +108,12 @@ class SlabHeap {
     bool large = false;
     size_t cell_bytes = 0;
     uint32_t cells_per_slab = 1;
-    uint32_t spare_lines = 0;  // of a slab; its first cell begins after some of them
-    uint32_t first_span = 0;   // large: the numbers of its spans
+    uint32_t spare_lines = 0;  // unused cache lines per slab, available for coloring
+    uint32_t first_span = 0;   // large classes: the slab number of the first span
     uint32_t span_limit = 0;
-    size_t spans_offset = 0;  // large: where they lie in the range
+    size_t spans_offset = 0;  // large classes: the offset of the spans in range_
     std::atomic<uint32_t> empty_slabs{0};
-    std::atomic<size_t> scattered{0};
+    std::atomic<size_t> fragmented{0};
     uint32_t spans_used RAGFS_GUARDED_BY(lock) = 0;
     size_t spans_committed RAGFS_GUARDED_BY(lock) = 0;
     uint32_t heads[kListCount] RAGFS_GUARDED_BY(lock) = {kNone, kNone, kNone, kNone, kNone, kNone};
@@ -121,51 +121,51 @@ class SlabHeap {
 
   SlabHeap(size_t budget_bytes, size_t slab_bytes, size_t small_limit_bytes, size_t max_cell_bytes);
   ~SlabHeap() = default;
-  Result<void> lay_out();
+  Result<void> reserve_address_space();
   void drop() noexcept;
 
   SizeClass& class_for(size_t bytes) const noexcept { return classes_[sizes_.index_for(bytes)]; }
-  // A slab's record belongs to the lock of its class.
+  // A slab's metadata is protected by the lock of its class.
   Slab& slab(uint32_t number) const noexcept { return reinterpret_cast<Slab*>(records_.base())[number]; }
   size_t offset_of(const SizeClass& size_class, uint32_t number) const noexcept;
   char* first_cell_of(const SizeClass& size_class, uint32_t number) const noexcept;
   uint32_t number_of(const SizeClass& size_class, const Entry* entry) const noexcept;
 
   bool charge(size_t bytes) noexcept;
-  // charge(), giving empty slabs of any class back until it succeeds.
+  // Like charge(), but releases empty slabs of any class until the charge fits.
   bool charge_or_reclaim(size_t bytes);
   void uncharge(size_t bytes) noexcept { resident_.fetch_sub(bytes, std::memory_order_relaxed); }
   size_t reclaim(size_t bytes);
-  bool reclaim_one(SizeClass& size_class, size_t& given_back);
-  void empty_memory(const SizeClass& size_class, uint32_t number, size_t from_page, size_t pages);
+  bool reclaim_one(SizeClass& size_class, size_t& released);
+  void release_pages(const SizeClass& size_class, uint32_t number, size_t from_page, size_t pages);
 
   void* take_small(SizeClass& size_class) RAGFS_REQUIRES(size_class.lock);
   void* allocate_small(SizeClass& size_class);
   void* allocate_large(SizeClass& size_class, size_t bytes);
-  // Addresses that were never used; kNone when they ran out or the system refused.
+  // These two commit unused addresses. They return kNone if the range is exhausted or the kernel call fails.
   uint32_t fresh_slab() RAGFS_EXCLUDES(fresh_mutex_);
   uint32_t fresh_span(SizeClass& size_class) RAGFS_REQUIRES(size_class.lock);
   void free_cell(SizeClass& size_class, Entry* entry) noexcept;
-  // Puts the slab on the list that its use asks for.
+  // Moves the slab to the list that matches its current use.
   void relist(SizeClass& size_class, uint32_t number) RAGFS_REQUIRES(size_class.lock);
   void unlist(SizeClass& size_class, uint32_t number) RAGFS_REQUIRES(size_class.lock);
   void push(SizeClass& size_class, uint32_t number, uint8_t list) RAGFS_REQUIRES(size_class.lock);
-  void add_scattered(SizeClass& size_class, int64_t bytes) noexcept;
+  void add_fragmented(SizeClass& size_class, int64_t bytes) noexcept;
 
   const size_t budget_;
   const size_t slab_bytes_;
   const uint32_t slab_shift_;
   const SizeClasses sizes_;
   VirtualRange range_;    // slabs, then the spans of each large class
-  VirtualRange records_;  // a Slab for each
+  VirtualRange records_;  // one Slab per slab or span
   uint32_t slab_limit_ = 0;
   Mutex fresh_mutex_;
   uint32_t slabs_used_ RAGFS_GUARDED_BY(fresh_mutex_) = 0;
   size_t committed_ RAGFS_GUARDED_BY(fresh_mutex_) = 0;
   std::unique_ptr<SizeClass[]> classes_;
   std::atomic<size_t> resident_{0};
-  std::atomic<size_t> empty_resident_{0};  // of resident_, in empty slabs
-  std::atomic<size_t> scattered_{0};
+  std::atomic<size_t> empty_resident_{0};  // the part of resident_ in empty slabs
+  std::atomic<size_t> fragmented_{0};
   std::atomic<size_t> detached_{0};
   std::atomic<uint64_t> references_{1};
 };

@@ -7,8 +7,8 @@ namespace ragfs {
 
 namespace {
 
-constexpr int kSpins = 128;   // about the length of the longest critical section
-constexpr int kYields = 128;  // then the holder has lost its CPU to somebody more important than us
+constexpr int kSpins = 128;   // about the duration of the longest critical section
+constexpr int kYields = 128;  // after this, assume that a higher-priority thread preempted the holder
 constexpr long kSleepNs = 50'000;
 
 void pause_cpu() noexcept {
@@ -24,15 +24,15 @@ void pause_cpu() noexcept {
 void SpinLock::lock_contended() noexcept {
   for (int round = 0;; ++round) {
     for (int spin = 0; spin < kSpins; ++spin) {
-      // Looking before asking keeps the line shared while somebody else holds it.
+      // Test before test-and-set, which keeps the cache line shared while the lock is held.
       if (!held_.load(std::memory_order_relaxed) && !held_.exchange(true, std::memory_order_acquire)) return;
       pause_cpu();
     }
     if (round < kYields) {
       sched_yield();
     } else {
-      const timespec nap{.tv_sec = 0, .tv_nsec = kSleepNs};
-      nanosleep(&nap, nullptr);
+      const timespec delay{.tv_sec = 0, .tv_nsec = kSleepNs};
+      nanosleep(&delay, nullptr);
     }
   }
 }

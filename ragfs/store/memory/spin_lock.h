@@ -1,9 +1,9 @@
-// SpinLock: one word, for critical sections of a few dozen instructions that touch memory only.
+// SpinLock: a lock for critical sections of a few dozen instructions, used by memory shards and size classes.
 //
-// For: the writers of a shard of the memory tier and of a size class of its heap. A waiter spins a bounded while, then
-// yields, then sleeps, so a holder that lost its CPU is given one. Not for: anything that allocates much, copies
-// values, calls back or makes a system call while it is held (use Mutex there).
-// Thread-safety: that is what it is for. Not recursive, not fair.
+// A waiter spins briefly, then yields, then sleeps, so that a preempted holder can run. Use Mutex for sections that
+// copy values, run callbacks or make system calls.
+//
+// Thread-safety: thread-safe; neither recursive nor fair.
 #pragma once
 
 #include <atomic>

@@ -17,8 +17,7 @@ Result<VirtualRange> VirtualRange::reserve(size_t bytes) {
   if (mapping == MAP_FAILED) {
     const int error = errno;
     return fail(ErrorCode::full,
-                fmt::format("cannot reserve {} bytes of address space (is there a `ulimit -v`?)", range.mapped_),
-                error);
+                fmt::format("cannot reserve {} bytes of address space (check `ulimit -v`)", range.mapped_), error);
   }
   range.mapping_ = mapping;
   const auto address = reinterpret_cast<uintptr_t>(mapping);

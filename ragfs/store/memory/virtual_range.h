@@ -1,9 +1,9 @@
-// VirtualRange: addresses that are reserved for good, and filled with memory from the front as needed.
+// VirtualRange: a fixed reservation of virtual addresses whose pages are committed on demand.
 //
-// For: tables and heaps that must never move and whose addresses must stay readable for ever once they were handed out
-// (optimistic readers may follow an old pointer; after purge() they read zeros). Not for: small arrays.
-// The reservation costs no memory and no commit charge; the committed prefix is ordinary zeroed anonymous memory.
-// Thread-safety: commit() by one thread at a time; purge() of distinct parts from any threads.
+// Data in the range never moves, and committed addresses stay readable, so lock-free readers can follow stale pointers.
+// The reservation itself uses no memory. Committed pages are zeroed anonymous memory.
+//
+// Thread-safety: commit() by one thread at a time; purge() of disjoint parts from any thread.
 #pragma once
 
 #include <cstddef>
@@ -13,8 +13,8 @@
 namespace ragfs {
 
 enum class PageSize : uint8_t {
-  small,  // 4 KiB whatever the system prefers: what is touched is what is resident
-  huge,   // 2 MiB where the system has them to give
+  small,  // always 4 KiB, so that only touched pages are resident
+  huge,   // 2 MiB, if transparent huge pages are available
 };
 
 inline constexpr size_t kPageBytes = 4096;
@@ -32,17 +32,17 @@ class VirtualRange {
   char* base() const noexcept { return base_; }
   size_t reserved_bytes() const noexcept { return reserved_; }
 
-  // Asks for a page size in [offset, offset + bytes); best effort.
+  // Requests a page size for [offset, offset + bytes). Best effort.
   void advise(size_t offset, size_t bytes, PageSize size) noexcept;
-  // Makes [offset, offset + bytes) readable and writable; false when the system refused.
+  // Makes [offset, offset + bytes) readable and writable. Returns false if mprotect() fails.
   bool commit(size_t offset, size_t bytes) noexcept;
-  // Gives the memory of [offset, offset + bytes) back (both multiples of the page size); it then reads as zeros.
+  // Releases the pages of [offset, offset + bytes), which then read as zeros. Both values must be page-aligned.
   void purge(size_t offset, size_t bytes) noexcept;
 
  private:
   char* base_ = nullptr;
   size_t reserved_ = 0;
-  void* mapping_ = nullptr;  // with what was needed to align the base
+  void* mapping_ = nullptr;  // includes the padding that aligns base_
   size_t mapped_ = 0;
 };
 

@@ -11,48 +11,49 @@
 
 namespace ragfs {
 namespace {
-constexpr int64_t kTakePatienceMs = 500;
-constexpr int64_t kFirstRetryMs = 50;
-constexpr int64_t kLastRetryMs = 5'000;
-constexpr int64_t kOpenPatienceMs = 5'000;  // at least
+constexpr int64_t kTakeTimeoutMs = 500;
+constexpr int64_t kMinBackoffMs = 50;
+constexpr int64_t kMaxBackoffMs = 5'000;
+constexpr int64_t kMinOpenTimeoutMs = 5'000;
 
-struct Opening {
+struct OpenState {
   Mutex mutex;
   CondVar changed;
   std::optional<Result<std::unique_ptr<DiskTier>>> opened RAGFS_GUARDED_BY(mutex);
-  bool given_up RAGFS_GUARDED_BY(mutex) = false;
+  bool abandoned RAGFS_GUARDED_BY(mutex) = false;
 };
 
-// On a thread that is left to itself when the disk does not answer: nobody's start waits for that. `keep` lives as long
-// as the thread, and with it `config`.
-Result<std::unique_ptr<DiskTier>> open_in_time(const DiskTierConfig& config, DiskTierEvents events, PosixFiles& files,
-                                               std::shared_ptr<DiskCopies> copies, std::shared_ptr<void> keep) {
-  const auto opening = std::make_shared<Opening>();
-  std::thread([opening, &config, events = std::move(events), &files, copies = std::move(copies),
-               keep = std::move(keep)]() mutable {
-    auto opened = DiskTier::open(config, std::move(events), files, std::move(copies));
-    const MutexLock lock(opening->mutex);
-    if (opening->given_up) return;  // which closes it
-    opening->opened = std::move(opened);
-    opening->changed.notify_all();
+// Opens the tier on a detached thread, so that a hung disk cannot block startup. `keep_alive` owns `config` and is held
+// until the thread exits.
+Result<std::unique_ptr<DiskTier>> open_with_timeout(const DiskTierConfig& config, DiskTierEvents events,
+                                                    PosixFiles& files, std::shared_ptr<DiskIndex> index,
+                                                    std::shared_ptr<void> keep_alive) {
+  const auto state = std::make_shared<OpenState>();
+  std::thread([state, &config, events = std::move(events), &files, index = std::move(index),
+               keep_alive = std::move(keep_alive)]() mutable {
+    auto opened = DiskTier::open(config, std::move(events), files, std::move(index));
+    const MutexLock lock(state->mutex);
+    if (state->abandoned) return;  // destroying `opened` closes the tier
+    state->opened = std::move(opened);
+    state->changed.notify_all();
   }).detach();
-  const Deadline patience = Deadline::in_ms(std::max(config.hang_timeout_ms, kOpenPatienceMs));
-  const MutexLock lock(opening->mutex);
-  while (!opening->opened) {
-    if (opening->changed.wait_until(opening->mutex, patience) || opening->opened) continue;
-    opening->given_up = true;
+  const Deadline timeout = Deadline::in_ms(std::max(config.hang_timeout_ms, kMinOpenTimeoutMs));
+  const MutexLock lock(state->mutex);
+  while (!state->opened) {
+    if (state->changed.wait_until(state->mutex, timeout) || state->opened) continue;
+    state->abandoned = true;
     return fail(ErrorCode::timeout,
-                fmt::format("{}: calls on the disk do not come back; look at it, then restart", config.directory));
+                fmt::format("{}: the disk does not respond; check it, then restart", config.directory));
   }
-  return std::move(*opening->opened);
+  return std::move(*state->opened);
 }
 
 }  // namespace
 
-std::string_view lane_counter_name(LaneCounter counter) {
-  static constexpr std::array<std::string_view, kLaneCounterCount> kNames = {
-      "offload_queued",  "offload_shed",     "offload_changed", "offload_already_there", "offload_too_large",
-      "offload_skipped", "queue_hits",       "offload_written", "offload_write_dropped", "offload_write_retries",
+std::string_view offload_counter_name(OffloadCounter counter) {
+  static constexpr std::array<std::string_view, kOffloadCounterCount> kNames = {
+      "offload_queued",  "offload_shed",     "offload_changed", "offload_already_present", "offload_too_large",
+      "offload_skipped", "queue_hits",       "offload_written", "offload_write_dropped",   "offload_write_retries",
       "offload_expired", "offload_released", "late_removals"};
   return kNames[static_cast<size_t>(counter)];
 }
@@ -64,34 +65,34 @@ DiskShard::DiskShard(Config config, std::shared_ptr<Shared> shared)
       segment_(std::make_shared<DiskSegment>(config_.queue_bytes, config_.queue_records)) {}
 
 DiskShard::~DiskShard() {
-  if (writer_.joinable()) writer_.detach();  // it is the one that runs this
+  if (writer_.joinable()) writer_.detach();  // the writer dropped the last reference and is running this destructor
 }
 
 std::shared_ptr<DiskShard> DiskShard::open(Config config, std::shared_ptr<Shared> shared, PosixFiles& files) {
-  std::shared_ptr<DiskShard> lane = std::unique_ptr<DiskShard>(new DiskShard(std::move(config), std::move(shared)));
-  // The disk belongs to the lane, so what it calls back lives.
-  DiskShard* const raw = lane.get();
+  std::shared_ptr<DiskShard> shard = std::unique_ptr<DiskShard>(new DiskShard(std::move(config), std::move(shared)));
+  // The shard owns the tier, so a raw pointer in the tier's callbacks stays valid.
+  DiskShard* const raw = shard.get();
   DiskTierEvents events;
-  events.log = lane->shared_->log;
-  events.on_fence = [shared = lane->shared_] { shared->ring(); };
-  events.before_keeping = [raw] { return raw->shared_->marks.now(); };
-  events.keep = [raw](DiskRecord record, uint64_t ticket) { raw->offer(std::move(record), ticket); };
-  const std::shared_ptr<DiskCopies> copies(lane->segment_, &lane->segment_->copies);
-  auto opened = open_in_time(lane->config_.disk, std::move(events), files, copies, lane);
+  events.log = shard->shared_->log;
+  events.on_fence = [shared = shard->shared_] { shared->wake_control_thread(); };
+  events.before_reinsert = [raw] { return raw->shared_->changes.now(); };
+  events.reinsert = [raw](DiskRecord record, uint64_t ticket) { raw->offer(std::move(record), ticket); };
+  const std::shared_ptr<DiskIndex> index(shard->segment_, &shard->segment_->index);
+  auto opened = open_with_timeout(shard->config_.disk, std::move(events), files, index, shard);
   if (!opened) {
-    lane->reason_ = opened.error().text();
-    lane->log(fmt::format("action=disk_not_used dir={} - {}; serving from memory without it", lane->directory(),
-                          lane->reason_));
-    return lane;
+    shard->reason_ = opened.error().text();
+    store_log(shard->shared_->log, fmt::format("action=disk_not_used dir={} - {}; serving from memory without it",
+                                               shard->directory(), shard->reason_));
+    return shard;
   }
-  lane->disk_ = std::move(*opened);
-  lane->writer_ = std::thread([lane] {
-    lane->write_loop();
-    const MutexLock lock(lane->mutex_);
-    lane->finished_ = true;
-    lane->changed_.notify_all();
+  shard->disk_ = std::move(*opened);
+  shard->writer_ = std::thread([shard] {
+    shard->write_loop();
+    const MutexLock lock(shard->mutex_);
+    shard->finished_ = true;
+    shard->changed_.notify_all();
   });
-  return lane;
+  return shard;
 }
 
 bool DiskShard::usable() const {
@@ -105,22 +106,22 @@ std::optional<DiskHit> DiskShard::get(std::string_view key, uint64_t hash, Deadl
   if (std::optional<DiskRecord> waiting = segment_->tasks.find(key, hash)) {
     const int64_t now_ms = config_.disk.clock->wall_ns() / 1'000'000;
     if (waiting->expires_at_ms != 0 && waiting->expires_at_ms <= now_ms) return std::nullopt;
-    add(LaneCounter::queue_hits);
-    // It was asked for again right after its eviction: hot.
+    add(OffloadCounter::queue_hits);
+    // A read right after eviction shows that the object is hot. Report the maximum hit count so that it is promoted.
     return DiskHit{std::move(waiting->value), waiting->generation, waiting->expires_at_ms, waiting->flags, UINT8_MAX};
   }
   return disk_->read(key, hash, deadline);
 }
 
-bool DiskShard::refuses(uint64_t hash, uint64_t bytes) {
+bool DiskShard::should_skip(uint64_t hash, uint64_t bytes) {
   if (!usable()) {
-    add(LaneCounter::skipped);
-  } else if (bytes > disk_->most_record_bytes()) {
-    add(LaneCounter::too_large);
+    add(OffloadCounter::skipped);
+  } else if (bytes > disk_->max_record_bytes()) {
+    add(OffloadCounter::too_large);
   } else if (disk_->contains(hash)) {
-    add(LaneCounter::already_there);
-  } else if (!segment_->tasks.has_room(bytes)) {
-    add(LaneCounter::shed);
+    add(OffloadCounter::already_present);
+  } else if (!segment_->tasks.has_space(bytes)) {
+    add(OffloadCounter::shed);
   } else {
     return false;
   }
@@ -129,27 +130,28 @@ bool DiskShard::refuses(uint64_t hash, uint64_t bytes) {
 
 OffloadQueue::Offer DiskShard::offer(DiskRecord record, uint64_t ticket) {
   if (!usable()) {
-    add(LaneCounter::skipped);
+    add(OffloadCounter::skipped);
     return OffloadQueue::Offer::full;
   }
-  const OffloadQueue::Offer answer = segment_->tasks.offer(std::move(record), segment_->copies, shared_->marks, ticket);
-  switch (answer) {
-    case OffloadQueue::Offer::queued: add(LaneCounter::queued); break;
-    case OffloadQueue::Offer::full: add(LaneCounter::shed); break;
-    case OffloadQueue::Offer::changed: add(LaneCounter::changed); break;
-    case OffloadQueue::Offer::there: add(LaneCounter::already_there); break;
+  const OffloadQueue::Offer result =
+      segment_->tasks.offer(std::move(record), segment_->index, shared_->changes, ticket);
+  switch (result) {
+    case OffloadQueue::Offer::queued: add(OffloadCounter::queued); break;
+    case OffloadQueue::Offer::full: add(OffloadCounter::shed); break;
+    case OffloadQueue::Offer::changed: add(OffloadCounter::changed); break;
+    case OffloadQueue::Offer::already_present: add(OffloadCounter::already_present); break;
   }
-  return answer;
+  return result;
 }
 
 Result<uint64_t> DiskShard::purge(std::span<const std::string> prefixes, Deadline deadline) {
   if (!usable()) {
-    return fail(ErrorCode::unavailable, fmt::format("disk directory {} cannot be looked through: {}", directory(),
+    return fail(ErrorCode::unavailable, fmt::format("disk directory {} cannot be purged: {}", directory(),
                                                     disk_ == nullptr ? reason_ : "it is fenced, suspended or closed"));
   }
   const size_t waiting = segment_->tasks.remove_prefixes(prefixes);
-  // A batch that is being written may hold some: it becomes a bucket first.
-  segment_->tasks.hurry();
+  // A batch that is being written may contain matching keys. Wait until it is in a bucket.
+  segment_->tasks.request_flush();
   if (!segment_->tasks.wait_empty(deadline)) {
     return fail(ErrorCode::timeout, fmt::format("disk directory {}: objects are still being written", directory()));
   }
@@ -158,48 +160,49 @@ Result<uint64_t> DiskShard::purge(std::span<const std::string> prefixes, Deadlin
   return waiting + *on_disk;
 }
 
-void DiskShard::kill(uint64_t hash, Deadline deadline) {
+void DiskShard::invalidate(uint64_t hash, Deadline deadline) {
   if (disk_ == nullptr) return;
   segment_->tasks.remove(hash);
   const Deadline until = Deadline::earlier(deadline, Deadline::in_ms(config_.removal_wait_ms));
-  if (!disk_->erase(hash, segment_->copies.latest_generation(), until)) add(LaneCounter::late_removals);
+  if (!disk_->erase(hash, segment_->index.latest_generation(), until)) add(OffloadCounter::late_removals);
 }
 
-// --- the writer ---
+// --- the writer thread ---
 
-void DiskShard::wait_a_moment() {
-  retry_ms_ = std::clamp(2 * retry_ms_, kFirstRetryMs, kLastRetryMs);
-  const Deadline until = Deadline::in_ms(retry_ms_);
+void DiskShard::back_off() {
+  backoff_ms_ = std::clamp(2 * backoff_ms_, kMinBackoffMs, kMaxBackoffMs);
+  const Deadline until = Deadline::in_ms(backoff_ms_);
   const MutexLock lock(mutex_);
   while (!closing_ && !until.expired()) changed_.wait_until(mutex_, until);
 }
 
 void DiskShard::write(const std::vector<DiskRecord>& batch) {
-  const auto written = disk_->write(batch, [this](const DiskRecord& record) { return segment_->tasks.alive(record); });
+  const auto written =
+      disk_->write(batch, [this](const DiskRecord& record) { return segment_->tasks.is_live(record); });
   if (written) {
-    add(LaneCounter::written, *written);
+    add(OffloadCounter::written, *written);
     segment_->tasks.complete(batch);
-    retry_ms_ = 0;
+    backoff_ms_ = 0;
     return;
   }
   if (disk_->state() == DiskState::suspended) {
-    segment_->tasks.put_back(batch);
-    add(LaneCounter::write_retries);
+    segment_->tasks.requeue(batch);
+    add(OffloadCounter::write_retries);
   } else {
-    add(LaneCounter::write_dropped, segment_->tasks.nack(batch));
-    log(fmt::format("action=disk_write_failed dir={} objects={} - {}", directory(), batch.size(),
-                    written.error().text()));
+    add(OffloadCounter::write_dropped, segment_->tasks.nack(batch));
+    store_log(shared_->log, fmt::format("action=disk_write_failed dir={} objects={} - {}", directory(), batch.size(),
+                                        written.error().text()));
   }
-  wait_a_moment();
+  back_off();
 }
 
 void DiskShard::write_loop() {
   Deadline until;
   while (true) {
     const std::vector<DiskRecord> batch =
-        segment_->tasks.take(disk_->most_record_bytes(), config_.flush_ms, Deadline::in_ms(kTakePatienceMs));
+        segment_->tasks.take(disk_->max_record_bytes(), config_.flush_ms, Deadline::in_ms(kTakeTimeoutMs));
     if (!batch.empty()) write(batch);
-    disk_->drain_if_asked();  // here, where it may hang
+    disk_->drain_if_requested();  // on this thread because it can hang
     const MutexLock lock(mutex_);
     if (!closing_) continue;
     until = close_deadline_;
@@ -218,7 +221,7 @@ bool DiskShard::close(Deadline deadline) {
     close_deadline_ = deadline;
     changed_.notify_all();
   }
-  segment_->tasks.hurry();
+  segment_->tasks.request_flush();
   segment_->tasks.stop();
   bool finished = true;
   {
@@ -230,41 +233,39 @@ bool DiskShard::close(Deadline deadline) {
   if (finished) {
     writer_.join();
   } else {
-    log(fmt::format("action=disk_close_late dir={} - a call on the disk has not come back; left to itself",
+    store_log(
+        shared_->log,
+        fmt::format("action=disk_close_late dir={} - the disk does not respond; closing continues in the background",
                     directory()));
   }
   return finished;
 }
 
-// --- the control thread's part ---
+// --- called by the control thread ---
 
 void DiskShard::expire_tasks() {
   const int64_t now_ns = Clock::system().monotonic_ns();
   if (now_ns < next_expiry_ns_) return;
-  next_expiry_ns_ = now_ns + std::min(config_.task_timeout_ms, kLastRetryMs) * 1'000'000 / 4;
+  next_expiry_ns_ = now_ns + std::min(config_.task_timeout_ms, kMaxBackoffMs) * 1'000'000 / 4;
   const size_t expired = segment_->tasks.expire(config_.flush_ms + config_.task_timeout_ms);
   if (expired == 0) return;
-  add(LaneCounter::expired, expired);
-  log(fmt::format("action=offload_tasks_expired dir={} objects={} - not written within {} ms", directory(), expired,
-                  config_.flush_ms + config_.task_timeout_ms));
+  add(OffloadCounter::expired, expired);
+  store_log(shared_->log, fmt::format("action=offload_tasks_expired dir={} objects={} - not written within {} ms",
+                                      directory(), expired, config_.flush_ms + config_.task_timeout_ms));
 }
 
 void DiskShard::tick() {
   if (disk_ == nullptr) return;
-  disk_->watch();
+  disk_->check_for_hangs();
   expire_tasks();
   if (!disk_->fence().fenced()) return;
   if (!unmounted_ && fence_rule(FenceRule::kReleaseQueue)) {
     unmounted_ = true;
     const size_t released = segment_->unmount();
-    add(LaneCounter::released, released);
-    log(fmt::format("action=release_offload_queue dir={} objects={}", directory(), released));
+    add(OffloadCounter::released, released);
+    store_log(shared_->log, fmt::format("action=release_offload_queue dir={} objects={}", directory(), released));
   }
   disk_->release();
-}
-
-void DiskShard::log(const std::string& line) const {
-  if (shared_->log) shared_->log(line);
 }
 
 }  // namespace ragfs

@@ -1,10 +1,10 @@
-// DiskShard: one disk of a node: its disk tier, its segment of the store's directory, and the thread that writes.
+// DiskShard: one disk of a SecondTier: its DiskTier, its index and offload queue, and the thread that writes buckets.
 //
-// A directory that cannot be used at start is a lane without a disk: everything misses, reason() says why. A fenced or
-// suspended one likewise, with its disk kept or let go. The writer ends by closing the disk, so nobody who closes a
-// lane waits for a disk that hangs: the thread keeps the lane until its call returns. Not for: choosing among
-// directories, admission, promotion (SecondTier). Thread-safety: all methods may be called from any thread; tick() by
-// one, close() once.
+// If the directory cannot be opened, the shard has no disk: every lookup misses and reason() explains why. The writer
+// thread closes the disk and holds a reference to the shard, so close() can return at its deadline even if the disk
+// hangs.
+//
+// Thread-safety: tick() is called by one thread and close() once; all other methods may be called from any thread.
 #pragma once
 
 #include <array>
@@ -14,31 +14,32 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <thread>
 
 #include "ragfs/base/sync.h"
-#include "ragfs/store/index/change_marks.h"
-#include "ragfs/store/index/disk_segment.h"
 #include "ragfs/store/disk/disk_tier.h"
+#include "ragfs/store/index/change_tracker.h"
+#include "ragfs/store/index/disk_segment.h"
 
 namespace ragfs {
 
-enum class LaneCounter : uint8_t {
+enum class OffloadCounter : uint8_t {
   queued,
-  shed,           // the queue was full
-  changed,        // replaced or removed on the way
-  already_there,  // the disk has it
-  too_large,      // for a bucket
-  skipped,        // fenced, suspended or without a disk
-  queue_hits,     // read before they were written
+  shed,             // the queue was full
+  changed,          // the key was put or erased during the transfer
+  already_present,  // on disk or in the queue
+  too_large,        // larger than a bucket
+  skipped,          // the disk is fenced, suspended or absent
+  queue_hits,       // reads served from the queue
   written,
-  write_dropped,  // given up after a failed write
-  write_retries,  // batches put back while the directory was suspended
-  expired,        // waited or were being written for too long
-  released,       // let go after a fence
-  late_removals,  // answered before the log of removals had them
+  write_dropped,  // dropped after a failed write
+  write_retries,  // batches requeued because the disk was suspended
+  expired,        // not written within the task timeout
+  released,       // discarded after a fence
+  late_removals,  // deletes that returned before their tombstone was written
 };
-inline constexpr size_t kLaneCounterCount = static_cast<size_t>(LaneCounter::late_removals) + 1;
-std::string_view lane_counter_name(LaneCounter counter);
+inline constexpr size_t kOffloadCounterCount = static_cast<size_t>(OffloadCounter::late_removals) + 1;
+std::string_view offload_counter_name(OffloadCounter counter);
 
 class DiskShard {
  public:
@@ -46,18 +47,18 @@ class DiskShard {
     DiskTierConfig disk;
     uint64_t queue_bytes = uint64_t{64} << 20;
     size_t queue_records = 65'536;
-    int64_t flush_ms = 2'000;          // how long an object waits for its bucket to fill
-    int64_t task_timeout_ms = 60'000;  // beyond that, until it is written or let go
-    int64_t removal_wait_ms = 200;     // how long a removal waits for the log
+    int64_t flush_ms = 2'000;          // maximum wait for a bucket to fill
+    int64_t task_timeout_ms = 60'000;  // additional time after which an unwritten object is dropped
+    int64_t removal_wait_ms = 200;     // maximum time that a delete waits for the tombstone log
   };
-  // What outlives the lane's threads, because they hold it.
+  // State shared by all shards. Reference counted because a blocked thread may outlive the SecondTier.
   struct Shared {
-    ChangeMarks marks;
+    ChangeTracker changes;
     StoreLog log;
     Mutex mutex;
-    CondVar wake;  // of the control thread
+    CondVar wake;  // wakes the control thread
     bool woken RAGFS_GUARDED_BY(mutex) = false;
-    void ring() {
+    void wake_control_thread() {
       const MutexLock lock(mutex);
       woken = true;
       wake.notify_all();
@@ -69,45 +70,44 @@ class DiskShard {
   DiskShard(const DiskShard&) = delete;
   DiskShard& operator=(const DiskShard&) = delete;
 
-  // nullptr without a disk.
+  // Returns nullptr if the directory could not be opened.
   DiskTier* disk() const { return disk_.get(); }
-  // Reads and writes are tried.
+  // True if the disk is serving or recovering.
   bool usable() const;
-  // Why the directory was not taken at start; "" when it was.
+  // Why the directory could not be opened; empty if it was.
   const std::string& reason() const { return reason_; }
   const std::string& directory() const { return config_.disk.directory; }
-  // Of the directory's path, by which objects are placed.
+  // Hash of the directory's path, used for object placement.
   uint64_t path_hash() const { return path_hash_; }
 
   std::optional<DiskHit> get(std::string_view key, uint64_t hash, Deadline deadline);
-  // True if a copy need not be written (any more): the disk has it, or it cannot be taken. Cheap.
-  bool refuses(uint64_t hash, uint64_t bytes);
-  // Queues a record without a generation; see ChangeMarks for the ticket.
+  // A cheap check before copying a value. Returns true, and counts the reason, if offer() would be pointless.
+  bool should_skip(uint64_t hash, uint64_t bytes);
+  // Queues a record and assigns its generation. See ChangeTracker for the ticket.
   OffloadQueue::Offer offer(DiskRecord record, uint64_t ticket);
-  // No copy of the hash is found any more. Called between begin() and end() of a change.
-  void kill(uint64_t hash, Deadline deadline);
+  // Deletes the hash from the queue and the disk. Call it between ChangeTracker::begin() and end().
+  void invalidate(uint64_t hash, Deadline deadline);
 
-  // SecondTier::purge() of this directory.
+  // See SecondTier::purge().
   Result<uint64_t> purge(std::span<const std::string> prefixes, Deadline deadline);
 
-  // For the control thread: looks for hung calls, and brings about the effects of a fence, step by step, until all
-  // are done.
+  // Called periodically by the control thread. Detects hangs, expires tasks, and releases resources after a fence.
   void tick();
-  // Writes what waits, closes the disk, ends the writer; false when the deadline came first: the rest is left to it.
+  // Flushes the queue, closes the disk and stops the writer. Returns false on timeout; the writer then finishes in the
+  // background.
   bool close(Deadline deadline);
 
   OffloadQueue& queue() { return segment_->tasks; }
   const OffloadQueue& queue() const { return segment_->tasks; }
-  uint64_t count(LaneCounter counter) const { return counters_[static_cast<size_t>(counter)].load(); }
+  uint64_t count(OffloadCounter counter) const { return counters_[static_cast<size_t>(counter)].load(); }
 
  private:
   DiskShard(Config config, std::shared_ptr<Shared> shared);
   void write_loop();
   void write(const std::vector<DiskRecord>& batch);
-  void wait_a_moment();
+  void back_off();
   void expire_tasks();
-  void add(LaneCounter counter, uint64_t by = 1) { counters_[static_cast<size_t>(counter)].fetch_add(by); }
-  void log(const std::string& line) const;
+  void add(OffloadCounter counter, uint64_t by = 1) { counters_[static_cast<size_t>(counter)].fetch_add(by); }
 
   const Config config_;
   const uint64_t path_hash_;
@@ -115,10 +115,10 @@ class DiskShard {
   const std::shared_ptr<DiskSegment> segment_;
   std::unique_ptr<DiskTier> disk_;
   std::string reason_;
-  std::array<std::atomic<uint64_t>, kLaneCounterCount> counters_{};
-  bool unmounted_ = false;      // of the control thread
-  int64_t next_expiry_ns_ = 0;  // the same
-  int64_t retry_ms_ = 0;        // of the writer: 0 = the last write succeeded
+  std::array<std::atomic<uint64_t>, kOffloadCounterCount> counters_{};
+  bool unmounted_ = false;      // used only by the control thread
+  int64_t next_expiry_ns_ = 0;  // used only by the control thread
+  int64_t backoff_ms_ = 0;      // used only by the writer; 0 after a successful write
   mutable Mutex mutex_;
   CondVar changed_;
   bool closing_ RAGFS_GUARDED_BY(mutex_) = false;

@@ -12,12 +12,12 @@ namespace ragfs {
 namespace {
 
 constexpr int64_t kMaxTickMs = 250;
-constexpr int64_t kRecoveryPatienceMs = 1'000;  // at start
-constexpr uint64_t kSmallBytes = 1024;           // of a value
+constexpr int64_t kRecoveryWaitMs = 1'000;  // at startup
+constexpr uint64_t kSmallBytes = 1024;      // values up to this size are flushed first at shutdown
 constexpr uint64_t kTypicalBytes = 4096;
-constexpr int64_t kRoomPatienceMs = 20;  // until a full queue is asked again
+constexpr int64_t kQueueRetryMs = 20;  // at shutdown, while a queue is full
 
-uint64_t objects_on(const std::vector<DiskTierConfig>& disks) {
+uint64_t estimate_objects(const std::vector<DiskTierConfig>& disks) {
   uint64_t bytes = 0;
   for (const DiskTierConfig& disk : disks) bytes += disk.capacity_bytes;
   return bytes / kTypicalBytes;
@@ -27,14 +27,13 @@ uint64_t objects_on(const std::vector<DiskTierConfig>& disks) {
 
 Result<void> SecondTierConfig::validate() const {
   if (disks.empty() || disks.size() > kMaxDirectories) {
-    return fail(ErrorCode::config,
-                fmt::format("{} disk directories; allowed: 1 to {}", disks.size(), kMaxDirectories));
+    return fail(ErrorCode::config, fmt::format("{} disk directories; allowed: 1 to {}", disks.size(), kMaxDirectories));
   }
   std::set<std::string> names;
   for (const DiskTierConfig& disk : disks) {
     if (auto valid = disk.validate(); !valid) return valid;
     if (!names.insert(disk.directory).second) {
-      return fail(ErrorCode::config, fmt::format("directory {} is named twice", disk.directory));
+      return fail(ErrorCode::config, fmt::format("directory {} is listed twice", disk.directory));
     }
   }
   if (queue_bytes < (uint64_t{1} << 20)) return fail(ErrorCode::config, "queue_bytes is below 1 MiB");
@@ -48,7 +47,9 @@ Result<void> SecondTierConfig::validate() const {
 }
 
 SecondTier::SecondTier(SecondTierConfig config, StoreLog log)
-    : config_(std::move(config)), shared_(std::make_shared<DiskShard::Shared>()), touched_(objects_on(config_.disks)) {
+    : config_(std::move(config)),
+      shared_(std::make_shared<DiskShard::Shared>()),
+      touched_(estimate_objects(config_.disks)) {
   shared_->log = std::move(log);
 }
 
@@ -56,21 +57,21 @@ Result<std::unique_ptr<SecondTier>> SecondTier::open(SecondTierConfig config, St
   if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
   auto tier = std::unique_ptr<SecondTier>(new SecondTier(std::move(config), std::move(log)));
   for (const DiskTierConfig& disk : tier->config_.disks) {
-    DiskShard::Config lane;
-    lane.disk = disk;
-    lane.disk.clock = tier->config_.clock;
-    lane.queue_bytes = tier->config_.queue_bytes;
-    lane.queue_records = tier->config_.queue_records;
-    lane.flush_ms = tier->config_.flush_ms;
-    lane.task_timeout_ms = tier->config_.task_timeout_ms;
-    lane.removal_wait_ms = tier->config_.removal_wait_ms;
-    tier->lanes_.push_back(DiskShard::open(std::move(lane), tier->shared_, files));
+    DiskShard::Config shard;
+    shard.disk = disk;
+    shard.disk.clock = tier->config_.clock;
+    shard.queue_bytes = tier->config_.queue_bytes;
+    shard.queue_records = tier->config_.queue_records;
+    shard.flush_ms = tier->config_.flush_ms;
+    shard.task_timeout_ms = tier->config_.task_timeout_ms;
+    shard.removal_wait_ms = tier->config_.removal_wait_ms;
+    tier->shards_.push_back(DiskShard::open(std::move(shard), tier->shared_, files));
   }
   tier->control_ = std::thread([raw = tier.get()] { raw->control_loop(); });
-  // A short one is waited for: what is asked for first then is there.
-  const Deadline patience = Deadline::in_ms(kRecoveryPatienceMs);
-  for (const auto& lane : tier->lanes_) {
-    if (lane->disk() != nullptr) lane->disk()->wait_recovered(patience);
+  // Wait briefly, so that a small cache is fully recovered before the first request.
+  const Deadline timeout = Deadline::in_ms(kRecoveryWaitMs);
+  for (const auto& shard : tier->shards_) {
+    if (shard->disk() != nullptr) shard->disk()->wait_recovered(timeout);
   }
   return tier;
 }
@@ -80,9 +81,9 @@ SecondTier::~SecondTier() { close(Deadline::in_ms(0)); }
 // --- reading ---
 
 std::optional<Bytes> SecondTier::get(std::string_view key, uint64_t hash, Deadline deadline, bool ahead) {
-  const uint64_t ticket = shared_->marks.now();
+  const uint64_t ticket = shared_->changes.now();
   const Deadline until = Deadline::earlier(deadline, Deadline::in_ms(config_.read_timeout_ms));
-  std::optional<DiskHit> hit = lane_for(hash).get(key, hash, until);
+  std::optional<DiskHit> hit = shard_for(hash).get(key, hash, until);
   if (!hit) return std::nullopt;
   if (config_.promote_hits != 0 && hit->hits >= config_.promote_hits) promote(key, hash, *hit, ticket, ahead);
   return std::move(hit->value);
@@ -101,15 +102,15 @@ void SecondTier::promote(std::string_view key, uint64_t hash, const DiskHit& hit
       .head = hit.value.view(),
       .tail = {},
       .options = {.expires_at_ns = expires_at_ns, .preferred = (hit.flags & kRecordPreferred) != 0, .ahead = ahead}};
-  const auto stored = memory_->put_unless_changed(item, shared_->marks, ticket);
-  (stored && *stored ? promotions_ : promotions_refused_).fetch_add(1, std::memory_order_relaxed);
+  const auto stored = memory_->put_unless_changed(item, shared_->changes, ticket);
+  (stored && *stored ? promotions_ : promotions_rejected_).fetch_add(1, std::memory_order_relaxed);
 }
 
-// --- changing ---
+// --- puts, erases and evictions ---
 
 void SecondTier::begin(uint64_t hash, Deadline deadline) {
-  shared_->marks.begin(hash);
-  lane_for(hash).kill(hash, deadline);
+  shared_->changes.begin(hash);
+  shard_for(hash).invalidate(hash, deadline);
 }
 
 DiskRecord SecondTier::record_of(const EvictedObject& object) const {
@@ -129,45 +130,45 @@ void SecondTier::evicted(const EvictedObject& object, uint64_t ticket) {
   if (closed_.load(std::memory_order_relaxed)) return;
   const bool seen_before = touched_.touch(object.hash);
   if (!config_.admit_all && !object.touched && !seen_before && !object.preferred) {
-    untouched_.fetch_add(1, std::memory_order_relaxed);
+    not_admitted_.fetch_add(1, std::memory_order_relaxed);
     return;
   }
-  DiskShard& lane = lane_for(object.hash);
-  if (lane.refuses(object.hash, record_bytes(object.key.size(), object.value.size()))) return;
-  lane.offer(record_of(object), ticket);
+  DiskShard& shard = shard_for(object.hash);
+  if (shard.should_skip(object.hash, record_bytes(object.key.size(), object.value.size()))) return;
+  shard.offer(record_of(object), ticket);
 }
 
-void SecondTier::was_put(std::string_view key, uint64_t hash) {
+void SecondTier::after_put(std::string_view key, uint64_t hash) {
   if (!config_.offload_on_put || closed_.load(std::memory_order_relaxed)) return;
-  // What memory shows now may be another's put, which is newer; a change that comes later is seen by the ticket.
-  const uint64_t ticket = shared_->marks.now();
+  // Memory may already hold the newer value of a concurrent put, which is safe. The ticket detects any later change.
+  const uint64_t ticket = shared_->changes.now();
   memory_->visit_one(key, hash, [&](const EvictedObject& object) {
-    DiskShard& lane = lane_for(hash);
-    if (lane.refuses(hash, record_bytes(key.size(), object.value.size()))) return;
-    lane.offer(record_of(object), ticket);
+    DiskShard& shard = shard_for(hash);
+    if (shard.should_skip(hash, record_bytes(key.size(), object.value.size()))) return;
+    shard.offer(record_of(object), ticket);
   });
 }
 
-// --- ending ---
+// --- flushing, purging and closing ---
 
 bool SecondTier::flush(Deadline deadline) {
   bool all = true;
-  for (const auto& lane : lanes_) lane->queue().hurry();
-  for (const auto& lane : lanes_) {
-    if (lane->disk() != nullptr && !lane->queue().wait_empty(deadline)) all = false;
+  for (const auto& shard : shards_) shard->queue().request_flush();
+  for (const auto& shard : shards_) {
+    if (shard->disk() != nullptr && !shard->queue().wait_empty(deadline)) all = false;
   }
   return all;
 }
 
 Result<uint64_t> SecondTier::purge(std::span<const std::string> prefixes, Deadline deadline) {
   uint64_t purged = 0;
-  std::optional<Error> error;  // the first; the other directories are purged all the same
-  for (const auto& lane : lanes_) {
-    const Result<uint64_t> of_lane = lane->purge(prefixes, deadline);
-    if (of_lane) {
-      purged += *of_lane;
+  std::optional<Error> error;  // the first error; the remaining directories are still purged
+  for (const auto& shard : shards_) {
+    const Result<uint64_t> shard_purged = shard->purge(prefixes, deadline);
+    if (shard_purged) {
+      purged += *shard_purged;
     } else if (!error) {
-      error = of_lane.error();
+      error = shard_purged.error();
     }
   }
   if (error) return std::unexpected(*std::move(error));
@@ -175,16 +176,16 @@ Result<uint64_t> SecondTier::purge(std::span<const std::string> prefixes, Deadli
 }
 
 void SecondTier::flush_memory(bool small, Deadline deadline) {
-  const uint64_t ticket = shared_->marks.now();
+  const uint64_t ticket = shared_->changes.now();
   memory_->visit([&](const EvictedObject& object) {
     if ((object.value.size() <= kSmallBytes) != small) return !deadline.expired();
-    DiskShard& lane = lane_for(object.hash);
+    DiskShard& shard = shard_for(object.hash);
     const uint64_t bytes = record_bytes(object.key.size(), object.value.size());
-    while (lane.usable() && !lane.queue().has_room(bytes) && !deadline.expired()) {
-      lane.queue().hurry();
-      lane.queue().wait_empty(Deadline::earlier(deadline, Deadline::in_ms(kRoomPatienceMs)));
+    while (shard.usable() && !shard.queue().has_space(bytes) && !deadline.expired()) {
+      shard.queue().request_flush();
+      shard.queue().wait_empty(Deadline::earlier(deadline, Deadline::in_ms(kQueueRetryMs)));
     }
-    if (!lane.refuses(object.hash, bytes)) lane.offer(record_of(object), ticket);
+    if (!shard.should_skip(object.hash, bytes)) shard.offer(record_of(object), ticket);
     return !deadline.expired();
   });
 }
@@ -195,36 +196,36 @@ void SecondTier::close(Deadline deadline) {
     flush_memory(true, deadline);
     flush_memory(false, deadline);
   }
-  for (const auto& lane : lanes_) lane->close(deadline);
-  // Last: a disk that hangs now must be noticed, or the others lose their time to it.
-  control_ends_.store(true);
-  shared_->ring();
+  for (const auto& shard : shards_) shard->close(deadline);
+  // Stop the control thread last: it must detect a disk that hangs during the flush, or that disk uses up the deadline.
+  control_stopping_.store(true);
+  shared_->wake_control_thread();
   control_.join();
 }
 
-// --- the control thread: no write, read or removal waits for it ---
+// --- the control thread; requests never wait for it ---
 
 void SecondTier::control_loop() {
   int64_t tick_ms = kMaxTickMs;
   for (const DiskTierConfig& disk : config_.disks) tick_ms = std::min(tick_ms, disk.hang_timeout_ms / 4 + 1);
-  while (!control_ends_.load()) {
-    for (const auto& lane : lanes_) lane->tick();
+  while (!control_stopping_.load()) {
+    for (const auto& shard : shards_) shard->tick();
     const MutexLock lock(shared_->mutex);
     if (!shared_->woken) shared_->wake.wait_until(shared_->mutex, Deadline::in_ms(tick_ms));
     shared_->woken = false;
   }
 }
 
-// --- figures ---
+// --- status and metrics ---
 
 std::string SecondTier::incarnation() const {
-  // Each with its path, and in no order, as objects are placed: a directory that was given another's path has copies
-  // that were not removed while they were looked for elsewhere.
+  // Like placement, the result depends on each directory's path but not on their order. A directory that was moved to
+  // another path may hold stale records, because deletes went to a different directory in the meantime.
   std::set<std::string> all;
-  for (const auto& lane : lanes_) {
-    if (lane->disk() == nullptr) return "";
-    const OwnerRecord& owner = lane->disk()->owner();
-    all.insert(fmt::format("{:016x}{:016x}{:016x}", lane->path_hash(), owner.incarnation.high, owner.incarnation.low));
+  for (const auto& shard : shards_) {
+    if (shard->disk() == nullptr) return "";
+    const OwnerRecord& owner = shard->disk()->owner();
+    all.insert(fmt::format("{:016x}{:016x}{:016x}", shard->path_hash(), owner.incarnation.high, owner.incarnation.low));
   }
   const Hash128 hash = hash128(fmt::format("{}", fmt::join(all, "-")));
   return fmt::format("disk-{:016x}{:016x}", hash.high, hash.low);
@@ -232,23 +233,23 @@ std::string SecondTier::incarnation() const {
 
 std::vector<std::string> SecondTier::warnings() const {
   std::vector<std::string> out;
-  for (const auto& lane : lanes_) {
-    if (lane->disk() == nullptr) {
-      out.push_back(fmt::format("disk directory {} is not used: {}", lane->directory(), lane->reason()));
+  for (const auto& shard : shards_) {
+    if (shard->disk() == nullptr) {
+      out.push_back(fmt::format("disk directory {} is not used: {}", shard->directory(), shard->reason()));
       continue;
     }
-    const DiskState state = lane->disk()->state();
-    const FenceReason why = lane->disk()->fence().reason();
-    if (why.reason == DiskTier::kDrained) {
-      out.push_back(fmt::format("disk directory {} was taken out of service by its file {}", lane->directory(),
+    const DiskState state = shard->disk()->state();
+    const FenceReason reason = shard->disk()->fence().reason();
+    if (reason.reason == DiskTier::kDrained) {
+      out.push_back(fmt::format("disk directory {} was taken out of service by its {} file", shard->directory(),
                                 DiskTierConfig::kDrainName));
     } else if (state == DiskState::fenced) {
       out.push_back(
           fmt::format("disk directory {} is fenced ({}: {} failed with {}); replace or repair the disk, then "
                       "restart",
-                      lane->directory(), why.reason, disk_op_name(why.op), errno_name(why.sys_errno)));
+                      shard->directory(), reason.reason, disk_op_name(reason.op), errno_name(reason.sys_errno)));
     } else if (state == DiskState::suspended) {
-      out.push_back(fmt::format("disk directory {} is suspended: calls on it do not come back", lane->directory()));
+      out.push_back(fmt::format("disk directory {} is suspended: the disk does not respond", shard->directory()));
     }
   }
   return out;
@@ -256,17 +257,17 @@ std::vector<std::string> SecondTier::warnings() const {
 
 std::vector<NamedCount> SecondTier::metrics() const {
   std::vector<NamedCount> out;
-  const auto total = [&](std::string name, auto figure, NamedCount::Labels labels = {}) {
+  const auto total = [&](std::string name, auto metric, NamedCount::Labels labels = {}) {
     uint64_t sum = 0;
-    for (const auto& lane : lanes_) sum += figure(*lane);
+    for (const auto& shard : shards_) sum += metric(*shard);
     out.push_back({std::move(name), sum, std::move(labels)});
   };
-  const auto of_disk = [](auto figure) {
-    return [figure](const DiskShard& lane) { return lane.disk() == nullptr ? uint64_t{0} : figure(*lane.disk()); };
+  const auto of_disk = [](auto metric) {
+    return [metric](const DiskShard& shard) { return shard.disk() == nullptr ? uint64_t{0} : metric(*shard.disk()); };
   };
-  for (size_t i = 0; i < kLaneCounterCount; ++i) {
-    const auto counter = static_cast<LaneCounter>(i);
-    total(fmt::format("disk_{}_total", lane_counter_name(counter)),
+  for (size_t i = 0; i < kOffloadCounterCount; ++i) {
+    const auto counter = static_cast<OffloadCounter>(i);
+    total(fmt::format("disk_{}_total", offload_counter_name(counter)),
           [&](const DiskShard& l) { return l.count(counter); });
   }
   for (size_t i = 0; i < kDiskCounterCount; ++i) {
@@ -279,11 +280,11 @@ std::vector<NamedCount> SecondTier::metrics() const {
     total("disk_errors_total", of_disk([=](const DiskTier& disk) { return disk.errors(op); }),
           {{"op", std::string(disk_op_name(op))}});
   }
-  out.push_back({"disk_offload_untouched_total", untouched_.load()});
+  out.push_back({"disk_offload_not_admitted_total", not_admitted_.load()});
   out.push_back({"disk_promotions_total", promotions_.load()});
-  out.push_back({"disk_promotions_refused_total", promotions_refused_.load()});
-  total("disk_queue_objects", [](const DiskShard& lane) { return lane.queue().records(); });
-  total("disk_queue_bytes", [](const DiskShard& lane) { return lane.queue().bytes(); });
+  out.push_back({"disk_promotions_rejected_total", promotions_rejected_.load()});
+  total("disk_queue_objects", [](const DiskShard& shard) { return shard.queue().records(); });
+  total("disk_queue_bytes", [](const DiskShard& shard) { return shard.queue().bytes(); });
   total("disk_objects", of_disk([](const DiskTier& disk) { return disk.objects(); }));
   total("disk_bytes", of_disk([](const DiskTier& disk) { return disk.used_bytes(); }));
   total("disk_capacity_bytes", of_disk([](const DiskTier& disk) { return disk.config().capacity_bytes; }));
@@ -298,23 +299,23 @@ std::vector<NamedCount> SecondTier::metrics() const {
   total("disk_syncfs_deferred_total",
         of_disk([](const DiskTier& disk) { return disk.fence().stats().syncfs_deferred; }));
   const auto gauge = [&](std::string_view name, auto on) {
-    for (const auto& lane : lanes_) {
-      out.push_back({std::string(name), on(*lane) ? 1U : 0U, {{"dir", lane->directory()}}});
+    for (const auto& shard : shards_) {
+      out.push_back({std::string(name), on(*shard) ? 1U : 0U, {{"dir", shard->directory()}}});
     }
   };
   const auto in_state = [](DiskState state) {
-    return [state](const DiskShard& lane) { return lane.disk() != nullptr && lane.disk()->state() == state; };
+    return [state](const DiskShard& shard) { return shard.disk() != nullptr && shard.disk()->state() == state; };
   };
   gauge("disk_fenced", in_state(DiskState::fenced));
   gauge("disk_suspended", in_state(DiskState::suspended));
-  gauge("disk_absent", [](const DiskShard& lane) { return lane.disk() == nullptr; });
-  for (const auto& lane : lanes_) {
-    if (!in_state(DiskState::fenced)(*lane)) continue;
-    const FenceReason why = lane->disk()->fence().reason();
-    NamedCount::Labels labels = {{"dir", lane->directory()},
-                                 {"reason", std::string(why.reason)},
-                                 {"op", std::string(disk_op_name(why.op))},
-                                 {"errno", std::string(errno_name(why.sys_errno))}};
+  gauge("disk_absent", [](const DiskShard& shard) { return shard.disk() == nullptr; });
+  for (const auto& shard : shards_) {
+    if (!in_state(DiskState::fenced)(*shard)) continue;
+    const FenceReason reason = shard->disk()->fence().reason();
+    NamedCount::Labels labels = {{"dir", shard->directory()},
+                                 {"reason", std::string(reason.reason)},
+                                 {"op", std::string(disk_op_name(reason.op))},
+                                 {"errno", std::string(errno_name(reason.sys_errno))}};
     out.push_back({"disk_fence_info", 1, std::move(labels)});
   }
   return out;

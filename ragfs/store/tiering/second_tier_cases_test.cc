@@ -1,4 +1,4 @@
-// The second tier: what is left of a fence's open tasks, and what was seen to go wrong with other stores' disks.
+// SecondTier: offload tasks after a fence, and failures reported for other disk caches.
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
@@ -20,15 +20,15 @@ using CaseC17 = SecondTierTest;
 
 // --- after a fence ---
 
-// What was put just before it can be replaced and evicted right after it: nothing holds on to it.
-TEST_F(SecondTierTest, NoKeyIsHeldByATaskThatAFenceEnded) {
+// Keys that were queued at the time of the fence can be overwritten and evicted immediately afterwards.
+TEST_F(SecondTierTest, FenceLeavesNoKeyPinned) {
   constexpr int kKeys = 1'200;
-  SecondTierConfig with = config();
-  with.flush_ms = 60'000;  // all of them wait
-  start(with);
+  SecondTierConfig options = config();
+  options.flush_ms = 60'000;  // keeps all objects in the queue
+  start(options);
   for (int i = 0; i < kKeys; ++i) put(fmt::format("k{}", i), "old");
-  EXPECT_GT(figure("disk_queue_objects"), kKeys - 100);
-  tier_->lanes()[0]->disk()->fence().report(DiskOp::write, EROFS, "x.data");
+  EXPECT_GT(metric("disk_queue_objects"), kKeys - 100);
+  tier_->shards()[0]->disk()->fence().report(DiskOp::write, EROFS, "x.data");
   ASSERT_TRUE(wait_until([&] { return logged("action=release_offload_queue"); }));
   for (int i = 0; i < kKeys; ++i) {
     const std::string key = fmt::format("k{}", i);
@@ -39,41 +39,40 @@ TEST_F(SecondTierTest, NoKeyIsHeldByATaskThatAFenceEnded) {
   int in_memory_still = 0;
   for (int i = 0; i < kKeys; ++i) in_memory_still += in_memory(fmt::format("k{}", i)) ? 1 : 0;
   EXPECT_EQ(in_memory_still, 0);
-  EXPECT_EQ(figure("disk_queue_objects"), 0);
-  EXPECT_EQ(figure("disk_queue_bytes"), 0);
+  EXPECT_EQ(metric("disk_queue_objects"), 0);
+  EXPECT_EQ(metric("disk_queue_bytes"), 0);
 }
 
-// Tasks of a bucket that is being written, of one that was put off, and of none yet: the fence ends them all at once;
-// whatever comes later for them changes nothing.
-TEST_F(SecondTierTest, AFenceEndsTheTasksOfEveryBucket) {
-  SecondTierConfig with = config();
-  with.flush_ms = 60'000;
-  start(with);
-  OffloadQueue& queue = tier_->lanes()[0]->queue();
+// A fence ends taken, requeued and waiting tasks alike. Later calls for them have no effect.
+TEST_F(SecondTierTest, FenceEndsTasksInEveryState) {
+  SecondTierConfig options = config();
+  options.flush_ms = 60'000;
+  start(options);
+  OffloadQueue& queue = tier_->shards()[0]->queue();
   flood(150);
   const size_t open_tasks = queue.records();
   ASSERT_GT(open_tasks, 60U);
-  const auto put_off = queue.take(500, 0, Deadline::in_ms(0));
+  const auto requeued = queue.take(500, 0, Deadline::in_ms(0));
   const auto written = queue.take(500, 0, Deadline::in_ms(0));
-  ASSERT_FALSE(put_off.empty());
+  ASSERT_FALSE(requeued.empty());
   ASSERT_FALSE(written.empty());
-  queue.put_back(put_off);
+  queue.requeue(requeued);
   EXPECT_EQ(queue.records(), open_tasks);
-  tier_->lanes()[0]->disk()->fence().report(DiskOp::write, EROFS, "x.data");
+  tier_->shards()[0]->disk()->fence().report(DiskOp::write, EROFS, "x.data");
   ASSERT_TRUE(wait_until([&] { return logged("action=release_offload_queue"); }));
-  EXPECT_EQ(figure("disk_offload_released_total"), open_tasks);
-  EXPECT_FALSE(queue.alive(written.front()));
+  EXPECT_EQ(metric("disk_offload_released_total"), open_tasks);
+  EXPECT_FALSE(queue.is_live(written.front()));
   queue.complete(written);
-  queue.put_back(written);
-  EXPECT_EQ(queue.nack(put_off), 0U);
-  EXPECT_EQ(queue.release(), 0U) << "what was released is released";
+  queue.requeue(written);
+  EXPECT_EQ(queue.nack(requeued), 0U);
+  EXPECT_EQ(queue.release(), 0U) << "release() is idempotent";
   EXPECT_EQ(queue.records(), 0U);
   EXPECT_EQ(queue.bytes(), 0U);
 }
 
-// By the kernel's own way, past the seam at which the other tests count calls: without a descriptor there is no call.
-TEST_F(SecondTierTest, AfterAFenceTheProcessHasNothingOpenOnTheDisk) {
-  const auto open_there = [&] {
+// Uses the real system calls, including io_uring, which FaultyFiles cannot count. No descriptor implies no calls.
+TEST_F(SecondTierTest, FenceClosesAllDescriptorsOnTheDisk) {
+  const auto open_descriptors = [&] {
     int count = 0;
     for (const auto& fd : std::filesystem::directory_iterator("/proc/self/fd")) {
       std::error_code gone;
@@ -86,27 +85,26 @@ TEST_F(SecondTierTest, AfterAFenceTheProcessHasNothingOpenOnTheDisk) {
   flood();
   ASSERT_TRUE(flush());
   for (int i = 0; i < 3; ++i) EXPECT_EQ(get("k"), "v");
-  EXPECT_GT(open_there(), 2);
-  tier_->lanes()[0]->disk()->fence().report(DiskOp::write, EROFS, "x.data");
+  EXPECT_GT(open_descriptors(), 2);
+  tier_->shards()[0]->disk()->fence().report(DiskOp::write, EROFS, "x.data");
   EXPECT_EQ(get("k"), std::nullopt);
-  EXPECT_TRUE(wait_until([&] { return open_there() == 0; }));
+  EXPECT_TRUE(wait_until([&] { return open_descriptors() == 0; }));
   put("k", "v2");
   EXPECT_EQ(get("k"), "v2");
   flood();
   EXPECT_EQ(get("k"), std::nullopt);
-  EXPECT_EQ(open_there(), 0);
+  EXPECT_EQ(open_descriptors(), 0);
 }
 
-// An operator takes a disk out while the process goes on: it stays out, though letting it go fails at first, and after
-// a restart too; the other one serves on.
-TEST_F(SecondTierTest, ADirectoryThatIsDrainedStaysOut) {
+// A drained directory stays out of service even if close() fails, and after a restart. The other one keeps serving.
+TEST_F(SecondTierTest, DrainedDirectoryStaysOutOfService) {
   const std::string drained = directory_ + "/drained";
-  SecondTierConfig with = config();
-  with.disks.push_back(with.disks[0]);
-  with.disks[0].directory = drained;
-  with.disks[1].directory = directory_ + "/other";
-  for (const DiskTierConfig& disk : with.disks) std::filesystem::create_directory(disk.directory);
-  start(with);
+  SecondTierConfig options = config();
+  options.disks.push_back(options.disks[0]);
+  options.disks[0].directory = drained;
+  options.disks[1].directory = directory_ + "/other";
+  for (const DiskTierConfig& disk : options.disks) std::filesystem::create_directory(disk.directory);
+  start(options);
   for (int i = 0; i < 60; ++i) put(fmt::format("k{}", i), "v");
   flood();
   ASSERT_TRUE(flush());
@@ -124,24 +122,24 @@ TEST_F(SecondTierTest, ADirectoryThatIsDrainedStaysOut) {
   EXPECT_LT(left, 50);
   flood();
   ASSERT_TRUE(flush());
-  EXPECT_EQ(tier_->lanes()[0]->disk()->state(), DiskState::fenced);
-  EXPECT_EQ(tier_->lanes()[1]->disk()->state(), DiskState::serving);
+  EXPECT_EQ(tier_->shards()[0]->disk()->state(), DiskState::fenced);
+  EXPECT_EQ(tier_->shards()[1]->disk()->state(), DiskState::serving);
   ASSERT_EQ(tier_->warnings().size(), 1U);
   EXPECT_NE(tier_->warnings()[0].find("taken out of service"), std::string::npos) << tier_->warnings()[0];
   stop();
-  start(with);
-  EXPECT_EQ(tier_->lanes()[0]->disk(), nullptr);
+  start(options);
+  EXPECT_EQ(tier_->shards()[0]->disk(), nullptr);
   ASSERT_EQ(tier_->warnings().size(), 1U);
   EXPECT_NE(tier_->warnings()[0].find("remove that file"), std::string::npos) << tier_->warnings()[0];
   stop();
   std::filesystem::remove(drained + "/DRAIN");
-  start(with);
-  EXPECT_TRUE(wait_until([&] { return tier_->lanes()[0]->disk()->state() == DiskState::serving; }));
+  start(options);
+  EXPECT_TRUE(wait_until([&] { return tier_->shards()[0]->disk()->state() == DiskState::serving; }));
   EXPECT_GT(hits(), left);
 }
 
-// A call hangs in the dead disk, and closing fails: the directory is let go step by step, never taken again.
-TEST_F(SecondTierTest, ADirectoryIsLetGoOnceItsLastCallIsBack) {
+// A read hangs and close() fails. The directory stays fenced, and its descriptors are closed once the read returns.
+TEST_F(SecondTierTest, DescriptorsAreClosedAfterTheLastCallReturns) {
   start();
   put("k", "v");
   flood();
@@ -151,28 +149,28 @@ TEST_F(SecondTierTest, ADirectoryIsLetGoOnceItsLastCallIsBack) {
   std::jthread reader([&] { EXPECT_EQ(get("k"), std::nullopt); });
   ASSERT_TRUE(hung->wait_for_arrival());
   files_.add(Fault("close", EIO).times(2));
-  tier_->lanes()[0]->disk()->fence().report(DiskOp::write, EROFS, "x.data");
+  tier_->shards()[0]->disk()->fence().report(DiskOp::write, EROFS, "x.data");
   ASSERT_TRUE(wait_until([&] { return logged("action=release_offload_queue"); }));
   files_.reset_calls();
-  EXPECT_GT(files_.open_fds(), 0U) << "the call that hangs uses them";
-  EXPECT_EQ(tier_->lanes()[0]->disk()->state(), DiskState::fenced);
+  EXPECT_GT(files_.open_fds(), 0U) << "the hung call still uses them";
+  EXPECT_EQ(tier_->shards()[0]->disk()->state(), DiskState::fenced);
   hung->release();
   reader.join();
   EXPECT_TRUE(wait_until([&] { return files_.open_fds() == 0; }));
   EXPECT_EQ(files_.calls_except("close"), 0);
-  EXPECT_EQ(tier_->lanes()[0]->disk()->state(), DiskState::fenced);
+  EXPECT_EQ(tier_->shards()[0]->disk()->state(), DiskState::fenced);
 }
 
-// --- removals that meet a copy on its way ---
+// --- erases that race with a transfer ---
 
-TEST_F(CaseC04, WhatIsRemovedWhileItsBucketIsRewrittenStaysAway) {
-  SecondTierConfig with = config();
-  with.disks[0].capacity_bytes = 4 << 20;
-  start(with);
+TEST_F(CaseC04, ObjectErasedDuringReinsertionStaysDeleted) {
+  SecondTierConfig options = config();
+  options.disks[0].capacity_bytes = 4 << 20;
+  start(options);
   put("hot", "old");
   flood();
   ASSERT_TRUE(flush());
-  EXPECT_EQ(get("hot"), "old");  // so that it is kept when its bucket goes
+  EXPECT_EQ(get("hot"), "old");  // the hit makes eviction reinsert it
   const auto rewriting = PausePoints::arm("disk.evict_unlink");
   std::jthread writer([&] {
     for (int i = 0; i < 12; ++i) {
@@ -187,42 +185,42 @@ TEST_F(CaseC04, WhatIsRemovedWhileItsBucketIsRewrittenStaysAway) {
   writer.join();
   ASSERT_TRUE(flush());
   EXPECT_EQ(get("hot"), std::nullopt);
-  EXPECT_GE(figure("disk_records_reinserted_total"), 1);
+  EXPECT_GE(metric("disk_records_reinserted_total"), 1);
   stop();
-  start(with);
+  start(options);
   EXPECT_EQ(get("hot"), std::nullopt);
 }
 
 // --- sizes ---
 
-TEST_F(CaseC17, AnObjectAsLongAsABucketIsWrittenALongerOneIsRefused) {
-  SecondTierConfig with = config();
-  with.disks[0].bucket_bytes = DiskTierConfig::kMinBucketBytes;
-  start(with);
+TEST_F(CaseC17, ObjectSizeIsLimitedByBucketSize) {
+  SecondTierConfig options = config();
+  options.disks[0].bucket_bytes = DiskTierConfig::kMinBucketBytes;
+  start(options);
   const std::string key = "key";
-  const size_t most = tier_->lanes()[0]->disk()->most_record_bytes() - record_bytes(key.size(), 0);
-  for (const size_t bytes : {most - 1, most, most + 1}) {
+  const size_t limit = tier_->shards()[0]->disk()->max_record_bytes() - record_bytes(key.size(), 0);
+  for (const size_t bytes : {limit - 1, limit, limit + 1}) {
     const std::string value(bytes, 'v');
     put(key, value);
     flood();
     ASSERT_TRUE(flush());
     EXPECT_FALSE(in_memory(key));
-    EXPECT_EQ(get(key), bytes <= most ? std::optional(value) : std::nullopt) << bytes;
+    EXPECT_EQ(get(key), bytes <= limit ? std::optional(value) : std::nullopt) << bytes;
   }
-  EXPECT_EQ(figure("disk_offload_too_large_total"), 1);
+  EXPECT_EQ(metric("disk_offload_too_large_total"), 1);
 }
 
-// --- what went wrong with another store's disk tier, each time on a healthy disk ---
+// --- failures reported for another store's disk tier on a healthy disk ---
 
-// A quarter of what was put in a hurry was gone, and nothing said so.
-TEST_F(SecondTierTest, NothingIsLostUnderPressureThatIsNotCounted) {
+// Reported: a quarter of a burst of puts was lost silently.
+TEST_F(SecondTierTest, EveryObjectDroppedUnderLoadIsCounted) {
   constexpr int kObjects = 500;
   const std::string body(64'000, 'v');
   for (const int queue_mib : {64, 1}) {
-    SecondTierConfig with = config();
-    with.disks[0].capacity_bytes = 128 << 20;
-    with.queue_bytes = static_cast<uint64_t>(queue_mib) << 20;
-    start(with);
+    SecondTierConfig options = config();
+    options.disks[0].capacity_bytes = 128 << 20;
+    options.queue_bytes = static_cast<uint64_t>(queue_mib) << 20;
+    start(options);
     for (int i = 0; i < kObjects; ++i) put(fmt::format("{}k{}", queue_mib, i), fmt::format("{}:{}", i, body));
     ASSERT_TRUE(flush());
     int found = 0;
@@ -231,16 +229,16 @@ TEST_F(SecondTierTest, NothingIsLostUnderPressureThatIsNotCounted) {
       EXPECT_TRUE(!value || value->starts_with(fmt::format("{}:", i)));
       found += value ? 1 : 0;
     }
-    EXPECT_EQ(found + figure("disk_offload_shed_total"), kObjects);
+    EXPECT_EQ(found + metric("disk_offload_shed_total"), kObjects);
     if (queue_mib == 64) {
-      EXPECT_EQ(found, kObjects) << "a burst that the queue takes is not lost";
+      EXPECT_EQ(found, kObjects) << "a burst that fits into the queue is not lost";
     }
     stop();
   }
 }
 
-// An overwrite, of the same length, of a key that only the disk had: the key could not be read any more.
-TEST_F(SecondTierTest, AKeyThatOnlyTheDiskHasCanBeOverwritten) {
+// Reported: a key that was only on disk became unreadable after an overwrite with a value of the same size.
+TEST_F(SecondTierTest, DiskOnlyKeyCanBeOverwritten) {
   start();
   for (int i = 0; i < 20; ++i) put(fmt::format("k{}", i), "old");
   flood();

@@ -16,29 +16,29 @@ using CaseE05 = SecondTierTest;
 using CaseE01SecondTier = SecondTierTest;
 using CaseD11 = SecondTierTest;
 
-TEST_F(SecondTierTest, WhatMemoryEvictsIsReadFromTheDisk) {
+TEST_F(SecondTierTest, EvictedObjectsAreReadFromDisk) {
   start();
   for (int i = 0; i < 40; ++i) put(fmt::format("k{}", i), fmt::format("value{}", i));
   flood();
   ASSERT_TRUE(flush());
   for (int i = 0; i < 40; ++i) EXPECT_EQ(get(fmt::format("k{}", i)), fmt::format("value{}", i)) << i;
-  EXPECT_GE(figure("disk_hits_total"), 40);
+  EXPECT_GE(metric("disk_hits_total"), 40);
 }
 
-TEST_F(SecondTierTest, WhatWaitsForItsBucketIsReadFromTheQueue) {
-  SecondTierConfig with = config();
-  with.flush_ms = 60'000;
-  start(with);
+TEST_F(SecondTierTest, QueuedObjectsAreReadFromTheQueue) {
+  SecondTierConfig options = config();
+  options.flush_ms = 60'000;
+  start(options);
   put("k", "value");
   flood();
   EXPECT_EQ(get("k"), "value");
-  EXPECT_GE(figure("disk_queue_hits_total"), 1);
+  EXPECT_GE(metric("disk_queue_hits_total"), 1);
 }
 
-TEST_F(SecondTierTest, ASecondTouchIsNeededUnlessTheObjectWasHit) {
-  SecondTierConfig with = config();
-  with.admit_all = false;
-  start(with);
+TEST_F(SecondTierTest, AdmissionRequiresAHitOrASecondEviction) {
+  SecondTierConfig options = config();
+  options.admit_all = false;
+  start(options);
   put("once", "v");
   put("hit", "v");
   EXPECT_EQ(get("hit"), "v");
@@ -46,16 +46,16 @@ TEST_F(SecondTierTest, ASecondTouchIsNeededUnlessTheObjectWasHit) {
   ASSERT_TRUE(flush());
   EXPECT_EQ(get("once"), std::nullopt);
   EXPECT_EQ(get("hit"), "v");
-  put("once", "v");  // its second time
+  put("once", "v");  // will be evicted for the second time
   flood();
   ASSERT_TRUE(flush());
   EXPECT_EQ(get("once"), "v");
 }
 
-TEST_F(SecondTierTest, AHotObjectGoesBackToMemory) {
-  SecondTierConfig with = config();
-  with.promote_hits = 2;
-  start(with);
+TEST_F(SecondTierTest, HotObjectIsPromotedToMemory) {
+  SecondTierConfig options = config();
+  options.promote_hits = 2;
+  start(options);
   put("k", "v");
   flood();
   ASSERT_TRUE(flush());
@@ -63,27 +63,27 @@ TEST_F(SecondTierTest, AHotObjectGoesBackToMemory) {
   EXPECT_FALSE(in_memory("k"));
   EXPECT_EQ(get("k"), "v");
   EXPECT_TRUE(in_memory("k"));
-  EXPECT_EQ(figure("disk_promotions_total"), 1);
+  EXPECT_EQ(metric("disk_promotions_total"), 1);
 }
 
-// The value on the disk, in the queue or in a bucket being written is older: it is never found again.
-TEST_F(CaseE05, AnUpdateThatIsNotAdmittedLeavesNothingOlderBehind) {
-  SecondTierConfig with = config();
-  with.admit_all = false;
-  start(with);
+// After an update, the old value is never found, whether it was on disk, queued or being written.
+TEST_F(CaseE05, UpdateThatIsNotAdmittedLeavesNoOldValue) {
+  SecondTierConfig options = config();
+  options.admit_all = false;
+  start(options);
   put("k", "v1");
   EXPECT_EQ(get("k"), "v1");
   flood();
   ASSERT_TRUE(flush());
   put("k", "v2");
-  memory_->erase("k", hash("k"));  // as an eviction that is not admitted
+  memory_->erase("k", hash("k"));  // simulates an eviction that is not admitted
   EXPECT_EQ(get("k"), std::nullopt);
   stop();
-  start(with);
+  start(options);
   EXPECT_EQ(get("k"), std::nullopt);
 }
 
-TEST_F(CaseE05, AnUpdateWhileTheOldValueIsBeingWritten) {
+TEST_F(CaseE05, UpdateDuringWriteLeavesNoOldValue) {
   start();
   const auto paused = PausePoints::arm("disk.before_admit");
   put("k", "v1");
@@ -97,20 +97,20 @@ TEST_F(CaseE05, AnUpdateWhileTheOldValueIsBeingWritten) {
   EXPECT_EQ(get("k"), std::nullopt);
 }
 
-TEST_F(CaseE05, AnEvictionThatMeetsAChangeIsRefused) {
+TEST_F(CaseE05, EvictionRacingWithAChangeIsRejected) {
   start();
   const uint64_t before = tier_->before_eviction();
   put("k", "v2");
   tier_->evicted({.key = "k", .hash = hash("k"), .value = "v1"}, before);
   memory_->erase("k", hash("k"));
   EXPECT_EQ(get("k"), std::nullopt);
-  EXPECT_EQ(figure("disk_offload_changed_total"), 1);
+  EXPECT_EQ(metric("disk_offload_changed_total"), 1);
 }
 
-TEST_F(CaseE05, APromotionThatMeetsAChangeIsRefused) {
-  SecondTierConfig with = config();
-  with.promote_hits = 1;
-  start(with);
+TEST_F(CaseE05, PromotionRacingWithAChangeIsRejected) {
+  SecondTierConfig options = config();
+  options.promote_hits = 1;
+  start(options);
   put("k", "v1");
   flood();
   ASSERT_TRUE(flush());
@@ -121,10 +121,10 @@ TEST_F(CaseE05, APromotionThatMeetsAChangeIsRefused) {
   paused->release();
   reader.join();
   EXPECT_EQ(get("k"), std::nullopt);
-  EXPECT_EQ(figure("disk_promotions_refused_total"), 1);
+  EXPECT_EQ(metric("disk_promotions_rejected_total"), 1);
 }
 
-TEST_F(SecondTierTest, AnOrderlyRestartKeepsWhatMemoryHeldAndTheIncarnation) {
+TEST_F(SecondTierTest, CleanRestartKeepsMemoryContentsAndIncarnation) {
   start();
   for (int i = 0; i < 50; ++i) put(fmt::format("k{}", i), fmt::format("value{}", i));
   put("gone", "old");
@@ -138,37 +138,37 @@ TEST_F(SecondTierTest, AnOrderlyRestartKeepsWhatMemoryHeldAndTheIncarnation) {
   EXPECT_EQ(get("gone"), std::nullopt);
 }
 
-TEST_F(SecondTierTest, AFullQueueShedsAndCounts) {
-  SecondTierConfig with = config();
-  with.queue_records = 10;
-  with.flush_ms = 60'000;
-  start(with);
+TEST_F(SecondTierTest, FullQueueDropsAndCountsObjects) {
+  SecondTierConfig options = config();
+  options.queue_records = 10;
+  options.flush_ms = 60'000;
+  start(options);
   flood(500);
-  EXPECT_EQ(figure("disk_queue_objects"), 10);
-  EXPECT_GT(figure("disk_offload_shed_total"), 300);
+  EXPECT_EQ(metric("disk_queue_objects"), 10);
+  EXPECT_GT(metric("disk_offload_shed_total"), 300);
 }
 
-TEST_F(SecondTierTest, FewObjectsAreWrittenToo) {
+TEST_F(SecondTierTest, PartialBucketIsWrittenAfterTheFlushDelay) {
   start();
   put("k", "v");
   flood(80);
-  const Deadline soon = Deadline::in_ms(20'000);
-  while (figure("disk_queue_objects") > 0 && !soon.expired()) std::this_thread::yield();
+  const Deadline deadline = Deadline::in_ms(20'000);
+  while (metric("disk_queue_objects") > 0 && !deadline.expired()) std::this_thread::yield();
   EXPECT_EQ(get("k"), "v");
-  EXPECT_GE(figure("disk_buckets_written_total"), 1);
+  EXPECT_GE(metric("disk_buckets_written_total"), 1);
 }
 
-TEST_F(CaseD11, ADirectoryThatIsFencedTakesOnlyItsShareAway) {
+TEST_F(CaseD11, FenceAffectsOnlyTheObjectsOfItsDirectory) {
   const std::string second = directory_ + "_second";
   std::filesystem::create_directory(second);
-  SecondTierConfig with = config();
-  with.disks.push_back(with.disks[0]);
-  with.disks[1].directory = second;
-  start(with);
+  SecondTierConfig options = config();
+  options.disks.push_back(options.disks[0]);
+  options.disks[1].directory = second;
+  start(options);
   for (int i = 0; i < 60; ++i) put(fmt::format("k{}", i), "v");
   flood();
   ASSERT_TRUE(flush());
-  tier_->lanes()[0]->disk()->fence().fence("operator", DiskOp::write, EIO);
+  tier_->shards()[0]->disk()->fence().fence("operator", DiskOp::write, EIO);
   int hits = 0;
   for (int i = 0; i < 60; ++i) hits += get(fmt::format("k{}", i)).has_value() ? 1 : 0;
   EXPECT_GT(hits, 10);
@@ -178,21 +178,21 @@ TEST_F(CaseD11, ADirectoryThatIsFencedTakesOnlyItsShareAway) {
   std::filesystem::remove_all(second);
 }
 
-class PlacesOfObjects : public SecondTierTest {
+class ObjectPlacement : public SecondTierTest {
  protected:
   static constexpr int kObjects = 1'000;
-  // One directory for each character.
-  void start_over(std::string_view names) {
-    SecondTierConfig with = config();
-    const DiskTierConfig any = with.disks[0];
-    with.disks.clear();
+  // Starts with one directory per character of `names`.
+  void start_with_directories(std::string_view names) {
+    SecondTierConfig options = config();
+    const DiskTierConfig any = options.disks[0];
+    options.disks.clear();
     for (const char name : names) {
-      with.disks.push_back(any);
-      with.disks.back().directory = path(name);
+      options.disks.push_back(any);
+      options.disks.back().directory = path(name);
       std::filesystem::create_directory(path(name));
     }
-    start(with);
-    for (const auto& lane : tier_->lanes()) ASSERT_TRUE(lane->disk()->wait_recovered(Deadline::in_ms(20'000)));
+    start(options);
+    for (const auto& shard : tier_->shards()) ASSERT_TRUE(shard->disk()->wait_recovered(Deadline::in_ms(20'000)));
   }
   void fill() {
     for (int i = 0; i < kObjects; ++i) put(fmt::format("k{}", i), "v");
@@ -205,51 +205,52 @@ class PlacesOfObjects : public SecondTierTest {
   std::string path(char name) const { return fmt::format("{}/{}", directory_, name); }
 };
 
-TEST_F(PlacesOfObjects, AnotherDirectoryTakesItsShareAndNoMore) {
-  start_over("abcd");
+TEST_F(ObjectPlacement, AddingADirectoryMovesOnlyItsShare) {
+  start_with_directories("abcd");
   fill();
   stop();
-  start_over("abcde");
+  start_with_directories("abcde");
   const int left = found();
   EXPECT_GE(left, kObjects * 7 / 10);
-  EXPECT_LT(left, kObjects * 9 / 10) << "it has a share";
+  EXPECT_LT(left, kObjects * 9 / 10) << "the new directory has a share";
 }
 
-TEST_F(PlacesOfObjects, DoNotDependOnTheOrderOfDirectories) {
-  start_over("abcd");
+TEST_F(ObjectPlacement, DependsOnPathsButNotOnTheirOrder) {
+  start_with_directories("abcd");
   fill();
   const std::string incarnation = tier_->incarnation();
   stop();
-  start_over("dbca");
+  start_with_directories("dbca");
   EXPECT_EQ(found(), kObjects);
   EXPECT_EQ(tier_->incarnation(), incarnation);
   stop();
   std::filesystem::rename(path('a'), path('x'));
   std::filesystem::rename(path('b'), path('a'));
   std::filesystem::rename(path('x'), path('b'));
-  start_over("abcd");
-  EXPECT_NE(tier_->incarnation(), incarnation) << "who has taken another's path has what was not removed there";
+  start_with_directories("abcd");
+  EXPECT_NE(tier_->incarnation(), incarnation) << "directories that swapped paths may hold stale records";
 }
 
-// After the fence no call reaches the directory, by whatever way, with objects that memory holds and others.
-TEST_F(CaseE01SecondTier, AFenceReleasesTheQueueAndNothingTouchesTheDisk) {
-  SecondTierConfig with = config();
-  with.flush_ms = 60'000;
-  start(with);
-  EXPECT_EQ(figure(fmt::format("disk_fenced{{dir=\"{}\"}}", directory_)), 0);
+// After a fence, no get, put, erase or eviction makes a system call on the directory.
+TEST_F(CaseE01SecondTier, FenceReleasesTheQueueAndStopsDiskAccess) {
+  SecondTierConfig options = config();
+  options.flush_ms = 60'000;
+  start(options);
+  EXPECT_EQ(metric(fmt::format("disk_fenced{{dir=\"{}\"}}", directory_)), 0);
   put("k", "v");
   flood();
   ASSERT_TRUE(flush());
   put("waiting", "v");
   flood();
-  EXPECT_GT(figure("disk_queue_objects"), 0);
-  tier_->lanes()[0]->disk()->fence().report(DiskOp::write, EROFS, "x.data");
-  const Deadline soon = Deadline::in_ms(20'000);
-  while (!(logged("action=release_offload_queue") && tier_->lanes()[0]->disk()->objects() == 0) && !soon.expired()) {
+  EXPECT_GT(metric("disk_queue_objects"), 0);
+  tier_->shards()[0]->disk()->fence().report(DiskOp::write, EROFS, "x.data");
+  const Deadline deadline = Deadline::in_ms(20'000);
+  while (!(logged("action=release_offload_queue") && tier_->shards()[0]->disk()->objects() == 0) &&
+         !deadline.expired()) {
     std::this_thread::yield();
   }
-  EXPECT_EQ(figure("disk_queue_objects"), 0);
-  EXPECT_EQ(figure(fmt::format("disk_fenced{{dir=\"{}\"}}", directory_)), 1);
+  EXPECT_EQ(metric("disk_queue_objects"), 0);
+  EXPECT_EQ(metric(fmt::format("disk_fenced{{dir=\"{}\"}}", directory_)), 1);
   files_.reset_calls();
   put("m", "v");
   EXPECT_EQ(get("m"), "v");
@@ -261,35 +262,35 @@ TEST_F(CaseE01SecondTier, AFenceReleasesTheQueueAndNothingTouchesTheDisk) {
   EXPECT_EQ(files_.calls_except("close"), 0);
 }
 
-// An eviction looks at the disk, the fence falls and the queue is released, and then the offer comes.
-TEST_F(SecondTierTest, AnOfferThatComesAfterTheReleaseIsRefused) {
+// An eviction sees a usable disk, a fence then releases the queue, and the offer arrives last.
+TEST_F(SecondTierTest, OfferAfterQueueReleaseIsRejected) {
   start();
-  DiskShard& lane = *tier_->lanes().front();
-  lane.queue().release();
+  DiskShard& shard = *tier_->shards().front();
+  shard.queue().release();
   const DiskRecord late{.hash = hash("k"), .key = "k", .value = Bytes::copy("v")};
-  EXPECT_FALSE(lane.queue().has_room(1));
-  EXPECT_EQ(lane.offer(late, tier_->before_eviction()), OffloadQueue::Offer::full);
-  EXPECT_EQ(lane.queue().records(), 0U);
+  EXPECT_FALSE(shard.queue().has_space(1));
+  EXPECT_EQ(shard.offer(late, tier_->before_eviction()), OffloadQueue::Offer::full);
+  EXPECT_EQ(shard.queue().records(), 0U);
 }
 
 TEST_F(SecondTierTest, WithoutTheRuleAFenceKeepsTheQueue) {
-  SecondTierConfig with = config();
-  with.flush_ms = 60'000;
-  start(with);
+  SecondTierConfig options = config();
+  options.flush_ms = 60'000;
+  start(options);
   flood();
-  const double waiting = figure("disk_queue_objects");
+  const double waiting = metric("disk_queue_objects");
   EXPECT_GT(waiting, 0);
   const FenceRuleSwitch off(FenceRule::kReleaseQueue);
-  tier_->lanes()[0]->disk()->fence().fence("operator", DiskOp::write, EIO);
-  const Deadline soon = Deadline::in_ms(20'000);
-  while (files_.open_fds() > 0 && !soon.expired()) std::this_thread::yield();  // all other effects are done
-  EXPECT_EQ(figure("disk_queue_objects"), waiting);
+  tier_->shards()[0]->disk()->fence().fence("operator", DiskOp::write, EIO);
+  const Deadline deadline = Deadline::in_ms(20'000);
+  while (files_.open_fds() > 0 && !deadline.expired()) std::this_thread::yield();  // the last effect of a fence
+  EXPECT_EQ(metric("disk_queue_objects"), waiting);
 }
 
-TEST_F(CaseE01SecondTier, AFenceWhileManyCallsAreInFlight) {
-  SecondTierConfig with = config();
-  with.disks[0].read_threads = 16;
-  start(with);
+TEST_F(CaseE01SecondTier, FenceDuringManyConcurrentCalls) {
+  SecondTierConfig options = config();
+  options.disks[0].read_threads = 16;
+  start(options);
   for (int i = 0; i < 200; ++i) put(fmt::format("k{}", i), fmt::format("value{}", i));
   flood();
   ASSERT_TRUE(flush());
@@ -308,25 +309,25 @@ TEST_F(CaseE01SecondTier, AFenceWhileManyCallsAreInFlight) {
   threads.emplace_back([&] {
     for (int i = 0; !stop_now.load(); ++i) put(fmt::format("new{}", i), "x");
   });
-  const uint64_t before = tier_->lanes()[0]->disk()->count(DiskCounter::hits);
-  const Deadline soon = Deadline::in_ms(20'000);
-  while (tier_->lanes()[0]->disk()->count(DiskCounter::hits) < before + 100 && !soon.expired())
+  const uint64_t before = tier_->shards()[0]->disk()->count(DiskCounter::hits);
+  const Deadline deadline = Deadline::in_ms(20'000);
+  while (tier_->shards()[0]->disk()->count(DiskCounter::hits) < before + 100 && !deadline.expired())
     std::this_thread::yield();
   files_.add(Fault("openat", EROFS).times(-1));
   files_.add(Fault("pwrite", EROFS).times(-1));
-  while (!logged("action=release_offload_queue") && !soon.expired()) std::this_thread::yield();
-  EXPECT_TRUE(tier_->lanes()[0]->disk()->fence().fenced());
+  while (!logged("action=release_offload_queue") && !deadline.expired()) std::this_thread::yield();
+  EXPECT_TRUE(tier_->shards()[0]->disk()->fence().fenced());
   EXPECT_EQ(tier_->get("k1", hash("k1"), Deadline::in_ms(5'000)), std::nullopt);
   stop_now = true;
   threads.clear();
   EXPECT_EQ(wrong, 0);
-  EXPECT_EQ(tier_->lanes()[0]->disk()->fence().reason().sys_errno, EROFS);
+  EXPECT_EQ(tier_->shards()[0]->disk()->fence().reason().sys_errno, EROFS);
 }
 
-TEST_F(SecondTierTest, ADirectoryThatCannotBeUsedIsLeftOutAndSaysWhy) {
-  SecondTierConfig with = config();
-  with.disks[0].directory = directory_ + "/missing";
-  start(with);
+TEST_F(SecondTierTest, UnusableDirectoryIsSkippedWithAWarning) {
+  SecondTierConfig options = config();
+  options.disks[0].directory = directory_ + "/missing";
+  start(options);
   put("k", "v");
   EXPECT_EQ(get("k"), "v");
   flood();
@@ -336,12 +337,12 @@ TEST_F(SecondTierTest, ADirectoryThatCannotBeUsedIsLeftOutAndSaysWhy) {
   EXPECT_EQ(tier_->incarnation(), "");
 }
 
-// fsfreeze, a stopped FUSE server: the writer hangs; readers, changes and the end do not.
-TEST_F(SecondTierTest, AHungWriteHoldsNobodyUp) {
-  SecondTierConfig with = config();
-  with.disks[0].hang_timeout_ms = 20;
-  with.clock = &clock_;
-  start(with);
+// As with fsfreeze or a stopped FUSE server, the writer hangs. Gets and puts must not.
+TEST_F(SecondTierTest, HungWriteDoesNotBlockRequests) {
+  SecondTierConfig options = config();
+  options.disks[0].hang_timeout_ms = 20;
+  options.clock = &clock_;
+  start(options);
   put("k", "v");
   flood();
   ASSERT_TRUE(flush());
@@ -350,14 +351,14 @@ TEST_F(SecondTierTest, AHungWriteHoldsNobodyUp) {
   flood();
   ASSERT_TRUE(hung->wait_for_arrival());
   clock_.advance_ms(21);
-  const Deadline soon = Deadline::in_ms(20'000);
-  while (tier_->lanes()[0]->disk()->state() != DiskState::suspended && !soon.expired()) std::this_thread::yield();
-  EXPECT_EQ(tier_->lanes()[0]->disk()->state(), DiskState::suspended);
+  const Deadline deadline = Deadline::in_ms(20'000);
+  while (tier_->shards()[0]->disk()->state() != DiskState::suspended && !deadline.expired()) std::this_thread::yield();
+  EXPECT_EQ(tier_->shards()[0]->disk()->state(), DiskState::suspended);
   EXPECT_EQ(get("k"), std::nullopt);
   put("k", "v2");
   EXPECT_EQ(get("k"), "v2");
   hung->release();
-  ASSERT_TRUE(wait_until([&] { return tier_->lanes()[0]->disk()->state() == DiskState::serving; }));
+  ASSERT_TRUE(wait_until([&] { return tier_->shards()[0]->disk()->state() == DiskState::serving; }));
   put("k3", "v3");
   flood();
   ASSERT_TRUE(flush());
@@ -366,45 +367,44 @@ TEST_F(SecondTierTest, AHungWriteHoldsNobodyUp) {
   EXPECT_EQ(get("k"), "v2");
 }
 
-// A write that does not come back holds the memory of its objects no longer than their tasks last; when it does come
-// back, what it wrote of them is not readable.
-TEST_F(SecondTierTest, ATaskThatIsNotFinishedInTimeIsLetGo) {
-  SecondTierConfig with = config();
-  with.task_timeout_ms = 2'000;  // the write must begin within this time
-  with.flush_ms = 1;
-  start(with);
+// The tasks of a hung write expire and free their memory. If the write completes later, its records are not readable.
+TEST_F(SecondTierTest, TasksOfAHungWriteExpire) {
+  SecondTierConfig options = config();
+  options.task_timeout_ms = 2'000;  // the write must begin within this time
+  options.flush_ms = 1;
+  start(options);
   const auto hung = PausePoints::arm("hung_disk");
   files_.add(Fault("fdatasync").run([] { PausePoints::reach("hung_disk"); }));
   put("k", "v");
   flood();
   ASSERT_TRUE(hung->wait_for_arrival());
-  const double open_tasks = figure("disk_queue_objects");
+  const double open_tasks = metric("disk_queue_objects");
   EXPECT_GT(open_tasks, 0);
-  const Deadline soon = Deadline::in_ms(20'000);
-  while (figure("disk_queue_objects") > 0 && !soon.expired()) std::this_thread::yield();
-  EXPECT_EQ(figure("disk_queue_objects"), 0);
-  EXPECT_EQ(figure("disk_queue_bytes"), 0);
-  EXPECT_GE(figure("disk_offload_expired_total"), open_tasks);
+  const Deadline deadline = Deadline::in_ms(20'000);
+  while (metric("disk_queue_objects") > 0 && !deadline.expired()) std::this_thread::yield();
+  EXPECT_EQ(metric("disk_queue_objects"), 0);
+  EXPECT_EQ(metric("disk_queue_bytes"), 0);
+  EXPECT_GE(metric("disk_offload_expired_total"), open_tasks);
   EXPECT_TRUE(logged("action=offload_tasks_expired"));
   EXPECT_EQ(get("k"), std::nullopt);
   hung->release();
   flood();
   ASSERT_TRUE(flush());
-  EXPECT_EQ(get("k"), std::nullopt) << "the write that came late completed a task that had ended";
+  EXPECT_EQ(get("k"), std::nullopt) << "a late write must not complete an expired task";
   put("k", "v2");
-  EXPECT_EQ(get("k"), "v2") << "nobody keeps its key from being changed";
+  EXPECT_EQ(get("k"), "v2") << "the key can still be changed";
 }
 
-TEST_F(SecondTierTest, AWriteThatIsGivenUpEndsItsTasks) {
+TEST_F(SecondTierTest, FailedWriteEndsItsTasks) {
   start();
   files_.add(Fault("fdatasync", ENOSPC).times(-1));
   put("k", "v");
   flood();
-  const Deadline soon = Deadline::in_ms(20'000);
-  while (figure("disk_offload_write_dropped_total") == 0 && !soon.expired()) std::this_thread::yield();
-  EXPECT_GT(figure("disk_offload_write_dropped_total"), 0);
+  const Deadline deadline = Deadline::in_ms(20'000);
+  while (metric("disk_offload_write_dropped_total") == 0 && !deadline.expired()) std::this_thread::yield();
+  EXPECT_GT(metric("disk_offload_write_dropped_total"), 0);
   EXPECT_TRUE(flush());
-  EXPECT_EQ(figure("disk_queue_bytes"), 0);
+  EXPECT_EQ(metric("disk_queue_bytes"), 0);
   EXPECT_EQ(get("k"), std::nullopt);
   files_.clear();
   put("k", "v2");
@@ -413,43 +413,43 @@ TEST_F(SecondTierTest, AWriteThatIsGivenUpEndsItsTasks) {
   EXPECT_EQ(get("k"), "v2");
 }
 
-TEST_F(SecondTierTest, WhatIsPutIsWrittenAtOnceWhereThatIsWanted) {
-  SecondTierConfig with = config();
-  with.offload_on_put = true;
-  start(with);
+TEST_F(SecondTierTest, OffloadOnPutWritesWithoutEviction) {
+  SecondTierConfig options = config();
+  options.offload_on_put = true;
+  start(options);
   put("k", "v1");
-  tier_->was_put("k", hash("k"));
+  tier_->after_put("k", hash("k"));
   ASSERT_TRUE(flush());
   EXPECT_TRUE(in_memory("k"));
-  EXPECT_EQ(figure("disk_offload_written_total"), 1);
+  EXPECT_EQ(metric("disk_offload_written_total"), 1);
   put("k", "v2");
   memory_->erase("k", hash("k"));
-  EXPECT_EQ(get("k"), std::nullopt) << "the copy is older";
+  EXPECT_EQ(get("k"), std::nullopt) << "the record on disk is stale";
   put("k", "v3");
-  tier_->was_put("k", hash("k"));
+  tier_->after_put("k", hash("k"));
   ASSERT_TRUE(flush());
   memory_->erase("k", hash("k"));
   EXPECT_EQ(get("k"), "v3");
 }
 
-// Several put one key and each offers it then: what the disk has in the end is the last of them or nothing.
-TEST_F(CaseE05, OffersOfPutsThatMeetEachOtherLeaveNothingOlder) {
-  SecondTierConfig with = config();
-  with.offload_on_put = true;
-  start(with);
+// Several threads put and offload one key. In the end the disk holds the last value or nothing.
+TEST_F(CaseE05, ConcurrentOffloadsOnPutLeaveNoOldValue) {
+  SecondTierConfig options = config();
+  options.offload_on_put = true;
+  start(options);
   for (int round = 0; round < 20; ++round) {
     std::atomic<int> latest{0};
-    Mutex one_at_a_time;  // so that the last value is known
+    Mutex put_mutex;  // serializes the puts, so that the last value is known
     {
       std::vector<std::jthread> threads;
       for (int t = 0; t < 4; ++t) {
         threads.emplace_back([&] {
           for (int i = 0; i < 25; ++i) {
             {
-              const MutexLock lock(one_at_a_time);
+              const MutexLock lock(put_mutex);
               put("k", fmt::format("v{}", ++latest));
             }
-            tier_->was_put("k", hash("k"));
+            tier_->after_put("k", hash("k"));
           }
         });
       }
@@ -461,7 +461,7 @@ TEST_F(CaseE05, OffersOfPutsThatMeetEachOtherLeaveNothingOlder) {
       EXPECT_EQ(*found, fmt::format("v{}", latest.load()));
     }
   }
-  EXPECT_GT(figure("disk_offload_written_total"), 0);
+  EXPECT_GT(metric("disk_offload_written_total"), 0);
 }
 
 }  // namespace

@@ -1,8 +1,9 @@
-// TouchFilter: whether an object was here before, for admission by second touch.
+// TouchFilter: remembers approximately which keys were evicted before, for admission to disk on second use.
 //
-// For: keeping what is used once from being written to a disk. One fingerprint of 16 bits a slot, chosen by hash; a
-// newer object takes an older one's slot, so the filter forgets by itself. Answers "yes" for one stranger in 32,768.
-// Not for: exact answers. Thread-safety: all methods may be called from any thread; no lock.
+// Each slot holds one fingerprint. A new key overwrites the slot's previous key, so old keys are forgotten without any
+// cleanup. The false positive rate is 1 in 32,768.
+//
+// Thread-safety: lock-free; touch() may be called from any thread.
 #pragma once
 
 #include <algorithm>
@@ -16,15 +17,15 @@ namespace ragfs {
 
 class TouchFilter {
  public:
-  // Remembers about that many objects, 2 bytes each; at most 16 Mi.
+  // Allocates about `objects` slots of 2 bytes each, at most 16 Mi slots.
   explicit TouchFilter(uint64_t objects)
       : slots_(std::bit_ceil(std::clamp<uint64_t>(objects, 1024, uint64_t{1} << 24))) {}
 
-  // Whether it was noted before; notes it.
+  // Records the hash and returns true if it was already present.
   bool touch(uint64_t hash) noexcept {
     std::atomic<uint16_t>& slot = slots_[(hash >> 16) & (slots_.size() - 1)];
-    const auto print = static_cast<uint16_t>((hash & 0xffff) | 1);
-    return slot.exchange(print, std::memory_order_relaxed) == print;
+    const auto fingerprint = static_cast<uint16_t>((hash & 0xffff) | 1);
+    return slot.exchange(fingerprint, std::memory_order_relaxed) == fingerprint;
   }
 
  private:

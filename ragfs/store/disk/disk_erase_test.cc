@@ -1,4 +1,4 @@
-// DiskTier: what was removed or replaced stays away, in this life and the next.
+// DiskTier::erase(): deleted and replaced objects never reappear, in this run or after a restart.
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 #include <sys/wait.h>
@@ -15,9 +15,9 @@ namespace ragfs {
 namespace {
 
 using Fault = FaultyFiles::Fault;
-using DiskRemovals = DiskTierTest;
+using DiskErase = DiskTierTest;
 
-TEST_F(DiskRemovals, RemovedAndReplacedObjectsStayAwayAfterARestart) {
+TEST_F(DiskErase, ErasedAndReplacedObjectsStayDeletedAfterRestart) {
   start();
   ASSERT_TRUE(write({record("gone", "old"), record("new", "old")}).has_value());
   EXPECT_TRUE(erase("gone"));
@@ -28,8 +28,8 @@ TEST_F(DiskRemovals, RemovedAndReplacedObjectsStayAwayAfterARestart) {
   EXPECT_EQ(read("new"), "now");
 }
 
-// A removal that meets a write at any step: neither this life nor the next one finds the object.
-TEST_F(DiskRemovals, WhatIsRemovedWhileItIsWrittenStaysAway) {
+// The erase races with each step of a bucket write.
+TEST_F(DiskErase, ObjectErasedDuringItsWriteStaysDeleted) {
   start();
   for (const char* step : {"disk.before_data", "disk.before_datasync", "disk.before_meta", "disk.before_rename",
                            "disk.after_rename", "disk.before_admit"}) {
@@ -49,11 +49,11 @@ TEST_F(DiskRemovals, WhatIsRemovedWhileItIsWrittenStaysAway) {
   }
 }
 
-// A removal between the eviction of a bucket from the index and from the directory, then a crash.
-TEST_F(DiskRemovals, WhatIsRemovedWhileItsBucketIsEvictedStaysAway) {
-  DiskTierConfig with = config();
-  with.capacity_bytes = 4 << 20;
-  ASSERT_TRUE(start(with).has_value());
+// The erase happens after eviction of the bucket has started, and is followed by a crash.
+TEST_F(DiskErase, ObjectErasedDuringEvictionStaysDeleted) {
+  DiskTierConfig options = config();
+  options.capacity_bytes = 4 << 20;
+  ASSERT_TRUE(start(options).has_value());
   const auto paused = PausePoints::arm("disk.evict");
   ASSERT_TRUE(write({record("gone", "old")}).has_value());
   std::jthread writer([&] {
@@ -61,18 +61,18 @@ TEST_F(DiskRemovals, WhatIsRemovedWhileItsBucketIsEvictedStaysAway) {
   });
   ASSERT_TRUE(paused->wait_for_arrival());
   EXPECT_TRUE(tier_->erase(hash64(std::string_view("gone")), generation_, Deadline::in_ms(10'000)));
-  const std::string aside = directory_ + "_crash";
-  std::filesystem::copy(directory_, aside);  // as kill -9 leaves it
+  const std::string backup = directory_ + "_crash";
+  std::filesystem::copy(directory_, backup);  // the state that kill -9 would leave
   paused->release();
   writer.join();
   tier_.reset();
   std::filesystem::remove_all(directory_);
-  std::filesystem::rename(aside, directory_);
+  std::filesystem::rename(backup, directory_);
   start();
   EXPECT_EQ(read("gone"), std::nullopt);
 }
 
-TEST_F(DiskRemovals, WithoutTheLogOfRemovalsNothingOldIsServed) {
+TEST_F(DiskErase, MissingTombstoneLogQuarantinesAllBuckets) {
   start();
   ASSERT_TRUE(write({record("gone", "old"), record("kept", "v")}).has_value());
   ASSERT_TRUE(erase("gone"));
@@ -82,16 +82,16 @@ TEST_F(DiskRemovals, WithoutTheLogOfRemovalsNothingOldIsServed) {
   start();
   EXPECT_EQ(read("gone"), std::nullopt);
   EXPECT_EQ(read("kept"), std::nullopt);
-  restart();  // nor by the start after that
+  restart();  // the new, empty log must not bring the buckets back
   EXPECT_EQ(read("gone"), std::nullopt);
   EXPECT_FALSE(only_file(".data.bad").empty());
 }
 
-// A copy that could not be read is given up; its key is removed; then the disk reads again.
-TEST_F(DiskRemovals, WhatWasDroppedAfterABadReadStaysAwayWhenTheDiskReadsAgain) {
-  DiskTierConfig with = config();
-  with.direct_io = false;
-  ASSERT_TRUE(start(with).has_value());
+// A record is marked unreadable, its key is erased, and then the disk works again.
+TEST_F(DiskErase, ErasedUnreadableRecordStaysDeleted) {
+  DiskTierConfig options = config();
+  options.direct_io = false;
+  ASSERT_TRUE(start(options).has_value());
   ASSERT_TRUE(write({record("k", "old")}).has_value());
   files_.add(Fault("pread").at_most(10));
   EXPECT_EQ(read("k"), std::nullopt);
@@ -100,54 +100,53 @@ TEST_F(DiskRemovals, WhatWasDroppedAfterABadReadStaysAwayWhenTheDiskReadsAgain) 
   EXPECT_EQ(read("k"), std::nullopt);
 }
 
-// Its bucket lists it still, so its removal is acknowledged only when the log has it.
-TEST_F(DiskRemovals, ARemovalOfWhatCouldNotBeReadWaitsForTheLog) {
-  DiskTierConfig with = config();
-  with.direct_io = false;
-  ASSERT_TRUE(start(with).has_value());
+// The meta file still lists the record, so the erase needs a tombstone.
+TEST_F(DiskErase, ErasingAnUnreadableRecordWaitsForTheLog) {
+  DiskTierConfig options = config();
+  options.direct_io = false;
+  ASSERT_TRUE(start(options).has_value());
   ASSERT_TRUE(write({record("k", "old")}).has_value());
   const auto log = PausePoints::arm("disk.tombstone");
   files_.add(Fault("pread").at_most(10));
   EXPECT_EQ(read("k"), std::nullopt);
-  EXPECT_EQ(read("k"), std::nullopt) << "nor when the disk reads again";
-  EXPECT_FALSE(tier_->contains(hash64(std::string_view("k")))) << "it may be written anew";
+  EXPECT_EQ(read("k"), std::nullopt) << "still a miss when the disk works again";
+  EXPECT_FALSE(tier_->contains(hash64(std::string_view("k")))) << "the key may be written again";
   EXPECT_FALSE(tier_->erase(hash64(std::string_view("k")), generation_, Deadline::in_ms(20)));
   log->release();
 }
 
-// A compaction that was asked for while there was no bucket, and runs when there is one whose object was removed.
-TEST_F(DiskRemovals, ACompactionThatComesLateKeepsWhatWasRemovedSince) {
-  DiskTierConfig with = config();
-  with.most_tombstones = 16;
-  ASSERT_TRUE(start(with).has_value());
+// A compaction is requested while there is no bucket, and runs after a new object was written and erased.
+TEST_F(DiskErase, DelayedCompactionKeepsNewerTombstones) {
+  DiskTierConfig options = config();
+  options.max_tombstones = 16;
+  ASSERT_TRUE(start(options).has_value());
   std::vector<DiskRecord> records;
   for (int i = 0; i < 34; ++i) records.push_back(record(fmt::format("k{}", i), "x"));
   ASSERT_TRUE(write(records).has_value());
   const auto evictor = PausePoints::arm("disk.evict");
   for (int i = 0; i < 33; ++i) ASSERT_TRUE(erase(records[static_cast<size_t>(i)].key));
-  ASSERT_TRUE(evictor->wait_for_arrival());  // the log is far over its bound: the bucket goes
+  ASSERT_TRUE(evictor->wait_for_arrival());  // the log is far above its limit, so the bucket is evicted
   const auto log = PausePoints::arm("disk.tombstone");
   EXPECT_FALSE(tier_->erase(records[33].hash, generation_, Deadline::in_ms(20)));
   ASSERT_TRUE(log->wait_for_arrival());
-  const auto asked = PausePoints::arm("disk.compact");
+  const auto compaction = PausePoints::arm("disk.compact");
   evictor->release();
-  ASSERT_TRUE(asked->wait_for_arrival());  // in its next round, which the last removal asked for
+  ASSERT_TRUE(compaction->wait_for_arrival());  // in the next pass, requested by the last erase
   ASSERT_EQ(tier_->buckets(), 0u);
   ASSERT_TRUE(write({record("gone", "old")}).has_value());
-  EXPECT_FALSE(
-      tier_->erase(hash64(std::string_view("gone")), tier_->copies().latest_generation(), Deadline::in_ms(20)));
+  EXPECT_FALSE(tier_->erase(hash64(std::string_view("gone")), tier_->index().latest_generation(), Deadline::in_ms(20)));
   log->release();
-  const Deadline soon = Deadline::in_ms(20'000);
-  while (tier_->tombstones().pending() > 0 && !soon.expired()) std::this_thread::yield();
-  asked->release();
+  const Deadline deadline = Deadline::in_ms(20'000);
+  while (tier_->tombstones().pending() > 0 && !deadline.expired()) std::this_thread::yield();
+  compaction->release();
   restart();
   EXPECT_EQ(read("gone"), std::nullopt);
 }
 
-TEST_F(DiskRemovals, TheLogOfRemovalsIsCompactedAndForgetsNothingThatCounts) {
-  DiskTierConfig with = config();
-  with.most_tombstones = 64;
-  ASSERT_TRUE(start(with).has_value());
+TEST_F(DiskErase, CompactionKeepsTombstonesThatAreStillNeeded) {
+  DiskTierConfig options = config();
+  options.max_tombstones = 64;
+  ASSERT_TRUE(start(options).has_value());
   ASSERT_TRUE(write({record("gone", "old"), record("kept", "v")}).has_value());
   ASSERT_TRUE(tier_->erase(hash64(std::string_view("gone")), generation_, Deadline::in_ms(10'000)));
   for (int i = 0; i < 100; ++i) {
@@ -160,8 +159,8 @@ TEST_F(DiskRemovals, TheLogOfRemovalsIsCompactedAndForgetsNothingThatCounts) {
   EXPECT_EQ(read("k99"), std::nullopt);
 }
 
-// The lock belongs to the open file, of which a child has a copy.
-TEST_F(DiskTierTest, AChildOfForkDoesNotKeepTheDirectory) {
+// The lock belongs to the open file description, which a child inherits.
+TEST_F(DiskTierTest, ForkedChildDoesNotKeepTheDirectoryLocked) {
   start();
   int ends[2] = {};
   ASSERT_EQ(::pipe(ends), 0);
@@ -169,7 +168,7 @@ TEST_F(DiskTierTest, AChildOfForkDoesNotKeepTheDirectory) {
   if (child == 0) {
     char byte = 0;
     ::close(ends[1]);
-    ::_exit(::read(ends[0], &byte, 1) == 0 ? 0 : 1);  // lives until the parent lets go
+    ::_exit(::read(ends[0], &byte, 1) == 0 ? 0 : 1);  // runs until the parent closes the pipe
   }
   ::close(ends[0]);
   tier_->close(Deadline::in_ms(5'000));

@@ -1,0 +1,100 @@
+#include "ragfs/store/disk/bucket_files.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cerrno>
+
+#include "ragfs/store/disk/bucket_set.h"
+
+namespace ragfs {
+namespace {
+constexpr size_t kMaxMetaBytes = size_t{1} << 30;
+}  // namespace
+
+int BucketFiles::read_meta(uint32_t id, std::optional<BucketMeta>& meta) {
+  std::string bytes;
+  const int result = io_.read_file(bucket_meta_name(id), kMaxMetaBytes, bytes);
+  if (result == 0) meta = decode_meta(bytes);
+  if (meta && (meta->header.bucket != id || meta->header.store != store_)) meta.reset();
+  return result;
+}
+
+// The meta file is deleted first. After a crash, recovery then discards the data file as an orphan.
+void BucketFiles::remove(uint32_t id) {
+  int result = io_.unlink(bucket_meta_name(id));
+  if (result == 0) result = io_.fsync_directory();
+  if (result < 0 && result != -ENOENT) add_stray(id);
+  io_.unlink(bucket_temporary_name(id));
+  io_.unlink(bucket_data_name(id));
+}
+
+bool BucketFiles::quarantine(uint32_t id, std::string_view reason) {
+  counters_.add(DiskCounter::quarantined_buckets);
+  store_log(log_, fmt::format("action=disk_bucket_quarantined dir={} bucket={:08x} - {}", directory_, id, reason));
+  bool meta_gone = true;
+  for (const std::string& name : {bucket_meta_name(id), bucket_data_name(id)}) {
+    uint64_t bytes = 0;
+    io_.size_of(name, bytes);
+    if (const int result = io_.rename(name, name + ".bad"); result < 0) {
+      if (result != -ENOENT && name.ends_with(".meta")) meta_gone = false;
+      continue;
+    }
+    add_quarantined(name + ".bad", bytes);
+  }
+  return meta_gone && io_.fsync_directory() == 0;
+}
+
+void BucketFiles::add_quarantined(std::string name, uint64_t bytes) {
+  quarantined_bytes_.fetch_add(bytes);
+  const MutexLock lock(mutex_);
+  quarantined_.push_back(std::move(name));
+}
+
+bool BucketFiles::remove_one_quarantined() {
+  std::string name;
+  {
+    const MutexLock lock(mutex_);
+    if (quarantined_.empty()) return false;
+    name = quarantined_.back();
+    quarantined_.pop_back();
+  }
+  uint64_t bytes = 0;
+  if (io_.size_of(name, bytes) == 0 && io_.unlink(name) == 0) {
+    quarantined_bytes_.fetch_sub(std::min(bytes, quarantined_bytes_.load()));
+  }
+  return true;
+}
+
+void BucketFiles::add_stray(uint32_t id) {
+  counters_.add(DiskCounter::stray_buckets);
+  const MutexLock lock(mutex_);
+  strays_.push_back(id);
+  has_strays_.store(true);
+}
+
+int BucketFiles::remove_strays() {
+  std::vector<uint32_t> strays;
+  {
+    const MutexLock lock(mutex_);
+    strays.swap(strays_);
+  }
+  std::vector<uint32_t> remaining;
+  int result = 0;
+  for (const uint32_t id : strays) {
+    const int unlinked = io_.unlink(bucket_meta_name(id));
+    if (unlinked < 0 && unlinked != -ENOENT) {
+      result = unlinked;
+      remaining.push_back(id);
+    } else {
+      io_.unlink(bucket_data_name(id));
+    }
+  }
+  if (result == 0) result = io_.fsync_directory();
+  const MutexLock lock(mutex_);
+  strays_.insert(strays_.end(), remaining.begin(), remaining.end());
+  has_strays_.store(!strays_.empty() || result < 0);
+  return result;
+}
+
+}  // namespace ragfs

@@ -1,0 +1,67 @@
+// BucketFiles: reads meta files, removes bucket files, and tracks the files that are on disk but not in service.
+//
+// There are two kinds of such files:
+// - A quarantined file belongs to a damaged bucket. It is renamed to `*.bad` so that an operator can inspect it, and is
+//   the first to be deleted when space is needed.
+// - A stray bucket may still have its meta file although it is not in the index, because reading or deleting it failed.
+//   A later run could recover it, so DiskTier::erase() logs a tombstone for every key while there are strays.
+//
+// Thread-safety: all methods may be called from any thread. No lock is held across a system call.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "ragfs/base/sync.h"
+#include "ragfs/store/disk/bucket_format.h"
+#include "ragfs/store/disk/disk_counters.h"
+#include "ragfs/store/disk/disk_io.h"
+
+namespace ragfs {
+
+class BucketFiles {
+ public:
+  // `store` is the ID in the directory's owner record.
+  BucketFiles(std::string directory, const Hash128& store, StoreLog log, DiskIo& io, DiskCounters& counters)
+      : directory_(std::move(directory)), store_(store), log_(std::move(log)), io_(io), counters_(counters) {}
+
+  const Hash128& store() const { return store_; }
+
+  // Returns 0 or a negated errno. `meta` stays empty if the file is damaged or belongs to another bucket or directory.
+  int read_meta(uint32_t id, std::optional<BucketMeta>& meta);
+  // Deletes the files of a bucket that is not in the index. The bucket becomes a stray if its meta file may remain.
+  void remove(uint32_t id);
+
+  // Renames the bucket's files to `*.bad`. Returns false if the meta file may still have its old name.
+  bool quarantine(uint32_t id, std::string_view reason);
+  // Registers an existing `*.bad` file.
+  void add_quarantined(std::string name, uint64_t bytes);
+  // Tries to delete one quarantined file. Returns false if there is none.
+  bool remove_one_quarantined();
+  uint64_t quarantined_bytes() const { return quarantined_bytes_.load(); }
+
+  void add_stray(uint32_t id);
+  bool has_strays() const { return has_strays_.load(); }
+  // Tries to delete all stray buckets. Returns 0, or the negated errno of the last failure.
+  int remove_strays();
+
+ private:
+  const std::string directory_;
+  const Hash128 store_;
+  const StoreLog log_;
+  DiskIo& io_;
+  DiskCounters& counters_;
+
+  Mutex mutex_;
+  std::vector<std::string> quarantined_ RAGFS_GUARDED_BY(mutex_);
+  std::vector<uint32_t> strays_ RAGFS_GUARDED_BY(mutex_);
+  std::atomic<uint64_t> quarantined_bytes_{0};
+  std::atomic<bool> has_strays_{false};  // written under mutex_
+};
+
+}  // namespace ragfs

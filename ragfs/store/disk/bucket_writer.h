@@ -1,0 +1,65 @@
+// BucketWriter: writes a batch of records as one new bucket and adds them to the index.
+//
+// The steps are: write and fdatasync the data file; write and fsync a temporary meta file; rename it; fsync the
+// directory; update the index. A crash before the rename leaves only orphans, which recovery deletes.
+//
+// Thread-safety: write() may be called from any thread.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <functional>
+#include <span>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "ragfs/store/disk/reclaimer.h"
+
+namespace ragfs {
+
+class BucketWriter {
+ public:
+  // `first_id` is greater than the ID of every bucket in the directory.
+  BucketWriter(const DiskTierConfig& config, DiskIo& io, const DiskStatus& status, DiskCounters& counters,
+               DiskIndex& index, BucketSet& buckets, BucketFiles& files, DiskProber& prober, Reclaimer& reclaimer,
+               uint32_t first_id)
+      : config_(config),
+        io_(io),
+        status_(status),
+        counters_(counters),
+        index_(index),
+        buckets_(buckets),
+        files_(files),
+        prober_(prober),
+        reclaimer_(reclaimer),
+        next_id_(first_id) {}
+
+  // See DiskTier::write().
+  Result<size_t> write(std::span<const DiskRecord> records, const std::function<bool(const DiskRecord&)>& is_live);
+
+ private:
+  // These three return 0 or a negated errno.
+  int open_data(const std::string& name, OwnedFd& fd);
+  // `bytes` is the expected file size on entry and the actual size on return.
+  int write_data(uint32_t id, std::span<const DiskRecord> records, std::vector<MetaEntry>& entries, uint64_t& bytes);
+  int publish_meta(uint32_t id, std::string_view meta);
+  // Returns the number of records that became readable.
+  size_t add_to_index(uint32_t id, uint64_t data_bytes, std::span<const MetaEntry> entries);
+  // Cleans up after a failed write and returns the error for the caller.
+  std::unexpected<Error> abort_bucket(uint32_t id, int result);
+
+  const DiskTierConfig& config_;
+  DiskIo& io_;
+  const DiskStatus& status_;
+  DiskCounters& counters_;
+  DiskIndex& index_;
+  BucketSet& buckets_;
+  BucketFiles& files_;
+  DiskProber& prober_;
+  Reclaimer& reclaimer_;
+
+  std::atomic<uint32_t> next_id_;
+};
+
+}  // namespace ragfs

@@ -1,0 +1,50 @@
+// DiskTierConfig and DiskTierEvents: the settings and callbacks of one disk tier.
+//
+// Thread-safety: plain values. The callbacks are called from the tier's background threads.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <string>
+
+#include "ragfs/clock.h"
+#include "ragfs/error.h"
+#include "ragfs/store/disk/disk_fence.h"
+#include "ragfs/store/index/disk_record.h"
+
+namespace ragfs {
+
+struct DiskTierConfig {
+  static constexpr uint64_t kMinBucketBytes = uint64_t{64} << 10;
+  static constexpr const char* kDrainName = "DRAIN";
+  static constexpr uint64_t kMaxBucketBytes = uint64_t{1} << 30;
+
+  std::string directory;                          // must exist; used by this tier only
+  uint64_t capacity_bytes = uint64_t{8} << 30;    // limit for all files together; at least four buckets
+  uint64_t bucket_bytes = uint64_t{32} << 20;     // size limit of a bucket's data file; 64 KiB to 1 GiB
+  uint64_t min_free_bytes = uint64_t{256} << 20;  // free space that the tier leaves on the file system
+  uint32_t read_threads = 8;                      // concurrent reads; 1 to 256
+  uint32_t read_queue = 128;                      // queued reads; further reads are misses
+  int64_t hang_timeout_ms = 5'000;                // a system call that takes longer suspends the directory
+  int64_t syncfs_interval_ms = 10'000;            // minimum time between two syncfs calls
+  uint64_t max_tombstones = uint64_t{1} << 20;    // the tombstone log is compacted above this size
+  uint32_t max_buckets = 65'536;                  // the oldest buckets are evicted above this count
+  uint32_t max_open_files = 4'096;                // cached descriptors of data files
+  bool io_uring = true;                           // read with io_uring if the kernel supports it
+  bool direct_io = true;                          // use O_DIRECT if the file system supports it
+  const Clock* clock = &Clock::system();          // must outlive the tier
+
+  // Errors: config; the message names the field, its value and the allowed range.
+  Result<void> validate() const;
+};
+
+struct DiskTierEvents {
+  StoreLog log;
+  std::function<void()> on_fence;  // called at most once; must not block
+  // Called before records are read from a bucket that is about to be removed. Returns a ChangeTracker ticket.
+  std::function<uint64_t()> before_reinsert;
+  // Receives each record of that bucket that should be written again, together with the ticket.
+  std::function<void(DiskRecord record, uint64_t ticket)> reinsert;
+};
+
+}  // namespace ragfs

@@ -1,0 +1,87 @@
+// DiskCounters: the event counters of one disk tier, exported as `disk_<name>_total`.
+//
+// Thread-safety: all methods may be called from any thread.
+#pragma once
+
+#include <array>
+#include <atomic>
+#include <cstddef>
+#include <cstdint>
+#include <string_view>
+
+namespace ragfs {
+
+enum class DiskCounter : uint8_t {
+  hits,
+  misses,  // includes the reasons from `expired` to `reads_skipped`
+  expired,
+  corrupt_records,  // wrong checksum, key length or generation
+  vanished_files,
+  read_errors,  // a system call failed
+  short_reads,
+  read_timeouts,
+  reads_shed,     // the read queue was full
+  reads_skipped,  // the tier was fenced, suspended or closed
+  buckets_written,
+  records_written,
+  bytes_written,   // to data and meta files
+  payload_bytes,   // the part of bytes_written in records that became readable
+  write_failures,  // in buckets
+  writes_without_space,
+  buckets_evicted,
+  records_evicted,
+  records_reinserted,  // evicted records that were hot and were offered for writing again
+  erased,
+  recovered_records,
+  recovered_buckets,
+  quarantined_buckets,
+  recovery_skipped,  // buckets that recovery could not read and left unchanged
+  stray_buckets,     // see bucket_files.h
+  orphans_removed,
+  direct_fallbacks,  // switches from O_DIRECT to buffered I/O
+  probes,
+};
+inline constexpr size_t kDiskCounterCount = static_cast<size_t>(DiskCounter::probes) + 1;
+
+inline std::string_view disk_counter_name(DiskCounter counter) {
+  static constexpr std::array<std::string_view, kDiskCounterCount> kNames = {"hits",
+                                                                             "misses",
+                                                                             "expired",
+                                                                             "corrupt_records",
+                                                                             "vanished_files",
+                                                                             "read_errors",
+                                                                             "short_reads",
+                                                                             "read_timeouts",
+                                                                             "reads_shed",
+                                                                             "reads_skipped",
+                                                                             "buckets_written",
+                                                                             "records_written",
+                                                                             "bytes_written",
+                                                                             "payload_bytes",
+                                                                             "write_failures",
+                                                                             "writes_without_space",
+                                                                             "buckets_evicted",
+                                                                             "records_evicted",
+                                                                             "records_reinserted",
+                                                                             "erased",
+                                                                             "recovered_records",
+                                                                             "recovered_buckets",
+                                                                             "quarantined_buckets",
+                                                                             "recovery_skipped",
+                                                                             "stray_buckets",
+                                                                             "orphans_removed",
+                                                                             "direct_fallbacks",
+                                                                             "probes"};
+  return kNames[static_cast<size_t>(counter)];
+}
+
+class DiskCounters {
+ public:
+  void add(DiskCounter counter, uint64_t by = 1) { values_[static_cast<size_t>(counter)].fetch_add(by); }
+  uint64_t get(DiskCounter counter) const { return values_[static_cast<size_t>(counter)].load(); }
+
+ private:
+  std::array<std::atomic<uint64_t>, kDiskCounterCount> values_{};
+};
+
+}  // namespace ragfs

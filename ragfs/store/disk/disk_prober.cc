@@ -1,0 +1,91 @@
+#include "ragfs/store/disk/disk_prober.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+
+#include <cerrno>
+#include <cstring>
+
+#include "ragfs/base/hash.h"
+#include "ragfs/base/random.h"
+#include "ragfs/store/disk/aligned_buffer.h"
+
+namespace ragfs {
+namespace {
+
+constexpr const char* kProbeName = "PROBE";
+constexpr size_t kProbeBytes = 64 * 1024;
+constexpr uint32_t kBadReadsBeforeProbe = 8;
+constexpr int kProbeAttempts = 3;
+constexpr int64_t kProbeIntervalNs = int64_t{10} * 1'000'000'000;
+
+}  // namespace
+
+// A due probe is not cancelled: a read from a healthy part of the disk may complete before the probe starts.
+void DiskProber::record_good_read() {
+  uint32_t bad = consecutive_bad_reads_.load(std::memory_order_relaxed);
+  while (bad != 0 && bad < kBadReadsBeforeProbe && !consecutive_bad_reads_.compare_exchange_weak(bad, 0)) {
+  }
+}
+
+bool DiskProber::record_bad_read() { return consecutive_bad_reads_.fetch_add(1) + 1 >= kBadReadsBeforeProbe; }
+
+bool DiskProber::record_failed_write(int result) {
+  if (errno_class(-result) != ErrnoClass::check) return false;
+  consecutive_bad_reads_.store(kBadReadsBeforeProbe);
+  return true;
+}
+
+void DiskProber::probe_if_due() {
+  const int64_t now_ns = config_.clock->monotonic_ns();
+  if (consecutive_bad_reads_.load() < kBadReadsBeforeProbe || now_ns < next_probe_ns_ || !status_.usable()) return;
+  next_probe_ns_ = now_ns + kProbeIntervalNs;
+  consecutive_bad_reads_.store(0);
+  counters_.add(DiskCounter::probes);
+  const int result = probe();
+  if (result == -EBADMSG) {
+    fence_.fence("probe: data read back differs", DiskOp::read, EBADMSG);
+  } else if (errno_class(-result) == ErrnoClass::check) {
+    fence_.fence("probe: cannot write a file", DiskOp::write, -result);
+  } else if (result == 0) {
+    store_log(log_, fmt::format("action=disk_probe_passed dir={} - the disk passed a write and read-back test after "
+                                "I/O errors; it stays in use",
+                                config_.directory));
+  }
+}
+
+int DiskProber::probe() {
+  int result = probe_once();
+  for (int attempt = 1; attempt < kProbeAttempts && result != -EBADMSG && errno_class(-result) == ErrnoClass::check;
+       ++attempt) {
+    result = probe_once();
+  }
+  return result;
+}
+
+int DiskProber::probe_once() {
+  AlignedBuffer out(kProbeBytes), in(kProbeBytes);
+  const uint64_t seed = random_u64();  // so that the data of an earlier probe cannot match
+  for (size_t at = 0; at < kProbeBytes; at += sizeof(uint64_t)) {
+    const uint64_t word = mix64(seed + at);
+    std::memcpy(out.data() + at, &word, sizeof word);
+  }
+  const int direct = buckets_.direct() ? O_DIRECT : 0;
+  OwnedFd fd;
+  int result = io_.open(kProbeName, O_RDWR | O_CREAT | O_TRUNC | direct, fd);
+  if (result == 0) {
+    const ssize_t put = io_.write(fd.get(), {out.data(), kProbeBytes}, 0, kProbeName);
+    result = put < 0 ? static_cast<int>(put) : put < static_cast<ssize_t>(kProbeBytes) ? -ENOSPC : 0;
+  }
+  if (result == 0) result = io_.fdatasync(fd.get(), kProbeName);
+  if (result == 0) {
+    const ssize_t got = io_.read(fd.get(), in.data(), kProbeBytes, 0, kProbeName);
+    const bool same = got == static_cast<ssize_t>(kProbeBytes) && std::memcmp(in.data(), out.data(), kProbeBytes) == 0;
+    result = got < 0 ? static_cast<int>(got) : same ? 0 : -EBADMSG;
+  }
+  fd.close();
+  io_.unlink(kProbeName);
+  return result;
+}
+
+}  // namespace ragfs

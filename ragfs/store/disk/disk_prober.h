@@ -1,0 +1,54 @@
+// DiskProber: tests whether the disk returns the data written to it, and fences it if not.
+//
+// Some failures are invisible to DiskFence's check. A disk that drops writes, or a stripe with a dead member, reports
+// success for every call, and ext4 still answers fstat() after a shutdown. A probe writes a file, syncs it, reads it
+// back (with O_DIRECT where supported) and compares the bytes. It becomes due after several consecutive bad reads, or
+// after a bucket write failed with an errno of the `check` class. A bad read alone never fences the directory.
+//
+// Thread-safety: the record_*() methods may be called from any thread, the probe methods by one thread at a time.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+
+#include "ragfs/store/disk/bucket_set.h"
+#include "ragfs/store/disk/disk_config.h"
+#include "ragfs/store/disk/disk_counters.h"
+#include "ragfs/store/disk/disk_io.h"
+#include "ragfs/store/disk/disk_status.h"
+
+namespace ragfs {
+
+class DiskProber {
+ public:
+  DiskProber(const DiskTierConfig& config, const StoreLog& log, DiskIo& io, DiskFence& fence, const DiskStatus& status,
+             DiskCounters& counters, const BucketSet& buckets)
+      : config_(config), log_(log), io_(io), fence_(fence), status_(status), counters_(counters), buckets_(buckets) {}
+
+  void record_good_read();
+  // These two return true if a probe is due. The caller then wakes the thread that calls probe_if_due().
+  [[nodiscard]] bool record_bad_read();
+  [[nodiscard]] bool record_failed_write(int result);
+
+  // Runs a due probe, at most one every 10 s, and fences the directory if it fails.
+  void probe_if_due();
+  // Runs a probe now, without fencing. I/O errors are retried, because another attempt may avoid a bad block.
+  // Returns 0, -EBADMSG if the data read back differs, or the negated errno of the failed call.
+  int probe();
+
+ private:
+  int probe_once();
+
+  const DiskTierConfig& config_;
+  const StoreLog& log_;
+  DiskIo& io_;
+  DiskFence& fence_;
+  const DiskStatus& status_;
+  DiskCounters& counters_;
+  const BucketSet& buckets_;
+
+  std::atomic<uint32_t> consecutive_bad_reads_{0};
+  int64_t next_probe_ns_ = 0;
+};
+
+}  // namespace ragfs

@@ -1,0 +1,191 @@
+#include "ragfs/store/disk/disk_reader.h"
+
+#include <fcntl.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <cstddef>
+#include <string>
+#include <utility>
+
+#include "ragfs/base/one_shot_event.h"
+#include "ragfs/base/pause_point.h"
+#include "ragfs/store/disk/aligned_buffer.h"
+
+namespace ragfs {
+namespace {
+constexpr int64_t kReapIntervalMs = 20;
+}  // namespace
+
+// The state of one read. It is shared with the pool or the ring, because the caller may time out first.
+struct DiskReader::Request {
+  Request(const DiskIndexEntry& entry_in, std::shared_ptr<Bucket> bucket_in, size_t alignment = kBlockBytes)
+      : entry(entry_in),
+        bucket(std::move(bucket_in)),
+        start(entry.offset / kBlockBytes * kBlockBytes),
+        buffer(round_up(uint64_t{entry.offset} + entry.size, kBlockBytes) - start, alignment) {}
+
+  uint64_t bytes() const {
+    return std::min(start + buffer.capacity(), round_up(bucket->data_bytes, kBlockBytes)) - start;
+  }
+
+  const DiskIndexEntry entry;
+  const std::shared_ptr<Bucket> bucket;
+  const uint64_t start;  // file offset of the record's first block
+  AlignedBuffer buffer;
+  ssize_t result = 0;  // bytes read, or a negated errno
+};
+
+DiskReader::DiskReader(const DiskTierConfig& config, DiskIo& io, const DiskStatus& status, DiskCounters& counters,
+                       DiskIndex& index, BucketSet& buckets, DiskProber& prober, Reclaimer& reclaimer)
+    : clock_(*config.clock),
+      io_(io),
+      status_(status),
+      counters_(counters),
+      index_(index),
+      buckets_(buckets),
+      prober_(prober),
+      reclaimer_(reclaimer),
+      rings_(config.io_uring && io.is_kernel() ? RingPool::open(config.read_threads) : nullptr),
+      pool_(config.read_threads, config.read_queue) {}
+
+void DiskReader::stop() {
+  pool_.stop();
+  OneShotEvent timer;  // never set
+  while (reap() > 0) (void)timer.wait_until(Deadline::in_ms(kReapIntervalMs));
+}
+
+std::optional<DiskHit> DiskReader::read(std::string_view key, uint64_t hash, Deadline deadline) {
+  if (!status_.usable()) return miss(DiskCounter::reads_skipped);
+  const std::optional<DiskIndexEntry> entry = index_.find(hash);
+  if (!entry) return miss(DiskCounter::misses);
+  if (is_expired(entry->expires_at_ms)) return miss(DiskCounter::expired);
+  std::shared_ptr<OwnedFd> fd;
+  std::shared_ptr<Bucket> bucket = buckets_.find(entry->bucket, fd);
+  // The bucket was evicted before the entry was inserted. It cannot be recovered, so no tombstone will be needed.
+  if (bucket == nullptr) {
+    index_.drop(hash, entry->bucket);
+    return miss(DiskCounter::misses);
+  }
+  if (bucket->gone.load()) {
+    index_.mark_unreadable(hash, entry->bucket);
+    return miss(DiskCounter::misses);
+  }
+  if (fd != nullptr && !buckets_.direct()) {
+    Request cached(*entry, std::move(bucket), alignof(std::max_align_t));
+    cached.result = io_.read_cached(fd->get(), cached.buffer.data(), cached.bytes(), cached.start);
+    if (cached.result >= 0) return validate(cached, key);
+    bucket = cached.bucket;
+  }
+  const auto request = std::make_shared<Request>(*entry, std::move(bucket));
+  switch (submit(request, fd, deadline)) {
+    case ReadPool::Outcome::done: break;
+    case ReadPool::Outcome::timed_out: return miss(DiskCounter::read_timeouts);
+    case ReadPool::Outcome::full: return miss(DiskCounter::reads_shed);
+    case ReadPool::Outcome::stopped: return miss(DiskCounter::reads_skipped);
+  }
+  return validate(*request, key);
+}
+
+// Uses io_uring only if the file is already open, because open() can block. The pool repeats a ring read that was
+// short, interrupted, or rejected because of O_DIRECT.
+ReadPool::Outcome DiskReader::submit(const std::shared_ptr<Request>& request, const std::shared_ptr<OwnedFd>& fd,
+                                     Deadline deadline) {
+  const auto read_in_pool = [&] { return pool_.run([this, request] { read_blocking(*request); }, deadline); };
+  if (rings_ == nullptr || fd == nullptr) return read_in_pool();
+  RAGFS_PAUSE_POINT("disk.read");
+  const uint64_t bytes = request->bytes();
+  const std::string name = bucket_data_name(request->bucket->id);
+  const auto keep_alive = std::make_shared<std::pair<std::shared_ptr<Request>, std::shared_ptr<OwnedFd>>>(request, fd);
+  switch (io_.read_with_ring(*rings_, fd->get(), request->buffer.data(), static_cast<unsigned>(bytes), request->start,
+                             name, keep_alive, deadline, request->result)) {
+    case RingPool::Outcome::timed_out: return ReadPool::Outcome::timed_out;
+    case RingPool::Outcome::busy: return read_in_pool();
+    case RingPool::Outcome::done: break;
+  }
+  const bool complete = request->result == static_cast<ssize_t>(bytes);
+  const bool retry = !complete && (request->result >= 0 || request->result == -EINVAL || request->result == -EINTR);
+  return retry ? read_in_pool() : ReadPool::Outcome::done;
+}
+
+void DiskReader::read_blocking(Request& request) {
+  RAGFS_PAUSE_POINT("disk.read");
+  if (!status_.usable()) {
+    request.result = -ECANCELED;
+    return;
+  }
+  int result = 0;
+  const std::shared_ptr<OwnedFd> fd = buckets_.descriptor(*request.bucket, result);
+  if (fd == nullptr) {
+    request.result = result;
+    return;
+  }
+  const std::string name = bucket_data_name(request.bucket->id);
+  request.result = io_.read(fd->get(), request.buffer.data(), request.bytes(), request.start, name);
+  if (request.result != -EINVAL || !buckets_.direct()) return;
+  // Some file systems accept O_DIRECT in open() and reject it only in the read.
+  buckets_.disable_direct();
+  counters_.add(DiskCounter::direct_fallbacks);
+  OwnedFd buffered;
+  request.result = io_.open(name, O_RDONLY, buffered);
+  if (request.result == 0) {
+    request.result = io_.read(buffered.get(), request.buffer.data(), request.bytes(), request.start, name);
+  }
+}
+
+std::optional<DiskHit> DiskReader::validate(Request& request, std::string_view key) {
+  const DiskIndexEntry& entry = request.entry;
+  if (request.result == -ECANCELED) return miss(DiskCounter::reads_skipped);
+  if (request.result == -ENOENT) {
+    request.bucket->gone.store(true);
+    index_.mark_unreadable(entry.hash, entry.bucket);
+    return miss(DiskCounter::vanished_files);
+  }
+  // The error may be transient, so the entry stays readable.
+  if (request.result < 0) {
+    if (errno_class(-request.result) == ErrnoClass::check) record_bad_read();
+    return miss(DiskCounter::read_errors);
+  }
+  // Discard the data if the disk went out of service during the read.
+  if (!status_.usable()) return miss(DiskCounter::reads_skipped);
+  const size_t at = entry.offset - request.start;
+  if (static_cast<uint64_t>(request.result) < at + entry.size) {
+    index_.mark_unreadable(entry.hash, entry.bucket);
+    record_bad_read();
+    return miss(DiskCounter::short_reads);
+  }
+  const auto record = decode_record({request.buffer.data() + at, entry.size});
+  if (!record || record->info.generation != entry.generation) {
+    index_.mark_unreadable(entry.hash, entry.bucket);
+    record_bad_read();
+    return miss(DiskCounter::corrupt_records);
+  }
+  if (record->key != key) return miss(DiskCounter::misses);  // hash collision
+  if (is_expired(record->info.expires_at_ms)) return miss(DiskCounter::expired);
+  prober_.record_good_read();
+  counters_.add(DiskCounter::hits);
+  DiskHit hit;
+  hit.generation = entry.generation;
+  hit.expires_at_ms = record->info.expires_at_ms;
+  hit.flags = record->info.flags;
+  hit.hits = entry.hits;
+  const size_t value_at = static_cast<size_t>(record->value.data() - request.buffer.data());
+  hit.value = std::move(request.buffer).take(value_at, record->value.size());
+  return hit;
+}
+
+bool DiskReader::is_expired(int64_t expires_at_ms) const {
+  return expires_at_ms != 0 && expires_at_ms <= clock_.wall_ns() / 1'000'000;
+}
+
+std::optional<DiskHit> DiskReader::miss(DiskCounter reason) {
+  counters_.add(reason);
+  if (reason != DiskCounter::misses) counters_.add(DiskCounter::misses);
+  return std::nullopt;
+}
+
+void DiskReader::record_bad_read() {
+  if (prober_.record_bad_read()) reclaimer_.wake();
+}
+
+}  // namespace ragfs

@@ -1,0 +1,171 @@
+#include "ragfs/store/disk/disk_recovery.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <charconv>
+#include <optional>
+#include <set>
+#include <string>
+#include <string_view>
+
+#include "ragfs/base/pause_point.h"
+
+namespace ragfs {
+namespace {
+
+// Returns 42 for ("0000002a.data", ".data").
+std::optional<uint32_t> parse_bucket_id(std::string_view name, std::string_view suffix) {
+  if (name.size() != 8 + suffix.size() || !name.ends_with(suffix)) return std::nullopt;
+  uint32_t id = 0;
+  const auto [end, error] = std::from_chars(name.data(), name.data() + 8, id, 16);
+  if (error != std::errc() || end != name.data() + 8) return std::nullopt;
+  return id;
+}
+
+}  // namespace
+
+// --- before the first request ---
+
+Result<uint32_t> DiskRecovery::prepare(OwnedDirectory& directory, TombstoneLog& tombstones, DiskProber& prober) {
+  Result<uint32_t> next_id = scan_directory();
+  if (!next_id) return next_id;
+  if (auto begun = begin_run(directory, prober); !begun) return std::unexpected(begun.error());
+  if (auto opened = open_log(tombstones); !opened) return std::unexpected(opened.error());
+  return next_id;
+}
+
+// Fills bucket_ids_ and deletes the files of interrupted writes. Returns the first unused bucket ID.
+Result<uint32_t> DiskRecovery::scan_directory() {
+  std::vector<std::string> names;
+  if (const int result = io_.list(names); result < 0) {
+    return fail(ErrorCode::io, fmt::format("{} cannot be listed ({})", config_.directory, errno_name(-result)),
+                -result);
+  }
+  std::set<uint32_t> with_meta;
+  for (const std::string& name : names) {
+    if (const auto id = parse_bucket_id(name, ".meta")) with_meta.insert(*id);
+  }
+  uint32_t next_id = 0;
+  for (const std::string& name : names) {
+    const auto data = parse_bucket_id(name, ".data");
+    const auto temporary = parse_bucket_id(name, ".tmp");
+    for (const auto& id : {data, temporary, parse_bucket_id(name, ".meta"), parse_bucket_id(name, ".data.bad")}) {
+      if (id) next_id = std::max(next_id, *id + 1);
+    }
+    if (temporary || (data && !with_meta.contains(*data))) {
+      if (io_.unlink(name) == 0) counters_.add(DiskCounter::orphans_removed);
+    } else if (name.ends_with(".bad")) {
+      uint64_t bytes = 0;
+      io_.size_of(name, bytes);
+      files_.add_quarantined(name, bytes);
+    }
+  }
+  bucket_ids_.assign(with_meta.begin(), with_meta.end());
+  return next_id;
+}
+
+// An unclean shutdown may have been caused by a disk failure, so in that case the disk must pass a probe.
+Result<void> DiskRecovery::begin_run(OwnedDirectory& directory, DiskProber& prober) {
+  Result<void> begun = directory.begin_run(io_);
+  while (!begun && begun.error().code == ErrorCode::full && free_some_space()) begun = directory.begin_run(io_);
+  if (!begun || directory.was_clean()) return begun;
+  const int probed = prober.probe();
+  if (errno_class(-probed) == ErrnoClass::ignore) return {};
+  return fail(ErrorCode::io,
+              fmt::format("{}: the disk failed a write and read-back test after an unclean shutdown ({}); "
+                          "repair or replace the disk",
+                          config_.directory, errno_name(-probed)),
+              -probed);
+}
+
+Result<void> DiskRecovery::open_log(TombstoneLog& tombstones) {
+  auto loaded = tombstones.load();
+  if (!loaded) return std::unexpected(loaded.error());
+  if (loaded->damaged || (loaded->missing && !bucket_ids_.empty())) {
+    // Any bucket may contain deleted records. Quarantine them all before a new log exists, or the next run would trust
+    // them.
+    for (const uint32_t id : bucket_ids_) {
+      if (files_.quarantine(id, "the tombstone log is damaged or missing, so deleted records cannot be identified"))
+        continue;
+      return fail(ErrorCode::io,
+                  fmt::format("{}: the tombstone log is damaged and bucket {:08x} cannot be quarantined; "
+                              "empty the directory and restart",
+                              config_.directory, id));
+    }
+    bucket_ids_.clear();
+  }
+  PendingTombstones& pending = index_.pending_tombstones();
+  window_ = std::make_unique<PendingTombstones::Window>(pending);
+  for (const Tombstone& tombstone : loaded->tombstones) pending.add(tombstone.hash, tombstone.generation);
+  Result<void> started = tombstones.start(loaded->tombstones);
+  while (!started && started.error().code == ErrorCode::full && free_some_space()) {
+    started = tombstones.start(loaded->tombstones);
+  }
+  return started;
+}
+
+// For starting on a full disk: deletes a quarantined file, or else the oldest bucket. Returns false if neither exists.
+bool DiskRecovery::free_some_space() {
+  if (files_.remove_one_quarantined()) return true;
+  if (bucket_ids_.empty()) return false;
+  files_.remove(bucket_ids_.front());
+  bucket_ids_.erase(bucket_ids_.begin());
+  return true;
+}
+
+// --- the background thread ---
+
+void DiskRecovery::start() {
+  thread_ = std::thread([this] { run(); });
+}
+
+void DiskRecovery::join() {
+  if (thread_.joinable()) thread_.join();
+}
+
+// The newest buckets come first because they are the most likely to be read.
+void DiskRecovery::run() {
+  const int64_t began_ns = config_.clock->monotonic_ns();
+  auto id = bucket_ids_.rbegin();
+  while (id != bucket_ids_.rend() && !status_.closing_or_fenced()) recover_bucket(*id++);
+  // The remaining buckets are not in the index, but the next run may recover them.
+  for (; id != bucket_ids_.rend(); ++id) files_.add_stray(*id);
+  window_.reset();
+  duration_ns_.store(config_.clock->monotonic_ns() - began_ns);
+  status_.finish_recovery();
+}
+
+void DiskRecovery::recover_bucket(uint32_t id) {
+  RAGFS_PAUSE_POINT("disk.recover");
+  std::optional<BucketMeta> meta;
+  const int result = files_.read_meta(id, meta);
+  uint64_t data_bytes = 0;
+  const int sized = result == 0 ? io_.size_of(bucket_data_name(id), data_bytes) : result;
+  if (result < 0 || (sized < 0 && sized != -ENOENT)) {
+    counters_.add(DiskCounter::recovery_skipped);
+    files_.add_stray(id);
+    store_log(log_, fmt::format("action=disk_bucket_skipped dir={} bucket={:08x} errno={} - retried at the next start",
+                                config_.directory, id, errno_name(result < 0 ? -result : -sized)));
+    return;
+  }
+  const auto quarantine = [&](std::string_view reason) {
+    if (!files_.quarantine(id, reason)) files_.add_stray(id);
+  };
+  if (!meta) return quarantine("the meta file is damaged or belongs to another directory");
+  if (sized == -ENOENT) return quarantine("the data file is missing");
+  if (data_bytes != meta->header.data_bytes) return quarantine("the data file has the wrong size");
+
+  buckets_.add(id, data_bytes, meta->entries.size(), meta->header.oldest_generation);
+  const int64_t now_ms = config_.clock->wall_ns() / 1'000'000;
+  uint64_t recovered = 0;
+  for (const MetaEntry& entry : meta->entries) {
+    if (entry.expires_at_ms != 0 && entry.expires_at_ms <= now_ms) continue;
+    if (index_.insert_recovered(to_index_entry(entry, id))) ++recovered;
+  }
+  counters_.add(DiskCounter::recovered_buckets);
+  counters_.add(DiskCounter::recovered_records, recovered);
+}
+
+}  // namespace ragfs

@@ -1,0 +1,73 @@
+// DiskRecovery: rebuilds the index from the files that earlier runs left in the directory.
+//
+// prepare() does the work that must precede the first request: it deletes orphans, records the start of this run and
+// loads the tombstone log. A background thread then indexes the buckets while the tier is already serving. Damaged
+// buckets are quarantined. A bucket that cannot be read is left unchanged, because the error may be transient.
+//
+// Thread-safety: duration_ns() may be called from any thread. The other methods are called once each, in order.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <memory>
+#include <thread>
+#include <vector>
+
+#include "ragfs/store/disk/bucket_files.h"
+#include "ragfs/store/disk/bucket_set.h"
+#include "ragfs/store/disk/disk_config.h"
+#include "ragfs/store/disk/disk_prober.h"
+#include "ragfs/store/disk/disk_status.h"
+#include "ragfs/store/disk/owned_directory.h"
+#include "ragfs/store/disk/tombstone_log.h"
+#include "ragfs/store/index/disk_index.h"
+
+namespace ragfs {
+
+class DiskRecovery {
+ public:
+  DiskRecovery(const DiskTierConfig& config, const StoreLog& log, DiskIo& io, DiskStatus& status,
+               DiskCounters& counters, DiskIndex& index, BucketSet& buckets, BucketFiles& files)
+      : config_(config),
+        log_(log),
+        io_(io),
+        status_(status),
+        counters_(counters),
+        index_(index),
+        buckets_(buckets),
+        files_(files) {}
+
+  // Also starts `tombstones`. Returns the first unused bucket ID. Errors: full, read_only, io.
+  Result<uint32_t> prepare(OwnedDirectory& directory, TombstoneLog& tombstones, DiskProber& prober);
+  void start();
+  // Waits for the thread, which exits early if the tier is closing or fenced.
+  void join();
+
+  // 0 until recovery has finished.
+  int64_t duration_ns() const { return duration_ns_.load(); }
+
+ private:
+  Result<uint32_t> scan_directory();
+  Result<void> begin_run(OwnedDirectory& directory, DiskProber& prober);
+  Result<void> open_log(TombstoneLog& tombstones);
+  bool free_some_space();
+  void run();
+  void recover_bucket(uint32_t id);
+
+  const DiskTierConfig& config_;
+  const StoreLog& log_;
+  DiskIo& io_;
+  DiskStatus& status_;
+  DiskCounters& counters_;
+  DiskIndex& index_;
+  BucketSet& buckets_;
+  BucketFiles& files_;
+
+  std::vector<uint32_t> bucket_ids_;  // to recover, oldest first
+  // Keeps deleted records out of the index, whether they were deleted in an earlier run or during recovery.
+  std::unique_ptr<PendingTombstones::Window> window_;
+  std::atomic<int64_t> duration_ns_{0};
+  std::thread thread_;
+};
+
+}  // namespace ragfs

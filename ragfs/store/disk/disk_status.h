@@ -1,0 +1,53 @@
+// DiskStatus: the lifecycle state of one disk tier. Its parts check it before they start I/O.
+//
+// Thread-safety: all methods may be called from any thread.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+
+#include "ragfs/base/sync.h"
+#include "ragfs/error.h"
+#include "ragfs/store/disk/disk_fence.h"
+
+namespace ragfs {
+
+enum class DiskState : uint8_t {
+  serving,
+  recovering,  // serving while existing buckets are still being indexed
+  suspended,   // a system call hangs; no new I/O starts until it returns
+  fenced,      // out of service until the process restarts
+  closed,
+};
+
+class DiskStatus {
+ public:
+  explicit DiskStatus(const DiskFence& fence) : fence_(fence) {}
+
+  DiskState state() const;
+  // True if new I/O may start: the state is serving or recovering.
+  bool usable() const;
+  // The `unavailable` error for an operation that was rejected because the tier is not usable.
+  std::unexpected<Error> unavailable() const;
+
+  bool closing() const { return closing_.load(); }
+  bool closing_or_fenced() const { return closing_.load() || fence_.fenced(); }
+  void set_closing() { closing_.store(true); }
+  // Returns true if the value changed.
+  bool set_suspended(bool suspended) { return suspended_.exchange(suspended) != suspended; }
+
+  bool recovering() const { return recovering_.load(); }
+  void finish_recovery();
+  // Returns false if recovery is still running at the deadline.
+  bool wait_recovered(Deadline deadline);
+
+ private:
+  const DiskFence& fence_;
+  std::atomic<bool> suspended_{false};
+  std::atomic<bool> closing_{false};
+  std::atomic<bool> recovering_{true};  // cleared under mutex_
+  Mutex mutex_;
+  CondVar recovered_;
+};
+
+}  // namespace ragfs

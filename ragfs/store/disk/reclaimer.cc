@@ -1,0 +1,286 @@
+#include "ragfs/store/disk/reclaimer.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string_view>
+#include <utility>
+
+#include "ragfs/base/pause_point.h"
+#include "ragfs/store/disk/aligned_buffer.h"
+#include "ragfs/store/index/change_tracker.h"
+
+namespace ragfs {
+namespace {
+
+constexpr int64_t kSpaceTimeoutMs = 2'000;
+constexpr int64_t kEvictRetryMs = 500;
+constexpr int64_t kQuotaDurationNs = int64_t{60} * 1'000'000'000;
+constexpr int64_t kQuotaUpdateIntervalNs = int64_t{1} * 1'000'000'000;
+constexpr size_t kPurgeChunkBytes = size_t{1} << 20;
+
+bool contains_any(std::string_view bytes, std::span<const std::string> texts) {
+  return std::ranges::any_of(texts, [&](const std::string& text) {
+    const std::boyer_moore_horspool_searcher searcher(text.begin(), text.end());
+    return std::search(bytes.begin(), bytes.end(), searcher) != bytes.end();
+  });
+}
+
+}  // namespace
+
+// --- space accounting ---
+
+uint64_t Reclaimer::used_bytes() const {
+  return buckets_.bytes() + files_.quarantined_bytes() + tombstones_.records() * sizeof(Tombstone);
+}
+
+bool Reclaimer::has_space(uint64_t bytes) {
+  uint64_t free = UINT64_MAX;
+  if (io_.free_bytes(free) < 0) free = UINT64_MAX;
+  const uint64_t used = used_bytes();
+  const bool limited = config_.clock->monotonic_ns() < quota_until_ns_.load();
+  const uint64_t capacity = limited ? std::min(config_.capacity_bytes, quota_bytes_.load()) : config_.capacity_bytes;
+  return used + bytes <= capacity && free >= config_.min_free_bytes + bytes;
+}
+
+// Rate limited, because otherwise a burst of failing writes would evict everything.
+void Reclaimer::on_quota_exceeded() {
+  const int64_t now_ns = config_.clock->monotonic_ns();
+  if (now_ns < quota_until_ns_.load() - kQuotaDurationNs + kQuotaUpdateIntervalNs) return;
+  quota_bytes_.store(used_bytes());
+  quota_until_ns_.store(now_ns + kQuotaDurationNs);
+  wake();
+}
+
+bool Reclaimer::wait_for_space(uint64_t bytes) {
+  if (has_space(bytes)) return true;
+  const Deadline deadline = Deadline::in_ms(kSpaceTimeoutMs);
+  while (status_.usable() && !deadline.expired()) {
+    {
+      const MutexLock lock(mutex_);
+      const uint64_t before = passes_completed_;
+      pass_requested_ = true;
+      requested_bytes_ = std::max(requested_bytes_, bytes);
+      changed_.notify_all();
+      while (passes_completed_ == before && !status_.closing_or_fenced()) {
+        if (!changed_.wait_until(mutex_, deadline)) break;
+      }
+    }
+    if (has_space(bytes)) return true;
+  }
+  return false;
+}
+
+// --- the background thread ---
+
+void Reclaimer::start() {
+  thread_ = std::thread([this] { run(); });
+}
+
+void Reclaimer::join() {
+  if (thread_.joinable()) thread_.join();
+}
+
+void Reclaimer::wake() {
+  const MutexLock lock(mutex_);
+  pass_requested_ = true;
+  changed_.notify_all();
+}
+
+void Reclaimer::on_status_change() {
+  const MutexLock lock(mutex_);
+  changed_.notify_all();
+}
+
+void Reclaimer::run() {
+  while (true) {
+    uint64_t requested = 0;
+    {
+      const MutexLock lock(mutex_);
+      while (!status_.closing() && !(pass_requested_ && status_.usable())) {
+        changed_.wait_until(mutex_, Deadline::in_ms(kEvictRetryMs));
+      }
+      if (status_.closing()) return;
+      pass_requested_ = false;
+      requested = std::exchange(requested_bytes_, 0);
+    }
+    prober_.probe_if_due();
+    const uint64_t target = requested + config_.bucket_bytes / 8;
+    bool enough = has_space(target);
+    // The current bucket count bounds the loop, even if writers keep adding buckets.
+    for (size_t left = buckets_.count() + 1; !enough && left > 0 && status_.usable(); --left) {
+      if (!evict_oldest()) break;
+      enough = has_space(target);
+    }
+    while (buckets_.count() > config_.max_buckets && status_.usable() && evict_oldest()) {
+    }
+    if (tombstones_.records() > config_.max_tombstones) compact_log();
+    const MutexLock lock(mutex_);
+    ++passes_completed_;
+    changed_.notify_all();
+  }
+}
+
+// A tombstone can be dropped if its generation is below that of every record that is, or may soon be, in a bucket.
+void Reclaimer::compact_log() {
+  if (files_.has_strays()) remove_strays();
+  if (files_.has_strays() || status_.recovering()) return;
+  // The compaction runs later. Tombstones added until then have at least this generation, so they are kept.
+  const uint64_t latest = index_.latest_generation();
+  // Writes in progress are checked before the buckets: a write adds its bucket before it closes its window.
+  const uint64_t oldest_in_progress = index_.pending_tombstones().oldest_generation();
+  tombstones_.request_compaction(std::min({latest, oldest_in_progress, buckets_.oldest_generation()}));
+  RAGFS_PAUSE_POINT("disk.compact");
+  // Old buckets prevent compaction. Evicting them keeps the log within twice its limit.
+  if (tombstones_.records() > 2 * config_.max_tombstones) evict_oldest();
+}
+
+// The log cannot be compacted while there are strays. If they cannot be deleted, fence before the log fills the disk.
+void Reclaimer::remove_strays() {
+  const int result = files_.remove_strays();
+  if (result < 0 && tombstones_.records() > 4 * config_.max_tombstones) {
+    fence_.fence("buckets cannot be removed", DiskOp::unlink, -result);
+  }
+}
+
+// --- eviction ---
+
+bool Reclaimer::evict_oldest() {
+  if (files_.remove_one_quarantined()) return true;
+  const std::shared_ptr<Bucket> bucket = buckets_.oldest();
+  if (bucket == nullptr) return false;
+  RAGFS_PAUSE_POINT("disk.evict");
+  std::optional<BucketMeta> meta;
+  files_.read_meta(bucket->id, meta);
+  std::vector<DiskRecord> hot;
+  const uint64_t ticket = events_.before_reinsert ? events_.before_reinsert() : 0;
+  if (meta && events_.reinsert) hot = read_records(*bucket, *meta, Select::hot, config_.bucket_bytes / 4);
+  remove_bucket(*bucket, meta ? &*meta : nullptr);
+  counters_.add(DiskCounter::records_reinserted, hot.size());
+  for (DiskRecord& record : hot) events_.reinsert(std::move(record), ticket);
+  return true;
+}
+
+// The meta file is durably deleted before the index entries. While a restart could still recover a record, erase()
+// therefore finds it in the index and logs a tombstone. The data file is harmless without its meta file.
+void Reclaimer::remove_bucket(const Bucket& bucket, const BucketMeta* meta) {
+  int result = io_.unlink(bucket_meta_name(bucket.id));
+  if (result == -ENOENT) result = 0;
+  if (result == 0) result = io_.fsync_directory();
+  if (result < 0) {
+    files_.add_stray(bucket.id);
+    if (status_.usable()) {
+      store_log(events_.log, fmt::format("action=disk_evict_failed dir={} bucket={:08x} errno={}", config_.directory,
+                                         bucket.id, errno_name(-result)));
+    }
+  }
+  RAGFS_PAUSE_POINT("disk.evict_unlink");
+  uint64_t dropped = 0;
+  if (meta != nullptr) {
+    for (const MetaEntry& entry : meta->entries) dropped += index_.drop(entry.hash, bucket.id) ? 1 : 0;
+  }
+  counters_.add(DiskCounter::records_evicted, dropped);
+  if (result == 0) io_.unlink(bucket_data_name(bucket.id));
+  buckets_.remove(bucket.id);
+  counters_.add(DiskCounter::buckets_evicted);
+}
+
+std::vector<DiskRecord> Reclaimer::read_records(const Bucket& bucket, const BucketMeta& meta, Select select,
+                                                uint64_t max_bytes) {
+  std::vector<DiskRecord> records;
+  uint64_t bytes = 0;
+  int result = 0;
+  const std::shared_ptr<OwnedFd> fd = buckets_.descriptor(bucket, result);
+  if (fd == nullptr) return records;
+  const std::string name = bucket_data_name(bucket.id);
+  for (const MetaEntry& entry : meta.entries) {
+    const auto found = index_.peek(entry.hash);
+    if (!found || found->bucket != bucket.id || (select == Select::hot && found->hits == 0)) continue;
+    bytes += entry.size;
+    if (bytes > max_bytes || !status_.usable()) break;
+    const uint64_t start = entry.offset / kBlockBytes * kBlockBytes;
+    AlignedBuffer buffer(entry.offset + entry.size - start);
+    const ssize_t got = io_.read(fd->get(), buffer.data(), buffer.capacity(), start, name);
+    const size_t at = entry.offset - start;
+    if (got < static_cast<ssize_t>(at + entry.size)) continue;
+    const auto record = decode_record({buffer.data() + at, entry.size});
+    if (!record || record->info.generation != entry.generation) continue;
+    records.push_back({.hash = entry.hash,
+                       .key = std::string(record->key),
+                       .generation = entry.generation,
+                       .expires_at_ms = record->info.expires_at_ms,
+                       .flags = record->info.flags,
+                       .value = Bytes::copy(record->value)});
+  }
+  return records;
+}
+
+// --- purging ---
+
+// A deleted record stays in its data file but not in the index, so a purge searches the raw bytes. A value that happens
+// to contain a prefix only causes an unnecessary removal.
+Result<uint64_t> Reclaimer::purge(std::span<const std::string> prefixes, Deadline deadline) {
+  uint64_t purged = 0;
+  for (const std::shared_ptr<Bucket>& bucket : buckets_.all()) {
+    const Result<bool> matches = data_contains_any(*bucket, prefixes, deadline);
+    if (!matches) return std::unexpected(matches.error());
+    if (*matches) purged += purge_bucket(*bucket, prefixes);
+  }
+  while (files_.remove_one_quarantined()) {
+  }
+  if (files_.has_strays()) remove_strays();
+  if (files_.has_strays() || files_.quarantined_bytes() > 0) {
+    return fail(ErrorCode::io, fmt::format("{}: files cannot be removed; see the log", config_.directory));
+  }
+  return purged;
+}
+
+Result<bool> Reclaimer::data_contains_any(const Bucket& bucket, std::span<const std::string> prefixes,
+                                          Deadline deadline) {
+  int result = 0;
+  const std::shared_ptr<OwnedFd> fd = buckets_.descriptor(bucket, result);
+  if (fd == nullptr && (result == -ENOENT || bucket.gone.load())) return false;  // evicted concurrently
+  const std::string name = bucket_data_name(bucket.id);
+  const auto unreadable = [&](int error) {
+    return fail(ErrorCode::io, fmt::format("{}/{} cannot be read ({})", config_.directory, name, errno_name(error)));
+  };
+  if (fd == nullptr) return unreadable(-result);
+  // Chunks overlap because a key may span a chunk boundary.
+  constexpr size_t kOverlap = kBlockBytes;
+  AlignedBuffer buffer(kOverlap + kPurgeChunkBytes);
+  for (uint64_t at = 0; at < bucket.data_bytes; at += kPurgeChunkBytes) {
+    if (deadline.expired()) {
+      return fail(ErrorCode::timeout, fmt::format("{}: the purge timed out; run it again", config_.directory));
+    }
+    if (!status_.usable()) return status_.unavailable();
+    const uint64_t bytes = std::min<uint64_t>(buffer.capacity(), round_up(bucket.data_bytes - at, kBlockBytes));
+    const ssize_t got = io_.read(fd->get(), buffer.data(), bytes, at, name);
+    if (got < 0) return unreadable(static_cast<int>(-got));
+    if (contains_any({buffer.data(), static_cast<size_t>(got)}, prefixes)) return true;
+  }
+  return false;
+}
+
+uint64_t Reclaimer::purge_bucket(const Bucket& bucket, std::span<const std::string> prefixes) {
+  std::optional<BucketMeta> meta;
+  files_.read_meta(bucket.id, meta);
+  const auto matches = [&](const DiskRecord& record) {
+    return std::ranges::any_of(prefixes, [&](const std::string& prefix) { return record.key.starts_with(prefix); });
+  };
+  const uint64_t ticket = events_.before_reinsert ? events_.before_reinsert() : 0;
+  std::vector<DiskRecord> records;
+  if (meta) records = read_records(bucket, *meta, Select::all, config_.bucket_bytes);
+  RAGFS_PAUSE_POINT("disk.purge");
+  remove_bucket(bucket, meta ? &*meta : nullptr);
+  const auto purged = std::erase_if(records, matches);
+  if (events_.reinsert) {
+    for (DiskRecord& record : records) events_.reinsert(std::move(record), ChangeTracker::for_scan(ticket));
+  }
+  return purged;
+}
+
+}  // namespace ragfs

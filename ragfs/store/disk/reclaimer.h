@@ -1,0 +1,105 @@
+// Reclaimer: frees disk space by removing whole buckets, for eviction and for purges.
+//
+// Its background thread evicts the oldest buckets when the capacity, the file system's free space or the bucket count
+// requires it. Records that were read since they were written are passed to DiskTierEvents::reinsert. The same thread
+// requests compactions of the tombstone log and runs due probes. A purge runs on the caller's thread.
+//
+// Thread-safety: start() and join() are called once; all other methods may be called from any thread.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <span>
+#include <string>
+#include <thread>
+#include <vector>
+
+#include "ragfs/base/sync.h"
+#include "ragfs/store/disk/bucket_files.h"
+#include "ragfs/store/disk/bucket_set.h"
+#include "ragfs/store/disk/disk_config.h"
+#include "ragfs/store/disk/disk_prober.h"
+#include "ragfs/store/disk/disk_status.h"
+#include "ragfs/store/disk/tombstone_log.h"
+#include "ragfs/store/index/disk_index.h"
+
+namespace ragfs {
+
+class Reclaimer {
+ public:
+  Reclaimer(const DiskTierConfig& config, const DiskTierEvents& events, DiskIo& io, DiskFence& fence,
+            const DiskStatus& status, DiskCounters& counters, DiskIndex& index, BucketSet& buckets, BucketFiles& files,
+            TombstoneLog& tombstones, DiskProber& prober)
+      : config_(config),
+        events_(events),
+        io_(io),
+        fence_(fence),
+        status_(status),
+        counters_(counters),
+        index_(index),
+        buckets_(buckets),
+        files_(files),
+        tombstones_(tombstones),
+        prober_(prober) {}
+
+  void start();
+  // Waits for the thread, which exits once the status is closing.
+  void join();
+  // Requests one pass of the background thread.
+  void wake();
+  // Must be called after the status has changed, so that waiting threads check it again.
+  void on_status_change();
+
+  // Waits up to 2 s for eviction to make `bytes` available. Returns false if they are not.
+  bool wait_for_space(uint64_t bytes);
+  // A write failed with EDQUOT. Free space does not reflect quotas, so this lowers the capacity to the current usage
+  // for one minute.
+  void on_quota_exceeded();
+  // Size of the buckets, the quarantined files and the tombstone log.
+  uint64_t used_bytes() const;
+
+  // See DiskTier::purge(). Recovery must have finished.
+  Result<uint64_t> purge(std::span<const std::string> prefixes, Deadline deadline);
+
+ private:
+  enum class Select : uint8_t { hot, all };
+
+  void run();
+  bool has_space(uint64_t bytes);
+  void compact_log();
+  void remove_strays();
+  // Returns false if there is nothing to evict.
+  bool evict_oldest();
+  // `meta` is nullptr if the meta file could not be read.
+  void remove_bucket(const Bucket& bucket, const BucketMeta* meta);
+  // Reads up to `max_bytes` of the bucket's records that are still in the index. Unreadable records are skipped.
+  std::vector<DiskRecord> read_records(const Bucket& bucket, const BucketMeta& meta, Select select, uint64_t max_bytes);
+  Result<bool> data_contains_any(const Bucket& bucket, std::span<const std::string> prefixes, Deadline deadline);
+  // Returns the number of live records that matched.
+  uint64_t purge_bucket(const Bucket& bucket, std::span<const std::string> prefixes);
+
+  const DiskTierConfig& config_;
+  const DiskTierEvents& events_;
+  DiskIo& io_;
+  DiskFence& fence_;
+  const DiskStatus& status_;
+  DiskCounters& counters_;
+  DiskIndex& index_;
+  BucketSet& buckets_;
+  BucketFiles& files_;
+  TombstoneLog& tombstones_;
+  DiskProber& prober_;
+
+  // The temporary capacity set by on_quota_exceeded(), and the time at which it ends.
+  std::atomic<uint64_t> quota_bytes_{UINT64_MAX};
+  std::atomic<int64_t> quota_until_ns_{0};
+
+  Mutex mutex_;
+  CondVar changed_;
+  bool pass_requested_ RAGFS_GUARDED_BY(mutex_) = false;
+  uint64_t requested_bytes_ RAGFS_GUARDED_BY(mutex_) = 0;  // the largest request of a waiting writer
+  uint64_t passes_completed_ RAGFS_GUARDED_BY(mutex_) = 0;
+  std::thread thread_;
+};
+
+}  // namespace ragfs
