@@ -61,7 +61,7 @@ void print_mounts(Console& console, const CacheReport& report) {
 
 void print_latencies(Console& console, const CacheReport& report) {
   for (const CacheLatency& latency : report.latencies) {
-    const LatencySnapshot& of = latency.figures;
+    const LatencySnapshot& of = latency.histogram;
     if (of.count == 0) continue;
     const std::string name =
         latency.mount.empty() || report.mounts.size() < 2 ? latency.name : latency.name + " " + latency.mount;
@@ -121,9 +121,9 @@ Json stats_json(const CacheReport& report) {
   }
   for (const CacheLatency& latency : report.latencies) {
     const std::string name = latency.mount.empty() ? latency.name : latency.name + " " + latency.mount;
-    json["latencies"][replace_invalid_bytes(name)] = {{"timed", latency.figures.count},
-                                                      {"p50_ns", latency.figures.quantile_ns(0.5)},
-                                                      {"p99_ns", latency.figures.quantile_ns(0.99)}};
+    json["latencies"][replace_invalid_bytes(name)] = {{"timed", latency.histogram.count},
+                                                      {"p50_ns", latency.histogram.quantile_ns(0.5)},
+                                                      {"p99_ns", latency.histogram.quantile_ns(0.99)}};
   }
   for (const ProviderMetric& metric : report.provider_metrics) {
     json["provider_metrics"][metric.full_name()] = json_number(metric.value);

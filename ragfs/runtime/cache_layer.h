@@ -41,7 +41,7 @@ struct CacheMountReport {
 struct CacheLatency {
   std::string name;   // without prefix: "get", "set", "delete", "inflight_wait", "backend_read", "backend_list"
   std::string mount;  // "" = of all mounts
-  LatencySnapshot figures;
+  LatencySnapshot histogram;
 };
 
 struct CacheReport {

@@ -58,7 +58,7 @@ void add_cache_latencies(MetricsPage& page, const CacheReport& report) {
     last = name;
     MetricsPage::Labels labels = {{"provider", report.provider}};
     if (!latency.mount.empty()) labels.emplace_back("mount", latency.mount);
-    add_latency(page, labels, latency.figures);
+    add_latency(page, labels, latency.histogram);
   }
 }
 

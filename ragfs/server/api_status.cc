@@ -64,9 +64,9 @@ Json latencies_json(const CacheReport& report) {
   Json out = Json::object();
   for (const CacheLatency& latency : report.latencies) {
     const std::string name = latency.mount.empty() ? latency.name : latency.name + " " + latency.mount;
-    out[name] = {{"timed", latency.figures.count},
-                 {"p50_ns", latency.figures.quantile_ns(0.5)},
-                 {"p99_ns", latency.figures.quantile_ns(0.99)}};
+    out[name] = {{"timed", latency.histogram.count},
+                 {"p50_ns", latency.histogram.quantile_ns(0.5)},
+                 {"p99_ns", latency.histogram.quantile_ns(0.99)}};
   }
   return out;
 }

@@ -21,7 +21,7 @@ void add_http(MetricsPage& page, const HttpCounters& counters) {
                number(counters.connections_refused));
   page.counter("ragfs_http_connections_evicted_total", "Connections closed to make room for other clients.",
                number(counters.connections_evicted));
-  page.counter("ragfs_http_answered_at_once_total", "Answers from memory, without a worker.",
+  page.counter("ragfs_http_fast_path_total", "Answers from memory, without a worker.",
                number(counters.answered_at_once));
   page.counter("ragfs_http_malformed_total", "Requests that the parser refused.", number(counters.malformed));
   page.counter("ragfs_http_unauthorized_total", "Requests without a token that is known.",

@@ -3,16 +3,16 @@
 import concurrent.futures
 import json
 
-from served import Server, slow_search
+from ragfs_server import Server, slow_search
 from support import wait_until
 
 
 def fill(server):
     for folder in ("/memfs/d", "/memfs/d/e"):
-        server.ask("POST", f"/api/v1/directories?path={folder}")
-    server.ask("PUT", "/api/v1/files?path=/memfs/d/a.md", b"one needle\ntwo\nthree needle\n")
-    server.ask("PUT", "/api/v1/files?path=/memfs/d/e/b.md", b"needle\n")
-    server.ask("PUT", "/api/v1/files?path=/memfs/d/.hidden.md", b"nothing\n")
+        server.request("POST", f"/api/v1/directories?path={folder}")
+    server.request("PUT", "/api/v1/files?path=/memfs/d/a.md", b"one needle\ntwo\nthree needle\n")
+    server.request("PUT", "/api/v1/files?path=/memfs/d/e/b.md", b"needle\n")
+    server.request("PUT", "/api/v1/files?path=/memfs/d/.hidden.md", b"nothing\n")
 
 
 # Would send a variable of the server's environment to a host of the client's choice.
@@ -58,9 +58,9 @@ def test_errors_have_their_status():
             got, answer = server.json(method, target, body)
             assert (got, answer.get("kind")) == (status, kind), f"{method} {target} {str(body)[:60]}: {answer}"
             assert sorted(answer) == ["error", "kind"], f"{method} {target}"
-        _, headers, _ = server.ask("PATCH", "/api/v1/files?path=/memfs/d/a.md")
+        _, headers, _ = server.request("PATCH", "/api/v1/files?path=/memfs/d/a.md")
         assert sorted(headers["Allow"].split(", ")) == ["DELETE", "GET", "POST", "PUT"]
-        assert server.ask("GET", "/api/v1/files?path=/memfs/d/a.md")[2][:10] == b"one needle", "untouched"
+        assert server.request("GET", "/api/v1/files?path=/memfs/d/a.md")[2][:10] == b"one needle", "untouched"
 
 
 def test_aliases(server):
@@ -70,28 +70,28 @@ def test_aliases(server):
         200,
         {"message": "Written 4 bytes"},
     )
-    assert server.ask("GET", "/api/v1/files?path=/memfs/d/a")[2] == b"text"
+    assert server.request("GET", "/api/v1/files?path=/memfs/d/a")[2] == b"text"
     assert server.json("POST", "/api/v1/write?path=/memfs/d/b", b"raw \xff")[0] == 200
-    assert server.ask("GET", "/api/v1/files?path=/memfs/d/b")[2] == b"raw \xff"
+    assert server.request("GET", "/api/v1/files?path=/memfs/d/b")[2] == b"raw \xff"
     assert server.json("POST", "/api/v1/write?path=/memfs/d/c", "[]", kind)[0] == 400
     listed = server.json("GET", "/api/v1/list?path=/memfs/d")
     assert [entry["name"] for entry in listed[1]["files"]] == ["a", "b"]
     assert listed == server.json("GET", "/api/v1/directories?path=/memfs/d")
     for path in ("/health", "/ready", "/openapi.json"):
-        assert server.ask("GET", path)[0] == server.ask("GET", "/api/v1" + path)[0], path
+        assert server.request("GET", path)[0] == server.request("GET", "/api/v1" + path)[0], path
     assert server.json("GET", "/")[1]["service"] == "ragfs"
     assert {"handlefs", "grep", "digest", "stream", "touch"} <= set(
         server.json("GET", "/api/v1/capabilities")[1]["features"]
     ), "capabilities"
     assert sorted(server.json("GET", "/api/v1/version")[1]) == ["buildTime", "gitCommit", "version"]
-    status, headers, body = server.ask("HEAD", "/api/v1/files?path=/memfs/d/a")
+    status, headers, body = server.request("HEAD", "/api/v1/files?path=/memfs/d/a")
     assert (status, headers["Content-Length"], body) == (200, "4", b""), "HEAD"
 
 
 def test_searches(server):
     fill(server)
     grep = {"path": "/memfs/d", "pattern": "needle", "recursive": True}
-    status, headers, text = server.ask("POST", "/api/v1/grep", json.dumps({**grep, "stream": True}))
+    status, headers, text = server.request("POST", "/api/v1/grep", json.dumps({**grep, "stream": True}))
     assert (status, headers["Content-Type"]) == (200, "application/x-ndjson")
     lines = [json.loads(line) for line in text.splitlines()]
     assert lines[-1] == {"type": "summary", "count": 3}, "a summary ends a stream"
@@ -114,7 +114,7 @@ def test_searches(server):
         if token is None:
             break
     assert sorted(names) == ["d/a.md", "d/e/b.md"], "page by page"
-    server.ask("PUT", "/api/v1/files?path=/memfs/empty", b"")
+    server.request("PUT", "/api/v1/files?path=/memfs/empty", b"")
     # xxh3: the low half of XXH3-128, whose value of nothing is 99aa06d3014798d86001c324468d497f.
     for algorithm, digest in (("xxh3", "6001c324468d497f"), ("md5", "d41d8cd98f00b204e9800998ecf8427e")):
         digested = server.json("POST", "/api/v1/digest", {"path": "/memfs/empty", "algorithm": algorithm})[1]
@@ -123,14 +123,14 @@ def test_searches(server):
 
 def test_the_cache(server):
     """What it did is told, and a change from outside is seen after an invalidation."""
-    server.ask("PUT", "/api/v1/files?path=/local/a", b"old")
-    read = lambda: server.ask("GET", "/api/v1/files?path=/local/a")[2]  # noqa: E731
+    server.request("PUT", "/api/v1/files?path=/local/a", b"old")
+    read = lambda: server.request("GET", "/api/v1/files?path=/local/a")[2]  # noqa: E731
     for _ in range(5):
         assert read() == b"old"
     stats = server.json("GET", "/api/v1/cache/stats")[1]
     assert stats["on"] and stats["provider"] == "embedded" and stats["hits"] >= 3, f"hits are counted: {stats}"
     assert 0 < stats["hit_rate"] <= 1, "and their rate"
-    assert server.metric("ragfs_http_answered_at_once_total") >= 3, "hits needed no worker"
+    assert server.metric("ragfs_http_fast_path_total") >= 3, "hits needed no worker"
     top = server.json("GET", "/api/v1/cache/top?path=/")[1]["keys"]
     assert top and top[0]["path"] == "/local/a" and top[0]["reads"] >= 3, f"it is the hottest: {top}"
     assert server.json("GET", "/api/v1/cache/top?path=/other")[1] == {"keys": []}
@@ -176,7 +176,7 @@ def test_many_paths_in_one_request(server):
     for body in ({}, {"paths": []}, {"paths": "a"}, {"paths": [1]}, {"paths": ["/x"] * 1001}):
         assert server.json("POST", "/api/v1/read_many", body)[0] == 400
     assert server.json("POST", "/api/v1/context", {"path": "/local/e"})[0] // 100 == 4, "nothing was given"
-    server.ask("PUT", "/api/v1/files?path=/local/f", b"a file")
+    server.request("PUT", "/api/v1/files?path=/local/f", b"a file")
     status = server.json("POST", "/api/v1/context", {"path": "/local/f", "abstract": "x"})[0]
     assert status // 100 == 4, "no directory"
 
@@ -185,9 +185,9 @@ def test_too_much_work_is_refused():
     """One worker, one place in the queue: who finds it taken is told to try again, and nothing was done for him."""
     with Server("worker_threads: 1\nqueue_limit: 1") as server:
         with concurrent.futures.ThreadPoolExecutor(16) as pool, slow_search(server) as search:
-            searches = [pool.submit(server.ask, "POST", "/api/v1/grep", json.dumps(search)) for _ in range(16)]
+            searches = [pool.submit(server.request, "POST", "/api/v1/grep", json.dumps(search)) for _ in range(16)]
             assert wait_until(lambda: sum(not one.done() for one in searches) <= 2), "one runs and one is queued"
-            writes = [pool.submit(server.ask, "PUT", f"/api/v1/files?path=/local/w{n}", b"x") for n in range(16)]
+            writes = [pool.submit(server.request, "PUT", f"/api/v1/files?path=/local/w{n}", b"x") for n in range(16)]
             assert wait_until(lambda: sum(not one.done() for one in searches + writes) <= 2)
         answers = [one.result() for one in searches]
         assert {answer[0] for answer in answers} <= {200, 503}, f"{[answer[0] for answer in answers]}"
@@ -200,7 +200,7 @@ def test_too_much_work_is_refused():
             assert (server.data / f"w{number}").exists() == (write.result()[0] == 200), (
                 f"w{number}: {write.result()[0]}"
             )
-        assert wait_until(lambda: server.ask("GET", "/api/v1/stat?path=/local")[0] == 200), "and then it works"
+        assert wait_until(lambda: server.request("GET", "/api/v1/stat?path=/local")[0] == 200), "and then it works"
 
 
 def test_tokens_from_a_file():
@@ -210,11 +210,11 @@ def test_tokens_from_a_file():
 
     for key, arguments, token in (("tokens_file: tokens", (), "admin"), ("", ("--tokens-file", "HOME/others"), "other"),
                                   ("tokens_file: tokens", ("--tokens-file", "HOME/others"), "other")):
-        with Server(key, before=tokens, home_in=arguments) as server:
-            assert server.ask("GET", "/api/v1/stat?path=/")[0] == 401, f"{key} {arguments}"
+        with Server(key, before=tokens, home_arguments=arguments) as server:
+            assert server.request("GET", "/api/v1/stat?path=/")[0] == 401, f"{key} {arguments}"
             for name in ("admin", "other"):
                 bearer = {"Authorization": f"Bearer {name}-token-0123456789"}
-                status = server.ask("GET", "/api/v1/stat?path=/", headers=bearer)[0]
+                status = server.request("GET", "/api/v1/stat?path=/", headers=bearer)[0]
                 assert status == (200 if name == token else 401), f"{key} {arguments} {name}"
     with Server("tokens_file: none") as server:
-        assert "none" in server.refusal, f"a file that is not there ends the start: {server.refusal}"
+        assert "none" in server.start_error, f"a file that is not there ends the start: {server.start_error}"

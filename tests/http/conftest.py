@@ -2,12 +2,12 @@
 
 import pytest
 
-from served import Server
+from ragfs_server import Server
 
 
 @pytest.fixture
 def server():
     """A running server with the default configuration."""
     with Server() as started:
-        assert started.url, started.refusal
+        assert started.url, started.start_error
         yield started

@@ -4,7 +4,7 @@ import concurrent.futures
 import threading
 import time
 
-from served import Server
+from ragfs_server import Server
 
 # Every call on a handle but closing it: method, what follows its number, body.
 CALLS = (("GET", "", None), ("GET", "/read", None), ("PUT", "/write", b"x"), ("POST", "/seek?offset=0", None),
@@ -13,7 +13,7 @@ CALLS = (("GET", "", None), ("GET", "/read", None), ("PUT", "/write", b"x"), ("P
 
 
 def put(server, path, data=b"old"):
-    return server.ask("PUT", f"/api/v1/files?path={path}", data)[0]
+    return server.request("PUT", f"/api/v1/files?path={path}", data)[0]
 
 
 def opened(server, path, query="&flags=2"):
@@ -31,12 +31,12 @@ def expect_stale(server, number, story):
         assert (status, answer.get("kind")) == (410, "stale_handle"), f"{story}: {method} {rest}"
         assert "renamed, removed or unmounted" in answer["error"], f"{story}: it says why: {answer}"
     assert number not in listed(server), f"{story}: it is not listed"
-    assert server.ask("DELETE", f"/api/v1/handles/{number}")[0] == 200, f"{story}: it can be closed"
-    assert server.ask("GET", f"/api/v1/handles/{number}")[0] == 404, f"{story}: and is gone then"
+    assert server.request("DELETE", f"/api/v1/handles/{number}")[0] == 200, f"{story}: it can be closed"
+    assert server.request("GET", f"/api/v1/handles/{number}")[0] == 404, f"{story}: and is gone then"
 
 
 def expect_good(server, number, data, story):
-    status, _, body = server.ask("GET", f"/api/v1/handles/{number}/read?offset=0&size=-1")
+    status, _, body = server.request("GET", f"/api/v1/handles/{number}/read?offset=0&size=-1")
     assert (status, body) == (200, data), story
 
 
@@ -45,7 +45,7 @@ def rename(server, old, new):
 
 
 def remove(server, path, recursive=False, route="files"):
-    return server.ask("DELETE", f"/api/v1/{route}?path={path}" + ("&recursive=true" if recursive else ""))[0]
+    return server.request("DELETE", f"/api/v1/{route}?path={path}" + ("&recursive=true" if recursive else ""))[0]
 
 
 # What happens to /ROOT/d/e/f while it is open; each makes the handle stale.
@@ -66,7 +66,7 @@ def test_case_a28_stale_after_rename_and_removal(server):
         for number, (story, happens) in enumerate(BREAKS.items()):
             base = f"{root}/{number}"
             for folder in (base, f"{base}/d", f"{base}/d/e"):
-                server.ask("POST", f"/api/v1/directories?path={folder}")
+                server.request("POST", f"/api/v1/directories?path={folder}")
             put(server, f"{base}/d/e/f")
             put(server, f"{base}/other")
             put(server, f"{base}/d2")
@@ -74,10 +74,10 @@ def test_case_a28_stale_after_rename_and_removal(server):
             assert happens(server, base) == 200, story
             # A file that comes to the old place is another one.
             for folder in (f"{base}/d", f"{base}/d/e"):
-                server.ask("POST", f"/api/v1/directories?path={folder}")
+                server.request("POST", f"/api/v1/directories?path={folder}")
             put(server, f"{base}/d/e/f", b"new")
             expect_stale(server, handle, f"{root}: {story}")
-            assert server.ask("GET", f"/api/v1/files?path={base}/d/e/f")[2] == b"new", f"{story}: untouched by it"
+            assert server.request("GET", f"/api/v1/files?path={base}/d/e/f")[2] == b"new", f"{story}: untouched by it"
             expect_good(server, beside, b"old", f"{story}: a name that begins alike is another's")
     assert server.metric("ragfs_http_handles_stale_total") >= 2 * len(BREAKS) * len(CALLS), "they are counted"
 
@@ -93,7 +93,7 @@ def test_case_a28_stale_after_unmount_and_mount(server):
     put(server, "/m/f", b"new")
     expect_stale(server, handle, "unmounted, and mounted again")
     expect_good(server, beside, b"old", "another mount's")
-    server.ask("POST", "/api/v1/directories?path=/memfs/d")
+    server.request("POST", "/api/v1/directories?path=/memfs/d")
     put(server, "/memfs/d/f")
     covered = opened(server, "/memfs/d/f")
     assert server.json("POST", "/api/v1/mount", {"fstype": "memfs", "path": "/memfs/d"})[0] == 200
@@ -102,7 +102,7 @@ def test_case_a28_stale_after_unmount_and_mount(server):
 
 
 def test_what_fails_breaks_nothing(server):
-    server.ask("POST", "/api/v1/directories?path=/memfs/d")
+    server.request("POST", "/api/v1/directories?path=/memfs/d")
     put(server, "/memfs/d/f")
     put(server, "/memfs/g")
     handle = opened(server, "/memfs/d/f")
@@ -129,12 +129,12 @@ def test_no_call_goes_to_another_file():
                 if isinstance(number, tuple):
                     continue  # just moved away
                 # Opened while the other file was there, or broken already: nothing to learn.
-                mine = server.ask("GET", f"/api/v1/handles/{number}/read?offset=0")[2] == b"m"
+                mine = server.request("GET", f"/api/v1/handles/{number}/read?offset=0")[2] == b"m"
                 for _ in range(5 if mine else 0):
                     status, answer = server.json("PUT", f"/api/v1/handles/{number}/write?offset=0", b"m")
                     if status not in (200, 410):
                         wrong.append((status, answer))
-                server.ask("DELETE", f"/api/v1/handles/{number}")
+                server.request("DELETE", f"/api/v1/handles/{number}")
 
         with concurrent.futures.ThreadPoolExecutor(2) as pool:
             writers = [pool.submit(write) for _ in range(2)]
@@ -148,8 +148,8 @@ def test_no_call_goes_to_another_file():
         for writer in writers:
             writer.result()
         assert wrong == [], "every call is done or told to be stale"
-        assert server.ask("GET", "/api/v1/files?path=/memfs/other")[2] == b"o"
-        assert server.ask("GET", "/api/v1/files?path=/memfs/mine")[2] == b"m"
+        assert server.request("GET", "/api/v1/files?path=/memfs/other")[2] == b"o"
+        assert server.request("GET", "/api/v1/files?path=/memfs/mine")[2] == b"m"
 
 
 def test_leases_end():
@@ -171,5 +171,5 @@ def test_leases_end():
         assert isinstance(opened(server, "/memfs/f"), int), "its place is free"
         assert server.metric("ragfs_http_handles_expired_total") >= 1, "it is counted"
         for lease in ("0", "-1", "86401", "x"):
-            assert server.ask("POST", f"/api/v1/handles/{long}/renew?lease={lease}")[0] == 400, f"lease={lease}"
-            assert server.ask("POST", f"/api/v1/handles/open?path=/memfs/f&lease={lease}")[0] == 400, f"lease={lease}"
+            assert server.request("POST", f"/api/v1/handles/{long}/renew?lease={lease}")[0] == 400, f"lease={lease}"
+            assert server.request("POST", f"/api/v1/handles/open?path=/memfs/f&lease={lease}")[0] == 400, f"lease={lease}"

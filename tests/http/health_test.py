@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from served import HOST, Server, slow_search
+from ragfs_server import HOST, Server, slow_search
 from support import wait_until
 
 # Only a token with the admin or metrics scope sees the details of a problem.
@@ -41,8 +41,8 @@ def test_a_directory_that_is_gone():
         server.data.rmdir()
         assert wait_until(lambda: degraded_by(server, "mount /local", "was removed")), f"it is named: {health(server)}"
         assert health(server)["mounts"] == {"total": 2, "pending": 0, "mounted": 1, "failed": 1}
-        assert server.ask("GET", "/health")[0] == 200, "degraded is not down: the other mount works"
-        assert server.ask("PUT", "/api/v1/files?path=/memfs/a", b"x", OPERATOR)[0] == 200
+        assert server.request("GET", "/health")[0] == 200, "degraded is not down: the other mount works"
+        assert server.request("PUT", "/api/v1/files?path=/memfs/a", b"x", OPERATOR)[0] == 200
         assert server.json("POST", "/api/v1/unmount", {"path": "/local"}, OPERATOR)[0] == 200
         assert wait_until(lambda: is_healthy(server)), f"and healthy again without it: {health(server)}"
 
@@ -50,9 +50,9 @@ def test_a_directory_that_is_gone():
 def test_a_provider_that_is_gone(redis):
     cache = f'{{provider: redis, operation_timeout_ms: 5000, redis: {{endpoints: ["{redis.url}"]}}}}'
     with Server(cache=cache) as server:
-        assert server.url, f"it starts: {server.refusal}"
-        server.ask("PUT", "/api/v1/files?path=/local/a", b"x")
-        read = lambda: server.ask("GET", "/api/v1/files?path=/local/a")  # noqa: E731
+        assert server.url, f"it starts: {server.start_error}"
+        server.request("PUT", "/api/v1/files?path=/local/a", b"x")
+        read = lambda: server.request("GET", "/api/v1/files?path=/local/a")  # noqa: E731
         read()
         assert wait_until(lambda: is_healthy(server)), f"healthy at first: {health(server)}"
         redis.kill()
@@ -78,13 +78,13 @@ def test_a_cache_disk_that_failed(tmp_path):
         sizes = "capacity_bytes: 16MiB, bucket_bytes: 1MiB, min_free_bytes: 0"
         settings = f"directories: ['{disk}/cache'], {sizes}, admission: on_put, flush_ms: 1"
         with Server(cache=f"{{provider: embedded, embedded: {{disk: {{{settings}}}}}}}", **WITH_TOKEN) as server:
-            assert server.url, f"it starts: {server.refusal}"
+            assert server.url, f"it starts: {server.start_error}"
             assert wait_until(lambda: is_healthy(server)), f"healthy at first: {health(server)}"
             subprocess.run(["xfs_io", "-x", "-c", "shutdown -f", disk], check=True)
 
             def write_and_read():
-                server.ask("PUT", "/api/v1/files?path=/local/a", b"x", OPERATOR)
-                return server.ask("GET", "/api/v1/files?path=/local/a", headers=OPERATOR)[2]
+                server.request("PUT", "/api/v1/files?path=/local/a", b"x", OPERATOR)
+                return server.request("GET", "/api/v1/files?path=/local/a", headers=OPERATOR)[2]
 
             words = [str(disk), "disk_fence_info", "EIO"]
             assert wait_until(lambda: write_and_read() and degraded_by(server, *words)), (
@@ -118,7 +118,7 @@ def test_ready_until_it_is_told_to_end(server):
 
         def ask():
             try:
-                seen.append(server.ask("GET", "/ready")[0])
+                seen.append(server.request("GET", "/ready")[0])
             except OSError:
                 seen.append(0)
             return 503 in seen
@@ -132,9 +132,9 @@ def test_ready_until_it_is_told_to_end(server):
 
 def test_the_access_log_is_beside_its_configuration():
     with Server("access_log: logs/access.jsonl", before=lambda home: (home / "logs").mkdir()) as server:
-        assert server.refusal == "", "it starts"
+        assert server.start_error == "", "it starts"
         for query in ("", "&token=secret"):
-            server.ask("GET", f"/api/v1/stat?path=/local{query}", headers={"Authorization": "Bearer secret"})
+            server.request("GET", f"/api/v1/stat?path=/local{query}", headers={"Authorization": "Bearer secret"})
         log = server.home / "logs" / "access.jsonl"
         assert wait_until(lambda: log.exists() and log.read_text().count("\n") == 2), f"the log is at {log}"
         lines = [json.loads(line) for line in log.read_text().splitlines()]

@@ -14,7 +14,7 @@ import time
 
 import pytest
 
-from served import HOST, Server, read_all, slow_search
+from ragfs_server import HOST, Server, read_all, slow_search
 from support import FULL, wait_until
 
 SEEDS = [
@@ -123,8 +123,8 @@ def many_descriptors():
 def p99_beside_others(seconds):
     """p99 of one client alone, and beside 1,000 idle connections and 50 slow readers."""
     with Server("max_connections: 2000\nworker_threads: 8") as server:
-        server.ask("PUT", "/api/v1/files?path=/local/small", b"x" * 4096)
-        server.ask("PUT", "/api/v1/files?path=/local/large", b"y" * (48 << 20))
+        server.request("PUT", "/api/v1/files?path=/local/small", b"x" * 4096)
+        server.request("PUT", "/api/v1/files?path=/local/large", b"y" * (48 << 20))
         latencies(server, 1)
         before = latencies(server, seconds)
         memory = server.memory_bytes()
@@ -173,7 +173,7 @@ def test_streams_take_bounded_memory():
     with Server(limits, cache="{enabled: false}") as server:
         size = 60 << 20
         piece = os.urandom(1 << 20)
-        assert server.ask("PUT", "/api/v1/files?path=/local/big", iter([piece] * 60))[0] == 200
+        assert server.request("PUT", "/api/v1/files?path=/local/big", iter([piece] * 60))[0] == 200
         memory = server.memory_bytes()
         digest = hashlib.md5(piece * 60).hexdigest()
         connection = server.connection()
@@ -202,11 +202,11 @@ def test_streams_take_bounded_memory():
 
 
 def test_a_file_that_changes_is_cut_off(server):
-    server.ask("PUT", "/api/v1/files?path=/local/big", b"a" * (40 << 20))
+    server.request("PUT", "/api/v1/files?path=/local/big", b"a" * (40 << 20))
     with server.socket() as at:
         at.sendall(b"GET /api/v1/files?path=/local/big HTTP/1.1\r\n" + HOST + b"\r\n")
         at.recv(1000)
-        server.ask("PUT", "/api/v1/files?path=/local/big", b"b" * (40 << 20))
+        server.request("PUT", "/api/v1/files?path=/local/big", b"b" * (40 << 20))
         rest = read_all(at)
     assert b"b" not in rest and len(rest) < 40 << 20, f"{len(rest)} bytes, never two versions in one"
 

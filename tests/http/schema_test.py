@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from served import Server
+from ragfs_server import Server
 from support import FULL, installed_tool
 
 pytestmark = pytest.mark.integration
@@ -72,9 +72,9 @@ def narrowed(document):
 
 def fill(server):
     for folder in ("/memfs/d", "/local/d"):
-        server.ask("POST", f"/api/v1/directories?path={folder}")
+        server.request("POST", f"/api/v1/directories?path={folder}")
     for file in ("/memfs/a", "/memfs/d/b", "/local/a"):
-        server.ask("PUT", f"/api/v1/files?path={file}", b"first line\nsecond line\n")
+        server.request("PUT", f"/api/v1/files?path={file}", b"first line\nsecond line\n")
 
 
 def test_as_served(server):
@@ -95,7 +95,7 @@ def test_tokens_are_asked_for():
     """The document says who needs a token, and the server asks for it where it says so."""
     with Server("tokens_env: TOKENS", environment={"TOKENS": f"{TOKEN} scopes=read,write,admin,metrics"}) as server:
         bearer = {"Authorization": f"Bearer {TOKEN}"}
-        assert server.ask("GET", "/openapi.json")[0] == 401, "nor which paths there are"
+        assert server.request("GET", "/openapi.json")[0] == 401, "nor which paths there are"
         document = document_of(server, bearer)
         assert document["components"]["securitySchemes"]["bearer"]["scheme"] == "bearer"
         run_schemathesis(server, document, "fuzzing", bearer.items(), examples=3)

@@ -5,7 +5,7 @@ import random
 import subprocess
 import time
 
-from served import HOST, Server, read_all
+from ragfs_server import HOST, Server, read_all
 from support import wait_until
 
 TOKENS = """# who may what
@@ -34,13 +34,13 @@ def test_paths_do_not_leave_the_tree(server):
     for path in ("/local/../secret", "/../../etc/passwd", "/local/%2e%2e/secret", "/local/..%2fsecret",
                  "%2e%2e/%2e%2e/etc/passwd", "/local/a%00b", "/local/link", "/local//..//secret"):
         for target in (f"/api/v1/{what}?path={path}" for what in ("files", "stat", "directories")):
-            status, _, body = server.ask("GET", target)
+            status, _, body = server.request("GET", target)
             allowed = path == "/local/link" and "stat" in target  # the link itself may be shown
             assert status in (400, 403, 404) or allowed, f"{target}: {status} {body!r}"
             assert b"secret" not in body or b"error" in body or allowed, f"{target} gave {body!r}"
     status, _ = server.json("POST", "/api/v1/rename?path=/local/link", {"newPath": "/local/../../x"})
     assert status == 400, "rename out of the tree"
-    assert server.ask("GET", "/api/v1/../../etc/passwd")[0] == 404
+    assert server.request("GET", "/api/v1/../../etc/passwd")[0] == 404
 
 
 SMUGGLED = b"GET /api/v1/stat?path=/local HTTP/1.1\r\nHost: localhost\r\n\r\n"
@@ -86,13 +86,13 @@ def test_large_requests_are_refused():
         assert status_of(server.raw(put + b"Content-Length: 65537\r\n\r\n" + b"a" * 1000)) == 413, "said at once"
         chunk = b"1000\r\n" + b"a" * 4096 + b"\r\n"
         assert status_of(server.raw(put + b"Transfer-Encoding: chunked\r\n\r\n" + chunk * 20)) == 413, "found out"
-        assert server.ask("PUT", "/api/v1/files?path=/local/y", b"a" * 65536)[0] == 200, "the limit itself"
+        assert server.request("PUT", "/api/v1/files?path=/local/y", b"a" * 65536)[0] == 200, "the limit itself"
         assert not (server.data / "x").exists(), "nothing was written"
 
 
 def test_ranges(server):
-    server.ask("PUT", "/api/v1/files?path=/local/r", b"0123456789")
-    ask = lambda text: server.ask("GET", "/api/v1/files?path=/local/r", headers={"Range": text})  # noqa: E731
+    server.request("PUT", "/api/v1/files?path=/local/r", b"0123456789")
+    ask = lambda text: server.request("GET", "/api/v1/files?path=/local/r", headers={"Range": text})  # noqa: E731
     for text, status, body in (("bytes=2-4", 206, b"234"), ("bytes=7-", 206, b"789"), ("bytes=-2", 206, b"89"),
                                ("bytes=0-999", 206, b"0123456789")):
         got = ask(text)
@@ -102,42 +102,42 @@ def test_ranges(server):
         assert ask(text)[0] == 416, text[:40]
     for query in ("offset=-1", "size=-2", "offset=99999999999999999999", "offset=x", "size=1&size=2",
                   "stream=maybe"):
-        assert server.ask("GET", f"/api/v1/files?path=/local/r&{query}")[0] == 400, query
-    assert server.ask("GET", "/api/v1/files?path=/local/r&offset=9223372036854775807")[2] == b"", "past the end"
+        assert server.request("GET", f"/api/v1/files?path=/local/r&{query}")[0] == 400, query
+    assert server.request("GET", "/api/v1/files?path=/local/r&offset=9223372036854775807")[2] == b"", "past the end"
 
 
 def test_tokens(tmp_path):
     settings = f"tokens_env: RAGFS_TOKENS\naccess_log: {tmp_path}/log"
     with Server(settings, environment={"RAGFS_TOKENS": TOKENS}) as server:
         (server.data / "acme").mkdir()
-        put = lambda path, token: server.ask("PUT", f"/api/v1/files?path={path}", b"x", bearer(token))[0]  # noqa: E731
-        assert server.ask("GET", "/health")[0] == 200, "health needs none"
-        status, headers, _ = server.ask("GET", "/api/v1/stat?path=/")
+        put = lambda path, token: server.request("PUT", f"/api/v1/files?path={path}", b"x", bearer(token))[0]  # noqa: E731
+        assert server.request("GET", "/health")[0] == 200, "health needs none"
+        status, headers, _ = server.request("GET", "/api/v1/stat?path=/")
         assert (status, headers["WWW-Authenticate"]) == (401, 'Bearer realm="ragfs"')
         for wrong in ("", "admin", "admin-token-012345678", "admin-token-0123456789x", "Admin-token-0123456789",
                       "\xff"):
-            assert server.ask("GET", "/api/v1/stat?path=/", headers=bearer(wrong))[0] == 401, f"token {wrong!r}"
-        assert server.ask("GET", "/api/v1/nope")[0] == 401, "nor which paths there are"
+            assert server.request("GET", "/api/v1/stat?path=/", headers=bearer(wrong))[0] == 401, f"token {wrong!r}"
+        assert server.request("GET", "/api/v1/nope")[0] == 401, "nor which paths there are"
         assert put("/local/a", "admin-token-0123456789") == 200
         assert put("/local/acme/a", "writer-token-012345678") == 200
         assert put("/local/a", "writer-token-012345678") == 403, "outside its root"
         assert put("/local/acmex", "writer-token-012345678") == 403, "a name that begins alike"
         assert put("/local/a", "reader-token-012345678") == 403, "read-only"
         reader, writer = bearer("reader-token-012345678"), bearer("writer-token-012345678")
-        assert server.ask("GET", "/api/v1/files?path=/local/a", headers=reader)[0] == 200
-        assert server.ask("POST", "/api/v1/handles/open?path=/local/a&flags=2", headers=reader)[0] == 403
-        assert server.ask("POST", "/api/v1/handles/open?path=/local/b&flags=16", headers=reader)[0] == 403
+        assert server.request("GET", "/api/v1/files?path=/local/a", headers=reader)[0] == 200
+        assert server.request("POST", "/api/v1/handles/open?path=/local/a&flags=2", headers=reader)[0] == 403
+        assert server.request("POST", "/api/v1/handles/open?path=/local/b&flags=16", headers=reader)[0] == 403
         _, handle = server.json("POST", "/api/v1/handles/open?path=/local/a", headers=reader)
         number = handle["handle_id"]
-        assert server.ask("GET", f"/api/v1/handles/{number}/read", headers=reader)[2] == b"x"
-        assert server.ask("GET", f"/api/v1/handles/{number}/read", headers=writer)[0] == 404, "somebody else's handle"
+        assert server.request("GET", f"/api/v1/handles/{number}/read", headers=reader)[2] == b"x"
+        assert server.request("GET", f"/api/v1/handles/{number}/read", headers=writer)[0] == 404, "somebody else's handle"
         grep = json.dumps({"path": "/local", "pattern": "x", "recursive": True})
-        assert server.ask("POST", "/api/v1/grep", grep, writer)[0] == 403, "a search above its root"
+        assert server.request("POST", "/api/v1/grep", grep, writer)[0] == 403, "a search above its root"
         rename = json.dumps({"newPath": "/local/b"})
-        assert server.ask("POST", "/api/v1/rename?path=/local/acme/a", rename, writer)[0] == 403, "a rename out of it"
+        assert server.request("POST", "/api/v1/rename?path=/local/acme/a", rename, writer)[0] == 403, "a rename out of it"
         for target in ("/metrics", "/api/v1/mounts", "/api/v1/cache/stats"):
-            assert server.ask("GET", target, headers=writer)[0] == 403, f"{target} is the operator's"
-        assert server.ask("POST", "/api/v1/cache/invalidate", '{"path": "/"}', reader)[0] == 403
+            assert server.request("GET", target, headers=writer)[0] == 403, f"{target} is the operator's"
+        assert server.request("POST", "/api/v1/cache/invalidate", '{"path": "/"}', reader)[0] == 403
         server.stop()
         log = (tmp_path / "log").read_text()
         lines = [json.loads(line) for line in log.splitlines()]
@@ -167,25 +167,25 @@ def test_guessing_takes_as_long_for_a_near_miss():
 
 
 def test_other_origins(server):
-    assert server.ask("GET", "/api/v1/stat?path=/", headers={"Host": "evil.example"})[0] == 421, "DNS rebinding"
-    assert server.ask("GET", "/api/v1/stat?path=/", headers={"Host": "localhost.evil.example"})[0] == 421
-    assert server.ask("GET", "/api/v1/stat?path=/", headers={"Host": "[::1]:80"})[0] == 200
-    status, _, _ = server.ask("PUT", "/api/v1/files?path=/local/x", b"1", {"Origin": "https://evil.example"})
+    assert server.request("GET", "/api/v1/stat?path=/", headers={"Host": "evil.example"})[0] == 421, "DNS rebinding"
+    assert server.request("GET", "/api/v1/stat?path=/", headers={"Host": "localhost.evil.example"})[0] == 421
+    assert server.request("GET", "/api/v1/stat?path=/", headers={"Host": "[::1]:80"})[0] == 200
+    status, _, _ = server.request("PUT", "/api/v1/files?path=/local/x", b"1", {"Origin": "https://evil.example"})
     assert status == 403, "a page of another origin"
     assert not (server.data / "x").exists(), "nothing was written"
 
 
 def test_addresses_and_tls():
     with Server(arguments=["--address", "0.0.0.0:0"]) as server:
-        assert "--insecure" in server.refusal, f"refused, and how to insist: {server.refusal!r}"
+        assert "--insecure" in server.start_error, f"refused, and how to insist: {server.start_error!r}"
     with Server(arguments=["--address", "0.0.0.0:0"], environment={"TOKENS": TOKENS}, server="tokens_env: TOKENS") as s:
-        assert "certificate" in s.refusal, "tokens alone are not enough: they would be sent in the clear"
+        assert "certificate" in s.start_error, "tokens alone are not enough: they would be sent in the clear"
     with Server(arguments=["--address", "0.0.0.0:0", "--insecure"]) as server:
-        assert server.refusal == "", "unless it is said"
+        assert server.start_error == "", "unless it is said"
     with Server(server="tokens_env: ABSENT_VARIABLE") as server:
-        assert "ABSENT_VARIABLE is not set" in server.refusal, "no token is no reason to serve openly"
+        assert "ABSENT_VARIABLE is not set" in server.start_error, "no token is no reason to serve openly"
     with Server(environment={"TOKENS": "short"}, server="tokens_env: TOKENS") as server:
-        assert "shorter" in server.refusal and '"short"' not in server.refusal, "short tokens are refused, unnamed"
+        assert "shorter" in server.start_error and '"short"' not in server.start_error, "short tokens are refused, unnamed"
     with Server() as keys:
         done = subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256",
                                "-nodes",
@@ -194,15 +194,15 @@ def test_addresses_and_tls():
         assert done.returncode == 0, "a certificate was made"
         tls = f"tokens_env: TOKENS\ntls_certificate_file: {keys.home}/cert.pem\ntls_key_file: {keys.home}/key.pem"
         with Server(tls, ["--address", "0.0.0.0:0"], {"TOKENS": TOKENS}) as server:
-            assert server.url.startswith("https://"), f"{server.url} {server.refusal}"
+            assert server.url.startswith("https://"), f"{server.url} {server.start_error}"
             server.host = "127.0.0.1"
             admin = bearer("admin-token-0123456789")
             body = random.Random(1).randbytes(3 << 20)
-            assert server.ask("PUT", "/api/v1/files?path=/local/t", body, admin)[0] == 200, "3 MiB over TLS"
-            assert server.ask("GET", "/api/v1/files?path=/local/t", headers=admin)[2] == body, "and back"
+            assert server.request("PUT", "/api/v1/files?path=/local/t", body, admin)[0] == 200, "3 MiB over TLS"
+            assert server.request("GET", "/api/v1/files?path=/local/t", headers=admin)[2] == body, "and back"
             assert server.raw(SMUGGLED)[:9] == b"", "no plain HTTP on it"
             with server.socket() as silent:  # says nothing at all
-                assert server.ask("GET", "/health")[0] == 200, "a handshake that hangs holds nobody up"
+                assert server.request("GET", "/health")[0] == 200, "a handshake that hangs holds nobody up"
                 silent.close()
 
 

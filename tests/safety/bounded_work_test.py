@@ -11,7 +11,7 @@ import time
 
 import pytest
 
-from served import HOST, Server, read_all, slow_search
+from ragfs_server import HOST, Server, read_all, slow_search
 from support import BUILD, wait_until
 from workers import run_python
 
@@ -39,7 +39,7 @@ def grep_request(fields):
 
 
 def as_alice(server, method, target, body=None):
-    return server.ask(method, target, body, {"Authorization": f"Bearer {ALICE}"})
+    return server.request(method, target, body, {"Authorization": f"Bearer {ALICE}"})
 
 
 def metric(server, name):
@@ -138,7 +138,7 @@ def test_waiting_connections_do_not_lock_out_a_client(connect, tokens, attack):
             if attack in ("idle after a request", "unread response"):
                 with contextlib.suppress(ConnectionError):
                     at.recv(1)
-        assert wait_until(lambda: server.ask("GET", "/ready")[0] == 200, 5)
+        assert wait_until(lambda: server.request("GET", "/ready")[0] == 200, 5)
         assert_served(server)
         assert server.stop() == 0
 
@@ -165,7 +165,7 @@ def test_idle_connections_do_not_use_up_file_descriptors(connect):
                 for _ in range(300):
                     connect(template)
                 began = time.monotonic()
-                assert template.ask("PUT", "/api/v1/files?path=/local/f", b"x")[0] == 200
+                assert template.request("PUT", "/api/v1/files?path=/local/f", b"x")[0] == 200
                 assert time.monotonic() - began < 8, "before header_timeout_ms closes the idle connections"
             finally:
                 process.kill()
@@ -211,7 +211,7 @@ def test_sigterm_ends_a_server_whose_worker_is_blocked(tmp_path):
     with open(os.open(tmp_path / "log", os.O_RDONLY | os.O_NONBLOCK)), \
             Server(f"access_log: {tmp_path}/log\ndrain_timeout_ms: 100") as server:
         for _ in range(100):
-            server.ask("GET", "/api/v1/stat?path=/memfs" + "/name" * 600)
+            server.request("GET", "/api/v1/stat?path=/memfs" + "/name" * 600)
         assert wait_until(lambda: metric(server, "workers_busy") >= 2), "writes to the full pipe block"
         assert server.stop() == 0
 

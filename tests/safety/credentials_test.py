@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 
-from served import HOST, Server
+from ragfs_server import HOST, Server
 from support import BUILD
 
 TOKEN = "valid-token-0123456789"
@@ -21,7 +21,7 @@ def with_variable(content):
 
 
 def status(server, token):
-    return server.ask("GET", "/api/v1/stat?path=/local", headers={"Authorization": f"Bearer {token}"})[0]
+    return server.request("GET", "/api/v1/stat?path=/local", headers={"Authorization": f"Bearer {token}"})[0]
 
 
 @pytest.mark.parametrize("start", [with_file, with_variable], ids=["file", "variable"])
@@ -69,17 +69,17 @@ def test_malformed_tokens_stop_the_server(start):
             (f"{TOKEN} account=acme root=/ scopes=admin", "all tenants"),
             (f"{TOKEN} root=/local/acme scopes=metrics", "all tenants")):
         with start(text) as server:
-            assert not server.url and reason in server.refusal, f"{text!r}: {server.refusal}"
-            assert "-token-" not in server.refusal, "the message must not quote a token"
+            assert not server.url and reason in server.start_error, f"{text!r}: {server.start_error}"
+            assert "-token-" not in server.start_error, "the message must not quote a token"
 
 
 def test_unusable_token_files_stop_the_server():
     for content, reason in ((f"{TOKEN} ; {OTHER}", "';'"), (TOKEN.encode("utf-16"), "control character")):
         with with_file(content) as server:
-            assert not server.url and reason in server.refusal, server.refusal
+            assert not server.url and reason in server.start_error, server.start_error
     for file, reason in (("", "empty"), ("/", "Is a directory"), ("/dev/zero", "larger than")):
         with Server(arguments=["--tokens-file", file]) as server:
-            assert not server.url and reason in server.refusal, f"{file!r}: {server.refusal}"
+            assert not server.url and reason in server.start_error, f"{file!r}: {server.start_error}"
 
 
 def test_the_authorization_header():
@@ -99,7 +99,7 @@ def test_password_files(redis):
                             (b"# production\ns3cret #;\n", "one line"), (b"s3cret #;\0x", "one line")):
         with Server(cache=cache, before=lambda home: (home / "password").write_bytes(content)) as server:  # noqa: B023
             if reason:
-                assert not server.url and reason in server.refusal and "s3cret" not in server.refusal, content
+                assert not server.url and reason in server.start_error and "s3cret" not in server.start_error, content
                 continue
             server.stop()
             doctor = subprocess.run([BUILD / "ragfs", "-c", server.config, "doctor"], capture_output=True, check=False)

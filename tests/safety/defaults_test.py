@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from served import Server
+from ragfs_server import Server
 from support import BUILD, wait_until
 
 QUEUE = "      - {path: /queue, type: queuefs}\n"
@@ -25,8 +25,8 @@ def test_a_read_only_server_without_tokens(settings, arguments):
                                      ("POST", "unmount", {"path": "/local"}), ("POST", "cache/new-epoch", None)):
             status, reply = server.json(method, f"/api/v1/{target}", body)
             assert status == 403 and "read-only" in reply["error"], target
-        assert server.ask("GET", "/api/v1/files?path=/local/a")[2] == b"a"
-        assert server.ask("GET", "/api/v1/cache/stats")[0] == 200
+        assert server.request("GET", "/api/v1/files?path=/local/a")[2] == b"a"
+        assert server.request("GET", "/api/v1/cache/stats")[0] == 200
         assert [file.name for file in server.data.iterdir()] == ["a"]
 
 
@@ -35,27 +35,27 @@ def test_pages_of_other_origins(arguments):
     with Server(arguments=arguments, mounts=QUEUE) as server:
         server.host = "127.0.0.1"
         own = f"http://127.0.0.1:{server.port}"
-        server.ask("POST", "/api/v1/directories?path=/queue/jobs")
-        server.ask("PUT", "/api/v1/files?path=/queue/jobs/enqueue", b"job")
+        server.request("POST", "/api/v1/directories?path=/queue/jobs")
+        server.request("PUT", "/api/v1/files?path=/queue/jobs/enqueue", b"job")
         origins = ("null", "", "http://127.0.0.1", "http://127.0.0.1:1", f"{own}0", f"{own}.example.com",
                    f"https://127.0.0.1:{server.port}", f"http://localhost:{server.port}",
                    f"http://127.0.0.2:{server.port}")
         for headers in (*({"Origin": origin} for origin in origins), {"Sec-Fetch-Site": "same-site"},
                         {"Sec-Fetch-Site": "cross-site"}, {"Referer": "http://127.0.0.1:1/page"}):
-            assert server.ask("POST", "/api/v1/write?path=/local/a", b"x", headers)[0] == 403, headers
-            assert server.ask("GET", "/api/v1/files?path=/queue/jobs/dequeue", headers=headers)[0] == 403, headers
+            assert server.request("POST", "/api/v1/write?path=/local/a", b"x", headers)[0] == 403, headers
+            assert server.request("GET", "/api/v1/files?path=/queue/jobs/dequeue", headers=headers)[0] == 403, headers
         assert not (server.data / "a").exists()
-        assert server.ask("GET", "/api/v1/files?path=/queue/jobs/size")[2] == b"1"
+        assert server.request("GET", "/api/v1/files?path=/queue/jobs/size")[2] == b"1"
         for headers in ({"Origin": own, "Sec-Fetch-Site": "same-origin", "Referer": f"{own}/page"},
                         {"Sec-Fetch-Site": "none"}, {"Host": "localhost:9", "Origin": "http://localhost:9"}):
-            assert server.ask("POST", "/api/v1/write?path=/local/a", b"x", headers)[0] == 200, headers
+            assert server.request("POST", "/api/v1/write?path=/local/a", b"x", headers)[0] == 200, headers
 
 
 def test_dns_rebinding():
     with Server() as server:
         for host in ("example.com", "localhost:80.example.com", "example.com://localhost", "0.0.0.0", "[::1]:x"):
             headers = {"Host": host, "Origin": f"http://{host}", "Sec-Fetch-Site": "same-origin"}
-            assert server.ask("GET", "/api/v1/stat?path=/", headers=headers)[0] == 421, host
+            assert server.request("GET", "/api/v1/stat?path=/", headers=headers)[0] == 421, host
 
 
 def test_rm_of_a_root_needs_force(tmp_path):
@@ -89,7 +89,7 @@ def test_delete_of_a_root_needs_force():
                 status, reply = server.json("DELETE", target, headers=headers)
                 assert status == 400 and "force=true" in reply["error"], target
             assert (server.data / "acme/file").exists()
-            assert server.ask("DELETE", f"{target}&force=true", headers=headers)[0] == 200
+            assert server.request("DELETE", f"{target}&force=true", headers=headers)[0] == 200
             assert list(server.data.iterdir()) == []
 
 
@@ -106,7 +106,7 @@ def replies(server, headers):
                  ("POST", "/api/v1/stat_many", json.dumps({"paths": [file]})),
                  ("POST", "/api/v1/context", json.dumps({"path": "/local/acme", "content": "x"})),
                  ("POST", "/api/v1/cache/new-epoch", None)]
-    return b"".join(server.ask(*request, headers)[2] for request in requests).decode()
+    return b"".join(server.request(*request, headers)[2] for request in requests).decode()
 
 
 @pytest.mark.parametrize("tokens", [False, True], ids=["tokenless", "tokens"])

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from loop_disk import LoopDisk
-from served import Server
+from ragfs_server import Server
 from support import BUILD, run
 from workers import run_python
 
@@ -51,12 +51,12 @@ def serve(mount, *arguments, encrypted=False):
     keys = "    encryption: {root_key_env: ROOT_KEY}\n" if encrypted else ""
     server = Server(mounts=f"      - {{path: /d, {mount}}}\n{keys}", arguments=arguments,
                     environment={"ROOT_KEY": "ab" * 32})
-    assert server.url, server.refusal
+    assert server.url, server.start_error
     return server
 
 
 def call(server, method, target, body=None):
-    status, _, answer = server.ask(method, "/api/v1" + target, json.dumps(body) if isinstance(body, dict) else body)
+    status, _, answer = server.request(method, "/api/v1" + target, json.dumps(body) if isinstance(body, dict) else body)
     assert status in (200, 201), (method, target, answer)
     return answer
 
@@ -227,7 +227,7 @@ def test_sqlite_follows_the_setting(disk, mount, written, read):
             call(server, "PUT", f"/files?path=/d/q/{written}", b"acknowledged")
             crash(disk, server)
         with serve(at) as server:
-            assert (b"acknowledged" in server.ask("GET", f"/api/v1/files?path=/d/q/{read}")[2]) == survives
+            assert (b"acknowledged" in server.request("GET", f"/api/v1/files?path=/d/q/{read}")[2]) == survives
 
 
 def test_memory_mounts_reject_a_guarantee(tmp_path):

@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 
 import pytest
 
-from served import HOST, Server
+from ragfs_server import HOST, Server
 
 MOUNTS = ("      - {path: /sql, type: sqlfs, sql: {db_path: tree.db}}\n"
           "      - {path: /kv, type: kvfs}\n      - {path: /queue, type: queuefs}\n")
@@ -20,14 +20,14 @@ LARGE = (1 << 20) + 1  # tagged by version, not by content
 @pytest.fixture
 def server():
     with Server(mounts=MOUNTS) as started:
-        assert started.url, started.refusal
+        assert started.url, started.start_error
         yield started
 
 
 def files(server, method, path, body=None, query="", **headers):
     """Returns (status, ETag, body). Header names are written with underscores."""
     headers = {name.replace("_", "-"): value for name, value in headers.items()}
-    status, fields, content = server.ask(method, f"/api/v1/files?path={path}{query}", body, headers)
+    status, fields, content = server.request(method, f"/api/v1/files?path={path}{query}", body, headers)
     return status, fields["ETag"], content
 
 
@@ -45,11 +45,11 @@ def test_every_read_returns_the_etag_of_the_write(server):
             for byte in b"bcdefg" if size else b"":
                 seen.add(files(server, "PUT", path, bytes([byte]), "&offset=0")[1])
             assert len(seen) == (7 if size else 1), f"{path}: each change gives a new tag"
-    hits = server.metric("ragfs_http_answered_at_once_total")
+    hits = server.metric("ragfs_http_fast_path_total")
     etag = files(server, "PUT", "/local/hot", b"hot")[1]
     for _ in range(10):
         assert files(server, "GET", "/local/hot", If_None_Match=etag) == (304, etag, b"")
-    assert server.metric("ragfs_http_answered_at_once_total") >= hits + 5, "cache hits need no worker"
+    assert server.metric("ragfs_http_fast_path_total") >= hits + 5, "cache hits need no worker"
 
 
 @pytest.mark.parametrize("size", [10, LARGE])
@@ -148,7 +148,7 @@ def test_append_and_offset(server):
 
 
 def test_control_files_are_read_once_or_not_at_all(server):
-    server.ask("POST", "/api/v1/directories?path=/queue/q")
+    server.request("POST", "/api/v1/directories?path=/queue/q")
     for job in (b"one", b"two"):
         assert files(server, "PUT", "/queue/q/enqueue", job)[:2] == (200, None)
     files(server, "HEAD", "/queue/q/dequeue")
@@ -174,10 +174,10 @@ def test_handle_parameters(server):
     for flags in (8, 32, 64):
         assert open_handle("/local/f", f"flags={flags}")[0] == 400, flags
     handle = f"/api/v1/handles/{open_handle('/local/f', 'flags=10')[1]['handle_id']}"
-    assert server.ask("PUT", f"{handle}/write?offset=0", b"x")[0] == 400, "an appending handle cannot honour an offset"
-    assert server.ask("HEAD", f"{handle}/read?size=5")[0] == 200
-    assert server.ask("GET", f"{handle}/read?size=-1")[2] == content
-    assert server.ask("GET", f"{handle}/read?size=-1")[2] == b""
+    assert server.request("PUT", f"{handle}/write?offset=0", b"x")[0] == 400, "an appending handle rejects an offset"
+    assert server.request("HEAD", f"{handle}/read?size=5")[0] == 200
+    assert server.request("GET", f"{handle}/read?size=-1")[2] == content
+    assert server.request("GET", f"{handle}/read?size=-1")[2] == b""
 
 
 def test_truncated_results_say_so(server):
@@ -196,7 +196,7 @@ def test_truncated_results_say_so(server):
     for limit in (0, 2, 3, 4):
         answer = server.json("POST", "/api/v1/grep", {**grep, "limit": limit})[1]
         assert (answer["count"], answer["truncated"]) == (min(limit, 3), limit < 3)
-        lines = server.ask("POST", "/api/v1/grep", json.dumps({**grep, "limit": limit, "stream": True}))[2].split()
+        lines = server.request("POST", "/api/v1/grep", json.dumps({**grep, "limit": limit, "stream": True}))[2].split()
         assert json.loads(lines[-1]).get("truncated", False) == (limit < 3)
     match = server.json("POST", "/api/v1/grep", {**grep, "after_context": 150})[1]["matches"][0]
     assert len(match["metadata"]["after"]) == 150
@@ -255,7 +255,8 @@ def test_every_documented_operation_rejects_what_it_does_not_support(server):
         for method, operation in item.items():
             for fault, query, body, headers in invalid_requests(document, operation):
                 target = f"{path.replace('{id}', str(handle))}?{urlencode(query)}"
-                status = server.ask(method.upper(), target, body, {"Content-Type": "application/json", **headers})[0]
+                sent_headers = {"Content-Type": "application/json", **headers}
+                status = server.request(method.upper(), target, body, sent_headers)[0]
                 count += 1
                 if status != (415 if fault == "Content-Encoding" else 400):
                     wrong.append(f"{method} {path}: {fault}: {status}")
@@ -299,4 +300,4 @@ def test_a_handle_notices_a_rename_through_another_path(server, opened, renamed)
     handle = server.json("POST", f"/api/v1/handles/open?path=/local/{opened}/f&flags=2")[1]["handle_id"]
     assert server.json("POST", f"/api/v1/rename?path=/local/{renamed}/f", {"newPath": "/local/g"})[0] == 200
     files(server, "PUT", "/local/d/f", b"new")
-    assert server.ask("PUT", f"/api/v1/handles/{handle}/write?offset=0", b"x")[0] == 410
+    assert server.request("PUT", f"/api/v1/handles/{handle}/write?offset=0", b"x")[0] == 410

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from served import Server
+from ragfs_server import Server
 from support import BUILD, run
 
 ACCESS_ACL, DEFAULT_ACL = "system.posix_acl_access", "system.posix_acl_default"
@@ -163,18 +163,19 @@ def test_an_encrypted_rewrite_preserves_metadata(root):
 def test_readers_never_see_a_partial_rewrite():
     versions = (b"a" * 200_000, b"b" * 50_000, b"c" * 200_000)
     with Server(arguments=["--durability", "none"]) as server, ThreadPoolExecutor(2) as pool:
-        server.ask("PUT", "/api/v1/files?path=/local/f", b"cached before it is linked")
-        server.ask("GET", "/api/v1/files?path=/local/f")
+        server.request("PUT", "/api/v1/files?path=/local/f", b"cached before it is linked")
+        server.request("GET", "/api/v1/files?path=/local/f")
         for name in ("one", "two"):
             os.link(server.data / "f", server.data / name)
 
         def write(name, count):
-            return {server.ask("PUT", f"/api/v1/files?path=/local/{name}", versions[n % 3])[0] for n in range(count)}
+            target = f"/api/v1/files?path=/local/{name}"
+            return {server.request("PUT", target, versions[n % 3])[0] for n in range(count)}
 
         assert write("one", 1) == {200}
         writers = [pool.submit(write, name, 100) for name in ("one", "two")]
         while True:
-            status, _, body = server.ask("GET", "/api/v1/files?path=/local/f")
+            status, _, body = server.request("GET", "/api/v1/files?path=/local/f")
             assert (status, body in versions) == (200, True)
             if all(writer.done() for writer in writers):
                 break
@@ -189,17 +190,17 @@ def test_modes_are_applied_or_rejected():
         def shown(path):
             return server.json("GET", f"/api/v1/stat?path={path}")[1]["mode"]
 
-        server.ask("PUT", "/api/v1/files?path=/local/f", b"x")
+        server.request("PUT", "/api/v1/files?path=/local/f", b"x")
         for bits in (0o600, 0, 0o777):
             assert (chmod("/local/f", bits), mode(server.data / "f"), shown("/local/f")) == (200, bits, bits)
         assert [chmod("/local/f", bits) for bits in (0o4755, 0o2755)] == [403, 403]
         assert mode(server.data / "f") == 0o777
         for bits in (0o700, 0o777, 0o2770):
-            assert server.ask("POST", f"/api/v1/directories?path=/local/{bits}&mode={bits:o}")[0] == 201
+            assert server.request("POST", f"/api/v1/directories?path=/local/{bits}&mode={bits:o}")[0] == 201
             assert (mode(server.data / str(bits)), shown(f"/local/{bits}")) == (bits, bits)
         (server.data / "escape").symlink_to(server.config)
         assert chmod("/local/escape", 0o777) == 403
-        server.ask("PUT", "/api/v1/files?path=/kv/f", b"x")
+        server.request("PUT", "/api/v1/files?path=/kv/f", b"x")
         assert chmod("/kv/f", 0o600) == 501
         for mount in ("kv", "queue"):
-            assert server.ask("POST", f"/api/v1/directories?path=/{mount}/d&mode=700")[0] == 501
+            assert server.request("POST", f"/api/v1/directories?path=/{mount}/d&mode=700")[0] == 501

@@ -14,7 +14,7 @@ import original
 from database_servers import mariadb, postgresql  # noqa: F401
 from lock_peer import PATIENCE_S, Peer, Refused, under
 from s3_test import KEY, SECRET, minio  # noqa: F401
-from served import Server
+from ragfs_server import Server
 from support import wait_until
 from workers import EMBEDDED, OURS
 
@@ -332,16 +332,16 @@ def test_close_ends_renewal_and_exit_releases(store):
 def test_http_handle_outlives_a_call_that_is_longer_than_its_lease(store):
     database = store.mount[1]["db_path"]
     with Server(mounts=f"      - {{path: /sql, type: sqlfs, sql: {{db_path: {database}}}}}\n") as server:
-        assert not server.refusal
+        assert not server.start_error
         _, opened = server.json("POST", "/api/v1/handles/open?path=/sql/f&flags=18&lease=2")
         handle = f"/api/v1/handles/{opened['handle_id']}"
         with contextlib.closing(sqlite3.connect(database, check_same_thread=False)) as blocker:
             blocker.execute("BEGIN IMMEDIATE")
             timer = threading.Timer(3, blocker.rollback)
             timer.start()
-            assert server.ask("PUT", f"{handle}/write", b"x")[0] == 200
+            assert server.request("PUT", f"{handle}/write", b"x")[0] == 200
             timer.join()
-        assert server.ask("DELETE", handle)[0] == 200
+        assert server.request("DELETE", handle)[0] == 200
 
 
 # --- handoff ---

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from lock_peer import PATIENCE_S, Peer, Refused
-from served import Server
+from ragfs_server import Server
 from support import BUILD, wait_until
 
 D = "/local/a/d"
@@ -81,15 +81,15 @@ def test_server_respects_a_lease(provider, request):
     setup = Setup(provider, request)
     locks = f"    pathlock: {json.dumps(setup.pathlock)}\n"
     with Server(cache=json.dumps(setup.cache), mounts=locks) as server:
-        assert not server.refusal
+        assert not server.start_error
         with setup.peer("localfs", local_dir=str(server.data)) as peer:
             peer.write(f"{D}/f", b"old")
             lease = peer.acquire(f"{D}/f", "exact")
-            assert server.ask("PUT", f"/api/v1/files?path={D}/f", b"new")[0] == 409
-            assert server.ask("DELETE", f"/api/v1/files?path={D}&recursive=true")[0] == 409
+            assert server.request("PUT", f"/api/v1/files?path={D}/f", b"new")[0] == 409
+            assert server.request("DELETE", f"/api/v1/files?path={D}&recursive=true")[0] == 409
             assert peer.read(f"{D}/f") == b"old"
             peer.release(lease)
-            assert server.ask("PUT", f"/api/v1/files?path={D}/f", b"new")[0] == 200
+            assert server.request("PUT", f"/api/v1/files?path={D}/f", b"new")[0] == 200
             assert peer.read(f"{D}/f") == b"new"
             peer.release(peer.acquire(D, "tree"))
 
@@ -99,7 +99,7 @@ def test_lease_respects_a_write_in_progress(tmp_path, request):
     setup, database = Setup("cache", request), tmp_path / "tree.db"
     mount = f"      - {{path: /sql, type: sqlfs, sql: {{db_path: {database}, busy_timeout_ms: 60000}}}}\n"
     with Server(cache=json.dumps(setup.cache), mounts=f"{mount}    pathlock: {json.dumps(setup.pathlock)}\n") as server:
-        assert not server.refusal
+        assert not server.start_error
         with setup.peer("memfs") as peer, contextlib.closing(sqlite3.connect(database)) as blocker, \
                 contextlib.closing(server.connection()) as connection:
             blocker.execute("BEGIN IMMEDIATE")

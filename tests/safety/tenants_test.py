@@ -7,7 +7,7 @@ import threading
 
 import pytest
 
-from served import Server
+from ragfs_server import Server
 
 # name: (attributes, the scopes that they grant)
 TOKENS = {
@@ -75,7 +75,7 @@ def start(settings="", cache="{}"):
 @pytest.fixture
 def server():
     with start() as started:
-        assert started.url, started.refusal
+        assert started.url, started.start_error
         yield started
 
 
@@ -117,7 +117,7 @@ def rename(server, source, target, token="tenant"):
 
 
 def read(server, path, token="tenant"):
-    status, _, body = server.ask("GET", f"/api/v1/files?path={path}", headers=bearer(token))
+    status, _, body = server.request("GET", f"/api/v1/files?path={path}", headers=bearer(token))
     return body if status == 200 else status
 
 
@@ -143,7 +143,7 @@ def test_every_route_with_every_token(read_only):
                 else:
                     expected = None if needed in {"a token", *TOKENS[name][1]} else 403
                 for verb in ("GET", "HEAD") if method == "GET" else (method,):
-                    status = server.ask(verb, target, body, bearer(name))[0]
+                    status = server.request(verb, target, body, bearer(name))[0]
                     assert (status if status in (401, 403) else None) == expected, f"{name}: {verb} {route}: {status}"
 
 
@@ -169,8 +169,8 @@ def test_no_route_leaves_the_root(cache):
                     continue  # these act on the link itself, which belongs to the tenant
                 if NEEDS[method, route] == "read":  # fill the cache with everything that an operator may see
                     for _ in range(2):
-                        server.ask(method, target, body, bearer("operator"))
-                status, _, reply = server.ask(method, target, body, bearer("tenant"))
+                        server.request(method, target, body, bearer("operator"))
+                status, _, reply = server.request(method, target, body, bearer("tenant"))
                 context = f"{method} {target} {body}: {status} {reply}"
                 assert SECRET not in reply and str(server.home).encode() not in reply, context
                 # The same answer for existing and missing files, so that names cannot be probed.
@@ -180,13 +180,13 @@ def test_no_route_leaves_the_root(cache):
         for key in (("POST", "/api/v1/grep"), ("GET", "/api/v1/tree"), ("GET", "/api/v1/glob"),
                     ("GET", "/api/v1/abstracts")):
             target, body = request_for(key[1], routes[key], "/local/acme")
-            status, _, reply = server.ask(key[0], target, body, bearer("tenant"))
+            status, _, reply = server.request(key[0], target, body, bearer("tenant"))
             assert status == 200 and SECRET not in reply, key
         assert read(server, "/local/acme/moved/f", "linked-root") == 403, "a root that is itself a link"
         assert read(server, "/local/acme/moved/f", "operator") == SECRET
         assert read(server, "/deep/mount/link", "above-mount") == b"deep"
         removal = "/api/v1/directories?path=/local/acme&recursive=true&force=true"
-        assert server.ask("DELETE", removal, headers=bearer("tenant"))[0] == 200
+        assert server.request("DELETE", removal, headers=bearer("tenant"))[0] == 200
         assert snapshot(server.data / "other") == before
 
 
@@ -198,7 +198,7 @@ def test_handles_do_not_follow_a_link_that_appears_later(server):
     before = snapshot(server.data / "other")
     for (method, route), operation in sorted(routes.items(), reverse=True):  # DELETE comes last
         target, body = request_for(route, operation, "", opened[1]["handle_id"])
-        assert server.ask(method, target, body, bearer("operator"))[0] == 404, "a handle belongs to one token"
+        assert server.request(method, target, body, bearer("operator"))[0] == 404, "a handle belongs to one token"
         reply = server.raw(f"{method} {target} HTTP/1.0\r\nAuthorization: {bearer('tenant')['Authorization']}\r\n"
                            f"Content-Length: {len(body or '')}\r\n\r\n{body or ''}".encode())
         assert reply.startswith(b"HTTP/1.1 ") and SECRET not in reply, route
@@ -221,7 +221,7 @@ def test_a_link_that_is_swapped_during_requests(server):
         try:
             for _ in range(150):
                 assert read(server, "/local/acme/racing/classified-name") in (403, 404)
-                server.ask("PUT", "/api/v1/files?path=/local/acme/racing/f", b"changed", bearer("tenant"))
+                server.request("PUT", "/api/v1/files?path=/local/acme/racing/f", b"changed", bearer("tenant"))
         finally:
             stop.set()
         swapping.result()
@@ -233,16 +233,16 @@ def test_dequeuing_needs_the_write_scope(read_only, tmp_path):
     mounts = f"      - {{path: /queue, type: queuefs, queue: {{db_path: {tmp_path}/queue.db}}}}\n"
     dequeue, operator = "/queue/jobs/dequeue", bearer("operator")
     with Server("tokens_file: tokens", before=make_tree, mounts=mounts) as server:
-        assert server.ask("POST", "/api/v1/directories?path=/queue/jobs", headers=operator)[0] == 201
+        assert server.request("POST", "/api/v1/directories?path=/queue/jobs", headers=operator)[0] == 201
         for job in (b"first", b"second"):
-            assert server.ask("PUT", "/api/v1/files?path=/queue/jobs/enqueue", job, operator)[0] == 200
+            assert server.request("PUT", "/api/v1/files?path=/queue/jobs/enqueue", job, operator)[0] == 200
         # These requests would discard the message, so no token may dequeue with them.
-        server.ask("HEAD", f"/api/v1/files?path={dequeue}", headers=operator)
+        server.request("HEAD", f"/api/v1/files?path={dequeue}", headers=operator)
         server.json("POST", "/api/v1/digest", {"path": dequeue}, operator)
         assert server.json("GET", f"/api/v1/files?path={dequeue}&stream=true", headers=operator)[1]["data"] == "first"
         assert json.loads(read(server, dequeue, "operator"))["data"] == "second"
-        assert server.ask("PUT", "/api/v1/files?path=/queue/jobs/clear", b"", operator)[0] == 200
-        assert server.ask("PUT", "/api/v1/files?path=/queue/jobs/enqueue", b"job", operator)[0] == 200
+        assert server.request("PUT", "/api/v1/files?path=/queue/jobs/clear", b"", operator)[0] == 200
+        assert server.request("PUT", "/api/v1/files?path=/queue/jobs/enqueue", b"job", operator)[0] == 200
     name = "operator" if read_only else "reader"
     with Server("tokens_file: tokens", ["--read-only"] * read_only, before=make_tree, mounts=mounts) as server:
         handle = server.json("POST", f"/api/v1/handles/open?path={dequeue}", headers=bearer(name))[1]["handle_id"]
@@ -266,14 +266,14 @@ def test_a_token_cannot_take_the_handles_of_others():
         assert [status for status, _ in handles] == [200] * 3
         assert open_handle("tenant", flags=65)[0] == 507
         assert (server.data / "acme/f").read_bytes() == b"mine", "a refused open does not truncate"
-        server.ask("DELETE", f"/api/v1/handles/{handles[0][1]['handle_id']}", headers=bearer("tenant"))
+        server.request("DELETE", f"/api/v1/handles/{handles[0][1]['handle_id']}", headers=bearer("tenant"))
         assert open_handle("tenant")[0] == 200
 
 
 def test_a_write_only_token_learns_no_etag(server):
     target = "/api/v1/files?path=/local/other/f&append=true"
-    etag = server.ask("PUT", target, b"", bearer("operator"))[1]["ETag"]
-    status, headers, _ = server.ask("PUT", target, b"", bearer("writer"))
+    etag = server.request("PUT", target, b"", bearer("operator"))[1]["ETag"]
+    status, headers, _ = server.request("PUT", target, b"", bearer("writer"))
     assert etag and (status, headers["ETag"]) == (200, None)
     for guess in (etag, '"wrong"'):
-        assert server.ask("PUT", target, b"", {**bearer("writer"), "If-Match": guess})[0] == 403
+        assert server.request("PUT", target, b"", {**bearer("writer"), "If-Match": guess})[0] == 403

@@ -22,7 +22,7 @@ class Server:
     """`ragfs serve` over a fresh directory at /local and a memfs at /memfs. A context manager."""
 
     def __init__(self, server="", arguments=(), environment=None, cache="{}", mounts="", before=None,
-                 home_in=()):
+                 home_arguments=()):
         self.folder = tempfile.TemporaryDirectory(prefix="ragfs-http-")
         self.home = Path(self.folder.name)
         self.data = self.home / "data"
@@ -36,7 +36,7 @@ class Server:
             f"      - {{path: /local, type: localfs, local_dir: {self.data}}}\n"
             f"      - {{path: /memfs, type: memfs}}\n{mounts}"
             f"    cache: {cache}\nserver:\n{lines}")
-        arguments = [*arguments, *(argument.replace("HOME", str(self.home)) for argument in home_in)]
+        arguments = [*arguments, *(argument.replace("HOME", str(self.home)) for argument in home_arguments)]
         self.errors = open(self.home / "stderr", "w+b")
         self.process = subprocess.Popen(
             [BUILD / "ragfs", "-c", self.config, "--json", "serve", *arguments], stdin=subprocess.DEVNULL,
@@ -44,10 +44,10 @@ class Server:
         said = self.process.stdout.readline()
         if not said:
             self.process.wait()
-            self.refusal = self.stderr()
+            self.start_error = self.stderr()
             self.url = ""
             return
-        self.refusal = ""
+        self.start_error = ""
         self.url = json.loads(said)["url"]
         self.host, port = re.fullmatch(r"https?://(.*):(\d+)", self.url).groups()
         self.port = int(port)
@@ -84,7 +84,7 @@ class Server:
                                                context=context or ssl._create_unverified_context())
         return http.client.HTTPConnection(self.host, self.port, timeout=TIMEOUT_S)
 
-    def ask(self, method, target, body=None, headers=None):
+    def request(self, method, target, body=None, headers=None):
         """(status, headers, body) over a connection of its own."""
         connection = self.connection()
         try:
@@ -95,7 +95,7 @@ class Server:
             connection.close()
 
     def json(self, method, target, body=None, headers=None):
-        status, _, text = self.ask(method, target, json.dumps(body) if isinstance(body, dict) else body, headers)
+        status, _, text = self.request(method, target, json.dumps(body) if isinstance(body, dict) else body, headers)
         return status, json.loads(text)
 
     def socket(self):
@@ -114,7 +114,7 @@ class Server:
             return read_all(at)
 
     def metric(self, name):
-        _, _, text = self.ask("GET", "/metrics")
+        _, _, text = self.request("GET", "/metrics")
         found = re.search(rf"^{re.escape(name)} (\S+)$", text.decode(), re.MULTILINE)
         return float(found.group(1)) if found else None
 
