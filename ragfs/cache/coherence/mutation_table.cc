@@ -169,11 +169,7 @@ void MutationTable::resume(const DomainState& state) {
   newest_subtree_.store(clock());
   above_shards_.store(clock());
   if (rule_enabled(Rule::kMarkerRecords)) {
-    for (const RecordSnapshot& record : state.paths) {
-      RecordSnapshot kept = record;
-      if (!rule_enabled(Rule::kMarkerMarks)) kept.marked_until_ns = 0;
-      paths_.restore(kept, state.epoch);
-    }
+    for (const RecordSnapshot& record : state.paths) paths_.restore(record, state.epoch);
     for (const RecordSnapshot& record : state.subtrees) subtrees_.restore(record, state.epoch);
   }
 }
