@@ -61,7 +61,7 @@ class RuleStories : public WatchedFixture {
   bool stat_listing_record(bool off);
   bool negative_epoch(bool off);
   bool epoch_drops_older_only(bool off);
-  bool clock_kept_in_life(bool off);
+  bool clock_kept_in_run(bool off);
   bool future_expired(bool off);
   bool racy_timestamp(bool off);
 

@@ -110,7 +110,7 @@ bool RuleStories::epoch_drops_older_only(bool /*off*/) {
 }
 
 // A write that holds its value of the clock while the epoch changes puts in the new one.
-bool RuleStories::clock_kept_in_life(bool /*off*/) {
+bool RuleStories::clock_kept_in_run(bool /*off*/) {
   begin();
   for (int i = 0; i < 20; ++i) EXPECT_TRUE(write("/d/g", std::to_string(i)));
   auto puts = PausePoints::arm("mutation.before_publish");

@@ -431,7 +431,7 @@ constexpr std::array kStories{
     Story{Rule::kStatListingRecord, &RuleStories::stat_listing_record},
     Story{Rule::kNegativeEpoch, &RuleStories::negative_epoch},
     Story{Rule::kEpochDropsOlderOnly, &RuleStories::epoch_drops_older_only},
-    Story{Rule::kClockKeptInLife, &RuleStories::clock_kept_in_life},
+    Story{Rule::kClockKeptInRun, &RuleStories::clock_kept_in_run},
     Story{Rule::kFutureExpired, &RuleStories::future_expired},
     Story{Rule::kRacyTimestamp, &RuleStories::racy_timestamp},
 };

@@ -77,7 +77,7 @@ constexpr Experiment kExperiments[] = {
     {Rule::kMarkerPromise, "closed", kStale},
     {Rule::kEpochOnIncarnation, "failover", kStale},
     {Rule::kEpochDropsOlderOnly, "failover", kStale},
-    {Rule::kClockKeptInLife, "failover", kStale, true},
+    {Rule::kClockKeptInRun, "failover", kStale, true},
     {Rule::kRevalidate, "revalidate", kStale},
     {Rule::kRevalidate, "inherited", kStale},
     {Rule::kVersionBeforeBytes, "revalidate", kStale},

@@ -148,7 +148,7 @@ void Steps::adopt(State& s) const {
   }
   for (const Subtree& subtree : s.subtrees) guards = guards || subtree.has_record != 0;
   if (guards) s.dropping = static_cast<Byte>(clock + 1);
-  if (!on(Rule::kClockKeptInLife)) s.clock = 0;
+  if (!on(Rule::kClockKeptInRun)) s.clock = 0;
 }
 
 // The second half of a new epoch: what guarded against objects of earlier epochs goes, in a step of its own.

@@ -79,7 +79,7 @@ enum class Rule : uint8_t {
   kMarkerPromise,
   kEpochOnIncarnation,
   kEpochDropsOlderOnly,
-  kClockKeptInLife,
+  kClockKeptInRun,
   kRevalidate,
   kVersionBeforeBytes,
   kRestampIsFill,

@@ -124,7 +124,7 @@ constexpr std::array<RuleInfo, kRuleCount> kRules{{
      "Another provider incarnation starts a new epoch before the first answer of its connection is believed."},
     {Rule::kEpochDropsOlderOnly, "epoch_drops_older_only", "3.6",
      "A new epoch drops only records and marks from before it began; what is newer guards objects of its own."},
-    {Rule::kClockKeptInLife, "clock_kept_in_life", "3.6",
+    {Rule::kClockKeptInRun, "clock_kept_in_run", "3.6",
      "The clock never restarts inside a run: a running mutation holds a value of it across a change of epoch."},
     {Rule::kRevalidate, "revalidate", "3.6",
      "An object of an earlier epoch, or older than the mount's revalidate, is checked with the backend's version."},
