@@ -1,4 +1,4 @@
-// CacheCounters: what the cache counts. One per coherence domain and one per mount: those up to kLastOfMounts are
+// CacheCounters: what the cache counts. One per coherence domain and one per mount: those up to kLastMountCounter are
 // counted by mounts, the others by the domain.
 //
 // The names follow the RFC (kCacheCounterNames); /metrics adds the prefix "ragfs_cache_" (docs/metrics.md).
@@ -23,25 +23,25 @@ enum class CacheCounter : uint8_t {
   bytes_from_cache,
   bytes_from_backend,
   verify_sampled,      // hits that were compared with the backend
-  verify_wrong,        // and were not what it holds: refused
+  verify_mismatch,        // and were not what it holds: refused
   prefetch_triggered,  // occasions to read ahead that were taken
   prefetch_filled,     // objects that were read ahead
   prefetch_hit,        // of these: asked for while they were there
   prefetch_waste,      // of these: gone, or old, before anyone asked
   prefetch_dropped,    // tasks given up: no place, no bytes left, closing
   prefetch_cooldown,   // occasions passed over, the last one being too near
-  prefetch_held_back,  // occasions passed over, readers being busy
-  prefetch_doubtful,   // and those whose like had led to little that was asked for
+  prefetch_throttled,  // occasions passed over, readers being busy
+  prefetch_low_yield,   // and those whose like had led to little that was asked for
   prefetch_failed,     // backend reads ahead that failed
   bypass,              // by policy, by the caller's context, or because the cache is off
   stale_record,        // refused by a path record
   stale_generation,    // refused by a subtree record
   stale_epoch,         // of another epoch
   expired,             // past its logical expiry
-  running_refused,     // a mutation that covers it was running
+  mutation_running,     // a mutation that covers it was running
   damaged,             // not an intact envelope, or another path's: dropped
   fill,                // stored after a miss
-  fill_refused,        // a mutation came between the read and the put
+  fill_superseded,        // a mutation came between the read and the put
   fill_failed,         // the provider did not take it
   set,                 // write-through puts that the provider took
   set_failed,          // and those that failed
@@ -57,12 +57,12 @@ enum class CacheCounter : uint8_t {
   revalidated,        // verified against the backend's version and re-stamped
   revalidate_failed,  // the version differed or was unknown
   direct_read,        // backend reads through the gate: the flight table was full, or a mutation was running
-  gate_timeout,
+  direct_read_timeout,
   retry_queue_overflow,
   cache_not_updated,  // strict mode: the mutation was answered with an error
 };
 inline constexpr size_t kCacheCounterCount = static_cast<size_t>(CacheCounter::cache_not_updated) + 1;
-inline constexpr CacheCounter kLastOfMounts = CacheCounter::bypass;
+inline constexpr CacheCounter kLastMountCounter = CacheCounter::bypass;
 
 // In the order of the enum.
 inline constexpr std::array<std::string_view, kCacheCounterCount> kCacheCounterNames = {
@@ -76,25 +76,25 @@ inline constexpr std::array<std::string_view, kCacheCounterCount> kCacheCounterN
     "bytes_from_cache",
     "bytes_from_backend",
     "verify_sampled",
-    "verify_wrong",
+    "verify_mismatch",
     "prefetch_triggered",
     "prefetch_filled",
     "prefetch_hit",
     "prefetch_waste",
     "prefetch_dropped",
     "prefetch_cooldown",
-    "prefetch_held_back",
-    "prefetch_doubtful",
+    "prefetch_throttled",
+    "prefetch_low_yield",
     "prefetch_failed",
     "bypass",
     "stale_record",
     "stale_generation",
     "stale_epoch",
     "expired",
-    "running_refused",
+    "mutation_running",
     "damaged",
     "fill",
-    "fill_refused",
+    "fill_superseded",
     "fill_failed",
     "set",
     "set_failed",
@@ -110,7 +110,7 @@ inline constexpr std::array<std::string_view, kCacheCounterCount> kCacheCounterN
     "revalidated",
     "revalidate_failed",
     "direct_read",
-    "gate_timeout",
+    "direct_read_timeout",
     "retry_queue_overflow",
     "cache_not_updated"};
 

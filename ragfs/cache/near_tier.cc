@@ -9,7 +9,7 @@ namespace ragfs {
 namespace {
 
 constexpr std::array<std::string_view, kNearCounterCount> kNames = {
-    "near_hits_total", "near_misses_total",   "near_refused_total", "near_copies_total",
+    "near_hits_total", "near_misses_total",   "near_stale_total", "near_copies_total",
     "near_puts_total", "near_rejected_total", "near_erases_total",  "near_clears_total"};
 
 }  // namespace

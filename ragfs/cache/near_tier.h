@@ -22,7 +22,7 @@ namespace ragfs {
 enum class NearCounter : uint8_t {
   hits,      // served
   misses,    // looked up and not there
-  refused,   // there, and not served: a record, the epoch, its expiry
+  stale,     // there, and not served: a record, the epoch, its expiry
   copies,    // of what the provider gave
   puts,      // by fills and writes
   rejected,  // too large, or no room

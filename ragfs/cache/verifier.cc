@@ -54,7 +54,7 @@ bool Verifier::sample_hit(const Context& ctx, PathView path) {
   mount_.counters().add(CacheCounter::verify_sampled);
   VerifyReport report;
   if (verify_entry(ctx, path, ObjectKind::file, report)) return true;
-  mount_.counters().add(CacheCounter::verify_wrong);
+  mount_.counters().add(CacheCounter::verify_mismatch);
   (void)writes_.invalidate(ctx, path);  // after a failure, a later sample finds the entry again
   return false;
 }

@@ -295,7 +295,7 @@ void CacheLayer::report_counters(CacheReport& report) const {
     for (size_t m = 0; m < mounts_.size(); ++m) {
       const uint64_t of_mount = mounts_[m].cached->count(counter);
       value += of_mount;
-      if (counter <= kLastOfMounts) report.mounts[m].counters.emplace_back(kCacheCounterNames[i], of_mount);
+      if (counter <= kLastMountCounter) report.mounts[m].counters.emplace_back(kCacheCounterNames[i], of_mount);
     }
     report.counters.emplace_back(kCacheCounterNames[i], value);
   }

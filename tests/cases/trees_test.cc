@@ -122,7 +122,7 @@ TEST_P(CaseA43, ARemovalWhoseSecondStoreFailsIsAnErrorAndCanBeMadeAgain) {
   config.guard.first_pause_ms = 1;
   config.guard.max_pause_ms = 1;
   config.retry_first_ms = 60'000;  // nobody but the caller tries again
-  config.retry_most_ms = 60'000;
+  config.retry_max_ms = 60'000;
   open_stack(config, {});
   ASSERT_TRUE(mkdir("/d"));
   ASSERT_TRUE(write("/d/f", "kept"));

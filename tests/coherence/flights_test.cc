@@ -208,7 +208,7 @@ TEST_F(FlightsTest, PastAFullTableReadersGoThroughABoundedGate) {
   Context hurried;
   hurried.deadline = Deadline::in_ms(20);
   EXPECT_EQ(text_of(cached->read(hurried, path_of("/c"), 0, 0)), "ERROR timeout") << "the gate is full too";
-  EXPECT_EQ(domain->counters().read(CacheCounter::gate_timeout), 1U);
+  EXPECT_EQ(domain->counters().read(CacheCounter::direct_read_timeout), 1U);
   gate.open();
   first.join();
   second.join();

@@ -29,7 +29,7 @@ TEST_F(OverflowTest, PathRecordsFoldAndStillRefuse) {
   CoherenceConfig config;
   config.table.max_path_records = 50;
   config.retry_first_ms = 60'000;
-  config.retry_most_ms = 60'000;
+  config.retry_max_ms = 60'000;
   config.sweep_interval_ms = 0;
   config.sweep_records = 1'000'000;
   open_hooked(config, {});
@@ -58,7 +58,7 @@ TEST_F(OverflowTest, WhatCannotFoldStartsANewEpoch) {
   CoherenceConfig config;
   config.table.max_path_records = 10;
   config.retry_first_ms = 60'000;
-  config.retry_most_ms = 60'000;
+  config.retry_max_ms = 60'000;
   open_hooked(config, {});
   for (int i = 0; i < 100; ++i) put_in_backend("/account" + std::to_string(i), "old");
   for (int i = 0; i < 100; ++i) EXPECT_EQ(read("/account" + std::to_string(i)), "old");
@@ -91,7 +91,7 @@ TEST_F(OverflowTest, AFullRetryQueueKeepsTheRecords) {
   CoherenceConfig config;
   config.max_pending = 4;
   config.retry_first_ms = 1;
-  config.retry_most_ms = 1;
+  config.retry_max_ms = 1;
   open_hooked(config, {});
   make_stale(100);
   EXPECT_GT(domain->counters().read(CacheCounter::retry_queue_overflow), 0U);

@@ -356,7 +356,7 @@ TEST_F(Prefetch, WhatNobodyEverAsksForIsGivenUp) {
   EXPECT_EQ(count(CacheCounter::file_miss), 0U);
   for (int i = 0; i < 4; ++i) look_around(false);
   EXPECT_LT(reads_with(".abstract.md"), 60U) << "but for trials";
-  EXPECT_GT(count(CacheCounter::prefetch_doubtful), 100U);
+  EXPECT_GT(count(CacheCounter::prefetch_low_yield), 100U);
 }
 
 TEST_F(Prefetch, AFailedReadIsCountedAndNoReadersBusiness) {
@@ -500,11 +500,11 @@ TEST_F(Prefetch, ReadersWhoAskWithoutAPauseAreNotAnOccasion) {
   const auto list = [&] { ASSERT_TRUE(cached->read_dir(ctx, PathView::from_normal("/r"))); };
   list();
   const auto until = Deadline::in_ms(20'000);
-  while (count(CacheCounter::prefetch_held_back) == 0 && !until.expired()) {
+  while (count(CacheCounter::prefetch_throttled) == 0 && !until.expired()) {
     clock.advance_ms(2'001);  // past the cooldown, so that every listing keeps the rate monitor awake
     list();
   }
-  EXPECT_GT(count(CacheCounter::prefetch_held_back), 0U);
+  EXPECT_GT(count(CacheCounter::prefetch_throttled), 0U);
   // A pause, and the next one who asks is an occasion again.
   while (domain->prefetch_executor()->busy() && !until.expired()) std::this_thread::yield();
   EXPECT_FALSE(domain->prefetch_executor()->busy());

@@ -83,7 +83,7 @@ TEST_F(StrictTest, AWriterAloneFindsOutThatTheProviderIsBack) {
   config.guard.first_pause_ms = 1;
   config.guard.max_pause_ms = 1;
   config.retry_first_ms = 60'000;  // no retry of the settler may do the writer's asking
-  config.retry_most_ms = 60'000;
+  config.retry_max_ms = 60'000;
   open_hooked(config, {});
   provider->set_down(true);
   EXPECT_EQ(kind_of(cached->write(ctx, path_of("/f"), "one", 0, WriteFlag::create)), "cache_not_updated");

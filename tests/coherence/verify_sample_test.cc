@@ -16,7 +16,7 @@ class VerifySample : public HookedFixture {
     EXPECT_EQ(read("/d/f"), "data");
   }
   uint64_t sampled() const { return cached->count(CacheCounter::verify_sampled); }
-  uint64_t wrong() const { return cached->count(CacheCounter::verify_wrong); }
+  uint64_t wrong() const { return cached->count(CacheCounter::verify_mismatch); }
 };
 
 TEST_F(VerifySample, IsOffByDefault) {

@@ -85,7 +85,7 @@ TEST_P(ProviderFaults, TheCacheAboveItAnswersFromTheBackend) {
   config.guard.first_pause_ms = 1;
   config.guard.max_pause_ms = 10;
   config.retry_first_ms = 1;
-  config.retry_most_ms = 10;
+  config.retry_max_ms = 10;
   const auto domain = std::make_shared<CoherenceDomain>(config, harness_.provider);
   CachedFileSystem cached(backend, domain, CachedMountConfig{});
   const Context ctx;

@@ -122,7 +122,7 @@ StressSetting base(std::string name) {
   setting.backend_faults = kBackendFaults;
   setting.domain.guard.failures_to_open = 1'000'000;  // faults reach the protocol instead of opening the breaker
   setting.domain.retry_first_ms = 1;
-  setting.domain.retry_most_ms = 20;
+  setting.domain.retry_max_ms = 20;
   return setting;
 }
 

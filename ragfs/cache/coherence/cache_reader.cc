@@ -20,7 +20,7 @@ void mark_validated(const Bytes& object, const Observation& records) {
 CacheCounter rejection_counter(Validity validity) {
   switch (validity) {
     case Validity::expired: return CacheCounter::expired;
-    case Validity::mutation_running: return CacheCounter::running_refused;
+    case Validity::mutation_running: return CacheCounter::mutation_running;
     case Validity::stale_subtree: return CacheCounter::stale_generation;
     case Validity::stale_path: return CacheCounter::stale_record;
     default: return CacheCounter::stale_epoch;
@@ -183,7 +183,7 @@ LookupResult CacheReader::make_result(const Query& query, Validity validity, Cac
   if (validity == Validity::absent) return {};
   counters_.add(rejection_counter(validity));
   if (query.tier == Tier::near) {
-    near_->count(NearCounter::refused);
+    near_->count(NearCounter::stale);
     return {};
   }
   const bool revalidates =

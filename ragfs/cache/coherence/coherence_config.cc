@@ -18,7 +18,7 @@ Result<void> CoherenceConfig::validate() const {
   if (auto ok = in_range("default_ttl_ms", default_ttl_ms, 0, 3650 * kDayMs); !ok) return ok;
   if (auto ok = in_range("mutation_lock_timeout_ms", mutation_lock_timeout_ms, 1, kDayMs); !ok) return ok;
   if (auto ok = in_range("retry_first_ms", retry_first_ms, 1, kDayMs); !ok) return ok;
-  if (auto ok = in_range("retry_most_ms", retry_most_ms, retry_first_ms, kDayMs); !ok) return ok;
+  if (auto ok = in_range("retry_max_ms", retry_max_ms, retry_first_ms, kDayMs); !ok) return ok;
   if (auto ok = in_range("sweep_interval_ms", sweep_interval_ms, 0, kDayMs); !ok) return ok;
   if (auto ok = in_range("max_direct_reads", static_cast<int64_t>(max_direct_reads), 1, 1 << 20); !ok) return ok;
   if (auto ok = in_range("batch_width", static_cast<int64_t>(batch_width), 1, 256); !ok) return ok;

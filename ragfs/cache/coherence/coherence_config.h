@@ -33,7 +33,7 @@ struct CoherenceConfig {
   size_t max_negative_entries = 65'536;
   size_t max_pending = 65'536;  // deletes that wait for a retry or for older fills
   int64_t retry_first_ms = 50;  // delay before a failed delete is retried; doubles, with jitter
-  int64_t retry_most_ms = 5'000;
+  int64_t retry_max_ms = 5'000;
   int64_t sweep_interval_ms = 30'000;  // between sweeps for stale entries; 0 = only after `sweep_records`
   size_t sweep_records = 4'096;        // subtree records that trigger a sweep
   MutationTableLimits table;

@@ -144,7 +144,7 @@ Result<FillCoordinator::DirectRead> FillCoordinator::begin_direct_read(Deadline 
   MutexLock lock(direct_mutex_);
   while (direct_reads_ >= config_.max_direct_reads) {
     if (!direct_read_ended_.wait_until(direct_mutex_, until) && direct_reads_ >= config_.max_direct_reads) {
-      counters_.add(CacheCounter::gate_timeout);
+      counters_.add(CacheCounter::direct_read_timeout);
       return fail(ErrorCode::timeout, "too many reads wait for the backend");
     }
   }
@@ -313,7 +313,7 @@ void FillCoordinator::store(const CachePath& at, ObjectKind kind, const Fill& fi
   if (!EpochState::is_active(fill.epoch)) return;
   const Observation records = observe_since(at, kind, fill.sequence());
   const bool outdated = records.changed_since(fill.sequence());
-  if (outdated && rule_enabled(Rule::kFillCheck)) return counters_.add(CacheCounter::fill_refused);
+  if (outdated && rule_enabled(Rule::kFillCheck)) return counters_.add(CacheCounter::fill_superseded);
   RAGFS_PAUSE_POINT("fill.before_put");
   EnvelopeInfo info = describe_entry(at, kind, meta);
   info.epoch = fill.epoch ^ at.backend->write_term;

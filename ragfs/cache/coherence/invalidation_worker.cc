@@ -159,7 +159,7 @@ void InvalidationWorker::retire(PendingRecord record) {
     if (!ensure_deleted(record)) {
       record.state = DeleteState::needed;
       record.due_ns = clock_.monotonic_ns() + jittered_ns(record.backoff_ms);
-      record.backoff_ms = std::min(record.backoff_ms * 2, config_.retry_most_ms);
+      record.backoff_ms = std::min(record.backoff_ms * 2, config_.retry_max_ms);
       MutexLock lock(mutex_);
       retries_.push_back(std::move(record));
       return;

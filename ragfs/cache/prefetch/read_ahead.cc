@@ -167,7 +167,7 @@ void ReadAhead::warm(const std::vector<HotKey>& keys) {
 
 bool ReadAhead::is_worthwhile(Reason reason) {
   if (yield_.is_worth(static_cast<size_t>(reason))) return true;
-  count(CacheCounter::prefetch_doubtful);
+  count(CacheCounter::prefetch_low_yield);
   return false;
 }
 

@@ -83,7 +83,7 @@ class ReadAhead {
   bool throttled() {
     if (!executor_.busy()) [[likely]]
       return false;
-    count(CacheCounter::prefetch_held_back);
+    count(CacheCounter::prefetch_throttled);
     return true;
   }
   // True if prefetching is possible and the cooldown of this trigger and path has passed.
