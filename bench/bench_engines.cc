@@ -20,7 +20,7 @@
 #include "tests/plugins/engine_packages.h"
 #include "tests/plugins/mooncake_cluster.h"
 #include "tests/plugins/yuanrong_worker.h"
-#include "tests/support/temp_directories.h"
+#include "tests/support/build_paths.h"
 
 namespace ragfs::bench {
 namespace {

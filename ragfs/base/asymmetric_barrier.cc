@@ -16,19 +16,20 @@ long membarrier(int command) { return ::syscall(SYS_membarrier, command, 0, 0); 
 
 bool AsymmetricBarrier::register_process() noexcept {
 #if defined(__SANITIZE_THREAD__)
-  return false;  // ThreadSanitizer does not see what the kernel orders
+  return false;  // ThreadSanitizer cannot see the ordering that membarrier() provides
 #else
   return membarrier(MEMBARRIER_CMD_REGISTER_PRIVATE_EXPEDITED) == 0;
 #endif
 }
 
 void AsymmetricBarrier::heavy() noexcept {
-  if (!kExpedited) return;  // the other side's exchange and our seq_cst stores and loads are in one order
+  if (!kExpedited) return;  // both sides then use sequentially consistent operations
   if (membarrier(MEMBARRIER_CMD_PRIVATE_EXPEDITED) == 0) return;
-  // A child after fork() may have to register again. A kernel that had the call once and refuses it now would leave
-  // readers without a barrier: there is no way on.
-  const bool again = errno == EPERM && register_process() && membarrier(MEMBARRIER_CMD_PRIVATE_EXPEDITED) == 0;
-  if (!again) std::abort();
+  // A child of fork() may have to register again. If the call still fails, readers would run without a barrier, so the
+  // process cannot continue safely.
+  const bool retry_succeeded =
+      errno == EPERM && register_process() && membarrier(MEMBARRIER_CMD_PRIVATE_EXPEDITED) == 0;
+  if (!retry_succeeded) std::abort();
 }
 
 }  // namespace ragfs

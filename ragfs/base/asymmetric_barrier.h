@@ -1,11 +1,11 @@
-// AsymmetricBarrier: "store this, then load that, in this order", nearly free on one side and dear on the other.
+// AsymmetricBarrier: a store-load barrier that is almost free on a frequent path and expensive on a rare one.
 //
-// Hazard pointers need a full barrier between announcing a pointer and looking whether it is still current. The side
-// that runs a million times a second here pays a compiler barrier only; the side that runs now and then makes every
-// running thread of the process execute a full barrier (membarrier(2), MEMBARRIER_CMD_PRIVATE_EXPEDITED). Where the
-// kernel has no such call, or under ThreadSanitizer, both sides use sequentially consistent operations instead.
-// The idea is of the Linux man page and of folly's asymmetricThreadFence. Not for: anything but that pattern.
-// Thread-safety: may be used from any thread.
+// A hazard pointer needs a full barrier between publishing a pointer and checking that it is still current. Here the
+// frequent (light) side executes only a compiler barrier. The rare (heavy) side makes every running thread of the
+// process execute a full barrier, using membarrier(2) with MEMBARRIER_CMD_PRIVATE_EXPEDITED. If the kernel lacks that
+// call, or under ThreadSanitizer, both sides use sequentially consistent operations instead.
+// The technique is described in the membarrier(2) man page and used by folly's asymmetricThreadFence.
+// Thread safety: may be called from any thread.
 #pragma once
 
 #include <atomic>
@@ -14,8 +14,8 @@ namespace ragfs {
 
 class AsymmetricBarrier {
  public:
-  // Stores `value` in `cell` (release). Loads that follow in program order see either what a heavy() side stored before
-  // its heavy(), or else that side sees `value` after it.
+  // The light side: stores `value` in `cell` with release order. For a concurrent heavy(), at least one of these holds:
+  // this thread's later loads see the stores made before heavy(), or the loads made after heavy() see `value`.
   template <typename T>
   static void store_before_loads(std::atomic<T>& cell, T value) noexcept {
     if (kExpedited) {
@@ -26,13 +26,12 @@ class AsymmetricBarrier {
     }
   }
 
-  // The other side: what it must make seen is stored with memory_order_seq_cst before, what it looks for is loaded
-  // after.
+  // The heavy side. Call it between the caller's stores, which must use memory_order_seq_cst, and its loads.
   static void heavy() noexcept;
 
  private:
   static bool register_process() noexcept;
-  // False until it is initialised, which is only slower, never wrong: heavy() always asks the kernel if it can.
+  // False before static initialization, which selects the slower fallback and is still correct.
   static inline const bool kExpedited = register_process();
 };
 

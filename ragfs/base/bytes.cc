@@ -7,7 +7,7 @@
 
 namespace ragfs {
 
-// One allocation: the owner, then the bytes.
+// A single allocation that holds the reference count, followed by the data.
 struct ByteBuffer::Block final : BytesOwner {
   Block() : BytesOwner(&Block::destroy) {}
   char* data() noexcept { return reinterpret_cast<char*>(this + 1); }

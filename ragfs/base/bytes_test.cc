@@ -19,21 +19,21 @@ TEST(Bytes, SlicesShareMemory) {
   EXPECT_EQ(whole.slice(0, 5).view(), "hello");
 }
 
-TEST(Bytes, OutlivesWhatItCameFrom) {
-  Bytes kept;
+TEST(Bytes, SliceOutlivesItsSource) {
+  Bytes slice_of_whole;
   {
     Bytes whole = Bytes::from_string(std::string(10'000, 'x'));
-    kept = whole.slice(9'999);
+    slice_of_whole = whole.slice(9'999);
   }
-  EXPECT_EQ(kept.view(), "x");
+  EXPECT_EQ(slice_of_whole.view(), "x");
 }
 
 TEST(Bytes, BufferBecomesBytesWithoutCopy) {
   ByteBuffer buffer(16);
   std::memcpy(buffer.data(), "abc", 3);
-  const char* where = buffer.data();
+  const char* address = buffer.data();
   const Bytes bytes = std::move(buffer).take(3);
-  EXPECT_EQ(bytes.data(), where);
+  EXPECT_EQ(bytes.data(), address);
   EXPECT_EQ(bytes.view(), "abc");
   ASSERT_NE(bytes.user_data(), nullptr);
   EXPECT_EQ(bytes.user_data()->load(), 0U);

@@ -9,8 +9,8 @@ namespace {
 
 int64_t read_clock_ns(clockid_t id) {
 #if defined(RAGFS_TEST_HOOKS)
-  if (Turns* const turns = Turns::mine(); turns != nullptr) {
-    return id == CLOCK_REALTIME || id == CLOCK_REALTIME_COARSE ? turns->wall_ns() : turns->monotonic_ns();
+  if (auto* const scheduler = DeterministicScheduler::current(); scheduler != nullptr) {
+    return id == CLOCK_REALTIME || id == CLOCK_REALTIME_COARSE ? scheduler->wall_ns() : scheduler->monotonic_ns();
   }
 #endif
   timespec now{};

@@ -16,7 +16,7 @@ TEST(Deadline, NeverIsTheDefaultAndDoesNotExpire) {
   EXPECT_TRUE(Context().deadline.is_never());
 }
 
-TEST(Deadline, ExpiresWhenItsTimeHasCome) {
+TEST(Deadline, ExpiresOnlyAfterItsTime) {
   EXPECT_TRUE(Deadline::in_ms(-1).expired());
   EXPECT_EQ(Deadline::in_ms(-1).remaining_ns(), 0);
   const Deadline later = Deadline::in_ms(60'000);
@@ -25,7 +25,7 @@ TEST(Deadline, ExpiresWhenItsTimeHasCome) {
   EXPECT_LE(later.remaining_ns(), 60'000'000'000);
 }
 
-TEST(Deadline, TheEarlierOfTwo) {
+TEST(Deadline, EarlierReturnsTheMinimum) {
   const Deadline soon = Deadline::at_ns(1'000);
   const Deadline late = Deadline::at_ns(2'000);
   EXPECT_EQ(Deadline::earlier(soon, late).at_monotonic_ns(), 1'000);
@@ -48,7 +48,7 @@ TEST(Context, ShouldStopAfterCancellationOrTheDeadline) {
   EXPECT_TRUE(context.should_stop());
 }
 
-TEST(ManualClock, MovesOnlyWhenTold) {
+TEST(ManualClock, AdvancesOnlyExplicitly) {
   ManualClock clock(1'000);
   EXPECT_EQ(clock.monotonic_ns(), 1'000);
   clock.advance_ms(2);
@@ -56,7 +56,7 @@ TEST(ManualClock, MovesOnlyWhenTold) {
   EXPECT_EQ(clock.wall_ns(), 2'001'000);
   clock.step_wall_ns(-2'000'000);
   EXPECT_EQ(clock.wall_ns(), 1'000);
-  EXPECT_EQ(clock.monotonic_ns(), 2'001'000) << "a date set back moves no deadline";
+  EXPECT_EQ(clock.monotonic_ns(), 2'001'000) << "a wall clock step must not affect monotonic time";
 }
 
 }  // namespace

@@ -9,136 +9,136 @@
 
 namespace ragfs {
 
-struct Turns::Member {
-  std::binary_semaphore turn{0};
+struct DeterministicScheduler::ThreadState {
+  std::binary_semaphore resume{0};
   int priority = 0;
-  uint64_t ready_since = 0;
-  const void* waits_for = nullptr;  // nullptr = it can go on
+  uint64_t queued_at = 0;               // sequence number of the last state change, for FIFO order
+  const void* awaited_event = nullptr;  // nullptr if the thread is runnable
   int64_t until_ns = kNever;
-  bool woken = false;
-  bool ended = false;
+  bool woken = false;  // the last wait ended by wake(), not by its deadline
+  bool exited = false;
 };
 
-Turns::Turns(uint64_t seed) : random_(seed) {
-  running_ = add();
-  mine_ = this;
-  // One processor for all: to hand the turn over costs half of what it does between two.
-  (void)::sched_getaffinity(0, sizeof(processors_), &processors_);
-  cpu_set_t here;
-  CPU_ZERO(&here);
-  CPU_SET(static_cast<size_t>(::sched_getcpu()), &here);
-  (void)::sched_setaffinity(0, sizeof(here), &here);
+DeterministicScheduler::DeterministicScheduler(uint64_t seed) : random_state_(seed) {
+  running_ = add_thread();
+  current_ = this;
+  // Pin all threads to one CPU, which halves the cost of a switch. New threads inherit the affinity.
+  (void)::sched_getaffinity(0, sizeof(saved_affinity_), &saved_affinity_);
+  cpu_set_t current_cpu;
+  CPU_ZERO(&current_cpu);
+  CPU_SET(static_cast<size_t>(::sched_getcpu()), &current_cpu);
+  (void)::sched_setaffinity(0, sizeof(current_cpu), &current_cpu);
 }
 
-Turns::~Turns() {
-  (void)::sched_setaffinity(0, sizeof(processors_), &processors_);
-  mine_ = nullptr;
+DeterministicScheduler::~DeterministicScheduler() {
+  (void)::sched_setaffinity(0, sizeof(saved_affinity_), &saved_affinity_);
+  current_ = nullptr;
 }
 
-uint64_t Turns::random() {
-  random_ += 0x9e3779b97f4a7c15ULL;
-  return mix64(random_);
+uint64_t DeterministicScheduler::random() {
+  random_state_ += 0x9e3779b97f4a7c15ULL;
+  return mix64(random_state_);
 }
 
-void Turns::set_priority(int priority) { running_->priority = priority; }
+void DeterministicScheduler::set_priority(int priority) { running_->priority = priority; }
 
-void Turns::give_way() {
-  Member* const best = next();
-  if (best->priority > running_->priority) pass_on(best);
+void DeterministicScheduler::yield() {
+  ThreadState* const best = pick_next();
+  if (best->priority > running_->priority) switch_to(best);
 }
 
-void Turns::fall_back(int priority) {
+void DeterministicScheduler::requeue(int priority) {
   running_->priority = priority;
-  running_->ready_since = ++order_;
-  pass_on(next());
+  running_->queued_at = ++sequence_;
+  switch_to(pick_next());
 }
 
-Turns::Member* Turns::next() {
+DeterministicScheduler::ThreadState* DeterministicScheduler::pick_next() {
   while (true) {
-    Member* best = nullptr;
-    Member* first_due = nullptr;
-    for (const auto& member : members_) {
-      if (member->ended) continue;
-      if (member->waits_for != nullptr) {
-        if (member->until_ns == kNever) continue;
-        if (first_due == nullptr || member->until_ns < first_due->until_ns) first_due = member.get();
+    ThreadState* best = nullptr;
+    ThreadState* earliest_timeout = nullptr;
+    for (const auto& state : threads_) {
+      if (state->exited) continue;
+      if (state->awaited_event != nullptr) {
+        if (state->until_ns == kNever) continue;
+        if (earliest_timeout == nullptr || state->until_ns < earliest_timeout->until_ns) earliest_timeout = state.get();
         continue;
       }
-      const bool better = best == nullptr || member->priority > best->priority ||
-                          (member->priority == best->priority && member->ready_since < best->ready_since);
-      if (better) best = member.get();
+      const bool better = best == nullptr || state->priority > best->priority ||
+                          (state->priority == best->priority && state->queued_at < best->queued_at);
+      if (better) best = state.get();
     }
-    if (first_due != nullptr && (best == nullptr || first_due->until_ns <= now_ns_)) {
-      now_ns_ = first_due->until_ns > now_ns_ ? first_due->until_ns : now_ns_;
-      first_due->waits_for = nullptr;
-      first_due->ready_since = ++order_;
+    if (earliest_timeout != nullptr && (best == nullptr || earliest_timeout->until_ns <= now_ns_)) {
+      now_ns_ = earliest_timeout->until_ns > now_ns_ ? earliest_timeout->until_ns : now_ns_;
+      earliest_timeout->awaited_event = nullptr;
+      earliest_timeout->queued_at = ++sequence_;
       continue;
     }
     if (best != nullptr) return best;
-    std::fputs("all threads wait for each other, without a deadline\n", stderr);
+    std::fputs("deadlock: all scheduled threads are blocked without a deadline\n", stderr);
     std::abort();
   }
 }
 
-void Turns::pass_on(Member* to) {
-  Member* const from = running_;
+void DeterministicScheduler::switch_to(ThreadState* to) {
+  ThreadState* const from = running_;
   if (to == from) return;
   ++switches_;
   running_ = to;
-  to->turn.release();
-  from->turn.acquire();
+  to->resume.release();
+  from->resume.acquire();
 }
 
-bool Turns::wait_for(const void* event, int64_t until_ns) {
-  Member* const self = running_;
-  self->waits_for = event;
+bool DeterministicScheduler::wait_for(const void* event, int64_t until_ns) {
+  ThreadState* const self = running_;
+  self->awaited_event = event;
   self->until_ns = until_ns;
   self->woken = false;
-  self->ready_since = ++order_;
-  pass_on(next());
+  self->queued_at = ++sequence_;
+  switch_to(pick_next());
   return self->woken;
 }
 
-void Turns::wake(const void* event, size_t most) {
-  for (; most > 0; --most) {
-    Member* first = nullptr;
-    for (const auto& member : members_) {
-      if (member->waits_for != event || member->ended) continue;
-      if (first == nullptr || member->ready_since < first->ready_since) first = member.get();
+void DeterministicScheduler::wake(const void* event, size_t max_waiters) {
+  for (; max_waiters > 0; --max_waiters) {
+    ThreadState* oldest_waiter = nullptr;
+    for (const auto& state : threads_) {
+      if (state->awaited_event != event || state->exited) continue;
+      if (oldest_waiter == nullptr || state->queued_at < oldest_waiter->queued_at) oldest_waiter = state.get();
     }
-    if (first == nullptr) return;
-    first->waits_for = nullptr;
-    first->woken = true;
-    first->ready_since = ++order_;
+    if (oldest_waiter == nullptr) return;
+    oldest_waiter->awaited_event = nullptr;
+    oldest_waiter->woken = true;
+    oldest_waiter->queued_at = ++sequence_;
   }
 }
 
-Turns::Member* Turns::add() {
-  members_.push_back(std::make_unique<Member>());
-  Member* const added = members_.back().get();
-  added->priority = next_priority_.value_or(running_ != nullptr ? running_->priority : 0);
-  added->ready_since = ++order_;
+DeterministicScheduler::ThreadState* DeterministicScheduler::add_thread() {
+  threads_.push_back(std::make_unique<ThreadState>());
+  ThreadState* const added = threads_.back().get();
+  added->priority = new_thread_priority_.value_or(running_ != nullptr ? running_->priority : 0);
+  added->queued_at = ++sequence_;
   return added;
 }
 
-void Turns::begin(Member* member) {
-  member->turn.acquire();
-  mine_ = this;
+void DeterministicScheduler::enter_thread(ThreadState* state) {
+  state->resume.acquire();
+  current_ = this;
 }
 
-void Turns::end(Member* member) {
-  member->ended = true;
-  wake(member, SIZE_MAX);
-  mine_ = nullptr;
-  Member* const to = next();
+void DeterministicScheduler::exit_thread(ThreadState* state) {
+  state->exited = true;
+  wake(state, SIZE_MAX);
+  current_ = nullptr;
+  ThreadState* const to = pick_next();
   ++switches_;
   running_ = to;
-  to->turn.release();
+  to->resume.release();
 }
 
-void Turns::forget(Member* member) { member->ended = true; }
+void DeterministicScheduler::cancel_thread(ThreadState* state) { state->exited = true; }
 
-bool Turns::has_ended(const Member* member) { return member->ended; }
+bool DeterministicScheduler::has_exited(const ThreadState* state) { return state->exited; }
 
 }  // namespace ragfs
 

@@ -1,16 +1,18 @@
-// Turns: threads that run one at a time, in an order that a plan decides: a race happens the same way each time.
+// DeterministicScheduler: runs threads one at a time in a controlled order, so that a race can be reproduced.
 //
-// For: simulations (tools/stress/simulation.h). While a Turns lives, the thread that made it and every
-// ragfs::Thread that a member starts are its members. One of them runs: of those that can go on the one of the highest
-// priority, and of equals the one that has waited longest. The turn passes on where a member has to wait (Mutex,
-// SharedMutex, CondVar, OneShotEvent, join) and where it calls give_way(), as a plan does at pause points. Time is the
-// Turns' own: it moves a little each time it is asked for, and jumps to the next deadline when nobody can go on. Random
-// numbers come from the seed. With the same seed and the same plan everything happens the same way again.
+// Simulations use it (tools/stress/simulation.h). It controls the thread that created it and every ragfs::Thread that a
+// controlled thread starts. The runnable thread with the highest priority runs; equal priorities run in FIFO order. A
+// switch happens only when a thread blocks (Mutex, SharedMutex, CondVar, OneShotEvent, join), exits, or calls yield()
+// or requeue(), which simulations do at pause points.
 //
-// The idea is that of CHESS (Musuvathi et al., OSDI 2008), the priorities those of PCT (Burckhardt et al., ASPLOS
-// 2010): a bug that needs d orderings is met by lowering priorities at d - 1 points.
-// Without RAGFS_TEST_HOOKS there is no class, and the functions below are the plain operations.
-// Thread-safety: methods belong to the member whose turn it is. A Mutex must not be held by a thread outside meanwhile.
+// Time is virtual. It advances by a small step on each read, and jumps to the next deadline when all threads are
+// blocked. Random numbers derive from the seed. The same seed and the same scheduling calls give the same execution.
+//
+// The design follows CHESS (Musuvathi et al., OSDI 2008). The priorities follow PCT (Burckhardt et al., ASPLOS 2010): a
+// bug that needs d ordering constraints can be triggered by lowering priorities at d - 1 points.
+// Without RAGFS_TEST_HOOKS the class does not exist, and the hooks below are the plain operations.
+// Thread safety: only the running thread may call methods. Uncontrolled threads must not hold a Mutex that a controlled
+// thread needs.
 #pragma once
 
 #include <cstddef>
@@ -31,79 +33,86 @@ namespace ragfs {
 
 #if defined(RAGFS_TEST_HOOKS)
 
-class Turns {
+class DeterministicScheduler {
  public:
-  struct Member;
+  struct ThreadState;
   static constexpr int64_t kNever = std::numeric_limits<int64_t>::max();
 
-  // The calling thread is the first member, with priority 0, and runs.
-  explicit Turns(uint64_t seed);
-  // By the first member, when every other one has ended and was joined.
-  ~Turns();
-  Turns(const Turns&) = delete;
-  Turns& operator=(const Turns&) = delete;
+  // The calling thread becomes the first controlled thread, with priority 0, and continues to run.
+  explicit DeterministicScheduler(uint64_t seed);
+  // Must run on the creating thread, after all other controlled threads have been joined.
+  ~DeterministicScheduler();
+  DeterministicScheduler(const DeterministicScheduler&) = delete;
+  DeterministicScheduler& operator=(const DeterministicScheduler&) = delete;
 
-  // Of the calling thread; nullptr when it takes no part in any.
-  static Turns* mine() noexcept { return mine_; }
+  // Returns the scheduler that controls the calling thread, or nullptr.
+  static DeterministicScheduler* current() noexcept { return current_; }
 
-  // --- the plan ---
+  // Scheduling decisions, made by the simulation.
+
+  // Sets the priority of the running thread without switching.
   void set_priority(int priority);
-  // Of the threads that this member starts from now on, instead of its own.
-  void set_priority_of_next(std::optional<int> priority) { next_priority_ = priority; }
-  // Lets whoever has a higher priority go first.
-  void give_way();
-  // Takes this priority, as the last of those that have it.
-  void fall_back(int priority);
-  void advance_ns(int64_t by_ns) { now_ns_ += by_ns; }
-  void step_wall_ns(int64_t by_ns) { wall_offset_ns_ += by_ns; }
+  // Sets the priority of threads that are started from now on. With nullopt, they inherit their creator's priority.
+  void set_new_thread_priority(std::optional<int> priority) { new_thread_priority_ = priority; }
+  // Switches to a runnable thread of higher priority, if there is one.
+  void yield();
+  // Sets the running thread's priority, queues it behind other threads of that priority, and reschedules.
+  void requeue(int priority);
+  void advance_ns(int64_t delta_ns) { now_ns_ += delta_ns; }
+  void step_wall_ns(int64_t delta_ns) { wall_offset_ns_ += delta_ns; }
   uint64_t switches() const { return switches_; }
 
-  // --- what the seams ask for ---
+  // Hooks for Clock, random_u64(), the synchronization primitives and Thread.
+
   int64_t monotonic_ns() { return now_ns_ += kStepNs; }
   int64_t wall_ns() { return monotonic_ns() + wall_offset_ns_; }
   uint64_t random();
-  // Until somebody wakes who waits for `event`; false when the deadline came first.
+  // Blocks until wake(event) or the deadline. `event` is any address that identifies the wait. Returns false on
+  // timeout.
   bool wait_for(const void* event, int64_t until_ns);
-  void wake(const void* event, size_t most);
-  // A thread about to be started; what it does first and last. `ended` may be asked by others.
-  Member* add();
-  void begin(Member* member);
-  void end(Member* member);
-  // Its thread could not be started.
-  static void forget(Member* member);
-  static bool has_ended(const Member* member);
+  // Makes up to `max_waiters` threads that wait for `event` runnable, oldest first. Does not switch.
+  void wake(const void* event, size_t max_waiters);
+  // Registers a thread that is about to be started. The scheduler owns the result.
+  ThreadState* add_thread();
+  // A new thread calls this first; it blocks until the thread is scheduled.
+  void enter_thread(ThreadState* state);
+  // A thread calls this last; it wakes joiners and switches to the next thread.
+  void exit_thread(ThreadState* state);
+  // Unregisters a thread that could not be started.
+  static void cancel_thread(ThreadState* state);
+  static bool has_exited(const ThreadState* state);
 
  private:
   static constexpr int64_t kStepNs = 100;
 
-  // The next one to run. When all wait, time moves to the first deadline; without one they wait for each other for
-  // ever, which ends the process with a message.
-  Member* next();
-  void pass_on(Member* to);
+  // Returns the thread to run next. If all threads are blocked, advances time to the earliest deadline. Aborts the
+  // process if there is no deadline, because that is a deadlock.
+  ThreadState* pick_next();
+  void switch_to(ThreadState* to);
 
-  inline static constinit thread_local Turns* mine_ = nullptr;
+  inline static constinit thread_local DeterministicScheduler* current_ = nullptr;
 
   int64_t now_ns_ = 1'000'000'000'000;
   int64_t wall_offset_ns_ = 1'700'000'000'000'000'000;
-  uint64_t random_;
-  uint64_t order_ = 0;
+  uint64_t random_state_;
+  uint64_t sequence_ = 0;
   uint64_t switches_ = 0;
-  std::optional<int> next_priority_;
-  std::vector<std::unique_ptr<Member>> members_;
-  Member* running_ = nullptr;
-  cpu_set_t processors_{};  // of the first member, before
+  std::optional<int> new_thread_priority_;
+  std::vector<std::unique_ptr<ThreadState>> threads_;
+  ThreadState* running_ = nullptr;
+  cpu_set_t saved_affinity_{};  // of the creating thread; restored by the destructor
 };
 
 #endif
 
-// The operations of base/sync.h, which take part in Turns.
-namespace in_turn {
+// The primitives of sync.h call these, so that a controlled thread blocks in the scheduler instead of the kernel.
+namespace scheduler_hooks {
 
 template <typename M>
 void lock(M& mutex) {
 #if defined(RAGFS_TEST_HOOKS)
-  if (Turns* const turns = Turns::mine(); turns != nullptr) {
-    while (!mutex.try_lock()) turns->wait_for(&mutex, Turns::kNever);
+  if (auto* const scheduler = DeterministicScheduler::current(); scheduler != nullptr) {
+    while (!mutex.try_lock()) scheduler->wait_for(&mutex, DeterministicScheduler::kNever);
     return;
   }
 #endif
@@ -113,21 +122,22 @@ void lock(M& mutex) {
 template <typename M>
 void lock_shared(M& mutex) {
 #if defined(RAGFS_TEST_HOOKS)
-  if (Turns* const turns = Turns::mine(); turns != nullptr) {
-    while (!mutex.try_lock_shared()) turns->wait_for(&mutex, Turns::kNever);
+  if (auto* const scheduler = DeterministicScheduler::current(); scheduler != nullptr) {
+    while (!mutex.try_lock_shared()) scheduler->wait_for(&mutex, DeterministicScheduler::kNever);
     return;
   }
 #endif
   mutex.lock_shared();
 }
 
-// After `event` came about, such as an unlock or a notification.
-inline void wake([[maybe_unused]] const void* event, [[maybe_unused]] size_t most = SIZE_MAX) {
+// Call after `event` has occurred, such as an unlock or a notification.
+inline void wake([[maybe_unused]] const void* event, [[maybe_unused]] size_t max_waiters = SIZE_MAX) {
 #if defined(RAGFS_TEST_HOOKS)
-  if (Turns* const turns = Turns::mine(); turns != nullptr) turns->wake(event, most);
+  if (auto* const scheduler = DeterministicScheduler::current(); scheduler != nullptr)
+    scheduler->wake(event, max_waiters);
 #endif
 }
 
-}  // namespace in_turn
+}  // namespace scheduler_hooks
 
 }  // namespace ragfs

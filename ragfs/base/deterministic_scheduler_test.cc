@@ -5,107 +5,107 @@
 #include <string>
 #include <vector>
 
-#include "ragfs/clock.h"
 #include "ragfs/base/one_shot_event.h"
 #include "ragfs/base/random.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/base/thread.h"
+#include "ragfs/clock.h"
 
 namespace ragfs {
 namespace {
 
-TEST(Turns, TheFirstInPriorityRunsUntilItWaits) {
-  Turns turns(1);
-  turns.set_priority(0);
-  std::string said;
+TEST(DeterministicScheduler, HighestPriorityThreadRunsUntilItBlocks) {
+  DeterministicScheduler scheduler(1);
+  scheduler.set_priority(0);
+  std::string trace;
   Mutex mutex;
-  CondVar called;
-  bool is_called = false;
-  turns.set_priority_of_next(2);
+  CondVar condition;
+  bool signaled = false;
+  scheduler.set_new_thread_priority(2);
   Thread first([&] {
-    said += "a";
+    trace += "a";
     MutexLock lock(mutex);
-    while (!is_called) called.wait_until(mutex, Deadline::never());
-    said += "d";
+    while (!signaled) condition.wait_until(mutex, Deadline::never());
+    trace += "d";
   });
-  turns.set_priority_of_next(1);
+  scheduler.set_new_thread_priority(1);
   Thread second([&] {
-    said += "b";
+    trace += "b";
     {
       MutexLock lock(mutex);
-      is_called = true;
-      called.notify_all();
+      signaled = true;
+      condition.notify_all();
     }
-    said += "c";
-    turns.give_way();
-    said += "e";
+    trace += "c";
+    scheduler.yield();
+    trace += "e";
   });
-  EXPECT_EQ(said, "") << "nobody else runs before the first member gives way";
-  turns.give_way();
-  EXPECT_EQ(said, "abcde");
+  EXPECT_EQ(trace, "") << "no other thread runs before the main thread yields";
+  scheduler.yield();
+  EXPECT_EQ(trace, "abcde");
   first.join();
   second.join();
 }
 
-TEST(Turns, WhoFallsBackGoesOnWhenNoneBeforeItCan) {
-  Turns turns(1);
-  std::string said;
+TEST(DeterministicScheduler, RequeuedThreadRunsAfterThreadsAheadOfIt) {
+  DeterministicScheduler scheduler(1);
+  std::string trace;
   std::vector<Thread> threads;
   for (const char name : {'a', 'b'}) {
-    turns.set_priority_of_next(10);
+    scheduler.set_new_thread_priority(10);
     threads.emplace_back([&, name] {
-      said += name;
-      turns.fall_back(5);
-      said += name;
+      trace += name;
+      scheduler.requeue(5);
+      trace += name;
     });
   }
-  turns.give_way();
-  EXPECT_EQ(said, "abab");
+  scheduler.yield();
+  EXPECT_EQ(trace, "abab");
   threads.clear();
 }
 
-TEST(Turns, TimeJumpsToTheNextDeadlineWhenAllWait) {
-  Turns turns(1);
-  const int64_t began_ns = Clock::system().monotonic_ns();
+TEST(DeterministicScheduler, TimeJumpsToTheNextDeadlineWhenAllWait) {
+  DeterministicScheduler scheduler(1);
+  const int64_t start_ns = Clock::system().monotonic_ns();
   constexpr int64_t kHourMs = 3'600'000;
   Mutex mutex;
   CondVar never;
   MutexLock lock(mutex);
   EXPECT_FALSE(never.wait_until(mutex, Deadline::in_ms(kHourMs)));
-  const int64_t passed_ms = (Clock::system().monotonic_ns() - began_ns) / kNsPerMs;
-  EXPECT_EQ(passed_ms, kHourMs);
+  const int64_t elapsed_ms = (Clock::system().monotonic_ns() - start_ns) / kNsPerMs;
+  EXPECT_EQ(elapsed_ms, kHourMs);
 }
 
-TEST(Turns, AnEventWakesItsWaiters) {
-  Turns turns(1);
+TEST(DeterministicScheduler, AnEventWakesItsWaiters) {
+  DeterministicScheduler scheduler(1);
   OneShotEvent event;
-  bool seen = false;
-  turns.set_priority_of_next(1);
-  Thread waiter([&] { seen = event.wait_until(Deadline::in_ms(1'000)); });
-  turns.give_way();
+  bool was_set = false;
+  scheduler.set_new_thread_priority(1);
+  Thread waiter([&] { was_set = event.wait_until(Deadline::in_ms(1'000)); });
+  scheduler.yield();
   event.set();
   waiter.join();
-  EXPECT_TRUE(seen);
+  EXPECT_TRUE(was_set);
 }
 
-TEST(Turns, RandomNumbersFollowFromTheSeed) {
-  const auto draw = [](uint64_t seed) {
-    const Turns turns(seed);
+TEST(DeterministicScheduler, RandomNumbersDependOnlyOnTheSeed) {
+  const auto first_random = [](uint64_t seed) {
+    const DeterministicScheduler scheduler(seed);
     return random_u64();
   };
-  EXPECT_EQ(draw(1), draw(1));
-  EXPECT_NE(draw(1), draw(2));
+  EXPECT_EQ(first_random(1), first_random(1));
+  EXPECT_NE(first_random(1), first_random(2));
 }
 
-TEST(TurnsDeathTest, ThreadsThatWaitForEachOtherForEverAreToldOf) {
-  const auto dead_lock = [] {
-    Turns turns(1);
+TEST(DeterministicSchedulerDeathTest, AbortsOnDeadlock) {
+  const auto deadlock = [] {
+    DeterministicScheduler scheduler(1);
     Mutex mutex;
     CondVar never;
     MutexLock lock(mutex);
     never.wait_until(mutex, Deadline::never());
   };
-  EXPECT_DEATH(dead_lock(), "all threads wait for each other");
+  EXPECT_DEATH(deadlock(), "deadlock: all scheduled threads");
 }
 
 }  // namespace

@@ -24,8 +24,8 @@ std::optional<std::string> from_hex(std::string_view digits) {
   if (digits.size() % 2 != 0) return std::nullopt;
   std::string out;
   out.reserve(digits.size() / 2);
-  for (size_t at = 0; at < digits.size(); at += 2) {
-    const char* const pair = digits.data() + at;
+  for (size_t pos = 0; pos < digits.size(); pos += 2) {
+    const char* const pair = digits.data() + pos;
     unsigned char byte = 0;
     if (std::from_chars(pair, pair + 2, byte, 16).ptr != pair + 2) return std::nullopt;
     out += static_cast<char>(byte);
@@ -37,15 +37,15 @@ std::string to_base64(std::string_view bytes) {
   static constexpr char kDigits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
   std::string out;
   out.reserve((bytes.size() + 2) / 3 * 4);
-  for (size_t at = 0; at < bytes.size(); at += 3) {
-    const size_t left = bytes.size() - at;
-    uint32_t group = static_cast<unsigned char>(bytes[at]) << 16;
-    if (left > 1) group |= static_cast<unsigned char>(bytes[at + 1]) << 8;
-    if (left > 2) group |= static_cast<unsigned char>(bytes[at + 2]);
+  for (size_t pos = 0; pos < bytes.size(); pos += 3) {
+    const size_t remaining = bytes.size() - pos;
+    uint32_t group = static_cast<unsigned char>(bytes[pos]) << 16;
+    if (remaining > 1) group |= static_cast<unsigned char>(bytes[pos + 1]) << 8;
+    if (remaining > 2) group |= static_cast<unsigned char>(bytes[pos + 2]);
     out += kDigits[group >> 18];
     out += kDigits[(group >> 12) & 63];
-    out += left > 1 ? kDigits[(group >> 6) & 63] : '=';
-    out += left > 2 ? kDigits[group & 63] : '=';
+    out += remaining > 1 ? kDigits[(group >> 6) & 63] : '=';
+    out += remaining > 2 ? kDigits[group & 63] : '=';
   }
   return out;
 }

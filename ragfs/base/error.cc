@@ -86,7 +86,7 @@ std::string Error::text() const { return fmt::format("{}: {}", kind_label(code),
 
 Error error_from_errno(int sys_errno, std::string_view what) {
   const ErrorCode code = code_from_errno(sys_errno);
-  // The codes that name a path say it alone, as the interface does; the rest say what the system said.
+  // For these two codes the message is only the path, as in upstream RAGFS. The others add the errno's description.
   if (code == ErrorCode::not_found || code == ErrorCode::already_exists) return {code, std::string(what), sys_errno};
   return {code, fmt::format("{}: {}", what, ::strerror(sys_errno)), sys_errno};
 }

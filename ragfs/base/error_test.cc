@@ -8,7 +8,7 @@
 namespace ragfs {
 namespace {
 
-TEST(Error, EveryKindHasANameOfItsOwnAndALabel) {
+TEST(Error, EveryCodeHasAUniqueNameAndALabel) {
   std::set<std::string_view> names;
   for (size_t i = 0; i < kErrorCodeCount; ++i) {
     const auto code = static_cast<ErrorCode>(i);

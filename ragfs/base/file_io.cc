@@ -5,7 +5,7 @@
 namespace ragfs {
 namespace {
 
-// The kernel cuts longer transfers itself; whole MiBs keep the rest aligned.
+// Below Linux's limit for one transfer (2,147,479,552 bytes), and a power of two so that later chunks stay aligned.
 constexpr size_t kMaxTransferBytes = 1UL << 30;
 
 template <typename Call>
@@ -13,12 +13,12 @@ WriteProgress write_loop(std::string_view data, Call call) {
   WriteProgress progress;
   while (progress.written < data.size()) {
     const size_t size = std::min(data.size() - progress.written, kMaxTransferBytes);
-    const ssize_t wrote = call(data.data() + progress.written, size, progress.written);
-    if (wrote == -EINTR) continue;
-    // A write of something that takes nothing and names no error would loop for ever.
-    progress.error = wrote == 0 ? -EIO : wrote < 0 ? static_cast<int>(wrote) : 0;
+    const ssize_t result = call(data.data() + progress.written, size, progress.written);
+    if (result == -EINTR) continue;
+    // A write that makes no progress and reports no error counts as EIO, because retrying could loop forever.
+    progress.error = result == 0 ? -EIO : result < 0 ? static_cast<int>(result) : 0;
     if (progress.error != 0) return progress;
-    progress.written += static_cast<size_t>(wrote);
+    progress.written += static_cast<size_t>(result);
   }
   return progress;
 }
@@ -29,22 +29,23 @@ ssize_t pread_fully(PosixFiles& files, int fd, char* buffer, size_t size_bytes, 
   size_t done = 0;
   while (done < size_bytes) {
     const size_t size = std::min(size_bytes - done, kMaxTransferBytes);
-    const ssize_t got = files.pread(fd, buffer + done, size, offset + static_cast<off_t>(done));
-    if (got == -EINTR) continue;
-    if (got < 0) return got;
-    if (got == 0) break;
-    done += static_cast<size_t>(got);
+    const ssize_t result = files.pread(fd, buffer + done, size, offset + static_cast<off_t>(done));
+    if (result == -EINTR) continue;
+    if (result < 0) return result;
+    if (result == 0) break;
+    done += static_cast<size_t>(result);
   }
   return static_cast<ssize_t>(done);
 }
 
 WriteProgress write_fully(PosixFiles& files, int fd, std::string_view data) {
-  return write_loop(data, [&](const char* from, size_t size, size_t /*done*/) { return files.write(fd, from, size); });
+  return write_loop(data,
+                    [&](const char* chunk, size_t size, size_t /*done*/) { return files.write(fd, chunk, size); });
 }
 
 WriteProgress pwrite_fully(PosixFiles& files, int fd, std::string_view data, off_t offset) {
-  return write_loop(data, [&](const char* from, size_t size, size_t done) {
-    return files.pwrite(fd, from, size, offset + static_cast<off_t>(done));
+  return write_loop(data, [&](const char* chunk, size_t size, size_t done) {
+    return files.pwrite(fd, chunk, size, offset + static_cast<off_t>(done));
   });
 }
 

@@ -1,9 +1,8 @@
-// OwnedFd and the loops around single system calls.
+// OwnedFd, and read and write loops on top of PosixFiles.
 //
-// For: what every user of PosixFiles would otherwise repeat: closing descriptors, going on after EINTR and after short
-// transfers (one call moves at most 2,147,479,552 bytes). Results are byte counts or negated errnos, as in PosixFiles.
-// Not for: turning an errno into an Error (error_from_errno does, with the path the caller knows).
-// Thread-safety: an OwnedFd belongs to one thread at a time; the functions have no state.
+// The loops continue after EINTR and after short transfers. As in PosixFiles, results are byte counts or negated
+// errnos; callers convert them with error_from_errno(), adding the path.
+// Thread safety: an OwnedFd belongs to one thread at a time; the functions have no state.
 #pragma once
 
 #include <cerrno>
@@ -32,13 +31,14 @@ class OwnedFd {
 
   int get() const { return fd_; }
   explicit operator bool() const { return fd_ >= 0; }
-  // 0, or the negated errno (delayed write errors of network file systems come here); -EINTR counts as closed.
+  // Returns 0 or a negated errno. Network file systems report delayed write errors here. EINTR counts as success,
+  // because Linux has closed the descriptor anyway.
   int close() {
     if (fd_ < 0) return 0;
     const int result = files_->close(std::exchange(fd_, -1));
     return result == -EINTR ? 0 : result;
   }
-  // Leaves it open: it is somebody else's from here on.
+  // Transfers ownership of the descriptor to the caller.
   int release() { return std::exchange(fd_, -1); }
 
  private:
@@ -46,7 +46,7 @@ class OwnedFd {
   int fd_ = -1;
 };
 
-// Repeats `call` while it answers -EINTR.
+// Repeats `call` while it returns -EINTR.
 template <typename Call>
 auto retry_interrupted(Call call) {
   auto result = call();
@@ -54,14 +54,15 @@ auto retry_interrupted(Call call) {
   return result;
 }
 
-// Reads up to `size_bytes` at `offset`; fewer only at the end of the file.
+// Reads up to `size_bytes` at `offset`. Returns the number of bytes read, which is smaller only at the end of the file,
+// or a negated errno.
 ssize_t pread_fully(PosixFiles& files, int fd, char* buffer, size_t size_bytes, off_t offset);
 
 struct WriteProgress {
-  int error = 0;       // negated errno, 0 = all written
-  size_t written = 0;  // bytes that the kernel took
+  int error = 0;       // negated errno; 0 if everything was written
+  size_t written = 0;  // bytes written before the error, if any
 };
-// At the descriptor's position.
+// Write all of `data`, at the descriptor's position or at `offset`.
 WriteProgress write_fully(PosixFiles& files, int fd, std::string_view data);
 WriteProgress pwrite_fully(PosixFiles& files, int fd, std::string_view data, off_t offset);
 

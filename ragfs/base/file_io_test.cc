@@ -26,12 +26,12 @@ class FileIoTest : public ::testing::Test {
   OwnedFd file;
 };
 
-TEST_F(FileIoTest, InterruptedAndShortTransfersGoOn) {
+TEST_F(FileIoTest, ContinuesAfterInterruptedAndShortTransfers) {
   files.add(Fault("write", EINTR).times(2));
   files.add(Fault("write").times(-1).at_most(3));
-  const WriteProgress wrote = write_fully(files, file.get(), "0123456789");
-  EXPECT_EQ(wrote.error, 0);
-  EXPECT_EQ(wrote.written, 10U);
+  const WriteProgress progress = write_fully(files, file.get(), "0123456789");
+  EXPECT_EQ(progress.error, 0);
+  EXPECT_EQ(progress.written, 10U);
   EXPECT_EQ(files.calls("write"), 2 + 4);
 
   files.add(Fault("pread", EINTR).after(1));
@@ -41,15 +41,15 @@ TEST_F(FileIoTest, InterruptedAndShortTransfersGoOn) {
   EXPECT_EQ(std::string(buffer), "23456789");
 }
 
-TEST_F(FileIoTest, AFailureTellsHowFarItCame) {
+TEST_F(FileIoTest, FailedWriteReportsItsProgress) {
   files.add(Fault("pwrite").at_most(4));
   files.add(Fault("pwrite", ENOSPC));
-  const WriteProgress wrote = pwrite_fully(files, file.get(), "0123456789", 0);
-  EXPECT_EQ(wrote.error, -ENOSPC);
-  EXPECT_EQ(wrote.written, 4U);
+  const WriteProgress progress = pwrite_fully(files, file.get(), "0123456789", 0);
+  EXPECT_EQ(progress.error, -ENOSPC);
+  EXPECT_EQ(progress.written, 4U);
 }
 
-TEST_F(FileIoTest, ReadErrorsAreErrorsAndTheEndIsNot) {
+TEST_F(FileIoTest, ReportsReadErrorsButNotEndOfFile) {
   ASSERT_EQ(write_fully(files, file.get(), "abc").written, 3U);
   char buffer[8];
   EXPECT_EQ(pread_fully(files, file.get(), buffer, sizeof(buffer), 100), 0);

@@ -43,7 +43,7 @@ ForkState& fork_state() {
   return *state;
 }
 
-// At load time, because a first use could race with a fork().
+// Registered at load time, because registering on first use could race with a fork().
 [[maybe_unused]] const int fork_handlers = (fork_state(), ::pthread_atfork(prepare_fork, resume_parent, start_child));
 
 void prepare_fork() {
@@ -51,12 +51,13 @@ void prepare_fork() {
   barrier.fork_mutex.lock();
   barrier.mutex.lock();
   barrier.pending = true;
-  const int own = defer_depth++ > 0 ? 1 : 0;  // the callbacks may nest a DeferFork
-  for (int64_t wait_ms = kFirstForkWaitMs; barrier.deferring > own; wait_ms *= kForkWaitFactor) {
+  const int own_scopes = defer_depth++ > 0 ? 1 : 0;  // the callbacks may nest a DeferFork
+  for (int64_t wait_ms = kFirstForkWaitMs; barrier.deferring > own_scopes; wait_ms *= kForkWaitFactor) {
     const Deadline deadline = Deadline::in_ms(wait_ms);
-    while (barrier.deferring > own && barrier.changed.wait_until(barrier.mutex, deadline)) {
+    while (barrier.deferring > own_scopes && barrier.changed.wait_until(barrier.mutex, deadline)) {
     }
-    // A thread inside may depend on a thread that waits to enter. Admitting those avoids a deadlock.
+    // A thread inside a DeferFork may be waiting for a thread that is blocked on entry. Admitting the blocked threads
+    // avoids a deadlock.
     ++barrier.round;
     barrier.changed.notify_all();
   }
@@ -114,13 +115,13 @@ DeferFork::~DeferFork() {
 ForkGuard::ForkGuard(std::function<void()> in_child, std::function<void()> before_fork) {
   ForkState& state = fork_state();
   const ForkSafeLock lock(state.guards_mutex);
-  at_ = state.guards.insert(state.guards.end(), {std::move(in_child), std::move(before_fork)});
+  registration_ = state.guards.insert(state.guards.end(), {std::move(in_child), std::move(before_fork)});
 }
 
 ForkGuard::~ForkGuard() {
-  if (!at_) return;
+  if (!registration_) return;
   const ForkSafeLock lock(fork_state().guards_mutex);
-  fork_state().guards.erase(*at_);
+  fork_state().guards.erase(*registration_);
 }
 
 ForkGuard close_on_fork(int fd) {
@@ -128,8 +129,8 @@ ForkGuard close_on_fork(int fd) {
   if (::fstat(fd, &opened) != 0) return {};
   return ForkGuard([fd, device = opened.st_dev, inode = opened.st_ino] {
     // A client library may have closed its socket, and the number may be in use again.
-    struct stat now = {};
-    if (::fstat(fd, &now) != 0 || now.st_dev != device || now.st_ino != inode) return;
+    struct stat current = {};
+    if (::fstat(fd, &current) != 0 || current.st_dev != device || current.st_ino != inode) return;
     const int null = ::open("/dev/null", O_RDONLY | O_CLOEXEC);
     if (null < 0 || ::dup3(null, fd, O_CLOEXEC) < 0) ::close(fd);
     if (null >= 0) ::close(null);

@@ -4,7 +4,7 @@
 // - State that the child keeps (tables, memfs, the global state of a C library) changes only inside a DeferFork.
 // - State that belongs to one process (connections, threads, waiters) is replaced by a ForkGuard with abandon().
 // - A descriptor whose copy would keep a lock or a connection alive gets close_on_fork().
-// Not for: vfork() and posix_spawn(), which run no handlers. docs/design.md 3.10 lists the users.
+// vfork() and posix_spawn() run no handlers and are not covered. docs/design.md 3.10 lists the users.
 // Thread-safety: a ForkGuard may be created and destroyed on any thread. A DeferFork stays on its thread.
 #pragma once
 
@@ -35,9 +35,9 @@ class ForkGuard {
  public:
   ForkGuard() = default;
   explicit ForkGuard(std::function<void()> in_child, std::function<void()> before_fork = {});
-  ForkGuard(ForkGuard&& other) noexcept : at_(std::exchange(other.at_, std::nullopt)) {}
+  ForkGuard(ForkGuard&& other) noexcept : registration_(std::exchange(other.registration_, std::nullopt)) {}
   ForkGuard& operator=(ForkGuard other) noexcept {
-    std::swap(at_, other.at_);
+    std::swap(registration_, other.registration_);
     return *this;
   }
   ~ForkGuard();
@@ -48,7 +48,7 @@ class ForkGuard {
   };
 
  private:
-  std::optional<std::list<Callbacks>::iterator> at_;
+  std::optional<std::list<Callbacks>::iterator> registration_;
 };
 
 // While the result exists, children lose their copy of `fd`; the peer and the file's locks are not affected. The number
@@ -64,7 +64,7 @@ void abandon(T*... objects) {
 }
 
 // MutexLock, WriterLock and ReaderLock inside a DeferFork: a child finds the mutex free and its data consistent, if
-// every user of the mutex takes one of these. Not for a mutex that is used with a CondVar.
+// every user of the mutex takes one of these. The mutex must not be used with a CondVar.
 class RAGFS_SCOPED_CAPABILITY ForkSafeLock {
  public:
   explicit ForkSafeLock(Mutex& mutex) RAGFS_ACQUIRE(mutex) : mutex_(mutex) { mutex_.lock(); }

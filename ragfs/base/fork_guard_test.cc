@@ -59,7 +59,7 @@ TEST(SafetyForkGuard, AChildFindsTheMutexFreeAndItsDataConsistent) {
   }
 }
 
-TEST(SafetyForkGuard, AScopeMayWaitForAThreadThatEntersOneLater) {
+TEST(SafetyForkGuard, DeferForkMayWaitForALaterDeferFork) {
   OneShotEvent entered;
   std::atomic<bool> finished{false};
   const std::jthread outer([&] {

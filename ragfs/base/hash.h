@@ -1,7 +1,7 @@
-// XXH3 under the project's own names.
+// Non-cryptographic hash functions (XXH3) for cache keys, checksums and hash tables.
 //
-// For: cache keys, checksums, table indexes. Not for: anything an attacker must not forge (use SHA-256 there).
-// Thread-safety: pure functions.
+// An attacker can construct collisions; use SHA-256 where that matters.
+// Thread safety: pure functions.
 #pragma once
 
 #ifndef XXH_INLINE_ALL
@@ -32,7 +32,7 @@ inline Hash128 hash128(std::string_view bytes, uint64_t seed = 0) {
   return {hash.high64, hash.low64};
 }
 
-// Finalises a 64-bit value so that all its bits depend on all input bits (the mixer of MurmurHash3, public domain).
+// Mixes `value` so that every output bit depends on every input bit (MurmurHash3's finalizer, public domain).
 inline uint64_t mix64(uint64_t value) {
   value ^= value >> 33;
   value *= 0xff51afd7ed558ccdULL;

@@ -1,8 +1,8 @@
-// LatencyHistogram: how long something took, in buckets of powers of two.
+// LatencyHistogram: counts latencies in buckets whose bounds are powers of two.
 //
-// For: what takes microseconds or more, or is sampled: adding is three relaxed atomic additions in memory that threads
-// share. Not for: counting on the hit path (striped_counters.h).
-// Thread-safety: all methods may be called from any thread. A snapshot is not a moment: adding goes on meanwhile.
+// add() makes two relaxed atomic additions to shared memory. Use it for operations that take microseconds or are
+// sampled; on the cache hit path, use StripedCounters instead.
+// Thread safety: all methods may be called from any thread. A snapshot is not atomic with respect to add().
 #pragma once
 
 #include <algorithm>
@@ -16,7 +16,7 @@
 
 namespace ragfs {
 
-// Bucket i holds latencies below 2^(i + 7) ns (128 ns, 256 ns, ... 137 s), the last one all above.
+// Bucket i has the exclusive upper bound 2^(i + 7) ns: 128 ns, 256 ns, ... 137 s. The last bucket is unbounded.
 inline constexpr size_t kLatencyBuckets = 32;
 constexpr uint64_t latency_bucket_bound_ns(size_t bucket) { return uint64_t{1} << (bucket + 7); }
 constexpr size_t latency_bucket_of(uint64_t latency_ns) {
@@ -24,17 +24,17 @@ constexpr size_t latency_bucket_of(uint64_t latency_ns) {
 }
 
 struct LatencySnapshot {
-  uint64_t count = 0;  // what the others are from
+  uint64_t count = 0;  // number of samples
   uint64_t sum_ns = 0;
   std::array<uint64_t, kLatencyBuckets> buckets{};
 
-  // The bound of the bucket in which the `part`-th of all lies; 0 when there are none. part: 0 to 1.
-  uint64_t quantile_ns(double part) const {
-    const auto rank = static_cast<uint64_t>(part * static_cast<double>(count));
-    uint64_t seen = 0;
+  // Returns the upper bound of the bucket that contains the quantile `fraction` (0 to 1), or 0 if there are no samples.
+  uint64_t quantile_ns(double fraction) const {
+    const auto rank = static_cast<uint64_t>(fraction * static_cast<double>(count));
+    uint64_t cumulative = 0;
     for (size_t i = 0; i < kLatencyBuckets; ++i) {
-      seen += buckets[i];
-      if (seen > rank || (seen == count && count != 0)) return latency_bucket_bound_ns(i);
+      cumulative += buckets[i];
+      if (cumulative > rank || (cumulative == count && count != 0)) return latency_bucket_bound_ns(i);
     }
     return 0;
   }
@@ -48,7 +48,7 @@ struct LatencySnapshot {
 
 class LatencyHistogram {
  public:
-  // Negative ones count as 0.
+  // A negative latency counts as 0.
   void add(int64_t latency_ns) noexcept {
     const auto value = static_cast<uint64_t>(std::max<int64_t>(latency_ns, 0));
     sum_ns_.fetch_add(value, std::memory_order_relaxed);
@@ -69,7 +69,7 @@ class LatencyHistogram {
   std::array<std::atomic<uint64_t>, kLatencyBuckets> buckets_{};
 };
 
-// From here to its end into `histogram`; nullptr: not timed, and no clock is read.
+// Records its own lifetime in `histogram`. With nullptr, it does nothing and does not read the clock.
 class LatencyTimer {
  public:
   explicit LatencyTimer(LatencyHistogram* histogram)

@@ -5,16 +5,16 @@
 namespace ragfs {
 namespace {
 
-TEST(LatencyHistogram, CountsEveryLatencyOnceInTheBucketBelowWhoseBoundItIs) {
+TEST(LatencyHistogram, CountsEachLatencyInItsBucket) {
   LatencyHistogram histogram;
   for (const int64_t ns : {-5L, 0L, 127L, 128L, 1'000'000L, INT64_MAX}) histogram.add(ns);
-  const LatencySnapshot seen = histogram.snapshot();
-  EXPECT_EQ(seen.count, 6U);
-  EXPECT_EQ(seen.buckets[0], 3U);
-  EXPECT_EQ(seen.buckets[1], 1U);
-  EXPECT_EQ(seen.buckets[latency_bucket_of(1'000'000)], 1U);
+  const LatencySnapshot result = histogram.snapshot();
+  EXPECT_EQ(result.count, 6U);
+  EXPECT_EQ(result.buckets[0], 3U);
+  EXPECT_EQ(result.buckets[1], 1U);
+  EXPECT_EQ(result.buckets[latency_bucket_of(1'000'000)], 1U);
   EXPECT_LT(1'000'000U, latency_bucket_bound_ns(latency_bucket_of(1'000'000)));
-  EXPECT_EQ(seen.buckets[kLatencyBuckets - 1], 1U);
+  EXPECT_EQ(result.buckets[kLatencyBuckets - 1], 1U);
 }
 
 TEST(LatencyHistogram, QuantilesAreBucketBounds) {

@@ -49,16 +49,16 @@ void Log::write(LogLevel level, std::string_view line) noexcept {
   }
 }
 
-void Log::write_some(LogLevel level, std::string_view line) noexcept {
+void Log::write_rate_limited(LogLevel level, std::string_view line) noexcept {
   const int64_t now = Clock::system().monotonic_ns() / kNsPerSecond + 1;
-  int64_t seen = second_.load();
-  if (seen != now && second_.compare_exchange_strong(seen, now)) in_second_.store(0);
-  if (in_second_.fetch_add(1) >= kMaxPerSecond) {
+  int64_t window = window_second_.load();
+  if (window != now && window_second_.compare_exchange_strong(window, now)) lines_in_window_.store(0);
+  if (lines_in_window_.fetch_add(1) >= kMaxPerSecond) {
     suppressed_.fetch_add(1);
     return;
   }
   if (const uint64_t count = suppressed_.exchange(0); count != 0) {
-    write(level, fmt::format("action=log_lines_left_out count={}", count));
+    write(level, fmt::format("action=log_lines_suppressed count={}", count));
   }
   write(level, line);
 }

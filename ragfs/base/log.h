@@ -33,15 +33,15 @@ class Log {
 
   void write(LogLevel level, std::string_view line) noexcept;
   // Like write(), but limited to kMaxPerSecond lines. The number of suppressed lines is logged before the next line.
-  void write_some(LogLevel level, std::string_view line) noexcept;
+  void write_rate_limited(LogLevel level, std::string_view line) noexcept;
 
  private:
   Log(std::unique_ptr<LogWriter> writer, bool show_level) : writer_(std::move(writer)), show_level_(show_level) {}
 
   const std::unique_ptr<LogWriter> writer_;
   const bool show_level_;
-  std::atomic<int64_t> second_{0};
-  std::atomic<uint32_t> in_second_{0};
+  std::atomic<int64_t> window_second_{0};
+  std::atomic<uint32_t> lines_in_window_{0};
   std::atomic<uint64_t> suppressed_{0};
 };
 

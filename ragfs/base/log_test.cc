@@ -29,7 +29,7 @@ class LogTest : public testing::Test {
   std::string root_;
 };
 
-TEST_F(LogTest, WritesWhatIsImportantEnoughToAFileOfItsOwner) {
+TEST_F(LogTest, FiltersEscapesAndAppendsToAPrivateFile) {
   {
     const auto log = Log::open(file(), LogLevel::warn).value();
     log->write(LogLevel::info, "not this");
@@ -42,7 +42,7 @@ TEST_F(LogTest, WritesWhatIsImportantEnoughToAFileOfItsOwner) {
   struct stat info = {};
   ASSERT_EQ(::stat(file().c_str(), &info), 0);
   EXPECT_EQ(info.st_mode & 0777, 0600U);
-  // It goes on with what is there.
+  // Opening an existing file appends to it.
   Log::open(file(), LogLevel::warn).value()->write(LogLevel::warn, "action=three");
   EXPECT_NE(text().find("action=one"), std::string::npos);
   EXPECT_NE(text().find("action=three"), std::string::npos);
@@ -74,16 +74,16 @@ TEST_F(LogTest, OffWritesNothing) {
   EXPECT_EQ(text(), "");
 }
 
-TEST_F(LogTest, AFloodOfLinesIsCutAndSaidSo) {
+TEST_F(LogTest, RateLimitsAFloodOfLines) {
   const auto log = Log::open(file(), log_level_of("info")).value();
-  for (int i = 0; i < 1'000; ++i) log->write_some(LogLevel::warn, "flood");
+  for (int i = 0; i < 1'000; ++i) log->write_rate_limited(LogLevel::warn, "flood");
   const std::string all = text();
   const auto lines = std::count(all.begin(), all.end(), '\n');
   EXPECT_GE(lines, 20);
-  EXPECT_LE(lines, 80) << "some seconds at most";
+  EXPECT_LE(lines, 80) << "the loop spans at most a few one-second windows";
 }
 
-TEST_F(LogTest, GoesOnInANewFileOnceItsOwnWasRenamed) {
+TEST_F(LogTest, ReopenCreatesANewFileAfterRotation) {
   const auto log = Log::open(file(), LogLevel::info).value();
   log->write(LogLevel::info, "before");
   ASSERT_EQ(::rename(file().c_str(), (file() + ".1").c_str()), 0);
@@ -91,7 +91,7 @@ TEST_F(LogTest, GoesOnInANewFileOnceItsOwnWasRenamed) {
   log->write(LogLevel::info, "after");
   EXPECT_EQ(text().find("before"), std::string::npos);
   EXPECT_NE(text().find("info after\n"), std::string::npos) << text();
-  EXPECT_TRUE(Log::open("", LogLevel::info).value()->reopen()) << "standard error has no name";
+  EXPECT_TRUE(Log::open("", LogLevel::info).value()->reopen()) << "reopening standard error does nothing";
 }
 
 TEST_F(LogTest, AFileThatCannotBeOpenedIsAnError) { EXPECT_FALSE(Log::open(root_ + "/none/x.log", LogLevel::info)); }

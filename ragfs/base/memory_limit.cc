@@ -10,50 +10,50 @@
 namespace ragfs {
 namespace {
 
-constexpr uint64_t kNone = UINT64_MAX;
+constexpr uint64_t kNoLimit = UINT64_MAX;
 
-std::optional<uint64_t> number(std::string_view text) {
+std::optional<uint64_t> parse_number(std::string_view text) {
   uint64_t value = 0;
   const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
   if (error != std::errc() || end == text.data()) return std::nullopt;
   return value;
 }
 
-// The number in a file of one line; "max" and what cannot be read are no limit.
-uint64_t limit_in(const std::string& file) {
+// Returns the number in `file`, or kNoLimit if the file is unreadable or contains "max".
+uint64_t read_limit_file(const std::string& file) {
   std::ifstream in(file);
   std::string word;
-  if (!(in >> word)) return kNone;
-  return number(word).value_or(kNone);
+  if (!(in >> word)) return kNoLimit;
+  return parse_number(word).value_or(kNoLimit);
 }
 
-// The least limit of the group at `path` below `root` and of all above it. In a container the path may be that of the
-// host, and not be there: then what is mounted at the root is the container's own.
-uint64_t least_limit(const std::string& root, std::string path, const char* file) {
-  uint64_t least = limit_in(root + "/" + file);
+// Returns the lowest limit of the cgroup at `path` and its ancestors. In a container, `path` may be the host's path and
+// not exist; the container's own cgroup is then mounted at `root`.
+uint64_t cgroup_limit(const std::string& root, std::string path, const char* file) {
+  uint64_t limit = read_limit_file(root + "/" + file);
   while (!path.empty() && path != "/") {
-    least = std::min(least, limit_in(root + path + "/" + file));
+    limit = std::min(limit, read_limit_file(root + path + "/" + file));
     path.resize(path.rfind('/'));
   }
-  return least;
+  return limit;
 }
 
-uint64_t machine_bytes(const std::string& proc) {
+uint64_t physical_memory_bytes(const std::string& proc) {
   std::ifstream in(proc + "/meminfo");
   std::string name;
   uint64_t kib = 0;
-  std::string unit;
+  std::string rest_of_line;
   while (in >> name >> kib) {
     if (name == "MemTotal:") return kib * 1024;
-    std::getline(in, unit);
+    std::getline(in, rest_of_line);
   }
-  return kNone;
+  return kNoLimit;
 }
 
-bool names_memory(const std::string& controllers) {
+bool has_memory_controller(const std::string& controllers) {
   std::istringstream list(controllers);
-  for (std::string one; std::getline(list, one, ',');) {
-    if (one == "memory") return true;
+  for (std::string controller; std::getline(list, controller, ',');) {
+    if (controller == "memory") return true;
   }
   return false;
 }
@@ -61,21 +61,21 @@ bool names_memory(const std::string& controllers) {
 }  // namespace
 
 uint64_t memory_limit_bytes(const std::string& proc, const std::string& cgroups) {
-  uint64_t least = machine_bytes(proc);
+  uint64_t limit = physical_memory_bytes(proc);
   std::ifstream in(proc + "/self/cgroup");
-  // "HIERARCHY:CONTROLLERS:/PATH"; of the second version "0::/PATH".
+  // Each line is "HIERARCHY:CONTROLLERS:/PATH" in cgroup v1, or "0::/PATH" in cgroup v2.
   for (std::string line; std::getline(in, line);) {
-    const size_t first = line.find(':');
-    const size_t second = first == std::string::npos ? first : line.find(':', first + 1);
-    if (second == std::string::npos || line.compare(second + 1, 1, "/") != 0) continue;
-    const std::string controllers = line.substr(first + 1, second - first - 1);
-    const std::string path = line.substr(second + 1);
-    if (controllers.empty()) least = std::min(least, least_limit(cgroups, path, "memory.max"));
-    if (names_memory(controllers)) {
-      least = std::min(least, least_limit(cgroups + "/memory", path, "memory.limit_in_bytes"));
+    const size_t first_colon = line.find(':');
+    const size_t second_colon = first_colon == std::string::npos ? first_colon : line.find(':', first_colon + 1);
+    if (second_colon == std::string::npos || line.compare(second_colon + 1, 1, "/") != 0) continue;
+    const std::string controllers = line.substr(first_colon + 1, second_colon - first_colon - 1);
+    const std::string path = line.substr(second_colon + 1);
+    if (controllers.empty()) limit = std::min(limit, cgroup_limit(cgroups, path, "memory.max"));
+    if (has_memory_controller(controllers)) {
+      limit = std::min(limit, cgroup_limit(cgroups + "/memory", path, "memory.limit_in_bytes"));
     }
   }
-  return least;
+  return limit;
 }
 
 }  // namespace ragfs

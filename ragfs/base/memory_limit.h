@@ -1,7 +1,6 @@
-// memory_limit_bytes(): how much memory this process may use: the machine's, or less where its control group says so.
+// Determines how much memory this process may use, for choosing a default cache size at startup.
 //
-// For: choosing a default budget, once at start. Not for: how much is free. Both hierarchies of control groups are
-// read, and every group above the process's own. Thread-safety: a pure function of the files below the two roots.
+// Thread safety: no shared state.
 #pragma once
 
 #include <cstdint>
@@ -9,7 +8,8 @@
 
 namespace ragfs {
 
-// The directories are for tests. UINT64_MAX when nothing can be read.
+// Returns the minimum of the machine's physical memory and the limits of the process's cgroup and its ancestors (cgroup
+// v1 and v2). This is a limit, not the free memory. Returns UINT64_MAX if none can be read. Only tests pass arguments.
 uint64_t memory_limit_bytes(const std::string& proc = "/proc", const std::string& cgroups = "/sys/fs/cgroup");
 
 }  // namespace ragfs

@@ -30,9 +30,9 @@ class MemoryLimit : public testing::Test {
 
 constexpr uint64_t kMiB = 1 << 20;
 
-TEST_F(MemoryLimit, WithoutAGroupItIsTheMachines) { EXPECT_EQ(limit(), 8192 * kMiB); }
+TEST_F(MemoryLimit, IsPhysicalMemoryWithoutACgroup) { EXPECT_EQ(limit(), 8192 * kMiB); }
 
-TEST_F(MemoryLimit, OfTheSecondVersionTheLeastOfAllGroupsAboveCounts) {
+TEST_F(MemoryLimit, UsesTheLowestCgroupV2LimitOfAllAncestors) {
   put("proc/self/cgroup", "0::/pods/pod1\n");
   put("cgroup/pods/pod1/memory.max", "max\n");
   EXPECT_EQ(limit(), 8192 * kMiB);
@@ -42,21 +42,21 @@ TEST_F(MemoryLimit, OfTheSecondVersionTheLeastOfAllGroupsAboveCounts) {
   EXPECT_EQ(limit(), 128 * kMiB);
 }
 
-TEST_F(MemoryLimit, OfTheFirstVersionToo) {
+TEST_F(MemoryLimit, ReadsCgroupV1Limits) {
   put("proc/self/cgroup", "5:cpu,cpuacct:/x\n4:hugetlb,memory:/docker/abc\n0::/\n");
   put("cgroup/memory/docker/abc/memory.limit_in_bytes", "268435456\n");
   EXPECT_EQ(limit(), 256 * kMiB);
   put("cgroup/memory/docker/abc/memory.limit_in_bytes", "9223372036854771712\n");
-  EXPECT_EQ(limit(), 8192 * kMiB) << "a number that means none";
+  EXPECT_EQ(limit(), 8192 * kMiB) << "cgroup v1's value for unlimited";
 }
 
-TEST_F(MemoryLimit, InAContainerThePathOfTheHostNeedNotBeThere) {
+TEST_F(MemoryLimit, UsesTheRootCgroupIfThePathIsMissing) {
   put("proc/self/cgroup", "4:memory:/docker/of-the-host\n");
   put("cgroup/memory/memory.limit_in_bytes", "67108864\n");
   EXPECT_EQ(limit(), 64 * kMiB);
 }
 
-TEST_F(MemoryLimit, GarbageIsNoLimit) {
+TEST_F(MemoryLimit, IgnoresMalformedFiles) {
   put("proc/self/cgroup", "0\n::\n0::relative\n0::/a\n");
   put("cgroup/a/memory.max", "many\n");
   EXPECT_EQ(limit(), 8192 * kMiB);

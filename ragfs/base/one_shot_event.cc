@@ -11,7 +11,7 @@
 namespace ragfs {
 namespace {
 
-static_assert(sizeof(std::atomic<uint32_t>) == sizeof(uint32_t), "the kernel looks at the plain word");
+static_assert(sizeof(std::atomic<uint32_t>) == sizeof(uint32_t), "a futex is a plain 32-bit word");
 
 // Sleeps while `word` is `value`, at most until the deadline. May wake early.
 void sleep_while(std::atomic<uint32_t>& word, uint32_t value, Deadline deadline) noexcept {
@@ -27,8 +27,8 @@ void sleep_while(std::atomic<uint32_t>& word, uint32_t value, Deadline deadline)
 }  // namespace
 
 void OneShotEvent::set() noexcept {
-  if (state_.exchange(kSet, std::memory_order_acq_rel) == kAwaited) wake(kWokenFirst);
-  in_turn::wake(this);
+  if (state_.exchange(kSet, std::memory_order_acq_rel) == kHasWaiters) wake(kInitialWakeups);
+  scheduler_hooks::wake(this);
 }
 
 void OneShotEvent::wake(int waiters) noexcept {
@@ -37,23 +37,23 @@ void OneShotEvent::wake(int waiters) noexcept {
 
 bool OneShotEvent::wait_until(Deadline deadline) noexcept {
 #if defined(RAGFS_TEST_HOOKS)
-  if (Turns* const turns = Turns::mine(); turns != nullptr) {
-    while (!is_set() && turns->wait_for(this, deadline.at_monotonic_ns())) {
+  if (auto* const scheduler = DeterministicScheduler::current(); scheduler != nullptr) {
+    while (!is_set() && scheduler->wait_for(this, deadline.at_monotonic_ns())) {
     }
     return is_set();
   }
 #endif
   bool slept = false;
-  uint32_t seen = state_.load(std::memory_order_acquire);
-  while (seen != kSet) {
-    if (seen == kUnset && !state_.compare_exchange_weak(seen, kAwaited, std::memory_order_acquire)) continue;
+  uint32_t state = state_.load(std::memory_order_acquire);
+  while (state != kSet) {
+    if (state == kUnset && !state_.compare_exchange_weak(state, kHasWaiters, std::memory_order_acquire)) continue;
     if (deadline.expired()) return is_set();
-    sleep_while(state_, kAwaited, deadline);
+    sleep_while(state_, kHasWaiters, deadline);
     slept = true;
-    seen = state_.load(std::memory_order_acquire);
+    state = state_.load(std::memory_order_acquire);
   }
-  // Whoever set() or a woken one woke sees kSet, its own deadline passed or not: no link of the chain is lost. Once it
-  // is set nobody falls asleep any more, so the chain ends where nobody is left.
+  // Continue the chain of wakeups. A woken waiter always sees kSet and gets here, even if its deadline has passed, so
+  // the chain cannot break. No thread starts to sleep after set(), so the chain ends when no waiter is left.
   if (slept) wake(1);
   return true;
 }

@@ -1,12 +1,11 @@
-// OneShotEvent: set once, awaited by many, each until a deadline of its own.
+// OneShotEvent: an event that is set once and awaited by many threads, each with its own deadline. It cannot be reset.
 //
-// For: handing one result to a crowd (the followers of a flight). Whoever is woken shares no lock with the others; with
-// a condition variable a thousand of them would queue for its mutex one after the other. Nor are all woken at once:
-// set() wakes a few, and each of them the one that has waited longest of the rest. So the CPUs' run queues stay short
-// and who came first goes first (a thousand threads on two CPUs: the last one 2 ms late, not 6).
-// What was written before set() is visible to whoever saw it set (release and acquire). Not for: events that come
-// again. Linux futex(2).
-// Thread-safety: all methods may be called from any thread; the object must outlive the calls.
+// It hands one result to many waiters, such as the followers of a single-flight read. It uses futex(2) directly,
+// because the waiters of a condition variable would all contend for its mutex after waking. set() wakes only a few
+// waiters, and each woken waiter wakes the one that has waited longest. This keeps run queues short and the order FIFO:
+// with 1,000 waiters on two CPUs, the last one runs after 2 ms instead of 6 ms.
+// Thread safety: all methods may be called from any thread; the object must outlive the calls. Writes made before set()
+// are visible to every thread that sees the event as set.
 #pragma once
 
 #include <atomic>
@@ -23,17 +22,17 @@ class OneShotEvent {
   OneShotEvent& operator=(const OneShotEvent&) = delete;
 
   bool is_set() const noexcept { return state_.load(std::memory_order_acquire) == kSet; }
-  // Idempotent. Wakes everybody.
+  // Wakes all waiters. Idempotent.
   void set() noexcept;
-  // True once it is set; false when the deadline passed before.
+  // Returns true as soon as the event is set, or false on timeout.
   bool wait_until(Deadline deadline) noexcept;
 
  private:
-  // unset -> awaited -> set, or unset -> set: set() makes a system call only when somebody may sleep.
+  // Transitions: kUnset -> kHasWaiters -> kSet, or kUnset -> kSet. set() makes a system call only in kHasWaiters.
   static constexpr uint32_t kUnset = 0;
-  static constexpr uint32_t kAwaited = 1;
+  static constexpr uint32_t kHasWaiters = 1;
   static constexpr uint32_t kSet = 2;
-  static constexpr int kWokenFirst = 4;
+  static constexpr int kInitialWakeups = 4;
 
   void wake(int waiters) noexcept;
 

@@ -9,50 +9,50 @@
 namespace ragfs {
 namespace {
 
-TEST(OneShotEvent, WakesEverybodyAndShowsWhatWasWrittenBefore) {
+TEST(OneShotEvent, WakesAllWaitersAndPublishesEarlierWrites) {
   for (int round = 0; round < 50; ++round) {
     OneShotEvent event;
     int written = 0;
-    std::atomic<int> right{0};
+    std::atomic<int> saw_write{0};
     {
       std::vector<std::jthread> waiters;
       for (int i = 0; i < 20; ++i) {
         waiters.emplace_back([&] {
-          if (event.wait_until(Deadline::in_ms(60'000)) && written == round + 1) ++right;
+          if (event.wait_until(Deadline::in_ms(60'000)) && written == round + 1) ++saw_write;
         });
       }
       written = round + 1;
       event.set();
       event.set();
     }
-    ASSERT_EQ(right.load(), 20);
-    EXPECT_TRUE(event.wait_until(Deadline::in_ms(0))) << "set is set, whatever the deadline";
+    ASSERT_EQ(saw_write.load(), 20);
+    EXPECT_TRUE(event.wait_until(Deadline::in_ms(0))) << "a set event ignores the deadline";
   }
 }
 
-// Each that is woken wakes another: those whose deadline passes at that moment must not break the chain.
-TEST(OneShotEvent, WakesThePatientWhileOthersGiveUp) {
+// Each woken waiter wakes the next. A waiter that times out at the same moment must not break this chain.
+TEST(OneShotEvent, WakesRemainingWaitersWhileOthersTimeOut) {
   for (int round = 0; round < 100; ++round) {
     OneShotEvent event;
-    std::atomic<int> patient{0};
+    std::atomic<int> woken{0};
     {
       std::vector<std::jthread> waiters;
       for (int i = 0; i < 32; ++i) {
         waiters.emplace_back([&, i] {
-          const bool gives_up = i % 2 == 0;
-          const bool set = event.wait_until(Deadline::in_ms(gives_up ? 1 : 60'000));
-          if (!gives_up && set) ++patient;
+          const bool times_out = i % 2 == 0;
+          const bool set = event.wait_until(Deadline::in_ms(times_out ? 1 : 60'000));
+          if (!times_out && set) ++woken;
         });
       }
       const auto set_at = std::chrono::steady_clock::now() + std::chrono::microseconds(900 + round * 2);
       while (std::chrono::steady_clock::now() < set_at) std::this_thread::yield();
       event.set();
     }
-    ASSERT_EQ(patient.load(), 16) << round;
+    ASSERT_EQ(woken.load(), 16) << round;
   }
 }
 
-TEST(OneShotEvent, ADeadlineEndsAWait) {
+TEST(OneShotEvent, WaitTimesOutAtTheDeadline) {
   OneShotEvent event;
   EXPECT_FALSE(event.wait_until(Deadline::in_ms(0)));
   const Deadline deadline = Deadline::in_ms(20);

@@ -11,31 +11,32 @@
 namespace ragfs {
 namespace {
 
-// What is wrong with one component, or "" when nothing is.
-std::string_view component_fault(std::string_view name) {
+// Returns why `name` is not a valid path component, or "" if it is valid.
+std::string_view component_error(std::string_view name) {
   if (name == "..") return "'..' is not allowed";
   if (name.size() > kMaxNameBytes) return "a name is longer than 255 bytes";
   if (std::memchr(name.data(), '\0', name.size()) != nullptr) return "NUL is not allowed";
   return {};
 }
 
-std::unexpected<Error> refuse(std::string_view raw, std::string_view why) {
-  constexpr size_t kShownBytes = 300;  // an error line stays readable, whatever was passed
-  std::string shown(raw.substr(0, kShownBytes));
-  std::ranges::replace(shown, '\0', '?');
-  if (raw.size() > kShownBytes) shown += "...";
-  return fail(ErrorCode::invalid_path, fmt::format("{} ({})", shown, why));
+std::unexpected<Error> invalid_path_error(std::string_view raw, std::string_view reason) {
+  constexpr size_t kMaxQuotedBytes = 300;  // keeps the message short for any input
+  std::string quoted(raw.substr(0, kMaxQuotedBytes));
+  std::ranges::replace(quoted, '\0', '?');
+  if (raw.size() > kMaxQuotedBytes) quoted += "...";
+  return fail(ErrorCode::invalid_path, fmt::format("{} ({})", quoted, reason));
 }
 
-// The high bit of every byte of the eight at `at` that is a slash; the first of them is the lowest.
-uint64_t slashes_in(const char* at) noexcept {
+// Loads eight bytes and returns a word with the high bit set in each byte that is a slash. The first byte is the least
+// significant.
+uint64_t slash_mask(const char* pos) noexcept {
   constexpr uint64_t kSevenBits = 0x7f7f7f7f7f7f7f7f;
   uint64_t word = 0;
-  std::memcpy(&word, at, sizeof word);
+  std::memcpy(&word, pos, sizeof word);
   const uint64_t zero_where_slash = word ^ 0x2f2f2f2f2f2f2f2f;
   return ~(((zero_where_slash & kSevenBits) + kSevenBits) | zero_where_slash | kSevenBits);
 }
-static_assert(std::endian::native == std::endian::little, "the first byte is the lowest");
+static_assert(std::endian::native == std::endian::little, "slash_mask() assumes little-endian byte order");
 
 }  // namespace
 
@@ -43,16 +44,16 @@ bool PathView::is_normal(std::string_view text) noexcept {
   if (text.empty() || text.front() != '/' || text.size() > kMaxPathBytes) return false;
   if (text.size() == 1) return true;
   if (std::memchr(text.data(), '\0', text.size()) != nullptr) return false;
-  const char* at = text.data() + 1;
+  const char* pos = text.data() + 1;
   const char* const end = text.data() + text.size();
   while (true) {
-    const auto* slash = static_cast<const char*>(std::memchr(at, '/', static_cast<size_t>(end - at)));
-    const char* const stop = slash == nullptr ? end : slash;
-    const size_t length = static_cast<size_t>(stop - at);
+    const auto* slash = static_cast<const char*>(std::memchr(pos, '/', static_cast<size_t>(end - pos)));
+    const char* const name_end = slash == nullptr ? end : slash;
+    const size_t length = static_cast<size_t>(name_end - pos);
     if (length == 0 || length > kMaxNameBytes) return false;
-    if (*at == '.' && (length == 1 || (length == 2 && at[1] == '.'))) return false;
+    if (*pos == '.' && (length == 1 || (length == 2 && pos[1] == '.'))) return false;
     if (slash == nullptr) return true;
-    at = slash + 1;
+    pos = slash + 1;
   }
 }
 
@@ -62,11 +63,11 @@ PathView PathView::from_normal(std::string_view text) noexcept {
 }
 
 std::string_view PathView::name() const noexcept {
-  // Looked at on every hit, and most names are short: the last two words first.
+  // This runs on every cache hit and most names are short, so search the last two 8-byte words first.
   constexpr size_t kWordBytes = sizeof(uint64_t);
-  for (size_t back = kWordBytes; back <= 2 * kWordBytes && back <= text_.size(); back += kWordBytes) {
-    const uint64_t slashes = slashes_in(text_.data() + text_.size() - back);
-    if (slashes != 0) return text_.substr(text_.size() - back + kWordBytes - std::countl_zero(slashes) / 8);
+  for (size_t from_end = kWordBytes; from_end <= 2 * kWordBytes && from_end <= text_.size(); from_end += kWordBytes) {
+    const uint64_t slashes = slash_mask(text_.data() + text_.size() - from_end);
+    if (slashes != 0) return text_.substr(text_.size() - from_end + kWordBytes - std::countl_zero(slashes) / 8);
   }
   const auto* slash = static_cast<const char*>(::memrchr(text_.data(), '/', text_.size()));
   return text_.substr(static_cast<size_t>(slash + 1 - text_.data()));
@@ -83,15 +84,15 @@ size_t PathView::depth() const noexcept {
 
 size_t PathView::prefix_bytes(size_t components) const noexcept {
   if (components == 0) return 1;
-  size_t left = components;  // slashes to pass; the one after them ends the prefix
-  size_t at = 0;
-  for (; at + sizeof(uint64_t) <= text_.size(); at += sizeof(uint64_t)) {
-    for (uint64_t slashes = slashes_in(text_.data() + at); slashes != 0; slashes &= slashes - 1) {
-      if (left-- == 0) return at + static_cast<size_t>(std::countr_zero(slashes)) / 8;
+  size_t remaining = components;  // slashes to skip; the next one ends the prefix
+  size_t pos = 0;
+  for (; pos + sizeof(uint64_t) <= text_.size(); pos += sizeof(uint64_t)) {
+    for (uint64_t slashes = slash_mask(text_.data() + pos); slashes != 0; slashes &= slashes - 1) {
+      if (remaining-- == 0) return pos + static_cast<size_t>(std::countr_zero(slashes)) / 8;
     }
   }
-  for (; at < text_.size(); ++at) {
-    if (text_[at] == '/' && left-- == 0) return at;
+  for (; pos < text_.size(); ++pos) {
+    if (text_[pos] == '/' && remaining-- == 0) return pos;
   }
   return text_.size();
 }
@@ -113,30 +114,33 @@ PathView PathView::relative_to(PathView ancestor) const noexcept {
 Result<Path> Path::parse(std::string_view raw) {
   std::string text;
   text.reserve(raw.size() + 1);
-  size_t at = 0;
-  while (at <= raw.size()) {
-    const size_t slash = std::min(raw.find('/', at), raw.size());
-    const std::string_view name = raw.substr(at, slash - at);
-    at = slash + 1;
+  size_t pos = 0;
+  while (pos <= raw.size()) {
+    const size_t slash = std::min(raw.find('/', pos), raw.size());
+    const std::string_view name = raw.substr(pos, slash - pos);
+    pos = slash + 1;
     if (name.empty() || name == ".") continue;
-    if (const std::string_view fault = component_fault(name); !fault.empty()) return refuse(raw, fault);
+    if (const std::string_view problem = component_error(name); !problem.empty())
+      return invalid_path_error(raw, problem);
     text += '/';
     text += name;
   }
   if (text.empty()) text = "/";
-  if (text.size() > kMaxPathBytes) return refuse(raw, "the path is longer than 4095 bytes");
+  if (text.size() > kMaxPathBytes) return invalid_path_error(raw, "the path is longer than 4095 bytes");
   return Path(std::move(text));
 }
 
 Result<Path> Path::join(PathView parent, std::string_view name) {
-  if (name.empty() || name == "." || name.find('/') != std::string_view::npos) return refuse(name, "not a name");
-  if (const std::string_view fault = component_fault(name); !fault.empty()) return refuse(name, fault);
+  if (name.empty() || name == "." || name.find('/') != std::string_view::npos)
+    return invalid_path_error(name, "not a single path component");
+  if (const std::string_view problem = component_error(name); !problem.empty())
+    return invalid_path_error(name, problem);
   std::string text;
   text.reserve(parent.text().size() + 1 + name.size());
   if (!parent.is_root()) text = parent.text();
   text += '/';
   text += name;
-  if (text.size() > kMaxPathBytes) return refuse(text, "the path is longer than 4095 bytes");
+  if (text.size() > kMaxPathBytes) return invalid_path_error(text, "the path is longer than 4095 bytes");
   return Path(std::move(text));
 }
 
@@ -144,7 +148,7 @@ Result<Path> Path::concat(PathView base, PathView below) {
   if (base.is_root()) return Path(below);
   std::string text(base.text());
   if (!below.is_root()) text += below.text();
-  if (text.size() > kMaxPathBytes) return refuse(text, "the path is longer than 4095 bytes");
+  if (text.size() > kMaxPathBytes) return invalid_path_error(text, "the path is longer than 4095 bytes");
   return Path(std::move(text));
 }
 

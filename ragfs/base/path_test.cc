@@ -10,7 +10,7 @@ std::string parsed(std::string_view raw) {
   return path ? path->text() : "ERROR " + std::string(kind_name(path.error().code));
 }
 
-TEST(Path, HasOneSpelling) {
+TEST(Path, ParseNormalizes) {
   EXPECT_EQ(parsed(""), "/");
   EXPECT_EQ(parsed("/"), "/");
   EXPECT_EQ(parsed("//"), "/");
@@ -22,7 +22,7 @@ TEST(Path, HasOneSpelling) {
   EXPECT_EQ(parsed("/a\xff/\xc3\xa9"), "/a\xff/\xc3\xa9");
 }
 
-TEST(Path, RefusesWhatMayEscapeOrBreak) {
+TEST(Path, RejectsDotDotNulAndOverlongPaths) {
   EXPECT_EQ(parsed("/a/../b"), "ERROR invalid_path");
   EXPECT_EQ(parsed(".."), "ERROR invalid_path");
   EXPECT_EQ(parsed(std::string_view("/a\0b", 4)), "ERROR invalid_path");
@@ -34,7 +34,7 @@ TEST(Path, RefusesWhatMayEscapeOrBreak) {
   EXPECT_EQ(parsed(deep + "/xy"), "ERROR invalid_path");
 }
 
-TEST(Path, NormalIsRecognisedWithoutParsing) {
+TEST(Path, IsNormalAgreesWithParse) {
   for (std::string_view text : {"/", "/a", "/a/b.md", "/..a", "/.a", "/a..", "/..."}) {
     EXPECT_TRUE(PathView::is_normal(text)) << text;
     EXPECT_EQ(parsed(text), text);
@@ -44,28 +44,28 @@ TEST(Path, NormalIsRecognisedWithoutParsing) {
   }
 }
 
-// Names around the words that are looked at together, and in texts shorter than one.
+// Covers slashes at every position of the 8-byte words that are scanned, and paths shorter than one word.
 TEST(Path, NameAndPrefixesAtEveryLength) {
-  for (size_t above = 0; above <= 20; ++above) {
+  for (size_t parent_length = 0; parent_length <= 20; ++parent_length) {
     for (size_t length = 1; length <= 40; ++length) {
-      const std::string parent = above == 0 ? "" : "/" + std::string(above, 'p');
+      const std::string parent = parent_length == 0 ? "" : "/" + std::string(parent_length, 'p');
       const std::string name(length, 'n');
       const std::string text = parent + "/" + name;
       const PathView path = PathView::from_normal(text);
       ASSERT_EQ(path.name(), name) << text;
       ASSERT_EQ(path.prefix_bytes(0), 1U);
-      ASSERT_EQ(path.prefix_bytes(1), above == 0 ? text.size() : parent.size()) << text;
+      ASSERT_EQ(path.prefix_bytes(1), parent_length == 0 ? text.size() : parent.size()) << text;
       ASSERT_EQ(path.prefix_bytes(2), text.size()) << text;
       ASSERT_EQ(path.prefix_bytes(9), text.size()) << text;
     }
   }
   EXPECT_EQ(PathView().name(), "");
   EXPECT_EQ(PathView::from_normal("/a/b/c/d").prefix_bytes(3), 6U);
-  // Bytes whose bits are a slash's but for one.
+  // Bytes that resemble a slash must not be mistaken for one.
   EXPECT_EQ(PathView::from_normal("/\xaf\x2e\x30\x0f\x6f\x2f\xaf.").name(), "\xaf.");
 }
 
-TEST(Path, Parts) {
+TEST(Path, SplitsAndJoinsComponents) {
   const PathView path = PathView::from_normal("/a/b/c");
   EXPECT_EQ(path.name(), "c");
   EXPECT_EQ(path.parent().text(), "/a/b");

@@ -11,16 +11,14 @@ namespace ragfs {
 struct PausePoints::Armed::State {
   Mutex mutex;
   CondVar changed;
-  int stops_left RAGFS_GUARDED_BY(mutex) = 0;
+  int pauses_left RAGFS_GUARDED_BY(mutex) = 0;
   int arrived RAGFS_GUARDED_BY(mutex) = 0;
   bool released RAGFS_GUARDED_BY(mutex) = false;
 };
 
 namespace {
 
-constexpr int64_t kMaxStopMs = 60'000;
-
-using State = PausePoints::Armed;
+constexpr int64_t kMaxPauseMs = 60'000;
 
 struct Registry {
   std::atomic<int> armed{0};
@@ -29,7 +27,7 @@ struct Registry {
   std::function<void(std::string_view)> observer RAGFS_GUARDED_BY(mutex);
 };
 
-// A registry for the process: pause points are named in code that knows nothing of the test around it.
+// Process-wide, because the code that contains a pause point has no reference to the test.
 Registry& registry() {
   static Registry instance;
   return instance;
@@ -55,20 +53,20 @@ void PausePoints::Armed::release() {
   state_->changed.notify_all();
 }
 
-std::unique_ptr<PausePoints::Armed> PausePoints::arm(std::string_view name, int stops) {
+std::unique_ptr<PausePoints::Armed> PausePoints::arm(std::string_view name, int max_threads) {
   auto state = std::make_shared<Armed::State>();
   {
     MutexLock lock(state->mutex);
-    state->stops_left = stops;
+    state->pauses_left = max_threads;
   }
   set_handler(name, [state] {
     MutexLock lock(state->mutex);
-    if (state->released || state->stops_left == 0) return;
-    --state->stops_left;
+    if (state->released || state->pauses_left == 0) return;
+    --state->pauses_left;
     ++state->arrived;
     state->changed.notify_all();
-    const Deadline longest = Deadline::in_ms(kMaxStopMs);
-    while (!state->released && state->changed.wait_until(state->mutex, longest)) {
+    const Deadline deadline = Deadline::in_ms(kMaxPauseMs);
+    while (!state->released && state->changed.wait_until(state->mutex, deadline)) {
     }
   });
   return std::unique_ptr<Armed>(new Armed(std::move(state)));

@@ -1,9 +1,9 @@
-// Named pause points: places where a test can stop a thread to make a race happen every time.
+// Pause points: named places in the code where a test can stop a thread, to reproduce a race deterministically.
 //
-// Code says `RAGFS_PAUSE_POINT("fill.before_put");`. A test arms the name with PausePoints::arm() and waits for a
-// thread to arrive, or installs a handler (which may also kill the process: crash tests). In builds without
-// RAGFS_TEST_HOOKS the macro is nothing. With it, an unarmed point costs one relaxed load. Thread-safety: all functions
-// may be called from any thread.
+// Product code contains `RAGFS_PAUSE_POINT("fill.before_put");`. A test arms the name with PausePoints::arm() and waits
+// for a thread to arrive, or installs a handler. Crash tests use handlers that kill the process. The macro is empty
+// without RAGFS_TEST_HOOKS, and costs one relaxed load while no point is armed.
+// Thread safety: all functions may be called from any thread.
 #pragma once
 
 #include <functional>
@@ -17,15 +17,15 @@ namespace ragfs {
 
 class PausePoints {
  public:
-  // Stops threads that reach one point. Destroying it lets them go.
+  // Controls the threads that are paused at one point. The destructor releases them.
   class Armed {
    public:
     ~Armed();
     Armed(const Armed&) = delete;
     Armed& operator=(const Armed&) = delete;
-    // Waits until a thread stands at the point; false when the deadline passed first.
+    // Waits until a thread has paused at the point. Returns false on timeout.
     bool wait_for_arrival(Deadline deadline = Deadline::in_ms(20'000));
-    // Lets all threads go, now and from now on.
+    // Resumes the paused threads. Threads that arrive later do not pause.
     void release();
 
    private:
@@ -35,11 +35,11 @@ class PausePoints {
     std::shared_ptr<State> state_;
   };
 
-  // The first `stops` threads that reach `name` stop there until released (at most 60 s, then they go on).
-  static std::unique_ptr<Armed> arm(std::string_view name, int stops = 1);
+  // The first `max_threads` threads that reach `name` pause there until they are released, or for at most 60 s.
+  static std::unique_ptr<Armed> arm(std::string_view name, int max_threads = 1);
   // Runs `handler` on each thread that reaches `name`, until clear().
   static void set_handler(std::string_view name, std::function<void()> handler);
-  // Runs `observer` with the name of every point that any thread reaches, until clear(). Before the handler.
+  // Calls `observer` with the name of every point that any thread reaches, before the point's handler, until clear().
   static void set_observer(std::function<void(std::string_view)> observer);
   static void clear();
   // Called by the macro.

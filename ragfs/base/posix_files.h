@@ -1,11 +1,9 @@
-// PosixFiles: the system calls on files, behind a seam.
+// PosixFiles: an interface to the file system calls, so that tests can inject faults.
 //
-// For: code that keeps data on a disk, so that tests inject EIO, ENOSPC, EINTR and short transfers where the kernel
-// would give them (faulty_files.h). One method is one system call: nothing is retried or looped here (file_io.h does).
-// Every method returns what the call returns, or the negated errno; nothing sets or reads the caller's errno.
-// Not for: sockets, pipes, memory maps.
-//
-// Thread-safety: all methods may be called from any thread. Descriptors belong to the caller.
+// Code that stores data on disk uses it, and tests substitute an implementation that returns EIO, ENOSPC, EINTR or
+// short transfers (tests/support/faulty_files.h). Each method makes one system call and never retries; file_io.h has
+// the retry loops. Each returns the call's result or the negated errno, so callers never read errno.
+// Thread safety: all methods may be called from any thread. The caller owns the descriptors.
 #pragma once
 
 #include <fcntl.h>
@@ -25,7 +23,7 @@ class PosixFiles {
  public:
   virtual ~PosixFiles() = default;
 
-  // True where descriptors may also be used past this seam (io_uring).
+  // True if descriptors may also be passed directly to the kernel, for example to io_uring.
   virtual bool is_kernel() const { return false; }
 
   virtual int openat(int dir_fd, const char* path, int flags, mode_t mode) = 0;
@@ -43,7 +41,7 @@ class PosixFiles {
   virtual int fstatat(int dir_fd, const char* path, struct stat* out, int flags) = 0;
   virtual int statx(int dir_fd, const char* path, int flags, unsigned mask, struct statx* out) = 0;
   virtual ssize_t getdents64(int fd, void* buffer, size_t size_bytes) = 0;
-  // To the start, to list a directory again.
+  // Seeks to the start, so that a directory can be listed again.
   virtual int rewind(int fd) = 0;
   virtual ssize_t readlinkat(int dir_fd, const char* path, char* buffer, size_t size_bytes) = 0;
   virtual int faccessat(int dir_fd, const char* path, int mode, int flags) = 0;
@@ -67,7 +65,7 @@ class PosixFiles {
   virtual int start_writeback(int fd) = 0;
   virtual int fdatasync(int fd) = 0;
   virtual int fsync(int fd) = 0;
-  // All of the file system that holds `fd`.
+  // Syncs the whole file system that contains `fd`.
   virtual int syncfs(int fd) = 0;
   virtual int fstatvfs(int fd, struct statvfs* out) = 0;
   virtual int fstatfs(int fd, struct statfs* out) = 0;
@@ -79,7 +77,7 @@ class PosixFiles {
   virtual int linkat(int old_dir_fd, const char* old_path, int new_dir_fd, const char* new_path) = 0;
   virtual int renameat2(int old_dir_fd, const char* old_path, int new_dir_fd, const char* new_path, unsigned flags) = 0;
 
-  // The kernel's; lives as long as the process.
+  // Returns the real implementation, which is valid for the lifetime of the process.
   static PosixFiles& system();
 };
 

@@ -11,10 +11,10 @@ namespace ragfs {
 
 uint64_t random_u64() {
 #if defined(RAGFS_TEST_HOOKS)
-  if (Turns* const turns = Turns::mine(); turns != nullptr) return turns->random();
+  if (auto* const scheduler = DeterministicScheduler::current(); scheduler != nullptr) return scheduler->random();
 #endif
   uint64_t value = 0;
-  // So few bytes come whole and without waiting once the system is up; a kernel that has none leaves nothing to do.
+  // After boot, a request this small is neither short nor blocking. There is no safe fallback if it fails.
   if (::getrandom(&value, sizeof value, 0) != sizeof value) std::abort();
   return value;
 }

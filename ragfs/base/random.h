@@ -1,8 +1,8 @@
-// Numbers that nobody can guess and no other process draws: identities, seeds, epochs.
+// Unpredictable random numbers for identifiers, seeds and epochs.
 //
-// From the system (getrandom(2)); a call costs a system call. Not for: jitter and sampling (a std::minstd_rand of the
-// thread does) or keys of encryption.
-// Thread-safety: pure functions.
+// Each number costs a getrandom(2) call, so use a thread-local std::minstd_rand for jitter and sampling. Do not use
+// these for encryption keys: under a DeterministicScheduler they derive from its seed.
+// Thread safety: may be called from any thread.
 #pragma once
 
 #include <cstdint>
@@ -11,7 +11,7 @@
 namespace ragfs {
 
 uint64_t random_u64();
-// Version 4 of RFC 9562, in lower case.
+// Returns a version 4 UUID (RFC 9562) in lower case.
 std::string random_uuid();
 
 }  // namespace ragfs

@@ -22,12 +22,12 @@ TEST(Random, NumbersDifferAndUseAllBits) {
   EXPECT_EQ(ones & zeros, UINT64_MAX);
 }
 
-TEST(Random, UuidsAreOfVersion4) {
-  const std::regex form("[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}");
+TEST(Random, UuidsAreVersion4) {
+  const std::regex uuid_format("[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}");
   std::set<std::string> seen;
   for (int i = 0; i < 1'000; ++i) {
     const std::string uuid = random_uuid();
-    ASSERT_TRUE(std::regex_match(uuid, form)) << uuid;
+    ASSERT_TRUE(std::regex_match(uuid, uuid_format)) << uuid;
     seen.insert(uuid);
   }
   EXPECT_EQ(seen.size(), 1'000U);

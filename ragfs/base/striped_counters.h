@@ -1,8 +1,8 @@
-// StripedCounters: exact event counters that threads do not fight over.
+// StripedCounters: exact event counters without contention between threads.
 //
-// Each thread adds to cells of its own (thread_slot.h), so that counting on the hit path is a plain load and store.
-// Reading sums the stripes. Not for: gauges, or decisions that need a consistent view of several counters.
-// Thread-safety: all methods may be called from any thread.
+// Each thread adds to its own stripe (thread_slot.h), so counting on the cache hit path is a plain load and store.
+// read() sums the stripes. It gives no consistent view of several counters, and counters cannot be used as gauges.
+// Thread safety: all methods may be called from any thread.
 #pragma once
 
 #include <array>
@@ -17,9 +17,9 @@ namespace ragfs {
 template <size_t kCount>
 class StripedCounters {
  public:
-  void add(size_t counter, uint64_t by = 1) noexcept {
+  void add(size_t counter, uint64_t delta = 1) noexcept {
     const size_t slot = thread_slot();
-    add_in_slot(stripes_[slot].values[counter], slot, by);
+    add_in_slot(stripes_[slot].values[counter], slot, delta);
   }
   uint64_t read(size_t counter) const noexcept {
     uint64_t sum = 0;

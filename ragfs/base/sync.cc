@@ -6,9 +6,9 @@ namespace ragfs {
 
 bool CondVar::wait_until(Mutex& mutex, Deadline deadline) {
 #if defined(RAGFS_TEST_HOOKS)
-  if (Turns* const turns = Turns::mine(); turns != nullptr) {
+  if (auto* const scheduler = DeterministicScheduler::current(); scheduler != nullptr) {
     mutex.unlock();
-    const bool woken = turns->wait_for(this, deadline.at_monotonic_ns());
+    const bool woken = scheduler->wait_for(this, deadline.at_monotonic_ns());
     mutex.lock();
     return woken;
   }
@@ -22,7 +22,7 @@ bool CondVar::wait_until(Mutex& mutex, Deadline deadline) {
     const std::chrono::steady_clock::time_point until{std::chrono::nanoseconds(deadline.at_monotonic_ns())};
     in_time = condition_.wait_until(lock, until) == std::cv_status::no_timeout;
   }
-  lock.release();  // the caller goes on holding it
+  lock.release();  // the caller keeps the mutex locked
   return in_time;
 }
 

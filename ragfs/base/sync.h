@@ -1,16 +1,16 @@
 // Mutex, SharedMutex, their scoped locks and CondVar, with clang's thread-safety annotations.
 //
-// For: every lock of the project, so that clang 19 checks at compile time which data a lock guards.
-// House rule: no Mutex is held across an RPC, a disk call or a callback.
-// Thread-safety: that is what they are for. A CondVar waits with the Mutex it is given.
+// All locks in the project use these types, so that clang checks at compile time that guarded data is accessed under
+// its lock. Never hold a mutex across network I/O, disk I/O or a callback.
+// Thread safety: a mutex or CondVar may be used from any thread; a scoped lock stays on its thread.
 #pragma once
 
 #include <condition_variable>
 #include <mutex>
 #include <shared_mutex>
 
-#include "ragfs/context.h"
 #include "ragfs/base/deterministic_scheduler.h"
+#include "ragfs/context.h"
 
 #if defined(__clang__)
 #define RAGFS_ATTRIBUTE(x) __attribute__((x))
@@ -35,10 +35,10 @@ namespace ragfs {
 
 class RAGFS_CAPABILITY("mutex") Mutex {
  public:
-  void lock() RAGFS_ACQUIRE() { in_turn::lock(mutex_); }
+  void lock() RAGFS_ACQUIRE() { scheduler_hooks::lock(mutex_); }
   void unlock() RAGFS_RELEASE() {
     mutex_.unlock();
-    in_turn::wake(&mutex_);
+    scheduler_hooks::wake(&mutex_);
   }
 
  private:
@@ -57,18 +57,18 @@ class RAGFS_SCOPED_CAPABILITY MutexLock {
   Mutex& mutex_;
 };
 
-// Many readers or one writer. For what is read far more often than written; not usable with a CondVar.
+// A reader-writer lock, for data that is read far more often than written. It cannot be used with a CondVar.
 class RAGFS_CAPABILITY("shared_mutex") SharedMutex {
  public:
-  void lock() RAGFS_ACQUIRE() { in_turn::lock(mutex_); }
+  void lock() RAGFS_ACQUIRE() { scheduler_hooks::lock(mutex_); }
   void unlock() RAGFS_RELEASE() {
     mutex_.unlock();
-    in_turn::wake(&mutex_);
+    scheduler_hooks::wake(&mutex_);
   }
-  void lock_shared() RAGFS_ACQUIRE_SHARED() { in_turn::lock_shared(mutex_); }
+  void lock_shared() RAGFS_ACQUIRE_SHARED() { scheduler_hooks::lock_shared(mutex_); }
   void unlock_shared() RAGFS_RELEASE_SHARED() {
     mutex_.unlock_shared();
-    in_turn::wake(&mutex_);
+    scheduler_hooks::wake(&mutex_);
   }
 
  private:
@@ -99,16 +99,16 @@ class RAGFS_SCOPED_CAPABILITY ReaderLock {
 
 class CondVar {
  public:
-  // Waits until notified, spuriously woken or past the deadline; false when the deadline has passed.
-  // The caller holds `mutex` before and after, and re-checks its condition.
+  // Waits for a notification, a spurious wakeup or the deadline. Returns false on timeout. The caller must hold
+  // `mutex`, which is released during the wait, and must check its condition again afterwards.
   bool wait_until(Mutex& mutex, Deadline deadline) RAGFS_REQUIRES(mutex);
   void notify_one() {
     condition_.notify_one();
-    in_turn::wake(this, 1);
+    scheduler_hooks::wake(this, 1);
   }
   void notify_all() {
     condition_.notify_all();
-    in_turn::wake(this);
+    scheduler_hooks::wake(this);
   }
 
  private:

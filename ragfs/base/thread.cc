@@ -6,47 +6,48 @@ namespace ragfs {
 
 namespace {
 
-// Made first on its thread, so it goes last: what else the thread leaves behind is cleared away in its turn too.
-struct LastWord {
-  ~LastWord() {
-    if (turns != nullptr) turns->end(member);
+// The first thread-local object of its thread, and therefore the last to be destroyed. The other thread-local
+// destructors thus still run under the scheduler's control.
+struct ExitNotifier {
+  ~ExitNotifier() {
+    if (scheduler != nullptr) scheduler->exit_thread(state);
   }
-  Turns* turns = nullptr;
-  Turns::Member* member = nullptr;
+  DeterministicScheduler* scheduler = nullptr;
+  DeterministicScheduler::ThreadState* state = nullptr;
 };
 
-thread_local LastWord last_word;
+thread_local ExitNotifier exit_notifier;
 
-// If the system has no thread left, nobody would take this member's turn.
-struct Unstarted {
-  ~Unstarted() {
-    if (member != nullptr) Turns::forget(member);
+// Unregisters the thread if std::thread throws. Otherwise the scheduler would switch to a thread that does not exist.
+struct StartGuard {
+  ~StartGuard() {
+    if (state != nullptr) DeterministicScheduler::cancel_thread(state);
   }
-  Turns::Member* member = nullptr;
+  DeterministicScheduler::ThreadState* state = nullptr;
 };
 
 }  // namespace
 
 Thread::Thread(std::function<void()> work) {
-  Turns* const turns = Turns::mine();
-  if (turns == nullptr) {
+  auto* const scheduler = DeterministicScheduler::current();
+  if (scheduler == nullptr) {
     thread_ = std::thread(std::move(work));
     return;
   }
-  member_ = turns->add();
-  Unstarted unstarted{member_};
-  thread_ = std::thread([turns, member = member_, work = std::move(work)] {
-    last_word.turns = turns;
-    last_word.member = member;
-    turns->begin(member);
+  state_ = scheduler->add_thread();
+  StartGuard start_guard{state_};
+  thread_ = std::thread([scheduler, state = state_, work = std::move(work)] {
+    exit_notifier.scheduler = scheduler;
+    exit_notifier.state = state;
+    scheduler->enter_thread(state);
     work();
   });
-  unstarted.member = nullptr;
+  start_guard.state = nullptr;
 }
 
 void Thread::join() {
-  if (Turns* const turns = Turns::mine(); turns != nullptr && member_ != nullptr) {
-    while (!Turns::has_ended(member_)) turns->wait_for(member_, Turns::kNever);
+  if (auto* const scheduler = DeterministicScheduler::current(); scheduler != nullptr && state_ != nullptr) {
+    while (!DeterministicScheduler::has_exited(state_)) scheduler->wait_for(state_, DeterministicScheduler::kNever);
   }
   thread_.join();
 }

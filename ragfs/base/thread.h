@@ -1,8 +1,8 @@
-// Thread: a thread that is joined with its object, and that takes part in the Turns of whoever starts it.
+// Thread: a thread that is joined on destruction and is controlled by its creator's DeterministicScheduler, if any.
 //
-// For: every thread that works in or under the cache, so that a simulation can decide when it runs
-// (deterministic_scheduler.h). Not for: threads that never meet the cache (std::jthread does). Thread-safety: an object
-// belongs to one thread at a time.
+// Use it for every thread that runs cache, provider or store code, so that simulations can control its scheduling.
+// Other threads may use std::jthread.
+// Thread safety: an object belongs to one thread at a time.
 #pragma once
 
 #include <functional>
@@ -16,7 +16,7 @@ namespace ragfs {
 class Thread {
  public:
   Thread() = default;
-  // Throws std::system_error when there is no thread to be had.
+  // Throws std::system_error if the thread cannot be created.
   explicit Thread(std::function<void()> work);
   ~Thread() {
     if (thread_.joinable()) join();
@@ -26,7 +26,7 @@ class Thread {
     if (thread_.joinable()) join();
     thread_ = std::move(other.thread_);
 #if defined(RAGFS_TEST_HOOKS)
-    member_ = other.member_;
+    state_ = other.state_;
 #endif
     return *this;
   }
@@ -35,13 +35,13 @@ class Thread {
 
   bool joinable() const { return thread_.joinable(); }
   void join();
-  // It goes on by itself, or does not exist in this child of fork().
+  // Gives up the handle without joining. Also needed in a child of fork(), where the thread does not exist.
   void detach() { thread_.detach(); }
 
  private:
   std::thread thread_;
 #if defined(RAGFS_TEST_HOOKS)
-  Turns::Member* member_ = nullptr;  // of the maker's Turns; nullptr = none
+  DeterministicScheduler::ThreadState* state_ = nullptr;  // nullptr if no scheduler controls the thread
 #endif
 };
 

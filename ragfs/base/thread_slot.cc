@@ -9,44 +9,43 @@
 namespace ragfs::thread_slot_detail {
 namespace {
 
-// Which numbers are taken: the one piece of process-wide state that threads need to have numbers at all. Trivially
-// destructible, because threads may end after main() did.
-struct Taken {
+// The process-wide table of assigned slots. Trivially destructible, because threads may exit after main() returns.
+struct SlotTable {
   Mutex mutex;
-  std::array<bool, kThreadSlots> slots RAGFS_GUARDED_BY(mutex){};
+  std::array<bool, kThreadSlots> in_use RAGFS_GUARDED_BY(mutex){};
 };
 
-Taken& taken() {
-  static constinit Taken instance;
+SlotTable& slot_table() {
+  static constinit SlotTable instance;
   return instance;
 }
 
-// Gives the slot back when the thread ends. The mutex orders all that the thread stored before what the next one loads.
-struct AtThreadEnd {
+// Releases the slot at thread exit. The mutex orders this thread's stores before the loads of the slot's next owner.
+struct SlotReleaser {
   size_t slot = kThreadSlots;
-  ~AtThreadEnd() {
-    mine = kThreadSlots;  // destructors that run after this one share
+  ~SlotReleaser() {
+    current_slot = kThreadSlots;  // later thread-local destructors use the shared slot
     if (slot == kThreadSlots) return;
-    ForkSafeLock lock(taken().mutex);
-    taken().slots[slot] = false;
+    ForkSafeLock lock(slot_table().mutex);
+    slot_table().in_use[slot] = false;
   }
 };
 
 }  // namespace
 
 size_t claim() noexcept {
-  mine = kThreadSlots;
+  current_slot = kThreadSlots;
   {
-    ForkSafeLock lock(taken().mutex);
+    ForkSafeLock lock(slot_table().mutex);
     for (size_t slot = 0; slot < kThreadSlots; ++slot) {
-      if (std::exchange(taken().slots[slot], true)) continue;
-      mine = slot;
+      if (std::exchange(slot_table().in_use[slot], true)) continue;
+      current_slot = slot;
       break;
     }
   }
-  thread_local AtThreadEnd at_end;
-  at_end.slot = mine;
-  return mine;
+  thread_local SlotReleaser releaser;
+  releaser.slot = current_slot;
+  return current_slot;
 }
 
 }  // namespace ragfs::thread_slot_detail

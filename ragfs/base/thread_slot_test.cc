@@ -12,11 +12,11 @@
 namespace ragfs {
 namespace {
 
-TEST(ThreadSlot, LivingThreadsNeverHaveOneSlotTogether) {
+TEST(ThreadSlot, ConcurrentThreadsNeverShareAnExclusiveSlot) {
   constexpr size_t kThreads = kThreadSlots + 10;
   Mutex mutex;
   std::multiset<size_t> seen;
-  std::atomic<size_t> asked{0};
+  std::atomic<size_t> started{0};
   {
     std::vector<std::jthread> threads;
     for (size_t i = 0; i < kThreads; ++i) {
@@ -27,8 +27,8 @@ TEST(ThreadSlot, LivingThreadsNeverHaveOneSlotTogether) {
           MutexLock lock(mutex);
           seen.insert(slot);
         }
-        ++asked;
-        while (asked < kThreads) std::this_thread::yield();
+        ++started;
+        while (started < kThreads) std::this_thread::yield();
       });
     }
   }
@@ -36,13 +36,13 @@ TEST(ThreadSlot, LivingThreadsNeverHaveOneSlotTogether) {
   EXPECT_GE(seen.count(kThreadSlots), kThreads - kThreadSlots);
 }
 
-TEST(ThreadSlot, ASlotIsGivenBackWhenItsThreadEnds) {
+TEST(ThreadSlot, SlotIsReleasedAtThreadExit) {
   for (size_t i = 0; i < 4 * kThreadSlots; ++i) {
     std::jthread([&] { EXPECT_LT(thread_slot(), kThreadSlots); }).join();
   }
 }
 
-TEST(ThreadSlot, CountersStayExactOverThreadsThatShareAndThreadsThatFollow) {
+TEST(ThreadSlot, CountersAreExactWithSharedAndReusedSlots) {
   StripedCounters<2> counters;
   constexpr size_t kThreads = kThreadSlots + 20;
   constexpr uint64_t kAdds = 2'000;

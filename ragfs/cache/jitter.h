@@ -14,7 +14,7 @@ namespace ragfs {
 // 75 % to 125 % of `ms`.
 inline int64_t jittered_ns(int64_t ms) {
 #if defined(RAGFS_TEST_HOOKS)
-  if (Turns::mine() != nullptr) return ms * 1'000'000;
+  if (DeterministicScheduler::current() != nullptr) return ms * 1'000'000;
 #endif
   thread_local std::minstd_rand random(std::random_device{}());
   return std::uniform_int_distribution<int64_t>(ms * 750'000, ms * 1'250'000)(random);

@@ -8,8 +8,8 @@
 #include "ragfs/cache/format/listing_codec.h"
 #include "ragfs/fs/glob.h"
 #include "ragfs/fs/grep.h"
+#include "ragfs/fs/grep_prefetcher.h"
 #include "ragfs/fs/names.h"
-#include "ragfs/fs/search_ahead.h"
 #include "ragfs/fs/walk.h"
 
 namespace ragfs {
@@ -224,7 +224,7 @@ Result<void> TreeWalker::grep(const Context& ctx, FileSystem& cached, PathView p
   ListingSource listings(*this, ctx, true);
   // For a remote backend, the first read below `path` determines all files of the search, to read them in batches.
   const bool reads_in_batches = traits.recursive_listing && !traits.ripgrep_semantics;
-  std::optional<SearchAhead> batched;
+  std::optional<GrepPrefetcher> batched;
   bool planned = false;
   GrepSource source;
   source.directories = listings.source();

@@ -6,10 +6,10 @@
 #include <nlohmann/json.hpp>
 #include <sstream>
 
-#include "tests/support/temp_directories.h"
 #include "ragfs/config.h"
 #include "ragfs/config/field_text.h"
 #include "ragfs/config/fields.h"
+#include "tests/support/build_paths.h"
 
 namespace ragfs {
 namespace {

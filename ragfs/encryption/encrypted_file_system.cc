@@ -11,22 +11,22 @@
 #include <utility>
 
 #include "ragfs/fs/grep.h"
+#include "ragfs/fs/grep_prefetcher.h"
 #include "ragfs/fs/names.h"
-#include "ragfs/fs/search_ahead.h"
 #include "ragfs/fs/walk.h"
 
 namespace ragfs {
 namespace {
 
-// A larger file is opened where it may take its time.
-constexpr size_t kMaxAtOnceBytes = size_t{64} << 10;
+// try_read() runs on an event loop, so larger files are left to read().
+constexpr size_t kMaxTryReadBytes = size_t{64} << 10;
 constexpr int kMaxAttempts = 1000;
-// Contents are held in memory while a part of them is changed.
-constexpr uint64_t kMaxEditedBytes = uint64_t{1} << 30;
-// Larger files are not read before their turn in a search.
-constexpr uint64_t kMaxAheadBytes = uint64_t{4} << 20;
-// Files that are looked at when a storage has no mark yet.
-constexpr int kMaxProbed = 1000;
+// A partial write or truncate holds the whole file in memory.
+constexpr uint64_t kMaxPartialWriteBytes = uint64_t{1} << 30;
+// grep does not prefetch larger files.
+constexpr uint64_t kMaxPrefetchFileBytes = uint64_t{4} << 20;
+// How many files are checked for plaintext when the storage has no guard file.
+constexpr int kMaxProbedFiles = 1000;
 
 PathView guard_path() { return PathView::from_normal("/backend_meta.json"); }
 
@@ -35,53 +35,54 @@ std::string_view first_component(PathView path) {
   return rest.substr(0, rest.find('/'));
 }
 
-void show_content_size(FileInfo& info) {
+void use_plaintext_size(FileInfo& info) {
   if (info.kind == FileKind::file && info.size >= kSealedOverheadBytes && !is_internal_name(info.name)) {
     info.size -= kSealedOverheadBytes;
   }
 }
 
-void show_content_sizes(PathView dir, std::vector<FileInfo>& entries) {
+void to_plaintext_listing(PathView dir, std::vector<FileInfo>& entries) {
   if (dir.is_root()) std::erase_if(entries, [](const FileInfo& info) { return info.name == kStorageGuardName; });
-  std::ranges::for_each(entries, show_content_size);
+  std::ranges::for_each(entries, use_plaintext_size);
 }
 
-Result<WriteResult> as_written(Result<WriteResult> result, size_t content_bytes) {
+Result<WriteResult> plaintext_write_result(Result<WriteResult> result, size_t content_bytes) {
   if (!result) return result;
   result->bytes = content_bytes;
   result->meta.size = content_bytes;
   return result;
 }
 
-// The store copied sealed bytes.
-Result<WriteResult> as_copied(Result<WriteResult> result) {
+// The inner file system reports the size of the ciphertext that it copied.
+Result<WriteResult> plaintext_copy_result(Result<WriteResult> result) {
   if (!result || result->meta.size < kSealedOverheadBytes) return result;
   result->meta.size -= kSealedOverheadBytes;
   result->bytes = result->meta.size;
   return result;
 }
 
-Context past_the_cache(const Context& ctx) {
-  Context past = ctx;
-  past.bypass_cache = true;
-  return past;
+Context bypassing_cache(const Context& ctx) {
+  Context uncached = ctx;
+  uncached.bypass_cache = true;
+  return uncached;
 }
 
-// Without its mark the tree could be mounted, and written, as a plain one; with another file in its place not at all.
-Result<void> refuse_mark(PathView path) {
+// Protects the guard file. Without it, the storage could be mounted and written without encryption. With other
+// contents, the storage could not be mounted at all.
+Result<void> check_not_guard(PathView path) {
   if (path.text() != guard_path().text()) return {};
   return fail(ErrorCode::invalid_operation,
-              fmt::format("{}: it marks these files as encrypted, and stays as it is", path.text()));
+              fmt::format("{} marks the storage as encrypted and cannot be removed or replaced", path.text()));
 }
 
-Result<void> refuse_mark(PathView from, PathView to) {
-  Result<void> allowed = refuse_mark(from);
-  return allowed ? refuse_mark(to) : allowed;
+Result<void> check_not_guard(PathView from, PathView to) {
+  Result<void> allowed = check_not_guard(from);
+  return allowed ? check_not_guard(to) : allowed;
 }
 
-std::unexpected<Error> wrong_storage(FileSystem& storage, std::string_view what) {
+std::unexpected<Error> storage_mismatch(FileSystem& storage, std::string_view reason) {
   return fail(ErrorCode::config,
-              fmt::format("backend storage shape mismatch for '{}': {}", storage.traits().type, what));
+              fmt::format("backend storage shape mismatch for '{}': {}", storage.traits().type, reason));
 }
 
 }  // namespace
@@ -96,9 +97,9 @@ EncryptedFileSystem::EncryptedFileSystem(std::shared_ptr<FileSystem> inner, std:
 Result<std::shared_ptr<EncryptedFileSystem>> EncryptedFileSystem::open(std::shared_ptr<FileSystem> inner,
                                                                        std::shared_ptr<const KeyRing> keys,
                                                                        KeyRule rule) {
-  std::unique_ptr<EncryptedFileSystem> made(new EncryptedFileSystem(std::move(inner), std::move(keys), rule));
-  if (auto checked = made->check_storage(); !checked) return std::unexpected(std::move(checked.error()));
-  return made;
+  std::unique_ptr<EncryptedFileSystem> fs(new EncryptedFileSystem(std::move(inner), std::move(keys), rule));
+  if (auto checked = fs->check_storage(); !checked) return std::unexpected(std::move(checked.error()));
+  return fs;
 }
 
 Result<void> EncryptedFileSystem::check_storage() {
@@ -106,47 +107,50 @@ Result<void> EncryptedFileSystem::check_storage() {
   const Result<Bytes> guard = inner_->read(ctx, guard_path(), 0, 0);
   if (guard) {
     if (!is_sealed(guard->view())) {
-      return wrong_storage(*inner_, "it was mounted without encryption before, and holds plain files");
+      return storage_mismatch(*inner_, "it was previously mounted without encryption and contains unencrypted files");
     }
     if (unseal(ctx, guard_path(), *guard)) return {};
-    return wrong_storage(*inner_, "its files are encrypted with another root key");
+    return storage_mismatch(*inner_, "its files are encrypted with another root key");
   }
   if (guard.error().code != ErrorCode::not_found) return std::unexpected(guard.error());
-  int left = kMaxProbed;
-  std::string plain;
+  int probes_left = kMaxProbedFiles;
+  std::string plaintext_path;
   const DirectorySource listings{[&](PathView dir) { return inner_->read_dir(ctx, dir); }, {}};
   auto walked = walk(ctx, PathView(), {}, listings, [&](const WalkItem& item) -> Result<bool> {
     if (item.info->kind != FileKind::file || item.info->size == 0) return true;
-    const Result<Bytes> begin = inner_->read(ctx, item.path, 0, kSealedOverheadBytes);
-    if (!begin) return std::unexpected(begin.error());
-    if (!is_sealed(begin->view())) plain = item.path.text();
-    return plain.empty() && --left > 0;
+    const Result<Bytes> prefix = inner_->read(ctx, item.path, 0, kSealedOverheadBytes);
+    if (!prefix) return std::unexpected(prefix.error());
+    if (!is_sealed(prefix->view())) plaintext_path = item.path.text();
+    return plaintext_path.empty() && --probes_left > 0;
   });
   if (!walked) return walked;
-  if (!plain.empty()) return wrong_storage(*inner_, fmt::format("it holds plain files, {} among them", plain));
+  if (!plaintext_path.empty()) {
+    return storage_mismatch(*inner_, fmt::format("it contains unencrypted files, such as {}", plaintext_path));
+  }
   const Result<std::string> empty = keys_->seal(kSystemAccount, "");
   if (!empty) return std::unexpected(empty.error());
-  auto marked = inner_->write(ctx, guard_path(), *empty, 0, WriteFlag::create_new);
-  if (!marked && marked.error().code != ErrorCode::already_exists) return std::unexpected(marked.error());
+  auto guard_written = inner_->write(ctx, guard_path(), *empty, 0, WriteFlag::create_new);
+  if (!guard_written && guard_written.error().code != ErrorCode::already_exists)
+    return std::unexpected(guard_written.error());
   return {};
 }
 
 Result<std::shared_ptr<FileSystem>> with_encryption(std::shared_ptr<FileSystem> storage, FileSystem& backend,
                                                     std::shared_ptr<const KeyRing> keys, PathView path) {
   if (keys != nullptr) {
-    const KeyRule rule = path.text() == "/local" ? KeyRule::by_account : KeyRule::one;
+    const KeyRule rule = path.text() == "/local" ? KeyRule::by_account : KeyRule::system_account;
     return EncryptedFileSystem::open(std::move(storage), std::move(keys), rule);
   }
-  constexpr int64_t kTimeoutMs = 1'000;  // a storage that does not answer now is mounted all the same
+  constexpr int64_t kTimeoutMs = 1'000;  // unreachable storage is mounted without this check
   Context ctx;
   ctx.deadline = Deadline::in_ms(kTimeoutMs);
   const Result<Bytes> guard = backend.read(ctx, guard_path(), 0, 0);
   if (!guard || !is_sealed(guard->view())) return storage;
-  return wrong_storage(backend, "its files are encrypted, and no root key was given");
+  return storage_mismatch(backend, "its files are encrypted, and no root key was given");
 }
 
 std::string_view EncryptedFileSystem::account_of(PathView path) const {
-  return rule_ == KeyRule::one || path.is_root() ? kSystemAccount : first_component(path);
+  return rule_ == KeyRule::system_account || path.is_root() ? kSystemAccount : first_component(path);
 }
 
 Result<std::string> EncryptedFileSystem::seal(PathView path, std::string_view content) const {
@@ -154,9 +158,9 @@ Result<std::string> EncryptedFileSystem::seal(PathView path, std::string_view co
 }
 
 Result<Bytes> EncryptedFileSystem::unseal(const Context& ctx, PathView path, const Bytes& stored) const {
-  // What is not encrypted is there from before, or empty: OpenViking's module gives it as it is too.
+  // The file is empty or predates encryption. Upstream RAGFS also returns such files unchanged.
   if (!is_sealed(stored.view())) return stored;
-  // Another mount, or a caller of the original that named its account, may have written it.
+  // The file may have been written through another mount, or by upstream RAGFS with the caller's account.
   const std::array<std::string_view, 4> accounts = {account_of(path), kSystemAccount, first_component(path),
                                                     ctx.account};
   Result<Bytes> content = keys_->open(accounts, stored.view());
@@ -164,14 +168,14 @@ Result<Bytes> EncryptedFileSystem::unseal(const Context& ctx, PathView path, con
   return content;
 }
 
-Result<bool> EncryptedFileSystem::edit(const Context& ctx, PathView path, const Change& change) {
-  const Context past = past_the_cache(ctx);
+Result<bool> EncryptedFileSystem::read_modify_write(const Context& ctx, PathView path, const Transform& transform) {
+  const Context uncached = bypassing_cache(ctx);
   for (int attempt = 0; attempt < kMaxAttempts && !ctx.deadline.expired(); ++attempt) {
-    const Result<Bytes> stored = inner_->read(past, path, 0, 0);
+    const Result<Bytes> stored = inner_->read(uncached, path, 0, 0);
     if (!stored) return std::unexpected(stored.error());
     const Result<Bytes> content = unseal(ctx, path, *stored);
     if (!content) return std::unexpected(content.error());
-    const Result<std::optional<std::string>> next = change(content->view());
+    const Result<std::optional<std::string>> next = transform(content->view());
     if (!next) return std::unexpected(next.error());
     if (!*next) return false;
     const Result<std::string> sealed = seal(path, **next);
@@ -182,19 +186,19 @@ Result<bool> EncryptedFileSystem::edit(const Context& ctx, PathView path, const 
     // The other writer holds its lock until its sync has finished.
     if (!replaced) std::this_thread::sleep_for(std::chrono::microseconds(10 * attempt));
   }
-  return fail(ErrorCode::would_block, fmt::format("{}: others go on writing it", path.text()));
+  return fail(ErrorCode::would_block, fmt::format("{}: too many concurrent modifications; retry later", path.text()));
 }
 
 FlaggedResult<void> EncryptedFileSystem::create(const Context& ctx, PathView path) {
   if (is_internal_name(path.name())) return inner_->create(ctx, path);
-  auto made = write(ctx, path, "", 0, WriteFlag::create_new);
-  return made ? Result<void>{} : std::unexpected(std::move(made.error()));
+  auto created = write(ctx, path, "", 0, WriteFlag::create_new);
+  return created ? Result<void>{} : std::unexpected(std::move(created.error()));
 }
 
 FlaggedResult<void> EncryptedFileSystem::remove(const Context& ctx, PathView path) {
-  if (const auto allowed = refuse_mark(path); !allowed) return allowed;
+  if (const auto allowed = check_not_guard(path); !allowed) return allowed;
   if (!path.is_root()) return inner_->remove(ctx, path);
-  // The file that marks the tree as encrypted is in it and does not show.
+  // The hidden guard file must not make the root appear non-empty.
   const auto entries = read_dir(ctx, path);
   if (!entries) return std::unexpected(entries.error());
   if (!entries->empty()) return fail(ErrorCode::directory_not_empty, std::string(path.text()));
@@ -202,9 +206,9 @@ FlaggedResult<void> EncryptedFileSystem::remove(const Context& ctx, PathView pat
 }
 
 FlaggedResult<void> EncryptedFileSystem::remove_all(const Context& ctx, PathView path) {
-  if (const auto allowed = refuse_mark(path); !allowed) return allowed;
+  if (const auto allowed = check_not_guard(path); !allowed) return allowed;
   if (!path.is_root()) return inner_->remove_all(ctx, path);
-  // All but the mark: without it the tree could be mounted, and written, as a plain one.
+  // Remove everything except the guard file, which read_internal_dir() omits.
   const auto entries = read_internal_dir(ctx, path);
   if (!entries) return std::unexpected(entries.error());
   for (const FileInfo& entry : *entries) {
@@ -227,9 +231,9 @@ Result<Bytes> EncryptedFileSystem::read(const Context& ctx, PathView path, uint6
 
 std::optional<Bytes> EncryptedFileSystem::try_read(const Context& ctx, PathView path) {
   const std::optional<Bytes> stored = inner_->try_read(ctx, path);
-  if (!stored || stored->size() > kMaxAtOnceBytes) return std::nullopt;
+  if (!stored || stored->size() > kMaxTryReadBytes) return std::nullopt;
   Result<Bytes> content = unseal(ctx, path, *stored);
-  if (!content) return std::nullopt;  // read() says what is wrong
+  if (!content) return std::nullopt;  // read() reports the error
   return std::move(*content);
 }
 
@@ -249,20 +253,21 @@ Result<WriteResult> EncryptedFileSystem::write(const Context& ctx, PathView path
   if (flag != WriteFlag::none && flag != WriteFlag::append) {
     const Result<std::string> sealed = seal(path, data);
     if (!sealed) return std::unexpected(sealed.error());
-    return as_written(inner_->write(ctx, path, *sealed, offset, flag), data.size());
+    return plaintext_write_result(inner_->write(ctx, path, *sealed, offset, flag), data.size());
   }
-  auto edited = edit(ctx, path, [&](std::string_view content) -> Result<std::optional<std::string>> {
+  auto modified = read_modify_write(ctx, path, [&](std::string_view content) -> Result<std::optional<std::string>> {
     const uint64_t at = flag == WriteFlag::append ? content.size() : offset;
-    if (at > kMaxEditedBytes || data.size() > kMaxEditedBytes) {
+    if (at > kMaxPartialWriteBytes || data.size() > kMaxPartialWriteBytes) {
       return fail(ErrorCode::full,
-                  fmt::format("{}: an encrypted file is changed in parts up to 1 GiB only", path.text()));
+                  fmt::format("{}: partial writes to an encrypted file are limited to 1 GiB; write the whole file",
+                              path.text()));
     }
     std::string next(content);
     if (!data.empty()) next.resize(std::max<size_t>(next.size(), at + data.size()));
     std::ranges::copy(data, next.begin() + static_cast<std::ptrdiff_t>(data.empty() ? 0 : at));
     return next;
   });
-  if (!edited) return std::unexpected(std::move(edited.error()));
+  if (!modified) return std::unexpected(std::move(modified.error()));
   const Result<FileInfo> info = stat(ctx, path);
   if (!info) return std::unexpected(info.error());
   return WriteResult{data.size(),
@@ -275,19 +280,19 @@ Result<WriteResult> EncryptedFileSystem::write(const Context& ctx, PathView path
 FlaggedResult<bool> EncryptedFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
                                                            std::string_view replacement) {
   if (is_internal_name(path.name())) return inner_->compare_and_write(ctx, path, expected, replacement);
-  auto edited = edit(ctx, path, [&](std::string_view content) {
+  auto modified = read_modify_write(ctx, path, [&](std::string_view content) {
     return Result<std::optional<std::string>>(content == expected ? std::optional(std::string(replacement))
                                                                   : std::nullopt);
   });
-  if (!edited && edited.error().code == ErrorCode::not_found) return false;
-  return edited;
+  if (!modified && modified.error().code == ErrorCode::not_found) return false;
+  return modified;
 }
 
 FlaggedResult<bool> EncryptedFileSystem::compare_and_remove(const Context& ctx, PathView path,
                                                             std::string_view expected) {
-  if (const auto allowed = refuse_mark(path); !allowed) return std::unexpected(allowed.error());
+  if (const auto allowed = check_not_guard(path); !allowed) return std::unexpected(allowed.error());
   if (is_internal_name(path.name())) return inner_->compare_and_remove(ctx, path, expected);
-  const Result<Bytes> stored = inner_->read(past_the_cache(ctx), path, 0, 0);
+  const Result<Bytes> stored = inner_->read(bypassing_cache(ctx), path, 0, 0);
   if (!stored && stored.error().code == ErrorCode::not_found) return false;
   if (!stored) return std::unexpected(stored.error());
   const Result<Bytes> content = unseal(ctx, path, *stored);
@@ -297,67 +302,67 @@ FlaggedResult<bool> EncryptedFileSystem::compare_and_remove(const Context& ctx, 
 
 FlaggedResult<void> EncryptedFileSystem::truncate(const Context& ctx, PathView path, uint64_t size) {
   if (is_internal_name(path.name())) return inner_->truncate(ctx, path, size);
-  auto edited = edit(ctx, path, [&](std::string_view content) -> Result<std::optional<std::string>> {
-    if (size > kMaxEditedBytes && size > content.size()) return fail(ErrorCode::full, std::string(path.text()));
+  auto modified = read_modify_write(ctx, path, [&](std::string_view content) -> Result<std::optional<std::string>> {
+    if (size > kMaxPartialWriteBytes && size > content.size()) return fail(ErrorCode::full, std::string(path.text()));
     std::string next(content.substr(0, size));
     next.resize(size);
     return next;
   });
-  return edited ? Result<void>{} : std::unexpected(std::move(edited.error()));
+  return modified ? Result<void>{} : std::unexpected(std::move(modified.error()));
 }
 
 FlaggedResult<void> EncryptedFileSystem::touch(const Context& ctx, PathView path) {
   if (is_internal_name(path.name())) return inner_->touch(ctx, path);
-  Result<void> made = create(ctx, path);
-  if (made || made.error().code != ErrorCode::already_exists) return made;
+  Result<void> created = create(ctx, path);
+  if (created || created.error().code != ErrorCode::already_exists) return created;
   return inner_->touch(ctx, path);
 }
 
 FlaggedResult<std::vector<FileInfo>> EncryptedFileSystem::read_dir(const Context& ctx, PathView path) {
   auto entries = inner_->read_dir(ctx, path);
-  if (entries) show_content_sizes(path, *entries);
+  if (entries) to_plaintext_listing(path, *entries);
   return entries;
 }
 
 Result<std::vector<FileInfo>> EncryptedFileSystem::read_internal_dir(const Context& ctx, PathView path) {
   auto entries = inner_->read_internal_dir(ctx, path);
-  if (entries) show_content_sizes(path, *entries);
+  if (entries) to_plaintext_listing(path, *entries);
   return entries;
 }
 
 Result<FileInfo> EncryptedFileSystem::stat(const Context& ctx, PathView path) {
   Result<FileInfo> info = inner_->stat(ctx, path);
-  if (info) show_content_size(*info);
+  if (info) use_plaintext_size(*info);
   return info;
 }
 
 std::optional<FileInfo> EncryptedFileSystem::try_stat(const Context& ctx, PathView path) {
   std::optional<FileInfo> info = inner_->try_stat(ctx, path);
-  if (info) show_content_size(*info);
+  if (info) use_plaintext_size(*info);
   return info;
 }
 
 std::vector<Result<Bytes>> EncryptedFileSystem::read_many(const Context& ctx, std::span<const PathView> paths) {
-  std::vector<Result<Bytes>> answers = inner_->read_many(ctx, paths);
-  for (size_t i = 0; i < answers.size(); ++i) {
-    if (answers[i] && !is_internal_name(paths[i].name())) answers[i] = unseal(ctx, paths[i], *answers[i]);
+  std::vector<Result<Bytes>> results = inner_->read_many(ctx, paths);
+  for (size_t i = 0; i < results.size(); ++i) {
+    if (results[i] && !is_internal_name(paths[i].name())) results[i] = unseal(ctx, paths[i], *results[i]);
   }
-  return answers;
+  return results;
 }
 
 std::vector<Result<FileInfo>> EncryptedFileSystem::stat_many(const Context& ctx, std::span<const PathView> paths) {
-  std::vector<Result<FileInfo>> answers = inner_->stat_many(ctx, paths);
-  for (Result<FileInfo>& info : answers) {
-    if (info) show_content_size(*info);
+  std::vector<Result<FileInfo>> results = inner_->stat_many(ctx, paths);
+  for (Result<FileInfo>& info : results) {
+    if (info) use_plaintext_size(*info);
   }
-  return answers;
+  return results;
 }
 
 std::vector<Result<std::vector<FileInfo>>> EncryptedFileSystem::read_dir_many(const Context& ctx,
                                                                               std::span<const PathView> paths) {
   auto listings = inner_->read_dir_many(ctx, paths);
   for (size_t i = 0; i < listings.size(); ++i) {
-    if (listings[i]) show_content_sizes(paths[i], *listings[i]);
+    if (listings[i]) to_plaintext_listing(paths[i], *listings[i]);
   }
   return listings;
 }
@@ -367,26 +372,27 @@ std::vector<Result<WriteResult>> EncryptedFileSystem::write_many(const Context& 
   std::vector<WriteItem> stored;
   sealed.reserve(items.size());
   for (const WriteItem& item : items) {
-    Result<std::string> one = seal(item.path, item.data);
-    if (!one) return {items.size(), Result<WriteResult>(std::unexpected(std::move(one.error())))};
-    sealed.push_back(std::move(*one));
+    Result<std::string> ciphertext = seal(item.path, item.data);
+    if (!ciphertext) return {items.size(), Result<WriteResult>(std::unexpected(std::move(ciphertext.error())))};
+    sealed.push_back(std::move(*ciphertext));
     stored.push_back({item.path, sealed.back()});
   }
   std::vector<Result<WriteResult>> results = inner_->write_many(ctx, stored);
-  for (size_t i = 0; i < results.size(); ++i) results[i] = as_written(std::move(results[i]), items[i].data.size());
+  for (size_t i = 0; i < results.size(); ++i)
+    results[i] = plaintext_write_result(std::move(results[i]), items[i].data.size());
   return results;
 }
 
 Result<void> EncryptedFileSystem::move_to_account(const Context& ctx, PathView from, PathView to) {
-  const Context past = past_the_cache(ctx);
+  const Context uncached = bypassing_cache(ctx);
   for (int attempt = 0; attempt < kMaxAttempts && !ctx.deadline.expired(); ++attempt) {
-    const Result<Bytes> stored = inner_->read(past, from, 0, 0);
+    const Result<Bytes> stored = inner_->read(uncached, from, 0, 0);
     if (!stored) return std::unexpected(stored.error());
     const Result<Bytes> content = unseal(ctx, from, *stored);
     if (!content) return std::unexpected(content.error());
     auto written = write(ctx, to, content->view(), 0, WriteFlag::create);
     if (!written) return std::unexpected(std::move(written.error()));
-    if (const Result<FileInfo> source = inner_->stat(past, from); source && source->mode != written->meta.mode) {
+    if (const Result<FileInfo> source = inner_->stat(uncached, from); source && source->mode != written->meta.mode) {
       if (auto changed = inner_->chmod(ctx, to, source->mode & 0777); !changed) return changed;
     }
     const Result<bool> removed = inner_->compare_and_remove(ctx, from, stored->view());
@@ -394,11 +400,11 @@ Result<void> EncryptedFileSystem::move_to_account(const Context& ctx, PathView f
     if (!removed && removed.error().code == ErrorCode::not_supported) return inner_->remove(ctx, from);
     if (!removed && removed.error().code != ErrorCode::would_block) return std::unexpected(removed.error());
   }
-  return fail(ErrorCode::would_block, fmt::format("{}: others go on writing it", from.text()));
+  return fail(ErrorCode::would_block, fmt::format("{}: too many concurrent modifications; retry later", from.text()));
 }
 
 FlaggedResult<void> EncryptedFileSystem::rename(const Context& ctx, PathView from, PathView to) {
-  if (const auto allowed = refuse_mark(from, to); !allowed) return allowed;
+  if (const auto allowed = check_not_guard(from, to); !allowed) return allowed;
   if (account_of(from) == account_of(to) || is_internal_name(from.name())) return inner_->rename(ctx, from, to);
   const Result<FileInfo> info = inner_->stat(ctx, from);
   if (!info) return std::unexpected(info.error());
@@ -407,42 +413,42 @@ FlaggedResult<void> EncryptedFileSystem::rename(const Context& ctx, PathView fro
   if (!entries) return std::unexpected(entries.error());
   if (entries->empty()) return inner_->rename(ctx, from, to);
   return fail(ErrorCode::invalid_operation,
-              fmt::format("{}: its files are encrypted for {}; copy them to {} and remove these", from.text(),
+              fmt::format("{}: its files are encrypted for {}; copy them to {} and remove the source", from.text(),
                           account_of(from), to.text()));
 }
 
 FlaggedResult<void> EncryptedFileSystem::replace(const Context& ctx, PathView from, PathView to) {
-  if (const auto allowed = refuse_mark(from, to); !allowed) return allowed;
+  if (const auto allowed = check_not_guard(from, to); !allowed) return allowed;
   if (account_of(from) == account_of(to)) return inner_->replace(ctx, from, to);
-  return FileSystem::replace(ctx, from, to);  // by rename()
+  return FileSystem::replace(ctx, from, to);  // calls rename(), which re-encrypts
 }
 
 Result<WriteResult> EncryptedFileSystem::copy(const Context& ctx, PathView from, PathView to) {
-  if (const auto allowed = refuse_mark(to); !allowed) return std::unexpected(allowed.error());
+  if (const auto allowed = check_not_guard(to); !allowed) return std::unexpected(allowed.error());
   if (account_of(from) != account_of(to)) return FileSystem::copy(ctx, from, to);
-  return as_copied(inner_->copy(ctx, from, to));
+  return plaintext_copy_result(inner_->copy(ctx, from, to));
 }
 
 std::vector<Result<WriteResult>> EncryptedFileSystem::copy_many(const Context& ctx, std::span<const CopyItem> items) {
-  const auto is_plain = [&](const CopyItem& item) {
-    return refuse_mark(item.to).has_value() && account_of(item.from) == account_of(item.to);
+  const auto can_copy_ciphertext = [&](const CopyItem& item) {
+    return check_not_guard(item.to).has_value() && account_of(item.from) == account_of(item.to);
   };
-  if (!std::ranges::all_of(items, is_plain)) return FileSystem::copy_many(ctx, items);
+  if (!std::ranges::all_of(items, can_copy_ciphertext)) return FileSystem::copy_many(ctx, items);
   std::vector<Result<WriteResult>> copied = inner_->copy_many(ctx, items);
-  for (Result<WriteResult>& one : copied) one = as_copied(std::move(one));
+  for (Result<WriteResult>& result : copied) result = plaintext_copy_result(std::move(result));
   return copied;
 }
 
 Result<std::vector<TreeEntry>> EncryptedFileSystem::tree(const Context& ctx, PathView path,
                                                          const TreeOptions& options) {
-  TreeOptions asked = options;
-  const bool shows_guard = path.is_root() && options.node_limit && *options.node_limit > 0;
-  if (shows_guard) ++*asked.node_limit;
-  auto entries = inner_->tree(ctx, path, asked);
+  TreeOptions inner_options = options;
+  const bool may_include_guard = path.is_root() && options.node_limit && *options.node_limit > 0;
+  if (may_include_guard) ++*inner_options.node_limit;
+  auto entries = inner_->tree(ctx, path, inner_options);
   if (!entries) return entries;
   std::erase_if(*entries, [](const TreeEntry& entry) { return entry.path == guard_path().text(); });
-  if (shows_guard && entries->size() > *options.node_limit) entries->resize(*options.node_limit);
-  for (TreeEntry& entry : *entries) show_content_size(entry.info);
+  if (may_include_guard && entries->size() > *options.node_limit) entries->resize(*options.node_limit);
+  for (TreeEntry& entry : *entries) use_plaintext_size(entry.info);
   return entries;
 }
 
@@ -455,23 +461,24 @@ Result<GlobPage> EncryptedFileSystem::glob(const Context& ctx, PathView path, st
 
 Result<void> EncryptedFileSystem::grep(const Context& ctx, PathView path, const GrepOptions& options,
                                        const GrepSink& sink) {
-  // A file is asked for piece after piece: it is opened once.
-  std::string opened;
+  // grep reads a file in chunks. Keep the current file's plaintext, so that it is decrypted only once.
+  std::string decrypted_path;
   Bytes content;
-  const auto read_piece = [&](PathView file, uint64_t offset, uint64_t size) -> Result<Bytes> {
-    if (offset == 0 || file.text() != opened) {
+  const auto read_chunk = [&](PathView file, uint64_t offset, uint64_t size) -> Result<Bytes> {
+    if (offset == 0 || file.text() != decrypted_path) {
       Result<Bytes> whole = read(ctx, file, 0, 0);
       if (!whole) return whole;
       content = std::move(*whole);
-      opened = file.text();
+      decrypted_path = file.text();
     }
     return content.slice(offset, size);
   };
   DirectorySource directories{[&](PathView dir) { return read_dir(ctx, dir); }, {}};
   std::map<std::string, std::vector<FileInfo>, std::less<>> listings;
-  std::optional<SearchAhead> ahead;
+  std::optional<GrepPrefetcher> prefetcher;
   const auto info = traits_.recursive_listing ? stat(ctx, path) : fail(ErrorCode::not_supported, "");
-  if (info && info->is_dir()) {  // a store far away: few questions for all listings, and many files at once
+  if (info && info->is_dir()) {
+    // Remote storage: fetch all listings with a few requests, and prefetch the files in batches.
     const std::optional<uint64_t> levels = options.recursive ? options.level_limit : 1;
     auto entries = tree(ctx, path, {.show_hidden = true, .node_limit = {}, .level_limit = levels});
     if (!entries) return std::unexpected(std::move(entries.error()));
@@ -480,18 +487,18 @@ Result<void> EncryptedFileSystem::grep(const Context& ctx, PathView path, const 
       listings[std::string(PathView::from_normal(entry.path).parent().text())].push_back(std::move(entry.info));
     }
     directories.list = [&](PathView dir) {
-      const auto known = listings.find(dir.text());
-      return known == listings.end() ? read_dir(ctx, dir) : known->second;
+      const auto cached = listings.find(dir.text());
+      return cached == listings.end() ? read_dir(ctx, dir) : cached->second;
     };
     auto files = files_to_search(ctx, path, options, directories);
     if (!files) return std::unexpected(std::move(files.error()));
-    ahead.emplace(*this, ctx, *std::move(files), kMaxAheadBytes);
+    prefetcher.emplace(*this, ctx, *std::move(files), kMaxPrefetchFileBytes);
   }
-  const auto read_ahead = [&](PathView file, uint64_t offset, uint64_t size) -> Result<Bytes> {
-    std::optional<Result<Bytes>> piece = ahead ? ahead->read(file, offset, size) : std::nullopt;
-    return piece ? *std::move(piece) : read_piece(file, offset, size);
+  const auto read_prefetched = [&](PathView file, uint64_t offset, uint64_t size) -> Result<Bytes> {
+    std::optional<Result<Bytes>> chunk = prefetcher ? prefetcher->read(file, offset, size) : std::nullopt;
+    return chunk ? *std::move(chunk) : read_chunk(file, offset, size);
   };
-  const GrepSource source{directories, [&](PathView file) { return stat(ctx, file); }, read_ahead};
+  const GrepSource source{directories, [&](PathView file) { return stat(ctx, file); }, read_prefetched};
   return walk_grep(ctx, path, options, GrepStyle::everything(), source, sink);
 }
 

@@ -1,12 +1,11 @@
-// EncryptedFileSystem: everything below it, a cache included, holds files only in encrypted form (sealed_file.h).
+// EncryptedFileSystem: encrypts file contents, so that all layers below it, including a cache, see only ciphertext.
 //
-// A write is one atomic whole-file write of what is sealed; there is no second file that could stay behind. What
-// changes a part of a file reads it, and replaces it only if nobody else did meanwhile. Sizes are shown as those of the
-// contents; of a file that is not encrypted, which only somebody else can have put there, 100 bytes too few. Names,
-// directories and times are as they are. RAGFS's own files (locks) pass unchanged.
-//
-// Not for: choosing what is encrypted (one mount is, or is not). Thread-safety: all methods may be called from any
-// thread.
+// Each file is encrypted ("sealed") as a whole, in the format of sealed_file.h. Every write is one atomic whole-file
+// write, so it leaves no auxiliary file behind. A partial write reads the file, modifies it, and stores it with
+// compare-and-swap. Names, directories, timestamps and internal files (locks) are not encrypted.
+// Reported sizes are those of the plaintext. An unencrypted file that another program stored is readable, but its size
+// is reported kSealedOverheadBytes too small.
+// Thread safety: all methods may be called from any thread.
 #pragma once
 
 #include <functional>
@@ -22,25 +21,25 @@
 
 namespace ragfs {
 
-// Tells encrypted trees from plain ones, in the root of each; OpenViking's module keeps it too.
+// The guard file in the root of the storage, which shows whether the storage is encrypted. Upstream RAGFS uses it too.
 inline constexpr std::string_view kStorageGuardName = "backend_meta.json";
 
-// Whose key a file has.
+// Selects the account whose key encrypts a file.
 enum class KeyRule : uint8_t {
-  one,         // the system account's
-  by_account,  // that of the first directory, as OpenViking has it below /local
+  system_account,  // always kSystemAccount
+  by_account,      // the first path component, as in OpenViking's /local mount
 };
 
 class EncryptedFileSystem final : public FileSystemWrapper {
  public:
-  // Looks at the storage first and marks it. Errors: config (it holds plain files, or was encrypted with another root
-  // key); those of the storage.
+  // Checks that the storage is not in use without encryption, and creates the guard file if it is missing.
+  // Errors: config (the storage has unencrypted files, or uses another root key); those of `inner`.
   static Result<std::shared_ptr<EncryptedFileSystem>> open(std::shared_ptr<FileSystem> inner,
                                                            std::shared_ptr<const KeyRing> keys, KeyRule rule);
 
   const FileSystemTraits& traits() const override { return traits_; }
 
-  // Besides the errors of FileSystem: invalid_data and permission_denied for what the keys do not open.
+  // Methods that decrypt can also fail with invalid_data (a corrupt file) or permission_denied (no key matches).
   FlaggedResult<void> create(const Context& ctx, PathView path) override;
   FlaggedResult<void> remove(const Context& ctx, PathView path) override;
   FlaggedResult<void> remove_all(const Context& ctx, PathView path) override;
@@ -63,8 +62,8 @@ class EncryptedFileSystem final : public FileSystemWrapper {
   std::vector<Result<std::vector<FileInfo>>> read_dir_many(const Context& ctx,
                                                            std::span<const PathView> paths) override;
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override;
-  // Between accounts a file is encrypted anew, for its new owner. invalid_operation for a directory with anything in
-  // it.
+  // A file that moves to another account is re-encrypted with that account's key. Moving a non-empty directory to
+  // another account fails with invalid_operation.
   FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override;
   FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to) override;
   Result<WriteResult> copy(const Context& ctx, PathView from, PathView to) override;
@@ -87,16 +86,18 @@ class EncryptedFileSystem final : public FileSystemWrapper {
   }
 
  private:
-  // What a file is to hold instead; nothing: it stays as it is.
-  using Change = std::function<Result<std::optional<std::string>>(std::string_view content)>;
+  // Returns the new plaintext of a file, or nullopt to leave it unchanged.
+  using Transform = std::function<Result<std::optional<std::string>>(std::string_view content)>;
 
   EncryptedFileSystem(std::shared_ptr<FileSystem> inner, std::shared_ptr<const KeyRing> keys, KeyRule rule);
   Result<void> check_storage();
   std::string_view account_of(PathView path) const;
   Result<std::string> seal(PathView path, std::string_view content) const;
   Result<Bytes> unseal(const Context& ctx, PathView path, const Bytes& stored) const;
-  // Tries until nobody else wrote the file meanwhile. False: `change` left it. Errors: would_block after many attempts.
-  Result<bool> edit(const Context& ctx, PathView path, const Change& change);
+  // Applies `transform` with compare-and-swap, retrying after concurrent writes. Returns false if `transform` left the
+  // file unchanged. Errors: would_block after too many attempts.
+  Result<bool> read_modify_write(const Context& ctx, PathView path, const Transform& transform);
+  // Moves a file by writing a re-encrypted copy and removing the source. Retries if the source changes meanwhile.
   Result<void> move_to_account(const Context& ctx, PathView from, PathView to);
 
   const std::shared_ptr<const KeyRing> keys_;
@@ -104,9 +105,9 @@ class EncryptedFileSystem final : public FileSystemWrapper {
   FileSystemTraits traits_;
 };
 
-// What a mount at `path` shows: `storage` encrypted with `keys`, by the rule that OpenViking has for this path; without
-// keys (nullptr) `storage` itself. `backend` is what is below a cache in it. Errors: as of open(); config when there
-// are no keys and the files are encrypted.
+// Returns the file system to mount at `path`: `storage` wrapped in encryption with OpenViking's KeyRule for that path,
+// or `storage` itself if `keys` is nullptr. `backend` is the backend of `storage`, below any cache.
+// Errors: those of open(); config if `keys` is nullptr and the storage is encrypted.
 Result<std::shared_ptr<FileSystem>> with_encryption(std::shared_ptr<FileSystem> storage, FileSystem& backend,
                                                     std::shared_ptr<const KeyRing> keys, PathView path);
 

@@ -44,7 +44,7 @@ class EncryptedTenants : public ::testing::Test {
   }
 };
 
-TEST_F(EncryptedTenants, TheStorageHoldsNoPlainByte) {
+TEST_F(EncryptedTenants, StorageContainsNoPlaintext) {
   put("/acme/f", "a secret word");
   EXPECT_TRUE(is_sealed(stored("/acme/f")));
   EXPECT_EQ(stored("/acme/f").find("secret"), std::string::npos);
@@ -56,7 +56,7 @@ TEST_F(EncryptedTenants, TheStorageHoldsNoPlainByte) {
   EXPECT_TRUE(is_sealed(stored("/acme/new")));
 }
 
-TEST_F(EncryptedTenants, ShowsSizesOfContentsAndNoMark) {
+TEST_F(EncryptedTenants, ReportsPlaintextSizesAndHidesTheGuardFile) {
   put("/acme/f", "twelve bytes");
   EXPECT_EQ(fs->stat(ctx, P("/acme/f"))->size, 12U);
   EXPECT_EQ(fs->read_dir(ctx, P("/acme"))->front().size, 12U);
@@ -67,7 +67,7 @@ TEST_F(EncryptedTenants, ShowsSizesOfContentsAndNoMark) {
   EXPECT_EQ(fs->glob(ctx, PathView(), "*", {})->entries.size(), 2U);
 }
 
-TEST_F(EncryptedTenants, StayEncryptedWhenEverythingWasRemoved) {
+TEST_F(EncryptedTenants, StorageStaysEncryptedAfterRemovingEverything) {
   put("/acme/f", "x");
   put("/single", "x");
   ASSERT_EQ(kind(fs->remove_all(ctx, PathView())), "ok");
@@ -75,18 +75,18 @@ TEST_F(EncryptedTenants, StayEncryptedWhenEverythingWasRemoved) {
   EXPECT_EQ(kind(with_encryption(backend, *backend, nullptr, P("/local"))), "config");
 }
 
-TEST_F(EncryptedTenants, KeepTheirMarkWhoeverNamesIt) {
+TEST_F(EncryptedTenants, RejectsRemovingOrReplacingTheGuardFile) {
   put("/single", "x");
-  const PathView mark = P("/backend_meta.json");
-  const std::string before = stored(mark.text());
-  for (const auto& refused :
-       {fs->remove(ctx, mark), fs->remove_all(ctx, mark), fs->rename(ctx, mark, P("/other/m")),
-        fs->rename(ctx, P("/single"), mark), fs->replace(ctx, mark, P("/m")), fs->replace(ctx, P("/single"), mark)}) {
-    EXPECT_EQ(kind(refused), "invalid_operation");
+  const PathView guard = P("/backend_meta.json");
+  const std::string before = stored(guard.text());
+  for (const auto& rejected : {fs->remove(ctx, guard), fs->remove_all(ctx, guard),
+                               fs->rename(ctx, guard, P("/other/m")), fs->rename(ctx, P("/single"), guard),
+                               fs->replace(ctx, guard, P("/m")), fs->replace(ctx, P("/single"), guard)}) {
+    EXPECT_EQ(kind(rejected), "invalid_operation");
   }
-  EXPECT_EQ(kind(fs->copy(ctx, P("/single"), mark)), "invalid_operation");
-  EXPECT_EQ(kind(fs->compare_and_remove(ctx, mark, "")), "invalid_operation");
-  EXPECT_EQ(stored(mark.text()), before);
+  EXPECT_EQ(kind(fs->copy(ctx, P("/single"), guard)), "invalid_operation");
+  EXPECT_EQ(kind(fs->compare_and_remove(ctx, guard, "")), "invalid_operation");
+  EXPECT_EQ(stored(guard.text()), before);
 }
 
 TEST_F(EncryptedTenants, SearchesContents) {
@@ -102,12 +102,11 @@ TEST_F(EncryptedTenants, SearchesContents) {
   EXPECT_EQ(found[0].line, 2U);
 }
 
-// Ciphertext was moved to a tenant that has no key for it.
+// Regression: a rename moved ciphertext to a tenant that had no key for it.
 using CaseA14 = EncryptedTenants;
 
 TEST_F(CaseA14, AFileThatMovesToAnotherTenantIsReadableThere) {
   put("/acme/f", "of acme");
-  const std::string before = stored("/acme/f");
   ASSERT_EQ(kind(fs->rename(ctx, P("/acme/f"), P("/other/f"))), "ok");
   EXPECT_EQ(get("/acme/f"), "<not_found>");
   EXPECT_EQ(get("/other/f"), "of acme");
@@ -120,70 +119,71 @@ TEST_F(CaseA14, AFileThatMovesToAnotherTenantIsReadableThere) {
   EXPECT_EQ(get("/acme/h"), "copied");
 }
 
-TEST_F(CaseA14, ADirectoryWithFilesStaysWithItsTenant) {
+TEST_F(CaseA14, RejectsMovingANonEmptyDirectoryToAnotherTenant) {
   ASSERT_EQ(kind(fs->mkdir(ctx, P("/acme/d"), 0755)), "ok");
   put("/acme/d/f", "x");
   EXPECT_EQ(kind(fs->rename(ctx, P("/acme/d"), P("/other/d"))), "invalid_operation");
   EXPECT_EQ(kind(fs->rename(ctx, P("/acme"), P("/renamed"))), "invalid_operation");
   EXPECT_EQ(kind(fs->rename(ctx, P("/acme/d"), P("/acme/e"))), "ok");
   EXPECT_EQ(get("/acme/e/f"), "x");
-  EXPECT_EQ(kind(fs->rename(ctx, P("/other"), P("/renamed"))), "ok") << "it is empty";
+  EXPECT_EQ(kind(fs->rename(ctx, P("/other"), P("/renamed"))), "ok") << "an empty directory can move";
 }
 
-TEST_F(EncryptedTenants, ReadsWhatACallerWroteForTheAccountItNamed) {
+TEST_F(EncryptedTenants, FallsBackToTheKeyOfTheCallersAccount) {
   put("/acme/f", "x");
-  const std::string elsewhere = *KeyRing(SecretKey(std::string(32, 'k'))).seal("named", "of named");
-  ASSERT_EQ(kind(backend->write(ctx, P("/acme/f"), elsewhere, 0, WriteFlag::create)), "ok");
+  const std::string ciphertext = *KeyRing(SecretKey(std::string(32, 'k'))).seal("named", "of named");
+  ASSERT_EQ(kind(backend->write(ctx, P("/acme/f"), ciphertext, 0, WriteFlag::create)), "ok");
   EXPECT_EQ(get("/acme/f"), "<permission_denied>");
   Context named;
   named.account = "named";
   EXPECT_EQ(fs->read(named, P("/acme/f"), 3, 0)->view(), "named");
 }
 
-TEST_F(EncryptedTenants, LocksOfOthersPassUnchanged) {
+TEST_F(EncryptedTenants, DoesNotEncryptLockFiles) {
   put("/acme/.path.ovlock", "owner:1:E");
   EXPECT_EQ(stored("/acme/.path.ovlock"), "owner:1:E");
   EXPECT_TRUE(*fs->compare_and_write(ctx, P("/acme/.path.ovlock"), "owner:1:E", "owner:2:E"));
   EXPECT_TRUE(*fs->compare_and_remove(ctx, P("/acme/.path.ovlock"), "owner:2:E"));
 }
 
-TEST_F(EncryptedTenants, AppendsOfManyThreadsAllArrive) {
+TEST_F(EncryptedTenants, ConcurrentAppendsAreNotLost) {
   put("/acme/log", "");
   constexpr int kThreads = 4;
-  constexpr int kEach = 100;
+  constexpr int kAppendsPerThread = 100;
   std::atomic<int> failed{0};
   std::vector<std::thread> threads;
   for (int i = 0; i < kThreads; ++i) {
     threads.emplace_back([&] {
-      for (int n = 0; n < kEach; ++n) {
+      for (int n = 0; n < kAppendsPerThread; ++n) {
         if (!fs->write(ctx, P("/acme/log"), "x", 0, WriteFlag::append)) ++failed;
       }
     });
   }
   for (std::thread& thread : threads) thread.join();
-  EXPECT_EQ(get("/acme/log").size() + static_cast<size_t>(failed), static_cast<size_t>(kThreads * kEach));
+  EXPECT_EQ(get("/acme/log").size() + static_cast<size_t>(failed), static_cast<size_t>(kThreads * kAppendsPerThread));
   EXPECT_EQ(failed, 0);
 }
 
-TEST(EncryptedStorage, IsNotMixedWithPlainFilesOrOtherKeys) {
+TEST(EncryptedStorage, RejectsMixingWithPlaintextOrOtherKeys) {
   const Context ctx;
   const std::shared_ptr<FileSystem> sealed = MemFileSystem::open({}).value();
   ASSERT_EQ(kind(with_encryption(sealed, *sealed, nullptr, P("/m"))), "ok");
-  ASSERT_EQ(kind(EncryptedFileSystem::open(sealed, keys_of('a'), KeyRule::one)), "ok");
+  ASSERT_EQ(kind(EncryptedFileSystem::open(sealed, keys_of('a'), KeyRule::system_account)), "ok");
   EXPECT_EQ(kind(EncryptedFileSystem::open(sealed, keys_of('a'), KeyRule::by_account)), "ok");
-  EXPECT_EQ(kind(EncryptedFileSystem::open(sealed, keys_of('b'), KeyRule::one)), "config");
+  EXPECT_EQ(kind(EncryptedFileSystem::open(sealed, keys_of('b'), KeyRule::system_account)), "config");
   EXPECT_EQ(kind(with_encryption(sealed, *sealed, nullptr, P("/m"))), "config");
   EXPECT_EQ(kind(with_encryption(sealed, *sealed, keys_of('a'), P("/m"))), "ok");
 
   const std::shared_ptr<FileSystem> plain = MemFileSystem::open({}).value();
   ASSERT_EQ(kind(plain->write(ctx, P("/f"), "as it is", 0, WriteFlag::create)), "ok");
-  const auto refused = EncryptedFileSystem::open(plain, keys_of('a'), KeyRule::one);
-  ASSERT_EQ(kind(refused), "config");
-  EXPECT_NE(refused.error().message.find("/f"), std::string::npos);
+  const auto rejected = EncryptedFileSystem::open(plain, keys_of('a'), KeyRule::system_account);
+  ASSERT_EQ(kind(rejected), "config");
+  EXPECT_NE(rejected.error().message.find("/f"), std::string::npos);
   EXPECT_EQ(kind(plain->stat(ctx, P("/backend_meta.json"))), "not_found");
   ASSERT_EQ(kind(plain->write(ctx, P("/f"), "", 0, WriteFlag::create)), "ok");
   ASSERT_EQ(kind(plain->create(ctx, P("/backend_meta.json"))), "ok");
-  EXPECT_EQ(kind(EncryptedFileSystem::open(plain, keys_of('a'), KeyRule::one)), "config") << "mounted plain before";
+  EXPECT_EQ(kind(EncryptedFileSystem::open(plain, keys_of('a'), KeyRule::system_account)), "config")
+      << "unencrypted guard file";
 }
 
 }  // namespace

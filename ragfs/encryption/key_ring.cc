@@ -13,14 +13,14 @@ KeyRing::KeyRing(const SecretKey& root, uint8_t key_source)
 Result<SecretKey> KeyRing::key_of(std::string_view account) const {
   {
     const auto keys = keys_.pin();
-    const auto known = keys->find(account);
-    if (known != keys->end()) return known->second;
+    const auto cached = keys->find(account);
+    if (cached != keys->end()) return cached->second;
   }
   Result<SecretKey> derived = derive_account_key(root_, account);
   if (!derived) return derived;
   const ForkSafeLock lock(mutex_);
   Keys next = *keys_.pin();
-  if (next.size() >= kMaxKept) return derived;
+  if (next.size() >= kMaxCachedKeys) return derived;
   next.emplace(account, *derived);
   keys_.replace(std::make_shared<const Keys>(std::move(next)));
   return derived;
@@ -33,7 +33,7 @@ Result<std::string> KeyRing::seal(std::string_view account, std::string_view con
 }
 
 Result<Bytes> KeyRing::open(std::span<const std::string_view> accounts, std::string_view sealed) const {
-  Result<Bytes> content = fail(ErrorCode::internal, "no account was named");
+  Result<Bytes> content = fail(ErrorCode::internal, "cannot decrypt: the list of accounts is empty");
   for (const std::string_view account : accounts) {
     const Result<SecretKey> key = key_of(account);
     if (!key) return std::unexpected(key.error());
@@ -48,14 +48,15 @@ Result<SecretKey> parse_root_key(std::string_view text) {
   const size_t last = text.find_last_not_of(" \t\r\n");
   const std::string_view digits =
       first == std::string_view::npos ? std::string_view() : text.substr(first, last - first + 1);
-  const auto wrong = [] {
-    return fail(ErrorCode::config, "a root key is 64 hexadecimal digits; `openssl rand -hex 32` makes one");
+  const auto invalid_key = [] {
+    return fail(ErrorCode::config,
+                "the root key must be 64 hexadecimal digits; generate one with `openssl rand -hex 32`");
   };
-  if (digits.size() != 2 * SecretKey::kBytes) return wrong();
+  if (digits.size() != 2 * SecretKey::kBytes) return invalid_key();
   SecretKey key;
   for (size_t i = 0; i < SecretKey::kBytes; ++i) {
-    const char* const at = digits.data() + 2 * i;
-    if (std::from_chars(at, at + 2, key.data()[i], 16).ptr != at + 2) return wrong();
+    const char* const pair = digits.data() + 2 * i;
+    if (std::from_chars(pair, pair + 2, key.data()[i], 16).ptr != pair + 2) return invalid_key();
   }
   return key;
 }

@@ -1,7 +1,7 @@
-// KeyRing: the keys of all accounts, from one root key; seals and opens files with them.
+// KeyRing: derives and caches per-account keys from one root key, and encrypts and decrypts files with them.
 //
-// For: one process-wide object that all encrypted mounts share. Not for: keeping the root key safe outside the process.
-// Thread-safety: all methods may be called from any thread; a known account's key costs no lock.
+// All encrypted mounts of a process share one KeyRing. Storing the root key safely is the operator's responsibility.
+// Thread safety: all methods may be called from any thread. Looking up a cached key takes no lock.
 #pragma once
 
 #include <functional>
@@ -10,28 +10,28 @@
 #include <string>
 #include <string_view>
 
-#include "ragfs/bytes.h"
-#include "ragfs/error.h"
 #include "ragfs/base/sync.h"
+#include "ragfs/bytes.h"
 #include "ragfs/encryption/sealed_file.h"
+#include "ragfs/error.h"
 #include "ragfs/fs/striped_snapshot.h"
 
 namespace ragfs {
 
-// The account of files that belong to none, as OpenViking names it.
+// OpenViking's account name for files that belong to no tenant.
 inline constexpr std::string_view kSystemAccount = "_system";
 
 class KeyRing {
  public:
-  // Keys are kept for this many accounts; those of others are derived at each use.
-  static constexpr size_t kMaxKept = 4096;
+  // The keys of further accounts are derived on every use.
+  static constexpr size_t kMaxCachedKeys = 4096;
 
   explicit KeyRing(const SecretKey& root, uint8_t key_source = 1);
 
-  // Errors: internal (OpenSSL).
+  // Encrypts `content` with the key of `account`. Errors: internal (OpenSSL).
   Result<std::string> seal(std::string_view account, std::string_view content) const;
-  // Tries the accounts in their order: which one a file is sealed for is not written in it. Errors: those of
-  // Sealer::open() for the last one.
+  // Decrypts a file. Tries the keys of `accounts` in order, because the format does not record the account.
+  // Errors: those of Sealer::open() for the last key that was tried.
   Result<Bytes> open(std::span<const std::string_view> accounts, std::string_view sealed) const;
 
  private:
@@ -40,11 +40,11 @@ class KeyRing {
 
   const SecretKey root_;
   const Sealer sealer_;
-  mutable Mutex mutex_;  // of who adds a key
+  mutable Mutex mutex_;  // serializes additions to keys_
   mutable StripedSnapshot<Keys> keys_;
 };
 
-// 64 hexadecimal digits, with blanks and line ends around them, as OpenViking's key file has them. Errors: config.
+// Parses OpenViking's key file format: 64 hexadecimal digits with optional surrounding whitespace. Errors: config.
 Result<SecretKey> parse_root_key(std::string_view text);
 
 }  // namespace ragfs

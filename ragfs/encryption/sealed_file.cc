@@ -23,51 +23,53 @@ constexpr size_t kTagBytes = 16;
 constexpr size_t kWrappedKeyBytes = SecretKey::kBytes + kTagBytes;
 constexpr size_t kHeaderBytes = kFixedBytes + kWrappedKeyBytes + 2 * kNonceBytes;
 static_assert(kHeaderBytes + kTagBytes == kSealedOverheadBytes);
-// OpenSSL counts in int.
-constexpr size_t kMaxAtOnce = size_t{1} << 30;
+// OpenSSL takes lengths as int.
+constexpr size_t kMaxChunkBytes = size_t{1} << 30;
 
 constexpr std::string_view kSalt = "openviking-kek-salt-v1";
 constexpr std::string_view kInfo = "openviking:kek:v1:";
 
 using CipherContext = std::unique_ptr<EVP_CIPHER_CTX, decltype(&EVP_CIPHER_CTX_free)>;
 
-std::unexpected<Error> openssl_failed(std::string_view what) {
-  return fail(ErrorCode::internal, fmt::format("encryption: OpenSSL failed to {}", what));
+std::unexpected<Error> openssl_failed(std::string_view action) {
+  return fail(ErrorCode::internal, fmt::format("encryption: OpenSSL failed to {}", action));
 }
 
 unsigned char* bytes(char* text) { return reinterpret_cast<unsigned char*>(text); }
 const unsigned char* bytes(const char* text) { return reinterpret_cast<const unsigned char*>(text); }
 
-// `to` has room for the text and, when encrypting, the tag behind it. Both are the text's length without the tag.
-bool encrypt(const EVP_CIPHER* cipher, const unsigned char* key, const char* nonce, std::string_view text, char* to) {
+// Writes the ciphertext, followed by the tag, to `out`, which needs text.size() + kTagBytes bytes.
+bool encrypt(const EVP_CIPHER* cipher, const unsigned char* key, const char* nonce, std::string_view text, char* out) {
   const DeferFork defer_fork;  // OpenSSL takes global locks
   const CipherContext context(EVP_CIPHER_CTX_new(), EVP_CIPHER_CTX_free);
   if (!context || EVP_EncryptInit_ex2(context.get(), cipher, key, bytes(nonce), nullptr) != 1) return false;
   int written = 0;
-  for (size_t at = 0; at < text.size(); at += kMaxAtOnce) {
-    const auto size = static_cast<int>(std::min(text.size() - at, kMaxAtOnce));
-    if (EVP_EncryptUpdate(context.get(), bytes(to + at), &written, bytes(text.data() + at), size) != 1) return false;
+  for (size_t offset = 0; offset < text.size(); offset += kMaxChunkBytes) {
+    const auto size = static_cast<int>(std::min(text.size() - offset, kMaxChunkBytes));
+    if (EVP_EncryptUpdate(context.get(), bytes(out + offset), &written, bytes(text.data() + offset), size) != 1)
+      return false;
   }
-  char* const tag = to + text.size();
+  char* const tag = out + text.size();
   return EVP_EncryptFinal_ex(context.get(), bytes(tag), &written) == 1 &&
          EVP_CIPHER_CTX_ctrl(context.get(), EVP_CTRL_AEAD_GET_TAG, kTagBytes, tag) == 1;
 }
 
-// `text` ends with its tag. False: the key is another one, or the text was changed.
-bool decrypt(const EVP_CIPHER* cipher, const unsigned char* key, const char* nonce, std::string_view text, char* to) {
+// `text` is the ciphertext followed by its tag. Returns false if the key is wrong or the data was modified.
+bool decrypt(const EVP_CIPHER* cipher, const unsigned char* key, const char* nonce, std::string_view text, char* out) {
   const DeferFork defer_fork;  // OpenSSL takes global locks
   const CipherContext context(EVP_CIPHER_CTX_new(), EVP_CIPHER_CTX_free);
   if (!context || EVP_DecryptInit_ex2(context.get(), cipher, key, bytes(nonce), nullptr) != 1) return false;
   const size_t length = text.size() - kTagBytes;
   int written = 0;
-  for (size_t at = 0; at < length; at += kMaxAtOnce) {
-    const auto size = static_cast<int>(std::min(length - at, kMaxAtOnce));
-    if (EVP_DecryptUpdate(context.get(), bytes(to + at), &written, bytes(text.data() + at), size) != 1) return false;
+  for (size_t offset = 0; offset < length; offset += kMaxChunkBytes) {
+    const auto size = static_cast<int>(std::min(length - offset, kMaxChunkBytes));
+    if (EVP_DecryptUpdate(context.get(), bytes(out + offset), &written, bytes(text.data() + offset), size) != 1)
+      return false;
   }
   std::array<char, kTagBytes> tag;
   std::memcpy(tag.data(), text.data() + length, kTagBytes);
   return EVP_CIPHER_CTX_ctrl(context.get(), EVP_CTRL_AEAD_SET_TAG, kTagBytes, tag.data()) == 1 &&
-         EVP_DecryptFinal_ex(context.get(), bytes(to + length), &written) == 1;
+         EVP_DecryptFinal_ex(context.get(), bytes(out + length), &written) == 1;
 }
 
 EVP_CIPHER* fetch_cipher() {
@@ -75,7 +77,7 @@ EVP_CIPHER* fetch_cipher() {
   return EVP_CIPHER_fetch(nullptr, "AES-256-GCM", nullptr);
 }
 
-size_t length_at(std::string_view sealed, size_t offset) {
+size_t read_be16(std::string_view sealed, size_t offset) {
   return (static_cast<size_t>(static_cast<uint8_t>(sealed[offset])) << 8) | static_cast<uint8_t>(sealed[offset + 1]);
 }
 
@@ -115,13 +117,16 @@ Result<std::string> Sealer::seal(const SecretKey& account_key, std::string_view 
     std::array<char, 2 * kNonceBytes> nonces;
   } random;
   const DeferFork defer_fork;  // OpenSSL takes global locks
-  if (RAND_bytes(reinterpret_cast<unsigned char*>(&random), sizeof random) != 1) return openssl_failed("draw a key");
+  if (RAND_bytes(reinterpret_cast<unsigned char*>(&random), sizeof random) != 1) {
+    return openssl_failed("generate a key");
+  }
   SecretKey file_key(std::string_view(reinterpret_cast<const char*>(random.file_key.data()), SecretKey::kBytes));
   OPENSSL_cleanse(random.file_key.data(), SecretKey::kBytes);
 
   std::string sealed;
   sealed.reserve(content.size() + kSealedOverheadBytes);
   sealed += kMagic;
+  // The version, the key source, and three big-endian 16-bit field lengths.
   for (const size_t byte : {size_t{kVersion}, size_t{key_source_}, size_t{0}, kWrappedKeyBytes, size_t{0}, kNonceBytes,
                             size_t{0}, kNonceBytes}) {
     sealed.push_back(static_cast<char>(byte));
@@ -140,14 +145,15 @@ Result<std::string> Sealer::seal(const SecretKey& account_key, std::string_view 
 
 Result<Bytes> Sealer::open(const SecretKey& account_key, std::string_view sealed) const {
   if (!is_sealed(sealed) || sealed.size() < kFixedBytes) {
-    return fail(ErrorCode::invalid_data, "the encrypted file is cut off in its header");
+    return fail(ErrorCode::invalid_data, "the header of the encrypted file is truncated");
   }
   if (const auto version = static_cast<uint8_t>(sealed[kMagic.size()]); version != kVersion) {
-    return fail(ErrorCode::invalid_data, fmt::format("the file is encrypted in version {}, not {}", version, kVersion));
+    return fail(ErrorCode::invalid_data,
+                fmt::format("unsupported encryption format version {}; expected {}", version, kVersion));
   }
-  if (sealed.size() < kSealedOverheadBytes || length_at(sealed, 6) != kWrappedKeyBytes ||
-      length_at(sealed, 8) != kNonceBytes || length_at(sealed, 10) != kNonceBytes) {
-    return fail(ErrorCode::invalid_data, "the encrypted file is cut off, or its header was changed");
+  if (sealed.size() < kSealedOverheadBytes || read_be16(sealed, 6) != kWrappedKeyBytes ||
+      read_be16(sealed, 8) != kNonceBytes || read_be16(sealed, 10) != kNonceBytes) {
+    return fail(ErrorCode::invalid_data, "the encrypted file is truncated or its header is corrupt");
   }
   SecretKey file_key;
   const std::string_view wrapped = sealed.substr(kFixedBytes, kWrappedKeyBytes);
@@ -158,7 +164,7 @@ Result<Bytes> Sealer::open(const SecretKey& account_key, std::string_view sealed
   const std::string_view text = sealed.substr(kHeaderBytes);
   ByteBuffer content(text.size() - kTagBytes);
   if (!decrypt(cipher_.get(), file_key.data(), nonces + kNonceBytes, text, content.data())) {
-    return fail(ErrorCode::invalid_data, "the encrypted file was changed or damaged: its tag does not fit");
+    return fail(ErrorCode::invalid_data, "the encrypted file is corrupt or was modified: authentication tag mismatch");
   }
   return std::move(content).take(text.size() - kTagBytes);
 }

@@ -1,8 +1,8 @@
-// The format OVE1: one file encrypted as a whole, as OpenViking stores it (docs/formats.md).
+// OVE1, OpenViking's format for an encrypted ("sealed") file. docs/formats.md gives the layout.
 //
-// A file has a random key of its own; that key is encrypted with the key of an account. Both with AES-256-GCM, so that
-// a changed, cut or foreign file is refused. For: EncryptedFileSystem, fuzzers. Not for: deciding which account a file
-// belongs to. Thread-safety: pure functions; a Sealer is immutable and may be shared.
+// It uses envelope encryption: the content is encrypted with a random per-file key, and that key is encrypted with the
+// account's key. Both steps use AES-256-GCM, so a modified or truncated file and a wrong key are detected.
+// Thread safety: the functions have no shared state; a Sealer is immutable and may be shared.
 #pragma once
 
 #include <openssl/types.h>
@@ -18,12 +18,12 @@
 
 namespace ragfs {
 
-// 32 secret bytes, wiped when they are not needed any more.
+// A 256-bit key that is wiped on destruction.
 class SecretKey {
  public:
   static constexpr size_t kBytes = 32;
   SecretKey() = default;
-  // `bytes` has kBytes of them.
+  // `bytes` must be kBytes long.
   explicit SecretKey(std::string_view bytes);
   SecretKey(const SecretKey&) = default;
   SecretKey& operator=(const SecretKey&) = default;
@@ -35,29 +35,30 @@ class SecretKey {
   std::array<unsigned char, kBytes> bytes_{};
 };
 
-// What a sealed file is longer than its content.
+// A sealed file is this much longer than its plaintext.
 inline constexpr uint64_t kSealedOverheadBytes = 100;
 
-// Begins as a sealed file does. Shorter content, empty files included, never does.
+// Returns true if `stored` starts with the format's magic number. False for an empty file.
 bool is_sealed(std::string_view stored);
 
-// The key of an account, which follows from the root key. Errors: internal (OpenSSL).
+// Derives an account's key from the root key with HKDF-SHA256. Errors: internal (OpenSSL).
 Result<SecretKey> derive_account_key(const SecretKey& root, std::string_view account);
 
 class Sealer {
  public:
-  // Where the root key comes from, as OpenViking numbers it: 1 a local file. It is written into files, never checked.
+  // `key_source` is OpenViking's code for where the root key is stored (1 = a local file). It is written to each file
+  // but never checked.
   explicit Sealer(uint8_t key_source);
 
-  // Errors: internal (OpenSSL: no randomness).
+  // Encrypts `content`. Errors: internal (OpenSSL).
   Result<std::string> seal(const SecretKey& account_key, std::string_view content) const;
-  // The content of a sealed file. Errors: invalid_data (not whole, or another version); permission_denied (sealed with
-  // the key of another account, or of another root key); invalid_data too where it was changed.
+  // Decrypts a sealed file.
+  // Errors: invalid_data (truncated, modified, or an unsupported version); permission_denied (the wrong key).
   Result<Bytes> open(const SecretKey& account_key, std::string_view sealed) const;
 
  private:
   const uint8_t key_source_;
-  // Looked up once: OpenSSL would do it again for each call.
+  // Fetched once, because OpenSSL would otherwise look it up on every call.
   std::unique_ptr<EVP_CIPHER, void (*)(EVP_CIPHER*)> cipher_;
 };
 

@@ -1,5 +1,7 @@
 #include "ragfs/fs/agent_context.h"
 
+#include <fmt/format.h>
+
 #include <utility>
 
 namespace ragfs {
@@ -17,12 +19,14 @@ Result<std::vector<WrittenFile>> write_context(FileSystem& fs, const Context& ct
     written.push_back({*std::move(path), WriteResult()});
     values.push_back(*value);
   }
-  if (written.empty()) return fail(ErrorCode::invalid_operation, "there is nothing to write");
+  if (written.empty())
+    return fail(ErrorCode::invalid_operation,
+                fmt::format("{}: no content, abstract or overview was given", directory.text()));
   std::vector<WriteItem> items;
   for (size_t i = 0; i < written.size(); ++i) items.push_back({written[i].path, values[i]});
   if (auto distinct = check_distinct(items); !distinct) return std::unexpected(std::move(distinct.error()));
-  if (auto made = fs.ensure_parent_dirs(ctx, items.front().path, kDefaultDirMode); !made) {
-    return std::unexpected(std::move(made.error()));
+  if (auto created = fs.ensure_parent_dirs(ctx, items.front().path, kDefaultDirMode); !created) {
+    return std::unexpected(std::move(created.error()));
   }
   std::vector<Result<WriteResult>> results = fs.write_many(ctx, items);
   for (size_t i = 0; i < written.size(); ++i) written[i].result = std::move(results[i]);

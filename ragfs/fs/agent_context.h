@@ -1,9 +1,8 @@
-// write_context: what an agent's writer stores together: a directory's content, its abstract and its overview.
+// write_context(): writes the files that make up one context directory: its content, abstract and overview.
 //
-// Written in one call of write_many(): over a cache all values are stored with one atomic put where the provider has
-// it, and the listing of the directory is given up once. Not for: other sets of files (write_many itself), or for
-// making the three appear at one moment: readers may see one before the others, as they would without a cache.
-// Thread-safety: a free function; runs on the caller's thread.
+// It makes one write_many() call, so a cache stores the values with one atomic put if the provider supports that, and
+// invalidates the directory's listing once. The call is not atomic: readers may see some files before the others.
+// Thread safety: no shared state; runs on the caller's thread.
 #pragma once
 
 #include <optional>
@@ -15,6 +14,7 @@
 
 namespace ragfs {
 
+// The files to write. Unset members are skipped. The views are borrowed for the call.
 struct ContextFiles {
   std::string_view content_name = "content.md";
   std::optional<std::string_view> content;
@@ -27,10 +27,10 @@ struct WrittenFile {
   Result<WriteResult> result;
 };
 
-// Makes the directory and its parents where they are missing, then writes those of the files that are given, content
-// first; each is tried whatever became of the others. Errors, before anything is written: those of
-// ensure_parent_dirs(); invalid_path for the content's name; invalid_operation when nothing is given, or the content
-// has the name of one of the others.
+// Creates `directory` and its missing ancestors, then writes the given files, content first. Returns one result per
+// file; a failure does not stop the other files.
+// Errors, before any file is written: those of ensure_parent_dirs(); invalid_path (content_name); invalid_operation (no
+// file is given, or content_name equals the name of another given file).
 Result<std::vector<WrittenFile>> write_context(FileSystem& fs, const Context& ctx, PathView directory,
                                                const ContextFiles& files);
 

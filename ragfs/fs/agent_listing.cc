@@ -8,25 +8,27 @@
 namespace ragfs {
 namespace {
 
-constexpr size_t kAtOnce = 1'000;  // listings or abstracts of one call: bounds what is in memory beside the answer
+// Listings or abstracts per batch call. Bounds the memory that is used in addition to the result.
+constexpr size_t kBatchSize = 1'000;
 
 struct ListingNode {
   Path path;
   FileInfo info;
-  std::vector<size_t> children;  // in the next level
+  std::vector<size_t> children;  // indexes into the next level
 };
 using Level = std::vector<ListingNode>;
 
-class Collector {
+class ListingCollector {
  public:
-  Collector(FileSystem& fs, const Context& ctx, PathView root, const AgentListingOptions& options)
+  ListingCollector(FileSystem& fs, const Context& ctx, PathView root, const AgentListingOptions& options)
       : fs_(fs), ctx_(ctx), root_(root), options_(options) {}
 
-  // Level by level. Of each, as many entries as are asked for in all: the first ones in order are among them.
+  // Lists the tree breadth first. Keeps the first node_limit entries of each level, which include all entries of that
+  // level that are among the first node_limit in depth-first order.
   Result<void> collect() {
     levels_.push_back({ListingNode{Path(root_), FileInfo{.kind = FileKind::directory}, {}}});
-    const uint64_t most = std::min(options_.levels, AgentListingOptions::kMaxLevels);
-    for (uint64_t depth = 0; depth < most && !levels_.back().empty(); ++depth) {
+    const uint64_t max_depth = std::min(options_.levels, AgentListingOptions::kMaxLevels);
+    for (uint64_t depth = 0; depth < max_depth && !levels_.back().empty(); ++depth) {
       if (ctx_.should_stop()) return fail(ErrorCode::timeout, std::string(root_.text()));
       Level next;
       if (auto listed = list_level(levels_.back(), depth == 0, next); !listed) return listed;
@@ -35,9 +37,9 @@ class Collector {
     return {};
   }
 
-  std::vector<AgentEntry> in_order() {
+  std::vector<AgentEntry> depth_first_entries() {
     std::vector<AgentEntry> entries;
-    append_below(0, 0, entries);
+    append_descendants(0, 0, entries);
     return entries;
   }
 
@@ -47,12 +49,12 @@ class Collector {
     for (size_t i = 0; i < level.size(); ++i) {
       if (level[i].info.is_dir()) directories.push_back(i);
     }
-    for (size_t from = 0; from < directories.size() && (is_root || next.size() < options_.node_limit);
-         from += kAtOnce) {
+    for (size_t start = 0; start < directories.size() && (is_root || next.size() < options_.node_limit);
+         start += kBatchSize) {
       if (ctx_.should_stop()) return fail(ErrorCode::timeout, std::string(root_.text()));
-      const size_t count = std::min(kAtOnce, directories.size() - from);
+      const size_t count = std::min(kBatchSize, directories.size() - start);
       std::vector<PathView> paths;
-      for (size_t i = 0; i < count; ++i) paths.push_back(level[directories[from + i]].path);
+      for (size_t i = 0; i < count; ++i) paths.push_back(level[directories[start + i]].path);
       std::vector<Result<std::vector<FileInfo>>> listings;
       if (is_root) {
         listings.push_back(fs_.read_dir(ctx_, root_));
@@ -60,7 +62,7 @@ class Collector {
         listings = fs_.read_dir_many(ctx_, paths);
       }
       for (size_t i = 0; i < count; ++i) {
-        if (auto added = add_children(level[directories[from + i]], std::move(listings[i]), is_root, next); !added) {
+        if (auto added = add_children(level[directories[start + i]], std::move(listings[i]), is_root, next); !added) {
           return added;
         }
       }
@@ -77,27 +79,27 @@ class Collector {
       return std::unexpected(std::move(listing.error()));
     }
     std::erase_if(*listing, [&](const FileInfo& info) {
-      const bool dropped = !options_.show_hidden && !info.is_dir() && is_hidden_name(info.name);
-      return dropped || is_internal_name(info.name);
+      const bool hidden = !options_.show_hidden && !info.is_dir() && is_hidden_name(info.name);
+      return hidden || is_internal_name(info.name);
     });
     sort_entries(*listing);
     for (FileInfo& info : *listing) {
       if (next.size() >= options_.node_limit) break;
       Result<Path> path = Path::join(parent.path, info.name);
-      if (!path) continue;  // a name, or a path, that is too long for any call
+      if (!path) continue;  // the name or the path is too long to be accessed
       parent.children.push_back(next.size());
       next.push_back({*std::move(path), std::move(info), {}});
     }
     return {};
   }
 
-  void append_below(size_t depth, size_t index, std::vector<AgentEntry>& entries) {
+  void append_descendants(size_t depth, size_t index, std::vector<AgentEntry>& entries) {
     for (const size_t child : levels_[depth][index].children) {
       if (entries.size() >= options_.node_limit) return;
       ListingNode& node = levels_[depth + 1][child];
       const std::string_view rel_path = node.path.view().relative_to(root_).text().substr(1);
       entries.push_back({node.path.text(), std::string(rel_path), node.info, std::nullopt, std::nullopt});
-      append_below(depth + 1, child, entries);
+      append_descendants(depth + 1, child, entries);
     }
   }
 
@@ -108,11 +110,11 @@ class Collector {
   std::vector<Level> levels_;
 };
 
-// The first bytes of `text`, without a character of UTF-8 that would be cut in two.
-Bytes cut(Bytes text, uint64_t most) {
-  if (text.size() <= most) return text;
+// Truncates `text` to at most `max_bytes`, without splitting a UTF-8 character.
+Bytes truncate_utf8(Bytes text, uint64_t max_bytes) {
+  if (text.size() <= max_bytes) return text;
   constexpr int kMaxContinuations = 3;
-  size_t end = most;
+  size_t end = max_bytes;
   const auto is_continuation = [&](size_t at) { return (static_cast<unsigned char>(text.view()[at]) & 0xC0) == 0x80; };
   for (int i = 0; i < kMaxContinuations && end > 0 && is_continuation(end); ++i) --end;
   return Bytes::copy(text.view().substr(0, end));  // a slice would keep the whole file in memory
@@ -146,26 +148,27 @@ std::vector<Result<Bytes>> read_prefixes(FileSystem& fs, const Context& ctx, std
 Result<void> add_abstracts(FileSystem& fs, const Context& ctx, std::vector<AgentEntry>& entries,
                            const AgentListingOptions& options) {
   uint64_t total_bytes = 0;
-  std::vector<size_t> owners;
+  std::vector<size_t> entry_indexes;
   std::vector<Path> paths;
   for (size_t i = 0; i < entries.size(); ++i) {
     if (!entries[i].info.is_dir()) continue;
     Result<Path> path = Path::join(PathView::from_normal(entries[i].path), kAbstractName);
-    if (!path) continue;  // too long for any file
-    owners.push_back(i);
+    if (!path) continue;  // the path is too long for such a file to exist
+    entry_indexes.push_back(i);
     paths.push_back(*std::move(path));
   }
-  for (size_t from = 0; from < paths.size(); from += kAtOnce) {
-    const std::vector<PathView> some(paths.begin() + static_cast<ptrdiff_t>(from),
-                                     paths.begin() + static_cast<ptrdiff_t>(std::min(paths.size(), from + kAtOnce)));
-    if (ctx.should_stop()) return fail(ErrorCode::timeout, std::string(some.front().text()));
+  for (size_t start = 0; start < paths.size(); start += kBatchSize) {
+    const std::vector<PathView> batch(
+        paths.begin() + static_cast<ptrdiff_t>(start),
+        paths.begin() + static_cast<ptrdiff_t>(std::min(paths.size(), start + kBatchSize)));
+    if (ctx.should_stop()) return fail(ErrorCode::timeout, std::string(batch.front().text()));
     std::vector<Result<Bytes>> abstracts =
-        options.max_total_bytes ? read_prefixes(fs, ctx, some, options.abstract_bytes + 1) : fs.read_many(ctx, some);
-    for (size_t i = 0; i < some.size(); ++i) {
-      AgentEntry& entry = entries[owners[from + i]];
+        options.max_total_bytes ? read_prefixes(fs, ctx, batch, options.abstract_bytes + 1) : fs.read_many(ctx, batch);
+    for (size_t i = 0; i < batch.size(); ++i) {
+      AgentEntry& entry = entries[entry_indexes[start + i]];
       if (abstracts[i]) {
         entry.abstract_truncated = abstracts[i]->size() > options.abstract_bytes;
-        entry.abstract = cut(*std::move(abstracts[i]), options.abstract_bytes);
+        entry.abstract = truncate_utf8(*std::move(abstracts[i]), options.abstract_bytes);
         total_bytes += entry.abstract->size();
       } else if (abstracts[i].error().code != ErrorCode::not_found &&
                  abstracts[i].error().code != ErrorCode::not_a_directory) {
@@ -173,7 +176,7 @@ Result<void> add_abstracts(FileSystem& fs, const Context& ctx, std::vector<Agent
       }
     }
     if (total_bytes > options.max_total_bytes.value_or(UINT64_MAX)) {
-      return fail(ErrorCode::too_large, "the abstracts do not fit into one answer; lower node_limit or levels");
+      return fail(ErrorCode::too_large, "the abstracts exceed the response size limit; lower node_limit or levels");
     }
   }
   return {};
@@ -183,9 +186,9 @@ Result<void> add_abstracts(FileSystem& fs, const Context& ctx, std::vector<Agent
 
 Result<std::vector<AgentEntry>> list_with_abstracts(FileSystem& fs, const Context& ctx, PathView directory,
                                                     const AgentListingOptions& options) {
-  Collector collector(fs, ctx, directory, options);
+  ListingCollector collector(fs, ctx, directory, options);
   if (auto collected = collector.collect(); !collected) return std::unexpected(std::move(collected.error()));
-  std::vector<AgentEntry> entries = collector.in_order();
+  std::vector<AgentEntry> entries = collector.depth_first_entries();
   if (auto added = add_abstracts(fs, ctx, entries, options); !added) return std::unexpected(std::move(added.error()));
   return entries;
 }

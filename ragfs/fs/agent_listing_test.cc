@@ -13,7 +13,8 @@ namespace {
 
 class AgentListing : public ::testing::Test {
  protected:
-  // "rel_path=abstract" of each entry, joined by spaces; a directory without one ends in '/'.
+  // Formats the listing as a space-separated list. Each entry is its relative path, followed by "/" for a directory,
+  // and by "=ABSTRACT" or "!ERROR" if it has either.
   std::string show(std::string_view directory, const AgentListingOptions& options = {}) {
     const auto entries = list_with_abstracts(fs, ctx, PathView::from_normal(directory), options);
     if (!entries) return "ERROR " + std::string(kind_name(entries.error().code));
@@ -26,7 +27,7 @@ class AgentListing : public ::testing::Test {
     return out;
   }
 
-  TestingFileSystem fs;
+  FakeFileSystem fs;
   Context ctx;
 };
 
@@ -43,7 +44,7 @@ TEST_F(AgentListing, ShowsTheAbstractsOfDirectories) {
   EXPECT_EQ(show("/r/page.md"), "ERROR not_a_directory");
 }
 
-TEST_F(AgentListing, LimitsHoldInTheOrderOfTheTree) {
+TEST_F(AgentListing, NodeLimitKeepsTheFirstEntriesInTreeOrder) {
   for (const char* path : {"/r/a/x/1", "/r/a/x/2", "/r/a/y/3", "/r/b/z/4", "/r/c"}) fs.put(path, "1");
   const std::vector<std::string> order = {"a/", "a/x/", "a/x/1", "a/x/2", "a/y/", "a/y/3", "b/", "b/z/", "b/z/4", "c"};
   for (size_t limit = 0; limit <= order.size() + 1; ++limit) {
@@ -54,7 +55,7 @@ TEST_F(AgentListing, LimitsHoldInTheOrderOfTheTree) {
   EXPECT_EQ(show("/r", {.levels = 0}), "");
 }
 
-TEST_F(AgentListing, ALongAbstractIsCutBeforeACharacter) {
+TEST_F(AgentListing, TruncatesAbstractsAtACharacterBoundary) {
   fs.put("/r/d/.abstract.md", "ab\xC3\xA9z");
   EXPECT_EQ(show("/r", {.abstract_bytes = 5}), "d/=ab\xC3\xA9z");
   EXPECT_EQ(show("/r", {.abstract_bytes = 4}), "d/=ab\xC3\xA9");
@@ -62,7 +63,7 @@ TEST_F(AgentListing, ALongAbstractIsCutBeforeACharacter) {
   EXPECT_EQ(show("/r", {.abstract_bytes = 0}), "d/=");
 }
 
-TEST_F(AgentListing, AnAbstractThatCannotBeReadIsNotAMissingOne) {
+TEST_F(AgentListing, DistinguishesUnreadableFromMissingAbstracts) {
   fs.put("/r/d/.abstract.md", "1");
   fs.put("/r/e/page", "1");
   fs.set_hook([](std::string_view operation, PathView path) {
@@ -72,7 +73,7 @@ TEST_F(AgentListing, AnAbstractThatCannotBeReadIsNotAMissingOne) {
   EXPECT_EQ(show("/r"), "d/!io e/");
 }
 
-TEST_F(AgentListing, ADirectoryThatVanishesMeanwhileIsEmpty) {
+TEST_F(AgentListing, TreatsAConcurrentlyRemovedDirectoryAsEmpty) {
   fs.put("/r/d/page", "1");
   fs.put("/r/e/page", "1");
   fs.set_hook([](std::string_view operation, PathView path) {
@@ -87,7 +88,7 @@ TEST_F(AgentListing, ADirectoryThatVanishesMeanwhileIsEmpty) {
   EXPECT_EQ(show("/r", {.levels = 2}), "ERROR io");
 }
 
-TEST_F(AgentListing, AContextIsWrittenWhole) {
+TEST_F(AgentListing, WriteContextWritesAllFiles) {
   const auto written = write_context(fs, ctx, PathView::from_normal("/r/new"),
                                      {.content = "text", .abstract = "short", .overview = "longer"});
   ASSERT_TRUE(written);
@@ -98,7 +99,7 @@ TEST_F(AgentListing, AContextIsWrittenWhole) {
   EXPECT_EQ(show("/r/new", {.show_hidden = true}), ".abstract.md .overview.md content.md");
 }
 
-TEST_F(AgentListing, EachFileOfAContextIsReported) {
+TEST_F(AgentListing, WriteContextReturnsAResultPerFile) {
   fs.set_hook([](std::string_view operation, PathView path) {
     const bool fails = operation == "write" && path.name() == kAbstractName;
     return fails ? std::optional(Error{ErrorCode::full, "no space"}) : std::nullopt;
@@ -112,7 +113,7 @@ TEST_F(AgentListing, EachFileOfAContextIsReported) {
   EXPECT_TRUE((*written)[2].result);
 }
 
-TEST_F(AgentListing, AContextThatMakesNoSenseIsRefused) {
+TEST_F(AgentListing, WriteContextRejectsInvalidArguments) {
   const auto kind_of = [&](const ContextFiles& files) {
     const auto written = write_context(fs, ctx, PathView::from_normal("/r"), files);
     return written ? "ok" : std::string(kind_name(written.error().code));
@@ -120,7 +121,7 @@ TEST_F(AgentListing, AContextThatMakesNoSenseIsRefused) {
   EXPECT_EQ(kind_of({}), "invalid_operation");
   EXPECT_EQ(kind_of({.content_name = kAbstractName, .content = "1", .abstract = "2"}), "invalid_operation");
   EXPECT_EQ(kind_of({.content_name = "a/b", .content = "1"}), "invalid_path");
-  EXPECT_EQ(show("/"), "") << "nothing was made";
+  EXPECT_EQ(show("/"), "") << "no directory was created";
 }
 
 }  // namespace

@@ -1,9 +1,9 @@
-// AgfsView: the tree of mounts as AGFS servers show it.
+// AgfsView: presents the mount table as AGFS servers do, as one connected tree.
 //
-// "/" and every ancestor of a mount exist as directories, and mounts appear in the listings of their parents.
-// Everything else goes to the layers below unchanged. For the HTTP server, the FUSE mount and the CLI. Not for the
-// Python binding, whose callers rely on mount_point_not_found. Thread-safety: all methods may be called from any
-// thread.
+// "/" and every ancestor of a mount point exist as (virtual) directories, and mount points appear in the listings of
+// their parents. All other calls are forwarded unchanged. The HTTP server and the CLI use this view. The Python module
+// does not, because its callers rely on mount_point_not_found.
+// Thread safety: all methods may be called from any thread.
 #pragma once
 
 #include <memory>
@@ -21,14 +21,14 @@ class AgfsView final : public FileSystemWrapper {
   // `top` is the outermost layer around `mounts`.
   AgfsView(std::shared_ptr<FileSystem> top, std::shared_ptr<const MountTable> mounts);
 
-  // With the mounts directly below, each once.
+  // Adds the child mount points and virtual directories, which replace entries of the same name.
   FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
-  // A mount root has the name of its mount path.
+  // Names the root of a mount after its mount point instead of "/".
   Result<FileInfo> stat(const Context& ctx, PathView path) override;
   std::vector<Result<FileInfo>> stat_many(const Context& ctx, std::span<const PathView> paths) override;
   std::vector<Result<std::vector<FileInfo>>> read_dir_many(const Context& ctx,
                                                            std::span<const PathView> paths) override;
-  // Over a path with mounts below it tree and glob walk this view; else the layers below answer.
+  // tree() and glob() walk this view if there are mounts below `path`, and are forwarded otherwise.
   Result<std::vector<TreeEntry>> tree(const Context& ctx, PathView path, const TreeOptions& options) override;
   Result<GlobPage> glob(const Context& ctx, PathView path, std::string_view pattern,
                         const GlobOptions& options) override;
@@ -41,15 +41,15 @@ class AgfsView final : public FileSystemWrapper {
   }
 
  private:
-  // What of the mounts lies below a path.
-  struct Below {
+  // A summary of the mounts strictly below a path.
+  struct NestedMounts {
     bool any = false;
-    int64_t oldest_ns = 0;
-    std::vector<std::string> children;  // names of mounts directly below, and of directories that lead to deeper ones
+    int64_t oldest_mount_ns = 0;
+    std::vector<std::string> children;  // names of the children that are mount points or lead to one
   };
-  Below below(PathView path) const;
-  // True for a directory that exists only because a mount is below it.
-  bool is_virtual(const Error& error, const Below& below) const;
+  NestedMounts mounts_below(PathView path) const;
+  // Returns true if `error` from the inner file system may be for a directory that exists only in this view.
+  bool is_virtual(const Error& error, const NestedMounts& nested) const;
 
   const std::shared_ptr<const MountTable> mounts_;
 };

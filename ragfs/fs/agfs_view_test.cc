@@ -7,8 +7,8 @@
 #include <string>
 #include <vector>
 
-#include "tests/support/paths.h"
 #include "tests/support/fake_file_system.h"
+#include "tests/support/paths.h"
 
 namespace ragfs {
 namespace {
@@ -20,8 +20,8 @@ class AgfsViewTest : public ::testing::Test {
  protected:
   AgfsViewTest() : mounts_(std::make_shared<MountTable>()), view_(mounts_, mounts_) {}
 
-  std::shared_ptr<TestingFileSystem> mount(std::string_view path) {
-    auto fs = std::make_shared<TestingFileSystem>();
+  std::shared_ptr<FakeFileSystem> mount(std::string_view path) {
+    auto fs = std::make_shared<FakeFileSystem>();
     EXPECT_TRUE(mounts_->mount(P(path), fs));
     return fs;
   }
@@ -34,11 +34,11 @@ class AgfsViewTest : public ::testing::Test {
   }
   std::vector<std::string> grep(std::string_view path, GrepOptions options) {
     std::vector<std::string> files;
-    const Result<void> done = view_.grep(ctx_, P(path), options, [&](GrepMatch&& match) {
+    const Result<void> result = view_.grep(ctx_, P(path), options, [&](GrepMatch&& match) {
       files.push_back(match.file);
       return true;
     });
-    if (!done) files.push_back(done.error().text());
+    if (!result) files.push_back(result.error().text());
     return files;
   }
 
@@ -107,7 +107,7 @@ TEST_F(AgfsViewTest, GrepSearchesEachMountOnce) {
   EXPECT_THAT(grep("/a/in", {.pattern = "needle", .node_limit = 1}), ElementsAre("g"));
 }
 
-TEST_F(AgfsViewTest, TheRestGoesToTheMounts) {
+TEST_F(AgfsViewTest, ForwardsOtherCallsToTheMounts) {
   mount("/a");
   ASSERT_TRUE(view_.write(ctx_, P("/a/f"), "data", 0, WriteFlag::create));
   EXPECT_EQ(view_.read(ctx_, P("/a/f"), 0, 0)->view(), "data");

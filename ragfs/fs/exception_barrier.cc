@@ -10,62 +10,65 @@ namespace ragfs {
 namespace {
 
 // An exception loses the call's ResultFlags, so the error has every flag that this backend can set.
-std::unexpected<Error> fail_thrown(const FileSystem& backend, std::string message) {
+std::unexpected<Error> exception_error(const FileSystem& backend, std::string message) {
   const FileSystemTraits& traits = backend.traits();
   const ResultFlags flags{.aliased = traits.symlinks, .outcome_unknown = traits.late_apply_bound_ms > 0};
   return std::unexpected(Error{.code = ErrorCode::internal, .message = std::move(message), .flags = flags});
 }
 
 template <typename Call>
-auto caught(const FileSystem& backend, PathView path, const Call& call) -> decltype(call()) {
+auto catch_exceptions(const FileSystem& backend, PathView path, const Call& call) -> decltype(call()) {
   try {
     return call();
-  } catch (const std::exception& thrown) {
-    return fail_thrown(backend, fmt::format("{}: the backend threw: {}", path.text(), thrown.what()));
+  } catch (const std::exception& exception) {
+    return exception_error(backend,
+                           fmt::format("{}: the backend threw an exception: {}", path.text(), exception.what()));
   } catch (...) {
-    return fail_thrown(backend, fmt::format("{}: the backend threw", path.text()));
+    return exception_error(backend, fmt::format("{}: the backend threw an unknown exception", path.text()));
   }
 }
 
-// The same for an answer a path.
+// Like catch_exceptions(), for a batch call: an exception fails every item.
 template <typename Item, typename Call>
-auto caught_all(const FileSystem& backend, std::span<const Item> items, const Call& call) -> decltype(call()) {
-  using Answers = decltype(call());
-  std::string why;
+auto catch_batch_exceptions(const FileSystem& backend, std::span<const Item> items, const Call& call)
+    -> decltype(call()) {
+  using Results = decltype(call());
+  std::string message;
   try {
     return call();
-  } catch (const std::exception& thrown) {
-    why = fmt::format("the backend threw: {}", thrown.what());
+  } catch (const std::exception& exception) {
+    message = fmt::format("the backend threw an exception: {}", exception.what());
   } catch (...) {
-    why = "the backend threw";
+    message = "the backend threw an unknown exception";
   }
-  return Answers(items.size(), typename Answers::value_type(fail_thrown(backend, std::move(why))));
+  return Results(items.size(), typename Results::value_type(exception_error(backend, std::move(message))));
 }
 
 }  // namespace
 
 template <typename Call>
 auto ExceptionBarrier::guard(std::string_view operation, PathView path, const Call& call) -> decltype(call()) {
-  if (slow_.threshold_ns == 0) return caught(*inner_, path, call);
+  if (slow_calls_.threshold_ns == 0) return catch_exceptions(*inner_, path, call);
   const int64_t start_ns = Clock::system().monotonic_ns();
-  auto result = caught(*inner_, path, call);
-  const int64_t took_ns = Clock::system().monotonic_ns() - start_ns;
-  if (took_ns >= slow_.threshold_ns)
-    slow_.told(operation, path, took_ns, result.has_value() ? nullptr : &result.error());
+  auto result = catch_exceptions(*inner_, path, call);
+  const int64_t elapsed_ns = Clock::system().monotonic_ns() - start_ns;
+  if (elapsed_ns >= slow_calls_.threshold_ns) {
+    slow_calls_.on_slow_call(operation, path, elapsed_ns, result.has_value() ? nullptr : &result.error());
+  }
   return result;
 }
 
 std::vector<Result<Bytes>> ExceptionBarrier::read_many(const Context& ctx, std::span<const PathView> paths) {
-  return caught_all(*inner_, paths, [&] { return inner_->read_many(ctx, paths); });
+  return catch_batch_exceptions(*inner_, paths, [&] { return inner_->read_many(ctx, paths); });
 }
 
 std::vector<Result<FileInfo>> ExceptionBarrier::stat_many(const Context& ctx, std::span<const PathView> paths) {
-  return caught_all(*inner_, paths, [&] { return inner_->stat_many(ctx, paths); });
+  return catch_batch_exceptions(*inner_, paths, [&] { return inner_->stat_many(ctx, paths); });
 }
 
 std::vector<Result<std::vector<FileInfo>>> ExceptionBarrier::read_dir_many(const Context& ctx,
                                                                            std::span<const PathView> paths) {
-  return caught_all(*inner_, paths, [&] { return inner_->read_dir_many(ctx, paths); });
+  return catch_batch_exceptions(*inner_, paths, [&] { return inner_->read_dir_many(ctx, paths); });
 }
 
 FlaggedResult<std::vector<DirectoryListing>> ExceptionBarrier::read_dirs_below(const Context& ctx, PathView path,
@@ -74,11 +77,11 @@ FlaggedResult<std::vector<DirectoryListing>> ExceptionBarrier::read_dirs_below(c
 }
 
 std::vector<Result<WriteResult>> ExceptionBarrier::write_many(const Context& ctx, std::span<const WriteItem> items) {
-  return caught_all(*inner_, items, [&] { return inner_->write_many(ctx, items); });
+  return catch_batch_exceptions(*inner_, items, [&] { return inner_->write_many(ctx, items); });
 }
 
 std::vector<Result<WriteResult>> ExceptionBarrier::copy_many(const Context& ctx, std::span<const CopyItem> items) {
-  return caught_all(*inner_, items, [&] { return inner_->copy_many(ctx, items); });
+  return catch_batch_exceptions(*inner_, items, [&] { return inner_->copy_many(ctx, items); });
 }
 
 FlaggedResult<void> ExceptionBarrier::create(const Context& ctx, PathView path) {

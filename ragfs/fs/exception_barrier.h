@@ -1,10 +1,9 @@
-// ExceptionBarrier: a file system whose inner one may throw; callers only ever see errors.
+// ExceptionBarrier: converts exceptions from the inner file system into errors, and reports slow calls.
 //
-// For: standing directly before a backend, so that an exception (no memory, a bug in a client library) becomes an
-// `internal` error of that one call and no state above it is left half done. Forwards everything else unchanged.
-// It is also where a backend's slow calls are noticed, those of a read too, which nobody else times one by one.
-// Not for: making a backend's own state right again after it threw.
-// Thread-safety: all methods may be called from any thread.
+// It wraps a backend directly. An exception (out of memory, a bug in a client library) then fails one call with
+// `internal` instead of unwinding through the layers above. It does not repair the backend's own state.
+// Slow calls are detected here because this is the only layer that times every backend read. Batch calls are not timed.
+// Thread safety: all methods may be called from any thread.
 #pragma once
 
 #include <functional>
@@ -16,17 +15,17 @@
 
 namespace ragfs {
 
-// Calls of a backend that took `threshold_ns` or longer are told; 0 = none, and no clock is read.
+// Options for reporting slow backend calls.
 struct SlowCalls {
-  int64_t threshold_ns = 0;
-  // The call is over; `error` is nullptr when it succeeded. Called on the caller's thread.
-  std::function<void(std::string_view operation, PathView path, int64_t took_ns, const Error* error)> told;
+  int64_t threshold_ns = 0;  // calls that take at least this long are reported; 0 disables timing
+  // Runs on the caller's thread after the call has returned. `error` is nullptr on success.
+  std::function<void(std::string_view operation, PathView path, int64_t elapsed_ns, const Error* error)> on_slow_call;
 };
 
 class ExceptionBarrier final : public FileSystemWrapper {
  public:
-  explicit ExceptionBarrier(std::shared_ptr<FileSystem> inner, SlowCalls slow = {})
-      : FileSystemWrapper(std::move(inner)), slow_(std::move(slow)) {}
+  explicit ExceptionBarrier(std::shared_ptr<FileSystem> inner, SlowCalls slow_calls = {})
+      : FileSystemWrapper(std::move(inner)), slow_calls_(std::move(slow_calls)) {}
 
   FlaggedResult<void> create(const Context& ctx, PathView path) override;
   FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
@@ -76,10 +75,11 @@ class ExceptionBarrier final : public FileSystemWrapper {
   }
 
  private:
+  // Runs `call`, catches its exceptions, and reports it if it is slow.
   template <typename Call>
   auto guard(std::string_view operation, PathView path, const Call& call) -> decltype(call());
 
-  const SlowCalls slow_;
+  const SlowCalls slow_calls_;
 };
 
 }  // namespace ragfs

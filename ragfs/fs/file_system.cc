@@ -1,3 +1,4 @@
+// Default implementations of FileSystem's optional methods, and the helper functions of ragfs/file_system.h.
 #include "ragfs/file_system.h"
 
 #include <fmt/format.h>
@@ -13,22 +14,22 @@
 namespace ragfs {
 namespace {
 
-// How often ensure_parent_dirs starts again after somebody removed what it had just seen or made.
-constexpr int kParentAttempts = 4;
+// ensure_parent_dirs() starts again if an ancestor is removed concurrently.
+constexpr int kMaxEnsureParentAttempts = 4;
 
 bool is_absence(ErrorCode code) { return code == ErrorCode::not_found || code == ErrorCode::not_a_directory; }
 
-// Makes `dir` and its missing ancestors.
+// Creates `dir` and its missing ancestors.
 Result<void> ensure_dir(FileSystem& fs, TrackedCall& call, PathView dir, uint32_t mode) {
   if (dir.is_root()) return {};
   Result<FileInfo> info = fs.stat(call.ctx, dir);
   if (info && info->is_dir()) return {};
   if (info) return fail(ErrorCode::not_a_directory, std::string(dir.text()));
   if (info.error().code != ErrorCode::not_found) return std::unexpected(std::move(info.error()));
-  if (Result<void> above = ensure_dir(fs, call, dir.parent(), mode); !above) return above;
-  Result<void> made = call.merge(fs.mkdir(call.ctx, dir, mode));
-  if (made || made.error().code != ErrorCode::already_exists) return made;
-  // Somebody else made it first: fine, if it is a directory.
+  if (Result<void> parent_result = ensure_dir(fs, call, dir.parent(), mode); !parent_result) return parent_result;
+  Result<void> created = call.merge(fs.mkdir(call.ctx, dir, mode));
+  if (created || created.error().code != ErrorCode::already_exists) return created;
+  // Another caller created it first. That is a success if it is a directory.
   info = fs.stat(call.ctx, dir);
   if (info && !info->is_dir()) return fail(ErrorCode::not_a_directory, std::string(dir.text()));
   return info ? Result<void>{} : std::unexpected(std::move(info.error()));
@@ -108,12 +109,12 @@ Result<void> FileSystem::sync(const Context& ctx, PathView path) {
 
 FlaggedResult<void> FileSystem::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
-    Result<void> done;
-    for (int attempt = 0; attempt < kParentAttempts; ++attempt) {
-      done = ensure_dir(*this, call, path.parent(), mode);
-      if (done || done.error().code != ErrorCode::not_found) return done;
+    Result<void> result;
+    for (int attempt = 0; attempt < kMaxEnsureParentAttempts; ++attempt) {
+      result = ensure_dir(*this, call, path.parent(), mode);
+      if (result || result.error().code != ErrorCode::not_found) return result;
     }
-    return done;
+    return result;
   });
 }
 
@@ -132,13 +133,13 @@ Result<std::vector<FileInfo>> FileSystem::read_internal_dir(const Context& ctx, 
 Result<bool> FileSystem::exists(const Context& ctx, PathView path) {
   Result<FileInfo> info = stat(ctx, path);
   if (info) return true;
-  // "An ancestor is a file" is an answer too: nothing can be at this path.
+  // not_a_directory means that an ancestor is a file, so the path cannot exist.
   if (is_absence(info.error().code)) return false;
   return std::unexpected(std::move(info.error()));
 }
 
 bool FileSystem::try_tree(const Context& /*ctx*/, PathView /*path*/, const TreeOptions& /*options*/,
-                              const TreeSink& /*sink*/) {
+                          const TreeSink& /*sink*/) {
   return false;
 }
 
@@ -153,10 +154,10 @@ bool FileSystem::proves_content(std::string_view /*version*/, std::string_view /
 FlaggedResult<std::string> FileSystem::version(const Context& ctx, PathView path) {
   Result<FileInfo> info = stat(ctx, path);
   if (!info) return std::unexpected(std::move(info.error()));
-  FlaggedResult<std::string> unknown = std::string();
-  if (info->is_dir()) unknown = fail(ErrorCode::is_a_directory, std::string(path.text()));
-  add_flags(unknown, flags_of(info));
-  return unknown;
+  FlaggedResult<std::string> unknown_version = std::string();
+  if (info->is_dir()) unknown_version = fail(ErrorCode::is_a_directory, std::string(path.text()));
+  add_flags(unknown_version, flags_of(info));
+  return unknown_version;
 }
 
 FlaggedResult<void> FileSystem::replace(const Context& ctx, PathView from, PathView to) {
@@ -200,7 +201,7 @@ void sort_entries(std::vector<FileInfo>& entries) {
     if (a.is_dir() != b.is_dir()) return a.is_dir();
     return compare_listing_names(a.name, b.name) < 0;
   };
-  if (std::ranges::is_sorted(entries, before)) return;  // as every cached listing is
+  if (std::ranges::is_sorted(entries, before)) return;  // cached listings are already sorted
   std::ranges::sort(entries, before);
 }
 

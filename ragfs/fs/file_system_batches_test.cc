@@ -1,4 +1,4 @@
-// Calls for many paths through the wrappers: each hands the whole batch on.
+// Tests that the wrappers forward batch calls as batches.
 #include <gtest/gtest.h>
 
 #include <memory>
@@ -9,17 +9,17 @@
 #include "ragfs/fs/agfs_view.h"
 #include "ragfs/fs/exception_barrier.h"
 #include "ragfs/fs/mount_table.h"
-#include "ragfs/locks/path_lock_file_system.h"
 #include "ragfs/fs/stats_file_system.h"
+#include "ragfs/locks/path_lock_file_system.h"
 #include "tests/support/fake_file_system.h"
 
 namespace ragfs {
 namespace {
 
 // Counts the batches that reach it.
-class CountingFileSystem final : public TestingFileSystem {
+class CountingFileSystem final : public FakeFileSystem {
  public:
-  using TestingFileSystem::TestingFileSystem;
+  using FakeFileSystem::FakeFileSystem;
   std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths) override {
     ++batches;
     return FileSystem::read_many(ctx, paths);
@@ -74,67 +74,67 @@ class Wrappers : public ::testing::Test {
   std::shared_ptr<FileSystem> top;
 };
 
-TEST_F(Wrappers, AReadOfManyReachesEachMountOnce) {
+TEST_F(Wrappers, ReadManyCallsEachMountOnce) {
   const std::vector<PathView> paths = {PathView::from_normal("/a/x"), PathView::from_normal("/b/x"),
                                        PathView::from_normal("/c/x"), PathView::from_normal("/a/none"),
                                        PathView::from_normal("/a/y")};
-  const auto answers = top->read_many(ctx, paths);
-  ASSERT_EQ(answers.size(), 5U);
-  EXPECT_EQ(answers[0]->str(), "1x");
-  EXPECT_EQ(answers[1]->str(), "2x");
-  EXPECT_EQ(kind_of(answers[2]), "mount_point_not_found");
-  EXPECT_EQ(kind_of(answers[3]), "not_found");
-  EXPECT_EQ(answers[4]->str(), "1y");
+  const auto results = top->read_many(ctx, paths);
+  ASSERT_EQ(results.size(), 5U);
+  EXPECT_EQ(results[0]->str(), "1x");
+  EXPECT_EQ(results[1]->str(), "2x");
+  EXPECT_EQ(kind_of(results[2]), "mount_point_not_found");
+  EXPECT_EQ(kind_of(results[3]), "not_found");
+  EXPECT_EQ(results[4]->str(), "1y");
   EXPECT_EQ(first->batches, 1);
   EXPECT_EQ(second->batches, 1);
   EXPECT_EQ(stats->stats().snapshot(Operation::read).count, 5U);
   EXPECT_EQ(stats->stats().snapshot(Operation::read).errors, 2U);
 }
 
-TEST_F(Wrappers, AStatOfManyShowsWhatTheViewShows) {
+TEST_F(Wrappers, StatManyMatchesStat) {
   const std::vector<std::string> texts = {"/", "/a", "/a/x", "/a/none", "/b", "/c", "/c/x"};
   std::vector<PathView> paths;
   for (const std::string& text : texts) paths.push_back(PathView::from_normal(text));
-  const auto answers = top->stat_many(ctx, paths);
+  const auto results = top->stat_many(ctx, paths);
   for (size_t i = 0; i < paths.size(); ++i) {
     SCOPED_TRACE(texts[i]);
     const auto single = top->stat(ctx, paths[i]);
-    EXPECT_EQ(kind_of(answers[i]), kind_of(single));
-    if (single && answers[i]) {
-      EXPECT_EQ(*answers[i], *single);
+    EXPECT_EQ(kind_of(results[i]), kind_of(single));
+    if (single && results[i]) {
+      EXPECT_EQ(*results[i], *single);
     }
   }
   EXPECT_EQ(first->batches, 1);
-  const auto there = top->exists_many(ctx, paths);
-  for (size_t i = 0; i < paths.size(); ++i) EXPECT_EQ(*there[i], *top->exists(ctx, paths[i])) << texts[i];
+  const auto existence = top->exists_many(ctx, paths);
+  for (size_t i = 0; i < paths.size(); ++i) EXPECT_EQ(*existence[i], *top->exists(ctx, paths[i])) << texts[i];
 }
 
-TEST_F(Wrappers, ListingsOfManyShowWhatTheViewShows) {
+TEST_F(Wrappers, ReadDirManyMatchesReadDir) {
   const std::vector<std::string> texts = {"/", "/a", "/a/sub", "/a/x", "/b", "/c"};
   std::vector<PathView> paths;
   for (const std::string& text : texts) paths.push_back(PathView::from_normal(text));
-  const auto answers = top->read_dir_many(ctx, paths);
+  const auto results = top->read_dir_many(ctx, paths);
   for (size_t i = 0; i < paths.size(); ++i) {
     SCOPED_TRACE(texts[i]);
     const auto single = top->read_dir(ctx, paths[i]);
-    EXPECT_EQ(kind_of(answers[i]), kind_of(single));
-    if (single && answers[i]) {
-      EXPECT_EQ(*answers[i], *single);
+    EXPECT_EQ(kind_of(results[i]), kind_of(single));
+    if (single && results[i]) {
+      EXPECT_EQ(*results[i], *single);
     }
   }
 }
 
-TEST_F(Wrappers, AWriteOfManyTakesItsLocksAtOnce) {
+TEST_F(Wrappers, WriteManyAcquiresAllLocksBeforeWriting) {
   const std::vector<WriteItem> items = {{PathView::from_normal("/a/x"), "new"}, {PathView::from_normal("/b/z"), "2z"}};
   for (const auto& written : top->write_many(ctx, items)) EXPECT_EQ(kind_of(written), "ok");
   EXPECT_EQ(top->read(ctx, PathView::from_normal("/a/x"), 0, 0)->str(), "new");
   EXPECT_EQ(top->read(ctx, PathView::from_normal("/b/z"), 0, 0)->str(), "2z");
   EXPECT_EQ(first->batches, 1);
 
-  const std::vector<PathLockRequest> one = {{PathView::from_normal("/b/z"), PathLockKind::exact}};
-  const auto held = locks->hold(one, 0);
+  const std::vector<PathLockRequest> request = {{PathView::from_normal("/b/z"), PathLockKind::exact}};
+  const auto held = locks->hold(request, 0);
   ASSERT_TRUE(held);
-  for (const auto& refused : top->write_many(ctx, items)) EXPECT_EQ(kind_of(refused), "lock_conflict");
+  for (const auto& rejected : top->write_many(ctx, items)) EXPECT_EQ(kind_of(rejected), "lock_conflict");
   EXPECT_EQ(first->batches, 1) << "nothing was written";
 }
 
@@ -146,7 +146,7 @@ static_assert(std::constructible_from<WriteItem, Path&, std::string&>);
 static_assert(!std::constructible_from<WriteItem, Path, const char*>);
 static_assert(!std::constructible_from<WriteItem, PathView, std::string>);
 
-TEST_F(Wrappers, CopiesOfManyStayTogetherInOneMount) {
+TEST_F(Wrappers, CopyManyStaysOneBatchWithinAMount) {
   const auto at = [](std::string_view text) { return PathView::from_normal(text); };
   const auto kinds = [&](const std::vector<CopyItem>& items) {
     std::vector<std::string> found;
@@ -162,17 +162,17 @@ TEST_F(Wrappers, CopiesOfManyStayTogetherInOneMount) {
             (std::vector<std::string>{"ok", "ok", "mount_point_not_found"}));
   EXPECT_EQ(top->read(ctx, at("/b/1"), 0, 0)->str(), "1x");
 
-  const std::vector<PathLockRequest> one = {{at("/a/2"), PathLockKind::exact}};
-  const auto held = locks->hold(one, 0);
+  const std::vector<PathLockRequest> request = {{at("/a/2"), PathLockKind::exact}};
+  const auto held = locks->hold(request, 0);
   ASSERT_TRUE(held);
   EXPECT_EQ(kinds({{at("/a/x"), at("/a/new")}, {at("/a/x"), at("/a/2")}}),
             (std::vector<std::string>{"lock_conflict", "lock_conflict"}));
   EXPECT_EQ(kind_of(top->stat(ctx, at("/a/new"))), "not_found");
 }
 
-TEST_F(Wrappers, OnePathIsNotWrittenTwiceInOneCall) {
+TEST_F(Wrappers, WriteManyRejectsDuplicatePaths) {
   const std::vector<WriteItem> items = {{PathView::from_normal("/a/x"), "one"}, {PathView::from_normal("/a/x"), "two"}};
-  for (const auto& refused : top->write_many(ctx, items)) EXPECT_EQ(kind_of(refused), "invalid_operation");
+  for (const auto& rejected : top->write_many(ctx, items)) EXPECT_EQ(kind_of(rejected), "invalid_operation");
   EXPECT_EQ(top->read(ctx, PathView::from_normal("/a/x"), 0, 0)->str(), "1x");
 }
 

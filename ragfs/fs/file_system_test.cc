@@ -1,4 +1,4 @@
-// The default methods of FileSystem, and through them tree, glob and grep.
+// Tests of FileSystem's default methods, including tree, glob and grep.
 #include "ragfs/file_system.h"
 
 #include <gmock/gmock.h>
@@ -10,10 +10,10 @@
 #include <thread>
 #include <vector>
 
-#include "tests/support/paths.h"
 #include "ragfs/fs/glob.h"
 #include "ragfs/fs/grep.h"
 #include "tests/support/fake_file_system.h"
+#include "tests/support/paths.h"
 
 namespace ragfs {
 namespace {
@@ -21,8 +21,8 @@ namespace {
 using ::testing::ElementsAre;
 using ::testing::IsEmpty;
 
-// The tree that the original was run on (its grep, tree and glob answers are quoted below).
-void put_known_tree(TestingFileSystem& fs) {
+// The expected tree, glob and grep results below were recorded by running upstream RAGFS on this tree.
+void put_known_tree(FakeFileSystem& fs) {
   fs.put("/g/a.md", "one needle\ntwo\nthree needle line end\n");
   fs.put("/g/b.txt", "needle in txt\r\nNEEDLE up\r\n");
   fs.put("/g/.hid.md", "needle hidden\n");
@@ -63,8 +63,8 @@ class KnownTree : public ::testing::Test {
   }
   std::vector<std::string> grep(GrepOptions options, std::string_view path = "/g") {
     std::vector<std::string> lines;
-    const Result<void> done = fs_.grep(ctx_, P(path), options, collect(lines));
-    return done ? lines : std::vector<std::string>{done.error().text()};
+    const Result<void> result = fs_.grep(ctx_, P(path), options, collect(lines));
+    return result ? lines : std::vector<std::string>{result.error().text()};
   }
   std::vector<std::string> local_grep(GrepOptions options, std::string_view path = "/g") {
     std::vector<std::string> lines;
@@ -72,8 +72,8 @@ class KnownTree : public ::testing::Test {
         {[&](PathView dir) { return fs_.read_dir(ctx_, dir); }, {}},
         [&](PathView file) { return fs_.stat(ctx_, file); },
         [&](PathView file, uint64_t offset, uint64_t size) { return fs_.read(ctx_, file, offset, size); }};
-    const Result<void> done = walk_grep(ctx_, P(path), options, GrepStyle::local(), source, collect(lines));
-    return done ? lines : std::vector<std::string>{done.error().text()};
+    const Result<void> result = walk_grep(ctx_, P(path), options, GrepStyle::local(), source, collect(lines));
+    return result ? lines : std::vector<std::string>{result.error().text()};
   }
   static GrepSink collect(std::vector<std::string>& lines) {
     return [&lines](GrepMatch&& match) {
@@ -82,7 +82,7 @@ class KnownTree : public ::testing::Test {
     };
   }
 
-  TestingFileSystem fs_;
+  FakeFileSystem fs_;
   Context ctx_;
 };
 
@@ -114,7 +114,7 @@ TEST_F(KnownTree, TreeErrorsAndPaths) {
   EXPECT_EQ(root->front().rel_path, "g");
 }
 
-TEST_F(KnownTree, WalksLeaveOutInternalNamesBeforeTheyCount) {
+TEST_F(KnownTree, WalksSkipInternalNamesBeforeApplyingLimits) {
   fs_.put("/g/.path.ovlock", "x");
   fs_.put("/g/.hdir/.exact.ovlock.e.md.0123456789abcdef", "needle");
   EXPECT_THAT(tree({.show_hidden = true, .node_limit = 2}), ElementsAre(".hdir", ".hdir/e.md"));
@@ -122,7 +122,7 @@ TEST_F(KnownTree, WalksLeaveOutInternalNamesBeforeTheyCount) {
   EXPECT_THAT(grep({.pattern = "needle", .recursive = true}, "/g/.hdir"), ElementsAre("e.md:1:needle e"));
 }
 
-TEST_F(KnownTree, AVanishedDirectoryIsEmptyAnUnreadableOneAnError) {
+TEST_F(KnownTree, WalksSkipRemovedDirectoriesAndFailOnUnreadableOnes) {
   fs_.set_hook([](std::string_view operation, PathView path) -> std::optional<Error> {
     if (operation == "read_dir" && path.name() == "sub") return Error{ErrorCode::not_found, "/g/sub"};
     return std::nullopt;
@@ -164,7 +164,7 @@ TEST_F(KnownTree, UpcomingDirectoriesAreAnnouncedInOrder) {
   EXPECT_THAT(events, ElementsAre("list /g", "soon /g/sub", "list /g/sub"));
 }
 
-TEST_F(KnownTree, GlobAnswersAsTheOriginal) {
+TEST_F(KnownTree, GlobMatchesUpstream) {
   EXPECT_THAT(glob("*.md"), ElementsAre("Z.md", "a.md", "bad.md", "bin.md", "uni.md"));
   EXPECT_THAT(glob("**/*.md"),
               ElementsAre(".hdir/e.md", "Z.md", "a.md", "bad.md", "bin.md", "sub/c.md", "sub/deep/d.md", "uni.md"));
@@ -178,7 +178,7 @@ TEST_F(KnownTree, GlobAnswersAsTheOriginal) {
   EXPECT_THAT(glob("*", {.page_size = 5}, "/g/a.md"), ElementsAre("not a directory: /g/a.md"));
 }
 
-TEST_F(KnownTree, GlobPagesFollowOneAnother) {
+TEST_F(KnownTree, GlobPagesCoverAllMatchesInOrder) {
   std::vector<std::string> all;
   GlobOptions options{.page_size = 3};
   int pages = 0;
@@ -200,22 +200,22 @@ TEST_F(KnownTree, GlobPagesFollowOneAnother) {
 
 TEST_F(KnownTree, GlobTokensAreBoundToTheirQuery) {
   const std::string token = fs_.glob(ctx_, P("/g"), "*.md", {.page_size = 2})->next_token;
-  // hex(sha256("/g\0*.md\0" "0\0" "18446744073709551615")), worked out by another program.
+  // hex(sha256("/g\0*.md\0" "0\0" "18446744073709551615")), computed independently.
   EXPECT_EQ(token, "9b9dc3fec361cd7d90b0e8faac23333010ac84b09d200e852c7378ee903fa8e6:2");
-  const auto with = [](std::string_view text) { return GlobOptions{.page_size = 2, .token = std::string(text)}; };
-  EXPECT_THAT(glob("*.md", with(token)), ElementsAre("bad.md", "bin.md"));
+  const auto with_token = [](std::string_view text) { return GlobOptions{.page_size = 2, .token = std::string(text)}; };
+  EXPECT_THAT(glob("*.md", with_token(token)), ElementsAre("bad.md", "bin.md"));
   const std::string mismatch = "invalid operation: continuation token scope mismatch";
-  EXPECT_THAT(glob("*.txt", with(token)), ElementsAre(mismatch));
-  EXPECT_THAT(glob("*.md", with("00:1")), ElementsAre(mismatch));
+  EXPECT_THAT(glob("*.txt", with_token(token)), ElementsAre(mismatch));
+  EXPECT_THAT(glob("*.md", with_token("00:1")), ElementsAre(mismatch));
   EXPECT_THAT(glob("*.md", {.show_hidden = true, .page_size = 2, .token = token}), ElementsAre(mismatch));
   EXPECT_THAT(glob("*.md", {.page_size = 2, .level_limit = 3, .token = token}), ElementsAre(mismatch));
-  EXPECT_THAT(glob("*.md", with(token), "/"), ElementsAre(mismatch));
+  EXPECT_THAT(glob("*.md", with_token(token), "/"), ElementsAre(mismatch));
   for (const char* bad : {"zz", "zz:", "zz:x", ":", "zz:-1", "zz:1 ", "zz:99999999999999999999"}) {
-    EXPECT_THAT(glob("*.md", with(bad)), ElementsAre("invalid operation: invalid continuation token")) << bad;
+    EXPECT_THAT(glob("*.md", with_token(bad)), ElementsAre("invalid operation: invalid continuation token")) << bad;
   }
   const GlobScope scope{"/g", "*.md", false, std::nullopt};
-  EXPECT_THAT(glob("*.md", with(make_glob_token(scope, 5))), IsEmpty());
-  EXPECT_THAT(glob("*.md", with(make_glob_token(scope, 6))),
+  EXPECT_THAT(glob("*.md", with_token(make_glob_token(scope, 5))), IsEmpty());
+  EXPECT_THAT(glob("*.md", with_token(make_glob_token(scope, 6))),
               ElementsAre("invalid operation: continuation token out of range"));
   EXPECT_EQ(parse_glob_token(scope, "").error().text(), "invalid operation: empty continuation token");
   EXPECT_THAT(glob("*.md", {.page_size = 0}), ElementsAre("invalid operation: page_size must be positive"));
@@ -229,7 +229,7 @@ TEST_F(KnownTree, GrepSearchesEverythingByDefault) {
                           "sub/c.md:2:needle c", "sub/deep/d.md:1:needle d", "uni.md:1:\u4e2d\u6587 needle"));
 }
 
-TEST_F(KnownTree, GrepInTheLocalStyleAnswersAsTheOriginal) {
+TEST_F(KnownTree, LocalStyleGrepMatchesUpstream) {
   EXPECT_THAT(local_grep({.pattern = "needle"}),
               ElementsAre("Z.md:1:zed needle", "a.md:1:one needle", "a.md:3:three needle line end",
                           "b.txt:1:needle in txt", "uni.md:1:\u4e2d\u6587 needle"));
@@ -251,7 +251,7 @@ TEST_F(KnownTree, GrepLimitsAndExclusion) {
   EXPECT_THAT(grep({.pattern = "needle", .recursive = true, .node_limit = 2}),
               ElementsAre(".hdir/e.md:1:needle e", ".hid.md:1:needle hidden"));
   EXPECT_THAT(grep({.pattern = "needle", .recursive = true, .node_limit = 0}), IsEmpty());
-  // What is excluded does not count.
+  // Excluded files do not count towards the limit.
   EXPECT_THAT(grep({.pattern = "needle", .recursive = true, .node_limit = 1, .exclude_path = "/g/.hdir"}),
               ElementsAre(".hid.md:1:needle hidden"));
   EXPECT_THAT(grep({.pattern = "needle", .recursive = true, .exclude_path = "/g"}), IsEmpty());
@@ -264,7 +264,7 @@ TEST_F(KnownTree, GrepLimitsAndExclusion) {
   EXPECT_THAT(grep({.pattern = "("}), ElementsAre(::testing::StartsWith("invalid operation: Invalid regex pattern: ")));
 }
 
-TEST_F(KnownTree, GrepGivesContextLines) {
+TEST_F(KnownTree, GrepReturnsContextLines) {
   std::vector<GrepMatch> matches;
   const auto keep = [&](GrepMatch&& match) {
     matches.push_back(std::move(match));
@@ -280,7 +280,7 @@ TEST_F(KnownTree, GrepGivesContextLines) {
   ASSERT_EQ(matches[1].before.size(), 1U);
   EXPECT_EQ(matches[1].before[0].content, "two");
   EXPECT_THAT(matches[1].after, IsEmpty());
-  // The limit counts matches; a match at the limit still gets its lines.
+  // The limit counts matches. The last match still gets its context lines.
   matches.clear();
   options.node_limit = 1;
   options.after_context = 5;
@@ -291,7 +291,7 @@ TEST_F(KnownTree, GrepGivesContextLines) {
 
 TEST_F(KnownTree, TheSinkMayStopTheSearch) {
   int seen = 0;
-  fs_.forget_calls();
+  fs_.clear_calls();
   ASSERT_TRUE(fs_.grep(ctx_, P("/g"), {.pattern = "needle", .recursive = true}, [&](GrepMatch&&) {
     ++seen;
     return false;
@@ -301,7 +301,7 @@ TEST_F(KnownTree, TheSinkMayStopTheSearch) {
               ElementsAre("stat /g", "read_dir /g", "read /g/.gitignore", "read_dir /g/.hdir", "read /g/.hdir/e.md"));
 }
 
-TEST_F(KnownTree, AReadErrorEndsTheSearchAVanishedFileDoesNot) {
+TEST_F(KnownTree, GrepFailsOnReadErrorsAndSkipsRemovedFiles) {
   ErrorCode code = ErrorCode::io;
   fs_.set_hook([&](std::string_view operation, PathView path) -> std::optional<Error> {
     if (operation == "read" && path.name() == "a.md") return Error{code, "/g/a.md"};
@@ -312,8 +312,8 @@ TEST_F(KnownTree, AReadErrorEndsTheSearchAVanishedFileDoesNot) {
   EXPECT_EQ(grep({.pattern = "needle", .recursive = true}).size(), 10U);
 }
 
-TEST(Grep, LinesCrossReadsAndLongLinesAreCut) {
-  TestingFileSystem fs;
+TEST(Grep, JoinsLinesAcrossReadsAndTruncatesLongLines) {
+  FakeFileSystem fs;
   std::string big;
   big.assign(9'000'000, 'x');
   big[4'194'303] = '\n';  // the last byte of the first read
@@ -334,7 +334,7 @@ TEST(Grep, LinesCrossReadsAndLongLinesAreCut) {
 }
 
 TEST(Grep, IgnoreFilesFollowGit) {
-  TestingFileSystem fs;
+  FakeFileSystem fs;
   for (const char* path : {"/r/keep.log", "/r/a.log", "/r/build/x", "/r/d/build", "/r/d/only/x", "/r/d/e/top", "/r/top",
                            "/r/d/deep.tmp", "/r/d/back.tmp", "/r/{a}", "/r/later.txt"}) {
     fs.put(path, "needle\n");
@@ -355,8 +355,8 @@ TEST(Grep, IgnoreFilesFollowGit) {
   EXPECT_THAT(files, ElementsAre("d/back.tmp", "d/build", "d/e/top", "keep.log"));
 }
 
-TEST(Grep, ABinaryFileIsLeftOutAndALateNulEndsIt) {
-  TestingFileSystem fs;
+TEST(Grep, SkipsBinaryFilesAndStopsAtALaterNul) {
+  FakeFileSystem fs;
   std::string late = "needle\n" + std::string(70'000, 'x') + "\nneedle\n";
   late += std::string_view("nee\0dle\nneedle\n", 15);
   fs.put("/late", late);
@@ -373,12 +373,12 @@ TEST(Grep, ABinaryFileIsLeftOutAndALateNulEndsIt) {
   EXPECT_THAT(found, ElementsAre("late1", "late3"));
 }
 
-TEST(FileSystemDefaults, EnsureParentDirsMakesWhatIsMissing) {
-  TestingFileSystem fs;
+TEST(FileSystemDefaults, EnsureParentDirsCreatesMissingAncestors) {
+  FakeFileSystem fs;
   ASSERT_TRUE(fs.ensure_parent_dirs({}, P("/a/b/c/f"), kDefaultDirMode));
   EXPECT_TRUE(fs.stat({}, P("/a/b/c"))->is_dir());
   EXPECT_FALSE(*fs.exists({}, P("/a/b/c/f")));
-  fs.forget_calls();
+  fs.clear_calls();
   ASSERT_TRUE(fs.ensure_parent_dirs({}, P("/a/b/c/g"), kDefaultDirMode));
   EXPECT_THAT(fs.calls(), ElementsAre("stat /a/b/c"));
   ASSERT_TRUE(fs.ensure_parent_dirs({}, P("/x"), kDefaultDirMode));
@@ -389,7 +389,7 @@ TEST(FileSystemDefaults, EnsureParentDirsMakesWhatIsMissing) {
 }
 
 TEST(CaseA17, WritersToOneNewDeepDirectoryAllSucceed) {
-  TestingFileSystem fs;
+  FakeFileSystem fs;
   std::atomic<int> failures{0};
   std::vector<std::thread> writers;
   for (int i = 0; i < 32; ++i) {
@@ -404,11 +404,11 @@ TEST(CaseA17, WritersToOneNewDeepDirectoryAllSucceed) {
   EXPECT_EQ(fs.read_dir({}, P("/deep/er/and/deeper"))->size(), 32U);
 }
 
-TEST(CaseA17, AParentRemovedMeanwhileIsMadeAgain) {
-  TestingFileSystem fs;
+TEST(CaseA17, RecreatesAConcurrentlyRemovedParent) {
+  FakeFileSystem fs;
   std::atomic<int> removals{0};
   fs.set_hook([&](std::string_view operation, PathView path) -> std::optional<Error> {
-    // Somebody removes /a between its making and the making of /a/b, once.
+    // Remove /a once, after it was created and before /a/b is created.
     if (operation == "mkdir" && path.text() == "/a/b" && removals++ == 0) {
       EXPECT_TRUE(fs.remove({}, P("/a")));
     }
@@ -418,8 +418,8 @@ TEST(CaseA17, AParentRemovedMeanwhileIsMadeAgain) {
   EXPECT_TRUE(fs.stat({}, P("/a/b"))->is_dir());
 }
 
-TEST(FileSystemDefaults, ExistsTellsAbsenceFromFailure) {
-  TestingFileSystem fs;
+TEST(FileSystemDefaults, ExistsDistinguishesAbsenceFromFailure) {
+  FakeFileSystem fs;
   fs.put("/f", "");
   EXPECT_TRUE(*fs.exists({}, P("/f")));
   EXPECT_FALSE(*fs.exists({}, P("/g")));
@@ -427,8 +427,8 @@ TEST(FileSystemDefaults, ExistsTellsAbsenceFromFailure) {
   EXPECT_EQ(fs.exists({}, P("/f")).error().code, ErrorCode::timeout);
 }
 
-TEST(FileSystemDefaults, CopyMakesParentsAndReplaces) {
-  TestingFileSystem fs;
+TEST(FileSystemDefaults, CopyCreatesParentsAndReplaces) {
+  FakeFileSystem fs;
   fs.put("/a", "12345");
   const Result<WriteResult> copied = fs.copy({}, P("/a"), P("/new/dir/b"));
   ASSERT_TRUE(copied);
@@ -442,7 +442,7 @@ TEST(FileSystemDefaults, CopyMakesParentsAndReplaces) {
 }
 
 TEST(FileSystemDefaults, ReplaceMovesFilesOnly) {
-  TestingFileSystem fs;
+  FakeFileSystem fs;
   fs.put("/a", "new");
   fs.put("/b", "old");
   fs.put("/dir/x", "");
@@ -454,8 +454,8 @@ TEST(FileSystemDefaults, ReplaceMovesFilesOnly) {
   EXPECT_EQ(fs.replace({}, P("/a"), P("/c")).error().code, ErrorCode::not_found);
 }
 
-TEST(FileSystemDefaults, WhatABackendLacksSaysSo) {
-  TestingFileSystem fs;
+TEST(FileSystemDefaults, OptionalMethodsHaveSafeDefaults) {
+  FakeFileSystem fs;
   fs.put("/f", "");
   EXPECT_EQ(fs.compare_and_write({}, P("/f"), "", "x").error().message, "compare_and_write is not supported: /f");
   EXPECT_EQ(fs.compare_and_remove({}, P("/f"), "").error().message, "compare_and_remove is not supported: /f");

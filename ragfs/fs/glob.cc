@@ -36,18 +36,20 @@ std::string scope_hash(const GlobScope& scope) {
   return sha256_hex(text);
 }
 
-std::unexpected<Error> refuse(std::string why) { return fail(ErrorCode::invalid_operation, std::move(why)); }
+std::unexpected<Error> invalid_glob_request(std::string message) {
+  return fail(ErrorCode::invalid_operation, std::move(message));
+}
 
-// Collects one page: skips `offset` matches, keeps at most `most`, and looks one further to know whether more come.
+// Collects one page. Skips `offset` matches, and consumes one match beyond the page to learn whether there are more.
 class PageCollector {
  public:
-  PageCollector(uint64_t offset, uint64_t most) : offset_(offset), most_(most) {}
+  PageCollector(uint64_t offset, uint64_t page_size_limit) : offset_(offset), page_size_limit_(page_size_limit) {}
 
-  // False when the page is full and more is known to come.
-  bool take(const WalkItem& item) {
+  // Returns false if the page was already full.
+  bool add(const WalkItem& item) {
     if (seen_++ < offset_) return true;
-    if (page_.entries.size() == most_) {
-      more_ = true;
+    if (page_.entries.size() == page_size_limit_) {
+      has_more_ = true;
       return false;
     }
     page_.entries.push_back(
@@ -55,14 +57,14 @@ class PageCollector {
     return true;
   }
   uint64_t seen() const { return seen_; }
-  bool more() const { return more_; }
+  bool has_more() const { return has_more_; }
   GlobPage& page() { return page_; }
 
  private:
   const uint64_t offset_;
-  const uint64_t most_;
+  const uint64_t page_size_limit_;
   uint64_t seen_ = 0;
-  bool more_ = false;
+  bool has_more_ = false;
   GlobPage page_;
 };
 
@@ -73,14 +75,15 @@ std::string make_glob_token(const GlobScope& scope, uint64_t offset) {
 }
 
 Result<uint64_t> parse_glob_token(const GlobScope& scope, std::string_view token) {
-  if (token.empty()) return refuse("empty continuation token");
+  if (token.empty()) return invalid_glob_request("empty continuation token");
   const size_t colon = token.find(':');
-  if (colon == std::string_view::npos) return refuse("invalid continuation token");
+  if (colon == std::string_view::npos) return invalid_glob_request("invalid continuation token");
   const std::string_view number = token.substr(colon + 1);
   uint64_t offset = 0;
   const auto [end, error] = std::from_chars(number.data(), number.data() + number.size(), offset);
-  if (error != std::errc() || end != number.data() + number.size()) return refuse("invalid continuation token");
-  if (token.substr(0, colon) != scope_hash(scope)) return refuse("continuation token scope mismatch");
+  if (error != std::errc() || end != number.data() + number.size())
+    return invalid_glob_request("invalid continuation token");
+  if (token.substr(0, colon) != scope_hash(scope)) return invalid_glob_request("continuation token scope mismatch");
   return offset;
 }
 
@@ -88,7 +91,7 @@ Result<GlobPage> walk_glob(const Context& ctx, PathView root, std::string_view p
                            const DirectorySource& source) {
   const Result<GlobPattern> compiled = GlobPattern::parse(pattern);
   if (!compiled) return std::unexpected(compiled.error());
-  if (options.page_size == 0) return refuse("page_size must be positive");
+  if (options.page_size == 0) return invalid_glob_request("page_size must be positive");
   const GlobScope scope{root.text(), pattern, options.show_hidden, options.level_limit};
   uint64_t offset = 0;
   if (!options.token.empty()) {
@@ -101,14 +104,14 @@ Result<GlobPage> walk_glob(const Context& ctx, PathView root, std::string_view p
   rules.level_limit = options.level_limit;
   rules.enter = [&](const WalkItem& item) { return compiled->match(item.rel_path).below_may_match; };
   PageCollector collector(offset, options.page_size.value_or(std::numeric_limits<uint64_t>::max()));
-  const Result<void> done = walk(ctx, root, rules, source, [&](const WalkItem& item) -> Result<bool> {
+  const Result<void> walked = walk(ctx, root, rules, source, [&](const WalkItem& item) -> Result<bool> {
     if (!options.show_hidden && !item.info->is_dir() && is_hidden_name(item.info->name)) return true;
-    return !compiled->match(item.rel_path).matches || collector.take(item);
+    return !compiled->match(item.rel_path).matches || collector.add(item);
   });
-  if (!done) return std::unexpected(done.error());
-  if (offset > collector.seen()) return refuse("continuation token out of range");
+  if (!walked) return std::unexpected(walked.error());
+  if (offset > collector.seen()) return invalid_glob_request("continuation token out of range");
   GlobPage& page = collector.page();
-  if (collector.more()) page.next_token = make_glob_token(scope, offset + page.entries.size());
+  if (collector.has_more()) page.next_token = make_glob_token(scope, offset + page.entries.size());
   return std::move(page);
 }
 

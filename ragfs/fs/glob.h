@@ -1,9 +1,9 @@
-// glob over a source of listings, in pages.
+// Paginated glob on top of a DirectorySource. See glob_pattern.h for the pattern syntax.
 //
-// Entries come in component-wise order of rel_path. A continuation token is "<hex of SHA-256 of the query>:<offset>":
-// it names how many entries were given, so it survives restarts, and a page repeats or skips entries only where files
-// came or went meanwhile. Not for: matching single paths (glob_pattern.h).
-// Thread-safety: free functions without shared state.
+// Entries are ordered by the components of rel_path. A continuation token is "<SHA-256 of the query, in hex>:<offset>",
+// where the offset is the number of entries already returned. Tokens therefore stay valid across restarts. A page
+// repeats or skips entries only if files were created or removed since the previous page.
+// Thread safety: no shared state.
 #pragma once
 
 #include <optional>
@@ -15,13 +15,13 @@
 
 namespace ragfs {
 
-// FileSystem::glob over a source of listings. Directories that no match can be below are not listed.
-// Errors: invalid_operation `empty glob pattern`, `invalid glob pattern: ...`, `page_size must be positive`, and those
-// of parse_glob_token; not_found, not_a_directory of the root.
+// Implements FileSystem::glob(). Does not list directories that cannot contain a match.
+// Errors: invalid_operation (`empty glob pattern`, `invalid glob pattern: ...`, `page_size must be positive`,
+// `continuation token out of range`), those of parse_glob_token(), and those of walk().
 Result<GlobPage> walk_glob(const Context& ctx, PathView root, std::string_view pattern, const GlobOptions& options,
                            const DirectorySource& source);
 
-// Which query a token belongs to.
+// The query that a continuation token belongs to.
 struct GlobScope {
   std::string_view path;
   std::string_view pattern;
@@ -31,8 +31,9 @@ struct GlobScope {
 
 std::string make_glob_token(const GlobScope& scope, uint64_t offset);
 
-// The offset. Errors: invalid_operation `empty continuation token`, `invalid continuation token`,
-// `continuation token scope mismatch`.
+// Returns the token's offset.
+// Errors: invalid_operation (`empty continuation token`, `invalid continuation token`, `continuation token scope
+// mismatch`).
 Result<uint64_t> parse_glob_token(const GlobScope& scope, std::string_view token);
 
 }  // namespace ragfs

@@ -1,11 +1,10 @@
-// GlobPattern: a glob over paths relative to a query root.
+// GlobPattern: a compiled glob that matches relative paths.
 //
-// Syntax: `*` and `?` stay within a component, `**` as a whole component crosses them (none or more), `[a-z]`, `[!a]`,
-// `{a,b}` (may nest), `\` takes the next character literally. Empty and "." components of the pattern mean nothing.
-// Characters are Unicode code points; a byte that is not UTF-8 counts as a character of its own.
-// Matching takes time proportional to pattern times path, whatever the pattern: it can come from anybody.
-// Not for: .gitignore files (ignore_rules.h, which builds on this).
-// Thread-safety: immutable after parse; match() may be called from any thread.
+// Syntax: `*` and `?` match within one component; `**` as a whole component matches zero or more components; `[a-z]`
+// and `[!a]` are character classes; `{a,b}` lists alternatives and may nest; `\` escapes the next character. Empty and
+// "." components are ignored. A character is a Unicode code point, or a single byte that is not valid UTF-8.
+// Matching takes O(pattern length x path length) time for every pattern, so untrusted patterns are safe.
+// Thread safety: immutable after parse(); match() may be called from any thread.
 #pragma once
 
 #include <cstdint>
@@ -24,13 +23,13 @@ class GlobPattern {
   // Errors: invalid_operation `empty glob pattern`, `invalid glob pattern: ...`.
   static Result<GlobPattern> parse(std::string_view pattern);
 
-  struct Answer {
+  struct MatchResult {
     bool matches = false;
-    bool below_may_match = false;  // whether something below this path could match
+    bool below_may_match = false;  // a descendant of this path could match
     uint64_t steps = 0;            // work done, for SearchBudget
   };
   // `rel_path` has no leading '/' and no empty or "." component.
-  Answer match(std::string_view rel_path) const;
+  MatchResult match(std::string_view rel_path) const;
 
  private:
   friend class GlobCompiler;
@@ -48,15 +47,15 @@ class GlobPattern {
   struct Instruction {
     Op op = Op::never;
     char32_t code = 0;     // character
-    uint32_t target = 0;   // jump, split: the first way; one_of, none_of: index into classes_
-    uint32_t target2 = 0;  // split: the second way
+    uint32_t target = 0;   // jump, split: the first successor; one_of, none_of: index into classes_
+    uint32_t target2 = 0;  // split: the second successor
   };
   using CharacterClass = std::vector<std::pair<char32_t, char32_t>>;
 
   GlobPattern() = default;
-  bool takes(const Instruction& instruction, char32_t code) const;
+  bool accepts_character(const Instruction& instruction, char32_t code) const;
 
-  class States;
+  class StateSet;
   std::vector<Instruction> program_;
   std::vector<CharacterClass> classes_;
 };

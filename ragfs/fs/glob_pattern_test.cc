@@ -87,7 +87,7 @@ TEST(GlobPattern, MatchesAsGlobsetDoes) {
   for (const Case& c : cases) EXPECT_EQ(matches(c.pattern, c.path), c.matches) << c.pattern << " on " << c.path;
 }
 
-TEST(GlobPattern, NamesWhatIsWrong) {
+TEST(GlobPattern, ReportsSyntaxErrors) {
   EXPECT_EQ(error_of(""), "invalid operation: empty glob pattern");
   EXPECT_EQ(error_of("."), "invalid operation: empty glob pattern");
   EXPECT_EQ(error_of("./."), "invalid operation: empty glob pattern");
@@ -112,7 +112,7 @@ bool enters(std::string_view pattern, std::string_view dir) {
   return GlobPattern::parse(pattern)->match(dir).below_may_match;
 }
 
-TEST(GlobPattern, KnowsWhereNothingCanMatch) {
+TEST(GlobPattern, DetectsDirectoriesThatCannotContainAMatch) {
   EXPECT_FALSE(enters("*.md", "a"));
   EXPECT_TRUE(enters("a/*.md", "a"));
   EXPECT_FALSE(enters("a/*.md", "b"));

@@ -12,17 +12,18 @@
 namespace ragfs {
 namespace {
 
-constexpr uint64_t kReadBytes = uint64_t{4} << 20;
+constexpr uint64_t kChunkBytes = uint64_t{4} << 20;
 constexpr uint64_t kMaxIgnoreFileBytes = uint64_t{1} << 20;
-constexpr uint64_t kMaxIgnoreBytes = uint64_t{4} << 20;  // of all ignore files that apply to one directory
-// A path is matched against every ignore rule, so each of its bytes earns as much as this many bytes of text.
+constexpr uint64_t kMaxIgnoreBytes = uint64_t{4} << 20;  // total of the ignore files that apply to one directory
+// A path is matched against every ignore rule, so each of its bytes earns as much search budget as this many bytes of
+// file content.
 constexpr uint64_t kPathByteWeight = 256;
 constexpr std::string_view kCostlyPattern =
     "the pattern is too expensive for this file; use smaller repetition counts or a simpler pattern";
 constexpr std::string_view kCostlyIgnoreRules =
     "the .gitignore and .ignore files for this path are too large or too expensive; simplify them";
 
-bool vanished(const Error& error) {
+bool was_removed(const Error& error) {
   return error.code == ErrorCode::not_found || error.code == ErrorCode::is_a_directory ||
          error.code == ErrorCode::not_a_directory;
 }
@@ -32,13 +33,13 @@ class Grep {
   Grep(const Context& ctx, PathView root, const GrepOptions& options, const GrepStyle& style, const GrepSource& source,
        const GrepSink& sink, const LinePattern& pattern)
       : ctx_(ctx), root_(root), options_(options), style_(style), source_(source), sink_(sink), pattern_(pattern) {
-    left_ = options.node_limit.value_or(std::numeric_limits<uint64_t>::max());
-    // A path that is not in its one spelling excludes nothing.
+    matches_left_ = options.node_limit.value_or(std::numeric_limits<uint64_t>::max());
+    // An exclude path that is not normalized excludes nothing.
     if (PathView::is_normal(options.exclude_path)) exclude_ = PathView::from_normal(options.exclude_path);
   }
 
   Result<void> run() {
-    if (left_ == 0 || is_excluded(root_)) return {};
+    if (matches_left_ == 0 || is_excluded(root_)) return {};
     const Result<FileInfo> info = source_.stat(root_);
     if (!info) return std::unexpected(info.error());
     if (!info->is_dir()) {
@@ -49,12 +50,12 @@ class Grep {
     rules.order = WalkOrder::by_name;
     rules.level_limit = options_.level_limit;
     if (!options_.recursive && rules.level_limit != 0) rules.level_limit = 1;
-    rules.enter = [this](const WalkItem& item) { return !is_left_out(item); };
+    rules.enter = [this](const WalkItem& item) { return !should_skip(item); };
     DirectorySource directories;
     directories.list = [this](PathView dir) { return list(dir); };
     directories.upcoming = source_.directories.upcoming;
     Result<void> walked = walk(ctx_, root_, rules, directories, [this](const WalkItem& item) -> Result<bool> {
-      const bool skipped = item.info->kind != FileKind::file || is_left_out(item);
+      const bool skipped = item.info->kind != FileKind::file || should_skip(item);
       if (!budget_.ok()) return false;
       return skipped ? true : search(item.path, item.rel_path);
     });
@@ -63,7 +64,7 @@ class Grep {
   }
 
  private:
-  // The rules found in one directory; .ignore is asked before .gitignore.
+  // The ignore rules of one directory.
   struct DirectoryRules {
     IgnoreRules ignore;
     IgnoreRules gitignore;
@@ -72,25 +73,26 @@ class Grep {
 
   bool is_excluded(PathView path) const { return exclude_ && path.is_within(*exclude_); }
 
-  bool is_left_out(const WalkItem& item) {
+  bool should_skip(const WalkItem& item) {
     if (is_excluded(item.path)) return true;
-    // As rg: what a rule lets in is searched, hidden or not.
-    const IgnoreRules::Verdict said =
-        style_.ignore_files ? verdict_on(item.path, item.info->is_dir()) : IgnoreRules::Verdict::none;
-    if (said != IgnoreRules::Verdict::none) return said == IgnoreRules::Verdict::ignore;
+    // As in ripgrep, a file that a "!" rule includes is searched even if it is hidden.
+    const IgnoreRules::Verdict verdict =
+        style_.ignore_files ? ignore_verdict(item.path, item.info->is_dir()) : IgnoreRules::Verdict::none;
+    if (verdict != IgnoreRules::Verdict::none) return verdict == IgnoreRules::Verdict::ignore;
     return style_.skip_hidden && is_hidden_name(item.info->name);
   }
 
-  // The nearest directory with a verdict decides; there, .ignore before .gitignore.
-  IgnoreRules::Verdict verdict_on(PathView path, bool is_dir) {
+  // All .ignore files take precedence over all .gitignore files. Within each kind, the nearest directory with a
+  // matching rule decides.
+  IgnoreRules::Verdict ignore_verdict(PathView path, bool is_dir) {
     if (rules_.empty() || !budget_.earn(path.text().size() * kPathByteWeight)) return IgnoreRules::Verdict::none;
-    for (const auto& verdict_of : {&DirectoryRules::ignore, &DirectoryRules::gitignore}) {
+    for (const auto& rule_file : {&DirectoryRules::ignore, &DirectoryRules::gitignore}) {
       for (PathView dir = path; dir != root_;) {
         dir = dir.parent();
         const auto found = rules_.find(dir.text());
         if (found == rules_.end()) continue;
         const IgnoreRules::Verdict verdict =
-            (found->second.*verdict_of).judge(path.relative_to(dir).text().substr(1), is_dir, &budget_);
+            (found->second.*rule_file).evaluate(path.relative_to(dir).text().substr(1), is_dir, &budget_);
         if (verdict != IgnoreRules::Verdict::none) return verdict;
       }
     }
@@ -98,7 +100,7 @@ class Grep {
   }
 
   // Returns whether the search continues after `error`, and reports the error if so.
-  bool skips(const Error& error) const {
+  bool skip_if_unreadable(const Error& error) const {
     if (!style_.skip_unreadable || error.code != ErrorCode::permission_denied) return false;
     if (options_.on_unreadable) options_.on_unreadable(error);
     return true;
@@ -107,12 +109,12 @@ class Grep {
   Result<std::vector<FileInfo>> list(PathView dir) {
     Result<std::vector<FileInfo>> entries = source_.directories.list(dir);
     if (!entries) {
-      const bool pass = dir != root_ && skips(entries.error());
-      return pass ? Result<std::vector<FileInfo>>{std::in_place} : std::move(entries);
+      const bool skip = dir != root_ && skip_if_unreadable(entries.error());
+      return skip ? Result<std::vector<FileInfo>>{std::in_place} : std::move(entries);
     }
     if (!style_.ignore_files) return entries;
-    // Rules of directories that the walk has left cannot be asked for any more.
-    std::erase_if(rules_, [&](const auto& known) { return !dir.is_within(PathView::from_normal(known.first)); });
+    // Drop the rules of directories that the walk has left.
+    std::erase_if(rules_, [&](const auto& entry) { return !dir.is_within(PathView::from_normal(entry.first)); });
     DirectoryRules found;
     for (const FileInfo& info : *entries) {
       if (info.kind != FileKind::file) continue;
@@ -120,7 +122,7 @@ class Grep {
       if (info.name == ".ignore") found.ignore = load_rules(dir, info.name, found.bytes);
     }
     uint64_t bytes = found.bytes;
-    for (const auto& known : rules_) bytes += known.second.bytes;
+    for (const auto& entry : rules_) bytes += entry.second.bytes;
     if (bytes > kMaxIgnoreBytes) {
       return fail(ErrorCode::invalid_operation, std::string(dir.text()) + ": " + std::string(kCostlyIgnoreRules));
     }
@@ -138,27 +140,27 @@ class Grep {
     return IgnoreRules::parse(text->view());
   }
 
-  // Searches one file. False: the search is over.
+  // Searches one file. Returns false if the whole search should stop.
   Result<bool> search(PathView path, std::string_view label) {
     const LineSearchOptions options{options_.before_context, options_.after_context, style_.skip_binary,
                                     style_.decode_bom};
-    LineSearch search(pattern_, options, std::string(label), left_, sink_, budget_);
+    LineSearch search(pattern_, options, std::string(label), matches_left_, sink_, budget_);
     uint64_t offset = 0;
     while (true) {
       if (ctx_.should_stop()) return fail(ErrorCode::timeout, std::string(path.text()));
-      Result<Bytes> piece = source_.read(path, offset, kReadBytes);
-      if (!piece) {
-        const bool pass = path != root_ && (vanished(piece.error()) || skips(piece.error()));
-        if (!pass) return std::unexpected(std::move(piece.error()));
+      Result<Bytes> chunk = source_.read(path, offset, kChunkBytes);
+      if (!chunk) {
+        const bool skip = path != root_ && (was_removed(chunk.error()) || skip_if_unreadable(chunk.error()));
+        if (!skip) return std::unexpected(std::move(chunk.error()));
         break;
       }
-      if (!search.feed(piece->view()) || piece->size() < kReadBytes) break;
-      offset += piece->size();
+      if (!search.feed(chunk->view()) || chunk->size() < kChunkBytes) break;
+      offset += chunk->size();
     }
     search.finish();
     if (!budget_.ok()) return std::unexpected(budget_.error(path.text(), kCostlyPattern));
-    left_ -= search.found();
-    return left_ > 0 && !search.stopped();
+    matches_left_ -= search.found();
+    return matches_left_ > 0 && !search.stopped();
   }
 
   const Context& ctx_;
@@ -170,7 +172,7 @@ class Grep {
   const LinePattern& pattern_;
   SearchBudget budget_{ctx_};
   std::optional<PathView> exclude_;
-  uint64_t left_ = 0;  // matches that may still be given
+  uint64_t matches_left_ = 0;  // remaining under node_limit
   std::map<std::string, DirectoryRules, std::less<>> rules_;
 };
 
@@ -180,13 +182,14 @@ Result<std::vector<SearchedFile>> files_to_search(const Context& ctx, PathView r
                                                   const DirectorySource& directories) {
   const PathView excluded =
       PathView::is_normal(options.exclude_path) ? PathView::from_normal(options.exclude_path) : PathView();
-  const auto left_out = [&](PathView one) { return !excluded.is_root() && one.is_within(excluded); };
+  const auto in_excluded_tree = [&](PathView path) { return !excluded.is_root() && path.is_within(excluded); };
   std::vector<SearchedFile> files;
   WalkRules rules;
   rules.level_limit = options.recursive ? options.level_limit : 1;
-  rules.enter = [&](const WalkItem& item) { return !left_out(item.path); };
+  rules.enter = [&](const WalkItem& item) { return !in_excluded_tree(item.path); };
   const Result<void> walked = walk(ctx, root, rules, directories, [&](const WalkItem& item) -> Result<bool> {
-    if (item.info->kind == FileKind::file && !left_out(item.path)) files.push_back({Path(item.path), item.info->size});
+    if (item.info->kind == FileKind::file && !in_excluded_tree(item.path))
+      files.push_back({Path(item.path), item.info->size});
     return true;
   });
   if (!walked) return std::unexpected(walked.error());

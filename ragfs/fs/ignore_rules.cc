@@ -7,8 +7,8 @@
 namespace ragfs {
 namespace {
 
-// git has no braces in its patterns: they stand for themselves.
-std::string without_braces(std::string_view pattern) {
+// Braces are literal characters in gitignore patterns.
+std::string escape_braces(std::string_view pattern) {
   std::string text;
   bool escaped = false;
   bool in_class = false;
@@ -21,7 +21,7 @@ std::string without_braces(std::string_view pattern) {
   return text;
 }
 
-// The line without its ending and without blanks at its end that are not escaped.
+// Removes a trailing CR and unescaped trailing spaces.
 std::string_view trim(std::string_view line) {
   if (line.ends_with('\r')) line.remove_suffix(1);
   while (line.ends_with(' ') && !line.ends_with("\\ ")) line.remove_suffix(1);
@@ -43,20 +43,20 @@ IgnoreRules IgnoreRules::parse(std::string_view text) {
     const bool only_dirs = line.ends_with('/');
     if (only_dirs) line.remove_suffix(1);
     if (line.empty()) continue;
-    // A slash at the start or within ties the pattern to this directory; without one it means any depth.
+    // A leading or inner slash anchors the pattern to this directory. Other patterns match at any depth.
     const bool anchored = line.find('/') != std::string_view::npos;
-    Result<GlobPattern> pattern = GlobPattern::parse((anchored ? "" : "**/") + without_braces(line));
+    Result<GlobPattern> pattern = GlobPattern::parse((anchored ? "" : "**/") + escape_braces(line));
     if (pattern) rules.rules_.push_back({std::move(*pattern), keep, only_dirs});
   }
   return rules;
 }
 
-IgnoreRules::Verdict IgnoreRules::judge(std::string_view rel_path, bool is_dir, SearchBudget* budget) const {
+IgnoreRules::Verdict IgnoreRules::evaluate(std::string_view rel_path, bool is_dir, SearchBudget* budget) const {
   for (const Rule& rule : std::views::reverse(rules_)) {
     if (rule.only_dirs && !is_dir) continue;
-    const GlobPattern::Answer answer = rule.pattern.match(rel_path);
-    if (budget != nullptr && !budget->spend(answer.steps)) break;
-    if (answer.matches) return rule.keep ? Verdict::keep : Verdict::ignore;
+    const GlobPattern::MatchResult result = rule.pattern.match(rel_path);
+    if (budget != nullptr && !budget->spend(result.steps)) break;
+    if (result.matches) return rule.keep ? Verdict::keep : Verdict::ignore;
   }
   return Verdict::none;
 }

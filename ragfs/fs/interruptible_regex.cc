@@ -13,7 +13,7 @@ namespace {
 
 constexpr size_t kAsciiCodes = 128;
 constexpr uint64_t kMaxDfaBytes = 8 << 20;
-constexpr uint64_t kDfaEntryBytes = 64;  // of a node in a map
+constexpr uint64_t kDfaEntryBytes = 64;  // estimated size of a map node
 constexpr uint64_t kAtomTestSteps = 32;
 
 bool is_word_character(char32_t code) {
@@ -137,14 +137,15 @@ class InterruptibleRegex::Compiler {
     return 1;
   }
 
+  // Returns a node that matches one character, as defined by the RE2 pattern `text`.
   Node atom(const std::string& text, bool ignore_case) {
-    const auto [known, added] =
+    const auto [entry, added] =
         atom_numbers_.try_emplace((ignore_case ? "(?i)" : "") + text, static_cast<uint32_t>(out_.atoms_.size()));
     if (added) {
-      out_.atoms_.push_back(std::make_unique<re2::RE2>(known->first, re2::RE2::Quiet));
+      out_.atoms_.push_back(std::make_unique<re2::RE2>(entry->first, re2::RE2::Quiet));
       failed_ = failed_ || !out_.atoms_.back()->ok();
     }
-    return {.leaf = Instruction{Op::character, 0, known->second}};
+    return {.leaf = Instruction{Op::character, 0, entry->second}};
   }
 
   uint32_t add(Instruction instruction) {
@@ -199,13 +200,13 @@ std::unique_ptr<InterruptibleRegex> InterruptibleRegex::compile(std::string_view
 }
 
 int32_t InterruptibleRegex::intern(State state) {
-  const auto [known, added] = numbers_.try_emplace(std::move(state), static_cast<int32_t>(states_.size()));
+  const auto [entry, added] = state_numbers_.try_emplace(std::move(state), static_cast<int32_t>(states_.size()));
   if (added) {
-    states_.push_back(&known->first);
+    states_.push_back(&entry->first);
     ascii_transitions_.resize(states_.size() * kAsciiCodes, kUnknown);
-    cache_bytes_ += kDfaEntryBytes + (known->first.size() + kAsciiCodes) * sizeof(uint32_t);
+    cache_bytes_ += kDfaEntryBytes + (entry->first.size() + kAsciiCodes) * sizeof(uint32_t);
   }
-  return known->second;
+  return entry->second;
 }
 
 int32_t& InterruptibleRegex::transition(int32_t from, char32_t code) {
@@ -216,11 +217,11 @@ int32_t& InterruptibleRegex::transition(int32_t from, char32_t code) {
 
 int32_t InterruptibleRegex::clear_cache(int32_t keep) {
   State kept = *states_[static_cast<size_t>(keep)];
-  numbers_.clear();
+  state_numbers_.clear();
   states_.clear();
   ascii_transitions_.clear();
   other_transitions_.clear();
-  verdicts_.clear();
+  atom_results_.clear();
   cache_bytes_ = 0;
   return intern(std::move(kept));
 }
@@ -231,7 +232,7 @@ int32_t InterruptibleRegex::step(int32_t from, char32_t code, std::string_view c
   const uint32_t after = character.empty() ? kEdge : is_word_character(code) ? kWord : kOther;
   const bool at_boundary = (before == kWord) != (after == kWord);
   pending.back() = start_;  // a match can start at any position
-  const auto [verdicts, added] = verdicts_.try_emplace(code, atoms_.size(), int8_t{-1});
+  const auto [atom_results, added] = atom_results_.try_emplace(code, atoms_.size(), int8_t{-1});
   cache_bytes_ += kDfaEntryBytes + (added ? atoms_.size() : 0);
   State next;
   ++step_number_;
@@ -241,13 +242,13 @@ int32_t InterruptibleRegex::step(int32_t from, char32_t code, std::string_view c
     const Op op = instruction.op;
     if (op == Op::accept) return kMatched;
     if (op == Op::character && after != kEdge) {
-      int8_t& verdict = verdicts->second[instruction.argument];
-      if (verdict < 0) {
+      int8_t& atom_result = atom_results->second[instruction.argument];
+      if (atom_result < 0) {
         const re2::StringPiece text(character.data(), character.size());
-        verdict = re2::RE2::FullMatch(text, *atoms_[instruction.argument]) ? 1 : 0;
+        atom_result = re2::RE2::FullMatch(text, *atoms_[instruction.argument]) ? 1 : 0;
         steps += kAtomTestSteps;
       }
-      if (verdict > 0) next.push_back(instruction.next);
+      if (atom_result > 0) next.push_back(instruction.next);
     }
     if (op == Op::split) pending.push_back(instruction.argument);
     if (op == Op::split || (op == Op::line_start && before == kEdge) || (op == Op::line_end && after == kEdge) ||

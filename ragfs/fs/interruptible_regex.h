@@ -40,7 +40,7 @@ class InterruptibleRegex {
     uint32_t next = 0;
     uint32_t argument = 0;  // character: index into atoms_; split: the second successor
   };
-  // What is on one side of a position in the line.
+  // The kind of character next to a position; kEdge is the start or end of the line.
   enum Neighbor : uint8_t { kEdge, kWord, kOther };
   // The NFA's active instructions, followed by the Neighbor before the position.
   using State = std::vector<uint32_t>;
@@ -48,7 +48,9 @@ class InterruptibleRegex {
   static constexpr int32_t kMatched = -2;
 
   InterruptibleRegex();
+  // Returns the number of a DFA state, adding the state if it is new.
   int32_t intern(State state);
+  // Returns the cache slot for a transition: a state number, kUnknown or kMatched.
   int32_t& transition(int32_t from, char32_t code);
   // Computes the successor of a state for one character, or for the end of the line if `character` is empty.
   int32_t step(int32_t from, char32_t code, std::string_view character, uint64_t& steps);
@@ -59,11 +61,11 @@ class InterruptibleRegex {
   std::vector<std::unique_ptr<re2::RE2>> atoms_;  // each matches one character
   uint32_t start_ = 0;
 
-  std::map<State, int32_t> numbers_;
+  std::map<State, int32_t> state_numbers_;
   std::vector<const State*> states_;  // by number
   std::vector<int32_t> ascii_transitions_;
   std::unordered_map<uint64_t, int32_t> other_transitions_;
-  std::unordered_map<char32_t, std::vector<int8_t>> verdicts_;  // by character, then atom; -1 = not tested
+  std::unordered_map<char32_t, std::vector<int8_t>> atom_results_;  // by character, then atom; -1 = not tested
   uint64_t cache_bytes_ = 0;
   std::vector<uint64_t> visited_in_;  // by instruction: the last step that reached it
   uint64_t step_number_ = 0;

@@ -47,7 +47,8 @@ bool is_costly_to_compile(std::string_view pattern) {
   return classes > kMaxUnicodeClasses || optional > kMaxOptionalItems;
 }
 
-// The pattern itself when it is plain text. Bytes that are no UTF-8 are searched as U+FFFD, which is not in the file.
+// Returns the pattern if it is a plain string, or "". U+FFFD is excluded because it also matches invalid UTF-8, which a
+// search of the raw bytes would miss.
 std::string literal_of(std::string_view pattern, bool case_insensitive) {
   const bool plain = !case_insensitive && pattern.find_first_of("\\.+*?()|[]{}^$\n") == std::string_view::npos &&
                      pattern.find("\xEF\xBF\xBD") == std::string_view::npos;
@@ -97,26 +98,31 @@ bool LinePattern::matches(std::string_view line, SearchBudget& budget) const {
   }
   if (!budget.earn(line.size() + 1)) return false;
   const bool timed = worst_steps > kMaxUntimedSteps;
-  const int64_t began_ns = timed ? thread_cpu_ns() : 0;
+  const int64_t start_ns = timed ? thread_cpu_ns() : 0;
   const bool found = re2::RE2::PartialMatch(re2::StringPiece(line.data(), line.size()), *regex_);
   if (!timed) return found;
-  return budget.spend(static_cast<uint64_t>(thread_cpu_ns() - began_ns) / SearchBudget::kStepNs) && found;
+  return budget.spend(static_cast<uint64_t>(thread_cpu_ns() - start_ns) / SearchBudget::kStepNs) && found;
 }
 
-LineSearch::LineSearch(const LinePattern& pattern, const LineSearchOptions& options, std::string label, uint64_t most,
-                       const GrepSink& sink, SearchBudget& budget)
-    : pattern_(pattern), options_(options), label_(std::move(label)), most_(most), sink_(sink), budget_(budget) {
+LineSearch::LineSearch(const LinePattern& pattern, const LineSearchOptions& options, std::string label,
+                       uint64_t max_matches, const GrepSink& sink, SearchBudget& budget)
+    : pattern_(pattern),
+      options_(options),
+      label_(std::move(label)),
+      max_matches_(max_matches),
+      sink_(sink),
+      budget_(budget) {
   options_.before_context = std::min(options_.before_context, kMaxContextLines);
   options_.after_context = std::min(options_.after_context, kMaxContextLines);
 }
 
-// Looks at the beginning of the file, which is in the first piece. False: nothing to search.
-bool LineSearch::begin(std::string_view& bytes) {
-  begun_ = true;
+// Handles a byte order mark and detects a binary file. Returns false if the file is to be skipped.
+bool LineSearch::inspect_first_chunk(std::string_view& bytes) {
+  started_ = true;
   if (options_.decode_bom) {
-    const bool little = bytes.starts_with("\xFF\xFE");
-    if (little || bytes.starts_with("\xFE\xFF")) {
-      decoder_ = std::make_unique<Utf16Decoder>(!little);
+    const bool little_endian = bytes.starts_with("\xFF\xFE");
+    if (little_endian || bytes.starts_with("\xFE\xFF")) {
+      decoder_ = std::make_unique<Utf16Decoder>(!little_endian);
       bytes.remove_prefix(2);
       return true;
     }
@@ -128,7 +134,7 @@ bool LineSearch::begin(std::string_view& bytes) {
 
 bool LineSearch::feed(std::string_view bytes) {
   if (ended_) return false;
-  if (!begun_ && !begin(bytes)) {
+  if (!started_ && !inspect_first_chunk(bytes)) {
     ended_ = true;
     return false;
   }
@@ -147,33 +153,33 @@ bool LineSearch::feed_text(std::string_view text) {
   while (!text.empty() && !ended_) {
     skip_lines(text);
     const size_t newline = text.find('\n');
-    const std::string_view piece = text.substr(0, newline);
-    const size_t room = kMaxLineBytes - partial_.size();
+    const std::string_view segment = text.substr(0, newline);
+    const size_t room = kMaxLineBytes - partial_line_.size();
     if (newline == std::string_view::npos) {
-      partial_ += piece.substr(0, room);
+      partial_line_ += segment.substr(0, room);
       break;
     }
     text.remove_prefix(newline + 1);
-    if (partial_.empty()) {
-      line(piece.substr(0, room));
+    if (partial_line_.empty()) {
+      process_line(segment.substr(0, room));
     } else {
-      partial_ += piece.substr(0, room);
-      line(partial_);
-      partial_.clear();
+      partial_line_ += segment.substr(0, room);
+      process_line(partial_line_);
+      partial_line_.clear();
     }
-    ended_ = !wanted();
+    ended_ = !needs_more_lines();
   }
   ended_ = ended_ || binary_;
   return !ended_;
 }
 
-// One look at all of the text costs less than a look at each line, and most files hold no match.
+// One memmem() over the chunk is cheaper than matching each line, and most files contain no match.
 void LineSearch::skip_lines(std::string_view& text) {
   const std::string_view literal = pattern_.literal();
-  if (literal.empty() || !partial_.empty() || !pending_.empty() || options_.before_context > 0) return;
-  const void* at = ::memmem(text.data(), text.size(), literal.data(), literal.size());
+  if (literal.empty() || !partial_line_.empty() || !pending_.empty() || options_.before_context > 0) return;
+  const void* hit = ::memmem(text.data(), text.size(), literal.data(), literal.size());
   const size_t candidate =
-      at == nullptr ? text.size() : static_cast<size_t>(static_cast<const char*>(at) - text.data());
+      hit == nullptr ? text.size() : static_cast<size_t>(static_cast<const char*>(hit) - text.data());
   const size_t newline = text.substr(0, candidate).rfind('\n');
   if (newline == std::string_view::npos) return;
   line_number_ += static_cast<uint64_t>(std::ranges::count(text.substr(0, newline + 1), '\n'));
@@ -186,16 +192,16 @@ void LineSearch::finish() {
     decoder_->finish(decoded_);
     feed_text(decoded_);
   }
-  // The line that a NUL cuts is not text.
-  if (!ended_ && !partial_.empty()) line(partial_);
-  partial_.clear();
+  // A final line without a newline is searched, unless a NUL ended it.
+  if (!ended_ && !partial_line_.empty()) process_line(partial_line_);
+  partial_line_.clear();
   ended_ = true;
-  if (!stopped_) give_complete(true);
+  if (!stopped_) emit_matches(true);
 }
 
 namespace {
 
-uint64_t bytes_of(const GrepMatch& match) {
+uint64_t content_bytes(const GrepMatch& match) {
   uint64_t bytes = match.content.size();
   for (const GrepLine& line : match.before) bytes += line.content.size();
   for (const GrepLine& line : match.after) bytes += line.content.size();
@@ -206,11 +212,11 @@ uint64_t bytes_of(const GrepMatch& match) {
 
 uint64_t match_bytes(const GrepMatch& match) {
   const uint64_t lines = match.before.size() + match.after.size();
-  return sizeof(GrepMatch) + match.file.size() + lines * sizeof(GrepLine) + bytes_of(match);
+  return sizeof(GrepMatch) + match.file.size() + lines * sizeof(GrepLine) + content_bytes(match);
 }
 
 // Handles one line without its '\n'.
-void LineSearch::line(std::string_view raw) {
+void LineSearch::process_line(std::string_view raw) {
   ++line_number_;
   if (raw.ends_with('\r')) raw.remove_suffix(1);
   std::string replaced;
@@ -218,34 +224,34 @@ void LineSearch::line(std::string_view raw) {
     replaced = lossy_utf8(raw);
     raw = replaced;
   }
-  if (pending_.size() * raw.size() > kMaxHeldBytes) give_complete(true);
+  if (pending_.size() * raw.size() > kMaxBufferedLineBytes) emit_matches(true);
   for (GrepMatch& match : pending_) {
     if (match.after.size() == options_.after_context) continue;
     match.after.push_back({line_number_, std::string(raw)});
-    held_bytes_ += raw.size();
+    pending_bytes_ += raw.size();
   }
-  if (!stopped_ && found_ < most_ && pattern_.matches(raw, budget_)) {
+  if (!stopped_ && found_ < max_matches_ && pattern_.matches(raw, budget_)) {
     ++found_;
     pending_.push_back({label_, line_number_, std::string(raw), {before_.begin(), before_.end()}, {}});
-    held_bytes_ += bytes_of(pending_.back());
+    pending_bytes_ += content_bytes(pending_.back());
   }
   if (options_.before_context > 0) {
     before_.push_back({line_number_, std::string(raw)});
     before_bytes_ += raw.size();
-    while (before_.size() > options_.before_context || before_bytes_ > kMaxHeldBytes) {
+    while (before_.size() > options_.before_context || before_bytes_ > kMaxBufferedLineBytes) {
       before_bytes_ -= before_.front().content.size();
       before_.pop_front();
     }
   }
-  give_complete(held_bytes_ > kMaxHeldBytes);
+  emit_matches(pending_bytes_ > kMaxBufferedLineBytes);
 }
 
-// Gives the matches that have all their lines, or all of them.
-void LineSearch::give_complete(bool all) {
-  while (!pending_.empty() && (all || pending_.front().after.size() == options_.after_context)) {
+// Passes pending matches to the sink: those with complete after-context, or all of them.
+void LineSearch::emit_matches(bool include_incomplete) {
+  while (!pending_.empty() && (include_incomplete || pending_.front().after.size() == options_.after_context)) {
     GrepMatch match = std::move(pending_.front());
     pending_.pop_front();
-    held_bytes_ -= bytes_of(match);
+    pending_bytes_ -= content_bytes(match);
     if (budget_.spend(0) && sink_(std::move(match))) continue;
     stopped_ = true;
     pending_.clear();

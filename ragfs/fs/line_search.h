@@ -1,8 +1,8 @@
-// LineSearch: finds the matching lines of one file, fed in pieces, with context lines.
+// LineSearch: finds the matching lines of one file and their context lines, for grep. LinePattern: a compiled pattern.
 //
-// For: grep. Memory is bounded by the longest line kept, the context asked for and one piece, whatever the file's size.
-// Not for: searching several files at once.
-// Thread-safety: a LineSearch and a LinePattern each belong to one thread.
+// The file is fed in chunks. Memory use depends on the line length, the number of context lines and the chunk size, but
+// not on the size of the file.
+// Thread safety: a LineSearch and a LinePattern each belong to one thread.
 #pragma once
 
 #include <cstdint>
@@ -25,11 +25,11 @@ namespace ragfs {
 
 class InterruptibleRegex;
 
-// Of a longer line only the beginning is searched and shown.
+// Longer lines are truncated before they are searched.
 inline constexpr size_t kMaxLineBytes = size_t{16} << 20;
 inline constexpr uint64_t kMaxContextLines = 1000;
-// Matches that wait for the lines after them hold copies of lines. Past so many bytes they come with those they have.
-inline constexpr uint64_t kMaxHeldBytes = uint64_t{64} << 20;
+// Bounds the lines that are buffered as context. Above it, matches are emitted with fewer context lines.
+inline constexpr uint64_t kMaxBufferedLineBytes = uint64_t{64} << 20;
 // Limit for callers that collect all matches in memory, measured with match_bytes().
 inline constexpr uint64_t kMaxCollectedMatchBytes = uint64_t{256} << 20;
 
@@ -45,7 +45,7 @@ class LinePattern {
   ~LinePattern();
   // `line` must be valid UTF-8. Returns false if the match was interrupted; `budget` is not ok() then.
   bool matches(std::string_view line, SearchBudget& budget) const;
-  // What every matching line holds as it stands in the file; "" = unknown.
+  // Returns a byte string that every matching line contains, or "" if none is known.
   std::string_view literal() const { return literal_; }
 
  private:
@@ -58,56 +58,57 @@ class LinePattern {
 struct LineSearchOptions {
   uint64_t before_context = 0;  // lines, at most kMaxContextLines
   uint64_t after_context = 0;   // lines, at most kMaxContextLines
-  bool skip_binary = false;     // a file whose first 64 KiB hold a NUL gives nothing; a later NUL ends the search
-  bool decode_bom = false;      // UTF-16 with a byte order mark is decoded, a UTF-8 mark is dropped
+  bool skip_binary = false;     // skip a file with a NUL in its first 64 KiB; stop at a later NUL
+  bool decode_bom = false;      // decode UTF-16 that has a byte order mark, and drop a UTF-8 mark
 };
 
 class LineSearch {
  public:
-  // `sink` receives the matches in the order of their lines; false stops. At most `most` matches are given.
-  // The search also ends when `budget` fails, which the caller must check.
-  LineSearch(const LinePattern& pattern, const LineSearchOptions& options, std::string label, uint64_t most,
+  // `sink` receives up to `max_matches` matches in line order, with `label` as their file name, and returns false to
+  // stop. The search also ends when `budget` fails, which the caller must check.
+  // `pattern`, `sink` and `budget` must outlive this object.
+  LineSearch(const LinePattern& pattern, const LineSearchOptions& options, std::string label, uint64_t max_matches,
              const GrepSink& sink, SearchBudget& budget);
 
-  // Searches what `bytes` completes. The first piece tells mark and binary file: it is 64 KiB or the whole file. False
-  // when nothing further is wanted of this file.
+  // Searches the lines that `bytes` completes. Returns false if no more input is needed. The first chunk must be at
+  // least 64 KiB or the whole file, for detecting binary files and byte order marks.
   bool feed(std::string_view bytes);
-  // The file ends here.
+  // Signals the end of the file: searches the last line and emits the pending matches.
   void finish();
 
   uint64_t found() const { return found_; }
-  // The sink asked to stop.
+  // Returns true if the sink stopped the search.
   bool stopped() const { return stopped_; }
 
  private:
-  bool begin(std::string_view& bytes);
+  bool inspect_first_chunk(std::string_view& bytes);
   bool feed_text(std::string_view text);
-  // Passes by the lines that cannot match.
+  // Skips leading lines of `text` that cannot match.
   void skip_lines(std::string_view& text);
-  void line(std::string_view raw);
-  void give_complete(bool all);
-  bool wanted() const { return !stopped_ && budget_.ok() && (found_ < most_ || !pending_.empty()); }
+  void process_line(std::string_view raw);
+  void emit_matches(bool include_incomplete);
+  bool needs_more_lines() const { return !stopped_ && budget_.ok() && (found_ < max_matches_ || !pending_.empty()); }
 
   const LinePattern& pattern_;
   LineSearchOptions options_;
   const std::string label_;
-  const uint64_t most_;
+  const uint64_t max_matches_;
   const GrepSink& sink_;
   SearchBudget& budget_;
 
-  bool begun_ = false;
-  bool binary_ = false;  // a NUL was met
+  bool started_ = false;
+  bool binary_ = false;  // a NUL was found
   bool ended_ = false;   // no further line is searched
   bool stopped_ = false;
   std::unique_ptr<Utf16Decoder> decoder_;
   std::string decoded_;
-  std::string partial_;  // of a line that goes on in the next piece
+  std::string partial_line_;  // the start of a line that continues in the next chunk
   uint64_t line_number_ = 0;
   uint64_t found_ = 0;
   std::deque<GrepLine> before_;
   uint64_t before_bytes_ = 0;
-  std::deque<GrepMatch> pending_;  // matches that wait for lines after them
-  uint64_t held_bytes_ = 0;        // of the lines in them
+  std::deque<GrepMatch> pending_;  // matches whose after-context is incomplete
+  uint64_t pending_bytes_ = 0;     // size of the lines in pending_
 };
 
 }  // namespace ragfs

@@ -9,72 +9,73 @@
 namespace ragfs {
 namespace {
 
-// What a search gives, a text per match; `text` comes in pieces of `piece` bytes.
-std::vector<std::string> found(const std::string& pattern, const LineSearchOptions& options, const std::string& text,
-                               size_t piece, uint64_t most) {
+// Feeds `text` in chunks of `chunk_bytes` and returns one string per match.
+std::vector<std::string> search_text(const std::string& pattern, const LineSearchOptions& options,
+                                     const std::string& text, size_t chunk_bytes, uint64_t max_matches) {
   const auto compiled = LinePattern::compile(pattern, false);
   std::vector<std::string> all;
   const GrepSink sink = [&](GrepMatch&& match) {
-    std::string shown = std::to_string(match.line) + ":" + match.content;
-    for (const GrepLine& line : match.before) shown += " <" + std::to_string(line.line) + line.content;
-    for (const GrepLine& line : match.after) shown += " >" + std::to_string(line.line) + line.content;
-    all.push_back(std::move(shown));
+    std::string formatted = std::to_string(match.line) + ":" + match.content;
+    for (const GrepLine& line : match.before) formatted += " <" + std::to_string(line.line) + line.content;
+    for (const GrepLine& line : match.after) formatted += " >" + std::to_string(line.line) + line.content;
+    all.push_back(std::move(formatted));
     return true;
   };
   const Context ctx;
   SearchBudget budget(ctx);
-  LineSearch search(*compiled, options, "f", most, sink, budget);
-  for (size_t at = 0; at < text.size(); at += piece) {
-    if (!search.feed(std::string_view(text).substr(at, piece))) break;
+  LineSearch search(*compiled, options, "f", max_matches, sink, budget);
+  for (size_t offset = 0; offset < text.size(); offset += chunk_bytes) {
+    if (!search.feed(std::string_view(text).substr(offset, chunk_bytes))) break;
   }
   search.finish();
   return all;
 }
 
-// A pattern that is plain text is looked for in whole pieces; in parentheses it is a regular expression for each line.
-TEST(LineSearch, PlainTextGivesWhatTheRegularExpressionGives) {
+// A plain pattern takes the memmem() fast path. In parentheses, it is matched by RE2 line by line.
+TEST(LineSearch, LiteralSearchAgreesWithRegexSearch) {
   std::mt19937 random(7);  // NOLINT(cert-msc51-cpp): the same texts each time
-  const std::vector<std::string> words = {"ne", "needle", "\n",   "\r\n",     "\n\n",
-                                          " ",  "\xFF",   "中文", "neneedle", "\xEF\xBF\xBD"};
+  const std::vector<std::string> fragments = {"ne", "needle", "\n",   "\r\n",     "\n\n",
+                                              " ",  "\xFF",   "中文", "neneedle", "\xEF\xBF\xBD"};
   size_t matches = 0;
   for (int round = 0; round < 3'000; ++round) {
     std::string text;
-    for (size_t count = random() % 30; count > 0; --count) text += words[random() % words.size()];
+    for (size_t count = random() % 30; count > 0; --count) text += fragments[random() % fragments.size()];
     const LineSearchOptions options{random() % 4 == 0 ? 1U : 0U, random() % 3, random() % 2 == 0, false};
-    const size_t piece = 1 + random() % 20;
-    const uint64_t most = 1 + random() % 4;
+    const size_t chunk_bytes = 1 + random() % 20;
+    const uint64_t max_matches = 1 + random() % 4;
     for (const std::string pattern : {"needle", "中文", "\xEF\xBF\xBD", " "}) {
-      const auto plain = found(pattern, options, text, piece, most);
-      EXPECT_EQ(plain, found("(?:" + pattern + ")", options, text, piece, most)) << pattern << " in " << text;
+      const auto plain = search_text(pattern, options, text, chunk_bytes, max_matches);
+      EXPECT_EQ(plain, search_text("(?:" + pattern + ")", options, text, chunk_bytes, max_matches))
+          << pattern << " in " << text;
       matches += plain.size();
     }
   }
   EXPECT_GT(matches, 1'000U);
 }
 
-// A hundred long lines for each of a hundred matches would be gigabytes.
-TEST(LineSearch, MatchesThatHoldManyBytesDoNotWaitForAllTheirLines) {
+// Buffering 100 long context lines for each of 100 matches would take gigabytes.
+TEST(LineSearch, EmitsMatchesEarlyAboveTheBufferLimit) {
   const auto pattern = LinePattern::compile("", false);
-  size_t given = 0;
-  const GrepSink sink = [&](GrepMatch&&) { return ++given > 0; };
+  size_t emitted = 0;
+  const GrepSink sink = [&](GrepMatch&&) { return ++emitted > 0; };
   const Context ctx;
   SearchBudget budget(ctx);
   LineSearch search(*pattern, {100, 100, false, false}, "f", UINT64_MAX, sink, budget);
   const std::string line(size_t{1} << 20, 'x');
   size_t fed = 0;
-  for (; fed < 100 && given == 0; ++fed) search.feed(line + "\n");
+  for (; fed < 100 && emitted == 0; ++fed) search.feed(line + "\n");
   EXPECT_LT(fed, 20U);
   search.finish();
-  EXPECT_EQ(given, fed);
+  EXPECT_EQ(emitted, fed);
 }
 
-TEST(LineSearch, ManyMatchesInARowComeWithAllTheirLines) {
+TEST(LineSearch, ConsecutiveMatchesKeepTheirContext) {
   const auto pattern = LinePattern::compile("", false);
-  size_t given = 0;
-  size_t short_of_lines = 0;
+  size_t emitted = 0;
+  size_t incomplete = 0;
   const GrepSink sink = [&](GrepMatch&& match) {
-    short_of_lines += match.after.size() < 2 ? 1 : 0;
-    return ++given > 0;
+    incomplete += match.after.size() < 2 ? 1 : 0;
+    return ++emitted > 0;
   };
   const Context ctx;
   SearchBudget budget(ctx);
@@ -82,8 +83,8 @@ TEST(LineSearch, ManyMatchesInARowComeWithAllTheirLines) {
   const std::string lines = std::string(size_t{1} << 16, 'x') + "\n";
   for (int i = 0; i < 500; ++i) search.feed(lines);
   search.finish();
-  EXPECT_EQ(given, 500U);
-  EXPECT_EQ(short_of_lines, 2U) << "the last two";
+  EXPECT_EQ(emitted, 500U);
+  EXPECT_EQ(incomplete, 2U) << "only the last two matches lack context";
 }
 
 TEST(LineSearch, OnlyPlainTextIsALiteral) {

@@ -22,7 +22,7 @@ struct TextHash {
   size_t operator()(std::string_view text) const noexcept { return hash64(text); }
 };
 
-std::unexpected<Error> no_mount(PathView path) {
+std::unexpected<Error> mount_not_found(PathView path) {
   return fail(ErrorCode::mount_point_not_found, std::string(path.text()));
 }
 
@@ -30,18 +30,18 @@ void drop_internal(std::vector<FileInfo>& entries) {
   std::erase_if(entries, [](const FileInfo& info) { return is_internal_name(info.name); });
 }
 
-// A removal names the path as the caller wrote it.
-FlaggedResult<void> with_whole_path(FlaggedResult<void> result, PathView whole, PathView within) {
-  const bool renames =
-      !result && result.error().code == ErrorCode::not_found && result.error().message == within.text();
-  if (renames) result.error().message = whole.text();
+// Makes a not_found error name the caller's full path instead of the path relative to the mount.
+FlaggedResult<void> with_full_path(FlaggedResult<void> result, PathView full, PathView relative) {
+  const bool replace_path =
+      !result && result.error().code == ErrorCode::not_found && result.error().message == relative.text();
+  if (replace_path) result.error().message = full.text();
   return result;
 }
 
 }  // namespace
 
-// The mounts of one moment. Few mounts (the usual case) are compared one after the other, longest first; many are
-// looked up by the hash of each ancestor that is not longer than the longest mount path.
+// An immutable snapshot of the mounts. A few mounts (the usual case) are searched linearly, longest path first. With
+// more, each ancestor of the path is looked up in a hash table, skipping ancestors longer than the longest mount path.
 class MountTable::Table {
  public:
   explicit Table(std::vector<Mount> mounts) : mounts_(std::move(mounts)) {
@@ -50,12 +50,12 @@ class MountTable::Table {
       const size_t right = b.path.text().size();
       return left != right ? left > right : a.path < b.path;
     });
-    if (mounts_.size() <= kCompared) return;
+    if (mounts_.size() <= kMaxLinearSearch) return;
     for (const Mount& mount : mounts_) by_path_.emplace(mount.path.text(), &mount);
   }
 
   const Mount* find(PathView path) const {
-    if (mounts_.size() > kCompared) return find_by_hash(path);
+    if (mounts_.size() > kMaxLinearSearch) return find_by_hash(path);
     for (const Mount& mount : mounts_) {
       if (path.is_within(mount.path)) return &mount;
     }
@@ -70,14 +70,14 @@ class MountTable::Table {
   const std::vector<Mount>& all() const { return mounts_; }
 
  private:
-  static constexpr size_t kCompared = 8;
+  static constexpr size_t kMaxLinearSearch = 8;
 
   const Mount* find_by_hash(PathView path) const {
     const size_t longest = mounts_.front().path.text().size();
     PathView ancestor = path;
     if (path.text().size() > longest) {
-      const size_t cut = path.text().rfind('/', longest);
-      ancestor = cut == 0 ? PathView() : PathView::from_normal(path.text().substr(0, cut));
+      const size_t slash = path.text().rfind('/', longest);
+      ancestor = slash == 0 ? PathView() : PathView::from_normal(path.text().substr(0, slash));
     }
     while (true) {
       const auto found = by_path_.find(ancestor.text());
@@ -102,7 +102,10 @@ Result<void> MountTable::mount(PathView path, std::shared_ptr<FileSystem> file_s
     if (table->at(path) != nullptr) return fail(ErrorCode::mount_point_exists, std::string(path.text()));
     mounts = table->all();
   }
-  if (mounts.size() >= kMaxMounts) return fail(ErrorCode::full, "too many mounts");
+  if (mounts.size() >= kMaxMounts) {
+    return fail(ErrorCode::full,
+                fmt::format("cannot mount {}: too many mounts (the limit is {})", path.text(), kMaxMounts));
+  }
   mounts.push_back({Path(path), std::move(file_system), Clock::system().wall_ns()});
   table_.replace(std::make_shared<const Table>(std::move(mounts)));
   return {};
@@ -115,7 +118,7 @@ Result<std::shared_ptr<FileSystem>> MountTable::unmount(PathView path) {
   {
     const auto table = table_.pin();
     const Mount* const found = table->at(path);
-    if (found == nullptr) return no_mount(path);
+    if (found == nullptr) return mount_not_found(path);
     removed = found->file_system;
     mounts = table->all();
   }
@@ -133,64 +136,65 @@ std::vector<Mount> MountTable::mounts() const {
 Result<Mount> MountTable::mount_of(PathView path) const {
   const auto table = table_.pin();
   const Mount* const found = table->find(path);
-  if (found == nullptr) return no_mount(path);
+  if (found == nullptr) return mount_not_found(path);
   return *found;
 }
 
 Result<bool> MountTable::same_mount(PathView a, PathView b) const {
   const auto table = table_.pin();
   const Mount* const first = table->find(a);
-  if (first == nullptr) return no_mount(a);
+  if (first == nullptr) return mount_not_found(a);
   const Mount* const second = table->find(b);
-  if (second == nullptr) return no_mount(b);
+  if (second == nullptr) return mount_not_found(b);
   return first == second;
 }
 
 template <typename Operation>
-auto MountTable::on_mount(PathView path, const Operation& operation) const {
-  using Answer = decltype(operation(std::declval<const Mount&>(), path));
-  // The pin keeps the mount alive until the operation ends, whatever is unmounted meanwhile.
+auto MountTable::dispatch(PathView path, const Operation& operation) const {
+  using CallResult = decltype(operation(std::declval<const Mount&>(), path));
+  // The pin keeps the mount alive until the operation ends, even if it is unmounted concurrently.
   const auto table = table_.pin();
   const Mount* const found = table->find(path);
-  if (found == nullptr) return Answer(no_mount(path));
+  if (found == nullptr) return CallResult(mount_not_found(path));
   return operation(*found, path.relative_to(found->path));
 }
 
-template <typename Answer, typename Item, typename PathOf, typename Ask>
-std::vector<Answer> MountTable::on_mounts(std::span<const Item> items, const PathOf& path_of, const Ask& ask) const {
-  std::vector<Answer> answers(items.size());
+template <typename CallResult, typename Item, typename PathOf, typename BatchCall>
+std::vector<CallResult> MountTable::dispatch_batch(std::span<const Item> items, const PathOf& path_of,
+                                                   const BatchCall& call) const {
+  std::vector<CallResult> results(items.size());
   const auto table = table_.pin();
-  std::map<const Mount*, std::vector<size_t>> places;
+  std::map<const Mount*, std::vector<size_t>> indexes_by_mount;
   for (size_t i = 0; i < items.size(); ++i) {
     Item item = items[i];
     const Mount* const mount = table->find(path_of(item));
     if (mount == nullptr) {
-      answers[i] = no_mount(path_of(item));
+      results[i] = mount_not_found(path_of(item));
     } else {
-      places[mount].push_back(i);
+      indexes_by_mount[mount].push_back(i);
     }
   }
-  for (const auto& [mount, indexes] : places) {
-    std::vector<Item> within;
-    within.reserve(indexes.size());
+  for (const auto& [mount, indexes] : indexes_by_mount) {
+    std::vector<Item> relative;
+    relative.reserve(indexes.size());
     for (const size_t i : indexes) {
-      within.push_back(items[i]);
-      path_of(within.back()) = path_of(within.back()).relative_to(mount->path);
+      relative.push_back(items[i]);
+      path_of(relative.back()) = path_of(relative.back()).relative_to(mount->path);
     }
-    std::vector<Answer> some = ask(*mount->file_system, std::span<const Item>(within));
-    for (size_t i = 0; i < indexes.size(); ++i) answers[indexes[i]] = std::move(some[i]);
+    std::vector<CallResult> batch_results = call(*mount->file_system, std::span<const Item>(relative));
+    for (size_t i = 0; i < indexes.size(); ++i) results[indexes[i]] = std::move(batch_results[i]);
   }
-  return answers;
+  return results;
 }
 
 template <typename Operation>
-FlaggedResult<void> MountTable::on_one_mount(PathView from, PathView to, std::string_view verb,
-                                             const Operation& operation) const {
+FlaggedResult<void> MountTable::dispatch_same_mount(PathView from, PathView to, std::string_view verb,
+                                                    const Operation& operation) const {
   const auto table = table_.pin();
   const Mount* const source = table->find(from);
-  if (source == nullptr) return no_mount(from);
+  if (source == nullptr) return mount_not_found(from);
   const Mount* const target = table->find(to);
-  if (target == nullptr) return no_mount(to);
+  if (target == nullptr) return mount_not_found(to);
   if (source != target) {
     return fail(ErrorCode::invalid_operation, fmt::format("Cannot {} across different mount points", verb));
   }
@@ -199,33 +203,33 @@ FlaggedResult<void> MountTable::on_one_mount(PathView from, PathView to, std::st
 
 const FileSystemTraits& MountTable::traits() const {
   static const FileSystemTraits traits = [] {
-    FileSystemTraits made;
-    made.type = "mounts";
-    return made;
+    FileSystemTraits result;
+    result.type = "mounts";
+    return result;
   }();
   return traits;
 }
 
 FlaggedResult<void> MountTable::create(const Context& ctx, PathView path) {
-  return on_mount(path, [&](const Mount& m, PathView p) { return m.file_system->create(ctx, p); });
+  return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->create(ctx, p); });
 }
 
 FlaggedResult<void> MountTable::mkdir(const Context& ctx, PathView path, uint32_t mode) {
-  return on_mount(path, [&](const Mount& m, PathView p) { return m.file_system->mkdir(ctx, p, mode); });
+  return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->mkdir(ctx, p, mode); });
 }
 
 FlaggedResult<void> MountTable::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
-  return on_mount(path, [&](const Mount& m, PathView p) { return m.file_system->ensure_parent_dirs(ctx, p, mode); });
+  return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->ensure_parent_dirs(ctx, p, mode); });
 }
 
 FlaggedResult<void> MountTable::remove(const Context& ctx, PathView path) {
-  return on_mount(path,
-                  [&](const Mount& m, PathView p) { return with_whole_path(m.file_system->remove(ctx, p), path, p); });
+  return dispatch(path,
+                  [&](const Mount& m, PathView p) { return with_full_path(m.file_system->remove(ctx, p), path, p); });
 }
 
 FlaggedResult<void> MountTable::remove_all(const Context& ctx, PathView path) {
-  return on_mount(
-      path, [&](const Mount& m, PathView p) { return with_whole_path(m.file_system->remove_all(ctx, p), path, p); });
+  return dispatch(
+      path, [&](const Mount& m, PathView p) { return with_full_path(m.file_system->remove_all(ctx, p), path, p); });
 }
 
 std::optional<FileInfo> MountTable::try_stat(const Context& ctx, PathView path) {
@@ -241,48 +245,48 @@ std::optional<Bytes> MountTable::try_read(const Context& ctx, PathView path) {
 }
 
 Result<Bytes> MountTable::read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
-  return on_mount(path, [&](const Mount& m, PathView p) { return m.file_system->read(ctx, p, offset, size); });
+  return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->read(ctx, p, offset, size); });
 }
 
 Result<FileContent> MountTable::read_file(const Context& ctx, PathView path) {
-  return on_mount(path, [&](const Mount& m, PathView p) { return m.file_system->read_file(ctx, p); });
+  return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->read_file(ctx, p); });
 }
 
 Result<WriteResult> MountTable::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                                       WriteFlag flag) {
-  return on_mount(path, [&](const Mount& m, PathView p) { return m.file_system->write(ctx, p, data, offset, flag); });
+  return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->write(ctx, p, data, offset, flag); });
 }
 
 FlaggedResult<bool> MountTable::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
                                                   std::string_view replacement) {
-  return on_mount(path, [&](const Mount& m, PathView p) {
+  return dispatch(path, [&](const Mount& m, PathView p) {
     return m.file_system->compare_and_write(ctx, p, expected, replacement);
   });
 }
 
 FlaggedResult<bool> MountTable::compare_and_remove(const Context& ctx, PathView path, std::string_view expected) {
-  return on_mount(path,
+  return dispatch(path,
                   [&](const Mount& m, PathView p) { return m.file_system->compare_and_remove(ctx, p, expected); });
 }
 
 FlaggedResult<void> MountTable::truncate(const Context& ctx, PathView path, uint64_t size) {
-  return on_mount(path, [&](const Mount& m, PathView p) { return m.file_system->truncate(ctx, p, size); });
+  return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->truncate(ctx, p, size); });
 }
 
 FlaggedResult<void> MountTable::touch(const Context& ctx, PathView path) {
-  return on_mount(path, [&](const Mount& m, PathView p) { return m.file_system->touch(ctx, p); });
+  return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->touch(ctx, p); });
 }
 
 Result<void> MountTable::sync(const Context& ctx, PathView path) {
-  return on_mount(path, [&](const Mount& m, PathView p) { return m.file_system->sync(ctx, p); });
+  return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->sync(ctx, p); });
 }
 
 FlaggedResult<void> MountTable::chmod(const Context& ctx, PathView path, uint32_t mode) {
-  return on_mount(path, [&](const Mount& m, PathView p) { return m.file_system->chmod(ctx, p, mode); });
+  return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->chmod(ctx, p, mode); });
 }
 
 FlaggedResult<std::vector<FileInfo>> MountTable::read_dir(const Context& ctx, PathView path) {
-  return on_mount(path, [&](const Mount& m, PathView p) {
+  return dispatch(path, [&](const Mount& m, PathView p) {
     FlaggedResult<std::vector<FileInfo>> entries = m.file_system->read_dir(ctx, p);
     if (entries) {
       drop_internal(*entries);
@@ -293,7 +297,7 @@ FlaggedResult<std::vector<FileInfo>> MountTable::read_dir(const Context& ctx, Pa
 }
 
 Result<std::vector<FileInfo>> MountTable::read_internal_dir(const Context& ctx, PathView path) {
-  return on_mount(path, [&](const Mount& m, PathView p) {
+  return dispatch(path, [&](const Mount& m, PathView p) {
     Result<std::vector<FileInfo>> entries = m.file_system->read_internal_dir(ctx, p);
     if (entries) sort_entries(*entries);
     return entries;
@@ -301,40 +305,41 @@ Result<std::vector<FileInfo>> MountTable::read_internal_dir(const Context& ctx, 
 }
 
 Result<FileInfo> MountTable::stat(const Context& ctx, PathView path) {
-  return on_mount(path, [&](const Mount& m, PathView p) { return m.file_system->stat(ctx, p); });
+  return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->stat(ctx, p); });
 }
 
 Result<bool> MountTable::exists(const Context& ctx, PathView path) {
-  return on_mount(path, [&](const Mount& m, PathView p) { return m.file_system->exists(ctx, p); });
+  return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->exists(ctx, p); });
 }
 
 FlaggedResult<std::string> MountTable::version(const Context& ctx, PathView path) {
-  return on_mount(path, [&](const Mount& m, PathView p) { return m.file_system->version(ctx, p); });
+  return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->version(ctx, p); });
 }
 
 Result<Path> MountTable::resolve(const Context& ctx, PathView path) {
-  return on_mount(path, [&](const Mount& m, PathView p) -> Result<Path> {
-    Result<Path> within = m.file_system->resolve(ctx, p);
-    if (!within) return within;
-    return Path::concat(m.path, *within);
+  return dispatch(path, [&](const Mount& m, PathView p) -> Result<Path> {
+    Result<Path> relative = m.file_system->resolve(ctx, p);
+    if (!relative) return relative;
+    return Path::concat(m.path, *relative);
   });
 }
 
 FlaggedResult<void> MountTable::rename(const Context& ctx, PathView from, PathView to) {
-  return on_one_mount(from, to, "rename", [&](FileSystem& fs, PathView f, PathView t) { return fs.rename(ctx, f, t); });
+  return dispatch_same_mount(from, to, "rename",
+                             [&](FileSystem& fs, PathView f, PathView t) { return fs.rename(ctx, f, t); });
 }
 
 FlaggedResult<void> MountTable::replace(const Context& ctx, PathView from, PathView to) {
-  return on_one_mount(from, to, "replace",
-                      [&](FileSystem& fs, PathView f, PathView t) { return fs.replace(ctx, f, t); });
+  return dispatch_same_mount(from, to, "replace",
+                             [&](FileSystem& fs, PathView f, PathView t) { return fs.replace(ctx, f, t); });
 }
 
 Result<WriteResult> MountTable::copy(const Context& ctx, PathView from, PathView to) {
   const auto table = table_.pin();
   const Mount* const source = table->find(from);
-  if (source == nullptr) return no_mount(from);
+  if (source == nullptr) return mount_not_found(from);
   const Mount* const target = table->find(to);
-  if (target == nullptr) return no_mount(to);
+  if (target == nullptr) return mount_not_found(to);
   if (source != target) return FileSystem::copy(ctx, from, to);
   return source->file_system->copy(ctx, from.relative_to(source->path), to.relative_to(source->path));
 }
@@ -342,50 +347,52 @@ Result<WriteResult> MountTable::copy(const Context& ctx, PathView from, PathView
 std::vector<Result<WriteResult>> MountTable::copy_many(const Context& ctx, std::span<const CopyItem> items) {
   const auto table = table_.pin();
   const Mount* const mount = items.empty() ? nullptr : table->find(items.front().to);
-  std::vector<CopyItem> within;
+  std::vector<CopyItem> relative;
   for (const CopyItem& item : items) {
     if (mount == nullptr || table->find(item.from) != mount || table->find(item.to) != mount) break;
-    within.push_back({item.from.relative_to(mount->path), item.to.relative_to(mount->path)});
+    relative.push_back({item.from.relative_to(mount->path), item.to.relative_to(mount->path)});
   }
-  const bool together = mount != nullptr && within.size() == items.size() && !mount->file_system->traits().control;
-  if (together) return mount->file_system->copy_many(ctx, within);
-  // Between mounts each file travels through this process anyway. Control files stay where they are: one may be copied,
-  // but who copies a whole tree does not mean to take a message out of each queue in it.
-  const auto acts = [&](const CopyItem& item) {
+  const bool single_batch =
+      mount != nullptr && relative.size() == items.size() && !mount->file_system->traits().control;
+  if (single_batch) return mount->file_system->copy_many(ctx, relative);
+  // Across mounts, each file passes through this process anyway, so copy them one at a time. Reject control files:
+  // reading one has side effects, and copying a tree must not dequeue a message from every queue in it.
+  const auto is_control_file = [&](const CopyItem& item) {
     const Mount* const source = table->find(item.from);
     return source != nullptr && source->file_system->traits().control;
   };
-  if (std::ranges::none_of(items, acts)) return FileSystem::copy_many(ctx, items);
+  if (std::ranges::none_of(items, is_control_file)) return FileSystem::copy_many(ctx, items);
   std::vector<Result<WriteResult>> copied;
   for (const CopyItem& item : items) {
-    copied.push_back(!acts(item)
+    copied.push_back(!is_control_file(item)
                          ? copy(ctx, item.from, item.to)
                          : fail(ErrorCode::invalid_operation,
-                                fmt::format("{} is a control file, which is only copied by itself", item.from.text())));
+                                fmt::format("{} is a control file and cannot be copied in a batch; copy it separately",
+                                            item.from.text())));
   }
   return copied;
 }
 
 namespace {
 
-PathView& path_itself(PathView& path) { return path; }
+PathView& identity_path(PathView& path) { return path; }
 
 }  // namespace
 
 std::vector<Result<Bytes>> MountTable::read_many(const Context& ctx, std::span<const PathView> paths) {
-  return on_mounts<Result<Bytes>>(paths, path_itself,
-                                  [&](FileSystem& fs, auto some) { return fs.read_many(ctx, some); });
+  return dispatch_batch<Result<Bytes>>(paths, identity_path,
+                                       [&](FileSystem& fs, auto batch) { return fs.read_many(ctx, batch); });
 }
 
 std::vector<Result<FileInfo>> MountTable::stat_many(const Context& ctx, std::span<const PathView> paths) {
-  return on_mounts<Result<FileInfo>>(paths, path_itself,
-                                     [&](FileSystem& fs, auto some) { return fs.stat_many(ctx, some); });
+  return dispatch_batch<Result<FileInfo>>(paths, identity_path,
+                                          [&](FileSystem& fs, auto batch) { return fs.stat_many(ctx, batch); });
 }
 
 std::vector<Result<std::vector<FileInfo>>> MountTable::read_dir_many(const Context& ctx,
                                                                      std::span<const PathView> paths) {
-  auto listings = on_mounts<Result<std::vector<FileInfo>>>(
-      paths, path_itself, [&](FileSystem& fs, auto some) { return fs.read_dir_many(ctx, some); });
+  auto listings = dispatch_batch<Result<std::vector<FileInfo>>>(
+      paths, identity_path, [&](FileSystem& fs, auto batch) { return fs.read_dir_many(ctx, batch); });
   for (Result<std::vector<FileInfo>>& entries : listings) {
     if (!entries) continue;
     drop_internal(*entries);
@@ -395,13 +402,13 @@ std::vector<Result<std::vector<FileInfo>>> MountTable::read_dir_many(const Conte
 }
 
 std::vector<Result<WriteResult>> MountTable::write_many(const Context& ctx, std::span<const WriteItem> items) {
-  return on_mounts<Result<WriteResult>>(
+  return dispatch_batch<Result<WriteResult>>(
       items, [](WriteItem& item) -> PathView& { return item.path; },
-      [&](FileSystem& fs, auto some) { return fs.write_many(ctx, some); });
+      [&](FileSystem& fs, auto batch) { return fs.write_many(ctx, batch); });
 }
 
 Result<std::vector<TreeEntry>> MountTable::tree(const Context& ctx, PathView path, const TreeOptions& options) {
-  return on_mount(path, [&](const Mount& m, PathView p) {
+  return dispatch(path, [&](const Mount& m, PathView p) {
     Result<std::vector<TreeEntry>> entries = m.file_system->tree(ctx, p, options);
     if (!entries) return entries;
     std::erase_if(*entries, [](const TreeEntry& entry) { return is_internal_name(entry.info.name); });
@@ -413,7 +420,7 @@ Result<std::vector<TreeEntry>> MountTable::tree(const Context& ctx, PathView pat
 
 Result<GlobPage> MountTable::glob(const Context& ctx, PathView path, std::string_view pattern,
                                   const GlobOptions& options) {
-  return on_mount(path, [&](const Mount& m, PathView p) {
+  return dispatch(path, [&](const Mount& m, PathView p) {
     Result<GlobPage> page = m.file_system->glob(ctx, p, pattern, options);
     if (!page) return page;
     std::erase_if(page->entries, [](const GlobEntry& entry) { return is_internal_name(entry.name); });
@@ -424,18 +431,18 @@ Result<GlobPage> MountTable::glob(const Context& ctx, PathView path, std::string
 }
 
 Result<void> MountTable::grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) {
-  return on_mount(path, [&](const Mount& m, PathView p) -> Result<void> {
+  return dispatch(path, [&](const Mount& m, PathView p) -> Result<void> {
     if (options.exclude_path.empty()) return m.file_system->grep(ctx, p, options, sink);
     const Result<Path> exclude = Path::parse(options.exclude_path);
     if (!exclude) return std::unexpected(exclude.error());
-    if (path.is_within(*exclude)) {  // nothing is searched; a bad pattern is one all the same
+    if (path.is_within(*exclude)) {  // nothing to search, but an invalid pattern is still an error
       const Result<LinePattern> pattern = LinePattern::compile(options.pattern, options.case_insensitive);
       return pattern ? Result<void>() : std::unexpected(pattern.error());
     }
-    GrepOptions within = options;
+    GrepOptions relative = options;
     const bool applies = exclude->view().is_within(m.path);
-    within.exclude_path = applies ? exclude->view().relative_to(m.path).text() : std::string_view{};
-    return m.file_system->grep(ctx, p, within, sink);
+    relative.exclude_path = applies ? exclude->view().relative_to(m.path).text() : std::string_view{};
+    return m.file_system->grep(ctx, p, relative, sink);
   });
 }
 

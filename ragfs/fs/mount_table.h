@@ -1,11 +1,11 @@
-// MountTable: several file systems at paths of one tree.
+// MountTable: combines several file systems into one tree, and routes each call to the mount that contains its path.
 //
-// The longest mount path at or above a path decides; mounts may nest. Listings are sorted and without internal names
-// (lock files). Mount points are not shown in the listings of their parents, and a path under no mount is
-// mount_point_not_found, as in RAGFS; AgfsView shows the tree the other way. Errors of a backend name the path within
-// the mount. Not for: policy, locks, statistics; those are layers around it or around a mount.
-// Thread-safety: all methods may be called from any thread. Finding the mount takes no global lock and no system call.
-// A call that runs while its mount is taken away ends on the file system it began with.
+// Mounts may nest; the longest matching mount path wins. Listings are sorted and omit internal names such as lock
+// files. As in upstream RAGFS, mount points do not appear in the listings of their parents, and a path outside all
+// mounts fails with mount_point_not_found; AgfsView changes both. A backend's errors name the path relative to its
+// mount.
+// Thread safety: all methods may be called from any thread. Routing takes no global lock and makes no system call. A
+// call that is running during an unmount completes on the file system that it started on.
 #pragma once
 
 #include <memory>
@@ -32,22 +32,22 @@ class MountTable final : public FileSystem {
   MountTable();
   ~MountTable() override;
 
-  // Errors: mount_point_exists; full past kMaxMounts. Of several callers with one path exactly one succeeds.
+  // Errors: mount_point_exists (of concurrent calls with the same path, exactly one succeeds); full (kMaxMounts).
   Result<void> mount(PathView path, std::shared_ptr<FileSystem> file_system);
-  // The file system that was there; calls in flight may still use it. Errors: mount_point_not_found.
+  // Returns the removed file system, which running calls may still be using. Errors: mount_point_not_found.
   Result<std::shared_ptr<FileSystem>> unmount(PathView path);
-  // Sorted by path.
+  // Returns all mounts, sorted by path.
   std::vector<Mount> mounts() const;
-  // The mount that answers for `path`. Errors: mount_point_not_found.
+  // Returns the mount that contains `path`. Errors: mount_point_not_found.
   Result<Mount> mount_of(PathView path) const;
-  // Whether one mount answers for both. Errors: mount_point_not_found.
+  // Returns true if the same mount contains both paths. Errors: mount_point_not_found.
   Result<bool> same_mount(PathView a, PathView b) const;
 
   const FileSystemTraits& traits() const override;
   FlaggedResult<void> create(const Context& ctx, PathView path) override;
   FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
   FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
-  // not_found names the whole path, for both removals.
+  // For remove() and remove_all(), a not_found error names the full path.
   FlaggedResult<void> remove(const Context& ctx, PathView path) override;
   FlaggedResult<void> remove_all(const Context& ctx, PathView path) override;
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) override;
@@ -76,10 +76,10 @@ class MountTable final : public FileSystem {
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override;
   FlaggedResult<std::string> version(const Context& ctx, PathView path) override;
   Result<Path> resolve(const Context& ctx, PathView path) override;
-  // Errors besides the backend's: invalid_operation across mounts.
+  // rename() and replace() fail with invalid_operation across mounts.
   FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override;
   FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to) override;
-  // Within a mount the backend copies; across mounts the content is read and written.
+  // Within a mount, the backend makes the copy. Across mounts, the content is read and then written.
   Result<WriteResult> copy(const Context& ctx, PathView from, PathView to) override;
   std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items) override;
   Result<std::vector<TreeEntry>> tree(const Context& ctx, PathView path, const TreeOptions& options) override;
@@ -90,23 +90,26 @@ class MountTable final : public FileSystem {
  private:
   class Table;
 
-  // Calls `operation(file system, path within it)` on the mount of `path`.
+  // Calls `operation(mount, relative path)` for the mount that contains `path`.
   template <typename Operation>
-  auto on_mount(PathView path, const Operation& operation) const;
-  // One call of `ask(file system, items within it)` for each mount that has some of `items`; the answers in their
-  // order. `path_of` gives an item's path to read and to change.
-  template <typename Answer, typename Item, typename PathOf, typename Ask>
-  std::vector<Answer> on_mounts(std::span<const Item> items, const PathOf& path_of, const Ask& ask) const;
-  // The same for two paths of one mount; `verb` words the refusal.
+  auto dispatch(PathView path, const Operation& operation) const;
+  // Groups `items` by mount and calls `call(file system, items with relative paths)` once per mount. Returns the
+  // results in the order of `items`. `path_of` returns a mutable reference to an item's path.
+  template <typename CallResult, typename Item, typename PathOf, typename BatchCall>
+  std::vector<CallResult> dispatch_batch(std::span<const Item> items, const PathOf& path_of,
+                                         const BatchCall& call) const;
+  // Calls `operation(file system, relative from, relative to)` if both paths are in the same mount. `verb` names the
+  // operation in the error otherwise.
   template <typename Operation>
-  FlaggedResult<void> on_one_mount(PathView from, PathView to, std::string_view verb, const Operation& operation) const;
+  FlaggedResult<void> dispatch_same_mount(PathView from, PathView to, std::string_view verb,
+                                          const Operation& operation) const;
 
-  Mutex mutex_;  // orders mount and unmount
+  Mutex mutex_;  // serializes mount() and unmount()
   StripedSnapshot<Table> table_;
 };
 
-// Copies a file if one mount holds both paths; false when two do, and nothing was copied. The copy itself goes through
-// `top`, the layers around the table. Errors: mount_point_not_found and those of FileSystem::copy.
+// Copies a file if both paths are in the same mount; otherwise returns false and copies nothing. The copy goes through
+// `top`, the outermost layer around `mounts`. Errors: mount_point_not_found, and those of FileSystem::copy().
 Result<bool> copy_within_mount(const MountTable& mounts, FileSystem& top, const Context& ctx, PathView from,
                                PathView to);
 

@@ -10,8 +10,8 @@
 #include <vector>
 
 #include "ragfs/base/pause_point.h"
-#include "tests/support/paths.h"
 #include "tests/support/fake_file_system.h"
+#include "tests/support/paths.h"
 
 namespace ragfs {
 namespace {
@@ -33,8 +33,8 @@ std::string error_of(const Result<T>& result) {
 
 class MountTableTest : public ::testing::Test {
  protected:
-  std::shared_ptr<TestingFileSystem> mount(std::string_view path) {
-    auto fs = std::make_shared<TestingFileSystem>(std::string(path));
+  std::shared_ptr<FakeFileSystem> mount(std::string_view path) {
+    auto fs = std::make_shared<FakeFileSystem>(std::string(path));
     EXPECT_TRUE(table_.mount(P(path), fs));
     return fs;
   }
@@ -47,7 +47,7 @@ class MountTableTest : public ::testing::Test {
   Context ctx_;
 };
 
-TEST_F(MountTableTest, TheLongestMountAnswers) {
+TEST_F(MountTableTest, RoutesToTheLongestMountPath) {
   mount("/a")->put("/f", "a");
   mount("/a/b")->put("/f", "ab");
   mount("/ab")->put("/f", "other");
@@ -63,8 +63,7 @@ TEST_F(MountTableTest, TheLongestMountAnswers) {
   EXPECT_TRUE(table_.stat(ctx_, P("/a/b"))->is_dir());
 }
 
-TEST_F(MountTableTest, ManyMountsAreFoundAsFewAre) {
-  std::vector<std::shared_ptr<TestingFileSystem>> kept;
+TEST_F(MountTableTest, RoutesCorrectlyWithManyMounts) {
   for (int i = 0; i < 40; ++i) {
     const std::string path = "/m" + std::to_string(i);
     mount(path)->put("/x/f", path);
@@ -86,7 +85,7 @@ TEST_F(MountTableTest, ManyMountsAreFoundAsFewAre) {
 TEST_F(MountTableTest, MountAndUnmount) {
   mount("/b");
   const auto fs = mount("/a");
-  EXPECT_EQ(error_of(table_.mount(P("/a"), std::make_shared<TestingFileSystem>())), "mount point already exists: /a");
+  EXPECT_EQ(error_of(table_.mount(P("/a"), std::make_shared<FakeFileSystem>())), "mount point already exists: /a");
   ASSERT_EQ(table_.mounts().size(), 2U);
   EXPECT_EQ(table_.mounts()[0].path.text(), "/a");
   EXPECT_EQ(table_.mounts()[0].file_system, fs);
@@ -98,17 +97,17 @@ TEST_F(MountTableTest, MountAndUnmount) {
   EXPECT_EQ(table_.mount_of(P("/b/x"))->path.text(), "/b");
 }
 
-TEST_F(MountTableTest, OfTwoRacingMountsOneWins) {
+TEST_F(MountTableTest, ExactlyOneConcurrentMountSucceeds) {
   for (int round = 0; round < 50; ++round) {
-    std::atomic<int> won{0};
+    std::atomic<int> successes{0};
     std::vector<std::thread> threads;
     for (int i = 0; i < 4; ++i) {
       threads.emplace_back([&] {
-        if (table_.mount(P("/race"), std::make_shared<TestingFileSystem>())) ++won;
+        if (table_.mount(P("/race"), std::make_shared<FakeFileSystem>())) ++successes;
       });
     }
     for (std::thread& thread : threads) thread.join();
-    EXPECT_EQ(won, 1);
+    EXPECT_EQ(successes, 1);
     EXPECT_TRUE(table_.unmount(P("/race")));
   }
 }
@@ -124,14 +123,14 @@ TEST_F(MountTableTest, ListingsAreSortedAndWithoutInternalNames) {
   EXPECT_THAT(names(table_.read_dir(ctx_, P("/m/none"))), ElementsAre("not found: /none"));
 }
 
-TEST_F(MountTableTest, RemovalsNameTheWholePath) {
+TEST_F(MountTableTest, RemoveErrorsNameTheFullPath) {
   mount("/local");
   EXPECT_EQ(error_of(table_.remove(ctx_, P("/local/nope"))), "not found: /local/nope");
   EXPECT_EQ(error_of(table_.remove_all(ctx_, P("/local/nope"))), "not found: /local/nope");
   EXPECT_EQ(error_of(table_.truncate(ctx_, P("/local/nope"), 0)), "not found: /nope");
 }
 
-TEST_F(MountTableTest, NothingMovesAcrossMounts) {
+TEST_F(MountTableTest, RejectsRenameAndReplaceAcrossMounts) {
   mount("/a")->put("/f", "x");
   mount("/b");
   EXPECT_EQ(error_of(table_.rename(ctx_, P("/a/f"), P("/b/f"))),
@@ -145,7 +144,7 @@ TEST_F(MountTableTest, NothingMovesAcrossMounts) {
   EXPECT_EQ(read("/a/h"), "x");
 }
 
-TEST_F(MountTableTest, CopyWithinAMountSaysWhetherItCopied) {
+TEST_F(MountTableTest, CopyWithinMountReturnsWhetherItCopied) {
   mount("/a")->put("/d/f", "x");
   mount("/b");
   const auto copy = [&](std::string_view from, std::string_view to) {
@@ -159,12 +158,12 @@ TEST_F(MountTableTest, CopyWithinAMountSaysWhetherItCopied) {
   EXPECT_EQ(error_of(copy("/a/nope", "/a/g")), "not found: /nope");
   EXPECT_EQ(error_of(copy("/a/d", "/a/g")), "is a directory: /d");
   EXPECT_EQ(error_of(copy("/a/d/f", "/none/g")), "mount point not found: /none/g");
-  // The copy of the interface itself does cross mounts.
+  // MountTable::copy() does cross mounts.
   ASSERT_TRUE(table_.copy(ctx_, P("/a/d/f"), P("/b/deep/f")));
   EXPECT_EQ(read("/b/deep/f"), "x");
 }
 
-TEST_F(MountTableTest, TreeGlobAndGrepSpeakOfTheWholeTree) {
+TEST_F(MountTableTest, TreeGlobAndGrepUseFullPaths) {
   const auto fs = mount("/m");
   fs->put("/d/a.md", "needle");
   fs->put("/d/e/b.md", "needle");
@@ -181,11 +180,11 @@ TEST_F(MountTableTest, TreeGlobAndGrepSpeakOfTheWholeTree) {
   const auto grep = [&](std::string exclude) {
     std::vector<std::string> files;
     const GrepOptions options{.pattern = "needle", .recursive = true, .exclude_path = std::move(exclude)};
-    const Result<void> done = table_.grep(ctx_, P("/m/d"), options, [&](GrepMatch&& match) {
+    const Result<void> result = table_.grep(ctx_, P("/m/d"), options, [&](GrepMatch&& match) {
       files.push_back(match.file);
       return true;
     });
-    if (!done) files.push_back(done.error().text());
+    if (!result) files.push_back(result.error().text());
     return files;
   };
   EXPECT_THAT(grep(""), ElementsAre("a.md", "e/b.md"));
@@ -200,12 +199,12 @@ TEST_F(MountTableTest, TreeGlobAndGrepSpeakOfTheWholeTree) {
   EXPECT_EQ(table_.tree(ctx_, PathView(), {})->at(0).path, "/r.md");
 }
 
-TEST(CaseA13, NoSpellingLeavesTheMount) {
+TEST(CaseA13, NoPathEscapesTheMount) {
   MountTable table;
-  const auto fs = std::make_shared<TestingFileSystem>();
+  const auto fs = std::make_shared<FakeFileSystem>();
   fs->put("/etc/passwd", "of the mount");
   ASSERT_TRUE(table.mount(P("/local"), fs));
-  // What an interface does with a path before it reaches the table.
+  // Parses the path first, as the CLI, the HTTP server and the Python module do.
   const auto read = [&](std::string_view raw) -> std::string {
     const Result<PathArg> path = PathArg::parse(raw);
     if (!path) return std::string(kind_name(path.error().code));
@@ -220,7 +219,7 @@ TEST(CaseA13, NoSpellingLeavesTheMount) {
   EXPECT_EQ(read("/local/./etc/./passwd"), "of the mount");
   EXPECT_EQ(read("local/etc/passwd/"), "of the mount");
   EXPECT_EQ(read("/local/...../x"), "not found: /...../x");
-  // A name from a pattern or an exclusion is guarded alike.
+  // Exclude paths and glob patterns cannot escape either.
   EXPECT_EQ(
       table.grep({}, P("/local"), {.pattern = "x", .exclude_path = "/local/../x"}, [](GrepMatch&&) { return true; })
           .error()
@@ -231,9 +230,9 @@ TEST(CaseA13, NoSpellingLeavesTheMount) {
 
 TEST(CaseA26, MountsWithNestedNamesDoNotSeeEachOther) {
   MountTable table;
-  const auto outer = std::make_shared<TestingFileSystem>("outer");
-  const auto inner = std::make_shared<TestingFileSystem>("inner");
-  const auto sibling = std::make_shared<TestingFileSystem>("sibling");
+  const auto outer = std::make_shared<FakeFileSystem>("outer");
+  const auto inner = std::make_shared<FakeFileSystem>("inner");
+  const auto sibling = std::make_shared<FakeFileSystem>("sibling");
   ASSERT_TRUE(table.mount(P("/team1"), outer));
   ASSERT_TRUE(table.mount(P("/team1/test"), inner));
   ASSERT_TRUE(table.mount(P("/team1-old"), sibling));
@@ -249,32 +248,32 @@ TEST(CaseA26, MountsWithNestedNamesDoNotSeeEachOther) {
   EXPECT_EQ(table.read({}, P("/team1-old/f"), 0, 0)->view(), "sibling");
 }
 
-TEST(CaseA28, ACallInFlightEndsOnTheUnmountedFileSystem) {
+TEST(CaseA28, RunningCallCompletesOnTheUnmountedFileSystem) {
   MountTable table;
-  auto fs = std::make_shared<TestingFileSystem>("old");
+  auto fs = std::make_shared<FakeFileSystem>("old");
   fs->put("/f", "old");
   ASSERT_TRUE(table.mount(P("/m"), fs));
   fs->set_hook([](std::string_view operation, PathView) -> std::optional<Error> {
     if (operation == "read") RAGFS_PAUSE_POINT("mount_table_test.read");
     return std::nullopt;
   });
-  const std::weak_ptr<TestingFileSystem> watched = fs;
+  const std::weak_ptr<FakeFileSystem> weak_fs = fs;
   fs.reset();
   auto paused = PausePoints::arm("mount_table_test.read");
-  std::string seen;
-  std::thread reader([&] { seen = table.read({}, P("/m/f"), 0, 0)->str(); });
+  std::string content;
+  std::thread reader([&] { content = table.read({}, P("/m/f"), 0, 0)->str(); });
   ASSERT_TRUE(paused->wait_for_arrival());
   ASSERT_TRUE(table.unmount(P("/m")));
   EXPECT_EQ(table.read({}, P("/m/f"), 0, 0).error().code, ErrorCode::mount_point_not_found);
-  const auto replacement = std::make_shared<TestingFileSystem>("new");
+  const auto replacement = std::make_shared<FakeFileSystem>("new");
   replacement->put("/f", "new");
   ASSERT_TRUE(table.mount(P("/m"), replacement));
   EXPECT_EQ(table.read({}, P("/m/f"), 0, 0)->view(), "new");
-  EXPECT_FALSE(watched.expired());
+  EXPECT_FALSE(weak_fs.expired());
   paused->release();
   reader.join();
-  EXPECT_EQ(seen, "old");
-  EXPECT_TRUE(watched.expired());
+  EXPECT_EQ(content, "old");
+  EXPECT_TRUE(weak_fs.expired());
 }
 
 }  // namespace

@@ -10,23 +10,22 @@ namespace {
 
 constexpr std::string_view kExactLockPrefix = ".exact.ovlock.";
 
-// Case rules of Unicode, whatever locale the process runs in; null where the system has no such locale.
-locale_t unicode_rules() {
-  static const locale_t rules = newlocale(LC_CTYPE_MASK, "C.UTF-8", nullptr);
-  return rules;
+// Returns a locale with Unicode case mappings, independent of the process's locale, or nullptr if there is none.
+locale_t unicode_locale() {
+  static const locale_t utf8_locale = newlocale(LC_CTYPE_MASK, "C.UTF-8", nullptr);
+  return utf8_locale;
 }
 
 constexpr unsigned char ascii_lower(unsigned char c) { return c >= 'A' && c <= 'Z' ? c + ('a' - 'A') : c; }
 
 char32_t lower(char32_t code) {
   if (code < 0x80) return ascii_lower(static_cast<unsigned char>(code));
-  const locale_t rules = unicode_rules();
-  if (code > kMaxCodePoint || rules == nullptr) return code;
-  return static_cast<char32_t>(towlower_l(static_cast<wint_t>(code), rules));
+  const locale_t utf8_locale = unicode_locale();
+  if (code > kMaxCodePoint || utf8_locale == nullptr) return code;
+  return static_cast<char32_t>(towlower_l(static_cast<wint_t>(code), utf8_locale));
 }
 
 bool is_ascii(char c) { return static_cast<unsigned char>(c) < 0x80; }
-char lower_ascii(char c) { return c >= 'A' && c <= 'Z' ? static_cast<char>(c - 'A' + 'a') : c; }
 
 }  // namespace
 
@@ -37,15 +36,15 @@ bool is_internal_name(std::string_view name) {
 }
 
 std::strong_ordering compare_listing_names(std::string_view a, std::string_view b) {
-  // Nearly all names are ASCII: no code points are made of what is.
-  size_t at = 0;
-  for (; at < a.size() && at < b.size() && is_ascii(a[at]) && is_ascii(b[at]); ++at) {
-    const char x = lower_ascii(a[at]);
-    const char y = lower_ascii(b[at]);
+  // Fast path: most names are ASCII and need no decoding.
+  size_t pos = 0;
+  for (; pos < a.size() && pos < b.size() && is_ascii(a[pos]) && is_ascii(b[pos]); ++pos) {
+    const unsigned char x = ascii_lower(static_cast<unsigned char>(a[pos]));
+    const unsigned char y = ascii_lower(static_cast<unsigned char>(b[pos]));
     if (x != y) return x <=> y;
   }
-  std::string_view left = a.substr(at);
-  std::string_view right = b.substr(at);
+  std::string_view left = a.substr(pos);
+  std::string_view right = b.substr(pos);
   while (!left.empty() && !right.empty()) {
     const char32_t x = lower(take_code_point(left));
     const char32_t y = lower(take_code_point(right));

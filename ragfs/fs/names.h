@@ -1,7 +1,6 @@
-// Names with a meaning: internal files, hidden files, and the order of names.
+// Classifies and orders file names, so that all code that lists or walks directories agrees.
 //
-// For: everything that lists, walks or filters entries, so that all of them agree. Not for: what a cache bypasses.
-// Thread-safety: pure functions.
+// Thread safety: pure functions.
 #pragma once
 
 #include <compare>
@@ -9,17 +8,17 @@
 
 namespace ragfs {
 
-// Files that RAGFS keeps beside the user's: lock files and the metadata of multi-write. Never listed, never made by a
-// user.
+// Returns true for files that RAGFS stores next to user files: lock files, and the metadata of upstream's multi-write
+// feature. They are omitted from listings, and users must not create them.
 bool is_internal_name(std::string_view name);
 
-// The internal names that are path-lock files.
+// Returns true for the internal names that are path-lock files.
 bool is_lock_file_name(std::string_view name);
 
-// Starts with a dot. Walks drop hidden files unless asked, and always keep hidden directories.
+// Walks omit hidden files unless show_hidden is set, but always include hidden directories.
 inline bool is_hidden_name(std::string_view name) { return name.starts_with('.'); }
 
-// The order of listings: by lower-case name (Unicode, as far as it is UTF-8), then by the bytes of the name.
+// Compares by lower-case name (Unicode case mapping for valid UTF-8), then by bytes.
 std::strong_ordering compare_listing_names(std::string_view a, std::string_view b);
 
 }  // namespace ragfs

@@ -11,7 +11,7 @@
 namespace ragfs {
 namespace {
 
-TEST(Names, InternalNamesAreKnown) {
+TEST(Names, RecognizesInternalNames) {
   EXPECT_TRUE(is_internal_name(".path.ovlock"));
   EXPECT_TRUE(is_internal_name(".exact.ovlock.name..txt.591847f8876e86f7"));
   EXPECT_TRUE(is_internal_name(".redirect.json"));
@@ -27,7 +27,7 @@ TEST(Names, ListingOrderIgnoresCaseFirst) {
   EXPECT_TRUE(compare_listing_names("a", "aa") < 0);
   EXPECT_TRUE(compare_listing_names("\xC3\x89ta", "\xC3\xA9tz") < 0);  // É sorts with é
   EXPECT_TRUE(compare_listing_names("\xD0\x90", "\xD0\xB1") < 0);      // Cyrillic А before б
-  EXPECT_TRUE(compare_listing_names("\xFF", "\xF0\x9F\x98\x80") > 0);  // a broken byte comes last
+  EXPECT_TRUE(compare_listing_names("\xFF", "\xF0\x9F\x98\x80") > 0);  // an invalid byte sorts last
   EXPECT_TRUE(compare_listing_names("x", "x") == 0);
   EXPECT_TRUE(compare_listing_names("\xFF", "\xFE") != 0);
 }
@@ -47,7 +47,7 @@ TEST(Names, EntriesAreSortedDirectoriesFirst) {
   EXPECT_EQ(entries[3].name, "link");
 }
 
-TEST(Utf8, LossyTextReplacesEachBrokenPieceOnce) {
+TEST(Utf8, ReplacesEachInvalidSequenceOnce) {
   EXPECT_EQ(lossy_utf8("a\xFF\xFE"
                        "b"),
             "a\uFFFD\uFFFDb");
@@ -55,29 +55,30 @@ TEST(Utf8, LossyTextReplacesEachBrokenPieceOnce) {
   EXPECT_EQ(lossy_utf8("\xE4\xB8"
                        "x"),
             "\uFFFDx");
-  EXPECT_EQ(lossy_utf8("\xED\xA0\x80"), "\uFFFD\uFFFD\uFFFD");  // a surrogate is no UTF-8
+  EXPECT_EQ(lossy_utf8("\xED\xA0\x80"), "\uFFFD\uFFFD\uFFFD");  // surrogates are invalid in UTF-8
   EXPECT_EQ(lossy_utf8("\xC0\xAF"), "\uFFFD\uFFFD");
   EXPECT_EQ(lossy_utf8("\xF0\x9F\x98\x80"), "\xF0\x9F\x98\x80");
   EXPECT_TRUE(is_valid_utf8("\xF4\x8F\xBF\xBF"));
   EXPECT_FALSE(is_valid_utf8("\xF4\x90\x80\x80"));
 }
 
-TEST(Utf8, Utf16ComesInPiecesOfAnyLength) {
-  const std::string_view little(
+TEST(Utf8, DecodesUtf16InChunksOfAnyLength) {
+  const std::string_view little_endian(
       "a\0\x3D\xD8\x00\xDE"
       "b\0",
       8);  // a, U+1F600, b
-  for (size_t cut = 0; cut <= little.size(); ++cut) {
+  for (size_t split = 0; split <= little_endian.size(); ++split) {
     Utf16Decoder decoder(false);
     std::string out;
-    decoder.feed(little.substr(0, cut), out);
-    decoder.feed(little.substr(cut), out);
+    decoder.feed(little_endian.substr(0, split), out);
+    decoder.feed(little_endian.substr(split), out);
     decoder.finish(out);
-    EXPECT_EQ(out, "a\U0001F600b") << cut;
+    EXPECT_EQ(out, "a\U0001F600b") << split;
   }
   Utf16Decoder decoder(true);
   std::string out;
-  decoder.feed(std::string_view("\xD8\x3D\0a\xDC\0\0", 7), out);  // a high surrogate alone, a, a low one, half a unit
+  // A lone high surrogate, "a", a lone low surrogate, and half a code unit.
+  decoder.feed(std::string_view("\xD8\x3D\0a\xDC\0\0", 7), out);
   decoder.finish(out);
   EXPECT_EQ(out, "\uFFFDa\uFFFD\uFFFD");
 }

@@ -37,23 +37,23 @@ static_assert(!kNames.back().empty(), "a name for every Operation");
 
 std::string_view operation_name(Operation operation) { return kNames[static_cast<size_t>(operation)]; }
 
-void OperationStats::failed(Operation operation, ErrorCode code) noexcept {
+void OperationStats::record_error(Operation operation, ErrorCode code) noexcept {
   const size_t slot = thread_slot();
   add_in_slot(stripes_[slot].failures[index(operation)], slot, 1);
   add_in_slot(stripes_[slot].codes[static_cast<size_t>(code)], slot, 1);
 }
 
-void OperationStats::took(Operation operation, int64_t latency_ns) noexcept {
+void OperationStats::record_latency(Operation operation, int64_t latency_ns) noexcept {
   const auto value = static_cast<uint64_t>(std::max<int64_t>(latency_ns, 0));
-  Latencies& of = latencies_[index(operation)];
-  of.timed.fetch_add(1, std::memory_order_relaxed);
-  of.total_ns.fetch_add(value, std::memory_order_relaxed);
-  of.buckets[latency_bucket_of(value)].fetch_add(1, std::memory_order_relaxed);
-  uint64_t seen = of.min_ns.load(std::memory_order_relaxed);
-  while (value < seen && !of.min_ns.compare_exchange_weak(seen, value, std::memory_order_relaxed)) {
+  Latencies& latencies = latencies_[index(operation)];
+  latencies.timed.fetch_add(1, std::memory_order_relaxed);
+  latencies.total_ns.fetch_add(value, std::memory_order_relaxed);
+  latencies.buckets[latency_bucket_of(value)].fetch_add(1, std::memory_order_relaxed);
+  uint64_t current = latencies.min_ns.load(std::memory_order_relaxed);
+  while (value < current && !latencies.min_ns.compare_exchange_weak(current, value, std::memory_order_relaxed)) {
   }
-  seen = of.max_ns.load(std::memory_order_relaxed);
-  while (value > seen && !of.max_ns.compare_exchange_weak(seen, value, std::memory_order_relaxed)) {
+  current = latencies.max_ns.load(std::memory_order_relaxed);
+  while (value > current && !latencies.max_ns.compare_exchange_weak(current, value, std::memory_order_relaxed)) {
   }
 }
 
@@ -64,13 +64,13 @@ OperationSnapshot OperationStats::snapshot(Operation operation) const {
     result.count += stripe.counts[index(operation)].load(std::memory_order_relaxed);
     result.errors += stripe.failures[index(operation)].load(std::memory_order_relaxed);
   }
-  const Latencies& of = latencies_[index(operation)];
-  result.timed = of.timed.load(std::memory_order_relaxed);
-  result.min_ns = of.min_ns.load(std::memory_order_relaxed);
-  result.max_ns = of.max_ns.load(std::memory_order_relaxed);
-  for (size_t i = 0; i < kLatencyBuckets; ++i) result.buckets[i] = of.buckets[i].load(std::memory_order_relaxed);
+  const Latencies& latencies = latencies_[index(operation)];
+  result.timed = latencies.timed.load(std::memory_order_relaxed);
+  result.min_ns = latencies.min_ns.load(std::memory_order_relaxed);
+  result.max_ns = latencies.max_ns.load(std::memory_order_relaxed);
+  for (size_t i = 0; i < kLatencyBuckets; ++i) result.buckets[i] = latencies.buckets[i].load(std::memory_order_relaxed);
   if (result.timed == 0) return result;
-  const uint64_t timed_total_ns = of.total_ns.load(std::memory_order_relaxed);
+  const uint64_t timed_total_ns = latencies.total_ns.load(std::memory_order_relaxed);
   result.avg_ns = timed_total_ns / result.timed;
   result.total_ns = is_sampled(operation) ? result.avg_ns * result.count : timed_total_ns;
   return result;

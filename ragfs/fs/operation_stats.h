@@ -1,9 +1,8 @@
-// OperationStats: counts, errors and latencies of file system operations.
+// OperationStats: call counts, error counts and latencies of file system operations, for monitoring.
 //
-// Counts and errors are exact and striped by thread: a count costs a plain load and store. Latencies of the
-// operations that a cache answers in nanoseconds (read, stat, exists, read_dir and their like) are sampled, one in 64;
-// the others are all timed. Not for: counts that something is decided by.
-// Thread-safety: all methods may be called from any thread. A snapshot is not a moment: operations go on meanwhile.
+// Counts are exact and striped by thread, so counting costs a plain load and store. Operations that a cache can serve
+// in nanoseconds (read, read_dir, stat, exists, version) are timed once in 64 calls; all others are always timed.
+// Thread safety: all methods may be called from any thread. A snapshot is not atomic with respect to updates.
 #pragma once
 
 #include <array>
@@ -13,20 +12,20 @@
 #include <string_view>
 #include <vector>
 
-#include "ragfs/error.h"
 #include "ragfs/base/latency_histogram.h"
 #include "ragfs/base/thread_slot.h"
+#include "ragfs/error.h"
 
 namespace ragfs {
 
 enum class Operation : uint8_t {
   // sampled
-  read,  // read_file too
+  read,  // includes read_file
   read_dir,
   stat,
   exists,
   version,
-  // all timed
+  // always timed
   create,
   mkdir,
   ensure_parent_dirs,
@@ -51,7 +50,7 @@ enum class Operation : uint8_t {
 inline constexpr size_t kOperationCount = static_cast<size_t>(Operation::grep) + 1;
 inline constexpr uint64_t kLatencySampling = 64;
 
-// As RAGFS names them in its statistics: "read", "tree_dir", ...
+// Returns the name that upstream RAGFS uses in its statistics: "read", "tree_dir", ...
 std::string_view operation_name(Operation operation);
 constexpr bool is_sampled(Operation operation) { return operation <= Operation::version; }
 
@@ -59,32 +58,32 @@ struct OperationSnapshot {
   Operation operation = Operation::read;
   uint64_t count = 0;     // exact
   uint64_t errors = 0;    // exact
-  uint64_t timed = 0;     // how many of them the figures below are from
-  uint64_t total_ns = 0;  // of all: where only some were timed, their average times count
-  uint64_t min_ns = std::numeric_limits<uint64_t>::max();  // this when nothing was timed
+  uint64_t timed = 0;     // number of calls that were timed
+  uint64_t total_ns = 0;  // of all calls; for sampled operations, estimated as avg_ns * count
+  uint64_t min_ns = std::numeric_limits<uint64_t>::max();  // stays at the maximum if no call was timed
   uint64_t max_ns = 0;
   uint64_t avg_ns = 0;
-  std::array<uint64_t, kLatencyBuckets> buckets{};  // of the timed ones
+  std::array<uint64_t, kLatencyBuckets> buckets{};  // histogram of the timed calls
 };
 
 class OperationStats {
  public:
-  // Counts one more; true when this one's latency is to be recorded.
-  bool begin(Operation operation) noexcept {
+  // Counts a call. Returns true if the caller should time it and call record_latency().
+  bool record_call(Operation operation) noexcept {
     const size_t slot = thread_slot();
     const uint64_t before = add_in_slot(stripes_[slot].counts[index(operation)], slot, 1);
     return !is_sampled(operation) || before % kLatencySampling == 0;
   }
-  // Counts `more` that were made in one call, untimed.
-  void add(Operation operation, uint64_t more) noexcept {
+  // Counts the items of a batch call, which is not timed.
+  void record_batch(Operation operation, uint64_t count) noexcept {
     const size_t slot = thread_slot();
-    add_in_slot(stripes_[slot].counts[index(operation)], slot, more);
+    add_in_slot(stripes_[slot].counts[index(operation)], slot, count);
   }
-  void failed(Operation operation, ErrorCode code) noexcept;
-  void took(Operation operation, int64_t latency_ns) noexcept;
+  void record_error(Operation operation, ErrorCode code) noexcept;
+  void record_latency(Operation operation, int64_t latency_ns) noexcept;
 
   OperationSnapshot snapshot(Operation operation) const;
-  // In the order of Operation.
+  // Returns one snapshot per Operation, in enum order.
   std::vector<OperationSnapshot> snapshot() const;
   uint64_t errors(ErrorCode code) const noexcept;
 
@@ -96,7 +95,7 @@ class OperationStats {
     std::array<std::atomic<uint64_t>, kOperationCount> failures{};
     std::array<std::atomic<uint64_t>, kErrorCodeCount> codes{};
   };
-  // Not striped: on the hot operations one call in 64 comes here.
+  // Not striped, because frequent operations update it only once in 64 calls.
   struct alignas(64) Latencies {
     std::atomic<uint64_t> timed{0};
     std::atomic<uint64_t> total_ns{0};

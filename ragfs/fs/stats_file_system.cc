@@ -10,42 +10,42 @@ StatsFileSystem::StatsFileSystem(std::shared_ptr<FileSystem> inner) : FileSystem
 
 template <typename Call>
 auto StatsFileSystem::measure(Operation operation, const Call& call) {
-  const bool timed = stats_.begin(operation);
+  const bool timed = stats_.record_call(operation);
   const int64_t start_ns = timed ? Clock::system().monotonic_ns() : 0;
   auto result = call();
-  if (timed) stats_.took(operation, Clock::system().monotonic_ns() - start_ns);
-  if (!result.has_value()) stats_.failed(operation, result.error().code);
+  if (timed) stats_.record_latency(operation, Clock::system().monotonic_ns() - start_ns);
+  if (!result.has_value()) stats_.record_error(operation, result.error().code);
   return result;
 }
 
 template <typename T>
-std::vector<Result<T>> StatsFileSystem::count_all(Operation operation, std::vector<Result<T>> answers) {
-  stats_.add(operation, answers.size());
-  for (const Result<T>& answer : answers) {
-    if (!answer) stats_.failed(operation, answer.error().code);
+std::vector<Result<T>> StatsFileSystem::count_batch(Operation operation, std::vector<Result<T>> results) {
+  stats_.record_batch(operation, results.size());
+  for (const Result<T>& result : results) {
+    if (!result) stats_.record_error(operation, result.error().code);
   }
-  return answers;
+  return results;
 }
 
 std::vector<Result<Bytes>> StatsFileSystem::read_many(const Context& ctx, std::span<const PathView> paths) {
-  return count_all(Operation::read, inner_->read_many(ctx, paths));
+  return count_batch(Operation::read, inner_->read_many(ctx, paths));
 }
 
 std::vector<Result<FileInfo>> StatsFileSystem::stat_many(const Context& ctx, std::span<const PathView> paths) {
-  return count_all(Operation::stat, inner_->stat_many(ctx, paths));
+  return count_batch(Operation::stat, inner_->stat_many(ctx, paths));
 }
 
 std::vector<Result<std::vector<FileInfo>>> StatsFileSystem::read_dir_many(const Context& ctx,
                                                                           std::span<const PathView> paths) {
-  return count_all(Operation::read_dir, inner_->read_dir_many(ctx, paths));
+  return count_batch(Operation::read_dir, inner_->read_dir_many(ctx, paths));
 }
 
 std::vector<Result<WriteResult>> StatsFileSystem::write_many(const Context& ctx, std::span<const WriteItem> items) {
-  return count_all(Operation::write, inner_->write_many(ctx, items));
+  return count_batch(Operation::write, inner_->write_many(ctx, items));
 }
 
 std::vector<Result<WriteResult>> StatsFileSystem::copy_many(const Context& ctx, std::span<const CopyItem> items) {
-  return count_all(Operation::copy, inner_->copy_many(ctx, items));
+  return count_batch(Operation::copy, inner_->copy_many(ctx, items));
 }
 
 FlaggedResult<void> StatsFileSystem::create(const Context& ctx, PathView path) {
@@ -72,17 +72,17 @@ Result<Bytes> StatsFileSystem::read(const Context& ctx, PathView path, uint64_t 
   return measure(Operation::read, [&] { return inner_->read(ctx, path, offset, size); });
 }
 
-// What is answered at once is counted and never timed: a latency of its own kind would spoil the others' figures.
+// Non-blocking calls are counted but not timed. They only succeed on cache hits, which would skew the latencies.
 std::optional<FileInfo> StatsFileSystem::try_stat(const Context& ctx, PathView path) {
   std::optional<FileInfo> info = inner_->try_stat(ctx, path);
-  if (info) stats_.begin(Operation::stat);
+  if (info) stats_.record_call(Operation::stat);
   return info;
 }
 
 std::optional<Bytes> StatsFileSystem::try_read(const Context& ctx, PathView path) {
-  std::optional<Bytes> whole = inner_->try_read(ctx, path);
-  if (whole) stats_.begin(Operation::read);
-  return whole;
+  std::optional<Bytes> content = inner_->try_read(ctx, path);
+  if (content) stats_.record_call(Operation::read);
+  return content;
 }
 
 Result<FileContent> StatsFileSystem::read_file(const Context& ctx, PathView path) {
@@ -156,10 +156,9 @@ Result<std::vector<TreeEntry>> StatsFileSystem::tree(const Context& ctx, PathVie
   return measure(Operation::tree, [&] { return inner_->tree(ctx, path, options); });
 }
 
-bool StatsFileSystem::try_tree(const Context& ctx, PathView path, const TreeOptions& options,
-                                   const TreeSink& sink) {
+bool StatsFileSystem::try_tree(const Context& ctx, PathView path, const TreeOptions& options, const TreeSink& sink) {
   const bool done = inner_->try_tree(ctx, path, options, sink);
-  if (done) stats_.begin(Operation::tree);
+  if (done) stats_.record_call(Operation::tree);
   return done;
 }
 

@@ -62,7 +62,7 @@ class StatsFileSystem final : public FileSystemWrapper {
   template <typename Call>
   auto measure(Operation operation, const Call& call);
   template <typename T>
-  std::vector<Result<T>> count_all(Operation operation, std::vector<Result<T>> answers);
+  std::vector<Result<T>> count_batch(Operation operation, std::vector<Result<T>> results);
 
   OperationStats stats_;
 };

@@ -8,8 +8,8 @@
 #include <thread>
 #include <vector>
 
-#include "tests/support/paths.h"
 #include "tests/support/fake_file_system.h"
+#include "tests/support/paths.h"
 
 namespace ragfs {
 namespace {
@@ -17,7 +17,7 @@ namespace {
 class StatsTest : public ::testing::Test {
  protected:
   StatsTest()
-      : backend_(std::make_shared<TestingFileSystem>()),
+      : backend_(std::make_shared<FakeFileSystem>()),
         inner_(std::make_shared<StatsFileSystem>(backend_)),
         outer_(inner_) {
     backend_->put("/f", "data");
@@ -26,7 +26,7 @@ class StatsTest : public ::testing::Test {
   OperationSnapshot outer(Operation operation) const { return outer_.stats().snapshot(operation); }
   OperationSnapshot inner(Operation operation) const { return inner_->stats().snapshot(operation); }
 
-  std::shared_ptr<TestingFileSystem> backend_;
+  std::shared_ptr<FakeFileSystem> backend_;
   std::shared_ptr<StatsFileSystem> inner_;
   StatsFileSystem outer_;
   Context ctx_;
@@ -58,12 +58,12 @@ TEST_F(StatsTest, EveryMethodReachesTheBackendAndIsCounted) {
   EXPECT_EQ(outer_.tree(ctx_, PathView(), {})->size(), 2U);
   EXPECT_EQ(outer_.glob(ctx_, PathView(), "f", {})->entries.size(), 1U);
   EXPECT_TRUE(outer_.grep(ctx_, P("/f"), {.pattern = "data"}, [](GrepMatch&&) { return true; }));
-  for (const OperationSnapshot& of : outer_.stats().snapshot()) {
-    EXPECT_EQ(of.count, of.operation == Operation::read ? 2U : 1U) << operation_name(of.operation);
-    EXPECT_EQ(inner(of.operation).count, of.count) << operation_name(of.operation);
-    EXPECT_GE(of.timed, 1U) << operation_name(of.operation);
+  for (const OperationSnapshot& entry : outer_.stats().snapshot()) {
+    EXPECT_EQ(entry.count, entry.operation == Operation::read ? 2U : 1U) << operation_name(entry.operation);
+    EXPECT_EQ(inner(entry.operation).count, entry.count) << operation_name(entry.operation);
+    EXPECT_GE(entry.timed, 1U) << operation_name(entry.operation);
   }
-  EXPECT_EQ(outer_.traits().type, "testingfs");
+  EXPECT_EQ(outer_.traits().type, "fakefs");
 }
 
 TEST_F(StatsTest, ErrorsAreCountedByKind) {
@@ -93,12 +93,12 @@ TEST_F(StatsTest, CountsOfManyThreadsAreExact) {
   EXPECT_EQ(inner(Operation::read).count, 8000U);
   EXPECT_EQ(outer(Operation::stat).errors, 8000U);
   EXPECT_EQ(outer_.stats().errors(ErrorCode::not_found), 8000U);
-  // One in 64 of each thread, or a little more where threads share a stripe.
+  // One call in 64 per thread, plus at most one per thread from rounding.
   EXPECT_GE(outer(Operation::read).timed, 8000U / 64);
   EXPECT_LE(outer(Operation::read).timed, 8000U / 64 + 8);
 }
 
-TEST_F(StatsTest, HotOperationsAreSampledTheOthersAllTimed) {
+TEST_F(StatsTest, SamplesOnlyFrequentOperations) {
   for (int i = 0; i < 128; ++i) {
     EXPECT_TRUE(outer_.read(ctx_, P("/f"), 0, 0));
     EXPECT_TRUE(outer_.touch(ctx_, P("/f")));
@@ -132,7 +132,7 @@ TEST_F(StatsTest, SuccessiveCallsWithOneContextAreTimedSeparately) {
   EXPECT_LE(static_cast<int64_t>(inner(Operation::read).max_ns), end_ns - between_ns);
 }
 
-TEST(OperationStats, NothingTimedHasTheLargestMinimum) {
+TEST(OperationStats, MinimumStartsAtTheLargestValue) {
   const OperationStats stats;
   const OperationSnapshot none = stats.snapshot(Operation::grep);
   EXPECT_EQ(none.count, 0U);
@@ -144,7 +144,7 @@ TEST(OperationStats, LatenciesFallIntoTheirBuckets) {
   OperationStats stats;
   for (const int64_t latency_ns :
        {int64_t{-5}, int64_t{127}, int64_t{128}, int64_t{255}, int64_t{256}, int64_t{1} << 60}) {
-    stats.took(Operation::read, latency_ns);
+    stats.record_latency(Operation::read, latency_ns);
   }
   const OperationSnapshot read = stats.snapshot(Operation::read);
   EXPECT_EQ(read.buckets[0], 2U);

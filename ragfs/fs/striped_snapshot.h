@@ -1,16 +1,18 @@
-// StripedSnapshot: an immutable value that many threads read on a hot path and that is replaced now and then.
+// StripedSnapshot: holds an immutable value that many threads read on a hot path and that is rarely replaced.
 //
-// A reader pins the value by a hazard pointer in a cell of its own thread: two stores and two loads, no locked
-// instruction, no system call, whatever other threads do. A value lives until it is replaced and the last pin on it is
-// gone. Not for: values that change often (replacing one interrupts every running thread, asymmetric_barrier.h), or
-// large numbers of snapshots (each holds 65 cache lines).
+// A reader pins the value with a per-thread hazard pointer. That costs two stores and two loads, with no locked
+// instruction or system call. A value is destroyed once it has been replaced and its last pin is released. Replacing is
+// expensive, because it interrupts every running thread (asymmetric_barrier.h). Each object occupies 65 cache lines.
 //
-// How a pin is safe. pin: (1) v = current; (2) hazard = v; (3) current == v? else again. replace: (a) current = new;
-// (b) heavy barrier; (c) the old value is retired; (d) heavy barrier; (e) what is retired and named by no hazard is
-// destroyed. If (3) still saw v, then (3) came before (a), so by (b) every look at the hazards after (c) sees (2).
-// unpin: (4) hazard = nothing; (5) is anything retired? then as (e). By (d), (5) sees (c) or (e) sees (4): the last pin
-// or the replacement ends the value, whichever comes later.
-// Thread-safety: all methods may be called from any thread. A Pin belongs to one thread, all of its life.
+// Protocol:
+// - pin: (1) v = current; (2) hazard = v; (3) retry unless current == v.
+// - replace: (a) current = new; (b) heavy barrier; (c) retire the old value; (d) heavy barrier; (e) destroy the retired
+//   values that no hazard points to.
+// - unpin: (4) hazard = null; (5) if any value is retired, do (e).
+// A pinned value is never destroyed: if (3) saw v, it preceded (a), so by (b) every scan of the hazards after (c) sees
+// (2). A retired value is never leaked: by (d), either (5) sees (c) or (e) sees (4).
+//
+// Thread safety: all methods may be called from any thread. A Pin must stay on the thread that created it.
 #pragma once
 
 #include <array>
@@ -32,12 +34,12 @@ class StripedSnapshot {
   struct Node {
     explicit Node(std::shared_ptr<const T> shared) : value(std::move(shared)) {}
     const std::shared_ptr<const T> value;
-    uint64_t counted = 0;  // pins without a hazard; guarded by mutex_
+    uint64_t ref_count = 0;  // pins that use no hazard pointer; guarded by mutex_
   };
   using Hazard = std::atomic<Node*>;
 
  public:
-  // Keeps the value of one moment alive.
+  // Keeps one version of the value alive.
   class Pin {
    public:
     Pin(const Pin&) = delete;
@@ -52,34 +54,34 @@ class StripedSnapshot {
         : owner_(owner), node_(node), hazard_(hazard) {}
     const StripedSnapshot* const owner_;
     Node* const node_;
-    Hazard* const hazard_;  // nullptr: counted in the node
+    Hazard* const hazard_;  // nullptr if the pin uses Node::ref_count
   };
 
   explicit StripedSnapshot(std::shared_ptr<const T> value)
       : current_(std::make_unique<Node>(std::move(value)).release()) {}
-  // No pin may be left.
+  // All pins must have been released.
   ~StripedSnapshot() { std::unique_ptr<Node>{current_.load(std::memory_order_acquire)}; }
   StripedSnapshot(const StripedSnapshot&) = delete;
   StripedSnapshot& operator=(const StripedSnapshot&) = delete;
 
   Pin pin() const {
     const size_t slot = thread_slot();
-    if (slot == kThreadSlots) return pin_counted();
+    if (slot == kThreadSlots) return pin_with_ref_count();
     for (Hazard& hazard : cells_[slot].hazards) {
       if (hazard.load(std::memory_order_relaxed) != nullptr) continue;
       Node* node = current_.load(std::memory_order_acquire);
       while (true) {
         AsymmetricBarrier::store_before_loads(hazard, node);
-        Node* const now = current_.load(std::memory_order_seq_cst);
-        if (now == node) return Pin(this, node, &hazard);
-        node = now;
+        Node* const reloaded = current_.load(std::memory_order_seq_cst);
+        if (reloaded == node) return Pin(this, node, &hazard);
+        node = reloaded;
       }
     }
-    return pin_counted();
+    return pin_with_ref_count();
   }
 
-  // After it returns, every new pin sees `value`. While it runs, threads may see the one or the other; callers that
-  // must agree on the order of values replace under a lock of their own.
+  // After this returns, every new pin sees `value`. Concurrent pins may see the old or the new value. Callers that
+  // derive the new value from the old one must serialize their calls.
   void replace(std::shared_ptr<const T> value) {
     auto next = std::make_unique<Node>(std::move(value));
     std::unique_ptr<Node> old{current_.exchange(next.release(), std::memory_order_seq_cst)};
@@ -94,16 +96,17 @@ class StripedSnapshot {
   }
 
  private:
-  static constexpr size_t kHazards = 4;  // calls inside calls of one thread; deeper ones are counted
+  static constexpr size_t kHazardsPerThread = 4;  // further nested pins use the reference count
 
   struct alignas(64) Cell {
-    std::array<Hazard, kHazards> hazards{};
+    std::array<Hazard, kHazardsPerThread> hazards{};
   };
 
-  Pin pin_counted() const {
+  // The slow path, for threads without an exclusive slot or a free hazard pointer.
+  Pin pin_with_ref_count() const {
     ForkSafeLock lock(mutex_);
     Node* const node = current_.load(std::memory_order_acquire);
-    ++node->counted;
+    ++node->ref_count;
     return Pin(this, node, nullptr);
   }
 
@@ -112,14 +115,14 @@ class StripedSnapshot {
       AsymmetricBarrier::store_before_loads(*hazard, static_cast<Node*>(nullptr));
     } else {
       ForkSafeLock lock(mutex_);
-      --node->counted;
+      --node->ref_count;
     }
     if (any_retired_.load(std::memory_order_seq_cst)) [[unlikely]]
       destroy_unpinned();
   }
 
   bool is_pinned(const Node* node) const RAGFS_REQUIRES(mutex_) {
-    if (node->counted > 0) return true;
+    if (node->ref_count > 0) return true;
     for (const Cell& cell : cells_) {
       for (const Hazard& hazard : cell.hazards) {
         if (hazard.load(std::memory_order_seq_cst) == node) return true;
@@ -129,21 +132,21 @@ class StripedSnapshot {
   }
 
   void destroy_unpinned() const {
-    std::vector<std::unique_ptr<Node>> dead;  // destroyed after the lock: a value's end may take its time
+    std::vector<std::unique_ptr<Node>> unpinned;  // destroyed after unlocking, because destructors may be slow
     ForkSafeLock lock(mutex_);
     for (size_t i = 0; i < retired_.size();) {
       if (is_pinned(retired_[i].get())) {
         ++i;
         continue;
       }
-      dead.push_back(std::move(retired_[i]));
+      unpinned.push_back(std::move(retired_[i]));
       retired_.erase(retired_.begin() + static_cast<std::ptrdiff_t>(i));
     }
     any_retired_.store(!retired_.empty(), std::memory_order_seq_cst);
   }
 
-  // Mutable: pinning changes nothing that a caller sees.
   std::atomic<Node*> current_;
+  // The members below are mutable because pin() is logically const.
   mutable std::atomic<bool> any_retired_{false};
   mutable std::array<Cell, kThreadSlots> cells_{};
   mutable Mutex mutex_;

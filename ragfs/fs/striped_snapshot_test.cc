@@ -10,7 +10,7 @@
 namespace ragfs {
 namespace {
 
-// Counts how many of it live, and breaks when it is used after its end.
+// Counts live instances. `copy` differs from `value` after destruction, which exposes a use after free.
 struct Tracked {
   explicit Tracked(std::atomic<int>& count, int number) : alive(count), value(number), copy(number) { ++alive; }
   ~Tracked() {
@@ -24,7 +24,7 @@ struct Tracked {
   int copy;
 };
 
-TEST(StripedSnapshot, AValueLivesUntilItsLastPin) {
+TEST(StripedSnapshot, ValueIsDestroyedAfterItsLastPin) {
   std::atomic<int> alive{0};
   {
     StripedSnapshot<Tracked> snapshot(std::make_shared<const Tracked>(alive, 1));
@@ -40,9 +40,9 @@ TEST(StripedSnapshot, AValueLivesUntilItsLastPin) {
   EXPECT_EQ(alive, 0);
 }
 
-TEST(StripedSnapshot, ManyThreadsSeeValuesWholeAndInOrder) {
+TEST(StripedSnapshot, ConcurrentReadersSeeIntactValuesInOrder) {
   std::atomic<int> alive{0};
-  std::atomic<int> broken{0};
+  std::atomic<int> violations{0};
   std::atomic<bool> stop{false};
   {
     StripedSnapshot<Tracked> snapshot(std::make_shared<const Tracked>(alive, 0));
@@ -52,7 +52,7 @@ TEST(StripedSnapshot, ManyThreadsSeeValuesWholeAndInOrder) {
         int last = 0;
         while (!stop) {
           const auto pin = snapshot.pin();
-          if (pin->value != pin->copy || pin->value < last) ++broken;
+          if (pin->value != pin->copy || pin->value < last) ++violations;
           last = pin->value;
         }
       });
@@ -63,29 +63,29 @@ TEST(StripedSnapshot, ManyThreadsSeeValuesWholeAndInOrder) {
     EXPECT_EQ(snapshot.pin()->value, 500);
     EXPECT_EQ(alive, 1);
   }
-  EXPECT_EQ(broken, 0);
+  EXPECT_EQ(violations, 0);
   EXPECT_EQ(alive, 0);
 }
 
-TEST(StripedSnapshot, PinsInsidePinsOfOneThreadAreAllHeld) {
+TEST(StripedSnapshot, NestedPinsAllStayValid) {
   std::atomic<int> alive{0};
   StripedSnapshot<Tracked> snapshot(std::make_shared<const Tracked>(alive, 0));
-  const std::function<void(int)> deeper = [&](int depth) {
+  const std::function<void(int)> pin_nested = [&](int depth) {
     const auto pin = snapshot.pin();
     EXPECT_EQ(pin->value, depth);
     if (depth < 9) {
       snapshot.replace(std::make_shared<const Tracked>(alive, depth + 1));
-      deeper(depth + 1);
+      pin_nested(depth + 1);
     }
     EXPECT_EQ(pin->copy, depth);
   };
-  deeper(0);
+  pin_nested(0);
   EXPECT_EQ(alive, 1);
 }
 
-TEST(StripedSnapshot, MoreThreadsThanSlotsPinAndAreCounted) {
+TEST(StripedSnapshot, SupportsMoreThreadsThanSlots) {
   std::atomic<int> alive{0};
-  std::atomic<int> broken{0};
+  std::atomic<int> violations{0};
   {
     StripedSnapshot<Tracked> snapshot(std::make_shared<const Tracked>(alive, 0));
     std::vector<std::jthread> readers;
@@ -94,7 +94,7 @@ TEST(StripedSnapshot, MoreThreadsThanSlotsPinAndAreCounted) {
         for (int n = 0; n < 300; ++n) {
           const auto pin = snapshot.pin();
           std::this_thread::yield();
-          if (pin->value != pin->copy) ++broken;
+          if (pin->value != pin->copy) ++violations;
         }
       });
     }
@@ -102,7 +102,7 @@ TEST(StripedSnapshot, MoreThreadsThanSlotsPinAndAreCounted) {
     readers.clear();
     EXPECT_EQ(alive, 1);
   }
-  EXPECT_EQ(broken, 0);
+  EXPECT_EQ(violations, 0);
   EXPECT_EQ(alive, 0);
 }
 

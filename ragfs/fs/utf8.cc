@@ -9,11 +9,11 @@ constexpr char32_t kReplacement = 0xFFFD;
 
 struct Sequence {
   char32_t code = 0;
-  size_t length = 0;  // bytes read: of the whole sequence, or of its longest valid beginning
+  size_t length = 0;  // bytes in the sequence or, if it is invalid, in its longest valid prefix (at least 1)
   bool valid = false;
 };
 
-// The sequence at the front of `text` (table 3-7 of the Unicode standard).
+// Decodes the first sequence of `text`, following table 3-7 of the Unicode standard.
 Sequence read_sequence(std::string_view text) {
   const auto lead = static_cast<unsigned char>(text[0]);
   if (lead < 0x80) return {lead, 1, true};
@@ -55,21 +55,21 @@ char32_t take_code_point(std::string_view& text) {
 }
 
 void append_utf8(std::string& out, char32_t code) {
-  const auto tail = [&](int shift) { out += static_cast<char>(0x80 | ((code >> shift) & 0x3F)); };
+  const auto append_continuation = [&](int shift) { out += static_cast<char>(0x80 | ((code >> shift) & 0x3F)); };
   if (code < 0x80) {
     out += static_cast<char>(code);
   } else if (code < 0x800) {
     out += static_cast<char>(0xC0 | (code >> 6));
-    tail(0);
+    append_continuation(0);
   } else if (code < 0x10000) {
     out += static_cast<char>(0xE0 | (code >> 12));
-    tail(6);
-    tail(0);
+    append_continuation(6);
+    append_continuation(0);
   } else {
     out += static_cast<char>(0xF0 | (code >> 18));
-    tail(12);
-    tail(6);
-    tail(0);
+    append_continuation(12);
+    append_continuation(6);
+    append_continuation(0);
   }
 }
 
@@ -100,17 +100,17 @@ std::string lossy_utf8(std::string_view text) {
 void Utf16Decoder::feed(std::string_view bytes, std::string& out) {
   for (const char c : bytes) {
     const auto byte = static_cast<unsigned char>(c);
-    if (!has_half_) {
-      half_ = byte;
-      has_half_ = true;
+    if (!has_pending_byte_) {
+      pending_byte_ = byte;
+      has_pending_byte_ = true;
       continue;
     }
-    has_half_ = false;
-    unit(static_cast<char16_t>(big_endian_ ? half_ << 8 | byte : byte << 8 | half_), out);
+    has_pending_byte_ = false;
+    decode_unit(static_cast<char16_t>(big_endian_ ? pending_byte_ << 8 | byte : byte << 8 | pending_byte_), out);
   }
 }
 
-void Utf16Decoder::unit(char16_t value, std::string& out) {
+void Utf16Decoder::decode_unit(char16_t value, std::string& out) {
   const bool is_low = value >= 0xDC00 && value <= 0xDFFF;
   if (high_surrogate_ != 0) {
     const char32_t high = high_surrogate_;
@@ -129,8 +129,8 @@ void Utf16Decoder::unit(char16_t value, std::string& out) {
 }
 
 void Utf16Decoder::finish(std::string& out) {
-  if (has_half_ || high_surrogate_ != 0) append_utf8(out, kReplacement);
-  has_half_ = false;
+  if (has_pending_byte_ || high_surrogate_ != 0) append_utf8(out, kReplacement);
+  has_pending_byte_ = false;
   high_surrogate_ = 0;
 }
 

@@ -9,9 +9,9 @@
 namespace ragfs {
 namespace {
 
-constexpr size_t kCheckEntries = 8;
+constexpr size_t kEntriesPerDeadlineCheck = 8;
 
-// A directory on the way from the root to where the walk stands.
+// A directory on the path from the root to the current entry.
 struct Frame {
   Path dir;
   std::vector<FileInfo> children;
@@ -21,7 +21,7 @@ struct Frame {
 void sort_children(std::vector<FileInfo>& entries, WalkOrder order) {
   if (order == WalkOrder::directories_first) {
     sort_entries(entries);
-  } else if (!std::ranges::is_sorted(entries, {}, &FileInfo::name)) {  // names in lower case come in this order too
+  } else if (!std::ranges::is_sorted(entries, {}, &FileInfo::name)) {  // lower-case names are often sorted already
     std::ranges::sort(entries, {}, &FileInfo::name);
   }
 }
@@ -33,42 +33,42 @@ class Walker {
 
   Result<void> run(const WalkVisitor& visit) {
     if (rules_.level_limit == 0) return {};
-    if (Result<void> opened = open(root_); !opened) return opened;
+    if (Result<void> pushed = push_directory(root_); !pushed) return pushed;
     while (!frames_.empty()) {
       Frame& frame = frames_.back();
       if (frame.next == frame.children.size()) {
         frames_.pop_back();
         continue;
       }
-      // Matching one name against a pattern can be expensive, so a large directory needs checks of its own.
-      if (frame.next % kCheckEntries == kCheckEntries - 1 && ctx_.should_stop()) {
+      // Matching a name can be expensive, so also check the deadline within a large directory.
+      if (frame.next % kEntriesPerDeadlineCheck == kEntriesPerDeadlineCheck - 1 && ctx_.should_stop()) {
         return fail(ErrorCode::timeout, frame.dir.text());
       }
       const FileInfo& child = frame.children[frame.next++];
       const Result<Path> path = Path::join(frame.dir, child.name);
-      if (!path) continue;  // a name, or a path, that is too long for any call
-      const WalkItem seen = item(*path, child, frames_.size());
-      const Result<bool> go_on = visit(seen);
-      if (!go_on) return std::unexpected(go_on.error());
-      if (!*go_on) return {};
-      if (!enters(seen)) continue;
-      if (Result<void> opened = open(*path); !opened) return opened;
+      if (!path) continue;  // the name or the path is too long to be accessed
+      const WalkItem item = make_item(*path, child, frames_.size());
+      const Result<bool> keep_going = visit(item);
+      if (!keep_going) return std::unexpected(keep_going.error());
+      if (!*keep_going) return {};
+      if (!should_enter(item)) continue;
+      if (Result<void> pushed = push_directory(*path); !pushed) return pushed;
     }
     return {};
   }
 
  private:
-  WalkItem item(PathView path, const FileInfo& info, uint64_t depth) const {
+  WalkItem make_item(PathView path, const FileInfo& info, uint64_t depth) const {
     return {path, path.relative_to(root_).text().substr(1), depth, &info};
   }
 
-  bool enters(const WalkItem& child) const {
+  bool should_enter(const WalkItem& child) const {
     if (!child.info->is_dir() || (rules_.level_limit && child.depth >= *rules_.level_limit)) return false;
     return !rules_.enter || rules_.enter(child);
   }
 
-  // Lists `dir` into a new frame. A directory that is gone gives no frame.
-  Result<void> open(PathView dir) {
+  // Lists `dir` and pushes a frame for it. Skips a subdirectory that no longer exists.
+  Result<void> push_directory(PathView dir) {
     if (ctx_.should_stop()) return fail(ErrorCode::timeout, std::string(dir.text()));
     Result<std::vector<FileInfo>> entries = source_.list(dir);
     if (!entries) {
@@ -80,18 +80,18 @@ class Walker {
     std::erase_if(*entries, [](const FileInfo& info) { return is_internal_name(info.name); });
     sort_children(*entries, rules_.order);
     frames_.push_back({Path(dir), *std::move(entries)});
-    announce(frames_.back());
+    announce_subdirectories(frames_.back());
     return {};
   }
 
-  void announce(const Frame& frame) const {
+  void announce_subdirectories(const Frame& frame) const {
     if (!source_.upcoming) return;
     std::vector<Path> paths;
     for (const FileInfo& child : frame.children) {
       if (!child.is_dir()) continue;
       if (ctx_.should_stop()) return;
       Result<Path> path = Path::join(frame.dir, child.name);
-      if (path && enters(item(*path, child, frames_.size()))) paths.push_back(*std::move(path));
+      if (path && should_enter(make_item(*path, child, frames_.size()))) paths.push_back(*std::move(path));
     }
     if (!paths.empty()) source_.upcoming(paths);
   }
@@ -117,22 +117,22 @@ Result<std::vector<TreeEntry>> walk_tree(const Context& ctx, PathView root, cons
   WalkRules rules;
   rules.order = WalkOrder::directories_first;
   rules.level_limit = options.level_limit;
-  const Result<void> done = walk(ctx, root, rules, source, [&](const WalkItem& item) -> Result<bool> {
-    const bool dropped = !options.show_hidden && !item.info->is_dir() && is_hidden_name(item.info->name);
-    if (!dropped) entries.push_back({std::string(item.path.text()), std::string(item.rel_path), *item.info});
+  const Result<void> walked = walk(ctx, root, rules, source, [&](const WalkItem& item) -> Result<bool> {
+    const bool hidden = !options.show_hidden && !item.info->is_dir() && is_hidden_name(item.info->name);
+    if (!hidden) entries.push_back({std::string(item.path.text()), std::string(item.rel_path), *item.info});
     return !options.node_limit || entries.size() < *options.node_limit;
   });
-  if (!done) return std::unexpected(done.error());
+  if (!walked) return std::unexpected(walked.error());
   return entries;
 }
 
-FlaggedResult<std::vector<DirectoryListing>> list_below(const Context& ctx, FileSystem& fs, PathView root,
-                                                        size_t max_requests) {
-  constexpr size_t kDirectoriesAQuestion = 10;
+FlaggedResult<std::vector<DirectoryListing>> emulate_read_dirs_below(const Context& ctx, FileSystem& fs, PathView root,
+                                                                     size_t max_requests) {
+  constexpr size_t kDirectoriesPerRequest = 10;
   std::vector<DirectoryListing> found;
   ResultFlags flags;
   std::deque<Path> next = {Path(root)};
-  for (size_t left = max_requests * kDirectoriesAQuestion; left > 0 && !next.empty(); --left) {
+  for (size_t remaining = max_requests * kDirectoriesPerRequest; remaining > 0 && !next.empty(); --remaining) {
     const Path dir = std::move(next.front());
     next.pop_front();
     FlaggedResult<std::vector<FileInfo>> entries = fs.read_dir(ctx, dir);

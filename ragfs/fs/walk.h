@@ -1,8 +1,8 @@
-// Walking a tree of directories: the one walk that tree, glob and grep are made of.
+// The depth-first directory walk that tree, glob and grep are built on.
 //
-// It asks a DirectorySource for listings, so that a backend, a cache of listings and a view over mounts give the same
-// results. Not for: walks that change what they walk over.
-// Thread-safety: free functions without shared state; a call runs on the caller's thread.
+// It gets its listings from a DirectorySource, so a backend, the cache and a view over mounts all give the same
+// results. The visitor must not modify the tree.
+// Thread safety: no shared state; a walk runs on the caller's thread.
 #pragma once
 
 #include <functional>
@@ -13,25 +13,25 @@
 
 #include "ragfs/context.h"
 #include "ragfs/error.h"
-#include "ragfs/path.h"
 #include "ragfs/file_system.h"
+#include "ragfs/path.h"
 
 namespace ragfs {
 
 struct DirectorySource {
-  // Direct children of a directory, in no order. Errors: not_found, not_a_directory, and any other.
+  // Returns the direct children of a directory, in any order. Errors: as FileSystem::read_dir().
   std::function<Result<std::vector<FileInfo>>(PathView)> list;
-  // May be empty. Hears which directories will be listed soon, in order: a chance to fetch their listings in one
+  // Optional. Receives the directories that will be listed soon, in order, so that the source can prefetch them in one
   // request. The paths are borrowed for the call.
   std::function<void(std::span<const Path>)> upcoming;
 };
 
 enum class WalkOrder : uint8_t {
   directories_first,  // the order of listings (sort_entries)
-  by_name,            // bytes of the name: a whole walk is then in component-wise order of the paths
+  by_name,            // bytewise by name, so that the whole walk is ordered by path components
 };
 
-// What a visitor sees; valid during the call.
+// An entry of the walk. Valid only during the callback that receives it.
 struct WalkItem {
   PathView path;              // absolute in the walked file system
   std::string_view rel_path;  // relative to the root, without a leading '/'
@@ -41,25 +41,26 @@ struct WalkItem {
 
 struct WalkRules {
   WalkOrder order = WalkOrder::by_name;
-  std::optional<uint64_t> level_limit;  // deepest items that are visited; 0 visits nothing
-  // May be empty = enter all. Whether to list this directory. Must give the same answer for the same item.
+  std::optional<uint64_t> level_limit;  // maximum depth; 0 visits nothing
+  // Optional. Returns whether to descend into a directory. May be called twice for an item, and must be consistent.
   std::function<bool(const WalkItem&)> enter;
 };
 
-// False ends the walk with success; an error ends it with that error.
+// Returns false to end the walk successfully. An error ends the walk with that error.
 using WalkVisitor = std::function<Result<bool>(const WalkItem&)>;
 
-// Visits everything below `root` but the root, depth first, a directory before what is in it. Internal names are left
-// out. A directory below the root that vanished since its parent was listed counts as empty; any other failure to list
-// ends the walk. Errors: those of the listings; timeout when ctx.deadline passes on the way.
+// Visits all descendants of `root` in pre-order, except internal names. A subdirectory that is removed after its parent
+// was listed counts as empty; any other listing error ends the walk.
+// Errors: those of the source and the visitor; timeout.
 Result<void> walk(const Context& ctx, PathView root, const WalkRules& rules, const DirectorySource& source,
                   const WalkVisitor& visit);
 
-// FileSystem::read_dirs_below for tests and trials of who uses it: breadth first, ten directories a question.
-FlaggedResult<std::vector<DirectoryListing>> list_below(const Context& ctx, FileSystem& fs, PathView root,
-                                                        size_t max_requests);
+// Emulates FileSystem::read_dirs_below() with read_dir(), for tests and the stress tool. Lists breadth first, and
+// counts ten directories as one request.
+FlaggedResult<std::vector<DirectoryListing>> emulate_read_dirs_below(const Context& ctx, FileSystem& fs, PathView root,
+                                                                     size_t max_requests);
 
-// FileSystem::tree over a source of listings.
+// Implements FileSystem::tree().
 Result<std::vector<TreeEntry>> walk_tree(const Context& ctx, PathView root, const TreeOptions& options,
                                          const DirectorySource& source);
 

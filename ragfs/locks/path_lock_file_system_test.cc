@@ -16,7 +16,7 @@ class PathLockFileSystemTest : public ::testing::Test {
   static std::string outcome(const Result<void>& result) { return result ? "ok" : result.error().text(); }
 
   Context ctx;
-  std::shared_ptr<TestingFileSystem> inner = std::make_shared<TestingFileSystem>();
+  std::shared_ptr<FakeFileSystem> inner = std::make_shared<FakeFileSystem>();
   std::shared_ptr<PathLocks> locks = std::make_shared<PathLocks>();
   PathLockFileSystem fs{inner, locks};
 };

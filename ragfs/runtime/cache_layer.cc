@@ -175,11 +175,13 @@ Result<void> CacheLayer::check_process() const {
 SlowCalls CacheLayer::slow_calls(const Path& mount) const {
   SlowCalls slow;
   slow.threshold_ns = log_config_.slow_operation_ms * 1'000'000;
-  slow.told = [log = log_, mount](std::string_view operation, PathView path, int64_t took_ns, const Error* error) {
+  slow.on_slow_call = [log = log_, mount](std::string_view operation, PathView path, int64_t took_ns,
+                                          const Error* error) {
     const Result<Path> whole = Path::concat(mount, path);
-    log->write_some(LogLevel::warn, fmt::format("action=slow_operation operation={} path={} took_ms={} result={}",
-                                                operation, whole ? whole->view().text() : path.text(),
-                                                took_ns / 1'000'000, error ? kind_name(error->code) : "ok"));
+    log->write_rate_limited(LogLevel::warn,
+                            fmt::format("action=slow_operation operation={} path={} took_ms={} result={}", operation,
+                                        whole ? whole->view().text() : path.text(), took_ns / 1'000'000,
+                                        error ? kind_name(error->code) : "ok"));
   };
   return slow;
 }

@@ -17,7 +17,7 @@ namespace {
 
 // Directories in directories, and no file. After kAll of them it ends: a search that goes on fails its test and does
 // not hang it.
-class EndlessTree final : public TestingFileSystem {
+class EndlessTree final : public FakeFileSystem {
  public:
   static constexpr uint64_t kAll = 50'000'000;
 
@@ -62,7 +62,7 @@ TEST_F(AbandonedSearch, LetsGoOfWhoeverWaitsForAMatch) {
 
 // A backend's, or that of a match that does not fit into memory.
 TEST(Search, TellsAnExceptionAsAnError) {
-  TestingFileSystem fs;
+  FakeFileSystem fs;
   fs.set_hook([](std::string_view, PathView) -> std::optional<Error> { throw std::bad_alloc(); });
   std::atomic<int> running{0};
   GrepSource source(fs, Context(), Path(), {.pattern = "needle", .recursive = true}, 60'000,
@@ -73,7 +73,7 @@ TEST(Search, TellsAnExceptionAsAnError) {
 }
 
 TEST(Search, OneThatCannotBeginLeavesItsPlace) {
-  TestingFileSystem fs;
+  FakeFileSystem fs;
   std::atomic<int> running{0};
   PausePoints::set_handler("search.before_thread", [] {
     throw std::system_error(std::make_error_code(std::errc::resource_unavailable_try_again));

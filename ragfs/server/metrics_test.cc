@@ -7,8 +7,8 @@
 #include <set>
 #include <string>
 
-#include "tests/support/temp_directories.h"
 #include "ragfs/server/api.h"
+#include "tests/support/build_paths.h"
 #include "tests/support/dispatcher_fixture.h"
 
 namespace ragfs::server {

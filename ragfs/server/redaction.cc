@@ -47,8 +47,8 @@ bool is_public_label(std::string_view name) {
 Error redact(const Caller& caller, Error error, std::string_view subject, Log* log) {
   if (caller.sees_host_details() || error.client_safe || describes_request(error.code)) return error;
   if (log != nullptr && error.code != ErrorCode::not_found && error.code != ErrorCode::already_exists) {
-    log->write_some(LogLevel::warn,
-                    fmt::format("action=request_failed token={} path={} error={}", caller.id, subject, error.text()));
+    log->write_rate_limited(LogLevel::warn, fmt::format("action=request_failed token={} path={} error={}", caller.id,
+                                                        subject, error.text()));
   }
   return {error.code, fmt::format("{}{}", subject, advice_for(error.code))};
 }

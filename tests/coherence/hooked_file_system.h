@@ -103,7 +103,7 @@ class HookedFileSystem final : public FileSystemWrapper {
                                                                size_t max_requests) override {
     return run("read_dirs_below", path, [&] {
       return inner_->traits().recursive_listing ? inner_->read_dirs_below(ctx, path, max_requests)
-                                                : list_below(ctx, *inner_, path, max_requests);
+                                                : emulate_read_dirs_below(ctx, *inner_, path, max_requests);
     });
   }
   Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path) override {

@@ -17,10 +17,10 @@
 #include <sstream>
 
 #include "ragfs/backends/local/local_file_system.h"
-#include "tests/support/temp_directories.h"
 #include "tests/coherence/rule_stories.h"
 #include "tests/mutants/mutants.h"
 #include "tests/recovery/covered_rules.h"
+#include "tests/support/build_paths.h"
 #include "tests/support/rules/rule_catalog.h"
 
 namespace ragfs {

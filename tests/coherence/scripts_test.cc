@@ -11,10 +11,10 @@
 #include <optional>
 #include <sstream>
 
-#include "tests/support/temp_directories.h"
-#include "tests/support/rules/rule_catalog.h"
 #include "tests/coherence/seed.h"
 #include "tests/mutants/mutants.h"
+#include "tests/support/build_paths.h"
+#include "tests/support/rules/rule_catalog.h"
 #include "tools/stress/script_search.h"
 
 namespace ragfs::stress {

@@ -11,7 +11,8 @@ class SlowCallsTest : public HookedFixture {
   void open_with(int64_t threshold_ns) {
     CachedMountConfig mount;
     mount.slow_calls.threshold_ns = threshold_ns;
-    mount.slow_calls.told = [this](std::string_view operation, PathView path, int64_t took_ns, const Error* error) {
+    mount.slow_calls.on_slow_call = [this](std::string_view operation, PathView path, int64_t took_ns,
+                                           const Error* error) {
       told.push_back(std::string(operation) + " " + std::string(path.text()) + " " +
                      (error ? std::string(kind_name(error->code)) : "ok"));
       EXPECT_GE(took_ns, 2'000'000);

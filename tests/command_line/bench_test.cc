@@ -8,10 +8,10 @@
 #include "ragfs/backends/local/local_file_system.h"
 #include "ragfs/backends/s3/s3_file_system.h"
 #include "ragfs/backends/sql/sql_file_system.h"
-#include "tests/support/temp_directories.h"
 #include "tests/command_line/program.h"
 #include "tests/s3/s3_server.h"
 #include "tests/sql/sql_server.h"
+#include "tests/support/build_paths.h"
 
 namespace ragfs::test {
 namespace {

@@ -6,7 +6,7 @@
 #include <nlohmann/json.hpp>
 #include <set>
 
-#include "tests/support/temp_directories.h"
+#include "tests/support/build_paths.h"
 
 #include "tests/command_line/program.h"
 

@@ -22,7 +22,7 @@
 #include <string>
 #include <vector>
 
-#include "tests/support/temp_directories.h"
+#include "tests/support/build_paths.h"
 
 namespace ragfs::test {
 

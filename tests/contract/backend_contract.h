@@ -101,7 +101,7 @@ inline BackendCase s3_case(const std::string& name, BackendHarness (*make)()) {
 // What is in front of a backend keeps the contract too.
 inline BackendHarness make_encrypted_harness() {
   auto keys = std::make_shared<const KeyRing>(SecretKey("0123456789abcdef0123456789abcdef"));
-  auto opened = EncryptedFileSystem::open(MemFileSystem::open({}).value(), std::move(keys), KeyRule::one);
+  auto opened = EncryptedFileSystem::open(MemFileSystem::open({}).value(), std::move(keys), KeyRule::system_account);
   return {.dir = nullptr, .fs = std::move(*opened)};
 }
 

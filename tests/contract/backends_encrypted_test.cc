@@ -17,7 +17,7 @@ INSTANTIATE_TEST_SUITE_P(Backends, EncryptedBackends, ::testing::ValuesIn(plain_
 TEST_P(EncryptedBackends, KeepFilesAndShowNothingOfThem) {
   const std::shared_ptr<FileSystem> storage = harness_.fs;
   auto keys = std::make_shared<const KeyRing>(SecretKey("0123456789abcdef0123456789abcdef"));
-  harness_.fs = EncryptedFileSystem::open(storage, std::move(keys), KeyRule::one).value();
+  harness_.fs = EncryptedFileSystem::open(storage, std::move(keys), KeyRule::system_account).value();
   const std::string secret = "the secret sentence";
   make_dir("/d");
   put("/d/f.md", secret);

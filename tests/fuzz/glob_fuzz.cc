@@ -56,7 +56,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     const std::string_view line = take_line(rest);
     check_token(text, line);
     if (!is_relative(line)) continue;
-    (void)rules.judge(line, i % 2 == 0);
+    (void)rules.evaluate(line, i % 2 == 0);
     if (pattern) check_ancestors(*pattern, line);
   }
   return 0;

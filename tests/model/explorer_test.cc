@@ -10,10 +10,10 @@
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
-#include "tests/support/temp_directories.h"
 #include "tests/model/experiments.h"
 #include "tests/model/search.h"
 #include "tests/model/world.h"
+#include "tests/support/build_paths.h"
 #include "tests/support/rules/rule_catalog.h"
 
 namespace ragfs::model {

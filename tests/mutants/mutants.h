@@ -8,7 +8,7 @@
 #include <string>
 #include <string_view>
 
-#include "tests/support/temp_directories.h"
+#include "tests/support/build_paths.h"
 
 namespace ragfs {
 

@@ -7,7 +7,7 @@
 #include <thread>
 
 #include "tests/redis/redis_server.h"
-#include "tests/support/temp_directories.h"
+#include "tests/support/build_paths.h"
 
 namespace ragfs::engine_test {
 

@@ -4,7 +4,7 @@
 #include <stdexcept>
 
 #include "tests/plugins/engine_fixture.h"
-#include "tests/support/temp_directories.h"
+#include "tests/support/build_paths.h"
 
 namespace ragfs::engine_test {
 

@@ -12,7 +12,7 @@
 #include "plugins/mooncake/devices.h"
 #include "plugins/mooncake/status.h"
 #include "tests/redis/redis_server.h"
-#include "tests/support/temp_directories.h"
+#include "tests/support/build_paths.h"
 
 namespace ragfs::engine_test {
 namespace {

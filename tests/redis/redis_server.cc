@@ -18,7 +18,7 @@
 #include <stdexcept>
 #include <thread>
 
-#include "tests/support/temp_directories.h"
+#include "tests/support/build_paths.h"
 
 namespace ragfs::redis_test {
 namespace {

@@ -11,9 +11,9 @@
 #include <stdexcept>
 #include <thread>
 
-#include "tests/support/temp_directories.h"
 #include "ragfs/clients/sql/mariadb_connection.h"
 #include "ragfs/clients/sql/postgres_connection.h"
+#include "tests/support/build_paths.h"
 
 namespace ragfs::sql_test {
 namespace {

@@ -1,8 +1,8 @@
-// TestingFileSystem: a small file system in memory for the unit tests of this folder and of those above it.
+// FakeFileSystem: a simple in-memory FileSystem for unit tests.
 //
-// Follows the rules of FileSystem plainly; a test may look at the calls it got and make any of them fail or wait.
-// Not for: users (backends/mem is for them), or speed: one mutex guards everything.
-// Thread-safety: all methods may be called from any thread. Hooks run without the mutex.
+// It records every call, and a test can install a hook that makes calls fail or block. One mutex guards all state. The
+// in-memory backend of the product is ragfs/backends/mem.
+// Thread safety: all methods may be called from any thread. Hooks run without the mutex.
 #pragma once
 
 #include <functional>
@@ -17,13 +17,13 @@
 
 namespace ragfs {
 
-class TestingFileSystem : public FileSystem {
+class FakeFileSystem : public FileSystem {
  public:
-  // Hears every call before it runs: its name and path. An error becomes the call's result.
+  // Runs before every call. If it returns an error, the call fails with that error.
   using Hook = std::function<std::optional<Error>(std::string_view operation, PathView path)>;
 
-  explicit TestingFileSystem(std::string identity = "testing") {
-    traits_.type = "testingfs";
+  explicit FakeFileSystem(std::string identity = "testing") {
+    traits_.type = "fakefs";
     traits_.identity = std::move(identity);
     nodes_["/"] = {true, {}, 0};
   }
@@ -32,15 +32,16 @@ class TestingFileSystem : public FileSystem {
     const MutexLock lock(mutex_);
     hook_ = std::move(hook);
   }
+  // Returns the recorded calls as "OPERATION PATH".
   std::vector<std::string> calls() const {
     const MutexLock lock(mutex_);
     return calls_;
   }
-  void forget_calls() {
+  void clear_calls() {
     const MutexLock lock(mutex_);
     calls_.clear();
   }
-  // Makes a file and its parents, unseen by hooks.
+  // Creates a file and its parents, without recording a call or running the hook.
   void put(std::string_view path, std::string_view data) {
     const MutexLock lock(mutex_);
     const Path normal = *Path::parse(path);
@@ -50,22 +51,21 @@ class TestingFileSystem : public FileSystem {
 
   const FileSystemTraits& traits() const override { return traits_; }
 
-  FlaggedResult<void> create(const Context& ctx, PathView path) override {
-    if (auto error = enter("create", path)) return std::unexpected(*error);
-    const Result<WriteResult> made = put_file(path, "", 0, WriteFlag::create_new);
-    static_cast<void>(ctx);
-    return made ? Result<void>{} : std::unexpected(made.error());
+  FlaggedResult<void> create(const Context&, PathView path) override {
+    if (auto error = begin_call("create", path)) return std::unexpected(*error);
+    const Result<WriteResult> result = put_file(path, "", 0, WriteFlag::create_new);
+    return result ? Result<void>{} : std::unexpected(result.error());
   }
   FlaggedResult<void> mkdir(const Context&, PathView path, uint32_t) override {
-    if (auto error = enter("mkdir", path)) return std::unexpected(*error);
+    if (auto error = begin_call("mkdir", path)) return std::unexpected(*error);
     const MutexLock lock(mutex_);
     if (nodes_.contains(path.text())) return fail(ErrorCode::already_exists, text(path));
-    if (auto error = parent_fault(path)) return std::unexpected(*error);
+    if (auto error = check_parent(path)) return std::unexpected(*error);
     nodes_[text(path)] = {true, {}, ++time_};
     return {};
   }
   FlaggedResult<void> remove(const Context&, PathView path) override {
-    if (auto error = enter("remove", path)) return std::unexpected(*error);
+    if (auto error = begin_call("remove", path)) return std::unexpected(*error);
     const MutexLock lock(mutex_);
     if (path.is_root()) return fail(ErrorCode::invalid_operation, "/");
     if (!nodes_.contains(path.text())) return fail(ErrorCode::not_found, text(path));
@@ -74,7 +74,7 @@ class TestingFileSystem : public FileSystem {
     return {};
   }
   FlaggedResult<void> remove_all(const Context&, PathView path) override {
-    if (auto error = enter("remove_all", path)) return std::unexpected(*error);
+    if (auto error = begin_call("remove_all", path)) return std::unexpected(*error);
     const MutexLock lock(mutex_);
     if (!nodes_.contains(path.text())) return fail(ErrorCode::not_found, text(path));
     std::erase_if(nodes_, [&](const auto& node) {
@@ -83,47 +83,47 @@ class TestingFileSystem : public FileSystem {
     return {};
   }
   Result<Bytes> read(const Context&, PathView path, uint64_t offset, uint64_t size) override {
-    if (auto error = enter("read", path)) return std::unexpected(*error);
+    if (auto error = begin_call("read", path)) return std::unexpected(*error);
     const MutexLock lock(mutex_);
-    if (auto error = file_fault(path)) return std::unexpected(*error);
+    if (auto error = check_file(path)) return std::unexpected(*error);
     const std::string_view data = nodes_.find(path.text())->second.data;
     if (offset >= data.size()) return Bytes();
     return Bytes::copy(data.substr(offset, size == 0 ? std::string_view::npos : size));
   }
   Result<FileContent> read_file(const Context&, PathView path) override {
-    if (auto error = enter("read_file", path)) return std::unexpected(*error);
+    if (auto error = begin_call("read_file", path)) return std::unexpected(*error);
     const MutexLock lock(mutex_);
-    if (auto error = file_fault(path)) return std::unexpected(*error);
+    if (auto error = check_file(path)) return std::unexpected(*error);
     const Node& node = nodes_.find(path.text())->second;
     return FileContent{Bytes::copy(node.data), meta(node)};
   }
   Result<WriteResult> write(const Context&, PathView path, std::string_view data, uint64_t offset,
                             WriteFlag flag) override {
-    if (auto error = enter("write", path)) return std::unexpected(*error);
+    if (auto error = begin_call("write", path)) return std::unexpected(*error);
     return put_file(path, data, offset, flag);
   }
   FlaggedResult<void> truncate(const Context&, PathView path, uint64_t size) override {
-    if (auto error = enter("truncate", path)) return std::unexpected(*error);
+    if (auto error = begin_call("truncate", path)) return std::unexpected(*error);
     const MutexLock lock(mutex_);
-    if (auto error = file_fault(path)) return std::unexpected(*error);
+    if (auto error = check_file(path)) return std::unexpected(*error);
     nodes_[text(path)].data.resize(size);
     return {};
   }
   FlaggedResult<void> touch(const Context&, PathView path) override {
-    if (auto error = enter("touch", path)) return std::unexpected(*error);
+    if (auto error = begin_call("touch", path)) return std::unexpected(*error);
     const MutexLock lock(mutex_);
-    if (auto error = parent_fault(path)) return std::unexpected(*error);
+    if (auto error = check_parent(path)) return std::unexpected(*error);
     nodes_[text(path)].mtime_ns = ++time_;
     return {};
   }
   FlaggedResult<void> chmod(const Context&, PathView path, uint32_t) override {
-    if (auto error = enter("chmod", path)) return std::unexpected(*error);
+    if (auto error = begin_call("chmod", path)) return std::unexpected(*error);
     const MutexLock lock(mutex_);
     if (!nodes_.contains(path.text())) return fail(ErrorCode::not_found, text(path));
     return {};
   }
   FlaggedResult<std::vector<FileInfo>> read_dir(const Context&, PathView path) override {
-    if (auto error = enter("read_dir", path)) return std::unexpected(*error);
+    if (auto error = begin_call("read_dir", path)) return std::unexpected(*error);
     const MutexLock lock(mutex_);
     const auto found = nodes_.find(path.text());
     if (found == nodes_.end()) return fail(ErrorCode::not_found, text(path));
@@ -136,19 +136,19 @@ class TestingFileSystem : public FileSystem {
     return entries;
   }
   Result<FileInfo> stat(const Context&, PathView path) override {
-    if (auto error = enter("stat", path)) return std::unexpected(*error);
+    if (auto error = begin_call("stat", path)) return std::unexpected(*error);
     const MutexLock lock(mutex_);
     const auto found = nodes_.find(path.text());
     if (found == nodes_.end()) return fail(ErrorCode::not_found, text(path));
     return info(path, found->second);
   }
   FlaggedResult<void> rename(const Context&, PathView from, PathView to) override {
-    if (auto error = enter("rename", from)) return std::unexpected(*error);
+    if (auto error = begin_call("rename", from)) return std::unexpected(*error);
     const MutexLock lock(mutex_);
     if (!nodes_.contains(from.text())) return fail(ErrorCode::not_found, text(from));
     if (from == to) return {};
     if (to.is_within(from)) return fail(ErrorCode::invalid_operation, text(to));
-    if (auto error = rename_fault(from, to)) return std::unexpected(*error);
+    if (auto error = check_rename(from, to)) return std::unexpected(*error);
     std::map<std::string, Node, std::less<>> moved;
     std::erase_if(nodes_, [&](auto& node) {
       const PathView path = PathView::from_normal(node.first);
@@ -170,7 +170,8 @@ class TestingFileSystem : public FileSystem {
 
   static std::string text(PathView path) { return std::string(path.text()); }
 
-  std::optional<Error> enter(std::string_view operation, PathView path) {
+  // Records a call and runs the hook.
+  std::optional<Error> begin_call(std::string_view operation, PathView path) {
     Hook hook;
     {
       const MutexLock lock(mutex_);
@@ -180,20 +181,20 @@ class TestingFileSystem : public FileSystem {
     return hook ? hook(operation, path) : std::nullopt;
   }
 
-  std::optional<Error> parent_fault(PathView path) const RAGFS_REQUIRES(mutex_) {
+  std::optional<Error> check_parent(PathView path) const RAGFS_REQUIRES(mutex_) {
     const auto parent = nodes_.find(path.parent().text());
     if (parent == nodes_.end()) return Error{ErrorCode::not_found, text(path.parent())};
     if (!parent->second.is_dir) return Error{ErrorCode::not_a_directory, text(path.parent())};
     return std::nullopt;
   }
-  std::optional<Error> file_fault(PathView path) const RAGFS_REQUIRES(mutex_) {
+  std::optional<Error> check_file(PathView path) const RAGFS_REQUIRES(mutex_) {
     const auto found = nodes_.find(path.text());
     if (found == nodes_.end()) return Error{ErrorCode::not_found, text(path)};
     if (found->second.is_dir) return Error{ErrorCode::is_a_directory, text(path)};
     return std::nullopt;
   }
-  std::optional<Error> rename_fault(PathView from, PathView to) const RAGFS_REQUIRES(mutex_) {
-    if (auto error = parent_fault(to)) return error;
+  std::optional<Error> check_rename(PathView from, PathView to) const RAGFS_REQUIRES(mutex_) {
+    if (auto error = check_parent(to)) return error;
     const auto target = nodes_.find(to.text());
     if (target == nodes_.end()) return std::nullopt;
     const bool from_dir = nodes_.find(from.text())->second.is_dir;
@@ -212,12 +213,12 @@ class TestingFileSystem : public FileSystem {
   Result<WriteResult> put_file(PathView path, std::string_view data, uint64_t offset, WriteFlag flag) {
     const MutexLock lock(mutex_);
     const auto found = nodes_.find(path.text());
-    const bool there = found != nodes_.end();
-    if (there && found->second.is_dir) return fail(ErrorCode::is_a_directory, text(path));
-    if (there && flag == WriteFlag::create_new) return fail(ErrorCode::already_exists, text(path));
+    const bool existed = found != nodes_.end();
+    if (existed && found->second.is_dir) return fail(ErrorCode::is_a_directory, text(path));
+    if (existed && flag == WriteFlag::create_new) return fail(ErrorCode::already_exists, text(path));
     const bool creates = flag == WriteFlag::create || flag == WriteFlag::create_new;
-    if (!there && !creates) return fail(ErrorCode::not_found, text(path));
-    if (auto error = parent_fault(path)) return std::unexpected(*error);
+    if (!existed && !creates) return fail(ErrorCode::not_found, text(path));
+    if (auto error = check_parent(path)) return std::unexpected(*error);
     Node& node = nodes_[text(path)];
     if (flag == WriteFlag::append) {
       node.data += data;

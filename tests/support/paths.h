@@ -1,4 +1,4 @@
-// Shorthand for path literals in tests. Not for: the product. Thread-safety: no state.
+// Shorthand for path literals in tests. Thread safety: no state.
 #pragma once
 
 #include <string_view>
@@ -7,7 +7,7 @@
 
 namespace ragfs {
 
-// Views `text`, which must be a normalized path and must outlive the result.
+// Returns a view of `text`, which must be a normalized path and must outlive the result.
 inline PathView P(std::string_view text) { return PathView::from_normal(text); }
 
 }  // namespace ragfs

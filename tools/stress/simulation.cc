@@ -10,13 +10,13 @@
 #include <utility>
 
 #include "ragfs/backends/mem/mem_file_system.h"
-#include "ragfs/clock.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/thread.h"
 #include "ragfs/cache/cached_file_system.h"
-#include "ragfs/cache/recovery/recovery_manager.h"
 #include "ragfs/cache/coherence/invalidation_worker.h"
+#include "ragfs/cache/recovery/recovery_manager.h"
+#include "ragfs/clock.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "tools/stress/executor.h"
 #include "tools/stress/planned_provider.h"
@@ -91,8 +91,9 @@ CachedMountConfig mount_config(const Script& script) {
 
 class Simulation {
  public:
-  explicit Simulation(const Script& script) : script_(script), turns_(script.seed), layout_(script_layout(oracle_)) {
-    turns_.set_priority(kLookingOn);
+  explicit Simulation(const Script& script)
+      : script_(script), scheduler_(script.seed), layout_(script_layout(oracle_)) {
+    scheduler_.set_priority(kLookingOn);
     mine = &onlooker_;
   }
   ~Simulation() {
@@ -110,7 +111,7 @@ class Simulation {
       if (report_.violation) break;
     }
     PausePoints::clear();
-    report_.switches = turns_.switches();
+    report_.switches = scheduler_.switches();
     return std::move(report_);
   }
 
@@ -132,7 +133,7 @@ class Simulation {
   void stand(Actor& actor);
 
   const Script& script_;
-  Turns turns_;
+  DeterministicScheduler scheduler_;
   Oracle oracle_;
   const Layout layout_;
   SimulationReport report_;
@@ -182,14 +183,14 @@ Result<void> Simulation::make_world() {
 
 void Simulation::stand(Actor& actor) {
   actor.stands = true;
-  const int64_t longest_ns = turns_.monotonic_ns() + kMaxStopNs;
-  while (!all_may_go_ && turns_.wait_for(&all_may_go_, longest_ns)) {
+  const int64_t longest_ns = scheduler_.monotonic_ns() + kMaxStopNs;
+  while (!all_may_go_ && scheduler_.wait_for(&all_may_go_, longest_ns)) {
   }
   actor.stands = false;
 }
 
 std::optional<Happens> Simulation::reach(std::string_view point) {
-  if (mine == &onlooker_ || now_ == nullptr || Turns::mine() != &turns_) return std::nullopt;
+  if (mine == &onlooker_ || now_ == nullptr || DeterministicScheduler::current() != &scheduler_) return std::nullopt;
   Actor& actor = mine != nullptr ? *mine : background_;
   const Place place{actor.thread, actor.step, std::string(point), ++actor.passed[std::string(point)]};
   report_.passed.back().push_back(place);
@@ -197,14 +198,14 @@ std::optional<Happens> Simulation::reach(std::string_view point) {
   for (const Incident& incident : now_->incidents) {
     if (!(incident.at == place)) continue;
     if (incident.what == Happens::falls_back) {
-      turns_.fall_back(kFellBack + static_cast<int>(incident.rank));
+      scheduler_.requeue(kFellBack + static_cast<int>(incident.rank));
     } else if (incident.what == Happens::stands) {
       stand(actor);
     } else {
       happens = incident.what;
     }
   }
-  turns_.give_way();
+  scheduler_.yield();
   return happens;
 }
 
@@ -222,7 +223,7 @@ void Simulation::take(const Step& step, size_t reader) {
   if (asks_cache && domain_ == nullptr) return;
   switch (step.kind) {
     case StepKind::operation: return note(executor_->run(step.op, reader).violation);
-    case StepKind::wait: return turns_.advance_ns(static_cast<int64_t>(number) * kNsPerMs);
+    case StepKind::wait: return scheduler_.advance_ns(static_cast<int64_t>(number) * kNsPerMs);
     case StepKind::settle: return (void)domain_->invalidation_worker().drain(Deadline::in_ms(kSettleTimeoutMs));
     case StepKind::sweep: return (void)domain_->invalidation_worker().sweep();
     case StepKind::land: return provider_->land_all();
@@ -238,13 +239,13 @@ void Simulation::take(const Step& step, size_t reader) {
   }
   const Path& path = oracle_.path(step.op.path);
   backend_->edit(path, content_of(path.text(), number));
-  edits_end_ns_ = turns_.monotonic_ns() + kScriptAgeMs * kNsPerMs;
+  edits_end_ns_ = scheduler_.monotonic_ns() + kScriptAgeMs * kNsPerMs;
 }
 
 void Simulation::work(Actor& actor, const std::vector<Step>& steps) {
   mine = &actor;
   for (; actor.step < steps.size() && !report_.violation; ++actor.step) {
-    turns_.set_priority(kFirstThread - static_cast<int>(actor.thread));
+    scheduler_.set_priority(kFirstThread - static_cast<int>(actor.thread));
     actor.passed.clear();
     (void)reach(kBeginPoint);
     end_old_edits();
@@ -254,7 +255,7 @@ void Simulation::work(Actor& actor, const std::vector<Step>& steps) {
 }
 
 void Simulation::end_old_edits() {
-  if (edits_end_ns_ == 0 || turns_.monotonic_ns() <= edits_end_ns_) return;
+  if (edits_end_ns_ == 0 || scheduler_.monotonic_ns() <= edits_end_ns_) return;
   oracle_.end_older();
   edits_end_ns_ = 0;
 }
@@ -278,7 +279,7 @@ void Simulation::begin(const ScriptRun& run) {
   provider_->cut_off(false);
   provider_->set_down(run.begins == Begins::bypassed);
   mine = nullptr;  // what is asked for here is the cache's business
-  turns_.set_priority_of_next(run.late_background ? kLateBackground : kPromptBackground);
+  scheduler_.set_new_thread_priority(run.late_background ? kLateBackground : kPromptBackground);
   DomainStart start;
   if (script_.has(Trait::restarts)) {
     RecoveryConfig config;
@@ -302,16 +303,16 @@ void Simulation::begin(const ScriptRun& run) {
   if (recovery_) recovery_->attach(*domain_);
   executor_ =
       std::make_unique<Executor>(oracle_, std::vector<FileSystem*>{cached_.get()}, backend_->backend(), true, false);
-  turns_.set_priority_of_next(std::nullopt);
+  scheduler_.set_new_thread_priority(std::nullopt);
   mine = &onlooker_;
-  turns_.set_priority(kLookingOn);
+  scheduler_.set_priority(kLookingOn);
 }
 
 void Simulation::look_on() {
   const auto is_quiet = [](const auto& actor) { return actor->ended || actor->stands; };
-  turns_.give_way();
+  scheduler_.yield();
   for (int64_t wait_ms = 1; wait_ms < kMaxWaitMs && !std::ranges::all_of(actors_, is_quiet); wait_ms *= 2) {
-    (void)turns_.wait_for(this, turns_.monotonic_ns() + wait_ms * kNsPerMs);
+    (void)scheduler_.wait_for(this, scheduler_.monotonic_ns() + wait_ms * kNsPerMs);
   }
 }
 
@@ -335,10 +336,10 @@ void Simulation::simulate_run(const ScriptRun& run) {
     actors_.push_back(std::make_unique<Actor>());
     Actor& actor = *actors_.back();
     actor.thread = actors_.size();
-    turns_.set_priority_of_next(kFirstThread - static_cast<int>(actor.thread));
+    scheduler_.set_new_thread_priority(kFirstThread - static_cast<int>(actor.thread));
     threads_.emplace_back([this, &actor, &steps] { work(actor, steps); });
   }
-  turns_.set_priority_of_next(std::nullopt);
+  scheduler_.set_new_thread_priority(std::nullopt);
   look_on();
   look_at_everything();
   end(run);
@@ -350,12 +351,12 @@ void Simulation::end(const ScriptRun& run) {
     mine = nullptr;
     (void)recovery_->close(Deadline::in_ms(kSettleTimeoutMs));
     mine = &onlooker_;
-    turns_.set_priority(kLookingOn);
+    scheduler_.set_priority(kLookingOn);
   }
   dead_ = !is_last && !run.closes;
   provider_->cut_off(dead_);
   all_may_go_ = true;
-  turns_.wake(&all_may_go_, SIZE_MAX);
+  scheduler_.wake(&all_may_go_, SIZE_MAX);
   threads_.clear();
   actors_.clear();
   now_ = nullptr;

@@ -1,9 +1,9 @@
 // simulate: tells a script to the real cache, one thread at a time, and judges every answer.
 //
 // The cache is the one that users have; the provider and the backend under it do what the script says. Time and order
-// are those of Turns, so the same script gives the same report each time. After the steps of a run everything that
-// they touched is read: while threads still stand, when all is settled, and when what was late has landed.
-// Only where pause points are compiled in (RAGFS_TEST_HOOKS); elsewhere the error is not_supported.
+// are those of DeterministicScheduler, so the same script gives the same report each time. After the steps of a run
+// everything that they touched is read: while threads still stand, when all is settled, and when what was late has
+// landed. Only where pause points are compiled in (RAGFS_TEST_HOOKS); elsewhere the error is not_supported.
 // Thread-safety: one simulation at a time in a process.
 #pragma once
 

@@ -3,8 +3,8 @@
 #include <optional>
 #include <utility>
 
-#include "ragfs/clock.h"
 #include "ragfs/base/hash.h"
+#include "ragfs/clock.h"
 #include "ragfs/fs/walk.h"
 #include "tools/stress/scratch.h"
 
@@ -349,7 +349,7 @@ FlaggedResult<std::vector<DirectoryListing>> WatchedFileSystem::read_dirs_below(
                                                                                 size_t max_requests) {
   return ask([&] {
     if (inner_->traits().recursive_listing) return inner_->read_dirs_below(ctx, path, max_requests);
-    FlaggedResult<std::vector<DirectoryListing>> found = list_below(ctx, *inner_, path, max_requests);
+    FlaggedResult<std::vector<DirectoryListing>> found = emulate_read_dirs_below(ctx, *inner_, path, max_requests);
     if (!found) return found;
     for (DirectoryListing& listing : *found) add_versions(ctx, listing.path, listing.entries);
     return found;

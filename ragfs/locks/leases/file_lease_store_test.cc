@@ -139,7 +139,7 @@ TEST(FileLeaseStoreFaults, ALockFileThatCannotBeLookedAtIsNotFree) {
   for (const std::string_view failing : {"read", "stat"}) {
     for (const std::string& text :
          {std::string(), std::string("garbage"), lock_token_text({"other", ahead_ns, false})}) {
-      auto fs = std::make_shared<TestingFileSystem>();
+      auto fs = std::make_shared<FakeFileSystem>();
       auto table = std::make_shared<MountTable>();
       const Path mount = *Path::parse("/m");
       ASSERT_TRUE(table->mount(mount, std::make_shared<StatsFileSystem>(fs)).has_value());
