@@ -7,7 +7,7 @@
 set(integration
   "^(s3|sql)[.]"
   "^backends[.].*(ARealFullDisk|ThePermissionsOfTheHostHold)"
-  "^command_line[.].*(EnginesDoctorCommand|S3DoctorCommand|RunsOverTheStorageOfAMount|AFullDisk)"
+  "^command_line[.].*(EnginesDoctorCommand|S3DoctorCommand|RunsOnMountedBackends|FullDiskFailsWrite)"
   "^contract[.].*/(s3fs|postgresql|mariadb)"
   "^contract[.](Mooncake|Yuanrong|Valkey|RedisCluster|RedisSentinel)"
   "^engines[.](Case|Near/|Mooncake[.]|MooncakeSsd|Yuanrong)"

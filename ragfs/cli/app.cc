@@ -12,7 +12,7 @@
 #include "ragfs/base/features.h"
 #include "ragfs/build_config.h"
 #include "ragfs/cli/commands.h"
-#include "ragfs/cli/documents.h"
+#include "ragfs/cli/documentation.h"
 #include "ragfs/cli/text.h"
 #include "ragfs/config/section_parser.h"
 
@@ -20,18 +20,19 @@ namespace ragfs::cli {
 namespace {
 
 constexpr const char* kSummary =
-    "RAGFS: the file system under an agent context database, with a coherent cache in front of its storage.";
+    "RAGFS: a file system for agent context databases, with a coherent cache in front of its storage.";
 
-std::string whole_number(const std::string& text) {
+// CLI11 validators return an error message, or "" if the value is valid.
+std::string check_unsigned(const std::string& text) {
   uint64_t value = 0;
   const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
   if (error == std::errc() && end == text.data() + text.size() && !text.empty()) return "";
-  return "\"" + text + "\" is not a whole number";
+  return "\"" + text + "\" is not a non-negative integer";
 }
 
-std::string not_empty(const std::string& text) { return text.empty() ? "must not be empty" : ""; }
+std::string check_not_empty(const std::string& text) { return text.empty() ? "must not be empty" : ""; }
 
-// The parser with everything a command line can set. One object serves one command line.
+// The CLI11 parser and the option values that it fills in. Each object parses one command line.
 class CommandLine {
  public:
   explicit CommandLine(Session& session) : session_(session), app_(kSummary, "ragfs") {
@@ -40,289 +41,299 @@ class CommandLine {
     app_.set_version_flag("--version", RAGFS_VERSION, "print the version and exit");
     app_.get_formatter()->column_width(32);
     app_.footer(
-        "exit codes: 0 yes, 1 no or not found, 2 usage, 3 configuration, 4 permission, 5 input or output,\n"
-        "6 cache, 7 lock, 8 conflict, 9 unsupported. `ragfs COMMAND --help` shows examples.");
-    add_globals();
-    add_listing();
-    add_reading();
-    add_writing();
-    add_moving();
-    add_cache();
-    add_config();
-    add_rest();
-    tidy(app_);
+        "exit codes: 0 success, 1 not found or no match, 2 usage, 3 configuration, 4 permission, 5 I/O,\n"
+        "6 cache, 7 lock or timeout, 8 conflict, 9 unsupported. `ragfs COMMAND --help` shows examples.");
+    add_global_options();
+    add_list_commands();
+    add_read_commands();
+    add_write_commands();
+    add_copy_commands();
+    add_cache_commands();
+    add_config_commands();
+    add_other_commands();
+    finalize_options(app_);
   }
 
   CLI::App& app() { return app_; }
-  const std::function<ExitCode()>& chosen() const { return chosen_; }
+  // Runs the selected command. Set by a successful parse.
+  const std::function<ExitCode()>& action() const { return action_; }
 
  private:
-  // Arguments without a type behind their name, and numbers that are not negative.
-  static void tidy(CLI::App& app) {
+  // Hides the type names of positional arguments, and adds a validator to each option according to its type name.
+  static void finalize_options(CLI::App& app) {
     for (CLI::Option* option : app.get_options()) {
       if (option->get_positional()) option->type_name("");
       const std::string type = option->get_type_name();
-      if (type == "N" || type == "BYTES") option->check(whole_number, "");
+      if (type == "N" || type == "BYTES") option->check(check_unsigned, "");
       // An unset shell variable must not select the default.
-      if (type == "FILE" || type == "DIR" || type == "PATH" || type == "HOST:PORT") option->check(not_empty, "");
+      if (type == "FILE" || type == "DIR" || type == "PATH" || type == "HOST:PORT") option->check(check_not_empty, "");
     }
-    for (CLI::App* sub : app.get_subcommands([](const CLI::App*) { return true; })) tidy(*sub);
+    for (CLI::App* sub : app.get_subcommands([](const CLI::App*) { return true; })) finalize_options(*sub);
   }
 
-  CLI::App* command(CLI::App& parent, const char* name, const char* summary, const char* examples,
-                    std::function<ExitCode()> run) {
+  CLI::App* add_command(CLI::App& parent, const char* name, const char* summary, const char* examples,
+                        std::function<ExitCode()> run) {
     CLI::App* added = parent.add_subcommand(name, summary);
     added->footer(examples);
-    added->callback([this, run = std::move(run)] { chosen_ = run; });
+    added->callback([this, run = std::move(run)] { action_ = run; });
     return added;
   }
 
-  void add_globals() {
+  void add_global_options() {
     GlobalOptions& options = session_.options();
     app_.add_option("-c,--config", options.config_file, "configuration file")->type_name("FILE");
-    app_.add_option("--root", options.root, "show this directory, with the cache in front of it")->type_name("DIR");
-    app_.add_flag("--json", options.json, "answer in JSON");
-    app_.add_flag("--no-color", options.no_color, "no colours, as with NO_COLOR set");
-    app_.add_option("--timeout", options.timeout_s, "longest wait of a command, in seconds; 0: none")
+    app_.add_option("--root", options.root, "mount this directory at / with the embedded cache")->type_name("DIR");
+    app_.add_flag("--json", options.json, "print results and errors as JSON");
+    app_.add_flag("--no-color", options.no_color, "disable colors, like the NO_COLOR variable");
+    app_.add_option("--timeout", options.timeout_s, "time limit of a command in seconds; 0 means no limit")
         ->type_name("SECONDS")
         ->check(CLI::Range(0.0, 86400.0).description(""));
-    app_.add_option("--durability", options.durability, "what survives a power cut: sync (default), atomic or none")
+    app_.add_option("--durability", options.durability,
+                    "durability of writes after a power failure: sync (default), atomic or none")
         ->check(CLI::IsMember({"sync", "atomic", "none"}).description(""))
         ->type_name("MODE");
-    app_.add_flag("--bypass-cache", options.bypass_cache, "ask the backend, not the cache");
+    app_.add_flag("--bypass-cache", options.bypass_cache, "read from the backend instead of the cache");
   }
 
-  void add_listing() {
-    auto* ls = command(app_, "ls", "list a directory, or show one file",
-                       "examples:\n  ragfs --root . ls\n  ragfs --root . ls -l /docs\n"
-                       "  ragfs --root . ls --json / | jq '.entries[].name'\n  ragfs --root . ls --agent /docs",
-                       [this] { return run_ls(session_, ls_); });
-    ls->add_option("PATH", ls_.path, "what to list; / when absent");
-    ls->add_flag("-l,--long", ls_.long_form, "mode, size and time of each entry");
-    ls->add_flag("--human", ls_.human, "with -l: sizes as 1.5 MiB")->needs("--long");
-    ls->add_flag("--agent", ls_.agent, "each directory with its .abstract.md")->excludes("--long");
+  void add_list_commands() {
+    auto* ls = add_command(app_, "ls", "list a directory, or show one file",
+                           "examples:\n  ragfs --root . ls\n  ragfs --root . ls -l /docs\n"
+                           "  ragfs --root . ls --json / | jq '.entries[].name'\n  ragfs --root . ls --agent /docs",
+                           [this] { return run_ls(session_, ls_); });
+    ls->add_option("PATH", ls_.path, "file or directory to list (default: /)");
+    ls->add_flag("-l,--long", ls_.long_format, "show the mode, size and modification time");
+    ls->add_flag("--human", ls_.human, "with -l, print sizes like 1.5 MiB")->needs("--long");
+    ls->add_flag("--agent", ls_.agent, "show the .abstract.md of each subdirectory")->excludes("--long");
 
-    auto* tree = command(app_, "tree", "show everything below a directory",
-                         "examples:\n  ragfs --root . tree -L 2 /\n  ragfs --root . tree -a /docs",
-                         [this] { return run_tree(session_, tree_); });
-    tree->add_option("PATH", tree_.path, "where to start; / when absent");
-    tree->add_flag("-a,--all", tree_.all, "hidden files as well");
-    tree->add_option("-L,--levels", tree_.levels, "go this deep")->type_name("N");
-    tree->add_option("--limit", tree_.limit, "at most so many entries")->type_name("N");
-    tree->add_flag("--agent", tree_.agent, "each directory with its .abstract.md");
+    auto* tree = add_command(app_, "tree", "list a directory recursively",
+                             "examples:\n  ragfs --root . tree -L 2 /\n  ragfs --root . tree -a /docs",
+                             [this] { return run_tree(session_, tree_); });
+    tree->add_option("PATH", tree_.path, "starting directory (default: /)");
+    tree->add_flag("-a,--all", tree_.all, "include hidden files");
+    tree->add_option("-L,--levels", tree_.levels, "maximum depth")->type_name("N");
+    tree->add_option("--limit", tree_.limit, "maximum number of entries")->type_name("N");
+    tree->add_flag("--agent", tree_.agent, "show the .abstract.md of each subdirectory");
 
-    auto* stat = command(app_, "stat", "show kind, size, mode and time",
-                         "examples:\n  ragfs --root . stat /a.md\n  ragfs --root . stat --json /a.md /b.md",
-                         [this] { return run_stat(session_, stat_); });
-    stat->add_option("PATH", stat_.paths, "what to show")->required();
+    auto* stat = add_command(app_, "stat", "show the type, size, mode and modification time of files",
+                             "examples:\n  ragfs --root . stat /a.md\n  ragfs --root . stat --json /a.md /b.md",
+                             [this] { return run_stat(session_, stat_); });
+    stat->add_option("PATH", stat_.paths, "files or directories")->required();
 
-    auto* glob = command(app_, "glob", "find paths by a pattern",
-                         "examples:\n  ragfs --root . glob '**/*.md'\n  ragfs --root . glob -a '**/.abstract.md' /docs",
-                         [this] { return run_glob(session_, glob_); });
-    glob->add_option("PATTERN", glob_.pattern, "* within a name, ** across names, ? one character, [abc]")
-
+    auto* glob =
+        add_command(app_, "glob", "find paths that match a pattern",
+                    "examples:\n  ragfs --root . glob '**/*.md'\n  ragfs --root . glob -a '**/.abstract.md' /docs",
+                    [this] { return run_glob(session_, glob_); });
+    glob->add_option("PATTERN", glob_.pattern,
+                     "glob pattern: * matches within a name, ** across directories; also ? and [abc]")
         ->required();
-    glob->add_option("PATH", glob_.path, "where to start; / when absent");
-    glob->add_flag("-a,--all", glob_.all, "hidden files as well");
-    glob->add_option("--limit", glob_.limit, "at most so many")->type_name("N");
-    glob->add_option("-L,--levels", glob_.levels, "go this deep")->type_name("N");
+    glob->add_option("PATH", glob_.path, "starting directory (default: /)");
+    glob->add_flag("-a,--all", glob_.all, "include hidden files");
+    glob->add_option("--limit", glob_.limit, "maximum number of paths")->type_name("N");
+    glob->add_option("-L,--levels", glob_.levels, "maximum depth")->type_name("N");
   }
 
-  void add_reading() {
-    auto* cat = command(app_, "cat", "print files",
-                        "examples:\n  ragfs --root . cat /a.md\n  ragfs --root . cat --offset 100 --size 20 /a.md",
-                        [this] { return run_cat(session_, cat_); });
-    cat->add_option("PATH", cat_.paths, "what to print")->required();
+  void add_read_commands() {
+    auto* cat = add_command(app_, "cat", "print files",
+                            "examples:\n  ragfs --root . cat /a.md\n  ragfs --root . cat --offset 100 --size 20 /a.md",
+                            [this] { return run_cat(session_, cat_); });
+    cat->add_option("PATH", cat_.paths, "files to print")->required();
     cat->add_option("--offset", cat_.offset, "start at this byte")->type_name("BYTES");
-    cat->add_option("--size", cat_.size, "print so many bytes; 0: to the end")->type_name("BYTES");
+    cat->add_option("--size", cat_.size, "number of bytes to print; 0 means to the end of the file")
+        ->type_name("BYTES");
 
     auto* grep =
-        command(app_, "grep", "find lines by a regular expression",
-                "examples:\n  ragfs --root . grep urgent\n  ragfs --root . grep -i -C 2 'cache (hit|miss)' /docs\n"
-                "exit code 1: no line matches",
-                [this] { return run_grep(session_, grep_); });
+        add_command(app_, "grep", "find lines that match a regular expression",
+                    "examples:\n  ragfs --root . grep urgent\n  ragfs --root . grep -i -C 2 'cache (hit|miss)' /docs\n"
+                    "exit code 1: no line matches",
+                    [this] { return run_grep(session_, grep_); });
     grep->add_option("PATTERN", grep_.pattern, "regular expression (RE2)")->required();
-    grep->add_option("PATH", grep_.path, "file or directory, with all below it; / when absent");
-    grep->add_flag("-i,--ignore-case", grep_.ignore_case, "upper and lower case are the same");
-    grep->add_flag("--flat", grep_.flat, "do not go into sub-directories");
-    grep->add_option("-B,--before", grep_.before, "lines before each match")->type_name("N");
-    grep->add_option("-A,--after", grep_.after, "lines after each match")->type_name("N");
-    grep->add_option("-C,--context", grep_.context, "lines on both sides")
+    grep->add_option("PATH", grep_.path, "file or directory to search (default: /)");
+    grep->add_flag("-i,--ignore-case", grep_.ignore_case, "ignore case");
+    grep->add_flag("--flat", grep_.flat, "do not search subdirectories");
+    grep->add_option("-B,--before", grep_.before, "lines of context before each match")->type_name("N");
+    grep->add_option("-A,--after", grep_.after, "lines of context after each match")->type_name("N");
+    grep->add_option("-C,--context", grep_.context, "lines of context before and after each match")
         ->type_name("N")
         ->excludes("--before", "--after");
-    grep->add_option("--limit", grep_.limit, "stop after so many matches")->type_name("N");
-    grep->add_option("-L,--levels", grep_.levels, "go this deep")->type_name("N")->excludes("--flat");
-    grep->add_option("--exclude", grep_.exclude, "leave out this path and all below it")->type_name("PATH");
+    grep->add_option("--limit", grep_.limit, "maximum number of matches")->type_name("N");
+    grep->add_option("-L,--levels", grep_.levels, "maximum depth")->type_name("N")->excludes("--flat");
+    grep->add_option("--exclude", grep_.exclude, "skip this file or subtree")->type_name("PATH");
   }
 
-  void add_writing() {
-    auto* write = command(app_, "write", "write a file: a text, another file, or standard input",
-                          "examples:\n  ragfs --root . write /a.md 'hello'\n  ragfs --root . write /a.md < a.md\n"
-                          "  ragfs --root . write --append /log.txt --from today.txt\n"
-                          "The file is replaced as a whole: readers see the old bytes or the new ones.",
-                          [this] { return run_write(session_, write_); });
-    write->add_option("PATH", write_.path, "what to write")->required();
-    write->add_option("TEXT", write_.text, "the content; else --from, else standard input");
-    write->add_option("--from", write_.from_file, "a file of this machine with the content")->type_name("FILE");
-    write->add_flag("--append", write_.append, "add to the end; the file is made when missing");
-    write->add_flag("--create-new", write_.create_new, "fail when the file is there already");
-    write->add_option("--offset", write_.offset, "overwrite in place from this byte; the file must exist")
+  void add_write_commands() {
+    auto* write = add_command(app_, "write", "write a file from an argument, a local file or standard input",
+                              "examples:\n  ragfs --root . write /a.md 'hello'\n  ragfs --root . write /a.md < a.md\n"
+                              "  ragfs --root . write --append /log.txt --from today.txt\n"
+                              "A file is replaced atomically: readers see either the old or the new content.",
+                              [this] { return run_write(session_, write_); });
+    write->add_option("PATH", write_.path, "file to write")->required();
+    write->add_option("TEXT", write_.text, "content to write (default: --from or standard input)");
+    write->add_option("--from", write_.from_file, "read the content from this local file")->type_name("FILE");
+    write->add_flag("--append", write_.append, "append to the file, creating it if necessary");
+    write->add_flag("--create-new", write_.create_new, "fail if the file already exists");
+    write->add_option("--offset", write_.offset, "overwrite in place, starting at this byte; the file must exist")
         ->type_name("BYTES");
-    write->add_flag("-p,--parents", write_.parents, "make missing directories above it");
+    write->add_flag("-p,--parents", write_.parents, "create missing parent directories");
 
-    auto* mkdir = command(app_, "mkdir", "make directories",
-                          "examples:\n  ragfs --root . mkdir /new\n  ragfs --root . mkdir -p /a/b/c",
-                          [this] { return run_mkdir(session_, mkdir_); });
-    mkdir->add_option("PATH", mkdir_.paths, "what to make")->required();
-    mkdir->add_flag("-p,--parents", mkdir_.parents, "make missing directories above; existing ones are fine");
+    auto* mkdir = add_command(app_, "mkdir", "create directories",
+                              "examples:\n  ragfs --root . mkdir /new\n  ragfs --root . mkdir -p /a/b/c",
+                              [this] { return run_mkdir(session_, mkdir_); });
+    mkdir->add_option("PATH", mkdir_.paths, "directories to create")->required();
+    mkdir->add_flag("-p,--parents", mkdir_.parents,
+                    "create missing parent directories; no error if the directory exists");
 
-    auto* touch = command(app_, "touch", "make an empty file, or set a file's time to now",
-                          "examples:\n  ragfs --root . touch /a.md", [this] { return run_touch(session_, touch_); });
-    touch->add_option("PATH", touch_.paths, "what to touch")->required();
+    auto* touch =
+        add_command(app_, "touch", "create empty files, or update their modification time",
+                    "examples:\n  ragfs --root . touch /a.md", [this] { return run_touch(session_, touch_); });
+    touch->add_option("PATH", touch_.paths, "files to create or update")->required();
 
-    auto* rm = command(app_, "rm", "remove files, empty directories, or whole trees",
-                       "examples:\n  ragfs --root . rm /a.md\n  ragfs --root . rm -r /old",
-                       [this] { return run_rm(session_, rm_); });
-    rm->add_option("PATH", rm_.paths, "what to remove")->required();
-    rm->add_flag("-r,--recursive", rm_.recursive, "a directory with everything below it");
+    auto* rm = add_command(app_, "rm", "remove files, empty directories, or whole trees",
+                           "examples:\n  ragfs --root . rm /a.md\n  ragfs --root . rm -r /old",
+                           [this] { return run_rm(session_, rm_); });
+    rm->add_option("PATH", rm_.paths, "files or directories to remove")->required();
+    rm->add_flag("-r,--recursive", rm_.recursive, "include directories and their contents");
     rm->add_flag("-f,--force", rm_.force, "ignore missing paths; with -r, allow emptying / or a whole mount");
   }
 
-  void add_moving() {
-    auto* mv = command(app_, "mv", "rename or move a file or directory",
-                       "examples:\n  ragfs --root . mv /a.md /b.md\n  ragfs --root . mv /a.md /docs\n"
-                       "An existing file is replaced by a file; an existing directory takes it in.",
-                       [this] { return run_mv(session_, mv_); });
-    mv->add_option("FROM", mv_.from, "what to move")->required();
-    mv->add_option("TO", mv_.to, "its new path, or a directory to put it into")->required();
+  void add_copy_commands() {
+    auto* mv = add_command(app_, "mv", "rename or move a file or directory",
+                           "examples:\n  ragfs --root . mv /a.md /b.md\n  ragfs --root . mv /a.md /docs\n"
+                           "If TO is a directory, FROM is moved into it. A file replaces an existing file.",
+                           [this] { return run_mv(session_, mv_); });
+    mv->add_option("FROM", mv_.from, "source path")->required();
+    mv->add_option("TO", mv_.to, "destination path, or an existing directory")->required();
 
-    auto* cp = command(app_, "cp", "copy a file, or with -r a whole tree",
-                       "examples:\n  ragfs --root . cp /a.md /b.md\n  ragfs --root . cp -r /docs /docs-old",
-                       [this] { return run_cp(session_, cp_); });
-    cp->add_option("FROM", cp_.from, "what to copy")->required();
-    cp->add_option("TO", cp_.to, "the copy's path, or a directory to put it into")->required();
-    cp->add_flag("-r,--recursive", cp_.recursive, "a directory with everything below it");
+    auto* cp = add_command(app_, "cp", "copy a file, or with -r a whole tree",
+                           "examples:\n  ragfs --root . cp /a.md /b.md\n  ragfs --root . cp -r /docs /docs-old",
+                           [this] { return run_cp(session_, cp_); });
+    cp->add_option("FROM", cp_.from, "source path")->required();
+    cp->add_option("TO", cp_.to, "destination path, or an existing directory")->required();
+    cp->add_flag("-r,--recursive", cp_.recursive, "include directories and their contents");
   }
 
-  void add_cache() {
-    CLI::App* cache = app_.add_subcommand("cache", "look at and control the cache of this process");
+  void add_cache_commands() {
+    CLI::App* cache = app_.add_subcommand("cache", "inspect and control the cache of this process");
     cache->require_subcommand(1);
-    cache->footer(
-        "A run of `ragfs` is a process of its own, and so is its cache: `ragfs shell` runs many commands in one.");
-    command(*cache, "stats", "hits, misses and all other counts",
-            "examples:\n  printf 'cat /a.md\\ncat /a.md\\ncache stats\\n' | ragfs --root . shell",
-            [this] { return run_cache_stats(session_); });
-    command(*cache, "off", "ask the backends for everything", "examples (in `ragfs shell`):\n  cache off",
-            [this] { return run_cache_switch(session_, false); });
-    command(*cache, "on", "use the cache again; nothing stale is served", "examples (in `ragfs shell`):\n  cache on",
-            [this] { return run_cache_switch(session_, true); });
-    command(*cache, "flush", "forget everything that is cached", "examples (in `ragfs shell`):\n  cache flush",
-            [this] { return run_cache_flush(session_); });
-    auto* invalidate = command(*cache, "invalidate", "forget one path and all below it",
-                               "examples (in `ragfs shell`):\n  cache invalidate /docs",
-                               [this] { return run_cache_invalidate(session_, invalidate_path_); });
-    invalidate->add_option("PATH", invalidate_path_, "what to forget")->required();
-    add_cache_recovery(*cache);
+    cache->footer("Each `ragfs` process has its own cache. Use `ragfs shell` to run many commands in one process.");
+    add_command(*cache, "stats", "show hits, misses and other counters",
+                "examples:\n  printf 'cat /a.md\\ncat /a.md\\ncache stats\\n' | ragfs --root . shell",
+                [this] { return run_cache_stats(session_); });
+    add_command(*cache, "off", "turn the cache off and read from the backends",
+                "examples (in `ragfs shell`):\n  cache off", [this] { return run_cache_switch(session_, false); });
+    add_command(*cache, "on", "turn the cache on again; no stale data is served",
+                "examples (in `ragfs shell`):\n  cache on", [this] { return run_cache_switch(session_, true); });
+    add_command(*cache, "flush", "invalidate all cached objects", "examples (in `ragfs shell`):\n  cache flush",
+                [this] { return run_cache_flush(session_); });
+    auto* invalidate = add_command(*cache, "invalidate", "invalidate a file or subtree",
+                                   "examples (in `ragfs shell`):\n  cache invalidate /docs",
+                                   [this] { return run_cache_invalidate(session_, invalidate_path_); });
+    invalidate->add_option("PATH", invalidate_path_, "file or directory to invalidate")->required();
+    add_cache_maintenance_commands(*cache);
   }
 
-  void add_cache_recovery(CLI::App& cache) {
-    command(cache, "new-epoch", "refuse all that was ever cached, by this run and by earlier ones",
-            "examples:\n  ragfs -c ragfs.yaml cache new-epoch\n"
-            "After a backup of the files was restored. Stop the server first, or use its API.",
-            [this] { return run_cache_new_epoch(session_); });
-    command(cache, "rejoin", "use the cache again after another process wrote beside this one",
-            "examples (in `ragfs shell`):\n  cache rejoin\n"
-            "Stop the other one first. A server takes POST /api/v1/cache/rejoin.",
-            [this] { return run_cache_rejoin(session_); });
-    auto* verify = command(cache, "verify", "compare what is cached with the backends",
-                           "examples:\n  ragfs -c ragfs.yaml cache verify\n  ragfs -c ragfs.yaml cache verify /docs\n"
-                           "exit code 1: something was wrong; it is refused from then on",
-                           [this] { return run_cache_verify(session_, verify_path_); });
-    verify->add_option("PATH", verify_path_, "what to compare, with all below it; / when absent");
+  void add_cache_maintenance_commands(CLI::App& cache) {
+    add_command(cache, "new-epoch", "invalidate all cached objects, including those of earlier runs",
+                "examples:\n  ragfs -c ragfs.yaml cache new-epoch\n"
+                "Run this after restoring a backup. Stop the server first, or use its API.",
+                [this] { return run_cache_new_epoch(session_); });
+    add_command(cache, "rejoin", "resume caching after another writer was detected",
+                "examples (in `ragfs shell`):\n  cache rejoin\n"
+                "Stop the other writer first. For a server, use POST /api/v1/cache/rejoin.",
+                [this] { return run_cache_rejoin(session_); });
+    auto* verify =
+        add_command(cache, "verify", "compare cached objects with the backends",
+                    "examples:\n  ragfs -c ragfs.yaml cache verify\n  ragfs -c ragfs.yaml cache verify /docs\n"
+                    "exit code 1: some objects differed and have been invalidated",
+                    [this] { return run_cache_verify(session_, verify_path_); });
+    verify->add_option("PATH", verify_path_, "file or subtree to verify (default: /)");
     auto* top =
-        command(cache, "top", "what is read most",
-                "examples:\n  ragfs -c ragfs.yaml cache top\n  ragfs -c ragfs.yaml cache top /local/acct -n 50\n"
-                "Estimated from samples: by this run, and faintly by the last one that closed in order.",
-                [this] { return run_cache_top(session_, top_path_, top_most_); });
-    top->add_option("PATH", top_path_, "only at and below it; / when absent");
-    top->add_option("-n,--number", top_most_, "so many")->check(CLI::Range(1, 100'000));
-    auto* warm = command(cache, "warm", "read into the cache what is read most",
-                         "examples:\n  ragfs -c ragfs.yaml cache warm\n  ragfs -c ragfs.yaml cache warm /local/acct\n"
-                         "For a cache that outlives this run, such as Redis; a server takes POST /api/v1/cache/warm.",
-                         [this] { return run_cache_warm(session_, warm_path_); });
-    warm->add_option("PATH", warm_path_, "only at and below it; / when absent");
-    auto* purge = command(cache, "purge", "remove what is cached of one account, bytes and all",
-                          "examples:\n  ragfs -c ragfs.yaml cache purge --account acct1\n"
-                          "From memory, disks and Redis, for good. The account is the first name below a mount; its "
-                          "files are not touched, and what is read of them later is cached anew.",
-                          [this] { return run_cache_purge(session_, purge_account_); });
-    purge->add_option("--account", purge_account_, "whose objects")->required();
+        add_command(cache, "top", "show the most frequently read paths",
+                    "examples:\n  ragfs -c ragfs.yaml cache top\n  ragfs -c ragfs.yaml cache top /local/acct -n 50\n"
+                    "Counts are estimated by sampling. Reads from the last run that shut down cleanly count less.",
+                    [this] { return run_cache_top(session_, top_path_, top_limit_); });
+    top->add_option("PATH", top_path_, "restrict to this subtree (default: /)");
+    top->add_option("-n,--number", top_limit_, "maximum number of paths")->check(CLI::Range(1, 100'000));
+    auto* warm = add_command(
+        cache, "warm", "load the most frequently read paths into the cache",
+        "examples:\n  ragfs -c ragfs.yaml cache warm\n  ragfs -c ragfs.yaml cache warm /local/acct\n"
+        "Needs a cache that outlives the process, such as Redis. For a server, use POST /api/v1/cache/warm.",
+        [this] { return run_cache_warm(session_, warm_path_); });
+    warm->add_option("PATH", warm_path_, "restrict to this subtree (default: /)");
+    auto* purge =
+        add_command(cache, "purge", "erase the cached data of one account",
+                    "examples:\n"
+                    "  ragfs -c ragfs.yaml cache purge --account acct1\n"
+                    "Erases the data from memory, cache disks and Redis. The account's files are not changed,\n"
+                    "and later reads cache them again. An account is the first path component below a mount.",
+                    [this] { return run_cache_purge(session_, purge_account_); });
+    purge->add_option("--account", purge_account_, "name of the account")->required();
   }
 
-  void add_config() {
+  void add_config_commands() {
     CLI::App* config = app_.add_subcommand("config", "check and show the configuration");
     config->require_subcommand(1);
-    auto* check = command(*config, "check", "say what is wrong with it; no backend is opened",
-                          "examples:\n  ragfs config check ragfs.yaml\n  ragfs config check ~/.openviking/ov.conf",
-                          [this] { return run_config_check(session_, check_file_); });
-    check->add_option("FILE", check_file_, "the file; else --config");
-    command(*config, "show", "print it with every default filled in", "examples:\n  ragfs -c ragfs.yaml config show",
-            [this] { return run_config_show(session_); });
-    command(*config, "schema", "print its JSON Schema, for editors",
-            "examples:\n  ragfs config schema > ragfs.schema.json", [this] { return run_config_schema(session_); });
-    command(*config, "keys", "print all keys as a table, as in docs/config.md",
-            "examples:\n  ragfs config keys\nWith --json: the schema.", [this] { return run_config_keys(session_); });
+    auto* check = add_command(*config, "check", "validate the configuration without opening any backend",
+                              "examples:\n  ragfs config check ragfs.yaml\n  ragfs config check ~/.openviking/ov.conf",
+                              [this] { return run_config_check(session_, check_file_); });
+    check->add_option("FILE", check_file_, "configuration file (default: --config)");
+    add_command(*config, "show", "print the configuration, including defaults",
+                "examples:\n  ragfs -c ragfs.yaml config show", [this] { return run_config_show(session_); });
+    add_command(*config, "schema", "print the JSON Schema of the configuration, for editors",
+                "examples:\n  ragfs config schema > ragfs.schema.json", [this] { return run_config_schema(session_); });
+    add_command(*config, "keys", "print all keys as a table, as in docs/config.md",
+                "examples:\n  ragfs config keys\nWith --json, prints the schema.",
+                [this] { return run_config_keys(session_); });
   }
 
-  void add_rest() {
-    auto* serve = command(app_, "serve", "serve the tree over HTTP until SIGTERM or Ctrl-C",
-                          "examples:\n  ragfs --root . serve\n  ragfs -c ragfs.yaml serve --address 127.0.0.1:0\n"
-                          "docs/http.md has the API. Another address than loopback needs tokens and TLS.",
-                          [this] {
-                            if constexpr (feature::kServer.built) return run_serve(session_, serve_);
-                            return session_.console().report("serve", ErrorCode::not_supported,
-                                                             feature::kServer.missing_message());
-                          });
-    serve->add_option("--address", serve_.address, "listen here instead of at server.address")->type_name("HOST:PORT");
-    serve->add_option("--access-log", serve_.access_log, "a JSON line for each request; - for standard error")
+  void add_other_commands() {
+    auto* serve = add_command(app_, "serve", "serve the tree over HTTP until SIGTERM or Ctrl-C",
+                              "examples:\n  ragfs --root . serve\n  ragfs -c ragfs.yaml serve --address 127.0.0.1:0\n"
+                              "docs/http.md describes the API. A non-loopback address requires tokens and TLS.",
+                              [this] {
+                                if constexpr (feature::kServer.built) return run_serve(session_, serve_);
+                                return session_.console().report("serve", ErrorCode::not_supported,
+                                                                 feature::kServer.missing_message());
+                              });
+    serve->add_option("--address", serve_.address, "listen address; overrides server.address")->type_name("HOST:PORT");
+    serve->add_option("--access-log", serve_.access_log, "log each request as a JSON line; - means standard error")
         ->type_name("FILE");
-    serve->add_option("--tokens-file", serve_.tokens_file, "bearer tokens, one a line")
+    serve->add_option("--tokens-file", serve_.tokens_file, "file with one bearer token per line")
         ->type_name("FILE")
         // An unset shell variable must not start a server without authentication.
-        ->check(not_empty);
-    serve->add_flag("--read-only", serve_.read_only, "refuse every request that changes files, mounts or the cache");
-    serve->add_flag("--insecure", serve_.insecure, "listen anywhere without tokens or TLS all the same");
-    command(app_, "doctor", "check configuration, backends and provider", "examples:\n  ragfs -c ragfs.yaml doctor",
-            [this] { return run_doctor(session_); });
-    auto* tour = command(app_, "tour", "a first look: what is there, read twice, cold and warm",
-                         "examples:\n  ragfs --root ~/notes tour", [this] { return run_tour(session_, tour_); });
-    tour->add_option("--max-files", tour_.max_files, "read at most so many")->type_name("N");
-    tour->add_option("--max-bytes", tour_.max_bytes, "read at most so many")->type_name("BYTES");
-    command(app_, "shell", "run commands from standard input in one process",
-            "examples:\n  ragfs --root . shell\n  printf 'ls /\\ncache stats\\n' | ragfs --root . shell\n"
-            "A script's exit code is that of its first failed command.",
-            [this] { return run_shell(session_); });
-    command(app_, "version", "print the version and what this build has", "examples:\n  ragfs version --json",
-            [this] { return run_version(session_); });
-    auto* completion = command(app_, "completion", "print a completion script for a shell",
-                               "examples:\n  source <(ragfs completion bash)\n"
-                               "  ragfs completion fish > ~/.config/fish/completions/ragfs.fish",
-                               [this] { return run_completion(session_, shell_); });
+        ->check(check_not_empty);
+    serve->add_flag("--read-only", serve_.read_only, "reject requests that change files, mounts or the cache");
+    serve->add_flag("--insecure", serve_.insecure, "allow a non-loopback address without tokens or TLS");
+    add_command(app_, "doctor", "check configuration, backends and provider", "examples:\n  ragfs -c ragfs.yaml doctor",
+                [this] { return run_doctor(session_); });
+    auto* tour = add_command(app_, "tour", "summarize the tree and compare cold and warm reads",
+                             "examples:\n  ragfs --root ~/notes tour", [this] { return run_tour(session_, tour_); });
+    tour->add_option("--max-files", tour_.max_files, "maximum number of files to read")->type_name("N");
+    tour->add_option("--max-bytes", tour_.max_bytes, "maximum number of bytes to read")->type_name("BYTES");
+    add_command(app_, "shell", "run commands from standard input in one process",
+                "examples:\n  ragfs --root . shell\n  printf 'ls /\\ncache stats\\n' | ragfs --root . shell\n"
+                "A script's exit code is that of its first failed command.",
+                [this] { return run_shell(session_); });
+    add_command(app_, "version", "print the version and the features of this build",
+                "examples:\n  ragfs version --json", [this] { return run_version(session_); });
+    auto* completion = add_command(app_, "completion", "print a completion script for a shell",
+                                   "examples:\n  source <(ragfs completion bash)\n"
+                                   "  ragfs completion fish > ~/.config/fish/completions/ragfs.fish",
+                                   [this] { return run_completion(session_, shell_); });
     completion->add_option("SHELL", shell_, "bash, zsh or fish")
         ->required()
         ->check(CLI::IsMember({"bash", "zsh", "fish"}));
-    // Not shown in help: for completion scripts and for the pages of the manual.
-    auto* paths = command(app_, "complete-paths", "", "", [this] { return run_complete_paths(session_, prefix_); });
+    // Hidden commands, used by the completion scripts and to generate the documentation.
+    auto* paths = add_command(app_, "complete-paths", "", "", [this] { return run_complete_paths(session_, prefix_); });
     paths->add_option("PREFIX", prefix_);
     paths->group("");
-    auto* page = command(app_, "page", "", "", [this] { return run_page(session_, format_); });
+    auto* page = add_command(app_, "page", "", "", [this] { return run_page(session_, format_); });
     page->add_option("FORMAT", format_)->required()->check(CLI::IsMember({"markdown", "man"}));
     page->group("");
   }
 
   Session& session_;
   CLI::App app_;
-  std::function<ExitCode()> chosen_;
+  std::function<ExitCode()> action_;
   LsOptions ls_;
   TreeCommandOptions tree_;
   StatOptions stat_;
@@ -340,7 +351,7 @@ class CommandLine {
   std::string invalidate_path_;
   std::string verify_path_ = "/";
   std::string top_path_ = "/";
-  size_t top_most_ = 20;
+  size_t top_limit_ = 20;
   std::string warm_path_ = "/";
   std::string purge_account_;
   std::string check_file_;
@@ -349,7 +360,7 @@ class CommandLine {
   std::string format_;
 };
 
-// The command a wrong word probably meant; "" when none is near.
+// Returns the subcommand whose name is most similar to `word`, or "" if none is similar.
 std::string nearest_command(const CLI::App& app, const std::string& word) {
   std::vector<std::string> names;
   for (const CLI::App* sub : app.get_subcommands([](const CLI::App* a) { return !a->get_group().empty(); })) {
@@ -358,7 +369,7 @@ std::string nearest_command(const CLI::App& app, const std::string& word) {
   return nearest_word(word, names);
 }
 
-// The option a wrong one probably meant, of the command or of all commands; "" when none is near.
+// Returns the command option or global option that is most similar to `word`, or "" if none is similar.
 std::string nearest_option(const CLI::App& command, const CLI::App& program, const std::string& word) {
   std::vector<std::string> names;
   for (const CLI::App* app : {&command, &program}) {
@@ -369,37 +380,44 @@ std::string nearest_option(const CLI::App& command, const CLI::App& program, con
   return nearest_word(word.substr(0, word.find('=')), names);
 }
 
-// What was given and nobody takes, an option rather than a word; "" when there is nothing.
-std::string unexpected(const CLI::App& command, const CLI::App& program, const std::vector<std::string>& left) {
-  const auto option = std::ranges::find_if(left, [](const std::string& w) { return w.size() > 1 && w[0] == '-'; });
-  if (option == left.end()) return left.empty() ? "" : fmt::format("unexpected argument \"{}\"", left.front());
-  const std::string near = nearest_option(command, program, *option);
-  return fmt::format("unknown option \"{}\"{}", *option, near.empty() ? "" : "; did you mean \"" + near + "\"?");
+// Returns an error message for the first unparsed option, or else for the first unparsed argument; "" if there is none.
+std::string describe_unexpected_argument(const CLI::App& command, const CLI::App& program,
+                                         const std::vector<std::string>& remaining) {
+  const auto option = std::ranges::find_if(remaining, [](const std::string& w) { return w.size() > 1 && w[0] == '-'; });
+  if (option == remaining.end()) {
+    return remaining.empty() ? "" : fmt::format("unexpected argument \"{}\"", remaining.front());
+  }
+  const std::string suggestion = nearest_option(command, program, *option);
+  return fmt::format("unknown option \"{}\"{}", *option,
+                     suggestion.empty() ? "" : "; did you mean \"" + suggestion + "\"?");
 }
 
 ExitCode report_usage(Session& session, CommandLine& line, const CLI::ParseError& error) {
-  const CLI::App* at = &line.app();
-  while (!at->get_subcommands().empty()) at = at->get_subcommands().front();
-  std::string command = at->get_name();
-  if (at->get_parent() != nullptr && at->get_parent()->get_parent() != nullptr) {
-    command = at->get_parent()->get_name() + " " + command;
+  const CLI::App* innermost = &line.app();
+  while (!innermost->get_subcommands().empty()) innermost = innermost->get_subcommands().front();
+  std::string command = innermost->get_name();
+  if (innermost->get_parent() != nullptr && innermost->get_parent()->get_parent() != nullptr) {
+    command = innermost->get_parent()->get_name() + " " + command;
   }
-  const bool inside = at != &line.app();
-  std::string what = error.what();
-  const std::vector<std::string> left = line.app().remaining(true);
-  const auto word = std::find_if(left.begin(), left.end(), [](const std::string& w) { return !w.starts_with('-'); });
-  const bool incomplete = at->get_require_subcommand_min() > 0;
-  if (dynamic_cast<const CLI::ExtrasError*>(&error) != nullptr || (incomplete && word == left.end() && !left.empty())) {
-    what = unexpected(*at, line.app(), left);
-  } else if (incomplete && word != left.end()) {
-    const std::string near = nearest_command(*at, *word);
-    what = fmt::format("unknown command \"{}\"{}", *word, near.empty() ? "" : "; did you mean \"" + near + "\"?");
+  const bool in_subcommand = innermost != &line.app();
+  std::string message = error.what();
+  const std::vector<std::string> remaining = line.app().remaining(true);
+  const auto word =
+      std::find_if(remaining.begin(), remaining.end(), [](const std::string& w) { return !w.starts_with('-'); });
+  const bool incomplete = innermost->get_require_subcommand_min() > 0;
+  if (dynamic_cast<const CLI::ExtrasError*>(&error) != nullptr ||
+      (incomplete && word == remaining.end() && !remaining.empty())) {
+    message = describe_unexpected_argument(*innermost, line.app(), remaining);
+  } else if (incomplete && word != remaining.end()) {
+    const std::string suggestion = nearest_command(*innermost, *word);
+    message = fmt::format("unknown command \"{}\"{}", *word,
+                          suggestion.empty() ? "" : "; did you mean \"" + suggestion + "\"?");
   } else if (incomplete) {
-    what = "say which command to run";
+    message = "a command is required";
   }
-  what += fmt::format("; see `ragfs {}--help`", inside ? command + " " : "");
+  message += fmt::format("; see `ragfs {}--help`", in_subcommand ? command + " " : "");
   if (session.options().json) session.console().set_json(true);
-  return session.console().report(inside ? command : "usage", ErrorCode::invalid_argument, what);
+  return session.console().report(in_subcommand ? command : "usage", ErrorCode::invalid_argument, message);
 }
 
 // Returns a global option on this command line that its command would ignore, or "".
@@ -409,8 +427,8 @@ std::string ignored_global_option(const CLI::App& app) {
     return std::ranges::count(names, command) > 0;
   };
   if (app.count("--timeout") > 0 && is_one_of({"serve", "doctor"})) return "--timeout";
-  const bool bypasses = !is_one_of({"serve", "tour", "cache", "config", "version", "completion"});
-  return app.count("--bypass-cache") > 0 && !bypasses ? "--bypass-cache" : "";
+  const bool supports_bypass = !is_one_of({"serve", "tour", "cache", "config", "version", "completion"});
+  return app.count("--bypass-cache") > 0 && !supports_bypass ? "--bypass-cache" : "";
 }
 
 std::vector<std::string> example_lines(const CLI::App& app) {
@@ -432,18 +450,18 @@ void describe(const CLI::App& app, const std::string& name, std::vector<CommandD
   description.usage = name.empty() ? "ragfs [OPTIONS] COMMAND" : "ragfs " + name + " [OPTIONS]";
   for (const CLI::Option* option : app.get_options()) {
     if (option->get_group().empty() || (option == app.get_help_ptr() && !name.empty())) continue;
-    OptionDescription one;
-    one.positional = option->get_positional();
-    one.names = option->get_name(one.positional, !one.positional);
-    one.takes_value = !one.positional && option->get_type_size() != 0 && !option->get_type_name().empty();
-    one.meaning = option->get_description();
-    if (one.takes_value) one.names += " " + option->get_type_name();
-    if (one.positional) {
-      const bool many = option->get_items_expected_max() > 1;
-      const std::string shown = one.names + (many ? "..." : "");
-      description.usage += option->get_required() ? " " + shown : " [" + shown + "]";
+    OptionDescription entry;
+    entry.positional = option->get_positional();
+    entry.names = option->get_name(entry.positional, !entry.positional);
+    entry.takes_value = !entry.positional && option->get_type_size() != 0 && !option->get_type_name().empty();
+    entry.description = option->get_description();
+    if (entry.takes_value) entry.names += " " + option->get_type_name();
+    if (entry.positional) {
+      const bool repeated = option->get_items_expected_max() > 1;
+      const std::string usage = entry.names + (repeated ? "..." : "");
+      description.usage += option->get_required() ? " " + usage : " [" + usage + "]";
     }
-    description.options.push_back(std::move(one));
+    description.options.push_back(std::move(entry));
   }
   const auto subs = app.get_subcommands([](const CLI::App* sub) { return !sub->get_group().empty(); });
   if (subs.empty() || name.empty()) out.push_back(std::move(description));
@@ -458,7 +476,7 @@ ExitCode run_command_line(Session& session, std::vector<std::string> arguments) 
     arguments.erase(arguments.begin());
     arguments.emplace_back("--help");
   }
-  std::reverse(arguments.begin(), arguments.end());  // the parser takes them from the back
+  std::reverse(arguments.begin(), arguments.end());  // CLI11 expects them in reverse order
   try {
     line.app().parse(std::move(arguments));
   } catch (const CLI::CallForHelp&) {
@@ -471,19 +489,19 @@ ExitCode run_command_line(Session& session, std::vector<std::string> arguments) 
     return report_usage(session, line, error);
   }
   session.console().set_json(session.options().json);
-  if (session.options().no_color) session.console().forbid_color();
+  if (session.options().no_color) session.console().disable_color();
   if (!session.options().root.empty() && !session.options().config_file.empty()) {
-    return session.console().report("usage", ErrorCode::invalid_argument, "give --root or --config, not both");
+    return session.console().report("usage", ErrorCode::invalid_argument, "use --root or --config, not both");
   }
   if (const std::string option = ignored_global_option(line.app()); !option.empty()) {
     return session.console().report("usage", ErrorCode::invalid_argument, option + " has no effect on this command");
   }
-  return line.chosen()();
+  return line.action()();
 }
 
 std::vector<CommandDescription> describe_commands() {
-  Console nowhere(-1, -1);
-  Session session(nowhere);
+  Console null_console(-1, -1);
+  Session session(null_console);
   CommandLine line(session);
   std::vector<CommandDescription> out;
   describe(line.app(), "", out);
@@ -491,7 +509,7 @@ std::vector<CommandDescription> describe_commands() {
 }
 
 int run_program(int argc, char** argv) {
-  std::signal(SIGPIPE, SIG_IGN);  // a reader that goes away is seen by write()
+  std::signal(SIGPIPE, SIG_IGN);  // Console handles EPIPE
   Console console(1, 2);
   ExitCode code = ExitCode::io;
   try {

@@ -1,6 +1,6 @@
-// The command line of the program: parsing, running, and describing it to documentation and shells.
-//
-// All use of the parser library is in app.cc. Thread-safety: one command at a time.
+// Entry points of the `ragfs` program: parses a command line and runs it, and describes the commands for the
+// documentation and for shell completion. Only app.cc uses the parser library, CLI11.
+// Thread safety: not synchronized; run one command at a time.
 #pragma once
 
 #include <string>
@@ -11,17 +11,17 @@
 
 namespace ragfs::cli {
 
-// Runs one command line (without the program's name): parse errors are reported and answer ExitCode::usage.
+// Runs one command. `arguments` excludes the program name. Prints a parse error and returns ExitCode::usage for it.
 ExitCode run_command_line(Session& session, std::vector<std::string> arguments);
 
-// The program: everything main() does. The process's exit code.
+// Implements main(). Returns the exit code of the process.
 int run_program(int argc, char** argv);
 
 struct OptionDescription {
   std::string names;  // "-l,--long", or "PATH" for a positional argument
   bool takes_value = false;
   bool positional = false;
-  std::string meaning;
+  std::string description;
 };
 
 struct CommandDescription {
@@ -32,7 +32,7 @@ struct CommandDescription {
   std::vector<std::string> examples;
 };
 
-// The program first, then every command that help shows, in its order.
+// Returns the program itself, followed by every command that --help lists, in the same order.
 std::vector<CommandDescription> describe_commands();
 
 }  // namespace ragfs::cli

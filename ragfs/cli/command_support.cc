@@ -8,7 +8,7 @@
 
 namespace ragfs::cli {
 
-ExitCode report_path(Session& session, std::string_view command, PathView path, Error error) {
+ExitCode report_path_error(Session& session, std::string_view command, PathView path, Error error) {
   if (error.message.find(path.text()) == std::string::npos) {
     error.message =
         error.message.empty() ? std::string(path.text()) : fmt::format("{}: {}", path.text(), error.message);
@@ -27,7 +27,7 @@ void add_file_info(Json& object, const FileInfo& info) {
   object["kind"] = kind_text(info.kind);
   object["size"] = info.size;
   object["mode"] = fmt::format("{:04o}", info.mode & 07777);
-  object["mtime"] = rfc3339(info.mtime_ns);
+  object["mtime"] = format_rfc3339(info.mtime_ns);
   object["mtime_ns"] = info.mtime_ns;
 }
 

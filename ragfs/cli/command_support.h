@@ -1,5 +1,5 @@
-// What several commands need: the opened tree with a checked path, and errors that name the path as it was typed.
-// Thread-safety: pure functions of their arguments.
+// Helpers shared by the commands: opening the instance, parsing path arguments, limits, errors and JSON fields.
+// Thread safety: not synchronized; use a Session from one thread at a time.
 #pragma once
 
 #include <optional>
@@ -14,7 +14,7 @@
 
 namespace ragfs::cli {
 
-// Runs `body(Instance&, const Context&)` on the opened instance; a failure to open is reported.
+// Opens the instance and returns `body(Instance&, const Context&)`. Reports the error if the instance cannot be opened.
 template <typename Body>
 ExitCode with_instance(Session& session, std::string_view command, const Body& body) {
   auto instance = session.instance();
@@ -24,41 +24,42 @@ ExitCode with_instance(Session& session, std::string_view command, const Body& b
   return body(**instance, context);
 }
 
-// The same with a path of the tree: `body(Instance&, const Context&, PathView)`.
+// Like with_instance(), but also parses `raw_path` and calls `body(Instance&, const Context&, PathView)`.
 template <typename Body>
-ExitCode with_path(Session& session, std::string_view command, const std::string& typed, const Body& body) {
-  const auto path = Path::parse(typed);
+ExitCode with_path(Session& session, std::string_view command, const std::string& raw_path, const Body& body) {
+  const auto path = Path::parse(raw_path);
   if (!path) return session.console().report(command, path.error());
   return with_instance(session, command, [&](Instance& instance, const Context& context) {
     return body(instance, context, path->view());
   });
 }
 
-// The same with many: `body(Instance&, const Context&, std::span<const PathView>)` for each `at_once` of them, as long
-// as somebody reads standard output. A path that is none is reported; the others are done all the same.
+// Like with_path(), but calls `body(Instance&, const Context&, std::span<const PathView>)` with batches of at most
+// `batch_size` paths. Reports an invalid path and continues with the others. Skips the remaining batches once standard
+// output is closed. Returns the first failure.
 template <typename Body>
-ExitCode with_paths(Session& session, std::string_view command, const std::vector<std::string>& typed, size_t at_once,
-                    const Body& body) {
+ExitCode with_paths(Session& session, std::string_view command, const std::vector<std::string>& raw_paths,
+                    size_t batch_size, const Body& body) {
   ExitCode code = ExitCode::ok;
   std::vector<Path> paths;
-  for (size_t i = 0; i < typed.size(); ++i) {
-    auto path = Path::parse(typed[i]);
+  for (size_t i = 0; i < raw_paths.size(); ++i) {
+    auto path = Path::parse(raw_paths[i]);
     if (path) paths.push_back(*path);
-    const bool last = i + 1 == typed.size();
-    if (!paths.empty() && (!path || last || paths.size() == at_once) && !session.console().out_closed()) {
+    const bool last = i + 1 == raw_paths.size();
+    if (!paths.empty() && (!path || last || paths.size() == batch_size) && !session.console().out_closed()) {
       const std::vector<PathView> views(paths.begin(), paths.end());
-      code = worse(code, with_instance(session, command, [&](Instance& instance, const Context& context) {
-                     return body(instance, context, std::span<const PathView>(views));
-                   }));
+      code = first_failure(code, with_instance(session, command, [&](Instance& instance, const Context& context) {
+                             return body(instance, context, std::span<const PathView>(views));
+                           }));
       paths.clear();
     }
-    if (!path) code = worse(code, session.console().report(command, path.error()));
+    if (!path) code = first_failure(code, session.console().report(command, path.error()));
   }
   return code;
 }
 
 // The limit to request so that truncate_to_limit() can tell whether there are more entries.
-inline uint64_t one_more_than(std::optional<uint64_t> limit) {
+inline uint64_t limit_plus_one(std::optional<uint64_t> limit) {
   return limit && *limit < UINT64_MAX ? *limit + 1 : UINT64_MAX;
 }
 
@@ -68,12 +69,12 @@ bool truncate_to_limit(Session& session, std::string_view command, std::string_v
                        std::vector<Entry>& entries) {
   if (!limit || entries.size() <= *limit) return false;
   entries.resize(*limit);
-  if (!session.console().json()) session.console().warn(command, "there is more; raise " + std::string(flag));
+  if (!session.console().json()) session.console().warn(command, "output is truncated; raise " + std::string(flag));
   return true;
 }
 
-// An error of the tree, with the path when its message does not name it.
-ExitCode report_path(Session& session, std::string_view command, PathView path, Error error);
+// Reports a file system error, and prefixes its message with `path` unless it already contains the path.
+ExitCode report_path_error(Session& session, std::string_view command, PathView path, Error error);
 
 // Returns an object whose first field is `key`, set with add_name().
 Json json_with_name(const std::string& key, std::string_view bytes);

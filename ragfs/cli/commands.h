@@ -1,7 +1,9 @@
-// The commands of the program, one function each. app.cc parses the command line into these option structs.
+// The commands of `ragfs`, one function each. app.cc parses the command line into the option structs, and its help
+// texts describe their fields.
 //
-// Every function prints its answer (JSON with --json) and its errors through the session's console and returns the exit
-// code. Thread-safety: one command at a time.
+// Each function prints its result (as JSON with --json) and its errors to the session's console, and returns the exit
+// code.
+// Thread safety: not synchronized; run one command at a time.
 #pragma once
 
 #include <cstdint>
@@ -16,9 +18,9 @@ namespace ragfs::cli {
 
 struct LsOptions {
   std::string path = "/";
-  bool long_form = false;
+  bool long_format = false;
   bool human = false;
-  bool agent = false;  // with the abstracts of the directories in it
+  bool agent = false;  // also print the .abstract.md of each subdirectory
 };
 ExitCode run_ls(Session& session, const LsOptions& options);
 
@@ -27,13 +29,13 @@ struct TreeCommandOptions {
   bool all = false;
   std::optional<uint64_t> levels;
   std::optional<uint64_t> limit;
-  bool agent = false;  // with the abstracts of directories
+  bool agent = false;  // also print the .abstract.md of each subdirectory
 };
 ExitCode run_tree(Session& session, const TreeCommandOptions& options);
 
-// What ls and tree do with --agent.
+// The common implementation of `ls --agent` and `tree --agent`.
 struct AgentCommandOptions {
-  const char* command;  // that was given
+  const char* command;  // "ls" or "tree", for messages
   std::string path;
   uint64_t levels = 1;
   std::optional<uint64_t> limit;
@@ -57,10 +59,10 @@ struct GrepCommandOptions {
   std::string pattern;
   std::string path = "/";
   bool ignore_case = false;
-  bool flat = false;  // do not go into sub-directories
+  bool flat = false;  // do not search subdirectories
   uint64_t before = 0;
   uint64_t after = 0;
-  uint64_t context = 0;  // both sides
+  uint64_t context = 0;  // lines before and after each match
   std::optional<uint64_t> limit;
   std::optional<uint64_t> levels;
   std::string exclude;
@@ -78,11 +80,11 @@ ExitCode run_glob(Session& session, const GlobCommandOptions& options);
 
 struct WriteOptions {
   std::string path;
-  std::optional<std::string> text;  // else from_file, else standard input
+  std::optional<std::string> text;  // if unset, read from_file or standard input
   std::string from_file;
   bool append = false;
   bool create_new = false;
-  std::optional<uint64_t> offset;  // overwrite in place from here
+  std::optional<uint64_t> offset;  // overwrite in place, starting at this byte
   bool parents = false;
 };
 ExitCode run_write(Session& session, const WriteOptions& options);
@@ -90,7 +92,7 @@ ExitCode run_write(Session& session, const WriteOptions& options);
 struct RmOptions {
   std::vector<std::string> paths;
   bool recursive = false;
-  bool force = false;  // what is not there is fine
+  bool force = false;  // ignore missing paths; allow emptying the root of a mount
 };
 ExitCode run_rm(Session& session, const RmOptions& options);
 
@@ -125,11 +127,11 @@ ExitCode run_cache_invalidate(Session& session, const std::string& path);
 ExitCode run_cache_new_epoch(Session& session);
 ExitCode run_cache_rejoin(Session& session);
 ExitCode run_cache_verify(Session& session, const std::string& path);
-ExitCode run_cache_top(Session& session, const std::string& path, size_t most);
+ExitCode run_cache_top(Session& session, const std::string& path, size_t limit);
 ExitCode run_cache_warm(Session& session, const std::string& path);
 ExitCode run_cache_purge(Session& session, const std::string& account);
 
-// `file` "" = the configuration of the session.
+// Checks `file`, or the session's configuration if `file` is empty.
 ExitCode run_config_check(Session& session, const std::string& file);
 ExitCode run_config_show(Session& session);
 ExitCode run_config_schema(Session& session);
@@ -143,19 +145,20 @@ struct TourOptions {
 };
 ExitCode run_tour(Session& session, const TourOptions& options);
 
+// Overrides of ServerConfig. An empty string or false keeps the configured value.
 struct ServeOptions {
-  std::string address;  // "" = as configured; so the others
+  std::string address;
   std::string access_log;
   std::string tokens_file;
   bool insecure = false;
   bool read_only = false;
 };
-// Until SIGTERM or SIGINT; then drains.
+// Serves until SIGTERM or SIGINT arrives, then waits for the requests in progress.
 ExitCode run_serve(Session& session, const ServeOptions& options);
 
 ExitCode run_version(Session& session);
 
-// Reads command lines from standard input until its end or `exit`.
+// Runs command lines from standard input until end of file or `exit`.
 ExitCode run_shell(Session& session);
 
 }  // namespace ragfs::cli

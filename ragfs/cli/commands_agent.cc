@@ -1,4 +1,4 @@
-// ls --agent and tree --agent: a directory with the abstracts of the directories in it.
+// `ls --agent` and `tree --agent`: list a directory together with the abstracts of its subdirectories.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -12,12 +12,12 @@
 namespace ragfs::cli {
 namespace {
 
-void print_text(Console& console, std::string_view text, const std::string& indent) {
+void print_indented(Console& console, std::string_view text, const std::string& indent) {
   while (!text.empty() && !console.out_closed()) {
     const size_t end = std::min(text.find('\n'), text.size());
     const std::string_view line = text.substr(0, end);
-    const std::string shown = console.out_is_terminal() ? printable(line) : std::string(line);
-    console.line(indent + console.styled(Style::dim, shown));
+    const std::string escaped = console.out_is_terminal() ? escape_for_terminal(line) : std::string(line);
+    console.line(indent + console.styled(Style::dim, escaped));
     text.remove_prefix(std::min(end + 1, text.size()));
   }
 }
@@ -29,7 +29,7 @@ void print_agent_entries(Console& console, const std::vector<AgentEntry>& entrie
     const std::string indent(2 * depth, ' ');
     const std::string name = console.name(entry.info.name);
     console.line(indent + (entry.info.is_dir() ? console.styled(Style::directory, name) + "/" : name));
-    if (entry.abstract) print_text(console, entry.abstract->view(), indent + "    ");
+    if (entry.abstract) print_indented(console, entry.abstract->view(), indent + "    ");
   }
 }
 
@@ -51,18 +51,18 @@ JsonArrayBuffer agent_entries_json(const std::vector<AgentEntry>& entries) {
 ExitCode run_agent_listing(Session& session, const AgentCommandOptions& options) {
   const char* const command = options.command;
   return with_path(session, command, options.path, [&](Instance& instance, const Context& context, PathView path) {
-    AgentListingOptions ask;
-    ask.levels = options.levels;
-    ask.show_hidden = options.all;
-    ask.node_limit = one_more_than(options.limit);
-    ask.abstract_bytes = UINT64_MAX;
-    auto entries = list_with_abstracts(instance.fs(), context, path, ask);
-    if (!entries) return report_path(session, command, path, entries.error());
-    const bool more = truncate_to_limit(session, command, "--limit", options.limit, *entries);
+    AgentListingOptions request;
+    request.levels = options.levels;
+    request.show_hidden = options.all;
+    request.node_limit = limit_plus_one(options.limit);
+    request.abstract_bytes = UINT64_MAX;
+    auto entries = list_with_abstracts(instance.fs(), context, path, request);
+    if (!entries) return report_path_error(session, command, path, entries.error());
+    const bool truncated = truncate_to_limit(session, command, "--limit", options.limit, *entries);
     Console& console = session.console();
     if (console.json()) {
       Json json = json_with_name("path", path.text());
-      json["more"] = more;
+      json["more"] = truncated;
       json["entries"] = Json::array();
       console.print_json(std::move(json), "entries", agent_entries_json(*entries));
     } else {
@@ -72,11 +72,11 @@ ExitCode run_agent_listing(Session& session, const AgentCommandOptions& options)
     for (const AgentEntry& entry : *entries) {
       const auto level = static_cast<uint64_t>(std::ranges::count(entry.rel_path, '/')) + 1;
       if (entry.info.is_dir() && level == AgentListingOptions::kMaxLevels && options.levels > level) {
-        const std::string what = fmt::format("{}: not listed, because --agent stops at level {}", entry.path, level);
-        code = worse(code, console.report(command, ErrorCode::not_supported, what));
+        const std::string message = fmt::format("{}: not listed, because --agent stops at level {}", entry.path, level);
+        code = first_failure(code, console.report(command, ErrorCode::not_supported, message));
       }
       if (!entry.error) continue;
-      code = worse(code, report_path(session, command, PathView::from_normal(entry.path), *entry.error));
+      code = first_failure(code, report_path_error(session, command, PathView::from_normal(entry.path), *entry.error));
     }
     return code;
   });

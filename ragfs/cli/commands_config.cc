@@ -1,27 +1,26 @@
-// config check, show, schema: what the program was told.
+// The `config` subcommands: check, show, schema and keys.
 #include <fmt/format.h>
 
 #include <nlohmann/json.hpp>
 
 #include "ragfs/cli/command_support.h"
 #include "ragfs/cli/commands.h"
-#include "ragfs/runtime/factories.h"
 #include "ragfs/config/field_text.h"
 #include "ragfs/config/loader.h"
 #include "ragfs/config/schema.h"
+#include "ragfs/runtime/factories.h"
 
 namespace ragfs::cli {
 
 ExitCode run_config_check(Session& session, const std::string& file) {
   Console& console = session.console();
   if (!file.empty() && !session.in_shell() && !(session.options().config_file + session.options().root).empty()) {
-    return console.report("config check", ErrorCode::invalid_argument,
-                          "give FILE, --config or --root, not two of them");
+    return console.report("config check", ErrorCode::invalid_argument, "use only one of FILE, --config and --root");
   }
   const auto config = file.empty() ? session.load() : load_config(file);
   const std::string source = file.empty() ? session.source() : file;
   if (!config) return console.report("config check", config.error());
-  // No command would start without it.
+  // Every other command would fail if the root key could not be loaded.
   if (const auto keys = open_keys(config->encryption); !keys) return console.report("config check", keys.error());
   if (const auto available = check_provider_available(config->cache); config->cache.enabled && !available) {
     return console.report("config check", available.error());

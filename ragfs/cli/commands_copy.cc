@@ -1,4 +1,4 @@
-// mv and cp: commands with a source and a target.
+// The `mv` and `cp` commands.
 #include <fmt/format.h>
 
 #include <nlohmann/json.hpp>
@@ -12,12 +12,11 @@
 namespace ragfs::cli {
 namespace {
 
-// As the shell's mv and cp: an existing directory as target means "into it", but for a directory onto an empty one of
-// the same name there is no other way to say it than the full name.
-Result<Path> target_of(FileSystem& fs, const Context& context, PathView from, PathView to) {
-  const auto there = fs.stat(context, to);
-  if (!there && there.error().code != ErrorCode::not_found) return std::unexpected(there.error());
-  if (!there || !there->is_dir() || from == to) return Path(to);
+// Returns the destination path. As with POSIX mv and cp, an existing directory `to` means `to`/<name of `from`>.
+Result<Path> resolve_target(FileSystem& fs, const Context& context, PathView from, PathView to) {
+  const auto existing = fs.stat(context, to);
+  if (!existing && existing.error().code != ErrorCode::not_found) return std::unexpected(existing.error());
+  if (!existing || !existing->is_dir() || from == to) return Path(to);
   if (from.is_root()) return Path(to);
   return Path::join(to, from.name());
 }
@@ -29,99 +28,102 @@ struct CopyCounts {
   uint64_t failed = 0;
 };
 
+// Copies a file or a directory tree. Reports each failure and continues with the remaining entries.
 class TreeCopy {
  public:
   TreeCopy(Session& session, FileSystem& fs, const Context& context) : session_(session), fs_(fs), context_(context) {}
 
   ExitCode run(PathView from, PathView to) {
     if (to.is_within(from)) {
-      return failed(session_.console().report(
+      return count_failure(session_.console().report(
           "cp", ErrorCode::invalid_operation,
-          fmt::format("{} is inside {}: a directory cannot hold its own copy", to.text(), from.text())));
+          fmt::format("{} is inside {}: cannot copy a directory into itself", to.text(), from.text())));
     }
-    TreeOptions everything;
-    everything.show_hidden = true;
-    const auto entries = fs_.tree(context_, from, everything);
-    if (!entries) return failed(report_path(session_, "cp", from, entries.error()));
+    TreeOptions tree_options;
+    tree_options.show_hidden = true;
+    const auto entries = fs_.tree(context_, from, tree_options);
+    if (!entries) return count_failure(report_path_error(session_, "cp", from, entries.error()));
     ExitCode code = make_directory(to);
-    if (code != ExitCode::ok) return failed(code);
+    if (code != ExitCode::ok) return count_failure(code);
     Progress progress(session_.console(), "copying", entries->size());
     for (size_t i = 0; i < entries->size(); ++i) {
       const TreeEntry& entry = (*entries)[i];
-      const bool has_more = i + 1 < entries->size() && (*entries)[i + 1].rel_path.starts_with(entry.rel_path + "/");
-      code = worse(code, add(entry, to, has_more));
-      if (files_.size() == kMaxTogether) code = worse(code, copy_files(progress));
+      const bool has_children = i + 1 < entries->size() && (*entries)[i + 1].rel_path.starts_with(entry.rel_path + "/");
+      code = first_failure(code, add_entry(entry, to, has_children));
+      if (pending_.size() == kBatchSize) code = first_failure(code, copy_pending(progress));
       if (entry.info.is_dir()) progress.advance(1, 0);
     }
-    return worse(code, copy_files(progress));
+    return first_failure(code, copy_pending(progress));
   }
 
   const CopyCounts& counts() const { return counts_; }
 
-  ExitCode copy_file(PathView from, PathView to) { return count(from, fs_.copy(context_, from, to)); }
+  ExitCode copy_file(PathView from, PathView to) { return record_result(from, fs_.copy(context_, from, to)); }
 
  private:
-  static constexpr size_t kMaxTogether = 256;
+  static constexpr size_t kBatchSize = 256;
 
-  struct File {
+  struct PendingFile {
     Path from;
     Path to;
   };
 
-  ExitCode count(PathView from, const Result<WriteResult>& done) {
-    if (!done) return failed(report_path(session_, "cp", from, done.error()));
+  ExitCode record_result(PathView from, const Result<WriteResult>& result) {
+    if (!result) return count_failure(report_path_error(session_, "cp", from, result.error()));
     ++counts_.files;
-    counts_.bytes += done->bytes;
+    counts_.bytes += result->bytes;
     return ExitCode::ok;
   }
 
-  // A store far away copies many files in the time of one.
-  ExitCode copy_files(Progress& progress) {
+  // Copies the pending files as one batch, which a remote backend can process concurrently.
+  ExitCode copy_pending(Progress& progress) {
     std::vector<CopyItem> items;
-    for (const File& file : files_) items.push_back({file.from, file.to});
+    for (const PendingFile& file : pending_) items.push_back({file.from, file.to});
     ExitCode code = ExitCode::ok;
     const std::vector<Result<WriteResult>> copied = fs_.copy_many(context_, items);
     for (size_t i = 0; i < items.size(); ++i) {
-      code = worse(code, count(items[i].from, copied[i]));
+      code = first_failure(code, record_result(items[i].from, copied[i]));
       progress.advance(1, copied[i] ? copied[i]->bytes : 0);
     }
-    files_.clear();
+    pending_.clear();
     return code;
   }
 
   ExitCode make_directory(PathView path) {
-    const auto made = fs_.mkdir(context_, path, kDefaultDirMode);
-    if (made) {
+    const auto created = fs_.mkdir(context_, path, kDefaultDirMode);
+    if (created) {
       ++counts_.directories;
       return ExitCode::ok;
     }
-    if (made.error().code == ErrorCode::already_exists) {
-      const auto there = fs_.stat(context_, path);
-      if (there && there->is_dir()) return ExitCode::ok;
+    if (created.error().code == ErrorCode::already_exists) {
+      const auto existing = fs_.stat(context_, path);
+      if (existing && existing->is_dir()) return ExitCode::ok;
     }
-    return report_path(session_, "cp", path, made.error());
+    return report_path_error(session_, "cp", path, created.error());
   }
 
-  // Keeps a file for copy_files(). A directory is made with the first thing in it, if there is one (`has_more`).
-  ExitCode add(const TreeEntry& entry, PathView to, bool has_more) {
-    const auto below = Path::parse(entry.rel_path);
-    if (!below) return failed(session_.console().report("cp", below.error()));
-    const auto target = Path::concat(to, *below);
-    if (!target) return failed(session_.console().report("cp", target.error()));
-    if (entry.info.is_dir() && has_more) {
+  // Queues a file for copy_pending(), or creates an empty directory. A directory with children is created implicitly
+  // with its first child.
+  ExitCode add_entry(const TreeEntry& entry, PathView to, bool has_children) {
+    const auto relative = Path::parse(entry.rel_path);
+    if (!relative) return count_failure(session_.console().report("cp", relative.error()));
+    const auto target = Path::concat(to, *relative);
+    if (!target) return count_failure(session_.console().report("cp", target.error()));
+    if (entry.info.is_dir() && has_children) {
       ++counts_.directories;
       return ExitCode::ok;
     }
     if (entry.info.is_dir()) {
       const auto parents = fs_.ensure_parent_dirs(context_, *target, kDefaultDirMode);
-      return failed(parents ? make_directory(*target) : report_path(session_, "cp", *target, parents.error()));
+      return count_failure(parents ? make_directory(*target)
+                                   : report_path_error(session_, "cp", *target, parents.error()));
     }
     auto source = Path::parse(entry.path);
-    if (!source) return failed(session_.console().report("cp", source.error()));
-    files_.push_back({*std::move(source), *target});
+    if (!source) return count_failure(session_.console().report("cp", source.error()));
+    pending_.push_back({*std::move(source), *target});
     return ExitCode::ok;
   }
-  ExitCode failed(ExitCode code) {
+  ExitCode count_failure(ExitCode code) {
     if (code != ExitCode::ok) ++counts_.failed;
     return code;
   }
@@ -130,18 +132,18 @@ class TreeCopy {
   FileSystem& fs_;
   const Context& context_;
   CopyCounts counts_;
-  std::vector<File> files_;
+  std::vector<PendingFile> pending_;
 };
 
-// `body(fs, context, from, to)` with both paths checked.
+// Parses both paths, resolves the destination, and returns `body(fs, context, from, to)`.
 template <typename Body>
-ExitCode with_two_paths(Session& session, std::string_view command, const std::string& from_typed,
-                        const std::string& to_typed, const Body& body) {
-  return with_path(session, command, from_typed, [&](Instance& instance, const Context& context, PathView from) {
-    const auto to = Path::parse(to_typed);
+ExitCode with_two_paths(Session& session, std::string_view command, const std::string& raw_from,
+                        const std::string& raw_to, const Body& body) {
+  return with_path(session, command, raw_from, [&](Instance& instance, const Context& context, PathView from) {
+    const auto to = Path::parse(raw_to);
     if (!to) return session.console().report(command, to.error());
-    const auto target = target_of(instance.fs(), context, from, *to);
-    if (!target) return report_path(session, command, *to, target.error());
+    const auto target = resolve_target(instance.fs(), context, from, *to);
+    if (!target) return report_path_error(session, command, *to, target.error());
     return body(instance.fs(), context, from, target->view());
   });
 }
@@ -151,8 +153,8 @@ ExitCode with_two_paths(Session& session, std::string_view command, const std::s
 ExitCode run_mv(Session& session, const MvOptions& options) {
   return with_two_paths(session, "mv", options.from, options.to,
                         [&](FileSystem& fs, const Context& context, PathView from, PathView to) {
-                          if (auto done = fs.rename(context, from, to); !done) {
-                            return report_path(session, "mv", from, done.error());
+                          if (auto result = fs.rename(context, from, to); !result) {
+                            return report_path_error(session, "mv", from, result.error());
                           }
                           if (session.console().json()) {
                             Json json = json_with_name("moved", from.text());
@@ -167,7 +169,7 @@ ExitCode run_cp(Session& session, const CpOptions& options) {
   return with_two_paths(
       session, "cp", options.from, options.to, [&](FileSystem& fs, const Context& context, PathView from, PathView to) {
         const auto info = fs.stat(context, from);
-        if (!info) return report_path(session, "cp", from, info.error());
+        if (!info) return report_path_error(session, "cp", from, info.error());
         TreeCopy copy(session, fs, context);
         ExitCode code = ExitCode::ok;
         if (!info->is_dir()) {
@@ -186,8 +188,8 @@ ExitCode run_cp(Session& session, const CpOptions& options) {
           json["failed"] = copy.counts().failed;
           session.console().print_json(std::move(json));
         } else if (copy.counts().failed > 0 && copy.counts().files + copy.counts().directories > 0) {
-          session.console().warn(
-              "cp", fmt::format("{} not copied; the rest is", counted(copy.counts().failed, "entry", "entries")));
+          session.console().warn("cp", fmt::format("{} not copied; all others were copied",
+                                                   format_quantity(copy.counts().failed, "entry", "entries")));
         }
         return code;
       });

@@ -1,4 +1,4 @@
-// ls, tree, stat, glob: commands that show what is there.
+// The `ls`, `tree`, `stat` and `glob` commands.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -15,46 +15,48 @@ Style style_of(FileKind kind) {
   return kind == FileKind::directory ? Style::directory : kind == FileKind::other ? Style::other : Style::plain;
 }
 
-std::string shown(const Console& console, const FileInfo& info) {
+std::string display_name(const Console& console, const FileInfo& info) {
   return console.styled(style_of(info.kind), console.name(info.name)) + (info.is_dir() && info.name != "/" ? "/" : "");
 }
 
 void print_entries(Console& console, const std::vector<FileInfo>& entries, const LsOptions& options) {
   size_t width = 1;
   const auto size_text = [&](const FileInfo& info) {
-    return options.human ? human_bytes(info.size) : fmt::format("{}", info.size);
+    return options.human ? format_bytes(info.size) : fmt::format("{}", info.size);
   };
-  if (options.long_form) {
+  if (options.long_format) {
     for (const FileInfo& info : entries) width = std::max(width, size_text(info).size());
   }
   for (const FileInfo& info : entries) {
     if (console.out_closed()) return;
-    if (options.long_form) {
-      console.out(fmt::format("{}  {:>{}}  {}  ", mode_text(info), size_text(info), width, local_time(info.mtime_ns)));
+    if (options.long_format) {
+      console.out(
+          fmt::format("{}  {:>{}}  {}  ", format_mode(info), size_text(info), width, format_local_time(info.mtime_ns)));
     }
-    console.line(shown(console, info));
+    console.line(display_name(console, info));
   }
 }
 
 void print_tree(Console& console, const std::vector<TreeEntry>& entries) {
-  // last[i]: does the ancestor at depth i have no later sibling? Entries come depth first, so it is known from the end.
+  // is_last[i] is true if entry i has no later sibling. The entries are in depth-first order, so a backward scan finds
+  // this out.
   std::vector<bool> is_last(entries.size(), true);
-  std::vector<bool> seen;  // at each depth, walking backwards, since the last entry of a smaller depth
+  std::vector<bool> has_later_sibling;  // indexed by depth
   for (size_t i = entries.size(); i-- > 0;) {
     const auto depth = static_cast<size_t>(std::count(entries[i].rel_path.begin(), entries[i].rel_path.end(), '/'));
-    if (seen.size() > depth + 1) seen.resize(depth + 1);
-    seen.resize(depth + 1, false);
-    is_last[i] = !seen[depth];
-    seen[depth] = true;
+    if (has_later_sibling.size() > depth + 1) has_later_sibling.resize(depth + 1);
+    has_later_sibling.resize(depth + 1, false);
+    is_last[i] = !has_later_sibling[depth];
+    has_later_sibling[depth] = true;
   }
-  std::vector<bool> above;
+  std::vector<bool> ancestor_is_last;
   for (size_t i = 0; i < entries.size() && !console.out_closed(); ++i) {
     const auto depth = static_cast<size_t>(std::count(entries[i].rel_path.begin(), entries[i].rel_path.end(), '/'));
-    above.resize(depth);
-    std::string lead;
-    for (const bool last : above) lead += last ? "    " : "|   ";
-    console.line(lead + (is_last[i] ? "`-- " : "|-- ") + shown(console, entries[i].info));
-    above.push_back(is_last[i]);
+    ancestor_is_last.resize(depth);
+    std::string prefix;
+    for (const bool last : ancestor_is_last) prefix += last ? "    " : "|   ";
+    console.line(prefix + (is_last[i] ? "`-- " : "|-- ") + display_name(console, entries[i].info));
+    ancestor_is_last.push_back(is_last[i]);
   }
 }
 
@@ -70,10 +72,10 @@ ExitCode run_ls(Session& session, const LsOptions& options) {
     if (!entries && entries.error().code == ErrorCode::not_a_directory) {
       // A file is listed as itself.
       auto info = instance.fs().stat(context, path);
-      if (!info) return report_path(session, "ls", path, info.error());
+      if (!info) return report_path_error(session, "ls", path, info.error());
       entries = std::vector<FileInfo>{*info};
     }
-    if (!entries) return report_path(session, "ls", path, entries.error());
+    if (!entries) return report_path_error(session, "ls", path, entries.error());
     sort_entries(*entries);
     Console& console = session.console();
     if (!console.json()) {
@@ -101,21 +103,21 @@ ExitCode run_tree(Session& session, const TreeCommandOptions& options) {
         {.command = "tree", .path = options.path, .levels = levels, .limit = options.limit, .all = options.all});
   }
   return with_path(session, "tree", options.path, [&](Instance& instance, const Context& context, PathView path) {
-    TreeOptions ask;
-    ask.show_hidden = options.all;
-    if (options.limit) ask.node_limit = one_more_than(options.limit);
-    ask.level_limit = options.levels;
-    auto entries = instance.fs().tree(context, path, ask);
-    if (!entries) return report_path(session, "tree", path, entries.error());
-    const bool more = truncate_to_limit(session, "tree", "--limit", options.limit, *entries);
+    TreeOptions request;
+    request.show_hidden = options.all;
+    if (options.limit) request.node_limit = limit_plus_one(options.limit);
+    request.level_limit = options.levels;
+    auto entries = instance.fs().tree(context, path, request);
+    if (!entries) return report_path_error(session, "tree", path, entries.error());
+    const bool truncated = truncate_to_limit(session, "tree", "--limit", options.limit, *entries);
     const auto directories = static_cast<uint64_t>(
         std::count_if(entries->begin(), entries->end(), [](const TreeEntry& entry) { return entry.info.is_dir(); }));
     Console& console = session.console();
     if (!console.json()) {
       console.line(console.styled(Style::directory, console.name(path.text())));
       print_tree(console, *entries);
-      console.line(fmt::format("\n{}, {}", counted(directories, "directory", "directories"),
-                               counted(entries->size() - directories, "file", "files")));
+      console.line(fmt::format("\n{}, {}", format_quantity(directories, "directory", "directories"),
+                               format_quantity(entries->size() - directories, "file", "files")));
       return ExitCode::ok;
     }
     JsonArrayBuffer list;
@@ -128,7 +130,7 @@ ExitCode run_tree(Session& session, const TreeCommandOptions& options) {
     Json json = json_with_name("path", path.text());
     json["directories"] = directories;
     json["files"] = entries->size() - directories;
-    json["more"] = more;
+    json["more"] = truncated;
     json["entries"] = Json::array();
     console.print_json(std::move(json), "entries", std::move(list));
     return ExitCode::ok;
@@ -138,13 +140,13 @@ ExitCode run_tree(Session& session, const TreeCommandOptions& options) {
 ExitCode run_stat(Session& session, const StatOptions& options) {
   Console& console = session.console();
   JsonArrayBuffer files;
-  const auto show = [&](Instance& instance, const Context& context, std::span<const PathView> paths) {
+  const auto print_batch = [&](Instance& instance, const Context& context, std::span<const PathView> paths) {
     ExitCode code = ExitCode::ok;
     const auto infos = instance.fs().stat_many(context, paths);
     for (size_t i = 0; i < infos.size(); ++i) {
       const Result<FileInfo>& info = infos[i];
       if (!info) {
-        code = worse(code, report_path(session, "stat", paths[i], info.error()));
+        code = first_failure(code, report_path_error(session, "stat", paths[i], info.error()));
       } else if (console.json()) {
         Json item = json_with_name("path", paths[i].text());
         add_file_info(item, *info);
@@ -152,25 +154,25 @@ ExitCode run_stat(Session& session, const StatOptions& options) {
       } else {
         console.out(fmt::format("{}\n  kind   {}\n  size   {} ({})\n  mode   {:04o} ({})\n  mtime  {}\n",
                                 console.name(paths[i].text()), kind_text(info->kind), info->size,
-                                human_bytes(info->size), info->mode & 07777, mode_text(*info),
-                                rfc3339(info->mtime_ns)));
+                                format_bytes(info->size), info->mode & 07777, format_mode(*info),
+                                format_rfc3339(info->mtime_ns)));
       }
     }
     return code;
   };
-  const ExitCode code = with_paths(session, "stat", options.paths, 1'000, show);
+  const ExitCode code = with_paths(session, "stat", options.paths, 1'000, print_batch);
   if (console.json()) console.print_json({{"files", Json::array()}}, "files", std::move(files));
   return code;
 }
 
 ExitCode run_glob(Session& session, const GlobCommandOptions& options) {
   return with_path(session, "glob", options.path, [&](Instance& instance, const Context& context, PathView path) {
-    GlobOptions ask;
-    ask.show_hidden = options.all;
-    ask.level_limit = options.levels;
-    ask.page_size = options.limit;
-    const auto page = instance.fs().glob(context, path, options.pattern, ask);
-    if (!page) return report_path(session, "glob", path, page.error());
+    GlobOptions request;
+    request.show_hidden = options.all;
+    request.level_limit = options.levels;
+    request.page_size = options.limit;
+    const auto page = instance.fs().glob(context, path, options.pattern, request);
+    if (!page) return report_path_error(session, "glob", path, page.error());
     Console& console = session.console();
     if (console.json()) {
       JsonArrayBuffer list;
@@ -191,7 +193,7 @@ ExitCode run_glob(Session& session, const GlobCommandOptions& options) {
         if (console.out_closed()) break;
         console.line(console.styled(entry.is_dir ? Style::directory : Style::plain, console.name(entry.path)));
       }
-      if (!page->next_token.empty()) console.warn("glob", "there is more; raise --limit");
+      if (!page->next_token.empty()) console.warn("glob", "output is truncated; raise --limit");
     }
     return page->entries.empty() ? ExitCode::negative : ExitCode::ok;
   });

@@ -1,4 +1,4 @@
-// cat and grep: commands that read what files hold.
+// The `cat` and `grep` commands.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -22,13 +22,13 @@ Json context_lines_json(const std::vector<GrepLine>& lines) {
   return list;
 }
 
-// A match names its file relative to where the search began; people and scripts want a path they can use.
-std::string absolute(PathView root, const std::string& file) {
+// Converts the path of a match, which is relative to the search root, to an absolute path.
+std::string absolute_match_path(PathView root, const std::string& file) {
   if (file == ".") return std::string(root.text());
   return root.is_root() ? "/" + file : fmt::format("{}/{}", root.text(), file);
 }
 
-// "FILE:LINE:text", and lines around it as "FILE-LINE-text", as grep does.
+// Prints matches as "FILE:LINE:text" and context lines as "FILE-LINE-text", like grep(1).
 class MatchPrinter {
  public:
   MatchPrinter(Console& console, PathView root, bool with_context)
@@ -37,12 +37,12 @@ class MatchPrinter {
   ~MatchPrinter() { print_pending(UINT64_MAX); }
 
   void print(GrepMatch&& match) {
-    // Lines after a match wait: the next match may be one of them.
+    // The previous match's trailing context was held back, because this match may be one of those lines.
     print_pending(match.file == last_file_ ? match.line : UINT64_MAX);
     const uint64_t first = match.before.empty() ? match.line : match.before.front().line;
-    const bool same = match.file == last_file_;
-    if (with_context_ && last_line_ != 0 && (!same || first > last_line_ + 1)) console_.line("--");
-    if (!same) last_line_ = 0;
+    const bool same_file = match.file == last_file_;
+    if (with_context_ && last_line_ != 0 && (!same_file || first > last_line_ + 1)) console_.line("--");
+    if (!same_file) last_line_ = 0;
     last_file_ = match.file;
     for (const GrepLine& line : match.before) print_line(line.line, line.content, '-');
     print_line(match.line, match.content, ':');
@@ -50,19 +50,20 @@ class MatchPrinter {
   }
 
  private:
-  void print_pending(uint64_t below) {
+  void print_pending(uint64_t end_line) {
     for (const GrepLine& line : pending_) {
-      if (line.line < below) print_line(line.line, line.content, '-');
+      if (line.line < end_line) print_line(line.line, line.content, '-');
     }
     pending_.clear();
   }
 
-  void print_line(uint64_t line, std::string_view content, char mark) {
-    if (line <= last_line_) return;  // shown already
+  void print_line(uint64_t line, std::string_view content, char separator) {
+    if (line <= last_line_) return;  // already printed
     last_line_ = line;
-    const std::string text = console_.out_is_terminal() ? printable(content) : std::string(content);
-    console_.line(fmt::format("{}{}{}{}{}", console_.styled(Style::match, console_.name(absolute(root_, last_file_))),
-                              mark, console_.styled(Style::good, fmt::format("{}", line)), mark, text));
+    const std::string text = console_.out_is_terminal() ? escape_for_terminal(content) : std::string(content);
+    console_.line(fmt::format("{}{}{}{}{}",
+                              console_.styled(Style::match, console_.name(absolute_match_path(root_, last_file_))),
+                              separator, console_.styled(Style::good, fmt::format("{}", line)), separator, text));
   }
 
   Console& console_;
@@ -78,11 +79,11 @@ class MatchPrinter {
 ExitCode run_cat(Session& session, const CatOptions& options) {
   Console& console = session.console();
   JsonArrayBuffer files;
-  const bool whole = options.offset == 0 && options.size == 0;
-  const auto show = [&](Instance& instance, const Context& context, std::span<const PathView> paths) {
+  const bool whole_file = options.offset == 0 && options.size == 0;
+  const auto print_batch = [&](Instance& instance, const Context& context, std::span<const PathView> paths) {
     ExitCode code = ExitCode::ok;
     std::vector<Result<Bytes>> contents;
-    if (whole) {
+    if (whole_file) {
       contents = instance.fs().read_many(context, paths);
     } else {
       for (const PathView path : paths) {
@@ -92,7 +93,7 @@ ExitCode run_cat(Session& session, const CatOptions& options) {
     for (size_t i = 0; i < contents.size(); ++i) {
       const Result<Bytes>& data = contents[i];
       if (!data) {
-        code = worse(code, report_path(session, "cat", paths[i], data.error()));
+        code = first_failure(code, report_path_error(session, "cat", paths[i], data.error()));
       } else if (console.json()) {
         Json item = json_with_name("path", paths[i].text());
         item["size"] = data->size();
@@ -105,48 +106,48 @@ ExitCode run_cat(Session& session, const CatOptions& options) {
     return code;
   };
   constexpr size_t kFilesInMemory = 16;
-  const ExitCode code = with_paths(session, "cat", options.paths, kFilesInMemory, show);
+  const ExitCode code = with_paths(session, "cat", options.paths, kFilesInMemory, print_batch);
   if (console.json()) console.print_json({{"files", Json::array()}}, "files", std::move(files));
   return code;
 }
 
 ExitCode run_grep(Session& session, const GrepCommandOptions& options) {
   return with_path(session, "grep", options.path, [&](Instance& instance, const Context& context, PathView path) {
-    GrepOptions ask;
-    ask.pattern = options.pattern;
-    ask.recursive = !options.flat;
-    ask.case_insensitive = options.ignore_case;
-    ask.node_limit = options.limit;
-    ask.level_limit = options.levels;
-    ask.before_context = std::max(options.before, options.context);
-    ask.after_context = std::max(options.after, options.context);
+    GrepOptions request;
+    request.pattern = options.pattern;
+    request.recursive = !options.flat;
+    request.case_insensitive = options.ignore_case;
+    request.node_limit = options.limit;
+    request.level_limit = options.levels;
+    request.before_context = std::max(options.before, options.context);
+    request.after_context = std::max(options.after, options.context);
     if (!options.exclude.empty()) {
       const auto exclude = Path::parse(options.exclude);
       if (!exclude) return session.console().report("grep", exclude.error());
-      ask.exclude_path = exclude->text();
+      request.exclude_path = exclude->text();
     }
     Console& console = session.console();
-    ExitCode skipped = ExitCode::ok;
-    ask.on_unreadable = [&](const Error& error) { skipped = console.report("grep", error); };
-    MatchPrinter printer(console, path, ask.before_context + ask.after_context > 0);
+    ExitCode unreadable_code = ExitCode::ok;
+    request.on_unreadable = [&](const Error& error) { unreadable_code = console.report("grep", error); };
+    MatchPrinter printer(console, path, request.before_context + request.after_context > 0);
     JsonArrayBuffer matches;
     uint64_t count = 0;
-    const auto found = instance.fs().grep(context, path, ask, [&](GrepMatch&& match) {
+    const auto result = instance.fs().grep(context, path, request, [&](GrepMatch&& match) {
       ++count;
       if (!console.json()) {
         printer.print(std::move(match));
         return !console.out_closed();
       }
-      Json item = json_with_name("path", absolute(path, match.file));
+      Json item = json_with_name("path", absolute_match_path(path, match.file));
       add_name(item, "file", match.file);
       item["line"] = match.line;
       add_name(item, "content", match.content);
-      if (ask.before_context > 0) item["before"] = context_lines_json(match.before);
-      if (ask.after_context > 0) item["after"] = context_lines_json(match.after);
+      if (request.before_context > 0) item["before"] = context_lines_json(match.before);
+      if (request.after_context > 0) item["after"] = context_lines_json(match.after);
       matches.add(json_text(std::move(item)));
       return matches.size_bytes() <= kMaxCollectedMatchBytes;
     });
-    if (!found) return report_path(session, "grep", path, found.error());
+    if (!result) return report_path_error(session, "grep", path, result.error());
     if (matches.size_bytes() > kMaxCollectedMatchBytes) {
       return console.report("grep", ErrorCode::too_large, "the matches exceed 256 MiB; use --limit, or omit --json");
     }
@@ -157,9 +158,10 @@ ExitCode run_grep(Session& session, const GrepCommandOptions& options) {
       json["count"] = count;
       console.print_json(std::move(json), "matches", std::move(matches));
     }
-    if (count == options.limit && !console.json())
+    if (count == options.limit && !console.json()) {
       console.warn("grep", "stopped at --limit; there may be more matches");
-    return worse(skipped, count == 0 ? ExitCode::negative : ExitCode::ok);
+    }
+    return first_failure(unreadable_code, count == 0 ? ExitCode::negative : ExitCode::ok);
   });
 }
 

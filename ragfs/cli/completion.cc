@@ -1,15 +1,15 @@
-// Completion scripts, made from the program's own description. Paths of the tree come from the hidden command
-// `complete-paths`, asked with the --root, --config or -c that stands on the line.
+// Generates the shell completion scripts from describe_commands(). To complete a path, a script runs the hidden command
+// `complete-paths` with the --root or --config option of the line being edited.
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
 #include "ragfs/cli/app.h"
-#include "ragfs/cli/documents.h"
+#include "ragfs/cli/documentation.h"
 
 namespace ragfs::cli {
 namespace {
 
-// "-l,--long" and "--root DIR" as {"-l", "--long"} and {"--root"}.
+// Splits "-l,--long" into {"-l", "--long"}, and "--root DIR" into {"--root"}.
 std::vector<std::string> flag_names(const OptionDescription& option) {
   std::vector<std::string> names;
   const std::string text = option.names.substr(0, option.names.find(' '));
@@ -30,18 +30,18 @@ std::vector<std::string> flags_of(const CommandDescription& command) {
   return flags;
 }
 
-struct Words {
-  std::vector<std::string> globals;   // options of every command
-  std::vector<std::string> commands;  // first words
-  std::vector<std::string> groups;    // those of them that a second word must follow
-  std::string cases;                  // bash: `  "cache stats") flags="...";;`
-  std::vector<CommandDescription> all;
+struct CompletionWords {
+  std::vector<std::string> globals;   // global options
+  std::vector<std::string> commands;  // top-level commands
+  std::vector<std::string> groups;    // top-level commands that have subcommands
+  std::string cases;                  // bash `case` branches that set the flags of each command
+  std::vector<CommandDescription> descriptions;
 };
 
-Words words() {
-  Words out;
-  out.all = describe_commands();
-  for (const CommandDescription& command : out.all) {
+CompletionWords collect_words() {
+  CompletionWords out;
+  out.descriptions = describe_commands();
+  for (const CommandDescription& command : out.descriptions) {
     if (command.name.empty()) {
       out.globals = flags_of(command);
       out.globals.emplace_back("--help");
@@ -61,20 +61,20 @@ Words words() {
   return out;
 }
 
-std::string second_words(const Words& all, const std::string& first) {
-  std::vector<std::string> seconds;
-  for (const CommandDescription& command : all.all) {
-    if (command.name.starts_with(first + " ")) seconds.push_back(command.name.substr(first.size() + 1));
+std::string subcommands_of(const CompletionWords& words, const std::string& first) {
+  std::vector<std::string> subcommands;
+  for (const CommandDescription& command : words.descriptions) {
+    if (command.name.starts_with(first + " ")) subcommands.push_back(command.name.substr(first.size() + 1));
   }
-  return fmt::format("{}", fmt::join(seconds, " "));
+  return fmt::format("{}", fmt::join(subcommands, " "));
 }
 
 std::string bash_script() {
-  const Words all = words();
-  std::string seconds;
-  for (const std::string& group : all.groups) {
-    seconds += fmt::format("      {}) mapfile -t COMPREPLY < <(compgen -W \"{}\" -- \"$word\"); return ;;\n", group,
-                           second_words(all, group));
+  const CompletionWords words = collect_words();
+  std::string subcommands;
+  for (const std::string& group : words.groups) {
+    subcommands += fmt::format("      {}) mapfile -t COMPREPLY < <(compgen -W \"{}\" -- \"$word\"); return ;;\n", group,
+                               subcommands_of(words, group));
   }
   return fmt::format(R"(# bash completion for ragfs: source <(ragfs completion bash)
 _ragfs() {{
@@ -119,12 +119,12 @@ _ragfs() {{
 }}
 complete -F _ragfs ragfs
 )",
-                     fmt::join(all.commands, " "), fmt::join(all.globals, " "), seconds, fmt::join(all.groups, " | "),
-                     all.cases);
+                     fmt::join(words.commands, " "), fmt::join(words.globals, " "), subcommands,
+                     fmt::join(words.groups, " | "), words.cases);
 }
 
 std::string zsh_script() {
-  // zsh runs the bash function by its own compatibility layer: one script to keep right.
+  // zsh runs the bash function through bashcompinit, so only one script needs maintenance.
   return "#compdef ragfs\nautoload -U +X bashcompinit && bashcompinit\n"
          "mapfile() { shift; local name=\"$1\"; shift; local -a lines; lines=(\"${(@f)$(cat)}\"); "
          "[[ ${#lines} -eq 1 && -z \"$lines[1]\" ]] && lines=(); eval \"$name=(\\\"\\${lines[@]}\\\")\"; }\n" +
@@ -143,9 +143,9 @@ std::string fish_quoted(const std::string& text) {
 }
 
 std::string fish_script() {
-  const Words all = words();
+  const CompletionWords words = collect_words();
   std::string out = "# fish completion for ragfs: ragfs completion fish > ~/.config/fish/completions/ragfs.fish\n";
-  out += fmt::format("set -l commands {}\ncomplete -c ragfs -f\n", fmt::join(all.commands, " "));
+  out += fmt::format("set -l commands {}\ncomplete -c ragfs -f\n", fmt::join(words.commands, " "));
   out +=
       "function __ragfs_paths\n"
       "  set -l words (commandline -opc)\n  set -l where\n"
@@ -153,26 +153,26 @@ std::string fish_script() {
       "    if contains -- $words[$i] -c --config --root; set -a where $words[$i] $words[(math $i + 1)]; end\n"
       "  end\n"
       "  ragfs $where complete-paths (commandline -ct) 2>/dev/null\nend\n";
-  for (const CommandDescription& command : all.all) {
+  for (const CommandDescription& command : words.descriptions) {
     const std::string first = command.name.substr(0, command.name.find(' '));
-    const bool two = first != command.name;
-    std::string when = "-n '__fish_seen_subcommand_from " + first + "'";
-    if (two) {
-      out += fmt::format("complete -c ragfs {} -a {} -d {}\n", when, command.name.substr(first.size() + 1),
+    const bool is_subcommand = first != command.name;
+    std::string condition = "-n '__fish_seen_subcommand_from " + first + "'";
+    if (is_subcommand) {
+      out += fmt::format("complete -c ragfs {} -a {} -d {}\n", condition, command.name.substr(first.size() + 1),
                          fish_quoted(command.summary));
     } else if (!command.name.empty()) {
       out += fmt::format("complete -c ragfs -n \"not __fish_seen_subcommand_from $commands\" -a {} -d {}\n", first,
                          fish_quoted(command.summary));
     }
-    if (command.name.empty()) when.clear();
+    if (command.name.empty()) condition.clear();
     for (const OptionDescription& option : command.options) {
       if (option.positional) continue;
       std::string names;
       for (const std::string& name : flag_names(option)) {
         names += name.starts_with("--") ? " -l " + name.substr(2) : " -s " + name.substr(1);
       }
-      out += fmt::format("complete -c ragfs {}{}{} -d {}\n", when, names, option.takes_value ? " -r -F" : "",
-                         fish_quoted(option.meaning));
+      out += fmt::format("complete -c ragfs {}{}{} -d {}\n", condition, names, option.takes_value ? " -r -F" : "",
+                         fish_quoted(option.description));
     }
   }
   out += "complete -c ragfs -n \"__fish_seen_subcommand_from $commands\" -a '(__ragfs_paths)'\n";

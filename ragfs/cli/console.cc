@@ -18,15 +18,15 @@ namespace {
 
 constexpr size_t kBufferBytes = 64 * 1024;
 
-// All of `text`; the errno of a write that failed, 0 when all was written.
+// Writes all of `text`. Returns 0, or the errno of the failed write.
 int write_all(int fd, std::string_view text) {
   while (!text.empty()) {
     const ssize_t n = ::write(fd, text.data(), text.size());
     if (n >= 0) {
       text.remove_prefix(static_cast<size_t>(n));
     } else if (errno == EAGAIN || errno == EWOULDBLOCK) {
-      struct pollfd wait{fd, POLLOUT, 0};
-      ::poll(&wait, 1, 1000);
+      struct pollfd writable{fd, POLLOUT, 0};
+      ::poll(&writable, 1, 1000);
     } else if (errno != EINTR) {
       return errno;
     }
@@ -40,7 +40,7 @@ bool is_terminal(int fd) {
   return term == nullptr || std::strcmp(term, "dumb") != 0;
 }
 
-std::string_view code_of(Style style) {
+std::string_view ansi_code(Style style) {
   switch (style) {
     case Style::plain: return "";
     case Style::directory: return "\x1b[1;34m";
@@ -74,9 +74,9 @@ Console::Console(int out_fd, int err_fd)
 
 Console::~Console() { flush(); }
 
-bool Console::colored(bool terminal) const {
+bool Console::use_color(bool terminal) const {
   const char* no_color = std::getenv("NO_COLOR");
-  return terminal && !json_ && !color_forbidden_ && (no_color == nullptr || *no_color == '\0');
+  return terminal && !json_ && !color_disabled_ && (no_color == nullptr || *no_color == '\0');
 }
 
 void Console::out(std::string_view text) {
@@ -103,18 +103,18 @@ void Console::flush() {
 }
 
 void Console::err(std::string_view text) {
-  flush();  // so that the two streams keep their order on a terminal
-  // A closed standard error leaves nobody to tell.
+  flush();  // keeps the order of the two streams on a terminal
+  // A failure is ignored, because there is nowhere to report it.
   write_all(err_fd_, text);
 }
 
 std::string Console::name(std::string_view bytes) const {
-  return out_terminal_ ? printable(bytes) : std::string(bytes);
+  return out_terminal_ ? escape_for_terminal(bytes) : std::string(bytes);
 }
 
 std::string Console::styled(Style style, std::string_view text) const {
-  if (style == Style::plain || !colored(out_terminal_)) return std::string(text);
-  return fmt::format("{}{}\x1b[0m", code_of(style), text);
+  if (style == Style::plain || !use_color(out_terminal_)) return std::string(text);
+  return fmt::format("{}{}\x1b[0m", ansi_code(style), text);
 }
 
 ExitCode Console::report(std::string_view command, const Error& error) {
@@ -128,15 +128,15 @@ ExitCode Console::report(std::string_view command, const Error& error) {
     err(json_text({{"error", std::move(json)}}) + "\n");
     return code;
   }
-  const bool color = colored(err_terminal_);
-  // Several problems of a configuration come a line each.
-  const bool says_all = error.code == ErrorCode::config || error.code == ErrorCode::invalid_argument;
-  const std::string what = says_all ? error.message : error.text();
+  const bool color = use_color(err_terminal_);
+  const bool omit_kind = error.code == ErrorCode::config || error.code == ErrorCode::invalid_argument;
+  const std::string message = omit_kind ? error.message : error.text();
+  // A configuration error has one line per problem. Each line gets the prefix.
   std::string text;
-  for (size_t from = 0; from <= what.size();) {
-    const size_t end = std::min(what.find('\n', from), what.size());
-    text += fmt::format("{}ragfs: {}{}: {}\n", color ? code_of(Style::bad) : "", command, color ? "\x1b[0m" : "",
-                        printable(std::string_view(what).substr(from, end - from)));
+  for (size_t from = 0; from <= message.size();) {
+    const size_t end = std::min(message.find('\n', from), message.size());
+    text += fmt::format("{}ragfs: {}{}: {}\n", color ? ansi_code(Style::bad) : "", command, color ? "\x1b[0m" : "",
+                        escape_for_terminal(std::string_view(message).substr(from, end - from)));
     from = end + 1;
   }
   if (!hint.empty()) text += fmt::format("  {}\n", hint);
@@ -148,15 +148,15 @@ ExitCode Console::report(std::string_view command, ErrorCode code, std::string m
   return report(command, Error{code, std::move(message), 0});
 }
 
-void Console::warn(std::string_view command, std::string_view what) {
-  err(fmt::format("ragfs: {}: warning: {}\n", command, printable(what)));
+void Console::warn(std::string_view command, std::string_view message) {
+  err(fmt::format("ragfs: {}: warning: {}\n", command, escape_for_terminal(message)));
 }
 
 ExitCode Console::finish(ExitCode code) {
   flush();
   if (out_errno_ == 0 || out_errno_ == EPIPE) return code;
   const int error = out_errno_;
-  out_errno_ = EPIPE;  // said once
+  out_errno_ = EPIPE;  // do not report the error again
   report("output", Error{ErrorCode::io, fmt::format("standard output: {}", std::strerror(error)), error});
   return code == ExitCode::ok ? ExitCode::io : code;
 }

@@ -1,15 +1,15 @@
-// Console: standard output and error of one command.
+// Console: writes the standard output and standard error of a command.
 //
-// Knows what a terminal is: colours and escaped names only there (NO_COLOR and --no-color win), plain bytes elsewhere.
-// A reader that went away (`| head`) ends output silently; any other failed write is an error of the command, so that a
-// full disk behind `>` is seen. Not for: reading. Thread-safety: not synchronised; one command at a time.
+// Colors and escaped file names are used only on a terminal; NO_COLOR and --no-color disable colors there too. A closed
+// pipe (`| head`) ends the output silently. Any other write error, such as a full disk, fails the command.
+// Thread safety: not synchronized.
 #pragma once
 
 #include <string>
 #include <string_view>
 
-#include "ragfs/error.h"
 #include "ragfs/cli/exit_code.h"
+#include "ragfs/error.h"
 #include "ragfs/json/json.h"
 
 namespace ragfs::cli {
@@ -21,19 +21,20 @@ std::string json_text(Json json);
 
 class Console {
  public:
+  // Does not take ownership of the file descriptors.
   Console(int out_fd, int err_fd);
   ~Console();
   Console(const Console&) = delete;
   Console& operator=(const Console&) = delete;
 
   void set_json(bool json) { json_ = json; }
-  void forbid_color() { color_forbidden_ = true; }
+  void disable_color() { color_disabled_ = true; }
 
   bool json() const { return json_; }
   bool out_is_terminal() const { return out_terminal_; }
   bool err_is_terminal() const { return err_terminal_; }
 
-  // Buffered. Text after a failed write is dropped.
+  // Writes to standard output through a buffer. Drops all text after a write has failed.
   void out(std::string_view text);
   void line(std::string_view text) {
     out(text);
@@ -44,32 +45,33 @@ class Console {
   // Writes `json` as one line, with `elements` in its empty array `key`.
   void print_json(Json json, std::string_view key, JsonArrayBuffer elements);
   void err(std::string_view text);
-  // True when nobody reads standard output any more: long work may stop.
+  // True once a write to standard output has failed. A long-running command should then stop.
   bool out_closed() const { return out_errno_ != 0; }
 
-  // A file name for standard output: escaped on a terminal, its own bytes elsewhere.
+  // Returns a file name for standard output: escaped on a terminal, unchanged otherwise.
   std::string name(std::string_view bytes) const;
-  // `text` in a colour of standard output, when it has one.
+  // Returns `text` with color codes if standard output uses colors.
   std::string styled(Style style, std::string_view text) const;
 
-  // "ragfs: COMMAND: what", and the hint on a line of its own. The exit code that belongs to it.
+  // Prints "ragfs: COMMAND: MESSAGE" and a hint, or a JSON object, to standard error. Returns the error's exit code.
   ExitCode report(std::string_view command, const Error& error);
   ExitCode report(std::string_view command, ErrorCode code, std::string message);
-  void warn(std::string_view command, std::string_view what);
+  void warn(std::string_view command, std::string_view message);
 
-  // Writes what is buffered. `code`, or ExitCode::io when standard output failed for another reason than a closed pipe.
+  // Flushes standard output and returns `code`. A write error other than a closed pipe is reported, and turns
+  // ExitCode::ok into ExitCode::io.
   ExitCode finish(ExitCode code);
 
  private:
   void flush();
-  bool colored(bool terminal) const;
+  bool use_color(bool terminal) const;
 
   const int out_fd_;
   const int err_fd_;
   const bool out_terminal_;
   const bool err_terminal_;
   bool json_ = false;
-  bool color_forbidden_ = false;
+  bool color_disabled_ = false;
   int out_errno_ = 0;
   std::string buffer_;
 };

@@ -6,16 +6,16 @@ namespace ragfs::cli {
 
 std::span<const ExitCodeRow> exit_code_table() {
   static constexpr std::array<ExitCodeRow, 10> kTable{{
-      {ExitCode::ok, "ok", "Done; the answer is yes."},
-      {ExitCode::negative, "negative", "Not found, no match, or a check that says no."},
-      {ExitCode::usage, "usage", "The command line is wrong, a path or pattern included."},
-      {ExitCode::config, "config", "The configuration file is missing or wrong."},
+      {ExitCode::ok, "ok", "Success."},
+      {ExitCode::negative, "negative", "Not found, no match, or a failed check."},
+      {ExitCode::usage, "usage", "Invalid command line, path or pattern."},
+      {ExitCode::config, "config", "The configuration file is missing or invalid."},
       {ExitCode::permission, "permission", "Permission denied, or the tree is read-only for this process."},
       {ExitCode::io, "io", "A backend failed, a file could not be read or written, or space ran out."},
-      {ExitCode::cache, "cache", "The cache provider could not be used, or the cache could not be updated (strict)."},
-      {ExitCode::lock, "lock", "Somebody else holds a lock, or a wait ended before its turn came."},
-      {ExitCode::conflict, "conflict", "What is there does not fit: exists already, not empty, file or directory."},
-      {ExitCode::unsupported, "unsupported", "This build or this backend cannot do it."},
+      {ExitCode::cache, "cache", "The cache provider is unusable, or a cache update failed in strict mode."},
+      {ExitCode::lock, "lock", "A lock is held by another owner, or the operation timed out."},
+      {ExitCode::conflict, "conflict", "The path already exists, is not empty, or has the wrong file type."},
+      {ExitCode::unsupported, "unsupported", "This build or backend does not support the operation."},
   }};
   return kTable;
 }
@@ -58,19 +58,21 @@ ExitCode exit_code_of(ErrorCode code) {
 
 std::string_view hint_for(ErrorCode code) {
   switch (code) {
-    case ErrorCode::not_found: return "look one level up with `ls`, or find it with `glob`";
+    case ErrorCode::not_found: return "list the parent directory with `ls`, or search with `glob`";
     case ErrorCode::mount_point_not_found: return "`config show` lists the mounts";
-    case ErrorCode::is_a_directory: return "it is a directory: use `ls`, or `rm -r` and `cp -r` for all below it";
-    case ErrorCode::not_a_directory: return "it is a file: use `cat` or `stat`";
-    case ErrorCode::directory_not_empty: return "use `rm -r` to remove all below it as well";
-    case ErrorCode::already_exists: return "choose another name, or remove the old one first";
+    case ErrorCode::is_a_directory: return "the path is a directory; use `ls`, `rm -r` or `cp -r`";
+    case ErrorCode::not_a_directory: return "the path is a file; use `cat` or `stat`";
+    case ErrorCode::directory_not_empty: return "use `rm -r` to remove the directory and its contents";
+    case ErrorCode::already_exists: return "choose another name, or remove the existing path first";
     case ErrorCode::permission_denied: return "check the owner and mode of the backend's files";
-    case ErrorCode::read_only: return "another process writes here, or the disk is read-only";
-    case ErrorCode::full: return "the disk or memory behind this mount is full: free some and try again";
-    case ErrorCode::config: return "`config check` shows all problems, `config schema` what is allowed";
-    case ErrorCode::network: return "is the server running, and its address right? `doctor` tries every mount";
-    case ErrorCode::unavailable: return "is the cache provider running? `doctor` checks it";
-    case ErrorCode::cache_not_updated: return "the change WAS made: do not repeat an append; `doctor` checks the cache";
+    case ErrorCode::read_only: return "another process holds the writer lock, or the disk is read-only";
+    case ErrorCode::full: return "the disk or memory of this mount is full; free some space and try again";
+    case ErrorCode::config: return "`config check` lists all problems; `config schema` lists the allowed values";
+    case ErrorCode::network:
+      return "check that the server is running and that its address is correct; `doctor` tests every mount";
+    case ErrorCode::unavailable: return "check that the cache provider is running; `doctor` tests it";
+    case ErrorCode::cache_not_updated:
+      return "the change WAS applied, so do not repeat an append; `doctor` tests the cache";
     case ErrorCode::lock_conflict:
     case ErrorCode::would_block:
     case ErrorCode::timeout: return "try again later; --timeout sets how long to wait";

@@ -1,5 +1,5 @@
-// ExitCode: what the program tells the shell. One table serves the program, its help, its tests and docs/cli.md.
-// Thread-safety: pure functions.
+// ExitCode: the exit codes of `ragfs`, and the exit code and hint for each ErrorCode.
+// Thread safety: pure functions.
 #pragma once
 
 #include <span>
@@ -11,31 +11,31 @@ namespace ragfs::cli {
 
 enum class ExitCode : int {
   ok = 0,
-  negative = 1,     // it works, and the answer is no
-  usage = 2,        // the command line is wrong
-  config = 3,       // the configuration is wrong
-  permission = 4,   // not allowed
+  negative = 1,     // not found, no match, or a failed check
+  usage = 2,        // invalid command line
+  config = 3,       // invalid configuration
+  permission = 4,   // permission denied, or read-only
   io = 5,           // a backend or a file failed
   cache = 6,        // the cache or its provider failed
-  lock = 7,         // somebody else holds a lock, or the wait for one ended
-  conflict = 8,     // what is there does not fit (exists already, not empty, wrong kind)
-  unsupported = 9,  // this build or this backend cannot do it
+  lock = 7,         // lock conflict or timeout
+  conflict = 8,     // already exists, not empty, or wrong file type
+  unsupported = 9,  // not supported by this build or backend
 };
 
 struct ExitCodeRow {
   ExitCode code;
   std::string_view name;
-  std::string_view meaning;
+  std::string_view description;
 };
 
-// In the order of the numbers, without gaps.
+// Returns a row for every exit code in ascending order, for the documentation.
 std::span<const ExitCodeRow> exit_code_table();
 ExitCode exit_code_of(ErrorCode code);
 
-// What the user can do about an error; "" where the message says all.
+// Returns advice for the user, or "" if there is none for this error.
 std::string_view hint_for(ErrorCode code);
 
-// The exit code of several steps: the first that is not ok.
-inline ExitCode worse(ExitCode so_far, ExitCode next) { return so_far == ExitCode::ok ? next : so_far; }
+// Combines the exit codes of consecutive steps.
+inline ExitCode first_failure(ExitCode previous, ExitCode next) { return previous == ExitCode::ok ? next : previous; }
 
 }  // namespace ragfs::cli

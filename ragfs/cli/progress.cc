@@ -2,8 +2,8 @@
 
 #include <fmt/format.h>
 
-#include "ragfs/clock.h"
 #include "ragfs/cli/text.h"
+#include "ragfs/clock.h"
 
 namespace ragfs::cli {
 namespace {
@@ -11,11 +11,11 @@ constexpr int64_t kFirstDrawNs = 500'000'000;
 constexpr int64_t kRedrawNs = 100'000'000;
 }  // namespace
 
-Progress::Progress(Console& console, std::string what, uint64_t total)
+Progress::Progress(Console& console, std::string label, uint64_t total)
     : console_(console),
-      what_(std::move(what)),
+      label_(std::move(label)),
       total_(total),
-      shown_(console.err_is_terminal() && !console.json()),
+      enabled_(console.err_is_terminal() && !console.json()),
       start_ns_(Clock::system().monotonic_ns()),
       next_draw_ns_(start_ns_ + kFirstDrawNs) {}
 
@@ -26,7 +26,7 @@ Progress::~Progress() {
 void Progress::advance(uint64_t items, uint64_t bytes) {
   items_ += items;
   bytes_ += bytes;
-  if (!shown_) return;
+  if (!enabled_) return;
   const int64_t now_ns = Clock::system().monotonic_ns();
   if (now_ns >= next_draw_ns_) draw(now_ns);
 }
@@ -35,8 +35,10 @@ void Progress::draw(int64_t now_ns) {
   next_draw_ns_ = now_ns + kRedrawNs;
   drawn_ = true;
   const double seconds = static_cast<double>(now_ns - start_ns_) / 1e9;
-  const std::string of = total_ == 0 ? "" : fmt::format(" of {} ({}%)", grouped(total_), items_ * 100 / total_);
-  console_.err(fmt::format("\r\x1b[K{} {}{}, {}, {:.0f} s", what_, grouped(items_), of, human_bytes(bytes_), seconds));
+  const std::string total_text =
+      total_ == 0 ? "" : fmt::format(" of {} ({}%)", format_count(total_), items_ * 100 / total_);
+  console_.err(fmt::format("\r\x1b[K{} {}{}, {}, {:.0f} s", label_, format_count(items_), total_text,
+                           format_bytes(bytes_), seconds));
 }
 
 }  // namespace ragfs::cli

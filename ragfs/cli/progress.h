@@ -1,7 +1,8 @@
-// Progress: one line on a terminal's standard error that says how far long work is.
+// Progress: a status line on standard error for a long-running command.
 //
-// Silent where standard error is no terminal, with --json, and for work that ends within half a second. Redrawn at most
-// ten times a second. Thread-safety: not synchronised.
+// The line appears after half a second and is redrawn at most ten times a second. It is not shown with --json, or if
+// standard error is not a terminal.
+// Thread safety: not synchronized.
 #pragma once
 
 #include <cstdint>
@@ -14,9 +15,9 @@ namespace ragfs::cli {
 
 class Progress {
  public:
-  // `total` 0 = unknown.
-  Progress(Console& console, std::string what, uint64_t total);
-  // Takes the line away.
+  // `total` is the expected number of items, or 0 if unknown. `console` must outlive this object.
+  Progress(Console& console, std::string label, uint64_t total);
+  // Erases the line.
   ~Progress();
   Progress(const Progress&) = delete;
   Progress& operator=(const Progress&) = delete;
@@ -27,9 +28,9 @@ class Progress {
   void draw(int64_t now_ns);
 
   Console& console_;
-  const std::string what_;
+  const std::string label_;
   const uint64_t total_;
-  const bool shown_;
+  const bool enabled_;
   const int64_t start_ns_;
   int64_t next_draw_ns_;
   uint64_t items_ = 0;

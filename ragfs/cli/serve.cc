@@ -1,4 +1,4 @@
-// serve: the HTTP server in the foreground.
+// The `serve` command: runs the HTTP server in the foreground.
 #include <fmt/format.h>
 #include <pthread.h>
 #include <signal.h>
@@ -20,23 +20,23 @@
 namespace ragfs::cli {
 namespace {
 
-// SIGTERM and SIGINT wait for sigwait() instead of ending the process. Threads made later inherit it.
-sigset_t hold_signals() {
-  sigset_t ending;
-  sigemptyset(&ending);
-  sigaddset(&ending, SIGTERM);
-  sigaddset(&ending, SIGINT);
-  pthread_sigmask(SIG_BLOCK, &ending, nullptr);
-  return ending;
+// Blocks SIGTERM and SIGINT so that sigwait() receives them. Threads started later inherit the signal mask.
+sigset_t block_stop_signals() {
+  sigset_t stop_signals;
+  sigemptyset(&stop_signals);
+  sigaddset(&stop_signals, SIGTERM);
+  sigaddset(&stop_signals, SIGINT);
+  pthread_sigmask(SIG_BLOCK, &stop_signals, nullptr);
+  return stop_signals;
 }
 
 ServerConfig server_config(const Instance& instance, const ServeOptions& options) {
   ServerConfig config = instance.config().server;
   if (!options.address.empty()) config.address = options.address;
-  if (!options.access_log.empty()) config.access_log = resolve_host_path(options.access_log, "./command line");
+  if (!options.access_log.empty()) config.access_log = resolve_host_path(options.access_log, "./");
   if (!options.tokens_file.empty()) {
     config.tokens_env.clear();
-    config.tokens_file = resolve_host_path(options.tokens_file, "./command line");
+    config.tokens_file = resolve_host_path(options.tokens_file, "./");
   }
   config.insecure = config.insecure || options.insecure;
   config.read_only = config.read_only || options.read_only;
@@ -69,38 +69,38 @@ void stop_or_exit(server::HttpServer& server, int64_t drain_timeout_ms, Console&
     console.warn("serve", "some requests could not be cancelled at server.drain_timeout_ms; exiting without them");
     std::_Exit(static_cast<int>(console.finish(ExitCode::ok)));
   }
-  if (!drained.get()) console.warn("serve", "some requests were cut off at server.drain_timeout_ms");
+  if (!drained.get()) console.warn("serve", "some requests were cancelled at server.drain_timeout_ms");
 }
 
 }  // namespace
 
 ExitCode run_serve(Session& session, const ServeOptions& options) {
-  const sigset_t ending = hold_signals();
+  const sigset_t stop_signals = block_stop_signals();
   Console& console = session.console();
   auto instance = session.instance();
   if (!instance) return console.report("serve", instance.error());
-  Config whole = (*instance)->config();
-  whole.server = server_config(**instance, options);
-  // The file was checked when it was read: what is wrong now came by the command line.
-  if (auto valid = whole.validate(); !valid) {
+  Config config = (*instance)->config();
+  config.server = server_config(**instance, options);
+  // The file was validated when it was loaded, so any error here comes from the command line.
+  if (auto valid = config.validate(); !valid) {
     return console.report("serve", ErrorCode::invalid_argument, valid.error().message);
   }
-  fit_descriptor_limit(whole.server, console);
-  auto server = server::HttpServer::start(**instance, whole.server, RAGFS_VERSION);
+  fit_descriptor_limit(config.server, console);
+  auto server = server::HttpServer::start(**instance, config.server, RAGFS_VERSION);
   if (!server) return console.report("serve", server.error());
   for (const std::string& warning : (*instance)->warnings()) console.warn("serve", warning);
   if (console.json()) {
     console.print_json({{"url", (*server)->url()}});
   } else {
-    const std::string_view mode = whole.server.read_only ? " read-only" : "";
+    const std::string_view mode = config.server.read_only ? " read-only" : "";
     console.line(fmt::format("serving {}{} at {}", session.source(), mode, (*server)->url()));
   }
   if (const ExitCode code = console.finish(ExitCode::ok); code != ExitCode::ok) return code;
   int signal_number = 0;
-  sigwait(&ending, &signal_number);
-  // A second signal ends the process at once.
-  pthread_sigmask(SIG_UNBLOCK, &ending, nullptr);
-  stop_or_exit(**server, whole.server.drain_timeout_ms, console);
+  sigwait(&stop_signals, &signal_number);
+  // A second signal terminates the process immediately.
+  pthread_sigmask(SIG_UNBLOCK, &stop_signals, nullptr);
+  stop_or_exit(**server, config.server.drain_timeout_ms, console);
   return ExitCode::ok;
 }
 

@@ -26,17 +26,17 @@ Session::~Session() {
   if (!closed) console_.warn("close", closed.error().text());
 }
 
-std::string Session::file() const {
+std::string Session::config_file() const {
   if (!options_.config_file.empty()) return options_.config_file;
   const char* from_environment = std::getenv("RAGFS_CONFIG");
   if (from_environment != nullptr && *from_environment != '\0') return from_environment;
   return ::access(kDefaultFile, F_OK) == 0 ? kDefaultFile : "";
 }
 
-std::string Session::source() const { return options_.root.empty() ? file() : options_.root; }
+std::string Session::source() const { return options_.root.empty() ? config_file() : options_.root; }
 
-std::string Session::command_start() const {
-  // Quoted for a shell when it needs to be.
+std::string Session::command_prefix() const {
+  // Quote the name if it contains characters that are special to a shell.
   const std::string name = source();
   const bool plain = name.find_first_not_of("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-+:@%") ==
                      std::string::npos;
@@ -50,7 +50,7 @@ std::string Session::command_start() const {
 }
 
 Result<Config> Session::load() const {
-  Result<Config> config = load_unmodified();
+  Result<Config> config = load_without_overrides();
   if (!config || options_.durability.empty()) return config;
   if (options_.durability != "none" && std::ranges::none_of(config->mounts, &MountConfig::is_persistent)) {
     return fail(
@@ -63,9 +63,9 @@ Result<Config> Session::load() const {
   return config;
 }
 
-Result<Config> Session::load_unmodified() const {
+Result<Config> Session::load_without_overrides() const {
   if (!options_.root.empty()) {
-    Config config = Config::for_root(resolve_host_path(options_.root, "./here"));
+    Config config = Config::for_root(resolve_host_path(options_.root, "./"));
     struct stat info{};
     if (::stat(config.mounts[0].local_dir.c_str(), &info) != 0 || !S_ISDIR(info.st_mode)) {
       const int error = S_ISDIR(info.st_mode) || info.st_mode == 0 ? errno : ENOTDIR;
@@ -74,11 +74,10 @@ Result<Config> Session::load_unmodified() const {
     }
     return config;
   }
-  const std::string name = file();
+  const std::string name = config_file();
   if (name.empty()) {
     return fail(ErrorCode::invalid_argument,
-                "which tree? Say --root DIR to show a directory, or --config FILE (or set RAGFS_CONFIG, or keep a "
-                "ragfs.yaml here)");
+                "no configuration found; use --root DIR or --config FILE, set RAGFS_CONFIG, or create ./ragfs.yaml");
   }
   return load_config(name);
 }

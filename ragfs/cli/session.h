@@ -1,15 +1,16 @@
-// Session: what the commands of one run share: the console, the global options and the Instance, opened at first use.
-// Thread-safety: not synchronised; one command at a time.
+// Session: the state shared by the commands of one process: the console, the global options, and the Instance, which is
+// opened on first use.
+// Thread safety: not synchronized.
 #pragma once
 
 #include <memory>
 #include <string>
 
+#include "ragfs/cli/console.h"
+#include "ragfs/config.h"
 #include "ragfs/context.h"
 #include "ragfs/error.h"
 #include "ragfs/path.h"
-#include "ragfs/cli/console.h"
-#include "ragfs/config.h"
 #include "ragfs/runtime/instance.h"
 
 namespace ragfs::cli {
@@ -26,7 +27,7 @@ struct GlobalOptions {
 
 class Session {
  public:
-  // `program` is how the user called it, for what the program suggests to type.
+  // `program` is argv[0], for use in suggested commands. `console` must outlive the session.
   explicit Session(Console& console, std::string program = "ragfs") : console_(console), program_(std::move(program)) {}
   ~Session();
   Session(const Session&) = delete;
@@ -34,30 +35,30 @@ class Session {
 
   Console& console() { return console_; }
   GlobalOptions& options() { return options_; }
-  // "ragfs --root DIR": what a command line that sees the same tree begins with.
-  std::string command_start() const;
+  // Returns the start of a shell command that opens the same tree, such as "ragfs --root DIR".
+  std::string command_prefix() const;
 
   // True inside `ragfs shell`: commands share the Instance and its cache.
   bool in_shell() const { return in_shell_; }
   void set_in_shell() { in_shell_ = true; }
 
-  // Where the configuration comes from, for messages: a file, or the directory of --root.
+  // Returns the configuration file or the --root directory, for messages.
   std::string source() const;
-  // By --root, --config, $RAGFS_CONFIG or ./ragfs.yaml. Errors: config; invalid_argument
-  // when there is none, saying what to do.
+  // Loads the configuration from the first of --root, --config, $RAGFS_CONFIG and ./ragfs.yaml, and applies
+  // --durability. Errors: config; invalid_argument if there is no configuration, or --root or --durability is unusable.
   Result<Config> load() const;
-  // Errors: those of load() and Instance::open().
+  // Returns the instance, which the session owns. Errors: those of load() and Instance::open().
   Result<Instance*> instance();
 
   // Prints the warnings of the configuration, once per session. instance() must have succeeded.
   void report_config_warnings(std::string_view command);
 
-  // For one command: the deadline begins now.
+  // Returns the context for one command. Its timeout starts now.
   Context context() const;
 
  private:
-  std::string file() const;  // of the configuration; "" = none
-  Result<Config> load_unmodified() const;
+  std::string config_file() const;  // "" = none
+  Result<Config> load_without_overrides() const;
   Console& console_;
   const std::string program_;
   GlobalOptions options_;

@@ -7,13 +7,13 @@ Result<std::vector<std::string>> split_words(std::string_view line) {
   std::string word;
   bool in_word = false;
   char quote = 0;
-  for (size_t at = 0; at < line.size(); ++at) {
-    const char c = line[at];
+  for (size_t i = 0; i < line.size(); ++i) {
+    const char c = line[i];
     if (quote != 0) {
       if (c == quote) {
         quote = 0;
-      } else if (quote == '"' && c == '\\' && at + 1 < line.size()) {
-        word += line[++at];
+      } else if (quote == '"' && c == '\\' && i + 1 < line.size()) {
+        word += line[++i];
       } else {
         word += c;
       }
@@ -27,14 +27,14 @@ Result<std::vector<std::string>> split_words(std::string_view line) {
       in_word = true;
       if (c == '\'' || c == '"') {
         quote = c;
-      } else if (c == '\\' && at + 1 < line.size()) {
-        word += line[++at];
+      } else if (c == '\\' && i + 1 < line.size()) {
+        word += line[++i];
       } else {
         word += c;
       }
     }
   }
-  if (quote != 0) return fail(ErrorCode::invalid_argument, "a quote does not end on this line");
+  if (quote != 0) return fail(ErrorCode::invalid_argument, "unterminated quote");
   if (in_word) words.push_back(std::move(word));
   return words;
 }

@@ -1,4 +1,5 @@
-// split_words(): a line of `ragfs shell` as words. Thread-safety: pure function.
+// split_words(): splits an input line of `ragfs shell` into arguments.
+// Thread safety: pure function.
 #pragma once
 
 #include <string>
@@ -9,8 +10,9 @@
 
 namespace ragfs::cli {
 
-// Blanks part words; '...' keeps all as it is; "..." and a word outside quotes know \ before any character; '#' at the
-// start of a word begins a comment. Errors: invalid_argument for a quote that does not end.
+// White space separates words, except inside single or double quotes. Outside single quotes, a backslash escapes the
+// next character. A '#' at the start of a word begins a comment.
+// Errors: invalid_argument for an unterminated quote.
 Result<std::vector<std::string>> split_words(std::string_view line);
 
 }  // namespace ragfs::cli

@@ -9,15 +9,15 @@
 namespace ragfs::cli {
 namespace {
 
-bool steers_terminal(uint32_t code) {
+bool is_unsafe_on_terminal(uint32_t code) {
   return code < 0x20 || (code >= 0x7F && code < 0xA0) || (code >= 0x200B && code <= 0x200F) ||
          (code >= 0x2028 && code <= 0x202E) || (code >= 0x2066 && code <= 0x2069) || code == 0xFEFF;
 }
 
-struct tm split_time(int64_t ns, bool local, int64_t& rest_ns) {
+struct tm split_time(int64_t ns, bool local, int64_t& fraction_ns) {
   constexpr int64_t kSecond = 1'000'000'000;
-  rest_ns = ((ns % kSecond) + kSecond) % kSecond;
-  const time_t seconds = (ns - rest_ns) / kSecond;
+  fraction_ns = ((ns % kSecond) + kSecond) % kSecond;
+  const time_t seconds = (ns - fraction_ns) / kSecond;
   struct tm parts{};
   if (local) {
     ::localtime_r(&seconds, &parts);
@@ -29,14 +29,14 @@ struct tm split_time(int64_t ns, bool local, int64_t& rest_ns) {
 
 }  // namespace
 
-std::string printable(std::string_view name) {
+std::string escape_for_terminal(std::string_view name) {
   bool clean = true;
   std::string out;
   for (std::string_view rest = name; !rest.empty();) {
     const std::string_view from = rest;
     const char32_t code = take_code_point(rest);
     const std::string_view bytes = from.substr(0, from.size() - rest.size());
-    if (code > kMaxCodePoint || steers_terminal(code)) {
+    if (code > kMaxCodePoint || is_unsafe_on_terminal(code)) {
       clean = false;
       for (const char byte : bytes) out += fmt::format("\\x{:02x}", static_cast<unsigned char>(byte));
     } else {
@@ -55,7 +55,7 @@ std::string replace_invalid_bytes(std::string_view text) {
   return out;
 }
 
-std::string human_bytes(uint64_t bytes) {
+std::string format_bytes(uint64_t bytes) {
   if (bytes < 1024) return fmt::format("{} B", bytes);
   static constexpr const char* kUnits[] = {"KiB", "MiB", "GiB", "TiB", "PiB", "EiB"};
   double value = static_cast<double>(bytes) / 1024;
@@ -67,17 +67,17 @@ std::string human_bytes(uint64_t bytes) {
   return fmt::format("{:.1f} {}", value, kUnits[unit]);
 }
 
-std::string grouped(uint64_t count) {
+std::string format_count(uint64_t count) {
   std::string digits = fmt::format("{}", count);
-  for (size_t at = digits.size(); at > 3; at -= 3) digits.insert(at - 3, ",");
+  for (size_t pos = digits.size(); pos > 3; pos -= 3) digits.insert(pos - 3, ",");
   return digits;
 }
 
-std::string counted(uint64_t count, std::string_view one, std::string_view many) {
-  return fmt::format("{} {}", grouped(count), count == 1 ? one : many);
+std::string format_quantity(uint64_t count, std::string_view singular, std::string_view plural) {
+  return fmt::format("{} {}", format_count(count), count == 1 ? singular : plural);
 }
 
-std::string human_duration_ns(int64_t ns) {
+std::string format_duration(int64_t ns) {
   const auto value = static_cast<double>(ns);
   if (ns < 1'000) return fmt::format("{} ns", ns);
   if (ns < 1'000'000) return fmt::format("{:.3g} us", value / 1e3);
@@ -85,21 +85,21 @@ std::string human_duration_ns(int64_t ns) {
   return fmt::format("{:.2f} s", value / 1e9);
 }
 
-std::string local_time(int64_t ns) {
-  int64_t rest_ns = 0;
-  const struct tm parts = split_time(ns, true, rest_ns);
+std::string format_local_time(int64_t ns) {
+  int64_t fraction_ns = 0;
+  const struct tm parts = split_time(ns, true, fraction_ns);
   return fmt::format("{:04}-{:02}-{:02} {:02}:{:02}", parts.tm_year + 1900, parts.tm_mon + 1, parts.tm_mday,
                      parts.tm_hour, parts.tm_min);
 }
 
-std::string rfc3339(int64_t ns) {
-  int64_t rest_ns = 0;
-  const struct tm parts = split_time(ns, false, rest_ns);
+std::string format_rfc3339(int64_t ns) {
+  int64_t fraction_ns = 0;
+  const struct tm parts = split_time(ns, false, fraction_ns);
   return fmt::format("{:04}-{:02}-{:02}T{:02}:{:02}:{:02}.{:09}Z", parts.tm_year + 1900, parts.tm_mon + 1,
-                     parts.tm_mday, parts.tm_hour, parts.tm_min, parts.tm_sec, rest_ns);
+                     parts.tm_mday, parts.tm_hour, parts.tm_min, parts.tm_sec, fraction_ns);
 }
 
-std::string mode_text(const FileInfo& info) {
+std::string format_mode(const FileInfo& info) {
   std::string out = info.kind == FileKind::directory ? "d" : info.kind == FileKind::other ? "?" : "-";
   for (int shift = 6; shift >= 0; shift -= 3) {
     const uint32_t bits = info.mode >> shift;

@@ -1,15 +1,15 @@
-// The keys of the providers whose engines are reached through clients of their own.
+// The configuration keys of the mooncake and yuanrong providers.
 #include "ragfs/config.h"
 #include "ragfs/config/fields.h"
 
 namespace ragfs {
 namespace {
 
-constexpr const char* kEnvironment =
-    "More for the environment of the client's process, NAME=VALUE each: what the engine's own manual says there.";
-constexpr const char* kIsolation =
-    "`process`: the engine's client runs in a process of its own, which may hang or break alone; `in_process`: in this "
-    "one, a hop less.";
+constexpr const char* kEnvironmentHelp =
+    "Additional environment variables for the client process, as NAME=VALUE. See the engine's documentation.";
+constexpr const char* kIsolationHelp =
+    "`process`: run the engine's client in a separate process, which isolates hangs and crashes. `in_process`: run it "
+    "in this process, which saves one round trip.";
 
 }  // namespace
 
@@ -18,55 +18,53 @@ const Section& mooncake_fields() {
       "Provider `mooncake`: a Mooncake Store (docs/engines.md).",
       {
           field("client", &MooncakeSection::client)
-              .says("`wheel`: the client of the Python package; `library`: the plugin over libmooncake_store, where it "
-                    "was built.")
+              .help("`wheel`: the client from the Python package. `library`: the plugin linked with libmooncake_store, "
+                    "if it was built.")
               .one_of({"wheel", "library"}),
           field("isolation", &MooncakeSection::isolation)
-              .says(std::string(kIsolation) + " The wheel's client always has its own.")
+              .help(std::string(kIsolationHelp) + " The wheel client always runs in a separate process.")
               .one_of({"process", "in_process"}),
           field("python", &MooncakeSection::python)
-              .says("wheel: the Python that has the package; empty: $MOONCAKE_PYTHON, or python3.")
+              .help("wheel: Python interpreter that has the package; empty: $MOONCAKE_PYTHON, or python3.")
               .is_command(),
           field("local_hostname", &MooncakeSection::local_hostname)
-              .says(
-                  "Name of this machine in the cluster; with a port (HOST:PORT) where others must reach a fixed one."),
+              .help("Name of this machine in the cluster. Use HOST:PORT if other nodes need a fixed port."),
           field("metadata_server", &MooncakeSection::metadata_server)
-              .says("Where the nodes find each other: P2PHANDSHAKE, http://HOST:PORT/metadata, etcd://HOST:PORT or "
+              .help("Service for node discovery: P2PHANDSHAKE, http://HOST:PORT/metadata, etcd://HOST:PORT or "
                     "redis://HOST:PORT.")
               .not_empty(),
           field("master_server_addr", &MooncakeSection::master_server_addr)
-              .says("host:port of the master.")
+              .help("HOST:PORT of the master.")
               .not_empty(),
           field("protocol", &MooncakeSection::protocol)
-              .says("Transport; rdma and ub need a device, tcp is never used "
-                    "in their place.")
+              .help("Transport. rdma and ub require device_name and never fall back to tcp.")
               .one_of({"tcp", "rdma", "ub", "ubshmem"}),
-          field("device_name", &MooncakeSection::device_name).says("rdma, ub: the device."),
+          field("device_name", &MooncakeSection::device_name).help("rdma, ub: name of the device."),
           field("global_segment_size", &MooncakeSection::global_segment_size)
-              .says("Memory that this process gives to the store; 0 (others give it) or at least 16MiB.")
-              .in("bytes")
-              .between(0, kTiB),
+              .help("Memory that this process contributes to the store: at least 16MiB, or 0 if other processes "
+                    "provide it.")
+              .with_unit("bytes")
+              .range(0, kTiB),
           field("local_buffer_size", &MooncakeSection::local_buffer_size)
-              .says("Memory for transfers.")
-              .in("bytes")
-              .between(1 << 20, kTiB),
-          field("replica_num", &MooncakeSection::replica_num).says("Copies of an object.").between(1, 16),
+              .help("Size of the transfer buffer.")
+              .with_unit("bytes")
+              .range(1 << 20, kTiB),
+          field("replica_num", &MooncakeSection::replica_num).help("Number of replicas of each object.").range(1, 16),
           field("preferred_segment", &MooncakeSection::preferred_segment)
-              .says("The segment (its owner's HOST:PORT) that new objects go to while it has room."),
+              .help("Segment (HOST:PORT of its owner) that receives new objects while it has space."),
           field("pin", &MooncakeSection::pin)
-              .says("How objects are kept whose names are in preferred_names, and listings: `soft`: evicted last; "
-                    "`hard`: never, so that they can fill the store; `none`: as all others.")
+              .help("Pinning of listings and of files in preferred_names. `soft`: evicted last. `hard`: never evicted, "
+                    "so they can fill the store. `none`: not pinned.")
               .one_of({"none", "soft", "hard"}),
           field("ssd_dir", &MooncakeSection::ssd_dir)
-              .says(
-                  "An existing directory to which this process's segment offloads; the master must have offloading on. "
-                  "Empty: none.")
+              .help("Existing directory to which the segment of this process offloads objects. Offloading must be "
+                    "enabled on the master. Empty: no offloading.")
               .is_host_path(),
           field("may_resurrect", &MooncakeSection::may_resurrect)
-              .says("Some segment of the cluster offloads to an SSD: erased objects may come back there, so every "
-                    "erase is "
-                    "remembered until what it erased has expired (default_ttl_seconds). With ssd_dir always so."),
-          field("environment", &MooncakeSection::environment).says(kEnvironment),
+              .help("Set this if any segment of the cluster offloads to an SSD, where deleted objects can reappear. "
+                    "Each invalidation record is then kept until the deleted object has expired (default_ttl_seconds). "
+                    "Implied by ssd_dir."),
+          field("environment", &MooncakeSection::environment).help(kEnvironmentHelp),
       },
       {}};
   return spec;
@@ -74,18 +72,18 @@ const Section& mooncake_fields() {
 
 namespace {
 
-std::vector<Field> yuanrong_login() {
+std::vector<Field> yuanrong_auth_fields() {
   return {
       field("token_env", &YuanrongSection::token_env)
-          .says("Name of the environment variable that holds the token, where the worker wants one."),
-      field("token_file", &YuanrongSection::token_file).says("File that holds the token.").is_host_path(),
-      field("access_key", &YuanrongSection::access_key).says("Access key (AK), where the worker wants one."),
+          .help("Name of the environment variable that holds the token, if the worker requires one."),
+      field("token_file", &YuanrongSection::token_file).help("File that holds the token.").is_host_path(),
+      field("access_key", &YuanrongSection::access_key).help("Access key (AK), if the worker requires one."),
       field("secret_key_env", &YuanrongSection::secret_key_env)
-          .says("Name of the environment variable that holds its secret key (SK)."),
+          .help("Name of the environment variable that holds the secret key (SK)."),
       field("secret_key_file", &YuanrongSection::secret_key_file)
-          .says("File that holds the secret key.")
+          .help("File that holds the secret key.")
           .is_host_path(),
-      field("tenant_id", &YuanrongSection::tenant_id).says("Tenant that the keys belong to."),
+      field("tenant_id", &YuanrongSection::tenant_id).help("Tenant that the keys belong to."),
   };
 }
 
@@ -94,39 +92,39 @@ std::vector<Field> yuanrong_login() {
 const Section& yuanrong_fields() {
   static const Section spec = [] {
     Section s;
-    s.meaning = "Provider `yuanrong`: an openYuanrong DataSystem worker (docs/engines.md).";
+    s.description = "Provider `yuanrong`: an openYuanrong DataSystem worker (docs/engines.md).";
     s.fields = {
-        field("host", &YuanrongSection::host).says("Address of the worker.").not_empty(),
-        field("port", &YuanrongSection::port).says("Its port.").between(1, 65535),
+        field("host", &YuanrongSection::host).help("Address of the worker.").not_empty(),
+        field("port", &YuanrongSection::port).help("Port of the worker.").range(1, 65535),
         field("other_workers", &YuanrongSection::other_workers)
-            .says("Workers of the same cluster, HOST:PORT each, that are tried in turn when it does not answer."),
+            .help("Other workers of the same cluster, as HOST:PORT. They are tried in order if the first worker does "
+                  "not respond."),
         field("etcd_address", &YuanrongSection::etcd_address)
-            .says("HOST:PORT of the etcd in which the workers register: the SDK finds one there, and host, port and "
-                  "other_workers are not used."),
-        field("cluster_name", &YuanrongSection::cluster_name).says("etcd: name of the cluster."),
+            .help("HOST:PORT of the etcd server where the workers register. If set, the SDK discovers a worker there, "
+                  "and host, port and other_workers are not used."),
+        field("cluster_name", &YuanrongSection::cluster_name).help("etcd: name of the cluster."),
         field("connect_timeout_ms", &YuanrongSection::connect_timeout_ms)
-            .says("Longest wait for a connection.")
-            .in("ms")
-            .between(500, 60'000),
+            .help("Time limit for opening a connection.")
+            .with_unit("ms")
+            .range(500, 60'000),
         field("request_timeout_ms", &YuanrongSection::request_timeout_ms)
-            .says(
-                "Longest wait of the SDK for one request; a call never waits longer than operation_timeout_ms for it.")
-            .in("ms")
-            .between(1, 60'000),
-        field("isolation", &YuanrongSection::isolation).says(kIsolation).one_of({"process", "in_process"}),
+            .help("Time limit of the SDK for one request. A caller never waits longer than operation_timeout_ms.")
+            .with_unit("ms")
+            .range(1, 60'000),
+        field("isolation", &YuanrongSection::isolation).help(kIsolationHelp).one_of({"process", "in_process"}),
     };
-    for (Field& f : yuanrong_login()) s.fields.push_back(std::move(f));
+    for (Field& f : yuanrong_auth_fields()) s.fields.push_back(std::move(f));
     s.fields.push_back(field("cross_node", &YuanrongSection::cross_node)
-                           .says("Let the SDK go to another worker of the cluster by itself."));
+                           .help("Let the SDK fail over to another worker of the cluster."));
     s.fields.push_back(field("log_dir", &YuanrongSection::log_dir)
-                           .says("Where the SDK logs its errors; empty: $XDG_STATE_HOME/ragfs/yuanrong-log.")
+                           .help("Directory for the SDK's error logs; empty: $XDG_STATE_HOME/ragfs/yuanrong-log.")
                            .is_host_path());
-    s.fields.push_back(field("environment", &YuanrongSection::environment).says(kEnvironment));
-    const std::string secret = "secrets are not kept in this file: name an environment variable (";
-    s.refused = {{"token", secret + "token_env) or a file (token_file)"},
-                 {"secret_key", secret + "secret_key_env) or a file (secret_key_file)"},
-                 {"consistency", "is not offered by the SDK of this version, which always works by `causal`"},
-                 {"write_mode", "is not to be chosen: a full worker could not evict objects written in another one"}};
+    s.fields.push_back(field("environment", &YuanrongSection::environment).help(kEnvironmentHelp));
+    s.rejected_keys = {
+        rejected_secret("token"),
+        rejected_secret("secret_key"),
+        {"consistency", "is not configurable, because this SDK version supports only `causal`"},
+        {"write_mode", "is not configurable, because a full worker could not evict objects written in any other mode"}};
     return s;
   }();
   return spec;

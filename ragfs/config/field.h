@@ -1,8 +1,9 @@
-// Field and Section: the table that describes every key of the configuration.
+// Field and Section: the table that describes every configuration key.
 //
-// One table (fields.cc) serves the parser, the JSON Schema, `ragfs config show` and docs/config.md, so that they cannot
-// disagree. A Field knows its name, kind, limits, meaning and where its value lives inside a config struct.
-// Not for: rules between two fields (those are Config::validate()). Thread-safety: immutable after it is built.
+// The parser, the JSON Schema, `ragfs config show` and docs/config.md all use this table (fields.cc), so they cannot
+// disagree. A Field has a name, a type, limits, a description, and accessors for its member of a config struct. Rules
+// that involve several fields belong in Config::validate().
+// Thread safety: immutable after construction.
 #pragma once
 
 #include <cstdint>
@@ -11,6 +12,7 @@
 #include <optional>
 #include <string>
 #include <type_traits>
+#include <utility>
 #include <vector>
 
 namespace ragfs {
@@ -19,15 +21,15 @@ inline constexpr double kTiB = 1ULL << 40;
 
 enum class FieldKind : uint8_t {
   boolean,           // bool
-  optional_boolean,  // std::optional<bool>: absent means something of its own
+  optional_boolean,  // std::optional<bool>
   integer,           // int64_t
-  optional_integer,  // std::optional<int64_t>: absent means something of its own
+  optional_integer,  // std::optional<int64_t>
   bytes,             // uint64_t; "64MiB" is accepted as well
   number,            // double
   text,              // std::string
   choice,            // std::string, one of `choices`
   text_list,         // std::vector<std::string>
-  section,           // a struct with a Section of its own
+  section,           // a nested struct, described by `section`
   section_list,      // std::vector of such structs
 };
 
@@ -36,32 +38,32 @@ struct Section;
 struct Field {
   std::string name;
   FieldKind kind = FieldKind::text;
-  std::string meaning;  // one sentence for the operator
-  std::string unit;     // "ms", "s", "bytes", "" = none
+  std::string description;  // help text for the operator
+  std::string unit;         // "ms", "s", "bytes", "" = none
   double min = std::numeric_limits<double>::lowest();
   double max = std::numeric_limits<double>::max();
   std::vector<std::string> choices;
   const Section* section = nullptr;
   bool required = false;
   bool non_empty = false;   // text must not be ""
-  bool command = false;     // a program: a name without a slash is looked for in $PATH
-  bool host_path = false;   // a path of this machine: "~/" is expanded, relative to the configuration file's directory
-  bool tree_paths = false;  // absolute paths of the tree: must begin with '/'
+  bool command = false;     // an executable; a name without a slash is left for a $PATH lookup
+  bool host_path = false;   // a local path: expands "~/"; relative to the configuration file's directory
+  bool tree_paths = false;  // RAGFS paths, which must begin with '/'
 
-  std::function<void*(void*)> at;      // the value inside the struct
-  std::function<void*(void*)> append;  // section_list: a new element, default-constructed
-  std::function<size_t(const void*)> count;
-  std::function<const void*(const void*, size_t)> element;
+  // Type-erased accessors. The first argument points to the struct that contains the field.
+  std::function<void*(void*)> address;                      // all kinds but section_list: the address of the member
+  std::function<void*(void*)> append;                       // section_list: appends a default element and returns it
+  std::function<size_t(const void*)> count;                 // section_list: the number of elements
+  std::function<const void*(const void*, size_t)> element;  // section_list: the element at an index
 
-  // Builders, so that fields.cc reads like a table.
-  Field&& says(std::string text) && { return meaning = std::move(text), std::move(*this); }
-  Field&& in(std::string text) && { return unit = std::move(text), std::move(*this); }
-  Field&& between(double low, double high) && { return min = low, max = high, std::move(*this); }
-  Field&& at_least(double low) && { return min = low, std::move(*this); }
+  // Chainable setters.
+  Field&& help(std::string text) && { return description = std::move(text), std::move(*this); }
+  Field&& with_unit(std::string text) && { return unit = std::move(text), std::move(*this); }
+  Field&& range(double low, double high) && { return min = low, max = high, std::move(*this); }
   Field&& one_of(std::vector<std::string> allowed) && {
     return kind = FieldKind::choice, choices = std::move(allowed), std::move(*this);
   }
-  Field&& must_be_given() && { return required = true, std::move(*this); }
+  Field&& is_required() && { return required = true, std::move(*this); }
   Field&& not_empty() && { return non_empty = true, std::move(*this); }
   Field&& is_host_path() && { return host_path = true, std::move(*this); }
   Field&& is_command() && { return command = host_path = true, std::move(*this); }
@@ -69,13 +71,18 @@ struct Field {
 };
 
 struct Section {
-  std::string meaning;
+  std::string description;
   std::vector<Field> fields;
-  // Keys that are refused with a sentence of their own: {"password", "..."}.
-  std::vector<std::pair<std::string, std::string>> refused;
+  // Unsupported keys that have a specific error message, as (key, message).
+  std::vector<std::pair<std::string, std::string>> rejected_keys;
 };
 
-// The kind follows from the member's type.
+// Returns the entry of Section::rejected_keys for a secret that must be given as `key`_env or `key`_file.
+inline std::pair<std::string, std::string> rejected_secret(const std::string& key) {
+  return {key, "secrets are not allowed in this file; use " + key + "_env or " + key + "_file"};
+}
+
+// Describes a member that holds a value. The kind follows from the member's type.
 template <typename Struct, typename Value>
 Field field(std::string name, Value Struct::* member) {
   Field f;
@@ -87,38 +94,39 @@ Field field(std::string name, Value Struct::* member) {
   if constexpr (std::is_same_v<Value, uint64_t>) f.kind = FieldKind::bytes;
   if constexpr (std::is_same_v<Value, double>) f.kind = FieldKind::number;
   if constexpr (std::is_same_v<Value, std::vector<std::string>>) f.kind = FieldKind::text_list;
-  f.at = [member](void* owner) -> void* { return &(static_cast<Struct*>(owner)->*member); };
+  f.address = [member](void* owner) -> void* { return &(static_cast<Struct*>(owner)->*member); };
   return f;
 }
 
-// A struct inside a struct.
+// Describes a member that is a nested struct. `spec` must outlive the field.
 template <typename Struct, typename Value>
 Field section(std::string name, Value Struct::* member, const Section& spec) {
   Field f = field(std::move(name), member);
   f.kind = FieldKind::section;
   f.section = &spec;
-  f.meaning = spec.meaning;
+  f.description = spec.description;
   return f;
 }
 
-// A level of the file without a struct of its own.
+// Describes a section of the file whose keys are members of the enclosing struct.
 inline Field group(std::string name, const Section& spec) {
   Field f;
   f.name = std::move(name);
   f.kind = FieldKind::section;
   f.section = &spec;
-  f.meaning = spec.meaning;
-  f.at = [](void* owner) { return owner; };
+  f.description = spec.description;
+  f.address = [](void* owner) { return owner; };
   return f;
 }
 
+// Describes a member that is a vector of structs.
 template <typename Struct, typename Value>
 Field section_list(std::string name, std::vector<Value> Struct::* member, const Section& spec) {
   Field f;
   f.name = std::move(name);
   f.kind = FieldKind::section_list;
   f.section = &spec;
-  f.meaning = spec.meaning;
+  f.description = spec.description;
   f.append = [member](void* owner) -> void* { return &(static_cast<Struct*>(owner)->*member).emplace_back(); };
   f.count = [member](const void* owner) { return (static_cast<const Struct*>(owner)->*member).size(); };
   f.element = [member](const void* owner, size_t i) -> const void* {

@@ -12,7 +12,7 @@
 namespace ragfs {
 namespace {
 
-// Double quotes unless the text is a plain word that YAML cannot mistake for something else.
+// Returns `text` as a double-quoted YAML string.
 std::string quote_text(const std::string& text) {
   std::string out = "\"";
   for (const char c : text) {
@@ -28,50 +28,51 @@ std::string quote_text(const std::string& text) {
   return out + "\"";
 }
 
-// `prefix` is the section's path followed by a dot.
-void yaml_section(const Section& section, const void* owner, const std::string& prefix,
-                  const std::vector<std::string>& omitted, int indent, bool dash, std::string& out) {
+// Appends `section` to `out`. `prefix` is the section's path followed by a dot. `starts_list_item` puts "- " before the
+// first key.
+void append_yaml(const Section& section, const void* owner, const std::string& prefix,
+                 const std::vector<std::string>& omitted, int indent, bool starts_list_item, std::string& out) {
   for (const Field& field : section.fields) {
     const std::string path = prefix + field.name;
     if (std::ranges::count(omitted, path) > 0) continue;
-    std::string lead(static_cast<size_t>(indent), ' ');
-    if (dash) lead.replace(lead.size() - 2, 2, "- ");
-    dash = false;
+    std::string indentation(static_cast<size_t>(indent), ' ');
+    if (starts_list_item) indentation.replace(indentation.size() - 2, 2, "- ");
+    starts_list_item = false;
     if (field.kind == FieldKind::section) {
-      out += fmt::format("{}{}:\n", lead, field.name);
-      yaml_section(*field.section, field.at(const_cast<void*>(owner)), path + ".", omitted, indent + 2, false, out);
+      out += fmt::format("{}{}:\n", indentation, field.name);
+      append_yaml(*field.section, field.address(const_cast<void*>(owner)), path + ".", omitted, indent + 2, false, out);
     } else if (field.kind == FieldKind::section_list) {
-      out += fmt::format("{}{}:{}\n", lead, field.name, field.count(owner) == 0 ? " []" : "");
+      out += fmt::format("{}{}:{}\n", indentation, field.name, field.count(owner) == 0 ? " []" : "");
       for (size_t i = 0; i < field.count(owner); ++i) {
-        yaml_section(*field.section, field.element(owner, i), fmt::format("{}[{}].", path, i), omitted, indent + 4,
-                     true, out);
+        append_yaml(*field.section, field.element(owner, i), fmt::format("{}[{}].", path, i), omitted, indent + 4, true,
+                    out);
       }
     } else {
       const std::string value = field_value_text(field, owner);
-      if (!value.empty()) out += fmt::format("{}{}: {}\n", lead, field.name, value);
+      if (!value.empty()) out += fmt::format("{}{}: {}\n", indentation, field.name, value);
     }
   }
 }
 
-void markdown_section(const Section& section, const void* owner, const std::string& path, std::string& out) {
-  out += fmt::format("\n### {}\n\n{}\n\n| key | default | allowed | meaning |\n|---|---|---|---|\n",
-                     path.empty() ? "top" : "`" + path + "`", section.meaning);
+void append_markdown(const Section& section, const void* owner, const std::string& path, std::string& out) {
+  out += fmt::format("\n### {}\n\n{}\n\n| key | default | allowed | description |\n|---|---|---|---|\n",
+                     path.empty() ? "top" : "`" + path + "`", section.description);
   for (const Field& field : section.fields) {
     if (field.kind == FieldKind::section || field.kind == FieldKind::section_list) {
-      out += fmt::format("| `{}` | | {} | {} |\n", field.name, allowed_text(field), field.meaning);
+      out += fmt::format("| `{}` | | {} | {} |\n", field.name, allowed_text(field), field.description);
       continue;
     }
-    const std::string value = field.required ? "must be given" : "`" + field_value_text(field, owner) + "`";
+    const std::string value = field.required ? "required" : "`" + field_value_text(field, owner) + "`";
     out += fmt::format("| `{}` | {} | {} | {} |\n", field.name, value == "``" ? "" : value, allowed_text(field),
-                       field.meaning);
+                       field.description);
   }
   const MountConfig mount;
   for (const Field& field : section.fields) {
-    const std::string below = path.empty() ? field.name : path + "." + field.name;
+    const std::string field_path = path.empty() ? field.name : path + "." + field.name;
     if (field.kind == FieldKind::section) {
-      markdown_section(*field.section, field.at(const_cast<void*>(owner)), below, out);
+      append_markdown(*field.section, field.address(const_cast<void*>(owner)), field_path, out);
     } else if (field.kind == FieldKind::section_list) {
-      markdown_section(*field.section, &mount, below + "[]", out);
+      append_markdown(*field.section, &mount, field_path + "[]", out);
     }
   }
 }
@@ -79,27 +80,28 @@ void markdown_section(const Section& section, const void* owner, const std::stri
 }  // namespace
 
 std::string field_value_text(const Field& field, const void* owner) {
-  if (!field.at) return "";
-  const void* at = field.at(const_cast<void*>(owner));  // `at` only computes an address
+  if (!field.address) return "";
+  const void* member = field.address(const_cast<void*>(owner));  // only computes an address
   switch (field.kind) {
-    case FieldKind::boolean: return *static_cast<const bool*>(at) ? "true" : "false";
+    case FieldKind::boolean: return *static_cast<const bool*>(member) ? "true" : "false";
     case FieldKind::optional_boolean: {
-      const auto& value = *static_cast<const std::optional<bool>*>(at);
+      const auto& value = *static_cast<const std::optional<bool>*>(member);
       return !value ? "" : *value ? "true" : "false";
     }
-    case FieldKind::integer: return fmt::format("{}", *static_cast<const int64_t*>(at));
+    case FieldKind::integer: return fmt::format("{}", *static_cast<const int64_t*>(member));
     case FieldKind::optional_integer: {
-      const auto& value = *static_cast<const std::optional<int64_t>*>(at);
+      const auto& value = *static_cast<const std::optional<int64_t>*>(member);
       return value ? fmt::format("{}", *value) : "";
     }
-    case FieldKind::bytes: return fmt::format("{}", *static_cast<const uint64_t*>(at));
-    case FieldKind::number: return fmt::format("{}", *static_cast<const double*>(at));
-    case FieldKind::choice: return *static_cast<const std::string*>(at);
-    case FieldKind::text: return quote_text(*static_cast<const std::string*>(at));
+    case FieldKind::bytes: return fmt::format("{}", *static_cast<const uint64_t*>(member));
+    case FieldKind::number: return fmt::format("{}", *static_cast<const double*>(member));
+    case FieldKind::choice: return *static_cast<const std::string*>(member);
+    case FieldKind::text: return quote_text(*static_cast<const std::string*>(member));
     case FieldKind::text_list: {
       std::vector<std::string> items;
-      for (const std::string& item : *static_cast<const std::vector<std::string>*>(at))
+      for (const std::string& item : *static_cast<const std::vector<std::string>*>(member)) {
         items.push_back(quote_text(item));
+      }
       return fmt::format("[{}]", fmt::join(items, ", "));
     }
     case FieldKind::section:
@@ -110,29 +112,29 @@ std::string field_value_text(const Field& field, const void* owner) {
 
 void visit_fields(const Section& section, const void* owner, const std::string& path, const FieldVisitor& visit) {
   for (const Field& field : section.fields) {
-    const std::string where = path.empty() ? field.name : path + "." + field.name;
+    const std::string field_path = path.empty() ? field.name : path + "." + field.name;
     if (field.kind == FieldKind::section) {
-      visit_fields(*field.section, field.at(const_cast<void*>(owner)), where, visit);
+      visit_fields(*field.section, field.address(const_cast<void*>(owner)), field_path, visit);
     } else if (field.kind == FieldKind::section_list) {
       for (size_t i = 0; i < field.count(owner); ++i) {
-        visit_fields(*field.section, field.element(owner, i), fmt::format("{}[{}]", where, i), visit);
+        visit_fields(*field.section, field.element(owner, i), fmt::format("{}[{}]", field_path, i), visit);
       }
     } else {
-      visit(where, field, owner);
+      visit(field_path, field, owner);
     }
   }
 }
 
 std::string config_as_yaml(const Config& config) {
   std::string out;
-  yaml_section(config_section(), &config, "", inapplicable_keys(config), 0, false, out);
+  append_yaml(config_section(), &config, "", inapplicable_keys(config), 0, false, out);
   return out;
 }
 
 std::string config_as_markdown() {
   const Config defaults;
   std::string out;
-  markdown_section(config_section(), &defaults, "", out);
+  append_markdown(config_section(), &defaults, "", out);
   return out;
 }
 

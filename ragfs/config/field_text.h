@@ -1,6 +1,6 @@
-// field_value_text(): the value of a field as the configuration file would write it.
-//
-// For: `config show`, docs/config.md, and comparing two configurations field by field. Thread-safety: pure functions.
+// Formats configuration values as text, for `ragfs config show`, for docs/config.md, and for comparing configurations
+// field by field.
+// Thread safety: pure functions.
 #pragma once
 
 #include <functional>
@@ -11,18 +11,19 @@
 
 namespace ragfs {
 
-// YAML flow style on one line; "" for an absent optional value. `owner` is the struct that holds the field.
+// Returns the value in YAML flow style, or "" for an unset optional value. `owner` is the struct that contains the
+// field.
 std::string field_value_text(const Field& field, const void* owner);
 
 // Calls `visit` for every field that is not a section, in the order of the table, with its full path.
 using FieldVisitor = std::function<void(const std::string& path, const Field& field, const void* owner)>;
 void visit_fields(const Section& section, const void* owner, const std::string& path, const FieldVisitor& visit);
 
-// The whole configuration as YAML that load_config() reads back. Omits inapplicable_keys().
+// Returns the configuration as YAML that load_config() accepts. Omits inapplicable_keys().
 std::string config_as_yaml(const Config& config);
-// The same as JSON.
+// Returns the configuration as JSON, including inapplicable keys.
 std::string config_as_json(const Config& config);
-// The body of docs/config.md: a table of all keys.
+// Returns the generated part of docs/config.md: one table of keys per section.
 std::string config_as_markdown();
 
 }  // namespace ragfs

@@ -1,19 +1,18 @@
-// The table of all keys. Thread-safety: immutable, built at the first use.
+// The table of all configuration keys (see field.h).
+// Thread safety: immutable; built on first use.
 #pragma once
 
 #include "ragfs/config/field.h"
 
 namespace ragfs {
 
-// The Section of `Config` itself.
+// The top-level section, which describes `Config`.
 const Section& config_section();
-// What a mount of type s3fs needs.
-const Section& s3_fields();
 
-// Parts of it that stand in files of their own.
+// Subsections that are defined in separate files.
 const Section& mooncake_fields();
 const Section& yuanrong_fields();
-// What mounts of type sqlfs and queuefs need.
+const Section& s3_fields();
 const Section& sql_fields();
 const Section& queue_fields();
 

@@ -1,5 +1,6 @@
-// check_json(): is this text strict JSON? YAML readers accept more, and what OpenViking refuses we refuse as well.
-// Thread-safety: pure function.
+// check_json(): checks that a text is strict JSON. The YAML parser accepts more than JSON, but an ov.conf that
+// OpenViking rejects must be rejected here too.
+// Thread safety: pure function.
 #pragma once
 
 #include <string_view>

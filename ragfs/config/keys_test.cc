@@ -1,5 +1,5 @@
-// Every key of the configuration: a good value arrives, a bad one is refused with file, line, field, value and what is
-// allowed. A key without a row here fails CoversEveryKey.
+// Tests every configuration key: a valid value is parsed, and an invalid value is rejected with the file, line, key,
+// value and allowed values. CoversEveryKey fails if a key has no row.
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
@@ -14,27 +14,27 @@ namespace ragfs {
 namespace {
 
 struct Row {
-  std::string path;       // "storage.agfs.cache.enabled"
-  std::string good;       // as the file writes it
-  std::string arrives;    // as field_value_text() shows it
-  std::string bad;        // as the file writes it
-  std::string complaint;  // part of the error after the field's name
-  std::string beside;     // another line of the same section that `good` needs
+  std::string path;            // "storage.agfs.cache.enabled"
+  std::string valid_value;     // YAML
+  std::string parsed_value;    // expected result of field_value_text()
+  std::string invalid_value;   // YAML
+  std::string expected_error;  // substring of the error for `invalid_value`
+  std::string sibling_lines;   // other keys of the same section that `valid_value` requires
 };
 
 const std::vector<Row>& rows() {
   static const std::string cache = "storage.agfs.cache.";
   static const std::string disk = cache + "embedded.disk.";
   static const std::string redis = cache + "redis.";
-  static const std::string cake = cache + "mooncake.";
-  static const std::string yuan = cache + "yuanrong.";
+  static const std::string mooncake = cache + "mooncake.";
+  static const std::string yuanrong = cache + "yuanrong.";
   static const std::string lock = "storage.agfs.pathlock.";
-  static const std::string web = "server.";
+  static const std::string server = "server.";
   static const std::string s3 = "storage.agfs.mounts[0].s3.";
   static const std::string sql = "storage.agfs.mounts[0].sql.";
   static const std::string queue = "storage.agfs.mounts[0].queue.";
   static const std::string indent = "\n          ";
-  static const std::string maria = "backend: mariadb" + indent;
+  static const std::string mariadb = "backend: mariadb" + indent;
   static const std::vector<Row> table = {
       {cache + "enabled", "false", "false", "yes", "yes is not allowed; true or false is expected", ""},
       {cache + "provider", "disabled", "disabled", "memcached",
@@ -43,23 +43,23 @@ const std::vector<Row>& rows() {
       {cache + "operation_timeout_ms", "75", "75", "0", "0 is not allowed; an integer from 1 to 60000 (ms) is expected",
        ""},
       {cache + "sdk_concurrency", "4", "4", "\"4\"", "\"4\" is not allowed; an integer from 1 to 1024", ""},
-      {cache + "namespace", "team-a", "\"team-a\"", "\"\"", "\"\" is not allowed; a text that is not empty", ""},
+      {cache + "namespace", "team-a", "\"team-a\"", "\"\"", "\"\" is not allowed; a non-empty string", ""},
       {cache + "max_file_size_bytes", "64KiB", "65536", "-1",
        "-1 is not allowed; a size from 1 to 1073741824 bytes, such as 1048576 or 64MiB is expected", ""},
       {cache + "max_listing_bytes", "2 MiB", "2097152", "2MB", "2MB is not allowed; a size", ""},
       {cache + "write_admission", "read_before", "read_before", "none", "one of all, read_before is expected", ""},
       {cache + "cacheable_prefixes", "[/local/docs]", "[\"/local/docs\"]", "[docs]",
-       "docs is not allowed in it; a list of absolute paths", ""},
+       "docs is not allowed in this list; a list of absolute paths", ""},
       {cache + "bypass_prefixes", "[/local/tmp, /queue]", "[\"/local/tmp\", \"/queue\"]", "[tmp]",
-       "tmp is not allowed in it; a list of absolute paths", ""},
-      {cache + "bypass_globs", "['/local/**/*.tmp']", "[\"/local/**/*.tmp\"]", "text", "text is not allowed; a list",
-       ""},
+       "tmp is not allowed in this list; a list of absolute paths", ""},
+      {cache + "bypass_globs", "['/local/**/*.tmp']", "[\"/local/**/*.tmp\"]", "text",
+       "a string is not allowed; a list", ""},
       {cache + "permission_dependent_prefixes", "[/local/secret]", "[\"/local/secret\"]", "[/a/../b]", "\"/a/../b\"",
        ""},
       {cache + "negative_only_prefixes", "[/local/new]", "[\"/local/new\"]", "[/a/../b]", "\"/a/../b\"",
        "negative: {ttl_ms: 100}"},
       {cache + "no_prefetch_prefixes", "[/local/busy]", "[\"/local/busy\"]", "{a: b}", "a section is not allowed", ""},
-      {cache + "preferred_names", "[index.md]", "[\"index.md\"]", "[a/b]", "\"a/b\" is not allowed in it", ""},
+      {cache + "preferred_names", "[index.md]", "[\"index.md\"]", "[a/b]", "\"a/b\" is not allowed in this list", ""},
       {cache + "negative.names", "[x.md]", "[\"x.md\"]", "[a/b]", "a file name without '/' is expected", ""},
       {cache + "negative.ttl_ms", "500", "500", "50", "50 is not allowed; 0 (off) or 100 to 1000 ms", ""},
       {cache + "hot_keys", "false", "false", "off", "true or false is expected", ""},
@@ -77,12 +77,12 @@ const std::vector<Row>& rows() {
       {cache + "verify_dram", "off", "off", "never", "one of off, sample, always is expected", ""},
       {cache + "verify_sample", "1000", "1000", "-1", "an integer from 0 to 1000000000", ""},
       {cache + "embedded.dram_bytes", "8MiB", "8388608", "1KiB",
-       "1024 is not allowed; 0 (by itself) or at least 1048576", ""},
+       "1024 is not allowed; 0 (automatic) or at least 1048576", ""},
       {cache + "embedded.max_objects", "1000", "1000", "-1", "an integer from 0 to 1000000000000", ""},
       {cache + "embedded.max_object_bytes", "4MiB", "4194304", "1", "a size from 1024", ""},
       {cache + "embedded.shards", "8", "8", "3", "3 is not allowed; 0 or a power of two", ""},
       {cache + "embedded.account_share_percent", "50", "50", "0", "an integer from 1 to 100", ""},
-      {disk + "directories", "[/d]", "[\"/d\"]", "/d", "a text is not allowed; a list", ""},
+      {disk + "directories", "[/d]", "[\"/d\"]", "/d", "a string is not allowed; a list", ""},
       {disk + "capacity_bytes", "1GiB", "1073741824", "1", "a size from 1048576", ""},
       {disk + "bucket_bytes", "8MiB", "8388608", "1KiB", "1KiB is not allowed; a size from 65536", ""},
       {disk + "min_free_bytes", "0", "0", "-1", "-1 is not allowed; a size", ""},
@@ -96,7 +96,7 @@ const std::vector<Row>& rows() {
       {redis + "mode", "cluster", "cluster", "singleton", "one of standalone, sentinel, cluster", ""},
       {redis + "endpoints", "[\"rediss://h:1\"]", "[\"rediss://h:1\"]", "[\"h:1\"]",
        "\"h:1\" is not a valid endpoint: unknown scheme; use redis://HOST:PORT", ""},
-      {redis + "username", "app", "\"app\"", "[]", "a list is not allowed; a text", ""},
+      {redis + "username", "app", "\"app\"", "[]", "a list is not allowed; a string", ""},
       {redis + "password_env", "PW", "\"PW\"", "{}", "a section is not allowed", ""},
       {redis + "password_file", "/run/pw", "\"/run/pw\"", "[/x]", "a list is not allowed", ""},
       {redis + "master_name", "main", "\"main\"", "[]", "a list is not allowed", ""},
@@ -119,39 +119,42 @@ const std::vector<Row>& rows() {
       {redis + "tls_key_file", "/k", "\"/k\"", "[]", "a list is not allowed", "tls_cert_file: /c"},
       {redis + "tls_server_name", "h", "\"h\"", "[]", "a list is not allowed", ""},
       {redis + "tls_insecure_skip_verify", "true", "true", "1", "true or false", "endpoints: [\"rediss://h:1\"]"},
-      {cake + "local_hostname", "node1", "\"node1\"", "[]", "a list is not allowed", ""},
-      {cake + "metadata_server", "http://m/x", "\"http://m/x\"", "\"\"", "not empty", ""},
-      {cake + "master_server_addr", "m:1", "\"m:1\"", "\"\"", "not empty", ""},
-      {cake + "protocol", "rdma", "rdma", "udp", "one of tcp, rdma, ub", "device_name: mlx5_0"},
-      {cake + "device_name", "mlx5_0", "\"mlx5_0\"", "[]", "a list is not allowed", ""},
-      {cake + "global_segment_size", "1GiB", "1073741824", "-5", "-5 is not allowed", ""},
-      {cake + "local_buffer_size", "16MiB", "16777216", "1", "1 is not allowed", ""},
-      {cake + "replica_num", "1", "1", "0", "an integer from 1 to 16", ""},
-      {cake + "client", "library", "library", "rust", "one of wheel, library", ""},
-      {cake + "isolation", "in_process", "in_process", "thread", "one of process, in_process", "client: library"},
-      {cake + "python", "/usr/bin/python3", "\"/usr/bin/python3\"", "[]", "a list is not allowed", ""},
-      {cake + "preferred_segment", "h:1", "\"h:1\"", "[]", "a list is not allowed", ""},
-      {cake + "pin", "hard", "hard", "tight", "one of none, soft, hard", ""},
-      {cake + "ssd_dir", "\"\"", "\"\"", "[]", "a list is not allowed", ""},
-      {cake + "may_resurrect", "false", "false", "1", "true or false", ""},
-      {cake + "environment", "[\"A=1\"]", "[\"A=1\"]", "[\"A\"]", "\"A\" is not allowed in it; NAME=VALUE", ""},
-      {yuan + "host", "10.0.0.1", "\"10.0.0.1\"", "\"\"", "not empty", ""},
-      {yuan + "port", "1234", "1234", "70000", "70000 is not allowed; an integer from 1 to 65535", ""},
-      {yuan + "other_workers", "[\"h:1\"]", "[\"h:1\"]", "[\"h\"]", "\"h\" is not allowed in it; HOST:PORT", ""},
-      {yuan + "etcd_address", "h:1", "\"h:1\"", "[]", "a list is not allowed", ""},
-      {yuan + "cluster_name", "c", "\"c\"", "[]", "a list is not allowed", ""},
-      {yuan + "isolation", "in_process", "in_process", "thread", "one of process, in_process", ""},
-      {yuan + "token_env", "T", "\"T\"", "[]", "a list is not allowed", ""},
-      {yuan + "token_file", "/t", "\"/t\"", "[]", "a list is not allowed", ""},
-      {yuan + "access_key", "ak", "\"ak\"", "[]", "a list is not allowed", ""},
-      {yuan + "secret_key_env", "S", "\"S\"", "[]", "a list is not allowed", ""},
-      {yuan + "secret_key_file", "/s", "\"/s\"", "[]", "a list is not allowed", ""},
-      {yuan + "tenant_id", "t", "\"t\"", "[]", "a list is not allowed", ""},
-      {yuan + "cross_node", "true", "true", "1", "true or false", ""},
-      {yuan + "log_dir", "/log", "\"/log\"", "[]", "a list is not allowed", ""},
-      {yuan + "environment", "[\"A=1\"]", "[\"A=1\"]", "[\"=1\"]", "\"=1\" is not allowed in it; NAME=VALUE", ""},
-      {yuan + "connect_timeout_ms", "1000", "1000", "10", "an integer from 500 to 60000", ""},
-      {yuan + "request_timeout_ms", "10", "10", "0", "an integer from 1 to 60000", ""},
+      {mooncake + "local_hostname", "node1", "\"node1\"", "[]", "a list is not allowed", ""},
+      {mooncake + "metadata_server", "http://m/x", "\"http://m/x\"", "\"\"", "non-empty", ""},
+      {mooncake + "master_server_addr", "m:1", "\"m:1\"", "\"\"", "non-empty", ""},
+      {mooncake + "protocol", "rdma", "rdma", "udp", "one of tcp, rdma, ub", "device_name: mlx5_0"},
+      {mooncake + "device_name", "mlx5_0", "\"mlx5_0\"", "[]", "a list is not allowed", ""},
+      {mooncake + "global_segment_size", "1GiB", "1073741824", "-5", "-5 is not allowed", ""},
+      {mooncake + "local_buffer_size", "16MiB", "16777216", "1", "1 is not allowed", ""},
+      {mooncake + "replica_num", "1", "1", "0", "an integer from 1 to 16", ""},
+      {mooncake + "client", "library", "library", "rust", "one of wheel, library", ""},
+      {mooncake + "isolation", "in_process", "in_process", "thread", "one of process, in_process", "client: library"},
+      {mooncake + "python", "/usr/bin/python3", "\"/usr/bin/python3\"", "[]", "a list is not allowed", ""},
+      {mooncake + "preferred_segment", "h:1", "\"h:1\"", "[]", "a list is not allowed", ""},
+      {mooncake + "pin", "hard", "hard", "tight", "one of none, soft, hard", ""},
+      {mooncake + "ssd_dir", "\"\"", "\"\"", "[]", "a list is not allowed", ""},
+      {mooncake + "may_resurrect", "false", "false", "1", "true or false", ""},
+      {mooncake + "environment", "[\"A=1\"]", "[\"A=1\"]", "[\"A\"]", "\"A\" is not allowed in this list; NAME=VALUE",
+       ""},
+      {yuanrong + "host", "10.0.0.1", "\"10.0.0.1\"", "\"\"", "non-empty", ""},
+      {yuanrong + "port", "1234", "1234", "70000", "70000 is not allowed; an integer from 1 to 65535", ""},
+      {yuanrong + "other_workers", "[\"h:1\"]", "[\"h:1\"]", "[\"h\"]", "\"h\" is not allowed in this list; HOST:PORT",
+       ""},
+      {yuanrong + "etcd_address", "h:1", "\"h:1\"", "[]", "a list is not allowed", ""},
+      {yuanrong + "cluster_name", "c", "\"c\"", "[]", "a list is not allowed", ""},
+      {yuanrong + "isolation", "in_process", "in_process", "thread", "one of process, in_process", ""},
+      {yuanrong + "token_env", "T", "\"T\"", "[]", "a list is not allowed", ""},
+      {yuanrong + "token_file", "/t", "\"/t\"", "[]", "a list is not allowed", ""},
+      {yuanrong + "access_key", "ak", "\"ak\"", "[]", "a list is not allowed", ""},
+      {yuanrong + "secret_key_env", "S", "\"S\"", "[]", "a list is not allowed", ""},
+      {yuanrong + "secret_key_file", "/s", "\"/s\"", "[]", "a list is not allowed", ""},
+      {yuanrong + "tenant_id", "t", "\"t\"", "[]", "a list is not allowed", ""},
+      {yuanrong + "cross_node", "true", "true", "1", "true or false", ""},
+      {yuanrong + "log_dir", "/log", "\"/log\"", "[]", "a list is not allowed", ""},
+      {yuanrong + "environment", "[\"A=1\"]", "[\"A=1\"]", "[\"=1\"]", "\"=1\" is not allowed in this list; NAME=VALUE",
+       ""},
+      {yuanrong + "connect_timeout_ms", "1000", "1000", "10", "an integer from 500 to 60000", ""},
+      {yuanrong + "request_timeout_ms", "10", "10", "0", "an integer from 1 to 60000", ""},
       {lock + "provider", "filesystem", "filesystem", "etcd", "one of memory, filesystem, cache is expected", ""},
       {lock + "lock_expire_secs", "5", "5", "0", "0 is not allowed; a number from 1 to 86400", ""},
       {lock + "service_name", "prod", "\"prod\"", "[a]", "a list is not allowed", ""},
@@ -159,29 +162,29 @@ const std::vector<Row>& rows() {
       {"log.level", "debug", "debug", "loud", "one of debug, info, warn, error, off", ""},
       {"log.file", "/var/log/x", "\"/var/log/x\"", "[]", "a list is not allowed", ""},
       {"log.slow_operation_ms", "100", "100", "-1", "an integer from 0 to 86400000 (ms)", ""},
-      {web + "address", "\"[::1]:0\"", "\"[::1]:0\"", "\"localhost\"", "HOST:PORT is expected", ""},
-      {web + "insecure", "true", "true", "1", "true or false", ""},
-      {web + "read_only", "true", "true", "1", "true or false", ""},
-      {web + "tokens_env", "TOKENS", "\"TOKENS\"", "[]", "a list is not allowed", ""},
-      {web + "tokens_file", "/run/tokens", "\"/run/tokens\"", "[]", "a list is not allowed", ""},
-      {web + "tls_certificate_file", "/c.pem", "\"/c.pem\"", "[]", "a list is not allowed", "tls_key_file: /k.pem"},
-      {web + "tls_key_file", "/k.pem", "\"/k.pem\"", "[]", "a list is not allowed", "tls_certificate_file: /c.pem"},
-      {web + "access_log", "\"-\"", "\"-\"", "[]", "a list is not allowed", ""},
-      {web + "allow_local_mounts", "true", "true", "1", "true or false", ""},
-      {web + "io_threads", "2", "2", "65", "an integer from 0 to 64", ""},
-      {web + "worker_threads", "4", "4", "0", "an integer from 1 to 256", ""},
-      {web + "queue_limit", "10", "10", "0", "an integer from 1 to 100000", ""},
-      {web + "max_connections", "10", "10", "0", "an integer from 1 to 100000", ""},
-      {web + "max_handles", "10", "10", "0", "an integer from 1 to 1000000", ""},
-      {web + "max_request_body_bytes", "1MiB", "1048576", "1", "a size from 1024", ""},
-      {web + "max_buffered_bytes", "64MiB", "67108864", "1KiB", "a size from 1048576", ""},
-      {web + "max_header_bytes", "8KiB", "8192", "1", "a size from 1024", ""},
-      {web + "header_timeout_ms", "100", "100", "1", "an integer from 10", ""},
-      {web + "idle_timeout_ms", "100", "100", "1", "an integer from 10", ""},
-      {web + "stall_timeout_ms", "100", "100", "1", "an integer from 10", ""},
-      {web + "request_timeout_ms", "100", "100", "1", "an integer from 10", ""},
-      {web + "drain_timeout_ms", "0", "0", "-1", "an integer from 0", ""},
-      {"storage.agfs.mounts[0].path", "/x", "\"/x\"", "x", "an absolute path of the tree", ""},
+      {server + "address", "\"[::1]:0\"", "\"[::1]:0\"", "\"localhost\"", "HOST:PORT is expected", ""},
+      {server + "insecure", "true", "true", "1", "true or false", ""},
+      {server + "read_only", "true", "true", "1", "true or false", ""},
+      {server + "tokens_env", "TOKENS", "\"TOKENS\"", "[]", "a list is not allowed", ""},
+      {server + "tokens_file", "/run/tokens", "\"/run/tokens\"", "[]", "a list is not allowed", ""},
+      {server + "tls_certificate_file", "/c.pem", "\"/c.pem\"", "[]", "a list is not allowed", "tls_key_file: /k.pem"},
+      {server + "tls_key_file", "/k.pem", "\"/k.pem\"", "[]", "a list is not allowed", "tls_certificate_file: /c.pem"},
+      {server + "access_log", "\"-\"", "\"-\"", "[]", "a list is not allowed", ""},
+      {server + "allow_local_mounts", "true", "true", "1", "true or false", ""},
+      {server + "io_threads", "2", "2", "65", "an integer from 0 to 64", ""},
+      {server + "worker_threads", "4", "4", "0", "an integer from 1 to 256", ""},
+      {server + "queue_limit", "10", "10", "0", "an integer from 1 to 100000", ""},
+      {server + "max_connections", "10", "10", "0", "an integer from 1 to 100000", ""},
+      {server + "max_handles", "10", "10", "0", "an integer from 1 to 1000000", ""},
+      {server + "max_request_body_bytes", "1MiB", "1048576", "1", "a size from 1024", ""},
+      {server + "max_buffered_bytes", "64MiB", "67108864", "1KiB", "a size from 1048576", ""},
+      {server + "max_header_bytes", "8KiB", "8192", "1", "a size from 1024", ""},
+      {server + "header_timeout_ms", "100", "100", "1", "an integer from 10", ""},
+      {server + "idle_timeout_ms", "100", "100", "1", "an integer from 10", ""},
+      {server + "stall_timeout_ms", "100", "100", "1", "an integer from 10", ""},
+      {server + "request_timeout_ms", "100", "100", "1", "an integer from 10", ""},
+      {server + "drain_timeout_ms", "0", "0", "-1", "an integer from 0", ""},
+      {"storage.agfs.mounts[0].path", "/x", "\"/x\"", "x", "an absolute path", ""},
       {"storage.agfs.mounts[0].type", "memfs", "memfs", "s3", "one of localfs, memfs, s3fs, sqlfs,", ""},
       {"storage.agfs.mounts[0].local_dir", "/srv", "\"/srv\"", "[]", "a list is not allowed", ""},
       {"storage.agfs.mounts[0].durability", "atomic", "atomic", "true", "one of sync, atomic, none", ""},
@@ -223,12 +226,13 @@ const std::vector<Row>& rows() {
       {sql + "backend", "postgresql", "postgresql", "oracle", "one of sqlite, postgresql, mariadb is expected",
        "user: u" + indent + "database: d"},
       {sql + "db_path", "/t.db", "\"/t.db\"", "[]", "a list is not allowed", ""},
-      {sql + "host", "db.lan", "\"db.lan\"", "\"\"", "\"\" is not allowed", maria + "user: u" + indent + "database: d"},
+      {sql + "host", "db.lan", "\"db.lan\"", "\"\"", "\"\" is not allowed",
+       mariadb + "user: u" + indent + "database: d"},
       {sql + "port", "5433", "5433", "-1", "an integer from 0 to 65535", ""},
-      {sql + "user", "u", "\"u\"", "[]", "a list is not allowed", maria + "database: d"},
+      {sql + "user", "u", "\"u\"", "[]", "a list is not allowed", mariadb + "database: d"},
       {sql + "password_env", "PW", "\"PW\"", "[]", "a list is not allowed", ""},
       {sql + "password_file", "/run/pw", "\"/run/pw\"", "[]", "a list is not allowed", ""},
-      {sql + "database", "d", "\"d\"", "[]", "a list is not allowed", maria + "user: u"},
+      {sql + "database", "d", "\"d\"", "[]", "a list is not allowed", mariadb + "user: u"},
       {sql + "tls", "verify", "verify", "on", "one of off, prefer, require, verify", ""},
       {sql + "ca_file", "/ca", "\"/ca\"", "[]", "a list is not allowed", ""},
       {sql + "connect_timeout_ms", "10", "10", "0", "an integer from 1", ""},
@@ -247,18 +251,18 @@ const std::vector<Row>& rows() {
   return table;
 }
 
-// A document whose only unusual line is `key: value` at `path`; the value stands on line 8 or deeper.
-std::string document(const Row& row, const std::string& value) {
+// Returns a minimal configuration that sets the row's key to `value`.
+std::string make_document(const Row& row, const std::string& value) {
   const std::string key = row.path.substr(row.path.rfind('.') + 1);
   const std::string mounts_prefix = "storage.agfs.mounts[0].";
   if (const size_t dot = row.path.find('.', mounts_prefix.size());
-      row.path.starts_with(mounts_prefix) && dot != std::string::npos) {  // of a kind of its own: sql. of a sqlfs
+      row.path.starts_with(mounts_prefix) && dot != std::string::npos) {  // a backend section, such as `sql` of sqlfs
     const std::string kind = row.path.substr(mounts_prefix.size(), dot - mounts_prefix.size());
     std::string out =
         fmt::format("storage:\n  agfs:\n    mounts:\n      - path: /m\n        type: {0}fs\n        {0}:\n", kind);
     out += fmt::format("          {}: {}\n", key, value);
     if (kind == "s3" && key != "bucket") out += "          bucket: b\n";
-    return row.beside.empty() ? out : out + "          " + row.beside + "\n";
+    return row.sibling_lines.empty() ? out : out + "          " + row.sibling_lines + "\n";
   }
   if (row.path.starts_with(mounts_prefix)) {
     std::string out = "storage:\n  agfs:\n    mounts:\n      - ";
@@ -279,7 +283,7 @@ std::string document(const Row& row, const std::string& value) {
     if (part == "agfs") out += "    mounts: [{path: /m, type: memfs}]\n";
   }
   out += fmt::format("{}{}: {}\n", std::string(indent, ' '), key, value);
-  if (!row.beside.empty()) out += fmt::format("{}{}\n", std::string(indent, ' '), row.beside);
+  if (!row.sibling_lines.empty()) out += fmt::format("{}{}\n", std::string(indent, ' '), row.sibling_lines);
   if (!row.path.starts_with("storage.")) out += "storage: {agfs: {mounts: [{path: /m, type: memfs}]}}\n";
   return out;
 }
@@ -290,21 +294,22 @@ int line_of(const std::string& text, const std::string& needle) {
 }
 
 TEST(ConfigKeys, CoversEveryKey) {
-  Config one;
-  one.mounts.emplace_back();
+  Config config;
+  config.mounts.emplace_back();
   std::set<std::string> known;
-  visit_fields(config_section(), &one, "",
+  visit_fields(config_section(), &config, "",
                [&](const std::string& path, const Field&, const void*) { known.insert(path); });
   for (const Row& row : rows()) known.erase(row.path);
   EXPECT_TRUE(known.empty()) << "no row for " << *known.begin();
 }
 
-TEST(ConfigKeys, AGoodValueArrives) {
+TEST(ConfigKeys, ParsesValidValue) {
   for (const Row& row : rows()) {
     // Not parse_config(): most keys have no effect without further keys, which tests/safety covers.
     Config config;
     ParseReport report{.file = "t.yaml"};
-    parse_section(config_section(), parse_document(document(row, row.good), report.file).value(), "", &config, report);
+    parse_section(config_section(), parse_document(make_document(row, row.valid_value), report.file).value(), "",
+                  &config, report);
     ASSERT_TRUE(report.errors.empty()) << report.errors.front();
     const Result<void> valid = config.validate();
     ASSERT_TRUE(valid) << row.path << ": " << valid.error().message;
@@ -312,32 +317,32 @@ TEST(ConfigKeys, AGoodValueArrives) {
     visit_fields(config_section(), &config, "", [&](const std::string& path, const Field& field, const void* owner) {
       if (path == row.path) value = field_value_text(field, owner);
     });
-    EXPECT_EQ(value, row.arrives) << row.path;
+    EXPECT_EQ(value, row.parsed_value) << row.path;
   }
 }
 
-TEST(ConfigKeys, ABadValueIsRefusedWithPlaceFieldAndWhatIsAllowed) {
+TEST(ConfigKeys, RejectsInvalidValueWithLocationAndAllowedValues) {
   for (const Row& row : rows()) {
-    const std::string text = document(row, row.bad);
+    const std::string text = make_document(row, row.invalid_value);
     const auto config = parse_config(text, "t.yaml");
     ASSERT_FALSE(config) << row.path;
     EXPECT_EQ(config.error().code, ErrorCode::config);
     const std::string key = row.path.substr(row.path.rfind('.') + 1) + ": ";
-    const std::string start = fmt::format("t.yaml:{}: {}: ", line_of(text, key + row.bad), row.path);
+    const std::string start = fmt::format("t.yaml:{}: {}: ", line_of(text, key + row.invalid_value), row.path);
     EXPECT_TRUE(config.error().message.starts_with(start)) << config.error().message << "\nexpected " << start;
-    EXPECT_NE(config.error().message.find(row.complaint), std::string::npos)
-        << config.error().message << "\nexpected " << row.complaint;
+    EXPECT_NE(config.error().message.find(row.expected_error), std::string::npos)
+        << config.error().message << "\nexpected " << row.expected_error;
   }
 }
 
-TEST(ConfigKeys, AMisspeltKeyIsRefusedWithASuggestion) {
+TEST(ConfigKeys, RejectsMisspelledKeyWithSuggestion) {
   for (const Row& row : rows()) {
-    Row wrong = row;
+    Row misspelled = row;
     const std::string key = row.path.substr(row.path.rfind('.') + 1);
-    wrong.path += "x";
-    const auto config = parse_config(document(wrong, row.good), "t.yaml");
-    ASSERT_FALSE(config) << wrong.path;
-    const std::string start = fmt::format("{}: unknown key", wrong.path);
+    misspelled.path += "x";
+    const auto config = parse_config(make_document(misspelled, row.valid_value), "t.yaml");
+    ASSERT_FALSE(config) << misspelled.path;
+    const std::string start = fmt::format("{}: unknown key", misspelled.path);
     EXPECT_NE(config.error().message.find(start), std::string::npos) << config.error().message;
     if (key.size() > 2) {
       EXPECT_NE(config.error().message.find("did you mean \"" + key + "\"?"), std::string::npos)

@@ -31,7 +31,7 @@ Result<Config> parse_config(std::string_view text, const std::string& file, Moun
   config.source = file;
   config.places = std::move(report.places);
   config.warnings = std::move(report.warnings);
-  // Rules between fields are checked on sound fields only: else one mistake would be reported twice.
+  // Check the rules between fields only if every field is valid. Otherwise one mistake could be reported twice.
   if (report.errors.empty()) {
     if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
     // OpenViking accepts unused keys in its file.

@@ -1,25 +1,26 @@
-// load_config(): a configuration file becomes a Config.
+// Loads a configuration file into a Config.
 //
-// Two formats: our YAML, where an unknown key is an error, and OpenViking's ov.conf (a file whose first character is
-// '{'), where keys outside the sections that RAGFS uses are none of our business. Errors name file and line, field,
-// value and what is allowed; all of them are reported at once, a line each. Thread-safety: pure functions.
+// There are two formats. In RAGFS's own YAML, an unknown key is an error. A file that starts with '{' is OpenViking's
+// ov.conf, and its unrelated sections are ignored. An error message has one line per problem, with the file, line, key,
+// value and allowed values.
+// Thread safety: may be called from any thread.
 #pragma once
 
 #include <cstdint>
 #include <string>
 #include <string_view>
 
-#include "ragfs/error.h"
 #include "ragfs/config.h"
+#include "ragfs/error.h"
 
 namespace ragfs {
 
-// Whether a file without mounts is an error: not for a program that mounts by itself.
+// Whether a file without mounts is an error. A program that mounts at run time passes `no`.
 enum class MountsNeeded : uint8_t { yes, no };
 
 // Errors: config.
 Result<Config> load_config(const std::string& file, MountsNeeded mounts = MountsNeeded::yes);
-// The same for text that was read already; `file` is for messages and for relative paths.
+// Like load_config(), but parses `text`. `file` is used in messages and to resolve relative paths.
 Result<Config> parse_config(std::string_view text, const std::string& file, MountsNeeded mounts = MountsNeeded::yes);
 
 }  // namespace ragfs

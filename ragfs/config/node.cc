@@ -20,22 +20,23 @@ namespace {
 constexpr size_t kMaxNodes = 100'000;
 constexpr int kMaxDepth = 64;
 
+// Converts a yaml-cpp tree to a Node and enforces the limits on size and depth.
 struct Converter {
   std::string_view file;
   size_t nodes = 0;
 
-  std::unexpected<Error> error(const YAML::Mark& mark, std::string_view what) const {
-    return fail(ErrorCode::config, fmt::format("{}:{}:{}: {}", file, mark.line + 1, mark.column + 1, what));
+  std::unexpected<Error> error(const YAML::Mark& mark, std::string_view message) const {
+    return fail(ErrorCode::config, fmt::format("{}:{}:{}: {}", file, mark.line + 1, mark.column + 1, message));
   }
 
-  Result<Node> map(const YAML::Node& from, Node node, int depth) {
+  Result<Node> convert_map(const YAML::Node& from, Node node, int depth) {
     for (const auto& pair : from) {
-      if (!pair.first.IsScalar()) return error(pair.first.Mark(), "a key must be a word");
+      if (!pair.first.IsScalar()) return error(pair.first.Mark(), "a key must be a scalar");
       NodeEntry entry{pair.first.Scalar(), pair.first.Mark().line + 1, {}};
       for (const NodeEntry& earlier : node.entries) {
         if (earlier.key == entry.key) {
           return error(pair.first.Mark(),
-                       fmt::format("\"{}\" is given twice (first on line {})", entry.key, earlier.line));
+                       fmt::format("duplicate key \"{}\" (first on line {})", entry.key, earlier.line));
         }
       }
       auto value = convert(pair.second, depth + 1);
@@ -68,38 +69,41 @@ struct Converter {
           node.items.push_back(std::move(*value));
         }
         return node;
-      case YAML::NodeType::Map: node.kind = Node::Kind::map; return map(from, std::move(node), depth);
+      case YAML::NodeType::Map: node.kind = Node::Kind::map; return convert_map(from, std::move(node), depth);
     }
-    return error(from.Mark(), "a value of no known kind");
+    return error(from.Mark(), "unknown value type");
   }
 };
 
-// Remembers the line where the value of the latest document begins.
+// Records the line on which the value of the most recent document begins.
 class DocumentLines final : public YAML::EventHandler {
  public:
   void OnDocumentStart(const YAML::Mark&) override { line_ = 0; }
   void OnDocumentEnd() override {}
-  void OnNull(const YAML::Mark& mark, YAML::anchor_t) override { at(mark); }
-  void OnAlias(const YAML::Mark& mark, YAML::anchor_t) override { at(mark); }
-  void OnScalar(const YAML::Mark& mark, const std::string&, YAML::anchor_t, const std::string&) override { at(mark); }
+  void OnNull(const YAML::Mark& mark, YAML::anchor_t) override { record(mark); }
+  void OnAlias(const YAML::Mark& mark, YAML::anchor_t) override { record(mark); }
+  void OnScalar(const YAML::Mark& mark, const std::string&, YAML::anchor_t, const std::string&) override {
+    record(mark);
+  }
   void OnSequenceStart(const YAML::Mark& mark, const std::string&, YAML::anchor_t, YAML::EmitterStyle::value) override {
-    at(mark);
+    record(mark);
   }
   void OnSequenceEnd() override {}
   void OnMapStart(const YAML::Mark& mark, const std::string&, YAML::anchor_t, YAML::EmitterStyle::value) override {
-    at(mark);
+    record(mark);
   }
   void OnMapEnd() override {}
   int line() const { return line_ == 0 ? 1 : line_; }
 
  private:
-  void at(const YAML::Mark& mark) {
+  void record(const YAML::Mark& mark) {
     if (line_ == 0) line_ = mark.line + 1;
   }
   int line_ = 0;
 };
 
-// 0 when there is one document or none. Not YAML::LoadAll: on text such as `,` it finds empty documents without end.
+// Returns the line on which a second document begins, or 0 if there is none. YAML::LoadAll() is not usable, because it
+// loops forever on input such as `,`.
 int second_document_line(const std::string& text) {
   std::istringstream stream(text);
   YAML::Parser parser(stream);
@@ -113,23 +117,23 @@ int code_unit(std::string_view digits) {
   return bytes ? static_cast<unsigned char>((*bytes)[0]) << 8 | static_cast<unsigned char>((*bytes)[1]) : -1;
 }
 
-// JSON writes a character beyond U+FFFF as two \u escapes; YAML knows only \U with eight digits.
+// Rewrites each JSON surrogate pair (two \u escapes) as one \U escape, because YAML has no surrogate pairs.
 std::string join_surrogates(std::string_view text) {
   std::string out;
   out.reserve(text.size());
-  for (size_t at = 0; at < text.size();) {
-    if (text[at] == '\\' && at + 12 <= text.size() && text[at + 1] == 'u' && text.substr(at + 6, 2) == "\\u") {
-      const int high = code_unit(text.substr(at + 2, 4));
-      const int low = code_unit(text.substr(at + 8, 4));
+  for (size_t pos = 0; pos < text.size();) {
+    if (text[pos] == '\\' && pos + 12 <= text.size() && text[pos + 1] == 'u' && text.substr(pos + 6, 2) == "\\u") {
+      const int high = code_unit(text.substr(pos + 2, 4));
+      const int low = code_unit(text.substr(pos + 8, 4));
       if (high >= 0xD800 && high < 0xDC00 && low >= 0xDC00 && low < 0xE000) {
         out += fmt::format("\\U{:08x}", 0x10000 + ((high - 0xD800) << 10) + (low - 0xDC00));
-        at += 12;
+        pos += 12;
         continue;
       }
     }
-    const size_t step = text[at] == '\\' && at + 1 < text.size() ? 2 : 1;
-    out += text.substr(at, step);
-    at += step;
+    const size_t step = text[pos] == '\\' && pos + 1 < text.size() ? 2 : 1;
+    out += text.substr(pos, step);
+    pos += step;
   }
   return out;
 }
@@ -143,54 +147,54 @@ const Node* Node::find(std::string_view key) const {
   return nullptr;
 }
 
-std::string Node::described() const {
+std::string Node::describe() const {
   switch (kind) {
-    case Kind::null: return "nothing";
+    case Kind::null: return "null";
     case Kind::scalar: return quoted ? fmt::format("\"{}\"", text) : text;
     case Kind::sequence: return "a list";
     case Kind::map: return "a section";
   }
-  return "nothing";
+  return "null";
 }
 
 Result<Node> parse_document(std::string_view text, std::string_view file) {
   if (text.size() > kMaxConfigBytes) {
     return fail(ErrorCode::config,
-                fmt::format("{}: larger than {} bytes: is this a configuration?", file, kMaxConfigBytes));
+                fmt::format("{}: larger than {} bytes; not a configuration file", file, kMaxConfigBytes));
   }
   if (text.find('\0') != std::string_view::npos) {
-    return fail(ErrorCode::config, fmt::format("{}: contains a NUL byte: is this a configuration?", file));
+    return fail(ErrorCode::config, fmt::format("{}: contains a NUL byte; not a configuration file", file));
   }
   const size_t first = text.find_first_not_of(" \t\r\n");
-  const bool json = first != std::string_view::npos && text[first] == '{';
-  if (json) {
+  const bool is_json = first != std::string_view::npos && text[first] == '{';
+  if (is_json) {
     if (auto valid = check_json(text, file); !valid) return std::unexpected(valid.error());
   }
   try {
-    const std::string whole = json ? join_surrogates(text) : std::string(text);
-    if (const int line = second_document_line(whole); line > 0) {
+    const std::string yaml = is_json ? join_surrogates(text) : std::string(text);
+    if (const int line = second_document_line(yaml); line > 0) {
       return fail(ErrorCode::config, fmt::format("{}:{}: a second document begins; one is expected", file, line));
     }
     Converter converter{file};
-    return converter.convert(YAML::Load(whole), 0);
+    return converter.convert(YAML::Load(yaml), 0);
   } catch (const YAML::Exception& e) {
     const int line = e.mark.is_null() ? 1 : e.mark.line + 1;
     const int column = e.mark.is_null() ? 1 : e.mark.column + 1;
     return fail(ErrorCode::config,
-                fmt::format("{}:{}:{}: not valid {}: {}", file, line, column, json ? "JSON" : "YAML", e.msg));
+                fmt::format("{}:{}:{}: not valid {}: {}", file, line, column, is_json ? "JSON" : "YAML", e.msg));
   }
 }
 
 Result<std::string> read_config_text(const std::string& file) {
-  const int fd = ::open(file.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK);  // a FIFO must not hang the start
-  const auto failed = [&](int error) {
+  const int fd = ::open(file.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK);  // do not block on a FIFO
+  const auto read_error = [&](int error) {
     return fail(ErrorCode::config, fmt::format("{}: cannot be read: {}", file, std::strerror(error)), error);
   };
-  if (fd < 0) return failed(errno);
+  if (fd < 0) return read_error(errno);
   struct stat info{};
   if (::fstat(fd, &info) == 0 && S_ISDIR(info.st_mode)) {
     ::close(fd);
-    return failed(EISDIR);
+    return read_error(EISDIR);
   }
   std::string text;
   char buffer[65536];
@@ -200,7 +204,7 @@ Result<std::string> read_config_text(const std::string& file) {
     if (n < 0) {
       const int error = errno;
       ::close(fd);
-      return failed(error);
+      return read_error(error);
     }
     if (n == 0) break;
     text.append(buffer, static_cast<size_t>(n));
@@ -209,7 +213,7 @@ Result<std::string> read_config_text(const std::string& file) {
   ::close(fd);
   if (text.size() > kMaxConfigBytes) {
     return fail(ErrorCode::config,
-                fmt::format("{}: larger than {} bytes: is this a configuration?", file, kMaxConfigBytes));
+                fmt::format("{}: larger than {} bytes; not a configuration file", file, kMaxConfigBytes));
   }
   return text;
 }

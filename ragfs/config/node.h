@@ -1,8 +1,7 @@
-// Node: a parsed configuration document with the line of every value.
+// Node: a parsed YAML or JSON document in which every value has its line number, for error messages.
 //
-// For: the section parser and the ov.conf translation, which both need to say where a wrong value stands. Reads YAML,
-// and JSON as the subset of YAML that it is. Not for: anything but configuration (documents are bounded: 1 MiB of text,
-// 100,000 values, 64 levels). Thread-safety: values.
+// JSON is parsed as a subset of YAML. A document is limited to 1 MiB of text, 100,000 values and 64 levels.
+// Thread safety: value types and pure functions.
 #pragma once
 
 #include <string>
@@ -21,17 +20,17 @@ struct Node {
   enum class Kind : uint8_t { null, scalar, sequence, map };
   Kind kind = Kind::null;
   std::string text;     // of a scalar
-  bool quoted = false;  // a scalar in quotes is a text, whatever it looks like
-  int line = 0;         // from 1
-  // The field as its writer named it, when the value was moved to another field (ov.conf); "" = where it stands.
+  bool quoted = false;  // a quoted scalar is a string even if it looks like a number
+  int line = 0;         // 1-based
+  // The key's path in ov.conf if translate_ov_conf() moved the value to another key; otherwise "".
   std::string origin;
   std::vector<Node> items;         // of a sequence
   std::vector<NodeEntry> entries;  // of a map, in the order of the file; keys are unique
 
-  // The value of a key of a map; nullptr when absent or when this is no map.
+  // Returns the value of `key`, or nullptr if the key is absent or this node is not a map.
   const Node* find(std::string_view key) const;
-  // What the file says, for messages: `"text"`, `12`, "a list", "a section", "nothing".
-  std::string described() const;
+  // Describes the value for an error message: `"text"`, `12`, `a list`, `a section` or `null`.
+  std::string describe() const;
 };
 
 struct NodeEntry {
@@ -40,10 +39,10 @@ struct NodeEntry {
   Node value;
 };
 
-// Errors: config, "FILE:LINE:COLUMN: ..." for text that is not YAML, a key given twice, or a document past the bounds.
+// Errors: config ("FILE:LINE:COLUMN: ...") for a syntax error, a duplicate key, or a document that exceeds the limits.
 Result<Node> parse_document(std::string_view text, std::string_view file);
 
-// `file` named for messages. Errors: config when it cannot be read or is larger than kMaxConfigBytes.
+// Returns the content of `file`. Errors: config if it cannot be read or is larger than kMaxConfigBytes.
 Result<std::string> read_config_text(const std::string& file);
 
 }  // namespace ragfs

@@ -1,8 +1,9 @@
-// translate_ov_conf(): OpenViking's ov.conf as a document of our own configuration.
+// translate_ov_conf(): converts OpenViking's ov.conf to a RAGFS configuration document.
 //
-// Reads service_name, cache, storage.workspace, storage.agfs.{backend, path, cachefs, pathlock} and log.level;
-// everything else in the file belongs to OpenViking and is left alone. Moved values keep the line and the name they
-// have in ov.conf, so that messages speak of the operator's file. Thread-safety: pure function.
+// Reads service_name, cache, encryption, storage.workspace, storage.agfs.{backend, path, s3, cachefs, pathlock} and
+// log.level, and ignores the sections that concern only OpenViking. A moved value keeps its line and key name from
+// ov.conf, so that error messages refer to the operator's file.
+// Thread safety: may be called from any thread.
 #pragma once
 
 #include <string>
@@ -12,7 +13,7 @@
 
 namespace ragfs {
 
-// Problems go to `report`; the result is what could be understood.
+// Adds errors and warnings to `report`. After an error, the result contains only the parts that could be translated.
 Node translate_ov_conf(const Node& root, ParseReport& report);
 
 }  // namespace ragfs

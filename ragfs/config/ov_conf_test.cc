@@ -9,7 +9,7 @@
 namespace ragfs {
 namespace {
 
-const char* const kFull = R"({
+const char* const kCompleteOvConf = R"({
   "service_name": "prod-1",
   "server": {"port": 1933, "root_api_key": "k"},
 	"embedding": {"dense": {"api_key": "x", "dimension": 1024}, "note": "\ud83d\ude00 \/ \u00e9"},
@@ -46,8 +46,8 @@ std::string ov_conf_error(const std::string& text) {
   return config ? "(accepted)" : config.error().message;
 }
 
-TEST(OvConf, AFullFileOfOpenVikingIsUnderstood) {
-  const auto config = parse_config(kFull, "ov.conf");
+TEST(OvConf, TranslatesCompleteFile) {
+  const auto config = parse_config(kCompleteOvConf, "ov.conf");
   ASSERT_TRUE(config) << config.error().message;
   EXPECT_TRUE(config->warnings.empty()) << config->warnings[0];
   ASSERT_EQ(config->mounts.size(), 1u);
@@ -66,14 +66,14 @@ TEST(OvConf, AFullFileOfOpenVikingIsUnderstood) {
   EXPECT_EQ(config->log.level, "warn");
 }
 
-TEST(OvConf, AnEmptyObjectMeansTheDefaultsOfOpenViking) {
+TEST(OvConf, EmptyObjectUsesOpenVikingDefaults) {
   const auto config = parse_config("{}", "ov.conf");
   ASSERT_TRUE(config) << config.error().message;
   EXPECT_FALSE(config->cache.enabled);
   EXPECT_EQ(config->mounts[0].local_dir, (std::filesystem::current_path() / "data/viking").string());
 }
 
-TEST(OvConf, MemoryBackendAndTheCacheInThisProcess) {
+TEST(OvConf, TranslatesMemoryBackendAndEmbeddedCache) {
   const auto config = parse_config(
       R"({"cache": {"provider": "embedded", "params": {"dram_bytes": 8388608}},
           "storage": {"agfs": {"backend": "memory", "cachefs": {"backend": "cache", "namespace": "n"}}}})",
@@ -85,7 +85,7 @@ TEST(OvConf, MemoryBackendAndTheCacheInThisProcess) {
   EXPECT_EQ(config->cache.embedded.dram_bytes, 8u << 20);
 }
 
-TEST(OvConf, ABucketOfOpenViking) {
+TEST(OvConf, TranslatesS3Backend) {
   const auto config = parse_config(
       R"({"storage": {"agfs": {"backend": "s3", "s3": {"bucket": "b", "region": "cn-beijing", "access_key": "AK",
           "secret_key": "SK", "endpoint": "h:9000", "prefix": "", "use_ssl": false, "use_path_style": false,
@@ -101,7 +101,7 @@ TEST(OvConf, ABucketOfOpenViking) {
   EXPECT_FALSE(s3.use_path_style);
   EXPECT_EQ(s3.directory_marker_mode, "none");
   ASSERT_EQ(config->warnings.size(), 2U);
-  EXPECT_NE(config->warnings[0].find("AWS_SECRET_ACCESS_KEY must hold it"), std::string::npos);
+  EXPECT_NE(config->warnings[0].find("set AWS_SECRET_ACCESS_KEY instead"), std::string::npos);
   EXPECT_NE(config->warnings[1].find("pathlock.provider: is not set"), std::string::npos);
 }
 
@@ -123,13 +123,13 @@ TEST(OvConf, LockProviderIsUsed) {
   EXPECT_NE(ov_conf_error("{" + locks + "}").find("requires cache.provider"), std::string::npos);
 }
 
-TEST(OvConf, ParamsAreLeftAloneWhileTheCacheIsOff) {
+TEST(OvConf, IgnoresParamsWhileCacheIsOff) {
   const auto config = parse_config(R"({"cache": {"provider": "dynamic", "params": {"library": "/x.so"}}})", "ov.conf");
   ASSERT_TRUE(config) << config.error().message;
   EXPECT_FALSE(config->cache.enabled);
 }
 
-TEST(OvConf, TheRootKeyComesFromItsFile) {
+TEST(OvConf, TranslatesRootKeyFile) {
   const auto key_file = [](const std::string& section) {
     const auto config = parse_config("{\"encryption\": " + section + "}", "ov.conf");
     return config ? config->encryption.root_key_file : config.error().message;
@@ -137,25 +137,25 @@ TEST(OvConf, TheRootKeyComesFromItsFile) {
   EXPECT_EQ(key_file(R"({"enabled": false})"), "");
   EXPECT_EQ(key_file(R"({"enabled": true, "provider": "local", "local": {"key_file": "/k"}})"), "/k");
   EXPECT_NE(key_file(R"({"enabled": true})").find("/.openviking/master.key"), std::string::npos);
-  EXPECT_NE(key_file(R"({"enabled": true, "provider": "vault"})").find("encryption.provider: vault is not asked"),
+  EXPECT_NE(key_file(R"({"enabled": true, "provider": "vault"})").find("encryption.provider: vault is not supported"),
             std::string::npos);
 }
 
-TEST(OvConf, ErrorsNameTheFieldAsTheFileHasIt) {
-  const std::string on = R"("storage": {"agfs": {"cachefs": {"backend": "cache"}}})";
+TEST(OvConf, ErrorsUseOvConfKeyNames) {
+  const std::string cache_on = R"("storage": {"agfs": {"cachefs": {"backend": "cache"}}})";
   EXPECT_EQ(
-      ov_conf_error("{\n\"cache\": {\"provider\": \"redsi\"},\n" + on + "}"),
+      ov_conf_error("{\n\"cache\": {\"provider\": \"redsi\"},\n" + cache_on + "}"),
       "ov.conf:2: cache.provider: \"redsi\" is not allowed; one of embedded, redis, mooncake, yuanrong, memory is "
       "expected; did you mean \"redis\"?");
-  EXPECT_EQ(ov_conf_error("{\"cache\": {\"provider\": \"redis\", \"params\": {\n\"pool_size\": 0}}, " + on + "}"),
+  EXPECT_EQ(ov_conf_error("{\"cache\": {\"provider\": \"redis\", \"params\": {\n\"pool_size\": 0}}, " + cache_on + "}"),
             "ov.conf:2: cache.params.pool_size: 0 is not allowed; an integer from 1 to 1024 is expected");
-  EXPECT_NE(ov_conf_error("{\"cache\": {\"provider\": \"redis\", \"params\": {\"pool\": 0}}, " + on + "}")
+  EXPECT_NE(ov_conf_error("{\"cache\": {\"provider\": \"redis\", \"params\": {\"pool\": 0}}, " + cache_on + "}")
                 .find("cache.params.pool: unknown key"),
             std::string::npos);
-  EXPECT_NE(ov_conf_error("{" + on + "}").find("ov.conf:1: cache: is missing"), std::string::npos);
-  EXPECT_NE(ov_conf_error("{\"cache\": {}, " + on + "}").find("cache.provider: is missing"), std::string::npos);
+  EXPECT_NE(ov_conf_error("{" + cache_on + "}").find("ov.conf:1: cache: is missing"), std::string::npos);
+  EXPECT_NE(ov_conf_error("{\"cache\": {}, " + cache_on + "}").find("cache.provider: is missing"), std::string::npos);
   EXPECT_NE(
-      ov_conf_error("{\"cache\": {\"provider\": \"dynamic\"}, " + on + "}").find("loads a library into OpenViking"),
+      ov_conf_error("{\"cache\": {\"provider\": \"dynamic\"}, " + cache_on + "}").find("works only inside OpenViking"),
       std::string::npos);
   EXPECT_NE(
       ov_conf_error(R"({"storage": {"agfs": {"cache": {"enabled": true}}}})").find("was replaced in OpenViking 0.5"),
@@ -167,20 +167,21 @@ TEST(OvConf, ErrorsNameTheFieldAsTheFileHasIt) {
             std::string::npos);
   EXPECT_NE(ov_conf_error(R"({"storage": {"workspace": 7}})").find("storage.workspace: 7 is not allowed"),
             std::string::npos);
-  EXPECT_NE(ov_conf_error(R"({"service_name": 7})").find("service_name: 7 is not allowed; a text"), std::string::npos);
+  EXPECT_NE(ov_conf_error(R"({"service_name": 7})").find("service_name: 7 is not allowed; a string"),
+            std::string::npos);
   EXPECT_NE(ov_conf_error(R"({"storage": {"agfs": {"pathlock": {"provider": "etcd"}}}})")
                 .find("storage.agfs.pathlock.provider: \"etcd\" is not allowed"),
             std::string::npos);
 }
 
-TEST(OvConf, WhatIsNotUsedHereIsSaidAsAWarning) {
+TEST(OvConf, WarnsAboutIgnoredKeys) {
   const auto config = parse_config(
       "{\"cache\": {\"provider\": \"memory\", \"extra\": 1}, \"storage\": {\"agfs\": {\"cachefs\": {\"backend\": "
       "\"cache\", \"odd\": 1}, \"pathlock\": {\"provider\": \"filesystem\"}}}}",
       "ov.conf");
   ASSERT_TRUE(config) << config.error().message;
   ASSERT_EQ(config->warnings.size(), 3u);
-  EXPECT_EQ(config->warnings[0], "ov.conf:1: storage.agfs.cachefs.odd: is not known here and ignored");
+  EXPECT_EQ(config->warnings[0], "ov.conf:1: storage.agfs.cachefs.odd: is unknown and is ignored");
 }
 
 }  // namespace

@@ -15,9 +15,9 @@ void add_range(Json& out, const Field& field) {
   if (field.max < std::numeric_limits<double>::max()) out["maximum"] = json_number(field.max);
 }
 
-Json section_json(const Section& section, const void* owner);
+Json section_schema(const Section& section, const void* owner);
 
-Json value_json(const Field& field) {
+Json type_schema(const Field& field) {
   Json out;
   switch (field.kind) {
     case FieldKind::boolean:
@@ -28,9 +28,9 @@ Json value_json(const Field& field) {
       add_range(out, field);
       break;
     case FieldKind::bytes: {
-      Json whole = {{"type", "integer"}};
-      add_range(whole, field);
-      out["anyOf"] = {whole, {{"type", "string"}, {"pattern", "^[0-9]+( ?[KMGT]iB)?$"}}};
+      Json integer_schema = {{"type", "integer"}};
+      add_range(integer_schema, field);
+      out["anyOf"] = {integer_schema, {{"type", "string"}, {"pattern", "^[0-9]+( ?[KMGT]iB)?$"}}};
       break;
     }
     case FieldKind::number:
@@ -54,66 +54,66 @@ Json value_json(const Field& field) {
   return out;
 }
 
-Json default_json(const Field& field, const void* owner) {
-  const void* at = field.at(const_cast<void*>(owner));  // `at` only computes an address
+Json value_as_json(const Field& field, const void* owner) {
+  const void* member = field.address(const_cast<void*>(owner));  // only computes an address
   switch (field.kind) {
-    case FieldKind::boolean: return *static_cast<const bool*>(at);
-    case FieldKind::integer: return *static_cast<const int64_t*>(at);
-    case FieldKind::bytes: return *static_cast<const uint64_t*>(at);
-    case FieldKind::number: return json_number(*static_cast<const double*>(at));
+    case FieldKind::boolean: return *static_cast<const bool*>(member);
+    case FieldKind::integer: return *static_cast<const int64_t*>(member);
+    case FieldKind::bytes: return *static_cast<const uint64_t*>(member);
+    case FieldKind::number: return json_number(*static_cast<const double*>(member));
     case FieldKind::text:
-    case FieldKind::choice: return *static_cast<const std::string*>(at);
-    case FieldKind::text_list: return *static_cast<const std::vector<std::string>*>(at);
+    case FieldKind::choice: return *static_cast<const std::string*>(member);
+    case FieldKind::text_list: return *static_cast<const std::vector<std::string>*>(member);
     default: return nullptr;
   }
 }
 
-Json field_json(const Field& field, const void* owner) {
-  if (field.kind == FieldKind::section) return section_json(*field.section, field.at(const_cast<void*>(owner)));
+Json field_schema(const Field& field, const void* owner) {
+  if (field.kind == FieldKind::section) return section_schema(*field.section, field.address(const_cast<void*>(owner)));
   if (field.kind == FieldKind::section_list) {
     const MountConfig mount;  // the only list of sections
-    return {{"type", "array"}, {"description", field.meaning}, {"items", section_json(*field.section, &mount)}};
+    return {{"type", "array"}, {"description", field.description}, {"items", section_schema(*field.section, &mount)}};
   }
-  Json out = value_json(field);
-  out["description"] = field.unit.empty() ? field.meaning : field.meaning + " Unit: " + field.unit + ".";
+  Json out = type_schema(field);
+  out["description"] = field.unit.empty() ? field.description : field.description + " Unit: " + field.unit + ".";
   const bool optional = field.kind == FieldKind::optional_integer || field.kind == FieldKind::optional_boolean ||
-                        (field.kind == FieldKind::choice && default_json(field, owner) == "");
-  if (!field.required && !optional) out["default"] = default_json(field, owner);
+                        (field.kind == FieldKind::choice && value_as_json(field, owner) == "");
+  if (!field.required && !optional) out["default"] = value_as_json(field, owner);
   return out;
 }
 
-Json section_json(const Section& section, const void* owner) {
+Json section_schema(const Section& section, const void* owner) {
   Json out;
   out["type"] = "object";
-  out["description"] = section.meaning;
+  out["description"] = section.description;
   out["additionalProperties"] = false;
   Json required = Json::array();
   for (const Field& field : section.fields) {
-    out["properties"][field.name] = field_json(field, owner);
+    out["properties"][field.name] = field_schema(field, owner);
     if (field.required) required.push_back(field.name);
   }
   if (!required.empty()) out["required"] = required;
   return out;
 }
 
-Json as_json(const Section& section, const void* owner) {
+Json section_as_json(const Section& section, const void* owner) {
   Json out = Json::object();
   for (const Field& field : section.fields) {
     if (field.kind == FieldKind::section) {
-      out[field.name] = as_json(*field.section, field.at(const_cast<void*>(owner)));
+      out[field.name] = section_as_json(*field.section, field.address(const_cast<void*>(owner)));
     } else if (field.kind == FieldKind::section_list) {
       out[field.name] = Json::array();
       for (size_t i = 0; i < field.count(owner); ++i) {
-        out[field.name].push_back(as_json(*field.section, field.element(owner, i)));
+        out[field.name].push_back(section_as_json(*field.section, field.element(owner, i)));
       }
     } else if (field.kind == FieldKind::optional_integer) {
-      const auto& value = *static_cast<const std::optional<int64_t>*>(field.at(const_cast<void*>(owner)));
+      const auto& value = *static_cast<const std::optional<int64_t>*>(field.address(const_cast<void*>(owner)));
       if (value) out[field.name] = *value;
     } else if (field.kind == FieldKind::optional_boolean) {
-      const auto& value = *static_cast<const std::optional<bool>*>(field.at(const_cast<void*>(owner)));
+      const auto& value = *static_cast<const std::optional<bool>*>(field.address(const_cast<void*>(owner)));
       if (value) out[field.name] = *value;
     } else {
-      out[field.name] = default_json(field, owner);
+      out[field.name] = value_as_json(field, owner);
     }
   }
   return out;
@@ -126,11 +126,11 @@ std::string config_schema_json() {
   Json out;
   out["$schema"] = "https://json-schema.org/draft/2020-12/schema";
   out["title"] = "RAGFS configuration";
-  const Json top = section_json(config_section(), &defaults);
+  const Json top = section_schema(config_section(), &defaults);
   for (const auto& [key, value] : top.items()) out[key] = value;
   return dump(out, 2) + "\n";
 }
 
-std::string config_as_json(const Config& config) { return dump(as_json(config_section(), &config), 2) + "\n"; }
+std::string config_as_json(const Config& config) { return dump(section_as_json(config_section(), &config), 2) + "\n"; }
 
 }  // namespace ragfs

@@ -1,11 +1,13 @@
-// The JSON Schema of the configuration file, made from the table of fields. Thread-safety: pure function.
+// Generates the JSON Schema of the configuration file from the table of fields.
+// Thread safety: pure function.
 #pragma once
 
 #include <string>
 
 namespace ragfs {
 
-// JSON Schema 2020-12, indented, with a newline at its end. ragfs/config/schema.json is a copy of it (a test compares).
+// Returns an indented JSON Schema 2020-12 document that ends with a newline. A test checks that
+// ragfs/config/schema.json equals it.
 std::string config_schema_json();
 
 }  // namespace ragfs

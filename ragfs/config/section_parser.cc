@@ -12,13 +12,13 @@
 namespace ragfs {
 namespace {
 
-void report_error(ParseReport& report, int line, const std::string& field, std::string_view what) {
-  if (report.errors.size() >= kMaxReported) return;
-  report.errors.push_back(fmt::format("{}:{}: {}: {}", report.file, line, field, what));
+void report_error(ParseReport& report, int line, const std::string& field, std::string_view message) {
+  if (report.errors.size() >= kMaxReportedProblems) return;
+  report.errors.push_back(fmt::format("{}:{}: {}: {}", report.file, line, field, message));
 }
 
-// Edit distance, with a swap of neighbours as one step; for words of at most 64 characters.
-size_t distance(std::string_view a, std::string_view b) {
+// Returns the Damerau-Levenshtein distance (optimal string alignment), or 64 if a word has more than 64 characters.
+size_t edit_distance(std::string_view a, std::string_view b) {
   if (a.size() > 64 || b.size() > 64) return 64;
   std::vector<std::vector<size_t>> d(a.size() + 1, std::vector<size_t>(b.size() + 1));
   for (size_t i = 0; i <= a.size(); ++i) d[i][0] = i;
@@ -40,25 +40,26 @@ std::string number_text(double value) {
 }
 
 std::string range_text(const Field& field) {
-  const bool low = field.min > std::numeric_limits<double>::lowest();
-  const bool high = field.max < std::numeric_limits<double>::max();
-  if (low && high) return fmt::format(" from {} to {}", number_text(field.min), number_text(field.max));
-  if (low) return fmt::format(" of at least {}", number_text(field.min));
-  if (high) return fmt::format(" of at most {}", number_text(field.max));
+  const bool has_min = field.min > std::numeric_limits<double>::lowest();
+  const bool has_max = field.max < std::numeric_limits<double>::max();
+  if (has_min && has_max) return fmt::format(" from {} to {}", number_text(field.min), number_text(field.max));
+  if (has_min) return fmt::format(" of at least {}", number_text(field.min));
+  if (has_max) return fmt::format(" of at most {}", number_text(field.max));
   return "";
 }
 
+// Returns true if all of `text` is a number.
 template <typename T>
-bool parse_whole(std::string_view text, T& value) {
+bool parse_number(std::string_view text, T& value) {
   const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
   return error == std::errc() && end == text.data() + text.size() && !text.empty();
 }
 
-// "1048576", "64MiB", "64 MiB".
+// Parses a size such as "1048576", "64MiB" or "64 MiB".
 bool parse_bytes(std::string_view text, uint64_t& value) {
   size_t digits = 0;
   while (digits < text.size() && text[digits] >= '0' && text[digits] <= '9') ++digits;
-  if (!parse_whole(text.substr(0, digits), value)) return false;
+  if (!parse_number(text.substr(0, digits), value)) return false;
   std::string_view unit = text.substr(digits);
   if (unit.starts_with(' ')) unit.remove_prefix(1);
   int shift = 0;
@@ -72,102 +73,103 @@ bool parse_bytes(std::string_view text, uint64_t& value) {
   return true;
 }
 
-class Parser {
+// Parses the value of one field that is not a section.
+class ValueParser {
  public:
-  explicit Parser(ParseReport& report) : report_(report) {}
+  explicit ValueParser(ParseReport& report) : report_(report) {}
 
-  void value(const Field& field, const Node& node, const std::string& path, void* target) {
+  void parse(const Field& field, const Node& node, const std::string& path, void* target) {
     path_ = node.origin.empty() ? path : node.origin;
     if (node.kind == Node::Kind::null) {
       return error(node, fmt::format("has no value; {} is expected", allowed_text(field)));
     }
     switch (field.kind) {
-      case FieldKind::boolean: return boolean(field, node, *static_cast<bool*>(target));
-      case FieldKind::optional_boolean: return boolean(field, node, *static_cast<std::optional<bool>*>(target));
-      case FieldKind::integer: return integer(field, node, *static_cast<int64_t*>(target));
+      case FieldKind::boolean: return read_boolean(field, node, *static_cast<bool*>(target));
+      case FieldKind::optional_boolean: return read_boolean(field, node, *static_cast<std::optional<bool>*>(target));
+      case FieldKind::integer: return read_integer(field, node, *static_cast<int64_t*>(target));
       case FieldKind::optional_integer: {
         int64_t parsed = 0;
-        const size_t before = report_.errors.size();
-        integer(field, node, parsed);
-        if (report_.errors.size() == before) *static_cast<std::optional<int64_t>*>(target) = parsed;
+        const size_t error_count = report_.errors.size();
+        read_integer(field, node, parsed);
+        if (report_.errors.size() == error_count) *static_cast<std::optional<int64_t>*>(target) = parsed;
         return;
       }
-      case FieldKind::bytes: return bytes(field, node, *static_cast<uint64_t*>(target));
-      case FieldKind::number: return number(field, node, *static_cast<double*>(target));
+      case FieldKind::bytes: return read_bytes(field, node, *static_cast<uint64_t*>(target));
+      case FieldKind::number: return read_number(field, node, *static_cast<double*>(target));
       case FieldKind::text:
-      case FieldKind::choice: return text(field, node, *static_cast<std::string*>(target));
-      case FieldKind::text_list: return list(field, node, *static_cast<std::vector<std::string>*>(target));
+      case FieldKind::choice: return read_text(field, node, *static_cast<std::string*>(target));
+      case FieldKind::text_list: return read_list(field, node, *static_cast<std::vector<std::string>*>(target));
       case FieldKind::section:
-      case FieldKind::section_list: return;  // parse_section() follows those itself
+      case FieldKind::section_list: return;  // handled by parse_section()
     }
   }
 
  private:
-  void error(const Node& node, std::string_view what) { report_error(report_, node.line, path_, what); }
-  void refuse(const Field& field, const Node& node) {
-    error(node, fmt::format("{} is not allowed; {} is expected", node.described(), allowed_text(field)));
+  void error(const Node& node, std::string_view message) { report_error(report_, node.line, path_, message); }
+  void reject(const Field& field, const Node& node) {
+    error(node, fmt::format("{} is not allowed; {} is expected", node.describe(), allowed_text(field)));
   }
 
   template <typename Target>
-  void boolean(const Field& field, const Node& node, Target& target) {
+  void read_boolean(const Field& field, const Node& node, Target& target) {
     if (node.kind == Node::Kind::scalar && !node.quoted && (node.text == "true" || node.text == "false")) {
       target = node.text == "true";
       return;
     }
-    refuse(field, node);
+    reject(field, node);
   }
 
-  void integer(const Field& field, const Node& node, int64_t& target) {
+  void read_integer(const Field& field, const Node& node, int64_t& target) {
     int64_t parsed = 0;
-    if (node.kind != Node::Kind::scalar || node.quoted || !parse_whole(node.text, parsed)) return refuse(field, node);
+    if (node.kind != Node::Kind::scalar || node.quoted || !parse_number(node.text, parsed)) return reject(field, node);
     const auto as_double = static_cast<double>(parsed);
-    if (as_double < field.min || as_double > field.max) return refuse(field, node);
+    if (as_double < field.min || as_double > field.max) return reject(field, node);
     target = parsed;
   }
 
-  void bytes(const Field& field, const Node& node, uint64_t& target) {
+  void read_bytes(const Field& field, const Node& node, uint64_t& target) {
     uint64_t parsed = 0;
-    if (node.kind != Node::Kind::scalar || !parse_bytes(node.text, parsed)) return refuse(field, node);
+    if (node.kind != Node::Kind::scalar || !parse_bytes(node.text, parsed)) return reject(field, node);
     const auto as_double = static_cast<double>(parsed);
-    if (as_double < field.min || as_double > field.max) return refuse(field, node);
+    if (as_double < field.min || as_double > field.max) return reject(field, node);
     target = parsed;
   }
 
-  void number(const Field& field, const Node& node, double& target) {
+  void read_number(const Field& field, const Node& node, double& target) {
     double parsed = 0;
-    if (node.kind != Node::Kind::scalar || node.quoted || !parse_whole(node.text, parsed) || !std::isfinite(parsed) ||
+    if (node.kind != Node::Kind::scalar || node.quoted || !parse_number(node.text, parsed) || !std::isfinite(parsed) ||
         parsed < field.min || parsed > field.max) {
-      return refuse(field, node);
+      return reject(field, node);
     }
     target = parsed;
   }
 
-  void text(const Field& field, const Node& node, std::string& target) {
-    if (node.kind != Node::Kind::scalar) return refuse(field, node);
-    if ((field.non_empty || field.required) && node.text.empty()) return refuse(field, node);
+  void read_text(const Field& field, const Node& node, std::string& target) {
+    if (node.kind != Node::Kind::scalar) return reject(field, node);
+    if ((field.non_empty || field.required) && node.text.empty()) return reject(field, node);
     if (field.kind == FieldKind::choice &&
         std::find(field.choices.begin(), field.choices.end(), node.text) == field.choices.end()) {
-      const std::string near = nearest_word(node.text, field.choices);
+      const std::string suggestion = nearest_word(node.text, field.choices);
       return error(node, fmt::format("\"{}\" is not allowed; {} is expected{}", node.text, allowed_text(field),
-                                     near.empty() ? "" : fmt::format("; did you mean \"{}\"?", near)));
+                                     suggestion.empty() ? "" : fmt::format("; did you mean \"{}\"?", suggestion)));
     }
-    if (field.tree_paths && !node.text.starts_with('/')) return refuse(field, node);
-    const bool found_by_name = field.command && node.text.find('/') == std::string::npos;
-    target = field.host_path && !found_by_name ? resolve_host_path(node.text, report_.file) : node.text;
+    if (field.tree_paths && !node.text.starts_with('/')) return reject(field, node);
+    const bool is_command_name = field.command && node.text.find('/') == std::string::npos;
+    target = field.host_path && !is_command_name ? resolve_host_path(node.text, report_.file) : node.text;
   }
 
-  void list(const Field& field, const Node& node, std::vector<std::string>& target) {
-    // Without its value, which may hold a password.
+  void read_list(const Field& field, const Node& node, std::vector<std::string>& target) {
+    // The message omits the value, which may contain a password.
     if (node.kind != Node::Kind::sequence) {
       return error(node,
                    fmt::format("{} is not allowed; {} is expected",
-                               node.kind == Node::Kind::scalar ? "a text" : node.described(), allowed_text(field)));
+                               node.kind == Node::Kind::scalar ? "a string" : node.describe(), allowed_text(field)));
     }
     std::vector<std::string> parsed;
     for (const Node& item : node.items) {
       if (item.kind != Node::Kind::scalar || item.text.empty() || (field.tree_paths && !item.text.starts_with('/'))) {
         error(item.line == 0 ? node : item,
-              fmt::format("{} is not allowed in it; {} is expected", item.described(), allowed_text(field)));
+              fmt::format("{} is not allowed in this list; {} is expected", item.describe(), allowed_text(field)));
         return;
       }
       parsed.push_back(field.host_path ? resolve_host_path(item.text, report_.file) : item.text);
@@ -190,31 +192,31 @@ const Field* find_field(const Section& section, std::string_view name) {
   return nullptr;
 }
 
-void unknown_key(const Section& section, const NodeEntry& entry, const std::string& path, ParseReport& report) {
-  const std::string where = entry.value.origin.empty() ? path : entry.value.origin;
-  for (const auto& [name, reason] : section.refused) {
-    if (name == entry.key) return report_error(report, entry.line, where, reason);
+void report_unknown_key(const Section& section, const NodeEntry& entry, const std::string& path, ParseReport& report) {
+  const std::string key_path = entry.value.origin.empty() ? path : entry.value.origin;
+  for (const auto& [name, reason] : section.rejected_keys) {
+    if (name == entry.key) return report_error(report, entry.line, key_path, reason);
   }
   std::vector<std::string> names;
   names.reserve(section.fields.size());
   for (const Field& field : section.fields) names.push_back(field.name);
-  const std::string near = nearest_word(entry.key, names);
-  std::string what = "unknown key";
-  if (!near.empty()) what += fmt::format("; did you mean \"{}\"?", near);
-  what += fmt::format("; known here: {}", fmt::join(names, ", "));
-  report_error(report, entry.line, where, what);
+  const std::string suggestion = nearest_word(entry.key, names);
+  std::string message = "unknown key";
+  if (!suggestion.empty()) message += fmt::format("; did you mean \"{}\"?", suggestion);
+  message += fmt::format("; valid keys: {}", fmt::join(names, ", "));
+  report_error(report, entry.line, key_path, message);
 }
 
 void parse_list_of_sections(const Field& field, const Node& node, const std::string& path, void* target,
                             ParseReport& report) {
   if (node.kind != Node::Kind::sequence) {
     return report_error(report, node.line, path,
-                        fmt::format("{} is not allowed; a list of sections is expected", node.described()));
+                        fmt::format("{} is not allowed; a list of sections is expected", node.describe()));
   }
   for (size_t i = 0; i < node.items.size(); ++i) {
-    const std::string where = fmt::format("{}[{}]", path, i);
-    report.places[where] = {node.items[i].line, where};
-    parse_section(*field.section, node.items[i], where, field.append(target), report);
+    const std::string key_path = fmt::format("{}[{}]", path, i);
+    report.places[key_path] = {node.items[i].line, key_path};
+    parse_section(*field.section, node.items[i], key_path, field.append(target), report);
   }
 }
 
@@ -224,7 +226,7 @@ std::string nearest_word(std::string_view word, const std::vector<std::string>& 
   std::string best;
   size_t best_distance = std::max<size_t>(1, std::min<size_t>(3, word.size() / 3)) + 1;
   for (const std::string& candidate : candidates) {
-    const size_t d = distance(word, candidate);
+    const size_t d = edit_distance(word, candidate);
     if (d < best_distance) {
       best_distance = d;
       best = candidate;
@@ -244,10 +246,10 @@ std::string allowed_text(const Field& field) {
     case FieldKind::number: return "a number" + range_text(field) + unit;
     case FieldKind::choice: return fmt::format("one of {}", fmt::join(field.choices, ", "));
     case FieldKind::text:
-      if (field.tree_paths) return "an absolute path of the tree, such as /local";
-      return field.non_empty || field.required ? "a text that is not empty" : "a text";
+      if (field.tree_paths) return "an absolute path, such as /local";
+      return field.non_empty || field.required ? "a non-empty string" : "a string";
     case FieldKind::text_list:
-      return field.tree_paths ? "a list of absolute paths, such as [/local/tmp]" : "a list of texts";
+      return field.tree_paths ? "a list of absolute paths, such as [/local/tmp]" : "a list of strings";
     case FieldKind::section: return "a section";
     case FieldKind::section_list: return "a list of sections";
   }
@@ -272,24 +274,24 @@ std::string resolve_host_path(const std::string& path, const std::string& file) 
 
 void parse_section(const Section& section, const Node& node, const std::string& path, void* target,
                    ParseReport& report) {
-  const std::string shown = path.empty() ? "(top)" : path;
-  if (node.kind == Node::Kind::null && !path.ends_with(']')) return;  // "log:" with nothing below it: all defaults
+  const std::string display_path = path.empty() ? "(top)" : path;
+  if (node.kind == Node::Kind::null && !path.ends_with(']')) return;  // an empty section means all defaults
   if (node.kind != Node::Kind::map) {
-    return report_error(report, node.line == 0 ? 1 : node.line, shown,
-                        fmt::format("{} is not allowed; a section of keys is expected", node.described()));
+    return report_error(report, node.line == 0 ? 1 : node.line, display_path,
+                        fmt::format("{} is not allowed; a section is expected", node.describe()));
   }
   for (const NodeEntry& entry : node.entries) {
-    const std::string where = child_path(path, entry.key);
+    const std::string key_path = child_path(path, entry.key);
     const Field* field = find_field(section, entry.key);
-    report.places[where] = {entry.line, entry.value.origin.empty() ? where : entry.value.origin};
+    report.places[key_path] = {entry.line, entry.value.origin.empty() ? key_path : entry.value.origin};
     if (field == nullptr) {
-      unknown_key(section, entry, where, report);
+      report_unknown_key(section, entry, key_path, report);
     } else if (field->kind == FieldKind::section) {
-      parse_section(*field->section, entry.value, where, field->at(target), report);
+      parse_section(*field->section, entry.value, key_path, field->address(target), report);
     } else if (field->kind == FieldKind::section_list) {
-      parse_list_of_sections(*field, entry.value, where, target, report);
+      parse_list_of_sections(*field, entry.value, key_path, target, report);
     } else {
-      Parser(report).value(*field, entry.value, where, field->at(target));
+      ValueParser(report).parse(*field, entry.value, key_path, field->address(target));
     }
   }
   for (const Field& field : section.fields) {

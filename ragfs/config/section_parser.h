@@ -1,7 +1,8 @@
-// parse_section(): fills a config struct from a Node, by the table of its fields.
+// parse_section(): fills a config struct from a Node, as described by the table of fields.
 //
-// Every problem is collected, none hides another: "FILE:LINE: FIELD: what is wrong; what is allowed".
-// Thread-safety: pure function.
+// Parsing continues after an error, so that all problems are reported together, each as "FILE:LINE: KEY: problem;
+// allowed values".
+// Thread safety: may be called from any thread.
 #pragma once
 
 #include <map>
@@ -17,24 +18,25 @@ namespace ragfs {
 
 struct ParseReport {
   std::string file;                 // for messages and for relative host paths
-  std::vector<std::string> errors;  // bounded: kMaxReported
+  std::vector<std::string> errors;  // at most kMaxReportedProblems
   std::vector<std::string> warnings;
-  std::map<std::string, FieldPlace> places;  // of every field that was given
+  std::map<std::string, FieldPlace> places;  // the location of every key in the file
 };
 
-inline constexpr size_t kMaxReported = 50;
+inline constexpr size_t kMaxReportedProblems = 50;
 
-// `target` is the struct that `section` describes; `path` is its field path ("" at the top).
+// `target` points to the struct that `section` describes. `path` is the section's key path, or "" for the top level.
 void parse_section(const Section& section, const Node& node, const std::string& path, void* target,
                    ParseReport& report);
 
-// The candidate that `word` most likely meant; "" when none is near.
+// Returns the candidate with the smallest edit distance to `word`, or "" if none is close enough to be a typo.
 std::string nearest_word(std::string_view word, const std::vector<std::string>& candidates);
 
-// What a field accepts: "true or false", "an integer from 1 to 60000 (ms)", "one of bypass, strict".
+// Describes the allowed values: "true or false", "an integer from 1 to 60000 (ms)", "one of bypass, strict".
 std::string allowed_text(const Field& field);
 
-// "~/x" and paths relative to the directory of `file` as absolute ones; "" and "-" (a standard stream) stay.
+// Returns `path` as an absolute path. Expands "~/", and resolves a relative path against the directory of `file`.
+// Returns "" and "-" (a standard stream) unchanged.
 std::string resolve_host_path(const std::string& path, const std::string& file);
 
 }  // namespace ragfs

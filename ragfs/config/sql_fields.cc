@@ -1,4 +1,4 @@
-// The keys of mounts that are kept in a database.
+// The configuration keys of sqlfs and queuefs mounts.
 #include "ragfs/config.h"
 #include "ragfs/config/fields.h"
 
@@ -6,8 +6,8 @@ namespace ragfs {
 namespace {
 
 constexpr double kHourMs = 3'600'000;
-constexpr const char* kBusy =
-    "Longest wait for others who write to the database, in this process or another; then the call fails.";
+constexpr const char* kBusyTimeoutHelp =
+    "How long a call waits for other writers of the database, in any process, before it fails.";
 
 }  // namespace
 
@@ -16,64 +16,70 @@ const Section& sql_fields() {
       "sqlfs: the database that holds the files (docs/sql.md).",
       {
           field("backend", &SqlSection::backend)
-              .says("The kind of database; mariadb also for MySQL and TiDB.")
+              .help("Database type. Use mariadb for MySQL and TiDB too.")
               .one_of({"sqlite", "postgresql", "mariadb"}),
           field("db_path", &SqlSection::db_path)
-              .says("sqlite: the file, made when it is missing; empty: in memory, gone with the process.")
+              .help("sqlite: database file, created if missing; empty: an in-memory database, lost at exit.")
               .is_host_path(),
           field("host", &SqlSection::host)
-              .says("Server: its name or address, or the directory (MariaDB: the file) of its socket.")
+              .help("Host name or address of the server. For a Unix socket, its directory (PostgreSQL) or its file "
+                    "(MariaDB).")
               .not_empty(),
-          field("port", &SqlSection::port).says("Its port; 0: the usual one.").between(0, 65'535),
-          field("user", &SqlSection::user).says("Who logs in."),
+          field("port", &SqlSection::port).help("Port of the server; 0: the default port.").range(0, 65'535),
+          field("user", &SqlSection::user).help("Database user."),
           field("password_env", &SqlSection::password_env)
-              .says("Name of the environment variable that holds the password."),
-          field("password_file", &SqlSection::password_file).says("File that holds the password.").is_host_path(),
+              .help("Name of the environment variable that holds the password."),
+          field("password_file", &SqlSection::password_file).help("File that holds the password.").is_host_path(),
           field("database", &SqlSection::database)
-              .says("The database at the server. It must exist; its tables are made when they are missing."),
+              .help("Name of the database. It must exist; missing tables are created."),
           field("tls", &SqlSection::tls)
-              .says("`prefer`: where the server has it; `verify`: with a certificate that is trusted and has its name.")
+              .help("TLS mode. `prefer`: use TLS if the server supports it. `verify`: require a trusted certificate "
+                    "that matches the host name.")
               .one_of({"off", "prefer", "require", "verify"}),
-          field("ca_file", &SqlSection::ca_file)
-              .says("Certificates of the authorities to trust; empty: those of this machine.")
-              .is_host_path(),
+          field("ca_file", &SqlSection::ca_file).help("Trusted CA certificates; empty: the system's.").is_host_path(),
           field("connect_timeout_ms", &SqlSection::connect_timeout_ms)
-              .says("Longest time to open a connection.")
-              .in("ms")
-              .between(1, 600'000),
-          field("pool_size", &SqlSection::pool_size).says("Most connections at once.").between(1, 1024),
-          field("busy_timeout_ms", &SqlSection::busy_timeout_ms).says(kBusy).in("ms").between(0, kHourMs),
+              .help("Time limit for opening a connection.")
+              .with_unit("ms")
+              .range(1, 600'000),
+          field("pool_size", &SqlSection::pool_size).help("Maximum number of connections.").range(1, 1024),
+          field("busy_timeout_ms", &SqlSection::busy_timeout_ms)
+              .help(kBusyTimeoutHelp)
+              .with_unit("ms")
+              .range(0, kHourMs),
           field("max_file_bytes", &SqlSection::max_file_bytes)
-              .says("Larger files are refused. The original reads none over the default, which it has too.")
-              .in("bytes")
-              .between(1, 1 << 30),
+              .help(
+                  "Larger files are rejected. Upstream RAGFS has the same default limit and cannot read larger files.")
+              .with_unit("bytes")
+              .range(1, 1 << 30),
       },
-      {{"password",
-        "secrets are not kept in this file: name an environment variable (password_env) or a file (password_file)"}}};
+      {rejected_secret("password")}};
   return spec;
 }
 
 const Section& queue_fields() {
   static const Section spec{
-      "queuefs: where messages are kept (docs/sql.md).",
+      "queuefs: where messages are stored (docs/sql.md).",
       {
           field("in_redis", &QueueSection::in_redis)
-              .says("In the Redis of `storage.agfs.cache.redis`, for all processes with this `namespace`, as the "
-                    "original keeps them there."),
+              .help("Store messages in the server of `storage.agfs.cache.redis`, in the format of upstream RAGFS. All "
+                    "processes with the same `namespace` share them."),
           field("db_path", &QueueSection::db_path)
-              .says("An SQLite file, made when it is missing; empty: in memory, gone with the process.")
+              .help("SQLite file, created if missing; empty: in memory, lost at exit.")
               .is_host_path(),
           field("recover_stale_sec", &QueueSection::recover_stale_sec)
-              .says("When no other process has the file open: messages that were taken this long ago and never "
-                    "acknowledged are given out again at start; 0: all of them.")
-              .in("s")
-              .between(0, 315'360'000),
+              .help("At startup, redeliver unacknowledged messages that were dequeued at least this long ago; 0: all "
+                    "of them. Applies only if no other process has the file open.")
+              .with_unit("s")
+              .range(0, 315'360'000),
           field("visibility_timeout_sec", &QueueSection::visibility_timeout_sec)
-              .says("A message that was taken this long ago and not acknowledged is given out again, under another id; "
-                    "0: only at start.")
-              .in("s")
-              .between(0, 315'360'000),
-          field("busy_timeout_ms", &QueueSection::busy_timeout_ms).says(kBusy).in("ms").between(0, kHourMs),
+              .help("Redeliver a message, with a new ID, if it is not acknowledged this long after it was dequeued; 0: "
+                    "only at startup.")
+              .with_unit("s")
+              .range(0, 315'360'000),
+          field("busy_timeout_ms", &QueueSection::busy_timeout_ms)
+              .help(kBusyTimeoutHelp)
+              .with_unit("ms")
+              .range(0, kHourMs),
       },
       {}};
   return spec;

@@ -29,18 +29,18 @@ class UnusedKeyRules {
  public:
   explicit UnusedKeyRules(const Config& config) : config_(config) {
     prefix_ = "storage.agfs.cache.";
-    providers();
-    cache();
+    add_provider_rules();
+    add_cache_rules();
     prefix_ = "storage.agfs.cache.redis.";
-    redis();
+    add_redis_rules();
     prefix_ = "storage.agfs.cache.";
-    engines();
+    add_engine_rules();
     prefix_ = "storage.agfs.pathlock.";
-    pathlock();
+    add_pathlock_rules();
     for (size_t i = 0; i < config.mounts.size(); ++i) {
       prefix_ = fmt::format("storage.agfs.mounts[{}].", i);
-      mount(config.mounts[i]);
-      storage(config.mounts[i]);
+      add_mount_rules(config.mounts[i]);
+      add_storage_rules(config.mounts[i]);
     }
   }
 
@@ -59,7 +59,7 @@ class UnusedKeyRules {
            std::ranges::any_of(config_.mounts, [](const MountConfig& mount) { return mount.queue.in_redis; });
   }
 
-  void providers() {
+  void add_provider_rules() {
     const CacheConfig& cache = config_.cache;
     for (const std::string_view name : {"embedded", "redis", "mooncake", "yuanrong"}) {
       if (name == "redis" && uses_redis_besides_cache()) continue;
@@ -82,7 +82,7 @@ class UnusedKeyRules {
     });
   }
 
-  void cache() {
+  void add_cache_rules() {
     const CacheConfig& cache = config_.cache;
     const bool near_cache = cache.near_cache_bytes != 0;
     unused_if(near_cache && cache.provider == "embedded", {"near_cache_bytes"},
@@ -98,19 +98,20 @@ class UnusedKeyRules {
     unused_if(cache.shared && near_cache, {"near_cache_bytes"}, kShared);
   }
 
-  void redis() {
+  void add_redis_rules() {
     const RedisSection& redis = config_.cache.redis;
-    const auto none = [](const std::string& env, const std::string& file, const std::string& given) {
+    const auto has_no_password = [](const std::string& env, const std::string& file, const std::string& given) {
       return env.empty() && file.empty() && given.empty();
     };
     unused_if(redis.mode != "sentinel",
               {"master_name", "sentinel_username", "sentinel_password_env", "sentinel_password_file"},
               fmt::format("in mode {}; set `mode: sentinel`", redis.mode));
-    unused_if(none(redis.password_env, redis.password_file, redis.given_password), {"username"},
+    unused_if(has_no_password(redis.password_env, redis.password_file, redis.given_password), {"username"},
               "without a password; set password_env or password_file");
-    unused_if(none(redis.sentinel_password_env, redis.sentinel_password_file, redis.given_sentinel_password),
+    unused_if(has_no_password(redis.sentinel_password_env, redis.sentinel_password_file, redis.given_sentinel_password),
               {"sentinel_username"}, "without a password; set sentinel_password_env or sentinel_password_file");
-    unused_if(std::ranges::none_of(redis.endpoints, [](const std::string& at) { return at.starts_with("rediss://"); }),
+    unused_if(std::ranges::none_of(redis.endpoints,
+                                   [](const std::string& endpoint) { return endpoint.starts_with("rediss://"); }),
               {"tls_ca_file", "tls_cert_file", "tls_key_file", "tls_server_name"},
               "without TLS; use rediss:// endpoints");
     unused_if(redis.tls_insecure_skip_verify, {"tls_ca_file"}, "with `tls_insecure_skip_verify: true`; change that");
@@ -121,7 +122,7 @@ class UnusedKeyRules {
               "on queues and locks; set `provider: redis`");
   }
 
-  void engines() {
+  void add_engine_rules() {
     const MooncakeSection& mooncake = config_.cache.mooncake;
     unused_if(mooncake.client != "wheel", {"mooncake.python"}, "with client library; set `client: wheel`");
     unused_if(mooncake.protocol == "tcp", {"mooncake.device_name"}, "with protocol tcp; choose rdma or ub");
@@ -130,17 +131,17 @@ class UnusedKeyRules {
     unused_if(!etcd, {"yuanrong.cluster_name"}, "without etcd_address; set that");
   }
 
-  void pathlock() {
+  void add_pathlock_rules() {
     const std::string& provider = config_.pathlock.provider;
     unused_if(provider == "memory", {"lock_expire_secs"}, "with provider memory; choose filesystem or cache");
     unused_if(provider != "cache", {"service_name"}, fmt::format("with provider {}; set `provider: cache`", provider));
   }
 
-  void mount(const MountConfig& mount) {
-    const std::initializer_list<std::string_view> of_cache = {"revalidate_ms", "warm", "cached_walks", "cached_grep"};
+  void add_mount_rules(const MountConfig& mount) {
+    const std::initializer_list<std::string_view> cache_keys = {"revalidate_ms", "warm", "cached_walks", "cached_grep"};
     const bool control = mount.type == "queuefs" || mount.type == "serverinfofs";
-    unused_if(control, of_cache, fmt::format("on {}, which is never cached; use another type", mount.type));
-    unused_if(!mount.cache || !cache_is_on(), of_cache, "while the cache is off; turn the cache on",
+    unused_if(control, cache_keys, fmt::format("on {}, which is never cached; use another type", mount.type));
+    unused_if(!mount.cache || !cache_is_on(), cache_keys, "while the cache is off; turn the cache on",
               RuleKind::disabled);
     unused_if(mount.encrypted && control, {"encrypted"},
               fmt::format("on {}, which is never encrypted; use another type", mount.type), RuleKind::if_mentioned);
@@ -148,7 +149,7 @@ class UnusedKeyRules {
               "without a root key; set storage.agfs.encryption", RuleKind::if_mentioned);
   }
 
-  void storage(const MountConfig& mount) {
+  void add_storage_rules(const MountConfig& mount) {
     const S3Section& s3 = mount.s3;
     const bool https = s3.endpoint.starts_with("https://");
     unused_if(s3.access_key_id.empty(), {"s3.session_token_env"}, "without access_key_id; set that");

@@ -1,20 +1,20 @@
-// Finds configuration keys that are set but have no effect because of another key.
-//
-// Not for: values that are invalid (Config::validate()). Thread-safety: pure functions.
+// Finds configuration keys that are set but have no effect because of another key. Invalid values are the job of
+// Config::validate().
+// Thread safety: pure functions.
 #pragma once
 
 #include <string>
 #include <vector>
 
-#include "ragfs/error.h"
 #include "ragfs/config.h"
+#include "ragfs/error.h"
 
 namespace ragfs {
 
 struct UnusedKey {
   std::string path;       // "storage.agfs.cache.redis"
   std::string message;    // names the file, the line and the key, and says what to do
-  bool disabled = false;  // the operator has turned its feature off explicitly, which deserves only a warning
+  bool disabled = false;  // its feature was turned off explicitly, so this is only a warning
 };
 
 // Returns one entry per unused key, or per section if the whole section is unused.

@@ -59,13 +59,13 @@ TEST(YuanrongConfig, WriteModesAndConsistencyAreRefusedWithTheReason) {
   for (const std::string mode :
        {"NONE_L2_CACHE", "WRITE_THROUGH_L2_CACHE", "WRITE_BACK_L2_CACHE", "WRITE_BACK_L2_CACHE_EVICT"}) {
     const std::string message = refusal("write_mode: " + mode);
-    EXPECT_NE(message.find("yuanrong.write_mode: is not to be chosen: a full worker could not evict"),
-              std::string::npos)
+    EXPECT_NE(message.find("yuanrong.write_mode: is not configurable, because a full worker"), std::string::npos)
         << mode << ": " << message;
   }
   for (const std::string level : {"pram", "causal"}) {
     const std::string message = refusal("consistency: " + level);
-    EXPECT_NE(message.find("yuanrong.consistency: is not offered by the SDK"), std::string::npos) << message;
+    EXPECT_NE(message.find("yuanrong.consistency: is not configurable, because this SDK"), std::string::npos)
+        << message;
   }
 }
 

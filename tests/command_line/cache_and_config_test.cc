@@ -1,4 +1,4 @@
-// The commands on cache and configuration: what they print and do, their exit codes, their JSON.
+// Tests the output, effects and exit codes of the `cache`, `config` and `doctor` commands.
 #include <gtest/gtest.h>
 
 #include <filesystem>
@@ -13,19 +13,19 @@ namespace {
 
 using nlohmann::json;
 
-json parsed(const std::string& text) {
+json parse_json(const std::string& text) {
   json out = json::parse(text, nullptr, false);
   EXPECT_FALSE(out.is_discarded()) << text;
   return out;
 }
 
-// The last JSON document of a shell's output, a line each.
-json last_line(const Outcome& outcome) {
+// Parses the last line of a shell's output as JSON.
+json parse_last_line(const Outcome& outcome) {
   std::stringstream lines(outcome.out);
   std::string line;
   std::string last;
   while (std::getline(lines, line)) last = line;
-  return parsed(last);
+  return parse_json(last);
 }
 
 class CacheCommands : public CommandLineTest {
@@ -36,7 +36,7 @@ class CacheCommands : public CommandLineTest {
     options.input = lines + "cache stats\n";
     const Outcome outcome = run({"--root", dir_.path(), "--json", "shell"}, options);
     EXPECT_EQ(outcome.code, 0) << outcome.err;
-    return last_line(outcome);
+    return parse_last_line(outcome);
   }
 };
 
@@ -54,7 +54,7 @@ TEST_F(CacheCommands, StatsCountMissThenHit) {
   EXPECT_TRUE(contains(plain.out, "hit rate    50.0% (1 of 2)")) << plain.out;
 }
 
-TEST_F(CacheCommands, OffAsksTheBackendAndOnServesAgain) {
+TEST_F(CacheCommands, OffBypassesCacheAndOnRestoresIt) {
   json stats = stats_after("cat /d/f.md\ncache off\ncat /d/f.md\n");
   EXPECT_EQ(stats["on"], false);
   EXPECT_EQ(stats["hits"], 0);
@@ -64,42 +64,44 @@ TEST_F(CacheCommands, OffAsksTheBackendAndOnServesAgain) {
   EXPECT_EQ(stats["hits"], 1);
 }
 
-TEST_F(CacheCommands, OnServesNothingThatChangedWhileItWasOff) {
+TEST_F(CacheCommands, NoStaleReadAfterWriteWhileOff) {
   const Outcome outcome = shell("cat /d/f.md\ncache off\nwrite /d/f.md new\ncache on\ncat /d/f.md\n");
   EXPECT_TRUE(outcome.out.ends_with("cache is on\nnew")) << outcome.out << outcome.err;
 }
 
-TEST_F(CacheCommands, TopShowsWhatIsReadAndWarmMakesItAHit) {
+TEST_F(CacheCommands, TopListsHotKeysAndWarmLoadsThem) {
   const Outcome outcome = shell("cat /d/f.md\ncat /d/f.md\ncache top\ncache flush\ncache warm\ncache warm\n");
   EXPECT_TRUE(contains(outcome.out, "2  /d/f.md\n")) << outcome.out;
-  // It took what `flush` had made invalid for cached, and the next read was a miss.
-  EXPECT_TRUE(contains(outcome.out, "1 hot key: 0 cached already, 1 read, 0 gone, 0 failed\n")) << outcome.out;
-  EXPECT_TRUE(contains(outcome.out, "1 hot key: 1 cached already, 0 read, 0 gone, 0 failed\n")) << outcome.out;
+  // Regression: `warm` counted flushed objects as cached, so the next read was a miss.
+  EXPECT_TRUE(contains(outcome.out, "1 hot key: 0 already cached, 1 read, 0 not found, 0 failed\n")) << outcome.out;
+  EXPECT_TRUE(contains(outcome.out, "1 hot key: 1 already cached, 0 read, 0 not found, 0 failed\n")) << outcome.out;
   EXPECT_EQ(stats_after("cat /d/f.md\ncache flush\ncache warm\ncat /d/f.md\n")["hits"], 1);
 }
 
 TEST_F(CacheCommands, FlushAndInvalidateMakeTheNextReadAMiss) {
   EXPECT_EQ(stats_after("cat /d/f.md\ncache flush\ncat /d/f.md\n")["hits"], 0);
   EXPECT_EQ(stats_after("cat /d/f.md\ncache invalidate /d/f.md\ncat /d/f.md\n")["hits"], 0);
-  EXPECT_EQ(stats_after("cat /d/f.md\ncache invalidate /d\ncat /d/f.md\n")["hits"], 0) << "and all below it";
+  EXPECT_EQ(stats_after("cat /d/f.md\ncache invalidate /d\ncat /d/f.md\n")["hits"], 0)
+      << "invalidation covers the subtree";
   EXPECT_EQ(stats_after("cat /d/f.md\ncache invalidate /other\ncat /d/f.md\n")["hits"], 1);
 }
 
-TEST_F(CacheCommands, NewEpochAndRejoinSayWhatTheyDid) {
+TEST_F(CacheCommands, NewEpochAndRejoinReportTheirEffect) {
   const json stats = stats_after("cat /d/f.md\ncache new-epoch\ncat /d/f.md\n");
   EXPECT_EQ(stats["counters"]["new_epoch"], 1);
-  EXPECT_EQ(stats["counters"]["stale_epoch"], 1) << "what was cached is refused, or checked with the file's version";
-  EXPECT_EQ(stats_after("cat /d/f.md\ncache rejoin\ncat /d/f.md\n")["hits"], 1) << "it was in use all the time";
-  EXPECT_TRUE(contains(shell("cache new-epoch\n").out, "a new epoch has begun"));
+  EXPECT_EQ(stats["counters"]["stale_epoch"], 1) << "the old object must be rejected or revalidated";
+  EXPECT_EQ(stats_after("cat /d/f.md\ncache rejoin\ncat /d/f.md\n")["hits"], 1)
+      << "rejoin does nothing while the cache is active";
+  EXPECT_TRUE(contains(shell("cache new-epoch\n").out, "started a new epoch"));
   EXPECT_TRUE(contains(shell("cache rejoin\n").out, "the cache is in use"));
-  EXPECT_TRUE(contains(ragfs({"cache", "new-epoch"}).err, "only this process, which ends now"));
+  EXPECT_TRUE(contains(ragfs({"cache", "new-epoch"}).err, "only this process, which exits now"));
 }
 
-TEST_F(CacheCommands, VerifyComparesWhatIsCachedWithTheFiles) {
+TEST_F(CacheCommands, VerifyComparesCacheWithBackend) {
   const Outcome outcome = shell("cat /d/f.md\ncache verify\ncache verify /d/f.md\n");
   EXPECT_EQ(outcome.code, 0) << outcome.err;
   EXPECT_TRUE(contains(outcome.out, "1 object compared of")) << outcome.out;
-  EXPECT_TRUE(contains(outcome.out, "0 wrong, 0 not readable")) << outcome.out;
+  EXPECT_TRUE(contains(outcome.out, "0 mismatched, 0 unreadable")) << outcome.out;
   EXPECT_EQ(ragfs({"cache", "verify", "/not/there"}).code, 1);
 }
 
@@ -110,7 +112,7 @@ TEST_F(CacheCommands, PurgeErasesTheObjectsOfOneAccount) {
   EXPECT_EQ(ragfs({"cache", "purge"}).code, 2);
 }
 
-// The tenant's bytes lie on the disk since an earlier run; after the purge no file holds them.
+// An earlier run wrote the account's data to the cache disk. After the purge, no file there may contain it.
 TEST_F(CacheCommands, PurgeRemovesTheBytesFromTheDisk) {
   dir_.write("files/d/f.md", "the secret of d\n");
   dir_.write("files/e/f.md", "what e wrote\n");
@@ -126,35 +128,36 @@ TEST_F(CacheCommands, PurgeRemovesTheBytesFromTheDisk) {
     }
     return false;
   };
-  const auto with_disk = [&](std::vector<std::string> words) {
-    words.insert(words.begin(), {"-c", dir_.path() + "/ragfs.yaml"});
-    return run(words);
+  const auto with_disk = [&](std::vector<std::string> arguments) {
+    arguments.insert(arguments.begin(), {"-c", dir_.path() + "/ragfs.yaml"});
+    return run(arguments);
   };
   EXPECT_EQ(with_disk({"cat", "/d/f.md", "/e/f.md"}).code, 0);
   ASSERT_TRUE(on_disk("the secret of d"));
   const Outcome purged = with_disk({"--json", "cache", "purge", "--account", "d"});
   ASSERT_EQ(purged.code, 0) << purged.err;
-  EXPECT_GE(parsed(purged.out)["erased"], 1);
-  EXPECT_EQ(with_disk({"cache", "purge", "--account", "d"}).err, "") << "not the cache of one run alone";
+  EXPECT_GE(parse_json(purged.out)["erased"], 1);
+  EXPECT_EQ(with_disk({"cache", "purge", "--account", "d"}).err, "")
+      << "the disk cache outlives the process, so no warning";
   EXPECT_FALSE(on_disk("the secret of d"));
-  EXPECT_TRUE(on_disk("what e wrote")) << "handed back to the disk when the run ended";
+  EXPECT_TRUE(on_disk("what e wrote")) << "other accounts stay on the disk";
   EXPECT_TRUE(contains(with_disk({"cat", "/d/f.md"}).out, "the secret of d"));
 }
 
-TEST_F(CacheCommands, OneRunSaysThatItsCacheEndsWithIt) {
+TEST_F(CacheCommands, RejectsProcessLocalCommandOutsideShell) {
   const Outcome outcome = ragfs({"cache", "flush"});
   EXPECT_EQ(outcome.code, 2);
-  EXPECT_TRUE(contains(outcome.err, "only this process, which ends now")) << outcome.err;
-  EXPECT_EQ(parsed(shell("cache off --json\n").out)["done"], "cache is off");
+  EXPECT_TRUE(contains(outcome.err, "only this process, which exits now")) << outcome.err;
+  EXPECT_EQ(parse_json(shell("cache off --json\n").out)["done"], "cache is off");
   EXPECT_EQ(ragfs({"cache", "invalidate"}).code, 2);
   EXPECT_EQ(ragfs({"cache", "invalidate", "/../x"}).code, 2);
 }
 
-TEST_F(CacheCommands, BypassAsksTheBackendForOneCommand) {
+TEST_F(CacheCommands, BypassCacheReadsFromBackend) {
   RunOptions options;
   options.input = "cat /d/f.md\ncat /d/f.md\ncache stats\n";
   const Outcome outcome = run({"--root", dir_.path(), "--json", "--bypass-cache", "shell"}, options);
-  EXPECT_EQ(last_line(outcome)["hits"], 0) << outcome.out;
+  EXPECT_EQ(parse_last_line(outcome)["hits"], 0) << outcome.out;
 }
 
 // --- configuration ---
@@ -169,12 +172,12 @@ class ConfigCommands : public CommandLineTest {
   }
 };
 
-TEST_F(ConfigCommands, CheckSaysOkOrEveryProblemWithItsPlace) {
+TEST_F(ConfigCommands, CheckReportsEveryProblemWithItsLocation) {
   const std::string good = write_config("      provider: embedded\n");
   Outcome outcome = run({"config", "check", good});
   EXPECT_EQ(outcome.code, 0) << outcome.err;
   EXPECT_EQ(outcome.out, good + ": ok\n");
-  EXPECT_EQ(parsed(run({"--json", "config", "check", good}).out)["ok"], true);
+  EXPECT_EQ(parse_json(run({"--json", "config", "check", good}).out)["ok"], true);
   EXPECT_EQ(run({"--config", good, "cat", "/f.md"}).out, "content\n");
 
   const std::string bad =
@@ -187,12 +190,12 @@ TEST_F(ConfigCommands, CheckSaysOkOrEveryProblemWithItsPlace) {
                            ":8: storage.agfs.cache.enabld: unknown key; did you mean \"enabled\"?"}) {
     EXPECT_TRUE(contains(outcome.err, part)) << part << "\n" << outcome.err;
   }
-  const json error = parsed(run({"--json", "config", "check", bad}).err)["error"];
+  const json error = parse_json(run({"--json", "config", "check", bad}).err)["error"];
   EXPECT_EQ(error["kind"], "config");
   EXPECT_EQ(error["exit_code"], 3);
 }
 
-TEST_F(ConfigCommands, NoCommandStartsOnABrokenConfiguration) {
+TEST_F(ConfigCommands, CommandsRejectInvalidConfiguration) {
   const std::string bad = write_config("      sdk_concurrency: -1\n");
   for (const std::vector<std::string>& command :
        std::vector<std::vector<std::string>>{{"ls"}, {"cat", "/f.md"}, {"cache", "stats"}, {"doctor"}, {"shell"}}) {
@@ -204,7 +207,7 @@ TEST_F(ConfigCommands, NoCommandStartsOnABrokenConfiguration) {
   }
 }
 
-TEST_F(ConfigCommands, CheckRefusesAKeyOfEncryptionThatCannotBeHad) {
+TEST_F(ConfigCommands, CheckRejectsUnreadableRootKey) {
   const std::string file = write_config("      enabled: false\n    encryption:\n      root_key_file: root.key\n");
   Outcome outcome = run({"config", "check", file});
   EXPECT_EQ(outcome.code, 3) << outcome.out;
@@ -214,24 +217,24 @@ TEST_F(ConfigCommands, CheckRefusesAKeyOfEncryptionThatCannotBeHad) {
   EXPECT_EQ(outcome.code, 0) << outcome.err;
 }
 
-TEST_F(ConfigCommands, FilesThatAreNoConfigurationSayWhy) {
-  const auto refused = [&](const std::string& file, const std::string& part) {
+TEST_F(ConfigCommands, CheckRejectsMissingOrMalformedFiles) {
+  const auto expect_rejected = [&](const std::string& file, const std::string& part) {
     const Outcome outcome = run({"config", "check", file});
     EXPECT_EQ(outcome.code, 3) << outcome.err;
     EXPECT_TRUE(contains(outcome.err, part)) << outcome.err;
   };
-  refused(dir_.file("nope.yaml"), "No such file or directory");
-  refused(dir_.path(), "directory");
+  expect_rejected(dir_.file("nope.yaml"), "No such file or directory");
+  expect_rejected(dir_.path(), "directory");
   dir_.write("broken.yaml", "storage: [1, 2\n");
-  refused(dir_.file("broken.yaml"), "broken.yaml:");
+  expect_rejected(dir_.file("broken.yaml"), "broken.yaml:");
   dir_.write("list.yaml", "- a\n- b\n");
-  refused(dir_.file("list.yaml"), "list.yaml");
+  expect_rejected(dir_.file("list.yaml"), "list.yaml");
   dir_.write("nul.yaml", std::string("storage:\0\n", 10));
   EXPECT_EQ(run({"config", "check", dir_.file("nul.yaml")}).code, 3);
 }
 
-// Of a build without them the program is the same: what it loads is not beside it.
-TEST_F(ConfigCommands, AnUnbuiltProviderFailsAtStartByItsName) {
+// Copying the program away from its plugins simulates a build without them.
+TEST_F(ConfigCommands, MissingProviderPluginFailsAtStartup) {
   const std::string alone = dir_.file("ragfs-alone");
   std::filesystem::copy_file(built_program("ragfs"), alone);
   for (const std::string provider : {"mooncake", "yuanrong"}) {
@@ -243,20 +246,20 @@ TEST_F(ConfigCommands, AnUnbuiltProviderFailsAtStartByItsName) {
   }
 }
 
-TEST_F(ConfigCommands, ShowPrintsWhatIsInForceAndReadsBack) {
+TEST_F(ConfigCommands, ShowPrintsValidEffectiveConfiguration) {
   const std::string good = write_config("      sdk_concurrency: 7\n");
-  const Outcome shown = run({"--config", good, "config", "show"});
-  EXPECT_EQ(shown.code, 0);
-  EXPECT_TRUE(contains(shown.out, "sdk_concurrency: 7")) << shown.out;
-  dir_.write("again.yaml", shown.out);
+  const Outcome output = run({"--config", good, "config", "show"});
+  EXPECT_EQ(output.code, 0);
+  EXPECT_TRUE(contains(output.out, "sdk_concurrency: 7")) << output.out;
+  dir_.write("again.yaml", output.out);
   EXPECT_EQ(run({"config", "check", dir_.file("again.yaml")}).code, 0);
-  EXPECT_EQ(
-      parsed(run({"--config", good, "--json", "config", "show"}).out)["storage"]["agfs"]["cache"]["sdk_concurrency"],
-      7);
-  EXPECT_TRUE(parsed(run({"config", "schema"}).out).contains("properties"));
+  EXPECT_EQ(parse_json(
+                run({"--config", good, "--json", "config", "show"}).out)["storage"]["agfs"]["cache"]["sdk_concurrency"],
+            7);
+  EXPECT_TRUE(parse_json(run({"config", "schema"}).out).contains("properties"));
 }
 
-TEST_F(ConfigCommands, DoctorTellsEachProblemOnALineOfItsOwn) {
+TEST_F(ConfigCommands, DoctorPrintsOneLinePerProblem) {
   const Outcome outcome = run({"--config", write_config("      providr: embedded\n      colour: red\n"), "doctor"});
   EXPECT_EQ(outcome.code, 3);
   EXPECT_TRUE(contains(outcome.out, "providr: unknown key")) << outcome.out;
@@ -264,13 +267,13 @@ TEST_F(ConfigCommands, DoctorTellsEachProblemOnALineOfItsOwn) {
   EXPECT_FALSE(contains(outcome.out, "\\x0a")) << outcome.out;
 }
 
-TEST_F(ConfigCommands, DoctorNamesWhatIsWell) {
+TEST_F(ConfigCommands, DoctorReportsPassedChecks) {
   const Outcome outcome = run({"--config", write_config("      provider: embedded\n"), "doctor"});
   EXPECT_EQ(outcome.code, 0) << outcome.out << outcome.err;
   EXPECT_TRUE(contains(outcome.out, "cache provider embedded: works")) << outcome.out;
 }
 
-TEST_F(ConfigCommands, DoctorNamesEachMountThatIsNotWell) {
+TEST_F(ConfigCommands, DoctorReportsEachFailedMount) {
   dir_.write("mounts.yaml",
              "storage:\n  agfs:\n    mounts:\n      - {path: /a, type: sqlfs, sql: {db_path: no/such/tree.db}}\n"
              "      - {path: /b, type: sqlfs, sql: {backend: postgresql, port: 1, user: u, database: d}}\n"
@@ -278,10 +281,10 @@ TEST_F(ConfigCommands, DoctorNamesEachMountThatIsNotWell) {
              "      - {path: /d, type: memfs}\n");
   const Outcome outcome = run({"--config", dir_.file("mounts.yaml"), "doctor"});
   EXPECT_NE(outcome.code, 0);
-  for (const char* words : {"mount /a (sqlfs): I/O error: database", "unable to open database file",
-                            "mount /b (sqlfs): network error: postgresql://u@127.0.0.1:1/d", "Connection refused",
-                            "mount /c (sqlfs): network error: mysql://u@127.0.0.1:1/d"}) {
-    EXPECT_TRUE(contains(outcome.out, words)) << words << "\n" << outcome.out;
+  for (const char* part : {"mount /a (sqlfs): I/O error: database", "unable to open database file",
+                           "mount /b (sqlfs): network error: postgresql://u@127.0.0.1:1/d", "Connection refused",
+                           "mount /c (sqlfs): network error: mysql://u@127.0.0.1:1/d"}) {
+    EXPECT_TRUE(contains(outcome.out, part)) << part << "\n" << outcome.out;
   }
   EXPECT_FALSE(contains(outcome.out, "mount /d")) << outcome.out;
 }

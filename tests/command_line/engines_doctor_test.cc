@@ -1,4 +1,4 @@
-// What `ragfs doctor` says about a Mooncake Store and an openYuanrong worker.
+// Tests `ragfs doctor` with a Mooncake Store and an openYuanrong worker.
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
@@ -20,37 +20,37 @@ class EnginesDoctorCommand : public CommandLineTest {
                            provider, section));
     return run({"--config", dir_.file("ragfs.yaml"), "doctor"});
   }
-  static void expect_in(const Outcome& outcome, std::initializer_list<const char*> parts) {
+  static void expect_output_contains(const Outcome& outcome, std::initializer_list<const char*> parts) {
     for (const char* part : parts) EXPECT_TRUE(contains(outcome.out, part)) << part << "\n" << outcome.out;
   }
 };
 
-TEST_F(EnginesDoctorCommand, TellsWhichYuanrongAnswersOrThatNoneDoes) {
-  if (const std::string why = engine_test::missing_plugin("yuanrong"); !why.empty()) GTEST_SKIP() << why;
+TEST_F(EnginesDoctorCommand, ReportsYuanrongVersionOrFailure) {
+  if (const std::string reason = engine_test::missing_plugin("yuanrong"); !reason.empty()) GTEST_SKIP() << reason;
   engine_test::YuanrongWorker worker;
   const std::string section = fmt::format("yuanrong: {{port: {}, connect_timeout_ms: 500}}", worker.port());
-  const Outcome well = doctor("yuanrong", section);
-  EXPECT_EQ(well.code, 0) << well.err;
-  expect_in(well, {"a value was stored and read back", "openYuanrong DataSystem SDK 0.8.1"});
+  const Outcome healthy = doctor("yuanrong", section);
+  EXPECT_EQ(healthy.code, 0) << healthy.err;
+  expect_output_contains(healthy, {"a value was stored and read back", "openYuanrong DataSystem SDK 0.8.1"});
   worker.kill();
-  const Outcome ill = doctor("yuanrong", section);
-  EXPECT_NE(ill.code, 0);
-  expect_in(ill, {"FAIL  cache provider yuanrong", "the worker cannot be reached"});
+  const Outcome unreachable = doctor("yuanrong", section);
+  EXPECT_NE(unreachable.code, 0);
+  expect_output_contains(unreachable, {"FAIL  cache provider yuanrong", "the worker cannot be reached"});
 }
 
-TEST_F(EnginesDoctorCommand, TellsWhichMooncakeAnswersOrWhatItLacks) {
+TEST_F(EnginesDoctorCommand, ReportsMooncakeVersionOrFailure) {
   engine_test::MooncakeCluster cluster;
   const std::string start = "mooncake: {python: '" + cluster.python() + "', global_segment_size: ";
-  const Outcome well = doctor("mooncake", start + "64MiB}");
-  EXPECT_EQ(well.code, 0) << well.err;
-  expect_in(well, {"a value was stored and read back", "Mooncake client 0.3.13"});
+  const Outcome healthy = doctor("mooncake", start + "64MiB}");
+  EXPECT_EQ(healthy.code, 0) << healthy.err;
+  expect_output_contains(healthy, {"a value was stored and read back", "Mooncake client 0.3.13"});
   const Outcome without_memory = doctor("mooncake", start + "0}");
   EXPECT_NE(without_memory.code, 0);
-  expect_in(without_memory, {"FAIL  cache provider mooncake", "no writable segment"});
+  expect_output_contains(without_memory, {"FAIL  cache provider mooncake", "no writable segment"});
   cluster.kill();
-  const Outcome ill = doctor("mooncake", start + "64MiB}");
-  EXPECT_NE(ill.code, 0);
-  expect_in(ill, {"FAIL  cache provider mooncake", "the engine has not responded yet"});
+  const Outcome unreachable = doctor("mooncake", start + "64MiB}");
+  EXPECT_NE(unreachable.code, 0);
+  expect_output_contains(unreachable, {"FAIL  cache provider mooncake", "the engine has not responded yet"});
 }
 
 }  // namespace

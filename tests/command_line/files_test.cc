@@ -1,4 +1,4 @@
-// Every command on files: what it prints, its exit code, its JSON, and how it takes misuse.
+// Tests the output, JSON and exit codes of the file commands, including their errors.
 #include <gtest/gtest.h>
 
 #include <nlohmann/json.hpp>
@@ -10,7 +10,7 @@ namespace {
 
 using nlohmann::json;
 
-json parsed(const Outcome& outcome) {
+json parse_output(const Outcome& outcome) {
   json out = json::parse(outcome.out, nullptr, false);
   EXPECT_FALSE(out.is_discarded()) << outcome.out << outcome.err;
   return out;
@@ -51,7 +51,7 @@ TEST_F(Files, LsLongShowsModeSizeAndTime) {
 }
 
 TEST_F(Files, LsInJson) {
-  const json out = parsed(ragfs({"ls", "--json", "/docs"}));
+  const json out = parse_output(ragfs({"ls", "--json", "/docs"}));
   EXPECT_EQ(out["path"], "/docs");
   ASSERT_EQ(out["entries"].size(), 3u);
   EXPECT_EQ(out["entries"][0]["name"], "deep");
@@ -71,13 +71,13 @@ TEST_F(Files, LsAndTreeForAgentsShowTheAbstracts) {
   EXPECT_EQ(tree.code, 0) << tree.err;
   EXPECT_TRUE(contains(tree.out, "docs/\n    hidden\n  deep/\n      about deep\n")) << tree.out;
   EXPECT_FALSE(contains(ragfs({"tree", "--agent", "-L", "1", "/"}).out, "about deep"));
-  const json listed = parsed(ragfs({"ls", "--agent", "--json", "/"}));
+  const json listed = parse_output(ragfs({"ls", "--agent", "--json", "/"}));
   EXPECT_EQ(listed["entries"][0]["abstract"], "hidden\n");
   EXPECT_EQ(listed["entries"].size(), 3U);
   EXPECT_EQ(ragfs({"ls", "--agent", "/none"}).code, 1);
 }
 
-TEST_F(Files, CatAndStatOfManyAnswerForEach) {
+TEST_F(Files, CatAndStatHandleEachPathSeparately) {
   const Outcome cat = ragfs({"cat", "/docs/one.md", "/none", "/docs/deep/two.md"});
   EXPECT_EQ(cat.out, "one\ntwo\n");
   EXPECT_EQ(cat.code, 1);
@@ -94,15 +94,15 @@ TEST_F(Files, TreeDrawsBranchesAndCounts) {
   const Outcome shallow = ragfs({"tree", "-L", "1"});
   EXPECT_FALSE(contains(shallow.out, "one.md")) << shallow.out;
   EXPECT_FALSE(contains(ragfs({"tree"}).out, ".abstract.md"));
-  const json out = parsed(ragfs({"tree", "-a", "--json", "/docs"}));
+  const json out = parse_output(ragfs({"tree", "-a", "--json", "/docs"}));
   EXPECT_EQ(out["directories"], 1);
   EXPECT_EQ(out["files"], 3);
   EXPECT_EQ(out["entries"][1]["path"], "/docs/deep/two.md");
   EXPECT_EQ(out["entries"][1]["rel_path"], "deep/two.md");
-  EXPECT_EQ(parsed(ragfs({"tree", "--json", "--limit", "2"}))["entries"].size(), 2u);
+  EXPECT_EQ(parse_output(ragfs({"tree", "--json", "--limit", "2"}))["entries"].size(), 2u);
 }
 
-TEST_F(Files, CatPrintsBytesAsTheyAre) {
+TEST_F(Files, CatPrintsRawBytes) {
   EXPECT_EQ(ragfs({"cat", "/a.md", "/docs/one.md"}).out, "alpha\nbeta\nURGENT gamma\none\n");
   EXPECT_EQ(ragfs({"cat", "--offset", "6", "--size", "4", "/a.md"}).out, "beta");
   EXPECT_EQ(ragfs({"cat", "--offset", "999", "/a.md"}).out, "");
@@ -110,25 +110,26 @@ TEST_F(Files, CatPrintsBytesAsTheyAre) {
   std::string binary("\x00\xff\x80 a\n", 6);
   dir_.write("binary", binary);
   EXPECT_EQ(ragfs({"cat", "/binary"}).out, binary);
-  const json out = parsed(ragfs({"cat", "--json", "/binary", "/docs/one.md"}));
+  const json out = parse_output(ragfs({"cat", "--json", "/binary", "/docs/one.md"}));
   EXPECT_EQ(out["files"][0]["content_b64"], "AP+AIGEK");
   EXPECT_EQ(out["files"][0]["size"], 6);
   EXPECT_EQ(out["files"][1]["content"], "one\n");
   EXPECT_FALSE(out["files"][1].contains("content_b64"));
 }
 
-TEST_F(Files, CatGoesOnAfterAMissingFile) {
+TEST_F(Files, CatContinuesAfterMissingFile) {
   const Outcome outcome = ragfs({"cat", "/nope", "/docs/one.md"});
   EXPECT_EQ(outcome.code, 1);
   EXPECT_EQ(outcome.out, "one\n");
-  EXPECT_EQ(outcome.err, "ragfs: cat: not found: /nope\n  look one level up with `ls`, or find it with `glob`\n");
+  EXPECT_EQ(outcome.err,
+            "ragfs: cat: not found: /nope\n  list the parent directory with `ls`, or search with `glob`\n");
 }
 
 TEST_F(Files, StatShowsOneFileOrMany) {
   const Outcome outcome = ragfs({"stat", "/a.md"});
   EXPECT_TRUE(contains(outcome.out, "/a.md\n  kind   file\n  size   24 (24 B)\n  mode   0644 (-rw-r--r--)\n"))
       << outcome.out;
-  const json out = parsed(ragfs({"stat", "--json", "/", "/a.md", "/nope"}));
+  const json out = parse_output(ragfs({"stat", "--json", "/", "/a.md", "/nope"}));
   EXPECT_EQ(out["files"].size(), 2u);
   EXPECT_EQ(out["files"][0]["name"], "/");
   EXPECT_EQ(ragfs({"stat", "/", "/nope"}).code, 1);
@@ -143,14 +144,14 @@ TEST_F(Files, GrepFindsLinesWithTheirPath) {
   EXPECT_EQ(ragfs({"grep", "--limit", "1", "a", "/a.md"}).out, "/a.md:1:alpha\n");
   EXPECT_EQ(ragfs({"grep", "two|one", "--exclude", "/docs/deep", "/docs"}).out, "/docs/one.md:1:one\n");
   EXPECT_EQ(ragfs({"grep", "two", "--flat", "/docs"}).code, 1);
-  const json out = parsed(ragfs({"grep", "--json", "-B", "1", "beta"}));
+  const json out = parse_output(ragfs({"grep", "--json", "-B", "1", "beta"}));
   EXPECT_EQ(out["count"], 1);
   EXPECT_EQ(out["matches"][0]["path"], "/a.md");
   EXPECT_EQ(out["matches"][0]["line"], 2);
   EXPECT_EQ(out["matches"][0]["before"][0]["content"], "alpha");
 }
 
-TEST_F(Files, GrepWithoutAMatchAnswersNo) {
+TEST_F(Files, GrepWithoutMatchExitsWithOne) {
   const Outcome outcome = ragfs({"grep", "zzz"});
   EXPECT_EQ(outcome.code, 1);
   EXPECT_EQ(outcome.out, "");
@@ -165,9 +166,9 @@ TEST_F(Files, GlobFindsPaths) {
   EXPECT_EQ(ragfs({"glob", "*.zip"}).code, 1);
   EXPECT_EQ(ragfs({"glob", "x", "/nope"}).code, 1);
   EXPECT_EQ(ragfs({"glob", "--limit", "0", "x"}).code, 2);
-  const Outcome some = ragfs({"glob", "--limit", "1", "**/*.md"});
-  EXPECT_TRUE(contains(some.err, "there is more")) << some.err;
-  EXPECT_EQ(parsed(ragfs({"glob", "--json", "*.md"}))["entries"].size(), 2u);
+  const Outcome limited = ragfs({"glob", "--limit", "1", "**/*.md"});
+  EXPECT_TRUE(contains(limited.err, "output is truncated")) << limited.err;
+  EXPECT_EQ(parse_output(ragfs({"glob", "--json", "*.md"}))["entries"].size(), 2u);
 }
 
 TEST_F(Files, WriteTakesTextFileOrStandardInput) {
@@ -184,7 +185,7 @@ TEST_F(Files, WriteTakesTextFileOrStandardInput) {
   EXPECT_EQ(dir_.read("brackets"), "{}");
   EXPECT_EQ(ragfs({"write", "--", "/dash", "--json"}).code, 0);
   EXPECT_EQ(dir_.read("dash"), "--json");
-  const json out = parsed(ragfs({"write", "--json", "/new.md", "12345"}));
+  const json out = parse_output(ragfs({"write", "--json", "/new.md", "12345"}));
   EXPECT_EQ(out["written"], "/new.md");
   EXPECT_EQ(out["bytes"], 5);
   EXPECT_EQ(out["size"], 5);
@@ -205,7 +206,7 @@ TEST_F(Files, WriteModes) {
   EXPECT_EQ(dir_.read("x/y/z"), "deep");
 }
 
-TEST_F(Files, WriteMisuse) {
+TEST_F(Files, WriteRejectsInvalidArguments) {
   EXPECT_EQ(ragfs({"write", "--append", "--create-new", "/x", "z"}).code, 2);
   EXPECT_EQ(ragfs({"write", "/x", "z", "--from", "/etc/hostname"}).code, 2);
   const Outcome missing = ragfs({"write", "/x", "--from", "/nowhere/file"});
@@ -228,13 +229,13 @@ TEST_F(Files, MkdirAndTouch) {
   EXPECT_EQ(ragfs({"mkdir", "-p", "/some/where/deep"}).code, 0);
   EXPECT_EQ(ragfs({"mkdir", "-p", "/a.md"}).code, 8);
   EXPECT_EQ(ragfs({"mkdir", "-p", "/a.md/x"}).code, 8);
-  EXPECT_EQ(parsed(ragfs({"mkdir", "--json", "/j"}))["created"], "/j");
+  EXPECT_EQ(parse_output(ragfs({"mkdir", "--json", "/j"}))["created"], "/j");
   EXPECT_EQ(ragfs({"touch", "/t1", "/t2"}).code, 0);
   EXPECT_TRUE(std::filesystem::exists(dir_.file("t2")));
   EXPECT_EQ(ragfs({"touch", "/no/parent"}).code, 1);
 }
 
-TEST_F(Files, RmRemovesOnlyWhatItWasAskedTo) {
+TEST_F(Files, RmNeedsFlagsForTreesAndMissingPaths) {
   EXPECT_EQ(ragfs({"rm", "/docs"}).code, 8);
   EXPECT_TRUE(contains(ragfs({"rm", "/docs"}).err, "rm -r"));
   EXPECT_EQ(ragfs({"rm", "/a.md", "/empty.md"}).code, 0);
@@ -256,7 +257,7 @@ TEST_F(Files, MvRenamesOrMovesInto) {
   EXPECT_EQ(dir_.read("docs/one.md"), "alpha\nbeta\nURGENT gamma\n");
   EXPECT_EQ(ragfs({"mv", "/nope", "/x"}).code, 1);
   EXPECT_EQ(ragfs({"mv", "/docs", "/docs/deep/in"}).code, 2);
-  EXPECT_EQ(parsed(ragfs({"mv", "--json", "/empty.md", "/full.md"}))["to"], "/full.md");
+  EXPECT_EQ(parse_output(ragfs({"mv", "--json", "/empty.md", "/full.md"}))["to"], "/full.md");
   EXPECT_EQ(ragfs({"mv", "/full.md"}).code, 2);
 }
 
@@ -265,10 +266,10 @@ TEST_F(Files, CpCopiesFilesAndTrees) {
   EXPECT_EQ(dir_.read("b.md"), dir_.read("a.md"));
   EXPECT_EQ(ragfs({"cp", "/a.md", "/docs"}).code, 0);
   EXPECT_EQ(dir_.read("docs/a.md"), dir_.read("a.md"));
-  const Outcome refused = ragfs({"cp", "/docs", "/copy"});
-  EXPECT_EQ(refused.code, 8);
-  EXPECT_TRUE(contains(refused.err, "cp -r")) << refused.err;
-  const json out = parsed(ragfs({"cp", "-r", "--json", "/docs", "/copy"}));
+  const Outcome failed = ragfs({"cp", "/docs", "/copy"});
+  EXPECT_EQ(failed.code, 8);
+  EXPECT_TRUE(contains(failed.err, "cp -r")) << failed.err;
+  const json out = parse_output(ragfs({"cp", "-r", "--json", "/docs", "/copy"}));
   EXPECT_EQ(out["files"], 4);
   EXPECT_EQ(out["directories"], 2);
   EXPECT_EQ(out["failed"], 0);
@@ -276,45 +277,45 @@ TEST_F(Files, CpCopiesFilesAndTrees) {
   EXPECT_EQ(dir_.read("copy/deep/two.md"), "two\n");
   EXPECT_EQ(ragfs({"cp", "-r", "/docs", "/docs/deep/in"}).code, 2);
   EXPECT_EQ(ragfs({"cp", "-r", "/nope", "/x"}).code, 1);
-  EXPECT_EQ(ragfs({"cp", "-r", "/docs", "/copy"}).code, 0) << "an existing directory takes it in";
+  EXPECT_EQ(ragfs({"cp", "-r", "/docs", "/copy"}).code, 0) << "copies into an existing directory";
   EXPECT_EQ(dir_.read("copy/docs/one.md"), "one\n");
 }
 
 TEST_F(Files, CpCountsASingleFileThatFails) {
   dir_.write("docs/a.md/in_the_way", "");
-  const Outcome refused = ragfs({"cp", "--json", "/a.md", "/docs"});
-  EXPECT_NE(refused.code, 0);
-  const json out = parsed(refused);
+  const Outcome failed = ragfs({"cp", "--json", "/a.md", "/docs"});
+  EXPECT_NE(failed.code, 0);
+  const json out = parse_output(failed);
   EXPECT_EQ(out["files"], 0);
   EXPECT_EQ(out["failed"], 1);
-  EXPECT_FALSE(contains(ragfs({"cp", "/a.md", "/docs"}).err, "the rest is")) << "there is no rest";
+  EXPECT_FALSE(contains(ragfs({"cp", "/a.md", "/docs"}).err, "all others were copied")) << "there are no other entries";
 }
 
-TEST_F(Files, NamesOfCommandsAreFineAsNamesOfFiles) {
+TEST_F(Files, AcceptsCommandNamesAsFileNames) {
   EXPECT_EQ(ragfs({"write", "ls", "x"}).code, 0);
   EXPECT_EQ(ragfs({"mv", "ls", "stat"}).code, 0);
   EXPECT_EQ(ragfs({"cat", "stat"}).out, "x");
 }
 
-TEST_F(Files, MisuseSaysHowToGoOn) {
-  const auto usage = [&](std::vector<std::string> arguments, const std::string& part) {
+TEST_F(Files, UsageErrorsPointToHelp) {
+  const auto expect_usage_error = [&](std::vector<std::string> arguments, const std::string& part) {
     const Outcome outcome = ragfs(std::move(arguments));
     EXPECT_EQ(outcome.code, 2) << outcome.err;
     EXPECT_EQ(outcome.out, "");
     EXPECT_TRUE(contains(outcome.err, part)) << outcome.err;
     EXPECT_TRUE(contains(outcome.err, "--help")) << outcome.err;
   };
-  usage({}, "say which command to run");
-  usage({"lss"}, "unknown command \"lss\"; did you mean \"ls\"?");
-  usage({"cache", "stat"}, "unknown command \"stat\"; did you mean \"stats\"?");
-  usage({"cache"}, "ragfs: cache: say which command to run");
-  usage({"ls", "--bogus"}, "--bogus");
-  usage({"ls", "/a", "/b"}, "/b");
-  usage({"cat"}, "PATH is required");
-  usage({"cat", "--offset", "-3", "/a.md"}, "\"-3\" is not a whole number");
-  usage({"cat", "--offset", "99999999999999999999", "/a.md"}, "is not a whole number");
-  usage({"--timeout", "soon", "ls"}, "--timeout");
-  usage({"completion", "tcsh"}, "tcsh");
+  expect_usage_error({}, "a command is required");
+  expect_usage_error({"lss"}, "unknown command \"lss\"; did you mean \"ls\"?");
+  expect_usage_error({"cache", "stat"}, "unknown command \"stat\"; did you mean \"stats\"?");
+  expect_usage_error({"cache"}, "ragfs: cache: a command is required");
+  expect_usage_error({"ls", "--bogus"}, "--bogus");
+  expect_usage_error({"ls", "/a", "/b"}, "/b");
+  expect_usage_error({"cat"}, "PATH is required");
+  expect_usage_error({"cat", "--offset", "-3", "/a.md"}, "\"-3\" is not a non-negative integer");
+  expect_usage_error({"cat", "--offset", "99999999999999999999", "/a.md"}, "is not a non-negative integer");
+  expect_usage_error({"--timeout", "soon", "ls"}, "--timeout");
+  expect_usage_error({"completion", "tcsh"}, "tcsh");
   const Outcome json_error = ragfs({"--json", "cat", "/nope"});
   const json error = json::parse(json_error.err, nullptr, false);
   ASSERT_FALSE(error.is_discarded()) << json_error.err;
@@ -322,7 +323,7 @@ TEST_F(Files, MisuseSaysHowToGoOn) {
   EXPECT_EQ(error["error"]["exit_code"], 1);
 }
 
-TEST_F(Files, WithoutATreeTheProgramAsksWhich) {
+TEST_F(Files, RequiresValidRootOrConfig) {
   const Outcome outcome = run({"ls"}, {.directory = "/"});
   EXPECT_EQ(outcome.code, 2);
   EXPECT_TRUE(contains(outcome.err, "--root DIR")) << outcome.err;

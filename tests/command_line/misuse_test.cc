@@ -1,5 +1,5 @@
-// Every command, called wrongly in every way that all have in common: exit code 2, nothing on standard output, a
-// message that names what was wrong and where the help is, and nothing changed.
+// Calls every command with invalid arguments. Each call must exit with code 2, print nothing to standard output, name
+// the problem and --help in its error, and change no files.
 #include <gtest/gtest.h>
 
 #include <nlohmann/json.hpp>
@@ -9,28 +9,28 @@
 namespace ragfs::test {
 namespace {
 
-using Words = std::vector<std::string>;
+using Arguments = std::vector<std::string>;
 
-// What a command needs at the least to be right, and how many paths or texts it takes at the most.
+// A command, its shortest valid argument list, and its maximum number of positional arguments.
 struct CommandShape {
-  Words name;
-  Words least;
-  size_t most = 0;
+  Arguments name;
+  Arguments required_args;
+  size_t max_positionals = 0;
 };
 
 const std::vector<CommandShape>& shapes() {
-  constexpr size_t kAny = 99;
+  constexpr size_t kUnlimited = 99;
   static const std::vector<CommandShape> all = {
       {{"ls"}, {}, 1},
       {{"tree"}, {}, 1},
-      {{"stat"}, {"/f.md"}, kAny},
+      {{"stat"}, {"/f.md"}, kUnlimited},
       {{"glob"}, {"*.md"}, 2},
-      {{"cat"}, {"/f.md"}, kAny},
+      {{"cat"}, {"/f.md"}, kUnlimited},
       {{"grep"}, {"x"}, 2},
       {{"write"}, {"/f.md"}, 2},
-      {{"mkdir"}, {"/new"}, kAny},
-      {{"touch"}, {"/new"}, kAny},
-      {{"rm"}, {"/f.md"}, kAny},
+      {{"mkdir"}, {"/new"}, kUnlimited},
+      {{"touch"}, {"/new"}, kUnlimited},
+      {{"rm"}, {"/f.md"}, kUnlimited},
       {{"mv"}, {"/f.md", "/new"}, 2},
       {{"cp"}, {"/f.md", "/new"}, 2},
       {{"cache", "stats"}, {}, 0},
@@ -62,67 +62,69 @@ class Misuse : public CommandLineTest {
  protected:
   void SetUp() override { dir_.write("f.md", "kept\n"); }
 
-  void expect_usage_error(Words arguments, const std::string& part) {
-    std::string shown;
-    for (const std::string& argument : arguments) shown += argument + " ";
+  void expect_usage_error(Arguments arguments, const std::string& part) {
+    std::string command_line;
+    for (const std::string& argument : arguments) command_line += argument + " ";
     const Outcome outcome = ragfs(arguments);
-    EXPECT_EQ(outcome.code, 2) << shown << outcome.out << outcome.err;
-    EXPECT_EQ(outcome.out, "") << shown;
-    EXPECT_TRUE(contains(outcome.err, part)) << shown << outcome.err;
-    EXPECT_TRUE(contains(outcome.err, "--help")) << shown << outcome.err;
+    EXPECT_EQ(outcome.code, 2) << command_line << outcome.out << outcome.err;
+    EXPECT_EQ(outcome.out, "") << command_line;
+    EXPECT_TRUE(contains(outcome.err, part)) << command_line << outcome.err;
+    EXPECT_TRUE(contains(outcome.err, "--help")) << command_line << outcome.err;
     arguments.emplace_back("--json");
     const auto error = nlohmann::json::parse(ragfs(arguments).err, nullptr, false);
-    ASSERT_FALSE(error.is_discarded()) << shown << "the error is not JSON";
-    EXPECT_EQ(error["error"]["exit_code"], 2) << shown;
-    EXPECT_EQ(dir_.read("f.md"), "kept\n") << shown;
-    EXPECT_FALSE(std::filesystem::exists(dir_.file("new"))) << shown;
+    ASSERT_FALSE(error.is_discarded()) << command_line << "the error is not JSON";
+    EXPECT_EQ(error["error"]["exit_code"], 2) << command_line;
+    EXPECT_EQ(dir_.read("f.md"), "kept\n") << command_line;
+    EXPECT_FALSE(std::filesystem::exists(dir_.file("new"))) << command_line;
   }
-  static Words joined(Words first, const Words& second) {
+  static Arguments concat(Arguments first, const Arguments& second) {
     first.insert(first.end(), second.begin(), second.end());
     return first;
   }
 };
 
-TEST_F(Misuse, AnOptionThatACommandDoesNotHaveIsNamed) {
+TEST_F(Misuse, ReportsUnknownOption) {
   for (const CommandShape& shape : shapes()) {
-    expect_usage_error(joined(joined(shape.name, shape.least), {"--no-such-option"}), "--no-such-option");
+    expect_usage_error(concat(concat(shape.name, shape.required_args), {"--no-such-option"}), "--no-such-option");
   }
 }
 
-TEST_F(Misuse, TooFewArgumentsSayWhatIsRequired) {
+TEST_F(Misuse, ReportsMissingArgument) {
   for (const CommandShape& shape : shapes()) {
-    if (shape.least.empty()) continue;
-    Words few = shape.name;
-    if (!shape.least[0].starts_with("--")) few.insert(few.end(), shape.least.begin(), shape.least.end() - 1);
-    expect_usage_error(few, "is required");
+    if (shape.required_args.empty()) continue;
+    Arguments too_few = shape.name;
+    if (!shape.required_args[0].starts_with("--")) {
+      too_few.insert(too_few.end(), shape.required_args.begin(), shape.required_args.end() - 1);
+    }
+    expect_usage_error(too_few, "is required");
   }
 }
 
-TEST_F(Misuse, TooManyArgumentsNameTheFirstOne) {
+TEST_F(Misuse, ReportsFirstExtraArgument) {
   for (const CommandShape& shape : shapes()) {
-    if (shape.most > 9) continue;
-    Words many = joined(shape.name, shape.least);
-    while (many.size() < shape.name.size() + shape.most) many.emplace_back("/f.md");
-    many.emplace_back("one_too_many");
-    expect_usage_error(many, "one_too_many");
+    if (shape.max_positionals > 9) continue;
+    Arguments too_many = concat(shape.name, shape.required_args);
+    while (too_many.size() < shape.name.size() + shape.max_positionals) too_many.emplace_back("/f.md");
+    too_many.emplace_back("one_too_many");
+    expect_usage_error(too_many, "one_too_many");
   }
 }
 
-TEST_F(Misuse, NumbersThatAreNoneAreNamed) {
-  for (const Words& command : std::vector<Words>{{"tree", "--levels"},
-                                                 {"tree", "--limit"},
-                                                 {"glob", "*", "--limit"},
-                                                 {"grep", "x", "--limit"},
-                                                 {"grep", "x", "--after"},
-                                                 {"cat", "/f.md", "--size"},
-                                                 {"tour", "--max-files"}}) {
+TEST_F(Misuse, ReportsInvalidNumber) {
+  for (const Arguments& command : std::vector<Arguments>{{"tree", "--levels"},
+                                                         {"tree", "--limit"},
+                                                         {"glob", "*", "--limit"},
+                                                         {"grep", "x", "--limit"},
+                                                         {"grep", "x", "--after"},
+                                                         {"cat", "/f.md", "--size"},
+                                                         {"tour", "--max-files"}}) {
     for (const char* number : {"many", "-1", "1.5", ""}) {
-      expect_usage_error(joined(command, {number}), command[command.size() - 1]);
+      expect_usage_error(concat(command, {number}), command[command.size() - 1]);
     }
   }
 }
 
-TEST_F(Misuse, APatternThatIsNoneSaysWhy) {
+TEST_F(Misuse, ReportsInvalidPattern) {
   const Outcome outcome = ragfs({"grep", "(", "/"});
   EXPECT_EQ(outcome.code, 2) << outcome.err;
   EXPECT_TRUE(contains(outcome.err, "(")) << outcome.err;

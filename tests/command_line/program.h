@@ -1,6 +1,5 @@
-// Starts build/.../ragfs as a user would and collects what it says.
-//
-// For: the tests of this folder. Thread-safety: one test at a time.
+// Runs the built `ragfs` program in a child process and captures its output and exit code.
+// Thread safety: not synchronized; run one test at a time.
 #pragma once
 
 #include <fcntl.h>
@@ -27,24 +26,24 @@
 namespace ragfs::test {
 
 struct Outcome {
-  int code = -1;  // 128 + signal when one ended it
+  int code = -1;  // exit code, or 128 + the signal number
   std::string out;
   std::string err;
 };
 
 struct RunOptions {
-  std::string input;                       // of standard input
-  std::map<std::string, std::string> env;  // added; the value "-" takes one away
-  bool terminal = false;                   // standard output and error are one terminal; all of it comes in `out`
-  bool as_nobody = false;                  // run without root's privileges
-  std::string out_file;                    // standard output goes there
+  std::string input;                       // sent to standard input
+  std::map<std::string, std::string> env;  // variables to set; the value "-" unsets one
+  bool terminal = false;                   // run on a pseudo-terminal; `out` receives both streams
+  bool as_nobody = false;                  // drop root privileges
+  std::string out_file;                    // redirect standard output to this file
   std::string directory;                   // working directory
-  std::string program;                     // "" = the one that was built
+  std::string program;                     // "" = the built `ragfs`
 };
 
 namespace detail {
 
-inline void become_child(const std::vector<std::string>& arguments, const RunOptions& options) {
+inline void exec_program(const std::vector<std::string>& arguments, const RunOptions& options) {
   ::unsetenv("RAGFS_CONFIG");
   ::unsetenv("NO_COLOR");
   ::setenv("TERM", "xterm", 1);
@@ -67,7 +66,7 @@ inline void become_child(const std::vector<std::string>& arguments, const RunOpt
   ::_exit(126);
 }
 
-inline int finish(pid_t child) {
+inline int wait_for_exit(pid_t child) {
   int status = 0;
   while (::waitpid(child, &status, 0) < 0 && errno == EINTR) {
   }
@@ -77,7 +76,7 @@ inline int finish(pid_t child) {
 inline Outcome run_on_terminal(const std::vector<std::string>& arguments, const RunOptions& options) {
   int master = -1;
   const pid_t child = ::forkpty(&master, nullptr, nullptr, nullptr);
-  if (child == 0) become_child(arguments, options);
+  if (child == 0) exec_program(arguments, options);
   Outcome outcome;
   std::array<char, 65536> buffer{};
   for (;;) {
@@ -87,7 +86,7 @@ inline Outcome run_on_terminal(const std::vector<std::string>& arguments, const 
     outcome.out.append(buffer.data(), static_cast<size_t>(n));
   }
   ::close(master);
-  outcome.code = finish(child);
+  outcome.code = wait_for_exit(child);
   return outcome;
 }
 
@@ -103,8 +102,8 @@ struct Pipe {
   }
 };
 
-// Feeds and drains the three pipes together, so that no side waits for the other for ever.
-inline void exchange(int in, std::string_view input, int out, int err, Outcome& outcome) {
+// Writes standard input and reads both output pipes in one poll loop, so that a full pipe cannot cause a deadlock.
+inline void communicate(int in, std::string_view input, int out, int err, Outcome& outcome) {
   std::array<char, 65536> buffer{};
   const auto drain = [&](int& fd, std::string& text) {
     const ssize_t n = ::read(fd, buffer.data(), buffer.size());
@@ -149,18 +148,18 @@ inline Outcome run(const std::vector<std::string>& arguments, const RunOptions& 
     ::dup2(out.write_fd, 1);
     ::dup2(err.write_fd, 2);
     ::signal(SIGPIPE, SIG_DFL);
-    detail::become_child(arguments, options);
+    detail::exec_program(arguments, options);
   }
   ::close(in.read_fd);
   ::close(out.write_fd);
   ::close(err.write_fd);
   Outcome outcome;
-  detail::exchange(in.write_fd, options.input, out.read_fd, err.read_fd, outcome);
-  outcome.code = detail::finish(child);
+  detail::communicate(in.write_fd, options.input, out.read_fd, err.read_fd, outcome);
+  outcome.code = detail::wait_for_exit(child);
   return outcome;
 }
 
-// A directory of its own, gone at the end.
+// A temporary directory that the destructor removes.
 class TempDir {
  public:
   TempDir() {
@@ -192,14 +191,14 @@ class TempDir {
   std::string path_;
 };
 
-// A tree of files and the program over it.
+// Fixture that runs `ragfs --root` on a temporary directory.
 class CommandLineTest : public ::testing::Test {
  protected:
   Outcome ragfs(std::vector<std::string> arguments, const RunOptions& options = {}) const {
     arguments.insert(arguments.begin(), {"--root", dir_.path()});
     return run(arguments, options);
   }
-  // Runs commands, a line each, in one `ragfs shell`.
+  // Runs `lines`, one command per line, in a single `ragfs shell`.
   Outcome shell(const std::string& lines, const RunOptions& options = {}) const {
     RunOptions with_input = options;
     with_input.input = lines;

@@ -1,4 +1,4 @@
-// What `ragfs doctor` says about a Redis server.
+// Tests `ragfs doctor` with a Redis server.
 #include <gtest/gtest.h>
 
 #include "tests/command_line/program.h"
@@ -21,7 +21,7 @@ class RedisDoctorCommand : public CommandLineTest {
   }
 };
 
-TEST_F(RedisDoctorCommand, WarnsOfWhatDoesNotSuitACache) {
+TEST_F(RedisDoctorCommand, WarnsAboutSettingsUnsuitableForCache) {
   RedisServer::Options options;
   options.arguments = {"--appendonly", "yes", "--save", "60 1"};
   const RedisServer server(options);
@@ -36,7 +36,7 @@ TEST_F(RedisDoctorCommand, WarnsOfWhatDoesNotSuitACache) {
   EXPECT_FALSE(contains(bounded.out, "no maxmemory")) << bounded.out;
 }
 
-TEST_F(RedisDoctorCommand, HasNothingToSayOfAServerThatIsSetUpAsACache) {
+TEST_F(RedisDoctorCommand, NoWarningsForCacheSettings) {
   RedisServer::Options options;
   options.arguments = {"--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lfu"};
   const RedisServer server(options);
@@ -45,7 +45,7 @@ TEST_F(RedisDoctorCommand, HasNothingToSayOfAServerThatIsSetUpAsACache) {
   EXPECT_FALSE(contains(outcome.out, "warning")) << outcome.out;
 }
 
-TEST_F(RedisDoctorCommand, SaysWhyNobodyIsLetIn) {
+TEST_F(RedisDoctorCommand, ReportsMissingPassword) {
   RedisServer::Options options;
   options.arguments = {"--requirepass", "right"};
   const RedisServer server(options);

@@ -1,4 +1,4 @@
-// What `ragfs doctor` says about a mount in S3, in words.
+// Tests `ragfs doctor` with an S3 mount.
 #include <gtest/gtest.h>
 
 #include "tests/command_line/program.h"
@@ -22,34 +22,36 @@ class S3DoctorCommand : public CommandLineTest {
   }
 };
 
-TEST_F(S3DoctorCommand, NamesWhatIsWrong) {
+TEST_F(S3DoctorCommand, ReportsBucketCredentialAndConnectionErrors) {
   const S3Server& server = S3Server::shared();
-  const std::string at = server.endpoint();
+  const std::string endpoint = server.endpoint();
   const char* const bucket = S3Server::kBucket;
-  const Outcome fine = doctor(bucket, at, S3Server::kAccessKey, S3Server::kSecretKey);
-  EXPECT_EQ(fine.code, 0) << fine.out << fine.err;
-  EXPECT_TRUE(contains(fine.out, "s3fs test-bucket at " + at + " answers")) << fine.out;
+  const Outcome healthy = doctor(bucket, endpoint, S3Server::kAccessKey, S3Server::kSecretKey);
+  EXPECT_EQ(healthy.code, 0) << healthy.out << healthy.err;
+  EXPECT_TRUE(contains(healthy.out, "s3fs test-bucket at " + endpoint + " responds")) << healthy.out;
 
-  const auto expect = [](const Outcome& outcome, const std::string& words) {
+  const auto expect_failure = [](const Outcome& outcome, const std::string& message) {
     EXPECT_NE(outcome.code, 0);
-    EXPECT_TRUE(contains(outcome.out, words)) << words << "\n" << outcome.out;
+    EXPECT_TRUE(contains(outcome.out, message)) << message << "\n" << outcome.out;
   };
-  expect(doctor("other-bucket", at, S3Server::kAccessKey, S3Server::kSecretKey), "there is no bucket other-bucket");
-  expect(doctor(bucket, at, S3Server::kAccessKey, "wrong"), "check the secret access key");
-  expect(doctor(bucket, at, "nobody", S3Server::kSecretKey), "does not know the access key");
-  expect(doctor(bucket, "http://127.0.0.1:1", S3Server::kAccessKey, S3Server::kSecretKey), "Failed to connect");
+  expect_failure(doctor("other-bucket", endpoint, S3Server::kAccessKey, S3Server::kSecretKey),
+                 "there is no bucket other-bucket");
+  expect_failure(doctor(bucket, endpoint, S3Server::kAccessKey, "wrong"), "check the secret access key");
+  expect_failure(doctor(bucket, endpoint, "nobody", S3Server::kSecretKey), "does not know the access key");
+  expect_failure(doctor(bucket, "http://127.0.0.1:1", S3Server::kAccessKey, S3Server::kSecretKey), "Failed to connect");
 }
 
-TEST_F(S3DoctorCommand, TellsOfAClockThatIsOff) {
+TEST_F(S3DoctorCommand, WarnsAboutClockSkew) {
   proxy_test::HttpProxy proxy(S3Server::shared().port());
-  proxy.set_handler([](const proxy_test::ProxyRequest& seen) {
+  proxy.set_handler([](const proxy_test::ProxyRequest& request) {
     constexpr const char* kEmpty = "<ListBucketResult><IsTruncated>false</IsTruncated></ListBucketResult>";
-    if (seen.head.find("x-amz-date: 20300101") != std::string::npos)
+    if (request.head.find("x-amz-date: 20300101") != std::string::npos) {
       return proxy_test::ProxyAction::status(200, kEmpty);
-    proxy_test::ProxyAction fate =
+    }
+    proxy_test::ProxyAction action =
         proxy_test::ProxyAction::status(403, "<Error><Code>RequestTimeTooSkewed</Code></Error>");
-    fate.text.insert(fate.text.find("\r\n") + 2, "Date: Tue, 01 Jan 2030 10:00:00 GMT\r\n");
-    return fate;
+    action.text.insert(action.text.find("\r\n") + 2, "Date: Tue, 01 Jan 2030 10:00:00 GMT\r\n");
+    return action;
   });
   const Outcome outcome = doctor("any-bucket", proxy.endpoint(), "key", "secret");
   EXPECT_EQ(outcome.code, 0) << outcome.out;

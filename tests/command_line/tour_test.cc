@@ -1,4 +1,4 @@
-// `ragfs tour`, what ./run ends with: the tree, both passes, the hit rate, what to try next; and nothing is changed.
+// Tests `ragfs tour`, which ./run uses to demonstrate the cache.
 #include <gtest/gtest.h>
 
 #include <nlohmann/json.hpp>
@@ -16,8 +16,8 @@ class Tour : public CommandLineTest {
       dir_.write(name, "# page " + std::to_string(i) + "\n");
     }
   }
-  // Every path with its size and time, and every content.
-  std::string picture() const {
+  // Returns the path, modification time and content of every entry.
+  std::string snapshot() const {
     std::string all;
     for (const auto& entry : std::filesystem::recursive_directory_iterator(dir_.path())) {
       const auto path = std::filesystem::relative(entry.path(), dir_.path()).string();
@@ -29,22 +29,22 @@ class Tour : public CommandLineTest {
 };
 
 TEST_F(Tour, ShowsBothPassesAndChangesNothing) {
-  const std::string before = picture();
+  const std::string before = snapshot();
   const Outcome outcome = ragfs({"tour"});
   EXPECT_EQ(outcome.code, 0) << outcome.err;
   for (const char* part : {"40 files in 5 directories", "cold ", "warm ", "0.0% hits", "100.0% hits",
                            "provider embedded, breaker closed", "what to try next"}) {
     EXPECT_TRUE(contains(outcome.out, part)) << part << "\n" << outcome.out;
   }
-  EXPECT_EQ(picture(), before);
+  EXPECT_EQ(snapshot(), before);
 }
 
-TEST_F(Tour, AnEmptyDirectoryIsNoError) {
+TEST_F(Tour, SucceedsOnEmptyDirectory) {
   std::filesystem::remove_all(dir_.file("docs"));
   EXPECT_EQ(ragfs({"tour"}).code, 0);
 }
 
-TEST_F(Tour, UnreadableFilesAreCountedAndDoNotEndIt) {
+TEST_F(Tour, CountsUnreadableFilesAndContinues) {
   ASSERT_EQ(::chmod(dir_.file("docs/1/page1.md").c_str(), 0), 0);
   const Outcome outcome = ragfs({"tour"}, {.as_nobody = true});
   EXPECT_TRUE(contains(outcome.out, "what to try next")) << outcome.out << outcome.err;

@@ -1,4 +1,4 @@
-"""A build that is asked for an engine it cannot have stops and says which; it never goes on without it."""
+"""The build fails, and names the cause, if a requested engine's client library is missing or incompatible."""
 
 import os
 import subprocess
@@ -13,21 +13,21 @@ def configure(folder, *options):
     return subprocess.run(command, capture_output=True, text=True, timeout=300, check=False, env=env)
 
 
-def test_an_engine_without_its_client_stops_the_build(tmp_path):
-    done = configure(tmp_path, "-DRAGFS_WITH_MOONCAKE=ON", "-DMOONCAKE_BUILD_DIR=/none")
-    assert done.returncode != 0, "cmake goes on without Mooncake's library"
-    assert "mooncake" in done.stderr, f"it does not say what is missing: {done.stderr[-400:]}"
+def test_missing_client_library_fails_configuration(tmp_path):
+    result = configure(tmp_path, "-DRAGFS_WITH_MOONCAKE=ON", "-DMOONCAKE_BUILD_DIR=/none")
+    assert result.returncode != 0, "cmake succeeded without Mooncake's library"
+    assert "mooncake" in result.stderr, f"the error does not name the cause: {result.stderr[-400:]}"
 
 
-def test_an_engine_that_does_not_link_stops_the_build(tmp_path):
+def test_incompatible_client_library_fails_linking(tmp_path):
     library = tmp_path / "libmooncake_store.so"
     subprocess.run(["gcc", "-shared", "-x", "c", "-", "-o", library], input=b"int of_another_version;", check=True)
     header = ROOT / "tests" / "plugins" / "mooncake_library"
     build = tmp_path / "build"
-    done = configure(build, "-DRAGFS_WITH_MOONCAKE=ON", f"-DMOONCAKE_STORE_INCLUDE_DIR={header}",
-                     f"-DMOONCAKE_STORE_LIB_DIR={tmp_path}")
-    assert done.returncode == 0, done.stderr[-400:]
+    result = configure(build, "-DRAGFS_WITH_MOONCAKE=ON", f"-DMOONCAKE_STORE_INCLUDE_DIR={header}",
+                       f"-DMOONCAKE_STORE_LIB_DIR={tmp_path}")
+    assert result.returncode == 0, result.stderr[-400:]
     built = subprocess.run(["ninja", "-C", build, "ragfs_engine_mooncake"], capture_output=True, text=True,
                            timeout=600, check=False)
     assert built.returncode != 0, "a plugin without Mooncake's functions was built"
-    assert "mooncake_store_setup" in built.stdout, f"it does not say what is missing: {built.stdout[-400:]}"
+    assert "mooncake_store_setup" in built.stdout, f"the error does not name the cause: {built.stdout[-400:]}"

@@ -52,9 +52,9 @@ int main(int, char** argv) {
 
 def run(*command, code=0, stdin="", **env):
     """Checks the exit code, and returns standard output followed by standard error."""
-    done = subprocess.run(command, input=stdin, env=os.environ | env, capture_output=True, text=True, check=False)
-    assert done.returncode == code, f"{command}\n{done.stdout[-4000:]}{done.stderr[-4000:]}"
-    return done.stdout + done.stderr
+    result = subprocess.run(command, input=stdin, env=os.environ | env, capture_output=True, text=True, check=False)
+    assert result.returncode == code, f"{command}\n{result.stdout[-4000:]}{result.stderr[-4000:]}"
+    return result.stdout + result.stderr
 
 
 class Installation:
@@ -97,7 +97,7 @@ class Installation:
         report = run(self.program, "-c", self.config(cache=cache), "doctor")
         assert "stored and read back" in report and "example 1.0" in report
         self.ping_library(cache)
-        # Neither may fall back to a host elsewhere.
+        # Neither the program nor the library may use a plugin host outside the installation.
         (self.plugins / "ragfs-engine-host").unlink()
         assert "ragfs-engine-host" in run(self.program, "-c", self.config(cache=cache), "doctor", code=3)
         assert "ragfs-engine-host" in self.ping_library(cache, code=1)

@@ -1,4 +1,4 @@
-"""./run: the tour, then the server, up to Ctrl-C; with the debug build's program, so nothing is installed or built."""
+"""Tests ./run from the tour to Ctrl-C. Uses the existing build, so nothing is installed or compiled."""
 
 import json
 import os
@@ -22,7 +22,7 @@ TIMEOUT_S = 180
 
 
 class Run:
-    """./run in a session of its own, as a terminal gives it one, with a home of its own. A context manager."""
+    """Context manager that starts ./run in a new session, as a terminal does, with a temporary home directory."""
 
     def __init__(self, *arguments, root=ROOT):
         self.home = tempfile.TemporaryDirectory(prefix="ragfs-run-")
@@ -30,15 +30,15 @@ class Run:
                        "XDG_STATE_HOME": self.home.name, "XDG_CACHE_HOME": self.home.name}
         self.process = subprocess.Popen([root / "run", *arguments], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
                                         stderr=subprocess.STDOUT, text=True, env=environment, start_new_session=True)
-        self.kill_later = threading.Timer(TIMEOUT_S, self.kill)
-        self.kill_later.start()
-        self.printed = ""
+        self.watchdog = threading.Timer(TIMEOUT_S, self.kill)
+        self.watchdog.start()
+        self.output = ""
 
     def __enter__(self):
         return self
 
     def __exit__(self, *_):
-        self.kill_later.cancel()
+        self.watchdog.cancel()
         self.kill()
         self.process.wait()
         self.process.stdout.close()
@@ -51,64 +51,64 @@ class Run:
             pass
 
     def url(self):
-        """Reads on until the address is printed; "" when it ends without one."""
+        """Reads output until the server prints its URL, and returns the URL. Returns "" if the process exits first."""
         for line in self.process.stdout:
-            self.printed += line
+            self.output += line
             if found := re.match(r"serving .* at (http://\S+)$", line):
                 return found.group(1)
         return ""
 
-    def end(self):
-        """The exit code, when everything is printed."""
-        self.printed += self.process.stdout.read()
+    def wait(self):
+        """Reads the remaining output and returns the exit code."""
+        self.output += self.process.stdout.read()
         return self.process.wait(TIMEOUT_S)
 
     def interrupt(self):
-        """What a terminal does on Ctrl-C: the signal goes to all of its foreground."""
+        """Sends SIGINT to the process group, like Ctrl-C in a terminal, and returns the exit code."""
         os.killpg(self.process.pid, signal.SIGINT)
-        return self.end()
+        return self.wait()
 
-    def processes_left(self):
-        """Of the session; one that has ended and that nobody asked for yet (a container's init may not) is none."""
-        left = []
+    def live_processes(self):
+        """Returns the PIDs in the process group, except zombies, which a container's init may never reap."""
+        pids = []
         for stat in Path("/proc").glob("[0-9]*/stat"):
             try:
                 state, _, group = stat.read_text().rsplit(")", 1)[1].split()[:3]
             except OSError:
-                continue  # ended meanwhile
+                continue  # the process has exited
             if int(group) == self.process.pid and state not in "ZX":
-                left.append(stat.parent.name)
-        return left
+                pids.append(stat.parent.name)
+        return pids
 
 
 def get(url):
-    with urllib.request.urlopen(url, timeout=TIMEOUT_S) as answer:
-        return answer.read()
+    with urllib.request.urlopen(url, timeout=TIMEOUT_S) as response:
+        return response.read()
 
 
-def tree_of(folder):
+def read_tree(folder):
     return {path: path.read_bytes() for path in sorted(Path(folder).rglob("*")) if path.is_file()}
 
 
 def test_serves_a_directory_until_ctrl_c(tmp_path):
     (tmp_path / "d").mkdir()
     (tmp_path / "d" / "a.md").write_text("hello\n")
-    before = tree_of(tmp_path)
+    before = read_tree(tmp_path)
     with Run("--address", "127.0.0.1:0", tmp_path) as run:
         url = run.url()
-        assert url, f"an address is printed: {run.printed}"
-        assert "% hits" in run.printed and "What to try next" in run.printed, "after the tour and the hints"
+        assert url, f"no URL was printed: {run.output}"
+        assert "% hits" in run.output and "What to try next" in run.output, "the tour and hints must come first"
         assert json.loads(get(url + "/health"))["status"] == "healthy"
-        assert get(url + "/api/v1/files?path=/d/a.md") == b"hello\n", "its files are served"
+        assert get(url + "/api/v1/files?path=/d/a.md") == b"hello\n"
         with pytest.raises(urllib.error.HTTPError, match="403"):
             get(urllib.request.Request(url + "/api/v1/files?path=/d/a.md", b"changed", method="PUT"))
-        assert run.process.poll() is None, "it stays up"
-        assert run.interrupt() == 0, f"Ctrl-C ends it well: {run.printed}"
-        assert run.processes_left() == [], "no process is left"
+        assert run.process.poll() is None, "the server exited"
+        assert run.interrupt() == 0, f"nonzero exit code after Ctrl-C: {run.output}"
+        assert run.live_processes() == []
         port = int(url.rsplit(":", 1)[1])
-        with socket.socket() as at:
-            assert at.connect_ex(("127.0.0.1", port)) != 0, "nobody listens any more"
-    assert tree_of(tmp_path) == before, "nothing in the directory was changed"
+        with socket.socket() as probe:
+            assert probe.connect_ex(("127.0.0.1", port)) != 0, "the port is still open"
+    assert read_tree(tmp_path) == before, "the directory was changed"
 
 
 def test_writable_allows_changes(tmp_path):
@@ -117,45 +117,45 @@ def test_writable_allows_changes(tmp_path):
         assert (tmp_path / "a.md").read_bytes() == b"written"
 
 
-def test_sigterm_ends_it_too(tmp_path):
+def test_sigterm_stops_the_server(tmp_path):
     with Run("--address=127.0.0.1:0", tmp_path) as run:
-        assert run.url(), "an address is printed"
+        assert run.url(), "no URL was printed"
         run.process.terminate()
-        assert (run.end(), run.processes_left()) == (0, [])
+        assert (run.wait(), run.live_processes()) == (0, [])
 
 
-def test_makes_a_workspace(tmp_path):
-    """In a copy of the checkout's scripts, as a clone's first run."""
+def test_creates_sample_workspace(tmp_path):
+    """Runs a copy of the scripts, to simulate the first run in a fresh clone."""
     shutil.copy(ROOT / "run", tmp_path)
     shutil.copytree(ROOT / "packages", tmp_path / "packages")
     shutil.copytree(ROOT / "scripts", tmp_path / "scripts")
     with Run("--address", "127.0.0.1:0", root=tmp_path) as run:
         url = run.url()
-        assert (tmp_path / "workspace").is_dir(), f"workspace/ is there: {run.printed}"
-        assert "serving" in run.printed and "workspace" in run.printed, "and is what is served"
-        hints = [line.strip() for line in run.printed.splitlines() if line.startswith(f"  {PROGRAM} ")]
-        assert len(hints) >= 7, f"commands to try next: {hints}"
+        assert (tmp_path / "workspace").is_dir(), f"workspace/ was not created: {run.output}"
+        assert "serving" in run.output and "workspace" in run.output, "workspace/ is not served"
+        hints = [line.strip() for line in run.output.splitlines() if line.startswith(f"  {PROGRAM} ")]
+        assert len(hints) >= 7, f"too few suggested commands: {hints}"
         for hint in hints:
-            command = re.split(r" {3,}", hint)[0]  # what follows says what it is for
-            done = subprocess.run(command, shell=True, cwd=tmp_path, stdin=subprocess.DEVNULL, capture_output=True,
-                                  text=True, timeout=TIMEOUT_S, check=False)
-            assert (done.returncode, done.stderr) == (0, ""), f"{command!r} works as it is printed"
+            command = re.split(r" {3,}", hint)[0]  # drop the explanation after the command
+            result = subprocess.run(command, shell=True, cwd=tmp_path, stdin=subprocess.DEVNULL, capture_output=True,
+                                    text=True, timeout=TIMEOUT_S, check=False)
+            assert (result.returncode, result.stderr) == (0, ""), f"the suggested command {command!r} failed"
         found = json.loads(get(url + "/api/v1/glob?path=/&pattern=**/.abstract.md&show_hidden=true"))
-        assert len(found["entries"]) > 10, f"the sample is served: {len(found['entries'])} abstracts"
+        assert len(found["entries"]) > 10, f"the sample has only {len(found['entries'])} abstracts"
         assert run.interrupt() == 0
 
 
-def test_a_taken_port_is_no_obstacle(tmp_path):
+def test_uses_another_port_if_8080_is_taken(tmp_path):
     with socket.socket() as other:
         other.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
             other.bind(("127.0.0.1", 8080))
             other.listen()
         except OSError:
-            pass  # somebody else has it, which does as well
+            pass  # another process already holds the port
         with Run(tmp_path) as run:
             url = run.url()
-            assert url and not url.endswith(":8080"), f"another port: {run.printed}"
+            assert url and not url.endswith(":8080"), f"expected another port: {run.output}"
             assert json.loads(get(url + "/health"))["status"] == "healthy"
             assert run.interrupt() == 0
 
@@ -163,16 +163,16 @@ def test_a_taken_port_is_no_obstacle(tmp_path):
 def test_exit_stops_before_the_server(tmp_path):
     (tmp_path / "a.md").write_text("hello\n")
     with Run("--exit", tmp_path) as run:
-        assert (run.url(), run.end()) == ("", 0), "no address, and a good end"
-        assert "% hits" in run.printed, "after the tour"
+        assert (run.url(), run.wait()) == ("", 0)
+        assert "% hits" in run.output, "the tour did not run"
 
 
-def test_refuses_what_it_does_not_know():
-    for arguments, said in ((["--serve"], "unknown option --serve"), (["--address"], "wants HOST:PORT"),
+def test_rejects_invalid_arguments():
+    for arguments, message in ((["--serve"], "unknown option --serve"), (["--address"], "wants HOST:PORT"),
                             (["a", "b"], "one directory at most"), (["/no/such/directory"], "not a directory")):
         with Run(*arguments) as run:
-            assert run.end() == 2, f"{arguments}"
-            assert said in run.printed, f"{arguments} says why: {run.printed}"
+            assert run.wait() == 2, f"{arguments}"
+            assert message in run.output, f"{arguments}: {run.output}"
     with Run("--address", "0.0.0.0:0", str(ROOT / "docs")) as run:
-        assert run.url() == "", "strangers are not let in without tokens and TLS"
-        assert run.end() != 0 and "--insecure" in run.printed, f"and it says so: {run.printed[-300:]}"
+        assert run.url() == "", "a public address must require tokens and TLS"
+        assert run.wait() != 0 and "--insecure" in run.output, run.output[-300:]

@@ -1,4 +1,4 @@
-"""./test selects and counts tests correctly, shown on a small CTest project."""
+"""Checks with a small CTest project that ./test selects and counts tests correctly."""
 
 import sys
 

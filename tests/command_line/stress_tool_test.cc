@@ -1,4 +1,4 @@
-// `ragfs-stress`: the harness of the randomized test as a command.
+// Tests the command line of `ragfs-stress`, the randomized consistency test.
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
@@ -22,24 +22,24 @@ Outcome ragfs_stress(const std::vector<std::string>& arguments) {
   return run(arguments, {.program = built_program("ragfs-stress")});
 }
 
-class BenchCoherence : public CommandLineTest {};
+class StressTool : public CommandLineTest {};
 
-TEST_F(BenchCoherence, SaysThatNoAnswerWasWrong) {
+TEST_F(StressTool, ReportsPassingRunsAsJson) {
   const Outcome outcome = ragfs_stress(
       {"--setting", "embedded", "--setting", "remote-like", "--operations", "3000", "--seed", "7", "--json"});
   ASSERT_EQ(outcome.code, 0) << outcome.out << outcome.err;
-  const auto answer = nlohmann::json::parse(outcome.out);
-  EXPECT_EQ(answer.at("seed"), 7);
-  EXPECT_EQ(answer.at("passed"), true);
-  ASSERT_EQ(answer.at("runs").size(), 2U);
-  EXPECT_EQ(answer.at("runs")[0].at("setting"), "embedded");
-  EXPECT_GE(answer.at("runs")[0].at("operations"), 3'000);
-  EXPECT_GT(answer.at("runs")[0].at("hits"), 100);
-  EXPECT_GT(answer.at("runs")[1].at("provider_faults"), 10);
-  EXPECT_EQ(answer.at("runs")[1].at("violations"), 0);
+  const auto report = nlohmann::json::parse(outcome.out);
+  EXPECT_EQ(report.at("seed"), 7);
+  EXPECT_EQ(report.at("passed"), true);
+  ASSERT_EQ(report.at("runs").size(), 2U);
+  EXPECT_EQ(report.at("runs")[0].at("setting"), "embedded");
+  EXPECT_GE(report.at("runs")[0].at("operations"), 3'000);
+  EXPECT_GT(report.at("runs")[0].at("hits"), 100);
+  EXPECT_GT(report.at("runs")[1].at("provider_faults"), 10);
+  EXPECT_EQ(report.at("runs")[1].at("violations"), 0);
 }
 
-TEST_F(BenchCoherence, RestartsAgainAndAgain) {
+TEST_F(StressTool, RunsRestartSetting) {
   const Outcome outcome = ragfs_stress({"--setting", "restarts", "--operations", "3000", "--json"});
   ASSERT_EQ(outcome.code, 0) << outcome.out << outcome.err;
   const auto run = nlohmann::json::parse(outcome.out).at("runs")[0];
@@ -48,40 +48,40 @@ TEST_F(BenchCoherence, RestartsAgainAndAgain) {
   EXPECT_GT(run.at("warm"), 0);
   dir_.write("tree/kept.md", "kept");
   dir_.write("ragfs.yaml", "storage:\n  agfs:\n    mounts:\n      - {path: /local, type: localfs, local_dir: tree}\n");
-  const Outcome refused = ragfs_stress({"-c", dir_.file("ragfs.yaml"), "--mount", "/local", "--setting", "restarts"});
-  EXPECT_NE(refused.code, 0);
-  EXPECT_TRUE(contains(refused.err, "no other backend goes with it")) << refused.err;
+  const Outcome rejected = ragfs_stress({"-c", dir_.file("ragfs.yaml"), "--mount", "/local", "--setting", "restarts"});
+  EXPECT_NE(rejected.code, 0);
+  EXPECT_TRUE(contains(rejected.err, "no other backend goes with it")) << rejected.err;
 }
 
-// It was found out when its turn came, after all runs before it.
-TEST_F(BenchCoherence, AnUnknownProviderIsNamedBeforeAnythingRuns) {
-  const Outcome refused = ragfs_stress({"--setting", "embedded", "--provider", "none-such"});
-  EXPECT_NE(refused.code, 0);
-  EXPECT_TRUE(contains(refused.err, "none-such")) << refused.err;
-  EXPECT_EQ(refused.out, "");
+// Regression: the provider name was checked only after the preceding runs had finished.
+TEST_F(StressTool, RejectsUnknownProviderBeforeRunning) {
+  const Outcome rejected = ragfs_stress({"--setting", "embedded", "--provider", "none-such"});
+  EXPECT_NE(rejected.code, 0);
+  EXPECT_TRUE(contains(rejected.err, "none-such")) << rejected.err;
+  EXPECT_EQ(rejected.out, "");
 }
 
-TEST_F(BenchCoherence, TellsAScriptOrTheLineThatCannotBeRead) {
-  const std::string known = source_file("tests/coherence/scripts/near_erase.script");
-  const Outcome outcome = ragfs_stress({"--script", known});
+TEST_F(StressTool, ReplaysScriptOrReportsInvalidLine) {
+  const std::string script = source_file("tests/coherence/scripts/near_erase.script");
+  const Outcome outcome = ragfs_stress({"--script", script});
   EXPECT_EQ(outcome.code, 0) << outcome.err;
   EXPECT_TRUE(contains(outcome.out, "no answer was wrong")) << outcome.out;
-  EXPECT_EQ(nlohmann::json::parse(ragfs_stress({"--script", known, "--json"}).out).at("passed"), true);
+  EXPECT_EQ(nlohmann::json::parse(ragfs_stress({"--script", script, "--json"}).out).at("passed"), true);
   dir_.write("bad.script", "with wings\n");
-  const Outcome refused = ragfs_stress({"--script", dir_.file("bad.script")});
-  EXPECT_NE(refused.code, 0);
-  EXPECT_TRUE(contains(refused.err, "line 1")) << refused.err;
+  const Outcome rejected = ragfs_stress({"--script", dir_.file("bad.script")});
+  EXPECT_NE(rejected.code, 0);
+  EXPECT_TRUE(contains(rejected.err, "line 1")) << rejected.err;
   EXPECT_TRUE(contains(ragfs_stress({"--script", dir_.file("none")}).err, "cannot be read"));
 }
 
-TEST_F(BenchCoherence, RunsOverAnEngineForATime) {
+TEST_F(StressTool, RunsOnProviderForGivenDuration) {
   const Outcome outcome = ragfs_stress({"--provider", "embedded", "--minutes", "0.01"});
   EXPECT_EQ(outcome.code, 0) << outcome.out << outcome.err;
   EXPECT_TRUE(contains(outcome.out, "no answer was wrong")) << outcome.out;
   EXPECT_TRUE(contains(outcome.out, "setting embedded seed")) << outcome.out;
 }
 
-TEST_F(BenchCoherence, RunsOverTheStorageOfAMountAndLeavesNothingThere) {
+TEST_F(StressTool, RunsOnMountedBackendsAndCleansUp) {
   const auto proxy = s3_test::S3Server::shared().hierarchical_proxy();
   s3::S3Config store = s3_test::S3Server::shared().fresh_config();
   store.endpoint = proxy->endpoint();
@@ -91,7 +91,7 @@ TEST_F(BenchCoherence, RunsOverTheStorageOfAMountAndLeavesNothingThere) {
   sqlite.db_path = dir_.file("tree.db");
   dir_.write("secret", store.secret_access_key);
   dir_.write("tree/kept.md", "kept");
-  const auto server = [&](const char* name, const SqlConfig& config) {
+  const auto sql_mount_line = [&](const char* name, const SqlConfig& config) {
     dir_.write(std::string(name) + "-secret", config.server.password);
     return fmt::format(
         "      - {{path: /{0}, type: sqlfs, sql: {{backend: {0}, port: {1}, user: {2}, password_file: {0}-secret, "
@@ -105,32 +105,32 @@ TEST_F(BenchCoherence, RunsOverTheStorageOfAMountAndLeavesNothingThere) {
                          "      - {{path: /s3, type: s3fs, s3: {{bucket: {}, endpoint: '{}', prefix: {}, "
                          "access_key_id: {}, secret_access_key_file: secret}}}}\n",
                          store.bucket, store.endpoint, store.prefix, store.access_key_id) +
-                 server("postgresql", postgres) + server("mariadb", mariadb));
-  const std::unique_ptr<FileSystem> others[] = {
+                 sql_mount_line("postgresql", postgres) + sql_mount_line("mariadb", mariadb));
+  const std::unique_ptr<FileSystem> backends[] = {
       s3::S3FileSystem::open(store).value(), LocalFileSystem::open({.root_dir = dir_.file("tree")}).value(),
       SqlFileSystem::open(sqlite).value(), SqlFileSystem::open(postgres).value(), SqlFileSystem::open(mariadb).value()};
   const PathView kept = PathView::from_normal("/kept.md");
-  for (const auto& other : others) ASSERT_TRUE(other->write(Context(), kept, "kept", 0, WriteFlag::create));
-  const auto bench = [&](const std::string& mount, const std::string& operations) {
+  for (const auto& backend : backends) ASSERT_TRUE(backend->write(Context(), kept, "kept", 0, WriteFlag::create));
+  const auto run_on_mount = [&](const std::string& mount, const std::string& operations) {
     return ragfs_stress({"--config", dir_.file("ragfs.yaml"), "--mount", mount, "--operations", operations});
   };
   for (const auto& [mount, operations] :
        {std::pair("/local", "2000"), std::pair("/memory", "2000"), std::pair("/s3", "200"), std::pair("/sqlite", "500"),
         std::pair("/postgresql", "500"), std::pair("/mariadb", "500")}) {
-    const Outcome outcome = bench(mount, operations);
+    const Outcome outcome = run_on_mount(mount, operations);
     EXPECT_EQ(outcome.code, 0) << mount << outcome.out << outcome.err;
     EXPECT_TRUE(contains(outcome.out, "no answer was wrong")) << outcome.out;
   }
-  for (const auto& other : others) {
-    EXPECT_EQ(other->read_dir(Context(), PathView())->size(), 1U)
-        << "the mount's own file, in " << other->traits().type;
-    EXPECT_EQ(other->read(Context(), kept, 0, 0)->str(), "kept");
+  for (const auto& backend : backends) {
+    EXPECT_EQ(backend->read_dir(Context(), PathView())->size(), 1U)
+        << "only the existing file must remain in " << backend->traits().type;
+    EXPECT_EQ(backend->read(Context(), kept, 0, 0)->str(), "kept");
   }
-  EXPECT_TRUE(contains(bench("/queue", "10").err, "never cached"));
-  EXPECT_TRUE(contains(bench("/no", "10").err, "/no"));
+  EXPECT_TRUE(contains(run_on_mount("/queue", "10").err, "never cached"));
+  EXPECT_TRUE(contains(run_on_mount("/no", "10").err, "/no"));
 }
 
-TEST_F(BenchCoherence, RefusesWhatItCannotRun) {
+TEST_F(StressTool, RejectsInvalidOptions) {
   const Outcome setting = ragfs_stress({"--setting", "nope"});
   EXPECT_EQ(setting.code, 2);
   EXPECT_TRUE(contains(setting.err, "remote-like")) << setting.err;
@@ -141,7 +141,7 @@ TEST_F(BenchCoherence, RefusesWhatItCannotRun) {
   EXPECT_EQ(ragfs_stress({"--minutes", "-1"}).code, 2);
 }
 
-TEST_F(BenchCoherence, UsageErrorsNameTheArgument) {
+TEST_F(StressTool, UsageErrorsNameTheArgument) {
   EXPECT_TRUE(contains(ragfs_stress({"--help"}).out, "Examples"));
   for (const char* argument : {"--no-such-option", "-x", "one_too_many", "--seed", "--seed=-1", "--operations=1.5"}) {
     const Outcome outcome = ragfs_stress({argument});

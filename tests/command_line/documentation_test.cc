@@ -1,5 +1,5 @@
-// The program described by itself: its pages, its help, JSON of every command, an exit code for each row of the table,
-// completion. What a command is is asked of the program, so that a new one cannot be forgotten here.
+// Tests the generated documentation, help texts, JSON output, exit codes and shell completion. The list of commands
+// comes from the program, so a new command is covered automatically.
 #include <gtest/gtest.h>
 
 #include <map>
@@ -16,23 +16,23 @@ namespace {
 using nlohmann::json;
 using Words = std::vector<std::string>;
 
-std::string page(const char* format) {
+std::string generate_page(const char* format) {
   const Outcome outcome = run({"page", format});
   EXPECT_EQ(outcome.code, 0) << outcome.err;
   return outcome.out;
 }
 
-std::string source_text(const std::string& name) {
+std::string read_source_file(const std::string& name) {
   std::ifstream in(source_file(name));
   std::stringstream text;
   text << in.rdbuf();
   return text.str();
 }
 
-// "cache stats" and all others, as the page of the manual heads them.
+// Returns the names of all commands, such as "cache stats", from the headings of the Markdown page.
 std::vector<std::string> all_commands() {
   std::vector<std::string> names;
-  std::stringstream lines(page("markdown"));
+  std::stringstream lines(generate_page("markdown"));
   std::string line;
   while (std::getline(lines, line)) {
     if (line.starts_with("## ragfs ")) names.push_back(line.substr(9));
@@ -48,17 +48,18 @@ Words split(const std::string& text) {
   return words;
 }
 
-TEST(CommandPages, AreWhatTheProgramPrints) {
-  const std::string page_of_docs = source_text("docs/cli.md");
+TEST(CommandPages, CheckedInPagesAreUpToDate) {
+  const std::string checked_in = read_source_file("docs/cli.md");
   const std::string marker = "<!-- commands: made by `ragfs page markdown` -->\n";
-  const size_t at = page_of_docs.find(marker);
-  ASSERT_NE(at, std::string::npos);
-  EXPECT_TRUE(page_of_docs.substr(at + marker.size()) == page("markdown"))
-      << "below the marker docs/cli.md is what `build/debug/ragfs page markdown` prints";
-  EXPECT_TRUE(source_text("docs/ragfs.1") == page("man")) << "run: build/debug/ragfs page man > docs/ragfs.1";
+  const size_t pos = checked_in.find(marker);
+  ASSERT_NE(pos, std::string::npos);
+  EXPECT_TRUE(checked_in.substr(pos + marker.size()) == generate_page("markdown"))
+      << "replace the text after the marker in docs/cli.md with the output of: build/debug/ragfs page markdown";
+  EXPECT_TRUE(read_source_file("docs/ragfs.1") == generate_page("man"))
+      << "run: build/debug/ragfs page man > docs/ragfs.1";
 }
 
-TEST(CommandPages, HelpOfEveryCommandHasExamplesAndEndsWell) {
+TEST(CommandPages, EveryCommandHasHelpWithExamples) {
   const std::vector<std::string> names = all_commands();
   ASSERT_GT(names.size(), 25U);
   for (const std::string& name : names) {
@@ -68,9 +69,9 @@ TEST(CommandPages, HelpOfEveryCommandHasExamplesAndEndsWell) {
     EXPECT_EQ(outcome.code, 0) << name;
     EXPECT_EQ(outcome.err, "") << name;
     EXPECT_TRUE(contains(outcome.out, "examples") && contains(outcome.out, "\n  ")) << name << "\n" << outcome.out;
-    Words other = split(name);
-    other.insert(other.begin(), "help");
-    EXPECT_EQ(run(other).out, outcome.out) << "help " << name;
+    Words help_command = split(name);
+    help_command.insert(help_command.begin(), "help");
+    EXPECT_EQ(run(help_command).out, outcome.out) << "help " << name;
   }
   EXPECT_EQ(run({"help"}).out, run({"--help"}).out);
   for (const char* group : {"cache", "config"}) EXPECT_EQ(run({group, "--help"}).code, 0) << group;
@@ -84,8 +85,8 @@ class CommandJson : public CommandLineTest {
   }
 };
 
-// What each command is tried with. serve runs until it is told to end: its JSON is seen in tests/http.
-const std::map<std::string, std::string>& tried_with() {
+// Sample arguments for each command. `serve` does not exit by itself, so tests/http checks its JSON.
+const std::map<std::string, std::string>& sample_arguments() {
   static const std::map<std::string, std::string> all = {
       {"ls", "/d"},
       {"tree", "/"},
@@ -124,13 +125,13 @@ const std::map<std::string, std::string>& tried_with() {
   return all;
 }
 
-TEST_F(CommandJson, EveryCommandAnswersOneDocument) {
+TEST_F(CommandJson, EveryCommandPrintsOneJsonDocument) {
   const std::vector<std::string> names = all_commands();
-  EXPECT_EQ(std::set<std::string>(names.begin(), names.end()).size(), tried_with().size());
+  EXPECT_EQ(std::set<std::string>(names.begin(), names.end()).size(), sample_arguments().size());
   for (const std::string& name : names) {
     if (name == "serve") continue;
-    const auto arguments = tried_with().find(name);
-    ASSERT_NE(arguments, tried_with().end()) << name << " has no example in this test";
+    const auto arguments = sample_arguments().find(name);
+    ASSERT_NE(arguments, sample_arguments().end()) << name << " has no example in this test";
     std::filesystem::remove_all(dir_.file("new"));
     SetUp();
     Words command = split(name + " " + arguments->second);
@@ -155,36 +156,37 @@ class ExitCodes : public CommandLineTest {
   }
 };
 
-TEST_F(ExitCodes, EachOfTheTableIsGivenForWhatItSays) {
+TEST_F(ExitCodes, EveryDocumentedCodeIsReturned) {
   const std::string good = config_with("{provider: embedded}");
-  dir_.write("shut", "secret\n");
-  ASSERT_EQ(::chmod(dir_.file("shut").c_str(), 0), 0);
+  dir_.write("denied", "secret\n");
+  ASSERT_EQ(::chmod(dir_.file("denied").c_str(), 0), 0);
   std::map<int, Outcome> seen;
-  const auto expect = [&](int code, const Outcome& outcome) {
+  const auto expect_code = [&](int code, const Outcome& outcome) {
     EXPECT_EQ(outcome.code, code) << outcome.out << outcome.err;
     if (code > 0) {
       EXPECT_TRUE(outcome.err.starts_with("ragfs: ")) << code << ": " << outcome.err;
     }
     seen[outcome.code] = outcome;
   };
-  expect(0, run({"-c", good, "ls", "/a"}));
-  expect(1, run({"-c", good, "cat", "/a/absent.md"}));
-  expect(2, run({"-c", good, "cat"}));
-  expect(4, ragfs({"cat", "/shut"}, {.as_nobody = true}));
-  expect(5, run({"-c", good, "write", "/a/x.md", "--from", "/nowhere"}));
-  expect(7, ragfs({"--timeout", "0.000001", "tree"}));
-  expect(8, run({"-c", good, "mkdir", "/a"}));
-  expect(9, run({"-c", config_with("{enabled: false}"), "cache", "verify"}));
-  expect(3, run({"-c", config_with("{provider: memcached}"), "ls"}));
-  expect(6, run({"-c",
-                 config_with("{provider: redis, failure_mode: strict, redis: {endpoints: [\"redis://127.0.0.1:1\"]}}"),
-                 "cat", "/a/f.md"}));
-  // The table of the page has these and no others.
+  expect_code(0, run({"-c", good, "ls", "/a"}));
+  expect_code(1, run({"-c", good, "cat", "/a/absent.md"}));
+  expect_code(2, run({"-c", good, "cat"}));
+  expect_code(4, ragfs({"cat", "/denied"}, {.as_nobody = true}));
+  expect_code(5, run({"-c", good, "write", "/a/x.md", "--from", "/nowhere"}));
+  expect_code(7, ragfs({"--timeout", "0.000001", "tree"}));
+  expect_code(8, run({"-c", good, "mkdir", "/a"}));
+  expect_code(9, run({"-c", config_with("{enabled: false}"), "cache", "verify"}));
+  expect_code(3, run({"-c", config_with("{provider: memcached}"), "ls"}));
+  expect_code(
+      6,
+      run({"-c", config_with("{provider: redis, failure_mode: strict, redis: {endpoints: [\"redis://127.0.0.1:1\"]}}"),
+           "cat", "/a/f.md"}));
+  // The documented table has exactly these codes.
   for (int code = 0; code < 10; ++code) {
     EXPECT_TRUE(seen.contains(code)) << code;
-    EXPECT_TRUE(contains(page("markdown"), "\n| " + std::to_string(code) + " | ")) << code;
+    EXPECT_TRUE(contains(generate_page("markdown"), "\n| " + std::to_string(code) + " | ")) << code;
   }
-  EXPECT_FALSE(contains(page("markdown"), "\n| 10 | "));
+  EXPECT_FALSE(contains(generate_page("markdown"), "\n| 10 | "));
 }
 
 class Completion : public CommandLineTest {
@@ -194,8 +196,8 @@ class Completion : public CommandLineTest {
     dir_.write("docs/two.md", "two\n");
     dir_.write("data.md", "x\n");
   }
-  // What bash offers for the last word of the line.
-  std::set<std::string> offered(const std::string& line) const {
+  // Returns the completions that bash offers for the last word of `line`.
+  std::set<std::string> completions(const std::string& line) const {
     std::string words;
     for (const std::string& word : split(line)) words += "'" + word + "' ";
     if (line.ends_with(' ')) words += "''";
@@ -217,25 +219,25 @@ class Completion : public CommandLineTest {
   }
 };
 
-TEST_F(Completion, OffersCommandsOptionsAndPathsOfTheTree) {
-  const std::set<std::string> first = offered("ragfs ");
+TEST_F(Completion, CompletesCommandsOptionsAndPaths) {
+  const std::set<std::string> first = completions("ragfs ");
   for (const std::string& name : all_commands()) {
     const Words words = split(name);
     EXPECT_TRUE(first.contains(words[0])) << name;
     if (words.size() > 1) {
-      EXPECT_TRUE(offered("ragfs " + words[0] + " ").contains(words[1])) << name;
+      EXPECT_TRUE(completions("ragfs " + words[0] + " ").contains(words[1])) << name;
     }
   }
-  EXPECT_TRUE(offered("ragfs --ro").contains("--root"));
-  EXPECT_TRUE(offered("ragfs tree --le").contains("--levels"));
-  EXPECT_TRUE(offered("ragfs cache purge --ac").contains("--account"));
-  EXPECT_TRUE(offered("ragfs cache top --nu").contains("--number"));
+  EXPECT_TRUE(completions("ragfs --ro").contains("--root"));
+  EXPECT_TRUE(completions("ragfs tree --le").contains("--levels"));
+  EXPECT_TRUE(completions("ragfs cache purge --ac").contains("--account"));
+  EXPECT_TRUE(completions("ragfs cache top --nu").contains("--number"));
   const std::string root = "ragfs --root " + dir_.path() + " ";
-  EXPECT_EQ(offered(root + "cat /d"), (std::set<std::string>{"/data.md", "/docs/"}));
-  EXPECT_EQ(offered(root + "cat /docs/"), (std::set<std::string>{"/docs/one.md", "/docs/two.md"}));
-  EXPECT_EQ(offered(root + "cat /nowhere/"), std::set<std::string>());
-  EXPECT_EQ(offered("ragfs config check da"), std::set<std::string>{"data.md"});
-  EXPECT_EQ(offered("ragfs completion "), (std::set<std::string>{"bash", "fish", "zsh"}));
+  EXPECT_EQ(completions(root + "cat /d"), (std::set<std::string>{"/data.md", "/docs/"}));
+  EXPECT_EQ(completions(root + "cat /docs/"), (std::set<std::string>{"/docs/one.md", "/docs/two.md"}));
+  EXPECT_EQ(completions(root + "cat /nowhere/"), std::set<std::string>());
+  EXPECT_EQ(completions("ragfs config check da"), std::set<std::string>{"data.md"});
+  EXPECT_EQ(completions("ragfs completion "), (std::set<std::string>{"bash", "fish", "zsh"}));
 }
 
 TEST_F(Completion, NamesEveryCommandInEveryShell) {

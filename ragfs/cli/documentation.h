@@ -1,5 +1,5 @@
-// The program described: version, completion scripts, and the pages of the manual made from its own command line.
-// Thread-safety: one command at a time.
+// Generates the reference documentation and the shell completion scripts from the definitions in app.cc.
+// Thread safety: not synchronized; run one command at a time.
 #pragma once
 
 #include <string>
@@ -9,7 +9,7 @@
 
 namespace ragfs::cli {
 
-// The body of docs/cli.md and the page docs/ragfs.1.
+// Return the generated part of docs/cli.md, and the man page docs/ragfs.1.
 std::string cli_markdown();
 std::string cli_man_page();
 // `shell` is bash, zsh or fish.
@@ -17,7 +17,7 @@ std::string completion_script(const std::string& shell);
 
 ExitCode run_completion(Session& session, const std::string& shell);
 ExitCode run_page(Session& session, const std::string& format);
-// Paths of the tree that begin with `prefix`, a line each; never an error (a completion must not disturb).
+// Prints the paths that start with `prefix`, one per line. Ignores errors, which would disturb the user's prompt.
 ExitCode run_complete_paths(Session& session, const std::string& prefix);
 
 }  // namespace ragfs::cli
