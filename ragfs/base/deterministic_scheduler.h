@@ -133,8 +133,9 @@ void lock_shared(M& mutex) {
 // Call after `event` has occurred, such as an unlock or a notification.
 inline void wake([[maybe_unused]] const void* event, [[maybe_unused]] size_t max_waiters = SIZE_MAX) {
 #if defined(RAGFS_TEST_HOOKS)
-  if (auto* const scheduler = DeterministicScheduler::current(); scheduler != nullptr)
+  if (auto* const scheduler = DeterministicScheduler::current(); scheduler != nullptr) {
     scheduler->wake(event, max_waiters);
+  }
 #endif
 }
 

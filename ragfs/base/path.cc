@@ -120,8 +120,9 @@ Result<Path> Path::parse(std::string_view raw) {
     const std::string_view name = raw.substr(pos, slash - pos);
     pos = slash + 1;
     if (name.empty() || name == ".") continue;
-    if (const std::string_view problem = component_error(name); !problem.empty())
+    if (const std::string_view problem = component_error(name); !problem.empty()) {
       return invalid_path_error(raw, problem);
+    }
     text += '/';
     text += name;
   }
@@ -131,10 +132,12 @@ Result<Path> Path::parse(std::string_view raw) {
 }
 
 Result<Path> Path::join(PathView parent, std::string_view name) {
-  if (name.empty() || name == "." || name.find('/') != std::string_view::npos)
+  if (name.empty() || name == "." || name.find('/') != std::string_view::npos) {
     return invalid_path_error(name, "not a single path component");
-  if (const std::string_view problem = component_error(name); !problem.empty())
+  }
+  if (const std::string_view problem = component_error(name); !problem.empty()) {
     return invalid_path_error(name, problem);
+  }
   std::string text;
   text.reserve(parent.text().size() + 1 + name.size());
   if (!parent.is_root()) text = parent.text();

@@ -130,8 +130,9 @@ Result<void> EncryptedFileSystem::check_storage() {
   const Result<std::string> empty = keys_->seal(kSystemAccount, "");
   if (!empty) return std::unexpected(empty.error());
   auto guard_written = inner_->write(ctx, guard_path(), *empty, 0, WriteFlag::create_new);
-  if (!guard_written && guard_written.error().code != ErrorCode::already_exists)
+  if (!guard_written && guard_written.error().code != ErrorCode::already_exists) {
     return std::unexpected(guard_written.error());
+  }
   return {};
 }
 
@@ -378,8 +379,9 @@ std::vector<Result<WriteResult>> EncryptedFileSystem::write_many(const Context& 
     stored.push_back({item.path, sealed.back()});
   }
   std::vector<Result<WriteResult>> results = inner_->write_many(ctx, stored);
-  for (size_t i = 0; i < results.size(); ++i)
+  for (size_t i = 0; i < results.size(); ++i) {
     results[i] = plaintext_write_result(std::move(results[i]), items[i].data.size());
+  }
   return results;
 }
 

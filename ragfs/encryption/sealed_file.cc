@@ -46,8 +46,9 @@ bool encrypt(const EVP_CIPHER* cipher, const unsigned char* key, const char* non
   int written = 0;
   for (size_t offset = 0; offset < text.size(); offset += kMaxChunkBytes) {
     const auto size = static_cast<int>(std::min(text.size() - offset, kMaxChunkBytes));
-    if (EVP_EncryptUpdate(context.get(), bytes(out + offset), &written, bytes(text.data() + offset), size) != 1)
+    if (EVP_EncryptUpdate(context.get(), bytes(out + offset), &written, bytes(text.data() + offset), size) != 1) {
       return false;
+    }
   }
   char* const tag = out + text.size();
   return EVP_EncryptFinal_ex(context.get(), bytes(tag), &written) == 1 &&
@@ -63,8 +64,9 @@ bool decrypt(const EVP_CIPHER* cipher, const unsigned char* key, const char* non
   int written = 0;
   for (size_t offset = 0; offset < length; offset += kMaxChunkBytes) {
     const auto size = static_cast<int>(std::min(length - offset, kMaxChunkBytes));
-    if (EVP_DecryptUpdate(context.get(), bytes(out + offset), &written, bytes(text.data() + offset), size) != 1)
+    if (EVP_DecryptUpdate(context.get(), bytes(out + offset), &written, bytes(text.data() + offset), size) != 1) {
       return false;
+    }
   }
   std::array<char, kTagBytes> tag;
   std::memcpy(tag.data(), text.data() + length, kTagBytes);

@@ -19,9 +19,10 @@ Result<std::vector<WrittenFile>> write_context(FileSystem& fs, const Context& ct
     written.push_back({*std::move(path), WriteResult()});
     values.push_back(*value);
   }
-  if (written.empty())
+  if (written.empty()) {
     return fail(ErrorCode::invalid_operation,
                 fmt::format("{}: no content, abstract or overview was given", directory.text()));
+  }
   std::vector<WriteItem> items;
   for (size_t i = 0; i < written.size(); ++i) items.push_back({written[i].path, values[i]});
   if (auto distinct = check_distinct(items); !distinct) return std::unexpected(std::move(distinct.error()));

@@ -81,8 +81,9 @@ Result<uint64_t> parse_glob_token(const GlobScope& scope, std::string_view token
   const std::string_view number = token.substr(colon + 1);
   uint64_t offset = 0;
   const auto [end, error] = std::from_chars(number.data(), number.data() + number.size(), offset);
-  if (error != std::errc() || end != number.data() + number.size())
+  if (error != std::errc() || end != number.data() + number.size()) {
     return invalid_glob_request("invalid continuation token");
+  }
   if (token.substr(0, colon) != scope_hash(scope)) return invalid_glob_request("continuation token scope mismatch");
   return offset;
 }

@@ -188,8 +188,9 @@ Result<std::vector<SearchedFile>> files_to_search(const Context& ctx, PathView r
   rules.level_limit = options.recursive ? options.level_limit : 1;
   rules.enter = [&](const WalkItem& item) { return !in_excluded_tree(item.path); };
   const Result<void> walked = walk(ctx, root, rules, directories, [&](const WalkItem& item) -> Result<bool> {
-    if (item.info->kind == FileKind::file && !in_excluded_tree(item.path))
+    if (item.info->kind == FileKind::file && !in_excluded_tree(item.path)) {
       files.push_back({Path(item.path), item.info->size});
+    }
     return true;
   });
   if (!walked) return std::unexpected(walked.error());

@@ -29,8 +29,9 @@ std::optional<Result<Bytes>> GrepPrefetcher::read(PathView file, uint64_t offset
   auto entry = contents_.find(file.text());
   if (entry == contents_.end() && offset == 0) {
     const auto index = index_by_path_.find(file.text());
-    if (index == index_by_path_.end() || index->second < next_ || files_[index->second].size > max_file_bytes_)
+    if (index == index_by_path_.end() || index->second < next_ || files_[index->second].size > max_file_bytes_) {
       return {};
+    }
     next_ = index->second;
     read_window();
     entry = contents_.find(file.text());
