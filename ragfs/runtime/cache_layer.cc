@@ -76,7 +76,7 @@ void add_location(const OpenedMount& mount, BackendUse& use) {
   }
   if constexpr (feature::kS3.built) {
     if (config.type != "s3fs") return;
-    for (const std::string& outer : s3::identities_around(use.identity)) use.enclosing.push_back(hash64(outer));
+    for (const std::string& outer : s3::enclosing_identities(use.identity)) use.enclosing.push_back(hash64(outer));
   }
 }
 

@@ -194,12 +194,12 @@ void add_s3_metrics(MetricsPage& page, const std::vector<MountedBackend>& mounts
   for (const auto& [mount, stats] : stores) {
     for (size_t i = 0; i < s3::kS3CallCount; ++i) sample(mount, s3::kS3CallNames[i], stats->requests[i]);
   }
-  per_mount("ragfs_s3_retries_total", "Retried S3 requests.", &s3::S3Stats::repeated);
+  per_mount("ragfs_s3_retries_total", "Retried S3 requests.", &s3::S3Stats::retries);
   page.begin_family("ragfs_s3_errors_total", MetricsPage::Type::counter, "Failed S3 requests by cause.");
   for (const auto& [mount, stats] : stores) {
     sample(mount, "throttled", stats->throttled);
     sample(mount, "server", stats->server_errors);
-    sample(mount, "refused", stats->refused);
+    sample(mount, "refused", stats->denied);
     sample(mount, "unreachable", stats->unreachable);
     sample(mount, "lost", stats->lost);
     sample(mount, "stalled", stats->stalled);

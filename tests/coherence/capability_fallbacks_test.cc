@@ -73,7 +73,7 @@ TEST_F(CapabilityFallback, WithoutZeroCopyCallsHaveADeadlineAndPlaces) {
     threads.emplace_back([&] { EXPECT_TRUE(guarded.get(keys_[0], Deadline::never())); });
   }
   threads.clear();
-  EXPECT_EQ(measured->most_inside(), 1U);
+  EXPECT_EQ(measured->peak_concurrency(), 1U);
 }
 
 TEST_F(CapabilityFallback, WhatMayResurrectKeepsItsRecords) {

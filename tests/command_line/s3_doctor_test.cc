@@ -35,9 +35,9 @@ TEST_F(S3DoctorCommand, ReportsBucketCredentialAndConnectionErrors) {
     EXPECT_TRUE(contains(outcome.out, message)) << message << "\n" << outcome.out;
   };
   expect_failure(doctor("other-bucket", endpoint, S3Server::kAccessKey, S3Server::kSecretKey),
-                 "there is no bucket other-bucket");
+                 "bucket other-bucket does not exist");
   expect_failure(doctor(bucket, endpoint, S3Server::kAccessKey, "wrong"), "check the secret access key");
-  expect_failure(doctor(bucket, endpoint, "nobody", S3Server::kSecretKey), "does not know the access key");
+  expect_failure(doctor(bucket, endpoint, "nobody", S3Server::kSecretKey), "check the access key ID");
   expect_failure(doctor(bucket, "http://127.0.0.1:1", S3Server::kAccessKey, S3Server::kSecretKey), "Failed to connect");
 }
 

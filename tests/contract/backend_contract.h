@@ -1,9 +1,9 @@
-// The contract of ragfs::FileSystem: one list of backends, one suite for all of them.
+// The contract tests of ragfs::FileSystem: the list of backends and the fixture that runs a test on each of them.
 //
-// For: tests named TEST_P(SuiteOfBackendContract, ...), which run once per backend. What backends may do differently is
-// data here (BackendCase), never an `if` on a backend's name in a test. To add a backend, add a line to all_backends().
-// Not for: what only one backend does (its own tests stand beside its source).
-// Thread-safety: test code; a harness belongs to one test.
+// Declare a suite with RAGFS_BACKEND_SUITE and write its tests with TEST_P. Permitted differences between backends are
+// fields of BackendCase; tests must not branch on a backend's name. To add a backend, add an entry to all_backends().
+// Tests that apply to only one backend are next to its source.
+// Thread-safety: each test has its own harness. Its file system may be called from any thread.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -29,7 +29,7 @@
 
 namespace ragfs::contract {
 
-// A directory of the host, removed with the object.
+// A temporary directory that the destructor removes.
 class TempDir {
  public:
   TempDir() {
@@ -50,7 +50,7 @@ class TempDir {
 };
 
 struct BackendHarness {
-  std::shared_ptr<TempDir> dir;  // nullptr for a backend without one
+  std::shared_ptr<TempDir> dir;  // nullptr if the backend needs no directory
   std::shared_ptr<proxy_test::HttpProxy> proxy = nullptr;
   std::shared_ptr<FileSystem> fs;
 };
@@ -58,16 +58,16 @@ struct BackendHarness {
 struct BackendCase {
   std::string name;
   std::function<BackendHarness()> make;
-  bool keeps_modes = false;   // chmod and mkdir's mode show in stat
-  bool sparse_files = false;  // 4 GiB of zeros cost nothing
-  // Parents need not exist, and what only ensure_parent_dirs() was asked for does not.
-  bool implied_parents = false;
-  bool writes_land_late = false;  // a mutation that timed out may still take effect
-  size_t longest_path_bytes = kMaxPathBytes;
-  size_t longest_name_bytes = kMaxNameBytes;  // divisible by 3
-  std::string too_large = "full";             // what a file that is too large is refused with
-  bool utf8_names = false;                    // other names are refused
-  // Every call is a round trip to a server: long loops are shorter.
+  bool keeps_modes = false;   // stat reports the modes set by chmod and mkdir
+  bool sparse_files = false;  // holes take no space, so tests can create files of 4 GiB
+  // Parent directories need not exist, and ensure_parent_dirs() does not create them.
+  bool implicit_parents = false;
+  bool late_writes = false;  // a mutation that timed out may still take effect
+  size_t max_path_bytes = kMaxPathBytes;
+  size_t max_name_bytes = kMaxNameBytes;  // divisible by 3
+  std::string too_large_error = "full";   // the error kind for a file that exceeds the size limit
+  bool utf8_names = false;                // names that are not UTF-8 are rejected
+  // Every call is a network round trip, so rounds() shortens long loops.
   bool remote = false;
   int rounds(int local) const { return remote ? std::max(local / 10, 5) : local; }
   friend void PrintTo(const BackendCase& backend, std::ostream* out) { *out << backend.name; }
@@ -91,14 +91,14 @@ inline BackendHarness make_s3_harness() {
 inline BackendCase s3_case(const std::string& name, BackendHarness (*make)()) {
   return {.name = name,
           .make = make,
-          .implied_parents = true,
-          .writes_land_late = true,
-          .longest_path_bytes = 1000,  // a key has 1,024, the prefix of the test included
-          .longest_name_bytes = 225,   // the servers of the tests replace a file by way of a longer name
+          .implicit_parents = true,
+          .late_writes = true,
+          .max_path_bytes = 1000,  // keys are limited to 1,024 bytes, including the test's prefix
+          .max_name_bytes = 225,   // the test servers use a longer temporary name to replace a file
           .remote = true};
 }
 
-// What is in front of a backend keeps the contract too.
+// A wrapper must also satisfy the contract.
 inline BackendHarness make_encrypted_harness() {
   auto keys = std::make_shared<const KeyRing>(SecretKey("0123456789abcdef0123456789abcdef"));
   auto opened = EncryptedFileSystem::open(MemFileSystem::open({}).value(), std::move(keys), KeyRule::system_account);
@@ -121,9 +121,9 @@ inline BackendCase sql_server_case(const std::string& name, SqlConfig::Database 
                 return BackendHarness{.dir = nullptr, .fs = SqlFileSystem::open(config).value()};
               },
           .keeps_modes = true,
-          .writes_land_late = true,
-          .longest_path_bytes = 2048,
-          .too_large = "invalid_operation",
+          .late_writes = true,
+          .max_path_bytes = 2048,
+          .too_large_error = "invalid_operation",
           .utf8_names = true,
           .remote = true};
 }
@@ -140,7 +140,7 @@ inline std::vector<BackendCase> all_backends() {
       {.name = "sqlite",
        .make = make_sqlite_harness,
        .keeps_modes = true,
-       .too_large = "invalid_operation",
+       .too_large_error = "invalid_operation",
        .utf8_names = true},
       sql_server_case("postgresql", SqlConfig::Database::postgresql),
       sql_server_case("mariadb", SqlConfig::Database::mariadb),
@@ -149,7 +149,7 @@ inline std::vector<BackendCase> all_backends() {
 
 inline std::string backend_name(const ::testing::TestParamInfo<BackendCase>& info) { return info.param.name; }
 
-// The paths of tests are literals in their one spelling.
+// `text` must be a normalized path.
 inline PathView P(std::string_view text) { return PathView::from_normal(text); }
 
 class BackendContract : public ::testing::TestWithParam<BackendCase> {
@@ -166,13 +166,13 @@ class BackendContract : public ::testing::TestWithParam<BackendCase> {
     EXPECT_EQ(written->bytes, data.size());
     EXPECT_EQ(written->meta.size, data.size());
   }
-  // What an operation answers whose only fault is that the parent of its target does not exist.
-  std::string without_parent() const { return GetParam().implied_parents ? "ok" : "not_found"; }
+  // The expected result of an operation that is valid except that the target's parent does not exist.
+  std::string missing_parent_result() const { return GetParam().implicit_parents ? "ok" : "not_found"; }
   void make_dir(std::string_view path) {
-    auto made = fs().mkdir(ctx, P(path), kDefaultDirMode);
-    ASSERT_TRUE(made.has_value()) << made.error().text();
+    auto created = fs().mkdir(ctx, P(path), kDefaultDirMode);
+    ASSERT_TRUE(created.has_value()) << created.error().text();
   }
-  // The whole content, or the error's kind in angle brackets.
+  // Returns the content, or the error kind in angle brackets.
   std::string get(std::string_view path) {
     auto content = fs().read_file(ctx, P(path));
     if (!content) return "<" + std::string(kind_name(content.error().code)) + ">";
@@ -184,7 +184,8 @@ class BackendContract : public ::testing::TestWithParam<BackendCase> {
     EXPECT_TRUE(entries.has_value()) << entries.error().text();
     std::set<std::string> found;
     if (entries) {
-      for (const FileInfo& entry : *entries) EXPECT_TRUE(found.insert(entry.name).second) << "twice: " << entry.name;
+      for (const FileInfo& entry : *entries)
+        EXPECT_TRUE(found.insert(entry.name).second) << "listed twice: " << entry.name;
     }
     return found;
   }
@@ -193,7 +194,7 @@ class BackendContract : public ::testing::TestWithParam<BackendCase> {
   BackendHarness harness_;
 };
 
-// The kind of a failed result, "ok" for a success: EXPECT_EQ(kind(fs.remove(..)), "not_found").
+// Returns the error kind, or "ok" on success: EXPECT_EQ(kind(fs.remove(..)), "not_found").
 template <typename T>
 std::string kind(const Result<T>& result) {
   return result.has_value() ? "ok" : std::string(kind_name(result.error().code));
@@ -201,12 +202,12 @@ std::string kind(const Result<T>& result) {
 
 }  // namespace ragfs::contract
 
-// A suite `Suite` of the contract, run for every backend.
+// Declares a test suite that runs on every backend.
 #define RAGFS_BACKEND_SUITE(Suite)                            \
   class Suite : public ::ragfs::contract::BackendContract {}; \
   RAGFS_BACKEND_INSTANCES(Suite)
 
-// For a suite that is a class of its own.
+// Runs an existing fixture class on every backend.
 #define RAGFS_BACKEND_INSTANCES(Suite)                                                              \
   INSTANTIATE_TEST_SUITE_P(Backends, Suite, ::testing::ValuesIn(::ragfs::contract::all_backends()), \
                            ::ragfs::contract::backend_name)

@@ -1,4 +1,4 @@
-// Bug reports of other file systems as tests of every backend.
+// Regression tests from the bug reports in docs/cases.md, run on every backend.
 #include <algorithm>
 
 #include "tests/contract/backend_contract.h"
@@ -21,7 +21,7 @@ RAGFS_BACKEND_SUITE(CaseD31);
 RAGFS_BACKEND_SUITE(CaseD34);
 RAGFS_BACKEND_SUITE(CaseD44);
 
-// "parent directory does not exist", or a listing of the parent that is empty while the child can be read.
+// Reported: "parent directory does not exist", or an empty listing of the parent although the child was readable.
 TEST_P(CaseA07, ParentsExistWhileAChildDoes) {
   ASSERT_EQ(kind(fs().ensure_parent_dirs(ctx, P("/a/b/c.md"), 0755)), "ok");
   put("/a/b/c.md", "x");
@@ -37,7 +37,7 @@ TEST_P(CaseA07, ParentsExistWhileAChildDoes) {
 
 class CaseA08 : public BackendContract {
  protected:
-  // As `ragfs cp -r` does. Each file of `from` holds "/from/" and its name.
+  // Copies like `ragfs cp -r`, then checks that each copy contains "/from/" followed by its name.
   void copy_all(std::string_view from, std::string_view to, const std::set<std::string>& files) {
     std::vector<Path> sources;
     std::vector<Path> targets;
@@ -57,8 +57,8 @@ class CaseA08 : public BackendContract {
 };
 RAGFS_BACKEND_INSTANCES(CaseA08);
 
-// Moving a directory listed with a limit of 1000 lost the rest.
-TEST_P(CaseA08, DirectoriesOfManyEntriesMoveAndGoWhole) {
+// Reported: a move worked from a listing that was limited to 1,000 entries and lost the rest.
+TEST_P(CaseA08, LargeDirectoriesAreMovedCopiedAndRemovedCompletely) {
   const auto glob = [&](std::string_view path, std::string_view pattern) {
     const auto page = fs().glob(ctx, P(path), pattern, {.show_hidden = true});
     std::set<std::string> found;
@@ -94,20 +94,20 @@ TEST_P(CaseA08, DirectoriesOfManyEntriesMoveAndGoWhole) {
   }
 }
 
-TEST_P(CaseA11, MkdirNamesWhatIsWrong) {
+TEST_P(CaseA11, MkdirReportsErrors) {
   make_dir("/d");
   put("/f", "x");
   EXPECT_EQ(kind(fs().mkdir(ctx, P("/d"), 0755)), "already_exists");
   EXPECT_EQ(kind(fs().mkdir(ctx, P("/f"), 0755)), "already_exists");
   EXPECT_EQ(kind(fs().mkdir(ctx, P("/"), 0755)), "already_exists");
-  EXPECT_EQ(kind(fs().mkdir(ctx, P("/no/d"), 0755)), without_parent());
+  EXPECT_EQ(kind(fs().mkdir(ctx, P("/no/d"), 0755)), missing_parent_result());
   EXPECT_EQ(kind(fs().mkdir(ctx, P("/f/d"), 0755)), "not_a_directory");
   EXPECT_EQ(kind(fs().mkdir(ctx, P("/f/d/e"), 0755)), "not_a_directory");
   EXPECT_EQ(get("/f"), "x");
 }
 
-// The guard stands where paths enter: nothing that could escape becomes a PathView.
-TEST_P(CaseA13, PathsThatCouldEscapeAreNoPaths) {
+// Paths are validated when they are parsed, so a backend never receives one that escapes its root.
+TEST_P(CaseA13, RejectsPathsThatEscapeTheRoot) {
   put("/f", "x");
   for (const std::string_view raw : {"/..", "/../etc/passwd", "/a/../../etc", "..", "/f/..", "/./.."}) {
     EXPECT_EQ(kind(Path::parse(raw)), "invalid_path") << raw;
@@ -122,7 +122,7 @@ TEST_P(CaseA13, PathsThatCouldEscapeAreNoPaths) {
   EXPECT_EQ(get("/..."), "<not_found>");
 }
 
-TEST_P(CaseA23, BytesComeBackAsTheyWere) {
+TEST_P(CaseA23, BinaryContentRoundTrips) {
   std::string all_bytes;
   for (int byte = 0; byte < 256; ++byte) all_bytes += static_cast<char>(byte);
   const std::vector<std::string> contents = {std::string("\xff\x00\x80\x61", 4),
@@ -147,11 +147,11 @@ TEST_P(CaseA23, BytesComeBackAsTheyWere) {
   }
 }
 
-// Names from Chinese headings passed 255 bytes.
+// Reported: names derived from Chinese headings exceeded 255 bytes.
 TEST_P(CaseA31, NamesOf255BytesWorkInEveryOperation) {
-  const size_t longest = GetParam().longest_name_bytes;
+  const size_t longest = GetParam().max_name_bytes;
   std::string cjk;
-  while (cjk.size() < longest) cjk += "\xe4\xb8\xad";  // characters of 3 bytes
+  while (cjk.size() < longest) cjk += "\xe4\xb8\xad";  // 3 bytes per character
   for (const std::string& name : {std::string(longest, 'n'), cjk, std::string(longest - 5, 'n') + ".lock"}) {
     ASSERT_EQ(name.size(), longest);
     const std::string path = "/" + name;
@@ -173,7 +173,7 @@ TEST_P(CaseA31, NamesOf255BytesWorkInEveryOperation) {
   }
 }
 
-TEST_P(CaseA31, LongerNamesAndPathsAreRefusedAlike) {
+TEST_P(CaseA31, RejectsTooLongNamesAndPaths) {
   std::string cjk;
   for (int i = 0; i < 86; ++i) cjk += "\xe4\xb8\xad";
   EXPECT_EQ(kind(Path::parse("/" + cjk)), "invalid_path");
@@ -183,12 +183,12 @@ TEST_P(CaseA31, LongerNamesAndPathsAreRefusedAlike) {
   while (deep.size() + 2 <= 4095) deep += "/p";
   ASSERT_EQ(deep.size(), 4094U);
   EXPECT_EQ(kind(Path::parse(deep + "/p")), "invalid_path");
-  if (GetParam().longest_path_bytes < deep.size()) {
+  if (GetParam().max_path_bytes < deep.size()) {
     EXPECT_EQ(kind(fs().write(ctx, P(deep), "x", 0, WriteFlag::create)), "invalid_path");
     EXPECT_TRUE(names("/").empty());
-    deep.resize(GetParam().longest_path_bytes);
+    deep.resize(GetParam().max_path_bytes);
   }
-  // The longest path that is one works, or is refused without leaving half of it.
+  // The longest allowed path works.
   const auto parents = fs().ensure_parent_dirs(ctx, P(deep), 0755);
   ASSERT_TRUE(parents.has_value()) << parents.error().text();
   put(deep, "deep");
@@ -198,7 +198,7 @@ TEST_P(CaseA31, LongerNamesAndPathsAreRefusedAlike) {
 }
 
 TEST_P(CaseA32, NamesAreBytes) {
-  std::set<std::string> odd = {
+  std::set<std::string> unusual = {
       "caf\xc3\xa9",   // NFC
       "cafe\xcc\x81",  // NFD of the same letter
       "\xff\xfe",
@@ -233,26 +233,26 @@ TEST_P(CaseA32, NamesAreBytes) {
     for (const std::string name : {"\xff\xfe", "a\xff"}) {
       EXPECT_EQ(kind(fs().create(ctx, P("/" + name))), "invalid_path");
       EXPECT_EQ(kind(fs().stat(ctx, P("/" + name))), "not_found");
-      odd.erase(name);
+      unusual.erase(name);
     }
   }
-  for (const std::string& name : odd) put("/" + name, "content of " + name);
-  EXPECT_EQ(names("/"), odd);
-  for (const std::string& name : odd) {
+  for (const std::string& name : unusual) put("/" + name, "content of " + name);
+  EXPECT_EQ(names("/"), unusual);
+  for (const std::string& name : unusual) {
     EXPECT_EQ(get("/" + name), "content of " + name);
     EXPECT_EQ(fs().stat(ctx, P("/" + name))->name, name);
   }
-  for (const std::string& name : odd) EXPECT_EQ(kind(fs().remove(ctx, P("/" + name))), "ok");
+  for (const std::string& name : unusual) EXPECT_EQ(kind(fs().remove(ctx, P("/" + name))), "ok");
   EXPECT_TRUE(names("/").empty());
 }
 
-// A late write below a tree that was removed must not bring the tree back.
+// A delayed write into a removed tree must not recreate the tree.
 TEST_P(CaseA40, WritesBelowARemovedTreeDoNotRecreateIt) {
   ASSERT_EQ(kind(fs().ensure_parent_dirs(ctx, P("/t/sub/f"), 0755)), "ok");
   put("/t/sub/f", "x");
   ASSERT_EQ(kind(fs().remove_all(ctx, P("/t"))), "ok");
-  EXPECT_EQ(kind(fs().write(ctx, P("/t/sub/f"), "late", 0, WriteFlag::create)), without_parent());
-  if (GetParam().implied_parents) return;  // nothing tells a late write from a new one
+  EXPECT_EQ(kind(fs().write(ctx, P("/t/sub/f"), "late", 0, WriteFlag::create)), missing_parent_result());
+  if (GetParam().implicit_parents) return;  // a delayed write is indistinguishable from a new one
   EXPECT_EQ(kind(fs().write(ctx, P("/t/sub/f"), "late", 0, WriteFlag::append)), "not_found");
   EXPECT_EQ(kind(fs().create(ctx, P("/t/sub/g"))), "not_found");
   EXPECT_EQ(kind(fs().touch(ctx, P("/t/sub/g"))), "not_found");
@@ -275,14 +275,14 @@ TEST_P(CaseA41, FilesOfZeroToFourBytes) {
   }
 }
 
-// Sizes past 2 and 4 GiB wrapped.
+// Reported: sizes overflowed at 2 and 4 GiB.
 TEST_P(CaseB13, SizesAndOffsetsPast32Bits) {
   put("/f", "start");
   constexpr uint64_t kGiB = 1ULL << 30;
   for (const uint64_t size : {2 * kGiB - 1, 2 * kGiB, 4 * kGiB + 1}) {
     SCOPED_TRACE(size);
     if (!GetParam().sparse_files) {
-      EXPECT_EQ(kind(fs().truncate(ctx, P("/f"), 4 * kGiB + size)), GetParam().too_large);
+      EXPECT_EQ(kind(fs().truncate(ctx, P("/f"), 4 * kGiB + size)), GetParam().too_large_error);
       EXPECT_EQ(get("/f"), "start");
       continue;
     }
@@ -301,7 +301,7 @@ TEST_P(CaseB13, SizesAndOffsetsPast32Bits) {
   }
 }
 
-TEST_P(CaseB22, EmptyFileEmptyDirectoryAndNothingAreThreeThings) {
+TEST_P(CaseB22, DistinguishesEmptyFileEmptyDirectoryAndMissingPath) {
   put("/empty", "");
   make_dir("/dir");
   EXPECT_EQ(get("/empty"), "");
@@ -313,7 +313,7 @@ TEST_P(CaseB22, EmptyFileEmptyDirectoryAndNothingAreThreeThings) {
   EXPECT_EQ(kind(fs().read_dir(ctx, P("/absent"))), "not_found");
 }
 
-TEST_P(CaseD16, WhatWasAbsentIsVisibleOnceCreated) {
+TEST_P(CaseD16, CreatedFileIsVisibleAfterAMiss) {
   EXPECT_FALSE(*fs().exists(ctx, P("/f")));
   EXPECT_EQ(kind(fs().stat(ctx, P("/f"))), "not_found");
   put("/f", "x");
@@ -322,7 +322,7 @@ TEST_P(CaseD16, WhatWasAbsentIsVisibleOnceCreated) {
   EXPECT_EQ(get("/f"), "x");
 }
 
-// One rule for renames on every backend.
+// Rename has the same semantics on every backend.
 TEST_P(CaseD31, FilesReplaceFiles) {
   put("/a", "new");
   put("/b", "old");
@@ -333,7 +333,7 @@ TEST_P(CaseD31, FilesReplaceFiles) {
   EXPECT_EQ(get("/b"), "new");
   EXPECT_EQ(kind(fs().rename(ctx, P("/no"), P("/b"))), "not_found");
   EXPECT_EQ(kind(fs().rename(ctx, P("/no"), P("/no"))), "not_found");
-  if (!GetParam().implied_parents) {
+  if (!GetParam().implicit_parents) {
     EXPECT_EQ(kind(fs().rename(ctx, P("/b"), P("/no/b"))), "not_found");
   }
   EXPECT_EQ(kind(fs().rename(ctx, P("/b/below"), P("/c"))), "not_found");
@@ -360,7 +360,7 @@ TEST_P(CaseD31, DirectoriesReplaceOnlyEmptyDirectories) {
   EXPECT_EQ(get("/fresh/sub/f"), "moved");
 }
 
-TEST_P(CaseD31, NothingMovesIntoItselfOrOverItsAncestors) {
+TEST_P(CaseD31, RejectsRenameIntoItselfOrOntoAnAncestor) {
   ASSERT_EQ(kind(fs().ensure_parent_dirs(ctx, P("/d/sub/f"), 0755)), "ok");
   put("/d/sub/f", "x");
   EXPECT_EQ(kind(fs().rename(ctx, P("/d"), P("/d"))), "ok");
@@ -378,7 +378,7 @@ TEST_P(CaseD31, NothingMovesIntoItselfOrOverItsAncestors) {
   EXPECT_EQ(get("/dd/in/sub/f"), "x");
 }
 
-TEST_P(CaseD34, NamesAreListedOnceWhateverHappenedToThem) {
+TEST_P(CaseD34, RecreatedNamesAreListedOnce) {
   for (int i = 0; i < 20; ++i) {
     put("/f", "x");
     make_dir("/d");
@@ -388,10 +388,10 @@ TEST_P(CaseD34, NamesAreListedOnceWhateverHappenedToThem) {
   put("/f", "x");
   put("/f", "y");
   make_dir("/d");
-  EXPECT_EQ(names("/"), (std::set<std::string>{"d", "f"}));  // names() fails on a name that comes twice
+  EXPECT_EQ(names("/"), (std::set<std::string>{"d", "f"}));  // names() fails on duplicates
 }
 
-TEST_P(CaseD44, OneMtimeForOneWrite) {
+TEST_P(CaseD44, AllCallsReportTheSameMtime) {
   for (const WriteFlag flag : {WriteFlag::create, WriteFlag::append, WriteFlag::none, WriteFlag::truncate}) {
     auto written = fs().write(ctx, P("/f"), "content", 0, flag);
     ASSERT_EQ(kind(written), "ok");

@@ -1,5 +1,5 @@
-// The randomized test of the cache over the backends that other tests of it do not run on: a directory of the host and
-// the database servers. (memfs and SQLite are settings of its own, in tests/coherence; a store of S3 is in tests/s3.)
+// Runs the randomized coherence test on localfs, PostgreSQL and MariaDB. tests/coherence covers memfs and SQLite, and
+// tests/s3 covers s3fs.
 #include <fmt/core.h>
 
 #include <cstdlib>
@@ -13,16 +13,16 @@ namespace {
 
 class BackendCoherence : public ::testing::TestWithParam<BackendCase> {};
 
-std::vector<BackendCase> others() {
+std::vector<BackendCase> coherence_backends() {
   std::vector<BackendCase> chosen = all_backends();
   std::erase_if(chosen, [](const BackendCase& backend) {
     return backend.name != "localfs" && backend.name != "postgresql" && backend.name != "mariadb";
   });
   return chosen;
 }
-INSTANTIATE_TEST_SUITE_P(Backends, BackendCoherence, ::testing::ValuesIn(others()), backend_name);
+INSTANTIATE_TEST_SUITE_P(Backends, BackendCoherence, ::testing::ValuesIn(coherence_backends()), backend_name);
 
-TEST_P(BackendCoherence, EveryAnswerIsWhatTheBackendHeld) {
+TEST_P(BackendCoherence, ReadsAreNeverStale) {
   const BackendHarness harness = GetParam().make();
   const auto backend = [&]() -> Result<std::shared_ptr<FileSystem>> { return harness.fs; };
   const stress::StressSetting setting =

@@ -1,5 +1,4 @@
-// Encryption in front of every backend: files read as they were written, the storage holds none of their bytes, and a
-// change of a part meets other writers.
+// Runs EncryptedFileSystem over every backend: files read back unchanged, and the backend stores no plaintext.
 #include "tests/contract/backend_contract.h"
 
 namespace ragfs::contract {
@@ -14,7 +13,7 @@ std::vector<BackendCase> plain_backends() {
 }
 INSTANTIATE_TEST_SUITE_P(Backends, EncryptedBackends, ::testing::ValuesIn(plain_backends()), backend_name);
 
-TEST_P(EncryptedBackends, KeepFilesAndShowNothingOfThem) {
+TEST_P(EncryptedBackends, FilesRoundTripAndAreStoredEncrypted) {
   const std::shared_ptr<FileSystem> storage = harness_.fs;
   auto keys = std::make_shared<const KeyRing>(SecretKey("0123456789abcdef0123456789abcdef"));
   harness_.fs = EncryptedFileSystem::open(storage, std::move(keys), KeyRule::system_account).value();

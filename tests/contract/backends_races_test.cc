@@ -1,4 +1,4 @@
-// Several threads on every backend at once.
+// Tests concurrent operations on every backend.
 #include <atomic>
 #include <thread>
 
@@ -14,7 +14,7 @@ RAGFS_BACKEND_SUITE(BackendRaces);
 
 // Runs `body(i)` on `count` threads that start together.
 template <typename Body>
-void together(int count, Body body) {
+void run_concurrently(int count, Body body) {
   std::atomic<int> waiting{count};
   std::vector<std::thread> threads;
   threads.reserve(static_cast<size_t>(count));
@@ -28,13 +28,13 @@ void together(int count, Body body) {
   for (std::thread& thread : threads) thread.join();
 }
 
-// The loser of a mkdir got "already exists" and the user a conflict.
-TEST_P(CaseA17, ManyWritesBelowOneNewPathAllSucceed) {
+// Reported: when two writers created the same parent directory, one of them failed with "already exists".
+TEST_P(CaseA17, ConcurrentWritesIntoANewDirectorySucceed) {
   constexpr int kWriters = 32;
   for (int round = 0; round < 5; ++round) {
     const std::string base = "/r" + std::to_string(round) + "/a/b/c/d/e/f/g/h";
     std::atomic<int> failures{0};
-    together(kWriters, [&](int i) {
+    run_concurrently(kWriters, [&](int i) {
       const std::string path = base + "/file" + std::to_string(i);
       if (!fs().ensure_parent_dirs(ctx, P(path), 0755)) ++failures;
       if (!fs().write(ctx, P(path), "x", 0, WriteFlag::create)) ++failures;
@@ -44,12 +44,12 @@ TEST_P(CaseA17, ManyWritesBelowOneNewPathAllSucceed) {
   }
 }
 
-TEST_P(CaseD31Races, OneOfTwoRenamesOfOneFileWins) {
+TEST_P(CaseD31Races, OnlyOneConcurrentRenameOfAFileSucceeds) {
   for (int round = 0; round < GetParam().rounds(200); ++round) {
     put("/from", "x");
     std::atomic<int> won{0};
     std::atomic<int> lost{0};
-    together(2, [&](int i) {
+    run_concurrently(2, [&](int i) {
       const auto renamed = fs().rename(ctx, P("/from"), P(i == 0 ? "/to0" : "/to1"));
       if (renamed) ++won;
       if (!renamed && renamed.error().code == ErrorCode::not_found) ++lost;
@@ -61,20 +61,20 @@ TEST_P(CaseD31Races, OneOfTwoRenamesOfOneFileWins) {
   }
 }
 
-TEST_P(CaseD31Races, OneOfTwoDirectoriesTakesTheEmptyPlace) {
+TEST_P(CaseD31Races, OnlyOneConcurrentRenameOntoAnEmptyDirectorySucceeds) {
   for (int round = 0; round < GetParam().rounds(100); ++round) {
     for (const char* dir : {"/a", "/b", "/place"}) make_dir(dir);
     put("/a/f", "a");
     put("/b/f", "b");
     std::atomic<int> won{0};
-    std::atomic<int> refused{0};
-    together(2, [&](int i) {
+    std::atomic<int> rejected{0};
+    run_concurrently(2, [&](int i) {
       const auto renamed = fs().rename(ctx, P(i == 0 ? "/a" : "/b"), P("/place"));
       if (renamed) ++won;
-      if (!renamed && renamed.error().code == ErrorCode::directory_not_empty) ++refused;
+      if (!renamed && renamed.error().code == ErrorCode::directory_not_empty) ++rejected;
     });
     ASSERT_EQ(won.load(), 1);
-    ASSERT_EQ(refused.load(), 1);
+    ASSERT_EQ(rejected.load(), 1);
     ASSERT_EQ(names("/").size(), 2U);
     ASSERT_EQ(names("/place"), std::set<std::string>{"f"});
     ASSERT_EQ(kind(fs().remove_all(ctx, P("/"))), "ok");
@@ -86,7 +86,7 @@ TEST_P(CaseD31Races, CrossingRenamesOfDirectoriesKeepTheTree) {
   make_dir("/a");
   make_dir("/b");
   for (int round = 0; round < GetParam().rounds(200); ++round) {
-    together(2, [&](int i) {
+    run_concurrently(2, [&](int i) {
       if (i == 0) {
         (void)fs().rename(ctx, P("/a"), P("/b/a")).has_value();
       } else {
@@ -100,7 +100,7 @@ TEST_P(CaseD31Races, CrossingRenamesOfDirectoriesKeepTheTree) {
   }
 }
 
-// 44 to 78 % of the reads of the original returned an empty file while it was overwritten.
+// In upstream RAGFS, 44 to 78 % of the reads during an overwrite returned an empty file.
 TEST_P(CaseD43, ReadersSeeWholeContentsDuringOverwrites) {
   const int rounds = GetParam().rounds(400);
   const auto content = [](int i) {
@@ -108,18 +108,18 @@ TEST_P(CaseD43, ReadersSeeWholeContentsDuringOverwrites) {
   };
   put("/f", content(0));
   std::atomic<bool> done{false};
-  std::atomic<int> bad{0};
+  std::atomic<int> errors{0};
   std::atomic<int> reads{0};
-  together(4, [&](int thread) {
+  run_concurrently(4, [&](int thread) {
     if (thread == 0) {
       while (reads == 0) std::this_thread::yield();
       for (int i = 1; i < rounds; ++i) {
         const WriteFlag flag = i % 2 == 0 ? WriteFlag::create : WriteFlag::truncate;
         if (i % 5 == 0) {
-          if (!fs().write(ctx, P("/staged"), content(i), 0, WriteFlag::create)) ++bad;
-          if (!fs().rename(ctx, P("/staged"), P("/f"))) ++bad;
+          if (!fs().write(ctx, P("/staged"), content(i), 0, WriteFlag::create)) ++errors;
+          if (!fs().rename(ctx, P("/staged"), P("/f"))) ++errors;
         } else if (!fs().write(ctx, P("/f"), content(i), 0, flag)) {
-          ++bad;
+          ++errors;
         }
       }
       done = true;
@@ -131,18 +131,18 @@ TEST_P(CaseD43, ReadersSeeWholeContentsDuringOverwrites) {
       const auto info = fs().stat(ctx, P("/f"));
       ++reads;
       if (!file || !bytes || !info) {
-        ++bad;
+        ++errors;
         continue;
       }
-      for (const std::string_view seen : {file->data.view(), bytes->view()}) {
-        const bool whole = !seen.empty() && seen.find_first_not_of(seen[0]) == std::string_view::npos &&
-                           seen.size() >= 100 && (seen.size() - 100) % 997 == 0;
-        if (!whole) ++bad;
+      for (const std::string_view current : {file->data.view(), bytes->view()}) {
+        const bool whole = !current.empty() && current.find_first_not_of(current[0]) == std::string_view::npos &&
+                           current.size() >= 100 && (current.size() - 100) % 997 == 0;
+        if (!whole) ++errors;
       }
-      if (file->data.size() != file->meta.size) ++bad;
+      if (file->data.size() != file->meta.size) ++errors;
     }
   });
-  EXPECT_EQ(bad.load(), 0) << "of " << reads.load() << " reads";
+  EXPECT_EQ(errors.load(), 0) << "of " << reads.load() << " reads";
   EXPECT_GT(reads.load(), 0);
   EXPECT_EQ(get("/f"), content(rounds - 1));
 }
@@ -150,38 +150,38 @@ TEST_P(CaseD43, ReadersSeeWholeContentsDuringOverwrites) {
 TEST_P(CaseD43, ListingsShowTheFileAndNothingElseDuringOverwrites) {
   put("/f", "0");
   std::atomic<bool> done{false};
-  std::atomic<int> bad{0};
-  together(2, [&](int thread) {
+  std::atomic<int> errors{0};
+  run_concurrently(2, [&](int thread) {
     if (thread == 0) {
       for (int i = 0; i < GetParam().rounds(300); ++i) {
-        if (!fs().write(ctx, P("/f"), "content", 0, WriteFlag::create)) ++bad;
+        if (!fs().write(ctx, P("/f"), "content", 0, WriteFlag::create)) ++errors;
       }
       done = true;
       return;
     }
     while (!done) {
       const auto entries = fs().read_dir(ctx, P("/"));
-      // Absence from a listing counts as proof: the name must be there, once, and no other.
-      if (!entries || entries->size() != 1 || entries->at(0).name != "f") ++bad;
+      // The cache treats absence from a listing as proof, so the listing must always contain exactly this name.
+      if (!entries || entries->size() != 1 || entries->at(0).name != "f") ++errors;
     }
   });
-  EXPECT_EQ(bad.load(), 0);
+  EXPECT_EQ(errors.load(), 0);
 }
 
 TEST_P(BackendRaces, CompareAndWriteLosesNoIncrement) {
   put("/counter", "0");
   constexpr int kThreads = 4;
-  const int each = GetParam().rounds(50);
+  const int per_thread = GetParam().rounds(50);
   std::atomic<int> failures{0};
-  together(kThreads, [&](int /*thread*/) {
-    for (int done = 0; done < each;) {
-      const auto seen = fs().read(ctx, P("/counter"), 0, 0);
-      if (!seen) {
+  run_concurrently(kThreads, [&](int /*thread*/) {
+    for (int done = 0; done < per_thread;) {
+      const auto current = fs().read(ctx, P("/counter"), 0, 0);
+      if (!current) {
         ++failures;
         return;
       }
-      const std::string next = std::to_string(std::stoi(seen->str()) + 1);
-      const Result<bool> swapped = fs().compare_and_write(ctx, P("/counter"), seen->view(), next);
+      const std::string next = std::to_string(std::stoi(current->str()) + 1);
+      const Result<bool> swapped = fs().compare_and_write(ctx, P("/counter"), current->view(), next);
       if (swapped && *swapped) ++done;
       if (!swapped && swapped.error().code != ErrorCode::would_block) {
         ++failures;
@@ -190,62 +190,62 @@ TEST_P(BackendRaces, CompareAndWriteLosesNoIncrement) {
     }
   });
   EXPECT_EQ(failures.load(), 0);
-  EXPECT_EQ(get("/counter"), std::to_string(kThreads * each));
+  EXPECT_EQ(get("/counter"), std::to_string(kThreads * per_thread));
 }
 
-TEST_P(BackendRaces, OneOfManyCreatesNew) {
+TEST_P(BackendRaces, OnlyOneConcurrentCreateNewSucceeds) {
   for (int round = 0; round < GetParam().rounds(50); ++round) {
     const std::string path = "/f" + std::to_string(round);
     std::atomic<int> won{0};
-    std::atomic<int> refused{0};
-    together(8, [&](int i) {
-      const auto made = i % 2 == 0 ? kind(fs().write(ctx, P(path), std::to_string(i), 0, WriteFlag::create_new))
-                                   : kind(fs().create(ctx, P(path)));
-      if (made == "ok") ++won;
-      if (made == "already_exists") ++refused;
+    std::atomic<int> rejected{0};
+    run_concurrently(8, [&](int i) {
+      const auto created = i % 2 == 0 ? kind(fs().write(ctx, P(path), std::to_string(i), 0, WriteFlag::create_new))
+                                      : kind(fs().create(ctx, P(path)));
+      if (created == "ok") ++won;
+      if (created == "already_exists") ++rejected;
     });
     ASSERT_EQ(won.load(), 1);
-    ASSERT_EQ(refused.load(), 7);
+    ASSERT_EQ(rejected.load(), 7);
   }
 }
 
-TEST_P(BackendRaces, AppendsOfManyThreadsAllLand) {
+TEST_P(BackendRaces, ConcurrentAppendsAreAllApplied) {
   put("/log", "");
   constexpr int kThreads = 4;
-  const int each = GetParam().rounds(100);
-  together(kThreads, [&](int i) {
+  const int per_thread = GetParam().rounds(100);
+  run_concurrently(kThreads, [&](int i) {
     const std::string line = std::string(20, static_cast<char>('a' + i)) + "\n";
-    for (int n = 0; n < each; ++n) ASSERT_EQ(kind(fs().write(ctx, P("/log"), line, 0, WriteFlag::append)), "ok");
+    for (int n = 0; n < per_thread; ++n) ASSERT_EQ(kind(fs().write(ctx, P("/log"), line, 0, WriteFlag::append)), "ok");
   });
   const std::string log = get("/log");
-  ASSERT_EQ(log.size(), static_cast<size_t>(kThreads * each * 21));
+  ASSERT_EQ(log.size(), static_cast<size_t>(kThreads * per_thread * 21));
   for (size_t at = 0; at < log.size(); at += 21) {
-    ASSERT_EQ(log.substr(at, 21), std::string(20, log[at]) + "\n") << "two appends were mixed";
+    ASSERT_EQ(log.substr(at, 21), std::string(20, log[at]) + "\n") << "two appends were interleaved";
   }
 }
 
-// Whatever else happens, a removal ends, and what is left is a tree that can be listed and removed.
-TEST_P(BackendRaces, RemovalsRunBesideWrites) {
+// remove_all() must terminate during concurrent writes and leave a tree that can be listed and removed.
+TEST_P(BackendRaces, RemoveAllToleratesConcurrentWrites) {
   std::atomic<bool> done{false};
-  std::atomic<int> bad{0};
-  together(3, [&](int i) {
+  std::atomic<int> errors{0};
+  run_concurrently(3, [&](int i) {
     if (i == 0) {
       for (int round = 0; round < GetParam().rounds(100); ++round) {
         const std::string removed = kind(fs().remove_all(ctx, P("/t")));
-        if (removed != "ok" && removed != "not_found" && removed != "directory_not_empty") ++bad;
+        if (removed != "ok" && removed != "not_found" && removed != "directory_not_empty") ++errors;
       }
       done = true;
       return;
     }
     for (int n = 0; !done; ++n) {
       const std::string path = "/t/sub" + std::to_string(n % 3) + "/f" + std::to_string(i);
-      const std::string made = kind(fs().ensure_parent_dirs(ctx, P(path), 0755));
-      if (made != "ok" && made != "io") ++bad;
-      const std::string wrote = kind(fs().write(ctx, P(path), "x", 0, WriteFlag::create));
-      if (wrote != "ok" && wrote != "not_found") ++bad;
+      const std::string created = kind(fs().ensure_parent_dirs(ctx, P(path), 0755));
+      if (created != "ok" && created != "io") ++errors;
+      const std::string written = kind(fs().write(ctx, P(path), "x", 0, WriteFlag::create));
+      if (written != "ok" && written != "not_found") ++errors;
     }
   });
-  EXPECT_EQ(bad.load(), 0);
+  EXPECT_EQ(errors.load(), 0);
   const std::string removed = kind(fs().remove_all(ctx, P("/t")));
   EXPECT_TRUE(removed == "ok" || removed == "not_found") << removed;
   EXPECT_TRUE(names("/").empty());

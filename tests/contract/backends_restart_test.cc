@@ -1,14 +1,14 @@
-// A process that ends or is killed, a store that another client changes meanwhile, and the next process with what the
-// first had cached: every answer is the store's, and each hit that was compared with it is counted.
+// A process fills the cache and exits or is killed, and another client then modifies the backend. The next process must
+// return the backend's current data, and must revalidate and count each cache entry that it reuses.
 #include <fmt/format.h>
 
 #include <chrono>
 #include <filesystem>
 #include <fstream>
 
-#include "ragfs/runtime/instance.h"
-#include "ragfs/config/loader.h"
 #include "ragfs/clients/sql/sqlite_connection.h"
+#include "ragfs/config/loader.h"
+#include "ragfs/runtime/instance.h"
 #include "tests/contract/backend_contract.h"
 #include "tests/recovery/child.h"
 
@@ -17,15 +17,16 @@ namespace {
 
 using Database = SqlConfig::Database;
 
-// A store that a mount of the configuration shows, and that another client reaches.
+// A backend that is both mounted by the test's configuration and accessible to a second client.
 struct Store {
-  std::string mount;  // keys of the mount
-  std::unique_ptr<FileSystem> other;
-  // Sets a file's time far back: what was changed a moment before it was cached is not trusted by its version.
-  std::function<void(const std::string& path)> make_old;
+  std::string mount;  // YAML keys of the mount
+  std::unique_ptr<FileSystem> second_client;
+  // Moves a file's mtime into the past. The cache does not trust the version of a file that was modified just before it
+  // was cached.
+  std::function<void(const std::string& path)> backdate;
 };
 
-std::function<void(const std::string&)> old_files_in(const std::string& dir) {
+std::function<void(const std::string&)> backdate_files_in(const std::string& dir) {
   return [dir](const std::string& path) {
     std::filesystem::last_write_time(dir + path, std::filesystem::file_time_type::clock::now() - std::chrono::hours(1));
   };
@@ -34,7 +35,7 @@ std::function<void(const std::string&)> old_files_in(const std::string& dir) {
 Store local_store(const std::string& dir) {
   std::filesystem::create_directory(dir + "/tree");
   return {"type: localfs, local_dir: tree", LocalFileSystem::open({.root_dir = dir + "/tree"}).value(),
-          old_files_in(dir + "/tree")};
+          backdate_files_in(dir + "/tree")};
 }
 
 Store s3_store(const std::string& dir) {
@@ -48,14 +49,16 @@ Store s3_store(const std::string& dir) {
           [&server, config](const auto& path) { server.backdate_object(config.prefix + path); }};
 }
 
-std::string set_back(const std::string& path) { return "UPDATE files SET mod_time = 5 WHERE path = '" + path + "'"; }
+std::string backdate_statement(const std::string& path) {
+  return "UPDATE files SET mod_time = 5 WHERE path = '" + path + "'";
+}
 
 Store sqlite_store(const std::string& dir) {
   SqlConfig config;
   config.db_path = dir + "/tree.db";
   return {"type: sqlfs, sql: {db_path: tree.db}", SqlFileSystem::open(config).value(), [config](const auto& path) {
             auto connection = sql::SqliteConnection::open({config.db_path, 5'000});
-            ASSERT_TRUE((*connection)->run(set_back(path), {}, Deadline::never()).has_value());
+            ASSERT_TRUE((*connection)->run(backdate_statement(path), {}, Deadline::never()).has_value());
           }};
 }
 
@@ -67,7 +70,7 @@ Store server_store(const std::string& dir) {
                       kKind == Database::postgresql ? "postgresql" : "mariadb", config.server.port, config.server.user,
                       config.server.database),
           SqlFileSystem::open(config).value(),
-          [config](const auto& path) { sql_test::SqlServer::run(config, set_back(path)); }};
+          [config](const auto& path) { sql_test::SqlServer::run(config, backdate_statement(path)); }};
 }
 
 struct StoreCase {
@@ -90,12 +93,12 @@ class BackendRestarts : public ::testing::TestWithParam<StoreCase> {
     std::filesystem::create_directory(dir_.path() + "/cache");
     for (int i = 0; i < kFiles; ++i) {
       put(name(i), "old " + std::to_string(i));
-      store_.make_old(name(i));
+      store_.backdate(name(i));
     }
   }
   static std::string name(int i) { return fmt::format("/f{}", i); }
   void put(const std::string& path, const std::string& data) const {
-    EXPECT_EQ(kind(store_.other->write(Context(), P(path), data, 0, WriteFlag::create)), "ok") << path;
+    EXPECT_EQ(kind(store_.second_client->write(Context(), P(path), data, 0, WriteFlag::create)), "ok") << path;
   }
   std::unique_ptr<Instance> open() const {
     const auto config = parse_config(
@@ -112,7 +115,7 @@ class BackendRestarts : public ::testing::TestWithParam<StoreCase> {
     const auto data = instance.fs().read(Context(), P(path), 0, 0);
     return data ? data->str() : "<" + std::string(kind_name(data.error().code)) + ">";
   }
-  // A process that reads everything, and then ends.
+  // Runs a child process that reads all files and then calls `end`. Stores its exit status in exit_status_.
   void first_run(const std::function<int(Instance&)>& end) const {
     Child child([&](Child&) {
       const std::unique_ptr<Instance> instance = open();
@@ -124,22 +127,22 @@ class BackendRestarts : public ::testing::TestWithParam<StoreCase> {
       if (instance->fs().read_dir(Context(), PathView())->size() != kFiles) return 2;
       return end(*instance);
     });
-    ended_ = child.wait();
+    exit_status_ = child.wait();
   }
-  void change_behind() const {
-    put(name(kChanged), "new 3");  // as long as before
-    EXPECT_EQ(kind(store_.other->remove(Context(), P(name(kRemoved)))), "ok");
+  void modify_backend() const {
+    put(name(kChanged), "new 3");  // same length as before
+    EXPECT_EQ(kind(store_.second_client->remove(Context(), P(name(kRemoved)))), "ok");
     put("/added", "new");
   }
   static uint64_t count(const Instance& instance, std::string_view counter) {
-    for (const auto& [known, value] : instance.cache_report().counters) {
-      if (known == counter) return value;
+    for (const auto& [counter_name, value] : instance.cache_report().counters) {
+      if (counter_name == counter) return value;
     }
     ADD_FAILURE() << "no counter " << counter;
     return 0;
   }
-  // The hits that were compared with the store, all of them counted.
-  uint64_t expect_the_truth() const {
+  // Starts a new instance and checks that it returns the current data. Returns the number of revalidated entries.
+  uint64_t expect_current_data() const {
     const std::unique_ptr<Instance> next = open();
     const auto read_all = [&] {
       const uint64_t before = count(*next, "file_hit");
@@ -158,31 +161,31 @@ class BackendRestarts : public ::testing::TestWithParam<StoreCase> {
     EXPECT_EQ(hits, verified);
     EXPECT_EQ(count(*next, "file_miss"), kFiles + 1 - verified);
     EXPECT_EQ(read_all(), kFiles) << "all but the removed one";
-    EXPECT_EQ(count(*next, "revalidated"), verified) << "each was compared once";
+    EXPECT_EQ(count(*next, "revalidated"), verified) << "each entry is revalidated only once";
     return verified;
   }
 
   TempDir dir_;
   Store store_;
-  mutable int ended_ = -1;
+  mutable int exit_status_ = -1;
 };
 
 INSTANTIATE_TEST_SUITE_P(Stores, BackendRestarts, ::testing::ValuesIn(kStores),
                          [](const auto& info) { return std::string(info.param.name); });
 
-TEST_P(BackendRestarts, AfterAnOrderlyEndWhatIsUnchangedIsServed) {
+TEST_P(BackendRestarts, ReusesUnchangedEntriesAfterACleanShutdown) {
   first_run([](Instance& instance) { return instance.close(Deadline::in_ms(10'000)) ? 0 : 3; });
-  ASSERT_EQ(ended_, 0);
-  change_behind();
-  EXPECT_EQ(expect_the_truth(), kFiles - 2);
+  ASSERT_EQ(exit_status_, 0);
+  modify_backend();
+  EXPECT_EQ(expect_current_data(), kFiles - 2);
 }
 
-// How much of the cache had reached the disk by then is chance.
-TEST_P(BackendRestarts, AfterAKillNothingIsStale) {
+// The number of entries that reached the disk before the kill varies.
+TEST_P(BackendRestarts, NothingIsStaleAfterAKill) {
   first_run([](Instance&) { return ::kill(::getpid(), SIGKILL); });
-  ASSERT_EQ(ended_, -SIGKILL);
-  change_behind();
-  EXPECT_LE(expect_the_truth(), kFiles - 2);
+  ASSERT_EQ(exit_status_, -SIGKILL);
+  modify_backend();
+  EXPECT_LE(expect_current_data(), kFiles - 2);
 }
 
 }  // namespace

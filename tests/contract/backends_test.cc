@@ -1,4 +1,4 @@
-// What every method of every backend does: results, errors, flags.
+// Tests the results and errors of every FileSystem method on every backend.
 #include "tests/contract/backend_contract.h"
 
 namespace ragfs::contract {
@@ -10,17 +10,17 @@ RAGFS_BACKEND_SUITE(BackendDirectories);
 RAGFS_BACKEND_SUITE(BackendCopies);
 RAGFS_BACKEND_SUITE(BackendTraits);
 
-TEST_P(BackendTraits, SayWhatTheTreeDoes) {
+TEST_P(BackendTraits, DescribeTheBackend) {
   const FileSystemTraits& traits = fs().traits();
   EXPECT_FALSE(traits.type.empty());
   EXPECT_FALSE(traits.control);
-  EXPECT_EQ(traits.late_apply_bound_ms > 0, GetParam().writes_land_late);
+  EXPECT_EQ(traits.late_apply_bound_ms > 0, GetParam().late_writes);
   BackendHarness other = GetParam().make();
   EXPECT_NE(traits.identity, other.fs->traits().identity) << "two stores share an identity: their cache keys collide";
   EXPECT_FALSE(traits.identity.empty());
 }
 
-TEST_P(BackendTraits, DirectoryTimesMoveWithMembersWhereTheTraitSaysSo) {
+TEST_P(BackendTraits, DirectoryMtimeFollowsTheTrait) {
   make_dir("/d");
   const int64_t before = fs().stat(ctx, P("/d"))->mtime_ns;
   if (!fs().traits().directory_times) {
@@ -28,28 +28,29 @@ TEST_P(BackendTraits, DirectoryTimesMoveWithMembersWhereTheTraitSaysSo) {
     EXPECT_EQ(fs().stat(ctx, P("/d"))->mtime_ns, before);
     return;
   }
-  // Times of the host's file system have the grain of its clock tick: members are made until one is seen.
+  // The host's timestamps have the resolution of a clock tick, so create files until the time changes.
   const Deadline deadline = Deadline::in_ms(5'000);
-  int made = 0;
-  while (fs().stat(ctx, P("/d"))->mtime_ns == before && !deadline.expired()) put("/d/f" + std::to_string(made++), "x");
+  int created = 0;
+  while (fs().stat(ctx, P("/d"))->mtime_ns == before && !deadline.expired())
+    put("/d/f" + std::to_string(created++), "x");
   EXPECT_GT(fs().stat(ctx, P("/d"))->mtime_ns, before);
 }
 
 // --- files ---
 
-TEST_P(BackendFiles, CreateMakesAnEmptyFileOnce) {
+TEST_P(BackendFiles, CreateMakesAnEmptyFileOrFails) {
   EXPECT_EQ(kind(fs().create(ctx, P("/f"))), "ok");
   EXPECT_EQ(get("/f"), "");
   EXPECT_EQ(kind(fs().create(ctx, P("/f"))), "already_exists");
   make_dir("/d");
   EXPECT_EQ(kind(fs().create(ctx, P("/d"))), "already_exists");
   EXPECT_EQ(kind(fs().create(ctx, P("/"))), "already_exists");
-  EXPECT_EQ(kind(fs().create(ctx, P("/no/f"))), without_parent());
+  EXPECT_EQ(kind(fs().create(ctx, P("/no/f"))), missing_parent_result());
   EXPECT_EQ(kind(fs().create(ctx, P("/f/below"))), "not_a_directory");
   EXPECT_EQ(kind(fs().create(ctx, P("/f/below/deeper"))), "not_a_directory");
 }
 
-TEST_P(BackendFiles, ReadTakesRanges) {
+TEST_P(BackendFiles, ReadSupportsRanges) {
   put("/f", "0123456789");
   EXPECT_EQ(fs().read(ctx, P("/f"), 0, 0)->view(), "0123456789");
   EXPECT_EQ(fs().read(ctx, P("/f"), 3, 4)->view(), "3456");
@@ -86,7 +87,7 @@ TEST_P(BackendFiles, BytesOfARemovedFileStayReadable) {
   EXPECT_EQ(held.view(), "kept by the reader");
 }
 
-TEST_P(BackendFiles, StatTellsNameSizeKindAndTime) {
+TEST_P(BackendFiles, StatReportsNameSizeKindAndTime) {
   put("/f", "12345");
   make_dir("/d");
   const FileInfo file = *fs().stat(ctx, P("/f"));
@@ -136,16 +137,18 @@ TEST_P(BackendFiles, MetaOfReadFileWriteStatAndListingAgree) {
 
 TEST_P(BackendFiles, VersionChangesWithEveryContent) {
   std::set<std::string> seen;
-  auto note = [&] { EXPECT_TRUE(seen.insert(*fs().version(ctx, P("/f"))).second) << "a version came twice"; };
+  auto expect_new_version = [&] {
+    EXPECT_TRUE(seen.insert(*fs().version(ctx, P("/f"))).second) << "a version was reused";
+  };
   for (int i = 0; i < 20; ++i) {
     put("/f", std::string(1, static_cast<char>('a' + i)));  // same size, times within one clock tick
-    note();
+    expect_new_version();
   }
   EXPECT_EQ(kind(fs().version(ctx, P("/no"))), "not_found");
   EXPECT_EQ(kind(fs().version(ctx, P("/"))), "is_a_directory");
 }
 
-TEST_P(BackendFiles, TruncateCutsAndGrowsWithZeros) {
+TEST_P(BackendFiles, TruncateShrinksAndExtendsWithZeros) {
   put("/f", "0123456789");
   ASSERT_EQ(kind(fs().truncate(ctx, P("/f"), 4)), "ok");
   EXPECT_EQ(get("/f"), "0123");
@@ -170,13 +173,13 @@ TEST_P(BackendFiles, TouchCreatesOrSetsTheTime) {
   EXPECT_GT(fs().stat(ctx, P("/f"))->mtime_ns, before);
   EXPECT_EQ(get("/f"), "kept");
   make_dir("/d");
-  EXPECT_EQ(kind(fs().touch(ctx, P("/no/f"))), without_parent());
+  EXPECT_EQ(kind(fs().touch(ctx, P("/no/f"))), missing_parent_result());
   EXPECT_EQ(kind(fs().touch(ctx, P("/d"))), "is_a_directory");
   EXPECT_EQ(kind(fs().touch(ctx, P("/"))), "is_a_directory");
   EXPECT_EQ(kind(fs().touch(ctx, P("/f/below"))), "not_a_directory");
 }
 
-TEST_P(BackendFiles, ModesAreAppliedOrRefused) {
+TEST_P(BackendFiles, ModesAreAppliedOrRejected) {
   put("/f", "x");
   make_dir("/d");
   const bool kept = GetParam().keeps_modes;
@@ -194,7 +197,7 @@ TEST_P(BackendFiles, ModesAreAppliedOrRefused) {
   EXPECT_EQ(fs().stat(ctx, P("/f"))->mode, kept ? 0600U : kDefaultFileMode);
   EXPECT_EQ(fs().stat(ctx, P("/d"))->mode, kept ? 0700U : kDefaultDirMode);
   EXPECT_EQ(get("/f"), "x");
-  put("/f", "y");  // a file that was made unwritable or unreadable by chmod stays the owner's
+  put("/f", "y");  // the owner can still write and read the file
   EXPECT_EQ(get("/f"), "y");
 }
 
@@ -208,7 +211,7 @@ TEST_P(BackendWrites, CreateReplacesTheWholeContent) {
   EXPECT_EQ(get("/f"), "");
 }
 
-TEST_P(BackendWrites, CreateNewRefusesWhatIsThere) {
+TEST_P(BackendWrites, CreateNewRejectsExistingPaths) {
   EXPECT_EQ(kind(fs().write(ctx, P("/f"), "one", 0, WriteFlag::create_new)), "ok");
   const FileInfo before = *fs().stat(ctx, P("/f"));
   EXPECT_EQ(kind(fs().write(ctx, P("/f"), "two", 0, WriteFlag::create_new)), "already_exists");
@@ -216,10 +219,10 @@ TEST_P(BackendWrites, CreateNewRefusesWhatIsThere) {
   EXPECT_EQ(*fs().stat(ctx, P("/f")), before);
   make_dir("/d");
   EXPECT_EQ(kind(fs().write(ctx, P("/d"), "two", 0, WriteFlag::create_new)), "already_exists");
-  EXPECT_EQ(kind(fs().write(ctx, P("/no/f"), "two", 0, WriteFlag::create_new)), without_parent());
+  EXPECT_EQ(kind(fs().write(ctx, P("/no/f"), "two", 0, WriteFlag::create_new)), missing_parent_result());
 }
 
-TEST_P(BackendWrites, TruncateReplacesOnlyWhatExists) {
+TEST_P(BackendWrites, TruncateFlagRequiresAnExistingFile) {
   EXPECT_EQ(kind(fs().write(ctx, P("/f"), "x", 0, WriteFlag::truncate)), "not_found");
   EXPECT_EQ(get("/f"), "<not_found>");
   put("/f", "old and long");
@@ -253,12 +256,12 @@ TEST_P(BackendWrites, NoneOverwritesInPlaceAndFillsGaps) {
   EXPECT_EQ(written->meta.size, 15U);
   EXPECT_EQ(get("/f"), std::string("012ab5678end\0\0Z", 15));
   ASSERT_EQ(kind(fs().write(ctx, P("/f"), "", 100, WriteFlag::none)), "ok");
-  EXPECT_EQ(get("/f").size(), 15U) << "writing nothing extends nothing";
+  EXPECT_EQ(get("/f").size(), 15U) << "an empty write must not extend the file";
   EXPECT_NE(kind(fs().write(ctx, P("/f"), "x", UINT64_MAX, WriteFlag::none)), "ok");
   EXPECT_EQ(get("/f").size(), 15U);
 }
 
-TEST_P(BackendWrites, WholeFileFlagsRefuseAnOffset) {
+TEST_P(BackendWrites, WholeFileFlagsRejectAnOffset) {
   put("/f", "kept");
   for (const WriteFlag flag : {WriteFlag::create, WriteFlag::create_new, WriteFlag::truncate}) {
     EXPECT_EQ(kind(fs().write(ctx, P("/f"), "x", 2, flag)), "invalid_operation");
@@ -268,14 +271,14 @@ TEST_P(BackendWrites, WholeFileFlagsRefuseAnOffset) {
   EXPECT_EQ(get("/new"), "<not_found>");
 }
 
-TEST_P(BackendWrites, EveryFlagNamesABadTarget) {
+TEST_P(BackendWrites, EveryFlagReportsAnInvalidTarget) {
   make_dir("/d");
   put("/f", "x");
   for (const WriteFlag flag : {WriteFlag::none, WriteFlag::create, WriteFlag::append, WriteFlag::truncate}) {
     EXPECT_EQ(kind(fs().write(ctx, P("/d"), "x", 0, flag)), "is_a_directory") << static_cast<int>(flag);
     EXPECT_EQ(kind(fs().write(ctx, P("/"), "x", 0, flag)), "is_a_directory") << static_cast<int>(flag);
-    const bool makes_it = flag == WriteFlag::create;
-    EXPECT_EQ(kind(fs().write(ctx, P("/no/f"), "x", 0, flag)), makes_it ? without_parent() : "not_found")
+    const bool creates = flag == WriteFlag::create;
+    EXPECT_EQ(kind(fs().write(ctx, P("/no/f"), "x", 0, flag)), creates ? missing_parent_result() : "not_found")
         << static_cast<int>(flag);
     (void)fs().remove_all(ctx, P("/no")).has_value();
   }
@@ -285,7 +288,7 @@ TEST_P(BackendWrites, EveryFlagNamesABadTarget) {
   EXPECT_TRUE(names("/d").empty());
 }
 
-TEST_P(BackendWrites, CompareAndWriteSwapsOnlyWhatMatches) {
+TEST_P(BackendWrites, CompareAndWriteRequiresMatchingContent) {
   put("/f", "one");
   EXPECT_EQ(fs().compare_and_write(ctx, P("/f"), "two", "three").value(), false);
   EXPECT_EQ(get("/f"), "one");
@@ -300,7 +303,7 @@ TEST_P(BackendWrites, CompareAndWriteSwapsOnlyWhatMatches) {
   EXPECT_EQ(kind(fs().compare_and_write(ctx, P("/d"), "", "x")), "is_a_directory");
 }
 
-TEST_P(BackendWrites, CompareAndRemoveTakesOnlyWhatMatches) {
+TEST_P(BackendWrites, CompareAndRemoveRequiresMatchingContent) {
   put("/f", "one");
   EXPECT_EQ(fs().compare_and_remove(ctx, P("/f"), "two").value(), false);
   EXPECT_EQ(fs().compare_and_remove(ctx, P("/f"), "on").value(), false);
@@ -313,19 +316,19 @@ TEST_P(BackendWrites, CompareAndRemoveTakesOnlyWhatMatches) {
 
 // --- directories ---
 
-TEST_P(BackendDirectories, MkdirMakesOne) {
+TEST_P(BackendDirectories, MkdirCreatesOneDirectory) {
   make_dir("/d");
   EXPECT_TRUE(fs().stat(ctx, P("/d"))->is_dir());
   EXPECT_TRUE(names("/d").empty());
-  EXPECT_EQ(kind(fs().mkdir(ctx, P("/a/b"), 0755)), without_parent());
-  EXPECT_EQ(get("/a"), GetParam().implied_parents ? "<is_a_directory>" : "<not_found>");
+  EXPECT_EQ(kind(fs().mkdir(ctx, P("/a/b"), 0755)), missing_parent_result());
+  EXPECT_EQ(get("/a"), GetParam().implicit_parents ? "<is_a_directory>" : "<not_found>");
 }
 
 TEST_P(BackendDirectories, EnsureParentDirsMakesAncestorsOnly) {
   ASSERT_EQ(kind(fs().ensure_parent_dirs(ctx, P("/a/b/c/f"), 0755)), "ok");
-  if (GetParam().implied_parents) {
+  if (GetParam().implicit_parents) {
     EXPECT_TRUE(names("/").empty());
-    put("/a/b/c/f", "with it they are there");
+    put("/a/b/c/f", "creates the parents implicitly");
     ASSERT_EQ(kind(fs().mkdir(ctx, P("/a/b/c/d"), 0755)), "ok");
     ASSERT_EQ(kind(fs().remove(ctx, P("/a/b/c/f"))), "ok");
     ASSERT_EQ(kind(fs().remove(ctx, P("/a/b/c/d"))), "ok");
@@ -363,7 +366,7 @@ TEST_P(BackendDirectories, ReadDirListsDirectChildren) {
   EXPECT_EQ(kind(fs().read_internal_dir(ctx, P("/no"))), "not_found");
 }
 
-TEST_P(BackendDirectories, RemoveTakesAFileOrAnEmptyDirectory) {
+TEST_P(BackendDirectories, RemoveDeletesAFileOrAnEmptyDirectory) {
   make_dir("/d");
   put("/d/f", "x");
   EXPECT_EQ(kind(fs().remove(ctx, P("/d"))), "directory_not_empty");
@@ -379,7 +382,7 @@ TEST_P(BackendDirectories, RemoveTakesAFileOrAnEmptyDirectory) {
   EXPECT_EQ(get("/f"), "x");
 }
 
-TEST_P(BackendDirectories, RemoveAllTakesEverythingAndNothingElse) {
+TEST_P(BackendDirectories, RemoveAllDeletesOnlyTheSubtree) {
   ASSERT_EQ(kind(fs().ensure_parent_dirs(ctx, P("/t/a/b/f"), 0755)), "ok");
   put("/t/a/b/f", "x");
   put("/t/.hidden", "x");
@@ -415,7 +418,7 @@ TEST_P(BackendCopies, ReplaceMovesAFileOverAnother) {
   EXPECT_EQ(kind(fs().replace(ctx, P("/d"), P("/d/c"))), "invalid_operation");
   EXPECT_EQ(kind(fs().replace(ctx, P("/d/c"), P("/d"))), "is_a_directory");
   EXPECT_EQ(kind(fs().replace(ctx, P("/d/c"), P("/"))), "is_a_directory");
-  if (!GetParam().implied_parents) {
+  if (!GetParam().implicit_parents) {
     EXPECT_EQ(kind(fs().replace(ctx, P("/d/c"), P("/no/c"))), "not_found");
   }
   EXPECT_EQ(kind(fs().replace(ctx, P("/d/c"), P("/d/c"))), "ok");
@@ -441,7 +444,7 @@ TEST_P(BackendCopies, CopyMakesParentsAndReplaces) {
   EXPECT_EQ(get("/x/y/b"), "changed later!");
 }
 
-TEST_P(BackendCopies, CopiesOfManyFareAsEachByItself) {
+TEST_P(BackendCopies, CopyManyMatchesIndividualCopies) {
   put("/a", "content");
   put("/b", "other");
   put("/empty", "");
@@ -451,16 +454,16 @@ TEST_P(BackendCopies, CopiesOfManyFareAsEachByItself) {
     for (const Result<WriteResult>& copied : fs().copy_many(ctx, items)) kinds.push_back(kind(copied));
     return kinds;
   };
-  const std::vector<CopyItem> apart = {{P("/a"), P("/x/1")},  {P("/empty"), P("/x/y/2")}, {P("/no"), P("/none/3")},
-                                       {P("/d"), P("/x/4")},  {P("/b"), P("/x/5")},       {P("/a"), P("/d")},
-                                       {P("/b"), P("/a/in")}, {P("/a"), P("/x/6")}};
+  const std::vector<CopyItem> independent = {
+      {P("/a"), P("/x/1")}, {P("/empty"), P("/x/y/2")}, {P("/no"), P("/none/3")}, {P("/d"), P("/x/4")},
+      {P("/b"), P("/x/5")}, {P("/a"), P("/d")},         {P("/b"), P("/a/in")},    {P("/a"), P("/x/6")}};
   const std::vector<std::string> expected = {
       "ok", "ok", "not_found", "is_a_directory", "ok", "is_a_directory", "not_a_directory", "ok"};
-  EXPECT_EQ(copy_many(apart), expected);
+  EXPECT_EQ(copy_many(independent), expected);
   EXPECT_EQ(names("/x"), (std::set<std::string>{"1", "5", "6", "y"}));
   EXPECT_EQ(get("/x/1") + get("/x/y/2") + get("/x/5") + get("/x/6"), "contentothercontent");
-  EXPECT_EQ(kind(fs().stat(ctx, P("/none"))), "not_found") << "a copy of nothing makes no parents";
-  // One after the other, where that makes a difference.
+  EXPECT_EQ(kind(fs().stat(ctx, P("/none"))), "not_found") << "a failed copy must not create parents";
+  // Copies that depend on each other are applied in order.
   EXPECT_EQ(copy_many({{P("/b"), P("/x/1")}, {P("/x/1"), P("/c")}, {P("/a"), P("/c")}, {P("/c"), P("/c")}}),
             std::vector<std::string>(4, "ok"));
   EXPECT_EQ(get("/x/1"), "other");
@@ -468,7 +471,7 @@ TEST_P(BackendCopies, CopiesOfManyFareAsEachByItself) {
   EXPECT_TRUE(copy_many({}).empty());
 }
 
-TEST_P(BackendCopies, CopyErrorsLeaveTheTarget) {
+TEST_P(BackendCopies, FailedCopyKeepsTheTarget) {
   put("/a", "content");
   put("/b", "kept");
   make_dir("/d");
@@ -479,7 +482,7 @@ TEST_P(BackendCopies, CopyErrorsLeaveTheTarget) {
   EXPECT_EQ(kind(fs().copy(ctx, P("/a"), P("/"))), "is_a_directory");
   EXPECT_EQ(kind(fs().copy(ctx, P("/a"), P("/b/below"))), "not_a_directory");
   EXPECT_EQ(kind(fs().copy(ctx, P("/no"), P("/new/b"))), "not_found");
-  EXPECT_EQ(names("/"), (std::set<std::string>{"a", "b", "d"})) << "a copy of nothing makes no parents";
+  EXPECT_EQ(names("/"), (std::set<std::string>{"a", "b", "d"})) << "a failed copy must not create parents";
   EXPECT_EQ(kind(fs().copy(ctx, P("/a"), P("/a"))), "ok");
   EXPECT_EQ(get("/a"), "content");
 }

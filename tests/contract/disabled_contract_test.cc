@@ -1,5 +1,5 @@
-// The disabled provider stores nothing, so of the contract it keeps what the cache above needs: it never changes an
-// answer. Its calls are tested beside its source.
+// The disabled provider stores nothing, so only the end-to-end suite applies: the cache must still return correct
+// results. Its methods are tested next to its source.
 #include "ragfs/providers/disabled/disabled_provider.h"
 #include "tests/contract/provider_contract.h"
 

@@ -1,4 +1,4 @@
-// The embedded provider, by the contract of all providers.
+// Runs the provider contract on the embedded provider.
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "tests/contract/provider_contract.h"
 
@@ -13,9 +13,9 @@ ProviderCase embedded_case() {
                 const EmbeddedConfig config{.dram_bytes = 64 << 20, .max_object_bytes = 4 << 20, .clock = clock.get()};
                 return ProviderHarness{.engine = clock,
                                        .provider = EmbeddedProvider::create(config).value(),
-                                       .pass_time = [clock](int64_t ms) { clock->advance_ms(ms); }};
+                                       .advance_time = [clock](int64_t ms) { clock->advance_ms(ms); }};
               },
-          .faults = {}};  // nothing outside this process can fail
+          .faults = {}};  // there is no external engine that could fail
 }
 
 RAGFS_PROVIDER_CONTRACT(Embedded, embedded_case());

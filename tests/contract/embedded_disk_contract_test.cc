@@ -1,4 +1,4 @@
-// The embedded provider with a disk behind a memory that is far too small, by the contract of all providers.
+// Runs the provider contract on the embedded provider with a disk tier. The memory tier holds only 16 objects.
 #include <filesystem>
 
 #include "ragfs/providers/embedded/embedded_provider.h"
@@ -32,10 +32,10 @@ ProviderCase disk_case() {
                                                .flush_ms = 1};
                 return ProviderHarness{.engine = engine,
                                        .provider = EmbeddedProvider::create(config).value(),
-                                       .pass_time = [engine](int64_t ms) { engine->clock.advance_ms(ms); }};
+                                       .advance_time = [engine](int64_t ms) { engine->clock.advance_ms(ms); }};
               },
           .faults = {},
-          .misses_percent = 1};
+          .max_miss_percent = 1};
 }
 
 RAGFS_PROVIDER_CONTRACT(EmbeddedDisk, disk_case());

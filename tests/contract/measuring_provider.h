@@ -1,8 +1,8 @@
-// MeasuringProvider: passes every call on and counts how many are inside at once.
+// MeasuringProvider: forwards calls to another provider and records the peak number of concurrent calls.
 //
-// For: tests of the concurrency limit, at the seam between the cache and any provider. It says that it is not
-// in-process (no zero_copy), so that the limit applies to it. The first calls wait inside for each other (crowd), so
-// that a limit that lets too many in is seen every time. Not for: timing.
+// It tests the cache's concurrency limit. It clears `zero_copy`, because the limit does not apply to in-process
+// providers. It also holds the first calls until a target concurrency is reached, so that the peak does not depend on
+// scheduling.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -20,15 +20,15 @@ namespace ragfs::contract {
 
 class MeasuringProvider final : public CacheProvider {
  public:
-  // Calls stay inside until `crowd` of them are there, once, or for at most `patience_ms`.
-  MeasuringProvider(std::shared_ptr<CacheProvider> inner, uint32_t crowd, int64_t patience_ms)
-      : inner_(std::move(inner)), capabilities_(inner_->capabilities()), crowd_(crowd), patience_ms_(patience_ms) {
+  // Until `target` calls have been active simultaneously, each call waits for at most `max_wait_ms`.
+  MeasuringProvider(std::shared_ptr<CacheProvider> inner, uint32_t target, int64_t max_wait_ms)
+      : inner_(std::move(inner)), capabilities_(inner_->capabilities()), target_(target), max_wait_ms_(max_wait_ms) {
     capabilities_.zero_copy = false;
   }
 
-  uint32_t most_inside() const {
+  uint32_t peak_concurrency() const {
     const MutexLock lock(mutex_);
-    return most_inside_;
+    return peak_;
   }
   uint64_t calls() const {
     const MutexLock lock(mutex_);
@@ -38,32 +38,32 @@ class MeasuringProvider final : public CacheProvider {
   std::string_view name() const override { return inner_->name(); }
   const ProviderCapabilities& capabilities() const override { return capabilities_; }
   GetResult get(const CacheKey& key, Deadline deadline) override {
-    const Inside inside(*this);
+    const ActiveCall active(*this);
     return inner_->get(key, deadline);
   }
   Result<void> put(const CacheKey& key, const ValueParts& value, const PutOptions& options,
                    Deadline deadline) override {
-    const Inside inside(*this);
+    const ActiveCall active(*this);
     return inner_->put(key, value, options, deadline);
   }
   Result<void> erase(const CacheKey& key, Deadline deadline) override {
-    const Inside inside(*this);
+    const ActiveCall active(*this);
     return inner_->erase(key, deadline);
   }
   std::vector<GetResult> get_many(std::span<const CacheKey> keys, Deadline deadline) override {
-    const Inside inside(*this);
+    const ActiveCall active(*this);
     return inner_->get_many(keys, deadline);
   }
   std::vector<Result<void>> put_many(std::span<const PutItem> items, Deadline deadline) override {
-    const Inside inside(*this);
+    const ActiveCall active(*this);
     return inner_->put_many(items, deadline);
   }
   std::vector<Result<void>> erase_many(std::span<const CacheKey> keys, Deadline deadline) override {
-    const Inside inside(*this);
+    const ActiveCall active(*this);
     return inner_->erase_many(keys, deadline);
   }
   Result<void> put_atomic(std::span<const PutItem> items, Deadline deadline) override {
-    const Inside inside(*this);
+    const ActiveCall active(*this);
     return inner_->put_atomic(items, deadline);
   }
   Result<uint64_t> erase_prefixes(std::span<const std::string> prefixes, Deadline deadline) override {
@@ -78,39 +78,39 @@ class MeasuringProvider final : public CacheProvider {
   Result<void> close(Deadline deadline) override { return inner_->close(deadline); }
 
  private:
-  class Inside {
+  class ActiveCall {
    public:
-    explicit Inside(MeasuringProvider& provider) : provider_(provider) { provider_.come_in(); }
-    ~Inside() {
+    explicit ActiveCall(MeasuringProvider& provider) : provider_(provider) { provider_.enter(); }
+    ~ActiveCall() {
       const MutexLock lock(provider_.mutex_);
-      --provider_.inside_;
+      --provider_.active_;
     }
-    Inside(const Inside&) = delete;
-    Inside& operator=(const Inside&) = delete;
+    ActiveCall(const ActiveCall&) = delete;
+    ActiveCall& operator=(const ActiveCall&) = delete;
 
    private:
     MeasuringProvider& provider_;
   };
 
-  void come_in() {
-    const Deadline until = Deadline::in_ms(patience_ms_);
+  void enter() {
+    const Deadline until = Deadline::in_ms(max_wait_ms_);
     const MutexLock lock(mutex_);
     ++calls_;
-    most_inside_ = std::max(most_inside_, ++inside_);
-    if (most_inside_ >= crowd_) crowded_.notify_all();
-    while (most_inside_ < crowd_ && crowded_.wait_until(mutex_, until)) {
+    peak_ = std::max(peak_, ++active_);
+    if (peak_ >= target_) target_reached_.notify_all();
+    while (peak_ < target_ && target_reached_.wait_until(mutex_, until)) {
     }
   }
 
   const std::shared_ptr<CacheProvider> inner_;
   ProviderCapabilities capabilities_;
-  const uint32_t crowd_;
-  const int64_t patience_ms_;
+  const uint32_t target_;
+  const int64_t max_wait_ms_;
 
   mutable Mutex mutex_;
-  CondVar crowded_;
-  uint32_t inside_ RAGFS_GUARDED_BY(mutex_) = 0;
-  uint32_t most_inside_ RAGFS_GUARDED_BY(mutex_) = 0;
+  CondVar target_reached_;
+  uint32_t active_ RAGFS_GUARDED_BY(mutex_) = 0;
+  uint32_t peak_ RAGFS_GUARDED_BY(mutex_) = 0;
   uint64_t calls_ RAGFS_GUARDED_BY(mutex_) = 0;
 };
 

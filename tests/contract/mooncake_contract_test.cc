@@ -1,5 +1,5 @@
-// The provider mooncake over a real store, by the contract of all providers: on the client of the wheel, and, for what
-// is its own, the plugin over libmooncake_store.
+// Runs the provider contract on a real Mooncake cluster, using the client from the Python wheel. The plugin built on
+// libmooncake_store runs only the value and batch suites.
 #include "ragfs/providers/plugin/engine_provider.h"
 #include "tests/contract/provider_contract.h"
 #include "tests/plugins/engine_fixture.h"
@@ -10,7 +10,7 @@ namespace {
 
 using engine_test::MooncakeCluster;
 
-void cause(MooncakeCluster& cluster, EngineFault fault) {
+void inject_fault(MooncakeCluster& cluster, EngineFault fault) {
   if (!cluster.running()) cluster.start();
   cluster.resume();
   if (fault == EngineFault::gone) cluster.kill();
@@ -21,19 +21,20 @@ ProviderCase mooncake(std::string name, bool library) {
   return {.name = std::move(name),
           .make =
               [library] {
-                // One for all tests, each with keys of its own; a client with a segment takes seconds to end.
+                // Shared by all tests, each with its own keys, because a client that owns a segment takes seconds to
+                // exit.
                 static const auto cluster = [] {
-                  auto made = std::make_shared<MooncakeCluster>();
-                  made->add_owner();
-                  return made;
+                  auto started = std::make_shared<MooncakeCluster>();
+                  started->add_owner();
+                  return started;
                 }();
                 const auto config = library ? cluster->library_config(false, 0) : cluster->config(0);
                 const std::shared_ptr<CacheProvider> provider = engine::EngineProvider::create(config).value();
                 engine_test::eventually([&] { return provider->health(Deadline::in_ms(1'000)).has_value(); });
                 return ProviderHarness{.engine = cluster,
                                        .provider = provider,
-                                       .pass_time = engine_test::wait_ms,
-                                       .set_fault = [](EngineFault fault) { cause(*cluster, fault); }};
+                                       .advance_time = engine_test::wait_ms,
+                                       .set_fault = [](EngineFault fault) { inject_fault(*cluster, fault); }};
               },
           .faults = {EngineFault::gone, EngineFault::hangs}};
 }

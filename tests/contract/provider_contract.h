@@ -1,11 +1,10 @@
-// The contract of ragfs::CacheProvider (the top of include/ragfs/provider.h): one suite, run on every provider.
+// The contract tests of ragfs::CacheProvider (see include/ragfs/provider.h): the fixtures that run on every provider.
 //
-// To add a provider: a file NAME_contract_test.cc beside this one with a function that makes a ProviderCase and one
-// line RAGFS_PROVIDER_CONTRACT(Name, the_case()). The case's make() starts whatever the provider needs on an empty
-// store, or says in skip_reason why this machine cannot. What providers may do differently is data here, or a
-// capability of theirs; never an `if` on a name in a test. For: what every provider promises. Not for: what one
-// provider does beyond that (its tests stand beside its source). Thread-safety: test code; a harness belongs to one
-// test, its provider may be called from all the test's threads.
+// To add a provider, create NAME_contract_test.cc in this folder, write a function that returns a ProviderCase, and add
+// RAGFS_PROVIDER_CONTRACT(Name, the_case()). ProviderCase::make() starts the provider on an empty store, or sets
+// skip_reason. Permitted differences between providers are capabilities or fields of ProviderCase; tests must not
+// branch on a provider's name. Tests that apply to only one provider are next to its source.
+// Thread-safety: each test has its own harness. Its provider may be called from any thread.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -22,12 +21,12 @@
 
 namespace ragfs::contract {
 
-// Ways in which an engine fails from outside.
+// Failures that a test can inject into the engine, that is, the store behind a provider.
 enum class EngineFault : uint8_t {
-  none,    // works again
-  gone,    // cannot be reached
-  hangs,   // takes calls and does not answer
-  breaks,  // answers every call with an error of its own
+  none,    // healthy
+  gone,    // unreachable
+  hangs,   // accepts calls but never responds
+  breaks,  // responds to every call with an error
 };
 inline std::string_view fault_name(EngineFault fault) {
   switch (fault) {
@@ -40,33 +39,35 @@ inline std::string_view fault_name(EngineFault fault) {
 }
 
 struct ProviderHarness {
-  std::string skip_reason;                  // not empty: cannot run here, and this is why
-  std::shared_ptr<void> engine;             // a server, a clock, a directory; outlives the provider
+  std::string skip_reason;                  // if not empty, the test is skipped with this message
+  std::shared_ptr<void> engine;             // a server, clock or directory that must outlive the provider
   std::shared_ptr<CacheProvider> provider;  // on an empty store
-  // Lets the store's time pass, by hand or by waiting. Only called where native_ttl is true.
-  std::function<void(int64_t ms)> pass_time;
-  // Puts the engine into a state of ProviderCase::faults, or back to none.
+  // Advances the store's time, with a manual clock or by sleeping.
+  std::function<void(int64_t ms)> advance_time;
+  // Injects one of ProviderCase::faults, or restores the engine with EngineFault::none.
   std::function<void(EngineFault)> set_fault;
 };
 
 struct ProviderCase {
   std::string name;
   std::function<ProviderHarness()> make;
-  std::vector<EngineFault> faults;  // those that the harness can cause
-  int64_t ttl_ms = 1'000;           // the shortest that the store counts well
-  // An object of the largest size is put where it is at most this.
-  size_t largest_tried_bytes = size_t{64} << 20;
-  // Of gets of what is there: an object that is on its way from one tier to the next may be in neither for a moment.
-  int misses_percent = 0;
-  // While an atomic put replaces objects they may be missed, old or new.
-  bool atomic_puts_are_missed = false;
+  std::vector<EngineFault> faults;  // the faults that set_fault supports
+  int64_t ttl_ms = 1'000;           // the shortest TTL that the store applies reliably
+  // Size limits above this value are not tested.
+  size_t max_tested_value_bytes = size_t{64} << 20;
+  // Tolerated share of misses for stored keys. An object that moves between tiers may briefly be in neither.
+  int max_miss_percent = 0;
+  // Reads may miss while an atomic put replaces the objects.
+  bool misses_during_atomic_put = false;
   friend void PrintTo(const ProviderCase& provider, std::ostream* out) { *out << provider.name; }
 };
 
 struct FaultCase {
   ProviderCase provider;
   EngineFault fault;
-  friend void PrintTo(const FaultCase& one, std::ostream* out) { *out << one.provider.name << fault_name(one.fault); }
+  friend void PrintTo(const FaultCase& fault_case, std::ostream* out) {
+    *out << fault_case.provider.name << fault_name(fault_case.fault);
+  }
 };
 
 inline std::vector<FaultCase> fault_cases(const ProviderCase& provider) {
@@ -76,10 +77,10 @@ inline std::vector<FaultCase> fault_cases(const ProviderCase& provider) {
   return cases;
 }
 
-// What the suites share. The waits are long so that a slow machine is not a failure; nothing waits so long that works.
+// Shared helpers. Deadlines are long, so that a slow machine does not cause failures.
 class ProviderTestBase : public ::testing::Test {
  protected:
-  static Deadline soon() { return Deadline::in_ms(20'000); }
+  static Deadline test_deadline() { return Deadline::in_ms(20'000); }
 
   void start(const ProviderCase& provider_case) {
     harness_ = provider_case.make();
@@ -89,25 +90,25 @@ class ProviderTestBase : public ::testing::Test {
   void TearDown() override {
     if (harness_.provider == nullptr) return;
     if (harness_.set_fault) harness_.set_fault(EngineFault::none);
-    const Result<void> closed = harness_.provider->close(soon());
+    const Result<void> closed = harness_.provider->close(test_deadline());
     EXPECT_TRUE(closed) << closed.error().text();
   }
   CacheProvider& provider() { return *harness_.provider; }
-  const ProviderCapabilities& can() { return provider().capabilities(); }
+  const ProviderCapabilities& capabilities() { return provider().capabilities(); }
 
   Result<void> put(std::string_view key, std::string_view value, const PutOptions& options = {}) {
-    return provider().put(CacheKey(key), {"", value}, options, soon());
+    return provider().put(CacheKey(key), {"", value}, options, test_deadline());
   }
-  // The value, "<miss>", or the kind of the error in angle brackets.
-  static std::string text(const GetResult& got) {
-    if (!got) return "<" + std::string(kind_name(got.error().code)) + ">";
-    return got->has_value() ? (*got)->str() : "<miss>";
+  // Returns the value, "<miss>", or the error kind in angle brackets.
+  static std::string text(const GetResult& fetched) {
+    if (!fetched) return "<" + std::string(kind_name(fetched.error().code)) + ">";
+    return fetched->has_value() ? (*fetched)->str() : "<miss>";
   }
-  std::string get(std::string_view key) { return text(provider().get(CacheKey(key), soon())); }
+  std::string get(std::string_view key) { return text(provider().get(CacheKey(key), test_deadline())); }
   static std::string kind(const auto& result) {
     return result.has_value() ? "ok" : std::string(kind_name(result.error().code));
   }
-  static std::vector<CacheKey> keys_of(size_t count, std::string_view stem = "file:contract:acc:") {
+  static std::vector<CacheKey> make_keys(size_t count, std::string_view stem = "file:contract:acc:") {
     std::vector<CacheKey> keys;
     keys.reserve(count);
     for (size_t i = 0; i < count; ++i) keys.emplace_back(std::string(stem) + std::to_string(i));
@@ -124,12 +125,12 @@ class ProviderContract : public ProviderTestBase, public ::testing::WithParamInt
 
 class ProviderValues : public ProviderContract {};
 class ProviderBatches : public ProviderContract {};
-class ProviderAbilitiesContract : public ProviderContract {};
+class ProviderCapabilitiesContract : public ProviderContract {};
 class ProviderLoad : public ProviderContract {};
 class CaseB04 : public ProviderContract {};
-// The cached stack over it: also for providers that store nothing.
+// Runs CachedFileSystem over the provider. Also applies to providers that store nothing.
 class ProviderUnderTheCache : public ProviderContract {};
-// An engine that fails: calls, results and the way back.
+// Runs once per fault: behaviour during an engine failure, and recovery from it.
 class ProviderFaults : public ProviderTestBase, public ::testing::WithParamInterface<FaultCase> {
  protected:
   void SetUp() override { start(GetParam().provider); }
@@ -142,12 +143,12 @@ inline std::string fault_case_name(const ::testing::TestParamInfo<FaultCase>& in
 
 }  // namespace ragfs::contract
 
-// Every suite for one provider. At namespace scope of ragfs::contract, in one source file.
-#define RAGFS_PROVIDER_CONTRACT(Name, the_case)                                                      \
-  INSTANTIATE_TEST_SUITE_P(Name, ProviderValues, ::testing::Values(the_case), case_name);            \
-  INSTANTIATE_TEST_SUITE_P(Name, ProviderBatches, ::testing::Values(the_case), case_name);           \
-  INSTANTIATE_TEST_SUITE_P(Name, ProviderAbilitiesContract, ::testing::Values(the_case), case_name); \
-  INSTANTIATE_TEST_SUITE_P(Name, ProviderLoad, ::testing::Values(the_case), case_name);              \
-  INSTANTIATE_TEST_SUITE_P(Name, CaseB04, ::testing::Values(the_case), case_name);                   \
-  INSTANTIATE_TEST_SUITE_P(Name, ProviderUnderTheCache, ::testing::Values(the_case), case_name);     \
+// Instantiates every suite for one provider. Use it in one source file, inside namespace ragfs::contract.
+#define RAGFS_PROVIDER_CONTRACT(Name, the_case)                                                         \
+  INSTANTIATE_TEST_SUITE_P(Name, ProviderValues, ::testing::Values(the_case), case_name);               \
+  INSTANTIATE_TEST_SUITE_P(Name, ProviderBatches, ::testing::Values(the_case), case_name);              \
+  INSTANTIATE_TEST_SUITE_P(Name, ProviderCapabilitiesContract, ::testing::Values(the_case), case_name); \
+  INSTANTIATE_TEST_SUITE_P(Name, ProviderLoad, ::testing::Values(the_case), case_name);                 \
+  INSTANTIATE_TEST_SUITE_P(Name, CaseB04, ::testing::Values(the_case), case_name);                      \
+  INSTANTIATE_TEST_SUITE_P(Name, ProviderUnderTheCache, ::testing::Values(the_case), case_name);        \
   INSTANTIATE_TEST_SUITE_P(Name, ProviderFaults, ::testing::ValuesIn(fault_cases(the_case)), fault_case_name)

@@ -1,5 +1,5 @@
-// Every provider while its engine fails: an error is an error and no miss, calls end by their deadline, the cache above
-// answers as if it were not there, and all is well again afterwards.
+// Provider contract during an engine failure: calls fail by their deadline and never report a miss, the cache falls
+// back to the backend, and the provider recovers afterwards.
 #include "ragfs/backends/mem/mem_file_system.h"
 #include "ragfs/cache/cached_file_system.h"
 #include "tests/contract/provider_contract.h"
@@ -8,10 +8,10 @@ namespace ragfs::contract {
 namespace {
 
 constexpr int64_t kShortMs = 100;
-constexpr int64_t kSlackMs = 5'000;  // what a busy machine may add
+constexpr int64_t kSlackMs = 5'000;  // allowance for a busy machine
 
-// A failure that says "the engine could not be asked", and neither a value, a miss nor the caller's fault.
-::testing::AssertionResult failed(const auto& result) {
+// Succeeds if `result` is an engine failure rather than a value, a miss or a caller error.
+::testing::AssertionResult is_engine_failure(const auto& result) {
   if (result.has_value()) return ::testing::AssertionFailure() << "a success or a miss";
   const ErrorCode code = result.error().code;
   if (code == ErrorCode::unavailable || code == ErrorCode::timeout || code == ErrorCode::internal ||
@@ -21,7 +21,7 @@ constexpr int64_t kSlackMs = 5'000;  // what a busy machine may add
   return ::testing::AssertionFailure() << result.error().text();
 }
 
-// Until the engine is back, or the wait is over.
+// Returns false if the engine does not recover within 20 s.
 bool wait_until_healthy(CacheProvider& provider) {
   const Deadline until = Deadline::in_ms(20'000);
   while (!until.expired()) {
@@ -30,46 +30,50 @@ bool wait_until_healthy(CacheProvider& provider) {
   return false;
 }
 
-TEST_P(ProviderFaults, EveryCallFailsInTimeAndNoneIsAMissOrASuccess) {
-  const std::vector<CacheKey> keys{CacheKey("file:there"), CacheKey("file:absent"), CacheKey("file:there")};
-  ASSERT_TRUE(put("file:there", "v"));
+TEST_P(ProviderFaults, EveryCallFailsByItsDeadline) {
+  const std::vector<CacheKey> keys{CacheKey("file:present"), CacheKey("file:absent"), CacheKey("file:present")};
+  ASSERT_TRUE(put("file:present", "v"));
   harness_.set_fault(GetParam().fault);
-  const auto in_time = [](std::string_view what, const std::function<void()>& call) {
-    const int64_t began_ns = Clock::system().monotonic_ns();
+  const auto expect_timely = [](std::string_view operation, const std::function<void()>& call) {
+    const int64_t start_ns = Clock::system().monotonic_ns();
     call();
-    EXPECT_LT((Clock::system().monotonic_ns() - began_ns) / 1'000'000, kShortMs + kSlackMs) << what;
+    EXPECT_LT((Clock::system().monotonic_ns() - start_ns) / 1'000'000, kShortMs + kSlackMs) << operation;
   };
-  in_time("get", [&] { EXPECT_TRUE(failed(provider().get(keys[0], Deadline::in_ms(kShortMs)))); });
-  in_time("get of an absent key", [&] { EXPECT_TRUE(failed(provider().get(keys[1], Deadline::in_ms(kShortMs)))); });
-  in_time("put", [&] { EXPECT_TRUE(failed(provider().put(keys[0], {"", "w"}, {}, Deadline::in_ms(kShortMs)))); });
-  in_time("erase", [&] { EXPECT_TRUE(failed(provider().erase(keys[0], Deadline::in_ms(kShortMs)))); });
-  in_time("get_many", [&] {
+  expect_timely("get", [&] { EXPECT_TRUE(is_engine_failure(provider().get(keys[0], Deadline::in_ms(kShortMs)))); });
+  expect_timely("get of an absent key",
+                [&] { EXPECT_TRUE(is_engine_failure(provider().get(keys[1], Deadline::in_ms(kShortMs)))); });
+  expect_timely("put", [&] {
+    EXPECT_TRUE(is_engine_failure(provider().put(keys[0], {"", "w"}, {}, Deadline::in_ms(kShortMs))));
+  });
+  expect_timely("erase", [&] { EXPECT_TRUE(is_engine_failure(provider().erase(keys[0], Deadline::in_ms(kShortMs)))); });
+  expect_timely("get_many", [&] {
     const auto results = provider().get_many(keys, Deadline::in_ms(kShortMs));
     EXPECT_EQ(results.size(), keys.size());
-    for (const GetResult& one : results) EXPECT_TRUE(failed(one));
+    for (const GetResult& result : results) EXPECT_TRUE(is_engine_failure(result));
   });
-  in_time("put_many", [&] {
+  expect_timely("put_many", [&] {
     const std::vector<PutItem> items{{keys[0], {"", "w"}, {}}, {keys[1], {"", "w"}, {}}};
     const auto results = provider().put_many(items, Deadline::in_ms(kShortMs));
     EXPECT_EQ(results.size(), items.size());
-    for (const Result<void>& one : results) EXPECT_TRUE(failed(one));
+    for (const Result<void>& result : results) EXPECT_TRUE(is_engine_failure(result));
   });
-  in_time("erase_many", [&] {
+  expect_timely("erase_many", [&] {
     const auto results = provider().erase_many(keys, Deadline::in_ms(kShortMs));
     EXPECT_EQ(results.size(), keys.size());
-    for (const Result<void>& one : results) EXPECT_TRUE(failed(one));
+    for (const Result<void>& result : results) EXPECT_TRUE(is_engine_failure(result));
   });
-  if (can().atomic_put > 0) {
+  if (capabilities().atomic_put > 0) {
     const std::vector<PutItem> items{{keys[0], {"", "w"}, {}}};
-    in_time("put_atomic", [&] { EXPECT_TRUE(failed(provider().put_atomic(items, Deadline::in_ms(kShortMs)))); });
+    expect_timely("put_atomic",
+                  [&] { EXPECT_TRUE(is_engine_failure(provider().put_atomic(items, Deadline::in_ms(kShortMs)))); });
   }
-  in_time("health", [&] { EXPECT_TRUE(failed(provider().health(Deadline::in_ms(kShortMs)))); });
+  expect_timely("health", [&] { EXPECT_TRUE(is_engine_failure(provider().health(Deadline::in_ms(kShortMs)))); });
 }
 
-TEST_P(ProviderFaults, ItWorksAgainWhenTheEngineDoes) {
+TEST_P(ProviderFaults, RecoversWhenTheEngineDoes) {
   ASSERT_TRUE(put("file:before", "v"));
   harness_.set_fault(GetParam().fault);
-  EXPECT_TRUE(failed(provider().get(CacheKey("file:before"), Deadline::in_ms(kShortMs))));
+  EXPECT_TRUE(is_engine_failure(provider().get(CacheKey("file:before"), Deadline::in_ms(kShortMs))));
   harness_.set_fault(EngineFault::none);
   ASSERT_TRUE(wait_until_healthy(provider()));
   ASSERT_EQ(kind(put("file:after", "w")), "ok");
@@ -78,7 +82,7 @@ TEST_P(ProviderFaults, ItWorksAgainWhenTheEngineDoes) {
   EXPECT_TRUE(before == "v" || before == "<miss>") << before;
 }
 
-TEST_P(ProviderFaults, TheCacheAboveItAnswersFromTheBackend) {
+TEST_P(ProviderFaults, CacheFallsBackToTheBackend) {
   const std::shared_ptr<FileSystem> backend = MemFileSystem::open({}).value();
   CoherenceConfig config;
   config.guard.operation_timeout_ms = kShortMs;
@@ -94,8 +98,8 @@ TEST_P(ProviderFaults, TheCacheAboveItAnswersFromTheBackend) {
     return cached.write(ctx, path(name), data, 0, WriteFlag::create).has_value();
   };
   const auto read = [&](std::string_view name) {
-    const Result<Bytes> got = cached.read(ctx, path(name), 0, 0);
-    return got ? got->str() : "<" + std::string(kind_name(got.error().code)) + ">";
+    const Result<Bytes> fetched = cached.read(ctx, path(name), 0, 0);
+    return fetched ? fetched->str() : "<" + std::string(kind_name(fetched.error().code)) + ">";
   };
   ASSERT_TRUE(write("/f", "one") && write("/g", "gone soon"));
   EXPECT_EQ(read("/f") + read("/g"), "onegone soon");
@@ -112,7 +116,7 @@ TEST_P(ProviderFaults, TheCacheAboveItAnswersFromTheBackend) {
     EXPECT_EQ(read("/f"), "two");
     EXPECT_EQ(read("/g"), "<not_found>");
   }
-  EXPECT_TRUE(domain->invalidation_worker().drain(soon())) << "the erases that failed are made good";
+  EXPECT_TRUE(domain->invalidation_worker().drain(test_deadline())) << "failed erases are retried";
   EXPECT_EQ(read("/f"), "two");
   EXPECT_EQ(read("/g"), "<not_found>");
 }

@@ -1,5 +1,5 @@
-// Every provider under the cached stack, those that store nothing included: it never changes an answer, and several
-// mounts share it.
+// Runs CachedFileSystem over every provider, including those that store nothing. Results must match the backend, even
+// when several mounts share the provider.
 #include <latch>
 #include <thread>
 
@@ -27,8 +27,8 @@ struct Mount {
     return cached->write(ctx, path(name), data, 0, WriteFlag::create).has_value();
   }
   std::string read(std::string_view name) {
-    const Result<Bytes> got = cached->read(Context(), path(name), 0, 0);
-    return got ? got->str() : "<" + std::string(kind_name(got.error().code)) + ">";
+    const Result<Bytes> fetched = cached->read(Context(), path(name), 0, 0);
+    return fetched ? fetched->str() : "<" + std::string(kind_name(fetched.error().code)) + ">";
   }
   size_t entries(std::string_view name) {
     const auto listed = cached->read_dir(ctx, path(name));
@@ -36,7 +36,7 @@ struct Mount {
   }
 };
 
-TEST_P(ProviderUnderTheCache, AnswersAreThoseOfTheBackend) {
+TEST_P(ProviderUnderTheCache, ResultsMatchTheBackend) {
   const auto domain = std::make_shared<CoherenceDomain>(CoherenceConfig{}, harness_.provider);
   Mount mount(domain, "/");
   ASSERT_TRUE(mount.cached->mkdir(mount.ctx, path("/d"), kDefaultDirMode));
@@ -44,7 +44,7 @@ TEST_P(ProviderUnderTheCache, AnswersAreThoseOfTheBackend) {
     const std::string content = "content " + std::to_string(pass);
     EXPECT_EQ(mount.read("/d/new"), "<not_found>");
     ASSERT_TRUE(mount.write("/d/f", content));
-    for (int again = 0; again < 3; ++again) {
+    for (int repeat = 0; repeat < 3; ++repeat) {
       EXPECT_EQ(mount.read("/d/f"), content);
       EXPECT_EQ(mount.entries("/d"), 1U);
     }
@@ -56,7 +56,7 @@ TEST_P(ProviderUnderTheCache, AnswersAreThoseOfTheBackend) {
   }
 }
 
-TEST_P(ProviderUnderTheCache, SeveralMountsShareOneProviderAndNoObject) {
+TEST_P(ProviderUnderTheCache, MountsSharingAProviderAreIsolated) {
   const auto domain = std::make_shared<CoherenceDomain>(CoherenceConfig{}, harness_.provider);
   std::vector<Mount> mounts;
   mounts.reserve(4);
@@ -70,23 +70,23 @@ TEST_P(ProviderUnderTheCache, SeveralMountsShareOneProviderAndNoObject) {
   }
 }
 
-TEST_P(ProviderUnderTheCache, TwoNamespacesInOneProviderDoNotMeet) {
-  CoherenceConfig one;
-  one.name_space = "one";
-  CoherenceConfig two;
-  two.name_space = "two";
-  const auto first = std::make_shared<CoherenceDomain>(one, harness_.provider);
-  const auto second = std::make_shared<CoherenceDomain>(two, harness_.provider);
-  Mount of_first(first, "/");
-  Mount of_second(second, "/");
-  ASSERT_TRUE(of_first.write("/f", "first") && of_second.write("/f", "second"));
+TEST_P(ProviderUnderTheCache, NamespacesSharingAProviderAreIsolated) {
+  CoherenceConfig first_config;
+  first_config.name_space = "one";
+  CoherenceConfig second_config;
+  second_config.name_space = "two";
+  const auto first = std::make_shared<CoherenceDomain>(first_config, harness_.provider);
+  const auto second = std::make_shared<CoherenceDomain>(second_config, harness_.provider);
+  Mount first_mount(first, "/");
+  Mount second_mount(second, "/");
+  ASSERT_TRUE(first_mount.write("/f", "first") && second_mount.write("/f", "second"));
   for (int pass = 0; pass < 2; ++pass) {
-    EXPECT_EQ(of_first.read("/f"), "first");
-    EXPECT_EQ(of_second.read("/f"), "second");
+    EXPECT_EQ(first_mount.read("/f"), "first");
+    EXPECT_EQ(second_mount.read("/f"), "second");
   }
 }
 
-TEST_P(ProviderUnderTheCache, ItsCallsStayWithinSdkConcurrencyWhenManyRead) {
+TEST_P(ProviderUnderTheCache, ConcurrentReadsStayWithinTheConcurrencyLimit) {
   constexpr uint32_t kLimit = 2;
   const auto measured = std::make_shared<MeasuringProvider>(harness_.provider, kLimit, 2'000);
   CoherenceConfig config;
@@ -97,22 +97,22 @@ TEST_P(ProviderUnderTheCache, ItsCallsStayWithinSdkConcurrencyWhenManyRead) {
   for (int i = 0; i < 64; ++i)
     ASSERT_TRUE(mount.backend->write(mount.ctx, path("/f" + std::to_string(i)), "file " + std::to_string(i), 0,
                                      WriteFlag::create));
-  std::atomic<int> wrong{0};
-  std::latch together(16);
+  std::atomic<int> violations{0};
+  std::latch all_started(16);
   std::vector<std::jthread> threads;
   threads.reserve(16);
   for (int id = 0; id < 16; ++id) {
     threads.emplace_back([&, id] {
-      together.arrive_and_wait();
+      all_started.arrive_and_wait();
       for (int i = 0; i < 64; ++i) {
         const std::string number = std::to_string((i + id * 4) % 64);
-        if (mount.read("/f" + number) != "file " + number) ++wrong;
+        if (mount.read("/f" + number) != "file " + number) ++violations;
       }
     });
   }
   threads.clear();
-  EXPECT_EQ(wrong, 0);
-  EXPECT_EQ(measured->most_inside(), kLimit);
+  EXPECT_EQ(violations, 0);
+  EXPECT_EQ(measured->peak_concurrency(), kLimit);
 }
 
 }  // namespace

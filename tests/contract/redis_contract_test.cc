@@ -1,5 +1,4 @@
-// The redis provider over real servers, by the contract of all providers: one server over TCP, a Unix socket and TLS;
-// Valkey; behind Sentinels; a cluster, with and without TLS.
+// Runs the provider contract on real Redis servers: standalone (TCP, Unix socket, TLS), Valkey, Sentinel and Cluster.
 #include <chrono>
 #include <thread>
 
@@ -15,24 +14,24 @@ using redis_test::ClusterGroup;
 using redis_test::RedisServer;
 using redis_test::SentinelGroup;
 
-redis::RedisConfig config_over(const std::vector<std::string>& endpoints, redis::Mode mode, const std::string& ca) {
+redis::RedisConfig make_config(const std::vector<std::string>& endpoints, redis::Mode mode, const std::string& ca) {
   redis::RedisConfig config;
   config.mode = mode;
-  for (const std::string& at : endpoints) config.endpoints.push_back(redis::Endpoint::parse(at).value());
+  for (const std::string& endpoint : endpoints) config.endpoints.push_back(redis::Endpoint::parse(endpoint).value());
   config.key_prefix = "contract";
   config.connect_timeout_ms = 10'000;
   config.tls.ca_file = ca;
   return config;
 }
 
-ProviderHarness harness_over(std::shared_ptr<void> engine, redis::RedisConfig config) {
+ProviderHarness make_harness(std::shared_ptr<void> engine, redis::RedisConfig config) {
   return {.engine = std::move(engine),
           .provider = std::shared_ptr<CacheProvider>(redis::RedisProvider::create(std::move(config)).value()),
-          // The server's own clock is what counts.
-          .pass_time = [](int64_t ms) { std::this_thread::sleep_for(std::chrono::milliseconds(ms)); }};
+          // Keys expire by the server's clock.
+          .advance_time = [](int64_t ms) { std::this_thread::sleep_for(std::chrono::milliseconds(ms)); }};
 }
 
-void cause(RedisServer& server, EngineFault fault) {
+void inject_fault(RedisServer& server, EngineFault fault) {
   if (!server.running()) server.start();
   server.resume();
   server.cli({"ACL", "SETUSER", "default", fault == EngineFault::breaks ? "-@all" : "+@all", "+acl|setuser"});
@@ -49,9 +48,9 @@ ProviderCase single(std::string name, bool tls, bool unix_socket, bool valkey = 
                 if (valkey) options.program = redis_test::valkey_server();
                 const auto server = std::make_shared<RedisServer>(options);
                 ProviderHarness harness =
-                    harness_over(server, config_over({unix_socket ? server->unix_endpoint() : server->endpoint()},
+                    make_harness(server, make_config({unix_socket ? server->unix_endpoint() : server->endpoint()},
                                                      redis::Mode::standalone, tls ? server->dir() / "ca.crt" : ""));
-                harness.set_fault = [server](EngineFault fault) { cause(*server, fault); };
+                harness.set_fault = [server](EngineFault fault) { inject_fault(*server, fault); };
                 return harness;
               },
           .faults = {EngineFault::gone, EngineFault::hangs, EngineFault::breaks},
@@ -64,9 +63,9 @@ ProviderCase behind_sentinels(std::string name, bool tls) {
               [tls] {
                 const auto group = std::make_shared<SentinelGroup>(tls);
                 redis::RedisConfig config =
-                    config_over(group->endpoints(), redis::Mode::sentinel, tls ? group->ca_file() : "");
+                    make_config(group->endpoints(), redis::Mode::sentinel, tls ? group->ca_file() : "");
                 config.master_name = SentinelGroup::kName;
-                return harness_over(group, std::move(config));
+                return make_harness(group, std::move(config));
               },
           .faults = {},
           .ttl_ms = 100};
@@ -76,13 +75,13 @@ ProviderCase cluster(std::string name, bool tls) {
   return {.name = std::move(name),
           .make =
               [tls] {
-                // Shared by the tests of one process: a new cluster refuses commands for two seconds.
+                // Shared by the tests of one process: a new cluster rejects commands for two seconds.
                 static std::shared_ptr<ClusterGroup> groups[2];
                 auto& group = groups[tls ? 1 : 0];
                 if (group == nullptr) group = std::make_shared<ClusterGroup>(tls, 3);
                 for (size_t i = 0; i < group->size(); ++i) group->node(i).cli({"FLUSHALL"});
-                return harness_over(group,
-                                    config_over(group->endpoints(), redis::Mode::cluster, tls ? group->ca_file() : ""));
+                return make_harness(group,
+                                    make_config(group->endpoints(), redis::Mode::cluster, tls ? group->ca_file() : ""));
               },
           .faults = {},
           .ttl_ms = 100};

@@ -1,12 +1,12 @@
-// The scripted provider keeps the contract while no rule says otherwise, with every ability and with none: what tests
-// build on it holds for an engine.
-#include "tests/support/scripted/scripted_provider.h"
+// Runs the provider contract on ScriptedProvider with different capabilities. This shows that the test double behaves
+// like a real provider unless a rule injects a fault.
 #include "tests/contract/provider_contract.h"
+#include "tests/support/scripted/scripted_provider.h"
 
 namespace ragfs::contract {
 namespace {
 
-void script(ScriptedProvider& provider, EngineFault fault) {
+void inject_fault(ScriptedProvider& provider, EngineFault fault) {
   provider.clear_rules();
   provider.set_down(fault == EngineFault::gone);
   if (fault == EngineFault::hangs) provider.add_rule({.delay_ms = 600'000});
@@ -15,7 +15,7 @@ void script(ScriptedProvider& provider, EngineFault fault) {
   }
 }
 
-// What is in-process (zero_copy) is called without a deadline: it must not hang, so it does not here.
+// In-process (zero_copy) providers are called without a deadline, so they are not tested with `hangs`.
 ProviderCase scripted_case(std::string name, const ProviderCapabilities& capabilities) {
   return {.name = std::move(name),
           .make =
@@ -25,34 +25,34 @@ ProviderCase scripted_case(std::string name, const ProviderCapabilities& capabil
                 provider->set_capabilities(capabilities);
                 return ProviderHarness{.engine = clock,
                                        .provider = provider,
-                                       .pass_time = [clock](int64_t ms) { clock->advance_ms(ms); },
-                                       .set_fault = [provider](EngineFault fault) { script(*provider, fault); }};
+                                       .advance_time = [clock](int64_t ms) { clock->advance_ms(ms); },
+                                       .set_fault = [provider](EngineFault fault) { inject_fault(*provider, fault); }};
               },
           .faults = capabilities.zero_copy ? std::vector{EngineFault::gone, EngineFault::breaks}
                                            : std::vector{EngineFault::gone, EngineFault::hangs, EngineFault::breaks}};
 }
 
-ProviderCase all_abilities() {
+ProviderCase all_capabilities_case() {
   ProviderCapabilities capabilities = ScriptedProvider::all_capabilities();
   capabilities.max_value_bytes = 2 << 20;
-  return scripted_case("all_abilities", capabilities);
+  return scripted_case("all_capabilities", capabilities);
 }
-ProviderCase like_a_remote_engine() {
+ProviderCase remote_engine_case() {
   ProviderCapabilities capabilities = ScriptedProvider::all_capabilities();
   capabilities.zero_copy = false;
   capabilities.enumerates = false;
   capabilities.may_resurrect = true;
-  return scripted_case("like_a_remote_engine", capabilities);
+  return scripted_case("remote_engine", capabilities);
 }
-ProviderCase no_abilities() {
+ProviderCase no_capabilities_case() {
   ProviderCapabilities capabilities;
   capabilities.max_value_bytes = 2 << 20;
-  return scripted_case("no_abilities", capabilities);
+  return scripted_case("no_capabilities", capabilities);
 }
 
-RAGFS_PROVIDER_CONTRACT(Scripted, all_abilities());
-RAGFS_PROVIDER_CONTRACT(ScriptedRemote, like_a_remote_engine());
-RAGFS_PROVIDER_CONTRACT(ScriptedBare, no_abilities());
+RAGFS_PROVIDER_CONTRACT(Scripted, all_capabilities_case());
+RAGFS_PROVIDER_CONTRACT(ScriptedRemote, remote_engine_case());
+RAGFS_PROVIDER_CONTRACT(ScriptedBare, no_capabilities_case());
 
 }  // namespace
 }  // namespace ragfs::contract

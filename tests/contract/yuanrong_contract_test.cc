@@ -1,4 +1,4 @@
-// The provider yuanrong over a real worker, by the contract of all providers.
+// Runs the provider contract on a real openYuanrong worker.
 #include "ragfs/providers/plugin/engine_provider.h"
 #include "tests/contract/provider_contract.h"
 #include "tests/plugins/engine_fixture.h"
@@ -10,7 +10,7 @@ namespace {
 
 using engine_test::YuanrongWorker;
 
-void cause(YuanrongWorker& worker, EngineFault fault) {
+void inject_fault(YuanrongWorker& worker, EngineFault fault) {
   if (!worker.running()) worker.start();
   worker.resume();
   if (fault == EngineFault::gone) worker.kill();
@@ -21,21 +21,21 @@ ProviderCase yuanrong(std::string name, bool in_process) {
   return {.name = std::move(name),
           .make =
               [in_process] {
-                if (std::string why = engine_test::missing_plugin("yuanrong"); !why.empty()) {
-                  return ProviderHarness{.skip_reason = std::move(why)};
+                if (std::string reason = engine_test::missing_plugin("yuanrong"); !reason.empty()) {
+                  return ProviderHarness{.skip_reason = std::move(reason)};
                 }
-                // One for all tests, each with keys of its own: it takes a second to start.
+                // Shared by all tests, each with its own keys, because it takes a second to start.
                 static const auto worker = std::make_shared<YuanrongWorker>();
                 return ProviderHarness{.engine = worker,
                                        .provider = engine::EngineProvider::create(worker->config(in_process)).value(),
-                                       .pass_time = engine_test::wait_ms,
-                                       .set_fault = [](EngineFault fault) { cause(*worker, fault); }};
+                                       .advance_time = engine_test::wait_ms,
+                                       .set_fault = [](EngineFault fault) { inject_fault(*worker, fault); }};
               },
-          // In this process a call ends when the SDK ends it.
+          // An in-process SDK call cannot be interrupted at the deadline, so faults are not tested there.
           .faults =
               in_process ? std::vector<EngineFault>{} : std::vector<EngineFault>{EngineFault::gone, EngineFault::hangs},
           .ttl_ms = 1'000,
-          .atomic_puts_are_missed = true};
+          .misses_during_atomic_put = true};
 }
 
 RAGFS_PROVIDER_CONTRACT(Yuanrong, yuanrong("yuanrong", false));

@@ -1,4 +1,4 @@
-// The cache over s3fs: the randomized test of the core on a real store, and what a restart finds there.
+// Runs the randomized coherence test with s3fs as the backend.
 #include <fmt/core.h>
 
 #include <cstdlib>
@@ -12,7 +12,7 @@ namespace {
 
 class S3Coherence : public ::testing::TestWithParam<const char*> {};
 
-TEST_P(S3Coherence, EveryAnswerIsWhatTheStoreHeld) {
+TEST_P(S3Coherence, ReadsAreNeverStale) {
   // The workload writes files in place of directories and expects the store to reject that.
   const auto proxy = S3Server::shared().hierarchical_proxy();
   const auto open = [&]() -> Result<std::shared_ptr<FileSystem>> {
@@ -21,7 +21,7 @@ TEST_P(S3Coherence, EveryAnswerIsWhatTheStoreHeld) {
     return s3::S3FileSystem::open(store).value();
   };
   stress::StressSetting setting = stress::over_backend(stress::find_setting(GetParam()).value(), open);
-  setting.mount.cached_grep = true;  // as configured mounts have it
+  setting.mount.cached_grep = true;  // the default for configured mounts
   stress::StressConfig config;
   config.seed = std::random_device{}();
   config.operations = std::getenv("RAGFS_TEST_FULL") != nullptr ? 100'000 : 2'000;

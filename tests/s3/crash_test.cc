@@ -1,5 +1,5 @@
-// Changes of several requests, cut off after each of them as by the death of the process: the source or the target is
-// whole, a file that is replaced is the old one or the new one.
+// Simulates a crash after each request of a multi-request operation. Either the source or the target must be complete,
+// and a replaced file must have either its old or its new content.
 #include <atomic>
 #include <functional>
 #include <map>
@@ -12,37 +12,37 @@ namespace {
 class S3Crash : public S3Test {
  protected:
   S3Crash() {
-    config.max_parallel = 1;  // so that there is an order
+    config.max_parallel = 1;  // makes the order of requests deterministic
     config.part_bytes = 5 << 20;
     config.copy_part_bytes = 5 << 20;
-    config.most_copy_bytes = 5 << 20;
+    config.max_single_copy_bytes = 5 << 20;
   }
-  // For 0, 1, 2 ... requests that change something: `prepare`, then `change` which dies before the next one, then
-  // `check`; until all of them are done. `least`: how many there are at least.
-  void crash_everywhere(int least, const std::function<void()>& prepare, const std::function<bool()>& change,
-                        const std::function<void()>& check) {
+  // For n = 0, 1, 2, ...: runs `prepare`, then `change` with every request failing after n mutating ones, then `check`.
+  // Stops when `change` completes, which must take at least `min_steps` mutating requests.
+  void crash_at_each_step(int min_steps, const std::function<void()>& prepare, const std::function<bool()>& change,
+                          const std::function<void()>& check) {
     open();
     for (int steps = 0;; ++steps) {
       SCOPED_TRACE("after " + std::to_string(steps) + " requests");
       proxy.set_handler({});
       prepare();
-      std::atomic<int> left = steps;
-      std::atomic<bool> dead = false;
-      proxy.set_handler([&](const ProxyRequest& seen) {
-        if (seen.method != "GET" && seen.method != "HEAD" && left.fetch_sub(1) <= 0) dead = true;
-        return dead ? ProxyAction::status(403) : ProxyAction();
+      std::atomic<int> remaining = steps;
+      std::atomic<bool> crashed = false;
+      proxy.set_handler([&](const ProxyRequest& request) {
+        if (request.method != "GET" && request.method != "HEAD" && remaining.fetch_sub(1) <= 0) crashed = true;
+        return crashed ? ProxyAction::status(403) : ProxyAction();
       });
       const bool done = change();
       proxy.set_handler({});
       check();
-      if (HasFailure() || (done && !dead)) {
-        EXPECT_GE(steps, least) << "it has fewer steps than this test is about";
+      if (HasFailure() || (done && !crashed)) {
+        EXPECT_GE(steps, min_steps) << "the operation needed fewer requests than expected";
         return;
       }
     }
   }
-  // Paths and contents below a directory.
-  std::map<std::string, std::string> below(std::string_view path) {
+  // Returns the content of each path below a directory; "/" stands for a subdirectory.
+  std::map<std::string, std::string> contents_below(std::string_view path) {
     std::map<std::string, std::string> found;
     const auto tree = fs->tree(ctx, P(path), {.show_hidden = true});
     for (const TreeEntry& entry : tree.value_or(std::vector<TreeEntry>())) {
@@ -52,25 +52,25 @@ class S3Crash : public S3Test {
   }
 };
 
-TEST_F(S3Crash, ARenamedDirectoryIsWholeInOneOfItsPlaces) {
+TEST_F(S3Crash, DirectoryRenameLeavesSourceOrTargetComplete) {
   std::map<std::string, std::string> all;
-  crash_everywhere(
+  crash_at_each_step(
       7,
       [&] {
         for (const char* path : {"/from", "/to"}) (void)fs->remove_all(ctx, P(path)).has_value();
         for (const char* path : {"/from/a.md", "/from/.b", "/from/d/c.md", "/from/d/e/f"}) put(path, path);
         ASSERT_EQ(kind(fs->mkdir(ctx, P("/from/empty"), 0755)), "ok");
-        all = below("/from");
+        all = contents_below("/from");
         ASSERT_EQ(all.size(), 7U);
       },
       [&] { return fs->rename(ctx, P("/from"), P("/to")).has_value(); },
-      [&] { EXPECT_TRUE(below("/from") == all || below("/to") == all); });
+      [&] { EXPECT_TRUE(contents_below("/from") == all || contents_below("/to") == all); });
   EXPECT_EQ(kind(fs->stat(ctx, P("/from"))), "not_found");
 }
 
-TEST_F(S3Crash, AMovedFileIsThereAndWhatItReplacesIsOldOrNew) {
+TEST_F(S3Crash, FileMoveKeepsTheDataAndReplacesAtomically) {
   for (const bool replace : {false, true}) {
-    crash_everywhere(
+    crash_at_each_step(
         2,
         [&] {
           put("/from", "source");
@@ -87,24 +87,24 @@ TEST_F(S3Crash, AMovedFileIsThereAndWhatItReplacesIsOldOrNew) {
   }
 }
 
-TEST_F(S3Crash, ALargeFileIsWrittenAndCopiedWholeOrNotAtAll) {
+TEST_F(S3Crash, MultipartWriteAndCopyAreAtomic) {
   const std::string large(6 << 20, 'x');
-  crash_everywhere(
+  crash_at_each_step(
       4, [&] { put("/f", "old"); }, [&] { return fs->write(ctx, P("/f"), large, 0, WriteFlag::create).has_value(); },
       [&] { EXPECT_TRUE(get("/f") == "old" || get("/f") == large); });
-  crash_everywhere(
+  crash_at_each_step(
       4, [&] { put("/copy", "old"); }, [&] { return fs->copy(ctx, P("/f"), P("/copy")).has_value(); },
       [&] { EXPECT_TRUE(get("/copy") == "old" || get("/copy") == large); });
   EXPECT_TRUE(get("/copy") == large);
 }
 
-TEST_F(S3Crash, AnAppendIsWholeAndARemovalTakesNothingElse) {
-  crash_everywhere(
+TEST_F(S3Crash, AppendIsAtomicAndRemoveAllKeepsOtherFiles) {
+  crash_at_each_step(
       1, [&] { put("/f", "old"); },
       [&] { return fs->write(ctx, P("/f"), " and new", 0, WriteFlag::append).has_value(); },
       [&] { EXPECT_TRUE(get("/f") == "old" || get("/f") == "old and new"); });
   config.batch_delete = false;
-  crash_everywhere(
+  crash_at_each_step(
       5,
       [&] {
         for (const char* path : {"/t/a", "/t/b", "/t/c/d", "/t/c/e", "/tt/f"}) put(path, path);
@@ -113,7 +113,7 @@ TEST_F(S3Crash, AnAppendIsWholeAndARemovalTakesNothingElse) {
       [&] { return fs->remove_all(ctx, P("/t")).has_value(); },
       [&] {
         EXPECT_EQ(get("/tt/f"), "/tt/f");
-        for (const auto& [path, data] : below("/t")) EXPECT_TRUE(data == "/" || data == "/t/" + path) << path;
+        for (const auto& [path, data] : contents_below("/t")) EXPECT_TRUE(data == "/" || data == "/t/" + path) << path;
       });
   EXPECT_EQ(kind(fs->stat(ctx, P("/t"))), "not_found");
 }

@@ -1,4 +1,4 @@
-// What s3fs makes of a store and a network that fail: repeated, reported, never taken for an answer.
+// Tests s3fs against store and network failures. A failure must be retried or reported, never returned as data.
 #include <atomic>
 #include <cstdlib>
 #include <fstream>
@@ -11,36 +11,39 @@ namespace {
 class S3Faults : public S3Test {
  protected:
   explicit S3Faults(S3Server::Kind store = S3Server::Kind::minio) : S3Test(store) { config.attempts = 3; }
-  // The first `count` requests that `chosen` picks fare like `fate`.
-  void fail_first(int count, const ProxyAction& fate, std::function<bool(const ProxyRequest&)> chosen) {
-    auto left = std::make_shared<std::atomic<int>>(count);
-    proxy.set_handler(
-        [=](const ProxyRequest& seen) { return chosen(seen) && left->fetch_sub(1) > 0 ? fate : ProxyAction(); });
+  // Applies `action` to the first `count` requests for which `matches` is true.
+  void fail_first(int count, const ProxyAction& action, std::function<bool(const ProxyRequest&)> matches) {
+    auto remaining = std::make_shared<std::atomic<int>>(count);
+    proxy.set_handler([=](const ProxyRequest& request) {
+      return matches(request) && remaining->fetch_sub(1) > 0 ? action : ProxyAction();
+    });
   }
 };
 
-bool everything(const ProxyRequest&) { return true; }
-bool is_put(const ProxyRequest& seen) { return seen.method == "PUT"; }
-bool is_get(const ProxyRequest& seen) { return seen.method == "GET" && seen.target.find('?') == std::string::npos; }
-
-std::string error_body(const std::string& code) {
-  return "<?xml version=\"1.0\"?><Error><Code>" + code + "</Code><Message>said the proxy</Message></Error>";
+bool any_request(const ProxyRequest&) { return true; }
+bool is_put(const ProxyRequest& request) { return request.method == "PUT"; }
+bool is_get(const ProxyRequest& request) {
+  return request.method == "GET" && request.target.find('?') == std::string::npos;
 }
 
-TEST_F(S3Faults, WhatFailsInPassingIsRepeated) {
+std::string error_body(const std::string& code) {
+  return "<?xml version=\"1.0\"?><Error><Code>" + code + "</Code><Message>injected by the proxy</Message></Error>";
+}
+
+TEST_F(S3Faults, RetriesTransientFailures) {
   open();
   put("/f", "content");
   for (const int status : {500, 502, 503, 504, 429}) {
-    fail_first(2, ProxyAction::status(status, error_body("SlowDown")), everything);
+    fail_first(2, ProxyAction::status(status, error_body("SlowDown")), any_request);
     EXPECT_EQ(get("/f"), "content") << status;
   }
   fail_first(1, {.kind = ProxyAction::Kind::cut, .after_bytes = 3}, is_get);
-  EXPECT_EQ(get("/f"), "content") << "half a body is no answer";
-  EXPECT_GT(fs->stats().repeated.load(), 10U);
+  EXPECT_EQ(get("/f"), "content") << "a truncated body must be retried";
+  EXPECT_GT(fs->stats().retries.load(), 10U);
   EXPECT_GT(fs->stats().lost.load(), 0U);
 }
 
-TEST_F(S3Faults, WhatStaysAwayIsAnErrorOfItsOwnKind) {
+TEST_F(S3Faults, PersistentFailuresKeepTheirErrorCode) {
   open();
   put("/f", "content");
   proxy.set_handler([](const ProxyRequest&) { return ProxyAction::status(503, error_body("SlowDown")); });
@@ -58,9 +61,9 @@ TEST_F(S3Faults, WhatStaysAwayIsAnErrorOfItsOwnKind) {
   EXPECT_NE(read.error().message.find("127.0.0.1:1"), std::string::npos) << read.error().message;
 }
 
-// A server that stopped in the middle of a body held its client for ever.
+// Regression test: a server that stalled in the middle of a body blocked the client forever.
 using CaseA29 = S3Faults;
-TEST_F(CaseA29, AStalledBodyEnds) {
+TEST_F(CaseA29, StalledBodyTimesOut) {
   open();
   put("/f", std::string(100'000, 'x'));
   config.stall_timeout_ms = 1'000;
@@ -74,23 +77,23 @@ TEST_F(CaseA29, AStalledBodyEnds) {
   EXPECT_LT(Clock::system().monotonic_ns() - start_ns, 19'000'000'000) << "the default stall timeout is 20 s";
 }
 
-// Slow is not silent: what comes bit by bit is waited for, as long as the caller has time.
-TEST_F(S3Faults, ASlowBodyIsWholeOrATimeout) {
+// A slow transfer is not a stall: it continues until the caller's deadline.
+TEST_F(S3Faults, SlowBodyCompletesOrHitsTheDeadline) {
   config.stall_timeout_ms = 2'000;
   open();
   const std::string content(100'000, 'x');
   put("/f", content);
-  proxy.set_handler([](const ProxyRequest& seen) {
-    return is_get(seen) ? ProxyAction{.kind = ProxyAction::Kind::trickle, .after_bytes = 1'000, .delay_ms = 25}
-                        : ProxyAction();
+  proxy.set_handler([](const ProxyRequest& request) {
+    return is_get(request) ? ProxyAction{.kind = ProxyAction::Kind::trickle, .after_bytes = 1'000, .delay_ms = 25}
+                           : ProxyAction();
   });
-  EXPECT_EQ(get("/f"), content) << "which took longer than a silence may";
-  EXPECT_EQ(fs->stats().repeated.load(), 0U);
+  EXPECT_EQ(get("/f"), content) << "the transfer outlasts the stall timeout";
+  EXPECT_EQ(fs->stats().retries.load(), 0U);
   ctx.deadline = Deadline::in_ms(300);
   EXPECT_EQ(get("/f"), "<timeout>");
 }
 
-TEST_F(S3Faults, TheDeadlineOfTheCallerHolds) {
+TEST_F(S3Faults, HonorsTheCallersDeadline) {
   config.stall_timeout_ms = 60'000;
   open();
   put("/f", "content");
@@ -103,13 +106,13 @@ TEST_F(S3Faults, TheDeadlineOfTheCallerHolds) {
   EXPECT_LT(Clock::system().monotonic_ns() - start_ns, 5'000'000'000);
 }
 
-// "Nothing was done" of the last attempt says nothing about the first, which a proxy may still hold.
-TEST_F(S3Faults, AnAttemptWithoutAnAnswerIsNotForgotten) {
+// The last attempt was certainly not applied, but the first may have been, or may still be queued in a proxy.
+TEST_F(S3Faults, LostResponseMakesTheOutcomeUnknown) {
   open();
   put("/f", "old");
   for (const char* method : {"PUT", "DELETE"}) {
-    proxy.set_handler([=, first = std::make_shared<std::atomic<bool>>(true)](const ProxyRequest& seen) {
-      if (seen.method != method) return ProxyAction();
+    proxy.set_handler([=, first = std::make_shared<std::atomic<bool>>(true)](const ProxyRequest& request) {
+      if (request.method != method) return ProxyAction();
       return first->exchange(false) ? ProxyAction{.kind = ProxyAction::Kind::drop_response} : ProxyAction::status(503);
     });
     const auto expect_unknown = [](const auto& result) {
@@ -124,8 +127,8 @@ TEST_F(S3Faults, AnAttemptWithoutAnAnswerIsNotForgotten) {
   }
 }
 
-// The store did it, the answer got lost: the second attempt must not say "already exists".
-TEST_F(S3Faults, AWriteUnderAConditionKnowsItself) {
+// The store applies the write, but the response is lost. The retry must not report already_exists.
+TEST_F(S3Faults, RetriedConditionalWriteIsAppliedOnce) {
   open();
   fail_first(1, {.kind = ProxyAction::Kind::drop_response}, is_put);
   const Result<WriteResult> retried = fs->write(ctx, P("/lock"), "mine", 0, WriteFlag::create_new);
@@ -141,20 +144,20 @@ TEST_F(S3Faults, AWriteUnderAConditionKnowsItself) {
   EXPECT_EQ(get("/lock"), "still mine!") << "appended once";
 }
 
-// The answer got lost, and before the second attempt somebody else wrote on top of what the first had done.
-TEST_F(S3Faults, AWriteUnderAConditionKnowsItselfBelowLaterOnes) {
+// As above, but another client modifies the object between the two attempts.
+TEST_F(S3Faults, RetriedConditionalWriteIsRecognizedAfterLaterWrites) {
   open();
-  const std::unique_ptr<s3::S3FileSystem> others = other();
+  const std::unique_ptr<s3::S3FileSystem> second_client = open_second_client();
   const auto append = [&](s3::S3FileSystem& to, std::string_view text) {
     return kind(to.write(Context(), P("/f"), text, 0, WriteFlag::append));
   };
   const auto lose_first_put = [&] {
-    proxy.set_handler([&, puts = std::make_shared<std::atomic<int>>(0)](const ProxyRequest& seen) {
-      if (!is_put(seen)) return ProxyAction();
+    proxy.set_handler([&, puts = std::make_shared<std::atomic<int>>(0)](const ProxyRequest& request) {
+      if (!is_put(request)) return ProxyAction();
       const int before = puts->fetch_add(1);
       if (before == 0) return ProxyAction{.kind = ProxyAction::Kind::drop_response};
       if (before == 1) {
-        for (const char* text : {"theirs,", "theirs too,"}) EXPECT_EQ(append(*others, text), "ok");
+        for (const char* text : {"theirs,", "theirs too,"}) EXPECT_EQ(append(*second_client, text), "ok");
       }
       return ProxyAction();
     });
@@ -164,27 +167,27 @@ TEST_F(S3Faults, AWriteUnderAConditionKnowsItselfBelowLaterOnes) {
   EXPECT_EQ(append(*fs, "ours,"), "ok");
   EXPECT_EQ(get("/f"), "ours,theirs,theirs too,") << "appended once";
   lose_first_put();
-  EXPECT_EQ(fs->compare_and_write(ctx, P("/f"), get("/f"), "swapped,").value(), true) << "it was, for a moment";
+  EXPECT_EQ(fs->compare_and_write(ctx, P("/f"), get("/f"), "swapped,").value(), true) << "the first attempt succeeded";
   EXPECT_EQ(get("/f"), "swapped,theirs,theirs too,");
 }
 
-// A batch deletion answers 200 and names the keys that it left.
+// DeleteObjects returns status 200 even if some keys were not deleted.
 using CaseA04 = S3Faults;
-TEST_F(CaseA04, KeysThatWereNotDeletedAreNamed) {
+TEST_F(CaseA04, ReportsKeysThatWereNotDeleted) {
   open();
   for (const char* path : {"/t/a", "/t/b", "/t/c", "/tt/f"}) put(path, path);
-  const std::string left = config.prefix + "/t/b";
-  proxy.set_handler([&](const ProxyRequest& seen) {
-    if (seen.method != "POST" || seen.target.find("delete") == std::string::npos) return ProxyAction();
-    for (const char* gone : {"/t/a", "/t/c"}) {
-      server.remove_object(config.prefix + gone);
+  const std::string undeleted = config.prefix + "/t/b";
+  proxy.set_handler([&](const ProxyRequest& request) {
+    if (request.method != "POST" || request.target.find("delete") == std::string::npos) return ProxyAction();
+    for (const char* deleted : {"/t/a", "/t/c"}) {
+      server.remove_object(config.prefix + deleted);
     }
-    return ProxyAction::status(200, "<DeleteResult><Error><Key>" + left +
+    return ProxyAction::status(200, "<DeleteResult><Error><Key>" + undeleted +
                                         "</Key><Code>AccessDenied</Code><Message>no</Message></Error></DeleteResult>");
   });
   const auto removed = fs->remove_all(ctx, P("/t"));
   ASSERT_FALSE(removed);
-  EXPECT_NE(removed.error().message.find(left), std::string::npos) << removed.error().message;
+  EXPECT_NE(removed.error().message.find(undeleted), std::string::npos) << removed.error().message;
   EXPECT_EQ(kind(removed), "permission_denied");
   proxy.set_handler({});
   EXPECT_EQ(get("/t/a"), "<not_found>");
@@ -193,20 +196,20 @@ TEST_F(CaseA04, KeysThatWereNotDeletedAreNamed) {
   EXPECT_EQ(names("/t"), std::set<std::string>{"b"});
 }
 
-TEST_F(S3Faults, AClockThatIsOffIsPutRight) {
+TEST_F(S3Faults, CorrectsClockSkew) {
   open();
   put("/f", "content");
-  // As a store answers whose clock is ahead by an hour; it takes the second signature only if that clock made it.
+  // Simulates a store whose clock shows 2030-01-01. It accepts only requests signed with that date.
   std::atomic<bool> corrected = false;
-  proxy.set_handler([&](const ProxyRequest& seen) {
-    const size_t at = seen.head.find("x-amz-date: ") + 12;
-    if (seen.head.substr(at, 8) == "20300101") {
+  proxy.set_handler([&](const ProxyRequest& request) {
+    const size_t at = request.head.find("x-amz-date: ") + 12;
+    if (request.head.substr(at, 8) == "20300101") {
       corrected = true;
       return ProxyAction::status(404, error_body("NoSuchKey"));
     }
-    ProxyAction fate = ProxyAction::status(403, error_body("RequestTimeTooSkewed"));
-    fate.text.insert(fate.text.find("\r\n") + 2, "Date: Tue, 01 Jan 2030 10:00:00 GMT\r\n");
-    return fate;
+    ProxyAction action = ProxyAction::status(403, error_body("RequestTimeTooSkewed"));
+    action.text.insert(action.text.find("\r\n") + 2, "Date: Tue, 01 Jan 2030 10:00:00 GMT\r\n");
+    return action;
   });
   (void)fs->read(ctx, P("/f"), 0, 0).has_value();
   EXPECT_TRUE(corrected);
@@ -215,7 +218,7 @@ TEST_F(S3Faults, AClockThatIsOffIsPutRight) {
   EXPECT_NE(fs->warnings()[0].find("clock"), std::string::npos);
 }
 
-TEST_F(S3Faults, CredentialsThatWereRenewedInTheProfileAreUsed) {
+TEST_F(S3Faults, ReloadsRenewedProfileCredentials) {
   const redis_test::TempDir dir;
   const std::string file = dir / "credentials";
   const auto write_profile = [&](const std::string& secret) {
@@ -228,9 +231,9 @@ TEST_F(S3Faults, CredentialsThatWereRenewedInTheProfileAreUsed) {
   config.secret_access_key.clear();
   config.profile = "work";
   open();
-  const auto refused = fs->read_dir(ctx, P("/"));
-  EXPECT_EQ(kind(refused), "permission_denied");
-  EXPECT_NE(refused.error().message.find("secret access key"), std::string::npos) << refused.error().message;
+  const auto result = fs->read_dir(ctx, P("/"));
+  EXPECT_EQ(kind(result), "permission_denied");
+  EXPECT_NE(result.error().message.find("secret access key"), std::string::npos) << result.error().message;
   write_profile(S3Server::kSecretKey);
   proxy.set_handler([old = std::make_shared<std::atomic<bool>>(true)](const ProxyRequest&) {
     return old->exchange(false) ? ProxyAction::status(400, error_body("ExpiredToken")) : ProxyAction();
@@ -240,12 +243,12 @@ TEST_F(S3Faults, CredentialsThatWereRenewedInTheProfileAreUsed) {
   ::unsetenv("AWS_SHARED_CREDENTIALS_FILE");
 }
 
-TEST_F(S3Faults, ASessionTokenIsSentAndSigned) {
+TEST_F(S3Faults, SendsAndSignsTheSessionToken) {
   config.session_token = "a session";
   open();
   std::string head;
-  proxy.set_handler([&](const ProxyRequest& seen) {
-    head = seen.head;
+  proxy.set_handler([&](const ProxyRequest& request) {
+    head = request.head;
     return ProxyAction();
   });
   const auto listed = fs->read_dir(ctx, P("/"));
@@ -257,27 +260,27 @@ TEST_F(S3Faults, ASessionTokenIsSentAndSigned) {
   EXPECT_NE(head.find("x-amz-date;x-amz-security-token"), std::string::npos) << head;
 }
 
-TEST_F(S3Faults, AMissingBucketIsNoMissingFile) {
+TEST_F(S3Faults, MissingBucketIsAConfigError) {
   config.bucket = "no-such-bucket";
   open();
-  for (const std::string& answer : {kind(fs->read(ctx, P("/f"), 0, 0)), kind(fs->stat(ctx, P("/f"))),
-                                    kind(fs->read_dir(ctx, P("/"))), kind(fs->exists(ctx, P("/f")))}) {
-    EXPECT_EQ(answer, "config");
+  for (const std::string& error_kind : {kind(fs->read(ctx, P("/f"), 0, 0)), kind(fs->stat(ctx, P("/f"))),
+                                        kind(fs->read_dir(ctx, P("/"))), kind(fs->exists(ctx, P("/f")))}) {
+    EXPECT_EQ(error_kind, "config");
   }
 }
 
-TEST_F(S3Faults, ALargeCopyIsOfOneContentWhenTheSourceIsReplaced) {
+TEST_F(S3Faults, MultipartCopyRestartsWhenTheSourceIsReplaced) {
   config.max_parallel = 1;
   config.copy_part_bytes = 5 << 20;
-  config.most_copy_bytes = 5 << 20;
+  config.max_single_copy_bytes = 5 << 20;
   open();
-  const std::unique_ptr<s3::S3FileSystem> others = other();
+  const std::unique_ptr<s3::S3FileSystem> second_client = open_second_client();
   const std::string old(11 << 20, 'o');
   for (const std::string& replacement : {std::string(12 << 20, 'n'), std::string("small")}) {
     put("/large", old);
-    proxy.set_handler([&, replaced = std::make_shared<std::atomic<bool>>(false)](const ProxyRequest& seen) {
-      if (seen.target.find("partNumber=2&") != std::string::npos && !replaced->exchange(true)) {
-        EXPECT_EQ(kind(others->write(Context(), P("/large"), replacement, 0, WriteFlag::create)), "ok");
+    proxy.set_handler([&, replaced = std::make_shared<std::atomic<bool>>(false)](const ProxyRequest& request) {
+      if (request.target.find("partNumber=2&") != std::string::npos && !replaced->exchange(true)) {
+        EXPECT_EQ(kind(second_client->write(Context(), P("/large"), replacement, 0, WriteFlag::create)), "ok");
       }
       return ProxyAction();
     });
@@ -289,25 +292,25 @@ TEST_F(S3Faults, ALargeCopyIsOfOneContentWhenTheSourceIsReplaced) {
   }
 }
 
-// A rename that fails while it copies leaves the source whole, and nothing at the target.
-TEST_F(S3Faults, AFailedRenameLosesNothing) {
+// A rename that fails while copying leaves the source intact and removes the partial target.
+TEST_F(S3Faults, FailedRenameLosesNothing) {
   open();
   for (int i = 0; i < 20; ++i) put("/from/f" + std::to_string(i), std::to_string(i));
   ASSERT_EQ(kind(fs->mkdir(ctx, P("/from/empty"), 0755)), "ok");
   const std::set<std::string> all = names("/from");
   std::atomic<int> copies = 0;
-  proxy.set_handler([&](const ProxyRequest& seen) {
-    const bool copy = seen.head.find("x-amz-copy-source") != std::string::npos;
+  proxy.set_handler([&](const ProxyRequest& request) {
+    const bool copy = request.head.find("x-amz-copy-source") != std::string::npos;
     return copy && ++copies > 10 ? ProxyAction::status(403, error_body("AccessDenied")) : ProxyAction();
   });
-  const auto refused = fs->rename(ctx, P("/from"), P("/to"));
-  EXPECT_EQ(kind(refused), "permission_denied") << refused.error().message;
+  const auto result = fs->rename(ctx, P("/from"), P("/to"));
+  EXPECT_EQ(kind(result), "permission_denied") << result.error().message;
   proxy.set_handler({});
   EXPECT_EQ(names("/from"), all);
   EXPECT_EQ(kind(fs->stat(ctx, P("/to"))), "not_found");
-  // The copies are there, the deletion fails: both stay.
-  proxy.set_handler([&](const ProxyRequest& seen) {
-    return seen.method == "POST" ? ProxyAction::status(403, error_body("AccessDenied")) : ProxyAction();
+  // If the copy succeeds and the delete fails, both trees remain.
+  proxy.set_handler([&](const ProxyRequest& request) {
+    return request.method == "POST" ? ProxyAction::status(403, error_body("AccessDenied")) : ProxyAction();
   });
   const auto renamed = fs->rename(ctx, P("/from"), P("/to"));
   EXPECT_NE(renamed.error().message.find("/to is complete"), std::string::npos) << renamed.error().message;
@@ -316,16 +319,16 @@ TEST_F(S3Faults, AFailedRenameLosesNothing) {
   EXPECT_EQ(names("/to"), all);
 }
 
-// Some programs mark a directory by an empty object of its name. The server cannot list
-// both: the proxy says that there is one.
-TEST_F(S3Faults, ARenamedDirectoryLeavesNoFileOfItsName) {
+// Some programs mark a directory with an empty object of the same name. MinIO cannot list both, so the proxy simulates
+// that object.
+TEST_F(S3Faults, DirectoryRenameDeletesTheEmptyObjectOfTheSameName) {
   open();
   put("/d/f", "content");
-  std::atomic<bool> there = true;
-  proxy.set_handler([&](const ProxyRequest& seen) {
-    if (!seen.target.ends_with("/d")) return ProxyAction();
-    if (seen.method == "DELETE") there = false;
-    return ProxyAction::status(seen.method == "DELETE" ? 204 : there ? 200 : 404);
+  std::atomic<bool> exists = true;
+  proxy.set_handler([&](const ProxyRequest& request) {
+    if (!request.target.ends_with("/d")) return ProxyAction();
+    if (request.method == "DELETE") exists = false;
+    return ProxyAction::status(request.method == "DELETE" ? 204 : exists ? 200 : 404);
   });
   ASSERT_EQ(fs->stat(ctx, P("/d"))->kind, FileKind::directory);
   EXPECT_EQ(kind(fs->rename(ctx, P("/d"), P("/e"))), "ok");
@@ -333,25 +336,26 @@ TEST_F(S3Faults, ARenamedDirectoryLeavesNoFileOfItsName) {
   EXPECT_EQ(get("/e/f"), "content");
 }
 
-// Deleted as part of the source were also files that another machine had written after they were copied.
-TEST_F(S3Faults, ARenameLeavesWhatOthersWroteMeanwhile) {
+// Regression test: a rename deleted source files that another client wrote after they were copied.
+TEST_F(S3Faults, RenameKeepsConcurrentWrites) {
   open();
-  const std::unique_ptr<s3::S3FileSystem> others = other();
+  const std::unique_ptr<s3::S3FileSystem> second_client = open_second_client();
   for (const char* path : {"/d/x", "/d/y", "/d/sub/z"}) put(path, "old");
   for (const char* path : {"/d/empty", "/d/sub2"}) ASSERT_EQ(kind(fs->mkdir(ctx, P(path), 0755)), "ok");
-  proxy.set_handler([&, written = std::make_shared<std::atomic<bool>>(false)](const ProxyRequest& seen) {
-    const bool looks_for_all =
-        seen.target.find("%2Fe%2F") != std::string::npos && seen.target.find("max-keys") == std::string::npos;
-    if (looks_for_all && !written->exchange(true)) {
+  proxy.set_handler([&, written = std::make_shared<std::atomic<bool>>(false)](const ProxyRequest& request) {
+    const bool is_verification_listing =
+        request.target.find("%2Fe%2F") != std::string::npos && request.target.find("max-keys") == std::string::npos;
+    if (is_verification_listing && !written->exchange(true)) {
       for (const char* path : {"/d/x", "/d/sub2/new"}) {
-        EXPECT_EQ(kind(others->write(Context(), P(path), "new", 0, WriteFlag::create)), "ok");
+        EXPECT_EQ(kind(second_client->write(Context(), P(path), "new", 0, WriteFlag::create)), "ok");
       }
     }
     return ProxyAction();
   });
   const auto renamed = fs->rename(ctx, P("/d"), P("/e"));
   ASSERT_EQ(kind(renamed), "io");
-  EXPECT_NE(renamed.error().message.find("/d/x was written meanwhile"), std::string::npos) << renamed.error().message;
+  EXPECT_NE(renamed.error().message.find("/d/x was modified concurrently"), std::string::npos)
+      << renamed.error().message;
   EXPECT_EQ(get("/d/x") + get("/d/sub2/new"), "newnew");
   EXPECT_EQ(names("/d"), (std::set<std::string>{"x", "sub2"}));
   EXPECT_EQ(names("/e"), (std::set<std::string>{"x", "y", "sub", "empty", "sub2"}));
@@ -365,25 +369,25 @@ class S3ConditionalDelete : public S3Faults {
   }
 };
 
-TEST_F(S3ConditionalDelete, TheDeletionsOfARenameAreConditional) {
+TEST_F(S3ConditionalDelete, RenameDeletesConditionally) {
   config.batch_delete = false;
   open();
-  const std::unique_ptr<s3::S3FileSystem> others = other();
+  const std::unique_ptr<s3::S3FileSystem> second_client = open_second_client();
   for (const char* path : {"/d/x", "/d/y"}) put(path, "old");
-  proxy.set_handler([&](const ProxyRequest& seen) {
-    if (seen.method == "DELETE" && seen.target.ends_with("/d/x")) {
-      EXPECT_EQ(kind(others->write(Context(), P("/d/x"), "new", 0, WriteFlag::create)), "ok");
+  proxy.set_handler([&](const ProxyRequest& request) {
+    if (request.method == "DELETE" && request.target.ends_with("/d/x")) {
+      EXPECT_EQ(kind(second_client->write(Context(), P("/d/x"), "new", 0, WriteFlag::create)), "ok");
     }
     return ProxyAction();
   });
   EXPECT_EQ(kind(fs->rename(ctx, P("/d"), P("/e"))), "io");
   EXPECT_EQ(get("/d/x") + get("/d/y"), "new<not_found>");
-  // Some stores know no conditions in a batch, and refuse it whole.
+  // Some stores reject a batch that contains conditions.
   config.batch_delete = true;
   open();
   std::atomic<int> conditional = 0;
-  proxy.set_handler([&](const ProxyRequest& seen) {
-    if (seen.body.find("</Key><ETag>") == std::string::npos) return ProxyAction();
+  proxy.set_handler([&](const ProxyRequest& request) {
+    if (request.body.find("</Key><ETag>") == std::string::npos) return ProxyAction();
     ++conditional;
     return ProxyAction::status(400, error_body("MalformedXML"));
   });
@@ -392,23 +396,23 @@ TEST_F(S3ConditionalDelete, TheDeletionsOfARenameAreConditional) {
   EXPECT_EQ(kind(fs->stat(ctx, P("/e"))), "not_found");
 }
 
-// It took the target's directory with it, and what others had written there.
-TEST_F(S3Faults, AFailedRenameTakesBackItsOwnAlone) {
+// Regression test: the rollback removed the target directory and files that another client had written there.
+TEST_F(S3Faults, FailedRenameRemovesOnlyItsOwnCopies) {
   config.max_parallel = 1;
   open();
-  const std::unique_ptr<s3::S3FileSystem> others = other();
+  const std::unique_ptr<s3::S3FileSystem> second_client = open_second_client();
   for (const char* path : {"/from", "/from/sub", "/to"}) ASSERT_EQ(kind(fs->mkdir(ctx, P(path), 0755)), "ok");
   for (const char* path : {"/from/a", "/from/b"}) put(path, "ours");
-  for (const bool others_write : {false, true}) {
-    proxy.set_handler([&](const ProxyRequest& seen) {
-      if (seen.method != "PUT" || !seen.target.ends_with("/to/sub/")) return ProxyAction();
-      if (others_write) {
-        EXPECT_EQ(kind(others->write(Context(), P("/to/a"), "theirs", 0, WriteFlag::create)), "ok");
+  for (const bool concurrent_write : {false, true}) {
+    proxy.set_handler([&](const ProxyRequest& request) {
+      if (request.method != "PUT" || !request.target.ends_with("/to/sub/")) return ProxyAction();
+      if (concurrent_write) {
+        EXPECT_EQ(kind(second_client->write(Context(), P("/to/a"), "theirs", 0, WriteFlag::create)), "ok");
       }
       return ProxyAction::status(403, error_body("AccessDenied"));
     });
     EXPECT_EQ(kind(fs->rename(ctx, P("/from"), P("/to"))), "permission_denied");
-    EXPECT_EQ(names("/to"), others_write ? std::set<std::string>{"a"} : std::set<std::string>{});
+    EXPECT_EQ(names("/to"), concurrent_write ? std::set<std::string>{"a"} : std::set<std::string>{});
   }
   EXPECT_EQ(get("/to/a"), "theirs");
   EXPECT_EQ(names("/from").size(), 3U);

@@ -1,4 +1,4 @@
-// How a tree lies in the bucket, and what it costs in requests.
+// Tests how s3fs maps paths to keys and how many requests its operations need.
 #include <fmt/format.h>
 #include <atomic>
 
@@ -12,7 +12,7 @@ class S3Layout : public S3Test {
   std::string key(const std::string& name) const { return config.prefix + "/" + name; }
 };
 
-TEST_F(S3Layout, KeysAreThoseOfTheOriginal) {
+TEST_F(S3Layout, KeysMatchUpstream) {
   open();
   put("/a b/50%+x.md", "x");
   ASSERT_EQ(kind(fs->mkdir(ctx, P("/d"), 0755)), "ok");
@@ -35,7 +35,7 @@ TEST_F(S3Layout, UnencodedListingsAreNotDecoded) {
 }
 
 using CaseA07 = S3Layout;
-TEST_F(CaseA07, DirectoriesWithoutMarkersAreThereWhileAChildIs) {
+TEST_F(CaseA07, DirectoriesExistWithoutMarkers) {
   for (const s3::MarkerMode markers : {s3::MarkerMode::none, s3::MarkerMode::empty}) {
     config.prefix += "x";
     config.markers = markers;
@@ -53,40 +53,40 @@ TEST_F(CaseA07, DirectoriesWithoutMarkersAreThereWhileAChildIs) {
   }
 }
 
-// Two mounts with prefixes that begin alike saw each other's files.
+// Regression test: two mounts saw each other's files if one prefix started with the other.
 using CaseA26 = S3Layout;
-TEST_F(CaseA26, PrefixesThatBeginAlikeAreApart) {
+TEST_F(CaseA26, SimilarPrefixesAreIsolated) {
   open();
-  const auto one = std::move(fs);
+  const auto first = std::move(fs);
   config.prefix += "1";
   open();
-  put("/f", "of the second");
-  EXPECT_EQ(kind(one->stat(ctx, P("/f"))), "not_found");
-  EXPECT_EQ(one->read_dir(ctx, P("/"))->size(), 0U);
-  EXPECT_EQ(kind(one->remove_all(ctx, P("/"))), "ok");
-  EXPECT_EQ(get("/f"), "of the second");
-  EXPECT_NE(one->traits().identity, fs->traits().identity);
+  put("/f", "second mount");
+  EXPECT_EQ(kind(first->stat(ctx, P("/f"))), "not_found");
+  EXPECT_EQ(first->read_dir(ctx, P("/"))->size(), 0U);
+  EXPECT_EQ(kind(first->remove_all(ctx, P("/"))), "ok");
+  EXPECT_EQ(get("/f"), "second mount");
+  EXPECT_NE(first->traits().identity, fs->traits().identity);
 }
 
 using CaseA34 = S3Layout;
-TEST_F(CaseA34, DirectoryTimesStandStillAndCostNothing) {
+TEST_F(CaseA34, DirectoryTimesAreConstantAndNeedNoRequests) {
   open();
   S3Server::Objects objects;
   for (int i = 0; i < 1'200; ++i) objects[key("dirs/d" + std::to_string(i) + "/f")] = "x";
   server.put_objects(objects);
   const FileInfo before = *fs->stat(ctx, P("/dirs"));
   std::vector<FileInfo> entries;
-  const uint64_t requests = requests_of([&] { entries = *fs->read_dir(ctx, P("/dirs")); });
+  const uint64_t requests = count_requests([&] { entries = *fs->read_dir(ctx, P("/dirs")); });
   EXPECT_EQ(entries.size(), 1'200U);
-  EXPECT_EQ(requests, 2U) << "one a page";
+  EXPECT_EQ(requests, 2U) << "one per page";
   EXPECT_EQ(*fs->stat(ctx, P("/dirs")), before);
 }
 
-// grep over 1,000 directories took a minute: a request for each.
+// Regression test: grep over 1,000 directories took a minute, because it sent one request per directory.
 using CaseA35 = S3Layout;
-TEST_F(CaseA35, WalksAskByPagesNotByDirectories) {
+TEST_F(CaseA35, WalksNeedOneRequestPerPage) {
   open();
-  constexpr uint64_t kObjects = 2'100;  // no multiple of the page size: MinIO would add an empty page
+  constexpr uint64_t kObjects = 2'100;  // not a multiple of the page size, or MinIO adds an empty page
   S3Server::Objects objects;
   for (uint64_t i = 0; i < kObjects; ++i) {
     objects[key("w/d" + std::to_string(i / 3) + "/f" + std::to_string(i) + ".md")] =
@@ -96,13 +96,13 @@ TEST_F(CaseA35, WalksAskByPagesNotByDirectories) {
   proxy.set_handler([](const ProxyRequest&) { return ProxyAction{.delay_ms = 20}; });
   const uint64_t pages = (kObjects + 999) / 1000;
   std::vector<TreeEntry> tree;
-  EXPECT_LE(requests_of([&] { tree = *fs->tree(ctx, P("/w"), {}); }), pages + 1);
+  EXPECT_LE(count_requests([&] { tree = *fs->tree(ctx, P("/w"), {}); }), pages + 1);
   EXPECT_EQ(tree.size(), kObjects + kObjects / 3);
-  EXPECT_LE(requests_of([&] { EXPECT_EQ(fs->glob(ctx, P("/"), "w/*/*.md", {})->entries.size(), kObjects); }),
+  EXPECT_LE(count_requests([&] { EXPECT_EQ(fs->glob(ctx, P("/"), "w/*/*.md", {})->entries.size(), kObjects); }),
             pages + 1);
-  EXPECT_LE(requests_of([&] { EXPECT_EQ(fs->glob(ctx, P("/w"), "*", {})->entries.size(), kObjects / 3); }), 2U);
+  EXPECT_LE(count_requests([&] { EXPECT_EQ(fs->glob(ctx, P("/w"), "*", {})->entries.size(), kObjects / 3); }), 2U);
   uint64_t found = 0;
-  const uint64_t asked = requests_of([&] {
+  const uint64_t request_count = count_requests([&] {
     const auto done = fs->grep(ctx, P("/w"), {.pattern = "needle", .recursive = true}, [&](GrepMatch&&) {
       ++found;
       return true;
@@ -110,10 +110,10 @@ TEST_F(CaseA35, WalksAskByPagesNotByDirectories) {
     EXPECT_EQ(kind(done), "ok");
   });
   EXPECT_EQ(found, kObjects / 100);
-  EXPECT_LE(asked, kObjects + pages + 2);
+  EXPECT_LE(request_count, kObjects + pages + 2);
   EXPECT_GE(proxy.peak_concurrency(), 8U) << "files are read in parallel";
-  // Who stops early does not pay for the rest.
-  EXPECT_LT(requests_of([&] {
+  // A search that stops early does not read the remaining files.
+  EXPECT_LT(count_requests([&] {
               const auto done =
                   fs->grep(ctx, P("/w"), {.pattern = "hay", .recursive = true}, [](GrepMatch&&) { return false; });
               EXPECT_EQ(kind(done), "ok");
@@ -121,8 +121,8 @@ TEST_F(CaseA35, WalksAskByPagesNotByDirectories) {
             pages + 100);
 }
 
-// A look at each file and one at each target made three requests of a copy.
-TEST_F(S3Layout, CopyAndRenameOfManyCostOneRequestAFileAndPages) {
+// Regression test: checking each source and target individually cost three requests per copied file.
+TEST_F(S3Layout, BulkCopyAndRenameNeedOneRequestPerFile) {
   open();
   constexpr uint64_t kObjects = 1'200;
   constexpr uint64_t kPages = 2;
@@ -138,21 +138,21 @@ TEST_F(S3Layout, CopyAndRenameOfManyCostOneRequestAFileAndPages) {
   server.put_objects(objects);
   std::vector<CopyItem> items;
   for (size_t i = 0; i < kObjects; ++i) items.push_back({P(from[i]), P(to[i])});
-  const uint64_t copying = requests_of([&] {
+  const uint64_t copying = count_requests([&] {
     for (const auto& copied : fs->copy_many(ctx, items)) ASSERT_EQ(kind(copied), "ok");
   });
   EXPECT_GE(copying, kObjects);
   EXPECT_LE(copying, kObjects + 2 * kPages + 1);
   EXPECT_EQ(get(to.back()), "x");
-  // Listings of the source, the target and the source again, the deletion, and a look at both ends.
-  const uint64_t renaming = requests_of([&] { ASSERT_EQ(kind(fs->rename(ctx, P("/copy"), P("/moved"))), "ok"); });
+  // Besides the copies: two listings of the source, one of the target, the batch deletes, and a probe of both paths.
+  const uint64_t renaming = count_requests([&] { ASSERT_EQ(kind(fs->rename(ctx, P("/copy"), P("/moved"))), "ok"); });
   EXPECT_GE(renaming, kObjects);
   EXPECT_LE(renaming, kObjects + 5 * kPages + 4);
   EXPECT_EQ(fs->glob(ctx, P("/moved"), "*/*", {})->entries.size(), kObjects);
   EXPECT_EQ(names("/"), (std::set<std::string>{"moved", "w"}));
 }
 
-TEST_F(S3Layout, RequestsOfOneCallShareFewConnections) {
+TEST_F(S3Layout, ParallelRequestsReuseConnections) {
   config.max_parallel = 4;
   open();
   proxy.set_handler([](const ProxyRequest&) { return ProxyAction{.delay_ms = 5}; });
@@ -161,9 +161,9 @@ TEST_F(S3Layout, RequestsOfOneCallShareFewConnections) {
   std::vector<WriteItem> items;
   for (const std::string& path : paths) items.push_back({P(path), path});
   for (const auto& written : fs->write_many(ctx, items)) EXPECT_EQ(kind(written), "ok");
-  std::vector<PathView> wanted;
-  for (const std::string& path : paths) wanted.push_back(P(path));
-  const auto contents = fs->read_many(ctx, wanted);
+  std::vector<PathView> views;
+  for (const std::string& path : paths) views.push_back(P(path));
+  const auto contents = fs->read_many(ctx, views);
   for (size_t i = 0; i < paths.size(); ++i) EXPECT_EQ(contents[i]->str(), paths[i]);
   for (const std::string& path : paths) EXPECT_EQ(get(path), path);
   EXPECT_GE(proxy.requests(), 400U);
@@ -171,10 +171,10 @@ TEST_F(S3Layout, RequestsOfOneCallShareFewConnections) {
   EXPECT_LE(proxy.connections(), 4U);
 }
 
-TEST_F(S3Layout, LargeFilesGoAndAreCopiedInParts) {
+TEST_F(S3Layout, LargeFilesAreUploadedAndCopiedInParts) {
   config.part_bytes = 5 << 20;
   config.copy_part_bytes = 5 << 20;
-  config.most_copy_bytes = 5 << 20;
+  config.max_single_copy_bytes = 5 << 20;
   open();
   std::string data(12'000'000, '\0');
   for (size_t i = 0; i < data.size(); ++i) data[i] = static_cast<char>(i * 7 + i / 251);
@@ -200,29 +200,29 @@ TEST_F(S3Layout, LargeFilesGoAndAreCopiedInParts) {
   EXPECT_EQ(line, (6U << 20) + 1);
 }
 
-TEST_F(S3Layout, TheBucketMayStandInTheHostsName) {
+TEST_F(S3Layout, SupportsVirtualHostedStyle) {
   config.endpoint = "http://localhost:" + config.endpoint.substr(config.endpoint.rfind(':') + 1);
   config.use_path_style = false;
   open();
   std::string target;
   std::string head;
-  proxy.set_handler([&](const ProxyRequest& seen) {
-    target = seen.target;
-    head = seen.head;
+  proxy.set_handler([&](const ProxyRequest& request) {
+    target = request.target;
+    head = request.head;
     return ProxyAction::status(404, "<Error><Code>NoSuchKey</Code></Error>");
   });
   (void)fs->read(ctx, P("/a b"), 0, 0).has_value();
   EXPECT_NE(head.find("Host: test-bucket.localhost:"), std::string::npos) << head;
-  EXPECT_EQ(target.substr(0, 2), "/?") << "a listing, as nothing was found: " << target;
+  EXPECT_EQ(target.substr(0, 2), "/?") << "a missing object is followed by a listing: " << target;
 }
 
-TEST_F(S3Layout, DeletesKeyByKeyWhereAStoreKnowsNoBatches) {
+TEST_F(S3Layout, DeletesIndividuallyWithoutBatchDelete) {
   config.batch_delete = false;
   open();
   for (int i = 0; i < 30; ++i) put("/d/f" + std::to_string(i), "x");
   std::atomic<bool> batch{false};
-  proxy.set_handler([&](const ProxyRequest& seen) {
-    if (seen.method == "POST") batch = true;
+  proxy.set_handler([&](const ProxyRequest& request) {
+    if (request.method == "POST") batch = true;
     return ProxyAction();
   });
   EXPECT_EQ(kind(fs->remove_all(ctx, P("/d"))), "ok");
@@ -230,13 +230,13 @@ TEST_F(S3Layout, DeletesKeyByKeyWhereAStoreKnowsNoBatches) {
   EXPECT_FALSE(batch);
 }
 
-TEST_F(S3Layout, ContentTypesFollowTheNameWhereAsked) {
+TEST_F(S3Layout, DetectsContentTypeFromTheExtension) {
   config.detect_content_type = true;
   open();
   std::string type;
-  proxy.set_handler([&](const ProxyRequest& seen) {
-    const size_t at = seen.head.find("content-type: ");
-    if (seen.method == "PUT") type = seen.head.substr(at + 14, seen.head.find("\r\n", at) - at - 14);
+  proxy.set_handler([&](const ProxyRequest& request) {
+    const size_t at = request.head.find("content-type: ");
+    if (request.method == "PUT") type = request.head.substr(at + 14, request.head.find("\r\n", at) - at - 14);
     return ProxyAction();
   });
   put("/a.md", "x");

@@ -1,12 +1,12 @@
-// s3fs as a mount of a configuration: with the cache in front, over restarts, and beside other parts of its bucket.
+// Tests s3fs mounts in a configured Instance: caching, restarts and nested prefixes of one bucket.
 #include <fmt/format.h>
 
 #include <atomic>
 #include <filesystem>
 #include <fstream>
 
-#include "ragfs/runtime/instance.h"
 #include "ragfs/config/loader.h"
+#include "ragfs/runtime/instance.h"
 #include "ragfs/runtime/metrics_page.h"
 #include "tests/s3/s3_fixture.h"
 
@@ -15,7 +15,7 @@ namespace {
 
 class S3Mounts : public S3Test {
  protected:
-  // A mount of the configuration, showing `prefix`.
+  // Returns the YAML entry that mounts `prefix` at `path`.
   std::string mount(const std::string& path, const std::string& prefix) {
     std::filesystem::create_directories(dir_.path());
     std::ofstream(dir_ / "secret") << S3Server::kSecretKey;
@@ -42,47 +42,48 @@ class S3Mounts : public S3Test {
     EXPECT_EQ(kind(instance_->fs().write(ctx, P(path), data, 0, WriteFlag::create)), "ok") << path;
   }
   uint64_t count(std::string_view name) const {
-    for (const auto& [known, value] : instance_->cache_report().counters) {
-      if (known == name) return value;
+    for (const auto& [counter, value] : instance_->cache_report().counters) {
+      if (counter == name) return value;
     }
     ADD_FAILURE() << "no counter " << name;
     return 0;
   }
 
-  // Searches for "needle", which `expected` lines hold; `most` = 0: all of them.
-  uint64_t requests_of_grep(const std::string& path, uint64_t expected, uint64_t most = 0) {
+  // Searches for "needle", expects `expected` matches and returns the number of requests. `max_matches == 0` is
+  // unlimited.
+  uint64_t count_grep_requests(const std::string& path, uint64_t expected, uint64_t max_matches = 0) {
     GrepOptions options{.pattern = "needle", .recursive = true};
-    if (most != 0) options.node_limit = most;
+    if (max_matches != 0) options.node_limit = max_matches;
     uint64_t found = 0;
-    const uint64_t asked = requests_of([&] {
+    const uint64_t request_count = count_requests([&] {
       const auto done = instance_->fs().grep(ctx, P(path), options, [&](GrepMatch&&) { return ++found, true; });
       EXPECT_EQ(kind(done), "ok");
     });
     EXPECT_EQ(found, expected);
-    return asked;
+    return request_count;
   }
 
   redis_test::TempDir dir_;
   std::unique_ptr<Instance> instance_;
 };
 
-TEST_F(S3Mounts, WhatWasReadOrWrittenAsksTheStoreNoMore) {
+TEST_F(S3Mounts, CachedFilesNeedNoRequests) {
   start(mount("/s3", config.prefix), "      provider: embedded\n");
   write("/s3/written.md", "one");
   open();
-  put("/there.md", "two");
-  EXPECT_EQ(read("/s3/there.md"), "two");
-  const uint64_t requests = requests_of([&] {
+  put("/existing.md", "two");
+  EXPECT_EQ(read("/s3/existing.md"), "two");
+  const uint64_t requests = count_requests([&] {
     for (int i = 0; i < 10; ++i) {
       EXPECT_EQ(read("/s3/written.md"), "one");
-      EXPECT_EQ(read("/s3/there.md"), "two");
+      EXPECT_EQ(read("/s3/existing.md"), "two");
     }
   });
   EXPECT_EQ(requests, 0U);
 }
 
-// With the cache in front a walk had asked for each directory, and a search for each file again and again.
-TEST_F(S3Mounts, WalksAndSearchesAskByPages) {
+// Regression test: behind the cache, a walk sent one request per directory, and every search read every file again.
+TEST_F(S3Mounts, CachedWalksNeedOneRequestPerPage) {
   constexpr uint64_t kFiles = 2'100;
   constexpr uint64_t kDirs = kFiles / 3 + 10;
   S3Server::Objects objects;
@@ -93,25 +94,25 @@ TEST_F(S3Mounts, WalksAndSearchesAskByPages) {
   server.put_objects(objects);
   start(mount("/s3", config.prefix), "      provider: embedded\n");
   const auto tree = [&] {
-    return requests_of([&] { EXPECT_EQ(instance_->fs().tree(ctx, P("/s3/w"), {})->size(), kFiles + kDirs); });
+    return count_requests([&] { EXPECT_EQ(instance_->fs().tree(ctx, P("/s3/w"), {})->size(), kFiles + kDirs); });
   };
-  const auto grep = [&] { return requests_of_grep("/s3/w", kFiles / 100); };
+  const auto grep = [&] { return count_grep_requests("/s3/w", kFiles / 100); };
   constexpr uint64_t kPages = (kFiles + 999) / 1000;
-  EXPECT_LE(requests_of_grep("/s3/w", 1, 1), 2 * kPages + 2 + 64) << "who wants one match pays for few files";
+  EXPECT_LE(count_grep_requests("/s3/w", 1, 1), 2 * kPages + 2 + 64) << "a search for one match reads few files";
   EXPECT_LE(tree(), 2 * kPages + 2);
   EXPECT_EQ(tree(), 0U);
   EXPECT_LE(grep(), kFiles + 2) << "each file once";
   EXPECT_LE(grep(), 2U);
   write("/s3/w/p0/d10/f30.md", "more hay\n");
-  EXPECT_LE(tree(), 2U) << "one listing was given up";
+  EXPECT_LE(tree(), 2U) << "the write invalidated one listing";
   EXPECT_LE(grep(), 3U);
 }
 
-// A search after a restart, or once others may have written, had asked for the version of every file.
-TEST_F(S3Mounts, ASearchComparesWhatIsCachedByTheListing) {
+// Regression test: after a restart or after revalidate_ms, a search sent one HEAD per file.
+TEST_F(S3Mounts, SearchRevalidatesFilesFromTheListing) {
   constexpr size_t kFiles = 1'500;
   constexpr uint64_t kPages = 2;
-  constexpr uint64_t kMax = 2 * kPages + 4;  // besides the files that changed
+  constexpr uint64_t kMaxRequests = 2 * kPages + 4;  // excluding reads of changed files
   const std::string cache = "      operation_timeout_ms: 10000\n      embedded: {disk: {directories: [" +
                             (dir_ / "cache") + "], admission: on_put, flush_ms: 10}}\n";
   std::filesystem::create_directories(dir_ / "cache");
@@ -121,7 +122,7 @@ TEST_F(S3Mounts, ASearchComparesWhatIsCachedByTheListing) {
   for (size_t i = 0; i < kFiles; ++i) paths.push_back(fmt::format("/s3/w/{}/f{}.md", i % 3, i));
   for (size_t i = 0; i < kFiles; ++i) items.push_back({P(paths[i]), i % 100 == 0 ? "a needle\n" : "some hay\n"});
   for (const auto& written : instance_->fs().write_many(ctx, items)) ASSERT_EQ(kind(written), "ok");
-  EXPECT_LE(requests_of_grep("/s3", kFiles / 100), kMax);
+  EXPECT_LE(count_grep_requests("/s3", kFiles / 100), kMaxRequests);
 
   ASSERT_TRUE(instance_->close(Deadline::in_ms(10'000)));
   instance_.reset();
@@ -131,22 +132,22 @@ TEST_F(S3Mounts, ASearchComparesWhatIsCachedByTheListing) {
   put("/w/2/new.md", "a needle\n");
   ASSERT_EQ(kind(fs->remove(ctx, P("/w/1/f100.md"))), "ok");
   start(mount("/s3", config.prefix), cache);
-  EXPECT_LE(requests_of_grep("/s3", kFiles / 100), kMax + 3);
+  EXPECT_LE(count_grep_requests("/s3", kFiles / 100), kMaxRequests + 3);
   EXPECT_EQ(count("revalidated"), kFiles - 3);
-  EXPECT_LE(requests_of_grep("/s3", kFiles / 100), 2U);
+  EXPECT_LE(count_grep_requests("/s3", kFiles / 100), 2U);
 
-  std::string others_write = mount("/s3", config.prefix);
-  others_write.insert(others_write.find("type:"), "revalidate_ms: 3000, ");
-  start(others_write, cache);
-  (void)requests_of_grep("/s3", kFiles / 100);
+  std::string revalidating_mount = mount("/s3", config.prefix);
+  revalidating_mount.insert(revalidating_mount.find("type:"), "revalidate_ms: 3000, ");
+  start(revalidating_mount, cache);
+  (void)count_grep_requests("/s3", kFiles / 100);
   put("/w/0/f0.md", "a needle\n");
-  const Deadline patience = Deadline::in_ms(30'000);
-  while (read("/s3/w/0/f0.md") != "a needle\n" && !patience.expired()) {
+  const Deadline deadline = Deadline::in_ms(30'000);
+  while (read("/s3/w/0/f0.md") != "a needle\n" && !deadline.expired()) {
   }
-  EXPECT_LE(requests_of_grep("/s3", kFiles / 100 + 1), kMax);
+  EXPECT_LE(count_grep_requests("/s3", kFiles / 100 + 1), kMaxRequests);
 }
 
-TEST_F(S3Mounts, MetricsTellWhatTheStoreWasAsked) {
+TEST_F(S3Mounts, MetricsCountRequests) {
   start(mount("/s3", config.prefix) + "      - {path: /memory, type: memfs}\n", "      provider: embedded\n");
   proxy.set_handler([first = std::make_shared<std::atomic<bool>>(true)](const ProxyRequest&) {
     return first->exchange(false) ? ProxyAction::status(503) : ProxyAction();
@@ -174,13 +175,13 @@ TEST_F(S3Mounts, NestedPrefixesShareTheirFilesAndTheirCache) {
   write("/outer/team/one/f.md", "first");
   EXPECT_EQ(read("/inner/f.md"), "first");
   write("/inner/f.md", "second");
-  EXPECT_EQ(read("/outer/team/one/f.md"), "second") << "one file has one name in the cache";
+  EXPECT_EQ(read("/outer/team/one/f.md"), "second") << "both paths share one cache key";
   EXPECT_EQ(kind(instance_->fs().remove_all(ctx, P("/outer/team"))), "ok");
   EXPECT_EQ(read("/inner/f.md"), "<not_found>");
 }
 
-// They know nothing of each other: neither may answer from its cache for what the other may have written.
-TEST_F(S3Mounts, ClientsOfNestedPrefixesNeverDisagree) {
+// Two independent instances: neither may serve cached data for a file that the other can write.
+TEST_F(S3Mounts, ClientsOfNestedPrefixesSeeEachOthersWrites) {
   const std::string cache = "      provider: embedded\n";
   start(mount("/outer", config.prefix), cache);
   const std::unique_ptr<Instance> outer = std::move(instance_);
@@ -193,8 +194,8 @@ TEST_F(S3Mounts, ClientsOfNestedPrefixesNeverDisagree) {
   EXPECT_EQ(outer->fs().read(ctx, P("/outer/team/one/f.md"), 0, 0)->str(), "last");
 }
 
-// Another program changes the bucket while nothing of ours runs.
-TEST_F(S3Mounts, ARestartServesWhatIsUnchangedAndNothingElse) {
+// Another program modifies the bucket while the instance is stopped.
+TEST_F(S3Mounts, RestartReusesOnlyUnchangedEntries) {
   const redis_test::RedisServer redis;
   const std::string cache = "      provider: redis\n      operation_timeout_ms: 10000\n      redis: {endpoints: ['" +
                             redis.endpoint() + "']}\n";
@@ -203,25 +204,25 @@ TEST_F(S3Mounts, ARestartServesWhatIsUnchangedAndNothingElse) {
   const auto name = [](int i) { return "/f" + std::to_string(i) + ".md"; };
   for (int i = 0; i < kFiles; ++i) {
     put(name(i), "content " + std::to_string(i));
-    // Files that were changed a moment before they were cached are not trusted by their version.
+    // The cache does not trust the version of a file that was modified just before it was cached.
     server.backdate_object(config.prefix + name(i));
   }
   start(mount("/s3", config.prefix), cache);
   for (int i = 0; i < kFiles; ++i) EXPECT_EQ(read("/s3" + name(i)), "content " + std::to_string(i));
   instance_.reset();
-  put(name(3), "content X");  // of the same length
+  put(name(3), "content X");  // same length as before
   ASSERT_EQ(kind(fs->remove(ctx, P(name(5)))), "ok");
 
   start(mount("/s3", config.prefix), cache);
-  const uint64_t bytes_asked = requests_of([&] {
+  const uint64_t request_count = count_requests([&] {
     for (int i = 0; i < kFiles; ++i) {
       const std::string expected = i == 3 ? "content X" : i == 5 ? "<not_found>" : "content " + std::to_string(i);
       EXPECT_EQ(read("/s3" + name(i)), expected);
     }
   });
   EXPECT_EQ(count("revalidated"), static_cast<uint64_t>(kFiles - 2));
-  EXPECT_GE(bytes_asked, static_cast<uint64_t>(kFiles)) << "each was compared once";
-  EXPECT_EQ(requests_of([&] { EXPECT_EQ(read("/s3" + name(7)), "content 7"); }), 0U);
+  EXPECT_GE(request_count, static_cast<uint64_t>(kFiles)) << "each file was revalidated";
+  EXPECT_EQ(count_requests([&] { EXPECT_EQ(read("/s3" + name(7)), "content 7"); }), 0U);
 }
 
 }  // namespace

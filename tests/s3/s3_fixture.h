@@ -1,6 +1,6 @@
-// S3Test: an s3fs on the shared server, through a proxy that a test can make misbehave.
+// S3Test: fixture with an s3fs on the shared S3 server, connected through a fault-injecting proxy.
 //
-// Not for: anything but tests. Thread-safety: test code.
+// Thread-safety: not thread-safe.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -20,7 +20,7 @@ namespace ragfs::s3_test {
 using proxy_test::ProxyAction;
 using proxy_test::ProxyRequest;
 
-// The paths of tests are literals in their one spelling.
+// `text` must be a normalized path.
 inline PathView P(std::string_view text) { return PathView::from_normal(text); }
 
 template <typename T>
@@ -34,7 +34,7 @@ class S3Test : public ::testing::Test {
       : server(S3Server::shared(store)), config(server.fresh_config()), proxy(server.port()) {
     config.endpoint = proxy.endpoint();
   }
-  // Opens with `config` as it is now.
+  // Opens or reopens `fs` with the current `config`.
   void open() {
     auto opened = s3::S3FileSystem::open(config);
     ASSERT_TRUE(opened) << opened.error().text();
@@ -57,15 +57,15 @@ class S3Test : public ::testing::Test {
     }
     return found;
   }
-  // Another machine's client of the same files; the proxy does nothing to it.
-  std::unique_ptr<s3::S3FileSystem> other() const {
-    s3::S3Config theirs = config;
-    theirs.endpoint = server.endpoint();
-    return s3::S3FileSystem::open(theirs).value();
+  // Opens a second client of the same files that bypasses the proxy.
+  std::unique_ptr<s3::S3FileSystem> open_second_client() const {
+    s3::S3Config direct = config;
+    direct.endpoint = server.endpoint();
+    return s3::S3FileSystem::open(direct).value();
   }
-  // Requests that `operation` makes.
+  // Returns the number of requests that `operation` sends.
   template <typename Operation>
-  uint64_t requests_of(Operation operation) {
+  uint64_t count_requests(Operation operation) {
     const uint64_t before = proxy.requests();
     operation();
     return proxy.requests() - before;

@@ -10,36 +10,37 @@
 #include <thread>
 #include <vector>
 
-#include "ragfs/backends/s3/object_calls.h"
+#include "ragfs/backends/s3/request_group.h"
 #include "ragfs/base/sync.h"
 
 namespace ragfs::s3_test {
 namespace {
 
-// Sends the requests in parallel and returns the last answer. Every error status is a failure, except 404 for HEAD.
-Result<s3::S3Answer> send_requests(s3::S3Config config, const std::vector<s3::S3Request>& requests) {
+// Sends the requests in parallel and returns the last response. Every error status is a failure, except 404 for HEAD.
+Result<s3::S3Response> send_requests(s3::S3Config config, const std::vector<s3::S3Request>& requests) {
   config.region = "us-east-1";
   config.attempts = 1;
   s3::Endpoint endpoint(config, std::make_unique<s3::CredentialSource>(
                                     s3::Credentials{config.access_key_id, config.secret_access_key, ""}));
   const Context context;
-  s3::ObjectCalls calls = s3::ObjectCalls::begin(endpoint, context).value();
-  s3::S3Answer last;
-  const auto take = [&](size_t i, Result<s3::S3Answer> answer) -> Result<void> {
-    if (!answer) return std::unexpected(answer.error());
-    last = *std::move(answer);
+  s3::RequestGroup group = s3::RequestGroup::begin(endpoint, context).value();
+  s3::S3Response last;
+  const auto on_response = [&](size_t i, Result<s3::S3Response> response) -> Result<void> {
+    if (!response) return std::unexpected(response.error());
+    last = *std::move(response);
     if (last.ok() || (last.status == 404 && requests[i].method == "HEAD")) return {};
     return std::unexpected(s3::error_of(last, requests[i].method + " " + requests[i].key, config));
   };
-  const Result<void> done = s3::ask_all(calls, requests.size(), [&](size_t i) { return requests[i]; }, take);
+  const Result<void> done =
+      s3::run_requests(group, requests.size(), [&](size_t i) { return requests[i]; }, on_response);
   if (!done) return std::unexpected(done.error());
   return last;
 }
 
-s3::S3Answer send_or_throw(const S3Server& server, const std::vector<s3::S3Request>& requests) {
-  Result<s3::S3Answer> answer = send_requests(server.fresh_config(), requests);
-  if (!answer) throw std::runtime_error(answer.error().text());
-  return *std::move(answer);
+s3::S3Response send_or_throw(const S3Server& server, const std::vector<s3::S3Request>& requests) {
+  Result<s3::S3Response> response = send_requests(server.fresh_config(), requests);
+  if (!response) throw std::runtime_error(response.error().text());
+  return *std::move(response);
 }
 
 // "/bucket/a%20b?query" -> "a b"
@@ -143,7 +144,7 @@ bool S3Server::has_object(const std::string& key) const {
 void S3Server::remove_object(const std::string& key) const { send_or_throw(*this, {{.method = "DELETE", .key = key}}); }
 
 void S3Server::backdate_object(const std::string& key) const {
-  const s3::S3Answer object = send_or_throw(*this, {{.key = key}});
+  const s3::S3Response object = send_or_throw(*this, {{.key = key}});
   const s3::Pairs headers = {{"x-minio-source-mtime", "2020-01-01T00:00:00Z"}};
   send_or_throw(*this, {{.method = "PUT", .key = key, .headers = headers, .body = object.http.body}});
 }
@@ -155,12 +156,12 @@ std::unique_ptr<proxy_test::HttpProxy> S3Server::hierarchical_proxy() const {
     std::set<std::string> keys RAGFS_GUARDED_BY(mutex);  // includes deleted keys
   };
   auto proxy = std::make_unique<proxy_test::HttpProxy>(port_);
-  proxy->set_handler([this, written = std::make_shared<Written>()](const proxy_test::ProxyRequest& seen) {
-    if (seen.method != "PUT") return ProxyAction();
+  proxy->set_handler([this, written = std::make_shared<Written>()](const proxy_test::ProxyRequest& request) {
+    if (request.method != "PUT") return ProxyAction();
     const auto conflict = [](const std::string& code) {
       return ProxyAction::status(409, "<Error><Code>" + code + "</Code></Error>");
     };
-    const std::string key = object_key(seen.target);
+    const std::string key = object_key(request.target);
     const MutexLock lock(written->mutex);
     std::set<std::string>& keys = written->keys;
     for (size_t slash = key.find('/'); slash != std::string::npos; slash = key.find('/', slash + 1)) {

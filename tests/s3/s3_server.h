@@ -1,7 +1,7 @@
-// S3Server: a real S3 server on a loopback port, with one bucket in a temporary directory.
+// S3Server: runs a real S3 server on a loopback port, with one bucket in a temporary directory.
 //
-// Ended by its process id when the object goes, with its directory. Not for: anything but tests.
-// Thread-safety: none; bucket configurations may be used from any thread.
+// The destructor stops the process and removes the directory.
+// Thread-safety: the const methods may be called from any thread; the others are not synchronized.
 #pragma once
 
 #include <cstdint>
@@ -27,7 +27,7 @@ class S3Server {
   S3Server(const S3Server&) = delete;
   S3Server& operator=(const S3Server&) = delete;
 
-  // One for all tests of this program that need no other: it takes a moment to start.
+  // Returns a server shared by all tests of this process, because startup is slow.
   static S3Server& shared(Kind kind = Kind::minio);
 
   uint16_t port() const { return port_; }
@@ -36,7 +36,7 @@ class S3Server {
   static constexpr const char* kAccessKey = "testaccesskey";
   static constexpr const char* kSecretKey = "testsecretkey";
   static constexpr const char* kBucket = "test-bucket";
-  // A part of the bucket that no other call gives.
+  // Returns a configuration with a new, unused key prefix.
   s3::S3Config fresh_config() const;
 
   // Direct access to the bucket, bypassing s3fs. Keys include the prefix. All of these throw on failure.

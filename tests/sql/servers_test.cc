@@ -1,4 +1,4 @@
-// sqlfs at real servers: sessions that end, other clients, several processes on one tree.
+// Tests sqlfs against real PostgreSQL and MariaDB servers: lost sessions, other clients and concurrent writers.
 #include <atomic>
 #include <thread>
 
@@ -37,7 +37,7 @@ class SqlServers : public ::testing::TestWithParam<Database> {
   std::unique_ptr<SqlFileSystem> fs_;
 };
 
-// Reported bugs.
+// Regression suites, named after the reports in docs/cases.md.
 class CaseA38 : public SqlServers {};
 class CaseA44 : public SqlServers {};
 
@@ -46,10 +46,10 @@ INSTANTIATE_TEST_SUITE_P(Servers, SqlServers, kServers, name_of);
 INSTANTIATE_TEST_SUITE_P(Servers, CaseA38, kServers, name_of);
 INSTANTIATE_TEST_SUITE_P(Servers, CaseA44, kServers, name_of);
 
-// A pool kept sessions that the server had ended: the first calls after an idle night failed.
-TEST_P(CaseA44, SessionsThatTheServerEndedAreReplaced) {
+// Regression test: the pool kept sessions that the server had closed, so the first calls after an idle period failed.
+TEST_P(CaseA44, ReplacesSessionsClosedByTheServer) {
   put("/f", "x");
-  std::vector<std::thread> readers;  // several idle sessions
+  std::vector<std::thread> readers;  // leaves several idle sessions in the pool
   for (int i = 0; i < 4; ++i) readers.emplace_back([&] { EXPECT_EQ(get("/f"), "x"); });
   for (std::thread& reader : readers) reader.join();
   const bool postgres = GetParam() == Database::postgresql;
@@ -71,7 +71,7 @@ TEST_P(CaseA44, SessionsThatTheServerEndedAreReplaced) {
   EXPECT_EQ(get("/f"), "y");
 }
 
-TEST_P(CaseA38, ADeadServerIsAnErrorAndNoAbsence) {
+TEST_P(CaseA38, DeadServerIsANetworkError) {
   SqlServer server(GetParam());
   config_ = server.fresh_config();
   fs_ = open();
@@ -89,27 +89,27 @@ TEST_P(CaseA38, ADeadServerIsAnErrorAndNoAbsence) {
 }
 
 // The test servers are configured not to sync their commits.
-TEST_P(SqlServers, SafetyAServerThatDoesNotSyncIsReported) {
-  const Result<void> held = check_durability(fs_->traits(), Durability::sync);
-  ASSERT_EQ(kind(held), "config");
+TEST_P(SqlServers, SafetyReportsAServerThatDoesNotSync) {
+  const Result<void> checked = check_durability(fs_->traits(), Durability::sync);
+  ASSERT_EQ(kind(checked), "config");
   const char* const setting = GetParam() == Database::postgresql ? "fsync=off" : "innodb_flush_log_at_trx_commit=2";
-  EXPECT_NE(held.error().message.find(setting), std::string::npos) << held.error().message;
+  EXPECT_NE(checked.error().message.find(setting), std::string::npos) << checked.error().message;
   EXPECT_EQ(kind(fs_->sync(ctx_, P("/"))), "not_supported");
 }
 
-TEST_P(SqlServers, WhatIsWrongWithALoginIsSaid) {
+TEST_P(SqlServers, ReportsLoginErrors) {
   SqlConfig wrong = config_;
   wrong.server.password = "guessed";
   EXPECT_EQ(kind(SqlFileSystem::open(wrong)), "permission_denied");
   wrong = config_;
   wrong.server.database = "no_such_database";
-  const auto refused = SqlFileSystem::open(wrong);
-  EXPECT_EQ(kind(refused), "config");
-  EXPECT_NE(refused.error().message.find("no_such_database"), std::string::npos) << refused.error().message;
-  EXPECT_EQ(refused.error().message.find(config_.server.password), std::string::npos);
+  const auto opened = SqlFileSystem::open(wrong);
+  EXPECT_EQ(kind(opened), "config");
+  EXPECT_NE(opened.error().message.find("no_such_database"), std::string::npos) << opened.error().message;
+  EXPECT_EQ(opened.error().message.find(config_.server.password), std::string::npos);
 }
 
-TEST_P(SqlServers, AnotherClientsChangesHaveVersionsOfTheirOwn) {
+TEST_P(SqlServers, ExternalWritesGetNewVersions) {
   put("/f", "one");
   const std::string first = *fs_->version(ctx_, P("/f"));
   const std::string blob = GetParam() == Database::postgresql ? "'two'::bytea" : "'two'";
@@ -128,11 +128,11 @@ TEST_P(SqlServers, AnotherClientsChangesHaveVersionsOfTheirOwn) {
   EXPECT_EQ(versions.size(), 3U);
 }
 
-// Renames and removals of directories beside files that come into them: nothing is left without a parent.
-TEST_P(SqlServers, TwoProcessesLeaveNoOrphans) {
+// Directories are renamed and removed while another client creates files in them. Every row must keep its parent.
+TEST_P(SqlServers, ConcurrentClientsLeaveNoOrphans) {
   const auto other = open();
   std::atomic<bool> done{false};
-  std::atomic<int> made{0};
+  std::atomic<int> files_written{0};
   std::vector<std::thread> writers;
   for (int i = 0; i < 3; ++i) {
     writers.emplace_back([&, i] {
@@ -140,15 +140,15 @@ TEST_P(SqlServers, TwoProcessesLeaveNoOrphans) {
         const std::string path = "/a/sub" + std::to_string(n % 3) + "/f" + std::to_string(i);
         const auto parents = other->ensure_parent_dirs(ctx_, P(path), 0755);
         const auto written = other->write(ctx_, P(path), "x", 0, WriteFlag::create);
-        for (const std::string& answer : {kind(parents), kind(written)}) {
-          EXPECT_TRUE(answer == "ok" || answer == "not_found") << answer;
+        for (const std::string& outcome : {kind(parents), kind(written)}) {
+          EXPECT_TRUE(outcome == "ok" || outcome == "not_found") << outcome;
         }
-        if (written) ++made;
+        if (written) ++files_written;
       }
     });
   }
   const Deadline deadline = Deadline::in_ms(60'000);
-  for (int round = 0; round < 60 || (made == 0 && !deadline.expired()); ++round) {
+  for (int round = 0; round < 60 || (files_written == 0 && !deadline.expired()); ++round) {
     const std::string moved = kind(fs_->rename(ctx_, P("/a"), P("/b")));
     EXPECT_TRUE(moved == "ok" || moved == "not_found") << moved;
     const std::string removed = kind(fs_->remove_all(ctx_, P("/b")));
@@ -156,7 +156,7 @@ TEST_P(SqlServers, TwoProcessesLeaveNoOrphans) {
   }
   done = true;
   for (std::thread& writer : writers) writer.join();
-  EXPECT_GT(made.load(), 0);
+  EXPECT_GT(files_written.load(), 0);
   const sql::QueryResult orphans =
       SqlServer::run(config_,
                      "SELECT path FROM files f WHERE path <> '/' AND dir <> '/' AND NOT EXISTS "

@@ -152,11 +152,11 @@ void SqlServer::start() {
                                "--key-buffer-size=1M", "--skip-log-bin", "--skip-name-resolve", "--skip-ssl"});
   }
   pid_ = redis_test::start_program(command, dir_ / "log");
-  const Deadline patience = Deadline::in_ms(60'000);
+  const Deadline deadline = Deadline::in_ms(60'000);
   for (;;) {
     const auto connection = connect(administrator());
     if (connection) return;
-    if (patience.expired() || redis_test::has_exited(pid_)) {
+    if (deadline.expired() || redis_test::has_exited(pid_)) {
       kill();
       throw std::runtime_error(fmt::format("{} did not start: {}\n{}", program, connection.error().text(),
                                            redis_test::log_tail(dir_ / "log")));
@@ -166,7 +166,8 @@ void SqlServer::start() {
 }
 
 void SqlServer::kill() {
-  // The first process of PostgreSQL takes the others along: as after a crash, but none of them is in the way later.
+  // On SIGQUIT, PostgreSQL stops its child processes without a checkpoint. SIGKILL would leave them running, which
+  // blocks a restart.
   if (kind_ == Database::postgresql && pid_ > 0) {
     ::kill(pid_, SIGQUIT);
     ::waitpid(pid_, nullptr, 0);
@@ -206,9 +207,9 @@ SqlConfig SqlServer::fresh_config() {
 sql::QueryResult SqlServer::run(const SqlConfig& config, std::string_view statement) {
   const auto connection = connect(config);
   if (!connection) throw std::runtime_error(connection.error().text());
-  auto answer = (*connection)->run(statement, {}, Deadline::in_ms(60'000));
-  if (!answer) throw std::runtime_error(answer.error().text());
-  return std::move(*answer);
+  auto result = (*connection)->run(statement, {}, Deadline::in_ms(60'000));
+  if (!result) throw std::runtime_error(result.error().text());
+  return std::move(*result);
 }
 
 }  // namespace ragfs::sql_test

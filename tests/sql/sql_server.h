@@ -1,6 +1,6 @@
-// SqlServer: a real PostgreSQL or MariaDB server of a test's own, on a loopback port, in a fresh directory.
+// SqlServer: runs a real PostgreSQL or MariaDB server on a loopback port, in a temporary directory.
 //
-// Ended by its process id when the object goes, with its directory. Not for: anything but tests.
+// The destructor stops the process and removes the directory.
 // Thread-safety: fresh_config() and run() may be called from any thread.
 #pragma once
 
@@ -21,16 +21,16 @@ class SqlServer {
   SqlServer(const SqlServer&) = delete;
   SqlServer& operator=(const SqlServer&) = delete;
 
-  // One of each kind for all tests of this program that need no other.
+  // Returns a server shared by all tests of this process.
   static SqlServer& shared(SqlConfig::Database kind);
 
-  // An empty database that no other call gives.
+  // Creates a new, empty database and returns its configuration.
   SqlConfig fresh_config();
-  // As another client of that database. Throws what the server refuses.
+  // Runs a statement on a separate connection. Throws on failure.
   static sql::QueryResult run(const SqlConfig& config, std::string_view statement);
 
-  void start();  // the same port and directory
-  void kill();   // at once, as in a crash
+  void start();  // reuses the port and the directory
+  void kill();   // simulates a crash
   uint16_t port() const { return port_; }
 
  private:

@@ -5,8 +5,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "ragfs/clock.h"
 #include "ragfs/base/fork_guard.h"
+#include "ragfs/clock.h"
 
 namespace ragfs {
 namespace {
@@ -29,7 +29,7 @@ Result<std::unique_ptr<KvFileSystem>> KvFileSystem::open(const KvConfig& config)
   return std::unique_ptr<KvFileSystem>(new KvFileSystem(config));
 }
 
-// Without an identity: what is in memory already gains nothing from a cache.
+// The traits have no identity, which disables caching: the data is already in memory.
 KvFileSystem::KvFileSystem(const KvConfig& config)
     : config_(config), traits_{.type = "kvfs", .implicit_directories = true, .process_local = true} {}
 
@@ -39,20 +39,20 @@ FileMeta KvFileSystem::Value::meta() const {
 
 KvFileSystem::Values::const_iterator KvFileSystem::first_below(PathView path) const {
   const std::string prefix = prefix_of(path);
-  const auto at = values_.lower_bound(prefix);
-  return at != values_.end() && at->first.starts_with(prefix) ? at : values_.end();
+  const auto it = values_.lower_bound(prefix);
+  return it != values_.end() && it->first.starts_with(prefix) ? it : values_.end();
 }
 
 Result<KvFileSystem::Values::iterator> KvFileSystem::find(PathView path) {
-  if (const auto at = values_.find(path.text()); at != values_.end()) return at;
+  if (const auto it = values_.find(path.text()); it != values_.end()) return it;
   const bool is_dir = path.is_root() || first_below(path) != values_.end();
   return fail_at(is_dir ? ErrorCode::is_a_directory : ErrorCode::not_found, path);
 }
 
 Result<KvFileSystem::Values::iterator> KvFileSystem::put(PathView path, Bytes bytes) {
   if (path.is_root()) return fail_at(ErrorCode::is_a_directory, path);
-  const auto at = values_.find(path.text());
-  const uint64_t before = at == values_.end() ? 0 : path.text().size() + at->second.bytes.size();
+  const auto it = values_.find(path.text());
+  const uint64_t before = it == values_.end() ? 0 : path.text().size() + it->second.bytes.size();
   const uint64_t after = path.text().size() + bytes.size();
   if (used_bytes_ - before + after > config_.capacity_bytes) {
     return fail(ErrorCode::full,
@@ -62,14 +62,14 @@ Result<KvFileSystem::Values::iterator> KvFileSystem::put(PathView path, Bytes by
   return values_.insert_or_assign(std::string(path.text()), Value{std::move(bytes), Clock::system().wall_ns()}).first;
 }
 
-void KvFileSystem::erase(Values::const_iterator at) {
-  used_bytes_ -= at->first.size() + at->second.bytes.size();
-  values_.erase(at);
+void KvFileSystem::erase(Values::const_iterator it) {
+  used_bytes_ -= it->first.size() + it->second.bytes.size();
+  values_.erase(it);
 }
 
 FlaggedResult<void> KvFileSystem::create(const Context& ctx, PathView path) {
-  const auto made = write(ctx, path, "", 0, WriteFlag::create_new);
-  if (!made) return std::unexpected(made.error());
+  const auto created = write(ctx, path, "", 0, WriteFlag::create_new);
+  if (!created) return std::unexpected(created.error());
   return {};
 }
 
@@ -84,22 +84,22 @@ FlaggedResult<void> KvFileSystem::ensure_parent_dirs(const Context& /*ctx*/, Pat
 
 FlaggedResult<void> KvFileSystem::remove(const Context& /*ctx*/, PathView path) {
   const ForkSafeWriterLock lock(lock_);
-  const auto at = find(path);
-  if (!at) {
-    return at.error().code == ErrorCode::is_a_directory ? Result<void>(fail_at(ErrorCode::directory_not_empty, path))
-                                                        : std::unexpected(at.error());
+  const auto it = find(path);
+  if (!it) {
+    return it.error().code == ErrorCode::is_a_directory ? Result<void>(fail_at(ErrorCode::directory_not_empty, path))
+                                                        : std::unexpected(it.error());
   }
-  erase(*at);
+  erase(*it);
   return {};
 }
 
 FlaggedResult<void> KvFileSystem::remove_all(const Context& /*ctx*/, PathView path) {
   const ForkSafeWriterLock lock(lock_);
-  const auto own = values_.find(path.text());
-  bool found = own != values_.end() || path.is_root();
-  if (own != values_.end()) erase(own);
-  for (auto at = first_below(path); at != values_.end(); at = first_below(path)) {
-    erase(at);
+  const auto exact = values_.find(path.text());
+  bool found = exact != values_.end() || path.is_root();
+  if (exact != values_.end()) erase(exact);
+  for (auto it = first_below(path); it != values_.end(); it = first_below(path)) {
+    erase(it);
     found = true;
   }
   return found ? Result<void>() : fail_at(ErrorCode::not_found, path);
@@ -113,9 +113,9 @@ Result<Bytes> KvFileSystem::read(const Context& ctx, PathView path, uint64_t off
 
 Result<FileContent> KvFileSystem::read_file(const Context& /*ctx*/, PathView path) {
   const ForkSafeReaderLock lock(lock_);
-  const auto at = find(path);
-  if (!at) return std::unexpected(at.error());
-  return FileContent{(*at)->second.bytes, (*at)->second.meta()};
+  const auto it = find(path);
+  if (!it) return std::unexpected(it.error());
+  return FileContent{(*it)->second.bytes, (*it)->second.meta()};
 }
 
 Result<WriteResult> KvFileSystem::write(const Context& /*ctx*/, PathView path, std::string_view data, uint64_t offset,
@@ -127,90 +127,91 @@ Result<WriteResult> KvFileSystem::write(const Context& /*ctx*/, PathView path, s
   }
   const ForkSafeWriterLock lock(lock_);
   const auto found = values_.find(path.text());
-  const bool there = found != values_.end();
-  if (flag == WriteFlag::create_new && (there || path.is_root())) return fail_at(ErrorCode::already_exists, path);
-  if (!there && (in_place || flag == WriteFlag::truncate)) return std::unexpected(find(path).error());
-  std::string whole;
+  const bool present = found != values_.end();
+  if (flag == WriteFlag::create_new && (present || path.is_root())) return fail_at(ErrorCode::already_exists, path);
+  if (!present && (in_place || flag == WriteFlag::truncate)) return std::unexpected(find(path).error());
+  std::string content;
   if (in_place) {
-    whole = found->second.bytes.str();
-    const uint64_t start = flag == WriteFlag::append ? whole.size() : offset;
+    content = found->second.bytes.str();
+    const uint64_t start = flag == WriteFlag::append ? content.size() : offset;
     if (start > config_.capacity_bytes) return fail_at(ErrorCode::full, path);
-    if (!data.empty() && whole.size() < start + data.size()) whole.resize(start + data.size());
-    whole.replace(std::min<size_t>(start, whole.size()), data.size(), data);
+    if (!data.empty() && content.size() < start + data.size()) content.resize(start + data.size());
+    content.replace(std::min<size_t>(start, content.size()), data.size(), data);
   } else {
-    whole = data;
+    content = data;
   }
-  const auto at = put(path, Bytes::from_string(std::move(whole)));
-  if (!at) return std::unexpected(at.error());
-  return WriteResult{.bytes = data.size(), .meta = (*at)->second.meta()};
+  const auto it = put(path, Bytes::from_string(std::move(content)));
+  if (!it) return std::unexpected(it.error());
+  return WriteResult{.bytes = data.size(), .meta = (*it)->second.meta()};
 }
 
 FlaggedResult<bool> KvFileSystem::compare_and_write(const Context& /*ctx*/, PathView path, std::string_view expected,
                                                     std::string_view replacement) {
   const ForkSafeWriterLock lock(lock_);
-  const auto at = values_.find(path.text());
-  if (at == values_.end() || at->second.bytes.view() != expected) return false;
-  const auto done = put(path, Bytes::copy(replacement));
-  if (!done) return std::unexpected(done.error());
+  const auto it = values_.find(path.text());
+  if (it == values_.end() || it->second.bytes.view() != expected) return false;
+  const auto stored = put(path, Bytes::copy(replacement));
+  if (!stored) return std::unexpected(stored.error());
   return true;
 }
 
 FlaggedResult<bool> KvFileSystem::compare_and_remove(const Context& /*ctx*/, PathView path, std::string_view expected) {
   const ForkSafeWriterLock lock(lock_);
-  const auto at = values_.find(path.text());
-  if (at == values_.end() || at->second.bytes.view() != expected) return false;
-  erase(at);
+  const auto it = values_.find(path.text());
+  if (it == values_.end() || it->second.bytes.view() != expected) return false;
+  erase(it);
   return true;
 }
 
 FlaggedResult<void> KvFileSystem::truncate(const Context& /*ctx*/, PathView path, uint64_t size) {
   const ForkSafeWriterLock lock(lock_);
-  const auto at = find(path);
-  if (!at) return std::unexpected(at.error());
+  const auto it = find(path);
+  if (!it) return std::unexpected(it.error());
   if (size > config_.capacity_bytes) return fail_at(ErrorCode::full, path);
-  std::string whole = (*at)->second.bytes.str();
-  whole.resize(size);
-  const auto done = put(path, Bytes::from_string(std::move(whole)));
-  if (!done) return std::unexpected(done.error());
+  std::string content = (*it)->second.bytes.str();
+  content.resize(size);
+  const auto stored = put(path, Bytes::from_string(std::move(content)));
+  if (!stored) return std::unexpected(stored.error());
   return {};
 }
 
 FlaggedResult<void> KvFileSystem::touch(const Context& /*ctx*/, PathView path) {
   const ForkSafeWriterLock lock(lock_);
-  const auto at = values_.find(path.text());
-  const auto done = put(path, at == values_.end() ? Bytes() : at->second.bytes);
-  if (!done) return std::unexpected(done.error());
+  const auto it = values_.find(path.text());
+  const auto stored = put(path, it == values_.end() ? Bytes() : it->second.bytes);
+  if (!stored) return std::unexpected(stored.error());
   return {};
 }
 
 FlaggedResult<void> KvFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
-  const auto there = stat(ctx, path);
-  if (!there) return std::unexpected(there.error());
-  return check_fixed_mode(traits_, path, mode, there->mode);
+  const auto info = stat(ctx, path);
+  if (!info) return std::unexpected(info.error());
+  return check_fixed_mode(traits_, path, mode, info->mode);
 }
 
 FlaggedResult<std::vector<FileInfo>> KvFileSystem::read_dir(const Context& /*ctx*/, PathView path) {
   const ForkSafeReaderLock lock(lock_);
   std::vector<FileInfo> entries;
   const std::string prefix = prefix_of(path);
-  auto at = first_below(path);
-  if (at == values_.end() && !path.is_root() && !values_.contains(path.text())) {
+  auto it = first_below(path);
+  if (it == values_.end() && !path.is_root() && !values_.contains(path.text())) {
     return fail_at(ErrorCode::not_found, path);
   }
-  while (at != values_.end() && at->first.starts_with(prefix)) {
-    const std::string_view rest = std::string_view(at->first).substr(prefix.size());
+  while (it != values_.end() && it->first.starts_with(prefix)) {
+    const std::string_view rest = std::string_view(it->first).substr(prefix.size());
     const std::string_view name = rest.substr(0, rest.find('/'));
-    const auto own = values_.find(prefix + std::string(name));
-    if (own == values_.end()) {
+    const auto exact = values_.find(prefix + std::string(name));
+    if (exact == values_.end()) {
       entries.push_back(directory_info(name));
-    } else if (own == at) {
+    } else if (exact == it) {
       entries.push_back({.name = std::string(name),
-                         .size = own->second.bytes.size(),
+                         .size = exact->second.bytes.size(),
                          .mode = kDefaultFileMode,
-                         .mtime_ns = own->second.mtime_ns});
+                         .mtime_ns = exact->second.mtime_ns});
     }
-    // Past what is below this name: '0' follows '/'. Names such as "a.b" stand between "a" and "a/".
-    at = rest.size() == name.size() ? std::next(at) : values_.lower_bound(fmt::format("{}{}0", prefix, name));
+    // Skip the subtree of this name ('0' follows '/'). A plain value advances by one key only, because names such as
+    // "a.b" sort between "a" and "a/".
+    it = rest.size() == name.size() ? std::next(it) : values_.lower_bound(fmt::format("{}{}0", prefix, name));
   }
   return entries;
 }
@@ -218,12 +219,12 @@ FlaggedResult<std::vector<FileInfo>> KvFileSystem::read_dir(const Context& /*ctx
 Result<FileInfo> KvFileSystem::stat(const Context& /*ctx*/, PathView path) {
   if (path.is_root()) return directory_info("/");
   const ForkSafeReaderLock lock(lock_);
-  const auto at = values_.find(path.text());
-  if (at != values_.end()) {
+  const auto it = values_.find(path.text());
+  if (it != values_.end()) {
     return FileInfo{.name = std::string(path.name()),
-                    .size = at->second.bytes.size(),
+                    .size = it->second.bytes.size(),
                     .mode = kDefaultFileMode,
-                    .mtime_ns = at->second.mtime_ns};
+                    .mtime_ns = it->second.mtime_ns};
   }
   if (first_below(path) == values_.end()) return fail_at(ErrorCode::not_found, path);
   return directory_info(path.name());
@@ -242,8 +243,8 @@ FlaggedResult<void> KvFileSystem::rename(const Context& /*ctx*/, PathView from, 
   std::vector<std::string> names;
   if (has_value) names.emplace_back(from.text());
   const std::string prefix = prefix_of(from);
-  for (auto at = first_below(from); at != values_.end() && at->first.starts_with(prefix); ++at) {
-    names.push_back(at->first);
+  for (auto it = first_below(from); it != values_.end() && it->first.starts_with(prefix); ++it) {
+    names.push_back(it->first);
   }
   for (const std::string& name : names) {
     auto node = values_.extract(name);

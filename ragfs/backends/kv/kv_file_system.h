@@ -1,11 +1,11 @@
-// KvFileSystem (kvfs): names with values, in the memory of this process, gone with the object.
+// KvFileSystem (kvfs): an in-memory key-value store whose keys are paths. It is meant for small shared state; use memfs
+// for trees of files.
 //
-// For: small shared state that has a path. A name needs no parent: /a/b may be there without /a, which then is a
-// directory because something is below it. A name may have a value and others below it: it reads as a file and can be
-// listed all the same; walks (tree, glob, grep) do not go below it. Not for: trees of files (memfs is).
+// A key needs no parent: if only /a/b exists, /a is an implicit directory. A key may have both a value and children. It
+// then reads as a file and can also be listed, but tree, glob and grep do not descend into it.
 //
-// Thread-safety: all methods may be called from any thread. One lock guards the map, shared for reads; values are
-// handed out without a copy.
+// Thread-safety: all methods may be called from any thread. One reader-writer lock guards the map. Reads return the
+// stored buffer without copying.
 #pragma once
 
 #include <cstdint>
@@ -20,7 +20,7 @@
 namespace ragfs {
 
 struct KvConfig {
-  uint64_t capacity_bytes = 1ULL << 30;  // of all names and values together; a write past it fails with `full`
+  uint64_t capacity_bytes = 1ULL << 30;  // total size of keys and values; writes beyond it fail with `full`
 
   // Errors: config.
   Result<void> validate() const;
@@ -32,9 +32,9 @@ class KvFileSystem final : public FileSystem {
 
   const FileSystemTraits& traits() const override { return traits_; }
   FlaggedResult<void> create(const Context& ctx, PathView path) override;
-  // A name with an empty value, as create(): there are no empty directories.
+  // Creates a key with an empty value, like create(). Empty directories do not exist.
   FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
-  // Nothing to do.
+  // Only checks the mode, because directories are implicit.
   FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
   FlaggedResult<void> remove(const Context& ctx, PathView path) override;
   FlaggedResult<void> remove_all(const Context& ctx, PathView path) override;
@@ -47,11 +47,11 @@ class KvFileSystem final : public FileSystem {
   FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override;
   FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size) override;
   FlaggedResult<void> touch(const Context& ctx, PathView path) override;
-  // Checks that the name is there; there are no modes.
+  // Modes are fixed, so this only checks the path and the mode.
   FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) override;
   FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
   Result<FileInfo> stat(const Context& ctx, PathView path) override;
-  // With all names below it. Errors: already_exists when anything is at or below `to`.
+  // Also moves all keys below `from`. Errors: already_exists if any key is at or below `to`.
   FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override;
 
  private:
@@ -63,17 +63,17 @@ class KvFileSystem final : public FileSystem {
   using Values = std::map<std::string, Value, std::less<>>;
 
   explicit KvFileSystem(const KvConfig& config);
-  // The first name below `path`; end() when there is none.
+  // Returns the first key below `path`, or end().
   Values::const_iterator first_below(PathView path) const RAGFS_REQUIRES_SHARED(lock_);
-  // Errors: not_found, is_a_directory (it has no value, only names below it).
+  // Errors: not_found; is_a_directory if the path has children but no value.
   Result<Values::iterator> find(PathView path) RAGFS_REQUIRES_SHARED(lock_);
   Result<Values::iterator> put(PathView path, Bytes bytes) RAGFS_REQUIRES(lock_);
-  void erase(Values::const_iterator at) RAGFS_REQUIRES(lock_);
+  void erase(Values::const_iterator it) RAGFS_REQUIRES(lock_);
 
   const KvConfig config_;
   const FileSystemTraits traits_;
   mutable SharedMutex lock_;
-  Values values_ RAGFS_GUARDED_BY(lock_);  // by the whole path
+  Values values_ RAGFS_GUARDED_BY(lock_);  // by full path
   uint64_t used_bytes_ RAGFS_GUARDED_BY(lock_) = 0;
 };
 

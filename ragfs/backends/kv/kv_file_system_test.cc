@@ -32,7 +32,7 @@ class KvFileSystemTest : public ::testing::Test {
   std::unique_ptr<KvFileSystem> fs_ = KvFileSystem::open({.capacity_bytes = 1000}).value();
 };
 
-TEST_F(KvFileSystemTest, NamesNeedNoParents) {
+TEST_F(KvFileSystemTest, KeysNeedNoParents) {
   put("/a/b/c", "deep");
   put("/a", "both");
   put("/a.b", "between /a and /a/");
@@ -49,7 +49,7 @@ TEST_F(KvFileSystemTest, NamesNeedNoParents) {
   EXPECT_EQ(fs_->mkdir(ctx_, P("/m"), 0755).error().code, ErrorCode::already_exists);
 }
 
-TEST_F(KvFileSystemTest, RenameAndRemovalTakeWhatIsBelow) {
+TEST_F(KvFileSystemTest, RenameAndRemoveAllIncludeChildren) {
   put("/a", "1");
   put("/a/b", "2");
   put("/ab", "sibling");
@@ -66,7 +66,7 @@ TEST_F(KvFileSystemTest, RenameAndRemovalTakeWhatIsBelow) {
   EXPECT_TRUE(names("/").empty());
 }
 
-TEST_F(KvFileSystemTest, KeepsToItsCapacity) {
+TEST_F(KvFileSystemTest, EnforcesCapacity) {
   put("/f", std::string(900, 'x'));
   EXPECT_EQ(fs_->write(ctx_, P("/g"), std::string(200, 'x'), 0, WriteFlag::create).error().code, ErrorCode::full);
   EXPECT_EQ(fs_->truncate(ctx_, P("/f"), uint64_t{1} << 40).error().code, ErrorCode::full);

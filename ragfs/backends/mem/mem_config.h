@@ -1,4 +1,4 @@
-// MemConfig: what one memfs may use. Not for: anything that changes while it runs. Thread-safety: a value.
+// MemConfig: the limits of one memfs mount. Thread-safety: a plain value, not synchronized.
 #pragma once
 
 #include <cstdint>
@@ -8,10 +8,10 @@
 namespace ragfs {
 
 struct MemConfig {
-  // Bytes of all files and names together; a write past it fails with `full`. Memory that readers still hold of removed
-  // files comes on top.
+  // Limit on the total size of contents, names and per-entry overhead. Writes beyond it fail with `full`. Buffers of
+  // removed files that readers still hold are not counted.
   uint64_t capacity_bytes = 4ULL << 30;
-  // Files and directories; past it `full`.
+  // Limit on the number of files and directories. Creating more fails with `full`.
   uint64_t max_entries = 4'000'000;
 
   // Errors: config, naming the field, its value and what is allowed.

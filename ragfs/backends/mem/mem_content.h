@@ -1,11 +1,10 @@
-// MemContent: the bytes of one file of memfs.
+// MemContent: the copy-on-write content of one memfs file.
 //
-// For: handing out immutable Bytes of a file without a copy while later writes give the file new bytes. Appending is
-// amortised O(appended bytes): new bytes go behind those that readers hold, where no reader can see them.
-// Not for: counting capacity (MemFileSystem does that).
+// read() returns immutable Bytes without copying, and later writes do not affect them. An append takes amortized
+// O(appended bytes), because it writes into spare capacity beyond the range that readers hold. Copies of a MemContent
+// share their buffer until one of them is modified.
 //
-// Thread-safety: one object is not synchronised (the file system's lock is); the Bytes it hands out are independent.
-// Copies share memory until one of them is changed.
+// Thread-safety: not synchronized; the file system's lock guards it. The returned Bytes may be used without that lock.
 #pragma once
 
 #include <cstdint>
@@ -19,26 +18,26 @@ class MemContent {
  public:
   MemContent() = default;
 
-  uint64_t size() const noexcept { return whole_.size(); }
-  std::string_view view() const noexcept { return whole_.view(); }
-  // As FileSystem::read: size 0 = to the end; past the end = empty.
+  uint64_t size() const noexcept { return bytes_.size(); }
+  std::string_view view() const noexcept { return bytes_.view(); }
+  // `size == 0` reads to the end. An offset past the end returns no bytes.
   Bytes read(uint64_t offset, uint64_t size) const noexcept;
 
-  // Each of these changes nothing and returns false when memory cannot be had.
+  // The following methods return false, and leave the content unchanged, if allocation fails.
   bool assign(std::string_view data);
   bool append(std::string_view data);
-  // Overwrites at `offset`; a gap becomes zeros.
+  // Writes at `offset`, filling any gap with zeros.
   bool write_at(uint64_t offset, std::string_view data);
   bool resize(uint64_t size);
 
  private:
   struct Buffer;
-  // A fresh buffer that begins with the first `kept_bytes` of this content, then zeros up to `size`.
-  Buffer* fresh(uint64_t capacity, uint64_t kept_bytes, uint64_t size) const;
+  // Allocates a buffer with the first `kept_bytes` of this content, followed by zeros up to `size`. nullptr on failure.
+  Buffer* allocate(uint64_t capacity, uint64_t kept_bytes, uint64_t size) const;
   // Takes over one reference to `buffer`.
   void adopt(Buffer* buffer) noexcept;
 
-  Bytes whole_;  // keeps buffer_ alive
+  Bytes bytes_;  // keeps buffer_ alive
   Buffer* buffer_ = nullptr;
 };
 

@@ -39,7 +39,7 @@ MemFileSystem::MemFileSystem(const MemConfig& config, const Clock& clock)
 
 MemFileSystem::~MemFileSystem() = default;
 
-// --- steps under the lock ---
+// --- helpers ---
 
 Result<MemNode*> MemFileSystem::find_file(PathView path) const {
   MemNode* node = mem_find(*root_, path);
@@ -48,17 +48,17 @@ Result<MemNode*> MemFileSystem::find_file(PathView path) const {
   return node;
 }
 
-Result<void> MemFileSystem::check_room(uint64_t old_bytes, uint64_t new_bytes, uint64_t new_entries,
-                                       PathView path) const {
+Result<void> MemFileSystem::check_capacity(uint64_t old_bytes, uint64_t new_bytes, uint64_t new_entries,
+                                           PathView path) const {
   const uint64_t used = used_bytes_.load(std::memory_order_relaxed);
   const bool bytes_fit = new_bytes <= old_bytes || (new_bytes - old_bytes <= config_.capacity_bytes &&
                                                     used <= config_.capacity_bytes - (new_bytes - old_bytes));
   if (!bytes_fit) {
-    return fail(ErrorCode::full, fmt::format("{} (memfs holds {} of {} bytes, {} more asked)", path.text(), used,
+    return fail(ErrorCode::full, fmt::format("{} (memfs holds {} of {} bytes, {} more requested)", path.text(), used,
                                              config_.capacity_bytes, new_bytes - old_bytes));
   }
   if (new_entries > 0 && used_entries_.load(std::memory_order_relaxed) + new_entries > config_.max_entries) {
-    return fail(ErrorCode::full, fmt::format("{} (memfs holds {} entries, its max_entries)", path.text(),
+    return fail(ErrorCode::full, fmt::format("{} (memfs holds {} entries and has reached max_entries)", path.text(),
                                              used_entries_.load(std::memory_order_relaxed)));
   }
   return {};
@@ -78,7 +78,7 @@ void MemFileSystem::set_content(MemNode& node, MemContent content) {
 
 Result<MemNode*> MemFileSystem::add_child(MemNode& parent, PathView path, bool is_dir, uint32_t mode) {
   const uint64_t cost = mem_node_cost(path.name());
-  if (auto room = check_room(0, cost, 1, path); !room) return std::unexpected(std::move(room.error()));
+  if (auto fits = check_capacity(0, cost, 1, path); !fits) return std::unexpected(std::move(fits.error()));
   auto node = std::make_unique<MemNode>();
   node->is_dir = is_dir;
   node->mode = mode & kModeBits;
@@ -103,18 +103,18 @@ Result<MemNode*> MemFileSystem::find_or_add_file(PathView path) {
 Result<void> MemFileSystem::add_parents(PathView path, uint32_t mode) {
   MemNode* node = root_.get();
   const std::string_view text = path.parent().text();
-  for (size_t at = 1; at < text.size();) {
-    const size_t end = std::min(text.find('/', at), text.size());
-    const PathView here = PathView::from_normal(text.substr(0, end));
-    MemNode* next = node->child(here.name());
+  for (size_t start = 1; start < text.size();) {
+    const size_t end = std::min(text.find('/', start), text.size());
+    const PathView ancestor = PathView::from_normal(text.substr(0, end));
+    MemNode* next = node->child(ancestor.name());
     if (next == nullptr) {
-      auto made = add_child(*node, here, true, mode);
-      if (!made) return std::unexpected(std::move(made.error()));
-      next = *made;
+      auto created = add_child(*node, ancestor, true, mode);
+      if (!created) return std::unexpected(std::move(created.error()));
+      next = *created;
     }
-    if (!next->is_dir) return fail_at(ErrorCode::not_a_directory, here);
+    if (!next->is_dir) return fail_at(ErrorCode::not_a_directory, ancestor);
     node = next;
-    at = end + 1;
+    start = end + 1;
   }
   return {};
 }
@@ -128,7 +128,7 @@ std::unique_ptr<MemNode> MemFileSystem::detach(PathView path) {
   return node;
 }
 
-void MemFileSystem::forget(std::string_view name, std::unique_ptr<MemNode> node) {
+void MemFileSystem::destroy(std::string_view name, std::unique_ptr<MemNode> node) {
   if (node == nullptr) return;
   const MemUsage usage = mem_usage(name, *node);
   used_bytes_ -= usage.bytes;
@@ -151,8 +151,8 @@ std::unique_ptr<MemNode> MemFileSystem::move_node(PathView from, PathView to) {
   used_bytes_ -= mem_node_cost(from.name());
   MemNode* parent = mem_find(*root_, to.parent());
   parent->mtime_ns = clock_.wall_ns();
-  std::unique_ptr<MemNode>& place = parent->children[std::string(to.name())];
-  std::swap(place, source);
+  std::unique_ptr<MemNode>& slot = parent->children[std::string(to.name())];
+  std::swap(slot, source);
   return source;
 }
 
@@ -162,14 +162,14 @@ Result<void> MemFileSystem::write_part(PathView path, MemNode& node, std::string
   }
   const uint64_t old_size = node.content.size();
   const uint64_t new_size = data.empty() ? old_size : std::max(old_size, start + data.size());
-  if (auto room = check_room(old_size, new_size, 0, path); !room) return room;
+  if (auto fits = check_capacity(old_size, new_size, 0, path); !fits) return fits;
   MemContent changed = node.content;
-  if (!changed.write_at(start, data)) return fail(ErrorCode::full, fmt::format("{}: no memory", path.text()));
+  if (!changed.write_at(start, data)) return fail(ErrorCode::full, fmt::format("{}: out of memory", path.text()));
   set_content(node, std::move(changed));
   return {};
 }
 
-// --- the interface ---
+// --- FileSystem ---
 
 FlaggedResult<void> MemFileSystem::create(const Context& /*ctx*/, PathView path) {
   const ForkSafeWriterLock lock(lock_);
@@ -177,8 +177,8 @@ FlaggedResult<void> MemFileSystem::create(const Context& /*ctx*/, PathView path)
   auto parent = mem_find_parent(*root_, path);
   if (!parent) return std::unexpected(std::move(parent.error()));
   if ((*parent)->child(path.name()) != nullptr) return fail_at(ErrorCode::already_exists, path);
-  auto made = add_child(**parent, path, false, kDefaultFileMode);
-  if (!made) return std::unexpected(std::move(made.error()));
+  auto created = add_child(**parent, path, false, kDefaultFileMode);
+  if (!created) return std::unexpected(std::move(created.error()));
   return {};
 }
 
@@ -188,8 +188,8 @@ FlaggedResult<void> MemFileSystem::mkdir(const Context& /*ctx*/, PathView path, 
   auto parent = mem_find_parent(*root_, path);
   if (!parent) return std::unexpected(std::move(parent.error()));
   if ((*parent)->child(path.name()) != nullptr) return fail_at(ErrorCode::already_exists, path);
-  auto made = add_child(**parent, path, true, mode);
-  if (!made) return std::unexpected(std::move(made.error()));
+  auto created = add_child(**parent, path, true, mode);
+  if (!created) return std::unexpected(std::move(created.error()));
   return {};
 }
 
@@ -208,7 +208,7 @@ FlaggedResult<void> MemFileSystem::remove(const Context& /*ctx*/, PathView path)
     if (path.is_root()) return fail(ErrorCode::invalid_operation, "the root cannot be removed");
     removed = detach(path);
   }
-  forget(path.name(), std::move(removed));
+  destroy(path.name(), std::move(removed));
   return {};
 }
 
@@ -220,7 +220,7 @@ FlaggedResult<void> MemFileSystem::remove_all(const Context& /*ctx*/, PathView p
       removed.swap(root_->children);
       root_->mtime_ns = clock_.wall_ns();
     }
-    for (auto& [name, node] : removed) forget(name, std::move(node));
+    for (auto& [name, node] : removed) destroy(name, std::move(node));
     return {};
   }
   std::unique_ptr<MemNode> removed;
@@ -229,7 +229,7 @@ FlaggedResult<void> MemFileSystem::remove_all(const Context& /*ctx*/, PathView p
     if (mem_find(*root_, path) == nullptr) return fail_at(ErrorCode::not_found, path);
     removed = detach(path);
   }
-  forget(path.name(), std::move(removed));
+  destroy(path.name(), std::move(removed));
   return {};
 }
 
@@ -254,30 +254,31 @@ Result<WriteResult> MemFileSystem::write(const Context& /*ctx*/, PathView path, 
     return fail(ErrorCode::invalid_operation,
                 fmt::format("{}: offset {} with a whole-file write", path.text(), offset));
   }
-  if (data.size() > config_.capacity_bytes) {  // before the copy is made; the exact check follows under the lock
+  if (data.size() > config_.capacity_bytes) {  // avoids a pointless copy; the exact check follows under the lock
     return fail(ErrorCode::full, fmt::format("{}: {} bytes exceed memfs capacity_bytes", path.text(), data.size()));
   }
-  MemContent whole;
-  if (whole_file && !whole.assign(data)) return fail(ErrorCode::full, fmt::format("{}: no memory", path.text()));
+  MemContent new_content;
+  if (whole_file && !new_content.assign(data))
+    return fail(ErrorCode::full, fmt::format("{}: out of memory", path.text()));
 
-  MemContent old;  // freed after the lock
+  MemContent old;  // destroyed after the lock is released
   const ForkSafeWriterLock lock(lock_);
   if (flag == WriteFlag::create_new && mem_find(*root_, path) != nullptr) {
     return fail_at(ErrorCode::already_exists, path);
   }
   const bool may_create = flag == WriteFlag::create || flag == WriteFlag::create_new;
-  MemNode* present = mem_find(*root_, path);
+  MemNode* existing = mem_find(*root_, path);
   if (whole_file) {
-    const uint64_t old_bytes = present == nullptr ? 0 : present->content.size();
-    const uint64_t name_bytes = present == nullptr ? mem_node_cost(path.name()) : 0;
-    auto room = check_room(old_bytes, data.size() + name_bytes, 0, path);
-    if (!room) return std::unexpected(std::move(room.error()));
+    const uint64_t old_bytes = existing == nullptr ? 0 : existing->content.size();
+    const uint64_t name_bytes = existing == nullptr ? mem_node_cost(path.name()) : 0;
+    auto fits = check_capacity(old_bytes, data.size() + name_bytes, 0, path);
+    if (!fits) return std::unexpected(std::move(fits.error()));
   }
   auto node = may_create ? find_or_add_file(path) : find_file(path);
   if (!node) return std::unexpected(std::move(node.error()));
   old = (*node)->content;
   if (whole_file) {
-    set_content(**node, std::move(whole));
+    set_content(**node, std::move(new_content));
   } else {
     const uint64_t start = flag == WriteFlag::append ? old.size() : offset;
     if (auto done = write_part(path, **node, data, start); !done) return std::unexpected(std::move(done.error()));
@@ -287,16 +288,16 @@ Result<WriteResult> MemFileSystem::write(const Context& /*ctx*/, PathView path, 
 
 FlaggedResult<bool> MemFileSystem::compare_and_write(const Context& /*ctx*/, PathView path, std::string_view expected,
                                                      std::string_view replacement) {
-  MemContent whole;
-  if (!whole.assign(replacement)) return fail(ErrorCode::full, fmt::format("{}: no memory", path.text()));
+  MemContent new_content;
+  if (!new_content.assign(replacement)) return fail(ErrorCode::full, fmt::format("{}: out of memory", path.text()));
   const ForkSafeWriterLock lock(lock_);
   auto node = find_file(path);
   if (!node && node.error().code == ErrorCode::not_found) return false;
   if (!node) return std::unexpected(std::move(node.error()));
   if ((*node)->content.view() != expected) return false;
-  auto room = check_room((*node)->content.size(), replacement.size(), 0, path);
-  if (!room) return std::unexpected(std::move(room.error()));
-  set_content(**node, std::move(whole));
+  auto fits = check_capacity((*node)->content.size(), replacement.size(), 0, path);
+  if (!fits) return std::unexpected(std::move(fits.error()));
+  set_content(**node, std::move(new_content));
   return true;
 }
 
@@ -311,19 +312,19 @@ FlaggedResult<bool> MemFileSystem::compare_and_remove(const Context& /*ctx*/, Pa
     if ((*node)->content.view() != expected) return false;
     removed = detach(path);
   }
-  forget(path.name(), std::move(removed));
+  destroy(path.name(), std::move(removed));
   return true;
 }
 
 FlaggedResult<void> MemFileSystem::truncate(const Context& /*ctx*/, PathView path, uint64_t size) {
-  MemContent old;  // freed after the lock
+  MemContent old;  // destroyed after the lock is released
   const ForkSafeWriterLock lock(lock_);
   auto node = find_file(path);
   if (!node) return std::unexpected(std::move(node.error()));
   old = (*node)->content;
-  if (auto room = check_room(old.size(), size, 0, path); !room) return room;
+  if (auto fits = check_capacity(old.size(), size, 0, path); !fits) return fits;
   MemContent changed = old;
-  if (!changed.resize(size)) return fail(ErrorCode::full, fmt::format("{}: no memory", path.text()));
+  if (!changed.resize(size)) return fail(ErrorCode::full, fmt::format("{}: out of memory", path.text()));
   set_content(**node, std::move(changed));
   return {};
 }
@@ -393,7 +394,7 @@ FlaggedResult<void> MemFileSystem::rename(const Context& /*ctx*/, PathView from,
     if (!allowed) return allowed;
     replaced = move_node(from, to);
   }
-  forget(to.name(), std::move(replaced));
+  destroy(to.name(), std::move(replaced));
   return {};
 }
 
@@ -413,20 +414,21 @@ FlaggedResult<void> MemFileSystem::replace(const Context& /*ctx*/, PathView from
     if (target != nullptr && target->is_dir) return fail_at(ErrorCode::is_a_directory, to);
     replaced = move_node(from, to);
   }
-  forget(to.name(), std::move(replaced));
+  destroy(to.name(), std::move(replaced));
   return {};
 }
 
 Result<WriteResult> MemFileSystem::copy(const Context& /*ctx*/, PathView from, PathView to) {
-  MemContent old;  // freed after the lock
+  MemContent old;  // destroyed after the lock is released
   const ForkSafeWriterLock lock(lock_);
   auto source = find_file(from);
   if (!source) return std::unexpected(std::move(source.error()));
   const MemContent content = (*source)->content;
-  const MemNode* present = mem_find(*root_, to);
-  if (present != nullptr && present->is_dir) return fail_at(ErrorCode::is_a_directory, to);
-  const uint64_t old_bytes = present == nullptr ? 0 : present->content.size();
-  if (auto room = check_room(old_bytes, content.size(), 0, to); !room) return std::unexpected(std::move(room.error()));
+  const MemNode* existing = mem_find(*root_, to);
+  if (existing != nullptr && existing->is_dir) return fail_at(ErrorCode::is_a_directory, to);
+  const uint64_t old_bytes = existing == nullptr ? 0 : existing->content.size();
+  if (auto fits = check_capacity(old_bytes, content.size(), 0, to); !fits)
+    return std::unexpected(std::move(fits.error()));
   if (auto parents = add_parents(to, kDefaultDirMode); !parents) return std::unexpected(std::move(parents.error()));
   auto target = find_or_add_file(to);
   if (!target) return std::unexpected(std::move(target.error()));

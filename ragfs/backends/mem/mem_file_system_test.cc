@@ -1,4 +1,4 @@
-// What only memfs does: capacity, shared memory of contents, times from its clock.
+// Tests specific to memfs: limits, buffer sharing and modification times.
 #include "ragfs/backends/mem/mem_file_system.h"
 
 #include <gtest/gtest.h>
@@ -12,25 +12,25 @@ namespace {
 
 class MemFileSystemTest : public ::testing::Test {
  protected:
-  std::unique_ptr<MemFileSystem> make(uint64_t capacity_bytes, uint64_t max_entries = 100) {
+  std::unique_ptr<MemFileSystem> open_fs(uint64_t capacity_bytes, uint64_t max_entries = 100) {
     return MemFileSystem::open({.capacity_bytes = capacity_bytes, .max_entries = max_entries}, clock).value();
   }
   ErrorCode put(MemFileSystem& fs, std::string_view path, std::string_view data, WriteFlag flag = WriteFlag::create) {
     auto written = fs.write(ctx, P(path), data, 0, flag);
-    return written ? ErrorCode::cancelled : written.error().code;  // cancelled: what memfs never answers
+    return written ? ErrorCode::cancelled : written.error().code;  // memfs never returns cancelled; see kOk
   }
   static constexpr ErrorCode kOk = ErrorCode::cancelled;
   Context ctx;
   ManualClock clock;
 };
 
-TEST_F(MemFileSystemTest, ConfigurationIsChecked) {
+TEST_F(MemFileSystemTest, RejectsZeroLimits) {
   EXPECT_EQ(MemFileSystem::open({.capacity_bytes = 0}).error().code, ErrorCode::config);
   EXPECT_EQ(MemFileSystem::open({.max_entries = 0}).error().code, ErrorCode::config);
 }
 
-TEST_F(MemFileSystemTest, CapacityIsRefusedBeforeAnythingChanges) {
-  auto fs = make(10'000);
+TEST_F(MemFileSystemTest, WriteBeyondCapacityChangesNothing) {
+  auto fs = open_fs(10'000);
   ASSERT_EQ(put(*fs, "/f", std::string(5'000, 'a')), kOk);
   const uint64_t used = fs->used_bytes();
   EXPECT_EQ(put(*fs, "/g", std::string(5'000, 'b')), ErrorCode::full);
@@ -40,13 +40,13 @@ TEST_F(MemFileSystemTest, CapacityIsRefusedBeforeAnythingChanges) {
   EXPECT_EQ(fs->write(ctx, P("/f"), "x", 1ULL << 50, WriteFlag::none).error().code, ErrorCode::full);
   EXPECT_EQ(fs->copy(ctx, P("/f"), P("/g")).error().code, ErrorCode::full);
   EXPECT_EQ(fs->used_bytes(), used);
-  EXPECT_FALSE(*fs->exists(ctx, P("/g"))) << "a refused write leaves no empty file";
+  EXPECT_FALSE(*fs->exists(ctx, P("/g"))) << "a rejected write leaves no empty file";
   EXPECT_EQ(fs->read(ctx, P("/f"), 0, 0)->view(), std::string(5'000, 'a'));
-  EXPECT_EQ(put(*fs, "/f", std::string(9'000, 'c')), kOk) << "a replaced content gives its room back";
+  EXPECT_EQ(put(*fs, "/f", std::string(9'000, 'c')), kOk) << "the replaced content no longer counts";
 }
 
-TEST_F(MemFileSystemTest, EntriesAreBounded) {
-  auto fs = make(1 << 20, 3);
+TEST_F(MemFileSystemTest, EnforcesMaxEntries) {
+  auto fs = open_fs(1 << 20, 3);
   ASSERT_TRUE(fs->mkdir(ctx, P("/d"), 0755));
   ASSERT_EQ(put(*fs, "/d/a", ""), kOk);
   ASSERT_EQ(put(*fs, "/d/b", ""), kOk);
@@ -60,7 +60,7 @@ TEST_F(MemFileSystemTest, EntriesAreBounded) {
 }
 
 TEST_F(MemFileSystemTest, UsageReturnsToZeroAfterEveryKindOfChange) {
-  auto fs = make(1 << 20);
+  auto fs = open_fs(1 << 20);
   ASSERT_TRUE(fs->ensure_parent_dirs(ctx, P("/a/b/f"), 0755));
   ASSERT_EQ(put(*fs, "/a/b/f", "12345"), kOk);
   ASSERT_EQ(put(*fs, "/a/b/f", "678", WriteFlag::append), kOk);
@@ -77,29 +77,29 @@ TEST_F(MemFileSystemTest, UsageReturnsToZeroAfterEveryKindOfChange) {
 }
 
 TEST_F(MemFileSystemTest, ReadersNeverSeeAppendedBytes) {
-  auto fs = make(1 << 20);
+  auto fs = open_fs(1 << 20);
   ASSERT_EQ(put(*fs, "/f", "one"), kOk);
   ASSERT_EQ(put(*fs, "/f", "two", WriteFlag::append), kOk);
   const Bytes held = *fs->read(ctx, P("/f"), 0, 0);
   ASSERT_TRUE(fs->copy(ctx, P("/f"), P("/g")));
-  ASSERT_EQ(put(*fs, "/f", "-first", WriteFlag::append), kOk);   // grows in place behind `held`
-  ASSERT_EQ(put(*fs, "/g", "-second", WriteFlag::append), kOk);  // shares the memory: must not grow over "-first"
+  ASSERT_EQ(put(*fs, "/f", "-first", WriteFlag::append), kOk);   // appends in place, after `held`
+  ASSERT_EQ(put(*fs, "/g", "-second", WriteFlag::append), kOk);  // shares the buffer; must not overwrite "-first"
   EXPECT_EQ(held.view(), "onetwo");
   EXPECT_EQ(fs->read(ctx, P("/f"), 0, 0)->view(), "onetwo-first");
   EXPECT_EQ(fs->read(ctx, P("/g"), 0, 0)->view(), "onetwo-second");
 }
 
 TEST_F(MemFileSystemTest, AppendIsAmortised) {
-  auto fs = make(1ULL << 30);
+  auto fs = open_fs(1ULL << 30);
   ASSERT_EQ(put(*fs, "/f", std::string(1 << 20, 'a')), kOk);
-  ASSERT_EQ(put(*fs, "/f", "x", WriteFlag::append), kOk);  // makes room
+  ASSERT_EQ(put(*fs, "/f", "x", WriteFlag::append), kOk);  // allocates spare capacity
   const char* const memory = fs->read(ctx, P("/f"), 0, 0)->data();
   for (int i = 0; i < 1'000; ++i) ASSERT_EQ(put(*fs, "/f", "x", WriteFlag::append), kOk);
   EXPECT_EQ(fs->read(ctx, P("/f"), 0, 0)->data(), memory) << "an append moved the whole content";
 }
 
 TEST_F(MemFileSystemTest, TimesComeFromTheClock) {
-  auto fs = make(1 << 20);
+  auto fs = open_fs(1 << 20);
   clock.advance_ms(5);
   ASSERT_EQ(put(*fs, "/f", "x"), kOk);
   EXPECT_EQ(fs->stat(ctx, P("/f"))->mtime_ns, clock.wall_ns());
@@ -111,8 +111,8 @@ TEST_F(MemFileSystemTest, TimesComeFromTheClock) {
   EXPECT_EQ(fs->stat(ctx, P("/"))->mtime_ns, clock.wall_ns());
 }
 
-TEST_F(MemFileSystemTest, ReadersAndWritersOfOneFileRun) {
-  auto fs = make(1ULL << 30);
+TEST_F(MemFileSystemTest, ConcurrentReadsAndAppendsAreConsistent) {
+  auto fs = open_fs(1ULL << 30);
   ASSERT_EQ(put(*fs, "/f", "0"), kOk);
   std::vector<std::thread> threads;
   for (int t = 0; t < 2; ++t) {

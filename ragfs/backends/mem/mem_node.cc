@@ -5,7 +5,7 @@
 namespace ragfs {
 namespace {
 
-constexpr uint64_t kNodeBytes = sizeof(MemNode) + 64;  // and the map's own node
+constexpr uint64_t kNodeBytes = sizeof(MemNode) + 64;  // includes an estimate for the std::map node
 
 // Calls `step` for each component; stops when it returns false.
 template <typename Step>
@@ -46,9 +46,9 @@ uint64_t mem_node_cost(std::string_view name) { return kNodeBytes + name.size();
 MemUsage mem_usage(std::string_view name, const MemNode& node) {
   MemUsage sum{.entries = 1, .bytes = mem_node_cost(name) + node.content.size()};
   for (const auto& [child_name, child] : node.children) {
-    const MemUsage below = mem_usage(child_name, *child);
-    sum.entries += below.entries;
-    sum.bytes += below.bytes;
+    const MemUsage subtree = mem_usage(child_name, *child);
+    sum.entries += subtree.entries;
+    sum.bytes += subtree.bytes;
   }
   return sum;
 }

@@ -1,7 +1,6 @@
-// MemNode: a file or a directory of memfs, and the look-ups in a tree of them.
+// MemNode: a file or directory of memfs, and path lookup in a tree of nodes.
 //
-// Not for: rules of the file system (MemFileSystem has them). Thread-safety: none of its own; the lock of the file
-// system guards the whole tree.
+// Thread-safety: not synchronized; the lock of MemFileSystem guards the whole tree.
 #pragma once
 
 #include <cstdint>
@@ -10,8 +9,8 @@
 #include <string>
 
 #include "ragfs/backends/mem/mem_content.h"
-#include "ragfs/path.h"
 #include "ragfs/file_system.h"
+#include "ragfs/path.h"
 
 namespace ragfs {
 
@@ -21,28 +20,28 @@ struct MemNode {
   bool is_dir = false;
   uint32_t mode = 0;
   int64_t mtime_ns = 0;
-  uint64_t version = 0;  // of a file's content and times
+  uint64_t version = 0;  // changes with a file's content, time or mode
   MemContent content;
-  Children children;  // of a directory
+  Children children;  // empty for a file
 
   FileInfo info(std::string_view name) const;
   FileMeta meta() const;
-  // The child, or nullptr; also for a file.
+  // Returns nullptr if there is no such child, or if this node is a file.
   MemNode* child(std::string_view name) const;
 };
 
-// What a node costs beside its content: name, map node, the struct. For the capacity.
+// The bytes that a node counts against the capacity in addition to its content.
 uint64_t mem_node_cost(std::string_view name);
-// Entries and bytes of `node` (called `name`) and of all below it.
 struct MemUsage {
   uint64_t entries = 0;
   uint64_t bytes = 0;
 };
+// Returns the total usage of `node` and its descendants.
 MemUsage mem_usage(std::string_view name, const MemNode& node);
 
-// The node at `path`, or nullptr when a component is missing or stands below a file.
+// Returns nullptr if a component of `path` is missing or an ancestor is a file.
 MemNode* mem_find(MemNode& root, PathView path);
-// The directory that holds (or would hold) `path`. Errors: not_found or not_a_directory, naming the parent.
+// Returns the parent directory of `path`. Errors: not_found or not_a_directory, naming the parent.
 Result<MemNode*> mem_find_parent(MemNode& root, PathView path);
 
 }  // namespace ragfs

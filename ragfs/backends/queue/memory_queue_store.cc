@@ -1,3 +1,4 @@
+// The in-memory queue store. Its messages are lost when the process exits.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -5,10 +6,10 @@
 #include <map>
 
 #include "ragfs/backends/queue/queue_store.h"
-#include "ragfs/clock.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/random.h"
 #include "ragfs/base/sync.h"
+#include "ragfs/clock.h"
 
 namespace ragfs {
 namespace {
@@ -29,13 +30,13 @@ class MemoryQueueStore final : public QueueStore {
   Result<uint64_t> remove(std::string_view queue) override {
     const ForkSafeLock lock(mutex_);
     size_t messages = 0;
-    const uint64_t gone = std::erase_if(queues_, [&](const auto& entry) {
-      const bool goes = is_queue_or_below(entry.first, queue);
-      if (goes) messages += entry.second.pending.size() + entry.second.taken.size();
-      return goes;
+    const uint64_t removed = std::erase_if(queues_, [&](const auto& entry) {
+      const bool matches = is_queue_or_below(entry.first, queue);
+      if (matches) messages += entry.second.pending.size() + entry.second.taken.size();
+      return matches;
     });
     total_ -= messages;
-    return gone;
+    return removed;
   }
 
   Result<std::vector<std::string>> names() override {
@@ -54,7 +55,8 @@ class MemoryQueueStore final : public QueueStore {
     const ForkSafeLock lock(mutex_);
     Queue* queue = find(name);
     if (queue == nullptr) return missing(name);
-    if (total_ >= config_.max_messages) return fail(ErrorCode::full, "too many messages are kept in memory");
+    if (total_ >= config_.max_messages)
+      return fail(ErrorCode::full, "the in-memory queues have reached max_messages; dequeue and acknowledge some");
     queue->pending.push_back(message);
     ++total_;
     return {};
@@ -67,12 +69,12 @@ class MemoryQueueStore final : public QueueStore {
     const int64_t now_ns = Clock::system().monotonic_ns();
     const int64_t visibility_ns = config_.visibility_timeout_secs * 1'000'000'000;
     if (visibility_ns > 0 && !queue->taken.empty() && queue->taken.front().since_ns <= now_ns - visibility_ns) {
-      // Its reader has had it too long. An acknowledgement that comes now names a message that is no more.
-      Taken late = std::move(queue->taken.front());
+      // The visibility timeout has expired. Redeliver under a new ID, so that a late acknowledgement has no effect.
+      Taken overdue = std::move(queue->taken.front());
       queue->taken.pop_front();
-      late.message.id = random_uuid();
-      late.since_ns = now_ns;
-      queue->taken.push_back(std::move(late));
+      overdue.message.id = random_uuid();
+      overdue.since_ns = now_ns;
+      queue->taken.push_back(std::move(overdue));
       return queue->taken.back().message;
     }
     if (queue->pending.empty()) return std::optional<QueueMessage>();
@@ -127,16 +129,16 @@ class MemoryQueueStore final : public QueueStore {
  private:
   struct Taken {
     QueueMessage message;
-    int64_t since_ns = 0;  // monotonic
+    int64_t since_ns = 0;  // monotonic time of delivery
   };
   struct Queue {
     std::deque<QueueMessage> pending;
-    std::deque<Taken> taken;  // longest ago first
+    std::deque<Taken> taken;  // oldest delivery first
   };
 
   Queue* find(std::string_view name) RAGFS_REQUIRES(mutex_) {
-    const auto at = queues_.find(name);
-    return at == queues_.end() ? nullptr : &at->second;
+    const auto it = queues_.find(name);
+    return it == queues_.end() ? nullptr : &it->second;
   }
   static std::unexpected<Error> missing(std::string_view name) {
     return fail(ErrorCode::not_found, fmt::format("queue '{}' not found", name));

@@ -47,7 +47,7 @@ std::string message_text(const QueueMessage& message) {
 Result<QueueMessage> parse_message(std::string_view text) {
   const auto row = nlohmann::json::parse(text, nullptr, false);
   if (!row.is_object() || !row.contains("id") || !row["id"].is_string() || !row.contains("data")) {
-    return fail(ErrorCode::serialization, "what is stored is no message of a queue");
+    return fail(ErrorCode::serialization, "the stored queue message is malformed");
   }
   QueueMessage message;
   message.id = row["id"].get<std::string>();

@@ -1,6 +1,7 @@
-// A queue's message as the original stores it: JSON {"id", "data": [bytes], "timestamp": RFC 3339}.
+// Serializes queue messages in the format of upstream RAGFS, so that both implementations can share a store: JSON
+// {"id", "data": [bytes], "timestamp": RFC 3339}.
 //
-// For: stores that the original opens too. Thread-safety: pure functions.
+// Thread-safety: pure functions.
 #pragma once
 
 #include <string>
@@ -11,7 +12,7 @@
 namespace ragfs {
 
 std::string message_text(const QueueMessage& message);
-// Reads what earlier versions wrote too: the data as a string, the timestamp as a number. Errors: serialization.
+// Also accepts the older format, with the data as a string and the timestamp as a number. Errors: serialization.
 Result<QueueMessage> parse_message(std::string_view text);
 
 }  // namespace ragfs

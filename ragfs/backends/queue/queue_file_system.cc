@@ -7,8 +7,8 @@
 #include <nlohmann/json.hpp>
 #include <set>
 
-#include "ragfs/clock.h"
 #include "ragfs/base/random.h"
+#include "ragfs/clock.h"
 #include "ragfs/fs/line_search.h"
 #include "ragfs/json/json.h"
 
@@ -31,36 +31,38 @@ constexpr std::array<Control, 8> kControls = {{{"ack", kWriteOnly},
                                                {"size", kReadOnly},
                                                {"status", kReadOnly}}};
 
-const Control* control_named(std::string_view name) {
-  const auto at = std::ranges::find(kControls, name, &Control::name);
-  return at == kControls.end() ? nullptr : &*at;
+const Control* find_control(std::string_view name) {
+  const auto it = std::ranges::find(kControls, name, &Control::name);
+  return it == kControls.end() ? nullptr : &*it;
 }
 
-// What a path means: a control file of a queue, or a queue.
+// A parsed path: a queue, or one of its control files.
 struct Target {
   std::string_view queue;  // "" for the root
   const Control* control = nullptr;
-  // A control file's name where a queue's should be.
-  bool is_bare() const { return control != nullptr && queue.empty(); }
+  // A control file directly below the root, such as "/size".
+  bool lacks_queue_name() const { return control != nullptr && queue.empty(); }
 };
 
-std::unexpected<Error> bare_name() { return fail(ErrorCode::invalid_operation, "operation without queue name"); }
+std::unexpected<Error> missing_queue_name() {
+  return fail(ErrorCode::invalid_operation, "operation without queue name");
+}
 
-std::unexpected<Error> no_control(const Target& target) {
+std::unexpected<Error> missing_control_file(const Target& target) {
   return fail(ErrorCode::invalid_operation, target.queue.empty() ? "no queue specified" : "no operation specified");
 }
 
 Target target_of(PathView path) {
-  const Control* control = control_named(path.name());
+  const Control* control = find_control(path.name());
   const PathView queue = control == nullptr ? path : path.parent();
   return {queue.is_root() ? std::string_view{} : queue.text().substr(1), control};
 }
 
-std::unexpected<Error> refused(std::string_view what) {
-  return fail(ErrorCode::invalid_operation, fmt::format("QueueFS does not support {}", what));
+std::unexpected<Error> unsupported(std::string_view operation) {
+  return fail(ErrorCode::invalid_operation, fmt::format("QueueFS does not support {}", operation));
 }
 
-Json shown(const QueueMessage& message) {
+Json message_json(const QueueMessage& message) {
   Json out;
   out["id"] = message.id;
   out["data"] = message.data;
@@ -69,11 +71,11 @@ Json shown(const QueueMessage& message) {
   return out;
 }
 
-Bytes text_of(const Json& json) { return Bytes::from_string(dump(json)); }
+Bytes json_bytes(const Json& json) { return Bytes::from_string(dump(json)); }
 
-Result<Bytes> one_message(Result<std::optional<QueueMessage>> message) {
+Result<Bytes> message_bytes(Result<std::optional<QueueMessage>> message) {
   if (!message) return std::unexpected(std::move(message.error()));
-  return *message ? text_of(shown(**message)) : Bytes::from_static("{}");
+  return *message ? json_bytes(message_json(**message)) : Bytes::from_static("{}");
 }
 
 FileInfo info_of(std::string_view name, bool is_dir, uint32_t mode) {
@@ -94,11 +96,12 @@ std::string_view trimmed(std::string_view text) {
 
 Result<void> QueueConfig::validate() const {
   if (visibility_timeout_secs < 0) {
-    return fail(ErrorCode::config, fmt::format("visibility_timeout_sec: {} is not allowed", visibility_timeout_secs));
+    return fail(ErrorCode::config, fmt::format("visibility_timeout_sec: {} is not allowed; it must be 0 or more",
+                                               visibility_timeout_secs));
   }
   if (busy_timeout_ms >= 0 && busy_timeout_ms <= INT32_MAX) return {};
   return fail(ErrorCode::config,
-              fmt::format("busy_timeout_ms: {} is not allowed; 0 to {} is", busy_timeout_ms, INT32_MAX));
+              fmt::format("busy_timeout_ms: {} is not allowed; it must be 0 to {}", busy_timeout_ms, INT32_MAX));
 }
 
 Result<std::unique_ptr<QueueFileSystem>> QueueFileSystem::open(const QueueConfig& config) {
@@ -114,7 +117,7 @@ QueueFileSystem::QueueFileSystem(std::unique_ptr<QueueStore> store, Durability d
 
 FlaggedResult<void> QueueFileSystem::create(const Context& /*ctx*/, PathView path) {
   const Target target = target_of(path);
-  if (target.is_bare()) return bare_name();
+  if (target.lacks_queue_name()) return missing_queue_name();
   if (target.control != nullptr) return {};
   return fail(ErrorCode::invalid_operation, "QueueFS only supports control files");
 }
@@ -133,17 +136,17 @@ FlaggedResult<void> QueueFileSystem::ensure_parent_dirs(const Context& /*ctx*/, 
   const PathView parent = path.parent();
   if (auto fixed = check_fixed_mode(traits_, parent, mode, kDefaultDirMode); !fixed) return fixed;
   if (parent.is_root()) return {};
-  auto made = store_->create(parent.text().substr(1));
-  if (!made && made.error().code != ErrorCode::already_exists) return made;
+  auto created = store_->create(parent.text().substr(1));
+  if (!created && created.error().code != ErrorCode::already_exists) return created;
   return {};
 }
 
-FlaggedResult<void> QueueFileSystem::remove(const Context& /*ctx*/, PathView /*path*/) { return refused("remove"); }
+FlaggedResult<void> QueueFileSystem::remove(const Context& /*ctx*/, PathView /*path*/) { return unsupported("remove"); }
 
 FlaggedResult<void> QueueFileSystem::remove_all(const Context& /*ctx*/, PathView path) {
   if (path.is_root()) return fail(ErrorCode::invalid_operation, "cannot remove root directory");
   const Target target = target_of(path);
-  if (target.control != nullptr) return refused("remove");
+  if (target.control != nullptr) return unsupported("remove");
   const auto removed = store_->remove(target.queue);
   if (!removed) return std::unexpected(removed.error());
   if (*removed == 0) return fail(ErrorCode::not_found, fmt::format("queue '{}' not found", target.queue));
@@ -152,27 +155,28 @@ FlaggedResult<void> QueueFileSystem::remove_all(const Context& /*ctx*/, PathView
 
 Result<Bytes> QueueFileSystem::read(const Context& ctx, PathView path, uint64_t /*offset*/, uint64_t /*size*/) {
   const Target target = target_of(path);
-  if (target.control == nullptr) return no_control(target);
-  if (target.queue.empty()) return bare_name();
+  if (target.control == nullptr) return missing_control_file(target);
+  if (target.queue.empty()) return missing_queue_name();
   const std::string_view name = target.control->name;
   if (target.control->mode == kWriteOnly) {
     return fail(ErrorCode::invalid_operation,
                 fmt::format("Cannot read from '{}'. Use dequeue, peek, size, status, or messages", name));
   }
   if (name == "dequeue" && !ctx.allow_destructive_reads) {
-    return fail_client_safe(ErrorCode::permission_denied,
-                            fmt::format("{} removes a message: it needs the write scope and a plain read, not HEAD, a "
-                                        "handle's stream or a digest; peek does not",
-                                        path.text()));
+    return fail_client_safe(
+        ErrorCode::permission_denied,
+        fmt::format("{} removes a message, so it needs the write scope and a plain read (not HEAD, a "
+                    "handle's stream or a digest); use peek instead",
+                    path.text()));
   }
-  if (name == "dequeue") return one_message(store_->take(target.queue));
-  if (name == "peek") return one_message(store_->peek(target.queue));
+  if (name == "dequeue") return message_bytes(store_->take(target.queue));
+  if (name == "peek") return message_bytes(store_->peek(target.queue));
   if (name == "messages") {
     const auto messages = store_->messages(target.queue);
     if (!messages) return std::unexpected(messages.error());
     auto list = Json::array();
-    for (const QueueMessage& message : *messages) list.push_back(shown(message));
-    return text_of(list);
+    for (const QueueMessage& message : *messages) list.push_back(message_json(message));
+    return json_bytes(list);
   }
   const auto status = store_->status(target.queue);
   if (!status) return std::unexpected(status.error());
@@ -180,7 +184,7 @@ Result<Bytes> QueueFileSystem::read(const Context& ctx, PathView path, uint64_t 
   Json out;
   out["pending"] = status->pending;
   out["processing"] = status->processing;
-  return text_of(out);
+  return json_bytes(out);
 }
 
 Result<FileContent> QueueFileSystem::read_file(const Context& ctx, PathView path) {
@@ -195,20 +199,20 @@ Result<FileContent> QueueFileSystem::read_file(const Context& ctx, PathView path
 Result<WriteResult> QueueFileSystem::write(const Context& /*ctx*/, PathView path, std::string_view data,
                                            uint64_t /*offset*/, WriteFlag /*flag*/) {
   const Target target = target_of(path);
-  if (target.control == nullptr) return no_control(target);
-  if (target.queue.empty()) return bare_name();
+  if (target.control == nullptr) return missing_control_file(target);
+  if (target.queue.empty()) return missing_queue_name();
   const std::string_view name = target.control->name;
-  Result<void> done;
+  Result<void> status;
   if (name == "enqueue") {
-    done = store_->push(target.queue, {random_uuid(), std::string(data), Clock::system().wall_ns()});
+    status = store_->push(target.queue, {random_uuid(), std::string(data), Clock::system().wall_ns()});
   } else if (name == "clear") {
-    done = store_->clear(target.queue);
+    status = store_->clear(target.queue);
   } else if (name == "ack") {
-    done = store_->acknowledge(target.queue, trimmed(data));
+    status = store_->acknowledge(target.queue, trimmed(data));
   } else {
     return fail(ErrorCode::invalid_operation, fmt::format("Cannot write to '{}'. Use enqueue, clear, or ack", name));
   }
-  if (!done) return std::unexpected(std::move(done.error()));
+  if (!status) return std::unexpected(std::move(status.error()));
   WriteResult result;
   result.bytes = data.size();
   result.meta.cacheable = false;
@@ -216,13 +220,13 @@ Result<WriteResult> QueueFileSystem::write(const Context& /*ctx*/, PathView path
 }
 
 FlaggedResult<void> QueueFileSystem::truncate(const Context& /*ctx*/, PathView /*path*/, uint64_t /*size*/) {
-  return refused("truncate");
+  return unsupported("truncate");
 }
 
 FlaggedResult<void> QueueFileSystem::touch(const Context& ctx, PathView path) { return create(ctx, path); }
 
 FlaggedResult<void> QueueFileSystem::chmod(const Context& /*ctx*/, PathView /*path*/, uint32_t /*mode*/) {
-  return refused("chmod");
+  return unsupported("chmod");
 }
 
 FlaggedResult<std::vector<FileInfo>> QueueFileSystem::read_dir(const Context& /*ctx*/, PathView path) {
@@ -250,11 +254,11 @@ FlaggedResult<std::vector<FileInfo>> QueueFileSystem::read_dir(const Context& /*
 Result<FileInfo> QueueFileSystem::stat(const Context& /*ctx*/, PathView path) {
   if (path.is_root()) return info_of("/", true, kDefaultDirMode);
   const Target target = target_of(path);
-  if (target.is_bare()) return bare_name();
+  if (target.lacks_queue_name()) return missing_queue_name();
   if (target.control != nullptr) return info_of(target.control->name, false, target.control->mode);
-  const auto there = store_->exists(target.queue);
-  if (!there) return std::unexpected(there.error());
-  if (!*there) return fail(ErrorCode::not_found, fmt::format("queue '{}' not found", target.queue));
+  const auto found = store_->exists(target.queue);
+  if (!found) return std::unexpected(found.error());
+  if (!*found) return fail(ErrorCode::not_found, fmt::format("queue '{}' not found", target.queue));
   return info_of(path.name(), true, kDefaultDirMode);
 }
 
@@ -263,12 +267,12 @@ Result<void> QueueFileSystem::grep(const Context& ctx, PathView path, const Grep
   if (auto valid = LinePattern::compile(options.pattern, options.case_insensitive); !valid) {
     return std::unexpected(std::move(valid.error()));
   }
-  auto there = stat(ctx, path);
-  return there ? Result<void>() : std::unexpected(std::move(there.error()));
+  auto info = stat(ctx, path);
+  return info ? Result<void>() : std::unexpected(std::move(info.error()));
 }
 
 FlaggedResult<void> QueueFileSystem::rename(const Context& /*ctx*/, PathView /*from*/, PathView /*to*/) {
-  return refused("rename");
+  return unsupported("rename");
 }
 
 }  // namespace ragfs

@@ -1,8 +1,8 @@
-// QueueFileSystem: queues as directories of control files.
+// QueueFileSystem (queuefs): exposes the queues of a QueueStore as directories of control files.
 //
-// mkdir makes a queue; writing `enqueue`, `ack`, `clear` and reading `dequeue`, `peek`, `size`, `status`, `messages`
-// act on it. A queue may be nested in another's name ("logs/errors"). Reading has effects, so it is never cached and
-// its traits say `control`. Not for: keeping the messages (QueueStore).
+// mkdir creates a queue. A queue is operated by writing to `enqueue`, `ack` or `clear`, and by reading `dequeue`,
+// `peek`, `size`, `status` or `messages`. Queue names may be nested ("logs/errors"). Reads can have side effects, so
+// the traits set `control` and the mount is never cached.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -25,11 +25,11 @@ class QueueFileSystem final : public FileSystem {
   FlaggedResult<void> create(const Context& ctx, PathView path) override;
   FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
   FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
-  // Always invalid_operation.
+  // Always fails with invalid_operation. Use remove_all() to delete a queue.
   FlaggedResult<void> remove(const Context& ctx, PathView path) override;
   // Errors: invalid_operation for the root.
   FlaggedResult<void> remove_all(const Context& ctx, PathView path) override;
-  // Offset and size do not apply: a control file answers as a whole.
+  // Ignores `offset` and `size`: a control file is always read in full.
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) override;
   Result<FileContent> read_file(const Context& ctx, PathView path) override;
   Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
@@ -40,7 +40,7 @@ class QueueFileSystem final : public FileSystem {
   FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
   Result<FileInfo> stat(const Context& ctx, PathView path) override;
   FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override;
-  // Finds nothing: to read a control file is to act.
+  // Reports no matches, because reading control files could dequeue messages.
   Result<void> grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) override;
 
  private:

@@ -1,12 +1,12 @@
-// Queues among other mounts: what goes through a whole tree takes no message out.
+// Recursive operations over a mount table must not dequeue messages from a queuefs mount.
 #include "ragfs/backends/queue/queue_file_system.h"
 
 #include <gtest/gtest.h>
 
 #include "ragfs/backends/mem/mem_file_system.h"
-#include "tests/support/paths.h"
 #include "ragfs/fs/agfs_view.h"
 #include "ragfs/fs/mount_table.h"
+#include "tests/support/paths.h"
 
 namespace ragfs {
 namespace {
@@ -26,7 +26,7 @@ class QueueAmongMounts : public ::testing::Test {
   std::shared_ptr<MountTable> mounts = std::make_shared<MountTable>();
 };
 
-TEST_F(QueueAmongMounts, GrepOfAllSearchesTheOthersAndTakesNothing) {
+TEST_F(QueueAmongMounts, RecursiveGrepDoesNotDequeue) {
   AgfsView view(mounts, mounts);
   std::vector<std::string> found;
   const auto sink = [&](GrepMatch&& match) {
@@ -40,7 +40,7 @@ TEST_F(QueueAmongMounts, GrepOfAllSearchesTheOthersAndTakesNothing) {
   EXPECT_EQ(mounts->grep(ctx, P("/queue/none"), {.pattern = "x"}, sink).error().code, ErrorCode::not_found);
 }
 
-TEST_F(QueueAmongMounts, CopyingATreeLeavesTheMessagesWhereTheyAre) {
+TEST_F(QueueAmongMounts, BatchCopyDoesNotDequeue) {
   const std::vector<PathView> from{P("/queue/jobs/dequeue"), P("/tree/f")};
   const std::vector<PathView> to{P("/tree/dequeue"), P("/tree/g")};
   const std::vector<CopyItem> items{{from[0], to[0]}, {from[1], to[1]}};
@@ -50,10 +50,10 @@ TEST_F(QueueAmongMounts, CopyingATreeLeavesTheMessagesWhereTheyAre) {
   EXPECT_TRUE(copied[1].has_value());
   EXPECT_EQ(size(), "1");
   ASSERT_TRUE(mounts->mkdir(ctx, P("/queue/other"), kDefaultDirMode));
-  const std::vector<CopyItem> of_one_mount{{from[0], P("/queue/other/dequeue")}};
-  EXPECT_FALSE(mounts->copy_many(ctx, of_one_mount)[0].has_value());
+  const std::vector<CopyItem> within_mount{{from[0], P("/queue/other/dequeue")}};
+  EXPECT_FALSE(mounts->copy_many(ctx, within_mount)[0].has_value());
   EXPECT_EQ(size(), "1");
-  EXPECT_TRUE(mounts->copy(ctx, from[0], to[0])) << "by itself it is copied, as it was asked for";
+  EXPECT_TRUE(mounts->copy(ctx, from[0], to[0])) << "an explicit single copy does dequeue";
   EXPECT_EQ(size(), "0");
 }
 

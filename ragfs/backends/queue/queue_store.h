@@ -1,7 +1,7 @@
-// QueueStore: named queues of messages, as queuefs shows them.
+// QueueStore: the storage interface behind queuefs: named FIFO queues of messages.
 //
-// At least once: a message that was taken stays known as "processing" until it is acknowledged. Not for: paths and
-// control files (QueueFileSystem). Thread-safety: all methods may be called from any thread.
+// Delivery is at least once. A delivered message stays in the state "processing" until it is acknowledged.
+// Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <cstdint>
@@ -11,8 +11,8 @@
 #include <string_view>
 #include <vector>
 
-#include "ragfs/error.h"
 #include "ragfs/durability.h"
+#include "ragfs/error.h"
 
 namespace ragfs {
 
@@ -28,12 +28,15 @@ struct QueueStatus {
 };
 
 struct QueueConfig {
-  std::string db_path;             // "" = in memory
-  int64_t recover_stale_secs = 0;  // at start, messages taken longer ago are pending again; 0 = all of them
-  int64_t visibility_timeout_secs =
-      0;                             // a message taken longer ago is given out again, as a new one; 0 = at start only
-  int64_t busy_timeout_ms = 5'000;   // waiting for another process that writes the database
-  size_t max_messages = 10'000'000;  // in memory, over all queues
+  // The SQLite file; empty keeps the messages in memory.
+  std::string db_path;
+  // When the file is opened and no other process uses it, messages delivered at least this long ago become pending
+  // again. 0 recovers all of them.
+  int64_t recover_stale_secs = 0;
+  // A message that stays unacknowledged for this long is redelivered under a new ID. 0 disables the timeout.
+  int64_t visibility_timeout_secs = 0;
+  int64_t busy_timeout_ms = 5'000;   // maximum wait for the database's write lock
+  size_t max_messages = 10'000'000;  // in-memory store only; the total of all queues
 
   Durability durability = Durability::sync;  // of the database file
 
@@ -45,24 +48,26 @@ class QueueStore {
  public:
   virtual ~QueueStore() = default;
 
-  // Errors of all: io. Of those with a queue's name: not_found `queue 'X' not found`.
+  // Any method may fail with io. Methods that access messages fail with not_found `queue 'X' not found`.
+
   // Errors: already_exists `queue 'X' already exists`.
   virtual Result<void> create(std::string_view queue) = 0;
-  // The queue and those nested in it; the count of removed.
+  // Removes the queue and the queues nested in it. Returns the number of queues removed.
   virtual Result<uint64_t> remove(std::string_view queue) = 0;
-  // Sorted.
+  // Returns all queue names, sorted.
   virtual Result<std::vector<std::string>> names() = 0;
   virtual Result<bool> exists(std::string_view queue) = 0;
 
   // Errors: full.
   virtual Result<void> push(std::string_view queue, const QueueMessage& message) = 0;
+  // Delivers the next message and marks it as processing. Returns nullopt if there is none.
   virtual Result<std::optional<QueueMessage>> take(std::string_view queue) = 0;
   virtual Result<std::optional<QueueMessage>> peek(std::string_view queue) = 0;
-  // Pending and processing, oldest first.
+  // Returns the pending and processing messages, oldest first.
   virtual Result<std::vector<QueueMessage>> messages(std::string_view queue) = 0;
   virtual Result<QueueStatus> status(std::string_view queue) = 0;
   virtual Result<void> clear(std::string_view queue) = 0;
-  // Forgets a message that was taken; an unknown id is not an error.
+  // Deletes a delivered message. An unknown ID is not an error.
   virtual Result<void> acknowledge(std::string_view queue, std::string_view id) = 0;
 };
 
@@ -70,7 +75,7 @@ class QueueStore {
 bool is_queue_or_below(std::string_view name, std::string_view queue);
 
 std::unique_ptr<QueueStore> make_memory_queue_store(const QueueConfig& config);
-// The original's `queue.db`: both can open it in turn. Errors: io.
+// The file format is that of upstream's `queue.db`; the two implementations can use one file alternately. Errors: io.
 Result<std::unique_ptr<QueueStore>> open_sqlite_queue_store(const QueueConfig& config);
 
 }  // namespace ragfs

@@ -1,4 +1,4 @@
-// Queues in memory and in a file: the same promises, and what a killed process leaves.
+// Tests the in-memory and SQLite queue stores, including recovery after a process is killed.
 #include <gtest/gtest.h>
 #include <signal.h>
 #include <sys/wait.h>
@@ -18,7 +18,7 @@
 namespace ragfs {
 namespace {
 
-// With a file or without.
+// The parameter selects the SQLite store (true) or the in-memory store (false).
 class QueueTest : public ::testing::TestWithParam<bool> {
  protected:
   void SetUp() override {
@@ -39,7 +39,7 @@ class QueueTest : public ::testing::TestWithParam<bool> {
   void push(QueueStore& store, const std::string& data) {
     ASSERT_TRUE(store.push("q", {random_uuid(), data, 1'700'000'000'500'000'000}).has_value());
   }
-  // What is given out next; "" when there is nothing.
+  // Takes the next message. Returns an empty message if there is none.
   static QueueMessage take(QueueStore& store) {
     const auto taken = store.take("q");
     EXPECT_TRUE(taken.has_value()) << taken.error().text();
@@ -54,7 +54,7 @@ class QueueTest : public ::testing::TestWithParam<bool> {
 const char* store_name(const ::testing::TestParamInfo<bool>& info) { return info.param ? "sqlite" : "memory"; }
 INSTANTIATE_TEST_SUITE_P(Stores, QueueTest, ::testing::Bool(), store_name);
 
-// Reported bugs.
+// Regression suites, named after the reports in docs/cases.md.
 class CaseA22 : public QueueTest {};
 class CaseA23 : public QueueTest {};
 class CaseA25 : public QueueTest {};
@@ -62,7 +62,7 @@ INSTANTIATE_TEST_SUITE_P(Stores, CaseA22, ::testing::Bool(), store_name);
 INSTANTIATE_TEST_SUITE_P(Stores, CaseA23, ::testing::Bool(), store_name);
 INSTANTIATE_TEST_SUITE_P(Stores, CaseA25, ::testing::Bool(), store_name);
 
-TEST_P(QueueTest, MessagesComeInOrderAndGoWhenAcknowledged) {
+TEST_P(QueueTest, DeliversInOrderAndDeletesOnAcknowledge) {
   store_ = open();
   ASSERT_TRUE(store_->create("q").has_value());
   EXPECT_EQ(store_->create("q").error().code, ErrorCode::already_exists);
@@ -84,7 +84,7 @@ TEST_P(QueueTest, MessagesComeInOrderAndGoWhenAcknowledged) {
   EXPECT_EQ(store_->push("no", {}).error().code, ErrorCode::not_found);
 }
 
-TEST_P(QueueTest, NestedQueuesGoWithTheirParentAndNothingElse) {
+TEST_P(QueueTest, RemoveDeletesOnlyNestedQueues) {
   store_ = open();
   for (const char* name : {"a_b", "a_b/c", "a_bc", "aXb/c", "A_b"}) ASSERT_TRUE(store_->create(name).has_value());
   EXPECT_EQ(*store_->remove("a_b"), 2U);
@@ -110,15 +110,15 @@ TEST_P(CaseA25, RacingConsumersGetEachMessageOnce) {
   store_ = open();
   ASSERT_TRUE(store_->create("q").has_value());
   for (int i = 0; i < kMessages; ++i) push(*store_, std::to_string(i));
-  std::vector<std::vector<std::string>> got(kConsumers);
+  std::vector<std::vector<std::string>> received(kConsumers);
   std::vector<std::thread> consumers;
   for (int i = 0; i < kConsumers; ++i) {
     consumers.emplace_back([&, i] {
-      // Half of them as other processes would: with the file opened again.
+      // Half of the consumers open the file separately, as other processes would.
       const std::unique_ptr<QueueStore> own = GetParam() && i % 2 == 0 ? open() : nullptr;
       QueueStore& store = own ? *own : *store_;
       for (QueueMessage message = take(store); !message.id.empty(); message = take(store)) {
-        got[static_cast<size_t>(i)].push_back(message.data);
+        received[static_cast<size_t>(i)].push_back(message.data);
         EXPECT_TRUE(store.acknowledge("q", message.id).has_value());
       }
     });
@@ -126,7 +126,7 @@ TEST_P(CaseA25, RacingConsumersGetEachMessageOnce) {
   for (std::thread& consumer : consumers) consumer.join();
   std::set<std::string> all;
   size_t count = 0;
-  for (const auto& messages : got) {
+  for (const auto& messages : received) {
     count += messages.size();
     all.insert(messages.begin(), messages.end());
   }
@@ -135,22 +135,22 @@ TEST_P(CaseA25, RacingConsumersGetEachMessageOnce) {
   EXPECT_TRUE(store_->messages("q")->empty());
 }
 
-TEST_P(CaseA22, AStuckReadersMessageIsGivenOutAgain) {
+TEST_P(CaseA22, RedeliversAfterTheVisibilityTimeout) {
   config_.visibility_timeout_secs = 1;
   store_ = open();
   ASSERT_TRUE(store_->create("q").has_value());
   push(*store_, "work");
-  const Deadline invisible = Deadline::in_ms(1'000);
+  const Deadline visibility_deadline = Deadline::in_ms(1'000);
   const QueueMessage stuck = take(*store_);
-  QueueMessage again;
-  for (const Deadline patience = Deadline::in_ms(20'000); again.id.empty() && !patience.expired();)
-    again = take(*store_);
-  EXPECT_TRUE(invisible.expired()) << "redelivered before the visibility timeout";
-  EXPECT_EQ(again.data, "work");
-  EXPECT_NE(again.id, stuck.id);
+  QueueMessage redelivered;
+  for (const Deadline deadline = Deadline::in_ms(20'000); redelivered.id.empty() && !deadline.expired();)
+    redelivered = take(*store_);
+  EXPECT_TRUE(visibility_deadline.expired()) << "redelivered before the visibility timeout";
+  EXPECT_EQ(redelivered.data, "work");
+  EXPECT_NE(redelivered.id, stuck.id);
   ASSERT_TRUE(store_->acknowledge("q", stuck.id).has_value());
   EXPECT_EQ(store_->messages("q")->size(), 1U) << "the late acknowledgement has no effect";
-  ASSERT_TRUE(store_->acknowledge("q", again.id).has_value());
+  ASSERT_TRUE(store_->acknowledge("q", redelivered.id).has_value());
   EXPECT_TRUE(store_->messages("q")->empty());
 }
 
@@ -161,12 +161,12 @@ INSTANTIATE_TEST_SUITE_P(Stores, QueueFileTest, ::testing::Values(true), store_n
 INSTANTIATE_TEST_SUITE_P(Stores, CaseA22File, ::testing::Values(true), store_name);
 INSTANTIATE_TEST_SUITE_P(Stores, CaseA38, ::testing::Values(true), store_name);
 
-TEST_P(CaseA22File, AKilledReadersMessagesComeAgain) {
+TEST_P(CaseA22File, RecoversTheMessagesOfAKilledConsumer) {
   store_ = open();
   ASSERT_TRUE(store_->create("q").has_value());
   for (const char* data : {"one", "two", "three"}) push(*store_, data);
   for (const bool before_commit : {true, false}) {
-    store_.reset();  // no connection goes through a fork
+    store_.reset();  // SQLite connections must not cross a fork
     const pid_t child = ::fork();
     if (child == 0) {
       const auto store = open();
@@ -182,13 +182,13 @@ TEST_P(CaseA22File, AKilledReadersMessagesComeAgain) {
     EXPECT_EQ(store_->status("q")->processing, 0U);
   }
   EXPECT_EQ(take(*store_).data, "one");
-  // Another process that comes while this one works on a message leaves it alone.
+  // Opening the file a second time does not recover a message that a live consumer is processing.
   const auto other = open();
   EXPECT_EQ(take(*other).data, "two");
 }
 
-// A store that cannot be asked was shown as "no such queue" and "empty".
-TEST_P(CaseA38, WhatCannotBeAskedIsAnErrorAndNoAbsence) {
+// Regression test: a failing store was reported as a missing or empty queue.
+TEST_P(CaseA38, DatabaseFailureIsAnIoError) {
   store_ = open();
   ASSERT_TRUE(store_->create("q").has_value());
   auto connection = sql::SqliteConnection::open({config_.db_path, 5'000});
@@ -200,7 +200,7 @@ TEST_P(CaseA38, WhatCannotBeAskedIsAnErrorAndNoAbsence) {
   EXPECT_EQ(store_->push("q", {}).error().code, ErrorCode::io);
 }
 
-TEST_P(QueueFileTest, ARowThatIsNoMessageDoesNotKeepOthersBack) {
+TEST_P(QueueFileTest, MalformedRowDoesNotBlockTheQueue) {
   store_ = open();
   ASSERT_TRUE(store_->create("q").has_value());
   auto connection = sql::SqliteConnection::open({config_.db_path, 5'000});
@@ -215,7 +215,7 @@ TEST_P(QueueFileTest, ARowThatIsNoMessageDoesNotKeepOthersBack) {
   EXPECT_EQ(take(*store_).data, "text");
 }
 
-TEST_P(QueueFileTest, ARowThatIsNoMessageKeepsNoneBackWhenItIsOverdue) {
+TEST_P(QueueFileTest, OverdueMalformedRowDoesNotBlockTheQueue) {
   config_.visibility_timeout_secs = 1;
   store_ = open();
   ASSERT_TRUE(store_->create("q").has_value());
@@ -229,8 +229,8 @@ TEST_P(QueueFileTest, ARowThatIsNoMessageKeepsNoneBackWhenItIsOverdue) {
   EXPECT_EQ(take(*store_).data, "text");
 }
 
-// The table as it was before messages were acknowledged.
-TEST_P(QueueFileTest, MessagesOfAnOldFileAreAcknowledged) {
+// The old schema has no columns for acknowledgements.
+TEST_P(QueueFileTest, AcknowledgesMessagesFromTheOldSchema) {
   {
     auto connection = sql::SqliteConnection::open({config_.db_path, 5'000});
     ASSERT_TRUE((*connection)

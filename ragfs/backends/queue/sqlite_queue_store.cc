@@ -1,7 +1,7 @@
-// Schema and values are the original's, so that one `queue.db` serves both in turn.
+// The SQLite queue store. Schema and values match upstream RAGFS, so both can use one `queue.db` alternately.
 //
-// What a message that was taken by a process that died is told from: all processes that have the file open hold a lock
-// on `queue.db.lock`. Who opens it and finds nobody there gives out again what was never acknowledged.
+// Crash recovery: every process that has the database open holds a shared lock on `queue.db.lock`. A process that finds
+// no other holder at startup makes the unacknowledged messages pending again.
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <sys/file.h>
@@ -46,32 +46,32 @@ CREATE TABLE IF NOT EXISTS queue_messages (
   created_at INTEGER DEFAULT (strftime('%s', 'now'))
 );
 )sql";
-// After the columns of an old file were completed.
+// Runs after add_missing_columns().
 constexpr std::string_view kIndexes = R"sql(
 CREATE INDEX IF NOT EXISTS idx_queue_status ON queue_messages(queue_name, status, id);
 CREATE INDEX IF NOT EXISTS idx_queue_message_id ON queue_messages(queue_name, message_id);
 INSERT OR IGNORE INTO queue_metadata (queue_name) SELECT DISTINCT queue_name FROM queue_messages;
 )sql";
 
-// The lock that shows other processes that this one has the queues open. Thread-safe.
-class Presence {
+// The flock() that shows other processes that this process has the database open. Thread-safe.
+class InUseLock {
  public:
-  explicit Presence(std::string path) : path_(std::move(path)), fork_guard_([this] { drop_inherited(); }) {}
-  ~Presence() {
+  explicit InUseLock(std::string path) : path_(std::move(path)), fork_guard_([this] { drop_inherited(); }) {}
+  ~InUseLock() {
     const ForkSafeLock lock(mutex_);
     if (fd_ >= 0) ::close(std::exchange(fd_, -1));
   }
   // Takes the lock exclusively if no other process has it, and returns whether it did.
-  Result<bool> alone() {
+  Result<bool> try_lock_exclusive() {
     const Result<void> locked = take(LOCK_EX | LOCK_NB);
     if (!locked && locked.error().sys_errno != EWOULDBLOCK) return std::unexpected(locked.error());
     return locked.has_value();
   }
   // Takes the shared lock, unless this process has it already.
-  Result<void> stay() {
-    if (staying_) return {};
+  Result<void> lock_shared() {
+    if (holds_shared_) return {};
     const Result<void> locked = take(LOCK_SH);
-    if (locked) staying_ = true;
+    if (locked) holds_shared_ = true;
     return locked;
   }
 
@@ -90,13 +90,13 @@ class Presence {
   // A child's copy of the lock would prevent the recovery of a dead parent's messages.
   void drop_inherited() RAGFS_NO_THREAD_SAFETY_ANALYSIS {
     if (fd_ >= 0) ::close(std::exchange(fd_, -1));
-    staying_ = false;
+    holds_shared_ = false;
   }
 
   const std::string path_;
   Mutex mutex_;
   int fd_ RAGFS_GUARDED_BY(mutex_) = -1;
-  std::atomic<bool> staying_{false};
+  std::atomic<bool> holds_shared_{false};
   const ForkGuard fork_guard_;
 };
 
@@ -104,11 +104,11 @@ class SqliteQueueStore final : public QueueStore {
  public:
   explicit SqliteQueueStore(const QueueConfig& config)
       : config_(config),
-        presence_(config.db_path + ".lock"),
+        in_use_lock_(config.db_path + ".lock"),
         pool_({.connections = 4, .writers = 1, .embedded = true}, [config](Deadline) { return connect(config); }) {}
 
   Result<void> prepare(bool recover);
-  Presence& presence() { return presence_; }
+  InUseLock& in_use_lock() { return in_use_lock_; }
 
   Result<void> create(std::string_view queue) override;
   Result<uint64_t> remove(std::string_view queue) override;
@@ -128,20 +128,20 @@ class SqliteQueueStore final : public QueueStore {
                                  std::initializer_list<Param> params) {
     return connection.run(statement, {params.begin(), params.size()}, Deadline::never());
   }
-  Deadline patience() const { return Deadline::in_ms(config_.busy_timeout_ms); }
-  // One statement that changes nothing.
-  Result<QueryResult> ask(std::string_view statement, std::initializer_list<Param> params);
-  // `act` in a transaction, committed unless it fails.
-  template <typename Act>
-  std::invoke_result_t<Act, Connection&> change(Act act);
-  // not_found unless the queue is there.
+  Deadline busy_deadline() const { return Deadline::in_ms(config_.busy_timeout_ms); }
+  // Runs one read-only statement.
+  Result<QueryResult> query(std::string_view statement, std::initializer_list<Param> params);
+  // Runs `operation` in a transaction and commits if it succeeds.
+  template <typename Operation>
+  std::invoke_result_t<Operation, Connection&> transact(Operation operation);
+  // Fails with not_found if the queue does not exist.
   static Result<void> require(Connection& connection, std::string_view queue);
   Result<void> check_exists(std::string_view queue);
-  // A message whose reader has had it too long, given out anew under another id.
+  // Redelivers, under a new ID, the oldest message whose visibility timeout has expired.
   Result<std::optional<QueueMessage>> take_overdue(Connection& connection, std::string_view queue, int64_t now_secs);
 
   const QueueConfig config_;
-  Presence presence_;
+  InUseLock in_use_lock_;
   sql::Pool pool_;
 };
 
@@ -157,41 +157,41 @@ Result<std::unique_ptr<Connection>> SqliteQueueStore::connect(const QueueConfig&
   return std::unique_ptr<Connection>(std::move(*opened));
 }
 
-Result<QueryResult> SqliteQueueStore::ask(std::string_view statement, std::initializer_list<Param> params) {
-  auto connection = pool_.take(patience(), false);
+Result<QueryResult> SqliteQueueStore::query(std::string_view statement, std::initializer_list<Param> params) {
+  auto connection = pool_.take(busy_deadline(), false);
   if (!connection) return std::unexpected(std::move(connection.error()));
   return run(**connection, statement, params);
 }
 
-template <typename Act>
-std::invoke_result_t<Act, Connection&> SqliteQueueStore::change(Act act) {
-  auto connection = pool_.take(patience(), true);
+template <typename Operation>
+std::invoke_result_t<Operation, Connection&> SqliteQueueStore::transact(Operation operation) {
+  auto connection = pool_.take(busy_deadline(), true);
   if (!connection) return std::unexpected(std::move(connection.error()));
   auto transaction = sql::Transaction::begin(**connection, kBegin, Deadline::never());
   if (!transaction) return std::unexpected(std::move(transaction.error()));
-  auto outcome = act(**connection);
-  if (!outcome) return outcome;
+  auto result = operation(**connection);
+  if (!result) return result;
   RAGFS_PAUSE_POINT("queue.before_commit");
   if (auto done = transaction->commit(Deadline::never()); !done) return std::unexpected(std::move(done.error()));
-  return outcome;
+  return result;
 }
 
-// Files of earlier versions lack the columns of at-least-once delivery.
-Result<void> complete_columns(Connection& connection) {
-  const auto known = connection.run("SELECT name FROM pragma_table_info('queue_messages')", {}, Deadline::never());
-  if (!known) return std::unexpected(known.error());
-  std::string have;
-  for (const sql::Row& row : known->rows) have += fmt::format(" {} ", row.front().text);
+// Adds the columns for at-least-once delivery, which older files lack.
+Result<void> add_missing_columns(Connection& connection) {
+  const auto columns = connection.run("SELECT name FROM pragma_table_info('queue_messages')", {}, Deadline::never());
+  if (!columns) return std::unexpected(columns.error());
+  std::string existing;
+  for (const sql::Row& row : columns->rows) existing += fmt::format(" {} ", row.front().text);
   constexpr std::pair<std::string_view, std::string_view> kAdded[] = {
       {" message_id ", "ALTER TABLE queue_messages ADD COLUMN message_id TEXT NOT NULL DEFAULT ''"},
       {" status ", "ALTER TABLE queue_messages ADD COLUMN status TEXT NOT NULL DEFAULT 'pending'"},
       {" processing_started_at ", "ALTER TABLE queue_messages ADD COLUMN processing_started_at INTEGER"},
   };
   for (const auto& [name, statement] : kAdded) {
-    if (have.find(name) != std::string::npos) continue;
+    if (existing.find(name) != std::string::npos) continue;
     if (auto done = connection.script(statement, Deadline::never()); !done) return done;
   }
-  // Messages from before the column are acknowledged by the name that they carry.
+  // Fill in message_id for older rows from the ID in their JSON.
   return connection.script(
       "UPDATE queue_messages SET message_id = json_extract(data, '$.id') "
       "WHERE message_id = '' AND json_valid(data) AND json_type(data, '$.id') = 'text'",
@@ -200,11 +200,11 @@ Result<void> complete_columns(Connection& connection) {
 
 Result<void> SqliteQueueStore::prepare(bool recover) {
   {
-    auto connection = pool_.take(patience(), true);
+    auto connection = pool_.take(busy_deadline(), true);
     if (!connection) return std::unexpected(std::move(connection.error()));
     const auto pages = run(**connection, "PRAGMA page_count", {});
     if (!pages) return std::unexpected(pages.error());
-    // Only a new file can be told so.
+    // auto_vacuum can be enabled only before the first table is created.
     const bool is_new = pages->rows.front().front().number == 0;
     auto ready =
         (*connection)
@@ -212,17 +212,17 @@ Result<void> SqliteQueueStore::prepare(bool recover) {
                      Deadline::never());
     if (!ready) return ready;
   }
-  return change([&](Connection& connection) -> Result<void> {
-    if (auto made = connection.script(kSchema, Deadline::never()); !made) return made;
-    if (auto made = complete_columns(connection); !made) return made;
-    if (auto made = connection.script(kIndexes, Deadline::never()); !made) return made;
+  return transact([&](Connection& connection) -> Result<void> {
+    if (auto done = connection.script(kSchema, Deadline::never()); !done) return done;
+    if (auto done = add_missing_columns(connection); !done) return done;
+    if (auto done = connection.script(kIndexes, Deadline::never()); !done) return done;
     if (!recover) return {};
-    const int64_t before = Clock::system().wall_ns() / kNsPerSec - config_.recover_stale_secs;
-    const auto freed = run(connection,
-                           "UPDATE queue_messages SET status = 'pending', processing_started_at = NULL "
-                           "WHERE status = 'processing' AND coalesce(processing_started_at, 0) <= ?",
-                           {before});
-    if (!freed) return std::unexpected(freed.error());
+    const int64_t cutoff_secs = Clock::system().wall_ns() / kNsPerSec - config_.recover_stale_secs;
+    const auto recovered = run(connection,
+                               "UPDATE queue_messages SET status = 'pending', processing_started_at = NULL "
+                               "WHERE status = 'processing' AND coalesce(processing_started_at, 0) <= ?",
+                               {cutoff_secs});
+    if (!recovered) return std::unexpected(recovered.error());
     return {};
   });
 }
@@ -234,23 +234,23 @@ Result<void> SqliteQueueStore::require(Connection& connection, std::string_view 
 }
 
 Result<void> SqliteQueueStore::check_exists(std::string_view queue) {
-  const auto there = exists(queue);
-  if (!there) return std::unexpected(there.error());
-  return *there ? Result<void>() : no_queue(queue);
+  const auto found = exists(queue);
+  if (!found) return std::unexpected(found.error());
+  return *found ? Result<void>() : no_queue(queue);
 }
 
 Result<void> SqliteQueueStore::create(std::string_view queue) {
-  return change([&](Connection& connection) -> Result<void> {
-    const auto made = run(connection, "INSERT OR IGNORE INTO queue_metadata (queue_name) VALUES (?)", {queue});
-    if (!made) return std::unexpected(made.error());
-    if (made->changed == 1) return {};
+  return transact([&](Connection& connection) -> Result<void> {
+    const auto inserted = run(connection, "INSERT OR IGNORE INTO queue_metadata (queue_name) VALUES (?)", {queue});
+    if (!inserted) return std::unexpected(inserted.error());
+    if (inserted->changed == 1) return {};
     return fail(ErrorCode::already_exists, fmt::format("queue '{}' already exists", queue));
   });
 }
 
 Result<uint64_t> SqliteQueueStore::remove(std::string_view queue) {
-  return change([&](Connection& connection) -> Result<uint64_t> {
-    // By their place in the order, not LIKE: '_' and '%' in a name stand for themselves. '0' follows '/'.
+  return transact([&](Connection& connection) -> Result<uint64_t> {
+    // Use a range ('0' follows '/') instead of LIKE, which would treat '_' and '%' in a name as wildcards.
     const std::string first = fmt::format("{}/", queue);
     const std::string end = fmt::format("{}0", queue);
     uint64_t removed = 0;
@@ -266,32 +266,32 @@ Result<uint64_t> SqliteQueueStore::remove(std::string_view queue) {
 }
 
 Result<std::vector<std::string>> SqliteQueueStore::names() {
-  auto answer = ask("SELECT queue_name FROM queue_metadata ORDER BY queue_name", {});
-  if (!answer) return std::unexpected(std::move(answer.error()));
+  auto result = query("SELECT queue_name FROM queue_metadata ORDER BY queue_name", {});
+  if (!result) return std::unexpected(std::move(result.error()));
   std::vector<std::string> names;
-  for (sql::Row& row : answer->rows) names.push_back(std::move(row.front().text));
+  for (sql::Row& row : result->rows) names.push_back(std::move(row.front().text));
   return names;
 }
 
 Result<bool> SqliteQueueStore::exists(std::string_view queue) {
-  const auto answer = ask("SELECT 1 FROM queue_metadata WHERE queue_name = ?", {queue});
-  if (!answer) return std::unexpected(answer.error());
-  return !answer->rows.empty();
+  const auto result = query("SELECT 1 FROM queue_metadata WHERE queue_name = ?", {queue});
+  if (!result) return std::unexpected(result.error());
+  return !result->rows.empty();
 }
 
 Result<void> SqliteQueueStore::push(std::string_view queue, const QueueMessage& message) {
   const std::string text = message_text(message);
-  return change([&](Connection& connection) -> Result<void> {
-    if (auto there = require(connection, queue); !there) return there;
+  return transact([&](Connection& connection) -> Result<void> {
+    if (auto found = require(connection, queue); !found) return found;
     const auto added =
         run(connection,
             "INSERT INTO queue_messages (queue_name, message_id, data, timestamp, status) "
             "VALUES (?, ?, ?, ?, 'pending')",
             {queue, std::string_view(message.id), std::string_view(text), message.timestamp_ns / kNsPerSec});
     if (!added) return std::unexpected(added.error());
-    const auto noted =
+    const auto updated =
         run(connection, "UPDATE queue_metadata SET last_updated = strftime('%s', 'now') WHERE queue_name = ?", {queue});
-    if (!noted) return std::unexpected(noted.error());
+    if (!updated) return std::unexpected(updated.error());
     return {};
   });
 }
@@ -301,22 +301,22 @@ Result<std::optional<QueueMessage>> SqliteQueueStore::take_overdue(Connection& c
   if (config_.visibility_timeout_secs == 0) return std::nullopt;
   while (true) {
     // Times are truncated to seconds, so "<=" would redeliver a message up to a second early.
-    const auto late = run(connection,
-                          "SELECT id, data FROM queue_messages WHERE queue_name = ? AND status = 'processing' "
-                          "AND processing_started_at < ? ORDER BY id LIMIT 1",
-                          {queue, now_secs - config_.visibility_timeout_secs});
-    if (!late) return std::unexpected(late.error());
-    if (late->rows.empty()) return std::nullopt;
-    const int64_t row = late->rows[0][0].number;
-    auto message = parse_message(late->rows[0][1].text);
+    const auto overdue = run(connection,
+                             "SELECT id, data FROM queue_messages WHERE queue_name = ? AND status = 'processing' "
+                             "AND processing_started_at < ? ORDER BY id LIMIT 1",
+                             {queue, now_secs - config_.visibility_timeout_secs});
+    if (!overdue) return std::unexpected(overdue.error());
+    if (overdue->rows.empty()) return std::nullopt;
+    const int64_t row = overdue->rows[0][0].number;
+    auto message = parse_message(overdue->rows[0][1].text);
     if (!message) {
-      // No message, as who took it first was told. It is taken anew, so that it keeps none of the others back.
-      const auto passed =
+      // The first consumer of this malformed row got an error. Restart its timeout, so that it does not block others.
+      const auto skipped =
           run(connection, "UPDATE queue_messages SET processing_started_at = ? WHERE id = ?", {now_secs, row});
-      if (!passed) return std::unexpected(passed.error());
+      if (!skipped) return std::unexpected(skipped.error());
       continue;
     }
-    // Its late reader's acknowledgement names a message that is no more.
+    // With a new ID, a late acknowledgement from the previous consumer has no effect.
     message->id = random_uuid();
     const std::string text = message_text(*message);
     const auto taken =
@@ -329,9 +329,9 @@ Result<std::optional<QueueMessage>> SqliteQueueStore::take_overdue(Connection& c
 
 Result<std::optional<QueueMessage>> SqliteQueueStore::take(std::string_view queue) {
   // A child of fork() takes its own lock before its first message.
-  if (auto present = presence_.stay(); !present) return std::unexpected(std::move(present.error()));
-  const auto text = change([&](Connection& connection) -> Result<std::optional<std::string>> {
-    if (auto there = require(connection, queue); !there) return std::unexpected(std::move(there.error()));
+  if (auto locked = in_use_lock_.lock_shared(); !locked) return std::unexpected(std::move(locked.error()));
+  const auto text = transact([&](Connection& connection) -> Result<std::optional<std::string>> {
+    if (auto found = require(connection, queue); !found) return std::unexpected(std::move(found.error()));
     const int64_t now_secs = Clock::system().wall_ns() / kNsPerSec;
     auto overdue = take_overdue(connection, queue, now_secs);
     if (!overdue) return std::unexpected(std::move(overdue.error()));
@@ -347,16 +347,16 @@ Result<std::optional<QueueMessage>> SqliteQueueStore::take(std::string_view queu
   });
   if (!text) return std::unexpected(text.error());
   if (!*text) return std::nullopt;
-  // A row that is no message stays taken: it must not keep back those behind it.
+  // Parse after the commit, so that a malformed row stays in "processing" and does not block the queue.
   auto message = parse_message(**text);
   if (!message) return std::unexpected(std::move(message.error()));
   return std::move(*message);
 }
 
 Result<std::optional<QueueMessage>> SqliteQueueStore::peek(std::string_view queue) {
-  if (auto there = check_exists(queue); !there) return std::unexpected(std::move(there.error()));
+  if (auto found = check_exists(queue); !found) return std::unexpected(std::move(found.error()));
   const auto first =
-      ask("SELECT data FROM queue_messages WHERE queue_name = ? AND status = 'pending' ORDER BY id LIMIT 1", {queue});
+      query("SELECT data FROM queue_messages WHERE queue_name = ? AND status = 'pending' ORDER BY id LIMIT 1", {queue});
   if (!first) return std::unexpected(first.error());
   if (first->rows.empty()) return std::nullopt;
   auto message = parse_message(first->rows.front().front().text);
@@ -365,8 +365,8 @@ Result<std::optional<QueueMessage>> SqliteQueueStore::peek(std::string_view queu
 }
 
 Result<std::vector<QueueMessage>> SqliteQueueStore::messages(std::string_view queue) {
-  if (auto there = check_exists(queue); !there) return std::unexpected(std::move(there.error()));
-  const auto rows = ask("SELECT data FROM queue_messages WHERE queue_name = ? ORDER BY id", {queue});
+  if (auto found = check_exists(queue); !found) return std::unexpected(std::move(found.error()));
+  const auto rows = query("SELECT data FROM queue_messages WHERE queue_name = ? ORDER BY id", {queue});
   if (!rows) return std::unexpected(rows.error());
   std::vector<QueueMessage> all;
   for (const sql::Row& row : rows->rows) {
@@ -378,8 +378,8 @@ Result<std::vector<QueueMessage>> SqliteQueueStore::messages(std::string_view qu
 }
 
 Result<QueueStatus> SqliteQueueStore::status(std::string_view queue) {
-  if (auto there = check_exists(queue); !there) return std::unexpected(std::move(there.error()));
-  const auto rows = ask("SELECT status, COUNT(*) FROM queue_messages WHERE queue_name = ? GROUP BY status", {queue});
+  if (auto found = check_exists(queue); !found) return std::unexpected(std::move(found.error()));
+  const auto rows = query("SELECT status, COUNT(*) FROM queue_messages WHERE queue_name = ? GROUP BY status", {queue});
   if (!rows) return std::unexpected(rows.error());
   QueueStatus status;
   for (const sql::Row& row : rows->rows) {
@@ -389,8 +389,8 @@ Result<QueueStatus> SqliteQueueStore::status(std::string_view queue) {
 }
 
 Result<void> SqliteQueueStore::clear(std::string_view queue) {
-  return change([&](Connection& connection) -> Result<void> {
-    if (auto there = require(connection, queue); !there) return there;
+  return transact([&](Connection& connection) -> Result<void> {
+    if (auto found = require(connection, queue); !found) return found;
     const auto dropped = run(connection, "DELETE FROM queue_messages WHERE queue_name = ?", {queue});
     if (!dropped) return std::unexpected(dropped.error());
     return {};
@@ -398,8 +398,8 @@ Result<void> SqliteQueueStore::clear(std::string_view queue) {
 }
 
 Result<void> SqliteQueueStore::acknowledge(std::string_view queue, std::string_view id) {
-  return change([&](Connection& connection) -> Result<void> {
-    if (auto there = require(connection, queue); !there) return there;
+  return transact([&](Connection& connection) -> Result<void> {
+    if (auto found = require(connection, queue); !found) return found;
     const auto dropped =
         run(connection, "DELETE FROM queue_messages WHERE queue_name = ? AND message_id = ? AND status = 'processing'",
             {queue, id});
@@ -414,10 +414,10 @@ Result<std::unique_ptr<QueueStore>> open_sqlite_queue_store(const QueueConfig& c
   QueueConfig absolute = config;
   absolute.db_path = sql::absolute_sqlite_path(config.db_path);
   auto store = std::make_unique<SqliteQueueStore>(absolute);
-  const Result<bool> alone = store->presence().alone();
-  if (!alone) return std::unexpected(alone.error());
-  if (auto prepared = store->prepare(*alone); !prepared) return std::unexpected(std::move(prepared.error()));
-  if (auto present = store->presence().stay(); !present) return std::unexpected(std::move(present.error()));
+  const Result<bool> only_user = store->in_use_lock().try_lock_exclusive();
+  if (!only_user) return std::unexpected(only_user.error());
+  if (auto prepared = store->prepare(*only_user); !prepared) return std::unexpected(std::move(prepared.error()));
+  if (auto locked = store->in_use_lock().lock_shared(); !locked) return std::unexpected(std::move(locked.error()));
   return std::unique_ptr<QueueStore>(std::move(store));
 }
 

@@ -7,12 +7,12 @@
 namespace ragfs::s3 {
 namespace {
 
-ObjectMeta meta_from(const HttpResponse& answer, uint64_t size) {
+ObjectMeta meta_from(const HttpResponse& response, uint64_t size) {
   ObjectMeta meta;
   meta.size = size;
-  meta.mtime_ns = parse_http_time(answer.header("last-modified"));
-  meta.etag = without_quotes(answer.header("etag"));
-  meta.write_ids = answer.header(kWriteIdHeader);
+  meta.mtime_ns = parse_http_time(response.header("last-modified"));
+  meta.etag = without_quotes(response.header("etag"));
+  meta.write_ids = response.header(kWriteIdHeader);
   return meta;
 }
 
@@ -22,15 +22,15 @@ FileMeta ObjectMeta::file_meta() const {
   FileMeta meta;
   meta.size = size;
   meta.mtime_ns = mtime_ns;
-  // Size and whole seconds alone would not tell two contents apart.
+  // The ETag is required: size and a time in seconds do not identify the content.
   if (exact && !etag.empty()) meta.version = fmt::format("{}-{}-{}", etag, size, mtime_ns / 1'000'000'000);
   meta.cacheable = exact;
   return meta;
 }
 
-S3Request Bucket::request_head(std::string key) { return {.method = "HEAD", .key = std::move(key)}; }
+S3Request Bucket::head_request(std::string key) { return {.method = "HEAD", .key = std::move(key)}; }
 
-S3Request Bucket::request_get(std::string key, uint64_t offset, uint64_t size) {
+S3Request Bucket::get_request(std::string key, uint64_t offset, uint64_t size) {
   S3Request request{.method = "GET", .key = std::move(key)};
   if (offset == 0 && size == 0) return request;
   const std::string last = size == 0 || offset + size - 1 < offset ? "" : fmt::format("{}", offset + size - 1);
@@ -38,75 +38,75 @@ S3Request Bucket::request_get(std::string key, uint64_t offset, uint64_t size) {
   return request;
 }
 
-S3Request Bucket::request_list(std::string prefix, bool by_directory, std::string token, int most) {
+S3Request Bucket::list_request(std::string prefix, bool by_directory, std::string token, int max_keys) {
   S3Request request{.method = "GET"};
   request.query = {{"list-type", "2"}, {"encoding-type", "url"}, {"prefix", std::move(prefix)}};
   if (by_directory) request.query.emplace_back("delimiter", "/");
   if (!token.empty()) request.query.emplace_back("continuation-token", std::move(token));
-  if (most < 1000) request.query.emplace_back("max-keys", std::to_string(most));
+  if (max_keys < 1000) request.query.emplace_back("max-keys", std::to_string(max_keys));
   return request;
 }
 
-Result<std::optional<ObjectMeta>> Bucket::meta_of(Result<S3Answer> answer) const {
-  if (!answer) return std::unexpected(std::move(answer.error()));
-  if (answer->status == 404) return std::nullopt;
-  if (!answer->ok()) return std::unexpected(error_of(*answer, "HEAD", config()));
-  const std::string_view length = answer->http.header("content-length");
+Result<std::optional<ObjectMeta>> Bucket::parse_head(Result<S3Response> response) const {
+  if (!response) return std::unexpected(std::move(response.error()));
+  if (response->status == 404) return std::nullopt;
+  if (!response->ok()) return std::unexpected(error_of(*response, "HEAD", config()));
+  const std::string_view length = response->http.header("content-length");
   uint64_t size = 0;
   const auto [end, error] = std::from_chars(length.data(), length.data() + length.size(), size);
-  if (error != std::errc()) return fail(ErrorCode::invalid_data, "s3 HEAD: an answer without the object's size");
-  return meta_from(answer->http, size);
+  if (error != std::errc()) return fail(ErrorCode::invalid_data, "s3 HEAD: the response has no valid Content-Length");
+  return meta_from(response->http, size);
 }
 
-Result<std::optional<Bucket::Content>> Bucket::content_of(Result<S3Answer> answer) const {
-  if (!answer) return std::unexpected(std::move(answer.error()));
-  // A HEAD cannot say so, a GET can: there is no such bucket, which is not "no such object".
-  const bool absent = answer->status == 404 && !(answer->error && answer->error->code == "NoSuchBucket");
+Result<std::optional<Bucket::Content>> Bucket::parse_get(Result<S3Response> response) const {
+  if (!response) return std::unexpected(std::move(response.error()));
+  // Unlike HEAD, GET distinguishes a missing bucket from a missing object.
+  const bool absent = response->status == 404 && !(response->error && response->error->code == "NoSuchBucket");
   if (absent) return std::nullopt;
   Content content;
-  if (answer->status == 416) {
-    content.meta = meta_from(answer->http, 0);
+  if (response->status == 416) {
+    content.meta = meta_from(response->http, 0);
     return content;
   }
-  if (!answer->ok()) return std::unexpected(error_of(*answer, "GET", config()));
-  content.meta = meta_from(answer->http, answer->http.body.size());
-  content.data = Bytes::from_string(std::move(answer->http.body));
+  if (!response->ok()) return std::unexpected(error_of(*response, "GET", config()));
+  content.meta = meta_from(response->http, response->http.body.size());
+  content.data = Bytes::from_string(std::move(response->http.body));
   return content;
 }
 
-Result<ListingPage> Bucket::page_of(Result<S3Answer> answer) const {
-  if (!answer) return std::unexpected(std::move(answer.error()));
-  // Whatever a listing answers with 404, it is no "there is nothing": the bucket itself is not found.
-  if (!answer->ok()) {
-    Error error = error_of(*answer, "listing", config());
+Result<ListingPage> Bucket::parse_list(Result<S3Response> response) const {
+  if (!response) return std::unexpected(std::move(response.error()));
+  // An empty listing has status 200, so 404 means that the bucket does not exist.
+  if (!response->ok()) {
+    Error error = error_of(*response, "listing", config());
     if (error.code == ErrorCode::not_found) error.code = ErrorCode::config;
     return std::unexpected(std::move(error));
   }
-  return parse_listing(answer->http.body);
+  return parse_listing(response->http.body);
 }
 
 Result<std::optional<ObjectMeta>> Bucket::head(const Context& ctx, std::string key) const {
-  Result<ObjectCalls> calls = ObjectCalls::begin(*endpoint_, ctx);
-  if (!calls) return std::unexpected(std::move(calls.error()));
-  return meta_of(calls->wait(calls->start(request_head(std::move(key)))));
+  Result<RequestGroup> group = RequestGroup::begin(*endpoint_, ctx);
+  if (!group) return std::unexpected(std::move(group.error()));
+  return parse_head(group->wait(group->start(head_request(std::move(key)))));
 }
 
 Result<void> Bucket::list(const Context& ctx, const std::string& prefix, bool by_directory,
-                          const std::function<bool(ListingPage&&)>& take, const std::string& after) const {
-  Result<ObjectCalls> calls = ObjectCalls::begin(*endpoint_, ctx);
-  if (!calls) return std::unexpected(std::move(calls.error()));
+                          const std::function<bool(ListingPage&&)>& on_page, const std::string& after) const {
+  Result<RequestGroup> group = RequestGroup::begin(*endpoint_, ctx);
+  if (!group) return std::unexpected(std::move(group.error()));
   std::string token;
   do {
-    S3Request request = request_list(prefix, by_directory, token);
+    S3Request request = list_request(prefix, by_directory, token);
     if (token.empty() && !after.empty()) request.query.emplace_back("start-after", after);
-    Result<ListingPage> page = page_of(calls->wait(calls->start(std::move(request))));
+    Result<ListingPage> page = parse_list(group->wait(group->start(std::move(request))));
     if (!page) return std::unexpected(std::move(page.error()));
     if (!page->next.empty() && page->next == token) {
-      return fail(ErrorCode::invalid_data, "s3 listing: the same page is given again and again");
+      return fail(ErrorCode::invalid_data, "s3 listing: the store repeated a continuation token");
     }
     token = page->next;
-    if (!take(*std::move(page))) return {};
-    // A listing of one directory may be waited for by others, too.
+    if (!on_page(*std::move(page))) return {};
+    // Other callers may be waiting for a single-directory listing, so it ignores this caller's cancellation.
     const bool must_stop = by_directory ? ctx.deadline.expired() : ctx.should_stop();
     if (!token.empty() && must_stop) return fail(ErrorCode::timeout, "s3 listing: " + prefix);
   } while (!token.empty());

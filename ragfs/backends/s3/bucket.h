@@ -1,8 +1,9 @@
-// Bucket: the requests that the file system makes of a bucket, with their answers as values.
+// Bucket: S3 operations on the keys of one bucket. Paths are translated by KeyCodec, not here.
 //
-// Single requests are made (request_...) and read (..._of) apart, so that a call can have many of them under way; what
-// takes several requests (listings, large objects, deletions of many keys) is a method. Not for: paths.
-// Thread-safety: a Bucket may be used from any thread; a call runs on the caller's thread.
+// Single requests are built (*_request) and parsed (parse_*) in separate steps, so that a caller can run many of them
+// concurrently in a RequestGroup. Operations that need several requests (listings, multipart uploads, batch deletes)
+// are methods.
+// Thread-safety: may be used from any thread. Requests run on the caller's thread.
 #pragma once
 
 #include <functional>
@@ -14,29 +15,29 @@
 #include <utility>
 #include <vector>
 
-#include "ragfs/backends/s3/object_calls.h"
+#include "ragfs/backends/s3/request_group.h"
 #include "ragfs/file_system.h"
 
 namespace ragfs::s3 {
 
-// Carried by writes under a condition: an id of the write, then those of the writes before it, the last first.
+// Object metadata set by conditional writes: the ID of this write, followed by the IDs of earlier writes, newest first.
 inline constexpr const char* kWriteIdHeader = "x-amz-meta-ragfs-write";
 
 struct ObjectMeta {
   uint64_t size = 0;
   int64_t mtime_ns = 0;
   std::string etag;
-  std::string write_ids;  // "new,older,...", see kWriteIdHeader; "" = it was not written under a condition
-  bool exact = true;      // false: the time is a guess, since the store was not asked for it
+  std::string write_ids;  // comma-separated, see kWriteIdHeader; empty if the write was unconditional
+  bool exact = true;      // false if mtime_ns was not read back from the store and is an estimate
   FileMeta file_meta() const;
 };
 
-// What a write asks for besides the bytes.
+// Preconditions and metadata of a PUT.
 struct PutOptions {
   bool only_new = false;     // If-None-Match: *
-  std::string only_if_etag;  // If-Match; "" = none
-  std::string write_ids;     // with it: those of the object that was read
-  std::string content_type;  // "" = application/octet-stream
+  std::string only_if_etag;  // If-Match; empty for no condition
+  std::string write_ids;     // for If-Match: the write IDs of the object being replaced
+  std::string content_type;  // empty means application/octet-stream
 };
 
 class Bucket {
@@ -45,42 +46,44 @@ class Bucket {
   Endpoint& endpoint() const { return *endpoint_; }
   const S3Config& config() const { return endpoint_->config; }
 
-  static S3Request request_head(std::string key);
-  // `size` 0 = to the end.
-  static S3Request request_get(std::string key, uint64_t offset, uint64_t size);
-  // Up to `most` keys after `token` that begin with `prefix`; with `by_directory`, those of one directory.
-  static S3Request request_list(std::string prefix, bool by_directory, std::string token, int most = 1000);
+  static S3Request head_request(std::string key);
+  // `size == 0` reads to the end of the object.
+  static S3Request get_request(std::string key, uint64_t offset, uint64_t size);
+  // Lists up to `max_keys` keys that start with `prefix`, continuing at `token`. `by_directory` sets the delimiter "/",
+  // which limits the listing to one level.
+  static S3Request list_request(std::string prefix, bool by_directory, std::string token, int max_keys = 1000);
 
-  // Nothing: there is no such object. Errors: those of the store.
-  Result<std::optional<ObjectMeta>> meta_of(Result<S3Answer> answer) const;
+  // parse_head() and parse_get() return nullopt if the object does not exist. Errors: see error_of().
+  Result<std::optional<ObjectMeta>> parse_head(Result<S3Response> response) const;
   struct Content {
     Bytes data;
     ObjectMeta meta;
   };
-  Result<std::optional<Content>> content_of(Result<S3Answer> answer) const;
-  Result<ListingPage> page_of(Result<S3Answer> answer) const;
+  Result<std::optional<Content>> parse_get(Result<S3Response> response) const;
+  Result<ListingPage> parse_list(Result<S3Response> response) const;
 
   Result<std::optional<ObjectMeta>> head(const Context& ctx, std::string key) const;
-  // Gives every page of a listing to `take`, until that says false; keys up to `after` are passed over.
+  // Passes each page to `on_page` until it returns false. Keys up to and including `after` are skipped.
   Result<void> list(const Context& ctx, const std::string& prefix, bool by_directory,
-                    const std::function<bool(ListingPage&&)>& take, const std::string& after = "") const;
+                    const std::function<bool(ListingPage&&)>& on_page, const std::string& after = "") const;
 
   struct Put {
     std::string key;
     std::string_view data;  // borrowed for the call
     PutOptions options;
   };
-  // Nothing: the condition did not hold. Errors: not_found with only_if_etag; not_a_directory, is_a_directory where the
-  // store keeps objects as files and says so.
-  using Written = Result<std::optional<ObjectMeta>>;
-  std::vector<Written> put_many(TrackedCall& call, const std::vector<Put>& puts) const;
-  Written put(TrackedCall& call, std::string key, std::string_view data, PutOptions options = {}) const {
+  // Holds nullopt if the precondition failed. Errors: not_found (with only_if_etag); not_a_directory and is_a_directory
+  // (from stores that are backed by a file system).
+  using PutResult = Result<std::optional<ObjectMeta>>;
+  std::vector<PutResult> put_many(TrackedCall& call, const std::vector<Put>& puts) const;
+  PutResult put(TrackedCall& call, std::string key, std::string_view data, PutOptions options = {}) const {
     return std::move(put_many(call, {{std::move(key), data, std::move(options)}}).front());
   }
-  // An absent key is deleted already. `only_if_etag` "": whatever is there. False: the condition did not hold.
+  // Deleting a missing key succeeds. An empty `only_if_etag` deletes unconditionally. Returns false if the precondition
+  // failed.
   Result<bool> remove(TrackedCall& call, const std::string& key, const std::string& only_if_etag) const;
-  // `only_unchanged`: what has another ETag by then stays, where the store can tell. Errors: io, naming the first key
-  // that is left and how many are.
+  // With `only_unchanged`, objects whose ETag has changed are kept if the store supports conditional deletes.
+  // Errors: io or permission_denied, with the first key that was not deleted and the number of such keys.
   Result<void> remove_many(TrackedCall& call, std::span<const ListedObject> objects, bool only_unchanged) const;
 
   struct Copy {
@@ -89,42 +92,45 @@ class Bucket {
     uint64_t size = 0;
     std::string etag;  // of the source
   };
-  enum class OnFailure : uint8_t { stop, go_on };
-  // Inside the store, side by side. What each target became, in their order. Errors: not_found where the source is
-  // gone; cancelled for what was not tried, as another had failed.
-  std::vector<Result<ObjectMeta>> copy(TrackedCall& call, const std::vector<Copy>& copies, OnFailure then) const;
+  enum class OnFailure : uint8_t { stop, keep_going };
+  // Runs server-side copies in parallel and returns the metadata of each target, in input order.
+  // Errors: not_found (the source is missing); cancelled (skipped because another copy failed).
+  std::vector<Result<ObjectMeta>> copy(TrackedCall& call, const std::vector<Copy>& copies, OnFailure on_failure) const;
 
  private:
-  S3Request request_copy(const std::string& from, const std::string& to) const;
-  Result<void> removed_of(const Result<S3Answer>& answer, std::string_view what) const;
-  // False: the store does not take ETags there, and did nothing. Keys that are left are added to `left`.
-  Result<bool> remove_in_batches(ObjectCalls& calls, std::span<const ListedObject> objects, bool only_unchanged,
-                                 std::vector<FailedKey>& left) const;
-  Result<void> remove_singly(ObjectCalls& calls, std::span<const ListedObject> objects, bool only_unchanged,
-                             std::vector<FailedKey>& left) const;
-  Result<ObjectMeta> copied_of(const Copy& copy, Result<S3Answer> answer) const;
-  // An object that is sent in `count` parts; `part(i)` makes the request of part i, all but its query.
+  S3Request copy_request(const std::string& from, const std::string& to) const;
+  Result<void> check_delete(const Result<S3Response>& response, std::string_view target) const;
+  // Appends the keys that were not deleted to `failed_keys`. Returns false if the store rejected the batch because it
+  // does not support ETag conditions in DeleteObjects.
+  Result<bool> remove_in_batches(RequestGroup& group, std::span<const ListedObject> objects, bool only_unchanged,
+                                 std::vector<FailedKey>& failed_keys) const;
+  Result<void> remove_individually(RequestGroup& group, std::span<const ListedObject> objects, bool only_unchanged,
+                                   std::vector<FailedKey>& failed_keys) const;
+  Result<ObjectMeta> parse_copy(const Copy& copy, Result<S3Response> response) const;
+  // A multipart upload of `count` parts. `part(i)` builds the request for part i, without its query string.
   struct Upload {
     std::string key;
     uint64_t size = 0;
     size_t count = 0;
     std::function<S3Request(size_t)> part;
   };
-  // The answer to a write, and what tells that write from others.
-  struct Sent {
-    std::string id;
-    Result<S3Answer> answer;
+  // A write whose response has not been interpreted yet.
+  struct SentWrite {
+    std::string id;  // see kWriteIdHeader; empty for an unconditional write
+    Result<S3Response> response;
     ObjectMeta meta;
   };
-  Sent send_upload(TrackedCall& call, const Upload& upload, const PutOptions& options) const;
-  Result<S3Answer> send_upload(ObjectCalls& calls, const Upload& upload, const PutOptions& options, Sent& sent) const;
-  Result<std::vector<std::string>> send_parts(ObjectCalls& calls, const Upload& upload,
+  SentWrite send_upload(TrackedCall& call, const Upload& upload, const PutOptions& options) const;
+  Result<S3Response> send_upload(RequestGroup& group, const Upload& upload, const PutOptions& options,
+                                 SentWrite& sent) const;
+  Result<std::vector<std::string>> send_parts(RequestGroup& group, const Upload& upload,
                                               const std::string& upload_id) const;
-  Sent send_large(TrackedCall& call, const Put& put) const;
-  // Asks for what was written, where that is of use, and says what became of each write.
-  std::vector<Written> settle(const Context& ctx, const std::vector<std::string>& keys, std::vector<Sent> sent) const;
-  Written judge(const std::string& key, Sent& sent, const Written& there) const;
-  Result<ObjectMeta> copy_large(TrackedCall& call, Copy wanted) const;
+  SentWrite send_large(TrackedCall& call, const Put& put) const;
+  // Returns the outcome of each write. Sends a HEAD where the modification time or the write IDs are needed.
+  std::vector<PutResult> resolve_writes(const Context& ctx, const std::vector<std::string>& keys,
+                                        std::vector<SentWrite> sent) const;
+  PutResult resolve_write(const std::string& key, SentWrite& sent, const PutResult& current) const;
+  Result<ObjectMeta> copy_large(TrackedCall& call, Copy item) const;
   Result<ObjectMeta> copy_in_parts(TrackedCall& call, const Copy& copy) const;
 
   const std::unique_ptr<Endpoint> endpoint_;

@@ -1,4 +1,4 @@
-// What changes a bucket: objects written whole or in parts, deleted, copied inside the store.
+// Bucket methods that modify objects: single and multipart uploads, deletes and server-side copies.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -9,22 +9,22 @@
 namespace ragfs::s3 {
 namespace {
 
-constexpr size_t kMaxDeletedAtOnce = 1000;
+constexpr size_t kMaxDeleteBatchKeys = 1000;
 constexpr size_t kMaxParts = 10'000;
 constexpr int kMaxCopyAttempts = 5;
-constexpr size_t kMaxWriteIdBytes = 16 * 37 - 1;  // 16 of them; S3 keeps 2 KB of such headers
+constexpr size_t kMaxWriteIdBytes = 16 * 37 - 1;  // 16 UUIDs; S3 limits user metadata to 2 KB
 
-// Stores that keep objects as files refuse what would be a file and a directory at once; each has its own words.
-std::optional<ErrorCode> refusal_of(const S3Answer& answer) {
-  const std::string code = answer.error ? answer.error->code : "";
+// Stores backed by a file system reject a name that would be both a file and a directory. Their error codes differ.
+std::optional<ErrorCode> file_directory_conflict(const S3Response& response) {
+  const std::string code = response.error ? response.error->code : "";
   if (code == "ObjectParentIsFile" || code == "XMinioParentIsObject") return ErrorCode::not_a_directory;
   if (code == "ExistingObjectIsDirectory" || code == "XMinioObjectExistsAsDirectory") return ErrorCode::is_a_directory;
   return std::nullopt;
 }
 
-// The headers of a write; `id` tells it from others when its condition fails at a second attempt. Who writes after it
-// passes the id on, so that it is found then too.
-Pairs headers_of(const PutOptions& options, std::string& id) {
+// Builds the headers of a write. A conditional write gets a new `id`. If a retry fails its precondition, the ID shows
+// whether an earlier attempt succeeded. Later conditional writes preserve the ID, so it is found even after them.
+Pairs write_headers(const PutOptions& options, std::string& id) {
   Pairs headers;
   headers.emplace_back("content-type",
                        options.content_type.empty() ? "application/octet-stream" : options.content_type);
@@ -36,7 +36,7 @@ Pairs headers_of(const PutOptions& options, std::string& id) {
   return headers;
 }
 
-S3Request request_remove(const std::string& key, const std::string& only_if_etag) {
+S3Request delete_request(const std::string& key, const std::string& only_if_etag) {
   S3Request request{.method = "DELETE", .key = key};
   if (!only_if_etag.empty()) request.headers.emplace_back("if-match", fmt::format("\"{}\"", only_if_etag));
   return request;
@@ -51,69 +51,73 @@ void add_conditions(const PutOptions& options, Pairs& headers) {
 
 // --- writes ---
 
-Result<std::vector<std::string>> Bucket::send_parts(ObjectCalls& calls, const Upload& upload,
+Result<std::vector<std::string>> Bucket::send_parts(RequestGroup& group, const Upload& upload,
                                                     const std::string& upload_id) const {
   std::vector<std::string> etags(upload.count);
-  const auto make = [&](size_t i) {
+  const auto make_request = [&](size_t i) {
     S3Request request = upload.part(i);
     request.query = {{"partNumber", std::to_string(i + 1)}, {"uploadId", upload_id}};
     return request;
   };
-  const Result<void> sent = ask_all(calls, upload.count, make, [&](size_t i, Result<S3Answer> done) -> Result<void> {
-    if (!done) return std::unexpected(std::move(done.error()));
-    if (!done->ok()) return std::unexpected(error_of(*done, fmt::format("part {} of {}", i + 1, upload.key), config()));
-    etags[i] = without_quotes(done->http.header("etag"));
-    if (!etags[i].empty()) return {};
-    const Result<Stored> copied = parse_stored(done->http.body);  // a part that was copied
-    if (!copied) return std::unexpected(copied.error());
-    etags[i] = copied->etag;
-    return {};
-  });
-  if (!sent) return std::unexpected(sent.error());
+  const Result<void> status =
+      run_requests(group, upload.count, make_request, [&](size_t i, Result<S3Response> response) -> Result<void> {
+        if (!response) return std::unexpected(std::move(response.error()));
+        if (!response->ok())
+          return std::unexpected(error_of(*response, fmt::format("part {} of {}", i + 1, upload.key), config()));
+        etags[i] = without_quotes(response->http.header("etag"));
+        if (!etags[i].empty()) return {};
+        const Result<StoredObject> copied =
+            parse_stored(response->http.body);  // UploadPartCopy returns the ETag in the body
+        if (!copied) return std::unexpected(copied.error());
+        etags[i] = copied->etag;
+        return {};
+      });
+  if (!status) return std::unexpected(status.error());
   return etags;
 }
 
-Result<S3Answer> Bucket::send_upload(ObjectCalls& calls, const Upload& upload, const PutOptions& options,
-                                     Sent& sent) const {
+Result<S3Response> Bucket::send_upload(RequestGroup& group, const Upload& upload, const PutOptions& options,
+                                       SentWrite& sent) const {
   S3Request begin{.method = "POST", .key = upload.key, .query = {{"uploads", ""}}};
-  begin.headers = headers_of(options, sent.id);
-  Result<S3Answer> answer = calls.wait(calls.start(std::move(begin)));
-  if (!answer || !answer->ok()) return answer;
-  const Result<std::string> upload_id = parse_upload_id(answer->http.body);
+  begin.headers = write_headers(options, sent.id);
+  Result<S3Response> response = group.wait(group.start(std::move(begin)));
+  if (!response || !response->ok()) return response;
+  const Result<std::string> upload_id = parse_upload_id(response->http.body);
   if (!upload_id) return std::unexpected(upload_id.error());
 
-  const Result<std::vector<std::string>> etags = send_parts(calls, upload, *upload_id);
+  const Result<std::vector<std::string>> etags = send_parts(group, upload, *upload_id);
   const std::string body = etags ? make_complete_body(*etags) : "";
   if (etags) {
     S3Request complete{.method = "POST", .key = upload.key, .body = body, .is_slow = true};
     complete.query = {{"uploadId", *upload_id}};
     add_conditions(options, complete.headers);
-    answer = calls.wait(calls.start(std::move(complete)));
-    if (answer && answer->ok()) {
-      if (const Result<Stored> stored = parse_stored(answer->http.body)) sent.meta.etag = stored->etag;
-      return answer;
+    response = group.wait(group.start(std::move(complete)));
+    if (response && response->ok()) {
+      if (const Result<StoredObject> stored = parse_stored(response->http.body)) sent.meta.etag = stored->etag;
+      return response;
     }
-    if (answer && answer->status == 404 && answer->left_attempt) {
-      // Completed at an attempt that was not answered: the upload is gone, the object is there.
-      answer->status = sent.id.empty() ? 200 : 412;
-      return answer;
+    if (response && response->status == 404 && response->has_unknown_attempt) {
+      // An earlier attempt completed the upload, but its response was lost. For a conditional write, status 412 makes
+      // resolve_write() check the write ID.
+      response->status = sent.id.empty() ? 200 : 412;
+      return response;
     }
   }
-  // What was sent would be kept, and paid for, for ever. Whether this succeeds changes nothing about the answer.
-  (void)calls.wait(calls.start({.method = "DELETE", .key = upload.key, .query = {{"uploadId", *upload_id}}}));
+  // Abort the upload, or the store keeps and bills its parts. A failure to abort does not change the result.
+  (void)group.wait(group.start({.method = "DELETE", .key = upload.key, .query = {{"uploadId", *upload_id}}}));
   if (!etags) return std::unexpected(etags.error());
-  return answer;
+  return response;
 }
 
-Bucket::Sent Bucket::send_upload(TrackedCall& call, const Upload& upload, const PutOptions& options) const {
-  Sent sent{"", fail(ErrorCode::internal, "not sent"), {}};
+Bucket::SentWrite Bucket::send_upload(TrackedCall& call, const Upload& upload, const PutOptions& options) const {
+  SentWrite sent{"", fail(ErrorCode::internal, "not sent"), {}};
   sent.meta.size = upload.size;
-  Result<ObjectCalls> calls = ObjectCalls::begin(*endpoint_, call);
-  sent.answer = calls ? send_upload(*calls, upload, options, sent) : std::unexpected(calls.error());
+  Result<RequestGroup> group = RequestGroup::begin(*endpoint_, call);
+  sent.response = group ? send_upload(*group, upload, options, sent) : std::unexpected(group.error());
   return sent;
 }
 
-Bucket::Sent Bucket::send_large(TrackedCall& call, const Put& put) const {
+Bucket::SentWrite Bucket::send_large(TrackedCall& call, const Put& put) const {
   const uint64_t part_bytes = std::max(config().part_bytes, put.data.size() / kMaxParts + 1);
   const auto part = [&](size_t i) {
     return S3Request{.method = "PUT", .key = put.key, .body = put.data.substr(i * part_bytes, part_bytes)};
@@ -122,8 +126,8 @@ Bucket::Sent Bucket::send_large(TrackedCall& call, const Put& put) const {
   return send_upload(call, {put.key, put.data.size(), count, part}, put.options);
 }
 
-std::vector<Bucket::Written> Bucket::put_many(TrackedCall& call, const std::vector<Put>& puts) const {
-  std::vector<Sent> sent;
+std::vector<Bucket::PutResult> Bucket::put_many(TrackedCall& call, const std::vector<Put>& puts) const {
+  std::vector<SentWrite> sent;
   std::vector<std::string> keys;
   std::vector<size_t> small;
   for (size_t i = 0; i < puts.size(); ++i) {
@@ -136,219 +140,227 @@ std::vector<Bucket::Written> Bucket::put_many(TrackedCall& call, const std::vect
     sent.back().meta.size = puts[i].data.size();
     small.push_back(i);
   }
-  const auto make = [&](size_t n) {
+  const auto make_request = [&](size_t n) {
     const Put& put = puts[small[n]];
     S3Request request{.method = "PUT", .key = put.key, .body = put.data.data() == nullptr ? "" : put.data};
-    request.headers = headers_of(put.options, sent[small[n]].id);
+    request.headers = write_headers(put.options, sent[small[n]].id);
     add_conditions(put.options, request.headers);
     return request;
   };
-  const auto take = [&](size_t n, Result<S3Answer> answer) -> Result<void> {
-    Sent& one = sent[small[n]];
-    one.answer = std::move(answer);
-    if (one.answer) one.meta.etag = without_quotes(one.answer->http.header("etag"));
+  const auto on_response = [&](size_t n, Result<S3Response> response) -> Result<void> {
+    SentWrite& entry = sent[small[n]];
+    entry.response = std::move(response);
+    if (entry.response) entry.meta.etag = without_quotes(entry.response->http.header("etag"));
     return {};
   };
   if (!small.empty()) {
-    Result<ObjectCalls> calls = ObjectCalls::begin(*endpoint_, call);
-    if (!calls) {
-      for (const size_t i : small) sent[i].answer = std::unexpected(calls.error());
+    Result<RequestGroup> group = RequestGroup::begin(*endpoint_, call);
+    if (!group) {
+      for (const size_t i : small) sent[i].response = std::unexpected(group.error());
     } else {
-      (void)ask_all(*calls, small.size(), make, take);  // fails only where take does
+      (void)run_requests(*group, small.size(), make_request, on_response);  // on_response never fails
     }
   }
-  return settle(call.ctx, keys, std::move(sent));
+  return resolve_writes(call.ctx, keys, std::move(sent));
 }
 
-std::vector<Bucket::Written> Bucket::settle(const Context& ctx, const std::vector<std::string>& keys,
-                                            std::vector<Sent> sent) const {
-  std::vector<Written> there(sent.size());
-  std::vector<size_t> asked;
+std::vector<Bucket::PutResult> Bucket::resolve_writes(const Context& ctx, const std::vector<std::string>& keys,
+                                                      std::vector<SentWrite> sent) const {
+  std::vector<PutResult> heads(sent.size());
+  std::vector<size_t> to_check;
   for (size_t i = 0; i < sent.size(); ++i) {
-    const Result<S3Answer>& answer = sent[i].answer;
-    if (!answer) continue;
-    const bool of_use = answer->ok() ? config().confirm_writes : answer->status == 412 && answer->left_attempt;
-    if (of_use) asked.push_back(i);
+    const Result<S3Response>& response = sent[i].response;
+    if (!response) continue;
+    const bool needs_head =
+        response->ok() ? config().confirm_writes : response->status == 412 && response->has_unknown_attempt;
+    if (needs_head) to_check.push_back(i);
   }
-  if (!asked.empty()) {
-    Result<ObjectCalls> calls = ObjectCalls::begin(*endpoint_, ctx);
-    if (calls) {
-      (void)ask_all(
-          *calls, asked.size(), [&](size_t n) { return request_head(keys[asked[n]]); },
-          [&](size_t n, Result<S3Answer> answer) -> Result<void> {
-            there[asked[n]] = meta_of(std::move(answer));
+  if (!to_check.empty()) {
+    Result<RequestGroup> group = RequestGroup::begin(*endpoint_, ctx);
+    if (group) {
+      (void)run_requests(
+          *group, to_check.size(), [&](size_t n) { return head_request(keys[to_check[n]]); },
+          [&](size_t n, Result<S3Response> response) -> Result<void> {
+            heads[to_check[n]] = parse_head(std::move(response));
             return {};
           });
     }
   }
-  std::vector<Written> written;
-  written.reserve(sent.size());
-  for (size_t i = 0; i < sent.size(); ++i) written.push_back(judge(keys[i], sent[i], there[i]));
-  return written;
+  std::vector<PutResult> results;
+  results.reserve(sent.size());
+  for (size_t i = 0; i < sent.size(); ++i) results.push_back(resolve_write(keys[i], sent[i], heads[i]));
+  return results;
 }
 
-// `there` is what a HEAD said after the write, or nothing.
-Bucket::Written Bucket::judge(const std::string& key, Sent& sent, const Written& there) const {
-  if (!sent.answer) return std::unexpected(sent.answer.error());
-  const S3Answer& answer = *sent.answer;
-  if (answer.status == 412) {
-    // Did the attempt without an answer make the condition false?
-    if (answer.left_attempt && !there) return std::unexpected(there.error());
-    const size_t place = answer.left_attempt && *there ? (*there)->write_ids.find(sent.id) : std::string::npos;
-    if (place == std::string::npos) return std::nullopt;
-    if (place == 0) return there;
-    // Somebody has written since: what a HEAD tells is no more about this write.
+// `current` is the result of a HEAD after the write; it holds nullopt if none was sent.
+Bucket::PutResult Bucket::resolve_write(const std::string& key, SentWrite& sent, const PutResult& current) const {
+  if (!sent.response) return std::unexpected(sent.response.error());
+  const S3Response& response = *sent.response;
+  if (response.status == 412) {
+    // The precondition may have failed because an earlier attempt of this same write succeeded.
+    if (response.has_unknown_attempt && !current) return std::unexpected(current.error());
+    const size_t position =
+        response.has_unknown_attempt && *current ? (*current)->write_ids.find(sent.id) : std::string::npos;
+    if (position == std::string::npos) return std::nullopt;
+    if (position == 0) return current;
+    // This write succeeded, but the HEAD describes a later one.
     return ObjectMeta{.size = sent.meta.size, .exact = false};
   }
-  if (!answer.ok()) {
-    if (const auto refusal = refusal_of(answer)) return fail(*refusal, key);
-    return std::unexpected(error_of(answer, "PUT " + key, config()));
+  if (!response.ok()) {
+    if (const auto conflict = file_directory_conflict(response)) return fail(*conflict, key);
+    return std::unexpected(error_of(response, "PUT " + key, config()));
   }
-  // It is written, whatever became of the question for its time.
-  if (there && *there && (*there)->etag == sent.meta.etag && (*there)->size == sent.meta.size) return there;
+  // The write succeeded, even if the HEAD failed or saw another version.
+  if (current && *current && (*current)->etag == sent.meta.etag && (*current)->size == sent.meta.size) return current;
   sent.meta.exact = false;
-  sent.meta.mtime_ns = parse_http_time(answer.http.header("date"));
+  sent.meta.mtime_ns = parse_http_time(response.http.header("date"));
   return sent.meta;
 }
 
 // --- deletions ---
 
 Result<bool> Bucket::remove(TrackedCall& call, const std::string& key, const std::string& only_if_etag) const {
-  Result<ObjectCalls> calls = ObjectCalls::begin(*endpoint_, call);
-  if (!calls) return std::unexpected(std::move(calls.error()));
-  const Result<S3Answer> answer = calls->wait(calls->start(request_remove(key, only_if_etag)));
-  if (answer && answer->status == 412) return false;
-  if (Result<void> gone = removed_of(answer, key); !gone) return std::unexpected(std::move(gone.error()));
+  Result<RequestGroup> group = RequestGroup::begin(*endpoint_, call);
+  if (!group) return std::unexpected(std::move(group.error()));
+  const Result<S3Response> response = group->wait(group->start(delete_request(key, only_if_etag)));
+  if (response && response->status == 412) return false;
+  if (Result<void> removed = check_delete(response, key); !removed) return std::unexpected(std::move(removed.error()));
   return true;
 }
 
-Result<void> Bucket::removed_of(const Result<S3Answer>& answer, std::string_view what) const {
-  if (!answer) return std::unexpected(answer.error());
-  if (answer->ok() || answer->status == 404) return {};
-  return std::unexpected(error_of(*answer, fmt::format("DELETE {}", what), config()));
+Result<void> Bucket::check_delete(const Result<S3Response>& response, std::string_view target) const {
+  if (!response) return std::unexpected(response.error());
+  if (response->ok() || response->status == 404) return {};
+  return std::unexpected(error_of(*response, fmt::format("DELETE {}", target), config()));
 }
 
-Result<bool> Bucket::remove_in_batches(ObjectCalls& calls, std::span<const ListedObject> objects, bool only_unchanged,
-                                       std::vector<FailedKey>& left) const {
+Result<bool> Bucket::remove_in_batches(RequestGroup& group, std::span<const ListedObject> objects, bool only_unchanged,
+                                       std::vector<FailedKey>& failed_keys) const {
   std::vector<std::string> bodies;
-  for (size_t i = 0; i < objects.size(); i += kMaxDeletedAtOnce) {
-    const auto batch = objects.subspan(i, std::min(kMaxDeletedAtOnce, objects.size() - i));
+  for (size_t i = 0; i < objects.size(); i += kMaxDeleteBatchKeys) {
+    const auto batch = objects.subspan(i, std::min(kMaxDeleteBatchKeys, objects.size() - i));
     bodies.push_back(make_delete_body(batch, only_unchanged));
   }
-  const auto make = [&](size_t i) {
+  const auto make_request = [&](size_t i) {
     S3Request request{.method = "POST", .query = {{"delete", ""}}, .body = bodies[i]};
     request.headers.emplace_back("content-md5", md5_base64(bodies[i]));
     return request;
   };
-  bool understood = true;
-  const Result<void> done = ask_all(calls, bodies.size(), make, [&](size_t /*i*/, Result<S3Answer> answer) {
-    if (answer && answer->error && answer->error->code == "MalformedXML") understood = false;
-    if (Result<void> fine = removed_of(answer, "of many keys"); !fine) return fine;
-    Result<std::vector<FailedKey>> failed = parse_deleted(answer->http.body);
-    if (!failed) return Result<void>(std::unexpected(std::move(failed.error())));
-    std::ranges::copy_if(*failed, std::back_inserter(left), [](const auto& key) { return key.code != "NoSuchKey"; });
-    return Result<void>();
-  });
-  if (!understood && only_unchanged) return false;
-  if (!done) return std::unexpected(done.error());
+  bool conditions_supported = true;
+  const Result<void> result =
+      run_requests(group, bodies.size(), make_request, [&](size_t /*i*/, Result<S3Response> response) {
+        if (response && response->error && response->error->code == "MalformedXML") conditions_supported = false;
+        if (Result<void> status = check_delete(response, "(batch)"); !status) return status;
+        Result<std::vector<FailedKey>> failed = parse_deleted(response->http.body);
+        if (!failed) return Result<void>(std::unexpected(std::move(failed.error())));
+        std::ranges::copy_if(*failed, std::back_inserter(failed_keys),
+                             [](const auto& key) { return key.code != "NoSuchKey"; });
+        return Result<void>();
+      });
+  if (!conditions_supported && only_unchanged) return false;
+  if (!result) return std::unexpected(result.error());
   return true;
 }
 
-Result<void> Bucket::remove_singly(ObjectCalls& calls, std::span<const ListedObject> objects, bool only_unchanged,
-                                   std::vector<FailedKey>& left) const {
-  const auto make = [&](size_t i) { return request_remove(objects[i].key, only_unchanged ? objects[i].etag : ""); };
-  return ask_all(calls, objects.size(), make, [&](size_t i, const Result<S3Answer>& answer) -> Result<void> {
-    if (!answer || answer->status != 412) return removed_of(answer, objects[i].key);
-    left.push_back({objects[i].key, "PreconditionFailed", "it was written meanwhile"});
-    return {};
-  });
+Result<void> Bucket::remove_individually(RequestGroup& group, std::span<const ListedObject> objects,
+                                         bool only_unchanged, std::vector<FailedKey>& failed_keys) const {
+  const auto make_request = [&](size_t i) {
+    return delete_request(objects[i].key, only_unchanged ? objects[i].etag : "");
+  };
+  return run_requests(group, objects.size(), make_request,
+                      [&](size_t i, const Result<S3Response>& response) -> Result<void> {
+                        if (!response || response->status != 412) return check_delete(response, objects[i].key);
+                        failed_keys.push_back({objects[i].key, "PreconditionFailed", "it was modified concurrently"});
+                        return {};
+                      });
 }
 
 Result<void> Bucket::remove_many(TrackedCall& call, std::span<const ListedObject> objects, bool only_unchanged) const {
   if (objects.empty()) return {};
-  Result<ObjectCalls> calls = ObjectCalls::begin(*endpoint_, call);
-  if (!calls) return std::unexpected(std::move(calls.error()));
-  std::vector<FailedKey> left;
+  Result<RequestGroup> group = RequestGroup::begin(*endpoint_, call);
+  if (!group) return std::unexpected(std::move(group.error()));
+  std::vector<FailedKey> failed_keys;
   if (config().batch_delete) {
-    Result<bool> done = remove_in_batches(*calls, objects, only_unchanged, left);
-    // Not every store knows conditions there.
-    if (done && !*done) done = remove_in_batches(*calls, objects, false, left);
+    Result<bool> done = remove_in_batches(*group, objects, only_unchanged, failed_keys);
+    // Fall back to unconditional deletes if the store does not support conditions in a batch.
+    if (done && !*done) done = remove_in_batches(*group, objects, false, failed_keys);
     if (!done) return std::unexpected(std::move(done.error()));
-  } else if (Result<void> done = remove_singly(*calls, objects, only_unchanged, left); !done) {
+  } else if (Result<void> done = remove_individually(*group, objects, only_unchanged, failed_keys); !done) {
     return done;
   }
-  if (left.empty()) return {};
-  const FailedKey& first = left.front();
+  if (failed_keys.empty()) return {};
+  const FailedKey& first = failed_keys.front();
   return fail(first.code == "AccessDenied" ? ErrorCode::permission_denied : ErrorCode::io,
-              fmt::format("s3: {} of {} keys were not deleted, the first is {}: {}: {}", left.size(), objects.size(),
-                          first.key, first.code, first.message));
+              fmt::format("s3: {} of {} keys were not deleted; first failure: {}: {}: {}", failed_keys.size(),
+                          objects.size(), first.key, first.code, first.message));
 }
 
 // --- copies ---
 
-S3Request Bucket::request_copy(const std::string& from, const std::string& to) const {
+S3Request Bucket::copy_request(const std::string& from, const std::string& to) const {
   S3Request request{.method = "PUT", .key = to, .body = "", .is_slow = true};
   request.headers.emplace_back("x-amz-copy-source", "/" + config().bucket + "/" + uri_encode(from, true));
   return request;
 }
 
-Result<ObjectMeta> Bucket::copied_of(const Copy& copy, Result<S3Answer> answer) const {
-  if (!answer) return std::unexpected(std::move(answer.error()));
-  if (const auto refusal = refusal_of(*answer)) return fail(*refusal, copy.to);
-  if (!answer->ok()) {
-    return std::unexpected(error_of(*answer, fmt::format("copying {} to {}", copy.from, copy.to), config()));
+Result<ObjectMeta> Bucket::parse_copy(const Copy& copy, Result<S3Response> response) const {
+  if (!response) return std::unexpected(std::move(response.error()));
+  if (const auto conflict = file_directory_conflict(*response)) return fail(*conflict, copy.to);
+  if (!response->ok()) {
+    return std::unexpected(error_of(*response, fmt::format("copying {} to {}", copy.from, copy.to), config()));
   }
-  Result<Stored> made = parse_stored(answer->http.body);
-  if (!made) return std::unexpected(std::move(made.error()));
+  Result<StoredObject> stored = parse_stored(response->http.body);
+  if (!stored) return std::unexpected(std::move(stored.error()));
   return ObjectMeta{
-      .size = copy.size, .mtime_ns = made->mtime_ns, .etag = std::move(made->etag), .exact = made->mtime_ns != 0};
+      .size = copy.size, .mtime_ns = stored->mtime_ns, .etag = std::move(stored->etag), .exact = stored->mtime_ns != 0};
 }
 
-std::vector<Result<ObjectMeta>> Bucket::copy(TrackedCall& call, const std::vector<Copy>& copies, OnFailure then) const {
-  std::vector<Result<ObjectMeta>> made(copies.size(), fail(ErrorCode::cancelled, "another copy failed"));
+std::vector<Result<ObjectMeta>> Bucket::copy(TrackedCall& call, const std::vector<Copy>& copies,
+                                             OnFailure on_failure) const {
+  std::vector<Result<ObjectMeta>> results(copies.size(), fail(ErrorCode::cancelled, "another copy failed"));
   std::vector<size_t> small;
   for (size_t i = 0; i < copies.size(); ++i) {
-    if (copies[i].size <= config().most_copy_bytes) {
+    if (copies[i].size <= config().max_single_copy_bytes) {
       small.push_back(i);
       continue;
     }
-    made[i] = copy_large(call, copies[i]);
-    if (!made[i] && then == OnFailure::stop) return made;
+    results[i] = copy_large(call, copies[i]);
+    if (!results[i] && on_failure == OnFailure::stop) return results;
   }
-  Result<ObjectCalls> calls = ObjectCalls::begin(*endpoint_, call);
-  if (!calls) {
-    for (const size_t i : small) made[i] = std::unexpected(calls.error());
-    return made;
+  Result<RequestGroup> group = RequestGroup::begin(*endpoint_, call);
+  if (!group) {
+    for (const size_t i : small) results[i] = std::unexpected(group.error());
+    return results;
   }
-  (void)ask_all(
-      *calls, small.size(), [&](size_t n) { return request_copy(copies[small[n]].from, copies[small[n]].to); },
-      [&](size_t n, Result<S3Answer> answer) -> Result<void> {
-        Result<ObjectMeta>& one = made[small[n]];
-        one = copied_of(copies[small[n]], std::move(answer));
-        if (one || then == OnFailure::go_on) return {};
-        return std::unexpected(one.error());
+  (void)run_requests(
+      *group, small.size(), [&](size_t n) { return copy_request(copies[small[n]].from, copies[small[n]].to); },
+      [&](size_t n, Result<S3Response> response) -> Result<void> {
+        Result<ObjectMeta>& result = results[small[n]];
+        result = parse_copy(copies[small[n]], std::move(response));
+        if (result || on_failure == OnFailure::keep_going) return {};
+        return std::unexpected(result.error());
       });
-  return made;
+  return results;
 }
 
-// Parts of two contents would make neither: when the source is replaced on the way, all begins again.
-Result<ObjectMeta> Bucket::copy_large(TrackedCall& call, Copy wanted) const {
+// All parts must come from one version of the source, so the copy restarts if the source is replaced.
+Result<ObjectMeta> Bucket::copy_large(TrackedCall& call, Copy item) const {
   for (int attempt = 1;; ++attempt) {
-    Result<ObjectMeta> made = copy_in_parts(call, wanted);
-    const bool may_be_refused = !made && made.error().code == ErrorCode::io;
-    if (!may_be_refused || attempt == kMaxCopyAttempts) return made;
-    Result<std::optional<ObjectMeta>> source = head(call.ctx, wanted.from);
-    if (!source || !*source || (*source)->etag == wanted.etag) return made;
-    wanted.size = (*source)->size;
-    wanted.etag = std::move((*source)->etag);
-    if (wanted.size <= config().most_copy_bytes) return std::move(copy(call, {wanted}, OnFailure::stop).front());
+    Result<ObjectMeta> result = copy_in_parts(call, item);
+    const bool source_may_have_changed = !result && result.error().code == ErrorCode::io;
+    if (!source_may_have_changed || attempt == kMaxCopyAttempts) return result;
+    Result<std::optional<ObjectMeta>> source = head(call.ctx, item.from);
+    if (!source || !*source || (*source)->etag == item.etag) return result;
+    item.size = (*source)->size;
+    item.etag = std::move((*source)->etag);
+    if (item.size <= config().max_single_copy_bytes) return std::move(copy(call, {item}, OnFailure::stop).front());
   }
 }
 
 Result<ObjectMeta> Bucket::copy_in_parts(TrackedCall& call, const Copy& copy) const {
   const uint64_t part_bytes = std::max(config().copy_part_bytes, copy.size / kMaxParts + 1);
   const auto part = [&](size_t i) {
-    S3Request request = request_copy(copy.from, copy.to);
+    S3Request request = copy_request(copy.from, copy.to);
     const uint64_t first = i * part_bytes;
     request.headers.emplace_back("x-amz-copy-source-range",
                                  fmt::format("bytes={}-{}", first, std::min(first + part_bytes, copy.size) - 1));
@@ -358,12 +370,12 @@ Result<ObjectMeta> Bucket::copy_in_parts(TrackedCall& call, const Copy& copy) co
     return request;
   };
   const size_t parts = (copy.size + part_bytes - 1) / part_bytes;
-  std::vector<Sent> sent;
+  std::vector<SentWrite> sent;
   sent.push_back(send_upload(call, {copy.to, copy.size, parts, part}, {}));
-  Written done = std::move(settle(call.ctx, {copy.to}, std::move(sent)).front());
-  if (!done) return std::unexpected(std::move(done.error()));
-  if (!*done) return fail(ErrorCode::io, copy.to + " was changed while it was copied to");
-  return **std::move(done);
+  PutResult result = std::move(resolve_writes(call.ctx, {copy.to}, std::move(sent)).front());
+  if (!result) return std::unexpected(std::move(result.error()));
+  if (!*result) return fail(ErrorCode::io, copy.to + " was modified concurrently during the copy");
+  return **std::move(result);
 }
 
 }  // namespace ragfs::s3

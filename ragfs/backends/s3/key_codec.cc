@@ -8,7 +8,7 @@
 namespace ragfs::s3 {
 namespace {
 
-bool is_code(std::string_view text, size_t at) {
+bool is_escape(std::string_view text, size_t at) {
   return text[at] == '!' && at + 2 < text.size() && from_hex(text.substr(at + 1, 2)).has_value();
 }
 
@@ -21,9 +21,9 @@ std::string_view without_slashes(std::string_view text) {
 }  // namespace
 
 KeyCodec::KeyCodec(std::string_view prefix, std::string_view encoded_chars) : encodes_(!encoded_chars.empty()) {
-  if (const std::string_view plain = without_slashes(prefix); !plain.empty()) base_ = std::string(plain) + "/";
+  if (const std::string_view trimmed = without_slashes(prefix); !trimmed.empty()) base_ = std::string(trimmed) + "/";
   for (const char c : encoded_chars) encoded_[static_cast<unsigned char>(c)] = true;
-  // XML 1.0 has no way to write the others below 0x20; a carriage return is read back as a line feed.
+  // XML 1.0 allows only tab, line feed and carriage return below 0x20, and parsers turn the last into a line feed.
   for (unsigned byte = 1; byte < 0x20; ++byte) encoded_[byte] = byte != '\t' && byte != '\n';
 }
 
@@ -32,15 +32,15 @@ std::string KeyCodec::encode(std::string_view text) const {
   std::string out;
   out.reserve(text.size() + 8);
   while (!text.empty()) {
-    const bool code = is_code(text, 0);
+    const bool escape = is_escape(text, 0);
     std::string_view rest = text;
     const bool valid = take_code_point(rest) <= kMaxCodePoint;
-    const std::string_view taken = text.substr(0, text.size() - rest.size());
-    const auto byte = static_cast<unsigned char>(taken[0]);
-    if (!valid || code || (taken.size() == 1 && encoded_[byte])) {
+    const std::string_view character = text.substr(0, text.size() - rest.size());
+    const auto byte = static_cast<unsigned char>(character[0]);
+    if (!valid || escape || (character.size() == 1 && encoded_[byte])) {
       out += fmt::format("!{:02X}", byte);
     } else {
-      out += taken;
+      out += character;
     }
     text = rest;
   }
@@ -50,7 +50,7 @@ std::string KeyCodec::encode(std::string_view text) const {
 Result<std::string> KeyCodec::file_key(PathView path) const {
   std::string key = base_ + encode(path.text().substr(1));
   if (key.size() > kMaxKeyBytes) {
-    return fail(ErrorCode::invalid_path, fmt::format("{}... is too long for S3: a key of {} bytes, at most {}",
+    return fail(ErrorCode::invalid_path, fmt::format("{}... is too long for S3: the key has {} bytes, the limit is {}",
                                                      path.text().substr(0, 64), key.size(), kMaxKeyBytes));
   }
   return key;
@@ -68,7 +68,7 @@ std::optional<std::string> KeyCodec::name(std::string_view component) const {
   if (encodes_) {
     name.reserve(component.size());
     for (size_t at = 0; at < component.size(); ++at) {
-      if (is_code(component, at)) {
+      if (is_escape(component, at)) {
         name += *from_hex(component.substr(at + 1, 2));
         at += 2;
       } else {
@@ -78,7 +78,7 @@ std::optional<std::string> KeyCodec::name(std::string_view component) const {
   } else {
     name = component;
   }
-  // A path leads to a key only if its name is written back as it stands there.
+  // The key is reachable only if encoding the name gives the same component again.
   if (!Path::join(PathView(), name) || encode(name) != component) return std::nullopt;
   return name;
 }

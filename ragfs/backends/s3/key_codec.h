@@ -1,9 +1,9 @@
-// KeyCodec: paths of the tree to keys of the bucket and back.
+// KeyCodec: converts between paths and S3 keys. URL encoding is a separate step (signature.h).
 //
-// A key is "prefix/" and the path without its first '/'. In names, the configured characters are written as "!HH" (two
-// upper-case hex digits), as the original does; so are bytes that a key or a listing's XML cannot carry (control
-// characters, what is not UTF-8) and a '!' that would read as such a code. With no characters configured names stand in
-// keys as they are. Not for: the encoding of URLs (signature.h).
+// A key is "prefix/" followed by the path without its leading '/'. As in upstream RAGFS, the configured characters are
+// escaped as "!HH" (two upper-case hex digits). Also escaped are bytes that a key or an XML listing cannot hold
+// (control characters, invalid UTF-8) and any '!' that would be mistaken for an escape. If no characters are
+// configured, nothing is escaped.
 // Thread-safety: immutable.
 #pragma once
 
@@ -23,14 +23,14 @@ class KeyCodec {
  public:
   KeyCodec(std::string_view prefix, std::string_view encoded_chars);
 
-  // What every key of this mount begins with: "" or "prefix/".
+  // The common prefix of all keys of this mount: "" or "prefix/".
   const std::string& base() const { return base_; }
-  // Errors: invalid_path when the key is longer than S3 takes.
+  // Errors: invalid_path if the key exceeds kMaxKeyBytes.
   Result<std::string> file_key(PathView path) const;
-  // Of a directory: what the keys below it begin with; base() for the root. Ends with '/' or is empty.
+  // The prefix of the keys below a directory; base() for the root. It is empty or ends with '/'.
   Result<std::string> directory_key(PathView path) const;
-  // The name that one component of a key stands for; nothing where no path leads to it: "", ".", "..", and names that
-  // another program wrote in another encoding.
+  // Decodes one key component. Returns nullopt if no path maps to it: "", ".", "..", or a name that another program
+  // wrote with a different encoding.
   std::optional<std::string> name(std::string_view component) const;
 
  private:

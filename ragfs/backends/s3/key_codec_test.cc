@@ -5,7 +5,7 @@
 namespace ragfs::s3 {
 namespace {
 
-TEST(KeyCodec, WritesWhatTheOriginalWrites) {
+TEST(KeyCodec, MatchesUpstreamEncoding) {
   const KeyCodec codec("team/", "?#%+@");
   EXPECT_EQ(codec.base(), "team/");
   EXPECT_EQ(*codec.file_key(PathView::from_normal("/a b/c+d?#%@.md")), "team/a b/c!2Bd!3F!23!25!40.md");
@@ -15,7 +15,7 @@ TEST(KeyCodec, WritesWhatTheOriginalWrites) {
   EXPECT_EQ(*KeyCodec("", "").file_key(PathView::from_normal("/a+b")), "a+b");
 }
 
-TEST(KeyCodec, EveryNameComesBack) {
+TEST(KeyCodec, NamesRoundTrip) {
   const KeyCodec codec("", "?#%+@");
   for (const std::string_view name : {"plain", "!41", "!", "!!4", "a!4", "a+b", "\xff\xfe", "a\x01z", "\r", "\t\n",
                                       "\xe4\xb8\xad", "caf\xc3\xa9", "100%", " x ", "..."}) {
@@ -24,14 +24,14 @@ TEST(KeyCodec, EveryNameComesBack) {
   }
 }
 
-TEST(KeyCodec, NamesNothingThatNoPathLeadsTo) {
+TEST(KeyCodec, RejectsComponentsWithoutAPath) {
   const KeyCodec codec("", "?#%+@");
-  EXPECT_EQ(codec.name("a+b"), std::nullopt) << "another program's: our path's key is a!2Bb";
+  EXPECT_EQ(codec.name("a+b"), std::nullopt) << "the name a+b is encoded as a!2Bb";
   for (const std::string_view component : {"", ".", "..", "!2E!2E", "!2F"})
     EXPECT_EQ(codec.name(component), std::nullopt);
 }
 
-TEST(KeyCodec, RefusesKeysThatS3DoesNotTake) {
+TEST(KeyCodec, RejectsTooLongKeys) {
   const std::string path = "/" + std::string(255, 'a') + "/" + std::string(255, 'b') + "/" + std::string(255, 'c') +
                            "/" + std::string(255, 'd') + "/e";
   EXPECT_EQ(KeyCodec("", "").file_key(PathView::from_normal(path)).error().code, ErrorCode::invalid_path);

@@ -2,39 +2,39 @@
 
 namespace ragfs::s3 {
 
-// The directory with this key, which ends with '/'; it is made, and shown in those above it, when it is new.
-Entries& KeyTree::directory(std::string_view key) {
-  const auto known = directories_.find(std::string(key));
-  if (known != directories_.end()) return known->second;
+// Returns the directory with this key. A new directory is also added to its ancestors.
+ListingBuilder& KeyTree::directory(std::string_view key) {
+  const auto it = directories_.find(std::string(key));
+  if (it != directories_.end()) return it->second;
   if (key.size() > root_.size()) {
-    const std::string_view plain = key.substr(0, key.size() - 1);
-    const size_t slash = plain.rfind('/');
-    const size_t above = slash == std::string_view::npos ? 0 : slash + 1;
-    directory(plain.substr(0, above)).add_directory(plain.substr(above));
+    const std::string_view trimmed = key.substr(0, key.size() - 1);
+    const size_t slash = trimmed.rfind('/');
+    const size_t name_start = slash == std::string_view::npos ? 0 : slash + 1;
+    directory(trimmed.substr(0, name_start)).add_directory(trimmed.substr(name_start));
   }
-  return directories_.emplace(std::string(key), Entries(codec_)).first->second;
+  return directories_.emplace(std::string(key), ListingBuilder(codec_)).first->second;
 }
 
 bool KeyTree::add(const std::vector<ListedObject>& objects) {
   for (const ListedObject& object : objects) {
     const size_t slash = object.key.rfind('/');
-    const size_t name = slash == std::string::npos ? 0 : slash + 1;
-    Entries& entries = directory(std::string_view(object.key).substr(0, std::max(name, root_.size())));
-    if (name < object.key.size()) entries.add_file(std::string_view(object.key).substr(name), object);
+    const size_t name_start = slash == std::string::npos ? 0 : slash + 1;
+    ListingBuilder& entries = directory(std::string_view(object.key).substr(0, std::max(name_start, root_.size())));
+    if (name_start < object.key.size()) entries.add_file(std::string_view(object.key).substr(name_start), object);
   }
-  keys_ += objects.size();
-  if (!objects.empty()) last_ = objects.back().key;
-  return keys_ < kMaxKeysKept;
+  key_count_ += objects.size();
+  if (!objects.empty()) last_key_ = objects.back().key;
+  return key_count_ < kMaxKeysKept;
 }
 
 const std::vector<FileInfo>* KeyTree::find(const std::string& directory) const {
-  const auto known = directories_.find(directory);
-  return known != directories_.end() && is_whole(directory) ? &known->second.get() : nullptr;
+  const auto it = directories_.find(directory);
+  return it != directories_.end() && is_complete(directory) ? &it->second.get() : nullptr;
 }
 
-void KeyTree::for_each(const std::function<void(std::string_view, const std::vector<FileInfo>&)>& take) const {
+void KeyTree::for_each(const std::function<void(std::string_view, const std::vector<FileInfo>&)>& visit) const {
   for (const auto& [key, entries] : directories_) {
-    if (is_whole(key)) take(std::string_view(key).substr(root_.size()), entries.get());
+    if (is_complete(key)) visit(std::string_view(key).substr(root_.size()), entries.get());
   }
 }
 

@@ -1,8 +1,9 @@
-// KeyTree: the directories below a place, from one flat listing of its keys.
+// KeyTree: reconstructs the directories of a subtree from one flat listing of its keys.
 //
-// For: tree, glob and grep, which then ask for a page of 1,000 keys at a time and not for every directory. Of a very
-// large tree only the beginning is kept; it says which directories it knows whole. Not for: answers that outlive a
-// call. Thread-safety: belongs to one thread.
+// With it, tree, glob and grep need one request per 1,000 keys instead of one per directory. Only the first
+// kMaxKeysKept keys are kept, and only directories that were listed completely are returned. A KeyTree is a snapshot
+// and must not outlive the file system call that built it.
+// Thread-safety: not thread-safe.
 #pragma once
 
 #include <functional>
@@ -11,7 +12,7 @@
 #include <unordered_map>
 #include <vector>
 
-#include "ragfs/backends/s3/entries.h"
+#include "ragfs/backends/s3/listing_builder.h"
 
 namespace ragfs::s3 {
 
@@ -22,28 +23,28 @@ class KeyTree {
   // `root` is a directory's key: "a/b/", or "" for a whole bucket.
   KeyTree(const KeyCodec& codec, std::string root) : codec_(codec), root_(std::move(root)) {}
 
-  // Objects in the order of their keys. False when no more are wanted.
+  // Objects must arrive in key order. Returns false once kMaxKeysKept is reached.
   bool add(const std::vector<ListedObject>& objects);
-  // All keys were given.
+  // Marks the end of the listing.
   void finish() { complete_ = true; }
 
-  // The listing of a directory by its key; nullptr where this tree does not know it whole, or there is none.
+  // Returns the entries of the directory with this key, or nullptr if it is unknown or only partly listed.
   const std::vector<FileInfo>* find(const std::string& directory) const;
-  // Calls `take` for each directory that it knows whole, with its key without the root's.
-  void for_each(const std::function<void(std::string_view, const std::vector<FileInfo>&)>& take) const;
+  // Calls `visit` for each completely listed directory, with its key relative to the root.
+  void for_each(const std::function<void(std::string_view, const std::vector<FileInfo>&)>& visit) const;
 
  private:
-  Entries& directory(std::string_view key);
-  bool is_whole(const std::string& directory) const {
-    return complete_ || (last_ > directory && !last_.starts_with(directory));
+  ListingBuilder& directory(std::string_view key);
+  bool is_complete(const std::string& directory) const {
+    return complete_ || (last_key_ > directory && !last_key_.starts_with(directory));
   }
 
   const KeyCodec& codec_;
   const std::string root_;
   bool complete_ = false;
-  size_t keys_ = 0;
-  std::string last_;
-  std::unordered_map<std::string, Entries> directories_;
+  size_t key_count_ = 0;
+  std::string last_key_;
+  std::unordered_map<std::string, ListingBuilder> directories_;
 };
 
 }  // namespace ragfs::s3

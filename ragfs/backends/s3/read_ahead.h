@@ -1,8 +1,7 @@
-// ReadAhead: contents of files that will be read in a known order, asked for before their turn.
+// ReadAhead: prefetches the files that one grep call will read, in the order in which it will read them.
 //
-// For: grep. What is on its way is bounded by bytes and by number; large files come in blocks. Not for: anything that
-// outlives a call.
-// Thread-safety: belongs to one thread.
+// Both the number of outstanding requests and their total size are bounded. Large files are fetched in blocks.
+// Thread-safety: not thread-safe.
 #pragma once
 
 #include <deque>
@@ -19,29 +18,29 @@ class ReadAhead {
     std::string key;
     uint64_t size = 0;  // as listed
   };
-  ReadAhead(const Bucket& bucket, ObjectCalls calls, std::vector<File> files)
-      : bucket_(bucket), calls_(std::move(calls)), files_(std::move(files)) {}
+  ReadAhead(const Bucket& bucket, RequestGroup group, std::vector<File> files)
+      : bucket_(bucket), group_(std::move(group)), files_(std::move(files)) {}
 
-  // At most `size` bytes from `offset`; empty at the end. Files that are passed over are not waited for.
-  // Errors: not_found, and those of the store.
+  // Reads up to `size` bytes at `offset`; the result is empty at the end of the file. Prefetched files that the caller
+  // skipped are discarded. Errors: not_found, and see error_of().
   Result<Bytes> read(const std::string& key, uint64_t offset, uint64_t size);
 
  private:
-  struct Started {
+  struct Prefetch {
     size_t file;
-    size_t call;
+    size_t request_id;
   };
   void fill();
-  Result<Bytes> block(const std::string& key, uint64_t offset);
+  Result<Bytes> fetch_block(const std::string& key, uint64_t offset);
 
   const Bucket& bucket_;
-  ObjectCalls calls_;
+  RequestGroup group_;
   const std::vector<File> files_;
-  size_t next_ = 0;  // the first file that is not started
+  size_t next_ = 0;  // index of the first file not yet requested
   uint64_t ahead_bytes_ = 0;
-  std::deque<Started> started_;
+  std::deque<Prefetch> started_;
 
-  std::string key_;  // whose block is here
+  std::string key_;  // the file that block_ belongs to
   uint64_t block_offset_ = 0;
   Bytes block_;
 };

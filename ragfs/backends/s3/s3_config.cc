@@ -7,8 +7,8 @@
 namespace ragfs::s3 {
 namespace {
 
-std::unexpected<Error> refuse(std::string_view field, const auto& value, std::string_view expected) {
-  return fail(ErrorCode::config, fmt::format("s3fs {}: {} is not allowed; {} is expected", field, value, expected));
+std::unexpected<Error> invalid_setting(std::string_view field, const auto& value, std::string_view expected) {
+  return fail(ErrorCode::config, fmt::format("s3fs {}: {} is not allowed; it must be {}", field, value, expected));
 }
 
 bool is_bucket_name(std::string_view name) {
@@ -22,26 +22,27 @@ bool is_bucket_name(std::string_view name) {
 }  // namespace
 
 Result<void> S3Config::validate() const {
-  constexpr uint64_t kMinPart = 5ULL << 20;  // S3 refuses smaller ones
+  constexpr uint64_t kMinPartBytes = 5ULL << 20;  // S3's minimum part size
   if (bucket.empty()) return fail(ErrorCode::config, "'bucket' is required for S3FS");
   if (!is_bucket_name(bucket))
-    return refuse("bucket", bucket, "a bucket's name (3 to 255 letters, digits, '.', '-', '_')");
+    return invalid_setting("bucket", bucket, "a bucket name (3 to 255 letters, digits, '.', '-', '_')");
   if (access_key_id.empty() != secret_access_key.empty()) {
-    return fail(ErrorCode::config, "s3fs access_key_id and secret_access_key go together; give both or none");
+    return fail(ErrorCode::config, "s3fs access_key_id and secret_access_key must be set together");
   }
   if (encoded_chars.find_first_of("!/") != std::string::npos) {
-    return refuse("normalize_encoding_chars", encoded_chars, "characters other than '!' and '/'");
+    return invalid_setting("normalize_encoding_chars", encoded_chars, "free of '!' and '/'");
   }
   for (const char c : encoded_chars) {
-    if (static_cast<unsigned char>(c) >= 0x80) return refuse("normalize_encoding_chars", encoded_chars, "ASCII");
+    if (static_cast<unsigned char>(c) >= 0x80)
+      return invalid_setting("normalize_encoding_chars", encoded_chars, "ASCII");
   }
-  if (connect_timeout_ms < 1) return refuse("connect_timeout_ms", connect_timeout_ms, "at least 1");
-  if (stall_timeout_ms < 1) return refuse("stall_timeout_ms", stall_timeout_ms, "at least 1");
-  if (attempts < 1 || attempts > 20) return refuse("attempts", attempts, "1 to 20");
-  if (max_parallel < 1 || max_parallel > 256) return refuse("max_parallel", max_parallel, "1 to 256");
-  if (max_calls < 1 || max_calls > 4096) return refuse("max_calls", max_calls, "1 to 4096");
-  if (part_bytes < kMinPart) return refuse("part_bytes", part_bytes, "at least 5 MiB");
-  if (copy_part_bytes < kMinPart) return refuse("copy_part_bytes", copy_part_bytes, "at least 5 MiB");
+  if (connect_timeout_ms < 1) return invalid_setting("connect_timeout_ms", connect_timeout_ms, "at least 1");
+  if (stall_timeout_ms < 1) return invalid_setting("stall_timeout_ms", stall_timeout_ms, "at least 1");
+  if (attempts < 1 || attempts > 20) return invalid_setting("attempts", attempts, "1 to 20");
+  if (max_parallel < 1 || max_parallel > 256) return invalid_setting("max_parallel", max_parallel, "1 to 256");
+  if (max_calls < 1 || max_calls > 4096) return invalid_setting("max_calls", max_calls, "1 to 4096");
+  if (part_bytes < kMinPartBytes) return invalid_setting("part_bytes", part_bytes, "at least 5 MiB");
+  if (copy_part_bytes < kMinPartBytes) return invalid_setting("copy_part_bytes", copy_part_bytes, "at least 5 MiB");
   return {};
 }
 
@@ -59,14 +60,14 @@ std::string identity_of(const S3Config& config, std::string_view base) {
   return fmt::format("s3:{}|{}/{}", endpoint, config.bucket, base);
 }
 
-std::vector<std::string> identities_around(std::string_view identity) {
-  std::vector<std::string> around;
+std::vector<std::string> enclosing_identities(std::string_view identity) {
+  std::vector<std::string> enclosing;
   size_t end = identity.find('/', identity.find('|'));
   while (end != std::string_view::npos && end + 1 < identity.size()) {
-    around.emplace_back(identity.substr(0, end + 1));
+    enclosing.emplace_back(identity.substr(0, end + 1));
     end = identity.find('/', end + 1);
   }
-  return around;
+  return enclosing;
 }
 
 }  // namespace ragfs::s3

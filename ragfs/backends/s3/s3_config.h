@@ -1,7 +1,7 @@
-// S3Config: one s3fs: which bucket, how it is reached, how paths become keys.
+// S3Config: the settings of one s3fs mount: bucket, endpoint, key encoding and limits.
 //
-// Secrets are values here; where they come from is s3_credentials.h. Not for: anything that changes while it runs.
-// Thread-safety: a value.
+// Secrets are held as plain values. Credentials from the environment and from profiles are in clients/s3/credentials.h.
+// Thread-safety: a plain value, not synchronized.
 #pragma once
 
 #include <cstdint>
@@ -13,45 +13,45 @@
 
 namespace ragfs::s3 {
 
-// What mkdir() leaves in the bucket, so that an empty directory exists.
+// The marker object that mkdir() creates to represent an empty directory.
 enum class MarkerMode : uint8_t {
-  none,      // nothing: a directory exists while something is below it
-  empty,     // an object "dir/" without bytes
-  nonempty,  // the same with a line end in it, for stores that drop empty objects
+  none,      // no marker; a directory exists only while it has children
+  empty,     // an empty object "dir/"
+  nonempty,  // "dir/" containing a newline, for stores that drop empty objects
 };
 
 struct S3Config {
   std::string bucket;  // required
-  std::string region;  // "" = that of the environment or the profile, else us-east-1
-  // "" = that of AWS for the region; else "host[:port]" or with http:// or https:// before it.
+  std::string region;  // empty: taken from the environment or profile, else us-east-1
+  // "host[:port]", optionally preceded by http:// or https://. Empty: the profile's endpoint, else the region's at AWS.
   std::string endpoint;
-  bool disable_tls = false;    // of an endpoint without a scheme
+  bool disable_tls = false;    // applies only if the endpoint has no scheme
   bool use_path_style = true;  // endpoint/bucket/key; false: bucket.endpoint/key
-  std::string prefix;          // keys of this mount begin with "prefix/"; "" = the whole bucket
-  std::string ca_file;         // authorities in PEM; "" = the system's
+  std::string prefix;          // keys start with "prefix/"; empty for the whole bucket
+  std::string ca_file;         // CA certificates in PEM format; empty for the system's
 
-  // Both or neither; without them the environment and the profile files are asked.
+  // Set both keys or neither. Without them, credentials come from the environment or the profile files.
   std::string access_key_id;
   std::string secret_access_key;
   std::string session_token;
-  std::string profile;  // of the profile files; "" = $AWS_PROFILE or "default"
+  std::string profile;  // AWS profile; empty for $AWS_PROFILE or "default"
 
-  // Characters of names that are written as "!HH" in keys. "" turns the encoding off.
+  // Characters that are escaped as "!HH" in keys. An empty string disables escaping.
   std::string encoded_chars = "?#%+@";
   MarkerMode markers = MarkerMode::empty;
-  bool batch_delete = true;          // false: one request a key, for stores without DeleteObjects
-  bool detect_content_type = false;  // by the name's ending; else application/octet-stream
-  // Ask for an object's time after it was written, which a PUT does not tell. Off: one request less a write, and what
-  // was written is not put into the cache.
+  bool batch_delete = true;          // false: one request per key, for stores without DeleteObjects
+  bool detect_content_type = false;  // from the file extension; otherwise application/octet-stream
+  // Send a HEAD after each PUT, because the PUT response lacks the modification time. Disabling this saves one request
+  // per write, but the written data is then not cached.
   bool confirm_writes = true;
 
   int64_t connect_timeout_ms = 3'000;
-  int64_t stall_timeout_ms = 20'000;      // without a byte in either direction an attempt ends
-  int64_t attempts = 5;                   // of one request, the first included
-  int64_t max_parallel = 16;              // requests that one call has under way
-  int64_t max_calls = 64;                 // calls that talk to the store at once; others wait
-  uint64_t part_bytes = 16ULL << 20;      // objects above it are sent in parts of this size
-  uint64_t most_copy_bytes = 5ULL << 30;  // larger ones are copied in parts
+  int64_t stall_timeout_ms = 20'000;            // an attempt fails after this long without any data transfer
+  int64_t attempts = 5;                         // per request, including the first
+  int64_t max_parallel = 16;                    // concurrent requests per file system call
+  int64_t max_calls = 64;                       // concurrent file system calls; further calls wait
+  uint64_t part_bytes = 16ULL << 20;            // larger objects are uploaded in parts of this size
+  uint64_t max_single_copy_bytes = 5ULL << 30;  // larger objects are copied in parts of copy_part_bytes
   uint64_t copy_part_bytes = 512ULL << 20;
 
   // Errors: config, naming the field, its value and what is allowed.
@@ -61,9 +61,10 @@ struct S3Config {
 // Errors: config `invalid directory_marker_mode: X (valid: none, empty, nonempty)`.
 Result<MarkerMode> parse_marker_mode(std::string_view text);
 
-// Names the objects that a mount shows: "s3:ENDPOINT|BUCKET/PREFIX/". `base` is what their keys begin with.
+// Returns the backend identity of a mount, "s3:ENDPOINT|BUCKET/PREFIX/". `base` is KeyCodec::base().
 std::string identity_of(const S3Config& config, std::string_view base);
-// Those of mounts that show them too, below a path: of the parts of the bucket around it.
-std::vector<std::string> identities_around(std::string_view identity);
+// Returns the identities of all enclosing prefixes, starting with the whole bucket. Mounts of those see the same
+// objects.
+std::vector<std::string> enclosing_identities(std::string_view identity);
 
 }  // namespace ragfs::s3

@@ -5,16 +5,16 @@
 #include <cstdlib>
 #include <unordered_map>
 
-#include "ragfs/backends/s3/entries.h"
+#include "ragfs/backends/s3/listing_builder.h"
 #include "ragfs/clients/s3/signature.h"
 #include "ragfs/fs/names.h"
 
 namespace ragfs::s3 {
 namespace {
 
-// Longer than proxies and stores keep a request whose client has gone (60 s where nobody set it otherwise).
+// Exceeds the time for which proxies and stores keep processing an abandoned request (typically 60 s).
 constexpr int64_t kLateApplyMs = 120'000;
-constexpr int64_t kToldClockError_s = 60;
+constexpr int64_t kClockSkewWarningSeconds = 60;
 constexpr uint64_t kMaxOffset = uint64_t{1} << 62;
 
 FileInfo file_info(PathView path, const ObjectMeta& meta) {
@@ -27,9 +27,9 @@ FileInfo directory_info(PathView path) {
 
 }  // namespace
 
-Result<std::unique_ptr<S3FileSystem>> S3FileSystem::open(const S3Config& given) {
-  if (auto valid = given.validate(); !valid) return std::unexpected(std::move(valid.error()));
-  S3Config config = given;
+Result<std::unique_ptr<S3FileSystem>> S3FileSystem::open(const S3Config& settings) {
+  if (auto valid = settings.validate(); !valid) return std::unexpected(std::move(valid.error()));
+  S3Config config = settings;
   Result<AwsProfile> profile = read_aws_profile(config.profile, [](const char* name) { return std::getenv(name); });
   const bool keys_given = !config.access_key_id.empty();
   if (!profile && !keys_given) return std::unexpected(std::move(profile.error()));
@@ -41,10 +41,12 @@ Result<std::unique_ptr<S3FileSystem>> S3FileSystem::open(const S3Config& given) 
     credentials = std::make_unique<CredentialSource>(
         Credentials{config.access_key_id, config.secret_access_key, config.session_token});
   } else if (profile->credentials.access_key_id.empty() || profile->credentials.secret_access_key.empty()) {
-    return fail(ErrorCode::config,
-                fmt::format("s3fs: no credentials for bucket {}: neither given, nor in AWS_ACCESS_KEY_ID and "
-                            "AWS_SECRET_ACCESS_KEY, nor in {}",
-                            config.bucket, profile->source));
+    return fail(
+        ErrorCode::config,
+        fmt::format(
+            "s3fs: no credentials for bucket {}: set access_key_id and secret_access_key, or AWS_ACCESS_KEY_ID and "
+            "AWS_SECRET_ACCESS_KEY, or add them to {}",
+            config.bucket, profile->source));
   } else {
     credentials = std::make_unique<CredentialSource>(config.profile, std::move(profile->credentials));
   }
@@ -64,64 +66,64 @@ S3FileSystem::S3FileSystem(const S3Config& config, std::unique_ptr<CredentialSou
 
 std::vector<std::string> S3FileSystem::warnings() const {
   const int64_t ahead_s = bucket_.endpoint().clock_offset_s.load();
-  if (std::abs(ahead_s) < kToldClockError_s) return {};
+  if (std::abs(ahead_s) < kClockSkewWarningSeconds) return {};
   return {fmt::format("this machine's clock is {} s {} the store's; requests are signed with the store's time",
                       std::abs(ahead_s), ahead_s > 0 ? "behind" : "ahead of")};
 }
 
-// --- what is there ---
+// --- metadata ---
 
-Result<S3FileSystem::Found> S3FileSystem::look_below(const Context& ctx, PathView path) const {
+Result<S3FileSystem::PathState> S3FileSystem::probe_directory(const Context& ctx, PathView path) const {
   const Result<std::string> key = codec_.directory_key(path);
   if (!key) return std::unexpected(key.error());
-  Result<ObjectCalls> calls = ObjectCalls::begin(bucket_.endpoint(), ctx);
-  if (!calls) return std::unexpected(std::move(calls.error()));
-  const auto page = bucket_.page_of(calls->wait(calls->start(Bucket::request_list(*key, false, "", 2))));
+  Result<RequestGroup> group = RequestGroup::begin(bucket_.endpoint(), ctx);
+  if (!group) return std::unexpected(std::move(group.error()));
+  const auto page = bucket_.parse_list(group->wait(group->start(Bucket::list_request(*key, false, "", 2))));
   if (!page) return std::unexpected(page.error());
-  Found found;
-  for (const ListedObject& object : page->objects) (object.key == *key ? found.marker : found.occupied) = true;
-  return found;
+  PathState state;
+  for (const ListedObject& object : page->objects) (object.key == *key ? state.marker : state.has_children) = true;
+  return state;
 }
 
-Result<S3FileSystem::Found> S3FileSystem::look(const Context& ctx, PathView path) const {
+Result<S3FileSystem::PathState> S3FileSystem::probe(const Context& ctx, PathView path) const {
   if (path.is_root()) {
-    Result<Found> found = look_below(ctx, path);
-    if (found) found->marker = true;
-    return found;
+    Result<PathState> state = probe_directory(ctx, path);
+    if (state) state->marker = true;
+    return state;
   }
   const Result<std::string> key = codec_.file_key(path);
   if (!key) return std::unexpected(key.error());
-  Result<ObjectCalls> calls = ObjectCalls::begin(bucket_.endpoint(), ctx);
-  if (!calls) return std::unexpected(std::move(calls.error()));
-  const size_t head = calls->start(Bucket::request_head(*key));
-  const size_t list = calls->start(Bucket::request_list(*key + "/", false, "", 2));
-  Result<std::optional<ObjectMeta>> object = bucket_.meta_of(calls->wait(head));
-  const Result<ListingPage> page = bucket_.page_of(calls->wait(list));
+  Result<RequestGroup> group = RequestGroup::begin(bucket_.endpoint(), ctx);
+  if (!group) return std::unexpected(std::move(group.error()));
+  const size_t head = group->start(Bucket::head_request(*key));
+  const size_t list = group->start(Bucket::list_request(*key + "/", false, "", 2));
+  Result<std::optional<ObjectMeta>> object = bucket_.parse_head(group->wait(head));
+  const Result<ListingPage> page = bucket_.parse_list(group->wait(list));
   if (!object) return std::unexpected(std::move(object.error()));
   if (!page) return std::unexpected(page.error());
-  Found found;
-  found.object = *std::move(object);
-  for (const ListedObject& below : page->objects) (below.key == *key + "/" ? found.marker : found.occupied) = true;
-  return found;
+  PathState state;
+  state.object = *std::move(object);
+  for (const ListedObject& child : page->objects) (child.key == *key + "/" ? state.marker : state.has_children) = true;
+  return state;
 }
 
-Result<void> S3FileSystem::check_not_directory(const Context& ctx, PathView path, bool object_there) const {
+Result<void> S3FileSystem::check_not_directory(const Context& ctx, PathView path, bool object_exists) const {
   // Each path lock probes many absent lock files, and those are never directories.
-  if (is_internal_name(path.name())) return object_there ? Result<void>{} : fail_at(ErrorCode::not_found, path);
-  const Result<Found> below = look_below(ctx, path);
-  if (!below) return std::unexpected(below.error());
-  if (below->marker || below->occupied) return fail_at(ErrorCode::is_a_directory, path);
-  return object_there ? Result<void>{} : fail_at(ErrorCode::not_found, path);
+  if (is_internal_name(path.name())) return object_exists ? Result<void>{} : fail_at(ErrorCode::not_found, path);
+  const Result<PathState> state = probe_directory(ctx, path);
+  if (!state) return std::unexpected(state.error());
+  if (state->marker || state->has_children) return fail_at(ErrorCode::is_a_directory, path);
+  return object_exists ? Result<void>{} : fail_at(ErrorCode::not_found, path);
 }
 
 Result<FileInfo> S3FileSystem::info_of(const Context& ctx, PathView path,
                                        const Result<std::optional<ObjectMeta>>& meta) const {
   if (!meta) return std::unexpected(meta.error());
   if (*meta && (*meta)->size > 0) return file_info(path, **meta);
-  const Result<void> no_directory = check_not_directory(ctx, path, meta->has_value());
-  if (no_directory) return file_info(path, **meta);
-  if (no_directory.error().code == ErrorCode::is_a_directory) return directory_info(path);
-  return std::unexpected(no_directory.error());
+  const Result<void> is_file = check_not_directory(ctx, path, meta->has_value());
+  if (is_file) return file_info(path, **meta);
+  if (is_file.error().code == ErrorCode::is_a_directory) return directory_info(path);
+  return std::unexpected(is_file.error());
 }
 
 Result<FileInfo> S3FileSystem::stat(const Context& ctx, PathView path) {
@@ -145,31 +147,32 @@ Result<std::vector<std::string>> S3FileSystem::file_keys(std::span<const PathVie
 
 std::vector<Result<FileInfo>> S3FileSystem::stat_many(const Context& ctx, std::span<const PathView> paths) {
   const Result<std::vector<std::string>> keys = file_keys(paths);
-  if (!keys) return FileSystem::stat_many(ctx, paths);  // one by one: only some of them fail
-  Result<ObjectCalls> calls = ObjectCalls::begin(bucket_.endpoint(), ctx);
-  if (!calls) return {paths.size(), Result<FileInfo>(std::unexpected(calls.error()))};
+  if (!keys) return FileSystem::stat_many(ctx, paths);  // one at a time, so that only the invalid paths fail
+  Result<RequestGroup> group = RequestGroup::begin(bucket_.endpoint(), ctx);
+  if (!group) return {paths.size(), Result<FileInfo>(std::unexpected(group.error()))};
   std::vector<Result<FileInfo>> infos(paths.size());
-  std::vector<size_t> unclear;  // absent or empty: may be directories
-  (void)ask_all(
-      *calls, paths.size(), [&](size_t i) { return Bucket::request_head((*keys)[i]); },
-      [&](size_t i, Result<S3Answer> answer) -> Result<void> {
-        const Result<std::optional<ObjectMeta>> meta = bucket_.meta_of(std::move(answer));
+  std::vector<size_t> ambiguous;  // missing or empty objects, which may be directories
+  (void)run_requests(
+      *group, paths.size(), [&](size_t i) { return Bucket::head_request((*keys)[i]); },
+      [&](size_t i, Result<S3Response> response) -> Result<void> {
+        const Result<std::optional<ObjectMeta>> meta = bucket_.parse_head(std::move(response));
         if (!meta) {
           infos[i] = std::unexpected(meta.error());
           return {};
         }
         infos[i] = *meta ? Result<FileInfo>(file_info(paths[i], **meta)) : fail_at(ErrorCode::not_found, paths[i]);
-        if (!*meta || (*meta)->size == 0) unclear.push_back(i);
+        if (!*meta || (*meta)->size == 0) ambiguous.push_back(i);
         return {};
       });
-  (void)ask_all(
-      *calls, unclear.size(), [&](size_t n) { return Bucket::request_list((*keys)[unclear[n]] + "/", false, "", 1); },
-      [&](size_t n, Result<S3Answer> answer) -> Result<void> {
-        const size_t i = unclear[n];
-        const Result<ListingPage> below = bucket_.page_of(std::move(answer));
-        if (!below) {
-          infos[i] = std::unexpected(below.error());
-        } else if (!below->objects.empty()) {
+  (void)run_requests(
+      *group, ambiguous.size(),
+      [&](size_t n) { return Bucket::list_request((*keys)[ambiguous[n]] + "/", false, "", 1); },
+      [&](size_t n, Result<S3Response> response) -> Result<void> {
+        const size_t i = ambiguous[n];
+        const Result<ListingPage> page = bucket_.parse_list(std::move(response));
+        if (!page) {
+          infos[i] = std::unexpected(page.error());
+        } else if (!page->objects.empty()) {
           infos[i] = directory_info(paths[i]);
         }
         return {};
@@ -184,14 +187,14 @@ FlaggedResult<std::string> S3FileSystem::version(const Context& ctx, PathView pa
   const Result<std::optional<ObjectMeta>> meta = bucket_.head(ctx, *key);
   if (!meta) return std::unexpected(meta.error());
   if (!*meta || (*meta)->size == 0) {
-    if (Result<void> fine = check_not_directory(ctx, path, meta->has_value()); !fine) {
-      return std::unexpected(std::move(fine.error()));
+    if (Result<void> is_file = check_not_directory(ctx, path, meta->has_value()); !is_file) {
+      return std::unexpected(std::move(is_file.error()));
     }
   }
   return (*meta)->file_meta().version;
 }
 
-// Most stores give the MD5 of what was put in one piece as ETag, with which a version begins.
+// A version starts with the ETag. On most stores, the ETag of a single-part upload is the MD5 of the content.
 bool S3FileSystem::proves_content(std::string_view version, std::string_view data) const {
   constexpr size_t kMd5Digits = 32;
   return version.size() > kMd5Digits && version[kMd5Digits] == '-' && version.starts_with(md5_hex(data));
@@ -210,14 +213,14 @@ Result<Bucket::Content> S3FileSystem::fetch(const Context& ctx, PathView path, u
   if (!key) return std::unexpected(key.error());
   Result<std::optional<Bucket::Content>> content = std::nullopt;
   {
-    Result<ObjectCalls> calls = ObjectCalls::begin(bucket_.endpoint(), ctx);
-    if (!calls) return std::unexpected(std::move(calls.error()));
-    content = bucket_.content_of(calls->wait(calls->start(Bucket::request_get(*key, offset, size))));
+    Result<RequestGroup> group = RequestGroup::begin(bucket_.endpoint(), ctx);
+    if (!group) return std::unexpected(std::move(group.error()));
+    content = bucket_.parse_get(group->wait(group->start(Bucket::get_request(*key, offset, size))));
   }
   if (!content) return std::unexpected(std::move(content.error()));
   if (!*content || ((*content)->data.empty() && offset == 0)) {
-    if (Result<void> fine = check_not_directory(ctx, path, content->has_value()); !fine) {
-      return std::unexpected(std::move(fine.error()));
+    if (Result<void> is_file = check_not_directory(ctx, path, content->has_value()); !is_file) {
+      return std::unexpected(std::move(is_file.error()));
     }
   }
   return **std::move(content);
@@ -230,9 +233,9 @@ Result<FileContent> S3FileSystem::read_file(const Context& ctx, PathView path) {
 }
 
 Result<Bytes> S3FileSystem::read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
-  if (offset >= kMaxOffset) {  // stores count in signed 64 bits; no object goes that far
-    const Result<std::string> there = version(ctx, path);
-    return there ? Result<Bytes>{std::in_place} : std::unexpected(there.error());
+  if (offset >= kMaxOffset) {  // stores parse ranges as signed 64-bit integers; no object is this large
+    const Result<std::string> exists = version(ctx, path);
+    return exists ? Result<Bytes>{std::in_place} : std::unexpected(exists.error());
   }
   Result<Bucket::Content> content = fetch(ctx, path, offset, size >= kMaxOffset ? 0 : size);
   if (!content) return std::unexpected(std::move(content.error()));
@@ -242,35 +245,35 @@ Result<Bytes> S3FileSystem::read(const Context& ctx, PathView path, uint64_t off
 std::vector<Result<Bytes>> S3FileSystem::read_many(const Context& ctx, std::span<const PathView> paths) {
   const Result<std::vector<std::string>> keys = file_keys(paths);
   if (!keys) return FileSystem::read_many(ctx, paths);
-  std::vector<Result<Bytes>> answers(paths.size());
-  std::vector<size_t> unclear;  // absent or empty: may be directories
+  std::vector<Result<Bytes>> results(paths.size());
+  std::vector<size_t> ambiguous;  // missing or empty objects, which may be directories
   {
-    Result<ObjectCalls> calls = ObjectCalls::begin(bucket_.endpoint(), ctx);
-    if (!calls) return {paths.size(), Result<Bytes>(std::unexpected(calls.error()))};
-    (void)ask_all(
-        *calls, paths.size(), [&](size_t i) { return Bucket::request_get((*keys)[i], 0, 0); },
-        [&](size_t i, Result<S3Answer> answer) -> Result<void> {
-          Result<std::optional<Bucket::Content>> content = bucket_.content_of(std::move(answer));
+    Result<RequestGroup> group = RequestGroup::begin(bucket_.endpoint(), ctx);
+    if (!group) return {paths.size(), Result<Bytes>(std::unexpected(group.error()))};
+    (void)run_requests(
+        *group, paths.size(), [&](size_t i) { return Bucket::get_request((*keys)[i], 0, 0); },
+        [&](size_t i, Result<S3Response> response) -> Result<void> {
+          Result<std::optional<Bucket::Content>> content = bucket_.parse_get(std::move(response));
           if (!content) {
-            answers[i] = std::unexpected(std::move(content.error()));
+            results[i] = std::unexpected(std::move(content.error()));
           } else if (!*content && is_internal_name(paths[i].name())) {
-            answers[i] = fail_at(ErrorCode::not_found, paths[i]);
+            results[i] = fail_at(ErrorCode::not_found, paths[i]);
           } else if (!*content || (*content)->data.empty()) {
-            unclear.push_back(i);
+            ambiguous.push_back(i);
           } else {
-            answers[i] = std::move((*content)->data);
+            results[i] = std::move((*content)->data);
           }
           return {};
         });
   }
-  for (const size_t i : unclear) answers[i] = read(ctx, paths[i], 0, 0);
-  return answers;
+  for (const size_t i : ambiguous) results[i] = read(ctx, paths[i], 0, 0);
+  return results;
 }
 
 FlaggedResult<std::vector<FileInfo>> S3FileSystem::read_dir(const Context& ctx, PathView path) {
   const Result<std::string> key = codec_.directory_key(path);
   if (!key) return std::unexpected(key.error());
-  Entries entries(codec_);
+  ListingBuilder entries(codec_);
   bool marker = path.is_root();
   const Result<void> listed = bucket_.list(ctx, *key, true, [&](ListingPage&& page) {
     for (const ListedObject& object : page.objects) {
@@ -280,13 +283,13 @@ FlaggedResult<std::vector<FileInfo>> S3FileSystem::read_dir(const Context& ctx, 
         entries.add_file(std::string_view(object.key).substr(key->size()), object);
       }
     }
-    for (const std::string& below : page.prefixes) {
-      entries.add_directory(std::string_view(below).substr(key->size(), below.size() - key->size() - 1));
+    for (const std::string& prefix : page.prefixes) {
+      entries.add_directory(std::string_view(prefix).substr(key->size(), prefix.size() - key->size() - 1));
     }
     return true;
   });
   if (!listed) return std::unexpected(listed.error());
-  if (!entries.empty() || marker) return std::move(entries).take();
+  if (!entries.empty() || marker) return std::move(entries).build();
   const Result<std::optional<ObjectMeta>> file = bucket_.head(ctx, key->substr(0, key->size() - 1));
   if (!file) return std::unexpected(file.error());
   return fail_at(*file ? ErrorCode::not_a_directory : ErrorCode::not_found, path);

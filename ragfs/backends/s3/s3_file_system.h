@@ -1,14 +1,15 @@
-// S3FileSystem (s3fs): a tree kept as objects of a bucket, in the layout of the original.
+// S3FileSystem (s3fs): stores a directory tree as objects in a bucket, in the layout of upstream RAGFS.
 //
-// A file is the object of its path; a directory exists while a key lies below it, or while its marker "dir/" does.
-// Parents need not exist and are not made: a write is one PUT (and a HEAD, see S3Config::confirm_writes). A whole-file
-// write, a copy and a replace are atomic for readers; a rename copies everything, looks whether it is there, then
-// deletes: what fails on the way leaves the source whole. Other changes in place read the object and write it whole.
-// Where one key is an object with bytes and also a directory, listings show the directory, and the path of the object
-// still reads as a file. Not for: files that are appended to often.
+// Each file is one object. A directory exists while it contains a key or has a marker object "dir/". Parent directories
+// are neither required nor created, so a write is one PUT (and one HEAD, see S3Config::confirm_writes).
 //
-// Thread-safety: all methods may be called from any thread. Mutations of one path by this process exclude each other;
-// other writers are met with conditional writes where an operation reads first.
+// Whole-file writes, copies and replaces are atomic for readers. A rename copies all objects, verifies the copies and
+// then deletes the source, so a failure loses no data. Appends and partial writes rewrite the whole object, which makes
+// s3fs a poor fit for files with frequent appends. If a name is both a non-empty object and a directory, listings show
+// the directory, but reading the path returns the object.
+//
+// Thread-safety: all methods may be called from any thread. Mutations of the same path are serialized within this
+// instance. Read-modify-write operations detect other writers with conditional requests.
 #pragma once
 
 #include <functional>
@@ -23,8 +24,8 @@
 #include "ragfs/backends/s3/key_codec.h"
 #include "ragfs/backends/s3/s3_config.h"
 #include "ragfs/file_system.h"
-#include "ragfs/locks/path_lock_table.h"
 #include "ragfs/fs/walk.h"
+#include "ragfs/locks/path_lock_table.h"
 
 namespace ragfs::s3 {
 
@@ -32,17 +33,17 @@ class KeyTree;
 
 class S3FileSystem final : public FileSystem {
  public:
-  // Asks nothing of the store yet. Errors: config (also: no credentials anywhere).
+  // Does not contact the store. Errors: config (invalid settings, or no credentials found).
   static Result<std::unique_ptr<S3FileSystem>> open(const S3Config& config);
 
   const FileSystemTraits& traits() const override { return traits_; }
-  // What an operator should know although it works, a sentence each.
+  // Non-fatal problems to show to the operator, one sentence each.
   std::vector<std::string> warnings() const;
   const S3Stats& stats() const { return bucket_.endpoint().stats; }
 
   FlaggedResult<void> create(const Context& ctx, PathView path) override;
   FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
-  // Succeeds and asks nothing: directories are there once something is in them.
+  // Sends no request, because directories exist implicitly.
   FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
   FlaggedResult<void> remove(const Context& ctx, PathView path) override;
   FlaggedResult<void> remove_all(const Context& ctx, PathView path) override;
@@ -79,58 +80,59 @@ class S3FileSystem final : public FileSystem {
   Result<void> grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) override;
 
  private:
-  // What stands at a path: an object, a directory, both or neither.
-  struct Found {
+  // Whether a path is an object, a directory, both or neither.
+  struct PathState {
     std::optional<ObjectMeta> object;
-    bool marker = false;    // of the directory
-    bool occupied = false;  // something else lies in it
-    // An empty object beside a directory is how some programs mark one.
-    bool is_dir() const { return (marker || occupied) && (!object || object->size == 0); }
+    bool marker = false;        // the object "path/" exists
+    bool has_children = false;  // other keys start with "path/"
+    // Some programs mark a directory with an empty object of the same name.
+    bool is_dir() const { return (marker || has_children) && (!object || object->size == 0); }
     bool is_file() const { return object && !is_dir(); }
-    bool is_nothing() const { return !object && !marker && !occupied; }
+    bool is_absent() const { return !object && !marker && !has_children; }
   };
 
   S3FileSystem(const S3Config& config, std::unique_ptr<CredentialSource> credentials);
 
-  // Errors: those of the first path that has none.
+  // Fails if any path is the root or has no valid key.
   Result<std::vector<std::string>> file_keys(std::span<const PathView> paths) const;
-  Result<Found> look(const Context& ctx, PathView path) const;
-  // Whether something lies at or below the directory's key.
-  Result<Found> look_below(const Context& ctx, PathView path) const;
-  // A part of the file, or all of it with size 0. Errors: not_found, is_a_directory.
+  Result<PathState> probe(const Context& ctx, PathView path) const;
+  // Like probe(), but checks only the directory's marker and children.
+  Result<PathState> probe_directory(const Context& ctx, PathView path) const;
+  // Reads a byte range; `size == 0` reads to the end. Errors: not_found, is_a_directory.
   Result<Bucket::Content> fetch(const Context& ctx, PathView path, uint64_t offset, uint64_t size) const;
-  // For a key without an object or with an empty one. Errors: not_found, is_a_directory.
-  Result<void> check_not_directory(const Context& ctx, PathView path, bool object_there) const;
+  // Checks a path whose object is missing or empty. Errors: not_found, is_a_directory.
+  Result<void> check_not_directory(const Context& ctx, PathView path, bool object_exists) const;
   Result<FileInfo> info_of(const Context& ctx, PathView path, const Result<std::optional<ObjectMeta>>& meta) const;
-  // All objects whose keys begin with `prefix`.
+  // Lists all objects whose keys start with `prefix`.
   Result<std::vector<ListedObject>> objects_below(const Context& ctx, const std::string& prefix) const;
-  // Files first: stores that keep objects as files delete a marker only from an empty directory. `only_unchanged`:
-  // files that have another ETag by then stay, which is an error.
+  // Deletes files before markers, because stores backed by a file system only delete the marker of an empty directory.
+  // With `only_unchanged`, a file whose ETag has changed is kept and reported as an error.
   Result<void> remove_objects(TrackedCall& call, const std::vector<ListedObject>& objects, bool only_unchanged) const;
   using Etags = std::unordered_map<std::string, std::string>;  // by key
-  // Of what is below `prefix` now, the objects in `known` as they are there: what others wrote since stays. Errors: io,
-  // naming one of `known` that was written.
+  // Deletes the objects below `prefix` that are in `known` and still have that ETag. Objects that other writers created
+  // or modified are kept. Errors: io, naming a modified object of `known`.
   Result<void> remove_known(TrackedCall& call, const std::string& prefix, const Etags& known) const;
 
-  std::optional<Path> path_below(PathView root, std::string_view below) const;
+  std::optional<Path> path_below(PathView root, std::string_view relative_key) const;
   DirectorySource flat_source(const Context& ctx, PathView root, std::optional<KeyTree>& tree);
 
   Result<PathLockTable::Held> lock(const Context& ctx, const std::vector<PathLockRequest>& requests);
-  // Reads the file, writes what `change` makes of it, and begins again when somebody else wrote meanwhile.
+  // Read-modify-write: replaces the content with the result of `change`. Retries if another writer intervened.
   using Change = std::function<Result<std::string>(std::string_view)>;
   Result<WriteResult> rewrite(TrackedCall& call, PathView path, const Change& change);
   PutOptions put_options(PathView path) const;
-  // Source and target are locked.
+  // The caller holds the locks of both paths.
   Result<WriteResult> copy_locked(TrackedCall& call, PathView from, PathView to) const;
   Result<WriteResult> copy_object(TrackedCall& call, PathView from, PathView to, const ObjectMeta& source) const;
-  // The target has been checked.
+  // The caller has checked that the target is not a directory.
   Result<void> move_file(TrackedCall& call, PathView from, PathView to, const ObjectMeta& source) const;
-  // `made`: what it left at the target, also when it fails.
+  // Creates the copies and markers and verifies their number with a listing. `created` receives every object that may
+  // now exist at the target, even on failure.
   Result<void> copy_all(TrackedCall& call, const std::vector<Bucket::Copy>& copies,
-                        const std::vector<Bucket::Put>& markers, const std::string& to_key, Etags& made) const;
-  // Both were looked at: the target is an empty directory or nothing.
-  Result<void> move_directory(TrackedCall& call, PathView from, PathView to, const Found& source,
-                              const Found& target) const;
+                        const std::vector<Bucket::Put>& markers, const std::string& to_key, Etags& created) const;
+  // The caller has checked that the target is missing or an empty directory.
+  Result<void> move_directory(TrackedCall& call, PathView from, PathView to, const PathState& source,
+                              const PathState& target) const;
 
   const Bucket bucket_;
   const KeyCodec codec_;

@@ -1,5 +1,5 @@
-// Copies and renames of an s3fs. S3 knows no rename: everything is copied inside the store, then looked for, and only
-// then the source is deleted.
+// S3FileSystem: copy and rename. S3 has no rename operation, so a rename copies the objects on the server, verifies the
+// copies and only then deletes the source.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -13,9 +13,9 @@ namespace {
 
 bool is_marker(const ListedObject& object) { return object.key.ends_with('/') && object.size <= 1; }
 
-Result<WriteResult> copy_result(const Result<ObjectMeta>& made) {
-  if (!made) return std::unexpected(made.error());
-  return WriteResult{made->size, made->file_meta()};
+Result<WriteResult> copy_result(const Result<ObjectMeta>& meta) {
+  if (!meta) return std::unexpected(meta.error());
+  return WriteResult{meta->size, meta->file_meta()};
 }
 
 }  // namespace
@@ -39,11 +39,11 @@ Result<WriteResult> S3FileSystem::copy(const Context& ctx, PathView from, PathVi
 }
 
 Result<WriteResult> S3FileSystem::copy_locked(TrackedCall& call, PathView from, PathView to) const {
-  const Result<Found> source = look(call.ctx, from);
+  const Result<PathState> source = probe(call.ctx, from);
   if (!source) return std::unexpected(source.error());
   if (!source->is_file()) return fail_at(source->is_dir() ? ErrorCode::is_a_directory : ErrorCode::not_found, from);
   if (from == to) return WriteResult{source->object->size, source->object->file_meta()};
-  const Result<Found> target = look(call.ctx, to);
+  const Result<PathState> target = probe(call.ctx, to);
   if (!target) return std::unexpected(target.error());
   if (target->is_dir()) return fail_at(ErrorCode::is_a_directory, to);
   return copy_object(call, from, to, *source->object);
@@ -51,82 +51,85 @@ Result<WriteResult> S3FileSystem::copy_locked(TrackedCall& call, PathView from, 
 
 namespace {
 
-// What is asked before a copy.
-struct Looked {
+// The state of a copy's source and target before copying.
+struct CopyCheck {
   Result<std::optional<ObjectMeta>> source;
-  bool is_clear = false;  // nothing lies below the target
+  bool target_has_no_children = false;  // no key exists below the target
 };
 
-// What a listing shows of many keys that lie together, behind the first of them.
-struct Listed {
+// Part of a flat listing, starting after the lowest key of a batch.
+struct KeyRange {
   std::map<std::string, ListedObject> objects;  // by key
-  bool is_whole = false;                        // nothing comes after these
+  bool is_complete = false;                     // the listing was read to its end
 
   bool has_below(const std::string& key) const {
-    const auto at = objects.lower_bound(key + "/");
-    return at != objects.end() && at->first.starts_with(key + "/");
+    const auto it = objects.lower_bound(key + "/");
+    return it != objects.end() && it->first.starts_with(key + "/");
   }
 };
 
-// No more pages than the keys fill when they lie side by side: others may lie between them.
-Listed list_together(const Bucket& bucket, const Context& ctx, const std::vector<Bucket::Copy>& copies,
-                     std::string Bucket::Copy::* key) {
-  constexpr size_t kFew = 4;  // cost less when each is asked for
-  Listed listed;
-  if (copies.size() < kFew) return listed;
+// Lists the key range of the sources or targets. The range may contain many unrelated keys, so this reads only as many
+// pages as the batch's own keys would fill.
+KeyRange list_key_range(const Bucket& bucket, const Context& ctx, const std::vector<Bucket::Copy>& copies,
+                        std::string Bucket::Copy::* key) {
+  constexpr size_t kMinKeysToList = 4;  // fewer keys are cheaper to check individually
+  KeyRange listed;
+  if (copies.size() < kMinKeysToList) return listed;
   const auto [first, last] = std::ranges::minmax_element(copies, {}, key);
   const std::string& lowest = (*first).*key;
   const std::string common(lowest.begin(), std::ranges::mismatch(lowest, (*last).*key).in1);
   size_t pages_left = copies.size() / 1000 + 1;
-  const auto take = [&](ListingPage&& page) {
+  const auto on_page = [&](ListingPage&& page) {
     for (ListedObject& object : page.objects) listed.objects.emplace(object.key, object);
-    listed.is_whole = page.next.empty();
+    listed.is_complete = page.next.empty();
     return --pages_left > 0;
   };
-  // What a listing that fails does not show is asked for, and fails there.
-  (void)bucket.list(ctx, common.substr(0, common.rfind('/') + 1), false, take, lowest);
+  // Errors are ignored: keys missing from the result are checked individually, which reports the error.
+  (void)bucket.list(ctx, common.substr(0, common.rfind('/') + 1), false, on_page, lowest);
   return listed;
 }
 
-Result<std::vector<Looked>> look_at(const Bucket& bucket, const Context& ctx, const std::vector<Bucket::Copy>& copies) {
-  const Listed sources = list_together(bucket, ctx, copies, &Bucket::Copy::from);
-  const Listed targets = list_together(bucket, ctx, copies, &Bucket::Copy::to);
-  std::vector<Looked> looked(copies.size());
-  std::vector<size_t> sources_left;
-  std::vector<size_t> targets_left;
+Result<std::vector<CopyCheck>> check_copies(const Bucket& bucket, const Context& ctx,
+                                            const std::vector<Bucket::Copy>& copies) {
+  const KeyRange sources = list_key_range(bucket, ctx, copies, &Bucket::Copy::from);
+  const KeyRange targets = list_key_range(bucket, ctx, copies, &Bucket::Copy::to);
+  std::vector<CopyCheck> checks(copies.size());
+  std::vector<size_t> unlisted_sources;
+  std::vector<size_t> unlisted_targets;
   for (size_t i = 0; i < copies.size(); ++i) {
-    const auto at = sources.objects.find(copies[i].from);
-    if (at == sources.objects.end()) {
-      sources_left.push_back(i);
+    const auto it = sources.objects.find(copies[i].from);
+    if (it == sources.objects.end()) {
+      unlisted_sources.push_back(i);
     } else {
-      looked[i].source = ObjectMeta{.size = at->second.size, .mtime_ns = at->second.mtime_ns, .etag = at->second.etag};
+      checks[i].source = ObjectMeta{.size = it->second.size, .mtime_ns = it->second.mtime_ns, .etag = it->second.etag};
     }
-    looked[i].is_clear = targets.is_whole && !targets.has_below(copies[i].to);
-    if (!targets.is_whole) targets_left.push_back(i);
+    checks[i].target_has_no_children = targets.is_complete && !targets.has_below(copies[i].to);
+    if (!targets.is_complete) unlisted_targets.push_back(i);
   }
-  Result<ObjectCalls> calls = ObjectCalls::begin(bucket.endpoint(), ctx);
-  if (!calls) return std::unexpected(std::move(calls.error()));
-  const size_t heads = sources_left.size();
-  const auto make = [&](size_t n) {
-    return n < heads ? Bucket::request_head(copies[sources_left[n]].from)
-                     : Bucket::request_list(copies[targets_left[n - heads]].to + "/", false, "", 1);
+  Result<RequestGroup> group = RequestGroup::begin(bucket.endpoint(), ctx);
+  if (!group) return std::unexpected(std::move(group.error()));
+  const size_t heads = unlisted_sources.size();
+  const auto make_request = [&](size_t n) {
+    return n < heads ? Bucket::head_request(copies[unlisted_sources[n]].from)
+                     : Bucket::list_request(copies[unlisted_targets[n - heads]].to + "/", false, "", 1);
   };
-  (void)ask_all(*calls, heads + targets_left.size(), make, [&](size_t n, Result<S3Answer> answer) -> Result<void> {
-    if (n < heads) {
-      looked[sources_left[n]].source = bucket.meta_of(std::move(answer));
-    } else {
-      const Result<ListingPage> below = bucket.page_of(std::move(answer));
-      looked[targets_left[n - heads]].is_clear = below && below->objects.empty();
-    }
-    return {};
-  });
-  return looked;
+  (void)run_requests(*group, heads + unlisted_targets.size(), make_request,
+                     [&](size_t n, Result<S3Response> response) -> Result<void> {
+                       if (n < heads) {
+                         checks[unlisted_sources[n]].source = bucket.parse_head(std::move(response));
+                       } else {
+                         const Result<ListingPage> page = bucket.parse_list(std::move(response));
+                         checks[unlisted_targets[n - heads]].target_has_no_children = page && page->objects.empty();
+                       }
+                       return {};
+                     });
+  return checks;
 }
 
 }  // namespace
 
-// One request a file, side by side, after a look at the sources and targets. Where that leaves a question open (an
-// empty source, something below the target), copy() answers it.
+// Checks all sources and targets, then copies in parallel with one request per file. Items that may involve a directory
+// (a missing or empty source, or keys below the target) go through copy_locked().
 std::vector<Result<WriteResult>> S3FileSystem::copy_many(const Context& ctx, std::span<const CopyItem> items) {
   return track_flags(ctx, [&](TrackedCall& call) -> std::vector<Result<WriteResult>> {
     std::vector<PathLockRequest> locks;
@@ -142,27 +145,27 @@ std::vector<Result<WriteResult>> S3FileSystem::copy_many(const Context& ctx, std
     if (!are_independent(items)) return FileSystem::copy_many(call.ctx, items);
     const auto held = lock(call.ctx, locks);
     if (!held) return {items.size(), Result<WriteResult>(std::unexpected(held.error()))};
-    const Result<std::vector<Looked>> looked = look_at(bucket_, call.ctx, copies);
-    if (!looked) return {items.size(), Result<WriteResult>(std::unexpected(looked.error()))};
-    std::vector<size_t> plain;
-    std::vector<Bucket::Copy> plain_copies;
-    std::vector<Result<WriteResult>> answers(items.size());
+    const Result<std::vector<CopyCheck>> checks = check_copies(bucket_, call.ctx, copies);
+    if (!checks) return {items.size(), Result<WriteResult>(std::unexpected(checks.error()))};
+    std::vector<size_t> batched;
+    std::vector<Bucket::Copy> batch;
+    std::vector<Result<WriteResult>> results(items.size());
     for (size_t i = 0; i < items.size(); ++i) {
-      const auto& [source, is_clear] = (*looked)[i];
+      const auto& [source, target_has_no_children] = (*checks)[i];
       if (!source) {
-        answers[i] = std::unexpected(source.error());
-      } else if (is_clear && *source && (*source)->size > 0) {
-        plain.push_back(i);
-        plain_copies.push_back(std::move(copies[i]));
-        plain_copies.back().size = (*source)->size;
-        plain_copies.back().etag = (*source)->etag;
+        results[i] = std::unexpected(source.error());
+      } else if (target_has_no_children && *source && (*source)->size > 0) {
+        batched.push_back(i);
+        batch.push_back(std::move(copies[i]));
+        batch.back().size = (*source)->size;
+        batch.back().etag = (*source)->etag;
       } else {
-        answers[i] = copy_locked(call, items[i].from, items[i].to);
+        results[i] = copy_locked(call, items[i].from, items[i].to);
       }
     }
-    const std::vector<Result<ObjectMeta>> made = bucket_.copy(call, plain_copies, Bucket::OnFailure::go_on);
-    for (size_t n = 0; n < plain.size(); ++n) answers[plain[n]] = copy_result(made[n]);
-    return answers;
+    const std::vector<Result<ObjectMeta>> copied = bucket_.copy(call, batch, Bucket::OnFailure::keep_going);
+    for (size_t n = 0; n < batched.size(); ++n) results[batched[n]] = copy_result(copied[n]);
+    return results;
   });
 }
 
@@ -170,12 +173,12 @@ FlaggedResult<void> S3FileSystem::replace(const Context& ctx, PathView from, Pat
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
     const auto held = lock(call.ctx, {{from, PathLockKind::exact}, {to, PathLockKind::exact}});
     if (!held) return std::unexpected(held.error());
-    const Result<Found> source = look(call.ctx, from);
+    const Result<PathState> source = probe(call.ctx, from);
     if (!source) return std::unexpected(source.error());
-    if (source->is_nothing()) return fail_at(ErrorCode::not_found, from);
+    if (source->is_absent()) return fail_at(ErrorCode::not_found, from);
     if (source->is_dir()) return fail(ErrorCode::invalid_operation, fmt::format("{} is a directory", from.text()));
     if (from == to) return {};
-    const Result<Found> target = look(call.ctx, to);
+    const Result<PathState> target = probe(call.ctx, to);
     if (!target) return std::unexpected(target.error());
     if (target->is_dir()) return fail_at(ErrorCode::is_a_directory, to);
     return move_file(call, from, to, *source->object);
@@ -186,22 +189,22 @@ FlaggedResult<void> S3FileSystem::rename(const Context& ctx, PathView from, Path
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
     const auto held = lock(call.ctx, {{from, PathLockKind::subtree}, {to, PathLockKind::subtree}});
     if (!held) return std::unexpected(held.error());
-    const Result<Found> source = look(call.ctx, from);
+    const Result<PathState> source = probe(call.ctx, from);
     if (!source) return std::unexpected(source.error());
-    if (source->is_nothing()) return fail_at(ErrorCode::not_found, from);
+    if (source->is_absent()) return fail_at(ErrorCode::not_found, from);
     if (from == to) return {};
     if (source->is_dir() && to.is_within(from)) {
       return fail(ErrorCode::invalid_operation, fmt::format("{} cannot move into itself", from.text()));
     }
     if (from.is_within(to)) return fail_at(ErrorCode::directory_not_empty, to);
-    const Result<Found> target = look(call.ctx, to);
+    const Result<PathState> target = probe(call.ctx, to);
     if (!target) return std::unexpected(target.error());
     if (source->is_file()) {
       if (target->is_dir()) return fail_at(ErrorCode::is_a_directory, to);
       return move_file(call, from, to, *source->object);
     }
     if (target->is_file()) return fail_at(ErrorCode::not_a_directory, to);
-    if (target->occupied) return fail_at(ErrorCode::directory_not_empty, to);
+    if (target->has_children) return fail_at(ErrorCode::directory_not_empty, to);
     return move_directory(call, from, to, *source, *target);
   });
 }
@@ -209,79 +212,81 @@ FlaggedResult<void> S3FileSystem::rename(const Context& ctx, PathView from, Path
 Result<void> S3FileSystem::move_file(TrackedCall& call, PathView from, PathView to, const ObjectMeta& source) const {
   const Result<WriteResult> copied = copy_object(call, from, to, source);
   if (!copied) return std::unexpected(copied.error());
-  // What another program wrote there since stays.
-  const Result<bool> gone = bucket_.remove(call, *codec_.file_key(from), source.etag);
-  if (gone && *gone) return {};
-  const std::string why = gone ? "it was written meanwhile" : gone.error().message;
-  return fail(gone ? ErrorCode::io : gone.error().code,
-              fmt::format("{} was copied to {}, and is still there too: {}", from.text(), to.text(), why));
+  // The delete is conditional, so a concurrent write to the source is not lost.
+  const Result<bool> removed = bucket_.remove(call, *codec_.file_key(from), source.etag);
+  if (removed && *removed) return {};
+  const std::string reason = removed ? "it was modified concurrently" : removed.error().message;
+  return fail(removed ? ErrorCode::io : removed.error().code,
+              fmt::format("{} was copied to {} but not deleted: {}", from.text(), to.text(), reason));
 }
 
 namespace {
 
-// What was not answered may be there, or come yet.
-bool may_be_made(const Error& error) { return error.code == ErrorCode::timeout || error.code == ErrorCode::network; }
+// A request that got no response may have been applied, or may still be.
+bool may_have_applied(const Error& error) {
+  return error.code == ErrorCode::timeout || error.code == ErrorCode::network;
+}
 
 }  // namespace
 
-// All of it, and a look whether it is there.
 Result<void> S3FileSystem::copy_all(TrackedCall& call, const std::vector<Bucket::Copy>& copies,
                                     const std::vector<Bucket::Put>& markers, const std::string& to_key,
-                                    Etags& made) const {
-  Result<void> done;
+                                    Etags& created) const {
+  Result<void> status;
   const std::vector<Result<ObjectMeta>> copied = bucket_.copy(call, copies, Bucket::OnFailure::stop);
   for (size_t i = 0; i < copies.size(); ++i) {
     if (copied[i]) {
-      made.emplace(copies[i].to, copied[i]->etag);
+      created.emplace(copies[i].to, copied[i]->etag);
       continue;
     }
-    if (may_be_made(copied[i].error())) made.emplace(copies[i].to, copies[i].etag);  // a copy mostly keeps it
-    if (done && copied[i].error().code != ErrorCode::cancelled) done = std::unexpected(copied[i].error());
+    if (may_have_applied(copied[i].error())) created.emplace(copies[i].to, copies[i].etag);  // usually the same ETag
+    if (status && copied[i].error().code != ErrorCode::cancelled) status = std::unexpected(copied[i].error());
   }
-  if (!done) return done;
-  const std::vector<Bucket::Written> marked = bucket_.put_many(call, markers);
+  if (!status) return status;
+  const std::vector<Bucket::PutResult> marker_results = bucket_.put_many(call, markers);
   for (size_t i = 0; i < markers.size(); ++i) {
-    if (marked[i]) {
-      made.emplace(markers[i].key, "");
+    if (marker_results[i]) {
+      created.emplace(markers[i].key, "");
       continue;
     }
-    if (may_be_made(marked[i].error())) made.emplace(markers[i].key, "");
-    if (done) done = std::unexpected(marked[i].error());
+    if (may_have_applied(marker_results[i].error())) created.emplace(markers[i].key, "");
+    if (status) status = std::unexpected(marker_results[i].error());
   }
-  if (!done) return done;
-  const Result<std::vector<ListedObject>> there = objects_below(call.ctx, to_key);
-  if (!there) return std::unexpected(there.error());
+  if (!status) return status;
+  const Result<std::vector<ListedObject>> listed = objects_below(call.ctx, to_key);
+  if (!listed) return std::unexpected(listed.error());
   const size_t expected = copies.size() + markers.size();
-  if (there->size() >= expected) return {};
+  if (listed->size() >= expected) return {};
   return fail(ErrorCode::io,
-              fmt::format("{}: {} of {} objects are there after copying them", to_key, there->size(), expected));
+              fmt::format("{}: only {} of {} objects exist after the copy", to_key, listed->size(), expected));
 }
 
 Result<void> S3FileSystem::remove_known(TrackedCall& call, const std::string& prefix, const Etags& known) const {
-  const Result<std::vector<ListedObject>> there = objects_below(call.ctx, prefix);
-  if (!there) return std::unexpected(there.error());
+  const Result<std::vector<ListedObject>> listed = objects_below(call.ctx, prefix);
+  if (!listed) return std::unexpected(listed.error());
   std::vector<ListedObject> unchanged;
-  std::string_view left;  // of those that stay, the next key
-  Result<void> all;
-  for (const ListedObject& object : std::views::reverse(*there)) {
-    const auto at = known.find(object.key);
-    const bool is_known = at != known.end();
-    // A marker stays while something does in its directory.
-    const bool is_same = is_marker(object) ? !left.starts_with(object.key) : is_known && at->second == object.etag;
-    if (is_known && is_same) {
+  std::string_view last_kept;  // the most recently visited key that is kept
+  Result<void> status;
+  for (const ListedObject& object : std::views::reverse(*listed)) {
+    const auto it = known.find(object.key);
+    const bool is_known = it != known.end();
+    // Keep a marker if any key below it is kept. Reverse order visits those keys first.
+    const bool may_delete =
+        is_marker(object) ? !last_kept.starts_with(object.key) : is_known && it->second == object.etag;
+    if (is_known && may_delete) {
       unchanged.push_back(object);
       continue;
     }
-    left = object.key;
-    if (is_known && !is_marker(object)) all = fail(ErrorCode::io, object.key + " was written meanwhile");
+    last_kept = object.key;
+    if (is_known && !is_marker(object)) status = fail(ErrorCode::io, object.key + " was modified concurrently");
   }
-  // Between the listing and the deletion, conditions guard it where the store has them.
-  if (Result<void> gone = remove_objects(call, unchanged, true); !gone) return gone;
-  return all;
+  // Conditional deletes, where supported, protect objects that change after the listing.
+  if (Result<void> removed = remove_objects(call, unchanged, true); !removed) return removed;
+  return status;
 }
 
-Result<void> S3FileSystem::move_directory(TrackedCall& call, PathView from, PathView to, const Found& source,
-                                          const Found& target) const {
+Result<void> S3FileSystem::move_directory(TrackedCall& call, PathView from, PathView to, const PathState& source,
+                                          const PathState& target) const {
   const Result<std::string> from_key = codec_.directory_key(from);
   if (!from_key) return std::unexpected(from_key.error());
   const Result<std::string> to_key = codec_.directory_key(to);
@@ -294,31 +299,31 @@ Result<void> S3FileSystem::move_directory(TrackedCall& call, PathView from, Path
   for (const ListedObject& object : *objects) {
     std::string key = *to_key + object.key.substr(from_key->size());
     if (key.size() > kMaxKeyBytes) {
-      return fail(ErrorCode::invalid_path, fmt::format("{}: a path below it would be too long for S3", to.text()));
+      return fail(ErrorCode::invalid_path, fmt::format("{}: a key below it would exceed S3's length limit", to.text()));
     }
     moved.emplace(object.key, object.etag);
-    // Markers are made again: stores that keep objects as files cannot copy a directory.
+    // Markers are recreated, because stores backed by a file system cannot copy a directory.
     if (is_marker(object)) {
       markers.push_back({std::move(key), object.size == 0 ? "" : "\n", {}});
     } else {
       copies.push_back({object.key, std::move(key), object.size, object.etag});
     }
   }
-  Etags made;
-  if (const Result<void> complete = copy_all(call, copies, markers, *to_key, made); !complete) {
-    // The source is whole. What cannot be taken back stays beside it.
-    if (target.marker) made.erase(*to_key);
-    (void)remove_known(call, *to_key, made);
-    return complete;
+  Etags created;
+  if (const Result<void> copied = copy_all(call, copies, markers, *to_key, created); !copied) {
+    // The source is intact. Remove the partial copy; if that fails, both remain.
+    if (target.marker) created.erase(*to_key);
+    (void)remove_known(call, *to_key, created);
+    return copied;
   }
-  Result<void> gone = remove_known(call, *from_key, moved);
-  if (gone && source.object) {
-    // The empty object beside the directory would be a file now.
-    gone = remove_objects(call, {{.key = *codec_.file_key(from), .etag = source.object->etag}}, true);
+  Result<void> removed = remove_known(call, *from_key, moved);
+  if (removed && source.object) {
+    // Without the directory, an empty object of the same name would appear as a file.
+    removed = remove_objects(call, {{.key = *codec_.file_key(from), .etag = source.object->etag}}, true);
   }
-  if (gone) return {};
-  return fail(gone.error().code,
-              fmt::format("{} is complete; of {} something is left: {}", to.text(), from.text(), gone.error().message));
+  if (removed) return {};
+  return fail(removed.error().code, fmt::format("{} is complete, but {} was not fully deleted: {}", to.text(),
+                                                from.text(), removed.error().message));
 }
 
 }  // namespace ragfs::s3

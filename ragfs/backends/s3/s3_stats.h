@@ -1,7 +1,7 @@
-// S3Stats: what a mount asked of its store since it began, how long that took, and what went wrong.
+// S3Stats: request counts, latencies and errors of one s3fs mount, exported by /metrics.
 //
-// For: /metrics. Each attempt is a request; those that were repeated are counted beside it. Not for: calls of the file
-// system, which may be answered without any. Thread-safety: all of it.
+// The unit is the HTTP attempt, not the file system call. A retry counts as another request.
+// Thread-safety: may be used from any thread.
 #pragma once
 
 #include <array>
@@ -15,24 +15,24 @@ namespace ragfs::s3 {
 
 enum class S3Call : uint8_t { list, get, head, put, copy, remove, other };
 inline constexpr size_t kS3CallCount = 7;
-// As they stand in metrics. Other: beginning and joining uploads in parts.
+// Metric label values. "other" covers starting and completing multipart uploads.
 inline constexpr std::array<const char*, kS3CallCount> kS3CallNames = {"list", "get",    "head", "put",
                                                                        "copy", "delete", "other"};
 
 struct S3Stats {
-  std::array<std::atomic<uint64_t>, kS3CallCount> requests{};  // attempts, the repeated ones included
-  std::array<LatencyHistogram, kS3CallCount> latencies;        // of those that ended, however
-  std::atomic<uint64_t> repeated{0};
-  std::atomic<uint64_t> sent_bytes{0};  // bodies
+  std::array<std::atomic<uint64_t>, kS3CallCount> requests{};  // attempts, including retries
+  std::array<LatencyHistogram, kS3CallCount> latencies;        // of finished attempts, including failed ones
+  std::atomic<uint64_t> retries{0};
+  std::atomic<uint64_t> sent_bytes{0};  // request bodies only
   std::atomic<uint64_t> received_bytes{0};
-  // Attempts that failed, by what was wrong.
+  // Failed attempts, by cause.
   std::atomic<uint64_t> throttled{0};      // 429 and 503
   std::atomic<uint64_t> server_errors{0};  // other 5xx
-  std::atomic<uint64_t> refused{0};        // 401 and 403
+  std::atomic<uint64_t> denied{0};         // 401 and 403
   std::atomic<uint64_t> unreachable{0};    // nothing was sent
-  std::atomic<uint64_t> lost{0};           // connections that ended early
+  std::atomic<uint64_t> lost{0};           // the connection closed before the response was complete
   std::atomic<uint64_t> stalled{0};
-  // What was put right.
+  // Automatic recoveries from authentication errors.
   std::atomic<uint64_t> clock_corrections{0};
   std::atomic<uint64_t> credential_refreshes{0};
 };

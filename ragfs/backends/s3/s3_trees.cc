@@ -1,4 +1,4 @@
-// tree, glob and grep of an s3fs over flat listings: requests by the number of pages, not of directories.
+// S3FileSystem: tree, glob and grep. They use flat listings, which cost one request per page instead of per directory.
 #include <algorithm>
 
 #include "ragfs/backends/s3/key_tree.h"
@@ -10,7 +10,7 @@
 
 namespace ragfs::s3 {
 
-// Listings out of `tree`, which is filled when the first one is asked for.
+// Returns a source that serves listings from `tree`, which is loaded on first use.
 DirectorySource S3FileSystem::flat_source(const Context& ctx, PathView root, std::optional<KeyTree>& tree) {
   const auto list = [this, &ctx, root, &tree](PathView dir) -> Result<std::vector<FileInfo>> {
     const Result<std::string> key = codec_.directory_key(dir);
@@ -19,14 +19,14 @@ DirectorySource S3FileSystem::flat_source(const Context& ctx, PathView root, std
       const Result<std::string> root_key = codec_.directory_key(root);
       if (!root_key) return std::unexpected(root_key.error());
       tree.emplace(codec_, *root_key);
-      bool whole = true;
+      bool complete = true;
       const Result<void> listed =
-          bucket_.list(ctx, *root_key, false, [&](ListingPage&& page) { return whole = tree->add(page.objects); });
+          bucket_.list(ctx, *root_key, false, [&](ListingPage&& page) { return complete = tree->add(page.objects); });
       if (!listed) return std::unexpected(listed.error());
-      if (whole) tree->finish();
+      if (complete) tree->finish();
     }
-    const std::vector<FileInfo>* known = tree->find(*key);
-    return known != nullptr ? *known : read_dir(ctx, dir);
+    const std::vector<FileInfo>* entries = tree->find(*key);
+    return entries != nullptr ? *entries : read_dir(ctx, dir);
   };
   return {list, {}};
 }
@@ -36,39 +36,39 @@ FlaggedResult<std::vector<DirectoryListing>> S3FileSystem::read_dirs_below(const
   const Result<std::string> key = codec_.directory_key(path);
   if (!key) return std::unexpected(key.error());
   KeyTree tree(codec_, *key);
-  size_t left = max_requests;
-  bool whole = true;
+  size_t requests_left = max_requests;
+  bool complete = true;
   const Result<void> listed = bucket_.list(ctx, *key, false, [&](ListingPage&& page) {
-    const bool wanted = tree.add(page.objects) && --left > 0;
-    whole = wanted || page.next.empty();
-    return wanted;
+    const bool more = tree.add(page.objects) && --requests_left > 0;
+    complete = more || page.next.empty();
+    return more;
   });
   if (!listed) return std::unexpected(listed.error());
-  if (whole) tree.finish();
-  std::vector<DirectoryListing> found;
-  tree.for_each([&](std::string_view below, const std::vector<FileInfo>& entries) {
-    if (std::optional<Path> at = path_below(path, below)) found.push_back({*std::move(at), entries});
+  if (complete) tree.finish();
+  std::vector<DirectoryListing> listings;
+  tree.for_each([&](std::string_view relative_key, const std::vector<FileInfo>& entries) {
+    if (std::optional<Path> dir = path_below(path, relative_key)) listings.push_back({*std::move(dir), entries});
   });
-  return found;
+  return listings;
 }
 
-// Where the directory with the key `below`, without the root's, is; nothing where no path leads to it.
-std::optional<Path> S3FileSystem::path_below(PathView root, std::string_view below) const {
+// Converts a directory key relative to `root` into a path. Returns nullopt if no path maps to it.
+std::optional<Path> S3FileSystem::path_below(PathView root, std::string_view relative_key) const {
   Path path(root);
-  while (!below.empty()) {
-    const size_t slash = below.find('/');
-    const std::optional<std::string> name = codec_.name(below.substr(0, slash));
+  while (!relative_key.empty()) {
+    const size_t slash = relative_key.find('/');
+    const std::optional<std::string> name = codec_.name(relative_key.substr(0, slash));
     if (!name) return std::nullopt;
     Result<Path> joined = Path::join(path, *name);
     if (!joined) return std::nullopt;
     path = *std::move(joined);
-    below.remove_prefix(slash + 1);
+    relative_key.remove_prefix(slash + 1);
   }
   return path;
 }
 
 Result<std::vector<TreeEntry>> S3FileSystem::tree(const Context& ctx, PathView path, const TreeOptions& options) {
-  // One level is one listing by directory, however much lies below.
+  // For one level, a delimited listing is cheaper: it does not depend on the size of the subtree.
   if (options.level_limit && *options.level_limit <= 1) return FileSystem::tree(ctx, path, options);
   std::optional<KeyTree> tree;
   return walk_tree(ctx, path, options, flat_source(ctx, path, tree));
@@ -89,18 +89,18 @@ Result<void> S3FileSystem::grep(const Context& ctx, PathView path, const GrepOpt
   std::optional<KeyTree> tree;
   DirectorySource directories{[&](PathView dir) { return read_dir(ctx, dir); }, {}};
   if (!one_level) directories = flat_source(ctx, path, tree);
-  std::optional<ReadAhead> ahead;
-  // The files in the order in which the search will ask for them.
-  const auto plan = [&]() -> Result<void> {
+  std::optional<ReadAhead> read_ahead;
+  // Starts prefetching the files in the order in which the search reads them.
+  const auto start_read_ahead = [&]() -> Result<void> {
     const Result<std::vector<SearchedFile>> found = files_to_search(ctx, path, options, directories);
     if (!found) return std::unexpected(found.error());
     std::vector<ReadAhead::File> files;
     for (const SearchedFile& file : *found) {
       if (const Result<std::string> key = codec_.file_key(file.path)) files.push_back({*key, file.size});
     }
-    Result<ObjectCalls> calls = ObjectCalls::begin(bucket_.endpoint(), ctx);
-    if (!calls) return std::unexpected(std::move(calls.error()));
-    ahead.emplace(bucket_, *std::move(calls), std::move(files));
+    Result<RequestGroup> group = RequestGroup::begin(bucket_.endpoint(), ctx);
+    if (!group) return std::unexpected(std::move(group.error()));
+    read_ahead.emplace(bucket_, *std::move(group), std::move(files));
     return {};
   };
   GrepSource source;
@@ -108,11 +108,11 @@ Result<void> S3FileSystem::grep(const Context& ctx, PathView path, const GrepOpt
   source.stat = [&](PathView file) { return stat(ctx, file); };
   source.read = [&](PathView file, uint64_t offset, uint64_t size) -> Result<Bytes> {
     if (file == path) return read(ctx, file, offset, size);  // a single file
-    if (!ahead) {
-      if (Result<void> planned = plan(); !planned) return std::unexpected(std::move(planned.error()));
+    if (!read_ahead) {
+      if (Result<void> started = start_read_ahead(); !started) return std::unexpected(std::move(started.error()));
     }
     const Result<std::string> key = codec_.file_key(file);
-    return key ? ahead->read(*key, offset, size) : std::unexpected(key.error());
+    return key ? read_ahead->read(*key, offset, size) : std::unexpected(key.error());
   };
   return walk_grep(ctx, path, options, GrepStyle::everything(), source, sink);
 }

@@ -1,4 +1,4 @@
-// What changes files and directories of an s3fs in their places.
+// S3FileSystem: writes, mkdir and removal.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -9,12 +9,12 @@
 namespace ragfs::s3 {
 namespace {
 
-// A change in place reads the object and writes it whole, through this process's memory.
-constexpr uint64_t kMaxRewritten = uint64_t{1} << 30;
+// Limits appends and partial writes, which hold the whole object in memory.
+constexpr uint64_t kMaxRewriteBytes = uint64_t{1} << 30;
 constexpr int kRewriteAttempts = 20;
 
 struct ContentType {
-  std::string_view ending;
+  std::string_view extension;
   const char* type;
 };
 constexpr std::array kContentTypes = {
@@ -32,10 +32,10 @@ constexpr std::array kContentTypes = {
 
 WriteResult result_of(uint64_t bytes, const ObjectMeta& meta) { return {bytes, meta.file_meta()}; }
 
-// What the file holds after `data` was written at `offset`.
+// Returns `old` with `data` written at `offset`.
 Result<std::string> patched(PathView path, std::string_view old, std::string_view data, uint64_t offset) {
-  if (offset > kMaxRewritten || offset + data.size() > kMaxRewritten) {
-    return fail(ErrorCode::full, fmt::format("{} would pass 1 GiB, the most that s3fs changes in place", path.text()));
+  if (offset > kMaxRewriteBytes || offset + data.size() > kMaxRewriteBytes) {
+    return fail(ErrorCode::full, fmt::format("{} would exceed 1 GiB, the s3fs limit for partial writes", path.text()));
   }
   std::string text(old);
   if (data.empty()) return text;
@@ -49,8 +49,8 @@ Result<std::string> patched(PathView path, std::string_view old, std::string_vie
 PutOptions S3FileSystem::put_options(PathView path) const {
   PutOptions options;
   if (!bucket_.config().detect_content_type) return options;
-  for (const ContentType& known : kContentTypes) {
-    if (path.name().ends_with(known.ending)) options.content_type = known.type;
+  for (const ContentType& entry : kContentTypes) {
+    if (path.name().ends_with(entry.extension)) options.content_type = entry.type;
   }
   return options;
 }
@@ -63,8 +63,8 @@ Result<PathLockTable::Held> S3FileSystem::lock(const Context& ctx, const std::ve
 
 FlaggedResult<void> S3FileSystem::create(const Context& ctx, PathView path) {
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
-    const Result<WriteResult> made = call.merge(write(call.ctx, path, "", 0, WriteFlag::create_new));
-    return made ? Result<void>{} : std::unexpected(made.error());
+    const Result<WriteResult> created = call.merge(write(call.ctx, path, "", 0, WriteFlag::create_new));
+    return created ? Result<void>{} : std::unexpected(created.error());
   });
 }
 
@@ -75,7 +75,7 @@ Result<WriteResult> S3FileSystem::write(const Context& ctx, PathView path, std::
     if (path.is_root()) return fail_at(only_new ? ErrorCode::already_exists : ErrorCode::is_a_directory, path);
     const bool whole = flag == WriteFlag::create || only_new || flag == WriteFlag::truncate;
     if (whole && offset != 0) {
-      return fail(ErrorCode::invalid_operation, fmt::format("{}: a whole-file write begins at 0", path.text()));
+      return fail(ErrorCode::invalid_operation, fmt::format("{}: a whole-file write requires offset 0", path.text()));
     }
     const Result<std::string> key = codec_.file_key(path);
     if (!key) return std::unexpected(key.error());
@@ -89,15 +89,15 @@ Result<WriteResult> S3FileSystem::write(const Context& ctx, PathView path, std::
       return written;
     }
     if (flag == WriteFlag::truncate) {
-      const Result<std::string> there = version(call.ctx, path);
-      if (!there) return std::unexpected(there.error());
+      const Result<std::string> exists = version(call.ctx, path);
+      if (!exists) return std::unexpected(exists.error());
     }
     PutOptions options = put_options(path);
     options.only_new = only_new;
-    const Bucket::Written written = bucket_.put(call, *key, data, std::move(options));
+    const Bucket::PutResult written = bucket_.put(call, *key, data, std::move(options));
     if (!written) {
-      const bool taken = only_new && written.error().code == ErrorCode::is_a_directory;
-      return taken ? fail_at(ErrorCode::already_exists, path) : std::unexpected(written.error());
+      const bool occupied = only_new && written.error().code == ErrorCode::is_a_directory;
+      return occupied ? fail_at(ErrorCode::already_exists, path) : std::unexpected(written.error());
     }
     if (!*written) return fail_at(ErrorCode::already_exists, path);
     return result_of(data.size(), **written);
@@ -114,22 +114,22 @@ std::vector<Result<WriteResult>> S3FileSystem::write_many(const Context& ctx, st
     for (const WriteItem& item : items) {
       Result<std::string> key = codec_.file_key(item.path);
       if (!key || item.path.is_root())
-        return FileSystem::write_many(call.ctx, items);  // one by one: only some of them fail
+        return FileSystem::write_many(call.ctx, items);  // one at a time, so that only the invalid paths fail
       requests.push_back({item.path, PathLockKind::exact});
       puts.push_back({*std::move(key), item.data, put_options(item.path)});
     }
     const auto held = lock(call.ctx, requests);
     if (!held) return {items.size(), Result<WriteResult>(std::unexpected(held.error()))};
-    std::vector<Result<WriteResult>> answers;
-    answers.reserve(items.size());
-    for (const Bucket::Written& written : bucket_.put_many(call, puts)) {
+    std::vector<Result<WriteResult>> results;
+    results.reserve(items.size());
+    for (const Bucket::PutResult& written : bucket_.put_many(call, puts)) {
       if (written) {
-        answers.push_back(result_of(items[answers.size()].data.size(), **written));
+        results.push_back(result_of(items[results.size()].data.size(), **written));
       } else {
-        answers.push_back(std::unexpected(written.error()));
+        results.push_back(std::unexpected(written.error()));
       }
     }
-    return answers;
+    return results;
   });
 }
 
@@ -142,11 +142,12 @@ Result<WriteResult> S3FileSystem::rewrite(TrackedCall& call, PathView path, cons
     PutOptions options = put_options(path);
     options.only_if_etag = old->meta.etag;
     options.write_ids = old->meta.write_ids;
-    const Bucket::Written written = bucket_.put(call, *codec_.file_key(path), *text, std::move(options));
+    const Bucket::PutResult written = bucket_.put(call, *codec_.file_key(path), *text, std::move(options));
     if (!written) return std::unexpected(written.error());
     if (*written) return result_of(text->size(), **written);
   }
-  return fail(ErrorCode::would_block, fmt::format("{} is written by others all the time", path.text()));
+  return fail(ErrorCode::would_block,
+              fmt::format("{}: too many conflicts with concurrent writers; retry later", path.text()));
 }
 
 FlaggedResult<void> S3FileSystem::truncate(const Context& ctx, PathView path, uint64_t size) {
@@ -157,8 +158,7 @@ FlaggedResult<void> S3FileSystem::truncate(const Context& ctx, PathView path, ui
     const Result<WriteResult> written = rewrite(call, path, [&](std::string_view old) -> Result<std::string> {
       std::string text(old.substr(0, size));
       if (size <= old.size()) return text;
-      Result<std::string> grown = patched(path, old, std::string_view("\0", 1), size - 1);
-      return grown;
+      return patched(path, old, std::string_view("\0", 1), size - 1);
     });
     return written ? Result<void>{} : std::unexpected(written.error());
   });
@@ -167,13 +167,13 @@ FlaggedResult<void> S3FileSystem::truncate(const Context& ctx, PathView path, ui
 FlaggedResult<void> S3FileSystem::touch(const Context& ctx, PathView path) {
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
     if (path.is_root()) return fail_at(ErrorCode::is_a_directory, path);
-    const Result<WriteResult> made = call.merge(write(call.ctx, path, "", 0, WriteFlag::create_new));
-    if (made || made.error().code != ErrorCode::already_exists) {
-      return made ? Result<void>{} : std::unexpected(made.error());
+    const Result<WriteResult> created = call.merge(write(call.ctx, path, "", 0, WriteFlag::create_new));
+    if (created || created.error().code != ErrorCode::already_exists) {
+      return created ? Result<void>{} : std::unexpected(created.error());
     }
     const auto held = lock(call.ctx, {{path, PathLockKind::exact}});
     if (!held) return std::unexpected(held.error());
-    // Written again: not every store gives an object that is copied onto itself a new time.
+    // Rewrite the object, because some stores keep the modification time when an object is copied onto itself.
     const Result<WriteResult> written =
         rewrite(call, path, [](std::string_view old) -> Result<std::string> { return std::string(old); });
     return written ? Result<void>{} : std::unexpected(written.error());
@@ -192,7 +192,7 @@ FlaggedResult<bool> S3FileSystem::compare_and_write(const Context& ctx, PathView
     PutOptions options = put_options(path);
     options.only_if_etag = old->meta.etag;
     options.write_ids = old->meta.write_ids;
-    const Bucket::Written written = bucket_.put(call, *codec_.file_key(path), replacement, std::move(options));
+    const Bucket::PutResult written = bucket_.put(call, *codec_.file_key(path), replacement, std::move(options));
     if (!written && written.error().code == ErrorCode::not_found) return false;
     if (!written) return std::unexpected(written.error());
     return written->has_value();
@@ -218,13 +218,13 @@ FlaggedResult<void> S3FileSystem::mkdir(const Context& ctx, PathView path, uint3
     if (auto fixed = check_fixed_mode(traits_, path, mode, kDefaultDirMode); !fixed) return fixed;
     const auto held = lock(call.ctx, {{path, PathLockKind::exact}});
     if (!held) return std::unexpected(held.error());
-    const Result<Found> found = look(call.ctx, path);
-    if (!found) return std::unexpected(found.error());
-    if (!found->is_nothing()) return fail_at(ErrorCode::already_exists, path);
+    const Result<PathState> state = probe(call.ctx, path);
+    if (!state) return std::unexpected(state.error());
+    if (!state->is_absent()) return fail_at(ErrorCode::already_exists, path);
     if (bucket_.config().markers == MarkerMode::none) return {};
     const std::string_view body = bucket_.config().markers == MarkerMode::nonempty ? "\n" : "";
-    const Bucket::Written made = bucket_.put(call, *codec_.directory_key(path), body);
-    return made ? Result<void>{} : std::unexpected(made.error());
+    const Bucket::PutResult created = bucket_.put(call, *codec_.directory_key(path), body);
+    return created ? Result<void>{} : std::unexpected(created.error());
   });
 }
 
@@ -236,14 +236,14 @@ FlaggedResult<void> S3FileSystem::remove(const Context& ctx, PathView path) {
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
     const auto held = lock(call.ctx, {{path, PathLockKind::subtree}});
     if (!held) return std::unexpected(held.error());
-    const Result<Found> found = look(call.ctx, path);
-    if (!found) return std::unexpected(found.error());
-    if (found->is_nothing()) return fail_at(ErrorCode::not_found, path);
-    if (found->is_dir() && found->occupied) return fail_at(ErrorCode::directory_not_empty, path);
+    const Result<PathState> state = probe(call.ctx, path);
+    if (!state) return std::unexpected(state.error());
+    if (state->is_absent()) return fail_at(ErrorCode::not_found, path);
+    if (state->is_dir() && state->has_children) return fail_at(ErrorCode::directory_not_empty, path);
     if (path.is_root()) return fail(ErrorCode::invalid_operation, "the root cannot be removed");
     std::vector<ListedObject> keys;
-    if (found->object) keys.push_back({*codec_.file_key(path)});
-    if (found->marker && found->is_dir()) keys.push_back({*codec_.directory_key(path)});
+    if (state->object) keys.push_back({*codec_.file_key(path)});
+    if (state->marker && state->is_dir()) keys.push_back({*codec_.directory_key(path)});
     return remove_objects(call, keys, false);
   });
 }
@@ -264,12 +264,12 @@ Result<void> S3FileSystem::remove_objects(TrackedCall& call, const std::vector<L
   std::vector<ListedObject> markers;
   for (const ListedObject& object : objects) (object.key.ends_with('/') ? markers : files).push_back(object);
   if (files.size() == 1 && markers.empty()) {
-    const Result<bool> gone = bucket_.remove(call, files.front().key, only_unchanged ? files.front().etag : "");
-    if (!gone) return std::unexpected(gone.error());
-    return *gone ? Result<void>{} : fail(ErrorCode::io, files.front().key + " was written meanwhile");
+    const Result<bool> removed = bucket_.remove(call, files.front().key, only_unchanged ? files.front().etag : "");
+    if (!removed) return std::unexpected(removed.error());
+    return *removed ? Result<void>{} : fail(ErrorCode::io, files.front().key + " was modified concurrently");
   }
-  if (Result<void> gone = bucket_.remove_many(call, files, only_unchanged); !gone) return gone;
-  std::ranges::sort(markers, std::greater(), &ListedObject::key);  // the deepest first
+  if (Result<void> removed = bucket_.remove_many(call, files, only_unchanged); !removed) return removed;
+  std::ranges::sort(markers, std::greater(), &ListedObject::key);  // children before parents
   return bucket_.remove_many(call, markers, false);
 }
 

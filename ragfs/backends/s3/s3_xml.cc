@@ -11,17 +11,17 @@
 namespace ragfs::s3 {
 namespace {
 
-// Names are data: their blanks and line ends are kept.
+// Preserve whitespace and line endings, which are significant in keys.
 constexpr unsigned kParse = pugi::parse_escapes | pugi::parse_cdata | pugi::parse_ws_pcdata;
 
-std::unexpected<Error> not_understood(std::string_view what, std::string_view body) {
+std::unexpected<Error> malformed_response(std::string_view operation, std::string_view body) {
   return fail(ErrorCode::invalid_data,
-              fmt::format("s3: the answer to {} is not understood: {}", what, body.substr(0, 200)));
+              fmt::format("s3: cannot parse the response to {}: {}", operation, body.substr(0, 200)));
 }
 
 std::string text(const pugi::xml_node& parent, const char* name) { return parent.child(name).text().get(); }
 
-// Of listings with encoding-type=url; a blank is written as '+' there.
+// Decodes a key of a listing with encoding-type=url, where '+' stands for a space.
 std::string url_decoded(std::string text) {
   size_t out = 0;
   for (size_t at = 0; at < text.size(); ++at, ++out) {
@@ -85,7 +85,7 @@ Result<ListingPage> parse_listing(std::string_view body) {
   pugi::xml_document document;
   const bool parsed = document.load_buffer(body.data(), body.size(), kParse);
   const pugi::xml_node root = document.child("ListBucketResult");
-  if (!parsed || !root) return not_understood("a listing", body);
+  if (!parsed || !root) return malformed_response("a listing", body);
   const bool encoded = text(root, "EncodingType") == "url";
   const auto name = [&](const pugi::xml_node& node, const char* child) {
     return encoded ? url_decoded(text(node, child)) : text(node, child);
@@ -102,7 +102,7 @@ Result<ListingPage> parse_listing(std::string_view body) {
   for (const pugi::xml_node& node : root.children("CommonPrefixes")) page.prefixes.push_back(name(node, "Prefix"));
   if (text(root, "IsTruncated") == "true") {
     page.next = text(root, "NextContinuationToken");
-    if (page.next.empty()) return not_understood("a listing (it goes on, and has no token)", body);
+    if (page.next.empty()) return malformed_response("a listing (truncated, but no continuation token)", body);
   }
   return page;
 }
@@ -127,7 +127,7 @@ Result<std::vector<FailedKey>> parse_deleted(std::string_view body) {
   pugi::xml_document document;
   const bool parsed = document.load_buffer(body.data(), body.size(), kParse);
   const pugi::xml_node root = document.child("DeleteResult");
-  if (!parsed || !root) return not_understood("a deletion", body);
+  if (!parsed || !root) return malformed_response("a batch delete", body);
   std::vector<FailedKey> failed;
   for (const pugi::xml_node& node : root.children("Error")) {
     failed.push_back({text(node, "Key"), text(node, "Code"), text(node, "Message")});
@@ -139,7 +139,7 @@ Result<std::string> parse_upload_id(std::string_view body) {
   pugi::xml_document document;
   const bool parsed = document.load_buffer(body.data(), body.size(), kParse);
   std::string id = parsed ? text(document.child("InitiateMultipartUploadResult"), "UploadId") : "";
-  if (id.empty()) return not_understood("the start of an upload", body);
+  if (id.empty()) return malformed_response("CreateMultipartUpload", body);
   return id;
 }
 
@@ -151,12 +151,12 @@ std::string make_complete_body(const std::vector<std::string>& etags) {
   return body + "</CompleteMultipartUpload>";
 }
 
-Result<Stored> parse_stored(std::string_view body) {
+Result<StoredObject> parse_stored(std::string_view body) {
   pugi::xml_document document;
   const bool parsed = document.load_buffer(body.data(), body.size(), kParse);
   const pugi::xml_node root = document.document_element();  // CopyObjectResult, CopyPartResult, ...
-  Stored stored{std::string(without_quotes(text(root, "ETag"))), parse_iso_time(text(root, "LastModified"))};
-  if (!parsed || stored.etag.empty()) return not_understood("a copy or upload", body);
+  StoredObject stored{std::string(without_quotes(text(root, "ETag"))), parse_iso_time(text(root, "LastModified"))};
+  if (!parsed || stored.etag.empty()) return malformed_response("a copy or upload", body);
   return stored;
 }
 

@@ -1,6 +1,6 @@
-// The XML that S3 answers with and is sent: listings, errors, batch deletions, multipart uploads.
+// Parses and builds the XML bodies of the S3 API: listings, errors, batch deletes and multipart uploads.
 //
-// Not for: names as paths (key_codec.h). Thread-safety: pure functions.
+// Thread-safety: pure functions.
 #pragma once
 
 #include <cstdint>
@@ -19,48 +19,50 @@ struct S3Error {
   std::string code;  // "NoSuchKey"
   std::string message;
   std::string request_id;
-  std::string region;  // where the bucket is, when that was the error
+  std::string region;  // the bucket's region, if the request went to the wrong one
 };
-// Nothing where `body` is no error document.
+// Returns nullopt if `body` is not an error document.
 std::optional<S3Error> parse_error(std::string_view body);
 
 struct ListedObject {
   std::string key;
   uint64_t size = 0;
-  int64_t mtime_ns = 0;  // in whole seconds: what HEAD and GET tell is no finer
+  int64_t mtime_ns = 0;  // truncated to seconds, the precision of HEAD and GET
   std::string etag;      // without quotes
 };
 
 // One page of ListObjectsV2.
 struct ListingPage {
   std::vector<ListedObject> objects;
-  std::vector<std::string> prefixes;  // of a listing with a delimiter; each ends with it
-  std::string next;                   // "" on the last page
+  std::vector<std::string> prefixes;  // CommonPrefixes; each ends with the delimiter
+  std::string next;                   // continuation token; empty on the last page
 };
 // Errors: invalid_data.
 Result<ListingPage> parse_listing(std::string_view body);
 
-// `only_unchanged`: objects that have another ETag by then stay.
+// Builds a DeleteObjects body. With `only_unchanged`, each delete is conditional on the object's ETag.
 std::string make_delete_body(std::span<const ListedObject> objects, bool only_unchanged);
 struct FailedKey {
   std::string key;
   std::string code;
   std::string message;
 };
-// The keys that a batch deletion left. Errors: invalid_data.
+// Returns the keys that DeleteObjects failed to delete. Errors: invalid_data.
 Result<std::vector<FailedKey>> parse_deleted(std::string_view body);
 
-// UploadId. Errors: invalid_data.
+// Parses the response to CreateMultipartUpload. Errors: invalid_data.
 Result<std::string> parse_upload_id(std::string_view body);
 std::string make_complete_body(const std::vector<std::string>& etags);
-// ETag and time that a copy or a completed upload answers with; mtime_ns 0 where it tells none. Errors: invalid_data.
-struct Stored {
+// The result of a copy or a completed upload. mtime_ns is 0 if the response has no time.
+struct StoredObject {
   std::string etag;
   int64_t mtime_ns = 0;
 };
-Result<Stored> parse_stored(std::string_view body);
+// Errors: invalid_data.
+Result<StoredObject> parse_stored(std::string_view body);
 
-// "2013-05-24T00:00:00.000Z" and "Fri, 24 May 2013 00:00:00 GMT", as nanoseconds of whole seconds; 0 for another text.
+// Parse "2013-05-24T00:00:00.000Z" and "Fri, 24 May 2013 00:00:00 GMT", respectively. The result is in nanoseconds
+// since the epoch, truncated to seconds, or 0 for invalid input.
 int64_t parse_iso_time(std::string_view text);
 int64_t parse_http_time(std::string_view text);
 std::string_view without_quotes(std::string_view etag);

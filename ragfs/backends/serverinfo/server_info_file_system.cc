@@ -7,8 +7,8 @@
 #include <nlohmann/json.hpp>
 #include <utility>
 
-#include "ragfs/clock.h"
 #include "ragfs/base/fork_guard.h"
+#include "ragfs/clock.h"
 #include "ragfs/json/json.h"
 
 namespace ragfs {
@@ -19,11 +19,11 @@ constexpr uint32_t kDirMode = 0555;
 constexpr std::array<std::string_view, 5> kNames = {"README", "server_info", "stats", "uptime", "version"};
 
 constexpr const char* kReadme =
-    "ServerInfoFS: what runs here, as files.\n\n"
-    "  /server_info  everything, as JSON\n"
-    "  /uptime       how long it has been running\n"
-    "  /version      its version\n"
-    "  /stats        figures of this run, as JSON\n"
+    "ServerInfoFS: read-only information about this process.\n\n"
+    "  /server_info  version, uptime and start time, as JSON\n"
+    "  /uptime       time since the start\n"
+    "  /version      the RAGFS version\n"
+    "  /stats        uptime statistics, as JSON\n"
     "  /README       this text\n";
 
 std::unexpected<Error> read_only() {

@@ -1,6 +1,7 @@
-// ServerInfoFileSystem: what runs here and since when, as read-only files.
+// ServerInfoFileSystem (serverinfofs): exposes the version and uptime of this process as read-only files.
 //
-// /server_info (JSON), /uptime, /version, /stats, /README. Its answers change by themselves, so it is never cached.
+// The files are /server_info (JSON), /uptime, /version, /stats and /README. Their content changes over time, so the
+// mount is never cached.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 

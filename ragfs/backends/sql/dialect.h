@@ -1,25 +1,26 @@
-// Dialect: the words in which databases differ, where the statements of FileTable use them.
+// Dialect: the SQL fragments that differ between SQLite, PostgreSQL and MariaDB. Also declares the functions that
+// create or migrate the sqlfs schema in each of them.
 //
-// Also how each database is made ready: its tables, and those of earlier versions brought up to date.
-// Thread-safety: constants and pure functions; a connection belongs to one thread.
+// Thread-safety: the dialects are constants. The functions need exclusive use of their connection.
 #pragma once
 
 #include <cstddef>
 #include <string>
 #include <string_view>
 
-#include "ragfs/path.h"
 #include "ragfs/clients/sql/connection.h"
+#include "ragfs/path.h"
 
 namespace ragfs {
 
 struct Dialect {
-  std::string_view begin;        // a transaction beside others that add and rewrite files
-  std::string_view begin_alone;  // one that nobody else changes the tree beside
-  std::string_view lock_row;     // after a SELECT of a row that is changed next
-  std::string_view moved_path;   // a row's path with another beginning; takes the beginning, and where the rest starts
-  std::string_view path_bytes;   // length of a row's path
-  bool counts_bytes = false;     // positions in a path are bytes; else characters
+  std::string_view begin;            // starts a transaction with the tree lock in shared mode
+  std::string_view begin_exclusive;  // starts a transaction with the tree lock in exclusive mode
+  std::string_view lock_row;         // suffix of a SELECT that locks the selected row
+  // Expression that replaces a prefix of `path`. Parameters: the new prefix, and the 1-based position of the remainder.
+  std::string_view moved_path;
+  std::string_view path_bytes;  // expression for the length of `path` in bytes
+  bool counts_bytes = false;    // whether string positions count bytes or characters
   size_t max_path_bytes = kMaxPathBytes;
 };
 
@@ -27,13 +28,13 @@ extern const Dialect kSqliteDialect;
 extern const Dialect kPostgresDialect;
 extern const Dialect kMariadbDialect;
 
-// Each makes the tables or brings them up to date, and returns what names this very data. Errors: those of the
-// connection; config when the table `files` is somebody else's.
+// Each function creates or migrates the tables and returns the backend identity, which differs between a database and a
+// copy of it. Errors: those of the connection; config if the table `files` was not created by sqlfs.
 Result<std::string> prepare_sqlite(sql::Connection& connection, const std::string& db_path);
 Result<std::string> prepare_postgres(sql::Connection& connection);
 Result<std::string> prepare_mariadb(sql::Connection& connection);
 
-// What they have in common once the tables are there: the row of the root, and an id that the tree keeps.
-Result<std::string> begin_tree(sql::Connection& connection);
+// The last step of each prepare_*(): inserts the root row and a random tree ID if they are missing. Returns the ID.
+Result<std::string> initialize_tree(sql::Connection& connection);
 
 }  // namespace ragfs

@@ -7,25 +7,25 @@
 #include <map>
 #include <utility>
 
-#include "ragfs/clock.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
+#include "ragfs/clock.h"
 #include "ragfs/fs/utf8.h"
 
 namespace ragfs {
 namespace {
 
-using sql::QueryResult;
 using sql::Param;
+using sql::QueryResult;
 using sql::Row;
 
 constexpr uint64_t kPartBytes = 1 << 20;
-constexpr size_t kMaxPaths = 512;  // of one statement
+constexpr size_t kMaxPaths = 512;  // per statement
 constexpr int kReadAttempts = 8;
 
-// What entry_of() takes, from its first column on.
-constexpr std::string_view kEntry = "is_dir, mode, size, mod_time, mod_nanos, version, parts";
+// The columns that entry_of() expects, in order.
+constexpr std::string_view kEntryColumns = "is_dir, mode, size, mod_time, mod_nanos, version, parts";
 
 SqlEntry entry_of(const Row& row, size_t first) {
   return {.is_dir = row[first].number != 0,
@@ -36,7 +36,7 @@ SqlEntry entry_of(const Row& row, size_t first) {
           .parts = row[first + 6].number};
 }
 
-// Seconds for the original, which knows no more, and the rest beside them.
+// Upstream stores whole seconds in `mod_time`, so the fraction has its own column.
 struct SqlTime {
   explicit SqlTime(int64_t ns) : secs(ns / kNsPerSec), nanos(ns % kNsPerSec) {
     if (nanos < 0) --secs, nanos += kNsPerSec;
@@ -47,18 +47,18 @@ struct SqlTime {
 
 int64_t new_version() { return static_cast<int64_t>(random_u64() >> 1); }
 
-// "/d/" for what stands directly in /d, as the column `dir` has it.
+// The value of the column `dir` for the children of `dir`: "/d/" for /d.
 std::string dir_key(PathView dir) { return dir.is_root() ? "/" : fmt::format("{}/", dir.text()); }
 
-// All paths below `dir` lie between these two: '0' follows '/'.
-struct Below {
-  explicit Below(PathView dir) : first(dir_key(dir)), end(first) { end.back() = '0'; }
+// All paths below `dir` sort between `first` and `end`, because '0' follows '/' in ASCII.
+struct SubtreeRange {
+  explicit SubtreeRange(PathView dir) : first(dir_key(dir)), end(first) { end.back() = '0'; }
   std::string first;
   std::string end;
 };
 
-// A list with room for `count` parameters. Few different lengths, so that few statements are kept prepared.
-std::string list_for(size_t& count) {
+// Returns "(?,?,...)". Rounds `count` up to a power of two, which limits the number of distinct prepared statements.
+std::string placeholders(size_t& count) {
   size_t length = 1;
   while (length < count) length *= 2;
   count = length;
@@ -84,11 +84,11 @@ FileInfo SqlEntry::info(std::string_view name) const {
 
 Result<QueryResult> FileTable::run(PathView path, std::string_view statement, std::span<const Param> params) {
   RAGFS_PAUSE_POINT("sql.statement");
-  auto answer = connection_.run(statement, params, deadline_);
-  if (answer) return answer;
-  Error error = std::move(answer.error());
+  auto result = connection_.run(statement, params, deadline_);
+  if (result) return result;
+  Error error = std::move(result.error());
   failed_ = true;
-  met_conflict_ = error.code == ErrorCode::would_block || error.code == ErrorCode::already_exists ||
+  had_conflict_ = error.code == ErrorCode::would_block || error.code == ErrorCode::already_exists ||
                   error.code == ErrorCode::network;
   return fail(error.code, fmt::format("{}: {}", path.text(), error.message), error.sys_errno);
 }
@@ -101,37 +101,37 @@ Result<QueryResult> FileTable::run(PathView path, std::string_view statement, st
 
 Result<std::optional<SqlEntry>> FileTable::find_one(PathView path, std::string_view lock) {
   if (!is_valid_utf8(path.text())) return std::nullopt;
-  auto answer = run(path, fmt::format("SELECT {} FROM files WHERE path = ?{}", kEntry, lock), {path.text()});
-  if (!answer) return std::unexpected(std::move(answer.error()));
-  if (answer->rows.empty()) return std::nullopt;
-  return entry_of(answer->rows.front(), 0);
+  auto result = run(path, fmt::format("SELECT {} FROM files WHERE path = ?{}", kEntryColumns, lock), {path.text()});
+  if (!result) return std::unexpected(std::move(result.error()));
+  if (result->rows.empty()) return std::nullopt;
+  return entry_of(result->rows.front(), 0);
 }
 
 Result<std::optional<SqlEntry>> FileTable::find(PathView path) { return find_one(path, ""); }
 
-Result<std::optional<SqlEntry>> FileTable::find_to_change(PathView path) { return find_one(path, dialect_.lock_row); }
+Result<std::optional<SqlEntry>> FileTable::find_for_update(PathView path) { return find_one(path, dialect_.lock_row); }
 
 Result<bool> FileTable::has_children(PathView dir) {
   const std::string key = dir_key(dir);
-  auto answer = run(dir, "SELECT 1 FROM files WHERE dir = ? AND path <> '/' LIMIT 1", {key});
-  if (!answer) return std::unexpected(std::move(answer.error()));
-  return !answer->rows.empty();
+  auto result = run(dir, "SELECT 1 FROM files WHERE dir = ? AND path <> '/' LIMIT 1", {key});
+  if (!result) return std::unexpected(std::move(result.error()));
+  return !result->rows.empty();
 }
 
 Result<std::optional<SqlFile>> FileTable::read(PathView path, uint64_t offset, uint64_t size) {
   if (!is_valid_utf8(path.text())) return std::nullopt;
   const bool whole = offset == 0 && size == 0;
   const std::string statement =
-      fmt::format("SELECT {}, {} FROM files WHERE path = ?", kEntry, whole ? "data" : "substr(data, ?, ?)");
-  // Counted from 1, in 32 bits; nothing in one row is longer.
-  constexpr uint64_t kFar = INT32_MAX - 1;
-  const auto from = static_cast<int64_t>(std::min(offset, kFar) + 1);
-  const auto count = static_cast<int64_t>(size == 0 ? kFar : std::min(size, kFar));
+      fmt::format("SELECT {}, {} FROM files WHERE path = ?", kEntryColumns, whole ? "data" : "substr(data, ?, ?)");
+  // substr() takes 1-based 32-bit positions. No inline content is longer than that.
+  constexpr uint64_t kMaxPosition = INT32_MAX - 1;
+  const auto from = static_cast<int64_t>(std::min(offset, kMaxPosition) + 1);
+  const auto count = static_cast<int64_t>(size == 0 ? kMaxPosition : std::min(size, kMaxPosition));
   for (int attempt = 0; attempt < kReadAttempts; ++attempt) {
-    auto answer = whole ? run(path, statement, {path.text()}) : run(path, statement, {from, count, path.text()});
-    if (!answer) return std::unexpected(std::move(answer.error()));
-    if (answer->rows.empty()) return std::nullopt;
-    Row& row = answer->rows.front();
+    auto result = whole ? run(path, statement, {path.text()}) : run(path, statement, {from, count, path.text()});
+    if (!result) return std::unexpected(std::move(result.error()));
+    if (result->rows.empty()) return std::nullopt;
+    Row& row = result->rows.front();
     SqlFile file{.path = std::string(path.text()), .entry = entry_of(row, 0), .data = std::move(row.back().text)};
     if (file.entry.parts == 0) return file;
     auto data = read_parts(path, file.entry, offset, size);
@@ -140,7 +140,8 @@ Result<std::optional<SqlFile>> FileTable::read(PathView path, uint64_t offset, u
     file.data = std::move(**data);
     return file;
   }
-  return fail(ErrorCode::io, fmt::format("{}: kept changing while it was read", path.text()));
+  return fail(ErrorCode::io,
+              fmt::format("{}: the file was replaced during every attempt to read it; retry later", path.text()));
 }
 
 Result<std::optional<std::string>> FileTable::read_parts(PathView path, const SqlEntry& entry, uint64_t offset,
@@ -153,11 +154,11 @@ Result<std::optional<std::string>> FileTable::read_parts(PathView path, const Sq
   const uint64_t last = (end - 1) / kPartBytes;
   data.reserve((last - first + 1) * kPartBytes);
   for (uint64_t part = first; part <= last; ++part) {
-    auto answer = run(path, "SELECT data FROM file_parts WHERE owner = ? AND part = ?",
+    auto result = run(path, "SELECT data FROM file_parts WHERE owner = ? AND part = ?",
                       {entry.parts, static_cast<int64_t>(part)});
-    if (!answer) return std::unexpected(std::move(answer.error()));
-    if (answer->rows.empty()) return std::nullopt;
-    data += answer->rows.front().front().text;
+    if (!result) return std::unexpected(std::move(result.error()));
+    if (result->rows.empty()) return std::nullopt;
+    data += result->rows.front().front().text;
   }
   data.erase(0, begin - first * kPartBytes);
   data.resize(std::min<size_t>(data.size(), end - begin));
@@ -166,21 +167,23 @@ Result<std::optional<std::string>> FileTable::read_parts(PathView path, const Sq
 
 Result<std::vector<SqlFile>> FileTable::find_many(std::span<const PathView> paths, bool with_data) {
   std::vector<SqlFile> files;
-  std::vector<PathView> wanted;
-  std::ranges::copy_if(paths, std::back_inserter(wanted), [](PathView path) { return is_valid_utf8(path.text()); });
-  std::ranges::sort(wanted);
-  wanted.erase(std::ranges::unique(wanted).begin(), wanted.end());
-  for (size_t at = 0; at < wanted.size(); at += kMaxPaths) {
-    size_t count = std::min(wanted.size() - at, kMaxPaths);
+  std::vector<PathView> unique_paths;
+  std::ranges::copy_if(paths, std::back_inserter(unique_paths),
+                       [](PathView path) { return is_valid_utf8(path.text()); });
+  std::ranges::sort(unique_paths);
+  unique_paths.erase(std::ranges::unique(unique_paths).begin(), unique_paths.end());
+  for (size_t at = 0; at < unique_paths.size(); at += kMaxPaths) {
+    size_t count = std::min(unique_paths.size() - at, kMaxPaths);
     std::vector<Param> params;
-    for (size_t i = 0; i < count; ++i) params.emplace_back(wanted[at + i].text());
-    const std::string list = list_for(count);
+    for (size_t i = 0; i < count; ++i) params.emplace_back(unique_paths[at + i].text());
+    const std::string list = placeholders(count);
     params.resize(count, params.back());
-    auto answer = run(
-        wanted[at],
-        fmt::format("SELECT path, {}{} FROM files WHERE path IN {}", kEntry, with_data ? ", data" : "", list), params);
-    if (!answer) return std::unexpected(std::move(answer.error()));
-    for (Row& row : answer->rows) {
+    auto result = run(
+        unique_paths[at],
+        fmt::format("SELECT path, {}{} FROM files WHERE path IN {}", kEntryColumns, with_data ? ", data" : "", list),
+        params);
+    if (!result) return std::unexpected(std::move(result.error()));
+    for (Row& row : result->rows) {
       files.push_back({.path = std::move(row[0].text), .entry = entry_of(row, 1), .data = {}});
       if (with_data) files.back().data = std::move(row.back().text);
     }
@@ -190,33 +193,33 @@ Result<std::vector<SqlFile>> FileTable::find_many(std::span<const PathView> path
 
 Result<std::vector<SqlListing>> FileTable::list(std::span<const PathView> dirs) {
   std::vector<SqlListing> listings(dirs.size());
-  std::map<std::string, size_t, std::less<>> places;  // by the key of the directory
-  std::vector<size_t> asked;
+  std::map<std::string, size_t, std::less<>> first_index;  // index in `dirs`, by dir_key()
+  std::vector<size_t> unique_dirs;
   for (size_t i = 0; i < dirs.size(); ++i) {
-    if (is_valid_utf8(dirs[i].text()) && places.emplace(dir_key(dirs[i]), i).second) asked.push_back(i);
+    if (is_valid_utf8(dirs[i].text()) && first_index.emplace(dir_key(dirs[i]), i).second) unique_dirs.push_back(i);
   }
-  for (size_t at = 0; at < asked.size(); at += kMaxPaths) {
-    size_t count = std::min(asked.size() - at, kMaxPaths);
+  for (size_t at = 0; at < unique_dirs.size(); at += kMaxPaths) {
+    size_t count = std::min(unique_dirs.size() - at, kMaxPaths);
     std::vector<std::string> keys;
-    for (size_t i = 0; i < count; ++i) keys.push_back(dir_key(dirs[asked[at + i]]));
+    for (size_t i = 0; i < count; ++i) keys.push_back(dir_key(dirs[unique_dirs[at + i]]));
     std::vector<Param> params;
-    for (size_t i = 0; i < count; ++i) params.emplace_back(dirs[asked[at + i]].text());
-    const std::string list = list_for(count);
+    for (size_t i = 0; i < count; ++i) params.emplace_back(dirs[unique_dirs[at + i]].text());
+    const std::string list = placeholders(count);
     params.resize(count, params.back());
     for (const std::string& key : keys) params.emplace_back(std::string_view(key));
     params.resize(2 * count, params.back());
-    // One statement: a directory and what is in it are of one moment.
-    auto answer = run(dirs[asked[at]],
+    // A single statement reads each directory and its children from the same snapshot.
+    auto result = run(dirs[unique_dirs[at]],
                       fmt::format("SELECT 0, path, {0} FROM files WHERE path IN {1} UNION ALL "
                                   "SELECT 1, path, {0} FROM files WHERE dir IN {1} AND path <> '/'",
-                                  kEntry, list),
+                                  kEntryColumns, list),
                       params);
-    if (!answer) return std::unexpected(std::move(answer.error()));
-    for (const Row& row : answer->rows) {
-      if (!PathView::is_normal(row[1].text)) continue;  // nothing that was written through here
+    if (!result) return std::unexpected(std::move(result.error()));
+    for (const Row& row : result->rows) {
+      if (!PathView::is_normal(row[1].text)) continue;  // a malformed path written by another program
       const bool is_child = row[0].number == 1;
       const PathView path = PathView::from_normal(row[1].text);
-      SqlListing& listing = listings[places.find(dir_key(is_child ? path.parent() : path))->second];
+      SqlListing& listing = listings[first_index.find(dir_key(is_child ? path.parent() : path))->second];
       if (is_child) {
         listing.children.push_back(entry_of(row, 2).info(path.name()));
       } else {
@@ -225,25 +228,25 @@ Result<std::vector<SqlListing>> FileTable::list(std::span<const PathView> dirs) 
     }
   }
   for (size_t i = 0; i < dirs.size(); ++i) {
-    const auto place = places.find(dir_key(dirs[i]));
-    if (place != places.end() && place->second != i) listings[i] = listings[place->second];
+    const auto it = first_index.find(dir_key(dirs[i]));
+    if (it != first_index.end() && it->second != i) listings[i] = listings[it->second];
   }
   return listings;
 }
 
-// --- changing ---
+// --- writing ---
 
 Result<void> FileTable::check_new(PathView path) const {
   if (!is_valid_utf8(path.text())) {
     return fail(ErrorCode::invalid_path, fmt::format("{}: names in a database must be UTF-8", path.text()));
   }
   if (path.text().size() <= dialect_.max_path_bytes) return {};
-  return fail(ErrorCode::invalid_path, fmt::format("{}: longer than the {} bytes that this database takes", path.text(),
-                                                   dialect_.max_path_bytes));
+  return fail(ErrorCode::invalid_path, fmt::format("{}: the path exceeds this database's limit of {} bytes",
+                                                   path.text(), dialect_.max_path_bytes));
 }
 
 Result<void> FileTable::add_directory(PathView path, uint32_t mode, int64_t now_ns) {
-  if (auto fits = check_new(path); !fits) return std::unexpected(std::move(fits.error()));
+  if (auto valid = check_new(path); !valid) return std::unexpected(std::move(valid.error()));
   const SqlTime now(now_ns);
   auto added = run(path,
                    "INSERT INTO files (path, is_dir, mode, size, mod_time, mod_nanos, version, parts, data) "
@@ -254,7 +257,7 @@ Result<void> FileTable::add_directory(PathView path, uint32_t mode, int64_t now_
 }
 
 Result<SqlEntry> FileTable::add_file(PathView path, std::string_view data, int64_t now_ns) {
-  if (auto fits = check_new(path); !fits) return std::unexpected(std::move(fits.error()));
+  if (auto valid = check_new(path); !valid) return std::unexpected(std::move(valid.error()));
   SqlEntry entry{.mode = kDefaultFileMode, .size = data.size(), .mtime_ns = now_ns, .version = new_version()};
   if (data.size() > kInlineBytes) {
     entry.parts = new_version();
@@ -336,19 +339,19 @@ Result<void> FileTable::erase(PathView path, const SqlEntry& entry) {
 }
 
 Result<void> FileTable::erase_below(PathView dir) {
-  const Below below(dir);
-  // The root's own path is the first of the range, and stays.
+  const SubtreeRange range(dir);
+  // The comparison is strict, so the root row "/" is kept.
   for (const std::string_view statement :
        {"DELETE FROM file_parts WHERE owner IN (SELECT parts FROM files WHERE parts <> 0 AND path > ? AND path < ?)",
         "DELETE FROM files WHERE path > ? AND path < ?"}) {
-    auto erased = run(dir, statement, {below.first, below.end});
+    auto erased = run(dir, statement, {range.first, range.end});
     if (!erased) return std::unexpected(std::move(erased.error()));
   }
   return {};
 }
 
 Result<void> FileTable::move(PathView from, PathView to, bool is_dir) {
-  if (auto fits = check_new(to); !fits) return fits;
+  if (auto valid = check_new(to); !valid) return valid;
   const std::string_view old = from.text();
   const auto characters = std::ranges::count_if(old, [](char byte) { return (byte & 0xc0) != 0x80; });
   const int64_t rest = (dialect_.counts_bytes ? static_cast<int64_t>(old.size()) : characters) + 1;
@@ -356,19 +359,19 @@ Result<void> FileTable::move(PathView from, PathView to, bool is_dir) {
       run(from, fmt::format("UPDATE files SET path = {} WHERE path = ?", dialect_.moved_path), {to.text(), rest, old});
   if (!moved) return std::unexpected(std::move(moved.error()));
   if (!is_dir) return {};
-  const Below below(from);
+  const SubtreeRange range(from);
   if (to.text().size() > old.size()) {
     const auto longest = static_cast<int64_t>(dialect_.max_path_bytes - (to.text().size() - old.size()));
     const auto too_long = run(
         from, fmt::format("SELECT 1 FROM files WHERE path > ? AND path < ? AND {} > ? LIMIT 1", dialect_.path_bytes),
-        {below.first, below.end, longest});
+        {range.first, range.end, longest});
     if (!too_long) return std::unexpected(too_long.error());
     if (!too_long->rows.empty()) {
       return fail(ErrorCode::invalid_path, fmt::format("{}: paths below it would be too long", to.text()));
     }
   }
   moved = run(from, fmt::format("UPDATE files SET path = {} WHERE path > ? AND path < ?", dialect_.moved_path),
-              {to.text(), rest, below.first, below.end});
+              {to.text(), rest, range.first, range.end});
   if (!moved) return std::unexpected(std::move(moved.error()));
   return {};
 }

@@ -1,9 +1,10 @@
-// FileTable: the rows behind a sqlfs, seen over one connection.
+// FileTable: the SQL statements of sqlfs, run on one connection. SqlFileSystem adds transactions and file system
+// semantics.
 //
-// One row a file or directory, found by its whole path, byte by byte. Files over kInlineBytes have their content in
-// rows of their own, a part each; parts are never changed, only replaced, so that a reader needs no lock. Not for: the
-// rules of the file system (SqlFileSystem has them), or transactions.
-// Thread-safety: one thread, as the connection.
+// Each file or directory is one row of `files`, keyed by its full path. The content of a file larger than kInlineBytes
+// is split into rows of `file_parts`. These rows are never updated, only replaced under a new ID, so readers need no
+// lock.
+// Thread-safety: not thread-safe, like its connection.
 #pragma once
 
 #include <cstdint>
@@ -14,13 +15,13 @@
 #include <vector>
 
 #include "ragfs/backends/sql/dialect.h"
-#include "ragfs/path.h"
-#include "ragfs/file_system.h"
 #include "ragfs/clients/sql/connection.h"
+#include "ragfs/file_system.h"
+#include "ragfs/path.h"
 
 namespace ragfs {
 
-// The original's limit: such files it can read too.
+// The largest file that upstream RAGFS can read.
 inline constexpr uint64_t kInlineBytes = 5 << 20;
 
 struct SqlEntry {
@@ -29,7 +30,7 @@ struct SqlEntry {
   uint64_t size = 0;
   int64_t mtime_ns = 0;
   int64_t version = 0;
-  int64_t parts = 0;  // names the rows that hold the content; 0: the row itself does
+  int64_t parts = 0;  // the `owner` ID of the rows in `file_parts`; 0 if the content is inline
 
   FileMeta meta() const;
   FileInfo info(std::string_view name) const;
@@ -38,11 +39,11 @@ struct SqlEntry {
 struct SqlFile {
   std::string path;
   SqlEntry entry;
-  std::string data;  // unless it is in parts
+  std::string data;  // find_many() leaves this empty for a file that is stored in parts
 };
 
 struct SqlListing {
-  std::optional<SqlEntry> self;  // none: nothing is at the path
+  std::optional<SqlEntry> self;  // nullopt if the path does not exist
   std::vector<FileInfo> children;
 };
 
@@ -51,26 +52,26 @@ class FileTable {
   FileTable(sql::Connection& connection, const Dialect& dialect, Deadline deadline)
       : connection_(connection), dialect_(dialect), deadline_(deadline) {}
 
-  // Whether somebody else was faster or in the way, or the session had ended: all of it is worth another try.
-  bool met_conflict() const { return met_conflict_; }
-  // Whether it refused anything: the transaction cannot be committed.
+  // Whether the last error was a lock conflict, a duplicate key or a lost session. The whole operation may be retried.
+  bool had_conflict() const { return had_conflict_; }
+  // Whether any statement failed. The transaction must then be rolled back.
   bool failed() const { return failed_; }
 
-  // --- reading; all errors are those of the database ---
+  // --- Reads. Errors come from the database; a missing path is not an error. ---
   Result<std::optional<SqlEntry>> find(PathView path);
-  // The same, and keeps others from changing the row until the transaction ends.
-  Result<std::optional<SqlEntry>> find_to_change(PathView path);
+  // Like find(), but locks the row until the transaction ends.
+  Result<std::optional<SqlEntry>> find_for_update(PathView path);
   Result<bool> has_children(PathView dir);
-  // Rows that are there, in no order; a path may come twice in `paths`.
+  // Returns the rows that exist, in no particular order. `paths` may contain duplicates.
   Result<std::vector<SqlFile>> find_many(std::span<const PathView> paths, bool with_data);
-  // One for each directory.
+  // Returns one listing per directory, in input order.
   Result<std::vector<SqlListing>> list(std::span<const PathView> dirs);
-  // With the bytes from `offset`; size 0 = to the end. A directory comes without. Errors besides: io when the file kept
-  // changing.
+  // Returns the entry and a byte range of its content; `size == 0` reads to the end. A directory has no content. Fails
+  // with io if the file is replaced during every attempt.
   Result<std::optional<SqlFile>> read(PathView path, uint64_t offset = 0, uint64_t size = 0);
 
-  // --- changing, inside a transaction ---
-  // Errors: invalid_path for what the database cannot hold. Those that add or move check it too.
+  // --- Writes. The caller has started a transaction. ---
+  // Errors: invalid_path if the path is too long or not UTF-8. add_*() and move() call this themselves.
   Result<void> check_new(PathView path) const;
   Result<void> add_directory(PathView path, uint32_t mode, int64_t now_ns);
   Result<SqlEntry> add_file(PathView path, std::string_view data, int64_t now_ns);
@@ -87,14 +88,14 @@ class FileTable {
   Result<std::optional<SqlEntry>> find_one(PathView path, std::string_view lock);
   Result<void> put_parts(PathView path, int64_t owner, std::string_view data);
   Result<void> drop_parts(PathView path, int64_t owner);
-  // Nothing: the file was replaced meanwhile.
+  // Returns nullopt if the file was replaced during the read.
   Result<std::optional<std::string>> read_parts(PathView path, const SqlEntry& entry, uint64_t offset, uint64_t size);
 
   sql::Connection& connection_;
   const Dialect& dialect_;
   const Deadline deadline_;
   bool failed_ = false;
-  bool met_conflict_ = false;
+  bool had_conflict_ = false;
 };
 
 }  // namespace ragfs

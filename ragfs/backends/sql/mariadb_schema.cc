@@ -1,4 +1,4 @@
-// The tables of sqlfs at a MariaDB or MySQL server. Columns are those of the SQLite file; paths are bytes.
+// The sqlfs schema for MariaDB and MySQL. The columns match sqlite_schema.cc, but paths are binary strings.
 #include <fmt/format.h>
 
 #include "ragfs/backends/sql/dialect.h"
@@ -27,7 +27,8 @@ CREATE TABLE IF NOT EXISTS file_parts (
 CREATE TABLE IF NOT EXISTS file_tree (one BIGINT PRIMARY KEY, id VARBINARY(64) NOT NULL) ENGINE = InnoDB
 )sql";
 
-// For rows that others write; a server without triggers, or that lets this user make none, goes without.
+// Assign a new version to rows that other programs write. Failure to create the triggers is ignored, because the server
+// may not support them or the user may lack the privilege.
 constexpr std::string_view kTriggers[] = {
     "CREATE TRIGGER files_inserted BEFORE INSERT ON files FOR EACH ROW "
     "SET NEW.version = IF(NEW.version = 0, UUID_SHORT() & 0x7fffffffffffffff, NEW.version)",
@@ -36,10 +37,10 @@ constexpr std::string_view kTriggers[] = {
 
 }  // namespace
 
-// A key has at most 3,072 bytes.
+// InnoDB limits an index key to 3,072 bytes, hence max_path_bytes.
 const Dialect kMariadbDialect = {
     .begin = "START TRANSACTION; SELECT id FROM file_tree WHERE one = 1 LOCK IN SHARE MODE",
-    .begin_alone = "START TRANSACTION; SELECT id FROM file_tree WHERE one = 1 FOR UPDATE",
+    .begin_exclusive = "START TRANSACTION; SELECT id FROM file_tree WHERE one = 1 FOR UPDATE",
     .lock_row = " FOR UPDATE",
     .moved_path = "CONCAT(?, SUBSTR(path, ?))",
     .path_bytes = "LENGTH(path)",
@@ -49,7 +50,8 @@ const Dialect kMariadbDialect = {
 
 Result<std::string> prepare_mariadb(sql::Connection& connection) {
   const Deadline deadline = Deadline::never();
-  if (auto made = connection.script(kMariadbTables, deadline); !made) return std::unexpected(std::move(made.error()));
+  if (auto created = connection.script(kMariadbTables, deadline); !created)
+    return std::unexpected(std::move(created.error()));
   const auto triggers = connection.run(
       "SELECT COUNT(*) FROM information_schema.TRIGGERS WHERE TRIGGER_SCHEMA = DATABASE() AND "
       "EVENT_OBJECT_TABLE = 'files'",
@@ -58,13 +60,13 @@ Result<std::string> prepare_mariadb(sql::Connection& connection) {
   if (triggers->rows.front().front().number == 0) {
     for (const std::string_view trigger : kTriggers) (void)connection.script(trigger, deadline);
   }
-  const auto id = begin_tree(connection);
+  const auto id = initialize_tree(connection);
   if (!id) return id;
-  // A copy of the database has the same id, and is other data as soon as one of them is changed.
-  const auto place =
+  // A copy of the database has the same tree ID but may diverge, so the identity includes the location.
+  const auto location =
       connection.run("SELECT CONCAT(@@hostname, ':', @@port, ':', @@datadir, ':', DATABASE())", {}, deadline);
-  if (!place) return std::unexpected(place.error());
-  return fmt::format("mariadb:{}:{}", *id, place->rows.front().front().text);
+  if (!location) return std::unexpected(location.error());
+  return fmt::format("mariadb:{}:{}", *id, location->rows.front().front().text);
 }
 
 }  // namespace ragfs

@@ -1,4 +1,4 @@
-// The tables of sqlfs at a PostgreSQL server (12 or later). Columns are those of the SQLite file.
+// The sqlfs schema for PostgreSQL 12 or later. The columns match sqlite_schema.cc.
 #include <fmt/format.h>
 
 #include "ragfs/backends/sql/dialect.h"
@@ -6,11 +6,12 @@
 namespace ragfs {
 namespace {
 
-// The lock number is ours; it is one for each database of the server. What was committed while we waited for it must be
-// seen: a server may have another level as its default, whose snapshot is from before.
+// The tree lock is an advisory lock with an arbitrary number; such locks are local to a database. READ COMMITTED is
+// explicit because a stricter default level would take its snapshot before the lock is granted, and miss the commits of
+// the previous holder.
 constexpr std::string_view kBegin =
     "BEGIN ISOLATION LEVEL READ COMMITTED; SELECT pg_advisory_xact_lock_shared(7261676673)";
-constexpr std::string_view kBeginAlone =
+constexpr std::string_view kBeginExclusive =
     "BEGIN ISOLATION LEVEL READ COMMITTED; SELECT pg_advisory_xact_lock(7261676673)";
 
 constexpr std::string_view kPostgresTables = R"sql(
@@ -42,10 +43,10 @@ CREATE TRIGGER files_version BEFORE UPDATE OF mode, size, mod_time, data ON file
 
 }  // namespace
 
-// An index entry has at most 2,704 bytes.
+// PostgreSQL limits an index entry to 2,704 bytes, hence max_path_bytes.
 const Dialect kPostgresDialect = {
     .begin = kBegin,
-    .begin_alone = kBeginAlone,
+    .begin_exclusive = kBeginExclusive,
     .lock_row = " FOR UPDATE",
     .moved_path = "? || substr(path, ?)",
     .path_bytes = "octet_length(path)",
@@ -54,25 +55,25 @@ const Dialect kPostgresDialect = {
 
 Result<std::string> prepare_postgres(sql::Connection& connection) {
   const Deadline deadline = Deadline::never();
-  auto transaction = sql::Transaction::begin(connection, kBeginAlone, deadline);
+  auto transaction = sql::Transaction::begin(connection, kBeginExclusive, deadline);
   if (!transaction) return std::unexpected(std::move(transaction.error()));
-  const auto there = connection.run(
+  const auto existing = connection.run(
       "SELECT count(*) FROM pg_tables WHERE schemaname = current_schema() AND tablename = 'files'", {}, deadline);
-  if (!there) return std::unexpected(there.error());
-  if (there->rows.front().front().number == 0) {
-    if (auto made = connection.script(kPostgresTables, deadline); !made)
-      return std::unexpected(std::move(made.error()));
+  if (!existing) return std::unexpected(existing.error());
+  if (existing->rows.front().front().number == 0) {
+    if (auto created = connection.script(kPostgresTables, deadline); !created)
+      return std::unexpected(std::move(created.error()));
   }
   if (auto done = transaction->commit(deadline); !done) return std::unexpected(std::move(done.error()));
-  const auto id = begin_tree(connection);
+  const auto id = initialize_tree(connection);
   if (!id) return id;
-  // A copy of the database has the same id, and is other data as soon as one of them is changed.
-  const auto place = connection.run(
+  // A copy of the database has the same tree ID but may diverge, so the identity includes the cluster and database.
+  const auto location = connection.run(
       "SELECT system_identifier, (SELECT oid::bigint FROM pg_database WHERE datname = current_database()) "
       "FROM pg_control_system()",
       {}, deadline);
-  if (!place) return std::unexpected(place.error());
-  return fmt::format("postgresql:{}:{}:{}", *id, place->rows.front()[0].number, place->rows.front()[1].number);
+  if (!location) return std::unexpected(location.error());
+  return fmt::format("postgresql:{}:{}:{}", *id, location->rows.front()[0].number, location->rows.front()[1].number);
 }
 
 }  // namespace ragfs

@@ -1,24 +1,24 @@
-// SqlConfig: which database a sqlfs keeps its files in, and what it may take. Thread-safety: a value.
+// SqlConfig: the database and the limits of one sqlfs mount. Thread-safety: a plain value, not synchronized.
 #pragma once
 
 #include <cstdint>
 #include <string>
 
-#include "ragfs/error.h"
-#include "ragfs/durability.h"
 #include "ragfs/clients/sql/server_address.h"
+#include "ragfs/durability.h"
+#include "ragfs/error.h"
 
 namespace ragfs {
 
 struct SqlConfig {
-  enum class Database : uint8_t { sqlite, postgresql, mariadb };  // mariadb: MySQL and TiDB too
+  enum class Database : uint8_t { sqlite, postgresql, mariadb };  // mariadb also covers MySQL and TiDB
 
   Database database = Database::sqlite;
-  std::string db_path = ":memory:";   // sqlite: the file; it is made when it is missing
-  sql::ServerAddress server;          // the others; its lock_timeout_ms is busy_timeout_ms
-  int64_t busy_timeout_ms = 5'000;    // waiting for others who change the tree, in this process or another
-  int64_t pool_size = 8;              // most connections at once
-  uint64_t max_file_bytes = 5 << 20;  // larger files are refused; those over 5 MiB are kept in parts
+  std::string db_path = ":memory:";   // SQLite only; the file is created if it is missing
+  sql::ServerAddress server;          // other databases; busy_timeout_ms overrides its lock_timeout_ms
+  int64_t busy_timeout_ms = 5'000;    // maximum wait for a lock held by another writer
+  int64_t pool_size = 8;              // maximum number of connections
+  uint64_t max_file_bytes = 5 << 20;  // larger files are rejected; those over 5 MiB are stored in parts
 
   // The minimum; a server's settings are never lowered. traits().durability reports what the database provides.
   Durability durability = Durability::sync;

@@ -11,19 +11,20 @@ namespace {
 
 constexpr uint32_t kModeBits = 07777;
 
-WriteResult written(uint64_t bytes, const SqlEntry& entry) { return {.bytes = bytes, .meta = entry.meta()}; }
+WriteResult write_result(uint64_t bytes, const SqlEntry& entry) { return {.bytes = bytes, .meta = entry.meta()}; }
 
 }  // namespace
 
-Error SqlFileSystem::told_as_timeout(Error error) {
+Error SqlFileSystem::conflict_to_timeout(Error error) {
   if (error.code != ErrorCode::would_block && error.code != ErrorCode::already_exists) return error;
-  return {ErrorCode::timeout, error.message + " (others change the database all the time)", error.sys_errno};
+  return {ErrorCode::timeout, error.message + " (too many conflicts with concurrent writers; retry later)",
+          error.sys_errno};
 }
 
 // --- steps inside a transaction ---
 
-Result<SqlEntry> SqlFileSystem::file_at(FileTable& table, PathView path) {
-  auto found = table.find_to_change(path);
+Result<SqlEntry> SqlFileSystem::lock_file(FileTable& table, PathView path) {
+  auto found = table.find_for_update(path);
   if (!found) return std::unexpected(std::move(found.error()));
   if (!*found) return fail_at(ErrorCode::not_found, path);
   if ((*found)->is_dir) return fail_at(ErrorCode::is_a_directory, path);
@@ -32,23 +33,23 @@ Result<SqlEntry> SqlFileSystem::file_at(FileTable& table, PathView path) {
 
 Result<void> SqlFileSystem::check_parent(FileTable& table, PathView path) {
   const PathView parent = path.parent();
-  for (PathView above = parent;; above = above.parent()) {
-    const auto found = table.find(above);
+  for (PathView ancestor = parent;; ancestor = ancestor.parent()) {
+    const auto found = table.find(ancestor);
     if (!found) return std::unexpected(found.error());
     if (*found && !(*found)->is_dir) return fail_at(ErrorCode::not_a_directory, parent);
-    if (*found && above == parent) return {};
-    if (*found || above.is_root()) return fail_at(ErrorCode::not_found, parent);
+    if (*found && ancestor == parent) return {};
+    if (*found || ancestor.is_root()) return fail_at(ErrorCode::not_found, parent);
   }
 }
 
 Result<void> SqlFileSystem::add_parents(FileTable& table, PathView path, uint32_t mode, int64_t now_ns) {
-  std::vector<PathView> missing;  // the deepest first
-  for (PathView above = path.parent();; above = above.parent()) {
-    const auto found = table.find(above);
+  std::vector<PathView> missing;  // deepest first
+  for (PathView ancestor = path.parent();; ancestor = ancestor.parent()) {
+    const auto found = table.find(ancestor);
     if (!found) return std::unexpected(found.error());
-    if (*found && !(*found)->is_dir) return fail_at(ErrorCode::not_a_directory, above);
-    if (*found || above.is_root()) break;
-    missing.push_back(above);
+    if (*found && !(*found)->is_dir) return fail_at(ErrorCode::not_a_directory, ancestor);
+    if (*found || ancestor.is_root()) break;
+    missing.push_back(ancestor);
   }
   for (; !missing.empty(); missing.pop_back()) {
     if (auto added = table.add_directory(missing.back(), mode & kModeBits, now_ns); !added) return added;
@@ -64,13 +65,13 @@ Result<void> SqlFileSystem::check_size(uint64_t size) const {
 
 Result<WriteResult> SqlFileSystem::write_in(FileTable& table, PathView path, std::string_view data, uint64_t offset,
                                             WriteFlag flag) const {
-  const auto found = table.find_to_change(path);
+  const auto found = table.find_for_update(path);
   if (!found) return std::unexpected(found.error());
   const int64_t now_ns = clock_.wall_ns();
   Result<SqlEntry> entry;
   if (!*found) {
     if (flag != WriteFlag::create && flag != WriteFlag::create_new) return fail_at(ErrorCode::not_found, path);
-    if (auto fits = table.check_new(path); !fits) return std::unexpected(std::move(fits.error()));
+    if (auto valid = table.check_new(path); !valid) return std::unexpected(std::move(valid.error()));
     if (auto parent = check_parent(table, path); !parent) return std::unexpected(std::move(parent.error()));
     entry = table.add_file(path, data, now_ns);
   } else if (flag == WriteFlag::create_new) {
@@ -82,8 +83,8 @@ Result<WriteResult> SqlFileSystem::write_in(FileTable& table, PathView path, std
     if (start > UINT64_MAX - data.size()) {
       return fail(ErrorCode::invalid_operation, fmt::format("{}: offset + size exceeds 64 bits", path.text()));
     }
-    if (auto fits = check_size(data.empty() ? 0 : start + data.size()); !fits) {
-      return std::unexpected(std::move(fits.error()));
+    if (auto valid = check_size(data.empty() ? 0 : start + data.size()); !valid) {
+      return std::unexpected(std::move(valid.error()));
     }
     auto file = table.read(path);
     if (!file) return std::unexpected(std::move(file.error()));
@@ -96,14 +97,14 @@ Result<WriteResult> SqlFileSystem::write_in(FileTable& table, PathView path, std
     entry = table.set_content(path, **found, data, now_ns);
   }
   if (!entry) return std::unexpected(std::move(entry.error()));
-  return written(data.size(), *entry);
+  return write_result(data.size(), *entry);
 }
 
-// --- changes ---
+// --- mutations ---
 
 FlaggedResult<void> SqlFileSystem::create(const Context& ctx, PathView path) {
-  const auto made = write(ctx, path, "", 0, WriteFlag::create_new);
-  if (!made) return std::unexpected(made.error());
+  const auto created = write(ctx, path, "", 0, WriteFlag::create_new);
+  if (!created) return std::unexpected(created.error());
   return {};
 }
 
@@ -113,29 +114,29 @@ Result<WriteResult> SqlFileSystem::write(const Context& ctx, PathView path, std:
     return fail(ErrorCode::invalid_operation,
                 fmt::format("{}: offset {} with a whole-file write", path.text(), offset));
   }
-  if (auto fits = check_size(data.size()); !fits) return std::unexpected(std::move(fits.error()));
-  return change(ctx, Beside::others, [&](FileTable& table) { return write_in(table, path, data, offset, flag); });
+  if (auto valid = check_size(data.size()); !valid) return std::unexpected(std::move(valid.error()));
+  return transact(ctx, TreeLock::shared, [&](FileTable& table) { return write_in(table, path, data, offset, flag); });
 }
 
-template <typename Item, typename One>
+template <typename Item, typename Apply>
 std::vector<Result<WriteResult>> SqlFileSystem::in_transactions(const Context& ctx, std::span<const Item> items,
-                                                                const One& one) {
-  using Answers = std::vector<Result<WriteResult>>;
-  constexpr size_t kMax = 256;
-  Answers all;
-  for (size_t at = 0; at < items.size(); at += kMax) {
-    const std::span<const Item> some = items.subspan(at, std::min(items.size() - at, kMax));
-    auto answers = change(ctx, Beside::others, [&](FileTable& table) -> Result<Answers> {
-      Answers out;
-      for (const Item& item : some) {
-        out.push_back(one(table, item));
-        // What the database refuses ends the transaction, and with it what was done before.
+                                                                const Apply& apply) {
+  using Results = std::vector<Result<WriteResult>>;
+  constexpr size_t kItemsPerTransaction = 256;
+  Results all;
+  for (size_t at = 0; at < items.size(); at += kItemsPerTransaction) {
+    const std::span<const Item> batch = items.subspan(at, std::min(items.size() - at, kItemsPerTransaction));
+    auto results = transact(ctx, TreeLock::shared, [&](FileTable& table) -> Result<Results> {
+      Results out;
+      for (const Item& item : batch) {
+        out.push_back(apply(table, item));
+        // A failed statement aborts the transaction, including the earlier items of this batch.
         if (table.failed()) return std::unexpected(out.back().error());
       }
       return out;
     });
-    if (!answers) answers = Answers(some.size(), std::unexpected(answers.error()));
-    std::ranges::move(*answers, std::back_inserter(all));
+    if (!results) results = Results(batch.size(), std::unexpected(results.error()));
+    std::ranges::move(*results, std::back_inserter(all));
   }
   return all;
 }
@@ -145,13 +146,13 @@ std::vector<Result<WriteResult>> SqlFileSystem::write_many(const Context& ctx, s
     return {items.size(), Result<WriteResult>(std::unexpected(distinct.error()))};
   }
   return in_transactions(ctx, items, [this](FileTable& table, const WriteItem& item) -> Result<WriteResult> {
-    if (auto fits = check_size(item.data.size()); !fits) return std::unexpected(std::move(fits.error()));
+    if (auto valid = check_size(item.data.size()); !valid) return std::unexpected(std::move(valid.error()));
     return write_in(table, item.path, item.data, 0, WriteFlag::create);
   });
 }
 
 FlaggedResult<void> SqlFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
-  return change(ctx, Beside::others, [&](FileTable& table) -> Result<void> {
+  return transact(ctx, TreeLock::shared, [&](FileTable& table) -> Result<void> {
     const auto found = table.find(path);
     if (!found) return std::unexpected(found.error());
     if (*found) return fail_at(ErrorCode::already_exists, path);
@@ -161,22 +162,22 @@ FlaggedResult<void> SqlFileSystem::mkdir(const Context& ctx, PathView path, uint
 }
 
 FlaggedResult<void> SqlFileSystem::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
-  // Mostly they are there, and nobody has to wait.
+  // Usually the parent exists, which a read can confirm without taking the write lock.
   const auto parent = stat(ctx, path.parent());
   if (parent && parent->is_dir()) return {};
-  return change(ctx, Beside::others,
-                [&](FileTable& table) { return add_parents(table, path, mode, clock_.wall_ns()); });
+  return transact(ctx, TreeLock::shared,
+                  [&](FileTable& table) { return add_parents(table, path, mode, clock_.wall_ns()); });
 }
 
 FlaggedResult<void> SqlFileSystem::remove(const Context& ctx, PathView path) {
-  return change(ctx, Beside::nobody, [&](FileTable& table) -> Result<void> {
-    const auto found = table.find_to_change(path);
+  return transact(ctx, TreeLock::exclusive, [&](FileTable& table) -> Result<void> {
+    const auto found = table.find_for_update(path);
     if (!found) return std::unexpected(found.error());
     if (!*found) return fail_at(ErrorCode::not_found, path);
     if ((*found)->is_dir) {
-      const auto full = table.has_children(path);
-      if (!full) return std::unexpected(full.error());
-      if (*full) return fail_at(ErrorCode::directory_not_empty, path);
+      const auto has_children = table.has_children(path);
+      if (!has_children) return std::unexpected(has_children.error());
+      if (*has_children) return fail_at(ErrorCode::directory_not_empty, path);
     }
     if (path.is_root()) return fail(ErrorCode::invalid_operation, "the root cannot be removed");
     return table.erase(path, **found);
@@ -184,8 +185,8 @@ FlaggedResult<void> SqlFileSystem::remove(const Context& ctx, PathView path) {
 }
 
 FlaggedResult<void> SqlFileSystem::remove_all(const Context& ctx, PathView path) {
-  return change(ctx, Beside::nobody, [&](FileTable& table) -> Result<void> {
-    const auto found = table.find_to_change(path);
+  return transact(ctx, TreeLock::exclusive, [&](FileTable& table) -> Result<void> {
+    const auto found = table.find_for_update(path);
     if (!found) return std::unexpected(found.error());
     if (!*found) return fail_at(ErrorCode::not_found, path);
     if ((*found)->is_dir) {
@@ -197,9 +198,9 @@ FlaggedResult<void> SqlFileSystem::remove_all(const Context& ctx, PathView path)
 
 FlaggedResult<bool> SqlFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
                                                      std::string_view replacement) {
-  if (auto fits = check_size(replacement.size()); !fits) return std::unexpected(std::move(fits.error()));
-  return change(ctx, Beside::others, [&](FileTable& table) -> Result<bool> {
-    const auto matching = file_with(table, path, expected);
+  if (auto valid = check_size(replacement.size()); !valid) return std::unexpected(std::move(valid.error()));
+  return transact(ctx, TreeLock::shared, [&](FileTable& table) -> Result<bool> {
+    const auto matching = lock_file_if_equal(table, path, expected);
     if (!matching) return std::unexpected(matching.error());
     if (!*matching) return false;
     const auto set = table.set_content(path, **matching, replacement, clock_.wall_ns());
@@ -209,8 +210,8 @@ FlaggedResult<bool> SqlFileSystem::compare_and_write(const Context& ctx, PathVie
 }
 
 FlaggedResult<bool> SqlFileSystem::compare_and_remove(const Context& ctx, PathView path, std::string_view expected) {
-  return change(ctx, Beside::others, [&](FileTable& table) -> Result<bool> {
-    const auto matching = file_with(table, path, expected);
+  return transact(ctx, TreeLock::shared, [&](FileTable& table) -> Result<bool> {
+    const auto matching = lock_file_if_equal(table, path, expected);
     if (!matching) return std::unexpected(matching.error());
     if (!*matching) return false;
     if (auto erased = table.erase(path, **matching); !erased) return std::unexpected(std::move(erased.error()));
@@ -218,8 +219,9 @@ FlaggedResult<bool> SqlFileSystem::compare_and_remove(const Context& ctx, PathVi
   });
 }
 
-Result<std::optional<SqlEntry>> SqlFileSystem::file_with(FileTable& table, PathView path, std::string_view expected) {
-  const auto entry = file_at(table, path);
+Result<std::optional<SqlEntry>> SqlFileSystem::lock_file_if_equal(FileTable& table, PathView path,
+                                                                  std::string_view expected) {
+  const auto entry = lock_file(table, path);
   if (!entry && entry.error().code == ErrorCode::not_found) return std::nullopt;
   if (!entry) return std::unexpected(entry.error());
   if (entry->size != expected.size()) return std::nullopt;
@@ -229,9 +231,9 @@ Result<std::optional<SqlEntry>> SqlFileSystem::file_with(FileTable& table, PathV
 }
 
 FlaggedResult<void> SqlFileSystem::truncate(const Context& ctx, PathView path, uint64_t size) {
-  if (auto fits = check_size(size); !fits) return fits;
-  return change(ctx, Beside::others, [&](FileTable& table) -> Result<void> {
-    const auto entry = file_at(table, path);
+  if (auto valid = check_size(size); !valid) return valid;
+  return transact(ctx, TreeLock::shared, [&](FileTable& table) -> Result<void> {
+    const auto entry = lock_file(table, path);
     if (!entry) return std::unexpected(entry.error());
     auto file = table.read(path);
     if (!file) return std::unexpected(std::move(file.error()));
@@ -244,20 +246,20 @@ FlaggedResult<void> SqlFileSystem::truncate(const Context& ctx, PathView path, u
 }
 
 FlaggedResult<void> SqlFileSystem::touch(const Context& ctx, PathView path) {
-  return change(ctx, Beside::others, [&](FileTable& table) -> Result<void> {
-    const auto found = table.find_to_change(path);
+  return transact(ctx, TreeLock::shared, [&](FileTable& table) -> Result<void> {
+    const auto found = table.find_for_update(path);
     if (!found) return std::unexpected(found.error());
     if (*found && (*found)->is_dir) return fail_at(ErrorCode::is_a_directory, path);
     if (*found) return table.set_time(path, clock_.wall_ns());
-    const auto made = write_in(table, path, "", 0, WriteFlag::create);
-    if (!made) return std::unexpected(made.error());
+    const auto created = write_in(table, path, "", 0, WriteFlag::create);
+    if (!created) return std::unexpected(created.error());
     return {};
   });
 }
 
 FlaggedResult<void> SqlFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
-  return change(ctx, Beside::others, [&](FileTable& table) -> Result<void> {
-    const auto found = table.find_to_change(path);
+  return transact(ctx, TreeLock::shared, [&](FileTable& table) -> Result<void> {
+    const auto found = table.find_for_update(path);
     if (!found) return std::unexpected(found.error());
     if (!*found) return fail_at(ErrorCode::not_found, path);
     return table.set_mode(path, mode & kModeBits);
@@ -266,25 +268,25 @@ FlaggedResult<void> SqlFileSystem::chmod(const Context& ctx, PathView path, uint
 
 // --- moves ---
 
-Result<void> SqlFileSystem::make_way(FileTable& table, PathView from, const SqlEntry& source, PathView to) {
+Result<void> SqlFileSystem::clear_rename_target(FileTable& table, PathView from, const SqlEntry& source, PathView to) {
   if (to.is_root() || from.is_within(to)) return fail_at(ErrorCode::directory_not_empty, to);
   if (auto parent = check_parent(table, to); !parent) return parent;
-  const auto target = table.find_to_change(to);
+  const auto target = table.find_for_update(to);
   if (!target) return std::unexpected(target.error());
   if (!*target) return {};
   if (source.is_dir && !(*target)->is_dir) return fail_at(ErrorCode::not_a_directory, to);
   if (!source.is_dir && (*target)->is_dir) return fail_at(ErrorCode::is_a_directory, to);
   if (source.is_dir) {
-    const auto full = table.has_children(to);
-    if (!full) return std::unexpected(full.error());
-    if (*full) return fail_at(ErrorCode::directory_not_empty, to);
+    const auto has_children = table.has_children(to);
+    if (!has_children) return std::unexpected(has_children.error());
+    if (*has_children) return fail_at(ErrorCode::directory_not_empty, to);
   }
   return table.erase(to, **target);
 }
 
 FlaggedResult<void> SqlFileSystem::rename(const Context& ctx, PathView from, PathView to) {
-  return change(ctx, Beside::nobody, [&](FileTable& table) -> Result<void> {
-    const auto source = table.find_to_change(from);
+  return transact(ctx, TreeLock::exclusive, [&](FileTable& table) -> Result<void> {
+    const auto source = table.find_for_update(from);
     if (!source) return std::unexpected(source.error());
     if (!*source) return fail_at(ErrorCode::not_found, from);
     if (from == to) return {};
@@ -292,14 +294,14 @@ FlaggedResult<void> SqlFileSystem::rename(const Context& ctx, PathView from, Pat
       return fail(ErrorCode::invalid_operation,
                   fmt::format("{} cannot be moved into itself ({})", from.text(), to.text()));
     }
-    if (auto free = make_way(table, from, **source, to); !free) return free;
+    if (auto cleared = clear_rename_target(table, from, **source, to); !cleared) return cleared;
     return table.move(from, to, (*source)->is_dir);
   });
 }
 
 FlaggedResult<void> SqlFileSystem::replace(const Context& ctx, PathView from, PathView to) {
-  return change(ctx, Beside::nobody, [&](FileTable& table) -> Result<void> {
-    const auto source = table.find_to_change(from);
+  return transact(ctx, TreeLock::exclusive, [&](FileTable& table) -> Result<void> {
+    const auto source = table.find_for_update(from);
     if (!source) return std::unexpected(source.error());
     if (!*source) return fail_at(ErrorCode::not_found, from);
     if ((*source)->is_dir) {
@@ -309,7 +311,7 @@ FlaggedResult<void> SqlFileSystem::replace(const Context& ctx, PathView from, Pa
     const auto target = table.find(to);
     if (!target) return std::unexpected(target.error());
     if (*target && (*target)->is_dir) return fail_at(ErrorCode::is_a_directory, to);
-    if (auto free = make_way(table, from, **source, to); !free) return free;
+    if (auto cleared = clear_rename_target(table, from, **source, to); !cleared) return cleared;
     return table.move(from, to, false);
   });
 }
@@ -319,8 +321,8 @@ Result<WriteResult> SqlFileSystem::copy_in(FileTable& table, PathView from, Path
   if (!source) return std::unexpected(source.error());
   if (!*source) return fail_at(ErrorCode::not_found, from);
   if ((*source)->entry.is_dir) return fail_at(ErrorCode::is_a_directory, from);
-  if (from == to) return written((*source)->entry.size, (*source)->entry);
-  if (auto fits = table.check_new(to); !fits) return std::unexpected(std::move(fits.error()));
+  if (from == to) return write_result((*source)->entry.size, (*source)->entry);
+  if (auto valid = table.check_new(to); !valid) return std::unexpected(std::move(valid.error()));
   if (auto parents = add_parents(table, to, kDefaultDirMode, clock_.wall_ns()); !parents) {
     return std::unexpected(std::move(parents.error()));
   }
@@ -328,7 +330,7 @@ Result<WriteResult> SqlFileSystem::copy_in(FileTable& table, PathView from, Path
 }
 
 Result<WriteResult> SqlFileSystem::copy(const Context& ctx, PathView from, PathView to) {
-  return change(ctx, Beside::others, [&](FileTable& table) { return copy_in(table, from, to); });
+  return transact(ctx, TreeLock::shared, [&](FileTable& table) { return copy_in(table, from, to); });
 }
 
 std::vector<Result<WriteResult>> SqlFileSystem::copy_many(const Context& ctx, std::span<const CopyItem> items) {

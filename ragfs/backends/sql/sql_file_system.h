@@ -1,12 +1,11 @@
-// SqlFileSystem (sqlfs): a tree in a table of an SQL database.
+// SqlFileSystem (sqlfs): stores a directory tree in an SQL database.
 //
-// For: a tree that several machines reach through a database they have anyway, and the database files of the Rust
-// original. Not for: large files (SqlConfig::max_file_bytes).
-// Every change is one transaction, whatever it touches: it happened whole or not at all. What somebody else was faster
-// with is tried again. Names are UTF-8, for databases keep text.
+// Use it to share a tree of small files (see SqlConfig::max_file_bytes) between machines, or to open the database files
+// of upstream RAGFS. Every mutation is one transaction and is retried on conflicts. Names must be UTF-8, because paths
+// are stored as text.
 //
-// Thread-safety: all methods may be called from any thread; a bounded pool of connections serves them. No connection is
-// held while a caller's function runs.
+// Thread-safety: all methods may be called from any thread; they share a bounded connection pool. No connection is held
+// during a callback.
 #pragma once
 
 #include <memory>
@@ -17,16 +16,17 @@
 #include "ragfs/backends/sql/dialect.h"
 #include "ragfs/backends/sql/file_table.h"
 #include "ragfs/backends/sql/sql_config.h"
+#include "ragfs/clients/sql/pool.h"
 #include "ragfs/clock.h"
 #include "ragfs/file_system.h"
 #include "ragfs/fs/walk.h"
-#include "ragfs/clients/sql/pool.h"
 
 namespace ragfs {
 
 class SqlFileSystem final : public FileSystem {
  public:
-  // Connects, and makes the tables or brings them up to date. Errors: config, and those of the database.
+  // Connects and creates or migrates the tables. `clock` must outlive the file system.
+  // Errors: config, and those of the database.
   static Result<std::unique_ptr<SqlFileSystem>> open(const SqlConfig& config, const Clock& clock = Clock::system());
 
   const FileSystemTraits& traits() const override { return traits_; }
@@ -52,7 +52,7 @@ class SqlFileSystem final : public FileSystem {
   FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
   Result<FileInfo> stat(const Context& ctx, PathView path) override;
   FlaggedResult<std::string> version(const Context& ctx, PathView path) override;
-  // Each write draws a version of its own; triggers do for other programs.
+  // Every write gets a new random version. Triggers do the same for writes by other programs.
   bool proves_content(std::string_view version, std::string_view /*data*/) const override { return !version.empty(); }
 
   // One statement for up to 512 paths.
@@ -68,43 +68,45 @@ class SqlFileSystem final : public FileSystem {
   Result<WriteResult> copy(const Context& ctx, PathView from, PathView to) override;
   std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items) override;
 
-  // These list the directories of a level together.
+  // These fetch many directories or files per statement.
   Result<std::vector<TreeEntry>> tree(const Context& ctx, PathView path, const TreeOptions& options) override;
   Result<GlobPage> glob(const Context& ctx, PathView path, std::string_view pattern,
                         const GlobOptions& options) override;
   Result<void> grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) override;
 
  private:
-  enum class Beside : uint8_t { others, nobody };  // who may change the tree beside a transaction
-  static constexpr int kAttempts = 16;             // of what others were in the way of
+  // Mode of the tree-wide lock. Removes and renames take it exclusively, so that no file is created below a directory
+  // that is being removed or moved.
+  enum class TreeLock : uint8_t { shared, exclusive };
+  static constexpr int kMaxAttempts = 16;  // for operations that fail with a conflict
 
   SqlFileSystem(const SqlConfig& config, const Clock& clock, const Dialect& dialect, const sql::PoolConfig& pool,
                 sql::Pool::Open open)
       : config_(config), clock_(clock), dialect_(dialect), pool_(pool, std::move(open)) {}
 
-  // Runs `act` on the table, without a transaction.
-  template <typename Act>
-  std::invoke_result_t<Act, FileTable&> ask(const Context& ctx, Act act);
-  // Runs `act` in a transaction, which is committed unless it fails; again when others were in the way.
-  template <typename Act>
-  std::invoke_result_t<Act, FileTable&> change(const Context& ctx, Beside beside, Act act);
+  // Runs `operation` without a transaction, and retries it on conflicts.
+  template <typename Operation>
+  std::invoke_result_t<Operation, FileTable&> query(const Context& ctx, Operation operation);
+  // Runs `operation` in a transaction and commits if it succeeds. Retries the transaction on conflicts.
+  template <typename Operation>
+  std::invoke_result_t<Operation, FileTable&> transact(const Context& ctx, TreeLock tree_lock, Operation operation);
 
-  // Others were in the way all the time.
-  static Error told_as_timeout(Error error);
+  // Converts a conflict that outlasted all retries into a timeout.
+  static Error conflict_to_timeout(Error error);
 
-  // The file at `path`, about to be changed. Errors: not_found, is_a_directory.
-  static Result<SqlEntry> file_at(FileTable& table, PathView path);
-  // Whether something can be added at `path`. Errors: not_found or not_a_directory, naming the parent.
+  // Locks and returns the row of the file at `path`. Errors: not_found, is_a_directory.
+  static Result<SqlEntry> lock_file(FileTable& table, PathView path);
+  // Checks that the parent of `path` is a directory. Errors: not_found or not_a_directory, naming the parent.
   static Result<void> check_parent(FileTable& table, PathView path);
   static Result<void> add_parents(FileTable& table, PathView path, uint32_t mode, int64_t now_ns);
-  // The file at `path` if its content is `expected`. Errors: is_a_directory.
-  static Result<std::optional<SqlEntry>> file_with(FileTable& table, PathView path, std::string_view expected);
-  // Removes what a move to `to` replaces. Errors: those of rename().
-  static Result<void> make_way(FileTable& table, PathView from, const SqlEntry& source, PathView to);
+  // Locks and returns the file at `path` if its content equals `expected`. Errors: is_a_directory.
+  static Result<std::optional<SqlEntry>> lock_file_if_equal(FileTable& table, PathView path, std::string_view expected);
+  // Checks that `source` may replace `to`, and removes `to` if it exists. Errors: those of rename().
+  static Result<void> clear_rename_target(FileTable& table, PathView from, const SqlEntry& source, PathView to);
   Result<void> check_size(uint64_t size) const;
-  // `one` for each item, in transactions of many.
-  template <typename Item, typename One>
-  std::vector<Result<WriteResult>> in_transactions(const Context& ctx, std::span<const Item> items, const One& one);
+  // Calls `apply` for each item, with up to 256 items per transaction.
+  template <typename Item, typename Apply>
+  std::vector<Result<WriteResult>> in_transactions(const Context& ctx, std::span<const Item> items, const Apply& apply);
   Result<WriteResult> copy_in(FileTable& table, PathView from, PathView to) const;
   Result<WriteResult> write_in(FileTable& table, PathView path, std::string_view data, uint64_t offset,
                                WriteFlag flag) const;
@@ -116,41 +118,42 @@ class SqlFileSystem final : public FileSystem {
   sql::Pool pool_;
 };
 
-template <typename Act>
-std::invoke_result_t<Act, FileTable&> SqlFileSystem::ask(const Context& ctx, Act act) {
+template <typename Operation>
+std::invoke_result_t<Operation, FileTable&> SqlFileSystem::query(const Context& ctx, Operation operation) {
   for (int attempt = 1;; ++attempt) {
     auto connection = pool_.take(ctx.deadline, false);
     if (!connection) return std::unexpected(std::move(connection.error()));
     FileTable table(**connection, dialect_, ctx.deadline);
-    auto outcome = act(table);
-    if (outcome || !table.met_conflict() || attempt == kAttempts || ctx.deadline.expired()) return outcome;
+    auto result = operation(table);
+    if (result || !table.had_conflict() || attempt == kMaxAttempts || ctx.deadline.expired()) return result;
   }
 }
 
-template <typename Act>
-std::invoke_result_t<Act, FileTable&> SqlFileSystem::change(const Context& ctx, Beside beside, Act act) {
+template <typename Operation>
+std::invoke_result_t<Operation, FileTable&> SqlFileSystem::transact(const Context& ctx, TreeLock tree_lock,
+                                                                    Operation operation) {
   for (int attempt = 1;; ++attempt) {
     auto connection = pool_.take(ctx.deadline, true);
     if (!connection) return std::unexpected(std::move(connection.error()));
-    const std::string_view begin = beside == Beside::others ? dialect_.begin : dialect_.begin_alone;
+    const std::string_view begin = tree_lock == TreeLock::shared ? dialect_.begin : dialect_.begin_exclusive;
     auto transaction = sql::Transaction::begin(**connection, begin, ctx.deadline);
     if (!transaction) {
-      if (transaction.error().code == ErrorCode::network && attempt < kAttempts) continue;  // it had ended before
-      return std::unexpected(told_as_timeout(std::move(transaction.error())));
+      if (transaction.error().code == ErrorCode::network && attempt < kMaxAttempts) continue;  // a stale connection
+      return std::unexpected(conflict_to_timeout(std::move(transaction.error())));
     }
     FileTable table(**connection, dialect_, ctx.deadline);
-    std::invoke_result_t<Act, FileTable&> outcome = act(table);
-    bool conflict = table.met_conflict();
-    if (outcome) {
+    std::invoke_result_t<Operation, FileTable&> result = operation(table);
+    bool conflict = table.had_conflict();
+    if (result) {
       auto committed = transaction->commit(ctx.deadline);
-      if (committed) return outcome;
+      if (committed) return result;
       conflict = committed.error().code == ErrorCode::would_block;
-      // Without an answer nobody knows whether it took effect, or still will.
+      // The commit may have been applied, or may still be. Callers treat a timeout as an unknown outcome.
       if (committed.error().code == ErrorCode::network) committed.error().code = ErrorCode::timeout;
-      outcome = std::unexpected(std::move(committed.error()));
+      result = std::unexpected(std::move(committed.error()));
     }
-    if (!conflict) return outcome;
-    if (attempt == kAttempts || ctx.deadline.expired()) return std::unexpected(told_as_timeout(outcome.error()));
+    if (!conflict) return result;
+    if (attempt == kMaxAttempts || ctx.deadline.expired()) return std::unexpected(conflict_to_timeout(result.error()));
   }
 }
 

@@ -1,5 +1,5 @@
-// What only sqlfs does: the original's table, content in parts, statements in one transaction. The rest is in
-// tests/contract.
+// Tests specific to sqlfs: upstream compatibility, files in parts, batching and atomicity. General file system
+// behaviour is tested in tests/contract.
 #include "ragfs/backends/sql/sql_file_system.h"
 
 #include <gtest/gtest.h>
@@ -13,14 +13,14 @@
 #include <set>
 
 #include "ragfs/base/pause_point.h"
-#include "tests/support/paths.h"
 #include "ragfs/clients/sql/sqlite_connection.h"
+#include "tests/support/paths.h"
 
 namespace ragfs {
 namespace {
 
-// As the Rust original writes it, with rows of its own.
-constexpr const char* kOriginalTable = R"sql(
+// A table and rows as upstream RAGFS writes them.
+constexpr const char* kUpstreamTable = R"sql(
 CREATE TABLE files (
   path TEXT PRIMARY KEY,
   is_dir INTEGER NOT NULL,
@@ -55,13 +55,13 @@ class SqlFileSystemTest : public ::testing::Test {
     ASSERT_TRUE(opened.has_value()) << opened.error().text();
     fs_ = std::move(*opened);
   }
-  // As another program that has the file open.
-  sql::QueryResult ask(std::string_view statement) {
+  // Runs a statement on a separate connection, as another program would.
+  sql::QueryResult run_sql(std::string_view statement) {
     auto connection = sql::SqliteConnection::open({config_.db_path, 5'000});
     EXPECT_TRUE(connection.has_value());
-    auto answer = (*connection)->run(statement, {}, Deadline::never());
-    EXPECT_TRUE(answer.has_value()) << answer.error().text();
-    return answer ? *answer : sql::QueryResult();
+    auto result = (*connection)->run(statement, {}, Deadline::never());
+    EXPECT_TRUE(result.has_value()) << result.error().text();
+    return result ? *result : sql::QueryResult();
   }
   void put(std::string_view path, std::string_view data) {
     const auto written = fs_->write(ctx_, P(path), data, 0, WriteFlag::create);
@@ -71,8 +71,8 @@ class SqlFileSystemTest : public ::testing::Test {
     const auto file = fs_->read_file(ctx_, P(path));
     return file ? file->data.str() : "<" + std::string(kind_name(file.error().code)) + ">";
   }
-  // Every path with its content.
-  std::map<std::string, std::string> everything() {
+  // Returns the content of every path in the tree.
+  std::map<std::string, std::string> snapshot() {
     std::map<std::string, std::string> all;
     const auto entries = fs_->tree(ctx_, PathView(), {.show_hidden = true});
     EXPECT_TRUE(entries.has_value());
@@ -86,10 +86,10 @@ class SqlFileSystemTest : public ::testing::Test {
   std::unique_ptr<SqlFileSystem> fs_;
 };
 
-TEST_F(SqlFileSystemTest, TakesOverTheOriginalsTable) {
+TEST_F(SqlFileSystemTest, MigratesAnUpstreamTable) {
   {
     auto connection = sql::SqliteConnection::open({config_.db_path, 5'000});
-    ASSERT_TRUE((*connection)->script(kOriginalTable, Deadline::never()).has_value());
+    ASSERT_TRUE((*connection)->script(kUpstreamTable, Deadline::never()).has_value());
   }
   open();
   EXPECT_EQ(get("/d/f.md"), std::string("\0\xff\x61", 3));
@@ -105,25 +105,25 @@ TEST_F(SqlFileSystemTest, TakesOverTheOriginalsTable) {
   EXPECT_EQ(get("/d/f.md").size(), 3U);
 }
 
-// The statements are the original's own.
-TEST_F(SqlFileSystemTest, SeesWhatTheOriginalChangesInTheSameFile) {
+// These are the statements that upstream runs.
+TEST_F(SqlFileSystemTest, SeesConcurrentUpstreamWrites) {
   open();
   ASSERT_TRUE(fs_->mkdir(ctx_, P("/d"), 0755).has_value());
-  ask("INSERT INTO files (path, is_dir, mode, size, mod_time, data) VALUES ('/d/new', 0, 420, 1, 5, X'31')");
+  run_sql("INSERT INTO files (path, is_dir, mode, size, mod_time, data) VALUES ('/d/new', 0, 420, 1, 5, X'31')");
   EXPECT_EQ(fs_->read_dir(ctx_, P("/d"))->at(0).name, "new");
   const std::string first = *fs_->version(ctx_, P("/d/new"));
-  ask("UPDATE files SET data = X'32', size = 1, mod_time = 5 WHERE path = '/d/new'");
+  run_sql("UPDATE files SET data = X'32', size = 1, mod_time = 5 WHERE path = '/d/new'");
   EXPECT_EQ(get("/d/new"), "2");
-  EXPECT_NE(*fs_->version(ctx_, P("/d/new")), first) << "another content of the same size and time";
-  ask("UPDATE files SET path = '/d/moved' WHERE path = '/d/new'");
+  EXPECT_NE(*fs_->version(ctx_, P("/d/new")), first) << "the content changed, although size and time did not";
+  run_sql("UPDATE files SET path = '/d/moved' WHERE path = '/d/new'");
   EXPECT_EQ(get("/d/moved"), "2");
   EXPECT_EQ(fs_->read_dir(ctx_, P("/d"))->at(0).name, "moved");
-  ask("DELETE FROM files WHERE path = '/d/moved'");
+  run_sql("DELETE FROM files WHERE path = '/d/moved'");
   EXPECT_TRUE(fs_->read_dir(ctx_, P("/d"))->empty());
 }
 
-TEST_F(SqlFileSystemTest, RefusesATableThatIsNotOne) {
-  ask("CREATE TABLE files (name TEXT, blob BLOB)");
+TEST_F(SqlFileSystemTest, RejectsAnUnrelatedFilesTable) {
+  run_sql("CREATE TABLE files (name TEXT, blob BLOB)");
   const auto opened = SqlFileSystem::open(config_);
   ASSERT_FALSE(opened.has_value());
   EXPECT_EQ(opened.error().code, ErrorCode::config);
@@ -132,8 +132,8 @@ TEST_F(SqlFileSystemTest, RefusesATableThatIsNotOne) {
   EXPECT_EQ(SqlFileSystem::open(config_).error().code, ErrorCode::io);
 }
 
-// LIKE took '_' and '%' for wildcards and 'A' for 'a'; positions were bytes where characters were meant.
-TEST_F(SqlFileSystemTest, NamesStandForThemselves) {
+// Regression test: LIKE treated '_' and '%' as wildcards and ignored case, and rename confused bytes with characters.
+TEST_F(SqlFileSystemTest, MatchesNamesLiterally) {
   open();
   for (const char* dir : {"/a_b", "/aXb", "/100%", "/100 per cent", "/Foo", "/foo", "/\xe4\xb8\xad\xe6\x96\x87"}) {
     ASSERT_TRUE(fs_->mkdir(ctx_, P(dir), 0755).has_value());
@@ -151,7 +151,7 @@ TEST_F(SqlFileSystemTest, NamesStandForThemselves) {
   EXPECT_EQ(fs_->read_dir(ctx_, P("/caf\xc3\xa9"))->at(0).name, "f");
 }
 
-TEST_F(SqlFileSystemTest, LargeFilesAreKeptInParts) {
+TEST_F(SqlFileSystemTest, StoresLargeFilesInParts) {
   config_.max_file_bytes = 16 << 20;
   open();
   std::string large;
@@ -166,23 +166,23 @@ TEST_F(SqlFileSystemTest, LargeFilesAreKeptInParts) {
   EXPECT_EQ(fs_->read_many(ctx_, std::vector<PathView>{P("/f")}).front()->view(), large);
   ASSERT_TRUE(fs_->write(ctx_, P("/f"), "end", 0, WriteFlag::append).has_value());
   EXPECT_EQ(get("/f"), large + "end");
-  EXPECT_EQ(ask("SELECT count(*) FROM file_parts").rows[0][0].number, 12);
+  EXPECT_EQ(run_sql("SELECT count(*) FROM file_parts").rows[0][0].number, 12);
   put("/f", "small");
   EXPECT_EQ(get("/f"), "small");
-  EXPECT_EQ(ask("SELECT count(*) FROM file_parts").rows[0][0].number, 0);
-  // What the original overwrites or removes leaves nothing behind either.
+  EXPECT_EQ(run_sql("SELECT count(*) FROM file_parts").rows[0][0].number, 0);
+  // No parts are left over when upstream overwrites or removes the file.
   put("/f", large);
-  ask("UPDATE files SET data = X'31', size = 1, mod_time = 5 WHERE path = '/f'");
+  run_sql("UPDATE files SET data = X'31', size = 1, mod_time = 5 WHERE path = '/f'");
   EXPECT_EQ(get("/f"), "1");
   put("/f", large);
-  ask("DELETE FROM files WHERE path = '/f'");
+  run_sql("DELETE FROM files WHERE path = '/f'");
   open();
-  EXPECT_EQ(ask("SELECT count(*) FROM file_parts").rows[0][0].number, 0);
+  EXPECT_EQ(run_sql("SELECT count(*) FROM file_parts").rows[0][0].number, 0);
   EXPECT_EQ(fs_->write(ctx_, P("/f"), std::string((16 << 20) + 1, 'x'), 0, WriteFlag::create).error().code,
             ErrorCode::invalid_operation);
 }
 
-TEST_F(SqlFileSystemTest, ManyPathsAreOneStatement) {
+TEST_F(SqlFileSystemTest, BatchesManyPathsPerStatement) {
   open();
   std::vector<std::string> names;
   for (int i = 0; i < 300; ++i) names.push_back("/d" + std::to_string(i));
@@ -198,27 +198,27 @@ TEST_F(SqlFileSystemTest, ManyPathsAreOneStatement) {
   for (const std::string& file : files) paths.push_back(P(file));
   std::atomic<int> statements{0};
   PausePoints::set_handler("sql.statement", [&] { ++statements; });
-  const auto counted = [&] { return statements.exchange(0); };
+  const auto take_statement_count = [&] { return statements.exchange(0); };
   const auto contents = fs_->read_many(ctx_, paths);
-  EXPECT_EQ(counted(), 1);
+  EXPECT_EQ(take_statement_count(), 1);
   for (size_t i = 0; i < names.size(); ++i) ASSERT_EQ(contents[i]->view(), names[i]);
   EXPECT_EQ(fs_->stat_many(ctx_, paths).size(), paths.size());
-  EXPECT_EQ(counted(), 1);
+  EXPECT_EQ(take_statement_count(), 1);
   for (const auto& listing : fs_->read_dir_many(ctx_, dirs)) ASSERT_EQ(listing->size(), 1U);
-  EXPECT_EQ(counted(), 1);
+  EXPECT_EQ(take_statement_count(), 1);
   EXPECT_EQ(fs_->tree(ctx_, PathView(), {.show_hidden = true})->size(), 600U);
-  EXPECT_LE(counted(), 3) << "the root, and its directories 256 at a time";
+  EXPECT_LE(take_statement_count(), 3) << "the root, and its directories 256 at a time";
   for (int i = 0; i < 100; ++i) put("/d0/f" + std::to_string(i), i % 10 == 0 ? "a needle\n" : "hay\n");
-  (void)counted();
+  (void)take_statement_count();
   std::set<std::string> found;
-  const auto note = [&](GrepMatch&& match) { return found.insert(match.file).second; };
-  ASSERT_TRUE(fs_->grep(ctx_, P("/d0"), {.pattern = "needle", .recursive = true}, note).has_value());
+  const auto collect = [&](GrepMatch&& match) { return found.insert(match.file).second; };
+  ASSERT_TRUE(fs_->grep(ctx_, P("/d0"), {.pattern = "needle", .recursive = true}, collect).has_value());
   EXPECT_EQ(found.size(), 10U);
-  EXPECT_LE(counted(), 4) << "what it is, its listing, and 64 files at a time";
+  EXPECT_LE(take_statement_count(), 4) << "a stat, a listing, and 64 files at a time";
 }
 
 // Kills a process between any two statements of an operation.
-TEST_F(SqlFileSystemTest, AKilledProcessLeavesAllOfAChangeOrNothing) {
+TEST_F(SqlFileSystemTest, MutationsAreAtomicWhenTheProcessIsKilled) {
   config_.max_file_bytes = 16 << 20;
   const std::string large((6 << 20) + 1, 'l');
   using Operation = std::function<void(SqlFileSystem&, const Context&)>;
@@ -239,12 +239,12 @@ TEST_F(SqlFileSystemTest, AKilledProcessLeavesAllOfAChangeOrNothing) {
     put("/from/f", "moved");
     put("/from/sub/f", large);
     put("/g", "old");
-    const auto before = everything();
+    const auto before = snapshot();
     bool finished = false;
     for (int killed_at = 1; !finished; ++killed_at) {
       SCOPED_TRACE(std::string(name) + " killed at statement " + std::to_string(killed_at));
       ASSERT_LT(killed_at, 40);
-      fs_.reset();  // no connection goes through a fork
+      fs_.reset();  // SQLite connections must not cross a fork
       const pid_t child = ::fork();
       if (child == 0) {
         auto fs = SqlFileSystem::open(config_);
@@ -262,24 +262,24 @@ TEST_F(SqlFileSystemTest, AKilledProcessLeavesAllOfAChangeOrNothing) {
       finished = WIFEXITED(status);
       open();
       if (!finished) {
-        ASSERT_EQ(everything(), before);
+        ASSERT_EQ(snapshot(), before);
       }
     }
-    EXPECT_NE(everything(), before) << name;
+    EXPECT_NE(snapshot(), before) << name;
   }
 }
 
-TEST_F(SqlFileSystemTest, WhoHoldsTheDatabaseTooLongIsTold) {
+TEST_F(SqlFileSystemTest, WriteTimesOutWhileTheDatabaseIsLocked) {
   config_.busy_timeout_ms = 50;
   open();
   put("/f", "x");
   auto other = sql::SqliteConnection::open({config_.db_path, 5'000});
   ASSERT_TRUE((*other)->script("BEGIN IMMEDIATE", Deadline::never()).has_value());
   EXPECT_EQ(get("/f"), "x") << "readers do not wait";
-  const auto refused = fs_->write(ctx_, P("/f"), "y", 0, WriteFlag::create);
-  ASSERT_FALSE(refused.has_value());
-  EXPECT_EQ(refused.error().code, ErrorCode::timeout);
-  EXPECT_NE(refused.error().message.find("locked"), std::string::npos) << refused.error().message;
+  const auto blocked = fs_->write(ctx_, P("/f"), "y", 0, WriteFlag::create);
+  ASSERT_FALSE(blocked.has_value());
+  EXPECT_EQ(blocked.error().code, ErrorCode::timeout);
+  EXPECT_NE(blocked.error().message.find("locked"), std::string::npos) << blocked.error().message;
   ASSERT_TRUE((*other)->script("COMMIT", Deadline::never()).has_value());
   put("/f", "y");
   EXPECT_EQ(get("/f"), "y");

@@ -1,4 +1,4 @@
-// How a sqlfs comes to its database.
+// SqlFileSystem: connection setup, configuration checks and durability.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -21,7 +21,7 @@ namespace {
 using Database = SqlConfig::Database;
 
 constexpr uint64_t kMaxFileBytes = 1ULL << 30;
-// A COMMIT that got no answer may have been on its way: as long as the server's address takes to be given up.
+// A COMMIT that got no response may still arrive until the network gives up on the connection.
 constexpr int64_t kLateCommitMs = 60'000;
 
 Result<std::unique_ptr<sql::Connection>> open_sqlite(const SqlConfig& config, Deadline deadline) {
@@ -80,11 +80,11 @@ Result<void> probe_durability(const SqlConfig& config, sql::Connection& connecti
     return {};
   }
   const bool postgres = config.database == Database::postgresql;
-  const auto answer = connection.run(postgres ? "SELECT current_setting('fsync'), current_setting('synchronous_commit')"
+  const auto result = connection.run(postgres ? "SELECT current_setting('fsync'), current_setting('synchronous_commit')"
                                               : "SELECT CONCAT(@@innodb_flush_log_at_trx_commit, '')",
                                      {}, Deadline::never());
-  if (!answer) return std::unexpected(answer.error());
-  const sql::Row& row = answer->rows.front();
+  if (!result) return std::unexpected(result.error());
+  const sql::Row& row = result->rows.front();
   traits.durability = Durability::sync;
   if (postgres && row[0].text == "off") {
     traits.durability = Durability::none;
@@ -104,11 +104,11 @@ Result<void> probe_durability(const SqlConfig& config, sql::Connection& connecti
 Result<void> SqlConfig::validate() const {
   if (busy_timeout_ms < 0 || busy_timeout_ms > INT32_MAX) {
     return fail(ErrorCode::config,
-                fmt::format("busy_timeout_ms: {} is not allowed; 0 to {} is", busy_timeout_ms, INT32_MAX));
+                fmt::format("busy_timeout_ms: {} is not allowed; it must be 0 to {}", busy_timeout_ms, INT32_MAX));
   }
   if (max_file_bytes < 1 || max_file_bytes > kMaxFileBytes) {
     return fail(ErrorCode::config,
-                fmt::format("max_file_bytes: {} is not allowed; 1 to {} is", max_file_bytes, kMaxFileBytes));
+                fmt::format("max_file_bytes: {} is not allowed; it must be 1 to {}", max_file_bytes, kMaxFileBytes));
   }
   return sql::PoolConfig{.connections = pool_size, .writers = 1}.validate();
 }
@@ -119,14 +119,14 @@ Result<std::unique_ptr<SqlFileSystem>> SqlFileSystem::open(const SqlConfig& conf
   if (!connect) return std::unexpected(std::move(connect.error()));
   const bool embedded = config.database == Database::sqlite;
   const bool in_memory = embedded && config.db_path == ":memory:";
-  // SQLite has one writer at a time; and each connection to ":memory:" would have a database of its own.
+  // SQLite allows one writer at a time. Each connection to ":memory:" would get a separate database.
   const int64_t connections = in_memory ? 1 : config.pool_size;
   const sql::PoolConfig pool{.connections = connections, .writers = embedded ? 1 : connections, .embedded = embedded};
   const Dialect& dialect = dialect_of(config.database);
   std::unique_ptr<SqlFileSystem> fs(new SqlFileSystem(config, clock, dialect, pool, *std::move(connect)));
-  auto first = fs->pool_.take(Deadline::never(), true);
-  if (!first) return std::unexpected(std::move(first.error()));
-  auto identity = prepare(config, **first);
+  auto connection = fs->pool_.take(Deadline::never(), true);
+  if (!connection) return std::unexpected(std::move(connection.error()));
+  auto identity = prepare(config, **connection);
   if (!identity) return std::unexpected(std::move(identity.error()));
   fs->traits_.type = "sqlfs";
   fs->traits_.identity = std::move(*identity);
@@ -134,7 +134,8 @@ Result<std::unique_ptr<SqlFileSystem>> SqlFileSystem::open(const SqlConfig& conf
   fs->traits_.listings_include_versions = true;
   fs->traits_.process_local = in_memory;
   fs->traits_.late_apply_bound_ms = embedded ? 0 : kLateCommitMs;
-  if (auto probed = probe_durability(config, **first, fs->traits_); !probed) return std::unexpected(probed.error());
+  if (auto probed = probe_durability(config, **connection, fs->traits_); !probed)
+    return std::unexpected(probed.error());
   return fs;
 }
 
@@ -146,9 +147,9 @@ Result<void> SqlFileSystem::sync(const Context& ctx, PathView path) {
   auto connection = pool_.take(ctx.deadline, true);
   if (!connection) return std::unexpected(std::move(connection.error()));
   // A checkpoint syncs the log, and then the database.
-  const auto answer = (*connection)->run("PRAGMA wal_checkpoint(FULL)", {}, ctx.deadline);
-  if (!answer) return std::unexpected(answer.error());
-  if (answer->rows.front().front().number == 0) return {};
+  const auto result = (*connection)->run("PRAGMA wal_checkpoint(FULL)", {}, ctx.deadline);
+  if (!result) return std::unexpected(result.error());
+  if (result->rows.front().front().number == 0) return {};
   return fail(ErrorCode::timeout, fmt::format("{} was not synced: the database is busy; try again", path.text()));
 }
 

@@ -1,9 +1,8 @@
-// The original's table `files` with columns of ours. It names all columns that it uses, so both can work on one file,
-// in turn or at once:
-// - `dir` is computed, so a row that the original writes is listed here like any other;
-// - `version` differs for every content: a row of the original gets one by default, and the trigger sees to rows that
-//   are changed by a statement which knows nothing of it.
-// `data` comes last: reading the columns before it does not touch the pages of a long content.
+// The sqlfs schema for SQLite: the upstream table `files` with additional columns. Upstream names the columns in all
+// its statements, so both implementations can use one file, even concurrently:
+// - `dir` is a generated column, so rows that upstream inserts appear in listings.
+// - `version` changes with the content. It has a random default, and a trigger renews it if an UPDATE does not.
+// `data` is the last column, so that reading metadata does not load the overflow pages of a large file.
 #include <fmt/format.h>
 #include <sys/stat.h>
 
@@ -14,7 +13,7 @@ namespace {
 
 using sql::Connection;
 
-constexpr std::string_view kFiles = R"sql(
+constexpr std::string_view kFilesTable = R"sql(
 CREATE TABLE files (
   path TEXT PRIMARY KEY,
   is_dir INTEGER NOT NULL,
@@ -40,41 +39,41 @@ BEGIN
 END;
 )sql";
 
-constexpr std::string_view kRest = R"sql(
+constexpr std::string_view kAuxiliaryTables = R"sql(
 CREATE TABLE IF NOT EXISTS file_parts (
   owner INTEGER NOT NULL, part INTEGER NOT NULL, data BLOB NOT NULL, PRIMARY KEY (owner, part));
 CREATE TABLE IF NOT EXISTS file_tree (one INTEGER PRIMARY KEY, id TEXT NOT NULL);
 DELETE FROM file_parts WHERE owner NOT IN (SELECT parts FROM files WHERE parts <> 0);
 )sql";
 
-constexpr std::string_view kTakeOver = R"sql(
+constexpr std::string_view kMigrateUpstreamRows = R"sql(
 INSERT INTO files (path, is_dir, mode, size, mod_time, data)
   SELECT path, is_dir, mode, size, mod_time, data FROM files_before;
 DROP TABLE files_before;
 )sql";
 
 Result<std::string> columns_of_files(Connection& connection, Deadline deadline) {
-  const auto answer = connection.run("SELECT name FROM pragma_table_xinfo('files')", {}, deadline);
-  if (!answer) return std::unexpected(answer.error());
+  const auto result = connection.run("SELECT name FROM pragma_table_xinfo('files')", {}, deadline);
+  if (!result) return std::unexpected(result.error());
   std::string columns;
-  for (const sql::Row& row : answer->rows) columns += fmt::format(" {} ", row.front().text);
+  for (const sql::Row& row : result->rows) columns += fmt::format(" {} ", row.front().text);
   return columns;
 }
 
-Result<void> make_tables(Connection& connection, const std::string& db_path, Deadline deadline) {
+Result<void> create_or_migrate_files_table(Connection& connection, const std::string& db_path, Deadline deadline) {
   const auto columns = columns_of_files(connection, deadline);
   if (!columns) return std::unexpected(columns.error());
-  if (columns->empty()) return connection.script(kFiles, deadline);
+  if (columns->empty()) return connection.script(kFilesTable, deadline);
   const auto has = [&](std::string_view name) { return columns->find(fmt::format(" {} ", name)) != std::string::npos; };
   if (has("version") && has("dir") && has("parts")) return {};
   for (const std::string_view name : {"path", "is_dir", "mode", "size", "mod_time", "data"}) {
     if (has(name)) continue;
     return fail(ErrorCode::config,
-                fmt::format("{}: its table `files` has no column `{}`, so it is not one of sqlfs", db_path, name));
+                fmt::format("{}: its table `files` has no column `{}`, so it was not created by sqlfs", db_path, name));
   }
-  // The original's: copied once, for the order of the columns matters.
+  // Migrate an upstream table by copying it. ADD COLUMN would put the new columns after `data`.
   for (const std::string_view step :
-       {std::string_view("ALTER TABLE files RENAME TO files_before"), kFiles, kTakeOver}) {
+       {std::string_view("ALTER TABLE files RENAME TO files_before"), kFilesTable, kMigrateUpstreamRows}) {
     if (auto done = connection.script(step, deadline); !done) return done;
   }
   return {};
@@ -84,7 +83,7 @@ Result<void> make_tables(Connection& connection, const std::string& db_path, Dea
 
 const Dialect kSqliteDialect = {
     .begin = "BEGIN IMMEDIATE",
-    .begin_alone = "BEGIN IMMEDIATE",
+    .begin_exclusive = "BEGIN IMMEDIATE",
     .lock_row = "",
     .moved_path = "? || substr(path, ?)",
     .path_bytes = "length(CAST(path AS BLOB))",
@@ -92,14 +91,16 @@ const Dialect kSqliteDialect = {
 
 Result<std::string> prepare_sqlite(Connection& connection, const std::string& db_path) {
   const Deadline deadline = Deadline::never();
-  auto transaction = sql::Transaction::begin(connection, kSqliteDialect.begin_alone, deadline);
+  auto transaction = sql::Transaction::begin(connection, kSqliteDialect.begin_exclusive, deadline);
   if (!transaction) return std::unexpected(std::move(transaction.error()));
-  if (auto made = make_tables(connection, db_path, deadline); !made) return std::unexpected(std::move(made.error()));
-  if (auto made = connection.script(kRest, deadline); !made) return std::unexpected(std::move(made.error()));
-  auto id = begin_tree(connection);
+  if (auto created = create_or_migrate_files_table(connection, db_path, deadline); !created)
+    return std::unexpected(std::move(created.error()));
+  if (auto created = connection.script(kAuxiliaryTables, deadline); !created)
+    return std::unexpected(std::move(created.error()));
+  auto id = initialize_tree(connection);
   if (!id) return id;
   if (auto done = transaction->commit(deadline); !done) return std::unexpected(std::move(done.error()));
-  // A copy of the file has the same id, and is other data as soon as one of them is changed.
+  // A copy of the file has the same tree ID but may diverge, so the identity includes the device and inode.
   struct stat file{};
   if (::stat(db_path.c_str(), &file) != 0) return fmt::format("sqlite:{}", *id);
   return fmt::format("sqlite:{}:{}:{}", *id, file.st_dev, file.st_ino);

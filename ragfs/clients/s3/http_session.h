@@ -2,7 +2,7 @@
 // HttpSessionPool: lends the sessions of one mount to callers.
 //
 // There is no background thread; transfers progress only while the caller is in wait(). Signing and retries are in
-// backends/s3/object_calls.h.
+// backends/s3/request_group.h.
 // Thread-safety: a session is used by one thread at a time. The pool may be used from any thread.
 #pragma once
 

@@ -1,15 +1,16 @@
+// initialize_tree(): the schema setup that all three databases share.
 #include <fmt/format.h>
 
 #include <array>
 
 #include "ragfs/backends/sql/dialect.h"
-#include "ragfs/clock.h"
 #include "ragfs/base/random.h"
+#include "ragfs/clock.h"
 
 namespace ragfs {
 namespace {
 
-// Adds a row that may be there already.
+// Inserts a row unless it already exists.
 Result<void> ensure_row(sql::Connection& connection, std::string_view statement, const sql::Param& param) {
   const auto added = connection.run(statement, {&param, 1}, Deadline::never());
   if (!added && added.error().code != ErrorCode::already_exists) return std::unexpected(added.error());
@@ -18,11 +19,12 @@ Result<void> ensure_row(sql::Connection& connection, std::string_view statement,
 
 }  // namespace
 
-Result<std::string> begin_tree(sql::Connection& connection) {
-  const auto known =
+Result<std::string> initialize_tree(sql::Connection& connection) {
+  const auto probe =
       connection.run("SELECT dir, version, parts, mod_nanos, data FROM files WHERE path = ''", {}, Deadline::never());
-  if (!known) {
-    return fail(ErrorCode::config, fmt::format("the table `files` is not one of sqlfs: {}", known.error().message));
+  if (!probe) {
+    return fail(ErrorCode::config,
+                fmt::format("the table `files` was not created by sqlfs: {}", probe.error().message));
   }
   constexpr int64_t kNsPerSec = 1'000'000'000;
   auto ready = ensure_row(
@@ -31,10 +33,10 @@ Result<std::string> begin_tree(sql::Connection& connection) {
   const std::string id = random_uuid();
   if (ready) ready = ensure_row(connection, "INSERT INTO file_tree (one, id) VALUES (1, ?)", std::string_view(id));
   if (!ready) return std::unexpected(std::move(ready.error()));
-  auto kept = connection.run("SELECT id FROM file_tree WHERE one = 1", {}, Deadline::never());
-  if (!kept) return std::unexpected(std::move(kept.error()));
-  if (kept->rows.empty()) return fail(ErrorCode::config, "the table `file_tree` is not one of sqlfs");
-  return std::move(kept->rows.front().front().text);
+  auto stored = connection.run("SELECT id FROM file_tree WHERE one = 1", {}, Deadline::never());
+  if (!stored) return std::unexpected(std::move(stored.error()));
+  if (stored->rows.empty()) return fail(ErrorCode::config, "the table `file_tree` was not created by sqlfs");
+  return std::move(stored->rows.front().front().text);
 }
 
 }  // namespace ragfs

@@ -1,8 +1,9 @@
-// Entries: the listing of one directory, put together from keys.
+// ListingBuilder: builds the listing of one directory from S3 keys.
 //
-// A name comes once, also where one key is an object and the beginning of others (then it is a directory, and `aliased`
-// tells a cache not to answer for it from the listing). Keys that no path leads to are left out.
-// Thread-safety: belongs to one thread.
+// Each name appears once. If a name is both an object and a prefix of other keys, it is listed as a directory; if that
+// object is not empty, `aliased` tells the cache not to answer stat() from the listing. Keys that do not correspond to
+// a valid path are skipped.
+// Thread-safety: not thread-safe.
 #pragma once
 
 #include <string>
@@ -18,11 +19,11 @@
 
 namespace ragfs::s3 {
 
-class Entries {
+class ListingBuilder {
  public:
-  explicit Entries(const KeyCodec& codec) : codec_(codec) {}
+  explicit ListingBuilder(const KeyCodec& codec) : codec_(codec) {}
 
-  // `component` is the last one of the key, as it stands there.
+  // `component` is the last component of the key, still encoded.
   void add_file(std::string_view component, const ListedObject& object) {
     const auto name = codec_.name(component);
     if (!name) return;
@@ -36,26 +37,26 @@ class Entries {
     if (name) add({*name, 0, kDefaultDirMode, 0, FileKind::directory});
   }
   bool empty() const { return entries_.empty(); }
-  std::vector<FileInfo> take() && { return std::move(entries_); }
+  std::vector<FileInfo> build() && { return std::move(entries_); }
   const std::vector<FileInfo>& get() const { return entries_; }
 
  private:
   void add(FileInfo info) {
-    const auto [at, fresh] = places_.emplace(info.name, entries_.size());
-    if (fresh) {
+    const auto [it, inserted] = index_by_name_.emplace(info.name, entries_.size());
+    if (inserted) {
       entries_.push_back(std::move(info));
       return;
     }
-    FileInfo& known = entries_[at->second];
-    if (known.kind == info.kind) return;
-    const uint64_t object_bytes = std::max(known.size, info.size);  // a directory has none
-    if (info.is_dir()) known = std::move(info);
-    known.aliased = object_bytes > 0;
+    FileInfo& existing = entries_[it->second];
+    if (existing.kind == info.kind) return;
+    const uint64_t object_bytes = std::max(existing.size, info.size);  // a directory's size is 0
+    if (info.is_dir()) existing = std::move(info);
+    existing.aliased = object_bytes > 0;
   }
 
   const KeyCodec& codec_;
   std::vector<FileInfo> entries_;
-  std::unordered_map<std::string, size_t> places_;
+  std::unordered_map<std::string, size_t> index_by_name_;
 };
 
 }  // namespace ragfs::s3

@@ -1,0 +1,351 @@
+#include "ragfs/backends/s3/request_group.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <charconv>
+#include <deque>
+#include "ragfs/base/random.h"
+#include "ragfs/clock.h"
+
+namespace ragfs::s3 {
+namespace {
+
+constexpr int64_t kNsPerSecond = 1'000'000'000;
+constexpr int64_t kInitialBackoffMs = 50;
+constexpr int64_t kMaxBackoffMs = 5'000;
+constexpr int64_t kSlowTimeoutFactor = 15;     // multiplies the stall timeout of is_slow requests
+constexpr int64_t kMaxClockSkewSeconds = 240;  // S3 rejects a skew of 900 s or more
+
+// Exponential backoff. Half of the delay is random, so that callers that failed together do not retry together.
+int64_t backoff_ms(int attempt) {
+  const int64_t full = std::min(kInitialBackoffMs << std::min(attempt - 1, 10), kMaxBackoffMs);
+  return full / 2 + static_cast<int64_t>(random_u64() % static_cast<uint64_t>(full / 2 + 1));
+}
+
+bool is_transient(int status, const std::optional<S3Error>& error) {
+  if (status == 429 || status >= 500) return status != 501;
+  if (!error) return false;
+  // Concurrent conditional writes (409), or a request body that was sent too slowly (400).
+  return error->code == "ConditionalRequestConflict" || error->code == "OperationAborted" ||
+         error->code == "RequestTimeout";
+}
+
+// Describes a request in error messages.
+std::string describe_request(const S3Request& request) {
+  if (request.key.empty()) return request.method == "GET" ? "listing" : "deleting";
+  return fmt::format("{} {}", request.method, request.key);
+}
+
+size_t kind_of(const S3Request& request) {
+  const auto is = [&](const char* method) { return request.method == method; };
+  const auto kind = [&] {
+    if (is("GET")) return request.key.empty() ? S3Call::list : S3Call::get;
+    if (is("HEAD")) return S3Call::head;
+    const bool copies =
+        std::ranges::any_of(request.headers, [](const auto& header) { return header.first == "x-amz-copy-source"; });
+    if (is("PUT")) return copies ? S3Call::copy : S3Call::put;
+    // The only POST to the bucket itself is DeleteObjects.
+    return is("DELETE") || request.key.empty() ? S3Call::remove : S3Call::other;
+  };
+  return static_cast<size_t>(kind());
+}
+
+// Whether readers can observe the request's effect. Uploaded parts are invisible until the upload is completed.
+bool changes_objects(const S3Request& request) {
+  if (request.method == "POST") return request.query.front().first != "uploads";
+  return request.method != "GET" && request.method != "HEAD" && request.query.empty();
+}
+
+std::string default_host(const S3Config& config) { return fmt::format("s3.{}.amazonaws.com", config.region); }
+
+// The session token was rejected. InvalidTokenId is MinIO's code.
+bool is_token_error(std::string_view code) {
+  return code == "ExpiredToken" || code == "InvalidToken" || code == "InvalidTokenId" || code == "TokenRefreshRequired";
+}
+
+}  // namespace
+
+Endpoint::Endpoint(const S3Config& settings, std::unique_ptr<CredentialSource> source)
+    : config(settings),
+      credentials(std::move(source)),
+      sessions({settings.connect_timeout_ms, settings.ca_file}, static_cast<size_t>(settings.max_calls)) {
+  std::string_view rest = config.endpoint;
+  std::string scheme = config.disable_tls ? "http://" : "https://";
+  if (const size_t at = rest.find("://"); at != std::string_view::npos) {
+    scheme = rest.substr(0, at + 3);
+    rest.remove_prefix(at + 3);
+  }
+  while (rest.ends_with('/')) rest.remove_suffix(1);
+  const size_t slash = rest.find('/');
+  host = rest.substr(0, slash);
+  if (slash != std::string_view::npos) path_base = rest.substr(slash);
+  if (host.empty()) host = default_host(config);
+  if (config.use_path_style) {
+    path_base += "/" + config.bucket;
+  } else {
+    host = config.bucket + "." + host;
+  }
+  scheme_and_host = scheme + host;
+}
+
+struct RequestGroup::PendingRequest {
+  S3Request request;
+  std::string path;   // encoded
+  std::string query;  // canonical
+  std::string body_sha256;
+  std::shared_ptr<const Credentials> signed_with;
+  int attempt = 0;
+  bool auth_corrected = false;
+  bool in_flight = false;
+  bool has_unknown_attempt = false;
+  int64_t due_ns = 0;
+  int64_t sent_ns = 0;
+  std::optional<Result<S3Response>> result;
+};
+
+Error error_of(const S3Response& response, std::string_view operation, const S3Config& config) {
+  const std::string code = response.error ? response.error->code : fmt::format("status {}", response.status);
+  std::string detail = response.error ? response.error->message : std::string();
+  while (detail.ends_with('.')) detail.pop_back();
+  const auto make_error = [&](ErrorCode kind, std::string_view advice) {
+    std::string text = fmt::format("s3 {}: {}{}{}", operation, code, detail.empty() ? "" : ": ", detail);
+    if (!advice.empty()) text += fmt::format("; {}", advice);
+    return Error{kind, std::move(text)};
+  };
+  if (code == "NoSuchBucket") {
+    return make_error(ErrorCode::config, fmt::format("bucket {} does not exist at this endpoint", config.bucket));
+  }
+  if (code == "SignatureDoesNotMatch") return make_error(ErrorCode::permission_denied, "check the secret access key");
+  if (code == "InvalidAccessKeyId" || code == "XAdminUserNotFound")
+    return make_error(ErrorCode::permission_denied, "check the access key ID");
+  if (is_token_error(code)) {
+    return make_error(ErrorCode::permission_denied, "renew the session token");
+  }
+  if (code == "RequestTimeTooSkewed")
+    return make_error(ErrorCode::permission_denied, "synchronize this machine's clock");
+  std::string region(response.http.header("x-amz-bucket-region"));
+  if (region.empty() && response.error) region = response.error->region;
+  const bool misdirected = response.status == 301 || code == "AuthorizationHeaderMalformed" || response.status == 307;
+  if (misdirected) {
+    return make_error(ErrorCode::config, region.empty()
+                                             ? "check region and endpoint"
+                                             : fmt::format("the bucket is in region {}; set region to it", region));
+  }
+  if (response.status == 401 || response.status == 403) {
+    return make_error(ErrorCode::permission_denied,
+                      fmt::format("check the credentials and their permissions on bucket {}", config.bucket));
+  }
+  if (response.status == 404) return make_error(ErrorCode::not_found, "");
+  if (code == "KeyTooLongError") return make_error(ErrorCode::invalid_path, "");
+  if (code == "EntityTooLarge" || response.status == 507) return make_error(ErrorCode::full, "");
+  if (response.status == 501) return make_error(ErrorCode::not_supported, "");
+  return make_error(ErrorCode::io, "");
+}
+
+Result<RequestGroup> RequestGroup::begin(Endpoint& endpoint, const Context& ctx) {
+  Result<HttpSessionPool::Lease> session = endpoint.sessions.acquire(ctx.deadline);
+  if (!session) return std::unexpected(std::move(session.error()));
+  return RequestGroup(endpoint, ctx, *std::move(session));
+}
+
+Result<RequestGroup> RequestGroup::begin(Endpoint& endpoint, TrackedCall& call) {
+  Result<RequestGroup> group = begin(endpoint, call.ctx);
+  if (group) group->flags_ = &call.flags;
+  return group;
+}
+
+RequestGroup::RequestGroup(Endpoint& endpoint, const Context& ctx, HttpSessionPool::Lease session)
+    : endpoint_(&endpoint), deadline_(ctx.deadline), session_(std::move(session)) {}
+RequestGroup::RequestGroup(RequestGroup&&) noexcept = default;
+RequestGroup::~RequestGroup() = default;
+
+size_t RequestGroup::start(S3Request request) {
+  auto pending = std::make_unique<PendingRequest>();
+  pending->path = endpoint_->path_base + "/" + uri_encode(request.key, true);
+  if (request.key.empty() && endpoint_->config.use_path_style) pending->path.pop_back();
+  pending->query = canonical_query(request.query);
+  pending->body_sha256 = sha256_hex(request.body);
+  pending->request = std::move(request);
+  const size_t id = ++last_id_;
+  pending_.emplace(id, std::move(pending));
+  send_due();
+  return id;
+}
+
+void RequestGroup::send_due() {
+  const int64_t now_ns = Clock::system().monotonic_ns();
+  for (auto& [id, pending] : pending_) {
+    if (in_flight_ >= static_cast<size_t>(endpoint_->config.max_parallel)) return;
+    if (!pending->in_flight && !pending->result && pending->due_ns <= now_ns) send(id, *pending);
+  }
+}
+
+void RequestGroup::send(size_t id, PendingRequest& pending) {
+  const S3Config& config = endpoint_->config;
+  const int64_t now_s = Clock::system().wall_ns() / kNsPerSecond + endpoint_->clock_offset_s.load();
+  const std::string date = amz_date(now_s);
+  pending.signed_with = endpoint_->credentials->current();
+  Pairs headers = pending.request.headers;
+  headers.emplace_back("host", endpoint_->host);
+  headers.emplace_back("x-amz-content-sha256", pending.body_sha256);
+  headers.emplace_back("x-amz-date", date);
+  if (!pending.signed_with->session_token.empty()) {
+    headers.emplace_back("x-amz-security-token", pending.signed_with->session_token);
+  }
+  const Signable signable{pending.request.method, pending.path, pending.query, headers, pending.body_sha256};
+  headers.emplace_back("authorization", authorization(signable, *pending.signed_with, config.region, date));
+  if (pending.request.body.data() != nullptr && pending.request.method == "POST") {
+    headers.emplace_back("content-type", "application/xml");
+  }
+  HttpRequest http;
+  http.method = pending.request.method;
+  http.url = endpoint_->scheme_and_host + pending.path + (pending.query.empty() ? "" : "?" + pending.query);
+  http.headers = std::move(headers);
+  http.body = pending.request.body;
+  http.stall_timeout_ms = config.stall_timeout_ms * (pending.request.is_slow ? kSlowTimeoutFactor : 1);
+  ++pending.attempt;
+  ++endpoint_->stats.requests[kind_of(pending.request)];
+  endpoint_->stats.sent_bytes += pending.request.body.size();
+  if (pending.attempt > 1) ++endpoint_->stats.retries;
+  pending.sent_ns = Clock::system().monotonic_ns();
+  if (Result<void> started = session_->start(id, http); !started) {
+    pending.result = std::unexpected(std::move(started.error()));
+    return;
+  }
+  pending.in_flight = true;
+  ++in_flight_;
+}
+
+bool RequestGroup::correct_auth(PendingRequest& pending, const S3Response& response) {
+  if (pending.auth_corrected || (response.status != 403 && response.status != 400 && response.status != 401))
+    return false;
+  // A HEAD response has no error body, so detect clock skew from the Date header.
+  const int64_t server_s = parse_http_time(response.http.header("date")) / kNsPerSecond;
+  const int64_t local_s = Clock::system().wall_ns() / kNsPerSecond;
+  const int64_t offset_s = endpoint_->clock_offset_s.load();
+  if (server_s != 0 && std::abs(server_s - local_s - offset_s) > kMaxClockSkewSeconds) {
+    endpoint_->clock_offset_s = server_s - local_s;
+    ++endpoint_->stats.clock_corrections;
+    return pending.auth_corrected = true;
+  }
+  const std::string code = response.error ? response.error->code : "";
+  const bool is_credential_error = code.empty() || code == "InvalidAccessKeyId" || is_token_error(code);
+  if (!is_credential_error || !endpoint_->credentials->refresh(*pending.signed_with)) return false;
+  ++endpoint_->stats.credential_refreshes;
+  return pending.auth_corrected = true;
+}
+
+// Schedules a retry, or fails the request with `error` if no attempt or not enough time is left.
+void RequestGroup::retry_or_fail(PendingRequest& pending, Error error, int64_t min_delay_ms) {
+  const int64_t wait_ms = std::max(backoff_ms(pending.attempt), min_delay_ms);
+  if (pending.attempt >= endpoint_->config.attempts || deadline_.remaining_ns() / kNsPerMs <= wait_ms) {
+    error.message += fmt::format(" ({} {})", pending.attempt, pending.attempt == 1 ? "attempt" : "attempts");
+    pending.result = std::unexpected(std::move(error));
+    return;
+  }
+  pending.due_ns = Clock::system().monotonic_ns() + wait_ms * kNsPerMs;
+}
+
+void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
+  pending.in_flight = false;
+  --in_flight_;
+  S3Stats& stats = endpoint_->stats;
+  stats.latencies[kind_of(pending.request)].add(Clock::system().monotonic_ns() - pending.sent_ns);
+  stats.received_bytes += http.body.size();
+  const std::string description =
+      fmt::format("s3 {} at {}", describe_request(pending.request), endpoint_->scheme_and_host);
+  switch (http.fault) {
+    case HttpFault::none: break;
+    case HttpFault::permanent:
+      pending.result = fail(ErrorCode::config, fmt::format("{}: {}", description, http.problem));
+      return;
+    case HttpFault::not_sent:
+      ++stats.unreachable;
+      return retry_or_fail(pending, {ErrorCode::io, fmt::format("{}: {}", description, http.problem)}, 0);
+    case HttpFault::lost:
+    case HttpFault::stalled:
+      ++(http.fault == HttpFault::lost ? stats.lost : stats.stalled);
+      pending.has_unknown_attempt = true;
+      const ErrorCode kind = http.fault == HttpFault::lost ? ErrorCode::network : ErrorCode::timeout;
+      return retry_or_fail(pending, {kind, fmt::format("{}: {}", description, http.problem)}, 0);
+  }
+  S3Response response;
+  response.status = http.status;
+  response.http = std::move(http);
+  if (response.status >= 300 || pending.request.is_slow) response.error = parse_error(response.http.body);
+  if (response.ok() && response.error) response.status = 500;  // the request failed after the 200 header was sent
+  if (is_transient(response.status, response.error)) {
+    const bool busy = response.status == 429 || response.status == 503;
+    ++(busy ? stats.throttled : stats.server_errors);
+    pending.has_unknown_attempt = pending.has_unknown_attempt || (!busy && response.status >= 500);
+    const std::string_view retry_after = response.http.header("retry-after");
+    int64_t retry_after_s = 0;
+    std::from_chars(retry_after.data(), retry_after.data() + retry_after.size(), retry_after_s);
+    Error error = error_of(response, describe_request(pending.request), endpoint_->config);
+    error.code = busy || response.status < 500 ? ErrorCode::io : ErrorCode::network;
+    return retry_or_fail(pending, std::move(error), std::min<int64_t>(retry_after_s * 1000, kMaxBackoffMs));
+  }
+  if (response.status == 401 || response.status == 403) ++stats.denied;
+  if (correct_auth(pending, response)) {
+    pending.due_ns = 0;
+    return;
+  }
+  response.has_unknown_attempt = pending.has_unknown_attempt;
+  pending.result = std::move(response);
+}
+
+int64_t RequestGroup::next_due_ns() const {
+  int64_t next_ns = deadline_.at_monotonic_ns();
+  for (const auto& [id, pending] : pending_) {
+    if (!pending->in_flight && !pending->result) next_ns = std::min(next_ns, pending->due_ns);
+  }
+  return next_ns;
+}
+
+Result<S3Response> RequestGroup::wait(size_t id) {
+  const auto it = pending_.find(id);
+  PendingRequest& pending = *it->second;
+  while (!pending.result) {
+    if (deadline_.expired()) {
+      const std::string description = "s3 " + describe_request(pending.request);
+      pending.result = fail(pending.attempt == 0 ? ErrorCode::would_block : ErrorCode::timeout,
+                            fmt::format("{}: no response before the deadline", description));
+      break;
+    }
+    // At the concurrency limit, a due request cannot be sent until another one finishes.
+    const bool full = in_flight_ >= static_cast<size_t>(endpoint_->config.max_parallel);
+    const Deadline until = full ? deadline_ : Deadline::at_ns(next_due_ns());
+    for (auto& done : session_->wait(until)) finish(*pending_.at(done.id), std::move(done.response));
+    send_due();
+  }
+  Result<S3Response> result = *std::move(pending.result);
+  if (pending.has_unknown_attempt || pending.in_flight) {
+    if (flags_ != nullptr && changes_objects(pending.request)) flags_->outcome_unknown = true;
+    // An attempt may have been applied. Any other error code would tell the caller that nothing changed.
+    if (!result && result.error().code != ErrorCode::timeout) result.error().code = ErrorCode::network;
+  }
+  pending_.erase(it);  // a transfer that is still running is cancelled when the session is released
+  return result;
+}
+
+Result<void> run_requests(RequestGroup& group, size_t count, const std::function<S3Request(size_t)>& make_request,
+                          const std::function<Result<void>(size_t, Result<S3Response>)>& on_response) {
+  // Start more requests than can be in flight, so that one slow response does not leave connections idle.
+  const size_t window = group.max_parallel() * 2;
+  std::deque<size_t> started;
+  size_t next = 0;
+  for (size_t i = 0; i < count; ++i) {
+    for (; next < count && next < i + window; ++next) started.push_back(group.start(make_request(next)));
+    Result<S3Response> response = group.wait(started.front());
+    started.pop_front();
+    Result<void> status = on_response(i, std::move(response));
+    if (status) continue;
+    // Wait for the started requests. Otherwise they could take effect after the caller has cleaned up.
+    for (const size_t id : started) (void)on_response(++i, group.wait(id));
+    return status;
+  }
+  return {};
+}
+
+}  // namespace ragfs::s3

@@ -1,0 +1,110 @@
+// RequestGroup: signs, sends and retries the S3 requests of one file system call.
+//
+// The caller starts any number of requests and waits for them in any order. Transient failures (429, 5xx, a lost
+// connection, a stall) are retried with exponential backoff and jitter, until the attempts are used up or the deadline
+// expires. Clock skew and renewed credentials are detected and applied to the next attempt. Responses are interpreted
+// in bucket.h.
+// Thread-safety: a RequestGroup is used by one thread. An Endpoint may be shared by any threads.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <memory>
+#include <string>
+#include <string_view>
+
+#include "ragfs/backends/s3/s3_config.h"
+#include "ragfs/backends/s3/s3_stats.h"
+#include "ragfs/backends/s3/s3_xml.h"
+#include "ragfs/clients/s3/credentials.h"
+#include "ragfs/clients/s3/http_session.h"
+#include "ragfs/fs/tracked_call.h"
+
+namespace ragfs::s3 {
+
+// Address, credentials, connections and statistics of one bucket.
+struct Endpoint {
+  Endpoint(const S3Config& config, std::unique_ptr<CredentialSource> source);
+
+  const S3Config config;
+  std::string scheme_and_host;  // "https://bucket.s3.eu-west-1.amazonaws.com"
+  std::string host;             // the Host header that is signed
+  std::string path_base;        // "/bucket" with path style, "" without
+  const std::unique_ptr<CredentialSource> credentials;
+  std::atomic<int64_t> clock_offset_s{0};  // the store's clock minus the local clock
+  HttpSessionPool sessions;
+  S3Stats stats;
+};
+
+struct S3Request {
+  std::string method = "GET";
+  std::string key;  // empty for a request to the bucket itself
+  Pairs query;
+  Pairs headers;          // names in lower case
+  std::string_view body;  // borrowed until wait() has returned
+  // Set for copies and CompleteMultipartUpload. They may send nothing for a long time, and may report an error with
+  // status 200.
+  bool is_slow = false;
+};
+
+struct S3Response {
+  int status = 0;
+  HttpResponse http;
+  std::optional<S3Error> error;  // parsed from the body, if that is an error document
+  // The outcome of an earlier attempt is unknown: it may have been applied, or may still be.
+  bool has_unknown_attempt = false;
+  bool ok() const { return status >= 200 && status < 300; }
+};
+
+// Converts a failed response to an Error. `operation` describes the request, for example "GET notes/a.md".
+Error error_of(const S3Response& response, std::string_view operation, const S3Config& config);
+
+class RequestGroup {
+ public:
+  // For requests that only read. Errors: would_block if too many calls are in progress until the deadline.
+  static Result<RequestGroup> begin(Endpoint& endpoint, const Context& ctx);
+  // For mutations. Sets `call.flags.outcome_unknown` if an attempt gets no response. `call` must outlive the result.
+  static Result<RequestGroup> begin(Endpoint& endpoint, TrackedCall& call);
+  RequestGroup(RequestGroup&&) noexcept;
+  ~RequestGroup();
+
+  // Queues a request and returns its ID, which is never 0. It is sent as soon as fewer than max_parallel() are in
+  // flight.
+  size_t start(S3Request request);
+  size_t max_parallel() const { return static_cast<size_t>(endpoint_->config.max_parallel); }
+  // Returns the response, which may have an error status. Call it at most once per ID. Errors:
+  // - io: the store was unreachable or overloaded; the request was not applied.
+  // - timeout, network: the outcome is unknown; the request may still be applied.
+  // - would_block: the deadline expired before the request was sent.
+  // - config: a TLS failure or a malformed endpoint.
+  Result<S3Response> wait(size_t id);
+
+ private:
+  struct PendingRequest;
+  RequestGroup(Endpoint& endpoint, const Context& ctx, HttpSessionPool::Lease session);
+  void send_due();
+  void send(size_t id, PendingRequest& pending);
+  void finish(PendingRequest& pending, HttpResponse http);
+  // After an authentication error, corrects the clock offset or reloads the credentials. Returns true if the request
+  // should be retried immediately. This happens at most once per request.
+  bool correct_auth(PendingRequest& pending, const S3Response& response);
+  void retry_or_fail(PendingRequest& pending, Error error, int64_t min_delay_ms);
+  int64_t next_due_ns() const;
+
+  Endpoint* endpoint_;
+  ResultFlags* flags_ = nullptr;  // null if the requests only read
+  Deadline deadline_;
+  HttpSessionPool::Lease session_;
+  size_t last_id_ = 0;
+  size_t in_flight_ = 0;
+  std::map<size_t, std::unique_ptr<PendingRequest>> pending_;
+};
+
+// Runs `count` requests concurrently and passes the responses to `on_response` in order. If `on_response` fails, no
+// further requests are started, but it still receives the responses to those already started. Returns its first error.
+Result<void> run_requests(RequestGroup& group, size_t count, const std::function<S3Request(size_t)>& make_request,
+                          const std::function<Result<void>(size_t, Result<S3Response>)>& on_response);
+
+}  // namespace ragfs::s3
