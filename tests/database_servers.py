@@ -13,13 +13,13 @@ from support import reserved_port, run, wait_until
 
 
 @contextlib.contextmanager
-def database_server(command: list, is_ready: list, stop: int):
+def database_server(command: list, readiness_command: list, stop_signal: int):
     with subprocess.Popen(command) as server:
         try:
-            assert wait_until(lambda: subprocess.run(is_ready, capture_output=True, check=False).returncode == 0)
+            assert wait_until(lambda: subprocess.run(readiness_command, capture_output=True, check=False).returncode == 0)
             yield
         finally:
-            server.send_signal(stop)
+            server.send_signal(stop_signal)
 
 
 @pytest.fixture

@@ -6,8 +6,8 @@
 # Needs root, a failover, or a server other than a single Redis.
 set(integration
   "^(s3|sql)[.]"
-  "^backends[.].*(ARealFullDisk|ThePermissionsOfTheHostHold)"
   "^command_line[.].*(EnginesDoctorCommand|S3DoctorCommand|RunsOnMountedBackends|FullDiskFailsWrite)"
+  "^backends[.].*(RealFullDisk|EnforcesHostPermissions)"
   "^contract[.].*/(s3fs|postgresql|mariadb)"
   "^contract[.](Mooncake|Yuanrong|Valkey|RedisCluster|RedisSentinel)"
   "^engines[.](Case|Near/|Mooncake[.]|MooncakeSsd|Yuanrong)"

@@ -1,4 +1,4 @@
-"""A real file system on a loop device that can lose power. Needs root. Uses only the standard library."""
+"""A real file system on a loop device, with simulated power cuts. Needs root. Uses only the standard library."""
 
 import fcntl
 import os

@@ -1,4 +1,4 @@
-"""A redis-server of a test's own, on a free loopback port; it ends with the `with` block."""
+"""A private redis-server on a free loopback port. It is killed at the end of the `with` block."""
 
 import contextlib
 import os
@@ -26,13 +26,13 @@ class RedisServer:
         self.resources.close()
 
     def start(self) -> None:
-        """With what SAVE has written, if anything."""
+        """Starts the server. It loads the last snapshot that SAVE wrote, if there is one."""
         self.process = subprocess.Popen(["redis-server", "--port", str(self.port), "--bind", "127.0.0.1", "--save", "",
                                          "--dir", self.dir, "--enable-debug-command", "local"],
                                         stdout=subprocess.DEVNULL)
         if not wait_until(lambda: self.cli("PING") == "PONG"):
             self.kill()
-            raise RuntimeError("redis-server does not answer")
+            raise RuntimeError("redis-server did not respond to PING")
 
     def want_password(self, password: str) -> None:
         self.cli("CONFIG", "SET", "requirepass", password)
@@ -49,19 +49,19 @@ class RedisServer:
         self.process.send_signal(signal.SIGCONT)
 
     def sleep(self, seconds: float) -> subprocess.Popen:
-        """Busy with nothing for so long; the command that it answers then."""
-        sleeps = subprocess.Popen(["redis-cli", "-p", str(self.port), "DEBUG", "SLEEP", str(seconds)],
+        """Blocks the server for `seconds`. Returns the redis-cli process that waits for the reply."""
+        client = subprocess.Popen(["redis-cli", "-p", str(self.port), "DEBUG", "SLEEP", str(seconds)],
                                   stdout=subprocess.PIPE, text=True)
         time.sleep(0.1)
-        return sleeps
+        return client
 
-    def cli(self, *words: str) -> str:
-        """What redis-cli prints for a command, without its last line end."""
-        done = subprocess.run(["redis-cli", "-p", str(self.port), *words], capture_output=True, text=True, check=False,
+    def cli(self, *arguments: str) -> str:
+        """Runs a command with redis-cli and returns its stripped output."""
+        result = subprocess.run(["redis-cli", "-p", str(self.port), *arguments], capture_output=True, text=True, check=False,
                               env={**os.environ, "REDISCLI_AUTH": self.password} if self.password else None)
-        return done.stdout.strip()
+        return result.stdout.strip()
 
     def calls(self, command: str) -> int:
-        """How often the server was given a command."""
+        """Returns how many times the server has executed `command`."""
         found = re.search(rf"cmdstat_{command}:calls=(\d+)", self.cli("INFO", "commandstats"))
         return int(found.group(1)) if found else 0

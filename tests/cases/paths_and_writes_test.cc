@@ -1,4 +1,4 @@
-// Bug reports of OpenViking's file system (group A) that the cached stack must not have.
+// Regression tests for bugs reported against OpenViking's file system (group A in docs/cases.md).
 #include <gtest/gtest.h>
 
 #include <thread>
@@ -9,14 +9,14 @@ namespace ragfs {
 namespace {
 
 class CaseA01 : public CachedStack {};
-// Bypass prefixes were matched against the mount-relative path, so the queue was cached and its size was 0 for ever.
-TEST_P(CaseA01, PrefixesAreMatchedAgainstTheAbsolutePath) {
+// Reported bug: bypass prefixes were matched against the mount-relative path, so a queue's size was cached as 0.
+TEST_P(CaseA01, BypassPrefixesMatchAbsolutePath) {
   CachedMountConfig mount;
   mount.mount_path = "/local";
   mount.policy.bypass_prefixes = {"/queue", "/local/tmp"};
   open_stack({}, mount);
   put_in_backend("/tmp/size.md", "0");
-  put_in_backend("/queue/size.md", "0");  // absolute: /local/queue/size.md, which no prefix covers
+  put_in_backend("/queue/size.md", "0");  // no prefix matches the absolute path /local/queue/size.md
   EXPECT_EQ(read("/tmp/size.md"), "0");
   EXPECT_EQ(read("/queue/size.md"), "0");
   put_in_backend("/tmp/size.md", "1");
@@ -35,8 +35,8 @@ TEST_P(CaseA01, PrefixesAreMatchedAgainstTheAbsolutePath) {
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseA01, scripted_stacks(), stack_name);
 
 class CaseA02 : public CachedStack {};
-// A copy inside one mount used the raw backend, and the cached target stayed old. The same for every fast path.
-TEST_P(CaseA02, EveryFastPathRefreshesItsCachedTarget) {
+// Reported bug: a copy within a mount bypassed the cache and left a stale entry for the target.
+TEST_P(CaseA02, CopyAndReplaceInvalidateTarget) {
   put_in_backend("/l/a", "new bytes");
   put_in_backend("/l/b", "old");
   put_in_backend("/l/c", "old");
@@ -62,8 +62,8 @@ INSTANTIATE_TEST_SUITE_P(Stacks, CaseA02, all_stacks(), stack_name);
 
 class CaseA04 : public CachedStack {
  protected:
-  // The backend's remove_all takes some of the files away and then fails, as a store with refused keys does.
-  void refuse_one_of(const std::vector<std::string>& removed) {
+  // Makes the backend's remove_all delete only `removed` and then fail, like an object store that denies some keys.
+  void fail_remove_all_after(const std::vector<std::string>& removed) {
     hooked->set_before([this, removed](std::string_view operation, PathView) -> std::optional<Error> {
       if (operation != "remove_all") return std::nullopt;
       for (const std::string& path : removed) EXPECT_TRUE(hooked->remove(ctx, path_of(path)));
@@ -71,17 +71,17 @@ class CaseA04 : public CachedStack {
     });
   }
 };
-TEST_P(CaseA04, AHalfDoneRemovalLeavesNoOldEntries) {
+TEST_P(CaseA04, PartialRemovalLeavesNoStaleEntries) {
   for (const char* spelling : {"/t", "/t/", "/"}) {
     open_stack({}, {});
     for (const char* path : {"/t/a", "/t/b", "/t/c", "/tt/a"}) put_in_backend(path, path);
     for (const char* path : {"/t/a", "/t/b", "/t/c", "/tt/a"}) EXPECT_EQ(read(path), path);
     EXPECT_EQ(list("/t"), "a b c");
-    refuse_one_of({"/t/a", "/t/c"});
+    fail_remove_all_after({"/t/a", "/t/c"});
     const auto removed = cached->remove_all(ctx, path_of(spelling));
     ASSERT_FALSE(removed);
     EXPECT_EQ(removed.error().code, ErrorCode::permission_denied);
-    EXPECT_EQ(removed.error().message, "/t/b") << "the error names what was refused";
+    EXPECT_EQ(removed.error().message, "/t/b") << "the error names the path that could not be removed";
     hooked->set_before({});
     expect_read("/t/a", "ERROR not_found");
     expect_read("/t/b", "/t/b");
@@ -97,8 +97,8 @@ TEST_P(CaseA04, AHalfDoneRemovalLeavesNoOldEntries) {
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseA04, all_stacks(), stack_name);
 
 class CaseA05 : public CachedStack {};
-// A poller re-armed the entry's time with every hit and never saw another replica's change.
-TEST_P(CaseA05, PollingDoesNotLengthenAnEntrysLife) {
+// Reported bug: every hit extended the TTL, so a polling reader never saw another replica's change.
+TEST_P(CaseA05, HitsDoNotExtendTtl) {
   CoherenceConfig config;
   config.default_ttl_ms = 60'000;
   open_stack(config, {}, clock);
@@ -117,7 +117,7 @@ TEST_P(CaseA05, PollingDoesNotLengthenAnEntrysLife) {
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseA05, all_stacks(), stack_name);
 
 class CaseA10Cached : public CachedStack {};
-TEST_P(CaseA10Cached, AFailingAppendIsAnErrorAndLosesNothing) {
+TEST_P(CaseA10Cached, FailedAppendKeepsContent) {
   ASSERT_TRUE(write("/f", "old"));
   EXPECT_EQ(read("/f"), "old");
   for (const ErrorCode code : {ErrorCode::timeout, ErrorCode::io, ErrorCode::network}) {
@@ -126,23 +126,23 @@ TEST_P(CaseA10Cached, AFailingAppendIsAnErrorAndLosesNothing) {
     hooked->set_before({});
     expect_read("/f", "old");
   }
-  // The append itself never reads the cache: it is right even when the cache holds something else.
-  put_in_backend("/f", "changed behind");
+  // An append does not read the cache, so it is correct even if the cached contents are out of date.
+  put_in_backend("/f", "changed externally");
   ASSERT_TRUE(cached->write(ctx, path_of("/f"), "+", 0, WriteFlag::append));
-  expect_read("/f", "changed behind+");
+  expect_read("/f", "changed externally+");
 }
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseA10Cached, all_stacks(), stack_name);
 
 class CaseA17Cached : public CachedStack {};
-TEST_P(CaseA17Cached, WritersBelowOneNewDirectoryAllSucceed) {
+TEST_P(CaseA17Cached, ConcurrentWritersToNewDirectorySucceed) {
   std::vector<std::jthread> threads;
   for (int i = 0; i < 32; ++i) {
     threads.emplace_back([this, i] {
-      const Context own;  // a context is of one call at a time
+      const Context thread_ctx;
       const Path path = path_of("/new/deep/path/f" + std::to_string(i));
-      EXPECT_TRUE(cached->ensure_parent_dirs(own, path, kDefaultDirMode));
-      EXPECT_TRUE(cached->write(own, path, "x", 0, WriteFlag::create));
-      (void)cached->read_dir(own, path_of("/new/deep/path"));
+      EXPECT_TRUE(cached->ensure_parent_dirs(thread_ctx, path, kDefaultDirMode));
+      EXPECT_TRUE(cached->write(thread_ctx, path, "x", 0, WriteFlag::create));
+      (void)cached->read_dir(thread_ctx, path_of("/new/deep/path"));
     });
   }
   threads.clear();
@@ -154,7 +154,7 @@ TEST_P(CaseA17Cached, WritersBelowOneNewDirectoryAllSucceed) {
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseA17Cached, all_stacks(), stack_name);
 
 class CaseA23Cached : public CachedStack {};
-TEST_P(CaseA23Cached, BytesComeBackThroughTheCacheAsTheyWere) {
+TEST_P(CaseA23Cached, PreservesBinaryContent) {
   using namespace std::string_literals;
   const std::string contents[] = {"\xff\x00\x80\x61"s,        ""s, "\x00"s, "a"s, "\xed\xa0\x80"s,
                                   std::string(70'000, '\xfe')};
@@ -168,8 +168,8 @@ TEST_P(CaseA23Cached, BytesComeBackThroughTheCacheAsTheyWere) {
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseA23Cached, all_stacks(), stack_name);
 
 class CaseA26Cached : public CacheFixture {};
-// Namespaces `a` and `a:b` over one provider, same backend identity, same paths: no key is the other's.
-TEST_F(CaseA26Cached, NamespacesDoNotCross) {
+// The namespaces `a` and `a:b` must not share keys, even with the same provider, backend identity and paths.
+TEST_F(CaseA26Cached, NamespacesAreIsolated) {
   CoherenceConfig a;
   a.name_space = "a";
   open(a, {});
@@ -186,15 +186,15 @@ TEST_F(CaseA26Cached, NamespacesDoNotCross) {
   ASSERT_TRUE(other_domain->invalidation_worker().sweep());
   const uint64_t before = hits();
   EXPECT_EQ(read("/b/f"), "one");
-  EXPECT_EQ(hits(), before + 1) << "clearing one namespace left the other's entry";
+  EXPECT_EQ(hits(), before + 1) << "clearing one namespace must keep the other's entry";
 }
 
 class CaseA29 : public CachedStack {};
-TEST_P(CaseA29, AReadThatBreaksOffLeavesNothingInTheCache) {
+TEST_P(CaseA29, FailedReadIsNotCached) {
   put_in_backend("/f", std::string(10'000, 'x'));
   hooked->set_after([](std::string_view operation, PathView path) -> std::optional<Error> {
     if (operation != "read_file") return std::nullopt;
-    return Error{ErrorCode::timeout, std::string(path.text())};  // half a body, then nothing more
+    return Error{ErrorCode::timeout, std::string(path.text())};  // simulates a stalled response body
   });
   EXPECT_EQ(read("/f"), "ERROR timeout");
   hooked->set_after({});
@@ -204,7 +204,7 @@ TEST_P(CaseA29, AReadThatBreaksOffLeavesNothingInTheCache) {
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseA29, all_stacks(), stack_name);
 
 class CaseA32Cached : public CachedStack {};
-TEST_P(CaseA32Cached, SpellingsOfOneLetterAreTwoKeys) {
+TEST_P(CaseA32Cached, UnicodeNormalizationFormsAreDistinctKeys) {
   const std::string nfc = "/\xc3\xa9";
   const std::string nfd = "/e\xcc\x81";
   const std::string raw = "/\xff";
@@ -219,8 +219,9 @@ TEST_P(CaseA32Cached, SpellingsOfOneLetterAreTwoKeys) {
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseA32Cached, all_stacks(), stack_name);
 
 class CaseA38 : public CacheFixture {};
-// Start without the provider, then it comes, then it goes: the tree works all the time and the cache joins by itself.
-TEST_F(CaseA38, TheCacheJoinsAndLeavesByItself) {
+// The provider is down at startup, recovers, and fails again. The file system works throughout, and caching resumes
+// automatically.
+TEST_F(CaseA38, WorksWhileProviderFailsAndRecovers) {
   CoherenceConfig config;
   config.guard.first_pause_ms = 1;
   config.guard.max_pause_ms = 2;
@@ -230,8 +231,8 @@ TEST_F(CaseA38, TheCacheJoinsAndLeavesByItself) {
   EXPECT_EQ(read("/f"), "one");
   EXPECT_EQ(list("/"), "f");
   provider->set_down(false);
-  const Deadline until = Deadline::in_ms(10'000);
-  while (hits() == 0 && !until.expired()) EXPECT_EQ(read("/f"), "one");
+  const Deadline deadline = Deadline::in_ms(10'000);
+  while (hits() == 0 && !deadline.expired()) EXPECT_EQ(read("/f"), "one");
   EXPECT_GT(hits(), 0U);
   provider->set_down(true);
   ASSERT_TRUE(write("/f", "two"));
@@ -241,15 +242,15 @@ TEST_F(CaseA38, TheCacheJoinsAndLeavesByItself) {
 }
 
 class CaseA40Cached : public CachedStack {};
-TEST_P(CaseA40Cached, ACopyIntoARemovedTreeIsRightAboutWhatIsThere) {
+TEST_P(CaseA40Cached, CopyRacingWithRemovalLeavesNoStaleEntries) {
   put_in_backend("/source", "x");
   ASSERT_TRUE(mkdir("/t"));
   auto armed = PausePoints::arm("mutation.before_backend");
   std::jthread copier([this] { (void)cached->copy(ctx, path_of("/source"), path_of("/t/f")); });
   ASSERT_TRUE(armed->wait_for_arrival());
-  Context hurried;
-  hurried.deadline = Deadline::in_ms(50);
-  (void)cached->remove_all(hurried, path_of("/t"));
+  Context short_deadline;
+  short_deadline.deadline = Deadline::in_ms(50);
+  (void)cached->remove_all(short_deadline, path_of("/t"));
   armed->release();
   copier.join();
   ASSERT_TRUE(cached->remove_all(ctx, path_of("/t")));
@@ -260,13 +261,13 @@ TEST_P(CaseA40Cached, ACopyIntoARemovedTreeIsRightAboutWhatIsThere) {
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseA40Cached, all_stacks(), stack_name);
 
 class CaseA41Cached : public CachedStack {};
-TEST_P(CaseA41Cached, FilesOfZeroToFourBytesThroughTheEnvelope) {
+TEST_P(CaseA41Cached, CachesFilesOfZeroToFourBytes) {
   for (size_t size = 0; size <= 4; ++size) {
     const std::string content(size, '\x07');
     ASSERT_TRUE(write("/f", content));
     expect_read("/f", content);
     domain->new_epoch();
-    expect_read("/f", content);  // filled this time
+    expect_read("/f", content);  // now cached by a fill instead of the write
     EXPECT_EQ(stat_size("/f"), std::to_string(size));
   }
 }

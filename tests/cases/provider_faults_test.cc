@@ -1,4 +1,4 @@
-// Bug reports of caches whose store misbehaves (groups C, E and F): a refused value, a foreign value, an outage.
+// Regression tests for provider faults: rejected values, wrong values and outages (groups E and F in docs/cases.md).
 #include <gtest/gtest.h>
 
 #include <atomic>
@@ -10,8 +10,8 @@ namespace ragfs {
 namespace {
 
 class CaseE05Cached : public CachedStack {};
-// An update that the store did not admit left the older value to be returned.
-TEST_P(CaseE05Cached, ARefusedUpdateLeavesNoOlderValue) {
+// Reported bug: the store rejected an update and kept returning the older value.
+TEST_P(CaseE05Cached, RejectedUpdateInvalidatesOldValue) {
   for (const ErrorCode code : {ErrorCode::full, ErrorCode::too_large, ErrorCode::unavailable, ErrorCode::timeout}) {
     open_stack({}, {});
     ASSERT_TRUE(write("/f", "v1"));
@@ -25,9 +25,9 @@ TEST_P(CaseE05Cached, ARefusedUpdateLeavesNoOlderValue) {
 }
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseE05Cached, scripted_stacks(), stack_name);
 
-// The update is too big for the embedded tier: the older value must be gone.
+// If an update exceeds the size limit of the cache, the older value must be invalidated.
 class CaseE05TooBig : public CachedStack {};
-TEST_P(CaseE05TooBig, AnUpdateThatOutgrowsTheCacheIsServedFromTheBackend) {
+TEST_P(CaseE05TooBig, OversizedUpdateIsServedFromBackend) {
   CachedMountConfig mount;
   mount.policy.max_file_size_bytes = 100;
   open_stack({}, mount);
@@ -41,7 +41,7 @@ TEST_P(CaseE05TooBig, AnUpdateThatOutgrowsTheCacheIsServedFromTheBackend) {
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseE05TooBig, all_stacks(), stack_name);
 
 class CaseE07Cached : public CachedStack {};
-TEST_P(CaseE07Cached, ABurstOverTheMemoryIsRightForEveryFile) {
+TEST_P(CaseE07Cached, ReadsAreCorrectAfterBurstExceedsCapacity) {
   constexpr int kFiles = 1'500;
   for (int i = 0; i < kFiles; ++i) ASSERT_TRUE(write("/f" + std::to_string(i), std::string(30'000, 'a' + i % 26)));
   for (int i = 0; i < kFiles; ++i) {
@@ -52,33 +52,33 @@ INSTANTIATE_TEST_SUITE_P(Stacks, CaseE07Cached, all_stacks(), stack_name);
 
 class CaseE08 : public CachedStack {};
 TEST_P(CaseE08, ExistsAndReadAgreeInEveryState) {
-  const auto agree = [&](std::string_view path, const char* when) {
+  const auto expect_consistent = [&](std::string_view path, const char* state) {
     for (int pass = 0; pass < 2; ++pass) {
-      const bool there = *cached->exists(ctx, path_of(path));
-      EXPECT_EQ(there, !read(path).starts_with("ERROR not_found")) << when << " " << path;
-      EXPECT_EQ(there, stat_size(path) != "ERROR not_found") << when << " " << path;
+      const bool exists = *cached->exists(ctx, path_of(path));
+      EXPECT_EQ(exists, !read(path).starts_with("ERROR not_found")) << state << " " << path;
+      EXPECT_EQ(exists, stat_size(path) != "ERROR not_found") << state << " " << path;
     }
   };
-  agree("/f", "never there");
+  expect_consistent("/f", "never created");
   put_in_backend("/f", "x");
-  agree("/f", "not cached");
+  expect_consistent("/f", "not cached");
   (void)read("/f");
-  agree("/f", "cached");
+  expect_consistent("/f", "cached");
   (void)list("/");
-  agree("/f", "in a cached listing");
-  agree("/g", "absent from a cached listing");
+  expect_consistent("/f", "in a cached listing");
+  expect_consistent("/g", "absent from a cached listing");
   domain->new_epoch();
-  agree("/f", "evicted");
+  expect_consistent("/f", "evicted");
   ASSERT_TRUE(cached->rename(ctx, path_of("/f"), path_of("/g")));
-  agree("/f", "moved away");
-  agree("/g", "moved here");
+  expect_consistent("/f", "moved away");
+  expect_consistent("/g", "moved here");
   ASSERT_TRUE(cached->remove(ctx, path_of("/g")));
-  agree("/g", "removed");
+  expect_consistent("/g", "removed");
 }
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseE08, all_stacks(), stack_name);
 
 class CaseE11 : public CachedStack {};
-TEST_P(CaseE11, BackendErrorsInTheMiddleOfAFillCauseNoErrorLater) {
+TEST_P(CaseE11, BackendErrorDuringFillIsNotCached) {
   put_in_backend("/f", std::string(5'000, 'x'));
   std::atomic<int> calls{0};
   hooked->set_after([&](std::string_view operation, PathView path) -> std::optional<Error> {
@@ -97,8 +97,9 @@ TEST_P(CaseE11, BackendErrorsInTheMiddleOfAFillCauseNoErrorLater) {
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseE11, all_stacks(), stack_name);
 
 class CaseF01 : public CachedStack {};
-// A late reply was taken for another key's value: each value carries its key, and is checked.
-TEST_P(CaseF01, AnotherKeysValueIsAMiss) {
+// Reported bug: a late reply was returned as the value of another key. RAGFS stores the key in each value and checks
+// it.
+TEST_P(CaseF01, ValueOfOtherKeyIsAMiss) {
   ASSERT_TRUE(mkdir("/d"));
   ASSERT_TRUE(write("/d/a", "value of a"));
   ASSERT_TRUE(write("/d/b", "value of b"));
@@ -117,8 +118,8 @@ TEST_P(CaseF01, AnotherKeysValueIsAMiss) {
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseF01, scripted_stacks(), stack_name);
 
 class CaseF07 : public CachedStack {};
-// An outage under load filled the pool with dead calls; the store was back, the client never.
-TEST_P(CaseF07, HitsReturnAfterAnOutageUnderLoad) {
+// Reported bug: an outage under load filled the connection pool with hung calls, and the client never recovered.
+TEST_P(CaseF07, HitsResumeAfterOutageUnderLoad) {
   CoherenceConfig config;
   config.guard = {.operation_timeout_ms = 5, .concurrency = 4, .first_pause_ms = 1, .max_pause_ms = 5};
   open_stack(config, {});
@@ -128,7 +129,7 @@ TEST_P(CaseF07, HitsReturnAfterAnOutageUnderLoad) {
   domain = std::make_shared<CoherenceDomain>(config, provider);
   cached = std::make_shared<CachedFileSystem>(backend, domain, CachedMountConfig{});
   for (int i = 0; i < 16; ++i) put_in_backend("/f" + std::to_string(i), std::to_string(i));
-  provider->add_rule({.delay_ms = 60'000});  // nothing answers in time
+  provider->add_rule({.delay_ms = 60'000});  // every call times out
   {
     std::vector<std::jthread> threads;
     for (int t = 0; t < 16; ++t) {
@@ -140,15 +141,15 @@ TEST_P(CaseF07, HitsReturnAfterAnOutageUnderLoad) {
   EXPECT_NE(domain->provider().state(), BreakerState::closed);
   provider->clear_rules();
   const uint64_t before = hits();
-  const Deadline until = Deadline::in_ms(10'000);
-  while (hits() < before + 100 && !until.expired()) EXPECT_EQ(read("/f1"), "1");
+  const Deadline deadline = Deadline::in_ms(10'000);
+  while (hits() < before + 100 && !deadline.expired()) EXPECT_EQ(read("/f1"), "1");
   EXPECT_GE(hits(), before + 100);
 }
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseF07, scripted_stacks(), stack_name);
 
 class CaseF11 : public CachedStack {};
-// The version key itself was evicted, the counter began at 0 and old entries matched again.
-TEST_P(CaseF11, LosingTheGenerationKeyRevivesNothing) {
+// Reported bug: the version key was evicted, its counter restarted at 0, and stale entries became valid again.
+TEST_P(CaseF11, LostGenerationKeyDoesNotRevalidateEntries) {
   put_in_backend("/d/f", "old");
   EXPECT_EQ(read("/d/f"), "old");
   const ScriptedProvider::State before = provider->snapshot();
@@ -162,7 +163,7 @@ TEST_P(CaseF11, LosingTheGenerationKeyRevivesNothing) {
   expect_read("/d/f", "new");
   provider->wipe();
   expect_read("/d/f", "new");
-  // A new process: its epoch is random, so nothing of the old one matches, whatever it finds.
+  // A new process has a new random epoch, so no entry of the old process is valid.
   for (const auto& [key, stored] : before) provider->poke(key, stored.value.view());
   second.reset();
   open_over({}, {});
@@ -171,7 +172,7 @@ TEST_P(CaseF11, LosingTheGenerationKeyRevivesNothing) {
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseF11, scripted_stacks(), stack_name);
 
 class CaseF17 : public CachedStack {};
-TEST_P(CaseF17, AProviderThatComesLaterIsJoined) {
+TEST_P(CaseF17, UsesProviderThatStartsLate) {
   CoherenceConfig config;
   config.guard.first_pause_ms = 1;
   config.guard.max_pause_ms = 2;
@@ -182,33 +183,33 @@ TEST_P(CaseF17, AProviderThatComesLaterIsJoined) {
   for (int i = 0; i < 20; ++i) EXPECT_EQ(read("/f"), "x");
   EXPECT_EQ(hits(), 0U);
   provider->set_down(false);
-  const Deadline until = Deadline::in_ms(10'000);
-  while (hits() == 0 && !until.expired()) EXPECT_EQ(read("/f"), "x");
+  const Deadline deadline = Deadline::in_ms(10'000);
+  while (hits() == 0 && !deadline.expired()) EXPECT_EQ(read("/f"), "x");
   EXPECT_GT(hits(), 0U);
 }
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseF17, scripted_stacks(), stack_name);
 
 class CaseF19 : public CachedStack {};
-// The leader of a merged read dies and everybody asks the backend at once.
-TEST_P(CaseF19, ALostLeaderIsOneErrorAndNoStampede) {
+// Reported bug: the single-flight leader failed, and all waiting readers then called the backend concurrently.
+TEST_P(CaseF19, FailedLeaderCausesNoStampede) {
   constexpr size_t kReaders = 500;
   put_in_backend("/f", "x");
   scripted::Gate gate;
   hooked->set_before([hook = gate.hook()](std::string_view operation, PathView path) -> std::optional<Error> {
     if (operation != "read_file") return std::nullopt;
     hook(path.text());
-    return Error{ErrorCode::io, std::string().substr(1)};  // it throws
+    return Error{ErrorCode::io, std::string().substr(1)};  // substr() throws std::out_of_range
   });
-  std::vector<std::string> answers(kReaders);
+  std::vector<std::string> results(kReaders);
   {
     std::vector<std::jthread> readers;
-    for (size_t i = 0; i < kReaders; ++i) readers.emplace_back([&, i] { answers[i] = read("/f"); });
-    const Deadline until = Deadline::in_ms(20'000);
+    for (size_t i = 0; i < kReaders; ++i) readers.emplace_back([&, i] { results[i] = read("/f"); });
+    const Deadline deadline = Deadline::in_ms(20'000);
     const auto& counts = domain->fills().file_flights().counts();
-    while (counts.followers.load() + counts.leaders.load() < kReaders && !until.expired()) std::this_thread::yield();
+    while (counts.followers.load() + counts.leaders.load() < kReaders && !deadline.expired()) std::this_thread::yield();
     gate.open();
   }
-  for (const std::string& answer : answers) EXPECT_EQ(answer, "ERROR internal");
+  for (const std::string& result : results) EXPECT_EQ(result, "ERROR internal");
   EXPECT_EQ(hooked->calls("read_file"), 1U);
   hooked->set_before({});
   expect_read("/f", "x");
@@ -216,8 +217,9 @@ TEST_P(CaseF19, ALostLeaderIsOneErrorAndNoStampede) {
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseF19, all_stacks(), stack_name);
 
 class CaseF20 : public CachedStack {};
-// One reader misses and reads old bytes; a writer writes and invalidates; the reader stores the old bytes.
-TEST_P(CaseF20, TheSlowReadersStoreIsRefused) {
+// Reported race: a reader misses and reads old data, a writer writes and invalidates, and the reader caches the old
+// data.
+TEST_P(CaseF20, SlowReaderDoesNotCacheStaleData) {
   put_in_backend("/f", "old");
   for (const char* point : {"fill.after_backend_read", "fill.before_put"}) {
     domain->new_epoch();

@@ -1,9 +1,9 @@
-// CachedStack: the handed bug reports run on every pairing of a backend (memfs, localfs) with a provider (scripted,
-// embedded), cache in front, a hook under it.
+// CachedStack: a fixture that runs a test on each combination of backend (memfs, localfs) and provider (scripted,
+// embedded). The stack is CachedFileSystem, then HookedFileSystem for fault injection, then the backend.
 //
-// For: tests named by the ID of their report. `cached` and `second` are two mounts of one backend in one process, the
-// "two readers" of the reports. Not for: reports about one backend alone (tests/contract).
-// Thread-safety: the file systems are; the rest belongs to the test's thread.
+// Test suites are named after the bug reports in docs/cases.md. `cached` and `second` are two cached mounts of the same
+// backend in one process. Reports that concern only a backend are tested in tests/contract.
+// Thread-safety: the file systems may be used from any thread; everything else belongs to the test's thread.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -37,7 +37,7 @@ inline const auto& all_stacks() {
   return stacks;
 }
 
-// For tests that script the provider or look into it.
+// For tests that inject provider faults or inspect its contents.
 inline const auto& scripted_stacks() {
   static const auto stacks = ::testing::Values(StackKind{false, false}, StackKind{true, false});
   return stacks;
@@ -51,7 +51,7 @@ class CachedStack : public HookedFixture, public ::testing::WithParamInterface<S
     HookedFixture::TearDown();
   }
 
-  void open_stack(CoherenceConfig config, CachedMountConfig mount, const Clock& used_clock = Clock::system()) {
+  void open_stack(CoherenceConfig config, CachedMountConfig mount, const Clock& cache_clock = Clock::system()) {
     second.reset();
     cached.reset();
     domain.reset();
@@ -64,17 +64,17 @@ class CachedStack : public HookedFixture, public ::testing::WithParamInterface<S
     }
     hooked = std::make_shared<HookedFileSystem>(std::move(inner));
     backend = hooked;
-    provider = std::make_shared<ScriptedProvider>(used_clock);
-    std::shared_ptr<CacheProvider> used = provider;
-    if (GetParam().embedded) used = EmbeddedProvider::create({.dram_bytes = 16 << 20, .clock = &used_clock}).value();
+    provider = std::make_shared<ScriptedProvider>(cache_clock);
+    std::shared_ptr<CacheProvider> cache_provider = provider;
+    if (GetParam().embedded) cache_provider = EmbeddedProvider::create({.dram_bytes = 16 << 20, .clock = &cache_clock}).value();
     ASSERT_TRUE(config.validate() && mount.validate());
-    domain = std::make_shared<CoherenceDomain>(std::move(config), std::move(used), used_clock);
+    domain = std::make_shared<CoherenceDomain>(std::move(config), std::move(cache_provider), cache_clock);
     cached = std::make_shared<CachedFileSystem>(backend, domain, mount);
     mount.mount_path = "/second";
     second = std::make_shared<CachedFileSystem>(backend, domain, mount);
   }
   std::string read_second(std::string_view path) { return text_of(second->read(own(), path_of(path), 0, 0)); }
-  // Both readers, twice each: what one fills the other must get right.
+  // Reads twice through both mounts, so that each mount also sees the entries that the other one filled.
   void expect_read(std::string_view path, std::string_view expected) {
     for (int pass = 0; pass < 2; ++pass) {
       EXPECT_EQ(read(path), expected) << path;
@@ -82,7 +82,7 @@ class CachedStack : public HookedFixture, public ::testing::WithParamInterface<S
     }
   }
 
-  ManualClock clock;  // for tests that open the stack with it
+  ManualClock clock;  // used only if it is passed to open_stack()
   std::unique_ptr<contract::TempDir> dir;
   std::shared_ptr<CachedFileSystem> second;
 };

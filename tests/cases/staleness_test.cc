@@ -1,4 +1,4 @@
-// Bug reports of other caches (groups B, C and D): whatever happens in between, no reader gets old bytes.
+// Regression tests for stale reads reported against other caches (groups B, C and D in docs/cases.md).
 #include <gtest/gtest.h>
 
 #include <thread>
@@ -9,8 +9,8 @@ namespace ragfs {
 namespace {
 
 class CaseB02 : public CachedStack {};
-// A hot cache still served a removed key; a fill in flight published it again.
-TEST_P(CaseB02, AFillInFlightDoesNotBringARemovedFileBack) {
+// Reported bug: an in-flight fill put a removed key back into the cache.
+TEST_P(CaseB02, InFlightFillDoesNotRestoreRemovedFile) {
   put_in_backend("/f", "old");
   auto armed = PausePoints::arm("fill.before_put");
   std::jthread slow([this] { (void)read("/f"); });
@@ -25,8 +25,8 @@ TEST_P(CaseB02, AFillInFlightDoesNotBringARemovedFileBack) {
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseB02, all_stacks(), stack_name);
 
 class CaseB16 : public CachedStack {};
-// Memory was reused while a slow reader still looked at it: a reader's bytes stay its own.
-TEST_P(CaseB16, AReadersBytesOutliveOverwriteAndEviction) {
+// Reported bug: memory was reused while a slow reader still held it.
+TEST_P(CaseB16, ReturnedBytesSurviveOverwriteAndEviction) {
   const std::string old(4'096, 'o');
   ASSERT_TRUE(write("/f", old));
   const Result<Bytes> held = cached->read(ctx, path_of("/f"), 0, 0);
@@ -42,7 +42,7 @@ TEST_P(CaseB16, AReadersBytesOutliveOverwriteAndEviction) {
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseB16, all_stacks(), stack_name);
 
 class CaseB22Cached : public CachedStack {};
-TEST_P(CaseB22Cached, EmptyFileEmptyDirectoryAndNothingAreThreeAnswers) {
+TEST_P(CaseB22Cached, DistinguishesEmptyFileEmptyDirectoryAndMissingPath) {
   put_in_backend("/empty", "");
   ASSERT_TRUE(mkdir("/dir"));
   expect_read("/empty", "");
@@ -58,8 +58,8 @@ TEST_P(CaseB22Cached, EmptyFileEmptyDirectoryAndNothingAreThreeAnswers) {
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseB22Cached, all_stacks(), stack_name);
 
 class CaseC01 : public CachedStack {};
-// A get of a key that had just been deleted retried until its deadline.
-TEST_P(CaseC01, AReadOfWhatWasJustDeletedIsOneBackendCall) {
+// Reported bug: a get of a recently deleted key was retried until its deadline.
+TEST_P(CaseC01, ReadOfDeletedFileCallsBackendOnce) {
   ASSERT_TRUE(write("/f", "x"));
   EXPECT_EQ(read("/f"), "x");
   ASSERT_TRUE(cached->remove(ctx, path_of("/f")));
@@ -70,7 +70,7 @@ TEST_P(CaseC01, AReadOfWhatWasJustDeletedIsOneBackendCall) {
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseC01, all_stacks(), stack_name);
 
 class CaseC20 : public CachedStack {};
-TEST_P(CaseC20, ReadingDoesNotUseAnObjectUp) {
+TEST_P(CaseC20, ReadsDoNotConsumeEntry) {
   ASSERT_TRUE(write("/f", "x"));
   hooked->forget_calls();
   for (int i = 0; i < 500; ++i) {
@@ -82,8 +82,8 @@ TEST_P(CaseC20, ReadingDoesNotUseAnObjectUp) {
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseC20, all_stacks(), stack_name);
 
 class CaseD05 : public CachedStack {};
-// One flipped byte of a cached object reached the application, in ranges above all.
-TEST_P(CaseD05, AFlippedByteAnywhereIsAMissAndCounted) {
+// Reported bug: a corrupted byte of a cached object reached the application, especially in range reads.
+TEST_P(CaseD05, CorruptedByteIsAMissAndIsCounted) {
   CoherenceConfig config;
   config.verify_dram = VerifyDram::always;
   open_stack(config, {});
@@ -94,23 +94,23 @@ TEST_P(CaseD05, AFlippedByteAnywhereIsAMissAndCounted) {
   ASSERT_EQ(provider->keys().size(), 1U);
   const std::string key = provider->keys().front();
   const std::string object = *provider->peek(key);
-  for (size_t at = 0; at < object.size(); ++at) {
+  for (size_t offset = 0; offset < object.size(); ++offset) {
     std::string damaged = object;
-    damaged[at] = static_cast<char>(damaged[at] ^ 0x40);
+    damaged[offset] = static_cast<char>(damaged[offset] ^ 0x40);
     provider->poke(key, damaged);
-    if (at % 2 == 0) {
-      EXPECT_EQ(read("/f"), "0123456789") << at;
+    if (offset % 2 == 0) {
+      EXPECT_EQ(read("/f"), "0123456789") << offset;
     } else {
-      EXPECT_EQ(text_of(cached->read(ctx, path_of("/f"), 2, 3)), "234") << at;
+      EXPECT_EQ(text_of(cached->read(ctx, path_of("/f"), 2, 3)), "234") << offset;
     }
-    EXPECT_EQ(stat_size("/f"), "10") << at;
-    EXPECT_EQ(domain->counters().read(CacheCounter::damaged), at + 1) << "dropped and counted once";
+    EXPECT_EQ(stat_size("/f"), "10") << offset;
+    EXPECT_EQ(domain->counters().read(CacheCounter::damaged), offset + 1) << "dropped and counted once";
   }
 }
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseD05, scripted_stacks(), stack_name);
 
 class CaseD08 : public CachedStack {};
-TEST_P(CaseD08, ACachedSizeNeverCutsARead) {
+TEST_P(CaseD08, CachedSizeDoesNotTruncateRead) {
   ASSERT_TRUE(write("/f", "short"));
   EXPECT_EQ(second->stat(ctx, path_of("/f"))->size, 5U);
   EXPECT_EQ(list("/"), "f");
@@ -122,7 +122,7 @@ TEST_P(CaseD08, ACachedSizeNeverCutsARead) {
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseD08, all_stacks(), stack_name);
 
 class CaseD10 : public CachedStack {};
-// Directory times that never change: cached listings must not rely on them.
+// Some backends never update directory times, so cached listings must not depend on them.
 TEST_P(CaseD10, ListingsDoNotRelyOnDirectoryTimes) {
   hooked->mutable_traits().directory_times = false;
   ASSERT_TRUE(mkdir("/d"));
@@ -137,7 +137,7 @@ TEST_P(CaseD10, ListingsDoNotRelyOnDirectoryTimes) {
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseD10, all_stacks(), stack_name);
 
 class CaseD16Cached : public CachedStack {};
-TEST_P(CaseD16Cached, WhatWasRememberedAsAbsentIsVisibleOnceCreated) {
+TEST_P(CaseD16Cached, CreateInvalidatesNegativeEntry) {
   CachedMountConfig mount;
   mount.policy.negative_ttl_ms = 1'000;
   open_stack({}, mount);
@@ -154,8 +154,8 @@ TEST_P(CaseD16Cached, WhatWasRememberedAsAbsentIsVisibleOnceCreated) {
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseD16Cached, all_stacks(), stack_name);
 
 class CaseD17 : public CachedStack {};
-// Overwritten with other lengths while ranges were cached: no read mixes two versions.
-TEST_P(CaseD17, ARangeIsOfOneVersion) {
+// A range read must not mix two versions after the file is overwritten with a different length.
+TEST_P(CaseD17, RangeReadDoesNotMixVersions) {
   const std::string a(1'000, 'a');
   ASSERT_TRUE(write("/f", a));
   EXPECT_EQ(text_of(cached->read(ctx, path_of("/f"), 0, 500)), a.substr(0, 500));
@@ -172,7 +172,7 @@ TEST_P(CaseD17, ARangeIsOfOneVersion) {
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseD17, all_stacks(), stack_name);
 
 class CaseD19 : public CachedStack {};
-TEST_P(CaseD19, DeletedOrRewrittenWhileItsMetaIsCached) {
+TEST_P(CaseD19, RemoveAndRewriteInvalidateCachedMetadata) {
   ASSERT_TRUE(write("/f", "one"));
   EXPECT_EQ(stat_size("/f"), "3");
   ASSERT_TRUE(second->remove(ctx, path_of("/f")));
@@ -185,13 +185,13 @@ TEST_P(CaseD19, DeletedOrRewrittenWhileItsMetaIsCached) {
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseD19, all_stacks(), stack_name);
 
 class CaseD25 : public CachedStack {};
-// The upload failed, and the cache kept the new content; or it timed out and landed.
-TEST_P(CaseD25, AFailedWriteShowsWhatTheBackendHolds) {
+// Reported bug: the cache kept the contents of a failed upload. A write that times out may also have been applied.
+TEST_P(CaseD25, ReadAfterFailedWriteMatchesBackend) {
   ASSERT_TRUE(write("/f", "old"));
   expect_read("/f", "old");
   for (const ErrorCode code : {ErrorCode::permission_denied, ErrorCode::io, ErrorCode::timeout, ErrorCode::network}) {
     fail_operation("write", code);
-    EXPECT_FALSE(write("/f", "never there"));
+    EXPECT_FALSE(write("/f", "never written"));
     hooked->set_before({});
     expect_read("/f", "old");
   }
@@ -199,14 +199,14 @@ TEST_P(CaseD25, AFailedWriteShowsWhatTheBackendHolds) {
     if (operation != "write") return std::nullopt;
     return Error{ErrorCode::timeout, std::string(path.text())};
   });
-  EXPECT_FALSE(write("/f", "landed"));
+  EXPECT_FALSE(write("/f", "applied"));
   hooked->set_after({});
-  expect_read("/f", "landed");
+  expect_read("/f", "applied");
 }
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseD25, all_stacks(), stack_name);
 
 class CaseD26 : public CachedStack {};
-TEST_P(CaseD26, RenamesOfCachedFilesAndDirectories) {
+TEST_P(CaseD26, RenameInvalidatesFilesAndDirectories) {
   ASSERT_TRUE(mkdir("/d"));
   ASSERT_TRUE(write("/d/a", "aaa"));
   ASSERT_TRUE(write("/d/b", "bbb"));
@@ -226,8 +226,8 @@ TEST_P(CaseD26, RenamesOfCachedFilesAndDirectories) {
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseD26, all_stacks(), stack_name);
 
 class CaseD28 : public CachedStack {};
-// ls refreshed the fingerprint and so blessed older data of the same size for ever.
-TEST_P(CaseD28, FreshMetaDoesNotBlessOlderData) {
+// Reported bug: a listing refreshed the cached metadata, so stale data of the same size never expired.
+TEST_P(CaseD28, FreshMetadataDoesNotRevalidateOldData) {
   CoherenceConfig config;
   config.default_ttl_ms = 1'000;
   open_stack(config, {}, clock);
@@ -247,7 +247,7 @@ TEST_P(CaseD28, FreshMetaDoesNotBlessOlderData) {
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseD28, all_stacks(), stack_name);
 
 class CaseD29 : public CachedStack {};
-TEST_P(CaseD29, WhatIsDeletedBehindTheCacheIsGoneAfterTheTtlEverywhere) {
+TEST_P(CaseD29, ExternalDeleteIsVisibleAfterTtl) {
   CoherenceConfig config;
   config.default_ttl_ms = 1'000;
   open_stack(config, {}, clock);
@@ -263,8 +263,8 @@ TEST_P(CaseD29, WhatIsDeletedBehindTheCacheIsGoneAfterTheTtlEverywhere) {
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseD29, all_stacks(), stack_name);
 
 class CaseD32 : public CachedStack {};
-// A slow listing put entries back that had been deleted meanwhile.
-TEST_P(CaseD32, ASlowListingIsNotCachedOverAMutation) {
+// Reported bug: a slow listing cached entries that had been deleted in the meantime.
+TEST_P(CaseD32, ListingRacingWithMutationIsNotCached) {
   for (const char* point : {"fill.after_backend_list", "fill.before_put"}) {
     open_stack({}, {});
     put_in_backend("/d/a", "1");
@@ -298,7 +298,7 @@ TEST_P(CaseD37, NoRangeSurvivesDeleteAndRecreate) {
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseD37, all_stacks(), stack_name);
 
 class CaseD43Cached : public CachedStack {};
-TEST_P(CaseD43Cached, AReaderOfAFileThatIsReplacedAllTheTimeNeverMissesIt) {
+TEST_P(CaseD43Cached, RepeatedlyReplacedFileIsAlwaysReadable) {
   ASSERT_TRUE(write("/f", "0"));
   std::atomic<bool> stop{false};
   std::vector<std::jthread> readers;
@@ -308,9 +308,9 @@ TEST_P(CaseD43Cached, AReaderOfAFileThatIsReplacedAllTheTimeNeverMissesIt) {
       while (!stop) {
         const std::string text = t == 0 ? read("/f") : read_second("/f");
         ASSERT_FALSE(text.starts_with("ERROR")) << text;
-        const uint64_t now = std::stoull(text);
-        ASSERT_GE(now, last) << "a read went back in time";
-        last = now;
+        const uint64_t value = std::stoull(text);
+        ASSERT_GE(value, last) << "a read returned an older value than the previous read";
+        last = value;
       }
     });
   }
@@ -325,7 +325,7 @@ TEST_P(CaseD43Cached, AReaderOfAFileThatIsReplacedAllTheTimeNeverMissesIt) {
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseD43Cached, all_stacks(), stack_name);
 
 class CaseD44Cached : public CachedStack {};
-TEST_P(CaseD44Cached, OneMtimeForOneWriteWhoeverAsks) {
+TEST_P(CaseD44Cached, AllReadersSeeSameMtime) {
   const auto written = cached->write(ctx, path_of("/f"), "x", 0, WriteFlag::create);
   ASSERT_TRUE(written);
   const auto mtime = [&](CachedFileSystem& fs) { return fs.stat(ctx, path_of("/f"))->mtime_ns; };

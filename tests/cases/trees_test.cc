@@ -1,5 +1,4 @@
-// Bug reports about directories with many entries, reads that break off and removals that are done by halves (groups A
-// and D), through the cache.
+// Regression tests for large directories, interrupted reads and partial removals (groups A and D in docs/cases.md).
 #include <gtest/gtest.h>
 
 #include <set>
@@ -17,39 +16,39 @@ class ManyEntries : public CachedStack {
     const auto entries = cached->read_dir(ctx, path_of(path));
     EXPECT_TRUE(entries) << path;
     if (!entries) return found;
-    for (const FileInfo& entry : *entries) EXPECT_TRUE(found.insert(entry.name).second) << "twice: " << entry.name;
+    for (const FileInfo& entry : *entries) EXPECT_TRUE(found.insert(entry.name).second) << "listed twice: " << entry.name;
     return found;
   }
-  // Every tenth name is a hidden one.
+  // Creates a directory with `count` files and returns their names. Every tenth file is hidden.
   std::set<std::string> fill(const std::string& directory, int count) {
-    std::set<std::string> made;
+    std::set<std::string> created;
     EXPECT_TRUE(mkdir(directory));
     for (int i = 0; i < count; ++i) {
       const std::string name = (i % 10 == 0 ? ".hidden-" : "f-") + std::to_string(i);
       EXPECT_TRUE(cached->create(ctx, path_of(directory + "/" + name)));
-      made.insert(name);
+      created.insert(name);
     }
-    return made;
+    return created;
   }
 };
 
 class CaseA08Cached : public ManyEntries {};
-// A move worked from a listing of 1,000 entries and then removed its source.
-TEST_P(CaseA08Cached, ListingsOfManyEntriesAreWholeWhereverTheyComeFrom) {
+// Reported bug: a move copied only the first 1,000 listed entries and then removed the source.
+TEST_P(CaseA08Cached, LargeListingsAreComplete) {
   const std::vector<int> counts = GetParam().local ? std::vector{1'001} : std::vector{999, 1'000, 1'001, 2'500};
-  for (const int count : counts) {  // all of them on localfs: tests/contract, without a cache
+  for (const int count : counts) {  // tests/contract covers the other counts on localfs, without a cache
     SCOPED_TRACE(count);
-    const std::set<std::string> made = fill("/from", count);
-    for (int pass = 0; pass < 2; ++pass) EXPECT_EQ(names("/from"), made) << "cold, then from the cache";
+    const std::set<std::string> created = fill("/from", count);
+    for (int pass = 0; pass < 2; ++pass) EXPECT_EQ(names("/from"), created) << "cold, then from the cache";
     ASSERT_TRUE(cached->rename(ctx, path_of("/from"), path_of("/to")));
-    for (int pass = 0; pass < 2; ++pass) EXPECT_EQ(names("/to"), made);
+    for (int pass = 0; pass < 2; ++pass) EXPECT_EQ(names("/to"), created);
     EXPECT_EQ(list("/from"), "ERROR not_found");
-    for (const std::string& name : made) {
+    for (const std::string& name : created) {
       ASSERT_TRUE(cached->copy(ctx, path_of("/to/" + name), path_of("/copy/" + name)));
     }
     ASSERT_TRUE(cached->remove_all(ctx, path_of("/to")));
     EXPECT_EQ(list("/to"), "ERROR not_found");
-    for (int pass = 0; pass < 2; ++pass) EXPECT_EQ(names("/copy"), made);
+    for (int pass = 0; pass < 2; ++pass) EXPECT_EQ(names("/copy"), created);
     expect_read("/copy/.hidden-0", "");
     ASSERT_TRUE(cached->remove_all(ctx, path_of("/copy")));
     expect_read("/copy/.hidden-0", "ERROR not_found");
@@ -58,8 +57,8 @@ TEST_P(CaseA08Cached, ListingsOfManyEntriesAreWholeWhereverTheyComeFrom) {
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseA08Cached, all_stacks(), stack_name);
 
 class CaseD35Cached : public ManyEntries {};
-// To create, look at or remove one file of a large directory must not list it.
-TEST_P(CaseD35Cached, OneFileOfALargeDirectoryIsHandledWithoutListingIt) {
+// Operations on one file must not list its directory.
+TEST_P(CaseD35Cached, SingleFileOperationsDoNotListDirectory) {
   (void)fill("/d", 20'000);
   for (const bool listed : {false, true}) {
     if (listed) {
@@ -76,14 +75,14 @@ TEST_P(CaseD35Cached, OneFileOfALargeDirectoryIsHandledWithoutListingIt) {
   }
   EXPECT_EQ(names("/d").size(), 20'000U);
 }
-// localfs by itself: ragfs/backends/local.
+// ragfs/backends/local tests this case for localfs.
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseD35Cached, ::testing::Values(StackKind{false, false}, StackKind{false, true}),
                          stack_name);
 
 class CaseD34Cached : public CachedStack {};
-// A read that was interrupted left a part of the file in the cache.
-TEST_P(CaseD34Cached, AReadThatEndsInTheMiddleLeavesNoPartOfTheFile) {
-  constexpr size_t kPiece_bytes = 4'096;
+// Reported bug: an interrupted read left part of the file in the cache.
+TEST_P(CaseD34Cached, InterruptedReadCachesNoPartialFile) {
+  constexpr size_t kPieceBytes = 4'096;
   constexpr int kPieces = 100;
   FaultyFiles files;
   dir = std::make_unique<contract::TempDir>();
@@ -95,12 +94,12 @@ TEST_P(CaseD34Cached, AReadThatEndsInTheMiddleLeavesNoPartOfTheFile) {
   second = std::make_shared<CachedFileSystem>(backend, domain, CachedMountConfig{});
   std::string content;
   for (int piece = 0; piece < kPieces; ++piece)
-    content += std::string(kPiece_bytes, static_cast<char>('a' + piece % 26));
+    content += std::string(kPieceBytes, static_cast<char>('a' + piece % 26));
   put_in_backend("/f", content);
   for (const int percent : {10, 50, 99}) {
     domain->new_epoch();
-    files.add(FaultyFiles::Fault("pread").times(percent).at_most(kPiece_bytes));
-    files.add(FaultyFiles::Fault("pread", EIO));  // once the pieces above are used up
+    files.add(FaultyFiles::Fault("pread").times(percent).at_most(kPieceBytes));
+    files.add(FaultyFiles::Fault("pread", EIO));  // fails after the short reads above
     EXPECT_TRUE(read("/f") == "ERROR io") << percent;
     files.clear();
     EXPECT_EQ(stat_size("/f"), std::to_string(content.size()));
@@ -108,20 +107,20 @@ TEST_P(CaseD34Cached, AReadThatEndsInTheMiddleLeavesNoPartOfTheFile) {
   }
   second.reset();
   cached.reset();
-  backend.reset();  // while `files` is there
+  backend.reset();  // must be destroyed before `files`
 }
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseD34Cached, ::testing::Values(StackKind{true, false}), stack_name);
 
 class CaseA43 : public CachedStack {};
-// The files were removed although the second store still named them. Here the second store is the cache: in strict mode
-// the removal is refused before anything is changed when the cache cannot follow, or its failure is an error.
-TEST_P(CaseA43, ARemovalWhoseSecondStoreFailsIsAnErrorAndCanBeMadeAgain) {
+// Reported bug: files were removed although a secondary store still referenced them. Here the secondary store is the
+// cache. In strict mode, a removal is rejected if the cache is known to be down, and fails if invalidation fails.
+TEST_P(CaseA43, StrictRemovalFailsWhileProviderIsDownAndCanBeRetried) {
   CoherenceConfig config;
   config.failure_mode = FailureMode::strict;
   config.guard.failures_to_open = 1;
   config.guard.first_pause_ms = 1;
   config.guard.max_pause_ms = 1;
-  config.retry_first_ms = 60'000;  // nobody but the caller tries again
+  config.retry_first_ms = 60'000;  // prevents background retries
   config.retry_max_ms = 60'000;
   open_stack(config, {});
   ASSERT_TRUE(mkdir("/d"));
@@ -129,13 +128,13 @@ TEST_P(CaseA43, ARemovalWhoseSecondStoreFailsIsAnErrorAndCanBeMadeAgain) {
   ASSERT_TRUE(write("/d/g", "kept"));
   expect_read("/d/f", "kept");
   provider->set_down(true);
-  EXPECT_EQ(kind_of(cached->remove(ctx, path_of("/d/f"))), "cache_not_updated") << "it was under way: visible";
-  EXPECT_EQ(kind_of(cached->remove_all(ctx, path_of("/d"))), "unavailable") << "refused before the files are touched";
+  EXPECT_EQ(kind_of(cached->remove(ctx, path_of("/d/f"))), "cache_not_updated") << "the removal was applied before invalidation failed";
+  EXPECT_EQ(kind_of(cached->remove_all(ctx, path_of("/d"))), "unavailable") << "rejected before the files are touched";
   EXPECT_EQ(read_backend("/d/g"), "kept");
   expect_read("/d/f", "ERROR not_found");
   provider->set_down(false);
-  const Deadline until = Deadline::in_ms(10'000);
-  while (!cached->remove_all(ctx, path_of("/d")) && !until.expired()) {
+  const Deadline deadline = Deadline::in_ms(10'000);
+  while (!cached->remove_all(ctx, path_of("/d")) && !deadline.expired()) {
   }
   expect_read("/d/g", "ERROR not_found");
   EXPECT_EQ(list("/"), "");

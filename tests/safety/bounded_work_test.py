@@ -28,14 +28,14 @@ def start(tokens, settings=""):
     return Server(f"tokens_env: TOKENS\n{settings}", environment={"TOKENS": tokens})
 
 
-def head(method, target, length=0, token=MALLORY):
+def request_head(method, target, length=0, token=MALLORY):
     return (f"{method} {target} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\n"
             f"Content-Length: {length}\r\n\r\n").encode()
 
 
 def grep_request(fields):
     body = json.dumps(fields).encode()
-    return head("POST", "/api/v1/grep", len(body)) + body
+    return request_head("POST", "/api/v1/grep", len(body)) + body
 
 
 def as_alice(server, method, target, body=None):
@@ -58,10 +58,10 @@ def connect():
     """Opens a socket to a server, sends bytes, and keeps the socket open until the test ends."""
     with contextlib.ExitStack() as sockets:
         def open_and_send(server, data=b""):
-            at = sockets.enter_context(server.socket())
+            sock = sockets.enter_context(server.socket())
             with contextlib.suppress(ConnectionError):
-                at.sendall(data)
-            return at
+                sock.sendall(data)
+            return sock
 
         yield open_and_send
 
@@ -70,13 +70,13 @@ def random_line(size):
     return bytes(random.Random(1).choices(b"ab", k=size)) + b"\n"
 
 
-def test_requests_are_refused_before_their_body_arrives(connect):
+def test_requests_are_rejected_before_their_body_arrives(connect):
     with Server("tokens_env: TOKENS", environment={"TOKENS": f"{MALLORY} root=/local/mallory"}) as server:
-        for request, status in ((head("GET", "/health", 64 * MIB, "none"), 400),
-                                (head("PUT", "/api/v1/files?path=/local/mallory/f", 64 * MIB, "none"), 401),
-                                (head("PUT", "/api/v1/files?path=/local/other", 64 * MIB), 403),
-                                (head("PUT", "/api/v1/nothing", 64 * MIB), 404),
-                                (head("POST", "/api/v1/grep", 64 * MIB), 413)):
+        for request, status in ((request_head("GET", "/health", 64 * MIB, "none"), 400),
+                                (request_head("PUT", "/api/v1/files?path=/local/mallory/f", 64 * MIB, "none"), 401),
+                                (request_head("PUT", "/api/v1/files?path=/local/other", 64 * MIB), 403),
+                                (request_head("PUT", "/api/v1/nothing", 64 * MIB), 404),
+                                (request_head("POST", "/api/v1/grep", 64 * MIB), 413)):
             assert connect(server, request).recv(100).startswith(b"HTTP/1.1 %d" % status), request
         chunked = b"GET /health HTTP/1.1\r\n" + HOST + b"Transfer-Encoding: chunked\r\n\r\n"
         assert connect(server, chunked + b"1\r\nx\r\n").recv(100).startswith(b"HTTP/1.1 400")
@@ -88,7 +88,7 @@ def test_requests_are_refused_before_their_body_arrives(connect):
 def test_unfinished_uploads_do_not_block_writes(connect, tokens, uploads, size):
     with start(tokens, "max_request_body_bytes: 2MiB\nmax_buffered_bytes: 8MiB") as server:
         for _ in range(uploads):
-            connect(server, head("PUT", "/api/v1/files?path=/local/f", size) + b"x" * (size - 1))
+            connect(server, request_head("PUT", "/api/v1/files?path=/local/f", size) + b"x" * (size - 1))
         assert tokens or wait_until(lambda: metric(server, "buffered_bytes") == uploads * (size - 1))
         assert_served(server, 50_000)
         # Without tokens, an upload of the same size takes precedence once the others have become slow.
@@ -98,12 +98,12 @@ def test_unfinished_uploads_do_not_block_writes(connect, tokens, uploads, size):
 
 def test_a_trickled_body_is_dropped(connect):
     with Server("stall_timeout_ms: 1000") as server:
-        at = connect(server, head("PUT", "/api/v1/files?path=/local/f", MIB))
+        sock = connect(server, request_head("PUT", "/api/v1/files?path=/local/f", MIB))
         for _ in range(200):
-            if select.select([at], [], [], 0.1)[0]:
+            if select.select([sock], [], [], 0.1)[0]:
                 break
             with contextlib.suppress(ConnectionError):
-                at.send(b"x")
+                sock.send(b"x")
         else:
             pytest.fail("the connection is still open after 20 s")
         assert metric(server, "stalled_total") == 1
@@ -121,9 +121,9 @@ def test_unread_responses_take_bounded_memory(connect):
 ATTACKS = {
     "silent": b"",
     "partial header": b"GET /health HTTP/1.1\r\n",
-    "idle after a request": head("GET", "/api/v1/version"),
-    "partial body": head("PUT", "/api/v1/files?path=/local/f", 100) + b"x",
-    "unread response": head("GET", "/api/v1/files?path=/local/large"),
+    "idle after a request": request_head("GET", "/api/v1/version"),
+    "partial body": request_head("PUT", "/api/v1/files?path=/local/f", 100) + b"x",
+    "unread response": request_head("GET", "/api/v1/files?path=/local/large"),
 }
 
 
@@ -134,10 +134,10 @@ def test_waiting_connections_do_not_lock_out_a_client(connect, tokens, attack):
         with open(server.data / "large", "wb") as large:
             large.truncate(256 * MIB)
         for _ in range(40):
-            at = connect(server, ATTACKS[attack])
+            sock = connect(server, ATTACKS[attack])
             if attack in ("idle after a request", "unread response"):
                 with contextlib.suppress(ConnectionError):
-                    at.recv(1)
+                    sock.recv(1)
         assert wait_until(lambda: server.request("GET", "/ready")[0] == 200, 5)
         assert_served(server)
         assert server.stop() == 0
@@ -145,7 +145,7 @@ def test_waiting_connections_do_not_lock_out_a_client(connect, tokens, attack):
 
 def test_anonymous_connections_do_not_displace_an_authenticated_one(connect):
     with start(True, "max_connections: 16") as server:
-        request = head("GET", "/api/v1/version", token=ALICE)
+        request = request_head("GET", "/api/v1/version", token=ALICE)
         alice = connect(server, request)
         assert alice.recv(1000).startswith(b"HTTP/1.1 200")
         flood = [connect(server) for _ in range(100)]
@@ -164,9 +164,9 @@ def test_idle_connections_do_not_use_up_file_descriptors(connect):
                 template.port = int(json.loads(process.stdout.readline())["url"].rsplit(":", 1)[1])
                 for _ in range(300):
                     connect(template)
-                began = time.monotonic()
+                start_time = time.monotonic()
                 assert template.request("PUT", "/api/v1/files?path=/local/f", b"x")[0] == 200
-                assert time.monotonic() - began < 8, "before header_timeout_ms closes the idle connections"
+                assert time.monotonic() - start_time < 8, "before header_timeout_ms closes the idle connections"
             finally:
                 process.kill()
 
@@ -177,18 +177,18 @@ def test_searches_leave_workers_for_others_and_end_on_sigterm(connect, tokens, s
     with start(tokens, "worker_threads: 4\nqueue_limit: 16") as server:
         with slow_search(server) as search:
             searches = [connect(server, grep_request({**search, "stream": stream})) for _ in range(30)]
-            assert select.select(searches, [], [], 20)[0], "the server has started to answer or refuse them"
+            assert select.select(searches, [], [], 20)[0], "the server has started to serve or reject them"
             assert_served(server)
             if tokens:
-                own = json.dumps({"path": "/memfs/valid", "pattern": "x", "stream": stream})
-                assert as_alice(server, "POST", "/api/v1/grep", own)[0] == 200
+                own_search = json.dumps({"path": "/memfs/valid", "pattern": "x", "stream": stream})
+                assert as_alice(server, "POST", "/api/v1/grep", own_search)[0] == 200
             assert server.stop() == 0
 
 
 def test_a_search_ends_when_its_client_disconnects():
     with Server() as server, slow_search(server) as search:
-        with server.socket() as at:
-            at.sendall(grep_request(search))
+        with server.socket() as sock:
+            sock.sendall(grep_request(search))
             assert wait_until(lambda: metric(server, "workers_busy") >= 1 and metric(server, "connections") == 2)
         assert wait_until(lambda: metric(server, "connections") == 1, 20)
 
@@ -199,11 +199,11 @@ def test_scans_obey_the_deadline():
             sparse.truncate(1 << 40)
         assert server.json("POST", "/api/v1/digest", {"path": "/local/sparse"})[0] == 504
         assert server.json("POST", "/api/v1/grep", search)[0] == 504
-        began = time.monotonic()
-        with server.socket() as at:
-            at.sendall(grep_request({**search, "stream": True}))
-            assert b"summary" not in read_all(at)
-        assert time.monotonic() - began < 15
+        start_time = time.monotonic()
+        with server.socket() as sock:
+            sock.sendall(grep_request({**search, "stream": True}))
+            assert b"summary" not in read_all(sock)
+        assert time.monotonic() - start_time < 15
 
 
 def test_sigterm_ends_a_server_whose_worker_is_blocked(tmp_path):
@@ -226,18 +226,18 @@ def cli(root, *arguments):
     (HOSTILE_PATTERN, 1_000_000, 1), (HOSTILE_PATTERN, 2_400, 800), (f"^[ab]*{HOSTILE_PATTERN}+", 1_000_000, 1),
     ("a{0,1000}" * 45, 10, 1), ("(?i)" + r"\pL" * 20_000, 10, 1),
 ], ids=["long line", "many lines", "anchored", "optional items", "unicode classes"])
-def test_expensive_patterns_are_refused(tmp_path, pattern, line_bytes, lines):
+def test_expensive_patterns_are_rejected(tmp_path, pattern, line_bytes, lines):
     text = random_line(line_bytes * lines)
-    (tmp_path / "f").write_bytes(b"\n".join(text[at:at + line_bytes] for at in range(0, len(text), line_bytes)))
-    done = cli(tmp_path, "grep", pattern, "/f")
-    assert done.returncode > 1 and ("too expensive" in done.stderr or "too large" in done.stderr), done.stderr
+    (tmp_path / "f").write_bytes(b"\n".join(text[i:i + line_bytes] for i in range(0, len(text), line_bytes)))
+    result = cli(tmp_path, "grep", pattern, "/f")
+    assert result.returncode > 1 and ("too expensive" in result.stderr or "too large" in result.stderr), result.stderr
 
 
-def test_an_expensive_pattern_over_http():
+def test_expensive_pattern_is_rejected_over_http():
     with Server() as server:
         (server.data / "f").write_bytes(random_line(100_000))
-        status, answer = server.json("POST", "/api/v1/grep", {"path": "/local/f", "pattern": HOSTILE_PATTERN})
-        assert status == 400 and "too expensive" in answer["error"]
+        status, response = server.json("POST", "/api/v1/grep", {"path": "/local/f", "pattern": HOSTILE_PATTERN})
+        assert status == 400 and "too expensive" in response["error"]
 
 
 def test_ordinary_patterns_work_on_a_huge_line(tmp_path):
@@ -246,8 +246,8 @@ def test_ordinary_patterns_work_on_a_huge_line(tmp_path):
     (tmp_path / "f").write_text("Some ordinary text, 中文 too. " * 300_000 + f"{words[-1]} me@example.com 2026-01-31\n")
     for pattern in (r"\w+@\w+\.com", r"(?i)EXAMPLE", r"\pL+@\pL+", r"\d{4}-\d{2}-\d{2}$", ".{0,100}example.{0,100}",
                     "ordinary.*example", "|".join(words)):
-        done = cli(tmp_path, "grep", pattern, "/f")
-        assert done.returncode == 0, f"{pattern[:40]}: {done.stderr}"
+        result = cli(tmp_path, "grep", pattern, "/f")
+        assert result.returncode == 0, f"{pattern[:40]}: {result.stderr}"
 
 
 def test_expensive_globs_and_ignore_files_are_bounded(tmp_path):

@@ -82,7 +82,7 @@ def test_unusable_token_files_stop_the_server():
             assert not server.url and reason in server.start_error, f"{file!r}: {server.start_error}"
 
 
-def test_the_authorization_header():
+def test_authorization_header_is_parsed_strictly():
     with with_file(TOKEN) as server:
         for values, expected in (([f"bearer {TOKEN}"], 200), ([f"BEARER   {TOKEN}"], 200), ([TOKEN], 401),
                                  (["Bearer"], 401), ([f"Bearer{TOKEN}"], 401), ([f"Basic {TOKEN}"], 401),
@@ -92,7 +92,7 @@ def test_the_authorization_header():
             assert int(reply.split()[1]) == expected, values
 
 
-def test_password_files(redis):
+def test_password_file_must_hold_one_line(redis):
     redis.want_password("s3cret #;")
     cache = f'{{provider: redis, redis: {{endpoints: ["{redis.url}"], password_file: password}}}}'
     for content, reason in ((b"s3cret #;\n", ""), (b"\xef\xbb\xbfs3cret #;\r\n", ""), (b"\n", "is empty"),

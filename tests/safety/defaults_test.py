@@ -1,4 +1,4 @@
-"""A server without tokens, removal of a root, and what replies reveal about the host."""
+"""Safe defaults: servers without tokens, removal of a root, and host details in responses."""
 
 import json
 import shutil
@@ -16,7 +16,7 @@ TENANT = {"Authorization": "Bearer tenant-token-0123456789"}
 
 
 @pytest.mark.parametrize("settings, arguments", [("read_only: true", []), ("", ["--read-only"])], ids=["key", "flag"])
-def test_a_read_only_server_without_tokens(settings, arguments):
+def test_read_only_server_without_tokens_rejects_writes(settings, arguments):
     with Server(settings, arguments, before=lambda home: (home / "data/a").write_text("a")) as server:
         for method, target, body in (("PUT", "files?path=/local/a", "b"), ("DELETE", "files?path=/local/a", None),
                                      ("POST", "handles/open?path=/local/a&flags=65", None),
@@ -31,13 +31,13 @@ def test_a_read_only_server_without_tokens(settings, arguments):
 
 
 @pytest.mark.parametrize("arguments", [[], ["--address", "0.0.0.0:0", "--insecure"]], ids=["loopback", "insecure"])
-def test_pages_of_other_origins(arguments):
+def test_cross_origin_requests_are_rejected(arguments):
     with Server(arguments=arguments, mounts=QUEUE) as server:
         server.host = "127.0.0.1"
-        own = f"http://127.0.0.1:{server.port}"
+        own_origin = f"http://127.0.0.1:{server.port}"
         server.request("POST", "/api/v1/directories?path=/queue/jobs")
         server.request("PUT", "/api/v1/files?path=/queue/jobs/enqueue", b"job")
-        origins = ("null", "", "http://127.0.0.1", "http://127.0.0.1:1", f"{own}0", f"{own}.example.com",
+        origins = ("null", "", "http://127.0.0.1", "http://127.0.0.1:1", f"{own_origin}0", f"{own_origin}.example.com",
                    f"https://127.0.0.1:{server.port}", f"http://localhost:{server.port}",
                    f"http://127.0.0.2:{server.port}")
         for headers in (*({"Origin": origin} for origin in origins), {"Sec-Fetch-Site": "same-site"},
@@ -46,12 +46,12 @@ def test_pages_of_other_origins(arguments):
             assert server.request("GET", "/api/v1/files?path=/queue/jobs/dequeue", headers=headers)[0] == 403, headers
         assert not (server.data / "a").exists()
         assert server.request("GET", "/api/v1/files?path=/queue/jobs/size")[2] == b"1"
-        for headers in ({"Origin": own, "Sec-Fetch-Site": "same-origin", "Referer": f"{own}/page"},
+        for headers in ({"Origin": own_origin, "Sec-Fetch-Site": "same-origin", "Referer": f"{own_origin}/page"},
                         {"Sec-Fetch-Site": "none"}, {"Host": "localhost:9", "Origin": "http://localhost:9"}):
             assert server.request("POST", "/api/v1/write?path=/local/a", b"x", headers)[0] == 200, headers
 
 
-def test_dns_rebinding():
+def test_dns_rebinding_is_rejected():
     with Server() as server:
         for host in ("example.com", "localhost:80.example.com", "example.com://localhost", "0.0.0.0", "[::1]:x"):
             headers = {"Host": host, "Origin": f"http://{host}", "Sec-Fetch-Site": "same-origin"}
@@ -64,15 +64,15 @@ def test_rm_of_a_root_needs_force(tmp_path):
     config = tmp_path / "ragfs.yaml"
     config.write_text("storage: {agfs: {mounts: [{path: /a/local, type: localfs, local_dir: data}]}}\n")
 
-    def ragfs(*words, stdin=""):
-        return subprocess.run([BUILD / "ragfs", *words], input=stdin, capture_output=True, text=True, check=False)
+    def ragfs(*arguments, stdin=""):
+        return subprocess.run([BUILD / "ragfs", *arguments], input=stdin, capture_output=True, text=True, check=False)
 
     for tree, roots in ((["--root", data], ["/", "//", "/.", ".", "./", ""]),
                         (["-c", config], ["/", "/a/local", "a/local/", "/a//local/."])):
         (data / "file").write_text("kept")
         for root in roots:
-            for done in (ragfs(*tree, "rm", "-r", root), ragfs(*tree, "shell", stdin=f"rm -r '{root}'\n")):
-                assert done.returncode == 2 and "--force" in done.stderr, (root, done.stderr)
+            for result in (ragfs(*tree, "rm", "-r", root), ragfs(*tree, "shell", stdin=f"rm -r '{root}'\n")):
+                assert result.returncode == 2 and "--force" in result.stderr, (root, result.stderr)
         ragfs(*tree, "rm", "-r", "/a", "/file/..")
         assert (data / "file").read_text() == "kept"
         assert ragfs(*tree, "rm", "-r", "--force", roots[-1]).returncode == 0

@@ -1,4 +1,4 @@
-"""What survives a power cut, on real XFS and ext4, and where the durability setting is rejected."""
+"""Tests durability with simulated power cuts on XFS and ext4, and the rejection of unsupported settings."""
 
 import json
 import os
@@ -26,8 +26,8 @@ client = ragfs_python.RAGFSBindingClient()
 
 @pytest.fixture(params=["xfs", "ext4"])
 def disk(request):
-    with LoopDisk(request.param) as made:
-        yield made
+    with LoopDisk(request.param) as loop_disk:
+        yield loop_disk
 
 
 def fresh_tree(disk, files=("a/f", "a/g", "b/h", "t/sub/x", "a/linked")):
@@ -56,9 +56,9 @@ def serve(mount, *arguments, encrypted=False):
 
 
 def call(server, method, target, body=None):
-    status, _, answer = server.request(method, "/api/v1" + target, json.dumps(body) if isinstance(body, dict) else body)
-    assert status in (200, 201), (method, target, answer)
-    return answer
+    status, _, response = server.request(method, "/api/v1" + target, json.dumps(body) if isinstance(body, dict) else body)
+    assert status in (200, 201), (method, target, response)
+    return response
 
 
 def open_handle(server, path, flags):
@@ -203,14 +203,14 @@ client.write("/local/x/y/f", {NEW})
                          ids=["localfs", "sqlite"])
 def test_a_handle_is_synced_in_every_mode(disk, mount):
     for durability in ("atomic", "none"):
-        at = mount.replace("DIR", str(fresh_tree(disk)))
-        with serve(at, "--durability", durability) as server:
+        mount_config = mount.replace("DIR", str(fresh_tree(disk)))
+        with serve(mount_config, "--durability", durability) as server:
             call(server, "POST", "/directories?path=/d/new")
             handle = open_handle(server, "/d/new/f", 1 | 16)
             call(server, "PUT", handle + "/write", NEW)
             call(server, "POST", handle + "/sync")
             crash(disk, server)
-        with serve(at) as server:
+        with serve(mount_config) as server:
             assert call(server, "GET", "/files?path=/d/new/f") == NEW
 
 
@@ -220,13 +220,13 @@ def test_a_handle_is_synced_in_every_mode(disk, mount):
                          ids=["sqlfs", "queuefs"])
 def test_sqlite_follows_the_setting(disk, mount, written, read):
     for arguments, survives in (((), True), (("--durability", "none"), False)):
-        at = f"{mount}: {{db_path: {fresh_tree(disk)}/db}}"
-        with serve(at, *arguments) as server:
+        mount_config = f"{mount}: {{db_path: {fresh_tree(disk)}/db}}"
+        with serve(mount_config, *arguments) as server:
             call(server, "POST", "/directories?path=/d/q")
             disk.sync()
             call(server, "PUT", f"/files?path=/d/q/{written}", b"acknowledged")
             crash(disk, server)
-        with serve(at) as server:
+        with serve(mount_config) as server:
             assert (b"acknowledged" in server.request("GET", f"/api/v1/files?path=/d/q/{read}")[2]) == survives
 
 
@@ -241,11 +241,11 @@ def test_memory_mounts_reject_a_guarantee(tmp_path):
         for durability, accepted in (("sync", False), ("fast", False), ("none", True)):
             body = {"fstype": "memfs", "path": "/m", "config": {"durability": durability}}
             assert (server.json("POST", "/api/v1/mount", body)[0] == 200) == accepted
-        status, answer = server.json("POST", "/api/v1" + open_handle(server, "/memfs/f", 1 | 16) + "/sync")
-        assert (status, answer["kind"]) == (501, "not_supported")
+        status, response = server.json("POST", "/api/v1" + open_handle(server, "/memfs/f", 1 | 16) + "/sync")
+        assert (status, response["kind"]) == (501, "not_supported")
 
 
-def test_python_rejects_a_durability_that_cannot_hold(tmp_path):
+def test_python_rejects_unsupported_durability(tmp_path):
     output = run_python("-c", CLIENT + f"""
 for kind, durability in (("memfs", "sync"), ("sqlfs", "atomic"), ("localfs", "fast"), ("localfs", True)):
     try:

@@ -1,4 +1,4 @@
-"""Forks a host of libragfs_openviking.so. Arguments: the library, its parameters, and "shared" or "private"."""
+"""Loads libragfs_openviking.so and forks. Arguments: the library, its parameters, and "shared" or "private"."""
 
 import ctypes
 import os

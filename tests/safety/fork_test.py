@@ -1,17 +1,13 @@
 """A child of fork() keeps working through an inherited client and does not disturb its parent."""
 
-import contextlib
 import json
-import os
-import shutil
-import signal
-import subprocess
 from pathlib import Path
 
 import pytest
 
+from database_servers import mariadb, postgresql  # noqa: F401
 from s3_test import KEY, SECRET, minio  # noqa: F401
-from support import BUILD, installed_tool, reserved_port, run, wait_until
+from support import BUILD, installed_tool, reserved_port, run
 from workers import EMBEDDED, run_python
 
 HERE = Path(__file__).resolve().parent
@@ -23,45 +19,6 @@ CACHES = pytest.mark.parametrize("cached", [False, True], ids=["uncached", "cach
 
 def scenario(name: str, *arguments, config: str = "") -> None:
     assert run_python(HERE / "fork_worker.py", name, json.dumps(arguments), config=config) == "done"
-
-
-@contextlib.contextmanager
-def database_server(command: list, is_ready: list, stop: int):
-    with subprocess.Popen(command) as server:
-        try:
-            assert wait_until(lambda: subprocess.run(is_ready, capture_output=True, check=False).returncode == 0)
-            yield
-        finally:
-            server.send_signal(stop)
-
-
-@pytest.fixture
-def postgresql(tmp_path):
-    programs = max(Path("/usr/lib/postgresql").glob("*/bin"))
-    user = []
-    if os.geteuid() == 0:  # PostgreSQL refuses to run as root
-        user = ["setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups"]
-        tmp_path.parent.chmod(0o711)
-        shutil.chown(tmp_path, "postgres")
-    run([*user, programs / "initdb", "-D", tmp_path / "data", "-A", "trust", "-U", "ragfs", "--wal-segsize=1", "-N"],
-        cwd=tmp_path)
-    with reserved_port() as port:
-        command = [*user, programs / "postgres", "-D", tmp_path / "data", f"--port={port}", "--fsync=off",
-                   "--unix_socket_directories=", "--listen_addresses=127.0.0.1"]
-        with database_server(command, [programs / "pg_isready", "-h", "127.0.0.1", "-p", str(port)], signal.SIGQUIT):
-            yield {"backend": "postgresql", "port": port, "user": "ragfs", "database": "postgres"}
-
-
-@pytest.fixture
-def mariadb(tmp_path):
-    options = ["--no-defaults", f"--datadir={tmp_path}", "--innodb-log-file-size=16M", "--innodb-use-native-aio=0",
-               "--debug-no-sync", *(["--user=root"] if os.geteuid() == 0 else [])]
-    (tmp_path / "tree").mkdir()  # an empty database
-    with reserved_port() as port:
-        command = ["/usr/sbin/mariadbd", *options, "--skip-grant-tables", f"--port={port}", "--bind-address=127.0.0.1",
-                   f"--socket={tmp_path}/socket"]
-        with database_server(command, ["test", "-S", tmp_path / "socket"], signal.SIGKILL):
-            yield {"backend": "mariadb", "port": port, "user": "ragfs", "database": "tree"}
 
 
 @pytest.fixture
@@ -130,7 +87,7 @@ def test_children_read_their_own_files(mount, cached):
     scenario("own_files", mount, cached, {}, config=EMBEDDED if cached else "")
 
 
-def test_children_leave_the_redis_cache_alone(mount, redis_tls):
+def test_children_do_not_use_the_redis_cache(mount, redis_tls):
     cache = {"provider": "redis", "operation_timeout_ms": 30_000, "redis": redis_tls}
     scenario("own_files", mount, True, {}, config=cache_config(cache))
 
@@ -151,7 +108,7 @@ def test_child_of_a_closed_cache_takes_its_own_lock(mount):
     scenario("closed_cache", mount, config=EMBEDDED)
 
 
-def test_children_draw_their_own_encryption_keys(mount):
+def test_children_generate_their_own_encryption_keys(mount):
     scenario("encryption_keys", mount)
 
 

@@ -22,7 +22,7 @@ import ragfs_python  # noqa: E402
 
 TIMEOUT_S = 60
 FILES = {f"/m/d/f{number}": str(number).encode() * (1000 + number) for number in range(4)}
-Refused = oracle.pyagfs().AGFSPermissionDeniedError
+PermissionDenied = oracle.pyagfs().AGFSPermissionDeniedError
 
 
 def open_client(mount: list, **sections):
@@ -59,7 +59,7 @@ def join(*pids: int) -> None:
 
 
 def sockets() -> set:
-    """The TCP sockets of this process."""
+    """Returns the TCP sockets of this process."""
     found = set()
     for fd in os.listdir("/proc/self/fd"):
         with contextlib.suppress(FileNotFoundError):
@@ -70,10 +70,10 @@ def sockets() -> set:
 def check_write(client, path: str, cached: bool) -> None:
     try:
         client.write(path, path.encode())
-    except Refused:
+    except PermissionDenied:
         assert cached
     else:
-        assert not cached, "a child wrote behind its parent's cache"
+        assert not cached, "a child wrote without invalidating its parent's cache"
         assert client.read(path) == path.encode()
 
 
@@ -100,7 +100,7 @@ def after_parent(setup, work) -> None:
 
 
 def own_files(mount: list, cached: bool, sections: dict) -> None:
-    """Children read their own files while the parent reads. Each ends its client in another way."""
+    """Children read their own files while the parent reads. Each child shuts its client down in a different way."""
     clients = [filled_client(mount, **sections)]
     inherited = sockets()
 
@@ -123,7 +123,7 @@ def own_files(mount: list, cached: bool, sections: dict) -> None:
         clients[0].cache_invalidate(path)
         read(path)
     join(*children)
-    join(*[fork(end, finalize=True) for end in ends])  # without any call before
+    join(*[fork(end, finalize=True) for end in ends])  # these children make no other call first
     for path in FILES:
         read(path)
         check_write(clients[0], f"{path}.parent", False)
@@ -184,19 +184,19 @@ def daemon(mount: list) -> None:
 def parent_unmounts_first(mount: list) -> None:
     """SQLite deletes its write-ahead log when the last process closes the database, so a child needs its own locks."""
     client = filled_client(mount)
-    ours, theirs = multiprocessing.Pipe()
+    parent_end, child_end = multiprocessing.Pipe()
 
     def child() -> None:
         client.write("/m/first", b"1")
-        theirs.send(None)
-        theirs.recv()
+        child_end.send(None)
+        child_end.recv()
         client.write("/m/second", b"2")
 
     pid = fork(child)
-    theirs.close()
-    ours.recv()
+    child_end.close()
+    parent_end.recv()
     client.unmount("/m")
-    ours.send(None)
+    parent_end.send(None)
     join(pid)
     assert open_client(mount).read_many(["/m/first", "/m/second"]) == [b"1", b"2"]
 
@@ -214,22 +214,22 @@ def process_pool(mount: list) -> None:
 
 
 def closed_cache(mount: list) -> None:
-    """After close() there is no cache to protect. A child writes, and holds a lock of its own for that."""
+    """After close() there is no cache to protect, so a child may write. It takes its own writer lock."""
     client = filled_client(mount)
     client.close()
     client.write("/m/parent", b"")
-    ours, theirs = multiprocessing.Pipe()
+    parent_end, child_end = multiprocessing.Pipe()
 
     def child() -> None:
         check_write(client, "/m/child", False)
-        theirs.send(None)
-        theirs.recv()
+        child_end.send(None)
+        child_end.recv()
 
     pid = fork(child)
-    theirs.close()
-    ours.recv()
+    child_end.close()
+    parent_end.recv()
     locks = [fd for fd in Path(f"/proc/{pid}/fdinfo").iterdir() if "lock:" in fd.read_text()]
-    ours.send(None)
+    parent_end.send(None)
     join(pid)
     assert locks
 
@@ -273,21 +273,21 @@ def queue_consumers(mount: list, sections: dict) -> None:
 
 
 def redis_queue_identity(mount: list, sections: dict, port: int) -> None:
-    """A child has its own heartbeat, and removes only that."""
+    """A child has its own heartbeat key and does not remove its parent's."""
     def heartbeats() -> set:
         return set(os.popen(f"redis-cli -p {port} KEYS '*:alive'").read().split())
 
     client = filled_queue(mount, ["a", "b"], **sections)
     dequeue(client)
-    parents = heartbeats()
+    parent_heartbeats = heartbeats()
 
     def child() -> None:
         assert dequeue(client)["data"] == "b"
-        assert heartbeats() > parents
+        assert heartbeats() > parent_heartbeats
         client.unmount("/m")
 
     join(fork(child), fork(client.unmount, "/m"))
-    assert heartbeats() == parents and len(parents) == 1
+    assert heartbeats() == parent_heartbeats and len(parent_heartbeats) == 1
 
 
 def queue_recovery(mount: list) -> None:

@@ -1,4 +1,4 @@
-"""Every HTTP parameter, field and semantic header is honoured or rejected, and truncated results say so."""
+"""Every HTTP parameter, field and semantic header is honoured or rejected, and truncated results are marked."""
 
 import concurrent.futures
 import json
@@ -53,7 +53,7 @@ def test_every_read_returns_the_etag_of_the_write(server):
 
 
 @pytest.mark.parametrize("size", [10, LARGE])
-def test_conditions(server, size):
+def test_conditional_requests(server, size):
     path, content = "/local/f", b"a" * size
     etag = files(server, "PUT", path, content)[1]
     for value, status in ((etag, 304), (f"W/{etag}", 304), (f'"x,y", {etag}', 304), ("*", 304), ('"x"', 200)):
@@ -79,7 +79,7 @@ def test_conditions(server, size):
     assert not (server.data / "f").exists()
 
 
-def test_a_condition_sees_changes_behind_the_cache_and_through_links(server):
+def test_conditions_see_external_changes_and_follow_links(server):
     etag = files(server, "PUT", "/local/f", b"old")[1]
     assert files(server, "GET", "/local/f")[2] == b"old"
     (server.data / "f").write_bytes(b"new")
@@ -103,7 +103,7 @@ def test_exactly_one_concurrent_conditional_write_wins(server, root):
 
         with concurrent.futures.ThreadPoolExecutor(writers) as pool:
             results = sorted(pool.map(write, range(writers)), key=lambda result: result[0][0])
-        assert [answer[0] for answer, _ in results] == [200] + [412] * (writers - 1), f"{path}{query} {condition}"
+        assert [response[0] for response, _ in results] == [200] + [412] * (writers - 1), f"{path}{query} {condition}"
         (_, etag, _), body = results[0]
         _, stored_etag, stored = files(server, "GET", path)
         assert stored_etag == etag and stored.endswith(body)
@@ -129,9 +129,10 @@ def test_conditional_writes_through_two_servers_lose_no_update(tmp_path):
             wins += status == 200
         return wins
 
-    with Server(mounts=mounts, cache="{enabled: false}") as one, Server(mounts=mounts, cache="{enabled: false}") as two:
+    with Server(mounts=mounts, cache="{enabled: false}") as first, \
+            Server(mounts=mounts, cache="{enabled: false}") as second:
         with concurrent.futures.ThreadPoolExecutor(4) as pool:
-            wins = sum(pool.map(increment, [one, two] * 2))
+            wins = sum(pool.map(increment, [first, second] * 2))
     assert int((tmp_path / "n").read_bytes()) == wins > 0
 
 
@@ -180,22 +181,22 @@ def test_handle_parameters(server):
     assert server.request("GET", f"{handle}/read?size=-1")[2] == b""
 
 
-def test_truncated_results_say_so(server):
+def test_truncated_results_are_marked(server):
     for name in "abc":
         abstract = "x" * (70_000 if name == "a" else 9)
         server.json("POST", "/api/v1/context", {"path": f"/local/{name}", "abstract": abstract})
     for route in ("tree?node_limit=", "abstracts?node_limit=", "glob?pattern=*&page_size="):
         for limit in (1, 2, 3, 4):
-            answer = server.json("GET", f"/api/v1/{route}{limit}&path=/local")[1]
-            assert (len(answer["entries"]), answer["truncated"]) == (min(limit, 3), limit < 3), f"{route}{limit}"
+            response = server.json("GET", f"/api/v1/{route}{limit}&path=/local")[1]
+            assert (len(response["entries"]), response["truncated"]) == (min(limit, 3), limit < 3), f"{route}{limit}"
     entries = server.json("GET", "/api/v1/abstracts?path=/local")[1]["entries"]
     assert [(len(entry["abstract"]), "abstract_truncated" in entry) for entry in entries] == [
         (65536, True), (9, False), (9, False)]
     files(server, "PUT", "/local/f", b"needle\n" * 3 + b"hay\n" * 200)
     grep = {"path": "/local/f", "pattern": "needle"}
     for limit in (0, 2, 3, 4):
-        answer = server.json("POST", "/api/v1/grep", {**grep, "limit": limit})[1]
-        assert (answer["count"], answer["truncated"]) == (min(limit, 3), limit < 3)
+        response = server.json("POST", "/api/v1/grep", {**grep, "limit": limit})[1]
+        assert (response["count"], response["truncated"]) == (min(limit, 3), limit < 3)
         lines = server.request("POST", "/api/v1/grep", json.dumps({**grep, "limit": limit, "stream": True}))[2].split()
         assert json.loads(lines[-1]).get("truncated", False) == (limit < 3)
     match = server.json("POST", "/api/v1/grep", {**grep, "after_context": 150})[1]["matches"][0]
@@ -217,22 +218,22 @@ def sample(name, schema):
 
 def invalid_requests(document, operation):
     """Yields (description, query, body, headers): requests for `operation` that have one fault each."""
-    parameters = [document["components"]["parameters"][one["$ref"].split("/")[-1]] if "$ref" in one else one
-                  for one in operation.get("parameters", [])]
-    in_query = [one for one in parameters if one["in"] == "query"]
-    query = [(one["name"], sample(one["name"], one["schema"])) for one in in_query if one.get("required")]
+    parameters = [document["components"]["parameters"][param["$ref"].split("/")[-1]] if "$ref" in param else param
+                  for param in operation.get("parameters", [])]
+    in_query = [param for param in parameters if param["in"] == "query"]
+    query = [(param["name"], sample(param["name"], param["schema"])) for param in in_query if param.get("required")]
     content = operation.get("requestBody", {}).get("content", {})
     schema = content.get("application/json", {}).get("schema")
     fields = {name: sample(name, schema["properties"][name]) for name in schema["required"]} if schema else {}
     body = json.dumps(fields) if content else None
     yield "unknown parameter", [*query, ("unknown", 1)], body, {}
-    for one in in_query:
-        name, others = one["name"], [pair for pair in query if pair[0] != one["name"]]
-        yield f"{name} twice", others + [(name, sample(name, one["schema"]))] * 2, body, {}
-        if one["schema"]["type"] != "string" or "pattern" in one["schema"]:
+    for param in in_query:
+        name, others = param["name"], [pair for pair in query if pair[0] != param["name"]]
+        yield f"{name} twice", others + [(name, sample(name, param["schema"]))] * 2, body, {}
+        if param["schema"]["type"] != "string" or "pattern" in param["schema"]:
             for value in ("", "x", "1.5", "9" * 20):
                 yield f"{name}={value}", [*others, (name, value)], body, {}
-    for name in SEMANTIC_HEADERS.keys() - {one["name"] for one in parameters}:
+    for name in SEMANTIC_HEADERS.keys() - {param["name"] for param in parameters}:
         yield name, query, body, {name: SEMANTIC_HEADERS[name]}
     yield "Content-Encoding", query, body, {"Content-Encoding": "gzip"}
     if not content:
@@ -250,7 +251,7 @@ def test_every_documented_operation_rejects_what_it_does_not_support(server):
     files(server, "PUT", "/local/f", b"untouched")
     handle = server.json("POST", "/api/v1/handles/open?path=/local/f&flags=2")[1]["handle_id"]
     document = server.json("GET", "/openapi.json")[1]
-    wrong, count = [], 0
+    failures, count = [], 0
     for path, item in document["paths"].items():
         for method, operation in item.items():
             for fault, query, body, headers in invalid_requests(document, operation):
@@ -259,8 +260,8 @@ def test_every_documented_operation_rejects_what_it_does_not_support(server):
                 status = server.request(method.upper(), target, body, sent_headers)[0]
                 count += 1
                 if status != (415 if fault == "Content-Encoding" else 400):
-                    wrong.append(f"{method} {path}: {fault}: {status}")
-    assert wrong == [] and count > 900
+                    failures.append(f"{method} {path}: {fault}: {status}")
+    assert failures == [] and count > 900
     assert os.listdir(server.data) == ["f"] and (server.data / "f").read_bytes() == b"untouched"
 
 

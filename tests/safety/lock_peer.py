@@ -1,6 +1,6 @@
-"""A process with one client of ragfs_python (ours or upstream's) that executes the calls of a test.
+"""A helper process that holds one ragfs_python client (ours or upstream's) and executes calls sent by a test.
 
-Run as a program it is that process; the class Peer starts and controls it.
+Running this file starts the process. Tests start and control it through the Peer class.
 """
 
 import asyncio
@@ -17,15 +17,15 @@ import time
 import oracle
 from workers import OURS, worker_env
 
-PATIENCE_S = 120.0
+TIMEOUT_S = 120.0
 
 
-class Refused(Exception):
-    """An exception in the peer, as "Class: message"."""
+class PeerError(Exception):
+    """An exception raised in the peer process. The text is "Class: message"."""
 
 
 class Peer:
-    """Attributes are the methods of the client (`pathlock_*` without the prefix and `ctx`) and those of Scripts."""
+    """Forwards method calls to Scripts or to the client. `pathlock_*` methods omit the prefix and `ctx`."""
 
     def __init__(self, mounts: dict, sections: dict, module=OURS, config: str = ""):
         self.process = subprocess.Popen([sys.executable, __file__], env={**os.environ, **worker_env(module, config)},
@@ -33,23 +33,23 @@ class Peer:
         self.send("open", mounts, sections)
         try:
             self.receive()
-        except Refused:
+        except PeerError:
             self.exit()
             raise
 
-    def send(self, method: str, *arguments, **named) -> None:
-        pickle.dump((method, arguments, named), self.process.stdin)
+    def send(self, method: str, *arguments, **keywords) -> None:
+        pickle.dump((method, arguments, keywords), self.process.stdin)
         self.process.stdin.flush()
 
     def receive(self):
         succeeded, value = pickle.load(self.process.stdout)
         if not succeeded:
-            raise Refused(value)
+            raise PeerError(value)
         return value
 
     def __getattr__(self, method: str):
-        def call(*arguments, **named):
-            self.send(method, *arguments, **named)
+        def call(*arguments, **keywords):
+            self.send(method, *arguments, **keywords)
             return self.receive()
         return call
 
@@ -62,14 +62,15 @@ class Peer:
 
     def exit(self) -> int:
         self.process.stdin.close()
-        return self.process.wait(PATIENCE_S)
+        return self.process.wait(TIMEOUT_S)
 
     def kill(self) -> None:
         self.process.kill()
         self.process.wait()
 
 
-def under(lease: dict) -> dict:
+def lease_ctx(lease: dict) -> dict:
+    """Returns the `ctx` argument for a call that runs under `lease`."""
     return {"account_id": "a", "lease_ref": lease["lease_ref"]}
 
 
@@ -92,10 +93,10 @@ class Scripts:
 
     def increment(self, counter: str, path: str, kind: str, rounds: int) -> None:
         for _ in range(rounds):
-            lease = self.acquire(path, kind, PATIENCE_S)
+            lease = self.acquire(path, kind, TIMEOUT_S)
             number = int(self.client.read(counter, ctx={"account_id": "a"}))
             time.sleep(0.002)
-            self.client.write(counter, b"%d" % (number + 1), ctx=under(lease))
+            self.client.write(counter, b"%d" % (number + 1), ctx=lease_ctx(lease))
             self.client.pathlock_release({}, lease)
 
     def acquire_each(self, paths: list) -> dict:
@@ -118,12 +119,12 @@ class Scripts:
         ctypes.PyDLL(None).sleep(seconds)
 
     def fork_children(self, lease: dict, count: int) -> None:
-        """Forks while other threads take locks. Each child must find the parent's lease foreign."""
+        """Forks while other threads take locks. No child may be able to use the parent's lease."""
         done = threading.Event()
 
         def churn(path):
             while not done.is_set():
-                own = self.acquire(path, "exact", PATIENCE_S)
+                own = self.acquire(path, "exact", TIMEOUT_S)
                 assert self.client.pathlock_refresh({}, own) == "refreshed"
                 self.client.pathlock_release({}, own)
 
@@ -133,7 +134,7 @@ class Scripts:
         try:
             for number in range(count):
                 if (child := os.fork()) == 0:
-                    signal.alarm(int(PATIENCE_S))
+                    signal.alarm(int(TIMEOUT_S))
                     try:
                         self.check_child(lease, f"/local/a/child{number}")
                         os._exit(0)
@@ -148,7 +149,7 @@ class Scripts:
 
     def check_child(self, lease: dict, path: str) -> None:
         for call in (lambda: self.client.pathlock_release({}, lease), lambda: self.client.pathlock_refresh({}, lease),
-                     lambda: self.client.write("/local/a/d/f", b"child", ctx=under(lease))):
+                     lambda: self.client.write("/local/a/d/f", b"child", ctx=lease_ctx(lease))):
             try:
                 call()
             except Exception as error:
@@ -157,7 +158,7 @@ class Scripts:
                 raise AssertionError("the child used its parent's lease")
         own = self.acquire(path, "exact")
         assert own["owner_id"] != lease["owner_id"]
-        self.client.write(path, b"child", ctx=under(own))
+        self.client.write(path, b"child", ctx=lease_ctx(own))
         self.client.pathlock_release({}, own)
         self.client.close()
 
@@ -179,12 +180,12 @@ class Scripts:
             sys.exit(0)
         assert os.waitpid(child, 0)[1] == 0
 
-    def call(self, method: str, arguments: tuple, named: dict):
+    def call(self, method: str, arguments: tuple, keywords: dict):
         if hasattr(self, method):
-            return getattr(self, method)(*arguments, **named)
+            return getattr(self, method)(*arguments, **keywords)
         if hasattr(self.client, "pathlock_" + method):
-            return getattr(self.client, "pathlock_" + method)({}, *arguments, **named)
-        return getattr(self.client, method)(*arguments, **named)
+            return getattr(self.client, "pathlock_" + method)({}, *arguments, **keywords)
+        return getattr(self.client, method)(*arguments, **keywords)
 
 
 def main() -> None:

@@ -1,4 +1,4 @@
-"""An overwrite preserves what a write in place would, and modes are applied or rejected."""
+"""An overwrite preserves the same metadata as an in-place write, and modes are either applied or rejected."""
 
 import fcntl
 import os
@@ -187,17 +187,17 @@ def test_modes_are_applied_or_rejected():
         def chmod(path, bits):
             return server.json("POST", f"/api/v1/chmod?path={path}", {"mode": bits})[0]
 
-        def shown(path):
+        def reported_mode(path):
             return server.json("GET", f"/api/v1/stat?path={path}")[1]["mode"]
 
         server.request("PUT", "/api/v1/files?path=/local/f", b"x")
         for bits in (0o600, 0, 0o777):
-            assert (chmod("/local/f", bits), mode(server.data / "f"), shown("/local/f")) == (200, bits, bits)
+            assert (chmod("/local/f", bits), mode(server.data / "f"), reported_mode("/local/f")) == (200, bits, bits)
         assert [chmod("/local/f", bits) for bits in (0o4755, 0o2755)] == [403, 403]
         assert mode(server.data / "f") == 0o777
         for bits in (0o700, 0o777, 0o2770):
             assert server.request("POST", f"/api/v1/directories?path=/local/{bits}&mode={bits:o}")[0] == 201
-            assert (mode(server.data / str(bits)), shown(f"/local/{bits}")) == (bits, bits)
+            assert (mode(server.data / str(bits)), reported_mode(f"/local/{bits}")) == (bits, bits)
         (server.data / "escape").symlink_to(server.config)
         assert chmod("/local/escape", 0o777) == 403
         server.request("PUT", "/api/v1/files?path=/kv/f", b"x")

@@ -12,7 +12,7 @@ import pytest
 
 import original
 from database_servers import mariadb, postgresql  # noqa: F401
-from lock_peer import PATIENCE_S, Peer, Refused, under
+from lock_peer import TIMEOUT_S, Peer, PeerError, lease_ctx
 from s3_test import KEY, SECRET, minio  # noqa: F401
 from ragfs_server import Server
 from support import wait_until
@@ -24,12 +24,12 @@ SHARED_CACHE = EMBEDDED + "      shared: true\n"
 EXPIRE_S = 1.0
 
 
-def slow(*values):
+def integration(*values):
     return pytest.param(*values, marks=pytest.mark.integration)
 
 
-BACKENDS = ["localfs", "encrypted", "sqlite", slow("s3"), slow("postgresql"), slow("mariadb")]
-PAIRS = [("ours", "ours"), slow("ours", "upstream"), slow("upstream", "ours")]
+BACKENDS = ["localfs", "encrypted", "sqlite", integration("s3"), integration("postgresql"), integration("mariadb")]
+PAIRS = [("ours", "ours"), integration("ours", "upstream"), integration("upstream", "ours")]
 SHARED_PROVIDERS = pytest.mark.parametrize("store", ["localfs", "redis"], indirect=True)
 
 
@@ -69,27 +69,27 @@ class Store:
 
 @pytest.fixture
 def store(request):
-    made = Store(getattr(request, "param", "localfs"), request)
-    yield made
-    for peer in made.peers:
+    created = Store(getattr(request, "param", "localfs"), request)
+    yield created
+    for peer in created.peers:
         peer.kill()
         peer.process.stdin.close()
         peer.process.stdout.close()
 
 
-def conflicts():
-    return pytest.raises(Refused, match="^LockAcquisitionError: lock acquire timed out")
+def raises_conflict():
+    return pytest.raises(PeerError, match="^LockAcquisitionError: lock acquire timed out")
 
 
-def lost():
-    return pytest.raises(Refused, match="was lost")
+def raises_lease_lost():
+    return pytest.raises(PeerError, match="was lost")
 
 
 def check_exclusion(holder: Peer, other: Peer) -> None:
     for path in (f"{D}/f", f"{D}/sub/g", "/local/a/free"):
         holder.ensure_parent_dirs(path)
         holder.write(path, b"old", ctx=ACCOUNT)
-    # The lock, and locks that conflict with it.
+    # Maps a held lock to the locks that conflict with it.
     cases = {
         (D, "tree"): [(D, "tree"), (D, "exact"), (f"{D}/sub", "tree"), (f"{D}/no/such", "exact"), ("/local/a", "tree")],
         (D, "exact"): [(D, "exact"), (D, "tree"), ("/local/a", "tree")],
@@ -101,11 +101,11 @@ def check_exclusion(holder: Peer, other: Peer) -> None:
         lease = holder.acquire(*held)
         assert other.is_locked(held[0])
         for wanted in blocked:
-            with conflicts():
+            with raises_conflict():
                 other.acquire(*wanted)
-        with conflicts():
+        with raises_conflict():
             other.acquire_exact_batch(["/local/a/free", held[0]])
-        assert not holder.is_locked("/local/a/free"), "a batch that fails keeps no lock"
+        assert not holder.is_locked("/local/a/free"), "a failed batch releases its locks"
         holder.release(lease)
         assert not other.is_locked(held[0])
         other.release(other.acquire(*held))
@@ -115,7 +115,7 @@ def check_exclusion(holder: Peer, other: Peer) -> None:
                                ("rm", f"{D}/f"), ("rm", D, True), ("mv", D, "/local/a/e"),
                                ("mv", "/local/a/free", f"{D}/sub/new"),
                                ("copy_within_mount", "/local/a/free", f"{D}/f")):
-        with conflicts():
+        with raises_conflict():
             getattr(other, method)(*arguments, ctx=ACCOUNT)
     assert other.read(f"{D}/f", ctx=ACCOUNT) == b"old"
     holder.release(lease)
@@ -155,14 +155,14 @@ def test_upstream_is_excluded_in_both_directions(store, config):
     check_counter([ours, upstream])
 
 
-def test_process_beside_an_exclusive_cache_takes_part_in_locking(store):
+def test_second_process_of_an_exclusive_cache_uses_locks(store):
     first, second = store.start(config=EMBEDDED), store.start(config=EMBEDDED)
     lease = first.acquire(D, "tree")
-    with conflicts():
+    with raises_conflict():
         second.acquire(D, "tree")
     first.release(lease)
     second.acquire(D, "tree")
-    with conflicts():
+    with raises_conflict():
         first.write(f"{D}/f", b"x")
 
 
@@ -180,33 +180,33 @@ def test_tree_lock_covers_the_mounts_below_it(store, top):
     inner = {"/local/inner": ("localfs", {"local_dir": tempfile.mkdtemp()})}
     holder, other = store.start(mounts={"/local": store.mount, **inner}), store.start(mounts=inner)
     lease = holder.acquire(top, "tree")
-    with conflicts():
+    with raises_conflict():
         other.write("/local/inner/f", b"x")
     holder.release(lease)
     other.acquire("/local/inner/f", "exact")
-    with conflicts():
+    with raises_conflict():
         holder.acquire(top, "tree")
 
 
-@pytest.mark.parametrize("store", ["localfs", "sqlite", slow("s3")], indirect=True)
+@pytest.mark.parametrize("store", ["localfs", "sqlite", integration("s3")], indirect=True)
 @pytest.mark.parametrize("how", ["rm", "rm_recursive", "mv"])
 def test_lock_outlives_its_directory(store, how):
     holder, other = store.start(), store.start()
     lease = holder.acquire_exact_tree_batch(["/local/a/e"], [D])
     if how == "mv":
-        holder.mv(D, "/local/a/e", ctx=under(lease))
+        holder.mv(D, "/local/a/e", ctx=lease_ctx(lease))
         other.write("/local/a/e/f", b"no lock file moved along")
     else:
-        holder.rm(D, how == "rm_recursive", ctx=under(lease))
+        holder.rm(D, how == "rm_recursive", ctx=lease_ctx(lease))
     assert holder.refresh(lease) == "refreshed"
     for path, kind in ((D, "tree"), (f"{D}/f", "exact")):
-        with conflicts():
+        with raises_conflict():
             other.acquire(path, kind)
-    with pytest.raises(Refused, match="NotFound"):
+    with pytest.raises(PeerError, match="NotFound"):
         other.stat(D)
-    holder.write(f"{D}/f", b"again", ctx=under(lease))
-    holder.write(f"{D}/g", b"again", ctx=under(lease))
-    with conflicts():
+    holder.write(f"{D}/f", b"again", ctx=lease_ctx(lease))
+    holder.write(f"{D}/g", b"again", ctx=lease_ctx(lease))
+    with raises_conflict():
         other.write(f"{D}/f", b"x")
     holder.release(lease)
     other.rm(D, True)
@@ -221,7 +221,7 @@ def test_lock_files_leave_no_trace(store):
         peer.rm("/local/a/renamed", True)
     for method, *arguments in (("rm", "/local/no/such", True), ("mv", "/local/no/such", "/local/nor/this"),
                                ("copy_within_mount", "/local/no/such", "/local/nor/this")):
-        with pytest.raises(Refused, match="NotFound"):
+        with pytest.raises(PeerError, match="NotFound"):
             getattr(peer, method)(*arguments)
     (store.root / "a/empty").mkdir()
     (store.root / "a/empty/.exact.ovlock.f.0").write_text("dead:1:E")
@@ -243,7 +243,7 @@ def test_is_locked_counts_stale_locks_on_request(store):
     assert peer.is_locked(D, False)
 
 
-@pytest.mark.parametrize("store", ["localfs", "sqlite", slow("s3")], indirect=True)
+@pytest.mark.parametrize("store", ["localfs", "sqlite", integration("s3")], indirect=True)
 def test_one_process_takes_over_the_lock_of_a_killed_holder(store):
     paths = [f"/local/f{i}" for i in range(12)]
     holder, *peers = [store.start(lock_expire_secs=4) for _ in range(4)]
@@ -255,12 +255,12 @@ def test_one_process_takes_over_the_lock_of_a_killed_holder(store):
     won = [(peer, path, lease) for peer in peers for path, lease in peer.receive().items()]
     assert 0 < len(won) == len({path for _, path, _ in won})
     for peer, path, lease in won:
-        peer.write(path, b"x", ctx=under(lease))
+        peer.write(path, b"x", ctx=lease_ctx(lease))
 
 
 # --- renewal ---
 
-@pytest.mark.parametrize("store", ["memory", "localfs", "sqlite", "redis", slow("s3")], indirect=True)
+@pytest.mark.parametrize("store", ["memory", "localfs", "sqlite", "redis", integration("s3")], indirect=True)
 def test_held_and_parked_leases_are_renewed_without_the_gil(store):
     holder = store.start(lock_expire_secs=EXPIRE_S)
     other = holder if store.pathlock.get("provider") == "memory" else store.start(lock_expire_secs=EXPIRE_S)
@@ -272,8 +272,8 @@ def test_held_and_parked_leases_are_renewed_without_the_gil(store):
     if other is not holder:
         assert wait_until(lambda: other.is_locked(D) and other.is_locked("/local/a/parked"))
     holder.receive()
-    holder.write(f"{D}/f", b"x", ctx=under(held))
-    holder.write("/local/a/parked/f", b"x", ctx=under(holder.adopt(handoff)))
+    holder.write(f"{D}/f", b"x", ctx=lease_ctx(held))
+    holder.write("/local/a/parked/f", b"x", ctx=lease_ctx(holder.adopt(handoff)))
 
 
 @SHARED_PROVIDERS
@@ -287,18 +287,18 @@ def test_many_leases_are_renewed(store):
 
 
 @SHARED_PROVIDERS
-@pytest.mark.parametrize("module", ["ours", slow("upstream")])
+@pytest.mark.parametrize("module", ["ours", integration("upstream")])
 @pytest.mark.parametrize("path", [D, f"{D}/f"], ids=["same", "below"])
 def test_suspended_holder_cannot_write_after_a_takeover(store, module, path):
     holder, other = store.start(lock_expire_secs=EXPIRE_S), store.start(module, lock_expire_secs=EXPIRE_S)
     holder.ensure_parent_dirs(f"{D}/f")
     lease = holder.acquire(D, "tree")
     holder.suspend()
-    taken = other.acquire(path, "tree" if path == D else "exact", PATIENCE_S)
-    other.write(f"{D}/f", b"new", ctx=under(taken))
-    holder.send("write", f"{D}/f", b"old", ctx=under(lease))
+    taken = other.acquire(path, "tree" if path == D else "exact", TIMEOUT_S)
+    other.write(f"{D}/f", b"new", ctx=lease_ctx(taken))
+    holder.send("write", f"{D}/f", b"old", ctx=lease_ctx(lease))
     holder.resume()
-    with lost():
+    with raises_lease_lost():
         holder.receive()
     assert holder.refresh(lease) == "failed"
     holder.release(lease)
@@ -311,8 +311,8 @@ def test_holder_cannot_write_when_redis_has_been_unreachable_for_the_expiry(requ
     lease = holder.acquire(D, "tree")
     redis.kill()
     time.sleep(EXPIRE_S)
-    with pytest.raises(Refused, match="lock I/O error"):
-        holder.write(f"{D}/f", b"x", ctx=under(lease))
+    with pytest.raises(PeerError, match="lock I/O error"):
+        holder.write(f"{D}/f", b"x", ctx=lease_ctx(lease))
     assert holder.exit() == 0
 
 
@@ -321,7 +321,7 @@ def test_close_ends_renewal_and_exit_releases(store):
     holder, other = store.start(lock_expire_secs=EXPIRE_S), store.start(lock_expire_secs=EXPIRE_S)
     holder.acquire(D, "tree")
     holder.close()
-    other.acquire(D, "tree", PATIENCE_S)
+    other.acquire(D, "tree", TIMEOUT_S)
     holder = store.start(lock_expire_secs=86400)
     holder.acquire("/local/a/e", "tree")
     assert holder.exit() == 0
@@ -346,7 +346,7 @@ def test_http_handle_outlives_a_call_that_is_longer_than_its_lease(store):
 
 # --- handoff ---
 
-@pytest.mark.parametrize("store", ["localfs", "redis", slow("s3")], indirect=True)
+@pytest.mark.parametrize("store", ["localfs", "redis", integration("s3")], indirect=True)
 @pytest.mark.parametrize("first, second", PAIRS)
 def test_lease_is_handed_to_another_process(store, first, second):
     sender, receiver, other = store.start(first), store.start(second), store.start()
@@ -358,19 +358,19 @@ def test_lease_is_handed_to_another_process(store, first, second):
     assert adopted["owner_id"] == lease["owner_id"]
     if second == "ours":
         for peer in (other, sender) if first == "ours" else (other,):  # upstream adopts its own lease unchecked
-            with pytest.raises(Refused, match="is no longer owned by"):
+            with pytest.raises(PeerError, match="is no longer owned by"):
                 peer.adopt(handoff)
-    with conflicts():
+    with raises_conflict():
         other.write(f"{D}/f", b"x")
-    receiver.write(f"{D}/f", b"x", ctx=under(adopted))
-    receiver.write("/local/a/中 f", b"x", ctx=under(adopted))
+    receiver.write(f"{D}/f", b"x", ctx=lease_ctx(adopted))
+    receiver.write("/local/a/中 f", b"x", ctx=lease_ctx(adopted))
     receiver.release(adopted)
     sender.write(f"{D}/f", b"y")
     other.write("/local/a/中 f", b"y")
 
 
 @SHARED_PROVIDERS
-@pytest.mark.parametrize("module", ["ours", slow("upstream")])
+@pytest.mark.parametrize("module", ["ours", integration("upstream")])
 def test_sender_does_not_renew_for_a_killed_adopter(store, module):
     sender, receiver = store.start(lock_expire_secs=3), store.start(module, lock_expire_secs=3)
     lease = sender.acquire(D, "tree")
@@ -378,7 +378,7 @@ def test_sender_does_not_renew_for_a_killed_adopter(store, module):
     sender.handoff(lease)
     receiver.refresh(receiver.adopt(handoff))
     receiver.kill()
-    sender.release(sender.acquire(D, "tree", PATIENCE_S))
+    sender.release(sender.acquire(D, "tree", TIMEOUT_S))
     assert wait_until(lambda: sender.observe()["active_locks"] == 0)
 
 
@@ -393,7 +393,7 @@ def test_handoff_survives_a_restart_and_can_be_repeated(store):
     for peer in (first, first, second, first):
         peer.handoff(peer.adopt(handoff))
     lease = first.adopt(handoff)
-    with pytest.raises(Refused, match="is no longer owned by"):
+    with pytest.raises(PeerError, match="is no longer owned by"):
         second.adopt(handoff)
     first.release(lease)
     assert not second.is_locked(D, False)
@@ -404,11 +404,11 @@ def test_adoption_errors_are_those_that_openviking_handles(store):
     peer = store.start()
     lease = peer.acquire(f"{D}/f", "exact")
     handoff = peer.to_handoff(lease)
-    with pytest.raises(Refused, match="^ValueError"):
+    with pytest.raises(PeerError, match="^ValueError"):
         peer.adopt({**handoff, "covered_paths": [{"path": f"{D}/f", "kind": "tree"}]})
     peer.release(peer.adopt({"handle_id": handoff["owner_id"], "lock_paths": handoff["lock_paths"]}))
     peer.release(lease)
-    with pytest.raises(Refused, match="^LockAcquisitionError: .* is no longer owned by"):
+    with pytest.raises(PeerError, match="^LockAcquisitionError: .* is no longer owned by"):
         peer.adopt(handoff)
 
 
@@ -420,7 +420,7 @@ def test_child_has_its_own_locks(store):
     lease = parent.acquire(D, "tree")
     parent.fork_children(lease, 20)
     parent.fork_and_destroy_client()
-    parent.write(f"{D}/f", b"parent", ctx=under(lease))
+    parent.write(f"{D}/f", b"parent", ctx=lease_ctx(lease))
 
 
 def test_child_renews_only_its_own_lease(store):
@@ -428,7 +428,7 @@ def test_child_renews_only_its_own_lease(store):
     parent.acquire(D, "tree")
     child = parent.fork_holder("/local/a/child")
     parent.kill()
-    other.acquire(D, "tree", PATIENCE_S)
+    other.acquire(D, "tree", TIMEOUT_S)
     time.sleep(2 * EXPIRE_S)
     assert wait_until(lambda: other.is_locked("/local/a/child"))
     os.kill(child, 9)
@@ -437,5 +437,5 @@ def test_child_renews_only_its_own_lease(store):
 # --- settings ---
 
 def test_removed_option_is_rejected(store):
-    with pytest.raises(Refused, match="unsupported pathlock field: shared"):
+    with pytest.raises(PeerError, match="unsupported pathlock field: shared"):
         store.start(shared=True)

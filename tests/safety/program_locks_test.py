@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from lock_peer import PATIENCE_S, Peer, Refused
+from lock_peer import TIMEOUT_S, Peer, PeerError
 from ragfs_server import Server
 from support import BUILD, wait_until
 
@@ -19,7 +19,7 @@ PROVIDERS = pytest.mark.parametrize("provider", ["filesystem", "cache"])
 
 
 class Setup:
-    """The same lock provider, configured for the module and for the program."""
+    """Configures the same lock provider for the Python module and for the ragfs program."""
 
     def __init__(self, provider: str, request):
         self.sections = {"pathlock": {"provider": provider}}
@@ -29,7 +29,7 @@ class Setup:
             self.sections["cache"] = {"runtime_enabled": True, "provider": "redis",
                                       "redis": {**redis, "command_timeout_ms": 5000}}
             self.cache["redis"] = redis
-            self.pathlock["service_name"] = "t"  # that of Peer
+            self.pathlock["service_name"] = "t"  # must match Peer
 
     @contextlib.contextmanager
     def peer(self, plugin: str, **parameters):
@@ -41,14 +41,14 @@ class Setup:
             peer.process.stdout.close()
 
     def program(self, folder: Path, **mount) -> list:
-        """Returns the start of a command line."""
+        """Writes a configuration file and returns the command prefix that uses it."""
         agfs = {"mounts": [{"path": "/local", **mount}], "cache": self.cache, "pathlock": self.pathlock}
         (folder / "ragfs.yaml").write_text(f"storage:\n  agfs: {json.dumps(agfs)}\n")
         return [BUILD / "ragfs", "-c", folder / "ragfs.yaml"]
 
 
 def run(*arguments) -> subprocess.CompletedProcess:
-    return subprocess.run(arguments, input="new", capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+    return subprocess.run(arguments, input="new", capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
 
 
 @PROVIDERS
@@ -62,14 +62,14 @@ def test_command_line_respects_a_lease(tmp_path, provider, request):
             peer.write(path, b"old")
         lease = peer.acquire(D, "tree")
         for command in [*commands, ("rm", "-r", D)]:
-            done = run(*program, *command)
-            assert done.returncode != 0 and "lock acquire timed out" in done.stderr, (command, done.stderr)
+            result = run(*program, *command)
+            assert result.returncode != 0 and "lock acquire timed out" in result.stderr, (command, result.stderr)
         assert peer.read(f"{D}/f") == b"old"
         assert run(*program, "write", "/local/a/free").returncode == 0
         peer.release(lease)
         for command in commands:
-            done = run(*program, *command)
-            assert done.returncode == 0, (command, done.stderr)
+            result = run(*program, *command)
+            assert result.returncode == 0, (command, result.stderr)
         assert peer.read("/local/a/e/g") == b"new"
         assert not peer.is_locked("/local/a/e/g"), "no lock file moved with the directory"
         assert run(*program, "rm", "-r", "/local/a/e").returncode == 0
@@ -95,7 +95,7 @@ def test_server_respects_a_lease(provider, request):
 
 
 def test_lease_respects_a_write_in_progress(tmp_path, request):
-    """The write has its lock in Redis and then waits for a database that the test keeps busy."""
+    """The write acquires its lock in Redis and then blocks on a database that the test has locked."""
     setup, database = Setup("cache", request), tmp_path / "tree.db"
     mount = f"      - {{path: /sql, type: sqlfs, sql: {{db_path: {database}, busy_timeout_ms: 60000}}}}\n"
     with Server(cache=json.dumps(setup.cache), mounts=f"{mount}    pathlock: {json.dumps(setup.pathlock)}\n") as server:
@@ -105,7 +105,7 @@ def test_lease_respects_a_write_in_progress(tmp_path, request):
             blocker.execute("BEGIN IMMEDIATE")
             connection.request("PUT", "/api/v1/files?path=/sql/f", body=b"new")
             assert wait_until(lambda: peer.is_locked("/sql/f"))
-            with pytest.raises(Refused, match="^LockAcquisitionError"):
+            with pytest.raises(PeerError, match="^LockAcquisitionError"):
                 peer.acquire("/sql/f", "exact")
             blocker.rollback()
             assert connection.getresponse().status == 200
@@ -129,7 +129,7 @@ def test_lease_respects_the_lock_file_of_a_removal(tmp_path, request):
                 try:
                     peer.release(peer.acquire(f"{D}/0", "exact"))
                     excluded = False
-                except Refused as error:
+                except PeerError as error:
                     assert "lock acquire timed out" in str(error)
                     excluded = True
                 finally:
@@ -148,6 +148,6 @@ def test_ov_conf_without_a_provider_causes_a_warning(tmp_path, pathlock):
     conf = tmp_path / "ov.conf"
     conf.write_text(json.dumps({"cache": {"provider": "redis"},
                                 "storage": {"workspace": str(tmp_path), "agfs": {"pathlock": pathlock}}}))
-    done = run(BUILD / "ragfs", "-c", conf, "config", "check")
-    assert done.returncode == 0, done.stderr
-    assert ("does not wait for OpenViking's locks" in done.stderr) == (not pathlock)
+    result = run(BUILD / "ragfs", "-c", conf, "config", "check")
+    assert result.returncode == 0, result.stderr
+    assert ("does not wait for OpenViking's locks" in result.stderr) == (not pathlock)

@@ -1,4 +1,4 @@
-"""Snapshots leave out ignored and derived files, and a restore does not touch them."""
+"""Snapshots exclude ignored and derived files, and a restore does not touch them."""
 
 import json
 import random
@@ -63,7 +63,7 @@ def test_a_git_directory_is_committed_and_restored():
 
 @pytest.mark.parametrize("steps, error", [([["lock", "a"], ["restore", 0]], "/local/acme/a is locked"),
                                           ([["restore", 0, {"dryrun": True}]], "unexpected keyword")])
-def test_a_refused_restore_changes_nothing(steps, error):
+def test_a_rejected_restore_changes_nothing(steps, error):
     [result] = run_cases([[*put(["a"]), ["commit", None], *put(["a", "b"], "new"), ["commit", None], *steps]])
     assert error in result["restore_errors"][0]
     assert result["files"] == {"a": "new", "b": "new"}
@@ -84,5 +84,5 @@ def test_generated_rules_exclude_the_same_files_as_upstream():
     texts = [f"{random_rule(generator)}\n{random_rule(generator)}" for _ in range(400 if FULL else 80)]
     cases = [[*put(files), ["commit", None], *put([".ovgitignore"], text), *put(files, "new"),
               ["commit", generator.choice(scopes)], ["restore", 0]] for text in texts + INVALID_RULES]
-    for text, ours, theirs in zip(texts + INVALID_RULES, run_cases(cases), run_cases(cases, original.directory())):
-        assert ours == theirs, text
+    for text, our_result, upstream_result in zip(texts + INVALID_RULES, run_cases(cases), run_cases(cases, original.directory())):
+        assert our_result == upstream_result, text

@@ -40,7 +40,7 @@ ROUTES = {
         | POST ~/cache/new-epoch | POST ~/cache/rejoin""",
     "metrics": "GET /metrics | GET ~/metrics | GET ~/cache/stats",
 }
-NEEDS = {tuple(route.replace("~", "/api/v1").split()): scope
+REQUIRED_SCOPE = {tuple(route.replace("~", "/api/v1").split()): scope
          for scope, routes in ROUTES.items() for route in routes.split("|")}
 SECRET = b"classified"
 
@@ -85,8 +85,8 @@ def operations(server):
     found = {}
     for route, item in document["paths"].items():
         for method, operation in item.items():
-            parameters = [document["components"]["parameters"][one["$ref"].rsplit("/", 1)[1]] if "$ref" in one else one
-                          for one in operation.get("parameters", [])]
+            parameters = [document["components"]["parameters"][param["$ref"].rsplit("/", 1)[1]] if "$ref" in param else param
+                          for param in operation.get("parameters", [])]
             found[method.upper(), route] = {**operation, "parameters": parameters}
     return found
 
@@ -96,9 +96,9 @@ def request_for(route, operation, path, handle=999):
     values = {"path": path, "paths": [path], "newPath": path + "2", "pattern": "class.*" if "grep" in route else "**",
               "size": 0, "mode": 0o600, "data": "changed", "content": "changed", "recursive": True, "fstype": "memfs",
               "library_path": "x"}
-    query = "&".join(f"{one['name']}={str(values[one['name']]).replace('True', 'true')}"
-                     for one in operation["parameters"]
-                     if one["in"] == "query" and (one.get("required") or one["name"] == "recursive"))
+    query = "&".join(f"{param['name']}={str(values[param['name']]).replace('True', 'true')}"
+                     for param in operation["parameters"]
+                     if param["in"] == "query" and (param.get("required") or param["name"] == "recursive"))
     schema = operation.get("requestBody", {}).get("content", {}).get("application/json", {}).get("schema")
     body = "changed" if "requestBody" in operation else None
     if schema:
@@ -122,14 +122,14 @@ def read(server, path, token="tenant"):
 
 
 def test_the_table_lists_every_route(server):
-    assert sorted(operations(server)) == sorted(NEEDS)
+    assert sorted(operations(server)) == sorted(REQUIRED_SCOPE)
 
 
 @pytest.mark.parametrize("read_only", [False, True], ids=["writable", "read_only"])
-def test_every_route_with_every_token(read_only):
+def test_every_route_enforces_its_scope(read_only):
     with start(f"read_only: {str(read_only).lower()}") as server:
         for (method, route), operation in operations(server).items():
-            needed = NEEDS[method, route]
+            needed = REQUIRED_SCOPE[method, route]
             target, body = request_for(route, operation, "/local/acme/missing/file")
             if "mount" in route or "context" in route:  # these would succeed and affect later requests
                 body = body and "{}"
@@ -158,23 +158,23 @@ def test_no_route_leaves_the_root(cache):
         before = snapshot(server.data / "other")
         directories = ["/local/other", "/local/acme/moved", "/local/acme/b/link", "/local/acme/absolute"]
         paths = [f"{directory}{rest}" for directory in directories for rest in ("/f", "/sub", "/new", "/new/new")]
-        routes = {key: operation for key, operation in operations(server).items() if NEEDS[key] in ("read", "write")}
+        routes = {key: operation for key, operation in operations(server).items() if REQUIRED_SCOPE[key] in ("read", "write")}
         for path in (*paths, *directories, "/local/acme/moved-file", "/local", "/"):
-            names_the_link = path.startswith("/local/acme") and path not in paths
+            is_link_path = path.startswith("/local/acme") and path not in paths
             for (method, route), operation in routes.items():
                 target, body = request_for(route, operation, path)
                 if path not in f"{target} {body}" or "{id}" in route or route.endswith(("link", "/handles")):
                     continue
-                if names_the_link and (method == "DELETE" or route.endswith("/rename")):
+                if is_link_path and (method == "DELETE" or route.endswith("/rename")):
                     continue  # these act on the link itself, which belongs to the tenant
-                if NEEDS[method, route] == "read":  # fill the cache with everything that an operator may see
+                if REQUIRED_SCOPE[method, route] == "read":  # fill the cache with everything that an operator may see
                     for _ in range(2):
                         server.request(method, target, body, bearer("operator"))
                 status, _, reply = server.request(method, target, body, bearer("tenant"))
                 context = f"{method} {target} {body}: {status} {reply}"
                 assert SECRET not in reply and str(server.home).encode() not in reply, context
-                # The same answer for existing and missing files, so that names cannot be probed.
-                assert b"permission_denied" in reply or (names_the_link and status == 409), context
+                # The response is the same for existing and missing files, so that names cannot be probed.
+                assert b"permission_denied" in reply or (is_link_path and status == 409), context
             if path in paths:
                 assert rename(server, "/local/acme/f", path) == 403, path
         for key in (("POST", "/api/v1/grep"), ("GET", "/api/v1/tree"), ("GET", "/api/v1/glob"),
@@ -205,7 +205,7 @@ def test_handles_do_not_follow_a_link_that_appears_later(server):
     assert snapshot(server.data / "other") == before
 
 
-def test_a_link_that_is_swapped_during_requests(server):
+def test_swapping_a_link_during_requests_does_not_escape_the_root(server):
     acme, stop = server.data / "acme", threading.Event()
     (acme / "link").symlink_to("../other")
 
@@ -247,7 +247,7 @@ def test_dequeuing_needs_the_write_scope(read_only, tmp_path):
     with Server("tokens_file: tokens", ["--read-only"] * read_only, before=make_tree, mounts=mounts) as server:
         handle = server.json("POST", f"/api/v1/handles/open?path={dequeue}", headers=bearer(name))[1]["handle_id"]
         for (method, route), operation in sorted(operations(server).items(), reverse=True):
-            for path in (dequeue, "/queue/jobs", "/") if NEEDS[method, route] == "read" else ():
+            for path in (dequeue, "/queue/jobs", "/") if REQUIRED_SCOPE[method, route] == "read" else ():
                 target, body = request_for(route, operation, path, handle)
                 server.raw(f"{method} {target} HTTP/1.0\r\nAuthorization: {bearer(name)['Authorization']}\r\n"
                            f"Content-Length: {len(body or '')}\r\n\r\n{body or ''}".encode())
@@ -265,7 +265,7 @@ def test_a_token_cannot_take_the_handles_of_others():
         handles = [open_handle("tenant") for _ in range(3)]
         assert [status for status, _ in handles] == [200] * 3
         assert open_handle("tenant", flags=65)[0] == 507
-        assert (server.data / "acme/f").read_bytes() == b"mine", "a refused open does not truncate"
+        assert (server.data / "acme/f").read_bytes() == b"mine", "a rejected open does not truncate"
         server.request("DELETE", f"/api/v1/handles/{handles[0][1]['handle_id']}", headers=bearer("tenant"))
         assert open_handle("tenant")[0] == 200
 

@@ -27,7 +27,7 @@ def config(folder: Path, cache: str = "", mount: str = MEMFS) -> Path:
     return file
 
 
-# The unused key, a cache section that has it, and one in which it takes effect.
+# Each row has a key, a section in which the key has no effect, and a section in which it takes effect.
 CACHE_KEYS = [
     ("redis", "redis: {endpoints: ['redis://127.0.0.1:6379']}", REDIS + "{endpoints: ['redis://127.0.0.1:6379']}"),
     ("embedded", "provider: redis, embedded: {shards: 2}", "embedded: {shards: 2}"),
@@ -81,7 +81,7 @@ def test_keys_of_a_disabled_cache_cause_one_warning(tmp_path):
     assert result.stderr.count("cache.embedded: has no effect while the cache is off") == 1
 
 
-def test_ov_conf(tmp_path):
+def test_ov_conf_reports_unused_keys(tmp_path):
     def check(**agfs) -> subprocess.CompletedProcess:
         (tmp_path / "ov.conf").write_text(json.dumps({"storage": {"agfs": agfs}}))
         return ragfs("config", "check", tmp_path / "ov.conf")
@@ -124,7 +124,7 @@ def test_script_fails_if_an_earlier_command_failed(tmp_path):
     assert ragfs("--root", tmp_path, "shell", stdin="mv /missing /b\nls\n").returncode == 1
 
 
-def test_grep_reports_what_it_could_not_read(tmp_path):
+def test_grep_reports_unreadable_paths(tmp_path):
     (tmp_path / "closed").mkdir(0)
     for name, mode in (("open", 0o600), ("secret", 0)):
         (tmp_path / name).write_text("x\n")
@@ -145,12 +145,12 @@ def test_explicit_limits_are_reported(tmp_path):
         assert json.loads(ragfs("--root", tmp_path, "--json", "tree", "--limit", limit).stdout)["more"] == more
 
 
-def python(code: str, *arguments, own_config: str = "") -> subprocess.CompletedProcess:
+def python(code: str, *arguments, ragfs_config: str = "") -> subprocess.CompletedProcess:
     start = ("import sys, oracle; oracle.stand_in_for_openviking(); import ragfs_python\n"
              "def client(**sections):\n"
              "    return ragfs_python.RAGFSBindingClient(config={'service_name': 's', **sections})\n")
     return subprocess.run([sys.executable, "-c", start + code, *arguments], capture_output=True, text=True,
-                          env={**os.environ, **worker_env(config=own_config)}, timeout=120, check=False)
+                          env={**os.environ, **worker_env(config=ragfs_config)}, timeout=120, check=False)
 
 
 def test_listings_with_abstracts_have_no_hidden_limits(tmp_path):
@@ -186,8 +186,8 @@ c.ls('/local', sort_order='asc')
 
 
 @pytest.mark.parametrize("own_config", ["", EMBEDDED], ids=["alone", "with_cache"])
-def test_openviking_defaults_cause_no_warning(tmp_path, own_config):
-    result = python(OPENVIKING_DEFAULTS, tmp_path, own_config=own_config)
+def test_openviking_defaults_cause_no_warning(tmp_path, ragfs_config):
+    result = python(OPENVIKING_DEFAULTS, tmp_path, ragfs_config=ragfs_config)
     assert result.returncode == 0 and "effect" not in result.stderr and "ignore" not in result.stderr, result.stderr
 
 
@@ -214,21 +214,21 @@ for _ in range(2):
 
 
 def test_python_rejects_options_that_it_cannot_honour():
-    for code, own_config, complaint in (
+    for code, ragfs_config, message in (
         ("client().mount('sqlfs', '/s', {'tls': 'verify'})", "", "'tls' is not supported"),
         ("client(cache={'enabled': True, 'provider': 'embedded', 'embedded': {'shards': 2}})", "", "RAGFS_CONFIG"),
         ("ragfs_python.RAGFSBindingClient(git_config_path='/dev/null')", "", "git_config_path is not supported"),
         ("client()", EMBEDDED + "      namespace: other\n", "differs from service_name"),
     ):
-        result = python(code, own_config=own_config)
-        assert result.returncode == 1 and complaint in result.stderr, result.stderr
+        result = python(code, ragfs_config=ragfs_config)
+        assert result.returncode == 1 and message in result.stderr, result.stderr
 
 
-def test_own_file_overrides_only_what_it_mentions():
+def test_ragfs_config_overrides_only_the_keys_it_sets():
     code = ("c = client(cache={'bypass_prefixes': ['/m/secret']}); c.mount('memfs', '/m')\n"
             "for path in ('/m/secret', '/m/plain'):\n"
             "    c.write(path, b'x'); before = c.cache_stats()['hits']; c.read(path)\n"
             "    print(c.cache_stats()['hits'] - before)")
-    assert python(code, own_config=EMBEDDED).stdout.split() == ["0", "1"]
-    result = python(code, own_config="log: {level: error}\n")
+    assert python(code, ragfs_config=EMBEDDED).stdout.split() == ["0", "1"]
+    result = python(code, ragfs_config="log: {level: error}\n")
     assert (result.stdout.split(), result.stderr) == (["0", "0"], "")

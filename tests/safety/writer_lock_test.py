@@ -71,7 +71,7 @@ def data(tmp_path) -> Path:
     return tmp_path / "data"
 
 
-def assert_refused(server: Server, result: subprocess.CompletedProcess) -> None:
+def assert_rejected(server: Server, result: subprocess.CompletedProcess) -> None:
     assert result.returncode == READ_ONLY, result.stderr
     assert f"pid {server.pid} " in result.stderr
 
@@ -85,11 +85,11 @@ def test_lock_does_not_depend_on_the_state_directory(tmp_path, data, server_env)
         assert server.log.read_text() == ""
         shutil.rmtree(os.environ["XDG_STATE_HOME"], ignore_errors=True)
         for env in (None, NO_HOME, {"XDG_STATE_HOME": str(tmp_path / "other")}, {"XDG_STATE_HOME": "/proc/none"}):
-            assert_refused(server, ragfs("--root", data, *write, env=env))
+            assert_rejected(server, ragfs("--root", data, *write, env=env))
         for cache in ("{state_dir: own}", "{namespace: other}", "{enabled: false, state_dir: own}", "{shared: true}"):
-            assert_refused(server, ragfs("-c", config(tmp_path / "writer.yaml", local(data), cache), *write))
+            assert_rejected(server, ragfs("-c", config(tmp_path / "writer.yaml", local(data), cache), *write))
         for root, path in ((tmp_path / "link", "/sub/f"), (data / "sub", "/f"), (tmp_path, "/data/sub/f")):
-            assert_refused(server, ragfs("--root", root, "write", path, "new", env=NO_HOME))
+            assert_rejected(server, ragfs("--root", root, "write", path, "new", env=NO_HOME))
         assert (data / "sub" / "f").read_text() == "old"
         assert sorted(path.name for path in data.rglob("*")) == ["f", "sub"]
     assert ragfs("--root", data, *write).returncode == 0
@@ -102,12 +102,12 @@ def test_siblings_and_flock_users_are_not_disturbed(tmp_path, data):
     with serve(config(tmp_path / "server.yaml", local(data))) as server:
         fcntl.flock(directories[1], fcntl.LOCK_EX | fcntl.LOCK_NB)
         assert ragfs("--root", tmp_path / "sibling", "write", "/f", "new").returncode == 0
-        assert_refused(server, ragfs("--root", data, "write", "/sub/f", "new"))
+        assert_rejected(server, ragfs("--root", data, "write", "/sub/f", "new"))
     for directory in directories:
         os.close(directory)
 
 
-def test_server_revalidates_next_to_an_earlier_writer(tmp_path, data):
+def test_server_revalidates_if_a_writer_is_already_running(tmp_path, data):
     with subprocess.Popen([BUILD / "ragfs", "--root", data / "sub", "--json", "shell"], env=environment(NO_HOME),
                           stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1) as writer:
         def write(text: str) -> None:
@@ -158,7 +158,7 @@ def check_remote_backend(file: Path, env: dict) -> None:
     assert ragfs("-c", file, "write", "/f", "old", env=env).returncode == 0
     with serve(file, env) as server:
         assert server.read("/f") == "old"
-        assert_refused(server, ragfs("-c", file, "write", "/f", "new", env={**env, **NO_HOME}))
+        assert_rejected(server, ragfs("-c", file, "write", "/f", "new", env={**env, **NO_HOME}))
 
 
 def test_sqlite_is_locked_without_a_home(tmp_path):
@@ -180,7 +180,7 @@ def test_another_user_sees_the_lock_below_an_unreadable_directory(tmp_path, data
         path.chmod(0o777)
     write = ("--root", data / "sub", "write", "/f", "new")
     with serve(config(tmp_path / "server.yaml", local(data))) as server:
-        assert_refused(server, ragfs(*write, program=program, user=65534))
+        assert_rejected(server, ragfs(*write, program=program, user=65534))
     assert ragfs(*write, program=program, user=65534).returncode == 0
 
 
@@ -191,6 +191,6 @@ def test_lock_is_seen_through_a_bind_mount(tmp_path, data, source, path):
     target.mkdir()
     bind = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" "$1" && shift && exec "$@"', data / source, target]
     with serve(config(tmp_path / "server.yaml", local(data))) as server:
-        assert_refused(server, ragfs("--root", target, "write", path, "new", env=NO_HOME, prefix=bind))
+        assert_rejected(server, ragfs("--root", target, "write", path, "new", env=NO_HOME, prefix=bind))
     with serve(config(tmp_path / "server.yaml", local(target)), prefix=bind) as server:
-        assert_refused(server, ragfs("--root", data, "write", "/sub/f", "new", env=NO_HOME))
+        assert_rejected(server, ragfs("--root", data, "write", "/sub/f", "new", env=NO_HOME))

@@ -1,5 +1,5 @@
-// What the tests of localfs share: a directory of the host with a localfs over it, and faults in between.
-// Not for: anything but tests. Thread-safety: a fixture belongs to one test.
+// Fixture for localfs tests: a temporary host directory, a localfs on top of it, and fault injection for system calls.
+// Thread-safety: a fixture belongs to one test.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -24,7 +24,7 @@ using Fault = FaultyFiles::Fault;
 class LocalTestTree : public ::testing::Test {
  protected:
   void SetUp() override {
-    // In memory where there is such a place: many of these tests sync. The contract suite runs on the disk.
+    // Prefer tmpfs, because many of these tests sync. The contract tests cover a real disk.
     const std::filesystem::path memory = "/dev/shm";
     const bool usable = ::access(memory.c_str(), W_OK) == 0;
     std::string pattern = ((usable ? memory : std::filesystem::temp_directory_path()) / "ragfs-local-XXXXXX").string();
@@ -51,7 +51,7 @@ class LocalTestTree : public ::testing::Test {
   static std::string kind(const Result<T>& result) {
     return result.has_value() ? "ok" : std::string(kind_name(result.error().code));
   }
-  // The content as the tree gives it, or the error's kind in angle brackets.
+  // Returns the file's contents, or the error kind in angle brackets.
   std::string get(std::string_view path) {
     auto content = fs->read_file(ctx, P(path));
     return content ? content->data.str() : "<" + kind(content) + ">";
@@ -59,7 +59,7 @@ class LocalTestTree : public ::testing::Test {
   std::string put(std::string_view path, std::string_view data, WriteFlag flag = WriteFlag::create) {
     return kind(fs->write(ctx, P(path), data, 0, flag));
   }
-  // Straight on the host, past the file system under test.
+  // The host_* helpers bypass the file system under test.
   static void host_write(const std::filesystem::path& path, std::string_view data) {
     std::ofstream(path, std::ios::binary | std::ios::trunc) << data;
   }
@@ -89,7 +89,7 @@ class LocalTestTree : public ::testing::Test {
 
   Context ctx;
   FaultyFiles files;
-  std::filesystem::path base;  // of the test; holds what lies outside the root
+  std::filesystem::path base;  // parent of `root`; holds files that must be outside the root
   std::filesystem::path root;
   std::unique_ptr<LocalFileSystem> fs;
 };

@@ -9,15 +9,15 @@ namespace {
 
 constexpr size_t kBufferBytes = size_t{32} << 10;
 
-// The kernel's record, which no header gives to programs.
-struct Record {
+// The record format of getdents64(2). The kernel's user-space headers do not declare it.
+struct LinuxDirent64 {
   uint64_t inode;
   int64_t offset;
   uint16_t record_bytes;
   uint8_t type;
   char name[1];
 };
-constexpr size_t kNameAt = offsetof(Record, name);
+constexpr size_t kNameOffset = offsetof(LinuxDirent64, name);
 
 }  // namespace
 
@@ -26,22 +26,22 @@ DirReader::DirReader(PosixFiles& files, int dir_fd)
 
 const char* DirReader::next() {
   while (true) {
-    if (at_ == filled_) {
-      ssize_t got = files_.getdents64(dir_fd_, buffer_.get(), kBufferBytes);
-      while (got == -EINTR) got = files_.getdents64(dir_fd_, buffer_.get(), kBufferBytes);
-      if (got <= 0) {
-        error_ = static_cast<int>(got);
+    if (position_ == filled_) {
+      ssize_t bytes_read = files_.getdents64(dir_fd_, buffer_.get(), kBufferBytes);
+      while (bytes_read == -EINTR) bytes_read = files_.getdents64(dir_fd_, buffer_.get(), kBufferBytes);
+      if (bytes_read <= 0) {
+        error_ = static_cast<int>(bytes_read);
         return nullptr;
       }
-      filled_ = static_cast<size_t>(got);
-      at_ = 0;
+      filled_ = static_cast<size_t>(bytes_read);
+      position_ = 0;
     }
-    const char* const record = buffer_.get() + at_;
+    const char* const record = buffer_.get() + position_;
     uint16_t record_bytes = 0;
-    std::memcpy(&record_bytes, record + offsetof(Record, record_bytes), sizeof(record_bytes));
-    at_ += record_bytes;
-    type_ = static_cast<unsigned char>(record[offsetof(Record, type)]);
-    const char* const name = record + kNameAt;
+    std::memcpy(&record_bytes, record + offsetof(LinuxDirent64, record_bytes), sizeof(record_bytes));
+    position_ += record_bytes;
+    type_ = static_cast<unsigned char>(record[offsetof(LinuxDirent64, type)]);
+    const char* const name = record + kNameOffset;
     if (std::strcmp(name, ".") != 0 && std::strcmp(name, "..") != 0) return name;
   }
 }

@@ -1,8 +1,7 @@
-// DirReader: the names in an open directory, one by one.
+// DirReader: iterates over the names in an open directory with getdents64.
 //
-// For: listings and removals that work on directories of any size with a fixed buffer. "." and ".." are left out; names
-// are bytes as the kernel gives them. Not for: sizes and times (fstatat).
-// Thread-safety: one object belongs to one thread.
+// Uses a fixed-size buffer for directories of any size. Skips "." and "..". Names are raw bytes.
+// Thread-safety: an object belongs to one thread.
 #pragma once
 
 #include <memory>
@@ -13,12 +12,12 @@ namespace ragfs {
 
 class DirReader {
  public:
-  // `dir_fd` was opened for reading, and outlives the object.
+  // `dir_fd` must be open for reading and must outlive the object.
   DirReader(PosixFiles& files, int dir_fd);
 
-  // The next name, valid until the next call; nullptr at the end or on an error, which error() tells then.
+  // Returns the next name, which is valid until the next call. Returns nullptr at the end or on failure; see error().
   const char* next();
-  // DT_REG, DT_DIR, ... of the last name, as the directory tells it; DT_UNKNOWN where it does not.
+  // The type (DT_REG, DT_DIR, ...) of the last name. DT_UNKNOWN if the file system does not report types.
   unsigned char type() const { return type_; }
   int error() const { return error_; }  // 0 or a negated errno
 
@@ -27,7 +26,7 @@ class DirReader {
   const int dir_fd_;
   std::unique_ptr<char[]> buffer_;
   size_t filled_ = 0;
-  size_t at_ = 0;
+  size_t position_ = 0;
   unsigned char type_ = 0;
   int error_ = 0;
 };

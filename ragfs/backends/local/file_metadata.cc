@@ -39,9 +39,9 @@ int read_xattrs(PosixFiles& files, int fd, Xattrs& xattrs) {
   std::string names;
   const int listed = read_xattr_buffer(names, [&](char* to, size_t size) { return files.flistxattr(fd, to, size); });
   if (listed < 0) return listed == -EOPNOTSUPP ? 0 : listed;
-  for (size_t at = 0; at < names.size();) {
-    const std::string name(names.c_str() + at);
-    at += name.size() + 1;
+  for (size_t position = 0; position < names.size();) {
+    const std::string name(names.c_str() + position);
+    position += name.size() + 1;
     if (std::ranges::find(kContentXattrs, name) != kContentXattrs.end()) continue;
     std::string value;
     const int result =

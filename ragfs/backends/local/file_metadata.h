@@ -1,5 +1,5 @@
-// Carries a file's metadata over to the temporary file that will replace it. Results are 0 or a negated errno.
-// Not for: contents, times and link counts. Thread-safety: the functions have no state.
+// Copies a file's metadata to the temporary file that will replace it. Times and link counts are not copied.
+// Thread-safety: the functions have no state.
 #pragma once
 
 #include "ragfs/backends/local/local_paths.h"
@@ -12,7 +12,7 @@ mode_t mode_after_write(mode_t mode);
 
 // Gives the empty file `temp_fd` the owner, group, mode, ACL and extended attributes of the existing `target`.
 // The file must have mode 0600; at no step can more users open it than can open the target.
-// Returns -EOPNOTSUPP if their inode flags (chattr) or quota projects differ.
+// Returns 0 or a negated errno; -EOPNOTSUPP if their inode flags (chattr) or quota projects differ.
 int copy_metadata(PosixFiles& files, const Target& target, int temp_fd);
 
 }  // namespace ragfs

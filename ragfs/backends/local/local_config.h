@@ -1,4 +1,4 @@
-// LocalConfig: one localfs. Not for: anything that changes while it runs. Thread-safety: a value.
+// LocalConfig: the settings of one localfs mount. Thread-safety: a plain value.
 #pragma once
 
 #include <cstdint>
@@ -13,17 +13,17 @@ namespace ragfs {
 struct LocalConfig {
   // The host directory that is the root of the tree. Required; must exist when the file system is opened.
   std::string root_dir;
-  // What a power cut may do to acknowledged mutations. Path-lock files are never synced.
+  // Which acknowledged mutations survive a power cut (docs/durability.md). Path-lock files are never synced.
   Durability durability = Durability::sync;
-  // Milliseconds after which a temporary file of a process that cannot be asked (another machine, a reused pid) counts
-  // as left behind by a crash. Those of dead processes of this machine are recognised at once.
+  // Age at which a temporary file counts as left behind by a crash even if its creator may be alive (it runs on another
+  // machine, or its PID was reused). Files of dead processes on this machine are stale immediately.
   int64_t stale_temp_age_ms = 3'600'000;
-  // Times that a file is read when it changes during the read, before the read fails with `io`.
+  // Maximum number of attempts to read or copy a file that keeps changing. The call then fails with `io`.
   int snapshot_attempts = 8;
-  // Where the root appears in the whole tree; needed to locate Context::root.
+  // The mount point of this backend. Needed to translate Context::root.
   Path mount_path;
 
-  // Errors: config, naming the field, its value and what is allowed.
+  // Errors: config. The message names the field, its value and the allowed range.
   Result<void> validate() const;
 };
 

@@ -1,4 +1,4 @@
-// Which syncs localfs makes, and rewrites in place. tests/safety cuts the power of real file systems.
+// Tests the syncs and in-place rewrites of localfs. tests/safety simulates power cuts on real file systems.
 #include <thread>
 
 #include "tests/support/local_tree.h"
@@ -39,7 +39,7 @@ TEST_F(SafetyLocalSyncs, PathLockFilesAreNeverSynced) {
   EXPECT_EQ(syncs(), 0);
 }
 
-TEST_F(SafetyLocalSyncs, ComparisonsAndRemovingEverythingReportAFailedSync) {
+TEST_F(SafetyLocalSyncs, CompareAndSwapAndRemoveAllReportFailedSync) {
   host_write(root / "f", "old");
   files.add(Fault("fsync", EIO).times(-1));
   EXPECT_EQ(kind(fs->compare_and_write(ctx, P("/f"), "old", "new")), "io");
@@ -47,22 +47,22 @@ TEST_F(SafetyLocalSyncs, ComparisonsAndRemovingEverythingReportAFailedSync) {
   EXPECT_EQ(kind(fs->remove_all(ctx, P("/"))), "io");
 }
 
-TEST_F(SafetyLocalSyncs, ABatchSharesItsSyncs) {
+TEST_F(SafetyLocalSyncs, BatchSharesSyncs) {
   EXPECT_EQ(write_batch(256).count("ok"), 256U);
   EXPECT_LE(syncs(), 12);
   EXPECT_EQ(host_names(root).size(), 256U);
 }
 
-TEST_F(SafetyLocalSyncs, AFailedSyncOfABatchFailsTheFilesThatItAffects) {
+TEST_F(SafetyLocalSyncs, FailedBatchSyncFailsOnlyAffectedFiles) {
   files.add(Fault("syncfs", EIO));
   files.add(Fault("fsync", EIO).after(3));
   EXPECT_EQ(write_batch(32).count("io"), 1U);
   EXPECT_EQ(host_names(root).size(), 31U);
-  files.add(Fault("fsync", EIO).after(1));  // the directory's
+  files.add(Fault("fsync", EIO).after(1));  // fails the directory's fsync
   EXPECT_EQ(write_batch(32).count("io"), 32U);
 }
 
-TEST_F(SafetyLocalSyncs, ABatchOfCopiesKeepsItsOrderThroughLinks) {
+TEST_F(SafetyLocalSyncs, CopyBatchKeepsOrderThroughSymlinks) {
   host_write(root / "a", "new");
   host_write(root / "b", "old");
   std::filesystem::create_symlink("b", root / "link");
@@ -88,7 +88,7 @@ TEST_F(SafetyLocalSyncs, ConcurrentMutationsShareTheDirectorySync) {
   EXPECT_LT(syncs(), kThreads);
 }
 
-TEST_F(SafetyLocalSyncs, ATemporaryFileIsPrivateUntilItHasTheTargetsMetadata) {
+TEST_F(SafetyLocalSyncs, TempFileIsPrivateUntilMetadataIsCopied) {
   host_write(root / "f", "old");
   ASSERT_EQ(::chmod((root / "f").c_str(), 0664), 0);
   std::multiset<mode_t> modes;
@@ -99,14 +99,14 @@ TEST_F(SafetyLocalSyncs, ATemporaryFileIsPrivateUntilItHasTheTargetsMetadata) {
   EXPECT_EQ(modes, (std::multiset<mode_t>{0600, 0664}));
 }
 
-TEST_F(SafetyLocalRewrites, AFullDiskLeavesTheOldContent) {
+TEST_F(SafetyLocalRewrites, FullDiskKeepsOldContent) {
   files.add(Fault("pwrite").at_most(2));
   files.add(Fault("pwrite", ENOSPC));
   EXPECT_EQ(put("/f", "a longer new content"), "full");
   EXPECT_EQ(get("/link"), "old content");
 }
 
-TEST_F(SafetyLocalRewrites, ReadersWaitForARewrite) {
+TEST_F(SafetyLocalRewrites, ReadersWaitForRewrite) {
   files.add(Fault("ftruncate").run([&] {
     ASSERT_EQ(host_read(root / "f"), "new content") << "the file is torn at this moment";
     Context reader;
@@ -121,13 +121,13 @@ TEST_F(SafetyLocalRewrites, ReadersWaitForARewrite) {
   EXPECT_EQ(get("/link"), "new");
 }
 
-TEST_F(SafetyLocalRewrites, AReadThatARewriteInterruptsIsRepeated) {
+TEST_F(SafetyLocalRewrites, RetriesReadInterruptedByRewrite) {
   files.add(Fault("pread").at_most(4));
   files.add(Fault("pread").run([&] { EXPECT_EQ(put("/f", "NEW CONTENT"), "ok"); }));
   EXPECT_EQ(fs->read(ctx, P("/link"), 0, 0)->view(), "NEW CONTENT");
 }
 
-TEST_F(SafetyLocalRewrites, ACopyOntoAnotherNameOfTheSourceKeepsTheContent) {
+TEST_F(SafetyLocalRewrites, CopyOntoHardLinkOfSourceKeepsContent) {
   ASSERT_EQ(kind(fs->copy(ctx, P("/f"), P("/link"))), "ok");
   EXPECT_EQ(get("/f"), "old content");
 }

@@ -1,4 +1,4 @@
-// Faults of the host's file system, entering where the kernel gives them.
+// Tests localfs with faults injected into its system calls.
 #include <fcntl.h>
 #include <sys/mount.h>
 #include <sys/wait.h>
@@ -22,7 +22,7 @@ class CaseA40LocalDeadline : public LocalTestTree {};
 class CaseB14 : public LocalTestTree {};
 class CaseD40LocalFullDisk : public LocalTestTree {};
 
-// Each call that a whole operation makes, for the sweeps below.
+// The system calls into which the exhaustive tests below inject faults.
 constexpr const char* kCalls[] = {"openat",          "openat2",   "close",    "pread",  "write",      "pwrite",
                                   "copy_file_range", "fstat",     "fstatat",  "statx",  "getdents64", "rewind",
                                   "readlinkat",      "ftruncate", "futimens", "fchmod", "fdatasync",  "fsync",
@@ -30,7 +30,7 @@ constexpr const char* kCalls[] = {"openat",          "openat2",   "close",    "p
 
 struct Operation {
   const char* name;
-  std::function<Error(LocalFileSystem&, const Context&)> run;  // code cancelled = success
+  std::function<Error(LocalFileSystem&, const Context&)> run;  // ErrorCode::cancelled stands for success
 };
 
 template <typename T>
@@ -38,43 +38,43 @@ Error error_of(Result<T> result) {
   return result ? Error{.code = ErrorCode::cancelled, .message = "", .sys_errno = 0} : std::move(result.error());
 }
 
-PathView V(std::string_view text) { return PathView::from_normal(text); }
+PathView as_path(std::string_view text) { return PathView::from_normal(text); }
 
-// What each leaves of /d/f must be "old content" or what it writes.
+// After each operation, /d/f must hold its old contents or the complete result of the write.
 std::vector<Operation> operations() {
   return {
-      {"create", [](auto& fs, auto& ctx) { return error_of(fs.create(ctx, V("/d/new"))); }},
-      {"mkdir", [](auto& fs, auto& ctx) { return error_of(fs.mkdir(ctx, V("/d/newdir"), 0755)); }},
-      {"ensure", [](auto& fs, auto& ctx) { return error_of(fs.ensure_parent_dirs(ctx, V("/d/x/y/z"), 0755)); }},
-      {"read", [](auto& fs, auto& ctx) { return error_of(fs.read(ctx, V("/d/f"), 1, 4)); }},
-      {"read_file", [](auto& fs, auto& ctx) { return error_of(fs.read_file(ctx, V("/d/f"))); }},
+      {"create", [](auto& fs, auto& ctx) { return error_of(fs.create(ctx, as_path("/d/new"))); }},
+      {"mkdir", [](auto& fs, auto& ctx) { return error_of(fs.mkdir(ctx, as_path("/d/newdir"), 0755)); }},
+      {"ensure", [](auto& fs, auto& ctx) { return error_of(fs.ensure_parent_dirs(ctx, as_path("/d/x/y/z"), 0755)); }},
+      {"read", [](auto& fs, auto& ctx) { return error_of(fs.read(ctx, as_path("/d/f"), 1, 4)); }},
+      {"read_file", [](auto& fs, auto& ctx) { return error_of(fs.read_file(ctx, as_path("/d/f"))); }},
       {"write",
-       [](auto& fs, auto& ctx) { return error_of(fs.write(ctx, V("/d/f"), "new content", 0, WriteFlag::create)); }},
+       [](auto& fs, auto& ctx) { return error_of(fs.write(ctx, as_path("/d/f"), "new content", 0, WriteFlag::create)); }},
       {"write_new",
-       [](auto& fs, auto& ctx) { return error_of(fs.write(ctx, V("/d/n"), "new content", 0, WriteFlag::create_new)); }},
-      {"append", [](auto& fs, auto& ctx) { return error_of(fs.write(ctx, V("/d/f"), "+more", 0, WriteFlag::append)); }},
+       [](auto& fs, auto& ctx) { return error_of(fs.write(ctx, as_path("/d/n"), "new content", 0, WriteFlag::create_new)); }},
+      {"append", [](auto& fs, auto& ctx) { return error_of(fs.write(ctx, as_path("/d/f"), "+more", 0, WriteFlag::append)); }},
       {"compare_and_write",
        [](auto& fs, auto& ctx) {
-         return error_of(fs.compare_and_write(ctx, V("/d/f"), "old content", "new content"));
+         return error_of(fs.compare_and_write(ctx, as_path("/d/f"), "old content", "new content"));
        }},
       {"compare_and_remove",
-       [](auto& fs, auto& ctx) { return error_of(fs.compare_and_remove(ctx, V("/d/g"), "other")); }},
-      {"touch", [](auto& fs, auto& ctx) { return error_of(fs.touch(ctx, V("/d/f"))); }},
-      {"truncate", [](auto& fs, auto& ctx) { return error_of(fs.truncate(ctx, V("/d/g"), 2)); }},
-      {"chmod", [](auto& fs, auto& ctx) { return error_of(fs.chmod(ctx, V("/d/f"), 0600)); }},
-      {"read_dir", [](auto& fs, auto& ctx) { return error_of(fs.read_dir(ctx, V("/d"))); }},
-      {"stat", [](auto& fs, auto& ctx) { return error_of(fs.stat(ctx, V("/d/f"))); }},
-      {"stat_top", [](auto& fs, auto& ctx) { return error_of(fs.stat(ctx, V("/d"))); }},
-      {"exists", [](auto& fs, auto& ctx) { return error_of(fs.exists(ctx, V("/d/f"))); }},
-      {"version", [](auto& fs, auto& ctx) { return error_of(fs.version(ctx, V("/d/f"))); }},
-      {"rename", [](auto& fs, auto& ctx) { return error_of(fs.rename(ctx, V("/d/g"), V("/e/g"))); }},
-      {"replace", [](auto& fs, auto& ctx) { return error_of(fs.replace(ctx, V("/d/g"), V("/e/g"))); }},
-      {"copy", [](auto& fs, auto& ctx) { return error_of(fs.copy(ctx, V("/d/f"), V("/new/dir/copy"))); }},
-      {"remove", [](auto& fs, auto& ctx) { return error_of(fs.remove(ctx, V("/d/g"))); }},
-      {"remove_all", [](auto& fs, auto& ctx) { return error_of(fs.remove_all(ctx, V("/t"))); }},
-      {"remove_root", [](auto& fs, auto& ctx) { return error_of(fs.remove_all(ctx, V("/"))); }},
+       [](auto& fs, auto& ctx) { return error_of(fs.compare_and_remove(ctx, as_path("/d/g"), "other")); }},
+      {"touch", [](auto& fs, auto& ctx) { return error_of(fs.touch(ctx, as_path("/d/f"))); }},
+      {"truncate", [](auto& fs, auto& ctx) { return error_of(fs.truncate(ctx, as_path("/d/g"), 2)); }},
+      {"chmod", [](auto& fs, auto& ctx) { return error_of(fs.chmod(ctx, as_path("/d/f"), 0600)); }},
+      {"read_dir", [](auto& fs, auto& ctx) { return error_of(fs.read_dir(ctx, as_path("/d"))); }},
+      {"stat", [](auto& fs, auto& ctx) { return error_of(fs.stat(ctx, as_path("/d/f"))); }},
+      {"stat_top", [](auto& fs, auto& ctx) { return error_of(fs.stat(ctx, as_path("/d"))); }},
+      {"exists", [](auto& fs, auto& ctx) { return error_of(fs.exists(ctx, as_path("/d/f"))); }},
+      {"version", [](auto& fs, auto& ctx) { return error_of(fs.version(ctx, as_path("/d/f"))); }},
+      {"rename", [](auto& fs, auto& ctx) { return error_of(fs.rename(ctx, as_path("/d/g"), as_path("/e/g"))); }},
+      {"replace", [](auto& fs, auto& ctx) { return error_of(fs.replace(ctx, as_path("/d/g"), as_path("/e/g"))); }},
+      {"copy", [](auto& fs, auto& ctx) { return error_of(fs.copy(ctx, as_path("/d/f"), as_path("/new/dir/copy"))); }},
+      {"remove", [](auto& fs, auto& ctx) { return error_of(fs.remove(ctx, as_path("/d/g"))); }},
+      {"remove_all", [](auto& fs, auto& ctx) { return error_of(fs.remove_all(ctx, as_path("/t"))); }},
+      {"remove_root", [](auto& fs, auto& ctx) { return error_of(fs.remove_all(ctx, as_path("/"))); }},
       {"through_link",
-       [](auto& fs, auto& ctx) { return error_of(fs.write(ctx, V("/link"), "new content", 0, WriteFlag::create)); }},
+       [](auto& fs, auto& ctx) { return error_of(fs.write(ctx, as_path("/link"), "new content", 0, WriteFlag::create)); }},
   };
 }
 
@@ -90,18 +90,18 @@ void make_tree(const host::path& root) {
   host::create_symlink("d/f", root / "link");
 }
 
-TEST_F(LocalFaults, AnotherUsersFilesAreReadThoughTheirAccessTimesMustChange) {
+TEST_F(LocalFaults, FallsBackWhenNoatimeIsDenied) {
   host_write(root / "f", "theirs");
   files.add(FaultyFiles::Fault("openat2", EPERM));
   EXPECT_EQ(get("/f"), "theirs");
   files.reset_calls();
   EXPECT_EQ(get("/f"), "theirs");
-  EXPECT_EQ(files.calls("openat2"), 1) << "it is not tried again";
+  EXPECT_EQ(files.calls("openat2"), 1) << "O_NOATIME is not tried again";
 }
 
-// Every call of every operation fails once. The operation says so with the code of that errno, and never not_found;
-// nothing half-made is left; no descriptor leaks.
-TEST_F(LocalFaults, EveryFailingCallIsAnErrorAndLeavesOldOrNew) {
+// Fails each system call of each operation in turn. The operation must report the errno (never not_found), and must not
+// leave a partial file or leak a descriptor.
+TEST_F(LocalFaults, EveryFailedCallIsReportedAndLeavesOldOrNewContent) {
   const size_t fds_before = files.open_fds();
   int injected = 0;
   for (const Operation& operation : operations()) {
@@ -118,33 +118,33 @@ TEST_F(LocalFaults, EveryFailingCallIsAnErrorAndLeavesOldOrNew) {
         if (!reached) break;
         ++injected;
         ASSERT_LT(nth, 100);
-        // Calls whose failure the operation may outlive: it reads with other descriptors, or gives up a courtesy.
+        // An operation may succeed although close or a cleanup unlinkat failed.
         const bool optional = std::string_view(call) == "close" || std::string_view(call) == "unlinkat";
         if (error.code == ErrorCode::cancelled) {
-          EXPECT_TRUE(optional) << "an I/O error was taken for success";
+          EXPECT_TRUE(optional) << "an I/O error was reported as success";
         } else {
           EXPECT_EQ(kind_name(error.code), "io");
           EXPECT_EQ(error.sys_errno, EIO);
         }
         EXPECT_EQ(files.open_fds(), fds_before) << "a descriptor leaked";
-        const std::string_view what(operation.name);
-        if (what == "remove_root") continue;
+        const std::string_view operation_name(operation.name);
+        if (operation_name == "remove_root") continue;
         const std::string content = host_read(root / "d/f");
         EXPECT_TRUE(content == "old content" || content == "new content" || content == "old content+more") << content;
-        if (std::string_view(call) == "unlinkat") continue;  // it is what removes them
+        if (std::string_view(call) == "unlinkat") continue;  // temporary files are removed with unlinkat
         for (const char* dir : {"d", "e"}) {
           for (const std::string& name : host_names(root / dir)) EXPECT_FALSE(TempNames::is_temp(name)) << name;
         }
       }
     }
   }
-  EXPECT_GT(injected, 150) << "the sweep lost its operations";
+  EXPECT_GT(injected, 150) << "too few faults were injected";
 }
 
-TEST_F(LocalFaults, InterruptedCallsAreRepeated) {
+TEST_F(LocalFaults, RetriesInterruptedCalls) {
   for (const Operation& operation : operations()) {
     for (const char* call : kCalls) {
-      if (std::string_view(call) == "close") continue;  // an interrupted close has closed
+      if (std::string_view(call) == "close") continue;  // close must not be retried after EINTR
       SCOPED_TRACE(std::string(operation.name) + ": " + call);
       make_tree(root);
       files.clear();
@@ -155,7 +155,7 @@ TEST_F(LocalFaults, InterruptedCallsAreRepeated) {
   }
 }
 
-TEST_F(LocalFaults, AFailureToAskIsNeverNotFoundNorEmpty) {
+TEST_F(LocalFaults, FailedLookupIsNotReportedAsMissingOrEmpty) {
   make_tree(root);
   for (const int error : {EIO, EACCES, ENOMEM, EMFILE, ESTALE}) {
     SCOPED_TRACE(error);
@@ -172,19 +172,19 @@ TEST_F(LocalFaults, AFailureToAskIsNeverNotFoundNorEmpty) {
     files.clear();
   }
   files.add(Fault("getdents64", EIO).after(1));
-  EXPECT_EQ(kind(fs->read_dir(ctx, P("/d"))), "io") << "a listing that broke off is not a listing";
+  EXPECT_EQ(kind(fs->read_dir(ctx, P("/d"))), "io") << "a partial listing must be an error";
   files.clear();
   files.add(Fault("fstatat", EIO).on("g"));
-  EXPECT_EQ(kind(fs->read_dir(ctx, P("/d"))), "io") << "an entry that cannot be asked is not left out";
+  EXPECT_EQ(kind(fs->read_dir(ctx, P("/d"))), "io") << "a failed stat must not omit the entry";
 }
 
-TEST_F(LocalFaults, AnEntryThatVanishesDuringAListingIsLeftOut) {
+TEST_F(LocalFaults, ListingOmitsConcurrentlyRemovedEntry) {
   make_tree(root);
   files.add(Fault("fstatat").on("g").run([&] { host::remove(root / "d/g"); }));
   EXPECT_EQ(names("/d"), std::set<std::string>{"f"});
 }
 
-TEST_F(LocalFaults, TheLossOfTheRootIsNotAnEmptyTree) {
+TEST_F(LocalFaults, RemovedRootIsAnIoError) {
   host::remove_all(root);
   EXPECT_EQ(kind(fs->read_dir(ctx, P("/d"))), "io");
   EXPECT_EQ(get("/d/f"), "<io>");
@@ -192,8 +192,7 @@ TEST_F(LocalFaults, TheLossOfTheRootIsNotAnEmptyTree) {
   EXPECT_NE(put("/f", "x"), "ok");
 }
 
-// The old content is kept when the disk is full, at whatever step.
-TEST_F(LocalFaults, AFullDiskLeavesTheOldContent) {
+TEST_F(LocalFaults, FullDiskKeepsOldContent) {
   make_tree(root);
   files.add(Fault("write").at_most(4));
   files.add(Fault("write", ENOSPC));
@@ -210,7 +209,7 @@ TEST_F(LocalFaults, AFullDiskLeavesTheOldContent) {
   EXPECT_EQ(host_names(root / "d"), (std::set<std::string>{"f", "g"}));
 }
 
-TEST_F(CaseD40LocalFullDisk, ARealFullDiskLeavesTheOldContent) {
+TEST_F(CaseD40LocalFullDisk, RealFullDiskKeepsOldContent) {
   const host::path small = base / "small";
   host::create_directory(small);
   if (::mount("tmpfs", small.c_str(), "tmpfs", 0, "size=256k") != 0) GTEST_SKIP() << "mounting a tmpfs needs root";
@@ -220,19 +219,19 @@ TEST_F(CaseD40LocalFullDisk, ARealFullDiskLeavesTheOldContent) {
   EXPECT_EQ(put("/f", std::string(200'000, 'n')), "full");
   EXPECT_EQ(get("/f"), std::string(100'000, 'o'));
   EXPECT_EQ(put("/f", std::string(200'000, 'n'), WriteFlag::append), "full");
-  EXPECT_EQ(get("/f"), std::string(100'000, 'o')) << "half an append is taken back";
+  EXPECT_EQ(get("/f"), std::string(100'000, 'o')) << "a partial append is rolled back";
   ASSERT_EQ(put("/g", std::string(100'000, 'g')), "ok");
   EXPECT_EQ(kind(fs->copy(ctx, P("/f"), P("/h"))), "full");
   EXPECT_EQ(names("/"), (std::set<std::string>{"f", "g"}));
-  EXPECT_EQ(host_names(small), (std::set<std::string>{"f", "g"})) << "no temporary file stays";
+  EXPECT_EQ(host_names(small), (std::set<std::string>{"f", "g"})) << "no temporary file remains";
   ASSERT_EQ(kind(fs->remove(ctx, P("/g"))), "ok");
-  EXPECT_EQ(put("/f", std::string(120'000, 'n')), "ok") << "room that was freed can be used";
+  EXPECT_EQ(put("/f", std::string(120'000, 'n')), "ok") << "freed space is reusable";
   fs.reset();
   EXPECT_EQ(::umount(small.c_str()), 0);
 }
 
-// An append that read the old content, failed at it, and wrote the new part alone.
-TEST_F(CaseA10, AFailingAppendLeavesTheOldContent) {
+// The reported bug: an append failed to read the old contents and then wrote only the new part.
+TEST_F(CaseA10, FailedAppendKeepsOldContent) {
   make_tree(root);
   for (const char* call : {"pread", "fstat", "openat2", "pwrite", "write"}) {
     for (const int error : {EIO, ETIMEDOUT, EAGAIN, ENOENT}) {
@@ -258,7 +257,7 @@ TEST_F(CaseA10, AFailingAppendLeavesTheOldContent) {
   EXPECT_EQ(host_read(root / "d/f"), "old content");
 }
 
-TEST_F(CaseA11LocalErrors, MkdirPassesEveryErrorOn) {
+TEST_F(CaseA11LocalErrors, MkdirPropagatesErrors) {
   const std::initializer_list<std::pair<int, std::string>> errors = {{EACCES, "permission_denied"},
                                                                      {EPERM, "permission_denied"},
                                                                      {ENOSPC, "full"},
@@ -271,7 +270,7 @@ TEST_F(CaseA11LocalErrors, MkdirPassesEveryErrorOn) {
   for (const auto& [error, expected] : errors) {
     files.add(Fault("mkdirat", error));
     EXPECT_EQ(kind(fs->mkdir(ctx, P("/new"), 0755)), expected);
-    if (error == EEXIST) continue;  // there, as far as making parents is concerned: asked again
+    if (error == EEXIST) continue;  // ensure_parent_dirs() retries after EEXIST
     files.add(Fault("mkdirat", error));
     EXPECT_EQ(kind(fs->ensure_parent_dirs(ctx, P("/new/f"), 0755)), expected);
     files.add(Fault("openat", error));
@@ -280,7 +279,7 @@ TEST_F(CaseA11LocalErrors, MkdirPassesEveryErrorOn) {
   EXPECT_TRUE(host_names(root).empty());
 }
 
-TEST_F(CaseA37, AFileThatChangesDuringAReadIsReadAgain) {
+TEST_F(CaseA37, RetriesReadOfChangingFile) {
   const auto change = [&](std::string_view content) { return [this, content] { host_write(root / "f", content); }; };
   for (const std::string_view changed : {"short", "a much longer content than before", "", "same size!!"}) {
     SCOPED_TRACE(changed);
@@ -295,16 +294,16 @@ TEST_F(CaseA37, AFileThatChangesDuringAReadIsReadAgain) {
   }
 }
 
-TEST_F(CaseA37, AFileThatKeepsChangingIsAnErrorNotAMix) {
+TEST_F(CaseA37, ReadFailsIfFileKeepsChanging) {
   host_write(root / "f", "0");
   int size = 0;
   files.add(
       Fault("pread").times(-1).run([&] { host_write(root / "f", std::string(static_cast<size_t>(++size), 'x')); }));
   EXPECT_EQ(get("/f"), "<io>");
-  EXPECT_EQ(files.calls("pread"), 1 + LocalConfig().snapshot_attempts) << "bounded";
+  EXPECT_EQ(files.calls("pread"), 1 + LocalConfig().snapshot_attempts) << "retries are bounded";
 }
 
-TEST_F(CaseA37, ACopyOfAFileThatChangesIsConsistentOrAnError) {
+TEST_F(CaseA37, CopyOfChangingFileIsConsistentOrFails) {
   const auto change = [&](std::string_view content) { return [this, content] { host_write(root / "f", content); }; };
   for (const std::string_view changed : {"short", "a much longer content than before", "same size!!"}) {
     for (const char* call : {"copy_file_range", "futimens"}) {
@@ -330,7 +329,7 @@ TEST_F(CaseA37, ACopyOfAFileThatChangesIsConsistentOrAnError) {
   EXPECT_EQ(host_names(root), (std::set<std::string>{"copy", "f"}));
 }
 
-TEST_F(CaseA37, AFileReplacedDuringAReadOrCopyGivesItsOldOrNewContent) {
+TEST_F(CaseA37, ReadAndCopyOfReplacedFileReturnOldContent) {
   host_write(root / "f", "old content");
   const auto replace = [&] {
     host_write(root / "staged", "new");
@@ -344,7 +343,7 @@ TEST_F(CaseA37, AFileReplacedDuringAReadOrCopyGivesItsOldOrNewContent) {
   EXPECT_EQ(host_read(root / "copy"), "old content");
 }
 
-TEST_F(LocalFaults, CopyWorksWhereTheKernelCannotCopy) {
+TEST_F(LocalFaults, CopyWorksWithoutCopyFileRange) {
   const std::string content(700'000, 'c');
   host_write(root / "f", content);
   for (const int error : {EXDEV, EINVAL, ENOSYS, EOPNOTSUPP}) {
@@ -354,7 +353,7 @@ TEST_F(LocalFaults, CopyWorksWhereTheKernelCannotCopy) {
     files.clear();
   }
   files.add(Fault("copy_file_range").at_most(1000));
-  files.add(Fault("copy_file_range", EXDEV).times(-1));  // half way
+  files.add(Fault("copy_file_range", EXDEV).times(-1));  // in the middle of the copy
   ASSERT_EQ(kind(fs->copy(ctx, P("/f"), P("/copy"))), "ok");
   EXPECT_EQ(host_read(root / "copy"), content);
 }
@@ -367,20 +366,20 @@ TEST_F(LocalFaults, CreateNewWorksWithoutRenameNoReplace) {
   EXPECT_EQ(host_names(root), std::set<std::string>{"f"});
 }
 
-TEST_F(CaseA40LocalDeadline, ACopyPastItsDeadlineMakesNothing) {
+TEST_F(CaseA40LocalDeadline, ExpiredCopyCreatesNothing) {
   host_write(root / "f", "x");
-  Context late;
-  late.deadline = Deadline::at_ns(1);
-  EXPECT_EQ(kind(fs->copy(late, P("/f"), P("/new/tree/f"))), "timeout");
+  Context expired;
+  expired.deadline = Deadline::at_ns(1);
+  EXPECT_EQ(kind(fs->copy(expired, P("/f"), P("/new/tree/f"))), "timeout");
   EXPECT_EQ(host_names(root), std::set<std::string>{"f"});
   host::create_directories(root / "t/sub");
   host_write(root / "t/sub/f", "x");
-  EXPECT_EQ(kind(fs->remove_all(late, P("/t"))), "timeout");
+  EXPECT_EQ(kind(fs->remove_all(expired, P("/t"))), "timeout");
   EXPECT_EQ(kind(fs->remove_all(ctx, P("/t"))), "ok");
 }
 
-// One call moves at most 2,147,479,552 bytes; the seam moves fewer, so that the loops run without gigabytes.
-TEST_F(CaseB14, TransfersThatTheKernelCutsAreCompleted) {
+// Linux transfers at most 2,147,479,552 bytes per call. Injected short transfers test the loops with small files.
+TEST_F(CaseB14, CompletesShortTransfers) {
   std::string content;
   for (int i = 0; i < 100'000; ++i) content += static_cast<char>('a' + i % 26);
   files.add(Fault("write").times(-1).at_most(4'097));
@@ -396,8 +395,8 @@ TEST_F(CaseB14, TransfersThatTheKernelCutsAreCompleted) {
   EXPECT_TRUE(get("/g") == get("/f"));
 }
 
-// Past the most that one call transfers (2 GiB) at full length; the same way with less memory and disk otherwise.
-TEST_F(CaseB14, RealLargeTransfersAreWhole) {
+// With RAGFS_TEST_FULL, the file exceeds the 2 GiB that one system call can transfer. Otherwise it has 64 MiB.
+TEST_F(CaseB14, TransfersLargeFile) {
   const bool full = std::getenv("RAGFS_TEST_FULL") != nullptr;
   const uint64_t size = (full ? 2ULL << 30 : 64ULL << 20) + 12'345;
   std::string content(size, 'x');
@@ -410,8 +409,8 @@ TEST_F(CaseB14, RealLargeTransfersAreWhole) {
   EXPECT_EQ(fs->read(ctx, P("/g"), size - 2, 0)->view(), "xE");
 }
 
-// A process that is killed between the write and the rename leaves the old content, and a file that is never seen.
-TEST_F(LocalFaults, AKilledWriterLeavesTheOldContent) {
+// A process that is killed before the rename leaves the old contents and a hidden temporary file.
+TEST_F(LocalFaults, KilledWriterLeavesOldContent) {
   make_tree(root);
   for (int round = 0; round < 5; ++round) {
     const pid_t child = ::fork();

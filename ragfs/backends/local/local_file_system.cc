@@ -1,4 +1,4 @@
-// Opening localfs, and its reads.
+// Construction, reads and listings of localfs.
 #include "ragfs/backends/local/local_file_system.h"
 
 #include <dirent.h>
@@ -19,7 +19,7 @@
 namespace ragfs {
 namespace {
 
-constexpr size_t kSmallFileBytes = size_t{16} << 10;  // nearly every page of text; read into the stack
+constexpr size_t kSmallFileBytes = size_t{16} << 10;  // covers most text files and fits on the stack
 
 }  // namespace
 
@@ -51,45 +51,44 @@ Result<std::unique_ptr<LocalFileSystem>> LocalFileSystem::open(const LocalConfig
   traits.symlinks = true;
   traits.ripgrep_semantics = true;
   traits.durability = config.durability;
-  std::unique_ptr<LocalFileSystem> made(new LocalFileSystem(config, files, clock, std::move(*paths), traits));
-  return made;
+  return std::unique_ptr<LocalFileSystem>(new LocalFileSystem(config, files, clock, std::move(*paths), traits));
 }
 
 LocalFileSystem::LocalFileSystem(const LocalConfig& config, PosixFiles& files, const Clock& clock, LocalPaths paths,
                                  FileSystemTraits traits)
     : config_(config), files_(files), clock_(clock), paths_(std::move(paths)), traits_(std::move(traits)) {
   struct stat root = {};
-  if (changes_are_stamped_here(files_, paths_.root_fd()) && files_.fstat(paths_.root_fd(), &root) == 0)
-    settling_device_ = root.st_dev;
+  if (uses_local_clock(files_, paths_.root_fd()) && files_.fstat(paths_.root_fd(), &root) == 0)
+    local_clock_device_ = root.st_dev;
 }
 
-Result<LocalFileSystem::Looked> LocalFileSystem::look(TrackedCall& call, PathView path) const {
-  Looked looked;
+Result<LocalFileSystem::PathStatus> LocalFileSystem::stat_path(TrackedCall& call, PathView path) const {
+  PathStatus found;
   // A name in the root needs no descriptor, because only the name itself can be a link.
   if (path.depth() <= 1 && !TempNames::in_path(path)) {
     const RelativePath relative(path);
     const int result = retry_interrupted(
-        [&] { return files_.fstatat(paths_.root_fd(), relative.c_str(), &looked.status, AT_SYMLINK_NOFOLLOW); });
+        [&] { return files_.fstatat(paths_.root_fd(), relative.c_str(), &found.status, AT_SYMLINK_NOFOLLOW); });
     if (result < 0) return std::unexpected(paths_.lookup_error(result, path));
-    if (!S_ISLNK(looked.status.st_mode)) return looked;
+    if (!S_ISLNK(found.status.st_mode)) return found;
   }
   auto opened = paths_.open(call, path, O_PATH);
   if (!opened) return std::unexpected(std::move(opened.error()));
-  looked.via_symlink = opened->via_symlink;
-  const int result = retry_interrupted([&] { return files_.fstat(opened->fd.get(), &looked.status); });
+  found.via_symlink = opened->via_symlink;
+  const int result = retry_interrupted([&] { return files_.fstat(opened->fd.get(), &found.status); });
   if (result < 0) return std::unexpected(paths_.lookup_error(result, path));
-  return looked;
+  return found;
 }
 
 Result<LocalFileSystem::OpenFile> LocalFileSystem::open_file(TrackedCall& call, PathView path, int flags) const {
   auto opened = paths_.open(call, path, flags);
   if (!opened) return std::unexpected(std::move(opened.error()));
   OpenFile file{.fd = std::move(opened->fd), .status = {}, .via_symlink = opened->via_symlink};
-  if (auto looked = look_at(path, file); !looked) return std::unexpected(std::move(looked.error()));
+  if (auto checked = stat_open_file(path, file); !checked) return std::unexpected(std::move(checked.error()));
   return file;
 }
 
-Result<void> LocalFileSystem::look_at(PathView path, OpenFile& file) const {
+Result<void> LocalFileSystem::stat_open_file(PathView path, OpenFile& file) const {
   const int result = retry_interrupted([&] { return files_.fstat(file.fd.get(), &file.status); });
   if (result < 0) return std::unexpected(error_from_errno(-result, path.text()));
   if (S_ISDIR(file.status.st_mode)) return fail(ErrorCode::is_a_directory, std::string(path.text()), EISDIR);
@@ -101,11 +100,11 @@ Result<void> LocalFileSystem::look_at(PathView path, OpenFile& file) const {
 
 Result<Bytes> LocalFileSystem::read_range(PathView path, int fd, uint64_t offset, uint64_t size) const try {
   ByteBuffer buffer(size);
-  const ssize_t got = pread_fully(files_, fd, buffer.data(), size, static_cast<off_t>(offset));
-  if (got < 0) return std::unexpected(error_from_errno(static_cast<int>(-got), path.text()));
-  return std::move(buffer).take(static_cast<size_t>(got));
+  const ssize_t bytes_read = pread_fully(files_, fd, buffer.data(), size, static_cast<off_t>(offset));
+  if (bytes_read < 0) return std::unexpected(error_from_errno(static_cast<int>(-bytes_read), path.text()));
+  return std::move(buffer).take(static_cast<size_t>(bytes_read));
 } catch (const std::bad_alloc&) {
-  return fail(ErrorCode::too_large, fmt::format("{}: no memory for {} bytes; read it in ranges", path.text(), size));
+  return fail(ErrorCode::too_large, fmt::format("{}: cannot allocate {} bytes; read the file in ranges", path.text(), size));
 }
 
 Result<bool> LocalFileSystem::has_changed(PathView path, const OpenFile& file) const {
@@ -120,7 +119,7 @@ Result<std::unique_ptr<RewriteLock>> LocalFileSystem::block_rewrites(const Conte
                                                                      OpenFile& file) const {
   auto lock = RewriteLock::acquire(files_, file.fd.get(), RewriteLock::Mode::shared, path, ctx.deadline);
   if (!lock) return lock;
-  if (auto looked = look_at(path, file); !looked) return std::unexpected(std::move(looked.error()));
+  if (auto checked = stat_open_file(path, file); !checked) return std::unexpected(std::move(checked.error()));
   return lock;
 }
 
@@ -131,8 +130,8 @@ Result<Bytes> LocalFileSystem::read(const Context& ctx, PathView path, uint64_t 
     const auto read_once = [&]() -> Result<Bytes> {
       const auto file_size = static_cast<uint64_t>(file->status.st_size);
       if (offset >= file_size) return Bytes();
-      const uint64_t rest = file_size - offset;
-      return read_range(path, file->fd.get(), offset, size == 0 ? rest : std::min(size, rest));
+      const uint64_t remaining = file_size - offset;
+      return read_range(path, file->fd.get(), offset, size == 0 ? remaining : std::min(size, remaining));
     };
     Result<Bytes> data = read_once();
     if (!data) return data;
@@ -145,37 +144,39 @@ Result<Bytes> LocalFileSystem::read(const Context& ctx, PathView path, uint64_t 
   });
 }
 
-std::optional<Result<FileContent>> LocalFileSystem::read_small(PathView path, OpenFile& file) const {
+std::optional<Result<FileContent>> LocalFileSystem::try_read_small(PathView path, OpenFile& file) const {
   std::array<char, kSmallFileBytes> buffer;
-  ssize_t got = 0;
-  const SettledRead read(clock_);
-  if (settling_device_ != 0) {
-    got = retry_interrupted([&] { return files_.pread(file.fd.get(), buffer.data(), buffer.size(), 0); });
+  ssize_t bytes_read = 0;
+  const StableRead read(clock_);
+  if (local_clock_device_ != 0) {
+    bytes_read = retry_interrupted([&] { return files_.pread(file.fd.get(), buffer.data(), buffer.size(), 0); });
   }
-  // First, as it knows why a directory cannot be read.
-  if (auto looked = look_at(path, file); !looked) return Result<FileContent>(std::unexpect, std::move(looked.error()));
-  if (got < 0) return Result<FileContent>(std::unexpect, error_from_errno(static_cast<int>(-got), path.text()));
-  const bool whole = got == file.status.st_size && got < static_cast<ssize_t>(buffer.size());
-  if (!whole || file.status.st_dev != settling_device_ || !read.unchanged(file.status)) return std::nullopt;
-  return Result<FileContent>(std::in_place, Bytes::copy({buffer.data(), static_cast<size_t>(got)}),
+  // Check the status before the read error, so that a directory is reported as is_a_directory.
+  if (auto checked = stat_open_file(path, file); !checked) {
+return Result<FileContent>(std::unexpect, std::move(checked.error()));
+}
+  if (bytes_read < 0) return Result<FileContent>(std::unexpect, error_from_errno(static_cast<int>(-bytes_read), path.text()));
+  const bool whole = bytes_read == file.status.st_size && bytes_read < static_cast<ssize_t>(buffer.size());
+  if (!whole || file.status.st_dev != local_clock_device_ || !read.unchanged(file.status)) return std::nullopt;
+  return Result<FileContent>(std::in_place, Bytes::copy({buffer.data(), static_cast<size_t>(bytes_read)}),
                              meta_of(file.status, file.via_symlink));
 }
 
-Result<OpenedPath> LocalFileSystem::open_unnoticed(TrackedCall& call, PathView path) {
-  if (leaves_access_times_.load(std::memory_order_relaxed)) {
+Result<OpenedPath> LocalFileSystem::open_noatime(TrackedCall& call, PathView path) {
+  if (use_noatime_.load(std::memory_order_relaxed)) {
     auto opened = paths_.open(call, path, O_RDONLY | O_NOATIME);
     if (opened || opened.error().sys_errno != EPERM) return opened;
-    leaves_access_times_.store(false, std::memory_order_relaxed);  // another user's files
+    use_noatime_.store(false, std::memory_order_relaxed);  // the file belongs to another user
   }
   return paths_.open(call, path, O_RDONLY);
 }
 
 Result<FileContent> LocalFileSystem::read_file(const Context& ctx, PathView path) {
   return track_flags(ctx, [&](TrackedCall& call) -> Result<FileContent> {
-    auto opened = open_unnoticed(call, path);
+    auto opened = open_noatime(call, path);
     if (!opened) return std::unexpected(std::move(opened.error()));
     OpenFile file{.fd = std::move(opened->fd), .status = {}, .via_symlink = opened->via_symlink};
-    if (auto small = read_small(path, file)) return *std::move(small);
+    if (auto small = try_read_small(path, file)) return *std::move(small);
     for (int attempt = 0; attempt < config_.snapshot_attempts; ++attempt) {
       const auto lock = attempt == 0 ? nullptr : block_rewrites(call.ctx, path, file);
       if (!lock) return std::unexpected(lock.error());
@@ -187,37 +188,37 @@ Result<FileContent> LocalFileSystem::read_file(const Context& ctx, PathView path
         return FileContent{.data = std::move(*data), .meta = meta_of(file.status, file.via_symlink)};
       }
     }
-    return fail(ErrorCode::io, fmt::format("{}: the file changed during each of {} reads; another program writes it",
+    return fail(ErrorCode::io, fmt::format("{}: the file changed during each of {} reads; retry when no other program is writing to it",
                                            path.text(), config_.snapshot_attempts));
   });
 }
 
 Result<FileInfo> LocalFileSystem::stat(const Context& ctx, PathView path) {
   return track_flags(ctx, [&](TrackedCall& call) -> Result<FileInfo> {
-    auto looked = look(call, path);
-    if (!looked) return std::unexpected(std::move(looked.error()));
-    // It is held open and looks empty then; nothing can be made in it any more.
-    if (path.is_root() && looked->status.st_nlink == 0) {
-      return fail(ErrorCode::io, "the directory that is shown here was removed", ENOENT);
+    auto found = stat_path(call, path);
+    if (!found) return std::unexpected(std::move(found.error()));
+    // The open descriptor makes a removed root look like an empty directory, but nothing can be created in it.
+    if (path.is_root() && found->status.st_nlink == 0) {
+      return fail(ErrorCode::io, "the root directory of this mount was removed; mount it again", ENOENT);
     }
-    return info_of(path.is_root() ? std::string_view("/") : path.name(), looked->status);
+    return info_of(path.is_root() ? std::string_view("/") : path.name(), found->status);
   });
 }
 
 Result<bool> LocalFileSystem::exists(const Context& ctx, PathView path) {
   TrackedCall call{ctx};
-  auto looked = look(call, path);
-  if (looked) return true;
-  if (looked.error().code == ErrorCode::not_found) return false;
-  return std::unexpected(std::move(looked.error()));
+  auto found = stat_path(call, path);
+  if (found) return true;
+  if (found.error().code == ErrorCode::not_found) return false;
+  return std::unexpected(std::move(found.error()));
 }
 
 FlaggedResult<std::string> LocalFileSystem::version(const Context& ctx, PathView path) {
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<std::string> {
-    auto looked = look(call, path);
-    if (!looked) return std::unexpected(std::move(looked.error()));
-    if (S_ISDIR(looked->status.st_mode)) return fail(ErrorCode::is_a_directory, std::string(path.text()), EISDIR);
-    return version_of(looked->status);
+    auto found = stat_path(call, path);
+    if (!found) return std::unexpected(std::move(found.error()));
+    if (S_ISDIR(found->status.st_mode)) return fail(ErrorCode::is_a_directory, std::string(path.text()), EISDIR);
+    return version_of(found->status);
   });
 }
 
@@ -233,23 +234,23 @@ FileKind kind_of(unsigned char type) {
 }  // namespace
 
 FlaggedResult<std::vector<FileInfo>> LocalFileSystem::read_dir(const Context& ctx, PathView path) {
-  return list(ctx, path, Detail::all);
+  return list(ctx, path, ListDetail::all);
 }
 
-FlaggedResult<std::vector<FileInfo>> LocalFileSystem::list(const Context& ctx, PathView path, Detail detail) {
+FlaggedResult<std::vector<FileInfo>> LocalFileSystem::list(const Context& ctx, PathView path, ListDetail detail) {
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<std::vector<FileInfo>> {
     auto opened = paths_.open(call, path, O_RDONLY | O_DIRECTORY);
     if (!opened) return std::unexpected(std::move(opened.error()));
     const int dir_fd = opened->fd.get();
     std::vector<FileInfo> entries;
     DirReader reader(files_, dir_fd);
-    bool any_left = false;
+    bool has_stale_temps = false;
     while (const char* const name = reader.next()) {
       if (TempNames::is_temp(name)) {
-        any_left = any_left || is_left_temp(dir_fd, name);
+        has_stale_temps = has_stale_temps || is_stale_temp(dir_fd, name);
         continue;
       }
-      if (detail == Detail::kinds && reader.type() != DT_UNKNOWN) {
+      if (detail == ListDetail::kinds && reader.type() != DT_UNKNOWN) {
         entries.push_back({.name = name, .kind = kind_of(reader.type())});
         continue;
       }
@@ -260,20 +261,20 @@ FlaggedResult<std::vector<FileInfo>> LocalFileSystem::list(const Context& ctx, P
       entries.push_back(info_of(name, status));
     }
     if (reader.error() < 0) return std::unexpected(error_from_errno(-reader.error(), path.text()));
-    if (any_left) left_temps_.note(path);
+    if (has_stale_temps) stale_temp_dirs_.add(path);
     return entries;
   });
 }
 
 Result<GlobPage> LocalFileSystem::glob(const Context& ctx, PathView path, std::string_view pattern,
                                        const GlobOptions& options) {
-  return walk_glob(ctx, path, pattern, options, {[&](PathView dir) { return list(ctx, dir, Detail::kinds); }, {}});
+  return walk_glob(ctx, path, pattern, options, {[&](PathView dir) { return list(ctx, dir, ListDetail::kinds); }, {}});
 }
 
 Result<void> LocalFileSystem::grep(const Context& ctx, PathView path, const GrepOptions& options,
                                    const GrepSink& sink) {
   GrepSource source;
-  source.directories.list = [&](PathView dir) { return list(ctx, dir, Detail::kinds); };
+  source.directories.list = [&](PathView dir) { return list(ctx, dir, ListDetail::kinds); };
   source.stat = [&](PathView file) { return stat(ctx, file); };
   source.read = [&](PathView file, uint64_t offset, uint64_t size) { return read(ctx, file, offset, size); };
   return walk_grep(ctx, path, options, GrepStyle::local(), source, sink);

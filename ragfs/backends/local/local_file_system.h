@@ -1,12 +1,15 @@
-// LocalFileSystem (localfs): a directory of the host as a tree.
+// LocalFileSystem (localfs): a backend that stores files in a directory of the host. It is the default backend.
 //
-// For: the default storage of an agent context database. What it adds to the host's file system: a whole-file write is
-// a temporary file and a rename, so a reader sees the old bytes or the new ones and a full disk leaves the old ones; a
-// whole read is a snapshot with the meta that belongs to it; no path leads out of the root, through symlinks neither;
-// an errno that means "could not ask" is never not_found.
-// A whole-file write preserves the file's metadata and hard links. Where a rename cannot, the file is rewritten in
-// place: localfs readers still see the old or the new bytes, but a crash can tear the file (docs/durability.md).
-// Appends and writes at an offset happen in place and are not atomic for readers.
+// It adds these guarantees to those of the host's file system:
+// - A whole-file write fills a temporary file and renames it. Readers see the old or the new contents, and a full
+//   disk leaves the old contents intact.
+// - read_file() returns a consistent snapshot of the contents and the metadata.
+// - No path resolves outside the root directory, even through symlinks.
+// - A failed lookup (EIO, EMFILE, ...) is never reported as not_found.
+//
+// A whole-file write preserves the file's metadata and hard links. If a rename cannot preserve them, the file is
+// rewritten in place. localfs readers still see the old or the new contents, but a crash can tear the file
+// (docs/durability.md). Appends and writes at an offset happen in place and are not atomic for readers.
 //
 // Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -29,14 +32,15 @@ namespace ragfs {
 
 class LocalFileSystem final : public FileSystem {
  public:
-  // `files` is the seam to the kernel, `clock` the one that stamps its changes; both must outlive the file system.
-  // Errors: config; plugin when the root is missing or not a directory; not_supported on Linux older than 5.6.
+  // `files` makes the system calls. `clock` must be the clock that the kernel uses for file times. Both must outlive
+  // the file system.
+  // Errors: config; plugin if the root is missing or not a directory; not_supported on Linux older than 5.6.
   static Result<std::unique_ptr<LocalFileSystem>> open(const LocalConfig& config,
                                                        PosixFiles& files = PosixFiles::system(),
                                                        const Clock& clock = Clock::system_coarse());
 
   const FileSystemTraits& traits() const override { return traits_; }
-  // The root directory's name on the host when it was opened, links resolved.
+  // The canonical host path that the root directory had when it was opened.
   const std::string& root_dir() const { return paths_.root_dir(); }
 
   FlaggedResult<void> create(const Context& ctx, PathView path) override;
@@ -72,18 +76,18 @@ class LocalFileSystem final : public FileSystem {
 
   Result<GlobPage> glob(const Context& ctx, PathView path, std::string_view pattern,
                         const GlobOptions& options) override;
-  // As `rg` searches: hidden, ignored, binary and unreadable files are left out, UTF-16 with a mark is decoded.
+  // Follows ripgrep: skips hidden, ignored, binary and unreadable files, and decodes UTF-16 that has a byte order mark.
   Result<void> grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) override;
 
  private:
-  struct Looked {
+  struct PathStatus {
     struct stat status = {};
     bool via_symlink = false;
   };
-  // What a listing is for: searches need names and kinds alone, and most directories tell those by themselves.
-  enum class Detail : uint8_t { all, kinds };
-  FlaggedResult<std::vector<FileInfo>> list(const Context& ctx, PathView path, Detail detail);
-  // A regular file that is open, and its state at that moment.
+  // Searches need only names and kinds, which most file systems return without a stat call per entry.
+  enum class ListDetail : uint8_t { all, kinds };
+  FlaggedResult<std::vector<FileInfo>> list(const Context& ctx, PathView path, ListDetail detail);
+  // An open regular file and its last known status.
   struct OpenFile {
     OwnedFd fd;
     struct stat status = {};
@@ -94,22 +98,22 @@ class LocalFileSystem final : public FileSystem {
                   FileSystemTraits traits);
 
   // --- local_file_system.cc: reads ---
-  Result<Looked> look(TrackedCall& call, PathView path) const;
+  Result<PathStatus> stat_path(TrackedCall& call, PathView path) const;
   // Errors: those of LocalPaths::open, is_a_directory, invalid_operation (a device, a socket).
   Result<OpenFile> open_file(TrackedCall& call, PathView path, int flags) const;
-  // Asks for the state of the file and what it is. Errors: is_a_directory, invalid_operation, io.
-  Result<void> look_at(PathView path, OpenFile& file) const;
-  // Reads a small file whole, then asks for its state, which is left in `file` whatever comes of it; nothing when it is
-  // not small or may have changed meanwhile. Errors: those of look_at().
-  std::optional<Result<FileContent>> read_small(PathView path, OpenFile& file) const;
-  // For whole reads: they are the cache's misses, and leave access times as they are, as its hits do. The kernel allows
-  // that to a file's owner. Errors: as LocalPaths::open().
-  Result<OpenedPath> open_unnoticed(TrackedCall& call, PathView path);
-  // Bytes [offset, offset + size) or fewer at the end. Errors: io, too_large (no memory for it).
+  // Refreshes `file.status` and checks that it is a regular file. Errors: is_a_directory, invalid_operation, io.
+  Result<void> stat_open_file(PathView path, OpenFile& file) const;
+  // Fast path of read_file(): one pread followed by one fstat (see StableRead). Always refreshes `file.status`. Returns
+  // nullopt if the file is large or may have changed during the read. Errors: those of stat_open_file().
+  std::optional<Result<FileContent>> try_read_small(PathView path, OpenFile& file) const;
+  // Opens `path` for reading without updating its access time, so that cache misses behave like cache hits. The kernel
+  // allows O_NOATIME only for the file's owner; other users get a normal open. Errors: those of LocalPaths::open().
+  Result<OpenedPath> open_noatime(TrackedCall& call, PathView path);
+  // Reads up to `size` bytes at `offset`. Errors: io, too_large (allocation failed).
   Result<Bytes> read_range(PathView path, int fd, uint64_t offset, uint64_t size) const;
   // Returns whether `file` changed, or was being rewritten, since its status was read. Errors: io.
   Result<bool> has_changed(PathView path, const OpenFile& file) const;
-  // Keeps rewrites out until the lock is destroyed, and refreshes the status. Errors: would_block, io.
+  // Blocks in-place rewrites until the lock is destroyed, and refreshes the status. Errors: would_block, io.
   Result<std::unique_ptr<RewriteLock>> block_rewrites(const Context& ctx, PathView path, OpenFile& file) const;
 
   // --- local_replace.cc: whole-file writes ---
@@ -123,7 +127,8 @@ class LocalFileSystem final : public FileSystem {
   };
   using StageItem = std::function<Result<Staged>(size_t index, DirectorySyncs& directories)>;
 
-  // May this process write over the existing `target`? Errors: is_a_directory, invalid_operation, permission_denied.
+  // Checks that this process may overwrite the existing `target`.
+  // Errors: is_a_directory, invalid_operation, permission_denied.
   Result<void> check_writable(PathView path, const Target& target) const;
   // Creates an empty temporary file with the target's metadata. Returns null if the target must be rewritten in place.
   Result<std::unique_ptr<TempFile>> make_temp(PathView path, const Target& target) const;
@@ -145,42 +150,42 @@ class LocalFileSystem final : public FileSystem {
   Result<void> sync_change(PathView path, int fd);
   Result<void> sync_parent(PathView path, int dir_fd);
   // Sets the modification time so that the file's version changes. Returns 0 or a negated errno.
-  int stamp_now(int fd) const;
+  int update_mtime(int fd) const;
   // Call before changing a file's contents in place. Clears set-ID bits and reports hard links through `call`.
   Result<void> begin_change(TrackedCall& call, PathView path, const OpenFile& file) const;
   Result<WriteResult> write_in_place(TrackedCall& call, PathView path, std::string_view data, uint64_t offset,
                                      WriteFlag flag);
   // Creates a directory with exactly `mode`, unless that is the default. Returns 0 or a negated errno.
   int make_directory(const NamedEntry& entry, uint32_t mode) const;
-  // The state after a change in place, with a version that differs from the one before.
-  Result<FileMeta> settle(PathView path, const OpenFile& file) const;
-  // Locks the file at `path` against other compare_and_* and checks its content; nullopt when missing or different.
-  struct Compared {
+  // Call after changing a file in place. Ensures that its version has changed, and returns the new metadata.
+  Result<FileMeta> finish_change(PathView path, const OpenFile& file) const;
+  struct LockedFile {
     Target target;
     OwnedFd fd;  // holds the lock
     ForkGuard fork_guard;
   };
-  Result<std::optional<Compared>> lock_and_compare(TrackedCall& call, PathView path, std::string_view expected) const;
+  // Locks the file against other compare_and_* calls. Returns nullopt if it is missing or differs from `expected`.
+  Result<std::optional<LockedFile>> lock_and_compare(TrackedCall& call, PathView path, std::string_view expected) const;
 
-  // --- local_trees.cc: names and directories ---
-  // Copies `size` bytes of `from` into `to`. 0, a negated errno, or -ENODATA when the source ended early.
+  // Copies `size` bytes between descriptors. Returns 0 or a negated errno, which is -ENODATA if the source is shorter.
   int copy_bytes(int from, int to, uint64_t size) const;
   // ensure_parent_dirs() and remove(), leaving the sync to the caller.
   Result<void> make_parents(TrackedCall& call, PathView path, uint32_t mode, DirectorySyncs& directories);
   Result<NamedEntry> remove_entry(TrackedCall& call, PathView path);
   // Syncs a file that is about to replace another, so that a power cut cannot leave the target empty.
   Result<void> sync_before_replacing(PathView from, const NamedEntry& entry, const struct stat& source);
-  // Whether `name`, in the directory, is a temporary file that a crash left.
-  bool is_left_temp(int dir_fd, const char* name) const;
-  // Removes them; true when there were any. Only for mutations, which tell a cache that the directory has changed.
-  bool clear_stale_temps(int dir_fd, const char* name) const;
-  // Everything below a directory. Errors: those of remove_all.
-  Result<void> remove_below(TrackedCall& call, PathView path);
-  // The files of one directory; its directories are added to `subdirs`.
+  // Returns whether `name` is a temporary file that a crashed process left behind.
+  bool is_stale_temp(int dir_fd, const char* name) const;
+  // Removes stale temporary files from the directory `name` and returns whether there were any. This changes the
+  // directory's times, so only mutations may call it: they invalidate the cached times.
+  bool remove_stale_temps(int dir_fd, const char* name) const;
+  // Recursively removes the contents of a directory. Errors: those of remove_all().
+  Result<void> remove_children(TrackedCall& call, PathView path);
+  // Unlinks the files in one directory and appends its subdirectories to `subdirs`.
   Result<void> unlink_files(TrackedCall& call, PathView dir_path, std::vector<Path>& subdirs);
-  // The entry of something that exists, links not followed, and its status. Errors: not_found naming `path`.
-  Result<NamedEntry> find_name(TrackedCall& call, PathView path, struct stat& status) const;
-  bool may_be_one_entry(const NamedEntry& a, const NamedEntry& b) const;
+  // Returns the directory entry of `path` and fills `status`. Does not follow a final symlink. Errors: not_found.
+  Result<NamedEntry> find_entry(TrackedCall& call, PathView path, struct stat& status) const;
+  bool may_be_same_entry(const NamedEntry& a, const NamedEntry& b) const;
   Result<void> rename_entry(PathView from, const NamedEntry& old_entry, const struct stat& source, PathView to,
                             const NamedEntry& new_entry);
 
@@ -188,11 +193,11 @@ class LocalFileSystem final : public FileSystem {
   PosixFiles& files_;
   const Clock& clock_;
   LocalPaths paths_;
-  uint64_t settling_device_ = 0;  // that stamps changes by clock_; 0 = there is none
+  uint64_t local_clock_device_ = 0;  // the root's device if its file times come from clock_, otherwise 0
   const FileSystemTraits traits_;
-  std::atomic<bool> leaves_access_times_{true};  // false: some files are another user's
+  std::atomic<bool> use_noatime_{true};  // cleared when the kernel first rejects O_NOATIME
   mutable TempNames temp_names_;
-  LeftTemps left_temps_;
+  StaleTempDirectories stale_temp_dirs_;
   Syncer syncer_{files_, paths_.root_fd()};
 };
 

@@ -1,4 +1,4 @@
-// What only localfs does: modes and owners of the host, times, identity, locks of other programs, costs in calls.
+// Tests behaviour specific to localfs: modes, owners, times, identity, file locks, temporary files, system call counts.
 #include "ragfs/backends/local/local_file_system.h"
 
 #include <fcntl.h>
@@ -21,7 +21,7 @@ class LocalCosts : public LocalTestTree {};
 class CaseA16 : public LocalTestTree {};
 class CaseD35 : public LocalTestTree {};
 
-TEST_F(LocalFileSystemTest, ConfigurationIsChecked) {
+TEST_F(LocalFileSystemTest, ValidatesConfig) {
   EXPECT_EQ(LocalFileSystem::open({}).error().code, ErrorCode::config);
   EXPECT_EQ(LocalFileSystem::open({}).error().message, "local_dir is required in configuration");
   LocalConfig config;
@@ -41,14 +41,14 @@ TEST_F(LocalFileSystemTest, ConfigurationIsChecked) {
             "plugin error: base path is not a directory: " + config.root_dir);
 }
 
-TEST_F(LocalFileSystemTest, AnOldKernelIsNamed) {
+TEST_F(LocalFileSystemTest, RequiresOpenat2) {
   files.add(Fault("openat2", ENOSYS));
   LocalConfig config;
   config.root_dir = root;
   EXPECT_EQ(kind(LocalFileSystem::open(config, files)), "not_supported");
 }
 
-TEST_F(LocalFileSystemTest, TheIdentityIsThatOfTheDirectory) {
+TEST_F(LocalFileSystemTest, IdentityFollowsDirectoryNotPath) {
   const std::string identity = fs->traits().identity;
   EXPECT_TRUE(identity.starts_with("local:")) << identity;
   host::create_symlink(root, base / "alias");
@@ -60,7 +60,7 @@ TEST_F(LocalFileSystemTest, TheIdentityIsThatOfTheDirectory) {
   host::rename(root, base / "moved");
   config.root_dir = (base / "moved").string();
   EXPECT_EQ(LocalFileSystem::open(config).value()->traits().identity, identity) << "a moved directory is the same data";
-  // The same name, and where the file system reuses inode numbers even the same inode, but other data.
+  // A new directory has the same name, and possibly the same inode number, but holds different data.
   fs.reset();
   host::remove_all(base / "moved");
   host::create_directory(root);
@@ -68,7 +68,7 @@ TEST_F(LocalFileSystemTest, TheIdentityIsThatOfTheDirectory) {
   EXPECT_NE(LocalFileSystem::open(config).value()->traits().identity, identity);
 }
 
-TEST_F(LocalFileSystemTest, ErrorsNameTheHostsParent) {
+TEST_F(LocalFileSystemTest, MissingParentErrorsContainHostPath) {
   EXPECT_EQ(fs->mkdir(ctx, P("/no/parent"), 0755).error().text(), "not found: " + (root / "no").string());
   EXPECT_EQ(fs->create(ctx, P("/no/f")).error().text(), "not found: " + (root / "no").string());
   EXPECT_EQ(fs->write(ctx, P("/no/f"), "x", 0, WriteFlag::create).error().text(),
@@ -76,7 +76,7 @@ TEST_F(LocalFileSystemTest, ErrorsNameTheHostsParent) {
   EXPECT_EQ(fs->read(ctx, P("/no/f"), 0, 0).error().text(), "not found: /no/f");
 }
 
-TEST_F(LocalFileSystemTest, OverwritingKeepsTheHostsModeAndOwner) {
+TEST_F(LocalFileSystemTest, OverwriteKeepsModeAndOwner) {
   host_write(root / "f", "old");
   ASSERT_EQ(::chmod((root / "f").c_str(), 0640), 0);
   const bool is_root = ::geteuid() == 0;
@@ -100,9 +100,9 @@ TEST_F(LocalFileSystemTest, OverwritingKeepsTheHostsModeAndOwner) {
   EXPECT_EQ(host_stat(root / "d").st_mode & 07777U, 0700U);
 }
 
-// Runs `body` as an ordinary user in a process of its own; its result is the exit code.
+// Runs `body` as an unprivileged user in a child process and returns its result.
 template <typename Body>
-int as_ordinary_user(Body body) {
+int run_unprivileged(Body body) {
   const pid_t child = ::fork();
   if (child == 0) {
     if (::setegid(65534) != 0 || ::seteuid(65534) != 0) ::_exit(99);
@@ -113,7 +113,7 @@ int as_ordinary_user(Body body) {
   return WEXITSTATUS(status);
 }
 
-TEST_F(LocalFileSystemTest, ThePermissionsOfTheHostHold) {
+TEST_F(LocalFileSystemTest, EnforcesHostPermissions) {
   if (::geteuid() != 0) GTEST_SKIP() << "needs root to become another user";
   ASSERT_EQ(::chmod(base.c_str(), 0755), 0);
   ASSERT_EQ(::chmod(root.c_str(), 0777), 0);
@@ -124,7 +124,7 @@ TEST_F(LocalFileSystemTest, ThePermissionsOfTheHostHold) {
   ASSERT_EQ(::chmod((root / "closed").c_str(), 0700), 0);
   ASSERT_EQ(::chmod((root / "read-only").c_str(), 0444), 0);
   ASSERT_EQ(::chmod((root / "secret").c_str(), 0600), 0);
-  const int failed_step = as_ordinary_user([&] {
+  const int failed_step = run_unprivileged([&] {
     const std::string denied = "permission_denied";
     if (kind(fs->read_dir(ctx, P("/closed"))) != denied) return 1;
     if (get("/closed/f") != "<permission_denied>") return 2;
@@ -142,7 +142,7 @@ TEST_F(LocalFileSystemTest, ThePermissionsOfTheHostHold) {
   EXPECT_EQ(host_read(root / "read-only"), "kept");
 }
 
-TEST_F(LocalFileSystemTest, TimesBefore1970AreCarried) {
+TEST_F(LocalFileSystemTest, SupportsTimesBefore1970) {
   host_write(root / "f", "old");
   const struct timespec times[2] = {{.tv_sec = -1'000'000, .tv_nsec = 250'000'000},
                                     {.tv_sec = -1'000'000, .tv_nsec = 250'000'000}};
@@ -153,7 +153,7 @@ TEST_F(LocalFileSystemTest, TimesBefore1970AreCarried) {
   EXPECT_EQ(fs->read_dir(ctx, P("/"))->at(0).mtime_ns, kExpected);
 }
 
-TEST_F(LocalFileSystemTest, AReadForTheCacheLeavesTheAccessTime) {
+TEST_F(LocalFileSystemTest, ReadFileKeepsAccessTime) {
   host_write(root / "f", "old");
   const struct timespec times[2] = {{.tv_sec = 1'000'000, .tv_nsec = 0}, {.tv_sec = 1'000'000, .tv_nsec = 0}};
   ASSERT_EQ(::utimensat(AT_FDCWD, (root / "f").c_str(), times, 0), 0);
@@ -161,7 +161,7 @@ TEST_F(LocalFileSystemTest, AReadForTheCacheLeavesTheAccessTime) {
   EXPECT_EQ(host_stat(root / "f").st_atim.tv_sec, 1'000'000);
 }
 
-// A clock tick holds many writes; the version tells them apart all the same, with reused inode numbers too.
+// Many writes fit into one clock tick. Each must get a new version, even if inode numbers are reused.
 TEST_F(LocalFileSystemTest, VersionsDifferWithinOneClockTick) {
   std::set<std::string> seen;
   ASSERT_EQ(put("/f", "0000"), "ok");
@@ -179,7 +179,7 @@ TEST_F(LocalFileSystemTest, VersionsDifferWithinOneClockTick) {
   }
 }
 
-TEST_F(LocalFileSystemTest, ADirectoryOf100000Entries) {
+TEST_F(LocalFileSystemTest, HandlesDirectoryWith100000Entries) {
   host::create_directory(root / "d");
   const int dir_fd = ::open((root / "d").c_str(), O_RDONLY | O_DIRECTORY);
   ASSERT_GE(dir_fd, 0);
@@ -201,7 +201,7 @@ TEST_F(LocalFileSystemTest, ADirectoryOf100000Entries) {
 
 // --- locks of other programs ---
 
-TEST_F(CaseA16, CompareAndSwapMeetsTheFcntlLockOfAnotherProcess) {
+TEST_F(CaseA16, CompareAndSwapRespectsFcntlLockOfOtherProcess) {
   host_write(root / "token", "owner:1:E");
   int ready[2];
   int go[2];
@@ -232,19 +232,19 @@ TEST_F(CaseA16, CompareAndSwapMeetsTheFcntlLockOfAnotherProcess) {
   for (const int fd : {ready[0], ready[1], go[0], go[1]}) ::close(fd);
 }
 
-TEST_F(CaseA16, AReplacedFileIsNotSwapped) {
+TEST_F(CaseA16, CompareAndSwapFailsOnReplacedFile) {
   host_write(root / "token", "same");
   files.add(Fault("try_lock").run([&] {
     host_write(root / "other", "same");
     host::rename(root / "other", root / "token");
   }));
-  EXPECT_FALSE(*fs->compare_and_write(ctx, P("/token"), "same", "new")) << "the file is another one by now";
+  EXPECT_FALSE(*fs->compare_and_write(ctx, P("/token"), "same", "new")) << "the file was replaced";
   EXPECT_EQ(get("/token"), "same");
   files.add(Fault("try_lock").run([&] { host::remove(root / "token"); }));
   EXPECT_FALSE(*fs->compare_and_remove(ctx, P("/token"), "same"));
 }
 
-TEST_F(CaseA16, EmptyAndOddTokensAreSwappedByContent) {
+TEST_F(CaseA16, CompareAndSwapAcceptsEmptyAndMalformedTokens) {
   for (const std::string_view token : {"", "garbage", "owner:99999999999999999999:E", "\n"}) {
     host_write(root / "token", token);
     EXPECT_FALSE(*fs->compare_and_write(ctx, P("/token"), std::string(token) + "x", "mine"));
@@ -255,11 +255,11 @@ TEST_F(CaseA16, EmptyAndOddTokensAreSwappedByContent) {
 
 // --- temporary files ---
 
-TEST_F(LocalTemps, NamesHaveOneFormAndOneLength) {
-  TempNames names_maker;
-  const std::string name = names_maker.next();
+TEST_F(LocalTemps, NamesHaveFixedFormat) {
+  TempNames temp_names;
+  const std::string name = temp_names.next();
   EXPECT_TRUE(TempNames::is_temp(name)) << name;
-  EXPECT_NE(name, names_maker.next());
+  EXPECT_NE(name, temp_names.next());
   EXPECT_NE(TempNames().next().substr(29), name.substr(29)) << "two objects share a counter";
   EXPECT_LE(name.size(), 255U);
   EXPECT_TRUE(TempNames::in_path(P("/" + name)));
@@ -271,7 +271,7 @@ TEST_F(LocalTemps, NamesHaveOneFormAndOneLength) {
   }
 }
 
-TEST_F(LocalTemps, AreNeitherListedNorReached) {
+TEST_F(LocalTemps, AreHiddenAndInaccessible) {
   const std::string name = TempNames().next();
   host_write(root / name, "in flight");
   ASSERT_EQ(put("/f", "x"), "ok");
@@ -282,34 +282,34 @@ TEST_F(LocalTemps, AreNeitherListedNorReached) {
   EXPECT_EQ(kind(fs->mkdir(ctx, P("/" + name), 0755)), "invalid_path");
   EXPECT_EQ(kind(fs->ensure_parent_dirs(ctx, P("/" + name + "/f"), 0755)), "invalid_path");
   EXPECT_EQ(kind(fs->rename(ctx, P("/f"), P("/" + name))), "invalid_path");
-  EXPECT_TRUE(host::exists(root / name)) << "a living process may still be filling it";
+  EXPECT_TRUE(host::exists(root / name)) << "a running process may still be filling it";
 }
 
-TEST_F(LocalTemps, ThoseOfTheDeadAreRemoved) {
+TEST_F(LocalTemps, WriteRemovesStaleFiles) {
   const pid_t child = ::fork();
   ASSERT_GE(child, 0);
   if (child == 0) ::_exit(0);
   ASSERT_EQ(::waitpid(child, nullptr, 0), child);
-  const std::string mine = TempNames().next();
+  const std::string of_this_process = TempNames().next();
   const std::string pid_digits = fmt::format("{:08x}", static_cast<unsigned>(child));
-  std::string of_the_dead = mine;
-  of_the_dead.replace(20, 8, pid_digits);
-  std::string of_another_machine = mine;
+  std::string of_dead_process = of_this_process;
+  of_dead_process.replace(20, 8, pid_digits);
+  std::string of_another_machine = of_this_process;
   of_another_machine.replace(11, 8, "00000000");
   std::string old_of_another_machine = of_another_machine;
   old_of_another_machine.back() = old_of_another_machine.back() == '0' ? '1' : '0';
-  for (const std::string& name : {mine, of_the_dead, of_another_machine, old_of_another_machine}) {
+  for (const std::string& name : {of_this_process, of_dead_process, of_another_machine, old_of_another_machine}) {
     ASSERT_TRUE(TempNames::is_temp(name)) << name;
     host_write(root / name, "left");
   }
   host::last_write_time(root / old_of_another_machine, host::file_time_type::clock::now() - std::chrono::hours(2));
   EXPECT_TRUE(names("/").empty());
   EXPECT_EQ(put("/f", "x"), "ok");
-  EXPECT_EQ(host_names(root), (std::set<std::string>{mine, of_another_machine, "f"}));
+  EXPECT_EQ(host_names(root), (std::set<std::string>{of_this_process, of_another_machine, "f"}));
 }
 
-// The listing of the directory around it, cached before, went on showing the old time.
-TEST_F(LocalTemps, ToListADirectoryAfterACrashDoesNotChangeItsTimes) {
+// Regression test: a listing removed stale files, so the cached listing of the parent showed an outdated mtime.
+TEST_F(LocalTemps, ListingStaleFilesKeepsDirectoryTimes) {
   host::create_directory(root / "d");
   std::string stale = TempNames().next();
   stale.replace(11, 8, "00000000");
@@ -319,10 +319,10 @@ TEST_F(LocalTemps, ToListADirectoryAfterACrashDoesNotChangeItsTimes) {
   EXPECT_TRUE(names("/d").empty());
   EXPECT_EQ(host::last_write_time(root / "d"), time);
   EXPECT_EQ(put("/d/f", "x"), "ok");
-  EXPECT_EQ(host_names(root / "d"), std::set<std::string>{"f"}) << "what changes the directory anyway cleans it up";
+  EXPECT_EQ(host_names(root / "d"), std::set<std::string>{"f"}) << "the next write removes the stale file";
 }
 
-TEST_F(LocalTemps, DoNotKeepAnEmptyDirectoryFromGoingOrBeingReplaced) {
+TEST_F(LocalTemps, StaleFilesDoNotBlockRemoveOrRename) {
   std::string stale = TempNames().next();
   stale.replace(11, 8, "00000000");
   for (const char* dir : {"d", "e", "g"}) host::create_directory(root / dir);
@@ -335,9 +335,9 @@ TEST_F(LocalTemps, DoNotKeepAnEmptyDirectoryFromGoingOrBeingReplaced) {
   EXPECT_EQ(host_names(root), std::set<std::string>{"e"});
 }
 
-// --- costs ---
+// --- system call counts ---
 
-TEST_F(LocalCosts, AReadIsOneCallAStep) {
+TEST_F(LocalCosts, BasicOperationsMakeExpectedSystemCalls) {
   host::create_directories(root / "a/b");
   host_write(root / "a/b/f", std::string(4096, 'x'));
   files.reset_calls();
@@ -345,7 +345,7 @@ TEST_F(LocalCosts, AReadIsOneCallAStep) {
   EXPECT_EQ(files.all_calls(), 6) << "open, fstat, read, test the rewrite lock, fstat, close";
   files.reset_calls();
   ASSERT_EQ(kind(fs->read_file(ctx, P("/a/b/f"))), "ok");
-  EXPECT_EQ(files.all_calls(), 7) << "it was written just now: the look before the bytes and the one after them differ";
+  EXPECT_EQ(files.all_calls(), 7) << "a recently written file is read again on the slow path";
   files.reset_calls();
   ASSERT_EQ(kind(fs->stat(ctx, P("/a/b/f"))), "ok");
   EXPECT_EQ(files.all_calls(), 3);
@@ -361,9 +361,9 @@ TEST_F(LocalCosts, AReadIsOneCallAStep) {
   EXPECT_LE(files.calls_except("fgetxattr"), ::geteuid() == 0 ? 17 : 18) << "only root skips the permission check";
 }
 
-// To open one file of a directory with millions of them took minutes.
-TEST_F(CaseD35, OneFileCostsTheSameCallsHoweverManyLieBesideIt) {
-  const auto calls_of_everything = [&](const std::string& directory) {
+// The reported bug: opening a file took minutes in a directory with millions of entries.
+TEST_F(CaseD35, CallCountIsIndependentOfDirectorySize) {
+  const auto count_calls = [&](const std::string& directory) {
     files.reset_calls();
     EXPECT_EQ(put(directory + "/f", "x", WriteFlag::create_new), "ok");
     EXPECT_EQ(put(directory + "/f", "y"), "ok");
@@ -380,11 +380,11 @@ TEST_F(CaseD35, OneFileCostsTheSameCallsHoweverManyLieBesideIt) {
   for (int i = 0; i < 50'000; ++i) {
     ASSERT_EQ(::mknod((root / "many" / ("f" + std::to_string(i))).c_str(), S_IFREG | 0644, 0), 0);
   }
-  EXPECT_EQ(calls_of_everything("/many"), calls_of_everything("/few"));
+  EXPECT_EQ(count_calls("/many"), count_calls("/few"));
 }
 
-// What the clock says is the only difference: the files are as young as those above.
-TEST_F(LocalCosts, AFileThatSettledLongAgoIsLookedAtOnce) {
+// The clock is one hour ahead, so new files count as old enough for the StableRead fast path.
+TEST_F(LocalCosts, OldSmallFileNeedsOneStat) {
   ManualClock clock(Clock::system().wall_ns() + 3'600'000'000'000);
   open({}, clock);
   for (const size_t size : {0, 1, 4096, 16'383}) {
@@ -398,11 +398,11 @@ TEST_F(LocalCosts, AFileThatSettledLongAgoIsLookedAtOnce) {
     EXPECT_EQ(content->meta.version, fs->version(ctx, P("/f")).value());
   }
   host_write(root / "f", std::string(16'384, 'x'));
-  EXPECT_EQ(get("/f"), std::string(16'384, 'x')) << "not small";
+  EXPECT_EQ(get("/f"), std::string(16'384, 'x')) << "too large for the fast path";
   EXPECT_EQ(get("/"), "<is_a_directory>");
 }
 
-TEST_F(LocalCosts, AFileSystemThatDoesNotStampHereIsLookedAtTwice) {
+TEST_F(LocalCosts, UnknownFileSystemNeedsTwoStats) {
   ManualClock clock(Clock::system().wall_ns() + 3'600'000'000'000);
   files.add(Fault("fstatfs", EIO));
   open({}, clock);
@@ -412,7 +412,7 @@ TEST_F(LocalCosts, AFileSystemThatDoesNotStampHereIsLookedAtTwice) {
   EXPECT_EQ(files.all_calls(), 6) << "open, fstat, read, test the rewrite lock, fstat, close";
 }
 
-TEST_F(LocalCosts, ARangeOfALargeFileReadsTheRangeOnly) {
+TEST_F(LocalCosts, RangeReadDoesNotReadWholeFile) {
   host_write(root / "f", "");
   ASSERT_EQ(::truncate((root / "f").c_str(), 1LL << 42), 0);  // 4 TiB, sparse: reading it whole cannot work
   files.reset_calls();

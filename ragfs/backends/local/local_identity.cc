@@ -77,12 +77,12 @@ std::vector<std::string> bind_mount_aliases(const std::string& directory, PosixF
 std::vector<EnclosingDirectory> walk_to_root(std::string directory, PosixFiles& files) {
   constexpr size_t kMaxLevels = 4096;
   std::vector<EnclosingDirectory> chain;
-  OwnedFd at(files, files.openat(AT_FDCWD, directory.c_str(), kPathOnly, 0));
-  while (at && chain.size() < kMaxLevels) {
-    Result<std::string> identity = local_identity(files, at.get(), directory);
+  OwnedFd current(files, files.openat(AT_FDCWD, directory.c_str(), kPathOnly, 0));
+  while (current && chain.size() < kMaxLevels) {
+    Result<std::string> identity = local_identity(files, current.get(), directory);
     if (!identity || (!chain.empty() && *identity == chain.back().identity)) break;  // "/" is its own parent
     chain.push_back({*std::move(identity), directory});
-    at = OwnedFd(files, files.openat(at.get(), "..", kPathOnly, 0));
+    current = OwnedFd(files, files.openat(current.get(), "..", kPathOnly, 0));
     directory += "/..";
   }
   return chain;
@@ -90,12 +90,12 @@ std::vector<EnclosingDirectory> walk_to_root(std::string directory, PosixFiles& 
 
 }  // namespace
 
-// Device and inode name the directory; its time of birth tells a directory that was removed and made again, or another
-// disk that got the device's number, from the one before.
-Result<std::string> local_identity(PosixFiles& files, int directory_fd, const std::string& shown) {
+// Device and inode numbers can be reused by a recreated directory or by another disk. The birth time distinguishes
+// them.
+Result<std::string> local_identity(PosixFiles& files, int directory_fd, const std::string& display_path) {
   struct statx status = {};
   const int result = files.statx(directory_fd, "", AT_EMPTY_PATH, STATX_INO | STATX_BTIME, &status);
-  if (result < 0) return std::unexpected(error_from_errno(-result, shown));
+  if (result < 0) return std::unexpected(error_from_errno(-result, display_path));
   int64_t birth_ns = 0;
   if ((status.stx_mask & STATX_BTIME) != 0)
     birth_ns = status.stx_btime.tv_sec * 1'000'000'000LL + status.stx_btime.tv_nsec;

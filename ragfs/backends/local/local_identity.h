@@ -1,6 +1,6 @@
-// The identity of a local directory: what names its data, wherever it is mounted and whatever it is called.
+// Computes the identity of a local directory: a string that is independent of the directory's name and mount point.
 //
-// Not for: files. Thread-safety: functions without state.
+// Thread-safety: the functions have no state.
 #pragma once
 
 #include <string>
@@ -11,8 +11,8 @@
 
 namespace ragfs {
 
-// `shown`: what an error names. Errors: those of the system.
-Result<std::string> local_identity(PosixFiles& files, int directory_fd, const std::string& shown);
+// `display_path` is used only in error messages. Errors: those of statx(2).
+Result<std::string> local_identity(PosixFiles& files, int directory_fd, const std::string& display_path);
 
 struct EnclosingDirectory {
   std::string identity;

@@ -1,4 +1,4 @@
-// Symlinks, hard links and what is neither file nor directory.
+// Tests localfs with symlinks, hard links and special files.
 #include <sys/socket.h>
 #include <sys/un.h>
 #include <unistd.h>
@@ -13,7 +13,7 @@ namespace host = std::filesystem;
 class LocalLinks : public LocalTestTree {};
 class CaseA13LocalEscapes : public LocalTestTree {};
 
-TEST_F(LocalLinks, CallsThroughASymlinkAreAliasedOnSuccessAndOnFailure) {
+TEST_F(LocalLinks, SymlinkSetsAliasedFlagOnSuccessAndFailure) {
   host::create_directory(root / "real");
   host::create_symlink("real", root / "link");
   for (const std::string dir : {"/real", "/link"}) {
@@ -50,7 +50,7 @@ TEST_F(LocalLinks, CallsThroughASymlinkAreAliasedOnSuccessAndOnFailure) {
   }
 }
 
-TEST_F(CaseA13LocalEscapes, NoLinkLeadsOutOfTheRoot) {
+TEST_F(CaseA13LocalEscapes, RejectsLinksThatLeaveRoot) {
   host::create_directory(base / "outside");
   host_write(base / "outside/secret", "secret");
   host::create_symlink(base / "outside", root / "absolute");
@@ -98,18 +98,18 @@ TEST_F(CaseA13LocalEscapes, NoLinkLeadsOutOfTheRoot) {
   }
   EXPECT_EQ(host_read(base / "outside/secret"), "secret");
   EXPECT_EQ(host_names(base / "outside"), std::set<std::string>{"secret"});
-  // Removing a link removes the link.
+  // Removing a link does not affect its target.
   EXPECT_EQ(kind(fs->remove(ctx, P("/file"))), "ok");
   EXPECT_EQ(kind(fs->remove_all(ctx, P("/absolute"))), "ok");
   EXPECT_EQ(kind(fs->remove_all(ctx, P("/"))), "ok");
   EXPECT_EQ(host_read(base / "outside/secret"), "secret");
 }
 
-TEST_F(LocalLinks, LinksInsideTheRootAreFollowed) {
+TEST_F(LocalLinks, FollowsLinksInsideRoot) {
   host::create_directories(root / "real/sub");
   host_write(root / "real/f", "content");
   host::create_symlink("real", root / "dir");
-  host::create_symlink(root / "real", root / "absolute");  // absolute, and leads inside
+  host::create_symlink(root / "real", root / "absolute");  // an absolute link to a target inside the root
   host::create_symlink("../real/f", root / "real/sub-link");
   host::create_symlink("real/f", root / "file");
   host::create_symlink("file", root / "chain");
@@ -118,7 +118,7 @@ TEST_F(LocalLinks, LinksInsideTheRootAreFollowed) {
     const auto content = fs->read_file(ctx, P(path));
     ASSERT_TRUE(content.has_value()) << content.error().text();
     EXPECT_EQ(content->data.view(), "content");
-    EXPECT_FALSE(content->meta.cacheable) << "another path changes it";
+    EXPECT_FALSE(content->meta.cacheable) << "the file can change through another path";
     EXPECT_EQ(fs->stat(ctx, P(path))->size, 7U);
     EXPECT_EQ(fs->stat(ctx, P(path))->kind, FileKind::file);
   }
@@ -128,7 +128,7 @@ TEST_F(LocalLinks, LinksInsideTheRootAreFollowed) {
   EXPECT_EQ(names("/absolute"), (std::set<std::string>{"f", "sub", "sub-link"}));
 }
 
-TEST_F(LocalLinks, WritesGoThroughALinkAndLeaveIt) {
+TEST_F(LocalLinks, WritesFollowAndPreserveSymlinks) {
   host::create_directory(root / "real");
   host_write(root / "real/f", "old");
   host::create_symlink("real/f", root / "link");
@@ -154,7 +154,7 @@ TEST_F(LocalLinks, WritesGoThroughALinkAndLeaveIt) {
   EXPECT_EQ(host_read(root / "real/f"), "swapped");
 }
 
-TEST_F(LocalLinks, DanglingLinksAndLoops) {
+TEST_F(LocalLinks, ReportsDanglingLinksAndLoops) {
   host::create_symlink("nowhere", root / "dangling");
   host::create_symlink("loop2", root / "loop1");
   host::create_symlink("loop1", root / "loop2");
@@ -175,7 +175,7 @@ TEST_F(LocalLinks, DanglingLinksAndLoops) {
   EXPECT_EQ(kind(fs->remove_all(ctx, P("/dangling"))), "ok");
 }
 
-TEST_F(LocalLinks, ListingsShowLinksAsOtherAndWalksPassThem) {
+TEST_F(LocalLinks, ListingsAndTraversalsDoNotFollowLinks) {
   host::create_directories(root / "dir/sub");
   host_write(root / "dir/sub/f", "needle");
   host::create_symlink("dir", root / "link");
@@ -212,8 +212,8 @@ TEST_F(LocalLinks, HardLinksAreNotCacheable) {
   EXPECT_TRUE(fs->read_file(ctx, P("/b"))->meta.cacheable);
 }
 
-// rename(2) of two names of one file succeeds and leaves both.
-TEST_F(LocalLinks, RenamingOneHardLinkOverAnotherRemovesTheOldName) {
+// If both names are hard links to the same file, rename(2) succeeds without removing either.
+TEST_F(LocalLinks, RenameBetweenHardLinksRemovesOldName) {
   host_write(root / "a", "shared");
   host::create_hard_link(root / "a", root / "b");
   EXPECT_EQ(kind(fs->rename(ctx, P("/a"), P("/b"))), "ok");
@@ -221,8 +221,8 @@ TEST_F(LocalLinks, RenamingOneHardLinkOverAnotherRemovesTheOldName) {
   EXPECT_EQ(get("/b"), "shared");
 }
 
-// Through a link the two names are one: to remove "the old one" would remove the file.
-TEST_F(LocalLinks, RenamingAHardLinkOntoItselfThroughALinkedDirectoryKeepsIt) {
+// Both paths refer to the same directory entry, so unlinking the old name would delete the file.
+TEST_F(LocalLinks, RenameOntoItselfThroughSymlinkKeepsFile) {
   host::create_directory(root / "real");
   host::create_directory_symlink("real", root / "link");
   host_write(root / "real/f", "shared");

@@ -11,10 +11,10 @@
 namespace ragfs {
 namespace {
 
-constexpr int kMaxResolveAttempts = 64;  // RESOLVE_BENEATH answers EAGAIN when a rename ran beside it
-constexpr int kLinkAttempts = 8;         // a link that is replaced by another while it is followed
+constexpr int kMaxResolveAttempts = 64;  // RESOLVE_BENEATH fails with EAGAIN during a concurrent rename
+constexpr int kMaxLinkAttempts = 8;         // a symlink may be replaced while it is being followed
 
-// O_PATH takes few flags. For the rest: a FIFO or a terminal must neither block nor become ours.
+// Opening a FIFO must not block, and a terminal must not become the controlling terminal. O_PATH allows neither flag.
 int safe_flags(int flags) {
   return (flags & O_PATH) != 0 ? flags | O_CLOEXEC : flags | O_CLOEXEC | O_NOCTTY | O_NONBLOCK;
 }
@@ -46,7 +46,7 @@ Result<LocalPaths> LocalPaths::open(PosixFiles& files, const std::string& root_d
         -probe.get());
   }
   std::string real;
-  if (paths.name_of(fd, real) == 0) paths.root_dir_ = std::move(real);
+  if (paths.host_path_of(fd, real) == 0) paths.root_dir_ = std::move(real);
   return paths;
 }
 
@@ -55,7 +55,7 @@ std::string LocalPaths::host_path(PathView path) const {
   return root_dir_ == "/" ? std::string(path.text()) : root_dir_ + std::string(path.text());
 }
 
-int LocalPaths::name_of(int fd, std::string& name) const {
+int LocalPaths::host_path_of(int fd, std::string& name) const {
   char target[PATH_MAX];
   const std::string link = fmt::format("/proc/self/fd/{}", fd);
   const ssize_t size =
@@ -66,18 +66,18 @@ int LocalPaths::name_of(int fd, std::string& name) const {
   return 0;
 }
 
-int LocalPaths::place_of(int fd, std::string& relative) const {
-  std::string place;
-  std::string root;  // asked anew: the root may have been moved on the host
-  int result = name_of(fd, place);
-  if (result == 0) result = name_of(root_.get(), root);
+int LocalPaths::relative_path_of(int fd, std::string& relative) const {
+  std::string absolute;
+  std::string root;  // not cached, because the root may have been moved on the host
+  int result = host_path_of(fd, absolute);
+  if (result == 0) result = host_path_of(root_.get(), root);
   if (result < 0) return result;
   if (root == "/") {
-    relative = place.substr(1);
+    relative = absolute.substr(1);
     return 0;
   }
-  if (!place.starts_with(root) || (place.size() > root.size() && place[root.size()] != '/')) return -EXDEV;
-  relative = place.size() > root.size() ? place.substr(root.size() + 1) : std::string();
+  if (!absolute.starts_with(root) || (absolute.size() > root.size() && absolute[root.size()] != '/')) return -EXDEV;
+  relative = absolute.size() > root.size() ? absolute.substr(root.size() + 1) : std::string();
   return 0;
 }
 
@@ -92,14 +92,14 @@ int LocalPaths::open_following(const Context& ctx, PathView path, int flags) con
     return fd == -EXDEV ? open_absolute_link(RelativePath(path).c_str(), flags) : fd;
   }
   // No fallback for absolute links: its errors would reveal which paths exist outside the boundary.
-  const PathView top = boundary(ctx);
-  if (!path.is_within(top)) return -EXDEV;
-  const RelativePath relative(top);
+  const PathView boundary_path = boundary(ctx);
+  if (!path.is_within(boundary_path)) return -EXDEV;
+  const RelativePath relative(boundary_path);
   const OwnedFd dir(*files_, retry_interrupted([&] {
     return files_->openat2(root_.get(), relative.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC, 0, RESOLVE_NO_SYMLINKS);
   }));
   if (!dir) return dir.get() == -ELOOP ? -EXDEV : dir.get();
-  return open_beneath(dir.get(), path.relative_to(top), flags);
+  return open_beneath(dir.get(), path.relative_to(boundary_path), flags);
 }
 
 int LocalPaths::open_beneath(int dir_fd, PathView path, int flags) const {
@@ -112,13 +112,13 @@ int LocalPaths::open_beneath(int dir_fd, PathView path, int flags) const {
 }
 
 int LocalPaths::open_absolute_link(const char* relative, int flags) const {
-  // A descriptor that can only be asked where it is: nothing outside the root is opened for reading or writing.
-  const int where_fd =
+  // The target may be outside the root. O_PATH locates it without opening it for reading or writing.
+  const int target_fd =
       retry_interrupted([&] { return files_->openat2(root_.get(), relative, O_PATH | O_CLOEXEC, 0, 0); });
-  if (where_fd < 0) return where_fd;
-  const OwnedFd where(*files_, where_fd);
+  if (target_fd < 0) return target_fd;
+  const OwnedFd target(*files_, target_fd);
   std::string inside;
-  if (const int result = place_of(where_fd, inside); result < 0) return result;
+  if (const int result = relative_path_of(target_fd, inside); result < 0) return result;
   if (inside.empty()) inside = ".";
   return retry_interrupted(
       [&] { return files_->openat2(root_.get(), inside.c_str(), flags, 0, RESOLVE_NO_SYMLINKS | RESOLVE_BENEATH); });
@@ -130,10 +130,10 @@ Error LocalPaths::lookup_error(int negated_errno, PathView path) const {
     case ENOENT:
     case ENOTDIR: {
       struct stat root = {};
-      const int asked = retry_interrupted([&] { return files_->fstat(root_.get(), &root); });
-      if (asked < 0) return error_from_errno(-asked, text);
+      const int result = retry_interrupted([&] { return files_->fstat(root_.get(), &root); });
+      if (result < 0) return error_from_errno(-result, text);
       if (root.st_nlink == 0) {
-        return {ErrorCode::io, fmt::format("{}: the root directory {} was removed; mount again", text, root_dir_),
+        return {ErrorCode::io, fmt::format("{}: the root directory {} was removed; mount it again", text, root_dir_),
                 -negated_errno};
       }
       return {ErrorCode::not_found, text, -negated_errno};
@@ -161,10 +161,11 @@ Result<OpenedPath> LocalPaths::open(TrackedCall& call, PathView path, int flags)
   }
   if (fd >= 0) return OpenedPath{.fd = OwnedFd(*files_, fd), .via_symlink = via_symlink};
   if (fd == -ENOTDIR && (flags & O_DIRECTORY) != 0) {
-    // Either the end is no directory, or the path goes through a file and names nothing.
-    auto what = open(call, path, O_PATH);
-    if (what) return fail(ErrorCode::not_a_directory, std::string(path.text()), ENOTDIR);
-    return what;
+    // ENOTDIR is ambiguous: the last component is not a directory, or an ancestor is a file and the path does not
+    // exist.
+    auto probe = open(call, path, O_PATH);
+    if (probe) return fail(ErrorCode::not_a_directory, std::string(path.text()), ENOTDIR);
+    return probe;
   }
   return std::unexpected(lookup_error(fd, path));
 }
@@ -172,7 +173,7 @@ Result<OpenedPath> LocalPaths::open(TrackedCall& call, PathView path, int flags)
 Result<NamedEntry> LocalPaths::open_parent(TrackedCall& call, PathView path) const {
   if (path.is_root()) return fail(ErrorCode::invalid_operation, "the root has no parent");
   if (TempNames::in_path(path)) {
-    return fail(ErrorCode::invalid_path, fmt::format("{}: names of this form are temporary files", path.text()));
+    return fail(ErrorCode::invalid_path, fmt::format("{}: this name is reserved for temporary files", path.text()));
   }
   NamedEntry entry;
   entry.name = path.name();
@@ -206,7 +207,7 @@ Result<Path> LocalPaths::real_path(const Context& ctx, PathView path) const {
   auto opened = open(call, path, O_PATH);
   if (!opened) return std::unexpected(std::move(opened.error()));
   std::string inside;
-  const int result = place_of(opened->fd.get(), inside);
+  const int result = relative_path_of(opened->fd.get(), inside);
   if (result < 0) return std::unexpected(lookup_error(result, path));
   auto real = Path::parse(inside);
   // The target may have been moved or removed since it was opened.
@@ -216,10 +217,10 @@ Result<Path> LocalPaths::real_path(const Context& ctx, PathView path) const {
 
 Result<Target> LocalPaths::find_target(TrackedCall& call, PathView path) const {
   Path real;
-  PathView at = path;
-  for (int attempt = 0; attempt < kLinkAttempts; ++attempt) {
-    if (at.is_root()) return fail(ErrorCode::is_a_directory, std::string(path.text()));
-    auto entry = open_parent(call, at);
+  PathView current = path;
+  for (int attempt = 0; attempt < kMaxLinkAttempts; ++attempt) {
+    if (current.is_root()) return fail(ErrorCode::is_a_directory, std::string(path.text()));
+    auto entry = open_parent(call, current);
     if (!entry) return std::unexpected(std::move(entry.error()));
     Target target;
     const int result = retry_interrupted(
@@ -233,10 +234,10 @@ Result<Target> LocalPaths::find_target(TrackedCall& call, PathView path) const {
       return target;
     }
     call.flags.aliased = true;
-    auto leads_to = real_path(call.ctx, at);
-    if (!leads_to) return std::unexpected(std::move(leads_to.error()));
-    real = std::move(*leads_to);
-    at = real;
+    auto resolved = real_path(call.ctx, current);
+    if (!resolved) return std::unexpected(std::move(resolved.error()));
+    real = std::move(*resolved);
+    current = real;
   }
   return std::unexpected(lookup_error(-ELOOP, path));
 }

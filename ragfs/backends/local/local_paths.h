@@ -1,13 +1,14 @@
-// LocalPaths: from a path of the tree to a descriptor below the root directory, and never outside it.
+// LocalPaths: resolves localfs paths to descriptors, and guarantees that they stay below the root directory.
 //
-// How. Every look-up starts at a held descriptor of the root. The first try forbids symlinks, which is what nearly
-// every path needs and costs one system call. Only when a symlink is met is the path resolved again with the kernel's
-// RESOLVE_BENEATH; and where an absolute link was met, the place it leads to is checked to lie below the root and
-// opened from there without links. A link that leaves the root is permission_denied, a dangling one not_found, a loop
-// invalid_path. Nothing is cached, so renames by others are seen.
+// Every lookup starts at an open descriptor of the root and uses openat2 (Linux 5.6). Nothing is cached.
+// 1. The first attempt forbids symlinks. It succeeds for nearly every path and costs one system call.
+// 2. If the path contains a symlink, it is resolved again with RESOLVE_BENEATH.
+// 3. RESOLVE_BENEATH rejects absolute links. If the target of such a link is below the root, it is opened by its
+//    canonical path.
+// A link that leaves the root gives permission_denied, a dangling link not_found, and a loop invalid_path.
+//
 // For a confined caller (Context::root), RESOLVE_BENEATH starts at the caller's root instead, so the kernel enforces
-// the boundary in the same call that opens the file. Absolute links, and links in the root's own path, are refused.
-// Not for: opening by host path. Needs Linux 5.6 (openat2).
+// the boundary in the same call that opens the file. Absolute links, and links in the root's own path, are rejected.
 //
 // Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -20,7 +21,7 @@
 
 namespace ragfs {
 
-// The path as a C string relative to the root: "a/b", "." for the root. Lives on the stack.
+// A path as a C string relative to the root: "a/b", or "." for the root. Does not allocate.
 class RelativePath {
  public:
   explicit RelativePath(PathView path) noexcept;
@@ -43,41 +44,41 @@ struct NamedEntry {
   bool via_symlink = false;
 };
 
-// What stands at the end of a path, links followed.
+// The directory entry that a path resolves to after following symlinks.
 struct Target {
   NamedEntry entry;
   bool exists = false;
-  struct stat status = {};  // of the file itself, never of a link; only when it exists
+  struct stat status = {};  // valid only if `exists`; never describes a symlink
 };
 
 class LocalPaths {
  public:
-  // Errors: plugin (missing or not a directory, in the words of the RAGFS interface), not_supported (old kernel).
+  // Errors: plugin (missing or not a directory; the messages are upstream's), not_supported (old kernel).
   static Result<LocalPaths> open(PosixFiles& files, const std::string& root_dir, Path mount_path);
 
   int root_fd() const { return root_.get(); }
-  // The root's name on the host, as it was when opened; then that of any path.
+  // The host path that the root had when it was opened. host_path() appends `path` to it.
   const std::string& root_dir() const { return root_dir_; }
   std::string host_path(PathView path) const;
 
   // These three lookups set `call.flags.aliased` when they meet a symlink, even if they then fail.
 
-  // Opens what `path` leads to. `flags`: O_RDONLY, O_WRONLY, O_PATH, O_DIRECTORY...; never O_CREAT.
-  // Errors: not_found (also below a file), permission_denied, invalid_path (loop), is_a_directory, not_a_directory
-  // (with O_DIRECTORY).
+  // Opens `path`, following symlinks. `flags` are those of open(2), except O_CREAT.
+  // Errors: not_found (also if an ancestor is a file), permission_denied, invalid_path (symlink loop), is_a_directory,
+  // not_a_directory (with O_DIRECTORY).
   Result<OpenedPath> open(TrackedCall& call, PathView path, int flags) const;
-  // The directory that holds `path`, whether or not `path` exists. A link at its end is not followed.
-  // Errors: not_found and not_a_directory naming the parent; invalid_operation for the root; invalid_path for the name
-  // of a temporary file.
+  // Opens the parent directory of `path`. `path` itself need not exist and is not followed if it is a symlink.
+  // Errors: not_found and not_a_directory for the parent; invalid_operation for the root; invalid_path for the name of
+  // a temporary file.
   Result<NamedEntry> open_parent(TrackedCall& call, PathView path) const;
-  // As open_parent, but with a link at the end of `path` followed: what a write must replace.
+  // Like open_parent(), but follows a final symlink. Returns the entry that a write must replace.
   // Errors: also is_a_directory for the root, not_found for a dangling link.
   Result<Target> find_target(TrackedCall& call, PathView path) const;
 
-  // Where `path` leads, as a path without links. Errors: those of open().
+  // Returns `path` with all symlinks resolved. Errors: those of open().
   Result<Path> real_path(const Context& ctx, PathView path) const;
 
-  // The Error of a failed look-up of `path`. not_found only while the root itself is there.
+  // Converts the errno of a failed lookup of `path`. If the root was removed, returns io instead of not_found.
   Error lookup_error(int negated_errno, PathView path) const;
 
  private:
@@ -89,10 +90,11 @@ class LocalPaths {
   int open_following(const Context& ctx, PathView path, int flags) const;
   int open_beneath(int dir_fd, PathView path, int flags) const;
   int open_absolute_link(const char* relative, int flags) const;
-  // Host name of an open descriptor. 0, or a negated errno; -EXDEV where it cannot be had (/proc is not mounted).
-  int name_of(int fd, std::string& name) const;
-  // Where an open descriptor is, relative to the root ("" = the root). 0, -EXDEV when outside, or a negated errno.
-  int place_of(int fd, std::string& relative) const;
+  // Stores the host path of `fd` in `name`. Returns 0 or a negated errno; -EXDEV if /proc is not mounted.
+  int host_path_of(int fd, std::string& name) const;
+  // Stores the path of `fd` relative to the root ("" for the root itself) in `relative`. Returns 0 or a negated errno;
+  // -EXDEV if the file is outside the root.
+  int relative_path_of(int fd, std::string& relative) const;
 
   PosixFiles* files_;
   OwnedFd root_;

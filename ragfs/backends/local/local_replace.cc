@@ -44,7 +44,7 @@ int overwrite(PosixFiles& files, int fd, off_t old_size, std::string_view data) 
 
 WriteResult result_of_write(uint64_t bytes, const struct stat& status, bool via_symlink) {
   WriteResult written{.bytes = bytes, .meta = meta_of(status, via_symlink)};
-  // After a concurrent append, the meta does not describe the caller's bytes.
+  // After a concurrent append, the metadata does not describe the caller's data.
   if (written.meta.size != bytes) written.meta.cacheable = false;
   return written;
 }
@@ -57,7 +57,7 @@ Result<void> LocalFileSystem::check_writable(PathView path, const Target& target
     return fail(ErrorCode::invalid_operation, fmt::format("{}: not a regular file", path.text()));
   }
   if (::geteuid() == 0) return {};
-  // The rename would need the directory's permission only; a file that was made read-only is not to be replaced.
+  // A rename needs only write permission on the directory, but a read-only file must not be replaced.
   const int result = retry_interrupted(
       [&] { return files_.faccessat(target.entry.dir_fd, target.entry.name.c_str(), W_OK, AT_EACCESS); });
   if (result < 0 && result != -ENOENT) return fail_errno(result, path);
@@ -90,15 +90,15 @@ Result<WriteResult> LocalFileSystem::rewrite_in_place(TrackedCall& call, PathVie
   {
     const auto lock = RewriteLock::acquire(files_, fd, RewriteLock::Mode::exclusive, path, call.ctx.deadline);
     if (!lock) return std::unexpected(lock.error());
-    if (auto looked = look_at(path, file); !looked) return std::unexpected(std::move(looked.error()));
-    if (auto begun = begin_change(call, path, file); !begun) return std::unexpected(std::move(begun.error()));
+    if (auto checked = stat_open_file(path, file); !checked) return std::unexpected(std::move(checked.error()));
+    if (auto prepared = begin_change(call, path, file); !prepared) return std::unexpected(std::move(prepared.error()));
     int result = overwrite(files_, fd, file.status.st_size, data);
-    const int stamped = stamp_now(fd);  // also after a failure, which readers may have seen in part
-    if (result == 0) result = stamped;
+    const int mtime_result = update_mtime(fd);  // also after a failure, which may have changed part of the file
+    if (result == 0) result = mtime_result;
     if (result == 0) result = retry_interrupted([&] { return files_.fstat(fd, &file.status); });
     if (result < 0) return fail_errno(result, path);
   }
-  // Under `atomic` too: this limits the time in which a power cut can tear the file to the call itself.
+  // Sync under `atomic` too, so that a power cut can tear the file only during this call.
   if (durability_of(path) != Durability::none) {
     if (auto synced = check_synced(syncer_.sync_file(fd), path); !synced) return std::unexpected(synced.error());
   }
@@ -118,7 +118,7 @@ Result<LocalFileSystem::Staged> LocalFileSystem::stage(TrackedCall& call, PathVi
     return staged;
   }
   int result = write_fully(files_, staged.temp->fd(), data).error;
-  if (result == 0) result = stamp_now(staged.temp->fd());
+  if (result == 0) result = update_mtime(staged.temp->fd());
   if (result < 0) return fail_errno(result, path);
   staged.result.bytes = data.size();
   return staged;
@@ -158,7 +158,7 @@ Result<WriteResult> LocalFileSystem::publish(TrackedCall& call, Staged& staged, 
   const NamedEntry& entry = staged.target.entry;
   TempFile& temp = *staged.temp;
   RAGFS_PAUSE_POINT("localfs.before_rename");
-  int result = temp.take_name(entry.name.c_str(), staged.exclusive);
+  int result = temp.rename_to(entry.name.c_str(), staged.exclusive);
   if (result < 0 && staged.target.exists && allows_rewrite(result)) {
     const auto data = read_range(path, temp.fd(), 0, staged.result.bytes);
     if (!data) return std::unexpected(data.error());
@@ -166,7 +166,7 @@ Result<WriteResult> LocalFileSystem::publish(TrackedCall& call, Staged& staged, 
     return rewrite_in_place(call, path, staged.target, data->view());
   }
   if (result < 0) return fail_errno(result, path);
-  if (left_temps_.take(path.parent())) clear_stale_temps(entry.dir_fd, ".");
+  if (stale_temp_dirs_.take(path.parent())) remove_stale_temps(entry.dir_fd, ".");
   // The rename changed the ctime, which is part of the version.
   struct stat status = {};
   result = retry_interrupted([&] { return files_.fstat(temp.fd(), &status); });
@@ -216,13 +216,13 @@ std::vector<Result<WriteResult>> LocalFileSystem::commit_many(TrackedCall& call,
   while (results.size() < count) {
     DirectorySyncs directories(syncer_);
     std::vector<Result<Staged>> batch;
-    for (bool alone = false; !alone && batch.size() < max_batch && results.size() + batch.size() < count;) {
+    for (bool needs_own_batch = false; !needs_own_batch && batch.size() < max_batch && results.size() + batch.size() < count;) {
       any_alias = std::exchange(call.flags.aliased, false) || any_alias;
       Result<Staged> staged = stage_item(results.size() + batch.size(), directories);
       // Through a link, an item may depend on an uncommitted one. A failure may come from the space and the descriptors
       // that the batch holds. Such an item is staged again in a batch of its own.
-      alone = !staged || call.flags.aliased;
-      if (!alone || batch.empty()) batch.push_back(std::move(staged));
+      needs_own_batch = !staged || call.flags.aliased;
+      if (!needs_own_batch || batch.empty()) batch.push_back(std::move(staged));
     }
     std::ranges::move(commit(call, batch, directories), std::back_inserter(results));
   }

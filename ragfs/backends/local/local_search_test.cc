@@ -1,4 +1,4 @@
-// grep, tree and glob of localfs on one fixed tree, with the answers that RAGFS 0.5.2 gave for it.
+// Tests grep, tree and glob of localfs on a fixed tree. The expected results were recorded from upstream RAGFS 0.5.2.
 #include <gmock/gmock.h>
 
 #include <algorithm>
@@ -36,7 +36,7 @@ class LocalSearch : public LocalTestTree {
       host_write(root / "g" / path, content);
     }
   }
-  // "file:line:content" of each match; the kind of the error alone when there is one.
+  // Returns "file:line:content" for each match, or only the error kind on failure.
   std::vector<std::string> grep(std::string_view path, GrepOptions options) {
     std::vector<std::string> found;
     auto done = fs->grep(ctx, P(path), options, [&](GrepMatch&& match) {
@@ -62,8 +62,8 @@ class LocalSearch : public LocalTestTree {
   }
 };
 
-// Most directories tell the kinds of their entries, and a search needs no more; XFS without `ftype` does not.
-TEST_F(LocalSearch, FilesThatArePassedAreNotLookedAtWhereTheirDirectoryTellsKinds) {
+// Most file systems return entry types with a listing, which is all that a search needs. XFS without `ftype` does not.
+TEST_F(LocalSearch, SkipsStatIfListingHasEntryTypes) {
   host::create_symlink("a.md", root / "g" / "link.md");
   const auto search = [&] {
     std::vector<std::string> found = glob("**/*.md", {});
@@ -73,13 +73,13 @@ TEST_F(LocalSearch, FilesThatArePassedAreNotLookedAtWhereTheirDirectoryTellsKind
   files.reset_calls();
   const std::vector<std::string> found = search();
   EXPECT_GT(found.size(), 10U);
-  EXPECT_LE(files.calls("fstatat"), 1) << "the root of the search";
+  EXPECT_LE(files.calls("fstatat"), 1) << "only the root of the search needs a stat";
   files.add(Fault("getdents64").times(-1).drop());
   EXPECT_EQ(search(), found);
   EXPECT_GT(files.calls("fstatat"), 10);
 }
 
-TEST_F(LocalSearch, GrepLeavesOutWhatRgLeavesOut) {
+TEST_F(LocalSearch, GrepSkipsSameFilesAsRipgrep) {
   EXPECT_THAT(grep("/g", {.pattern = "needle"}),
               UnorderedElementsAre("Z.md:1:zed needle", "a.md:1:one needle", "a.md:3:three needle line end",
                                    "b.txt:1:needle in txt", "uni.md:1:\xe4\xb8\xad\xe6\x96\x87 needle"));
@@ -89,19 +89,19 @@ TEST_F(LocalSearch, GrepLeavesOutWhatRgLeavesOut) {
                                    "sub/deep/d.md:1:needle d", "uni.md:1:\xe4\xb8\xad\xe6\x96\x87 needle"));
   EXPECT_THAT(grep("/g/a.md", {.pattern = "needle"}), ElementsAre(".:1:one needle", ".:3:three needle line end"));
   EXPECT_THAT(grep("/g", {.pattern = "line end$", .recursive = true}), ElementsAre("a.md:3:three needle line end"));
-  EXPECT_EQ(grep("/g", {.pattern = "", .recursive = true}).size(), 12U) << "the file with a UTF-16 mark is decoded";
+  EXPECT_EQ(grep("/g", {.pattern = "", .recursive = true}).size(), 12U) << "the file with a UTF-16 byte order mark is decoded";
   EXPECT_THAT(grep("/nope", {.pattern = "x"}), ElementsAre("not_found"));
   EXPECT_THAT(grep("/g", {.pattern = "("}), ElementsAre("invalid_operation"));
 }
 
-TEST_F(LocalSearch, GrepKeepsItsLimits) {
+TEST_F(LocalSearch, GrepRespectsLimits) {
   EXPECT_EQ(grep("/g", {.pattern = "needle", .recursive = true, .node_limit = 3}).size(), 3U);
   EXPECT_EQ(grep("/g", {.pattern = "needle", .recursive = true, .node_limit = 0}).size(), 0U);
   EXPECT_EQ(grep("/g", {.pattern = "needle", .recursive = true, .level_limit = 1}).size(), 5U);
   EXPECT_EQ(grep("/g", {.pattern = "needle", .recursive = true, .exclude_path = "/g/sub"}).size(), 5U);
 }
 
-TEST_F(LocalSearch, GrepPassesUnreadableFilesAndReportsBrokenOnes) {
+TEST_F(LocalSearch, GrepSkipsUnreadableFilesAndReportsIoErrors) {
   files.add(Fault("openat2", EACCES).on("g/a.md").times(-1));
   EXPECT_EQ(grep("/g", {.pattern = "needle", .recursive = true}).size(), 5U);
   files.clear();
@@ -121,7 +121,7 @@ TEST_F(LocalSearch, TreeKeepsHiddenDirectories) {
                           "uni.md", "Z.md"));
 }
 
-TEST_F(LocalSearch, GlobIsSortedByPathAndNamesDirectories) {
+TEST_F(LocalSearch, GlobIsSortedAndIncludesDirectories) {
   EXPECT_THAT(glob("*.md", {}), ElementsAre("Z.md", "a.md", "bad.md", "bin.md", "uni.md"));
   EXPECT_THAT(glob("**", {.show_hidden = true}),
               ElementsAre(".gitignore", ".hdir", ".hdir/e.md", ".hid.md", "Z.md", "a.md", "b.txt", "bad.md", "bin.md",
@@ -137,15 +137,15 @@ TEST_F(LocalSearch, GlobIsSortedByPathAndNamesDirectories) {
   EXPECT_EQ(kind(fs->glob(ctx, P("/g/a.md"), "*", {})), "not_a_directory");
 }
 
-// As rg: what an ignore file lets back in is searched, hidden or not.
-TEST_F(LocalSearch, GrepSearchesHiddenFilesThatARuleLetsIn) {
+// As in ripgrep, a negated ignore rule includes a file even if it is hidden.
+TEST_F(LocalSearch, GrepSearchesHiddenFilesIncludedByRule) {
   host_write(root / "g/.gitignore", "*.log\n!.hdir/\n");
   const auto found = grep("/g", {.pattern = "needle (e|hidden)", .recursive = true});
   EXPECT_THAT(found, ElementsAre(".hdir/e.md:1:needle e"));
 }
 
-// ls shows it; no path leads to it, so a walk leaves it out and goes on.
-TEST_F(LocalSearch, APathThatIsTooLongIsLeftOutOfTheOthers) {
+// A rename can push entries beyond the maximum path length. A traversal skips them and continues.
+TEST_F(LocalSearch, TraversalsSkipOverlongPaths) {
   const std::string part(200, 'x');
   std::string deep = "/g/sub";
   for (int i = 0; i < 18; ++i) {

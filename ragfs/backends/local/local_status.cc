@@ -20,15 +20,15 @@ FileInfo info_of(std::string_view name, const struct stat& status) {
 }
 
 std::string version_of(const struct stat& status) {
-  // Every change moves the ctime; the rest tells changes within one tick of it apart. So short that a string keeps it
-  // in itself: one is made on every cold read.
-  const int64_t changed_ns = to_ns(status.st_ctim);
-  const std::array<int64_t, 3> rest = {static_cast<int64_t>(status.st_ino), status.st_size, to_ns(status.st_mtim)};
-  const uint64_t hash = hash64({reinterpret_cast<const char*>(rest.data()), sizeof rest});
+  // Every change updates the ctime. The hash of the other fields distinguishes changes within one clock tick. The
+  // version has 15 bytes, so std::string stores it inline and a cache miss needs no allocation for it.
+  const int64_t ctime_ns = to_ns(status.st_ctim);
+  const std::array<int64_t, 3> fields = {static_cast<int64_t>(status.st_ino), status.st_size, to_ns(status.st_mtim)};
+  const uint64_t hash = hash64({reinterpret_cast<const char*>(fields.data()), sizeof fields});
   constexpr size_t kHashBytes = 7;
-  std::array<char, sizeof changed_ns + kHashBytes> version;
-  std::memcpy(version.data(), &changed_ns, sizeof changed_ns);
-  std::memcpy(version.data() + sizeof changed_ns, &hash, kHashBytes);
+  std::array<char, sizeof ctime_ns + kHashBytes> version;
+  std::memcpy(version.data(), &ctime_ns, sizeof ctime_ns);
+  std::memcpy(version.data() + sizeof ctime_ns, &hash, kHashBytes);
   return std::string(version.data(), version.size());
 }
 

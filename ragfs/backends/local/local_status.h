@@ -1,4 +1,4 @@
-// From a stat to what the tree shows. Not for: system calls. Thread-safety: pure functions.
+// Converts `struct stat` to RAGFS metadata. Thread-safety: pure functions.
 #pragma once
 
 #include <sys/stat.h>
@@ -18,7 +18,7 @@ FileInfo info_of(std::string_view name, const struct stat& status);
 FileMeta meta_of(const struct stat& status, bool via_symlink);
 std::string version_of(const struct stat& status);
 
-// Whether nothing happened to the file between two stats of one descriptor.
+// Returns whether two stat results of the same file have equal size, mtime and ctime.
 bool same_state(const struct stat& a, const struct stat& b);
 
 }  // namespace ragfs

@@ -1,4 +1,4 @@
-// Names and directories of localfs: making, removing, moving and copying them.
+// Directory operations of localfs: creating parents, removing, renaming and copying.
 #include <fcntl.h>
 #include <fmt/format.h>
 
@@ -13,15 +13,15 @@
 namespace ragfs {
 namespace {
 
-constexpr int kRaceAttempts = 16;  // a directory that others fill or remove while we work on it
+constexpr int kMaxRaceAttempts = 16;  // other processes may fill or remove a directory during an operation
 
-std::unexpected<Error> fail_deadline(PathView path, std::string_view what) {
-  return fail(ErrorCode::timeout, fmt::format("{}: the deadline passed during {}", path.text(), what));
+std::unexpected<Error> fail_deadline(PathView path, std::string_view operation) {
+  return fail(ErrorCode::timeout, fmt::format("{}: deadline exceeded during {}", path.text(), operation));
 }
 
-bool not_there(ErrorCode code) { return code == ErrorCode::not_found || code == ErrorCode::not_a_directory; }
+bool is_missing_path(ErrorCode code) { return code == ErrorCode::not_found || code == ErrorCode::not_a_directory; }
 
-// What rename(2) says about an existing target, in the words of the interface.
+// Converts an errno of rename(2) to the error that FileSystem specifies.
 std::unexpected<Error> fail_rename(int negated_errno, PathView from, PathView to) {
   switch (-negated_errno) {
     case EEXIST:
@@ -40,30 +40,30 @@ std::unexpected<Error> fail_rename(int negated_errno, PathView from, PathView to
 
 }  // namespace
 
-bool LocalFileSystem::is_left_temp(int dir_fd, const char* name) const {
+bool LocalFileSystem::is_stale_temp(int dir_fd, const char* name) const {
   struct stat status = {};
   return TempNames::is_temp(name) && files_.fstatat(dir_fd, name, &status, AT_SYMLINK_NOFOLLOW) == 0 &&
          temp_names_.is_stale(name, to_ns(status.st_mtim), Clock::system().wall_ns(),
                               config_.stale_temp_age_ms * 1'000'000);
 }
 
-bool LocalFileSystem::clear_stale_temps(int dir_fd, const char* name) const {
+bool LocalFileSystem::remove_stale_temps(int dir_fd, const char* name) const {
   const OwnedFd dir(files_, retry_interrupted([&] {
                       return files_.openat(dir_fd, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC, 0);
                     }));
   if (!dir) return false;
-  bool cleared = false;
+  bool removed_any = false;
   DirReader reader(files_, dir.get());
   while (const char* const entry = reader.next()) {
-    if (is_left_temp(dir.get(), entry)) cleared = files_.unlinkat(dir.get(), entry, 0) == 0 || cleared;
+    if (is_stale_temp(dir.get(), entry)) removed_any = files_.unlinkat(dir.get(), entry, 0) == 0 || removed_any;
   }
-  return cleared;
+  return removed_any;
 }
 
 FlaggedResult<void> LocalFileSystem::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
     DirectorySyncs directories(syncer_);
-    if (auto made = make_parents(call, path, mode, directories); !made) return made;
+    if (auto created = make_parents(call, path, mode, directories); !created) return created;
     return check_synced(directories.flush(), path.parent());
   });
 }
@@ -73,18 +73,18 @@ Result<void> LocalFileSystem::make_parents(TrackedCall& call, PathView path, uin
   const PathView parent = path.parent();
   if (parent.is_root()) return {};
   if (TempNames::in_path(path)) {
-    return fail(ErrorCode::invalid_path, fmt::format("{}: names of this form are temporary files", path.text()));
+    return fail(ErrorCode::invalid_path, fmt::format("{}: this name is reserved for temporary files", path.text()));
   }
-  // From the deepest directory that exists downwards. Others may make or remove directories meanwhile.
-  for (int attempt = 0; attempt < kRaceAttempts; ++attempt) {
-    PathView at = parent;
+  // Find the deepest existing ancestor and create the missing ones below it. Retry after concurrent changes.
+  for (int attempt = 0; attempt < kMaxRaceAttempts; ++attempt) {
+    PathView current = parent;
     std::vector<PathView> missing;
-    while (!at.is_root()) {
-      auto found = paths_.open(call, at, O_PATH | O_DIRECTORY);
+    while (!current.is_root()) {
+      auto found = paths_.open(call, current, O_PATH | O_DIRECTORY);
       if (found) break;
       if (found.error().code != ErrorCode::not_found) return std::unexpected(std::move(found.error()));
-      missing.push_back(at);
-      at = at.parent();
+      missing.push_back(current);
+      current = current.parent();
     }
     int result = 0;
     for (; !missing.empty() && result == 0; missing.pop_back()) {
@@ -96,7 +96,7 @@ Result<void> LocalFileSystem::make_parents(TrackedCall& call, PathView path, uin
       }
       result = make_directory(*entry, mode);
       if (config_.durability == Durability::sync) directories.add(entry->dir_fd);
-      // Made by somebody else meanwhile, or a file or a dangling link: the next round tells which.
+      // EEXIST means a concurrent mkdir, a file or a dangling symlink. The next attempt distinguishes them.
       if (result < 0 && result != -EEXIST && result != -ENOENT) return fail_errno(result, missing.back());
     }
     if (result == 0) return {};
@@ -105,7 +105,7 @@ Result<void> LocalFileSystem::make_parents(TrackedCall& call, PathView path, uin
   if (!found && found.error().code == ErrorCode::not_found) {
     return fail(
         ErrorCode::io,
-        fmt::format("{}: cannot be made a directory: a dangling symlink, or removed again and again", parent.text()));
+        fmt::format("{}: cannot create the directory: it is a dangling symlink or keeps being removed", parent.text()));
   }
   if (!found) return std::unexpected(std::move(found.error()));
   return {};
@@ -128,7 +128,7 @@ Result<NamedEntry> LocalFileSystem::remove_entry(TrackedCall& call, PathView pat
   }
   auto entry = paths_.open_parent(call, path);
   if (!entry) {
-    if (not_there(entry.error().code)) return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
+    if (is_missing_path(entry.error().code)) return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
     return std::unexpected(std::move(entry.error()));
   }
   const char* const name = entry->name.c_str();
@@ -136,7 +136,7 @@ Result<NamedEntry> LocalFileSystem::remove_entry(TrackedCall& call, PathView pat
   if (result == -EISDIR) {
     const auto remove_dir = [&] { return files_.unlinkat(entry->dir_fd, name, AT_REMOVEDIR); };
     result = retry_interrupted(remove_dir);
-    if ((result == -ENOTEMPTY || result == -EEXIST) && clear_stale_temps(entry->dir_fd, name)) {
+    if ((result == -ENOTEMPTY || result == -EEXIST) && remove_stale_temps(entry->dir_fd, name)) {
       result = retry_interrupted(remove_dir);
     }
     if (result == -EEXIST) result = -ENOTEMPTY;
@@ -151,39 +151,39 @@ FlaggedResult<void> LocalFileSystem::remove_all(const Context& ctx, PathView pat
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
     // Only the topmost change needs a sync: it makes everything below unreachable.
     if (path.is_root()) {
-      if (auto below = remove_below(call, path); !below) return below;
+      if (auto emptied = remove_children(call, path); !emptied) return emptied;
       return sync_parent(path, paths_.root_fd());
     }
     auto entry = paths_.open_parent(call, path);
     if (!entry) {
-      if (not_there(entry.error().code)) return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
+      if (is_missing_path(entry.error().code)) return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
       return std::unexpected(std::move(entry.error()));
     }
     const char* const name = entry->name.c_str();
-    for (int attempt = 0; attempt < kRaceAttempts; ++attempt) {
-      int result = retry_interrupted([&] { return files_.unlinkat(entry->dir_fd, name, 0); });  // never through a link
+    for (int attempt = 0; attempt < kMaxRaceAttempts; ++attempt) {
+      int result = retry_interrupted([&] { return files_.unlinkat(entry->dir_fd, name, 0); });  // does not follow links
       if (result == -EISDIR) {
-        if (auto below = remove_below(call, path); !below && below.error().code != ErrorCode::not_found) return below;
+        if (auto emptied = remove_children(call, path); !emptied && emptied.error().code != ErrorCode::not_found) return emptied;
         result = retry_interrupted([&] { return files_.unlinkat(entry->dir_fd, name, AT_REMOVEDIR); });
       }
       if (result == -ENOENT && attempt == 0) return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
       if (result == 0 || result == -ENOENT) return sync_parent(path, entry->dir_fd);
       if (result != -ENOTEMPTY && result != -EEXIST && result != -ENOTDIR) return fail_errno(result, path);
     }
-    return fail(ErrorCode::directory_not_empty, fmt::format("{}: is filled again and again", path.text()), ENOTEMPTY);
+    return fail(ErrorCode::directory_not_empty, fmt::format("{}: new entries keep appearing during the removal", path.text()), ENOTEMPTY);
   });
 }
 
-// One directory at a time, opened by its path without links, so that neither the depth of the tree nor the size of a
-// directory needs more than one descriptor, and a link put there meanwhile is not walked through.
-Result<void> LocalFileSystem::remove_below(TrackedCall& call, PathView path) {
-  std::vector<Path> pending{Path(path)};  // each is emptied, then removed when it is met again
+// Processes one directory at a time and opens it by path, so a tree of any depth or size needs only one descriptor.
+// Symlinks are unlinked like files, not descended into.
+Result<void> LocalFileSystem::remove_children(TrackedCall& call, PathView path) {
+  std::vector<Path> pending{Path(path)};  // a stack; a directory is removed after its subdirectories
   while (!pending.empty()) {
     const Path dir_path = pending.back();
     std::vector<Path> subdirs;
     if (auto emptied = unlink_files(call, dir_path, subdirs); !emptied) {
       if (emptied.error().code != ErrorCode::not_found || pending.size() == 1) return emptied;
-      pending.pop_back();  // removed by somebody else
+      pending.pop_back();  // removed concurrently
       continue;
     }
     if (!subdirs.empty()) {
@@ -195,7 +195,7 @@ Result<void> LocalFileSystem::remove_below(TrackedCall& call, PathView path) {
     auto removed = remove_entry(call, dir_path);
     if (removed || removed.error().code == ErrorCode::not_found) continue;
     if (removed.error().code != ErrorCode::directory_not_empty) return std::unexpected(std::move(removed.error()));
-    pending.push_back(dir_path);  // filled meanwhile: once more
+    pending.push_back(dir_path);  // an entry was added concurrently; retry
     if (call.ctx.deadline.expired()) return fail_deadline(dir_path, "a recursive removal");
   }
   return {};
@@ -205,14 +205,14 @@ Result<void> LocalFileSystem::unlink_files(TrackedCall& call, PathView dir_path,
   auto opened = paths_.open(call, dir_path, O_RDONLY | O_DIRECTORY);
   if (!opened) return std::unexpected(std::move(opened.error()));
   const int dir_fd = opened->fd.get();
-  // Removing while reading may make a file system skip names, so it is read until a pass finds nothing to remove.
-  for (bool again = true; again;) {
-    again = false;
+  // A file system may skip entries if the directory changes while it is read. Repeat until a pass removes nothing.
+  for (bool removed_any = true; removed_any;) {
+    removed_any = false;
     DirReader reader(files_, dir_fd);
     while (const char* const name = reader.next()) {
       if (call.ctx.deadline.expired()) return fail_deadline(dir_path, "a recursive removal");
       const int result = retry_interrupted([&] { return files_.unlinkat(dir_fd, name, 0); });
-      if (result == 0) again = true;
+      if (result == 0) removed_any = true;
       if (result == 0 || result == -ENOENT) continue;
       auto child = Path::join(dir_path, name);
       if (!child) return std::unexpected(std::move(child.error()));
@@ -220,7 +220,7 @@ Result<void> LocalFileSystem::unlink_files(TrackedCall& call, PathView dir_path,
       subdirs.push_back(std::move(*child));
     }
     if (reader.error() < 0) return fail_errno(reader.error(), dir_path);
-    if (!again) return {};
+    if (!removed_any) return {};
     subdirs.clear();
     const int rewound = retry_interrupted([&] { return files_.rewind(dir_fd); });
     if (rewound < 0) return fail_errno(rewound, dir_path);
@@ -233,7 +233,7 @@ FlaggedResult<void> LocalFileSystem::rename(const Context& ctx, PathView from, P
     struct stat source = {};
     NamedEntry old_entry;
     if (!from.is_root()) {
-      auto entry = find_name(call, from, source);
+      auto entry = find_entry(call, from, source);
       if (!entry) return std::unexpected(std::move(entry.error()));
       old_entry = std::move(*entry);
     }
@@ -249,10 +249,10 @@ FlaggedResult<void> LocalFileSystem::rename(const Context& ctx, PathView from, P
   });
 }
 
-Result<NamedEntry> LocalFileSystem::find_name(TrackedCall& call, PathView path, struct stat& status) const {
+Result<NamedEntry> LocalFileSystem::find_entry(TrackedCall& call, PathView path, struct stat& status) const {
   auto entry = paths_.open_parent(call, path);
   if (!entry) {
-    if (not_there(entry.error().code)) return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
+    if (is_missing_path(entry.error().code)) return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
     return entry;
   }
   const int found = retry_interrupted(
@@ -261,8 +261,8 @@ Result<NamedEntry> LocalFileSystem::find_name(TrackedCall& call, PathView path, 
   return entry;
 }
 
-// Two names that one directory takes for the same: equal, or in one that folds case alike. rename(2) knows what to do.
-bool LocalFileSystem::may_be_one_entry(const NamedEntry& a, const NamedEntry& b) const {
+// Returns whether `a` and `b` may be the same directory entry, allowing for case-insensitive file systems.
+bool LocalFileSystem::may_be_same_entry(const NamedEntry& a, const NamedEntry& b) const {
   struct stat dir_a = {};
   struct stat dir_b = {};
   if (::strcasecmp(a.name.c_str(), b.name.c_str()) != 0) return false;
@@ -287,8 +287,8 @@ Result<void> LocalFileSystem::rename_entry(PathView from, const NamedEntry& old_
   struct stat target = {};
   if (source.st_nlink > 1 && !S_ISDIR(source.st_mode) &&
       files_.fstatat(new_entry.dir_fd, new_name, &target, AT_SYMLINK_NOFOLLOW) == 0 && target.st_ino == source.st_ino &&
-      target.st_dev == source.st_dev && !may_be_one_entry(old_entry, new_entry)) {
-    // Two names of one file: rename(2) would succeed and leave both.
+      target.st_dev == source.st_dev && !may_be_same_entry(old_entry, new_entry)) {
+    // Both names are hard links to the same file, so rename(2) would succeed without removing either.
     const int result = retry_interrupted([&] { return files_.unlinkat(old_entry.dir_fd, old_name, 0); });
     return result < 0 ? fail_errno(result, from) : sync_parent(from, old_entry.dir_fd);
   }
@@ -302,7 +302,7 @@ Result<void> LocalFileSystem::rename_entry(PathView from, const NamedEntry& old_
   }
   const auto move = [&] { return files_.renameat2(old_entry.dir_fd, old_name, new_entry.dir_fd, new_name, 0); };
   int result = retry_interrupted(move);
-  if ((result == -ENOTEMPTY || result == -EEXIST) && clear_stale_temps(new_entry.dir_fd, new_name)) {
+  if ((result == -ENOTEMPTY || result == -EEXIST) && remove_stale_temps(new_entry.dir_fd, new_name)) {
     result = retry_interrupted(move);
   }
   if (result < 0) return fail_rename(result, from, to);
@@ -317,7 +317,7 @@ FlaggedResult<void> LocalFileSystem::replace(const Context& ctx, PathView from, 
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
     if (from.is_root()) return fail(ErrorCode::invalid_operation, "/ is a directory; replace moves files");
     struct stat source = {};
-    auto old_entry = find_name(call, from, source);
+    auto old_entry = find_entry(call, from, source);
     if (!old_entry) return std::unexpected(std::move(old_entry.error()));
     if (S_ISDIR(source.st_mode)) {
       return fail(ErrorCode::invalid_operation, fmt::format("{} is a directory; replace moves files", from.text()));
@@ -334,23 +334,23 @@ int LocalFileSystem::copy_bytes(int from, int to, uint64_t size) const {
   constexpr size_t kChunkBytes = 1UL << 30;
   constexpr size_t kBufferBytes = size_t{256} << 10;
   off_t offset = 0;
-  std::string buffer;  // only where the kernel cannot copy between these two
+  std::string buffer;  // allocated only if copy_file_range does not support these files
   while (static_cast<uint64_t>(offset) < size) {
-    const uint64_t rest = size - static_cast<uint64_t>(offset);
+    const uint64_t remaining = size - static_cast<uint64_t>(offset);
     if (buffer.empty()) {
-      const ssize_t copied = files_.copy_file_range(from, &offset, to, std::min<uint64_t>(rest, kChunkBytes));
+      const ssize_t copied = files_.copy_file_range(from, &offset, to, std::min<uint64_t>(remaining, kChunkBytes));
       if (copied > 0 || copied == -EINTR) continue;
       if (copied == 0) return -ENODATA;
-      const bool unable = copied == -EXDEV || copied == -EINVAL || copied == -ENOSYS || copied == -EOPNOTSUPP;
-      if (!unable) return static_cast<int>(copied);
-      buffer.resize(std::min<uint64_t>(rest, kBufferBytes));
+      const bool unsupported = copied == -EXDEV || copied == -EINVAL || copied == -ENOSYS || copied == -EOPNOTSUPP;
+      if (!unsupported) return static_cast<int>(copied);
+      buffer.resize(std::min<uint64_t>(remaining, kBufferBytes));
     }
-    const ssize_t got = pread_fully(files_, from, buffer.data(), std::min<uint64_t>(rest, buffer.size()), offset);
-    if (got < 0) return static_cast<int>(got);
-    if (got == 0) return -ENODATA;
-    const WriteProgress wrote = write_fully(files_, to, std::string_view(buffer.data(), static_cast<size_t>(got)));
-    if (wrote.error != 0) return wrote.error;
-    offset += got;
+    const ssize_t bytes_read = pread_fully(files_, from, buffer.data(), std::min<uint64_t>(remaining, buffer.size()), offset);
+    if (bytes_read < 0) return static_cast<int>(bytes_read);
+    if (bytes_read == 0) return -ENODATA;
+    const WriteProgress progress = write_fully(files_, to, std::string_view(buffer.data(), static_cast<size_t>(bytes_read)));
+    if (progress.error != 0) return progress.error;
+    offset += bytes_read;
   }
   return 0;
 }
@@ -390,11 +390,11 @@ Result<LocalFileSystem::Staged> LocalFileSystem::stage_copy(TrackedCall& call, P
     const Result<bool> changed = has_changed(from, *source);
     if (!changed) return std::unexpected(changed.error());
     if (copied < 0 || *changed) continue;
-    if (const int stamped = stamp_now((*temp)->fd()); stamped < 0) return fail_errno(stamped, to);
+    if (const int mtime_result = update_mtime((*temp)->fd()); mtime_result < 0) return fail_errno(mtime_result, to);
     staged.temp = std::move(*temp);
     return staged;
   }
-  return fail(ErrorCode::io, fmt::format("{}: the file changed during each of {} copies; another program writes it",
+  return fail(ErrorCode::io, fmt::format("{}: the file changed during each of {} copies; retry when no other program is writing to it",
                                          from.text(), config_.snapshot_attempts));
 }
 

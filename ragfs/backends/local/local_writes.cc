@@ -1,4 +1,4 @@
-// Writes of localfs to one file.
+// Mutations of localfs that affect a single entry: create, in-place writes, chmod, sync and compare-and-swap.
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <unistd.h>
@@ -18,7 +18,7 @@
 namespace ragfs {
 namespace {
 
-// Ends the lock of a compare-and-swap. Closing the descriptor would not, if a child of fork() has a copy of it.
+// Releases the lock of a compare-and-swap. Closing the descriptor is not enough if a child of fork() has a copy.
 class ScopedUnlock {
  public:
   explicit ScopedUnlock(int fd) : fd_(fd) {}
@@ -68,9 +68,9 @@ Result<void> LocalFileSystem::sync(const Context& ctx, PathView path) {
   const Context unconfined;  // the path includes directories above the caller's root
   TrackedCall lookup{unconfined};
   DirectorySyncs directories(syncer_);
-  for (PathView at : {path, real->view()}) {
-    for (; !at.is_root(); at = at.parent()) {
-      auto entry = paths_.open_parent(lookup, at);
+  for (PathView current : {path, real->view()}) {
+    for (; !current.is_root(); current = current.parent()) {
+      auto entry = paths_.open_parent(lookup, current);
       if (!entry) return std::unexpected(std::move(entry.error()));
       directories.add(entry->dir_fd);
     }
@@ -78,9 +78,9 @@ Result<void> LocalFileSystem::sync(const Context& ctx, PathView path) {
   return check_synced(directories.flush(), path);
 }
 
-// The kernel stamps files with a clock that stands still for milliseconds, so that two contents could carry one
-// version; a time of our own has nanoseconds.
-int LocalFileSystem::stamp_now(int fd) const {
+// The kernel's clock for file times advances only every few milliseconds, so two different contents could get the same
+// version. An explicit mtime has nanosecond resolution.
+int LocalFileSystem::update_mtime(int fd) const {
   const int64_t now_ns = Clock::system().wall_ns();
   const struct timespec times[2] = {{.tv_sec = 0, .tv_nsec = UTIME_OMIT},
                                     {.tv_sec = now_ns / 1'000'000'000, .tv_nsec = now_ns % 1'000'000'000}};
@@ -114,12 +114,12 @@ FlaggedResult<void> LocalFileSystem::create(const Context& ctx, PathView path) {
     if (path.is_root()) return fail(ErrorCode::already_exists, "/");
     auto entry = paths_.open_parent(call, path);
     if (!entry) return std::unexpected(std::move(entry.error()));
-    const OwnedFd made(files_, retry_interrupted([&] {
+    const OwnedFd created(files_, retry_interrupted([&] {
                          return files_.openat(entry->dir_fd, entry->name.c_str(),
                                               O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, kNewFileMode);
                        }));
-    if (!made) return fail_errno(made.get(), path);
-    if (auto synced = sync_change(path, made.get()); !synced) return synced;
+    if (!created) return fail_errno(created.get(), path);
+    if (auto synced = sync_change(path, created.get()); !synced) return synced;
     return sync_parent(path, entry->dir_fd);
   });
 }
@@ -136,13 +136,13 @@ int LocalFileSystem::make_directory(const NamedEntry& entry, uint32_t mode) cons
   mode |= status.st_mode & S_ISGID;  // inherited from the parent
   if (result < 0 || (status.st_mode & kPermissionBits) == mode) return result;
   // Through a descriptor, so that a file renamed into its place cannot receive set-ID bits.
-  const OwnedFd made(files_, retry_interrupted([&] {
+  const OwnedFd created(files_, retry_interrupted([&] {
                        return files_.openat(entry.dir_fd, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC, 0);
                      }));
-  if (!made) return made.get();
-  result = retry_interrupted([&] { return files_.fchmod(made.get(), mode); });
+  if (!created) return created.get();
+  result = retry_interrupted([&] { return files_.fchmod(created.get(), mode); });
   if (result < 0 || config_.durability != Durability::sync) return result;
-  return retry_interrupted([&] { return files_.fsync(made.get()); });
+  return retry_interrupted([&] { return files_.fsync(created.get()); });
 }
 
 FlaggedResult<void> LocalFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
@@ -150,7 +150,7 @@ FlaggedResult<void> LocalFileSystem::mkdir(const Context& ctx, PathView path, ui
     if (path.is_root()) return fail(ErrorCode::already_exists, "/");
     auto entry = paths_.open_parent(call, path);
     if (!entry) return std::unexpected(std::move(entry.error()));
-    if (const int made = make_directory(*entry, mode); made < 0) return fail_errno(made, path);
+    if (const int created = make_directory(*entry, mode); created < 0) return fail_errno(created, path);
     return sync_parent(path, entry->dir_fd);
   });
 }
@@ -167,11 +167,11 @@ Result<WriteResult> LocalFileSystem::write(const Context& ctx, PathView path, st
   });
 }
 
-Result<FileMeta> LocalFileSystem::settle(PathView path, const OpenFile& file) const {
+Result<FileMeta> LocalFileSystem::finish_change(PathView path, const OpenFile& file) const {
   struct stat after = {};
   int result = retry_interrupted([&] { return files_.fstat(file.fd.get(), &after); });
   if (result == 0 && same_state(file.status, after)) {
-    result = stamp_now(file.fd.get());
+    result = update_mtime(file.fd.get());
     if (result == 0) result = retry_interrupted([&] { return files_.fstat(file.fd.get(), &after); });
   }
   if (result < 0) return fail_errno(result, path);
@@ -186,20 +186,20 @@ Result<WriteResult> LocalFileSystem::write_in_place(TrackedCall& call, PathView 
   if (!append && (offset > kMaxOffset || data.size() > kMaxOffset - offset)) {
     return fail(ErrorCode::invalid_operation, fmt::format("{}: offset {} is out of range", path.text(), offset));
   }
-  if (auto begun = begin_change(call, path, *file); !begun) return std::unexpected(std::move(begun.error()));
+  if (auto prepared = begin_change(call, path, *file); !prepared) return std::unexpected(std::move(prepared.error()));
   const int fd = file->fd.get();
-  const WriteProgress wrote =
+  const WriteProgress progress =
       append ? write_fully(files_, fd, data) : pwrite_fully(files_, fd, data, static_cast<off_t>(offset));
-  if (wrote.error != 0) {
-    // Half an appended record would be appended to by the next try. Cut only when nobody else appended meanwhile.
-    struct stat now = {};
-    if (append && wrote.written > 0 && files_.fstat(fd, &now) == 0 &&
-        now.st_size == file->status.st_size + static_cast<off_t>(wrote.written)) {
+  if (progress.error != 0) {
+    // Roll back a partial append, so that a retry does not follow half a record. Skip this after a concurrent append.
+    struct stat current = {};
+    if (append && progress.written > 0 && files_.fstat(fd, &current) == 0 &&
+        current.st_size == file->status.st_size + static_cast<off_t>(progress.written)) {
       (void)files_.ftruncate(fd, file->status.st_size);
     }
-    return fail_errno(wrote.error, path);
+    return fail_errno(progress.error, path);
   }
-  auto meta = settle(path, *file);
+  auto meta = finish_change(path, *file);
   if (!meta) return std::unexpected(std::move(meta.error()));
   if (auto synced = sync_change(path, fd); !synced) return std::unexpected(std::move(synced.error()));
   if (const int closed = file->fd.close(); closed < 0) return fail_errno(closed, path);
@@ -213,10 +213,10 @@ FlaggedResult<void> LocalFileSystem::truncate(const Context& ctx, PathView path,
     if (size > kMaxOffset) {
       return fail(ErrorCode::invalid_operation, fmt::format("{}: size {} is out of range", path.text(), size));
     }
-    if (auto begun = begin_change(call, path, *file); !begun) return begun;
+    if (auto prepared = begin_change(call, path, *file); !prepared) return prepared;
     const int result = retry_interrupted([&] { return files_.ftruncate(file->fd.get(), static_cast<off_t>(size)); });
     if (result < 0) return fail_errno(result, path);
-    auto meta = settle(path, *file);
+    auto meta = finish_change(path, *file);
     if (!meta) return std::unexpected(std::move(meta.error()));
     return sync_change(path, file->fd.get());
   });
@@ -228,11 +228,11 @@ FlaggedResult<void> LocalFileSystem::touch(const Context& ctx, PathView path) {
     if (!file && file.error().code == ErrorCode::not_found) {
       auto created = call.merge(create(call.ctx, path));
       if (created || created.error().code != ErrorCode::already_exists) return created;
-      file = open_file(call, path, O_WRONLY);  // somebody created it meanwhile, or it is a dangling link
+      file = open_file(call, path, O_WRONLY);  // created concurrently, or a dangling symlink
     }
     if (!file) return std::unexpected(std::move(file.error()));
     if (file->status.st_nlink > 1) call.flags.aliased = true;
-    const int result = stamp_now(file->fd.get());
+    const int result = update_mtime(file->fd.get());
     if (result < 0) return fail_errno(result, path);
     return sync_change(path, file->fd.get());
   });
@@ -240,9 +240,9 @@ FlaggedResult<void> LocalFileSystem::touch(const Context& ctx, PathView path) {
 
 FlaggedResult<void> LocalFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
-    auto looked = look(call, path);
-    if (!looked) return std::unexpected(std::move(looked.error()));
-    const struct stat& status = looked->status;
+    auto found = stat_path(call, path);
+    if (!found) return std::unexpected(std::move(found.error()));
+    const struct stat& status = found->status;
     const bool is_dir = S_ISDIR(status.st_mode);
     if (!is_dir && !S_ISREG(status.st_mode)) {
       return fail(ErrorCode::invalid_operation, fmt::format("{}: not a regular file", path.text()));
@@ -274,7 +274,7 @@ FlaggedResult<void> LocalFileSystem::chmod(const Context& ctx, PathView path, ui
   });
 }
 
-Result<std::optional<LocalFileSystem::Compared>> LocalFileSystem::lock_and_compare(TrackedCall& call, PathView path,
+Result<std::optional<LocalFileSystem::LockedFile>> LocalFileSystem::lock_and_compare(TrackedCall& call, PathView path,
                                                                                    std::string_view expected) const {
   auto target = paths_.find_target(call, path);
   if (!target) {
@@ -301,7 +301,7 @@ Result<std::optional<LocalFileSystem::Compared>> LocalFileSystem::lock_and_compa
   if (locked == -EAGAIN || locked == -EACCES) return fail(ErrorCode::would_block, std::string(path.text()), EAGAIN);
   if (locked < 0) return fail_errno(locked, path);
   ScopedUnlock unlock(fd.get());
-  // Whoever held the lock before may have replaced the file: the name must still lead to what is locked.
+  // The previous lock holder may have replaced the file. Check that the name still refers to the locked inode.
   struct stat opened = {};
   struct stat named = {};
   int result = retry_interrupted([&] { return files_.fstat(fd.get(), &opened); });
@@ -316,7 +316,7 @@ Result<std::optional<LocalFileSystem::Compared>> LocalFileSystem::lock_and_compa
   if (content->view() != expected) return std::nullopt;
   target->status = opened;
   unlock.dismiss();
-  return Compared{.target = std::move(*target), .fd = std::move(fd), .fork_guard = std::move(fork_guard)};
+  return LockedFile{.target = std::move(*target), .fd = std::move(fd), .fork_guard = std::move(fork_guard)};
 }
 
 FlaggedResult<bool> LocalFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
@@ -324,13 +324,13 @@ FlaggedResult<bool> LocalFileSystem::compare_and_write(const Context& ctx, PathV
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<bool> {
     auto compared = lock_and_compare(call, path, expected);
     if (!compared) return std::unexpected(std::move(compared.error()));
-    std::optional<Compared>& found = *compared;
+    std::optional<LockedFile>& found = *compared;
     if (!found) return false;
     const ScopedUnlock unlock(found->fd.get());
     if (is_lock_file_name(path.name()) && replacement.size() == expected.size()) {
       // Renews a path lock in place. A rename would make ext4 write the file to disk each time.
-      const WriteProgress wrote = pwrite_fully(files_, found->fd.get(), replacement, 0);
-      if (wrote.error != 0) return fail_errno(wrote.error, path);
+      const WriteProgress progress = pwrite_fully(files_, found->fd.get(), replacement, 0);
+      if (progress.error != 0) return fail_errno(progress.error, path);
       return true;
     }
     RAGFS_PAUSE_POINT("localfs.compared");
@@ -344,7 +344,7 @@ FlaggedResult<bool> LocalFileSystem::compare_and_remove(const Context& ctx, Path
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<bool> {
     auto compared = lock_and_compare(call, path, expected);
     if (!compared) return std::unexpected(std::move(compared.error()));
-    const std::optional<Compared>& found = *compared;
+    const std::optional<LockedFile>& found = *compared;
     if (!found) return false;
     const ScopedUnlock unlock(found->fd.get());
     const NamedEntry& entry = found->target.entry;

@@ -32,7 +32,7 @@ Result<std::unique_ptr<RewriteLock>> RewriteLock::acquire(PosixFiles& files, int
     int result = retry_interrupted([&] { return files.try_lock(fd, &range); });
     if (mode == Mode::shared && (result == -EAGAIN || result == -EACCES) && files.get_lock(fd, &range) == 0 &&
         range.l_type != F_UNLCK && range.l_start != kOffset) {
-      result = 0;  // another program has locked the whole file, which keeps rewrites out as well
+      result = 0;  // another program has locked the whole file, which also blocks rewrites
     }
     if (result == 0 || result == -ENOLCK) return std::unique_ptr<RewriteLock>(new RewriteLock(files, fd));
     if (result != -EAGAIN && result != -EACCES) return fail_errno(result, path);

@@ -1,9 +1,9 @@
-// RewriteLock: hides an in-place rewrite of a whole file from localfs readers in every process.
+// RewriteLock: makes an in-place rewrite of a whole file atomic for localfs readers in every process.
 //
 // The writer holds an exclusive open-file-description lock on one byte beyond any possible content, and changes the
 // file's version before it unlocks. A reader normally takes no lock: it reads, checks is_held(), and then checks that
 // the version is unchanged. If either check fails, it reads again under the shared lock.
-// Not for: appends and offset writes, which readers may see in part.
+// Appends and offset writes do not take the lock, so readers may see them partially applied.
 //
 // Thread-safety: an object belongs to one thread. Threads exclude each other if each opens the file itself.
 #pragma once

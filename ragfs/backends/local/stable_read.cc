@@ -12,26 +12,26 @@
 namespace ragfs {
 namespace {
 
-constexpr int64_t kSettledNs = 2'000'000'000;
-constexpr int64_t kMaxStepNs = 500'000'000;  // what the clock may be set back by unnoticed: far below kSettledNs
+constexpr int64_t kMinAgeNs = 2'000'000'000;
+constexpr int64_t kMaxClockStepNs = 500'000'000;  // largest tolerated clock step; must be well below kMinAgeNs
 
-constexpr std::array<uint32_t, 5> kStampedHere = {
+constexpr std::array<uint32_t, 5> kLocalFileSystemTypes = {
     EXT4_SUPER_MAGIC, XFS_SUPER_MAGIC, BTRFS_SUPER_MAGIC, F2FS_SUPER_MAGIC, TMPFS_MAGIC,
 };
 
 }  // namespace
 
-bool SettledRead::unchanged(const struct stat& after) const {
-  if (to_ns(after.st_ctim) >= began_ns_ - kSettledNs) return false;
-  const int64_t wall_ns = clock_.wall_ns() - began_ns_;
-  const int64_t monotonic_ns = clock_.monotonic_ns() - began_monotonic_ns_;
-  return std::abs(wall_ns - monotonic_ns) < kMaxStepNs;
+bool StableRead::unchanged(const struct stat& after) const {
+  if (to_ns(after.st_ctim) >= start_wall_ns_ - kMinAgeNs) return false;
+  const int64_t wall_ns = clock_.wall_ns() - start_wall_ns_;
+  const int64_t monotonic_ns = clock_.monotonic_ns() - start_monotonic_ns_;
+  return std::abs(wall_ns - monotonic_ns) < kMaxClockStepNs;
 }
 
-bool changes_are_stamped_here(PosixFiles& files, int fd) {
-  struct statfs of = {};
-  if (files.fstatfs(fd, &of) < 0) return false;
-  return std::ranges::find(kStampedHere, static_cast<uint32_t>(of.f_type)) != kStampedHere.end();
+bool uses_local_clock(PosixFiles& files, int fd) {
+  struct statfs info = {};
+  if (files.fstatfs(fd, &info) < 0) return false;
+  return std::ranges::find(kLocalFileSystemTypes, static_cast<uint32_t>(info.f_type)) != kLocalFileSystemTypes.end();
 }
 
 }  // namespace ragfs

@@ -1,11 +1,12 @@
-// SettledRead: tells from one look at a file, after its bytes were read, that it stayed the same meanwhile.
+// StableRead: proves with a single fstat, made after a read, that the file did not change during the read.
 //
-// The kernel stamps every change of a file with its own clock (ctime; no program can set it back). A file whose ctime
-// lies well before the read began was not changed during it. "Well": two seconds, because some file systems keep whole
-// seconds and a long write may still be copying after it left its stamp. It saves the look before the read; of a file
-// that changed lately, or when the clock was set meanwhile, it says nothing.
-// Not for: file systems whose times another machine gives (changes_are_stamped_here).
-// Thread-safety: a value of one call.
+// The kernel sets the ctime on every change, and programs cannot set it back. A file whose ctime is more than two
+// seconds older than the start of the read therefore did not change during the read. The margin is needed because some
+// file systems store whole seconds, and because a long write may still be copying data after it set the ctime. The
+// check is inconclusive for recently changed files and after a step of the wall clock.
+//
+// Valid only if file times come from this machine's clock; see uses_local_clock().
+// Thread-safety: an object belongs to one call.
 #pragma once
 
 #include <sys/stat.h>
@@ -15,22 +16,22 @@
 
 namespace ragfs {
 
-class SettledRead {
+class StableRead {
  public:
-  // Before the bytes are read. `clock` must outlive it.
-  explicit SettledRead(const Clock& clock)
-      : clock_(clock), began_ns_(clock.wall_ns()), began_monotonic_ns_(clock.monotonic_ns()) {}
+  // Construct before the read. `clock` must outlive the object.
+  explicit StableRead(const Clock& clock)
+      : clock_(clock), start_wall_ns_(clock.wall_ns()), start_monotonic_ns_(clock.monotonic_ns()) {}
 
-  // `after`: the file's state after its bytes were read. False: it may have changed.
+  // `after` is the file's status after the read. Returns false if the file may have changed.
   bool unchanged(const struct stat& after) const;
 
  private:
   const Clock& clock_;
-  const int64_t began_ns_;
-  const int64_t began_monotonic_ns_;
+  const int64_t start_wall_ns_;
+  const int64_t start_monotonic_ns_;
 };
 
-// The file system that holds `fd` stamps changes by this machine's clock. False as well when it does not say.
-bool changes_are_stamped_here(PosixFiles& files, int fd);
+// Returns whether the file system of `fd` is of a type that is known to take file times from this machine's clock.
+bool uses_local_clock(PosixFiles& files, int fd);
 
 }  // namespace ragfs

@@ -36,14 +36,14 @@ int Syncer::sync_file(int fd) {
 
 bool Syncer::try_syncfs(std::span<const int> fds) {
   // Network and FUSE file systems may not pass syncfs on to their storage.
-  if (fds.size() < kMinSyncfsFiles || !changes_are_stamped_here(files_, fds.front())) return false;
+  if (fds.size() < kMinSyncfsFiles || !uses_local_clock(files_, fds.front())) return false;
   struct stat first = {};
   if (files_.fstat(fds.front(), &first) < 0) return false;
   const bool one_device = std::ranges::all_of(fds, [&](int fd) {
     struct stat status = {};
     return files_.fstat(fd, &status) == 0 && status.st_dev == first.st_dev;
   });
-  // syncfs reports the write errors of any file since its descriptor was opened; fsync then tells which file failed.
+  // syncfs reports the write errors of any file since its descriptor was opened; fsync then shows which file failed.
   return one_device && retry_interrupted([&] { return files_.syncfs(fds.front()); }) == 0;
 }
 

@@ -2,7 +2,7 @@
 //
 // Concurrent writers fsync their own files in parallel, which lets the kernel merge their journal commits, and share
 // the fsync of a common directory (group commit). A large batch uses one syncfs instead of one fsync per file.
-// Results are 0 or a negated errno. Not for: deciding what to sync; LocalFileSystem does that.
+// LocalFileSystem decides what to sync. Results are 0 or a negated errno.
 //
 // Thread-safety: a Syncer may be used from any thread, and in a child of fork(). A DirectorySyncs belongs to one call.
 #pragma once

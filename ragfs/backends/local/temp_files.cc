@@ -19,14 +19,14 @@ constexpr std::string_view kPrefix = ".ragfs-tmp-";
 constexpr size_t kMachineDigits = 8;
 constexpr size_t kPidDigits = 8;
 constexpr size_t kSerialDigits = 16;
-constexpr size_t kPidAt = kPrefix.size() + kMachineDigits + 1;
-constexpr size_t kSerialAt = kPidAt + kPidDigits + 1;
-constexpr size_t kNameBytes = kSerialAt + kSerialDigits;
-constexpr int kNameAttempts = 4;  // a taken name means a clash of random numbers
+constexpr size_t kPidOffset = kPrefix.size() + kMachineDigits + 1;
+constexpr size_t kSerialOffset = kPidOffset + kPidDigits + 1;
+constexpr size_t kNameBytes = kSerialOffset + kSerialDigits;
+constexpr int kMaxNameAttempts = 4;  // a name is taken only if two random instance IDs collide
 
 bool is_hex(std::string_view text) { return text.find_first_not_of("0123456789abcdef") == std::string_view::npos; }
 
-// Pids mean something only inside one boot and one pid namespace.
+// A PID is meaningful only within one boot and one PID namespace.
 std::string machine_token() {
   std::string boot;
   std::ifstream("/proc/sys/kernel/random/boot_id") >> boot;
@@ -37,26 +37,26 @@ std::string machine_token() {
 
 }  // namespace
 
-TempNames::TempNames() : machine_(machine_token()), object_(static_cast<uint32_t>(random_u64())) {}
+TempNames::TempNames() : machine_(machine_token()), instance_id_(static_cast<uint32_t>(random_u64())) {}
 
 std::string TempNames::next() {
-  return fmt::format("{}{}-{:08x}-{:08x}{:08x}", kPrefix, machine_, static_cast<uint32_t>(::getpid()), object_,
+  return fmt::format("{}{}-{:08x}-{:08x}{:08x}", kPrefix, machine_, static_cast<uint32_t>(::getpid()), instance_id_,
                      counter_.fetch_add(1, std::memory_order_relaxed));
 }
 
 bool TempNames::is_temp(std::string_view name) noexcept {
-  return name.size() == kNameBytes && name.starts_with(kPrefix) && name[kPidAt - 1] == '-' &&
-         name[kSerialAt - 1] == '-' && is_hex(name.substr(kPrefix.size(), kMachineDigits)) &&
-         is_hex(name.substr(kPidAt, kPidDigits)) && is_hex(name.substr(kSerialAt));
+  return name.size() == kNameBytes && name.starts_with(kPrefix) && name[kPidOffset - 1] == '-' &&
+         name[kSerialOffset - 1] == '-' && is_hex(name.substr(kPrefix.size(), kMachineDigits)) &&
+         is_hex(name.substr(kPidOffset, kPidDigits)) && is_hex(name.substr(kSerialOffset));
 }
 
 bool TempNames::in_path(PathView path) noexcept {
   std::string_view rest = path.text();
   while (true) {
-    const size_t at = rest.find(kPrefix);
-    if (at == std::string_view::npos) return false;
-    const bool begins_name = at > 0 && rest[at - 1] == '/';
-    rest.remove_prefix(at);
+    const size_t position = rest.find(kPrefix);
+    if (position == std::string_view::npos) return false;
+    const bool begins_name = position > 0 && rest[position - 1] == '/';
+    rest.remove_prefix(position);
     if (begins_name && is_temp(rest.substr(0, rest.find('/')))) return true;
     rest.remove_prefix(kPrefix.size());
   }
@@ -64,20 +64,20 @@ bool TempNames::in_path(PathView path) noexcept {
 
 bool TempNames::is_stale(std::string_view name, int64_t mtime_ns, int64_t now_ns, int64_t stale_age_ns) const {
   if (name.substr(kPrefix.size(), kMachineDigits) == machine_) {
-    const std::string digits(name.substr(kPidAt, kPidDigits));
+    const std::string digits(name.substr(kPidOffset, kPidDigits));
     const auto pid = static_cast<pid_t>(std::strtoul(digits.c_str(), nullptr, 16));
     if (pid > 0 && ::kill(pid, 0) != 0 && errno == ESRCH) return true;
   }
   return now_ns - mtime_ns > stale_age_ns;
 }
 
-void LeftTemps::note(PathView dir) {
+void StaleTempDirectories::add(PathView dir) {
   ForkSafeLock lock(mutex_);
   if (dirs_.size() < kMaxDirectories) dirs_.emplace(dir.text());
   count_.store(dirs_.size());
 }
 
-bool LeftTemps::take(PathView dir) {
+bool StaleTempDirectories::take(PathView dir) {
   if (count_.load() == 0) return false;
   ForkSafeLock lock(mutex_);
   const auto found = dirs_.find(dir.text());
@@ -88,7 +88,7 @@ bool LeftTemps::take(PathView dir) {
 }
 
 TempFile::TempFile(PosixFiles& files, TempNames& names, int dir_fd, mode_t mode) : files_(files), dir_fd_(dir_fd) {
-  for (int attempt = 0; attempt < kNameAttempts; ++attempt) {
+  for (int attempt = 0; attempt < kMaxNameAttempts; ++attempt) {
     temp_name_ = names.next();
     const int fd = retry_interrupted([&] {
       return files_.openat(dir_fd_, temp_name_.c_str(), O_RDWR | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, mode);
@@ -105,16 +105,16 @@ TempFile::TempFile(PosixFiles& files, TempNames& names, int dir_fd, mode_t mode)
 }
 
 TempFile::~TempFile() {
-  // Where this fails, a file is left that is never listed and that a later write removes.
+  // If the unlink fails, the file stays hidden and a later write removes it once it is stale.
   if (!temp_name_.empty()) (void)retry_interrupted([&] { return files_.unlinkat(dir_fd_, temp_name_.c_str(), 0); });
 }
 
-int TempFile::take_name(const char* name, bool exclusive) {
+int TempFile::rename_to(const char* name, bool exclusive) {
   constexpr unsigned kNoReplace = 1;  // RENAME_NOREPLACE
   const int result = retry_interrupted(
       [&] { return files_.renameat2(dir_fd_, temp_name_.c_str(), dir_fd_, name, exclusive ? kNoReplace : 0); });
   if (result == -EINVAL && exclusive) {
-    // A file system without RENAME_NOREPLACE: a hard link is as exclusive; the destructor removes the other name.
+    // The file system lacks RENAME_NOREPLACE. linkat also fails if `name` exists. The destructor removes the old name.
     return retry_interrupted([&] { return files_.linkat(dir_fd_, temp_name_.c_str(), dir_fd_, name); });
   }
   if (result == 0) temp_name_.clear();

@@ -1,12 +1,11 @@
-// Temporary files of localfs: what a whole-file write fills before it takes its name by rename.
+// Temporary files of localfs. A whole-file write fills one and then renames it over the target.
 //
-// A temporary file stands in the directory of its target, so that the rename stays in one file system. Its name has a
-// fixed length, whatever the target is called, and tells who made it:
-//   .ragfs-tmp-{8 hex: machine and pid namespace}-{8 hex: pid}-{16 hex: this object and a counter}
-// Names of exactly this form are never listed, and cannot be read or written by users.
-// Not for: temporary directories.
+// A temporary file is created in the target's directory, so the rename stays within one file system. Its name has a
+// fixed length and identifies its creator:
+//   .ragfs-tmp-{8 hex: boot and PID namespace}-{8 hex: PID}-{16 hex: TempNames instance and counter}
+// Names of exactly this form are hidden from listings, and users cannot read or write them.
 //
-// Thread-safety: TempNames may be used from any thread; a TempFile belongs to one.
+// Thread-safety: TempNames and StaleTempDirectories may be used from any thread. A TempFile belongs to one thread.
 #pragma once
 
 #include <atomic>
@@ -24,43 +23,42 @@ namespace ragfs {
 class TempNames {
  public:
   TempNames();
-  // A name that no other call anywhere returns.
+  // Returns a name that is unique across threads, processes and machines.
   std::string next();
 
-  // Whether `name` has the form of a temporary file's name.
+  // Returns whether `name` has the form of a temporary file's name.
   static bool is_temp(std::string_view name) noexcept;
-  // Whether a component of `path` is one.
+  // Returns whether any component of `path` has that form.
   static bool in_path(PathView path) noexcept;
-  // Whether a temporary file was left behind by a crash: its process of this machine is gone, or it is older than
-  // `stale_age_ns`. `name` must be is_temp().
+  // Returns whether a temporary file was left behind by a crash: its creator ran on this machine and has exited, or the
+  // file is older than `stale_age_ns`. Requires is_temp(name).
   bool is_stale(std::string_view name, int64_t mtime_ns, int64_t now_ns, int64_t stale_age_ns) const;
 
  private:
   std::string machine_;  // 8 hex digits
-  uint32_t object_;
+  uint32_t instance_id_;
   std::atomic<uint32_t> counter_{0};
 };
 
-// Directories where a listing met temporary files of a crash. A listing must change nothing, not even the directory's
-// times: what was cached of them would be wrong. So the next write into the directory removes them.
-// Thread-safety: all methods may be called from any thread.
-class LeftTemps {
+// The directories in which a listing found stale temporary files. The listing cannot remove them, because that would
+// change the directory's times without invalidating the cache. The next write to the directory removes them.
+class StaleTempDirectories {
  public:
-  void note(PathView dir);
-  // True once after it was noted.
+  void add(PathView dir);
+  // Removes `dir` from the set. Returns whether it was present.
   bool take(PathView dir);
 
  private:
-  static constexpr size_t kMaxDirectories = 1024;  // beyond, others wait for a later listing
+  static constexpr size_t kMaxDirectories = 1024;  // further directories are dropped until a later listing
   std::atomic<size_t> count_{0};
   Mutex mutex_;
   std::set<std::string, std::less<>> dirs_ RAGFS_GUARDED_BY(mutex_);
 };
 
-// Removes its file when destroyed before it was renamed.
+// An open temporary file. The destructor removes it unless it was renamed.
 class TempFile {
  public:
-  // A new file in the directory `dir_fd`, which must outlive the object. On failure fd() is the negated errno.
+  // Creates a file in the directory `dir_fd`, which must outlive the object. On failure, fd() is the negated errno.
   TempFile(PosixFiles& files, TempNames& names, int dir_fd, mode_t mode);
   ~TempFile();
   TempFile(const TempFile&) = delete;
@@ -68,8 +66,9 @@ class TempFile {
 
   // The descriptor, or a negated errno.
   int fd() const { return error_ != 0 ? error_ : fd_.get(); }
-  // Gives the file its name, replacing what has it; with `exclusive` answers -EEXIST instead. 0 or a negated errno.
-  int take_name(const char* name, bool exclusive);
+  // Renames the file to `name`. An existing file is replaced, or gives -EEXIST if `exclusive` is set. Returns 0 or a
+  // negated errno.
+  int rename_to(const char* name, bool exclusive);
   int close() { return fd_.close(); }
 
  private:
