@@ -1,11 +1,11 @@
 # Every bench_NAME.cc becomes the program bench_NAME; bench/run builds and runs it. New files need no edit here.
-find_package(RocksDB REQUIRED)  # the peer whose cache is measured beside ours
+find_package(RocksDB REQUIRED)  # its HyperClockCache is the baseline for cache hits
 set(CMAKE_UNITY_BUILD OFF)
 if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
   set(CMAKE_INTERPROCEDURAL_OPTIMIZATION_RELEASE ON)
 endif()
 
-add_library(ragfs_bench_support STATIC support.cc policies.cc turns.cc)
+add_library(ragfs_bench_support STATIC support.cc policies.cc agent_workload.cc)
 target_link_libraries(ragfs_bench_support PUBLIC ragfs_base PkgConfig::JSON)
 
 file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/bench_*.cc)
@@ -13,7 +13,7 @@ foreach(source ${sources})
   get_filename_component(name ${source} NAME_WE)
   add_executable(${name} ${source})
   target_link_libraries(${name} PRIVATE ragfs_bench_support)
-  if(name MATCHES "^bench_disk") # the store alone, which is built sooner
+  if(name MATCHES "^bench_disk") # these need only the store, which builds faster
     target_link_libraries(${name} PRIVATE ragfs_store_tiering PkgConfig::JSON)
   else()
     target_link_libraries(${name} PRIVATE ragfs_providers_embedded ragfs_providers_disabled ragfs_store_tiering
@@ -24,15 +24,15 @@ endforeach()
 
 target_link_libraries(bench_redis PRIVATE ragfs_providers_redis PkgConfig::HIREDIS)
 
-# It starts the program.
+# bench_http starts the ragfs program.
 target_compile_definitions(bench_http PRIVATE RAGFS_PROGRAM="${PROJECT_BINARY_DIR}/ragfs")
 add_dependencies(bench_http ragfs)
 
-# They measure real servers.
-target_sources(bench_backends PRIVATE far_store.cc)
+# bench_backends starts database and S3 servers.
+target_sources(bench_backends PRIVATE s3_bench.cc)
 target_link_libraries(bench_backends PRIVATE ragfs_test_servers)
 
-# It starts real engines as the tests do, and a program of each engine's own client.
+# bench_engines starts real engines, and a program that calls each engine's native client.
 target_link_libraries(bench_engines PRIVATE ragfs_test_servers)
 add_dependencies(bench_engines ragfs-engine-host)
 if(TARGET ragfs_engine_yuanrong)

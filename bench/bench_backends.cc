@@ -1,14 +1,14 @@
-// Every backend with the cache in front of it beside the same without: reads, stats, listings and a tree, per backend.
+// Latency of read, stat, list and tree on each backend, with and without the cache.
 //
-// 4 KiB files in directories of 20, read by Zipf's law. Databases are servers on loopback; S3 is a store 20 ms away,
-// its requests counted (far_store.h).
+// Uses 4 KiB files in directories of 20, accessed with a Zipf distribution. Database servers run on the loopback
+// interface. S3 has a simulated latency of 20 ms (s3_bench.h).
 #include <fmt/format.h>
 
 #include <cstdlib>
 #include <filesystem>
 #include <functional>
 
-#include "bench/far_store.h"
+#include "bench/s3_bench.h"
 #include "bench/stack.h"
 #include "bench/support.h"
 #include "ragfs/backends/local/local_file_system.h"
@@ -19,37 +19,37 @@ namespace ragfs::bench {
 namespace {
 
 constexpr size_t kFileBytes = 4096;
-constexpr uint32_t kFilesOfADirectory = 20;
+constexpr uint32_t kFilesPerDirectory = 20;
 
-using Opened = std::shared_ptr<FileSystem>;
+using FileSystemPtr = std::shared_ptr<FileSystem>;
 
 template <typename FileSystemType>
-Opened need(Result<std::unique_ptr<FileSystemType>> opened) {
+FileSystemPtr value_or_exit(Result<std::unique_ptr<FileSystemType>> opened) {
   if (opened) return *std::move(opened);
   fmt::print(stderr, "{}\n", opened.error().text());
   std::exit(1);
 }
 
-Opened open_sqlite(const std::string& dir) {
+FileSystemPtr open_sqlite(const std::string& dir) {
   SqlConfig config;
   config.durability = Durability::none;
   config.db_path = dir + "/tree.db";
-  return need(SqlFileSystem::open(config));
+  return value_or_exit(SqlFileSystem::open(config));
 }
 
 template <SqlConfig::Database kKind>
-Opened open_server(const std::string& /*dir*/) {
-  return need(SqlFileSystem::open(sql_test::SqlServer::shared(kKind).fresh_config()));
+FileSystemPtr open_server(const std::string& /*dir*/) {
+  return value_or_exit(SqlFileSystem::open(sql_test::SqlServer::shared(kKind).fresh_config()));
 }
 
 struct Backend {
   const char* name;
-  Opened (*open)(const std::string& dir);  // empty; `dir` is a fresh directory
+  FileSystemPtr (*open)(const std::string& dir);  // opens an empty backend; `dir` is a new directory
 };
 constexpr Backend kBackends[] = {
     {"localfs",
      [](const std::string& dir) {
-       return need(LocalFileSystem::open({.root_dir = dir, .durability = Durability::none}));
+       return value_or_exit(LocalFileSystem::open({.root_dir = dir, .durability = Durability::none}));
      }},
     {"sqlite", open_sqlite},
     {"postgresql", open_server<SqlConfig::Database::postgresql>},
@@ -65,7 +65,7 @@ Files fill(FileSystem& fs, uint32_t count) {
   Files files;
   const std::string content(kFileBytes, 'v');
   for (uint32_t i = 0; i < count; ++i) {
-    if (i % kFilesOfADirectory == 0) files.dirs.push_back(fmt::format("/d{:04}", i / kFilesOfADirectory));
+    if (i % kFilesPerDirectory == 0) files.dirs.push_back(fmt::format("/d{:04}", i / kFilesPerDirectory));
     files.paths.push_back(fmt::format("{}/f{:05}.md", files.dirs.back(), i));
   }
   const Context ctx;
@@ -78,7 +78,7 @@ Files fill(FileSystem& fs, uint32_t count) {
   return files;
 }
 
-// Microseconds of one call, over all of them together.
+// Returns the mean latency of `call` over the indexes in `order`.
 double mean_us(const std::vector<uint32_t>& order, const std::function<bool(uint32_t)>& call) {
   const int64_t start_ns = now_ns();
   for (const uint32_t i : order) {
@@ -92,21 +92,21 @@ void measure(const Backend& backend, const Options& options, Report& report) {
   if (::mkdtemp(name) == nullptr) std::abort();
   {
     const uint32_t count = options.quick ? 1'000 : 4'000;
-    const Opened opened = backend.open(name);
+    const FileSystemPtr opened = backend.open(name);
     const Files files = fill(*opened, count);
-    const Stack sides[] = {Stack::uncached_over(opened), Stack::cached_over(opened, uint64_t{256} << 20)};
+    const Stack stacks[] = {Stack::without_cache(opened), Stack::with_cache(opened, uint64_t{256} << 20)};
     const Context ctx;
     const auto draws = zipf_draws(count, 1.0, options.quick ? 1'000 : 5'000, 7);
     const auto dirs = uniform_draws(static_cast<uint32_t>(files.dirs.size()), 200, 8);
     const std::vector<uint32_t> once = {0};
-    const auto add = [&](std::string_view what, const std::vector<uint32_t>& order,
+    const auto add = [&](std::string_view operation, const std::vector<uint32_t>& order,
                          const std::function<bool(FileSystem&, uint32_t)>& call) {
-      const auto side = [&](const Stack& stack) {
+      const auto variant = [&](const Stack& stack) {
         return [&] { return mean_us(order, [&](uint32_t i) { return call(*stack.top, i); }); };
       };
-      const auto figures = alternate(options.quick ? 3 : 7, {side(sides[0]), side(sides[1])});
-      report.add(fmt::format("{}_{}_us", backend.name, what), median(figures[0]));
-      report.add(fmt::format("{}_{}_cached_us", backend.name, what), median(figures[1]));
+      const auto measurements = alternate(options.quick ? 3 : 7, {variant(stacks[0]), variant(stacks[1])});
+      report.add(fmt::format("{}_{}_us", backend.name, operation), median(measurements[0]));
+      report.add(fmt::format("{}_{}_cached_us", backend.name, operation), median(measurements[1]));
     };
     add("read", draws, [&](FileSystem& fs, uint32_t i) {
       return fs.read(ctx, PathView::from_normal(files.paths[i]), 0, 0).has_value();
@@ -122,10 +122,10 @@ void measure(const Backend& backend, const Options& options, Report& report) {
 
 int run(int argc, char** argv) {
   const Options options = start(argc, argv);
-  unpin_thread();  // servers, proxy and what reads side by side are threads and children of this one
+  unpin_thread();  // the servers, the proxy and parallel readers inherit this thread's CPU set
   Report report("backends");
   for (const Backend& backend : kBackends) measure(backend, options, report);
-  measure_far_store(options, report);
+  measure_s3(options, report);
   report.print();
   return 0;
 }

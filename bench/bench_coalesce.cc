@@ -1,4 +1,4 @@
-// 1,000 readers of one cold key over a backend that takes 20 ms: how many reads reach it, and how long readers wait.
+// Read coalescing: backend reads and latency for 1,000 concurrent readers of one uncached file on a 20 ms backend.
 #include <fmt/format.h>
 
 #include <atomic>
@@ -19,11 +19,11 @@ namespace {
 constexpr int kReaders = 1'000;
 constexpr int64_t kBackendMs = 20;
 
-// Lets kReaders threads begin `read(i)` at once; the 99th percentile of their times, in milliseconds.
+// Calls `read(i)` on kReaders threads simultaneously. Returns the 99th percentile of the latency in milliseconds.
 double p99_ms_of(const std::function<void(int)>& read) {
   std::vector<double> waits_ms(kReaders);
   std::barrier all_ready(kReaders);
-  OneShotEvent all_done;  // nobody's wait holds the time in which another's thread is taken apart
+  OneShotEvent all_done;  // keeps thread teardown out of the other threads' measurements
   std::atomic<int> done{0};
   {
     std::vector<std::jthread> readers;
@@ -42,12 +42,12 @@ double p99_ms_of(const std::function<void(int)>& read) {
   return percentile(waits_ms, 0.99);
 }
 
-// What this machine takes to wake as many threads, with nothing between them: one sleeps, the others wait for it.
+// Baseline without RAGFS: one thread sleeps for the backend's latency and then wakes all the others.
 double floor_ms() {
   OneShotEvent slept;
-  std::atomic<bool> led{false};
+  std::atomic<bool> has_leader{false};
   return p99_ms_of([&](int) {
-    if (led.exchange(true)) return void(slept.wait_until(Deadline()));
+    if (has_leader.exchange(true)) return void(slept.wait_until(Deadline()));
     std::this_thread::sleep_for(std::chrono::milliseconds(kBackendMs));
     slept.set();
   });
@@ -59,7 +59,7 @@ int run(int argc, char** argv) {
   auto memory = MemFileSystem::open({});
   if (!memory) return 1;
   auto slow = std::make_shared<SlowFileSystem>(std::shared_ptr<FileSystem>(*std::move(memory)), kBackendMs);
-  Stack stack = Stack::cached_over(slow, uint64_t{64} << 20);
+  Stack stack = Stack::with_cache(slow, uint64_t{64} << 20);
   std::vector<double> p99_ms;
   std::vector<double> floors_ms;
   std::vector<double> reads;

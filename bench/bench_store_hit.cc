@@ -1,7 +1,7 @@
-// MemoryTier hits beside RocksDB's HyperClockCache: Zipf 1.0 over 65,536 values of 4 KiB.
+// MemoryTier hit latency, compared with RocksDB's HyperClockCache (65,536 values of 4 KiB, Zipf 1.0).
 //
-// Both sides look the same 16-byte keys up in the same order, hash them themselves, read the value's first byte and let
-// go. Then the same on two threads, and ours with keys as long as the cache's own.
+// Both caches look up and hash the same 16-byte keys in the same order, read the first byte of the value and release
+// it. Also measures two threads, and MemoryTier with keys as long as real cache keys.
 #include <fmt/format.h>
 #include <rocksdb/cache.h>
 
@@ -38,14 +38,14 @@ struct Keys {
   std::string text;
 };
 
-[[noreturn]] void die(std::string_view what) {
-  fmt::print(stderr, "bench_store_hit: {}\n", what);
+[[noreturn]] void die(std::string_view message) {
+  fmt::print(stderr, "bench_store_hit: {}\n", message);
   std::exit(1);
 }
 
-class Ours {
+class RagfsCache {
  public:
-  explicit Ours(const Keys& keys) : keys_(keys) {
+  explicit RagfsCache(const Keys& keys) : keys_(keys) {
     auto tier = MemoryTier::create({.capacity_bytes = uint64_t{512} << 20});
     if (!tier) die(tier.error().text());
     tier_ = std::move(*tier);
@@ -59,7 +59,7 @@ class Ours {
     for (const uint32_t draw : draws) {
       const std::string_view key = keys_[draw];
       const std::optional<Bytes> found = tier_->get(key, hash64(key));
-      if (!found) die("a miss");
+      if (!found) die("unexpected miss");
       sum += static_cast<unsigned char>(*found->data());
     }
     keep(sum);
@@ -70,9 +70,9 @@ class Ours {
   std::unique_ptr<MemoryTier> tier_;
 };
 
-class Theirs {
+class HyperClock {
  public:
-  explicit Theirs(const Keys& keys) : keys_(keys) {
+  explicit HyperClock(const Keys& keys) : keys_(keys) {
     cache_ = rocksdb::HyperClockCacheOptions(size_t{512} << 20, kValueBytes + 256).MakeSharedCache();
     const auto free_value = [](const rocksdb::Slice&, void* value) { std::free(value); };
     for (uint32_t i = 0; i < kItems; ++i) {
@@ -85,7 +85,7 @@ class Theirs {
     uint64_t sum = 0;
     for (const uint32_t draw : draws) {
       rocksdb::Cache::Handle* handle = cache_->Lookup(slice(draw));
-      if (handle == nullptr) die("a miss of theirs");
+      if (handle == nullptr) die("unexpected miss in HyperClockCache");
       sum += *static_cast<unsigned char*>(cache_->Value(handle));
       cache_->Release(handle);
     }
@@ -105,11 +105,11 @@ double ns_per_hit(const Cache& cache, const Draws& draws) {
   return static_cast<double>(now_ns() - start) / static_cast<double>(draws.size());
 }
 
-// Hits a second of two threads together, each with its own draws.
+// Returns the total hits per second of two threads, each with its own draws.
 template <typename Cache>
-double hits_per_s_2(const Cache& cache, const std::array<Draws, 2>& draws) {
+double two_thread_hits_per_s(const Cache& cache, const std::array<Draws, 2>& draws) {
   std::atomic<int> ready{0};
-  std::array<int64_t, 2> took{};
+  std::array<int64_t, 2> elapsed_ns{};
   {
     std::vector<std::jthread> threads;
     for (size_t t = 0; t < 2; ++t) {
@@ -120,12 +120,13 @@ double hits_per_s_2(const Cache& cache, const std::array<Draws, 2>& draws) {
         }
         const int64_t start = now_ns();
         cache.run(draws[t]);
-        took[t] = now_ns() - start;
+        elapsed_ns[t] = now_ns() - start;
       });
     }
   }
   double rate = 0;
-  for (size_t t = 0; t < 2; ++t) rate += static_cast<double>(draws[t].size()) * 1e9 / static_cast<double>(took[t]);
+  for (size_t t = 0; t < 2; ++t)
+    rate += static_cast<double>(draws[t].size()) * 1e9 / static_cast<double>(elapsed_ns[t]);
   return rate;
 }
 
@@ -135,17 +136,17 @@ int run(int argc, char** argv) {
   const size_t draws_per_pass = options.quick ? 500'000 : 2'000'000;
   const Keys keys(kShortKeyBytes);
   const Keys long_keys(kLongKeyBytes);
-  const Ours ours(keys);
-  const Ours ours_long(long_keys);
-  const Theirs theirs(keys);
+  const RagfsCache ours(keys);
+  const RagfsCache ours_long(long_keys);
+  const HyperClock hyperclock(keys);
   const std::array<Draws, 2> draws{zipf_draws(kItems, 1.0, draws_per_pass, 1),
                                    zipf_draws(kItems, 1.0, draws_per_pass, 2)};
 
   const auto single =
-      alternate(passes, {[&] { return ns_per_hit(theirs, draws[0]); }, [&] { return ns_per_hit(ours, draws[0]); },
+      alternate(passes, {[&] { return ns_per_hit(hyperclock, draws[0]); }, [&] { return ns_per_hit(ours, draws[0]); },
                          [&] { return ns_per_hit(ours_long, draws[0]); }});
-  const auto two =
-      alternate(passes, {[&] { return hits_per_s_2(theirs, draws); }, [&] { return hits_per_s_2(ours, draws); }});
+  const auto two = alternate(passes, {[&] { return two_thread_hits_per_s(hyperclock, draws); },
+                                      [&] { return two_thread_hits_per_s(ours, draws); }});
   Report report("store_hit");
   report.add("hyper_clock_ns", median(single[0]));
   report.add("hit_ns", median(single[1]));

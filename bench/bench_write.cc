@@ -1,7 +1,7 @@
-// Overwrites and an import through the embedded cache beside no cache, on a local directory.
+// Latency of overwrites and of a bulk import on a local directory, with and without the embedded cache.
 //
-// Overwrite: 4 KiB files, whole content. Import: 10,000 new files into an empty directory, both sides; afterwards the
-// working set that was hot before is read again.
+// An overwrite replaces a whole 4 KiB file. The import writes 10,000 new files to an empty directory. The benchmark
+// then rereads a previously hot working set to check that the import did not evict it.
 #include <fmt/format.h>
 #include <unistd.h>
 
@@ -57,9 +57,9 @@ int run(int argc, char** argv) {
   char name[] = "/tmp/ragfs_bench_XXXXXX";
   if (::mkdtemp(name) == nullptr) return 1;
   const std::string root = name;
-  Stack plain = Stack::uncached_over(open_local(root + "/plain"));
+  Stack plain = Stack::without_cache(open_local(root + "/plain"));
   // Room for the working set and about a third of the import.
-  Stack cached = Stack::cached_over(open_local(root + "/cached"), uint64_t{24} << 20);
+  Stack cached = Stack::with_cache(open_local(root + "/cached"), uint64_t{24} << 20);
   const std::string data(4096, 'v');
   std::vector<std::string> paths;
   for (size_t i = 0; i < kFiles; ++i) paths.push_back(fmt::format("/f{:05}.md", i));

@@ -22,16 +22,16 @@ inline CallStats measure_calls(int threads, int64_t ms, const std::function<void
   using Clock = std::chrono::steady_clock;
   std::vector<std::vector<double>> per_thread(static_cast<size_t>(threads));
   {
-    std::vector<std::jthread> all;
-    all.reserve(static_cast<size_t>(threads));
+    std::vector<std::jthread> workers;
+    workers.reserve(static_cast<size_t>(threads));
     for (int t = 0; t < threads; ++t) {
-      all.emplace_back([&, t] {
+      workers.emplace_back([&, t] {
         std::vector<double>& samples = per_thread[static_cast<size_t>(t)];
-        const auto until = Clock::now() + std::chrono::milliseconds(ms);
-        for (int i = t * 7; Clock::now() < until; ++i) {
-          const auto began = Clock::now();
+        const auto deadline = Clock::now() + std::chrono::milliseconds(ms);
+        for (int i = t * 7; Clock::now() < deadline; ++i) {
+          const auto start = Clock::now();
           call(i);
-          samples.push_back(std::chrono::duration<double, std::micro>(Clock::now() - began).count());
+          samples.push_back(std::chrono::duration<double, std::micro>(Clock::now() - start).count());
         }
       });
     }

@@ -1,6 +1,6 @@
-// measure_near: a hit in the near tier in front of a remote provider beside one in the embedded provider.
+// Compares a hit in the near cache of a remote provider with a hit in the embedded provider.
 //
-// Both by a read of a cached file of 4 KiB. For: benchmarks of providers. Thread-safety: none.
+// Both are measured as reads of a cached 4 KiB file. Thread-safety: call from one thread.
 #pragma once
 
 #include <fmt/format.h>
@@ -17,7 +17,7 @@
 
 namespace ragfs::bench {
 
-// Files in front of a memfs, all of them in this process's memory.
+// A cached memfs whose files are all cached in this process's memory.
 class CachedFiles {
  public:
   CachedFiles(std::shared_ptr<CacheProvider> provider, std::shared_ptr<CacheProvider> near) {
@@ -33,13 +33,13 @@ class CachedFiles {
     }
     (void)hit_ns(kFiles);
   }
-  // Mean nanoseconds of a read.
+  // Returns the mean latency of a read in nanoseconds.
   double hit_ns(int reads) const {
     const Context ctx;
     const int64_t start_ns = now_ns();
     for (int i = 0; i < reads; ++i) {
-      const auto got = files_->read(ctx, paths_[static_cast<size_t>(i % kFiles)], 0, 0);
-      keep(got.value().data()[0]);
+      const auto content = files_->read(ctx, paths_[static_cast<size_t>(i % kFiles)], 0, 0);
+      keep(content.value().data()[0]);
     }
     return static_cast<double>(now_ns() - start_ns) / reads;
   }
@@ -51,7 +51,7 @@ class CachedFiles {
   std::shared_ptr<CachedFileSystem> files_;
 };
 
-// Adds PREFIXembedded_hit_ns, PREFIXnear_hit_ns and PREFIXnear_ratio.
+// Adds embedded_hit_ns, near_hit_ns and near_ratio to the report, each preceded by `prefix`.
 inline void measure_near(Report& report, const std::string& prefix, const std::shared_ptr<CacheProvider>& remote,
                          int passes, int reads) {
   constexpr uint64_t kNearBytes = uint64_t{64} << 20;
@@ -60,11 +60,11 @@ inline void measure_near(Report& report, const std::string& prefix, const std::s
   };
   const CachedFiles with_near(remote, memory());
   const CachedFiles embedded(memory(), nullptr);
-  const auto sides =
+  const auto measurements =
       alternate(passes, {[&] { return embedded.hit_ns(reads); }, [&] { return with_near.hit_ns(reads); }});
-  report.add(prefix + "embedded_hit_ns", median(sides[0]));
-  report.add(prefix + "near_hit_ns", median(sides[1]));
-  report.add(prefix + "near_ratio", median_ratio(sides[0], sides[1]));
+  report.add(prefix + "embedded_hit_ns", median(measurements[0]));
+  report.add(prefix + "near_hit_ns", median(measurements[1]));
+  report.add(prefix + "near_ratio", median_ratio(measurements[0], measurements[1]));
 }
 
 }  // namespace ragfs::bench

@@ -9,71 +9,71 @@
 namespace ragfs::bench {
 namespace {
 
-// One cache, whose policy is the rank of each object: the lowest goes first.
-class Ranked {
+// A simulated cache that evicts the object with the lowest rank. A policy is a function that assigns the ranks.
+class RankedCache {
  public:
-  explicit Ranked(uint64_t budget_bytes) : budget_(budget_bytes) {}
+  explicit RankedCache(uint64_t budget_bytes) : budget_bytes_(budget_bytes) {}
 
-  bool has(uint32_t object) const { return kept_.contains(object); }
-  uint64_t rank_of(uint32_t object) const { return kept_.at(object).rank; }
+  bool has(uint32_t object) const { return entries_.contains(object); }
+  uint64_t rank_of(uint32_t object) const { return entries_.at(object).rank; }
   void drop(uint32_t object) {
-    const auto found = kept_.find(object);
-    if (found == kept_.end()) return;
+    const auto found = entries_.find(object);
+    if (found == entries_.end()) return;
     order_.erase({found->second.rank, object});
-    used_ -= found->second.bytes;
-    kept_.erase(found);
+    used_bytes_ -= found->second.bytes;
+    entries_.erase(found);
   }
-  void keep(uint32_t object, uint32_t bytes, uint64_t rank) {
+  void insert(uint32_t object, uint32_t bytes, uint64_t rank) {
     drop(object);
-    kept_[object] = {rank, bytes};
+    entries_[object] = {rank, bytes};
     order_.insert({rank, object});
-    used_ += bytes;
-    while (used_ > budget_) drop(order_.begin()->second);
+    used_bytes_ += bytes;
+    while (used_bytes_ > budget_bytes_) drop(order_.begin()->second);
   }
 
  private:
-  struct Kept {
+  struct Entry {
     uint64_t rank;
     uint32_t bytes;
   };
-  const uint64_t budget_;
-  uint64_t used_ = 0;
-  std::unordered_map<uint32_t, Kept> kept_;
+  const uint64_t budget_bytes_;
+  uint64_t used_bytes_ = 0;
+  std::unordered_map<uint32_t, Entry> entries_;
   std::set<std::pair<uint64_t, uint32_t>> order_;
 };
 
 template <typename Rank>
 double hit_ratio(const std::vector<Access>& accesses, uint64_t budget_bytes, const Rank& rank) {
-  Ranked cache(budget_bytes);
+  RankedCache cache(budget_bytes);
   uint64_t gets = 0;
   uint64_t hits = 0;
   for (size_t i = 0; i < accesses.size(); ++i) {
     const Access& access = accesses[i];
-    if (access.touch == Touch::drop) {
+    if (access.kind == AccessKind::drop) {
       cache.drop(access.object);
       continue;
     }
-    const bool had = cache.has(access.object);
-    if (access.touch == Touch::get) {
+    const bool cached = cache.has(access.object);
+    if (access.kind == AccessKind::get) {
       ++gets;
-      if (had) ++hits;
+      if (cached) ++hits;
     }
-    cache.keep(access.object, access.bytes, rank(i, had ? cache.rank_of(access.object) : 0));
+    cache.insert(access.object, access.bytes, rank(i, cached ? cache.rank_of(access.object) : 0));
   }
   return gets == 0 ? 0 : static_cast<double>(hits) / static_cast<double>(gets);
 }
 
 constexpr uint64_t kNever = std::numeric_limits<uint64_t>::max();
 
-// For each access, when its object is got next with nothing that replaces it between.
+// For each access, returns the index of the next get of its object, or kNever if a put or drop comes first.
 std::vector<uint64_t> next_gets(const std::vector<Access>& accesses) {
   std::vector<uint64_t> next(accesses.size(), kNever);
-  std::unordered_map<uint32_t, uint64_t> coming;
+  std::unordered_map<uint32_t, uint64_t> next_get;
   for (size_t i = accesses.size(); i-- > 0;) {
     const Access& access = accesses[i];
-    const auto found = coming.find(access.object);
-    if (found != coming.end()) next[i] = found->second;
-    coming[access.object] = access.touch == Touch::get ? i : kNever;
+    const auto found = next_get.find(access.object);
+    if (found != next_get.end()) next[i] = found->second;
+    next_get[access.object] = access.kind == AccessKind::get ? i : kNever;
   }
   return next;
 }
@@ -85,10 +85,10 @@ double lru_hit_ratio(const std::vector<Access>& accesses, uint64_t budget_bytes)
 }
 
 double lfu_hit_ratio(const std::vector<Access>& accesses, uint64_t budget_bytes) {
-  // The count above, the time below: among equals the one that was not used for longest goes.
+  // The high bits hold the access count and the low bits the access time, so ties are broken by LRU.
   constexpr unsigned kTimeBits = 40;
   return hit_ratio(accesses, budget_bytes,
-                   [](size_t i, uint64_t before) { return ((before >> kTimeBits) + 1) << kTimeBits | i; });
+                   [](size_t i, uint64_t old_rank) { return ((old_rank >> kTimeBits) + 1) << kTimeBits | i; });
 }
 
 double min_hit_ratio(const std::vector<Access>& accesses, uint64_t budget_bytes) {

@@ -1,9 +1,9 @@
-// Policies: the hit ratios that LRU, LFU and Belady's MIN reach on a list of object accesses.
+// Simulates LRU, LFU and Belady's MIN on a list of object accesses. bench_trace compares them with the real cache.
 //
-// For: bench_trace, as peers of the real cache. Each is a cache of a byte budget over objects of different sizes. MIN
-// knows the future: it evicts what is used again last, and does not take in what is used later than everything it has
-// (L. A. Belady, "A study of replacement algorithms for a virtual-storage computer", 1966; for sizes that differ it is
-// a bound in practice, not in theory). Not for: timing. Thread-safety: pure functions.
+// Each policy manages a byte budget for objects of different sizes. MIN evicts the object whose next use is furthest in
+// the future, which may be the new object itself (L. A. Belady, "A study of replacement algorithms for a
+// virtual-storage computer", 1966). With unequal sizes, MIN only approximates the optimum.
+// Thread-safety: pure functions.
 #pragma once
 
 #include <cstdint>
@@ -11,14 +11,14 @@
 
 namespace ragfs::bench {
 
-enum class Touch : uint8_t { get, put, drop };
+enum class AccessKind : uint8_t { get, put, drop };
 struct Access {
   uint32_t object = 0;
   uint32_t bytes = 0;
-  Touch touch = Touch::get;
+  AccessKind kind = AccessKind::get;
 };
 
-// Hits by gets.
+// Each function returns hits divided by gets.
 double lru_hit_ratio(const std::vector<Access>& accesses, uint64_t budget_bytes);
 double lfu_hit_ratio(const std::vector<Access>& accesses, uint64_t budget_bytes);
 double min_hit_ratio(const std::vector<Access>& accesses, uint64_t budget_bytes);

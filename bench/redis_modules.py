@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Reads of cached 4 KiB files through the Python modules with Redis: the original's beside ours, in turns.
+"""Compares the read latency of our Python module and upstream's for 4 KiB files that are cached in Redis.
 
-Usage: redis_modules.py PORT ROUNDS; bench/run redis calls it. Prints a line "NAME MICROSECONDS" each, medians:
-original_module_hit_us, module_hit_us (no near tier), module_near_hit_us. What cannot be measured is told on stderr.
+Usage: redis_modules.py PORT ROUNDS. Called by `bench/run redis`. Prints one line "NAME MICROSECONDS" per median:
+original_module_hit_us (upstream), module_hit_us (no near cache) and module_near_hit_us. Failures go to stderr.
 """
 
 import os
@@ -25,7 +25,7 @@ NS_PER_US = 1000
 
 
 def measure(port: str, root: str) -> float:
-    """In the process of one module: median microseconds of a read that the cache answers."""
+    """Runs in a child process that loads one module. Returns the median latency of a cache hit in microseconds."""
     import oracle
     oracle.stand_in_for_openviking()
     import ragfs_python
@@ -40,52 +40,52 @@ def measure(port: str, root: str) -> float:
         client.read(path)
     times = []
     for path in files * 4:
-        began = time.perf_counter_ns()
+        start = time.perf_counter_ns()
         client.read(path)
-        times.append(time.perf_counter_ns() - began)
+        times.append(time.perf_counter_ns() - start)
     return statistics.median(times) / NS_PER_US
 
 
 def run(module: Path, port: str, near_bytes: int | None) -> float:
-    """`near_bytes`: of our module's near tier, which OpenViking's configuration has no name for; None: its default."""
+    """Measures one module in a child process. `near_bytes` sets the size of our near cache; None keeps the default."""
     env = {**os.environ, "PYTHONPATH": f"{module}:{TESTS}"}
     env.pop("RAGFS_CONFIG", None)
     with tempfile.TemporaryDirectory() as work:
         root = Path(work, "root")
         root.mkdir()
         if near_bytes is not None:
-            own = Path(work, "ragfs.yaml")
-            own.write_text("storage:\n  agfs:\n    cache:\n      enabled: true\n      provider: redis\n"
+            config_file = Path(work, "ragfs.yaml")
+            config_file.write_text("storage:\n  agfs:\n    cache:\n      enabled: true\n      provider: redis\n"
                            f"      near_cache_bytes: {near_bytes}\n"
                            f"      redis: {{endpoints: ['redis://127.0.0.1:{port}']}}\n")
-            env["RAGFS_CONFIG"] = str(own)
-        done = subprocess.run([PYTHON, __file__, "--measure", port, str(root)], env=env,
+            env["RAGFS_CONFIG"] = str(config_file)
+        result = subprocess.run([PYTHON, __file__, "--measure", port, str(root)], env=env,
                               capture_output=True, text=True, check=False, timeout=120)
-    if done.returncode != 0:
-        raise RuntimeError(done.stderr[-500:])
-    return float(done.stdout)
+    if result.returncode != 0:
+        raise RuntimeError(result.stderr[-500:])
+    return float(result.stdout)
 
 
 def main(port: str, rounds: int) -> None:
     ours = ROOT / "build" / "release" / "python"
-    kinds = {}
+    variants = {}
     if any(ours.glob("ragfs_python*.so")):
-        kinds["module_hit_us"] = (ours, 0)
-        kinds["module_near_hit_us"] = (ours, None)
+        variants["module_hit_us"] = (ours, 0)
+        variants["module_near_hit_us"] = (ours, None)
     try:
-        kinds["original_module_hit_us"] = (original.directory(), None)
+        variants["original_module_hit_us"] = (original.directory(), None)
     except RuntimeError as error:
         print(error, file=sys.stderr)
-    results = {kind: [] for kind in kinds}
+    results = {name: [] for name in variants}
     for _ in range(rounds):
-        for kind, (module, near_bytes) in kinds.items():
+        for name, (module, near_bytes) in variants.items():
             try:
-                results[kind].append(run(module, port, near_bytes))
+                results[name].append(run(module, port, near_bytes))
             except (RuntimeError, subprocess.TimeoutExpired) as error:
-                print(f"{kind}: {error}", file=sys.stderr)
-    for kind, measured in results.items():
+                print(f"{name}: {error}", file=sys.stderr)
+    for name, measured in results.items():
         if measured:
-            print(kind, round(statistics.median(measured), 2))
+            print(name, round(statistics.median(measured), 2))
 
 
 if __name__ == "__main__":

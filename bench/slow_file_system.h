@@ -1,7 +1,6 @@
-// SlowFileSystem: a file system whose whole-file reads take a given time, and are counted.
+// SlowFileSystem: a wrapper that delays and counts reads, for the read coalescing benchmark.
 //
-// For: benchmarks of merged reads; only what they call is slowed, the rest goes straight through. Not for: anything
-// else. Thread-safety: that of the file system behind it.
+// Thread-safety: the same as that of the wrapped file system.
 #pragma once
 
 #include <atomic>

@@ -1,8 +1,7 @@
-// Stack: the layers of an instance, put together by hand, for benchmarks that need to set what a configuration does
-// not.
+// Stack: the layers of an instance, assembled by hand so that benchmarks can change internal settings.
 //
-// Statistics and path locks around a mount table; per mount, statistics around the cache around the backend. Not for:
-// the product (runtime/instance.h does it there). Thread-safety: that of the file system it gives.
+// From the top: statistics, path locks, mount table, statistics, cache, backend. The product builds its stack in
+// ragfs/runtime/instance.h. Thread-safety: the file systems may be used from any thread.
 #pragma once
 
 #include <memory>
@@ -23,16 +22,16 @@ struct Stack {
   std::shared_ptr<CachedFileSystem> cached;
   std::shared_ptr<FileSystem> top;
 
-  // The backend at "/", with an embedded cache of `dram_bytes` in front of it.
-  static Stack cached_over(std::shared_ptr<FileSystem> backend, uint64_t dram_bytes, CachedMountConfig mount = {},
-                           PrefetchConfig prefetch = {}, const Clock& clock = Clock::system()) {
+  // Mounts `backend` at "/" behind an embedded cache of `dram_bytes`.
+  static Stack with_cache(std::shared_ptr<FileSystem> backend, uint64_t dram_bytes, CachedMountConfig mount = {},
+                          PrefetchConfig prefetch = {}, const Clock& clock = Clock::system()) {
     EmbeddedConfig embedded;
     embedded.dram_bytes = dram_bytes;
     CoherenceConfig config;
-    // Benchmarks decide themselves how many records there are: no sweep lets them go.
+    // Disable garbage collection of invalidation records, so that benchmarks control their number.
     config.sweep_interval_ms = 0;
     config.sweep_records = SIZE_MAX;
-    // A new epoch is how they empty the cache: what is there from before is no hit, verified or not.
+    // Benchmarks empty the cache by starting a new epoch, so entries of older epochs must not be revalidated.
     config.verify_inherited = false;
     config.prefetch = prefetch;
     auto provider = std::shared_ptr<CacheProvider>(*EmbeddedProvider::create(embedded));
@@ -40,18 +39,18 @@ struct Stack {
     stack.backend = backend;
     stack.domain = std::make_shared<CoherenceDomain>(config, std::move(provider), clock);
     stack.cached = std::make_shared<CachedFileSystem>(std::move(backend), stack.domain, mount);
-    stack.top = around(stack.cached);
+    stack.top = add_upper_layers(stack.cached);
     return stack;
   }
-  static Stack uncached_over(std::shared_ptr<FileSystem> backend) {
+  static Stack without_cache(std::shared_ptr<FileSystem> backend) {
     Stack stack;
     stack.backend = backend;
-    stack.top = around(std::move(backend));
+    stack.top = add_upper_layers(std::move(backend));
     return stack;
   }
 
  private:
-  static std::shared_ptr<FileSystem> around(std::shared_ptr<FileSystem> mounted) {
+  static std::shared_ptr<FileSystem> add_upper_layers(std::shared_ptr<FileSystem> mounted) {
     auto table = std::make_shared<MountTable>();
     (void)table->mount(PathView(), std::make_shared<StatsFileSystem>(std::move(mounted)));
     return std::make_shared<StatsFileSystem>(

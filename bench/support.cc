@@ -18,7 +18,7 @@ namespace ragfs::bench {
 
 namespace {
 
-// The CPUs the program may use, as they were before the first pinning.
+// Returns the program's initial CPU set. The first call must happen before any thread is pinned.
 const std::vector<int>& cpus() {
   static const std::vector<int> all = [] {
     cpu_set_t set;
@@ -42,7 +42,7 @@ Options start(int argc, char** argv) {
     if (std::string_view(argv[i]) == "--quick") {
       options.quick = true;
     } else {
-      fmt::print(stderr, "{}: unknown option '{}'; there is --quick\n", argv[0], argv[i]);
+      fmt::print(stderr, "{}: unknown option '{}'; the only option is --quick\n", argv[0], argv[i]);
       std::exit(2);
     }
   }
@@ -77,17 +77,17 @@ std::vector<uint32_t> zipf_draws(uint32_t items, double exponent, size_t count, 
   std::vector<uint32_t> item_of_rank(items);
   std::iota(item_of_rank.begin(), item_of_rank.end(), 0);
   std::shuffle(item_of_rank.begin(), item_of_rank.end(), random);
-  std::vector<double> cumulated(items);
+  std::vector<double> cumulative(items);
   double sum = 0;
   for (uint32_t rank = 0; rank < items; ++rank) {
     sum += std::pow(rank + 1.0, -exponent);
-    cumulated[rank] = sum;
+    cumulative[rank] = sum;
   }
   std::uniform_real_distribution<double> uniform(0, sum);
   std::vector<uint32_t> draws(count);
   for (uint32_t& draw : draws) {
-    const auto at = std::lower_bound(cumulated.begin(), cumulated.end() - 1, uniform(random));
-    draw = item_of_rank[static_cast<size_t>(at - cumulated.begin())];
+    const auto position = std::lower_bound(cumulative.begin(), cumulative.end() - 1, uniform(random));
+    draw = item_of_rank[static_cast<size_t>(position - cumulative.begin())];
   }
   return draws;
 }
@@ -100,23 +100,23 @@ std::vector<uint32_t> uniform_draws(uint32_t items, size_t count, uint64_t seed)
   return draws;
 }
 
-double percentile(std::vector<double> samples, double share) {
+double percentile(std::vector<double> samples, double quantile) {
   if (samples.empty()) return 0;
-  const auto at = static_cast<std::ptrdiff_t>(share * static_cast<double>(samples.size() - 1) + 0.5);
-  std::nth_element(samples.begin(), samples.begin() + at, samples.end());
-  return samples[static_cast<size_t>(at)];
+  const auto position = static_cast<std::ptrdiff_t>(quantile * static_cast<double>(samples.size() - 1) + 0.5);
+  std::nth_element(samples.begin(), samples.begin() + position, samples.end());
+  return samples[static_cast<size_t>(position)];
 }
 
-std::vector<std::vector<double>> alternate(int passes, const std::vector<Side>& sides) {
-  std::vector<std::vector<double>> figures(sides.size());
-  for (const Side& side : sides) side();
+std::vector<std::vector<double>> alternate(int passes, const std::vector<Variant>& variants) {
+  std::vector<std::vector<double>> measurements(variants.size());
+  for (const Variant& variant : variants) variant();
   for (int pass = 0; pass < passes; ++pass) {
-    for (size_t i = 0; i < sides.size(); ++i) {
-      const size_t turn = pass % 2 == 0 ? i : sides.size() - 1 - i;
-      figures[turn].push_back(sides[turn]());
+    for (size_t i = 0; i < variants.size(); ++i) {
+      const size_t index = pass % 2 == 0 ? i : variants.size() - 1 - i;
+      measurements[index].push_back(variants[index]());
     }
   }
-  return figures;
+  return measurements;
 }
 
 double median_ratio(const std::vector<double>& a, const std::vector<double>& b) {
@@ -134,37 +134,37 @@ size_t resident_bytes() {
   return 0;
 }
 
-MissingLoad::MissingLoad(size_t bytes) : bytes_(bytes) {
+MemoryLatencyProbe::MemoryLatencyProbe(size_t bytes) : bytes_(bytes) {
   void* memory = mmap(nullptr, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
   if (memory == MAP_FAILED) {
-    fmt::print(stderr, "no memory for {} bytes\n", bytes);
+    fmt::print(stderr, "cannot allocate {} bytes\n", bytes);
     std::exit(1);
   }
   madvise(memory, bytes, MADV_NOHUGEPAGE);
   cells_ = static_cast<uint64_t*>(memory);
-  // One random cycle (Sattolo) through all cache lines: each load's address is known only when the one before is there.
+  // Link all cache lines into one random cycle (Sattolo's algorithm), so that each load depends on the previous one.
   const size_t lines = bytes / 64;
   std::mt19937_64 random(1);
   for (size_t i = 0; i < lines; ++i) cells_[i * 8] = i * 8;
   for (size_t i = lines - 1; i > 0; --i) std::swap(cells_[i * 8], cells_[random() % i * 8]);
 }
 
-MissingLoad::~MissingLoad() { munmap(cells_, bytes_); }
+MemoryLatencyProbe::~MemoryLatencyProbe() { munmap(cells_, bytes_); }
 
-double MissingLoad::measure_ns(size_t loads) {
+double MemoryLatencyProbe::measure_ns(size_t loads) {
   const int64_t start = now_ns();
-  for (size_t i = 0; i < loads; ++i) at_ = cells_[at_];
-  keep(at_);
+  for (size_t i = 0; i < loads; ++i) position_ = cells_[position_];
+  keep(position_);
   return static_cast<double>(now_ns() - start) / static_cast<double>(loads);
 }
 
-void Report::add(std::string_view key, double value) { figures_.emplace_back(key, value); }
+void Report::add(std::string_view key, double value) { results_.emplace_back(key, value); }
 
 void Report::print() const {
   fmt::print("{}\n", name_);
-  for (const auto& [key, value] : figures_) fmt::print("  {:<32} {:.4g}\n", key, value);
+  for (const auto& [key, value] : results_) fmt::print("  {:<32} {:.4g}\n", key, value);
   nlohmann::ordered_json line = {{"bench", name_}};
-  for (const auto& [key, value] : figures_) line[key] = value;
+  for (const auto& [key, value] : results_) line[key] = value;
   fmt::print("{}\n", line.dump());
   std::fflush(stdout);
 }

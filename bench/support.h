@@ -1,9 +1,8 @@
-// What the benchmarks share: options, data, alternating passes, figures, the JSON line.
+// Helpers shared by the benchmarks: options, CPU pinning, random workloads, interleaved passes and the report.
 //
-// A benchmark measures sides that belong together in one run: it gives them to alternate(), which runs them in turn,
-// forth and back, so that a machine that grows slower meanwhile slows all of them; it compares medians, and its last
-// line of output is a JSON object with stable keys. Not for: the library itself. Thread-safety: none, but for the free
-// functions without arguments.
+// A benchmark passes the variants that it compares to alternate(), which interleaves them so that changes in machine
+// load affect all of them equally. It then compares medians. Its last line of output is a JSON object with stable keys.
+// Thread-safety: the free functions may be called from any thread. An object belongs to one thread.
 #pragma once
 
 #include <cstddef>
@@ -17,17 +16,16 @@
 namespace ragfs::bench {
 
 struct Options {
-  bool quick = false;  // --quick: ends within a minute
+  bool quick = false;  // --quick: finish within a minute
 };
 
-// Reads the command line; ends the program with a message when it is wrong. Pins the main thread to one CPU, which
-// threads made later inherit unless they pin themselves elsewhere.
+// Parses the command line and exits on an unknown option. Pins the main thread to one CPU; new threads inherit this.
 Options start(int argc, char** argv);
 
 void pin_thread(int cpu);
-// Lets the calling thread run on the `index`-th of the CPUs that the program was started with.
+// Pins the calling thread to CPU `index` (modulo cpu_count()) of the program's initial CPU set.
 void pin_thread_to_nth(size_t index);
-// Lets the calling thread, and what it starts from now on, run on all of them.
+// Restores the initial CPU set for the calling thread and for the threads and processes that it starts.
 void unpin_thread();
 size_t cpu_count();
 
@@ -39,52 +37,53 @@ inline void keep(const T& value) {
   asm volatile("" : : "r,m"(value) : "memory");
 }
 
-// `count` draws from `items` by Zipf's law (rank r with weight r^-exponent); ranks are dealt to the items at random, so
-// that popular ones are not neighbours.
+// Returns `count` indexes below `items` with a Zipf distribution (rank r has weight r^-exponent). Ranks are assigned
+// randomly, so that popular items are not adjacent.
 std::vector<uint32_t> zipf_draws(uint32_t items, double exponent, size_t count, uint64_t seed);
-// `count` draws, all items alike.
+// Returns `count` uniformly distributed indexes below `items`.
 std::vector<uint32_t> uniform_draws(uint32_t items, size_t count, uint64_t seed);
 
-// The value below which `share` (0 to 1) of the samples lie; 0 for none.
-double percentile(std::vector<double> samples, double share);
+// Returns the given quantile (0 to 1) of the samples, or 0 if there are none.
+double percentile(std::vector<double> samples, double quantile);
 inline double median(std::vector<double> samples) { return percentile(std::move(samples), 0.5); }
 
-// Runs all sides once for warm-up, then `passes` times in turn, in changing direction; each side returns one figure a
-// pass. The figures of each side, in the order of passes.
-using Side = std::function<double()>;
-std::vector<std::vector<double>> alternate(int passes, const std::vector<Side>& sides);
-// Median of b / a over the passes: pairs that ran next to each other.
+// Runs one variant of a benchmark once and returns its measurement.
+using Variant = std::function<double()>;
+// Runs each variant once as a warm-up and then `passes` times, reversing the order on every other pass.
+// Returns the measurements, indexed by variant and then by pass.
+std::vector<std::vector<double>> alternate(int passes, const std::vector<Variant>& variants);
+// Returns the median of b[i] / a[i]. Each ratio compares two measurements of the same pass.
 double median_ratio(const std::vector<double>& a, const std::vector<double>& b);
 
 // Anonymous resident memory of this process, in bytes.
 size_t resident_bytes();
 
-// Nanoseconds of one load that misses the caches: a random walk through `bytes` of memory of 4 KiB pages.
-class MissingLoad {
+// Measures the latency of a load that misses the CPU caches, by chasing pointers through `bytes` of 4 KiB pages.
+class MemoryLatencyProbe {
  public:
-  explicit MissingLoad(size_t bytes);
-  ~MissingLoad();
-  MissingLoad(const MissingLoad&) = delete;
-  MissingLoad& operator=(const MissingLoad&) = delete;
+  explicit MemoryLatencyProbe(size_t bytes);
+  ~MemoryLatencyProbe();
+  MemoryLatencyProbe(const MemoryLatencyProbe&) = delete;
+  MemoryLatencyProbe& operator=(const MemoryLatencyProbe&) = delete;
   double measure_ns(size_t loads);
 
  private:
   uint64_t* cells_;
   size_t bytes_;
-  uint64_t at_ = 0;
+  uint64_t position_ = 0;
 };
 
-// The last line: figures in the order they were added.
+// The results of a benchmark, in the order in which they were added.
 class Report {
  public:
   explicit Report(std::string_view name) : name_(name) {}
   void add(std::string_view key, double value);
-  // Prints a table for people, then the JSON line.
+  // Prints a human-readable table, then the JSON line.
   void print() const;
 
  private:
   std::string name_;
-  std::vector<std::pair<std::string, double>> figures_;
+  std::vector<std::pair<std::string, double>> results_;
 };
 
 }  // namespace ragfs::bench

@@ -35,20 +35,20 @@ void call(datasystem::KVClient& client, const std::string& op, const std::string
   if (op == "put") return require_ok(client.Set(key(i), value, param));
   if (op == "erase") return require_ok(client.Del("none:" + std::to_string(i % kKeys)));
   if (op == "miss") {
-    datasystem::Optional<datasystem::ReadOnlyBuffer> got;
-    (void)client.Get("none:" + std::to_string(i % kKeys), got);
+    datasystem::Optional<datasystem::ReadOnlyBuffer> result;
+    (void)client.Get("none:" + std::to_string(i % kKeys), result);
     return;
   }
   if (op == "get") {
-    datasystem::Optional<datasystem::ReadOnlyBuffer> got;
-    require_ok(client.Get(key(i), got));
-    return copy_out(got);
+    datasystem::Optional<datasystem::ReadOnlyBuffer> result;
+    require_ok(client.Get(key(i), result));
+    return copy_out(result);
   }
   std::vector<std::string> keys;
   for (int k = 0; k < kKeys; ++k) keys.push_back(key(k));
-  std::vector<datasystem::Optional<datasystem::ReadOnlyBuffer>> got;
-  require_ok(client.Get(keys, got));
-  for (auto& one : got) copy_out(one);
+  std::vector<datasystem::Optional<datasystem::ReadOnlyBuffer>> result;
+  require_ok(client.Get(keys, result));
+  for (auto& buffer : result) copy_out(buffer);
 }
 
 }  // namespace

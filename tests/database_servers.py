@@ -13,10 +13,10 @@ from support import reserved_port, run, wait_until
 
 
 @contextlib.contextmanager
-def database_server(command: list, readiness_command: list, stop_signal: int):
+def database_server(command: list, ready_check: list, stop_signal: int):
     with subprocess.Popen(command) as server:
         try:
-            assert wait_until(lambda: subprocess.run(readiness_command, capture_output=True, check=False).returncode == 0)
+            assert wait_until(lambda: subprocess.run(ready_check, capture_output=True, check=False).returncode == 0)
             yield
         finally:
             server.send_signal(stop_signal)

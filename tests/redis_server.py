@@ -34,7 +34,7 @@ class RedisServer:
             self.kill()
             raise RuntimeError("redis-server did not respond to PING")
 
-    def want_password(self, password: str) -> None:
+    def require_password(self, password: str) -> None:
         self.cli("CONFIG", "SET", "requirepass", password)
         self.password = password
 
@@ -42,10 +42,10 @@ class RedisServer:
         self.process.kill()
         self.process.wait()
 
-    def stop(self) -> None:
+    def suspend(self) -> None:
         self.process.send_signal(signal.SIGSTOP)
 
-    def go_on(self) -> None:
+    def resume(self) -> None:
         self.process.send_signal(signal.SIGCONT)
 
     def sleep(self, seconds: float) -> subprocess.Popen:
@@ -57,8 +57,9 @@ class RedisServer:
 
     def cli(self, *arguments: str) -> str:
         """Runs a command with redis-cli and returns its stripped output."""
-        result = subprocess.run(["redis-cli", "-p", str(self.port), *arguments], capture_output=True, text=True, check=False,
-                              env={**os.environ, "REDISCLI_AUTH": self.password} if self.password else None)
+        result = subprocess.run(["redis-cli", "-p", str(self.port), *arguments], capture_output=True, text=True,
+                                check=False,
+                                env={**os.environ, "REDISCLI_AUTH": self.password} if self.password else None)
         return result.stdout.strip()
 
     def calls(self, command: str) -> int:

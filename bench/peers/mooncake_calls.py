@@ -21,15 +21,15 @@ class NativeClient:
         if self.store.setup("127.0.0.1", "P2PHANDSHAKE", segment_bytes, 0, "tcp", "", master) != 0:
             sys.exit("the Mooncake master cannot be reached")
         self.memory = ctypes.create_string_buffer(b"v" * (KEYS << 20), KEYS << 20)
-        self.at = ctypes.addressof(self.memory)
-        self.store.register_buffer(self.at, KEYS << 20)
+        self.base_address = ctypes.addressof(self.memory)
+        self.store.register_buffer(self.base_address, KEYS << 20)
 
     def fill(self, size: int) -> None:
         for i in range(KEYS):
-            self.store.upsert_from(f"k{size}:{i}", self.at, size)
+            self.store.upsert_from(f"k{size}:{i}", self.base_address, size)
 
     def call(self, op: str, size: int, i: int) -> None:
-        address = self.at + (i % KEYS << 20)
+        address = self.base_address + (i % KEYS << 20)
         if op == "get":
             assert self.store.get_into(f"k{size}:{i % KEYS}", address, size) == size
             ctypes.string_at(address, size)  # copy the value out, as the provider does
@@ -41,29 +41,29 @@ class NativeClient:
             self.store.remove(f"none:{i % KEYS}", True)
         else:
             keys = [f"k{size}:{k}" for k in range(KEYS)]
-            got = self.store.batch_get_into(keys, [self.at + (k << 20) for k in range(KEYS)], [size] * KEYS)
-            assert min(got) == size
-            [ctypes.string_at(self.at + (k << 20), size) for k in range(KEYS)]
+            sizes = self.store.batch_get_into(keys, [self.base_address + (k << 20) for k in range(KEYS)], [size] * KEYS)
+            assert min(sizes) == size
+            [ctypes.string_at(self.base_address + (k << 20), size) for k in range(KEYS)]
 
     def measure(self, op: str, size: int, threads: int, ms: int) -> str:
         latencies: list[float] = []
 
         def work(first: int) -> None:
-            samples, i, until = [], first, time.perf_counter() + ms / 1000
-            while time.perf_counter() < until:
-                began = time.perf_counter()
+            samples, i, deadline = [], first, time.perf_counter() + ms / 1000
+            while time.perf_counter() < deadline:
+                start = time.perf_counter()
                 self.call(op, size, i)
-                samples.append(time.perf_counter() - began)
+                samples.append(time.perf_counter() - start)
                 i += 1
             latencies.extend(samples)
 
         all_threads = [threading.Thread(target=work, args=(t * 7,)) for t in range(threads)]
-        for one in all_threads:
-            one.start()
-        for one in all_threads:
-            one.join()
+        for thread in all_threads:
+            thread.start()
+        for thread in all_threads:
+            thread.join()
         latencies.sort()
-        return f"{took[len(took) // 2] * 1e6:.1f} {len(took) * 1000 / ms:.0f}"
+        return f"{latencies[len(latencies) // 2] * 1e6:.1f} {len(latencies) * 1000 / ms:.0f}"
 
 
 def main() -> int:

@@ -28,8 +28,8 @@ def start_master(package: Path) -> subprocess.Popen:
         [package / "mooncake_master", "--rpc_address=127.0.0.1", f"--rpc_port={RPC_PORT}", "--metrics_host=127.0.0.1",
          f"--metrics_port={METRICS_PORT}", "--default_kv_lease_ttl=1s", "--enable_offload=true",
          "--offload_on_evict=true"], stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    until = time.monotonic() + DEADLINE_S
-    while time.monotonic() < until:
+    deadline = time.monotonic() + DEADLINE_S
+    while time.monotonic() < deadline:
         try:
             urllib.request.urlopen(f"http://127.0.0.1:{METRICS_PORT}/health", timeout=1).close()
             return master
@@ -70,15 +70,15 @@ def main() -> None:
         store.register_buffer(address, value_bytes)
         keys = [f"{number:057d}" for number in range(objects)]
 
-        began = time.monotonic()
+        fill_start = time.monotonic()
         for key in keys:
             while (code := store.put_from(key, address, value_bytes)) == FULL:
-                if time.monotonic() > began + DEADLINE_S:
+                if time.monotonic() > fill_start + DEADLINE_S:
                     raise RuntimeError("the segment is still full")
                 time.sleep(0.02)
             if code != 0:
                 raise RuntimeError(f"put returned {code}")
-        fill_s = time.monotonic() - began
+        fill_s = time.monotonic() - fill_start
         time.sleep(3)  # at least two heartbeats, so that queued objects are written
         drop_page_cache(directory)
 
@@ -88,8 +88,8 @@ def main() -> None:
         times = []
         for key in wanted:
             start = time.perf_counter_ns()
-            got = store.get_into(key, address, value_bytes)
-            if got == value_bytes:
+            bytes_read = store.get_into(key, address, value_bytes)
+            if bytes_read == value_bytes:
                 times.append((time.perf_counter_ns() - start) / 1000)
         times.sort()
         print(json.dumps({

@@ -66,7 +66,8 @@ class CachedStack : public HookedFixture, public ::testing::WithParamInterface<S
     backend = hooked;
     provider = std::make_shared<ScriptedProvider>(cache_clock);
     std::shared_ptr<CacheProvider> cache_provider = provider;
-    if (GetParam().embedded) cache_provider = EmbeddedProvider::create({.dram_bytes = 16 << 20, .clock = &cache_clock}).value();
+    if (GetParam().embedded)
+      cache_provider = EmbeddedProvider::create({.dram_bytes = 16 << 20, .clock = &cache_clock}).value();
     ASSERT_TRUE(config.validate() && mount.validate());
     domain = std::make_shared<CoherenceDomain>(std::move(config), std::move(cache_provider), cache_clock);
     cached = std::make_shared<CachedFileSystem>(backend, domain, mount);

@@ -3,8 +3,8 @@
 
 #include <set>
 
-#include "tests/support/faulty_files.h"
 #include "tests/cases/stack_fixture.h"
+#include "tests/support/faulty_files.h"
 
 namespace ragfs {
 namespace {
@@ -16,7 +16,8 @@ class ManyEntries : public CachedStack {
     const auto entries = cached->read_dir(ctx, path_of(path));
     EXPECT_TRUE(entries) << path;
     if (!entries) return found;
-    for (const FileInfo& entry : *entries) EXPECT_TRUE(found.insert(entry.name).second) << "listed twice: " << entry.name;
+    for (const FileInfo& entry : *entries)
+      EXPECT_TRUE(found.insert(entry.name).second) << "listed twice: " << entry.name;
     return found;
   }
   // Creates a directory with `count` files and returns their names. Every tenth file is hidden.
@@ -128,7 +129,8 @@ TEST_P(CaseA43, StrictRemovalFailsWhileProviderIsDownAndCanBeRetried) {
   ASSERT_TRUE(write("/d/g", "kept"));
   expect_read("/d/f", "kept");
   provider->set_down(true);
-  EXPECT_EQ(kind_of(cached->remove(ctx, path_of("/d/f"))), "cache_not_updated") << "the removal was applied before invalidation failed";
+  EXPECT_EQ(kind_of(cached->remove(ctx, path_of("/d/f"))), "cache_not_updated")
+      << "the removal was applied before invalidation failed";
   EXPECT_EQ(kind_of(cached->remove_all(ctx, path_of("/d"))), "unavailable") << "rejected before the files are touched";
   EXPECT_EQ(read_backend("/d/g"), "kept");
   expect_read("/d/f", "ERROR not_found");

@@ -47,7 +47,7 @@ def test_vikingfs_on_our_module_with_embedded_cache():
 
 
 def test_vikingfs_on_our_module_with_cache_locks_and_queue_in_redis(redis):
-    redis.want_password("secret")
+    redis.require_password("secret")
     check_vikingfs(
         {**redis_settings(redis), "agfs": {"pathlock": {"provider": "cache"}, "queuefs": {"backend": "cache"}}},
         ours=True,

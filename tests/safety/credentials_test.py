@@ -93,7 +93,7 @@ def test_authorization_header_is_parsed_strictly():
 
 
 def test_password_file_must_hold_one_line(redis):
-    redis.want_password("s3cret #;")
+    redis.require_password("s3cret #;")
     cache = f'{{provider: redis, redis: {{endpoints: ["{redis.url}"], password_file: password}}}}'
     for content, reason in ((b"s3cret #;\n", ""), (b"\xef\xbb\xbfs3cret #;\r\n", ""), (b"\n", "is empty"),
                             (b"# production\ns3cret #;\n", "one line"), (b"s3cret #;\0x", "one line")):

@@ -56,7 +56,8 @@ def serve(mount, *arguments, encrypted=False):
 
 
 def call(server, method, target, body=None):
-    status, _, response = server.request(method, "/api/v1" + target, json.dumps(body) if isinstance(body, dict) else body)
+    payload = json.dumps(body) if isinstance(body, dict) else body
+    status, _, response = server.request(method, "/api/v1" + target, payload)
     assert status in (200, 201), (method, target, response)
     return response
 

@@ -84,5 +84,5 @@ def test_generated_rules_exclude_the_same_files_as_upstream():
     texts = [f"{random_rule(generator)}\n{random_rule(generator)}" for _ in range(400 if FULL else 80)]
     cases = [[*put(files), ["commit", None], *put([".ovgitignore"], text), *put(files, "new"),
               ["commit", generator.choice(scopes)], ["restore", 0]] for text in texts + INVALID_RULES]
-    for text, our_result, upstream_result in zip(texts + INVALID_RULES, run_cases(cases), run_cases(cases, original.directory())):
-        assert our_result == upstream_result, text
+    for text, ours, upstream in zip(texts + INVALID_RULES, run_cases(cases), run_cases(cases, original.directory())):
+        assert ours == upstream, text

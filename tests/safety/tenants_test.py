@@ -85,8 +85,8 @@ def operations(server):
     found = {}
     for route, item in document["paths"].items():
         for method, operation in item.items():
-            parameters = [document["components"]["parameters"][param["$ref"].rsplit("/", 1)[1]] if "$ref" in param else param
-                          for param in operation.get("parameters", [])]
+            parameters = [document["components"]["parameters"][param["$ref"].rsplit("/", 1)[1]]
+                          if "$ref" in param else param for param in operation.get("parameters", [])]
             found[method.upper(), route] = {**operation, "parameters": parameters}
     return found
 
@@ -158,7 +158,8 @@ def test_no_route_leaves_the_root(cache):
         before = snapshot(server.data / "other")
         directories = ["/local/other", "/local/acme/moved", "/local/acme/b/link", "/local/acme/absolute"]
         paths = [f"{directory}{rest}" for directory in directories for rest in ("/f", "/sub", "/new", "/new/new")]
-        routes = {key: operation for key, operation in operations(server).items() if REQUIRED_SCOPE[key] in ("read", "write")}
+        routes = {key: operation for key, operation in operations(server).items()
+                  if REQUIRED_SCOPE[key] in ("read", "write")}
         for path in (*paths, *directories, "/local/acme/moved-file", "/local", "/"):
             is_link_path = path.startswith("/local/acme") and path not in paths
             for (method, route), operation in routes.items():

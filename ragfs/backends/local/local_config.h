@@ -4,9 +4,9 @@
 #include <cstdint>
 #include <string>
 
+#include "ragfs/durability.h"
 #include "ragfs/error.h"
 #include "ragfs/path.h"
-#include "ragfs/durability.h"
 
 namespace ragfs {
 

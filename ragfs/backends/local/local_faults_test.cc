@@ -6,8 +6,8 @@
 
 #include <functional>
 
-#include "tests/support/local_tree.h"
 #include "ragfs/base/pause_point.h"
+#include "tests/support/local_tree.h"
 
 namespace ragfs {
 namespace {
@@ -49,10 +49,15 @@ std::vector<Operation> operations() {
       {"read", [](auto& fs, auto& ctx) { return error_of(fs.read(ctx, as_path("/d/f"), 1, 4)); }},
       {"read_file", [](auto& fs, auto& ctx) { return error_of(fs.read_file(ctx, as_path("/d/f"))); }},
       {"write",
-       [](auto& fs, auto& ctx) { return error_of(fs.write(ctx, as_path("/d/f"), "new content", 0, WriteFlag::create)); }},
+       [](auto& fs, auto& ctx) {
+         return error_of(fs.write(ctx, as_path("/d/f"), "new content", 0, WriteFlag::create));
+       }},
       {"write_new",
-       [](auto& fs, auto& ctx) { return error_of(fs.write(ctx, as_path("/d/n"), "new content", 0, WriteFlag::create_new)); }},
-      {"append", [](auto& fs, auto& ctx) { return error_of(fs.write(ctx, as_path("/d/f"), "+more", 0, WriteFlag::append)); }},
+       [](auto& fs, auto& ctx) {
+         return error_of(fs.write(ctx, as_path("/d/n"), "new content", 0, WriteFlag::create_new));
+       }},
+      {"append",
+       [](auto& fs, auto& ctx) { return error_of(fs.write(ctx, as_path("/d/f"), "+more", 0, WriteFlag::append)); }},
       {"compare_and_write",
        [](auto& fs, auto& ctx) {
          return error_of(fs.compare_and_write(ctx, as_path("/d/f"), "old content", "new content"));
@@ -74,7 +79,9 @@ std::vector<Operation> operations() {
       {"remove_all", [](auto& fs, auto& ctx) { return error_of(fs.remove_all(ctx, as_path("/t"))); }},
       {"remove_root", [](auto& fs, auto& ctx) { return error_of(fs.remove_all(ctx, as_path("/"))); }},
       {"through_link",
-       [](auto& fs, auto& ctx) { return error_of(fs.write(ctx, as_path("/link"), "new content", 0, WriteFlag::create)); }},
+       [](auto& fs, auto& ctx) {
+         return error_of(fs.write(ctx, as_path("/link"), "new content", 0, WriteFlag::create));
+       }},
   };
 }
 

@@ -104,7 +104,8 @@ Result<Bytes> LocalFileSystem::read_range(PathView path, int fd, uint64_t offset
   if (bytes_read < 0) return std::unexpected(error_from_errno(static_cast<int>(-bytes_read), path.text()));
   return std::move(buffer).take(static_cast<size_t>(bytes_read));
 } catch (const std::bad_alloc&) {
-  return fail(ErrorCode::too_large, fmt::format("{}: cannot allocate {} bytes; read the file in ranges", path.text(), size));
+  return fail(ErrorCode::too_large,
+              fmt::format("{}: cannot allocate {} bytes; read the file in ranges", path.text(), size));
 }
 
 Result<bool> LocalFileSystem::has_changed(PathView path, const OpenFile& file) const {
@@ -153,9 +154,10 @@ std::optional<Result<FileContent>> LocalFileSystem::try_read_small(PathView path
   }
   // Check the status before the read error, so that a directory is reported as is_a_directory.
   if (auto checked = stat_open_file(path, file); !checked) {
-return Result<FileContent>(std::unexpect, std::move(checked.error()));
-}
-  if (bytes_read < 0) return Result<FileContent>(std::unexpect, error_from_errno(static_cast<int>(-bytes_read), path.text()));
+    return Result<FileContent>(std::unexpect, std::move(checked.error()));
+  }
+  if (bytes_read < 0)
+    return Result<FileContent>(std::unexpect, error_from_errno(static_cast<int>(-bytes_read), path.text()));
   const bool whole = bytes_read == file.status.st_size && bytes_read < static_cast<ssize_t>(buffer.size());
   if (!whole || file.status.st_dev != local_clock_device_ || !read.unchanged(file.status)) return std::nullopt;
   return Result<FileContent>(std::in_place, Bytes::copy({buffer.data(), static_cast<size_t>(bytes_read)}),
@@ -188,8 +190,10 @@ Result<FileContent> LocalFileSystem::read_file(const Context& ctx, PathView path
         return FileContent{.data = std::move(*data), .meta = meta_of(file.status, file.via_symlink)};
       }
     }
-    return fail(ErrorCode::io, fmt::format("{}: the file changed during each of {} reads; retry when no other program is writing to it",
-                                           path.text(), config_.snapshot_attempts));
+    return fail(
+        ErrorCode::io,
+        fmt::format("{}: the file changed during each of {} reads; retry when no other program is writing to it",
+                    path.text(), config_.snapshot_attempts));
   });
 }
 

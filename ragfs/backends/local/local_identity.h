@@ -6,8 +6,8 @@
 #include <string>
 #include <vector>
 
-#include "ragfs/error.h"
 #include "ragfs/base/posix_files.h"
+#include "ragfs/error.h"
 
 namespace ragfs {
 

@@ -12,7 +12,7 @@ namespace ragfs {
 namespace {
 
 constexpr int kMaxResolveAttempts = 64;  // RESOLVE_BENEATH fails with EAGAIN during a concurrent rename
-constexpr int kMaxLinkAttempts = 8;         // a symlink may be replaced while it is being followed
+constexpr int kMaxLinkAttempts = 8;      // a symlink may be replaced while it is being followed
 
 // Opening a FIFO must not block, and a terminal must not become the controlling terminal. O_PATH allows neither flag.
 int safe_flags(int flags) {

@@ -216,7 +216,8 @@ std::vector<Result<WriteResult>> LocalFileSystem::commit_many(TrackedCall& call,
   while (results.size() < count) {
     DirectorySyncs directories(syncer_);
     std::vector<Result<Staged>> batch;
-    for (bool needs_own_batch = false; !needs_own_batch && batch.size() < max_batch && results.size() + batch.size() < count;) {
+    for (bool needs_own_batch = false;
+         !needs_own_batch && batch.size() < max_batch && results.size() + batch.size() < count;) {
       any_alias = std::exchange(call.flags.aliased, false) || any_alias;
       Result<Staged> staged = stage_item(results.size() + batch.size(), directories);
       // Through a link, an item may depend on an uncommitted one. A failure may come from the space and the descriptors

@@ -89,7 +89,8 @@ TEST_F(LocalSearch, GrepSkipsSameFilesAsRipgrep) {
                                    "sub/deep/d.md:1:needle d", "uni.md:1:\xe4\xb8\xad\xe6\x96\x87 needle"));
   EXPECT_THAT(grep("/g/a.md", {.pattern = "needle"}), ElementsAre(".:1:one needle", ".:3:three needle line end"));
   EXPECT_THAT(grep("/g", {.pattern = "line end$", .recursive = true}), ElementsAre("a.md:3:three needle line end"));
-  EXPECT_EQ(grep("/g", {.pattern = "", .recursive = true}).size(), 12U) << "the file with a UTF-16 byte order mark is decoded";
+  EXPECT_EQ(grep("/g", {.pattern = "", .recursive = true}).size(), 12U)
+      << "the file with a UTF-16 byte order mark is decoded";
   EXPECT_THAT(grep("/nope", {.pattern = "x"}), ElementsAre("not_found"));
   EXPECT_THAT(grep("/g", {.pattern = "("}), ElementsAre("invalid_operation"));
 }

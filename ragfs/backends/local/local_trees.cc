@@ -7,8 +7,8 @@
 #include "ragfs/backends/local/dir_reader.h"
 #include "ragfs/backends/local/local_file_system.h"
 #include "ragfs/backends/local/local_status.h"
-#include "ragfs/clock.h"
 #include "ragfs/base/pause_point.h"
+#include "ragfs/clock.h"
 
 namespace ragfs {
 namespace {
@@ -163,14 +163,16 @@ FlaggedResult<void> LocalFileSystem::remove_all(const Context& ctx, PathView pat
     for (int attempt = 0; attempt < kMaxRaceAttempts; ++attempt) {
       int result = retry_interrupted([&] { return files_.unlinkat(entry->dir_fd, name, 0); });  // does not follow links
       if (result == -EISDIR) {
-        if (auto emptied = remove_children(call, path); !emptied && emptied.error().code != ErrorCode::not_found) return emptied;
+        if (auto emptied = remove_children(call, path); !emptied && emptied.error().code != ErrorCode::not_found)
+          return emptied;
         result = retry_interrupted([&] { return files_.unlinkat(entry->dir_fd, name, AT_REMOVEDIR); });
       }
       if (result == -ENOENT && attempt == 0) return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
       if (result == 0 || result == -ENOENT) return sync_parent(path, entry->dir_fd);
       if (result != -ENOTEMPTY && result != -EEXIST && result != -ENOTDIR) return fail_errno(result, path);
     }
-    return fail(ErrorCode::directory_not_empty, fmt::format("{}: new entries keep appearing during the removal", path.text()), ENOTEMPTY);
+    return fail(ErrorCode::directory_not_empty,
+                fmt::format("{}: new entries keep appearing during the removal", path.text()), ENOTEMPTY);
   });
 }
 
@@ -345,10 +347,12 @@ int LocalFileSystem::copy_bytes(int from, int to, uint64_t size) const {
       if (!unsupported) return static_cast<int>(copied);
       buffer.resize(std::min<uint64_t>(remaining, kBufferBytes));
     }
-    const ssize_t bytes_read = pread_fully(files_, from, buffer.data(), std::min<uint64_t>(remaining, buffer.size()), offset);
+    const ssize_t bytes_read =
+        pread_fully(files_, from, buffer.data(), std::min<uint64_t>(remaining, buffer.size()), offset);
     if (bytes_read < 0) return static_cast<int>(bytes_read);
     if (bytes_read == 0) return -ENODATA;
-    const WriteProgress progress = write_fully(files_, to, std::string_view(buffer.data(), static_cast<size_t>(bytes_read)));
+    const WriteProgress progress =
+        write_fully(files_, to, std::string_view(buffer.data(), static_cast<size_t>(bytes_read)));
     if (progress.error != 0) return progress.error;
     offset += bytes_read;
   }
@@ -394,8 +398,9 @@ Result<LocalFileSystem::Staged> LocalFileSystem::stage_copy(TrackedCall& call, P
     staged.temp = std::move(*temp);
     return staged;
   }
-  return fail(ErrorCode::io, fmt::format("{}: the file changed during each of {} copies; retry when no other program is writing to it",
-                                         from.text(), config_.snapshot_attempts));
+  return fail(ErrorCode::io,
+              fmt::format("{}: the file changed during each of {} copies; retry when no other program is writing to it",
+                          from.text(), config_.snapshot_attempts));
 }
 
 }  // namespace ragfs

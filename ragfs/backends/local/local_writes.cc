@@ -11,8 +11,8 @@
 #include "ragfs/backends/local/file_metadata.h"
 #include "ragfs/backends/local/local_file_system.h"
 #include "ragfs/backends/local/local_status.h"
-#include "ragfs/clock.h"
 #include "ragfs/base/pause_point.h"
+#include "ragfs/clock.h"
 #include "ragfs/fs/names.h"
 
 namespace ragfs {
@@ -115,9 +115,9 @@ FlaggedResult<void> LocalFileSystem::create(const Context& ctx, PathView path) {
     auto entry = paths_.open_parent(call, path);
     if (!entry) return std::unexpected(std::move(entry.error()));
     const OwnedFd created(files_, retry_interrupted([&] {
-                         return files_.openat(entry->dir_fd, entry->name.c_str(),
-                                              O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, kNewFileMode);
-                       }));
+                            return files_.openat(entry->dir_fd, entry->name.c_str(),
+                                                 O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, kNewFileMode);
+                          }));
     if (!created) return fail_errno(created.get(), path);
     if (auto synced = sync_change(path, created.get()); !synced) return synced;
     return sync_parent(path, entry->dir_fd);
@@ -137,8 +137,8 @@ int LocalFileSystem::make_directory(const NamedEntry& entry, uint32_t mode) cons
   if (result < 0 || (status.st_mode & kPermissionBits) == mode) return result;
   // Through a descriptor, so that a file renamed into its place cannot receive set-ID bits.
   const OwnedFd created(files_, retry_interrupted([&] {
-                       return files_.openat(entry.dir_fd, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC, 0);
-                     }));
+                          return files_.openat(entry.dir_fd, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC, 0);
+                        }));
   if (!created) return created.get();
   result = retry_interrupted([&] { return files_.fchmod(created.get(), mode); });
   if (result < 0 || config_.durability != Durability::sync) return result;
@@ -275,7 +275,7 @@ FlaggedResult<void> LocalFileSystem::chmod(const Context& ctx, PathView path, ui
 }
 
 Result<std::optional<LocalFileSystem::LockedFile>> LocalFileSystem::lock_and_compare(TrackedCall& call, PathView path,
-                                                                                   std::string_view expected) const {
+                                                                                     std::string_view expected) const {
   auto target = paths_.find_target(call, path);
   if (!target) {
     const ErrorCode code = target.error().code;

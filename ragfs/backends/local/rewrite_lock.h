@@ -10,10 +10,10 @@
 
 #include <memory>
 
-#include "ragfs/context.h"
 #include "ragfs/base/fork_guard.h"
-#include "ragfs/path.h"
 #include "ragfs/base/posix_files.h"
+#include "ragfs/context.h"
+#include "ragfs/path.h"
 
 namespace ragfs {
 

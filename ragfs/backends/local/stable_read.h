@@ -11,8 +11,8 @@
 
 #include <sys/stat.h>
 
-#include "ragfs/clock.h"
 #include "ragfs/base/posix_files.h"
+#include "ragfs/clock.h"
 
 namespace ragfs {
 

@@ -15,8 +15,8 @@
 
 #include "ragfs/base/file_io.h"
 #include "ragfs/base/fork_guard.h"
-#include "ragfs/path.h"
 #include "ragfs/base/sync.h"
+#include "ragfs/path.h"
 
 namespace ragfs {
 

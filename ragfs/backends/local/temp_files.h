@@ -15,8 +15,8 @@
 #include <string_view>
 
 #include "ragfs/base/file_io.h"
-#include "ragfs/path.h"
 #include "ragfs/base/sync.h"
+#include "ragfs/path.h"
 
 namespace ragfs {
 

@@ -1,5 +1,5 @@
 //! foyer_bench DIR VALUE_BYTES OBJECTS READS: fills foyer's disk cache, then reads it in random order, with O_DIRECT.
-//! Its last line is one JSON object. bench/bench_disk_peers.cc runs it beside ours.
+//! The last line of output is a JSON object. bench/bench_disk_peers.cc compares it with the RAGFS disk tier.
 use std::time::Instant;
 
 use foyer::{
@@ -8,7 +8,7 @@ use foyer::{
 };
 
 const MEMORY_BYTES: usize = 1 << 20; // so that nearly every read is a disk hit
-const PACE_BYTES: usize = 8 << 20; // its queue drops what is put faster than it writes
+const PACE_BYTES: usize = 8 << 20; // foyer drops inserts that arrive faster than it can write them
 
 fn key_of(i: u64) -> String {
     format!("{:0>57}", i.wrapping_mul(0x9e37_79b9_7f4a_7c15))
@@ -27,7 +27,7 @@ async fn run(dir: &str, value_bytes: usize, objects: u64, reads: u64) -> Result<
         .build()
         .await?;
 
-    let began = Instant::now();
+    let fill_start = Instant::now();
     let mut unwritten = 0;
     for i in 0..objects {
         cache.insert(key_of(i), vec![b'v'; value_bytes]);
@@ -38,28 +38,28 @@ async fn run(dir: &str, value_bytes: usize, objects: u64, reads: u64) -> Result<
         }
     }
     cache.storage().wait().await;
-    let fill_s = began.elapsed().as_secs_f64();
+    let fill_s = fill_start.elapsed().as_secs_f64();
 
     let mut found = 0u64;
-    let mut took_us = Vec::new();
-    let mut at = 7u64;
+    let mut latencies_us = Vec::new();
+    let mut rng_state = 7u64;
     for _ in 0..reads {
-        at = at.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-        let key = key_of((at >> 33) % objects);
+        rng_state = rng_state.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
+        let key = key_of((rng_state >> 33) % objects);
         let start = Instant::now();
         if let Some(entry) = cache.get(&key).await? {
             assert_eq!(entry.value()[0], b'v');
-            took_us.push(start.elapsed().as_secs_f64() * 1e6);
+            latencies_us.push(start.elapsed().as_secs_f64() * 1e6);
             found += 1;
         }
     }
-    took_us.sort_by(f64::total_cmp);
-    let part = |q: f64| took_us.get((took_us.len() as f64 * q) as usize).copied().unwrap_or(0.0);
+    latencies_us.sort_by(f64::total_cmp);
+    let quantile = |q: f64| latencies_us.get((latencies_us.len() as f64 * q) as usize).copied().unwrap_or(0.0);
     println!(
         "{{\"fill_mib_per_s\": {:.1}, \"hit_p50_us\": {:.1}, \"hit_p99_us\": {:.1}, \"found\": {:.4}}}",
         (value_bytes as f64 * objects as f64) / f64::from(1 << 20) / fill_s,
-        part(0.5),
-        part(0.99),
+        quantile(0.5),
+        quantile(0.99),
         found as f64 / reads as f64
     );
     cache.close().await?;

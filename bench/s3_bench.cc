@@ -1,4 +1,4 @@
-#include "bench/far_store.h"
+#include "bench/s3_bench.h"
 
 #include <fmt/format.h>
 
@@ -19,11 +19,11 @@ constexpr int kLatencyMs = 20;
 constexpr uint32_t kFiles = 200;
 
 struct Cost {
-  double ms = 0;  // one operation
+  double ms = 0;  // mean per operation
   double requests = 0;
 };
 
-// `operation` over all of `order`.
+// Runs `operation` for each index in `order` and returns the mean cost.
 Cost cost_of(const proxy_test::HttpProxy& proxy, const std::vector<uint32_t>& order,
              const std::function<bool(uint32_t)>& operation) {
   const uint64_t requests = proxy.requests();
@@ -58,16 +58,16 @@ bool tree(FileSystem& fs, uint32_t objects) {
 bool grep(FileSystem& fs, uint32_t objects) {
   uint32_t found = 0;
   const GrepOptions options{.pattern = "needle", .recursive = true};
-  const auto done = fs.grep(Context(), PathView::from_normal("/walk"), options, [&](GrepMatch&&) {
+  const auto result = fs.grep(Context(), PathView::from_normal("/walk"), options, [&](GrepMatch&&) {
     ++found;
     return true;
   });
-  return done && found == objects / 100;
+  return result && found == objects / 100;
 }
 
 }  // namespace
 
-void measure_far_store(const Options& options, Report& report) {
+void measure_s3(const Options& options, Report& report) {
   const uint32_t objects = options.quick ? 3'000 : 10'000;
   const S3Server server;
   proxy_test::HttpProxy proxy(server.port());
@@ -76,8 +76,8 @@ void measure_far_store(const Options& options, Report& report) {
   fill(server, config.prefix, objects);
   const Context ctx;
   const auto path = [](uint32_t i) { return *Path::parse(fmt::format("/files/f{}.md", i)); };
-  const Stack plain = Stack::uncached_over(open_store(config));
-  const Stack cached = Stack::cached_over(open_store(config), uint64_t{64} << 20, {.cached_grep = true});
+  const Stack plain = Stack::without_cache(open_store(config));
+  const Stack cached = Stack::with_cache(open_store(config), uint64_t{64} << 20, {.cached_grep = true});
   for (uint32_t i = 0; i < kFiles; ++i) {
     if (!plain.top->write(ctx, path(i), std::string(2048, 'v'), 0, WriteFlag::create)) std::abort();
   }
@@ -86,26 +86,26 @@ void measure_far_store(const Options& options, Report& report) {
   const auto draws = zipf_draws(kFiles, 1.0, options.quick ? 200 : 1'000, 7);
   const std::vector<uint32_t> once = {0};
   const std::vector<uint32_t> lists(20, 0);
-  const auto add = [&](std::string_view what, const Stack& stack, const std::vector<uint32_t>& order,
+  const auto add = [&](std::string_view name, const Stack& stack, const std::vector<uint32_t>& order,
                        const std::function<bool(FileSystem&, uint32_t)>& operation) {
     const Cost cost = cost_of(proxy, order, [&](uint32_t i) { return operation(*stack.top, i); });
-    report.add(fmt::format("s3_20ms_{}_ms", what), cost.ms);
-    report.add(fmt::format("s3_20ms_{}_requests", what), cost.requests);
+    report.add(fmt::format("s3_20ms_{}_ms", name), cost.ms);
+    report.add(fmt::format("s3_20ms_{}_requests", name), cost.requests);
   };
-  const auto both = [&](const std::string& what, const std::vector<uint32_t>& order,
-                        const std::function<bool(FileSystem&, uint32_t)>& operation) {
-    add(what, plain, order, operation);
-    add(what + "_cached", cached, order, operation);
+  const auto add_both = [&](const std::string& name, const std::vector<uint32_t>& order,
+                            const std::function<bool(FileSystem&, uint32_t)>& operation) {
+    add(name, plain, order, operation);
+    add(name + "_cached", cached, order, operation);
   };
-  both("read", draws, [&](FileSystem& fs, uint32_t i) { return fs.read(ctx, path(i), 0, 0).has_value(); });
-  both("stat", draws, [&](FileSystem& fs, uint32_t i) { return fs.stat(ctx, path(i)).has_value(); });
-  both("list", lists,
-       [&](FileSystem& fs, uint32_t) { return fs.read_dir(ctx, PathView::from_normal("/files")).has_value(); });
+  add_both("read", draws, [&](FileSystem& fs, uint32_t i) { return fs.read(ctx, path(i), 0, 0).has_value(); });
+  add_both("stat", draws, [&](FileSystem& fs, uint32_t i) { return fs.stat(ctx, path(i)).has_value(); });
+  add_both("list", lists,
+           [&](FileSystem& fs, uint32_t) { return fs.read_dir(ctx, PathView::from_normal("/files")).has_value(); });
   const auto walk_tree = [&](FileSystem& fs, uint32_t) { return tree(fs, objects); };
   const auto walk_grep = [&](FileSystem& fs, uint32_t) { return grep(fs, objects); };
-  both("tree", once, walk_tree);
+  add_both("tree", once, walk_tree);
   add("tree_cached_again", cached, once, walk_tree);
-  both("grep", once, walk_grep);
+  add_both("grep", once, walk_grep);
   add("grep_cached_again", cached, once, walk_grep);
 }
 
