@@ -123,7 +123,7 @@ def a2_asleep(root: Path) -> None:
 
 def a3_stopped(root: Path) -> None:
     """Redis stands still."""
-    overwritten_during(root, RedisServer.stop, RedisServer.go_on)
+    overwritten_during(root, RedisServer.suspend, RedisServer.resume)
 
 
 def a4_restarted_from_a_dump(root: Path) -> None:
