@@ -1,7 +1,8 @@
-// The API: all routes of /api/v1 and beside it. Each function adds those of one subject.
+// The routes of the HTTP API. Each function registers one group of routes.
 //
-// Handlers answer with an HttpResponse whatever happens; they may block and run on a worker unless the route says
-// otherwise. Thread-safety: the functions are for the start; the handlers may be called from any thread.
+// Handlers report every failure as an HttpResponse. They run on a worker and may block, unless the route says
+// otherwise.
+// Thread-safety: register the routes before the server starts; the handlers may be called from any thread.
 #pragma once
 
 #include "ragfs/server/router.h"
@@ -16,7 +17,7 @@ void add_handle_routes(Router& router, Services& services);  // handles
 void add_mount_routes(Router& router, Services& services);   // mounts, plugins
 void add_status_routes(Router& router, Services& services);  // health, ready, version, metrics, cache
 
-// The Prometheus text of everything that is counted.
+// Returns all metrics in the Prometheus text format, redacted for `caller`.
 std::string metrics_text(Services& services, const Caller& caller);
 
 }  // namespace ragfs::server

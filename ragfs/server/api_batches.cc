@@ -1,4 +1,4 @@
-// Many paths in one request: read_many, stat_many, list_with_abstracts, write_context.
+// Routes that handle many paths in one request: /read_many, /stat_many, /abstracts and /context.
 #include <fmt/format.h>
 
 #include <nlohmann/json.hpp>
@@ -14,22 +14,22 @@ namespace ragfs::server {
 namespace {
 
 constexpr size_t kMaxPaths = 1'000;
-constexpr uint64_t kMaxFileBytes = 1 << 20;  // larger ones are asked for alone, and sent in parts
-constexpr uint64_t kMaxBytes = 16ULL << 20;  // of all files of one answer
+constexpr uint64_t kMaxFileBytes = 1 << 20;  // larger files must be read with GET /files, which streams them
+constexpr uint64_t kMaxBatchBytes = 16ULL << 20;  // total for one read_many response
 constexpr int64_t kMaxEntries = 100'000;
 constexpr uint64_t kMaxAbstractsBytes = 64ULL << 20;
 
-// The field "paths": 1 to kMaxPaths texts. Errors: invalid_argument; those of checked_path().
-Result<std::vector<Path>> paths_of(const Call& call) {
+// Parses the JSON field "paths". Errors: invalid_argument; those of checked_path().
+Result<std::vector<Path>> parse_paths(const Call& call) {
   const auto body = BodyFields::parse(call);
   if (!body) return std::unexpected(body.error());
   const auto found = body->json().find("paths");
-  const bool fits = found != body->json().end() && found->is_array() && !found->empty() && found->size() <= kMaxPaths;
-  if (!fits) return fail(ErrorCode::invalid_argument, fmt::format("paths must be 1 to {} texts", kMaxPaths));
+  const bool valid = found != body->json().end() && found->is_array() && !found->empty() && found->size() <= kMaxPaths;
+  if (!valid) return fail(ErrorCode::invalid_argument, fmt::format("paths must be an array of 1 to {} strings", kMaxPaths));
   std::vector<Path> paths;
-  for (const Json& one : *found) {
-    if (!one.is_string()) return fail(ErrorCode::invalid_argument, "paths must be texts");
-    auto path = checked_path(call.caller, one.get_ref<const std::string&>());
+  for (const Json& item : *found) {
+    if (!item.is_string()) return fail(ErrorCode::invalid_argument, "paths must contain only strings");
+    auto path = checked_path(call.caller, item.get_ref<const std::string&>());
     if (!path) return std::unexpected(std::move(path.error()));
     paths.push_back(*std::move(path));
   }
@@ -48,7 +48,7 @@ void add_error(Services& services, const Call& call, Json& entry, const Error& e
 }
 
 HttpResponse stat_many(Services& services, Call& call) {
-  const auto paths = paths_of(call);
+  const auto paths = parse_paths(call);
   if (!paths) return error_reply(paths.error());
   const std::vector<PathView> views(paths->begin(), paths->end());
   const auto infos = services.fs().stat_many(call.context, views);
@@ -65,41 +65,41 @@ HttpResponse stat_many(Services& services, Call& call) {
   return json_reply({{"files", std::move(files)}});
 }
 
-// Which of the files may be in memory as one answer, by their sizes; why the others may not.
-std::vector<std::optional<Error>> refusals(Services& services, const Call& call, std::span<const PathView> paths) {
-  std::vector<std::optional<Error>> refused(paths.size());
+// Applies the size limits of read_many. Returns for each path the reason not to read it, if there is one.
+std::vector<std::optional<Error>> check_batch_sizes(Services& services, const Call& call, std::span<const PathView> paths) {
+  std::vector<std::optional<Error>> errors(paths.size());
   const auto infos = services.fs().stat_many(call.context, paths);
   uint64_t bytes = 0;
   for (size_t i = 0; i < paths.size(); ++i) {
     if (!infos[i]) {
-      refused[i] = infos[i].error();
+      errors[i] = infos[i].error();
     } else if (infos[i]->is_dir()) {
-      refused[i] = Error{ErrorCode::is_a_directory, std::string(paths[i].text())};
-    } else if (infos[i]->size > kMaxFileBytes || bytes + infos[i]->size > kMaxBytes) {
-      refused[i] = Error{ErrorCode::too_large, fmt::format("{}: ask for this file alone", paths[i].text())};
+      errors[i] = Error{ErrorCode::is_a_directory, std::string(paths[i].text())};
+    } else if (infos[i]->size > kMaxFileBytes || bytes + infos[i]->size > kMaxBatchBytes) {
+      errors[i] = Error{ErrorCode::too_large, fmt::format("{}: exceeds the size limit of read_many; use GET /files", paths[i].text())};
     } else {
       bytes += infos[i]->size;
     }
   }
-  return refused;
+  return errors;
 }
 
 HttpResponse read_many(Services& services, Call& call) {
-  const auto paths = paths_of(call);
+  const auto paths = parse_paths(call);
   if (!paths) return error_reply(paths.error());
   const std::vector<PathView> views(paths->begin(), paths->end());
-  const std::vector<std::optional<Error>> refused = refusals(services, call, views);
+  const std::vector<std::optional<Error>> errors = check_batch_sizes(services, call, views);
   std::vector<PathView> wanted;
   for (size_t i = 0; i < views.size(); ++i) {
-    if (!refused[i]) wanted.push_back(views[i]);
+    if (!errors[i]) wanted.push_back(views[i]);
   }
   const auto contents = services.fs().read_many(call.context, wanted);
   Json files = Json::array();
   size_t next = 0;
   for (size_t i = 0; i < views.size(); ++i) {
     Json entry = entry_json(views[i]);
-    if (refused[i]) {
-      add_error(services, call, entry, *refused[i]);
+    if (errors[i]) {
+      add_error(services, call, entry, *errors[i]);
     } else if (const Result<Bytes>& content = contents[next++]; content) {
       add_name(entry, "data", content->view());
     } else {
@@ -110,7 +110,7 @@ HttpResponse read_many(Services& services, Call& call) {
   return json_reply({{"files", std::move(files)}});
 }
 
-HttpResponse list_agent(Services& services, Call& call) {
+HttpResponse list_abstracts(Services& services, Call& call) {
   const auto path = path_parameter(call);
   if (!path) return error_reply(path.error());
   const auto levels = integer_parameter(call, "levels", 1, AgentListingOptions::kMaxLevels);
@@ -123,28 +123,28 @@ HttpResponse list_agent(Services& services, Call& call) {
   options.levels = static_cast<uint64_t>(levels->value_or(1));
   options.show_hidden = *hidden;
   const uint64_t wanted = *limit ? static_cast<uint64_t>(**limit) : options.node_limit;
-  options.node_limit = wanted + 1;  // one more shows whether the limit cut anything off
+  options.node_limit = wanted + 1;  // the extra entry detects truncation
   options.max_total_bytes = kMaxAbstractsBytes;
   auto entries = list_with_abstracts(services.fs(), call.context, *path, options);
   if (!entries) return error_reply(entries.error());
   const bool truncated = entries->size() > wanted;
   if (truncated) entries->resize(wanted);
-  Json shown = Json::array();
+  Json items = Json::array();
   for (const AgentEntry& entry : *entries) {
-    Json one = entry_json(PathView::from_normal(entry.path));
-    add_name(one, "rel_path", entry.rel_path);
-    one["info"] = file_json(entry.info);
-    if (entry.abstract) add_name(one, "abstract", entry.abstract->view());
-    if (entry.abstract_truncated) one["abstract_truncated"] = true;
+    Json item = entry_json(PathView::from_normal(entry.path));
+    add_name(item, "rel_path", entry.rel_path);
+    item["info"] = file_json(entry.info);
+    if (entry.abstract) add_name(item, "abstract", entry.abstract->view());
+    if (entry.abstract_truncated) item["abstract_truncated"] = true;
     if (entry.error)
-      one["abstract_error"] = redact(call.caller, *entry.error, entry.path, services.error_log.get()).text();
-    shown.push_back(std::move(one));
+      item["abstract_error"] = redact(call.caller, *entry.error, entry.path, services.error_log.get()).text();
+    items.push_back(std::move(item));
   }
-  const size_t count = shown.size();
-  return json_reply({{"entries", std::move(shown)}, {"count", count}, {"truncated", truncated}});
+  const size_t count = items.size();
+  return json_reply({{"entries", std::move(items)}, {"count", count}, {"truncated", truncated}});
 }
 
-// A text that may be left out. Errors: invalid_argument.
+// Returns an optional string field. Errors: invalid_argument.
 Result<std::optional<std::string>> optional_text(const BodyFields& body, const std::string& name) {
   if (!body.json().contains(name)) return std::nullopt;
   auto text = body.text(name);
@@ -171,11 +171,11 @@ HttpResponse write_agent_context(Services& services, Call& call) {
     if (texts[i]) *parts[i] = *texts[i];
   }
   const Path real = real_path(services, call.context, *directory);
-  const auto hold = services.handles.hold_trees(real, real, call.context.deadline);
-  if (!hold) return error_reply(hold.error());
+  const auto lock = services.handles.lock_trees(real, real, call.context.deadline);
+  if (!lock) return error_reply(lock.error());
   const auto written = write_context(services.fs(), call.context, *directory, files);
   if (!written) return error_reply(written.error());
-  Json shown = Json::array();
+  Json items = Json::array();
   const Error* first_error = nullptr;
   for (const WrittenFile& file : *written) {
     Json entry = entry_json(file.path);
@@ -185,25 +185,25 @@ HttpResponse write_agent_context(Services& services, Call& call) {
       add_error(services, call, entry, file.result.error());
       if (first_error == nullptr) first_error = &file.result.error();
     }
-    shown.push_back(std::move(entry));
+    items.push_back(std::move(entry));
   }
-  // 200: all is written. Else the status of the first failure, with what became of each.
-  Json answer = {{"files", std::move(shown)}};
-  if (first_error == nullptr) return json_reply(answer);
-  add_error(services, call, answer, *first_error);
-  return json_reply(answer, status_of(first_error->code));
+  // If a write failed, the response has the status of the first failure and still lists the result of each file.
+  Json result = {{"files", std::move(items)}};
+  if (first_error == nullptr) return json_reply(result);
+  add_error(services, call, result, *first_error);
+  return json_reply(result, status_of(first_error->code));
 }
 
 }  // namespace
 
 void add_batch_routes(Router& router, Services& services) {
   const auto add = [&](const char* method, const char* path, Access access, HttpResponse (*handler)(Services&, Call&)) {
-    router.add({method, std::string("/api/v1") + path, access, Place::worker,
+    router.add({method, std::string("/api/v1") + path, access, RunOn::worker,
                 [&services, handler](Call& call) { return handler(services, call); }, nullptr});
   };
   add("POST", "/read_many", Access::read, read_many);
   add("POST", "/stat_many", Access::read, stat_many);
-  add("GET", "/abstracts", Access::read, list_agent);
+  add("GET", "/abstracts", Access::read, list_abstracts);
   add("POST", "/context", Access::write, write_agent_context);
 }
 

@@ -1,4 +1,4 @@
-// Files and directories: read, write, create, remove, list, stat, rename, chmod, truncate, touch.
+// Routes for files and directories: read, write, create, remove, list, stat, rename, chmod, truncate and touch.
 #include <fmt/format.h>
 
 #include <charconv>
@@ -15,43 +15,42 @@ namespace {
 
 constexpr int64_t kMaxOffset = INT64_MAX;
 
-// What is asked of a file: by the query (offset, size) or by a Range header.
+// The requested bytes of a file, from the query (offset, size) or from a Range header.
 struct Span {
   uint64_t offset = 0;
   std::optional<uint64_t> size;  // absent = to the end
 };
 
-// "bytes=A-B", "bytes=A-", "bytes=-N": one range. Several, or anything else, is refused: answering many ranges of one
-// file is a known way to make a server send without end. Errors: invalid_operation.
-Result<Span> parse_range(std::string_view text, uint64_t file_size) {
-  const auto refused = [&] { return fail(ErrorCode::invalid_operation, "one range of bytes inside the file"); };
-  const auto number = [](std::string_view digits, uint64_t& value) {
+// Parses "bytes=A-B", "bytes=A-" or "bytes=-N". Returns nothing if the range is malformed or outside the file. Multiple
+// ranges are rejected, because they allow amplification attacks.
+std::optional<Span> parse_range(std::string_view text, uint64_t file_size) {
+  const auto parse_number = [](std::string_view digits, uint64_t& value) {
     const auto [end, error] = std::from_chars(digits.data(), digits.data() + digits.size(), value);
     return error == std::errc() && end == digits.data() + digits.size();
   };
   constexpr std::string_view kUnit = "bytes=";
   const size_t dash = text.find('-');
-  if (!text.starts_with(kUnit) || dash == std::string_view::npos) return refused();
+  if (!text.starts_with(kUnit) || dash == std::string_view::npos) return std::nullopt;
   const std::string_view first_text = text.substr(kUnit.size(), dash - kUnit.size());
   const std::string_view last_text = text.substr(dash + 1);
   uint64_t first = 0;
   uint64_t last = file_size == 0 ? 0 : file_size - 1;
   if (first_text.empty()) {
     uint64_t suffix = 0;
-    if (!number(last_text, suffix) || suffix == 0) return refused();
+    if (!parse_number(last_text, suffix) || suffix == 0) return std::nullopt;
     first = file_size - std::min(suffix, file_size);
   } else {
-    if (!number(first_text, first)) return refused();
-    uint64_t given = last;
-    if (!last_text.empty() && (!number(last_text, given) || given < first)) return refused();
-    last = std::min(last, given);
+    if (!parse_number(first_text, first)) return std::nullopt;
+    uint64_t requested_last = last;
+    if (!last_text.empty() && (!parse_number(last_text, requested_last) || requested_last < first)) return std::nullopt;
+    last = std::min(last, requested_last);
   }
-  if (first >= file_size) return refused();
+  if (first >= file_size) return std::nullopt;
   return Span{first, last - first + 1};
 }
 
-HttpResponse range_refused(uint64_t file_size, const Error& error) {
-  HttpResponse response = error_reply(416, "invalid_operation", "only " + error.message + " can be asked for");
+HttpResponse range_not_satisfiable(uint64_t file_size) {
+  HttpResponse response = error_reply(416, "invalid_operation", "Range must be a single byte range within the file");
   response.headers.emplace_back("Content-Range", fmt::format("bytes */{}", file_size));
   return response;
 }
@@ -89,7 +88,7 @@ Result<ReadRequest> parse_read(const Call& call) {
   request.range = call.request.header("range");
   request.if_range = call.request.header("if-range");
   if (request.range != nullptr && (*offset || *size)) {
-    return fail(ErrorCode::invalid_argument, "give a Range header or offset and size, not both");
+    return fail(ErrorCode::invalid_argument, "a Range header cannot be combined with offset or size");
   }
   auto conditions = Preconditions::parse(call.request);
   if (!conditions) return std::unexpected(conditions.error());
@@ -109,7 +108,7 @@ HttpResponse begin_read(ReadRequest& request, const std::string& etag, uint64_t 
     response.status = 304;
   } else if (request.range != nullptr && (request.if_range == nullptr || *request.if_range == etag)) {
     const auto parsed = parse_range(*request.range, file_size);
-    if (!parsed) return range_refused(file_size, parsed.error());
+    if (!parsed) return range_not_satisfiable(file_size);
     span = *parsed;
     response.status = 206;
     response.headers.emplace_back("Content-Range",
@@ -182,18 +181,18 @@ HttpResponse read_file(Services& services, Call& call) {
   return response;
 }
 
-// A hit: what read_file() answers, of the bytes where they lie in the cache.
+// The fast path of read_file(): serves a memory hit directly from the cache's buffer.
 std::optional<HttpResponse> read_cached_file(Services& services, Call& call) {
   auto request = parse_read(call);
   if (!request || request->stream) return std::nullopt;
-  std::optional<Bytes> whole = services.fs().try_read(call.context, request->path);
-  if (!whole || whole->size() > kMaxHashedBytes) return std::nullopt;
-  HttpResponse response = begin_read(*request, content_etag(whole->view()), whole->size());
-  if (has_content(response)) response.body = std::move(*whole).slice(request->span.offset, *request->span.size);
+  std::optional<Bytes> content = services.fs().try_read(call.context, request->path);
+  if (!content || content->size() > kMaxHashedBytes) return std::nullopt;
+  HttpResponse response = begin_read(*request, content_etag(content->view()), content->size());
+  if (has_content(response)) response.body = std::move(*content).slice(request->span.offset, *request->span.size);
   return response;
 }
 
-// The alias POST /write takes {"data": text} as JSON too.
+// POST /write is an alias of PUT /files that also accepts the JSON body {"data": "..."}.
 HttpResponse write_alias(Services& services, Call& call) {
   if (!has_json_type(call.request)) return write_file(services, call);
   const auto body = BodyFields::parse(call);
@@ -207,8 +206,8 @@ HttpResponse write_alias(Services& services, Call& call) {
 HttpResponse create_file(Services& services, Call& call) {
   const auto path = path_parameter(call);
   if (!path) return error_reply(path.error());
-  const auto hold = services.handles.hold_file(real_path(services, call.context, *path), call.context.deadline);
-  if (!hold) return error_reply(hold.error());
+  const auto lock = services.handles.lock_file(real_path(services, call.context, *path), call.context.deadline);
+  if (!lock) return error_reply(lock.error());
   if (const auto done = services.fs().create(call.context, *path); !done) return error_reply(done.error());
   return message_reply("file created", 201);
 }
@@ -239,12 +238,12 @@ HttpResponse remove(Services& services, Call& call) {
   const auto conditions = Preconditions::parse(call.request);
   if (!conditions) return error_reply(conditions.error());
   const Path real = real_entry_path(services, call.context, *path);
-  const auto hold = services.handles.hold_trees(real, real, call.context.deadline);
-  if (!hold) return error_reply(hold.error());
+  const auto lock = services.handles.lock_trees(real, real, call.context.deadline);
+  if (!lock) return error_reply(lock.error());
   const auto done = remove_if(services, call, *path, *conditions, *recursive);
   if (done && !*done) return precondition_failed(*path);
-  // A removal that failed may have taken part of the tree with it.
-  if (done || *recursive) services.handles.break_below(real);
+  // A failed recursive removal may have deleted part of the tree.
+  if (done || *recursive) services.handles.invalidate_below(real);
   if (!done) return error_reply(done.error());
   return message_reply("deleted");
 }
@@ -278,13 +277,13 @@ HttpResponse rename(Services& services, Call& call) {
   if (!to) return error_reply(to.error());
   const Path real_from = real_entry_path(services, call.context, *from);
   const Path real_to = real_entry_path(services, call.context, *to);
-  const auto hold = services.handles.hold_trees(real_from, real_to, call.context.deadline);
-  if (!hold) return error_reply(hold.error());
+  const auto lock = services.handles.lock_trees(real_from, real_to, call.context.deadline);
+  if (!lock) return error_reply(lock.error());
   const auto done = services.fs().rename(call.context, *from, *to);
   if (!done) return error_reply(done.error());
   if (real_from != real_to) {
-    services.handles.break_below(real_from);
-    services.handles.break_below(real_to);
+    services.handles.invalidate_below(real_from);
+    services.handles.invalidate_below(real_to);
   }
   return message_reply("renamed");
 }
@@ -307,13 +306,13 @@ HttpResponse chmod(Services& services, Call& call) {
 HttpResponse truncate(Services& services, Call& call) {
   const auto path = path_parameter(call);
   if (!path) return error_reply(path.error());
-  // Backends keep files in memory or pad them with zeros: what could not be written cannot be made by truncation.
+  // Backends allocate or write the zero padding, so the new size has the same limit as a request body.
   const auto max = static_cast<int64_t>(services.config.max_request_body_bytes);
   const auto size = integer_parameter(call, "size", 0, max);
   if (!size) return error_reply(size.error());
   if (!*size) return error_reply({ErrorCode::invalid_argument, "size is missing"});
-  const auto hold = services.handles.hold_file(real_path(services, call.context, *path), call.context.deadline);
-  if (!hold) return error_reply(hold.error());
+  const auto lock = services.handles.lock_file(real_path(services, call.context, *path), call.context.deadline);
+  if (!lock) return error_reply(lock.error());
   const auto done = services.fs().truncate(call.context, *path, static_cast<uint64_t>(**size));
   return done ? message_reply("truncated") : error_reply(done.error());
 }
@@ -321,26 +320,26 @@ HttpResponse truncate(Services& services, Call& call) {
 HttpResponse touch(Services& services, Call& call) {
   const auto path = path_parameter(call);
   if (!path) return error_reply(path.error());
-  const auto hold = services.handles.hold_file(real_path(services, call.context, *path), call.context.deadline);
-  if (!hold) return error_reply(hold.error());
+  const auto lock = services.handles.lock_file(real_path(services, call.context, *path), call.context.deadline);
+  if (!lock) return error_reply(lock.error());
   const auto done = services.fs().touch(call.context, *path);
   return done ? message_reply("touched") : error_reply(done.error());
 }
 
-HttpResponse no_symlinks(Services&, Call& call) {
+HttpResponse symlinks_not_supported(Services&, Call& call) {
   const auto path = path_parameter(call);
   if (!path) return error_reply(path.error());
-  return error_reply({ErrorCode::not_supported, "symbolic links can be followed, not made or read"});
+  return error_reply({ErrorCode::not_supported, "symbolic links are followed but cannot be created or read"});
 }
 
 }  // namespace
 
 void add_file_routes(Router& router, Services& services) {
   const auto add = [&](const char* method, const char* path, Access access, HttpResponse (*handler)(Services&, Call&)) {
-    router.add({method, std::string("/api/v1") + path, access, Place::worker,
+    router.add({method, std::string("/api/v1") + path, access, RunOn::worker,
                 [&services, handler](Call& call) { return handler(services, call); }, nullptr});
   };
-  router.add({"GET", "/api/v1/files", Access::read, Place::worker,
+  router.add({"GET", "/api/v1/files", Access::read, RunOn::worker,
               [&services](Call& call) { return read_file(services, call); },
               [&services](Call& call) { return read_cached_file(services, call); }});
   add("PUT", "/files", Access::write, write_file);
@@ -354,8 +353,8 @@ void add_file_routes(Router& router, Services& services) {
   add("POST", "/chmod", Access::write, chmod);
   add("POST", "/truncate", Access::write, truncate);
   add("POST", "/touch", Access::write, touch);
-  add("POST", "/symlink", Access::write, no_symlinks);
-  add("GET", "/readlink", Access::read, no_symlinks);
+  add("POST", "/symlink", Access::write, symlinks_not_supported);
+  add("GET", "/readlink", Access::read, symlinks_not_supported);
   add("POST", "/mkdir", Access::write, make_directory);
   add("POST", "/write", Access::write, write_alias);
   add("GET", "/list", Access::read, list_directory);

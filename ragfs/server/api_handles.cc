@@ -1,4 +1,4 @@
-// Handles: open, read, write, seek, sync, stat, stream, truncate, renew, close.
+// Routes for file handles: open, read, write, seek, sync, stat, stream, truncate, renew and close.
 #include <fmt/format.h>
 #include <sys/stat.h>
 
@@ -17,8 +17,8 @@ namespace {
 constexpr int64_t kAllFlags =
     kOpenWriteOnly | kOpenReadWrite | kOpenAppend | kOpenCreate | kOpenExclusive | kOpenTruncate;
 constexpr int64_t kDefaultReadBytes = 4096;
-constexpr uint64_t kMaxReadBytes = 1 << 20;  // more is sent in parts
-constexpr int64_t kMaxLease_s = 86'400;
+constexpr uint64_t kMaxReadBytes = 1 << 20;  // larger reads are streamed
+constexpr int64_t kMaxLeaseSeconds = 86'400;
 
 Json handle_json(const HandleInfo& info) {
   Json json;
@@ -30,12 +30,12 @@ Json handle_json(const HandleInfo& info) {
   return json;
 }
 
-Result<int64_t> id_of(const Call& call) {
+Result<int64_t> parse_handle_id(const Call& call) {
   const std::string& text = call.captures.at(0);
   int64_t id = 0;
   const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), id);
   if (error != std::errc() || end != text.data() + text.size()) {
-    return fail(ErrorCode::invalid_argument, "a handle is a whole number");
+    return fail(ErrorCode::invalid_argument, "the handle ID must be an integer");
   }
   return id;
 }
@@ -52,7 +52,7 @@ Result<uint32_t> open_mode(const Call& call) {
   return static_cast<uint32_t>(**decimal);
 }
 
-// Creates or truncates the file as the flags require. The path is held.
+// Creates or truncates the file as the flags require. The caller holds HandleTable::lock_file().
 Result<void> open_file(FileSystem& fs, const Context& context, const Path& path, int64_t flags, uint32_t mode) {
   auto info = fs.stat(context, path);
   if (!info && info.error().code != ErrorCode::not_found) return std::unexpected(info.error());
@@ -62,18 +62,18 @@ Result<void> open_file(FileSystem& fs, const Context& context, const Path& path,
   }
   if (!info) {
     if ((flags & kOpenCreate) == 0) return std::unexpected(info.error());
-    const auto made = fs.create(context, path);
-    const bool other = !made && made.error().code == ErrorCode::already_exists && (flags & kOpenExclusive) == 0;
-    if (!made && !other) return std::unexpected(made.error());
+    const auto created = fs.create(context, path);
+    const bool lost_race = !created && created.error().code == ErrorCode::already_exists && (flags & kOpenExclusive) == 0;
+    if (!created && !lost_race) return std::unexpected(created.error());
     // The default mode is subject to the umask, and is accepted by backends without modes.
-    if (made && mode != kDefaultFileMode) {
+    if (created && mode != kDefaultFileMode) {
       if (const auto changed = fs.chmod(context, path, mode); !changed) {
         (void)fs.compare_and_remove(context, path, "");
         return std::unexpected(changed.error());
       }
     }
-  } else if ((flags & kOpenTruncate) != 0 && (flags & 3) != 0) {
-    if (const auto cut = fs.truncate(context, path, 0); !cut) return std::unexpected(cut.error());
+  } else if ((flags & kOpenTruncate) != 0 && (flags & kOpenAccessMask) != 0) {
+    if (const auto truncated = fs.truncate(context, path, 0); !truncated) return std::unexpected(truncated.error());
   }
   return {};
 }
@@ -83,36 +83,36 @@ HttpResponse open_handle(Services& services, Call& call) {
   if (!path) return error_reply(path.error());
   const auto flags = integer_parameter(call, "flags", 0, kAllFlags);
   if (!flags) return error_reply(flags.error());
-  const int64_t wanted = flags->value_or(0);
-  if ((wanted & ~kAllFlags) != 0 || (wanted & 3) == 3) {
-    return error_reply({ErrorCode::invalid_argument, "flags are a sum of 0 or 1 or 2, and 8, 16, 32, 64"});
+  const int64_t open_flags = flags->value_or(0);
+  if ((open_flags & ~kAllFlags) != 0 || (open_flags & kOpenAccessMask) == kOpenAccessMask) {
+    return error_reply({ErrorCode::invalid_argument, "flags must be 0, 1 or 2, plus any of 8, 16, 32 and 64"});
   }
-  if (((wanted & 3) == 0 && (wanted & (kOpenAppend | kOpenTruncate)) != 0) ||
-      (wanted & (kOpenCreate | kOpenExclusive)) == kOpenExclusive) {
+  if (((open_flags & kOpenAccessMask) == 0 && (open_flags & (kOpenAppend | kOpenTruncate)) != 0) ||
+      (open_flags & (kOpenCreate | kOpenExclusive)) == kOpenExclusive) {
     return error_reply(
         {ErrorCode::invalid_argument,
          "flags: append (8) and truncate (64) need write access (1 or 2); exclusive (32) needs create (16)"});
   }
   const auto mode = open_mode(call);
   if (!mode) return error_reply(mode.error());
-  const auto lease = integer_parameter(call, "lease", 1, kMaxLease_s);
+  const auto lease = integer_parameter(call, "lease", 1, kMaxLeaseSeconds);
   if (!lease) return error_reply(lease.error());
-  const bool mutates = (wanted & (3 | kOpenCreate | kOpenTruncate)) != 0;
+  const bool mutates = (open_flags & (kOpenAccessMask | kOpenCreate | kOpenTruncate)) != 0;
   if (mutates && !call.caller.scopes.write) {
     return error_reply(403, "permission_denied", "these flags need the write scope and a server that is not read-only");
   }
-  // Each write opens the file again, so it would fail.
-  if ((wanted & 3) != 0 && (wanted & kOpenCreate) != 0 && (*mode & S_IWUSR) == 0) {
+  // Each write through the handle reopens the file, which requires write permission.
+  if ((open_flags & kOpenAccessMask) != 0 && (open_flags & kOpenCreate) != 0 && (*mode & S_IWUSR) == 0) {
     return error_reply(
         {ErrorCode::invalid_argument, "mode must let the owner write; change it with /chmod afterwards"});
   }
   const Path real = real_path(services, call.context, *path);
-  const auto hold = services.handles.hold_file(real, call.context.deadline);
-  if (!hold) return error_reply(hold.error());
-  // The quota is checked first, so that a refused request neither creates nor truncates the file.
-  const auto info = services.handles.add(call.caller.id, call.caller.max_handles, real, wanted, lease->value_or(60));
+  const auto lock = services.handles.lock_file(real, call.context.deadline);
+  if (!lock) return error_reply(lock.error());
+  // The quota is checked first, so that a rejected request neither creates nor truncates the file.
+  const auto info = services.handles.add(call.caller.id, call.caller.max_handles, real, open_flags, lease->value_or(60));
   if (!info) return error_reply(info.error());
-  if (const auto opened = open_file(services.fs(), call.context, *path, wanted, *mode); !opened) {
+  if (const auto opened = open_file(services.fs(), call.context, *path, open_flags, *mode); !opened) {
     (void)services.handles.close(call.caller.id, info->id);
     return error_reply(opened.error());
   }
@@ -120,13 +120,13 @@ HttpResponse open_handle(Services& services, Call& call) {
 }
 
 Result<HandleTable::Use> use_handle(Services& services, const Call& call) {
-  const auto id = id_of(call);
+  const auto id = parse_handle_id(call);
   if (!id) return std::unexpected(id.error());
   return services.handles.use(call.caller.id, *id, call.context.deadline);
 }
 
-std::unexpected<Error> not_opened_for(std::string_view what) {
-  return fail_client_safe(ErrorCode::permission_denied, fmt::format("the handle was not opened for {}", what));
+std::unexpected<Error> not_opened_for(std::string_view access) {
+  return fail_client_safe(ErrorCode::permission_denied, fmt::format("the handle was not opened for {}", access));
 }
 
 HttpResponse read_handle(Services& services, Call& call) {
@@ -137,20 +137,20 @@ HttpResponse read_handle(Services& services, Call& call) {
   auto use = use_handle(services, call);
   if (!use) return error_reply(use.error());
   if (!use->info.may_read()) return error_reply(not_opened_for("reading").error());
-  auto wanted = static_cast<uint64_t>(size->value_or(kDefaultReadBytes));  // -1 becomes the maximum
+  auto length = static_cast<uint64_t>(size->value_or(kDefaultReadBytes));  // -1 becomes the maximum
   const uint64_t from = *offset ? static_cast<uint64_t>(**offset) : use->info.position;
   HttpResponse response;
   response.content_type = "application/octet-stream";
-  if (wanted > kMaxReadBytes) {
+  if (length > kMaxReadBytes) {
     const auto info = services.fs().stat(call.context, use->info.path);
     if (!info) return error_reply(info.error());
-    wanted = std::clamp(info->size - std::min(from, info->size), kMaxReadBytes, wanted);
+    length = std::clamp(info->size - std::min(from, info->size), kMaxReadBytes, length);
   }
-  if (wanted > kMaxReadBytes) {
-    response.source = std::make_unique<FileSource>(services, call.context, use->info.path, from, wanted);
-    response.source_size = wanted;
-  } else if (wanted > 0) {
-    auto data = services.fs().read(call.context, use->info.path, from, wanted);
+  if (length > kMaxReadBytes) {
+    response.source = std::make_unique<FileSource>(services, call.context, use->info.path, from, length);
+    response.source_size = length;
+  } else if (length > 0) {
+    auto data = services.fs().read(call.context, use->info.path, from, length);
     if (!data) return error_reply(data.error());
     response.body = std::move(*data);
   }
@@ -167,16 +167,16 @@ HttpResponse write_handle(Services& services, Call& call) {
   if (!use) return error_reply(use.error());
   if (!use->info.may_write()) return error_reply(not_opened_for("writing").error());
   const bool append = (use->info.flags & kOpenAppend) != 0;
-  const uint64_t at = *offset ? static_cast<uint64_t>(**offset) : use->info.position;
-  if (append && *offset) return error_reply({ErrorCode::invalid_argument, "a handle that appends takes no offset"});
+  const uint64_t write_offset = *offset ? static_cast<uint64_t>(**offset) : use->info.position;
+  if (append && *offset) return error_reply({ErrorCode::invalid_argument, "offset is not allowed on a handle in append mode"});
   if (!append) {
-    const auto allowed = check_write_offset(services, call.context, use->info.path, at);
+    const auto allowed = check_write_offset(services, call.context, use->info.path, write_offset);
     if (!allowed) return error_reply(allowed.error());
   }
-  const auto written = services.fs().write(call.context, use->info.path, call.request.body, append ? 0 : at,
+  const auto written = services.fs().write(call.context, use->info.path, call.request.body, append ? 0 : write_offset,
                                            append ? WriteFlag::append : WriteFlag::none);
   if (!written) return error_reply(written.error());
-  const uint64_t end = append ? written->meta.size : at + written->bytes;
+  const uint64_t end = append ? written->meta.size : write_offset + written->bytes;
   if (!*offset) use->info.position = end;
   return json_reply({{"bytes_written", written->bytes}, {"position", use->info.position}});
 }
@@ -197,7 +197,7 @@ HttpResponse seek_handle(Services& services, Call& call) {
   }
   int64_t position = 0;
   if (__builtin_add_overflow(static_cast<int64_t>(base), offset->value_or(0), &position) || position < 0) {
-    return error_reply({ErrorCode::invalid_argument, "the position would be before the file's begin"});
+    return error_reply({ErrorCode::invalid_argument, "the new position is negative or too large"});
   }
   use->info.position = static_cast<uint64_t>(position);
   return json_reply({{"position", position}});
@@ -241,23 +241,23 @@ HttpResponse truncate_handle(Services& services, Call& call) {
 }
 
 HttpResponse renew_handle(Services& services, Call& call) {
-  const auto id = id_of(call);
+  const auto id = parse_handle_id(call);
   if (!id) return error_reply(id.error());
-  const auto lease = integer_parameter(call, "lease", 1, kMaxLease_s);
+  const auto lease = integer_parameter(call, "lease", 1, kMaxLeaseSeconds);
   if (!lease) return error_reply(lease.error());
   const auto info = services.handles.renew(call.caller.id, *id, lease->value_or(60));
   return info ? json_reply(handle_json(*info)) : error_reply(info.error());
 }
 
-HttpResponse show_handle(Services& services, Call& call) {
-  const auto id = id_of(call);
+HttpResponse get_handle(Services& services, Call& call) {
+  const auto id = parse_handle_id(call);
   if (!id) return error_reply(id.error());
   const auto info = services.handles.info(call.caller.id, *id);
   return info ? json_reply(handle_json(*info)) : error_reply(info.error());
 }
 
 HttpResponse close_handle(Services& services, Call& call) {
-  const auto id = id_of(call);
+  const auto id = parse_handle_id(call);
   if (!id) return error_reply(id.error());
   const auto done = services.handles.close(call.caller.id, *id);
   return done ? message_reply("handle closed") : error_reply(done.error());
@@ -274,12 +274,12 @@ HttpResponse list_handles(Services& services, Call& call) {
 
 void add_handle_routes(Router& router, Services& services) {
   const auto add = [&](const char* method, const char* path, Access access, HttpResponse (*handler)(Services&, Call&)) {
-    router.add({method, std::string("/api/v1/handles") + path, access, Place::worker,
+    router.add({method, std::string("/api/v1/handles") + path, access, RunOn::worker,
                 [&services, handler](Call& call) { return handler(services, call); }});
   };
   add("GET", "", Access::read, list_handles);
-  add("POST", "/open", Access::read, open_handle);  // checks itself what its flags need
-  add("GET", "/{id}", Access::read, show_handle);
+  add("POST", "/open", Access::read, open_handle);  // the handler checks the write scope if the flags need it
+  add("GET", "/{id}", Access::read, get_handle);
   add("DELETE", "/{id}", Access::read, close_handle);
   add("GET", "/{id}/read", Access::read, read_handle);
   add("PUT", "/{id}/write", Access::write, write_handle);

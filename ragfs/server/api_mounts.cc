@@ -1,4 +1,4 @@
-// Mounts and plugins: what stands where in the tree, and which kinds of backends this build has.
+// Routes that list, add and remove mounts, and list the backend types of this build ("plugins" in AGFS).
 #include <fmt/format.h>
 
 #include <nlohmann/json.hpp>
@@ -26,42 +26,42 @@ HttpResponse list_mounts(Services& services, Call&) {
 
 bool is_scalar(const Json& value) { return value.is_string() || value.is_boolean() || value.is_number(); }
 
-// A scalar, a list of texts or a section of scalars as it is written in a configuration. Errors: invalid_argument.
+// Formats a scalar, an array of strings or an object of scalars as a YAML value. Errors: invalid_argument.
 Result<std::string> config_value(const std::string& key, const Json& value) {
-  bool plain = is_scalar(value);
+  bool supported = is_scalar(value);
   if (value.is_array()) {
-    plain = std::ranges::all_of(value, [](const Json& element) { return element.is_string(); });
+    supported = std::ranges::all_of(value, [](const Json& element) { return element.is_string(); });
   }
-  if (value.is_object()) plain = std::ranges::all_of(value, is_scalar);
-  if (!plain) {
+  if (value.is_object()) supported = std::ranges::all_of(value, is_scalar);
+  if (!supported) {
     return fail(
         ErrorCode::invalid_argument,
-        fmt::format("config.{} must be a text, a number, true, false, a list of texts, or an object of these", key));
+        fmt::format("config.{} must be a string, number, boolean, array of strings, or object of scalars", key));
   }
   return dump(value);
 }
 
-// The request as the configuration of one mount, checked by the same table as a file. Errors: invalid_argument, config.
+// Converts the request to YAML and parses that, so that it is validated like a configuration file.
+// Errors: invalid_argument; config.
 Result<MountConfig> parse_mount(const std::string& type, const Path& path, const Json& config) {
-  Json mount;
   std::string text = fmt::format("storage:\n  agfs:\n    mounts:\n      - path: {}\n        type: {}\n",
                                  dump(Json(path.text())), dump(Json(type)));
   for (const auto& [key, value] : config.items()) {
     if (key == "path" || key == "type") return fail(ErrorCode::invalid_argument, "config." + key + " is not allowed");
-    // The parser says why there are none.
-    const auto written = key == "backups" ? Result<std::string>("[]") : config_value(key, value);
-    if (!written) return std::unexpected(written.error());
-    text += fmt::format("        {}: {}\n", dump(Json(key)), *written);
+    // Backups are not supported. Pass the key through, so that the parser's error explains this.
+    const auto yaml = key == "backups" ? Result<std::string>("[]") : config_value(key, value);
+    if (!yaml) return std::unexpected(yaml.error());
+    text += fmt::format("        {}: {}\n", dump(Json(key)), *yaml);
   }
   auto parsed = parse_config(text, "mount");
   if (!parsed) return fail_client_safe(parsed.error().code, parsed.error().message);
-  if (parsed->mounts.size() != 1) return fail(ErrorCode::invalid_argument, "config is not one of a mount");
+  if (parsed->mounts.size() != 1) return fail(ErrorCode::invalid_argument, "config must describe exactly one mount");
   return std::move(parsed->mounts.front());
 }
 
-// Whether it shows or makes files of this machine, or sends what this machine knows to a server: the keys of a bucket
-// and the password of a database are read from its environment, its files and the configuration of its cache.
-bool reaches_host(const MountConfig& mount) {
+// True if the mount accesses local files or can send local secrets to a server. S3 keys and database passwords come
+// from this machine's environment, files and cache configuration.
+bool uses_host_resources(const MountConfig& mount) {
   return mount.type == "localfs" || mount.type == "s3fs" || mount.sql != SqlSection() || mount.queue.in_redis ||
          !mount.queue.db_path.empty();
 }
@@ -74,23 +74,23 @@ HttpResponse mount(Services& services, Call& call) {
   const auto path = body->path(call);
   if (!path) return error_reply(path.error());
   Json config = Json::object();
-  if (const auto given = body->json().find("config"); given != body->json().end() && !given->is_null()) {
-    if (!given->is_object()) return error_reply({ErrorCode::invalid_argument, "config must be an object"});
-    config = *given;
+  if (const auto field = body->json().find("config"); field != body->json().end() && !field->is_null()) {
+    if (!field->is_object()) return error_reply({ErrorCode::invalid_argument, "config must be an object"});
+    config = *field;
   }
   const auto parsed = parse_mount(*type, *path, config);
   if (!parsed) return error_reply(parsed.error());
-  if (reaches_host(*parsed) && !services.config.allow_local_mounts) {
+  if (uses_host_resources(*parsed) && !services.config.allow_local_mounts) {
     return error_reply(
         403, "permission_denied",
-        "directories, buckets and databases are mounted by this machine's configuration; server.allow_local_mounts "
-        "lets clients do it");
+        "clients may not mount directories, buckets or databases; use the server's configuration file, or set "
+        "server.allow_local_mounts");
   }
-  const auto hold = services.handles.hold_trees(*path, *path, call.context.deadline);
-  if (!hold) return error_reply(hold.error());
+  const auto lock = services.handles.lock_trees(*path, *path, call.context.deadline);
+  if (!lock) return error_reply(lock.error());
   const auto done = services.instance.mount(*parsed);
   if (!done) return error_reply(done.error());
-  services.handles.break_below(*path);  // what was there is covered now
+  services.handles.invalidate_below(*path);  // the new mount hides the files that were there
   return message_reply("plugin mounted");
 }
 
@@ -99,11 +99,11 @@ HttpResponse unmount(Services& services, Call& call) {
   if (!body) return error_reply(body.error());
   const auto path = body->path(call);
   if (!path) return error_reply(path.error());
-  const auto hold = services.handles.hold_trees(*path, *path, call.context.deadline);
-  if (!hold) return error_reply(hold.error());
+  const auto lock = services.handles.lock_trees(*path, *path, call.context.deadline);
+  if (!lock) return error_reply(lock.error());
   const auto done = services.instance.unmount(*path);
   if (!done) return error_reply(done.error());
-  services.handles.break_below(*path);
+  services.handles.invalidate_below(*path);
   return message_reply("plugin unmounted");
 }
 
@@ -124,27 +124,27 @@ HttpResponse list_plugins(Services& services, Call&) {
   return json_reply({{"plugins", std::move(plugins)}});
 }
 
-HttpResponse no_libraries(Services&, Call& call) {
+HttpResponse libraries_not_supported(Services&, Call& call) {
   const auto body = BodyFields::parse(call);
   if (!body) return error_reply(body.error());
   const auto library = body->text("library_path");
   if (!library) return error_reply(library.error());
-  return error_reply({ErrorCode::not_supported, "backends are built in; libraries are not loaded"});
+  return error_reply({ErrorCode::not_supported, "plugin libraries are not supported; all backends are built in"});
 }
 
 }  // namespace
 
 void add_mount_routes(Router& router, Services& services) {
   const auto add = [&](const char* method, const char* path, Access access, HttpResponse (*handler)(Services&, Call&)) {
-    router.add({method, std::string("/api/v1") + path, access, Place::worker,
+    router.add({method, std::string("/api/v1") + path, access, RunOn::worker,
                 [&services, handler](Call& call) { return handler(services, call); }});
   };
   add("GET", "/mounts", Access::admin, list_mounts);
   add("POST", "/mount", Access::admin, mount);
   add("POST", "/unmount", Access::admin, unmount);
   add("GET", "/plugins", Access::admin, list_plugins);
-  add("POST", "/plugins/load", Access::admin, no_libraries);
-  add("POST", "/plugins/unload", Access::admin, no_libraries);
+  add("POST", "/plugins/load", Access::admin, libraries_not_supported);
+  add("POST", "/plugins/unload", Access::admin, libraries_not_supported);
 }
 
 }  // namespace ragfs::server

@@ -1,4 +1,4 @@
-// Searches: grep, glob, tree, digest.
+// Routes that scan a tree or a file: grep, glob, tree and digest.
 #include <fmt/format.h>
 #include <openssl/evp.h>
 
@@ -16,8 +16,8 @@
 namespace ragfs::server {
 namespace {
 
-constexpr size_t kMaxAnswerBytes = 64 << 20;  // of matches in one JSON document
-constexpr int64_t kMaxNodes = 1'000'000;      // of a tree in one answer
+constexpr size_t kMaxGrepResponseBytes = 64 << 20;  // for a grep response that is not streamed
+constexpr int64_t kMaxNodes = 1'000'000;  // entries in one tree or glob response
 constexpr int64_t kDefaultNodes = 100'000;
 constexpr int64_t kMaxCount = INT64_MAX;
 
@@ -34,7 +34,7 @@ Result<GrepRequest> parse_grep(const Call& call) {
   auto path = body->path(call);
   if (!path) return std::unexpected(path.error());
   request.path = std::move(*path);
-  const auto take = [](const auto& from, auto& into) {
+  const auto assign = [](const auto& from, auto& into) {
     if (from) into = *from;
     return from ? Result<void>() : std::unexpected(from.error());
   };
@@ -47,16 +47,16 @@ Result<GrepRequest> parse_grep(const Call& call) {
   std::optional<uint64_t> before;
   std::optional<uint64_t> after;
   for (const Result<void>& checked :
-       {take(body->text("pattern"), request.options.pattern), take(body->flag("recursive"), request.options.recursive),
-        take(body->flag("case_insensitive"), request.options.case_insensitive),
-        take(body->flag("stream"), request.stream), count("node_limit", request.options.node_limit),
+       {assign(body->text("pattern"), request.options.pattern), assign(body->flag("recursive"), request.options.recursive),
+        assign(body->flag("case_insensitive"), request.options.case_insensitive),
+        assign(body->flag("stream"), request.stream), count("node_limit", request.options.node_limit),
         count("limit", request.options.node_limit), count("level_limit", request.options.level_limit),
         count("before_context", before, kMaxContextLines), count("after_context", after, kMaxContextLines),
-        take(body->text_or("exclude_path", ""), request.options.exclude_path)}) {
+        assign(body->text_or("exclude_path", ""), request.options.exclude_path)}) {
     if (!checked) return std::unexpected(checked.error());
   }
   if (body->json().contains("limit") && body->json().contains("node_limit")) {
-    return fail(ErrorCode::invalid_argument, "give limit or node_limit, not both");
+    return fail(ErrorCode::invalid_argument, "limit and node_limit cannot be combined");
   }
   if (!request.options.exclude_path.empty()) {
     const auto excluded = Path::parse(request.options.exclude_path);
@@ -74,16 +74,16 @@ HttpResponse grep(Services& services, Call& call) {
   const auto info = services.fs().stat(call.context, request->path);
   if (!info) return error_reply(info.error());
   if (info->is_dir() && !request->options.recursive) {
-    return error_reply({ErrorCode::is_a_directory, request->path.text() + ": say recursive"});
+    return error_reply({ErrorCode::is_a_directory, request->path.text() + ": set recursive to search a directory"});
   }
   HttpResponse response;
   if (request->stream) response.content_type = "application/x-ndjson";
-  // If all streaming threads are taken, the same lines are sent in one piece. One caller cannot lock out the others.
-  if (GrepSource::SearchSlot slot = request->stream ? GrepSource::try_acquire_slot(services.searches) : nullptr) {
-    // Checked here: once the answer has begun there is no status left to say it with.
-    GrepOptions nothing = request->options;
-    nothing.node_limit = 0;
-    const auto valid = services.fs().grep(call.context, request->path, nothing, [](GrepMatch&&) { return false; });
+  // If no streaming slot is free, the same lines are buffered and sent at the end, so no caller can block the others.
+  if (GrepSource::SearchSlot slot = request->stream ? GrepSource::try_acquire_slot(services.streaming_searches) : nullptr) {
+    // Validate the pattern now: the status cannot be changed after streaming has begun.
+    GrepOptions dry_run = request->options;
+    dry_run.node_limit = 0;
+    const auto valid = services.fs().grep(call.context, request->path, dry_run, [](GrepMatch&&) { return false; });
     if (!valid) return error_reply(valid.error());
     response.source = std::make_unique<GrepSource>(services.fs(), call.context, request->path, request->options,
                                                    services.config.stall_timeout_ms, std::move(slot));
@@ -91,7 +91,7 @@ HttpResponse grep(Services& services, Call& call) {
   }
   std::string lines;
   JsonArrayBuffer matches;
-  const auto fits = [&] { return lines.size() + matches.size_bytes() < kMaxAnswerBytes; };
+  const auto fits = [&] { return lines.size() + matches.size_bytes() < kMaxGrepResponseBytes; };
   const auto summary = grep_lines(services.fs(), call.context, request->path, request->options, [&](std::string line) {
     if (request->stream) {
       lines.append(line).append("\n");
@@ -100,7 +100,7 @@ HttpResponse grep(Services& services, Call& call) {
     }
     return fits();
   });
-  if (!fits()) return error_reply({ErrorCode::too_large, "too many matches for one answer; set limit or stream"});
+  if (!fits()) return error_reply({ErrorCode::too_large, "too many matches for one response; set limit or stream"});
   if (!summary) return error_reply(summary.error());
   const Json document = {{"matches", Json::array()}, {"count", summary->count}, {"truncated", summary->truncated}};
   std::string text = request->stream ? std::move(lines) + summary->line()
@@ -150,15 +150,15 @@ HttpResponse tree(Services& services, Call& call) {
   options.show_hidden = *hidden;
   const auto nodes = integer_parameter(call, "node_limit", 0, kMaxNodes);
   if (!nodes) return error_reply(nodes.error());
-  const auto wanted = static_cast<uint64_t>(nodes->value_or(kDefaultNodes));
-  options.node_limit = wanted + 1;  // one more shows whether the limit cut anything off
+  const auto limit = static_cast<uint64_t>(nodes->value_or(kDefaultNodes));
+  options.node_limit = limit + 1;  // the extra entry detects truncation
   const auto levels = integer_parameter(call, "level_limit", 0, kMaxCount);
   if (!levels) return error_reply(levels.error());
   if (*levels) options.level_limit = static_cast<uint64_t>(**levels);
   auto found = services.fs().tree(call.context, *path, options);
   if (!found) return error_reply(found.error());
-  const bool truncated = found->size() > wanted;
-  if (truncated) found->resize(wanted);
+  const bool truncated = found->size() > limit;
+  if (truncated) found->resize(limit);
   Json entries = Json::array();
   for (const TreeEntry& entry : *found) {
     Json json;
@@ -171,7 +171,7 @@ HttpResponse tree(Services& services, Call& call) {
   return json_reply({{"entries", std::move(entries)}, {"count", count}, {"truncated", truncated}});
 }
 
-// One hash over a file's parts. Not copyable.
+// Computes an MD5 or XXH3 hash incrementally.
 class Digest {
  public:
   explicit Digest(bool md5) : md5_(md5), context_(EVP_MD_CTX_new(), EVP_MD_CTX_free) {
@@ -189,7 +189,7 @@ class Digest {
     }
   }
   std::string hex() {
-    // AGFS shows the low half of the 128 bits as its xxh3.
+    // AGFS defines "xxh3" as the low 64 bits of XXH3-128.
     if (!md5_) return fmt::format("{:016x}", XXH3_128bits_digest(&xxh3_).low64);
     std::array<unsigned char, EVP_MAX_MD_SIZE> bytes{};
     unsigned size = 0;
@@ -217,18 +217,18 @@ HttpResponse digest(Services& services, Call& call) {
   if (!info) return error_reply(info.error());
   if (info->is_dir()) return error_reply({ErrorCode::is_a_directory, path->text()});
   FileSource source(services, call.context, *path, 0, std::nullopt);
-  const auto sum = std::make_unique<Digest>(*algorithm == "md5");
+  const auto hasher = std::make_unique<Digest>(*algorithm == "md5");
   while (true) {
     if (call.context.should_stop()) return error_reply({ErrorCode::timeout, path->text()});
     const auto part = source.next();
     if (!part) return error_reply(part.error());
     if (part->empty()) break;
-    sum->add(part->view());
+    hasher->add(part->view());
   }
   Json json;
   json["algorithm"] = *algorithm;
   add_name(json, "path", path->text());
-  json["digest"] = sum->hex();
+  json["digest"] = hasher->hex();
   return json_reply(json);
 }
 
@@ -236,7 +236,7 @@ HttpResponse digest(Services& services, Call& call) {
 
 void add_search_routes(Router& router, Services& services) {
   const auto add = [&](const char* method, const char* path, HttpResponse (*handler)(Services&, Call&)) {
-    router.add({method, path, Access::read, Place::worker,
+    router.add({method, path, Access::read, RunOn::worker,
                 [&services, handler](Call& call) { return handler(services, call); }});
   };
   add("POST", "/api/v1/grep", grep);

@@ -1,4 +1,4 @@
-// State of the server: health, readiness, version, capabilities, metrics, and the cache's statistics and controls.
+// Routes for health, readiness, version, capabilities and metrics, and for cache statistics and administration.
 #include <nlohmann/json.hpp>
 
 #include "ragfs/server/api.h"
@@ -48,7 +48,7 @@ HttpResponse capabilities(Services& services, Call&) {
                      {"features", {"handlefs", "grep", "digest", "stream", "touch", "tree", "glob", "cache"}}});
 }
 
-HttpResponse front(Services& services, Call&) {
+HttpResponse service_info(Services& services, Call&) {
   return json_reply({{"service", "ragfs"}, {"version", services.version}, {"status", "running"}});
 }
 
@@ -59,7 +59,7 @@ HttpResponse metrics(Services& services, Call& call) {
   return response;
 }
 
-// By name, and by mount where it is of one: how many were timed, and bounds of the median and the 99th percentile.
+// Maps "NAME" or "NAME MOUNT" to the number of timed calls and upper bounds of their median and 99th percentile.
 Json latencies_json(const CacheReport& report) {
   Json out = Json::object();
   for (const CacheLatency& latency : report.latencies) {
@@ -95,8 +95,8 @@ HttpResponse cache_stats(Services& services, Call& call) {
   json["warm"] = report.warm;
   json["hits"] = report.hits;
   json["misses"] = report.misses;
-  const uint64_t asked = report.hits + report.misses;
-  json["hit_rate"] = asked == 0 ? 0.0 : static_cast<double>(report.hits) / static_cast<double>(asked);
+  const uint64_t lookups = report.hits + report.misses;
+  json["hit_rate"] = lookups == 0 ? 0.0 : static_cast<double>(report.hits) / static_cast<double>(lookups);
   json["counters"] = std::move(counters);
   json["provider_metrics"] = std::move(provider);
   return json_reply(json);
@@ -112,13 +112,13 @@ HttpResponse cache_invalidate(Services& services, Call& call) {
 }
 
 HttpResponse cache_top(Services& services, Call& call) {
-  constexpr int64_t kMax = 10'000;
-  constexpr int64_t kDefault = 20;
+  constexpr int64_t kMaxLimit = 10'000;
+  constexpr int64_t kDefaultLimit = 20;
   const auto path = path_parameter(call);
   if (!path) return error_reply(path.error());
-  const auto limit = integer_parameter(call, "limit", 1, kMax);
+  const auto limit = integer_parameter(call, "limit", 1, kMaxLimit);
   if (!limit) return error_reply(limit.error());
-  const auto keys = services.instance.hot_keys(*path, static_cast<size_t>(limit->value_or(kDefault)));
+  const auto keys = services.instance.hot_keys(*path, static_cast<size_t>(limit->value_or(kDefaultLimit)));
   if (!keys) return error_reply(keys.error());
   Json list = Json::array();
   for (const HotKey& key : *keys) {
@@ -148,7 +148,7 @@ HttpResponse cache_warm(Services& services, Call& call) {
 
 HttpResponse cache_new_epoch(Services& services, Call& call) {
   const auto done = services.instance.new_epoch(call.context.deadline);
-  return done ? message_reply("a new epoch has begun") : error_reply(done.error());
+  return done ? message_reply("started a new epoch") : error_reply(done.error());
 }
 
 HttpResponse cache_rejoin(Services& services, Call& call) {
@@ -159,25 +159,25 @@ HttpResponse cache_rejoin(Services& services, Call& call) {
 }  // namespace
 
 void add_status_routes(Router& router, Services& services) {
-  const auto add = [&](const char* method, const char* path, Access access, Place place,
+  const auto add = [&](const char* method, const char* path, Access access, RunOn run_on,
                        HttpResponse (*handler)(Services&, Call&)) {
-    router.add({method, path, access, place, [&services, handler](Call& call) { return handler(services, call); }});
+    router.add({method, path, access, run_on, [&services, handler](Call& call) { return handler(services, call); }});
   };
   for (const std::string prefix : {"", "/api/v1"}) {
-    add("GET", (prefix + "/health").c_str(), Access::open, Place::connection, health);
-    add("GET", (prefix + "/ready").c_str(), Access::open, Place::connection, ready);
-    add("GET", (prefix + "/metrics").c_str(), Access::metrics, Place::connection, metrics);
+    add("GET", (prefix + "/health").c_str(), Access::open, RunOn::loop, health);
+    add("GET", (prefix + "/ready").c_str(), Access::open, RunOn::loop, ready);
+    add("GET", (prefix + "/metrics").c_str(), Access::metrics, RunOn::loop, metrics);
   }
-  add("GET", "/", Access::open, Place::connection, front);
-  add("GET", "/api/v1", Access::open, Place::connection, front);
-  add("GET", "/api/v1/capabilities", Access::token, Place::connection, capabilities);
-  add("GET", "/api/v1/cache/stats", Access::metrics, Place::connection, cache_stats);
-  add("POST", "/api/v1/cache/invalidate", Access::admin, Place::worker, cache_invalidate);
-  add("GET", "/api/v1/cache/top", Access::admin, Place::worker, cache_top);
-  add("POST", "/api/v1/cache/warm", Access::admin, Place::worker, cache_warm);
-  add("POST", "/api/v1/cache/new-epoch", Access::admin, Place::worker, cache_new_epoch);
-  add("POST", "/api/v1/cache/rejoin", Access::admin, Place::worker, cache_rejoin);
-  router.add({"GET", "/api/v1/version", Access::token, Place::connection,
+  add("GET", "/", Access::open, RunOn::loop, service_info);
+  add("GET", "/api/v1", Access::open, RunOn::loop, service_info);
+  add("GET", "/api/v1/capabilities", Access::token, RunOn::loop, capabilities);
+  add("GET", "/api/v1/cache/stats", Access::metrics, RunOn::loop, cache_stats);
+  add("POST", "/api/v1/cache/invalidate", Access::admin, RunOn::worker, cache_invalidate);
+  add("GET", "/api/v1/cache/top", Access::admin, RunOn::worker, cache_top);
+  add("POST", "/api/v1/cache/warm", Access::admin, RunOn::worker, cache_warm);
+  add("POST", "/api/v1/cache/new-epoch", Access::admin, RunOn::worker, cache_new_epoch);
+  add("POST", "/api/v1/cache/rejoin", Access::admin, RunOn::worker, cache_rejoin);
+  router.add({"GET", "/api/v1/version", Access::token, RunOn::loop,
               [&services](Call&) { return json_reply(version_json(services)); }});
 }
 

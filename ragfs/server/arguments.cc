@@ -8,8 +8,8 @@
 namespace ragfs::server {
 namespace {
 
-std::unexpected<Error> wrong(std::string_view name, std::string_view what) {
-  return fail(ErrorCode::invalid_argument, fmt::format("{} {}", name, what));
+std::unexpected<Error> invalid_input(std::string_view name, std::string_view problem) {
+  return fail(ErrorCode::invalid_argument, fmt::format("{} {}", name, problem));
 }
 
 }  // namespace
@@ -27,7 +27,7 @@ Result<Path> checked_path(const Caller& caller, std::string_view text) {
 
 Result<Path> path_parameter(const Call& call, std::string_view name) {
   const std::string* text = call.target.parameter(name);
-  if (text == nullptr) return wrong(name, "is missing");
+  if (text == nullptr) return invalid_input(name, "is missing");
   return checked_path(call.caller, *text);
 }
 
@@ -37,7 +37,7 @@ Result<std::optional<int64_t>> integer_parameter(const Call& call, std::string_v
   int64_t value = 0;
   const auto [end, error] = std::from_chars(text->data(), text->data() + text->size(), value);
   if (error != std::errc() || end != text->data() + text->size() || value < min || value > max) {
-    return wrong(name, fmt::format("must be a whole number from {} to {}", min, max));
+    return invalid_input(name, fmt::format("must be an integer from {} to {}", min, max));
   }
   return value;
 }
@@ -46,16 +46,16 @@ Result<bool> flag_parameter(const Call& call, std::string_view name) {
   const std::string* text = call.target.parameter(name);
   if (text == nullptr || *text == "false" || *text == "0") return false;
   if (*text == "true" || *text == "1") return true;
-  return wrong(name, "must be true or false");
+  return invalid_input(name, "must be true or false");
 }
 
-Result<uint32_t> mode_parameter(const Call& call, uint32_t otherwise) {
+Result<uint32_t> mode_parameter(const Call& call, uint32_t default_value) {
   const std::string* text = call.target.parameter("mode");
-  if (text == nullptr) return otherwise;
+  if (text == nullptr) return default_value;
   uint32_t mode = 0;
   const auto [end, error] = std::from_chars(text->data(), text->data() + text->size(), mode, 8);
   if (error != std::errc() || end != text->data() + text->size() || mode > 07777) {
-    return wrong("mode", "must be octal permission bits, such as 755");
+    return invalid_input("mode", "must be octal permission bits, such as 755");
   }
   return mode;
 }
@@ -66,7 +66,7 @@ BodyFields::~BodyFields() = default;
 
 Result<BodyFields> BodyFields::parse(const Call& call) {
   if (call.request.body.size() > kMaxBytes) {
-    return fail(ErrorCode::too_large, fmt::format("a JSON body has at most {} bytes", kMaxBytes));
+    return fail(ErrorCode::too_large, fmt::format("the JSON body exceeds {} bytes", kMaxBytes));
   }
   Json json = Json::parse(call.request.body, nullptr, false);
   if (!json.is_object()) return fail(ErrorCode::invalid_argument, "the body must be a JSON object");
@@ -75,34 +75,34 @@ Result<BodyFields> BodyFields::parse(const Call& call) {
 
 Result<std::string> BodyFields::text(const std::string& name) const {
   const auto found = json_->find(name);
-  if (found == json_->end()) return wrong(name, "is missing");
-  if (!found->is_string()) return wrong(name, "must be a text");
+  if (found == json_->end()) return invalid_input(name, "is missing");
+  if (!found->is_string()) return invalid_input(name, "must be a string");
   return found->get<std::string>();
 }
 
 Result<Path> BodyFields::path(const Call& call) const {
-  const auto given = text("path");
-  if (!given) return std::unexpected(given.error());
-  return checked_path(call.caller, *given);
+  const auto value = text("path");
+  if (!value) return std::unexpected(value.error());
+  return checked_path(call.caller, *value);
 }
 
-Result<std::string> BodyFields::text_or(const std::string& name, std::string otherwise) const {
-  return json_->contains(name) ? text(name) : otherwise;
+Result<std::string> BodyFields::text_or(const std::string& name, std::string default_value) const {
+  return json_->contains(name) ? text(name) : default_value;
 }
 
 Result<bool> BodyFields::flag(const std::string& name) const {
   const auto found = json_->find(name);
   if (found == json_->end()) return false;
-  if (!found->is_boolean()) return wrong(name, "must be true or false");
+  if (!found->is_boolean()) return invalid_input(name, "must be true or false");
   return found->get<bool>();
 }
 
 Result<std::optional<int64_t>> BodyFields::integer(const std::string& name, int64_t min, int64_t max) const {
   const auto found = json_->find(name);
   if (found == json_->end()) return std::nullopt;
-  const bool whole = found->is_number_integer() && !(found->is_number_unsigned() && found->get<uint64_t>() > INT64_MAX);
-  if (!whole || found->get<int64_t>() < min || found->get<int64_t>() > max) {
-    return wrong(name, fmt::format("must be a whole number from {} to {}", min, max));
+  const bool is_int64 = found->is_number_integer() && !(found->is_number_unsigned() && found->get<uint64_t>() > INT64_MAX);
+  if (!is_int64 || found->get<int64_t>() < min || found->get<int64_t>() > max) {
+    return invalid_input(name, fmt::format("must be an integer from {} to {}", min, max));
   }
   return found->get<int64_t>();
 }

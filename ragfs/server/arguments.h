@@ -1,6 +1,6 @@
-// Arguments of a call: parameters of the query and fields of a JSON body, checked where they enter.
+// Parsing and validation of a request's query parameters and JSON fields.
 //
-// Every error names the argument and what is allowed. Thread-safety: pure functions.
+// Every error names the argument and its allowed values. Thread-safety: pure functions.
 #pragma once
 
 #include <cstdint>
@@ -14,17 +14,18 @@
 
 namespace ragfs::server {
 
-// A path that the caller gave, within the caller's root. Errors: invalid_path; permission_denied.
+// Parses a path and checks that it is within the caller's root. Errors: invalid_path; permission_denied.
 Result<Path> checked_path(const Caller& caller, std::string_view text);
-// The parameter "path" (or another). Errors: invalid_argument when it is missing; those of checked_path().
+// Returns a required path parameter. Errors: invalid_argument if it is missing; those of checked_path().
 Result<Path> path_parameter(const Call& call, std::string_view name = "path");
-// Errors: invalid_argument.
+// Returns nothing if the parameter is absent. Errors: invalid_argument unless it is an integer in [min, max].
 Result<std::optional<int64_t>> integer_parameter(const Call& call, std::string_view name, int64_t min, int64_t max);
+// Accepts true, false, 1 and 0; the default is false. Errors: invalid_argument.
 Result<bool> flag_parameter(const Call& call, std::string_view name);
-// Octal permission bits, such as "755". Errors: invalid_argument.
-Result<uint32_t> mode_parameter(const Call& call, uint32_t otherwise);
+// Parses the parameter "mode" as octal permission bits, such as "755". Errors: invalid_argument.
+Result<uint32_t> mode_parameter(const Call& call, uint32_t default_value);
 
-// A JSON object as body.
+// A request body that is a JSON object. The accessors fail with invalid_argument if a field has the wrong type.
 class BodyFields {
  public:
   static constexpr size_t kMaxBytes = 1 << 20;  // parsed JSON takes many times the memory of its text
@@ -33,11 +34,11 @@ class BodyFields {
   BodyFields(BodyFields&&) noexcept;
   ~BodyFields();
   const Json& json() const { return *json_; }
-  // Errors: invalid_argument when it is missing or not a text.
+  // Returns a required string field.
   Result<std::string> text(const std::string& name) const;
   // The field "path", within the caller's root. Errors: those of text() and checked_path().
   Result<Path> path(const Call& call) const;
-  Result<std::string> text_or(const std::string& name, std::string otherwise) const;
+  Result<std::string> text_or(const std::string& name, std::string default_value) const;
   Result<bool> flag(const std::string& name) const;  // false when absent
   Result<std::optional<int64_t>> integer(const std::string& name, int64_t min, int64_t max) const;
 

@@ -141,7 +141,7 @@ Result<TokenSet> TokenSet::parse(std::string_view text, Source source) {
       if (const auto added = set.add(words); !added) return bad_line(added.error().message);
     }
   }
-  if (set.empty()) return bad_entry("holds no token");
+  if (set.empty()) return bad_entry("contains no token");
   return set;
 }
 
@@ -163,10 +163,10 @@ Result<TokenSet> TokenSet::load(const ServerConfig& config) {
 }
 
 const Caller* TokenSet::find(std::string_view token) const {
-  const Digest asked = digest_of(token);
+  const Digest digest = digest_of(token);
   const Caller* found = nullptr;
   for (const Entry& entry : entries_) {  // no early exit: the time must not depend on the match
-    if (CRYPTO_memcmp(entry.digest.data(), asked.data(), asked.size()) == 0) found = &entry.caller;
+    if (CRYPTO_memcmp(entry.digest.data(), digest.data(), digest.size()) == 0) found = &entry.caller;
   }
   return found;
 }

@@ -65,19 +65,19 @@ TEST_F(SafetySingleFlight, EachCallerGetsTheResultForItsOwnRoot) {
       SCOPED_TRACE(testing::Message() << "listing=" << listing << " tenant_leads=" << tenant_leads);
       const uint64_t before = followers();
       const auto paused = PausePoints::arm(listing ? "fill.after_backend_list" : "fill.after_backend_read");
-      std::string led;
-      std::string followed;
-      std::jthread leader([&] { led = read_through_link(tenant_leads, listing); });
+      std::string leader_result;
+      std::string follower_result;
+      std::jthread leader([&] { leader_result = read_through_link(tenant_leads, listing); });
       ASSERT_TRUE(paused->wait_for_arrival());
-      std::jthread follower([&] { followed = read_through_link(!tenant_leads, listing); });
+      std::jthread follower([&] { follower_result = read_through_link(!tenant_leads, listing); });
       const Deadline deadline = Deadline::in_ms(20'000);
       while (followers() == before && !deadline.expired()) std::this_thread::yield();
       EXPECT_EQ(followers(), before + 1);
       paused->release();
       leader.join();
       follower.join();
-      EXPECT_EQ(tenant_leads ? led : followed, "permission_denied");
-      EXPECT_EQ(tenant_leads ? followed : led, "secret");
+      EXPECT_EQ(tenant_leads ? leader_result : follower_result, "permission_denied");
+      EXPECT_EQ(tenant_leads ? follower_result : leader_result, "secret");
     }
   }
 }

@@ -17,23 +17,24 @@ namespace asio = boost::asio;
 
 namespace {
 
-constexpr size_t kReadBytes = 8 << 10;       // room for a request's header
-constexpr size_t kBodyReadBytes = 64 << 10;  // while a body comes in
-constexpr size_t kWriteBytes = 256 << 10;    // handed to the system at a time
+constexpr size_t kReadBytes = 8 << 10;  // initial size of the input buffer
+constexpr size_t kBodyReadBytes = 64 << 10;  // its size while a body is received
+constexpr size_t kWriteBytes = 256 << 10;  // per write call
 constexpr int64_t kLingerMs = 2'000;
 constexpr uint64_t kLingerBytes = 64 << 20;
 constexpr int64_t kNever = INT64_MAX;
 constexpr int64_t kMinBytesPerSecond = 4 << 10;
 constexpr uint64_t kProgressBytes = 1 << 20;  // see ConnectionTable::Entry::waiting_since_ns
 constexpr uint64_t kMaxUnchargedResponseBytes = 1 << 20;
-// A client that shuts down only its sending side looks like one that has gone. It still gets quick answers.
+// A scan is cancelled after this time if its client has disconnected. The delay is for clients that only shut down
+// their sending side, which looks the same.
 constexpr int64_t kOrphanedScanNs = 1'000'000'000;
 
 HttpResponse out_of_body_memory() {
-  return error_reply({ErrorCode::would_block, "too many message bodies in memory; nothing was done, try again"});
+  return error_reply({ErrorCode::would_block, "too many message bodies in memory; nothing was done; try again"});
 }
 
-// What a body throws (no memory, as a rule) ends its connection, not the server.
+// An exception from a source, usually bad_alloc, must end only its connection and not the server.
 Result<Bytes> next_part(BodySource& source) {
   try {
     RAGFS_PAUSE_POINT("body.next_part");
@@ -62,19 +63,19 @@ Connection::~Connection() { services_.connections.remove(entry_); }
 void Connection::start(const std::shared_ptr<Connection>& connection) {
   Connection& self = *connection;
   self.loop_.add(&self);
-  const auto ended = [connection](const std::exception_ptr&) {
+  const auto on_exit = [connection](const std::exception_ptr&) {
     connection->transport_.close();
     connection->loop_.remove(connection.get());
   };
-  asio::co_spawn(self.loop_.io(), self.run(), ended);
+  asio::co_spawn(self.loop_.io(), self.run(), on_exit);
 }
 
 void Connection::enter(Phase phase, int64_t timeout_ms) {
   phase_ = phase;
-  entered_ns_ = Clock::system().monotonic_ns();
-  deadline_ns_ = timeout_ms < 0 ? kNever : entered_ns_ + timeout_ms * 1'000'000;
+  phase_start_ns_ = Clock::system().monotonic_ns();
+  deadline_ns_ = timeout_ms < 0 ? kNever : phase_start_ns_ + timeout_ms * 1'000'000;
   const bool transfer = phase == Phase::body || phase == Phase::sending;
-  const int64_t since_ns = phase == Phase::work ? ConnectionTable::kBusy : transfer ? progress_ns_ : entered_ns_;
+  const int64_t since_ns = phase == Phase::work ? ConnectionTable::kBusy : transfer ? progress_ns_ : phase_start_ns_;
   entry_->waiting_since_ns.store(since_ns, std::memory_order_relaxed);
 }
 
@@ -84,10 +85,10 @@ void Connection::begin_transfer() {
   progress_bytes_ = 0;
 }
 
-void Connection::note_transferred(uint64_t bytes) {
+void Connection::record_transferred(uint64_t bytes) {
   const int64_t now_ns = Clock::system().monotonic_ns();
   const int64_t earned_ns = static_cast<int64_t>(bytes) * (1'000'000'000 / kMinBytesPerSecond);
-  credit_ns_ = std::clamp<int64_t>(credit_ns_ - (now_ns - entered_ns_) + earned_ns, 0,
+  credit_ns_ = std::clamp<int64_t>(credit_ns_ - (now_ns - phase_start_ns_) + earned_ns, 0,
                                    services_.config.stall_timeout_ms * 1'000'000);
   if (credit_ns_ == 0 && !closed_) {
     add(services_.counters.stalled);
@@ -102,12 +103,13 @@ void Connection::note_transferred(uint64_t bytes) {
 void Connection::check(int64_t now_ns) {
   if (closed_) return;
   if (phase_ == Phase::work) {
-    if (job_class_.scan && now_ns - begun_ns_ >= kOrphanedScanNs && transport_.peer_closed()) close();
+    if (job_class_.scan && now_ns - request_start_ns_ >= kOrphanedScanNs && transport_.peer_closed()) close();
     return;
   }
-  // Evicted before it started, or during execution: a client that does not take its response at once loses it.
+  // The entry may have been evicted before start() or while its request was executing. In the second case, the client
+  // loses the response unless it reads it without delay.
   if (entry_->evicted && phase_ != Phase::sending) return evict();
-  if (entry_->evicted && now_ns - entered_ns_ > Loop::kSweepMs * 1'000'000) return evict();
+  if (entry_->evicted && now_ns - phase_start_ns_ > Loop::kSweepMs * 1'000'000) return evict();
   if (now_ns < deadline_ns_) return;
   HttpCounters& counters = services_.counters;
   if (phase_ == Phase::idle) add(counters.idle_timeouts);
@@ -118,7 +120,7 @@ void Connection::check(int64_t now_ns) {
 
 void Connection::close_if_idle_since(int64_t since_ns) {
   const bool idle = phase_ == Phase::idle || phase_ == Phase::handshake || phase_ == Phase::lingering;
-  if (idle && entered_ns_ <= since_ns) close();
+  if (idle && phase_start_ns_ <= since_ns) close();
 }
 
 void Connection::evict() {
@@ -130,14 +132,14 @@ void Connection::evict() {
 void Connection::close() {
   closed_ = true;
   cancelled_ = true;
-  transport_.close();  // what waits on it ends with an error
+  transport_.close();  // pending reads and writes fail
   if (source_ != nullptr) source_->abandon();
 }
 
 Connection::Awaitable<void> Connection::run() {
   enter(Phase::handshake, services_.config.header_timeout_ms);
-  const boost::system::error_code failed = co_await transport_.handshake();
-  if (failed) co_return;
+  const boost::system::error_code error = co_await transport_.handshake();
+  if (error) co_return;
   while (true) {
     const bool more = co_await serve_one();
     if (!more) break;
@@ -154,7 +156,7 @@ Connection::Awaitable<bool> Connection::read_more() {
     in_end_ -= in_begin_;
     in_begin_ = 0;
   }
-  if (in_end_ == in_.size()) in_.resize(in_.size() * 2);  // as far as the parser's header limit lets it come
+  if (in_end_ == in_.size()) in_.resize(in_.size() * 2);  // bounded by the parser's header limit
   const size_t n = co_await transport_.read_some(in_.data() + in_end_, in_.size() - in_end_);
   in_end_ += n;
   co_return n > 0;
@@ -166,21 +168,21 @@ Connection::Awaitable<bool> Connection::read_header() {
     if (in_end_ > in_begin_) {
       if (phase_ == Phase::idle) {
         enter(Phase::header, services_.config.header_timeout_ms);
-        begun_ns_ = Clock::system().monotonic_ns();
+        request_start_ns_ = Clock::system().monotonic_ns();
       }
       in_begin_ += parser_->feed(std::string_view(in_.data() + in_begin_, in_end_ - in_begin_));
     }
-    if (parser_->header_done() || parser_->refused() != nullptr) co_return true;
+    if (parser_->header_done() || parser_->error() != nullptr) co_return true;
     const bool more = co_await read_more();
     if (!more) co_return false;
   }
 }
 
-// Accounts for the part of the body that has arrived. Returns the refusal, if any.
+// Accounts for the part of the body that has arrived. Returns the rejection, if any.
 std::optional<HttpResponse> Connection::charge_body(const Admission& admission) {
   const HttpRequest& request = parser_->request();
   received_bytes_ = request.body.size();
-  if (auto refusal = admission.rules->check_body_size(request, received_bytes_)) return refusal;
+  if (auto rejection = admission.rules->check_body_size(request, received_bytes_)) return rejection;
   if (services_.connections.set_body_bytes(*entry_, received_bytes_, request.content_length)) return std::nullopt;
   add(services_.counters.overloaded);
   return out_of_body_memory();
@@ -200,16 +202,16 @@ void Connection::replace_body_charge(HttpResponse& response) {
 }
 
 Connection::Awaitable<bool> Connection::read_body(Admission& admission) {
-  admission.refusal = charge_body(admission);
+  admission.rejection = charge_body(admission);
   if (!parser_->done() && in_.size() < kBodyReadBytes) in_.resize(kBodyReadBytes);
-  while (!parser_->done() && parser_->refused() == nullptr && !admission.refusal) {
+  while (!parser_->done() && parser_->error() == nullptr && !admission.rejection) {
     enter(Phase::body, credit_ns_ / 1'000'000);
     const bool more = co_await read_more();
     if (!more) co_return false;
     in_begin_ += parser_->feed(std::string_view(in_.data() + in_begin_, in_end_ - in_begin_));
-    note_transferred(parser_->request().body.size() - received_bytes_);
+    record_transferred(parser_->request().body.size() - received_bytes_);
     if (closed_) co_return false;
-    admission.refusal = charge_body(admission);
+    admission.rejection = charge_body(admission);
   }
   if (in_end_ - in_begin_ == 0 && in_.size() > kReadBytes) {
     in_begin_ = in_end_ = 0;
@@ -221,42 +223,42 @@ Connection::Awaitable<bool> Connection::read_body(Admission& admission) {
 }
 
 Connection::Awaitable<bool> Connection::on_worker(std::function<void()> job, bool continuation) {
-  bool taken = true;
+  bool accepted = true;
   auto start = [&](auto handler) {
     const auto resume = std::make_shared<decltype(handler)>(std::move(handler));
     Loop& loop = loop_;
-    const auto back = [&loop, resume] { loop.post([resume] { (*resume)(); }); };
-    WorkerPool::Job both = [work = std::move(job), back] {
+    const auto resume_on_loop = [&loop, resume] { loop.post([resume] { (*resume)(); }); };
+    WorkerPool::Job run_and_resume = [work = std::move(job), resume_on_loop] {
       work();
-      back();
+      resume_on_loop();
     };
-    taken = continuation ? services_.pool.submit_always(std::move(both), job_class_)
-                         : services_.pool.submit(std::move(both), job_class_);
-    if (!taken) back();
+    accepted = continuation ? services_.pool.submit_unbounded(std::move(run_and_resume), job_class_)
+                         : services_.pool.submit(std::move(run_and_resume), job_class_);
+    if (!accepted) resume_on_loop();
   };
   enter(Phase::work, -1);
   co_await asio::async_initiate<decltype(asio::use_awaitable), void()>(std::move(start), asio::use_awaitable);
-  if (!taken) add(services_.counters.overloaded);
-  co_return taken;
+  if (!accepted) add(services_.counters.overloaded);
+  co_return accepted;
 }
 
-Connection::Awaitable<HttpResponse> Connection::answer(Admission& admission) {
+Connection::Awaitable<HttpResponse> Connection::execute(Admission& admission) {
   HttpResponse response;
   HttpRequest& request = parser_->request();
-  if (admission.route->place == Place::connection) {
+  if (admission.route->run_on == RunOn::loop) {
     response = dispatcher_.handle(admission, request);
     co_return response;
   }
-  if (std::optional<HttpResponse> quick = dispatcher_.try_handle(admission, request)) {
-    add(services_.counters.answered_at_once);
-    co_return *std::move(quick);
+  if (std::optional<HttpResponse> cached = dispatcher_.try_handle(admission, request)) {
+    add(services_.counters.fast_path_hits);
+    co_return *std::move(cached);
   }
   std::function<void()> job = [&] { response = dispatcher_.handle(admission, request); };
   admission.deadline = Deadline::in_ms(services_.config.request_timeout_ms);
   admission.cancelled = &cancelled_;
   job_class_ = {admission.caller.id, admission.rules->is_scan()};
-  const bool taken = co_await on_worker(std::move(job), false);
-  if (!taken) response = error_reply({ErrorCode::would_block, "the server is busy; nothing was done, try again"});
+  const bool accepted = co_await on_worker(std::move(job), false);
+  if (!accepted) response = error_reply({ErrorCode::would_block, "the server is busy; nothing was done; try again"});
   co_return response;
 }
 
@@ -267,49 +269,49 @@ Connection::Awaitable<bool> Connection::serve_one() {
   sent_bytes_ = 0;
   parser_ = std::make_unique<RequestParser>(
       RequestLimits{static_cast<uint32_t>(config.max_header_bytes), 100, config.max_request_body_bytes});
-  const bool came = co_await read_header();
-  if (!came) co_return false;
+  const bool got_header = co_await read_header();
+  if (!got_header) co_return false;
   add(services_.counters.requests_total);
   HttpRequest& request = parser_->request();
   Admission admission;
   HttpResponse response;
-  if (parser_->refused() == nullptr) {
+  if (parser_->error() == nullptr) {
     admission = dispatcher_.admit(request);
-    if (!admission.refusal) {
+    if (!admission.rejection) {
       if (admission.route->access != Access::open) entry_->owner.store(admission.caller.id, std::memory_order_relaxed);
       begin_transfer();
       if (request.expects_continue && !parser_->done()) {
-        const bool told = co_await write_all("HTTP/1.1 100 Continue\r\n\r\n", "");
-        if (!told) co_return false;
+        const bool sent = co_await write_all("HTTP/1.1 100 Continue\r\n\r\n", "");
+        if (!sent) co_return false;
       }
-      const bool whole = co_await read_body(admission);
-      if (!whole) co_return false;
+      const bool got_body = co_await read_body(admission);
+      if (!got_body) co_return false;
     }
   }
-  if (parser_->refused() != nullptr) {
+  if (parser_->error() != nullptr) {
     add(services_.counters.malformed);
-    response = error_reply(parser_->refused()->status, "invalid_argument", parser_->refused()->message);
+    response = error_reply(parser_->error()->status, "invalid_argument", parser_->error()->message);
     response.close = true;
-  } else if (admission.refusal) {
-    response = std::move(*admission.refusal);
+  } else if (admission.rejection) {
+    response = std::move(*admission.rejection);
     response.close = response.close || !parser_->done();
   } else {
-    response = co_await answer(admission);
+    response = co_await execute(admission);
   }
   replace_body_charge(response);
-  // HTTP/1.0 has no chunks: the end of the connection is the end of such a body.
+  // HTTP/1.0 has no chunked encoding, so closing the connection marks the end of a body of unknown length.
   if (response.source && !response.source_size && !request.http11) response.close = true;
-  const bool keep = request.keep_alive && !response.close && !services_.draining && !entry_->evicted;
+  const bool keep_alive = request.keep_alive && !response.close && !services_.draining && !entry_->evicted;
   begin_transfer();
-  const bool complete = co_await send(response, keep);
-  if (!complete) add(services_.counters.cut_off);
+  const bool complete = co_await send(response, keep_alive);
+  if (!complete) add(services_.counters.incomplete_responses);
   log(response, admission, complete);
-  co_return keep&& complete;
+  co_return keep_alive&& complete;
 }
 
 void Connection::log(const HttpResponse& response, const Admission& admission, bool complete) {
-  const int64_t took_ns = Clock::system().monotonic_ns() - begun_ns_;
-  services_.counters.answered(response.status, took_ns);
+  const int64_t took_ns = Clock::system().monotonic_ns() - request_start_ns_;
+  services_.counters.record_response(response.status, took_ns);
   add(services_.counters.body_bytes_out, sent_bytes_);
   if (!log_.enabled()) return;
   AccessEntry entry;
@@ -327,27 +329,27 @@ void Connection::log(const HttpResponse& response, const Admission& admission, b
   log_.add(entry);
 }
 
-std::string Connection::header_of(const HttpResponse& response, bool keep) const {
-  std::string head;
-  head.reserve(256);
-  head += fmt::format("HTTP/1.1 {} {}\r\nContent-Type: {}\r\n", response.status, reason_phrase(response.status),
+std::string Connection::format_header(const HttpResponse& response, bool keep_alive) const {
+  std::string header;
+  header.reserve(256);
+  header += fmt::format("HTTP/1.1 {} {}\r\nContent-Type: {}\r\n", response.status, reason_phrase(response.status),
                       response.content_type);
   if (response.status == 304) {
     // No body follows, and a Content-Length would describe the file.
   } else if (!response.source) {
-    head += fmt::format("Content-Length: {}\r\n", response.body.size());
+    header += fmt::format("Content-Length: {}\r\n", response.body.size());
   } else if (response.source_size) {
-    head += fmt::format("Content-Length: {}\r\n", *response.source_size);
+    header += fmt::format("Content-Length: {}\r\n", *response.source_size);
   } else if (parser_->request().http11) {
-    head += "Transfer-Encoding: chunked\r\n";
+    header += "Transfer-Encoding: chunked\r\n";
   }
   for (const auto& [name, value] : response.headers) {
-    head += fmt::format("{}: {}\r\n", name, value);
+    header += fmt::format("{}: {}\r\n", name, value);
   }
-  if (!keep) head += "Connection: close\r\n";
-  if (keep && !parser_->request().http11) head += "Connection: keep-alive\r\n";
-  head += "\r\n";
-  return head;
+  if (!keep_alive) header += "Connection: close\r\n";
+  if (keep_alive && !parser_->request().http11) header += "Connection: keep-alive\r\n";
+  header += "\r\n";
+  return header;
 }
 
 Connection::Awaitable<bool> Connection::write_all(std::string_view first, std::string_view second) {
@@ -355,30 +357,30 @@ Connection::Awaitable<bool> Connection::write_all(std::string_view first, std::s
     enter(Phase::sending, credit_ns_ / 1'000'000);
     const size_t n = co_await transport_.write_some(first, second.substr(0, kWriteBytes));
     if (n == 0) co_return false;
-    note_transferred(n);
-    const size_t of_first = std::min(n, first.size());
-    first.remove_prefix(of_first);
-    second.remove_prefix(n - of_first);
-    sent_bytes_ += n - of_first;
+    record_transferred(n);
+    const size_t from_first = std::min(n, first.size());
+    first.remove_prefix(from_first);
+    second.remove_prefix(n - from_first);
+    sent_bytes_ += n - from_first;
   }
   co_return true;
 }
 
-Connection::Awaitable<bool> Connection::send(HttpResponse& response, bool keep) {
-  const bool head = parser_->request().method == "HEAD";
+Connection::Awaitable<bool> Connection::send(HttpResponse& response, bool keep_alive) {
+  const bool is_head = parser_->request().method == "HEAD";
   const bool chunked = response.source && !response.source_size && parser_->request().http11;
-  const std::string header = header_of(response, keep);
-  const std::string_view body = head ? std::string_view() : response.body.view();
-  const bool streams = response.source && !head;
+  const std::string header = format_header(response, keep_alive);
+  const std::string_view body = is_head ? std::string_view() : response.body.view();
+  const bool streams = response.source && !is_head;
   bool complete = co_await write_all(header, body);
   if (complete && streams) complete = co_await send_source(*response.source, chunked);
-  // Ending a source may have to wait for what it does: not on this thread.
+  // The destructor of a source may block, so it runs on a worker.
   if (response.source) {
-    services_.pool.submit_always([last = std::move(response.source)]() mutable { last.reset(); });
+    services_.pool.submit_unbounded([source = std::move(response.source)]() mutable { source.reset(); });
   }
   if (!complete || !streams || !chunked) co_return complete;
-  const bool closed = co_await write_all("0\r\n\r\n", "");
-  co_return closed;
+  const bool terminated = co_await write_all("0\r\n\r\n", "");
+  co_return terminated;
 }
 
 Connection::Awaitable<bool> Connection::send_source(BodySource& source, bool chunked) {
@@ -387,8 +389,8 @@ Connection::Awaitable<bool> Connection::send_source(BodySource& source, bool chu
   while (!closed_) {
     Result<Bytes> part;
     std::function<void()> job = [&] { part = next_part(source); };
-    const bool taken = co_await on_worker(std::move(job), true);
-    if (!taken || !part) break;
+    const bool accepted = co_await on_worker(std::move(job), true);
+    if (!accepted || !part) break;
     if (part->empty()) {
       complete = true;
       break;
@@ -397,19 +399,19 @@ Connection::Awaitable<bool> Connection::send_source(BodySource& source, bool chu
     const bool sent = co_await write_all(size, part->view());
     if (!sent) break;
     if (chunked) {
-      const bool ended = co_await write_all("\r\n", "");
-      if (!ended) break;
+      const bool sent_crlf = co_await write_all("\r\n", "");
+      if (!sent_crlf) break;
     }
   }
   source_ = nullptr;
   co_return complete;
 }
 
-// A client that is still sending its body would lose the answer to a reset: what it sends is read and dropped.
+// Discards input before closing. Unread input would cause a TCP reset, and the client could lose the response.
 Connection::Awaitable<void> Connection::linger() {
   if (closed_) co_return;
   enter(Phase::lingering, kLingerMs);
-  transport_.end_sending();
+  transport_.shutdown_send();
   uint64_t dropped = 0;
   while (dropped < kLingerBytes) {
     const size_t n = co_await transport_.read_some(in_.data(), in_.size());

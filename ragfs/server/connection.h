@@ -1,9 +1,9 @@
-// Connection: one client's connection: requests in, answers out, one after the other.
+// Connection: serves the requests of one client connection, one at a time.
 //
-// It reads a request within its limits, has it answered (on a worker when the handler may block), and hands the answer
-// over in parts, asking for the next part only when the one before was taken: a slow client holds its own connection
-// and one part, never a worker. Whatever it waits for has a deadline, which Loop watches.
-// Thread-safety: not synchronised; lives on its loop's thread.
+// It reads a request, runs its handler (on a worker if the handler may block) and sends the response. The next part of
+// a streamed response is produced only after the previous part has been sent. A slow client therefore occupies its
+// connection and one part, but never a worker. Every wait for the client has a deadline, which Loop enforces.
+// Thread-safety: not synchronized; used only on the thread of its Loop.
 #pragma once
 
 #include <boost/asio/awaitable.hpp>
@@ -26,15 +26,15 @@ class Connection : public std::enable_shared_from_this<Connection> {
   Connection(const Connection&) = delete;
   Connection& operator=(const Connection&) = delete;
 
-  // Serves the connection to its end. On the loop's thread.
+  // Starts the coroutine that serves the connection. The coroutine keeps `connection` alive until it ends.
   static void start(const std::shared_ptr<Connection>& connection);
-  // Closes it when its deadline has passed.
+  // Closes the connection if its deadline has passed, if it was evicted, or if the client has abandoned a scan.
   void check(int64_t now_ns);
-  // Closes it when it has waited for a request, or for its client's end, since `since_ns` or longer.
+  // Closes the connection if it has had no request in progress since `since_ns`.
   void close_if_idle_since(int64_t since_ns);
-  // Closes it for ConnectionTable. A request that is being executed is still answered.
+  // Closes the connection on behalf of ConnectionTable. A request that is being executed still gets its response.
   void evict();
-  // Closes it and cancels its request.
+  // Closes the connection and cancels its request.
   void close();
 
  private:
@@ -43,25 +43,26 @@ class Connection : public std::enable_shared_from_this<Connection> {
   using Awaitable = boost::asio::awaitable<T>;
 
   Awaitable<void> run();
-  // False when the connection ends.
+  // Serves one request. Returns false if the connection must be closed.
   Awaitable<bool> serve_one();
-  // False when the client went away; a refusal is in the parser or in `admission`.
+  // These return false if the client has disconnected. A rejection is left in the parser or in `admission`.
   Awaitable<bool> read_header();
   Awaitable<bool> read_body(Admission& admission);
   Awaitable<bool> read_more();
-  // Runs `job` on a worker and comes back to the loop; false when the queue was full. The next part of a response
-  // (`continuation`) is never refused.
+  // Runs `job` on a worker and resumes on the loop. Returns false if the queue is full. A `continuation`, which
+  // produces the next part of a response, is exempt from the queue limit.
   Awaitable<bool> on_worker(std::function<void()> job, bool continuation);
-  Awaitable<HttpResponse> answer(Admission& admission);
-  Awaitable<bool> send(HttpResponse& response, bool keep);
+  Awaitable<HttpResponse> execute(Admission& admission);
+  Awaitable<bool> send(HttpResponse& response, bool keep_alive);
   Awaitable<bool> send_source(BodySource& source, bool chunked);
   Awaitable<bool> write_all(std::string_view first, std::string_view second);
   Awaitable<void> linger();
-  std::string header_of(const HttpResponse& response, bool keep) const;
+  std::string format_header(const HttpResponse& response, bool keep_alive) const;
+  // Starts a phase. A negative `timeout_ms` means no deadline.
   void enter(Phase phase, int64_t timeout_ms);
   // A body must be transferred at a minimum rate. Waiting for the client uses up credit, and bytes restore it.
   void begin_transfer();
-  void note_transferred(uint64_t bytes);
+  void record_transferred(uint64_t bytes);
   std::optional<HttpResponse> charge_body(const Admission& admission);
   void replace_body_charge(HttpResponse& response);
   void log(const HttpResponse& response, const Admission& admission, bool complete);
@@ -72,20 +73,20 @@ class Connection : public std::enable_shared_from_this<Connection> {
   AccessLog& log_;
   const ConnectionTable::EntryPtr entry_;
   Transport transport_;
-  std::string in_;  // what was read and not yet parsed: [in_begin_, in_end_)
+  std::string in_;  // input buffer; [in_begin_, in_end_) is not parsed yet
   size_t in_begin_ = 0;
   size_t in_end_ = 0;
   std::unique_ptr<RequestParser> parser_;
   Phase phase_ = Phase::idle;
-  int64_t entered_ns_ = 0;  // the phase
+  int64_t phase_start_ns_ = 0;  // start of the phase
   int64_t deadline_ns_ = 0;
-  int64_t begun_ns_ = 0;
-  int64_t credit_ns_ = 0;
+  int64_t request_start_ns_ = 0;  // first byte of the request
+  int64_t credit_ns_ = 0;  // see begin_transfer()
   int64_t progress_ns_ = 0;      // when the transfer last completed kProgressBytes
   uint64_t progress_bytes_ = 0;  // since then
   uint64_t received_bytes_ = 0;  // of the request's body
   uint64_t sent_bytes_ = 0;
-  BodySource* source_ = nullptr;  // of the answer that is being sent
+  BodySource* source_ = nullptr;  // of the response that is being sent
   JobClass job_class_;
   std::atomic<bool> cancelled_{false};  // read by the worker that executes the request
   bool closed_ = false;

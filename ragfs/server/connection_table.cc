@@ -65,7 +65,7 @@ void ConnectionTable::remove(const EntryPtr& entry) {
   const MutexLock lock(mutex_);
   entries_.erase(entry);
   if (entry->evicted) --evicted_;
-  if (entries_.empty()) none_.notify_all();
+  if (entries_.empty()) emptied_.notify_all();
 }
 
 ConnectionTable::EntryPtr ConnectionTable::pick_body_to_evict(const Entry& requester, uint64_t expected_bytes,
@@ -129,10 +129,10 @@ size_t ConnectionTable::count() const {
   return entries_.size();
 }
 
-bool ConnectionTable::wait_for_none(Deadline deadline) {
+bool ConnectionTable::wait_until_empty(Deadline deadline) {
   const MutexLock lock(mutex_);
   while (!entries_.empty()) {
-    if (!none_.wait_until(mutex_, deadline) && !entries_.empty()) return false;
+    if (!emptied_.wait_until(mutex_, deadline) && !entries_.empty()) return false;
   }
   return true;
 }

@@ -1,6 +1,6 @@
 // ConnectionTable: shares the connection limit and the memory for message bodies fairly between clients.
 //
-// When a limit is reached, refusing the newcomer would let any client lock out all others. The table evicts a
+// When a limit is reached, rejecting the new connection would let any client lock out all others. The table evicts a
 // connection that is waiting for its peer instead, preferring the owner that uses the most. An owner is a token, or
 // kAnonymous for connections that have not sent an authorized request yet. A request that is being executed is never
 // interrupted. Thread-safety: all methods may be called from any thread. Only adding, removing and evicting take a
@@ -49,7 +49,7 @@ class ConnectionTable {
 
   size_t count() const;
   // Returns false if connections remain at the deadline.
-  bool wait_for_none(Deadline deadline);
+  bool wait_until_empty(Deadline deadline);
 
  private:
   EntryPtr pick_connection_to_evict() const RAGFS_REQUIRES(mutex_);
@@ -62,7 +62,7 @@ class ConnectionTable {
   const int64_t slow_after_ns_;
   std::atomic<uint64_t>& body_bytes_;
   mutable Mutex mutex_;
-  CondVar none_;
+  CondVar emptied_;
   std::unordered_set<EntryPtr> entries_ RAGFS_GUARDED_BY(mutex_);
   size_t evicted_ RAGFS_GUARDED_BY(mutex_) = 0;  // entries that are evicted but not yet removed
 };

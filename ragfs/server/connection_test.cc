@@ -1,4 +1,4 @@
-// What goes wrong with one answer stays with its connection.
+// A failure in one response must affect only its own connection.
 #include <gtest/gtest.h>
 
 #include <boost/asio/io_context.hpp>
@@ -17,9 +17,9 @@ namespace {
 
 namespace asio = boost::asio;
 
-class OneAnswer : public DispatcherFixture {
+class ConnectionTest : public DispatcherFixture {
  protected:
-  OneAnswer() : DispatcherFixture("/m") {
+  ConnectionTest() : DispatcherFixture("/m") {
     ServerConfig config;
     config.address = "127.0.0.1:0";
     auto started = HttpServer::start(*instance_, config, "1.2.3");
@@ -27,7 +27,7 @@ class OneAnswer : public DispatcherFixture {
     server_ = std::move(*started);
   }
 
-  // All that comes back on a connection of its own.
+  // Sends a GET on a new connection and returns the raw response.
   std::string get(const std::string& target) {
     const std::string url = server_->url();
     const int port = std::stoi(url.substr(url.rfind(':') + 1));
@@ -35,23 +35,23 @@ class OneAnswer : public DispatcherFixture {
     asio::ip::tcp::socket socket(io);
     socket.connect({asio::ip::address_v4::loopback(), static_cast<uint16_t>(port)});
     asio::write(socket, asio::buffer("GET " + target + " HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"));
-    std::string answer;
-    boost::system::error_code end;
-    asio::read(socket, asio::dynamic_buffer(answer), end);
-    return answer;
+    std::string response;
+    boost::system::error_code eof;
+    asio::read(socket, asio::dynamic_buffer(response), eof);
+    return response;
   }
 
   std::unique_ptr<HttpServer> server_;
 };
 
-TEST_F(OneAnswer, WhoseBodyThrowsIsCutOffAndTheServerLives) {
+TEST_F(ConnectionTest, ExceptionInBodyTruncatesOnlyThatResponse) {
   ASSERT_TRUE(instance_->fs().write(Context(), *Path::parse("/m/f"), "content", 0, WriteFlag::create));
   const std::string file = "/api/v1/files?path=/m/f&stream=true";
   PausePoints::set_handler("body.next_part", [] { throw std::bad_alloc(); });
-  const std::string cut_off = get(file);
+  const std::string truncated = get(file);
   PausePoints::clear();
-  EXPECT_TRUE(cut_off.starts_with("HTTP/1.1 200")) << cut_off;
-  EXPECT_FALSE(cut_off.ends_with("0\r\n\r\n")) << "a client would take it for the whole file";
+  EXPECT_TRUE(truncated.starts_with("HTTP/1.1 200")) << truncated;
+  EXPECT_FALSE(truncated.ends_with("0\r\n\r\n")) << "the final chunk would mark the body as complete";
   EXPECT_TRUE(get(file).ends_with("7\r\ncontent\r\n0\r\n\r\n"));
 }
 

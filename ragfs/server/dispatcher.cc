@@ -24,13 +24,13 @@ bool equals_ignoring_case(std::string_view a, std::string_view b) {
 }
 
 // True for a Host header that DNS cannot redirect: "localhost:8080", "[::1]:8080", "127.0.0.2".
-bool names_this_machine(std::string_view host) {
+bool is_loopback_host(std::string_view host) {
   const size_t colon = host.find_last_not_of("0123456789");
   if (colon != std::string_view::npos && host[colon] == ':') host = host.substr(0, colon);
   in_addr address{};
-  const bool is_number = ::inet_pton(AF_INET, std::string(host).c_str(), &address) == 1;
+  const bool is_ipv4 = ::inet_pton(AF_INET, std::string(host).c_str(), &address) == 1;
   return equals_ignoring_case(host, "localhost") || host == "[::1]" ||
-         (is_number && ntohl(address.s_addr) >> 24 == IN_LOOPBACKNET);
+         (is_ipv4 && ntohl(address.s_addr) >> 24 == IN_LOOPBACKNET);
 }
 
 // Returns "" unless the request has exactly one Authorization header, with the Bearer scheme.
@@ -80,19 +80,19 @@ Dispatcher::Dispatcher(Services& services, TokenSet tokens, bool local_only)
   add_mount_routes(router_, services);
   add_status_routes(router_, services);
   add_openapi_routes(router_, services.version, !tokens_.empty());
-  rules_ = RequestRules::of_routes(router_);
+  rules_ = RequestRules::for_routes(router_);
 }
 
-HttpResponse Dispatcher::forbid(std::string_view why) const {
+HttpResponse Dispatcher::forbid(std::string_view reason) const {
   services_.counters.forbidden.fetch_add(1, std::memory_order_relaxed);
-  return error_reply(403, "permission_denied", why);
+  return error_reply(403, "permission_denied", reason);
 }
 
-std::optional<HttpResponse> Dispatcher::guard_browser(const HttpRequest& header) const {
+std::optional<HttpResponse> Dispatcher::check_origin(const HttpRequest& header) const {
   if (!tokens_.empty()) return std::nullopt;  // browsers do not attach bearer tokens by themselves
   const std::string* host = header.header("host");
-  if (local_only_ && host != nullptr && !names_this_machine(*host)) {
-    return error_reply(421, "permission_denied", "this server answers for localhost alone; it has no tokens");
+  if (local_only_ && host != nullptr && !is_loopback_host(*host)) {
+    return error_reply(421, "permission_denied", "a server without tokens accepts only localhost as Host");
   }
   // Browsers set Host from the URL, so this is the server's own origin even behind a forwarded port.
   const std::string_view scheme = services_.config.tls_certificate_file.empty() ? "http" : "https";
@@ -104,7 +104,7 @@ std::optional<HttpResponse> Dispatcher::guard_browser(const HttpRequest& header)
     const bool foreign = (name == "origin" && !is_own(value)) ||
                          (name == "sec-fetch-site" && value != "same-origin" && value != "none") ||
                          (name == "referer" && !is_own(value.substr(0, value.find('/', scheme.size() + 3))));
-    if (foreign) return forbid("pages of other origins may not use this server");
+    if (foreign) return forbid("a server without tokens rejects cross-origin requests");
   }
   return std::nullopt;
 }
@@ -126,7 +126,7 @@ Caller Dispatcher::authenticate(const HttpRequest& header) const {
 std::optional<HttpResponse> Dispatcher::authorize(const Caller& caller, Access access, std::string_view method) const {
   if (access != Access::open && caller.id == 0 && !tokens_.empty()) {
     services_.counters.unauthorized.fetch_add(1, std::memory_order_relaxed);
-    return error_reply(401, "permission_denied", "a bearer token that this server knows is needed");
+    return error_reply(401, "permission_denied", "a valid bearer token is required");
   }
   const bool mutates = access == Access::write || (access == Access::admin && method != "GET");
   if (mutates && services_.config.read_only) {
@@ -140,10 +140,10 @@ std::optional<HttpResponse> Dispatcher::authorize(const Caller& caller, Access a
 
 Admission Dispatcher::admit(const HttpRequest& header) const {
   Admission admission;
-  if ((admission.refusal = guard_browser(header))) return admission;
+  if ((admission.rejection = check_origin(header))) return admission;
   auto target = Target::parse(header.target);
   if (!target) {
-    admission.refusal = error_reply(target.error());
+    admission.rejection = error_reply(target.error());
     return admission;
   }
   admission.target = std::move(*target);
@@ -152,30 +152,30 @@ Admission Dispatcher::admit(const HttpRequest& header) const {
   admission.captures = std::move(match.captures);
   admission.caller = authenticate(header);
   if (match.route == nullptr) {
-    // Without a token not even which paths there are.
-    admission.refusal = authorize(admission.caller, Access::token, header.method);
-    if (admission.refusal) return admission;
+    // Do not reveal to an unauthenticated caller which routes exist.
+    admission.rejection = authorize(admission.caller, Access::token, header.method);
+    if (admission.rejection) return admission;
     if (match.allowed.empty()) {
-      admission.refusal = error_reply(404, "not_found", "unknown operation: no such path in this API");
+      admission.rejection = error_reply(404, "not_found", "unknown operation: no such route");
       return admission;
     }
-    admission.refusal = error_reply(405, "invalid_operation", "the path has other methods than this one");
-    admission.refusal->headers.emplace_back("Allow", fmt::format("{}", fmt::join(match.allowed, ", ")));
+    admission.rejection = error_reply(405, "invalid_operation", "method not allowed for this route; see the Allow header");
+    admission.rejection->headers.emplace_back("Allow", fmt::format("{}", fmt::join(match.allowed, ", ")));
     return admission;
   }
-  admission.refusal = authorize(admission.caller, admission.route->access, admission.route->method);
-  const bool always = admission.route->access == Access::open;
-  if (!admission.refusal && services_.draining && !always) {
-    admission.refusal = error_reply(503, "unavailable", "the server is shutting down; nothing was done");
-    admission.refusal->close = true;
+  admission.rejection = authorize(admission.caller, admission.route->access, admission.route->method);
+  const bool is_public = admission.route->access == Access::open;
+  if (!admission.rejection && services_.draining && !is_public) {
+    admission.rejection = error_reply(503, "unavailable", "the server is shutting down; nothing was done");
+    admission.rejection->close = true;
   }
-  if (admission.refusal) return admission;
+  if (admission.rejection) return admission;
   admission.rules = &rules_[static_cast<size_t>(admission.route - router_.routes().data())];
-  admission.refusal = admission.rules->check_header(header, admission.target, admission.caller);
+  admission.rejection = admission.rules->check_header(header, admission.target, admission.caller);
   return admission;
 }
 
-Call Dispatcher::call_of(const Admission& admission, HttpRequest& request) const {
+Call Dispatcher::make_call(const Admission& admission, HttpRequest& request) const {
   Call call{request, admission.target, admission.caller, Context(), admission.captures};
   call.context.account = admission.caller.account;
   call.context.root = admission.caller.root;
@@ -189,18 +189,18 @@ Call Dispatcher::call_of(const Admission& admission, HttpRequest& request) const
 HttpResponse Dispatcher::redact_reply(const Admission& admission, const HttpRequest& request,
                                       HttpResponse response) const {
   if (!response.error) return response;
-  const Error shown =
+  const Error redacted =
       redact(admission.caller, *response.error, subject_of(admission.target, request), services_.error_log.get());
-  if (shown.message != response.error->message) response.body = error_reply(shown).body;
+  if (redacted.message != response.error->message) response.body = error_reply(redacted).body;
   return response;
 }
 
 HttpResponse Dispatcher::handle(const Admission& admission, HttpRequest& request) const {
   try {
-    Call call = call_of(admission, request);
+    Call call = make_call(admission, request);
     if (call.context.should_stop())
       return error_reply({ErrorCode::would_block, "the server is busy; nothing was done"});
-    if (auto refusal = admission.rules->check_body(request)) return *std::move(refusal);
+    if (auto rejection = admission.rules->check_body(request)) return *std::move(rejection);
     return redact_reply(admission, request, admission.route->handler(call));
   } catch (const std::bad_alloc&) {
     return error_reply({ErrorCode::unavailable, "not enough memory for this request"});
@@ -210,14 +210,14 @@ HttpResponse Dispatcher::handle(const Admission& admission, HttpRequest& request
 }
 
 std::optional<HttpResponse> Dispatcher::try_handle(const Admission& admission, HttpRequest& request) const {
-  if (!admission.route->quick) return std::nullopt;
+  if (!admission.route->fast_path) return std::nullopt;
   try {
-    Call call = call_of(admission, request);
-    std::optional<HttpResponse> response = admission.route->quick(call);
+    Call call = make_call(admission, request);
+    std::optional<HttpResponse> response = admission.route->fast_path(call);
     if (response && response->error) return redact_reply(admission, request, *std::move(response));
     return response;
   } catch (const std::exception&) {
-    return std::nullopt;  // handle() will say what is wrong
+    return std::nullopt;  // handle() runs next and reports the error
   }
 }
 

@@ -1,8 +1,8 @@
 // Dispatcher: routes a request, authenticates and authorizes its caller, and redacts errors in the reply.
 //
-// A server without tokens is reachable from every page in a local browser. It therefore refuses requests that name
+// A server without tokens is reachable from every page in a local browser. It therefore rejects requests that name
 // another host (DNS rebinding) or come from another origin. SECURITY.md states the threat model.
-// Thread-safety: immutable after it is made; all methods may be called from any thread.
+// Thread-safety: immutable after construction; all methods may be called from any thread.
 #pragma once
 
 #include <memory>
@@ -15,14 +15,14 @@
 
 namespace ragfs::server {
 
-// What is known of a request when its header has come.
+// The result of routing and authorizing a request, before its body is read.
 struct Admission {
-  std::optional<HttpResponse> refusal;  // the answer already
+  std::optional<HttpResponse> rejection;  // if set, send this response and do not run the handler
   const Route* route = nullptr;
   std::vector<std::string> captures;
   Target target;
   Caller caller;
-  const RequestRules* rules = nullptr;  // of `route`; set unless the request is refused
+  const RequestRules* rules = nullptr;  // of `route`; set unless the request is rejected
   // Set by the connection when the request is queued for a worker.
   Deadline deadline;
   const std::atomic<bool>* cancelled = nullptr;
@@ -30,23 +30,24 @@ struct Admission {
 
 class Dispatcher {
  public:
+  // `local_only`: the server listens on a loopback address.
   Dispatcher(Services& services, TokenSet tokens, bool local_only);
 
-  // Looks at everything but the body.
+  // Routes, authorizes and validates a request without its body.
   Admission admit(const HttpRequest& header) const;
-  // Where admission.route says. Never throws; answers 500 for what should not have happened.
+  // Runs the route's handler. Call it on the thread that Route::run_on names. Exceptions become error responses.
   HttpResponse handle(const Admission& admission, HttpRequest& request) const;
-  // The answer when it can be given without waiting, on any thread; nothing = handle() it. Never throws.
+  // Runs the route's fast path, which does not block. Returns nothing if the request needs handle(). Never throws.
   std::optional<HttpResponse> try_handle(const Admission& admission, HttpRequest& request) const;
 
   const Router& router() const { return router_; }
 
  private:
-  Call call_of(const Admission& admission, HttpRequest& request) const;
-  std::optional<HttpResponse> guard_browser(const HttpRequest& header) const;
+  Call make_call(const Admission& admission, HttpRequest& request) const;
+  std::optional<HttpResponse> check_origin(const HttpRequest& header) const;
   Caller authenticate(const HttpRequest& header) const;
   std::optional<HttpResponse> authorize(const Caller& caller, Access access, std::string_view method) const;
-  HttpResponse forbid(std::string_view why) const;
+  HttpResponse forbid(std::string_view reason) const;
   HttpResponse redact_reply(const Admission& admission, const HttpRequest& request, HttpResponse response) const;
 
   Services& services_;

@@ -23,7 +23,7 @@ std::string content_etag(std::string_view content);
 // The quoted tag of a larger file. It also detects changes of a file of any size. Errors: those of stat().
 Result<std::string> version_etag(FileSystem& fs, const Context& ctx, PathView path);
 
-// What is at a path.
+// The metadata and entity tag of a file or directory.
 struct TaggedFile {
   FileInfo info;
   std::string etag;              // quoted; empty for a directory

@@ -1,8 +1,9 @@
-// FileSource: a file's bytes in parts, for answers that are too large to hold.
+// FileSource: streams a file in parts, for responses that are too large to keep in memory.
 //
-// All parts are of one version of the file: when it changed since the first, next() fails and the client sees an answer
-// that is cut off, never a mixture. Where a part costs what the whole file does (encrypted mounts) the file is read
-// once and held until the source goes. Thread-safety: not synchronised.
+// All parts come from one version of the file. If the file changes, next() fails, so the client sees a truncated
+// response and never a mixture of versions. If the backend can only read whole files (encrypted mounts), the file is
+// read once and kept until the source is destroyed.
+// Thread-safety: not synchronized.
 #pragma once
 
 #include <optional>
@@ -18,8 +19,9 @@ class FileSource final : public BodySource {
  public:
   static constexpr uint64_t kPartBytes = 256 << 10;
 
-  // `left` = bytes from offset on; absent = to the end of the file. Each part has request_timeout_ms.
-  FileSource(Services& services, Context context, Path path, uint64_t offset, std::optional<uint64_t> left);
+  // Sends `length` bytes from `offset`, or the rest of the file if `length` is absent. Each call of next() has its own
+  // request_timeout_ms.
+  FileSource(Services& services, Context context, Path path, uint64_t offset, std::optional<uint64_t> length);
 
   // Sends the version that `file` describes, not the one found by the first next().
   void pin(TaggedFile file);
@@ -36,10 +38,10 @@ class FileSource final : public BodySource {
   const int64_t timeout_ms_;
   const Path path_;
   uint64_t offset_;
-  std::optional<uint64_t> left_;
-  std::optional<std::string> first_;
+  std::optional<uint64_t> remaining_bytes_;
+  std::optional<std::string> etag_;  // of the version that is being sent
   const bool reads_whole_;
-  std::optional<Bytes> whole_;
+  std::optional<Bytes> content_;
   bool pinned_content_ = false;  // whole_ came from pin()
 };
 

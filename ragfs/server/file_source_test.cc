@@ -1,4 +1,4 @@
-// A file is read once, however many parts it is sent in.
+// On an encrypted mount, FileSource must read the file only once, regardless of the number of parts.
 #include "ragfs/server/file_source.h"
 
 #include <gtest/gtest.h>
@@ -25,11 +25,11 @@ class EncryptedSource : public DispatcherFixture {
     EXPECT_TRUE(instance_->fs().write(Context(), path_, content_, 0, WriteFlag::create));
   }
 
-  // Each is one of the whole file for the storage.
+  // The number of reads on the mount. Each one decrypts the whole file.
   uint64_t reads() const {
     return instance_->operations().front().operations[static_cast<size_t>(Operation::read)].count;
   }
-  std::string rest_of(FileSource& source) {
+  std::string read_to_end(FileSource& source) {
     std::string all;
     while (true) {
       const auto part = source.next();
@@ -46,14 +46,14 @@ class EncryptedSource : public DispatcherFixture {
 TEST_F(EncryptedSource, ReadsTheFileOnce) {
   const uint64_t before = reads();
   FileSource whole(*services_, Context(), path_, 0, std::nullopt);
-  EXPECT_TRUE(rest_of(whole) == content_);
+  EXPECT_TRUE(read_to_end(whole) == content_);
   EXPECT_EQ(reads() - before, 1U);
   FileSource range(*services_, Context(), path_, 300'000, 600'000);
-  EXPECT_TRUE(rest_of(range) == content_.substr(300'000, 600'000));
+  EXPECT_TRUE(read_to_end(range) == content_.substr(300'000, 600'000));
   EXPECT_EQ(reads() - before, 2U);
 }
 
-TEST_F(EncryptedSource, IsCutOffWhenTheFileChanges) {
+TEST_F(EncryptedSource, FailsWhenTheFileChanges) {
   FileSource source(*services_, Context(), path_, 0, std::nullopt);
   ASSERT_TRUE(source.next());
   ASSERT_TRUE(instance_->fs().write(Context(), path_, "other", 0, WriteFlag::create));

@@ -25,7 +25,7 @@ Result<WriteRequest> parse_write(const Call& call) {
   if (!append) return std::unexpected(append.error());
   const auto offset = integer_parameter(call, "offset", 0, INT64_MAX);
   if (!offset) return std::unexpected(offset.error());
-  if (*append && *offset) return fail(ErrorCode::invalid_argument, "give append or offset, not both");
+  if (*append && *offset) return fail(ErrorCode::invalid_argument, "append and offset cannot be combined");
   auto conditions = Preconditions::parse(call.request);
   if (!conditions) return std::unexpected(conditions.error());
   return WriteRequest{*std::move(path), *append, *offset, *std::move(conditions)};
@@ -138,10 +138,10 @@ HttpResponse write_file(Services& services, Call& call) {
   // A tag that is read back must describe this write, so other writers are excluded until then.
   const bool reads_back = !control && (request->in_place() || call.request.body.size() > kMaxHashedBytes);
   const Path real = real_path(services, call.context, path);
-  const auto hold = reads_back || !request->conditions.empty()
-                        ? services.handles.hold_trees(real, real, call.context.deadline)
-                        : services.handles.hold_file(real, call.context.deadline);
-  if (!hold) return error_reply(hold.error());
+  const auto lock = reads_back || !request->conditions.empty()
+                        ? services.handles.lock_trees(real, real, call.context.deadline)
+                        : services.handles.lock_file(real, call.context.deadline);
+  if (!lock) return error_reply(lock.error());
   const auto written = write_if(services, call, *request);
   if (!written) return error_reply(written.error());
   if (!*written) return precondition_failed(path);

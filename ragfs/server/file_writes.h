@@ -19,7 +19,7 @@ Path real_entry_path(Services& services, const Context& ctx, PathView path);
 // PUT /files: replaces the file with the request's body, appends it, or writes it at an offset.
 HttpResponse write_file(Services& services, Call& call);
 
-// Removes `path` if `conditions` hold; returns false if they do not. The caller holds HandleTable::hold_trees().
+// Removes `path` if `conditions` hold; returns false if they do not. The caller holds HandleTable::lock_trees().
 // Errors: those of FileSystem::remove(); invalid_argument for a control file; would_block.
 Result<bool> remove_if(Services& services, const Call& call, const Path& path, const Preconditions& conditions,
                        bool recursive);

@@ -17,9 +17,9 @@ std::string grep_line(PathView root, const GrepMatch& match) {
   add_name(json, "file", file);
   json["line"] = match.line;
   json["content"] = match.content;
-  const auto lines = [](const std::vector<GrepLine>& around) {
+  const auto lines = [](const std::vector<GrepLine>& context_lines) {
     Json list = Json::array();
-    for (const GrepLine& line : around) list.push_back({{"line", line.line}, {"content", line.content}});
+    for (const GrepLine& line : context_lines) list.push_back({{"line", line.line}, {"content", line.content}});
     return list;
   };
   if (!match.before.empty() || !match.after.empty()) {
@@ -65,9 +65,9 @@ Result<GrepSummary> grep_lines(FileSystem& fs, Context& ctx, PathView root, Grep
 }
 
 GrepSource::SearchSlot GrepSource::try_acquire_slot(std::atomic<int>& running) {
-  const bool free = running.fetch_add(1) < kMaxSearches;
+  const bool available = running.fetch_add(1) < kMaxSearches;
   SearchSlot slot(&running);
-  return free ? std::move(slot) : nullptr;
+  return available ? std::move(slot) : nullptr;
 }
 
 GrepSource::GrepSource(FileSystem& fs, Context context, Path root, GrepOptions options, int64_t stall_ms,
@@ -90,7 +90,7 @@ GrepSource::~GrepSource() {
 
 void GrepSource::abandon() {
   {
-    const MutexLock lock(mutex_);  // or a push() that has just looked would miss it
+    const MutexLock lock(mutex_);  // prevents a lost wakeup in push()
     abandoned_ = true;
   }
   changed_.notify_all();
@@ -111,9 +111,9 @@ bool GrepSource::push(std::string line) {
 
 Result<void> GrepSource::search() {
   const auto summary = grep_lines(fs_, context_, root_, options_, [&](std::string line) {
-    const int64_t left_ns = context_.deadline.remaining_ns();
+    const int64_t remaining_ns = context_.deadline.remaining_ns();
     const bool pushed = push(std::move(line));
-    if (!context_.deadline.is_never()) context_.deadline = Deadline::in_ns(left_ns);
+    if (!context_.deadline.is_never()) context_.deadline = Deadline::in_ns(remaining_ns);
     return pushed;
   });
   if (!summary) return std::unexpected(summary.error());
@@ -126,7 +126,7 @@ void GrepSource::run() {
   Result<void> outcome;
   try {
     outcome = search();
-  } catch (const std::exception& e) {  // nobody above this would catch it
+  } catch (const std::exception& e) {  // an uncaught exception would terminate the process
     outcome = fail(ErrorCode::internal, e.what());
   }
   const MutexLock lock(mutex_);
@@ -138,7 +138,7 @@ void GrepSource::run() {
 Result<Bytes> GrepSource::next() {
   const MutexLock lock(mutex_);
   while (buffer_.empty() && !done_) {
-    // A part that is long in coming is sent as an empty line: the client sees that the search goes on.
+    // Send an empty line as a heartbeat, so that the client sees that the search is still running.
     if (!changed_.wait_until(mutex_, Deadline::in_ms(stall_ms_ / 4)) && buffer_.empty() && !done_) {
       return Bytes::from_static("\n");
     }

@@ -1,9 +1,9 @@
-// GrepSource: the matches of a search as lines of JSON, made while they are sent.
+// GrepSource: streams the matches of a search as JSON lines while the search runs.
 //
-// The search pushes its matches and the connection pulls them, so it has a thread of its own and a bounded buffer
-// between: when the client is slow the search waits, and gives up after `stall_ms`. Bounded in number by its maker.
-// The time spent waiting for the client does not count against the context's deadline.
-// Thread-safety: next() from one thread at a time.
+// The search pushes matches and the connection pulls them, so the search has its own thread and a bounded buffer. If
+// the buffer is full, the search waits, and fails after `stall_ms`. That wait does not count against the context's
+// deadline. At most kMaxSearches sources exist at a time.
+// Thread-safety: call next() from one thread at a time; abandon() may be called from any thread.
 #pragma once
 
 #include <atomic>
@@ -35,17 +35,17 @@ class GrepSource final : public BodySource {
   static constexpr size_t kBufferBytes = 1 << 20;
   static constexpr int kMaxSearches = 8;
 
-  // One of the kMaxSearches that `running` counts; gives itself back.
-  struct GiveBack {
+  // A SearchSlot permits one streaming search. It decrements the counter of running searches when destroyed.
+  struct ReleaseSlot {
     void operator()(std::atomic<int>* running) const { running->fetch_sub(1); }
   };
-  using SearchSlot = std::unique_ptr<std::atomic<int>, GiveBack>;
-  // nullptr when all are taken.
+  using SearchSlot = std::unique_ptr<std::atomic<int>, ReleaseSlot>;
+  // Returns nullptr if kMaxSearches searches are running.
   static SearchSlot try_acquire_slot(std::atomic<int>& running);
 
-  // Throws std::system_error when there is no thread for it.
+  // Throws std::system_error if the thread cannot be started.
   GrepSource(FileSystem& fs, Context context, Path root, GrepOptions options, int64_t stall_ms, SearchSlot slot);
-  // Ends the search, and waits for the step it is at.
+  // Cancels the search and joins its thread, which may block.
   ~GrepSource() override;
 
   Result<Bytes> next() override;
@@ -63,7 +63,7 @@ class GrepSource final : public BodySource {
   const int64_t stall_ms_;
   const SearchSlot slot_;
 
-  std::atomic<bool> abandoned_{false};  // the search looks at it, also where it finds nothing
+  std::atomic<bool> abandoned_{false};  // Context::cancelled, so it also stops a search without matches
   Mutex mutex_;
   CondVar changed_;
   std::string buffer_ RAGFS_GUARDED_BY(mutex_);

@@ -1,4 +1,4 @@
-// A search that streams ends with whoever reads it, also where it finds nothing.
+// A streaming search must stop when its reader is gone, even if it finds no matches.
 #include "ragfs/server/grep_source.h"
 
 #include <gtest/gtest.h>
@@ -15,17 +15,17 @@
 namespace ragfs::server {
 namespace {
 
-// Directories in directories, and no file. After kAll of them it ends: a search that goes on fails its test and does
-// not hang it.
+// A practically endless tree of directories without files. It ends after kMaxListings listings, so a search that is not
+// cancelled fails the test instead of hanging.
 class EndlessTree final : public FakeFileSystem {
  public:
-  static constexpr uint64_t kAll = 50'000'000;
+  static constexpr uint64_t kMaxListings = 50'000'000;
 
   FlaggedResult<std::vector<FileInfo>> read_dir(const Context& /*ctx*/, PathView path) override {
     constexpr size_t kMaxPath = 100;
     const uint64_t before = listed.fetch_add(1);
     listed.notify_all();
-    if (before >= kAll || path.text().size() > kMaxPath) return std::vector<FileInfo>();
+    if (before >= kMaxListings || path.text().size() > kMaxPath) return std::vector<FileInfo>();
     return std::vector<FileInfo>{{.name = "a", .kind = FileKind::directory},
                                  {.name = "b", .kind = FileKind::directory}};
   }
@@ -48,20 +48,20 @@ class AbandonedSearch : public testing::Test {
   std::unique_ptr<GrepSource> source_;
 };
 
-TEST_F(AbandonedSearch, EndsWithItsSource) {
+TEST_F(AbandonedSearch, StopsWhenTheSourceIsDestroyed) {
   source_.reset();
-  EXPECT_LT(tree_.listed.load(), EndlessTree::kAll);
+  EXPECT_LT(tree_.listed.load(), EndlessTree::kMaxListings);
   EXPECT_EQ(running_.load(), 0);
 }
 
-TEST_F(AbandonedSearch, LetsGoOfWhoeverWaitsForAMatch) {
+TEST_F(AbandonedSearch, AbandonUnblocksNext) {
   source_->abandon();
   EXPECT_FALSE(source_->next());
-  EXPECT_LT(tree_.listed.load(), EndlessTree::kAll);
+  EXPECT_LT(tree_.listed.load(), EndlessTree::kMaxListings);
 }
 
-// A backend's, or that of a match that does not fit into memory.
-TEST(Search, TellsAnExceptionAsAnError) {
+// The exception may come from a backend, or from a match that does not fit in memory.
+TEST(Search, ReportsExceptionAsError) {
   FakeFileSystem fs;
   fs.set_hook([](std::string_view, PathView) -> std::optional<Error> { throw std::bad_alloc(); });
   std::atomic<int> running{0};
@@ -72,7 +72,7 @@ TEST(Search, TellsAnExceptionAsAnError) {
   EXPECT_EQ(part.error().code, ErrorCode::internal);
 }
 
-TEST(Search, OneThatCannotBeginLeavesItsPlace) {
+TEST(Search, ReleasesSlotIfThreadCannotStart) {
   FakeFileSystem fs;
   std::atomic<int> running{0};
   PausePoints::set_handler("search.before_thread", [] {
@@ -80,7 +80,7 @@ TEST(Search, OneThatCannotBeginLeavesItsPlace) {
   });
   for (int i = 0; i <= GrepSource::kMaxSearches; ++i) {
     GrepSource::SearchSlot slot = GrepSource::try_acquire_slot(running);
-    ASSERT_TRUE(slot) << "after " << i << " that could not begin";
+    ASSERT_TRUE(slot) << "after " << i << " failed starts";
     EXPECT_THROW(GrepSource(fs, Context(), Path(), {.pattern = "needle"}, 60'000, std::move(slot)), std::system_error);
   }
   PausePoints::clear();

@@ -7,14 +7,14 @@
 
 namespace ragfs::server {
 
-Result<HandleTable::Hold> HandleTable::hold_file(PathView path, Deadline deadline) {
+Result<HandleTable::Guard> HandleTable::lock_file(PathView path, Deadline deadline) {
   const std::array request{PathLockRequest{path, PathLockKind::shared}};
-  return files_.acquire(request, deadline);
+  return file_locks_.acquire(request, deadline);
 }
 
-Result<HandleTable::Hold> HandleTable::hold_trees(PathView a, PathView b, Deadline deadline) {
+Result<HandleTable::Guard> HandleTable::lock_trees(PathView a, PathView b, Deadline deadline) {
   const std::array requests{PathLockRequest{a, PathLockKind::subtree}, PathLockRequest{b, PathLockKind::subtree}};
-  return files_.acquire(requests, deadline);
+  return file_locks_.acquire(requests, deadline);
 }
 
 void HandleTable::renew(Entry& entry) {
@@ -25,9 +25,9 @@ void HandleTable::renew(Entry& entry) {
 
 void HandleTable::drop_expired() {
   const int64_t now_ns = Clock::system().monotonic_ns();
-  const size_t gone =
+  const size_t expired =
       std::erase_if(entries_, [&](const auto& item) { return item.second.expires_monotonic_ns <= now_ns; });
-  expired_total_.fetch_add(gone, std::memory_order_relaxed);
+  expired_total_.fetch_add(expired, std::memory_order_relaxed);
 }
 
 Result<HandleInfo> HandleTable::add(size_t owner, size_t quota, PathView path, int64_t flags, int64_t lease_s) {
@@ -53,7 +53,7 @@ Result<HandleTable::Entry*> HandleTable::find(size_t owner, int64_t id) {
   drop_expired();
   const auto found = entries_.find(id);
   if (found == entries_.end() || found->second.owner != owner) {
-    return fail_client_safe(ErrorCode::not_found, fmt::format("handle {}: not open, or its lease has ended", id));
+    return fail_client_safe(ErrorCode::not_found, fmt::format("handle {}: not open, or its lease has expired", id));
   }
   if (found->second.stale) {
     stale_total_.fetch_add(1, std::memory_order_relaxed);
@@ -68,31 +68,31 @@ Result<HandleTable::Use> HandleTable::use(size_t owner, int64_t id, Deadline dea
   Use use;
   const auto before = info(owner, id);
   if (!before) return std::unexpected(before.error());
-  auto turn_name = Path::parse(fmt::format("/{}", id));
-  if (!turn_name) return std::unexpected(turn_name.error());
-  const std::array turn{PathLockRequest{*turn_name, PathLockKind::exact}};
-  auto held_turn = turns_.acquire(turn, deadline);
-  if (!held_turn) return std::unexpected(held_turn.error());
-  use.turn_ = std::move(*held_turn);
-  auto held_file = hold_file(before->path, deadline);
-  if (!held_file) return std::unexpected(held_file.error());
-  use.file_ = std::move(*held_file);
-  // Looked up again: what it had to wait for may have broken it.
+  auto lock_name = Path::parse(fmt::format("/{}", id));
+  if (!lock_name) return std::unexpected(lock_name.error());
+  const std::array request{PathLockRequest{*lock_name, PathLockKind::exact}};
+  auto handle_lock = handle_locks_.acquire(request, deadline);
+  if (!handle_lock) return std::unexpected(handle_lock.error());
+  use.handle_lock_ = std::move(*handle_lock);
+  auto file_lock = lock_file(before->path, deadline);
+  if (!file_lock) return std::unexpected(file_lock.error());
+  use.file_lock_ = std::move(*file_lock);
+  // Look the handle up again: it may have become stale while this call waited for the locks.
   const MutexLock lock(mutex_);
   auto entry = find(owner, id);
   if (!entry) return std::unexpected(entry.error());
   renew(**entry);
-  (*entry)->expires_monotonic_ns = INT64_MAX;  // until put_back(): a call may take longer than the lease
+  (*entry)->expires_monotonic_ns = INT64_MAX;  // until finish_use(): a call may take longer than the lease
   use.info = (*entry)->info;
   use.table_ = this;
   return use;
 }
 
 HandleTable::Use::~Use() {
-  if (turn_ && table_ != nullptr) table_->put_back(info);
+  if (handle_lock_ && table_ != nullptr) table_->finish_use(info);
 }
 
-void HandleTable::put_back(const HandleInfo& info) {
+void HandleTable::finish_use(const HandleInfo& info) {
   const MutexLock lock(mutex_);
   const auto found = entries_.find(info.id);
   if (found == entries_.end()) return;
@@ -134,7 +134,7 @@ std::vector<HandleInfo> HandleTable::list(size_t owner) {
   return out;
 }
 
-void HandleTable::break_below(PathView path) {
+void HandleTable::invalidate_below(PathView path) {
   const MutexLock lock(mutex_);
   for (auto& [id, entry] : entries_) {
     if (entry.info.path.view().is_within(path)) entry.stale = true;

@@ -1,12 +1,12 @@
-// HandleTable: open file handles of the HTTP API, with leases.
+// HandleTable: the open file handles of the HTTP API.
 //
-// A handle is a path and a promise: it names the file that was at the path when it was opened. A rename, removal or
-// unmount of the path or of anything above it breaks the promise, and every later call answers stale_handle. To make
-// that exact, calls on a handle hold its path shared while they run, and those mutations hold theirs as a subtree; both
-// wait no longer than the deadline of their request. Changes that do not pass through this server are not seen.
+// A handle refers to the file that was at its path when it was opened. Renaming, removing or unmounting the path or an
+// ancestor makes the handle stale, and later calls fail with stale_handle. To prevent races, a call on a handle holds a
+// shared lock on its path, and those mutations lock their subtrees exclusively. Lock waits end at the request's
+// deadline. Changes that bypass this server are not detected.
 //
-// A handle that nobody uses for its lease ends; every call renews it. Handles belong to the caller who opened them.
-// Bounds: max_handles in total, and a quota per owner.
+// A handle expires if it is not used for the duration of its lease. Only the caller that opened a handle can use it.
+// The number of handles is limited in total and per owner.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -22,9 +22,10 @@
 
 namespace ragfs::server {
 
-// Flags of open, as AGFS numbers them.
+// Open flags, with the values that AGFS uses.
 inline constexpr int64_t kOpenWriteOnly = 1;
 inline constexpr int64_t kOpenReadWrite = 2;
+inline constexpr int64_t kOpenAccessMask = 3;  // both bits clear means read-only
 inline constexpr int64_t kOpenAppend = 8;
 inline constexpr int64_t kOpenCreate = 16;
 inline constexpr int64_t kOpenExclusive = 32;
@@ -37,25 +38,25 @@ struct HandleInfo {
   int64_t lease_s = 60;
   int64_t expires_at_ns = 0;  // wall clock
   uint64_t position = 0;
-  bool may_read() const { return (flags & 3) != kOpenWriteOnly; }
-  bool may_write() const { return (flags & 3) != 0; }
+  bool may_read() const { return (flags & kOpenAccessMask) != kOpenWriteOnly; }
+  bool may_write() const { return (flags & kOpenAccessMask) != 0; }
 };
 
 class HandleTable {
  public:
   explicit HandleTable(size_t max_handles) : max_handles_(max_handles) {}
 
-  // Held while a call on one path, or a mutation of a subtree, runs.
-  using Hold = PathLockTable::Held;
-  // For opening, and for calls on a handle. Errors: timeout.
-  Result<Hold> hold_file(PathView path, Deadline deadline);
-  // For renames, removals and unmounts. Errors: timeout.
-  Result<Hold> hold_trees(PathView a, PathView b, Deadline deadline);
+  // Releases its locks when destroyed.
+  using Guard = PathLockTable::Held;
+  // Takes a shared lock on `path`, which delays lock_trees() of the path and its ancestors. Errors: timeout.
+  Result<Guard> lock_file(PathView path, Deadline deadline);
+  // Locks two subtrees exclusively, for renames, removals, mounts and conditional writes. Errors: timeout.
+  Result<Guard> lock_trees(PathView a, PathView b, Deadline deadline);
 
   // Errors: full, if `owner` already has `quota` handles or the table has max_handles.
   Result<HandleInfo> add(size_t owner, size_t quota, PathView path, int64_t flags, int64_t lease_s);
 
-  // One call on a handle: its state, and what keeps others out until it is destroyed. Set `info.position` before.
+  // Exclusive use of a handle for one call. The destructor saves `info.position` and renews the lease.
   class Use {
    public:
     HandleInfo info;
@@ -67,10 +68,10 @@ class HandleTable {
     friend class HandleTable;
     Use() = default;
     HandleTable* table_ = nullptr;
-    Hold file_;
-    Hold turn_;  // calls on one handle follow each other
+    Guard file_lock_;
+    Guard handle_lock_;  // serializes the calls on one handle
   };
-  // Renews the lease. Errors: not_found (no such handle, expired, somebody else's), stale_handle, timeout.
+  // Errors: not_found if the handle is unknown, has expired or has another owner; stale_handle; timeout.
   Result<Use> use(size_t owner, int64_t id, Deadline deadline);
 
   // Errors: not_found. A stale handle can be closed.
@@ -80,8 +81,8 @@ class HandleTable {
   Result<HandleInfo> renew(size_t owner, int64_t id, int64_t lease_s);
   std::vector<HandleInfo> list(size_t owner);
 
-  // What was at `path` and below it is gone: call it while hold_trees() is held.
-  void break_below(PathView path);
+  // Marks the handles at and below `path` as stale. The caller holds lock_trees().
+  void invalidate_below(PathView path);
 
   size_t size() const;
   uint64_t expired_total() const { return expired_total_.load(std::memory_order_relaxed); }
@@ -99,11 +100,11 @@ class HandleTable {
   void drop_expired() RAGFS_REQUIRES(mutex_);
   Result<Entry*> find(size_t owner, int64_t id) RAGFS_REQUIRES(mutex_);
   static void renew(Entry& entry);
-  void put_back(const HandleInfo& info);
+  void finish_use(const HandleInfo& info);
 
   const size_t max_handles_;
-  PathLockTable files_;
-  PathLockTable turns_;
+  PathLockTable file_locks_;
+  PathLockTable handle_locks_;  // keyed by "/ID"
   mutable Mutex mutex_;
   Entries entries_ RAGFS_GUARDED_BY(mutex_);
   int64_t next_id_ RAGFS_GUARDED_BY(mutex_) = 1;

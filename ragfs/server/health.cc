@@ -7,8 +7,8 @@ namespace {
 constexpr int64_t kCheckTimeoutMs = 2'000;
 constexpr int64_t kMillisecondNs = 1'000'000;
 
-// A disk of the cache that is out of use, which no call fails for; the labels say which and why.
-bool is_disk_out_of_use(const ProviderMetric& metric) {
+// A failed cache disk causes no errors, so only the metrics reveal it. Their labels name the disk and the reason.
+bool is_disk_unavailable(const ProviderMetric& metric) {
   return metric.value > 0 &&
          (metric.name == "disk_fence_info" || metric.name == "disk_suspended" || metric.name == "disk_absent");
 }
@@ -18,13 +18,13 @@ void HealthMonitor::tick() {
   const int64_t now_ns = Clock::system().monotonic_ns();
   {
     const MutexLock lock(mutex_);
-    if (begun_at_ns_ != 0) return;
+    if (started_at_ns_ != 0) return;
     if (checked_at_ns_ != 0 && now_ns - checked_at_ns_ < kIntervalMs * kMillisecondNs) return;
-    begun_at_ns_ = now_ns;
+    started_at_ns_ = now_ns;
   }
   if (pool_.submit([this] { check(); })) return;
   const MutexLock lock(mutex_);
-  begun_at_ns_ = 0;  // the queue is full, which report() tells
+  started_at_ns_ = 0;  // the queue is full; report() shows that the workers are busy
 }
 
 void HealthMonitor::check() {
@@ -36,20 +36,20 @@ void HealthMonitor::check() {
     context.bypass_cache = true;
     const auto path = Path::parse(mount.path);
     const auto info = path ? instance_.fs().stat(context, *path) : std::unexpected(path.error());
-    // A name without a mount is one that was taken away meanwhile.
+    // mount_point_not_found means that the mount has just been removed.
     if (!info && info.error().code != ErrorCode::mount_point_not_found) health.error = info.error().text();
     mounts.push_back(std::move(health));
   }
-  std::string provider;
+  std::string provider_error;
   if (instance_.cache_report().configured) {
-    const auto works = instance_.check_provider(Deadline::in_ms(kCheckTimeoutMs));
-    if (!works) provider = works.error().text();
+    const auto healthy = instance_.check_provider(Deadline::in_ms(kCheckTimeoutMs));
+    if (!healthy) provider_error = healthy.error().text();
   }
   const MutexLock lock(mutex_);
   mounts_ = std::move(mounts);
-  provider_error_ = std::move(provider);
+  provider_error_ = std::move(provider_error);
   checked_at_ns_ = Clock::system().monotonic_ns();
-  begun_at_ns_ = 0;
+  started_at_ns_ = 0;
 }
 
 HealthReport HealthMonitor::report() {
@@ -59,31 +59,31 @@ HealthReport HealthMonitor::report() {
     report.problems.push_back({std::move(summary), std::move(detail)});
   };
   if (cache.configured && cache.state != "closed") {
-    add(fmt::format("cache provider {}: calls fail, its breaker is {}: reads go to the backends", cache.provider,
+    add(fmt::format("cache provider {}: calls are failing (circuit breaker {}); reading from the backends", cache.provider,
                     cache.state));
   }
   for (const ProviderMetric& metric : cache.provider_metrics) {
-    if (!is_disk_out_of_use(metric)) continue;
-    add(fmt::format("cache provider {}: a disk is out of use (run `ragfs doctor`)", cache.provider),
+    if (!is_disk_unavailable(metric)) continue;
+    add(fmt::format("cache provider {}: a disk is unavailable (run `ragfs doctor`)", cache.provider),
         metric.full_name());
   }
-  if (cache.configured && !cache.on) add("the cache is switched off");
+  if (cache.configured && !cache.on) add("the cache is turned off");
   if (pool_.busy() == pool_.threads() && pool_.queued() > 0) {
-    add(fmt::format("all {} workers are busy, {} requests wait", pool_.threads(), pool_.queued()));
+    add(fmt::format("all {} workers are busy, {} requests are queued", pool_.threads(), pool_.queued()));
   }
   const int64_t now_ns = Clock::system().monotonic_ns();
   const MutexLock lock(mutex_);
   report.mounts = mounts_;
   report.age_ms = checked_at_ns_ == 0 ? -1 : (now_ns - checked_at_ns_) / kMillisecondNs;
-  if (begun_at_ns_ != 0 && now_ns - begun_at_ns_ > kOverdueMs * kMillisecondNs) {
-    add(fmt::format("a look at the mounts hangs since {} s", (now_ns - begun_at_ns_) / (1000 * kMillisecondNs)));
+  if (started_at_ns_ != 0 && now_ns - started_at_ns_ > kOverdueMs * kMillisecondNs) {
+    add(fmt::format("the health check has been running for {} s", (now_ns - started_at_ns_) / (1000 * kMillisecondNs)));
   }
   if (!provider_error_.empty()) {
-    add(fmt::format("cache provider {} fails its check (run `ragfs doctor`)", cache.provider), provider_error_);
+    add(fmt::format("cache provider {} failed its health check (run `ragfs doctor`)", cache.provider), provider_error_);
   }
   for (const MountHealth& mount : mounts_) {
     if (!mount.error.empty())
-      add(fmt::format("mount {} fails its check (run `ragfs doctor`)", mount.path), mount.error);
+      add(fmt::format("mount {} failed its health check (run `ragfs doctor`)", mount.path), mount.error);
   }
   return report;
 }

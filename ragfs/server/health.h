@@ -1,8 +1,9 @@
-// HealthMonitor: whether the file system behind the server works, found out in the background.
+// HealthMonitor: checks the mounts and the cache provider in the background.
 //
-// Every kIntervalMs a job on the worker pool looks at each mount's root and asks the provider. /health answers from
-// the last result at once, so that it answers also when nothing else does; a check that does not come back is itself a
-// finding. Not for: deciding anything about requests. Thread-safety: all methods may be called from any thread.
+// Every kIntervalMs, a job on the worker pool stats the root of each mount and runs the provider's health check.
+// /health returns the latest result without blocking, so it responds even if the backends hang. An overdue check is
+// itself reported as a problem. The result never affects other requests.
+// Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <cstdint>
@@ -18,7 +19,7 @@ namespace ragfs::server {
 struct MountHealth {
   std::string path;
   std::string type;
-  std::string error;  // "" = answers
+  std::string error;  // empty if the mount is healthy
 };
 
 struct HealthProblem {
@@ -29,7 +30,7 @@ struct HealthProblem {
 struct HealthReport {
   std::vector<MountHealth> mounts;
   std::vector<HealthProblem> problems;  // empty = healthy
-  int64_t age_ms = 0;                   // of what is known of the mounts and the provider; -1 = nothing yet
+  int64_t age_ms = 0;  // since the last check finished; -1 = no check yet
 };
 
 class HealthMonitor {
@@ -38,7 +39,7 @@ class HealthMonitor {
   static constexpr int64_t kOverdueMs = 10'000;
 
   HealthMonitor(Instance& instance, WorkerPool& pool) : instance_(instance), pool_(pool) {}
-  // Starts a check when one is due; to be called often.
+  // Starts a check if one is due. Call it more often than every kIntervalMs.
   void tick();
   HealthReport report();
 
@@ -51,7 +52,7 @@ class HealthMonitor {
   std::vector<MountHealth> mounts_ RAGFS_GUARDED_BY(mutex_);
   std::string provider_error_ RAGFS_GUARDED_BY(mutex_);
   int64_t checked_at_ns_ RAGFS_GUARDED_BY(mutex_) = 0;  // monotonic; 0 = never
-  int64_t begun_at_ns_ RAGFS_GUARDED_BY(mutex_) = 0;    // of the running check; 0 = none
+  int64_t started_at_ns_ RAGFS_GUARDED_BY(mutex_) = 0;    // of the running check; 0 = none
 };
 
 }  // namespace ragfs::server

@@ -1,5 +1,5 @@
-// HttpCounters: what the server counts of its own work, for /metrics.
-// Thread-safety: all methods may be called from any thread.
+// HttpCounters: the HTTP server's own counters, exported by /metrics.
+// Thread-safety: all members may be used from any thread.
 #pragma once
 
 #include <algorithm>
@@ -13,31 +13,31 @@ namespace ragfs::server {
 struct HttpCounters {
   using Counter = std::atomic<uint64_t>;
   Counter connections_total{0};
-  Counter connections_refused{0};  // past max_connections
+  Counter connections_rejected{0};  // at max_connections
   Counter connections_evicted{0};  // closed to make room for another connection or body
   Counter requests_total{0};
-  std::array<Counter, 6> by_class{};  // [2] = answers 2xx
-  Counter answered_at_once{0};        // from memory, without a worker
-  Counter malformed{0};               // refused by the parser
-  Counter unauthorized{0};            // no token, or one that is not known
-  Counter forbidden{0};               // a token that does not allow it
+  std::array<Counter, 6> by_class{};  // responses by status / 100
+  Counter fast_path_hits{0};  // cache hits served without a worker
+  Counter malformed{0};  // rejected by the parser
+  Counter unauthorized{0};  // missing or unknown token
+  Counter forbidden{0};  // missing scope, read-only server or foreign origin
   Counter overloaded{0};              // 503 for a full queue or full buffers
   Counter header_timeouts{0};
   Counter idle_timeouts{0};
-  Counter stalled{0};  // dropped while sending or taking
-  Counter cut_off{0};  // answers that could not be completed
+  Counter stalled{0};  // connections closed because a transfer was too slow
+  Counter incomplete_responses{0};  // responses that were not sent completely
   Counter body_bytes_in{0};
   Counter body_bytes_out{0};
-  Counter buffered_bytes{0};  // of request bodies and large responses, now
+  Counter buffered_bytes{0};  // gauge: request bodies and large responses in memory
   Counter log_lines_lost{0};
 
-  // Bucket i holds requests below 2^(i + 5) us (32 us, ... 16.8 s), the last one all above.
+  // Bucket i counts latencies below 2^(i + 5) microseconds (32 us to 16.8 s). The last bucket has no upper bound.
   static constexpr size_t kBuckets = 21;
   static constexpr uint64_t bound_us(size_t bucket) { return uint64_t{1} << (bucket + 5); }
   std::array<Counter, kBuckets> latency{};
   Counter latency_sum_us{0};
 
-  void answered(unsigned status, int64_t took_ns) {
+  void record_response(unsigned status, int64_t took_ns) {
     const uint64_t us = took_ns < 0 ? 0 : static_cast<uint64_t>(took_ns) / 1000;
     by_class[std::min<size_t>(status / 100, 5)].fetch_add(1, std::memory_order_relaxed);
     const size_t bucket = static_cast<size_t>(std::bit_width(us >> 5));

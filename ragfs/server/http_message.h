@@ -1,7 +1,6 @@
-// HttpRequest and HttpResponse: one exchange as the API sees it.
+// HttpRequest and HttpResponse: the parsed messages that Connection exchanges with the route handlers.
 //
-// For: everything between the connection, which speaks HTTP, and the API, which speaks of files. Not for: wire formats.
-// Thread-safety: values; one exchange is handled by one thread at a time.
+// Thread-safety: not synchronized; one thread at a time handles a request.
 #pragma once
 
 #include <cstdint>
@@ -19,16 +18,15 @@ namespace ragfs::server {
 
 struct HttpRequest {
   std::string method;
-  std::string target;                                        // as it came, percent-encoded
+  std::string target;  // as received, percent-encoded
   std::vector<std::pair<std::string, std::string>> headers;  // names in lower case
   std::string body;
   bool http11 = true;  // false: HTTP/1.0
   bool keep_alive = true;
-  bool has_length = false;  // a Content-Length was given
-  uint64_t content_length = 0;
+  uint64_t content_length = 0;  // 0 if the header is absent
   bool expects_continue = false;
 
-  // The value of the only header of that name; nullptr when there is none.
+  // Returns the value of the first header with this name, or nullptr.
   const std::string* header(std::string_view lower_name) const {
     for (const auto& [name, value] : headers) {
       if (name == lower_name) return &value;
@@ -37,14 +35,14 @@ struct HttpRequest {
   }
 };
 
-// A body that is made while it is sent. next() runs on a worker and may take long; the connection asks for the next
-// part only after the one before was handed to the client, so at most one part is in memory.
+// Produces a response body while it is being sent. next() runs on a worker and may block. The connection requests a
+// part only after it has sent the previous one, so at most one part is in memory.
 class BodySource {
  public:
   virtual ~BodySource() = default;
-  // Empty = the end. An error ends the connection: the client sees a body that is cut off, never a wrong one.
+  // Returns the next part, or no bytes at the end. An error closes the connection, so the client sees a truncated body.
   virtual Result<Bytes> next() = 0;
-  // Nobody wants the rest: a next() that waits ends soon. From any thread, and does not block.
+  // Makes a blocked next() return soon. May be called from any thread and does not block.
   virtual void abandon() {}
 };
 
@@ -53,10 +51,10 @@ struct HttpResponse {
   std::string content_type = "application/json";
   std::vector<std::pair<std::string, std::string>> headers;
   Bytes body;
-  std::unique_ptr<BodySource> source;   // instead of body
-  std::optional<uint64_t> source_size;  // bytes of source; absent = sent in chunks
-  std::optional<Error> error;           // what error_reply() made the body from; the Dispatcher may redact it
-  bool close = false;                   // end the connection after this answer
+  std::unique_ptr<BodySource> source;  // if set, replaces `body`
+  std::optional<uint64_t> source_size;  // in bytes; absent = chunked encoding
+  std::optional<Error> error;  // the error in the body, kept so that the Dispatcher can redact it
+  bool close = false;  // close the connection after this response
 };
 
 std::string_view reason_phrase(unsigned status);

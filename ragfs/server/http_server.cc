@@ -28,7 +28,7 @@ struct HostPort {
   std::string port;
 };
 
-// Config::validate() has seen to it that there is a port.
+// Config::validate() guarantees that the address has a port.
 HostPort split_address(const std::string& address) {
   const size_t colon = address.rfind(':');
   std::string host = address.substr(0, colon);
@@ -54,10 +54,10 @@ Result<std::unique_ptr<asio::ssl::context>> make_tls(const ServerConfig& config)
 }
 
 Result<tcp::endpoint> resolve(asio::io_context& io, const ServerConfig& config) {
-  const HostPort at = split_address(config.address);
+  const HostPort address = split_address(config.address);
   tcp::resolver resolver(io);
   error_code ec;
-  const auto found = resolver.resolve(at.host, at.port, tcp::resolver::passive | tcp::resolver::numeric_service, ec);
+  const auto found = resolver.resolve(address.host, address.port, tcp::resolver::passive | tcp::resolver::numeric_service, ec);
   if (ec || found.empty()) {
     return fail(ErrorCode::config, fmt::format("server.address: {}: {}", config.address, ec.message()));
   }
@@ -66,15 +66,15 @@ Result<tcp::endpoint> resolve(asio::io_context& io, const ServerConfig& config) 
 
 }  // namespace
 
-struct HttpServer::Parts {
-  Parts(Instance& instance, const ServerConfig& config, std::string version)
+struct HttpServer::Impl {
+  Impl(Instance& instance, const ServerConfig& config, std::string version)
       : services(instance, config, std::move(version)) {}
 
   Result<void> listen();
   void accept();
-  void take(Loop& loop, tcp::socket socket);
-  void log_forever();
-  void take_what_waits_and_close_acceptor();
+  void add_connection(Loop& loop, tcp::socket socket);
+  void run_periodic_tasks();
+  void drain_backlog_and_close_acceptor();
 
   Services services;
   std::unique_ptr<AccessLog> log;
@@ -82,20 +82,20 @@ struct HttpServer::Parts {
   std::unique_ptr<Dispatcher> dispatcher;
   std::vector<std::unique_ptr<Loop>> loops;
   std::unique_ptr<tcp::acceptor> acceptor;        // on the first loop
-  std::unique_ptr<asio::steady_timer> retry;      // of accepting, when the process is out of descriptors
-  std::unique_ptr<asio::steady_timer> housework;  // the access log and the health checks
+  std::unique_ptr<asio::steady_timer> retry_timer;  // delays accept() after an error
+  std::unique_ptr<asio::steady_timer> periodic_timer;  // for run_periodic_tasks()
   tcp::endpoint endpoint;
   size_t next_loop = 0;
   bool stopped = false;
 };
 
-Result<void> HttpServer::Parts::listen() {
+Result<void> HttpServer::Impl::listen() {
   const ServerConfig& config = services.config;
   auto tokens = TokenSet::load(config);
   if (!tokens) return std::unexpected(tokens.error());
-  auto made = make_tls(config);
-  if (!made) return std::unexpected(made.error());
-  tls = std::move(*made);
+  auto tls_context = make_tls(config);
+  if (!tls_context) return std::unexpected(tls_context.error());
+  tls = std::move(*tls_context);
   auto opened = AccessLog::open(config.access_log);
   if (!opened) return std::unexpected(opened.error());
   log = std::move(*opened);
@@ -103,151 +103,152 @@ Result<void> HttpServer::Parts::listen() {
   const int64_t count = config.io_threads > 0 ? config.io_threads : std::min(cpus, kMaxLoops);
   for (int64_t i = 0; i < count; ++i) loops.push_back(std::make_unique<Loop>());
   asio::io_context& io = loops.front()->io();
-  const auto at = resolve(io, config);
-  if (!at) return std::unexpected(at.error());
-  const bool loopback = at->address().is_loopback();
+  const auto resolved = resolve(io, config);
+  if (!resolved) return std::unexpected(resolved.error());
+  const bool loopback = resolved->address().is_loopback();
   if (!loopback && !config.insecure && (tokens->empty() || tls == nullptr)) {
     return fail(ErrorCode::config,
-                fmt::format("server.address: {} can be reached from other machines: give tokens (server.tokens_file) "
-                            "and a certificate (server.tls_certificate_file), or say --insecure",
+                fmt::format("server.address: {} is reachable from other machines; configure tokens (server.tokens_file) "
+                            "and a certificate (server.tls_certificate_file), or pass --insecure",
                             config.address));
   }
   dispatcher = std::make_unique<Dispatcher>(services, std::move(*tokens), loopback);
   acceptor = std::make_unique<tcp::acceptor>(io);
   error_code ec;
-  acceptor->open(at->protocol(), ec);
+  acceptor->open(resolved->protocol(), ec);
   if (!ec) acceptor->set_option(tcp::acceptor::reuse_address(true), ec);
-  if (!ec) acceptor->bind(*at, ec);
+  if (!ec) acceptor->bind(*resolved, ec);
   if (!ec) acceptor->listen(kBacklog, ec);
   if (!ec) endpoint = acceptor->local_endpoint(ec);
   if (ec) {
-    const bool taken = ec == asio::error::address_in_use;
-    return fail(taken ? ErrorCode::already_exists : ErrorCode::config,
+    const bool in_use = ec == asio::error::address_in_use;
+    return fail(in_use ? ErrorCode::already_exists : ErrorCode::config,
                 fmt::format("server.address: {}: {}{}", config.address, ec.message(),
-                            taken ? "; another port, or port 0 for any free one" : ""),
+                            in_use ? "; choose another port, or 0 for any free port" : ""),
                 ec.value());
   }
-  retry = std::make_unique<asio::steady_timer>(io);
-  housework = std::make_unique<asio::steady_timer>(io);
+  retry_timer = std::make_unique<asio::steady_timer>(io);
+  periodic_timer = std::make_unique<asio::steady_timer>(io);
   return {};
 }
 
-void HttpServer::Parts::accept() {
+void HttpServer::Impl::accept() {
   Loop& loop = *loops[next_loop++ % loops.size()];
   acceptor->async_accept(loop.io(), [this, &loop](const error_code& ec, tcp::socket socket) {
-    if (!ec) take(loop, std::move(socket));
-    if (!acceptor->is_open()) return;  // an event that was queued is not cancelled
+    if (!ec) add_connection(loop, std::move(socket));
+    if (!acceptor->is_open()) return;  // closing does not cancel a handler that is already queued
     if (!ec) return accept();
-    // Out of descriptors or memory, or a client that went away: later again.
-    retry->expires_after(std::chrono::milliseconds(kAcceptRetryMs));
-    retry->async_wait([this](const error_code& cancelled) {
+    // The process is out of descriptors or memory, or the client has disconnected. Retry later.
+    retry_timer->expires_after(std::chrono::milliseconds(kAcceptRetryMs));
+    retry_timer->async_wait([this](const error_code& cancelled) {
       if (!cancelled) accept();
     });
   });
 }
 
-void HttpServer::Parts::take(Loop& loop, tcp::socket socket) {
+void HttpServer::Impl::add_connection(Loop& loop, tcp::socket socket) {
   services.counters.connections_total.fetch_add(1);
   const auto entry = std::make_shared<ConnectionTable::Entry>();
-  const auto started = std::make_shared<std::weak_ptr<Connection>>();  // used on the loop's thread only
+  const auto weak_connection = std::make_shared<std::weak_ptr<Connection>>();  // used on the loop's thread only
   entry->waiting_since_ns = Clock::system().monotonic_ns();
-  entry->close = [&loop, started] {
-    loop.post([started] {
-      if (const auto connection = started->lock()) connection->evict();
+  entry->close = [&loop, weak_connection] {
+    loop.post([weak_connection] {
+      if (const auto connection = weak_connection->lock()) connection->evict();
     });
   };
   if (!services.connections.try_add(entry)) {  // removed when the Connection ends
-    services.counters.connections_refused.fetch_add(1);
-    constexpr std::string_view kFull =
+    services.counters.connections_rejected.fetch_add(1);
+    constexpr std::string_view kTooManyConnections =
         "HTTP/1.1 503 Service Unavailable\r\nContent-Type: application/json\r\nContent-Length: 64\r\n"
         "Retry-After: 1\r\nConnection: close\r\n\r\n"
         "{\"error\":\"too many connections; try again\",\"kind\":\"would_block\"}";
     error_code ec;
     socket.non_blocking(true, ec);
-    if (tls == nullptr) socket.write_some(asio::buffer(kFull.data(), kFull.size()), ec);
+    if (tls == nullptr) socket.write_some(asio::buffer(kTooManyConnections.data(), kTooManyConnections.size()), ec);
     return;
   }
-  auto shared = std::make_shared<tcp::socket>(std::move(socket));
-  loop.post([this, &loop, shared, entry, started] {
+  auto shared_socket = std::make_shared<tcp::socket>(std::move(socket));
+  loop.post([this, &loop, shared_socket, entry, weak_connection] {
     const auto connection =
-        std::make_shared<Connection>(loop, services, *dispatcher, *log, std::move(*shared), tls.get(), entry);
-    *started = connection;
+        std::make_shared<Connection>(loop, services, *dispatcher, *log, std::move(*shared_socket), tls.get(), entry);
+    *weak_connection = connection;
     Connection::start(connection);
   });
 }
 
-void HttpServer::Parts::log_forever() {
+void HttpServer::Impl::run_periodic_tasks() {
   services.health.tick();
   if (log->enabled()) services.pool.submit([this] { log->flush(); });
   services.counters.log_lines_lost.store(log->lost());
-  constexpr int64_t kEveryMs = 200;
-  housework->expires_after(std::chrono::milliseconds(kEveryMs));
-  housework->async_wait([this](const error_code& ec) {
-    if (!ec && acceptor->is_open()) log_forever();  // as in accept()
+  constexpr int64_t kPeriodMs = 200;
+  periodic_timer->expires_after(std::chrono::milliseconds(kPeriodMs));
+  periodic_timer->async_wait([this](const error_code& ec) {
+    if (!ec && acceptor->is_open()) run_periodic_tasks();  // as in accept()
   });
 }
 
-// Those who have connected are told that the server goes away; a reset would leave them in doubt.
-void HttpServer::Parts::take_what_waits_and_close_acceptor() {
+// Accepts the connections in the listen backlog, so that their clients get a 503. After a TCP reset, a client could not
+// know whether its request was executed.
+void HttpServer::Impl::drain_backlog_and_close_acceptor() {
   error_code ec;
   acceptor->cancel(ec);
   acceptor->non_blocking(true, ec);
-  for (int taken = 0; taken < kBacklog; ++taken) {
+  for (int accepted = 0; accepted < kBacklog; ++accepted) {
     Loop& loop = *loops[next_loop++ % loops.size()];
     tcp::socket socket(loop.io());
     acceptor->accept(socket, ec);
     if (ec) break;
-    take(loop, std::move(socket));
+    add_connection(loop, std::move(socket));
   }
   acceptor->close(ec);
-  retry->cancel();
-  housework->cancel();
+  retry_timer->cancel();
+  periodic_timer->cancel();
 }
 
-HttpServer::HttpServer(std::unique_ptr<Parts> parts) : parts_(std::move(parts)) {}
+HttpServer::HttpServer(std::unique_ptr<Impl> impl) : impl_(std::move(impl)) {}
 
 Result<std::unique_ptr<HttpServer>> HttpServer::start(Instance& instance, const ServerConfig& config,
                                                       std::string version) {
-  auto parts = std::make_unique<Parts>(instance, config, std::move(version));
-  if (auto listening = parts->listen(); !listening) return std::unexpected(listening.error());
-  Parts& all = *parts;
-  all.loops.front()->post([&all] {
-    all.log_forever();
-    all.accept();
+  auto impl = std::make_unique<Impl>(instance, config, std::move(version));
+  if (auto listening = impl->listen(); !listening) return std::unexpected(listening.error());
+  Impl& server = *impl;
+  server.loops.front()->post([&server] {
+    server.run_periodic_tasks();
+    server.accept();
   });
-  for (const auto& loop : all.loops) loop->start();
-  return std::unique_ptr<HttpServer>(new HttpServer(std::move(parts)));
+  for (const auto& loop : server.loops) loop->start();
+  return std::unique_ptr<HttpServer>(new HttpServer(std::move(impl)));
 }
 
 HttpServer::~HttpServer() { stop(Deadline::in_ms(0)); }
 
 std::string HttpServer::url() const {
-  const auto address = parts_->endpoint.address();
+  const auto address = impl_->endpoint.address();
   const std::string host = address.is_v6() ? "[" + address.to_string() + "]" : address.to_string();
-  return fmt::format("{}://{}:{}", parts_->tls == nullptr ? "http" : "https", host, parts_->endpoint.port());
+  return fmt::format("{}://{}:{}", impl_->tls == nullptr ? "http" : "https", host, impl_->endpoint.port());
 }
 
 bool HttpServer::stop(Deadline deadline) {
-  if (parts_->stopped) return true;
-  parts_->stopped = true;
-  Parts& all = *parts_;
-  ConnectionTable& connections = all.services.connections;
-  all.services.draining = true;
-  // First everybody who asks is told; only then is nobody there to ask.
-  (void)connections.wait_for_none(Deadline::earlier(deadline, Deadline::in_ms(Loop::kGraceMs)));
+  if (impl_->stopped) return true;
+  impl_->stopped = true;
+  Impl& server = *impl_;
+  ConnectionTable& connections = server.services.connections;
+  server.services.draining = true;
+  // Keep accepting for a grace period, so that new requests get a 503 before the port closes.
+  (void)connections.wait_until_empty(Deadline::earlier(deadline, Deadline::in_ms(Loop::kGraceMs)));
   std::promise<void> closed;
-  all.loops.front()->post([&all, &closed] {
-    all.take_what_waits_and_close_acceptor();
+  server.loops.front()->post([&server, &closed] {
+    server.drain_backlog_and_close_acceptor();
     closed.set_value();
   });
-  closed.get_future().wait();  // a few system calls; from here on the count only falls
-  for (const auto& loop : all.loops) loop->post([&loop] { loop->close_idle(); });
-  const bool drained = connections.wait_for_none(deadline);
-  for (const auto& loop : all.loops) loop->post([&loop] { loop->close_all(); });
-  (void)connections.wait_for_none(Deadline::never());  // closing has cancelled their requests
-  all.services.pool.stop();
-  for (const auto& loop : all.loops) loop->stop();
-  all.log->flush();
+  closed.get_future().wait();  // takes a few system calls; no connections are added afterwards
+  for (const auto& loop : server.loops) loop->post([&loop] { loop->close_idle(); });
+  const bool drained = connections.wait_until_empty(deadline);
+  for (const auto& loop : server.loops) loop->post([&loop] { loop->close_all(); });
+  (void)connections.wait_until_empty(Deadline::never());  // closing has cancelled their requests
+  server.services.pool.stop();
+  for (const auto& loop : server.loops) loop->stop();
+  server.log->flush();
   return drained;
 }
 

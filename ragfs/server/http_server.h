@@ -1,7 +1,7 @@
-// HttpServer: listens, serves the API over an Instance, and drains.
+// HttpServer: accepts connections, serves the HTTP API for an Instance, and shuts down gracefully.
 //
-// Not for: what is served (the Api's handlers) or for the process around it (signals). Thread-safety: start() and
-// stop() by the owner, once each; the rest may be called from any thread.
+// Signal handling is left to the caller.
+// Thread-safety: call stop() from one thread; url() may be called from any thread.
 #pragma once
 
 #include <memory>
@@ -15,24 +15,24 @@ namespace ragfs::server {
 
 class HttpServer {
  public:
-  // `instance` must outlive the server. Errors: config (an address that is not this machine's, another than loopback
-  // without tokens and TLS, files that cannot be read); already_exists when the address is taken.
+  // `instance` must outlive the server. Errors: already_exists if the address is in use; config if it cannot be bound,
+  // if it is not a loopback address and tokens or TLS are missing, or if a configured file cannot be read.
   static Result<std::unique_ptr<HttpServer>> start(Instance& instance, const ServerConfig& config, std::string version);
   ~HttpServer();
   HttpServer(const HttpServer&) = delete;
   HttpServer& operator=(const HttpServer&) = delete;
 
-  // "http://127.0.0.1:8080".
+  // Returns the listening address, such as "http://127.0.0.1:8080".
   std::string url() const;
 
-  // New requests are refused with 503, those in flight end, then everything closes. Returns false when some had to be
-  // cut off at the deadline. Those are cancelled, but a call that is blocked in a backend delays the return.
+  // Rejects new requests with 503, waits for those in progress, and closes all connections. Returns false if requests
+  // remained at the deadline. Those are cancelled, but a call that is blocked in a backend delays the return.
   bool stop(Deadline deadline);
 
  private:
-  struct Parts;
-  explicit HttpServer(std::unique_ptr<Parts> parts);
-  std::unique_ptr<Parts> parts_;
+  struct Impl;
+  explicit HttpServer(std::unique_ptr<Impl> impl);
+  std::unique_ptr<Impl> impl_;
 };
 
 }  // namespace ragfs::server

@@ -1,8 +1,8 @@
-// Loop: one thread that serves a share of the connections.
+// Loop: an event loop thread that serves a subset of the connections.
 //
-// A connection lives on one loop, so what it does needs no lock. The loop looks over its connections a few times a
-// second and closes those that are past their deadline: no timer for each request.
-// Thread-safety: start(), stop() and post() for any thread, all else for the loop's own.
+// A connection stays on one loop, so its state needs no lock. Instead of keeping a timer per request, the loop checks
+// the deadlines of all its connections every kSweepMs.
+// Thread-safety: start(), stop() and post() may be called from any thread, and the rest only on the loop's thread.
 #pragma once
 
 #include <boost/asio/executor_work_guard.hpp>
@@ -21,7 +21,7 @@ class Connection;
 class Loop {
  public:
   static constexpr int64_t kSweepMs = 100;
-  static constexpr int64_t kGraceMs = 500;  // what is on its way to a server that drains still arrives
+  static constexpr int64_t kGraceMs = 500;  // during shutdown, lets requests that are already in transit arrive
 
   Loop();
   ~Loop();
@@ -29,7 +29,7 @@ class Loop {
   Loop& operator=(const Loop&) = delete;
 
   void start();
-  // Ends the thread; every connection must be gone.
+  // Joins the thread. All connections must have ended.
   void stop();
 
   boost::asio::io_context& io() { return io_; }
@@ -37,10 +37,10 @@ class Loop {
   void post(Function function) {
     boost::asio::post(io_, std::move(function));
   }
-  // A connection that comes after close_all() is closed at once.
+  // A connection that is added after close_all() is closed immediately.
   void add(Connection* connection);
   void remove(Connection* connection);
-  // From now on those that have waited for a request for kGraceMs; or all of them.
+  // From now on, closes connections that have been idle for kGraceMs.
   void close_idle();
   void close_all();
 

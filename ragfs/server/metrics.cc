@@ -1,4 +1,4 @@
-// /metrics: everything that is counted, as Prometheus text.
+// Builds the response of /metrics.
 #include <fmt/format.h>
 
 #include "ragfs/runtime/metrics_page.h"
@@ -8,39 +8,39 @@
 namespace ragfs::server {
 namespace {
 
-double number(const std::atomic<uint64_t>& counter) { return static_cast<double>(counter.load()); }
+double value_of(const std::atomic<uint64_t>& counter) { return static_cast<double>(counter.load()); }
 
 void add_http(MetricsPage& page, const HttpCounters& counters) {
-  page.counter("ragfs_http_requests_total", "Requests.", number(counters.requests_total));
+  page.counter("ragfs_http_requests_total", "Requests received.", value_of(counters.requests_total));
   page.begin_family("ragfs_http_responses_total", MetricsPage::Type::counter, "Responses by status class.");
   for (size_t i = 2; i < counters.by_class.size(); ++i) {
-    page.sample({{"class", fmt::format("{}xx", i)}}, number(counters.by_class[i]));
+    page.sample({{"class", fmt::format("{}xx", i)}}, value_of(counters.by_class[i]));
   }
-  page.counter("ragfs_http_connections_total", "Connections.", number(counters.connections_total));
-  page.counter("ragfs_http_connections_refused_total", "Connections past the limit.",
-               number(counters.connections_refused));
+  page.counter("ragfs_http_connections_total", "Connections accepted.", value_of(counters.connections_total));
+  page.counter("ragfs_http_connections_rejected_total", "Connections rejected at max_connections.",
+               value_of(counters.connections_rejected));
   page.counter("ragfs_http_connections_evicted_total", "Connections closed to make room for other clients.",
-               number(counters.connections_evicted));
-  page.counter("ragfs_http_fast_path_total", "Answers from memory, without a worker.",
-               number(counters.answered_at_once));
-  page.counter("ragfs_http_malformed_total", "Requests that the parser refused.", number(counters.malformed));
-  page.counter("ragfs_http_unauthorized_total", "Requests without a token that is known.",
-               number(counters.unauthorized));
-  page.counter("ragfs_http_forbidden_total", "Requests that their token does not allow.", number(counters.forbidden));
-  page.counter("ragfs_http_overloaded_total", "Requests refused because a bound was reached.",
-               number(counters.overloaded));
-  page.counter("ragfs_http_header_timeouts_total", "Connections closed: header too slow.",
-               number(counters.header_timeouts));
-  page.counter("ragfs_http_idle_timeouts_total", "Connections closed: idle.", number(counters.idle_timeouts));
-  page.counter("ragfs_http_stalled_total", "Connections closed: client neither sent nor took.",
-               number(counters.stalled));
-  page.counter("ragfs_http_cut_off_total", "Answers that could not be completed.", number(counters.cut_off));
-  page.counter("ragfs_http_received_bytes_total", "Bytes of request bodies.", number(counters.body_bytes_in));
-  page.counter("ragfs_http_sent_bytes_total", "Bytes of answers' bodies.", number(counters.body_bytes_out));
+               value_of(counters.connections_evicted));
+  page.counter("ragfs_http_fast_path_total", "Cache hits served without a worker.",
+               value_of(counters.fast_path_hits));
+  page.counter("ragfs_http_malformed_total", "Requests rejected by the HTTP parser.", value_of(counters.malformed));
+  page.counter("ragfs_http_unauthorized_total", "Requests with a missing or unknown token.",
+               value_of(counters.unauthorized));
+  page.counter("ragfs_http_forbidden_total", "Requests rejected for their scope or origin.", value_of(counters.forbidden));
+  page.counter("ragfs_http_overloaded_total", "Requests rejected because the queue or the body memory was full.",
+               value_of(counters.overloaded));
+  page.counter("ragfs_http_header_timeouts_total", "Connections closed at header_timeout_ms.",
+               value_of(counters.header_timeouts));
+  page.counter("ragfs_http_idle_timeouts_total", "Connections closed at idle_timeout_ms.", value_of(counters.idle_timeouts));
+  page.counter("ragfs_http_stalled_total", "Connections closed because a body transfer was too slow.",
+               value_of(counters.stalled));
+  page.counter("ragfs_http_incomplete_responses_total", "Responses that were not sent completely.", value_of(counters.incomplete_responses));
+  page.counter("ragfs_http_received_bytes_total", "Bytes of request bodies.", value_of(counters.body_bytes_in));
+  page.counter("ragfs_http_sent_bytes_total", "Bytes of response bodies.", value_of(counters.body_bytes_out));
   page.gauge("ragfs_http_buffered_bytes", "Request bodies and large responses in memory.",
-             number(counters.buffered_bytes));
+             value_of(counters.buffered_bytes));
   page.counter("ragfs_http_access_log_lost_total", "Lines that the access log dropped.",
-               number(counters.log_lines_lost));
+               value_of(counters.log_lines_lost));
   page.begin_family("ragfs_http_request_duration_seconds", MetricsPage::Type::histogram,
                     "Time from the first byte of a request to the last byte of its response.");
   std::vector<MetricsPage::Bucket> buckets;
@@ -50,7 +50,7 @@ void add_http(MetricsPage& page, const HttpCounters& counters) {
     if (i + 1 < HttpCounters::kBuckets)
       buckets.push_back({static_cast<double>(HttpCounters::bound_us(i)) / 1e6, count});
   }
-  page.histogram({}, buckets, count, number(counters.latency_sum_us) / 1e6);
+  page.histogram({}, buckets, count, value_of(counters.latency_sum_us) / 1e6);
 }
 
 }  // namespace
@@ -59,19 +59,19 @@ std::string metrics_text(Services& services, const Caller& caller) {
   MetricsPage page;
   page.gauge("ragfs_build_info", "The version of the program.", 1, {{"version", std::string(services.version)}});
   const HealthReport health = services.health.report();
-  page.gauge("ragfs_degraded", "1 while /health names a problem.", health.problems.empty() ? 0 : 1);
-  page.gauge("ragfs_mounts", "Mounts.", static_cast<double>(services.instance.mounts().size()));
+  page.gauge("ragfs_degraded", "1 while /health reports a problem.", health.problems.empty() ? 0 : 1);
+  page.gauge("ragfs_mounts", "Number of mounts.", static_cast<double>(services.instance.mounts().size()));
   add_cache_metrics(page, redact(caller, services.instance.cache_report()));
   add_operation_metrics(page, services.instance.operations());
   add_s3_metrics(page, services.instance.backends());
   add_http(page, services.counters);
   page.gauge("ragfs_http_connections", "Open connections.", static_cast<double>(services.connections.count()));
-  page.gauge("ragfs_http_workers_busy", "Workers with a request.", static_cast<double>(services.pool.busy()));
+  page.gauge("ragfs_http_workers_busy", "Workers that are running a job.", static_cast<double>(services.pool.busy()));
   page.gauge("ragfs_http_queue", "Requests that wait for a worker.", static_cast<double>(services.pool.queued()));
   page.gauge("ragfs_http_handles", "Open handles.", static_cast<double>(services.handles.size()));
-  page.counter("ragfs_http_handles_expired_total", "Handles whose lease ended.",
+  page.counter("ragfs_http_handles_expired_total", "Handles whose lease expired.",
                static_cast<double>(services.handles.expired_total()));
-  page.counter("ragfs_http_handles_stale_total", "Calls on handles whose file had gone.",
+  page.counter("ragfs_http_handles_stale_total", "Calls on stale handles.",
                static_cast<double>(services.handles.stale_total()));
   return page.text();
 }

@@ -1,4 +1,4 @@
-// Every name of the RFC is exported; every series of the cache is on the page docs/metrics.md, and the other way round.
+// Checks that /metrics exports every metric of the cache RFC, and that its cache series match docs/metrics.md.
 #include <gtest/gtest.h>
 
 #include <fstream>
@@ -14,8 +14,8 @@
 namespace ragfs::server {
 namespace {
 
-// The RFC's list, by the series that each name of it has here.
-constexpr std::string_view kOfTheRfc[] = {"file_hit_total",
+// The series that implement the RFC's metrics, without the prefix "ragfs_cache_".
+constexpr std::string_view kRfcSeries[] = {"file_hit_total",
                                           "file_miss_total",
                                           "directory_hit_total",
                                           "directory_miss_total",
@@ -53,11 +53,11 @@ class Metrics : public DispatcherFixture {
   Metrics() : DispatcherFixture("/local") {}
 
   std::string read(std::string_view path) {
-    const auto got = instance_->fs().read(Context(), *Path::parse(path), 0, 0);
-    return got ? got->str() : std::string(kind_name(got.error().code));
+    const auto data = instance_->fs().read(Context(), *Path::parse(path), 0, 0);
+    return data ? data->str() : std::string(kind_name(data.error().code));
   }
   std::string page() { return metrics_text(*services_, Caller()); }
-  // Families of series whose name begins with "ragfs_cache_".
+  // Returns the metric families whose names start with "ragfs_cache_".
   std::set<std::string> exported() {
     std::set<std::string> names;
     const std::string text = page();
@@ -67,7 +67,7 @@ class Metrics : public DispatcherFixture {
     }
     return names;
   }
-  // The value of a line that begins with `series`.
+  // Returns the value of `series`, or -1 if it is absent.
   double value(const std::string& series) {
     const std::string text = "\n" + page();
     const size_t at = text.find("\n" + series + " ");
@@ -75,14 +75,14 @@ class Metrics : public DispatcherFixture {
   }
 };
 
-TEST_F(Metrics, EveryNameOfTheRfcIsExported) {
+TEST_F(Metrics, ExportsEveryRfcMetric) {
   const std::set<std::string> names = exported();
-  for (const std::string_view name : kOfTheRfc) {
+  for (const std::string_view name : kRfcSeries) {
     EXPECT_TRUE(names.contains("ragfs_cache_" + std::string(name))) << name;
   }
 }
 
-TEST_F(Metrics, ThePageNamesEverySeriesAndNoOther) {
+TEST_F(Metrics, CacheSeriesMatchTheDocumentation) {
   std::ifstream in(source_file("docs/metrics.md"));
   const std::string text{std::istreambuf_iterator<char>(in), std::istreambuf_iterator<char>()};
   std::set<std::string> documented;
@@ -90,20 +90,20 @@ TEST_F(Metrics, ThePageNamesEverySeriesAndNoOther) {
   for (auto it = std::sregex_iterator(text.begin(), text.end(), name); it != std::sregex_iterator(); ++it) {
     documented.insert((*it)[1]);
   }
-  std::set<std::string> shown = exported();
-  std::erase_if(shown, [](const std::string& series) {
+  std::set<std::string> actual = exported();
+  std::erase_if(actual, [](const std::string& series) {
     return series.starts_with("ragfs_cache_provider_") && series != "ragfs_cache_provider_info" &&
            series != "ragfs_cache_provider_errors_total" && series != "ragfs_cache_provider_bypassed_total";
   });
-  EXPECT_EQ(documented, shown);
+  EXPECT_EQ(documented, actual);
 }
 
-TEST_F(Metrics, CountsAndTimesAreOfTheirMount) {
+TEST_F(Metrics, CountersAndLatenciesAreLabeledByMount) {
   ASSERT_TRUE(instance_->mount({.path = "/other", .type = "memfs"}));
   ASSERT_TRUE(instance_->fs().write(Context(), *Path::parse("/local/f"), "abcd", 0, WriteFlag::create));
-  Context ask;
-  ask.bypass_cache = true;
-  ASSERT_TRUE(instance_->fs().read(ask, *Path::parse("/local/f"), 0, 0));
+  Context uncached;
+  uncached.bypass_cache = true;
+  ASSERT_TRUE(instance_->fs().read(uncached, *Path::parse("/local/f"), 0, 0));
   for (int i = 0; i < 3; ++i) EXPECT_EQ(read("/local/f"), "abcd");
   EXPECT_EQ(read("/other/none"), "not_found");
   EXPECT_EQ(value("ragfs_cache_file_hit_total{provider=\"embedded\",mount=\"/local\"}"), 3);
@@ -116,12 +116,12 @@ TEST_F(Metrics, CountsAndTimesAreOfTheirMount) {
   EXPECT_EQ(value("ragfs_operations_total{mount=\"/local\",operation=\"read\"}"), 4);
   EXPECT_EQ(value("ragfs_operation_errors_total{mount=\"/other\",operation=\"read\"}"), 1);
   EXPECT_EQ(value("ragfs_operation_duration_seconds_count{mount=\"/local\",operation=\"write\"}"), 1);
-  // What a mount counted is not lost with it.
+  // The counts of a mount survive its removal.
   ASSERT_TRUE(instance_->unmount(*Path::parse("/local")));
   EXPECT_EQ(value("ragfs_cache_file_hit_total{provider=\"embedded\",mount=\"\"}"), 3);
 }
 
-// Buckets grow, the last one is the count: what Prometheus asks of a histogram.
+// Prometheus requires non-decreasing buckets, of which the last equals the count.
 TEST_F(Metrics, HistogramsAreCumulative) {
   ASSERT_TRUE(instance_->fs().write(Context(), *Path::parse("/local/f"), "abcd", 0, WriteFlag::create));
   const std::string text = page();

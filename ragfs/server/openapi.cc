@@ -75,8 +75,8 @@ void add_openapi_routes(Router& router, std::string_view version, bool with_toke
     response.body = text;
     return response;
   };
-  router.add({"GET", "/openapi.json", Access::token, Place::connection, handler});
-  router.add({"GET", "/api/v1/openapi.json", Access::token, Place::connection, handler});
+  router.add({"GET", "/openapi.json", Access::token, RunOn::loop, handler});
+  router.add({"GET", "/api/v1/openapi.json", Access::token, RunOn::loop, handler});
 }
 
 }  // namespace ragfs::server

@@ -549,7 +549,7 @@ paths:
 
   '/api/v1/handles/{id}':
     get:
-      operationId: showHandle
+      operationId: getHandle
       summary: Get the path, flags and lease of a handle.
       <<: *needs_read
       parameters:
@@ -851,7 +851,7 @@ paths:
 
   /api/v1/health:
     get:
-      operationId: healthOfApi
+      operationId: healthV1
       summary: Report the health of the server and its mounts.
       <<: *public
       responses:
@@ -862,7 +862,7 @@ paths:
 
   /api/v1/ready:
     get:
-      operationId: readyOfApi
+      operationId: readyV1
       summary: Report readiness. Returns 503 once shutdown has begun.
       <<: *public
       responses:
@@ -873,7 +873,7 @@ paths:
 
   /api/v1/metrics:
     get:
-      operationId: metricsOfApi
+      operationId: metricsV1
       summary: Get all metrics in the Prometheus text format.
       <<: *needs_metrics
       responses:
@@ -884,24 +884,24 @@ paths:
 
   /:
     get:
-      operationId: front
+      operationId: serviceInfo
       summary: Identify the service.
       <<: *public
       responses:
         '200':
           description: Success.
-          content: {application/json: {schema: {$ref: '#/components/schemas/Front'}}}
+          content: {application/json: {schema: {$ref: '#/components/schemas/ServiceInfo'}}}
         <<: *common_errors
 
   /api/v1:
     get:
-      operationId: frontOfApi
+      operationId: serviceInfoV1
       summary: Identify the service.
       <<: *public
       responses:
         '200':
           description: Success.
-          content: {application/json: {schema: {$ref: '#/components/schemas/Front'}}}
+          content: {application/json: {schema: {$ref: '#/components/schemas/ServiceInfo'}}}
         <<: *common_errors
 
   /api/v1/capabilities:
@@ -948,7 +948,7 @@ paths:
 
   /api/v1/cache/top:
     get:
-      operationId: hottestKeys
+      operationId: listHotKeys
       summary: List the most frequently read entries at and below a path. Counts are estimates.
       <<: *needs_admin
       parameters:
@@ -980,7 +980,7 @@ paths:
       responses:
         '200':
           description: Success.
-          content: {application/json: {schema: {$ref: '#/components/schemas/Warmed'}}}
+          content: {application/json: {schema: {$ref: '#/components/schemas/WarmReport'}}}
         '501': *error
         <<: *common_errors
 
@@ -1028,7 +1028,7 @@ paths:
 
   /api/v1/openapi.json:
     get:
-      operationId: openapiOfApi
+      operationId: openapiV1
       summary: Get this document.
       <<: *needs_token
       responses:
@@ -1144,7 +1144,7 @@ components:
               path_b64: {type: string}
               kind: {type: string, enum: [file, listing]}
               reads: {type: integer, minimum: 0}
-    Warmed:
+    WarmReport:
       type: object
       additionalProperties: false
       required: [keys, cached, read, bytes, gone, failed]
@@ -1375,7 +1375,7 @@ components:
         version: {type: string}
         gitCommit: {type: string}
         buildTime: {type: string}
-    Front:
+    ServiceInfo:
       type: object
       additionalProperties: false
       required: [service, version, status]

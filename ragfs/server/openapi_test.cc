@@ -32,11 +32,11 @@ std::string upper(std::string text) {
   return text;
 }
 
-// Calls `look(operation's name, operation)` for each of the document.
-template <typename Look>
-void each_operation(const Json& document, const Look& look) {
+// Calls `visit("METHOD PATH", operation)` for each operation in the document.
+template <typename Visitor>
+void for_each_operation(const Json& document, const Visitor& visit) {
   for (const auto& [path, item] : document["paths"].items()) {
-    for (const auto& [method, operation] : item.items()) look(upper(method) + " " + path, operation);
+    for (const auto& [method, operation] : item.items()) visit(upper(method) + " " + path, operation);
   }
 }
 
@@ -47,18 +47,18 @@ TEST_F(OpenApi, IsValidYaml) {
 }
 
 TEST_F(OpenApi, ExpandsFragmentsAndKeepsScalarTypes) {
-  const Json whole = document();
-  EXPECT_EQ(whole["info"]["version"], "1.2.3");
-  EXPECT_EQ(whole["paths"]["/api/v1/stat"]["get"]["responses"]["404"]["$ref"], "#/components/responses/Error");
-  EXPECT_EQ(whole["components"]["parameters"]["id"]["schema"]["minimum"], INT64_MIN);
-  EXPECT_EQ(whole["components"]["parameters"]["id"]["required"], true);
+  const Json spec = document();
+  EXPECT_EQ(spec["info"]["version"], "1.2.3");
+  EXPECT_EQ(spec["paths"]["/api/v1/stat"]["get"]["responses"]["404"]["$ref"], "#/components/responses/Error");
+  EXPECT_EQ(spec["components"]["parameters"]["id"]["schema"]["minimum"], INT64_MIN);
+  EXPECT_EQ(spec["components"]["parameters"]["id"]["required"], true);
   for (const char* key : {"\"<<\"", "x-fragments", "x-scan"})
-    EXPECT_EQ(dump(whole).find(key), std::string::npos) << key;
+    EXPECT_EQ(dump(spec).find(key), std::string::npos) << key;
 }
 
 TEST_F(OpenApi, MarksTheScans) {
   std::set<std::string> scans;
-  const std::vector<RequestRules> rules = RequestRules::of_routes(router());
+  const std::vector<RequestRules> rules = RequestRules::for_routes(router());
   for (size_t i = 0; i < rules.size(); ++i) {
     if (rules[i].is_scan()) scans.insert(router().routes()[i].path);
   }
@@ -66,17 +66,17 @@ TEST_F(OpenApi, MarksTheScans) {
                                        "/api/v1/grep", "/api/v1/tree"}));
 }
 
-TEST_F(OpenApi, ShowsEveryRouteAndNothingElse) {
+TEST_F(OpenApi, OperationsMatchTheRoutes) {
   std::set<std::string> routes;
   for (const Route& route : router().routes()) routes.insert(route.method + " " + route.path);
-  std::set<std::string> shown;
-  each_operation(document(), [&](const std::string& name, const Json&) { shown.insert(name); });
-  EXPECT_THAT(shown, ElementsAreArray(routes)) << "the document and routes";
+  std::set<std::string> documented;
+  for_each_operation(document(), [&](const std::string& name, const Json&) { documented.insert(name); });
+  EXPECT_THAT(documented, ElementsAreArray(routes));
 }
 
-TEST_F(OpenApi, ParametersOfPathsAreThoseOfTheRoute) {
-  const Json whole = document();
-  each_operation(whole, [&](const std::string& name, const Json& operation) {
+TEST_F(OpenApi, PathParametersMatchTheRoutes) {
+  const Json spec = document();
+  for_each_operation(spec, [&](const std::string& name, const Json& operation) {
     bool takes_id = false;
     if (operation.contains("parameters")) {
       for (const Json& parameter : operation["parameters"]) {
@@ -87,74 +87,75 @@ TEST_F(OpenApi, ParametersOfPathsAreThoseOfTheRoute) {
   });
 }
 
-// Every reference leads somewhere; the one it leads to is answered.
-const Json& followed(const Json& document, const Json& schema) {
+// Returns the target if `schema` is a $ref, and otherwise `schema` itself. Throws if the target does not exist.
+const Json& resolve_ref(const Json& document, const Json& schema) {
   if (!schema.contains("$ref")) return schema;
-  const std::string at = schema["$ref"].get<std::string>();
-  EXPECT_THAT(at, HasSubstr("#/"));
-  return document.at(Json::json_pointer(at.substr(1)));
+  const std::string ref = schema["$ref"].get<std::string>();
+  EXPECT_THAT(ref, HasSubstr("#/"));
+  return document.at(Json::json_pointer(ref.substr(1)));
 }
 
+// A closed schema allows no additional properties, at any depth.
 void expect_closed(const Json& document, const Json& schema, const std::string& where) {
-  const Json& real = followed(document, schema);
-  if (real.contains("properties") || real.value("type", Json()) == "object") {
-    EXPECT_EQ(real.value("additionalProperties", Json()), Json(false)) << where;
+  const Json& resolved = resolve_ref(document, schema);
+  if (resolved.contains("properties") || resolved.value("type", Json()) == "object") {
+    EXPECT_EQ(resolved.value("additionalProperties", Json()), Json(false)) << where;
   }
-  if (!real.contains("properties")) return;
-  for (const auto& [name, property] : real["properties"].items()) {
+  if (!resolved.contains("properties")) return;
+  for (const auto& [name, property] : resolved["properties"].items()) {
     expect_closed(document, property, where + "." + name);
     if (property.contains("items")) expect_closed(document, property["items"], where + "." + name + "[]");
   }
 }
 
-TEST_F(OpenApi, EverySuccessfulAnswerIsClosed) {
-  const Json whole = document();
+TEST_F(OpenApi, SuccessSchemasAreClosed) {
+  const Json spec = document();
   size_t schemas = 0;
-  each_operation(whole, [&](const std::string& name, const Json& operation) {
-    size_t good = 0;
-    for (const auto& [status, answer] : operation["responses"].items()) {
+  for_each_operation(spec, [&](const std::string& name, const Json& operation) {
+    size_t successes = 0;
+    for (const auto& [status, response] : operation["responses"].items()) {
       if (!status.starts_with("2")) continue;
-      ++good;
-      ASSERT_TRUE(answer.contains("content")) << name;
-      for (const auto& [type, content] : answer["content"].items()) {
+      ++successes;
+      ASSERT_TRUE(response.contains("content")) << name;
+      for (const auto& [type, content] : response["content"].items()) {
         if (type != "application/json") continue;
         ++schemas;
         ASSERT_TRUE(content["schema"].contains("$ref")) << name;
-        expect_closed(whole, content["schema"], name);
+        expect_closed(spec, content["schema"], name);
       }
     }
-    EXPECT_GT(good, 0U) << name;
+    EXPECT_GT(successes, 0U) << name;
   });
   EXPECT_GT(schemas, 40U);
 }
 
-TEST_F(OpenApi, NamesAreUniqueAndReferencesLeadSomewhere) {
-  const Json whole = document();
+TEST_F(OpenApi, OperationIdsAreUniqueAndReferencesResolve) {
+  const Json spec = document();
   std::set<std::string> ids;
-  each_operation(whole, [&](const std::string& name, const Json& operation) {
+  for_each_operation(spec, [&](const std::string& name, const Json& operation) {
     EXPECT_TRUE(ids.insert(operation["operationId"].get<std::string>()).second) << name;
     if (!operation.contains("parameters")) return;
     for (const Json& parameter : operation["parameters"]) {
-      EXPECT_TRUE(followed(whole, parameter).contains("name")) << name;
+      EXPECT_TRUE(resolve_ref(spec, parameter).contains("name")) << name;
     }
   });
 }
 
-TEST_F(OpenApi, RightsAreThoseOfTheRoutes) {
+TEST_F(OpenApi, SecurityMatchesTheRoutes) {
   const std::map<Access, std::string> descriptions = {
       {Access::open, "Requires no token."},         {Access::token, "Requires a valid token."},
       {Access::read, "Requires the read scope."},   {Access::write, "Requires the write scope."},
       {Access::admin, "Requires the admin scope."}, {Access::metrics, "Requires the metrics scope."}};
-  const Json with = document(true);
+  const Json spec = document(true);
   for (const Route& route : router().routes()) {
     std::string method = route.method;
     for (char& c : method) c = static_cast<char>(std::tolower(c));
-    const Json& security = with["paths"][route.path][method]["security"];
+    const Json& security = spec["paths"][route.path][method]["security"];
     EXPECT_EQ(security.empty(), route.access == Access::open) << route.method << " " << route.path;
-    EXPECT_EQ(with["paths"][route.path][method]["description"], descriptions.at(route.access)) << route.path;
+    EXPECT_EQ(spec["paths"][route.path][method]["description"], descriptions.at(route.access)) << route.path;
   }
-  each_operation(document(false), [](const std::string& name, const Json& operation) {
-    EXPECT_FALSE(operation.contains("security")) << name << ": no tokens, nothing to show";
+  for_each_operation(document(false), [](const std::string& name, const Json& operation) {
+    EXPECT_FALSE(operation.contains("security")) << name << ": a server without tokens has no security requirements";
   });
 }
 
@@ -165,7 +166,7 @@ TEST_F(OpenApi, IsServed) {
     request.target = path;
     request.headers = {{"host", "localhost"}};
     const Admission admission = dispatcher_->admit(request);
-    ASSERT_FALSE(admission.refusal) << path;
+    ASSERT_FALSE(admission.rejection) << path;
     const HttpResponse response = dispatcher_->handle(admission, request);
     EXPECT_EQ(response.status, 200U);
     EXPECT_EQ(Json::parse(response.body.view()), document()) << path;

@@ -73,17 +73,17 @@ Json file_json(const FileInfo& info) {
 
 std::string rfc3339(int64_t ns) {
   int64_t seconds = ns / 1'000'000'000;
-  int64_t rest = ns % 1'000'000'000;
-  if (rest < 0) {
-    rest += 1'000'000'000;
+  int64_t fraction_ns = ns % 1'000'000'000;
+  if (fraction_ns < 0) {
+    fraction_ns += 1'000'000'000;
     seconds -= 1;
   }
-  const std::time_t at = seconds;
+  const std::time_t unix_time = seconds;
   std::tm utc{};
-  if (gmtime_r(&at, &utc) == nullptr) return "1970-01-01T00:00:00Z";
+  if (gmtime_r(&unix_time, &utc) == nullptr) return "1970-01-01T00:00:00Z";
   std::string text = fmt::format("{:04}-{:02}-{:02}T{:02}:{:02}:{:02}", utc.tm_year + 1900, utc.tm_mon + 1, utc.tm_mday,
                                  utc.tm_hour, utc.tm_min, utc.tm_sec);
-  if (rest != 0) text += fmt::format(".{:09}", rest);
+  if (fraction_ns != 0) text += fmt::format(".{:09}", fraction_ns);
   return text + "Z";
 }
 

@@ -14,14 +14,14 @@ namespace ragfs::server {
 
 HttpResponse json_reply(const Json& json, unsigned status = 200);
 HttpResponse message_reply(std::string_view message, unsigned status = 200);
-// {"error": text, "kind": "not_found"} with the status that belongs to the code.
+// Returns {"error": text, "kind": "not_found"} with the status that status_of() gives the error's code.
 HttpResponse error_reply(const Error& error);
 HttpResponse error_reply(unsigned status, std::string_view kind, std::string_view text);
 unsigned status_of(ErrorCode code);
 
-// {"name", "size", "mode", "modTime", "isDir", "meta"}, as AGFS servers show a file.
+// Returns the file metadata in the format of AGFS: {"name", "size", "mode", "modTime", "isDir", "meta"}.
 Json file_json(const FileInfo& info);
-// "2026-01-31T23:59:59.123456789Z".
+// Formats nanoseconds since the Unix epoch, such as "2026-01-31T23:59:59.123456789Z".
 std::string rfc3339(int64_t ns);
 
 }  // namespace ragfs::server

@@ -20,9 +20,9 @@ std::string lower(string_view text) {
   return out;
 }
 
-Refusal refusal_of(const error_code& ec) {
-  if (ec == http::error::header_limit) return {431, "the header of the request is too large"};
-  if (ec == http::error::body_limit) return {413, "the body of the request is too large"};
+ParseError to_parse_error(const error_code& ec) {
+  if (ec == http::error::header_limit) return {431, "the request header is too large"};
+  if (ec == http::error::body_limit) return {413, "the request body is too large"};
   return {400, "malformed request: " + ec.message()};
 }
 
@@ -37,13 +37,12 @@ class RequestParser::Beast final : public http::basic_parser<true> {
   }
 
   HttpRequest request;
-  std::optional<Refusal> refusal;
-  bool seen = false;
+  std::optional<ParseError> parse_error;
   uint32_t max_header_bytes() const { return limits_.header_bytes; }
 
  private:
-  void refuse(error_code& ec, unsigned status, std::string message) {
-    if (!refusal) refusal = Refusal{status, std::move(message)};
+  void reject(error_code& ec, unsigned status, std::string message) {
+    if (!parse_error) parse_error = ParseError{status, std::move(message)};
     ec = http::error::bad_value;
   }
 
@@ -51,7 +50,7 @@ class RequestParser::Beast final : public http::basic_parser<true> {
     request.method.assign(method.data(), method.size());
     request.target.assign(target.data(), target.size());
     request.headers.reserve(8);
-    if (version < 10 || version > 11) refuse(ec, 400, "HTTP/1.0 and HTTP/1.1 are spoken here");
+    if (version < 10 || version > 11) reject(ec, 400, "only HTTP/1.0 and HTTP/1.1 are supported");
     version_ = version;
     request.http11 = version == 11;
   }
@@ -59,37 +58,34 @@ class RequestParser::Beast final : public http::basic_parser<true> {
   void on_response_impl(int, string_view, int, error_code&) override {}
 
   void on_field_impl(http::field, string_view name, string_view value, error_code& ec) override {
-    if (is_header_done()) return refuse(ec, 400, "trailer fields are not supported");
-    if (request.headers.size() >= limits_.header_count) return refuse(ec, 431, "too many header lines");
+    if (is_header_done()) return reject(ec, 400, "trailer fields are not supported");
+    if (request.headers.size() >= limits_.header_count) return reject(ec, 431, "too many header lines");
     for (const char c : value) {
-      if (static_cast<unsigned char>(c) < 0x20 && c != '\t') return refuse(ec, 400, "a control byte in a header line");
+      if (static_cast<unsigned char>(c) < 0x20 && c != '\t') return reject(ec, 400, "a header contains a control byte");
     }
     request.headers.emplace_back(lower(name), std::string(value.data(), value.size()));
     const std::string& key = request.headers.back().first;
-    if (key == "content-length") lengths_ += 1;
-    if (key == "host") hosts_ += 1;
+    if (key == "content-length") content_length_count_ += 1;
+    if (key == "host") host_count_ += 1;
     if (key == "transfer-encoding") {
-      codings_ += 1;
-      if (lower(value) != "chunked") refuse(ec, 400, "the only transfer coding spoken here is chunked");
+      transfer_encoding_count_ += 1;
+      if (lower(value) != "chunked") reject(ec, 400, "Transfer-Encoding must be chunked");
     }
     if (key == "expect") {
-      if (lower(value) != "100-continue") return refuse(ec, 417, "the only expectation met here is 100-continue");
+      if (lower(value) != "100-continue") return reject(ec, 417, "Expect must be 100-continue");
       request.expects_continue = version_ == 11;
     }
   }
 
   void on_header_impl(error_code& ec) override {
-    if (hosts_ > 1) return refuse(ec, 400, "more than one Host");
-    if (hosts_ == 0 && version_ == 11) return refuse(ec, 400, "Host is missing");
-    if (lengths_ > 1) return refuse(ec, 400, "more than one Content-Length");
-    if (codings_ > 1 || (codings_ == 1 && (lengths_ == 1 || version_ != 11))) {
-      return refuse(ec, 400, "the length of the body is said in two ways");
+    if (host_count_ > 1) return reject(ec, 400, "more than one Host");
+    if (host_count_ == 0 && version_ == 11) return reject(ec, 400, "Host is missing");
+    if (content_length_count_ > 1) return reject(ec, 400, "more than one Content-Length");
+    if (transfer_encoding_count_ > 1 || (transfer_encoding_count_ == 1 && (content_length_count_ == 1 || version_ != 11))) {
+      return reject(ec, 400, "Transfer-Encoding needs HTTP/1.1, must appear once, and excludes Content-Length");
     }
     request.keep_alive = keep_alive();
-    if (const auto length = content_length()) {
-      request.has_length = true;
-      request.content_length = *length;
-    }
+    if (const auto length = content_length()) request.content_length = *length;
   }
 
   void on_body_init_impl(const boost::optional<std::uint64_t>&, error_code&) override {}
@@ -107,9 +103,9 @@ class RequestParser::Beast final : public http::basic_parser<true> {
 
   const RequestLimits limits_;
   int version_ = 11;
-  int lengths_ = 0;
-  int hosts_ = 0;
-  int codings_ = 0;
+  int content_length_count_ = 0;
+  int host_count_ = 0;
+  int transfer_encoding_count_ = 0;
 };
 
 RequestParser::RequestParser(const RequestLimits& limits) : beast_(std::make_unique<Beast>(limits)) {}
@@ -118,29 +114,27 @@ RequestParser::RequestParser(RequestParser&&) noexcept = default;
 
 size_t RequestParser::feed(std::string_view bytes) {
   size_t used = 0;
-  while (used < bytes.size() && !beast_->is_done() && !beast_->refusal) {
-    beast_->seen = true;
+  while (used < bytes.size() && !beast_->is_done() && !beast_->parse_error) {
     error_code ec;
     const size_t n = beast_->put(boost::asio::const_buffer(bytes.data() + used, bytes.size() - used), ec);
     used += n;
     if (ec == http::error::need_more) break;
     if (ec) {
-      if (!beast_->refusal) beast_->refusal = refusal_of(ec);
+      if (!beast_->parse_error) beast_->parse_error = to_parse_error(ec);
       break;
     }
     if (n == 0) break;
   }
   // Beast does not limit chunk extensions and trailers, which stay in the caller's buffer until their line ends.
   if (header_done() && !done() && bytes.size() - used > beast_->max_header_bytes()) {
-    beast_->refusal = Refusal{431, "a chunk header or trailer is too large"};
+    beast_->parse_error = ParseError{431, "a chunk header or trailer is too large"};
   }
   return used;
 }
 
-bool RequestParser::started() const { return beast_->seen; }
-bool RequestParser::header_done() const { return beast_->is_header_done() && !beast_->refusal; }
-bool RequestParser::done() const { return beast_->is_done() && !beast_->refusal; }
-const Refusal* RequestParser::refused() const { return beast_->refusal ? &*beast_->refusal : nullptr; }
+bool RequestParser::header_done() const { return beast_->is_header_done() && !beast_->parse_error; }
+bool RequestParser::done() const { return beast_->is_done() && !beast_->parse_error; }
+const ParseError* RequestParser::error() const { return beast_->parse_error ? &*beast_->parse_error : nullptr; }
 HttpRequest& RequestParser::request() { return beast_->request; }
 
 }  // namespace ragfs::server

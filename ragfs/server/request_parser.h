@@ -1,9 +1,9 @@
-// RequestParser: bytes of a connection become an HttpRequest.
+// RequestParser: incrementally parses one HTTP request, using Boost.Beast. Create a new parser for each request.
 //
-// Strict where leniency lets two programs read one message differently (request smuggling): a request with both
-// lengths, a transfer coding other than "chunked", a repeated Host or Content-Length, a folded header line or a bare
-// control byte is refused. The parsing itself is Boost.Beast's, which only request_parser.cc sees. Not for: more than
-// one request; make a new one for each. Thread-safety: not synchronised.
+// To prevent request smuggling, it rejects messages that two programs could interpret differently: both Content-Length
+// and Transfer-Encoding, a transfer coding other than "chunked", a repeated Host or Content-Length, and control bytes
+// in a header.
+// Thread-safety: not synchronized.
 #pragma once
 
 #include <cstdint>
@@ -20,8 +20,8 @@ struct RequestLimits {
   uint64_t body_bytes = 64ULL << 20;
 };
 
-// Why a request was refused: what the client is told before the connection ends.
-struct Refusal {
+// The status and message to send before closing the connection.
+struct ParseError {
   unsigned status = 400;
   std::string message;
 };
@@ -33,13 +33,12 @@ class RequestParser {
   RequestParser(RequestParser&&) noexcept;
   RequestParser& operator=(RequestParser&&) = delete;
 
-  // Consumes what it can of `bytes`; returns how much. It is given the rest again, with more behind it.
+  // Returns the number of bytes consumed. Pass the remaining bytes again, followed by new input.
   size_t feed(std::string_view bytes);
-  bool started() const;      // a byte of the request was consumed or seen
   bool header_done() const;  // request() has everything but the body
   bool done() const;
-  // A request that must not be answered any other way; the connection ends after it.
-  const Refusal* refused() const;
+  // Returns nullptr unless the request is invalid. The connection cannot be reused after an error.
+  const ParseError* error() const;
   HttpRequest& request();
 
  private:

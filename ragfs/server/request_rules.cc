@@ -61,7 +61,7 @@ class JsonShapeCheck final : public nlohmann::json_sax<Json> {
   bool key(string_t& name) override {
     if (keys_.size() == 1 && !is_listed(fields_, name)) return stop(unknown_name("field", name, fields_));
     if (is_listed(keys_.back(), name)) return stop(fmt::format("field \"{}\" is given twice", name));
-    if (keys_.back().size() == kMaxKeys) return stop(fmt::format("a JSON object has at most {} fields", kMaxKeys));
+    if (keys_.back().size() == kMaxKeys) return stop(fmt::format("a JSON object has more than {} fields", kMaxKeys));
     keys_.back().push_back(name);
     return true;
   }
@@ -72,7 +72,7 @@ class JsonShapeCheck final : public nlohmann::json_sax<Json> {
 
   bool push() {
     keys_.emplace_back();
-    return keys_.size() <= kMaxDepth || stop(fmt::format("JSON is nested at most {} levels deep", kMaxDepth));
+    return keys_.size() <= kMaxDepth || stop(fmt::format("JSON is nested more than {} levels deep", kMaxDepth));
   }
   bool pop() {
     keys_.pop_back();
@@ -97,7 +97,7 @@ bool has_json_type(const HttpRequest& request) {
          ::strncasecmp(type->c_str(), kJson.data(), kJson.size()) == 0;
 }
 
-std::vector<RequestRules> RequestRules::of_routes(const Router& router) {
+std::vector<RequestRules> RequestRules::for_routes(const Router& router) {
   std::vector<RequestRules> all;
   for (const Route& route : router.routes()) {
     RequestRules& rules = all.emplace_back();
@@ -105,9 +105,9 @@ std::vector<RequestRules> RequestRules::of_routes(const Router& router) {
     if (operation == nullptr) continue;
     rules.scan_ = operation->value("x-scan", false);
     const Json& shared = openapi_source().at("components").at("parameters");
-    for (const Json& given : operation->value("parameters", Json::array())) {
-      const std::string reference = given.value("$ref", "");
-      const Json& parameter = reference.empty() ? given : shared.at(reference.substr(reference.rfind('/') + 1));
+    for (const Json& listed : operation->value("parameters", Json::array())) {
+      const std::string reference = listed.value("$ref", "");
+      const Json& parameter = reference.empty() ? listed : shared.at(reference.substr(reference.rfind('/') + 1));
       std::string name = parameter.value("name", "");
       const std::string in = parameter.value("in", "");
       if (in == "query") rules.parameters_.push_back(name);
@@ -139,10 +139,10 @@ std::optional<HttpResponse> RequestRules::check_header_fields(const HttpRequest&
       return bad_request(fmt::format("the header {} is given twice", name));
     }
     if (name == "content-encoding" && ::strcasecmp(value.c_str(), "identity") != 0) {
-      HttpResponse refusal =
+      HttpResponse rejection =
           error_reply(415, "invalid_argument", "Content-Encoding is not supported; send plain bytes");
-      refusal.headers.emplace_back("Accept-Encoding", "identity");
-      return refusal;
+      rejection.headers.emplace_back("Accept-Encoding", "identity");
+      return rejection;
     }
   }
   return std::nullopt;
@@ -155,8 +155,8 @@ std::optional<HttpResponse> RequestRules::check_header(const HttpRequest& reques
       return bad_request(unknown_name("parameter", parameter.first, parameters_));
     }
   }
-  if (auto refusal = check_header_fields(request)) return refusal;
-  if (auto refusal = check_body_size(request, request.content_length)) return refusal;
+  if (auto rejection = check_header_fields(request)) return rejection;
+  if (auto rejection = check_body_size(request, request.content_length)) return rejection;
   // The handler checks the path too, but only after the body has been buffered.
   if (takes_bytes_ && is_listed(parameters_, "path")) {
     const std::string* text = target.parameter("path");
@@ -170,7 +170,7 @@ std::optional<HttpResponse> RequestRules::check_body_size(const HttpRequest& req
   if (bytes == 0) return std::nullopt;
   if (!takes_bytes_ && !takes_json_) return bad_request("this route accepts no request body");
   if (bytes <= BodyFields::kMaxBytes || !expects_json(request)) return std::nullopt;
-  return error_reply({ErrorCode::too_large, fmt::format("a JSON body has at most {} bytes", BodyFields::kMaxBytes)});
+  return error_reply({ErrorCode::too_large, fmt::format("the JSON body exceeds {} bytes", BodyFields::kMaxBytes)});
 }
 
 std::optional<HttpResponse> RequestRules::check_body(const HttpRequest& request) const {

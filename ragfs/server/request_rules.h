@@ -17,15 +17,15 @@ namespace ragfs::server {
 class RequestRules {
  public:
   // One entry per route of `router`, in the same order. A route without a description accepts no input.
-  static std::vector<RequestRules> of_routes(const Router& router);
+  static std::vector<RequestRules> for_routes(const Router& router);
 
-  // Checks everything that is known before the body arrives. Returns the refusal, if any.
+  // Checks everything that is known before the body arrives. Returns the rejection, if any.
   std::optional<HttpResponse> check_header(const HttpRequest& request, const Target& target,
                                            const Caller& caller) const;
-  // Checks the structure and field names of a JSON body. Returns the refusal, if any.
+  // Checks the structure and field names of a JSON body. Returns the rejection, if any.
   std::optional<HttpResponse> check_body(const HttpRequest& request) const;
 
-  // Returns the refusal if the route does not accept a body of `bytes`.
+  // Returns the rejection if the route does not accept a body of `bytes`.
   std::optional<HttpResponse> check_body_size(const HttpRequest& request, uint64_t bytes) const;
 
   // True for routes whose work grows with the size of the tree or file, not with the request.

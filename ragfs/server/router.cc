@@ -5,8 +5,8 @@
 namespace ragfs::server {
 namespace {
 
-// True when `path` has the shape of `pattern`; what stands for {...} goes to `captures`.
-bool fits(std::string_view pattern, std::string_view path, std::vector<std::string>& captures) {
+// Returns true if `path` matches `pattern`. Stores the values of the {...} placeholders in `captures`.
+bool matches_pattern(std::string_view pattern, std::string_view path, std::vector<std::string>& captures) {
   captures.clear();
   while (!pattern.empty() && !path.empty()) {
     if (pattern.front() == '{') {
@@ -38,11 +38,11 @@ Router::Match Router::match(std::string_view method, std::string_view path) cons
   if (method == "HEAD") method = "GET";
   Match match;
   std::vector<std::string> captures;
-  const auto written_out = literal_.find(path);
-  const bool literal = written_out != literal_.end();
-  for (const size_t index : literal ? written_out->second : patterns_) {
+  const auto found = literal_.find(path);
+  const bool literal = found != literal_.end();
+  for (const size_t index : literal ? found->second : patterns_) {
     const Route& route = routes_[index];
-    if (!literal && !fits(route.path, path, captures)) continue;
+    if (!literal && !matches_pattern(route.path, path, captures)) continue;
     if (route.method == method) {
       match.route = &route;
       match.captures = std::move(captures);

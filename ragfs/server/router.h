@@ -1,7 +1,7 @@
-// Router: which handler answers which method and path, and what a caller needs to be allowed for it.
+// Router: maps a method and a URL path to a handler and the access that it requires.
 //
-// The table of routes is the one place that knows them all: the OpenAPI document is tested against it. Not for: HTTP
-// itself. Thread-safety: immutable after the routes were added.
+// openapi_test.cc checks that the routes match the OpenAPI document.
+// Thread-safety: add all routes first; match() may then be called from any thread.
 #pragma once
 
 #include <functional>
@@ -18,38 +18,39 @@
 
 namespace ragfs::server {
 
-// What a caller needs to use a route.
+// The credentials that a route requires.
 enum class Access : uint8_t {
-  open,   // nothing
+  open,   // none
   token,  // any valid token
-  read,   // the scope of the same name, as are the following
+  read,  // this and the following values: a token with the scope of the same name
   write,
   admin,
   metrics,
 };
 
-// Where a handler runs: on a worker, or at once on the connection's thread because it never waits.
-enum class Place : uint8_t { worker, connection };
+// The thread that runs a handler. Only handlers that never block may run on the event loop.
+enum class RunOn : uint8_t { worker, loop };
 
+// The arguments of a handler.
 struct Call {
   HttpRequest& request;
   const Target& target;
   const Caller& caller;
   Context context;
-  std::vector<std::string> captures;  // what stood for {...} in the route's path, in order
+  std::vector<std::string> captures;  // values of the {...} placeholders in the route's path, in order
 };
 
 using Handler = std::function<HttpResponse(Call&)>;
-// Runs on the connection's thread and never waits; nothing = the handler has to do it.
-using QuickHandler = std::function<std::optional<HttpResponse>(Call&)>;
+// Runs on the event loop and must not block. Returns nothing if the request needs the regular handler.
+using FastPathHandler = std::function<std::optional<HttpResponse>(Call&)>;
 
 struct Route {
   std::string method;
   std::string path;  // "/api/v1/handles/{id}/read"
   Access access = Access::admin;
-  Place place = Place::worker;
+  RunOn run_on = RunOn::worker;
   Handler handler;
-  QuickHandler quick;  // asked before `handler`; none where every answer may have to wait
+  FastPathHandler fast_path;  // optional; tried before `handler`
 };
 
 class Router {
@@ -58,18 +59,18 @@ class Router {
   const std::vector<Route>& routes() const { return routes_; }
 
   struct Match {
-    const Route* route = nullptr;  // nullptr: `allowed` says which methods the path has; empty = no such path
+    const Route* route = nullptr;  // nullptr if no route matches
     std::vector<std::string> captures;
-    std::vector<std::string> allowed;
+    std::vector<std::string> allowed;  // without a route: the methods of this path; empty if the path is unknown
   };
-  // HEAD matches GET. A path that is written out goes before one with {...}: /handles/open is no handle. One '/' at the
-  // end of a path makes no difference.
+  // HEAD matches GET. Literal paths take precedence over placeholders, so /handles/open does not match /handles/{id}.
+  // One trailing '/' is ignored.
   Match match(std::string_view method, std::string_view path) const;
 
  private:
   std::vector<Route> routes_;
-  std::map<std::string, std::vector<size_t>, std::less<>> literal_;  // by path: routes without {...}
-  std::vector<size_t> patterns_;                                     // routes with
+  std::map<std::string, std::vector<size_t>, std::less<>> literal_;  // indexes of routes without placeholders, by path
+  std::vector<size_t> patterns_;                                     // indexes of routes with placeholders
 };
 
 }  // namespace ragfs::server

@@ -1,4 +1,5 @@
-// Services: what the handlers of the API share. Thread-safety: as its members; the struct itself is set once at start.
+// Services: the state that the handlers and connections of one server share.
+// Thread-safety: every member is immutable or thread-safe.
 #pragma once
 
 #include <atomic>
@@ -16,14 +17,14 @@
 namespace ragfs::server {
 
 struct Services {
-  Services(Instance& of, const ServerConfig& server, std::string program_version)
-      : instance(of),
+  Services(Instance& served_instance, const ServerConfig& server, std::string program_version)
+      : instance(served_instance),
         config(server),
         version(std::move(program_version)),
-        error_log(Log::open(of.config().log.file, log_level_of(of.config().log.level)).value_or(nullptr)),
+        error_log(Log::open(served_instance.config().log.file, log_level_of(served_instance.config().log.level)).value_or(nullptr)),
         handles(static_cast<size_t>(server.max_handles)),
         pool(static_cast<size_t>(server.worker_threads), static_cast<size_t>(server.queue_limit)),
-        health(of, pool) {}
+        health(served_instance, pool) {}
 
   FileSystem& fs() { return instance.fs(); }
 
@@ -37,7 +38,7 @@ struct Services {
   WorkerPool pool;
   HealthMonitor health;
   std::atomic<bool> draining{false};
-  std::atomic<int> searches{0};  // greps that stream
+  std::atomic<int> streaming_searches{0};  // streaming greps in progress
 };
 
 }  // namespace ragfs::server

@@ -13,7 +13,7 @@ Result<std::string> percent_decode(std::string_view text, bool plus_is_space) {
     const char c = text[i];
     if (c == '%') {
       const auto byte = i + 2 < text.size() ? from_hex(text.substr(i + 1, 2)) : std::nullopt;
-      if (!byte) return fail(ErrorCode::invalid_argument, "a '%' without two hexadecimal digits");
+      if (!byte) return fail(ErrorCode::invalid_argument, "'%' must be followed by two hexadecimal digits");
       out += *byte;
       i += 2;
     } else {
@@ -24,15 +24,15 @@ Result<std::string> percent_decode(std::string_view text, bool plus_is_space) {
 }
 
 Result<Target> Target::parse(std::string_view text) {
-  if (text.empty() || text.front() != '/') return fail(ErrorCode::invalid_argument, "a target begins with '/'");
+  if (text.empty() || text.front() != '/') return fail(ErrorCode::invalid_argument, "the request target must start with '/'");
   if (text.contains('#')) return fail(ErrorCode::invalid_argument, "a '#' in a target must be written as %23");
-  const size_t mark = text.find('?');
+  const size_t query_start = text.find('?');
   Target target;
-  auto path = percent_decode(text.substr(0, mark), false);
+  auto path = percent_decode(text.substr(0, query_start), false);
   if (!path) return std::unexpected(path.error());
   target.path_ = std::move(*path);
-  if (mark == std::string_view::npos) return target;
-  std::string_view rest = text.substr(mark + 1);
+  if (query_start == std::string_view::npos) return target;
+  std::string_view rest = text.substr(query_start + 1);
   while (!rest.empty()) {
     const std::string_view pair = rest.substr(0, rest.find('&'));
     rest.remove_prefix(std::min(rest.size(), pair.size() + 1));

@@ -1,8 +1,9 @@
-// Target: the path and the query of a request target.
+// Target: the decoded path and query parameters of an HTTP request target.
 //
-// Percent-encoding is undone once, in one place; "+" in a query is a space, as forms and the SDK send it. A target that
-// could be read in two ways (a bad escape, a parameter given twice, an absolute URL) is refused. Not for: paths of the
-// tree, which Path::parse checks. Thread-safety: values.
+// Percent-encoding is decoded once, here. In the query, '+' is a space, as HTML forms and pyagfs send it. Ambiguous
+// targets are rejected: an invalid escape, a repeated parameter or an absolute URL. File paths in parameters are
+// validated later, by Path::parse().
+// Thread-safety: immutable after parsing.
 #pragma once
 
 #include <optional>
@@ -23,7 +24,7 @@ class Target {
   static Result<Target> parse(std::string_view text);
 
   const std::string& path() const { return path_; }
-  // nullptr when it was not given.
+  // Returns nullptr if the parameter is absent.
   const std::string* parameter(std::string_view name) const;
   const std::vector<std::pair<std::string, std::string>>& parameters() const { return parameters_; }
 
@@ -32,7 +33,7 @@ class Target {
   std::vector<std::pair<std::string, std::string>> parameters_;
 };
 
-// Errors: invalid_argument for a '%' that two hexadecimal digits do not follow.
+// Errors: invalid_argument if a '%' is not followed by two hexadecimal digits.
 Result<std::string> percent_decode(std::string_view text, bool plus_is_space);
 
 }  // namespace ragfs::server

@@ -42,19 +42,19 @@ asio::awaitable<size_t> Transport::read_some(char* into, size_t size) {
 asio::awaitable<size_t> Transport::write_some(std::string_view first, std::string_view second) {
   error_code ec;
   size_t n = 0;
-  const std::array<asio::const_buffer, 2> both{asio::const_buffer(first.data(), first.size()),
+  const std::array<asio::const_buffer, 2> buffers{asio::const_buffer(first.data(), first.size()),
                                                asio::const_buffer(second.data(), second.size())};
   if (tls_) {
-    n = co_await tls_->async_write_some(both, asio::redirect_error(asio::use_awaitable, ec));
+    n = co_await tls_->async_write_some(buffers, asio::redirect_error(asio::use_awaitable, ec));
   } else {
-    n = co_await socket_.async_write_some(both, asio::redirect_error(asio::use_awaitable, ec));
+    n = co_await socket_.async_write_some(buffers, asio::redirect_error(asio::use_awaitable, ec));
   }
   co_return ec ? 0 : n;
 }
 
-void Transport::end_sending() {
+void Transport::shutdown_send() {
   error_code ec;
-  // Not TLS's own farewell: it waits for the client's, and the connection ends either way.
+  // Skips the TLS shutdown, which would wait for the client's close_notify.
   socket_.shutdown(asio::ip::tcp::socket::shutdown_send, ec);
 }
 

@@ -1,6 +1,6 @@
-// Transport: a TCP connection, with TLS or without, as bytes in and out.
+// Transport: the byte stream of a Connection, over TCP with optional TLS.
 //
-// For: Connection, which speaks HTTP over it. Thread-safety: not synchronised; used on its loop's thread only.
+// Thread-safety: not synchronized; used only on the thread of its Loop.
 #pragma once
 
 #include <boost/asio/awaitable.hpp>
@@ -16,17 +16,17 @@ namespace ragfs::server {
 
 class Transport {
  public:
-  // `tls` nullptr = none; it must outlive this.
+  // `tls` is nullptr for plain TCP. Otherwise it must outlive the transport.
   Transport(boost::asio::ip::tcp::socket socket, boost::asio::ssl::context* tls);
 
   // Does nothing without TLS.
   boost::asio::awaitable<boost::system::error_code> handshake();
-  // 0 bytes = the end, or an error.
+  // Returns the number of bytes read, or 0 at the end of the stream or on an error.
   boost::asio::awaitable<size_t> read_some(char* into, size_t size);
-  // Some of the two parts, one after the other; 0 = an error.
+  // Writes a prefix of `first` followed by `second`. Returns the number of bytes written, or 0 on an error.
   boost::asio::awaitable<size_t> write_some(std::string_view first, std::string_view second);
-  // Says that nothing more will be sent; what the client still sends can be read.
-  void end_sending();
+  // Shuts down the sending side. Reading remains possible.
+  void shutdown_send();
   void close();
   // True if the peer has closed the connection or its sending side. Does not block.
   bool peer_closed();

@@ -18,12 +18,12 @@ WorkerPool::~WorkerPool() { stop(); }
 
 bool WorkerPool::submit(Job&& job, JobClass job_class) { return enqueue(std::move(job), job_class, true); }
 
-bool WorkerPool::submit_always(Job&& job, JobClass job_class) { return enqueue(std::move(job), job_class, false); }
+bool WorkerPool::submit_unbounded(Job&& job, JobClass job_class) { return enqueue(std::move(job), job_class, false); }
 
 size_t WorkerPool::caller_total(size_t caller, size_t Queue::* field) const {
   size_t total = 0;
-  for (auto at = queues_.lower_bound({caller, false}); at != queues_.end() && at->first.caller == caller; ++at) {
-    total += at->second.*field;
+  for (auto it = queues_.lower_bound({caller, false}); it != queues_.end() && it->first.caller == caller; ++it) {
+    total += it->second.*field;
   }
   return total;
 }
@@ -46,9 +46,9 @@ bool WorkerPool::may_start(JobClass job_class) const {
 WorkerPool::Queues::iterator WorkerPool::next_queue() {
   const auto rank = [](const Queue& queue) { return std::pair(queue.running, queue.jobs.front().sequence); };
   auto best = queues_.end();
-  for (auto at = queues_.begin(); at != queues_.end(); ++at) {
-    if (at->second.jobs.empty() || !may_start(at->first)) continue;
-    if (best == queues_.end() || rank(at->second) < rank(best->second)) best = at;
+  for (auto it = queues_.begin(); it != queues_.end(); ++it) {
+    if (it->second.jobs.empty() || !may_start(it->first)) continue;
+    if (best == queues_.end() || rank(it->second) < rank(best->second)) best = it;
   }
   return best;
 }
@@ -57,10 +57,7 @@ bool WorkerPool::enqueue(Job&& job, JobClass job_class, bool limited) {
   bool wake = false;
   {
     const MutexLock lock(mutex_);
-    if (stopping_ || (limited && !has_room(job_class))) {
-      ++refused_;
-      return false;
-    }
+    if (stopping_ || (limited && !has_room(job_class))) return false;
     Queue& queue = queues_[job_class];
     queue.jobs.push_back({std::move(job), next_sequence_++, limited});
     queue.limited += limited ? 1 : 0;
@@ -86,16 +83,16 @@ void WorkerPool::stop() {
 void WorkerPool::run() {
   while (true) {
     Job job;
-    Queues::iterator at;
+    Queues::iterator it;
     {
       const MutexLock lock(mutex_);
-      while ((at = next_queue()) == queues_.end()) {
+      while ((it = next_queue()) == queues_.end()) {
         if (stopping_) return;
         ++idle_;
         wake_.wait_until(mutex_, Deadline::never());
         --idle_;
       }
-      Queue& queue = at->second;
+      Queue& queue = it->second;
       const size_t limited = queue.jobs.front().limited ? 1 : 0;
       job = std::move(queue.jobs.front().job);
       queue.jobs.pop_front();
@@ -104,7 +101,7 @@ void WorkerPool::run() {
       --queued_;
       ++queue.running;
       ++busy_;
-      running_scans_ += at->first.scan ? 1 : 0;
+      running_scans_ += it->first.scan ? 1 : 0;
       // The end of one job can unblock two queues.
       if (idle_ > 0 && queued_ > 0 && next_queue() != queues_.end()) wake_.notify_one();
     }
@@ -112,8 +109,8 @@ void WorkerPool::run() {
     job = nullptr;
     const MutexLock lock(mutex_);
     --busy_;
-    running_scans_ -= at->first.scan ? 1 : 0;
-    if (--at->second.running == 0 && at->second.jobs.empty()) queues_.erase(at);
+    running_scans_ -= it->first.scan ? 1 : 0;
+    if (--it->second.running == 0 && it->second.jobs.empty()) queues_.erase(it);
   }
 }
 
@@ -125,11 +122,6 @@ size_t WorkerPool::queued() const {
 size_t WorkerPool::busy() const {
   const MutexLock lock(mutex_);
   return busy_;
-}
-
-uint64_t WorkerPool::refused() const {
-  const MutexLock lock(mutex_);
-  return refused_;
 }
 
 }  // namespace ragfs::server

@@ -1,11 +1,11 @@
-// WorkerPool: a fixed number of threads that do file work, with a bounded queue before them.
+// WorkerPool: a fixed set of threads with a bounded queue, for file system calls that may block.
 //
-// For: keeping calls that may block off the threads that serve connections. Not for: anything that waits for a client.
+// It keeps those calls off the event loops. A job must never wait for a client.
 //
 // Jobs are queued per caller and kind, and the queue with the fewest running jobs goes first. Jobs are not preempted,
 // so capacity is reserved as well: a token uses at most 3/4 of the threads and of the queue. Scans use at most half of
 // the threads, and the scans of one token a quarter.
-// Thread-safety: all methods may be called from any thread; stop() once, by the owner.
+// Thread-safety: all methods may be called from any thread, but stop() from only one.
 #pragma once
 
 #include <cstdint>
@@ -35,17 +35,16 @@ class WorkerPool {
   WorkerPool(const WorkerPool&) = delete;
   WorkerPool& operator=(const WorkerPool&) = delete;
 
-  // False when the queue is full or the pool has stopped; the job was not taken then and is still the caller's.
+  // Returns false if the queue is full or the pool has stopped. In that case, `job` is not moved from.
   bool submit(Job&& job, JobClass job_class = {});
-  // For what must be done and is bounded by other means: past the limit too. False after stop() alone.
-  bool submit_always(Job&& job, JobClass job_class = {});
-  // Runs what is queued, then ends the threads.
+  // Ignores the queue limit, for jobs whose number is bounded elsewhere. Returns false only after stop().
+  bool submit_unbounded(Job&& job, JobClass job_class = {});
+  // Runs the queued jobs, then joins the threads.
   void stop();
 
   size_t queued() const;
   size_t busy() const;
   size_t threads() const { return thread_count_; }
-  uint64_t refused() const;
 
  private:
   struct QueuedJob {
@@ -80,7 +79,6 @@ class WorkerPool {
   size_t running_scans_ RAGFS_GUARDED_BY(mutex_) = 0;
   size_t busy_ RAGFS_GUARDED_BY(mutex_) = 0;
   size_t idle_ RAGFS_GUARDED_BY(mutex_) = 0;
-  uint64_t refused_ RAGFS_GUARDED_BY(mutex_) = 0;
   bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
   std::vector<std::thread> threads_;
 };

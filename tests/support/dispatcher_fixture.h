@@ -1,6 +1,6 @@
-// DispatcherFixture: a dispatcher over an instance with one memfs mount, for tests of what it answers.
+// DispatcherFixture: a Dispatcher without tokens, over an Instance with one memfs mount and one worker.
 //
-// Thread-safety: as gtest's.
+// Thread-safety: not synchronized.
 #pragma once
 
 #include <gtest/gtest.h>
