@@ -54,7 +54,7 @@ Result<OpenedMount> ClientMounts::open(MountConfig& config, const nlohmann::json
     if (!traits.durability_limit.empty()) warn(fmt::format("{}: {}", config.path, held.error().message));
   }
   for (const std::string& warning : *ignored) warn(fmt::format("{}: {}", config.path, warning));
-  return OpenedMount{&config, *std::move(backend), IdentityPlace()};
+  return OpenedMount{&config, *std::move(backend), IdentityLocation()};
 }
 
 Answer<void> ClientMounts::attach(const OpenedMount& mount) {

@@ -38,7 +38,7 @@ CachePolicyConfig policy_config(const CacheConfig& cache) {
   return out;
 }
 
-const char* breaker_text(BreakerState state) {
+const char* breaker_state_name(BreakerState state) {
   switch (state) {
     case BreakerState::closed: return "closed";
     case BreakerState::open: return "open";
@@ -62,9 +62,9 @@ void add_location(const OpenedMount& mount, BackendUse& use) {
   const MountConfig& config = *mount.config;
   std::error_code error;
   if (config.type == "localfs") {
-    const std::string& given = mount.place.identity.empty() ? config.local_dir : mount.place.local_dir;
-    const std::string resolved = std::filesystem::canonical(given, error);
-    const std::string& directory = use.directories[hash64(use.identity)] = error ? given : resolved;
+    const std::string& configured_dir = mount.location.identity.empty() ? config.local_dir : mount.location.local_dir;
+    const std::string resolved = std::filesystem::canonical(configured_dir, error);
+    const std::string& directory = use.directories[hash64(use.identity)] = error ? configured_dir : resolved;
     for (const EnclosingDirectory& outer : enclosing_directories(directory)) {
       use.enclosing.push_back(hash64(outer.identity));
       if (!outer.path.empty()) use.directories[use.enclosing.back()] = outer.path;
@@ -80,9 +80,9 @@ void add_location(const OpenedMount& mount, BackendUse& use) {
   }
 }
 
-BackendUse use_of(const OpenedMount& mount) {
+BackendUse describe_backend(const OpenedMount& mount) {
   const FileSystemTraits& traits = mount.backend->traits();
-  BackendUse use{.identity = mount.place.identity.empty() ? traits.identity : mount.place.identity,
+  BackendUse use{.identity = mount.location.identity.empty() ? traits.identity : mount.location.identity,
                  .process_local = traits.process_local,
                  .cached = mount.config->cache && !traits.control && !traits.identity.empty(),
                  .changes_outside = mount.config->revalidate_ms > 0};
@@ -104,7 +104,7 @@ Result<std::unique_ptr<CacheLayer>> CacheLayer::open(const Config& config, const
   }
   layer->log_ = std::move(log);
   std::vector<BackendUse> uses;
-  for (const OpenedMount& mount : mounts) uses.push_back(use_of(mount));
+  for (const OpenedMount& mount : mounts) uses.push_back(describe_backend(mount));
   auto joined = ProcessCache::join(config, uses, layer->log_, warnings);
   if (!joined) return std::unexpected(std::move(joined.error()));
   layer->process_ = *std::move(joined);
@@ -114,17 +114,17 @@ Result<std::unique_ptr<CacheLayer>> CacheLayer::open(const Config& config, const
 
 Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, const Path& path, bool& cached,
                                                      std::vector<std::string>& warnings) {
-  BackendUse use = use_of(mount);
+  BackendUse use = describe_backend(mount);
   const bool wants_cache = configured_ && use.cached && check_process();
   use.cached = wants_cache;
-  const auto leave = process_->use(use);
-  if (!leave) return std::unexpected(leave.error());
+  const auto access = process_->acquire(use);
+  if (!access) return std::unexpected(access.error());
   CachedMountConfig config;
   config.mount_path = path.text();
-  config.identity = mount.place.identity;
-  config.identity_prefix = mount.place.prefix;
+  config.identity = mount.location.identity;
+  config.identity_prefix = mount.location.prefix;
   config.use = {.verify_earlier_runs = mount.config->warm == "verify",
-                .shared = leave->shared,
+                .shared = access->shared,
                 .process_local = use.process_local,
                 .enclosing = use.enclosing,
                 .directories = use.directories};
@@ -135,32 +135,32 @@ Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, c
   config.policy = policy_config(config_);
   config.slow_calls = slow_calls(path);
   if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
-  // How an identity is used is settled by its first mount; what that leaves open is not cached here.
-  const bool known_shared = process_->domain().backends().get(use.identity, config.use)->use.shared;
-  cached = leave->enabled && (known_shared || !leave->shared);
-  if (wants_cache && !leave->refusal.empty()) {
-    warnings.push_back(fmt::format("{}: not cached, and not to be written: {}", path.text(), leave->refusal));
-  } else if (leave->shared && !leave->lock_problem.empty()) {
+  // The first mount of an identity determines whether hits are revalidated. If this mount needs revalidation and the
+  // first one did not, this mount is not cached.
+  const bool already_shared = process_->domain().backends().get(use.identity, config.use)->use.shared;
+  cached = access->enabled && (already_shared || !access->shared);
+  if (wants_cache && !access->lock_conflict.empty()) {
+    warnings.push_back(fmt::format("{}: read-only and not cached: {}", path.text(), access->lock_conflict));
+  } else if (access->shared && !access->lock_problem.empty()) {
     warnings.push_back(
         fmt::format("{}: {}; every cache hit is revalidated against the backend. For faster hits, make the directory "
                     "lockable, or set revalidate_ms to the staleness that you accept.",
-                    path.text(), leave->lock_problem));
-  } else if (leave->shared) {
-    warnings.push_back(fmt::format("{}: other processes write it too: {}", path.text(),
-                                   cached ? "every file is compared with the backend at each read" : "not cached"));
+                    path.text(), access->lock_problem));
+  } else if (access->shared) {
+    warnings.push_back(fmt::format("{}: other processes write it too; {}", path.text(),
+                                   cached ? "every cache hit is revalidated against the backend" : "not cached"));
   }
   config.enabled = cached;
   auto wrapped = std::make_shared<CachedFileSystem>(mount.backend, ProcessCache::share_domain(process_), config);
   if (cached && !wrapped->enabled()) {
     warnings.push_back(
-        fmt::format("{}: not cached, and what lies in or around it neither: another client of this process shows "
-                    "the same files by other names",
+        fmt::format("{}: overlaps a mount of another client in this process; the overlapping mounts are not cached",
                     path.text()));
     cached = false;
   }
-  const bool recalled =
-      cached && process_->recall_hot_keys(*process_->domain().backends().get(use.identity, config.use));
-  if (recalled && config_.warm_on_start) wrapped->warm_in_background();
+  const bool restored =
+      cached && process_->restore_hot_keys(*process_->domain().backends().get(use.identity, config.use));
+  if (restored && config_.warm_on_start) wrapped->warm_in_background();
   if (cached && !on_) wrapped->set_enabled(false);
   const ForkSafeLock lock(mutex_);
   mounts_.push_back({path, wrapped, cached});
@@ -177,17 +177,17 @@ SlowCalls CacheLayer::slow_calls(const Path& mount) const {
   slow.threshold_ns = log_config_.slow_operation_ms * 1'000'000;
   slow.on_slow_call = [log = log_, mount](std::string_view operation, PathView path, int64_t took_ns,
                                           const Error* error) {
-    const Result<Path> whole = Path::concat(mount, path);
+    const Result<Path> absolute = Path::concat(mount, path);
     log->write_rate_limited(LogLevel::warn,
                             fmt::format("action=slow_operation operation={} path={} took_ms={} result={}", operation,
-                                        whole ? whole->view().text() : path.text(), took_ns / 1'000'000,
+                                        absolute ? absolute->view().text() : path.text(), took_ns / 1'000'000,
                                         error ? kind_name(error->code) : "ok"));
   };
   return slow;
 }
 
 void CacheLayer::unwrap(const FileSystem* wrapped) {
-  std::shared_ptr<CachedFileSystem> last;  // let go after the lock
+  std::shared_ptr<CachedFileSystem> last;  // destroyed after the lock is released
   const ForkSafeLock lock(mutex_);
   const auto found = std::ranges::find_if(mounts_, [&](const Mount& mount) { return mount.cached.get() == wrapped; });
   if (found == mounts_.end()) return;
@@ -204,22 +204,22 @@ std::vector<CacheLayer::Mount> CacheLayer::mounts() const {
 
 namespace {
 
-// Merged reads, and the calls to the provider.
+// Adds the statistics of single-flight reads and of provider calls.
 void report_provider_calls(CoherenceDomain& domain, CacheReport& report) {
   const auto count = [&](const char* name, uint64_t value) { report.counters.emplace_back(name, value); };
-  const auto both = [&](std::atomic<uint64_t> InflightCounts::* counter) {
+  const auto sum_flights = [&](std::atomic<uint64_t> InflightCounts::* counter) {
     return (domain.fills().file_flights().counts().*counter).load() +
            (domain.fills().listing_flights().counts().*counter).load();
   };
-  const uint64_t followers = both(&InflightCounts::followers);
-  const uint64_t timeouts = both(&InflightCounts::follower_timeouts);
-  count("inflight_leader", both(&InflightCounts::leaders));
+  const uint64_t followers = sum_flights(&InflightCounts::followers);
+  const uint64_t timeouts = sum_flights(&InflightCounts::follower_timeouts);
+  count("inflight_leader", sum_flights(&InflightCounts::leaders));
   count("inflight_follower", followers);
   count("inflight_saved", followers - std::min(followers, timeouts));
   count("inflight_timeout", timeouts);
-  count("inflight_replaced", both(&InflightCounts::leaders_replaced));
-  count("inflight_aborted", both(&InflightCounts::leaders_aborted));
-  count("inflight_overflow", both(&InflightCounts::overflows));
+  count("inflight_replaced", sum_flights(&InflightCounts::leaders_replaced));
+  count("inflight_aborted", sum_flights(&InflightCounts::leaders_aborted));
+  count("inflight_overflow", sum_flights(&InflightCounts::overflows));
   const GuardCounts calls = domain.provider().counts();
   uint64_t errors = 0;
   for (size_t i = 0; i < kErrorCodeCount; ++i) {
@@ -250,8 +250,8 @@ CacheReport CacheLayer::report() const {
   report.configured = configured_;
   if (!configured_) return report;
   CoherenceDomain& domain = process_->domain();
-  const Result<void> own = check_process();
-  report.on = on_ && own;
+  const Result<void> usable = check_process();
+  report.on = on_ && usable;
   report.provider = process_->provider().name();
   report.outlives_process = process_->provider().capabilities().outlives_process;
   report_counters(report);
@@ -263,13 +263,13 @@ CacheReport CacheLayer::report() const {
   report.hits =
       sum({CacheCounter::file_hit, CacheCounter::directory_hit, CacheCounter::stat_hit, CacheCounter::negative_hit});
   report.misses = sum({CacheCounter::file_miss, CacheCounter::directory_miss, CacheCounter::stat_miss});
-  if (!own) {
-    report.state = breaker_text(BreakerState::detached);
+  if (!usable) {
+    report.state = breaker_state_name(BreakerState::detached);
     report.availability = "off";
-    report.availability_reason = own.error().message;
+    report.availability_reason = usable.error().message;
     return report;
   }
-  report.state = breaker_text(domain.provider().state());
+  report.state = breaker_state_name(domain.provider().state());
   report.provider_metrics = process_->provider().metrics();
   if (const NearTier* near = domain.near()) {
     for (ProviderMetric& metric : near->metrics()) report.provider_metrics.push_back(std::move(metric));
@@ -284,7 +284,7 @@ CacheReport CacheLayer::report() const {
 
 void CacheLayer::report_counters(CacheReport& report) const {
   const CoherenceDomain& domain = process_->domain();
-  const ForkSafeLock lock(mutex_);  // a mount that goes away is counted once
+  const ForkSafeLock lock(mutex_);  // so that a concurrent unwrap() is counted exactly once
   for (const Mount& mount : mounts_) {
     report.mounts.push_back({std::string(mount.path.view().text()), {}});
     report.latencies.push_back({"backend_read", report.mounts.back().path, mount.cached->backend_reads()});
@@ -295,9 +295,9 @@ void CacheLayer::report_counters(CacheReport& report) const {
     uint64_t value = domain.counters().read(counter);
     if (!unwrapped_counts_.empty()) value += unwrapped_counts_[i];
     for (size_t m = 0; m < mounts_.size(); ++m) {
-      const uint64_t of_mount = mounts_[m].cached->count(counter);
-      value += of_mount;
-      if (counter <= kLastMountCounter) report.mounts[m].counters.emplace_back(kCacheCounterNames[i], of_mount);
+      const uint64_t mount_value = mounts_[m].cached->count(counter);
+      value += mount_value;
+      if (counter <= kLastMountCounter) report.mounts[m].counters.emplace_back(kCacheCounterNames[i], mount_value);
     }
     report.counters.emplace_back(kCacheCounterNames[i], value);
   }
@@ -315,43 +315,43 @@ void CacheLayer::flush() {
 }
 
 Result<void> CacheLayer::new_epoch(Deadline deadline) {
-  if (auto own = check_process(); !own) return std::unexpected(own.error());
+  if (auto usable = check_process(); !usable) return std::unexpected(usable.error());
   return process_->recovery().new_epoch(deadline);
 }
 
 Result<void> CacheLayer::rejoin(Deadline deadline) {
-  if (auto own = check_process(); !own) return std::unexpected(own.error());
+  if (auto usable = check_process(); !usable) return std::unexpected(usable.error());
   return process_->recovery().rejoin(deadline);
 }
 
-Result<void> CacheLayer::for_mounts(PathView path, const std::function<Result<void>(const Mount&, PathView)>& act) {
+Result<void> CacheLayer::for_each_mount(PathView path, const std::function<Result<void>(const Mount&, PathView)>& visit) {
   const std::vector<Mount> mounts = this->mounts();
-  const Mount* holder = nullptr;
+  const Mount* containing = nullptr;
   for (const Mount& mount : mounts) {
     if (!path.is_within(mount.path)) continue;
-    if (holder == nullptr || mount.path.view().depth() > holder->path.view().depth()) holder = &mount;
+    if (containing == nullptr || mount.path.view().depth() > containing->path.view().depth()) containing = &mount;
   }
-  if (holder != nullptr) {
-    if (auto done = act(*holder, path.relative_to(holder->path)); !done) return done;
+  if (containing != nullptr) {
+    if (auto done = visit(*containing, path.relative_to(containing->path)); !done) return done;
   }
   for (const Mount& mount : mounts) {
-    if (&mount == holder || !mount.path.view().is_within(path)) continue;
-    if (auto done = act(mount, PathView()); !done) return done;
+    if (&mount == containing || !mount.path.view().is_within(path)) continue;
+    if (auto done = visit(mount, PathView()); !done) return done;
   }
   return {};
 }
 
 Result<void> CacheLayer::invalidate(PathView path) {
-  return for_mounts(path, [](const Mount& mount, PathView at) { return mount.cached->invalidate(Context(), at); });
+  return for_each_mount(path, [](const Mount& mount, PathView relative) { return mount.cached->invalidate(Context(), relative); });
 }
 
 Result<VerifyReport> CacheLayer::verify(const Context& ctx, PathView path) {
-  if (auto own = check_process(); !own) return std::unexpected(own.error());
+  if (auto usable = check_process(); !usable) return std::unexpected(usable.error());
   VerifyReport report;
-  auto done = for_mounts(path, [&](const Mount& mount, PathView at) {
-    const size_t known = report.wrong_paths.size();
-    auto verified = mount.cached->verify(ctx, at, report);
-    for (size_t i = known; i < report.wrong_paths.size() && !mount.path.view().is_root(); ++i) {
+  auto done = for_each_mount(path, [&](const Mount& mount, PathView relative) {
+    const size_t first_new = report.wrong_paths.size();
+    auto verified = mount.cached->verify(ctx, relative, report);
+    for (size_t i = first_new; i < report.wrong_paths.size() && !mount.path.view().is_root(); ++i) {
       const std::string below = report.wrong_paths[i] == "/" ? "" : report.wrong_paths[i];
       report.wrong_paths[i] = std::string(mount.path.view().text()) + below;
     }
@@ -361,73 +361,73 @@ Result<VerifyReport> CacheLayer::verify(const Context& ctx, PathView path) {
   return report;
 }
 
-std::vector<HotKey> CacheLayer::hot_keys(PathView path, size_t most) {
+std::vector<HotKey> CacheLayer::hot_keys(PathView path, size_t limit) {
   if (!check_process()) return {};
   std::vector<HotKey> all;
-  (void)for_mounts(path, [&](const Mount& mount, PathView at) -> Result<void> {
-    for (HotKey& key : mount.cached->hot_keys(at, most)) {
-      const Result<Path> whole = Path::concat(mount.path, PathView::from_normal(key.path));
-      if (!whole) continue;
-      key.path = whole->text();
+  (void)for_each_mount(path, [&](const Mount& mount, PathView relative) -> Result<void> {
+    for (HotKey& key : mount.cached->hot_keys(relative, limit)) {
+      const Result<Path> absolute = Path::concat(mount.path, PathView::from_normal(key.path));
+      if (!absolute) continue;
+      key.path = absolute->text();
       all.push_back(std::move(key));
     }
     return {};
   });
   std::ranges::stable_sort(all, std::ranges::greater(), &HotKey::reads);
-  if (all.size() > most) all.resize(most);
+  if (all.size() > limit) all.resize(limit);
   return all;
 }
 
 Result<WarmReport> CacheLayer::warm(const Context& ctx, PathView path) {
-  if (auto own = check_process(); !own) return std::unexpected(own.error());
+  if (auto usable = check_process(); !usable) return std::unexpected(usable.error());
   WarmReport report;
-  auto done = for_mounts(path, [&](const Mount& mount, PathView at) { return mount.cached->warm(ctx, at, report); });
+  auto done = for_each_mount(path, [&](const Mount& mount, PathView relative) { return mount.cached->warm(ctx, relative, report); });
   if (!done) return std::unexpected(std::move(done.error()));
   return report;
 }
 
 Result<uint64_t> CacheLayer::purge(std::string_view account, Deadline deadline) {
-  if (auto own = check_process(); !own) return std::unexpected(own.error());
+  if (auto usable = check_process(); !usable) return std::unexpected(usable.error());
   return process_->domain().tiers().purge_account(account, deadline);
 }
 
 Result<void> CacheLayer::check(Deadline deadline) {
-  if (auto own = check_process(); !own) return std::unexpected(own.error());
+  if (auto usable = check_process(); !usable) return std::unexpected(usable.error());
   return process_->provider().health(deadline);
 }
 
-Result<std::string> CacheLayer::try_engine(Deadline deadline) {
-  if (auto own = check_process(); !own) return std::unexpected(own.error());
+Result<std::string> CacheLayer::try_provider(Deadline deadline) {
+  if (auto usable = check_process(); !usable) return std::unexpected(usable.error());
   CacheProvider& provider = process_->provider();
-  std::string about;
+  std::string engine_info_text;
   for (const ProviderMetric& metric : provider.metrics()) {
-    if (metric.name == "engine_info" && !metric.labels.empty()) about = metric.labels.front().second;
+    if (metric.name == "engine_info" && !metric.labels.empty()) engine_info_text = metric.labels.front().second;
   }
   const CacheKey key(fmt::format("doctor:{:016x}", random_u64()));
   const std::string value(4096, 'v');
   if (auto put = provider.put(key, {"", value}, {.ttl_ms = 60'000}, deadline); !put) {
     return std::unexpected(put.error());
   }
-  const GetResult got = provider.get(key, deadline);
-  if (!got) return std::unexpected(got.error());
-  if (!got->has_value() || (*got)->view() != value) {
-    return fail(ErrorCode::invalid_data, "a value that was just stored is not there");
+  const GetResult stored = provider.get(key, deadline);
+  if (!stored) return std::unexpected(stored.error());
+  if (!stored->has_value() || (*stored)->view() != value) {
+    return fail(ErrorCode::invalid_data, "the provider did not return the test value that was just stored");
   }
   if (auto erased = provider.erase(key, deadline); !erased) return std::unexpected(erased.error());
-  return about;
+  return engine_info_text;
 }
 
-std::vector<std::string> CacheLayer::engine_warnings(Deadline deadline) {
+std::vector<std::string> CacheLayer::provider_warnings(Deadline deadline) {
   if (!check_process()) return {};
   return process_->provider().warnings(deadline);
 }
 
 Result<void> CacheLayer::close(Deadline deadline) {
-  if (process_ == nullptr || !check_process() || left_.exchange(true)) return {};
-  // First of all: what nobody waits for does not begin any more. What of it still runs at the end of its part of the
-  // time is a fill like any other to those that come next.
-  constexpr int64_t kPrefetchPart = 4;  // a fourth
-  const Deadline prefetch = deadline.is_never() ? deadline : Deadline::in_ns(deadline.remaining_ns() / kPrefetchPart);
+  if (process_ == nullptr || !check_process() || closed_.exchange(true)) return {};
+  // Stop prefetching first. A prefetch that is still running after its share of the time is drained like any other
+  // fill.
+  constexpr int64_t kPrefetchDivisor = 4;
+  const Deadline prefetch = deadline.is_never() ? deadline : Deadline::in_ns(deadline.remaining_ns() / kPrefetchDivisor);
   for (const Mount& mount : mounts()) (void)mount.cached->stop_prefetch(prefetch);
   RAGFS_PAUSE_POINT("close.prefetch_stopped");
   return process_->leave(deadline);

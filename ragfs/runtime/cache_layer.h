@@ -1,7 +1,8 @@
-// CacheLayer: the cache of an Instance: its provider, its coherence domain and the wrappers around cached mounts.
+// CacheLayer: the cache of one Instance.
 //
-// For: Instance, which asks it to wrap each backend and hands the operator's commands on. Not for: the protocol of the
-// cache (cache/). Thread-safety: all methods may be called from any thread; close() last.
+// It wraps each backend in a CachedFileSystem, collects the statistics, and forwards administrative commands to the
+// mounts. The provider and the coherence domain belong to the ProcessCache, which several instances can share.
+// Thread-safety: all methods may be called from any thread. Call close() last.
 #pragma once
 
 #include <atomic>
@@ -31,59 +32,60 @@ namespace ragfs {
 class CachedFileSystem;
 class ProcessCache;
 
-// Figures of one mount: those that mounts count (cache_counters.h).
+// The counters that are kept per mount (cache_counters.h).
 struct CacheMountReport {
   std::string path;
   std::vector<std::pair<std::string, uint64_t>> counters;
 };
 
-// How long something took, for /metrics and `cache stats`.
+// A latency histogram, for /metrics and `ragfs cache stats`.
 struct CacheLatency {
   std::string name;   // without prefix: "get", "set", "delete", "inflight_wait", "backend_read", "backend_list"
-  std::string mount;  // "" = of all mounts
+  std::string mount;  // empty if it covers all mounts
   LatencySnapshot histogram;
 };
 
 struct CacheReport {
-  bool configured = false;  // there is a cache at all
-  bool on = false;          // and it is in use
+  bool configured = false;  // if false, the other fields are not set
+  bool on = false;  // false while the cache is turned off, and in a child of fork()
   std::string provider;
-  bool outlives_process = false;                           // what is cached may be there in the next run
-  std::string state;                                       // "closed", "open", "probing": of the circuit breaker
-  std::vector<std::pair<std::string, uint64_t>> counters;  // of all mounts together, and of those that have gone
+  bool outlives_process = false;  // entries can survive a restart
+  std::string state;  // circuit breaker: closed, open, probing or detached
+  std::vector<std::pair<std::string, uint64_t>> counters;  // totals, including unmounted mounts
   std::vector<CacheMountReport> mounts;
   std::vector<std::pair<std::string, uint64_t>> provider_errors;  // by kind
   std::vector<CacheLatency> latencies;
-  uint64_t inflight_active = 0;  // backend reads that others may join
-  uint64_t retry_pending = 0;    // erases that wait to be made again
+  uint64_t inflight_active = 0;  // backend reads that other callers can share
+  uint64_t retry_pending = 0;  // failed deletes that wait for a retry
   std::vector<ProviderMetric> provider_metrics;
   uint64_t hits = 0;
   uint64_t misses = 0;
-  std::string availability;  // "active", "bypassed", "superseded", "closed"; "off" where the cache may not be used
+  std::string availability;  // active, bypassed, superseded, closed or off
   std::string availability_reason;  // why it is not active
-  bool warm = false;     // it goes on with what the run before had cached
+  bool warm = false;  // entries of the previous run are reused
 };
 
-// Where a backend's root lies in the identity that its objects are named by.
-struct IdentityPlace {
-  std::string identity;  // "" = the backend's own, at its root
-  std::string prefix = "/";
+// Cache keys consist of a backend identity and a path. A mount that lies inside the storage of another mount uses the
+// identity of the outer one, so that both have the same key for a file.
+struct IdentityLocation {
+  std::string identity;  // empty = the backend's own identity
+  std::string prefix = "/";  // the backend's root, relative to that identity
   std::string local_dir;  // the directory of that identity
 };
 
-// A backend that a mount is about to show.
+// A backend that is open but not yet mounted.
 struct OpenedMount {
   const MountConfig* config;
   std::shared_ptr<FileSystem> backend;
-  IdentityPlace place;
+  IdentityLocation location;
 };
 
 class CacheLayer {
  public:
-  // Without a cache in `config` too: mutations are told to whom it may concern. `mounts`: all that are there at start.
-  // Errors: config (a provider that is unknown or not in this build); those of the provider, in strict mode only: in
-  // bypass mode a provider that cannot be started is replaced by none, and `warnings` says so. `log`: instead of the
-  // one that `config` names.
+  // The layer is needed even if `config` disables the cache, because mutations must be visible to the caches of other
+  // instances and processes. `mounts` are the mounts at start-up. `log`, if given, replaces the configured log.
+  // Errors: config, for a provider that is unknown or not in this build; in strict mode, those of the provider. In
+  // bypass mode, a provider that fails to start only adds to `warnings`.
   static Result<std::unique_ptr<CacheLayer>> open(const Config& config, const std::vector<OpenedMount>& mounts,
                                                   std::vector<std::string>& warnings,
                                                   std::shared_ptr<Log> log = nullptr);
@@ -91,39 +93,31 @@ class CacheLayer {
   CacheLayer(const CacheLayer&) = delete;
   CacheLayer& operator=(const CacheLayer&) = delete;
 
-  // There is a cache, for those mounts that want it.
+  // True if mounts can be cached.
   bool configured() const { return configured_; }
-  // The backend with the cache in front of it. A mount that wants no cache is wrapped all the same (its mutations count
-  // for others that show the same data). `cached` says whether the cache may be used; if not, `warnings` why.
-  // Errors: config; those of the state directory.
+  // Returns the backend wrapped in a CachedFileSystem. An uncached mount is wrapped too, because its mutations must
+  // invalidate other mounts of the same data. Sets `cached` if the mount uses the cache. If the cache was requested but
+  // cannot be used, `warnings` gives the reason. Errors: config; those of ProcessCache::acquire().
   Result<std::shared_ptr<FileSystem>> wrap(const OpenedMount& mount, const Path& path, bool& cached,
                                            std::vector<std::string>& warnings);
 
-  // Forgets the wrapper of a mount that was taken away; its counts stay in the report.
+  // Removes the result of wrap() after an unmount. Its counts stay in the report.
   void unwrap(const FileSystem* wrapped);
 
   CacheReport report() const;
-  // Off: reads ask the backends and nothing is stored; mutations are recorded all the same.
+  // Instance documents the following commands. Paths are absolute paths in the mount table.
   void set_on(bool on);
   void flush();
-  // As flush(), for the next runs too; in place by the deadline. Errors: unavailable, timeout.
   Result<void> new_epoch(Deadline deadline);
-  // Back into the cache after another writer was seen. Errors: unavailable, timeout.
   Result<void> rejoin(Deadline deadline);
   Result<void> invalidate(PathView path);
-  // What is wrong is refused from then on, and its path in the tree is in the report. Errors: timeout, not_found.
   Result<VerifyReport> verify(const Context& ctx, PathView path);
-  // What was read most at and below `path`, hottest first; paths in the tree.
-  std::vector<HotKey> hot_keys(PathView path, size_t most);
-  // Reads of these what is not cached. Errors: timeout.
+  std::vector<HotKey> hot_keys(PathView path, size_t limit);
   Result<WarmReport> warm(const Context& ctx, PathView path);
-  // CacheTiers::purge_account().
   Result<uint64_t> purge(std::string_view account, Deadline deadline);
   Result<void> check(Deadline deadline);
-  // Stores a value, reads it back and erases it; the engine's name and version where the provider tells them.
-  Result<std::string> try_engine(Deadline deadline);
-  // CacheProvider::warnings().
-  std::vector<std::string> engine_warnings(Deadline deadline);
+  Result<std::string> try_provider(Deadline deadline);
+  std::vector<std::string> provider_warnings(Deadline deadline);
   Result<void> close(Deadline deadline);
 
  private:
@@ -136,20 +130,20 @@ class CacheLayer {
   // Errors: unavailable in a child of fork(), where the provider and the domain belong to the parent.
   Result<void> check_process() const;
   SlowCalls slow_calls(const Path& mount) const;
+  std::vector<Mount> mounts() const;
+  void report_counters(CacheReport& report) const;
+  // Calls `visit` for the mount that contains `path`, with the relative path, and for each mount below, with its root.
+  Result<void> for_each_mount(PathView path, const std::function<Result<void>(const Mount&, PathView)>& visit);
 
   const CacheConfig config_;
   const LogConfig log_config_;
   std::shared_ptr<Log> log_;
   std::shared_ptr<ProcessCache> process_;
   bool configured_ = false;
-  std::atomic<bool> left_{false};
-  std::vector<Mount> mounts() const;
-  void report_counters(CacheReport& report) const;
-  // Calls `act` with each mount that shows something at or below `path`, and where that begins in it.
-  Result<void> for_mounts(PathView path, const std::function<Result<void>(const Mount&, PathView)>& act);
+  std::atomic<bool> closed_{false};
   mutable Mutex mutex_;
   std::vector<Mount> mounts_ RAGFS_GUARDED_BY(mutex_);
-  std::vector<uint64_t> unwrapped_counts_ RAGFS_GUARDED_BY(mutex_);  // by CacheCounter; empty before the first
+  std::vector<uint64_t> unwrapped_counts_ RAGFS_GUARDED_BY(mutex_);  // by CacheCounter; empty until an unmount
   std::atomic<bool> on_{true};
 };
 

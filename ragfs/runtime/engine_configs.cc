@@ -12,19 +12,19 @@ namespace ragfs {
 namespace {
 
 // Finds a plugin or host relative to this binary, in the build tree or the installation. Returns "" if it is absent.
-std::string own_file(const std::string& name) {
+std::string find_installed_file(const std::string& name) {
   std::error_code error;
   std::filesystem::path self = std::filesystem::read_symlink("/proc/self/exe", error);
-  Dl_info about{};
+  Dl_info info{};
   // In a shared library or the Python module, search relative to that file instead of the program.
-  if (::dladdr(reinterpret_cast<const void*>(&own_file), &about) != 0 && about.dli_fname != nullptr) {
-    const std::filesystem::path module = std::filesystem::absolute(about.dli_fname, error);
+  if (::dladdr(reinterpret_cast<const void*>(&find_installed_file), &info) != 0 && info.dli_fname != nullptr) {
+    const std::filesystem::path module = std::filesystem::absolute(info.dli_fname, error);
     if (module.extension() == ".so" || module.filename().string().contains(".so.")) self = module;
   }
-  const std::filesystem::path beside = self.parent_path();
+  const std::filesystem::path directory = self.parent_path();
   // In order: the build tree, the installed program, the installed library, the Python module in the build tree.
-  for (const auto& place : {beside, beside / RAGFS_PLUGIN_DIR_FROM_BINDIR, beside / "ragfs", beside / ".."}) {
-    if (std::filesystem::exists(place / name, error)) return (place / name).lexically_normal();
+  for (const auto& candidate : {directory, directory / RAGFS_PLUGIN_DIR_FROM_BINDIR, directory / "ragfs", directory / ".."}) {
+    if (std::filesystem::exists(candidate / name, error)) return (candidate / name).lexically_normal();
   }
   return {};
 }
@@ -38,8 +38,8 @@ std::unexpected<Error> missing_engine_file(std::string_view provider, std::strin
 Result<void> use_plugin(engine::EngineConfig& config, const std::string& isolation,
                         const std::vector<std::string>& environment) {
   const std::string file = fmt::format("libragfs_engine_{}.so", config.name);
-  config.plugin = own_file(file);
-  const std::string host = own_file("ragfs-engine-host");
+  config.plugin = find_installed_file(file);
+  const std::string host = find_installed_file("ragfs-engine-host");
   config.in_process = isolation == "in_process";
   if (config.plugin.empty()) {
     return missing_engine_file(config.name, file,
@@ -57,7 +57,7 @@ Result<void> use_plugin(engine::EngineConfig& config, const std::string& isolati
   return {};
 }
 
-void add(engine::EngineConfig& config, std::string_view name, const std::string& value) {
+void add_option(engine::EngineConfig& config, std::string_view name, const std::string& value) {
   if (!value.empty()) config.options.push_back(fmt::format("{}={}", name, value));
 }
 
@@ -72,19 +72,19 @@ Result<engine::EngineConfig> yuanrong_engine(const YuanrongSection& section, con
   std::string workers = fmt::format("{}:{}", section.host, section.port);
   for (const std::string& other : section.other_workers) workers += "," + other;
   std::string log_dir = section.log_dir.empty() ? StateDir::default_path("yuanrong-log") : section.log_dir;
-  if (!StateDir(log_dir).make()) log_dir = "";  // the SDK then chooses
-  add(config, "workers", workers);
-  add(config, "etcd_address", section.etcd_address);
-  add(config, "cluster_name", section.cluster_name);
-  add(config, "connect_timeout_ms", std::to_string(section.connect_timeout_ms));
-  add(config, "request_timeout_ms", std::to_string(section.request_timeout_ms));
-  add(config, "token", secrets.token);
-  add(config, "access_key", section.access_key);
-  add(config, "secret_key", secrets.secret_key);
-  add(config, "tenant_id", section.tenant_id);
-  add(config, "cross_node", section.cross_node ? "1" : "0");
-  add(config, "log_dir", log_dir);
-  // Each worker may take all of its time to refuse.
+  if (!StateDir(log_dir).make()) log_dir = "";  // use the SDK's default
+  add_option(config, "workers", workers);
+  add_option(config, "etcd_address", section.etcd_address);
+  add_option(config, "cluster_name", section.cluster_name);
+  add_option(config, "connect_timeout_ms", std::to_string(section.connect_timeout_ms));
+  add_option(config, "request_timeout_ms", std::to_string(section.request_timeout_ms));
+  add_option(config, "token", secrets.token);
+  add_option(config, "access_key", section.access_key);
+  add_option(config, "secret_key", secrets.secret_key);
+  add_option(config, "tenant_id", section.tenant_id);
+  add_option(config, "cross_node", section.cross_node ? "1" : "0");
+  add_option(config, "log_dir", log_dir);
+  // The connection to each worker may take the full timeout to fail.
   config.connect_timeout_ms += section.connect_timeout_ms * static_cast<int64_t>(1 + section.other_workers.size());
   config.assumed.native_ttl = true;
   config.assumed.atomic_put = 8;
@@ -99,24 +99,24 @@ Result<engine::EngineConfig> mooncake_engine(const MooncakeSection& section) {
       return std::unexpected(found.error());
     }
   } else {
-    const std::string host = own_file("mooncake_host.py");
+    const std::string host = find_installed_file("mooncake_host.py");
     if (host.empty()) return missing_engine_file(config.name, "mooncake_host.py");
     config.command = {"env", "--"};
     config.command.insert(config.command.end(), section.environment.begin(), section.environment.end());
     config.command.insert(config.command.end(), {mooncake_python(section.python, host), host});
   }
-  add(config, "local_hostname", section.local_hostname);
-  add(config, "metadata_server", section.metadata_server);
-  add(config, "master", section.master_server_addr);
-  add(config, "protocol", section.protocol);
-  add(config, "device", section.device_name);
-  add(config, "segment_bytes", std::to_string(section.global_segment_size));
-  add(config, "buffer_bytes", std::to_string(section.local_buffer_size));
-  add(config, "replicas", std::to_string(section.replica_num));
-  add(config, "preferred_segment", section.preferred_segment);
-  add(config, "pin", section.pin);
-  add(config, "ssd_dir", section.ssd_dir);
-  add(config, "may_resurrect", section.may_resurrect ? "1" : "0");
+  add_option(config, "local_hostname", section.local_hostname);
+  add_option(config, "metadata_server", section.metadata_server);
+  add_option(config, "master", section.master_server_addr);
+  add_option(config, "protocol", section.protocol);
+  add_option(config, "device", section.device_name);
+  add_option(config, "segment_bytes", std::to_string(section.global_segment_size));
+  add_option(config, "buffer_bytes", std::to_string(section.local_buffer_size));
+  add_option(config, "replicas", std::to_string(section.replica_num));
+  add_option(config, "preferred_segment", section.preferred_segment);
+  add_option(config, "pin", section.pin);
+  add_option(config, "ssd_dir", section.ssd_dir);
+  add_option(config, "may_resurrect", section.may_resurrect ? "1" : "0");
   config.connect_timeout_ms = 20'000;
   config.assumed.may_resurrect = section.may_resurrect || !section.ssd_dir.empty();
   return config;

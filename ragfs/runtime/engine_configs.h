@@ -1,7 +1,6 @@
-// From the sections mooncake and yuanrong to the engine provider's configuration.
+// Translates the configuration sections `mooncake` and `yuanrong` into the EngineConfig of the plugin provider.
 //
-// For: the factories, and tests that change something of it. Thread-safety: pure functions, but for the environment and
-// the places of files that they look at.
+// Thread-safety: no shared state. The functions read the environment and look for installed files.
 #pragma once
 
 #include <string>
@@ -11,13 +10,13 @@
 
 namespace ragfs {
 
-// What the sections only name.
+// The secrets that the section refers to by environment variable or file.
 struct YuanrongSecrets {
   std::string token;
   std::string secret_key;
 };
 
-// Errors: config: the engine's part is not in this build, by its name.
+// Errors: config, naming the plugin or host file that is not installed.
 Result<engine::EngineConfig> yuanrong_engine(const YuanrongSection& section, const YuanrongSecrets& secrets);
 Result<engine::EngineConfig> mooncake_engine(const MooncakeSection& section);
 

@@ -27,7 +27,7 @@ class MooncakePython : public ::testing::Test {
   std::filesystem::path dir_;
 };
 
-TEST_F(MooncakePython, IsThatOfTheVenvBesideTheBuildOnceItIsWhole) {
+TEST_F(MooncakePython, PrefersConfigThenEnvironmentThenCompleteVenv) {
   const std::string host = dir_ / "release/mooncake_host.py";
   std::filesystem::create_directories(dir_ / "venv/bin");
   EXPECT_EQ(mooncake_python("", host), "python3") << "its packages are still being installed";
@@ -37,7 +37,7 @@ TEST_F(MooncakePython, IsThatOfTheVenvBesideTheBuildOnceItIsWhole) {
   EXPECT_EQ(mooncake_python("", host), "/named/python3");
   EXPECT_EQ(mooncake_python("/configured/python3", host), "/configured/python3");
   ::setenv("MOONCAKE_PYTHON", "", 1);
-  EXPECT_EQ(mooncake_python("", host), dir_ / "venv/bin/python3") << "an empty variable names nothing";
+  EXPECT_EQ(mooncake_python("", host), dir_ / "venv/bin/python3") << "an empty variable is ignored";
 }
 
 TEST_F(MooncakePython, RunsTheHost) {
@@ -49,8 +49,8 @@ TEST_F(MooncakePython, RunsTheHost) {
   EXPECT_TRUE(config->command.back().ends_with("/mooncake_host.py")) << config->command.back();
 }
 
-TEST(YuanrongConfig, WriteModesAndConsistencyAreRefusedWithTheReason) {
-  const auto refusal = [](const std::string& setting) -> std::string {
+TEST(YuanrongConfig, RejectsWriteModeAndConsistencyWithAReason) {
+  const auto error_for = [](const std::string& setting) -> std::string {
     const auto config = parse_config(
         "storage:\n  agfs:\n    mounts: [{path: /, type: memfs}]\n    cache: {yuanrong: {" + setting + "}}\n",
         "t.yaml");
@@ -58,12 +58,12 @@ TEST(YuanrongConfig, WriteModesAndConsistencyAreRefusedWithTheReason) {
   };
   for (const std::string mode :
        {"NONE_L2_CACHE", "WRITE_THROUGH_L2_CACHE", "WRITE_BACK_L2_CACHE", "WRITE_BACK_L2_CACHE_EVICT"}) {
-    const std::string message = refusal("write_mode: " + mode);
+    const std::string message = error_for("write_mode: " + mode);
     EXPECT_NE(message.find("yuanrong.write_mode: is not configurable, because a full worker"), std::string::npos)
         << mode << ": " << message;
   }
   for (const std::string level : {"pram", "causal"}) {
-    const std::string message = refusal("consistency: " + level);
+    const std::string message = error_for("consistency: " + level);
     EXPECT_NE(message.find("yuanrong.consistency: is not configurable, because this SDK"), std::string::npos)
         << message;
   }

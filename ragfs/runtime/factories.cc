@@ -97,15 +97,15 @@ std::optional<SecondTierConfig> disk_config(const DiskSection& disk) {
   if (disk.directories.empty()) return std::nullopt;
   SecondTierConfig config;
   for (const std::string& directory : disk.directories) {
-    DiskTierConfig one;
-    one.directory = directory;
-    one.capacity_bytes = disk.capacity_bytes;
-    one.bucket_bytes = disk.bucket_bytes;
-    one.min_free_bytes = disk.min_free_bytes;
-    one.hang_timeout_ms = disk.hang_timeout_ms;
-    one.read_threads = static_cast<uint32_t>(disk.read_threads);
-    one.direct_io = disk.direct_io;
-    config.disks.push_back(std::move(one));
+    DiskTierConfig tier;
+    tier.directory = directory;
+    tier.capacity_bytes = disk.capacity_bytes;
+    tier.bucket_bytes = disk.bucket_bytes;
+    tier.min_free_bytes = disk.min_free_bytes;
+    tier.hang_timeout_ms = disk.hang_timeout_ms;
+    tier.read_threads = static_cast<uint32_t>(disk.read_threads);
+    tier.direct_io = disk.direct_io;
+    config.disks.push_back(std::move(tier));
   }
   config.offload_on_put = disk.admission == "on_put";
   config.admit_all = disk.admission == "all" || config.offload_on_put;
@@ -135,9 +135,9 @@ Result<std::shared_ptr<CacheProvider>> open_embedded(const CacheConfig& cache, c
   return std::shared_ptr<CacheProvider>(std::move(*created));
 }
 
-// The secret that was given, or that in an environment variable or a file (its last line end is no part of it); "" when
-// there is none.
-Result<std::string> secret(std::string_view field, const std::string& env, const std::string& file,
+// Returns the first secret that is configured: `given`, the environment variable `env`, or the content of `file`
+// without trailing newlines. Returns "" if there is none. `field` is the configuration key, for error messages.
+Result<std::string> read_secret(std::string_view field, const std::string& env, const std::string& file,
                            const std::string& given = {}) {
   if (!given.empty()) return given;
   if (!env.empty()) {
@@ -146,8 +146,8 @@ Result<std::string> secret(std::string_view field, const std::string& env, const
     return fail(ErrorCode::config, fmt::format("{}_env: the environment variable {} is not set or empty", field, env));
   }
   if (file.empty()) return std::string();
-  const auto unusable = [&](std::string_view why) {
-    return fail(ErrorCode::config, fmt::format("{}_file: {}", field, why));
+  const auto unusable = [&](std::string_view reason) {
+    return fail(ErrorCode::config, fmt::format("{}_file: {}", field, reason));
   };
   auto text = read_secret_file(file);
   if (!text) return unusable(text.error().message);
@@ -163,10 +163,10 @@ Result<std::string> secret(std::string_view field, const std::string& env, const
 Result<std::shared_ptr<FileSystem>> open_s3fs(const MountConfig& mount) {
   if constexpr (feature::kS3.built) {
     const S3Section& section = mount.s3;
-    auto secret_key = secret("s3.secret_access_key", section.secret_access_key_env, section.secret_access_key_file,
+    auto secret_key = read_secret("s3.secret_access_key", section.secret_access_key_env, section.secret_access_key_file,
                              section.given_secret_access_key);
     if (!secret_key) return std::unexpected(secret_key.error());
-    auto token = secret("s3.session_token", section.session_token_env, "", section.given_session_token);
+    auto token = read_secret("s3.session_token", section.session_token_env, "", section.given_session_token);
     if (!token) return std::unexpected(token.error());
     auto markers = s3::parse_marker_mode(section.directory_marker_mode);
     if (!markers) return std::unexpected(markers.error());
@@ -186,7 +186,7 @@ Result<std::shared_ptr<FileSystem>> open_s3fs(const MountConfig& mount) {
     config.markers = *markers;
     config.batch_delete = !section.disable_batch_delete;
     config.detect_content_type = section.auto_detect_content_type;
-    config.confirm_writes = section.confirm_writes && mount.cache;  // without a cache nobody needs it
+    config.confirm_writes = section.confirm_writes && mount.cache;  // only the cache needs it
     config.connect_timeout_ms = section.connect_timeout_ms;
     config.stall_timeout_ms = section.stall_timeout_ms;
     config.attempts = section.attempts;
@@ -202,7 +202,7 @@ Result<std::shared_ptr<FileSystem>> open_s3fs(const MountConfig& mount) {
 
 Result<std::shared_ptr<FileSystem>> open_sqlfs(const MountConfig& mount) {
   const SqlSection& section = mount.sql;
-  auto password = secret("sql.password", section.password_env, section.password_file, section.given_password);
+  auto password = read_secret("sql.password", section.password_env, section.password_file, section.given_password);
   if (!password) return std::unexpected(password.error());
   SqlConfig config;
   config.database = section.backend == "postgresql" ? SqlConfig::Database::postgresql
@@ -237,9 +237,9 @@ Result<redis::RedisConfig> redis_config(const CacheConfig& cache) {
     if (!endpoint) return std::unexpected(endpoint.error());
     out.endpoints.push_back(*std::move(endpoint));
   }
-  auto password = secret("redis.password", section.password_env, section.password_file, section.given_password);
+  auto password = read_secret("redis.password", section.password_env, section.password_file, section.given_password);
   if (!password) return std::unexpected(password.error());
-  auto sentinel = secret("redis.sentinel_password", section.sentinel_password_env, section.sentinel_password_file,
+  auto sentinel = read_secret("redis.sentinel_password", section.sentinel_password_env, section.sentinel_password_file,
                          section.given_sentinel_password);
   if (!sentinel) return std::unexpected(sentinel.error());
   out.credentials = {section.username, *password};
@@ -287,9 +287,9 @@ Result<std::shared_ptr<CacheProvider>> open_mooncake(const CacheConfig& cache, c
 
 Result<std::shared_ptr<CacheProvider>> open_yuanrong(const CacheConfig& cache, const std::shared_ptr<Log>& log) {
   const YuanrongSection& section = cache.yuanrong;
-  auto token = secret("yuanrong.token", section.token_env, section.token_file);
+  auto token = read_secret("yuanrong.token", section.token_env, section.token_file);
   if (!token) return std::unexpected(token.error());
-  auto key = secret("yuanrong.secret_key", section.secret_key_env, section.secret_key_file);
+  auto key = read_secret("yuanrong.secret_key", section.secret_key_env, section.secret_key_file);
   if (!key) return std::unexpected(key.error());
   return open_engine(yuanrong_engine(section, {*token, *key}), log);
 }
@@ -358,7 +358,7 @@ Result<std::shared_ptr<FileSystem>> open_backend(const MountConfig& mount, const
   for (const Backend& backend : kBackends) {
     if (mount.type == backend.name) return backend.open(mount);
   }
-  return fail(ErrorCode::config, fmt::format("backend \"{}\" is not in this build; it has {}", mount.type,
+  return fail(ErrorCode::config, fmt::format("backend \"{}\" is not in this build; available: {}", mount.type,
                                              fmt::join(known_backends(), ", ")));
 }
 
@@ -381,7 +381,7 @@ Result<std::shared_ptr<CacheProvider>> open_provider(const CacheConfig& cache, s
   for (const Provider& provider : kProviders) {
     if (cache.provider == provider.name) return provider.open(cache, log);
   }
-  return fail(ErrorCode::config, fmt::format("cache provider \"{}\" is not in this build; it has {}", cache.provider,
+  return fail(ErrorCode::config, fmt::format("cache provider \"{}\" is not in this build; available: {}", cache.provider,
                                              fmt::join(available_providers(), ", ")));
 }
 
@@ -425,7 +425,7 @@ PathLocksConfig path_locks_config(const Config& config, std::shared_ptr<MountTab
 Result<std::shared_ptr<const KeyRing>> open_keys(const EncryptionConfig& encryption) {
   if (!encryption.given()) return std::shared_ptr<const KeyRing>();
   constexpr const char* kField = "encryption.root_key";
-  const auto text = secret(kField, encryption.root_key_env, encryption.root_key_file);
+  const auto text = read_secret(kField, encryption.root_key_env, encryption.root_key_file);
   if (!text) return std::unexpected(text.error());
   const auto root = parse_root_key(*text);
   if (!root) return fail(ErrorCode::config, fmt::format("{}: {}", kField, root.error().message));

@@ -1,6 +1,6 @@
-// Factories: a backend or a provider from its section of the configuration, by name.
+// Factories that create backends, cache providers and related objects from the configuration.
 //
-// The only place that knows which kinds this build has. Thread-safety: pure functions.
+// Only this module knows which backends and providers are in the build. Thread-safety: no shared state.
 #pragma once
 
 #include <memory>
@@ -35,21 +35,21 @@ std::vector<std::string> available_providers();
 // Does not open the provider. Errors: config, naming the build option or the missing file.
 Result<void> check_provider_available(const CacheConfig& cache);
 
-// Errors: config, naming the kind, when it is unknown or not in this build; those of the backend itself, such as a
-// directory that does not exist. Queues in Redis use `redis`, or else a new client for the server in `cache`.
+// Queues in Redis use `redis`, or else a new client for the server in `cache`. Errors: config if the backend type is
+// unknown or not in this build; those of the backend, such as a missing directory.
 Result<std::shared_ptr<FileSystem>> open_backend(const MountConfig& mount, const CacheConfig& cache,
                                                  std::shared_ptr<redis::RedisClient> redis = nullptr);
 
-// What an operator should know of a backend that works, a sentence each. Asks nobody.
+// Returns the warnings about an open backend, one sentence each. Does no I/O.
 std::vector<std::string> warnings_of(const FileSystem& backend);
 
-// What an s3fs asked of its store; nullptr for other backends. Lives as long as the backend.
+// Returns the request statistics of an s3fs backend, or nullptr for other backends. Valid as long as the backend.
 const s3::S3Stats* s3_stats_of(const FileSystem& backend);
 
-// Errors: config, naming the provider, when it is unknown or not in this build; those of the provider.
+// Errors: config if the provider is unknown or not in this build; those of the provider.
 Result<std::shared_ptr<CacheProvider>> open_provider(const CacheConfig& cache, std::shared_ptr<Log> log = nullptr);
 
-// Redis itself, where `cache` says it is, for what is kept there besides the cache. Errors: config.
+// Opens a client for the Redis server in `cache`, for data other than cache entries. Errors: config.
 Result<std::unique_ptr<redis::RedisClient>> open_redis_client(const CacheConfig& cache);
 // Like open_redis_client(), for callers that are also built without Redis support.
 Result<std::shared_ptr<redis::RedisClient>> open_shared_redis_client(const CacheConfig& cache);
@@ -60,11 +60,12 @@ PathLocksConfig path_locks_config(const Config& config, std::shared_ptr<MountTab
                                   std::shared_ptr<MountTable> shared_backends,
                                   std::shared_ptr<redis::RedisClient> redis);
 
-// Memory of this process for the near tier in front of `provider`; nullptr where it is turned off or of no use (the
-// provider is in this process itself). Errors: full (no address space).
+// Creates the in-process store of the near cache in front of `provider`. Returns nullptr if the near cache is disabled
+// or `provider` is itself in this process. Errors: full if the address space cannot be reserved.
 Result<std::shared_ptr<CacheProvider>> open_near_memory(const CacheConfig& cache, const CacheProvider& provider);
 
-// The keys of encrypted mounts; nullptr where no root key is given. Errors: config (it cannot be read, or is none).
+// Loads the root key of encrypted mounts. Returns nullptr if none is configured.
+// Errors: config if the key is unreadable or malformed.
 Result<std::shared_ptr<const KeyRing>> open_keys(const EncryptionConfig& encryption);
 
 }  // namespace ragfs

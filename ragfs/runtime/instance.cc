@@ -15,14 +15,14 @@
 namespace ragfs {
 namespace {
 
-std::unexpected<Error> no_cache() { return fail(ErrorCode::not_supported, "there is no cache in this configuration"); }
+std::unexpected<Error> no_cache() { return fail(ErrorCode::not_supported, "no cache is configured"); }
 
 // A mount inside the storage of another mount shares files with it, so both use the cache keys of the outermost one.
 // Errors: those of opening the outermost backend.
-Result<IdentityPlace> identity_place_of(const MountConfig& mount, const Config& config) {
-  IdentityPlace place;
+Result<IdentityLocation> identity_location_of(const MountConfig& mount, const Config& config) {
+  IdentityLocation result;
   const std::string location = storage_location(mount);
-  if (location.empty()) return place;
+  if (location.empty()) return result;
   const MountConfig* outermost = nullptr;
   std::string top = location;
   for (const MountConfig& other : config.mounts) {
@@ -32,13 +32,13 @@ Result<IdentityPlace> identity_place_of(const MountConfig& mount, const Config& 
       top = std::move(candidate);
     }
   }
-  if (outermost == nullptr) return place;
+  if (outermost == nullptr) return result;
   const auto opened = open_backend(*outermost, config.cache);
   if (!opened) return std::unexpected(opened.error());
-  place.identity = (*opened)->traits().identity;
-  place.local_dir = outermost->local_dir;
-  place.prefix = location.substr(top == "/" ? 0 : top.size());
-  return place;
+  result.identity = (*opened)->traits().identity;
+  result.local_dir = outermost->local_dir;
+  result.prefix = location.substr(top == "/" ? 0 : top.size());
+  return result;
 }
 
 }  // namespace
@@ -88,18 +88,18 @@ Result<std::unique_ptr<Instance>> Instance::open(const Config& config) {
 
 Result<void> Instance::mount_configured() {
   std::vector<OpenedMount> opened;
-  std::vector<std::string> places;
+  std::vector<std::string> error_prefixes;
   for (size_t i = 0; i < config_.mounts.size(); ++i) {
-    places.push_back(config_.place(fmt::format("storage.agfs.mounts[{}]", i)));
+    error_prefixes.push_back(config_.place(fmt::format("storage.agfs.mounts[{}]", i)));
     auto mount = open_mount(config_.mounts[i]);
-    if (!mount) return mount_error(places.back(), mount.error());
+    if (!mount) return mount_error(error_prefixes.back(), mount.error());
     opened.push_back(*std::move(mount));
   }
   std::vector<std::string> warnings = config_.warnings;
   if (auto started = open_cache(config_, opened, nullptr, warnings); !started) return started;
   add_warnings(warnings);
   for (size_t i = 0; i < opened.size(); ++i) {
-    if (auto attached = attach_and_warn(opened[i], {.error_prefix = places[i]}); !attached) return attached;
+    if (auto attached = attach_and_warn(opened[i], {.error_prefix = error_prefixes[i]}); !attached) return attached;
   }
   return {};
 }
@@ -112,11 +112,11 @@ Result<OpenedMount> Instance::open_mount(const MountConfig& mount) const {
   auto backend = open_backend(mount);
   if (!backend) return std::unexpected(std::move(backend.error()));
   if (!mount.durability.empty()) {
-    const Result<Durability> wanted = parse_durability(mount.durability);
-    if (!wanted) return std::unexpected(wanted.error());
-    if (auto held = check_durability((*backend)->traits(), *wanted); !held) return std::unexpected(held.error());
+    const Result<Durability> durability = parse_durability(mount.durability);
+    if (!durability) return std::unexpected(durability.error());
+    if (auto supported = check_durability((*backend)->traits(), *durability); !supported) return std::unexpected(supported.error());
   }
-  auto identity = identity_place_of(mount, config_);
+  auto identity = identity_location_of(mount, config_);
   if (!identity) return std::unexpected(std::move(identity.error()));
   return OpenedMount{&mount, *std::move(backend), *std::move(identity)};
 }
@@ -125,8 +125,8 @@ Result<void> Instance::open_cache(const Config& config, const std::vector<Opened
                                   std::shared_ptr<Log> log, std::vector<std::string>& warnings) {
   auto opened = CacheLayer::open(config, mounts, warnings, std::move(log));
   if (!opened) return std::unexpected(std::move(opened.error()));
-  CacheLayer* none = nullptr;
-  if (!cache_.compare_exchange_strong(none, opened->get())) {  // another thread was faster
+  CacheLayer* expected = nullptr;
+  if (!cache_.compare_exchange_strong(expected, opened->get())) {  // another thread was faster
     warnings.clear();
     return {};
   }
@@ -150,8 +150,8 @@ Result<void> Instance::attach(const OpenedMount& mount, const AttachOptions& opt
 Result<void> Instance::attach_and_warn(const OpenedMount& mount, const AttachOptions& options) {
   AttachReport report;
   if (mount.config->durability.empty() && mount.config->is_persistent()) {
-    if (const auto held = check_durability(mount.backend->traits(), Durability::sync); !held) {
-      report.warnings.push_back(fmt::format("{}: {}", options.error_prefix, held.error().message));
+    if (const auto supported = check_durability(mount.backend->traits(), Durability::sync); !supported) {
+      report.warnings.push_back(fmt::format("{}: {}", options.error_prefix, supported.error().message));
     }
   }
   Result<void> attached = start_cache(mount, nullptr, report.warnings);
@@ -274,7 +274,7 @@ Result<void> Instance::check_provider(Deadline deadline) {
 
 Result<std::string> Instance::try_provider(Deadline deadline) {
   if (!has_cache()) return no_cache();
-  return cache()->try_engine(deadline);
+  return cache()->try_provider(deadline);
 }
 
 std::vector<MountedBackend> Instance::backends() const { return mounts_.backends(); }
@@ -288,7 +288,7 @@ std::vector<std::string> Instance::backend_warnings() const {
 }
 
 std::vector<std::string> Instance::provider_warnings(Deadline deadline) {
-  return has_cache() ? cache()->engine_warnings(deadline) : std::vector<std::string>();
+  return has_cache() ? cache()->provider_warnings(deadline) : std::vector<std::string>();
 }
 
 Result<void> Instance::close(Deadline deadline) {

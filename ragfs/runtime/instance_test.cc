@@ -1,15 +1,12 @@
 #include "ragfs/runtime/instance.h"
 
 #include <gtest/gtest.h>
-
-#include <iterator>
-
-#include <fstream>
-
 #include <stdlib.h>
 
 #include <cstdlib>
 #include <filesystem>
+#include <fstream>
+#include <iterator>
 #include <regex>
 #include <system_error>
 #include <thread>
@@ -34,8 +31,8 @@ class InstanceTest : public ::testing::Test {
   }
   Instance& instance() { return **opened_; }
   std::string read(std::string_view path) {
-    const auto got = instance().fs().read(ctx_, P(path), 0, 0);
-    return got ? got->str() : "<" + std::string(kind_name(got.error().code)) + ">";
+    const auto data = instance().fs().read(ctx_, P(path), 0, 0);
+    return data ? data->str() : "<" + std::string(kind_name(data.error().code)) + ">";
   }
   bool write(std::string_view path, std::string_view data) {
     return instance().fs().write(ctx_, P(path), data, 0, WriteFlag::create).has_value();
@@ -45,29 +42,29 @@ class InstanceTest : public ::testing::Test {
   Result<std::unique_ptr<Instance>> opened_;
 };
 
-TEST_F(InstanceTest, ReadingAheadIsSwitchedOnByItsKeyAndStoppedFirstWithinABound) {
+TEST_F(InstanceTest, CloseStopsPrefetchFirstAndMeetsItsDeadline) {
   start("      - {path: /a, type: memfs}\n", "      prefetch: {enabled: true, concurrency: 1}\n");
   ASSERT_TRUE(opened_) << opened_.error().message;
   for (const char* directory : {"/a/d", "/a/d/one", "/a/d/two"})
     ASSERT_TRUE(instance().fs().mkdir(ctx_, P(directory), 0755));
   for (const char* file : {"/a/d/one/.abstract.md", "/a/d/two/.abstract.md"}) ASSERT_TRUE(write(file, "abstract"));
   ASSERT_TRUE(instance().flush_cache());
-  const auto held = PausePoints::arm("fill.after_backend_read");
+  const auto paused = PausePoints::arm("fill.after_backend_read");
   ASSERT_TRUE(instance().fs().read_dir(ctx_, P("/a/d")));
-  ASSERT_TRUE(held->wait_for_arrival());
+  ASSERT_TRUE(paused->wait_for_arrival());
   std::vector<std::string> order;
   PausePoints::set_handler("close.prefetch_stopped", [&] { order.emplace_back("prefetch"); });
   PausePoints::set_handler("close.stopped", [&] { order.emplace_back("fills"); });
-  const int64_t began_ns = Clock::system().monotonic_ns();
+  const int64_t start_ns = Clock::system().monotonic_ns();
   (void)instance().close(Deadline::in_ms(400));
-  EXPECT_LT(Clock::system().monotonic_ns() - began_ns, 10'000'000'000);
+  EXPECT_LT(Clock::system().monotonic_ns() - start_ns, 10'000'000'000);
   EXPECT_EQ(order, (std::vector<std::string>{"prefetch", "fills"}));
-  held->release();
-  opened_ = fail(ErrorCode::internal, "gone");
+  paused->release();
+  opened_ = nullptr;
   PausePoints::clear();
 }
 
-class HotKeysOfAnInstance : public InstanceTest {
+class InstanceHotKeys : public InstanceTest {
  protected:
   void SetUp() override {
     std::string name = (std::filesystem::temp_directory_path() / "ragfs_hot_XXXXXX").string();
@@ -77,17 +74,17 @@ class HotKeysOfAnInstance : public InstanceTest {
     for (const char* file : {"hot.md", "warm.md", "cold.md"}) std::ofstream(home_ + "/tree/docs/" + file) << file;
   }
   void TearDown() override {
-    opened_ = fail(ErrorCode::internal, "gone");
+    opened_ = nullptr;
     std::filesystem::remove_all(home_);
   }
-  void begin(const std::string& more = "") {
+  void start_run(const std::string& cache_settings = "") {
     start("      - {path: /t, type: localfs, local_dir: " + home_ + "/tree}\n",
-          "      state_dir: " + home_ + "/state\n" + more);
+          "      state_dir: " + home_ + "/state\n" + cache_settings);
     ASSERT_TRUE(opened_) << opened_.error().message;
   }
-  void end() {
+  void end_run() {
     ASSERT_TRUE(instance().close(Deadline::in_ms(5'000)));
-    opened_ = fail(ErrorCode::internal, "gone");
+    opened_ = nullptr;
   }
   uint64_t count(std::string_view name) {
     for (const auto& [counter, value] : instance().cache_report().counters) {
@@ -98,8 +95,8 @@ class HotKeysOfAnInstance : public InstanceTest {
   std::string home_;
 };
 
-TEST_F(HotKeysOfAnInstance, WhatWasReadMostIsKnownAndKnownToTheNextRun) {
-  begin();
+TEST_F(InstanceHotKeys, AreCountedAndSurviveARestart) {
+  start_run();
   for (int i = 0; i < 5; ++i) EXPECT_EQ(read("/t/docs/hot.md"), "hot.md");
   for (int i = 0; i < 3; ++i) EXPECT_EQ(read("/t/docs/warm.md"), "warm.md");
   const auto keys = instance().hot_keys(P("/"), 10);
@@ -109,8 +106,8 @@ TEST_F(HotKeysOfAnInstance, WhatWasReadMostIsKnownAndKnownToTheNextRun) {
   EXPECT_EQ((*keys)[1], (HotKey{"/t/docs/warm.md", ObjectKind::file, 3}));
   EXPECT_EQ(instance().hot_keys(P("/t/docs"), 1)->size(), 1U);
   EXPECT_TRUE(instance().hot_keys(P("/t/other"), 1)->empty());
-  end();
-  begin();
+  end_run();
+  start_run();
   EXPECT_EQ((*instance().hot_keys(P("/"), 1))[0].path, "/t/docs/hot.md");
   std::filesystem::remove(home_ + "/tree/docs/warm.md");
   const auto report = instance().warm_cache(ctx_, P("/t"));
@@ -119,49 +116,49 @@ TEST_F(HotKeysOfAnInstance, WhatWasReadMostIsKnownAndKnownToTheNextRun) {
   EXPECT_EQ(report->read, 1U);
   EXPECT_EQ(report->bytes, 6U);
   EXPECT_EQ(report->gone, 1U);
-  EXPECT_EQ(count("file_miss"), 0U) << "warming is nobody's miss";
+  EXPECT_EQ(count("file_miss"), 0U) << "warming does not count as a miss";
   EXPECT_EQ(read("/t/docs/hot.md"), "hot.md");
   EXPECT_EQ(count("file_hit"), 1U);
   EXPECT_EQ(instance().warm_cache(ctx_, P("/t"))->cached, 1U);
 }
 
-TEST_F(HotKeysOfAnInstance, WarmOnStartReadsThemBesideTheReaders) {
-  begin();
+TEST_F(InstanceHotKeys, WarmOnStartLoadsThemInTheBackground) {
+  start_run();
   (void)read("/t/docs/hot.md");
-  end();
-  begin("      warm_on_start: true\n");
+  end_run();
+  start_run("      warm_on_start: true\n");
   for (int i = 0; i < 10'000 && count("prefetch_filled") == 0; ++i) std::this_thread::yield();
-  const Deadline until = Deadline::in_ms(10'000);
-  while (count("prefetch_filled") == 0 && !until.expired()) std::this_thread::yield();
+  const Deadline deadline = Deadline::in_ms(10'000);
+  while (count("prefetch_filled") == 0 && !deadline.expired()) std::this_thread::yield();
   EXPECT_EQ(read("/t/docs/hot.md"), "hot.md");
   EXPECT_EQ(count("file_hit"), 1U);
   EXPECT_EQ(count("file_miss"), 0U);
-  EXPECT_EQ(count("prefetch_triggered"), 0U) << "reading ahead is still off";
+  EXPECT_EQ(count("prefetch_triggered"), 0U) << "prefetching is still off";
 }
 
-TEST_F(HotKeysOfAnInstance, AFileThatIsDamagedOrOfAnotherTreeIsNothing) {
-  begin();
+TEST_F(InstanceHotKeys, CorruptFileIsIgnored) {
+  start_run();
   (void)read("/t/docs/hot.md");
-  end();
+  end_run();
   const std::string file = home_ + "/state/hot_keys";
   ASSERT_TRUE(std::filesystem::exists(file));
   EXPECT_EQ(std::filesystem::status(file).permissions(),
             std::filesystem::perms::owner_read | std::filesystem::perms::owner_write);
   std::fstream(file, std::ios::in | std::ios::out | std::ios::binary).seekp(40).put('!');
-  begin();
+  start_run();
   EXPECT_TRUE(instance().hot_keys(P("/"), 10)->empty());
   EXPECT_EQ(read("/t/docs/hot.md"), "hot.md");
 }
 
-TEST_F(HotKeysOfAnInstance, TheirKeyTurnsThemOff) {
-  begin("      hot_keys: false\n");
+TEST_F(InstanceHotKeys, CanBeDisabled) {
+  start_run("      hot_keys: false\n");
   (void)read("/t/docs/hot.md");
   EXPECT_TRUE(instance().hot_keys(P("/"), 10)->empty());
-  end();
+  end_run();
   EXPECT_FALSE(std::filesystem::exists(home_ + "/state/hot_keys"));
 }
 
-TEST_F(InstanceTest, MountsShareOneProviderAndEachHasItsSwitch) {
+TEST_F(InstanceTest, CacheCanBeDisabledPerMount) {
   start(
       "      - {path: /a, type: memfs}\n      - {path: /b, type: memfs}\n"
       "      - {path: /off, type: memfs, cache: false}\n");
@@ -173,10 +170,10 @@ TEST_F(InstanceTest, MountsShareOneProviderAndEachHasItsSwitch) {
   }
   const CacheReport report = instance().cache_report();
   EXPECT_EQ(report.provider, "embedded");
-  EXPECT_EQ(report.hits, 6U) << "three reads of each cached file, none of the other";
+  EXPECT_EQ(report.hits, 6U) << "three hits for each of the two cached mounts";
 }
 
-TEST_F(InstanceTest, NothingMovesAcrossMountsAndTheRootListsThem) {
+TEST_F(InstanceTest, RejectsRenameAcrossMountsAndListsThemAtTheRoot) {
   start("      - {path: /a, type: memfs}\n      - {path: /b, type: memfs}\n");
   ASSERT_TRUE(opened_);
   ASSERT_TRUE(write("/a/f", "x"));
@@ -187,20 +184,20 @@ TEST_F(InstanceTest, NothingMovesAcrossMountsAndTheRootListsThem) {
   EXPECT_EQ(root->size(), 2U);
 }
 
-TEST_F(InstanceTest, AProviderThatThisBuildLacksEndsTheStartByItsNameInEveryMode) {
+TEST_F(InstanceTest, UnknownProviderFailsInEveryMode) {
   Config config = *parse_config("storage: {agfs: {mounts: [{path: /, type: memfs}]}}", "t.yaml");
   config.cache.provider = "engine_of_tomorrow";
   for (const char* mode : {"bypass", "strict"}) {
     config.cache.failure_mode = mode;
-    const auto refused = Instance::open(config);
-    ASSERT_FALSE(refused) << mode;
-    EXPECT_EQ(refused.error().code, ErrorCode::config);
-    EXPECT_NE(refused.error().message.find("engine_of_tomorrow"), std::string::npos) << refused.error().message;
+    const auto opened = Instance::open(config);
+    ASSERT_FALSE(opened) << mode;
+    EXPECT_EQ(opened.error().code, ErrorCode::config);
+    EXPECT_NE(opened.error().message.find("engine_of_tomorrow"), std::string::npos) << opened.error().message;
   }
 }
 
-// Nothing listens there: bypass starts and serves the backends, strict does not start.
-TEST_F(InstanceTest, AProviderThatDoesNotAnswerAtStartEndsItInStrictModeOnly) {
+// Nothing listens on port 1. Bypass mode starts and reads from the backends; strict mode fails.
+TEST_F(InstanceTest, UnreachableProviderFailsOnlyInStrictMode) {
   const std::string mounts = "      - {path: /, type: memfs}\n";
   const std::string engine =
       "      provider: redis\n      redis: {endpoints: ['redis://127.0.0.1:1']}\n      operation_timeout_ms: 200\n";
@@ -218,7 +215,7 @@ TEST_F(InstanceTest, AProviderThatDoesNotAnswerAtStartEndsItInStrictModeOnly) {
   EXPECT_EQ(instance().cache_report().hits, 0U);
 }
 
-TEST_F(InstanceTest, WithoutACacheItsCommandsSaySo) {
+TEST_F(InstanceTest, CacheCommandsFailWithoutACache) {
   start("      - {path: /, type: memfs}\n", "      enabled: false\n");
   ASSERT_TRUE(opened_);
   ASSERT_TRUE(write("/f", "x"));
@@ -229,7 +226,7 @@ TEST_F(InstanceTest, WithoutACacheItsCommandsSaySo) {
   EXPECT_EQ(instance().invalidate(P("/f")).error().code, ErrorCode::not_supported);
 }
 
-TEST_F(InstanceTest, ADirectoryThatIsNotThereEndsTheStartAndNamesTheLine) {
+TEST_F(InstanceTest, MissingDirectoryErrorNamesTheConfigLine) {
   start("      - {path: /, type: localfs, local_dir: /nowhere/at/all}\n");
   ASSERT_FALSE(opened_);
   EXPECT_EQ(opened_.error().code, ErrorCode::config);
@@ -237,7 +234,7 @@ TEST_F(InstanceTest, ADirectoryThatIsNotThereEndsTheStartAndNamesTheLine) {
   EXPECT_NE(opened_.error().message.find("/nowhere/at/all"), std::string::npos) << opened_.error().message;
 }
 
-TEST_F(InstanceTest, PurgeErasesOneAccountsObjectsAndNoOther) {
+TEST_F(InstanceTest, PurgeErasesOnlyOneAccount) {
   MountConfig mount;
   mount.path = "/";
   mount.type = "memfs";
@@ -259,7 +256,7 @@ TEST_F(InstanceTest, PurgeErasesOneAccountsObjectsAndNoOther) {
   EXPECT_EQ(instance->purge_account("acct").value(), 1U);
   EXPECT_TRUE(hits("/acct2/f"));
   EXPECT_FALSE(hits("/acct/f"));
-  EXPECT_TRUE(hits("/acct/f")) << "and is cached anew";
+  EXPECT_TRUE(hits("/acct/f")) << "the miss cached it again";
   EXPECT_EQ(instance->purge_account("name with spaces that is longer than a key's part").value(), 1U);
   EXPECT_EQ(instance->purge_account("nobody").value(), 0U);
   config.cache.enabled = false;
@@ -267,7 +264,7 @@ TEST_F(InstanceTest, PurgeErasesOneAccountsObjectsAndNoOther) {
   EXPECT_EQ(Instance::open(config).value()->purge_account("acct").error().code, ErrorCode::not_supported);
 }
 
-TEST_F(InstanceTest, SlowCallsOfABackendGoToTheLogFile) {
+TEST_F(InstanceTest, LogsSlowBackendCalls) {
   std::string name = ::testing::TempDir() + "slow-XXXXXX";
   ASSERT_NE(::mkdtemp(name.data()), nullptr);
   MountConfig mount;
@@ -285,7 +282,7 @@ TEST_F(InstanceTest, SlowCallsOfABackendGoToTheLogFile) {
     const auto instance = Instance::open(config).value();
     EXPECT_TRUE(instance->fs().write(Context(), *Path::parse("/m/f"), "data", 0, WriteFlag::create));
   }
-  EXPECT_EQ(logged(), "") << "nothing takes a second here";
+  EXPECT_EQ(logged(), "") << "no call exceeds the default threshold";
   std::filesystem::create_directory(name + "/files");
   config.mounts[0].type = "localfs";
   config.mounts[0].local_dir = name + "/files";
@@ -294,7 +291,7 @@ TEST_F(InstanceTest, SlowCallsOfABackendGoToTheLogFile) {
   {
     const auto instance = Instance::open(config).value();
     PausePoints::set_handler("localfs.before_rename", [] {
-      for (const Deadline past = Deadline::in_ms(5); !past.expired();) std::this_thread::yield();
+      for (const Deadline wait = Deadline::in_ms(5); !wait.expired();) std::this_thread::yield();
     });
     EXPECT_TRUE(instance->fs().write(Context(), *Path::parse("/m/f"), "data", 0, WriteFlag::create));
     PausePoints::clear();
@@ -306,7 +303,7 @@ TEST_F(InstanceTest, SlowCallsOfABackendGoToTheLogFile) {
   std::filesystem::remove_all(name);
 }
 
-TEST_F(InstanceTest, WhatBecomesOfACacheDiskIsOnThePageOfMetrics) {
+TEST_F(InstanceTest, MetricsReportCacheDiskState) {
   std::string name = ::testing::TempDir() + "disk-XXXXXX";
   ASSERT_NE(::mkdtemp(name.data()), nullptr);
   const std::string disk = name + "/disk";
@@ -315,7 +312,7 @@ TEST_F(InstanceTest, WhatBecomesOfACacheDiskIsOnThePageOfMetrics) {
                                                 "/state\n      embedded: {disk: {directories: ['" + disk +
                                                 "'], capacity_bytes: 64MiB, bucket_bytes: 1MiB}}\n");
   ASSERT_TRUE(opened_) << opened_.error().message;
-  // The value of a series, as /metrics shows it; -1 when it is not there.
+  // Returns the value of a series in /metrics, or -1 if it is absent.
   const auto value = [&](const std::string& series) {
     MetricsPage page;
     add_cache_metrics(page, instance().cache_report());
@@ -329,14 +326,14 @@ TEST_F(InstanceTest, WhatBecomesOfACacheDiskIsOnThePageOfMetrics) {
   EXPECT_EQ(value("ragfs_store_disk_checks_total"), 0);
   EXPECT_EQ(value("ragfs_store_disk_check_ns_total"), 0);
   std::ofstream(disk + "/DRAIN").close();
-  const Deadline until = Deadline::in_ms(20'000);
-  while (value(fenced) != 1 && !until.expired()) std::this_thread::yield();
+  const Deadline deadline = Deadline::in_ms(20'000);
+  while (value(fenced) != 1 && !deadline.expired()) std::this_thread::yield();
   EXPECT_EQ(value(fenced), 1);
-  opened_ = fail(ErrorCode::internal, "gone");
+  opened_ = nullptr;
   std::filesystem::remove_all(name);
 }
 
-TEST_F(InstanceTest, OffAsksTheBackendAndOnServesNothingOld) {
+TEST_F(InstanceTest, NoStaleReadAfterTurningCacheOffAndOn) {
   start("      - {path: /, type: memfs}\n");
   ASSERT_TRUE(opened_);
   ASSERT_TRUE(write("/f", "one"));
@@ -372,7 +369,7 @@ class OverlappingMounts : public InstanceTest {
   std::string directory_;
 };
 
-TEST_F(OverlappingMounts, AreCachedUnderOneIdentityInWhateverOrderTheyAreNamed) {
+TEST_F(OverlappingMounts, ShareOneIdentityInAnyOrder) {
   start(local("/inner", "/a/sub") + local("/innermost", "/a/sub/innermost") + local("/outer", "") +
         local("/same", "/a/../a/sub"));
   ASSERT_TRUE(opened_) << opened_.error().message;
@@ -384,13 +381,13 @@ TEST_F(OverlappingMounts, AreCachedUnderOneIdentityInWhateverOrderTheyAreNamed) 
     ASSERT_TRUE(write(writer, "by " + writer));
     const uint64_t hits = instance().cache_report().hits;
     for (const std::string& reader : names) EXPECT_EQ(read(reader), "by " + writer) << reader;
-    EXPECT_EQ(instance().cache_report().hits, hits + names.size()) << "one object, four names";
+    EXPECT_EQ(instance().cache_report().hits, hits + names.size()) << "all four paths share one cache entry";
   }
   ASSERT_TRUE(instance().fs().remove_all(ctx_, P("/inner/innermost")));
   for (const std::string& reader : names) EXPECT_NE(read(reader), "by " + names.back()) << reader;
 }
 
-TEST_F(OverlappingMounts, ADirectoryThatIsMountedAgainShowsWhatHappenedMeanwhile) {
+TEST_F(OverlappingMounts, RemountSeesChangesMadeInBetween) {
   start("      - {path: /mem, type: memfs}\n");
   ASSERT_TRUE(opened_);
   MountConfig inner;
@@ -403,14 +400,14 @@ TEST_F(OverlappingMounts, ADirectoryThatIsMountedAgainShowsWhatHappenedMeanwhile
   ASSERT_TRUE(write("/x/f", "first"));
   EXPECT_EQ(read("/x/f"), "first");
   outer.path = "/y";
-  EXPECT_EQ(instance().mount(outer).error().code, ErrorCode::config) << "at run time overlapping mounts are refused";
+  EXPECT_EQ(instance().mount(outer).error().code, ErrorCode::config) << "an overlapping mount is rejected after start-up";
   ASSERT_TRUE(instance().unmount(P("/x")) && instance().mount(outer));
   ASSERT_TRUE(write("/y/a/sub/f", "second"));
   ASSERT_TRUE(instance().unmount(P("/y")) && instance().mount(inner));
   EXPECT_EQ(read("/x/f"), "second");
 }
 
-TEST_F(OverlappingMounts, TwoThatAreMountedAtOnceAreNotBothTaken) {
+TEST_F(OverlappingMounts, ConcurrentMountIsRejected) {
   start("      - {path: /mem, type: memfs}\n");
   ASSERT_TRUE(opened_);
   MountConfig outer;
@@ -429,7 +426,7 @@ TEST_F(OverlappingMounts, TwoThatAreMountedAtOnceAreNotBothTaken) {
   mounting.join();
   EXPECT_TRUE(first);
   ASSERT_TRUE(instance().unmount(P("/outer")));
-  EXPECT_TRUE(instance().mount(inner)) << "nothing is left reserved";
+  EXPECT_TRUE(instance().mount(inner)) << "the reservation was released";
 }
 
 }  // namespace

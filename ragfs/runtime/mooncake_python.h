@@ -1,14 +1,14 @@
-// mooncake_python(): the interpreter that runs the host on the client of Mooncake's wheel.
+// Selects the Python interpreter for mooncake_host.py, which uses the client from Mooncake's wheel.
 //
-// Thread-safety: a pure function, but for the environment and a file that it looks for.
+// Thread-safety: no shared state. The function reads the environment and checks for a file.
 #pragma once
 
 #include <string>
 
 namespace ragfs {
 
-// The first there is of: `configured`; $MOONCAKE_PYTHON; the one of build/venv, where `host`, the host's file, lies in
-// a build beside it; python3.
+// Returns the first of these that exists: `configured`, $MOONCAKE_PYTHON, the interpreter in build/venv if the script
+// `host` is in a build directory next to it, and "python3".
 std::string mooncake_python(const std::string& configured, const std::string& host);
 
 }  // namespace ragfs

@@ -39,8 +39,8 @@ bool location_contains(const std::string& outer, const std::string& inner) {
 
 std::string storage_location(const MountConfig& mount) {
   if (mount.type == "s3fs") {
-    const auto place = Path::parse(fmt::format("/{}/{}/{}", mount.s3.endpoint, mount.s3.bucket, mount.s3.prefix));
-    return place ? place->text() : "";
+    const auto path = Path::parse(fmt::format("/{}/{}/{}", mount.s3.endpoint, mount.s3.bucket, mount.s3.prefix));
+    return path ? path->text() : "";
   }
   if (mount.type != "localfs") return "";
   std::error_code error;

@@ -36,9 +36,9 @@ struct Registry {
   std::map<std::string, Slot> slots RAGFS_GUARDED_BY(mutex);
 };
 
-// The process's one. A child of fork() has nothing open, and the parent's mutex may stand locked there: it takes a new
-// one, and what the parent had is left where it is.
-Registry& registry() {
+// Returns the registry of this process. A child of fork() creates a new one and leaks the parent's, whose mutex may be
+// locked.
+Registry& process_registry() {
   static std::atomic<Registry*> current{nullptr};
   Registry* seen = current.load();
   while (seen == nullptr || seen->process != ::getpid()) {
@@ -52,9 +52,9 @@ bool wants_cache(const CacheConfig& cache) { return cache.enabled && cache.provi
 
 CoherenceConfig coherence_config(const CacheConfig& cache) {
   CoherenceConfig out;
-  out.batch_width = 16;  // as many as an s3fs has under way for a call of its own
+  out.batch_width = 16;  // matches the parallel requests of one s3fs call
   out.name_space = cache.name_space;
-  // Without a cache there is nothing that a mutation could fail to tell.
+  // Without a cache, invalidation cannot fail.
   const bool strict = cache.failure_mode == "strict" && wants_cache(cache);
   out.failure_mode = strict ? FailureMode::strict : FailureMode::bypass;
   out.default_ttl_ms = cache.default_ttl_seconds * 1000;
@@ -76,7 +76,7 @@ CoherenceConfig coherence_config(const CacheConfig& cache) {
   return out;
 }
 
-// What one client cannot have otherwise than another: the provider, and how it and the domain work.
+// Returns the settings that must be equal for all clients of a namespace: those of the provider and the domain.
 std::vector<std::pair<std::string, std::string>> shared_settings(const Config& config) {
   const std::string prefix = "storage.agfs.cache.";
   std::vector<std::pair<std::string, std::string>> out;
@@ -98,64 +98,64 @@ std::vector<std::pair<std::string, std::string>> shared_settings(const Config& c
 
 Result<std::shared_ptr<ProcessCache>> ProcessCache::join(const Config& config, const std::vector<BackendUse>& backends,
                                                          std::shared_ptr<Log> log, std::vector<std::string>& warnings) {
-  Registry& all = registry();
+  Registry& registry = process_registry();
   const std::string& name = config.cache.name_space;
-  const Deadline until = Deadline::in_ms(kRegistryTimeoutMs);
+  const Deadline deadline = Deadline::in_ms(kRegistryTimeoutMs);
   std::shared_ptr<ProcessCache> cache;
   {
-    MutexLock lock(all.mutex);
+    MutexLock lock(registry.mutex);
     while (true) {
-      const auto found = all.slots.find(name);
-      if (found == all.slots.end()) break;
+      const auto found = registry.slots.find(name);
+      if (found == registry.slots.end()) break;
       if (found->second.state == Registry::State::open) {
         cache = found->second.cache.lock();
-        if (cache == nullptr) break;  // its last client went without closing it
+        if (cache == nullptr) break;  // its last client was destroyed without leave()
         if (auto joinable = cache->check_joinable(config, warnings); !joinable)
           return std::unexpected(joinable.error());
         ++found->second.clients;
         return cache;
       }
-      if (!all.changed.wait_until(all.mutex, until)) {
+      if (!registry.changed.wait_until(registry.mutex, deadline)) {
         return fail(ErrorCode::unavailable,
-                    fmt::format("namespace {} is being opened or closed by this process for too long", name));
+                    fmt::format("timed out waiting for another client in this process to open or close namespace {}", name));
       }
     }
-    all.slots[name] = {Registry::State::opening, {}, 1};
+    registry.slots[name] = {Registry::State::opening, {}, 1};
   }
   cache = std::make_shared<ProcessCache>(Private());
   cache->log_ = std::move(log);
   const Result<void> opened = cache->open(config, backends, warnings);
-  MutexLock lock(all.mutex);
-  all.changed.notify_all();
+  MutexLock lock(registry.mutex);
+  registry.changed.notify_all();
   if (!opened) {
-    all.slots.erase(name);
+    registry.slots.erase(name);
     return std::unexpected(opened.error());
   }
-  all.slots[name] = {Registry::State::open, cache, 1};
+  registry.slots[name] = {Registry::State::open, cache, 1};
   return cache;
 }
 
 Result<void> ProcessCache::check_joinable(const Config& config, std::vector<std::string>& warnings) const {
   if (!wants_cache(config.cache)) return {};
-  const std::string where = config.place("storage.agfs.cache.namespace");
+  const std::string place = config.place("storage.agfs.cache.namespace");
   if (!with_cache_) {
-    warnings.push_back(fmt::format("{}: this process uses namespace {} without a cache already; going on without one",
-                                   where, name_space_));
+    warnings.push_back(fmt::format("{}: namespace {} is already open in this process without a cache; continuing without one",
+                                   place, name_space_));
     return {};
   }
   const auto wanted = shared_settings(config);
   for (const auto& [key, value] : wanted) {
-    for (const auto& [known, present] : settings_) {
-      if (key != known || value == present) continue;
+    for (const auto& [current_key, current_value] : settings_) {
+      if (key != current_key || value == current_value) continue;
       return fail(ErrorCode::config,
-                  fmt::format("{}: this process uses namespace {} with {}: {}; {} is not possible beside it", where,
-                              name_space_, key, present.empty() ? "\"\"" : present, value.empty() ? "\"\"" : value));
+                  fmt::format("{}: namespace {} is already open in this process with {}: {}, which conflicts with {}", place,
+                              name_space_, key, current_value.empty() ? "\"\"" : current_value, value.empty() ? "\"\"" : value));
     }
   }
   return {};
 }
 
-Result<bool> ProcessCache::open_provider_of(const Config& config, std::vector<std::string>& warnings) {
+Result<bool> ProcessCache::start_provider(const Config& config, std::vector<std::string>& warnings) {
   if (!with_cache_) {
     provider_ = std::make_shared<DisabledProvider>();
     return true;
@@ -164,34 +164,34 @@ Result<bool> ProcessCache::open_provider_of(const Config& config, std::vector<st
   auto provider = ragfs::open_provider(config.cache, log_);
   if (!provider) {
     const Error& error = provider.error();
-    // What is written wrongly is wrong in every mode; only an engine that does not answer may be done without.
+    // A configuration error is fatal in every mode. Other failures are tolerated in bypass mode.
     const bool may_bypass = error.code != ErrorCode::config && config.cache.failure_mode == "bypass";
     if (!may_bypass) return fail(error.code, fmt::format("{}: {}", place, error.message), error.sys_errno);
-    warnings.push_back(fmt::format("{}: {}; going on without the cache", place, error.text()));
+    warnings.push_back(fmt::format("{}: {}; continuing without the cache", place, error.text()));
     provider_ = std::make_shared<DisabledProvider>(fmt::format("{} at start: {}", config.cache.provider, error.text()));
     off_ = true;
     return true;
   }
   provider_ = std::move(*provider);
-  // An engine that is down joins by itself when it answers; who wants it at start says strict.
-  const Result<void> up = provider_->health(Deadline::in_ms(kStartTimeoutMs));
-  if (up) return true;
+  // In bypass mode, an unreachable provider is used as soon as it responds. Strict mode requires it at start-up.
+  const Result<void> healthy = provider_->health(Deadline::in_ms(kStartTimeoutMs));
+  if (healthy) return true;
   if (config.cache.failure_mode == "strict") {
-    return fail(up.error().code, fmt::format("{}: {}", place, up.error().message), up.error().sys_errno);
+    return fail(healthy.error().code, fmt::format("{}: {}", place, healthy.error().message), healthy.error().sys_errno);
   }
-  warnings.push_back(fmt::format("{}: {}; going on without the cache until it answers", place, up.error().text()));
+  warnings.push_back(fmt::format("{}: {}; continuing without the cache until the provider is reachable", place, healthy.error().text()));
   return false;
 }
 
 Result<std::string> ProcessCache::state_directory(const Config& config, const std::vector<BackendUse>& backends,
                                                   std::vector<std::string>& warnings) const {
   const bool outlives = with_cache_ && !off_ && provider_->capabilities().outlives_process;
-  // Where mounts come by calls the first one does not tell what the others will be.
+  // Without configured mounts, they are added later, and any of them may be reachable by other processes.
   const bool reachable =
       config.mounts.empty() || std::ranges::any_of(backends, [](const BackendUse& use) { return !use.process_local; });
-  const std::string& given = config.cache.state_dir;
-  if (given.empty() && !outlives && !reachable) return std::string();
-  const StateDir directory(given.empty() ? StateDir::default_path(encode_key_part(name_space_)) : given);
+  const std::string& configured = config.cache.state_dir;
+  if (configured.empty() && !outlives && !reachable) return std::string();
+  const StateDir directory(configured.empty() ? StateDir::default_path(encode_key_part(name_space_)) : configured);
   std::vector<std::string> served;
   for (const MountConfig& mount : config.mounts) {
     if (mount.type == "localfs") served.push_back(mount.local_dir);
@@ -200,8 +200,8 @@ Result<std::string> ProcessCache::state_directory(const Config& config, const st
   if (usable) usable = directory.make();
   if (usable) return directory.path();
   const std::string place = config.place("storage.agfs.cache.state_dir");
-  if (!given.empty()) return fail(ErrorCode::config, fmt::format("{}: {}", place, usable.error().message));
-  // The locks do not need it.
+  if (!configured.empty()) return fail(ErrorCode::config, fmt::format("{}: {}", place, usable.error().message));
+  // Only a warm restart needs the directory; the writer locks do not.
   if (outlives) {
     warnings.push_back(fmt::format("{}: {}; the next start will be cold. Set state_dir to a writable directory.", place,
                                    usable.error().message));
@@ -216,14 +216,14 @@ Result<void> ProcessCache::open(const Config& config, const std::vector<BackendU
   settings_ = shared_settings(config);
   CoherenceConfig coherence = coherence_config(config.cache);
   if (auto valid = coherence.validate(); !valid) return valid;
-  const Result<bool> answers = open_provider_of(config, warnings);
-  if (!answers) return std::unexpected(answers.error());
+  const Result<bool> reachable = start_provider(config, warnings);
+  if (!reachable) return std::unexpected(reachable.error());
   Result<std::string> directory = state_directory(config, backends, warnings);
   if (!directory) return std::unexpected(std::move(directory.error()));
   state_dir_ = *directory;
   if (with_cache_ && coherence.hot_keys) {
-    const MutexLock lock(recalled_mutex_);
-    recalled_ = HotKeysFile(StateDir(state_dir_)).read();
+    const MutexLock lock(hot_keys_mutex_);
+    saved_hot_keys_ = HotKeysFile(StateDir(state_dir_)).read();
   }
   RecoveryConfig recovery;
   recovery.name_space = name_space_;
@@ -234,25 +234,25 @@ Result<void> ProcessCache::open(const Config& config, const std::vector<BackendU
   recovery.shared = config.cache.shared;
   if (auto valid = recovery.validate(); !valid) return valid;
   recovery_ = std::make_unique<RecoveryManager>(std::move(recovery), provider_);
-  // All locks first: a process that may not write one of its backends does not claim the pointer.
-  std::set<uint64_t> held;
+  // Take all locks first. A process that cannot lock one of its backends must not claim the epoch pointer.
+  std::set<uint64_t> locked;
   for (const BackendUse& backend : backends) {
-    const Result<Leave> leave = use(backend);
-    if (!leave) return std::unexpected(leave.error());
-    if (leave->enabled) held.insert(hash64(backend.identity));
+    const Result<BackendAccess> access = acquire(backend);
+    if (!access) return std::unexpected(access.error());
+    if (access->enabled) locked.insert(hash64(backend.identity));
   }
   std::shared_ptr<CacheProvider> near;
   if (!recovery_->off()) {
-    auto made = open_near_memory(config.cache, *provider_);
-    if (!made) return std::unexpected(made.error());
-    near = std::move(*made);
+    auto memory = open_near_memory(config.cache, *provider_);
+    if (!memory) return std::unexpected(memory.error());
+    near = std::move(*memory);
   }
-  DomainStart start = recovery_->start(*answers);
+  DomainStart start = recovery_->start(*reachable);
   start.near = std::move(near);
-  // From others nobody keeps writers away now: when they are mounted, what an earlier run has cached of them may be
-  // old.
+  // Resume only the backends that are locked now. Other processes could change the others before they are mounted,
+  // which would make the previous run's entries stale.
   if (start.resumed) {
-    std::erase_if(start.resumed->identities, [&](const IdentityTerm& of) { return !held.contains(of.identity_hash); });
+    std::erase_if(start.resumed->identities, [&](const IdentityTerm& term) { return !locked.contains(term.identity_hash); });
   }
   domain_ = std::make_unique<CoherenceDomain>(std::move(coherence), provider_, Clock::system(), start);
   recovery_->attach(*domain_);
@@ -260,8 +260,8 @@ Result<void> ProcessCache::open(const Config& config, const std::vector<BackendU
 }
 
 ProcessCache::~ProcessCache() {
-  // A child of fork() has none of the threads that would have to be ended, and what they wait on cannot be destroyed:
-  // all of it is left as it is.
+  // A child of fork() does not have the background threads, so it can neither join them nor destroy the objects that
+  // they wait on. Leak both members.
   if (domain_ && domain_->in_child()) {
     (void)domain_.release();
     (void)recovery_.release();
@@ -271,67 +271,68 @@ ProcessCache::~ProcessCache() {
   domain_.reset();
 }
 
-Result<ProcessCache::Leave> ProcessCache::use(const BackendUse& backend) {
-  Leave leave;
-  if (!backend.cached) return leave;
+Result<ProcessCache::BackendAccess> ProcessCache::acquire(const BackendUse& backend) {
+  BackendAccess access;
+  if (!backend.cached) return access;
   if (recovery_->off()) {
-    leave.refusal = refusal_;
-    return leave;
+    access.lock_conflict = lock_conflict_;
+    return access;
   }
-  leave.enabled = true;
-  if (backend.process_local || backend.identity.empty()) return leave;
-  // Where others are known to write, the lock only keeps those away who want to be alone.
-  const LockKind wish = backend.changes_outside ? LockKind::shared : LockKind::exclusive;
+  access.enabled = true;
+  if (backend.process_local || backend.identity.empty()) return access;
+  // With expected external writers, a shared lock only keeps out processes that need exclusive access.
+  const LockKind preferred = backend.changes_outside ? LockKind::shared : LockKind::exclusive;
   const Result<LockKind> kind = recovery_->lock_backend(
-      {hash64(backend.identity), backend.enclosing, backend.directories}, wish, &leave.lock_problem);
+      {hash64(backend.identity), backend.enclosing, backend.directories}, preferred, &access.lock_problem);
   if (!kind && kind.error().code != ErrorCode::read_only) return std::unexpected(kind.error());
-  leave.enabled = kind.has_value();
-  if (!kind) leave.refusal = kind.error().message;
-  if (!kind && domain_ == nullptr) refusal_ = leave.refusal;
-  leave.shared = kind && *kind == LockKind::shared && !backend.changes_outside;
-  return leave;
+  access.enabled = kind.has_value();
+  if (!kind) access.lock_conflict = kind.error().message;
+  if (!kind && domain_ == nullptr) lock_conflict_ = access.lock_conflict;
+  access.shared = kind && *kind == LockKind::shared && !backend.changes_outside;
+  return access;
 }
 
 Result<void> ProcessCache::leave(Deadline deadline) {
-  Registry& all = registry();
+  Registry& registry = process_registry();
   {
-    MutexLock lock(all.mutex);
-    const auto found = all.slots.find(name_space_);
-    const bool mine = found != all.slots.end() && found->second.cache.lock().get() == this;
-    if (mine && --found->second.clients > 0) return {};
-    if (mine) found->second.state = Registry::State::closing;
-    if (!mine && domain_->in_child()) return {};  // the parent's
+    MutexLock lock(registry.mutex);
+    const auto found = registry.slots.find(name_space_);
+    const bool registered = found != registry.slots.end() && found->second.cache.lock().get() == this;
+    if (registered && --found->second.clients > 0) return {};
+    if (registered) found->second.state = Registry::State::closing;
+    if (!registered && domain_->in_child()) return {};  // inherited from the parent process
   }
   Result<void> closed = close(deadline);
-  MutexLock lock(all.mutex);
-  const auto found = all.slots.find(name_space_);
-  if (found != all.slots.end() && found->second.cache.lock().get() == this) all.slots.erase(found);
-  all.changed.notify_all();
+  MutexLock lock(registry.mutex);
+  const auto found = registry.slots.find(name_space_);
+  if (found != registry.slots.end() && found->second.cache.lock().get() == this) registry.slots.erase(found);
+  registry.changed.notify_all();
   return closed;
 }
 
-// The old counts weigh half, so that what this run reads comes to the top; all together less than what makes them fade.
-bool ProcessCache::recall_hot_keys(BackendDomain& backend) {
-  HotKeysOfBackend known;
+// Old counts are at least halved, so that this run's reads rise to the top. Their total stays below the threshold at
+// which HotKeys decays its counts.
+bool ProcessCache::restore_hot_keys(BackendDomain& backend) {
+  HotKeysOfBackend saved;
   {
-    const MutexLock lock(recalled_mutex_);
-    const auto found = std::ranges::find(recalled_, backend.identity_hash, &HotKeysOfBackend::identity_hash);
-    if (found == recalled_.end()) return false;
-    known = std::move(*found);
-    recalled_.erase(found);
+    const MutexLock lock(hot_keys_mutex_);
+    const auto found = std::ranges::find(saved_hot_keys_, backend.identity_hash, &HotKeysOfBackend::identity_hash);
+    if (found == saved_hot_keys_.end()) return false;
+    saved = std::move(*found);
+    saved_hot_keys_.erase(found);
   }
   constexpr uint64_t kMaxReads = 1 << 18;
-  uint64_t all = 0;
-  for (const HotKey& key : known.keys) all += key.reads;
-  const uint64_t divisor = 2 + all / kMaxReads;
-  for (const HotKey& key : known.keys) {
+  uint64_t total_reads = 0;
+  for (const HotKey& key : saved.keys) total_reads += key.reads;
+  const uint64_t divisor = 2 + total_reads / kMaxReads;
+  for (const HotKey& key : saved.keys) {
     backend.hot.note(PathView::from_normal(key.path), key.kind, std::max<uint64_t>(key.reads / divisor, 1));
   }
-  return !known.keys.empty();
+  return !saved.keys.empty();
 }
 
-// Best effort: without it the next run starts colder.
-void ProcessCache::keep_hot_keys() const {
+// Best effort: a failure only affects the warm-up of the next run.
+void ProcessCache::save_hot_keys() const {
   if (state_dir_.empty() || !domain_->config().hot_keys) return;
   std::vector<HotKeysOfBackend> all;
   for (const auto& backend : domain_->backends().all()) {
@@ -342,11 +343,10 @@ void ProcessCache::keep_hot_keys() const {
 }
 
 Result<void> ProcessCache::close(Deadline deadline) {
-  if (with_cache_ && !domain_->in_child()) keep_hot_keys();
-  // The provider gets a part of the time, whatever the erases that wait have taken.
-  constexpr int64_t kDrainPart = 4;  // of five
+  if (with_cache_ && !domain_->in_child()) save_hot_keys();
+  // Draining gets 4/5 of the time, so that some remains for closing the provider.
   const Deadline drain =
-      deadline.is_never() ? deadline : Deadline::in_ns(deadline.remaining_ns() / (kDrainPart + 1) * kDrainPart);
+      deadline.is_never() ? deadline : Deadline::in_ns(deadline.remaining_ns() / 5 * 4);
   const Result<bool> marked = recovery_->close(drain);
   const Result<void> closed = provider_->close(deadline);
   if (!marked) return std::unexpected(marked.error());

@@ -1,10 +1,9 @@
-// ProcessCache: what all clients of one namespace share in a process: the provider, the recovery manager and the
-// coherence domain.
+// ProcessCache: the provider, recovery manager and coherence domain that all clients of one namespace share within a
+// process.
 //
-// The first client opens it with its configuration, later ones join it (a registry finds it by namespace), so two
-// clients of a process never disagree; the last one to leave closes it in order. With the cache turned off it is there
-// all the same: last-writer record and locks belong to the namespace, not to the cache (docs/design.md 3.6, 3.9).
-// Not for: mounts (cache_layer.h); restart recovery (recovery/recovery_manager.h).
+// The first client opens it with its configuration. Later clients find it in a process-wide registry and join it, so
+// they see each other's mutations. The last client to leave closes it. It exists even if the cache is disabled, because
+// the last-writer record and the writer locks belong to the namespace (docs/design.md, sections 3.6 and 3.9).
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -25,82 +24,83 @@
 
 namespace ragfs {
 
-// A backend that a client is about to show, as far as other processes are concerned.
+// The properties of a backend that determine how it is locked against other processes.
 struct BackendUse {
-  std::string identity;                         // "" = it has none
-  std::vector<uint64_t> enclosing;              // hashes of the identities around it
+  std::string identity;  // empty if the backend has none
+  std::vector<uint64_t> enclosing;  // hashes of the identities that contain it
   std::map<uint64_t, std::string> directories;  // LockedTree::directories
   bool process_local = false;                   // no other process can reach it
-  bool cached = false;                          // the cache goes in front of it
-  bool changes_outside = false;                 // `revalidate_ms`: others write it, and the operator knows
+  bool cached = false;  // its mount wants the cache
+  bool changes_outside = false;  // `revalidate_ms` is set: external writers are expected
 };
 
 class ProcessCache {
-  struct Private {};  // only join() makes one
+  struct Private {};  // restricts construction to join()
 
  public:
   explicit ProcessCache(Private) {}
-  // Errors: config (the provider, the state directory, other settings than the process runs with); in strict mode those
-  // of a provider that cannot be started: in bypass mode `warnings` says so.
+  // Joins the ProcessCache of the configured namespace, opening it if needed. Errors: config, for the provider, the
+  // state directory, or settings that differ from the first client's; in strict mode, those of a provider that cannot
+  // be started. In bypass mode, that failure only adds to `warnings`.
   static Result<std::shared_ptr<ProcessCache>> join(const Config& config, const std::vector<BackendUse>& backends,
                                                     std::shared_ptr<Log> log, std::vector<std::string>& warnings);
-  // Without close(): as if the process had been killed.
+  // Does not close the cache. Unless the last client has called leave(), the next run sees an unclean shutdown.
   ~ProcessCache();
   ProcessCache(const ProcessCache&) = delete;
   ProcessCache& operator=(const ProcessCache&) = delete;
 
-  // How `backend` may be used, holding its lock from here on. `enabled` false: `refusal` says who is in the way.
-  struct Leave {
+  // How a backend may be cached.
+  struct BackendAccess {
     bool enabled = false;
-    bool shared = false;  // others write it, so every object has to be checked at every read
-    std::string refusal;
+    bool shared = false;  // other processes write it, so every hit must be revalidated
+    std::string lock_conflict;  // if another process holds the writer lock: an error that names it
     std::string lock_problem;  // GrantedLock::problem
   };
+  // Takes the writer lock of `backend`, and keeps it until the cache closes.
   // Errors: transient errors of IdentityLocks::acquire().
-  Result<Leave> use(const BackendUse& backend);
+  Result<BackendAccess> acquire(const BackendUse& backend);
 
-  // One client less. The last one: ends fills, mutations and erases that wait, leaves the marker, closes the provider,
-  // each within a part of the deadline. Errors: the marker could not be written; those of the provider.
+  // Removes one client. The last client drains fills, mutations and pending deletes, writes the clean marker and closes
+  // the provider, each within a share of the deadline. Errors: those of writing the marker; those of the provider.
   Result<void> leave(Deadline deadline);
 
-  // What the last run read most of this backend, told once: the hot keys go on from there. False: nothing is known.
-  bool recall_hot_keys(BackendDomain& backend);
+  // Seeds the hot keys of `backend` from the previous run, at most once. Returns false if there are none.
+  bool restore_hot_keys(BackendDomain& backend);
 
-  // It was opened with a cache; without one nothing is ever served from it.
+  // False if the first client disabled the cache. Nothing is served from the cache then.
   bool with_cache() const { return with_cache_; }
   CoherenceDomain& domain() { return *domain_; }
-  // Keeps the whole alive.
-  static std::shared_ptr<CoherenceDomain> share_domain(const std::shared_ptr<ProcessCache>& whole) {
-    return {whole, whole->domain_.get()};
+  // Returns a pointer to the domain that keeps `owner` alive.
+  static std::shared_ptr<CoherenceDomain> share_domain(const std::shared_ptr<ProcessCache>& owner) {
+    return {owner, owner->domain_.get()};
   }
   RecoveryManager& recovery() { return *recovery_; }
   CacheProvider& provider() { return *provider_; }
-  // The one that the first client brought.
-  Log& log() { return *log_; }
 
  private:
   Result<void> open(const Config& config, const std::vector<BackendUse>& backends, std::vector<std::string>& warnings);
-  // False when the configured provider cannot be asked yet.
-  Result<bool> open_provider_of(const Config& config, std::vector<std::string>& warnings);
+  // Sets provider_. Returns false if the provider is not reachable yet.
+  Result<bool> start_provider(const Config& config, std::vector<std::string>& warnings);
+  // Creates the state directory and returns its path, or "" if none is needed or the default is not usable.
   Result<std::string> state_directory(const Config& config, const std::vector<BackendUse>& backends,
                                       std::vector<std::string>& warnings) const;
-  // Errors: config, when `config` wants what this one cannot give.
+  // Errors: config if a shared setting in `config` differs from the first client's.
   Result<void> check_joinable(const Config& config, std::vector<std::string>& warnings) const;
   Result<void> close(Deadline deadline);
-  void keep_hot_keys() const;
+  void save_hot_keys() const;
 
   std::string name_space_;
   bool with_cache_ = false;
-  bool off_ = false;     // a provider that could not even be made: nothing to join later
-  std::string refusal_;  // who held a backend at the start, so that no cache may be used
-  std::vector<std::pair<std::string, std::string>> settings_;  // that all clients share, by key
+  bool off_ = false;  // the provider could not be created, so the cache stays off
+  std::string lock_conflict_;  // the writer lock conflict that turned the cache off at start-up
+  std::vector<std::pair<std::string, std::string>> settings_;  // shared by all clients, by key
   std::string state_dir_;                                      // "" = none
   std::shared_ptr<Log> log_;
   std::shared_ptr<CacheProvider> provider_;
   std::unique_ptr<RecoveryManager> recovery_;  // outlives the domain
   std::unique_ptr<CoherenceDomain> domain_;
-  Mutex recalled_mutex_;
-  std::vector<HotKeysOfBackend> recalled_ RAGFS_GUARDED_BY(recalled_mutex_);  // of the last run, not told yet
+  Mutex hot_keys_mutex_;
+  std::vector<HotKeysOfBackend> saved_hot_keys_ RAGFS_GUARDED_BY(hot_keys_mutex_);  // not yet restored
 };
 
 }  // namespace ragfs

@@ -1,4 +1,5 @@
-// parse_config against any text, YAML or ov.conf: no crash, and what is accepted holds its own rules.
+// Checks that parse_config() does not crash on any YAML or ov.conf text, and that every accepted configuration is
+// valid.
 #include <cstdlib>
 #include <string_view>
 

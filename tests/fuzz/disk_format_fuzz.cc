@@ -1,5 +1,5 @@
-// The disk tier's files: any bytes are decoded or refused without a crash, bare or with their checksums made right;
-// what a meta lists lies inside its data file.
+// Checks that the decoders of the disk tier's files do not crash, with or without valid checksums, and that the entries
+// of a meta file lie within its data file.
 #include <cstdlib>
 #include <cstring>
 #include <string>
@@ -29,16 +29,16 @@ void decode(std::string_view bytes) {
   require(log.tombstones.size() * sizeof(Tombstone) <= bytes.size());
 }
 
-// Behind a right checksum: what an attacker, or a bug, could write.
-void decode_sealed(std::string_view bytes) {
+// Adds valid checksums, as an attacker or a bug could, to reach the code after the checksum test.
+void decode_with_checksums(std::string_view bytes) {
   if (bytes.size() >= sizeof(RecordHeader)) {
     RecordHeader header;
     std::memcpy(&header, bytes.data(), sizeof header);
     const std::string_view rest = bytes.substr(sizeof header);
     const std::string_view key = rest.substr(0, header.key_size % (kMaxRecordKeyBytes + 2));
-    const RecordHeader good =
+    const RecordHeader valid_header =
         make_record_header({header.generation, header.expires_at_ms, header.flags}, key, rest.substr(key.size()));
-    std::string record(reinterpret_cast<const char*>(&good), sizeof good);
+    std::string record(reinterpret_cast<const char*>(&valid_header), sizeof valid_header);
     decode(record.append(rest));
   }
   std::vector<MetaEntry> entries(bytes.size() / sizeof(MetaEntry));
@@ -55,6 +55,6 @@ void decode_sealed(std::string_view bytes) {
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const std::string_view bytes(reinterpret_cast<const char*>(data), size);
   ragfs::decode(bytes);
-  ragfs::decode_sealed(bytes);
+  ragfs::decode_with_checksums(bytes);
   return 0;
 }

@@ -1,5 +1,5 @@
-// The cache envelope: any bytes are decoded or refused without a crash; what was encoded decodes to itself; one damaged
-// byte anywhere is noticed.
+// Checks that decoding a cache envelope does not crash, that encoding round-trips, and that any single corrupt byte is
+// detected.
 #include <cstdlib>
 #include <cstring>
 #include <string>
@@ -14,17 +14,17 @@ void require(bool condition) {
   if (!condition) std::abort();
 }
 
-void decode_foreign(std::string_view object) {
-  const auto loose = ragfs::decode_envelope(object, false);
-  const auto strict = ragfs::decode_envelope(object, true);
-  require(loose.has_value() || !strict.has_value());
-  if (!loose) return;
-  const size_t sum = loose->info.path.size() + loose->info.version.size() + loose->payload.size();
+void decode_arbitrary(std::string_view object) {
+  const auto unverified = ragfs::decode_envelope(object, false);
+  const auto verified = ragfs::decode_envelope(object, true);
+  require(unverified.has_value() || !verified.has_value());
+  if (!unverified) return;
+  const size_t sum = unverified->info.path.size() + unverified->info.version.size() + unverified->payload.size();
   require(sum < object.size());
-  require(loose->payload.data() + loose->payload.size() == object.data() + object.size());
+  require(unverified->payload.data() + unverified->payload.size() == object.data() + object.size());
 }
 
-// The bytes choose fields, version, payload and the byte to damage.
+// The input selects the fields, the version, the payload and the byte to corrupt.
 void round_trip(std::string_view bytes) {
   if (bytes.size() < 24) return;
   uint64_t seed[3];
@@ -58,7 +58,7 @@ void round_trip(std::string_view bytes) {
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const std::string_view bytes(reinterpret_cast<const char*>(data), size);
-  decode_foreign(bytes);
+  decode_arbitrary(bytes);
   round_trip(bytes);
   return 0;
 }

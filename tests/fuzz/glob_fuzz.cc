@@ -1,4 +1,5 @@
-// Glob patterns, ignore files and continuation tokens against any bytes. The first line is the pattern, the rest paths.
+// Fuzzes glob patterns, ignore files and continuation tokens. The first line of the input is the pattern, and the other
+// lines are paths.
 #include <cstdlib>
 #include <string>
 #include <string_view>
@@ -27,7 +28,7 @@ bool is_relative(std::string_view path) {
   return path.find("//") == std::string_view::npos;
 }
 
-// A walk lists a directory only where something below it may match: so above every match each directory says so.
+// A walk skips directories without below_may_match, so every ancestor of a match must have that flag.
 void check_ancestors(const GlobPattern& pattern, std::string_view path) {
   if (!pattern.match(path).matches) return;
   for (size_t at = path.find('/'); at != std::string_view::npos; at = path.find('/', at + 1)) {
@@ -35,7 +36,7 @@ void check_ancestors(const GlobPattern& pattern, std::string_view path) {
   }
 }
 
-// A token is of one query: it gives its offset there and is refused elsewhere.
+// A token round-trips within its own query and is rejected by any other query.
 void check_token(std::string_view pattern, std::string_view token) {
   const ragfs::GlobScope scope{.path = "/d", .pattern = pattern};
   const auto offset = ragfs::parse_glob_token(scope, token);

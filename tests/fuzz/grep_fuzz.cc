@@ -1,5 +1,6 @@
-// grep in one file: how the bytes are cut into pieces changes nothing, and every match is a line that the pattern
-// matches. The input's first byte chooses the options, its first line is the pattern, the rest the file.
+// Checks that grep's result for a file does not depend on how the file is split into chunks, and that every reported
+// line matches. The first byte of the input selects the options, the first line is the pattern, and the rest is the
+// file.
 #include <algorithm>
 #include <cstdlib>
 #include <optional>
@@ -10,7 +11,7 @@
 
 namespace {
 
-constexpr size_t kFirstBytes = 4;  // a byte order mark comes whole
+constexpr size_t kMinFirstChunkBytes = 4;  // the first chunk must contain a complete byte order mark
 
 void require(bool condition) {
   if (!condition) std::abort();
@@ -18,7 +19,7 @@ void require(bool condition) {
 
 // Returns nothing if the pattern is too expensive for the text.
 std::optional<std::string> search(const ragfs::LinePattern& pattern, const ragfs::LineSearchOptions& options,
-                                  std::string_view text, size_t piece) {
+                                  std::string_view text, size_t chunk_bytes) {
   std::string found;
   const ragfs::Context ctx;
   ragfs::SearchBudget budget(ctx);
@@ -36,10 +37,10 @@ std::optional<std::string> search(const ragfs::LinePattern& pattern, const ragfs
     return true;
   };
   ragfs::LineSearch lines(pattern, options, "f", 50, sink, budget);
-  size_t next = std::max(piece, kFirstBytes);
+  size_t next = std::max(chunk_bytes, kMinFirstChunkBytes);
   while (!text.empty() && lines.feed(text.substr(0, next))) {
     text.remove_prefix(std::min(next, text.size()));
-    next = piece;
+    next = chunk_bytes;
   }
   lines.finish();
   return budget.ok() ? std::optional(found) : std::nullopt;
@@ -63,7 +64,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
                                    .decode_bom = (data[0] & 64) != 0};
   const std::string_view file = text.substr(end + 1);
   (void)search(*pattern, options, file, file.size() + 1);
-  options.skip_binary = false;  // what a binary file is, its first piece says
+  options.skip_binary = false;  // binary detection depends on the first chunk
   const auto whole = search(*pattern, options, file, file.size() + 1);
   if (!whole) return 0;
   require(search(*pattern, options, file, 1).value_or(*whole) == *whole);

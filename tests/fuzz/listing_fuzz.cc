@@ -1,4 +1,4 @@
-// Packed listings: any bytes are read or refused without leaving them; what was packed is found again, name by name.
+// Checks that parsing a packed listing stays within its bytes, and that every entry of a packed listing can be found.
 #include <algorithm>
 #include <cstdlib>
 #include <string>
@@ -17,7 +17,7 @@ void require(bool condition) {
   if (!condition) std::abort();
 }
 
-void read_foreign(std::string_view bytes) {
+void parse_arbitrary(std::string_view bytes) {
   for (const bool check : {false, true}) {
     const auto view = ListingView::parse(bytes, check);
     if (!view) continue;
@@ -29,7 +29,7 @@ void read_foreign(std::string_view bytes) {
   }
 }
 
-// A name for each line of the text.
+// Each line of `text` is a file name.
 void round_trip(std::string_view text) {
   std::vector<FileInfo> entries;
   while (!text.empty()) {
@@ -58,7 +58,7 @@ void round_trip(std::string_view text) {
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const std::string_view bytes(reinterpret_cast<const char*>(data), size);
-  read_foreign(bytes);
+  parse_arbitrary(bytes);
   round_trip(bytes);
   return 0;
 }

@@ -1,4 +1,4 @@
-// Path::parse against any bytes: what it accepts is normal, parses to itself and stays inside the tree.
+// Checks that every path that Path::parse() accepts is normalized, parses to itself and cannot escape the root.
 #include <cstdlib>
 #include <string>
 #include <string_view>

@@ -1,5 +1,5 @@
-// Epoch pointer, clean marker and last-writer record: any bytes are decoded or refused without a crash, bare or well
-// sealed; what decodes is encoded to the same bytes.
+// Checks that decoding an epoch pointer, a clean marker or a last-writer record does not crash, and that encoding a
+// decoded record gives the same bytes.
 #include <cstdlib>
 #include <string_view>
 
@@ -26,7 +26,7 @@ void decode(std::string_view text) {
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const std::string_view bytes(reinterpret_cast<const char*>(data), size);
   decode(bytes);
-  // With the right checksum, so that what is behind it is reached: "RGFP", "RGFM", "RGFW".
+  // Add valid checksums to reach the payload decoders. The magic numbers are "RGFP", "RGFW" and "RGFM".
   for (const uint32_t magic : {0x50464752U, 0x57464752U}) decode(ragfs::seal_record(magic, 1, bytes));
   decode(ragfs::seal_record(0x4d464752U, ragfs::kCleanMarkerVersion, bytes));
   return 0;

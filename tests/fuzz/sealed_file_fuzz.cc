@@ -1,5 +1,5 @@
-// Encrypted files: any bytes are opened or refused without a crash; what was sealed opens to itself; one changed byte
-// anywhere but in the key's source is noticed.
+// Checks that decrypting arbitrary bytes does not crash, that encryption round-trips, and that a change of any byte
+// except the key source is detected.
 #include <array>
 #include <cstdlib>
 #include <string>
@@ -9,7 +9,7 @@
 
 namespace {
 
-constexpr size_t kKeySourceAt = 5;
+constexpr size_t kKeySourceOffset = 5;
 constexpr std::array<std::string_view, 2> kAccounts = {"acme", "_system"};
 
 void require(bool condition) {
@@ -28,10 +28,10 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   std::string sealed = *keys.seal(kAccounts[data[0] % 2], content);
   require(sealed.size() == content.size() + ragfs::kSealedOverheadBytes);
   require(keys.open(kAccounts, sealed)->view() == content);
-  // The input as the end of a file whose header is sound.
+  // Append the input to a prefix of a valid file.
   (void)keys.open(kAccounts, sealed.substr(0, data[1]) + std::string(content)).has_value();
   const size_t changed = (data[1] * size_t{256} + data[2]) % sealed.size();
   sealed[changed] ^= static_cast<char>(data[0] | 1);
-  require(keys.open(kAccounts, sealed).has_value() == (changed == kKeySourceAt));
+  require(keys.open(kAccounts, sealed).has_value() == (changed == kKeySourceOffset));
   return 0;
 }

@@ -1,4 +1,4 @@
-// TokenSet::parse against a second implementation of the grammar in docs/http.md, written with regular expressions.
+// Compares TokenSet::parse with a second implementation of the grammar in docs/http.md, based on RE2.
 // Both must accept the same inputs and grant the same rights, and no other word of the input may authenticate.
 #include <re2/re2.h>
 
@@ -24,7 +24,7 @@ void require(bool condition) {
 std::vector<std::string> find_all(const std::string& text, const RE2& pattern) {
   std::vector<std::string> found;
   re2::StringPiece rest(text);
-  for (std::string one; RE2::FindAndConsume(&rest, pattern, &one);) found.push_back(one);
+  for (std::string match; RE2::FindAndConsume(&rest, pattern, &match);) found.push_back(match);
   return found;
 }
 
@@ -37,24 +37,24 @@ bool add_entry(const std::string& entry, Callers& callers) {
       "account=[-_.@A-Za-z0-9]+|root=/.*|scopes=(read|write|admin|metrics)(,(read|write|admin|metrics))*", RE2::Latin1);
   const std::vector<std::string> words = find_all(entry, kWord);
   if (words.empty() || !RE2::FullMatch(words[0], kToken) || !RE2::PartialMatch(words[0], kAlphanumeric)) return false;
-  std::map<std::string, std::string> given;
+  std::map<std::string, std::string> attributes;
   for (size_t i = 1; i < words.size(); ++i) {
     const std::string word = words[i] == "read-only" ? "scopes=read" : words[i];
     const size_t equals = word.find('=');
     if (!RE2::FullMatch(word, kAttribute)) return false;
-    if (!given.emplace(word.substr(0, equals), word.substr(equals + 1)).second) return false;
+    if (!attributes.emplace(word.substr(0, equals), word.substr(equals + 1)).second) return false;
   }
-  if (given.contains("account") && !given.contains("root")) return false;
-  const auto root = ragfs::Path::parse(given["root"]);
+  if (attributes.contains("account") && !attributes.contains("root")) return false;
+  const auto root = ragfs::Path::parse(attributes["root"]);
   if (!root) return false;
-  given.emplace("scopes", root->text() == "/" ? "read" : "read,write");
+  attributes.emplace("scopes", root->text() == "/" ? "read" : "read,write");
   std::map<std::string, bool> has;
-  for (const std::string& scope : find_all(given["scopes"], kScope)) {
+  for (const std::string& scope : find_all(attributes["scopes"], kScope)) {
     if (!has.emplace(scope, true).second) return false;
   }
-  if ((has["admin"] || has["metrics"]) && (given.contains("account") || root->text() != "/")) return false;
+  if ((has["admin"] || has["metrics"]) && (attributes.contains("account") || root->text() != "/")) return false;
   const Caller caller{
-      given["account"], *root, {has["read"], has["write"], has["admin"], has["metrics"]}, callers.size() + 1};
+      attributes["account"], *root, {has["read"], has["write"], has["admin"], has["metrics"]}, callers.size() + 1};
   return callers.emplace(words[0], caller).second;
 }
 

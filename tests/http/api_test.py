@@ -1,4 +1,4 @@
-"""The API as other clients than the SDK see it: the status of each error, aliases, searches, the cache, limits."""
+"""Tests of the HTTP API without the SDK: error statuses, aliases, searches, cache routes, batches and limits."""
 
 import concurrent.futures
 import json
@@ -7,7 +7,7 @@ from ragfs_server import Server, slow_search
 from support import wait_until
 
 
-def fill(server):
+def create_files(server):
     for folder in ("/memfs/d", "/memfs/d/e"):
         server.request("POST", f"/api/v1/directories?path={folder}")
     server.request("PUT", "/api/v1/files?path=/memfs/d/a.md", b"one needle\ntwo\nthree needle\n")
@@ -15,16 +15,16 @@ def fill(server):
     server.request("PUT", "/api/v1/files?path=/memfs/d/.hidden.md", b"nothing\n")
 
 
-# Would send a variable of the server's environment to a host of the client's choice.
-SPYING_MOUNT = {"fstype": "s3fs", "path": "/m", "config": {"s3": {
+# This mount would send an environment variable of the server to a host that the client chooses.
+EXFILTRATING_MOUNT = {"fstype": "s3fs", "path": "/m", "config": {"s3": {
     "bucket": "bucket", "endpoint": "http://127.0.0.1:9", "access_key_id": "x", "secret_access_key_env": "PATH",
     "session_token_env": "PATH"}}}
-SHARED_QUEUES = {"fstype": "queuefs", "path": "/m", "config": {"queue": {"in_redis": True}}}
+REDIS_QUEUE_MOUNT = {"fstype": "queuefs", "path": "/m", "config": {"queue": {"in_redis": True}}}
 
 
-def test_errors_have_their_status():
+def test_error_status_and_kind():
     with Server("max_request_body_bytes: 64KiB") as server:
-        fill(server)
+        create_files(server)
         for method, target, body, status, kind in (
                 ("GET", "/api/v1/files?path=/memfs/none", None, 404, "not_found"),
                 ("GET", "/api/v1/stat?path=/nowhere", None, 404, "not_found"),
@@ -45,8 +45,8 @@ def test_errors_have_their_status():
                  "config"),
                 ("POST", "/api/v1/mount", '{"fstype": "localfs", "path": "/m", "config": {"local_dir": "/etc"}}', 403,
                  "permission_denied"),
-                ("POST", "/api/v1/mount", json.dumps(SPYING_MOUNT), 403, "permission_denied"),
-                ("POST", "/api/v1/mount", json.dumps(SHARED_QUEUES), 403, "permission_denied"),
+                ("POST", "/api/v1/mount", json.dumps(EXFILTRATING_MOUNT), 403, "permission_denied"),
+                ("POST", "/api/v1/mount", json.dumps(REDIS_QUEUE_MOUNT), 403, "permission_denied"),
                 ("POST", "/api/v1/files?path=/memfs/d/a.md", None, 409, "already_exists"),
                 ("POST", "/api/v1/mount", '{"fstype": "memfs", "path": "/memfs"}', 409, "mount_point_exists"),
                 ("DELETE", "/api/v1/files?path=/memfs/d", None, 409, "directory_not_empty"),
@@ -55,25 +55,25 @@ def test_errors_have_their_status():
                 ("POST", "/api/v1/symlink?path=/memfs/l", '{"target": "/a"}', 501, "not_supported"),
                 ("GET", "/api/v1/readlink?path=/memfs/l", None, 501, "not_supported"),
                 ("POST", "/api/v1/plugins/load", '{"library_path": "/a.so"}', 501, "not_supported")):
-            got, answer = server.json(method, target, body)
-            assert (got, answer.get("kind")) == (status, kind), f"{method} {target} {str(body)[:60]}: {answer}"
-            assert sorted(answer) == ["error", "kind"], f"{method} {target}"
+            actual, response = server.json(method, target, body)
+            assert (actual, response.get("kind")) == (status, kind), f"{method} {target} {str(body)[:60]}: {response}"
+            assert sorted(response) == ["error", "kind"], f"{method} {target}"
         _, headers, _ = server.request("PATCH", "/api/v1/files?path=/memfs/d/a.md")
         assert sorted(headers["Allow"].split(", ")) == ["DELETE", "GET", "POST", "PUT"]
-        assert server.request("GET", "/api/v1/files?path=/memfs/d/a.md")[2][:10] == b"one needle", "untouched"
+        assert server.request("GET", "/api/v1/files?path=/memfs/d/a.md")[2][:10] == b"one needle", "the file is unchanged"
 
 
 def test_aliases(server):
     assert server.json("POST", "/api/v1/mkdir?path=/memfs/d")[0] == 201
-    kind = {"Content-Type": "application/json"}
-    assert server.json("POST", "/api/v1/write?path=/memfs/d/a", '{"data": "text"}', kind) == (
+    json_type = {"Content-Type": "application/json"}
+    assert server.json("POST", "/api/v1/write?path=/memfs/d/a", '{"data": "text"}', json_type) == (
         200,
         {"message": "Written 4 bytes"},
     )
     assert server.request("GET", "/api/v1/files?path=/memfs/d/a")[2] == b"text"
     assert server.json("POST", "/api/v1/write?path=/memfs/d/b", b"raw \xff")[0] == 200
     assert server.request("GET", "/api/v1/files?path=/memfs/d/b")[2] == b"raw \xff"
-    assert server.json("POST", "/api/v1/write?path=/memfs/d/c", "[]", kind)[0] == 400
+    assert server.json("POST", "/api/v1/write?path=/memfs/d/c", "[]", json_type)[0] == 400
     listed = server.json("GET", "/api/v1/list?path=/memfs/d")
     assert [entry["name"] for entry in listed[1]["files"]] == ["a", "b"]
     assert listed == server.json("GET", "/api/v1/directories?path=/memfs/d")
@@ -89,14 +89,14 @@ def test_aliases(server):
 
 
 def test_searches(server):
-    fill(server)
+    create_files(server)
     grep = {"path": "/memfs/d", "pattern": "needle", "recursive": True}
     status, headers, text = server.request("POST", "/api/v1/grep", json.dumps({**grep, "stream": True}))
     assert (status, headers["Content-Type"]) == (200, "application/x-ndjson")
     lines = [json.loads(line) for line in text.splitlines()]
     assert lines[-1] == {"type": "summary", "count": 3}, "a summary ends a stream"
     found = server.json("POST", "/api/v1/grep", grep)[1]
-    assert (found["count"], found["matches"]) == (3, lines[:-1]), "whole and streamed say the same"
+    assert (found["count"], found["matches"]) == (3, lines[:-1]), "streaming gives the same matches"
     assert server.json("POST", "/api/v1/grep", {**grep, "limit": 2})[1]["count"] == 2
     around = server.json("POST", "/api/v1/grep", {**grep, "path": "/memfs/d/a.md", "limit": 1,
                                                   "after_context": 1})[1]
@@ -113,26 +113,26 @@ def test_searches(server):
         token = page["next_token"]
         if token is None:
             break
-    assert sorted(names) == ["d/a.md", "d/e/b.md"], "page by page"
+    assert sorted(names) == ["d/a.md", "d/e/b.md"], "paging returns every match"
     server.request("PUT", "/api/v1/files?path=/memfs/empty", b"")
-    # xxh3: the low half of XXH3-128, whose value of nothing is 99aa06d3014798d86001c324468d497f.
+    # xxh3: the low 64 bits of XXH3-128, which for empty input is 99aa06d3014798d86001c324468d497f.
     for algorithm, digest in (("xxh3", "6001c324468d497f"), ("md5", "d41d8cd98f00b204e9800998ecf8427e")):
         digested = server.json("POST", "/api/v1/digest", {"path": "/memfs/empty", "algorithm": algorithm})[1]
         assert digested["digest"] == digest, algorithm
 
 
-def test_the_cache(server):
-    """What it did is told, and a change from outside is seen after an invalidation."""
+def test_cache_routes(server):
+    """Statistics count the hits, and an external change becomes visible after an invalidation."""
     server.request("PUT", "/api/v1/files?path=/local/a", b"old")
     read = lambda: server.request("GET", "/api/v1/files?path=/local/a")[2]  # noqa: E731
     for _ in range(5):
         assert read() == b"old"
     stats = server.json("GET", "/api/v1/cache/stats")[1]
     assert stats["on"] and stats["provider"] == "embedded" and stats["hits"] >= 3, f"hits are counted: {stats}"
-    assert 0 < stats["hit_rate"] <= 1, "and their rate"
+    assert 0 < stats["hit_rate"] <= 1
     assert server.metric("ragfs_http_fast_path_total") >= 3, "hits needed no worker"
     top = server.json("GET", "/api/v1/cache/top?path=/")[1]["keys"]
-    assert top and top[0]["path"] == "/local/a" and top[0]["reads"] >= 3, f"it is the hottest: {top}"
+    assert top and top[0]["path"] == "/local/a" and top[0]["reads"] >= 3, f"/local/a is the hottest key: {top}"
     assert server.json("GET", "/api/v1/cache/top?path=/other")[1] == {"keys": []}
     assert server.json("POST", "/api/v1/cache/warm", {"path": "/local"})[1]["cached"] == 1
     (server.data / "a").write_bytes(b"new")
@@ -142,7 +142,7 @@ def test_the_cache(server):
 
 
 def test_many_paths_in_one_request(server):
-    """read_many, stat_many, abstracts and context: each path its own answer, in the order of the question."""
+    """read_many, stat_many, abstracts and context: one result per path, in the order of the request."""
     parts = {"path": "/local/d/one", "content": "page", "abstract": "about one", "overview": "more of it"}
     status, written = server.json("POST", "/api/v1/context", parts)
     assert status == 200
@@ -172,35 +172,35 @@ def test_many_paths_in_one_request(server):
         ]
         deep = server.json("GET", "/api/v1/abstracts?path=/local&levels=3&show_hidden=true")[1]
         assert deep["count"] == 7
-        assert "/local/d/one/.abstract.md" in [one["path"] for one in deep["entries"]], f"{deep}"
+        assert "/local/d/one/.abstract.md" in [entry["path"] for entry in deep["entries"]], f"{deep}"
     for body in ({}, {"paths": []}, {"paths": "a"}, {"paths": [1]}, {"paths": ["/x"] * 1001}):
         assert server.json("POST", "/api/v1/read_many", body)[0] == 400
-    assert server.json("POST", "/api/v1/context", {"path": "/local/e"})[0] // 100 == 4, "nothing was given"
+    assert server.json("POST", "/api/v1/context", {"path": "/local/e"})[0] // 100 == 4, "the request has no content"
     server.request("PUT", "/api/v1/files?path=/local/f", b"a file")
     status = server.json("POST", "/api/v1/context", {"path": "/local/f", "abstract": "x"})[0]
-    assert status // 100 == 4, "no directory"
+    assert status // 100 == 4, "the path is a file"
 
 
-def test_too_much_work_is_refused():
-    """One worker, one place in the queue: who finds it taken is told to try again, and nothing was done for him."""
+def test_full_queue_rejects_requests():
+    """With one worker and one queue slot, further requests get 503 and have no effect."""
     with Server("worker_threads: 1\nqueue_limit: 1") as server:
         with concurrent.futures.ThreadPoolExecutor(16) as pool, slow_search(server) as search:
             searches = [pool.submit(server.request, "POST", "/api/v1/grep", json.dumps(search)) for _ in range(16)]
-            assert wait_until(lambda: sum(not one.done() for one in searches) <= 2), "one runs and one is queued"
+            assert wait_until(lambda: sum(not future.done() for future in searches) <= 2), "one runs and one is queued"
             writes = [pool.submit(server.request, "PUT", f"/api/v1/files?path=/local/w{n}", b"x") for n in range(16)]
-            assert wait_until(lambda: sum(not one.done() for one in searches + writes) <= 2)
-        answers = [one.result() for one in searches]
-        assert {answer[0] for answer in answers} <= {200, 503}, f"{[answer[0] for answer in answers]}"
-        refused = [answer for answer in answers if answer[0] == 503]
-        assert refused, "some were refused"
-        for _, headers, text in refused:
+            assert wait_until(lambda: sum(not future.done() for future in searches + writes) <= 2)
+        responses = [future.result() for future in searches]
+        assert {response[0] for response in responses} <= {200, 503}, f"{[response[0] for response in responses]}"
+        rejected = [response for response in responses if response[0] == 503]
+        assert rejected, "the queue overflowed"
+        for _, headers, text in rejected:
             assert headers["Retry-After"] == "1"
             assert json.loads(text)["kind"] == "would_block"
         for number, write in enumerate(writes):
             assert (server.data / f"w{number}").exists() == (write.result()[0] == 200), (
                 f"w{number}: {write.result()[0]}"
             )
-        assert wait_until(lambda: server.request("GET", "/api/v1/stat?path=/local")[0] == 200), "and then it works"
+        assert wait_until(lambda: server.request("GET", "/api/v1/stat?path=/local")[0] == 200), "the server recovers"
 
 
 def test_tokens_from_a_file():
@@ -217,4 +217,4 @@ def test_tokens_from_a_file():
                 status = server.request("GET", "/api/v1/stat?path=/", headers=bearer)[0]
                 assert status == (200 if name == token else 401), f"{key} {arguments} {name}"
     with Server("tokens_file: none") as server:
-        assert "none" in server.start_error, f"a file that is not there ends the start: {server.start_error}"
+        assert "none" in server.start_error, f"a missing file prevents the start: {server.start_error}"

@@ -1,4 +1,4 @@
-"""The server under strain: malformed requests, many connections, slow readers, memory, and SIGTERM under load."""
+"""Load tests: malformed requests, many connections, slow readers, memory bounds, and SIGTERM under load."""
 
 import concurrent.futures
 import hashlib
@@ -55,41 +55,41 @@ def mutated(random_source):
 
 
 def test_malformed_requests():
-    """Always an answer or a close; no crash, no leak."""
+    """Each request gets a response or a closed connection. The server neither crashes nor leaks."""
     count = 10_000 if FULL else 4_000
     limits = "header_timeout_ms: 2000\nstall_timeout_ms: 2000\nidle_timeout_ms: 2000"
     with Server(limits) as server:
         seed = 20260101
 
-        def some(part):
-            source, bad = random.Random(seed + part), []
+        def send_batch(batch):
+            source, bad = random.Random(seed + batch), []
             for _ in range(count // 20):
                 data = mutated(source)
-                with server.socket() as at:
+                with server.socket() as sock:
                     try:
-                        at.sendall(data)
-                        at.shutdown(socket.SHUT_WR)
+                        sock.sendall(data)
+                        sock.shutdown(socket.SHUT_WR)
                     except OSError:
                         pass
-                    answer = read_all(at)
-                if answer and not answer.startswith(b"HTTP/1.1 "):
-                    bad.append((data, answer[:80]))
-                if answer.startswith(b"HTTP/1.1 500"):
-                    bad.append((data, answer[-300:]))
+                    response = read_all(sock)
+                if response and not response.startswith(b"HTTP/1.1 "):
+                    bad.append((data, response[:80]))
+                if response.startswith(b"HTTP/1.1 500"):
+                    bad.append((data, response[-300:]))
             return bad
 
         with concurrent.futures.ThreadPoolExecutor(8) as pool:
-            some(99)  # what is allocated once
+            send_batch(99)  # warm-up, to exclude one-time allocations
             before, files = server.memory_bytes(), server.open_files()
-            for bad in pool.map(some, range(20)):
+            for bad in pool.map(send_batch, range(20)):
                 assert bad == []
-        assert server.alive(), f"the server lives: {server.stderr()[-2000:]}"
+        assert server.alive(), f"the server crashed: {server.stderr()[-2000:]}"
         assert wait_until(lambda: server.metric("ragfs_http_connections") == 1), "no connection is left"
         assert server.metric("ragfs_http_buffered_bytes") == 0, "no body is left"
         grown = server.memory_bytes() - before
         print(f"memory grew by {grown >> 10} KiB over {count} requests")
         assert grown < count * 1600, f"memory grew by {grown >> 20} MiB"
-        # The connection that asked for the metrics may still be on its way out.
+        # The connection that fetched the metrics may not be closed yet.
         assert wait_until(lambda: server.open_files() <= files), (
             f"{server.open_files()} descriptors are open, {files} were before"
         )
@@ -100,15 +100,15 @@ def percentile(values, share):
 
 
 def latencies(server, seconds):
-    """Of one client on a kept connection."""
-    took, connection, end = [], server.connection(), time.monotonic() + seconds
+    """Returns the request latencies, in seconds, of one client on a keep-alive connection."""
+    samples, connection, end = [], server.connection(), time.monotonic() + seconds
     while time.monotonic() < end:
         start = time.perf_counter()
         connection.request("GET", "/api/v1/files?path=/local/small")
         connection.getresponse().read()
-        took.append(time.perf_counter() - start)
+        samples.append(time.perf_counter() - start)
     connection.close()
-    return took
+    return samples
 
 
 @pytest.fixture
@@ -120,8 +120,8 @@ def many_descriptors():
     resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 
 
-def p99_beside_others(seconds):
-    """p99 of one client alone, and beside 1,000 idle connections and 50 slow readers."""
+def p99_alone_and_under_load(seconds):
+    """Returns the p99 latency of one client alone, and together with 1,000 idle connections and 50 slow readers."""
     with Server("max_connections: 2000\nworker_threads: 8") as server:
         server.request("PUT", "/api/v1/files?path=/local/small", b"x" * 4096)
         server.request("PUT", "/api/v1/files?path=/local/large", b"y" * (48 << 20))
@@ -130,41 +130,41 @@ def p99_beside_others(seconds):
         memory = server.memory_bytes()
         idle = [server.socket() for _ in range(1000)]
         slow = [server.socket() for _ in range(50)]
-        for at in slow:
-            at.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
-            at.sendall(b"GET /api/v1/files?path=/local/large&stream=true HTTP/1.1\r\n" + HOST + b"\r\n")
+        for sock in slow:
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+            sock.sendall(b"GET /api/v1/files?path=/local/large&stream=true HTTP/1.1\r\n" + HOST + b"\r\n")
         stop = threading.Event()
 
-        def sip():
-            while not stop.wait(0.5):  # rarely: this process measures too
-                for at in slow:
-                    at.recv(256)
+        def read_slowly():
+            while not stop.wait(0.5):  # infrequent, because this process also measures latency
+                for sock in slow:
+                    sock.recv(256)
 
-        sipping = threading.Thread(target=sip, daemon=True)
-        sipping.start()
-        latencies(server, 1)  # until what they can take at once is in the sockets
+        slow_reader = threading.Thread(target=read_slowly, daemon=True)
+        slow_reader.start()
+        latencies(server, 1)  # wait until the slow readers' socket buffers are full
         after = latencies(server, seconds)
         grown = server.memory_bytes() - memory
         stop.set()
-        sipping.join()
-        for at in idle + slow:
-            at.close()
+        slow_reader.join()
+        for sock in idle + slow:
+            sock.close()
         p99 = percentile(before, 0.99), percentile(after, 0.99)
-        print(f"p99 {p99[0] * 1e6:.0f} us alone, {p99[1] * 1e6:.0f} us beside them; memory grew {grown >> 20} MiB")
+        print(f"p99 {p99[0] * 1e6:.0f} us alone, {p99[1] * 1e6:.0f} us under load; memory grew {grown >> 20} MiB")
         assert grown < 128 << 20, f"1,050 connections took {grown >> 20} MiB"
-        assert wait_until(lambda: server.metric("ragfs_http_connections") == 1), "all are let go"
+        assert wait_until(lambda: server.metric("ragfs_http_connections") == 1), "all connections are closed"
     return p99
 
 
 def test_idle_and_slow_clients_take_bounded_memory(many_descriptors):
-    p99_beside_others(1)
+    p99_alone_and_under_load(1)
 
 
 @pytest.mark.full
 @pytest.mark.serial
 def test_idle_and_slow_clients_do_not_double_latency(many_descriptors):
-    alone, beside = p99_beside_others(20)
-    assert beside < max(2 * alone, 0.00025)  # scheduling noise dominates below 250 microseconds
+    alone, loaded = p99_alone_and_under_load(20)
+    assert loaded < max(2 * alone, 0.00025)  # scheduling noise dominates below 250 microseconds
 
 
 def test_streams_take_bounded_memory():
@@ -178,11 +178,11 @@ def test_streams_take_bounded_memory():
         digest = hashlib.md5(piece * 60).hexdigest()
         connection = server.connection()
         connection.request("GET", "/api/v1/files?path=/local/big")
-        answer, got, peak = connection.getresponse(), hashlib.md5(), 0
-        while part := answer.read(1 << 20):
-            got.update(part)
+        response, received, peak = connection.getresponse(), hashlib.md5(), 0
+        while part := response.read(1 << 20):
+            received.update(part)
             peak = max(peak, server.memory_bytes() - memory)
-        assert got.hexdigest() == digest, "the bytes"
+        assert received.hexdigest() == digest
         assert peak < 16 << 20, f"sending {size >> 20} MiB took {peak >> 20} MiB"
 
         def unfinished_upload(name):
@@ -192,8 +192,8 @@ def test_streams_take_bounded_memory():
         with server.socket() as first:
             first.sendall(unfinished_upload(b"first"))
             assert wait_until(lambda: server.metric("ragfs_http_buffered_bytes") == 40 << 20)
-            refusal = server.raw(unfinished_upload(b"second") + b"0\r\n\r\n")
-            assert refusal.startswith(b"HTTP/1.1 503"), "two bodies of 40 MiB exceed the limit"
+            response = server.raw(unfinished_upload(b"second") + b"0\r\n\r\n")
+            assert response.startswith(b"HTTP/1.1 503"), "two bodies of 40 MiB exceed the limit"
             assert wait_until(lambda: server.metric("ragfs_http_buffered_bytes") == 40 << 20), "the second is released"
             first.sendall(b"0\r\n\r\n")
             assert first.recv(100).startswith(b"HTTP/1.1 200")
@@ -201,22 +201,22 @@ def test_streams_take_bounded_memory():
         assert not (server.data / "second").exists()
 
 
-def test_a_file_that_changes_is_cut_off(server):
+def test_download_is_truncated_if_the_file_changes(server):
     server.request("PUT", "/api/v1/files?path=/local/big", b"a" * (40 << 20))
-    with server.socket() as at:
-        at.sendall(b"GET /api/v1/files?path=/local/big HTTP/1.1\r\n" + HOST + b"\r\n")
-        at.recv(1000)
+    with server.socket() as sock:
+        sock.sendall(b"GET /api/v1/files?path=/local/big HTTP/1.1\r\n" + HOST + b"\r\n")
+        sock.recv(1000)
         server.request("PUT", "/api/v1/files?path=/local/big", b"b" * (40 << 20))
-        rest = read_all(at)
-    assert b"b" not in rest and len(rest) < 40 << 20, f"{len(rest)} bytes, never two versions in one"
+        rest = read_all(sock)
+    assert b"b" not in rest and len(rest) < 40 << 20, f"{len(rest)} bytes; versions must not be mixed"
 
 
 @pytest.mark.serial  # a draining server accepts requests for only 500 ms
 def test_sigterm_under_load():
-    """Every write that was accepted is on disk, every refused one was told so, and nothing is half there."""
+    """Accepted writes are on disk, rejected writes are not, and no file is partially written."""
     for _ in range(5 if FULL else 2):
         with Server() as server:
-            accepted, refused, unknown, stop = {}, {}, {}, threading.Event()
+            accepted, rejected, unknown, stop = {}, {}, {}, threading.Event()
 
             def write(worker):
                 connection, number = server.connection(), 0
@@ -226,13 +226,13 @@ def test_sigterm_under_load():
                     number += 1
                     try:
                         connection.request("PUT", f"/api/v1/files?path=/local/{name}", body=body)
-                        status = connection.getresponse()
-                        status.read()
-                        (accepted if status.status == 200 else refused)[name] = body
-                        if status.status != 200:
-                            assert status.status == 503, "how a refusal is told"
+                        response = connection.getresponse()
+                        response.read()
+                        (accepted if response.status == 200 else rejected)[name] = body
+                        if response.status != 200:
+                            assert response.status == 503
                     except ConnectionRefusedError:
-                        refused[name] = body
+                        rejected[name] = body
                         return
                     except (http.client.HTTPException, OSError):
                         unknown[name] = body
@@ -246,22 +246,22 @@ def test_sigterm_under_load():
             stop.set()
             for writer in writers:
                 writer.join()
-            assert code == 0, f"it drains: {server.stderr()}"
+            assert code == 0, f"unclean exit: {server.stderr()}"
             for name, body in accepted.items():
                 file = server.data / name
                 assert file.exists() and file.read_bytes() == body, f"{name} was accepted"
-            for name in refused:
-                assert not (server.data / name).exists(), f"{name} was refused and is there"
+            for name in rejected:
+                assert not (server.data / name).exists(), f"{name} was rejected but exists"
             for name, body in unknown.items():
-                there = (server.data / name).read_bytes() if (server.data / name).exists() else body
-                assert there == body, f"{name} is half there"
-            assert len(refused) >= 16, f"{len(accepted)} accepted, {len(refused)} told, {len(unknown)} unknown"
-            assert len(unknown) <= 1, f"{len(unknown)} were neither accepted nor refused"
+                content = (server.data / name).read_bytes() if (server.data / name).exists() else body
+                assert content == body, f"{name} is partially written"
+            assert len(rejected) >= 16, f"{len(accepted)} accepted, {len(rejected)} rejected, {len(unknown)} unknown"
+            assert len(unknown) <= 1, f"{len(unknown)} were neither accepted nor rejected"
 
 
-def test_sigterm_ends_a_search_that_finds_nothing():
-    with Server("drain_timeout_ms: 100") as server, slow_search(server) as search, server.socket() as at:
+def test_sigterm_cancels_a_search_without_matches():
+    with Server("drain_timeout_ms: 100") as server, slow_search(server) as search, server.socket() as sock:
         body = json.dumps({**search, "stream": True}).encode()
-        at.sendall(b"POST /api/v1/grep HTTP/1.1\r\n" + HOST + b"Content-Length: %d\r\n\r\n" % len(body) + body)
-        assert at.recv(100).startswith(b"HTTP/1.1 200"), "it has begun"
-        assert server.stop(signal.SIGTERM) == 0, "long before the search would have ended"
+        sock.sendall(b"POST /api/v1/grep HTTP/1.1\r\n" + HOST + b"Content-Length: %d\r\n\r\n" % len(body) + body)
+        assert sock.recv(100).startswith(b"HTTP/1.1 200"), "the search has started"
+        assert server.stop(signal.SIGTERM) == 0, "the server must not wait for the search"

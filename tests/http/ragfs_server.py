@@ -1,4 +1,4 @@
-"""A ragfs server of its own for each test, and sockets to talk to it byte by byte."""
+"""Starts a private `ragfs serve` process for a test, with helpers for HTTP requests and raw sockets."""
 
 import contextlib
 import http.client
@@ -19,7 +19,12 @@ HOST = b"Host: localhost\r\n"
 
 
 class Server:
-    """`ragfs serve` over a fresh directory at /local and a memfs at /memfs. A context manager."""
+    """`ragfs serve` with a temporary directory at /local and a memfs at /memfs. Use it as a context manager.
+
+    `server`, `cache` and `mounts` are YAML for the configuration file. `before(home)` runs before the start.
+    `home_arguments` are command-line arguments in which HOME stands for the temporary directory.
+    If the server fails to start, `url` is empty and `start_error` holds its standard error.
+    """
 
     def __init__(self, server="", arguments=(), environment=None, cache="{}", mounts="", before=None,
                  home_arguments=()):
@@ -41,14 +46,14 @@ class Server:
         self.process = subprocess.Popen(
             [BUILD / "ragfs", "-c", self.config, "--json", "serve", *arguments], stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE, stderr=self.errors, env={**os.environ, **(environment or {})})
-        said = self.process.stdout.readline()
-        if not said:
+        first_line = self.process.stdout.readline()
+        if not first_line:
             self.process.wait()
             self.start_error = self.stderr()
             self.url = ""
             return
         self.start_error = ""
-        self.url = json.loads(said)["url"]
+        self.url = json.loads(first_line)["url"]
         self.host, port = re.fullmatch(r"https?://(.*):(\d+)", self.url).groups()
         self.port = int(port)
 
@@ -63,10 +68,10 @@ class Server:
     def stderr(self):
         return (self.home / "stderr").read_text(errors="replace")
 
-    def stop(self, number=signal.SIGTERM):
-        """The exit code; a server that does not end is killed and answers -9."""
+    def stop(self, signal_number=signal.SIGTERM):
+        """Returns the exit code. A server that does not exit in time is killed, which gives -9."""
         if self.process.poll() is None:
-            self.process.send_signal(number)
+            self.process.send_signal(signal_number)
         try:
             return self.process.wait(TIMEOUT_S)
         except subprocess.TimeoutExpired:
@@ -85,33 +90,34 @@ class Server:
         return http.client.HTTPConnection(self.host, self.port, timeout=TIMEOUT_S)
 
     def request(self, method, target, body=None, headers=None):
-        """(status, headers, body) over a connection of its own."""
+        """Sends a request on a new connection and returns (status, headers, body)."""
         connection = self.connection()
         try:
             connection.request(method, target, body=body, headers=headers or {})
-            answer = connection.getresponse()
-            return answer.status, answer.headers, answer.read()
+            response = connection.getresponse()
+            return response.status, response.headers, response.read()
         finally:
             connection.close()
 
     def json(self, method, target, body=None, headers=None):
+        """Returns (status, parsed body). A dict `body` is sent as JSON."""
         status, _, text = self.request(method, target, json.dumps(body) if isinstance(body, dict) else body, headers)
         return status, json.loads(text)
 
     def socket(self):
-        made = socket.create_connection((self.host, self.port), timeout=TIMEOUT_S)
-        made.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        return made
+        sock = socket.create_connection((self.host, self.port), timeout=TIMEOUT_S)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        return sock
 
     def raw(self, data):
-        """Everything that comes back until the server closes, or stops for a while."""
-        with self.socket() as at:
+        """Sends `data` and returns all bytes received until the server closes the connection or a read times out."""
+        with self.socket() as sock:
             try:
-                at.sendall(data)
-                at.shutdown(socket.SHUT_WR)
+                sock.sendall(data)
+                sock.shutdown(socket.SHUT_WR)
             except OSError:
                 pass
-            return read_all(at)
+            return read_all(sock)
 
     def metric(self, name):
         _, _, text = self.request("GET", "/metrics")
@@ -125,11 +131,11 @@ class Server:
         return int(Path(f"/proc/{self.process.pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
 
 
-def read_all(at):
+def read_all(sock):
     out = b""
     while True:
         try:
-            part = at.recv(65536)
+            part = sock.recv(65536)
         except (TimeoutError, ConnectionResetError):
             return out
         if not part:

@@ -1,4 +1,4 @@
-"""schemathesis calls the server by its OpenAPI document: no 5xx, and no answer that the document does not show."""
+"""Fuzzes the server with schemathesis. No response may be a 5xx or deviate from the OpenAPI document."""
 
 import json
 import os
@@ -14,24 +14,24 @@ pytestmark = pytest.mark.integration
 EXAMPLES = 200 if FULL else 8
 TIMEOUT_S = 1200
 TOKEN = "admin-token-0123456789"
-# These may answer "not supported": syncHandle on memfs, and the others always.
+# These may return "not supported": syncHandle on memfs, and the others always.
 UNSUPPORTED = ("syncHandle", "symlink", "readlink", "loadPlugin", "unloadPlugin")
-# Not among the checks:
-# - positive_data_acceptance: a path that fits the schema may be one that is not there, or a file where a directory is
-#   wanted: 400 and 404 are right.
-# - ensure_resource_availability: a file that was made may be renamed or removed by the next call.
+# Omitted checks:
+# - positive_data_acceptance: a path that matches the schema may be missing or of the wrong type, so 400 and 404 are
+#   correct.
+# - ensure_resource_availability: the next call may rename or remove a file that was just created.
 CHECKS = ("not_a_server_error,status_code_conformance,content_type_conformance,response_headers_conformance,"
           "response_schema_conformance,negative_data_rejection,missing_required_header,unsupported_method,"
           "allow_header_conformance,use_after_free,ignored_auth")
 
 
-def document_of(server, headers=None):
+def fetch_document(server, headers=None):
     status, document = server.json("GET", "/openapi.json", headers=headers)
     return document if status == 200 else {}
 
 
 def run_schemathesis(server, document, phases="coverage,fuzzing", headers=(), examples=EXAMPLES, mode="all"):
-    """One run over a document; what it printed."""
+    """Runs schemathesis against `document`, asserts that it passes, and returns its output."""
     file = server.home / "openapi.json"
     file.write_text(json.dumps(document))
     operations = "".join(
@@ -45,15 +45,15 @@ def run_schemathesis(server, document, phases="coverage,fuzzing", headers=(), ex
                "--continue-on-failure", "--request-timeout", "20", "--suppress-health-check", "all"]
     for name, value in headers:
         command += ["--header", f"{name}:{value}"]
-    done = subprocess.run(command, cwd=server.home, stdin=subprocess.DEVNULL, capture_output=True, text=True,
+    result = subprocess.run(command, cwd=server.home, stdin=subprocess.DEVNULL, capture_output=True, text=True,
                           timeout=TIMEOUT_S, check=False, env={**os.environ, "COLUMNS": "150"})
-    assert done.returncode == 0, f"schemathesis:\n{done.stdout[-6000:]}\n{done.stderr[-2000:]}"
-    assert server.alive(), f"the server lives: {server.stderr()[-2000:]}"
-    return done.stdout
+    assert result.returncode == 0, f"schemathesis:\n{result.stdout[-6000:]}\n{result.stderr[-2000:]}"
+    assert server.alive(), f"the server crashed: {server.stderr()[-2000:]}"
+    return result.stdout
 
 
-def narrowed(document):
-    """The same document with paths and handles that are there, so that calls get past the first look-up."""
+def with_existing_paths(document):
+    """Restricts the document to paths and handles that exist, so that requests get past the first lookup."""
     document = json.loads(json.dumps(document))
     paths = {"enum": ["/memfs", "/memfs/a", "/memfs/d", "/memfs/d/b", "/memfs/d/e", "/local/a", "/local/d", "/"]}
     document["components"]["parameters"]["path"]["schema"] = paths
@@ -70,32 +70,33 @@ def narrowed(document):
     return document
 
 
-def fill(server):
+def create_files(server):
     for folder in ("/memfs/d", "/local/d"):
         server.request("POST", f"/api/v1/directories?path={folder}")
     for file in ("/memfs/a", "/memfs/d/b", "/local/a"):
         server.request("PUT", f"/api/v1/files?path={file}", b"first line\nsecond line\n")
 
 
-def test_as_served(server):
-    document = document_of(server)
+def test_unmodified_document(server):
+    document = fetch_document(server)
     assert document.get("openapi") == "3.1.0"
-    said = run_schemathesis(server, document)
-    assert "No issues found" in said, said[-500:]
+    output = run_schemathesis(server, document)
+    assert "No issues found" in output, output[-500:]
 
 
 def test_with_paths_that_exist(server):
-    fill(server)
-    run_schemathesis(server, narrowed(document_of(server)), "fuzzing", examples=3 * EXAMPLES, mode="positive")
-    done = server.metric('ragfs_http_responses_total{class="2xx"}')
-    assert done > 200, f"many calls did something: {done}"
+    create_files(server)
+    document = with_existing_paths(fetch_document(server))
+    run_schemathesis(server, document, "fuzzing", examples=3 * EXAMPLES, mode="positive")
+    successes = server.metric('ragfs_http_responses_total{class="2xx"}')
+    assert successes > 200, f"only {successes} requests succeeded"
 
 
-def test_tokens_are_asked_for():
-    """The document says who needs a token, and the server asks for it where it says so."""
+def test_documented_authentication_is_enforced():
+    """The server requires a token for every operation that the document marks as protected."""
     with Server("tokens_env: TOKENS", environment={"TOKENS": f"{TOKEN} scopes=read,write,admin,metrics"}) as server:
         bearer = {"Authorization": f"Bearer {TOKEN}"}
-        assert server.request("GET", "/openapi.json")[0] == 401, "nor which paths there are"
-        document = document_of(server, bearer)
+        assert server.request("GET", "/openapi.json")[0] == 401, "the document itself needs a token"
+        document = fetch_document(server, bearer)
         assert document["components"]["securitySchemes"]["bearer"]["scheme"] == "bearer"
         run_schemathesis(server, document, "fuzzing", bearer.items(), examples=3)

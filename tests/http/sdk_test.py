@@ -1,4 +1,4 @@
-"""The public SDK (pyagfs) drives the server: every method, whole and streamed, handles, errors."""
+"""Tests the server through every method of pyagfs, the public SDK of AGFS, including streams, handles and errors."""
 
 import importlib
 from pathlib import Path
@@ -24,12 +24,12 @@ def sdk(pyagfs, server):
 
 
 def test_every_method_is_covered(pyagfs):
-    """A method that a test of this file does not name is one nobody tried."""
+    """Every public method of the SDK must be called somewhere in this file."""
     text = Path(__file__).read_text()
     methods = [name for name in dir(pyagfs.AGFSClient) + dir(pyagfs.FileHandle) if name[0].islower()]
     for name in methods:
-        no_call = name in ("session", "api_base", "timeout", "closed", "path", "flags", "handle_id")
-        assert f".{name}(" in text or no_call, f"no test calls {name}"
+        is_attribute = name in ("session", "api_base", "timeout", "closed", "path", "flags", "handle_id")
+        assert f".{name}(" in text or is_attribute, f"no test calls {name}"
 
 
 def test_files(sdk):
@@ -37,19 +37,19 @@ def test_files(sdk):
     assert sdk.write("/local/a.md", b"hello world") == "Written 11 bytes"
     assert sdk.read("/local/a.md") == b"hello world"
     assert sdk.cat("/local/a.md", 6, 3) == b"wor", "cat with offset and size"
-    assert sdk.cat("/local/a.md", 0, 0) == b"", "size 0 is sent, and is nothing"
+    assert sdk.cat("/local/a.md", 0, 0) == b"", "size 0 reads no bytes"
     assert sdk.write("/local/s.md", iter([b"one ", b"two"])) == "Written 7 bytes"
     assert b"".join(sdk.cat("/local/s.md", stream=True).iter_content(3)) == b"one two", "streamed both ways"
     big = bytes(range(256)) * 4096 * 5
     assert sdk.write("/local/big.bin", big) == f"Written {len(big)} bytes"
     assert b"".join(sdk.read("/local/big.bin", stream=True).iter_content(65536)) == big, "5 MiB streamed"
-    assert sdk.read("/local/big.bin") == big, "5 MiB in one answer"
+    assert sdk.read("/local/big.bin") == big, "5 MiB in one response"
     info = sdk.stat("/local/a.md")
     assert (info["name"], info["size"], info["isDir"]) == ("a.md", 11, False)
     assert sdk.chmod("/local/a.md", 0o600)["message"] == "permissions changed"
     sdk.write("/memfs/m", b"")
     sdk.chmod("/memfs/m", 0o600)
-    assert sdk.stat("/memfs/m")["mode"] == 0o600, "where a backend has modes"
+    assert sdk.stat("/memfs/m")["mode"] == 0o600, "memfs stores modes"
     assert sdk.touch("/local/t.md")["message"] == "touched"
     assert sdk.mv("/local/t.md", "/local/u.md")["message"] == "renamed"
     assert sdk.rm("/local/u.md")["message"] == "deleted"
@@ -70,7 +70,7 @@ def test_directories_and_root(sdk, pyagfs):
     assert [entry["name"] for entry in sdk.ls("/memfs")] == ["e"]
 
 
-def test_state(sdk, pyagfs):
+def test_health_mounts_and_plugins(sdk, pyagfs):
     assert sdk.health()["status"] == "healthy"
     assert [mount["path"] for mount in sdk.mounts()] == ["/local", "/memfs"]
     assert sdk.mount("memfs", "/more", {"max_entries": 100})["message"] == "plugin mounted"
@@ -83,8 +83,8 @@ def test_state(sdk, pyagfs):
     assert sdk.unmount("/more")["message"] == "plugin unmounted"
     with pytest.raises(pyagfs.AGFSClientError, match="not found"):
         sdk.read("/more/f")
-    assert sdk.list_plugins() == [], "no external ones"
-    assert {"localfs", "memfs"} <= {plugin["name"] for plugin in sdk.get_plugins_info()}, "what is built in"
+    assert sdk.list_plugins() == [], "there are no external plugins"
+    assert {"localfs", "memfs"} <= {plugin["name"] for plugin in sdk.get_plugins_info()}, "built-in backends"
     with pytest.raises(pyagfs.AGFSClientError, match="libraries"):
         sdk.load_plugin("/x.so")
     with pytest.raises(pyagfs.AGFSClientError, match="libraries"):
@@ -131,20 +131,20 @@ def test_handles(sdk, pyagfs):
         assert file.info()["lease"] == 120
         assert [h["handle_id"] for h in sdk.list_handles()] == [file.handle_id]
         assert sdk.get_handle_info(file.handle_id)["path"] == "/local/h"
-    assert sdk.list_handles() == [], "closed with its context"
+    assert sdk.list_handles() == [], "the with block closes the handle"
     assert sdk.read("/local/h") == b"0123XY678Z"
-    number = sdk.open_handle("/local/n", flags=1 | 16 | 32).handle_id
-    assert sdk.handle_write(number, b"abc") == 3
-    assert sdk.handle_write(number, b"d", offset=1) == 1
+    handle = sdk.open_handle("/local/n", flags=1 | 16 | 32).handle_id
+    assert sdk.handle_write(handle, b"abc") == 3
+    assert sdk.handle_write(handle, b"d", offset=1) == 1
     with pytest.raises(pyagfs.AGFSClientError, match="not opened for reading"):
-        sdk.handle_read(number)
-    assert sdk.handle_seek(number, 0, 0) == 0
-    sdk.handle_sync(number)
-    assert sdk.handle_stat(number)["size"] == 3
-    sdk.renew_handle(number, 5)
-    sdk.close_handle(number)
+        sdk.handle_read(handle)
+    assert sdk.handle_seek(handle, 0, 0) == 0
+    sdk.handle_sync(handle)
+    assert sdk.handle_stat(handle)["size"] == 3
+    sdk.renew_handle(handle, 5)
+    sdk.close_handle(handle)
     with pytest.raises(pyagfs.AGFSClientError, match="not found"):
-        sdk.handle_stat(number)
+        sdk.handle_stat(handle)
     with pytest.raises(pyagfs.AGFSClientError, match="already exists"):
         sdk.open_handle("/local/n", flags=1 | 16 | 32)
     appending = sdk.open_handle("/local/n", flags=1 | 8)

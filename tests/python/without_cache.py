@@ -61,7 +61,7 @@ with subprocess.Popen([sys.executable, __file__, root, "first"], env=with_cache,
     second = subprocess.run([sys.executable, __file__, root, "second", str(first.pid)], env=with_cache, text=True,
                             capture_output=True, check=False)
     assert second.returncode == 0, second.stderr
-    assert "ragfs_python: /local: not cached, and not to be written" in second.stderr, second.stderr
+    assert "ragfs_python: /local: read-only and not cached" in second.stderr, second.stderr
     assert pointer() == before, "the newcomer has taken the cache over"
     client = mounted()
     assert not client.cache_stats()["configured"]

@@ -56,7 +56,7 @@ TEST_F(Clients, WithNestedRootsSeeEachOthersWrites) {
       auto second = open(config());
       ASSERT_TRUE(second);
       ASSERT_EQ(second->warnings().size(), 1U);
-      EXPECT_NE(second->warnings()[0].find("lies in or around it"), std::string::npos) << second->warnings()[0];
+      EXPECT_NE(second->warnings()[0].find("overlaps a mount of another client"), std::string::npos) << second->warnings()[0];
       for (int round = 0; round < 3; ++round) {
         const std::string text = std::to_string(round);
         EXPECT_EQ(write(round == 1 ? *first : *second, round == 1 ? in_first : in_second, text), "");
@@ -345,7 +345,7 @@ TEST_F(Clients, ProviderCreationFailureIsFatalOnlyInStrictMode) {
       if (strict) return !opened && opened.error().code == ErrorCode::full ? 0 : 2;
       if (!opened || (*opened)->warnings().size() != 1) return 3;
       Instance& instance = **opened;
-      if ((*opened)->warnings()[0].find("going on without the cache") == std::string::npos) return 4;
+      if ((*opened)->warnings()[0].find("continuing without the cache") == std::string::npos) return 4;
       const CacheReport report = instance.cache_report();
       if (report.provider != "disabled" || report.availability != "off") return 5;
       bool right = read(instance, "/f") == "old" && write(instance, "/f", "new").empty();
