@@ -195,8 +195,9 @@ int run(int argc, char** argv) {
     latencies.p99_us.push_back(measured.p99_us);
     return measured.requests_per_s;
   };
-  const auto rates = alternate(
-      passes, {[&] { return measure(nginx, "/", nginx_latencies); }, [&] { return measure(ragfs_server, "/api/v1/files?path=/", ragfs_latencies); }});
+  const auto rates =
+      alternate(passes, {[&] { return measure(nginx, "/", nginx_latencies); },
+                         [&] { return measure(ragfs_server, "/api/v1/files?path=/", ragfs_latencies); }});
   Report report("http");
   report.add("clients", kClients);
   report.add("file_bytes", static_cast<double>(kFileBytes));

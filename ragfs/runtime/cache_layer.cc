@@ -153,9 +153,8 @@ Result<std::shared_ptr<FileSystem>> CacheLayer::wrap(const OpenedMount& mount, c
   config.enabled = cached;
   auto wrapped = std::make_shared<CachedFileSystem>(mount.backend, ProcessCache::share_domain(process_), config);
   if (cached && !wrapped->enabled()) {
-    warnings.push_back(
-        fmt::format("{}: overlaps a mount of another client in this process; the overlapping mounts are not cached",
-                    path.text()));
+    warnings.push_back(fmt::format(
+        "{}: overlaps a mount of another client in this process; the overlapping mounts are not cached", path.text()));
     cached = false;
   }
   const bool restored =
@@ -324,7 +323,8 @@ Result<void> CacheLayer::rejoin(Deadline deadline) {
   return process_->recovery().rejoin(deadline);
 }
 
-Result<void> CacheLayer::for_each_mount(PathView path, const std::function<Result<void>(const Mount&, PathView)>& visit) {
+Result<void> CacheLayer::for_each_mount(PathView path,
+                                        const std::function<Result<void>(const Mount&, PathView)>& visit) {
   const std::vector<Mount> mounts = this->mounts();
   const Mount* containing = nullptr;
   for (const Mount& mount : mounts) {
@@ -342,7 +342,8 @@ Result<void> CacheLayer::for_each_mount(PathView path, const std::function<Resul
 }
 
 Result<void> CacheLayer::invalidate(PathView path) {
-  return for_each_mount(path, [](const Mount& mount, PathView relative) { return mount.cached->invalidate(Context(), relative); });
+  return for_each_mount(
+      path, [](const Mount& mount, PathView relative) { return mount.cached->invalidate(Context(), relative); });
 }
 
 Result<VerifyReport> CacheLayer::verify(const Context& ctx, PathView path) {
@@ -381,7 +382,8 @@ std::vector<HotKey> CacheLayer::hot_keys(PathView path, size_t limit) {
 Result<WarmReport> CacheLayer::warm(const Context& ctx, PathView path) {
   if (auto usable = check_process(); !usable) return std::unexpected(usable.error());
   WarmReport report;
-  auto done = for_each_mount(path, [&](const Mount& mount, PathView relative) { return mount.cached->warm(ctx, relative, report); });
+  auto done = for_each_mount(
+      path, [&](const Mount& mount, PathView relative) { return mount.cached->warm(ctx, relative, report); });
   if (!done) return std::unexpected(std::move(done.error()));
   return report;
 }
@@ -427,7 +429,8 @@ Result<void> CacheLayer::close(Deadline deadline) {
   // Stop prefetching first. A prefetch that is still running after its share of the time is drained like any other
   // fill.
   constexpr int64_t kPrefetchDivisor = 4;
-  const Deadline prefetch = deadline.is_never() ? deadline : Deadline::in_ns(deadline.remaining_ns() / kPrefetchDivisor);
+  const Deadline prefetch =
+      deadline.is_never() ? deadline : Deadline::in_ns(deadline.remaining_ns() / kPrefetchDivisor);
   for (const Mount& mount : mounts()) (void)mount.cached->stop_prefetch(prefetch);
   RAGFS_PAUSE_POINT("close.prefetch_stopped");
   return process_->leave(deadline);

@@ -13,19 +13,19 @@
 #include <utility>
 #include <vector>
 
-#include "ragfs/context.h"
-#include "ragfs/error.h"
 #include "ragfs/base/latency_histogram.h"
 #include "ragfs/base/log.h"
-#include "ragfs/path.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/cache/prefetch/hot_keys.h"
-#include "ragfs/provider.h"
-#include "ragfs/cache/verify_report.h"
 #include "ragfs/cache/prefetch/warm_report.h"
+#include "ragfs/cache/verify_report.h"
 #include "ragfs/config.h"
-#include "ragfs/fs/exception_barrier.h"
+#include "ragfs/context.h"
+#include "ragfs/error.h"
 #include "ragfs/file_system.h"
+#include "ragfs/fs/exception_barrier.h"
+#include "ragfs/path.h"
+#include "ragfs/provider.h"
 
 namespace ragfs {
 
@@ -47,30 +47,30 @@ struct CacheLatency {
 
 struct CacheReport {
   bool configured = false;  // if false, the other fields are not set
-  bool on = false;  // false while the cache is turned off, and in a child of fork()
+  bool on = false;          // false while the cache is turned off, and in a child of fork()
   std::string provider;
-  bool outlives_process = false;  // entries can survive a restart
-  std::string state;  // circuit breaker: closed, open, probing or detached
+  bool outlives_process = false;                           // entries can survive a restart
+  std::string state;                                       // circuit breaker: closed, open, probing or detached
   std::vector<std::pair<std::string, uint64_t>> counters;  // totals, including unmounted mounts
   std::vector<CacheMountReport> mounts;
   std::vector<std::pair<std::string, uint64_t>> provider_errors;  // by kind
   std::vector<CacheLatency> latencies;
   uint64_t inflight_active = 0;  // backend reads that other callers can share
-  uint64_t retry_pending = 0;  // failed deletes that wait for a retry
+  uint64_t retry_pending = 0;    // failed deletes that wait for a retry
   std::vector<ProviderMetric> provider_metrics;
   uint64_t hits = 0;
   uint64_t misses = 0;
-  std::string availability;  // active, bypassed, superseded, closed or off
+  std::string availability;         // active, bypassed, superseded, closed or off
   std::string availability_reason;  // why it is not active
-  bool warm = false;  // entries of the previous run are reused
+  bool warm = false;                // entries of the previous run are reused
 };
 
 // Cache keys consist of a backend identity and a path. A mount that lies inside the storage of another mount uses the
 // identity of the outer one, so that both have the same key for a file.
 struct IdentityLocation {
-  std::string identity;  // empty = the backend's own identity
+  std::string identity;      // empty = the backend's own identity
   std::string prefix = "/";  // the backend's root, relative to that identity
-  std::string local_dir;  // the directory of that identity
+  std::string local_dir;     // the directory of that identity
 };
 
 // A backend that is open but not yet mounted.

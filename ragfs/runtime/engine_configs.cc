@@ -23,7 +23,8 @@ std::string find_installed_file(const std::string& name) {
   }
   const std::filesystem::path directory = self.parent_path();
   // In order: the build tree, the installed program, the installed library, the Python module in the build tree.
-  for (const auto& candidate : {directory, directory / RAGFS_PLUGIN_DIR_FROM_BINDIR, directory / "ragfs", directory / ".."}) {
+  for (const auto& candidate :
+       {directory, directory / RAGFS_PLUGIN_DIR_FROM_BINDIR, directory / "ragfs", directory / ".."}) {
     if (std::filesystem::exists(candidate / name, error)) return (candidate / name).lexically_normal();
   }
   return {};

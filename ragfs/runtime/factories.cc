@@ -138,7 +138,7 @@ Result<std::shared_ptr<CacheProvider>> open_embedded(const CacheConfig& cache, c
 // Returns the first secret that is configured: `given`, the environment variable `env`, or the content of `file`
 // without trailing newlines. Returns "" if there is none. `field` is the configuration key, for error messages.
 Result<std::string> read_secret(std::string_view field, const std::string& env, const std::string& file,
-                           const std::string& given = {}) {
+                                const std::string& given = {}) {
   if (!given.empty()) return given;
   if (!env.empty()) {
     const char* value = std::getenv(env.c_str());
@@ -164,7 +164,7 @@ Result<std::shared_ptr<FileSystem>> open_s3fs(const MountConfig& mount) {
   if constexpr (feature::kS3.built) {
     const S3Section& section = mount.s3;
     auto secret_key = read_secret("s3.secret_access_key", section.secret_access_key_env, section.secret_access_key_file,
-                             section.given_secret_access_key);
+                                  section.given_secret_access_key);
     if (!secret_key) return std::unexpected(secret_key.error());
     auto token = read_secret("s3.session_token", section.session_token_env, "", section.given_session_token);
     if (!token) return std::unexpected(token.error());
@@ -240,7 +240,7 @@ Result<redis::RedisConfig> redis_config(const CacheConfig& cache) {
   auto password = read_secret("redis.password", section.password_env, section.password_file, section.given_password);
   if (!password) return std::unexpected(password.error());
   auto sentinel = read_secret("redis.sentinel_password", section.sentinel_password_env, section.sentinel_password_file,
-                         section.given_sentinel_password);
+                              section.given_sentinel_password);
   if (!sentinel) return std::unexpected(sentinel.error());
   out.credentials = {section.username, *password};
   out.sentinel_credentials = {section.sentinel_username, *sentinel};
@@ -381,8 +381,8 @@ Result<std::shared_ptr<CacheProvider>> open_provider(const CacheConfig& cache, s
   for (const Provider& provider : kProviders) {
     if (cache.provider == provider.name) return provider.open(cache, log);
   }
-  return fail(ErrorCode::config, fmt::format("cache provider \"{}\" is not in this build; available: {}", cache.provider,
-                                             fmt::join(available_providers(), ", ")));
+  return fail(ErrorCode::config, fmt::format("cache provider \"{}\" is not in this build; available: {}",
+                                             cache.provider, fmt::join(available_providers(), ", ")));
 }
 
 Result<std::unique_ptr<redis::RedisClient>> open_redis_client(const CacheConfig& cache) {

@@ -114,7 +114,8 @@ Result<OpenedMount> Instance::open_mount(const MountConfig& mount) const {
   if (!mount.durability.empty()) {
     const Result<Durability> durability = parse_durability(mount.durability);
     if (!durability) return std::unexpected(durability.error());
-    if (auto supported = check_durability((*backend)->traits(), *durability); !supported) return std::unexpected(supported.error());
+    if (auto supported = check_durability((*backend)->traits(), *durability); !supported)
+      return std::unexpected(supported.error());
   }
   auto identity = identity_location_of(mount, config_);
   if (!identity) return std::unexpected(std::move(identity.error()));

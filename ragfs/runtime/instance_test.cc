@@ -400,7 +400,8 @@ TEST_F(OverlappingMounts, RemountSeesChangesMadeInBetween) {
   ASSERT_TRUE(write("/x/f", "first"));
   EXPECT_EQ(read("/x/f"), "first");
   outer.path = "/y";
-  EXPECT_EQ(instance().mount(outer).error().code, ErrorCode::config) << "an overlapping mount is rejected after start-up";
+  EXPECT_EQ(instance().mount(outer).error().code, ErrorCode::config)
+      << "an overlapping mount is rejected after start-up";
   ASSERT_TRUE(instance().unmount(P("/x")) && instance().mount(outer));
   ASSERT_TRUE(write("/y/a/sub/f", "second"));
   ASSERT_TRUE(instance().unmount(P("/y")) && instance().mount(inner));

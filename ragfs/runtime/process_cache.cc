@@ -11,10 +11,10 @@
 
 #include "ragfs/base/hash.h"
 #include "ragfs/cache/recovery/state_dir.h"
-#include "ragfs/runtime/factories.h"
 #include "ragfs/config/field_text.h"
 #include "ragfs/config/fields.h"
 #include "ragfs/providers/disabled/disabled_provider.h"
+#include "ragfs/runtime/factories.h"
 
 namespace ragfs {
 namespace {
@@ -116,8 +116,9 @@ Result<std::shared_ptr<ProcessCache>> ProcessCache::join(const Config& config, c
         return cache;
       }
       if (!registry.changed.wait_until(registry.mutex, deadline)) {
-        return fail(ErrorCode::unavailable,
-                    fmt::format("timed out waiting for another client in this process to open or close namespace {}", name));
+        return fail(
+            ErrorCode::unavailable,
+            fmt::format("timed out waiting for another client in this process to open or close namespace {}", name));
       }
     }
     registry.slots[name] = {Registry::State::opening, {}, 1};
@@ -139,8 +140,9 @@ Result<void> ProcessCache::check_joinable(const Config& config, std::vector<std:
   if (!wants_cache(config.cache)) return {};
   const std::string place = config.place("storage.agfs.cache.namespace");
   if (!with_cache_) {
-    warnings.push_back(fmt::format("{}: namespace {} is already open in this process without a cache; continuing without one",
-                                   place, name_space_));
+    warnings.push_back(
+        fmt::format("{}: namespace {} is already open in this process without a cache; continuing without one", place,
+                    name_space_));
     return {};
   }
   const auto wanted = shared_settings(config);
@@ -148,8 +150,9 @@ Result<void> ProcessCache::check_joinable(const Config& config, std::vector<std:
     for (const auto& [current_key, current_value] : settings_) {
       if (key != current_key || value == current_value) continue;
       return fail(ErrorCode::config,
-                  fmt::format("{}: namespace {} is already open in this process with {}: {}, which conflicts with {}", place,
-                              name_space_, key, current_value.empty() ? "\"\"" : current_value, value.empty() ? "\"\"" : value));
+                  fmt::format("{}: namespace {} is already open in this process with {}: {}, which conflicts with {}",
+                              place, name_space_, key, current_value.empty() ? "\"\"" : current_value,
+                              value.empty() ? "\"\"" : value));
     }
   }
   return {};
@@ -179,7 +182,8 @@ Result<bool> ProcessCache::start_provider(const Config& config, std::vector<std:
   if (config.cache.failure_mode == "strict") {
     return fail(healthy.error().code, fmt::format("{}: {}", place, healthy.error().message), healthy.error().sys_errno);
   }
-  warnings.push_back(fmt::format("{}: {}; continuing without the cache until the provider is reachable", place, healthy.error().text()));
+  warnings.push_back(fmt::format("{}: {}; continuing without the cache until the provider is reachable", place,
+                                 healthy.error().text()));
   return false;
 }
 
@@ -252,7 +256,8 @@ Result<void> ProcessCache::open(const Config& config, const std::vector<BackendU
   // Resume only the backends that are locked now. Other processes could change the others before they are mounted,
   // which would make the previous run's entries stale.
   if (start.resumed) {
-    std::erase_if(start.resumed->identities, [&](const IdentityTerm& term) { return !locked.contains(term.identity_hash); });
+    std::erase_if(start.resumed->identities,
+                  [&](const IdentityTerm& term) { return !locked.contains(term.identity_hash); });
   }
   domain_ = std::make_unique<CoherenceDomain>(std::move(coherence), provider_, Clock::system(), start);
   recovery_->attach(*domain_);
@@ -345,8 +350,7 @@ void ProcessCache::save_hot_keys() const {
 Result<void> ProcessCache::close(Deadline deadline) {
   if (with_cache_ && !domain_->in_child()) save_hot_keys();
   // Draining gets 4/5 of the time, so that some remains for closing the provider.
-  const Deadline drain =
-      deadline.is_never() ? deadline : Deadline::in_ns(deadline.remaining_ns() / 5 * 4);
+  const Deadline drain = deadline.is_never() ? deadline : Deadline::in_ns(deadline.remaining_ns() / 5 * 4);
   const Result<bool> marked = recovery_->close(drain);
   const Result<void> closed = provider_->close(deadline);
   if (!marked) return std::unexpected(marked.error());

@@ -13,25 +13,25 @@
 #include <string>
 #include <vector>
 
-#include "ragfs/context.h"
-#include "ragfs/error.h"
 #include "ragfs/base/log.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/cache/coherence/coherence_domain.h"
 #include "ragfs/cache/recovery/hot_keys_file.h"
 #include "ragfs/cache/recovery/recovery_manager.h"
 #include "ragfs/config.h"
+#include "ragfs/context.h"
+#include "ragfs/error.h"
 
 namespace ragfs {
 
 // The properties of a backend that determine how it is locked against other processes.
 struct BackendUse {
-  std::string identity;  // empty if the backend has none
-  std::vector<uint64_t> enclosing;  // hashes of the identities that contain it
+  std::string identity;                         // empty if the backend has none
+  std::vector<uint64_t> enclosing;              // hashes of the identities that contain it
   std::map<uint64_t, std::string> directories;  // LockedTree::directories
   bool process_local = false;                   // no other process can reach it
-  bool cached = false;  // its mount wants the cache
-  bool changes_outside = false;  // `revalidate_ms` is set: external writers are expected
+  bool cached = false;                          // its mount wants the cache
+  bool changes_outside = false;                 // `revalidate_ms` is set: external writers are expected
 };
 
 class ProcessCache {
@@ -52,9 +52,9 @@ class ProcessCache {
   // How a backend may be cached.
   struct BackendAccess {
     bool enabled = false;
-    bool shared = false;  // other processes write it, so every hit must be revalidated
+    bool shared = false;        // other processes write it, so every hit must be revalidated
     std::string lock_conflict;  // if another process holds the writer lock: an error that names it
-    std::string lock_problem;  // GrantedLock::problem
+    std::string lock_problem;   // GrantedLock::problem
   };
   // Takes the writer lock of `backend`, and keeps it until the cache closes.
   // Errors: transient errors of IdentityLocks::acquire().
@@ -91,7 +91,7 @@ class ProcessCache {
 
   std::string name_space_;
   bool with_cache_ = false;
-  bool off_ = false;  // the provider could not be created, so the cache stays off
+  bool off_ = false;           // the provider could not be created, so the cache stays off
   std::string lock_conflict_;  // the writer lock conflict that turned the cache off at start-up
   std::vector<std::pair<std::string, std::string>> settings_;  // shared by all clients, by key
   std::string state_dir_;                                      // "" = none

@@ -14,7 +14,7 @@ namespace ragfs::server {
 namespace {
 
 constexpr size_t kMaxPaths = 1'000;
-constexpr uint64_t kMaxFileBytes = 1 << 20;  // larger files must be read with GET /files, which streams them
+constexpr uint64_t kMaxFileBytes = 1 << 20;       // larger files must be read with GET /files, which streams them
 constexpr uint64_t kMaxBatchBytes = 16ULL << 20;  // total for one read_many response
 constexpr int64_t kMaxEntries = 100'000;
 constexpr uint64_t kMaxAbstractsBytes = 64ULL << 20;
@@ -25,7 +25,8 @@ Result<std::vector<Path>> parse_paths(const Call& call) {
   if (!body) return std::unexpected(body.error());
   const auto found = body->json().find("paths");
   const bool valid = found != body->json().end() && found->is_array() && !found->empty() && found->size() <= kMaxPaths;
-  if (!valid) return fail(ErrorCode::invalid_argument, fmt::format("paths must be an array of 1 to {} strings", kMaxPaths));
+  if (!valid)
+    return fail(ErrorCode::invalid_argument, fmt::format("paths must be an array of 1 to {} strings", kMaxPaths));
   std::vector<Path> paths;
   for (const Json& item : *found) {
     if (!item.is_string()) return fail(ErrorCode::invalid_argument, "paths must contain only strings");
@@ -66,7 +67,8 @@ HttpResponse stat_many(Services& services, Call& call) {
 }
 
 // Applies the size limits of read_many. Returns for each path the reason not to read it, if there is one.
-std::vector<std::optional<Error>> check_batch_sizes(Services& services, const Call& call, std::span<const PathView> paths) {
+std::vector<std::optional<Error>> check_batch_sizes(Services& services, const Call& call,
+                                                    std::span<const PathView> paths) {
   std::vector<std::optional<Error>> errors(paths.size());
   const auto infos = services.fs().stat_many(call.context, paths);
   uint64_t bytes = 0;
@@ -76,7 +78,8 @@ std::vector<std::optional<Error>> check_batch_sizes(Services& services, const Ca
     } else if (infos[i]->is_dir()) {
       errors[i] = Error{ErrorCode::is_a_directory, std::string(paths[i].text())};
     } else if (infos[i]->size > kMaxFileBytes || bytes + infos[i]->size > kMaxBatchBytes) {
-      errors[i] = Error{ErrorCode::too_large, fmt::format("{}: exceeds the size limit of read_many; use GET /files", paths[i].text())};
+      errors[i] = Error{ErrorCode::too_large,
+                        fmt::format("{}: exceeds the size limit of read_many; use GET /files", paths[i].text())};
     } else {
       bytes += infos[i]->size;
     }

@@ -63,7 +63,8 @@ Result<void> open_file(FileSystem& fs, const Context& context, const Path& path,
   if (!info) {
     if ((flags & kOpenCreate) == 0) return std::unexpected(info.error());
     const auto created = fs.create(context, path);
-    const bool lost_race = !created && created.error().code == ErrorCode::already_exists && (flags & kOpenExclusive) == 0;
+    const bool lost_race =
+        !created && created.error().code == ErrorCode::already_exists && (flags & kOpenExclusive) == 0;
     if (!created && !lost_race) return std::unexpected(created.error());
     // The default mode is subject to the umask, and is accepted by backends without modes.
     if (created && mode != kDefaultFileMode) {
@@ -110,7 +111,8 @@ HttpResponse open_handle(Services& services, Call& call) {
   const auto lock = services.handles.lock_file(real, call.context.deadline);
   if (!lock) return error_reply(lock.error());
   // The quota is checked first, so that a rejected request neither creates nor truncates the file.
-  const auto info = services.handles.add(call.caller.id, call.caller.max_handles, real, open_flags, lease->value_or(60));
+  const auto info =
+      services.handles.add(call.caller.id, call.caller.max_handles, real, open_flags, lease->value_or(60));
   if (!info) return error_reply(info.error());
   if (const auto opened = open_file(services.fs(), call.context, *path, open_flags, *mode); !opened) {
     (void)services.handles.close(call.caller.id, info->id);
@@ -168,7 +170,8 @@ HttpResponse write_handle(Services& services, Call& call) {
   if (!use->info.may_write()) return error_reply(not_opened_for("writing").error());
   const bool append = (use->info.flags & kOpenAppend) != 0;
   const uint64_t write_offset = *offset ? static_cast<uint64_t>(**offset) : use->info.position;
-  if (append && *offset) return error_reply({ErrorCode::invalid_argument, "offset is not allowed on a handle in append mode"});
+  if (append && *offset)
+    return error_reply({ErrorCode::invalid_argument, "offset is not allowed on a handle in append mode"});
   if (!append) {
     const auto allowed = check_write_offset(services, call.context, use->info.path, write_offset);
     if (!allowed) return error_reply(allowed.error());

@@ -3,8 +3,8 @@
 
 #include <nlohmann/json.hpp>
 
-#include "ragfs/runtime/factories.h"
 #include "ragfs/config/loader.h"
+#include "ragfs/runtime/factories.h"
 #include "ragfs/server/api.h"
 #include "ragfs/server/arguments.h"
 

@@ -17,7 +17,7 @@ namespace ragfs::server {
 namespace {
 
 constexpr size_t kMaxGrepResponseBytes = 64 << 20;  // for a grep response that is not streamed
-constexpr int64_t kMaxNodes = 1'000'000;  // entries in one tree or glob response
+constexpr int64_t kMaxNodes = 1'000'000;            // entries in one tree or glob response
 constexpr int64_t kDefaultNodes = 100'000;
 constexpr int64_t kMaxCount = INT64_MAX;
 
@@ -47,7 +47,8 @@ Result<GrepRequest> parse_grep(const Call& call) {
   std::optional<uint64_t> before;
   std::optional<uint64_t> after;
   for (const Result<void>& checked :
-       {assign(body->text("pattern"), request.options.pattern), assign(body->flag("recursive"), request.options.recursive),
+       {assign(body->text("pattern"), request.options.pattern),
+        assign(body->flag("recursive"), request.options.recursive),
         assign(body->flag("case_insensitive"), request.options.case_insensitive),
         assign(body->flag("stream"), request.stream), count("node_limit", request.options.node_limit),
         count("limit", request.options.node_limit), count("level_limit", request.options.level_limit),
@@ -79,7 +80,8 @@ HttpResponse grep(Services& services, Call& call) {
   HttpResponse response;
   if (request->stream) response.content_type = "application/x-ndjson";
   // If no streaming slot is free, the same lines are buffered and sent at the end, so no caller can block the others.
-  if (GrepSource::SearchSlot slot = request->stream ? GrepSource::try_acquire_slot(services.streaming_searches) : nullptr) {
+  if (GrepSource::SearchSlot slot =
+          request->stream ? GrepSource::try_acquire_slot(services.streaming_searches) : nullptr) {
     // Validate the pattern now: the status cannot be changed after streaming has begun.
     GrepOptions dry_run = request->options;
     dry_run.node_limit = 0;

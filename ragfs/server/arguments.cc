@@ -100,7 +100,8 @@ Result<bool> BodyFields::flag(const std::string& name) const {
 Result<std::optional<int64_t>> BodyFields::integer(const std::string& name, int64_t min, int64_t max) const {
   const auto found = json_->find(name);
   if (found == json_->end()) return std::nullopt;
-  const bool is_int64 = found->is_number_integer() && !(found->is_number_unsigned() && found->get<uint64_t>() > INT64_MAX);
+  const bool is_int64 =
+      found->is_number_integer() && !(found->is_number_unsigned() && found->get<uint64_t>() > INT64_MAX);
   if (!is_int64 || found->get<int64_t>() < min || found->get<int64_t>() > max) {
     return invalid_input(name, fmt::format("must be an integer from {} to {}", min, max));
   }

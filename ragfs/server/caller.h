@@ -10,9 +10,9 @@
 #include <string_view>
 #include <vector>
 
+#include "ragfs/config.h"
 #include "ragfs/error.h"
 #include "ragfs/path.h"
-#include "ragfs/config.h"
 
 namespace ragfs::server {
 

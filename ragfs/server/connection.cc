@@ -7,8 +7,8 @@
 #include <boost/asio/detached.hpp>
 #include <boost/asio/use_awaitable.hpp>
 
-#include "ragfs/clock.h"
 #include "ragfs/base/pause_point.h"
+#include "ragfs/clock.h"
 #include "ragfs/server/reply.h"
 
 namespace ragfs::server {
@@ -17,9 +17,9 @@ namespace asio = boost::asio;
 
 namespace {
 
-constexpr size_t kReadBytes = 8 << 10;  // initial size of the input buffer
+constexpr size_t kReadBytes = 8 << 10;       // initial size of the input buffer
 constexpr size_t kBodyReadBytes = 64 << 10;  // its size while a body is received
-constexpr size_t kWriteBytes = 256 << 10;  // per write call
+constexpr size_t kWriteBytes = 256 << 10;    // per write call
 constexpr int64_t kLingerMs = 2'000;
 constexpr uint64_t kLingerBytes = 64 << 20;
 constexpr int64_t kNever = INT64_MAX;
@@ -233,7 +233,7 @@ Connection::Awaitable<bool> Connection::on_worker(std::function<void()> job, boo
       resume_on_loop();
     };
     accepted = continuation ? services_.pool.submit_unbounded(std::move(run_and_resume), job_class_)
-                         : services_.pool.submit(std::move(run_and_resume), job_class_);
+                            : services_.pool.submit(std::move(run_and_resume), job_class_);
     if (!accepted) resume_on_loop();
   };
   enter(Phase::work, -1);
@@ -333,7 +333,7 @@ std::string Connection::format_header(const HttpResponse& response, bool keep_al
   std::string header;
   header.reserve(256);
   header += fmt::format("HTTP/1.1 {} {}\r\nContent-Type: {}\r\n", response.status, reason_phrase(response.status),
-                      response.content_type);
+                        response.content_type);
   if (response.status == 304) {
     // No body follows, and a Content-Length would describe the file.
   } else if (!response.source) {

@@ -81,10 +81,10 @@ class Connection : public std::enable_shared_from_this<Connection> {
   int64_t phase_start_ns_ = 0;  // start of the phase
   int64_t deadline_ns_ = 0;
   int64_t request_start_ns_ = 0;  // first byte of the request
-  int64_t credit_ns_ = 0;  // see begin_transfer()
-  int64_t progress_ns_ = 0;      // when the transfer last completed kProgressBytes
-  uint64_t progress_bytes_ = 0;  // since then
-  uint64_t received_bytes_ = 0;  // of the request's body
+  int64_t credit_ns_ = 0;         // see begin_transfer()
+  int64_t progress_ns_ = 0;       // when the transfer last completed kProgressBytes
+  uint64_t progress_bytes_ = 0;   // since then
+  uint64_t received_bytes_ = 0;   // of the request's body
   uint64_t sent_bytes_ = 0;
   BodySource* source_ = nullptr;  // of the response that is being sent
   JobClass job_class_;

@@ -9,8 +9,8 @@
 #include <string>
 
 #include "ragfs/base/pause_point.h"
-#include "tests/support/dispatcher_fixture.h"
 #include "ragfs/server/http_server.h"
+#include "tests/support/dispatcher_fixture.h"
 
 namespace ragfs::server {
 namespace {

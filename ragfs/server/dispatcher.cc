@@ -159,7 +159,8 @@ Admission Dispatcher::admit(const HttpRequest& header) const {
       admission.rejection = error_reply(404, "not_found", "unknown operation: no such route");
       return admission;
     }
-    admission.rejection = error_reply(405, "invalid_operation", "method not allowed for this route; see the Allow header");
+    admission.rejection =
+        error_reply(405, "invalid_operation", "method not allowed for this route; see the Allow header");
     admission.rejection->headers.emplace_back("Allow", fmt::format("{}", fmt::join(match.allowed, ", ")));
     return admission;
   }

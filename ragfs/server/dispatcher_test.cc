@@ -9,8 +9,8 @@
 #include <vector>
 
 #include "ragfs/base/pause_point.h"
-#include "tests/support/dispatcher_fixture.h"
 #include "ragfs/server/reply.h"
+#include "tests/support/dispatcher_fixture.h"
 
 namespace ragfs::server {
 namespace {

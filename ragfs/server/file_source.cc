@@ -50,7 +50,8 @@ Result<Bytes> FileSource::next() {
   auto part = read(wanted);
   if (!part) return part;
   if (auto unchanged = check_unchanged(); !unchanged) return std::unexpected(unchanged.error());
-  if (part->empty() && remaining_bytes_.value_or(0) > 0) return fail(ErrorCode::io, path_.text() + ": the file is shorter than expected");
+  if (part->empty() && remaining_bytes_.value_or(0) > 0)
+    return fail(ErrorCode::io, path_.text() + ": the file is shorter than expected");
   offset_ += part->size();
   if (remaining_bytes_) *remaining_bytes_ -= std::min<uint64_t>(*remaining_bytes_, part->size());
   return part;

@@ -59,8 +59,8 @@ HealthReport HealthMonitor::report() {
     report.problems.push_back({std::move(summary), std::move(detail)});
   };
   if (cache.configured && cache.state != "closed") {
-    add(fmt::format("cache provider {}: calls are failing (circuit breaker {}); reading from the backends", cache.provider,
-                    cache.state));
+    add(fmt::format("cache provider {}: calls are failing (circuit breaker {}); reading from the backends",
+                    cache.provider, cache.state));
   }
   for (const ProviderMetric& metric : cache.provider_metrics) {
     if (!is_disk_unavailable(metric)) continue;

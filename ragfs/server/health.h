@@ -30,7 +30,7 @@ struct HealthProblem {
 struct HealthReport {
   std::vector<MountHealth> mounts;
   std::vector<HealthProblem> problems;  // empty = healthy
-  int64_t age_ms = 0;  // since the last check finished; -1 = no check yet
+  int64_t age_ms = 0;                   // since the last check finished; -1 = no check yet
 };
 
 class HealthMonitor {
@@ -52,7 +52,7 @@ class HealthMonitor {
   std::vector<MountHealth> mounts_ RAGFS_GUARDED_BY(mutex_);
   std::string provider_error_ RAGFS_GUARDED_BY(mutex_);
   int64_t checked_at_ns_ RAGFS_GUARDED_BY(mutex_) = 0;  // monotonic; 0 = never
-  int64_t started_at_ns_ RAGFS_GUARDED_BY(mutex_) = 0;    // of the running check; 0 = none
+  int64_t started_at_ns_ RAGFS_GUARDED_BY(mutex_) = 0;  // of the running check; 0 = none
 };
 
 }  // namespace ragfs::server

@@ -18,7 +18,7 @@ namespace ragfs::server {
 
 struct HttpRequest {
   std::string method;
-  std::string target;  // as received, percent-encoded
+  std::string target;                                        // as received, percent-encoded
   std::vector<std::pair<std::string, std::string>> headers;  // names in lower case
   std::string body;
   bool http11 = true;  // false: HTTP/1.0
@@ -51,10 +51,10 @@ struct HttpResponse {
   std::string content_type = "application/json";
   std::vector<std::pair<std::string, std::string>> headers;
   Bytes body;
-  std::unique_ptr<BodySource> source;  // if set, replaces `body`
+  std::unique_ptr<BodySource> source;   // if set, replaces `body`
   std::optional<uint64_t> source_size;  // in bytes; absent = chunked encoding
-  std::optional<Error> error;  // the error in the body, kept so that the Dispatcher can redact it
-  bool close = false;  // close the connection after this response
+  std::optional<Error> error;           // the error in the body, kept so that the Dispatcher can redact it
+  bool close = false;                   // close the connection after this response
 };
 
 std::string_view reason_phrase(unsigned status);

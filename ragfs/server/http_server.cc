@@ -57,7 +57,8 @@ Result<tcp::endpoint> resolve(asio::io_context& io, const ServerConfig& config) 
   const HostPort address = split_address(config.address);
   tcp::resolver resolver(io);
   error_code ec;
-  const auto found = resolver.resolve(address.host, address.port, tcp::resolver::passive | tcp::resolver::numeric_service, ec);
+  const auto found =
+      resolver.resolve(address.host, address.port, tcp::resolver::passive | tcp::resolver::numeric_service, ec);
   if (ec || found.empty()) {
     return fail(ErrorCode::config, fmt::format("server.address: {}: {}", config.address, ec.message()));
   }
@@ -81,8 +82,8 @@ struct HttpServer::Impl {
   std::unique_ptr<asio::ssl::context> tls;
   std::unique_ptr<Dispatcher> dispatcher;
   std::vector<std::unique_ptr<Loop>> loops;
-  std::unique_ptr<tcp::acceptor> acceptor;        // on the first loop
-  std::unique_ptr<asio::steady_timer> retry_timer;  // delays accept() after an error
+  std::unique_ptr<tcp::acceptor> acceptor;             // on the first loop
+  std::unique_ptr<asio::steady_timer> retry_timer;     // delays accept() after an error
   std::unique_ptr<asio::steady_timer> periodic_timer;  // for run_periodic_tasks()
   tcp::endpoint endpoint;
   size_t next_loop = 0;
@@ -107,10 +108,11 @@ Result<void> HttpServer::Impl::listen() {
   if (!resolved) return std::unexpected(resolved.error());
   const bool loopback = resolved->address().is_loopback();
   if (!loopback && !config.insecure && (tokens->empty() || tls == nullptr)) {
-    return fail(ErrorCode::config,
-                fmt::format("server.address: {} is reachable from other machines; configure tokens (server.tokens_file) "
-                            "and a certificate (server.tls_certificate_file), or pass --insecure",
-                            config.address));
+    return fail(
+        ErrorCode::config,
+        fmt::format("server.address: {} is reachable from other machines; configure tokens (server.tokens_file) "
+                    "and a certificate (server.tls_certificate_file), or pass --insecure",
+                    config.address));
   }
   dispatcher = std::make_unique<Dispatcher>(services, std::move(*tokens), loopback);
   acceptor = std::make_unique<tcp::acceptor>(io);

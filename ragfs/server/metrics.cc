@@ -21,20 +21,22 @@ void add_http(MetricsPage& page, const HttpCounters& counters) {
                value_of(counters.connections_rejected));
   page.counter("ragfs_http_connections_evicted_total", "Connections closed to make room for other clients.",
                value_of(counters.connections_evicted));
-  page.counter("ragfs_http_fast_path_total", "Cache hits served without a worker.",
-               value_of(counters.fast_path_hits));
+  page.counter("ragfs_http_fast_path_total", "Cache hits served without a worker.", value_of(counters.fast_path_hits));
   page.counter("ragfs_http_malformed_total", "Requests rejected by the HTTP parser.", value_of(counters.malformed));
   page.counter("ragfs_http_unauthorized_total", "Requests with a missing or unknown token.",
                value_of(counters.unauthorized));
-  page.counter("ragfs_http_forbidden_total", "Requests rejected for their scope or origin.", value_of(counters.forbidden));
+  page.counter("ragfs_http_forbidden_total", "Requests rejected for their scope or origin.",
+               value_of(counters.forbidden));
   page.counter("ragfs_http_overloaded_total", "Requests rejected because the queue or the body memory was full.",
                value_of(counters.overloaded));
   page.counter("ragfs_http_header_timeouts_total", "Connections closed at header_timeout_ms.",
                value_of(counters.header_timeouts));
-  page.counter("ragfs_http_idle_timeouts_total", "Connections closed at idle_timeout_ms.", value_of(counters.idle_timeouts));
+  page.counter("ragfs_http_idle_timeouts_total", "Connections closed at idle_timeout_ms.",
+               value_of(counters.idle_timeouts));
   page.counter("ragfs_http_stalled_total", "Connections closed because a body transfer was too slow.",
                value_of(counters.stalled));
-  page.counter("ragfs_http_incomplete_responses_total", "Responses that were not sent completely.", value_of(counters.incomplete_responses));
+  page.counter("ragfs_http_incomplete_responses_total", "Responses that were not sent completely.",
+               value_of(counters.incomplete_responses));
   page.counter("ragfs_http_received_bytes_total", "Bytes of request bodies.", value_of(counters.body_bytes_in));
   page.counter("ragfs_http_sent_bytes_total", "Bytes of response bodies.", value_of(counters.body_bytes_out));
   page.gauge("ragfs_http_buffered_bytes", "Request bodies and large responses in memory.",

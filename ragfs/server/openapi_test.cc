@@ -52,8 +52,7 @@ TEST_F(OpenApi, ExpandsFragmentsAndKeepsScalarTypes) {
   EXPECT_EQ(spec["paths"]["/api/v1/stat"]["get"]["responses"]["404"]["$ref"], "#/components/responses/Error");
   EXPECT_EQ(spec["components"]["parameters"]["id"]["schema"]["minimum"], INT64_MIN);
   EXPECT_EQ(spec["components"]["parameters"]["id"]["required"], true);
-  for (const char* key : {"\"<<\"", "x-fragments", "x-scan"})
-    EXPECT_EQ(dump(spec).find(key), std::string::npos) << key;
+  for (const char* key : {"\"<<\"", "x-fragments", "x-scan"}) EXPECT_EQ(dump(spec).find(key), std::string::npos) << key;
 }
 
 TEST_F(OpenApi, MarksTheScans) {

@@ -6,8 +6,8 @@
 
 #include <string_view>
 
-#include "ragfs/error.h"
 #include "ragfs/base/log.h"
+#include "ragfs/error.h"
 #include "ragfs/runtime/cache_layer.h"
 #include "ragfs/server/caller.h"
 

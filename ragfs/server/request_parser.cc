@@ -81,7 +81,8 @@ class RequestParser::Beast final : public http::basic_parser<true> {
     if (host_count_ > 1) return reject(ec, 400, "more than one Host");
     if (host_count_ == 0 && version_ == 11) return reject(ec, 400, "Host is missing");
     if (content_length_count_ > 1) return reject(ec, 400, "more than one Content-Length");
-    if (transfer_encoding_count_ > 1 || (transfer_encoding_count_ == 1 && (content_length_count_ == 1 || version_ != 11))) {
+    if (transfer_encoding_count_ > 1 ||
+        (transfer_encoding_count_ == 1 && (content_length_count_ == 1 || version_ != 11))) {
       return reject(ec, 400, "Transfer-Encoding needs HTTP/1.1, must appear once, and excludes Content-Length");
     }
     request.keep_alive = keep_alive();

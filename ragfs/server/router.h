@@ -22,7 +22,7 @@ namespace ragfs::server {
 enum class Access : uint8_t {
   open,   // none
   token,  // any valid token
-  read,  // this and the following values: a token with the scope of the same name
+  read,   // this and the following values: a token with the scope of the same name
   write,
   admin,
   metrics,

@@ -21,7 +21,8 @@ struct Services {
       : instance(served_instance),
         config(server),
         version(std::move(program_version)),
-        error_log(Log::open(served_instance.config().log.file, log_level_of(served_instance.config().log.level)).value_or(nullptr)),
+        error_log(Log::open(served_instance.config().log.file, log_level_of(served_instance.config().log.level))
+                      .value_or(nullptr)),
         handles(static_cast<size_t>(server.max_handles)),
         pool(static_cast<size_t>(server.worker_threads), static_cast<size_t>(server.queue_limit)),
         health(served_instance, pool) {}

@@ -43,7 +43,7 @@ asio::awaitable<size_t> Transport::write_some(std::string_view first, std::strin
   error_code ec;
   size_t n = 0;
   const std::array<asio::const_buffer, 2> buffers{asio::const_buffer(first.data(), first.size()),
-                                               asio::const_buffer(second.data(), second.size())};
+                                                  asio::const_buffer(second.data(), second.size())};
   if (tls_) {
     n = co_await tls_->async_write_some(buffers, asio::redirect_error(asio::use_awaitable, ec));
   } else {

@@ -5,8 +5,8 @@
 #include <string>
 #include <string_view>
 
-#include "ragfs/path.h"
 #include "ragfs/cache/format/envelope.h"
+#include "ragfs/path.h"
 
 namespace {
 

@@ -5,8 +5,8 @@
 
 #include "ragfs/cache/recovery/clean_marker.h"
 #include "ragfs/cache/recovery/epoch_pointer.h"
-#include "ragfs/cache/recovery/sealed_record.h"
 #include "ragfs/cache/recovery/last_writer_record.h"
+#include "ragfs/cache/recovery/sealed_record.h"
 
 namespace {
 

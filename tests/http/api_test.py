@@ -60,7 +60,7 @@ def test_error_status_and_kind():
             assert sorted(response) == ["error", "kind"], f"{method} {target}"
         _, headers, _ = server.request("PATCH", "/api/v1/files?path=/memfs/d/a.md")
         assert sorted(headers["Allow"].split(", ")) == ["DELETE", "GET", "POST", "PUT"]
-        assert server.request("GET", "/api/v1/files?path=/memfs/d/a.md")[2][:10] == b"one needle", "the file is unchanged"
+        assert server.request("GET", "/api/v1/files?path=/memfs/d/a.md")[2][:10] == b"one needle", "unchanged"
 
 
 def test_aliases(server):
