@@ -199,7 +199,7 @@ void add_s3_metrics(MetricsPage& page, const std::vector<MountedBackend>& mounts
   for (const auto& [mount, stats] : stores) {
     sample(mount, "throttled", stats->throttled);
     sample(mount, "server", stats->server_errors);
-    sample(mount, "refused", stats->denied);
+    sample(mount, "denied", stats->denied);
     sample(mount, "unreachable", stats->unreachable);
     sample(mount, "lost", stats->lost);
     sample(mount, "stalled", stats->stalled);

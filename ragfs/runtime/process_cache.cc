@@ -150,8 +150,8 @@ Result<void> ProcessCache::check_joinable(const Config& config, std::vector<std:
     for (const auto& [current_key, current_value] : settings_) {
       if (key != current_key || value == current_value) continue;
       return fail(ErrorCode::config,
-                  fmt::format("{}: namespace {} is already open in this process with {}: {}, which conflicts with {}",
-                              place, name_space_, key, current_value.empty() ? "\"\"" : current_value,
+                  fmt::format("{}: namespace {} is already open in this process with {}: {}; this client has {}", place,
+                              name_space_, key, current_value.empty() ? "\"\"" : current_value,
                               value.empty() ? "\"\"" : value));
     }
   }

@@ -131,8 +131,7 @@ TEST_F(DispatcherTest, AcceptsOnlyLoopbackHosts) {
 }
 
 class CaseA20Health : public DispatcherTest {};
-// Regression test: contention on one path made all requests hang. Blocked writers must not affect /health or other
-// paths.
+// Regression test: blocked writers of one path must not affect /health or other paths.
 TEST_F(CaseA20Health, BlockedWritersDoNotAffectHealthOrOtherPaths) {
   write("/m/cool", "data");
   auto armed = PausePoints::arm("mutation.before_backend");

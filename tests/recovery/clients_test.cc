@@ -56,7 +56,8 @@ TEST_F(Clients, WithNestedRootsSeeEachOthersWrites) {
       auto second = open(config());
       ASSERT_TRUE(second);
       ASSERT_EQ(second->warnings().size(), 1U);
-      EXPECT_NE(second->warnings()[0].find("overlaps a mount of another client"), std::string::npos) << second->warnings()[0];
+      EXPECT_NE(second->warnings()[0].find("overlaps a mount of another client"), std::string::npos)
+          << second->warnings()[0];
       for (int round = 0; round < 3; ++round) {
         const std::string text = std::to_string(round);
         EXPECT_EQ(write(round == 1 ? *first : *second, round == 1 ? in_first : in_second, text), "");
