@@ -11,9 +11,9 @@
 #include <string>
 #include <vector>
 
-#include "tests/support/rules/rule_catalog.h"
 #include "tests/coherence/seed.h"
 #include "tests/mutants/mutants.h"
+#include "tests/support/rules/rule_catalog.h"
 #include "tools/stress/runner.h"
 #include "tools/stress/script_search.h"
 
@@ -51,15 +51,15 @@ TEST_P(RandomizedCoherence, EveryAnswerIsWhatTheBackendHeld) {
   if (!report->passed()) ADD_FAILURE() << script_of(*report);
   EXPECT_GT(report->hits, report->operations / 20)
       << report->text() << ": the cache hardly answers, so little is tested";
-  if (GetParam().provider_faults.sum() > 0) {
+  if (GetParam().provider_faults.error_rate() > 0) {
     EXPECT_GT(report->provider_faults, report->operations / 100) << report->text();
-    EXPECT_GT(report->landed_late, 0U) << report->text();
+    EXPECT_GT(report->delayed_writes, 0U) << report->text();
   }
-  if (GetParam().lasting) {
+  if (GetParam().persistent) {
     EXPECT_GT(report->restarts.warm, 0U) << report->text();
     EXPECT_GT(report->restarts.killed, 0U) << report->text();
-    const bool any_late = GetParam().provider_faults.land_late > 0;
-    EXPECT_EQ(report->restarts.landed_from_before > 0, any_late) << report->text();
+    const bool any_late = GetParam().provider_faults.delay_write > 0;
+    EXPECT_EQ(report->restarts.delayed_across_restarts > 0, any_late) << report->text();
   }
   if (GetParam().domain.prefetch.enabled) {
     EXPECT_GT(report->read_ahead, report->operations / 1'000) << report->text();
@@ -95,10 +95,10 @@ TEST_P(RandomizedCoherenceWithoutARule, EndsWithAWrongAnswerThatAFewStepsTell) {
   ASSERT_FALSE(report->outlines.empty()) << report->text();
   // The budget counts scripts, not time, so that it does not depend on the machine's load.
   const auto search =
-      search_scripts({.seed = config.seed, .scripts = 100'000, .known = report->outlines, .only_known = true});
+      search_scripts({.seed = config.seed, .max_scripts = 100'000, .corpus = report->outlines, .corpus_only = true});
   ASSERT_TRUE(search && search->found) << report->text();
   EXPECT_LE(search->found->script.steps(), 6U) << search->text();
-  fmt::print("after {} operations; {} scripts\n{}\n", report->operations, search->told, search->text());
+  fmt::print("after {} operations; {} scripts\n{}\n", report->operations, search->scripts_run, search->text());
 }
 
 // A sanitizer has little to add, and takes a minute for all of them.

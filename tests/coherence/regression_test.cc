@@ -18,7 +18,7 @@ TEST_F(CoherenceRegression, PutBesideALateCallOutlivedItsRecord) {
   for (const bool rule : {true, false}) {
     open_watched({}, {}, kLateBoundMs);
     put_in_backend("/d/f", "old");
-    watched->force_next(Fate::time_out_late);
+    watched->inject_next(Fault::timeout_delayed);
     // The settler must not end the first write's marks before the second write has begun.
     auto finish = PausePoints::arm("settler.before_finish_unknown");
     ASSERT_FALSE(write("/d/f", "late"));
@@ -27,7 +27,7 @@ TEST_F(CoherenceRegression, PutBesideALateCallOutlivedItsRecord) {
     auto publish = PausePoints::arm("mutation.before_publish");
     std::jthread writer([&] { EXPECT_TRUE(write("/d/f", "second")); });
     ASSERT_TRUE(publish->wait_for_arrival());
-    ASSERT_EQ(watched->land_now(), 1U);
+    ASSERT_EQ(watched->apply_delayed(), 1U);
     finish->release();
     ASSERT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
     publish->release();

@@ -11,9 +11,9 @@
 #include <utility>
 #include <vector>
 
-#include "tests/support/rules/rule_catalog.h"
 #include "tests/coherence/seed.h"
 #include "tests/mutants/mutants.h"
+#include "tests/support/rules/rule_catalog.h"
 #include "tools/stress/runner.h"
 
 namespace ragfs::stress {
@@ -53,11 +53,11 @@ INSTANTIATE_TEST_SUITE_P(Full, WithoutARule,
 
 // Runs the restart stress test over `provider` and returns its error.
 std::string error_over(std::function<Result<std::shared_ptr<CacheProvider>>()> provider,
-                       int64_t longest_silence_ms = 60'000) {
+                       int64_t hang_timeout_ms = 60'000) {
   StressSetting setting = *find_setting("restarts");
-  setting.lasting->provider = [provider = std::move(provider)](const std::string&) { return provider(); };
+  setting.persistent->provider = [provider = std::move(provider)](const std::string&) { return provider(); };
   StressConfig config;
-  config.longest_silence_ms = longest_silence_ms;
+  config.hang_timeout_ms = hang_timeout_ms;
   const Result<StressReport> report = run_stress(setting, config);
   return report ? "none" : report.error().text();
 }
@@ -73,7 +73,7 @@ TEST(RestartStress, ReportsTheProcessThatCrashedOrHung) {
     (void)::pause();
     return fail(ErrorCode::internal, "went on");
   };
-  EXPECT_THAT(error_over(hangs, 300), ::testing::HasSubstr("process 0 of seed 1 has done nothing for 300 ms"));
+  EXPECT_THAT(error_over(hangs, 300), ::testing::HasSubstr("process 0 of seed 1 made no progress for 300 ms"));
 }
 
 }  // namespace

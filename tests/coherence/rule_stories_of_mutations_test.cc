@@ -72,30 +72,30 @@ bool RuleStories::clock_after_backend(bool /*off*/) {
 bool RuleStories::failed_mutation_records(bool /*off*/) {
   begin();
   (void)read("/d/f");
-  watched->force_next(Fate::fail_after);
+  watched->inject_next(Fault::fail_after);
   EXPECT_FALSE(append("/d/f", "+"));
   return answers("/d/f");
 }
 
 bool RuleStories::unknown_backend_keeps_running(bool /*off*/) {
   begin();
-  watched->force_next(Fate::time_out_late);
+  watched->inject_next(Fault::timeout_delayed);
   EXPECT_FALSE(append("/d/f", "+"));
   (void)read("/d/f");
-  EXPECT_EQ(watched->land_now(), 1U);
+  EXPECT_EQ(watched->apply_delayed(), 1U);
   return answers("/d/f");
 }
 
 bool RuleStories::no_put_beside_late_call(bool /*off*/) {
   open_watched({}, {}, kLateBoundMs);
   put_in_backend("/d/f", "old");
-  watched->force_next(Fate::time_out_late);
+  watched->inject_next(Fault::timeout_delayed);
   auto finish = PausePoints::arm("settler.before_finish_unknown");
   EXPECT_FALSE(write("/d/f", "late"));
   auto publish = PausePoints::arm("mutation.before_publish");
   std::jthread writer([&] { (void)write("/d/f", "second"); });
   EXPECT_TRUE(publish->wait_for_arrival());
-  EXPECT_EQ(watched->land_now(), 1U);
+  EXPECT_EQ(watched->apply_delayed(), 1U);
   finish->release();
   EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
   publish->release();

@@ -22,6 +22,7 @@
 #include "tests/recovery/covered_rules.h"
 #include "tests/support/build_paths.h"
 #include "tests/support/rules/rule_catalog.h"
+#include "tests/support/temp_directories.h"
 
 namespace ragfs {
 namespace {
@@ -164,9 +165,9 @@ bool RuleStories::stat_plain_entries(bool /*off*/) {
 
 bool RuleStories::negative_true_not_found(bool /*off*/) {
   begin({}, with_negative("f"));
-  watched->set_faults(true);
+  watched->set_faults_enabled(true);
   EXPECT_EQ(read("/d/f"), "ERROR io");
-  watched->set_faults(false);
+  watched->set_faults_enabled(false);
   return answers("/d/f");
 }
 

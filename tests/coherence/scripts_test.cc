@@ -121,7 +121,7 @@ TEST(Scripts, HappenTheSameWayEachTime) {
   for (const Script& script : parsed_scripts()) {
     const SimulationReport first = simulate(script).value();
     const SimulationReport second = simulate(script).value();
-    EXPECT_EQ(first.passed, second.passed) << script.text();
+    EXPECT_EQ(first.trace, second.trace) << script.text();
     EXPECT_EQ(first.switches, second.switches) << script.text();
   }
 }
@@ -140,17 +140,17 @@ TEST(RandomScripts, FindNothingFromManySeeds) {
   if (const char* given = std::getenv("RAGFS_STRESS_SEEDS")) seeds = std::strtoull(given, nullptr, 10);
   SearchConfig config;
   config.seed = seed_of_run();
-  config.scripts = kScriptsPerSeed;
-  config.known = parsed_scripts();
+  config.max_scripts = kScriptsPerSeed;
+  config.corpus = parsed_scripts();
   for (const Known& known : read_scripts("tests/coherence/regressions")) {
-    config.known.push_back(Script::parse(known.text).value());
+    config.corpus.push_back(Script::parse(known.text).value());
   }
   uint64_t scripts = 0;
   for (uint64_t i = 0; i < seeds; ++i, ++config.seed) {
     const Result<SearchReport> report = search_scripts(config);
     ASSERT_TRUE(report) << report.error().text();
     EXPECT_FALSE(report->found) << "RAGFS_STRESS_SEED=" << config.seed << "\n" << report->text();
-    scripts += report->told;
+    scripts += report->scripts_run;
   }
   fmt::print("{} seeds, {} scripts\n", seeds, scripts);
 }
@@ -158,13 +158,13 @@ TEST(RandomScripts, FindNothingFromManySeeds) {
 TEST(RandomScripts, FindNothingWhileAllRulesHold) {
   SearchConfig config;
   config.seed = seed_of_run();
-  config.scripts = std::getenv("RAGFS_TEST_SANITIZER") != nullptr ? kSanitizedScripts : kScripts;
-  if (std::getenv("RAGFS_TEST_FULL") != nullptr) config.scripts *= kFullScriptsFactor;
-  config.known = parsed_scripts();
+  config.max_scripts = std::getenv("RAGFS_TEST_SANITIZER") != nullptr ? kSanitizedScripts : kScripts;
+  if (std::getenv("RAGFS_TEST_FULL") != nullptr) config.max_scripts *= kFullScriptsFactor;
+  config.corpus = parsed_scripts();
   const Result<SearchReport> report = search_scripts(config);
   ASSERT_TRUE(report) << report.error().text();
   EXPECT_FALSE(report->found) << report->text();
-  fmt::print("{} scripts told\n", report->told);
+  fmt::print("{} scripts told\n", report->scripts_run);
 }
 
 class RandomScriptsWithoutARule : public ::testing::TestWithParam<Known> {};
@@ -174,20 +174,20 @@ TEST_P(RandomScriptsWithoutARule, FindWhatGoesWrongAndTellItInAFewSteps) {
   std::optional<RuleSwitch> off(rule);
   SearchConfig config;
   config.seed = fixed_seed();
-  config.scripts = kScriptsToFindARule;
+  config.max_scripts = kScriptsToFindARule;
   const bool is_slow = std::getenv("RAGFS_TEST_SANITIZER") != nullptr;
   const bool from_others = !is_slow && std::ranges::count(kFoundFromOthers, rule) > 0;
   for (const Known& known : known_scripts()) {
     const bool is_own = known.name == GetParam().name;
-    if (is_own != from_others) config.known.push_back(Script::parse(known.text).value());
+    if (is_own != from_others) config.corpus.push_back(Script::parse(known.text).value());
   }
   const Result<SearchReport> report = search_scripts(config);
   ASSERT_TRUE(report) << report.error().text();
-  ASSERT_TRUE(report->found) << "nothing in " << report->told << " scripts";
+  ASSERT_TRUE(report->found) << "nothing in " << report->scripts_run << " scripts";
   EXPECT_LE(report->found->script.steps(), kMaxSteps) << report->text();
   off.reset();
   EXPECT_EQ(wrong_in(report->found->script), "") << "wrong with the rule too: " << report->text();
-  fmt::print("after {} scripts; {} steps, {} of them needed\n", report->told, report->steps_before,
+  fmt::print("after {} scripts; {} steps, {} of them needed\n", report->scripts_run, report->steps_before_shrinking,
              report->found->script.steps());
 }
 

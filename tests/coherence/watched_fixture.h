@@ -18,9 +18,9 @@ class WatchedFixture : public CacheFixture {
   // For those who wait until it has passed: a machine that stands still for so long is rare.
   static constexpr int64_t kLateBoundMs = 500;
 
-  using Fate = stress::WatchedFileSystem::Fate;
+  using Fault = stress::WatchedFileSystem::Fault;
 
-  // Everything anew: memfs, watched, under the cache. Late calls land by watched->land_now() alone.
+  // Everything anew: memfs, watched, under the cache. Late calls land by watched->apply_delayed() alone.
   void open_watched(CoherenceConfig config, CachedMountConfig mount, int64_t late_apply_bound_ms = 60'000,
                     const Clock& clock = Clock::system()) {
     close_watched();
@@ -31,11 +31,11 @@ class WatchedFixture : public CacheFixture {
                          const Clock& clock = Clock::system()) {
     close_watched();
     stress::BackendFaults faults;
-    faults.late_by_hand = true;
+    faults.manual_delay = true;
     faults.late_apply_bound_ms = late_apply_bound_ms;
     faults.read_error = 1'000'000;
     watched = std::make_shared<stress::WatchedFileSystem>(backend, oracle, faults, 1);
-    watched->set_faults(false);
+    watched->set_faults_enabled(false);
     DomainStart start;
     start.near = near;
     domain = std::make_shared<CoherenceDomain>(std::move(config), provider, clock, start);

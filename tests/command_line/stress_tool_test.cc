@@ -50,7 +50,7 @@ TEST_F(StressTool, RunsRestartSetting) {
   dir_.write("ragfs.yaml", "storage:\n  agfs:\n    mounts:\n      - {path: /local, type: localfs, local_dir: tree}\n");
   const Outcome rejected = ragfs_stress({"-c", dir_.file("ragfs.yaml"), "--mount", "/local", "--setting", "restarts"});
   EXPECT_NE(rejected.code, 0);
-  EXPECT_TRUE(contains(rejected.err, "no other backend goes with it")) << rejected.err;
+  EXPECT_TRUE(contains(rejected.err, "has its own persistent backend")) << rejected.err;
 }
 
 // Regression: the provider name was checked only after the preceding runs had finished.
@@ -65,7 +65,7 @@ TEST_F(StressTool, ReplaysScriptOrReportsInvalidLine) {
   const std::string script = source_file("tests/coherence/scripts/near_erase.script");
   const Outcome outcome = ragfs_stress({"--script", script});
   EXPECT_EQ(outcome.code, 0) << outcome.err;
-  EXPECT_TRUE(contains(outcome.out, "no answer was wrong")) << outcome.out;
+  EXPECT_TRUE(contains(outcome.out, "no violations")) << outcome.out;
   EXPECT_EQ(nlohmann::json::parse(ragfs_stress({"--script", script, "--json"}).out).at("passed"), true);
   dir_.write("bad.script", "with wings\n");
   const Outcome rejected = ragfs_stress({"--script", dir_.file("bad.script")});
@@ -77,7 +77,7 @@ TEST_F(StressTool, ReplaysScriptOrReportsInvalidLine) {
 TEST_F(StressTool, RunsOnProviderForGivenDuration) {
   const Outcome outcome = ragfs_stress({"--provider", "embedded", "--minutes", "0.01"});
   EXPECT_EQ(outcome.code, 0) << outcome.out << outcome.err;
-  EXPECT_TRUE(contains(outcome.out, "no answer was wrong")) << outcome.out;
+  EXPECT_TRUE(contains(outcome.out, "no violations")) << outcome.out;
   EXPECT_TRUE(contains(outcome.out, "setting embedded seed")) << outcome.out;
 }
 
@@ -119,7 +119,7 @@ TEST_F(StressTool, RunsOnMountedBackendsAndCleansUp) {
         std::pair("/postgresql", "500"), std::pair("/mariadb", "500")}) {
     const Outcome outcome = run_on_mount(mount, operations);
     EXPECT_EQ(outcome.code, 0) << mount << outcome.out << outcome.err;
-    EXPECT_TRUE(contains(outcome.out, "no answer was wrong")) << outcome.out;
+    EXPECT_TRUE(contains(outcome.out, "no violations")) << outcome.out;
   }
   for (const auto& backend : backends) {
     EXPECT_EQ(backend->read_dir(Context(), PathView())->size(), 1U)

@@ -26,7 +26,7 @@ TEST_P(BackendCoherence, ReadsAreNeverStale) {
   const BackendHarness harness = GetParam().make();
   const auto backend = [&]() -> Result<std::shared_ptr<FileSystem>> { return harness.fs; };
   const stress::StressSetting setting =
-      stress::over_backend(stress::find_setting("in-process-faulty").value(), backend);
+      stress::with_backend(stress::find_setting("in-process-faulty").value(), backend);
   stress::StressConfig config;
   config.seed = std::random_device{}();
   config.operations = std::getenv("RAGFS_TEST_FULL") != nullptr ? 100'000 : GetParam().remote ? 3'000 : 10'000;

@@ -63,7 +63,7 @@ void run_workload_for(int64_t ms) { std::this_thread::sleep_for(std::chrono::mil
 int repeated(int few, int many) { return std::getenv("RAGFS_TEST_FULL") == nullptr ? few : many; }
 
 uint64_t OutageRun::run() const {
-  stress::StressSetting setting = stress::setting_over(provider);
+  stress::StressSetting setting = stress::setting_for_provider(provider);
   setting.name = ::testing::UnitTest::GetInstance()->current_test_info()->name();
   setting.near_bytes = near_tier ? uint64_t{1} << 20 : 0;
   setting.recovery = true;
@@ -78,7 +78,7 @@ uint64_t OutageRun::run() const {
   config.operations = 0;
   config.threads = 6;
   config.deadline = Deadline::in_ms(120'000);
-  config.beside = [&](Stack& stack) {
+  config.while_running = [&](Stack& stack) {
     run_workload_for(500);
     const double before = await_hit_rate(stack, 0.05);
     EXPECT_GT(before, 0.05) << "the hit rate is too low for a meaningful test";

@@ -5,7 +5,7 @@
 
 #include "tests/coherence/seed.h"
 #include "tests/redis/redis_fixture.h"
-#include "tools/stress/lasting_settings.h"
+#include "tools/stress/restart_settings.h"
 #include "tools/stress/runner.h"
 
 namespace ragfs::redis_test {
@@ -15,8 +15,8 @@ TEST(RedisRestartStress, ReadsAreNeverStale) {
   const RedisServer server;
   stress::StressSetting setting = *stress::find_setting("restarts");
   setting.name = "restarts-redis";
-  setting.lasting->backend = stress::open_lasting_files;
-  setting.lasting->provider = [&](const std::string&) -> Result<std::shared_ptr<CacheProvider>> {
+  setting.persistent->backend = stress::open_persistent_files;
+  setting.persistent->provider = [&](const std::string&) -> Result<std::shared_ptr<CacheProvider>> {
     auto created = RedisProvider::create(config_for(server.unix_endpoint()));
     if (!created) return std::unexpected(std::move(created.error()));
     return std::shared_ptr<CacheProvider>(*std::move(created));
@@ -30,7 +30,7 @@ TEST(RedisRestartStress, ReadsAreNeverStale) {
   EXPECT_GT(report->hits, report->operations / 20) << report->text();
   EXPECT_GT(report->restarts.warm, 0U) << report->text();
   EXPECT_GT(report->restarts.killed, 0U) << report->text();
-  EXPECT_GT(report->restarts.landed_from_before, 0U) << report->text();
+  EXPECT_GT(report->restarts.delayed_across_restarts, 0U) << report->text();
   fmt::print("  {}\n", report->text());
 }
 

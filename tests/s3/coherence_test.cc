@@ -20,7 +20,7 @@ TEST_P(S3Coherence, ReadsAreNeverStale) {
     store.endpoint = proxy->endpoint();
     return s3::S3FileSystem::open(store).value();
   };
-  stress::StressSetting setting = stress::over_backend(stress::find_setting(GetParam()).value(), open);
+  stress::StressSetting setting = stress::with_backend(stress::find_setting(GetParam()).value(), open);
   setting.mount.cached_grep = true;  // the default for configured mounts
   stress::StressConfig config;
   config.seed = std::random_device{}();

@@ -28,17 +28,17 @@ uint32_t FaultyProvider::draw() {
   return static_cast<uint32_t>(Random(draws_.fetch_add(1, std::memory_order_relaxed)).below(1'000'000));
 }
 
-FaultyProvider::Fate FaultyProvider::draw_fate() {
-  if (away_.load()) return Fate::fail;
-  if (!faulty_.load() || faults_.sum() == 0) return Fate::none;
+FaultyProvider::Fault FaultyProvider::draw_fate() {
+  if (away_.load()) return Fault::fail;
+  if (!faulty_.load() || faults_.error_rate() == 0) return Fault::none;
   uint32_t drawn = draw();
-  if (drawn >= faults_.sum()) return Fate::none;
+  if (drawn >= faults_.error_rate()) return Fault::none;
   injected_.fetch_add(1, std::memory_order_relaxed);
-  if (drawn < faults_.fail) return Fate::fail;
+  if (drawn < faults_.fail) return Fault::fail;
   drawn -= faults_.fail;
-  if (drawn < faults_.lose_call) return Fate::lose_call;
+  if (drawn < faults_.lose_call) return Fault::lose_call;
   drawn -= faults_.lose_call;
-  return drawn < faults_.lose_answer ? Fate::lose_answer : Fate::land_late;
+  return drawn < faults_.lose_answer ? Fault::lose_answer : Fault::delay_write;
 }
 
 void FaultyProvider::wait_a_little() {
@@ -122,9 +122,9 @@ void FaultyProvider::remember(const CacheKey& key) {
 GetResult FaultyProvider::get(const CacheKey& key, Deadline deadline) {
   land_one();
   wait_a_little();
-  const Fate fate = draw_fate();
-  if (fate == Fate::fail) return fail(ErrorCode::unavailable, "injected failure");
-  if (fate != Fate::none) return fail(ErrorCode::timeout, "injected loss");
+  const Fault fate = draw_fate();
+  if (fate == Fault::fail) return fail(ErrorCode::unavailable, "injected failure");
+  if (fate != Fault::none) return fail(ErrorCode::timeout, "injected loss");
   GetResult got = provider_->get(key, deadline);
   wait_a_little();
   if (!capabilities_.zero_copy && got && *got) return Bytes::copy((*got)->view());
@@ -135,34 +135,34 @@ Result<void> FaultyProvider::put(const CacheKey& key, const ValueParts& value, c
                                  Deadline deadline) {
   land_one();
   wait_a_little();
-  const Fate fate = draw_fate();
-  if (fate == Fate::fail) return fail(ErrorCode::full, "injected failure");
-  if (fate == Fate::lose_call) return fail(ErrorCode::timeout, "injected loss");
-  if (fate == Fate::land_late) {
+  const Fault fate = draw_fate();
+  if (fate == Fault::fail) return fail(ErrorCode::full, "injected failure");
+  if (fate == Fault::lose_call) return fail(ErrorCode::timeout, "injected loss");
+  if (fate == Fault::delay_write) {
     defer({key, std::string(value.header) + std::string(value.payload), options, {}});
     return fail(ErrorCode::timeout, "injected delay");
   }
   remember(key);
   Result<void> done = provider_->put(key, value, options, deadline);
   wait_a_little();
-  if (fate == Fate::lose_answer) return fail(ErrorCode::timeout, "injected loss of the answer");
+  if (fate == Fault::lose_answer) return fail(ErrorCode::timeout, "injected loss of the answer");
   return done;
 }
 
 Result<void> FaultyProvider::erase(const CacheKey& key, Deadline deadline) {
   land_one();
   wait_a_little();
-  const Fate fate = draw_fate();
-  if (fate == Fate::fail) return fail(ErrorCode::unavailable, "injected failure");
-  if (fate == Fate::lose_call) return fail(ErrorCode::timeout, "injected loss");
-  if (fate == Fate::land_late) {
+  const Fault fate = draw_fate();
+  if (fate == Fault::fail) return fail(ErrorCode::unavailable, "injected failure");
+  if (fate == Fault::lose_call) return fail(ErrorCode::timeout, "injected loss");
+  if (fate == Fault::delay_write) {
     defer({key, std::nullopt, {}, {}});
     return fail(ErrorCode::timeout, "injected delay");
   }
   remember(key);
   Result<void> done = provider_->erase(key, deadline);
   wait_a_little();
-  if (fate == Fate::lose_answer) return fail(ErrorCode::timeout, "injected loss of the answer");
+  if (fate == Fault::lose_answer) return fail(ErrorCode::timeout, "injected loss of the answer");
   return done;
 }
 
@@ -177,7 +177,7 @@ std::vector<Result<void>> FaultyProvider::erase_many(std::span<const CacheKey> k
 Result<uint64_t> FaultyProvider::erase_if(const std::function<bool(std::string_view, std::string_view)>& covered,
                                           Deadline deadline) {
   wait_a_little();
-  if (draw_fate() != Fate::none) return fail(ErrorCode::unavailable, "injected failure");
+  if (draw_fate() != Fault::none) return fail(ErrorCode::unavailable, "injected failure");
   return provider_->erase_if(covered, deadline);
 }
 

@@ -18,7 +18,7 @@
 
 #include "ragfs/base/sync.h"
 #include "ragfs/provider.h"
-#include "tools/stress/kept_files.h"
+#include "tools/stress/atomic_file_store.h"
 
 namespace ragfs::stress {
 
@@ -27,13 +27,13 @@ struct ProviderFaults {
   uint32_t fail = 0;         // answers an error, does nothing
   uint32_t lose_call = 0;    // answers timeout, does nothing
   uint32_t lose_answer = 0;  // does it, answers timeout
-  uint32_t land_late = 0;    // answers timeout, does it later (put and erase)
+  uint32_t delay_write = 0;  // answers timeout, does it later (put and erase)
   uint32_t slow = 0;         // waits before and after
   uint32_t resurrect = 0;    // an erased or overwritten object comes back later; needs may_resurrect
   bool away = false;         // every call fails, until come_back()
   int64_t slow_most_us = 300;
 
-  uint32_t sum() const { return fail + lose_call + lose_answer + land_late; }
+  uint32_t error_rate() const { return fail + lose_call + lose_answer + delay_write; }
 };
 
 class FaultyProvider final : public CacheProvider {
@@ -45,12 +45,12 @@ class FaultyProvider final : public CacheProvider {
   // there lands in this one. Once, before the first call.
   void keep_late_calls(const std::string& dir);
 
-  void set_faults(bool on) { faulty_.store(on); }
+  void set_faults_enabled(bool on) { faulty_.store(on); }
   void come_back() { away_.store(false); }
   uint64_t injected() const { return injected_.load(); }
-  uint64_t landed_late() const { return landed_.load(); }
+  uint64_t delayed_writes() const { return landed_.load(); }
   // Of those, calls of earlier processes.
-  uint64_t landed_from_before() const { return landed_from_before_.load(); }
+  uint64_t delayed_across_restarts() const { return landed_from_before_.load(); }
 
   std::string_view name() const override { return provider_->name(); }
   const ProviderCapabilities& capabilities() const override { return capabilities_; }
@@ -72,7 +72,7 @@ class FaultyProvider final : public CacheProvider {
   Result<void> close(Deadline deadline) override { return provider_->close(deadline); }
 
  private:
-  enum class Fate : uint8_t { none, fail, lose_call, lose_answer, land_late };
+  enum class Fault : uint8_t { none, fail, lose_call, lose_answer, delay_write };
   // A put (value set) or an erase that lands later.
   struct Late {
     CacheKey key;
@@ -83,8 +83,8 @@ class FaultyProvider final : public CacheProvider {
 
   uint32_t draw();
   bool chance(uint32_t per_million) { return faulty_.load() && per_million > 0 && draw() < per_million; }
-  Fate draw_fate();
-  bool injects() const { return faults_.away || faults_.sum() > 0 || faults_.slow > 0 || faults_.resurrect > 0; }
+  Fault draw_fate();
+  bool injects() const { return faults_.away || faults_.error_rate() > 0 || faults_.slow > 0 || faults_.resurrect > 0; }
   void wait_a_little();
   void defer(Late late);
   // For a later process. False when it could not be.

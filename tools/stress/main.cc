@@ -143,7 +143,7 @@ Result<StressSetting> setting_over_engine(const Options& options, const std::str
   Result<std::shared_ptr<CacheProvider>> engine = open_provider(cache);
   if (!engine) return std::unexpected(std::move(engine.error()));
   if (auto up = (*engine)->health(Deadline::in_ms(kCloseTimeoutMs)); !up) return std::unexpected(up.error());
-  StressSetting setting = setting_over(*std::move(engine));
+  StressSetting setting = setting_for_provider(*std::move(engine));
   setting.domain.name_space = fmt::format("stress-{:016x}", seed);
   setting.domain.guard.operation_timeout_ms = cache.effective_operation_timeout_ms();
   setting.domain.default_ttl_ms = kObjectsMs;
@@ -238,14 +238,14 @@ Json report_json(const StressReport& report, const std::string& script) {
                {"mutations", report.mutations},
                {"hits", report.hits},
                {"provider_faults", report.provider_faults},
-               {"landed_late", report.landed_late},
+               {"delayed_writes", report.delayed_writes},
                {"new_epochs", report.new_epochs},
                {"elapsed_ms", report.elapsed_ms}};
   if (report.restarts.begun > 0) {
     json["processes"] = report.restarts.begun;
     json["killed"] = report.restarts.killed;
     json["warm"] = report.restarts.warm;
-    json["landed_from_before"] = report.restarts.landed_from_before;
+    json["delayed_across_restarts"] = report.restarts.delayed_across_restarts;
   }
   json["violations"] = report.violations;
   if (!script.empty()) json["script"] = script;
@@ -254,7 +254,7 @@ Json report_json(const StressReport& report, const std::string& script) {
 }
 
 StressSetting over_place(StressSetting setting, const std::shared_ptr<OwnPlace>& place) {
-  return over_backend(std::move(setting), [place]() -> Result<std::shared_ptr<FileSystem>> {
+  return with_backend(std::move(setting), [place]() -> Result<std::shared_ptr<FileSystem>> {
     if (auto emptied = place->backend->remove_all(Context(), PathView()); !emptied) {
       return std::unexpected(emptied.error());
     }
@@ -301,7 +301,7 @@ ExitCode replay_script(Console& console, const std::string& file) {
   if (console.json()) {
     console.print_json({{"script", file}, {"passed", wrong.empty()}, {"violation", wrong}});
   } else {
-    console.line(fmt::format("{}: {}", file, wrong.empty() ? "no answer was wrong" : wrong));
+    console.line(fmt::format("{}: {}", file, wrong.empty() ? "no violations" : wrong));
   }
   return wrong.empty() ? ExitCode::ok : ExitCode::negative;
 }

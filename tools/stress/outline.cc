@@ -15,14 +15,14 @@ uint32_t traits_of(const StressSetting& setting) {
   const auto has = [&](Trait trait, bool holds) { traits |= holds ? bit(trait) : 0; };
   ProviderCapabilities limited{.zero_copy = true, .enumerates = true};
   if (setting.limit) setting.limit(limited);
-  has(Trait::remote, !limited.zero_copy || !limited.enumerates || setting.near_bytes > 0 || setting.lasting);
+  has(Trait::remote, !limited.zero_copy || !limited.enumerates || setting.near_bytes > 0 || setting.persistent);
   has(Trait::near, setting.near_bytes > 0);
   has(Trait::expires, setting.domain.default_ttl_ms > 0 || limited.may_resurrect);
   has(Trait::returns, limited.may_resurrect);
   has(Trait::absences, setting.mount.policy.negative_ttl_ms > 0);
   has(Trait::revalidate, setting.mount.revalidate_ms > 0);
   has(Trait::small, setting.domain.table.max_path_records <= kFewRecords);
-  has(Trait::restarts, setting.recovery || setting.lasting);
+  has(Trait::restarts, setting.recovery || setting.persistent);
   return traits;
 }
 

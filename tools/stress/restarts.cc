@@ -14,8 +14,8 @@
 #include <utility>
 
 #include "ragfs/base/file_io.h"
-#include "tools/stress/writer_process.h"
 #include "tools/stress/scratch.h"
+#include "tools/stress/writer_process.h"
 
 namespace ragfs::stress {
 namespace {
@@ -138,12 +138,12 @@ class Chain {
  public:
   Chain(const StressSetting& setting, const StressConfig& config, const std::string& dir, ProcessCounts& counts)
       : setting_(setting), config_(config), counts_(counts), random_(mix64(config.seed ^ 0x11)) {
-    const Lasting lasting = *setting.lasting;
-    setting_.lasting.reset();
+    const Lasting persistent = *setting.persistent;
+    setting_.persistent.reset();
     setting_.recovery = true;
     setting_.kept_dir = dir;
-    setting_.provider = [lasting, dir] { return lasting.provider(dir); };
-    setting_.backend = [lasting, dir] { return lasting.backend(dir); };
+    setting_.provider = [persistent, dir] { return persistent.provider(dir); };
+    setting_.backend = [persistent, dir] { return persistent.backend(dir); };
   }
 
   Result<StressReport> run() {
@@ -151,7 +151,7 @@ class Chain {
     report_.setting = setting_.name;
     report_.seed = config_.seed;
     while (is_to_go_on()) {
-      ProcessPlan plan = draw_plan(random_, report_.restarts, setting_.provider_faults.sum() > 0);
+      ProcessPlan plan = draw_plan(random_, report_.restarts, setting_.provider_faults.error_rate() > 0);
       if (config_.operations != 0) {
         const uint64_t most = std::min(config_.operations / kMinProcesses + 1, config_.operations - done());
         plan.operations = std::min(plan.operations, most);
@@ -191,8 +191,8 @@ class Chain {
     report_.violations = counts_.all.violations.load();
     if (hung_) {
       return fail(ErrorCode::timeout,
-                  fmt::format("{} of seed {} has done nothing for {} ms (step {})", name, config_.seed,
-                              config_.longest_silence_ms, static_cast<int>(counts_.step.load())));
+                  fmt::format("{} of seed {} made no progress for {} ms (step {})", name, config_.seed,
+                              config_.hang_timeout_ms, static_cast<int>(counts_.step.load())));
     }
     if (killed && after_killed_) {
       ++report_.restarts.killed;
@@ -216,7 +216,7 @@ class Chain {
       const ProcessStep step = counts_.step.load();
       if (const std::pair now{done(), step}; now != seen) {
         seen = now;
-        silence = Deadline::in_ms(config_.longest_silence_ms);
+        silence = Deadline::in_ms(config_.hang_timeout_ms);
       }
       if (silence.expired()) {
         hung_ = true;
@@ -251,9 +251,9 @@ class Chain {
 
 Result<StressReport> run_with_restarts(const StressSetting& setting, const StressConfig& config) {
   if (setting.backend) {
-    return fail(ErrorCode::invalid_argument,
-                fmt::format("setting {} keeps files of its own from process to process: no other backend goes with it",
-                            setting.name));
+    return fail(
+        ErrorCode::invalid_argument,
+        fmt::format("setting {} has its own persistent backend and cannot use another; remove --mount", setting.name));
   }
   const SharedCounts counts;
   if (counts.get() == nullptr) return fail(ErrorCode::io, "no memory can be shared with the processes");

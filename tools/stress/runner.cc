@@ -12,10 +12,10 @@
 
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/sync.h"
-#include "tools/stress/disturbance.h"
 #include "tools/stress/executor.h"
-#include "tools/stress/restarts.h"
+#include "tools/stress/jitter.h"
 #include "tools/stress/outline.h"
+#include "tools/stress/restarts.h"
 
 namespace ragfs::stress {
 namespace {
@@ -65,8 +65,8 @@ class Run {
         changed_.notify_all();
       });
     }
-    if (config_.beside) {
-      config_.beside(stack_);
+    if (config_.while_running) {
+      config_.while_running(stack_);
       stopped_.store(true);
     }
     MutexLock lock(mutex_);
@@ -174,7 +174,7 @@ Result<void> StressConfig::validate() const {
   if (threads < 1 || threads > 32) {
     return fail(ErrorCode::config, fmt::format("threads: {} is not allowed; it must be 1 to 32", threads));
   }
-  if (operations == 0 && deadline.is_never() && !beside) {
+  if (operations == 0 && deadline.is_never() && !while_running) {
     return fail(ErrorCode::config, "operations: 0 (no end) needs a deadline");
   }
   return {};
@@ -185,11 +185,11 @@ std::string StressReport::text() const {
       "setting {} seed {}: {} operations ({} mutations, {} answered by the cache) in {} ms; {} provider faults, {} "
       "writes "
       "landed late, {} new epochs: {}",
-      setting, seed, operations, mutations, hits, elapsed_ms, provider_faults, landed_late, new_epochs,
-      passed() ? "no answer was wrong" : fmt::format("{} WRONG", violations));
+      setting, seed, operations, mutations, hits, elapsed_ms, provider_faults, delayed_writes, new_epochs,
+      passed() ? "no violations" : fmt::format("{} WRONG", violations));
   if (restarts.begun > 0) {
     text += fmt::format("\n  {} processes, {} of them killed, {} began warm; {} provider writes landed in a later one",
-                        restarts.begun, restarts.killed, restarts.warm, restarts.landed_from_before);
+                        restarts.begun, restarts.killed, restarts.warm, restarts.delayed_across_restarts);
   }
   if (first) text += "\n" + first->text() + "\n  operations on the path, above and below it:";
   for (const std::string& line : history) text += "\n    " + line;
@@ -203,15 +203,15 @@ void StressReport::read_counters(Stack& stack) {
     hits += stack.count(counter);
   }
   provider_faults = stack.provider().injected();
-  landed_late = stack.provider().landed_late() + stack.backend().landed_late();
+  delayed_writes = stack.provider().delayed_writes() + stack.backend().delayed_writes();
   new_epochs = stack.count(CacheCounter::new_epoch);
   read_ahead = stack.count(CacheCounter::prefetch_filled);
-  restarts.landed_from_before = stack.provider().landed_from_before();
+  restarts.delayed_across_restarts = stack.provider().delayed_across_restarts();
 }
 
 Result<StressReport> run_stress(const StressSetting& setting, const StressConfig& config) {
   if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
-  if (setting.lasting) return run_with_restarts(setting, config);
+  if (setting.persistent) return run_with_restarts(setting, config);
   Result<std::unique_ptr<Stack>> stack = Stack::build(setting, config.seed);
   if (!stack) return std::unexpected(std::move(stack.error()));
   return run_over(**stack, setting, config);

@@ -34,14 +34,14 @@ struct StressConfig {
   Deadline deadline;              // ends the run early
   bool disturb = true;            // stop at pause points, at random
   // What is done to the engine meanwhile, on the calling thread. When it returns the run ends, if it has not by then.
-  std::function<void(Stack& stack)> beside;
+  std::function<void(Stack& stack)> while_running;
   // Called about every second from the calling thread, with the operations done. May be empty.
   std::function<void(uint64_t done)> progress;
   // The stack has objects of earlier processes and leaves some to a later one: everything is looked at while the work
   // begins, instead of after it, and faults go on to the end.
   bool between_restarts = false;
-  int64_t longest_silence_ms = 60'000;  // of a run of many processes: a process that does nothing for so long hangs
-  StressCounts* counts = nullptr;       // where to count; nullptr = in the report alone
+  int64_t hang_timeout_ms = 60'000;  // of a run of many processes: a process that does nothing for so long hangs
+  StressCounts* counts = nullptr;    // where to count; nullptr = in the report alone
 
   // Errors: config, naming field, value and what is allowed.
   Result<void> validate() const;
@@ -51,8 +51,8 @@ struct StressConfig {
 struct RestartReport {
   uint64_t begun = 0;
   uint64_t killed = 0;
-  uint64_t warm = 0;                // went on with the epoch of the process before
-  uint64_t landed_from_before = 0;  // provider writes of earlier processes
+  uint64_t warm = 0;                     // went on with the epoch of the process before
+  uint64_t delayed_across_restarts = 0;  // provider writes of earlier processes
 };
 
 struct StressReport {
@@ -62,7 +62,7 @@ struct StressReport {
   uint64_t mutations = 0;
   uint64_t hits = 0;             // files, listings, stat and absence answered by the cache
   uint64_t provider_faults = 0;  // injected
-  uint64_t landed_late = 0;      // provider and backend writes that landed after a timeout
+  uint64_t delayed_writes = 0;   // provider and backend writes that landed after a timeout
   uint64_t new_epochs = 0;
   uint64_t read_ahead = 0;  // objects
   RestartReport restarts;   // all 0 in a run of one process

@@ -11,14 +11,25 @@
 namespace ragfs::stress {
 namespace {
 
-constexpr std::array<std::string_view, kTraitCount> kTraits{"remote",   "near",       "expires", "returns",
-                                                            "absences", "revalidate", "small",   "restarts"};
-constexpr std::array<std::string_view, kStepKindCount> kSteps{
-    "operation",   "wait",      "settle", "sweep",     "land", "land_change", "fail_over",
-    "lose_writes", "come_back", "evict",  "new_epoch", "down", "up",          "edit"};
+constexpr std::array<std::string_view, kTraitCount> kTraits{
+    "remote", "near", "expires", "resurrects", "negative_cache", "revalidate", "small_tables", "restarts"};
+constexpr std::array<std::string_view, kStepKindCount> kSteps{"operation",
+                                                              "wait",
+                                                              "drain",
+                                                              "sweep",
+                                                              "apply_delayed_writes",
+                                                              "apply_delayed_mutations",
+                                                              "fail_over",
+                                                              "lose_writes",
+                                                              "resurrect",
+                                                              "evict",
+                                                              "new_epoch",
+                                                              "provider_down",
+                                                              "provider_up",
+                                                              "external_edit"};
 constexpr std::array<std::string_view, 3> kBeginnings{"active", "bypassed", "cache_off"};
-constexpr std::array<std::string_view, kHappensCount> kHappens{"falls_back", "stands",         "fails",
-                                                               "is_lost",    "answer_is_lost", "lands_late"};
+constexpr std::array<std::string_view, kHappensCount> kHappens{"preempt",      "suspend",       "fail",
+                                                               "lose_request", "lose_response", "delay"};
 
 template <size_t N>
 size_t index_of(const std::array<std::string_view, N>& names, std::string_view name) {

@@ -119,7 +119,7 @@ inline constexpr std::string_view kGetPoint = "get";
 inline constexpr std::string_view kPutPoint = "put";
 inline constexpr std::string_view kErasePoint = "erase";
 inline constexpr std::string_view kWrittenPoint = "written";  // a put or an erase was done, and is not answered yet
-inline constexpr std::string_view kAskPoint = "backend.ask";
+inline constexpr std::string_view kAskPoint = "backend.read";
 inline constexpr std::string_view kChangePoint = "backend.change";
 inline constexpr std::string_view kBeginPoint = "begin";  // of a step
 

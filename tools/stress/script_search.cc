@@ -4,7 +4,7 @@
 #include <array>
 #include <utility>
 
-#include "tools/stress/meetings.h"
+#include "tools/stress/interleaving_coverage.h"
 #include "tools/stress/random.h"
 
 namespace ragfs::stress {
@@ -19,20 +19,20 @@ class Writer {
  public:
   explicit Writer(const SearchConfig& config)
       : config_(config),
-        pool_(config.known),
+        pool_(config.corpus),
         random_(config.seed),
         layout_(script_layout(oracle_)),
         workload_(kWorkload, layout_, mix64(config.seed ^ 0x5)) {}
 
   Script draw() {
-    const bool is_new = pool_.empty() || (!config_.only_known && random_.below(4) == 0);
+    const bool is_new = pool_.empty() || (!config_.corpus_only && random_.below(4) == 0);
     return is_new ? draw_new() : draw_changed();
   }
 
   // To go on from.
   void keep(Script script) {
-    if (pool_.size() < config_.known.size() + kMaxKept) return pool_.push_back(std::move(script));
-    pool_[config_.known.size() + random_.below(kMaxKept)] = std::move(script);
+    if (pool_.size() < config_.corpus.size() + kMaxKept) return pool_.push_back(std::move(script));
+    pool_[config_.corpus.size() + random_.below(kMaxKept)] = std::move(script);
   }
 
   // Incidents at places that the script's threads pass.
@@ -64,8 +64,8 @@ class Writer {
 
   // One of the pool, as a rule with a trait, a step or a thread more.
   Script draw_changed() {
-    const bool from_known = !config_.known.empty() && random_.below(2) == 0;
-    Script script = pool_[random_.below(from_known ? config_.known.size() : pool_.size())];
+    const bool from_known = !config_.corpus.empty() && random_.below(2) == 0;
+    Script script = pool_[random_.below(from_known ? config_.corpus.size() : pool_.size())];
     if (script.steps() >= kMaxSteps || random_.below(4) == 0) return script;  // other incidents may be enough
     draw_cast();
     if (random_.below(3) == 0) script.traits |= draw_traits() & ~bit(Trait::restarts);
@@ -311,21 +311,21 @@ Result<SearchReport> search_scripts(const SearchConfig& config) {
   SearchReport report;
   Writer writer(config);
   Meetings meetings;
-  while (report.told < config.scripts && !config.deadline.expired()) {
+  while (report.scripts_run < config.max_scripts && !config.deadline.expired()) {
     const Script plain = writer.draw();
     std::vector<std::vector<Place>> passed;
-    for (uint64_t telling = 0; telling < kTellings; ++telling, ++report.told) {
+    for (uint64_t telling = 0; telling < kTellings; ++telling, ++report.scripts_run) {
       Script script = plain;
       if (telling > 0) writer.add_incidents(script, passed);
       Result<SimulationReport> simulated = simulate(script);
       if (!simulated) return std::unexpected(std::move(simulated.error()));
       if (simulated->violation) {
-        report.steps_before = script.steps();
+        report.steps_before_shrinking = script.steps();
         report.found = Shrinker({std::move(script), *std::move(simulated->violation)}).run();
         return report;
       }
       if (meetings.add(script, *simulated)) writer.keep(script);
-      if (telling == 0) passed = std::move(simulated->passed);
+      if (telling == 0) passed = std::move(simulated->trace);
     }
   }
   return report;
@@ -335,10 +335,10 @@ Result<SearchReport> search_outlines(std::vector<Script> outlines, uint64_t seed
   if (outlines.empty()) return SearchReport();
   SearchConfig config;
   config.seed = seed;
-  config.scripts = UINT64_MAX;
+  config.max_scripts = UINT64_MAX;
   config.deadline = deadline;
-  config.known = std::move(outlines);
-  config.only_known = true;
+  config.corpus = std::move(outlines);
+  config.corpus_only = true;
   return search_scripts(config);
 }
 

@@ -18,11 +18,11 @@ namespace ragfs::stress {
 
 struct SearchConfig {
   uint64_t seed = 1;
-  uint64_t scripts = 10'000;  // at most; each one told with other incidents counts
+  uint64_t max_scripts = 10'000;  // at most; each one told with other incidents counts
   Deadline deadline;
   // What to go on from; with `only_known` no script begins with nothing. May be empty.
-  std::vector<Script> known;
-  bool only_known = false;
+  std::vector<Script> corpus;
+  bool corpus_only = false;
 };
 
 // A script that goes wrong, and what goes wrong in it.
@@ -34,9 +34,9 @@ struct Finding {
 };
 
 struct SearchReport {
-  uint64_t told = 0;  // until the first that went wrong, or all
+  uint64_t scripts_run = 0;  // until the first that went wrong, or all
   std::optional<Finding> found;
-  size_t steps_before = 0;  // of what was found, before it was made shorter
+  size_t steps_before_shrinking = 0;  // of what was found, before it was made shorter
 
   std::string text() const { return found ? found->text() : ""; }
 };

@@ -11,7 +11,7 @@
 #include "ragfs/backends/sql/sql_file_system.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "tests/support/scripted/scripted_provider.h"
-#include "tools/stress/lasting_settings.h"
+#include "tools/stress/restart_settings.h"
 #include "tools/stress/scratch.h"
 
 namespace ragfs::stress {
@@ -106,12 +106,12 @@ void remote_like(ProviderCapabilities& capabilities) {
 }
 
 constexpr ProviderFaults kProviderFaults{
-    .fail = 15'000, .lose_call = 10'000, .lose_answer = 10'000, .land_late = 15'000, .slow = 1'000};
+    .fail = 15'000, .lose_call = 10'000, .lose_answer = 10'000, .delay_write = 15'000, .slow = 1'000};
 constexpr BackendFaults kBackendFaults{.read_error = 3'000,
                                        .fail_before = 10'000,
                                        .fail_after = 10'000,
-                                       .time_out_lost = 500,
-                                       .time_out_late = 2'000,
+                                       .timeout_lost = 500,
+                                       .timeout_delayed = 2'000,
                                        .slow = 1'000};
 
 StressSetting base(std::string name) {
@@ -271,7 +271,7 @@ Result<StressSetting> find_setting(std::string_view name) {
               fmt::format("--setting '{}' is not known; there are {}", name, fmt::join(names, ", ")));
 }
 
-StressSetting setting_over(std::shared_ptr<CacheProvider> engine) {
+StressSetting setting_for_provider(std::shared_ptr<CacheProvider> engine) {
   StressSetting setting = base(std::string(engine->name()));
   if (!engine->capabilities().zero_copy) setting.near_bytes = uint64_t{1} << 20;
   if (engine->capabilities().zero_copy) setting.provider_faults = {};  // it cannot hang, so it is not made to
@@ -279,7 +279,7 @@ StressSetting setting_over(std::shared_ptr<CacheProvider> engine) {
   return setting;
 }
 
-StressSetting over_backend(StressSetting setting, std::function<Result<std::shared_ptr<FileSystem>>()> backend) {
+StressSetting with_backend(StressSetting setting, std::function<Result<std::shared_ptr<FileSystem>>()> backend) {
   setting.backend = std::move(backend);
   setting.workload.cold_files = 60;
   setting.workload.mutations_per_mille = 100;
@@ -382,9 +382,9 @@ uint64_t Stack::count(CacheCounter counter) const {
 }
 
 void Stack::calm() {
-  watched_->set_faults(false);
+  watched_->set_faults_enabled(false);
   watched_->stop_late_calls();
-  provider_->set_faults(false);
+  provider_->set_faults_enabled(false);
 }
 
 }  // namespace ragfs::stress

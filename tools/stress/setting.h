@@ -38,7 +38,7 @@ struct StressSetting {
   uint64_t near_bytes = 0;  // of a near tier in front of the provider; 0 = none
   bool recovery = false;    // use a RecoveryManager, as a real process does
   // The run is many processes of a process, closed or killed (restarts.h). `provider` and `backend` are made from it.
-  std::optional<Lasting> lasting;
+  std::optional<Lasting> persistent;
   std::string kept_dir;  // of such a run: what one process leaves for the next; "" = nothing stays
   ProviderFaults provider_faults;
   BackendFaults backend_faults;
@@ -57,11 +57,11 @@ Result<StressSetting> find_setting(std::string_view name);
 
 // A setting over an engine that is there. What is out of process is failed, delayed and cut off as well.
 // The setting has the engine's name.
-StressSetting setting_over(std::shared_ptr<CacheProvider> engine);
+StressSetting setting_for_provider(std::shared_ptr<CacheProvider> engine);
 
 // `setting` over a backend whose calls take their time: each change is followed by looks at what it touched, so there
 // are fewer files and changes.
-StressSetting over_backend(StressSetting setting, std::function<Result<std::shared_ptr<FileSystem>>()> backend);
+StressSetting with_backend(StressSetting setting, std::function<Result<std::shared_ptr<FileSystem>>()> backend);
 
 // Writes the files of the layout, unless an earlier process has left some.
 Result<void> seed_files(const Oracle& oracle, const Layout& layout, FileSystem& backend);

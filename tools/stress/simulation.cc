@@ -19,9 +19,9 @@
 #include "ragfs/clock.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "tools/stress/executor.h"
-#include "tools/stress/planned_provider.h"
 #include "tools/stress/scratch.h"
 #include "tools/stress/setting.h"
+#include "tools/stress/simulated_provider.h"
 
 namespace ragfs::stress {
 namespace {
@@ -48,14 +48,14 @@ struct Actor {
 
 thread_local Actor* mine = nullptr;  // nullptr = a thread of the cache
 
-WatchedFileSystem::Fate fate_of(std::optional<Happens> happens) {
-  using Fate = WatchedFileSystem::Fate;
+WatchedFileSystem::Fault fate_of(std::optional<Happens> happens) {
+  using Fault = WatchedFileSystem::Fault;
   switch (happens.value_or(Happens::falls_back)) {
-    case Happens::fails: return Fate::fail_before;
-    case Happens::is_lost: return Fate::time_out_lost;
-    case Happens::answer_is_lost: return Fate::fail_after;
-    case Happens::lands_late: return Fate::time_out_late;
-    default: return Fate::none;
+    case Happens::fails: return Fault::fail_before;
+    case Happens::is_lost: return Fault::timeout_lost;
+    case Happens::answer_is_lost: return Fault::fail_after;
+    case Happens::lands_late: return Fault::timeout_delayed;
+    default: return Fault::none;
   }
 }
 
@@ -162,13 +162,13 @@ Result<void> Simulation::make_world() {
   const std::shared_ptr<FileSystem> files = *std::move(memory);
   if (auto seeded = seed_files(oracle_, layout_, *files); !seeded) return seeded;
   BackendFaults faults;
-  faults.late_by_hand = true;
+  faults.manual_delay = true;
   faults.late_apply_bound_ms = kScriptAgeMs;
   backend_ = std::make_shared<WatchedFileSystem>(files, oracle_, faults, 1);
   backend_->observe_all();
   backend_->set_plan([this](bool changes) {
     const std::optional<Happens> happens = reach(changes ? kChangePoint : kAskPoint);
-    return dead_ ? WatchedFileSystem::Fate::fail_before : fate_of(happens);
+    return dead_ ? WatchedFileSystem::Fault::fail_before : fate_of(happens);
   });
   provider_ = std::make_shared<PlannedProvider>([this](std::string_view point) { return reach(point); },
                                                 capabilities_of(script_));
@@ -193,7 +193,7 @@ std::optional<Happens> Simulation::reach(std::string_view point) {
   if (mine == &onlooker_ || now_ == nullptr || DeterministicScheduler::current() != &scheduler_) return std::nullopt;
   Actor& actor = mine != nullptr ? *mine : background_;
   const Place place{actor.thread, actor.step, std::string(point), ++actor.passed[std::string(point)]};
-  report_.passed.back().push_back(place);
+  report_.trace.back().push_back(place);
   std::optional<Happens> happens;
   for (const Incident& incident : now_->incidents) {
     if (!(incident.at == place)) continue;
@@ -227,7 +227,7 @@ void Simulation::take(const Step& step, size_t reader) {
     case StepKind::settle: return (void)domain_->invalidation_worker().drain(Deadline::in_ms(kSettleTimeoutMs));
     case StepKind::sweep: return (void)domain_->invalidation_worker().sweep();
     case StepKind::land: return provider_->land_all();
-    case StepKind::land_change: return (void)backend_->land_now();
+    case StepKind::land_change: return (void)backend_->apply_delayed();
     case StepKind::fail_over: return provider_->fail_over(number, false);
     case StepKind::lose_writes: return provider_->fail_over(number, true);
     case StepKind::come_back: return provider_->bring_back(number);
@@ -325,7 +325,7 @@ void Simulation::look_when_settled() {
 }
 
 void Simulation::simulate_run(const ScriptRun& run) {
-  report_.passed.emplace_back();
+  report_.trace.emplace_back();
   background_ = {};
   all_may_go_ = false;
   dead_ = false;

@@ -17,9 +17,9 @@
 namespace ragfs::stress {
 
 struct SimulationReport {
-  std::optional<Violation> violation;      // the first; the script ends with it
-  std::vector<std::vector<Place>> passed;  // by run: each place, in the order in which it was reached
-  uint64_t switches = 0;                   // of threads
+  std::optional<Violation> violation;     // the first; the script ends with it
+  std::vector<std::vector<Place>> trace;  // by run: each place, in the order in which it was reached
+  uint64_t switches = 0;                  // of threads
 };
 
 // Errors: not_supported; those of a directory for the state of runs.

@@ -26,7 +26,7 @@ WatchedFileSystem::WatchedFileSystem(std::shared_ptr<FileSystem> backend, Oracle
   if (faults_.any_late()) traits_.late_apply_bound_ms = faults_.late_apply_bound_ms;
   traits_.recursive_listing = traits_.recursive_listing || faults_.recursive_listing;
   traits_.listings_include_versions = traits_.listings_include_versions || faults_.recursive_listing;
-  if (!faults_.late_by_hand) lander_ = Thread([this] { land_late_calls(); });
+  if (!faults_.manual_delay) lander_ = Thread([this] { land_late_calls(); });
 }
 
 WatchedFileSystem::~WatchedFileSystem() {
@@ -96,24 +96,24 @@ void WatchedFileSystem::edit(PathView path, std::string_view data) {
   apply({{Path(path)}}, [&] { (void)inner_->write(quiet_, path, data, 0, WriteFlag::create); }, true);
 }
 
-WatchedFileSystem::Fate WatchedFileSystem::draw_fate() {
+WatchedFileSystem::Fault WatchedFileSystem::draw_fate() {
   if (plan_) return plan_(true);
-  const Fate forced = forced_.exchange(Fate::none);
-  if (forced != Fate::none) return forced;
-  if (chance(faults_.fail_before)) return Fate::fail_before;
-  if (chance(faults_.time_out_lost)) return Fate::time_out_lost;
-  if (chance(faults_.time_out_late)) return Fate::time_out_late;
-  return chance(faults_.fail_after) ? Fate::fail_after : Fate::none;
+  const Fault forced = forced_.exchange(Fault::none);
+  if (forced != Fault::none) return forced;
+  if (chance(faults_.fail_before)) return Fault::fail_before;
+  if (chance(faults_.timeout_lost)) return Fault::timeout_lost;
+  if (chance(faults_.timeout_delayed)) return Fault::timeout_delayed;
+  return chance(faults_.fail_after) ? Fault::fail_after : Fault::none;
 }
 
 template <typename R>
 R WatchedFileSystem::mutate(const Context& ctx, std::vector<Touched> touched,
                             const std::function<R(const Context&)>& change, const std::function<void()>& half) {
   wait_a_little();
-  const Fate fate = draw_fate();
-  if (fate == Fate::fail_before) return fail(ErrorCode::io, "injected: nothing was done");
-  if (fate == Fate::time_out_lost) return fail(ErrorCode::timeout, "injected: lost");
-  if (fate == Fate::time_out_late) {
+  const Fault fate = draw_fate();
+  if (fate == Fault::fail_before) return fail(ErrorCode::io, "injected: nothing was done");
+  if (fate == Fault::timeout_lost) return fail(ErrorCode::timeout, "injected: lost");
+  if (fate == Fault::timeout_delayed) {
     queue_late([this, ctx, touched = std::move(touched), change](int64_t last_ns) {
       apply(touched, [&] {
         // Once more: other changes may have held it up.
@@ -122,7 +122,7 @@ R WatchedFileSystem::mutate(const Context& ctx, std::vector<Touched> touched,
     });
     return fail(ErrorCode::timeout, "injected: lands later");
   }
-  const bool fails = fate == Fate::fail_after;
+  const bool fails = fate == Fault::fail_after;
   std::optional<R> result;
   apply(touched, [&] {
     if (fails && half) {
@@ -141,7 +141,7 @@ R WatchedFileSystem::mutate(const Context& ctx, std::vector<Touched> touched,
 template <typename Question>
 auto WatchedFileSystem::ask(const Question& question) -> decltype(question()) {
   wait_a_little();
-  const bool fails = plan_ ? plan_(false) != Fate::none : chance(faults_.read_error);
+  const bool fails = plan_ ? plan_(false) != Fault::none : chance(faults_.read_error);
   if (fails) return fail(ErrorCode::io, "injected: unreadable");
   auto answer = [&] {
     if (!takes_turns_) return question();
@@ -156,7 +156,7 @@ void WatchedFileSystem::queue_late(std::function<void(int64_t last_ns)> apply) {
   const int64_t now_ns = Clock::system().monotonic_ns();
   const int64_t wait_ms = 1 + static_cast<int64_t>(draw()) % faults_.late_most_ms;
   MutexLock lock(late_mutex_);
-  if (faults_.late_by_hand) {
+  if (faults_.manual_delay) {
     late_.push_back({INT64_MAX, now_ns + faults_.late_apply_bound_ms * kNsPerMs, std::move(apply)});
     return;
   }
@@ -195,7 +195,7 @@ void WatchedFileSystem::land_late_calls() {
   }
 }
 
-size_t WatchedFileSystem::land_now() {
+size_t WatchedFileSystem::apply_delayed() {
   std::deque<LateCall> calls;
   {
     MutexLock lock(late_mutex_);

@@ -31,27 +31,27 @@ namespace ragfs::stress {
 
 // Chances per million calls.
 struct BackendFaults {
-  uint32_t read_error = 0;     // io, from a read, stat or listing
-  uint32_t fail_before = 0;    // a mutation fails with io and did nothing
-  uint32_t fail_after = 0;     // a mutation fails with io and did everything (a recursive one: half)
-  uint32_t time_out_lost = 0;  // a mutation times out and never lands
-  uint32_t time_out_late = 0;  // a mutation times out and lands later
-  uint32_t slow = 0;           // a call waits before and after its effect
+  uint32_t read_error = 0;       // io, from a read, stat or listing
+  uint32_t fail_before = 0;      // a mutation fails with io and did nothing
+  uint32_t fail_after = 0;       // a mutation fails with io and did everything (a recursive one: half)
+  uint32_t timeout_lost = 0;     // a mutation times out and never lands
+  uint32_t timeout_delayed = 0;  // a mutation times out and lands later
+  uint32_t slow = 0;             // a call waits before and after its effect
   int64_t slow_most_us = 300;
-  bool late_by_hand = false;         // late calls land by land_now() alone
+  bool manual_delay = false;         // late calls land by land_now() alone
   int64_t late_most_ms = 4;          // longest time until a late call lands
   int64_t late_apply_bound_ms = 60;  // what the traits promise; far above late_most_ms
 
   bool recursive_listing = false;  // one question tells of many directories, as of a store far away
 
-  bool any_late() const { return time_out_late > 0 || time_out_lost > 0 || late_by_hand; }
+  bool any_late() const { return timeout_delayed > 0 || timeout_lost > 0 || manual_delay; }
   bool any() const { return any_late() || read_error > 0 || fail_before > 0 || fail_after > 0; }
 };
 
 class WatchedFileSystem final : public FileSystemWrapper {
  public:
   // What becomes of a mutation.
-  enum class Fate : uint8_t { none, fail_before, fail_after, time_out_lost, time_out_late };
+  enum class Fault : uint8_t { none, fail_before, fail_after, timeout_lost, timeout_delayed };
 
   WatchedFileSystem(std::shared_ptr<FileSystem> backend, Oracle& oracle, const BackendFaults& faults, uint64_t seed);
   ~WatchedFileSystem() override;
@@ -63,17 +63,17 @@ class WatchedFileSystem final : public FileSystemWrapper {
   // Waits until no late call is left. Faults are to be off, or new ones come.
   void stop_late_calls();
   // Faults on or off, for the quiet part at the end of a run.
-  void set_faults(bool on) { faulty_.store(on); }
+  void set_faults_enabled(bool on) { faulty_.store(on); }
   // Asked for the fate of every call from now on; with `changes` false of a question, which can only fail_before. It
   // may keep the call waiting. Before any call.
-  void set_plan(std::function<Fate(bool changes)> plan) { plan_ = std::move(plan); }
+  void set_plan(std::function<Fault(bool changes)> plan) { plan_ = std::move(plan); }
   // Writes the file behind the cache: what it was counts as right until Oracle::end_older().
   void edit(PathView path, std::string_view data);
   // The next mutation has this fate, whatever the chances. For tests that need one certain fault.
-  void force_next(Fate fate) { forced_.store(fate); }
+  void inject_next(Fault fate) { forced_.store(fate); }
   // Lands the calls that wait for it; how many.
-  size_t land_now();
-  uint64_t landed_late() const { return landed_.load(); }
+  size_t apply_delayed();
+  uint64_t delayed_writes() const { return landed_.load(); }
 
   const FileSystemTraits& traits() const override { return traits_; }
   FlaggedResult<void> create(const Context& ctx, PathView path) override;
@@ -146,7 +146,7 @@ class WatchedFileSystem final : public FileSystemWrapper {
   };
 
   uint32_t draw();
-  Fate draw_fate();
+  Fault draw_fate();
   bool chance(uint32_t per_million) { return faulty_.load() && per_million > 0 && draw() < per_million; }
   void wait_a_little();
   // Runs `change` as one step and tells the oracle. `edited`: behind the cache.
@@ -168,10 +168,10 @@ class WatchedFileSystem final : public FileSystemWrapper {
   const bool takes_turns_;
   SharedMutex turns_;    // readers: questions; writer: a change
   const Context quiet_;  // for the oracle's own looks
-  std::function<Fate(bool changes)> plan_;
+  std::function<Fault(bool changes)> plan_;
   std::atomic<uint64_t> draws_;
   std::atomic<bool> faulty_{true};
-  std::atomic<Fate> forced_{Fate::none};
+  std::atomic<Fault> forced_{Fault::none};
   std::atomic<uint64_t> landed_{0};
 
   Mutex late_mutex_;

@@ -32,12 +32,12 @@ class WriterProcess {
     if (plan_.looks_only) config.deadline = Deadline::in_ms(0);
     config.operations = 0;
     config.between_restarts = !plan_.looks_only;
-    if (!plan_.looks_only) config.beside = [this](Stack& at_work) { watch(at_work); };
+    if (!plan_.looks_only) config.while_running = [this](Stack& at_work) { watch(at_work); };
     counts_.step.store(ProcessStep::works);
     StressReport report = run_over(stack, setting, config);
     if (report.passed() && !closed_) {
       close(stack, away_ ? kHopelessCloseMs : kCloseMs);
-      config.beside = {};
+      config.while_running = {};
       config.operations = plan_.works_after_close;
       config.seed = mix64(plan_.seed);
       if (plan_.works_after_close > 0) report = run_over(stack, setting, config);
@@ -93,7 +93,7 @@ class WriterProcess {
 void ProcessCounts::begin_process() {
   step.store(ProcessStep::starts);
   warm.store(false);
-  for (auto* count : {&hits, &provider_faults, &landed_late, &landed_from_before, &new_epochs, &read_ahead}) {
+  for (auto* count : {&hits, &provider_faults, &delayed_writes, &delayed_across_restarts, &new_epochs, &read_ahead}) {
     count->store(0);
   }
 }
@@ -103,8 +103,8 @@ void ProcessCounts::publish(Stack& stack) {
   now.read_counters(stack);
   hits.store(now.hits);
   provider_faults.store(now.provider_faults);
-  landed_late.store(now.landed_late);
-  landed_from_before.store(now.restarts.landed_from_before);
+  delayed_writes.store(now.delayed_writes);
+  delayed_across_restarts.store(now.restarts.delayed_across_restarts);
   new_epochs.store(now.new_epochs);
   read_ahead.store(now.read_ahead);
 }
@@ -112,10 +112,10 @@ void ProcessCounts::publish(Stack& stack) {
 void ProcessCounts::add_to(StressReport& report) const {
   ++report.restarts.begun;
   report.restarts.warm += warm.load() ? 1 : 0;
-  report.restarts.landed_from_before += landed_from_before.load();
+  report.restarts.delayed_across_restarts += delayed_across_restarts.load();
   report.hits += hits.load();
   report.provider_faults += provider_faults.load();
-  report.landed_late += landed_late.load();
+  report.delayed_writes += delayed_writes.load();
   report.new_epochs += new_epochs.load();
   report.read_ahead += read_ahead.load();
 }

@@ -37,8 +37,8 @@ struct ProcessCounts {
   std::atomic<bool> warm;
   std::atomic<uint64_t> hits;
   std::atomic<uint64_t> provider_faults;
-  std::atomic<uint64_t> landed_late;
-  std::atomic<uint64_t> landed_from_before;
+  std::atomic<uint64_t> delayed_writes;
+  std::atomic<uint64_t> delayed_across_restarts;
   std::atomic<uint64_t> new_epochs;
   std::atomic<uint64_t> read_ahead;
 

@@ -1,4 +1,4 @@
-#include "tools/stress/lasting_settings.h"
+#include "tools/stress/restart_settings.h"
 
 #include <filesystem>
 #include <utility>
@@ -6,7 +6,7 @@
 #include "ragfs/backends/local/local_file_system.h"
 #include "ragfs/backends/sql/sql_file_system.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
-#include "tools/stress/kept_provider.h"
+#include "tools/stress/file_provider.h"
 
 namespace ragfs::stress {
 namespace {
@@ -40,7 +40,7 @@ Result<std::shared_ptr<CacheProvider>> open_disk(const std::string& dir) {
 
 }  // namespace
 
-Result<std::shared_ptr<FileSystem>> open_lasting_files(const std::string& dir) {
+Result<std::shared_ptr<FileSystem>> open_persistent_files(const std::string& dir) {
   LocalConfig config;
   config.durability = Durability::none;
   config.root_dir = dir + "/files";
@@ -56,22 +56,22 @@ std::vector<StressSetting> lasting_settings(const StressSetting& faulty) {
   base.workload.cold_files = 200;  // every process looks at all of them, twice
   // These backends take their time, so the promise is a longer one; a close waits for it, so few calls are late.
   base.backend_faults.late_apply_bound_ms = 500;
-  base.backend_faults.time_out_late = 300;
-  base.backend_faults.time_out_lost = 100;
+  base.backend_faults.timeout_delayed = 300;
+  base.backend_faults.timeout_lost = 100;
 
   // The engine keeps all that it confirmed, whoever is killed; a version tells whether an object is still right. No
   // near tier hides what the engine has.
   StressSetting server = base;
   server.name = "restarts";
-  server.lasting = Lasting{.provider = [](const std::string& dir) -> Result<std::shared_ptr<CacheProvider>> {
-                             return std::make_shared<KeptProvider>(dir + "/engine");
-                           },
-                           .backend = open_lasting_database};
+  server.persistent = Lasting{.provider = [](const std::string& dir) -> Result<std::shared_ptr<CacheProvider>> {
+                                return std::make_shared<KeptProvider>(dir + "/engine");
+                              },
+                              .backend = open_lasting_database};
 
   StressSetting disk = base;
   disk.name = "restarts-disk";
   disk.provider_faults = {};  // it is in this process
-  disk.lasting = Lasting{.provider = open_disk, .backend = open_lasting_files};
+  disk.persistent = Lasting{.provider = open_disk, .backend = open_persistent_files};
   return {server, disk};
 }
 

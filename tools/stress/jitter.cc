@@ -1,4 +1,4 @@
-#include "tools/stress/disturbance.h"
+#include "tools/stress/jitter.h"
 
 #include <atomic>
 #include <memory>

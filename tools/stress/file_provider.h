@@ -9,7 +9,7 @@
 #include <string>
 
 #include "ragfs/provider.h"
-#include "tools/stress/kept_files.h"
+#include "tools/stress/atomic_file_store.h"
 
 namespace ragfs::stress {
 

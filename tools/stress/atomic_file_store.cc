@@ -1,4 +1,4 @@
-#include "tools/stress/kept_files.h"
+#include "tools/stress/atomic_file_store.h"
 
 #include <fmt/format.h>
 #include <unistd.h>

@@ -1,4 +1,4 @@
-#include "tools/stress/meetings.h"
+#include "tools/stress/interleaving_coverage.h"
 
 #include <functional>
 #include <string_view>
@@ -24,8 +24,8 @@ uint64_t hash_of(const ScriptRun& run, const Place& place) {
 
 bool Meetings::add(const Script& script, const SimulationReport& report) {
   bool any_new = false;
-  for (size_t run = 0; run < report.passed.size(); ++run) {
-    const std::vector<Place>& passed = report.passed[run];
+  for (size_t run = 0; run < report.trace.size(); ++run) {
+    const std::vector<Place>& passed = report.trace[run];
     for (size_t at = 1; at < passed.size(); ++at) {
       if (passed[at].thread == passed[at - 1].thread) continue;
       const uint64_t before = mix64(hash_of(script.runs[run], passed[at - 1]));

@@ -10,7 +10,7 @@
 namespace ragfs::stress {
 
 // A local directory that stays.
-Result<std::shared_ptr<FileSystem>> open_lasting_files(const std::string& dir);
+Result<std::shared_ptr<FileSystem>> open_persistent_files(const std::string& dir);
 
 // Made from `faulty`, each with a name of its own.
 std::vector<StressSetting> lasting_settings(const StressSetting& faulty);

@@ -1,4 +1,4 @@
-#include "tools/stress/planned_provider.h"
+#include "tools/stress/simulated_provider.h"
 
 #include <algorithm>
 #include <utility>

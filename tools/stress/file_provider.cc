@@ -1,4 +1,4 @@
-#include "tools/stress/kept_provider.h"
+#include "tools/stress/file_provider.h"
 
 #include <utility>
 
