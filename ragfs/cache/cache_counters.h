@@ -1,8 +1,8 @@
-// CacheCounters: what the cache counts. One per coherence domain and one per mount: those up to kLastMountCounter are
-// counted by mounts, the others by the domain.
+// CacheCounters: the event counters of the cache. Each mount and each coherence domain has one instance. Mounts count
+// the events up to kLastMountCounter, and the domain counts the others.
 //
-// The names follow the RFC (kCacheCounterNames); /metrics adds the prefix "ragfs_cache_" (docs/metrics.md).
-// Thread-safety: all methods may be called from any thread; adding is one uncontended atomic add.
+// The names follow the cache RFC; /metrics adds the prefix "ragfs_cache_" (docs/metrics.md).
+// Thread-safety: all methods may be called from any thread. add() is one uncontended atomic addition.
 #pragma once
 
 #include <array>
@@ -23,43 +23,43 @@ enum class CacheCounter : uint8_t {
   bytes_from_cache,
   bytes_from_backend,
   verify_sampled,      // hits that were compared with the backend
-  verify_mismatch,        // and were not what it holds: refused
-  prefetch_triggered,  // occasions to read ahead that were taken
-  prefetch_filled,     // objects that were read ahead
-  prefetch_hit,        // of these: asked for while they were there
-  prefetch_waste,      // of these: gone, or old, before anyone asked
-  prefetch_dropped,    // tasks given up: no place, no bytes left, closing
-  prefetch_cooldown,   // occasions passed over, the last one being too near
-  prefetch_throttled,  // occasions passed over, readers being busy
-  prefetch_low_yield,   // and those whose like had led to little that was asked for
-  prefetch_failed,     // backend reads ahead that failed
-  bypass,              // by policy, by the caller's context, or because the cache is off
-  stale_record,        // refused by a path record
-  stale_generation,    // refused by a subtree record
-  stale_epoch,         // of another epoch
-  expired,             // past its logical expiry
-  mutation_running,     // a mutation that covers it was running
-  damaged,             // not an intact envelope, or another path's: dropped
-  fill,                // stored after a miss
-  fill_superseded,        // a mutation came between the read and the put
-  fill_failed,         // the provider did not take it
-  set,                 // write-through puts that the provider took
-  set_failed,          // and those that failed
-  invalidation,        // objects that a mutation made invalid
-  delete_,             // of these: erases that were confirmed at once
-  delete_failed,       // erases that failed and went to the retry queue
-  delete_retried,      // erases made again from the retry queue
-  second_erase,        // erases made again because an older fill had been running
-  unknown_put,         // puts whose outcome is unknown: the key is marked
+  verify_mismatch,     // sampled hits that differed and were invalidated
+  prefetch_triggered,  // triggers that started a prefetch
+  prefetch_filled,     // entries that were prefetched
+  prefetch_hit,        // prefetched entries that were then read
+  prefetch_waste,      // prefetched entries that were evicted, changed or timed out unread
+  prefetch_dropped,    // tasks dropped: full queue, exhausted byte budget, or shutdown
+  prefetch_cooldown,   // triggers skipped during their cooldown
+  prefetch_throttled,  // triggers skipped because the read rate was high
+  prefetch_low_yield,  // triggers skipped because similar prefetches were rarely used
+  prefetch_failed,     // failed backend reads of prefetches
+  bypass,              // calls that skipped the cache: by policy, on request, or because it is off
+  stale_record,        // entries rejected by a path record
+  stale_generation,    // entries rejected by a subtree record
+  stale_epoch,         // entries of another epoch
+  expired,             // entries past their expiry time
+  mutation_running,    // entries rejected because a mutation was running
+  damaged,             // entries dropped because they were corrupt or belonged to another path
+  fill,                // entries stored after a miss
+  fill_superseded,     // fills skipped because a mutation came between the read and the put
+  fill_failed,         // fills that the provider did not store
+  set,                 // successful write-through puts
+  set_failed,          // failed write-through puts
+  invalidation,        // entries invalidated by mutations
+  delete_,             // deletes confirmed at the first attempt
+  delete_failed,       // failed deletes, queued for a retry
+  delete_retried,      // retries of failed deletes
+  second_erase,        // deletes repeated because an older fill was running
+  unknown_put,         // puts with an unknown outcome, which mark their key
   subtree_generation_bump,
   subtree_generation_bump_failed,
   new_epoch,
-  revalidated,        // verified against the backend's version and re-stamped
-  revalidate_failed,  // the version differed or was unknown
-  direct_read,        // backend reads through the gate: the flight table was full, or a mutation was running
-  direct_read_timeout,
+  revalidated,          // entries whose version the backend confirmed
+  revalidate_failed,    // entries whose version differed or was unknown
+  direct_read,          // backend reads outside single-flight
+  direct_read_timeout,  // direct reads that timed out waiting for a slot
   retry_queue_overflow,
-  cache_not_updated,  // strict mode: the mutation was answered with an error
+  cache_not_updated,  // mutations that returned this error (strict mode)
 };
 inline constexpr size_t kCacheCounterCount = static_cast<size_t>(CacheCounter::cache_not_updated) + 1;
 inline constexpr CacheCounter kLastMountCounter = CacheCounter::bypass;

@@ -1,8 +1,8 @@
-// CooldownTable: lets a key through once in so many milliseconds.
+// CooldownTable: admits each key at most once per cooldown period. It limits the rate of prefetch triggers.
 //
-// A fixed table of words by the key's hash; two keys that share a word may let each other through early, never keep
-// each other out for longer than one cooldown. For: triggers, where once too often costs a look-up. Not for: limits
-// that must hold. Thread-safety: all methods may be called from any thread; no lock is taken.
+// The table has a fixed size. Keys that share a slot may be admitted early, but are never delayed, so do not use it for
+// limits that must hold.
+// Thread-safety: all methods may be called from any thread; lock-free.
 #pragma once
 
 #include <array>
@@ -15,21 +15,21 @@ class CooldownTable {
  public:
   explicit CooldownTable(int64_t cooldown_ms) : cooldown_ms_(static_cast<uint32_t>(cooldown_ms)) {}
 
-  // True when `key` was not let through in the last cooldown; it then was now. Of several callers at once, one.
-  bool enter(uint64_t key, int64_t now_ms) noexcept {
-    std::atomic<uint64_t>& word = words_[key % kWords];
-    const auto tag = static_cast<uint32_t>(key >> 32) | 1;  // 0 is an empty word
+  // Returns true, and starts a cooldown, if `key` is not in one. Only one of several concurrent callers succeeds.
+  bool try_admit(uint64_t key, int64_t now_ms) noexcept {
+    std::atomic<uint64_t>& slot = slots_[key % kSlots];
+    const auto tag = static_cast<uint32_t>(key >> 32) | 1;  // 0 means an empty slot
     const auto now = static_cast<uint32_t>(now_ms);
-    uint64_t seen = word.load(std::memory_order_relaxed);
-    const bool same = static_cast<uint32_t>(seen >> 32) == tag;
-    if (same && now - static_cast<uint32_t>(seen) < cooldown_ms_) return false;
-    return word.compare_exchange_strong(seen, (uint64_t{tag} << 32) | now, std::memory_order_relaxed);
+    uint64_t current = slot.load(std::memory_order_relaxed);
+    const bool same_key = static_cast<uint32_t>(current >> 32) == tag;
+    if (same_key && now - static_cast<uint32_t>(current) < cooldown_ms_) return false;
+    return slot.compare_exchange_strong(current, (uint64_t{tag} << 32) | now, std::memory_order_relaxed);
   }
 
  private:
-  static constexpr size_t kWords = 8192;
+  static constexpr size_t kSlots = 8192;
   const uint32_t cooldown_ms_;
-  std::array<std::atomic<uint64_t>, kWords> words_{};  // {tag of the key : 32 | milliseconds : 32}
+  std::array<std::atomic<uint64_t>, kSlots> slots_{};  // {tag of the key : 32 | milliseconds : 32}
 };
 
 }  // namespace ragfs

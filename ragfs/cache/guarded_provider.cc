@@ -6,8 +6,8 @@
 #include <iterator>
 #include <optional>
 
-#include "ragfs/cache/jitter.h"
 #include "ragfs/cache/coherence/rules.h"
+#include "ragfs/cache/jitter.h"
 
 namespace ragfs {
 namespace {
@@ -16,9 +16,9 @@ bool counts_as_failure(const Error& error) {
   return error.code == ErrorCode::unavailable || error.code == ErrorCode::timeout || error.code == ErrorCode::internal;
 }
 
-Result<void> at_least(std::string_view field, int64_t value, int64_t least) {
-  if (value >= least) return {};
-  return fail(ErrorCode::config, fmt::format("{}: {} is not allowed; it must be at least {}", field, value, least));
+Result<void> at_least(std::string_view field, int64_t value, int64_t min_value) {
+  if (value >= min_value) return {};
+  return fail(ErrorCode::config, fmt::format("{}: {} is not allowed; it must be at least {}", field, value, min_value));
 }
 
 }  // namespace
@@ -38,22 +38,22 @@ LatencyHistogram* GuardedProvider::timed(LatencyHistogram& histogram) const {
   return !in_process_ || calls++ % kSampling == 0 ? &histogram : nullptr;
 }
 
-class GuardedProvider::Place {
+class GuardedProvider::Slot {
  public:
-  explicit Place(GuardedProvider* guard) : guard_(guard) {}
-  Place(Place&& other) noexcept : guard_(std::exchange(other.guard_, nullptr)) {}
-  Place(const Place&) = delete;
-  Place& operator=(const Place&) = delete;
-  Place& operator=(Place&&) = delete;
-  ~Place() {
+  explicit Slot(GuardedProvider* guard) : guard_(guard) {}
+  Slot(Slot&& other) noexcept : guard_(std::exchange(other.guard_, nullptr)) {}
+  Slot(const Slot&) = delete;
+  Slot& operator=(const Slot&) = delete;
+  Slot& operator=(Slot&&) = delete;
+  ~Slot() {
     if (guard_ == nullptr) return;
     MutexLock lock(guard_->mutex_);
-    --guard_->inside_;
-    guard_->place_free_.notify_one();
+    --guard_->active_calls_;
+    guard_->slot_free_.notify_one();
   }
 
  private:
-  GuardedProvider* guard_;  // nullptr: in-process, nothing to give back
+  GuardedProvider* guard_;  // nullptr for an in-process provider
 };
 
 GuardedProvider::GuardedProvider(std::shared_ptr<CacheProvider> provider, GuardConfig config)
@@ -67,50 +67,51 @@ Deadline GuardedProvider::call_deadline(Deadline deadline) const {
   return Deadline::earlier(deadline, Deadline::in_ms(config_.operation_timeout_ms));
 }
 
-Result<GuardedProvider::Place> GuardedProvider::enter(Deadline deadline) {
+Result<GuardedProvider::Slot> GuardedProvider::acquire_slot(Deadline deadline) {
   calls_.fetch_add(1, std::memory_order_relaxed);
-  if (!admits()) {
+  if (!is_available()) {
     shed_.fetch_add(1, std::memory_order_relaxed);
-    return fail(ErrorCode::would_block, fmt::format("cache provider '{}' is bypassed after failures", name()));
+    return fail(ErrorCode::would_block, fmt::format("cache provider '{}' is bypassed after repeated failures", name()));
   }
-  if (in_process_) return Place(nullptr);
+  if (in_process_) return Slot(nullptr);
   MutexLock lock(mutex_);
-  while (inside_ >= config_.concurrency) {
-    if (!place_free_.wait_until(mutex_, deadline) && inside_ >= config_.concurrency) {
+  while (active_calls_ >= config_.concurrency) {
+    if (!slot_free_.wait_until(mutex_, deadline) && active_calls_ >= config_.concurrency) {
       errors_[static_cast<size_t>(ErrorCode::would_block)].fetch_add(1, std::memory_order_relaxed);
-      return fail(ErrorCode::would_block, fmt::format("no free place for a call to cache provider '{}'", name()));
+      return fail(ErrorCode::would_block,
+                  fmt::format("cache provider '{}': too many concurrent calls; the limit is sdk_concurrency", name()));
     }
   }
-  ++inside_;
-  return Place(this);
+  ++active_calls_;
+  return Slot(this);
 }
 
 void GuardedProvider::attach(const std::string& incarnation) {
   MutexLock lock(mutex_);
   incarnation_ = incarnation;
   failures_ = 0;
-  note_closed_locked();
+  end_open_period_locked();
   BreakerState detached = BreakerState::detached;
   state_.compare_exchange_strong(detached, BreakerState::closed);
 }
 
 void GuardedProvider::change_state(BreakerState to) {
-  BreakerState seen = state_.load();
-  while (seen != BreakerState::detached && !state_.compare_exchange_weak(seen, to)) {
+  BreakerState current = state_.load();
+  while (current != BreakerState::detached && !state_.compare_exchange_weak(current, to)) {
   }
 }
 
-void GuardedProvider::look_at_incarnation() {
+void GuardedProvider::check_incarnation() {
   if (!incarnation_changed_ || !rule_enabled(Rule::kEpochOnIncarnation)) return;
-  const std::string now = provider_->incarnation();
+  const std::string current = provider_->incarnation();
   {
     MutexLock lock(mutex_);
-    if (now == incarnation_) return;
+    if (current == incarnation_) return;
   }
-  // First the epoch goes, then others may take this incarnation for the known one.
+  // End the epoch before other threads accept responses of this incarnation.
   incarnation_changed_();
   MutexLock lock(mutex_);
-  incarnation_ = now;
+  incarnation_ = current;
 }
 
 bool GuardedProvider::probe_if_due() {
@@ -133,15 +134,15 @@ bool GuardedProvider::probe_if_due() {
     }
     failures_ = 0;
     pause_ms_ = 0;
-    note_closed_locked();
+    end_open_period_locked();
     change_state(BreakerState::closed);
   }
   if (state_.load() != BreakerState::closed) return false;
-  if (returned_) returned_();
+  if (on_recovery_) on_recovery_();
   return true;
 }
 
-void GuardedProvider::note_closed_locked() {
+void GuardedProvider::end_open_period_locked() {
   if (open_since_ns_ != 0) open_ns_ += Clock::system().monotonic_ns() - open_since_ns_;
   open_since_ns_ = 0;
 }
@@ -157,22 +158,22 @@ void GuardedProvider::count_error(const Error& error) {
   errors_[static_cast<size_t>(error.code)].fetch_add(1, std::memory_order_relaxed);
 }
 
-void GuardedProvider::note_answer() {
-  if (is_silent()) silent_.store(false, std::memory_order_relaxed);
-  if (!in_process_) worked_.fetch_add(1, std::memory_order_relaxed);
+void GuardedProvider::count_success() {
+  if (last_call_failed()) last_call_failed_.store(false, std::memory_order_relaxed);
+  if (!in_process_) successes_.fetch_add(1, std::memory_order_relaxed);
 }
 
 template <typename T>
-void GuardedProvider::note(const Result<T>& result) {
+void GuardedProvider::record_result(const Result<T>& result) {
   if (!result) {
     count_error(result.error());
     if (counts_as_failure(result.error())) return count_failure();
   }
-  note_answer();
+  count_success();
 }
 
 template <typename T>
-void GuardedProvider::note_batch(std::span<const Result<T>> results) {
+void GuardedProvider::record_batch(std::span<const Result<T>> results) {
   bool failed = false;
   for (const Result<T>& result : results) {
     if (result) continue;
@@ -180,24 +181,24 @@ void GuardedProvider::note_batch(std::span<const Result<T>> results) {
     failed = failed || counts_as_failure(result.error());
   }
   if (failed) return count_failure();
-  note_answer();
+  count_success();
 }
 
 void GuardedProvider::count_failure() {
-  constexpr uint64_t kOneIn = 4;
-  const uint64_t worked = worked_.load(std::memory_order_relaxed);
-  silent_.store(true, std::memory_order_relaxed);
+  constexpr uint64_t kMinFailureShareOneIn = 4;
+  const uint64_t successes = successes_.load(std::memory_order_relaxed);
+  last_call_failed_.store(true, std::memory_order_relaxed);
   MutexLock lock(mutex_);
   if (state_.load() != BreakerState::closed) return;
   const int64_t now_ns = Clock::system().monotonic_ns();
-  if (failures_ == 0 || now_ns - window_began_ns_ > config_.window_ms * 1'000'000) {
+  if (failures_ == 0 || now_ns - window_start_ns_ > config_.window_ms * 1'000'000) {
     failures_ = 0;
-    window_began_ns_ = now_ns;
-    worked_at_window_ = worked;
+    window_start_ns_ = now_ns;
+    successes_at_window_start_ = successes;
   }
   ++failures_;
-  const uint64_t all = failures_ + (worked - std::min(worked, worked_at_window_));
-  if (failures_ < config_.failures_to_open || failures_ * kOneIn < all) return;
+  const uint64_t window_calls = failures_ + (successes - std::min(successes, successes_at_window_start_));
+  if (failures_ < config_.failures_to_open || failures_ * kMinFailureShareOneIn < window_calls) return;
   opened_.fetch_add(1, std::memory_order_relaxed);
   pause_ms_ = config_.first_pause_ms;
   open_breaker_locked();
@@ -206,67 +207,67 @@ void GuardedProvider::count_failure() {
 GetResult GuardedProvider::get(const CacheKey& key, Deadline deadline) {
   if (in_process_ && state_.load(std::memory_order_relaxed) == BreakerState::closed) {
     const LatencyTimer timer(timed(gets_));
-    GetResult got = provider_->get(key, Deadline::never());
-    if (!got) [[unlikely]]
-      note(got);
-    return got;
+    GetResult result = provider_->get(key, Deadline::never());
+    if (!result) [[unlikely]]
+      record_result(result);
+    return result;
   }
   const Deadline until = call_deadline(deadline);
-  Result<Place> place = enter(until);
-  if (!place) return std::unexpected(std::move(place.error()));
-  GetResult got = [&] {
+  Result<Slot> slot = acquire_slot(until);
+  if (!slot) return std::unexpected(std::move(slot.error()));
+  GetResult result = [&] {
     const LatencyTimer timer(timed(gets_));
     return provider_->get(key, until);
   }();
-  note(got);
-  if (!in_process_) look_at_incarnation();
-  return got;
+  record_result(result);
+  if (!in_process_) check_incarnation();
+  return result;
 }
 
 Result<void> GuardedProvider::put(const CacheKey& key, const ValueParts& value, const PutOptions& options,
                                   Deadline deadline) {
   const Deadline until = call_deadline(deadline);
-  Result<Place> place = enter(until);
-  if (!place) return std::unexpected(std::move(place.error()));
-  Result<void> done = [&] {
+  Result<Slot> slot = acquire_slot(until);
+  if (!slot) return std::unexpected(std::move(slot.error()));
+  Result<void> result = [&] {
     const LatencyTimer timer(timed(puts_));
     return provider_->put(key, value, options, until);
   }();
-  note(done);
-  if (!in_process_) look_at_incarnation();
-  return done;
+  record_result(result);
+  if (!in_process_) check_incarnation();
+  return result;
 }
 
 Result<void> GuardedProvider::erase(const CacheKey& key, Deadline deadline) {
   const Deadline until = call_deadline(deadline);
-  Result<Place> place = enter(until);
-  if (!place) return std::unexpected(std::move(place.error()));
-  Result<void> done = [&] {
+  Result<Slot> slot = acquire_slot(until);
+  if (!slot) return std::unexpected(std::move(slot.error()));
+  Result<void> result = [&] {
     const LatencyTimer timer(timed(erases_));
     return provider_->erase(key, until);
   }();
-  note(done);
-  if (!in_process_) look_at_incarnation();
-  return done;
+  record_result(result);
+  if (!in_process_) check_incarnation();
+  return result;
 }
 
-template <typename Answer, typename Item, typename Call>
-std::vector<Answer> GuardedProvider::in_batches(std::span<const Item> items, Deadline deadline, const Call& call) {
-  std::vector<Answer> results;
+template <typename R, typename Item, typename Call>
+std::vector<R> GuardedProvider::in_batches(std::span<const Item> items, Deadline deadline, const Call& call) {
+  std::vector<R> results;
   results.reserve(items.size());
   while (results.size() < items.size()) {
     const Deadline until = call_deadline(deadline);
     const auto batch =
         items.subspan(results.size()).first(std::min(capabilities_.max_batch_keys, items.size() - results.size()));
-    Result<Place> place = enter(until);
-    if (!place) {
-      for (size_t i = 0; i < batch.size(); ++i) results.push_back(std::unexpected(place.error()));
+    Result<Slot> slot = acquire_slot(until);
+    if (!slot) {
+      for (size_t i = 0; i < batch.size(); ++i) results.push_back(std::unexpected(slot.error()));
       continue;
     }
-    std::vector<Answer> answers = call(batch, until);
-    note_batch(std::span<const Answer>(answers));
-    if (!in_process_) look_at_incarnation();
-    std::ranges::move(answers, std::back_inserter(results));
+    std::vector<R> batch_results = call(batch, until);
+    record_batch(std::span<const R>(batch_results));
+    if (!in_process_) check_incarnation();
+    std::ranges::move(batch_results, std::back_inserter(results));
   }
   return results;
 }
@@ -294,15 +295,15 @@ std::vector<Result<void>> GuardedProvider::put_many(std::span<const PutItem> ite
 
 Result<void> GuardedProvider::put_atomic(std::span<const PutItem> items, Deadline deadline) {
   const Deadline until = call_deadline(deadline);
-  Result<Place> place = enter(until);
-  if (!place) return std::unexpected(std::move(place.error()));
-  Result<void> done = [&] {
+  Result<Slot> slot = acquire_slot(until);
+  if (!slot) return std::unexpected(std::move(slot.error()));
+  Result<void> result = [&] {
     const LatencyTimer timer(timed(puts_));
     return provider_->put_atomic(items, until);
   }();
-  note(done);
-  if (!in_process_) look_at_incarnation();
-  return done;
+  record_result(result);
+  if (!in_process_) check_incarnation();
+  return result;
 }
 
 std::vector<Result<void>> GuardedProvider::erase_many(std::span<const CacheKey> keys, Deadline deadline) {
@@ -314,16 +315,18 @@ std::vector<Result<void>> GuardedProvider::erase_many(std::span<const CacheKey> 
 
 Result<uint64_t> GuardedProvider::erase_if(const std::function<bool(std::string_view, std::string_view)>& covered) {
   if (state_.load() == BreakerState::detached) {
-    return fail(ErrorCode::would_block, fmt::format("cache provider '{}' is not in use now", name()));
+    return fail(ErrorCode::would_block,
+                fmt::format("cache provider '{}' is bypassed; try again when the cache is active", name()));
   }
   Result<uint64_t> erased = provider_->erase_if(covered, Deadline::never());
-  note(erased);
+  record_result(erased);
   return erased;
 }
 
 Result<uint64_t> GuardedProvider::erase_prefixes(std::span<const std::string> prefixes, Deadline deadline) {
   if (state_.load() == BreakerState::detached) {
-    return fail(ErrorCode::would_block, fmt::format("cache provider '{}' is not in use now", name()));
+    return fail(ErrorCode::would_block,
+                fmt::format("cache provider '{}' is bypassed; try again when the cache is active", name()));
   }
   return provider_->erase_prefixes(prefixes, deadline);
 }
@@ -338,8 +341,8 @@ GuardCounts GuardedProvider::counts() const {
   counts.probes = probes_.load();
   {
     MutexLock lock(mutex_);
-    const int64_t lasting_ns = open_since_ns_ == 0 ? 0 : Clock::system().monotonic_ns() - open_since_ns_;
-    counts.open_ns = static_cast<uint64_t>(open_ns_ + lasting_ns);
+    const int64_t current_ns = open_since_ns_ == 0 ? 0 : Clock::system().monotonic_ns() - open_since_ns_;
+    counts.open_ns = static_cast<uint64_t>(open_ns_ + current_ns);
   }
   for (size_t i = 0; i < kErrorCodeCount; ++i) counts.errors[i] = errors_[i].load();
   return counts;

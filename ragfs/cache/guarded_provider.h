@@ -1,14 +1,16 @@
-// GuardedProvider: a provider that cannot hurt its callers: deadlines, a bound on concurrent calls, a circuit breaker,
-// and a counter per kind of error.
+// GuardedProvider: wraps a provider with deadlines, a concurrency limit, a circuit breaker and error counters.
 //
-// Breaker. closed: calls go through; `failures_to_open` failures within `window_ms` open it, if they are a quarter or
-// more of the window's calls (a busy engine that loses one call in twenty stays in use). open: calls fail at once with
-// `would_block`, which says that nothing was sent, so that no put is in doubt; after a pause with jitter (doubling up
-// to `max_pause_ms`) one caller probes with health(). The probe's success closes it, its failure opens it again.
-// Failures are unavailable, timeout and internal; what is the caller's fault (invalid_argument, too_large) or says that
-// the engine works (full, invalid_data) is not. An in-process provider (zero_copy) cannot block: it takes neither
-// deadline nor gate, so a hit reads no clock. Thread-safety: all methods may be called from any thread. No lock is held
-// while the provider works.
+// The states of the circuit breaker:
+// - closed: calls go through. `failures_to_open` failures within `window_ms` open the breaker, if they are at least a
+//   quarter of the calls in that window. A busy provider that loses one call in twenty therefore stays in use.
+// - open: calls fail immediately with would_block. Nothing was sent, so the outcome of a put is not in doubt.
+// - probing: after a jittered backoff, which doubles up to `max_pause_ms`, one caller runs health(). Success closes the
+//   breaker and failure opens it again.
+// - detached: no calls and no probes until attach(), because the cache has no active epoch.
+//
+// Only unavailable, timeout and internal count as failures. Other errors are the caller's fault or show that the
+// provider works. An in-process provider (zero_copy) cannot block, so it gets no deadline and no concurrency limit.
+// Thread-safety: all methods may be called from any thread. No lock is held during a provider call.
 #pragma once
 
 #include <array>
@@ -26,21 +28,20 @@
 namespace ragfs {
 
 struct GuardConfig {
-  int64_t operation_timeout_ms = 50;  // for a whole call, its wait for a place included
-  uint32_t concurrency = 16;          // most calls inside a provider that is not in-process
+  int64_t operation_timeout_ms = 50;  // per call, including the wait for a slot
+  uint32_t concurrency = 16;          // maximum concurrent calls to a remote provider
   uint32_t failures_to_open = 5;      // within window_ms
   int64_t window_ms = 1'000;
   int64_t first_pause_ms = 100;  // before the first probe
   int64_t max_pause_ms = 5'000;
 
-  // Errors: config, naming field, value and what is allowed.
+  // Errors: config, naming the field, its value and the allowed range.
   Result<void> validate() const;
 };
 
-// detached: nothing goes through and nothing probes, until attach() (the cache is in no epoch).
 enum class BreakerState : uint8_t { closed, open, probing, detached };
 
-// Calls of each kind, a batch being one; of an in-process provider 1 in 64.
+// A batch counts as one call. For an in-process provider, 1 call in 64 is sampled.
 struct GuardLatencies {
   LatencySnapshot gets;
   LatencySnapshot puts;
@@ -49,11 +50,11 @@ struct GuardLatencies {
 
 struct GuardCounts {
   uint64_t calls = 0;
-  uint64_t shed = 0;    // answered by the open breaker
-  uint64_t opened = 0;  // closed -> open
+  uint64_t shed = 0;    // calls rejected by the open breaker
+  uint64_t opened = 0;  // transitions from closed to open
   uint64_t probes = 0;
-  uint64_t open_ns = 0;                            // time with the breaker not closed, so far
-  std::array<uint64_t, kErrorCodeCount> errors{};  // by kind
+  uint64_t open_ns = 0;                            // total time during which the breaker was not closed
+  std::array<uint64_t, kErrorCodeCount> errors{};  // by ErrorCode
 };
 
 class GuardedProvider {
@@ -64,35 +65,34 @@ class GuardedProvider {
   std::string_view name() const { return provider_->name(); }
   const ProviderCapabilities& capabilities() const { return capabilities_; }
   std::string incarnation() const { return provider_->incarnation(); }
-  // The last call was not answered: what may be left out had better be, or it costs its caller another deadline. Never
-  // of an in-process provider, which costs none.
-  bool is_silent() const { return !in_process_ && silent_.load(std::memory_order_relaxed); }
-  // False while the breaker keeps calls away. Probes when that is due, so it may take one health().
-  bool admits() { return state_.load(std::memory_order_acquire) == BreakerState::closed || probe_if_due(); }
+  // True if the last call to a remote provider failed. Callers then skip optional calls, to avoid a second timeout.
+  bool last_call_failed() const { return !in_process_ && last_call_failed_.load(std::memory_order_relaxed); }
+  // False while the breaker rejects calls. May run a health probe, which blocks for up to one timeout.
+  bool is_available() { return state_.load(std::memory_order_acquire) == BreakerState::closed || probe_if_due(); }
   CacheProvider& provider() { return *provider_; }
 
-  // `changed` is called when an answer came from another incarnation than the one given to attach(), before that answer
-  // is handed on; on any thread, maybe more than once. Before the first call. Not for in-process providers: their
-  // incarnation is theirs for life.
+  // Calls `changed` when a response comes from another incarnation than the one passed to attach(), before that
+  // response is returned. It may run on any thread, and more than once. Set it before the first call.
+  // Not used for in-process providers.
   void watch_incarnation(std::function<void()> changed) { incarnation_changed_ = std::move(changed); }
-  // `returned` is called when a probe has closed the breaker; on any thread, it must not block. Before the first call.
-  void watch_return(std::function<void()> returned) { returned_ = std::move(returned); }
-  // Answers would_block to everything from here on. Takes no lock (a child of fork() calls it).
+  // Calls `on_recovery` on any thread when a probe closes the breaker. It must not block. Set it before the first call.
+  void watch_return(std::function<void()> on_recovery) { on_recovery_ = std::move(on_recovery); }
+  // Makes all calls fail with would_block. Takes no lock, so a child of fork() may call it.
   void detach() noexcept { state_.store(BreakerState::detached, std::memory_order_release); }
   void attach(const std::string& incarnation);
 
-  // As in CacheProvider; each ends by the earlier of the caller's deadline and operation_timeout_ms.
+  // As in CacheProvider. Each call ends by the caller's deadline or after operation_timeout_ms, whichever is earlier.
   void prefetch(uint64_t key_hash) const noexcept {
     if (in_process_) provider_->prefetch(key_hash);
   }
   GetResult get(const CacheKey& key, Deadline deadline);
   bool may_hold(uint64_t key_hash) const noexcept { return provider_->may_hold(key_hash); }
-  // See CacheProvider::get_by_hash; empty too while the breaker is not closed.
+  // Also returns empty Bytes while the breaker is not closed.
   Bytes get_by_hash(uint64_t key_hash) noexcept {
     if (!capabilities_.by_hash || state_.load(std::memory_order_relaxed) != BreakerState::closed) return {};
     return provider_->get_by_hash(key_hash);
   }
-  // See CacheProvider::is_absent; false too while the breaker is not closed.
+  // Also returns false while the breaker is not closed.
   bool is_absent(uint64_t key_hash) noexcept {
     return state_.load(std::memory_order_relaxed) == BreakerState::closed && provider_->is_absent(key_hash);
   }
@@ -104,37 +104,37 @@ class GuardedProvider {
   Result<void> put_atomic(std::span<const PutItem> items, Deadline deadline);
   std::vector<Result<void>> erase_many(std::span<const CacheKey> keys, Deadline deadline);
   Result<uint64_t> erase_if(const std::function<bool(std::string_view, std::string_view)>& covered);
-  // A person asked for it: by the caller's deadline, not by the breaker's.
+  // For operator commands, so operation_timeout_ms does not apply.
   Result<uint64_t> erase_prefixes(std::span<const std::string> prefixes, Deadline deadline);
 
   BreakerState state() const;
   GuardCounts counts() const;
-  // Only of calls that reached the provider.
+  // Covers only calls that reached the provider.
   GuardLatencies latencies() const { return {gets_.snapshot(), puts_.snapshot(), erases_.snapshot()}; }
 
  private:
-  class Place;  // a place inside the provider
+  class Slot;  // one of the `concurrency` permits
   Deadline call_deadline(Deadline deadline) const;
-  // Waits for a place. Errors: would_block (breaker open, or no place in time): nothing was sent.
-  Result<Place> enter(Deadline deadline);
-  // `call(some of them, deadline)` for as many as the provider takes at once; an answer each.
-  template <typename Answer, typename Item, typename Call>
-  std::vector<Answer> in_batches(std::span<const Item> items, Deadline deadline, const Call& call);
+  // Errors: would_block (the breaker is open, or no slot became free in time).
+  Result<Slot> acquire_slot(Deadline deadline);
+  // Splits `items` by the provider's batch limit and runs `call(batch, deadline)`. Returns one result per item.
+  template <typename R, typename Item, typename Call>
+  std::vector<R> in_batches(std::span<const Item> items, Deadline deadline, const Call& call);
   bool probe_if_due();
-  // What a call, or a batch as a whole, says about the engine.
+  // These update the counters and the breaker. A batch counts as one call.
   template <typename T>
-  void note(const Result<T>& result);
+  void record_result(const Result<T>& result);
   template <typename T>
-  void note_batch(std::span<const Result<T>> results);
+  void record_batch(std::span<const Result<T>> results);
   void count_error(const Error& error);
   void count_failure();
-  void note_answer();
+  void count_success();
   void open_breaker_locked() RAGFS_REQUIRES(mutex_);
-  void note_closed_locked() RAGFS_REQUIRES(mutex_);
-  // Unless it was detached meanwhile.
+  void end_open_period_locked() RAGFS_REQUIRES(mutex_);
+  // Does nothing while detached.
   void change_state(BreakerState to);
-  void look_at_incarnation();
-  // `histogram` when this call is to be timed, else nullptr.
+  void check_incarnation();
+  // Returns `histogram` if this call is sampled, otherwise nullptr.
   LatencyHistogram* timed(LatencyHistogram& histogram) const;
 
   const std::shared_ptr<CacheProvider> provider_;
@@ -147,8 +147,8 @@ class GuardedProvider {
   std::atomic<uint64_t> shed_{0};
   std::atomic<uint64_t> opened_{0};
   std::atomic<uint64_t> probes_{0};
-  std::atomic<bool> silent_{false};  // the last call counted as a failure
-  std::atomic<uint64_t> worked_{0};  // calls that did not count as failures; not those of an in-process provider
+  std::atomic<bool> last_call_failed_{false};
+  std::atomic<uint64_t> successes_{0};  // calls to a remote provider that did not count as failures
   std::array<std::atomic<uint64_t>, kErrorCodeCount> errors_{};
 
   LatencyHistogram gets_;
@@ -156,19 +156,19 @@ class GuardedProvider {
   LatencyHistogram erases_;
 
   std::function<void()> incarnation_changed_;
-  std::function<void()> returned_;
+  std::function<void()> on_recovery_;
 
   mutable Mutex mutex_;
-  CondVar place_free_;
+  CondVar slot_free_;
   std::string incarnation_ RAGFS_GUARDED_BY(mutex_);
-  uint32_t inside_ RAGFS_GUARDED_BY(mutex_) = 0;
+  uint32_t active_calls_ RAGFS_GUARDED_BY(mutex_) = 0;
   uint32_t failures_ RAGFS_GUARDED_BY(mutex_) = 0;
-  int64_t window_began_ns_ RAGFS_GUARDED_BY(mutex_) = 0;
-  uint64_t worked_at_window_ RAGFS_GUARDED_BY(mutex_) = 0;
+  int64_t window_start_ns_ RAGFS_GUARDED_BY(mutex_) = 0;
+  uint64_t successes_at_window_start_ RAGFS_GUARDED_BY(mutex_) = 0;
   int64_t probe_at_ns_ RAGFS_GUARDED_BY(mutex_) = 0;
   int64_t pause_ms_ RAGFS_GUARDED_BY(mutex_) = 0;
   int64_t open_since_ns_ RAGFS_GUARDED_BY(mutex_) = 0;  // 0 = the breaker is closed
-  int64_t open_ns_ RAGFS_GUARDED_BY(mutex_) = 0;        // before open_since_ns_
+  int64_t open_ns_ RAGFS_GUARDED_BY(mutex_) = 0;        // total of the earlier open periods
 };
 
 }  // namespace ragfs

@@ -12,22 +12,22 @@
 namespace ragfs {
 namespace {
 
-// An engine that answers what the test says and counts who is inside.
-class FakeEngine final : public CacheProvider {
+// A provider that returns the configured error and tracks its concurrency.
+class FlakyProvider final : public CacheProvider {
  public:
-  std::atomic<ErrorCode> answer{ErrorCode::internal};
+  std::atomic<ErrorCode> error_code{ErrorCode::internal};
   std::atomic<bool> works{true};
   std::atomic<bool> healthy{true};
   std::atomic<uint64_t> gets{0};
   std::atomic<uint64_t> puts{0};
   std::atomic<uint64_t> probes{0};
-  std::atomic<uint32_t> inside{0};
-  std::atomic<uint32_t> most_inside{0};
-  std::atomic<bool> hold{false};  // calls stay inside until it is false again, or their deadline
-  ProviderCapabilities abilities{.max_batch_keys = 2};
+  std::atomic<uint32_t> active{0};
+  std::atomic<uint32_t> max_active{0};
+  std::atomic<bool> blocked{false};  // blocks calls until it is reset or their deadline passes
+  ProviderCapabilities features{.max_batch_keys = 2};
 
   std::string_view name() const override { return "fake"; }
-  const ProviderCapabilities& capabilities() const override { return abilities; }
+  const ProviderCapabilities& capabilities() const override { return features; }
   GetResult get(const CacheKey&, Deadline deadline) override {
     ++gets;
     if (auto done = work(deadline); !done) return std::unexpected(done.error());
@@ -41,82 +41,82 @@ class FakeEngine final : public CacheProvider {
   Result<void> health(Deadline) override {
     ++probes;
     if (healthy) return {};
-    return fail(ErrorCode::unavailable, "not yet");
+    return fail(ErrorCode::unavailable, "injected health failure");
   }
   std::string incarnation() const override { return "1"; }
   Result<void> close(Deadline) override { return {}; }
 
  private:
   Result<void> work(Deadline deadline) {
-    const uint32_t now = ++inside;
-    uint32_t most = most_inside.load();
-    while (now > most && !most_inside.compare_exchange_weak(most, now)) {
+    const uint32_t now = ++active;
+    uint32_t peak = max_active.load();
+    while (now > peak && !max_active.compare_exchange_weak(peak, now)) {
     }
-    while (hold && !deadline.expired()) std::this_thread::yield();
-    const bool late = hold;
-    --inside;
-    if (late) return fail(ErrorCode::timeout, "the engine did not answer");
+    while (blocked && !deadline.expired()) std::this_thread::yield();
+    const bool late = blocked;
+    --active;
+    if (late) return fail(ErrorCode::timeout, "injected timeout");
     if (works) return {};
-    return fail(answer.load(), "as told");
+    return fail(error_code.load(), "injected error");
   }
 };
 
 class GuardedProviderTest : public ::testing::Test {
  protected:
-  void make(GuardConfig config) {
+  void create_guard(GuardConfig config) {
     ASSERT_TRUE(config.validate());
-    guard = std::make_unique<GuardedProvider>(engine, config);
+    guard = std::make_unique<GuardedProvider>(fake, config);
   }
   GetResult get() { return guard->get(CacheKey("file:a:b:c"), Deadline::never()); }
   Result<void> put() { return guard->put(CacheKey("file:a:b:c"), {"x", "y"}, {}, Deadline::never()); }
   static GuardConfig never_probing() { return {.first_pause_ms = 3'600'000, .max_pause_ms = 3'600'000}; }
-  std::shared_ptr<FakeEngine> engine = std::make_shared<FakeEngine>();
+  std::shared_ptr<FlakyProvider> fake = std::make_shared<FlakyProvider>();
   std::unique_ptr<GuardedProvider> guard;
 };
 
-TEST_F(GuardedProviderTest, OpensAfterSoManyFailuresAndSendsNothingMore) {
-  make(never_probing());
-  engine->works = false;
-  engine->answer = ErrorCode::unavailable;
+TEST_F(GuardedProviderTest, OpensAfterRepeatedFailuresAndRejectsCalls) {
+  create_guard(never_probing());
+  fake->works = false;
+  fake->error_code = ErrorCode::unavailable;
   for (int i = 0; i < 5; ++i) {
     EXPECT_EQ(guard->state(), BreakerState::closed) << i;
     EXPECT_EQ(get().error().code, ErrorCode::unavailable);
   }
   EXPECT_EQ(guard->state(), BreakerState::open);
-  EXPECT_FALSE(guard->admits());
+  EXPECT_FALSE(guard->is_available());
   EXPECT_EQ(get().error().code, ErrorCode::would_block);
   EXPECT_EQ(put().error().code, ErrorCode::would_block);
-  EXPECT_FALSE(outcome_unknown(put().error())) << "what was not sent is not in doubt";
-  EXPECT_EQ(engine->gets, 5U);
-  EXPECT_EQ(engine->puts, 0U);
+  EXPECT_FALSE(outcome_unknown(put().error())) << "an unsent put has a known outcome";
+  EXPECT_EQ(fake->gets, 5U);
+  EXPECT_EQ(fake->puts, 0U);
   EXPECT_EQ(guard->counts().opened, 1U);
   EXPECT_EQ(guard->counts().shed, 3U);
   EXPECT_EQ(guard->counts().errors[static_cast<size_t>(ErrorCode::unavailable)], 5U);
 }
 
-TEST_F(GuardedProviderTest, TheCallersFaultsAndFullEnginesDoNotOpenIt) {
-  make(never_probing());
-  engine->works = false;
+TEST_F(GuardedProviderTest, IgnoresCallerErrorsAndAFullProvider) {
+  create_guard(never_probing());
+  fake->works = false;
   for (const ErrorCode code :
        {ErrorCode::invalid_argument, ErrorCode::too_large, ErrorCode::full, ErrorCode::invalid_data}) {
-    engine->answer = code;
+    fake->error_code = code;
     for (int i = 0; i < 20; ++i) EXPECT_EQ(put().error().code, code);
   }
   EXPECT_EQ(guard->state(), BreakerState::closed);
 }
 
-TEST_F(GuardedProviderTest, ProbesOnceWhenTheTimeHasComeAndCloses) {
-  make({.failures_to_open = 1, .first_pause_ms = 1, .max_pause_ms = 1});
-  engine->works = false;
-  engine->healthy = false;
+TEST_F(GuardedProviderTest, ClosesAfterASuccessfulProbe) {
+  create_guard({.failures_to_open = 1, .first_pause_ms = 1, .max_pause_ms = 1});
+  fake->works = false;
+  fake->healthy = false;
   (void)get();
   ASSERT_EQ(guard->state(), BreakerState::open);
   const Deadline until = Deadline::in_ms(10'000);
-  while (engine->probes < 3 && !until.expired()) EXPECT_EQ(get().error().code, ErrorCode::would_block);
-  EXPECT_GE(engine->probes, 3U) << "a failed probe is followed by another";
-  EXPECT_EQ(engine->gets, 1U) << "probes ask health alone";
-  engine->healthy = true;
-  engine->works = true;
+  while (fake->probes < 3 && !until.expired()) EXPECT_EQ(get().error().code, ErrorCode::would_block);
+  EXPECT_GE(fake->probes, 3U) << "a failed probe is followed by another";
+  EXPECT_EQ(fake->gets, 1U) << "a probe calls only health()";
+  fake->healthy = true;
+  fake->works = true;
   while (!get() && !until.expired()) {
   }
   EXPECT_EQ(guard->state(), BreakerState::closed);
@@ -124,26 +124,26 @@ TEST_F(GuardedProviderTest, ProbesOnceWhenTheTimeHasComeAndCloses) {
   EXPECT_TRUE(put());
 }
 
-TEST_F(GuardedProviderTest, TellsHowLongItWasOpen) {
-  make({.failures_to_open = 1, .first_pause_ms = 20, .max_pause_ms = 20});
+TEST_F(GuardedProviderTest, ReportsTimeSpentOpen) {
+  create_guard({.failures_to_open = 1, .first_pause_ms = 20, .max_pause_ms = 20});
   EXPECT_EQ(guard->counts().open_ns, 0U);
-  engine->works = false;
+  fake->works = false;
   (void)get();
   const Deadline until = Deadline::in_ms(10'000);
-  engine->works = true;
+  fake->works = true;
   while (!get() && !until.expired()) {
   }
   const uint64_t open_ns = guard->counts().open_ns;
   EXPECT_GE(open_ns, 15'000'000U) << "the pause before the first probe";
   EXPECT_TRUE(get());
-  EXPECT_EQ(guard->counts().open_ns, open_ns) << "it is closed";
+  EXPECT_EQ(guard->counts().open_ns, open_ns) << "the time stops growing once the breaker is closed";
 }
 
-// Doubling with jitter: probes of an engine that stays dead become rare, and never rarer than the bound.
-TEST_F(GuardedProviderTest, PausesGrowUpToTheirBound) {
-  make({.failures_to_open = 1, .first_pause_ms = 1, .max_pause_ms = 8});
-  engine->works = false;
-  engine->healthy = false;
+// The backoff doubles, with jitter, up to max_pause_ms.
+TEST_F(GuardedProviderTest, BackoffGrowsToItsLimit) {
+  create_guard({.failures_to_open = 1, .first_pause_ms = 1, .max_pause_ms = 8});
+  fake->works = false;
+  fake->healthy = false;
   // A pause starts inside a call, so measure from before that call.
   int64_t last_ns = Clock::system().monotonic_ns();
   (void)get();
@@ -152,8 +152,8 @@ TEST_F(GuardedProviderTest, PausesGrowUpToTheirBound) {
   for (uint64_t seen = 0; seen < 8 && !until.expired();) {
     const int64_t before_ns = Clock::system().monotonic_ns();
     (void)get();
-    if (engine->probes == seen) continue;
-    seen = engine->probes;
+    if (fake->probes == seen) continue;
+    seen = fake->probes;
     const int64_t now_ns = Clock::system().monotonic_ns();
     pauses_ns.push_back(now_ns - last_ns);
     last_ns = before_ns;
@@ -163,11 +163,11 @@ TEST_F(GuardedProviderTest, PausesGrowUpToTheirBound) {
   for (size_t i = 3; i < pauses_ns.size(); ++i) EXPECT_GE(pauses_ns[i], 6'000'000) << i;  // 75 % of 8 ms
 }
 
-// What is measured is never shorter than the pause, so one below the 4 ms that were asked for shows the jitter.
-TEST_F(GuardedProviderTest, PausesAreNotAllAlike) {
-  make({.failures_to_open = 1, .first_pause_ms = 4, .max_pause_ms = 4});
-  engine->works = false;
-  engine->healthy = false;
+// A measured interval is never shorter than the backoff, so one below 4 ms proves that there is jitter.
+TEST_F(GuardedProviderTest, BackoffHasJitter) {
+  create_guard({.failures_to_open = 1, .first_pause_ms = 4, .max_pause_ms = 4});
+  fake->works = false;
+  fake->healthy = false;
   const auto now_ns = [] { return Clock::system().monotonic_ns(); };
   int64_t opened_ns = now_ns();
   (void)get();
@@ -176,8 +176,8 @@ TEST_F(GuardedProviderTest, PausesAreNotAllAlike) {
   for (uint64_t seen = 0; shortest_ns >= 4'000'000 && !until.expired();) {
     const int64_t before_ns = now_ns();
     (void)get();
-    if (engine->probes == seen) continue;
-    seen = engine->probes;
+    if (fake->probes == seen) continue;
+    seen = fake->probes;
     shortest_ns = std::min(shortest_ns, now_ns() - opened_ns);
     opened_ns = before_ns;
   }
@@ -185,24 +185,23 @@ TEST_F(GuardedProviderTest, PausesAreNotAllAlike) {
   EXPECT_GE(shortest_ns, 3'000'000);
 }
 
-// Those of the breaker and of erases that are made again.
-TEST(Jitter, KeepsPausesWithinAQuarterOfWhatWasAskedFor) {
-  int64_t least_ns = INT64_MAX;
-  int64_t most_ns = 0;
+TEST(Jitter, StaysWithin25Percent) {
+  int64_t min_ns = INT64_MAX;
+  int64_t max_ns = 0;
   for (int i = 0; i < 1'000; ++i) {
     const int64_t pause_ns = jittered_ns(100);
-    least_ns = std::min(least_ns, pause_ns);
-    most_ns = std::max(most_ns, pause_ns);
+    min_ns = std::min(min_ns, pause_ns);
+    max_ns = std::max(max_ns, pause_ns);
   }
-  EXPECT_GE(least_ns, 75'000'000);
-  EXPECT_LT(least_ns, 85'000'000);
-  EXPECT_GT(most_ns, 115'000'000);
-  EXPECT_LE(most_ns, 125'000'000);
+  EXPECT_GE(min_ns, 75'000'000);
+  EXPECT_LT(min_ns, 85'000'000);
+  EXPECT_GT(max_ns, 115'000'000);
+  EXPECT_LE(max_ns, 125'000'000);
 }
 
 TEST_F(GuardedProviderTest, OldFailuresDoNotCount) {
-  make({.failures_to_open = 3, .window_ms = 1, .first_pause_ms = 3'600'000, .max_pause_ms = 3'600'000});
-  engine->works = false;
+  create_guard({.failures_to_open = 3, .window_ms = 1, .first_pause_ms = 3'600'000, .max_pause_ms = 3'600'000});
+  fake->works = false;
   for (int i = 0; i < 20; ++i) {
     (void)get();
     const Deadline past = Deadline::in_ms(2);
@@ -211,9 +210,9 @@ TEST_F(GuardedProviderTest, OldFailuresDoNotCount) {
   EXPECT_EQ(guard->state(), BreakerState::closed);
 }
 
-TEST_F(GuardedProviderTest, ABatchIsOneCallToTheBreaker) {
-  make(never_probing());
-  engine->works = false;
+TEST_F(GuardedProviderTest, BatchCountsAsOneFailure) {
+  create_guard(never_probing());
+  fake->works = false;
   const std::vector<CacheKey> keys = {CacheKey("file:a:b:1"), CacheKey("file:a:b:2")};
   EXPECT_EQ(guard->erase_many(keys, Deadline::never()).size(), 2U);
   EXPECT_EQ(guard->get_many(keys, Deadline::never()).size(), 2U);
@@ -222,16 +221,16 @@ TEST_F(GuardedProviderTest, ABatchIsOneCallToTheBreaker) {
 }
 
 TEST_F(GuardedProviderTest, BatchesAreSplitAndKeepTheirOrder) {
-  make({});
+  create_guard({});
   std::vector<CacheKey> keys;
   for (int i = 0; i < 7; ++i) keys.emplace_back("file:a:b:" + std::to_string(i));
   EXPECT_EQ(guard->get_many(keys, Deadline::never()).size(), 7U);
   EXPECT_EQ(guard->erase_many(keys, Deadline::never()).size(), 7U);
-  EXPECT_EQ(guard->counts().calls, 8U) << "two times four batches of at most two keys";
+  EXPECT_EQ(guard->counts().calls, 8U) << "each of the two calls takes four batches";
 }
 
-TEST_F(GuardedProviderTest, NoMoreThanItsPlacesAreInsideUnderLoad) {
-  make({.operation_timeout_ms = 10'000, .concurrency = 3});
+TEST_F(GuardedProviderTest, LimitsConcurrentCalls) {
+  create_guard({.operation_timeout_ms = 10'000, .concurrency = 3});
   std::vector<std::jthread> threads;
   for (int t = 0; t < 8; ++t) {
     threads.emplace_back([this] {
@@ -239,14 +238,14 @@ TEST_F(GuardedProviderTest, NoMoreThanItsPlacesAreInsideUnderLoad) {
     });
   }
   threads.clear();
-  EXPECT_LE(engine->most_inside, 3U);
-  EXPECT_EQ(engine->gets, 4'000U);
+  EXPECT_LE(fake->max_active, 3U);
+  EXPECT_EQ(fake->gets, 4'000U);
 }
 
-// An engine that hangs: callers wait for their deadline at most, those without a place send nothing.
-TEST_F(GuardedProviderTest, AHangingEngineCostsADeadlineAtMost) {
-  make({.operation_timeout_ms = 30, .concurrency = 1, .failures_to_open = 1'000});
-  engine->hold = true;
+// Callers wait at most until their deadline, and those without a slot send nothing.
+TEST_F(GuardedProviderTest, HungProviderCostsAtMostOneTimeout) {
+  create_guard({.operation_timeout_ms = 30, .concurrency = 1, .failures_to_open = 1'000});
+  fake->blocked = true;
   std::atomic<int> timeouts{0};
   std::atomic<int> unsent{0};
   {
@@ -261,34 +260,34 @@ TEST_F(GuardedProviderTest, AHangingEngineCostsADeadlineAtMost) {
   }
   EXPECT_EQ(timeouts + unsent, 4);
   EXPECT_GE(timeouts, 1);
-  EXPECT_EQ(engine->most_inside, 1U);
-  engine->hold = false;
-  EXPECT_TRUE(put()) << "the places are free again";
+  EXPECT_EQ(fake->max_active, 1U);
+  fake->blocked = false;
+  EXPECT_TRUE(put()) << "the slots were released";
 }
 
-TEST_F(GuardedProviderTest, TheCallersOwnDeadlineCountsWhenItIsEarlier) {
-  make({.operation_timeout_ms = 60'000});
-  engine->hold = true;
+TEST_F(GuardedProviderTest, UsesTheCallersDeadlineIfEarlier) {
+  create_guard({.operation_timeout_ms = 60'000});
+  fake->blocked = true;
   EXPECT_EQ(guard->get(CacheKey("file:a:b:c"), Deadline::in_ms(5)).error().code, ErrorCode::timeout);
 }
 
-// After a call without an answer fills leave their put out, to spare their reader a second deadline. An engine of this
-// process costs none, and a put that it refused once for want of time must not end its fills.
-TEST_F(GuardedProviderTest, AnEngineOfThisProcessIsNeverSilent) {
+// After a failed call, fills skip their put to avoid a second timeout. An in-process provider cannot block, so one
+// failed put must not stop its fills.
+TEST_F(GuardedProviderTest, LastCallFailedIgnoresInProcessProviders) {
   for (const bool in_process : {false, true}) {
-    engine->abilities.zero_copy = in_process;
-    make(never_probing());
-    engine->works = false;
-    engine->answer = ErrorCode::timeout;
+    fake->features.zero_copy = in_process;
+    create_guard(never_probing());
+    fake->works = false;
+    fake->error_code = ErrorCode::timeout;
     EXPECT_FALSE(put());
-    EXPECT_EQ(guard->is_silent(), !in_process);
-    engine->works = true;
+    EXPECT_EQ(guard->last_call_failed(), !in_process);
+    fake->works = true;
     EXPECT_TRUE(put());
-    EXPECT_FALSE(guard->is_silent());
+    EXPECT_FALSE(guard->last_call_failed());
   }
 }
 
-TEST(GuardConfig, NamesTheFieldThatIsWrong) {
+TEST(GuardConfig, ErrorNamesTheInvalidField) {
   EXPECT_TRUE(GuardConfig{}.validate());
   EXPECT_NE(GuardConfig{.operation_timeout_ms = 0}.validate().error().message.find("operation_timeout_ms: 0"),
             std::string::npos);
@@ -300,12 +299,12 @@ TEST(GuardConfig, NamesTheFieldThatIsWrong) {
 
 class CaseC02 : public GuardedProviderTest {};
 
-// One call in twenty lost under load is that call's miss; the engine stays in use. One that is gone is found out.
-TEST_F(CaseC02, AFewLostCallsDoNotTakeAProviderOutOfUse) {
-  make({.failures_to_open = 5, .window_ms = 3'600'000, .first_pause_ms = 3'600'000, .max_pause_ms = 3'600'000});
-  engine->answer = ErrorCode::timeout;
+// Losing one call in twenty causes only misses and does not open the breaker.
+TEST_F(CaseC02, OccasionalTimeoutsDoNotOpenTheBreaker) {
+  create_guard({.failures_to_open = 5, .window_ms = 3'600'000, .first_pause_ms = 3'600'000, .max_pause_ms = 3'600'000});
+  fake->error_code = ErrorCode::timeout;
   for (int i = 0; i < 10'000; ++i) {
-    engine->works = i % 20 != 19;
+    fake->works = i % 20 != 19;
     EXPECT_EQ(get().has_value(), i % 20 != 19);
   }
   EXPECT_EQ(guard->state(), BreakerState::closed);

@@ -1,6 +1,5 @@
-// Pauses with jitter: processes that lost the same engine at the same moment do not ask it again in step.
+// Jitter for retry delays, so that processes that lost the same provider do not retry in lockstep.
 //
-// For: whatever is tried again after a pause. Not for: seeds and identities (base/random.h).
 // Thread-safety: may be called from any thread.
 #pragma once
 
@@ -11,7 +10,7 @@
 
 namespace ragfs {
 
-// 75 % to 125 % of `ms`.
+// Returns 75 % to 125 % of `ms`, in nanoseconds. Deterministic tests get exactly 100 %.
 inline int64_t jittered_ns(int64_t ms) {
 #if defined(RAGFS_TEST_HOOKS)
   if (DeterministicScheduler::current() != nullptr) return ms * 1'000'000;

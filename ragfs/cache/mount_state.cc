@@ -55,7 +55,7 @@ std::optional<PathView> MountState::to_mount_path(const std::string& identity_pa
 }
 
 void MountState::add_hot_key(PathView path, ObjectKind kind, uint64_t reads) {
-  identity_->hot.note(MountPath(*this, path).at.path, kind, reads);
+  identity_->hot.record(MountPath(*this, path).at.path, kind, reads);
 }
 
 }  // namespace ragfs

@@ -61,7 +61,7 @@ class MountState {
   // True if `path` may be served and filled.
   bool serves(PathView path) const { return uses_cache() && !policy_.bypasses(path); }
   // A cheaper test for hits: it skips the names that are never stored.
-  bool may_hit(PathView path) const { return uses_cache() && !policy_.refuses_hit(path); }
+  bool may_hit(PathView path) const { return uses_cache() && !policy_.is_excluded(path); }
 
   bool revalidates() const { return revalidate_ns_ != 0; }
   bool is_due_for_revalidation(int64_t filled_at_ns) const {

@@ -9,8 +9,8 @@ namespace ragfs {
 namespace {
 
 constexpr std::array<std::string_view, kNearCounterCount> kNames = {
-    "near_hits_total", "near_misses_total",   "near_stale_total", "near_copies_total",
-    "near_puts_total", "near_rejected_total", "near_erases_total",  "near_clears_total"};
+    "near_hits_total", "near_misses_total",   "near_stale_total",  "near_copies_total",
+    "near_puts_total", "near_rejected_total", "near_erases_total", "near_clears_total"};
 
 }  // namespace
 
@@ -18,24 +18,24 @@ NearTier::NearTier(std::shared_ptr<CacheProvider> memory) : memory_(std::move(me
   assert(memory_->capabilities().zero_copy && memory_->capabilities().by_hash);
 }
 
-std::optional<Bytes> NearTier::get(const CacheKey& key, bool ahead) {
+std::optional<Bytes> NearTier::get(const CacheKey& key, bool prefetch) {
   if (!is_open()) return std::nullopt;
-  if (ahead) return std::move(memory_->peek_many({&key, 1}, Deadline::never()).front()).value_or(std::nullopt);
-  GetResult got = memory_->get(key, Deadline::never());
-  if (got && got->has_value()) return *std::move(got);
+  if (prefetch) return std::move(memory_->peek_many({&key, 1}, Deadline::never()).front()).value_or(std::nullopt);
+  GetResult found = memory_->get(key, Deadline::never());
+  if (found && found->has_value()) return *std::move(found);
   count(NearCounter::misses);
   return std::nullopt;
 }
 
-void NearTier::put(const CacheKey& key, const ValueParts& value, const PutOptions& options, NearCounter why) {
+void NearTier::put(const CacheKey& key, const ValueParts& value, const PutOptions& options, NearCounter counter) {
   if (!is_open()) return;
   const bool stored = memory_->put(key, value, options, Deadline::never()).has_value();
-  count(stored ? why : NearCounter::rejected);
+  count(stored ? counter : NearCounter::rejected);
 }
 
 void NearTier::erase(const CacheKey& key) {
   count(NearCounter::erases);
-  (void)memory_->erase(key, Deadline::never());  // memory does not fail
+  (void)memory_->erase(key, Deadline::never());  // a memory provider cannot fail
 }
 
 void NearTier::erase_if(const std::function<bool(std::string_view, std::string_view)>& covered) {
@@ -48,19 +48,19 @@ void NearTier::clear() {
 }
 
 std::vector<ProviderMetric> NearTier::metrics() const {
-  std::vector<ProviderMetric> all;
+  std::vector<ProviderMetric> metrics;
   for (size_t i = 0; i < kNearCounterCount; ++i) {
-    all.push_back({std::string(kNames[i]), static_cast<double>(counters_.read(i))});
+    metrics.push_back({std::string(kNames[i]), static_cast<double>(counters_.read(i))});
   }
-  // The memory's own figures, but those that count what is counted here.
-  constexpr std::string_view kMemory = "dram_";
+  // Add the memory provider's metrics, except those that duplicate the counters above.
+  constexpr std::string_view kMemoryPrefix = "dram_";
   for (const ProviderMetric& metric : memory_->metrics()) {
-    if (!metric.name.starts_with(kMemory)) continue;
-    const std::string name = metric.name.substr(kMemory.size());
+    if (!metric.name.starts_with(kMemoryPrefix)) continue;
+    const std::string name = metric.name.substr(kMemoryPrefix.size());
     if (name == "hits_total" || name == "misses_total" || name == "erases_total") continue;
-    all.push_back({"near_" + name, metric.value, metric.labels});
+    metrics.push_back({"near_" + name, metric.value, metric.labels});
   }
-  return all;
+  return metrics;
 }
 
 }  // namespace ragfs

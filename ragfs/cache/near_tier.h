@@ -1,10 +1,9 @@
-// NearTier: objects of a remote provider in this process's own memory, in front of it (docs/design.md 3.7).
+// NearTier: the near cache, an in-process copy of the entries of a remote provider (docs/design.md 3.7).
 //
-// It holds what passed the rules of a read, and what fills and writes stored: the same envelopes, byte for byte, so
-// that the same stamps, epochs and expiry judge them. A hit in it is one look-up in memory. It knows no rule itself:
-// the coherence domain decides what may be served, and who erases. Not for: providers in this process (nothing is
-// nearer). Open while the domain is in an epoch; shut it answers nothing and takes nothing. Thread-safety: all methods
-// may be called from any thread. shut() takes no lock: a child of fork() calls it.
+// It stores the same envelopes as the provider, so the same validation applies. This class only stores and counts:
+// CacheReader validates the entries and CacheWriter deletes them. While the cache is bypassed, the tier is closed and
+// neither returns nor accepts entries.
+// Thread-safety: all methods may be called from any thread. close() takes no lock, so a child of fork() may call it.
 #pragma once
 
 #include <atomic>
@@ -20,34 +19,33 @@
 namespace ragfs {
 
 enum class NearCounter : uint8_t {
-  hits,      // served
-  misses,    // looked up and not there
-  stale,     // there, and not served: a record, the epoch, its expiry
-  copies,    // of what the provider gave
-  puts,      // by fills and writes
-  rejected,  // too large, or no room
-  erases,    // by mutations
-  clears,    // all of it: a new epoch
+  hits,      // found and served
+  misses,    // not found
+  stale,     // found, but invalid: outdated, expired or of another epoch
+  copies,    // entries copied from the provider
+  puts,      // entries stored by fills and writes
+  rejected,  // puts that failed: too large, or no room
+  erases,    // entries deleted
+  clears,    // complete flushes, at a change of epoch
 };
 inline constexpr size_t kNearCounterCount = static_cast<size_t>(NearCounter::clears) + 1;
 
 class NearTier {
  public:
-  // `memory` is in this process (zero_copy) and has get_by_hash and erase_if.
+  // `memory` must be an in-process provider (zero_copy) that supports get_by_hash() and erase_if().
   explicit NearTier(std::shared_ptr<CacheProvider> memory);
 
   bool is_open() const noexcept { return open_.load(std::memory_order_acquire); }
   void open() noexcept { open_.store(true, std::memory_order_release); }
-  void shut() noexcept { open_.store(false, std::memory_order_release); }
+  void close() noexcept { open_.store(false, std::memory_order_release); }
 
-  // As CacheProvider's; empty while shut.
+  // As in CacheProvider. Lookups find nothing while the tier is closed.
   Bytes get_by_hash(uint64_t key_hash) noexcept { return is_open() ? memory_->get_by_hash(key_hash) : Bytes(); }
-  // `ahead`: nobody asked for it yet, so that it does not count as used.
-  std::optional<Bytes> get(const CacheKey& key, bool ahead = false);
-  // As CacheProvider's.
+  // With `prefetch`, the lookup does not count as a use.
+  std::optional<Bytes> get(const CacheKey& key, bool prefetch = false);
   bool may_hold(uint64_t key_hash) const noexcept { return memory_->may_hold(key_hash); }
-  // Stores, counted as `why`. What cannot be stored is absent afterwards.
-  void put(const CacheKey& key, const ValueParts& value, const PutOptions& options, NearCounter why);
+  // Adds to `counter` on success. After a failure, the key is absent.
+  void put(const CacheKey& key, const ValueParts& value, const PutOptions& options, NearCounter counter);
   void erase(const CacheKey& key);
   void erase_if(const std::function<bool(std::string_view key, std::string_view value)>& covered);
   void clear();

@@ -8,19 +8,20 @@ std::optional<NegativeCache::Absence> NegativeCache::find(uint64_t id) {
   MutexLock lock(shard.mutex);
   const auto found = shard.entries.find(id);
   if (found == shard.entries.end()) return std::nullopt;
-  if (clock_.monotonic_ns() < found->second.until_ns) return found->second.absence;
+  if (clock_.monotonic_ns() < found->second.expires_at_ns) return found->second.absence;
   shard.entries.erase(found);
   size_.fetch_sub(1, std::memory_order_relaxed);
   return std::nullopt;
 }
 
-void NegativeCache::remember(uint64_t id, Absence absence, int64_t ttl_ms) {
+void NegativeCache::insert(uint64_t id, Absence absence, int64_t ttl_ms) {
   const int64_t now_ns = clock_.monotonic_ns();
   Shard& shard = shard_of(id);
   MutexLock lock(shard.mutex);
   if (size() >= max_entries_) {
-    // Room is made in this shard from what is past its time; without any, the answer is simply not remembered.
-    const size_t dropped = std::erase_if(shard.entries, [&](const auto& at) { return at.second.until_ns <= now_ns; });
+    // Evict this shard's expired entries. If there are none, skip the insert.
+    const size_t dropped =
+        std::erase_if(shard.entries, [&](const auto& at) { return at.second.expires_at_ns <= now_ns; });
     size_.fetch_sub(dropped, std::memory_order_relaxed);
     if (dropped == 0) return;
   }
@@ -28,7 +29,7 @@ void NegativeCache::remember(uint64_t id, Absence absence, int64_t ttl_ms) {
   if (added) size_.fetch_add(1, std::memory_order_relaxed);
 }
 
-void NegativeCache::forget(uint64_t id) {
+void NegativeCache::erase(uint64_t id) {
   if (size() == 0) return;
   Shard& shard = shard_of(id);
   MutexLock lock(shard.mutex);

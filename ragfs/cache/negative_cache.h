@@ -1,9 +1,9 @@
-// NegativeCache: remembers, for a moment, that a path does not exist.
+// NegativeCache: remembers for a short time that a path does not exist.
 //
-// In the process only, for the names that the policy lists, for a true "not found". An entry carries the start value of
-// the backend read that found nothing, and its epoch; whoever asks compares them, as for an object. A hit never re-arms
-// its time. Mutations take entries out as well (their records may be let go later).
-// Bounds: at most `max_entries`; a full table takes no new entry.
+// It is local to the process and holds only not_found results for the names that the policy lists. An entry carries the
+// sequence number and epoch of its backend read, and CacheReader validates it like any other entry. A hit does not
+// extend its TTL. Mutations also erase entries, because their records may be dropped before the entry expires.
+// Bounds: at most `max_entries`; a full cache accepts no new entries.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -13,39 +13,39 @@
 #include <optional>
 #include <unordered_map>
 
-#include "ragfs/clock.h"
 #include "ragfs/base/sync.h"
-#include "ragfs/cache/format/key_space.h"
 #include "ragfs/cache/coherence/rules.h"
+#include "ragfs/cache/format/key_space.h"
+#include "ragfs/clock.h"
 
 namespace ragfs {
 
-// Whether a mutation that affects an object of this kind ends what is known of its path's absence. A listing counts:
-// where a directory was made, maybe on the way to something below it, the path exists.
-inline bool ends_absence(ObjectKind kind) {
+// True if a mutation of this kind invalidates the negative entry of its path. Listings count because the mutation may
+// have created the directory, possibly as an ancestor of its target.
+inline bool invalidates_negative_entry(ObjectKind kind) {
   return kind == ObjectKind::file || (kind == ObjectKind::listing && rule_enabled(Rule::kNegativeAncestors));
 }
 
 class NegativeCache {
  public:
   struct Absence {
-    uint64_t start = 0;  // mutation clock when the read that found nothing began
-    uint64_t epoch = 0;  // current then
+    uint64_t start = 0;  // sequence number at the start of the backend read
+    uint64_t epoch = 0;  // epoch at the start of the backend read
   };
 
   NegativeCache(const Clock& clock, size_t max_entries) : clock_(clock), max_entries_(max_entries) {}
 
-  // Of the read that found `id` absent; nothing when unknown or past its time.
+  // `id` is the PathTrail ID of the path. Empty if there is no entry or it has expired.
   std::optional<Absence> find(uint64_t id);
-  void remember(uint64_t id, Absence absence, int64_t ttl_ms);
-  void forget(uint64_t id);
+  void insert(uint64_t id, Absence absence, int64_t ttl_ms);
+  void erase(uint64_t id);
   void clear();
   size_t size() const { return size_.load(std::memory_order_relaxed); }
 
  private:
   struct Entry {
     Absence absence;
-    int64_t until_ns;
+    int64_t expires_at_ns;
   };
   struct Shard {
     Mutex mutex;

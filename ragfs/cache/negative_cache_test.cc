@@ -5,11 +5,11 @@
 namespace ragfs {
 namespace {
 
-TEST(NegativeCache, RemembersUntilItsTimeAndNoLonger) {
+TEST(NegativeCache, EntryExpiresAfterItsTtl) {
   ManualClock clock;
   NegativeCache cache(clock, 10);
   EXPECT_FALSE(cache.find(1));
-  cache.remember(1, {.start = 7, .epoch = 9}, 100);
+  cache.insert(1, {.start = 7, .epoch = 9}, 100);
   clock.advance_ms(99);
   ASSERT_TRUE(cache.find(1));
   EXPECT_EQ(cache.find(1)->start, 7U);
@@ -20,10 +20,10 @@ TEST(NegativeCache, RemembersUntilItsTimeAndNoLonger) {
   EXPECT_EQ(cache.size(), 0U);
 }
 
-TEST(NegativeCache, AWallClockThatStepsChangesNothing) {
+TEST(NegativeCache, IgnoresWallClockSteps) {
   ManualClock clock;
   NegativeCache cache(clock, 10);
-  cache.remember(1, {}, 100);
+  cache.insert(1, {}, 100);
   clock.step_wall_ns(-3'600'000'000'000);
   EXPECT_TRUE(cache.find(1));
   clock.advance_ms(100);
@@ -31,12 +31,12 @@ TEST(NegativeCache, AWallClockThatStepsChangesNothing) {
   EXPECT_FALSE(cache.find(1));
 }
 
-TEST(NegativeCache, ForgetsOneOrAll) {
+TEST(NegativeCache, ErasesAndClears) {
   ManualClock clock;
   NegativeCache cache(clock, 10);
-  for (uint64_t id = 1; id <= 5; ++id) cache.remember(id, {}, 100);
-  cache.forget(3);
-  cache.forget(3);
+  for (uint64_t id = 1; id <= 5; ++id) cache.insert(id, {}, 100);
+  cache.erase(3);
+  cache.erase(3);
   EXPECT_EQ(cache.size(), 4U);
   EXPECT_FALSE(cache.find(3));
   EXPECT_TRUE(cache.find(4));
@@ -45,17 +45,17 @@ TEST(NegativeCache, ForgetsOneOrAll) {
   EXPECT_FALSE(cache.find(4));
 }
 
-TEST(NegativeCache, AFullTableTakesNothingNewUntilSomethingIsPast) {
+TEST(NegativeCache, RejectsInsertsWhenFullUntilEntriesExpire) {
   ManualClock clock;
   NegativeCache cache(clock, 2);
   constexpr uint64_t kSameShard = 16;
-  cache.remember(kSameShard, {}, 100);
-  cache.remember(2 * kSameShard, {}, 100);
-  cache.remember(3 * kSameShard, {}, 100);
+  cache.insert(kSameShard, {}, 100);
+  cache.insert(2 * kSameShard, {}, 100);
+  cache.insert(3 * kSameShard, {}, 100);
   EXPECT_FALSE(cache.find(3 * kSameShard));
   EXPECT_EQ(cache.size(), 2U);
   clock.advance_ms(100);
-  cache.remember(3 * kSameShard, {}, 100);
+  cache.insert(3 * kSameShard, {}, 100);
   EXPECT_TRUE(cache.find(3 * kSameShard));
   EXPECT_EQ(cache.size(), 1U);
 }

@@ -12,7 +12,7 @@ namespace {
 constexpr std::string_view kControlNames[] = {"enqueue",   "dequeue", "peek",   "ack",    "clear", "size",  "messages",
                                               "heartbeat", "lease",   "cursor", "offset", "pid",   "status"};
 
-// A glob is written against absolute paths; patterns match without the leading '/'.
+// Configured globs are absolute, but GlobPattern matches without the leading '/'.
 std::string_view without_slash(std::string_view pattern) {
   while (pattern.starts_with('/')) pattern.remove_prefix(1);
   return pattern;
@@ -23,7 +23,7 @@ bool is_below(std::string_view path, std::string_view ancestor) {
   return path.starts_with(ancestor) && (path.size() == ancestor.size() || path[ancestor.size()] == '/');
 }
 
-bool any_above(const std::vector<std::string>& ancestors, std::string_view path) {
+bool is_below_any(const std::vector<std::string>& ancestors, std::string_view path) {
   return std::ranges::any_of(ancestors, [&](const std::string& ancestor) { return is_below(path, ancestor); });
 }
 
@@ -66,7 +66,7 @@ Result<void> CachePolicyConfig::validate() const {
                 fmt::format("negative_ttl_ms: {} is not allowed; it must be 0 (off) or 100 to 1000", negative_ttl_ms));
   }
   if (!negative_only_prefixes.empty() && negative_ttl_ms == 0) {
-    return fail(ErrorCode::config, "negative_only_prefixes: needs negative_ttl_ms; without it nothing is remembered");
+    return fail(ErrorCode::config, "negative_only_prefixes: needs a negative_ttl_ms other than 0");
   }
   return {};
 }
@@ -76,7 +76,7 @@ bool is_internal_lock_name(std::string_view name) {
 }
 
 bool is_lock_name(std::string_view name) {
-  // Nearly every name is told apart by its ends.
+  // A fast exit for most names.
   if (!name.ends_with('k') && !name.starts_with(".e")) return false;
   return name.ends_with(".lock") || name.ends_with(".lck") || is_internal_lock_name(name);
 }
@@ -89,7 +89,7 @@ std::vector<std::string> MountPolicy::resolve(const std::vector<std::string>& pr
   std::vector<std::string> result;
   for (const std::string& raw : prefixes) {
     const Result<Path> prefix = Path::parse(raw);
-    if (!prefix) continue;  // validate() refuses it
+    if (!prefix) continue;  // validate() rejects it
     if (mount_path.is_within(prefix->view())) {
       result.emplace_back("/");
     } else if (prefix->view().is_within(mount_path)) {
@@ -119,7 +119,7 @@ MountPolicy::MountPolicy(const CachePolicyConfig& config, PathView mount_path)
 MountPolicy::~MountPolicy() = default;
 
 bool MountPolicy::always_bypasses(std::string_view name) {
-  // The longest control name has nine letters and none has a dot, as nearly every cached file has.
+  // No control name has more than nine characters.
   return name.size() <= 9 ? is_control_name(name) || is_lock_name(name) : is_lock_name(name);
 }
 
@@ -132,10 +132,10 @@ bool MountPolicy::matches_glob(std::string_view path) const {
 }
 
 CacheClass MountPolicy::class_by_rules(std::string_view path) const {
-  if (!config_.cacheable_prefixes.empty() && !any_above(cacheable_, path)) return CacheClass::bypass;
-  if (any_above(bypass_, path) || matches_glob(path)) return CacheClass::bypass;
-  if (any_above(permission_dependent_, path)) return CacheClass::permission_dependent;
-  return any_above(negative_only_, path) ? CacheClass::negative_only : CacheClass::cacheable;
+  if (!config_.cacheable_prefixes.empty() && !is_below_any(cacheable_, path)) return CacheClass::bypass;
+  if (is_below_any(bypass_, path) || matches_glob(path)) return CacheClass::bypass;
+  if (is_below_any(permission_dependent_, path)) return CacheClass::permission_dependent;
+  return is_below_any(negative_only_, path) ? CacheClass::negative_only : CacheClass::cacheable;
 }
 
 CacheClass MountPolicy::class_of(PathView path) const {
@@ -144,7 +144,7 @@ CacheClass MountPolicy::class_of(PathView path) const {
 }
 
 CacheDecision MountPolicy::cache_policy(PathView path, CacheOp op, const Context& ctx) const {
-  const auto named = [name = path.name()](const std::vector<std::string>& names) {
+  const auto is_listed = [name = path.name()](const std::vector<std::string>& names) {
     return std::ranges::find(names, name) != names.end();
   };
   CacheDecision decision;
@@ -156,11 +156,11 @@ CacheDecision MountPolicy::cache_policy(PathView path, CacheOp op, const Context
   }
   if (decision.path_class != CacheClass::cacheable) return decision;
   decision.may_hit = op != CacheOp::write && !ctx.bypass_cache;
-  decision.may_fill = op != CacheOp::stat;  // a stat is answered from files and listings, it leaves nothing itself
+  decision.may_fill = op != CacheOp::stat;  // a stat uses the entries of files and listings
   decision.max_bytes = op == CacheOp::list ? config_.max_listing_bytes : config_.max_file_size_bytes;
-  decision.preferred = op == CacheOp::list || named(config_.preferred_names);
-  decision.may_prefetch = reads && !ctx.bypass_cache && !any_above(no_prefetch_, path.text());
-  if (config_.negative_ttl_ms != 0 && op == CacheOp::read && named(config_.negative_names))
+  decision.preferred = op == CacheOp::list || is_listed(config_.preferred_names);
+  decision.may_prefetch = reads && !ctx.bypass_cache && !is_below_any(no_prefetch_, path.text());
+  if (config_.negative_ttl_ms != 0 && op == CacheOp::read && is_listed(config_.negative_names))
     decision.negative_ttl_ms = config_.negative_ttl_ms;
   return decision;
 }

@@ -1,7 +1,6 @@
-// MountPolicy: which paths of one mount may be cached, and how.
+// MountPolicy: decides which paths of one mount may be cached, and how.
 //
-// cache_policy() tells what one call may do; refuses_hit() is the part of it that a hit asks. Prefixes and globs are
-// written by operators as absolute paths; they are resolved against the mount once, here.
+// The configuration gives prefixes and globs as absolute paths. The methods take paths relative to the mount.
 // Thread-safety: immutable after construction.
 #pragma once
 
@@ -17,27 +16,27 @@
 
 namespace ragfs {
 
-// Which whole-file writes are stored at once. Whatever is not stored is erased: the next read fills it.
+// Which whole-file writes are stored in the cache. The others only delete the old entry.
 enum class WriteAdmission : uint8_t {
   all,
-  read_before,  // what this process has read and filled, and preferred names: an import leaves no trace
+  read_before,  // files that this process has read, and preferred names; keeps bulk imports out
 };
 
 struct CachePolicyConfig {
   uint64_t max_file_size_bytes = 1 << 20;                  // larger files are never cached
   uint64_t max_listing_bytes = 1 << 20;                    // packed; larger listings are never cached
-  std::vector<std::string> cacheable_prefixes;             // absolute paths; nothing else is cached. None: everything
-  std::vector<std::string> bypass_prefixes;                // absolute paths; they and all below are never cached
+  std::vector<std::string> cacheable_prefixes;             // only these subtrees are cached; empty = all
+  std::vector<std::string> bypass_prefixes;                // these subtrees are never cached
   std::vector<std::string> bypass_globs;                   // matched against the absolute path
-  std::vector<std::string> permission_dependent_prefixes;  // answers depend on who asks: never cached
-  std::vector<std::string> negative_only_prefixes;         // never cached, but for the absence of any name there
+  std::vector<std::string> permission_dependent_prefixes;  // results depend on the caller; never cached
+  std::vector<std::string> negative_only_prefixes;         // only negative entries are cached, for any name
   std::vector<std::string> no_prefetch_prefixes;
-  std::vector<std::string> preferred_names = {".abstract.md", ".overview.md"};  // kept under pressure
-  std::vector<std::string> negative_names = {".abstract.md", ".overview.md"};   // whose absence may be remembered
+  std::vector<std::string> preferred_names = {".abstract.md", ".overview.md"};  // evicted last
+  std::vector<std::string> negative_names = {".abstract.md", ".overview.md"};   // may get negative entries
   int64_t negative_ttl_ms = 0;                                                  // 0 = off; else 100 to 1,000
   WriteAdmission write_admission = WriteAdmission::all;
 
-  // Errors: config, naming field, value and what is allowed.
+  // Errors: config, naming the field, its value and the allowed range.
   Result<void> validate() const;
 };
 
@@ -47,26 +46,26 @@ bool is_control_name(std::string_view name);
 // The lock files of RAGFS itself, which listings never show.
 bool is_internal_lock_name(std::string_view name);
 
-// What a path is, strongest first.
+// The classification of a path. If several classes apply, the first one wins.
 enum class CacheClass : uint8_t {
   bypass,                // lock and control files, configured prefixes and globs: never cached
-  permission_dependent,  // the backend answers each caller differently: never cached
-  negative_only,         // nothing but its absence is remembered
+  permission_dependent,  // the backend's result depends on the caller: never cached
+  negative_only,         // only a negative entry is cached
   cacheable,
 };
 
-// What a call asks for. `list` is about the listing of the path, `write` a whole-file write of it.
+// `write` means a whole-file write.
 enum class CacheOp : uint8_t { read, list, stat, write };
 
 // What one call may do with the cache.
 struct CacheDecision {
   CacheClass path_class = CacheClass::bypass;
-  bool may_hit = false;         // be answered from it, or join another caller's read
-  bool may_fill = false;        // leave its answer there, if it is no larger than max_bytes
-  uint64_t max_bytes = 0;       // of the payload
-  bool preferred = false;       // what it leaves outlives others under pressure
-  bool may_prefetch = false;    // other paths may be read ahead because of it
-  int64_t negative_ttl_ms = 0;  // how long a true "not found" is remembered; 0 = not
+  bool may_hit = false;         // may be served from the cache or join another caller's read
+  bool may_fill = false;        // may store its result, up to max_bytes
+  uint64_t max_bytes = 0;       // payload limit
+  bool preferred = false;       // the entry is evicted last
+  bool may_prefetch = false;    // may trigger prefetches
+  int64_t negative_ttl_ms = 0;  // lifetime of a negative entry; 0 = none is stored
 };
 
 class MountPolicy {
@@ -75,13 +74,13 @@ class MountPolicy {
   MountPolicy(const CachePolicyConfig& config, PathView mount_path);
   ~MountPolicy();
 
-  // True when nothing of `path` (relative to the mount) may be cached.
-  bool bypasses(PathView path) const { return always_bypasses(path.name()) || refuses_hit(path); }
-  // The part of it that a hit asks: what bypasses by its name alone was never stored.
-  bool refuses_hit(PathView path) const { return has_rules_ && is_excluded(path); }
-  // What the call that `ctx` belongs to may do. The mount's own switches (cache off, shared backends) come on top.
+  // True if neither the content nor the listing of `path` may be cached.
+  bool bypasses(PathView path) const { return always_bypasses(path.name()) || is_excluded(path); }
+  // The part of bypasses() that a hit needs. Lock and control files are never stored, so a hit need not test for them.
+  bool is_excluded(PathView path) const { return has_rules_ && class_by_rules(path.text()) != CacheClass::cacheable; }
+  // The caller must also apply the mount's own settings (cache off, shared backend).
   CacheDecision cache_policy(PathView path, CacheOp op, const Context& ctx) const;
-  // Some paths may be answered with their absence though nothing else of them is cached.
+  // True if some paths are of the class negative_only.
   bool has_negative_only() const { return !negative_only_.empty() && config_.negative_ttl_ms != 0; }
   const CachePolicyConfig& config() const { return config_; }
 
@@ -89,22 +88,21 @@ class MountPolicy {
   struct Glob;
   static std::vector<std::string> resolve(const std::vector<std::string>& prefixes, PathView mount_path);
   static bool always_bypasses(std::string_view name);
-  // By what the configuration names.
-  bool is_excluded(PathView path) const { return class_by_rules(path.text()) != CacheClass::cacheable; }
+  // Considers only the configured prefixes and globs.
   CacheClass class_by_rules(std::string_view path) const;
   bool matches_glob(std::string_view path) const;
   CacheClass class_of(PathView path) const;
 
   const CachePolicyConfig config_;
   const std::string mount_path_;
-  // Relative to the mount; "/" = all of it.
+  // Prefixes relative to the mount; "/" = the whole mount.
   std::vector<std::string> cacheable_;
   std::vector<std::string> bypass_;
   std::vector<std::string> permission_dependent_;
   std::vector<std::string> negative_only_;
   std::vector<std::string> no_prefetch_;
   std::vector<std::unique_ptr<Glob>> globs_;
-  const bool has_rules_;  // last: made from those above
+  const bool has_rules_;  // declared last, because it is computed from the members above
 };
 
 }  // namespace ragfs

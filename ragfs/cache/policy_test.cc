@@ -35,7 +35,7 @@ TEST(MountPolicy, PrefixesAreAbsoluteAndEndAtASlash) {
   }
 }
 
-TEST(MountPolicy, APrefixAtOrAboveTheMountCoversAllOfIt) {
+TEST(MountPolicy, PrefixAtOrAboveTheMountCoversTheWholeMount) {
   for (const char* prefix : {"/", "/queue", "/queue/"}) {
     EXPECT_TRUE(bypasses(policy_of({.bypass_prefixes = {prefix}}, "/queue"), "/anything")) << prefix;
   }
@@ -43,7 +43,7 @@ TEST(MountPolicy, APrefixAtOrAboveTheMountCoversAllOfIt) {
   EXPECT_FALSE(bypasses(policy_of({.bypass_prefixes = {"/q"}}, "/queue"), "/anything"));
 }
 
-TEST(MountPolicy, GlobsSeeTheAbsolutePath) {
+TEST(MountPolicy, GlobsMatchTheAbsolutePath) {
   const MountPolicy policy = policy_of({.bypass_globs = {"/local/*/secret/**", "**/*.tmp"}});
   EXPECT_TRUE(bypasses(policy, "/acct/secret/a"));
   EXPECT_TRUE(bypasses(policy, "/acct/secret/a/b"));
@@ -64,16 +64,16 @@ CacheDecision decide(const MountPolicy& policy, std::string_view path, CacheOp o
   return policy.cache_policy(PathView::from_normal(path), op, ctx);
 }
 
-TEST(MountPolicy, OnlyWhatIsNamedCacheableIsWhenAnythingIs) {
+TEST(MountPolicy, CacheablePrefixesExcludeOtherPaths) {
   const MountPolicy policy = policy_of({.cacheable_prefixes = {"/local/docs"}, .bypass_prefixes = {"/local/docs/tmp"}});
   EXPECT_FALSE(bypasses(policy, "/docs"));
   EXPECT_FALSE(bypasses(policy, "/docs/a/b"));
   for (const char* path : {"/", "/docs2", "/other/f", "/docs/tmp/f"}) EXPECT_TRUE(bypasses(policy, path)) << path;
-  EXPECT_TRUE(bypasses(policy_of({.cacheable_prefixes = {"/elsewhere"}}), "/f")) << "the mount is not among them";
+  EXPECT_TRUE(bypasses(policy_of({.cacheable_prefixes = {"/elsewhere"}}), "/f")) << "no prefix covers this mount";
   EXPECT_FALSE(bypasses(policy_of({.cacheable_prefixes = {"/"}}), "/f"));
 }
 
-TEST(MountPolicy, EachClassHasItsDecision) {
+TEST(MountPolicy, DecisionFollowsThePathClass) {
   const MountPolicy policy = policy_of({.bypass_prefixes = {"/local/tmp"},
                                         .permission_dependent_prefixes = {"/local/private"},
                                         .negative_only_prefixes = {"/local/new"},
@@ -97,7 +97,7 @@ TEST(MountPolicy, EachClassHasItsDecision) {
   }
 }
 
-TEST(MountPolicy, WhoAsksForTheBackendGetsNoHitAndMayFill) {
+TEST(MountPolicy, BypassCacheForbidsHitsButAllowsFills) {
   const MountPolicy policy = policy_of({});
   Context ctx;
   ctx.bypass_cache = true;
@@ -107,11 +107,11 @@ TEST(MountPolicy, WhoAsksForTheBackendGetsNoHitAndMayFill) {
   EXPECT_TRUE(decision.may_fill);
 }
 
-TEST(MountPolicy, HintsGoByNameAndPlace) {
+TEST(MountPolicy, HintsDependOnNameAndPrefix) {
   const MountPolicy policy = policy_of({.no_prefetch_prefixes = {"/local/hot"}, .negative_ttl_ms = 100});
   EXPECT_TRUE(decide(policy, "/a/.abstract.md").preferred);
   EXPECT_FALSE(decide(policy, "/a/x.abstract.md").preferred);
-  EXPECT_TRUE(decide(policy, "/a/x", CacheOp::list).preferred) << "listings always are";
+  EXPECT_TRUE(decide(policy, "/a/x", CacheOp::list).preferred) << "listings are always preferred";
   EXPECT_EQ(decide(policy, "/a/.overview.md").negative_ttl_ms, 100);
   EXPECT_EQ(decide(policy, "/a/.overview.md", CacheOp::list).negative_ttl_ms, 0);
   EXPECT_EQ(decide(policy, "/a/f.md").negative_ttl_ms, 0);
@@ -121,14 +121,14 @@ TEST(MountPolicy, HintsGoByNameAndPlace) {
   EXPECT_EQ(decide(policy_of({}), "/a/.overview.md").negative_ttl_ms, 0) << "off by default";
 }
 
-TEST(MountPolicy, LimitsAreOfFilesAndOfListings) {
+TEST(MountPolicy, FilesAndListingsHaveSeparateLimits) {
   const MountPolicy policy = policy_of({.max_file_size_bytes = 10, .max_listing_bytes = 20});
   EXPECT_EQ(decide(policy, "/a/f").max_bytes, 10U);
   EXPECT_EQ(decide(policy, "/a/f", CacheOp::write).max_bytes, 10U);
   EXPECT_EQ(decide(policy, "/a/f", CacheOp::list).max_bytes, 20U);
 }
 
-TEST(CachePolicyConfig, ErrorsNameFieldValueAndWhatIsAllowed) {
+TEST(CachePolicyConfig, ErrorsNameTheFieldValueAndRange) {
   const auto message = [](const CachePolicyConfig& config) {
     const auto checked = config.validate();
     return checked ? std::string() : checked.error().message;

@@ -9,29 +9,29 @@ namespace ragfs {
 ReadExecutor::~ReadExecutor() {
   std::vector<Thread> threads;
   if (in_child_.load()) {
-    // There are none to be waited for, and the lock may stand locked.
+    // The threads do not exist here, and the mutex may be locked.
     for (Thread& thread : threads_) thread.detach();
     return;
   }
   {
     MutexLock lock(mutex_);
     stop_ = true;
-    wanted_.notify_all();
+    work_available_.notify_all();
     threads = std::move(threads_);
   }
   for (Thread& thread : threads) thread.join();
 }
 
-void ReadExecutor::ask_for_help(const std::shared_ptr<Batch>& batch, size_t helpers) {
-  for (size_t i = 0; i < helpers && tickets_.size() < kMaxTickets; ++i) tickets_.push_back(batch);
+void ReadExecutor::request_workers(const std::shared_ptr<Batch>& batch, size_t workers) {
+  for (size_t i = 0; i < workers && tickets_.size() < kMaxTickets; ++i) tickets_.push_back(batch);
   for (size_t ready = idle_; ready < tickets_.size() && threads_.size() + 1 < width_; ++ready) {
     try {
       threads_.emplace_back([this] { run(); });
     } catch (const std::system_error&) {
-      break;  // no thread is to be had now: the caller does what is left
+      break;  // the caller runs the remaining items
     }
   }
-  wanted_.notify_all();
+  work_available_.notify_all();
 }
 
 void ReadExecutor::for_each(size_t count, const std::function<void(size_t)>& work) {
@@ -44,35 +44,35 @@ void ReadExecutor::for_each(size_t count, const std::function<void(size_t)>& wor
   batch->count = count;
   {
     MutexLock lock(mutex_);
-    ask_for_help(batch, std::min(width_, count) - 1);
+    request_workers(batch, std::min(width_, count) - 1);
   }
-  batch->take_pieces();
+  batch->run_items();
   MutexLock lock(mutex_);
   std::erase(tickets_, batch);
-  while (batch->helpers > 0) helped_.wait_until(mutex_, Deadline::never());
+  while (batch->workers > 0) worker_finished_.wait_until(mutex_, Deadline::never());
 }
 
 std::shared_ptr<ReadExecutor::Batch> ReadExecutor::next_batch(const std::shared_ptr<Batch>& done) {
   MutexLock lock(mutex_);
   if (done != nullptr) {
-    --done->helpers;
-    helped_.notify_all();
+    --done->workers;
+    worker_finished_.notify_all();
   }
   while (tickets_.empty() && !stop_) {
     ++idle_;
-    wanted_.wait_until(mutex_, Deadline::never());
+    work_available_.wait_until(mutex_, Deadline::never());
     --idle_;
   }
   if (stop_) return nullptr;
   std::shared_ptr<Batch> batch = std::move(tickets_.front());
   tickets_.pop_front();
-  ++batch->helpers;
+  ++batch->workers;
   return batch;
 }
 
 void ReadExecutor::run() {
   std::shared_ptr<Batch> batch;
-  while ((batch = next_batch(batch)) != nullptr) batch->take_pieces();
+  while ((batch = next_batch(batch)) != nullptr) batch->run_items();
 }
 
 }  // namespace ragfs

@@ -17,7 +17,7 @@ namespace ragfs {
 class ReadAhead;
 class Verifier;
 
-// A stat result from the cache: the file's information or not_found. Empty if the backend must be asked.
+// A stat result from the cache: the file's information or not_found. Empty if the backend must be called.
 using CachedStat = std::optional<Result<FileInfo>>;
 
 class ReadPath {

@@ -111,7 +111,7 @@ class PinnedTree {
 // Supplies the listings of one walk. For a remote backend it fetches sibling directories together.
 class TreeWalker::ListingSource {
  public:
-  // `keeps_listings`: the walk will ask for the same directories twice.
+  // `keeps_listings`: the walk visits each directory twice.
   ListingSource(TreeWalker& walker, const Context& ctx, bool keeps_listings = false)
       : walker_(walker), ctx_(ctx), keeps_listings_(keeps_listings) {}
 

@@ -223,9 +223,9 @@ FlaggedResult<bool> WritePath::compare_and_remove(const Context& ctx, PathView p
 FlaggedResult<void> WritePath::remove(const Context& ctx, PathView path) {
   const MountPath target(mount_, path);
   return Write(*this, ctx, plan_path(target)).run(target, [&] {
-    const NestedRoots::Marked moved_roots = mount_.identity()->nested.leave(real_identity_path(ctx, path));
+    const NestedRoots::Marked moved_roots = mount_.identity()->nested.mark_moved(real_identity_path(ctx, path));
     FlaggedResult<void> result = backend_.remove(ctx, path);
-    if (had_no_effect(result)) NestedRoots::come_back(moved_roots);
+    if (had_no_effect(result)) NestedRoots::unmark(moved_roots);
     return result;
   });
 }
@@ -233,7 +233,7 @@ FlaggedResult<void> WritePath::remove(const Context& ctx, PathView path) {
 FlaggedResult<void> WritePath::remove_all(const Context& ctx, PathView path) {
   const MountPath target(mount_, path);
   return Write(*this, ctx, plan_subtree(target.at.path)).run(target, [&] {
-    mount_.identity()->nested.leave_with_all_below(real_identity_path(ctx, path));
+    mount_.identity()->nested.mark_subtree_moved(real_identity_path(ctx, path));
     return backend_.remove_all(ctx, path);
   });
 }
@@ -275,10 +275,10 @@ FlaggedResult<void> WritePath::rename(const Context& ctx, PathView from, PathVie
   }
   return write.run(target, [&] {
     NestedRoots& roots = mount_.identity()->nested;
-    NestedRoots::Marked moved_roots = roots.leave_with_all_below(real_identity_path(ctx, from));
-    std::ranges::move(roots.leave(real_identity_path(ctx, to)), std::back_inserter(moved_roots));
+    NestedRoots::Marked moved_roots = roots.mark_subtree_moved(real_identity_path(ctx, from));
+    std::ranges::move(roots.mark_moved(real_identity_path(ctx, to)), std::back_inserter(moved_roots));
     FlaggedResult<void> result = backend_.rename(ctx, from, to);
-    if (had_no_effect(result)) NestedRoots::come_back(moved_roots);
+    if (had_no_effect(result)) NestedRoots::unmark(moved_roots);
     if (flags_of(result).aliased) invalidate_aliases(ctx, from);
     return result;
   });
@@ -407,8 +407,9 @@ std::optional<NewValue> WritePath::value_to_store(const Context& ctx, const Chan
   const std::string_view data = *change.content;
   const CacheDecision policy = mount_.policy().cache_policy(target.path, CacheOp::write, ctx);
   const FilledKeys* const filled = mount_.filled_keys();
-  const bool admitted = filled == nullptr || policy.preferred ||
-                        filled->has(keys_.key_hash(ObjectKind::file, target.at.backend->identity_hash, target.at.path));
+  const bool admitted =
+      filled == nullptr || policy.preferred ||
+      filled->may_contain(keys_.key_hash(ObjectKind::file, target.at.backend->identity_hash, target.at.path));
   const bool allowed = mount_.serves(target.path) && policy.may_fill && admitted && data.size() <= policy.max_bytes;
   // The backend must confirm that the file consists of exactly these bytes.
   const bool complete = written.bytes == data.size() && written.meta.size == data.size();

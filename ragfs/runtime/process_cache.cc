@@ -331,7 +331,7 @@ bool ProcessCache::restore_hot_keys(BackendDomain& backend) {
   for (const HotKey& key : saved.keys) total_reads += key.reads;
   const uint64_t divisor = 2 + total_reads / kMaxReads;
   for (const HotKey& key : saved.keys) {
-    backend.hot.note(PathView::from_normal(key.path), key.kind, std::max<uint64_t>(key.reads / divisor, 1));
+    backend.hot.record(PathView::from_normal(key.path), key.kind, std::max<uint64_t>(key.reads / divisor, 1));
   }
   return !saved.keys.empty();
 }

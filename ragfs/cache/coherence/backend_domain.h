@@ -38,8 +38,8 @@ struct BackendDomain {
 
   const uint64_t identity_hash;  // stable across runs; part of keys and envelopes
   const PathSeeds seeds;
-  // Entries are valid if they carry the epoch XOR `term`, and are written with the epoch XOR `write_term`. The two
-  // differ if every hit must be revalidated.
+  // A term changes the effective epoch of this identity alone. Entries are valid if they carry the epoch XOR `term`,
+  // and are written with the epoch XOR `write_term`. The two differ if every hit must be revalidated.
   const uint64_t term;
   const uint64_t write_term;
   std::atomic<uint32_t> overlaps{0};  // mounted identities that share files with this one; no hits unless 0

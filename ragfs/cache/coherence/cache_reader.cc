@@ -57,7 +57,7 @@ inline Validity CacheReader::get_and_validate(const CachePath& at, const Observa
 template <typename Header, typename Get>
 inline Validity CacheReader::find_valid(const CachePath& at, ObjectKind kind, uint64_t key_hash, bool in_memory,
                                         const Bytes& object, const Header& header, const Get& get) {
-  const uint64_t last_mutation = table_.empty() ? 0 : table_.newest_touch(key_hash);
+  const uint64_t last_mutation = table_.empty() ? 0 : table_.last_mutation(key_hash);
   if (last_mutation == 0 || in_memory) {
     const Validity validity = get_and_validate(at, Observation{}, header, get);
     if (validity != Validity::valid || last_mutation == 0) return validity;
@@ -94,7 +94,7 @@ Observation CacheReader::observe(const CachePath& at, ObjectKind kind, bool exac
 bool CacheReader::skip_unrelated_subtrees(const CachePath& at, uint64_t key_hash,
                                           std::atomic<uint64_t>& validated_at) const {
   const uint64_t sequence = table_.clock();
-  const uint64_t last_mutation = table_.newest_touch_in_shard(at.backend->seeds.root_id, at.path, key_hash);
+  const uint64_t last_mutation = table_.last_mutation_in_shard(at.backend->seeds.root_id, at.path, key_hash);
   if (validated_at.load(std::memory_order_acquire) < last_mutation) return false;
   validated_at.store(sequence, std::memory_order_release);
   return true;
@@ -295,7 +295,7 @@ std::vector<LookupResult> CacheReader::lookup_many(std::span<const LookupKey> ke
 bool CacheReader::is_known_absent(const CachePath& at) {
   if (negatives_.size() == 0) return false;
   const Observation as_file = table_.observe_exactly(at.trail(), ObjectKind::file);
-  const ObjectKind listing = ends_absence(ObjectKind::listing) ? ObjectKind::listing : ObjectKind::file;
+  const ObjectKind listing = invalidates_negative_entry(ObjectKind::listing) ? ObjectKind::listing : ObjectKind::file;
   const Observation as_listing = table_.observe_exactly(at.trail(), listing);
   const std::optional<NegativeCache::Absence> absence = negatives_.find(at.trail().self());
   if (!absence) return false;

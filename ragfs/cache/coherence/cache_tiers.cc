@@ -30,7 +30,7 @@ Result<uint64_t> CacheTiers::purge_account(std::string_view account, Deadline de
 
 void CacheTiers::detach() noexcept {
   provider_.detach();
-  if (near_) near_->shut();
+  if (near_) near_->close();
 }
 
 void CacheTiers::attach(const std::string& incarnation) {

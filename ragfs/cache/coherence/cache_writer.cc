@@ -23,7 +23,7 @@ CacheWriter::CacheWriter(FailureMode failure_mode, const DomainClock& clock, con
       counters_(counters) {}
 
 Result<void> CacheWriter::check_available() {
-  if (failure_mode_ != FailureMode::strict || tiers_.provider().admits()) return {};
+  if (failure_mode_ != FailureMode::strict || tiers_.provider().is_available()) return {};
   return fail(ErrorCode::unavailable, "strict mode: the cache cannot be updated, so nothing was changed");
 }
 
@@ -41,7 +41,7 @@ Result<void> CacheWriter::publish(const MutationPlan& plan, const MutationStart&
   if (!update.failed || failure_mode_ == FailureMode::bypass) return {};
   counters_.add(CacheCounter::cache_not_updated);
   return fail(ErrorCode::cache_not_updated,
-              "the backend was changed, but the cache could not be told; do not repeat the operation");
+              "the backend was changed, but cache invalidation failed; do not repeat the operation");
 }
 
 void CacheWriter::publish_later(const MutationPlan& plan, const MutationCommit& commit) {

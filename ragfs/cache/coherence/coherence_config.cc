@@ -5,9 +5,10 @@
 namespace ragfs {
 namespace {
 
-Result<void> in_range(std::string_view field, int64_t value, int64_t least, int64_t most) {
-  if (value >= least && value <= most) return {};
-  return fail(ErrorCode::config, fmt::format("{}: {} is not allowed; it must be {} to {}", field, value, least, most));
+Result<void> in_range(std::string_view field, int64_t value, int64_t min_value, int64_t max_value) {
+  if (value >= min_value && value <= max_value) return {};
+  return fail(ErrorCode::config,
+              fmt::format("{}: {} is not allowed; it must be {} to {}", field, value, min_value, max_value));
 }
 
 }  // namespace

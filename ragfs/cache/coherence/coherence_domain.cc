@@ -76,11 +76,11 @@ void CoherenceDomain::watch_provider(const DomainStart& start) {
 void CoherenceDomain::abandon_in_child() noexcept {
   if (!rule_enabled(Rule::kForkLeaves)) return;
   epochs_.leave_in_child();
-  gate_.ask_anew_in_child();
+  gate_.revoke_in_child();
   fills_.abandon_in_child();
   worker_.abandon_in_child();
-  read_executor_.let_go_in_child();
-  if (prefetch_executor_) prefetch_executor_->let_go_in_child();
+  read_executor_.abandon_in_child();
+  if (prefetch_executor_) prefetch_executor_->abandon_in_child();
 }
 
 std::optional<DomainState> CoherenceDomain::state() const {

@@ -1,7 +1,7 @@
-// EpochSource: what a coherence domain asks of the life that it belongs to (lives/life.h): the next epoch, and leave to
-// change a backend.
+// EpochSource: the interface through which a coherence domain obtains epochs and the permission to change a backend.
+// RecoveryManager (recovery/recovery_manager.h) implements it.
 //
-// A domain without an EpochSource (tests, tools) gives itself random epochs and may change everything.
+// A domain without an EpochSource, as in tests and tools, uses random epochs and may change every backend.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -17,15 +17,15 @@ struct BackendDomain;
 class EpochSource {
  public:
   virtual ~EpochSource() = default;
-  // The domain has left its epoch. The next one when it can be had without asking anybody; else 0, and the source calls
-  // EpochState::begin() when it has one. Does not block.
+  // Called after the domain has left its epoch. Returns the next epoch if that requires no I/O. Otherwise returns 0 and
+  // calls EpochState::begin() later. Does not block.
   virtual uint64_t next_epoch() = 0;
-  // The provider answers again after a time in which it did not. Does not block.
+  // Called when the provider responds again after an outage. Does not block.
   virtual void provider_returned() {}
-  // Before the first mutation of a backend, and before the first one after a close. Errors: read_only (another process
-  // holds the backend: the message names it), those of the state directory: nothing may be changed then.
+  // Called before the first mutation of a backend, and again after each close. On an error, the mutation is rejected.
+  // Errors: read_only (the message names the process that holds the backend), those of the state directory.
   virtual Result<void> admit(const BackendDomain& backend) = 0;
-  // The same in a child of fork(), where nothing may be used that another thread of the parent can have locked.
+  // The same for a child of fork(). It must not take a lock that a thread of the parent may have held.
   virtual Result<void> admit_in_child(const BackendDomain& /*backend*/) const {
     return fail(ErrorCode::read_only, "a child of fork() may not change files through its parent's cache");
   }

@@ -86,7 +86,7 @@ std::optional<FillCoordinator::Fill> FillCoordinator::begin_fill() {
 
 Observation FillCoordinator::observe_since(const CachePath& at, ObjectKind kind, uint64_t sequence) const {
   const uint64_t clock = table_.clock();
-  if (table_.empty()) return Observation::of_nothing(clock);  // without computing the trail
+  if (table_.empty()) return Observation::no_records(clock);  // without computing the trail
   const Observation records = table_.observe(at.trail(), kind);
   return records.exact || !records.changed_since(sequence) ? records : table_.observe_exactly(at.trail(), kind);
 }
@@ -145,7 +145,7 @@ Result<FillCoordinator::DirectRead> FillCoordinator::begin_direct_read(Deadline 
   while (direct_reads_ >= config_.max_direct_reads) {
     if (!direct_read_ended_.wait_until(direct_mutex_, until) && direct_reads_ >= config_.max_direct_reads) {
       counters_.add(CacheCounter::direct_read_timeout);
-      return fail(ErrorCode::timeout, "too many reads wait for the backend");
+      return fail(ErrorCode::timeout, "timed out waiting to read the backend: too many concurrent reads");
     }
   }
   ++direct_reads_;
@@ -160,8 +160,8 @@ void FillCoordinator::ReleaseDirectRead::operator()(FillCoordinator* coordinator
 }
 
 void FillCoordinator::close_flight(const CacheKey& key, ObjectKind kind) {
-  if (kind == ObjectKind::file) file_flights_.forget(key.hash());
-  if (kind == ObjectKind::listing) listing_flights_.forget(key.hash());
+  if (kind == ObjectKind::file) file_flights_.close(key.hash());
+  if (kind == ObjectKind::listing) listing_flights_.close(key.hash());
 }
 
 void FillCoordinator::abandon_in_child() noexcept { abandon(&direct_mutex_, &direct_read_ended_, &direct_reads_); }
@@ -326,7 +326,7 @@ void FillCoordinator::store(const CachePath& at, ObjectKind kind, const Fill& fi
   options.user_data = outdated ? 0 : records.clock;  // the check above counts as the entry's first validation
   const CacheKey key = tiers_.key(at, kind);
   tiers_.put_near(*at.backend, key, {header, payload}, options);
-  if (tiers_.provider().is_silent()) return counters_.add(CacheCounter::fill_failed);
+  if (tiers_.provider().last_call_failed()) return counters_.add(CacheCounter::fill_failed);
   const Result<void> stored = tiers_.provider().put(key, {header, payload}, options, deadline);
   counters_.add(stored ? CacheCounter::fill : CacheCounter::fill_failed);
   if (!stored && outcome_unknown(stored.error())) mark_unknown_put(at, kind, fill.epoch);
@@ -337,10 +337,10 @@ void FillCoordinator::store_absence(const CachePath& at, const Fill& fill, int64
   const Observation as_listing = observe_since(at, ObjectKind::listing, fill.sequence());
   if (as_file.changed_since(fill.sequence()) || as_listing.changed_since(fill.sequence())) return;
   RAGFS_PAUSE_POINT("negative.before_remember");
-  negatives_.remember(at.trail().self(), {.start = fill.sequence(), .epoch = fill.epoch}, ttl_ms);
+  negatives_.insert(at.trail().self(), {.start = fill.sequence(), .epoch = fill.epoch}, ttl_ms);
 }
 
-// The envelope is copied unchanged, so the copy expires with the original.
+// The envelope is copied unchanged, so the copy expires with the provider's entry.
 void FillCoordinator::copy_to_near(const CachePath& at, const CacheHit& hit, bool prefetch) {
   const EnvelopeInfo& info = hit.envelope.info;
   PutOptions options;

@@ -80,7 +80,7 @@ class FillCoordinator {
   Result<Bytes> read_caching_absence(const MountState& mount, const MountPath& target, int64_t ttl_ms,
                                      const std::function<Result<Bytes>()>& read_backend);
   // True if the backend still has the version of `entry`, which is then stored again as a current entry.
-  // `listed_version` returns the hash of that version from a cached listing, or 0 if the backend must be asked.
+  // `listed_version` returns the hash of that version from a cached listing, or 0 if it is unknown.
   bool revalidate(const Context& ctx, MountState& mount, const MountPath& target, const CacheHit& entry,
                   const std::function<uint64_t()>& listed_version);
 

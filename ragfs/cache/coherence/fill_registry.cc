@@ -7,8 +7,8 @@ std::optional<FillRegistry::Fill> FillRegistry::begin() {
   if (stopped_ || count_ >= max_fills_ || running_.size() >= kMaxNumbers) return std::nullopt;
   ++count_;
   running_.push_back(true);
-  // The clock is read inside: a mutation that set its record and then asks last_issued() sees this fill, or this fill
-  // sees the mutation's clock value.
+  // The clock is read under the lock. So either a mutation's watermark includes this fill, or this fill starts at or
+  // above the mutation's sequence number.
   return Fill{first_ + running_.size() - 1, table_.clock()};
 }
 
@@ -20,7 +20,7 @@ void FillRegistry::end(const Fill& fill) {
     running_.pop_front();
     ++first_;
   }
-  if (stopped_ && count_ == 0) none_.notify_all();
+  if (stopped_ && count_ == 0) idle_.notify_all();
 }
 
 void FillRegistry::stop() {
@@ -28,10 +28,10 @@ void FillRegistry::stop() {
   stopped_ = true;
 }
 
-bool FillRegistry::wait_until_none(Deadline deadline) const {
+bool FillRegistry::wait_until_idle(Deadline deadline) const {
   MutexLock lock(mutex_);
   while (count_ > 0) {
-    if (!none_.wait_until(mutex_, deadline)) return count_ == 0;
+    if (!idle_.wait_until(mutex_, deadline)) return count_ == 0;
   }
   return true;
 }

@@ -1,13 +1,15 @@
-// FillRegistry: which fills run now, and since when.
+// FillRegistry: tracks the running fills, so that a record is not dropped while an older fill can still store data.
 //
-// A fill (a miss, a prefetch, a near-tier copy: anything that may put bytes that it did not just write) registers
-// before it takes its start value and stays registered until its put has been answered. A record of value r can be let
-// go only by an erase issued after every fill that started below r had ended, or that fill's late put would outlive the
-// record. Tickets make this a comparison: fills get growing numbers; a fill with a start below r has a number at or
-// below the last one issued when r was set. So an erase settles r if, when it is issued, the oldest running number is
-// greater. Bounds: at most `max_fills` run, and at most `kMaxNumbers` began since the oldest running one (a hung fill
-// must not make the table grow); past either, begin() says no, and the read goes on without filling. Thread-safety: all
-// methods may be called from any thread; short critical sections.
+// A fill is anything that stores data that it has read: a miss, a prefetch or a copy to the near cache. It registers
+// before it takes its sequence number and deregisters after its put has returned.
+//
+// Fills are numbered consecutively. After setting a record, a mutation reads the last number issued (the watermark).
+// Every fill that is older than the record has a number at or below the watermark. A delete is therefore final if it is
+// issued after all_ended_through(watermark) became true.
+//
+// Bounds: at most `max_fills` running fills, and at most kMaxNumbers started since the oldest running one, so that a
+// hung fill cannot grow the table without limit.
+// Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <cstdint>
@@ -23,18 +25,19 @@ class FillRegistry {
  public:
   struct Fill {
     uint64_t number = 0;
-    uint64_t start = 0;  // mutation clock when the fill began: the stamp of what it stores
+    uint64_t start = 0;  // sequence number at registration; the stored entry carries it
   };
 
   FillRegistry(const MutationTable& table, size_t max_fills) : table_(table), max_fills_(max_fills) {}
 
+  // Empty after stop() or at a bound. The caller then reads without storing the result.
   std::optional<Fill> begin();
   void end(const Fill& fill);
 
-  // No fill begins from here on.
+  // Rejects all further fills.
   void stop();
-  // Waits until no fill runs; false at the deadline. After stop().
-  bool wait_until_none(Deadline deadline) const;
+  // Call it after stop(). Returns false if fills are still running at the deadline.
+  bool wait_until_idle(Deadline deadline) const;
 
   // The number of the last fill that began.
   uint64_t last_issued() const;
@@ -47,10 +50,10 @@ class FillRegistry {
   const MutationTable& table_;
   const size_t max_fills_;
   mutable Mutex mutex_;
-  mutable CondVar none_;
+  mutable CondVar idle_;
   bool stopped_ RAGFS_GUARDED_BY(mutex_) = false;
   uint64_t first_ RAGFS_GUARDED_BY(mutex_) = 1;        // number of running_.front()
-  std::deque<bool> running_ RAGFS_GUARDED_BY(mutex_);  // by number, from first_ on; the front one runs
+  std::deque<bool> running_ RAGFS_GUARDED_BY(mutex_);  // indexed by number - first_; the front is always true
   size_t count_ RAGFS_GUARDED_BY(mutex_) = 0;
 };
 

@@ -5,7 +5,7 @@
 namespace ragfs {
 namespace {
 
-TEST(FillRegistry, NumbersGrowAndStartsAreTheClock) {
+TEST(FillRegistry, IssuesIncreasingNumbersAndTheCurrentSequence) {
   MutationTable table;
   FillRegistry fills(table, 10);
   const auto first = fills.begin();
@@ -20,8 +20,7 @@ TEST(FillRegistry, NumbersGrowAndStartsAreTheClock) {
   EXPECT_EQ(fills.running(), 2U);
 }
 
-// What settles a record: every fill up to a number has ended, in whatever order.
-TEST(FillRegistry, KnowsWhenAllUpToANumberHaveEnded) {
+TEST(FillRegistry, TracksFillsThatEndOutOfOrder) {
   const MutationTable table;
   FillRegistry fills(table, 10);
   EXPECT_TRUE(fills.all_ended_through(fills.last_issued()));
@@ -40,7 +39,7 @@ TEST(FillRegistry, KnowsWhenAllUpToANumberHaveEnded) {
   EXPECT_EQ(fills.running(), 0U);
 }
 
-TEST(FillRegistry, ANumberThatIsNotIssuedYetHasNotEnded) {
+TEST(FillRegistry, FutureNumberHasNotEnded) {
   const MutationTable table;
   FillRegistry fills(table, 10);
   const auto a = fills.begin();
@@ -49,7 +48,7 @@ TEST(FillRegistry, ANumberThatIsNotIssuedYetHasNotEnded) {
   EXPECT_FALSE(fills.all_ended_through(a->number + 1));
 }
 
-TEST(FillRegistry, SaysNoPastItsBound) {
+TEST(FillRegistry, RejectsFillsBeyondTheLimit) {
   const MutationTable table;
   FillRegistry fills(table, 2);
   const auto a = fills.begin();
@@ -60,8 +59,8 @@ TEST(FillRegistry, SaysNoPastItsBound) {
   EXPECT_TRUE(fills.begin());
 }
 
-// A fill that hangs must not let the table grow without bound.
-TEST(FillRegistry, AHungFillStopsOthersAtTheBoundAndNotForEver) {
+// A hung fill must not grow the table without limit.
+TEST(FillRegistry, HungFillBlocksOthersOnlyUntilItEnds) {
   const MutationTable table;
   FillRegistry fills(table, 10);
   const auto hung = fills.begin();

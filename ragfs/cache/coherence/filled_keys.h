@@ -1,9 +1,8 @@
-// FilledKeys: which objects this process has filled after a read, approximately.
+// FilledKeys: an approximate set of the keys that this process has filled after a read (WriteAdmission::read_before).
 //
-// For: the admission of write-through puts (policy.h): what nobody has read is not worth memory when it is written. A
-// fixed table of fingerprints, two places for each key, the newest in: it forgets, and it may take one key for another
-// (about 1 in 16,000), which costs a put or saves one and never an answer. Not for: what has to be known.
-// Thread-safety: all methods may be called from any thread.
+// It is a fixed two-way table of fingerprints in which a new key replaces the older one. It can forget keys, and about
+// 1 lookup in 16,000 is a false positive. Either error only changes whether a write is cached.
+// Thread-safety: all methods may be called from any thread; lock-free.
 #pragma once
 
 #include <array>
@@ -15,25 +14,26 @@ namespace ragfs {
 
 class FilledKeys {
  public:
-  // `hash` is the key's: 64 well-mixed bits.
+  // `hash` must have 64 well-mixed bits.
   void add(uint64_t hash) noexcept {
     Pair& pair = pairs_[hash % kPairs];
-    const uint16_t print = print_of(hash);
+    const uint16_t fingerprint = fingerprint_of(hash);
     const uint16_t newest = pair[0].load(std::memory_order_relaxed);
-    if (newest == print) return;
+    if (newest == fingerprint) return;
     pair[1].store(newest, std::memory_order_relaxed);
-    pair[0].store(print, std::memory_order_relaxed);
+    pair[0].store(fingerprint, std::memory_order_relaxed);
   }
-  bool has(uint64_t hash) const noexcept {
+  bool may_contain(uint64_t hash) const noexcept {
     const Pair& pair = pairs_[hash % kPairs];
-    const uint16_t print = print_of(hash);
-    return pair[0].load(std::memory_order_relaxed) == print || pair[1].load(std::memory_order_relaxed) == print;
+    const uint16_t fingerprint = fingerprint_of(hash);
+    return pair[0].load(std::memory_order_relaxed) == fingerprint ||
+           pair[1].load(std::memory_order_relaxed) == fingerprint;
   }
 
  private:
   static constexpr size_t kPairs = size_t{1} << 16;  // 256 KiB in all
   using Pair = std::array<std::atomic<uint16_t>, 2>;
-  static uint16_t print_of(uint64_t hash) noexcept { return static_cast<uint16_t>(hash >> 48 | 1); }
+  static uint16_t fingerprint_of(uint64_t hash) noexcept { return static_cast<uint16_t>(hash >> 48 | 1); }
 
   std::array<Pair, kPairs> pairs_{};
 };

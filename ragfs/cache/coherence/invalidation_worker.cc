@@ -141,7 +141,7 @@ bool InvalidationWorker::deletes_may_be_undone() const {
 
 void InvalidationWorker::drop_record(const AffectedObject& object, uint64_t sequence) {
   // An older fill may have added a negative entry after the commit removed it.
-  if (ends_absence(object.kind)) negatives_.forget(object.record.trail.self());
+  if (invalidates_negative_entry(object.kind)) negatives_.erase(object.record.trail.self());
   if (!deletes_may_be_undone()) table_.drop(object.record.trail, object.kind, sequence);
 }
 
@@ -188,10 +188,10 @@ bool InvalidationWorker::ensure_deleted(const PendingRecord& record) {
 bool InvalidationWorker::holds_nothing_older(const PendingRecord& record) {
   if (!tiers_.provider().capabilities().zero_copy) return false;
   if (!running_.fills.all_ended_through(record.watermark.fills)) return false;
-  const GetResult got = tiers_.provider().get(record.object.key, Deadline::never());
-  if (!got) return false;
-  if (!got->has_value()) return true;
-  const std::optional<DecodedEnvelope> decoded = decode_envelope((*got)->view(), false);
+  const GetResult found = tiers_.provider().get(record.object.key, Deadline::never());
+  if (!found) return false;
+  if (!found->has_value()) return true;
+  const std::optional<DecodedEnvelope> decoded = decode_envelope((*found)->view(), false);
   return decoded && decoded->info.stamp >= record.sequence;
 }
 
@@ -246,7 +246,7 @@ Result<uint64_t> InvalidationWorker::sweep() {
   const uint64_t through = table_.clock();
   const FillWatermark watermark = running_.watermark();
   if (!running_.all_ended_through(watermark) && rule_enabled(Rule::kSweepAfterFills)) {
-    return fail(ErrorCode::would_block, "reads are being stored; sweep again when they have ended");
+    return fail(ErrorCode::would_block, "cannot sweep the cache while fills are running; try again");
   }
   const auto covered = [&](std::string_view key, std::string_view value) {
     // Sequence numbers of other namespaces are not comparable with ours.
@@ -256,9 +256,9 @@ Result<uint64_t> InvalidationWorker::sweep() {
     const std::shared_ptr<BackendDomain> backend = backends_.find(decoded->info.identity_hash);
     if (!backend) return false;
     const PathTrail trail(backend->seeds, PathView::from_normal(decoded->info.path));
-    const Observation seen = table_.observe_exactly(trail, decoded->info.kind);
+    const Observation records = table_.observe_exactly(trail, decoded->info.kind);
     // A running mutation may already have a sequence number below `through` and set its record after this check.
-    return decoded->info.stamp < seen.newest() || (seen.running() && rule_enabled(Rule::kSweepSeesRunning));
+    return decoded->info.stamp < records.newest() || (records.running() && rule_enabled(Rule::kSweepSeesRunning));
   };
   Result<uint64_t> erased = tiers_.provider().erase_if(covered);
   if (!erased) return erased;

@@ -5,19 +5,20 @@
 namespace ragfs {
 
 Result<MutationGate::Pass> MutationGate::enter(BackendDomain& backend) {
-  constexpr int kMaxCloses = 8;  // each one makes a mutation ask again
+  constexpr int kMaxCloses = 8;  // each concurrent close() causes a retry
   for (int attempt = 0; attempt < kMaxCloses; ++attempt) {
-    // Counted before it is asked whether the gate is open: close() then either sees this mutation or is seen by it.
+    // Count first, then read the generation. Either the closing thread sees this mutation, or this thread sees the
+    // close.
     running_.fetch_add(1, std::memory_order_seq_cst);
     Pass pass(this);
     const uint64_t generation = generation_.load(std::memory_order_seq_cst);
     if (backend.admitted.load(std::memory_order_seq_cst) == generation) return pass;
     auto admitted = in_child_.load() ? source_->admit_in_child(backend) : source_->admit(backend);
     if (!admitted) return std::unexpected(std::move(admitted.error()));
-    // Of the generation that asked: a close that came between makes it ask once more.
+    // Store the generation read above, so that a concurrent close() forces another admit().
     backend.admitted.store(generation, std::memory_order_seq_cst);
   }
-  return fail(ErrorCode::unavailable, "the cache is being closed over and over");
+  return fail(ErrorCode::unavailable, "the mutation was not started because the cache was closed repeatedly");
 }
 
 void MutationGate::leave() {
@@ -36,7 +37,7 @@ bool MutationGate::wait_until_empty(Deadline deadline) {
   return running_.load(std::memory_order_seq_cst) == 0;
 }
 
-void MutationGate::ask_anew_in_child() noexcept {
+void MutationGate::revoke_in_child() noexcept {
   if (source_ == nullptr) return;
   in_child_.store(true);
   awaited_.store(false);  // so that leave() does not take the inherited mutex

@@ -1,8 +1,8 @@
-// MutationGate: every mutation passes it, so that a close can wait for those that run and make later ones ask again.
+// MutationGate: obtains the permission for each mutation and counts the running ones, so that a shutdown can wait.
 //
-// A backend is admitted once (EpochSource::admit), then a mutation costs two atomic operations here. close() makes all
-// backends ask again: what they are told then decides (the witness moves first, or the mutation is refused).
-// Thread-safety: all methods may be called from any thread. admit() runs under no lock.
+// The first mutation of a backend calls EpochSource::admit(); later ones cost only a few atomic operations. close()
+// revokes all admissions. The next admit() then updates the last-writer record or rejects the mutation.
+// Thread-safety: all methods may be called from any thread. No lock is held during admit().
 #pragma once
 
 #include <atomic>
@@ -35,14 +35,14 @@ class MutationGate {
   // Without an EpochSource everything is admitted.
   explicit MutationGate(EpochSource* source) : source_(source), generation_(source == nullptr ? 0 : 1) {}
 
-  // Errors: read_only, and the source's.
+  // Errors: those of EpochSource::admit(), unavailable (repeated concurrent closes).
   Result<Pass> enter(BackendDomain& backend);
-  // From here on every backend asks the source again.
+  // Revokes all admissions.
   void close() { generation_.fetch_add(1, std::memory_order_seq_cst); }
-  // Waits until no mutation runs; false at the deadline. Those that were admitted after close() are waited for as well.
+  // Waits until no mutation is running, including those admitted after close(). Returns false at the deadline.
   bool wait_until_empty(Deadline deadline);
-  // In a child of fork(): what the parent was admitted to it is not. Takes no lock.
-  void ask_anew_in_child() noexcept;
+  // Revokes the admissions that a child of fork() inherited. Takes no lock.
+  void revoke_in_child() noexcept;
 
  private:
   void leave();

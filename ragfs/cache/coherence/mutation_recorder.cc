@@ -21,7 +21,7 @@ MutationCommit MutationRecorder::commit(std::span<const AffectedObject> objects,
       table_.end(object.record, object.kind, sequence);
     }
     fills_.close_flight(object.key, object.kind);
-    if (ends_absence(object.kind)) negatives_.forget(object.record.trail.self());
+    if (invalidates_negative_entry(object.kind)) negatives_.erase(object.record.trail.self());
     has_subtree = has_subtree || object.kind == ObjectKind::subtree;
   }
   if (has_subtree) negatives_.clear();

@@ -11,12 +11,12 @@ constexpr PathSeeds kSeeds{.root_id = 11, .text = 12};
 
 RecordPath record_of(const std::string& path) { return RecordPath(kSeeds, PathView::from_normal(path)); }
 PathTrail seeded_trail(const std::string& path) { return PathTrail(kSeeds, PathView::from_normal(path)); }
-// Whether an object that was noted with `clock` still passes.
-bool untouched_since(const MutationTable& table, uint64_t clock, const std::string& path, ObjectKind kind) {
+// True if an entry validated at `clock` can be served without reading the records.
+bool unchanged_since(const MutationTable& table, uint64_t clock, const std::string& path, ObjectKind kind) {
   const uint64_t key_hash = hash_of_kind(hash64(path, kSeeds.text), kind);
-  const bool untouched = clock >= table.newest_touch_in_shard(kSeeds.root_id, PathView::from_normal(path), key_hash);
-  EXPECT_TRUE(untouched || clock < table.newest_touch(key_hash)) << "the first look refuses more, never less";
-  return untouched;
+  const bool unchanged = clock >= table.last_mutation_in_shard(kSeeds.root_id, PathView::from_normal(path), key_hash);
+  EXPECT_TRUE(unchanged || clock < table.last_mutation(key_hash)) << "last_mutation() must be at least as strict";
+  return unchanged;
 }
 
 uint64_t mutate(MutationTable& table, const std::string& path, ObjectKind kind) {
@@ -27,15 +27,15 @@ uint64_t mutate(MutationTable& table, const std::string& path, ObjectKind kind) 
   return value;
 }
 
-TEST(MutationTable, AnEmptyTableRefusesNothing) {
+TEST(MutationTable, EmptyTableInvalidatesNothing) {
   const MutationTable table;
-  const Observation seen = table.observe(seeded_trail("/a/b"), ObjectKind::file);
-  EXPECT_TRUE(seen.exact);
-  EXPECT_FALSE(seen.running());
-  EXPECT_EQ(seen.newest(), 0U);
+  const Observation records = table.observe(seeded_trail("/a/b"), ObjectKind::file);
+  EXPECT_TRUE(records.exact);
+  EXPECT_FALSE(records.running());
+  EXPECT_EQ(records.newest(), 0U);
 }
 
-TEST(MutationTable, APathRecordIsOfItsPathAndKindAlone) {
+TEST(MutationTable, PathRecordCoversOnlyItsPathAndKind) {
   MutationTable table;
   const uint64_t value = mutate(table, "/a/b", ObjectKind::file);
   EXPECT_EQ(table.observe_exactly(seeded_trail("/a/b"), ObjectKind::file).newest(), value);
@@ -45,7 +45,7 @@ TEST(MutationTable, APathRecordIsOfItsPathAndKindAlone) {
   EXPECT_GE(table.observe(seeded_trail("/a/b"), ObjectKind::file).newest(), value);
 }
 
-TEST(MutationTable, ASubtreeRecordCoversAllBelowAndNoNeighbour) {
+TEST(MutationTable, SubtreeRecordCoversOnlyDescendants) {
   MutationTable table;
   const uint64_t value = mutate(table, "/a/b", ObjectKind::subtree);
   for (const char* path : {"/a/b", "/a/b/c", "/a/b/c/d/e"}) {
@@ -59,7 +59,7 @@ TEST(MutationTable, ASubtreeRecordCoversAllBelowAndNoNeighbour) {
   }
 }
 
-TEST(MutationTable, ARunningSubtreeShowsBelowIt) {
+TEST(MutationTable, RunningSubtreeMutationCoversDescendants) {
   MutationTable table;
   table.begin(record_of("/a"), ObjectKind::subtree);
   EXPECT_TRUE(table.observe_exactly(seeded_trail("/a/b/c"), ObjectKind::file).running());
@@ -70,16 +70,15 @@ TEST(MutationTable, ARunningSubtreeShowsBelowIt) {
   EXPECT_EQ(table.subtree_records(), 0U);
 }
 
-// An object that was judged passes until something that covers it happens.
-TEST(MutationTable, EachMutationThatCoversThePathOutdatesItsNote) {
+TEST(MutationTable, CoveringMutationForcesANewValidation) {
   MutationTable table;
   const std::string file = "/acct/resources/r/d/f";
-  const auto clock_at_look = [&] { return table.observe_exactly(seeded_trail(file), ObjectKind::file).clock; };
-  const auto untouched_since = [&](uint64_t clock) {
-    return ragfs::untouched_since(table, clock, file, ObjectKind::file);
+  const auto validate = [&] { return table.observe_exactly(seeded_trail(file), ObjectKind::file).clock; };
+  const auto unchanged_since = [&](uint64_t clock) {
+    return ragfs::unchanged_since(table, clock, file, ObjectKind::file);
   };
-  EXPECT_FALSE(untouched_since(0)) << "an object that was never judged";
-  uint64_t noted = clock_at_look();
+  EXPECT_FALSE(unchanged_since(0)) << "an entry that was never validated";
+  uint64_t validated_at = validate();
   struct Step {
     const char* path;
     ObjectKind kind;
@@ -88,47 +87,48 @@ TEST(MutationTable, EachMutationThatCoversThePathOutdatesItsNote) {
        {Step{"/acct/resources/r/d/f", ObjectKind::file}, Step{"/acct/resources/r/d", ObjectKind::subtree},
         Step{"/acct/resources/r", ObjectKind::subtree}, Step{"/acct/resources", ObjectKind::subtree},
         Step{"/acct", ObjectKind::subtree}, Step{"/", ObjectKind::subtree}}) {
-    EXPECT_TRUE(untouched_since(noted));
+    EXPECT_TRUE(unchanged_since(validated_at));
     table.begin(record_of(step.path), step.kind);
-    EXPECT_FALSE(untouched_since(clock_at_look())) << step.path << " runs";
-    const uint64_t noted_meanwhile = clock_at_look();
+    EXPECT_FALSE(unchanged_since(validate())) << step.path << " is running";
+    const uint64_t validated_during = validate();
     table.end(record_of(step.path), step.kind, table.advance_clock());
-    EXPECT_FALSE(untouched_since(noted)) << step.path;
-    EXPECT_FALSE(untouched_since(noted_meanwhile)) << step.path;
-    noted = clock_at_look();
+    EXPECT_FALSE(unchanged_since(validated_at)) << step.path;
+    EXPECT_FALSE(unchanged_since(validated_during)) << step.path;
+    validated_at = validate();
   }
   table.begin(record_of(file), ObjectKind::file);
   table.abandon(record_of(file), ObjectKind::file);
-  EXPECT_TRUE(untouched_since(noted)) << "an abandoned mutation changed nothing";
+  EXPECT_TRUE(unchanged_since(validated_at)) << "an abandoned mutation changed nothing";
 }
 
-// What was judged stays judged while its neighbours change: only few objects share a word.
-TEST(MutationTable, ANoteOutlivesChangesOfNeighbours) {
+// Few entries share a summary word.
+TEST(MutationTable, ValidationSurvivesUnrelatedMutations) {
   MutationTable table;
   const std::string dir = "/acct/resources/r/d/";
-  const uint64_t noted = mutate(table, dir + "x", ObjectKind::file);
+  const uint64_t validated_at = mutate(table, dir + "x", ObjectKind::file);
   mutate(table, dir + "0", ObjectKind::file);
   mutate(table, "/acct/resources/other", ObjectKind::subtree);
-  EXPECT_FALSE(untouched_since(table, noted, dir + "0", ObjectKind::file));
-  EXPECT_TRUE(untouched_since(table, noted, dir + "0", ObjectKind::listing)) << "another object of the same path";
+  EXPECT_FALSE(unchanged_since(table, validated_at, dir + "0", ObjectKind::file));
+  EXPECT_TRUE(unchanged_since(table, validated_at, dir + "0", ObjectKind::listing))
+      << "the listing of the same path is unaffected";
   int outdated = 0;
   for (int i = 1; i < 1'000; ++i) {
-    outdated += untouched_since(table, noted, dir + std::to_string(i), ObjectKind::file) ? 0 : 1;
+    outdated += unchanged_since(table, validated_at, dir + std::to_string(i), ObjectKind::file) ? 0 : 1;
   }
   EXPECT_LT(outdated, 10);
 }
 
-// A record whose value was taken before another mutation's: a clock noted in between must not outlive it.
-TEST(MutationTable, ARecordThatComesLateOutdatesTheNote) {
+// The record's sequence number is older than the validation, but the record is set after it.
+TEST(MutationTable, LateRecordForcesANewValidation) {
   for (const ObjectKind kind : {ObjectKind::file, ObjectKind::subtree}) {
     MutationTable table;
     const std::string file = "/acct/resources/r/d/f";
     const uint64_t value = table.advance_clock();
     mutate(table, "/acct/resources/r", ObjectKind::subtree);
-    const uint64_t noted = table.observe_exactly(seeded_trail(file), ObjectKind::file).clock;
-    EXPECT_TRUE(untouched_since(table, noted, file, ObjectKind::file));
+    const uint64_t validated_at = table.observe_exactly(seeded_trail(file), ObjectKind::file).clock;
+    EXPECT_TRUE(unchanged_since(table, validated_at, file, ObjectKind::file));
     table.record(record_of(file), kind, value);
-    EXPECT_FALSE(untouched_since(table, noted, file, ObjectKind::file));
+    EXPECT_FALSE(unchanged_since(table, validated_at, file, ObjectKind::file));
   }
 }
 
@@ -151,7 +151,7 @@ TEST(MutationTable, PathRecordsFoldInsideTheirScope) {
   EXPECT_EQ(table.observe_exactly(seeded_trail("/acct"), ObjectKind::listing).newest(), 0U);
 }
 
-TEST(MutationTable, WhatCannotFoldOverflowsAndAResetKeepsWhatRuns) {
+TEST(MutationTable, UnfoldableRecordsOverflowAndResetKeepsRunningOnes) {
   MutationTable table({.max_path_records = 4, .max_subtree_records = 4, .max_marked_keys = 2});
   for (int i = 0; i < 12; ++i) mutate(table, "/account" + std::to_string(i), ObjectKind::file);
   EXPECT_TRUE(table.overflowed());
@@ -161,7 +161,7 @@ TEST(MutationTable, WhatCannotFoldOverflowsAndAResetKeepsWhatRuns) {
   EXPECT_EQ(table.path_records(), 1U);
   EXPECT_TRUE(table.observe_exactly(seeded_trail("/running"), ObjectKind::file).running());
   const uint64_t clock = table.clock();
-  EXPECT_GT(table.advance_clock(), clock) << "the clock never restarts inside a life";
+  EXPECT_GT(table.advance_clock(), clock) << "the clock never restarts within a run";
 }
 
 TEST(MutationTable, MarksOverflowAndNeverFold) {
@@ -180,7 +180,7 @@ TEST(MutationTable, MarksOverflowAndNeverFold) {
   EXPECT_FALSE(table.overflowed());
 }
 
-TEST(MutationTable, ARecordIsDroppedByItsOwnValueOnly) {
+TEST(MutationTable, DropRequiresTheCurrentValue) {
   MutationTable table;
   const uint64_t first = mutate(table, "/f", ObjectKind::file);
   const uint64_t second = mutate(table, "/f", ObjectKind::file);

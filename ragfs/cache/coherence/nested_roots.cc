@@ -23,20 +23,20 @@ std::shared_ptr<NestedRoot> NestedRoots::add(std::string prefix) {
   return root;
 }
 
-NestedRoots::Marked NestedRoots::mark(PathView path, bool below) {
+NestedRoots::Marked NestedRoots::mark(PathView path, bool recursive) {
   Marked marked;
   if (!any()) return marked;
   const ForkSafeLock lock(mutex_);
   for (const std::weak_ptr<NestedRoot>& known : roots_) {
     std::shared_ptr<NestedRoot> root = known.lock();
     if (root == nullptr) continue;
-    const bool leaves = below ? at_or_below(root->prefix_, path) : root->prefix_ == path.text();
-    if (leaves && !root->moved_.exchange(true)) marked.push_back(std::move(root));
+    const bool moves = recursive ? at_or_below(root->prefix_, path) : root->prefix_ == path.text();
+    if (moves && !root->moved_.exchange(true)) marked.push_back(std::move(root));
   }
   return marked;
 }
 
-void NestedRoots::come_back(const Marked& marked) {
+void NestedRoots::unmark(const Marked& marked) {
   for (const std::shared_ptr<NestedRoot>& root : marked) root->moved_.store(false);
 }
 

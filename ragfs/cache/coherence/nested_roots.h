@@ -1,11 +1,14 @@
-// NestedRoots: the mounts whose root lies below the root of the backend identity that they share.
+// NestedRoots: tracks the mounts whose root is a subdirectory of a shared backend identity, and detects when such a
+// root is moved.
 //
-// Such a mount names its objects by the identity and the path of its root in it. That holds while the root stays where
-// it was; a rename, or a removal, of a directory at or above it ends that for good: the mount still shows the directory
-// it opened, wherever that is now. From then on its reads are not cached and its mutations refuse everything of the
-// identity. What makes this safe is the order: who moves a root says so under the mutation lock, after its running
-// marks and before the backend does it; who asks has begun its fill or taken its lock before it asks.
-// Not for: directories that are moved behind the cache. Thread-safety: all methods may be called from any thread.
+// A nested mount builds its cache keys from the identity and the path of its root. Renaming or removing that root, or
+// an ancestor, makes these keys wrong permanently, because the mount keeps using the directory that it opened. The
+// mount then stops caching, and each of its mutations invalidates the whole identity.
+//
+// The order of steps makes this safe. A mutation marks the root under its lock, after setting its running marks and
+// before the backend call. Other calls check moved() after registering their fill or taking their lock. Moves by other
+// programs are not detected.
+// Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <atomic>
@@ -13,8 +16,8 @@
 #include <string>
 #include <vector>
 
-#include "ragfs/path.h"
 #include "ragfs/base/sync.h"
+#include "ragfs/path.h"
 
 namespace ragfs {
 
@@ -32,22 +35,22 @@ class NestedRoot {
 
 class NestedRoots {
  public:
-  // Those that a call has marked: come_back() takes the mark away again.
+  // The roots that one call has marked as moved.
   using Marked = std::vector<std::shared_ptr<NestedRoot>>;
 
-  // The root at `prefix`, until the last holder lets it go.
+  // Tracks the root at `prefix` for as long as the result is alive.
   std::shared_ptr<NestedRoot> add(std::string prefix);
-  // A directory leaves its place with all below it: marks the roots at and below `path`.
-  Marked leave_with_all_below(PathView path) { return mark(path, true); }
-  // An empty directory leaves its place: a root can only be that directory itself.
-  Marked leave(PathView path) { return mark(path, false); }
-  // False: there never was one.
+  // Marks the roots at and below `path`.
+  Marked mark_subtree_moved(PathView path) { return mark(path, true); }
+  // Marks only a root at `path`. This is enough for operations that require an empty directory.
+  Marked mark_moved(PathView path) { return mark(path, false); }
+  // False if no root was ever added.
   bool any() const { return any_.load(std::memory_order_relaxed); }
-  // The backend did nothing, for certain. Under the same lock as the mark.
-  static void come_back(const Marked& marked);
+  // Undoes the marks after a backend call that certainly had no effect. The caller still holds the mutation lock.
+  static void unmark(const Marked& marked);
 
  private:
-  Marked mark(PathView path, bool below);
+  Marked mark(PathView path, bool recursive);
 
   std::atomic<bool> any_{false};
   Mutex mutex_;

@@ -8,12 +8,12 @@
 namespace ragfs {
 namespace {
 
-bool lies_in(const BackendDomain& inner, const BackendDomain& outer) {
+bool is_inside(const BackendDomain& inner, const BackendDomain& outer) {
   return std::ranges::find(inner.use.enclosing, outer.identity_hash) != inner.use.enclosing.end();
 }
 
 bool overlap(const BackendDomain& a, const BackendDomain& b) {
-  return (lies_in(a, b) || lies_in(b, a)) && rule_enabled(Rule::kOverlappingRoots);
+  return (is_inside(a, b) || is_inside(b, a)) && rule_enabled(Rule::kOverlappingRoots);
 }
 
 }  // namespace
@@ -27,15 +27,15 @@ void OverlappingRoots::mounted(const std::shared_ptr<BackendDomain>& backend) {
   for (Root& root : roots_) {
     const std::shared_ptr<BackendDomain> other = root.backend.lock();
     if (!other || !overlap(*backend, *other)) continue;
-    root.changed_untold = true;
+    root.may_be_stale = true;
     other->saw_all_mutations.store(false);
     if (root.mounts == 0) continue;
-    own->changed_untold = true;
+    own->may_be_stale = true;
     backend->saw_all_mutations.store(false);
     other->overlaps.fetch_add(1);
     backend->overlaps.fetch_add(1);
   }
-  if (own->changed_untold) refuse_(*backend);
+  if (own->may_be_stale) invalidate_(*backend);
 }
 
 void OverlappingRoots::unmounted(BackendDomain& backend) {
@@ -46,7 +46,7 @@ void OverlappingRoots::unmounted(BackendDomain& backend) {
   for (Root& root : roots_) {
     const std::shared_ptr<BackendDomain> other = root.backend.lock();
     if (!other || root.mounts == 0 || !overlap(backend, *other)) continue;
-    refuse_(*other);  // before it is served from again
+    invalidate_(*other);  // before its hits resume
     other->overlaps.fetch_sub(1);
     backend.overlaps.fetch_sub(1);
   }

@@ -1,9 +1,9 @@
-// OverlappingRoots: the identities that are mounted in this process, and which of them lie in one another.
+// OverlappingRoots: detects mounted backend identities of this process that contain one another.
 //
-// One configuration names the files of such mounts alike (nested_roots.h). Clients that know nothing of each other
-// cannot: each names them by its own root, and a mutation through one would tell the other's objects nothing. So
-// neither is served from the cache as long as both are mounted, and what was cached before is refused afterwards.
-// Not for: other processes (lives/identity_lock.h). Thread-safety: all methods may be called from any thread.
+// Mounts of one configuration share an identity in that case (nested_roots.h), but those of independent clients do not.
+// A mutation through one identity would then leave the other's entries stale. So neither is served from the cache while
+// both are mounted, and their earlier entries are invalidated. For other processes, see recovery/identity_lock.h.
+// Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <functional>
@@ -18,10 +18,11 @@ struct BackendDomain;
 
 class OverlappingRoots {
  public:
-  // `refuse`: everything that was cached of an identity until now.
-  explicit OverlappingRoots(std::function<void(const BackendDomain&)> refuse) : refuse_(std::move(refuse)) {}
+  // `invalidate` must invalidate all existing entries of an identity.
+  explicit OverlappingRoots(std::function<void(const BackendDomain&)> invalidate)
+      : invalidate_(std::move(invalidate)) {}
 
-  // One more mount of it, which has served and changed nothing yet; and one less, which does not any more.
+  // Call these before a mount's first operation and after its last one.
   void mounted(const std::shared_ptr<BackendDomain>& backend);
   void unmounted(BackendDomain& backend);
 
@@ -29,11 +30,11 @@ class OverlappingRoots {
   struct Root {
     std::weak_ptr<BackendDomain> backend;
     size_t mounts = 0;
-    bool changed_untold = false;  // it may have been, by another name, since it was cached
+    bool may_be_stale = false;  // files may have been changed through an overlapping identity
   };
-  const std::function<void(const BackendDomain&)> refuse_;
+  const std::function<void(const BackendDomain&)> invalidate_;
   Mutex mutex_;
-  // Also those that were mounted once, as their objects may be there still: until the domain lets them go.
+  // Unmounted identities stay here until the BackendRegistry drops them, because their entries may still be cached.
   std::vector<Root> roots_ RAGFS_GUARDED_BY(mutex_);
 };
 

@@ -1,9 +1,9 @@
-// PathTrail: the ids of a path and of all its ancestors, computed in one pass over its text.
+// PathTrail: the IDs (hashes) of a path and all its ancestors, for lookups in the mutation table.
 //
-// For: looking a path and everything above it up in the mutation table without hashing each prefix again: the id of
-// each of the first sixteen is the hash of its path's text, that of a deeper one the hash of its name seeded with its
-// parent's id (so that the work stays linear). Ids are seeded per process (an attacker cannot build collisions) and per
-// backend identity. Not for: cache keys, which must be the same in the next process (KeySpace). Thread-safety: values.
+// Each of the first sixteen IDs is the hash of its whole path. A deeper ID is the hash of its name, seeded with its
+// parent's ID, which keeps the work linear. The seed is secret and differs per backend identity, so an attacker cannot
+// construct collisions. Cache keys must be stable across processes and come from KeySpace instead.
+// Thread-safety: a value.
 #pragma once
 
 #include <array>
@@ -15,10 +15,10 @@
 
 namespace ragfs {
 
-// Where the hashes of a backend's paths begin.
+// The hash seeds of one backend identity.
 struct PathSeeds {
-  uint64_t root_id = 0;  // of the ids: this process's secret
-  uint64_t text = 0;     // of text_hash(): KeySpace::text_seed(), so that a hit hashes its path's text once
+  uint64_t root_id = 0;  // the ID of the root, and the secret seed of the other IDs
+  uint64_t text = 0;     // KeySpace::text_seed(), so that text_hash() also yields the key's hash
 };
 
 class PathTrail {
@@ -34,7 +34,7 @@ class PathTrail {
   uint64_t operator[](size_t index) const noexcept { return ids()[index]; }
   uint64_t self() const noexcept { return ids()[size_ - 1]; }
   const uint64_t* ids() const noexcept { return spilled_.empty() ? inline_.data() : spilled_.data(); }
-  // Of the path's whole text.
+  // The hash of the whole path with PathSeeds::text.
   uint64_t text_hash() const noexcept { return text_hash_; }
 
  private:
@@ -42,7 +42,7 @@ class PathTrail {
 
   size_t size_ = 1;
   uint64_t text_hash_ = 0;
-  std::array<uint64_t, kInlineIds> inline_;  // not zeroed: a trail is made on every hit
+  std::array<uint64_t, kInlineIds> inline_;  // left uninitialized for speed
   std::vector<uint64_t> spilled_;
 };
 

@@ -33,7 +33,7 @@ TEST(PathTrail, DifferentPathsAndRootsHaveDifferentIds) {
   EXPECT_EQ(ids.size(), 3 * paths.size());
 }
 
-// Paths deeper than what is kept inline behave the same, around the border too.
+// Covers the boundary between inline and heap storage.
 TEST(PathTrail, DeepPathsKeepAllIds) {
   for (size_t depth = 1; depth <= 200; ++depth) {
     std::string path;

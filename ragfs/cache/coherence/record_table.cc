@@ -8,12 +8,12 @@
 
 namespace ragfs {
 
-RecordTable::RecordTable(std::atomic<uint64_t>& population)
-    : population_(population), buckets_(std::make_unique<Bucket[]>(kBuckets)) {}
+RecordTable::RecordTable(std::atomic<uint64_t>& total_records)
+    : total_records_(total_records), buckets_(std::make_unique<Bucket[]>(kBuckets)) {}
 
 RecordTable::~RecordTable() {
   for (size_t i = 0; i < kBuckets; ++i) {
-    // One by one: the default destruction of a long chain recurses.
+    // Iterate, because the default destructor would recurse along the chain.
     std::unique_ptr<Record> head = std::move(buckets_[i].head);
     while (head) head = std::move(head->next);
   }
@@ -34,7 +34,7 @@ RecordTable::Record& RecordTable::find_or_add(Bucket& bucket, const RecordName& 
   record->next = std::move(bucket.head);
   bucket.head = std::move(record);
   size_.fetch_add(1, std::memory_order_relaxed);
-  population_.fetch_add(1, std::memory_order_seq_cst);
+  total_records_.fetch_add(1, std::memory_order_seq_cst);
   return *bucket.head;
 }
 
@@ -72,7 +72,7 @@ void RecordTable::end(const RecordName& name, uint64_t value) {
   publish(bucket);
 }
 
-void RecordTable::unmark(uint64_t id) {
+void RecordTable::abandon(uint64_t id) {
   MutexLock lock(stripe_of(id));
   Bucket& bucket = buckets_[index_of(id)];
   Record* record = find(bucket, id);
@@ -103,25 +103,25 @@ void RecordTable::mark(const RecordName& name, int64_t until_ns, uint64_t epoch)
 }
 
 size_t RecordTable::expire_marks(int64_t now_ns) {
-  return unmark_if([now_ns](const Record& at) { return at.marked_until_ns <= now_ns; });
+  return clear_marks_if([now_ns](const Record& at) { return at.marked_until_ns <= now_ns; });
 }
 
-void RecordTable::drop_marks_but(uint64_t epoch) {
-  unmark_if([epoch](const Record& at) { return at.marked_epoch != epoch; });
+void RecordTable::drop_marks_except(uint64_t epoch) {
+  clear_marks_if([epoch](const Record& at) { return at.marked_epoch != epoch; });
 }
 
-size_t RecordTable::unmark_if(const std::function<bool(const Record&)>& over) {
+size_t RecordTable::clear_marks_if(const std::function<bool(const Record&)>& should_clear) {
   for (size_t stripe = 0; stripe < kStripes && marked() > 0; ++stripe) {
     MutexLock lock(stripes_[stripe]);
     for (size_t i = stripe; i < kBuckets; i += kStripes) {
       Bucket& bucket = buckets_[i];
       if (!bucket.head) continue;
       for (Record* at = bucket.head.get(); at != nullptr; at = at->next.get()) {
-        if (at->marked_until_ns == 0 || !over(*at)) continue;
+        if (at->marked_until_ns == 0 || !should_clear(*at)) continue;
         at->marked_until_ns = 0;
         marked_.fetch_sub(1, std::memory_order_relaxed);
       }
-      // A mark without a mutation left a record of value 0; it refuses nothing and can go.
+      // A record that only held a mark is no longer needed.
       remove_if(bucket, [](const Record& at) { return at.value == 0 && at.running == 0 && at.marked_until_ns == 0; });
       publish(bucket);
     }
@@ -134,11 +134,11 @@ bool RecordTable::droppable(const Record& record) const {
   return record.marked_until_ns == 0 || !rule_enabled(Rule::kDropOnlyUnmarked);
 }
 
-size_t RecordTable::remove_if(Bucket& bucket, const std::function<bool(const Record&)>& gone) {
+size_t RecordTable::remove_if(Bucket& bucket, const std::function<bool(const Record&)>& should_remove) {
   size_t removed = 0;
   std::unique_ptr<Record>* link = &bucket.head;
   while (*link) {
-    if (!gone(**link)) {
+    if (!should_remove(**link)) {
       link = &(*link)->next;
       continue;
     }
@@ -149,7 +149,7 @@ size_t RecordTable::remove_if(Bucket& bucket, const std::function<bool(const Rec
   if (removed > 0) {
     publish(bucket);
     size_.fetch_sub(removed, std::memory_order_relaxed);
-    population_.fetch_sub(removed, std::memory_order_seq_cst);
+    total_records_.fetch_sub(removed, std::memory_order_seq_cst);
   }
   return removed;
 }
@@ -174,13 +174,13 @@ size_t RecordTable::drop_through(uint64_t through) {
   return dropped;
 }
 
-std::optional<std::vector<RecordSnapshot>> RecordTable::snapshot(size_t most) const {
+std::optional<std::vector<RecordSnapshot>> RecordTable::snapshot(size_t max_records) const {
   std::vector<RecordSnapshot> records;
   for (size_t stripe = 0; stripe < kStripes && size() > 0; ++stripe) {
     MutexLock lock(stripes_[stripe]);
     for (size_t i = stripe; i < kBuckets; i += kStripes) {
       for (const Record* at = buckets_[i].head.get(); at != nullptr; at = at->next.get()) {
-        if (at->running > 0 || records.size() >= most) return std::nullopt;
+        if (at->running > 0 || records.size() >= max_records) return std::nullopt;
         records.push_back({at->id, at->value, at->marked_until_ns, at->ancestors});
       }
     }

@@ -1,14 +1,14 @@
-// RecordTable: for each recently mutated path, the clock value of its last mutation and how many mutations run now.
+// RecordTable: a hash table of records. A record holds the sequence number of a path's last mutation (its value), the
+// number of running mutations, and possibly an unknown-put mark. MutationTable has one for paths and one for subtrees.
 //
-// Two of them make up the mutation table (mutation_table.h): one for exact objects, one for subtrees.
+// Each of the 65,536 buckets has a chain of records, guarded by one of 256 striped mutexes, and an atomic word {running
+// mutations : 16 | highest value : 48} that summarizes the chain. Readers load only the word. It may be too strict but
+// never too lax, and exact() resolves the difference.
 //
-// Layout and memory order. 65,536 buckets. Each has an atomic word, {running marks : 16 | greatest value : 48}, over
-// the records that hash to it, and a chain of records guarded by one of 256 stripe mutexes. A reader looks at the word
-// alone (one acquire load); because several ids share a bucket the word may be too strict, never too lax, and the
-// reader then asks exact(), which takes the stripe. Writers change the chain and then publish the word with a
-// sequentially consistent store while holding the stripe: a reader that sees the word of a dropped record also sees the
-// provider erase that let it go. Bounds: the caller bounds the number of records (MutationTable folds). Thread-safety:
-// all methods may be called from any thread. No method blocks for longer than a short critical section.
+// Writers change the chain and then store the word (sequentially consistent) while holding the mutex. A reader that
+// sees a record as dropped therefore also sees the provider delete that allowed the drop.
+// Bounds: MutationTable limits the number of records.
+// Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <array>
@@ -25,7 +25,7 @@
 
 namespace ragfs {
 
-// What a look-up says: objects with a stamp below `value` are stale, and while `running` nothing may be served.
+// Entries with a sequence number below `value` are stale. While `running` is set, no entry may be served.
 struct RecordBound {
   uint64_t value = 0;
   bool running = false;
@@ -36,7 +36,7 @@ struct RecordBound {
   }
 };
 
-// Who a record is for. `ancestors` are the ids above it that lie inside its scope, outermost first: where it may fold.
+// Identifies a record. `ancestors` are the IDs that it can fold into, outermost first.
 struct RecordName {
   uint64_t id = 0;
   std::span<const uint64_t> ancestors;
@@ -44,48 +44,46 @@ struct RecordName {
 
 class RecordTable {
  public:
-  // Adds its number of records to `population`, which must outlive it.
-  explicit RecordTable(std::atomic<uint64_t>& population);
+  // Keeps its size added to `total_records`, which must outlive it.
+  explicit RecordTable(std::atomic<uint64_t>& total_records);
   ~RecordTable();
   RecordTable(const RecordTable&) = delete;
   RecordTable& operator=(const RecordTable&) = delete;
 
-  // The bucket's bound: never laxer than exact(). No lock.
+  // Lock-free, and at least as strict as exact().
   RecordBound bucket(uint64_t id) const noexcept {
     const uint64_t word = buckets_[index_of(id)].word.load(std::memory_order_acquire);
     return {word & kValueMask, (word >> kValueBits) != 0};
   }
   RecordBound exact(uint64_t id) const;
 
-  // A mutation of `name` begins.
+  // Adds a running mutation.
   void begin(const RecordName& name);
-  // It ends: the record becomes max(record, value), the running mark goes, in one step for readers.
+  // Raises the record to `value` and removes one running mutation. Readers see both changes together.
   void end(const RecordName& name, uint64_t value);
-  // Takes the running mark off without a record, for a mutation that never reached the backend.
-  void unmark(uint64_t id);
-  // Sets a record without a running mark: ancestors known only afterwards, folds.
+  // Removes one running mutation without changing the value.
+  void abandon(uint64_t id);
+  // Raises the record to `value` without changing the running count.
   void set(const RecordName& name, uint64_t value);
 
-  // A put of an object of `epoch` has an unknown outcome: the record is kept (made, if there is none) until `until_ns`
-  // or drop_marks_but() with another epoch.
+  // Marks a put of `epoch` with an unknown outcome. Creates the record if necessary and keeps it until the monotonic
+  // time `until_ns`, or until drop_marks_except() with another epoch.
   void mark(const RecordName& name, int64_t until_ns, uint64_t epoch);
-  // Takes marks off that end at or before `now_ns`; the number left.
+  // Removes the marks that end at or before `now_ns`. Returns the number of remaining marks.
   size_t expire_marks(int64_t now_ns);
-  // Takes off the marks of every epoch but one.
-  void drop_marks_but(uint64_t epoch);
+  void drop_marks_except(uint64_t epoch);
 
-  // Drops the record if its value is still `value`, nothing runs and it is not marked. True when it is gone.
+  // Drops the record if it still has `value` and is neither running nor marked. Returns true if it did.
   bool drop(uint64_t id, uint64_t value);
-  // Drops every record for which that holds and value <= `through`.
+  // Drops all records up to `through` that are neither running nor marked. Returns their number.
   size_t drop_through(uint64_t through);
-  // Up to `limit` records that may fold (not running, not marked, with an ancestor in their scope) go to `fold`, which
-  // sets the parent; each is dropped afterwards unless it changed. Returns how many were dropped.
-  // `fold` runs without a lock of this table.
+  // Folds up to `limit` records that have an ancestor and are neither running nor marked. For each one, calls `fold`
+  // without a lock to set the parent, then drops the record unless it has changed. Returns the number dropped.
   size_t fold(size_t limit, const std::function<void(const RecordName& parent, uint64_t value)>& fold);
 
-  // All records; nothing when a mutation runs, or when there are more than `most`.
-  std::optional<std::vector<RecordSnapshot>> snapshot(size_t most) const;
-  // Puts a record of an earlier life back, marked for objects of `epoch` if it was.
+  // Empty if a mutation is running or there are more than `max_records`.
+  std::optional<std::vector<RecordSnapshot>> snapshot(size_t max_records) const;
+  // Restores a record of the previous run. Its mark, if any, is assigned to `epoch`.
   void restore(const RecordSnapshot& record, uint64_t epoch);
 
   size_t size() const noexcept { return size_.load(std::memory_order_relaxed); }
@@ -95,7 +93,7 @@ class RecordTable {
   static constexpr unsigned kBucketBits = 16;
   static constexpr size_t kBuckets = size_t{1} << kBucketBits;
   static constexpr size_t kStripes = 256;
-  static constexpr unsigned kValueBits = 48;  // 2.8e14 mutations in one life
+  static constexpr unsigned kValueBits = 48;  // enough for 2.8e14 mutations
   static constexpr uint64_t kValueMask = (uint64_t{1} << kValueBits) - 1;
 
   struct Record {
@@ -118,12 +116,12 @@ class RecordTable {
   Record& find_or_add(Bucket& bucket, const RecordName& name);
   bool droppable(const Record& record) const;
   static void publish(Bucket& bucket);
-  // Takes off the marks for which `over` says so; the number left.
-  size_t unmark_if(const std::function<bool(const Record&)>& over);
-  // Removes records of one bucket for which `gone` says so; the stripe is held.
-  size_t remove_if(Bucket& bucket, const std::function<bool(const Record&)>& gone);
+  // Returns the number of remaining marks.
+  size_t clear_marks_if(const std::function<bool(const Record&)>& should_clear);
+  // The caller holds the bucket's mutex. Returns the number of removed records.
+  size_t remove_if(Bucket& bucket, const std::function<bool(const Record&)>& should_remove);
 
-  std::atomic<uint64_t>& population_;
+  std::atomic<uint64_t>& total_records_;
   std::atomic<size_t> size_{0};
   std::atomic<size_t> marked_{0};
   std::atomic<size_t> fold_cursor_{0};

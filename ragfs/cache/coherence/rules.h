@@ -53,7 +53,7 @@ enum class Rule : uint8_t {
   kFlightRecords,
   kNoJoinWhileRunning,
   kFollowerRecheck,
-  // Letting records go (3.5)
+  // Dropping records (3.5)
   kSecondErase,
   kRecordsSurviveFailedErase,
   kEraseSettlesOwnValue,
@@ -83,7 +83,7 @@ enum class Rule : uint8_t {
   kRevalidate,
   kVersionBeforeBytes,
   kRestampIsFill,
-  // What the model leaves out: other names of a file (3.2), clocks, versions, other processes (3.6, 3.9)
+  // Not in tests/model: aliases (3.2), clocks, versions and other processes (3.6, 3.9)
   kNoPutBesideAlias,
   kMarkerIdentities,
   kWarmVerify,

@@ -1,15 +1,13 @@
-// InflightTable: at most one backend read of a key at a time.
+// InflightTable: single-flight for backend reads. Concurrent misses of one key share one read, called a flight.
 //
-// A miss leads or joins. The leader reads the backend; followers share its result or its error. A flight may be joined
-// only by readers that saw no record newer than its start: a mutation that returned before a reader began is newer than
-// every flight that read the backend before it, so nobody gets bytes from before it. A flight that may not be joined
-// any more is replaced by a new one; its followers keep the old one's result, which is right for them.
+// The first reader (the leader) reads the backend, and the others (followers) receive its result or error. A reader may
+// join only a flight that is at least as new as every record it saw, so it never gets data from before a completed
+// mutation. Otherwise it leads a new flight. The old flight's followers keep the old result, which is valid for them.
 //
-// A leader that is late (past `leader_timeout_ms`) loses its entry and the next reader leads. A follower that has
-// waited out its own deadline gets a timeout and never starts a second read. A leader that ends without a result (an
-// exception in a backend) fails its followers with `internal`. Bounds: at most `max_flights` keys; past it the role is
-// `overflow` and the reader goes through a gate of its own. Thread-safety: all methods may be called from any thread.
-// No lock is held while a leader reads.
+// A leader is also replaced after `leader_timeout_ms`. A follower that times out does not start a second read. If a
+// leader ends without a result, its followers get the error `internal`.
+// Bounds: at most `max_flights` keys. Further readers get the role `overflow` and read the backend directly.
+// Thread-safety: all methods may be called from any thread. No lock is held while a leader reads.
 #pragma once
 
 #include <array>
@@ -21,19 +19,19 @@
 #include <utility>
 #include <vector>
 
-#include "ragfs/error.h"
 #include "ragfs/base/latency_histogram.h"
 #include "ragfs/base/one_shot_event.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/cache/coherence/rules.h"
+#include "ragfs/error.h"
 
 namespace ragfs {
 
 struct InflightLimits {
   size_t max_flights = 4096;
   int64_t leader_timeout_ms = 30'000;    // a leader older than this is replaced
-  int64_t follower_timeout_ms = 30'000;  // longest wait of a follower whose call has no deadline of its own
+  int64_t follower_timeout_ms = 30'000;  // maximum wait of a follower
 };
 
 struct InflightCounts {
@@ -46,39 +44,38 @@ struct InflightCounts {
   std::atomic<uint64_t> overflows{0};
 };
 
-// What a flight reads. Its table is of one kind of object.
+// Files and listings have separate tables, so the key needs no kind.
 struct FlightKey {
   uint64_t hash = 0;  // of the object's cache key
   uint64_t identity_hash = 0;
-  std::string_view path;  // must stay readable until the leader's hold is gone
+  std::string_view path;  // must stay valid until the Lead is destroyed
 
   friend bool operator==(const FlightKey&, const FlightKey&) = default;
 };
 
-// One backend read and those who wait for it. T is what the read returns; it is copied to every follower (Bytes and
-// shared pointers copy cheaply).
+// One backend read. Its result is copied to every follower, so T should be cheap to copy.
 template <typename T>
 class Flight {
  public:
   Flight(const FlightKey& key, uint64_t start, uint64_t epoch, int64_t began_ns)
       : key_(key), start_(start), epoch_(epoch), began_ns_(began_ns) {}
 
-  // The first call counts. By the leader alone. `aliased`: what was read has other names, whose mutations leave no
-  // record over this one.
+  // Called only by the leader; later calls are ignored. `aliased`: the path has other names, whose mutations leave no
+  // record for it.
   void publish(const Result<T>& result, bool aliased) {
     if (done_.is_set()) return;
     result_.emplace(result);
     aliased_.store(aliased, std::memory_order_relaxed);
     done_.set();
   }
-  // True when the result is there; false when the deadline passed before.
+  // Returns false at the deadline.
   bool wait(Deadline deadline) { return done_.wait_until(deadline); }
-  // After a wait() that was true.
+  // Valid after wait() has returned true.
   const Result<T>& result() const { return *result_; }
   // False while there is no result.
   bool aliased() const { return done_.is_set() && aliased_.load(std::memory_order_relaxed); }
 
-  // Its path may be looked at only while the flight is in the table.
+  // The key's path is valid only while the flight is in the table.
   const FlightKey& key() const { return key_; }
   uint64_t start() const { return start_; }
   uint64_t epoch() const { return epoch_; }
@@ -90,7 +87,7 @@ class Flight {
   const uint64_t epoch_;
   const int64_t began_ns_;
   OneShotEvent done_;
-  std::optional<Result<T>> result_;  // made before done_ is set, constant afterwards
+  std::optional<Result<T>> result_;  // written before done_ is set, then constant
   std::atomic<bool> aliased_{false};
 };
 
@@ -99,7 +96,7 @@ class InflightTable {
  public:
   enum class Role : uint8_t { leader, follower, overflow };
 
-  // A leader's hold on its entry. Destroyed without publish(), it fails the followers.
+  // The leader's handle. Destroying it removes the flight, and fails the followers if nothing was published.
   class Lead {
    public:
     Lead(InflightTable* table, std::shared_ptr<Flight<T>> flight) : table_(table), flight_(std::move(flight)) {}
@@ -114,11 +111,11 @@ class InflightTable {
       if (table_ == nullptr) return;
       if (!published_) {
         table_->counts_.leaders_aborted.fetch_add(1, std::memory_order_relaxed);
-        flight_->publish(fail(ErrorCode::internal, "the read that this one had joined was aborted"), false);
+        flight_->publish(fail(ErrorCode::internal, "a concurrent read of the same path ended without a result"), false);
       }
       table_->remove(*flight_);
     }
-    // Gives followers the result at once; the entry stays until this object goes.
+    // Wakes the followers. New readers can still join until this object is destroyed.
     void publish(const Result<T>& result, bool aliased = false) {
       published_ = true;
       flight_->publish(result, aliased);
@@ -132,25 +129,25 @@ class InflightTable {
 
   struct Entry {
     Role role = Role::overflow;
-    std::shared_ptr<Flight<T>> flight;  // follower: wait on it
-    std::optional<Lead> lead;           // leader
+    std::shared_ptr<Flight<T>> flight;  // set for a follower
+    std::optional<Lead> lead;           // set for a leader
   };
 
   explicit InflightTable(InflightLimits limits = {}) : limits_(limits) {}
 
-  // `bound` is the newest record that the reader saw over the key; nothing may have been running. `start` and `epoch`
-  // are those of the fill that the reader registered in case it leads. `now_ns`: of any clock, always the same one.
-  // A flight that began `most_age_ns` ago is not joined: it would hide edits behind the cache for longer.
+  // Joins or starts a flight. `bound` is the newest record that the reader saw for the key; no mutation may have been
+  // running. `start` and `epoch` belong to the reader's fill. `now_ns` must always come from the same clock. Flights of
+  // age `max_age_ns` or more are not joined, because they could hide an external edit for too long.
   Entry enter(const FlightKey& key, uint64_t bound, uint64_t start, uint64_t epoch, int64_t now_ns,
-              int64_t most_age_ns = INT64_MAX) {
+              int64_t max_age_ns = INT64_MAX) {
     Shard& shard = shard_of(key.hash);
     MutexLock lock(shard.mutex);
-    if (Place* const found = shard.find(key); found != nullptr) {
+    if (Slot* const found = shard.find(key); found != nullptr) {
       const Flight<T>& flight = *found->flight;
       const bool fresh = flight.start() >= bound || !rule_enabled(Rule::kFlightRecords);
       const int64_t age_ns = now_ns - flight.began_ns();
       const bool late = age_ns > limits_.leader_timeout_ms * 1'000'000;
-      if (fresh && flight.epoch() == epoch && !late && age_ns < most_age_ns) {
+      if (fresh && flight.epoch() == epoch && !late && age_ns < max_age_ns) {
         counts_.followers.fetch_add(1, std::memory_order_relaxed);
         return {Role::follower, found->flight, std::nullopt};
       }
@@ -162,48 +159,47 @@ class InflightTable {
       counts_.overflows.fetch_add(1, std::memory_order_relaxed);
       return {};
     }
-    shard.places.push_back({key.hash, std::make_shared<Flight<T>>(key, start, epoch, now_ns)});
+    shard.slots.push_back({key.hash, std::make_shared<Flight<T>>(key, start, epoch, now_ns)});
     size_.fetch_add(1, std::memory_order_relaxed);
-    return lead(shard.places.back().flight);
+    return lead(shard.slots.back().flight);
   }
 
-  // A follower's wait, within the call's deadline and the table's own.
+  // Waits for the leader's result. Errors: timeout (`deadline` or follower_timeout_ms), the leader's.
   Result<T> follow(Flight<T>& flight, Deadline deadline) {
     const Deadline until = Deadline::earlier(deadline, Deadline::in_ms(limits_.follower_timeout_ms));
     const LatencyTimer timer(&counts_.waits);
     if (flight.wait(until)) return flight.result();
     counts_.follower_timeouts.fetch_add(1, std::memory_order_relaxed);
-    return fail(ErrorCode::timeout, "another caller's read of the same path did not end in time");
+    return fail(ErrorCode::timeout, "timed out waiting for a concurrent read of the same path");
   }
 
-  // Takes the flights of every key of this hash out, so that no later reader joins them: a mutation of the key does
-  // this.
-  void forget(uint64_t key_hash) {
+  // Keeps later readers from joining the flights of all keys with this hash. Mutations call it.
+  void close(uint64_t key_hash) {
     if (size_.load(std::memory_order_seq_cst) == 0) return;
     Shard& shard = shard_of(key_hash);
     MutexLock lock(shard.mutex);
-    const size_t gone = std::erase_if(shard.places, [&](const Place& place) { return place.key_hash == key_hash; });
-    size_.fetch_sub(gone, std::memory_order_relaxed);
+    const size_t removed = std::erase_if(shard.slots, [&](const Slot& slot) { return slot.key_hash == key_hash; });
+    size_.fetch_sub(removed, std::memory_order_relaxed);
   }
 
   size_t active() const { return size_.load(std::memory_order_relaxed); }
   const InflightCounts& counts() const { return counts_; }
 
  private:
-  struct Place {
+  struct Slot {
     uint64_t key_hash = 0;
     std::shared_ptr<Flight<T>> flight;
   };
-  // A plain list: a shard has a flight or two at a time, and 64 on average when the table is full.
+  // A vector is enough: a shard usually has one or two flights, and 64 on average when the table is full.
   struct alignas(64) Shard {
-    Place* find(const FlightKey& key) RAGFS_REQUIRES(mutex) {
-      for (Place& place : places) {
-        if (place.key_hash == key.hash && place.flight->key() == key) return &place;
+    Slot* find(const FlightKey& key) RAGFS_REQUIRES(mutex) {
+      for (Slot& slot : slots) {
+        if (slot.key_hash == key.hash && slot.flight->key() == key) return &slot;
       }
       return nullptr;
     }
     Mutex mutex;
-    std::vector<Place> places RAGFS_GUARDED_BY(mutex);
+    std::vector<Slot> slots RAGFS_GUARDED_BY(mutex);
   };
   static constexpr size_t kShards = 64;
 
@@ -220,10 +216,10 @@ class InflightTable {
   void remove(const Flight<T>& flight) {
     Shard& shard = shard_of(flight.key().hash);
     MutexLock lock(shard.mutex);
-    for (Place& place : shard.places) {
-      if (place.flight.get() != &flight) continue;
-      if (&place != &shard.places.back()) place = std::move(shard.places.back());
-      shard.places.pop_back();
+    for (Slot& slot : shard.slots) {
+      if (slot.flight.get() != &flight) continue;
+      if (&slot != &shard.slots.back()) slot = std::move(shard.slots.back());
+      shard.slots.pop_back();
       size_.fetch_sub(1, std::memory_order_relaxed);
       return;
     }

@@ -13,10 +13,10 @@ using Role = Table::Role;
 
 const FlightKey kKey{1, 7, "/a"};
 
-// Not inlined: GCC 12 would take the error that a value does not have for uninitialised memory that is copied.
+// Not inlined, to avoid a false -Wmaybe-uninitialized warning in GCC 12.
 [[gnu::noinline]] Result<int> result_of(int value) { return value; }
 
-TEST(InflightTable, TheFirstLeadsAndTheOthersGetItsResult) {
+TEST(InflightTable, FollowersGetTheLeadersResult) {
   Table table;
   auto leader = table.enter(kKey, 0, 5, 1, 0);
   ASSERT_EQ(leader.role, Role::leader);
@@ -31,7 +31,7 @@ TEST(InflightTable, TheFirstLeadsAndTheOthersGetItsResult) {
   EXPECT_EQ(*table.follow(*late.flight, Deadline::never()), 7);
 }
 
-TEST(InflightTable, ALeaderThatGivesNoResultFailsItsFollowers) {
+TEST(InflightTable, AbortedLeaderFailsItsFollowers) {
   Table table;
   auto leader = table.enter(kKey, 0, 5, 1, 0);
   auto follower = table.enter(kKey, 0, 5, 1, 0);
@@ -42,7 +42,7 @@ TEST(InflightTable, ALeaderThatGivesNoResultFailsItsFollowers) {
   EXPECT_EQ(table.enter(kKey, 0, 5, 1, 0).role, Role::leader);
 }
 
-TEST(InflightTable, AReaderThatKnowsOfANewerMutationLeadsAnew) {
+TEST(InflightTable, NewerRecordStartsANewFlight) {
   Table table;
   auto old = table.enter(kKey, 0, 5, 1, 0);
   auto fresh = table.enter(kKey, 6, 6, 1, 0);
@@ -50,68 +50,68 @@ TEST(InflightTable, AReaderThatKnowsOfANewerMutationLeadsAnew) {
   auto follower = table.enter(kKey, 6, 7, 1, 0);
   ASSERT_EQ(follower.role, Role::follower);
   old.lead->publish(result_of(1));
-  old.lead.reset();  // must not take the new flight's entry away
+  old.lead.reset();  // must not remove the new flight
   EXPECT_EQ(table.active(), 1U);
   fresh.lead->publish(result_of(2));
   EXPECT_EQ(*table.follow(*follower.flight, Deadline::never()), 2);
 }
 
-TEST(InflightTable, AFlightOfAnotherEpochIsNotJoined) {
+TEST(InflightTable, FlightOfAnotherEpochIsNotJoined) {
   Table table;
   auto old = table.enter(kKey, 0, 5, 1, 0);
   EXPECT_EQ(table.enter(kKey, 0, 5, 2, 0).role, Role::leader);
 }
 
-TEST(InflightTable, AForgottenFlightIsNotJoined) {
+TEST(InflightTable, ClosedFlightIsNotJoined) {
   Table table;
   auto old = table.enter(kKey, 0, 5, 1, 0);
   auto follower = table.enter(kKey, 0, 5, 1, 0);
-  table.forget(kKey.hash);
+  table.close(kKey.hash);
   EXPECT_EQ(table.active(), 0U);
   auto fresh = table.enter(kKey, 0, 5, 1, 0);
   EXPECT_EQ(fresh.role, Role::leader);
   old.lead->publish(result_of(1));
   old.lead.reset();
   EXPECT_EQ(table.active(), 1U);
-  EXPECT_EQ(*table.follow(*follower.flight, Deadline::never()), 1) << "who had joined keeps what it joined";
+  EXPECT_EQ(*table.follow(*follower.flight, Deadline::never()), 1) << "existing followers still get the old result";
 }
 
-TEST(InflightTable, PastItsBoundItOverflowsAndCounts) {
+TEST(InflightTable, OverflowsBeyondMaxFlights) {
   Table table({.max_flights = 2});
   auto a = table.enter({1, 7, "/a"}, 0, 5, 1, 0);
   auto b = table.enter({2, 7, "/a"}, 0, 5, 1, 0);
   EXPECT_EQ(table.enter({3, 7, "/a"}, 0, 5, 1, 0).role, Role::overflow);
-  EXPECT_EQ(table.enter({1, 7, "/a"}, 0, 5, 1, 0).role, Role::follower) << "joining needs no place";
+  EXPECT_EQ(table.enter({1, 7, "/a"}, 0, 5, 1, 0).role, Role::follower) << "followers do not count towards the limit";
   EXPECT_EQ(table.counts().overflows.load(), 1U);
   a.lead.reset();
   EXPECT_EQ(table.enter({3, 7, "/a"}, 0, 5, 1, 0).role, Role::leader);
 }
 
-TEST(InflightTable, KeysOfOneHashAreApartAndForgottenTogether) {
+TEST(InflightTable, CollidingKeysAreDistinctButClosedTogether) {
   Table table;
   auto one = table.enter({1, 7, "/a"}, 0, 5, 1, 0);
   auto other = table.enter({1, 7, "/b"}, 0, 5, 1, 0);
   EXPECT_EQ(other.role, Role::leader);
-  EXPECT_EQ(table.enter({1, 8, "/a"}, 0, 5, 1, 0).role, Role::leader) << "of another backend";
+  EXPECT_EQ(table.enter({1, 8, "/a"}, 0, 5, 1, 0).role, Role::leader) << "the key belongs to another backend";
   EXPECT_EQ(table.enter({1, 7, "/b"}, 0, 5, 1, 0).role, Role::follower);
-  table.forget(1);
+  table.close(1);
   EXPECT_EQ(table.active(), 0U);
   EXPECT_EQ(table.enter({1, 7, "/a"}, 0, 5, 1, 0).role, Role::leader);
 }
 
-TEST(InflightTable, ALateLeaderIsReplaced) {
+TEST(InflightTable, TimedOutLeaderIsReplaced) {
   Table table({.leader_timeout_ms = 3});
   auto late = table.enter(kKey, 0, 5, 1, 1'000'000);
   EXPECT_EQ(table.enter(kKey, 0, 5, 1, 4'000'000).role, Role::follower);
   auto next = table.enter(kKey, 0, 5, 1, 4'000'001);
   EXPECT_EQ(next.role, Role::leader);
   late.lead.reset();
-  EXPECT_EQ(table.enter(kKey, 0, 5, 1, 4'000'002).role, Role::follower) << "of the next one";
+  EXPECT_EQ(table.enter(kKey, 0, 5, 1, 4'000'002).role, Role::follower) << "joins the new leader";
   EXPECT_EQ(table.enter(kKey, 0, 5, 1, 4'000'012, 12).role, Role::follower);
-  EXPECT_EQ(table.enter(kKey, 0, 5, 1, 4'000'012, 11).role, Role::leader) << "what it reads may be too old";
+  EXPECT_EQ(table.enter(kKey, 0, 5, 1, 4'000'012, 11).role, Role::leader) << "the flight is too old";
 }
 
-TEST(InflightTable, AFollowersWaitIsBounded) {
+TEST(InflightTable, FollowerTimesOut) {
   Table table({.follower_timeout_ms = 5});
   auto leader = table.enter(kKey, 0, 5, 1, 0);
   auto follower = table.enter(kKey, 0, 5, 1, 0);
@@ -120,7 +120,7 @@ TEST(InflightTable, AFollowersWaitIsBounded) {
   EXPECT_EQ(table.counts().follower_timeouts.load(), 2U);
 }
 
-TEST(InflightTable, TheFirstResultIsTheOne) {
+TEST(InflightTable, OnlyTheFirstPublishCounts) {
   Table table;
   auto leader = table.enter(kKey, 0, 5, 1, 0);
   auto follower = table.enter(kKey, 0, 5, 1, 0);
@@ -129,7 +129,7 @@ TEST(InflightTable, TheFirstResultIsTheOne) {
   EXPECT_EQ(table.follow(*follower.flight, Deadline::never()).error().code, ErrorCode::io);
 }
 
-TEST(InflightTable, ManyThreadsLeaveNothingBehind) {
+TEST(InflightTable, ConcurrentUseLeavesNoFlights) {
   Table table;
   {
     std::vector<std::jthread> threads;
@@ -142,7 +142,7 @@ TEST(InflightTable, ManyThreadsLeaveNothingBehind) {
           if (entry.role == Role::follower) {
             EXPECT_EQ(*table.follow(*entry.flight, Deadline::never()), i % 5);
           }
-          if ((i + t) % 17 == 0) table.forget(key.hash);
+          if ((i + t) % 17 == 0) table.close(key.hash);
         }
       });
     }

@@ -9,10 +9,10 @@
 namespace ragfs {
 namespace {
 
-static_assert(std::endian::native == std::endian::little, "the format is little-endian and written as it lies");
+static_assert(std::endian::native == std::endian::little, "the format is little-endian and the header is copied as is");
 
 constexpr uint32_t kMagic = 0x31464752;  // "RGF1"
-constexpr uint8_t kFormatVersion = 1;    // a reader refuses every other one; bump it with any change below
+constexpr uint8_t kFormatVersion = 1;    // readers reject other versions; increment it when Header changes
 
 struct Header {
   uint32_t magic;
@@ -31,7 +31,7 @@ struct Header {
   uint32_t mode;
   uint32_t payload_size;
   uint16_t version_size;
-  uint16_t scope_size;  // bytes of path that name its scope
+  uint16_t scope_size;  // length of the path's prefix that names its scope
   uint8_t digest_kind;  // 0 none; others are reserved for xxh3 and sha256
   uint8_t reserved[3];
 };
@@ -46,7 +46,7 @@ uint64_t seed_of(std::string_view object) {
   return seed;
 }
 
-// Two one-shot hashes, chained by the seed: head first, then payload. Cheaper than a streaming state on small objects.
+// Hashes the head and uses the result as the payload's seed. For small entries this is faster than a streaming hash.
 uint64_t checksum_of(std::string_view head, std::string_view payload) {
   return hash64(payload, hash64(head.substr(kChecksumEnd), seed_of(head)));
 }
@@ -119,7 +119,7 @@ std::optional<DecodedEnvelope> decode_envelope(std::string_view object, bool ver
 }
 
 bool peek_header(std::string_view object, ObjectKind kind, uint64_t identity_hash, std::string_view path,
-                 PeekedHeader& seen) {
+                 PeekedHeader& peeked) {
   if (object.size() < sizeof(Header) + path.size()) return false;
   const char* const at = object.data();
   const auto field = [at]<typename T>(T, size_t offset) {
@@ -127,7 +127,7 @@ bool peek_header(std::string_view object, ObjectKind kind, uint64_t identity_has
     std::memcpy(&value, at + offset, sizeof value);
     return value;
   };
-  // Magic, format version, kind and path length are the first eight bytes: compared as one number.
+  // The first eight bytes hold the magic number, format version, kind and path length.
   const uint64_t expected = uint64_t{kMagic} | uint64_t{kFormatVersion} << 32 |
                             uint64_t{static_cast<uint8_t>(kind)} << 40 | uint64_t{path.size()} << 48;
   if (field(uint64_t{}, 0) != expected) return false;
@@ -135,11 +135,11 @@ bool peek_header(std::string_view object, ObjectKind kind, uint64_t identity_has
   const size_t payload_at = sizeof(Header) + path.size() + field(uint16_t{}, offsetof(Header, version_size));
   if (object.size() != payload_at + field(uint32_t{}, offsetof(Header, payload_size))) return false;
   if (std::memcmp(at + sizeof(Header), path.data(), path.size()) != 0) return false;
-  seen.epoch = field(uint64_t{}, offsetof(Header, epoch));
-  seen.stamp = field(uint64_t{}, offsetof(Header, stamp));
-  seen.filled_at_ns = field(int64_t{}, offsetof(Header, filled_at_ns));
-  seen.expires_at_ns = field(int64_t{}, offsetof(Header, expires_at_ns));
-  seen.payload_at = payload_at;
+  peeked.epoch = field(uint64_t{}, offsetof(Header, epoch));
+  peeked.stamp = field(uint64_t{}, offsetof(Header, stamp));
+  peeked.filled_at_ns = field(int64_t{}, offsetof(Header, filled_at_ns));
+  peeked.expires_at_ns = field(int64_t{}, offsetof(Header, expires_at_ns));
+  peeked.payload_at = payload_at;
   return true;
 }
 

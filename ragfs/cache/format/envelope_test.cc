@@ -22,13 +22,13 @@ EnvelopeInfo sample_info() {
           .version = "12-5-34"};
 }
 
-std::string sealed(const EnvelopeInfo& info, std::string_view payload) {
+std::string make_object(const EnvelopeInfo& info, std::string_view payload) {
   return encode_envelope(info, payload) + std::string(payload);
 }
 
-TEST(Envelope, ComesBackAsItWent) {
+TEST(Envelope, RoundTrips) {
   const EnvelopeInfo info = sample_info();
-  const std::string object = sealed(info, "hello");
+  const std::string object = make_object(info, "hello");
   EXPECT_EQ(object.size(), envelope_overhead_bytes(info) + 5);
   for (const bool verify : {false, true}) {
     const auto decoded = decode_envelope(object, verify);
@@ -54,15 +54,15 @@ TEST(Envelope, EmptyAndLongestFieldsFit) {
   EnvelopeInfo info = sample_info();
   info.version = {};
   info.path = "/";
-  ASSERT_TRUE(decode_envelope(sealed(info, ""), true));
-  EXPECT_EQ(decode_envelope(sealed(info, ""), true)->payload, "");
+  ASSERT_TRUE(decode_envelope(make_object(info, ""), true));
+  EXPECT_EQ(decode_envelope(make_object(info, ""), true)->payload, "");
   std::string path;
   while (path.size() + 256 <= 4'095) path += "/" + std::string(255, 'p');
   const std::string version(65'535, 'v');
   info.path = path;
   info.version = version;
   const std::string payload(3'000'000, '\xff');
-  const std::string object = sealed(info, payload);
+  const std::string object = make_object(info, payload);
   const auto decoded = decode_envelope(object, true);
   ASSERT_TRUE(decoded);
   EXPECT_EQ(decoded->info.path, path);
@@ -70,47 +70,46 @@ TEST(Envelope, EmptyAndLongestFieldsFit) {
   EXPECT_EQ(decoded->payload, payload);
 }
 
-// Wherever a bit flips, in header, path, version or payload, verification sees it.
-TEST(Envelope, EveryFlippedByteIsSeen) {
-  const std::string object = sealed(sample_info(), "payload of a file");
+TEST(Envelope, DetectsEveryFlippedByte) {
+  const std::string object = make_object(sample_info(), "payload of a file");
   for (size_t at = 0; at < object.size(); ++at) {
     for (const char flip : {'\x01', '\x80', '\xff'}) {
       std::string damaged = object;
       damaged[at] = static_cast<char>(damaged[at] ^ flip);
       EXPECT_FALSE(decode_envelope(damaged, true)) << "byte " << at;
-      (void)decode_envelope(damaged, false);  // may pass, must not read outside (the sanitizers look)
+      (void)decode_envelope(damaged, false);  // must not read out of bounds, which the sanitizers check
     }
   }
 }
 
-TEST(Envelope, EveryTruncationAndAppendixIsSeenWithoutVerification) {
-  const std::string object = sealed(sample_info(), "payload");
+TEST(Envelope, DetectsWrongLengthWithoutTheChecksum) {
+  const std::string object = make_object(sample_info(), "payload");
   for (size_t size = 0; size < object.size(); ++size) {
     EXPECT_FALSE(decode_envelope(std::string_view(object).substr(0, size), false)) << size;
   }
   EXPECT_FALSE(decode_envelope(object + "x", false));
 }
 
-TEST(Envelope, ForeignBytesAreNoEnvelope) {
+TEST(Envelope, RejectsOtherFormats) {
   EXPECT_FALSE(decode_envelope("", false));
   EXPECT_FALSE(decode_envelope(std::string(4'096, '\0'), false));
   EXPECT_FALSE(decode_envelope(std::string(4'096, '\xff'), false));
-  std::string other_version = sealed(sample_info(), "x");
+  std::string other_version = make_object(sample_info(), "x");
   other_version[4] = 2;
   EXPECT_FALSE(decode_envelope(other_version, false));
   for (const char kind : {'\0', '\x04', '\xff'}) {
-    std::string other_kind = sealed(sample_info(), "x");
+    std::string other_kind = make_object(sample_info(), "x");
     other_kind[5] = kind;
     EXPECT_FALSE(decode_envelope(other_kind, false));
   }
 }
 
-// Half of one object and half of another, as concurrent writers of a provider without atomic puts leave it.
-TEST(Envelope, ATornObjectIsSeen) {
+// Concurrent writers can leave such a mix in a provider whose puts are not atomic.
+TEST(Envelope, DetectsATornWrite) {
   EnvelopeInfo newer = sample_info();
   newer.stamp = 43;
-  const std::string a = sealed(sample_info(), "AAAAAAAAAAAAAAAA");
-  const std::string b = sealed(newer, "BBBBBBBBBBBBBBBB");
+  const std::string a = make_object(sample_info(), "AAAAAAAAAAAAAAAA");
+  const std::string b = make_object(newer, "BBBBBBBBBBBBBBBB");
   ASSERT_EQ(a.size(), b.size());
   for (size_t cut = 1; cut < a.size(); ++cut) {
     const std::string torn = a.substr(0, cut) + b.substr(cut);

@@ -11,12 +11,12 @@ namespace {
 constexpr size_t kMaxPlainPart = 24;
 
 constexpr std::array<bool, 256> kIsKeyChar = [] {
-  std::array<bool, 256> is{};
-  for (int c = '0'; c <= '9'; ++c) is[c] = true;
-  for (int c = 'A'; c <= 'Z'; ++c) is[c] = true;
-  for (int c = 'a'; c <= 'z'; ++c) is[c] = true;
-  is['_'] = is['-'] = true;
-  return is;
+  std::array<bool, 256> table{};
+  for (int c = '0'; c <= '9'; ++c) table[c] = true;
+  for (int c = 'A'; c <= 'Z'; ++c) table[c] = true;
+  for (int c = 'a'; c <= 'z'; ++c) table[c] = true;
+  table['_'] = table['-'] = true;
+  return table;
 }();
 
 bool is_plain_part(std::string_view part) {
@@ -24,11 +24,11 @@ bool is_plain_part(std::string_view part) {
   for (const char c : part) {
     if (!kIsKeyChar[static_cast<unsigned char>(c)]) return false;
   }
-  // "h_..." of full length is what a hash looks like; such a name is hashed too, so that the two never meet.
+  // A name that looks like an encoded one is hashed too, so that the two cannot collide.
   return !(part.size() == kMaxPlainPart && part.starts_with("h_"));
 }
 
-// The 32 hexadecimal digits of `hash`, all at once: each nibble in a byte of its own, then '0' or 'a' - 10 added.
+// Writes the 32 hexadecimal digits of `hash` with SIMD: spreads the nibbles over bytes, then converts them to ASCII.
 inline void put_hex(char* out, const Hash128& hash) {
   using Bytes16 = uint8_t __attribute__((vector_size(16)));
   const std::array<uint64_t, 2> in_reading_order = {__builtin_bswap64(hash.high), __builtin_bswap64(hash.low)};
@@ -94,7 +94,7 @@ CacheKey KeySpace::key(ObjectKind kind, uint64_t identity_hash, PathView path) c
   const Hash128 hash = hash128(path.text(), identity_hash);
   return CacheKey::written(key_hash(kind, identity_hash, path), [&](char* const text) {
     const Prefix& prefix = prefixes_[static_cast<size_t>(kind) - 1];
-    std::memcpy(text, prefix.text.data(), prefix.text.size());  // of a constant size: a few moves, no call
+    std::memcpy(text, prefix.text.data(), prefix.text.size());  // a constant size lets the compiler inline it
     char* out = text + prefix.size;
     const std::string_view account = first_component(path);
     if (is_plain_part(account)) {

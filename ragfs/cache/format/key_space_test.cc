@@ -1,5 +1,5 @@
 #if defined(__GNUC__) && !defined(__clang__)
-#pragma GCC diagnostic ignored "-Wmaybe-uninitialized"  // of GCC 12's own <regex>, under a sanitizer
+#pragma GCC diagnostic ignored "-Wmaybe-uninitialized"  // a false warning in GCC 12's <regex> with sanitizers
 #endif
 
 #include "ragfs/cache/format/key_space.h"
@@ -19,9 +19,9 @@ std::string key_text(const KeySpace& keys, ObjectKind kind, const std::string& p
   return std::string(keys.key(kind, identity, PathView::from_normal(path)).text());
 }
 
-// These vectors were made once and hold for ever: other processes find their objects by them. The path hashes are
-// XXH3-128 with the identity's hash as seed (0 here: what `xxhsum -H2` prints).
-TEST(KeySpace, KnownAnswers) {
+// These keys must never change, because other processes rely on them. With the seed 0, `xxhsum -H2` prints the same
+// hashes.
+TEST(KeySpace, MatchesTestVectors) {
   const KeySpace keys("openviking");
   EXPECT_EQ(key_text(keys, ObjectKind::file, "/acct/resources/r/f.md"),
             "file:openviking:acct:24894962884c61316762ab1281c96fab");
@@ -35,7 +35,7 @@ TEST(KeySpace, KnownAnswers) {
   EXPECT_EQ(encode_key_part("a:b"), "h_4b83cb671c7db94535a581");
 }
 
-TEST(KeySpace, EveryKeyIsShortAndOfTheAllowedCharacters) {
+TEST(KeySpace, KeysAreShortAndUseAllowedCharacters) {
   const std::regex allowed("(file|dir|subtree):[A-Za-z0-9_-]{1,24}:[A-Za-z0-9_-]{1,24}:[0-9a-f]{32}");
   const std::string names[] = {"a",
                                "openviking",
@@ -61,24 +61,24 @@ TEST(KeySpace, EveryKeyIsShortAndOfTheAllowedCharacters) {
   }
 }
 
-TEST(KeySpace, PathsKindsIdentitiesAndNamespacesDoNotMeet) {
+TEST(KeySpace, DistinctInputsGiveDistinctKeys) {
   std::set<std::string> seen;
-  size_t made = 0;
+  size_t count = 0;
   for (const char* name_space : {"a", "b", "a:b", "a_b", "h_a"}) {
     const KeySpace keys(name_space);
     for (const ObjectKind kind : {ObjectKind::file, ObjectKind::listing, ObjectKind::subtree}) {
       for (const char* path : {"/", "/a", "/a/b", "/ab", "/b/a", "/A", "/a:b", "/_"}) {
         for (const uint64_t identity : {0, 1, 2}) {
           seen.insert(key_text(keys, kind, path, identity));
-          ++made;
+          ++count;
         }
       }
     }
   }
-  EXPECT_EQ(seen.size(), made);
+  EXPECT_EQ(seen.size(), count);
 }
 
-TEST(KeySpace, OwnsTheKeysOfItsNamespaceAlone) {
+TEST(KeySpace, OwnsOnlyKeysOfItsNamespace) {
   const KeySpace a("a");
   for (const ObjectKind kind : {ObjectKind::file, ObjectKind::listing, ObjectKind::subtree}) {
     EXPECT_TRUE(a.owns(key_text(a, kind, "/b/f")));
@@ -87,23 +87,23 @@ TEST(KeySpace, OwnsTheKeysOfItsNamespaceAlone) {
   EXPECT_FALSE(a.owns("epoch:a"));
 }
 
-// A name that looks like a hash is hashed too, so that it never is another name's.
-TEST(KeySpace, AnAccountsObjectsBeginAlikeAndNoOthersDo) {
+TEST(KeySpace, AccountPrefixesMatchOnlyThatAccount) {
   const KeySpace keys("ns");
-  const auto begins = [&](ObjectKind kind, std::string_view account, const char* path) {
+  const auto has_prefix = [&](ObjectKind kind, std::string_view account, const char* path) {
     return begins_with_any(keys.key(kind, 7, PathView::from_normal(path)).text(), keys.object_prefixes(account));
   };
   for (const ObjectKind kind : {ObjectKind::file, ObjectKind::listing}) {
-    EXPECT_TRUE(begins(kind, "acct", "/acct/f"));
-    EXPECT_TRUE(begins(kind, "acct", "/acct"));
-    EXPECT_FALSE(begins(kind, "acct", "/acct2/f"));
-    EXPECT_FALSE(begins(kind, "acct", "/other/acct"));
-    EXPECT_TRUE(begins(kind, "a name with spaces", "/a name with spaces/f"));
+    EXPECT_TRUE(has_prefix(kind, "acct", "/acct/f"));
+    EXPECT_TRUE(has_prefix(kind, "acct", "/acct"));
+    EXPECT_FALSE(has_prefix(kind, "acct", "/acct2/f"));
+    EXPECT_FALSE(has_prefix(kind, "acct", "/other/acct"));
+    EXPECT_TRUE(has_prefix(kind, "a name with spaces", "/a name with spaces/f"));
   }
-  EXPECT_FALSE(begins(ObjectKind::subtree, "acct", "/acct")) << "records stay";
+  EXPECT_FALSE(has_prefix(ObjectKind::subtree, "acct", "/acct")) << "subtree keys are excluded";
 }
 
-TEST(KeySpace, AnEncodedPartIsNotAPlainOne) {
+// A name that looks like an encoded one is hashed too.
+TEST(KeySpace, EncodedNamesDoNotCollideWithPlainOnes) {
   const std::string encoded = encode_key_part("a:b");
   EXPECT_EQ(encoded.size(), 24U);
   EXPECT_NE(encode_key_part(encoded), encoded);
@@ -124,7 +124,7 @@ TEST(KeySpace, EqualKeysHaveEqualHashes) {
   EXPECT_FALSE(a == one.key(ObjectKind::listing, 5, PathView::from_normal("/a/b")));
 }
 
-TEST(ScopeLength, EndsAtTheSemanticBoundary) {
+TEST(ScopeLength, FollowsOpenVikingsLayout) {
   const std::pair<const char*, const char*> cases[] = {
       {"/", "/"},
       {"/acct", "/acct"},

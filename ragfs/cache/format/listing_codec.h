@@ -1,8 +1,8 @@
-// Packed listings: the payload of a listing object (docs/formats.md, "Packed listing").
+// Encodes and decodes packed listings, the payload of a cached listing (docs/formats.md, "Packed listing").
 //
-// Entries stand in display order (sort_entries); an index sorted by name makes the look-up of one name O(log n) without
-// decoding the rest. Not for: filtering or permissions: a listing holds the backend's raw entries.
-// Thread-safety: pure functions; a ListingView borrows the bytes it was made from.
+// Entries are stored in display order (sort_entries), without any permission filter. An index sorted by name finds one
+// entry in O(log n) without decoding the others.
+// Thread-safety: pure functions. A ListingView is immutable and borrows the bytes that it was parsed from.
 #pragma once
 
 #include <optional>
@@ -17,7 +17,7 @@ namespace ragfs {
 // `entries` must be sorted by sort_entries. Names are at most 65,535 bytes.
 std::string pack_listing(const std::vector<FileInfo>& entries);
 
-// An entry in the packed bytes.
+// `name` points into the packed bytes.
 struct PackedEntry {
   std::string_view name;
   uint64_t size = 0;
@@ -29,9 +29,8 @@ struct PackedEntry {
 
 class ListingView {
  public:
-  // An empty optional when the bytes are not a packed listing. `check_entries` looks at every entry, once, in O(n): for
-  // bytes from outside. Without it (bytes whose checksum was verified) only the sizes of the indexes are checked; an
-  // entry that lies outside the bytes then reads as an empty name.
+  // Empty if the bytes are not a packed listing. `check_entries` validates every entry in O(n), for untrusted input.
+  // Without it, only the size of the indexes is checked, and an out-of-bounds entry has an empty name.
   static std::optional<ListingView> parse(std::string_view packed, bool check_entries);
 
   size_t size() const { return count_; }

@@ -20,7 +20,7 @@ std::vector<FileInfo> sample_entries(size_t count) {
   return entries;
 }
 
-TEST(ListingCodec, ComesBackAsItWentInItsOrder) {
+TEST(ListingCodec, RoundTripsInOrder) {
   for (const size_t count : {0, 1, 2, 3, 1'000}) {
     const std::vector<FileInfo> entries = sample_entries(count);
     const std::string packed = pack_listing(entries);
@@ -42,7 +42,7 @@ TEST(ListingCodec, FindsEveryNameAndNoOther) {
   for (const char* absent : {"", "name", "name-", "name-x", "zzz", "\x01"}) EXPECT_FALSE(view->find(absent)) << absent;
 }
 
-TEST(ListingCodec, NamesAreBytes) {
+TEST(ListingCodec, TreatsNamesAsBytes) {
   const std::string nfc = "\xc3\xa9";
   const std::string nfd = "e\xcc\x81";
   std::vector<FileInfo> entries;
@@ -59,15 +59,15 @@ TEST(ListingCodec, NamesAreBytes) {
   EXPECT_EQ(view->find(nfd)->size, nfd.size());
 }
 
-TEST(ListingCodec, TruncatedBytesAreNoListing) {
+TEST(ListingCodec, RejectsTruncatedInput) {
   const std::string packed = pack_listing(sample_entries(10));
   for (size_t size = 0; size < packed.size(); ++size) {
     EXPECT_FALSE(ListingView::parse(std::string_view(packed).substr(0, size), true)) << size;
   }
 }
 
-// Bytes from outside: whatever is in them, no read leaves them (the sanitizers look), checked or not.
-TEST(ListingCodec, DamagedBytesAreRefusedOrReadWithinTheirBounds) {
+// Corrupt input must not cause an out-of-bounds read, which the sanitizers check.
+TEST(ListingCodec, HandlesCorruptInputSafely) {
   const std::string packed = pack_listing(sample_entries(10));
   std::minstd_rand random(1);
   for (int round = 0; round < 20'000; ++round) {
@@ -82,7 +82,7 @@ TEST(ListingCodec, DamagedBytesAreRefusedOrReadWithinTheirBounds) {
   }
 }
 
-TEST(ListingCodec, ACountPastTheBytesIsRefused) {
+TEST(ListingCodec, RejectsAnOversizedCount) {
   std::string packed = pack_listing(sample_entries(2));
   for (const unsigned char count : {3, 200, 255}) {
     packed[0] = static_cast<char>(count);

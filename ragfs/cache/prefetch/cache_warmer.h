@@ -1,5 +1,4 @@
-// CacheWarmer: reports the most frequently read entries of one mount and loads them into the cache (`ragfs cache
-// warm`).
+// CacheWarmer: reports the most frequently read entries of one mount and loads them, for `ragfs cache warm`.
 //
 // Thread-safety: all methods may be called from any thread.
 #pragma once

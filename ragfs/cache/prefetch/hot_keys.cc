@@ -10,9 +10,9 @@ namespace {
 
 bool hotter(const HotKey& a, const HotKey& b) { return a.reads != b.reads ? a.reads > b.reads : a.path < b.path; }
 
-std::vector<HotKey> hottest(std::vector<HotKey> keys, size_t most) {
+std::vector<HotKey> hottest(std::vector<HotKey> keys, size_t max_keys) {
   std::ranges::sort(keys, hotter);
-  if (keys.size() > most) keys.resize(most);
+  if (keys.size() > max_keys) keys.resize(max_keys);
   return keys;
 }
 
@@ -31,8 +31,8 @@ uint64_t HotKeys::add(uint64_t hash, uint64_t reads) {
   return estimate;
 }
 
-void HotKeys::fade() {
-  since_fade_ = 0;
+void HotKeys::decay() {
+  reads_since_decay_ = 0;
   for (Row& row : *sketch_) {
     for (uint32_t& counter : row) counter /= 2;
   }
@@ -48,18 +48,18 @@ HotKeys::Scope& HotKeys::scope_of(PathView path) {
   std::string name(path.text().substr(0, scope_length(path)));
   const auto found = scopes_.find(name);
   if (found != scopes_.end()) return found->second;
-  if (scopes_.size() >= kScopes) {
+  if (scopes_.size() >= kMaxScopes) {
     scopes_.erase(std::ranges::min_element(scopes_, {}, [](const auto& scope) { return scope.second.reads; }));
   }
   return scopes_[std::move(name)];
 }
 
-void HotKeys::note(PathView path, ObjectKind kind, uint64_t reads) {
+void HotKeys::record(PathView path, ObjectKind kind, uint64_t reads) {
   const uint64_t hash = hash64(path.text(), static_cast<uint64_t>(kind));
-  if (noted_.load(std::memory_order_relaxed) < kAll) noted_.fetch_add(1, std::memory_order_relaxed);
+  if (recorded_.load(std::memory_order_relaxed) < kUnsampledReads) recorded_.fetch_add(1, std::memory_order_relaxed);
   MutexLock lock(mutex_);
-  since_fade_ += reads;
-  if (since_fade_ >= kFadeEvery) fade();
+  reads_since_decay_ += reads;
+  if (reads_since_decay_ >= kDecayEvery) decay();
   const uint64_t estimate = add(hash, reads);
   Scope& scope = scope_of(path);
   scope.reads += reads;
@@ -69,7 +69,7 @@ void HotKeys::note(PathView path, ObjectKind kind, uint64_t reads) {
     known->reads = estimate;
     return;
   }
-  if (scope.hot.size() < kPerScope) {
+  if (scope.hot.size() < kMaxKeysPerScope) {
     scope.hot.push_back({std::string(path.text()), kind, estimate});
     return;
   }
@@ -77,7 +77,7 @@ void HotKeys::note(PathView path, ObjectKind kind, uint64_t reads) {
   if (coldest->reads < estimate) *coldest = {std::string(path.text()), kind, estimate};
 }
 
-std::vector<HotKey> HotKeys::top(PathView path, size_t most) const {
+std::vector<HotKey> HotKeys::top(PathView path, size_t max_keys) const {
   std::vector<HotKey> keys;
   {
     MutexLock lock(mutex_);
@@ -87,17 +87,17 @@ std::vector<HotKey> HotKeys::top(PathView path, size_t most) const {
       }
     }
   }
-  return hottest(std::move(keys), most);
+  return hottest(std::move(keys), max_keys);
 }
 
-std::vector<HotKey> HotKeys::of_scope(PathView path, size_t most) const {
+std::vector<HotKey> HotKeys::of_scope(PathView path, size_t max_keys) const {
   std::vector<HotKey> keys;
   {
     MutexLock lock(mutex_);
     const auto found = scopes_.find(std::string(path.text().substr(0, scope_length(path))));
     if (found != scopes_.end()) keys = found->second.hot;
   }
-  return hottest(std::move(keys), most);
+  return hottest(std::move(keys), max_keys);
 }
 
 size_t HotKeys::scopes() const {

@@ -1,6 +1,6 @@
-// PrefetchConfig: how much may be read ahead, in one coherence domain.
+// PrefetchConfig: the prefetch settings of one coherence domain, for PrefetchExecutor and ReadAhead.
 //
-// Read by PrefetchExecutor (the bounds) and by CachedFileSystem::ReadAhead (the triggers). Thread-safety: a value.
+// Thread-safety: a value.
 #pragma once
 
 #include <cstddef>
@@ -12,14 +12,14 @@ namespace ragfs {
 
 struct PrefetchConfig {
   bool enabled = false;
-  uint32_t concurrency = 2;                        // backend reads ahead at once; threads
-  size_t max_queued = 256;                         // tasks that wait; beyond, those of low priority are dropped first
-  size_t max_objects = 16;                         // that one task of a trigger reads; 4 to 16
-  int64_t cooldown_ms = 2'000;                     // before the same trigger of a path counts again; 1 to 10,000
-  uint64_t bytes_per_second = uint64_t{32} << 20;  // that are read ahead from the backends
-  uint64_t busy_reads_per_second = 20'000;         // of all readers; while they ask more often it gives way; 0: never
+  uint32_t concurrency = 2;                        // number of prefetch threads
+  size_t max_queued = 256;                         // queued tasks; low priorities are dropped first
+  size_t max_objects = 16;                         // backend reads per task; 4 to 16
+  int64_t cooldown_ms = 2'000;                     // between equal triggers of one path; 1 to 10,000
+  uint64_t bytes_per_second = uint64_t{32} << 20;  // limit for reads from the backends
+  uint64_t busy_reads_per_second = 20'000;         // prefetching pauses above this read rate; 0 = never
 
-  // Errors: config, naming field, value and what is allowed.
+  // Errors: config, naming the field, its value and the allowed range.
   Result<void> validate() const;
 };
 

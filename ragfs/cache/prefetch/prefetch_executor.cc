@@ -11,10 +11,11 @@
 namespace ragfs {
 
 Result<void> PrefetchConfig::validate() const {
-  const auto in_range = [](std::string_view field, uint64_t value, uint64_t least, uint64_t most) -> Result<void> {
-    if (value >= least && value <= most) return {};
+  const auto in_range = [](std::string_view field, uint64_t value, uint64_t min_value,
+                           uint64_t max_value) -> Result<void> {
+    if (value >= min_value && value <= max_value) return {};
     return fail(ErrorCode::config,
-                fmt::format("prefetch.{}: {} is not allowed; it must be {} to {}", field, value, least, most));
+                fmt::format("prefetch.{}: {} is not allowed; it must be {} to {}", field, value, min_value, max_value));
   };
   if (auto ok = in_range("concurrency", concurrency, 1, 64); !ok) return ok;
   if (auto ok = in_range("max_queued", max_queued, 1, 65'536); !ok) return ok;
@@ -26,7 +27,7 @@ Result<void> PrefetchConfig::validate() const {
 
 PrefetchExecutor::~PrefetchExecutor() {
   if (in_child_.load()) {
-    // There are no threads to be waited for, and the lock may stand locked.
+    // The threads do not exist here, and the mutex may be locked.
     for (Thread& thread : threads_) thread.detach();
     return;
   }
@@ -34,13 +35,13 @@ PrefetchExecutor::~PrefetchExecutor() {
   {
     MutexLock lock(mutex_);
     stop_ = true;
-    wanted_.notify_all();
+    work_available_.notify_all();
     threads = std::move(threads_);
   }
   for (Thread& thread : threads) thread.join();
 }
 
-size_t PrefetchExecutor::waiting() const {
+size_t PrefetchExecutor::queued_locked() const {
   size_t sum = 0;
   for (const auto& queue : queues_) sum += queue.size();
   return sum;
@@ -48,12 +49,12 @@ size_t PrefetchExecutor::waiting() const {
 
 size_t PrefetchExecutor::queued() const {
   MutexLock lock(mutex_);
-  return waiting();
+  return queued_locked();
 }
 
-bool PrefetchExecutor::dozes() const {
+bool PrefetchExecutor::is_sleeping() const {
   MutexLock lock(mutex_);
-  return !watched_ && running_ == 0 && idle_ == threads_.size();
+  return !has_monitor_ && running_ == 0 && idle_ == threads_.size();
 }
 
 bool PrefetchExecutor::make_room(PrefetchPriority priority) {
@@ -67,33 +68,34 @@ bool PrefetchExecutor::make_room(PrefetchPriority priority) {
 }
 
 void PrefetchExecutor::start_thread() {
-  if (idle_ >= waiting() || threads_.size() >= config_.concurrency) return;
+  if (idle_ >= queued_locked() || threads_.size() >= config_.concurrency) return;
   try {
     threads_.emplace_back([this] { run(); });
   } catch (const std::system_error&) {
-    // No thread is to be had now: the task waits for one, or is dropped when the queue is full.
+    // The task stays queued until a thread is available.
   }
 }
 
 void PrefetchExecutor::submit(CacheCounters& owner, PrefetchPriority priority, std::function<void()> task) {
   if (in_child_.load()) return;
-  std::function<void()> refused;  // destroyed after the lock
+  std::function<void()> rejected;  // destroyed after the lock is released
   MutexLock lock(mutex_);
-  const bool taken = !stop_ && !owners_[&owner].stopped && (waiting() < config_.max_queued || make_room(priority));
-  if (!taken) {
+  const bool accepted =
+      !stop_ && !owners_[&owner].stopped && (queued_locked() < config_.max_queued || make_room(priority));
+  if (!accepted) {
     owner.add(CacheCounter::prefetch_dropped);
-    refused = std::move(task);
+    rejected = std::move(task);
     return;
   }
   queues_[static_cast<size_t>(priority)].push_back({&owner, std::move(task)});
-  if (paces()) asked_ns_ = pace_.monotonic_ns();
+  if (is_throttling_enabled()) last_submit_ns_ = rate_clock_.monotonic_ns();
   start_thread();
-  if (!watched_) wanted_.notify_one();
+  if (!has_monitor_) work_available_.notify_one();
 }
 
-// --- how it gives way ---
+// --- Throttling ---
 
-uint64_t PrefetchExecutor::reads() const {
+uint64_t PrefetchExecutor::total_reads() const {
   uint64_t sum = 0;
   for (const auto& [counters, owner] : owners_) {
     for (const CacheCounter counter :
@@ -105,23 +107,24 @@ uint64_t PrefetchExecutor::reads() const {
 }
 
 bool PrefetchExecutor::may_begin() const {
-  if (!paces()) return true;
-  return !busy() && pace_.monotonic_ns() - seen_ns_ <= kFreshNs;
+  if (!is_throttling_enabled()) return true;
+  return !busy() && rate_clock_.monotonic_ns() - measured_ns_ <= kFreshNs;
 }
 
-bool PrefetchExecutor::may_doze() const {
-  return waiting() == 0 && (!paces() || (!busy() && pace_.monotonic_ns() - asked_ns_ > kDozeNs));
+bool PrefetchExecutor::may_sleep() const {
+  return queued_locked() == 0 &&
+         (!is_throttling_enabled() || (!busy() && rate_clock_.monotonic_ns() - last_submit_ns_ > kSleepAfterNs));
 }
 
-void PrefetchExecutor::look() {
-  const int64_t now_ns = pace_.monotonic_ns();
-  const int64_t window_ns = now_ns - window_ns_;
+void PrefetchExecutor::measure_read_rate() {
+  const int64_t now_ns = rate_clock_.monotonic_ns();
+  const int64_t window_ns = now_ns - window_start_ns_;
   if (window_ns < kWindowNs) return;
-  const uint64_t all = reads();
-  const uint64_t in_window = all - std::min(all, window_reads_);  // a mount may have gone
-  window_ns_ = now_ns;
-  window_reads_ = all;
-  if (window_ns > kFreshNs) {  // nobody watched: it begins here
+  const uint64_t total = total_reads();
+  const uint64_t in_window = total - std::min(total, reads_at_window_start_);  // the sum falls when a mount is removed
+  window_start_ns_ = now_ns;
+  reads_at_window_start_ = total;
+  if (window_ns > kFreshNs) {  // the monitor was asleep, so start a new window
     quiet_ns_ = now_ns;
     return;
   }
@@ -129,32 +132,32 @@ void PrefetchExecutor::look() {
   const double rate = static_cast<double>(in_window) * kNsPerSecond / static_cast<double>(window_ns);
   const bool busy = rate > static_cast<double>(config_.busy_reads_per_second);
   busy_.store(busy, std::memory_order_relaxed);
-  seen_ns_ = now_ns;
+  measured_ns_ = now_ns;
   if (!busy) quiet_ns_ = now_ns;
-  if (busy && now_ns - quiet_ns_ > kGiveUpNs) give_up();
+  if (busy && now_ns - quiet_ns_ > kMaxBusyNs) drop_speculative_tasks();
 }
 
-void PrefetchExecutor::give_up() {
+void PrefetchExecutor::drop_speculative_tasks() {
   for (size_t priority = static_cast<size_t>(PrefetchPriority::low); priority < kPrefetchPriorities; ++priority) {
     for (const Task& task : queues_[priority]) task.owner->add(CacheCounter::prefetch_dropped);
     queues_[priority].clear();
   }
-  ended_.notify_all();
+  task_ended_.notify_all();
 }
 
-bool PrefetchExecutor::goes_on(CacheCounters& owner) {
+bool PrefetchExecutor::may_continue(CacheCounters& owner) {
   {
     MutexLock lock(mutex_);
     if (stop_ || owners_[&owner].stopped) return false;
   }
-  if (budget_.affords()) return true;
+  if (budget_.has_tokens()) return true;
   owner.add(CacheCounter::prefetch_dropped);
   return false;
 }
 
 bool PrefetchExecutor::stop(CacheCounters& owner, Deadline deadline) {
   if (in_child_.load()) return true;
-  std::vector<Task> dropped;  // destroyed after the lock
+  std::vector<Task> dropped;  // destroyed after the lock is released
   MutexLock lock(mutex_);
   owners_[&owner].stopped = true;
   for (auto& queue : queues_) {
@@ -170,12 +173,12 @@ bool PrefetchExecutor::stop(CacheCounters& owner, Deadline deadline) {
     queue = std::move(kept);
   }
   while (owners_[&owner].running > 0) {
-    if (!ended_.wait_until(mutex_, deadline)) return owners_[&owner].running == 0;
+    if (!task_ended_.wait_until(mutex_, deadline)) return owners_[&owner].running == 0;
   }
   return true;
 }
 
-void PrefetchExecutor::forget(const CacheCounters& owner) {
+void PrefetchExecutor::remove_owner(const CacheCounters& owner) {
   if (in_child_.load()) return;
   MutexLock lock(mutex_);
   owners_.erase(&owner);
@@ -183,8 +186,8 @@ void PrefetchExecutor::forget(const CacheCounters& owner) {
 
 bool PrefetchExecutor::wait_until_idle(Deadline deadline) {
   MutexLock lock(mutex_);
-  while (running_ > 0 || waiting() > 0) {
-    if (!ended_.wait_until(mutex_, deadline)) return running_ == 0 && waiting() == 0;
+  while (running_ > 0 || queued_locked() > 0) {
+    if (!task_ended_.wait_until(mutex_, deadline)) return running_ == 0 && queued_locked() == 0;
   }
   return true;
 }
@@ -194,24 +197,25 @@ PrefetchExecutor::Task PrefetchExecutor::next(CacheCounters* done) {
   if (done != nullptr) {
     --running_;
     --owners_[done].running;
-    ended_.notify_all();
+    task_ended_.notify_all();
   }
   while (!stop_) {
-    if (waiting() > 0 && may_begin()) return take();
-    const bool watches = !watched_ && !may_doze();
+    if (queued_locked() > 0 && may_begin()) return take();
+    const bool is_monitor = !has_monitor_ && !may_sleep();
     ++idle_;
-    watched_ |= watches;
-    (void)wanted_.wait_until(mutex_, watches ? Deadline::in_ns(busy() ? kWindowNs : kTickNs) : Deadline::never());
+    has_monitor_ |= is_monitor;
+    (void)work_available_.wait_until(mutex_,
+                                     is_monitor ? Deadline::in_ns(busy() ? kWindowNs : kTickNs) : Deadline::never());
     --idle_;
-    if (!watches) continue;
-    watched_ = false;
-    look();
+    if (!is_monitor) continue;
+    has_monitor_ = false;
+    measure_read_rate();
   }
   return {};
 }
 
 PrefetchExecutor::Task PrefetchExecutor::take() {
-  if (idle_ > 0) wanted_.notify_one();  // for the next one, and to watch
+  if (idle_ > 0) work_available_.notify_one();  // to run the next task or become the monitor
   for (size_t priority = kPrefetchPriorities; priority-- > 0;) {
     if (queues_[priority].empty()) continue;
     Task task = std::move(queues_[priority].front());
@@ -224,9 +228,9 @@ PrefetchExecutor::Task PrefetchExecutor::take() {
 }
 
 void PrefetchExecutor::run() {
-  // Of this thread alone; where it is not allowed, it runs as all others.
-  constexpr int kNicer = 10;
-  (void)::setpriority(PRIO_PROCESS, static_cast<id_t>(::gettid()), kNicer);
+  // Affects only this thread. A failure is harmless.
+  constexpr int kNiceness = 10;
+  (void)::setpriority(PRIO_PROCESS, static_cast<id_t>(::gettid()), kNiceness);
   CacheCounters* done = nullptr;
   while (true) {
     const Task task = next(done);

@@ -1,18 +1,13 @@
-// PrefetchExecutor: the threads that read ahead, the tasks that wait for them, and what they may spend.
+// PrefetchExecutor: a thread pool with a priority queue and a byte budget, for best-effort prefetch tasks.
 //
-// Best effort: a task that finds no place is dropped, and counted where its owner counts. When the queue is full, the
-// oldest task of a lower priority makes room; low priority goes first. An owner is a mount, known by its counters; it
-// calls stop() before it goes. Threads are started by the first task and run at a lower priority of the system, so that
-// readers do not wait for a processor.
+// If the queue is full, a new task replaces the oldest task of the lowest priority below its own, or is dropped. Each
+// task has an owner: a mount, identified by its CacheCounters. Threads start on demand and run at a lower OS priority.
 //
-// It gives way. What is read ahead beside readers who ask as fast as they can costs them more than it saves: memory and
-// locks that they wait for, and the wake-up of a thread, which a miss would pay for. So:
-// - One idle thread watches how often readers ask (their hits and misses, each kTickNs, over kWindowNs) for as long as
-//   there were occasions lately. No task begins before a window was seen, or while its rate is above
-//   busy_reads_per_second; busy() tells readers to pass their occasions over. Tasks that waited for kGiveUpNs of that
-//   are dropped, but for those of Priority::warm.
-// - submit() wakes nobody while that thread watches: it looks at the queue at its next tick.
-// Bounds: PrefetchConfig. Not for: anything that somebody waits for (ReadExecutor).
+// Under heavy read load, prefetching costs readers more in contention and wake-ups than it saves, so it is throttled:
+// - While tasks keep arriving, one idle thread (the monitor) wakes every kTickNs and measures the read rate over
+//   windows of kWindowNs. submit() then wakes no thread, because the monitor also polls the queue.
+// - A task starts only if a recent window had a rate of at most `busy_reads_per_second`.
+// - If the rate stays higher for kMaxBusyNs, all queued tasks are dropped, except those of priority `warm`.
 // Thread-safety: all methods may be called from any thread. No lock is held while a task runs.
 #pragma once
 
@@ -32,42 +27,41 @@
 
 namespace ragfs {
 
-// `warm`: asked for by a person or at the start, not by an occasion; as low as `low`, but never given up for readers.
+// `warm` is for warm-up. It is the lowest priority, but throttling never drops it.
 enum class PrefetchPriority : uint8_t { warm, low, normal, high };
 inline constexpr size_t kPrefetchPriorities = 4;
 
 class PrefetchExecutor {
  public:
-  // `config` must be valid. `clock` is that of the bytes per second, `pace` that of the readers' rate.
-  PrefetchExecutor(const PrefetchConfig& config, const Clock& clock, const Clock& pace = Clock::system())
-      : config_(config), budget_(config.bytes_per_second, clock), pace_(pace) {}
-  // Drops what waits and waits for what runs. All owners have called stop().
+  // `config` must be valid. `clock` drives the byte budget, and `rate_clock` the measurement of the read rate.
+  PrefetchExecutor(const PrefetchConfig& config, const Clock& clock, const Clock& rate_clock = Clock::system())
+      : config_(config), budget_(config.bytes_per_second, clock), rate_clock_(rate_clock) {}
+  // Drops the queued tasks and waits for the running ones. All owners must have called stop().
   ~PrefetchExecutor();
   PrefetchExecutor(const PrefetchExecutor&) = delete;
   PrefetchExecutor& operator=(const PrefetchExecutor&) = delete;
 
-  // Takes the task, or drops it and counts that. `task` must not throw.
+  // Queues the task, or drops it and counts the drop. `task` must not throw.
   void submit(CacheCounters& owner, PrefetchPriority priority, std::function<void()> task);
-  // Asked by a task between two objects: it may read the next one. Counts a drop when the bytes are spent.
-  bool goes_on(CacheCounters& owner);
+  // A task calls this before each read. False after stop(), or if the budget is exhausted, which counts as a drop.
+  bool may_continue(CacheCounters& owner);
   void spend(uint64_t bytes) { budget_.spend(bytes); }
-  // Readers ask more often than it may disturb: an occasion is better passed over. One relaxed load.
+  // True while the read rate is too high, so that callers can skip their triggers. One relaxed load.
   bool busy() const noexcept { return busy_.load(std::memory_order_relaxed); }
 
-  // Drops the owner's tasks, takes no more of them, and waits for those that run. False when some still run at the
-  // deadline.
+  // Drops the owner's queued and future tasks, and waits for its running ones. Returns false at the deadline.
   bool stop(CacheCounters& owner, Deadline deadline);
-  // The owner goes; stop() has returned true.
-  void forget(const CacheCounters& owner);
+  // Call it after stop() has returned true and before `owner` is destroyed.
+  void remove_owner(const CacheCounters& owner);
 
-  // Waits until nothing waits and nothing runs; false at the deadline. For tests, benchmarks and `cache warm`.
+  // Waits until no task is queued or running. Returns false at the deadline.
   bool wait_until_idle(Deadline deadline);
   size_t queued() const;
-  // No thread looks at anything until the next task comes. For tests.
-  bool dozes() const;
+  // True if all threads, including the monitor, sleep until the next task. For tests.
+  bool is_sleeping() const;
 
-  // In a child of fork(), where the threads are not.
-  void let_go_in_child() noexcept { in_child_.store(true); }
+  // For a child of fork(), in which the threads do not exist.
+  void abandon_in_child() noexcept { in_child_.store(true); }
 
   const PrefetchConfig& config() const { return config_; }
 
@@ -76,7 +70,6 @@ class PrefetchExecutor {
     CacheCounters* owner = nullptr;
     std::function<void()> run;
   };
-  // What of an owner runs, and whether it takes part no more.
   struct Owner {
     size_t running = 0;
     bool stopped = false;
@@ -84,43 +77,42 @@ class PrefetchExecutor {
 
   static constexpr int64_t kTickNs = 1'000'000;
   static constexpr int64_t kWindowNs = 5 * kTickNs;
-  static constexpr int64_t kFreshNs = 20 * kTickNs;  // how long a window tells something
-  static constexpr int64_t kGiveUpNs = 100 * kTickNs;
-  static constexpr int64_t kDozeNs = 100 * kTickNs;  // after the last occasion
+  static constexpr int64_t kFreshNs = 20 * kTickNs;  // how long a measurement stays valid
+  static constexpr int64_t kMaxBusyNs = 100 * kTickNs;
+  static constexpr int64_t kSleepAfterNs = 100 * kTickNs;  // after the last submit()
 
-  bool paces() const { return config_.busy_reads_per_second != 0; }
-  // A task may begin now.
+  bool is_throttling_enabled() const { return config_.busy_reads_per_second != 0; }
   bool may_begin() const RAGFS_REQUIRES(mutex_);
-  // Nothing waits, readers are not known to be busy, and the last occasion was long ago: nobody has to watch.
-  bool may_doze() const RAGFS_REQUIRES(mutex_);
-  // Looks at the readers' rate when a window is over.
-  void look() RAGFS_REQUIRES(mutex_);
-  void give_up() RAGFS_REQUIRES(mutex_);
-  uint64_t reads() const RAGFS_REQUIRES(mutex_);
+  // True if the monitor is not needed: the queue is empty, the rate is low and no task has arrived recently.
+  bool may_sleep() const RAGFS_REQUIRES(mutex_);
+  // Does nothing until the current window is complete.
+  void measure_read_rate() RAGFS_REQUIRES(mutex_);
+  void drop_speculative_tasks() RAGFS_REQUIRES(mutex_);
+  uint64_t total_reads() const RAGFS_REQUIRES(mutex_);
   Task take() RAGFS_REQUIRES(mutex_);
-  // Makes room for a task of `priority` at the expense of a lower one.
+  // Drops one task of a lower priority. Returns false if there is none.
   bool make_room(PrefetchPriority priority) RAGFS_REQUIRES(mutex_);
-  size_t waiting() const RAGFS_REQUIRES(mutex_);
+  size_t queued_locked() const RAGFS_REQUIRES(mutex_);
   void start_thread() RAGFS_REQUIRES(mutex_);
-  // One task after `done` (whose owner's; nullptr = none yet). Empty when the lane ends.
+  // Counts a task of the owner `done` as finished, unless it is nullptr, and waits for the next. Empty at shutdown.
   Task next(CacheCounters* done);
   void run();
 
   const PrefetchConfig config_;
   PrefetchBudget budget_;
-  const Clock& pace_;
+  const Clock& rate_clock_;
   std::atomic<bool> in_child_{false};
   std::atomic<bool> busy_{false};
   mutable Mutex mutex_;
-  CondVar wanted_;
-  CondVar ended_;
+  CondVar work_available_;
+  CondVar task_ended_;
   bool stop_ RAGFS_GUARDED_BY(mutex_) = false;
-  bool watched_ RAGFS_GUARDED_BY(mutex_) = false;   // a thread waits for the next tick
-  int64_t asked_ns_ RAGFS_GUARDED_BY(mutex_) = 0;   // the last occasion
-  int64_t window_ns_ RAGFS_GUARDED_BY(mutex_) = 0;  // the window's begin, and how much had been read by then
-  uint64_t window_reads_ RAGFS_GUARDED_BY(mutex_) = 0;
-  int64_t seen_ns_ RAGFS_GUARDED_BY(mutex_) = -kFreshNs;  // the last window's end
-  int64_t quiet_ns_ RAGFS_GUARDED_BY(mutex_) = 0;         // the end of the last one that was not busy
+  bool has_monitor_ RAGFS_GUARDED_BY(mutex_) = false;  // a thread is acting as the monitor
+  int64_t last_submit_ns_ RAGFS_GUARDED_BY(mutex_) = 0;
+  int64_t window_start_ns_ RAGFS_GUARDED_BY(mutex_) = 0;
+  uint64_t reads_at_window_start_ RAGFS_GUARDED_BY(mutex_) = 0;
+  int64_t measured_ns_ RAGFS_GUARDED_BY(mutex_) = -kFreshNs;  // end of the last window
+  int64_t quiet_ns_ RAGFS_GUARDED_BY(mutex_) = 0;             // end of the last window with a low rate
   size_t idle_ RAGFS_GUARDED_BY(mutex_) = 0;
   size_t running_ RAGFS_GUARDED_BY(mutex_) = 0;
   std::array<std::deque<Task>, kPrefetchPriorities> queues_ RAGFS_GUARDED_BY(mutex_);

@@ -1,9 +1,9 @@
-// PrefetchLedger: which objects were read ahead and not asked for yet.
+// PrefetchLedger: the set of prefetched entries that have not been read yet, for counting prefetch hits and waste.
 //
-// It tells a hit that reading ahead has made from any other, and finds out what was read ahead for nothing. An entry
-// leaves it once: taken by the first reader, pushed out by a newer one of its bucket, or forgotten when it is old.
-// Bound: kBuckets * kWays entries. Hashes stand for paths: a collision miscounts, nothing more.
-// Thread-safety: all methods may be called from any thread; take() takes no lock.
+// An entry is removed exactly once: by its first reader, by a newer entry of its bucket, or by expiry. Paths are
+// represented by hashes; a collision only causes a miscount.
+// Bounds: kBuckets * kWays entries.
+// Thread-safety: all methods may be called from any thread; lock-free.
 #pragma once
 
 #include <array>
@@ -17,31 +17,32 @@ namespace ragfs {
 
 class PrefetchLedger {
  public:
-  // What stands beside an object.
+  // The caller's data for one entry.
   struct Note {
     static constexpr uint8_t kReasons = 8;
 
-    uint8_t reason = 0;   // why it was read, below kReasons: its owner's numbers
-    bool marked = false;  // its owner wants to know when it is asked for
+    uint8_t reason = 0;   // why the entry was prefetched; less than kReasons
+    bool marked = false;  // reading the entry should trigger the next prefetch
   };
 
   PrefetchLedger();
 
-  // Notes an object. How many others went unread for it: 0 or 1.
+  // Returns the number of unread entries that this one displaces, including an earlier entry with the same `id`.
   size_t add(uint64_t id, Note note, int64_t now_ms) noexcept;
-  // Its note, if `id` was there; it no longer is.
+  // Removes the entry and returns its note. Empty if there is none.
   std::optional<Note> take(uint64_t id) noexcept {
     if (size_.load(std::memory_order_relaxed) == 0) return std::nullopt;
     return take_from(words_[bucket_of(id)], tag_of(id));
   }
-  // Forgets what was noted before `since_ms`: how many.
-  size_t forget_before(int64_t since_ms) noexcept;
+  // Removes the entries added before `cutoff_ms` and returns their number.
+  size_t remove_older_than(int64_t cutoff_ms) noexcept;
   size_t size() const noexcept { return size_.load(std::memory_order_relaxed); }
 
  private:
   static constexpr size_t kBuckets = 8'192;
   static constexpr size_t kWays = 4;
-  // A word is {of the id : 28 | reason : 3 | marked : 1}; 0 = free. All of them are 128 KiB: every hit looks at some.
+  // A word is {ID tag : 28 | reason : 3 | marked : 1}, or 0 if free. Every hit reads a bucket, so the table is kept
+  // small (128 KiB).
   static constexpr uint32_t kMarked = 1;
   static constexpr uint32_t kTagMask = ~uint32_t{2 * Note::kReasons - 1};
   using Words = std::array<std::atomic<uint32_t>, kWays>;
@@ -52,7 +53,7 @@ class PrefetchLedger {
 
   std::atomic<size_t> size_{0};
   std::unique_ptr<Words[]> words_;
-  std::unique_ptr<Times[]> noted_ms_;
+  std::unique_ptr<Times[]> added_ms_;
 };
 
 }  // namespace ragfs

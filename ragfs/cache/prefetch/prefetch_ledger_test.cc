@@ -11,7 +11,7 @@
 namespace ragfs {
 namespace {
 
-TEST(PrefetchLedgerTest, AnEntryIsTakenOnce) {
+TEST(PrefetchLedgerTest, EntryIsTakenOnce) {
   PrefetchLedger ledger;
   EXPECT_FALSE(ledger.take(mix64(1)));
   EXPECT_EQ(ledger.add(mix64(1), {}, 0), 0U);
@@ -27,40 +27,40 @@ TEST(PrefetchLedgerTest, AnEntryIsTakenOnce) {
   EXPECT_EQ(ledger.size(), 0U);
 }
 
-TEST(PrefetchLedgerTest, WhatIsReadAheadAgainWentUnreadBefore) {
+TEST(PrefetchLedgerTest, RepeatedPrefetchCountsAsWaste) {
   PrefetchLedger ledger;
   EXPECT_EQ(ledger.add(mix64(1), {}, 0), 0U);
   EXPECT_EQ(ledger.add(mix64(1), {}, 1), 1U);
   EXPECT_EQ(ledger.size(), 1U);
 }
 
-TEST(PrefetchLedgerTest, OldEntriesAreForgottenAndCounted) {
+TEST(PrefetchLedgerTest, RemovesAndCountsOldEntries) {
   PrefetchLedger ledger;
   for (uint64_t i = 1; i < 100; ++i) (void)ledger.add(mix64(i), {}, static_cast<int64_t>(i));
   const size_t all = ledger.size();
-  EXPECT_EQ(ledger.forget_before(0), 0U);
-  EXPECT_EQ(ledger.forget_before(50) + ledger.size(), all);
+  EXPECT_EQ(ledger.remove_older_than(0), 0U);
+  EXPECT_EQ(ledger.remove_older_than(50) + ledger.size(), all);
   EXPECT_FALSE(ledger.take(mix64(49)));
   EXPECT_TRUE(ledger.take(mix64(50)));
 }
 
-TEST(PrefetchLedgerTest, ItIsBoundedAndEveryEntryLeavesOnce) {
+TEST(PrefetchLedgerTest, IsBoundedAndRemovesEachEntryOnce) {
   PrefetchLedger ledger;
   constexpr uint64_t kMany = 200'000;
-  uint64_t pushed_out = 0;
-  for (uint64_t i = 1; i <= kMany; ++i) pushed_out += ledger.add(mix64(i), {}, static_cast<int64_t>(i));
+  uint64_t displaced = 0;
+  for (uint64_t i = 1; i <= kMany; ++i) displaced += ledger.add(mix64(i), {}, static_cast<int64_t>(i));
   EXPECT_LE(ledger.size(), 32'768U);
-  EXPECT_EQ(pushed_out + ledger.size(), kMany);
+  EXPECT_EQ(displaced + ledger.size(), kMany);
   uint64_t taken = 0;
   for (uint64_t i = 1; i <= kMany; ++i) taken += ledger.take(mix64(i)) ? 1 : 0;
-  EXPECT_EQ(pushed_out + taken, kMany);
+  EXPECT_EQ(displaced + taken, kMany);
 }
 
-TEST(PrefetchLedgerTest, OfManyReadersOneTakes) {
+TEST(PrefetchLedgerTest, OnlyOneConcurrentReaderTakesAnEntry) {
   PrefetchLedger ledger;
   constexpr uint64_t kEntries = 2'000;
   for (uint64_t i = 1; i <= kEntries; ++i) (void)ledger.add(mix64(i), {}, 0);
-  const size_t there = ledger.size();
+  const size_t initial_size = ledger.size();
   std::atomic<uint64_t> taken{0};
   std::vector<std::jthread> readers;
   for (int t = 0; t < 4; ++t) {
@@ -69,7 +69,7 @@ TEST(PrefetchLedgerTest, OfManyReadersOneTakes) {
     });
   }
   readers.clear();
-  EXPECT_EQ(taken.load(), there);
+  EXPECT_EQ(taken.load(), initial_size);
   EXPECT_EQ(ledger.size(), 0U);
 }
 

@@ -7,48 +7,48 @@ namespace {
 
 constexpr size_t kReason = 3;
 
-// How many of so many occasions are taken.
-uint32_t taken(PrefetchYield& yield, uint32_t of) {
+// Returns how many of `triggers` are allowed to prefetch.
+uint32_t count_allowed(PrefetchYield& yield, uint32_t triggers) {
   uint32_t sum = 0;
-  for (uint32_t i = 0; i < of; ++i) sum += yield.is_worth(kReason) ? 1 : 0;
+  for (uint32_t i = 0; i < triggers; ++i) sum += yield.should_prefetch(kReason) ? 1 : 0;
   return sum;
 }
 
-TEST(PrefetchYieldTest, AFewUnreadObjectsTellNothing) {
+TEST(PrefetchYieldTest, NeedsEnoughSamplesToSuspend) {
   PrefetchYield yield;
-  for (uint32_t i = 0; i + 1 < PrefetchYield::kEnough; ++i) yield.note_read(kReason);
-  EXPECT_EQ(taken(yield, 100), 100U);
+  for (uint32_t i = 0; i + 1 < PrefetchYield::kMinSamples; ++i) yield.record_prefetch(kReason);
+  EXPECT_EQ(count_allowed(yield, 100), 100U);
 }
 
-TEST(PrefetchYieldTest, AReasonWhoseObjectsGoUnreadIsGivenUpButForTrials) {
+TEST(PrefetchYieldTest, SuspendsAnUnusedReasonExceptForTrials) {
   PrefetchYield yield;
-  for (uint32_t i = 0; i < PrefetchYield::kEnough; ++i) yield.note_read(kReason);
-  EXPECT_EQ(taken(yield, 10 * PrefetchYield::kTrialEvery), 10U);
-  EXPECT_TRUE(yield.is_worth(kReason + 1)) << "each reason for itself";
+  for (uint32_t i = 0; i < PrefetchYield::kMinSamples; ++i) yield.record_prefetch(kReason);
+  EXPECT_EQ(count_allowed(yield, 10 * PrefetchYield::kTrialEvery), 10U);
+  EXPECT_TRUE(yield.should_prefetch(kReason + 1)) << "reasons are independent";
 }
 
-TEST(PrefetchYieldTest, OneInAFewIsEnough) {
+TEST(PrefetchYieldTest, KeepsAReasonWithModerateYield) {
   PrefetchYield yield;
   for (uint32_t i = 0; i < 10 * PrefetchYield::kWindow; ++i) {
-    yield.note_read(kReason);
-    if (i % (PrefetchYield::kMinPart / 2) == 0) yield.note_used(kReason);
+    yield.record_prefetch(kReason);
+    if (i % (PrefetchYield::kMinUsedOneIn / 2) == 0) yield.record_use(kReason);
   }
-  EXPECT_EQ(taken(yield, 100), 100U);
+  EXPECT_EQ(count_allowed(yield, 100), 100U);
 }
 
-TEST(PrefetchYieldTest, ItFollowsWhatReadersDoNow) {
+TEST(PrefetchYieldTest, AdaptsToWorkloadChanges) {
   PrefetchYield yield;
-  const auto go_on = [&](bool used) {
+  const auto run_workload = [&](bool used) {
     for (uint32_t i = 0; i < 8 * PrefetchYield::kWindow; ++i) {
-      yield.note_read(kReason);
-      if (used) yield.note_used(kReason);
+      yield.record_prefetch(kReason);
+      if (used) yield.record_use(kReason);
     }
   };
-  go_on(true);
-  go_on(false);
-  EXPECT_EQ(taken(yield, PrefetchYield::kTrialEvery), 1U);
-  go_on(true);
-  EXPECT_EQ(taken(yield, 100), 100U);
+  run_workload(true);
+  run_workload(false);
+  EXPECT_EQ(count_allowed(yield, PrefetchYield::kTrialEvery), 1U);
+  run_workload(true);
+  EXPECT_EQ(count_allowed(yield, 100), 100U);
 }
 
 }  // namespace

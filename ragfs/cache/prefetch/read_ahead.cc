@@ -14,7 +14,7 @@ namespace {
 constexpr std::string_view kAbstract = ".abstract.md";
 constexpr std::string_view kOverview = ".overview.md";
 constexpr int64_t kUnreadForMs = 600'000;  // a prefetch that stays unread for this long counts as waste
-constexpr uint64_t kHot = 2;               // the number of reads that makes a key worth prefetching
+constexpr uint64_t kMinHotReads = 2;       // the number of reads that makes a key worth prefetching
 constexpr int64_t kSweepEveryMs = 60'000;
 
 std::optional<Path> below(PathView directory, std::string_view name) {
@@ -53,7 +53,7 @@ ReadAhead::ReadAhead(MountState& mount, const DomainClock& clock, const EpochSta
 
 ReadAhead::~ReadAhead() {
   (void)stop(Deadline::never());
-  executor_.forget(mount_.counters());
+  executor_.remove_owner(mount_.counters());
 }
 
 bool ReadAhead::stop(Deadline deadline) { return executor_.stop(mount_.counters(), deadline); }
@@ -70,7 +70,7 @@ bool ReadAhead::may_read(PathView path, ObjectKind kind) const {
 
 bool ReadAhead::fires(Trigger trigger, PathView path) {
   if (!predicts_ || throttled() || !provider_available()) return false;
-  if (!cooldown_.enter(hash64(path.text(), static_cast<uint64_t>(trigger) << 8), now_ms())) {
+  if (!cooldown_.try_admit(hash64(path.text(), static_cast<uint64_t>(trigger) << 8), now_ms())) {
     count(CacheCounter::prefetch_cooldown);
     return false;
   }
@@ -86,7 +86,7 @@ void ReadAhead::submit(PrefetchPriority priority, std::function<void()> task) {
 
 void ReadAhead::count_use(PathView path, PrefetchLedger::Note note, bool may_trigger) {
   count(CacheCounter::prefetch_hit);
-  yield_.note_used(note.reason);
+  yield_.record_use(note.reason);
   if (note.marked && may_trigger) continue_sequence(path);
 }
 
@@ -122,7 +122,7 @@ void ReadAhead::on_overview(PathView path, const Bytes& payload) {
 void ReadAhead::detect_sequence(PathView path) {
   if (path.is_root() || path.name().starts_with('.')) return;
   const PathView directory = path.parent();
-  std::string before = sequences_.note(id_of(directory, ObjectKind::listing), path.name());
+  std::string before = sequences_.record(id_of(directory, ObjectKind::listing), path.name());
   if (before.empty() || !may_read(path, ObjectKind::file) || !fires(Trigger::sequence, path)) return;
   submit(PrefetchPriority::high, [this, at = Path(directory), before = std::move(before),
                                   name = std::string(path.name())] { read_sequence(at, before, name); });
@@ -139,7 +139,7 @@ void ReadAhead::enter_scope(PathView path) {
   if (!predicts_ || !mount_.tracks_hot_keys() || !may_read(path, ObjectKind::file) || !provider_available()) return;
   const MountPath target(mount_, path);
   const std::string_view scope = target.at.path.text().substr(0, scope_length(target.at.path));
-  if (!cooldown_.enter(hash64(scope, static_cast<uint64_t>(Trigger::scope) << 8), now_ms())) return;
+  if (!cooldown_.try_admit(hash64(scope, static_cast<uint64_t>(Trigger::scope) << 8), now_ms())) return;
   submit(PrefetchPriority::normal, [this, at = Path(PathView::from_normal(scope))] { read_hot(at); });
 }
 
@@ -157,23 +157,23 @@ void ReadAhead::warm(const std::vector<HotKey>& keys) {
   const size_t batch_size = executor_.config().max_objects;
   for (size_t from = 0; from < all.size(); from += batch_size) {
     const size_t to = std::min(all.size(), from + batch_size);
-    std::vector<Item> some(std::make_move_iterator(all.begin() + static_cast<ptrdiff_t>(from)),
-                           std::make_move_iterator(all.begin() + static_cast<ptrdiff_t>(to)));
-    submit(PrefetchPriority::warm, [this, items = std::move(some)] { read_items(items); });
+    std::vector<Item> batch(std::make_move_iterator(all.begin() + static_cast<ptrdiff_t>(from)),
+                            std::make_move_iterator(all.begin() + static_cast<ptrdiff_t>(to)));
+    submit(PrefetchPriority::warm, [this, items = std::move(batch)] { read_items(items); });
   }
 }
 
 // --- Tasks ---
 
 bool ReadAhead::is_worthwhile(Reason reason) {
-  if (yield_.is_worth(static_cast<size_t>(reason))) return true;
+  if (yield_.should_prefetch(static_cast<size_t>(reason))) return true;
   count(CacheCounter::prefetch_low_yield);
   return false;
 }
 
 SharedListing ReadAhead::cached_listing(const MountPath& target) {
-  const LookupKey wanted{&target.at, ObjectKind::listing};
-  const auto found = reader_.lookup_many({&wanted, 1}, Deadline::never(), NearCopy::prefetch);
+  const LookupKey keys_to_find{&target.at, ObjectKind::listing};
+  const auto found = reader_.lookup_many({&keys_to_find, 1}, Deadline::never(), NearCopy::prefetch);
   if (!found.front().hit) return nullptr;
   const auto view = ListingView::parse(found.front().hit->envelope.payload, false);
   return view ? std::make_shared<const std::vector<FileInfo>>(view->entries()) : nullptr;
@@ -183,7 +183,7 @@ SharedListing ReadAhead::listing_of(const Path& directory, Reason reason) {
   if (!may_read(directory, ObjectKind::listing)) return nullptr;
   const MountPath target(mount_, directory);
   if (SharedListing listing = cached_listing(target)) return listing;
-  if (!executor_.goes_on(mount_.counters())) return nullptr;
+  if (!executor_.may_continue(mount_.counters())) return nullptr;
   Context ctx;
   ctx.is_prefetch = true;
   if (!read_item(ctx, {directory, ObjectKind::listing, reason}, target)) return nullptr;
@@ -214,7 +214,7 @@ std::vector<ReadAhead::Item> ReadAhead::items_below(const Listed& listed, bool u
 
 void ReadAhead::read_hot(const Path& scope) {
   std::vector<HotKey> hot = mount_.identity()->hot.of_scope(scope, executor_.config().max_objects);
-  std::erase_if(hot, [](const HotKey& key) { return key.reads < kHot; });
+  std::erase_if(hot, [](const HotKey& key) { return key.reads < kMinHotReads; });
   if (hot.empty() || !is_worthwhile(Reason::hot)) return;
   count(CacheCounter::prefetch_triggered);
   read_items(items_of(hot, Reason::hot));
@@ -267,37 +267,38 @@ void ReadAhead::read_items(const std::vector<Item>& items) {
   if (!provider_available()) return count(CacheCounter::prefetch_dropped);
   const size_t limit = executor_.config().max_objects;
   std::deque<MountPath> targets;
-  std::vector<const Item*> asked;
-  std::vector<LookupKey> wanted;
+  std::vector<const Item*> candidates;
+  std::vector<LookupKey> keys_to_find;
   for (const Item& item : items) {
-    if (asked.size() >= limit * kCandidatesPerObject) break;
+    if (candidates.size() >= limit * kCandidatesPerObject) break;
     if (!may_read(item.path, item.kind)) continue;
     const MountPath& target = targets.emplace_back(mount_, item.path);
     if (tiers_.may_hold_in_memory(target.at, item.kind)) {
       targets.pop_back();
       continue;
     }
-    asked.push_back(&item);
-    wanted.push_back({&target.at, item.kind});
+    candidates.push_back(&item);
+    keys_to_find.push_back({&target.at, item.kind});
   }
-  if (wanted.empty()) return;
+  if (keys_to_find.empty()) return;
   Context ctx;
   ctx.is_prefetch = items.front().reason != Reason::warm;  // hot keys have been read before
-  const auto found = reader_.lookup_many(wanted, ctx.deadline, ctx.is_prefetch ? NearCopy::prefetch : NearCopy::yes);
+  const auto found =
+      reader_.lookup_many(keys_to_find, ctx.deadline, ctx.is_prefetch ? NearCopy::prefetch : NearCopy::yes);
   RAGFS_PAUSE_POINT("prefetch.looked_up");
   size_t read = 0;
-  for (size_t i = 0; i < asked.size(); ++i) {
+  for (size_t i = 0; i < candidates.size(); ++i) {
     if (found[i].hit || found[i].old_epoch) {
       // A copy to the near cache saves a later reader the round trip.
-      if (found[i].copied_to_near) count_fill(*asked[i], found[i].hit->envelope.payload.size());
+      if (found[i].copied_to_near) count_fill(*candidates[i], found[i].hit->envelope.payload.size());
       continue;
     }
     if (read >= limit) break;
-    if (!executor_.goes_on(mount_.counters())) return;
-    if (!may_read(asked[i]->path, asked[i]->kind)) continue;
-    if (asked[i]->kind == ObjectKind::file && reader_.is_known_absent(targets[i].at)) continue;
+    if (!executor_.may_continue(mount_.counters())) return;
+    if (!may_read(candidates[i]->path, candidates[i]->kind)) continue;
+    if (candidates[i]->kind == ObjectKind::file && reader_.is_known_absent(targets[i].at)) continue;
     ++read;
-    (void)read_item(ctx, *asked[i], targets[i]);
+    (void)read_item(ctx, *candidates[i], targets[i]);
   }
 }
 
@@ -319,7 +320,7 @@ void ReadAhead::count_fill(const Item& item, uint64_t bytes) {
                                                        : mount_.policy().config().max_listing_bytes;
   if (bytes > limit) return;  // too large to be cached
   count(CacheCounter::prefetch_filled);
-  yield_.note_read(static_cast<size_t>(item.reason));
+  yield_.record_prefetch(static_cast<size_t>(item.reason));
   const PrefetchLedger::Note note{static_cast<uint8_t>(item.reason), item.marked};
   const size_t unread = ledger_.add(id_of(item.path, item.kind), note, now_ms());
   if (unread > 0) count(CacheCounter::prefetch_waste, unread);
@@ -329,7 +330,7 @@ void ReadAhead::expire_ledger() {
   const int64_t now = now_ms();
   int64_t swept = swept_ms_.load(std::memory_order_relaxed);
   if (now - swept < kSweepEveryMs || !swept_ms_.compare_exchange_strong(swept, now)) return;
-  const size_t unread = ledger_.forget_before(now - kUnreadForMs);
+  const size_t unread = ledger_.remove_older_than(now - kUnreadForMs);
   if (unread > 0) count(CacheCounter::prefetch_waste, unread);
 }
 

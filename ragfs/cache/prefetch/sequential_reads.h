@@ -1,8 +1,7 @@
-// SequentialReads: which file of a directory was read last, so that two in a row are noticed.
+// SequentialReads: remembers the last file read in each directory, so that ReadAhead can detect sequential reads.
 //
-// A fixed table by the directory's hash: a directory that shares a place with another one forgets, so a sequence may be
-// noticed one read later. What follows on a name is decided where the listing is. Thread-safety: all methods may be
-// called from any thread; short critical sections.
+// The table has a fixed size. Directories that share a slot overwrite each other, which only delays the detection.
+// Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <array>
@@ -17,28 +16,28 @@ namespace ragfs {
 
 class SequentialReads {
  public:
-  // Notes a read; the name that was read before it in this directory, "" when that is not known or the same.
-  std::string note(uint64_t directory, std::string_view name) {
+  // Records a read. Returns the previous name in this directory, or "" if it is unknown or the same.
+  std::string record(uint64_t directory, std::string_view name) {
     Stripe& stripe = stripes_[directory % kStripes];
     MutexLock lock(stripe.mutex);
-    Place& place = stripe.places[(directory / kStripes) % kPlaces];
-    std::string before;
-    if (place.directory == directory && place.name != name) before = std::move(place.name);
-    place.directory = directory;
-    place.name.assign(name);
-    return before;
+    Slot& slot = stripe.slots[(directory / kStripes) % kSlots];
+    std::string previous;
+    if (slot.directory == directory && slot.name != name) previous = std::move(slot.name);
+    slot.directory = directory;
+    slot.name.assign(name);
+    return previous;
   }
 
  private:
   static constexpr size_t kStripes = 16;
-  static constexpr size_t kPlaces = 64;
-  struct Place {
+  static constexpr size_t kSlots = 64;
+  struct Slot {
     uint64_t directory = 0;
     std::string name;
   };
   struct alignas(64) Stripe {
     Mutex mutex;
-    std::array<Place, kPlaces> places RAGFS_GUARDED_BY(mutex);
+    std::array<Slot, kSlots> slots RAGFS_GUARDED_BY(mutex);
   };
   std::array<Stripe, kStripes> stripes_;
 };

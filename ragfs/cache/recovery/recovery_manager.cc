@@ -180,7 +180,7 @@ Result<bool> RecoveryManager::close(Deadline deadline) {
   domain_->running_fills().fills.stop();
   RAGFS_PAUSE_POINT("close.stopped");
   const bool drained = !rule_enabled(Rule::kCloseDrains) ||
-                       (domain_->running_fills().fills.wait_until_none(deadline) &&
+                       (domain_->running_fills().fills.wait_until_idle(deadline) &&
                         domain_->gate().wait_until_empty(deadline) && domain_->invalidation_worker().drain(deadline));
   RAGFS_PAUSE_POINT("close.drained");
   const StepLock::Guard step(steps_);
