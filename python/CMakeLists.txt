@@ -10,7 +10,7 @@ if(NOT Python_FOUND OR NOT pybind11_FOUND)
   if(RAGFS_WHEEL OR RAGFS_BUILD_TESTS)
     message(FATAL_ERROR "pybind11 or the Python headers are missing (Debian packages: pybind11-dev, python3-dev)")
   endif()
-  message(STATUS "python: no pybind11 or no headers of Python: the module is not built")
+  message(STATUS "Not building the Python module: pybind11 or the Python headers are missing")
   return()
 endif()
 

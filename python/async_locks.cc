@@ -9,10 +9,10 @@
 namespace ragfs::python {
 namespace {
 
-constexpr int64_t kLookAgainMs = 1'000;
-constexpr int64_t kLookAtFilesMs = 50;
+constexpr int64_t kIdlePollMs = 1'000;
+constexpr int64_t kStorePollMs = 50;
 
-// Every client's AsyncLocks, so that their threads can be ended before the interpreter goes.
+// All AsyncLocks objects, so that their threads can be stopped before the interpreter is finalized.
 struct Registry {
   Mutex mutex;
   std::set<AsyncLocks*> all RAGFS_GUARDED_BY(mutex);
@@ -22,17 +22,12 @@ Registry& registry() {
   return all;
 }
 
-Raised raised_of(const Error& error) {
-  if (error.code == ErrorCode::invalid_argument) return {"ValueError", "invalid lock request: " + error.message};
-  return openviking::raised(error, "", openviking::Call::other);
-}
-
-// Runs on the loop: the waiter may have been cancelled meanwhile, then nobody will ever release what it was given.
+// Runs on the event loop. If the waiter was cancelled in the meantime, releases the lease, because no caller will.
 void deliver(const std::weak_ptr<BoundClient>& weak, const py::object& future, const Result<LeaseRef>& result) {
   const bool done = future.attr("done")().cast<bool>();
   if (result && done) {
     if (const auto client = weak.lock()) {
-      (void)unlocked(
+      (void)without_gil(
           [&] { return client->client->locks().leases().release(result->lease_ref, result->ownership_ref); });
     }
     return;
@@ -43,7 +38,7 @@ void deliver(const std::weak_ptr<BoundClient>& weak, const py::object& future, c
     return;
   }
   try {
-    throw_raised(raised_of(result.error()));
+    throw_error(openviking::to_lock_error(result.error()));
   } catch (py::error_already_set& error) {
     future.attr("set_exception")(error.value());
   }
@@ -78,19 +73,19 @@ AsyncLocks::~AsyncLocks() {
     const ForkSafeLock lock(registry().mutex);
     registry().all.erase(this);
   }
-  unlocked([&] { stop(); });
-  std::list<Waiter> left;
+  without_gil([&] { stop(); });
+  std::list<Waiter> pending;
   {
     const MutexLock lock(mutex_);
-    left.swap(waiters_);
+    pending.swap(waiters_);
   }
-  for (Waiter& waiter : left) {
+  for (Waiter& waiter : pending) {
     const auto loop = py::reinterpret_steal<py::object>(waiter.loop);
     const auto future = py::reinterpret_steal<py::object>(waiter.future);
     try {
       loop.attr("call_soon_threadsafe")(future.attr("cancel"));
     } catch (py::error_already_set&) {
-      // The loop is closed: nobody waits.
+      // The loop is closed, so the future is no longer awaited.
     }
   }
 }
@@ -144,32 +139,33 @@ py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::
     }
   }
   if (full) {
-    deliver(client, future, fail(ErrorCode::would_block, "too many requests wait for path locks"));
+    deliver(client, future, fail(ErrorCode::would_block, "too many requests are waiting for path locks"));
   }
   leases.wake();
   return future;
 }
 
-// `bound` is the client of `weak`. The thread keeps no reference to it: were it the last, the thread would join itself.
-void AsyncLocks::settle(BoundClient& bound, const std::weak_ptr<BoundClient>& weak, Waiter& waiter,
-                        Result<LeaseRef> result) {
+// `bound` is the object that `weak` refers to. This thread must not own a reference: if it dropped the last one, it
+// would join itself.
+void AsyncLocks::complete(BoundClient& bound, const std::weak_ptr<BoundClient>& weak, Waiter& waiter,
+                          Result<LeaseRef> result) {
   const py::gil_scoped_acquire gil;
-  // Were the client collected on this thread, it would wait for its own end.
-  const bool collects = PyGC_Disable() != 0;
+  // For the same reason, the garbage collector must not destroy the client on this thread.
+  const bool gc_was_enabled = PyGC_Disable() != 0;
   const auto loop = py::reinterpret_steal<py::object>(waiter.loop);
   const auto future = py::reinterpret_steal<py::object>(waiter.future);
   try {
     loop.attr("call_soon_threadsafe")(py::cpp_function([weak, future, result] { deliver(weak, future, result); }));
   } catch (py::error_already_set&) {
-    // The loop is closed: nobody waits.
+    // The loop is closed, so the future is no longer awaited.
     if (result) (void)bound.client->locks().leases().release(result->lease_ref, result->ownership_ref);
   }
-  if (collects) PyGC_Enable();
+  if (gc_was_enabled) PyGC_Enable();
 }
 
 Deadline AsyncLocks::try_all(BoundClient& client) {
   LeaseManager& leases = client.client->locks().leases();
-  std::list<Waiter> settled;
+  std::list<Waiter> completed;
   std::vector<Result<LeaseRef>> results;
   Deadline earliest;
   std::list<Waiter> waiters;
@@ -177,38 +173,36 @@ Deadline AsyncLocks::try_all(BoundClient& client) {
     const MutexLock lock(mutex_);
     waiters.swap(waiters_);
   }
-  {
-    for (auto at = waiters.begin(); at != waiters.end();) {
-      const auto waiter = at++;
-      Result<std::optional<LeaseRef>> granted = leases.try_acquire(waiter->requests, waiter->owner_lease);
-      if (granted && !*granted && !waiter->deadline.expired()) {
-        earliest = Deadline::earlier(earliest, waiter->deadline);
-        continue;
-      }
-      if (!granted) {
-        results.emplace_back(std::unexpected(std::move(granted.error())));
-      } else if (*granted) {
-        results.emplace_back(std::move(**granted));
-      } else {
-        results.emplace_back(std::unexpected(leases.report_timeout(waiter->requests, waiter->timeout_ms)));
-      }
-      settled.splice(settled.end(), waiters, waiter);
+  for (auto at = waiters.begin(); at != waiters.end();) {
+    const auto waiter = at++;
+    Result<std::optional<LeaseRef>> granted = leases.try_acquire(waiter->requests, waiter->owner_lease);
+    if (granted && !*granted && !waiter->deadline.expired()) {
+      earliest = Deadline::earlier(earliest, waiter->deadline);
+      continue;
     }
+    if (!granted) {
+      results.emplace_back(std::unexpected(std::move(granted.error())));
+    } else if (*granted) {
+      results.emplace_back(std::move(**granted));
+    } else {
+      results.emplace_back(std::unexpected(leases.report_timeout(waiter->requests, waiter->timeout_ms)));
+    }
+    completed.splice(completed.end(), waiters, waiter);
   }
   {
-    // Before those who came meanwhile.
+    // Keep these ahead of the waiters that arrived in the meantime.
     const MutexLock lock(mutex_);
     waiters_.splice(waiters_.begin(), waiters);
   }
   size_t next = 0;
-  for (Waiter& waiter : settled) settle(client, client_, waiter, std::move(results[next++]));
+  for (Waiter& waiter : completed) complete(client, client_, waiter, std::move(results[next++]));
   return earliest;
 }
 
 void AsyncLocks::run(BoundClient& client) {
   LeaseManager& leases = client.client->locks().leases();
   // Releases in other processes send no notification.
-  const int64_t look_again_ms = leases.has_store() ? kLookAtFilesMs : kLookAgainMs;
+  const int64_t poll_ms = leases.has_store() ? kStorePollMs : kIdlePollMs;
   while (true) {
     const uint64_t seen = leases.changes();
     const Deadline next = try_all(client);
@@ -216,8 +210,8 @@ void AsyncLocks::run(BoundClient& client) {
       const MutexLock lock(mutex_);
       if (stopping_) return;
     }
-    const auto jitter_ms = static_cast<int64_t>(random_u64() % kLookAtFilesMs);
-    leases.wait_for_change(seen, Deadline::earlier(next, Deadline::in_ms(look_again_ms + jitter_ms)));
+    const auto jitter_ms = static_cast<int64_t>(random_u64() % kStorePollMs);
+    leases.wait_for_change(seen, Deadline::earlier(next, Deadline::in_ms(poll_ms + jitter_ms)));
   }
 }
 

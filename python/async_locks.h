@@ -1,9 +1,10 @@
-// AsyncLocks: path locks that are awaited.
+// AsyncLocks: lets asyncio code await path locks of a LeaseManager.
 //
-// A lock that is free is granted at once; who must wait is kept in a list that one thread of the client tries again
-// whenever a lock is released, so waiting takes no thread of the caller's executor (which the release may need). What
-// is granted after the waiter was cancelled is released. Not for: granting (LeaseManager).
-// Bounds: kMaxWaiters. Thread-safety: acquire() needs the GIL; stop() must be called without it.
+// Without a LeaseStore, a free lock is granted immediately. Other requests are queued, and one thread per client
+// retries them whenever a lock is released. Waiting therefore occupies no thread of the caller's executor, which the
+// release may need. A lock that is granted after its waiter was cancelled is released. At most kMaxWaiters requests can
+// wait.
+// Thread-safety: acquire() needs the GIL; stop() must be called without it.
 #pragma once
 
 #include <unistd.h>
@@ -31,10 +32,10 @@ class AsyncLocks {
   // True in a child of fork(). No other method, not even the destructor, may be called then.
   bool is_inherited() const { return owner_pid_ != ::getpid(); }
 
-  // A future of the running loop. Errors: RuntimeError `no running event loop`.
+  // Returns a future of the running event loop. Errors: RuntimeError `no running event loop`.
   py::object acquire(const std::shared_ptr<BoundClient>& client, std::vector<LockRequest> requests, int64_t timeout_ms,
                      const std::string& owner_lease);
-  // Ends this thread and the renewal thread of the leases. Waiters get no result.
+  // Stops the retry thread and the renewal thread of the leases. Pending futures are not completed.
   void stop();
 
  private:
@@ -43,16 +44,17 @@ class AsyncLocks {
     std::string owner_lease;
     int64_t timeout_ms = 0;
     Deadline deadline;
-    PyObject* loop = nullptr;    // owned; touched with the GIL only
-    PyObject* future = nullptr;  // owned; touched with the GIL only
+    PyObject* loop = nullptr;    // owned; accessed only with the GIL
+    PyObject* future = nullptr;  // owned; accessed only with the GIL
   };
 
   void start(const std::shared_ptr<BoundClient>& client);
   void run(BoundClient& client);
-  // Tries each waiter once, in the order of arrival; the earliest deadline of those that go on waiting.
+  // Retries each waiter once, in arrival order. Returns the earliest deadline of the remaining waiters.
   Deadline try_all(BoundClient& client);
-  static void settle(BoundClient& bound, const std::weak_ptr<BoundClient>& weak, Waiter& waiter,
-                     Result<LeaseRef> result);
+  // Passes the result to the waiter's event loop and drops the waiter's references.
+  static void complete(BoundClient& bound, const std::weak_ptr<BoundClient>& weak, Waiter& waiter,
+                       Result<LeaseRef> result);
 
   Mutex mutex_;
   std::list<Waiter> waiters_ RAGFS_GUARDED_BY(mutex_);

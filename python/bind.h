@@ -1,7 +1,7 @@
-// BoundClient: the Client behind the Python class, and what of the binding is its own.
+// BoundClient: the C++ object behind Python's RAGFSBindingClient, and the functions that register its methods.
 //
-// Methods take Python objects and convert them by hand, because the original's checks and exceptions are part of the
-// interface. The GIL is released around everything that may block. Thread-safety: methods are called with the GIL.
+// The methods convert their arguments by hand, because upstream's checks and exceptions are part of the interface.
+// Thread-safety: methods are called with the GIL and release it around every call that may block.
 #pragma once
 
 #include <pybind11/pybind11.h>
@@ -19,8 +19,8 @@ class AsyncLocks;
 struct BoundClient {
   BoundClient() = default;
   ~BoundClient() {
-    async_locks.reset();                // its thread uses the client
-    unlocked([&] { client.reset(); });  // it ends what the cache has in flight
+    async_locks.reset();                   // its thread uses the client
+    without_gil([&] { client.reset(); });  // waits for the cache's pending work
   }
   BoundClient(const BoundClient&) = delete;
   BoundClient& operator=(const BoundClient&) = delete;
@@ -39,7 +39,7 @@ void bind_locks(ClientClass& type);      // pathlock_*
 void bind_git(ClientClass& type);        // git_*
 void bind_privacy(py::module_& module);  // PrivacyMatcher, PrivacyExtractor
 std::shared_ptr<AsyncLocks> make_async_locks(openviking::Client& client);
-// Ends the threads of all clients; before the interpreter goes.
+// Stops the threads of all clients. Must run before the interpreter is finalized.
 void stop_async_locks();
 
 }  // namespace ragfs::python

@@ -1,4 +1,4 @@
-// The methods of the Python class for many paths.
+// Batch methods of RAGFSBindingClient: read_many, stat_many, list_with_abstracts and write_context.
 #include <algorithm>
 #include <utility>
 
@@ -9,10 +9,10 @@ namespace {
 
 using py::arg;
 
-// The exception that the single call would raise, as an object.
-py::object exception_object(const Raised& raised) {
+// Returns the exception object instead of raising it.
+py::object exception_object(const ClientError& client_error) {
   try {
-    throw_raised(raised);
+    throw_error(client_error);
   } catch (py::error_already_set& error) {
     return error.value();
   }
@@ -21,10 +21,10 @@ py::object exception_object(const Raised& raised) {
 py::object read_many(BoundClient& self, py::handle paths, py::handle ctx) {
   const std::vector<std::string> texts = texts_of(paths, "paths");
   const Context context = context_of(ctx);
-  const auto answers = unlocked([&] { return self.client->reader().read_many(context, texts); });
+  const auto results = without_gil([&] { return self.client->reader().read_many(context, texts); });
   py::list out;
-  for (const Answer<Bytes>& answer : answers) {
-    out.append(answer ? bytes_object(answer->view()) : exception_object(answer.error()));
+  for (const ClientResult<Bytes>& result : results) {
+    out.append(result ? bytes_object(result->view()) : exception_object(result.error()));
   }
   return out;
 }
@@ -32,10 +32,10 @@ py::object read_many(BoundClient& self, py::handle paths, py::handle ctx) {
 py::object stat_many(BoundClient& self, py::handle paths, py::handle ctx) {
   const std::vector<std::string> texts = texts_of(paths, "paths");
   const Context context = context_of(ctx);
-  const auto answers = unlocked([&] { return self.client->reader().stat_many(context, texts); });
+  const auto results = without_gil([&] { return self.client->reader().stat_many(context, texts); });
   py::list out;
-  for (const Answer<FileInfo>& answer : answers) {
-    out.append(answer ? file_dict(*answer) : exception_object(answer.error()));
+  for (const ClientResult<FileInfo>& result : results) {
+    out.append(result ? file_dict(*result) : exception_object(result.error()));
   }
   return out;
 }
@@ -50,20 +50,20 @@ py::object list_with_abstracts(BoundClient& self, py::handle path, py::handle le
   options.abstract_bytes = UINT64_MAX;
   options.show_hidden = flag_of(show_hidden, "show_hidden");
   const auto entries =
-      value(unlocked([&] { return self.client->reader().list_with_abstracts(context, text, options); }));
+      value_or_throw(without_gil([&] { return self.client->reader().list_with_abstracts(context, text, options); }));
   py::list out;
   for (const AgentEntry& entry : entries) {
     const auto level = static_cast<uint64_t>(std::ranges::count(entry.rel_path, '/')) + 1;
     if (entry.info.is_dir() && level == AgentListingOptions::kMaxLevels && options.levels > level) {
-      throw_raised({"ValueError", "list_with_abstracts cannot list more than 64 levels; pass levels=64 or less"});
+      throw_error({"ValueError", "list_with_abstracts cannot list more than 64 levels; pass levels=64 or less"});
     }
-    py::dict one;
-    one["path"] = text_object(entry.path);
-    one["rel_path"] = text_object(entry.rel_path);
-    one["info"] = file_dict(entry.info);
-    one["abstract"] = entry.abstract ? text_object(entry.abstract->view()) : py::object(py::none());
-    if (entry.error) one["error"] = text_object(entry.error->text());
-    out.append(std::move(one));
+    py::dict item;
+    item["path"] = text_object(entry.path);
+    item["rel_path"] = text_object(entry.rel_path);
+    item["info"] = file_dict(entry.info);
+    item["abstract"] = entry.abstract ? text_object(entry.abstract->view()) : py::object(py::none());
+    if (entry.error) item["error"] = text_object(entry.error->text());
+    out.append(std::move(item));
   }
   return out;
 }
@@ -83,14 +83,15 @@ py::object write_context(BoundClient& self, py::handle path, py::handle content,
   const auto overview_text = optional_text(overview, "overview");
   if (abstract_text) files.abstract = *abstract_text;
   if (overview_text) files.overview = *overview_text;
-  const auto written = value(unlocked([&] { return self.client->writer().write_context(context, text, files); }));
+  const auto written =
+      value_or_throw(without_gil([&] { return self.client->writer().write_context(context, text, files); }));
   py::list out;
   for (const openviking::WrittenPart& part : written) {
-    py::dict one;
-    one["path"] = text_object(part.path);
-    one["bytes"] = part.bytes ? py::object(py::int_(*part.bytes)) : py::object(py::none());
-    one["error"] = part.bytes ? py::object(py::none()) : exception_object(part.bytes.error());
-    out.append(std::move(one));
+    py::dict item;
+    item["path"] = text_object(part.path);
+    item["bytes"] = part.bytes ? py::object(py::int_(*part.bytes)) : py::object(py::none());
+    item["error"] = part.bytes ? py::object(py::none()) : exception_object(part.bytes.error());
+    out.append(std::move(item));
   }
   return out;
 }

@@ -1,4 +1,4 @@
-// The file methods of the Python class.
+// File methods of RAGFSBindingClient.
 #include <fmt/format.h>
 
 #include <utility>
@@ -27,21 +27,22 @@ uint64_t non_negative(py::handle object, const char* argument) {
 py::object read(BoundClient& self, py::handle path, py::handle offset, py::handle size, py::handle stream,
                 py::handle ctx) {
   const std::string_view text = text_of(path, "path");
-  const uint64_t from = non_negative(offset, "offset");
-  const uint64_t most = non_negative(size, "size");
-  if (flag_of(stream, "stream")) throw_raised({"RuntimeError", kNoStream});
+  const uint64_t start = non_negative(offset, "offset");
+  const uint64_t length = non_negative(size, "size");
+  if (flag_of(stream, "stream")) throw_error({"RuntimeError", kNoStream});
   const Context context = context_of(ctx);
-  // A hit in this process's memory is over before another thread could have taken the GIL.
-  if (const auto hit = self.client->reader().try_read(context, text, from, most)) return bytes_object(hit->view());
-  return bytes_object(value(unlocked([&] { return self.client->reader().read(context, text, from, most); })).view());
+  // A memory hit keeps the GIL: it finishes before another thread could take it.
+  if (const auto hit = self.client->reader().try_read(context, text, start, length)) return bytes_object(hit->view());
+  return bytes_object(
+      value_or_throw(without_gil([&] { return self.client->reader().read(context, text, start, length); })).view());
 }
 
 py::object stat(BoundClient& self, py::handle path, py::handle ctx) {
   const std::string_view text = text_of(path, "path");
   const Context context = context_of(ctx);
-  const auto known = self.client->reader().try_stat(context, text);
-  if (known) return file_dict(*known);
-  return file_dict(value(unlocked([&] { return self.client->reader().stat(context, text); })));
+  const auto cached = self.client->reader().try_stat(context, text);
+  if (cached) return file_dict(*cached);
+  return file_dict(value_or_throw(without_gil([&] { return self.client->reader().stat(context, text); })));
 }
 
 py::object write(BoundClient& self, py::handle path, py::handle data, py::handle max_retries, py::handle ctx) {
@@ -49,21 +50,22 @@ py::object write(BoundClient& self, py::handle path, py::handle data, py::handle
   const WriteData bytes(data);
   if (number_of(max_retries, "max_retries") != kDefaultMaxRetries) warn_ignored("max_retries");
   const Context context = context_of(ctx);
-  const uint64_t written = value(unlocked([&] { return self.client->writer().write(context, text, bytes.view()); }));
+  const uint64_t written =
+      value_or_throw(without_gil([&] { return self.client->writer().write(context, text, bytes.view()); }));
   return py::str(fmt::format("Written {} bytes", written));
 }
 
 uint32_t mode_of(py::handle mode) {
   const std::string text(text_of(mode, "mode"));
-  const auto refuse = [&](const char* why) {
-    throw_raised({"RuntimeError", fmt::format("Invalid mode '{}': {}", text, why)});
+  const auto reject = [&](const char* reason) {
+    throw_error({"RuntimeError", fmt::format("Invalid mode '{}': {}", text, reason)});
   };
-  if (text.empty()) refuse("cannot parse integer from empty string");
+  if (text.empty()) reject("cannot parse integer from empty string");
   uint64_t number = 0;
   for (const char c : text) {
-    if (c < '0' || c > '7') refuse("invalid digit found in string");
+    if (c < '0' || c > '7') reject("invalid digit found in string");
     number = number * 8 + static_cast<uint64_t>(c - '0');
-    if (number > UINT32_MAX) refuse("number too large to fit in target type");
+    if (number > UINT32_MAX) reject("number too large to fit in target type");
   }
   return static_cast<uint32_t>(number);
 }
@@ -71,16 +73,16 @@ uint32_t mode_of(py::handle mode) {
 py::object glob(BoundClient& self, py::handle path, py::handle pattern, py::handle show_hidden, py::handle page_size,
                 py::handle level_limit, py::handle token, py::handle ctx) {
   const std::string_view text = text_of(path, "path");
-  const std::string_view wanted = text_of(pattern, "pattern");
+  const std::string_view pattern_text = text_of(pattern, "pattern");
   const Context context = context_of(ctx);
   GlobOptions options;
   options.show_hidden = flag_of(show_hidden, "show_hidden");
   options.page_size = limit_of(page_size, "page_size");
   options.level_limit = limit_of(level_limit, "level_limit");
-  const auto given = optional_text(token, "continuation_token");
-  options.token = given.value_or("");
-  const auto page =
-      value(unlocked([&] { return self.client->reader().glob(context, text, wanted, options, given.has_value()); }));
+  const auto token_text = optional_text(token, "continuation_token");
+  options.token = token_text.value_or("");
+  const auto page = value_or_throw(without_gil(
+      [&] { return self.client->reader().glob(context, text, pattern_text, options, token_text.has_value()); }));
   const py::str path_key("path");
   const py::str rel_key("rel_path");
   const py::str name_key("name");
@@ -121,7 +123,7 @@ py::object grep(BoundClient& self, py::handle path, py::handle pattern, py::hand
   options.pattern = text_of(pattern, "pattern");
   options.recursive = flag_of(recursive, "recursive");
   options.case_insensitive = flag_of(case_insensitive, "case_insensitive");
-  if (flag_of(stream, "stream")) throw_raised({"RuntimeError", kNoStream});
+  if (flag_of(stream, "stream")) throw_error({"RuntimeError", kNoStream});
   options.node_limit = limit_of(node_limit, "node_limit");
   options.level_limit = limit_of(level_limit, "level_limit");
   options.exclude_path = optional_text(exclude_path, "exclude_path").value_or("");
@@ -129,7 +131,8 @@ py::object grep(BoundClient& self, py::handle path, py::handle pattern, py::hand
   options.after_context = non_negative(after_context, "after_context");
   const bool with_before = options.before_context > 0;
   const bool with_after = options.after_context > 0;
-  const auto matches = value(unlocked([&] { return self.client->reader().grep(context, text, std::move(options)); }));
+  const auto matches =
+      value_or_throw(without_gil([&] { return self.client->reader().grep(context, text, std::move(options)); }));
   py::list found;
   for (const GrepMatch& match : matches) {
     py::dict item;
@@ -146,13 +149,13 @@ py::object grep(BoundClient& self, py::handle path, py::handle pattern, py::hand
   return out;
 }
 
-// One path, one context, a message: most mutations.
-template <typename Call>
-py::dict mutate(py::handle path, py::handle ctx, const char* done, const Call& call) {
+// Common body of most mutations: converts the arguments, runs `operation` without the GIL and returns {"message": ...}.
+template <typename Function>
+py::dict mutate(py::handle path, py::handle ctx, const char* success_message, const Function& operation) {
   const std::string_view text = text_of(path, "path");
   const Context context = context_of(ctx);
-  value(unlocked([&] { return call(context, text); }));
-  return message(done);
+  value_or_throw(without_gil([&] { return operation(context, text); }));
+  return message(success_message);
 }
 
 void bind_mutations(ClientClass& type) {
@@ -205,8 +208,8 @@ void bind_mutations(ClientClass& type) {
         (void)text_of(path, "path");
         const int64_t bits = number_of(mode, "mode");
         if (bits < 0 || bits > UINT32_MAX) {
-          throw_raised({"OverflowError", bits < 0 ? "number too small to fit in target type"
-                                                  : "number too large to fit in target type"});
+          throw_error({"OverflowError",
+                       bits < 0 ? "number too small to fit in target type" : "number too large to fit in target type"});
         }
         return mutate(path, ctx, "chmod ok", [&](auto& c, auto text) {
           return self.client->writer().chmod(c, text, static_cast<uint32_t>(bits));
@@ -232,8 +235,8 @@ void bind_moves(ClientClass& type) {
         const std::string_view target = text_of(to, "dst_path");
         const Context context = context_of(ctx);
         py::dict out;
-        out["performed"] =
-            value(unlocked([&] { return self.client->writer().copy_within_mount(context, source, target); }));
+        out["performed"] = value_or_throw(
+            without_gil([&] { return self.client->writer().copy_within_mount(context, source, target); }));
         return out;
       },
       arg("src_path"), arg("dst_path"), arg("ctx") = none);

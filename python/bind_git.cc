@@ -1,4 +1,4 @@
-// The git_* methods of the Python class: keyword arguments, checked as the original checks them.
+// The git_* methods of RAGFSBindingClient. They take keyword arguments and validate them as upstream does.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -12,24 +12,24 @@ namespace {
 
 using py::arg;
 
-// Keyword arguments by name.
-class Given {
+// Typed access to keyword arguments. A missing or mistyped argument raises ValueError.
+class KeywordArgs {
  public:
   // Raises TypeError for a keyword that is neither in `known` nor "ctx".
-  Given(const py::kwargs& given, std::initializer_list<std::string_view> known) : given_(given) {
-    for (const auto& item : given) {
+  KeywordArgs(const py::kwargs& kwargs, std::initializer_list<std::string_view> known) : kwargs_(kwargs) {
+    for (const auto& item : kwargs) {
       const std::string_view name = text_of(item.first, "keyword");
       if (name == "ctx" || std::ranges::find(known, name) != known.end()) continue;
       throw py::type_error(fmt::format("unexpected keyword argument '{}'", name));
     }
   }
 
-  bool has(const char* name) const { return given_.contains(name) && !given_[name].is_none(); }
+  bool has(const char* name) const { return kwargs_.contains(name) && !kwargs_[name].is_none(); }
 
   std::string text(const char* name) const {
-    if (!given_.contains(name)) refuse(fmt::format("missing required kwarg: {}", name));
-    const py::object value = given_[name];
-    if (!PyUnicode_Check(value.ptr())) refuse(fmt::format("kwarg {} must be a string", name));
+    if (!kwargs_.contains(name)) reject(fmt::format("missing required kwarg: {}", name));
+    const py::object value = kwargs_[name];
+    if (!PyUnicode_Check(value.ptr())) reject(fmt::format("kwarg {} must be a string", name));
     return std::string(text_of(value, name));
   }
   std::optional<std::string> optional_text(const char* name) const {
@@ -37,40 +37,40 @@ class Given {
   }
   std::optional<uint64_t> number(const char* name) const {
     if (!has(name)) return std::nullopt;
-    const py::object value = given_[name];
-    const bool sound = PyLong_Check(value.ptr()) && !PyBool_Check(value.ptr());
-    if (!sound || number_of(value, name) < 0) refuse(fmt::format("kwarg {} must be a non-negative integer", name));
+    const py::object value = kwargs_[name];
+    const bool valid = PyLong_Check(value.ptr()) && !PyBool_Check(value.ptr());
+    if (!valid || number_of(value, name) < 0) reject(fmt::format("kwarg {} must be a non-negative integer", name));
     return static_cast<uint64_t>(number_of(value, name));
   }
   bool flag(const char* name) const {
     if (!has(name)) return false;
-    if (!PyBool_Check(given_[name].ptr())) refuse(fmt::format("kwarg {} must be a bool", name));
-    return given_[name].ptr() == Py_True;
+    if (!PyBool_Check(kwargs_[name].ptr())) reject(fmt::format("kwarg {} must be a bool", name));
+    return kwargs_[name].ptr() == Py_True;
   }
   std::optional<std::vector<std::string>> texts(const char* name) const {
     if (!has(name)) return std::nullopt;
-    const py::object value = given_[name];
+    const py::object value = kwargs_[name];
     std::vector<std::string> out;
-    bool sound = PySequence_Check(value.ptr()) && !PyUnicode_Check(value.ptr());
-    for (size_t i = 0; sound && i < py::len(value); ++i) {
+    bool valid = PySequence_Check(value.ptr()) && !PyUnicode_Check(value.ptr());
+    for (size_t i = 0; valid && i < py::len(value); ++i) {
       const py::object item = value[py::int_(i)];
-      sound = PyUnicode_Check(item.ptr());
-      if (sound) out.emplace_back(text_of(item, name));
+      valid = PyUnicode_Check(item.ptr());
+      if (valid) out.emplace_back(text_of(item, name));
     }
-    if (!sound) refuse(fmt::format("kwarg {} must be a list of strings", name));
+    if (!valid) reject(fmt::format("kwarg {} must be a list of strings", name));
     return out;
   }
   openviking::GitAuthor author() const { return {text("author_name"), text("author_email")}; }
-  Context context() const { return context_of(has("ctx") ? py::object(given_["ctx"]) : py::object(py::none())); }
+  Context context() const { return context_of(has("ctx") ? py::object(kwargs_["ctx"]) : py::object(py::none())); }
 
  private:
-  [[noreturn]] static void refuse(const std::string& why) { throw_raised({"ValueError", why}); }
-  const py::kwargs& given_;
+  [[noreturn]] static void reject(const std::string& reason) { throw_error({"ValueError", reason}); }
+  const py::kwargs& kwargs_;
 };
 
 openviking::GitSnapshots snapshots(BoundClient& self) {
   const std::string& base_dir = self.client->options().git_dir;
-  if (base_dir.empty()) throw_raised({"AGFSNotSupportedError", "git feature disabled"});
+  if (base_dir.empty()) throw_error({"AGFSNotSupportedError", "git feature disabled"});
   return {*self.client, base_dir};
 }
 
@@ -98,10 +98,10 @@ py::dict commit_dict(const openviking::GitCommit& commit) {
 
 py::object git_commit(BoundClient& self, const py::kwargs& kwargs) {
   openviking::GitSnapshots git = snapshots(self);
-  const Given given(kwargs, {"account", "branch", "message", "paths", "author_name", "author_email"});
-  openviking::CommitRequest request{given.text("account"), given.text("branch"), given.text("message"), given.author(),
-                                    given.texts("paths")};
-  const openviking::CommitResult result = value(unlocked([&] { return git.commit(std::move(request)); }));
+  const KeywordArgs args(kwargs, {"account", "branch", "message", "paths", "author_name", "author_email"});
+  openviking::CommitRequest request{args.text("account"), args.text("branch"), args.text("message"), args.author(),
+                                    args.texts("paths")};
+  const openviking::CommitResult result = value_or_throw(without_gil([&] { return git.commit(std::move(request)); }));
   py::dict out;
   out["result"] = result.created ? "created" : "noop";
   out["commit_oid"] = result.oid;
@@ -119,10 +119,10 @@ py::list text_list(const std::vector<std::string>& texts) {
 py::dict plan_dict(const openviking::RestoreResult& result) {
   py::list to_write;
   for (const auto& [path, oid] : result.written) {
-    py::dict one;
-    one["path"] = path;
-    one["oid"] = oid;
-    to_write.append(one);
+    py::dict item;
+    item["path"] = path;
+    item["oid"] = oid;
+    to_write.append(item);
   }
   py::dict diff;
   diff["to_write"] = to_write;
@@ -149,7 +149,7 @@ py::dict applied_dict(const openviking::RestoreResult& result) {
 [[noreturn]] void throw_partial(const openviking::RestoreResult& result) {
   const auto pairs = [](const std::vector<std::pair<std::string, std::string>>& failed) {
     py::list out;
-    for (const auto& [path, why] : failed) out.append(py::make_tuple(path, why));
+    for (const auto& [path, reason] : failed) out.append(py::make_tuple(path, reason));
     return out;
   };
   py::dict payload = applied_dict(result);
@@ -165,14 +165,13 @@ py::dict applied_dict(const openviking::RestoreResult& result) {
 
 py::object git_restore(BoundClient& self, const py::kwargs& kwargs) {
   openviking::GitSnapshots git = snapshots(self);
-  const Given given(kwargs, {"account", "branch", "source_commit", "project_dir", "message", "dry_run", "author_name",
-                             "author_email"});
-  const openviking::RestoreRequest request{given.text("account"),          given.text("branch"),
-                                           given.text("source_commit"),    given.optional_text("project_dir"),
-                                           given.optional_text("message"), given.author(),
-                                           given.flag("dry_run")};
-  const Context context = given.context();
-  const openviking::RestoreResult result = value(unlocked([&] { return git.restore(context, request); }));
+  const KeywordArgs args(kwargs, {"account", "branch", "source_commit", "project_dir", "message", "dry_run",
+                                  "author_name", "author_email"});
+  const openviking::RestoreRequest request{
+      args.text("account"),          args.text("branch"), args.text("source_commit"), args.optional_text("project_dir"),
+      args.optional_text("message"), args.author(),       args.flag("dry_run")};
+  const Context context = args.context();
+  const openviking::RestoreResult result = value_or_throw(without_gil([&] { return git.restore(context, request); }));
   if (!result.failed_writes.empty() || !result.failed_deletes.empty()) throw_partial(result);
   py::dict out;
   if (!result.created.empty()) out = applied_dict(result);
@@ -186,21 +185,21 @@ py::object git_restore(BoundClient& self, const py::kwargs& kwargs) {
 
 py::object git_show(BoundClient& self, const py::kwargs& kwargs) {
   const openviking::GitSnapshots git = snapshots(self);
-  const Given given(kwargs, {"account", "target_ref", "path", "max_blob_bytes"});
-  const std::string account = given.text("account");
-  const std::string reference = given.text("target_ref");
-  const auto path = given.optional_text("path");
-  const auto most_bytes = given.number("max_blob_bytes");
-  if (path) value(openviking::check_git_path(*path, "invalid path", "path"));
-  const auto store = value(git.store(account));
-  const openviking::GitCommit commit = value(unlocked([&] { return store->resolve(reference); }));
+  const KeywordArgs args(kwargs, {"account", "target_ref", "path", "max_blob_bytes"});
+  const std::string account = args.text("account");
+  const std::string reference = args.text("target_ref");
+  const auto path = args.optional_text("path");
+  const auto max_bytes = args.number("max_blob_bytes");
+  if (path) value_or_throw(openviking::check_git_path(*path, "invalid path", "path"));
+  const auto store = value_or_throw(git.store(account));
+  const openviking::GitCommit commit = value_or_throw(without_gil([&] { return store->resolve(reference); }));
   if (!path) return commit_dict(commit);
-  const auto entry = value(store->find(commit.tree, *path));
-  if (!entry) throw_raised({"AGFSPathNotFoundError", fmt::format("path not found in tree: {}", *path)});
+  const auto entry = value_or_throw(store->find(commit.tree, *path));
+  if (!entry) throw_error({"AGFSPathNotFoundError", fmt::format("path not found in tree: {}", *path)});
   if (entry->is_dir) {
-    throw_raised({"AGFSInvalidOperationError", fmt::format("path is a directory, not a file: {}", *path)});
+    throw_error({"AGFSInvalidOperationError", fmt::format("path is a directory, not a file: {}", *path)});
   }
-  const std::string content = value(unlocked([&] { return store->read_file(entry->oid, most_bytes); }));
+  const std::string content = value_or_throw(without_gil([&] { return store->read_file(entry->oid, max_bytes); }));
   py::dict out;
   out["oid"] = entry->oid;
   out["size"] = content.size();
@@ -209,14 +208,14 @@ py::object git_show(BoundClient& self, const py::kwargs& kwargs) {
 }
 
 py::object git_log(BoundClient& self, const py::kwargs& kwargs) {
-  constexpr uint64_t kUsualLimit = 20;
+  constexpr uint64_t kDefaultLimit = 20;
   const openviking::GitSnapshots git = snapshots(self);
-  const Given given(kwargs, {"account", "branch", "limit", "paths"});
-  const std::string account = given.text("account");
-  const std::string branch = given.text("branch");
-  const uint64_t limit = given.number("limit").value_or(kUsualLimit);
-  const auto paths = given.texts("paths").value_or(std::vector<std::string>());
-  const auto commits = value(unlocked([&] { return git.log(account, branch, limit, paths); }));
+  const KeywordArgs args(kwargs, {"account", "branch", "limit", "paths"});
+  const std::string account = args.text("account");
+  const std::string branch = args.text("branch");
+  const uint64_t limit = args.number("limit").value_or(kDefaultLimit);
+  const auto paths = args.texts("paths").value_or(std::vector<std::string>());
+  const auto commits = value_or_throw(without_gil([&] { return git.log(account, branch, limit, paths); }));
   py::list out;
   for (const openviking::GitCommit& commit : commits) out.append(commit_dict(commit));
   return out;
@@ -224,12 +223,12 @@ py::object git_log(BoundClient& self, const py::kwargs& kwargs) {
 
 py::object git_diff_paths(BoundClient& self, const py::kwargs& kwargs) {
   const openviking::GitSnapshots git = snapshots(self);
-  const Given given(kwargs, {"account", "head", "base", "paths"});
-  const std::string account = given.text("account");
-  const std::string head = given.text("head");
-  const auto base = given.optional_text("base");
-  const auto directories = given.texts("paths").value_or(std::vector<std::string>());
-  const auto changes = value(unlocked([&] { return git.diff(account, base, head, directories); }));
+  const KeywordArgs args(kwargs, {"account", "head", "base", "paths"});
+  const std::string account = args.text("account");
+  const std::string head = args.text("head");
+  const auto base = args.optional_text("base");
+  const auto directories = args.texts("paths").value_or(std::vector<std::string>());
+  const auto changes = value_or_throw(without_gil([&] { return git.diff(account, base, head, directories); }));
   py::list out;
   for (const auto& [path, change] : changes) out.append(py::make_tuple(path, change));
   return out;

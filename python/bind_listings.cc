@@ -1,4 +1,4 @@
-// ls and tree_directory: many dicts in one answer.
+// The ls and tree_directory methods of RAGFSBindingClient. Their cost is dominated by building the result dicts.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -14,7 +14,7 @@ openviking::SortBy sort_by_of(py::handle sort_by) {
   if (!text) return openviking::SortBy::none;
   if (*text == "name") return openviking::SortBy::name;
   if (*text != "mtime") {
-    throw_raised({"ValueError", fmt::format("sort_by must be 'name' or 'mtime', got \"{}\"", *text)});
+    throw_error({"ValueError", fmt::format("sort_by must be 'name' or 'mtime', got \"{}\"", *text)});
   }
   return openviking::SortBy::mtime;
 }
@@ -23,7 +23,7 @@ bool descending_of(py::handle sort_order, openviking::SortBy sort_by) {
   const auto text = optional_text(sort_order, "sort_order");
   if (!text || *text == "asc") return false;
   if (*text != "desc") {
-    throw_raised({"ValueError", fmt::format("sort_order must be 'asc' or 'desc', got \"{}\"", *text)});
+    throw_error({"ValueError", fmt::format("sort_order must be 'asc' or 'desc', got \"{}\"", *text)});
   }
   if (sort_by == openviking::SortBy::none) warn_ignored("sort_order without sort_by");
   return true;
@@ -31,7 +31,7 @@ bool descending_of(py::handle sort_order, openviking::SortBy sort_by) {
 
 uint64_t offset_of(py::handle offset) {
   const int64_t number = number_of(offset, "offset");
-  if (number < 0) throw_raised({"ValueError", "offset must be non-negative"});
+  if (number < 0) throw_error({"ValueError", "offset must be non-negative"});
   return static_cast<uint64_t>(number);
 }
 
@@ -43,12 +43,12 @@ py::object list(BoundClient& self, py::handle path, py::handle ctx, py::handle o
   options.offset = offset_of(offset);
   if (!limit.is_none()) {
     const int64_t number = number_of(limit, "limit");
-    if (number <= 0) throw_raised({"ValueError", "limit must be positive"});
+    if (number <= 0) throw_error({"ValueError", "limit must be positive"});
     options.limit = static_cast<uint64_t>(number);
   }
   options.sort_by = sort_by_of(sort_by);
   options.descending = descending_of(sort_order, options.sort_by);
-  const auto entries = value(unlocked([&] { return self.client->reader().list(context, text, options); }));
+  const auto entries = value_or_throw(without_gil([&] { return self.client->reader().list(context, text, options); }));
   const CollectorPause pause;
   py::list out(entries.size());
   FileDicts dicts;
@@ -62,49 +62,50 @@ bool is_ascii(std::string_view text) {
   return std::ranges::all_of(text, [](char c) { return static_cast<unsigned char>(c) < 0x80; });
 }
 
-// Makes the list of a tree's entries: the same texts and numbers again and again, in thousands of dicts.
+// Builds the result of tree_directory. Reuses keys and directory prefixes, because a tree may have thousands of
+// entries.
 class TreeList {
  public:
-  TreeList() : last_(py::reinterpret_steal<py::object>(PyDict_New())) {
+  TreeList() : template_(py::reinterpret_steal<py::object>(PyDict_New())) {
     for (PyObject* const key : {path_.ptr(), rel_path_.ptr(), info_.ptr(), extra_.ptr()}) {
-      set_item(last_.ptr(), key, Py_NewRef(Py_None));
+      set_item(template_.ptr(), key, Py_NewRef(Py_None));
     }
   }
 
-  // Entries in the order of the tree: the first one is in its root.
+  // Nodes must be added in traversal order: the directory of the first node is taken as the root.
   void add(const TreeNode& node) {
-    if (node.dir != dir_ || root_size_ == 0) enter(node.dir);
-    const bool plain = dir_is_ascii_ && is_ascii(node.name);
-    add(text_below(0, node.name, plain), text_below(root_size_, node.name, plain), dicts_.of(node));
+    if (node.dir != dir_ || root_size_ == 0) enter_directory(node.dir);
+    const bool ascii = dir_is_ascii_ && is_ascii(node.name);
+    add(make_path(0, node.name, ascii), make_path(root_size_, node.name, ascii), dicts_.of(node));
   }
   void add(const TreeEntry& entry) { add(text_object(entry.path), text_object(entry.rel_path), dicts_.of(entry.info)); }
 
   py::list take() { return std::move(out_); }
 
  private:
-  void enter(std::string_view dir) {
+  void enter_directory(std::string_view dir) {
     dir_ = dir;
-    before_name_ = dir;
-    if (!dir.ends_with('/')) before_name_ += '/';
+    prefix_ = dir;
+    if (!dir.ends_with('/')) prefix_ += '/';
     dir_is_ascii_ = is_ascii(dir);
-    if (root_size_ == 0) root_size_ = before_name_.size();
+    if (root_size_ == 0) root_size_ = prefix_.size();
   }
 
-  // What precedes the name, from `from` on, and the name.
-  py::object text_below(size_t from, std::string_view name, bool plain) const {
-    const std::string_view before = std::string_view(before_name_).substr(from);
-    if (!plain) return text_object(std::string(before).append(name));
+  // Returns prefix_.substr(offset) + name as a str. `ascii` means that both parts are ASCII.
+  py::object make_path(size_t offset, std::string_view name, bool ascii) const {
+    const std::string_view prefix = std::string_view(prefix_).substr(offset);
+    if (!ascii) return text_object(std::string(prefix).append(name));
     auto text =
-        py::reinterpret_steal<py::object>(PyUnicode_New(static_cast<Py_ssize_t>(before.size() + name.size()), 0x7f));
+        py::reinterpret_steal<py::object>(PyUnicode_New(static_cast<Py_ssize_t>(prefix.size() + name.size()), 0x7f));
     if (!text) throw py::error_already_set();
     auto* const characters = PyUnicode_1BYTE_DATA(text.ptr());
-    std::memcpy(characters, before.data(), before.size());
-    std::memcpy(characters + before.size(), name.data(), name.size());
+    std::memcpy(characters, prefix.data(), prefix.size());
+    std::memcpy(characters + prefix.size(), name.data(), name.size());
     return text;
   }
 
   void add(py::object path, py::object rel_path, py::object info) {
-    auto entry = py::reinterpret_steal<py::object>(PyDict_Copy(last_.ptr()));
+    auto entry = py::reinterpret_steal<py::object>(PyDict_Copy(template_.ptr()));
     if (!entry) throw py::error_already_set();
     set_item(entry.ptr(), path_.ptr(), path.release().ptr());
     set_item(entry.ptr(), rel_path_.ptr(), rel_path.release().ptr());
@@ -117,21 +118,21 @@ class TreeList {
   const py::str rel_path_{"rel_path"};
   const py::str info_{"info"};
   const py::str extra_{"extra"};
-  const py::object last_;  // every entry is a copy of it, which takes less than to put four keys into an empty dict
+  const py::object template_;  // copying this dict is faster than inserting four keys into an empty one
   std::string dir_;
-  std::string before_name_;
+  std::string prefix_;
   bool dir_is_ascii_ = false;
   size_t root_size_ = 0;
   FileDicts dicts_;
   py::list out_;
 };
 
-// Nothing where tree() has to be asked.
+// Returns nothing if the tree cannot be served from memory.
 std::optional<py::list> try_tree(BoundClient& self, const Context& context, std::string_view path,
                                  const openviking::TreeQuery& query) {
   const CollectorPause pause;
   TreeList list;
-  bool failed = false;  // and Python knows how
+  bool failed = false;  // a Python exception is pending
   const bool done = self.client->reader().try_tree(context, path, query, [&](const TreeNode& node) {
     try {
       list.add(node);
@@ -160,8 +161,8 @@ py::object tree(BoundClient& self, py::handle path, py::handle show_hidden, py::
   query.sort_by = sort_by_of(sort_by);
   query.descending = descending_of(sort_order, query.sort_by);
   query.directories_only = flag_of(directories_only, "directories_only");
-  if (auto known = try_tree(self, context, text, query)) return *std::move(known);
-  const auto entries = value(unlocked([&] { return self.client->reader().tree(context, text, query); }));
+  if (auto cached = try_tree(self, context, text, query)) return *std::move(cached);
+  const auto entries = value_or_throw(without_gil([&] { return self.client->reader().tree(context, text, query); }));
   const CollectorPause pause;
   TreeList list;
   for (const TreeEntry& entry : entries) list.add(entry);

@@ -1,4 +1,4 @@
-// The path-lock methods of the Python class.
+// Path-lock methods of RAGFSBindingClient.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -16,46 +16,42 @@ using py::arg;
 int64_t timeout_ms_of(py::handle timeout_secs) {
   const double secs = seconds_of(timeout_secs, "timeout_secs");
   if (!std::isfinite(secs) || secs < 0) {
-    throw_raised({"ValueError", "timeout_secs must be a finite non-negative number"});
+    throw_error({"ValueError", "timeout_secs must be a finite non-negative number"});
   }
   constexpr double kMsPerSec = 1000;
   constexpr double kMaxMs = 1e12;
   return static_cast<int64_t>(std::min(secs * kMsPerSec, kMaxMs));
 }
 
-// The lease that a new one joins; "" for none.
+// Returns the reference of the lease whose owner a new lease joins; "" for None.
 std::string owner_lease_of(py::handle owner) {
   return owner.is_none() ? std::string() : owned_lease_of(owner).lease_ref;
 }
 
-Raised lock_raised(const Error& error) {
-  if (error.code == ErrorCode::invalid_argument) return {"ValueError", "invalid lock request: " + error.message};
-  return openviking::raised(error, "", openviking::Call::other);
-}
-
 template <typename T>
-T lock_value(Result<T> result) {
-  if (!result) throw_raised(lock_raised(result.error()));
+T lock_value_or_throw(Result<T> result) {
+  if (!result) throw_error(openviking::to_lock_error(result.error()));
   if constexpr (!std::is_void_v<T>) return std::move(*result);
 }
 
-std::vector<LockRequest> requests_of(BoundClient& self, const std::vector<std::pair<std::string, bool>>& wanted) {
-  if (wanted.empty()) throw_raised({"ValueError", "pathlock request batch must not be empty"});
+std::vector<LockRequest> requests_of(BoundClient& self, const std::vector<std::pair<std::string, bool>>& targets) {
+  if (targets.empty()) throw_error({"ValueError", "pathlock request batch must not be empty"});
   std::vector<LockRequest> requests;
-  for (const auto& [path, tree] : wanted) {
-    requests.push_back(value(unlocked([&] { return self.client->locks().request_for(path, tree, false); })));
+  for (const auto& [path, tree] : targets) {
+    requests.push_back(
+        value_or_throw(without_gil([&] { return self.client->locks().request_for(path, tree, false); })));
   }
   return requests;
 }
 
-// For locks that are to be taken: the directories of their files are made, unless they cannot be had anyway.
-std::vector<LockRequest> requests_to_take(BoundClient& self, std::vector<std::pair<std::string, bool>> wanted,
+// Like requests_of(), but also creates the directories of the lock files, unless the acquisition is certain to fail.
+std::vector<LockRequest> prepare_requests(BoundClient& self, std::vector<std::pair<std::string, bool>> targets,
                                           int64_t timeout_ms, const std::string& owner_lease) {
-  std::vector<LockRequest> requests = requests_of(self, wanted);  // all names before any directory is made
+  std::vector<LockRequest> requests = requests_of(self, targets);  // validates all paths before creating a directory
   if (timeout_ms == 0 && self.client->locks().leases().has_local_conflict(requests, owner_lease)) return requests;
-  std::ranges::sort(wanted);  // the one that fails ends it, and the original goes by name
-  for (const auto& [path, tree] : wanted) {
-    (void)value(unlocked([&] { return self.client->locks().request_for(path, tree, true); }));
+  std::ranges::sort(targets);  // the first failure ends the loop, and upstream proceeds in name order
+  for (const auto& [path, tree] : targets) {
+    (void)value_or_throw(without_gil([&] { return self.client->locks().request_for(path, tree, true); }));
   }
   return requests;
 }
@@ -64,42 +60,42 @@ std::vector<std::pair<std::string, bool>> batch_of(py::handle batch) {
   if (!PyList_Check(batch.ptr()) && !PyTuple_Check(batch.ptr())) {
     throw_type_error("argument 'requests': object cannot be cast as 'Sequence'");
   }
-  std::vector<std::pair<std::string, bool>> wanted;
+  std::vector<std::pair<std::string, bool>> targets;
   for (const py::handle item : py::reinterpret_borrow<py::sequence>(batch)) {
-    if (!PyDict_Check(item.ptr())) throw_raised({"ValueError", "pathlock request must be a dict"});
+    if (!PyDict_Check(item.ptr())) throw_error({"ValueError", "pathlock request must be a dict"});
     const auto request = py::reinterpret_borrow<py::dict>(item);
     const auto text = [&](const char* key) {
-      const bool given = request.contains(key) && PyUnicode_Check(request[key].ptr());
-      return given ? std::string(text_of(request[key], key)) : std::string();
+      const bool is_text = request.contains(key) && PyUnicode_Check(request[key].ptr());
+      return is_text ? std::string(text_of(request[key], key)) : std::string();
     };
     const std::string path = text("path");
     if (!path.starts_with('/')) {
-      throw_raised({"ValueError", "pathlock request.path must be an absolute path"});
+      throw_error({"ValueError", "pathlock request.path must be an absolute path"});
     }
     const std::string kind = text("kind");
     if (kind != "exact" && kind != "tree") {
-      throw_raised({"ValueError", "pathlock request.kind must be 'exact' or 'tree'"});
+      throw_error({"ValueError", "pathlock request.kind must be 'exact' or 'tree'"});
     }
-    wanted.emplace_back(path, kind == "tree");
+    targets.emplace_back(path, kind == "tree");
   }
-  return wanted;
+  return targets;
 }
 
-py::object acquire(BoundClient& self, py::handle ctx, const std::vector<std::pair<std::string, bool>>& wanted,
+py::object acquire(BoundClient& self, py::handle ctx, const std::vector<std::pair<std::string, bool>>& targets,
                    py::handle timeout_secs, py::handle owner) {
   (void)context_of(ctx);
   const int64_t timeout_ms = timeout_ms_of(timeout_secs);
   const std::string owner_lease = owner_lease_of(owner);
-  std::vector<LockRequest> requests = requests_to_take(self, wanted, timeout_ms, owner_lease);
+  std::vector<LockRequest> requests = prepare_requests(self, targets, timeout_ms, owner_lease);
   Result<LeaseRef> lease =
-      unlocked([&] { return self.client->locks().leases().acquire(std::move(requests), timeout_ms, owner_lease); });
-  return lease_dict(lock_value(std::move(lease)), true);
+      without_gil([&] { return self.client->locks().leases().acquire(std::move(requests), timeout_ms, owner_lease); });
+  return lease_dict(lock_value_or_throw(std::move(lease)), true);
 }
 
-std::vector<std::pair<std::string, bool>> all_of(py::handle paths, const char* argument, bool tree) {
-  std::vector<std::pair<std::string, bool>> wanted;
-  for (std::string& path : texts_of(paths, argument)) wanted.emplace_back(std::move(path), tree);
-  return wanted;
+std::vector<std::pair<std::string, bool>> targets_of(py::handle paths, const char* argument, bool tree) {
+  std::vector<std::pair<std::string, bool>> targets;
+  for (std::string& path : texts_of(paths, argument)) targets.emplace_back(std::move(path), tree);
+  return targets;
 }
 
 void bind_acquire(ClientClass& type) {
@@ -114,16 +110,16 @@ void bind_acquire(ClientClass& type) {
     type.def(
         tree ? "pathlock_acquire_tree_batch" : "pathlock_acquire_exact_batch",
         [tree](BoundClient& self, py::handle ctx, py::handle paths, py::handle timeout, py::handle owner) {
-          return acquire(self, ctx, all_of(paths, "paths", tree), timeout, owner);
+          return acquire(self, ctx, targets_of(paths, "paths", tree), timeout, owner);
         },
         arg("ctx"), arg("paths"), arg("timeout_secs") = 0.0, arg("owner_lease_ref") = none);
   }
   type.def(
       "pathlock_acquire_exact_tree_batch",
       [](BoundClient& self, py::handle ctx, py::handle exact, py::handle tree, py::handle timeout, py::handle owner) {
-        auto wanted = all_of(exact, "exact_paths", false);
-        for (auto& one : all_of(tree, "tree_paths", true)) wanted.push_back(std::move(one));
-        return acquire(self, ctx, wanted, timeout, owner);
+        auto targets = targets_of(exact, "exact_paths", false);
+        for (auto& item : targets_of(tree, "tree_paths", true)) targets.push_back(std::move(item));
+        return acquire(self, ctx, targets, timeout, owner);
       },
       arg("ctx"), arg("exact_paths"), arg("tree_paths"), arg("timeout_secs") = 0.0, arg("owner_lease_ref") = none);
   type.def(
@@ -137,11 +133,11 @@ void bind_acquire(ClientClass& type) {
       [](const std::shared_ptr<BoundClient>& self, py::handle ctx, py::handle requests, py::handle timeout,
          py::handle owner) {
         (void)context_of(ctx);
-        const auto wanted = batch_of(requests);
+        const auto targets = batch_of(requests);
         const int64_t timeout_ms = timeout_ms_of(timeout);
         const std::string owner_lease = owner_lease_of(owner);
         if (self->async_locks->is_inherited()) self->async_locks = make_async_locks(*self->client);
-        return self->async_locks->acquire(self, requests_to_take(*self, wanted, timeout_ms, owner_lease), timeout_ms,
+        return self->async_locks->acquire(self, prepare_requests(*self, targets, timeout_ms, owner_lease), timeout_ms,
                                           owner_lease);
       },
       arg("ctx"), arg("requests"), arg("timeout_secs") = 0.0, arg("owner_lease_ref") = none);
@@ -149,12 +145,14 @@ void bind_acquire(ClientClass& type) {
 
 py::object as_borrowed(BoundClient& self, py::handle, py::handle owned) {
   const LeaseArgument lease = owned_lease_of(owned);
-  return lease_dict(lock_value(self.client->locks().leases().describe(lease.lease_ref, lease.ownership_ref)), false);
+  return lease_dict(lock_value_or_throw(self.client->locks().leases().describe(lease.lease_ref, lease.ownership_ref)),
+                    false);
 }
 
 py::object to_handoff(BoundClient& self, py::handle, py::handle owned) {
   const LeaseArgument argument = owned_lease_of(owned);
-  const LeaseRef lease = lock_value(self.client->locks().leases().describe(argument.lease_ref, argument.ownership_ref));
+  const LeaseRef lease =
+      lock_value_or_throw(self.client->locks().leases().describe(argument.lease_ref, argument.ownership_ref));
   py::dict out;
   out["lease_ref"] = lease.lease_ref;
   out["owner_id"] = lease.owner_id;
@@ -162,10 +160,10 @@ py::object to_handoff(BoundClient& self, py::handle, py::handle owned) {
   py::list covered;
   for (const LockRequest& request : lease.covered) {
     paths.append(request.lock_path);
-    py::dict one;
-    one["path"] = request.path;
-    one["kind"] = request.tree ? "tree" : "exact";
-    covered.append(one);
+    py::dict item;
+    item["path"] = request.path;
+    item["kind"] = request.tree ? "tree" : "exact";
+    covered.append(item);
   }
   out["lock_paths"] = paths;
   out["covered_paths"] = covered;
@@ -179,16 +177,17 @@ py::object adopt(BoundClient& self, py::handle, py::handle handoff) {
     return dict.contains(key) ? std::string(text_of(dict[key], key)) : std::string();
   };
   const std::string owner = dict.contains("owner_id") ? text("owner_id") : text("handle_id");
-  if (owner.empty()) throw_raised({"ValueError", "handoff_ref.owner_id or handoff_ref.handle_id required"});
-  if (!dict.contains("lock_paths")) throw_raised({"ValueError", "handoff_ref.lock_paths required"});
-  LockHandoff wanted{.lease_ref = dict.contains("lease_ref") && !dict["lease_ref"].is_none() ? text("lease_ref") : "",
-                     .owner_id = owner,
-                     .lock_paths = texts_of(dict["lock_paths"], "lock_paths"),
-                     .covered = {}};
+  if (owner.empty()) throw_error({"ValueError", "handoff_ref.owner_id or handoff_ref.handle_id required"});
+  if (!dict.contains("lock_paths")) throw_error({"ValueError", "handoff_ref.lock_paths required"});
+  LockHandoff request{.lease_ref = dict.contains("lease_ref") && !dict["lease_ref"].is_none() ? text("lease_ref") : "",
+                      .owner_id = owner,
+                      .lock_paths = texts_of(dict["lock_paths"], "lock_paths"),
+                      .covered = {}};
   if (dict.contains("covered_paths") && !dict["covered_paths"].is_none()) {
-    for (auto& [path, tree] : batch_of(dict["covered_paths"])) wanted.covered.push_back({std::move(path), tree, {}});
+    for (auto& [path, tree] : batch_of(dict["covered_paths"])) request.covered.push_back({std::move(path), tree, {}});
   }
-  return lease_dict(lock_value(unlocked([&] { return self.client->locks().leases().adopt(wanted); })), true);
+  return lease_dict(lock_value_or_throw(without_gil([&] { return self.client->locks().leases().adopt(request); })),
+                    true);
 }
 
 py::object observe(BoundClient& self, py::handle ctx) {
@@ -196,11 +195,11 @@ py::object observe(BoundClient& self, py::handle ctx) {
   const LockReport report = self.client->locks().leases().report();
   py::list conflicts;
   for (const LockConflict& conflict : report.conflicts) {
-    py::dict one;
-    one["lock_path"] = conflict.lock_path;
-    one["conflicting_owner"] = conflict.owner;
-    one["conflicting_kind"] = conflict.tree ? "Tree" : "Exact";
-    conflicts.append(one);
+    py::dict item;
+    item["lock_path"] = conflict.lock_path;
+    item["conflicting_owner"] = conflict.owner;
+    item["conflicting_kind"] = conflict.tree ? "Tree" : "Exact";
+    conflicts.append(item);
   }
   py::dict out;
   out["active_locks"] = report.active;
@@ -219,8 +218,8 @@ void bind_locks(ClientClass& type) {
       "pathlock_refresh",
       [](BoundClient& self, py::handle, py::handle owned) {
         const LeaseArgument lease = owned_lease_of(owned);
-        const bool held = lock_value(
-            unlocked([&] { return self.client->locks().leases().refresh(lease.lease_ref, lease.ownership_ref); }));
+        const bool held = lock_value_or_throw(
+            without_gil([&] { return self.client->locks().leases().refresh(lease.lease_ref, lease.ownership_ref); }));
         return held ? "refreshed" : "failed";
       },
       arg("ctx"), arg("owned_lease_ref"));
@@ -228,8 +227,8 @@ void bind_locks(ClientClass& type) {
       "pathlock_release",
       [](BoundClient& self, py::handle, py::handle owned) {
         const LeaseArgument lease = owned_lease_of(owned);
-        lock_value(
-            unlocked([&] { return self.client->locks().leases().release(lease.lease_ref, lease.ownership_ref); }));
+        lock_value_or_throw(
+            without_gil([&] { return self.client->locks().leases().release(lease.lease_ref, lease.ownership_ref); }));
       },
       arg("ctx"), arg("owned_lease_ref"));
   type.def(
@@ -237,7 +236,7 @@ void bind_locks(ClientClass& type) {
       [](BoundClient& self, py::handle, py::handle owned, py::handle lock_paths) {
         const LeaseArgument lease = owned_lease_of(owned);
         const auto paths = texts_of(lock_paths, "lock_paths");
-        lock_value(unlocked([&] {
+        lock_value_or_throw(without_gil([&] {
           return self.client->locks().leases().release_selected(lease.lease_ref, lease.ownership_ref, paths);
         }));
       },
@@ -247,8 +246,8 @@ void bind_locks(ClientClass& type) {
       "pathlock_handoff",
       [](BoundClient& self, py::handle, py::handle owned) {
         const LeaseArgument lease = owned_lease_of(owned);
-        lock_value(
-            unlocked([&] { return self.client->locks().leases().hand_off(lease.lease_ref, lease.ownership_ref); }));
+        lock_value_or_throw(
+            without_gil([&] { return self.client->locks().leases().hand_off(lease.lease_ref, lease.ownership_ref); }));
       },
       arg("ctx"), arg("owned_lease_ref"));
   type.def("pathlock_adopt", adopt, arg("ctx"), arg("handoff_ref"));
@@ -257,7 +256,8 @@ void bind_locks(ClientClass& type) {
       [](BoundClient& self, py::handle, py::handle path, py::handle ignore_stale) {
         const bool live_only = flag_of(ignore_stale, "ignore_stale");
         const LockRequest request = requests_of(self, {{std::string(text_of(path, "path")), false}}).front();
-        return lock_value(unlocked([&] { return self.client->locks().leases().is_locked(request.path, live_only); }));
+        return lock_value_or_throw(
+            without_gil([&] { return self.client->locks().leases().is_locked(request.path, live_only); }));
       },
       arg("ctx"), arg("path"), arg("ignore_stale") = true);
   type.def("pathlock_observe", observe, arg("ctx") = py::none());

@@ -1,4 +1,4 @@
-// Everything of the Python class that is neither a file nor a lock: mounts, health, statistics.
+// Methods of RAGFSBindingClient for mounts, health, statistics and cache control.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -14,12 +14,12 @@ namespace {
 
 using py::arg;
 
-// The names that the original gives its operations; rename counts replace too.
-struct Shown {
+// An operation in upstream's statistics, and the operations that it counts. Only "rename" combines two.
+struct ReportedOperation {
   const char* name;
   std::array<Operation, 2> operations;
 };
-constexpr std::array<Shown, 16> kShown = {
+constexpr std::array<ReportedOperation, 16> kReportedOperations = {
     {{"create", {Operation::create, Operation::create}},
      {"mkdir", {Operation::mkdir, Operation::mkdir}},
      {"remove", {Operation::remove, Operation::remove}},
@@ -38,16 +38,16 @@ constexpr std::array<Shown, 16> kShown = {
      {"glob_dir", {Operation::glob, Operation::glob}}}};
 
 constexpr uint64_t kNsPerUs = 1'000;
-// Upper bounds of the original's histogram, in nanoseconds.
-constexpr std::array<uint64_t, 11> kBounds = {100'000,       500'000,       1'000'000,     5'000'000,
-                                              10'000'000,    50'000'000,    100'000'000,   500'000'000,
-                                              1'000'000'000, 5'000'000'000, 10'000'000'000};
+// Upper bounds of upstream's histogram buckets, in nanoseconds.
+constexpr std::array<uint64_t, 11> kBucketBoundsNs = {100'000,       500'000,       1'000'000,     5'000'000,
+                                                      10'000'000,    50'000'000,    100'000'000,   500'000'000,
+                                                      1'000'000'000, 5'000'000'000, 10'000'000'000};
 
-// Two operations that are shown as one.
-OperationSnapshot joined(const MountOperations& stats, const Shown& shown) {
-  OperationSnapshot sum = stats.operations[static_cast<size_t>(shown.operations[0])];
-  if (shown.operations[0] == shown.operations[1]) return sum;
-  const OperationSnapshot& other = stats.operations[static_cast<size_t>(shown.operations[1])];
+// Returns the combined statistics of the operations in `reported`.
+OperationSnapshot combined(const MountOperations& stats, const ReportedOperation& reported) {
+  OperationSnapshot sum = stats.operations[static_cast<size_t>(reported.operations[0])];
+  if (reported.operations[0] == reported.operations[1]) return sum;
+  const OperationSnapshot& other = stats.operations[static_cast<size_t>(reported.operations[1])];
   sum.count += other.count;
   sum.errors += other.errors;
   sum.timed += other.timed;
@@ -60,16 +60,16 @@ OperationSnapshot joined(const MountOperations& stats, const Shown& shown) {
 
 py::dict stats_dict(const MountOperations& stats) {
   py::dict operations;
-  for (const Shown& shown : kShown) {
-    const OperationSnapshot sum = joined(stats, shown);
-    py::dict one;
-    one["count"] = sum.count;
-    one["total_time_us"] = sum.total_ns / kNsPerUs;
-    one["min_time_us"] = sum.timed == 0 ? UINT64_MAX : sum.min_ns / kNsPerUs;
-    one["max_time_us"] = sum.max_ns / kNsPerUs;
-    one["avg_time_us"] =
+  for (const ReportedOperation& reported : kReportedOperations) {
+    const OperationSnapshot sum = combined(stats, reported);
+    py::dict item;
+    item["count"] = sum.count;
+    item["total_time_us"] = sum.total_ns / kNsPerUs;
+    item["min_time_us"] = sum.timed == 0 ? UINT64_MAX : sum.min_ns / kNsPerUs;
+    item["max_time_us"] = sum.max_ns / kNsPerUs;
+    item["avg_time_us"] =
         sum.count == 0 ? 0.0 : static_cast<double>(sum.total_ns) / static_cast<double>(kNsPerUs * sum.count);
-    operations[shown.name] = one;
+    operations[reported.name] = item;
   }
   py::dict inner;
   inner["operations"] = operations;
@@ -81,9 +81,9 @@ py::dict stats_dict(const MountOperations& stats) {
 }
 
 py::object get_stats(BoundClient& self, py::handle path) {
-  const auto wanted = optional_text(path, "path");
-  const auto all = value(self.client->mounts().stats(wanted));
-  if (wanted) return stats_dict(all.front());
+  const auto path_text = optional_text(path, "path");
+  const auto all = value_or_throw(self.client->mounts().stats(path_text));
+  if (path_text) return stats_dict(all.front());
   py::list mounts;
   for (const MountOperations& stats : all) mounts.append(stats_dict(stats));
   py::dict out;
@@ -94,46 +94,46 @@ py::object get_stats(BoundClient& self, py::handle path) {
 class MetricList {
  public:
   void counter(const std::string& name, const py::dict& labels, uint64_t number, double scale = 1.0) {
-    py::dict one = head(name, labels, "counter");
-    one["value"] = number;
-    one["scale"] = scale;
-    list_.append(one);
+    py::dict item = new_metric(name, labels, "counter");
+    item["value"] = number;
+    item["scale"] = scale;
+    list_.append(item);
   }
   void gauge(const std::string& name, double number) {
-    py::dict one = head(name, py::dict(), "gauge");
-    one["value"] = number;
-    list_.append(one);
+    py::dict item = new_metric(name, py::dict(), "gauge");
+    item["value"] = number;
+    list_.append(item);
   }
-  // Latencies are those of the timed calls; the counters count all.
+  // The histogram covers only the calls that were timed; the counters cover all calls.
   void histogram(const std::string& name, const py::dict& labels, const OperationSnapshot& sum) {
-    std::array<uint64_t, kBounds.size() + 1> counts{};
+    std::array<uint64_t, kBucketBoundsNs.size() + 1> counts{};
     uint64_t total = 0;
     for (size_t i = 0; i < kLatencyBuckets; ++i) {
-      const auto bound = std::ranges::lower_bound(kBounds, latency_bucket_bound_ns(i));
-      counts[static_cast<size_t>(bound - kBounds.begin())] += sum.buckets[i];
+      const auto bound = std::ranges::lower_bound(kBucketBoundsNs, latency_bucket_bound_ns(i));
+      counts[static_cast<size_t>(bound - kBucketBoundsNs.begin())] += sum.buckets[i];
       total += sum.buckets[i];
     }
-    py::dict one = head(name, labels, "histogram");
+    py::dict item = new_metric(name, labels, "histogram");
     py::list bounds;
-    for (const uint64_t bound : kBounds) bounds.append(bound);
-    py::list shown;
-    for (const uint64_t count : counts) shown.append(count);
-    one["bucket_bounds"] = bounds;
-    one["bucket_counts"] = shown;
-    one["count"] = total;
-    one["sum"] = sum.total_ns;
-    one["scale"] = 1e-9;
-    list_.append(one);
+    for (const uint64_t bound : kBucketBoundsNs) bounds.append(bound);
+    py::list bucket_counts;
+    for (const uint64_t count : counts) bucket_counts.append(count);
+    item["bucket_bounds"] = bounds;
+    item["bucket_counts"] = bucket_counts;
+    item["count"] = total;
+    item["sum"] = sum.total_ns;
+    item["scale"] = 1e-9;
+    list_.append(item);
   }
   py::list take() { return std::move(list_); }
 
  private:
-  static py::dict head(const std::string& name, const py::dict& labels, const char* type) {
-    py::dict one;
-    one["name"] = name;
-    one["labels"] = labels;
-    one["type"] = type;
-    return one;
+  static py::dict new_metric(const std::string& name, const py::dict& labels, const char* type) {
+    py::dict item;
+    item["name"] = name;
+    item["labels"] = labels;
+    item["type"] = type;
+    return item;
   }
   py::list list_;
 };
@@ -144,7 +144,7 @@ py::dict labels(std::initializer_list<std::pair<const char*, std::string>> pairs
   return out;
 }
 
-// Mounts of one plugin are one series each, as the original's.
+// Sums the mounts of each plugin, because upstream reports one series per plugin.
 std::vector<MountOperations> by_plugin(std::vector<MountOperations> mounts) {
   std::vector<MountOperations> sums;
   for (MountOperations& mount : mounts) {
@@ -195,14 +195,14 @@ py::object metrics(BoundClient& self) {
   out.gauge("lock_stale", 0.0);
   out.counter("lock_stale_leases_released_total", py::dict(), locks.stale_removed);
   out.gauge("lock_waiting", static_cast<double>(locks.waiting));
-  for (const MountOperations& stats : by_plugin(value(self.client->mounts().stats(std::nullopt)))) {
-    for (const Shown& shown : kShown) {
-      const OperationSnapshot sum = joined(stats, shown);
-      out.histogram("ragfs_operation_duration_seconds", labels({{"operation", shown.name}, {"plugin", stats.type}}),
+  for (const MountOperations& stats : by_plugin(value_or_throw(self.client->mounts().stats(std::nullopt)))) {
+    for (const ReportedOperation& reported : kReportedOperations) {
+      const OperationSnapshot sum = combined(stats, reported);
+      out.histogram("ragfs_operation_duration_seconds", labels({{"operation", reported.name}, {"plugin", stats.type}}),
                     sum);
       for (const char* status : {"success", "error"}) {
         out.counter("ragfs_operation_results_total",
-                    labels({{"operation", shown.name}, {"plugin", stats.type}, {"status", status}}),
+                    labels({{"operation", reported.name}, {"plugin", stats.type}, {"status", status}}),
                     *status == 'e' ? sum.errors : sum.count - std::min(sum.errors, sum.count));
       }
     }
@@ -248,18 +248,18 @@ py::list plugin_names() {
   return out;
 }
 
-void bind_refused(ClientClass& type) {
-  const auto refuse = [&](const char* name, const char* argument, const char* text) {
+void bind_unsupported(ClientClass& type) {
+  const auto unsupported = [&](const char* name, const char* argument, const char* text) {
     type.def(
-        name, [text](BoundClient&, py::handle) -> py::object { throw_raised({"RuntimeError", text}); }, arg(argument));
+        name, [text](BoundClient&, py::handle) -> py::object { throw_error({"RuntimeError", text}); }, arg(argument));
   };
-  refuse("load_plugin", "library_path", "External plugin loading not supported in ragfs-python binding");
-  refuse("unload_plugin", "library_path", "External plugin unloading not supported in ragfs-python binding");
+  unsupported("load_plugin", "library_path", "External plugin loading not supported in ragfs-python binding");
+  unsupported("unload_plugin", "library_path", "External plugin unloading not supported in ragfs-python binding");
   type.def(
       "digest",
       [](BoundClient&, py::handle path, py::handle) -> py::object {
         (void)text_of(path, "path");
-        throw_raised({"RuntimeError", "digest not yet implemented in ragfs-python"});
+        throw_error({"RuntimeError", "digest not yet implemented in ragfs-python"});
       },
       arg("path"), arg("algorithm") = "xxh3");
 }
@@ -275,27 +275,27 @@ void bind_mount_calls(ClientClass& type) {
       "mount",
       [](BoundClient& self, py::handle fstype, py::handle path, py::handle config) {
         const std::string name(text_of(fstype, "fstype"));
-        const std::string at(text_of(path, "path"));
+        const std::string path_text(text_of(path, "path"));
         const nlohmann::json parameters = parameters_of(config);
-        value(unlocked([&] { return self.client->mounts().mount(name, at, parameters); }));
-        return mount_message(fmt::format("mounted {} at {}", name, at));
+        value_or_throw(without_gil([&] { return self.client->mounts().mount(name, path_text, parameters); }));
+        return mount_message(fmt::format("mounted {} at {}", name, path_text));
       },
       arg("fstype"), arg("path"), arg("config") = py::none());
   type.def(
       "unmount",
       [](BoundClient& self, py::handle path) {
-        const std::string at(text_of(path, "path"));
-        value(unlocked([&] { return self.client->mounts().unmount(at); }));
-        return mount_message(fmt::format("unmounted {}", at));
+        const std::string path_text(text_of(path, "path"));
+        value_or_throw(without_gil([&] { return self.client->mounts().unmount(path_text); }));
+        return mount_message(fmt::format("unmounted {}", path_text));
       },
       arg("path"));
   type.def("mounts", [](BoundClient& self) {
     py::list out;
     for (const auto& [path, plugin] : self.client->mounts().list()) {
-      py::dict one;
-      one["path"] = path;
-      one["fstype"] = plugin;
-      out.append(one);
+      py::dict item;
+      item["path"] = path;
+      item["fstype"] = plugin;
+      out.append(item);
     }
     return out;
   });
@@ -320,21 +320,21 @@ void bind_mounts(ClientClass& type) {
   type.def(
       "cache_invalidate",
       [](BoundClient& self, py::handle path) {
-        const std::string at(text_of(path, "path"));
-        value(unlocked([&] { return self.client->mounts().invalidate(at); }));
+        const std::string path_text(text_of(path, "path"));
+        value_or_throw(without_gil([&] { return self.client->mounts().invalidate(path_text); }));
       },
       arg("path") = "/");
-  type.def("close", [](BoundClient& self) { unlocked([&] { self.client->close(); }); });
+  type.def("close", [](BoundClient& self) { without_gil([&] { self.client->close(); }); });
   if constexpr (feature::kGit.built) {
     bind_git(type);
   } else {
     for (const char* name : {"git_commit", "git_restore", "git_show", "git_log", "git_diff_paths", "git_diff_text"}) {
       type.def(name, [](BoundClient&, const py::kwargs&) {
-        throw_raised({"AGFSNotSupportedError", feature::kGit.missing_message()});
+        throw_error({"AGFSNotSupportedError", feature::kGit.missing_message()});
       });
     }
   }
-  bind_refused(type);
+  bind_unsupported(type);
 }
 
 }  // namespace ragfs::python

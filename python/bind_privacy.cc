@@ -1,4 +1,4 @@
-// PrivacyMatcher and PrivacyExtractor, for Python.
+// Python bindings of PrivacyMatcher and PrivacyExtractor.
 #include <utility>
 
 #include "openviking/privacy/privacy_extractor.h"
@@ -10,7 +10,7 @@ namespace {
 
 using py::arg;
 
-std::u32string characters_of(py::handle object, const char* argument) {
+std::u32string code_points_of(py::handle object, const char* argument) {
   (void)text_of(object, argument);
   std::u32string out(static_cast<size_t>(PyUnicode_GET_LENGTH(object.ptr())), U'\0');
   static_assert(sizeof(char32_t) == sizeof(Py_UCS4));
@@ -26,9 +26,9 @@ py::object text_object(std::u32string_view text) {
       PyUnicode_FromKindAndData(PyUnicode_4BYTE_KIND, text.data(), static_cast<Py_ssize_t>(text.size())));
 }
 
-uint64_t limit(py::handle object, const char* argument) {
+uint64_t unsigned_of(py::handle object, const char* argument) {
   const int64_t number = number_of(object, argument);
-  if (number < 0) throw_raised({"OverflowError", "can't convert negative int to unsigned"});
+  if (number < 0) throw_error({"OverflowError", "can't convert negative int to unsigned"});
   return static_cast<uint64_t>(number);
 }
 
@@ -41,13 +41,14 @@ std::unique_ptr<openviking::PrivacyMatcher> make_matcher(py::handle references, 
       throw_type_error("argument 'references_by_value': Can't extract `str` to `Vec`");
     }
     if (!PySequence_Check(names.ptr())) throw_cast_error(names, kArgument, "Sequence");
-    std::vector<std::string>& of_secret = out[std::string(text_of(secret, kArgument))];
+    std::vector<std::string>& secret_references = out[std::string(text_of(secret, kArgument))];
     for (const py::handle name : py::reinterpret_borrow<py::sequence>(names)) {
-      of_secret.emplace_back(text_of(name, kArgument));
+      secret_references.emplace_back(text_of(name, kArgument));
     }
   }
-  std::string shown(text_of(placeholder, "ambiguous_placeholder"));
-  return value(unlocked([&] { return openviking::PrivacyMatcher::compile(std::move(out), std::move(shown)); }));
+  std::string placeholder_text(text_of(placeholder, "ambiguous_placeholder"));
+  return value_or_throw(
+      without_gil([&] { return openviking::PrivacyMatcher::compile(std::move(out), std::move(placeholder_text)); }));
 }
 
 py::list hits_list(const openviking::PrivacyHits& found) {
@@ -59,38 +60,38 @@ py::list hits_list(const openviking::PrivacyHits& found) {
 py::list ambiguous_list(const openviking::PrivacyHits& found) {
   py::list out;
   for (const std::vector<std::string>& names : found.ambiguous) {
-    py::list some;
-    for (const std::string& name : names) some.append(name);
-    out.append(some);
+    py::list item;
+    for (const std::string& name : names) item.append(name);
+    out.append(item);
   }
   return out;
 }
 
-py::object sanitize_limited(const openviking::PrivacyMatcher& self, py::handle content, py::handle most) {
+py::object sanitize_limited(const openviking::PrivacyMatcher& self, py::handle content, py::handle max_replacements) {
   const std::string_view text = text_of(content, "content");
-  const uint64_t bound = limit(most, "max_replacements");
-  const auto found = unlocked([&] { return self.find(text, bound); });
+  const uint64_t max_hits = unsigned_of(max_replacements, "max_replacements");
+  const auto found = without_gil([&] { return self.find(text, max_hits); });
   if (!found) return py::make_tuple(content, py::list(), py::list(), true);
   return py::make_tuple(found->text, hits_list(*found), ambiguous_list(*found), false);
 }
 
-py::object find_limited(const openviking::PrivacyMatcher& self, py::handle content, py::handle most,
-                        py::handle most_bytes) {
+py::object find_limited(const openviking::PrivacyMatcher& self, py::handle content, py::handle max_replacements,
+                        py::handle max_bytes) {
   const std::string_view text = text_of(content, "content");
-  const uint64_t bound = limit(most, "max_replacements");
-  if (text.size() > limit(most_bytes, "max_content_bytes")) {
-    throw_raised({"OverflowError", "Content exceeds the Privacy sanitizer size limit"});
+  const uint64_t max_hits = unsigned_of(max_replacements, "max_replacements");
+  if (text.size() > unsigned_of(max_bytes, "max_content_bytes")) {
+    throw_error({"OverflowError", "Content exceeds the Privacy sanitizer size limit"});
   }
-  const auto found = unlocked([&] { return self.find(text, bound); });
+  const auto found = without_gil([&] { return self.find(text, max_hits); });
   if (!found) return py::make_tuple(py::list(), py::list(), true);
   return py::make_tuple(hits_list(*found), ambiguous_list(*found), false);
 }
 
 py::list extract(py::handle content, py::handle field_name) {
-  const std::u32string text = characters_of(content, "content");
+  const std::u32string text = code_points_of(content, "content");
   std::optional<std::u32string> field;
-  if (!field_name.is_none()) field = characters_of(field_name, "field_name");
-  const auto spans = value(unlocked([&] { return openviking::extract_credentials(text, field); }));
+  if (!field_name.is_none()) field = code_points_of(field_name, "field_name");
+  const auto spans = value_or_throw(without_gil([&] { return openviking::extract_credentials(text, field); }));
   py::list out;
   for (const openviking::PrivacySpan& span : spans)
     out.append(py::make_tuple(span.begin, span.end, text_object(span.kind)));
@@ -109,7 +110,7 @@ void bind_privacy(py::module_& module) {
           "sanitize",
           [](const openviking::PrivacyMatcher& self, py::handle content) {
             const std::string_view text = text_of(content, "content");
-            const auto found = unlocked([&] { return self.find(text, UINT64_MAX); });
+            const auto found = without_gil([&] { return self.find(text, UINT64_MAX); });
             return py::make_tuple(found->text, hits_list(*found), ambiguous_list(*found));
           },
           arg("content"))
@@ -122,7 +123,7 @@ void bind_privacy(py::module_& module) {
           arg("content"), arg("field_name") = py::none())
       .def(
           "is_sensitive_key",
-          [](const Extractor&, py::handle key) { return openviking::is_sensitive_name(characters_of(key, "key")); },
+          [](const Extractor&, py::handle key) { return openviking::is_sensitive_name(code_points_of(key, "key")); },
           arg("key"));
 }
 

@@ -12,7 +12,7 @@ using Json = nlohmann::json;
 
 std::string type_name(py::handle object) { return Py_TYPE(object.ptr())->tp_name; }
 
-// Days since 1970-01-01 as a date of the Gregorian calendar (H. Hinnant's algorithm).
+// Converts days since 1970-01-01 to a Gregorian date (Howard Hinnant's civil_from_days algorithm).
 struct Date {
   int64_t year;
   unsigned month;
@@ -21,16 +21,16 @@ struct Date {
 Date date_of(int64_t days) {
   days += 719'468;
   const int64_t era = (days >= 0 ? days : days - 146'096) / 146'097;
-  const auto of_era = static_cast<unsigned>(days - era * 146'097);
-  const unsigned year = (of_era - of_era / 1460 + of_era / 36'524 - of_era / 146'096) / 365;
-  const unsigned of_year = of_era - (365 * year + year / 4 - year / 100);
-  const unsigned month = (5 * of_year + 2) / 153;
-  const unsigned day = of_year - (153 * month + 2) / 5 + 1;
+  const auto day_of_era = static_cast<unsigned>(days - era * 146'097);
+  const unsigned year = (day_of_era - day_of_era / 1460 + day_of_era / 36'524 - day_of_era / 146'096) / 365;
+  const unsigned day_of_year = day_of_era - (365 * year + year / 4 - year / 100);
+  const unsigned month = (5 * day_of_year + 2) / 153;
+  const unsigned day = day_of_year - (153 * month + 2) / 5 + 1;
   const unsigned calendar_month = month < 10 ? month + 3 : month - 9;
   return {static_cast<int64_t>(year) + era * 400 + (calendar_month <= 2 ? 1 : 0), calendar_month, day};
 }
 
-void two_digits(char* at, unsigned number) {
+void write_two_digits(char* at, unsigned number) {
   at[0] = static_cast<char>('0' + number / 10);
   at[1] = static_cast<char>('0' + number % 10);
 }
@@ -44,16 +44,16 @@ py::object time_text(int64_t secs) {
   constexpr int64_t kDay = 86'400;
   int64_t days = secs / kDay;
   if (secs % kDay < 0) --days;
-  const auto of_day = static_cast<unsigned>(secs - days * kDay);
+  const auto second_of_day = static_cast<unsigned>(secs - days * kDay);
   const Date date = date_of(days);
   char text[] = "0000-00-00T00:00:00Z";
-  two_digits(text, static_cast<unsigned>(date.year / 100));
-  two_digits(text + 2, static_cast<unsigned>(date.year % 100));
-  two_digits(text + 5, date.month);
-  two_digits(text + 8, date.day);
-  two_digits(text + 11, of_day / 3600);
-  two_digits(text + 14, of_day / 60 % 60);
-  two_digits(text + 17, of_day % 60);
+  write_two_digits(text, static_cast<unsigned>(date.year / 100));
+  write_two_digits(text + 2, static_cast<unsigned>(date.year % 100));
+  write_two_digits(text + 5, date.month);
+  write_two_digits(text + 8, date.day);
+  write_two_digits(text + 11, second_of_day / 3600);
+  write_two_digits(text + 14, second_of_day / 60 % 60);
+  write_two_digits(text + 17, second_of_day % 60);
   return py::reinterpret_steal<py::object>(PyUnicode_FromStringAndSize(text, sizeof(text) - 1));
 }
 
@@ -78,9 +78,9 @@ bool is_sequence(py::handle object) {
 
 }  // namespace
 
-void throw_cast_error(py::handle object, const char* argument, const char* wanted) {
+void throw_cast_error(py::handle object, const char* argument, const char* expected) {
   throw_type_error(
-      fmt::format("argument '{}': '{}' object cannot be cast as '{}'", argument, type_name(object), wanted));
+      fmt::format("argument '{}': '{}' object cannot be cast as '{}'", argument, type_name(object), expected));
 }
 
 void throw_type_error(const std::string& text) {
@@ -88,16 +88,16 @@ void throw_type_error(const std::string& text) {
   throw py::error_already_set();
 }
 
-void throw_raised(const Raised& raised) {
+void throw_error(const ClientError& error) {
   py::object type;
   try {
-    type = exception_class(raised.type);
+    type = exception_class(error.type);
   } catch (const py::error_already_set&) {
     type = py::reinterpret_borrow<py::object>(PyExc_RuntimeError);
   }
-  // A backend's text may hold bytes of a file name that are no UTF-8.
+  // The message may contain a file name that is not valid UTF-8.
   const auto text = py::reinterpret_steal<py::object>(
-      PyUnicode_DecodeUTF8(raised.message.data(), static_cast<Py_ssize_t>(raised.message.size()), "replace"));
+      PyUnicode_DecodeUTF8(error.message.data(), static_cast<Py_ssize_t>(error.message.size()), "replace"));
   PyErr_SetObject(type.ptr(), text.ptr());
   throw py::error_already_set();
 }
@@ -222,9 +222,10 @@ nlohmann::json parameters_of(py::handle dict) {
   PyObject* key = nullptr;
   PyObject* item = nullptr;
   for (Py_ssize_t at = 0; PyDict_Next(dict.ptr(), &at, &key, &item) != 0;) {
-    const bool kept =
+    const bool is_supported =
         PyBool_Check(item) || PyLong_Check(item) || PyUnicode_Check(item) || PyDict_Check(item) || PyList_Check(item);
-    out[std::string(text_of(key, "config"))] = kept ? config_of(item) : Json(std::string(py::str(py::handle(item))));
+    out[std::string(text_of(key, "config"))] =
+        is_supported ? config_of(item) : Json(std::string(py::str(py::handle(item))));
   }
   return out;
 }
@@ -259,9 +260,9 @@ WriteData::~WriteData() {
 }
 
 py::object bytes_object(std::string_view data) {
-  PyObject* made = PyBytes_FromStringAndSize(data.data(), static_cast<Py_ssize_t>(data.size()));
-  if (made == nullptr) throw py::error_already_set();
-  return py::reinterpret_steal<py::object>(made);
+  PyObject* object = PyBytes_FromStringAndSize(data.data(), static_cast<Py_ssize_t>(data.size()));
+  if (object == nullptr) throw py::error_already_set();
+  return py::reinterpret_steal<py::object>(object);
 }
 
 void set_item(PyObject* dict, PyObject* key, PyObject* item) {
@@ -271,15 +272,15 @@ void set_item(PyObject* dict, PyObject* key, PyObject* item) {
 }
 
 py::object text_object(std::string_view text) {
-  auto made = py::reinterpret_steal<py::object>(
+  auto object = py::reinterpret_steal<py::object>(
       PyUnicode_DecodeUTF8(text.data(), static_cast<Py_ssize_t>(text.size()), "replace"));
-  if (!made) throw py::error_already_set();
-  return made;
+  if (!object) throw py::error_already_set();
+  return object;
 }
 
 namespace {
 
-// The keys of a file's dict, in its order.
+// Interned keys of a file dict, in insertion order.
 struct FileKeys {
   PyObject* const name = interned("name");
   PyObject* const size = interned("size");
@@ -309,13 +310,13 @@ py::object file_dict(const FileInfo& info) {
 py::object FileDicts::of(const TreeNode& file) {
   const FileKeys& keys = file_keys();
   const int64_t second = second_of(file.mtime_ns);
-  if (!last_ || second != second_ || file.mode != mode_ || file.is_dir() != is_dir_) {
-    last_ = file_dict({.name = {}, .mode = file.mode, .mtime_ns = file.mtime_ns, .kind = file.kind});
+  if (!template_ || second != second_ || file.mode != mode_ || file.is_dir() != is_dir_) {
+    template_ = file_dict({.name = {}, .mode = file.mode, .mtime_ns = file.mtime_ns, .kind = file.kind});
     second_ = second;
     mode_ = file.mode;
     is_dir_ = file.is_dir();
   }
-  auto dict = py::reinterpret_steal<py::object>(PyDict_Copy(last_.ptr()));
+  auto dict = py::reinterpret_steal<py::object>(PyDict_Copy(template_.ptr()));
   if (!dict) throw py::error_already_set();
   set_item(dict.ptr(), keys.name, text_object(file.name).release().ptr());
   set_item(dict.ptr(), keys.size, PyLong_FromUnsignedLongLong(file.size));
@@ -344,16 +345,16 @@ py::object lease_dict(const LeaseRef& lease, bool owned) {
 }
 
 LeaseArgument owned_lease_of(py::handle object) {
-  const auto refuse = [](const char* text) { throw_raised({"ValueError", text}); };
+  const auto reject = [](const char* text) { throw_error({"ValueError", text}); };
   if (!PyDict_Check(object.ptr())) throw_cast_error(object, "owned_lease_ref", "dict");
   const auto dict = py::reinterpret_borrow<py::dict>(object);
   if (!dict.contains("owned") || dict["owned"].ptr() != Py_True) {
-    refuse("lease ref is not owned; release/refresh/handoff require an owned lease");
+    reject("lease ref is not owned; release/refresh/handoff require an owned lease");
   }
   LeaseArgument out;
-  if (!dict.contains("lease_ref")) refuse("owned_lease_ref.lease_ref required");
+  if (!dict.contains("lease_ref")) reject("owned_lease_ref.lease_ref required");
   out.lease_ref = text_of(dict["lease_ref"], "lease_ref");
-  if (!dict.contains("ownership_ref")) refuse("owned_lease_ref.ownership_ref required");
+  if (!dict.contains("ownership_ref")) reject("owned_lease_ref.ownership_ref required");
   out.ownership_ref = text_of(dict["ownership_ref"], "ownership_ref");
   return out;
 }

@@ -1,15 +1,15 @@
-// read() and cat() of the Python class: client.read(path) of a cached file in half the time that pybind11's dispatcher
-// takes for itself.
+// Fast path for read() and cat(). It serves client.read(path) of a cached file in half the time that pybind11's
+// dispatcher alone would take.
 //
-// The class gets plain C methods that answer this one form of the call at once and hand every other call on to `_read`,
-// which pybind11 made. Not for: other methods, whose work outweighs the dispatcher. Thread-safety: with the GIL.
+// Both are plain C methods. They handle only a memory hit with a single positional argument, and forward every other
+// call to the pybind11 method `_read`. Thread-safety: called with the GIL.
 #pragma once
 
 #include "python/bind.h"
 
 namespace ragfs::python {
 
-// `_read` must be bound.
+// `_read` must already be defined.
 void bind_direct_read(ClientClass& type);
 
 }  // namespace ragfs::python

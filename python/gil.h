@@ -1,7 +1,7 @@
-// unlocked(): runs what may block without the interpreter's lock.
+// without_gil(): runs a function that may block with the GIL released.
 //
-// For: every call of the binding that can wait. Not for: a hit in memory, which is over before another thread could
-// have taken the lock. Thread-safety: called with the lock held; returns with it held.
+// Memory hits do not use it, because they finish before another thread could take the GIL.
+// Thread-safety: must be called with the GIL, and returns with it.
 #pragma once
 
 #include <Python.h>
@@ -12,8 +12,8 @@
 
 namespace ragfs::python {
 
-// The interpreter ends threads that come back to it while it goes, by unwinding them. What is on their way here must
-// not be taken apart without the lock: such a thread stays here until the process is over.
+// During finalization, CPython terminates a thread that requests the GIL by unwinding its stack. The destructors on
+// that stack need the GIL, so the thread is blocked here until the process exits.
 inline void take_gil(PyThreadState* state) {
   try {
     PyEval_RestoreThread(state);
@@ -22,15 +22,15 @@ inline void take_gil(PyThreadState* state) {
   }
 }
 
-template <typename Call>
-auto unlocked(const Call& call) {
+template <typename Function>
+auto without_gil(const Function& function) {
   PyThreadState* const state = PyEval_SaveThread();
   try {
-    if constexpr (std::is_void_v<decltype(call())>) {
-      call();
+    if constexpr (std::is_void_v<decltype(function())>) {
+      function();
       take_gil(state);
     } else {
-      auto result = call();
+      auto result = function();
       take_gil(state);
       return result;
     }

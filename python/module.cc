@@ -1,4 +1,4 @@
-// The module ragfs_python: a drop-in for the one that OpenViking uses (docs/python.md).
+// The module ragfs_python: a drop-in replacement for OpenViking's module of that name (docs/python.md).
 #include <pybind11/pybind11.h>
 
 #include <nlohmann/json.hpp>
@@ -20,9 +20,9 @@ std::shared_ptr<BoundClient> make_client(py::handle config_path, py::handle conf
     if (dict.contains("service_name")) (void)text_of(dict["service_name"], "service_name");
     sections = config_of(config);
   }
-  openviking::Options options = value(openviking::parse_options(path, sections, git_path));
+  openviking::Options options = value_or_throw(openviking::parse_options(path, sections, git_path));
   auto bound = std::make_shared<BoundClient>();
-  bound->client = value(unlocked([&] { return openviking::Client::open(std::move(options)); }));
+  bound->client = value_or_throw(without_gil([&] { return openviking::Client::open(std::move(options)); }));
   bound->async_locks = make_async_locks(*bound->client);
   return bound;
 }
@@ -37,16 +37,18 @@ PYBIND11_MODULE(ragfs_python, module) {
   rp::ClientClass type(module, "RAGFSBindingClient");
   type.def(py::init(&rp::make_client), py::arg("config_path") = py::none(), py::arg("config") = py::none(),
            py::arg("git_config_path") = py::none());
-  // What its errors call it, as the original's. (A __getattr__ for these texts would slow every call down.)
+  // Use upstream's type name, which appears in Python's error messages. A __getattr__ that produced those messages
+  // would slow down every call.
   reinterpret_cast<PyTypeObject*>(type.ptr())->tp_name = "builtins.RAGFSBindingClient";
   type.attr("__module__") = "builtins";
   rp::bind_files(type);
   rp::bind_mounts(type);
   rp::bind_locks(type);
   rp::bind_privacy(module);
-  module.def("reopen_tracing_file", [] { rp::value(rp::unlocked([] { return ragfs::openviking::reopen_log(); })); });
+  module.def("reopen_tracing_file",
+             [] { rp::value_or_throw(rp::without_gil([] { return ragfs::openviking::reopen_log(); })); });
   module.attr("__all__") =
       py::make_tuple("RAGFSBindingClient", "PrivacyMatcher", "PrivacyExtractor", "reopen_tracing_file");
   py::module_::import("atexit").attr("register")(
-      py::cpp_function([] { rp::unlocked([] { rp::stop_async_locks(); }); }));
+      py::cpp_function([] { rp::without_gil([] { rp::stop_async_locks(); }); }));
 }

@@ -23,13 +23,14 @@ Client::~Client() {
   close();
 }
 
-Answer<std::unique_ptr<Client>> Client::open(Options options) {
+ClientResult<std::unique_ptr<Client>> Client::open(Options options) {
   if (options.log) {
-    if (auto chosen = choose_log(*options.log); !chosen) return std::unexpected(std::move(chosen.error()));
+    if (auto configured = configure_log(*options.log); !configured)
+      return std::unexpected(std::move(configured.error()));
   }
   for (const std::string& warning : options.warnings) warn(warning);
   if (options.redis && !feature::kRedis.built) return provider_init_error(feature::kRedis.missing_message());
-  // The mounts and locks in the file that RAGFS_CONFIG names are for the program ragfs.
+  // The mounts and locks in the RAGFS_CONFIG file apply only to the ragfs command.
   Config config = options.config;
   config.mounts.clear();
   config.pathlock = options.pathlock;
@@ -37,7 +38,7 @@ Answer<std::unique_ptr<Client>> Client::open(Options options) {
   if (!instance) return provider_init_error(instance.error().text());
   std::unique_ptr<Client> client(new Client(std::move(options), *std::move(instance)));
   if (client->mounts_.caches() && client->options_.config.cache.provider == "dynamic") {
-    return provider_init_error("provider libraries are not loaded by this build; name the provider embedded or redis");
+    return provider_init_error("provider libraries are not loaded by this build; use the provider embedded or redis");
   }
   auto metrics = serve_metrics(*client->instance_);
   if (!metrics) return std::unexpected(std::move(metrics.error()));

@@ -7,7 +7,7 @@
 #include <atomic>
 #include <memory>
 
-#include "openviking/client/answer.h"
+#include "openviking/client/client_error.h"
 #include "openviking/client/client_locks.h"
 #include "openviking/client/client_mounts.h"
 #include "openviking/client/client_reader.h"
@@ -21,7 +21,7 @@ class MetricsEndpoint;
 
 class Client {
  public:
-  static Answer<std::unique_ptr<Client>> open(Options options);
+  static ClientResult<std::unique_ptr<Client>> open(Options options);
   // Releases all leases and calls close().
   ~Client();
   Client(const Client&) = delete;

@@ -27,20 +27,20 @@ class ClientLocks {
   // The leases of this process. A child of fork() starts without any.
   LeaseManager& leases() const { return locks_.leases(); }
   // Returns the request for a lease on `path`. With `to_acquire`, also creates the directory of its lock file.
-  Answer<LockRequest> request_for(std::string_view path, bool tree, bool to_acquire);
+  ClientResult<LockRequest> request_for(std::string_view path, bool tree, bool to_acquire);
 
   struct Target {
-    const ResolvedPath* at;
+    const ResolvedPath* location;
     bool tree;
   };
   // Takes the automatic lock of a mutation, or checks the lease in `ctx`. Without `make_parents`, a missing parent is
   // reported as "not found" for the first target.
-  Answer<LeaseManager::Hold> hold(const Context& ctx, const std::vector<Target>& targets, Call call = Call::write,
-                                  bool make_parents = true);
+  ClientResult<LeaseManager::Hold> hold(const Context& ctx, const std::vector<Target>& targets,
+                                        ClientOp op = ClientOp::write, bool make_parents = true);
 
  private:
   // Upstream creates the directory of the lock file, so it is created even where no such file is written.
-  Answer<void> make_lock_dir(const std::string& path, const ResolvedPath& at, bool is_dir);
+  ClientResult<void> make_lock_dir(const std::string& path, const ResolvedPath& location, bool is_dir);
 
   MountTable& table_;
   const PathResolver resolver_;

@@ -18,15 +18,15 @@ namespace ragfs::openviking {
 
 MetricsPage collect_metrics(const Instance& instance) {
   MetricsPage page;
-  page.gauge("ragfs_build_info", "The version of the module.", 1, {{"version", RAGFS_VERSION}});
+  page.gauge("ragfs_build_info", "Version of the module.", 1, {{"version", RAGFS_VERSION}});
   const std::vector<MountOperations> mounts = instance.operations();
-  page.gauge("ragfs_mounts", "Mounts.", static_cast<double>(mounts.size()));
+  page.gauge("ragfs_mounts", "Number of mounts.", static_cast<double>(mounts.size()));
   const LockReport locks = instance.locks().leases().report();
-  page.gauge("ragfs_lock_active", "Path locks that are held.", static_cast<double>(locks.active));
-  page.gauge("ragfs_lock_waiting", "Callers that wait for a path lock.", static_cast<double>(locks.waiting));
-  page.counter("ragfs_lock_conflicts_total", "Path locks that were refused.",
+  page.gauge("ragfs_lock_active", "Path-lock leases currently held.", static_cast<double>(locks.active));
+  page.gauge("ragfs_lock_waiting", "Callers waiting for a path lock.", static_cast<double>(locks.waiting));
+  page.counter("ragfs_lock_conflicts_total", "Path-lock requests that failed because of a conflict.",
                static_cast<double>(locks.conflicts_total));
-  page.counter("ragfs_lock_stale_removed_total", "Path locks taken back from holders that had gone.",
+  page.counter("ragfs_lock_stale_removed_total", "Expired path-lock tokens that were removed.",
                static_cast<double>(locks.stale_removed));
   add_cache_metrics(page, instance.cache_report());
   add_operation_metrics(page, mounts);
@@ -34,19 +34,19 @@ MetricsPage collect_metrics(const Instance& instance) {
   return page;
 }
 
-Answer<std::shared_ptr<MetricsEndpoint>> serve_metrics(const Instance& instance) {
+ClientResult<std::shared_ptr<MetricsEndpoint>> serve_metrics(const Instance& instance) {
   const std::string& address = instance.config().python.metrics_listen;
   if (address.empty()) return nullptr;
   if constexpr (feature::kServer.built) {
     auto opened = MetricsEndpoint::open(address, [&instance] { return collect_metrics(instance); });
     if (opened) return std::shared_ptr<MetricsEndpoint>(std::move(*opened));
     if (opened.error().code == ErrorCode::config) {
-      return raise("RuntimeError", fmt::format("RAGFS_CONFIG: python.metrics_listen: {}", opened.error().message));
+      return fail_with("RuntimeError", fmt::format("RAGFS_CONFIG: python.metrics_listen: {}", opened.error().message));
     }
-    warn("no metrics from this process: " + opened.error().message);
+    warn("this process does not serve metrics: " + opened.error().message);
     return nullptr;
   }
-  return raise("RuntimeError", feature::kServer.missing_message());
+  return fail_with("RuntimeError", feature::kServer.missing_message());
 }
 
 }  // namespace ragfs::openviking

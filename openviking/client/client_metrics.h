@@ -3,7 +3,7 @@
 
 #include <memory>
 
-#include "openviking/client/answer.h"
+#include "openviking/client/client_error.h"
 
 namespace ragfs {
 class Instance;
@@ -17,9 +17,10 @@ class MetricsEndpoint;
 MetricsPage collect_metrics(const Instance& instance);
 
 // Serves collect_metrics() at python.metrics_listen. `instance` must outlive the result. Returns nullptr if no address
-// is configured, or, with a warning, if it is in use: all workers of a service get the same address.
-// A shared_ptr does not reference the destructor, which is absent without RAGFS_WITH_SERVER.
-// Errors: RuntimeError for a malformed address.
-Answer<std::shared_ptr<MetricsEndpoint>> serve_metrics(const Instance& instance);
+// is configured. If the address is in use, logs a warning and returns nullptr, because all workers of a service share
+// one configuration.
+// The result is a shared_ptr so that callers do not reference the destructor, which is absent without
+// RAGFS_WITH_SERVER. Errors: RuntimeError for a malformed address.
+ClientResult<std::shared_ptr<MetricsEndpoint>> serve_metrics(const Instance& instance);
 
 }  // namespace ragfs::openviking

@@ -17,16 +17,17 @@ namespace {
 Result<void> make_guard_file(FileSystem& file_system) {
   const Path guard = Path::parse("/" + std::string(kStorageGuardName)).value();
   if (file_system.stat(Context(), guard)) return {};
-  Result<void> made = file_system.create(Context(), guard);
+  Result<void> created = file_system.create(Context(), guard);
   const bool is_harmless =
-      !made && (made.error().code == ErrorCode::already_exists || made.error().code == ErrorCode::read_only);
-  return is_harmless ? Result<void>() : made;
+      !created && (created.error().code == ErrorCode::already_exists || created.error().code == ErrorCode::read_only);
+  return is_harmless ? Result<void>() : created;
 }
 
 }  // namespace
 
-std::unexpected<Raised> provider_init_error(const std::string& text) {
-  return raise("RuntimeError", "Failed to build RAGFS stack: configuration error: cache provider init failed: " + text);
+std::unexpected<ClientError> provider_init_error(const std::string& text) {
+  return fail_with("RuntimeError",
+                   "Failed to build RAGFS stack: configuration error: cache provider init failed: " + text);
 }
 
 ClientMounts::ClientMounts(Instance& instance, const Options& options)
@@ -34,13 +35,13 @@ ClientMounts::ClientMounts(Instance& instance, const Options& options)
       resolver_(instance.table()),
       encrypts_(options.keys != nullptr),
       has_redis_(options.redis.has_value()),
-      caches_(options.cache_on && options.config.cache.provider != "disabled") {}
+      caches_(options.cache_enabled && options.config.cache.provider != "disabled") {}
 
 Result<OpenedMount> ClientMounts::open(MountConfig& config, const nlohmann::json& parameters) const {
   const auto ignored = ignored_mount_options(config.type, parameters);
   if (!ignored) return std::unexpected(ignored.error());
-  const nlohmann::json given = parameters.value("durability", nlohmann::json(instance_.config().python.durability));
-  config.durability = given.is_string() ? given.get<std::string>() : given.dump();
+  const nlohmann::json setting = parameters.value("durability", nlohmann::json(instance_.config().python.durability));
+  config.durability = setting.is_string() ? setting.get<std::string>() : setting.dump();
   const Result<Durability> durability = parse_durability(config.durability);
   if (!durability) return std::unexpected(durability.error());
   if (auto parsed = parse_mount_parameters(parameters, has_redis_, config); !parsed) {
@@ -49,29 +50,29 @@ Result<OpenedMount> ClientMounts::open(MountConfig& config, const nlohmann::json
   auto backend = instance_.open_backend(config);
   if (!backend) return std::unexpected(std::move(backend.error()));
   const FileSystemTraits& traits = (*backend)->traits();
-  if (const auto held = check_durability(traits, *durability); !held) {
-    if (parameters.contains("durability")) return std::unexpected(held.error());
-    if (!traits.durability_limit.empty()) warn(fmt::format("{}: {}", config.path, held.error().message));
+  if (const auto supported = check_durability(traits, *durability); !supported) {
+    if (parameters.contains("durability")) return std::unexpected(supported.error());
+    if (!traits.durability_limit.empty()) warn(fmt::format("{}: {}", config.path, supported.error().message));
   }
   for (const std::string& warning : *ignored) warn(fmt::format("{}: {}", config.path, warning));
   return OpenedMount{&config, *std::move(backend), IdentityLocation()};
 }
 
-Answer<void> ClientMounts::attach(const OpenedMount& mount) {
+ClientResult<void> ClientMounts::attach(const OpenedMount& mount) {
   std::vector<std::string> warnings;
-  if (auto started = instance_.start_cache(mount, chosen_log(), warnings); !started) {
+  if (auto started = instance_.start_cache(mount, configured_log(), warnings); !started) {
     return provider_init_error(started.error().text());
   }
   for (const std::string& warning : warnings) warn(warning);
 
-  Call failed_call = Call::other;
+  ClientOp failed_call = ClientOp::other;
   AttachOptions options;
   options.invalidate = true;
   if (!encrypts_) {
     options.prepare = [&](FileSystem& storage) {
-      Result<void> made = make_guard_file(storage);
-      if (!made) failed_call = Call::write;
-      return made;
+      Result<void> created = make_guard_file(storage);
+      if (!created) failed_call = ClientOp::write;
+      return created;
     };
   }
   AttachReport report;
@@ -80,41 +81,44 @@ Answer<void> ClientMounts::attach(const OpenedMount& mount) {
   if (mount.config->cache && (!report.cached || !instance_.config().cache.shared)) {
     for (const std::string& warning : report.warnings) warn(warning);
   }
-  if (!attached) return std::unexpected(raised(attached.error(), mount.config->type, failed_call));
+  if (!attached) return std::unexpected(to_client_error(attached.error(), mount.config->type, failed_call));
   return {};
 }
 
-Answer<void> ClientMounts::mount(const std::string& type, const std::string& path, const nlohmann::json& parameters) {
+ClientResult<void> ClientMounts::mount(const std::string& type, const std::string& path,
+                                       const nlohmann::json& parameters) {
   const std::string_view text = trim_path(path);
-  if (has_dot_dot(text)) return raise("AGFSInvalidPathError", fmt::format("invalid path: {}", text));
-  const auto at = Path::parse(text);
-  if (!at) return std::unexpected(raised(at.error(), type, Call::other));
+  if (has_dot_dot(text)) return fail_with("AGFSInvalidPathError", fmt::format("invalid path: {}", text));
+  const auto mount_path = Path::parse(text);
+  if (!mount_path) return std::unexpected(to_client_error(mount_path.error(), type, ClientOp::other));
   for (const Mount& other : instance_.table().mounts()) {
-    if (other.path == *at) {
-      return raise("AGFSMountPointExistsError", fmt::format("mount point already exists: {}", at->text()));
+    if (other.path == *mount_path) {
+      return fail_with("AGFSMountPointExistsError", fmt::format("mount point already exists: {}", mount_path->text()));
     }
   }
   MountConfig config;
-  config.path = at->text();
+  config.path = location->text();
   config.type = type;
   config.cache = caches_;
   const Result<OpenedMount> opened = open(config, parameters);
-  if (!opened) return std::unexpected(raised(opened.error(), type, Call::other));
+  if (!opened) return std::unexpected(to_client_error(opened.error(), type, ClientOp::other));
   if (!opened->backend->traits().control && !encrypts_) {
     for (const char* flag : {"server_encryption_enabled", "primary_encryption_enabled"}) {
       if (!parameters.value(flag, false)) continue;
-      return raise("AGFSConfigError", fmt::format("configuration error: '{}' is true, and the client has no key: give "
-                                                  "its constructor the section encryption",
-                                                  flag));
+      return fail_with("AGFSConfigError",
+                       fmt::format("configuration error: '{}' is true, but the client has no key; pass "
+                                   "the encryption section to its constructor",
+                                   flag));
     }
   }
   return attach(*opened);
 }
 
-Answer<void> ClientMounts::unmount(const std::string& path) {
-  const auto at = Path::parse(trim_path(path));
-  if (!at) return std::unexpected(raised(at.error(), "", Call::other));
-  if (auto done = instance_.unmount(*at); !done) return std::unexpected(raised(done.error(), "", Call::other));
+ClientResult<void> ClientMounts::unmount(const std::string& path) {
+  const auto mount_path = Path::parse(trim_path(path));
+  if (!mount_path) return std::unexpected(to_client_error(mount_path.error(), "", ClientOp::other));
+  if (auto unmounted = instance_.unmount(*mount_path); !unmounted)
+    return std::unexpected(to_client_error(unmounted.error(), "", ClientOp::other));
   return {};
 }
 
@@ -126,20 +130,21 @@ std::vector<std::pair<std::string, std::string>> ClientMounts::list() const {
   return out;
 }
 
-Answer<std::vector<MountOperations>> ClientMounts::stats(const std::optional<std::string>& path) const {
+ClientResult<std::vector<MountOperations>> ClientMounts::stats(const std::optional<std::string>& path) const {
   if (!path) return instance_.operations();
-  ResolvedPath at;
-  if (auto resolved = resolver_.resolve(*path, Call::other, at); !resolved) return std::unexpected(resolved.error());
-  return std::vector<MountOperations>{operations_of(at.mount)};
+  ResolvedPath location;
+  if (auto resolved = resolver_.resolve(*path, ClientOp::other, location); !resolved)
+    return std::unexpected(resolved.error());
+  return std::vector<MountOperations>{operations_of(location.mount)};
 }
 
-Answer<void> ClientMounts::invalidate(std::string_view path) {
-  ResolvedPath at;
-  if (auto resolved = resolver_.resolve(path, Call::other, at); !resolved) return resolved;
-  // Also with this client's cache off: another client of the process may cache the same files.
+ClientResult<void> ClientMounts::invalidate(std::string_view path) {
+  ResolvedPath location;
+  if (auto resolved = resolver_.resolve(path, ClientOp::other, location); !resolved) return resolved;
+  // Invalidate even if this client's cache is off: another client in the process may cache the same files.
   CacheLayer* const cache = instance_.cache();
   if (cache == nullptr) return {};  // only control backends are mounted
-  return to_answer(cache->invalidate(at.path), at, Call::other);
+  return to_client_result(cache->invalidate(location.path), location, ClientOp::other);
 }
 
 }  // namespace ragfs::openviking

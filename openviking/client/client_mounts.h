@@ -22,14 +22,14 @@ class ClientMounts {
   ClientMounts(Instance& instance, const Options& options);
 
   // `parameters` must be an object.
-  Answer<void> mount(const std::string& type, const std::string& path, const nlohmann::json& parameters);
-  Answer<void> unmount(const std::string& path);
+  ClientResult<void> mount(const std::string& type, const std::string& path, const nlohmann::json& parameters);
+  ClientResult<void> unmount(const std::string& path);
   // Path and type of each mount, sorted by path.
   std::vector<std::pair<std::string, std::string>> list() const;
   // Statistics of the mount that contains `path`, or of all mounts.
-  Answer<std::vector<MountOperations>> stats(const std::optional<std::string>& path) const;
+  ClientResult<std::vector<MountOperations>> stats(const std::optional<std::string>& path) const;
   // Invalidates the cached objects at and below `path`.
-  Answer<void> invalidate(std::string_view path);
+  ClientResult<void> invalidate(std::string_view path);
 
   // Whether new mounts are cached.
   bool caches() const { return caches_; }
@@ -38,7 +38,7 @@ class ClientMounts {
  private:
   // Completes `config` from `parameters` and opens its backend.
   Result<OpenedMount> open(MountConfig& config, const nlohmann::json& parameters) const;
-  Answer<void> attach(const OpenedMount& mount);
+  ClientResult<void> attach(const OpenedMount& mount);
 
   Instance& instance_;
   const PathResolver resolver_;
@@ -48,6 +48,6 @@ class ClientMounts {
 };
 
 // Upstream's exception for a cache provider that cannot be started.
-std::unexpected<Raised> provider_init_error(const std::string& text);
+std::unexpected<ClientError> provider_init_error(const std::string& text);
 
 }  // namespace ragfs::openviking

@@ -17,7 +17,7 @@ std::strong_ordering compare(const FileInfo& a, const FileInfo& b, SortBy sort_b
   return compare_listing_names(a.name, b.name);
 }
 
-// Directories first, whatever the order.
+// Directories sort first in both directions.
 bool comes_before(const FileInfo& a, const FileInfo& b, SortBy sort_by, bool descending) {
   if (a.is_dir() != b.is_dir()) return a.is_dir();
   const auto order = compare(a, b, sort_by);
@@ -31,8 +31,8 @@ class TreeSorter {
       : entries_(std::move(entries)), sort_by_(sort_by), descending_(descending) {}
 
   std::vector<TreeEntry> sorted() {
-    size_t at = 0;
-    emit(children(at, 0));
+    size_t next = 0;
+    emit(children(next, 0));
     return std::move(out_);
   }
 
@@ -44,11 +44,11 @@ class TreeSorter {
 
   static size_t depth(const TreeEntry& entry) { return static_cast<size_t>(std::ranges::count(entry.rel_path, '/')); }
 
-  std::vector<Node> children(size_t& at, size_t level) {
+  std::vector<Node> children(size_t& next, size_t level) {
     std::vector<Node> nodes;
-    while (at < entries_.size() && depth(entries_[at]) == level) {
-      const size_t own = at++;
-      nodes.push_back({own, children(at, level + 1)});
+    while (next < entries_.size() && depth(entries_[next]) == level) {
+      const size_t index = next++;
+      nodes.push_back({index, children(next, level + 1)});
     }
     std::ranges::stable_sort(nodes, [&](const Node& a, const Node& b) {
       return comes_before(entries_[a.index].info, entries_[b.index].info, sort_by_, descending_);
@@ -70,7 +70,7 @@ class TreeSorter {
 };
 
 template <typename T>
-void cut(std::vector<T>& entries, uint64_t offset, std::optional<uint64_t> limit) {
+void apply_offset_and_limit(std::vector<T>& entries, uint64_t offset, std::optional<uint64_t> limit) {
   entries.erase(entries.begin(),
                 entries.begin() + static_cast<std::ptrdiff_t>(std::min<uint64_t>(offset, entries.size())));
   if (limit && *limit < entries.size()) entries.resize(*limit);
@@ -81,209 +81,216 @@ void cut(std::vector<T>& entries, uint64_t offset, std::optional<uint64_t> limit
 std::optional<Bytes> ClientReader::try_read(const Context& ctx, std::string_view path, uint64_t offset, uint64_t size) {
   if (!instance_.is_caching()) return std::nullopt;
   if (!PathResolver::is_plain(path)) return std::nullopt;
-  std::optional<Bytes> whole = table_.try_read(ctx, PathView::from_normal(path));
-  if (whole && (offset != 0 || size != 0)) whole = std::move(*whole).slice(offset, size == 0 ? SIZE_MAX : size);
-  return whole;
+  std::optional<Bytes> content = table_.try_read(ctx, PathView::from_normal(path));
+  if (content && (offset != 0 || size != 0)) content = std::move(*content).slice(offset, size == 0 ? SIZE_MAX : size);
+  return content;
 }
 
 std::optional<FileInfo> ClientReader::try_stat(const Context& ctx, std::string_view path) {
-  ResolvedPath at;
-  if (!resolve_cached(path, Call::stat, at)) return std::nullopt;
-  std::optional<FileInfo> info = at.mount.file_system->try_stat(ctx, at.within());
-  if (info) at.apply_upstream_mode(*info);
+  ResolvedPath location;
+  if (!resolve_cached(path, ClientOp::stat, location)) return std::nullopt;
+  std::optional<FileInfo> info = location.mount.file_system->try_stat(ctx, location.in_mount());
+  if (info) location.apply_upstream_mode(*info);
   return info;
 }
 
 bool ClientReader::try_tree(const Context& ctx, std::string_view path, const TreeQuery& query, const TreeSink& sink) {
   const bool is_streamable = query.offset == 0 && query.sort_by == SortBy::none && !query.directories_only;
-  ResolvedPath at;
-  if (!is_streamable || !resolve_cached(path, Call::list, at)) return false;
+  ResolvedPath location;
+  if (!is_streamable || !resolve_cached(path, ClientOp::list, location)) return false;
   std::string dir;
-  const char* known = nullptr;  // the node directory from which `dir` was computed
-  return at.mount.file_system->try_tree(ctx, at.within(), query.options, [&](const TreeNode& node) {
-    if (node.dir.data() != known) {
-      known = node.dir.data();
-      const Result<Path> whole = Path::concat(at.mount.path, PathView::from_normal(node.dir));
-      dir = whole ? whole->text() : std::string(node.dir);
+  const char* last_dir = nullptr;  // the node directory from which `dir` was computed
+  return location.mount.file_system->try_tree(ctx, location.in_mount(), query.options, [&](const TreeNode& node) {
+    if (node.dir.data() != last_dir) {
+      last_dir = node.dir.data();
+      const Result<Path> absolute = Path::concat(location.mount.path, PathView::from_normal(node.dir));
+      dir = absolute ? absolute->text() : std::string(node.dir);
     }
-    TreeNode shown = node;
-    shown.dir = dir;
-    at.apply_upstream_mode(shown);
-    return sink(shown);
+    TreeNode translated = node;
+    translated.dir = dir;
+    location.apply_upstream_mode(translated);
+    return sink(translated);
   });
 }
 
-bool ClientReader::resolve_cached(std::string_view path, Call call, ResolvedPath& at) {
+bool ClientReader::resolve_cached(std::string_view path, ClientOp op, ResolvedPath& location) {
   if (!instance_.is_caching()) return false;
-  return resolver_.resolve(path, call, at).has_value() && !at.mount.file_system->traits().control;
+  return resolver_.resolve(path, op, location).has_value() && !location.mount.file_system->traits().control;
 }
 
-Answer<Bytes> ClientReader::read(const Context& ctx, std::string_view path, uint64_t offset, uint64_t size) {
-  ResolvedPath at;
-  if (auto resolved = resolver_.resolve(path, Call::read, at); !resolved)
+ClientResult<Bytes> ClientReader::read(const Context& ctx, std::string_view path, uint64_t offset, uint64_t size) {
+  ResolvedPath location;
+  if (auto resolved = resolver_.resolve(path, ClientOp::read, location); !resolved)
     return std::unexpected(std::move(resolved.error()));
-  return to_answer(at.mount.file_system->read(ctx, at.within(), offset, size), at, Call::read);
+  return to_client_result(location.mount.file_system->read(ctx, location.in_mount(), offset, size), location,
+                          ClientOp::read);
 }
 
-Answer<FileInfo> ClientReader::stat(const Context& ctx, std::string_view path) {
-  ResolvedPath at;
-  if (auto resolved = resolver_.resolve(path, Call::stat, at); !resolved)
+ClientResult<FileInfo> ClientReader::stat(const Context& ctx, std::string_view path) {
+  ResolvedPath location;
+  if (auto resolved = resolver_.resolve(path, ClientOp::stat, location); !resolved)
     return std::unexpected(std::move(resolved.error()));
-  auto info = at.mount.file_system->stat(ctx, at.within());
-  if (info) at.apply_upstream_mode(*info);
-  return to_answer(std::move(info), at, Call::stat);
+  auto info = location.mount.file_system->stat(ctx, location.in_mount());
+  if (info) location.apply_upstream_mode(*info);
+  return to_client_result(std::move(info), location, ClientOp::stat);
 }
 
-Answer<std::vector<FileInfo>> ClientReader::list(const Context& ctx, std::string_view path,
-                                                 const ListOptions& options) {
-  ResolvedPath at;
-  if (auto resolved = resolver_.resolve(path, Call::list, at); !resolved)
+ClientResult<std::vector<FileInfo>> ClientReader::list(const Context& ctx, std::string_view path,
+                                                       const ListOptions& options) {
+  ResolvedPath location;
+  if (auto resolved = resolver_.resolve(path, ClientOp::list, location); !resolved)
     return std::unexpected(std::move(resolved.error()));
-  auto entries = table_.read_dir(ctx, at.path);
-  if (!entries) return std::unexpected(raised(entries.error(), at.plugin(), Call::list));
+  auto entries = table_.read_dir(ctx, location.path);
+  if (!entries) return std::unexpected(to_client_error(entries.error(), location.plugin(), ClientOp::list));
   if (options.sort_by == SortBy::mtime || (options.sort_by == SortBy::name && options.descending)) {
     std::ranges::stable_sort(*entries, [&](const FileInfo& a, const FileInfo& b) {
       return comes_before(a, b, options.sort_by, options.descending);
     });
   }
-  cut(*entries, options.offset, options.limit);
-  for (FileInfo& info : *entries) at.apply_upstream_mode(info);
+  apply_offset_and_limit(*entries, options.offset, options.limit);
+  for (FileInfo& info : *entries) location.apply_upstream_mode(info);
   return std::move(*entries);
 }
 
-Answer<std::vector<TreeEntry>> ClientReader::tree(const Context& ctx, std::string_view path, const TreeQuery& query) {
-  ResolvedPath at;
-  if (auto resolved = resolver_.resolve(path, Call::list, at); !resolved)
+ClientResult<std::vector<TreeEntry>> ClientReader::tree(const Context& ctx, std::string_view path,
+                                                        const TreeQuery& query) {
+  ResolvedPath location;
+  if (auto resolved = resolver_.resolve(path, ClientOp::list, location); !resolved)
     return std::unexpected(std::move(resolved.error()));
   TreeOptions options = query.options;
-  const bool whole = query.sort_by != SortBy::none || query.directories_only;
+  const bool needs_all_entries = query.sort_by != SortBy::none || query.directories_only;
   // The limit applies after sorting and filtering.
-  if (whole) options.node_limit.reset();
+  if (needs_all_entries) options.node_limit.reset();
   if (options.node_limit && *options.node_limit > 0) *options.node_limit += query.offset;
   if (options.node_limit == uint64_t{0} && options.level_limit != uint64_t{0}) {
     // The result is empty, but a path that is not a directory is still an error.
-    if (auto listed = table_.read_dir(ctx, at.path); !listed) {
-      return std::unexpected(raised(listed.error(), at.plugin(), Call::list));
+    if (auto listed = table_.read_dir(ctx, location.path); !listed) {
+      return std::unexpected(to_client_error(listed.error(), location.plugin(), ClientOp::list));
     }
   }
-  auto entries = table_.tree(ctx, at.path, options);
-  if (!entries) return std::unexpected(raised(entries.error(), at.plugin(), Call::list));
+  auto entries = table_.tree(ctx, location.path, options);
+  if (!entries) return std::unexpected(to_client_error(entries.error(), location.plugin(), ClientOp::list));
   if (query.directories_only) std::erase_if(*entries, [](const TreeEntry& entry) { return !entry.info.is_dir(); });
   if (query.sort_by != SortBy::none)
     *entries = TreeSorter(std::move(*entries), query.sort_by, query.descending).sorted();
-  cut(*entries, query.offset, query.options.node_limit);
-  for (TreeEntry& entry : *entries) at.apply_upstream_mode(entry.info);
+  apply_offset_and_limit(*entries, query.offset, query.options.node_limit);
+  for (TreeEntry& entry : *entries) location.apply_upstream_mode(entry.info);
   return std::move(*entries);
 }
 
-Answer<void> ClientReader::check_exists(const Context& ctx, const ResolvedPath& at) {
-  const auto info = at.mount.file_system->stat(ctx, at.within());
-  if (!info) return std::unexpected(raised(info.error(), at.plugin(), Call::list));
+ClientResult<void> ClientReader::check_exists(const Context& ctx, const ResolvedPath& location) {
+  const auto info = location.mount.file_system->stat(ctx, location.in_mount());
+  if (!info) return std::unexpected(to_client_error(info.error(), location.plugin(), ClientOp::list));
   return {};
 }
 
-Answer<GlobPage> ClientReader::glob(const Context& ctx, std::string_view path, std::string_view pattern,
-                                    const GlobOptions& options, bool has_token) {
-  ResolvedPath at;
-  if (auto resolved = resolver_.resolve(path, Call::list, at); !resolved)
+ClientResult<GlobPage> ClientReader::glob(const Context& ctx, std::string_view path, std::string_view pattern,
+                                          const GlobOptions& options, bool has_token) {
+  ResolvedPath location;
+  if (auto resolved = resolver_.resolve(path, ClientOp::list, location); !resolved)
     return std::unexpected(std::move(resolved.error()));
   if (has_token && options.token.empty()) {
     // Errors in the pattern and the path take precedence.
-    auto without = table_.glob(ctx, at.path, pattern, options);
-    if (!without) return to_answer(std::move(without), at, Call::list);
-    if (auto exists = check_exists(ctx, at); !exists) return std::unexpected(std::move(exists.error()));
-    return raise("AGFSInvalidOperationError", "invalid operation: empty continuation token");
+    auto result = table_.glob(ctx, location.path, pattern, options);
+    if (!result) return to_client_result(std::move(result), location, ClientOp::list);
+    if (auto exists = check_exists(ctx, location); !exists) return std::unexpected(std::move(exists.error()));
+    return fail_with("AGFSInvalidOperationError", "invalid operation: empty continuation token");
   }
-  auto page = table_.glob(ctx, at.path, pattern, options);
+  auto page = table_.glob(ctx, location.path, pattern, options);
   const bool bad_token = !page && page.error().message.find("token") != std::string::npos;
-  const bool is_local = at.plugin() == "localfs";
+  const bool is_local = location.plugin() == "localfs";
   if (bad_token || (page && page->entries.empty() && is_local)) {
-    const auto info = at.mount.file_system->stat(ctx, at.within());
-    if (!info) return std::unexpected(raised(info.error(), at.plugin(), Call::list));
+    const auto info = location.mount.file_system->stat(ctx, location.in_mount());
+    if (!info) return std::unexpected(to_client_error(info.error(), location.plugin(), ClientOp::list));
     if (is_local && !info->is_dir()) {
-      return to_answer(Result<GlobPage>(fail(ErrorCode::not_a_directory, std::string(at.within().text()))), at,
-                       Call::list);
+      return to_client_result(
+          Result<GlobPage>(fail(ErrorCode::not_a_directory, std::string(location.in_mount().text()))), location,
+          ClientOp::list);
     }
   }
-  return to_answer(std::move(page), at, Call::list);
+  return to_client_result(std::move(page), location, ClientOp::list);
 }
 
-Answer<std::vector<GrepMatch>> ClientReader::grep(const Context& ctx, std::string_view path, GrepOptions options) {
-  ResolvedPath at;
-  if (auto resolved = resolver_.resolve(path, Call::list, at); !resolved)
+ClientResult<std::vector<GrepMatch>> ClientReader::grep(const Context& ctx, std::string_view path,
+                                                        GrepOptions options) {
+  ResolvedPath location;
+  if (auto resolved = resolver_.resolve(path, ClientOp::list, location); !resolved)
     return std::unexpected(std::move(resolved.error()));
   if (!options.exclude_path.empty()) {
     ResolvedPath excluded;
-    const bool known = resolver_.resolve(options.exclude_path, Call::list, excluded).has_value();
-    options.exclude_path = known ? std::string(excluded.path.text()) : std::string();
+    const bool is_valid = resolver_.resolve(options.exclude_path, ClientOp::list, excluded).has_value();
+    options.exclude_path = is_valid ? std::string(excluded.path.text()) : std::string();
   }
   std::vector<GrepMatch> matches;
   uint64_t bytes = 0;
-  auto done = table_.grep(ctx, at.path, options, [&](GrepMatch&& match) {
+  auto result = table_.grep(ctx, location.path, options, [&](GrepMatch&& match) {
     bytes += match_bytes(match);
     matches.push_back(std::move(match));
     return bytes <= kMaxCollectedMatchBytes;
   });
   if (bytes > kMaxCollectedMatchBytes) {
-    done = fail(ErrorCode::invalid_operation, "the matches exceed 256 MiB; set node_limit or ask for less context");
+    result =
+        fail(ErrorCode::invalid_operation, "the matches exceed 256 MiB; set node_limit or request fewer context lines");
   }
   const bool all_excluded = !options.exclude_path.empty() && matches.empty();
-  if (done && !all_excluded) return matches;
+  if (result && !all_excluded) return matches;
   // Upstream's other backends check the pattern first.
-  const bool path_first = at.plugin() == "localfs";
-  if (auto exists = check_exists(ctx, at); path_first && !exists) return std::unexpected(std::move(exists.error()));
-  if (done) return matches;
-  return std::unexpected(raised(done.error(), at.plugin(), Call::list));
+  const bool path_first = location.plugin() == "localfs";
+  if (auto exists = check_exists(ctx, location); path_first && !exists)
+    return std::unexpected(std::move(exists.error()));
+  if (result) return matches;
+  return std::unexpected(to_client_error(result.error(), location.plugin(), ClientOp::list));
 }
 
 template <typename T, typename Batch>
-std::vector<Answer<T>> ClientReader::run_batch(std::span<const std::string> paths, Call call, const Batch& batch) {
-  std::vector<Answer<T>> answers(paths.size());
+std::vector<ClientResult<T>> ClientReader::run_batch(std::span<const std::string> paths, ClientOp op,
+                                                     const Batch& batch) {
+  std::vector<ClientResult<T>> out(paths.size());
   std::deque<ResolvedPath> targets;  // a deque, because the elements must not move
   std::vector<PathView> views;
   std::vector<size_t> indexes;
   for (size_t i = 0; i < paths.size(); ++i) {
-    ResolvedPath& at = targets.emplace_back();
-    if (auto resolved = resolver_.resolve(paths[i], call, at); !resolved) {
-      answers[i] = std::unexpected(std::move(resolved.error()));
+    ResolvedPath& location = targets.emplace_back();
+    if (auto resolved = resolver_.resolve(paths[i], op, location); !resolved) {
+      out[i] = std::unexpected(std::move(resolved.error()));
       targets.pop_back();
       continue;
     }
-    views.push_back(at.path);
+    views.push_back(location.path);
     indexes.push_back(i);
   }
   auto results = batch(views);
   for (size_t k = 0; k < indexes.size(); ++k) {
     if (results[k]) {
-      answers[indexes[k]] = *std::move(results[k]);
+      out[indexes[k]] = *std::move(results[k]);
     } else {
-      answers[indexes[k]] = std::unexpected(raised(results[k].error(), targets[k].plugin(), call));
+      out[indexes[k]] = std::unexpected(to_client_error(results[k].error(), targets[k].plugin(), op));
     }
     if constexpr (std::is_same_v<T, FileInfo>) {
-      if (answers[indexes[k]]) targets[k].apply_upstream_mode(*answers[indexes[k]]);
+      if (out[indexes[k]]) targets[k].apply_upstream_mode(*out[indexes[k]]);
     }
   }
-  return answers;
+  return out;
 }
 
-std::vector<Answer<Bytes>> ClientReader::read_many(const Context& ctx, std::span<const std::string> paths) {
-  return run_batch<Bytes>(paths, Call::read,
+std::vector<ClientResult<Bytes>> ClientReader::read_many(const Context& ctx, std::span<const std::string> paths) {
+  return run_batch<Bytes>(paths, ClientOp::read,
                           [&](std::span<const PathView> views) { return table_.read_many(ctx, views); });
 }
 
-std::vector<Answer<FileInfo>> ClientReader::stat_many(const Context& ctx, std::span<const std::string> paths) {
-  return run_batch<FileInfo>(paths, Call::stat,
+std::vector<ClientResult<FileInfo>> ClientReader::stat_many(const Context& ctx, std::span<const std::string> paths) {
+  return run_batch<FileInfo>(paths, ClientOp::stat,
                              [&](std::span<const PathView> views) { return table_.stat_many(ctx, views); });
 }
 
-Answer<std::vector<AgentEntry>> ClientReader::list_with_abstracts(const Context& ctx, std::string_view path,
-                                                                  const AgentListingOptions& options) {
-  ResolvedPath at;
-  if (auto resolved = resolver_.resolve(path, Call::list, at); !resolved)
+ClientResult<std::vector<AgentEntry>> ClientReader::list_with_abstracts(const Context& ctx, std::string_view path,
+                                                                        const AgentListingOptions& options) {
+  ResolvedPath location;
+  if (auto resolved = resolver_.resolve(path, ClientOp::list, location); !resolved)
     return std::unexpected(std::move(resolved.error()));
-  auto entries = ragfs::list_with_abstracts(table_, ctx, at.path, options);
-  if (!entries) return std::unexpected(raised(entries.error(), at.plugin(), Call::list));
-  for (AgentEntry& entry : *entries) at.apply_upstream_mode(entry.info);
+  auto entries = ragfs::list_with_abstracts(table_, ctx, location.path, options);
+  if (!entries) return std::unexpected(to_client_error(entries.error(), location.plugin(), ClientOp::list));
+  for (AgentEntry& entry : *entries) location.apply_upstream_mode(entry.info);
   return *std::move(entries);
 }
 

@@ -36,34 +36,34 @@ class ClientReader {
  public:
   explicit ClientReader(const Instance& instance) : instance_(instance), table_(instance.table()), resolver_(table_) {}
 
-  // The try_ methods answer only from this process's memory and never block, so the caller may hold the GIL.
+  // The try_ methods are served only from this process's memory and never block, so the caller may hold the GIL.
   std::optional<Bytes> try_read(const Context& ctx, std::string_view path, uint64_t offset, uint64_t size);
   std::optional<FileInfo> try_stat(const Context& ctx, std::string_view path);
   // Passes the entries of tree() to `sink`. If it returns false, `sink` was not called.
   bool try_tree(const Context& ctx, std::string_view path, const TreeQuery& query, const TreeSink& sink);
 
-  Answer<Bytes> read(const Context& ctx, std::string_view path, uint64_t offset, uint64_t size);
-  Answer<FileInfo> stat(const Context& ctx, std::string_view path);
-  Answer<std::vector<FileInfo>> list(const Context& ctx, std::string_view path, const ListOptions& options);
-  Answer<std::vector<TreeEntry>> tree(const Context& ctx, std::string_view path, const TreeQuery& query);
-  Answer<GlobPage> glob(const Context& ctx, std::string_view path, std::string_view pattern, const GlobOptions& options,
-                        bool has_token);
-  Answer<std::vector<GrepMatch>> grep(const Context& ctx, std::string_view path, GrepOptions options);
+  ClientResult<Bytes> read(const Context& ctx, std::string_view path, uint64_t offset, uint64_t size);
+  ClientResult<FileInfo> stat(const Context& ctx, std::string_view path);
+  ClientResult<std::vector<FileInfo>> list(const Context& ctx, std::string_view path, const ListOptions& options);
+  ClientResult<std::vector<TreeEntry>> tree(const Context& ctx, std::string_view path, const TreeQuery& query);
+  ClientResult<GlobPage> glob(const Context& ctx, std::string_view path, std::string_view pattern,
+                              const GlobOptions& options, bool has_token);
+  ClientResult<std::vector<GrepMatch>> grep(const Context& ctx, std::string_view path, GrepOptions options);
 
   // One result per path, the same as from read() or stat().
-  std::vector<Answer<Bytes>> read_many(const Context& ctx, std::span<const std::string> paths);
-  std::vector<Answer<FileInfo>> stat_many(const Context& ctx, std::span<const std::string> paths);
-  Answer<std::vector<AgentEntry>> list_with_abstracts(const Context& ctx, std::string_view path,
-                                                      const AgentListingOptions& options);
+  std::vector<ClientResult<Bytes>> read_many(const Context& ctx, std::span<const std::string> paths);
+  std::vector<ClientResult<FileInfo>> stat_many(const Context& ctx, std::span<const std::string> paths);
+  ClientResult<std::vector<AgentEntry>> list_with_abstracts(const Context& ctx, std::string_view path,
+                                                            const AgentListingOptions& options);
 
  private:
-  // Returns false if the cache cannot answer for `path`.
-  bool resolve_cached(std::string_view path, Call call, ResolvedPath& at);
+  // Returns false if `path` cannot be served from the cache.
+  bool resolve_cached(std::string_view path, ClientOp op, ResolvedPath& location);
   // Resolves `paths` and passes the valid ones to `batch`, which returns a Result<T> for each.
   template <typename T, typename Batch>
-  std::vector<Answer<T>> run_batch(std::span<const std::string> paths, Call call, const Batch& batch);
+  std::vector<ClientResult<T>> run_batch(std::span<const std::string> paths, ClientOp op, const Batch& batch);
   // Upstream reports a missing path before an invalid pattern or token.
-  static Answer<void> check_exists(const Context& ctx, const ResolvedPath& at);
+  static ClientResult<void> check_exists(const Context& ctx, const ResolvedPath& location);
 
   const Instance& instance_;
   MountTable& table_;

@@ -1,4 +1,4 @@
-// A client under many threads, as asyncio.to_thread makes them: for ThreadSanitizer above all.
+// Tests of Client. The concurrency test mimics asyncio.to_thread() and is mainly intended for ThreadSanitizer.
 #include "openviking/client/client.h"
 
 #include <gtest/gtest.h>
@@ -22,28 +22,28 @@ namespace {
 constexpr int kThreads = 64;
 constexpr uint64_t kMinReads = 1'000;  // a slow build runs longer to reach this
 
-int64_t length_ms() {
+int64_t duration_ms() {
   const char* full = std::getenv("RAGFS_TEST_FULL");
   return full != nullptr && *full != '\0' ? 60'000 : 2'000;
 }
 
 std::unique_ptr<Client> open_client(bool encrypted) {
   Options options;
-  options.cache_on = true;
+  options.cache_enabled = true;
   options.config.cache.provider = "embedded";
-  options.config.cache.name_space = encrypted ? "threads-sealed" : "threads-plain";
+  options.config.cache.name_space = encrypted ? "threads-encrypted" : "threads-plain";
   options.pathlock.lock_timeout_secs = 60.0;
   if (encrypted) options.keys = std::make_shared<const KeyRing>(SecretKey());
   return std::move(*Client::open(std::move(options)));
 }
 
-class ClientUnderThreads : public ::testing::TestWithParam<bool> {};
+class ClientConcurrency : public ::testing::TestWithParam<bool> {};
 
-TEST_P(ClientUnderThreads, EveryCallAtOnceAndNoReadIsTorn) {
+TEST_P(ClientConcurrency, ConcurrentCallsNeverReturnTornReads) {
   const std::unique_ptr<Client> client = open_client(GetParam());
   ASSERT_TRUE(client->mounts().mount("memfs", "/local", nlohmann::json::object()).has_value());
-  const Deadline end = Deadline::in_ms(length_ms());
-  const Deadline without_cache = Deadline::in_ms(length_ms() / 2);  // from then on calls go on without it
+  const Deadline end = Deadline::in_ms(duration_ms());
+  const Deadline close_time = Deadline::in_ms(duration_ms() / 2);  // the second half runs without the cache
   std::atomic<uint64_t> torn{0};
   std::atomic<uint64_t> reads{0};
   std::atomic<uint64_t> failed{0};
@@ -55,10 +55,10 @@ TEST_P(ClientUnderThreads, EveryCallAtOnceAndNoReadIsTorn) {
   const auto work = [&](int thread) {
     const Context ctx;  // not shared between threads, as in the bindings
     for (int i = thread; !end.expired() || reads < kMinReads; ++i) {
-      if (thread == 0 && without_cache.expired()) client->close();
+      if (thread == 0 && close_time.expired()) client->close();
       const std::string path = path_of(i);
       const auto read = client->reader().try_read(ctx, path, 0, 0);
-      const Answer<Bytes> bytes = read ? Answer<Bytes>(*read) : client->reader().read(ctx, path, 0, 0);
+      const ClientResult<Bytes> bytes = read ? ClientResult<Bytes>(*read) : client->reader().read(ctx, path, 0, 0);
       ++reads;
       if (!bytes || bytes->size() != 100 || bytes->view().find_first_not_of(bytes->view()[0]) != std::string_view::npos)
         ++torn;
@@ -86,11 +86,11 @@ TEST_P(ClientUnderThreads, EveryCallAtOnceAndNoReadIsTorn) {
   EXPECT_EQ(failed.load(), 0U);
 }
 
-INSTANTIATE_TEST_SUITE_P(Storages, ClientUnderThreads, ::testing::Bool(),
+INSTANTIATE_TEST_SUITE_P(Storages, ClientConcurrency, ::testing::Bool(),
                          [](const auto& info) { return info.param ? "encrypted" : "plain"; });
 
-// A directory that held nothing but a lock file when it was looked at was removed with all that was in it.
-TEST(ClientLocks, RemovalOfADirectoryLeavesAFileThatComesMeanwhile) {
+// Regression test: rm saw only a lock file in a directory, and then also deleted a file that was created concurrently.
+TEST(ClientLocks, RemoveKeepsConcurrentlyCreatedFile) {
   const redis_test::TempDir dir;
   const std::unique_ptr<Client> client = std::move(*Client::open(Options()));
   ASSERT_TRUE(client->mounts().mount("localfs", "/local", {{"local_dir", dir.path()}}).has_value());
@@ -102,22 +102,22 @@ TEST(ClientLocks, RemovalOfADirectoryLeavesAFileThatComesMeanwhile) {
   within_lock.disable_auto_pathlock = true;
   PausePoints::set_handler("lock_files.listed",
                            [&] { (void)client->writer().write(within_lock, "/local/d/new", "kept"); });
-  const auto refused = client->writer().remove(Context(), "/local/d", false);
+  const auto removed = client->writer().remove(Context(), "/local/d", false);
   PausePoints::clear();
-  EXPECT_FALSE(refused.has_value());
+  EXPECT_FALSE(removed.has_value());
   const auto kept = client->reader().read(Context(), "/local/d/new", 0, 0);
   ASSERT_TRUE(kept.has_value()) << kept.error().message;
   EXPECT_EQ(kept->view(), "kept");
-  EXPECT_TRUE(client->reader().read(Context(), lock_file, 0, 0).has_value()) << "the writer holds its lock still";
+  EXPECT_TRUE(client->reader().read(Context(), lock_file, 0, 0).has_value()) << "the writer still holds its lock";
 
   ASSERT_TRUE(client->writer().remove(within_lock, "/local/d/new", false).has_value());
   EXPECT_TRUE(client->writer().remove(Context(), "/local/d", false).has_value())
-      << "a lock file alone does not keep it";
+      << "a lock file alone does not prevent the removal";
   writer.reset();
 }
 
-// Times that are to mean "never" did not fit the clock.
-TEST(ClientLocks, HundredsOfYearsAreLong) {
+// Regression test: very long times, used to mean "never", overflowed the nanosecond clock.
+TEST(ClientLocks, VeryLongTimeoutsDoNotOverflow) {
   const nlohmann::json config = {{"service_name", "s"},
                                  {"pathlock", {{"lock_expire_secs", 5e9}, {"lock_timeout_secs", 1e10}}}};
   auto options = parse_options("", config, "");
@@ -127,7 +127,7 @@ TEST(ClientLocks, HundredsOfYearsAreLong) {
   const auto lease = client->locks().leases().acquire({{"/local/f", false, {}}}, 0, "");
   ASSERT_TRUE(lease.has_value());
   EXPECT_TRUE(client->locks().leases().refresh(lease->lease_ref, lease->ownership_ref).has_value())
-      << "it expired at once";
+      << "the lease expired immediately";
 
   std::atomic<bool> ended{false};
   bool written = false;
@@ -136,7 +136,7 @@ TEST(ClientLocks, HundredsOfYearsAreLong) {
     ended = true;
   });
   while (!ended && client->locks().leases().report().waiting == 0) std::this_thread::yield();
-  EXPECT_FALSE(ended) << "it did not wait for the lock";
+  EXPECT_FALSE(ended) << "the write did not wait for the lock";
   (void)client->locks().leases().release(lease->lease_ref, lease->ownership_ref);
   writer.join();
   EXPECT_TRUE(written);

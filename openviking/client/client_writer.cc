@@ -12,194 +12,201 @@ namespace {
 
 bool is_missing(const Error& error) { return error.code == ErrorCode::not_found; }
 
-bool makes_parents(const Context& ctx) { return !ctx.disable_auto_pathlock; }
+bool creates_parents(const Context& ctx) { return !ctx.disable_auto_pathlock; }
 
 }  // namespace
 
 template <typename Operation>
-auto ClientWriter::with_parents(const Context& ctx, const ResolvedPath& at, const Operation& operation) {
+auto ClientWriter::with_parents(const Context& ctx, const ResolvedPath& location, const Operation& operation) {
   auto result = operation();
-  if (result || !is_missing(result.error()) || !makes_parents(ctx)) return result;
-  if (at.mount.file_system->traits().control) return result;
-  auto made = table_.ensure_parent_dirs(ctx, at.path, kDefaultDirMode);
-  if (!made) {
-    result = std::unexpected(std::move(made.error()));
+  if (result || !is_missing(result.error()) || !creates_parents(ctx)) return result;
+  if (location.mount.file_system->traits().control) return result;
+  auto created = table_.ensure_parent_dirs(ctx, location.path, kDefaultDirMode);
+  if (!created) {
+    result = std::unexpected(std::move(created.error()));
     return result;
   }
   return operation();
 }
 
-Answer<uint64_t> ClientWriter::write(const Context& ctx, std::string_view path, std::string_view data) {
-  ResolvedPath at;
-  if (auto resolved = resolver_.resolve(path, Call::write, at); !resolved)
+ClientResult<uint64_t> ClientWriter::write(const Context& ctx, std::string_view path, std::string_view data) {
+  ResolvedPath location;
+  if (auto resolved = resolver_.resolve(path, ClientOp::write, location); !resolved)
     return std::unexpected(std::move(resolved.error()));
-  auto held = locks_.hold(ctx, {{&at, false}});
-  if (!held) return std::unexpected(std::move(held.error()));
-  auto written =
-      with_parents(ctx, at, [&] { return at.mount.file_system->write(ctx, at.within(), data, 0, WriteFlag::create); });
-  if (!written) return std::unexpected(raised(written.error(), at.plugin(), Call::write));
+  auto guard = locks_.hold(ctx, {{&location, false}});
+  if (!guard) return std::unexpected(std::move(guard.error()));
+  auto written = with_parents(ctx, location, [&] {
+    return location.mount.file_system->write(ctx, location.in_mount(), data, 0, WriteFlag::create);
+  });
+  if (!written) return std::unexpected(to_client_error(written.error(), location.plugin(), ClientOp::write));
   return data.size();
 }
 
-Answer<void> ClientWriter::create(const Context& ctx, std::string_view path) {
-  ResolvedPath at;
-  if (auto resolved = resolver_.resolve(path, Call::make, at); !resolved) return resolved;
-  auto held = locks_.hold(ctx, {{&at, false}}, Call::make);
-  if (!held) return std::unexpected(std::move(held.error()));
-  return to_answer(with_parents(ctx, at, [&] { return at.mount.file_system->create(ctx, at.within()); }), at,
-                   Call::make);
+ClientResult<void> ClientWriter::create(const Context& ctx, std::string_view path) {
+  ResolvedPath location;
+  if (auto resolved = resolver_.resolve(path, ClientOp::create, location); !resolved) return resolved;
+  auto guard = locks_.hold(ctx, {{&location, false}}, ClientOp::create);
+  if (!guard) return std::unexpected(std::move(guard.error()));
+  return to_client_result(
+      with_parents(ctx, location, [&] { return location.mount.file_system->create(ctx, location.in_mount()); }),
+      location, ClientOp::create);
 }
 
-Answer<void> ClientWriter::lock_and_touch(const Context& ctx, const ResolvedPath& at) {
-  if (is_lock_file_name(at.path.name())) return reject_lock_file(at.within());
-  auto held = locks_.hold(ctx, {{&at, false}});
-  if (!held) return std::unexpected(std::move(held.error()));
-  FileSystem& fs = *at.mount.file_system;
-  return to_answer(with_parents(ctx, at, [&] { return fs.touch(ctx, at.within()); }), at, Call::touch);
+ClientResult<void> ClientWriter::lock_and_touch(const Context& ctx, const ResolvedPath& location) {
+  if (is_lock_file_name(location.path.name())) return reject_lock_file(location.in_mount());
+  auto guard = locks_.hold(ctx, {{&location, false}});
+  if (!guard) return std::unexpected(std::move(guard.error()));
+  FileSystem& fs = *location.mount.file_system;
+  return to_client_result(with_parents(ctx, location, [&] { return fs.touch(ctx, location.in_mount()); }), location,
+                          ClientOp::touch);
 }
 
-Answer<void> ClientWriter::touch(const Context& ctx, std::string_view path) {
-  ResolvedPath at;
-  if (auto resolved = resolver_.resolve(path, Call::read, at); !resolved) return resolved;
-  const auto info = at.mount.file_system->stat(ctx, at.within());
-  if (info && info->is_dir() && at.plugin() != "queuefs") {
-    return to_answer(Result<void>(fail(ErrorCode::is_a_directory, std::string(at.within().text()))), at, Call::touch);
+ClientResult<void> ClientWriter::touch(const Context& ctx, std::string_view path) {
+  ResolvedPath location;
+  if (auto resolved = resolver_.resolve(path, ClientOp::read, location); !resolved) return resolved;
+  const auto info = location.mount.file_system->stat(ctx, location.in_mount());
+  if (info && info->is_dir() && location.plugin() != "queuefs") {
+    return to_client_result(Result<void>(fail(ErrorCode::is_a_directory, std::string(location.in_mount().text()))),
+                            location, ClientOp::touch);
   }
-  auto touched = lock_and_touch(ctx, at);
+  auto touched = lock_and_touch(ctx, location);
   // If upstream cannot create the file, it tries to read and rewrite it, and reports the error of that read.
-  if (touched || info || at.plugin() == "queuefs") return touched;
-  return raise("AGFSNotFoundError", fmt::format("not found: {}", at.within().text()));
+  if (touched || info || location.plugin() == "queuefs") return touched;
+  return fail_with("AGFSNotFoundError", fmt::format("not found: {}", location.in_mount().text()));
 }
 
-Answer<void> ClientWriter::mkdir(const Context& ctx, std::string_view path, uint32_t mode) {
-  ResolvedPath at;
-  if (auto resolved = resolver_.resolve(path, Call::make_dir, at); !resolved) return resolved;
-  return to_answer(at.mount.file_system->mkdir(ctx, at.within(), mode), at, Call::make_dir);
+ClientResult<void> ClientWriter::mkdir(const Context& ctx, std::string_view path, uint32_t mode) {
+  ResolvedPath location;
+  if (auto resolved = resolver_.resolve(path, ClientOp::mkdir, location); !resolved) return resolved;
+  return to_client_result(location.mount.file_system->mkdir(ctx, location.in_mount(), mode), location, ClientOp::mkdir);
 }
 
-Answer<void> ClientWriter::ensure_parent_dirs(const Context& ctx, std::string_view path, uint32_t mode) {
-  ResolvedPath at;
-  if (auto resolved = resolver_.resolve(path, Call::make_parents, at); !resolved) return resolved;
-  return to_answer(at.mount.file_system->ensure_parent_dirs(ctx, at.within(), mode), at, Call::make_parents);
+ClientResult<void> ClientWriter::ensure_parent_dirs(const Context& ctx, std::string_view path, uint32_t mode) {
+  ResolvedPath location;
+  if (auto resolved = resolver_.resolve(path, ClientOp::make_parents, location); !resolved) return resolved;
+  return to_client_result(location.mount.file_system->ensure_parent_dirs(ctx, location.in_mount(), mode), location,
+                          ClientOp::make_parents);
 }
 
-Answer<void> ClientWriter::remove(const Context& ctx, std::string_view path, bool recursive) {
-  ResolvedPath at;
-  if (auto resolved = resolver_.resolve(path, Call::remove, at); !resolved) {
+ClientResult<void> ClientWriter::remove(const Context& ctx, std::string_view path, bool recursive) {
+  ResolvedPath location;
+  if (auto resolved = resolver_.resolve(path, ClientOp::remove, location); !resolved) {
     if (resolved.error().type != "AGFSNotFoundError") return resolved;
-    return raise("AGFSNotFoundError", fmt::format("not found: {}", path));
+    return fail_with("AGFSNotFoundError", fmt::format("not found: {}", path));
   }
-  if (!recursive && !at.mount.file_system->traits().control) {
-    const auto there = at.mount.file_system->stat(ctx, at.within());
-    if (!there && is_missing(there.error())) return raise("AGFSNotFoundError", fmt::format("not found: {}", path));
+  if (!recursive && !location.mount.file_system->traits().control) {
+    const auto existing = location.mount.file_system->stat(ctx, location.in_mount());
+    if (!existing && is_missing(existing.error()))
+      return fail_with("AGFSNotFoundError", fmt::format("not found: {}", path));
   }
-  const Call call = recursive ? Call::remove_all : Call::remove;
-  auto held = locks_.hold(ctx, {{&at, recursive}}, call, false);
-  if (!held) return std::unexpected(std::move(held.error()));
-  Result<void> removed = path_locks_.remove(table_, ctx, at.path, recursive);
+  const ClientOp op = recursive ? ClientOp::remove_all : ClientOp::remove;
+  auto guard = locks_.hold(ctx, {{&location, recursive}}, op, false);
+  if (!guard) return std::unexpected(std::move(guard.error()));
+  Result<void> removed = path_locks_.remove(table_, ctx, location.path, recursive);
   // Upstream names the path as the caller wrote it.
-  if (!removed && is_missing(removed.error()) && !at.mount.file_system->traits().control) {
-    return raise("AGFSNotFoundError", fmt::format("not found: {}", path));
+  if (!removed && is_missing(removed.error()) && !location.mount.file_system->traits().control) {
+    return fail_with("AGFSNotFoundError", fmt::format("not found: {}", path));
   }
-  return to_answer(std::move(removed), at, call);
+  return to_client_result(std::move(removed), location, op);
 }
 
-Answer<void> ClientWriter::rename(const Context& ctx, std::string_view from, std::string_view to) {
+ClientResult<void> ClientWriter::rename(const Context& ctx, std::string_view from, std::string_view to) {
   ResolvedPath source;
-  if (auto resolved = resolver_.resolve(from, Call::rename, source); !resolved) return resolved;
+  if (auto resolved = resolver_.resolve(from, ClientOp::rename, source); !resolved) return resolved;
   ResolvedPath target;
-  if (auto resolved = resolver_.resolve(to, Call::rename, target); !resolved) return resolved;
-  const auto moved = source.mount.file_system->stat(ctx, source.within());
-  const bool is_dir = moved && moved->is_dir();
-  const bool crosses = source.mount.path != target.mount.path;
-  if (crosses && source.mount.file_system->traits().control) {
-    return raise("AGFSInvalidOperationError", "invalid operation: Cannot rename across different mount points");
+  if (auto resolved = resolver_.resolve(to, ClientOp::rename, target); !resolved) return resolved;
+  const auto source_info = source.mount.file_system->stat(ctx, source.in_mount());
+  const bool is_dir = source_info && source_info->is_dir();
+  const bool crosses_mounts = source.mount.path != target.mount.path;
+  if (crosses_mounts && source.mount.file_system->traits().control) {
+    return fail_with("AGFSInvalidOperationError", "invalid operation: Cannot rename across different mount points");
   }
-  auto held = locks_.hold(ctx, {{&source, is_dir}, {&target, false}}, Call::rename, moved.has_value());
-  if (!held) return std::unexpected(std::move(held.error()));
-  if (crosses) {
-    return raise("AGFSInvalidOperationError", "invalid operation: Cannot rename across different mount points");
+  auto guard = locks_.hold(ctx, {{&source, is_dir}, {&target, false}}, ClientOp::rename, source_info.has_value());
+  if (!guard) return std::unexpected(std::move(guard.error()));
+  if (crosses_mounts) {
+    return fail_with("AGFSInvalidOperationError", "invalid operation: Cannot rename across different mount points");
   }
   if (source.plugin() == "memfs" && source.path != target.path) {
     // Upstream's memfs does not replace an existing target.
-    const auto there = table_.exists(ctx, target.path);
-    if (there && *there && moved) {
-      return raise("AGFSAlreadyExistsError", fmt::format("already exists: {}", target.within().text()));
+    const auto existing = table_.exists(ctx, target.path);
+    if (existing && *existing && source_info) {
+      return fail_with("AGFSAlreadyExistsError", fmt::format("already exists: {}", target.in_mount().text()));
     }
   }
-  auto removal = to_answer(path_locks_.begin_removal(source.path), source, Call::rename);
+  auto removal = to_client_result(path_locks_.begin_removal(source.path), source, ClientOp::rename);
   if (!removal) return std::unexpected(std::move(removal.error()));
   auto result = table_.rename(ctx, source.path, target.path);
-  if (!result && is_missing(result.error()) && moved && makes_parents(ctx)) {
-    auto made = table_.ensure_parent_dirs(ctx, target.path, kDefaultDirMode);
-    if (!made) return to_answer(std::move(made), target, Call::make_parents);
+  if (!result && is_missing(result.error()) && source_info && creates_parents(ctx)) {
+    auto created = table_.ensure_parent_dirs(ctx, target.path, kDefaultDirMode);
+    if (!created) return to_client_result(std::move(created), target, ClientOp::make_parents);
     result = table_.rename(ctx, source.path, target.path);
   }
   if (result) removal->renamed_to(target.path);
-  return to_answer(std::move(result), source, Call::rename);
+  return to_client_result(std::move(result), source, ClientOp::rename);
 }
 
-Answer<bool> ClientWriter::copy_within_mount(const Context& ctx, std::string_view from, std::string_view to) {
+ClientResult<bool> ClientWriter::copy_within_mount(const Context& ctx, std::string_view from, std::string_view to) {
   ResolvedPath source;
-  if (auto resolved = resolver_.resolve(from, Call::read, source); !resolved)
+  if (auto resolved = resolver_.resolve(from, ClientOp::read, source); !resolved)
     return std::unexpected(std::move(resolved.error()));
   ResolvedPath target;
-  if (auto resolved = resolver_.resolve(to, Call::copy, target); !resolved)
+  if (auto resolved = resolver_.resolve(to, ClientOp::copy, target); !resolved)
     return std::unexpected(std::move(resolved.error()));
   if (source.path == target.path) return true;
   if (source.mount.path != target.mount.path) return false;
-  const auto info = source.mount.file_system->stat(ctx, source.within());
+  const auto info = source.mount.file_system->stat(ctx, source.in_mount());
   const bool is_file = info && !info->is_dir();
-  auto held = locks_.hold(ctx, {{&target, false}}, Call::copy, is_file);
-  if (!held && !is_file && held.error().type == "AGFSNotFoundError") {
-    const Error error = info ? Error{ErrorCode::is_a_directory, std::string(source.within().text())} : info.error();
-    return std::unexpected(raised(error, source.plugin(), Call::other));
+  auto guard = locks_.hold(ctx, {{&target, false}}, ClientOp::copy, is_file);
+  if (!guard && !is_file && guard.error().type == "AGFSNotFoundError") {
+    const Error error = info ? Error{ErrorCode::is_a_directory, std::string(source.in_mount().text())} : info.error();
+    return std::unexpected(to_client_error(error, source.plugin(), ClientOp::other));
   }
-  if (!held) return std::unexpected(std::move(held.error()));
+  if (!guard) return std::unexpected(std::move(guard.error()));
   auto copied = table_.copy(ctx, source.path, target.path);
   if (copied) return true;
-  const bool of_source = copied.error().message == source.within().text();
-  return std::unexpected(raised(copied.error(), source.plugin(), of_source ? Call::other : Call::copy));
+  const bool is_source_error = copied.error().message == source.in_mount().text();
+  return std::unexpected(
+      to_client_error(copied.error(), source.plugin(), is_source_error ? ClientOp::other : ClientOp::copy));
 }
 
-Answer<void> ClientWriter::chmod(const Context& ctx, std::string_view path, uint32_t mode) {
-  ResolvedPath at;
-  if (auto resolved = resolver_.resolve(path, Call::other, at); !resolved) return resolved;
-  return to_answer(at.mount.file_system->chmod(ctx, at.within(), mode), at, Call::other);
+ClientResult<void> ClientWriter::chmod(const Context& ctx, std::string_view path, uint32_t mode) {
+  ResolvedPath location;
+  if (auto resolved = resolver_.resolve(path, ClientOp::other, location); !resolved) return resolved;
+  return to_client_result(location.mount.file_system->chmod(ctx, location.in_mount(), mode), location, ClientOp::other);
 }
 
-Answer<std::vector<WrittenPart>> ClientWriter::write_context(const Context& ctx, std::string_view path,
-                                                             const ContextFiles& files) {
-  ResolvedPath at;
-  if (auto resolved = resolver_.resolve(path, Call::write, at); !resolved)
+ClientResult<std::vector<WrittenPart>> ClientWriter::write_context(const Context& ctx, std::string_view path,
+                                                                   const ContextFiles& files) {
+  ResolvedPath location;
+  if (auto resolved = resolver_.resolve(path, ClientOp::write, location); !resolved)
     return std::unexpected(std::move(resolved.error()));
   std::deque<std::string> texts;  // deques, because the elements must not move
   std::deque<ResolvedPath> parts;
-  std::vector<ClientLocks::Target> wanted;
-  const std::string below = at.path.is_root() ? "/" : std::string(at.path.text()) + "/";
+  std::vector<ClientLocks::Target> targets;
+  const std::string prefix = location.path.is_root() ? "/" : std::string(location.path.text()) + "/";
   const std::pair<std::string_view, bool> names[] = {{files.content_name, files.content.has_value()},
                                                      {kAbstractName, files.abstract.has_value()},
                                                      {kOverviewName, files.overview.has_value()}};
-  for (const auto& [name, given] : names) {
-    if (!given) continue;
-    const std::string& text = texts.emplace_back(below + std::string(name));
+  for (const auto& [name, is_present] : names) {
+    if (!is_present) continue;
+    const std::string& text = texts.emplace_back(prefix + std::string(name));
     ResolvedPath& part = parts.emplace_back();
-    if (auto resolved = resolver_.resolve(text, Call::write, part); !resolved) {
+    if (auto resolved = resolver_.resolve(text, ClientOp::write, part); !resolved) {
       return std::unexpected(std::move(resolved.error()));
     }
-    wanted.push_back({&part, false});
+    targets.push_back({&part, false});
   }
-  auto held = locks_.hold(ctx, wanted);
-  if (!held) return std::unexpected(std::move(held.error()));
-  auto written = ragfs::write_context(table_, ctx, at.path, files);
-  if (!written) return std::unexpected(raised(written.error(), at.plugin(), Call::write));
+  auto guard = locks_.hold(ctx, targets);
+  if (!guard) return std::unexpected(std::move(guard.error()));
+  auto written = ragfs::write_context(table_, ctx, location.path, files);
+  if (!written) return std::unexpected(to_client_error(written.error(), location.plugin(), ClientOp::write));
   std::vector<WrittenPart> out;
   for (WrittenFile& file : *written) {
-    WrittenPart part{file.path.text(), Answer<uint64_t>()};
+    WrittenPart part{file.path.text(), ClientResult<uint64_t>()};
     if (file.result) {
       part.bytes = file.result->bytes;
     } else {
-      part.bytes = std::unexpected(raised(file.result.error(), at.plugin(), Call::write));
+      part.bytes = std::unexpected(to_client_error(file.result.error(), location.plugin(), ClientOp::write));
     }
     out.push_back(std::move(part));
   }

@@ -17,7 +17,7 @@ namespace ragfs::openviking {
 
 struct WrittenPart {
   std::string path;
-  Answer<uint64_t> bytes;
+  ClientResult<uint64_t> bytes;
 };
 
 class ClientWriter {
@@ -25,24 +25,25 @@ class ClientWriter {
   ClientWriter(MountTable& table, PathLocks& path_locks, ClientLocks& locks)
       : table_(table), resolver_(table), path_locks_(path_locks), locks_(locks) {}
 
-  Answer<uint64_t> write(const Context& ctx, std::string_view path, std::string_view data);
-  Answer<void> create(const Context& ctx, std::string_view path);
-  Answer<void> touch(const Context& ctx, std::string_view path);
-  Answer<void> mkdir(const Context& ctx, std::string_view path, uint32_t mode);
-  Answer<void> ensure_parent_dirs(const Context& ctx, std::string_view path, uint32_t mode);
-  Answer<void> remove(const Context& ctx, std::string_view path, bool recursive);
-  Answer<void> rename(const Context& ctx, std::string_view from, std::string_view to);
+  ClientResult<uint64_t> write(const Context& ctx, std::string_view path, std::string_view data);
+  ClientResult<void> create(const Context& ctx, std::string_view path);
+  ClientResult<void> touch(const Context& ctx, std::string_view path);
+  ClientResult<void> mkdir(const Context& ctx, std::string_view path, uint32_t mode);
+  ClientResult<void> ensure_parent_dirs(const Context& ctx, std::string_view path, uint32_t mode);
+  ClientResult<void> remove(const Context& ctx, std::string_view path, bool recursive);
+  ClientResult<void> rename(const Context& ctx, std::string_view from, std::string_view to);
   // Returns false, and copies nothing, if the paths are in different mounts.
-  Answer<bool> copy_within_mount(const Context& ctx, std::string_view from, std::string_view to);
-  Answer<void> chmod(const Context& ctx, std::string_view path, uint32_t mode);
+  ClientResult<bool> copy_within_mount(const Context& ctx, std::string_view from, std::string_view to);
+  ClientResult<void> chmod(const Context& ctx, std::string_view path, uint32_t mode);
   // Writes the files of a context directory under one batch of locks, and returns the result for each.
-  Answer<std::vector<WrittenPart>> write_context(const Context& ctx, std::string_view path, const ContextFiles& files);
+  ClientResult<std::vector<WrittenPart>> write_context(const Context& ctx, std::string_view path,
+                                                       const ContextFiles& files);
 
  private:
   // Runs `operation`. If a parent is missing, creates it and runs `operation` again.
   template <typename Operation>
-  auto with_parents(const Context& ctx, const ResolvedPath& at, const Operation& operation);
-  Answer<void> lock_and_touch(const Context& ctx, const ResolvedPath& at);
+  auto with_parents(const Context& ctx, const ResolvedPath& location, const Operation& operation);
+  ClientResult<void> lock_and_touch(const Context& ctx, const ResolvedPath& location);
 
   MountTable& table_;
   const PathResolver resolver_;

@@ -34,7 +34,7 @@ struct PluginOptions {
 };
 
 PluginOptions plugin_options(const std::string& type, const Json& parameters) {
-  const auto given = [&](const char* key) { return !is_unset(parameters.value(key, Json())); };
+  const auto is_set = [&](const char* key) { return !is_unset(parameters.value(key, Json())); };
   const Json backend = parameters.value("backend", Json());
   const bool sqlite = backend == "sqlite" || backend == "sqlite3";
   if (type == "localfs") return {.strings = {"local_dir"}};
@@ -44,14 +44,14 @@ PluginOptions plugin_options(const std::string& type, const Json& parameters) {
     return {.strings = {"backend"}};
   }
   if (type == "sqlfs") {
-    if (sqlite || !backend.is_string() || !given("backend")) return {.strings = {"backend", "db_path"}};
+    if (sqlite || !backend.is_string() || !is_set("backend")) return {.strings = {"backend", "db_path"}};
     return {.strings = {"backend", "host", "user", "password", "database"}, .others = {"port"}};
   }
   if (type != "s3fs") return {};
   PluginOptions s3{
       .strings = {"bucket", "region", "endpoint", "prefix", "normalize_encoding_chars", "directory_marker_mode"},
       .booleans = {"disable_ssl", "use_ssl", "use_path_style", "disable_batch_delete", "auto_detect_content_type"}};
-  if (given("access_key_id") && given("secret_access_key")) {
+  if (is_set("access_key_id") && is_set("secret_access_key")) {
     s3.strings.insert(s3.strings.end(), {"access_key_id", "secret_access_key", "session_token"});
   }
   return s3;

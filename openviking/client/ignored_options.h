@@ -16,7 +16,7 @@ namespace ragfs::openviking {
 std::vector<std::string> ignored_client_options(const nlohmann::json& config);
 
 // Returns the warnings for the parameters of a mount of `type`.
-// Errors: config, for a key of the YAML file on which safety depends, and which mount() does not support.
+// Errors: config, for a safety-relevant key of the YAML file that mount() does not support.
 Result<std::vector<std::string>> ignored_mount_options(const std::string& type, const nlohmann::json& parameters);
 
 }  // namespace ragfs::openviking

@@ -89,7 +89,7 @@ MetricsEndpoint::MetricsEndpoint(std::unique_ptr<Server> server)
 Result<std::unique_ptr<MetricsEndpoint>> MetricsEndpoint::open(const std::string& address,
                                                                std::function<MetricsPage()> collect) {
   const std::optional<std::string> ports = listening_ports_option(address);
-  if (!ports) return fail(ErrorCode::config, fmt::format("\"{}\" is not allowed; IP:PORT is expected", address));
+  if (!ports) return fail(ErrorCode::config, fmt::format("invalid address \"{}\"; expected IP:PORT", address));
   auto server = std::make_unique<Server>();
   server->collector = std::make_shared<PageCollector>(std::move(collect));
   const std::map<int, int> sockets_before = listening_sockets();
@@ -105,9 +105,9 @@ Result<std::unique_ptr<MetricsEndpoint>> MetricsEndpoint::open(const std::string
     return fail(ErrorCode::io, fmt::format("cannot listen on {}; the address is in use or not supported", address));
   }
   // The exposer does not reveal its socket.
-  for (const auto& [fd, its_port] : listening_sockets()) {
+  for (const auto& [fd, socket_port] : listening_sockets()) {
     const auto before = sockets_before.find(fd);
-    if (its_port == port && (before == sockets_before.end() || before->second != port)) server->socket = fd;
+    if (socket_port == port && (before == sockets_before.end() || before->second != port)) server->socket = fd;
   }
   server->socket_guard = close_on_fork(server->socket);
   return std::unique_ptr<MetricsEndpoint>(new MetricsEndpoint(std::move(server)));

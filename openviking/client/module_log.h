@@ -1,25 +1,25 @@
-// The module's log: warnings and slow calls, for the operator.
+// The process-wide log of the Python module. It receives warnings and slow calls; errors are raised as exceptions.
 //
-// One for the process: the first client that names one decides, as in the original. Until then, and without one,
-// warnings go to standard error. Not for: errors, which are raised. Thread-safety: all functions may be called from any
-// thread, in a forked child too.
+// As in upstream, the first client that configures a log determines it. Until then, warnings go to standard error.
+// Thread-safety: all functions may be called from any thread, also in a child of fork().
 #pragma once
 
 #include <memory>
 #include <string_view>
 
-#include "openviking/client/answer.h"
+#include "openviking/client/client_error.h"
 #include "ragfs/base/log.h"
 #include "ragfs/config.h"
 
 namespace ragfs::openviking {
 
-// `wanted.level` as Python or RAGFS names it, in any case. Errors: RuntimeError, from the first client alone.
-Answer<void> choose_log(const LogConfig& wanted);
-// nullptr = none was chosen.
-std::shared_ptr<Log> chosen_log();
+// Opens the log unless one is already configured. `config.level` is a Python or RAGFS level name, case-insensitive.
+// Errors: RuntimeError.
+ClientResult<void> configure_log(const LogConfig& config);
+// Returns nullptr if no log is configured.
+std::shared_ptr<Log> configured_log();
 void warn(std::string_view line);
-// After its file was renamed. Errors: RuntimeError; lines go to the old file then.
-Answer<void> reopen_log();
+// Reopens the log file after rotation. Errors: RuntimeError; the old file then stays in use.
+ClientResult<void> reopen_log();
 
 }  // namespace ragfs::openviking

@@ -21,9 +21,9 @@ void read_text(const Json& parameters, const char* key, std::string& value) {
   if (at != parameters.end() && at->is_string() && *at != "None") value = at->get<std::string>();
 }
 
-bool read_flag(const Json& parameters, const char* key, bool otherwise) {
+bool read_flag(const Json& parameters, const char* key, bool fallback) {
   const auto at = parameters.find(key);
-  return at != parameters.end() && at->is_boolean() ? at->get<bool>() : otherwise;
+  return at != parameters.end() && at->is_boolean() ? at->get<bool>() : fallback;
 }
 
 Result<void> read_integer(const Json& parameters, const char* key, int64_t& value) {
@@ -143,7 +143,7 @@ Result<void> parse_mount_parameters(const Json& parameters, bool has_redis, Moun
   }
   if (parameters.contains("backups"))
     return fail(ErrorCode::config,
-                "'backups': copies of a mount in other backends (multi-write) are not supported yet");
+                "'backups': replicating a mount to other backends (multi-write) is not supported yet");
   for (const char* flag : {"server_encryption_enabled", "primary_encryption_enabled"}) {
     if (parameters.contains(flag) && !parameters[flag].is_boolean()) {
       return fail(ErrorCode::config, fmt::format("'{}' must be a boolean, got {}", flag, kind_of(parameters[flag])));

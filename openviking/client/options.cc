@@ -26,14 +26,14 @@ namespace {
 
 using Json = nlohmann::json;
 
-std::unexpected<Raised> bad_cache(const std::string& text) {
-  return raise("RuntimeError", "Invalid cache config: " + text);
+std::unexpected<ClientError> bad_cache(const std::string& text) {
+  return fail_with("RuntimeError", "Invalid cache config: " + text);
 }
-std::unexpected<Raised> bad_value(const std::string& text) { return raise("ValueError", text); }
+std::unexpected<ClientError> bad_value(const std::string& text) { return fail_with("ValueError", text); }
 
-Answer<std::string> read_file(const std::string& path) {
+ClientResult<std::string> read_file(const std::string& path) {
   std::ifstream file(path, std::ios::binary);
-  if (!file) return raise("", fmt::format("{}: {} (os error {})", path, ::strerror(errno), errno));
+  if (!file) return fail_with("", fmt::format("{}: {} (os error {})", path, ::strerror(errno), errno));
   std::ostringstream text;
   text << file.rdbuf();
   return text.str();
@@ -44,12 +44,12 @@ bool is_known_provider(const std::string& name) {
   return std::ranges::find(known, name) != known.end();
 }
 
-// The name that ours has for a provider's name in an OpenViking configuration.
+// Maps a provider name of an OpenViking configuration to the RAGFS name.
 std::string provider_name(const std::string& name) { return name == "memory" ? "embedded" : name; }
 
-// Text, whole number, flag or list of a section; false when it is of another type.
+// Reads section[key] into `out`, unless it is absent or null. Returns false if it has the wrong type.
 template <typename T>
-bool take(const Json& section, const char* key, T& into) {
+bool read_field(const Json& section, const char* key, T& out) {
   const auto at = section.find(key);
   if (at == section.end() || at->is_null()) return true;
   if constexpr (std::is_same_v<T, bool>) {
@@ -61,11 +61,11 @@ bool take(const Json& section, const char* key, T& into) {
   } else {
     if (!at->is_array() || !std::ranges::all_of(*at, [](const Json& item) { return item.is_string(); })) return false;
   }
-  into = at->get<T>();
+  out = at->get<T>();
   return true;
 }
 
-Answer<void> parse_redis(const Json& redis, CacheConfig& cache) {
+ClientResult<void> parse_redis(const Json& redis, CacheConfig& cache) {
   constexpr std::array<std::string_view, 15> kKnown = {"mode",
                                                        "endpoints",
                                                        "username",
@@ -89,29 +89,30 @@ Answer<void> parse_redis(const Json& redis, CacheConfig& cache) {
   }
   RedisSection& out = cache.redis;
   int64_t command_timeout_ms = 20;
-  const bool sound = take(redis, "mode", out.mode) && take(redis, "endpoints", out.endpoints) &&
-                     take(redis, "username", out.username) && take(redis, "password", out.given_password) &&
-                     take(redis, "password_env", out.password_env) && take(redis, "master_name", out.master_name) &&
-                     take(redis, "sentinel_username", out.sentinel_username) &&
-                     take(redis, "sentinel_password", out.given_sentinel_password) &&
-                     take(redis, "sentinel_password_env", out.sentinel_password_env) && take(redis, "db", out.db) &&
-                     take(redis, "pool_size", out.pool_size) &&
-                     take(redis, "connect_timeout_ms", out.connect_timeout_ms) &&
-                     take(redis, "command_timeout_ms", command_timeout_ms) &&
-                     take(redis, "default_ttl_seconds", cache.default_ttl_seconds) &&
-                     take(redis, "tls_insecure_skip_verify", out.tls_insecure_skip_verify);
-  if (!sound) return bad_cache("a field of cache.redis has the wrong type");
+  const bool valid = read_field(redis, "mode", out.mode) && read_field(redis, "endpoints", out.endpoints) &&
+                     read_field(redis, "username", out.username) && read_field(redis, "password", out.given_password) &&
+                     read_field(redis, "password_env", out.password_env) &&
+                     read_field(redis, "master_name", out.master_name) &&
+                     read_field(redis, "sentinel_username", out.sentinel_username) &&
+                     read_field(redis, "sentinel_password", out.given_sentinel_password) &&
+                     read_field(redis, "sentinel_password_env", out.sentinel_password_env) &&
+                     read_field(redis, "db", out.db) && read_field(redis, "pool_size", out.pool_size) &&
+                     read_field(redis, "connect_timeout_ms", out.connect_timeout_ms) &&
+                     read_field(redis, "command_timeout_ms", command_timeout_ms) &&
+                     read_field(redis, "default_ttl_seconds", cache.default_ttl_seconds) &&
+                     read_field(redis, "tls_insecure_skip_verify", out.tls_insecure_skip_verify);
+  if (!valid) return bad_cache("a field of cache.redis has the wrong type");
   cache.operation_timeout_ms = command_timeout_ms;
   return {};
 }
 
-Answer<void> parse_provider(const Json& section, Options& options) {
+ClientResult<void> parse_provider(const Json& section, Options& options) {
   std::string provider = "redis";
-  if (!take(section, "provider", provider)) return bad_cache("provider must be a string");
+  if (!read_field(section, "provider", provider)) return bad_cache("provider must be a string");
   if (provider == "dynamic") {
     const Json dynamic = section.value("dynamic", Json::object());
     std::string library;
-    if (!dynamic.is_object() || !take(dynamic, "library", library) || library.empty()) {
+    if (!dynamic.is_object() || !read_field(dynamic, "library", library) || library.empty()) {
       return bad_cache("cache dynamic provider library must not be empty");
     }
   } else if (provider != "redis" && !is_known_provider(provider_name(provider))) {
@@ -124,47 +125,48 @@ Answer<void> parse_provider(const Json& section, Options& options) {
   return {};
 }
 
-Answer<void> parse_cache(const Json& section, Options& options) {
+ClientResult<void> parse_cache(const Json& section, Options& options) {
   if (!section.is_object()) return bad_cache("binding cache config must be an object");
-  if (!take(section, "enabled", options.cache_on)) return bad_cache("enabled must be a boolean");
+  if (!read_field(section, "enabled", options.cache_enabled)) return bad_cache("enabled must be a boolean");
   bool runtime_on = false;
-  if (!take(section, "runtime_enabled", runtime_on)) return bad_cache("runtime_enabled must be a boolean");
+  if (!read_field(section, "runtime_enabled", runtime_on)) return bad_cache("runtime_enabled must be a boolean");
   int64_t max_file_size = static_cast<int64_t>(options.config.cache.max_file_size_bytes);
-  if (!take(section, "max_file_size_bytes", max_file_size) || max_file_size <= 0) {
+  if (!read_field(section, "max_file_size_bytes", max_file_size) || max_file_size <= 0) {
     return bad_cache("max_file_size_bytes must be a positive integer");
   }
   options.config.cache.max_file_size_bytes = static_cast<uint64_t>(max_file_size);
   std::string traversal = "backend";
-  if (!take(section, "traversal_mode", traversal)) return bad_cache("traversal_mode must be a string");
+  if (!read_field(section, "traversal_mode", traversal)) return bad_cache("traversal_mode must be a string");
   if (traversal != "backend" && traversal != "cached_traversal") {
     return bad_cache(
         fmt::format("unsupported cachefs.traversal_mode: {}; expected backend or cached_traversal", traversal));
   }
-  if (!take(section, "bypass_prefixes", options.config.cache.bypass_prefixes)) {
+  if (!read_field(section, "bypass_prefixes", options.config.cache.bypass_prefixes)) {
     return bad_cache("bypass_prefixes must be an array of strings");
   }
-  if (options.cache_on || runtime_on) {
+  if (options.cache_enabled || runtime_on) {
     if (auto parsed = parse_provider(section, options); !parsed) return parsed;
   }
   if (section.contains("redis")) {
     if (auto parsed = parse_redis(section["redis"], options.config.cache); !parsed) return parsed;
   }
   const std::string& mode = options.config.cache.redis.mode;
-  const bool uses_redis = (options.cache_on || runtime_on) && options.config.cache.provider == "redis";
+  const bool uses_redis = (options.cache_enabled || runtime_on) && options.config.cache.provider == "redis";
   if (uses_redis && mode != "standalone" && mode != "cluster" && mode != "sentinel") {
-    return raise("RuntimeError",
-                 fmt::format("Failed to build RAGFS stack: configuration error: cache provider init failed: invalid "
-                             "cache argument: unsupported Redis mode {}; expected standalone, cluster, or sentinel",
-                             mode));
+    return fail_with(
+        "RuntimeError",
+        fmt::format("Failed to build RAGFS stack: configuration error: cache provider init failed: invalid "
+                    "cache argument: unsupported Redis mode {}; expected standalone, cluster, or sentinel",
+                    mode));
   }
   if (uses_redis) options.redis = options.config.cache;
   return {};
 }
 
-// Some thirty years. Longer times mean "never", and would not fit a clock that counts nanoseconds.
+// About 30 years. Longer times mean "never" and would overflow the nanosecond clock.
 constexpr double kMaxLockSecs = 1e9;
 
-Answer<void> parse_pathlock(const Json& section, bool has_cache, Options& options) {
+ClientResult<void> parse_pathlock(const Json& section, bool has_cache, Options& options) {
   if (!section.is_object()) return bad_value("pathlock config must be an object");
   constexpr std::array<std::string_view, 3> kKnown = {"provider", "lock_expire_secs", "lock_timeout_secs"};
   for (const auto& [key, unused] : section.items()) {
@@ -173,7 +175,7 @@ Answer<void> parse_pathlock(const Json& section, bool has_cache, Options& option
     }
   }
   std::string provider = "filesystem";
-  if (!take(section, "provider", provider)) return bad_value("pathlock.provider must be a string");
+  if (!read_field(section, "provider", provider)) return bad_value("pathlock.provider must be a string");
   if (provider == "cache") {
     if (!feature::kRedis.built) return bad_value("pathlock.provider cache: " + feature::kRedis.missing_message());
     if (!has_cache) return bad_value("top-level cache config is required for cache-backed PathLock");
@@ -181,11 +183,11 @@ Answer<void> parse_pathlock(const Json& section, bool has_cache, Options& option
     return bad_value(fmt::format("unsupported pathlock.provider: {}; expected filesystem, memory, or cache", provider));
   }
   options.pathlock.provider = provider;
-  const auto number = [&](const char* key, double& into) {
+  const auto number = [&](const char* key, double& out) {
     const auto at = section.find(key);
     if (at == section.end() || at->is_null()) return true;
     if (!at->is_number()) return false;
-    into = at->get<double>();
+    out = at->get<double>();
     return true;
   };
   if (!number("lock_expire_secs", options.pathlock.lock_expire_secs)) {
@@ -205,7 +207,7 @@ Answer<void> parse_pathlock(const Json& section, bool has_cache, Options& option
   return {};
 }
 
-Answer<void> parse_encryption(const Json& section, Options& options) {
+ClientResult<void> parse_encryption(const Json& section, Options& options) {
   if (!section.is_object() || !section.contains("root_key")) return bad_value("encryption.root_key required");
   std::string key;
   if (section["root_key"].is_binary()) {
@@ -217,71 +219,73 @@ Answer<void> parse_encryption(const Json& section, Options& options) {
     return bad_value("encryption.provider_type required");
   }
   const auto source = section["provider_type"].get<int64_t>();
-  if (source < 0) return raise("OverflowError", "number too small to fit in target type");
-  if (source > UINT8_MAX) return raise("OverflowError", "number too large to fit in target type");
+  if (source < 0) return fail_with("OverflowError", "number too small to fit in target type");
+  if (source > UINT8_MAX) return fail_with("OverflowError", "number too large to fit in target type");
   options.keys = std::make_shared<const KeyRing>(SecretKey(key), static_cast<uint8_t>(source));
   return {};
 }
 
-// Never plain bytes where a file asks for encrypted ones: without the section of a caller, the key is read here.
-Answer<void> load_keys(const EncryptionConfig& encryption, Options& options) {
+// Loads the root key unless the caller supplied one, so that plaintext is never stored when a configuration file
+// requests encryption.
+ClientResult<void> load_keys(const EncryptionConfig& encryption, Options& options) {
   if (options.keys != nullptr) return {};
   auto keys = open_keys(encryption);
-  if (!keys) return raise("RuntimeError", "Invalid encryption config: " + keys.error().message);
+  if (!keys) return fail_with("RuntimeError", "Invalid encryption config: " + keys.error().message);
   options.keys = std::move(*keys);
   return {};
 }
 
-Answer<void> parse_file_encryption(const Json& file, const std::string& path, Options& options) {
+ClientResult<void> parse_ov_conf_encryption(const Json& file, const std::string& path, Options& options) {
   if (file.value("/encryption/enabled"_json_pointer, Json()) != Json(true)) return {};
   const std::string provider = file.value("/encryption/provider"_json_pointer, "local");
   if (provider != "local") {
-    return raise("RuntimeError", fmt::format("Invalid encryption config: the root key of provider {} is not asked for "
-                                             "from here; give it in the section encryption",
-                                             provider));
+    return fail_with("RuntimeError",
+                     fmt::format("Invalid encryption config: cannot fetch the root key from provider {}; "
+                                 "pass the key in the encryption section",
+                                 provider));
   }
   const std::string key_file =
       file.value("/encryption/local/key_file"_json_pointer, std::string("~/.openviking/master.key"));
   return load_keys({.root_key_file = resolve_host_path(key_file, path)}, options);
 }
 
-Answer<void> parse_git(const Json& section, Options& options) {
+ClientResult<void> parse_git(const Json& section, Options& options) {
   if (!section.is_object()) return bad_value("git config must be an object");
   std::string backend = "local";
   bool enabled = false;
-  if (!take(section, "backend", backend) || !take(section, "enabled", enabled)) {
-    return raise("RuntimeError", "Invalid git config: a field has the wrong type");
+  if (!read_field(section, "backend", backend) || !read_field(section, "enabled", enabled)) {
+    return fail_with("RuntimeError", "Invalid git config: a field has the wrong type");
   }
   if (backend != "local" && backend != "s3") return bad_value(fmt::format("unsupported git backend: {}", backend));
   if (enabled && !feature::kGit.built) return bad_value("git.enabled: " + feature::kGit.missing_message());
   if (enabled && !section.contains(backend)) return bad_value(fmt::format("[git.{}] missing", backend));
   options.git_backend = backend;
-  if (!enabled || backend != "local") return {};  // git_* then say that it is disabled
+  if (!enabled || backend != "local") return {};  // the git_* methods then report "git feature disabled"
   const Json& local = section["local"];
   if (!local.is_object() || !local.contains("base_dir")) {
-    return raise("RuntimeError", "Invalid git config: missing field `base_dir`");
+    return fail_with("RuntimeError", "Invalid git config: missing field `base_dir`");
   }
-  if (!take(local, "base_dir", options.git_dir)) {
-    return raise("RuntimeError", "Invalid git config: invalid type of base_dir, expected a string");
+  if (!read_field(local, "base_dir", options.git_dir)) {
+    return fail_with("RuntimeError", "Invalid git config: invalid type of base_dir, expected a string");
   }
   return {};
 }
 
-Answer<void> parse_log(const Json& section, Options& options) {
-  if (!section.is_object()) return raise("TypeError", "log: object cannot be cast as 'dict'");
+ClientResult<void> parse_log(const Json& section, Options& options) {
+  if (!section.is_object()) return fail_with("TypeError", "log: object cannot be cast as 'dict'");
   LogConfig log;
   std::string output;
-  if (!take(section, "level", log.level) || !take(section, "output", output)) {
-    return raise("TypeError", "log: a field's object cannot be cast as 'str'");
+  if (!read_field(section, "level", log.level) || !read_field(section, "output", output)) {
+    return fail_with("TypeError", "log: a field's object cannot be cast as 'str'");
   }
-  // Both streams are standard error: standard output is the program's own. Anything else names a file.
+  // "stdout" also selects standard error, because standard output belongs to the application. Other values are paths.
   if (output != "stdout" && output != "stderr") log.file = output;
   options.log = std::move(log);
   return {};
 }
 
 // Warns about the keys that OpenViking accepts in ov.conf but neither uses nor passes to the module.
-void warn_about_file(const Json& file, const Json& agfs, const std::string& path, Options& options) {
+void warn_about_ov_conf(const Json& file, const Json& agfs, const std::string& path, Options& options) {
   if (!agfs.is_object()) return;
   const auto ignored = [&](std::string_view key, std::string_view advice) {
     options.warnings.push_back(fmt::format("{}: {} has no effect and is ignored; {}", path, key, advice));
@@ -301,26 +305,27 @@ void warn_about_file(const Json& file, const Json& agfs, const std::string& path
   }
 }
 
-// The sections of an ov.conf that `config` does not give.
-Answer<void> parse_file(const std::string& path, const Json& config, Options& options) {
-  const char* what = config.contains("pathlock") ? "cache" : "PathLock";
+// Reads from ov.conf the sections that are missing in `config`.
+ClientResult<void> parse_ov_conf(const std::string& path, const Json& config, Options& options) {
+  const char* section_name = config.contains("pathlock") ? "cache" : "PathLock";
   const auto text = read_file(path);
   if (!text) {
-    return raise("RuntimeError",
-                 fmt::format("Invalid {} config: failed to read OpenViking config {}", what, text.error().message));
+    return fail_with("RuntimeError", fmt::format("Invalid {} config: failed to read OpenViking config {}", section_name,
+                                                 text.error().message));
   }
   const Json file = Json::parse(*text, nullptr, false, true);
   if (!file.is_object()) {
-    return raise("RuntimeError", fmt::format("Invalid {} config: failed to parse OpenViking config {}", what, path));
+    return fail_with("RuntimeError",
+                     fmt::format("Invalid {} config: failed to parse OpenViking config {}", section_name, path));
   }
-  if (auto parsed = parse_file_encryption(file, path, options); !parsed) return parsed;
+  if (auto parsed = parse_ov_conf_encryption(file, path, options); !parsed) return parsed;
   const Json agfs = file.value("/storage/agfs"_json_pointer, Json::object());
   if (agfs.contains("cache")) {
     return bad_cache(
         "storage.agfs.cache has been removed; use cache.provider/cache.params and "
         "storage.agfs.cachefs.backend=cache");
   }
-  warn_about_file(file, agfs, path, options);
+  warn_about_ov_conf(file, agfs, path, options);
   const bool has_cache = file.contains("cache") || config.contains("cache");
   if (!config.contains("pathlock") && agfs.contains("pathlock")) {
     if (auto parsed = parse_pathlock(agfs["pathlock"], has_cache, options); !parsed) return parsed;
@@ -336,51 +341,53 @@ Answer<void> parse_file(const std::string& path, const Json& config, Options& op
   return parse_cache(section, options);
 }
 
-// The cache section of RAGFS_CONFIG selects the provider. Limits that it does not mention stay as OpenViking set them.
-void merge_cache(Config& own, Options& options) {
-  const CacheConfig& given = options.config.cache;
+// The cache section of RAGFS_CONFIG selects the provider. Limits that it does not set keep OpenViking's values.
+void merge_cache(Config& file_config, Options& options) {
+  const CacheConfig& requested = options.config.cache;
   const CacheConfig defaults;
   const auto merge = [&](const std::string& key, auto member) {
-    if (!own.places.contains("storage.agfs.cache." + key)) own.cache.*member = given.*member;
-    if (given.*member == defaults.*member || given.*member == own.cache.*member) return;
-    options.warnings.push_back(fmt::format("cache.{} is ignored, because {} sets it too", key, own.source));
+    if (!file_config.places.contains("storage.agfs.cache." + key)) file_config.cache.*member = requested.*member;
+    if (requested.*member == defaults.*member || requested.*member == file_config.cache.*member) return;
+    options.warnings.push_back(fmt::format("cache.{} is ignored, because {} sets it too", key, file_config.source));
   };
   merge("max_file_size_bytes", &CacheConfig::max_file_size_bytes);
   merge("bypass_prefixes", &CacheConfig::bypass_prefixes);
-  if (options.cache_on && (given.provider != "embedded" || own.cache.provider != "embedded" || !own.cache.enabled)) {
+  if (options.cache_enabled &&
+      (requested.provider != "embedded" || file_config.cache.provider != "embedded" || !file_config.cache.enabled)) {
     options.warnings.push_back(
         fmt::format("cache.provider {} and its parameters are not used for files, because {} configures the cache",
-                    given.provider, own.source));
+                    requested.provider, file_config.source));
   }
-  options.cache_on = own.cache.enabled;
+  options.cache_enabled = file_config.cache.enabled;
 }
 
-// Our own file. What it says of the cache wins: it was written for this module.
-Answer<void> parse_own_file(bool has_service_name, Options& options) {
+// Reads the YAML file that RAGFS_CONFIG names. Its cache settings take precedence over OpenViking's.
+ClientResult<void> parse_ragfs_config(bool has_service_name, Options& options) {
   const char* path = ::getenv("RAGFS_CONFIG");
   if (path == nullptr || *path == '\0') return {};
-  auto own = load_config(path, MountsNeeded::no);
-  if (!own) return raise("RuntimeError", fmt::format("RAGFS_CONFIG: {}", own.error().message));
-  const auto mentions = [&](const std::string& key) { return own->places.contains(key); };
-  options.warnings.insert(options.warnings.end(), own->warnings.begin(), own->warnings.end());
-  // The program reads the same variable, so one file may serve both.
+  auto file_config = load_config(path, MountsNeeded::no);
+  if (!file_config) return fail_with("RuntimeError", fmt::format("RAGFS_CONFIG: {}", file_config.error().message));
+  const auto sets_key = [&](const std::string& key) { return file_config->places.contains(key); };
+  options.warnings.insert(options.warnings.end(), file_config->warnings.begin(), file_config->warnings.end());
+  // The ragfs command reads the same variable, so one file may configure both.
   for (const char* key : {"storage.agfs.mounts", "storage.agfs.pathlock", "server"}) {
-    if (mentions(key))
-      options.warnings.push_back(own->place(key) + ": is for the program ragfs; the module ignores it");
+    if (sets_key(key))
+      options.warnings.push_back(file_config->place(key) +
+                                 ": applies only to the ragfs command; the module ignores it");
   }
   const std::string& service_name = options.config.cache.name_space;
-  if (has_service_name && mentions("storage.agfs.cache.namespace") && own->cache.name_space != service_name) {
-    return raise("RuntimeError", fmt::format("RAGFS_CONFIG: {}: differs from service_name \"{}\"; remove it",
-                                             own->place("storage.agfs.cache.namespace"), service_name));
+  if (has_service_name && sets_key("storage.agfs.cache.namespace") && file_config->cache.name_space != service_name) {
+    return fail_with("RuntimeError", fmt::format("RAGFS_CONFIG: {}: differs from service_name \"{}\"; remove it",
+                                                 file_config->place("storage.agfs.cache.namespace"), service_name));
   }
-  if (has_service_name) own->cache.name_space = service_name;
-  if (mentions("storage.agfs.cache")) {
-    merge_cache(*own, options);
+  if (has_service_name) file_config->cache.name_space = service_name;
+  if (sets_key("storage.agfs.cache")) {
+    merge_cache(*file_config, options);
   } else {
-    own->cache = options.config.cache;
+    file_config->cache = options.config.cache;
   }
-  const bool sets_level = mentions("log.level");
-  options.config = std::move(*own);
+  const bool sets_level = sets_key("log.level");
+  options.config = std::move(*file_config);
   if (!options.config.log.file.empty() || (sets_level && !options.log)) options.log = options.config.log;
   if (sets_level) options.log->level = options.config.log.level;
   if (options.keys != nullptr && options.config.encryption.given()) {
@@ -394,7 +401,7 @@ Answer<void> parse_own_file(bool has_service_name, Options& options) {
 void warn_about_cache(Options& options) {
   const CacheConfig& cache = options.config.cache;
   const bool limited = cache.max_file_size_bytes != CacheConfig().max_file_size_bytes || !cache.bypass_prefixes.empty();
-  if (limited && !options.cache_on && !options.config.places.contains("storage.agfs.cache")) {
+  if (limited && !options.cache_enabled && !options.config.places.contains("storage.agfs.cache")) {
     options.warnings.emplace_back(
         "cache.max_file_size_bytes and cache.bypass_prefixes have no effect: the cache is off");
   }
@@ -408,37 +415,38 @@ void warn_about_cache(Options& options) {
 
 }  // namespace
 
-Answer<Options> parse_options(const std::string& config_path, const Json& config, const std::string& git_config_path) {
+ClientResult<Options> parse_options(const std::string& config_path, const Json& config,
+                                    const std::string& git_config_path) {
   Options options;
-  const bool given = config.is_object();
-  if (given || !config_path.empty()) {
-    if (!given || !config.contains("service_name")) return bad_value("service_name is required");
+  const bool has_config = config.is_object();
+  if (has_config || !config_path.empty()) {
+    if (!has_config || !config.contains("service_name")) return bad_value("service_name is required");
     const auto service_name = config["service_name"].get<std::string>();
     options.config.cache.name_space = service_name.empty() ? "openviking-server" : service_name;
   }
-  const Json sections = given ? config : Json::object();
+  const Json sections = has_config ? config : Json::object();
   if (sections.contains("encryption")) {
     if (auto parsed = parse_encryption(sections["encryption"], options); !parsed)
       return std::unexpected(parsed.error());
   }
   if (!config_path.empty()) {
-    if (auto parsed = parse_file(config_path, sections, options); !parsed) return std::unexpected(parsed.error());
+    if (auto parsed = parse_ov_conf(config_path, sections, options); !parsed) return std::unexpected(parsed.error());
   }
   if (!git_config_path.empty()) {
     const auto text = read_file(git_config_path);
-    if (!text) return raise("RuntimeError", "read config_path " + text.error().message);
+    if (!text) return fail_with("RuntimeError", "read config_path " + text.error().message);
     if (!sections.contains("git")) {
-      return raise("RuntimeError", "git_config_path is not supported; pass the section git in config instead");
+      return fail_with("RuntimeError", "git_config_path is not supported; pass the section git in config instead");
     }
     options.warnings.emplace_back("git_config_path is ignored, because config has the section git");
   }
   const bool has_cache = sections.contains("cache");
-  Answer<void> parsed;
+  ClientResult<void> parsed;
   if (has_cache) parsed = parse_cache(sections["cache"], options);
   if (parsed && sections.contains("pathlock")) parsed = parse_pathlock(sections["pathlock"], has_cache, options);
   if (parsed && sections.contains("log")) parsed = parse_log(sections["log"], options);
   if (parsed && sections.contains("git")) parsed = parse_git(sections["git"], options);
-  if (parsed) parsed = parse_own_file(given, options);
+  if (parsed) parsed = parse_ragfs_config(has_config, options);
   if (!parsed) return std::unexpected(parsed.error());
   if (options.pathlock.provider == "cache" && !options.redis) {
     return bad_value("pathlock.provider cache needs the cache provider redis, enabled or runtime_enabled");

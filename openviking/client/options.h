@@ -1,7 +1,8 @@
-// Options: what a client is made with: the sections that OpenViking passes, its ov.conf, and our own file.
+// Options: the configuration of a Client. It is merged from the sections that OpenViking passes to the constructor,
+// from ov.conf, and from the YAML file that the environment variable RAGFS_CONFIG names.
 //
-// What OpenViking's own models would reject (provider "embedded", sizes, a shared cache) comes from the YAML file
-// that the environment variable RAGFS_CONFIG names. Not for: mounts, which are made by calls.
+// The YAML file holds the settings that OpenViking's schema would reject, such as the provider "embedded", cache sizes
+// and a shared cache. Mounts are not configured here; mount() creates them.
 // Thread-safety: values and pure functions.
 #pragma once
 
@@ -12,28 +13,28 @@
 #include <string>
 #include <vector>
 
-#include "openviking/client/answer.h"
+#include "openviking/client/client_error.h"
 #include "ragfs/config.h"
 #include "ragfs/encryption/key_ring.h"
 
 namespace ragfs::openviking {
 
 struct Options {
-  bool cache_on = false;
-  Config config;  // its cache section is what counts
+  bool cache_enabled = false;
+  Config config;  // its mounts and pathlock sections are not used
   // Upstream's defaults differ from those of config.pathlock, which the module ignores.
   PathLockConfig pathlock{.provider = "filesystem", .lock_timeout_secs = 0.0};
-  std::optional<LogConfig> log;            // where warnings go (module_log.h)
-  std::optional<CacheConfig> redis;        // OpenViking's own: what is kept there besides the cache; none without it
-  std::shared_ptr<const KeyRing> keys;     // of all mounts but queues; nullptr = files are stored as they are
-  std::optional<std::string> git_backend;  // what health() says
-  std::string git_dir;                     // where snapshots are kept; "" = git is off
+  std::optional<LogConfig> log;            // destination of warnings (module_log.h)
+  std::optional<CacheConfig> redis;        // OpenViking's Redis, which also stores locks and queues
+  std::shared_ptr<const KeyRing> keys;     // for all mounts except queues; nullptr = no encryption
+  std::optional<std::string> git_backend;  // reported by health()
+  std::string git_dir;                     // base directory of snapshots; "" = snapshots are disabled
   std::vector<std::string> warnings;       // about options that have no effect
 };
 
-// `config` is null when none was given; "" = no path. Errors: ValueError, RuntimeError, TypeError in the original's
-// words.
-Answer<Options> parse_options(const std::string& config_path, const nlohmann::json& config,
-                              const std::string& git_config_path);
+// `config` is null if the caller passed none. An empty path means no file.
+// Errors: ValueError, RuntimeError or TypeError, with upstream's messages.
+ClientResult<Options> parse_options(const std::string& config_path, const nlohmann::json& config,
+                                    const std::string& git_config_path);
 
 }  // namespace ragfs::openviking

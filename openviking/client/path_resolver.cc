@@ -11,7 +11,7 @@
 namespace ragfs::openviking {
 namespace {
 
-bool is_blank(char32_t code) {
+bool is_white_space(char32_t code) {
   return (code >= 0x09 && code <= 0x0d) || code == 0x20 || code == 0x85 || code == 0xa0 || code == 0x1680 ||
          (code >= 0x2000 && code <= 0x200a) || code == 0x2028 || code == 0x2029 || code == 0x202f || code == 0x205f ||
          code == 0x3000;
@@ -22,86 +22,86 @@ bool is_blank(char32_t code) {
 std::string_view trim_path(std::string_view text) {
   while (!text.empty()) {
     std::string_view rest = text;
-    if (!is_blank(take_code_point(rest))) break;
+    if (!is_white_space(take_code_point(rest))) break;
     text = rest;
   }
   size_t end = 0;
   for (std::string_view rest = text; !rest.empty();) {
-    const bool blank = is_blank(take_code_point(rest));
+    const bool blank = is_white_space(take_code_point(rest));
     if (!blank) end = text.size() - rest.size();
   }
   return text.substr(0, end);
 }
 
 bool has_dot_dot(std::string_view text) {
-  for (size_t at = 0; at <= text.size();) {
-    const size_t slash = std::min(text.find('/', at), text.size());
-    if (text.substr(at, slash - at) == "..") return true;
-    at = slash + 1;
+  for (size_t start = 0; start <= text.size();) {
+    const size_t slash = std::min(text.find('/', start), text.size());
+    if (text.substr(start, slash - start) == "..") return true;
+    start = slash + 1;
   }
   return false;
 }
 
-Answer<void> reject_lock_file(PathView within) {
-  return raise("AGFSInvalidOperationError",
-               fmt::format("invalid operation: lock files are kept by RAGFS itself: {}", within.text()));
+ClientResult<void> reject_lock_file(PathView within) {
+  return fail_with("AGFSInvalidOperationError",
+                   fmt::format("invalid operation: lock file names are reserved: {}", within.text()));
 }
 
-Answer<void> PathResolver::reject(std::string_view text, Call call) const {
-  const Mount* holder = nullptr;
+ClientResult<void> PathResolver::reject(std::string_view text, ClientOp op) const {
+  const Mount* best = nullptr;
   const std::vector<Mount> mounts = table_.mounts();
   for (const Mount& mount : mounts) {
     const std::string& path = mount.path.text();
-    const bool within =
+    const bool is_within =
         path == "/" || (text.starts_with(path) && (text.size() == path.size() || text[path.size()] == '/'));
-    if (within && (holder == nullptr || path.size() > holder->path.text().size())) holder = &mount;
+    if (is_within && (best == nullptr || path.size() > best->path.text().size())) best = &mount;
   }
-  if (holder == nullptr) {
-    return raise("AGFSMountPointNotFoundError", fmt::format("mount point not found: {}", text));
+  if (best == nullptr) {
+    return fail_with("AGFSMountPointNotFoundError", fmt::format("mount point not found: {}", text));
   }
-  const size_t cut = holder->path.text() == "/" ? 0 : holder->path.text().size();
-  const char* what = call == Call::write      ? "open file"
-                     : call == Call::make     ? "create file"
-                     : call == Call::make_dir ? "create directory"
-                     : call == Call::copy     ? "copy file"
-                     : call == Call::rename   ? "rename"
-                                              : nullptr;
-  if (what == nullptr) return raise("AGFSNotFoundError", fmt::format("not found: {}", text.substr(cut)));
+  const size_t prefix_size = best->path.text() == "/" ? 0 : best->path.text().size();
+  const char* action = op == ClientOp::write    ? "open file"
+                       : op == ClientOp::create ? "create file"
+                       : op == ClientOp::mkdir  ? "create directory"
+                       : op == ClientOp::copy   ? "copy file"
+                       : op == ClientOp::rename ? "rename"
+                                                : nullptr;
+  if (action == nullptr) return fail_with("AGFSNotFoundError", fmt::format("not found: {}", text.substr(prefix_size)));
   const bool has_nul = text.find('\0') != std::string_view::npos;
-  return raise("AGFSPluginError", fmt::format("plugin error: failed to {}: {}", what,
-                                              has_nul ? "file name contained an unexpected NUL byte"
-                                                      : "File name too long (os error 36)"));
+  return fail_with("AGFSPluginError", fmt::format("plugin error: failed to {}: {}", action,
+                                                  has_nul ? "file name contained an unexpected NUL byte"
+                                                          : "File name too long (os error 36)"));
 }
 
-Answer<void> PathResolver::resolve(std::string_view raw, Call call, ResolvedPath& at) const {
-  const bool writes = call != Call::read && call != Call::list && call != Call::stat && call != Call::other;
+ClientResult<void> PathResolver::resolve(std::string_view raw, ClientOp op, ResolvedPath& location) const {
+  const bool writes = op != ClientOp::read && op != ClientOp::list && op != ClientOp::stat && op != ClientOp::other;
   if (is_plain(raw)) {
-    at.path = PathView::from_normal(raw);
+    location.path = PathView::from_normal(raw);
   } else {
     std::string text(trim_path(raw));
-    if (has_dot_dot(text)) return raise("AGFSInvalidPathError", fmt::format("invalid path: {}", text));
+    if (has_dot_dot(text)) return fail_with("AGFSInvalidPathError", fmt::format("invalid path: {}", text));
     if (!text.starts_with('/')) text.insert(0, "/");
     if (text.size() > 1 && text.ends_with('/')) text.pop_back();
     auto parsed = Path::parse(text);
-    if (!parsed) return reject(text, call);
-    at.owned = parsed->text();
-    at.path = PathView::from_normal(at.owned);
+    if (!parsed) return reject(text, op);
+    location.owned = parsed->text();
+    location.path = PathView::from_normal(location.owned);
     if (text.starts_with("//")) {
       auto root = table_.mount_of(PathView());
-      if (!root) return raise("AGFSMountPointNotFoundError", fmt::format("mount point not found: {}", text));
-      return raise("AGFSInvalidPathError", fmt::format("invalid path: {}", text));
+      if (!root) return fail_with("AGFSMountPointNotFoundError", fmt::format("mount point not found: {}", text));
+      return fail_with("AGFSInvalidPathError", fmt::format("invalid path: {}", text));
     }
-    auto mount = table_.mount_of(at.path);
-    if (!mount) return raise("AGFSMountPointNotFoundError", fmt::format("mount point not found: {}", text));
+    auto mount = table_.mount_of(location.path);
+    if (!mount) return fail_with("AGFSMountPointNotFoundError", fmt::format("mount point not found: {}", text));
     const std::string& prefix = mount->path.text();
     if (prefix != "/" && text.starts_with(prefix) && text.substr(prefix.size()).starts_with("//")) {
-      return raise("AGFSInvalidPathError", fmt::format("invalid path: {}", text.substr(prefix.size())));
+      return fail_with("AGFSInvalidPathError", fmt::format("invalid path: {}", text.substr(prefix.size())));
     }
   }
-  auto mount = table_.mount_of(at.path);
-  if (!mount) return std::unexpected(raised(mount.error(), "", Call::other));
-  at.mount = std::move(*mount);
-  if (writes && is_lock_file_name(at.path.name())) return reject_lock_file(at.within());
+  auto mount = table_.mount_of(location.path);
+  if (!mount) return std::unexpected(to_client_error(mount.error(), "", ClientOp::other));
+  location.mount = std::move(*mount);
+  if (writes && is_lock_file_name(location.path.name())) return reject_lock_file(location.in_mount());
   return {};
 }
 

@@ -7,7 +7,7 @@
 #include <type_traits>
 #include <utility>
 
-#include "openviking/client/answer.h"
+#include "openviking/client/client_error.h"
 #include "ragfs/fs/mount_table.h"
 
 namespace ragfs::openviking {
@@ -19,7 +19,8 @@ struct ResolvedPath {
   Mount mount;
 
   std::string_view plugin() const { return mount.file_system->traits().type; }
-  PathView within() const { return path.relative_to(mount.path); }
+  // The path relative to the mount.
+  PathView in_mount() const { return path.relative_to(mount.path); }
   // Upstream's localfs reports 0644 and 0755, whatever the real mode is.
   template <typename Info>
   void apply_upstream_mode(Info& info) const {
@@ -31,8 +32,8 @@ class PathResolver {
  public:
   explicit PathResolver(const MountTable& table) : table_(table) {}
 
-  // `raw` must outlive `at`. `call` selects the exception for an invalid name; mutations cannot name a lock file.
-  Answer<void> resolve(std::string_view raw, Call call, ResolvedPath& at) const;
+  // `raw` must outlive `location`. `op` selects the exception for an invalid name; mutations cannot name a lock file.
+  ClientResult<void> resolve(std::string_view raw, ClientOp op, ResolvedPath& location) const;
 
   // Whether resolve() would leave the text unchanged.
   static bool is_plain(std::string_view raw) {
@@ -42,7 +43,7 @@ class PathResolver {
 
  private:
   // Upstream's exception for a path that is too long or contains a NUL.
-  Answer<void> reject(std::string_view text, Call call) const;
+  ClientResult<void> reject(std::string_view text, ClientOp op) const;
 
   const MountTable& table_;
 };
@@ -51,12 +52,12 @@ class PathResolver {
 std::string_view trim_path(std::string_view text);
 bool has_dot_dot(std::string_view text);
 // The exception for an attempt to change a lock file.
-Answer<void> reject_lock_file(PathView within);
+ClientResult<void> reject_lock_file(PathView within);
 
-// Converts the result of a call on `at`.
+// Converts the result of an operation on `location`.
 template <typename R>
-Answer<typename R::value_type> to_answer(R result, const ResolvedPath& at, Call call) {
-  if (!result) return std::unexpected(raised(result.error(), at.plugin(), call));
+ClientResult<typename R::value_type> to_client_result(R result, const ResolvedPath& location, ClientOp op) {
+  if (!result) return std::unexpected(to_client_error(result.error(), location.plugin(), op));
   if constexpr (std::is_void_v<typename R::value_type>) {
     return {};
   } else {

@@ -1,9 +1,9 @@
-// PrivacyExtractor: finds what looks like a credential in a text, by fixed rules.
+// Finds probable credentials in a text. This implements Python's PrivacyExtractor.
 //
-// The rules are those that OpenViking's module shows: values after names such as `api_key` or `db_password` (in
-// configurations, headers and command lines), bearer tokens, and the tokens of some services, known by how they begin.
-// What refers to a secret without being one (`$NAME`, `<name>`, OpenViking's placeholders) is left out. Not for:
-// finding every secret there is. Thread-safety: pure functions; no lock of the interpreter is needed.
+// The fixed rules reproduce upstream's behavior. They match values after names such as `api_key` or `db_password` (in
+// configuration files, headers and command lines), bearer tokens, and tokens with a well-known prefix. References to a
+// secret (`$NAME`, `<name>`, OpenViking's placeholders) do not match. The rules do not find every secret.
+// Thread-safety: pure functions; the GIL is not needed.
 #pragma once
 
 #include <cstddef>
@@ -12,7 +12,7 @@
 #include <string_view>
 #include <vector>
 
-#include "openviking/client/answer.h"
+#include "openviking/client/client_error.h"
 
 namespace ragfs::openviking {
 
@@ -20,17 +20,17 @@ inline constexpr size_t kMaxPrivacyCharacters = size_t{4} << 20;
 inline constexpr size_t kMaxPrivacyMatches = 100'000;
 
 struct PrivacySpan {
-  size_t begin = 0;  // characters
+  size_t begin = 0;  // offset in code points
   size_t end = 0;
-  std::u32string kind;  // the name of the value, as "api_key"; "credential", "authorization"
+  std::u32string kind;  // the value's name, such as "api_key"; otherwise "credential" or "authorization"
 };
 
-// The value of such a name is a secret.
+// Whether a value with this name is a secret.
 bool is_sensitive_name(std::u32string_view name);
 
-// `field`: the name of the value that `text` is, if any: all of a sensitive one counts. Errors: ValueError past the
-// limits.
-Answer<std::vector<PrivacySpan>> extract_credentials(std::u32string_view text,
-                                                     std::optional<std::u32string_view> field);
+// Returns disjoint spans in text order. `field` is the name of the field that holds `text`, if known; if that name is
+// sensitive, the whole text is one span. Errors: ValueError if a limit above is exceeded.
+ClientResult<std::vector<PrivacySpan>> extract_credentials(std::u32string_view text,
+                                                           std::optional<std::u32string_view> field);
 
 }  // namespace ragfs::openviking

@@ -1,7 +1,7 @@
-// PrivacyMatcher: finds registered secrets in texts and says what stands for each.
+// PrivacyMatcher: finds known secrets in a text and replaces each with its reference.
 //
-// Of secrets that overlap the leftmost counts, of those that begin at one place the longest. The time is linear in the
-// text, however the secrets look. Not for: guessing what is secret (privacy_extractor.h). Thread-safety: immutable.
+// Of overlapping secrets, the leftmost and then the longest wins. Matching takes linear time in the length of the text.
+// privacy_extractor.h detects secrets that are not known. Thread-safety: immutable.
 #pragma once
 
 #include <cstdint>
@@ -13,7 +13,7 @@
 #include <unordered_map>
 #include <vector>
 
-#include "openviking/client/answer.h"
+#include "openviking/client/client_error.h"
 
 namespace re2 {
 class RE2;
@@ -22,32 +22,34 @@ class RE2;
 namespace ragfs::openviking {
 
 struct PrivacyHit {
-  size_t begin = 0;  // characters of the text
+  size_t begin = 0;  // offset in code points
   size_t end = 0;
   std::string reference;
 };
 
 struct PrivacyHits {
   std::string text;                                 // with the references in place of the secrets
-  std::vector<PrivacyHit> hits;                     // in their order
+  std::vector<PrivacyHit> hits;                     // in text order
   std::vector<std::vector<std::string>> ambiguous;  // the references of each hit that has several
 };
 
 class PrivacyMatcher {
  public:
-  // Texts are UTF-8. Errors: ValueError (an empty secret, or one without a reference; too many to compile).
-  static Answer<std::unique_ptr<PrivacyMatcher>> compile(std::map<std::string, std::vector<std::string>> references,
-                                                         std::string ambiguous_placeholder);
+  // `references` maps each secret to its references. A secret with several is replaced with `ambiguous_placeholder`.
+  // All strings are UTF-8.
+  // Errors: ValueError for an empty secret, a secret without a reference, or too many secrets.
+  static ClientResult<std::unique_ptr<PrivacyMatcher>> compile(
+      std::map<std::string, std::vector<std::string>> references, std::string ambiguous_placeholder);
   ~PrivacyMatcher();
   PrivacyMatcher(const PrivacyMatcher&) = delete;
   PrivacyMatcher& operator=(const PrivacyMatcher&) = delete;
 
-  // Nothing when there are more than `most`.
-  std::optional<PrivacyHits> find(std::string_view text, uint64_t most) const;
+  // Returns nothing if there are more than `max_hits` hits.
+  std::optional<PrivacyHits> find(std::string_view text, uint64_t max_hits) const;
 
  private:
   PrivacyMatcher();
-  std::unique_ptr<re2::RE2> any_;  // nullptr: there are no secrets
+  std::unique_ptr<re2::RE2> pattern_;  // nullptr if there are no secrets
   std::unordered_map<std::string, std::vector<std::string>> references_;
   std::string placeholder_;
 };

@@ -1,4 +1,4 @@
-// Characters and names as the rules of PrivacyExtractor see them. Thread-safety: pure functions.
+// Character classes and name helpers for the rules in privacy_extractor.cc. Thread-safety: pure functions.
 #pragma once
 
 #include <Python.h>
@@ -10,7 +10,7 @@
 namespace ragfs::openviking {
 
 inline bool is_space(char32_t c) { return Py_UNICODE_ISSPACE(c) != 0; }
-// Of a word in any language.
+// A Unicode letter or digit, or an underscore.
 inline bool is_word(char32_t c) { return c == '_' || Py_UNICODE_ISALNUM(c) != 0; }
 inline bool is_blank(char32_t c) { return c == ' ' || c == '\t'; }
 inline bool is_ascii_letter(char32_t c) { return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z'); }
@@ -22,9 +22,9 @@ inline std::u32string lower(std::u32string_view text) {
   return out;
 }
 
-// "dbPassword", "DB-Password" and "db password" as "db_password".
-std::u32string shown_name(std::u32string_view name);
-// Of the header "Authorization", whose value begins with a scheme.
+// Converts "dbPassword", "DB-Password" and "db password" to "db_password".
+std::u32string to_snake_case(std::u32string_view name);
+// Whether `name` is that of an authorization header, whose value starts with a scheme.
 bool is_authorization(std::u32string_view name);
 
 }  // namespace ragfs::openviking

@@ -1,8 +1,9 @@
-// Commands: what OpenViking asks of its cache, with the meaning that Redis gives to it.
+// Commands: the cache operations that OpenViking calls, with Redis semantics.
 //
-// OpenViking's own coherence stands on these: whatever was confirmed is seen by the next call. Not for: our coherence,
-// which is not asked here. Errors: those of providers and of redis servers; invalid_argument for a value of another
-// kind. Thread-safety: all methods may be called from any thread; close() last.
+// OpenViking's cache protocol requires that a completed call is visible to every later call. The RAGFS coherence
+// protocol is not involved. Errors: those of the provider or the Redis server; invalid_argument for a value of the
+// wrong type.
+// Thread-safety: all methods may be called from any thread; close() must be the last call.
 #pragma once
 
 #include <optional>
@@ -12,8 +13,8 @@
 #include <vector>
 
 #include "ragfs/bytes.h"
-#include "ragfs/error.h"
 #include "ragfs/clients/redis/redis_client.h"
+#include "ragfs/error.h"
 
 namespace ragfs::openviking {
 
@@ -22,7 +23,7 @@ enum class Condition : uint8_t { none, absent, present };
 struct SetRule {
   int64_t ttl_ms = 0;  // 0 = never expires
   Condition condition = Condition::none;
-  bool keep_ttl = false;  // that of the value which is replaced
+  bool keep_ttl = false;  // keep the TTL of the replaced value
 };
 
 using Keys = std::span<const std::string_view>;
@@ -37,14 +38,14 @@ class Commands {
   virtual Result<void> ping() = 0;
   virtual Result<void> close() = 0;
   virtual Result<std::optional<Bytes>> get(std::string_view key) = 0;
-  // As many as the keys.
+  // Returns one element per key.
   virtual Result<std::vector<std::optional<Bytes>>> get_many(Keys keys) = 0;
-  // False when the condition was not met.
+  // Returns false if the condition was not met.
   virtual Result<bool> set(std::string_view key, std::string_view value, const SetRule& rule) = 0;
   virtual Result<void> set_many(Entries entries) = 0;
-  // How many were there.
+  // Returns the number of keys that existed.
   virtual Result<uint64_t> erase(Keys keys) = 0;
-  // INCRBY, and the commands of sets and lists, word by word; words[1] is the key. The answer is Redis's.
+  // Runs INCRBY or a set or list command and returns Redis's reply. words[0] is the command and words[1] the key.
   virtual Result<RespValue> run(const Words& words) = 0;
 };
 

@@ -1,7 +1,6 @@
-// HostMemory: results in memory of the host, as the C interface wants them.
+// HostMemory: copies results into memory from the host's allocator, as provider_api.h requires.
 //
-// give() returns false when the host has no memory; nothing of it is left allocated then. Not for: reading inputs.
-// Thread-safety: immutable.
+// copy_out() returns false if an allocation fails, and then leaves nothing allocated. Thread-safety: immutable.
 #pragma once
 
 #include <cstring>
@@ -19,7 +18,7 @@ class HostMemory {
  public:
   explicit HostMemory(const Host& host) : alloc_(host.alloc), dealloc_(host.dealloc) {}
 
-  bool give(std::string_view bytes, Buffer& out) const {
+  bool copy_out(std::string_view bytes, Buffer& out) const {
     out = {};
     if (bytes.empty()) return true;
     out.data = alloc_(bytes.size(), 1);
@@ -28,35 +27,35 @@ class HostMemory {
     out.size = bytes.size();
     return true;
   }
-  bool give(const Bytes& bytes, Buffer& out) const { return give(bytes.view(), out); }
-  bool give(const std::optional<Bytes>& bytes, OptionalBuffer& out) const {
+  bool copy_out(const Bytes& bytes, Buffer& out) const { return copy_out(bytes.view(), out); }
+  bool copy_out(const std::optional<Bytes>& bytes, OptionalBuffer& out) const {
     out = {};
     if (!bytes) return true;
-    if (!give(bytes->view(), out.value)) return false;
+    if (!copy_out(bytes->view(), out.value)) return false;
     out.present = 1;
     return true;
   }
   template <typename From, typename Item>
-  bool give(std::span<const From> all, Array<Item>& out) const {
+  bool copy_out(std::span<const From> values, Array<Item>& out) const {
     out = {};
-    if (all.empty()) return true;
-    auto* items = reinterpret_cast<Item*>(alloc_(all.size() * sizeof(Item), alignof(Item)));
+    if (values.empty()) return true;
+    auto* items = reinterpret_cast<Item*>(alloc_(values.size() * sizeof(Item), alignof(Item)));
     if (items == nullptr) return false;
-    for (size_t i = 0; i < all.size(); ++i) {
-      if (give(all[i], items[i])) continue;
-      while (i > 0) take_back(items[--i]);
-      dealloc_(reinterpret_cast<uint8_t*>(items), all.size() * sizeof(Item), alignof(Item));
+    for (size_t i = 0; i < values.size(); ++i) {
+      if (copy_out(values[i], items[i])) continue;
+      while (i > 0) release(items[--i]);
+      dealloc_(reinterpret_cast<uint8_t*>(items), values.size() * sizeof(Item), alignof(Item));
       return false;
     }
-    out = {items, all.size()};
+    out = {items, values.size()};
     return true;
   }
 
  private:
-  void take_back(Buffer& buffer) const {
+  void release(Buffer& buffer) const {
     if (buffer.data != nullptr) dealloc_(buffer.data, buffer.size, 1);
   }
-  void take_back(OptionalBuffer& buffer) const { take_back(buffer.value); }
+  void release(OptionalBuffer& buffer) const { release(buffer.value); }
 
   uint8_t* (*const alloc_)(size_t, size_t);
   void (*const dealloc_)(uint8_t*, size_t, size_t);

@@ -1,4 +1,4 @@
-// libragfs_openviking.so: our providers behind the interface that OpenViking loads caches through (provider_api.h).
+// libragfs_openviking.so: exposes the RAGFS cache providers through OpenViking's provider interface (provider_api.h).
 #include <fmt/format.h>
 
 #include <atomic>
@@ -22,11 +22,11 @@ class Provider {
         parameters_(parameters),
         commands_(commands.release()),
         fork_guard_([this] { commands_ = nullptr; }) {}
-  ~Provider() { const std::unique_ptr<Commands> own(commands_.exchange(nullptr)); }
+  ~Provider() { const std::unique_ptr<Commands> owned(commands_.exchange(nullptr)); }
 
   // Calls `call` with this process's commands. Errors: those of `call` and of open_commands().
-  template <typename Call>
-  std::invoke_result_t<Call, Commands&> with_commands(const Call& call) {
+  template <typename Function>
+  std::invoke_result_t<Function, Commands&> with_commands(const Function& call) {
     Commands* commands = commands_.load();
     if (commands == nullptr) {
       auto opened = open_commands(parameters_, true);
@@ -65,33 +65,35 @@ int32_t status_of(ErrorCode code) {
   }
 }
 
-int32_t refuse(const HostMemory& memory, const Error& error, Buffer* out) {
-  (void)memory.give("ragfs: " + error.message, *out);
+int32_t report_error(const HostMemory& memory, const Error& error, Buffer* out) {
+  (void)memory.copy_out("ragfs: " + error.message, *out);
   return status_of(error.code);
 }
 
-std::unexpected<Error> no_memory() { return fail(ErrorCode::internal, "the host gives no memory for the answer"); }
+std::unexpected<Error> no_memory() {
+  return fail(ErrorCode::internal, "the host failed to allocate memory for the result");
+}
 
-// Runs `call` and says how it ended. No exception leaves: the host is not C++.
-template <typename Call>
-int32_t guarded(const HostMemory& memory, Buffer* error, const Call& call) noexcept {
+// Runs `call` and returns its status. No exception may escape, because the host is not written in C++.
+template <typename Function>
+int32_t guarded(const HostMemory& memory, Buffer* error, const Function& call) noexcept {
   try {
     *error = {};
-    const Result<void> done = call();
-    return done ? kOk : refuse(memory, done.error(), error);
+    const Result<void> status = call();
+    return status ? kOk : report_error(memory, status.error(), error);
   } catch (const std::exception& thrown) {
-    return refuse(memory, {ErrorCode::internal, thrown.what()}, error);
+    return report_error(memory, {ErrorCode::internal, thrown.what()}, error);
   }
 }
 
-// A call whose answer `take` hands to the host: false when that has no memory.
-template <typename Call, typename Take>
-int32_t answered(void* provider, Buffer* error, const Call& call, const Take& take) noexcept {
+// Runs `call` and passes its result to `output`, which writes it to the host and returns false if an allocation fails.
+template <typename Function, typename Output>
+int32_t call_with_output(void* provider, Buffer* error, const Function& call, const Output& output) noexcept {
   auto& self = *static_cast<Provider*>(provider);
   return guarded(self.memory, error, [&]() -> Result<void> {
-    auto answer = self.with_commands(call);
-    if (!answer) return std::unexpected(std::move(answer.error()));
-    if (!take(self.memory, *answer)) return no_memory();
+    auto result = self.with_commands(call);
+    if (!result) return std::unexpected(std::move(result.error()));
+    if (!output(self.memory, *result)) return no_memory();
     return {};
   });
 }
@@ -130,19 +132,19 @@ int32_t close(void* provider, Buffer* error) {
 }
 
 int32_t get(void* provider, Slice key, OptionalBuffer* out, Buffer* error) {
-  return answered(
+  return call_with_output(
       provider, error, [&](Commands& commands) { return commands.get(text(key)); },
-      [&](const HostMemory& memory, const auto& value) { return memory.give(value, *out); });
+      [&](const HostMemory& memory, const auto& value) { return memory.copy_out(value, *out); });
 }
 
 int32_t set(void* provider, Slice key, Slice value, SetOptions options, uint8_t* not_met, Buffer* error) {
   const SetRule rule = {.ttl_ms = options.expiration_ms < 0 ? 0 : std::max<int64_t>(options.expiration_ms, 1),
                         .condition = static_cast<Condition>(options.condition),
                         .keep_ttl = options.keep_ttl != 0};
-  return answered(
+  return call_with_output(
       provider, error,
       [&](Commands& commands) -> Result<bool> {
-        if (options.condition > 2) return fail(ErrorCode::invalid_argument, "an unknown condition of set");
+        if (options.condition > 2) return fail(ErrorCode::invalid_argument, "set: unknown condition");
         return commands.set(text(key), text(value), rule);
       },
       [&](const HostMemory&, bool met) {
@@ -152,7 +154,7 @@ int32_t set(void* provider, Slice key, Slice value, SetOptions options, uint8_t*
 }
 
 int32_t del(void* provider, const Slice* keys, size_t count, uint64_t* removed, Buffer* error) {
-  return answered(
+  return call_with_output(
       provider, error, [&](Commands& commands) { return commands.erase(texts(keys, count)); },
       [&](const HostMemory&, uint64_t number) {
         *removed = number;
@@ -161,45 +163,45 @@ int32_t del(void* provider, const Slice* keys, size_t count, uint64_t* removed, 
 }
 
 int32_t mget(void* provider, const Slice* keys, size_t count, Array<OptionalBuffer>* out, Buffer* error) {
-  return answered(
+  return call_with_output(
       provider, error, [&](Commands& commands) { return commands.get_many(texts(keys, count)); },
-      [&](const HostMemory& memory, const auto& values) { return memory.give(std::span(values), *out); });
+      [&](const HostMemory& memory, const auto& values) { return memory.copy_out(std::span(values), *out); });
 }
 
 int32_t mset(void* provider, const KeyValue* entries, size_t count, Buffer* error) {
   auto& self = *static_cast<Provider*>(provider);
   return guarded(self.memory, error, [&] {
-    std::vector<std::pair<std::string_view, std::string_view>> all;
-    for (size_t i = 0; i < count; ++i) all.emplace_back(text(entries[i].key), text(entries[i].value));
-    return self.with_commands([&](Commands& commands) { return commands.set_many(all); });
+    std::vector<std::pair<std::string_view, std::string_view>> pairs;
+    for (size_t i = 0; i < count; ++i) pairs.emplace_back(text(entries[i].key), text(entries[i].value));
+    return self.with_commands([&](Commands& commands) { return commands.set_many(pairs); });
   });
 }
 
-// A command whose answer `take` reads: a number, a text, a list.
-template <typename Take>
-int32_t command(void* provider, Buffer* error, const Words& words, const Take& take) noexcept {
-  return answered(provider, error, [&](Commands& commands) { return commands.run(words); }, take);
+// Runs a Redis command and passes the reply to `output`.
+template <typename Output>
+int32_t command(void* provider, Buffer* error, const Words& words, const Output& output) noexcept {
+  return call_with_output(provider, error, [&](Commands& commands) { return commands.run(words); }, output);
 }
 
 template <typename Number>
 auto number_into(Number* out) {
-  return [out](const HostMemory&, const RespValue& answer) {
-    *out = static_cast<Number>(answer.integer);
+  return [out](const HostMemory&, const RespValue& reply) {
+    *out = static_cast<Number>(reply.integer);
     return true;
   };
 }
-bool ignored(const HostMemory& /*memory*/, const RespValue& /*answer*/) { return true; }
+bool ignore_reply(const HostMemory& /*memory*/, const RespValue& /*reply*/) { return true; }
 auto text_into(OptionalBuffer* out) {
-  return [out](const HostMemory& memory, const RespValue& answer) {
-    return memory.give(answer.is_null() ? std::nullopt : std::optional(answer.text), *out);
+  return [out](const HostMemory& memory, const RespValue& reply) {
+    return memory.copy_out(reply.is_null() ? std::nullopt : std::optional(reply.text), *out);
   };
 }
 auto texts_into(Array<Buffer>* out) {
-  return [out](const HostMemory& memory, const RespValue& answer) {
+  return [out](const HostMemory& memory, const RespValue& reply) {
     std::vector<Bytes> items;
-    for (const RespValue& item : answer.items) items.push_back(item.text);
-    if (!answer.is_array() && !answer.is_null()) items.push_back(answer.text);
-    return memory.give(std::span<const Bytes>(items), *out);
+    for (const RespValue& item : reply.items) items.push_back(item.text);
+    if (!reply.is_array() && !reply.is_null()) items.push_back(reply.text);
+    return memory.copy_out(std::span<const Bytes>(items), *out);
   };
 }
 
@@ -253,10 +255,10 @@ int32_t lindex(void* provider, Slice key, int64_t index, OptionalBuffer* out, Bu
   return command(provider, error, {"LINDEX", text(key), std::to_string(index)}, text_into(out));
 }
 int32_t lset(void* provider, Slice key, int64_t index, Slice value, Buffer* error) {
-  return command(provider, error, {"LSET", text(key), std::to_string(index), text(value)}, ignored);
+  return command(provider, error, {"LSET", text(key), std::to_string(index), text(value)}, ignore_reply);
 }
 int32_t ltrim(void* provider, Slice key, int64_t first, int64_t last, Buffer* error) {
-  return command(provider, error, {"LTRIM", text(key), std::to_string(first), std::to_string(last)}, ignored);
+  return command(provider, error, {"LTRIM", text(key), std::to_string(first), std::to_string(last)}, ignore_reply);
 }
 int32_t lrem(void* provider, Slice key, int64_t count, Slice value, uint64_t* removed, Buffer* error) {
   return command(provider, error, {"LREM", text(key), std::to_string(count), text(value)}, number_into(removed));
@@ -275,7 +277,9 @@ int32_t lmove(void* provider, Slice source, Slice target, uint32_t from_right, u
 int32_t execute_script(void* provider, Slice /*id*/, Slice /*source*/, const Slice* /*keys*/, size_t /*key_count*/,
                        const Slice* /*arguments*/, size_t /*argument_count*/, ScriptValue* /*out*/, Buffer* error) {
   const auto& self = *static_cast<Provider*>(provider);
-  return refuse(self.memory, {ErrorCode::not_supported, "scripts need OpenViking's own redis provider"}, error);
+  return report_error(self.memory,
+                      {ErrorCode::not_supported, "scripts are not supported; use OpenViking's built-in redis provider"},
+                      error);
 }
 
 constexpr ProviderApi kApi = {kAbiVersion,

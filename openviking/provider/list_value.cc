@@ -8,20 +8,20 @@
 namespace ragfs::openviking {
 namespace {
 
-std::unexpected<Error> invalid_list_call(const char* why) { return fail(ErrorCode::invalid_argument, why); }
+std::unexpected<Error> invalid_list_call(const char* reason) { return fail(ErrorCode::invalid_argument, reason); }
 
-RespValue array_answer(std::span<const Bytes> items) {
-  RespValue answer{.type = redis::RespType::array};
-  for (const Bytes& item : items) answer.items.push_back(text_answer(item));
-  return answer;
+RespValue array_reply(std::span<const Bytes> items) {
+  RespValue reply{.type = redis::RespType::array};
+  for (const Bytes& item : items) reply.items.push_back(text_reply(item));
+  return reply;
 }
 
 }  // namespace
 
-RespValue integer_answer(int64_t value) { return {.type = redis::RespType::integer, .integer = value}; }
-RespValue text_answer(Bytes text) { return {.type = redis::RespType::text, .text = std::move(text)}; }
+RespValue integer_reply(int64_t value) { return {.type = redis::RespType::integer, .integer = value}; }
+RespValue text_reply(Bytes text) { return {.type = redis::RespType::text, .text = std::move(text)}; }
 
-Result<int64_t> integer_in(std::string_view word) {
+Result<int64_t> parse_integer(std::string_view word) {
   int64_t value = 0;
   const auto [end, error] = std::from_chars(word.data(), word.data() + word.size(), value);
   if (word.empty() || error != std::errc() || end != word.data() + word.size()) {
@@ -34,10 +34,10 @@ Result<ListValue> ListValue::parse(const Bytes& bytes) {
   ListValue list;
   for (size_t at = 0; at < bytes.size();) {
     uint32_t size = 0;
-    if (bytes.size() - at < sizeof size) return fail(ErrorCode::invalid_data, "a list ends within an item");
+    if (bytes.size() - at < sizeof size) return fail(ErrorCode::invalid_data, "stored list is truncated");
     std::memcpy(&size, bytes.data() + at, sizeof size);
     at += sizeof size;
-    if (bytes.size() - at < size) return fail(ErrorCode::invalid_data, "a list ends within an item");
+    if (bytes.size() - at < size) return fail(ErrorCode::invalid_data, "stored list is truncated");
     list.items_.push_back(bytes.slice(at, size));
     at += size;
   }
@@ -65,23 +65,23 @@ std::pair<size_t, size_t> ListValue::range(int64_t first, int64_t last) const {
 RespValue ListValue::pop(bool right) {
   if (items_.empty()) return {};
   const auto at = right ? items_.end() - 1 : items_.begin();
-  RespValue answer = text_answer(std::move(*at));
+  RespValue reply = text_reply(std::move(*at));
   items_.erase(at);
-  return answer;
+  return reply;
 }
 
 Result<RespValue> ListValue::pop_many(const Words& words, bool right) {
   if (words.size() < 3) return pop(right);
-  const auto count = integer_in(words[2]);
+  const auto count = parse_integer(words[2]);
   if (!count || *count < 0) return invalid_list_call("value is out of range, must be positive");
   if (items_.empty()) return RespValue();
-  RespValue answer{.type = redis::RespType::array};
-  for (int64_t i = 0; i < *count && !items_.empty(); ++i) answer.items.push_back(pop(right));
-  return answer;
+  RespValue reply{.type = redis::RespType::array};
+  for (int64_t i = 0; i < *count && !items_.empty(); ++i) reply.items.push_back(pop(right));
+  return reply;
 }
 
 Result<RespValue> ListValue::set(const Words& words) {
-  const auto index = integer_in(words[2]);
+  const auto index = parse_integer(words[2]);
   if (!index) return std::unexpected(index.error());
   if (items_.empty()) return invalid_list_call("no such key");
   const auto [first, end] = range(*index, *index);
@@ -89,28 +89,29 @@ Result<RespValue> ListValue::set(const Words& words) {
     return invalid_list_call("index out of range");
   }
   items_[first] = Bytes::copy(words[3]);
-  return integer_answer(1);
+  return integer_reply(1);
 }
 
 Result<RespValue> ListValue::trim(const Words& words) {
-  const auto first = integer_in(words[2]);
-  const auto last = integer_in(words[3]);
+  const auto first = parse_integer(words[2]);
+  const auto last = parse_integer(words[3]);
   if (!first || !last) return std::unexpected(first ? last.error() : first.error());
   const auto [begin, end] = range(*first, *last);
   items_ =
       std::vector<Bytes>(items_.begin() + static_cast<ptrdiff_t>(begin), items_.begin() + static_cast<ptrdiff_t>(end));
-  return integer_answer(1);
+  return integer_reply(1);
 }
 
 Result<RespValue> ListValue::remove(const Words& words) {
-  const auto count = integer_in(words[2]);
+  const auto count = parse_integer(words[2]);
   if (!count) return std::unexpected(count.error());
   if (*count < 0) std::ranges::reverse(items_);
-  const uint64_t most = *count == 0 ? items_.size() : static_cast<uint64_t>(std::abs(std::max(*count, -INT64_MAX)));
+  const uint64_t max_removed =
+      *count == 0 ? items_.size() : static_cast<uint64_t>(std::abs(std::max(*count, -INT64_MAX)));
   uint64_t removed = 0;
   std::vector<Bytes> kept;
   for (Bytes& item : items_) {
-    if (removed < most && item.view() == words[3]) {
+    if (removed < max_removed && item.view() == words[3]) {
       ++removed;
     } else {
       kept.push_back(std::move(item));
@@ -118,37 +119,37 @@ Result<RespValue> ListValue::remove(const Words& words) {
   }
   items_ = std::move(kept);
   if (*count < 0) std::ranges::reverse(items_);
-  return integer_answer(static_cast<int64_t>(removed));
+  return integer_reply(static_cast<int64_t>(removed));
 }
 
 Result<RespValue> ListValue::insert(const Words& words) {
-  if (items_.empty()) return integer_answer(0);
+  if (items_.empty()) return integer_reply(0);
   const auto pivot = std::ranges::find(items_, words[3], &Bytes::view);
-  if (pivot == items_.end()) return integer_answer(-1);
+  if (pivot == items_.end()) return integer_reply(-1);
   items_.insert(words[2] == "AFTER" ? pivot + 1 : pivot, Bytes::copy(words[4]));
-  return integer_answer(static_cast<int64_t>(items_.size()));
+  return integer_reply(static_cast<int64_t>(items_.size()));
 }
 
 Result<RespValue> ListValue::apply(const Words& words) {
   const std::string_view name = words[0];
   if (name == "LPUSH" || name == "RPUSH") {
     for (const std::string_view item : std::span(words).subspan(2)) push(name == "RPUSH", Bytes::copy(item));
-    return integer_answer(static_cast<int64_t>(items_.size()));
+    return integer_reply(static_cast<int64_t>(items_.size()));
   }
   if (name == "LPOP" || name == "RPOP") return pop_many(words, name == "RPOP");
-  if (name == "LLEN") return integer_answer(static_cast<int64_t>(items_.size()));
+  if (name == "LLEN") return integer_reply(static_cast<int64_t>(items_.size()));
   if (name == "LSET") return set(words);
   if (name == "LTRIM") return trim(words);
   if (name == "LREM") return remove(words);
   if (name == "LINSERT") return insert(words);
   if (name != "LRANGE" && name != "LINDEX") return fail(ErrorCode::not_supported, std::string(name));
-  const auto first = integer_in(words[2]);
-  const auto last = integer_in(words.back());
+  const auto first = parse_integer(words[2]);
+  const auto last = parse_integer(words.back());
   if (!first || !last) return std::unexpected(first ? last.error() : first.error());
   const auto [begin, end] = range(*first, *last);
   const bool before_first = *first < 0 && static_cast<size_t>(-(*first + 1)) >= items_.size();
-  if (name == "LINDEX") return begin == end || before_first ? RespValue() : text_answer(items_[begin]);
-  return array_answer(std::span(items_).subspan(begin, end - begin));
+  if (name == "LINDEX") return begin == end || before_first ? RespValue() : text_reply(items_[begin]);
+  return array_reply(std::span(items_).subspan(begin, end - begin));
 }
 
 }  // namespace ragfs::openviking

@@ -1,7 +1,6 @@
-// ListValue: a list as one value, and the list commands of Redis on it.
+// ListValue: a Redis list encoded as a single value, for providers that store only byte strings.
 //
-// For: providers that know keys and bytes only. Each command reads and writes the whole list: good for the short lists
-// of a queue, not for long ones. Thread-safety: a value of its caller.
+// Every command reads and writes the whole list, so it suits only short lists. Thread-safety: not synchronized.
 #pragma once
 
 #include <string>
@@ -15,18 +14,19 @@ namespace ragfs::openviking {
 class ListValue {
  public:
   ListValue() = default;
-  // The items refer to `bytes`, which they keep. Errors: invalid_data.
+  // The items share the buffer of `bytes`. Errors: invalid_data.
   static Result<ListValue> parse(const Bytes& bytes);
+  // Encodes the list for parse().
   std::string text() const;
   bool empty() const { return items_.empty(); }
 
-  // Every list command but LMOVE. Errors: invalid_argument, in the words of Redis.
+  // Runs any list command except LMOVE. Errors: invalid_argument, with Redis's messages.
   Result<RespValue> apply(const Words& words);
-  RespValue pop(bool right);  // null when there is none
+  RespValue pop(bool right);  // returns null if the list is empty
   void push(bool right, Bytes item) { items_.insert(right ? items_.end() : items_.begin(), std::move(item)); }
 
  private:
-  // Redis's indexes: from 0, or from -1 at the end; what they say is clipped to the list.
+  // Converts Redis's inclusive indexes (negative ones count from the end) to a half-open range within the list.
   std::pair<size_t, size_t> range(int64_t first, int64_t last) const;
   Result<RespValue> pop_many(const Words& words, bool right);
   Result<RespValue> set(const Words& words);
@@ -37,9 +37,9 @@ class ListValue {
   std::vector<Bytes> items_;
 };
 
-RespValue integer_answer(int64_t value);
-RespValue text_answer(Bytes text);
+RespValue integer_reply(int64_t value);
+RespValue text_reply(Bytes text);
 // Errors: invalid_argument `value is not an integer or out of range`.
-Result<int64_t> integer_in(std::string_view word);
+Result<int64_t> parse_integer(std::string_view word);
 
 }  // namespace ragfs::openviking

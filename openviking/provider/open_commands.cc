@@ -5,15 +5,15 @@
 #include "openviking/provider/provider_commands.h"
 #include "openviking/provider/redis_commands.h"
 #include "ragfs/base/features.h"
-#include "ragfs/runtime/factories.h"
 #include "ragfs/config/loader.h"
 #include "ragfs/config/unused_keys.h"
 #include "ragfs/providers/disabled/disabled_provider.h"
+#include "ragfs/runtime/factories.h"
 
 namespace ragfs::openviking {
 namespace {
 
-// OpenViking never caches a path again after one failed call, so a call is given time.
+// The default is long, because OpenViking never caches a path again after one failed call.
 constexpr int64_t kTimeoutMs = 1'000;
 
 // The library is only a key-value store: OpenViking names the keys and decides what is cached.
@@ -24,10 +24,10 @@ Result<void> reject_unused_parameters(const Config& config) {
   const bool needs_ttl = cache.mooncake.may_resurrect || !cache.mooncake.ssd_dir.empty();
   for (const std::string& path : changed_keys(config)) {
     const std::string key = path.starts_with(kPrefix) ? path.substr(kPrefix.size()) : path;
-    const bool of_our_protocol = key == "redis.key_prefix" || key == "redis.hash_tag" ||
-                                 key == "redis.read_from_replica" || key.starts_with("redis.wait_");
+    const bool is_coherence_setting = key == "redis.key_prefix" || key == "redis.hash_tag" ||
+                                      key == "redis.read_from_replica" || key.starts_with("redis.wait_");
     if (key == "provider" || key == "operation_timeout_ms" || (key == "default_ttl_seconds" && needs_ttl)) continue;
-    if (key.starts_with(cache.provider + ".") && !of_our_protocol) continue;
+    if (key.starts_with(cache.provider + ".") && !is_coherence_setting) continue;
     return fail(ErrorCode::config,
                 fmt::format("cache.params: {} has no effect in this library; remove it (docs/openviking.md)", key));
   }

@@ -1,7 +1,7 @@
-// open_commands(): the cache that the parameters of ov.conf ask for.
+// open_commands(): opens the cache provider that `cache.params` in ov.conf describes.
 //
-// `cache.params` without `library` are our own keys of storage.agfs.cache (docs/config.md): "provider", "embedded",
-// "redis", ... Without any: 256 MiB of memory. Thread-safety: pure function.
+// The parameters other than `library` are keys of storage.agfs.cache (docs/config.md), such as "provider", "embedded"
+// and "redis". The default is the embedded provider with 256 MiB of memory. Thread-safety: any thread may call it.
 #pragma once
 
 #include <memory>

@@ -1,10 +1,9 @@
-// The C interface through which OpenViking (0.5.2 and later) uses a cache of a library's:
-// `openviking_cache_provider_v1`.
+// `openviking_cache_provider_v1`: the C interface through which OpenViking 0.5.2 and later loads a cache provider.
 //
-// Its layout is OpenViking's; the names here are ours. Inputs are borrowed for the call. Whatever is returned was
-// allocated with the host's alloc(), each piece by itself with its exact size and alignment; nothing is nullptr and 0.
-// After a failure only `error` holds something. Not for: what the functions do (commands.h). Thread-safety: the host
-// calls from many threads at once; create() comes first, close() last.
+// OpenViking defines the layout; the names are local. commands.h describes the operations. Inputs are borrowed for the
+// duration of the call. Each output buffer and array is allocated separately with the host's alloc(), with its exact
+// size and alignment; an empty one is {nullptr, 0}. After a failure, only `error` is set.
+// Thread-safety: the host calls from many threads concurrently. create() is the first call and close() the last.
 #pragma once
 
 #include <cstddef>
@@ -59,7 +58,7 @@ struct ScriptValue;
 struct Host {
   uint32_t abi_version;
   size_t struct_size;
-  uint8_t* (*alloc)(size_t size, size_t alignment);  // nullptr when it refuses
+  uint8_t* (*alloc)(size_t size, size_t alignment);  // returns nullptr on failure
   void (*dealloc)(uint8_t* data, size_t size, size_t alignment);
 };
 
@@ -97,8 +96,8 @@ struct ProviderApi {
                    Buffer* error);
   int32_t (*execute_script)(void*, Slice id, Slice source, const Slice* keys, size_t key_count, const Slice* arguments,
                             size_t argument_count, ScriptValue* out, Buffer* error);
-  // Later versions of OpenViking look for more functions behind these; nullptr says that they are not offered.
-  void* not_offered[14];
+  // Slots for functions of later OpenViking versions. nullptr means that a function is not supported.
+  void* reserved[14];
 };
 
 }  // namespace ragfs::openviking

@@ -6,8 +6,8 @@
 #include <cstring>
 #include <utility>
 
-#include "ragfs/clock.h"
 #include "ragfs/base/hash.h"
+#include "ragfs/clock.h"
 
 namespace ragfs::openviking {
 namespace {
@@ -15,45 +15,47 @@ namespace {
 constexpr size_t kHeaderBytes = 9;
 constexpr char kIsList = 'L';
 constexpr char kIsValue = 'V';
-// A version number of a directory, of which OpenViking asks for several at every read.
+// Values up to this size are preferred in the cache. They are directory versions, and each read in OpenViking needs
+// several.
 constexpr size_t kSmallBytes = 64;
 constexpr int64_t kCloseTimeoutMs = 5'000;
 
 int64_t now_ms() { return Clock::system().wall_ns() / kNsPerMs; }
 
-// Whatever characters and length OpenViking's key has, engines take this.
+// Hashes the name, so that every provider accepts the key regardless of its length and characters.
 CacheKey key_of(std::string_view name) {
   const Hash128 hash = hash128(name);
   return CacheKey(fmt::format("ov:{:016x}{:016x}", hash.high, hash.low), hash.low);
 }
 
-std::unexpected<Error> wrong_kind() {
+std::unexpected<Error> wrong_type_error() {
   return fail(ErrorCode::invalid_argument, "WRONGTYPE Operation against a key holding the wrong kind of value");
 }
 
 }  // namespace
 
-void BusyKeys::begin(uint64_t hash) {
-  Stripe& at = stripe(hash);
-  const MutexLock lock(at.mutex);
-  while (std::ranges::find(at.busy, hash) != at.busy.end()) (void)at.ended.wait_until(at.mutex, Deadline::never());
-  at.busy.push_back(hash);
+void KeyLocks::lock(uint64_t hash) {
+  Stripe& shard = stripe(hash);
+  const MutexLock lock(shard.mutex);
+  while (std::ranges::find(shard.busy, hash) != shard.busy.end())
+    (void)shard.released.wait_until(shard.mutex, Deadline::never());
+  shard.busy.push_back(hash);
 }
 
-void BusyKeys::end(uint64_t hash) {
-  Stripe& at = stripe(hash);
-  const MutexLock lock(at.mutex);
-  std::erase(at.busy, hash);
-  at.ended.notify_all();
+void KeyLocks::unlock(uint64_t hash) {
+  Stripe& shard = stripe(hash);
+  const MutexLock lock(shard.mutex);
+  std::erase(shard.busy, hash);
+  shard.released.notify_all();
 }
 
 Result<void> ProviderCommands::close() { return provider_->close(Deadline::in_ms(kCloseTimeoutMs)); }
 
-Result<std::optional<ProviderCommands::Stored>> ProviderCommands::stored_in(GetResult found) {
+Result<std::optional<ProviderCommands::Stored>> ProviderCommands::decode(GetResult found) {
   if (!found) return std::unexpected(std::move(found.error()));
   if (!*found) return std::optional<Stored>();
   const Bytes& bytes = **found;
-  if (bytes.size() < kHeaderBytes) return fail(ErrorCode::invalid_data, "a value is shorter than its header");
+  if (bytes.size() < kHeaderBytes) return fail(ErrorCode::invalid_data, "stored value is shorter than its header");
   Stored stored;
   std::memcpy(&stored.expires_at_ms, bytes.data(), sizeof stored.expires_at_ms);
   if (stored.expires_at_ms != 0 && stored.expires_at_ms <= now_ms()) return std::optional<Stored>();
@@ -75,38 +77,39 @@ Result<std::optional<Bytes>> ProviderCommands::get(std::string_view key) {
   auto found = load(key_of(key));
   if (!found) return std::unexpected(std::move(found.error()));
   if (!*found) return std::optional<Bytes>();
-  if ((*found)->is_list) return wrong_kind();
+  if ((*found)->is_list) return wrong_type_error();
   return std::optional(std::move((*found)->value));
 }
 
 Result<std::vector<std::optional<Bytes>>> ProviderCommands::get_many(Keys keys) {
-  std::vector<CacheKey> wanted;
-  wanted.reserve(keys.size());
-  for (const std::string_view key : keys) wanted.push_back(key_of(key));
+  std::vector<CacheKey> cache_keys;
+  cache_keys.reserve(keys.size());
+  for (const std::string_view key : keys) cache_keys.push_back(key_of(key));
   std::vector<std::optional<Bytes>> values;
   values.reserve(keys.size());
-  for (GetResult& found : provider_->get_many(wanted, deadline())) {
-    auto stored = stored_in(std::move(found));
+  for (GetResult& found : provider_->get_many(cache_keys, deadline())) {
+    auto stored = decode(std::move(found));
     if (!stored) return std::unexpected(std::move(stored.error()));
-    const bool there = *stored && !(*stored)->is_list;
-    values.push_back(there ? std::optional(std::move((*stored)->value)) : std::nullopt);
+    const bool is_value = *stored && !(*stored)->is_list;
+    values.push_back(is_value ? std::optional(std::move((*stored)->value)) : std::nullopt);
   }
   return values;
 }
 
 Result<bool> ProviderCommands::set(std::string_view key, std::string_view value, const SetRule& rule) {
-  const CacheKey at = key_of(key);
-  const BusyKeys::Turn turn(busy_, at.hash());
+  const CacheKey cache_key = key_of(key);
+  const KeyLocks::Guard guard(key_locks_, cache_key.hash());
   int64_t expires_at_ms = rule.ttl_ms > 0 ? now_ms() + rule.ttl_ms : 0;
   if (rule.condition != Condition::none || rule.keep_ttl) {
-    const auto before = load(at);
+    const auto before = load(cache_key);
     if (!before) return std::unexpected(before.error());
     if (rule.condition != Condition::none && before->has_value() != (rule.condition == Condition::present)) {
       return false;
     }
     if (rule.keep_ttl) expires_at_ms = *before ? (*before)->expires_at_ms : 0;
   }
-  if (auto stored = store(at, value, expires_at_ms, false); !stored) return std::unexpected(std::move(stored.error()));
+  if (auto stored = store(cache_key, value, expires_at_ms, false); !stored)
+    return std::unexpected(std::move(stored.error()));
   return true;
 }
 
@@ -120,11 +123,12 @@ Result<void> ProviderCommands::set_many(Entries entries) {
 Result<uint64_t> ProviderCommands::erase(Keys keys) {
   uint64_t removed = 0;
   for (const std::string_view key : keys) {
-    const CacheKey at = key_of(key);
-    const BusyKeys::Turn turn(busy_, at.hash());
-    // Whether it was there is told, not what the erase depends on.
-    const auto before = load(at);
-    if (auto erased = provider_->erase(at, deadline()); !erased) return std::unexpected(std::move(erased.error()));
+    const CacheKey cache_key = key_of(key);
+    const KeyLocks::Guard guard(key_locks_, cache_key.hash());
+    // The load only provides the count. The erase runs even if the load fails.
+    const auto before = load(cache_key);
+    if (auto erased = provider_->erase(cache_key, deadline()); !erased)
+      return std::unexpected(std::move(erased.error()));
     removed += before && *before ? 1 : 0;
   }
   return removed;
@@ -134,7 +138,7 @@ Result<ListValue> ProviderCommands::load_list(const CacheKey& key, int64_t& expi
   const auto found = load(key);
   if (!found) return std::unexpected(found.error());
   if (!*found) return ListValue();
-  if (!(*found)->is_list) return wrong_kind();
+  if (!(*found)->is_list) return wrong_type_error();
   expires_at_ms = (*found)->expires_at_ms;
   return ListValue::parse((*found)->value);
 }
@@ -149,37 +153,37 @@ Result<RespValue> ProviderCommands::change_list(const CacheKey& key, const Words
   auto list = load_list(key, expires_at_ms);
   if (!list) return std::unexpected(std::move(list.error()));
   const std::string before = list->text();
-  auto answer = list->apply(words);
-  if (!answer || list->text() == before) return answer;
+  auto reply = list->apply(words);
+  if (!reply || list->text() == before) return reply;
   if (auto stored = store_list(key, *list, expires_at_ms); !stored) return std::unexpected(std::move(stored.error()));
-  return answer;
+  return reply;
 }
 
 Result<RespValue> ProviderCommands::add(const CacheKey& key, std::string_view delta) {
   const auto before = load(key);
   if (!before) return std::unexpected(before.error());
-  if (*before && (*before)->is_list) return wrong_kind();
-  const auto by = integer_in(delta);
-  const auto value = *before ? integer_in((*before)->value.view()) : 0;
+  if (*before && (*before)->is_list) return wrong_type_error();
+  const auto increment = parse_integer(delta);
+  const auto value = *before ? parse_integer((*before)->value.view()) : 0;
   int64_t sum = 0;
-  if (!by || !value) return std::unexpected(by ? value.error() : by.error());
-  if (__builtin_add_overflow(*value, *by, &sum)) {
+  if (!increment || !value) return std::unexpected(increment ? value.error() : increment.error());
+  if (__builtin_add_overflow(*value, *increment, &sum)) {
     return fail(ErrorCode::invalid_argument, "increment or decrement would overflow");
   }
   const int64_t expires_at_ms = *before ? (*before)->expires_at_ms : 0;
   if (auto stored = store(key, std::to_string(sum), expires_at_ms, false); !stored) {
     return std::unexpected(std::move(stored.error()));
   }
-  return integer_answer(sum);
+  return integer_reply(sum);
 }
 
 Result<RespValue> ProviderCommands::move(const Words& words) {
   const CacheKey source = key_of(words[1]);
   const CacheKey target = key_of(words[2]);
   const auto [first, second] = std::minmax({source.hash(), target.hash()});
-  const BusyKeys::Turn turn(busy_, first);
-  std::optional<BusyKeys::Turn> other;
-  if (second != first) other.emplace(busy_, second);
+  const KeyLocks::Guard guard(key_locks_, first);
+  std::optional<KeyLocks::Guard> other;
+  if (second != first) other.emplace(key_locks_, second);
   int64_t source_expires_ms = 0;
   int64_t target_expires_ms = 0;
   auto from = load_list(source, source_expires_ms);
@@ -189,7 +193,7 @@ Result<RespValue> ProviderCommands::move(const Words& words) {
   auto to = other ? load_list(target, target_expires_ms) : from;
   if (!to) return std::unexpected(std::move(to.error()));
   to->push(words[4] == "RIGHT", moved.text);
-  // The target first: what fails between the two leaves the item twice rather than nowhere.
+  // Store the target first, so that a failure between the two writes duplicates the item instead of losing it.
   auto stored = store_list(target, *to, other ? target_expires_ms : source_expires_ms);
   if (stored && other) stored = store_list(source, *from, source_expires_ms);
   if (!stored) return std::unexpected(std::move(stored.error()));
@@ -200,14 +204,14 @@ Result<RespValue> ProviderCommands::run(const Words& words) {
   const std::string_view name = words[0];
   if (name == "LMOVE") return move(words);
   const CacheKey key = key_of(words[1]);
-  const BusyKeys::Turn turn(busy_, key.hash());
+  const KeyLocks::Guard guard(key_locks_, key.hash());
   if (name == "INCRBY") return add(key, words[2]);
   if (name != "SISMEMBER" && name != "SMEMBERS" && name != "SCARD") return change_list(key, words);
-  // The interface can only ask for sets: there is none.
+  // The interface cannot create sets, so every set is empty.
   const auto found = load(key);
   if (!found) return std::unexpected(found.error());
-  if (*found) return wrong_kind();
-  return name == "SMEMBERS" ? RespValue{.type = redis::RespType::array} : integer_answer(0);
+  if (*found) return wrong_type_error();
+  return name == "SMEMBERS" ? RespValue{.type = redis::RespType::array} : integer_reply(0);
 }
 
 }  // namespace ragfs::openviking

@@ -1,8 +1,9 @@
-// ProviderCommands: the commands over any provider of the cache, which knows keys and bytes only.
+// ProviderCommands: implements Commands on any CacheProvider.
 //
-// A value is stored under the hash of its key, behind nine bytes: when it expires and whether it is a list. What reads
-// before it writes holds its key alone: among the callers of this process, not among processes. What a provider evicts
-// is absent. Thread-safety: all methods may be called from any thread.
+// A value is stored under the hash of its key, after a nine-byte header with its expiry time and type. A
+// read-modify-write command is atomic among the threads of this process, but not across processes. An evicted value is
+// absent.
+// Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <array>
@@ -16,30 +17,30 @@
 
 namespace ragfs::openviking {
 
-// Keys that somebody works on. The mutex is not held while they do.
-class BusyKeys {
+// Exclusive locks on key hashes. No mutex is held while a key is locked.
+class KeyLocks {
  public:
-  class Turn {
+  class Guard {
    public:
-    Turn(BusyKeys& all, uint64_t hash) : all_(all), hash_(hash) { all_.begin(hash_); }
-    ~Turn() { all_.end(hash_); }
-    Turn(const Turn&) = delete;
-    Turn& operator=(const Turn&) = delete;
+    Guard(KeyLocks& locks, uint64_t hash) : locks_(locks), hash_(hash) { locks_.lock(hash_); }
+    ~Guard() { locks_.unlock(hash_); }
+    Guard(const Guard&) = delete;
+    Guard& operator=(const Guard&) = delete;
 
    private:
-    BusyKeys& all_;
+    KeyLocks& locks_;
     const uint64_t hash_;
   };
 
  private:
   struct Stripe {
     Mutex mutex;
-    CondVar ended;
-    std::vector<uint64_t> busy RAGFS_GUARDED_BY(mutex);  // bounded by the callers
+    CondVar released;
+    std::vector<uint64_t> busy RAGFS_GUARDED_BY(mutex);  // at most two per calling thread
   };
   Stripe& stripe(uint64_t hash) { return stripes_[hash % stripes_.size()]; }
-  void begin(uint64_t hash);
-  void end(uint64_t hash);
+  void lock(uint64_t hash);
+  void unlock(uint64_t hash);
 
   std::array<Stripe, 64> stripes_;
 };
@@ -60,16 +61,16 @@ class ProviderCommands final : public Commands {
 
  private:
   struct Stored {
-    int64_t expires_at_ms = 0;  // of the wall clock: a value may outlive the process; 0 = never
+    int64_t expires_at_ms = 0;  // wall clock, because a value may outlive the process; 0 = never
     bool is_list = false;
     Bytes value;
   };
   Deadline deadline() const { return Deadline::in_ms(timeout_ms_); }
-  // Absent when it has expired.
-  static Result<std::optional<Stored>> stored_in(GetResult found);
-  Result<std::optional<Stored>> load(const CacheKey& key) { return stored_in(provider_->get(key, deadline())); }
+  // Returns nothing if the value is missing or has expired.
+  static Result<std::optional<Stored>> decode(GetResult found);
+  Result<std::optional<Stored>> load(const CacheKey& key) { return decode(provider_->get(key, deadline())); }
   Result<void> store(const CacheKey& key, std::string_view value, int64_t expires_at_ms, bool is_list);
-  // Reads the list, changes it, and stores it when it is another then.
+  // Applies a list command, and stores the list if it changed.
   Result<RespValue> change_list(const CacheKey& key, const Words& words);
   Result<ListValue> load_list(const CacheKey& key, int64_t& expires_at_ms);
   Result<void> store_list(const CacheKey& key, const ListValue& list, int64_t expires_at_ms);
@@ -78,7 +79,7 @@ class ProviderCommands final : public Commands {
 
   const std::shared_ptr<CacheProvider> provider_;
   const int64_t timeout_ms_;
-  BusyKeys busy_;
+  KeyLocks key_locks_;
 };
 
 }  // namespace ragfs::openviking

@@ -7,8 +7,8 @@
 namespace ragfs::openviking {
 namespace {
 
-// An engine that lives in a process of its own and knows keys and bytes: what every engine plugin can do.
-TEST(ProviderCommands, EveryEngineGivesThem) {
+// The example plugin runs in a separate process and offers only the operations that every plugin has.
+TEST(ProviderCommands, WorkWithMinimalPlugin) {
   const engine_test::ExampleEngine example;
   ProviderCommands commands(engine::EngineProvider::create(example.config(false)).value(), 10'000);
   ASSERT_TRUE(engine_test::eventually([&] { return commands.ping().has_value(); }));

@@ -5,8 +5,8 @@
 namespace ragfs::openviking {
 namespace {
 
-std::optional<Bytes> value_in(const RespValue& answer) {
-  return answer.is_null() ? std::nullopt : std::optional(answer.text);
+std::optional<Bytes> value_in(const RespValue& reply) {
+  return reply.is_null() ? std::nullopt : std::optional(reply.text);
 }
 
 }  // namespace
@@ -17,18 +17,18 @@ Result<void> RedisCommands::close() {
 }
 
 Result<std::optional<Bytes>> RedisCommands::get(std::string_view key) {
-  const auto answer = client_->call({"GET", key}, redis::Repeat::yes, deadline());
-  if (!answer) return std::unexpected(answer.error());
-  return value_in(*answer);
+  const auto reply = client_->call({"GET", key}, redis::Repeat::yes, deadline());
+  if (!reply) return std::unexpected(reply.error());
+  return value_in(*reply);
 }
 
 Result<std::vector<std::optional<Bytes>>> RedisCommands::get_many(Keys keys) {
   std::vector<Words> commands;
-  for (const std::string_view key : keys) commands.push_back({"MGET", key});  // a list is no value, and no error
+  for (const std::string_view key : keys) commands.push_back({"MGET", key});  // unlike GET, returns null for a list
   std::vector<std::optional<Bytes>> values;
-  for (const auto& answer : client_->call_many(commands, redis::Repeat::yes, deadline())) {
-    if (!answer) return std::unexpected(answer.error());
-    values.push_back(answer->items.empty() ? std::nullopt : value_in(answer->items[0]));
+  for (const auto& reply : client_->call_many(commands, redis::Repeat::yes, deadline())) {
+    if (!reply) return std::unexpected(reply.error());
+    values.push_back(reply->items.empty() ? std::nullopt : value_in(reply->items[0]));
   }
   return values;
 }
@@ -42,16 +42,16 @@ Result<bool> RedisCommands::set(std::string_view key, std::string_view value, co
   } else if (rule.ttl_ms > 0) {
     words.insert(words.end(), {"PX", ttl});
   }
-  const auto answer = client_->call(words, redis::Repeat::no, deadline());
-  if (!answer) return std::unexpected(answer.error());
-  return !answer->is_null();
+  const auto reply = client_->call(words, redis::Repeat::no, deadline());
+  if (!reply) return std::unexpected(reply.error());
+  return !reply->is_null();
 }
 
 Result<void> RedisCommands::set_many(Entries entries) {
   std::vector<Words> commands;
   for (const auto& [key, value] : entries) commands.push_back({"SET", key, value});
-  for (const auto& answer : client_->call_many(commands, redis::Repeat::no, deadline())) {
-    if (!answer) return std::unexpected(answer.error());
+  for (const auto& reply : client_->call_many(commands, redis::Repeat::no, deadline())) {
+    if (!reply) return std::unexpected(reply.error());
   }
   return {};
 }
@@ -60,9 +60,9 @@ Result<uint64_t> RedisCommands::erase(Keys keys) {
   std::vector<Words> commands;
   for (const std::string_view key : keys) commands.push_back({"DEL", key});
   uint64_t removed = 0;
-  for (const auto& answer : client_->call_many(commands, redis::Repeat::yes, deadline())) {
-    if (!answer) return std::unexpected(answer.error());
-    removed += static_cast<uint64_t>(answer->integer);
+  for (const auto& reply : client_->call_many(commands, redis::Repeat::yes, deadline())) {
+    if (!reply) return std::unexpected(reply.error());
+    removed += static_cast<uint64_t>(reply->integer);
   }
   return removed;
 }

@@ -1,7 +1,7 @@
-// RedisCommands: the commands as Redis has them, under the keys that OpenViking gives.
+// RedisCommands: implements Commands by sending them to Redis with unchanged keys.
 //
-// With the keys and values of OpenViking's own Redis provider: processes that use it and processes that use this
-// library share one cache. Thread-safety: all methods may be called from any thread.
+// Keys and values equal those of OpenViking's built-in Redis provider, so processes with either can share a cache.
+// Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <memory>

@@ -12,7 +12,7 @@
 namespace ragfs::openviking {
 namespace {
 
-constexpr size_t kShownDigits = 12;
+constexpr size_t kShortOidDigits = 12;
 
 bool is_at_or_below(std::string_view path, std::string_view top) {
   return path.starts_with(top) && (path.size() == top.size() || path[top.size()] == '/');
@@ -22,9 +22,11 @@ std::string tree_path(const std::string& account, std::string_view path) {
   return fmt::format("/local/{}{}{}", account, path.empty() ? "" : "/", path);
 }
 
-std::unexpected<Raised> tree_failed(const Raised& error) { return raise("RuntimeError", "vfs: " + error.message); }
+std::unexpected<ClientError> vfs_error(const ClientError& error) {
+  return fail_with("RuntimeError", "vfs: " + error.message);
+}
 
-// Path and what became of it, in the order of the paths.
+// Returns each changed path with "added", "modified" or "deleted", sorted by path.
 std::vector<std::pair<std::string, std::string>> differences(const GitFiles& before, const GitFiles& after) {
   std::vector<std::pair<std::string, std::string>> out;
   for (const auto& [path, oid] : after) {
@@ -39,13 +41,14 @@ std::vector<std::pair<std::string, std::string>> differences(const GitFiles& bef
   return out;
 }
 
-GitAuthor now_by(GitAuthor author) {
+GitAuthor with_current_time(GitAuthor author) {
   author.time_seconds = Clock::system().wall_ns() / kNsPerSec;
   return author;
 }
 
-// The files of a commit below a directory of it; none for no commit.
-Answer<GitFiles> files_of(const GitStore& store, const std::optional<GitCommit>& commit, const std::string& directory) {
+// Returns the files below `directory` in `commit`. The result is empty if either does not exist.
+ClientResult<GitFiles> files_of(const GitStore& store, const std::optional<GitCommit>& commit,
+                                const std::string& directory) {
   if (!commit) return GitFiles();
   auto files = store.files(commit->tree, directory);
   if (!files) return std::unexpected(std::move(files.error()));
@@ -54,12 +57,13 @@ Answer<GitFiles> files_of(const GitStore& store, const std::optional<GitCommit>&
 
 }  // namespace
 
-Answer<std::set<std::string>> GitSnapshots::list_files(const Context& ctx, const std::vector<std::string>& paths) {
+ClientResult<std::set<std::string>> GitSnapshots::list_files(const Context& ctx,
+                                                             const std::vector<std::string>& paths) {
   std::set<std::string> files;
   for (const std::string& path : paths) {
     const std::string top = tree_path(ctx.account, path);
     const auto info = client_.reader().stat(ctx, top);
-    if (!info && (path.empty() || info.error().type != "AGFSNotFoundError")) return tree_failed(info.error());
+    if (!info && (path.empty() || info.error().type != "AGFSNotFoundError")) return vfs_error(info.error());
     if (!info || !info->is_dir()) {
       files.insert(path);
       continue;
@@ -67,7 +71,7 @@ Answer<std::set<std::string>> GitSnapshots::list_files(const Context& ctx, const
     TreeQuery query;
     query.options.show_hidden = true;
     const auto entries = client_.reader().tree(ctx, top, query);
-    if (!entries) return tree_failed(entries.error());
+    if (!entries) return vfs_error(entries.error());
     for (const TreeEntry& entry : *entries) {
       if (!entry.info.is_dir()) files.insert(path.empty() ? entry.rel_path : path + "/" + entry.rel_path);
     }
@@ -75,12 +79,12 @@ Answer<std::set<std::string>> GitSnapshots::list_files(const Context& ctx, const
   return files;
 }
 
-Answer<uint64_t> GitSnapshots::collect(GitStore& store, const CommitRequest& request, const GitFiles& known,
-                                       GitFiles& into) {
+ClientResult<uint64_t> GitSnapshots::collect(GitStore& store, const CommitRequest& request, const GitFiles& known,
+                                             GitFiles& out) {
   Context ctx;
   ctx.account = request.account;
   const auto rules = client_.reader().read(ctx, tree_path(request.account, SnapshotFilter::kIgnoreFile), 0, 0);
-  if (!rules && rules.error().type != "AGFSNotFoundError") return tree_failed(rules.error());
+  if (!rules && rules.error().type != "AGFSNotFoundError") return vfs_error(rules.error());
   const auto filter = SnapshotFilter::parse(rules ? rules->view() : "");
   if (!filter) return std::unexpected(filter.error());
   const auto files = list_files(ctx, request.paths.value_or(std::vector<std::string>{""}));
@@ -95,17 +99,17 @@ Answer<uint64_t> GitSnapshots::collect(GitStore& store, const CommitRequest& req
     }
     const auto bytes = client_.reader().read(ctx, tree_path(request.account, file), 0, 0);
     if (!bytes && bytes.error().type == "AGFSNotFoundError") continue;
-    if (!bytes) return tree_failed(bytes.error());
+    if (!bytes) return vfs_error(bytes.error());
     auto oid = GitStore::hash(bytes->view());
     const auto old = known.find(file);
     if (oid && (old == known.end() || old->second != *oid)) oid = store.write_file(bytes->view());
     if (!oid) return std::unexpected(std::move(oid.error()));
-    into[file] = std::move(*oid);
+    out[file] = std::move(*oid);
   }
   return ignored;
 }
 
-Answer<CommitResult> GitSnapshots::commit(CommitRequest request) {
+ClientResult<CommitResult> GitSnapshots::commit(CommitRequest request) {
   for (const std::string& path : request.paths.value_or(std::vector<std::string>())) {
     if (auto valid = check_git_path(path, "invalid path", "path"); !valid) return std::unexpected(valid.error());
   }
@@ -136,7 +140,8 @@ Answer<CommitResult> GitSnapshots::commit(CommitRequest request) {
   result.changed = differences(*before, after).size();
   result.oid = head->value_or(Oid(40, '0'));
   if (result.changed == 0) return result;
-  auto created = store.advance(request.branch, *head, after, now_by(std::move(request.author)), request.message);
+  auto created =
+      store.advance(request.branch, *head, after, with_current_time(std::move(request.author)), request.message);
   if (!created) return std::unexpected(std::move(created.error()));
   result.created = true;
   result.oid = std::move(*created);
@@ -145,46 +150,47 @@ Answer<CommitResult> GitSnapshots::commit(CommitRequest request) {
 
 void GitSnapshots::write_back(const Context& ctx, const std::string& account, GitStore& store, RestoreResult& result) {
   using Files = std::vector<std::pair<std::string, Oid>>;
-  // Gives what could not be written.
+  // Returns the files that could not be written.
   const auto write = [&](Files files) {
-    Files left;
+    Files failed;
     result.failed_writes.clear();
     for (auto& file : files) {
       const auto content = store.read_file(file.second, std::nullopt);
       const std::string path = tree_path(account, file.first);
-      auto done =
-          content ? client_.writer().write(ctx, path, *content) : Answer<uint64_t>(std::unexpected(content.error()));
-      if (!done) result.failed_writes.emplace_back(file.first, "vfs: " + done.error().message);
-      (done ? result.written : left).push_back(std::move(file));
+      auto status = content ? client_.writer().write(ctx, path, *content)
+                            : ClientResult<uint64_t>(std::unexpected(content.error()));
+      if (!status) result.failed_writes.emplace_back(file.first, "vfs: " + status.error().message);
+      (status ? result.written : failed).push_back(std::move(file));
     }
-    return left;
+    return failed;
   };
-  Files left = write(std::exchange(result.written, {}));
+  Files failed = write(std::exchange(result.written, {}));
   const auto is_dir = [&](const std::string& path) {
-    const auto there = client_.reader().stat(ctx, path);
-    return there && there->is_dir();
+    const auto info = client_.reader().stat(ctx, path);
+    return info && info->is_dir();
   };
   std::vector<std::string> deleted;
   for (std::string& file : result.deleted) {
-    const auto done = client_.writer().remove(ctx, tree_path(account, file), false);
-    if (!done && done.error().type != "AGFSNotFoundError" && done.error().type != "AGFSNotADirectoryError") {
-      result.failed_deletes.emplace_back(file, "vfs: " + done.error().message);
+    const auto status = client_.writer().remove(ctx, tree_path(account, file), false);
+    if (!status && status.error().type != "AGFSNotFoundError" && status.error().type != "AGFSNotADirectoryError") {
+      result.failed_deletes.emplace_back(file, "vfs: " + status.error().message);
       continue;
     }
-    // Directories that held nothing else go too, but not a file that has taken the place of one.
+    // Also remove ancestors that are now empty, unless a restored file has replaced one.
     for (size_t slash = file.rfind('/'); slash != std::string::npos; slash = file.rfind('/', slash - 1)) {
-      const std::string above = tree_path(account, file.substr(0, slash));
-      if (!is_dir(above) || !client_.writer().remove(ctx, above, false) || slash == 0) break;
+      const std::string parent = tree_path(account, file.substr(0, slash));
+      if (!is_dir(parent) || !client_.writer().remove(ctx, parent, false) || slash == 0) break;
     }
     deleted.push_back(std::move(file));
   }
   result.deleted = std::move(deleted);
-  // Where a directory was there is to be a file, or the other way round: what was in the way is gone now.
-  (void)write(std::move(left));
+  // Retry the failed writes. A file or directory that blocked them may have been deleted above.
+  (void)write(std::move(failed));
   std::ranges::sort(result.written);
 }
 
-Answer<void> GitSnapshots::check_unlocked(const Context& ctx, const std::string& account, const RestoreResult& result) {
+ClientResult<void> GitSnapshots::check_unlocked(const Context& ctx, const std::string& account,
+                                                const RestoreResult& result) {
   if (!ctx.lease_ref.empty() || ctx.disable_auto_pathlock) return {};
   std::vector<std::string> files = result.deleted;
   for (const auto& [file, oid] : result.written) files.push_back(file);
@@ -192,37 +198,37 @@ Answer<void> GitSnapshots::check_unlocked(const Context& ctx, const std::string&
     const std::string path = tree_path(account, file);
     // If the check fails, the write reports the error.
     if (!client_.locks().leases().is_locked(path).value_or(false)) continue;
-    return raise("LockAcquisitionError", fmt::format("{} is locked; nothing was restored. Try again later", path));
+    return fail_with("LockAcquisitionError", fmt::format("{} is locked; nothing was restored. Try again later", path));
   }
   return {};
 }
 
-Answer<RestoreResult> GitSnapshots::plan(const GitStore& store, const GitCommit& parent, const GitCommit& source,
-                                         const std::string& directory) {
-  const auto wanted = store.files(source.tree, directory);
-  if (!wanted) return std::unexpected(wanted.error());
-  if (!*wanted) {
-    return raise("AGFSNotFoundError",
-                 fmt::format("project_dir \"{}\" not found as a subtree in commit {}", directory, source.oid));
+ClientResult<RestoreResult> GitSnapshots::plan(const GitStore& store, const GitCommit& parent, const GitCommit& source,
+                                               const std::string& directory) {
+  const auto source_files = store.files(source.tree, directory);
+  if (!source_files) return std::unexpected(source_files.error());
+  if (!*source_files) {
+    return fail_with("AGFSNotFoundError",
+                     fmt::format("project_dir \"{}\" not found as a subtree in commit {}", directory, source.oid));
   }
-  const auto there = files_of(store, parent, directory);
-  if (!there) return std::unexpected(there.error());
+  const auto head_files = files_of(store, parent, directory);
+  if (!head_files) return std::unexpected(head_files.error());
   RestoreResult result{.head = parent.oid, .source = source.oid};
-  for (const auto& [path, oid] : **wanted) {
-    const auto old = there->find(path);
-    if (old != there->end() && old->second == oid) {
+  for (const auto& [path, oid] : **source_files) {
+    const auto old = head_files->find(path);
+    if (old != head_files->end() && old->second == oid) {
       result.unchanged.push_back(path);
     } else {
       result.written.emplace_back(path, oid);
     }
   }
-  for (const auto& [path, oid] : *there) {
-    if (!(*wanted)->contains(path)) result.deleted.push_back(path);
+  for (const auto& [path, oid] : *head_files) {
+    if (!(*source_files)->contains(path)) result.deleted.push_back(path);
   }
   return result;
 }
 
-Answer<RestoreResult> GitSnapshots::restore(const Context& ctx, const RestoreRequest& request) {
+ClientResult<RestoreResult> GitSnapshots::restore(const Context& ctx, const RestoreRequest& request) {
   const std::string directory = request.directory.value_or("");
   if (request.directory) {
     if (auto valid = check_git_path(directory, "invalid project_dir", "project_dir"); !valid) {
@@ -251,20 +257,21 @@ Answer<RestoreResult> GitSnapshots::restore(const Context& ctx, const RestoreReq
     path.insert(0, prefix);
     files->erase(path);
   }
-  if (auto free = check_unlocked(ctx, request.account, result); !free) return std::unexpected(std::move(free.error()));
+  if (auto unlocked = check_unlocked(ctx, request.account, result); !unlocked)
+    return std::unexpected(std::move(unlocked.error()));
   const std::string message = request.message.value_or(fmt::format(
-      "restore {} from {}", directory.empty() ? "full tree" : directory, source->oid.substr(0, kShownDigits)));
-  auto created = store.advance(request.branch, parent->oid, *files, now_by(request.author), message);
+      "restore {} from {}", directory.empty() ? "full tree" : directory, source->oid.substr(0, kShortOidDigits)));
+  auto created = store.advance(request.branch, parent->oid, *files, with_current_time(request.author), message);
   if (!created) return std::unexpected(std::move(created.error()));
   result.created = std::move(*created);
-  Context writes = ctx;
-  writes.account = request.account;
-  write_back(writes, request.account, store, result);
+  Context write_ctx = ctx;
+  write_ctx.account = request.account;
+  write_back(write_ctx, request.account, store, result);
   return result;
 }
 
-Answer<std::vector<GitCommit>> GitSnapshots::log(const std::string& account, const std::string& branch, uint64_t limit,
-                                                 const std::vector<std::string>& paths) const {
+ClientResult<std::vector<GitCommit>> GitSnapshots::log(const std::string& account, const std::string& branch,
+                                                       uint64_t limit, const std::vector<std::string>& paths) const {
   for (const std::string& path : paths) {
     if (auto valid = check_git_path(path, "invalid path", "path"); !valid) return std::unexpected(valid.error());
   }
@@ -273,8 +280,8 @@ Answer<std::vector<GitCommit>> GitSnapshots::log(const std::string& account, con
   const GitStore& store = **opened;
   const auto head = store.head(branch);
   if (!head) return std::unexpected(head.error());
-  // What a commit has at each of the paths.
-  const auto entries = [&](const std::optional<GitCommit>& commit) -> Answer<std::vector<Oid>> {
+  // Returns the object ID that a commit has at each of the paths.
+  const auto entries = [&](const std::optional<GitCommit>& commit) -> ClientResult<std::vector<Oid>> {
     std::vector<Oid> oids;
     for (const std::string& path : paths) {
       const auto entry = commit ? store.find(commit->tree, path) : std::optional<GitStore::Entry>();
@@ -290,24 +297,24 @@ Answer<std::vector<GitCommit>> GitSnapshots::log(const std::string& account, con
     std::optional<GitCommit> parent;
     next.reset();
     if (!commit->parents.empty()) next = commit->parents.front();
-    bool is_wanted = paths.empty();
-    if (!is_wanted) {
+    bool is_relevant = paths.empty();
+    if (!is_relevant) {
       if (next) {
         auto before = store.commit(*next);
         if (!before) return std::unexpected(std::move(before.error()));
         parent = std::move(*before);
       }
-      const auto now = entries(*commit);
+      const auto current = entries(*commit);
       const auto old = entries(parent);
-      if (!now || !old) return std::unexpected(now ? old.error() : now.error());
-      is_wanted = *now != *old;
+      if (!current || !old) return std::unexpected(current ? old.error() : current.error());
+      is_relevant = *current != *old;
     }
-    if (is_wanted) out.push_back(std::move(*commit));
+    if (is_relevant) out.push_back(std::move(*commit));
   }
   return out;
 }
 
-Answer<std::vector<std::pair<std::string, std::string>>> GitSnapshots::diff(
+ClientResult<std::vector<std::pair<std::string, std::string>>> GitSnapshots::diff(
     const std::string& account, const std::optional<std::string>& base, const std::string& head,
     const std::vector<std::string>& directories) const {
   for (const std::string& path : directories) {
@@ -325,12 +332,12 @@ Answer<std::vector<std::pair<std::string, std::string>>> GitSnapshots::diff(
   const auto after = store.resolve(head);
   if (!after) return std::unexpected(after.error());
   std::vector<std::pair<std::string, std::string>> out;
-  std::set<std::string> seen;  // a directory may lie in another one
+  std::set<std::string> seen;  // the directories may be nested
   for (const std::string& directory : directories) {
     const auto old = files_of(store, before, directory);
-    const auto now = files_of(store, *after, directory);
-    if (!old || !now) return std::unexpected(old ? now.error() : old.error());
-    for (auto& [path, change] : differences(*old, *now)) {
+    const auto current = files_of(store, *after, directory);
+    if (!old || !current) return std::unexpected(old ? current.error() : old.error());
+    for (auto& [path, change] : differences(*old, *current)) {
       path.insert(0, directory + "/");
       if (seen.insert(path).second) out.emplace_back(std::move(path), std::move(change));
     }

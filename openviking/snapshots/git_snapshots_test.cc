@@ -14,7 +14,7 @@ namespace {
 
 const std::string kBranch = "main";
 
-// The files of the account "acme", and their snapshots in a directory.
+// Provides files of the account "acme" and a snapshot store in a temporary directory.
 class GitSnapshotsTest : public testing::Test {
  protected:
   void SetUp() override {
@@ -30,7 +30,9 @@ class GitSnapshotsTest : public testing::Test {
     const auto bytes = client_->reader().read(Context(), "/local/acme/" + path, 0, 0);
     return bytes ? bytes->str() : bytes.error().type;
   }
-  Answer<CommitResult> commit() { return git_->commit({"acme", kBranch, "message", {"N", "n@e", 0}, std::nullopt}); }
+  ClientResult<CommitResult> commit() {
+    return git_->commit({"acme", kBranch, "message", {"N", "n@e", 0}, std::nullopt});
+  }
   size_t commits() const {
     const auto log = git_->log("acme", kBranch, 100, {});
     return log ? log->size() : 0;
@@ -42,10 +44,10 @@ class GitSnapshotsTest : public testing::Test {
   std::optional<GitSnapshots> git_;
 };
 
-TEST_F(GitSnapshotsTest, HistoryGoesOnAfterGitHasPackedTheBranches) {
+TEST_F(GitSnapshotsTest, ReadsPackedRefs) {
   put("a.md", "one");
   ASSERT_TRUE(commit().has_value());
-  std::ofstream(dir_ / "acme/HEAD") << "ref: refs/heads/main\n";  // git wants one
+  std::ofstream(dir_ / "acme/HEAD") << "ref: refs/heads/main\n";  // git requires a HEAD
   ASSERT_EQ(redis_test::run_program({"git", "--git-dir=" + (dir_ / "acme"), "pack-refs", "--all"}), 0);
   ASSERT_FALSE(std::filesystem::exists(ref()));
   EXPECT_EQ(commits(), 1U);
@@ -54,7 +56,7 @@ TEST_F(GitSnapshotsTest, HistoryGoesOnAfterGitHasPackedTheBranches) {
   EXPECT_EQ(commits(), 2U);
 }
 
-TEST_F(GitSnapshotsTest, BranchThatCannotBeReadIsNotTakenForNone) {
+TEST_F(GitSnapshotsTest, UnreadableBranchIsAnError) {
   put("a.md", "one");
   ASSERT_TRUE(commit().has_value());
   FaultyFiles files;
@@ -62,16 +64,16 @@ TEST_F(GitSnapshotsTest, BranchThatCannotBeReadIsNotTakenForNone) {
   const auto store = GitStore::open(dir_.path(), "acme", files);
   ASSERT_TRUE(store.has_value());
   EXPECT_FALSE((*store)->branch(kBranch).has_value());
-  EXPECT_TRUE((*store)->branch(kBranch).has_value()) << "the fault is over";
+  EXPECT_TRUE((*store)->branch(kBranch).has_value()) << "the fault is injected only once";
 
-  std::filesystem::resize_file(ref(), 0);  // as a power cut may leave it
+  std::filesystem::resize_file(ref(), 0);  // simulates a power failure
   put("a.md", "two");
-  const auto refused = commit();
-  ASSERT_FALSE(refused.has_value());
-  EXPECT_NE(refused.error().message.find("invalid oid in ref file"), std::string::npos) << refused.error().message;
+  const auto result = commit();
+  ASSERT_FALSE(result.has_value());
+  EXPECT_NE(result.error().message.find("invalid oid in ref file"), std::string::npos) << result.error().message;
 }
 
-TEST_F(GitSnapshotsTest, BranchMovesOnlyToWhatIsOnTheDisk) {
+TEST_F(GitSnapshotsTest, BranchDoesNotMoveIfSyncFails) {
   put("a.md", "one");
   ASSERT_TRUE(commit().has_value());
   FaultyFiles files;
@@ -109,9 +111,9 @@ TEST_F(GitSnapshotsTest, RestoreTurnsADirectoryIntoAFileAndBack) {
   EXPECT_EQ(get("notes/a.md"), "in a directory");
 
   ASSERT_TRUE(client_->writer().remove(Context(), "/local/acme/notes", true).has_value());
-  const auto to_free_place = restore(file->oid);
-  ASSERT_TRUE(to_free_place.has_value());
-  EXPECT_TRUE(to_free_place->failed_deletes.empty());
+  const auto to_missing_path = restore(file->oid);
+  ASSERT_TRUE(to_missing_path.has_value());
+  EXPECT_TRUE(to_missing_path->failed_deletes.empty());
   EXPECT_EQ(get("notes"), "a file");
 }
 

@@ -15,9 +15,9 @@ namespace {
 
 constexpr std::array<std::string_view, 5> kWorkAreas = {"temp", "_system", "tasks", "queue", "upload"};
 
-std::unexpected<Raised> invalid_ignore_file(std::string_view reason) {
-  return raise("AGFSInvalidOperationError",
-               fmt::format("invalid ignore file {}: {}", SnapshotFilter::kIgnoreFile, reason));
+std::unexpected<ClientError> invalid_ignore_file(std::string_view reason) {
+  return fail_with("AGFSInvalidOperationError",
+                   fmt::format("invalid ignore file {}: {}", SnapshotFilter::kIgnoreFile, reason));
 }
 
 std::string_view strip_whitespace(std::string_view line) {
@@ -39,10 +39,10 @@ std::string glob_of_rule(std::string_view rule) {
 
 }  // namespace
 
-Answer<SnapshotFilter> SnapshotFilter::parse(std::string_view text) {
+ClientResult<SnapshotFilter> SnapshotFilter::parse(std::string_view text) {
   if (text.size() > kMaxIgnoreFileBytes) {
-    return raise("AGFSInvalidOperationError", fmt::format("ignore file too large: {} is {} bytes, limit {} bytes",
-                                                          kIgnoreFile, text.size(), kMaxIgnoreFileBytes));
+    return fail_with("AGFSInvalidOperationError", fmt::format("ignore file too large: {} is {} bytes, limit {} bytes",
+                                                              kIgnoreFile, text.size(), kMaxIgnoreFileBytes));
   }
   if (!is_valid_utf8(text)) return invalid_ignore_file("must be UTF-8");
   if (text.starts_with("\xEF\xBB\xBF")) text.remove_prefix(3);  // byte order mark

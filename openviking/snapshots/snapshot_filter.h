@@ -7,7 +7,7 @@
 #include <string_view>
 #include <vector>
 
-#include "openviking/client/answer.h"
+#include "openviking/client/client_error.h"
 #include "ragfs/fs/glob_pattern.h"
 
 namespace ragfs::openviking {
@@ -19,7 +19,7 @@ class SnapshotFilter {
 
   // Parses the contents of .ovgitignore. Unlike git, it rejects an invalid rule, because skipping the rule could put
   // secrets into a snapshot. Errors: AGFSInvalidOperationError.
-  static Answer<SnapshotFilter> parse(std::string_view text);
+  static ClientResult<SnapshotFilter> parse(std::string_view text);
 
   // True for work areas, lock files and derived data such as abstracts and vector indexes.
   static bool is_built_in_exclusion(std::string_view file);

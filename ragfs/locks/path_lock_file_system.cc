@@ -40,89 +40,89 @@ Result<PathLocks::Guard> PathLockFileSystem::hold_lock_files(const Context& ctx,
     auto parent = inner_->stat(ctx, request.path.parent());
     if (!parent && parent.error().code != ErrorCode::not_found) return std::unexpected(std::move(parent.error()));
   }
-  Result<PathLocks::Guard> held = locks_->hold(requests, config_.timeout_ms, make_parents);
-  if (held || held.error().code != ErrorCode::not_found) return held;
+  Result<PathLocks::Guard> guard = locks_->hold(requests, config_.timeout_ms, make_parents);
+  if (guard || guard.error().code != ErrorCode::not_found) return guard;
   // A parent is missing or is a file. Name the caller's path instead of the lock file.
   for (const PathLockRequest& request : requests) {
     const auto parent = inner_->stat(ctx, request.path.parent());
     if (parent && parent->is_dir()) continue;
     return fail(parent ? ErrorCode::not_a_directory : parent.error().code, std::string(request.path.text()));
   }
-  return held;
+  return guard;
 }
 
 FlaggedResult<void> PathLockFileSystem::create(const Context& ctx, PathView path) {
-  Result<PathLocks::Guard> held = lock_exact(ctx, path);
-  if (!held) return std::unexpected(std::move(held.error()));
+  Result<PathLocks::Guard> guard = lock_exact(ctx, path);
+  if (!guard) return std::unexpected(std::move(guard.error()));
   return inner_->create(ctx, path);
 }
 
 FlaggedResult<void> PathLockFileSystem::remove(const Context& ctx, PathView path) {
-  Result<PathLocks::Guard> held = lock_exact(ctx, path);
-  if (!held) return std::unexpected(std::move(held.error()));
+  Result<PathLocks::Guard> guard = lock_exact(ctx, path);
+  if (!guard) return std::unexpected(std::move(guard.error()));
   return locks_->remove(*inner_, ctx, path, false);
 }
 
 FlaggedResult<void> PathLockFileSystem::remove_all(const Context& ctx, PathView path) {
-  Result<PathLocks::Guard> held = lock(ctx, {{path, PathLockKind::subtree}});
-  if (!held) return std::unexpected(std::move(held.error()));
+  Result<PathLocks::Guard> guard = lock(ctx, {{path, PathLockKind::subtree}});
+  if (!guard) return std::unexpected(std::move(guard.error()));
   return locks_->remove(*inner_, ctx, path, true);
 }
 
 Result<WriteResult> PathLockFileSystem::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                                               WriteFlag flag) {
-  Result<PathLocks::Guard> held = lock_exact(ctx, path);
-  if (!held) return std::unexpected(std::move(held.error()));
+  Result<PathLocks::Guard> guard = lock_exact(ctx, path);
+  if (!guard) return std::unexpected(std::move(guard.error()));
   return inner_->write(ctx, path, data, offset, flag);
 }
 
 std::vector<Result<WriteResult>> PathLockFileSystem::write_many(const Context& ctx, std::span<const WriteItem> items) {
-  const auto refuse = [&](const Error& error) {
+  const auto fail_all = [&](const Error& error) {
     return std::vector<Result<WriteResult>>(items.size(), Result<WriteResult>(std::unexpected(error)));
   };
-  if (const auto distinct = check_distinct(items); !distinct) return refuse(distinct.error());
+  if (const auto distinct = check_distinct(items); !distinct) return fail_all(distinct.error());
   std::vector<PathLockRequest> requests;
   requests.reserve(items.size());
   for (const WriteItem& item : items) requests.push_back({item.path, PathLockKind::exact});
-  const Result<PathLocks::Guard> held = lock(ctx, std::move(requests));
-  if (!held) return refuse(held.error());
+  const Result<PathLocks::Guard> guard = lock(ctx, std::move(requests));
+  if (!guard) return fail_all(guard.error());
   return inner_->write_many(ctx, items);
 }
 
 FlaggedResult<bool> PathLockFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
                                                           std::string_view replacement) {
-  Result<PathLocks::Guard> held = lock_exact(ctx, path);
-  if (!held) return std::unexpected(std::move(held.error()));
+  Result<PathLocks::Guard> guard = lock_exact(ctx, path);
+  if (!guard) return std::unexpected(std::move(guard.error()));
   return inner_->compare_and_write(ctx, path, expected, replacement);
 }
 
 FlaggedResult<bool> PathLockFileSystem::compare_and_remove(const Context& ctx, PathView path,
                                                            std::string_view expected) {
-  Result<PathLocks::Guard> held = lock_exact(ctx, path);
-  if (!held) return std::unexpected(std::move(held.error()));
+  Result<PathLocks::Guard> guard = lock_exact(ctx, path);
+  if (!guard) return std::unexpected(std::move(guard.error()));
   return inner_->compare_and_remove(ctx, path, expected);
 }
 
 FlaggedResult<void> PathLockFileSystem::truncate(const Context& ctx, PathView path, uint64_t size) {
-  Result<PathLocks::Guard> held = lock_exact(ctx, path);
-  if (!held) return std::unexpected(std::move(held.error()));
+  Result<PathLocks::Guard> guard = lock_exact(ctx, path);
+  if (!guard) return std::unexpected(std::move(guard.error()));
   return inner_->truncate(ctx, path, size);
 }
 
 FlaggedResult<void> PathLockFileSystem::touch(const Context& ctx, PathView path) {
-  Result<PathLocks::Guard> held = lock_exact(ctx, path);
-  if (!held) return std::unexpected(std::move(held.error()));
+  Result<PathLocks::Guard> guard = lock_exact(ctx, path);
+  if (!guard) return std::unexpected(std::move(guard.error()));
   return inner_->touch(ctx, path);
 }
 
 FlaggedResult<void> PathLockFileSystem::rename(const Context& ctx, PathView from, PathView to) {
   PathLockKind kind = PathLockKind::exact;
   if (!ctx.disable_auto_pathlock) {
-    const Result<FileInfo> moved = inner_->stat(ctx, from);
-    if (moved && moved->is_dir()) kind = PathLockKind::subtree;
+    const Result<FileInfo> source = inner_->stat(ctx, from);
+    if (source && source->is_dir()) kind = PathLockKind::subtree;
   }
-  Result<PathLocks::Guard> held = lock(ctx, {{from, kind}, {to, PathLockKind::exact}});
-  if (!held) return std::unexpected(std::move(held.error()));
+  Result<PathLocks::Guard> guard = lock(ctx, {{from, kind}, {to, PathLockKind::exact}});
+  if (!guard) return std::unexpected(std::move(guard.error()));
   auto removal = locks_->begin_removal(from);
   if (!removal) return std::unexpected(std::move(removal.error()));
   FlaggedResult<void> renamed = inner_->rename(ctx, from, to);
@@ -131,8 +131,8 @@ FlaggedResult<void> PathLockFileSystem::rename(const Context& ctx, PathView from
 }
 
 FlaggedResult<void> PathLockFileSystem::replace(const Context& ctx, PathView from, PathView to) {
-  Result<PathLocks::Guard> held = lock(ctx, {{from, PathLockKind::exact}, {to, PathLockKind::exact}});
-  if (!held) return std::unexpected(std::move(held.error()));
+  Result<PathLocks::Guard> guard = lock(ctx, {{from, PathLockKind::exact}, {to, PathLockKind::exact}});
+  if (!guard) return std::unexpected(std::move(guard.error()));
   return inner_->replace(ctx, from, to);
 }
 
@@ -140,8 +140,8 @@ std::vector<Result<WriteResult>> PathLockFileSystem::copy_many(const Context& ct
   std::vector<PathLockRequest> requests;
   requests.reserve(items.size());
   for (const CopyItem& item : items) requests.push_back({item.to, PathLockKind::exact});
-  const Result<PathLocks::Guard> held = lock(ctx, std::move(requests), true);
-  if (!held) return {items.size(), Result<WriteResult>(std::unexpected(held.error()))};
+  const Result<PathLocks::Guard> guard = lock(ctx, std::move(requests), true);
+  if (!guard) return {items.size(), Result<WriteResult>(std::unexpected(guard.error()))};
   return inner_->copy_many(ctx, items);
 }
 
@@ -152,8 +152,8 @@ Result<WriteResult> PathLockFileSystem::copy(const Context& ctx, PathView from, 
     if (!source) return std::unexpected(std::move(source.error()));
     if (source->is_dir()) return fail(ErrorCode::is_a_directory, std::string(from.text()));
   }
-  Result<PathLocks::Guard> held = lock(ctx, {{to, PathLockKind::exact}}, true);
-  if (!held) return std::unexpected(std::move(held.error()));
+  Result<PathLocks::Guard> guard = lock(ctx, {{to, PathLockKind::exact}}, true);
+  if (!guard) return std::unexpected(std::move(guard.error()));
   return inner_->copy(ctx, from, to);
 }
 

@@ -17,7 +17,7 @@
 namespace ragfs {
 
 struct AutoLockConfig {
-  int64_t timeout_ms = 0;  // how long a mutation waits for its lock; 0 = fails at once
+  int64_t timeout_ms = 0;                                              // maximum wait for a lock; 0 = a single attempt
   std::vector<std::string> skip_prefixes = {"/queue", "/serverinfo"};  // normalised paths that are never locked
 };
 
@@ -25,7 +25,8 @@ class PathLockFileSystem final : public FileSystemWrapper {
  public:
   PathLockFileSystem(std::shared_ptr<FileSystem> inner, std::shared_ptr<PathLocks> locks, AutoLockConfig config = {});
 
-  // Errors also: those of PathLocks::hold() and PathLocks::check_covers().
+  // In addition to the errors of the inner file system, these return those of PathLocks::hold() and
+  // PathLocks::check_covers().
   FlaggedResult<void> create(const Context& ctx, PathView path) override;
   FlaggedResult<void> remove(const Context& ctx, PathView path) override;
   FlaggedResult<void> remove_all(const Context& ctx, PathView path) override;
@@ -43,7 +44,7 @@ class PathLockFileSystem final : public FileSystemWrapper {
   std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items) override;
 
  private:
-  // The lock of one mutation; empty where none is needed.
+  // Acquires the locks of one mutation. Returns an empty Guard if no lock is needed.
   Result<PathLocks::Guard> lock(const Context& ctx, std::vector<PathLockRequest> requests, bool make_parents = false);
   Result<PathLocks::Guard> lock_exact(const Context& ctx, PathView path) {
     return lock(ctx, {{path, PathLockKind::exact}});

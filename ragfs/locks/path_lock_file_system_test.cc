@@ -21,15 +21,15 @@ class PathLockFileSystemTest : public ::testing::Test {
   PathLockFileSystem fs{inner, locks};
 };
 
-TEST_F(PathLockFileSystemTest, MutationsMeetForeignLeasesAndReadsDoNot) {
+TEST_F(PathLockFileSystemTest, LeaseBlocksMutationsButNotReads) {
   inner->put("/d/f", "x");
   const LeaseRef lease = lease_on("/d", PathLockKind::subtree);
-  const std::string refused = "lock conflict: lock acquire timed out after 0ms";
-  EXPECT_EQ(outcome(fs.create(ctx, at("/d/new"))), refused);
-  EXPECT_EQ(outcome(fs.remove(ctx, at("/d/f"))), refused);
-  EXPECT_EQ(outcome(fs.truncate(ctx, at("/d/f"), 0)), refused);
-  EXPECT_EQ(outcome(fs.remove_all(ctx, at("/d"))), refused);
-  EXPECT_EQ(outcome(fs.rename(ctx, at("/d"), at("/e"))), refused);
+  const std::string conflict = "lock conflict: lock acquire timed out after 0ms";
+  EXPECT_EQ(outcome(fs.create(ctx, at("/d/new"))), conflict);
+  EXPECT_EQ(outcome(fs.remove(ctx, at("/d/f"))), conflict);
+  EXPECT_EQ(outcome(fs.truncate(ctx, at("/d/f"), 0)), conflict);
+  EXPECT_EQ(outcome(fs.remove_all(ctx, at("/d"))), conflict);
+  EXPECT_EQ(outcome(fs.rename(ctx, at("/d"), at("/e"))), conflict);
   EXPECT_FALSE(fs.write(ctx, at("/d/f"), "y", 0, WriteFlag::create));
   EXPECT_TRUE(fs.read(ctx, at("/d/f"), 0, 0));
   EXPECT_TRUE(fs.read_dir(ctx, at("/d")));
@@ -39,7 +39,7 @@ TEST_F(PathLockFileSystemTest, MutationsMeetForeignLeasesAndReadsDoNot) {
   EXPECT_EQ(outcome(fs.remove_all(ctx, at("/d"))), "ok") << "no lock is left";
 }
 
-TEST_F(PathLockFileSystemTest, TheHolderOfALeaseWritesUnderIt) {
+TEST_F(PathLockFileSystemTest, LeaseHolderMayWriteOnlyCoveredPaths) {
   inner->put("/d/f", "x");
   ctx.lease_ref = lease_on("/d", PathLockKind::subtree).lease_ref;
   const std::string prefix = "internal error: lock lease error: invalid lock request: ";
@@ -50,7 +50,7 @@ TEST_F(PathLockFileSystemTest, TheHolderOfALeaseWritesUnderIt) {
   EXPECT_EQ(outcome(fs.create(ctx, at("/d/g"))), prefix + "unknown pathlock lease ref 'forged'");
 }
 
-TEST_F(PathLockFileSystemTest, DisabledInternalAndSkippedPathsTakeNoLock) {
+TEST_F(PathLockFileSystemTest, SkipsInternalFilesSkipPrefixesAndDisabledCalls) {
   inner->put("/queue/q/enqueue", "");
   inner->put("/d/f", "x");
   const LeaseRef root = lease_on("/", PathLockKind::subtree);
@@ -60,7 +60,7 @@ TEST_F(PathLockFileSystemTest, DisabledInternalAndSkippedPathsTakeNoLock) {
   EXPECT_TRUE(fs.write(ctx, at("/d/f"), "y", 0, WriteFlag::create));
 }
 
-TEST_F(PathLockFileSystemTest, ADirectoryMovesUnderItsSubtreeLockAFileUnderAnExactOne) {
+TEST_F(PathLockFileSystemTest, RenameLocksSubtreeOfDirectoryAndExactPathOfFile) {
   inner->put("/d/f", "x");
   inner->put("/e/g", "x");
   const LeaseRef inside = lease_on("/d/f", PathLockKind::exact);

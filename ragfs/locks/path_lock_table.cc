@@ -1,24 +1,27 @@
-// How it works.
+// Algorithm
 //
-// Every acquire gets a ticket. It waits exactly while an earlier ticket that it conflicts with is still in the table,
-// held or waiting; that alone gives the fair order. A ticket in the table is linked into a trie of path components
-// (only nodes with something at or below them exist):
-// - at its own node, into the list of its kind (`exact`, `shared`, `subtree`);
-// - at its own node and every ancestor, into the list `below`.
-// Tickets grow under the table's mutex, so every list is in ticket order, and all questions are answered by a list's
-// front or by an element's predecessor, in O(depth):
-// - exact(p):   an earlier exact or shared at p, an earlier subtree at p or an ancestor;
-// - shared(p):  an earlier exact at p, an earlier subtree at p or an ancestor;
-// - subtree(p): an earlier anything in `below` of p, an earlier subtree at an ancestor.
-// A waiter watches ONE ticket that blocks it. Only when that one leaves (release or timeout) does it look again, and
-// is granted or watches another. A queue of N waiters on one path is thus a chain: a release wakes one of them.
+// Each acquire() draws a ticket (an increasing number). It waits as long as an earlier conflicting ticket, granted or
+// waiting, is in the table. This rule alone gives FIFO order among conflicting requests.
 //
-// acquire_more() joins the ticket of its owner: equal tickets never conflict, and it takes its place in the lists
-// before those who wait since the owner came. Such a group is also blocked by later tickets that are granted already,
-// so it looks through whole lists.
+// Requests are linked into a trie of path components. A node exists only while a request is at or below it. Each
+// request is in:
+// - the list for its kind (`exact`, `shared` or `subtree`) at its own node;
+// - the list `below` at its own node and at every ancestor.
+// Tickets are drawn under the table's mutex, so every list is sorted by ticket. A conflict check therefore needs only
+// the front of a list or the predecessor of an element. A request is blocked by an earlier:
+// - exact(p): exact or shared lock at p, or subtree lock at p or an ancestor;
+// - shared(p): exact lock at p, or subtree lock at p or an ancestor;
+// - subtree(p): request in `below` of p, or subtree lock at an ancestor.
 //
-// Cost: O(depth) for acquire and release (acquire_more: and the requests that are near). Nodes and batches are
-// recycled, so a steady state allocates nothing.
+// A waiter watches only one of its blockers. When that blocker is released or times out, the waiter is checked again
+// and is either granted or assigned another blocker. N waiters on one path form a chain, so a release wakes one thread.
+//
+// acquire_more() reuses the owner's ticket. Equal tickets never conflict, and the new requests are inserted ahead of
+// waiters that arrived after the owner. Later tickets that are already granted also block such a batch, so its conflict
+// check scans whole lists.
+//
+// acquire() and release() cost O(depth); acquire_more() adds the length of the scanned lists. Nodes and batches are
+// recycled, so the steady state does not allocate.
 #include "ragfs/locks/path_lock_table.h"
 
 #include <cassert>
@@ -35,7 +38,7 @@ namespace {
 struct Group;
 struct Node;
 
-// One element of one list.
+// Element of an intrusive doubly linked list.
 struct Link {
   Link* prev = nullptr;
   Link* next = nullptr;
@@ -48,7 +51,7 @@ struct LinkList {
   Link* tail = nullptr;
 
   bool empty() const { return head == nullptr; }
-  // After the last element of `ticket` or an earlier one: at the end, unless the group joined an owner's ticket.
+  // Keeps the list sorted by ticket. This appends, unless the group reuses an owner's ticket.
   void insert(Link& link, uint64_t ticket);
   void remove(Link& link) {
     (link.prev == nullptr ? head : link.prev->next) = link.next;
@@ -56,7 +59,7 @@ struct LinkList {
   }
 };
 
-// One component of a path. Lives while something is at or below it.
+// One path component. Exists while a request is at or below it.
 struct Node {
   Node* parent = nullptr;
   Node* next_in_bucket = nullptr;
@@ -80,16 +83,17 @@ struct Entry {
   std::vector<Link> chain;
 };
 
-// A batch: everything that is granted together.
+// A batch of requests that are granted together.
 struct Group {
   uint64_t ticket = 0;
-  bool joined = false;  // the ticket is an owner's
+  bool joined = false;  // reuses an owner's ticket
   bool granted = false;
   size_t used = 0;             // entries in use; the vector keeps its memory when recycled
   std::vector<Entry> entries;  // never resized while linked
   CondVar wakeup;
 
-  // Those that wait for this group to leave, and the place of this one among those that wait for another.
+  // `watchers` heads the list of groups that wait for this one. The other fields link this group into the list of its
+  // own blocker, `watching`.
   Group* watchers = nullptr;
   Group* watching = nullptr;
   Group* prev_watcher = nullptr;
@@ -105,20 +109,20 @@ void LinkList::insert(Link& link, uint64_t ticket) {
   (before == nullptr ? head : before->next) = &link;
 }
 
-// An earlier ticket at the front of `list`, which is in ticket order.
+// Returns the first group of `list` if its ticket is earlier than `ticket`, otherwise nullptr.
 Group* earlier_front(const LinkList& list, uint64_t ticket) {
   return !list.empty() && list.head->group->ticket < ticket ? list.head->group : nullptr;
 }
 
-// The last of the earlier tickets before `link` in its list.
+// Returns the nearest group before `link` that has an earlier ticket, or nullptr.
 Group* predecessor(const Link& link) {
   const Link* before = link.prev;
   while (before != nullptr && before->group->ticket == link.group->ticket) before = before->prev;
   return before == nullptr ? nullptr : before->group;
 }
 
-// For a group that joined a ticket: one in `list` that is earlier, or granted already.
-Group* in_the_way(const LinkList& list, uint64_t ticket) {
+// For a group that reuses a ticket: returns a group in `list` that is earlier or already granted, or nullptr.
+Group* scan_for_blocker(const LinkList& list, uint64_t ticket) {
   for (const Link* link = list.head; link != nullptr; link = link->next) {
     Group* const group = link->group;
     if (group->ticket < ticket || (group->ticket > ticket && group->granted)) return group;
@@ -130,14 +134,14 @@ Group* blocker_of_joined(const Entry& entry, uint64_t ticket) {
   const Node* own = entry.at.node;
   Group* blocker = nullptr;
   if (entry.kind == PathLockKind::subtree) {
-    blocker = in_the_way(own->below, ticket);
+    blocker = scan_for_blocker(own->below, ticket);
   } else {
-    blocker = in_the_way(own->exact, ticket);
-    if (blocker == nullptr && entry.kind == PathLockKind::exact) blocker = in_the_way(own->shared, ticket);
-    if (blocker == nullptr) blocker = in_the_way(own->subtree, ticket);
+    blocker = scan_for_blocker(own->exact, ticket);
+    if (blocker == nullptr && entry.kind == PathLockKind::exact) blocker = scan_for_blocker(own->shared, ticket);
+    if (blocker == nullptr) blocker = scan_for_blocker(own->subtree, ticket);
   }
   for (const Node* node = own->parent; blocker == nullptr && node != nullptr; node = node->parent) {
-    blocker = in_the_way(node->subtree, ticket);
+    blocker = scan_for_blocker(node->subtree, ticket);
   }
   return blocker;
 }
@@ -148,7 +152,7 @@ Group* blocker_of(const Entry& entry, uint64_t ticket) {
   if (entry.kind == PathLockKind::subtree) {
     blocker = predecessor(entry.chain.back());
   } else {
-    // The direct predecessor first: it leaves last, so the waiter looks again less often.
+    // Prefer the direct predecessor: it is granted last, so the waiter is rechecked less often.
     blocker = entry.kind == PathLockKind::exact ? predecessor(entry.at) : earlier_front(own->exact, ticket);
     if (blocker == nullptr && entry.kind == PathLockKind::exact) blocker = earlier_front(own->shared, ticket);
     if (blocker == nullptr) blocker = earlier_front(own->subtree, ticket);
@@ -184,10 +188,10 @@ void unwatch(Group& waiter) {
   waiter.watching = nullptr;
 }
 
-// The nodes that exist, by parent and name. Recycles nodes. Not synchronised.
+// Hash table of the trie's nodes, keyed by parent and name. Recycles nodes. Not thread-safe.
 class NodeTable {
  public:
-  NodeTable() : buckets_(kFirstBuckets) {}
+  NodeTable() : buckets_(kInitialBuckets) {}
   ~NodeTable() {
     for (Node* node : buckets_) free_chain(node);
     free_chain(free_);
@@ -219,7 +223,7 @@ class NodeTable {
     *at = node.next_in_bucket;
     --count_;
     if (free_count_ >= kMaxFree) {
-      free_chain_of_one(&node);
+      free_node(&node);
       return;
     }
     node.next_in_bucket = free_;
@@ -230,7 +234,7 @@ class NodeTable {
   size_t count() const { return count_; }
 
  private:
-  static constexpr size_t kFirstBuckets = 256;
+  static constexpr size_t kInitialBuckets = 256;
   static constexpr size_t kMaxFree = 1024;
 
   Node*& bucket(uint64_t hash) { return buckets_[hash & (buckets_.size() - 1)]; }
@@ -253,9 +257,9 @@ class NodeTable {
     }
   }
 
-  static void free_chain_of_one(Node* node) { std::unique_ptr<Node> owned(node); }
+  static void free_node(Node* node) { std::unique_ptr<Node> owned(node); }
   static void free_chain(Node* node) {
-    while (node != nullptr) free_chain_of_one(std::exchange(node, node->next_in_bucket));
+    while (node != nullptr) free_node(std::exchange(node, node->next_in_bucket));
   }
 
   Node root_;
@@ -270,7 +274,7 @@ class NodeTable {
 struct PathLockTable::Batch : Group {};
 
 struct PathLockTable::State {
-  explicit State(PathLockLimits wanted) : limits(wanted) {}
+  explicit State(PathLockLimits table_limits) : limits(table_limits) {}
 
   const PathLockLimits limits;
   mutable Mutex mutex;
@@ -280,11 +284,11 @@ struct PathLockTable::State {
   std::vector<std::unique_ptr<Batch>> free_batches RAGFS_GUARDED_BY(mutex);
 
   std::unique_ptr<Batch> take_batch() RAGFS_REQUIRES(mutex);
-  // `ticket` 0 takes a new one.
+  // A `ticket` of 0 draws a new ticket.
   void link(Batch& batch, uint64_t ticket, std::span<const PathLockRequest> requests) RAGFS_REQUIRES(mutex);
   void link_entry(Entry& entry, Group& group, const PathLockRequest& request) RAGFS_REQUIRES(mutex);
-  // Takes the batch out of the table and lets those go that it blocked.
-  void leave(std::unique_ptr<Batch> batch) RAGFS_REQUIRES(mutex);
+  // Removes the batch from the table and grants the waiters that are no longer blocked.
+  void remove_batch(std::unique_ptr<Batch> batch) RAGFS_REQUIRES(mutex);
   void unlink(Batch& batch) RAGFS_REQUIRES(mutex);
   Result<void> wait(Batch& batch, Deadline deadline) RAGFS_REQUIRES(mutex);
 };
@@ -341,7 +345,7 @@ void PathLockTable::State::unlink(Batch& batch) {
   }
 }
 
-void PathLockTable::State::leave(std::unique_ptr<Batch> batch) {
+void PathLockTable::State::remove_batch(std::unique_ptr<Batch> batch) {
   unwatch(*batch);
   unlink(*batch);
   while (batch->watchers != nullptr) {
@@ -395,13 +399,13 @@ Result<PathLockTable::Held> PathLockTable::acquire_with(uint64_t ticket, std::sp
   std::unique_ptr<Batch> batch = state.take_batch();
   state.link(*batch, ticket, requests);
   Group* const blocker = blocker_of(*batch);
-  const uint64_t used_of_bound = blocker == nullptr ? state.counts.held : state.counts.waiting;
-  const uint64_t bound = blocker == nullptr ? state.limits.max_held : state.limits.max_waiting;
-  if (used_of_bound + requests.size() > bound) {
-    state.leave(std::move(batch));
-    ++state.counts.refused_total;
+  const uint64_t in_use = blocker == nullptr ? state.counts.held : state.counts.waiting;
+  const uint64_t limit = blocker == nullptr ? state.limits.max_held : state.limits.max_waiting;
+  if (in_use + requests.size() > limit) {
+    state.remove_batch(std::move(batch));
+    ++state.counts.rejected_total;
     return fail(ErrorCode::would_block,
-                blocker == nullptr ? "too many path locks are held" : "too many requests wait for path locks");
+                blocker == nullptr ? "too many path locks are held" : "too many requests are waiting for path locks");
   }
   if (blocker == nullptr) {
     state.counts.held += requests.size();
@@ -409,14 +413,14 @@ Result<PathLockTable::Held> PathLockTable::acquire_with(uint64_t ticket, std::sp
     return Held(&state, std::move(batch));
   }
   if (deadline.expired()) {
-    state.leave(std::move(batch));
+    state.remove_batch(std::move(batch));
     ++state.counts.timeouts_total;
     return fail(ErrorCode::would_block, "path lock");
   }
   state.counts.waiting += requests.size();
   watch(*batch, *blocker);
   if (Result<void> granted = state.wait(*batch, deadline); !granted) {
-    state.leave(std::move(batch));
+    state.remove_batch(std::move(batch));
     return std::unexpected(std::move(granted.error()));
   }
   return Held(&state, std::move(batch));
@@ -447,7 +451,7 @@ void PathLockTable::Held::release() noexcept {
   if (batch_ == nullptr) return;
   const MutexLock lock(state_->mutex);
   state_->counts.held -= batch_->used;
-  state_->leave(std::move(batch_));
+  state_->remove_batch(std::move(batch_));
 }
 
 }  // namespace ragfs

@@ -1,19 +1,15 @@
-// PathLockTable: hierarchical locks on paths, in memory.
+// PathLockTable: in-memory hierarchical locks on paths, with deadlines. It serves the user-visible path locks and the
+// cache's mutation lock. It does not exclude other processes.
 //
-// For: making operations on one path, or on a subtree, exclude each other, with a deadline. Two users: the file
-// system's user-visible path locks, and the cache's mutation lock. Not for: locks between processes.
+// Conflicts:
+// - exact(p) conflicts with exact(p), shared(p), and subtree locks at or above p.
+// - shared(p) conflicts with exact(p) and subtree locks at or above p.
+// - subtree(p) conflicts with every lock at or below p, and subtree locks above p.
 //
-// Rules. exact(p) excludes exact(p), shared(p) and any subtree(q) with p within q. subtree(p) excludes everything at or
-// below p and any subtree at or above p. shared(p) excludes what exact(p) excludes but other shared(p). Requests are
-// granted in the order of arrival as far as they conflict: a later one never overtakes an earlier one that it conflicts
-// with, so nobody starves; requests that do not conflict never wait for each other. A batch is granted whole or not at
-// all, so there is no hold-and-wait and no deadlock.
-// acquire_more() is for one who holds locks already and asks for more (an exact lock that becomes a subtree lock, a
-// call inside a call): what he holds is not in his way, nor is who waits since he came, for that one may wait for him.
-// This is hold-and-wait: two who ask for each other's locks wait until a deadline. Bounds: at most `max_waiting`
-// requests wait; a request that need not wait is refused past `max_held` held ones (those that waited are granted above
-// it, so max_held + max_waiting bounds the table). Refused means would_block. Thread-safety: all methods may be called
-// from any thread. No lock of the table is held while the caller runs.
+// Conflicting requests are granted in arrival order, so no request starves. Other requests never wait for each other. A
+// batch is granted atomically, so acquire() cannot deadlock.
+//
+// Thread-safety: all methods may be called from any thread. The table's mutex is not held while the caller runs.
 #pragma once
 
 #include <cstdint>
@@ -34,6 +30,8 @@ struct PathLockRequest {
   PathLockKind kind = PathLockKind::exact;
 };
 
+// A request that would exceed a limit fails with would_block. `max_held` applies only to requests that need not wait;
+// waiters are granted even above it.
 struct PathLockLimits {
   size_t max_waiting = 4096;
   size_t max_held = 65536;
@@ -43,7 +41,7 @@ struct PathLockCounts {
   uint64_t held = 0;
   uint64_t waiting = 0;
   uint64_t timeouts_total = 0;
-  uint64_t refused_total = 0;  // bounds reached
+  uint64_t rejected_total = 0;  // requests that exceeded a limit
 };
 
 class PathLockTable {
@@ -52,12 +50,12 @@ class PathLockTable {
 
  public:
   explicit PathLockTable(PathLockLimits limits = {});
-  // Every Held must be gone.
+  // All Held objects must have been released.
   ~PathLockTable();
   PathLockTable(const PathLockTable&) = delete;
   PathLockTable& operator=(const PathLockTable&) = delete;
 
-  // Releases its locks when destroyed. May be released by another thread than the one that acquired it.
+  // Owns granted locks and releases them when destroyed. Any thread may release them.
   class Held {
    public:
     Held() noexcept;
@@ -74,17 +72,20 @@ class PathLockTable {
     std::unique_ptr<Batch> batch_;
   };
 
-  // Waits until all requests can be granted together. The texts are copied. Requests of one batch never conflict with
-  // each other. Errors: timeout at the deadline; would_block past a bound, or at once when the deadline has passed.
+  // Waits until all requests can be granted together. The paths are copied. Requests of one batch never conflict with
+  // each other.
+  // Errors: timeout; would_block if a limit is exceeded, or on a conflict if the deadline has already passed.
   Result<Held> acquire(std::span<const PathLockRequest> requests, Deadline deadline);
-  // The same for who holds `owner`, which must be held for the whole call. What is returned is released on its own, and
-  // may outlive `owner`. Errors: as acquire.
+  // Acquires further locks for the holder of `owner`, for example to widen an exact lock or in a nested call. The
+  // owner's locks do not block the request. Neither do waiters that arrived after the owner, because they may be
+  // waiting for it. Two owners that request each other's locks wait until a deadline.
+  // `owner` must stay held during the call. The result is released separately and may outlive it. Errors: as acquire().
   Result<Held> acquire_more(const Held& owner, std::span<const PathLockRequest> requests, Deadline deadline);
 
   PathLockCounts counts() const;
 
  private:
-  // `ticket` 0 takes a new one.
+  // A `ticket` of 0 draws a new ticket.
   Result<Held> acquire_with(uint64_t ticket, std::span<const PathLockRequest> requests, Deadline deadline);
 
   std::unique_ptr<State> state_;

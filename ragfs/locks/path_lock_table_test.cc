@@ -19,18 +19,18 @@ namespace {
 
 constexpr int64_t kLongMs = 20'000;
 
-PathLockRequest ask(std::string_view path, PathLockKind kind) { return {PathView::from_normal(path), kind}; }
-PathLockRequest exact(std::string_view path) { return ask(path, PathLockKind::exact); }
-PathLockRequest shared(std::string_view path) { return ask(path, PathLockKind::shared); }
-PathLockRequest subtree(std::string_view path) { return ask(path, PathLockKind::subtree); }
+PathLockRequest make_request(std::string_view path, PathLockKind kind) { return {PathView::from_normal(path), kind}; }
+PathLockRequest exact(std::string_view path) { return make_request(path, PathLockKind::exact); }
+PathLockRequest shared(std::string_view path) { return make_request(path, PathLockKind::shared); }
+PathLockRequest subtree(std::string_view path) { return make_request(path, PathLockKind::subtree); }
 
 Result<PathLockTable::Held> acquire(PathLockTable& table, std::vector<PathLockRequest> requests,
                                     Deadline deadline = Deadline::in_ms(kLongMs)) {
   return table.acquire(requests, deadline);
 }
 
-// Granted without waiting?
-bool free_now(PathLockTable& table, std::vector<PathLockRequest> requests) {
+// Whether the requests can be granted without waiting.
+bool can_acquire(PathLockTable& table, std::vector<PathLockRequest> requests) {
   const Result<PathLockTable::Held> held = table.acquire(requests, Deadline::at_ns(0));
   if (!held) {
     EXPECT_EQ(held.error().code, ErrorCode::would_block);
@@ -39,34 +39,34 @@ bool free_now(PathLockTable& table, std::vector<PathLockRequest> requests) {
 }
 
 void wait_for_waiting(const PathLockTable& table, uint64_t count) {
-  const Deadline give_up = Deadline::in_ms(kLongMs);
+  const Deadline deadline = Deadline::in_ms(kLongMs);
   while (table.counts().waiting != count) {
-    ASSERT_FALSE(give_up.expired()) << "waiting: " << table.counts().waiting << ", wanted " << count;
+    ASSERT_FALSE(deadline.expired()) << "waiting: " << table.counts().waiting << ", expected " << count;
     std::this_thread::yield();
   }
 }
 
-// A thread that takes locks, tells the order in which it got them, and keeps them until told to let go.
-class Taker {
+// A thread that acquires locks and holds them until release() is called.
+class LockThread {
  public:
-  Taker(PathLockTable& table, std::vector<PathLockRequest> requests, int64_t timeout_ms = kLongMs)
+  LockThread(PathLockTable& table, std::vector<PathLockRequest> requests, int64_t timeout_ms = kLongMs)
       : thread_([this, &table, requests = std::move(requests), timeout_ms] {
           Result<PathLockTable::Held> held = table.acquire(requests, Deadline::in_ms(timeout_ms));
           const MutexLock lock(mutex_);
           if (!held) error_ = held.error().code;
           done_ = true;
           changed_.notify_all();
-          while (!let_go_) changed_.wait_until(mutex_, Deadline::in_ms(kLongMs));
+          while (!release_requested_) changed_.wait_until(mutex_, Deadline::in_ms(kLongMs));
           if (held) held->release();
         }) {}
-  ~Taker() { let_go(); }
-  Taker(const Taker&) = delete;
-  Taker& operator=(const Taker&) = delete;
+  ~LockThread() { release(); }
+  LockThread(const LockThread&) = delete;
+  LockThread& operator=(const LockThread&) = delete;
 
-  void let_go() {
+  void release() {
     {
       const MutexLock lock(mutex_);
-      let_go_ = true;
+      release_requested_ = true;
       changed_.notify_all();
     }
     if (thread_.joinable()) thread_.join();
@@ -75,7 +75,7 @@ class Taker {
     const MutexLock lock(mutex_);
     return done_;
   }
-  // Waits for the answer; internal = granted.
+  // Waits until acquire() returns. ErrorCode::internal means that the locks were granted.
   ErrorCode wait_done() {
     const MutexLock lock(mutex_);
     while (!done_) EXPECT_TRUE(changed_.wait_until(mutex_, Deadline::in_ms(kLongMs)));
@@ -87,14 +87,14 @@ class Taker {
   Mutex mutex_;
   CondVar changed_;
   bool done_ RAGFS_GUARDED_BY(mutex_) = false;
-  bool let_go_ RAGFS_GUARDED_BY(mutex_) = false;
+  bool release_requested_ RAGFS_GUARDED_BY(mutex_) = false;
   ErrorCode error_ RAGFS_GUARDED_BY(mutex_) = ErrorCode::internal;
   std::thread thread_;
 };
 
 struct Conflict {
   PathLockRequest held;
-  PathLockRequest wanted;
+  PathLockRequest requested;
   bool free;
 };
 
@@ -119,9 +119,9 @@ TEST(PathLockTable, KindsExcludeEachOtherAsDocumented) {
     PathLockTable table;
     Result<PathLockTable::Held> held = acquire(table, {c.held});
     ASSERT_TRUE(held);
-    EXPECT_EQ(free_now(table, {c.wanted}), c.free) << c.held.path.text() << " then " << c.wanted.path.text();
+    EXPECT_EQ(can_acquire(table, {c.requested}), c.free) << c.held.path.text() << " then " << c.requested.path.text();
     held->release();
-    EXPECT_TRUE(free_now(table, {c.wanted}));
+    EXPECT_TRUE(can_acquire(table, {c.requested}));
     EXPECT_EQ(table.counts().held, 0U);
   }
 }
@@ -132,10 +132,10 @@ TEST(PathLockTable, RequestsOfOneBatchDoNotConflict) {
       acquire(table, {subtree("/a"), exact("/a/b"), shared("/a/b"), exact("/a"), exact("/a"), subtree("/")});
   ASSERT_TRUE(held);
   EXPECT_EQ(table.counts().held, 6U);
-  EXPECT_FALSE(free_now(table, {exact("/a/b")}));
+  EXPECT_FALSE(can_acquire(table, {exact("/a/b")}));
 }
 
-TEST(PathLockTable, AnEmptyBatchIsGranted) {
+TEST(PathLockTable, GrantsEmptyBatch) {
   PathLockTable table;
   const Result<PathLockTable::Held> held = acquire(table, {});
   ASSERT_TRUE(held);
@@ -143,14 +143,14 @@ TEST(PathLockTable, AnEmptyBatchIsGranted) {
   EXPECT_EQ(table.counts().held, 0U);
 }
 
-TEST(PathLockTable, ABatchIsGrantedWholeOrNotAtAll) {
+TEST(PathLockTable, GrantsBatchAtomically) {
   PathLockTable table;
   Result<PathLockTable::Held> held = acquire(table, {exact("/b")});
-  Taker both(table, {exact("/a"), exact("/b"), exact("/c")});
+  LockThread both(table, {exact("/a"), exact("/b"), exact("/c")});
   wait_for_waiting(table, 3);
-  // What waits holds nothing, but keeps its place: a later request for /a does not overtake.
-  EXPECT_FALSE(free_now(table, {exact("/a")}));
-  EXPECT_TRUE(free_now(table, {exact("/d")}));
+  // A waiting batch holds nothing but keeps its place in the queue, so a later request for /a is blocked.
+  EXPECT_FALSE(can_acquire(table, {exact("/a")}));
+  EXPECT_TRUE(can_acquire(table, {exact("/d")}));
   EXPECT_FALSE(both.done());
   held->release();
   EXPECT_TRUE(both.granted());
@@ -163,8 +163,8 @@ TEST(PathLockTable, MovedHeldReleasesOnce) {
   PathLockTable::Held moved = std::move(*first);
   EXPECT_EQ(table.counts().held, 1U);
   moved = *acquire(table, {exact("/b")});
-  EXPECT_TRUE(free_now(table, {exact("/a")}));
-  EXPECT_FALSE(free_now(table, {exact("/b")}));
+  EXPECT_TRUE(can_acquire(table, {exact("/a")}));
+  EXPECT_FALSE(can_acquire(table, {exact("/b")}));
   moved.release();
   moved.release();
   EXPECT_FALSE(static_cast<bool>(moved));
@@ -174,77 +174,77 @@ TEST(PathLockTable, MovedHeldReleasesOnce) {
 TEST(PathLockTable, ConflictingRequestsAreGrantedInOrderOfArrival) {
   PathLockTable table;
   Result<PathLockTable::Held> held = acquire(table, {exact("/a/b")});
-  std::vector<std::unique_ptr<Taker>> takers;
-  const std::vector<PathLockRequest> wanted = {exact("/a/b"), subtree("/a"), shared("/a/b"), exact("/a/b"),
-                                               subtree("/a/b")};
-  for (const PathLockRequest& request : wanted) {
-    takers.push_back(std::make_unique<Taker>(table, std::vector{request}));
-    wait_for_waiting(table, takers.size());
+  std::vector<std::unique_ptr<LockThread>> threads;
+  const std::vector<PathLockRequest> requested = {exact("/a/b"), subtree("/a"), shared("/a/b"), exact("/a/b"),
+                                                  subtree("/a/b")};
+  for (const PathLockRequest& request : requested) {
+    threads.push_back(std::make_unique<LockThread>(table, std::vector{request}));
+    wait_for_waiting(table, threads.size());
   }
   held->release();
-  for (size_t i = 0; i < takers.size(); ++i) {
-    EXPECT_TRUE(takers[i]->granted());
-    for (size_t later = i + 1; later < takers.size(); ++later) EXPECT_FALSE(takers[later]->done());
+  for (size_t i = 0; i < threads.size(); ++i) {
+    EXPECT_TRUE(threads[i]->granted());
+    for (size_t later = i + 1; later < threads.size(); ++later) EXPECT_FALSE(threads[later]->done());
     EXPECT_EQ(table.counts().held, 1U);
-    takers[i]->let_go();
+    threads[i]->release();
   }
 }
 
 TEST(PathLockTable, SharedRequestsEnterTogetherAndDoNotStarveAWriter) {
   PathLockTable table;
   Result<PathLockTable::Held> reader = acquire(table, {shared("/f")});
-  Taker second(table, {shared("/f")});
+  LockThread second(table, {shared("/f")});
   EXPECT_TRUE(second.granted());
-  Taker writer(table, {exact("/f")});
+  LockThread writer(table, {exact("/f")});
   wait_for_waiting(table, 1);
-  Taker late_reader(table, {shared("/f")});
+  LockThread late_reader(table, {shared("/f")});
   wait_for_waiting(table, 2);
   reader->release();
   EXPECT_FALSE(writer.done());
-  second.let_go();
+  second.release();
   EXPECT_TRUE(writer.granted());
   EXPECT_FALSE(late_reader.done());
-  writer.let_go();
+  writer.release();
   EXPECT_TRUE(late_reader.granted());
 }
 
-TEST(PathLockTable, AWaiterThatTimesOutLetsThoseBehindItThrough) {
+TEST(PathLockTable, TimeoutUnblocksLaterWaiters) {
   PathLockTable table;
   Result<PathLockTable::Held> held = acquire(table, {shared("/f")});
-  Taker writer(table, {exact("/f")}, 50);
+  LockThread writer(table, {exact("/f")}, 50);
   wait_for_waiting(table, 1);
-  Taker reader(table, {shared("/f")});
+  LockThread reader(table, {shared("/f")});
   EXPECT_EQ(writer.wait_done(), ErrorCode::timeout);
   EXPECT_TRUE(reader.granted());
   EXPECT_EQ(table.counts().timeouts_total, 1U);
   EXPECT_EQ(table.counts().waiting, 0U);
 }
 
-TEST(PathLockTable, TheOneBehindATimeoutStillWaitsForTheHolder) {
+TEST(PathLockTable, LaterWaiterStillWaitsForHolderAfterTimeout) {
   PathLockTable table;
   Result<PathLockTable::Held> held = acquire(table, {exact("/f")});
-  Taker impatient(table, {exact("/f")}, 50);
+  LockThread short_wait(table, {exact("/f")}, 50);
   wait_for_waiting(table, 1);
-  Taker patient(table, {exact("/f")});
+  LockThread long_wait(table, {exact("/f")});
   wait_for_waiting(table, 2);
-  EXPECT_EQ(impatient.wait_done(), ErrorCode::timeout);
-  EXPECT_FALSE(patient.done());
+  EXPECT_EQ(short_wait.wait_done(), ErrorCode::timeout);
+  EXPECT_FALSE(long_wait.done());
   held->release();
-  EXPECT_TRUE(patient.granted());
+  EXPECT_TRUE(long_wait.granted());
 }
 
 TEST(PathLockTable, BoundsAreEnforced) {
   PathLockTable table({.max_waiting = 2, .max_held = 3});
   Result<PathLockTable::Held> held = acquire(table, {exact("/a"), exact("/b")});
   ASSERT_TRUE(held);
-  EXPECT_FALSE(free_now(table, {exact("/c"), exact("/d")}));
-  EXPECT_TRUE(free_now(table, {exact("/c")}));
-  Taker waiter(table, {exact("/a"), exact("/b")});
+  EXPECT_FALSE(can_acquire(table, {exact("/c"), exact("/d")}));
+  EXPECT_TRUE(can_acquire(table, {exact("/c")}));
+  LockThread waiter(table, {exact("/a"), exact("/b")});
   wait_for_waiting(table, 2);
-  const Result<PathLockTable::Held> refused = acquire(table, {exact("/a")});
-  ASSERT_FALSE(refused);
-  EXPECT_EQ(refused.error().code, ErrorCode::would_block);
-  EXPECT_EQ(table.counts().refused_total, 2U);
+  const Result<PathLockTable::Held> rejected = acquire(table, {exact("/a")});
+  ASSERT_FALSE(rejected);
+  EXPECT_EQ(rejected.error().code, ErrorCode::would_block);
+  EXPECT_EQ(table.counts().rejected_total, 2U);
   held->release();
   EXPECT_TRUE(waiter.granted());
 }
@@ -253,16 +253,16 @@ TEST(PathLockTable, HeldMayBeReleasedByAnotherThread) {
   PathLockTable table;
   Result<PathLockTable::Held> held = acquire(table, {exact("/a")});
   std::thread([moved = std::move(*held)]() mutable { moved.release(); }).join();
-  EXPECT_TRUE(free_now(table, {exact("/a")}));
+  EXPECT_TRUE(can_acquire(table, {exact("/a")}));
 }
 
-TEST(PathLockTable, DeepAndManyPathsAreTakenApart) {
+TEST(PathLockTable, HandlesDeepAndManyPaths) {
   PathLockTable table({.max_waiting = 10, .max_held = 20'000});
   std::string deep;
   for (int i = 0; i < 2000; ++i) deep += "/d";
   const Result<PathLockTable::Held> bottom = acquire(table, {exact(deep)});
   ASSERT_TRUE(bottom);
-  EXPECT_FALSE(free_now(table, {subtree("/d/d/d")}));
+  EXPECT_FALSE(can_acquire(table, {subtree("/d/d/d")}));
   std::vector<PathLockTable::Held> many;
   for (int i = 0; i < 10'000; ++i) {
     const std::string path = "/m/" + std::to_string(i % 100) + "/" + std::to_string(i);
@@ -270,16 +270,16 @@ TEST(PathLockTable, DeepAndManyPathsAreTakenApart) {
     ASSERT_TRUE(held);
     many.push_back(std::move(*held));
   }
-  EXPECT_FALSE(free_now(table, {exact("/m/7/9907")}));
-  EXPECT_TRUE(free_now(table, {exact("/m/7/9908")}));
-  EXPECT_FALSE(free_now(table, {subtree("/m/7")}));
+  EXPECT_FALSE(can_acquire(table, {exact("/m/7/9907")}));
+  EXPECT_TRUE(can_acquire(table, {exact("/m/7/9908")}));
+  EXPECT_FALSE(can_acquire(table, {subtree("/m/7")}));
   many.clear();
-  EXPECT_TRUE(free_now(table, {subtree("/m")}));
+  EXPECT_TRUE(can_acquire(table, {subtree("/m")}));
   EXPECT_EQ(table.counts().held, 1U);
 }
 
-// What the table must never let happen, written down a second time and simply: two conflicting requests held at once.
-class Referee {
+// A simple reference implementation of the conflict rules. Counts conflicting requests that are held concurrently.
+class ConflictChecker {
  public:
   static bool conflict(const PathLockRequest& a, const PathLockRequest& b) {
     if (a.kind == PathLockKind::subtree && b.path.is_within(a.path)) return true;
@@ -289,39 +289,39 @@ class Referee {
   }
   void enter(const std::vector<PathLockRequest>& batch) {
     const MutexLock lock(mutex_);
-    for (const std::vector<PathLockRequest>* other : inside_) {
+    for (const std::vector<PathLockRequest>* other : active_) {
       for (const PathLockRequest& a : *other) {
         for (const PathLockRequest& b : batch) violations_ += conflict(a, b) ? 1 : 0;
       }
     }
-    inside_.push_back(&batch);
-    most_inside_ = std::max(most_inside_, inside_.size());
+    active_.push_back(&batch);
+    max_active_ = std::max(max_active_, active_.size());
   }
   void leave(const std::vector<PathLockRequest>& batch) {
     const MutexLock lock(mutex_);
-    std::erase(inside_, &batch);
+    std::erase(active_, &batch);
   }
   int violations() {
     const MutexLock lock(mutex_);
     return violations_;
   }
-  size_t most_inside() {
+  size_t max_active() {
     const MutexLock lock(mutex_);
-    return most_inside_;
+    return max_active_;
   }
 
  private:
   Mutex mutex_;
-  std::vector<const std::vector<PathLockRequest>*> inside_ RAGFS_GUARDED_BY(mutex_);
+  std::vector<const std::vector<PathLockRequest>*> active_ RAGFS_GUARDED_BY(mutex_);
   int violations_ RAGFS_GUARDED_BY(mutex_) = 0;
-  size_t most_inside_ RAGFS_GUARDED_BY(mutex_) = 0;
+  size_t max_active_ RAGFS_GUARDED_BY(mutex_) = 0;
 };
 
 TEST(PathLockTable, RandomBatchesOfManyThreadsNeverConflict) {
   constexpr std::array<std::string_view, 10> kPaths = {"/",      "/a", "/a/b", "/a/b/c", "/a/bc",
                                                        "/a/b/d", "/x", "/x/y", "/x/y/z", "/ab"};
   PathLockTable table;
-  Referee referee;
+  ConflictChecker checker;
   std::atomic<int> granted{0};
   std::atomic<int> timeouts{0};
   std::vector<std::thread> threads;
@@ -332,9 +332,9 @@ TEST(PathLockTable, RandomBatchesOfManyThreadsNeverConflict) {
         std::vector<PathLockRequest> batch;
         for (unsigned i = 0; i <= random() % 3; ++i) {
           const unsigned kind = random() % 8;
-          batch.push_back(ask(kPaths[random() % kPaths.size()], kind == 0  ? PathLockKind::subtree
-                                                                : kind < 4 ? PathLockKind::shared
-                                                                           : PathLockKind::exact));
+          batch.push_back(make_request(kPaths[random() % kPaths.size()], kind == 0  ? PathLockKind::subtree
+                                                                         : kind < 4 ? PathLockKind::shared
+                                                                                    : PathLockKind::exact));
         }
         const Deadline deadline = random() % 4 == 0 ? Deadline::in_ns(random() % 20'000) : Deadline::in_ms(kLongMs);
         Result<PathLockTable::Held> held = table.acquire(batch, deadline);
@@ -343,94 +343,94 @@ TEST(PathLockTable, RandomBatchesOfManyThreadsNeverConflict) {
           continue;
         }
         ++granted;
-        referee.enter(batch);
+        checker.enter(batch);
         if (random() % 4 == 0) std::this_thread::yield();
-        referee.leave(batch);
+        checker.leave(batch);
         if (random() % 4 != 0) continue;
-        // Then something else instead, without a moment of holding neither.
-        const std::vector more{
-            ask(kPaths[random() % kPaths.size()], random() % 2 == 0 ? PathLockKind::subtree : PathLockKind::exact)};
+        // Acquire another lock before releasing the first.
+        const std::vector more{make_request(kPaths[random() % kPaths.size()],
+                                            random() % 2 == 0 ? PathLockKind::subtree : PathLockKind::exact)};
         Result<PathLockTable::Held> next = table.acquire_more(*held, more, Deadline::in_ms(2));
         if (!next) {
           ++timeouts;
           continue;
         }
         held->release();
-        referee.enter(more);
-        referee.leave(more);
+        checker.enter(more);
+        checker.leave(more);
       }
     });
   }
   for (std::thread& thread : threads) thread.join();
-  EXPECT_EQ(referee.violations(), 0);
-  EXPECT_GT(referee.most_inside(), 1U);
+  EXPECT_EQ(checker.violations(), 0);
+  EXPECT_GT(checker.max_active(), 1U);
   EXPECT_GE(granted + timeouts, 8 * 1500);
   const PathLockCounts counts = table.counts();
   EXPECT_EQ(counts.held, 0U);
   EXPECT_EQ(counts.waiting, 0U);
   EXPECT_EQ(counts.timeouts_total, static_cast<uint64_t>(timeouts));
-  EXPECT_TRUE(free_now(table, {subtree("/")}));
+  EXPECT_TRUE(can_acquire(table, {subtree("/")}));
 }
 
-TEST(CaseA20, BlockedWritersOfOnePathLeaveOthersAlone) {
+TEST(CaseA20, BlockedWritersDoNotDelayOtherPaths) {
   PathLockTable table({.max_waiting = 200, .max_held = 1000});
   Result<PathLockTable::Held> held = acquire(table, {exact("/session/hot")});
-  std::vector<std::unique_ptr<Taker>> writers;
+  std::vector<std::unique_ptr<LockThread>> writers;
   for (uint64_t i = 1; i <= 200; ++i) {
-    writers.push_back(std::make_unique<Taker>(table, std::vector{exact("/session/hot")}));
+    writers.push_back(std::make_unique<LockThread>(table, std::vector{exact("/session/hot")}));
     wait_for_waiting(table, i);
   }
-  EXPECT_TRUE(free_now(table, {exact("/session/cold")}));
-  EXPECT_TRUE(free_now(table, {subtree("/resources")}));
-  // Waiters are bounded: the 201st is refused at once.
-  const Result<PathLockTable::Held> refused = acquire(table, {exact("/session/hot")});
-  ASSERT_FALSE(refused);
-  EXPECT_EQ(refused.error().code, ErrorCode::would_block);
+  EXPECT_TRUE(can_acquire(table, {exact("/session/cold")}));
+  EXPECT_TRUE(can_acquire(table, {subtree("/resources")}));
+  // The number of waiters is bounded: the 201st is rejected immediately.
+  const Result<PathLockTable::Held> rejected = acquire(table, {exact("/session/hot")});
+  ASSERT_FALSE(rejected);
+  EXPECT_EQ(rejected.error().code, ErrorCode::would_block);
   held->release();
-  for (std::unique_ptr<Taker>& writer : writers) {
+  for (std::unique_ptr<LockThread>& writer : writers) {
     EXPECT_TRUE(writer->granted());
-    writer->let_go();
+    writer->release();
   }
   EXPECT_EQ(table.counts().held, 0U);
 }
 
-// Who waits for the owner must not keep the owner waiting: each would wait for the other.
-TEST(PathLockTable, WhoAsksForMorePassesThoseThatWaitForHim) {
+// A request that waits for the owner must not block the owner; that would be a deadlock.
+TEST(PathLockTable, AcquireMoreOvertakesLaterWaiters) {
   PathLockTable table;
   auto owner = acquire(table, {exact("/a")});
   ASSERT_TRUE(owner);
-  Taker stranger(table, {subtree("/")});
+  LockThread waiter(table, {subtree("/")});
   wait_for_waiting(table, 1);
-  EXPECT_FALSE(free_now(table, {exact("/b")})) << "a stranger queues behind the one that waits";
+  EXPECT_FALSE(can_acquire(table, {exact("/b")})) << "another owner queues behind the waiter";
   const std::array more{subtree("/a"), exact("/b")};
   auto wider = table.acquire_more(*owner, more, Deadline::at_ns(0));
   ASSERT_TRUE(wider) << wider.error().text();
   owner->release();
-  EXPECT_FALSE(free_now(table, {exact("/a/f")}));
+  EXPECT_FALSE(can_acquire(table, {exact("/a/f")}));
   EXPECT_EQ(table.counts().waiting, 1U) << "the waiter waits for the wider lock now";
   wider->release();
   wait_for_waiting(table, 0);
 }
 
-TEST(PathLockTable, WhoAsksForMoreWaitsForWhatIsHeldAndNoLonger) {
+TEST(PathLockTable, AcquireMoreWaitsOnlyForGrantedLocks) {
   PathLockTable table;
   auto owner = acquire(table, {shared("/a")});
   auto later = acquire(table, {shared("/a")});
   ASSERT_TRUE(owner && later);
   const std::array more{exact("/a")};
-  EXPECT_FALSE(table.acquire_more(*owner, more, Deadline::at_ns(0))) << "another one reads";
+  EXPECT_FALSE(table.acquire_more(*owner, more, Deadline::at_ns(0))) << "another owner holds a shared lock";
   std::jthread writer([&] {
     auto held = table.acquire_more(*owner, more, Deadline::in_ms(kLongMs));
     EXPECT_TRUE(held);
   });
   wait_for_waiting(table, 1);
-  EXPECT_FALSE(free_now(table, {shared("/a")})) << "nobody new comes before it";
+  EXPECT_FALSE(can_acquire(table, {shared("/a")})) << "a new request must not overtake the waiter";
   later->release();
   writer.join();
-  EXPECT_TRUE(free_now(table, {shared("/a")}));
+  EXPECT_TRUE(can_acquire(table, {shared("/a")}));
 }
 
-TEST(PathLockTable, TwoThatAskForEachOthersLocksWaitToTheirDeadline) {
+TEST(PathLockTable, CrossedAcquireMoreCallsTimeOut) {
   PathLockTable table;
   auto first = acquire(table, {exact("/a")});
   auto second = acquire(table, {exact("/b")});

@@ -36,8 +36,8 @@ PathLocks::PathLocks(PathLocksConfig config)
 PathLocks::~PathLocks() { shut_down(); }
 
 PathLocks::State& PathLocks::state() {
-  State* known = state_.load();
-  if (known != nullptr) return *known;
+  State* current = state_.load();
+  if (current != nullptr) return *current;
   Result<PathLockTable::Held> drained;
   if (!config_.make_store) {
     // Until the state is published, hold() locks only the queue. Such mutations must end before the first lease.
@@ -45,7 +45,7 @@ PathLocks::State& PathLocks::state() {
     drained = queue_.acquire({&everything, 1}, Deadline::never());
   }
   auto created = std::make_unique<State>(config_, in_child_);
-  return state_.compare_exchange_strong(known, created.get()) ? *created.release() : *known;
+  return state_.compare_exchange_strong(current, created.get()) ? *created.release() : *current;
 }
 
 Result<PathLocks::Guard> PathLocks::hold(std::span<const PathLockRequest> requests, int64_t timeout_ms,
@@ -85,7 +85,7 @@ FlaggedResult<void> PathLocks::remove(FileSystem& tree, const Context& ctx, Path
 }
 
 void PathLocks::stop_renewal() {
-  if (State* const known = state_.load()) known->leases.stop_renewal();
+  if (State* const current = state_.load()) current->leases.stop_renewal();
 }
 
 void PathLocks::shut_down() { std::unique_ptr<State>(state_.exchange(nullptr)).reset(); }

@@ -24,10 +24,10 @@
 namespace ragfs {
 
 struct PathLocksConfig {
-  int64_t expire_ms = 30'000;  // of the tokens in the store
+  int64_t expire_ms = 30'000;  // lifetime of a token in the store without renewal
   // Called once per process. Empty for the provider `memory`.
   std::function<std::unique_ptr<LeaseStore>()> make_store;
-  // Not called in a child of fork().
+  // Called for each new lease, except in a child of fork().
   LeaseManager::LeaseObserver on_lease;
 };
 
@@ -47,7 +47,8 @@ class PathLocks {
     LeaseManager::Hold granted;
   };
   // Waits up to `timeout_ms` (0 = one attempt). `make_parents` allows creating the directories of lock files.
-  // Errors: lock_conflict `lock acquire timed out after Nms`; would_block if too many wait; those of the LeaseStore.
+  // Errors: lock_conflict `lock acquire timed out after Nms`; would_block if there are too many waiters; those of the
+  // LeaseStore.
   Result<Guard> hold(std::span<const PathLockRequest> requests, int64_t timeout_ms, bool make_parents = false);
   // See LeaseManager::check_covers().
   Result<void> check_covers(std::string_view lease_ref, std::span<const PathLockRequest> requests);

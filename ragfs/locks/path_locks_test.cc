@@ -38,7 +38,7 @@ class PathLocksTest : public ::testing::Test {
 };
 using CaseA19 = PathLocksTest;
 
-TEST_F(PathLocksTest, ALeaseExcludesOthersUntilItIsReleased) {
+TEST_F(PathLocksTest, LeaseExcludesOthersUntilReleased) {
   const std::string lease = take(exact_lock("/a/f"));
   EXPECT_EQ(take(exact_lock("/a/f")), "ERROR lock conflict: lock acquire timed out after 0ms");
   EXPECT_EQ(take(subtree_lock("/a")), "ERROR lock conflict: lock acquire timed out after 0ms");
@@ -50,7 +50,7 @@ TEST_F(PathLocksTest, ALeaseExcludesOthersUntilItIsReleased) {
   EXPECT_EQ(locks.leases().report().conflicts_total, 2U);
 }
 
-TEST_F(PathLocksTest, AWaiterGetsTheLockWhenItIsReleased) {
+TEST_F(PathLocksTest, WaiterAcquiresLockAfterRelease) {
   const std::string lease = take(subtree_lock("/a"));
   std::jthread releaser([&] {
     while (locks.leases().report().waiting == 0) std::this_thread::yield();
@@ -60,7 +60,7 @@ TEST_F(PathLocksTest, AWaiterGetsTheLockWhenItIsReleased) {
   EXPECT_TRUE(locks.hold({&request, 1}, 20'000));
 }
 
-TEST_F(PathLocksTest, CoverIsCheckedRequestByRequest) {
+TEST_F(PathLocksTest, ChecksCoverageOfEachRequest) {
   const std::string lease = take(subtree_lock("/a"));
   const std::array inside{exact_lock("/a/x"), subtree_lock("/a/y")};
   EXPECT_TRUE(locks.check_covers(lease, inside));
@@ -71,7 +71,7 @@ TEST_F(PathLocksTest, CoverIsCheckedRequestByRequest) {
   EXPECT_FALSE(locks.check_covers("nobody", inside));
 }
 
-TEST_F(PathLocksTest, WhatALeaseCoversIsNotLockedAgainForItsOwner) {
+TEST_F(PathLocksTest, OwnerMayLockCoveredPathAgain) {
   const std::string outer = take(subtree_lock("/a"));
   const std::string inner = take(exact_lock("/a/f"), outer);
   EXPECT_FALSE(inner.starts_with("ERROR")) << inner;
@@ -79,27 +79,27 @@ TEST_F(PathLocksTest, WhatALeaseCoversIsNotLockedAgainForItsOwner) {
   EXPECT_TRUE(is_locked("/a/f"));
 }
 
-TEST_F(PathLocksTest, AnExactLockBecomesASubtreeLockForItsOwner) {
+TEST_F(PathLocksTest, OwnerMayWidenExactLockToSubtree) {
   const std::string file = take(exact_lock("/a"));
-  EXPECT_TRUE(take(subtree_lock("/a")).starts_with("ERROR lock conflict")) << "for a stranger it is in the way";
+  EXPECT_TRUE(take(subtree_lock("/a")).starts_with("ERROR lock conflict")) << "the exact lock blocks other owners";
   const std::string tree = take(subtree_lock("/a"), file);
   ASSERT_FALSE(tree.starts_with("ERROR")) << tree;
   EXPECT_TRUE(is_locked("/a/below"));
-  EXPECT_FALSE(take(exact_lock("/a/below"), tree).starts_with("ERROR")) << "and what it covers is entered again";
+  EXPECT_FALSE(take(exact_lock("/a/below"), tree).starts_with("ERROR")) << "the owner may lock covered paths";
   ASSERT_TRUE(release(file));
-  EXPECT_TRUE(is_locked("/a")) << "the wider lock stands alone";
+  EXPECT_TRUE(is_locked("/a")) << "the subtree lock remains";
 }
 
-TEST_F(PathLocksTest, AStrangersLockBelowKeepsAnExactLockFromBecomingASubtreeLock) {
+TEST_F(PathLocksTest, ForeignLockBelowPreventsWidening) {
   const std::string mine = take(exact_lock("/a"));
   const std::string other = take(exact_lock("/a/b/c"));
   EXPECT_TRUE(take(subtree_lock("/a"), mine).starts_with("ERROR lock conflict"));
-  EXPECT_TRUE(is_locked("/a")) << "and what was held is held";
+  EXPECT_TRUE(is_locked("/a")) << "the exact lock remains";
   ASSERT_TRUE(release(other));
   EXPECT_FALSE(take(subtree_lock("/a"), mine).starts_with("ERROR"));
 }
 
-TEST_F(PathLocksTest, ALockThatANestedLeaseReliesOnOutlivesTheOuterOne) {
+TEST_F(PathLocksTest, NestedLeaseOutlivesOuterLease) {
   const std::string outer = take(subtree_lock("/a"));
   const std::string inner = take(exact_lock("/a/f"), outer);
   ASSERT_TRUE(release(outer));
@@ -110,8 +110,8 @@ TEST_F(PathLocksTest, ALockThatANestedLeaseReliesOnOutlivesTheOuterOne) {
   EXPECT_FALSE(take(subtree_lock("/")).starts_with("ERROR")) << "no lock is left";
 }
 
-// OpenViking: a nested lock that failed let the caller's outer lock go.
-TEST_F(CaseA19, AFailedNestedLockLeavesTheOuterOneHeld) {
+// Regression test for an upstream bug: a failed nested lock released the caller's outer lock.
+TEST_F(CaseA19, FailedNestedLockKeepsOuterLock) {
   const std::string outer = take(subtree_lock("/a"));
   const std::string other = take(exact_lock("/b/f"));
   const std::array both{exact_lock("/a/f"), exact_lock("/b/f")};

@@ -1,4 +1,4 @@
-"""Types of ragfs_python. What the calls do: docs/python.md."""
+"""Type stubs for ragfs_python. The calls are described in docs/python.md."""
 
 from collections.abc import Awaitable, Sequence
 from typing import Any, TypedDict

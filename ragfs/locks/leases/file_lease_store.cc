@@ -20,11 +20,11 @@ using Update = LockFileIo::Update;
 struct FileLeaseStore::File {
   File(const Target& target, std::string owner_id) : path(target.path), name(target.file), owner(std::move(owner_id)) {}
 
-  const std::string path;  // what it locks
+  const std::string path;  // the locked path
   const std::string name;
   const std::string owner;
-  std::atomic<bool> gone{false};  // lost or released; never reset
-  bool busy = true;               // guarded by FileLeaseStore::mutex_; the thread that set it owns the fields below
+  std::atomic<bool> invalid{false};  // lost or released; never reset
+  bool busy = true;                  // guarded by FileLeaseStore::mutex_; the thread that set it owns the fields below
 
   LockToken stored;
   uint32_t references = 0;
@@ -39,22 +39,22 @@ struct FileLeaseStore::File {
 class FileLeaseStore::Exclusive {
  public:
   // With `already_busy`, takes over the flag of a new File.
-  Exclusive(FileLeaseStore& locks, File& file, bool already_busy = false) : locks_(locks), file_(file) {
+  Exclusive(FileLeaseStore& store, File& file, bool already_busy = false) : store_(store), file_(file) {
     if (already_busy) return;
-    const MutexLock lock(locks.mutex_);
-    while (file.busy) (void)locks.idle_.wait_until(locks.mutex_, Deadline::never());  // the backend's timeouts apply
+    const MutexLock lock(store.mutex_);
+    while (file.busy) (void)store.idle_.wait_until(store.mutex_, Deadline::never());  // the backend's timeouts apply
     file.busy = true;
   }
   ~Exclusive() {
-    const MutexLock lock(locks_.mutex_);
+    const MutexLock lock(store_.mutex_);
     file_.busy = false;
-    locks_.idle_.notify_all();
+    store_.idle_.notify_all();
   }
   Exclusive(const Exclusive&) = delete;
   Exclusive& operator=(const Exclusive&) = delete;
 
  private:
-  FileLeaseStore& locks_;
+  FileLeaseStore& store_;
   File& file_;
 };
 
@@ -62,8 +62,8 @@ namespace {
 
 constexpr size_t kFilesPerRenewalThread = 8;
 
-// A lease reports a failure to create its file as upstream does. An automatic lock passes on the backend's error,
-// which is the one that the mutation would have met.
+// For a lease, a failure to create the lock file is reported with upstream's message. For an automatic lock, the
+// backend's error is returned, because the mutation would have failed with the same error.
 Error creation_error(const Error& error, const LockRequest& request, std::string_view file) {
   if (!request.make_parents && error.code == ErrorCode::not_a_directory) return {ErrorCode::not_found, error.message};
   if (request.lock_path.empty() || error.code == ErrorCode::internal || error.code == ErrorCode::read_only) {
@@ -74,7 +74,7 @@ Error creation_error(const Error& error, const LockRequest& request, std::string
                                            file.substr(0, file.rfind('/')), error.text())};
 }
 
-// The path that a lock file belongs to, if `covered` or the name of the file reveals it.
+// Returns the lock that `file` represents, if `covered` or the file name identifies it.
 std::optional<LockRequest> locked_by(const std::string& file, const std::vector<LockRequest>& covered) {
   std::vector<LockRequest> candidates = covered;
   if (covered.empty()) candidates.push_back({guess_locked_path(file), true, {}});
@@ -163,19 +163,19 @@ Result<std::optional<LockConflict>> FileLeaseStore::acquire(const Requests& requ
   Result<std::optional<LockConflict>> outcome;
   const auto is_free = [&] { return outcome && !*outcome; };
   std::vector<Target> created;
-  std::vector<References> taken(requests.size());
+  std::vector<References> acquired(requests.size());
   for (size_t i = 0; i < requests.size() && is_free(); ++i) {
-    outcome = create_files(requests[i], owner, created, taken[i]);
+    outcome = create_files(requests[i], owner, created, acquired[i]);
   }
   if (is_free()) outcome = find_conflict(created, owner);
   if (!is_free()) {
-    for (const References& references : taken) {
+    for (const References& references : acquired) {
       for (const Reference& reference : references) detach(reference, false);
     }
     return outcome;
   }
   const MutexLock lock(mutex_);
-  for (size_t i = 0; i < requests.size(); ++i) grants_.emplace(key_of(requests[i], owner), std::move(taken[i]));
+  for (size_t i = 0; i < requests.size(); ++i) grants_.emplace(key_of(requests[i], owner), std::move(acquired[i]));
   return outcome;
 }
 
@@ -185,13 +185,13 @@ Result<FileLeaseStore::FilePtr> FileLeaseStore::attach(const Target& target, con
   bool is_new = false;
   {
     const MutexLock lock(mutex_);
-    FilePtr& known = files_[{target.file, owner}];
-    is_new = known == nullptr;
-    if (is_new) known = std::make_shared<File>(target, owner);
-    file = known;
+    FilePtr& entry = files_[{target.file, owner}];
+    is_new = entry == nullptr;
+    if (is_new) entry = std::make_shared<File>(target, owner);
+    file = entry;
   }
   const Exclusive exclusive(*this, *file, is_new);
-  if (file->gone) return attach(target, owner, adopted);  // another thread has just erased it from files_
+  if (file->invalid) return attach(target, owner, adopted);  // another thread has just erased it from files_
   file->tree_references += target.tree ? 1 : 0;
   Result<bool> held = true;
   if (adopted != nullptr) {
@@ -216,7 +216,7 @@ Result<FileLeaseStore::FilePtr> FileLeaseStore::attach(const Target& target, con
 }
 
 void FileLeaseStore::forget(File& file) {
-  if (file.gone.exchange(true)) return;
+  if (file.invalid.exchange(true)) return;
   const MutexLock lock(mutex_);
   files_.erase({file.name, file.owner});
 }
@@ -234,7 +234,7 @@ void FileLeaseStore::detach(const Reference& reference, bool parked) {
     if (file.stored.tree && file.tree_references == 0) (void)rewrite(file, file.stored.owner);
     return;
   }
-  if (!file.gone && !parked) (void)io_.remove(file.name, file.stored);
+  if (!file.invalid && !parked) (void)io_.remove(file.name, file.stored);
   forget(file);
   drop_guard(file);
 }
@@ -280,13 +280,13 @@ Result<bool> FileLeaseStore::restore(File& file, const LockToken& token) {
 }
 
 Result<bool> FileLeaseStore::rewrite(File& file, const std::string& token_owner, const std::atomic<bool>* stop) {
-  if (file.guard != nullptr && !file.gone) {
+  if (file.guard != nullptr && !file.invalid) {
     const Exclusive exclusive(*this, *file.guard);
     const auto guarded = rewrite(*file.guard, file.guard->stored.owner, stop);
     if (!guarded) return guarded;
     if (!*guarded) forget(file);
   }
-  if (file.gone) return false;
+  if (file.invalid) return false;
   if (file.removals > 0) return true;
   const LockToken next{token_owner, Clock::system().wall_ns(), file.tree_references > 0};
   const int64_t previous_ns = file.stored.time_ns;
@@ -360,7 +360,7 @@ bool FileLeaseStore::renew(const Requests& requests, const std::string& owner) {
 Result<bool> FileLeaseStore::verify(const Requests& requests, const std::string& owner) {
   for (const Reference& reference : references_of(requests, owner)) {
     File& file = *reference.file;
-    if (file.gone) return false;
+    if (file.invalid) return false;
     const auto token = io_.read(file.name);
     if (!token) return std::unexpected(token.error());
     // Renews the token if less than half of its expiry time remains for the mutation.
@@ -375,7 +375,7 @@ Result<bool> FileLeaseStore::verify(const Requests& requests, const std::string&
 
 bool FileLeaseStore::holds(const Requests& requests, const std::string& owner) const {
   return std::ranges::none_of(references_of(requests, owner),
-                              [](const Reference& reference) { return reference.file->gone.load(); });
+                              [](const Reference& reference) { return reference.file->invalid.load(); });
 }
 
 // --- handoff ---
@@ -433,7 +433,7 @@ Result<std::optional<LockRequest>> FileLeaseStore::adopt_one(const LockHandoff& 
 }
 
 Result<std::optional<FileLeaseStore::Requests>> FileLeaseStore::adopt(const LockHandoff& handoff) {
-  // Competing adopters go in the same order, so the first file decides between them.
+  // Competing adopters process the files in the same order, so the first file determines the winner.
   std::map<std::string, std::pair<LockRequest, References>> adopted;
   for (const std::string& lock_path : handoff.lock_paths) adopted[lock_path];
   for (auto& [lock_path, grant] : adopted) {
@@ -470,7 +470,7 @@ Result<std::optional<FileLeaseStore::Requests>> FileLeaseStore::adopt(const Lock
 
 Result<FileLeaseStore::Removal> FileLeaseStore::begin_removal(PathView dir) {
   Removal removal;
-  removal.locks_ = this;
+  removal.store_ = this;
   removal.dir_ = dir.text();
   const std::string prefix = dir.is_root() ? "/" : removal.dir_ + "/";
   std::vector<FilePtr> inside;
@@ -482,13 +482,13 @@ Result<FileLeaseStore::Removal> FileLeaseStore::begin_removal(PathView dir) {
   }
   for (const FilePtr& file : inside) {
     const Exclusive exclusive(*this, *file);
-    if (file->gone) continue;
+    if (file->invalid) continue;
     ++file->removals;
     file->displaced = true;
     removal.files_.push_back(file);
     if (file->path != removal.dir_ || dir.is_root() || file->guard != nullptr) continue;
     const Target guard{file->path, sidecar_lock_path(file->path), true};
-    // A process that raced for the lock may have a file there until its second search.
+    // A process that competed for the lock may keep a file there until its second conflict search.
     for (int attempt = 0; is_shared(guard.file) && file->guard == nullptr; ++attempt) {
       if (attempt == kMaxLockFileAttempts) {
         return fail(ErrorCode::lock_conflict, fmt::format("lock file '{}' belongs to another process", guard.file));
@@ -504,14 +504,14 @@ Result<FileLeaseStore::Removal> FileLeaseStore::begin_removal(PathView dir) {
 
 FileLeaseStore::Removal::~Removal() {
   for (const FilePtr& file : files_) {
-    const Exclusive exclusive(*locks_, *file);
-    if (--file->removals == 0) (void)locks_->rewrite(*file, file->stored.owner);
+    const Exclusive exclusive(*store_, *file);
+    if (--file->removals == 0) (void)store_->rewrite(*file, file->stored.owner);
   }
 }
 
 bool FileLeaseStore::Removal::remove_lock_files() {
-  if (locks_ == nullptr) return false;
-  const auto names = locks_->io_.list(dir_);
+  if (store_ == nullptr) return false;
+  const auto names = store_->io_.list(dir_);
   if (!names || !std::ranges::all_of(*names, is_lock_file_name)) return false;
   RAGFS_PAUSE_POINT("lock_files.listed");
   std::vector<FilePtr> own;
@@ -520,21 +520,21 @@ bool FileLeaseStore::Removal::remove_lock_files() {
     const auto at = std::ranges::find(files_, file, [](const FilePtr& held) { return held->name; });
     if (at != files_.end()) {
       own.push_back(*at);
-    } else if (!locks_->io_.remove_if_stale(file)) {
+    } else if (!store_->io_.remove_if_stale(file)) {
       return false;
     }
   }
   return std::ranges::all_of(own, [&](const FilePtr& file) {
-    const Exclusive exclusive(*locks_, *file);
-    return locks_->io_.remove(file->name, file->stored).has_value();
+    const Exclusive exclusive(*store_, *file);
+    return store_->io_.remove(file->name, file->stored).has_value();
   });
 }
 
 void FileLeaseStore::Removal::renamed_to(PathView target) {
   if (target.text() == dir_) return;
   for (const FilePtr& file : files_) {
-    const Exclusive exclusive(*locks_, *file);
-    (void)locks_->io_.remove(std::string(target.text()) + file->name.substr(dir_.size()), file->stored);
+    const Exclusive exclusive(*store_, *file);
+    (void)store_->io_.remove(std::string(target.text()) + file->name.substr(dir_.size()), file->stored);
   }
 }
 

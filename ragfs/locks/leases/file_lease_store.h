@@ -38,7 +38,7 @@ class FileLeaseStore final : public LeaseStore {
   bool is_shared(std::string_view path) const { return io_.is_shared(path); }
 
   Result<std::optional<LockConflict>> probe(Requests& requests, const std::string& owner) override;
-  // Errors also: those of the backend when it refuses to create the file.
+  // Also returns the backend's error if the lock file cannot be created.
   Result<std::optional<LockConflict>> acquire(const Requests& requests, const std::string& owner) override;
   void release(const Requests& requests, const std::string& owner) override;
   Result<bool> is_locked(const std::string& path, bool ignore_stale) override;
@@ -70,7 +70,7 @@ class FileLeaseStore final : public LeaseStore {
 
    private:
     friend class FileLeaseStore;
-    FileLeaseStore* locks_ = nullptr;
+    FileLeaseStore* store_ = nullptr;
     std::string dir_;
     std::vector<FilePtr> files_;
   };
@@ -81,7 +81,7 @@ class FileLeaseStore final : public LeaseStore {
   class Exclusive;
   // One lock file that a request needs.
   struct Target {
-    std::string path;  // what the file locks
+    std::string path;  // the locked path
     std::string file;
     bool tree = false;
     bool make_parents = true;
@@ -111,8 +111,10 @@ class FileLeaseStore final : public LeaseStore {
   // The following require an Exclusive for `file`.
   // Writes a token with the current time. Returns false if the lock is lost.
   Result<bool> rewrite(File& file, const std::string& token_owner, const std::atomic<bool>* stop = nullptr);
+  // Recreates a displaced file if its directory exists again. Returns false if another owner has created the file.
   Result<bool> restore(File& file, const LockToken& token);
   void drop_guard(File& file);
+  // Marks the file as invalid and erases it from files_.
   void forget(File& file);
 
   LockFileIo io_;

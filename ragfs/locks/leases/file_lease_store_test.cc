@@ -15,41 +15,41 @@ namespace {
 
 constexpr int64_t kExpireMs = 30'000;
 
-// One tree that two processes work on.
+// Two stores on the same backend simulate two processes.
 class FileLeaseStoreTest : public testing::Test {
  protected:
   void SetUp() override {
-    auto made = MemFileSystem::open(MemConfig());
-    ASSERT_TRUE(made.has_value());
-    mem_ = std::shared_ptr<FileSystem>(std::move(*made));
-    for (const auto& table : {one_, two_}) {
+    auto opened = MemFileSystem::open(MemConfig());
+    ASSERT_TRUE(opened.has_value());
+    mem_ = std::shared_ptr<FileSystem>(std::move(*opened));
+    for (const auto& table : {our_table_, their_table_}) {
       ASSERT_TRUE(table->mount(path("/local"), std::make_shared<StatsFileSystem>(mem_)).has_value());
     }
-    ASSERT_TRUE(one_->mkdir(Context(), path("/local/d"), kDefaultDirMode).has_value());
+    ASSERT_TRUE(our_table_->mkdir(Context(), path("/local/d"), kDefaultDirMode).has_value());
   }
 
   static Path path(std::string_view text) { return *Path::parse(text); }
   static LockRequest request(std::string text, bool tree = false) { return {std::move(text), tree, {}}; }
-  bool is_there(std::string_view text) { return *one_->exists(Context(), path(text)); }
+  bool exists(std::string_view text) { return *our_table_->exists(Context(), path(text)); }
   void write(std::string_view text, std::string_view data) {
-    ASSERT_TRUE(one_->write(Context(), path(text), data, 0, WriteFlag::create).has_value());
+    ASSERT_TRUE(our_table_->write(Context(), path(text), data, 0, WriteFlag::create).has_value());
   }
 
   std::shared_ptr<FileSystem> mem_;
-  std::shared_ptr<MountTable> one_ = std::make_shared<MountTable>();
-  std::shared_ptr<MountTable> two_ = std::make_shared<MountTable>();
-  FileLeaseStore ours_{one_, one_, kExpireMs};
-  FileLeaseStore theirs_{two_, two_, kExpireMs};
+  std::shared_ptr<MountTable> our_table_ = std::make_shared<MountTable>();
+  std::shared_ptr<MountTable> their_table_ = std::make_shared<MountTable>();
+  FileLeaseStore ours_{our_table_, our_table_, kExpireMs};
+  FileLeaseStore theirs_{their_table_, their_table_, kExpireMs};
 };
 
-TEST_F(FileLeaseStoreTest, TokenTextIsReadBack) {
+TEST_F(FileLeaseStoreTest, TokenTextRoundTrips) {
   const auto token = parse_lock_token("a:b:1700000000000000001:T");
   ASSERT_TRUE(token.has_value());
   EXPECT_EQ(token->owner, "a:b");
   EXPECT_TRUE(token->tree);
   EXPECT_EQ(lock_token_text(*token), "a:b:1700000000000000001:T");
-  for (const char* wrong : {"", "x", "a:1", "a:1:X", "a:1x:E", "a::E"}) {
-    EXPECT_FALSE(parse_lock_token(wrong).has_value()) << wrong;
+  for (const char* invalid : {"", "x", "a:1", "a:1:X", "a:1x:E", "a::E"}) {
+    EXPECT_FALSE(parse_lock_token(invalid).has_value()) << invalid;
   }
 }
 
@@ -58,33 +58,33 @@ TEST_F(FileLeaseStoreTest, NamesMatchUpstream) {
   EXPECT_EQ(sidecar_lock_path("/data/中文 name..txt"), "/data/.exact.ovlock.name..txt.591847f8876e86f7");
 }
 
-TEST_F(FileLeaseStoreTest, ExactLocksExcludeEachOtherAndGo) {
+TEST_F(FileLeaseStoreTest, ExactLocksConflictUntilReleased) {
   ASSERT_FALSE((*ours_.acquire({request("/local/d/f")}, "us")).has_value());
-  const auto blocked = theirs_.acquire({request("/local/d/f")}, "they");
+  const auto blocked = theirs_.acquire({request("/local/d/f")}, "them");
   ASSERT_TRUE(blocked.has_value());
   ASSERT_TRUE(blocked->has_value());
   EXPECT_EQ((*blocked)->owner, "us");
   EXPECT_TRUE(*theirs_.is_locked("/local/d/f", true));
   EXPECT_FALSE(*theirs_.is_locked("/local/d/g", true));
   ours_.release({request("/local/d/f")}, "us");
-  EXPECT_FALSE(is_there(sidecar_lock_path("/local/d/f")));
-  EXPECT_FALSE((*theirs_.acquire({request("/local/d/f")}, "they")).has_value());
+  EXPECT_FALSE(exists(sidecar_lock_path("/local/d/f")));
+  EXPECT_FALSE((*theirs_.acquire({request("/local/d/f")}, "them")).has_value());
 }
 
-TEST_F(FileLeaseStoreTest, TreeExcludesWhatIsBelowAndAbove) {
+TEST_F(FileLeaseStoreTest, TreeLockConflictsWithDescendantsAndAncestors) {
   ASSERT_FALSE((*ours_.acquire({request("/local/d", true)}, "us")).has_value());
-  EXPECT_TRUE((*theirs_.acquire({request("/local/d/sub/f")}, "they")).has_value());
-  EXPECT_TRUE((*theirs_.acquire({request("/local", true)}, "they")).has_value());
-  EXPECT_FALSE((*theirs_.acquire({request("/local/e")}, "they")).has_value());
+  EXPECT_TRUE((*theirs_.acquire({request("/local/d/sub/f")}, "them")).has_value());
+  EXPECT_TRUE((*theirs_.acquire({request("/local", true)}, "them")).has_value());
+  EXPECT_FALSE((*theirs_.acquire({request("/local/e")}, "them")).has_value());
 }
 
-TEST_F(FileLeaseStoreTest, BatchIsTakenWholeOrNotAtAll) {
-  ASSERT_FALSE((*theirs_.acquire({request("/local/b")}, "they")).has_value());
+TEST_F(FileLeaseStoreTest, AcquiresBatchAtomically) {
+  ASSERT_FALSE((*theirs_.acquire({request("/local/b")}, "them")).has_value());
   EXPECT_TRUE((*ours_.acquire({request("/local/a"), request("/local/b")}, "us")).has_value());
-  EXPECT_FALSE(is_there(sidecar_lock_path("/local/a")));
+  EXPECT_FALSE(exists(sidecar_lock_path("/local/a")));
 }
 
-TEST_F(FileLeaseStoreTest, OldTokenIsRemovedAndYoungOneIsNot) {
+TEST_F(FileLeaseStoreTest, RemovesOnlyExpiredTokens) {
   const int64_t now_ns = Clock::system().wall_ns();
   const std::string file = sidecar_lock_path("/local/f");
   write(file, lock_token_text({"dead", now_ns - (kExpireMs - 5'000) * 1'000'000, false}));
@@ -94,10 +94,10 @@ TEST_F(FileLeaseStoreTest, OldTokenIsRemovedAndYoungOneIsNot) {
   EXPECT_EQ(ours_.stale_removed(), 1U);
 }
 
-// A crash between making and writing a lock file, or half a write, left a lock that never counted as stale.
+// A crash while a lock file is written can leave an empty or partial token. Such a file must expire too.
 class CaseA16LockFiles : public testing::Test {
  protected:
-  // Takes a lock that `text` holds in a file of that age; "taken", "held" or the error.
+  // Tries to acquire a lock whose file contains `text` and is `age_ms` old. Returns "taken", "held" or the error.
   static std::string take_over(const std::string& text, int64_t age_ms) {
     const ManualClock clock(Clock::system().wall_ns() - age_ms * kNsPerMs);
     auto tree = std::make_shared<MountTable>();
@@ -106,35 +106,35 @@ class CaseA16LockFiles : public testing::Test {
     const std::string file = sidecar_lock_path("/local/f");
     EXPECT_TRUE(tree->write(Context(), *Path::parse(file), text, 0, WriteFlag::create).has_value());
     FileLeaseStore files(tree, tree, kExpireMs);
-    const auto taken = files.acquire({{"/local/f", false, {}}}, "us");
-    const std::string now = tree->read(Context(), *Path::parse(file), 0, 0)->str();
-    if (!taken.has_value() || taken->has_value()) {
-      EXPECT_EQ(now, text) << "whoever holds it keeps it";
-      return taken.has_value() ? "held" : taken.error().text();
+    const auto result = files.acquire({{"/local/f", false, {}}}, "us");
+    const std::string content = tree->read(Context(), *Path::parse(file), 0, 0)->str();
+    if (!result.has_value() || result->has_value()) {
+      EXPECT_EQ(content, text) << "the lock file is unchanged";
+      return result.has_value() ? "held" : result.error().text();
     }
-    EXPECT_EQ(parse_lock_token(now)->owner, "us");
-    EXPECT_EQ(files.stale_removed(), 1U) << "it was compared before it was removed";
+    EXPECT_EQ(parse_lock_token(content)->owner, "us");
+    EXPECT_EQ(files.stale_removed(), 1U) << "the file was removed as a stale token";
     return "taken";
   }
 };
 
 TEST_F(CaseA16LockFiles, EmptyTruncatedGarbageAndFutureTokensAreRecoveredAfterExpiry) {
   const int64_t now_ns = Clock::system().wall_ns();
-  const std::string whole = lock_token_text({"dead", now_ns, false});
+  const std::string valid = lock_token_text({"dead", now_ns, false});
   const std::string future = lock_token_text({"dead", now_ns + 86'400'000 * kNsPerMs, false});
-  const std::string broken[] = {"garbage", std::string("\0\0\0\0", 4), whole.substr(0, whole.size() - 1), "a:1:X", ":"};
+  const std::string broken[] = {"garbage", std::string("\0\0\0\0", 4), valid.substr(0, valid.size() - 1), "a:1:X", ":"};
   for (const std::string& text : broken) {
     EXPECT_EQ(take_over(text, kExpireMs + 1'000), "taken") << text;
     EXPECT_TRUE(take_over(text, kExpireMs - 5'000).find("invalid lock token") != std::string::npos) << text;
   }
   EXPECT_EQ(take_over("", kExpireMs + 1'000), "taken");
   EXPECT_EQ(take_over("", 0), "held");
-  EXPECT_EQ(take_over(future, kExpireMs + 1'000), "taken") << "a clock that was ahead does not lock for a day";
-  EXPECT_EQ(take_over(future, kExpireMs - 5'000), "held") << "its holder lives: the file is young";
+  EXPECT_EQ(take_over(future, kExpireMs + 1'000), "taken") << "a future timestamp does not extend the lock";
+  EXPECT_EQ(take_over(future, kExpireMs - 5'000), "held") << "the file was modified recently";
 }
 
-// What could not be looked at may be held: an I/O error is no free lock, whichever call meets it.
-TEST(FileLeaseStoreFaults, ALockFileThatCannotBeLookedAtIsNotFree) {
+// An unreadable lock file may belong to a live holder, so an I/O error must not be treated as a free lock.
+TEST(FileLeaseStoreFaults, UnreadableLockFileIsAnError) {
   const int64_t ahead_ns = Clock::system().wall_ns() + 86'400'000 * kNsPerMs;
   for (const std::string_view failing : {"read", "stat"}) {
     for (const std::string& text :
@@ -147,12 +147,12 @@ TEST(FileLeaseStoreFaults, ALockFileThatCannotBeLookedAtIsNotFree) {
       ASSERT_TRUE(table->write(Context(), file, text, 0, WriteFlag::create).has_value());
       fs->set_hook([&](std::string_view operation, PathView path) -> std::optional<Error> {
         if (operation != failing || path != file.view().relative_to(mount)) return std::nullopt;
-        return Error{ErrorCode::io, "no luck"};
+        return Error{ErrorCode::io, "injected failure"};
       });
       FileLeaseStore locks(table, table, kExpireMs);
-      const auto taken = locks.acquire({{"/m/f", false, {}}}, "us");
-      ASSERT_FALSE(taken.has_value()) << failing << " of " << text;
-      EXPECT_NE(taken.error().text().find("lock I/O error"), std::string::npos) << taken.error().text();
+      const auto result = locks.acquire({{"/m/f", false, {}}}, "us");
+      ASSERT_FALSE(result.has_value()) << failing << " of " << text;
+      EXPECT_NE(result.error().text().find("lock I/O error"), std::string::npos) << result.error().text();
     }
   }
 }
@@ -165,7 +165,7 @@ TEST(CaseA31LockFiles, LockFilesOfLongNamesAreShort) {
     const std::string file = sidecar_lock_path("/d/" + name);
     EXPECT_TRUE(Path::parse(file).has_value()) << file;
     EXPECT_LE(file.size(), 3U + 128U);
-    EXPECT_NE(file, sidecar_lock_path("/d/" + name.substr(0, name.size() - 1) + "x")) << "and differ all the same";
+    EXPECT_NE(file, sidecar_lock_path("/d/" + name.substr(0, name.size() - 1) + "x")) << "names stay distinct";
   }
 }
 
@@ -174,72 +174,72 @@ TEST_F(FileLeaseStoreTest, RenameLeavesTheLockAtItsPath) {
   ASSERT_FALSE((*ours_.acquire(both, "us")).has_value());
   {
     auto removal = ours_.begin_removal(path("/local/d"));
-    ASSERT_TRUE(one_->rename(Context(), path("/local/d"), path("/local/e")).has_value());
-    EXPECT_TRUE(is_there("/local/e/.path.ovlock"));
+    ASSERT_TRUE(our_table_->rename(Context(), path("/local/d"), path("/local/e")).has_value());
+    EXPECT_TRUE(exists("/local/e/.path.ovlock"));
     removal->renamed_to(path("/local/e"));
   }
   EXPECT_TRUE(*theirs_.is_locked("/local/d/f", true));
-  EXPECT_FALSE(is_there("/local/d"));
+  EXPECT_FALSE(exists("/local/d"));
   ours_.release(both, "us");
-  EXPECT_FALSE(is_there("/local/e/.path.ovlock"));
-  EXPECT_FALSE(is_there(sidecar_lock_path("/local/d")));
-  EXPECT_FALSE(is_there(sidecar_lock_path("/local/e")));
+  EXPECT_FALSE(exists("/local/e/.path.ovlock"));
+  EXPECT_FALSE(exists(sidecar_lock_path("/local/d")));
+  EXPECT_FALSE(exists(sidecar_lock_path("/local/e")));
 }
 
 TEST_F(FileLeaseStoreTest, RefreshRenewsTheToken) {
   ASSERT_FALSE((*ours_.acquire({request("/local/f")}, "us")).has_value());
   const Path file = path(sidecar_lock_path("/local/f"));
-  const auto before = parse_lock_token(one_->read(Context(), file, 0, 0)->view());
+  const auto before = parse_lock_token(our_table_->read(Context(), file, 0, 0)->view());
   ours_.renew_all(std::atomic<bool>(false));
-  const auto after = parse_lock_token(one_->read(Context(), file, 0, 0)->view());
+  const auto after = parse_lock_token(our_table_->read(Context(), file, 0, 0)->view());
   EXPECT_GT(after->time_ns, before->time_ns);
   ours_.release({request("/local/f")}, "us");
-  EXPECT_FALSE(is_there(file.text()));
+  EXPECT_FALSE(exists(file.text()));
 }
 
-// What a process finds that was suspended for longer than the expiry.
-TEST_F(FileLeaseStoreTest, LeaseThatAnotherProcessHasTakenOverIsLost) {
+// Simulates a process that was suspended for longer than the expiry time.
+TEST_F(FileLeaseStoreTest, LeaseIsLostAfterTakeover) {
   LeaseManager manager(kExpireMs, &ours_);
-  const std::vector<LockRequest> wanted = {{"/local/f", false, sidecar_lock_path("/local/f")}};
-  const auto lease = manager.acquire(wanted, 0, "");
+  const std::vector<LockRequest> requested = {{"/local/f", false, sidecar_lock_path("/local/f")}};
+  const auto lease = manager.acquire(requested, 0, "");
   ASSERT_TRUE(lease.has_value());
   EXPECT_TRUE(*manager.refresh(lease->lease_ref, lease->ownership_ref));
-  EXPECT_TRUE(manager.check_covers(lease->lease_ref, wanted).has_value());
+  EXPECT_TRUE(manager.check_covers(lease->lease_ref, requested).has_value());
 
-  const std::string theirs = lock_token_text({"they", Clock::system().wall_ns(), false});
-  write(wanted[0].lock_path, theirs);
+  const std::string theirs = lock_token_text({"them", Clock::system().wall_ns(), false});
+  write(requested[0].lock_path, theirs);
   EXPECT_FALSE(*manager.refresh(lease->lease_ref, lease->ownership_ref));
-  const auto covered = manager.check_covers(lease->lease_ref, wanted);
+  const auto covered = manager.check_covers(lease->lease_ref, requested);
   ASSERT_FALSE(covered.has_value());
   EXPECT_NE(covered.error().message.find("was lost"), std::string::npos) << covered.error().message;
   ASSERT_TRUE(manager.release(lease->lease_ref, lease->ownership_ref).has_value());
-  EXPECT_EQ(one_->read(Context(), path(wanted[0].lock_path), 0, 0)->str(), theirs);
+  EXPECT_EQ(our_table_->read(Context(), path(requested[0].lock_path), 0, 0)->str(), theirs);
 }
 
-TEST_F(FileLeaseStoreTest, LockFileThatIsGoneWasLostUnlessItsHolderRemovedIt) {
+TEST_F(FileLeaseStoreTest, MissingLockFileIsLostUnlessHolderRemovedIt) {
   const std::vector<LockRequest> tree = {request("/local/d", true)};
   ASSERT_FALSE((*ours_.acquire(tree, "us")).has_value());
   {
     const auto removal = ours_.begin_removal(path("/local/d"));
-    ASSERT_TRUE(one_->remove_all(Context(), path("/local/d")).has_value());
+    ASSERT_TRUE(our_table_->remove_all(Context(), path("/local/d")).has_value());
   }
-  EXPECT_TRUE(ours_.renew(tree, "us")) << "it went with its directory";
+  EXPECT_TRUE(ours_.renew(tree, "us")) << "the holder removed the directory";
 
-  FileLeaseStore suspended(one_, one_, 0);  // each token is too old at once
+  FileLeaseStore suspended(our_table_, our_table_, 0);  // every token is stale immediately
   const std::vector<LockRequest> exact = {request("/local/f")};
   ASSERT_FALSE((*suspended.acquire(exact, "us")).has_value());
-  EXPECT_TRUE(suspended.renew(exact, "us")) << "nobody came";
-  ASSERT_TRUE(one_->remove(Context(), path(sidecar_lock_path("/local/f"))).has_value());
-  EXPECT_FALSE(suspended.renew(exact, "us")) << "another process had it, and has given it back";
+  EXPECT_TRUE(suspended.renew(exact, "us")) << "no other process took the lock";
+  ASSERT_TRUE(our_table_->remove(Context(), path(sidecar_lock_path("/local/f"))).has_value());
+  EXPECT_FALSE(suspended.renew(exact, "us")) << "another process acquired and released the lock";
 }
 
 TEST_F(FileLeaseStoreTest, ManagerWaitsForAnotherProcess) {
   LeaseManager manager(kExpireMs, &ours_);
-  ASSERT_FALSE((*theirs_.acquire({request("/local/f")}, "they")).has_value());
-  const auto refused = manager.acquire({{"/local/f", false, sidecar_lock_path("/local/f")}}, 0, "");
-  ASSERT_FALSE(refused.has_value());
-  EXPECT_EQ(refused.error().message, "lock acquire timed out after 0ms");
-  std::thread holder([&] { theirs_.release({request("/local/f")}, "they"); });
+  ASSERT_FALSE((*theirs_.acquire({request("/local/f")}, "them")).has_value());
+  const auto result = manager.acquire({{"/local/f", false, sidecar_lock_path("/local/f")}}, 0, "");
+  ASSERT_FALSE(result.has_value());
+  EXPECT_EQ(result.error().message, "lock acquire timed out after 0ms");
+  std::thread holder([&] { theirs_.release({request("/local/f")}, "them"); });
   const auto lease = manager.acquire({{"/local/f", false, sidecar_lock_path("/local/f")}}, 10'000, "");
   holder.join();
   ASSERT_TRUE(lease.has_value());
@@ -248,21 +248,21 @@ TEST_F(FileLeaseStoreTest, ManagerWaitsForAnotherProcess) {
   EXPECT_FALSE(*theirs_.is_locked("/local/f", true));
 }
 
-TEST_F(FileLeaseStoreTest, ExactTokenThatBecameATreeIsRenewedAndReleased) {
+TEST_F(FileLeaseStoreTest, WidenedTokenIsRenewedAndReleased) {
   const LockRequest exact{"/local/d", false, directory_lock_path("/local/d")};
   const LockRequest tree{"/local/d", true, directory_lock_path("/local/d")};
   ASSERT_FALSE((*ours_.acquire({exact}, "us")).has_value());
   ASSERT_FALSE((*ours_.acquire({tree}, "us")).has_value());
-  EXPECT_TRUE((*theirs_.acquire({request("/local/d/f")}, "they")).has_value());
+  EXPECT_TRUE((*theirs_.acquire({request("/local/d/f")}, "them")).has_value());
   const Path file = path(directory_lock_path("/local/d"));
-  const auto before = parse_lock_token(one_->read(Context(), file, 0, 0)->view());
+  const auto before = parse_lock_token(our_table_->read(Context(), file, 0, 0)->view());
   EXPECT_TRUE(before->tree);
   ours_.renew_all(std::atomic<bool>(false));
-  EXPECT_GT(parse_lock_token(one_->read(Context(), file, 0, 0)->view())->time_ns, before->time_ns);
+  EXPECT_GT(parse_lock_token(our_table_->read(Context(), file, 0, 0)->view())->time_ns, before->time_ns);
   ours_.release({tree}, "us");
-  EXPECT_TRUE(is_there(file.text()));
+  EXPECT_TRUE(exists(file.text()));
   ours_.release({exact}, "us");
-  EXPECT_FALSE(is_there(file.text()));
+  EXPECT_FALSE(exists(file.text()));
 }
 
 TEST_F(FileLeaseStoreTest, OnlyOneProcessTakesOverAStaleLock) {
@@ -270,21 +270,21 @@ TEST_F(FileLeaseStoreTest, OnlyOneProcessTakesOverAStaleLock) {
   bool raced = false;
   PausePoints::set_handler("lock_files.stale", [&] {
     if (std::exchange(raced, true)) return;
-    EXPECT_FALSE((*theirs_.acquire({request("/local/f")}, "they")).has_value());
+    EXPECT_FALSE((*theirs_.acquire({request("/local/f")}, "them")).has_value());
   });
   const auto blocked = ours_.acquire({request("/local/f")}, "us");
   PausePoints::clear();
   EXPECT_TRUE(raced);
   EXPECT_TRUE(blocked->has_value());
-  EXPECT_TRUE(*theirs_.verify({request("/local/f")}, "they"));
+  EXPECT_TRUE(*theirs_.verify({request("/local/f")}, "them"));
 }
 
-TEST_F(FileLeaseStoreTest, LeaseJoinsItsOwnersFile) {
+TEST_F(FileLeaseStoreTest, LeasesOfOneOwnerShareLockFile) {
   LeaseManager manager(kExpireMs, &ours_);
-  const LockRequest wanted{"/local/d", false, directory_lock_path("/local/d")};
-  const auto first = manager.acquire({wanted}, 0, "");
+  const LockRequest requested{"/local/d", false, directory_lock_path("/local/d")};
+  const auto first = manager.acquire({requested}, 0, "");
   ASSERT_TRUE(first.has_value());
-  const auto second = manager.acquire({wanted}, 0, first->lease_ref);
+  const auto second = manager.acquire({requested}, 0, first->lease_ref);
   ASSERT_TRUE(second.has_value());
   ASSERT_TRUE(manager.release(first->lease_ref, first->ownership_ref).has_value());
   EXPECT_TRUE(*theirs_.is_locked("/local/d", true));

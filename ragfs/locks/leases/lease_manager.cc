@@ -16,15 +16,15 @@ namespace ragfs {
 namespace {
 
 // Bounds of the polling interval for locks that other processes hold.
-constexpr int64_t kFirstPauseMs = 50;
-constexpr int64_t kMaxPauseMs = 500;
+constexpr int64_t kMinPollIntervalMs = 50;
+constexpr int64_t kMaxPollIntervalMs = 500;
 
 std::string_view parent_view(std::string_view path) {
   const size_t slash = path.rfind('/');
   return slash == 0 ? std::string_view("/") : path.substr(0, slash);
 }
 
-std::string shown_lock_path(const std::string& lock_path, std::string_view path, bool tree) {
+std::string reported_lock_path(const std::string& lock_path, std::string_view path, bool tree) {
   if (!lock_path.empty()) return lock_path;
   return tree ? directory_lock_path(path) : sidecar_lock_path(path);
 }
@@ -122,14 +122,14 @@ void LeaseManager::erase_lost_handoffs() {
 }
 
 std::optional<LockConflict> LeaseManager::conflict(const LockRequest& request, std::string_view owner) {
-  const auto blocks = [&](const std::string& path, const Entry& entry) {
-    return LockConflict{shown_lock_path(entry.lock_path, path, entry.tree), entry.owner, entry.tree};
+  const auto make_conflict = [&](const std::string& path, const Entry& entry) {
+    return LockConflict{reported_lock_path(entry.lock_path, path, entry.tree), entry.owner, entry.tree};
   };
   if (held_.empty()) return std::nullopt;
   const auto own = held_.find(request.path);
   if (own != held_.end()) {
     for (const Entry& entry : own->second) {
-      if (entry.owner != owner) return blocks(own->first, entry);
+      if (entry.owner != owner) return make_conflict(own->first, entry);
     }
   }
   for (std::string_view path = request.path; path != "/";) {
@@ -137,21 +137,21 @@ std::optional<LockConflict> LeaseManager::conflict(const LockRequest& request, s
     const auto above = held_.find(path);
     if (above == held_.end()) continue;
     for (const Entry& entry : above->second) {
-      if (entry.tree && entry.owner != owner) return blocks(above->first, entry);
+      if (entry.tree && entry.owner != owner) return make_conflict(above->first, entry);
     }
   }
   if (!request.tree) return std::nullopt;
-  const int64_t began_ns = Clock::system().monotonic_ns();
+  const int64_t start_ns = Clock::system().monotonic_ns();
   ++counts_.descendant_scans;
   std::optional<LockConflict> found;
   const std::string prefix = request.path == "/" ? "/" : request.path + "/";
   for (auto at = held_.lower_bound(prefix); !found && at != held_.end() && at->first.starts_with(prefix); ++at) {
     if (!is_descendant(at->first, request.path)) continue;
     for (const Entry& entry : at->second) {
-      if (entry.owner != owner) found = blocks(at->first, entry);
+      if (entry.owner != owner) found = make_conflict(at->first, entry);
     }
   }
-  counts_.descendant_scan_ns += static_cast<uint64_t>(Clock::system().monotonic_ns() - began_ns);
+  counts_.descendant_scan_ns += static_cast<uint64_t>(Clock::system().monotonic_ns() - start_ns);
   return found;
 }
 
@@ -259,13 +259,13 @@ Result<bool> LeaseManager::try_acquire_tokens(std::vector<LockRequest>& requests
 
 Result<void> LeaseManager::obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms) {
   const Deadline deadline = Deadline::in_ms(timeout_ms);
-  int64_t pause_ms = kFirstPauseMs;
+  int64_t interval_ms = kMinPollIntervalMs;
   while (true) {
     uint64_t seen = 0;
     {
       const MutexLock lock(mutex_);
-      const int64_t left_ms = timeout_ms == 0 ? 0 : std::max<int64_t>(deadline.remaining_ns() / kNsPerMs, 0);
-      if (auto free = wait_until_free(requests, owner, std::min(left_ms, timeout_ms)); !free) {
+      const int64_t remaining_ms = timeout_ms == 0 ? 0 : std::max<int64_t>(deadline.remaining_ns() / kNsPerMs, 0);
+      if (auto free = wait_until_free(requests, owner, std::min(remaining_ms, timeout_ms)); !free) {
         return std::unexpected(lock_timeout_error(timeout_ms));
       }
       if (store_ == nullptr) {
@@ -275,19 +275,19 @@ Result<void> LeaseManager::obtain(std::vector<LockRequest>& requests, const std:
       seen = changes_;
     }
     LockConflict blocked;
-    const auto taken = try_acquire_tokens(requests, owner, blocked);
-    if (!taken) return std::unexpected(taken.error());
-    if (*taken) return {};
+    const auto acquired = try_acquire_tokens(requests, owner, blocked);
+    if (!acquired) return std::unexpected(acquired.error());
+    if (*acquired) return {};
     const MutexLock lock(mutex_);
     if (timeout_ms == 0 || deadline.expired()) return std::unexpected(record_conflict(blocked, timeout_ms));
     // Jitter separates two processes that made each other back off.
-    const auto jitter_ms = static_cast<int64_t>(random_u64() % static_cast<uint64_t>(pause_ms / 2));
-    const Deadline retry = Deadline::earlier(deadline, Deadline::in_ms(pause_ms - jitter_ms));
+    const auto jitter_ms = static_cast<int64_t>(random_u64() % static_cast<uint64_t>(interval_ms / 2));
+    const Deadline retry = Deadline::earlier(deadline, Deadline::in_ms(interval_ms - jitter_ms));
     ++counts_.waiting;
     while (changes_ == seen && changed_.wait_until(mutex_, retry)) {
     }
     --counts_.waiting;
-    pause_ms = std::min(pause_ms + pause_ms / 2, kMaxPauseMs);
+    interval_ms = std::min(interval_ms + interval_ms / 2, kMaxPollIntervalMs);
   }
 }
 
@@ -306,20 +306,20 @@ Result<LeaseRef> LeaseManager::acquire(std::vector<LockRequest> requests, int64_
 
 Result<std::optional<LeaseRef>> LeaseManager::try_acquire(const std::vector<LockRequest>& requests,
                                                           std::string_view owner_lease) {
-  std::vector<LockRequest> wanted = deduplicated(requests);
+  std::vector<LockRequest> unique_requests = deduplicated(requests);
   Result<std::string> owner;
   {
     const MutexLock lock(mutex_);
     owner = owner_of(owner_lease);
     if (!owner) return std::unexpected(std::move(owner.error()));
-    if (conflict(wanted, *owner)) return std::optional<LeaseRef>();
-    if (store_ == nullptr) add(wanted, *owner);
+    if (conflict(unique_requests, *owner)) return std::optional<LeaseRef>();
+    if (store_ == nullptr) add(unique_requests, *owner);
   }
   LockConflict blocked;
-  const Result<bool> taken = store_ == nullptr ? true : try_acquire_tokens(wanted, *owner, blocked);
-  if (!taken) return std::unexpected(taken.error());
-  if (!*taken) return std::optional<LeaseRef>();
-  return std::optional<LeaseRef>(open_lease(wanted, *owner));
+  const Result<bool> acquired = store_ == nullptr ? true : try_acquire_tokens(unique_requests, *owner, blocked);
+  if (!acquired) return std::unexpected(acquired.error());
+  if (!*acquired) return std::optional<LeaseRef>();
+  return std::optional<LeaseRef>(open_lease(unique_requests, *owner));
 }
 
 bool LeaseManager::has_local_conflict(const std::vector<LockRequest>& requests, std::string_view owner_lease) {
@@ -353,10 +353,10 @@ LeaseManager::Hold::~Hold() {
   manager_->remove(requests_, owner_);
 }
 
-Result<LeaseManager::Lease*> LeaseManager::owned(std::string_view lease_ref, std::string_view ownership_ref) {
+Result<LeaseManager::Lease*> LeaseManager::find_owned(std::string_view lease_ref, std::string_view ownership_ref) {
   const auto at = leases_.find(lease_ref);
-  const bool gone = at == leases_.end() || at->second.parked || at->second.busy;
-  if (gone || at->second.ownership_ref != ownership_ref) {
+  const bool unusable = at == leases_.end() || at->second.parked || at->second.busy;
+  if (unusable || at->second.ownership_ref != ownership_ref) {
     return not_owned(lease_ref);
   }
   return &at->second;
@@ -373,7 +373,7 @@ Result<void> LeaseManager::release(std::string_view lease_ref, std::string_view 
   Lease ended;
   {
     const MutexLock lock(mutex_);
-    auto lease = owned(lease_ref, ownership_ref);
+    auto lease = find_owned(lease_ref, ownership_ref);
     if (!lease) return std::unexpected(std::move(lease.error()));
     (*lease)->busy = true;
     if (store_ != nullptr) ended = **lease;
@@ -391,7 +391,7 @@ Result<void> LeaseManager::release_selected(std::string_view lease_ref, std::str
   std::vector<LockRequest> selected;
   {
     const MutexLock lock(mutex_);
-    auto lease = owned(lease_ref, ownership_ref);
+    auto lease = find_owned(lease_ref, ownership_ref);
     if (!lease) return std::unexpected(std::move(lease.error()));
     owner = (*lease)->owner_id;
     std::erase_if((*lease)->requests, [&](const LockRequest& request) {
@@ -411,7 +411,7 @@ Result<bool> LeaseManager::refresh(std::string_view lease_ref, std::string_view 
   std::string owner;
   {
     const MutexLock lock(mutex_);
-    auto lease = owned(lease_ref, ownership_ref);
+    auto lease = find_owned(lease_ref, ownership_ref);
     if (!lease) return std::unexpected(std::move(lease.error()));
     if (store_ == nullptr) return true;
     requests = (*lease)->requests;
@@ -422,7 +422,7 @@ Result<bool> LeaseManager::refresh(std::string_view lease_ref, std::string_view 
 
 Result<LeaseRef> LeaseManager::describe(std::string_view lease_ref, std::string_view ownership_ref) {
   const MutexLock lock(mutex_);
-  auto lease = owned(lease_ref, ownership_ref);
+  auto lease = find_owned(lease_ref, ownership_ref);
   if (!lease) return std::unexpected(std::move(lease.error()));
   LeaseRef ref;
   ref.lease_ref = lease_ref;
@@ -436,7 +436,7 @@ Result<void> LeaseManager::hand_off(std::string_view lease_ref, std::string_view
   Lease parked;
   {
     const MutexLock lock(mutex_);
-    auto lease = owned(lease_ref, ownership_ref);
+    auto lease = find_owned(lease_ref, ownership_ref);
     if (!lease) return std::unexpected(std::move(lease.error()));
     (*lease)->busy = true;
     parked = **lease;
@@ -536,8 +536,8 @@ Result<void> LeaseManager::check_covers(std::string_view lease_ref, const std::v
     if (at == leases_.end() || at->second.parked || at->second.busy) {
       return lease_error(fmt::format("unknown pathlock lease ref '{}'", lease_ref));
     }
-    for (const LockRequest& want : requests) {
-      const LockRequest* const cover = find_cover(at->second.requests, want);
+    for (const LockRequest& request : requests) {
+      const LockRequest* const cover = find_cover(at->second.requests, request);
       if (cover == nullptr) {
         return lease_error(fmt::format("pathlock lease ref '{}' does not cover the requested operation", lease_ref));
       }
@@ -550,7 +550,7 @@ Result<void> LeaseManager::check_covers(std::string_view lease_ref, const std::v
   if (!held) return std::unexpected(held.error());
   if (*held) return {};
   return lease_error(
-      fmt::format("pathlock lease ref '{}' was lost: another process may have had its locks", lease_ref));
+      fmt::format("pathlock lease ref '{}' was lost: another process may have held its locks", lease_ref));
 }
 
 Result<bool> LeaseManager::is_locked(const std::string& path, bool ignore_stale) {

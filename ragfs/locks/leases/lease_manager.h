@@ -3,7 +3,7 @@
 // exact(p) excludes other owners' exact(p) and tree(q) with p within q. tree(p) excludes all locks of other owners at
 // or below p, and their trees above it. A batch is granted completely or not at all. A lease is a set of locks of one
 // owner; further leases may join that owner. A handoff parks a lease until it is adopted, which succeeds once.
-// A lease is held until it is released. With LeaseStore, a lock also needs a token that excludes other processes.
+// A lease is held until it is released. With a LeaseStore, a lock also needs a token that excludes other processes.
 // A background thread renews the tokens, and waiters poll them. Bounds: kMaxLeases, kMaxConflicts.
 // Thread-safety: all methods may be called from any thread; no mutex is held across I/O. A child of fork() must not use
 // or destroy the object.
@@ -57,7 +57,7 @@ class LeaseManager {
   // Called with the locks of a new lease before it is returned. No mutex is held.
   using LeaseObserver = std::function<void(const std::vector<LockRequest>&)>;
 
-  // `store` must outlive the object; nullptr excludes no other process. Its tokens expire after `expire_ms`.
+  // `store` must outlive the object; with nullptr, other processes are not excluded. Tokens expire after `expire_ms`.
   explicit LeaseManager(int64_t expire_ms, LeaseStore* store = nullptr, LeaseObserver on_lease = {})
       : expire_ms_(expire_ms), store_(store), on_lease_(std::move(on_lease)) {}
   // Releases all leases. The tokens of parked leases remain, so that another process can adopt them.
@@ -136,8 +136,9 @@ class LeaseManager {
     std::vector<LockRequest> requests;
     bool parked = false;
     bool adopted = false;
-    bool in_table = true;  // false while it is parked and only its tokens exclude: another process may have ended it
-    bool busy = false;     // a release, handoff or adoption is updating its tokens
+    // False while the lease is parked and only its tokens exclude other owners: another process may have released it.
+    bool in_table = true;
+    bool busy = false;  // a release, handoff or adoption is updating its tokens
   };
 
   std::optional<LockConflict> conflict(const LockRequest& request, std::string_view owner) RAGFS_REQUIRES(mutex_);
@@ -150,7 +151,7 @@ class LeaseManager {
   Result<void> obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms);
   // One attempt to add the locks and take their tokens. Requires store_.
   Result<bool> try_acquire_tokens(std::vector<LockRequest>& requests, const std::string& owner, LockConflict& blocked);
-  // Starts the thread with the first token. Errors: would_block.
+  // Starts the renewal thread unless it is running or stopped. Errors: would_block.
   Result<void> start_renewal();
   void renew_until_stopped();
   // Erases the parked leases that another process has adopted.
@@ -162,10 +163,11 @@ class LeaseManager {
   Result<std::string> find_handoff(const LockHandoff& handoff) RAGFS_REQUIRES(mutex_);
   Result<LeaseRef> adopt_local(const std::string& lease_ref, const Lease& source, const LockHandoff& handoff);
   Result<LeaseRef> adopt_remote(const LockHandoff& handoff);
+  // Returns the owner ID of `owner_lease`, or a new ID if it is "". Errors: invalid_argument; would_block.
   Result<std::string> owner_of(std::string_view owner_lease) RAGFS_REQUIRES(mutex_);
   LeaseRef open_lease(const std::vector<LockRequest>& requests, const std::string& owner, bool adopted = false)
       RAGFS_EXCLUDES(mutex_);
-  Result<Lease*> owned(std::string_view lease_ref, std::string_view ownership_ref) RAGFS_REQUIRES(mutex_);
+  Result<Lease*> find_owned(std::string_view lease_ref, std::string_view ownership_ref) RAGFS_REQUIRES(mutex_);
   Error record_conflict(const LockConflict& conflict, int64_t timeout_ms) RAGFS_REQUIRES(mutex_);
   void drop_lease(std::string_view lease_ref) RAGFS_REQUIRES(mutex_);
 

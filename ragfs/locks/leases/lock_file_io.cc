@@ -59,14 +59,14 @@ std::vector<std::string> LockFileIo::mounts_below(std::string_view path) const {
 }
 
 Result<std::optional<FileKind>> LockFileIo::kind_of(std::string_view path, bool follow_link) const {
-  const auto at = locate(path);
-  if (!at) return std::nullopt;
+  const auto location = locate(path);
+  if (!location) return std::nullopt;
   const Context ctx;
-  const auto info = at->backend->stat(ctx, at->within());
-  if (!follow_link && at->backend->traits().symlinks && (info ? info->aliased : !is_absent(info.error()))) {
-    const auto parent = at->backend->resolve(ctx, at->within().parent());
-    const auto target = at->backend->resolve(ctx, at->within());
-    if (parent && (!target || Path::join(*parent, at->within().name()).value_or(Path()) != *target)) {
+  const auto info = location->backend->stat(ctx, location->within());
+  if (!follow_link && location->backend->traits().symlinks && (info ? info->aliased : !is_absent(info.error()))) {
+    const auto parent = location->backend->resolve(ctx, location->within().parent());
+    const auto target = location->backend->resolve(ctx, location->within());
+    if (parent && (!target || Path::join(*parent, location->within().name()).value_or(Path()) != *target)) {
       return FileKind::other;
     }
   }
@@ -77,9 +77,9 @@ Result<std::optional<FileKind>> LockFileIo::kind_of(std::string_view path, bool 
 
 Result<std::vector<std::string>> LockFileIo::list(std::string_view dir) const {
   std::vector<std::string> names;
-  const auto at = locate(dir);
-  if (!at) return names;
-  auto entries = at->backend->read_internal_dir(Context(), at->within());
+  const auto location = locate(dir);
+  if (!location) return names;
+  auto entries = location->backend->read_internal_dir(Context(), location->within());
   if (!entries) return lock_io_error(entries.error());
   for (FileInfo& entry : *entries) names.push_back(std::move(entry.name));
   return names;
@@ -108,7 +108,7 @@ Result<std::optional<LockConflict>> LockFileIo::check(const Location& file, cons
   if (stale == StaleTokens::count) return conflict;
   const int64_t now_ns = Clock::system().wall_ns();
   int64_t renewed_ns = token ? token->time_ns : 0;
-  // Without a plausible time in the token, use that of the file: a live holder updates it too.
+  // If the token has no plausible time, use the file's modification time, which each renewal also updates.
   if (!token || renewed_ns > now_ns) {
     const auto info = file.backend->stat(Context(), file.within());
     if (!info && is_absent(info.error())) return std::nullopt;
@@ -129,7 +129,7 @@ Result<std::optional<LockConflict>> LockFileIo::check_all(const std::vector<Cand
   std::vector<std::pair<Location, bool>> files;
   files.reserve(candidates.size());
   for (const Candidate& candidate : candidates) {
-    if (auto at = locate(candidate.file)) files.emplace_back(*std::move(at), candidate.trees_only);
+    if (auto location = locate(candidate.file)) files.emplace_back(*std::move(location), candidate.trees_only);
   }
   for (size_t next = 0; next < files.size();) {
     const std::shared_ptr<FileSystem> backend = files[next].first.backend;
@@ -159,16 +159,16 @@ Result<std::vector<LockFileIo::Candidate>> LockFileIo::lock_files_below(const st
     }
   }
   for (std::vector<Path> pending{Path(top->within())}; !pending.empty();) {
-    const Path at = std::move(pending.back());
+    const Path current = std::move(pending.back());
     pending.pop_back();
-    auto known = listed.extract(at);
+    auto prefetched = listed.extract(current);
     const Result<std::vector<FileInfo>> entries =
-        known ? std::move(known.mapped()) : top->backend->read_internal_dir(ctx, at);
+        prefetched ? std::move(prefetched.mapped()) : top->backend->read_internal_dir(ctx, current);
     if (!entries && is_absent(entries.error())) continue;
     if (!entries) return lock_io_error(entries.error());
     for (const FileInfo& entry : *entries) {
       if (!entry.is_dir() && !is_lock_file_name(entry.name)) continue;
-      auto child = Path::join(at, entry.name);
+      auto child = Path::join(current, entry.name);
       if (!child) continue;  // too long to be locked
       if (entry.is_dir()) {
         pending.push_back(*std::move(child));
@@ -211,9 +211,9 @@ bool LockFileIo::remove_if_stale(const std::string& file) {
 }
 
 Result<std::optional<LockToken>> LockFileIo::read(const std::string& file) const {
-  const auto at = locate(file);
-  if (!at) return std::nullopt;
-  const auto content = at->backend->read(Context(), at->within(), 0, 0);
+  const auto location = locate(file);
+  if (!location) return std::nullopt;
+  const auto content = location->backend->read(Context(), location->within(), 0, 0);
   if (!content && !is_absent(content.error())) return lock_io_error(content.error());
   auto token = parse_lock_token(content ? content->view() : "");
   if (!token) return std::nullopt;
@@ -221,11 +221,12 @@ Result<std::optional<LockToken>> LockFileIo::read(const std::string& file) const
 }
 
 Result<void> LockFileIo::create(const std::string& file, const LockToken& token, bool make_parents) const {
-  const auto at = locate(file);
-  if (!at) return fail(ErrorCode::mount_point_not_found, file);
+  const auto location = locate(file);
+  if (!location) return fail(ErrorCode::mount_point_not_found, file);
   const Context ctx;
   for (int attempt = 1;; ++attempt) {
-    const auto written = at->writer().write(ctx, at->within(), lock_token_text(token), 0, WriteFlag::create_new);
+    const auto written =
+        location->writer().write(ctx, location->within(), lock_token_text(token), 0, WriteFlag::create_new);
     if (written) return {};
     const ErrorCode code = written.error().code;
     // The write may have been applied although its reply was lost.
@@ -233,23 +234,24 @@ Result<void> LockFileIo::create(const std::string& file, const LockToken& token,
     if (!is_absent(written.error()) || !make_parents || attempt == kMaxLockFileAttempts) {
       return std::unexpected(written.error());
     }
-    auto made = table_->ensure_parent_dirs(ctx, at->path, kDefaultDirMode);
-    if (!made && made.error().code != ErrorCode::not_found) return made;
+    auto created = table_->ensure_parent_dirs(ctx, location->path, kDefaultDirMode);
+    if (!created && created.error().code != ErrorCode::not_found) return created;
   }
 }
 
 Result<LockFileIo::Update> LockFileIo::update(const std::string& file, LockToken& stored, const LockToken* next,
                                               bool exact, const std::atomic<bool>* stop) const {
-  const auto at = locate(file);
-  if (!at) return Update::missing;
+  const auto location = locate(file);
+  if (!location) return Update::missing;
   Context ctx;
   ctx.cancelled = stop;
   for (int attempt = 0; attempt < kMaxLockFileAttempts && !ctx.should_stop(); ++attempt) {
     pause_before_retry(attempt);
     const std::string expected = lock_token_text(stored);
     const Result<bool> swapped =
-        next != nullptr ? at->backend->compare_and_write(ctx, at->within(), expected, lock_token_text(*next))
-                        : at->writer().compare_and_remove(ctx, at->within(), expected);
+        next != nullptr
+            ? location->backend->compare_and_write(ctx, location->within(), expected, lock_token_text(*next))
+            : location->writer().compare_and_remove(ctx, location->within(), expected);
     if (swapped && *swapped) {
       if (next != nullptr) stored = *next;
       return Update::done;
@@ -257,7 +259,7 @@ Result<LockFileIo::Update> LockFileIo::update(const std::string& file, LockToken
     if (!swapped && swapped.error().code != ErrorCode::would_block && !is_absent(swapped.error())) {
       return lock_io_error(swapped.error());
     }
-    const auto content = at->backend->read(ctx, at->within(), 0, 0);
+    const auto content = location->backend->read(ctx, location->within(), 0, 0);
     if (!content && is_absent(content.error())) return Update::missing;
     if (!content) return lock_io_error(content.error());
     if (content->empty() || content->view() == expected) continue;

@@ -22,7 +22,9 @@ namespace ragfs {
 // Unless stated otherwise, the error of a method is internal `lock I/O error: ...`.
 class LockFileIo {
  public:
+  // How a search treats a stale token: delete it, skip it, or report it as a conflict.
   enum class StaleTokens : uint8_t { remove, ignore, count };
+  // `foreign`: the file holds another owner's token.
   enum class Update : uint8_t { done, missing, foreign };
 
   // `table` is the mount table, whose mounts are StatsFileSystems. `backends` has, at the same paths, the backends of
@@ -64,6 +66,7 @@ class LockFileIo {
     Path path;
     Mount mount;                          // of table_
     std::shared_ptr<FileSystem> backend;  // of backends_
+    // The path relative to the mount.
     PathView within() const { return path.view().relative_to(mount.path); }
     // The layer through which lock files are created and removed.
     FileSystem& writer() const;

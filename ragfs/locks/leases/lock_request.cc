@@ -25,10 +25,10 @@ std::vector<LockRequest> deduplicated(std::vector<LockRequest> requests) {
   return requests;
 }
 
-const LockRequest* find_cover(const std::vector<LockRequest>& held, const LockRequest& want) {
-  const auto at = std::ranges::find_if(held, [&](const LockRequest& have) {
-    if (have.tree) return have.path == want.path || is_descendant(want.path, have.path);
-    return !want.tree && have.path == want.path;
+const LockRequest* find_cover(const std::vector<LockRequest>& held, const LockRequest& request) {
+  const auto at = std::ranges::find_if(held, [&](const LockRequest& lock) {
+    if (lock.tree) return lock.path == request.path || is_descendant(request.path, lock.path);
+    return !request.tree && lock.path == request.path;
   });
   return at == held.end() ? nullptr : &*at;
 }

@@ -14,7 +14,7 @@ namespace ragfs {
 struct LockRequest {
   std::string path;
   bool tree = false;
-  std::string lock_path;     // the name of its lock file; "" for an automatic lock: it is looked up when it is needed
+  std::string lock_path;     // name of the lock file; "" for an automatic lock, whose file is chosen on demand
   bool make_parents = true;  // false: fail with not_found instead of creating the directory of the lock file
 };
 
@@ -36,9 +36,9 @@ struct LockHandoff {
 Error lock_timeout_error(int64_t timeout_ms);
 // Whether `path` is strictly below `dir`.
 bool is_descendant(std::string_view path, std::string_view dir);
-// Tree wins over exact of the same path; sorted by length, then path.
+// Keeps one request per path, preferring a tree lock, and sorts by path length and then by path.
 std::vector<LockRequest> deduplicated(std::vector<LockRequest> requests);
-// Returns the element of `held` that covers `want`, or nullptr.
-const LockRequest* find_cover(const std::vector<LockRequest>& held, const LockRequest& want);
+// Returns the element of `held` that covers `request`, or nullptr.
+const LockRequest* find_cover(const std::vector<LockRequest>& held, const LockRequest& request);
 
 }  // namespace ragfs

@@ -13,21 +13,21 @@ std::string lock_token_text(const LockToken& token) {
 }
 
 Result<LockToken> parse_lock_token(std::string_view text) {
-  const auto wrong = [&](std::string_view why) {
-    return fail(ErrorCode::internal, fmt::format("invalid lock token: {}: {}", why, text));
+  const auto invalid = [&](std::string_view reason) {
+    return fail(ErrorCode::internal, fmt::format("invalid lock token: {}: {}", reason, text));
   };
   const size_t kind = text.rfind(':');
-  if (kind == std::string_view::npos) return wrong("missing ':' in token");
+  if (kind == std::string_view::npos) return invalid("missing ':' in token");
   const size_t time = text.substr(0, kind).rfind(':');
-  if (time == std::string_view::npos) return wrong("missing ':' in token");
+  if (time == std::string_view::npos) return invalid("missing ':' in token");
   const std::string_view letter = text.substr(kind + 1);
-  if (letter != "E" && letter != "T") return wrong("unknown kind");
+  if (letter != "E" && letter != "T") return invalid("unknown kind");
   LockToken token;
   token.owner = text.substr(0, time);
   token.tree = letter == "T";
   const std::string_view digits = text.substr(time + 1, kind - time - 1);
   const auto parsed = std::from_chars(digits.data(), digits.data() + digits.size(), token.time_ns);
-  if (parsed.ec != std::errc() || parsed.ptr != digits.data() + digits.size()) return wrong("no time");
+  if (parsed.ec != std::errc() || parsed.ptr != digits.data() + digits.size()) return invalid("invalid timestamp");
   return token;
 }
 

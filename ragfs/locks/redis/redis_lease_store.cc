@@ -17,8 +17,9 @@ constexpr int64_t kTimeoutMs = 2'000;
 constexpr size_t kMaxRenewalBatch = 512;
 
 // KEYS: the global hash, then one per request. ARGV: owner, expiry in ms, mode, then path and kind of each request.
-// Returns the number of stale tokens removed, followed by the path and token of a conflict if there is one. Mode "take"
-// acquires, "look" changes nothing, "look_all" also counts stale tokens, and "check" only removes stale tokens.
+// Returns the number of stale tokens removed, followed by the path and token of a conflict if there is one.
+// Modes: "acquire" takes the locks, "query" changes nothing, "query_all" also reports stale tokens as conflicts, and
+// "check" only removes stale tokens.
 constexpr std::string_view kAcquireScript = R"lua(
 local owner, expire_ms = ARGV[1], tonumber(ARGV[2])
 local time = redis.call('TIME')
@@ -28,8 +29,8 @@ local function held_by_another(key, path, token, trees_only)
   if not token then return false end
   local holder, ns, kind = string.match(token, '^(.*):(%d+):([ET])$')
   if (holder and string.match(holder, '^[^~]*') == owner) or (trees_only and kind == 'E') then return false end
-  if holder and ns / 1e9 < oldest and ARGV[3] ~= 'look_all' then
-    if ARGV[3] == 'look' then return false end
+  if holder and ns / 1e9 < oldest and ARGV[3] ~= 'query_all' then
+    if ARGV[3] == 'query' then return false end
     redis.call('HDEL', key, path)
     removed = removed + 1
     return false
@@ -56,7 +57,7 @@ for i = 2, #KEYS do
     end
   end
 end
-if ARGV[3] ~= 'take' then return {removed} end
+if ARGV[3] ~= 'acquire' then return {removed} end
 for i = 2, #KEYS do
   local key, path, kind = KEYS[i], ARGV[2 * i], ARGV[2 * i + 1]
   local own = redis.call('HGET', key, path)
@@ -122,7 +123,7 @@ end
 return results
 )lua";
 
-constexpr std::string_view kBelowAccounts = "/local/";
+constexpr std::string_view kAccountsPrefix = "/local/";
 
 bool spans_hashes(const LockRequest& request) {
   return request.tree && (request.path == "/" || request.path == "/local");
@@ -134,9 +135,9 @@ std::vector<std::string> paths_of(const std::vector<LockRequest>& requests) {
   return paths;
 }
 
-LockConflict conflict_in(const RespValue& answer) {
-  const auto token = parse_lock_token(answer.items[2].text.view());
-  return {answer.items[1].text.str(), std::string(token ? token->owner_id() : ""), token && token->tree};
+LockConflict conflict_in(const RespValue& reply) {
+  const auto token = parse_lock_token(reply.items[2].text.view());
+  return {reply.items[1].text.str(), std::string(token ? token->owner_id() : ""), token && token->tree};
 }
 
 }  // namespace
@@ -152,9 +153,9 @@ RedisLeaseStore::RedisLeaseStore(std::shared_ptr<redis::RedisClient> redis, std:
 
 std::string RedisLeaseStore::key_of(std::string_view path) const {
   std::string scope = "global";
-  if (path.starts_with(kBelowAccounts) && path.size() > kBelowAccounts.size()) {
+  if (path.starts_with(kAccountsPrefix) && path.size() > kAccountsPrefix.size()) {
     const std::string_view account =
-        path.substr(kBelowAccounts.size(), path.find('/', kBelowAccounts.size()) - kBelowAccounts.size());
+        path.substr(kAccountsPrefix.size(), path.find('/', kAccountsPrefix.size()) - kAccountsPrefix.size());
     scope = account == "_system" ? "scope:_system" : fmt::format("scope:account:{}", account);
   }
   return fmt::format("{{{}}}:ov:pathlock:{}:tokens", service_name_, scope);
@@ -164,36 +165,37 @@ Result<RespValue> RedisLeaseStore::run(const redis::RedisScript& script, const s
                                        std::vector<std::string> arguments) {
   std::vector<std::string> keys;
   for (const std::string& path : paths) keys.push_back(key_of(path));
-  auto answer = redis_->run(script, keys, arguments, redis::Repeat::yes, Deadline::in_ms(kTimeoutMs));
-  if (answer) return answer;
-  return fail(ErrorCode::internal, "lock I/O error: Redis PathLock operation failed: " + answer.error().text());
+  auto reply = redis_->run(script, keys, arguments, redis::Repeat::yes, Deadline::in_ms(kTimeoutMs));
+  if (reply) return reply;
+  return fail(ErrorCode::internal, "lock I/O error: Redis PathLock operation failed: " + reply.error().text());
 }
 
 Result<std::optional<LockConflict>> RedisLeaseStore::run_acquire(const std::vector<LockRequest>& requests,
-                                                                 const std::string& owner, std::string_view what) {
+                                                                 const std::string& owner, std::string_view mode) {
   std::vector<std::string> paths = {"/"};
-  std::vector<std::string> arguments = {owner, std::to_string(expire_ms_), std::string(what)};
+  std::vector<std::string> arguments = {owner, std::to_string(expire_ms_), std::string(mode)};
   for (const LockRequest& request : requests) {
     paths.push_back(request.path);
     arguments.insert(arguments.end(), {request.path, request.tree ? "T" : "E"});
   }
-  const auto answer = run(acquire_, paths, std::move(arguments));
-  if (!answer) return std::unexpected(answer.error());
-  if (!answer->is_array() || answer->items.empty()) return fail(ErrorCode::internal, "lock I/O error: no answer");
+  const auto reply = run(acquire_, paths, std::move(arguments));
+  if (!reply) return std::unexpected(reply.error());
+  if (!reply->is_array() || reply->items.empty())
+    return fail(ErrorCode::internal, "lock I/O error: unexpected reply from Redis");
   const MutexLock lock(mutex_);
-  stale_removed_ += static_cast<uint64_t>(answer->items[0].integer);
-  if (answer->items.size() < 3) return std::optional<LockConflict>();
-  return std::optional(conflict_in(*answer));
+  stale_removed_ += static_cast<uint64_t>(reply->items[0].integer);
+  if (reply->items.size() < 3) return std::optional<LockConflict>();
+  return std::optional(conflict_in(*reply));
 }
 
 Result<std::optional<LockConflict>> RedisLeaseStore::acquire(const std::vector<LockRequest>& requests,
                                                              const std::string& owner) {
   if (std::ranges::any_of(requests, spans_hashes)) {
     return fail(ErrorCode::invalid_argument,
-                "a tree lock in Redis must be below '/local': name '/local/<account>' or what is in it");
+                "a tree lock in Redis must be below '/local': lock '/local/<account>' or a path below it");
   }
-  const int64_t began_ns = Clock::system().wall_ns();
-  auto found = run_acquire(requests, owner, "take");
+  const int64_t start_ns = Clock::system().wall_ns();
+  auto found = run_acquire(requests, owner, "acquire");
   if (!found) {
     release_later(paths_of(requests), owner);  // the script may have run
     return found;
@@ -206,7 +208,7 @@ Result<std::optional<LockConflict>> RedisLeaseStore::acquire(const std::vector<L
     held.owner = owner;
     ++held.count;
     held.tree = held.tree || request.tree;
-    held.renewed_ns = began_ns;
+    held.renewed_ns = start_ns;
     held.token.clear();
   }
   return found;
@@ -232,8 +234,8 @@ std::vector<std::string> RedisLeaseStore::detach(const Requests& requests, const
 }
 
 void RedisLeaseStore::release(const std::vector<LockRequest>& requests, const std::string& owner) {
-  const std::vector<std::string> gone = detach(requests, owner, false);
-  if (!gone.empty() && !drop(gone, owner, 0)) release_later(gone, owner);
+  const std::vector<std::string> unused = detach(requests, owner, false);
+  if (!unused.empty() && !drop(unused, owner, 0)) release_later(unused, owner);
 }
 
 void RedisLeaseStore::stop_renewing(const Requests& requests, const std::string& owner) {
@@ -271,7 +273,7 @@ void RedisLeaseStore::retry_releases(const std::atomic<bool>& stop) {
 }
 
 Result<bool> RedisLeaseStore::is_locked(const std::string& path, bool ignore_stale) {
-  const auto found = run_acquire({{path, false, {}}}, "", ignore_stale ? "look" : "look_all");
+  const auto found = run_acquire({{path, false, {}}}, "", ignore_stale ? "query" : "query_all");
   if (!found) return std::unexpected(found.error());
   return found->has_value();
 }
@@ -293,10 +295,11 @@ Result<void> RedisLeaseStore::renew_batch(std::span<const Renewal> batch, std::s
       arguments.insert(arguments.end(), {path, owner, expected.back()});
     }
   }
-  const int64_t began_ns = Clock::system().wall_ns();
+  const int64_t start_ns = Clock::system().wall_ns();
   const auto results = run(renew_, paths, std::move(arguments));
   if (!results) return std::unexpected(results.error());
-  if (results->items.size() != 2 * batch.size()) return fail(ErrorCode::internal, "lock I/O error: no answer");
+  if (results->items.size() != 2 * batch.size())
+    return fail(ErrorCode::internal, "lock I/O error: unexpected reply from Redis");
   for (size_t i = 0; i < batch.size(); ++i) {
     const auto& [path, owner] = batch[i];
     std::string token = results->items[2 * i].text.str();
@@ -311,11 +314,11 @@ Result<void> RedisLeaseStore::renew_batch(std::span<const Renewal> batch, std::s
     Held* const held = find(path, owner);
     if (held == nullptr) continue;
     if (!token.empty()) {
-      held->renewed_ns = std::max(held->renewed_ns, began_ns);
+      held->renewed_ns = std::max(held->renewed_ns, start_ns);
       // Replies of concurrent renewals arrive in any order. The times in the tokens have equal lengths.
       const auto time_of = [](std::string_view text) { return text.substr(std::min(text.find(':'), text.size())); };
       if (time_of(token) > time_of(held->token)) held->token = std::move(token);
-    } else if (held->renewed_ns <= began_ns && (expected[i].empty() || expected[i] == held->token)) {
+    } else if (held->renewed_ns <= start_ns && (expected[i].empty() || expected[i] == held->token)) {
       held_.erase(path);  // otherwise another thread changed it meanwhile
     }
   }
@@ -397,7 +400,7 @@ Result<std::optional<RedisLeaseStore::Requests>> RedisLeaseStore::adopt(const Lo
   const std::string& owner = handoff.owner_id;
   std::vector<std::string> arguments = {owner, owner + adopter_suffix_, std::to_string(expire_ms_)};
   arguments.insert(arguments.end(), paths.begin(), paths.end());
-  const int64_t began_ns = Clock::system().wall_ns();
+  const int64_t start_ns = Clock::system().wall_ns();
   const auto kinds = run(adopt_, paths, std::move(arguments));
   if (!kinds) return std::unexpected(kinds.error());
   if (kinds->items.size() != paths.size()) return std::nullopt;
@@ -409,7 +412,7 @@ Result<std::optional<RedisLeaseStore::Requests>> RedisLeaseStore::adopt(const Lo
     held.owner = owner;
     ++held.count;
     held.tree = kinds->items[i].text.view() == "T";
-    held.renewed_ns = began_ns;
+    held.renewed_ns = start_ns;
     adopted.push_back({paths[i], held.tree, paths[i]});
   }
   return adopted;

@@ -62,11 +62,11 @@ class RedisLeaseStore final : public LeaseStore {
     int64_t since_ns = 0;
   };
   std::string key_of(std::string_view path) const;
-  // `paths` name the keys. Each script gives the same result when it runs twice. Errors: internal.
+  // Runs a script on the hashes that contain `paths`. All scripts are idempotent and may be retried. Errors: internal.
   Result<redis::RespValue> run(const redis::RedisScript& script, const std::vector<std::string>& paths,
                                std::vector<std::string> arguments);
   Result<std::optional<LockConflict>> run_acquire(const std::vector<LockRequest>& requests, const std::string& owner,
-                                                  std::string_view what);
+                                                  std::string_view mode);
   // Renews tokens in one script and forgets those that are lost. `mode` is described at the script.
   Result<void> renew_batch(std::span<const Renewal> batch, std::string_view mode);
   // Returns whether all tokens are still held.

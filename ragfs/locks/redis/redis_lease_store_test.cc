@@ -20,7 +20,7 @@ class RedisLeaseStoreTest : public testing::Test {
     config.endpoints = {redis::Endpoint::parse(server_.endpoint()).value()};
     return redis::RedisClient::create(std::move(config)).value();
   }
-  bool takes(RedisLeaseStore& locks, const std::string& path, bool tree, const std::string& owner) {
+  bool try_acquire(RedisLeaseStore& locks, const std::string& path, bool tree, const std::string& owner) {
     const auto found = locks.acquire({{path, tree, path}}, owner);
     EXPECT_TRUE(found) << found.error().text();
     return found && !*found;
@@ -31,58 +31,58 @@ class RedisLeaseStoreTest : public testing::Test {
   RedisLeaseStore theirs_{client(), "s", kHashExpireMs};
 };
 
-TEST_F(RedisLeaseStoreTest, LocksExcludeThoseAboveAndBelow) {
-  ASSERT_TRUE(takes(ours_, "/local/a/d", true, "us"));
-  EXPECT_FALSE(takes(theirs_, "/local/a/d", false, "them"));
-  EXPECT_FALSE(takes(theirs_, "/local/a/d/f", false, "them"));
-  EXPECT_FALSE(takes(theirs_, "/local/a", true, "them"));
-  EXPECT_TRUE(takes(theirs_, "/local/a", false, "them")) << "an exact lock is of one path";
-  EXPECT_TRUE(takes(theirs_, "/local/a/dd", true, "them")) << "a name that begins alike";
+TEST_F(RedisLeaseStoreTest, TreeLockConflictsWithDescendantsAndAncestors) {
+  ASSERT_TRUE(try_acquire(ours_, "/local/a/d", true, "us"));
+  EXPECT_FALSE(try_acquire(theirs_, "/local/a/d", false, "them"));
+  EXPECT_FALSE(try_acquire(theirs_, "/local/a/d/f", false, "them"));
+  EXPECT_FALSE(try_acquire(theirs_, "/local/a", true, "them"));
+  EXPECT_TRUE(try_acquire(theirs_, "/local/a", false, "them")) << "an exact lock covers only its path";
+  EXPECT_TRUE(try_acquire(theirs_, "/local/a/dd", true, "them")) << "a sibling with a common prefix";
   EXPECT_EQ(theirs_.is_locked("/local/a/d/f", true).value(), true);
   ours_.release({{"/local/a/d", true, {}}}, "us");
   EXPECT_EQ(theirs_.is_locked("/local/a/d/f", true).value(), false);
-  EXPECT_TRUE(takes(theirs_, "/local/a/d", false, "them"));
+  EXPECT_TRUE(try_acquire(theirs_, "/local/a/d", false, "them"));
 }
 
-TEST_F(RedisLeaseStoreTest, BatchOverAccountsIsTakenWholeOrNotAtAll) {
-  ASSERT_TRUE(takes(theirs_, "/local/b/f", false, "them"));
+TEST_F(RedisLeaseStoreTest, AcquiresBatchAcrossAccountsAtomically) {
+  ASSERT_TRUE(try_acquire(theirs_, "/local/b/f", false, "them"));
   const std::vector<LockRequest> both = {{"/local/a/f", false, {}}, {"/local/b/f", false, {}}};
-  const auto refused = ours_.acquire(both, "us");
-  ASSERT_TRUE(refused && *refused);
-  EXPECT_EQ((*refused)->lock_path, "/local/b/f");
-  EXPECT_EQ((*refused)->owner, "them");
+  const auto conflict = ours_.acquire(both, "us");
+  ASSERT_TRUE(conflict && *conflict);
+  EXPECT_EQ((*conflict)->lock_path, "/local/b/f");
+  EXPECT_EQ((*conflict)->owner, "them");
   EXPECT_EQ(server_.cli({"EXISTS", kHash}), "0");
   theirs_.release({{"/local/b/f", false, {}}}, "them");
   EXPECT_FALSE(ours_.acquire(both, "us").value());
 }
 
-TEST_F(RedisLeaseStoreTest, TreeOverAllAccountsIsRefusedAndThatOfTheOriginalIsSeen) {
+TEST_F(RedisLeaseStoreTest, RejectsTreeLockAboveAccountsButHonorsUpstreamToken) {
   for (const char* path : {"/", "/local"}) {
     EXPECT_EQ(ours_.acquire({{path, true, {}}}, "us").error().code, ErrorCode::invalid_argument);
   }
   const std::string token = fmt::format("them:{}:T", Clock::system().wall_ns());
   server_.cli({"HSET", "{s}:ov:pathlock:global:tokens", "/local", token});
-  EXPECT_FALSE(takes(ours_, "/local/a/f", false, "us"));
+  EXPECT_FALSE(try_acquire(ours_, "/local/a/f", false, "us"));
 }
 
-TEST_F(RedisLeaseStoreTest, TokenOfTheDeadIsRemovedAndWhatIsNoneIsNot) {
+TEST_F(RedisLeaseStoreTest, RemovesStaleTokenButNotMalformedToken) {
   const int64_t old_ns = Clock::system().wall_ns() - 2 * kHashExpireMs * 1'000'000;
-  server_.cli({"HSET", kHash, "/local/a/f", fmt::format("dead:{}:E", old_ns), "/local/a/g", "what is this"});
-  EXPECT_TRUE(takes(ours_, "/local/a/f", false, "us"));
+  server_.cli({"HSET", kHash, "/local/a/f", fmt::format("dead:{}:E", old_ns), "/local/a/g", "malformed"});
+  EXPECT_TRUE(try_acquire(ours_, "/local/a/f", false, "us"));
   EXPECT_EQ(ours_.stale_removed(), 1U);
-  EXPECT_FALSE(takes(ours_, "/local/a/g", false, "us"));
+  EXPECT_FALSE(try_acquire(ours_, "/local/a/g", false, "us"));
 }
 
-TEST_F(RedisLeaseStoreTest, LostLockIsToldAndItsLeaseCoversNothing) {
+TEST_F(RedisLeaseStoreTest, LostLeaseIsReportedAndCoversNothing) {
   LeaseManager manager(kHashExpireMs, &ours_);
   const LeaseRef lease = manager.acquire({{"/local/a/f", false, "/local/a/f"}}, 0, "").value();
   EXPECT_TRUE(manager.refresh(lease.lease_ref, lease.ownership_ref).value());
-  server_.cli({"DEL", kHash});  // a restart without a disk
+  server_.cli({"DEL", kHash});  // simulates a restart without persistence
   EXPECT_FALSE(manager.refresh(lease.lease_ref, lease.ownership_ref).value());
   EXPECT_FALSE(manager.check_covers(lease.lease_ref, lease.covered));
-  EXPECT_TRUE(takes(theirs_, "/local/a/f", false, "them"));
+  EXPECT_TRUE(try_acquire(theirs_, "/local/a/f", false, "them"));
   EXPECT_TRUE(manager.release(lease.lease_ref, lease.ownership_ref));
-  EXPECT_TRUE(theirs_.renew({{"/local/a/f", false, {}}}, "them")) << "another's token was given back";
+  EXPECT_TRUE(theirs_.renew({{"/local/a/f", false, {}}}, "them")) << "the release removed another owner's token";
 }
 
 TEST_F(RedisLeaseStoreTest, AnotherProcessAdoptsOnce) {
@@ -90,18 +90,18 @@ TEST_F(RedisLeaseStoreTest, AnotherProcessAdoptsOnce) {
   LeaseManager other(kHashExpireMs, &theirs_);
   const LeaseRef lease = manager.acquire({{"/local/a/d", true, "/local/a/d"}}, 0, "").value();
   ASSERT_TRUE(manager.hand_off(lease.lease_ref, lease.ownership_ref));
-  EXPECT_FALSE(takes(ours_, "/local/a/d/f", false, "us")) << "it is held for who adopts it";
+  EXPECT_FALSE(try_acquire(ours_, "/local/a/d/f", false, "us")) << "a parked lease keeps its locks";
   const auto adopted = other.adopt({lease.lease_ref, lease.owner_id, lease.lock_paths, {}});
   ASSERT_TRUE(adopted) << adopted.error().text();
   EXPECT_TRUE(adopted->covered[0].tree);
   EXPECT_EQ(manager.adopt({lease.lease_ref, lease.owner_id, lease.lock_paths, {}}).error().code,
             ErrorCode::lock_conflict);
   EXPECT_TRUE(other.release(adopted->lease_ref, adopted->ownership_ref));
-  EXPECT_TRUE(takes(ours_, "/local/a/d/f", false, "us"));
+  EXPECT_TRUE(try_acquire(ours_, "/local/a/d/f", false, "us"));
 }
 
-TEST_F(RedisLeaseStoreTest, WhatCouldNotBeGivenBackIsGivenBackLater) {
-  ASSERT_TRUE(takes(ours_, "/local/a/f", false, "us"));
+TEST_F(RedisLeaseStoreTest, RetriesFailedRelease) {
+  ASSERT_TRUE(try_acquire(ours_, "/local/a/f", false, "us"));
   server_.pause();
   ours_.release({{"/local/a/f", false, {}}}, "us");
   server_.resume();
