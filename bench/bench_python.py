@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-# The Python module beside the original's: latencies of the same calls on the same tree, in turns.
-"""Usage: bench/run python [--quick] [DIRECTORY]; without a directory, on a tree that is made. Medians in us."""
+# Compares the latencies of our Python module and upstream's for the same calls on the same tree, in alternating runs.
+"""Usage: bench/run python [--quick] [DIRECTORY]. The default is a generated tree. Prints medians in microseconds."""
 
 import json
 import os
@@ -17,51 +17,51 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[1]
 TESTS = ROOT / "tests" / "python"
 sys.path[:0] = [str(TESTS), str(TESTS.parent)]
-import original  # noqa: E402
+import upstream  # noqa: E402
 
 EMBEDDED = "storage:\n  agfs:\n    cache:\n      enabled: true\n      provider: embedded\n"
 PYTHON = "/usr/bin/python3"
-MADE_DIRECTORIES, MADE_FILES = 12, 300
+GENERATED_DIRECTORIES, GENERATED_FILES = 12, 300
 NS_PER_US = 1000
-SECONDS_OF_THREADS = 1.0
+THROUGHPUT_SECONDS = 1.0
 
 
-def make_tree(root: Path, given: str | None) -> None:
-    if given:
-        shutil.copytree(given, root)
+def make_tree(root: Path, source: str | None) -> None:
+    if source:
+        shutil.copytree(source, root)
         return
-    for directory in range(MADE_DIRECTORIES):
+    for directory in range(GENERATED_DIRECTORIES):
         (root / f"d{directory}").mkdir(parents=True)
-        for file in range(MADE_FILES):
+        for file in range(GENERATED_FILES):
             text = f"# page {file}\n" + "some words of text\n" * (file % 60)
             (root / f"d{directory}" / f"f{file}.md").write_text(text)
 
 
 def measure(root: str, rounds: int) -> dict:
-    """In the process of one module: medians of each call."""
+    """Runs in a child process with one module. Returns the median latency of each call in microseconds."""
     import oracle
     oracle.stand_in_for_openviking()
     import ragfs_python
     config = {"service_name": "bench"}
-    if library := os.environ.get("RAGFS_BENCH_LIBRARY"):  # the original with a cache in its own process
+    if library := os.environ.get("RAGFS_BENCH_LIBRARY"):  # upstream's module with an in-process cache
         config["cache"] = {"enabled": True, "provider": "dynamic", "dynamic": {"library": library}}
     client = ragfs_python.RAGFSBindingClient(config=config)
     client.mount("localfs", "/local", {"local_dir": root})
     files = [f"/local/{path.relative_to(root)}" for path in sorted(Path(root).rglob("*.md"))]
     sizes = Counter(path.rsplit("/", 1)[0] for path in files)
-    largest, top = max(sizes, key=sizes.get), min(sizes, key=len).rsplit("/", 1)[0]  # the second holds directories
+    largest, top = max(sizes, key=sizes.get), min(sizes, key=len).rsplit("/", 1)[0]  # `top` contains only directories
 
     def timed(call, arguments) -> float:
         times = []
         for argument in arguments:
-            began = time.perf_counter_ns()
+            start_ns = time.perf_counter_ns()
             call(argument)
-            times.append(time.perf_counter_ns() - began)
+            times.append(time.perf_counter_ns() - start_ns)
         return round(statistics.median(times) / NS_PER_US, 2)
 
     def reads_per_second(threads: int) -> float:
         def work(counts: list[int]) -> None:
-            end = time.monotonic() + SECONDS_OF_THREADS
+            end = time.monotonic() + THROUGHPUT_SECONDS
             done = 0
             while time.monotonic() < end:
                 for path in files[:100]:
@@ -74,13 +74,13 @@ def measure(root: str, rounds: int) -> dict:
             worker.start()
         for worker in workers:
             worker.join()
-        return sum(counts) / SECONDS_OF_THREADS
+        return sum(counts) / THROUGHPUT_SECONDS
 
     client.write("/local/one_mib", b"x" * (1 << 20))
     client.read("/local/one_mib")
     new = [f"{largest}/new{number}.md" for number in range(200 * rounds)]
     return {
-        "first_read": timed(client.read, files),  # a miss, where there is a cache
+        "first_read": timed(client.read, files),  # a miss if there is a cache
         "read": timed(client.read, files), "read_1_mib": timed(client.read, ["/local/one_mib"] * 20 * rounds),
         "stat": timed(client.stat, files), "ls": timed(client.ls, [largest] * 20 * rounds),
         "ls_small": timed(client.ls, [top] * 500 * rounds),
@@ -89,17 +89,17 @@ def measure(root: str, rounds: int) -> dict:
         "grep": timed(lambda p: client.grep(path=p, pattern="rare words", recursive=True), ["/local"] * 2 * rounds),
         "overwrite": timed(lambda p: client.write(p, b"new words\n" * 50), files[:200 * rounds]),
         "write_new": timed(lambda p: client.write(p, b"new words\n" * 50), new), "rm": timed(client.rm, new),
-        # us between two reads, so that less is better here too
+        # Microseconds per read, so that lower is better here too.
         "thread_1": round(1e6 / reads_per_second(1), 2), "thread_2": round(1e6 / reads_per_second(2), 2)}
 
 
 def run(module: Path, root: str, rounds: int, config: str, library: str) -> dict:
     env = {**os.environ, "PYTHONPATH": f"{module}:{TESTS}", "RAGFS_CONFIG": config, "RAGFS_BENCH_LIBRARY": library}
-    done = subprocess.run([PYTHON, __file__, "--measure", root, str(rounds)], env=env, capture_output=True, text=True,
+    result = subprocess.run([PYTHON, __file__, "--measure", root, str(rounds)], env=env, capture_output=True, text=True,
                           check=False)
-    if done.returncode != 0:
-        sys.exit(done.stderr)
-    return json.loads(done.stdout)
+    if result.returncode != 0:
+        sys.exit(result.stderr)
+    return json.loads(result.stdout)
 
 
 def main() -> None:
@@ -107,31 +107,31 @@ def main() -> None:
         print(__doc__)
         return
     quick = "--quick" in sys.argv
-    given = next((word for word in sys.argv[1:] if not word.startswith("--")), None)
-    ours, theirs = ROOT / "build" / "release" / "python", original.directory()
+    source = next((word for word in sys.argv[1:] if not word.startswith("--")), None)
+    ours, upstream_dir = ROOT / "build" / "release" / "python", upstream.directory()
     with tempfile.TemporaryDirectory() as work:
         config = Path(work, "ragfs.yaml")
         config.write_text(EMBEDDED)
         library = str(ROOT / "build" / "release" / "libragfs_openviking.so")
-        kinds = {"original": (theirs, "", ""), "original_cached": (theirs, "", library), "ours": (ours, "", ""),
+        kinds = {"upstream": (upstream_dir, "", ""), "upstream_cached": (theirs, "", library), "ours": (ours, "", ""),
                  "ours_cached": (ours, str(config), "")}
         results = {kind: [] for kind in kinds}
         for number in range(1 if quick else 3):
             for kind, (module, file, provider) in kinds.items():
                 root = Path(work, f"{kind}{number}")
-                make_tree(root, given)
+                make_tree(root, source)
                 results[kind].append(run(module, str(root), 1 if quick else 3, file, provider))
                 shutil.rmtree(root)
     table = {kind: {call: statistics.median(run[call] for run in runs) for call in runs[0]}
              for kind, runs in results.items()}
-    print("us, and the original's times over those of ours with its cache")
+    print("Microseconds. The last two columns divide upstream's times, without and with a cache, by ours_cached.")
     print(f"{'call':12}" + "".join(f"{kind:>17}" for kind in kinds) + f"{'ratio':>8}{'cached':>8}")
-    for call in table["original"]:
+    for call in table["upstream"]:
         row = [table[kind][call] for kind in kinds]
         print(f"{call:12}" + "".join(f"{us:17.1f}" for us in row) + f"{row[0] / row[-1]:8.1f}{row[1] / row[-1]:8.1f}")
     hit = table["ours_cached"]["read"]
-    print(json.dumps({"bench": "python", "hit_vs_uncached": round(table["original"]["read"] / hit, 1),
-                      "hit_vs_memory": round(table["original_cached"]["read"] / hit, 1), "median_us": table}))
+    print(json.dumps({"bench": "python", "hit_vs_uncached": round(table["upstream"]["read"] / hit, 1),
+                      "hit_vs_memory": round(table["upstream_cached"]["read"] / hit, 1), "median_us": table}))
 
 
 if __name__ == "__main__":

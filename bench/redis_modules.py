@@ -16,7 +16,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[1]
 TESTS = ROOT / "tests" / "python"
 sys.path[:0] = [str(TESTS), str(TESTS.parent)]
-import original  # noqa: E402
+import upstream  # noqa: E402
 
 PYTHON = "/usr/bin/python3"
 FILES = 500
@@ -73,7 +73,7 @@ def main(port: str, rounds: int) -> None:
         variants["module_hit_us"] = (ours, 0)
         variants["module_near_hit_us"] = (ours, None)
     try:
-        variants["original_module_hit_us"] = (original.directory(), None)
+        variants["original_module_hit_us"] = (upstream.directory(), None)
     except RuntimeError as error:
         print(error, file=sys.stderr)
     results = {name: [] for name in variants}

@@ -97,7 +97,7 @@ ClientResult<void> ClientMounts::mount(const std::string& type, const std::strin
     }
   }
   MountConfig config;
-  config.path = location->text();
+  config.path = mount_path->text();
   config.type = type;
   config.cache = caches_;
   const Result<OpenedMount> opened = open(config, parameters);

@@ -27,10 +27,10 @@ template <typename T, void (*Free)(T*)>
 using Owned = std::unique_ptr<T, Deleter<T, Free>>;
 using OwnedTree = Owned<git_tree, git_tree_free>;
 
-std::unexpected<ClientError> store_error(std::string_view what) {
+std::unexpected<ClientError> store_error(std::string_view object) {
   const git_error* error = git_error_last();
   return fail_with("RuntimeError",
-                   fmt::format("object store error: {}: {}", what, error == nullptr ? "" : error->message));
+                   fmt::format("object store error: {}: {}", object, error == nullptr ? "" : error->message));
 }
 
 std::unexpected<ClientError> object_not_found(std::string_view oid) {

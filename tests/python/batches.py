@@ -1,4 +1,4 @@
-"""Many paths in one call, with the cache on: each its own answer, exact and never stale. Argument: a directory."""
+"""Checks the batch methods with the cache on: one correct, current result per path. Argument: a directory."""
 
 import sys
 
@@ -28,22 +28,22 @@ for _ in range(3):
     assert first == client.stat(paths[0]) and last == client.stat(paths[2])
     assert isinstance(missing, NotFound), missing
     listed = client.list_with_abstracts("/local/d")
-    assert [(one["rel_path"], one["abstract"]) for one in listed] == [("one", "about one"), ("two", None)], listed
+    assert [(row["rel_path"], row["abstract"]) for row in listed] == [("one", "about one"), ("two", None)], listed
 assert client.read_many([]) == [] and client.stat_many([]) == []
 deep = client.list_with_abstracts("/local/d", levels=2, show_hidden=True)
 assert len(deep) == 6, deep
 assert len(client.list_with_abstracts("/local/d", levels=2, node_limit=2)) == 2
 
-# Every hit after a change is the change.
-for turn in range(20):
-    text = f"turn {turn}"
+# Reads after a write return the new contents.
+for version in range(20):
+    text = f"version {version}"
     client.write_context("/local/d/one", content=text.encode(), abstract=text)
     assert client.read_many(["/local/d/one/content.md", "/local/d/one/.abstract.md"]) == [text.encode()] * 2
     assert client.list_with_abstracts("/local/d")[0]["abstract"] == text
     assert client.stat_many(["/local/d/one/content.md"])[0]["size"] == len(text)
 try:
     client.write_context("/local/d/one")
-    sys.exit("nothing to write was accepted")
+    sys.exit("write_context() without any content was accepted")
 except Exception as error:
     assert "nothing" in str(error) or "given" in str(error), error
 print("done")

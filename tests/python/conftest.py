@@ -2,10 +2,10 @@
 
 import pytest
 
-import original
+import upstream
 
 
 @pytest.fixture
-def theirs():
-    """The directory of the original module. Downloads OpenViking's wheel, so only integration tests may use it."""
-    return original.directory()
+def upstream_module():
+    """The directory of upstream's module. Downloads OpenViking's wheel, so only integration tests may use it."""
+    return upstream.directory()

@@ -1,4 +1,4 @@
-"""Databases that the original's module and ours write in turn: sqlfs and queuefs, this in Redis too."""
+"""Upstream's module and ours take turns writing one database: sqlfs, and queuefs in SQLite and Redis."""
 
 import json
 import tempfile
@@ -11,75 +11,77 @@ from workers import HERE, OURS, run_python
 
 pytestmark = pytest.mark.integration
 
-UNLOCKED = {"disable_auto_pathlock": "true"}  # its lock files would be rows too
-ODD = ["with space", "100%", "under_score", "UNDER", "under", "中文 name.md", "café", "cafe\u0301", "a'b\"c"]
+UNLOCKED = {"disable_auto_pathlock": "true"}  # lock files would add rows
+UNUSUAL_NAMES = ["with space", "100%", "under_score", "UNDER", "under", "中文 name.md", "café", "cafe\u0301", "a'b\"c"]
 
 
 def call(module: Path, calls: list, **client) -> list:
-    return json.loads(run_python(HERE / "databases.py", json.dumps(client), module=module, stdin=json.dumps(calls)))
+    output = run_python(HERE / "databases_worker.py", json.dumps(client), module=module, stdin=json.dumps(calls))
+    return json.loads(output)
 
 
 def tree(module: Path, database: str, paths: list[str]) -> dict:
-    """Content, size and kind of each path, as a module sees them."""
+    """Returns the metadata and content of each path as `module` sees them."""
     calls = [["mount", "sqlfs", "/s", {"backend": "sqlite", "db_path": database}]]
     for path in paths:
         calls += [["stat", path], ["read", path]]
-    answers = call(module, calls)[1:]
+    results = call(module, calls)[1:]
     seen = {}
-    for path, info, content in zip(paths, answers[::2], answers[1::2]):
-        kept = {key: value for key, value in info.items() if key != "name"}
-        seen[path] = (kept, content["error"] if isinstance(content, dict) else content)
+    for path, info, content in zip(paths, results[::2], results[1::2]):
+        metadata = {key: value for key, value in info.items() if key != "name"}
+        seen[path] = (metadata, content["error"] if isinstance(content, dict) else content)
     return seen
 
 
-def test_sqlfs_of_the_original_opens_here_and_the_other_way_round(theirs, tmp_path):
+def test_sqlfs_is_compatible_with_upstream(upstream_module, tmp_path):
     database = f"{tmp_path}/tree.db"
     mount = ["mount", "sqlfs", "/s", {"backend": "sqlite", "db_path": database}]
     known = []
-    for turn, module in enumerate([theirs, OURS, theirs, OURS]):
-        calls = [mount, ["mkdir", f"/s/d{turn}"]]
-        for name in ODD:
-            path = f"/s/d{turn}/{name}"
-            calls.append(["write", path, f"b:{turn} \xff\x00 {len(name)}"])
+    for number, module in enumerate([upstream_module, OURS, upstream_module, OURS]):
+        calls = [mount, ["mkdir", f"/s/d{number}"]]
+        for name in UNUSUAL_NAMES:
+            path = f"/s/d{number}/{name}"
+            calls.append(["write", path, f"b:{number} \xff\x00 {len(name)}"])
             known.append(path)
-        # What the other one wrote before is overwritten, moved and removed.
-        for path in known[:2] if turn else []:
-            calls.append(["write", path, f"b:again {turn}"])
-        calls += [["write", f"/s/d{turn}/gone", "b:x"], ["rm", f"/s/d{turn}/gone", False, UNLOCKED],
-                  ["write", f"/s/d{turn}/old", "b:moved"], ["mv", f"/s/d{turn}/old", f"/s/d{turn}/new"]]
-        known.append(f"/s/d{turn}/new")
-        for given, answer in zip(calls, call(module, calls)):
-            assert not isinstance(answer, dict) or "error" not in answer, f"turn {turn}: {given}: {answer}"
-        absent = [f"/s/d{turn}/gone", f"/s/d{turn}/old"]
-        assert tree(OURS, database, known + absent) == tree(theirs, database, known + absent), f"after turn {turn}"
+        # Overwrite files from earlier rounds, and remove and move new ones.
+        for path in known[:2] if number else []:
+            calls.append(["write", path, f"b:again {number}"])
+        calls += [["write", f"/s/d{number}/gone", "b:x"], ["rm", f"/s/d{number}/gone", False, UNLOCKED],
+                  ["write", f"/s/d{number}/old", "b:moved"], ["mv", f"/s/d{number}/old", f"/s/d{number}/new"]]
+        known.append(f"/s/d{number}/new")
+        for request, result in zip(calls, call(module, calls)):
+            assert not isinstance(result, dict) or "error" not in result, f"round {number}: {request}: {result}"
+        absent = [f"/s/d{number}/gone", f"/s/d{number}/old"]
+        paths = known + absent
+        assert tree(OURS, database, paths) == tree(upstream_module, database, paths), f"after round {number}"
 
 
-def test_queues_of_the_original_open_here_and_the_other_way_round(theirs):
-    for first, second in ((theirs, OURS), (OURS, theirs)):
+def test_sqlite_queue_is_compatible_with_upstream(upstream_module):
+    for first, second in ((upstream_module, OURS), (OURS, upstream_module)):
         with tempfile.TemporaryDirectory() as work:
             mount = ["mount", "queuefs", "/queue", {"backend": "sqlite", "db_path": f"{work}/queue.db"}]
             call(first, [mount, ["mkdir", "/queue/q"], *[["write", "/queue/q/enqueue", f"b:m{i}"] for i in range(3)],
                          ["read", "/queue/q/dequeue"]])  # never acknowledged
-            answers = call(second, [mount, ["read", "/queue/q/size"], *[["read", "/queue/q/dequeue"]] * 4])
-            assert answers[1] == "b:3", "taken and not acknowledged: given out again"
-            assert [json.loads(answer[2:]).get("data") for answer in answers[2:]] == ["m0", "m1", "m2", None]
+            results = call(second, [mount, ["read", "/queue/q/size"], *[["read", "/queue/q/dequeue"]] * 4])
+            assert results[1] == "b:3", "the unacknowledged message is delivered again"
+            assert [json.loads(result[2:]).get("data") for result in results[2:]] == ["m0", "m1", "m2", None]
 
 
-def test_queues_in_redis_of_the_original_open_here_and_the_other_way_round(theirs):
+def test_redis_queue_is_compatible_with_upstream(upstream_module):
     mount = ["mount", "queuefs", "/queue", {"backend": "cache", "service_name": "s"}]
-    for first, second in ((theirs, OURS), (OURS, theirs)):
+    for first, second in ((upstream_module, OURS), (OURS, upstream_module)):
         with RedisServer() as redis:
             config = {"service_name": "s", "cache": {"runtime_enabled": True, "provider": "redis",
                                                      "redis": {"endpoints": [redis.url], "command_timeout_ms": 5000}}}
             call(first, [mount, ["mkdir", "/queue/a"], ["mkdir", "/queue/a/q"],
                          *[["write", "/queue/a/q/enqueue", f"b:m{i}"] for i in range(3)],
                          ["read", "/queue/a/q/dequeue"]], config=config)  # never acknowledged
-            # As when it has been gone for half a minute.
+            # Simulate the expiry of the first process's heartbeat, which takes 30 seconds.
             for key in redis.cli("KEYS", "*:alive").split() + ["{s}:ov:queue:recovery:leader"]:
                 redis.cli("DEL", key)
-            answers = call(second, [mount, ["until", "b:3", "read", "/queue/a/q/size"],
+            results = call(second, [mount, ["until", "b:3", "read", "/queue/a/q/size"],
                                     *[["read", "/queue/a/q/dequeue"]] * 4], config=config)
-            assert answers[1] == "b:3", "taken and not acknowledged: given out again"
-            # The original puts behind the others what comes back.
+            assert results[1] == "b:3", "the unacknowledged message is delivered again"
+            # Upstream requeues a recovered message at the back.
             order = ["m0", "m1", "m2"] if second == OURS else ["m1", "m2", "m0"]
-            assert [json.loads(answer[2:]).get("data") for answer in answers[2:]] == [*order, None]
+            assert [json.loads(result[2:]).get("data") for result in results[2:]] == [*order, None]

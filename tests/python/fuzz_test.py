@@ -1,6 +1,7 @@
-"""Random calls on our module and on the original: every answer is equal, but for the rules of fuzz_allowed.json.
+"""Differential fuzzing against upstream: all results must be equal, except as fuzz_allowed.json permits.
 
-RAGFS_STRESS_SEED repeats a run. Of each hundred calls, which begin on empty mounts, the first difference alone counts.
+RAGFS_STRESS_SEED repeats a run. Calls come in rounds that start on empty mounts. The rest of a round is skipped after
+its first difference.
 """
 
 import json
@@ -11,17 +12,17 @@ from pathlib import Path
 
 import pytest
 
-from fuzz_worker import LENGTH
+from fuzz_worker import ROUND_LENGTH
 from support import FULL, run, stress_seed
 from workers import EMBEDDED, HERE, OURS, worker_env
 
 pytestmark = pytest.mark.integration
 
 CALLS = int(os.environ.get("RAGFS_FUZZ_CALLS", "200000" if FULL else "5000"))
-LEAST_COMPARED = 0.6  # of the calls; the others come after a difference
+MIN_COMPARED = 0.6  # fraction of the calls; the rest follow a difference in their round
 
 
-def answers(work: Path, seed: int, module: Path, config: str = "") -> list[dict]:
+def run_calls(work: Path, seed: int, module: Path, config: str = "") -> list[dict]:
     output = run(
         [sys.executable, HERE / "fuzz_worker.py", work, str(seed), str(CALLS)],
         env=worker_env(module, config),
@@ -30,36 +31,38 @@ def answers(work: Path, seed: int, module: Path, config: str = "") -> list[dict]
     return [json.loads(line) for line in output.splitlines()]
 
 
-def comparable(answer: dict) -> dict:
-    return {"error": "TypeError"} if answer.get("error") == "TypeError" else answer
+def comparable(result: dict) -> dict:
+    return {"error": "TypeError"} if result.get("error") == "TypeError" else result
 
 
-def shown(answer: dict) -> str:
-    return f"{answer['error']}: {answer['message']}" if "error" in answer else f"ok {json.dumps(answer['ok'])}"
+def describe(result: dict) -> str:
+    return f"{result['error']}: {result['message']}" if "error" in result else f"ok {json.dumps(result['ok'])}"
 
 
-def is_allowed(rules: list[dict], call: dict, theirs: dict, ours: dict) -> bool:
-    """A rule is the method, a pattern of the call, and patterns of both whole answers; `ours` may refer to a group."""
+def is_allowed(rules: list[dict], call: dict, expected: dict, actual: dict) -> bool:
+    """A rule has patterns for the method, the call and both results. `ours` may refer to a group of `upstream`."""
+    both = f"{describe(expected)}\n{describe(actual)}"
     return any(re.fullmatch(rule["method"], call["name"]) and re.search(rule.get("call", ""), call["call"]) and
-               re.fullmatch(f"(?:{rule['theirs']})\n(?:{rule['ours']})", f"{shown(theirs)}\n{shown(ours)}", re.DOTALL)
+               re.fullmatch(f"(?:{rule['upstream']})\n(?:{rule['ours']})", both, re.DOTALL)
                for rule in rules)
 
 
 @pytest.mark.parametrize("config", ["", EMBEDDED], ids=["no_cache", "embedded_cache"])
-def test_random_calls(config, theirs, tmp_path):
+def test_random_calls(config, upstream_module, tmp_path):
     seed = stress_seed(default=13)
     rules = json.loads((HERE / "fuzz_allowed.json").read_text())
-    actual, expected = answers(tmp_path / "ours", seed, OURS, config), answers(tmp_path / "theirs", seed, theirs)
+    actual = run_calls(tmp_path / "ours", seed, OURS, config)
+    expected = run_calls(tmp_path / "upstream", seed, upstream_module)
     assert len(actual) == len(expected) == CALLS
-    differs = -1  # the hundred that has differed
+    diverged_round = -1  # the last round that had a difference
     compared = 0
     for mine, other in zip(actual, expected):
-        if mine["n"] // LENGTH == differs:
+        if mine["n"] // ROUND_LENGTH == diverged_round:
             continue
         compared += 1
-        if comparable(mine["answer"]) == comparable(other["answer"]):
+        if comparable(mine["result"]) == comparable(other["result"]):
             continue
-        differs = mine["n"] // LENGTH
-        assert is_allowed(rules, mine, other["answer"], mine["answer"]), f"ours: {mine}\ntheirs: {other}"
+        diverged_round = mine["n"] // ROUND_LENGTH
+        assert is_allowed(rules, mine, other["result"], mine["result"]), f"ours: {mine}\nupstream: {other}"
     print(f"compared {compared} of {CALLS} calls")
-    assert compared >= LEAST_COMPARED * CALLS, f"of {CALLS} calls only {compared} were compared"
+    assert compared >= MIN_COMPARED * CALLS, f"of {CALLS} calls only {compared} were compared"

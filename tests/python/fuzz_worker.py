@@ -1,7 +1,7 @@
-"""Random calls, the same for every module: what each gave, a JSON line a call. Arguments: directory, seed, calls.
+"""Runs random calls and prints one JSON line with the result of each. Arguments: directory, seed, number of calls.
 
-Calls depend on the seed alone, never on an answer. Every LENGTH calls begin anew with two clients on empty mounts, so
-that one difference does not make all that follows differ.
+The calls depend only on the seed, never on a result. Each round of ROUND_LENGTH calls starts with two new clients on
+empty mounts, so that one difference does not affect all later calls.
 """
 
 import json
@@ -12,7 +12,7 @@ from pathlib import Path
 
 import oracle
 
-LENGTH = 100
+ROUND_LENGTH = 100
 NAMES = ["a", "b", "c.md", "x y", "中文", ".hid", "d", "É", "e.txt", "a.md"]
 BAD_PATHS = ["", "/", "//", ".", "/nomount/x", "/local/../x", "/local2/../b", "/local//a", " /local/a ", "local/a",
              "/local/a/", "/local/" + "n" * 256, "/local/\0", "/\ud800", None, 5, b"/local/a", "/mem", "/local",
@@ -23,11 +23,11 @@ PATTERNS = ["needle", "^one", "NEEDLE", ".", "", "(", "n.*e", "[", "中", "\\bne
 GLOBS = ["*", "**", "*.md", "**/*.md", "a/*", "?", "[ab]", "[", "", "**/a", "{a,b}", "/a", "a**"]
 ROOTS = ("/local", "/local2", "/mem")
 CONTROL_FILES = ["enqueue", "dequeue", "peek", "size", "messages", "clear", "ack", "status"]
-SITUATIONS = [None, {}, {"disable_auto_pathlock": "true"}, {"account_id": "x"}, {"bypass_cache": "true"},
+CONTEXTS = [None, {}, {"disable_auto_pathlock": "true"}, {"account_id": "x"}, {"bypass_cache": "true"},
               {"lease_ref": "none"}, {"k": 1}, 5]
 
 
-class Calls:
+class CallGenerator:
     def __init__(self, rng: random.Random):
         self.rng = rng
 
@@ -38,9 +38,10 @@ class Calls:
         return "/".join([self.rng.choice(mounts), *(self.rng.choice(NAMES) for _ in range(depth))])
 
     def ctx(self) -> dict:
-        return {"ctx": self.rng.choice(SITUATIONS)} if self.rng.random() < 0.2 else {}
+        return {"ctx": self.rng.choice(CONTEXTS)} if self.rng.random() < 0.2 else {}
 
-    def some(self, **choices) -> dict:
+    def pick(self, **choices) -> dict:
+        """Picks a random subset of the keyword arguments, each with one of its candidate values."""
         return {key: self.rng.choice(values) for key, values in choices.items() if self.rng.random() < 0.3}
 
     def queue_call(self) -> tuple:
@@ -65,25 +66,25 @@ class Calls:
         # queuefs has no modes. Upstream ignores one there, and RAGFS rejects it.
         modes = ["755", "755" if "queue" in str(path) else "700", "9", "", "0755", "x", 5, "40000000000"]
         return self.rng.choice([
-            ("read", [path], {**self.some(offset=[0, 1, 5, -1, 10**6, 2**63, "x"], size=[-1, 0, 1, 3, 10**6]), **ctx}),
+            ("read", [path], {**self.pick(offset=[0, 1, 5, -1, 10**6, 2**63, "x"], size=[-1, 0, 1, 3, 10**6]), **ctx}),
             ("read", [path], ctx), ("cat", [path], ctx), ("write", [path, self.rng.choice(DATA)], ctx),
             ("write", [path, self.rng.choice(DATA[:6])], ctx), ("create", [path], ctx), ("touch", [path], ctx),
-            ("mkdir", [path], {**self.some(mode=modes), **ctx}), ("mkdir", [path], ctx),
-            ("ensure_parent_dirs", [path], ctx), ("rm", [path], {**self.some(recursive=[True, False, 1]), **ctx}),
+            ("mkdir", [path], {**self.pick(mode=modes), **ctx}), ("mkdir", [path], ctx),
+            ("ensure_parent_dirs", [path], ctx), ("rm", [path], {**self.pick(recursive=[True, False, 1]), **ctx}),
             ("stat", [path], ctx), ("stat", [path], {}), ("mv", [path, other], ctx),
             ("copy_within_mount", [path, other], ctx),
             ("chmod", [path, self.rng.choice([0o755, 0o700, -1, 2**40, "x"])], ctx),
-            ("ls", [path], {**self.some(offset=[0, 1, 50, -1], limit=[1, 2, 0, -1, None], sort_by=["name", "size"],
+            ("ls", [path], {**self.pick(offset=[0, 1, 50, -1], limit=[1, 2, 0, -1, None], sort_by=["name", "size"],
                                         sort_order=["asc", "desc", "up"]), **ctx}),
             ("ls", [path], ctx),
-            ("tree_directory", [path], {**self.some(show_hidden=[True, False], node_limit=[0, 1, 3, None, -1],
+            ("tree_directory", [path], {**self.pick(show_hidden=[True, False], node_limit=[0, 1, 3, None, -1],
                                                     level_limit=[0, 1, 2, None], offset=[0, 2], sort_by=["name"],
                                                     sort_order=["desc", "asc"], directories_only=[True]), **ctx}),
             ("glob_directory", [path, self.rng.choice(GLOBS)],
-             self.some(show_hidden=[True], page_size=[1, 2, 0, -1, None], level_limit=[0, 1, 2],
+             self.pick(show_hidden=[True], page_size=[1, 2, 0, -1, None], level_limit=[0, 1, 2],
                        continuation_token=["", "1", "x", None])),
             ("grep", [path, self.rng.choice(PATTERNS)],
-             self.some(recursive=[True, True, False], case_insensitive=[True], level_limit=[0, 1, 2],
+             self.pick(recursive=[True, True, False], case_insensitive=[True], level_limit=[0, 1, 2],
                        before_context=[0, 1, -1], after_context=[1, 2], exclude_path=["/local/a", "/mem/a", "zz"])),
             ("get_capabilities", [], {}), ("mounts", [], {}), ("digest", [path], {}), ("list_plugins", [], {}),
             ("read", ["/serverinfo/version" if self.rng.random() < 0.1 else "/serverinfo"], {}), ("bogus", [path], {}),
@@ -96,7 +97,7 @@ class Calls:
         return self.lock_call() if draw < 0.16 else self.file_call()
 
 
-class Side:
+class Peer:
     """One client with its mounts, and the leases that it has taken."""
 
     def __init__(self, module, root: Path):
@@ -116,9 +117,9 @@ class Side:
         if name == "RELEASE":
             return self.client.pathlock_release({}, self.leases.pop(0)) if self.leases else None
         if name == "rm" and args[0] in ROOTS:
-            return "left out"  # the original removes the mount's own directory, and nothing works there afterwards
+            return "skipped"  # upstream would remove the mount's own directory, which breaks all later calls
         if name in ("rm", "mv", "copy_within_mount"):
-            # The original makes the directories of a lock even when the call fails.
+            # Upstream creates the directories of a lock file even if the call fails.
             for path in args[:2]:
                 if isinstance(path, str) and path.startswith(("/local/", "/local2/", "/mem/")) and ".." not in path:
                     try:
@@ -131,9 +132,9 @@ class Side:
         return value
 
 
-def answer(side: Side, call: tuple, work: str) -> dict:
+def outcome(peer: Peer, call: tuple, work: str) -> dict:
     try:
-        return {"ok": oracle.normalised(side.call(*call), work)}
+        return {"ok": oracle.normalised(peer.call(*call), work)}
     except Exception as error:
         try:
             text = oracle.normalised_text(str(error), work)
@@ -146,16 +147,16 @@ def main() -> None:
     oracle.stand_in_for_openviking()
     import ragfs_python
     work, seed, count = Path(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3])
-    sides = []
+    peers = []
     for number in range(count):
-        if number % LENGTH == 0:
-            calls = Calls(random.Random(seed * 1_000_003 + number))
-            sides.clear()
+        if number % ROUND_LENGTH == 0:
+            calls = CallGenerator(random.Random(seed * 1_000_003 + number))
+            peers.clear()
             shutil.rmtree(work / "s", ignore_errors=True)
-            sides = [Side(ragfs_python, work / "s" / name) for name in ("left", "right")]
+            peers = [Peer(ragfs_python, work / "s" / name) for name in ("left", "right")]
         call, which = calls.next(), calls.rng.randrange(2)
         line = {"n": number, "call": f"{which} {call[0]}(*{call[1]!r}, **{call[2]!r})"[:400], "name": call[0]}
-        line["answer"] = answer(sides[which], call, str(work))
+        line["result"] = outcome(peers[which], call, str(work))
         print(json.dumps(line, default=str), flush=True)
 
 

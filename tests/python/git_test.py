@@ -1,4 +1,4 @@
-"""git_*: the same answers as the original's for one history, and each module reads the store that the other wrote."""
+"""The git_* methods return the same results as upstream's, and each module reads the other's store."""
 
 import json
 import re
@@ -13,13 +13,13 @@ OID = re.compile(r"[0-9a-f]{40}|(?<=')[0-9a-f]{8,12}(?=')|(?<=from )[0-9a-f]{12}
 TIME = re.compile(r'"time_seconds": \d+')
 
 
-def answers(module: Path, work: Path, what: str) -> str:
+def run_worker(module: Path, work: Path, mode: str) -> str:
     (work / "root").mkdir(parents=True, exist_ok=True)
-    return run_python(HERE / "git_worker.py", work / "root", work / "store", what, module=module)
+    return run_python(HERE / "git_worker.py", work / "root", work / "store", mode, module=module)
 
 
 def without_times(text: str) -> list:
-    """Names of commits follow from their time: they are numbered as they appear."""
+    """Commit IDs depend on the time, so this replaces them with numbers in order of appearance."""
     known: dict[str, str] = {}
     text = TIME.sub('"time_seconds": 0', text)
     return json.loads(OID.sub(lambda found: known.setdefault(found[0][:8], f"oid{len(known)}"), text))
@@ -32,14 +32,15 @@ def fsck(work: Path) -> None:
 
 
 def test_store_is_a_valid_repository(tmp_path):
-    answers(OURS, tmp_path, "all")
+    run_worker(OURS, tmp_path, "all")
     fsck(tmp_path)
 
 
 @pytest.mark.integration
-def test_git_as_the_original_and_on_its_stores(theirs, tmp_path):
-    by_us, by_them = tmp_path / "ours", tmp_path / "theirs"
-    assert without_times(answers(OURS, by_us, "all")) == without_times(answers(theirs, by_them, "all"))
-    for work in (by_us, by_them):
-        assert json.loads(answers(OURS, work, "read")) == json.loads(answers(theirs, work, "read"))
+def test_git_is_compatible_with_upstream(upstream_module, tmp_path):
+    our_dir, upstream_dir = tmp_path / "ours", tmp_path / "upstream"
+    actual = without_times(run_worker(OURS, our_dir, "all"))
+    assert actual == without_times(run_worker(upstream_module, upstream_dir, "all"))
+    for work in (our_dir, upstream_dir):
+        assert json.loads(run_worker(OURS, work, "read")) == json.loads(run_worker(upstream_module, work, "read"))
         fsck(work)

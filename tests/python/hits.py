@@ -1,4 +1,4 @@
-"""Hits through the cache: counted once, never stale, after close() and in a forked child too. Argument: a directory."""
+"""Checks that cache hits are counted once and never stale, also after close() and fork(). Argument: a directory."""
 
 import os
 import sys
@@ -22,16 +22,16 @@ assert client.get_stats("/local")["stats"]["operations"]["read"]["count"] == 101
 client.write("/local/f", b"two")
 assert client.read("/local/f") == b"two"
 with open(f"{root}/f", "wb") as file:
-    file.write(b"behind")
-assert client.read("/local/f", ctx={"bypass_cache": "true"}) == b"behind"
+    file.write(b"external")
+assert client.read("/local/f", ctx={"bypass_cache": "true"}) == b"external"
 client.cache_invalidate("/local")
-assert client.read("/local/f") == b"behind"
-assert [type(one) for one in client.read_many(["/local/f", "/local/none"])][0] is bytes
+assert client.read("/local/f") == b"external"
+assert [type(item) for item in client.read_many(["/local/f", "/local/none"])][0] is bytes
 
-# A forked child reads without the cache, and may not change behind its parent's back what that has cached.
+# A forked child reads without the cache. It must not write, because its parent's cache would not see the change.
 child = os.fork()
 if child == 0:
-    ok = client.read("/local/f") == b"behind"
+    ok = client.read("/local/f") == b"external"
     try:
         client.write("/local/f", b"child")
         ok = False
@@ -39,7 +39,7 @@ if child == 0:
         pass
     sys.exit(0 if ok else 1)
 assert os.waitpid(child, 0)[1] == 0
-assert client.read("/local/f") == b"behind"
+assert client.read("/local/f") == b"external"
 
 client.close()
 client.write("/local/f", b"three")

@@ -1,5 +1,8 @@
-"""Adds to a counter that a path lock alone protects. Arguments: directory, rounds, name of the lock's method, sections
-of the client's configuration as JSON; rounds 0: takes the lock, says so and waits to be killed."""
+"""Increments a counter file that only a path lock protects.
+
+Arguments: directory, rounds, name of the lock method, configuration sections as JSON. With 0 rounds, takes the lock,
+prints "locked" and waits to be killed.
+"""
 
 import json
 import sys

@@ -1,4 +1,4 @@
-"""Path locks of ours and of the original on one tree: exclusion, and what a killed holder leaves behind."""
+"""Path locks exclude other processes, including upstream's module, and expire after their holder is killed."""
 
 import json
 import os
@@ -33,7 +33,7 @@ def files_left(root: str) -> list[str]:
     return [path.name for path in Path(root).rglob("*ovlock*")]
 
 
-def exclude(modules: list[Path], methods: list[str], redis: RedisServer | None = None) -> None:
+def check_exclusion(modules: list[Path], methods: list[str], redis: RedisServer | None = None) -> None:
     with tempfile.TemporaryDirectory() as root:
         Path(root, "counter").write_text("0")
         Path(root, "d").mkdir()
@@ -42,59 +42,59 @@ def exclude(modules: list[Path], methods: list[str], redis: RedisServer | None =
         for worker in workers:
             out, errors = worker.communicate(timeout=180)
             assert out.strip() == "done", errors[-2000:]
-        assert int(Path(root, "counter").read_text()) == ROUNDS * len(workers), "additions that were kept"
+        assert int(Path(root, "counter").read_text()) == ROUNDS * len(workers), "an increment was lost"
         assert files_left(root) == [], "lock files left"
 
 
-def test_locks_of_two_processes_of_ours_exclude():
-    exclude([OURS, OURS, OURS], ["pathlock_acquire_exact", "pathlock_acquire_tree", "pathlock_acquire_exact"])
+def test_lock_files_exclude_other_processes():
+    check_exclusion([OURS, OURS, OURS], ["pathlock_acquire_exact", "pathlock_acquire_tree", "pathlock_acquire_exact"])
 
 
 @pytest.mark.integration
-def test_locks_of_ours_and_the_original_exclude(theirs):
-    exclude([OURS, theirs], ["pathlock_acquire_exact", "pathlock_acquire_exact"])
-    exclude([OURS, theirs], ["pathlock_acquire_tree", "pathlock_acquire_exact"])
-    exclude([OURS, theirs], ["pathlock_acquire_exact", "pathlock_acquire_tree"])
+def test_lock_files_exclude_upstream(upstream_module):
+    check_exclusion([OURS, upstream_module], ["pathlock_acquire_exact", "pathlock_acquire_exact"])
+    check_exclusion([OURS, upstream_module], ["pathlock_acquire_tree", "pathlock_acquire_exact"])
+    check_exclusion([OURS, upstream_module], ["pathlock_acquire_exact", "pathlock_acquire_tree"])
 
 
 @pytest.mark.integration
-def test_locks_in_redis_of_ours_and_the_original_exclude(theirs, redis):
-    exclude([OURS, theirs, OURS], ["pathlock_acquire_exact", "pathlock_acquire_tree", "pathlock_acquire_tree"],
-            redis)
-    exclude([OURS, theirs], ["pathlock_acquire_tree", "pathlock_acquire_exact"], redis)
+def test_redis_locks_exclude_upstream(upstream_module, redis):
+    check_exclusion([OURS, upstream_module, OURS],
+                    ["pathlock_acquire_exact", "pathlock_acquire_tree", "pathlock_acquire_tree"], redis)
+    check_exclusion([OURS, upstream_module], ["pathlock_acquire_tree", "pathlock_acquire_exact"], redis)
     assert redis.cli("KEYS", "*pathlock*") == "", "tokens left"
 
 
-def kill_holder(holder: Path, next_one: Path, redis: RedisServer | None = None) -> None:
+def check_expiry(holder: Path, successor: Path, redis: RedisServer | None = None) -> None:
     with tempfile.TemporaryDirectory() as root:
         Path(root, "counter").write_text("0")
         Path(root, "d").mkdir()
-        began = time.monotonic()  # before the lock is taken, so delays cannot shorten the measured time
+        start_time = time.monotonic()  # before the lock is taken, so delays cannot shorten the measured time
         killed = start(holder, root, 0, "pathlock_acquire_exact", redis, lock_expire_secs=EXPIRE_S)
-        assert killed.stdout.readline().strip() == "locked", "holder"
+        assert killed.stdout.readline().strip() == "locked", "the holder did not get the lock"
         killed.kill()
         killed.wait()
-        waiter = start(next_one, root, 1, "pathlock_acquire_exact", redis, lock_expire_secs=EXPIRE_S)
+        waiter = start(successor, root, 1, "pathlock_acquire_exact", redis, lock_expire_secs=EXPIRE_S)
         out, errors = waiter.communicate(timeout=60)
-        took = time.monotonic() - began
+        elapsed = time.monotonic() - start_time
         killed.stdout.close()
         killed.stderr.close()
         assert out.strip() == "done", errors[-2000:]
-        assert EXPIRE_S * 0.9 < took < EXPIRE_S + 15, f"the lock of a killed holder was free after {took:.1f} s"
+        assert EXPIRE_S * 0.9 < elapsed < EXPIRE_S + 15, f"the lock of a killed holder was free after {elapsed:.1f} s"
         assert files_left(root) == [], "lock files left"
 
 
-def test_locks_in_redis_of_two_processes_of_ours_exclude(redis):
-    exclude([OURS, OURS], ["pathlock_acquire_exact", "pathlock_acquire_tree"], redis)
+def test_redis_locks_exclude_other_processes(redis):
+    check_exclusion([OURS, OURS], ["pathlock_acquire_exact", "pathlock_acquire_tree"], redis)
     assert redis.cli("KEYS", "*pathlock*") == ""
 
 
 def test_lock_of_a_killed_holder_expires():
-    kill_holder(OURS, OURS)
+    check_expiry(OURS, OURS)
 
 
 @pytest.mark.integration
-def test_lock_of_a_killed_holder_expires_for_the_other_module(theirs, redis):
-    for holder, next_one in ((OURS, theirs), (theirs, OURS)):
-        kill_holder(holder, next_one)
-        kill_holder(holder, next_one, redis)
+def test_lock_of_a_killed_holder_expires_for_the_other_module(upstream_module, redis):
+    for holder, successor in ((OURS, upstream_module), (upstream_module, OURS)):
+        check_expiry(holder, successor)
+        check_expiry(holder, successor, redis)

@@ -1,6 +1,6 @@
-"""Where the module's warnings go: the section `log` of the first client that has one. Argument: a directory.
+"""Checks that the `log` section of the first client determines the module's log.
 
-Prints "done". Our own file calls everything slow that takes a millisecond.
+Argument: a directory. Prints "done". RAGFS_CONFIG must set the threshold for slow operations to one millisecond.
 """
 
 import os
@@ -14,14 +14,14 @@ import ragfs_python  # noqa: E402
 
 root = Path(sys.argv[1])
 log = root / "logs" / "openviking.log"
-SLOW = b"x" * (32 << 20)
+LARGE_DATA = b"x" * (32 << 20)
 
 
 def client_with(**section):
     return ragfs_python.RAGFSBindingClient(config={"service_name": "t", "log": section})
 
 
-def refused(kind: type, text: str, **section) -> None:
+def expect_error(kind: type, text: str, **section) -> None:
     try:
         client_with(**section)
     except kind as error:
@@ -30,12 +30,12 @@ def refused(kind: type, text: str, **section) -> None:
     sys.exit(f"{section}: accepted")
 
 
-ragfs_python.reopen_tracing_file()  # nothing to be opened yet
-refused(RuntimeError, "unsupported Rust tracing level: LOUD", level="loud", output="stderr")
-refused(TypeError, "cannot be cast as 'str'", level=5)
-refused(RuntimeError, "failed to open Rust tracing log file: ", level="INFO", output="/proc/none/x.log")
+ragfs_python.reopen_tracing_file()  # no log is configured yet
+expect_error(RuntimeError, "unsupported Rust tracing level: LOUD", level="loud", output="stderr")
+expect_error(TypeError, "cannot be cast as 'str'", level=5)
+expect_error(RuntimeError, "failed to open Rust tracing log file: ", level="INFO", output="/proc/none/x.log")
 
-# A file that our own configuration names wins.
+# A log file in RAGFS_CONFIG takes precedence.
 (root / "own.yaml").write_text(f"log: {{file: {root}/own.log}}\n")
 child = os.fork()
 if child == 0:
@@ -45,21 +45,21 @@ if child == 0:
 assert os.waitpid(child, 0)[1] == 0
 
 client = client_with(level="WARNING", output=str(log))
-client_with(level="loud", output=str(root / "second.log"))  # what a later one says does not count
+client_with(level="loud", output=str(root / "second.log"))  # a later client's section is ignored
 assert not (root / "second.log").exists()
 (root / "files").mkdir()
 client.mount("localfs", "/local", {"local_dir": str(root / "files")})
-client.write("/local/one", SLOW)
+client.write("/local/one", LARGE_DATA)
 assert "warn action=slow_operation operation=write path=/local/one " in log.read_text(), log.read_text()
 
 os.rename(log, root / "rotated")
 ragfs_python.reopen_tracing_file()
 before = (root / "rotated").read_text()
-client.write("/local/two", SLOW)
+client.write("/local/two", LARGE_DATA)
 assert "path=/local/two " in log.read_text() and "/local/one" not in log.read_text(), log.read_text()
 assert (root / "rotated").read_text() == before
 
-# A file that cannot be opened again leaves the one that is there.
+# If reopening fails, the old file stays in use.
 os.rename(log, root / "rotated")
 log.mkdir()
 try:
@@ -67,6 +67,6 @@ try:
     sys.exit("a directory was opened")
 except RuntimeError as error:
     assert "Is a directory" in str(error), error
-client.write("/local/three", SLOW)
+client.write("/local/three", LARGE_DATA)
 assert "path=/local/three " in (root / "rotated").read_text()
 print("done")

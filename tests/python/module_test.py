@@ -1,7 +1,7 @@
-"""The module ragfs_python against answers that were recorded of the original (oracle.py), cache off and on.
+"""Compares ragfs_python, with and without a cache, with results recorded from upstream (oracle.py).
 
-Where the answers may differ: original_wrong.json (the original is wrong) and allowed.json (choices of this project),
-each row with our exact answer and its reason. Anything else fails.
+Results may differ only as listed in upstream_bugs.json (upstream is wrong) and allowed.json (deliberate differences).
+Each row there gives our exact result and the reason.
 """
 
 import ast
@@ -14,7 +14,7 @@ import oracle
 from support import ROOT
 from workers import EMBEDDED, HERE, config_file, run_python, run_script
 
-MOST_ALLOWED = 60
+MAX_ALLOWED = 60
 
 
 def rows_of(name: str) -> list[dict]:
@@ -29,12 +29,13 @@ def redis_config(redis) -> str:
 
 
 def compare(work: Path, config: str = "") -> None:
-    got, wanted = json.loads(run_python(HERE / "oracle.py", work / "w", config=config)), rows_of("oracle_calls.json")
-    assert len(got) == len(wanted)
-    allowed = rows_of("original_wrong.json") + rows_of("allowed.json")
+    actual = json.loads(run_python(HERE / "oracle.py", work / "w", config=config))
+    expected = rows_of("oracle_calls.json")
+    assert len(actual) == len(expected)
+    allowed = rows_of("upstream_bugs.json") + rows_of("allowed.json")
     if config:
         allowed += rows_of("allowed_with_cache.json")
-    differences = oracle.differences(got, wanted, allowed)
+    differences = oracle.differences(actual, expected, allowed)
     assert not differences, "\n".join(differences)
 
 
@@ -51,11 +52,11 @@ def test_oracle_with_redis_cache(redis, tmp_path):
     assert redis.calls("get") > 50, "the cache was not in Redis"
 
 
-def test_allowed_is_short_and_says_why():
+def test_allowed_differences_are_few_and_explained():
     rows = rows_of("allowed.json") + rows_of("allowed_with_cache.json") + rows_of("fuzz_allowed.json")
-    assert len(rows) <= MOST_ALLOWED, f"{len(rows)} differences are allowed; {MOST_ALLOWED} are the most"
+    assert len(rows) <= MAX_ALLOWED, f"{len(rows)} differences are allowed; the limit is {MAX_ALLOWED}"
     for row in rows:
-        assert row["why"] and row["ours"], f"{row}: says neither why nor what"
+        assert row["why"] and row["ours"], f"{row}: needs a reason and a result"
 
 
 NAMES = """
@@ -82,53 +83,48 @@ def test_case_a01_queue_and_server_info_are_never_cached():
         run_script("never_cached.py", "bypassed" if prefixes else "", config=EMBEDDED + prefixes)
 
 
-def test_log_goes_where_the_first_client_says_and_follows_a_rotation():
+def test_first_client_configures_the_log_and_rotation_works():
     run_script("module_log.py", config="log:\n  slow_operation_ms: 1\n")
 
 
-def test_cache_of_an_ov_conf(redis):
+def test_cache_configured_in_ov_conf(redis):
     run_script("ov_conf.py", redis.url)
     assert redis.calls("get") + redis.calls("mget") > 0, "the cache was not in Redis"
 
 
-def test_many_paths_in_one_call():
+def test_batch_methods():
     run_script("batches.py", config=EMBEDDED)
 
 
-# What is given here must not be left out: locks that nobody else sees would be taken.
-REFUSED = """
+# Ignoring the provider would silently run without the cache that other processes share.
+DYNAMIC_PROVIDER = """
 import sys
 import oracle
 oracle.stand_in_for_openviking()
 import ragfs_python
-sections = {
-    "provider libraries": {"cache": {"enabled": True, "provider": "dynamic", "dynamic": {"library": "/x.so"}}},
-}
-def refused(call, what):
-    try:
-        call()
-    except Exception as error:
-        assert what in str(error) and ("not supported" in str(error) or "not loaded" in str(error)), error
-        return
-    sys.exit(f"{what}: accepted")
-for what, section in sections.items():
-    refused(lambda: ragfs_python.RAGFSBindingClient(config={"service_name": "s", **section}), what)
+cache = {"enabled": True, "provider": "dynamic", "dynamic": {"library": "/x.so"}}
+try:
+    ragfs_python.RAGFSBindingClient(config={"service_name": "s", "cache": cache})
+except Exception as error:
+    assert "provider libraries are not loaded" in str(error), error
+else:
+    sys.exit("the dynamic provider was accepted")
 print("done")
 """
 
 
-def test_settings_that_protect_data_are_refused_rather_than_left_out():
-    assert run_python("-c", REFUSED) == "done"
+def test_rejects_dynamic_provider():
+    assert run_python("-c", DYNAMIC_PROVIDER) == "done"
 
 
-def test_beside_a_process_with_the_cache_nobody_writes():
+def test_rejects_writes_while_another_process_caches():
     run_script("without_cache.py", WITH_CACHE=config_file(EMBEDDED))
 
 
-def test_a_process_that_comes_second_does_not_take_the_cache_in_redis_over(redis):
+def test_second_process_does_not_take_over_redis_cache(redis):
     run_script("without_cache.py", WITH_CACHE=config_file(redis_config(redis)), REDIS_PORT=str(redis.port))
     assert redis.cli("EXISTS", "ragfs-cache:epoch:t") == "1", "the cache was not in Redis"
 
 
-def test_processes_that_share_their_files_read_what_the_other_wrote():
+def test_shared_caches_see_each_others_writes():
     run_script("shared_caches.py", config=EMBEDDED + "      shared: true\n")

@@ -1,6 +1,7 @@
-"""What is never cached: queues, server information, and what bypass_prefixes name. Arguments: a directory, "bypassed".
+"""Checks that queues, server information and bypass_prefixes are never cached.
 
-The report: prefixes were matched against the path below the mount, so the queue was cached and its size was 0 for ever.
+Arguments: a directory, and "bypassed" if the prefixes are configured. Upstream matched prefixes against the
+mount-relative path, so it cached the queue and always reported a size of 0.
 """
 
 import sys
@@ -34,7 +35,7 @@ for _ in range(3):
     assert client.read("/serverinfo/version") == client.read("/serverinfo/version")
     client.read("/serverinfo/uptime")
     client.ls("/serverinfo")
-assert objects() == before, "nothing of them is kept"
+assert objects() == before, "nothing was cached"
 assert client.cache_stats()["hits"] == 0
 
 client.write("/local/tmp/size", b"0")

@@ -1,7 +1,7 @@
-"""The oracle: a fixed list of calls (oracle_calls.txt) and what each gave: a value, or an exception's class and text.
+"""The oracle: a fixed list of calls (oracle_calls.txt) and their results, each a value or an exception.
 
-record() makes the list of a module; differences() compares it with the one of the original (oracle_calls.json). Times,
-UUIDs and the work directory are normalised. Run as a program it prints the record of ragfs_python as JSON:
+record() runs the calls on a module, and differences() compares the results with upstream's (oracle_calls.json). Times,
+UUIDs and the work directory are normalised. As a program, this prints the results of ragfs_python as JSON:
 
     PYTHONPATH=build/debug/python python3 tests/python/oracle.py WORK_DIRECTORY
 """
@@ -19,7 +19,7 @@ AGFS_ERRORS = """Connection Timeout HTTP NotSupported NotFound AlreadyExists Per
 IsADirectory DirectoryNotEmpty InvalidOperation ResourceExhausted Io Config MountPointNotFound MountPointExists
 Serialization Network Internal Plugin""".split()
 GIT_ERRORS = ["GitConcurrentCommitError", "GitRestoreWritebackPartialError"]
-LONGEST_BYTES_SHOWN = 600
+MAX_BYTES_SHOWN = 600
 UUID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
 WAITED = re.compile(r"after \d+ms")
 EPOCH = re.compile(r'("timestamp":)\d+(\.\d+)?')
@@ -34,7 +34,7 @@ TREE = {
 
 
 def stand_in_for_openviking() -> None:
-    """The exception classes that the module raises, where the package that owns them is not installed."""
+    """Installs stubs of OpenViking's exception classes, so that the module can raise them without that package."""
     modules = {name: types.ModuleType(name) for name in
                ("openviking", "openviking.storage", "openviking.storage.errors", "openviking.pyagfs")}
     pyagfs, errors = modules["openviking.pyagfs"], modules["openviking.storage.errors"]
@@ -73,13 +73,13 @@ def normalised(value, work: str):
     if isinstance(value, (list, tuple)):
         return [normalised(item, work) for item in value]
     if isinstance(value, bytes):
-        short = len(value) < LONGEST_BYTES_SHOWN
+        short = len(value) < MAX_BYTES_SHOWN
         return {"bytes": normalised_text(value.decode("latin1"), work) if short else f"len {len(value)}"}
     return normalised_text(value, work) if isinstance(value, str) else value
 
 
 class Names:
-    """What the expressions call: c the client, c2() a second one on an empty directory, W the work directory, ..."""
+    """The names used in oracle_calls.txt: c is the client, c2() a second client, W the work directory; see all()."""
 
     def __init__(self, module, work: str, pathlock: str):
         self.module, self.work = module, work
@@ -149,28 +149,28 @@ def record(module, work: str, pathlock: str = "filesystem") -> list[dict]:
     return rows
 
 
-def answer_of(row: dict) -> dict:
-    """What is compared: of a TypeError its class alone, its words are Python's."""
+def result_of(row: dict) -> dict:
+    """Returns the part of a row that is compared. The message of a TypeError comes from Python and is ignored."""
     if row.get("error") == "TypeError":
         return {"error": "TypeError"}
     return {key: row[key] for key in ("ok", "error", "message") if row.get(key) is not None or key in row}
 
 
-def differences(got: list[dict], wanted: list[dict], allowed: list[dict]) -> list[str]:
-    """Texts of all calls that differ. A row of `allowed` is {group?, call, ours, why}; `ours` is the whole answer."""
+def differences(actual: list[dict], expected: list[dict], allowed: list[dict]) -> list[str]:
+    """Describes each call whose results differ. A row of `allowed` is {group?, call, ours, why}."""
     by_call, texts = {}, []
-    for row in wanted:
+    for row in expected:
         by_call.setdefault((row["group"], row["call"]), []).append(row)
-    for row in got:
-        theirs = by_call[row["group"], row["call"]].pop(0)
-        ours = answer_of(row)
-        if ours == answer_of(theirs):
+    for row in actual:
+        upstream = by_call[row["group"], row["call"]].pop(0)
+        ours = result_of(row)
+        if ours == result_of(upstream):
             continue
         if any(rule["call"] == row["call"] and rule.get("group", row["group"]) == row["group"] and
                rule["ours"] == ours for rule in allowed):
             continue
-        texts.append(f"[{row['group']}] {row['call']}\n  theirs {json.dumps(answer_of(theirs))[:400]}\n"
-                     f"  ours   {json.dumps(ours)[:400]}")
+        texts.append(f"[{row['group']}] {row['call']}\n  upstream {json.dumps(result_of(upstream))[:400]}\n"
+                     f"  ours     {json.dumps(ours)[:400]}")
     return texts
 
 

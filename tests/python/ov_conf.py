@@ -1,6 +1,7 @@
-"""The cache as an ov.conf has it, read by the module itself. Arguments: a directory, the URL of a Redis.
+"""Checks that the module reads its cache settings from ov.conf.
 
-Prints "done"."""
+Arguments: a directory, the URL of a Redis server. Prints "done".
+"""
 
 import json
 import sys

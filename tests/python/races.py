@@ -1,4 +1,4 @@
-"""Readers beside writers of one file."""
+"""Concurrent readers and writers of one file."""
 
 import threading
 
@@ -6,18 +6,20 @@ VERSIONS = 300
 
 
 def write_and_read(clients: list, **options) -> None:
-    """Each client writes in turn while two threads of each read: what a read gives is whole, no older than a write that
-    had returned when it began, and no older than what the thread read before."""
-    done, wrong, stop = [0], [], threading.Event()
+    """The clients take turns writing while two threads per client read.
+
+    Each read must be complete, and at least as new as the last finished write and as the thread's previous read.
+    """
+    last_written, violations, stop = [0], [], threading.Event()
     clients[0].write("/local/f", b"%08d" % 0 * 500)
 
     def read(client) -> None:
         last = 0
         while not stop.is_set():
-            least = max(done[0], last)
+            min_version = max(last_written[0], last)
             data = client.read("/local/f", **options)
-            if len(data) != 4000 or data != data[:8] * 500 or int(data[:8]) < least:
-                wrong.append((least, data[:16]))
+            if len(data) != 4000 or data != data[:8] * 500 or int(data[:8]) < min_version:
+                violations.append((min_version, data[:16]))
                 return
             last = int(data[:8])
 
@@ -26,8 +28,8 @@ def write_and_read(clients: list, **options) -> None:
         reader.start()
     for version in range(1, VERSIONS):
         clients[version % len(clients)].write("/local/f", b"%08d" % version * 500)
-        done[0] = version
+        last_written[0] = version
     stop.set()
     for reader in readers:
         reader.join()
-    assert not wrong, wrong[:3]
+    assert not violations, violations[:3]

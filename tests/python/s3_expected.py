@@ -1,4 +1,4 @@
-"""The tree that s3_store.py writes, and how it reads."""
+"""The files that s3_store.py writes, and the tree that it must read back."""
 
 FILES = {
     "/resources/.abstract.md": b"short",

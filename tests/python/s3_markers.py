@@ -1,4 +1,7 @@
-"""Names that are an object and a directory, and markers with bytes, as our module shows them. Argument: the mount."""
+"""Checks S3 keys that are both an object and a directory, and non-empty directory markers.
+
+Argument: the parameters of the mount as JSON.
+"""
 
 import json
 import sys
@@ -13,13 +16,13 @@ def kinds(path: str) -> dict:
 
 
 assert kinds("/local") == {"both": True, "marked": True, "made": True}, kinds("/local")
-assert client.read("/local/both") == b"bytes"  # by its path the object still answers
+assert client.read("/local/both") == b"bytes"  # the object can still be read by its path
 assert client.read("/local/both/below.md") == b"below"
-assert client.stat("/local/marked")["isDir"]  # an empty object beside a directory marks it
+assert client.stat("/local/marked")["isDir"]  # an empty object with a directory's name is a marker
 assert kinds("/local/marked") == {"below.md": False}
 assert kinds("/local/made") == {}
 
-# This store writes names into its listings as URLs do, where it is asked to.
+# This server URL-encodes the names in its listings on request.
 odd = [" a b", "50%+?#@&<>", "\u4e2d\u6587.md", "caf\u00e9", "cafe\u0301", "!41", "x'\"y"]
 for name in odd:
     client.write(f"/local/odd/{name}", name.encode())

@@ -1,6 +1,6 @@
-"""Writes or reads a tree in S3 through whichever module is on the path, ours or the original.
+"""Writes or reads a tree in S3 through the module in PYTHONPATH, which is ours or upstream's.
 
-Arguments: "write" or "read", and a JSON object with the parameters of the mount. Prints what it read, as JSON.
+Arguments: "write" or "read", and the parameters of the mount as JSON. Prints the tree as JSON.
 """
 
 import json

@@ -1,4 +1,4 @@
-"""s3fs of our module and of the original on one bucket: each opens what the other wrote."""
+"""s3fs of our module and of upstream on one bucket: each reads the files that the other wrote."""
 
 import contextlib
 import json
@@ -56,7 +56,7 @@ def moto():
 
 
 def put(url: str, data: bytes) -> None:
-    """An object as another program writes it: this store asks for no signature."""
+    """Writes an object directly, as another program would. This server does not check signatures."""
     headers = {"Content-Type": "application/octet-stream"}
     urllib.request.urlopen(urllib.request.Request(url, data, headers, method="PUT"), timeout=30).close()
 
@@ -65,8 +65,8 @@ def call(verb: str, parameters: dict, module: Path) -> dict:
     return json.loads(run_python(HERE / "s3_store.py", verb, json.dumps(parameters), module=module))
 
 
-def test_each_opens_what_the_other_wrote(theirs, minio):
-    for prefix, writer, reader in (("theirs", theirs, OURS), ("ours", OURS, theirs)):
+def test_s3fs_is_compatible_with_upstream(upstream_module, minio):
+    for prefix, writer, reader in (("upstream", upstream_module, OURS), ("ours", OURS, upstream_module)):
         parameters = {"bucket": "tree", "region": "us-east-1", "endpoint": minio, "prefix": prefix,
                       "access_key_id": KEY, "secret_access_key": SECRET, "use_path_style": True}
         assert call("write", parameters, writer) == s3_expected.tree(), f"{prefix}, by the writer"
@@ -74,7 +74,7 @@ def test_each_opens_what_the_other_wrote(theirs, minio):
 
 
 def test_markers_with_bytes_and_files_beside_directories(moto):
-    """What only stores allow that do not keep objects as files."""
+    """Covers key layouts that are possible only on servers that do not store objects as files."""
     for key, data in (("both", b"bytes"), ("both/below.md", b"below"), ("marked", b""), ("marked/below.md", b"x"),
                       ("made/", b"a marker with bytes")):
         put(f"{moto}/tree/p/{key}", data)

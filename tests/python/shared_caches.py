@@ -1,6 +1,7 @@
-"""Two processes with caches that say `shared: true`: each reads at once what the other wrote.
+"""Two processes with `shared: true`: each immediately reads the other's writes.
 
-Arguments: a directory; "other" to be the other process, which writes what its input says."""
+Arguments: a directory, and "other" for the child process, which writes each line of its input.
+"""
 
 import subprocess
 import sys
@@ -20,7 +21,7 @@ if len(sys.argv) > 2:
 
 with subprocess.Popen([sys.executable, __file__, sys.argv[1], "other"], text=True, stdin=subprocess.PIPE,
                       stdout=subprocess.PIPE) as other:
-    for text in ("one", "two", "six"):  # of one length: the size does not tell them apart
+    for text in ("one", "two", "six"):  # equal lengths, so the size does not reveal the change
         other.stdin.write(text + "\n")
         other.stdin.flush()
         assert other.stdout.readline() == "written\n"

@@ -1,6 +1,6 @@
-"""Many threads and an event loop in calls of one client at once. Arguments: a directory, seconds. Prints "done".
+"""Calls the module concurrently from many threads and an event loop, and checks that no read is torn.
 
-For ThreadSanitizer, which watches our code below the interpreter (threads_test.py). What is read must be whole.
+Arguments: a directory, seconds. Prints "done". threads_test.py runs this under ThreadSanitizer.
 """
 
 import asyncio
@@ -16,7 +16,7 @@ import ragfs_python  # noqa: E402
 
 THREADS, TASKS, FILES = 64, 16, 40
 ROOT, SECONDS = sys.argv[1], float(sys.argv[2])
-NATURAL = (oracle.pyagfs().AGFSClientError, sys.modules["openviking.storage.errors"].LockAcquisitionError)
+EXPECTED_ERRORS = (oracle.pyagfs().AGFSClientError, sys.modules["openviking.storage.errors"].LockAcquisitionError)
 
 
 def new_client():
@@ -28,7 +28,7 @@ def new_client():
 clients = [new_client(), new_client()]
 clients[0].mount("queuefs", "/queue", {"backend": "memory"})
 clients[0].mkdir("/queue/q")
-until = time.monotonic() + SECONDS
+deadline = time.monotonic() + SECONDS
 calls, failures = [0] * (THREADS + 1), []
 
 
@@ -40,7 +40,7 @@ def check(data: bytes) -> None:
     assert not data or data == content(int(data[:6])), data[:100]
 
 
-def some_call(rng: random.Random) -> None:
+def random_call(rng: random.Random) -> None:
     client, directory = rng.choice(clients), f"/local/d{rng.randrange(4)}"
     path = f"{directory}/f{rng.randrange(FILES)}"
     other = f"/local/d{rng.randrange(4)}/f{rng.randrange(FILES)}"
@@ -63,11 +63,11 @@ def some_call(rng: random.Random) -> None:
             lambda: client.cache_invalidate(directory), client.metrics, client.cache_stats, client.get_stats,
             lambda: client.stat_many([path, other]), lambda: client.list_with_abstracts("/local"),
             lambda: clients[0].write("/queue/q/enqueue", b"work"), lambda: clients[0].read("/queue/q/dequeue"),
-            lambda: mount_for_a_moment(client, rng.randrange(10**9)),
+            lambda: mount_and_unmount(client, rng.randrange(10**9)),
             lambda: client.pathlock_release({}, client.pathlock_acquire_exact({}, path, 0.1))])()
 
 
-def mount_for_a_moment(client, number: int) -> None:
+def mount_and_unmount(client, number: int) -> None:
     client.mount("memfs", f"/m{number}", {})
     client.write(f"/m{number}/f", b"x")
     assert client.read(f"/m{number}/f") == b"x"
@@ -76,12 +76,12 @@ def mount_for_a_moment(client, number: int) -> None:
 
 def work(number: int) -> None:
     rng = random.Random(number)
-    while time.monotonic() < until and not failures:
+    while time.monotonic() < deadline and not failures:
         try:
-            some_call(rng)
-        except NATURAL:
+            random_call(rng)
+        except EXPECTED_ERRORS:
             pass
-        except BaseException as error:  # noqa: BLE001: told at the end
+        except BaseException as error:  # noqa: BLE001: reported at the end
             failures.append(repr(error))
         calls[number] += 1
 
@@ -89,18 +89,18 @@ def work(number: int) -> None:
 async def lock_and_write(number: int) -> None:
     rng, client = random.Random(-number), clients[number % 2]
     loop = asyncio.get_running_loop()
-    while time.monotonic() < until:
+    while time.monotonic() < deadline:
         path = f"/local/d{rng.randrange(4)}/locked{rng.randrange(4)}"
-        wanted = client.pathlock_acquire_batch_async({}, [{"path": path, "kind": "exact"}], 0.2)
+        pending = client.pathlock_acquire_batch_async({}, [{"path": path, "kind": "exact"}], 0.2)
         try:
-            lease = await (asyncio.wait_for(wanted, 0.01) if rng.random() < 0.3 else wanted)
-        except (*NATURAL, asyncio.TimeoutError):
+            lease = await (asyncio.wait_for(pending, 0.01) if rng.random() < 0.3 else pending)
+        except (*EXPECTED_ERRORS, asyncio.TimeoutError):
             continue
         try:
-            covered = {"lease_ref": lease["lease_ref"]}
-            await loop.run_in_executor(None, lambda: client.write(path, content(number), ctx=covered))
+            lease_ctx = {"lease_ref": lease["lease_ref"]}
+            await loop.run_in_executor(None, lambda: client.write(path, content(number), ctx=lease_ctx))
             check(await loop.run_in_executor(None, client.read, path))
-        except NATURAL:
+        except EXPECTED_ERRORS:
             pass
         finally:
             client.pathlock_release({}, lease)
@@ -114,7 +114,7 @@ async def tasks() -> None:
 def loop() -> None:
     try:
         asyncio.run(tasks())
-    except BaseException as error:  # noqa: BLE001: told at the end
+    except BaseException as error:  # noqa: BLE001: reported at the end
         failures.append(repr(error))
 
 
@@ -122,7 +122,7 @@ threads = [threading.Thread(target=work, args=(number,)) for number in range(THR
 for thread in threads:
     thread.start()
 time.sleep(SECONDS * 0.9)
-clients[1].close()  # the others go on without its cache
+clients[1].close()  # calls on this client continue without its cache
 for thread in threads:
     thread.join()
 assert not failures, failures[:3]

@@ -1,4 +1,4 @@
-"""64 threads and an event loop in calls of the module (threads.py), its core watched by ThreadSanitizer."""
+"""Runs threads.py (64 threads and an event loop) against a ThreadSanitizer build of the module."""
 
 import sys
 
@@ -8,8 +8,8 @@ from support import FULL, ROOT, run
 from workers import EMBEDDED, HERE, worker_env
 
 SECONDS = 60 if FULL else 20
-# The C library frees the thread-local variables of a thread that has ended when another one gets its stack. That it
-# knows of the end is between it and the kernel, where the sanitizer does not look.
+# glibc frees the thread-local storage of an exited thread when it reuses the stack. It synchronizes with the exit
+# through the kernel, which ThreadSanitizer cannot see.
 SUPPRESSIONS = "race:_dl_deallocate_tls\n"
 
 

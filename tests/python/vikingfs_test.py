@@ -1,18 +1,18 @@
-"""OpenViking's own package (vikingfs.py) over our module, and unmodified over our library of providers."""
+"""Runs OpenViking's package (vikingfs.py) on our module, and on upstream's module with our provider library."""
 
 import json
 import tempfile
 
 import pytest
 
-import original
+import upstream
 from redis_server import RedisServer
 from support import BUILD, installed_tool, run
 from workers import EMBEDDED, HERE, OURS, worker_env
 
 pytestmark = pytest.mark.integration
 
-CHECKS = 20  # of vikingfs.py
+CHECKS = 20  # number of checks in vikingfs.py
 LIBRARY = str(BUILD / "libragfs_openviking.so")
 
 
@@ -26,7 +26,7 @@ def library_settings(**params) -> dict:
 
 
 def check_vikingfs(settings: dict, ours: bool, config: str = "") -> None:
-    package = original.package()
+    package = upstream.package()
     module = OURS if ours else package
     env = worker_env(module, config)
     env["PYTHONPATH"] += f":{package}"

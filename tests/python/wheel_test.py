@@ -1,4 +1,4 @@
-"""The wheel: `pip install .` into a clean environment, and on which systems the module loads."""
+"""Tests that the wheel installs into a clean environment and that the module loads on the supported systems."""
 
 import os
 import re
@@ -17,10 +17,10 @@ client.mount("localfs", "/local", {"local_dir": sys.argv[1]})
 client.write("/local/notes/a.md", b"# A\\n")
 print(client.read("/local/notes/a.md"), ragfs_python.__file__)
 """
-# What Ubuntu 22.04 has, which is what manylinux_2_35 promises.
+# The symbol versions of Ubuntu 22.04, which is the baseline of manylinux_2_35.
 UBUNTU_22_04 = {"GLIBC": (2, 35), "GLIBCXX": (3, 4, 30), "CXXABI": (1, 3, 13), "GCC": (12, 0, 0)}
-# Of the system everywhere; auditwheel puts all others into the wheel.
-NOT_IN_THE_WHEEL = ("linux-vdso", "ld-linux", "libc.so", "libm.so", "libstdc++", "libgcc_s", "libresolv")
+# Libraries that every system has. auditwheel bundles all others.
+SYSTEM_LIBRARIES = ("linux-vdso", "ld-linux", "libc.so", "libm.so", "libstdc++", "libgcc_s", "libresolv")
 needs_debian_12 = pytest.mark.skipif(os.confstr("CS_GNU_LIBC_VERSION") > "glibc 2.36",
                                      reason="portable wheels must be built on Debian 12")
 
@@ -42,7 +42,7 @@ def wheel(tools, tmp_path):
 
 
 def install_and_use(folder: Path, wheel: Path) -> None:
-    """Into a new environment, where it is imported and used from a directory of its own."""
+    """Installs the wheel into a new environment and uses it from outside the source tree."""
     run([sys.executable, "-I", "-m", "venv", folder / "venv"])
     run([folder / "venv" / "bin" / "pip", "install", "--disable-pip-version-check", "--no-index", wheel])
     (folder / "files").mkdir()
@@ -59,28 +59,28 @@ def test_wheel_installs_into_a_clean_environment(wheel, tmp_path):
 
 def libraries_of(module: Path) -> list[Path]:
     found = re.findall(r"=> (/\S+)", run(["ldd", module]))
-    return [module] + [Path(one) for one in found if not Path(one).name.startswith(NOT_IN_THE_WHEEL)]
+    return [module] + [Path(path) for path in found if not Path(path).name.startswith(SYSTEM_LIBRARIES)]
 
 
 @needs_debian_12
 @pytest.mark.integration
-def test_module_asks_for_nothing_that_ubuntu_22_04_lacks():
+def test_module_needs_no_symbols_newer_than_ubuntu_22_04():
     seen = set()
     for library in libraries_of(next(OURS.glob("ragfs_python*.so"))):
         for name, text in re.findall(r"\*UND\*.*\((\w+)_([\d.]+)\)", run(["objdump", "-T", library])):
             version = tuple(int(part) for part in text.split("."))
             seen.add(name)
             assert version <= UBUNTU_22_04.get(name, version), f"{library.name} needs {name}_{text}"
-    assert seen >= {"GLIBC", "GLIBCXX"}, f"symbols of {seen} alone were seen"
+    assert seen >= {"GLIBC", "GLIBCXX"}, f"only symbols of {seen} were found"
 
 
 @needs_debian_12
 @pytest.mark.full
-def test_repaired_wheel_brings_its_libraries(wheel, tools, tmp_path):
+def test_repaired_wheel_bundles_its_libraries(wheel, tools, tmp_path):
     run([tools / "pip", "install", "--quiet", "--disable-pip-version-check", "auditwheel", "patchelf"])
     run([tools / "auditwheel", "repair", "--plat", "manylinux_2_35_x86_64", "-w", tmp_path / "repaired", wheel],
         env={"PATH": f"{tools}:{os.environ['PATH']}"})
     install_and_use(tmp_path, next(tmp_path.glob("repaired/*manylinux_2_35*.whl")))
     module = next(tmp_path.glob("venv/lib/python3*/site-packages/ragfs_python*.so"))
-    external = [one.name for one in libraries_of(module)[1:] if tmp_path not in one.parents]
+    external = [path.name for path in libraries_of(module)[1:] if tmp_path not in path.parents]
     assert [name for name in external if not name.startswith("libz.so")] == []

@@ -1,8 +1,9 @@
-"""Clients beside a process that has the files cached: with a cache of their own or without, they keep from writing.
-Alone, a client without a cache writes, and its forked children go on as it did.
+"""While one process caches the files, writes by other clients are rejected, whether they have a cache or not.
 
-Arguments: a directory; of processes that this one starts, "first" or "second" of those with a cache. Environment:
-WITH_CACHE, the configuration with the cache; REDIS_PORT, where that is in Redis."""
+Once that process has exited, a client without a cache can write, and so can its forked children.
+Arguments: a directory, and for child processes the role "first" or "second". Environment: WITH_CACHE is the
+configuration file with the cache; REDIS_PORT is set if that cache is in Redis.
+"""
 
 import os
 import subprocess
@@ -16,18 +17,18 @@ import ragfs_python  # noqa: E402
 root, role = sys.argv[1], (sys.argv + [""])[2]
 
 
-def is_refused(client, holder: str) -> None:
+def expect_write_rejected(client, holder: str) -> None:
     assert client.read("/local/f") == b"cached"
     try:
-        client.write("/local/f", b"behind its back")
+        client.write("/local/f", b"rejected")
     except oracle.pyagfs().AGFSPermissionDeniedError as error:
         assert f"pid {holder}" in str(error) and "storage.agfs.cache.shared: true" in str(error), error
         return
-    raise SystemExit("a write beside a process with the cache went through")
+    raise SystemExit("a write succeeded while another process caches the files")
 
 
-def pointer() -> bytes:
-    """The run that the provider's objects belong to."""
+def epoch_pointer() -> bytes:
+    """Returns the epoch pointer in Redis, which names the run that owns the cached objects."""
     port = os.environ.get("REDIS_PORT")
     if port is None:
         return b""
@@ -36,36 +37,36 @@ def pointer() -> bytes:
     return found.stdout
 
 
-def mounted():
-    made = ragfs_python.RAGFSBindingClient(config={"service_name": "t"})
-    made.mount("localfs", "/local", {"local_dir": root})
-    return made
+def new_client():
+    client = ragfs_python.RAGFSBindingClient(config={"service_name": "t"})
+    client.mount("localfs", "/local", {"local_dir": root})
+    return client
 
 
 if role == "first":
-    client = mounted()
+    client = new_client()
     client.write("/local/f", b"cached")
     assert client.cache_stats()["configured"]
     print("ready", flush=True)
     sys.stdin.read()
     sys.exit(0)
 if role == "second":
-    is_refused(mounted(), sys.argv[3])
+    expect_write_rejected(new_client(), sys.argv[3])
     sys.exit(0)
 
 with_cache = {**os.environ, "RAGFS_CONFIG": os.environ["WITH_CACHE"]}
 with subprocess.Popen([sys.executable, __file__, root, "first"], env=with_cache, text=True,
                       stdin=subprocess.PIPE, stdout=subprocess.PIPE) as first:
     assert first.stdout.readline() == "ready\n"
-    before = pointer()
+    before = epoch_pointer()
     second = subprocess.run([sys.executable, __file__, root, "second", str(first.pid)], env=with_cache, text=True,
                             capture_output=True, check=False)
     assert second.returncode == 0, second.stderr
     assert "ragfs_python: /local: read-only and not cached" in second.stderr, second.stderr
-    assert pointer() == before, "the newcomer has taken the cache over"
-    client = mounted()
+    assert epoch_pointer() == before, "the second process took over the cache"
+    client = new_client()
     assert not client.cache_stats()["configured"]
-    is_refused(client, str(first.pid))
+    expect_write_rejected(client, str(first.pid))
     first.stdin.close()
     assert first.wait() == 0
 

@@ -1,6 +1,6 @@
 """Runs code that uses ragfs_python in a child process.
 
-The module has process-wide state and the same name as the original, so pytest itself never imports it.
+The module has process-wide state and the same name as upstream's, so pytest itself never imports it.
 """
 
 import sys

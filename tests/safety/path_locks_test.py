@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-import original
+import upstream
 from database_servers import mariadb, postgresql  # noqa: F401
 from lock_peer import TIMEOUT_S, Peer, PeerError, lease_ctx
 from s3_test import KEY, SECRET, minio  # noqa: F401
@@ -59,7 +59,7 @@ class Store:
     def start(self, module: str = "ours", config: str = "", mounts: dict | None = None, **pathlock) -> Peer:
         pathlock = {**self.pathlock, **pathlock}
         peer = Peer(mounts or {"/local": self.mount}, {**self.sections, **({"pathlock": pathlock} if pathlock else {})},
-                    OURS if module == "ours" else original.directory(), config)
+                    OURS if module == "ours" else upstream.directory(), config)
         self.peers.append(peer)
         return peer
 

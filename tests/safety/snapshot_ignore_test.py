@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-import original
+import upstream
 from support import FULL, stress_seed
 from workers import OURS, run_python
 
@@ -84,5 +84,5 @@ def test_generated_rules_exclude_the_same_files_as_upstream():
     texts = [f"{random_rule(generator)}\n{random_rule(generator)}" for _ in range(400 if FULL else 80)]
     cases = [[*put(files), ["commit", None], *put([".ovgitignore"], text), *put(files, "new"),
               ["commit", generator.choice(scopes)], ["restore", 0]] for text in texts + INVALID_RULES]
-    for text, ours, upstream in zip(texts + INVALID_RULES, run_cases(cases), run_cases(cases, original.directory())):
-        assert ours == upstream, text
+    for text, ours, expected in zip(texts + INVALID_RULES, run_cases(cases), run_cases(cases, upstream.directory())):
+        assert ours == expected, text

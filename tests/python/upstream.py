@@ -1,7 +1,7 @@
-"""OpenViking's wheel: the original module, which ours is compared with, and the package that uses either of them.
+"""Downloads OpenViking's wheel, which contains upstream's ragfs_python and the package that uses it.
 
-Nothing of it is copied. Its dependencies are not installed but for two (tests/requirements.txt): what is imported and
-not there is stood in for by stand_in_for_missing(), which gives modules that can be named and not used.
+Only two of the package's dependencies are installed (tests/requirements.txt). stub_missing_imports() replaces the
+others with modules that can be imported but do nothing.
 """
 
 import importlib.abc
@@ -16,7 +16,7 @@ from support import ROOT, build_lock, installed_tool, run
 
 VERSION = "0.5.2"
 LIBRARY = "openviking/lib"
-PARTS = ("openviking/", "openviking_cli/", "openviking.libs/")  # the last are libraries that the module brings along
+PARTS = ("openviking/", "openviking_cli/", "openviking.libs/")  # the last holds the module's bundled libraries
 
 
 def package() -> Path:
@@ -45,12 +45,12 @@ def _download(folder: Path) -> None:
 
 
 def directory() -> Path:
-    """A directory with the original module in it."""
+    """The directory that contains upstream's module."""
     return package() / LIBRARY
 
 
-class _Nothing:
-    """Can be called, subclassed, subscripted and asked for anything; does nothing."""
+class _Stub:
+    """A no-op object that supports calls, subclassing, subscripts and any attribute."""
 
     def __init__(self, *_arguments, **_named):
         pass
@@ -75,25 +75,25 @@ class _Nothing:
     __ror__ = __or__
 
 
-class _Module(types.ModuleType):
+class _StubModule(types.ModuleType):
     def __getattr__(self, name):
         if name.startswith("__"):
             raise AttributeError(name)
-        return _Nothing()
+        return _Stub()
 
 
-class _Finder(importlib.abc.MetaPathFinder, importlib.abc.Loader):
+class _StubFinder(importlib.abc.MetaPathFinder, importlib.abc.Loader):
     def find_spec(self, fullname, _path, _target=None):
         if fullname.split(".")[0] in ("openviking", "openviking_cli", "ragfs_python"):
             return None
         return importlib.machinery.ModuleSpec(fullname, self, is_package=True)
 
     def create_module(self, spec):
-        return _Module(spec.name)
+        return _StubModule(spec.name)
 
     def exec_module(self, module):
         module.__path__ = []
 
 
-def stand_in_for_missing() -> None:
-    sys.meta_path.append(_Finder())
+def stub_missing_imports() -> None:
+    sys.meta_path.append(_StubFinder())

@@ -1,6 +1,6 @@
-"""What the original got wrong with its cache in Redis, asked of ours: one function a finding, named by its row.
+"""Regression tests for bugs that upstream shows with its cache in Redis, run against our module.
 
-Arguments: a directory, the row. Prints "done".
+Each function covers one bug and starts with the bug's ID. Arguments: a directory, the ID. Prints "done".
 """
 
 import os
@@ -18,42 +18,42 @@ from redis_server import RedisServer
 oracle.stand_in_for_openviking()
 import ragfs_python  # noqa: E402
 
-PATIENCE_S = 60
+TIMEOUT_S = 60
 CONFIG = """storage: {{agfs: {{cache: {{provider: redis, near_cache_bytes: 0, operation_timeout_ms: {timeout_ms},
   state_dir: {state}, redis: {{endpoints: ["{url}"]}}}}}}}}
 """
 
 
-class Setting:
-    """Clients of one service name over one directory, their cache in a Redis of its own."""
+class Fixture:
+    """Two clients with the same service name and directory, whose cache is in `server`."""
 
     def __init__(self, root: Path, server: RedisServer, timeout_ms: int = 5_000):
         config = root.with_name("findings.yaml")
         config.write_text(CONFIG.format(url=server.url, timeout_ms=timeout_ms, state=root.with_name("state")))
-        os.environ["RAGFS_CONFIG"] = str(config)  # read when a client is made
+        os.environ["RAGFS_CONFIG"] = str(config)  # read when a client is created
         self.root, self.server = root, server
-        self.client, self.second = self.another(), self.another()
+        self.client, self.second = self.new_client(), self.new_client()
 
-    def another(self):
+    def new_client(self):
         client = ragfs_python.RAGFSBindingClient(config={"service_name": "findings"})
         client.mount("localfs", "/local", {"local_dir": str(self.root)})
         return client
 
-    def shown(self, wanted: bytes | None, path: str = "/local/d/f") -> None:
-        """What both clients and a new one read, twice, and after them another process; None: there is no file."""
+    def expect_content(self, expected: bytes | None, path: str = "/local/d/f") -> None:
+        """Checks that both clients and a new one read `expected`, twice. None means that the file does not exist."""
         def read(client):
             try:
                 return client.read(path)
             except oracle.pyagfs().AGFSNotFoundError:
                 return None
-        for name, client in (("first", self.client), ("second", self.second), ("new", self.another())):
+        for name, client in (("first", self.client), ("second", self.second), ("new", self.new_client())):
             for _ in range(2):
-                assert read(client) == wanted, f"the {name} client reads {read(client)!r}, not {wanted!r}"
+                assert read(client) == expected, f"the {name} client reads {read(client)!r}, not {expected!r}"
 
-    def cached(self, path: str = "/local/d/f", call=None) -> None:
-        """Waits until reads of `path`, or other calls, are hits."""
-        until = time.monotonic() + PATIENCE_S
-        while time.monotonic() < until:
+    def wait_until_cached(self, path: str = "/local/d/f", call=None) -> None:
+        """Waits until a read of `path`, or `call(path)`, is a cache hit."""
+        deadline = time.monotonic() + TIMEOUT_S
+        while time.monotonic() < deadline:
             before = self.client.cache_stats()["hits"]
             (call or self.client.read)(path)
             if self.client.cache_stats()["hits"] > before:
@@ -61,12 +61,12 @@ class Setting:
             time.sleep(0.02)
         raise AssertionError(f"{path} is not cached again: {self.client.cache_stats()}")
 
-    def refusing(self, *commands: str):
-        return Refusing(self.server, commands)
+    def rejecting(self, *commands: str):
+        return RejectCommands(self.server, commands)
 
 
-class Refusing:
-    """Redis refuses some commands for a while."""
+class RejectCommands:
+    """Context manager that makes Redis reject the given commands."""
 
     def __init__(self, server: RedisServer, commands: tuple[str, ...]):
         self.server, self.commands = server, commands
@@ -80,24 +80,25 @@ class Refusing:
 
 def overwritten_during(root: Path, begin, end) -> None:
     with RedisServer() as server:
-        s = Setting(root, server, timeout_ms=100)
+        s = Fixture(root, server, timeout_ms=100)
         s.client.write("/local/d/f", b"v1")
-        s.shown(b"v1")
+        s.expect_content(b"v1")
         begin(server)
         s.client.write("/local/d/f", b"v2")
-        s.shown(b"v2")
+        s.expect_content(b"v2")
         end(server)
-        s.shown(b"v2")
-        s.cached()
-        s.shown(b"v2")
-        # A process of its own finds the files as they are, whatever is left in Redis.
+        s.expect_content(b"v2")
+        s.wait_until_cached()
+        s.expect_content(b"v2")
+        # A new process reads the current contents, whatever Redis still holds.
         s.client.close()
         s.second.close()
-        done = subprocess.run([sys.executable, "-c", LATER, str(root)], capture_output=True, text=True, check=False)
-        assert done.stdout.strip() == "b'v2' b'v2'", done.stdout + done.stderr[-2000:]
+        result = subprocess.run([sys.executable, "-c", READ_SCRIPT, str(root)], capture_output=True, text=True,
+                                check=False)
+        assert result.stdout.strip() == "b'v2' b'v2'", result.stdout + result.stderr[-2000:]
 
 
-LATER = """
+READ_SCRIPT = """
 import sys, oracle
 oracle.stand_in_for_openviking()
 import ragfs_python
@@ -108,12 +109,12 @@ print(client.read("/local/d/f"), client.read("/local/d/f"))
 
 
 def a1_paused(root: Path) -> None:
-    """Redis holds its clients back."""
+    """Redis pauses its clients during an overwrite."""
     overwritten_during(root, lambda server: server.cli("CLIENT", "PAUSE", "500", "ALL"), lambda server: None)
 
 
 def a2_asleep(root: Path) -> None:
-    """Redis answers nobody for a while."""
+    """Redis is blocked in a command during an overwrite."""
     commands = []
 
     def wake(_server) -> None:
@@ -122,12 +123,12 @@ def a2_asleep(root: Path) -> None:
 
 
 def a3_stopped(root: Path) -> None:
-    """Redis stands still."""
+    """The Redis process is suspended during an overwrite."""
     overwritten_during(root, RedisServer.suspend, RedisServer.resume)
 
 
 def a4_restarted_from_a_dump(root: Path) -> None:
-    """Redis is killed and comes back with what it had before the file was overwritten."""
+    """Redis is killed and restarts from a dump that predates the overwrite."""
     def save_and_kill(server):
         server.cli("SAVE")
         server.kill()
@@ -135,98 +136,98 @@ def a4_restarted_from_a_dump(root: Path) -> None:
 
 
 def a5_restarted_empty(root: Path) -> None:
-    """Redis is killed and comes back with nothing."""
+    """Redis is killed and restarts empty."""
     overwritten_during(root, RedisServer.kill, RedisServer.start)
 
 
 def b1_failed_get(root: Path) -> None:
-    """A file whose look-up failed is cached again."""
+    """A file is cached again after a failed lookup."""
     with RedisServer() as server:
-        s = Setting(root, server)
+        s = Fixture(root, server)
         s.client.write("/local/d/f", b"v1")
-        s.cached()
-        with s.refusing("get", "mget"):
+        s.wait_until_cached()
+        with s.rejecting("get", "mget"):
             assert s.client.read("/local/d/f") == b"v1"
-        s.cached()
+        s.wait_until_cached()
 
 
 def b2_failed_get_of_the_root(root: Path) -> None:
-    """The listing of the root, whose look-up failed, is cached again, and so is all below it."""
+    """After a failed lookup of the root's listing, the listing and the files below it are cached again."""
     with RedisServer() as server:
-        s = Setting(root, server)
+        s = Fixture(root, server)
         s.client.write("/local/d/f", b"v1")
-        with s.refusing("get", "mget"):
+        with s.rejecting("get", "mget"):
             assert [entry["name"] for entry in s.client.ls("/local") if entry["isDir"]] == ["d"]
-        s.cached()
-        s.cached(call=s.client.ls, path="/local")
+        s.wait_until_cached()
+        s.wait_until_cached(call=s.client.ls, path="/local")
 
 
 def b3_restarted(root: Path) -> None:
-    """What was asked for while Redis was away is cached again too."""
+    """A file that was read while Redis was down is cached again."""
     with RedisServer() as server:
-        s = Setting(root, server)
+        s = Fixture(root, server)
         s.client.write("/local/d/f", b"v1")
         server.kill()
         assert s.client.read("/local/d/f") == b"v1"
         server.start()
-        s.cached()
+        s.wait_until_cached()
 
 
 def b4_short_timeout(root: Path) -> None:
-    """Sixteen threads, a timeout of 20 ms: no path is lost for good."""
+    """With 16 threads and a timeout of 20 ms, no path becomes permanently uncacheable."""
     with RedisServer() as server:
-        s = Setting(root, server, timeout_ms=20)
+        s = Fixture(root, server, timeout_ms=20)
         paths = [f"/local/d/f{number}" for number in range(200)]
         for path in paths:
             s.client.write(path, path.encode())
-        wrong = []
+        mismatches = []
 
         def read() -> None:
             for _ in range(5):
-                wrong.extend(path for path in paths if s.client.read(path) != path.encode())
+                mismatches.extend(path for path in paths if s.client.read(path) != path.encode())
 
         readers = [threading.Thread(target=read) for _ in range(16)]
         for reader in readers:
             reader.start()
         for reader in readers:
             reader.join()
-        assert not wrong, wrong[:3]
+        assert not mismatches, mismatches[:3]
         for path in paths:
-            s.cached(path)
+            s.wait_until_cached(path)
 
 
-def b5_asks_redis_again(root: Path) -> None:
-    """After a failed look-up Redis is asked for that path again, time after time."""
+def b5_queries_redis_again(root: Path) -> None:
+    """After a failed lookup, every later read of the path queries Redis again."""
     with RedisServer() as server:
-        s = Setting(root, server)
+        s = Fixture(root, server)
         s.client.write("/local/d/f", b"v1")
-        with s.refusing("get", "mget"):
+        with s.rejecting("get", "mget"):
             assert s.client.read("/local/d/f") == b"v1"
-        s.cached()
+        s.wait_until_cached()
         for _ in range(10):
             before = server.calls("get")
             for _ in range(10):
                 assert s.client.read("/local/d/f") == b"v1"
-            assert server.calls("get") - before == 10, "it is not asked at every read"
+            assert server.calls("get") - before == 10, "not every read queried Redis"
             time.sleep(0.1)
 
 
 def e_second_client(root: Path) -> None:
-    """What one client changes, the other sees."""
+    """Each client sees the other's changes."""
     with RedisServer() as server:
-        s = Setting(root, server)
+        s = Fixture(root, server)
         for version in range(50):
             writer, reader = (s.client, s.second) if version % 2 else (s.second, s.client)
             writer.write("/local/d/f", b"%d" % version)
             assert reader.read("/local/d/f") == b"%d" % version
         s.second.rm("/local/d", True)
-        s.shown(None)
+        s.expect_content(None)
 
 
-def changed_during_a_fill(root: Path, change, wanted: bytes | None) -> None:
-    """Redis holds writes back, so what a reader fills arrives with what the mutation does, in any order."""
+def changed_during_a_fill(root: Path, change, expected: bytes | None) -> None:
+    """Pauses writes in Redis, so that a reader's fill and the mutation's invalidation arrive in any order."""
     with RedisServer() as server:
-        s = Setting(root, server)
+        s = Fixture(root, server)
         (root / "d").mkdir()
         for _ in range(5):
             (root / "d" / "f").write_bytes(b"old")
@@ -237,7 +238,7 @@ def changed_during_a_fill(root: Path, change, wanted: bytes | None) -> None:
             reader.start()
             change(s)
             reader.join()
-            s.shown(wanted)
+            s.expect_content(expected)
             (root / "d").mkdir(exist_ok=True)
 
 
@@ -247,7 +248,7 @@ def f1_write_by_the_same_client(root: Path) -> None:
 
 
 def f2_write_by_another_client(root: Path) -> None:
-    """The same by a second client."""
+    """A write by a second client while the file is being filled."""
     changed_during_a_fill(root, lambda s: s.second.write("/local/d/f", b"new"), b"new")
 
 
@@ -262,31 +263,31 @@ def f4_removal(root: Path) -> None:
 
 
 def f5_failed_deletion(root: Path) -> None:
-    """Redis refuses to delete or to store while a file is overwritten; the write succeeds."""
+    """Redis rejects deletes and stores while a file is overwritten. The write succeeds and is visible."""
     with RedisServer() as server:
-        s = Setting(root, server)
+        s = Fixture(root, server)
         s.client.write("/local/d/f", b"v1")
-        s.shown(b"v1")
-        with s.refusing("del", "set", "unlink"):
+        s.expect_content(b"v1")
+        with s.rejecting("del", "set", "unlink"):
             s.client.write("/local/d/f", b"v2")
-        s.shown(b"v2")
+        s.expect_content(b"v2")
 
 
 def f7_failed_generation(root: Path) -> None:
-    """The same while its directory is removed."""
+    """Redis rejects deletes and stores while a directory is removed. The removal succeeds and is visible."""
     with RedisServer() as server:
-        s = Setting(root, server)
+        s = Fixture(root, server)
         s.client.write("/local/d/f", b"v1")
-        s.shown(b"v1")
-        with s.refusing("del", "set", "unlink"):
+        s.expect_content(b"v1")
+        with s.rejecting("del", "set", "unlink"):
             s.client.rm("/local/d", True)
-        s.shown(None)
+        s.expect_content(None)
 
 
-def f8_readers_at_once(root: Path) -> None:
-    """Twelve readers of one uncached file ask Redis together, not one after the other."""
+def f8_concurrent_readers(root: Path) -> None:
+    """Twelve concurrent readers of an uncached file send at most one GET each."""
     with RedisServer() as server:
-        s = Setting(root, server)
+        s = Fixture(root, server)
         (root / "big").write_bytes(b"x" * (2 << 20))
         server.cli("CLIENT", "PAUSE", "100", "ALL")
         before = server.calls("get")  # waits for the end of the pause
@@ -296,27 +297,27 @@ def f8_readers_at_once(root: Path) -> None:
             reader.start()
         for reader in readers:
             reader.join()
-        asked = server.calls("get") - before
-        assert asked <= 12, f"{asked} GETs for 12 readers"
+        gets = server.calls("get") - before
+        assert gets <= 12, f"{gets} GETs for 12 readers"
 
 
 def s1_one_client(root: Path) -> None:
-    """What one client reads beside its own writes is never older than a write that had returned, never torn."""
+    """One client never reads a torn value or one older than a completed write."""
     with RedisServer() as server:
-        s = Setting(root, server)
+        s = Fixture(root, server)
         races.write_and_read([s.client])
 
 
 def s2_two_clients(root: Path) -> None:
-    """The same of two clients, which write and read beside each other."""
+    """Two clients that write and read concurrently never read a torn or stale value."""
     with RedisServer() as server:
-        s = Setting(root, server)
+        s = Fixture(root, server)
         races.write_and_read([s.client, s.second])
 
 
-FINDINGS = {name.split("_")[0]: function for name, function in list(globals().items())
+CASES = {name.split("_")[0]: function for name, function in list(globals().items())
             if callable(function) and re.match(r"[a-z]\d?_", name)}
 
 if __name__ == "__main__":
-    FINDINGS[sys.argv[2]](Path(sys.argv[1]))
+    CASES[sys.argv[2]](Path(sys.argv[1]))
     print("done")

@@ -1,4 +1,4 @@
-"""What a long-lived process does to the module, by name. Arguments: a directory, the name. Prints "done"."""
+"""Scenarios of a long-lived process. Arguments: a directory, the scenario's name. Prints "done"."""
 
 import asyncio
 import gc
@@ -25,7 +25,7 @@ def new_client(root: str, **sections):
 
 
 def keep_busy(client) -> None:
-    """Threads that end with the process, in the middle of whatever they do."""
+    """Starts daemon threads that call the module until the process exits."""
     def work(number: int) -> None:
         while True:
             for path, data in TREE.items():
@@ -39,7 +39,7 @@ def keep_busy(client) -> None:
 
 
 def exit_in_flight(root: str) -> None:
-    """The interpreter ends under threads in calls, and under a waiter of a lock that never comes."""
+    """The interpreter exits while threads are in calls and a lock waiter is pending."""
     client = new_client(root)
     fill(client)
     keep_busy(client)
@@ -54,7 +54,7 @@ def exit_in_flight(root: str) -> None:
 
 
 def fork_in_flight(root: str) -> None:
-    """A child that was forked while other threads were in calls can go on, with the old client and with a new one."""
+    """A child that is forked while other threads are in calls can use the inherited client and a new one."""
     client = new_client(root)
     fill(client)
     keep_busy(client)
@@ -63,7 +63,7 @@ def fork_in_flight(root: str) -> None:
         if child == 0:
             assert client.read("/local/d1/f1.md") == TREE["d1/f1.md"]
             assert client.stat("/local/d1/f1.md")["size"] == len(TREE["d1/f1.md"])
-            os.makedirs(f"{root}-{os.getpid()}")  # beside the parent's files, which it has cached
+            os.makedirs(f"{root}-{os.getpid()}")  # outside the directory that the parent caches
             own = new_client(f"{root}-{os.getpid()}")
             own.write("/local/f", b"of the child")
             assert own.read("/local/f") == b"of the child"
@@ -84,16 +84,16 @@ def resident_kib() -> int:
 
 
 def flat_memory(root: str) -> None:
-    """A million reads, and what else is called all day, leave nothing behind."""
+    """A million reads and other frequent calls do not leak memory."""
     client = new_client(root)
     fill(client)
     paths = [f"/local/{path}" for path in TREE]
 
-    def rounds(number: int) -> None:
+    def run_reads(number: int) -> None:
         for _ in range(number):
             for path in paths:
                 client.read(path)
-    def others(number: int) -> None:
+    def run_other_calls(number: int) -> None:
         for _ in range(number):
             client.ls("/local/d1")
             client.stat(paths[0])
@@ -102,19 +102,19 @@ def flat_memory(root: str) -> None:
             client.metrics()
             try:
                 client.read("/local/none")
-            except Exception:  # noqa: BLE001: whichever class it is
+            except Exception:  # noqa: BLE001: the class does not matter
                 pass
-    rounds(500)
-    others(500)
+    run_reads(500)
+    run_other_calls(500)
     before = resident_kib()
-    rounds(10_000)
-    others(2_000)
+    run_reads(10_000)
+    run_other_calls(2_000)
     grown_kib = resident_kib() - before
     assert grown_kib < 2048, f"{grown_kib} KiB more"
 
 
-def free_interpreter(root: str) -> None:
-    """Who waits in a call does not keep the others from running: the one that it waits for can come."""
+def releases_gil(root: str) -> None:
+    """A call that waits for a lock releases the GIL, so another thread can release that lock."""
     client = new_client(root, pathlock={"lock_timeout_secs": 20.0})
     lease = client.pathlock_acquire_exact({}, "/local/f")
     failures = []
@@ -122,7 +122,7 @@ def free_interpreter(root: str) -> None:
     def write() -> None:
         try:
             client.write("/local/f", b"x")
-        except Exception as error:  # noqa: BLE001: told below
+        except Exception as error:  # noqa: BLE001: reported below
             failures.append(error)
     waiter = threading.Thread(target=write)
     waiter.start()
@@ -134,18 +134,19 @@ def free_interpreter(root: str) -> None:
 
 
 def collected_client(root: str) -> None:
-    """A client that nobody holds any more, when a lock that it waited for did not come, and while it waits for one."""
+    """A client can be garbage-collected after an async lock request timed out, and while one is pending."""
     other = new_client(root)
-    for given_up in (True, False):
+    for times_out in (True, False):
         client = new_client(root)
         lease = client.pathlock_acquire_exact({}, "/local/held")
         request = [{"path": "/local/held", "kind": "exact"}]
 
-        async def wait(client=client, request=request, given_up=given_up):
-            waiter = asyncio.ensure_future(client.pathlock_acquire_batch_async({}, request, 0.2 if given_up else 600.0))
-            done, _ = await asyncio.wait([waiter], timeout=60 if given_up else 0.1)
+        async def wait(client=client, request=request, times_out=times_out):
+            timeout_s = 0.2 if times_out else 600.0
+            waiter = asyncio.ensure_future(client.pathlock_acquire_batch_async({}, request, timeout_s))
+            done, _ = await asyncio.wait([waiter], timeout=60 if times_out else 0.1)
             return bool(done)
-        assert asyncio.run(wait()) == given_up and lease["owned"]
+        assert asyncio.run(wait()) == times_out and lease["owned"]
         del client, wait
         gc.collect()
     other.write("/local/f", b"still there")
@@ -159,5 +160,5 @@ def fill(client) -> None:
 
 if __name__ == "__main__":
     {"exit_in_flight": exit_in_flight, "fork_in_flight": fork_in_flight, "flat_memory": flat_memory,
-     "free_interpreter": free_interpreter, "collected_client": collected_client}[sys.argv[2]](sys.argv[1])
+     "releases_gil": releases_gil, "collected_client": collected_client}[sys.argv[2]](sys.argv[1])
     print("done", flush=True)
