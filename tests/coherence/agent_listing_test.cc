@@ -1,4 +1,4 @@
-// Listings with abstracts through the cache: round trips counted at the provider, reads at the backend.
+// Counts the provider round trips and backend reads of list_with_abstracts() through the cache.
 #include <fmt/format.h>
 
 #include <atomic>
@@ -12,7 +12,7 @@ namespace {
 
 using Op = ScriptedProvider::Op;
 
-class AgentListingThroughTheCache : public HookedFixture {
+class CachedAgentListing : public HookedFixture {
  protected:
   static constexpr size_t kDirectories = 1'000;
 
@@ -22,7 +22,7 @@ class AgentListingThroughTheCache : public HookedFixture {
       put_in_backend(fmt::format("/acct/resources/r/d{}/.abstract.md", i), fmt::format("about {}", i));
     }
   }
-  void be_remote(size_t max_batch_keys) {
+  void use_remote_provider(size_t max_batch_keys) {
     ProviderCapabilities capabilities = ScriptedProvider::all_capabilities();
     capabilities.zero_copy = false;
     capabilities.max_batch_keys = max_batch_keys;
@@ -46,46 +46,46 @@ class AgentListingThroughTheCache : public HookedFixture {
   static constexpr size_t kWidth = 8;
 };
 
-TEST_F(AgentListingThroughTheCache, WarmIsOneListingAndABatchOfGetsForSoManyAbstracts) {
+TEST_F(CachedAgentListing, WarmListingFetchesAbstractsInBatches) {
   for (const size_t batch : {1'000U, 512U, 64U}) {
     SCOPED_TRACE(batch);
-    be_remote(batch);
+    use_remote_provider(batch);
     expect_all();
     hooked->forget_calls();
     provider->reset_counters();
     expect_all();
     EXPECT_EQ(provider->calls(Op::get), 1U) << "the listing";
     EXPECT_EQ(provider->calls(Op::get_many), (kDirectories + batch - 1) / batch);
-    EXPECT_EQ(provider->total_calls(), 1 + (kDirectories + batch - 1) / batch) << "and nothing else";
+    EXPECT_EQ(provider->total_calls(), 1 + (kDirectories + batch - 1) / batch) << "no other calls";
     for (const char* operation : {"read", "read_file", "read_dir", "stat"}) EXPECT_EQ(hooked->calls(operation), 0U);
   }
 }
 
-TEST_F(AgentListingThroughTheCache, ColdReadsEachAbstractOnceWithinTheBoundOfTheBackend) {
-  be_remote(1'000);
-  std::atomic<int> now{0};
-  std::atomic<int> most{0};
+TEST_F(CachedAgentListing, ColdListingReadsEachAbstractOnceWithBoundedConcurrency) {
+  use_remote_provider(1'000);
+  std::atomic<int> active{0};
+  std::atomic<int> peak{0};
   hooked->set_before([&](std::string_view operation, PathView) {
     if (operation != "read_file") return std::optional<Error>();
-    const int running = ++now;
-    int seen = most.load();
-    while (seen < running && !most.compare_exchange_weak(seen, running)) {
+    const int running = ++active;
+    int seen = peak.load();
+    while (seen < running && !peak.compare_exchange_weak(seen, running)) {
     }
     const Deadline until = Deadline::in_ms(5'000);
-    while (most.load() < 2 && !until.expired()) std::this_thread::yield();
-    --now;
+    while (peak.load() < 2 && !until.expired()) std::this_thread::yield();
+    --active;
     return std::optional<Error>();
   });
   expect_all();
   EXPECT_EQ(hooked->calls("read_file"), kDirectories);
   EXPECT_EQ(hooked->calls("read_dir"), 1U);
-  EXPECT_GE(most.load(), 2);
-  EXPECT_LE(most.load(), static_cast<int>(kWidth));
+  EXPECT_GE(peak.load(), 2);
+  EXPECT_LE(peak.load(), static_cast<int>(kWidth));
 }
 
-TEST_F(AgentListingThroughTheCache, DeeperLevelsTakeOneBatchOfListingsEach) {
+TEST_F(CachedAgentListing, DeeperLevelsTakeOneBatchOfListingsEach) {
   for (int i = 0; i < 50; ++i) put_in_backend(fmt::format("/acct/deep/a{}/b/.abstract.md", i), "below");
-  be_remote(1'000);
+  use_remote_provider(1'000);
   const AgentListingOptions options{.levels = 3, .show_hidden = true};
   const auto cold = list_with_abstracts(*cached, ctx, path_of("/acct/deep"), options);
   ASSERT_TRUE(cold);
@@ -94,13 +94,12 @@ TEST_F(AgentListingThroughTheCache, DeeperLevelsTakeOneBatchOfListingsEach) {
   const auto warm = list_with_abstracts(*cached, ctx, path_of("/acct/deep"), options);
   ASSERT_TRUE(warm);
   EXPECT_EQ(warm->size(), cold->size());
-  EXPECT_EQ(provider->calls(Op::get), 1U) << "of the directory itself";
-  EXPECT_EQ(provider->calls(Op::get_many), 3U)
-      << "listings of two levels, and the abstracts (50 of them are not there)";
+  EXPECT_EQ(provider->calls(Op::get), 1U) << "the top listing";
+  EXPECT_EQ(provider->calls(Op::get_many), 3U) << "two levels of listings, and the abstracts";
 }
 
-TEST_F(AgentListingThroughTheCache, AnAbstractThatIsWrittenShowsAtOnce) {
-  be_remote(1'000);
+TEST_F(CachedAgentListing, ShowsAWrittenAbstractImmediately) {
+  use_remote_provider(1'000);
   expect_all();
   ASSERT_TRUE(write("/acct/resources/r/d7/.abstract.md", "another"));
   ASSERT_TRUE(cached->remove_all(ctx, path_of("/acct/resources/r/d8")));

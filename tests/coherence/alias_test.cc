@@ -1,4 +1,4 @@
-// One file, several names: whatever name a mutation goes through, no name gives old bytes afterwards.
+// Files with several names (symlinks and hard links): after a mutation through one name, no name returns old data.
 #include <gtest/gtest.h>
 #include <unistd.h>
 
@@ -34,18 +34,18 @@ class AliasTest : public CacheFixture {
     provider = std::make_shared<ScriptedProvider>();
     open_over({}, {});
   }
-  // Until so many readers wait for another's read.
+  // Waits until `count` more readers have joined a flight.
   bool wait_for_followers(uint64_t count) const {
-    const Deadline patience = Deadline::in_ms(20'000);
-    while (domain->fills().file_flights().counts().followers.load() < followed_ + count) {
-      if (patience.expired()) return false;
+    const Deadline deadline = Deadline::in_ms(20'000);
+    while (domain->fills().file_flights().counts().followers.load() < followers_seen_ + count) {
+      if (deadline.expired()) return false;
       std::this_thread::yield();
     }
-    followed_ += count;
+    followers_seen_ += count;
     return true;
   }
   std::string root;
-  mutable uint64_t followed_ = 0;
+  mutable uint64_t followers_seen_ = 0;
 };
 
 TEST_F(AliasTest, WriteThroughASymlinkedDirectoryIsSeenUnderTheRealName) {
@@ -71,9 +71,8 @@ TEST_F(AliasTest, WriteThroughASymlinkedDirectoryIsSeenUnderTheRealName) {
   EXPECT_EQ(read("/real/h"), "three");
 }
 
-// The records of a write are over the path that it was made by. Who reads by another one must not join a read from
-// before it.
-TEST_F(AliasTest, NobodyJoinsAReadFromBeforeAWriteThroughAnotherName) {
+// A write sets records only for the path that it used. A reader of another name must still not join an older flight.
+TEST_F(AliasTest, ReadDoesNotJoinAFlightOlderThanAnAliasWrite) {
   ASSERT_TRUE(mkdir("/real"));
   std::filesystem::create_directory_symlink("real", root + "/link");
   ASSERT_TRUE(write("/a", "old"));
@@ -89,7 +88,7 @@ TEST_F(AliasTest, NobodyJoinsAReadFromBeforeAWriteThroughAnotherName) {
     auto has_read = PausePoints::arm("fill.after_backend_read");
     std::jthread early([&] { (void)read(names.read); });
     ASSERT_TRUE(has_read->wait_for_arrival());
-    ASSERT_TRUE(cached->write(own(), path_of(names.written), "2", 0, WriteFlag::append));
+    ASSERT_TRUE(cached->write(ctx, path_of(names.written), "2", 0, WriteFlag::append));
     std::string late;
     std::jthread reader([&] { late = read(names.read); });
     // A write to a hard-linked file invalidates the whole mount, so that reader does not wait for the old flight.
@@ -102,7 +101,7 @@ TEST_F(AliasTest, NobodyJoinsAReadFromBeforeAWriteThroughAnotherName) {
   }
 }
 
-TEST_F(AliasTest, WriteThroughALinkInALinkedDirectoryIsSeenWhereItLeads) {
+TEST_F(AliasTest, WriteThroughTwoSymlinksIsSeenAtTheTarget) {
   ASSERT_TRUE(mkdir("/real") && mkdir("/other"));
   ASSERT_TRUE(write("/other/g", "old"));
   std::filesystem::create_directory_symlink("real", root + "/link");
@@ -117,19 +116,19 @@ TEST_F(AliasTest, WriteThroughALinkInALinkedDirectoryIsSeenWhereItLeads) {
   EXPECT_EQ(read("/other/g"), "o");
 }
 
-// Two names of one file, written at once. The record of the second write is gone when the first one is to be cached.
-TEST_F(AliasTest, WhatWasOvertakenIsNotCachedWhenTheRecordOfItIsGone) {
+// Two names of one file are written concurrently. The second write's record is dropped before the first write's put.
+TEST_F(AliasTest, OverwrittenValueIsNotCachedAfterRecordsAreDropped) {
   ASSERT_TRUE(mkdir("/real"));
   std::filesystem::create_directory_symlink("real", root + "/link");
-  const std::function<void()> forgets[] = {[&] { (void)domain->invalidation_worker().sweep(); },
-                                           [&] { domain->new_epoch(); }};
-  for (const auto& forget : forgets) {
-    auto stands = PausePoints::arm("mutation.after_backend");
+  const std::function<void()> record_droppers[] = {[&] { (void)domain->invalidation_worker().sweep(); },
+                                                   [&] { domain->new_epoch(); }};
+  for (const auto& drop_records : record_droppers) {
+    auto paused = PausePoints::arm("mutation.after_backend");
     std::jthread writer([&] { EXPECT_TRUE(write("/real/f", "first")); });
-    ASSERT_TRUE(stands->wait_for_arrival());
+    ASSERT_TRUE(paused->wait_for_arrival());
     EXPECT_TRUE(write("/link/f", "second"));
-    forget();
-    stands->release();
+    drop_records();
+    paused->release();
     writer.join();
     EXPECT_EQ(read("/real/f"), "second");
   }
@@ -155,8 +154,8 @@ TEST_F(AliasTest, OtherSpellingsOfAPathAreTheSamePath) {
   for (const char* spelling : {"/d//f", "/./d/f", "/d/./f", "/d/f/"}) EXPECT_EQ(read(spelling), "two") << spelling;
 }
 
-// A link that leads out of the root is not followed, whatever was cached under its name before.
-TEST_F(AliasTest, ALinkOutOfTheRootShowsNothingOfWhatLiesThere) {
+// The link is not followed, whatever was cached under its name before.
+TEST_F(AliasTest, SymlinkOutOfTheRootIsNotFollowed) {
   char name[] = "/tmp/ragfs_alias_XXXXXX";
   ASSERT_NE(::mkdtemp(name), nullptr);
   std::filesystem::copy_file("/etc/hostname", std::string(name) + "/secret");
@@ -175,8 +174,8 @@ TEST_F(AliasTest, ALinkOutOfTheRootShowsNothingOfWhatLiesThere) {
   std::filesystem::remove_all(name);
 }
 
-// memfs begins empty in every process: its identity is its instance's, so a provider that outlives it shows nothing.
-TEST_F(AliasTest, MemfsAfterARestartShowsNothingOfTheOneBefore) {
+// Each memfs instance has its own identity, so it never sees the entries of an earlier one in the provider.
+TEST_F(AliasTest, NewMemfsDoesNotSeeEntriesOfTheOldOne) {
   for (int run = 0; run < 2; ++run) {
     backend = std::shared_ptr<FileSystem>(MemFileSystem::open({}).value());
     open_over({}, {});
@@ -187,7 +186,7 @@ TEST_F(AliasTest, MemfsAfterARestartShowsNothingOfTheOneBefore) {
   }
 }
 
-TEST_F(AliasTest, AnotherDirectoryAtTheSamePlaceNeverShowsTheFirst) {
+TEST_F(AliasTest, RemountedDirectoryDoesNotSeeEntriesOfTheOldOne) {
   ASSERT_TRUE(write("/f", "first"));
   EXPECT_EQ(read("/f"), "first");
   char name[] = "/tmp/ragfs_alias_XXXXXX";

@@ -1,4 +1,4 @@
-// Many paths in one call: round trips are counted at the provider, and every answer is that of the single call.
+// Batch calls: each result equals that of the single call, and the provider sees few round trips.
 #include <fmt/format.h>
 
 #include <atomic>
@@ -14,8 +14,7 @@ using Op = ScriptedProvider::Op;
 
 class Batches : public HookedFixture {
  protected:
-  // As a provider in another process: nothing is found without a call.
-  void be_remote(size_t max_batch_keys = 1000) {
+  void use_remote_provider(size_t max_batch_keys = 1000) {
     ProviderCapabilities capabilities = ScriptedProvider::all_capabilities();
     capabilities.zero_copy = false;
     capabilities.max_batch_keys = max_batch_keys;
@@ -34,54 +33,54 @@ class Batches : public HookedFixture {
   uint64_t provider_reads() const { return provider->calls(Op::get) + provider->calls(Op::get_many); }
 };
 
-TEST_F(Batches, AWarmBatchIsOneRoundTripForEachBatchOfTheProvider) {
-  be_remote(100);
+TEST_F(Batches, WarmReadTakesOneRoundTripPerProviderBatch) {
+  use_remote_provider(100);
   const std::vector<Path> paths = files(250);
   put_all(paths);
   (void)cached->read_many(ctx, views(paths));
   provider->reset_counters();
   hooked->forget_calls();
-  const auto answers = cached->read_many(ctx, views(paths));
-  ASSERT_EQ(answers.size(), paths.size());
-  for (size_t i = 0; i < paths.size(); ++i) EXPECT_EQ(text_of(answers[i]), "of " + paths[i].text());
+  const auto results = cached->read_many(ctx, views(paths));
+  ASSERT_EQ(results.size(), paths.size());
+  for (size_t i = 0; i < paths.size(); ++i) EXPECT_EQ(text_of(results[i]), "of " + paths[i].text());
   EXPECT_EQ(provider->calls(Op::get_many), 3U);
   EXPECT_EQ(provider->calls(Op::get), 0U);
   EXPECT_EQ(hooked->calls("read_file"), 0U);
 }
 
-TEST_F(Batches, AColdBatchReadsTheBackendSideBySideWithinABound) {
+TEST_F(Batches, ColdReadUsesBoundedConcurrency) {
   CoherenceConfig config;
   config.batch_width = 4;
   open_hooked(config, {});
   const std::vector<Path> paths = files(60);
   put_all(paths);
-  std::atomic<int> now{0};
-  std::atomic<int> most{0};
+  std::atomic<int> active{0};
+  std::atomic<int> peak{0};
   hooked->set_before([&](std::string_view operation, PathView) {
     if (operation != "read_file") return std::optional<Error>();
-    const int running = ++now;
-    int seen = most.load();
-    while (seen < running && !most.compare_exchange_weak(seen, running)) {
+    const int running = ++active;
+    int seen = peak.load();
+    while (seen < running && !peak.compare_exchange_weak(seen, running)) {
     }
-    // Until another one reads too: the batch must not be read one after the other.
+    // Wait for a second concurrent read, to prove that the batch is not read sequentially.
     const Deadline until = Deadline::in_ms(5'000);
-    while (most.load() < 2 && !until.expired()) std::this_thread::yield();
-    --now;
+    while (peak.load() < 2 && !until.expired()) std::this_thread::yield();
+    --active;
     return std::optional<Error>();
   });
-  const auto answers = cached->read_many(ctx, views(paths));
-  for (size_t i = 0; i < paths.size(); ++i) EXPECT_EQ(text_of(answers[i]), "of " + paths[i].text());
-  EXPECT_GE(most.load(), 2);
-  EXPECT_LE(most.load(), 4);
+  const auto results = cached->read_many(ctx, views(paths));
+  for (size_t i = 0; i < paths.size(); ++i) EXPECT_EQ(text_of(results[i]), "of " + paths[i].text());
+  EXPECT_GE(peak.load(), 2);
+  EXPECT_LE(peak.load(), 4);
   EXPECT_EQ(hooked->calls("read_file"), paths.size());
   hooked->set_before({});
   hooked->forget_calls();
   (void)cached->read_many(ctx, views(paths));
-  EXPECT_EQ(hooked->calls("read_file"), 0U) << "what was missing is cached now";
+  EXPECT_EQ(hooked->calls("read_file"), 0U) << "the misses were filled";
 }
 
-TEST_F(Batches, EachPathHasItsOwnAnswer) {
-  be_remote();
+TEST_F(Batches, EachPathHasItsOwnResult) {
+  use_remote_provider();
   put_in_backend("/a/b/file", "1");
   put_in_backend("/a/b/x.lock", "lock");
   const std::vector<Path> paths = {path_of("/a/b/file"), path_of("/a/b/none"), path_of("/a/b"), path_of("/a/b/x.lock"),
@@ -102,18 +101,18 @@ TEST_F(Batches, EachPathHasItsOwnAnswer) {
   }
 }
 
-TEST_F(Batches, ALostProviderCostsOneDeadlineAndNoAnswer) {
-  be_remote();
+TEST_F(Batches, ReadsTheBackendIfTheProviderIsDown) {
+  use_remote_provider();
   const std::vector<Path> paths = files(20);
   put_all(paths);
   (void)cached->read_many(ctx, views(paths));
   provider->set_down(true);
-  const auto answers = cached->read_many(ctx, views(paths));
-  for (size_t i = 0; i < paths.size(); ++i) EXPECT_EQ(text_of(answers[i]), "of " + paths[i].text());
+  const auto results = cached->read_many(ctx, views(paths));
+  for (size_t i = 0; i < paths.size(); ++i) EXPECT_EQ(text_of(results[i]), "of " + paths[i].text());
 }
 
-TEST_F(Batches, StatOfManyIsAnsweredFromTheirListingInOneRoundTrip) {
-  be_remote();
+TEST_F(Batches, StatManyUsesTheListingInOneRoundTrip) {
+  use_remote_provider();
   const std::vector<Path> paths = files(500);
   put_all(paths);
   ASSERT_NE(list("/acct/resources/r"), "");
@@ -125,28 +124,28 @@ TEST_F(Batches, StatOfManyIsAnsweredFromTheirListingInOneRoundTrip) {
     EXPECT_EQ(*infos[i], *backend->stat(ctx, paths[i]));
   }
   EXPECT_EQ(provider_reads(), 1U) << "500 files and one listing";
-  EXPECT_EQ(hooked->calls("stat"), paths.size()) << "those of this test alone";
+  EXPECT_EQ(hooked->calls("stat"), paths.size()) << "only this test's own stat calls";
 }
 
-TEST_F(Batches, ExistsOfManyKnowsWhatAListingProves) {
-  be_remote();
+TEST_F(Batches, ExistsManyUsesTheListing) {
+  use_remote_provider();
   put_in_backend("/d/here", "1");
   ASSERT_EQ(list("/d"), "here");
   const std::vector<Path> paths = {path_of("/d/here"), path_of("/d/none"), path_of("/other/none")};
   hooked->forget_calls();
   provider->reset_counters();
-  const auto there = cached->exists_many(ctx, views(paths));
-  ASSERT_TRUE(there[0] && there[1] && there[2]);
-  EXPECT_TRUE(*there[0]);
-  EXPECT_FALSE(*there[1]);
-  EXPECT_FALSE(*there[2]);
+  const auto exists = cached->exists_many(ctx, views(paths));
+  ASSERT_TRUE(exists[0] && exists[1] && exists[2]);
+  EXPECT_TRUE(*exists[0]);
+  EXPECT_FALSE(*exists[1]);
+  EXPECT_FALSE(*exists[2]);
   const bool proves = backend->traits().listings_prove_absence;
   EXPECT_EQ(hooked->calls("stat"), proves ? 1U : 2U);
   EXPECT_EQ(provider_reads(), 1U);
 }
 
-TEST_F(Batches, AStatAfterAWriteIsNotTheListingsFromBefore) {
-  be_remote();
+TEST_F(Batches, StatManyIgnoresAStaleListing) {
+  use_remote_provider();
   put_in_backend("/d/file", "1");
   ASSERT_EQ(list("/d"), "file");
   ASSERT_TRUE(write("/d/file", "longer", WriteFlag::append));
@@ -156,26 +155,26 @@ TEST_F(Batches, AStatAfterAWriteIsNotTheListingsFromBefore) {
   EXPECT_EQ(infos[0]->size, 7U);
 }
 
-TEST_F(Batches, AMutationBetweenTheLookUpAndTheGetIsSeen) {
-  be_remote();
+TEST_F(Batches, MutationDuringTheLookupLeavesNothingStale) {
+  use_remote_provider();
   const std::vector<Path> paths = files(3);
   put_all(paths);
   (void)cached->read_many(ctx, views(paths));
   auto armed = PausePoints::arm("lookup_many.before_get");
-  std::vector<Result<Bytes>> answers;
-  std::thread reader([&] { answers = cached->read_many(ctx, views(paths)); });
+  std::vector<Result<Bytes>> results;
+  std::thread reader([&] { results = cached->read_many(ctx, views(paths)); });
   ASSERT_TRUE(armed->wait_for_arrival());
   ASSERT_TRUE(write(paths[1].text(), "new"));
   armed.reset();
   reader.join();
-  EXPECT_EQ(text_of(answers[0]), "of " + paths[0].text());
-  EXPECT_EQ(text_of(answers[2]), "of " + paths[2].text());
-  // The read began before the write returned: both are right. What was stored must be the new one.
+  EXPECT_EQ(text_of(results[0]), "of " + paths[0].text());
+  EXPECT_EQ(text_of(results[2]), "of " + paths[2].text());
+  // The batch overlapped the write, so it may return either value. Later reads must return the new one.
   EXPECT_EQ(read(paths[1].text()), "new");
   EXPECT_EQ(text_of(cached->read_many(ctx, views(paths))[1]), "new");
 }
 
-TEST_F(Batches, ABatchThatReadTheBackendBeforeAWriteDoesNotOutliveIt) {
+TEST_F(Batches, SlowBatchFillDoesNotOverrideAWrite) {
   const std::vector<Path> paths = files(3);
   put_all(paths);
   auto armed = PausePoints::arm("fill.after_backend_read");
@@ -185,11 +184,11 @@ TEST_F(Batches, ABatchThatReadTheBackendBeforeAWriteDoesNotOutliveIt) {
   armed.reset();
   reader.join();
   for (const Path& path : paths) EXPECT_EQ(read(path.text()), "new");
-  for (const auto& answer : cached->read_many(ctx, views(paths))) EXPECT_EQ(text_of(answer), "new");
+  for (const auto& result : cached->read_many(ctx, views(paths))) EXPECT_EQ(text_of(result), "new");
 }
 
 TEST_F(Batches, ListingsOfManyDirectoriesComeInOneRoundTrip) {
-  be_remote();
+  use_remote_provider();
   std::vector<Path> directories;
   for (int i = 0; i < 40; ++i) {
     put_in_backend(fmt::format("/d/{}/file", i), "1");
@@ -207,10 +206,10 @@ TEST_F(Batches, ListingsOfManyDirectoriesComeInOneRoundTrip) {
   }
   EXPECT_EQ(kind_of(listings[40]), "not_found");
   EXPECT_EQ(provider_reads(), 1U);
-  EXPECT_EQ(hooked->calls("read_dir"), 1U) << "the one that is not there";
+  EXPECT_EQ(hooked->calls("read_dir"), 1U) << "only the missing directory";
 }
 
-TEST_F(Batches, BypassAsksTheBackendForEach) {
+TEST_F(Batches, BypassCacheReadsTheBackend) {
   const std::vector<Path> paths = files(3);
   put_all(paths);
   (void)cached->read_many(ctx, views(paths));
@@ -223,8 +222,8 @@ TEST_F(Batches, BypassAsksTheBackendForEach) {
   EXPECT_EQ(infos[0]->size, std::string("behind the cache").size());
 }
 
-TEST_F(Batches, NothingIsAskedForNothing) {
-  be_remote();
+TEST_F(Batches, EmptyBatchMakesNoCalls) {
+  use_remote_provider();
   provider->reset_counters();
   EXPECT_TRUE(cached->read_many(ctx, {}).empty());
   EXPECT_TRUE(cached->stat_many(ctx, {}).empty());

@@ -1,4 +1,4 @@
-// The cases that the RFC names: what is cached, and what a mutation leaves behind.
+// The basic cases of the cache RFC: which reads hit, and which entries each mutation invalidates.
 #include <gtest/gtest.h>
 
 #include "tests/coherence/fixture.h"
@@ -16,7 +16,7 @@ TEST_F(CachedFileSystemTest, SecondReadHits) {
   EXPECT_EQ(hits(), 1U);
 }
 
-TEST_F(CachedFileSystemTest, WriteThroughIsHitAtOnce) {
+TEST_F(CachedFileSystemTest, ReadAfterWriteHits) {
   ASSERT_TRUE(write("/f.md", "one"));
   EXPECT_EQ(read("/f.md"), "one");
   EXPECT_EQ(hits(), 1U);
@@ -85,7 +85,7 @@ TEST_F(CachedFileSystemTest, RemoveAllLeavesNoDescendant) {
   EXPECT_EQ(read("/t/x/b.md"), "ERROR not_found");
 }
 
-TEST_F(CachedFileSystemTest, DirectoryRenameMovesEverythingAndTheHistoricTargetIsGone) {
+TEST_F(CachedFileSystemTest, DirectoryRenameInvalidatesSourceAndTarget) {
   put_in_backend("/old/f.md", "new bytes");
   put_in_backend("/target/f.md", "historic");
   EXPECT_EQ(read("/target/f.md"), "historic");
@@ -97,24 +97,24 @@ TEST_F(CachedFileSystemTest, DirectoryRenameMovesEverythingAndTheHistoricTargetI
   EXPECT_EQ(stat_size("/old"), "ERROR not_found");
 }
 
-// What the RFC's two metrics of generations count here: refusals by the record of a subtree, and keys that failed.
-TEST_F(CachedFileSystemTest, RefusalsBySubtreeAndFailedSubtreeKeysAreCounted) {
-  ProviderCapabilities able = ScriptedProvider::all_capabilities();
-  able.enumerates = false;  // what is below stays where it is
-  provider->set_capabilities(able);
+// The RFC's two generation metrics count entries rejected by a subtree record, and failed puts of `subtree:` keys.
+TEST_F(CachedFileSystemTest, CountsSubtreeRejectionsAndFailedSubtreeKeys) {
+  ProviderCapabilities capabilities = ScriptedProvider::all_capabilities();
+  capabilities.enumerates = false;  // so that no sweep deletes the entries
+  provider->set_capabilities(capabilities);
   put_in_backend("/d/f.md", "one");
   EXPECT_EQ(read("/d/f.md"), "one");
   const auto count = [&](CacheCounter counter) { return domain->counters().read(counter); };
   provider->add_rule(
       {.op = ScriptedProvider::Op::put, .key_prefix = "subtree:", .action = ScriptedProvider::Action::fail});
   ASSERT_TRUE(cached->rename(ctx, path_of("/d"), path_of("/e")));
-  EXPECT_EQ(count(CacheCounter::subtree_generation_bump_failed), 2U) << "of both sides";
+  EXPECT_EQ(count(CacheCounter::subtree_generation_bump_failed), 2U) << "source and target";
   EXPECT_EQ(count(CacheCounter::stale_generation), 0U);
   EXPECT_EQ(read("/d/f.md"), "ERROR not_found");
   EXPECT_EQ(count(CacheCounter::stale_generation), 1U);
 }
 
-TEST_F(CachedFileSystemTest, MkdirClearsTheHistoryOfItsPath) {
+TEST_F(CachedFileSystemTest, MkdirReplacesARemovedFile) {
   ASSERT_TRUE(write("/p", "a file once"));
   EXPECT_EQ(read("/p"), "a file once");
   ASSERT_TRUE(cached->remove(ctx, path_of("/p")));
@@ -128,14 +128,14 @@ TEST_F(CachedFileSystemTest, LockAndControlFilesAlwaysBypass) {
     const std::string path = std::string("/q/") + name;
     put_in_backend(path, "1");
     EXPECT_EQ(read(path), "1");
-    put_in_backend(path, "2");  // behind the cache: a control file changes by itself
+    put_in_backend(path, "2");  // control files change without a mutation
     EXPECT_EQ(read(path), "2") << name;
   }
   EXPECT_TRUE(provider->keys().empty());
   EXPECT_EQ(list("/q"), "a.lock b.lck enqueue pid size");
 }
 
-TEST_F(CachedFileSystemTest, TooLargeIsReadAndNotCached) {
+TEST_F(CachedFileSystemTest, LargeFileIsNotCached) {
   CachedMountConfig mount;
   mount.policy.max_file_size_bytes = 4;
   open({}, mount);
@@ -148,7 +148,7 @@ TEST_F(CachedFileSystemTest, TooLargeIsReadAndNotCached) {
   EXPECT_EQ(hits(), 1U);
 }
 
-TEST_F(CachedFileSystemTest, EmptyFileAbsentFileAndEmptyDirectoryAreThreeAnswers) {
+TEST_F(CachedFileSystemTest, DistinguishesEmptyFileMissingFileAndEmptyDirectory) {
   ASSERT_TRUE(write("/empty", ""));
   ASSERT_TRUE(mkdir("/dir"));
   for (int pass = 0; pass < 2; ++pass) {
@@ -162,43 +162,43 @@ TEST_F(CachedFileSystemTest, EmptyFileAbsentFileAndEmptyDirectoryAreThreeAnswers
 
 TEST_F(CachedFileSystemTest, StatAndExistsAgreeWithTheBackendAfterEveryMutation) {
   put_in_backend("/d/f.md", "12345");
-  const auto agree = [&](const char* when) {
+  const auto expect_matches_backend = [&](const char* when) {
     for (const char* path : {"/", "/d", "/d/f.md", "/d/g.md", "/d/sub", "/d/sub/h.md"}) {
       for (int pass = 0; pass < 2; ++pass) {
         (void)cached->read_dir(ctx, path_of("/d"));
         (void)cached->read(ctx, path_of(path), 0, 0);
-        const auto mine = cached->stat(ctx, path_of(path));
-        const auto truth = backend->stat(ctx, path_of(path));
-        ASSERT_EQ(mine.has_value(), truth.has_value()) << when << " " << path;
-        if (mine) {
-          EXPECT_EQ(*mine, *truth) << when << " " << path;
+        const auto actual = cached->stat(ctx, path_of(path));
+        const auto expected = backend->stat(ctx, path_of(path));
+        ASSERT_EQ(actual.has_value(), expected.has_value()) << when << " " << path;
+        if (actual) {
+          EXPECT_EQ(*actual, *expected) << when << " " << path;
         }
-        EXPECT_EQ(*cached->exists(ctx, path_of(path)), truth.has_value()) << when << " " << path;
+        EXPECT_EQ(*cached->exists(ctx, path_of(path)), expected.has_value()) << when << " " << path;
       }
     }
   };
-  agree("at first");
+  expect_matches_backend("at first");
   ASSERT_TRUE(cached->write(ctx, path_of("/d/f.md"), "67", 0, WriteFlag::append));
-  agree("append");
+  expect_matches_backend("append");
   ASSERT_TRUE(cached->chmod(ctx, path_of("/d/f.md"), 0600));
-  agree("chmod");
+  expect_matches_backend("chmod");
   ASSERT_TRUE(cached->touch(ctx, path_of("/d/f.md")));
-  agree("touch");
+  expect_matches_backend("touch");
   ASSERT_TRUE(cached->create(ctx, path_of("/d/g.md")));
-  agree("create");
+  expect_matches_backend("create");
   ASSERT_TRUE(cached->ensure_parent_dirs(ctx, path_of("/d/sub/h.md"), kDefaultDirMode));
-  agree("ensure_parent_dirs");
+  expect_matches_backend("ensure_parent_dirs");
   ASSERT_TRUE(cached->copy(ctx, path_of("/d/f.md"), path_of("/d/sub/h.md")));
-  agree("copy");
+  expect_matches_backend("copy");
   ASSERT_TRUE(cached->replace(ctx, path_of("/d/sub/h.md"), path_of("/d/g.md")));
-  agree("replace");
+  expect_matches_backend("replace");
   ASSERT_TRUE(cached->remove(ctx, path_of("/d/sub")));
-  agree("remove of an empty directory");
+  expect_matches_backend("remove of an empty directory");
   ASSERT_TRUE(cached->remove_all(ctx, path_of("/d")));
-  agree("remove_all");
+  expect_matches_backend("remove_all");
 }
 
-TEST_F(CachedFileSystemTest, BypassContextAsksTheBackendAndMayFill) {
+TEST_F(CachedFileSystemTest, BypassCacheReadsTheBackendAndFills) {
   ASSERT_TRUE(write("/f", "cached"));
   put_in_backend("/f", "changed behind");
   EXPECT_EQ(read("/f"), "cached");
@@ -208,7 +208,7 @@ TEST_F(CachedFileSystemTest, BypassContextAsksTheBackendAndMayFill) {
   EXPECT_EQ(read("/f"), "changed behind");
 }
 
-TEST_F(CachedFileSystemTest, SwitchedOffServesTheBackendAndStillRecords) {
+TEST_F(CachedFileSystemTest, DisabledMountStillRecordsMutations) {
   ASSERT_TRUE(write("/f", "one"));
   EXPECT_EQ(read("/f"), "one");
   cached->set_enabled(false);
@@ -218,7 +218,7 @@ TEST_F(CachedFileSystemTest, SwitchedOffServesTheBackendAndStillRecords) {
   EXPECT_EQ(read("/f"), "two");
 }
 
-TEST_F(CachedFileSystemTest, InvalidateRefusesWhatIsBelow) {
+TEST_F(CachedFileSystemTest, InvalidateCoversTheSubtree) {
   ASSERT_TRUE(mkdir("/d"));
   ASSERT_TRUE(write("/d/f", "one"));
   put_in_backend("/d/f", "two");
@@ -227,7 +227,7 @@ TEST_F(CachedFileSystemTest, InvalidateRefusesWhatIsBelow) {
   EXPECT_EQ(read("/d/f"), "two");
 }
 
-TEST_F(CachedFileSystemTest, RecordsAreLetGoWhenNothingOlderCanComeBack) {
+TEST_F(CachedFileSystemTest, DropsRecordsOnceStaleEntriesAreGone) {
   ASSERT_TRUE(mkdir("/d"));
   for (int i = 0; i < 100; ++i) ASSERT_TRUE(write("/d/f" + std::to_string(i), "x"));
   EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(5'000)));
@@ -239,16 +239,16 @@ TEST_F(CachedFileSystemTest, RecordsAreLetGoWhenNothingOlderCanComeBack) {
   EXPECT_EQ(read("/d/f1"), "ERROR not_found");
 }
 
-TEST_F(CachedFileSystemTest, TreeAndGlobWalkCachedListingsWithTheBackendsResults) {
+TEST_F(CachedFileSystemTest, TreeAndGlobUseCachedListings) {
   for (const char* path : {"/r/a/one.md", "/r/a/.hidden.md", "/r/b/two.md", "/r/b/c/three.md"})
     put_in_backend(path, "x");
-  const auto mine = cached->tree(ctx, path_of("/r"), {});
-  const auto truth = backend->tree(ctx, path_of("/r"), {});
-  ASSERT_TRUE(mine && truth);
-  ASSERT_EQ(mine->size(), truth->size());
-  for (size_t i = 0; i < mine->size(); ++i) {
-    EXPECT_EQ((*mine)[i].path, (*truth)[i].path);
-    EXPECT_EQ((*mine)[i].info, (*truth)[i].info);
+  const auto actual = cached->tree(ctx, path_of("/r"), {});
+  const auto expected = backend->tree(ctx, path_of("/r"), {});
+  ASSERT_TRUE(actual && expected);
+  ASSERT_EQ(actual->size(), expected->size());
+  for (size_t i = 0; i < actual->size(); ++i) {
+    EXPECT_EQ((*actual)[i].path, (*expected)[i].path);
+    EXPECT_EQ((*actual)[i].info, (*expected)[i].info);
   }
   const uint64_t listed = cached->count(CacheCounter::directory_miss);
   const auto page = cached->glob(ctx, path_of("/r"), "**/*.md", {});

@@ -1,5 +1,5 @@
-// What the cache does without each ability of a provider: the fallback itself, seen at the provider. That the answers
-// stay the same whatever is missing is provider_abilities_test.cc; life without native_ttl is expiry_test.cc.
+// The cache's fallback for each missing provider capability. provider_capabilities_test.cc checks that the results stay
+// the same, and expiry_test.cc covers providers without native_ttl.
 #include <gtest/gtest.h>
 
 #include "tests/coherence/hooked_fixture.h"
@@ -12,26 +12,26 @@ using scripted::Op;
 
 class CapabilityFallback : public CacheFixture {
  protected:
-  // Everything but what `flip` changes.
-  void without(const std::function<void(ProviderCapabilities&)>& flip) {
+  // Reopens the cache with all capabilities, as modified by `modify`.
+  void open_with_capabilities(const std::function<void(ProviderCapabilities&)>& modify) {
     provider = std::make_shared<ScriptedProvider>();
     ProviderCapabilities capabilities = ScriptedProvider::all_capabilities();
-    flip(capabilities);
+    modify(capabilities);
     provider->set_capabilities(capabilities);
     open_over({}, {});
   }
   const std::vector<CacheKey> keys_{CacheKey("file:a"), CacheKey("file:b"), CacheKey("file:c")};
 };
 
-TEST_F(CapabilityFallback, WithoutBatchGetEachKeyIsAskedForAlone) {
-  without([](ProviderCapabilities& c) { c.batch_get = false; });
+TEST_F(CapabilityFallback, WithoutBatchGetUsesSingleGets) {
+  open_with_capabilities([](ProviderCapabilities& c) { c.batch_get = false; });
   EXPECT_EQ(domain->provider().get_many(keys_, Deadline::never()).size(), 3U);
   EXPECT_EQ(provider->calls(Op::get), 3U);
   EXPECT_EQ(provider->calls(Op::get_many), 0U);
 }
 
-TEST_F(CapabilityFallback, WithoutBatchPutEachKeyIsWrittenAndErasedAlone) {
-  without([](ProviderCapabilities& c) { c.batch_put = false; });
+TEST_F(CapabilityFallback, WithoutBatchPutUsesSinglePutsAndErases) {
+  open_with_capabilities([](ProviderCapabilities& c) { c.batch_put = false; });
   EXPECT_EQ(domain->provider().erase_many(keys_, Deadline::never()).size(), 3U);
   EXPECT_EQ(provider->calls(Op::erase), 3U);
   EXPECT_EQ(provider->calls(Op::erase_many), 0U);
@@ -41,8 +41,8 @@ TEST_F(CapabilityFallback, WithoutBatchPutEachKeyIsWrittenAndErasedAlone) {
   EXPECT_EQ(provider->calls(Op::put_many), 0U);
 }
 
-TEST_F(CapabilityFallback, WithoutAtomicPutNothingAsksForIt) {
-  without([](ProviderCapabilities& c) { c.atomic_put = 0; });
+TEST_F(CapabilityFallback, WithoutAtomicPutNeverCallsIt) {
+  open_with_capabilities([](ProviderCapabilities& c) { c.atomic_put = 0; });
   EXPECT_EQ(kind_of(provider->put_atomic({}, Deadline::never())), "not_supported");
   ASSERT_TRUE(mkdir("/d") && write("/d/f", "v") && write("/d/g", "w"));
   ASSERT_TRUE(cached->rename(ctx, path_of("/d"), path_of("/e")));
@@ -50,20 +50,20 @@ TEST_F(CapabilityFallback, WithoutAtomicPutNothingAsksForIt) {
   EXPECT_EQ(provider->calls(Op::put_atomic), 0U);
 }
 
-TEST_F(CapabilityFallback, WithOrWithoutPartialReadARangeComesFromTheWholeObject) {
+TEST_F(CapabilityFallback, RangeReadUsesTheWholeEntry) {
   for (const bool partial : {false, true}) {
-    without([partial](ProviderCapabilities& c) { c.partial_read = partial; });
+    open_with_capabilities([partial](ProviderCapabilities& c) { c.partial_read = partial; });
     ASSERT_TRUE(write("/f", "0123456789"));
     EXPECT_EQ(text_of(cached->read(ctx, path_of("/f"), 3, 4)), "3456");
     EXPECT_EQ(hits(), 1U);
   }
 }
 
-TEST_F(CapabilityFallback, WithoutZeroCopyCallsHaveADeadlineAndPlaces) {
-  without([](ProviderCapabilities& c) { c.zero_copy = false; });
+TEST_F(CapabilityFallback, RemoteCallsHaveATimeoutAndAConcurrencyLimit) {
+  open_with_capabilities([](ProviderCapabilities& c) { c.zero_copy = false; });
   put_in_backend("/f", "from the backend");
   provider->add_rule({.op = Op::get, .times = 1, .delay_ms = 600'000});
-  EXPECT_EQ(read("/f"), "from the backend") << "a provider that hangs costs its deadline";
+  EXPECT_EQ(read("/f"), "from the backend") << "the read falls back after the provider's timeout";
   EXPECT_GE(domain->provider().counts().errors[static_cast<size_t>(ErrorCode::timeout)], 1U);
   const auto measured = std::make_shared<contract::MeasuringProvider>(provider, 2, 100);
   GuardedProvider guarded(measured, {.operation_timeout_ms = 20'000, .concurrency = 1});
@@ -76,25 +76,25 @@ TEST_F(CapabilityFallback, WithoutZeroCopyCallsHaveADeadlineAndPlaces) {
   EXPECT_EQ(measured->peak_concurrency(), 1U);
 }
 
-TEST_F(CapabilityFallback, WhatMayResurrectKeepsItsRecords) {
-  for (const bool may : {false, true}) {
-    without([may](ProviderCapabilities& c) { c.may_resurrect = may; });
+TEST_F(CapabilityFallback, MayResurrectKeepsRecords) {
+  for (const bool may_resurrect : {false, true}) {
+    open_with_capabilities([may_resurrect](ProviderCapabilities& c) { c.may_resurrect = may_resurrect; });
     put_in_backend("/f", "old");
     EXPECT_EQ(read("/f"), "old");
     ASSERT_TRUE(cached->remove(ctx, path_of("/f")));
     EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(10'000)));
-    EXPECT_EQ(domain->table().path_records() > 0, may) << "a confirmed erase ends a record only where it is final";
+    EXPECT_EQ(domain->table().path_records() > 0, may_resurrect) << "the record stays only if the delete can be undone";
   }
 }
 
-TEST_F(CapabilityFallback, WithoutEnumerationSubtreeRecordsStayInsteadOfASweep) {
-  for (const bool can : {false, true}) {
-    without([can](ProviderCapabilities& c) { c.enumerates = can; });
+TEST_F(CapabilityFallback, WithoutEnumerationKeepsSubtreeRecords) {
+  for (const bool enumerates : {false, true}) {
+    open_with_capabilities([enumerates](ProviderCapabilities& c) { c.enumerates = enumerates; });
     put_in_backend("/d/f", "old");
     EXPECT_EQ(read("/d/f"), "old");
     ASSERT_TRUE(cached->remove_all(ctx, path_of("/d")));
-    EXPECT_EQ(kind_of(domain->invalidation_worker().sweep()), can ? "ok" : "not_supported");
-    EXPECT_EQ(domain->table().subtree_records() == 0, can);
+    EXPECT_EQ(kind_of(domain->invalidation_worker().sweep()), enumerates ? "ok" : "not_supported");
+    EXPECT_EQ(domain->table().subtree_records() == 0, enumerates);
     EXPECT_EQ(read("/d/f"), "ERROR not_found");
   }
 }

@@ -1,4 +1,4 @@
-// Time: logical expiry, a wall clock that steps, revalidation, and how long marks and records of doubt are kept.
+// Time-dependent behaviour: expiry, wall clock steps, revalidation, and the lifetime of marks and records.
 #include <gtest/gtest.h>
 #include <sys/stat.h>
 
@@ -24,9 +24,9 @@ class ExpiryTest : public HookedFixture {
   CoherenceConfig config;
 };
 
-TEST_F(ExpiryTest, AnObjectEndsWithItsTime) {
+TEST_F(ExpiryTest, FileEntryExpires) {
   ProviderCapabilities no_ttl = ScriptedProvider::all_capabilities();
-  no_ttl.native_ttl = false;  // the envelope's own expiry is what counts
+  no_ttl.native_ttl = false;  // so that only the envelope's expiry applies
   provider->set_capabilities(no_ttl);
   open_over(config, {}, clock);
   ASSERT_TRUE(write("/f", "one"));
@@ -38,7 +38,7 @@ TEST_F(ExpiryTest, AnObjectEndsWithItsTime) {
   EXPECT_EQ(domain->counters().read(CacheCounter::expired), 1U);
 }
 
-TEST_F(ExpiryTest, ListingsEndWithTheirTimeToo) {
+TEST_F(ExpiryTest, ListingExpires) {
   ASSERT_TRUE(mkdir("/d"));
   EXPECT_EQ(list("/d"), "");
   put_in_backend("/d/f", "x");
@@ -48,8 +48,8 @@ TEST_F(ExpiryTest, ListingsEndWithTheirTimeToo) {
   EXPECT_EQ(list("/d"), "f");
 }
 
-// Inside a run nothing is told by the wall clock: it can neither revive an object nor end it.
-TEST_F(ExpiryTest, AWallClockThatStepsBackRevivesNothing) {
+// Within a run, expiry uses only the monotonic clock.
+TEST_F(ExpiryTest, IgnoresWallClockSteps) {
   ASSERT_TRUE(write("/f", "one"));
   put_in_backend("/f", "behind");
   clock.advance_ms(kTtlMs - 1);
@@ -60,8 +60,8 @@ TEST_F(ExpiryTest, AWallClockThatStepsBackRevivesNothing) {
   EXPECT_EQ(read("/f"), "behind");
 }
 
-// An object of an earlier run, written under a clock that has stepped back since: how old it is cannot be known.
-TEST_F(ExpiryTest, AnObjectFromTheFutureIsExpired) {
+// The wall clock has stepped back since an earlier run stored the entry, so its age is unknown.
+TEST_F(ExpiryTest, EntryFromTheFutureIsExpired) {
   ASSERT_TRUE(write("/f", "one"));
   EXPECT_EQ(read("/f"), "one");
   put_in_backend("/f", "truth");
@@ -77,8 +77,8 @@ TEST_F(ExpiryTest, AnObjectFromTheFutureIsExpired) {
   EXPECT_EQ(read("/f"), "truth");
 }
 
-// An object is as old as the backend read that it came from, however long that read took.
-TEST_F(ExpiryTest, ASlowFillDoesNotLengthenAnObjectsTime) {
+// An entry's age counts from the start of its backend read.
+TEST_F(ExpiryTest, SlowFillDoesNotExtendTheTtl) {
   put_in_backend("/f", "one");
   auto armed = PausePoints::arm("fill.after_backend_read");
   std::jthread reader([&] { (void)read("/f"); });
@@ -92,9 +92,8 @@ TEST_F(ExpiryTest, ASlowFillDoesNotLengthenAnObjectsTime) {
   EXPECT_EQ(read("/f"), "behind");
 }
 
-// A read that joins another's gets what that one has read, however long ago: so an edit behind the cache stayed unseen
-// for as long as the first reader was held up.
-TEST_F(ExpiryTest, ASlowReadIsNotJoinedWhenWhatItReadHasHadItsTime) {
+// Regression: joining a slow flight used to hide an external edit for as long as the leader was delayed.
+TEST_F(ExpiryTest, FlightOlderThanTheTtlIsNotJoined) {
   put_in_backend("/f", "old");
   auto held = PausePoints::arm("fill.before_put");
   std::jthread first([&] { EXPECT_EQ(read("/f"), "old"); });
@@ -107,8 +106,8 @@ TEST_F(ExpiryTest, ASlowReadIsNotJoinedWhenWhatItReadHasHadItsTime) {
   held->release();
 }
 
-// A late put carries the envelope of its call, so its expiry ends the doubt about the key.
-TEST_F(ExpiryTest, AMarkStandsUntilTheLatePutWouldHaveExpired) {
+// A late put keeps its original expiry time, so the mark is not needed after that.
+TEST_F(ExpiryTest, UnknownPutMarkLastsOneTtl) {
   provider->add_rule({.op = scripted::Op::put, .action = scripted::Action::land_late, .times = 1});
   ASSERT_TRUE(write("/f", "doubtful"));
   EXPECT_EQ(domain->table().marked(), 1U);
@@ -124,7 +123,7 @@ TEST_F(ExpiryTest, AMarkStandsUntilTheLatePutWouldHaveExpired) {
   EXPECT_EQ(read("/f"), "ERROR not_found");
 }
 
-TEST_F(ExpiryTest, WithoutATimeAMarkStandsForTheEpoch) {
+TEST_F(ExpiryTest, WithoutATtlTheMarkLastsForTheEpoch) {
   open_hooked({}, {}, clock);
   provider->add_rule({.op = scripted::Op::put, .action = scripted::Action::land_late, .times = 1});
   ASSERT_TRUE(write("/f", "doubtful"));
@@ -143,22 +142,22 @@ class ResurrectTest : public ExpiryTest {
  protected:
   void SetUp() override {
     ExpiryTest::SetUp();
-    ProviderCapabilities forgetful = ScriptedProvider::all_capabilities();
-    forgetful.may_resurrect = true;
-    provider->set_capabilities(forgetful);
+    ProviderCapabilities capabilities = ScriptedProvider::all_capabilities();
+    capabilities.may_resurrect = true;
+    provider->set_capabilities(capabilities);
     open_over(config, {}, clock);
   }
-  // Moves the clock in steps of a second, so that the settler takes its samples.
-  void pass_ms(int64_t ms, const std::function<bool()>& until_true) {
+  // Advances the clock in small steps, so that the InvalidationWorker takes its checkpoints.
+  void advance_ms(int64_t ms, const std::function<bool()>& done) {
     for (int64_t passed = 0; passed < ms; passed += 500) {
       clock.advance_ms(500);
       const Deadline tick = Deadline::in_ms(3);
-      while (!tick.expired() && !until_true()) std::this_thread::yield();
+      while (!tick.expired() && !done()) std::this_thread::yield();
     }
   }
 };
 
-TEST_F(ResurrectTest, AConfirmedEraseThatIsForgottenIsStillRefused) {
+TEST_F(ResurrectTest, RejectsAResurrectedEntry) {
   ASSERT_TRUE(write("/f", "old"));
   ScriptedProvider::State before = provider->snapshot();
   ASSERT_TRUE(cached->remove(ctx, path_of("/f")));
@@ -170,7 +169,7 @@ TEST_F(ResurrectTest, AConfirmedEraseThatIsForgottenIsStillRefused) {
   EXPECT_EQ(read("/f"), "new");
 }
 
-TEST_F(ResurrectTest, AForgottenSubtreeEraseIsStillRefused) {
+TEST_F(ResurrectTest, RejectsAnEntryResurrectedAfterASweep) {
   put_in_backend("/d/f", "old");
   EXPECT_EQ(read("/d/f"), "old");
   ScriptedProvider::State before = provider->snapshot();
@@ -180,17 +179,17 @@ TEST_F(ResurrectTest, AForgottenSubtreeEraseIsStillRefused) {
   EXPECT_EQ(read("/d/f"), "ERROR not_found");
 }
 
-// A fill that began before the mutation stores long after it; what it stores must have expired before the record goes.
-TEST_F(ResurrectTest, ARecordOutlivesWhatASlowFillStores) {
+// An old fill stores its entry long after the mutation. The record must stay until that entry has expired.
+TEST_F(ResurrectTest, RecordOutlivesTheEntryOfASlowFill) {
   put_in_backend("/f", "old");
   auto armed = PausePoints::arm("fill.before_put");
   std::jthread reader([&] { (void)read("/f"); });
   ASSERT_TRUE(armed->wait_for_arrival());
   ASSERT_TRUE(write("/f", "new"));
-  pass_ms(2 * kTtlMs, [] { return false; });
+  advance_ms(2 * kTtlMs, [] { return false; });
   armed->release();
   reader.join();
-  pass_ms(2'000, [&] { return domain->table().path_records() == 0; });
+  advance_ms(2'000, [&] { return domain->table().path_records() == 0; });
   EXPECT_EQ(read("/f"), "new");
 }
 
@@ -205,32 +204,32 @@ class RevalidateTest : public CacheFixture {
     mount.revalidate_ms = 1'000;
     open_over({}, mount, clock);
   }
-  void edit_behind(const std::string& name, std::string_view data) {
+  void edit_externally(const std::string& name, std::string_view data) {
     std::ofstream(dir.path() + name, std::ios::trunc) << data;
   }
-  // Sets a file's time so far back that its timestamps can be trusted.
+  // Backdates a file, so that its timestamps can be trusted.
   void make_old(const std::string& name) {
     const timespec times[2] = {{.tv_sec = 1'000'000'000, .tv_nsec = 0}, {.tv_sec = 1'000'000'000, .tv_nsec = 0}};
     ASSERT_EQ(::utimensat(AT_FDCWD, (dir.path() + name).c_str(), times, 0), 0);
   }
   contract::TempDir dir;
-  // Not the system's: a step of it is what ages an object. It begins at today's date, as file times do.
+  // Starts at the real time, to be comparable with file timestamps.
   ManualClock clock{Clock::system().wall_ns()};
 };
 
-TEST_F(RevalidateTest, AnEditBehindTheCacheIsSeenAfterTheInterval) {
-  edit_behind("/f", "one");
+TEST_F(RevalidateTest, SeesAnExternalEditAfterTheInterval) {
+  edit_externally("/f", "one");
   make_old("/f");
   EXPECT_EQ(read("/f"), "one");
-  edit_behind("/f", "two");
+  edit_externally("/f", "two");
   EXPECT_EQ(read("/f"), "one") << "within the interval the cache is trusted";
   clock.advance_ms(1'000);
   EXPECT_EQ(read("/f"), "two");
   EXPECT_EQ(domain->counters().read(CacheCounter::revalidate_failed), 1U);
 }
 
-TEST_F(RevalidateTest, AnUnchangedFileIsServedAgainWithoutReadingIt) {
-  edit_behind("/f", "one");
+TEST_F(RevalidateTest, DoesNotRereadAnUnchangedFile) {
+  edit_externally("/f", "one");
   make_old("/f");
   EXPECT_EQ(read("/f"), "one");
   for (int i = 1; i <= 3; ++i) {
@@ -238,14 +237,15 @@ TEST_F(RevalidateTest, AnUnchangedFileIsServedAgainWithoutReadingIt) {
     EXPECT_EQ(read("/f"), "one");
     EXPECT_EQ(domain->counters().read(CacheCounter::revalidated), static_cast<uint64_t>(i));
     EXPECT_EQ(read("/f"), "one");
-    EXPECT_EQ(domain->counters().read(CacheCounter::revalidated), static_cast<uint64_t>(i)) << "re-stamped";
+    EXPECT_EQ(domain->counters().read(CacheCounter::revalidated), static_cast<uint64_t>(i))
+        << "the revalidated entry was stored again";
   }
   EXPECT_EQ(cached->count(CacheCounter::file_miss), 1U);
 }
 
 // A file that changed within two seconds of its read may have changed again with the same timestamps.
-TEST_F(RevalidateTest, ATimestampTooCloseToTheReadIsNotTrusted) {
-  edit_behind("/f", "one");  // now: racy
+TEST_F(RevalidateTest, DistrustsARacyTimestamp) {
+  edit_externally("/f", "one");  // now: racy
   EXPECT_EQ(read("/f"), "one");
   clock.advance_ms(1'000);
   EXPECT_EQ(read("/f"), "one");
@@ -253,9 +253,9 @@ TEST_F(RevalidateTest, ATimestampTooCloseToTheReadIsNotTrusted) {
   EXPECT_EQ(cached->count(CacheCounter::file_miss), 2U);
 }
 
-// The rule looks at when the bytes were read, not at when a slow fill stored them.
-TEST_F(RevalidateTest, ASlowFillDoesNotMakeATimestampTrusted) {
-  edit_behind("/f", "one");
+// The racy-timestamp rule uses the time of the backend read, not that of the put.
+TEST_F(RevalidateTest, DistrustsARacyTimestampAfterASlowFill) {
+  edit_externally("/f", "one");
   auto armed = PausePoints::arm("fill.after_backend_read");
   std::jthread reader([&] { (void)read("/f"); });
   ASSERT_TRUE(armed->wait_for_arrival());
@@ -268,17 +268,17 @@ TEST_F(RevalidateTest, ASlowFillDoesNotMakeATimestampTrusted) {
 }
 
 TEST_F(RevalidateTest, ListingsHaveNoVersionAndAreReadAgain) {
-  edit_behind("/f", "one");
+  edit_externally("/f", "one");
   EXPECT_EQ(list("/"), "f");
-  edit_behind("/g", "two");
+  edit_externally("/g", "two");
   EXPECT_EQ(list("/"), "f");
   EXPECT_EQ(stat_size("/f"), "3");
   clock.advance_ms(1'000);
   EXPECT_EQ(list("/"), "f g");
 }
 
-TEST_F(RevalidateTest, AFileDeletedBehindTheCacheGoesToo) {
-  edit_behind("/f", "one");
+TEST_F(RevalidateTest, SeesAnExternalRemoval) {
+  edit_externally("/f", "one");
   make_old("/f");
   EXPECT_EQ(read("/f"), "one");
   ASSERT_EQ(::unlink((dir.path() + "/f").c_str()), 0);

@@ -1,4 +1,4 @@
-// A slow fill never survives a mutation: every interleaving of a fill with every kind of mutation.
+// Interleaves each step of a fill with each kind of mutation. A slow fill must never make old data visible again.
 #include <gtest/gtest.h>
 
 #include <algorithm>
@@ -13,7 +13,7 @@ namespace {
 struct MutationCase {
   const char* name;
   std::function<bool(CachedFileSystem&, const Context&)> run;
-  const char* expected;  // what /d/f reads afterwards
+  const char* expected;  // the result of reading /d/f afterwards
 };
 
 void PrintTo(const MutationCase& mutation, std::ostream* out) { *out << mutation.name; }
@@ -52,8 +52,8 @@ std::vector<MutationCase> mutations() {
 
 class FillRace : public CacheFixture, public ::testing::WithParamInterface<std::tuple<MutationCase, const char*>> {};
 
-// The fill stands at one of its steps while the whole mutation runs; then it goes on.
-TEST_P(FillRace, ASlowFillDoesNotBringOldBytesBack) {
+// The fill is paused at one step while the whole mutation runs.
+TEST_P(FillRace, SlowFillDoesNotRestoreOldData) {
   const auto& [mutation, point] = GetParam();
   put_in_backend("/d/f", "old");
   put_in_backend("/d/other", "other");
@@ -62,18 +62,18 @@ TEST_P(FillRace, ASlowFillDoesNotBringOldBytesBack) {
   std::jthread reader([&] { slow_read = read("/d/f"); });
   ASSERT_TRUE(armed->wait_for_arrival());
   ASSERT_TRUE(mutation.run(*cached, ctx));
-  EXPECT_EQ(read("/d/f"), mutation.expected) << "while the fill stands";
+  EXPECT_EQ(read("/d/f"), mutation.expected) << "while the fill is paused";
   armed->release();
   reader.join();
   EXPECT_TRUE(slow_read == "old" || slow_read == mutation.expected) << slow_read;
   EXPECT_EQ(read("/d/f"), mutation.expected) << "after the fill";
   EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(5'000)));
-  EXPECT_EQ(read("/d/f"), mutation.expected) << "after the records are settled";
+  EXPECT_EQ(read("/d/f"), mutation.expected) << "after the records were dropped";
   EXPECT_EQ(domain->table().path_records(), 0U);
 }
 
-// The mutation stands at one of its steps; reads see old or new bytes, and new ones only once it has returned.
-TEST_P(FillRace, AMutationAtAnyStepIsNotOvertaken) {
+// The mutation is paused at each step in turn. Reads must match the backend throughout.
+TEST_P(FillRace, ReadsMatchTheBackendAtEveryMutationStep) {
   const auto& [mutation, ignored] = GetParam();
   for (const char* step : {"mutation.marked", "mutation.before_backend", "mutation.after_backend",
                            "mutation.before_settle", "mutation.settled", "mutation.before_publish"}) {
@@ -85,8 +85,8 @@ TEST_P(FillRace, AMutationAtAnyStepIsNotOvertaken) {
     bool done = false;
     std::jthread writer([&] { done = mutation.run(*cached, ctx); });
     ASSERT_TRUE(armed->wait_for_arrival()) << step;
-    const std::string truth = read_backend("/d/f");
-    for (int i = 0; i < 3; ++i) EXPECT_EQ(read("/d/f"), truth) << step;
+    const std::string expected = read_backend("/d/f");
+    for (int i = 0; i < 3; ++i) EXPECT_EQ(read("/d/f"), expected) << step;
     armed->release();
     writer.join();
     PausePoints::clear();
@@ -117,7 +117,7 @@ TEST_F(FillRaceRules, WithoutTheSecondEraseAFillOutlivesTheRecord) {
   ASSERT_TRUE(cached->remove(ctx, kRacedFile));
   armed->release();
   reader.join();
-  EXPECT_EQ(read("/d/f"), "old") << "the rule is not what keeps this right any more";
+  EXPECT_EQ(read("/d/f"), "old") << "expected a stale read without the rule";
 }
 
 TEST_F(FillRaceRules, WithoutTheStampCheckALateFillIsServed) {
@@ -126,7 +126,7 @@ TEST_F(FillRaceRules, WithoutTheStampCheckALateFillIsServed) {
   auto armed = PausePoints::arm("fill.before_put");
   std::jthread reader([&] { (void)read("/d/f"); });
   ASSERT_TRUE(armed->wait_for_arrival());
-  auto hold = PausePoints::arm("settler.before_erase");  // keeps the second erase away
+  auto hold = PausePoints::arm("settler.before_erase");  // blocks the second delete
   ASSERT_TRUE(cached->write(ctx, kRacedFile, "new!", 0, WriteFlag::append));
   armed->release();
   reader.join();

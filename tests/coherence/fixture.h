@@ -1,7 +1,6 @@
-// CacheFixture: a memfs behind a CachedFileSystem over a ScriptedProvider, and short names for what tests do with them.
+// CacheFixture: a CachedFileSystem over memfs and a ScriptedProvider, with helpers that return results as strings.
 //
-// For: tests of the coherence protocol on the real code. Not for: timing.
-// Thread-safety: the file systems are; the fixture's helpers may be called from any thread of a test.
+// Thread-safety: the helpers for file operations may be called from any thread; open() and open_over() may not.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -17,8 +16,8 @@
 #include "ragfs/backends/mem/mem_file_system.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/cache/cached_file_system.h"
-#include "ragfs/cache/coherence/rules.h"
 #include "ragfs/cache/coherence/invalidation_worker.h"
+#include "ragfs/cache/coherence/rules.h"
 #include "tests/support/scripted/scripted_provider.h"
 
 namespace ragfs {
@@ -28,14 +27,14 @@ inline Path path_of(std::string_view text) { return *Path::parse(text); }
 class CacheFixture : public ::testing::Test {
  protected:
   void SetUp() override { open({}, {}); }
-  // Ends the domain's thread here: a derived fixture's clock goes before this class's members do.
+  // Stops the domain's thread before a derived fixture's clock is destroyed.
   void TearDown() override {
     PausePoints::clear();
     cached.reset();
     domain.reset();
   }
 
-  // Builds everything anew; what was stored is gone.
+  // Starts over with an empty backend and provider.
   void open(CoherenceConfig config, CachedMountConfig mount) {
     cached.reset();
     domain.reset();
@@ -45,7 +44,7 @@ class CacheFixture : public ::testing::Test {
     provider = std::make_shared<ScriptedProvider>();
     open_over(std::move(config), std::move(mount));
   }
-  // Builds domain and cache over the present backend and provider.
+  // Creates a new domain and mount over the current backend and provider.
   void open_over(CoherenceConfig config, CachedMountConfig mount, const Clock& clock = Clock::system()) {
     ASSERT_TRUE(config.validate());
     ASSERT_TRUE(mount.validate());
@@ -56,29 +55,29 @@ class CacheFixture : public ::testing::Test {
     cached = std::make_shared<CachedFileSystem>(backend, domain, mount);
   }
 
-  // "ERROR <kind>" for a failure, so that one EXPECT_EQ says it all.
+  // Returns the data, or "ERROR <kind>", so that one EXPECT_EQ covers both cases.
   static std::string text_of(const Result<Bytes>& result) {
     return result ? result->str() : "ERROR " + std::string(kind_name(result.error().code));
   }
-  std::string read(std::string_view path) { return text_of(cached->read(own(), path_of(path), 0, 0)); }
+  std::string read(std::string_view path) { return text_of(cached->read(ctx, path_of(path), 0, 0)); }
   template <typename T>
   static std::string kind_of(const Result<T>& result) {
     return result ? "ok" : std::string(kind_name(result.error().code));
   }
-  std::string read_backend(std::string_view path) { return text_of(backend->read(own(), path_of(path), 0, 0)); }
+  std::string read_backend(std::string_view path) { return text_of(backend->read(ctx, path_of(path), 0, 0)); }
   bool write(std::string_view path, std::string_view data, WriteFlag flag = WriteFlag::create) {
-    return cached->write(own(), path_of(path), data, 0, flag).has_value();
+    return cached->write(ctx, path_of(path), data, 0, flag).has_value();
   }
-  bool mkdir(std::string_view path) { return cached->mkdir(own(), path_of(path), kDefaultDirMode).has_value(); }
-  // Writes past the cache: what is in the backend before the story begins.
+  bool mkdir(std::string_view path) { return cached->mkdir(ctx, path_of(path), kDefaultDirMode).has_value(); }
+  // Writes directly to the backend, without invalidating the cache.
   void put_in_backend(std::string_view path, std::string_view data) {
     const Path target = path_of(path);
-    ASSERT_TRUE(backend->ensure_parent_dirs(own(), target, kDefaultDirMode));
-    ASSERT_TRUE(backend->write(own(), target, data, 0, WriteFlag::create));
+    ASSERT_TRUE(backend->ensure_parent_dirs(ctx, target, kDefaultDirMode));
+    ASSERT_TRUE(backend->write(ctx, target, data, 0, WriteFlag::create));
   }
-  // Names in a listing, in its order, joined by spaces.
+  // Returns the names in display order, separated by spaces.
   std::string list(std::string_view path) {
-    const auto entries = cached->read_dir(own(), path_of(path));
+    const auto entries = cached->read_dir(ctx, path_of(path));
     if (!entries) return "ERROR " + std::string(kind_name(entries.error().code));
     std::vector<FileInfo> sorted = *entries;
     sort_entries(sorted);
@@ -87,12 +86,10 @@ class CacheFixture : public ::testing::Test {
     return names;
   }
   std::string stat_size(std::string_view path) {
-    const auto info = cached->stat(own(), path_of(path));
+    const auto info = cached->stat(ctx, path_of(path));
     return info ? std::to_string(info->size) : "ERROR " + std::string(kind_name(info.error().code));
   }
   uint64_t hits() const { return cached->count(CacheCounter::file_hit); }
-
-  Context own() const { return ctx; }
 
   Context ctx;
   std::shared_ptr<FileSystem> backend;

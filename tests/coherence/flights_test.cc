@@ -1,4 +1,4 @@
-// Reads of one path at once: one backend read, its result or its error for all, and every way a leader can be lost.
+// Single-flight: concurrent misses of one path share one backend read, including its errors and timeouts.
 #include <gtest/gtest.h>
 
 #include <atomic>
@@ -12,25 +12,25 @@ namespace {
 
 class FlightsTest : public HookedFixture {
  protected:
-  // Makes the backend's whole-file reads stand still until open().
-  void hold_reads() {
+  // Blocks the backend's whole-file reads until the gate opens.
+  void block_reads() {
     hooked->set_before([hook = gate.hook()](std::string_view operation, PathView path) -> std::optional<Error> {
       if (operation == "read_file") hook(path.text());
       return std::nullopt;
     });
   }
-  // So many threads read `path`; what each got.
+  // Reads `path` on `count` threads and returns their results.
   std::vector<std::string> read_by(size_t count, const std::string& path) {
-    std::vector<std::string> answers(count);
+    std::vector<std::string> results(count);
     {
       std::vector<std::jthread> threads;
-      for (size_t i = 0; i < count; ++i) threads.emplace_back([&, i] { answers[i] = read(path); });
+      for (size_t i = 0; i < count; ++i) threads.emplace_back([&, i] { results[i] = read(path); });
       wait_for_readers(count);
       gate.open();
     }
-    return answers;
+    return results;
   }
-  // One leads and the others wait for it.
+  // Waits until there is one leader and all other readers follow it.
   void wait_for_readers(size_t count) {
     ASSERT_TRUE(gate.wait_for_arrivals());
     const auto& counts = domain->fills().file_flights().counts();
@@ -42,10 +42,10 @@ class FlightsTest : public HookedFixture {
   scripted::Gate gate;
 };
 
-TEST_F(FlightsTest, AHundredReadersOfAColdKeyMakeOneBackendRead) {
+TEST_F(FlightsTest, ConcurrentMissesShareOneBackendRead) {
   put_in_backend("/f.md", "shared");
-  hold_reads();
-  for (const std::string& answer : read_by(100, "/f.md")) EXPECT_EQ(answer, "shared");
+  block_reads();
+  for (const std::string& result : read_by(100, "/f.md")) EXPECT_EQ(result, "shared");
   EXPECT_EQ(hooked->calls("read_file"), 1U);
   EXPECT_EQ(read("/f.md"), "shared");
   EXPECT_EQ(hooked->calls("read_file"), 1U) << "it was filled";
@@ -53,46 +53,46 @@ TEST_F(FlightsTest, AHundredReadersOfAColdKeyMakeOneBackendRead) {
   EXPECT_EQ(domain->running_fills().fills.running(), 0U);
 }
 
-TEST_F(FlightsTest, AHundredReadersShareTheError) {
+TEST_F(FlightsTest, ConcurrentMissesShareTheError) {
   put_in_backend("/f.md", "never read");
   hooked->set_before([hook = gate.hook()](std::string_view operation, PathView path) -> std::optional<Error> {
     if (operation != "read_file") return std::nullopt;
     hook(path.text());
     return Error{ErrorCode::io, "/f.md", 5};
   });
-  for (const std::string& answer : read_by(100, "/f.md")) EXPECT_EQ(answer, "ERROR io");
+  for (const std::string& result : read_by(100, "/f.md")) EXPECT_EQ(result, "ERROR io");
   EXPECT_EQ(hooked->calls("read_file"), 1U);
   hooked->set_before({});
-  EXPECT_EQ(read("/f.md"), "never read") << "an error leaves no trace";
+  EXPECT_EQ(read("/f.md"), "never read") << "errors are not cached";
 }
 
-TEST_F(FlightsTest, TooLargeAndMissingFilesAreSharedAndLeaveNothing) {
+TEST_F(FlightsTest, LargeFileIsSharedButNotCached) {
   CachedMountConfig mount;
   mount.policy.max_file_size_bytes = 4;
   open_hooked({}, mount);
   put_in_backend("/big", "12345");
-  hold_reads();
-  for (const std::string& answer : read_by(20, "/big")) EXPECT_EQ(answer, "12345");
+  block_reads();
+  for (const std::string& result : read_by(20, "/big")) EXPECT_EQ(result, "12345");
   EXPECT_EQ(hooked->calls("read_file"), 1U);
   EXPECT_TRUE(provider->keys().empty());
 }
 
-// What a backend throws becomes an error of the leader and of those who joined it; the key is not poisoned.
-TEST_F(FlightsTest, AnExceptionInTheBackendIsAnErrorForAll) {
+// The leader and its followers get an error, and later reads of the key work.
+TEST_F(FlightsTest, BackendExceptionFailsAllReaders) {
   put_in_backend("/f.md", "fine");
   hooked->set_before([hook = gate.hook()](std::string_view operation, PathView path) -> std::optional<Error> {
     if (operation != "read_file") return std::nullopt;
     hook(path.text());
-    return Error{ErrorCode::io, std::string().substr(1)};  // out_of_range
+    return Error{ErrorCode::io, std::string().substr(1)};  // throws std::out_of_range
   });
-  for (const std::string& answer : read_by(50, "/f.md")) EXPECT_EQ(answer, "ERROR internal");
+  for (const std::string& result : read_by(50, "/f.md")) EXPECT_EQ(result, "ERROR internal");
   hooked->set_before({});
   EXPECT_EQ(read("/f.md"), "fine");
   EXPECT_EQ(domain->running_fills().fills.running(), 0U);
   EXPECT_EQ(domain->fills().file_flights().active(), 0U);
 }
 
-TEST_F(FlightsTest, NoOperationLetsAnExceptionThrough) {
+TEST_F(FlightsTest, EveryOperationConvertsExceptionsToErrors) {
   put_in_backend("/d/f.md", "x");
   EXPECT_EQ(read("/d/f.md"), "x");
   hooked->set_before(
@@ -130,8 +130,8 @@ TEST_F(FlightsTest, NoOperationLetsAnExceptionThrough) {
   EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(5'000)));
 }
 
-// An exception after the backend did its work: the records are set all the same.
-TEST_F(FlightsTest, AMutationThatThrowsAfterItsWorkIsRecorded) {
+// The backend throws after it has applied the write.
+TEST_F(FlightsTest, MutationThatThrowsStillInvalidates) {
   put_in_backend("/f.md", "old");
   EXPECT_EQ(read("/f.md"), "old");
   hooked->set_after([](std::string_view operation, PathView) -> std::optional<Error> {
@@ -142,35 +142,35 @@ TEST_F(FlightsTest, AMutationThatThrowsAfterItsWorkIsRecorded) {
   EXPECT_EQ(read("/f.md"), "new");
 }
 
-TEST_F(FlightsTest, AFollowerWithADeadlineGetsATimeoutAndStartsNoSecondRead) {
+TEST_F(FlightsTest, FollowerTimesOutWithoutASecondRead) {
   put_in_backend("/f.md", "late");
-  hold_reads();
-  std::string led;
-  std::jthread leader([&] { led = read("/f.md"); });
+  block_reads();
+  std::string leader_result;
+  std::jthread leader([&] { leader_result = read("/f.md"); });
   ASSERT_TRUE(gate.wait_for_arrivals());
-  Context hurried;
-  hurried.deadline = Deadline::in_ms(20);
-  EXPECT_EQ(text_of(cached->read(hurried, path_of("/f.md"), 0, 0)), "ERROR timeout");
+  Context short_deadline;
+  short_deadline.deadline = Deadline::in_ms(20);
+  EXPECT_EQ(text_of(cached->read(short_deadline, path_of("/f.md"), 0, 0)), "ERROR timeout");
   EXPECT_EQ(hooked->calls("read_file"), 1U);
   EXPECT_EQ(domain->fills().file_flights().counts().follower_timeouts.load(), 1U);
   gate.open();
   leader.join();
-  EXPECT_EQ(led, "late");
+  EXPECT_EQ(leader_result, "late");
 }
 
-TEST_F(FlightsTest, AFollowerWithoutADeadlineWaitsForTheTablesBoundAtMost) {
+TEST_F(FlightsTest, FollowerWithoutADeadlineUsesTheDefaultTimeout) {
   CoherenceConfig config;
   config.inflight.follower_timeout_ms = 20;
   open_hooked(config, {});
   put_in_backend("/f.md", "late");
-  hold_reads();
+  block_reads();
   std::jthread leader([&] { (void)read("/f.md"); });
   ASSERT_TRUE(gate.wait_for_arrivals());
   EXPECT_EQ(read("/f.md"), "ERROR timeout");
   gate.open();
 }
 
-TEST_F(FlightsTest, ALeaderPastItsTimeIsReplaced) {
+TEST_F(FlightsTest, TimedOutLeaderIsReplaced) {
   CoherenceConfig config;
   config.inflight.leader_timeout_ms = 1;
   open_hooked(config, {});
@@ -192,22 +192,23 @@ TEST_F(FlightsTest, ALeaderPastItsTimeIsReplaced) {
   EXPECT_EQ(domain->fills().file_flights().active(), 0U);
 }
 
-TEST_F(FlightsTest, PastAFullTableReadersGoThroughABoundedGate) {
+TEST_F(FlightsTest, FullTableFallsBackToBoundedDirectReads) {
   CoherenceConfig config;
   config.inflight.max_flights = 1;
   config.max_direct_reads = 1;
   open_hooked(config, {});
   for (const char* path : {"/a", "/b", "/c"}) put_in_backend(path, path);
-  hold_reads();
+  block_reads();
   std::string a;
   std::string b;
   std::jthread first([&] { a = read("/a"); });
   ASSERT_TRUE(gate.wait_for_arrivals(1));
   std::jthread second([&] { b = read("/b"); });  // the table is full: a direct read
   ASSERT_TRUE(gate.wait_for_arrivals(2));
-  Context hurried;
-  hurried.deadline = Deadline::in_ms(20);
-  EXPECT_EQ(text_of(cached->read(hurried, path_of("/c"), 0, 0)), "ERROR timeout") << "the gate is full too";
+  Context short_deadline;
+  short_deadline.deadline = Deadline::in_ms(20);
+  EXPECT_EQ(text_of(cached->read(short_deadline, path_of("/c"), 0, 0)), "ERROR timeout")
+      << "the limit of direct reads is reached too";
   EXPECT_EQ(domain->counters().read(CacheCounter::direct_read_timeout), 1U);
   gate.open();
   first.join();
@@ -217,7 +218,7 @@ TEST_F(FlightsTest, PastAFullTableReadersGoThroughABoundedGate) {
   EXPECT_EQ(read("/c"), "/c");
 }
 
-TEST_F(FlightsTest, PastTheBoundOnFillsReadsAreRightAndNotFilled) {
+TEST_F(FlightsTest, ReadsBeyondMaxFillsAreNotStored) {
   CoherenceConfig config;
   config.max_fills = 1;
   open_hooked(config, {});

@@ -1,9 +1,8 @@
-// HookedFileSystem: a backend that does what a test says, before and after each call of the real one.
+// HookedFileSystem: a backend wrapper that counts calls and runs a test's hooks around each one.
 //
-// For: tests of the cache over a backend that fails, stalls, throws, changes behind it or answers an error for what it
-// did. `before` runs first; its error is the answer and nothing is done. `after` runs when the call was done; its error
-// replaces the answer (a timeout whose work landed). Not for: production.
-// Thread-safety: all methods may be called from any thread; hooks run without a lock.
+// If the `before` hook returns an error, the call fails without reaching the backend. If the `after` hook does, its
+// error replaces the result, which simulates a timeout of a call that took effect. Hooks may also block or throw.
+// Thread-safety: all methods may be called from any thread unless noted. Hooks run without a lock.
 #pragma once
 
 #include <functional>
@@ -44,11 +43,11 @@ class HookedFileSystem final : public FileSystemWrapper {
     MutexLock lock(mutex_);
     calls_.clear();
   }
-  // Before the file system is used.
+  // Change the traits only before the file system is used.
   FileSystemTraits& mutable_traits() { return traits_; }
 
-  // Of every file from here on, as on a backend whose times are coarse. Before the file system is used.
-  void give_every_file_the_version(std::string version) { only_version_ = std::move(version); }
+  // Simulates coarse timestamps: all files report this version. Call it before the file system is used.
+  void set_fixed_version(std::string version) { fixed_version_ = std::move(version); }
 
   const FileSystemTraits& traits() const override { return traits_; }
   FlaggedResult<void> create(const Context& ctx, PathView path) override {
@@ -72,7 +71,7 @@ class HookedFileSystem final : public FileSystemWrapper {
   Result<FileContent> read_file(const Context& ctx, PathView path) override {
     return run("read_file", path, [&] {
       Result<FileContent> content = inner_->read_file(ctx, path);
-      if (content && !only_version_.empty()) content->meta.version = only_version_;
+      if (content && !fixed_version_.empty()) content->meta.version = fixed_version_;
       return content;
     });
   }
@@ -118,7 +117,7 @@ class HookedFileSystem final : public FileSystemWrapper {
   FlaggedResult<std::string> version(const Context& ctx, PathView path) override {
     return run("version", path, [&] {
       FlaggedResult<std::string> version = inner_->version(ctx, path);
-      if (version && !only_version_.empty()) *version = only_version_;
+      if (version && !fixed_version_.empty()) *version = fixed_version_;
       return version;
     });
   }
@@ -145,7 +144,7 @@ class HookedFileSystem final : public FileSystemWrapper {
     return run("grep", path, [&] { return inner_->grep(ctx, path, options, sink); });
   }
 
-  // Not forwarded, so that no call bypasses the hooks or give_every_file_the_version().
+  // Not forwarded, so that no call bypasses the hooks or set_fixed_version().
   std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths) override {
     return FileSystem::read_many(ctx, paths);
   }
@@ -199,7 +198,7 @@ class HookedFileSystem final : public FileSystemWrapper {
   }
 
   FileSystemTraits traits_;
-  std::string only_version_;
+  std::string fixed_version_;
   mutable Mutex mutex_;
   Hook before_ RAGFS_GUARDED_BY(mutex_);
   Hook after_ RAGFS_GUARDED_BY(mutex_);

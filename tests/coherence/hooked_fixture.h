@@ -1,6 +1,5 @@
-// HookedFixture: CacheFixture with a backend that fails, stalls or throws on command.
+// HookedFixture: a CacheFixture whose backend is a HookedFileSystem, for tests that count or disturb backend calls.
 //
-// For: tests of what the cache does when its backend misbehaves. Not for: tests that need a real directory.
 // Thread-safety: as CacheFixture.
 #pragma once
 
@@ -27,7 +26,7 @@ class HookedFixture : public CacheFixture {
     open_over(std::move(config), std::move(mount), clock);
   }
 
-  // Every call of `operation` answers `code` until the hook is replaced; nothing is done.
+  // Makes all calls of `operation` fail with `code`, until the `before` hook is replaced.
   void fail_operation(std::string_view operation, ErrorCode code) {
     hooked->set_before([operation = std::string(operation), code](std::string_view called, PathView path) {
       return called == operation ? std::optional(Error{code, std::string(path.text())}) : std::nullopt;

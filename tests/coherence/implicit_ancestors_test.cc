@@ -1,5 +1,5 @@
 // A mutation can create or remove directories that it does not name. Every kind of read must see that change, at every
-// depth, whether the old answer is cached or still held by a paused single-flight leader.
+// depth, whether the old result is cached or still held by a paused single-flight leader.
 #include <fmt/core.h>
 #include <gtest/gtest.h>
 
@@ -164,7 +164,7 @@ class ImplicitAncestors : public HookedFixture, public ::testing::WithParamInter
   }
 };
 
-TEST_P(ImplicitAncestors, CachedAnswersAreInvalidated) {
+TEST_P(ImplicitAncestors, CachedResultsAreInvalidated) {
   for (const bool near_tier : {false, true}) {
     reopen(near_tier);
     expect_fresh_reads("before the mutation");
@@ -195,7 +195,7 @@ INSTANTIATE_TEST_SUITE_P(Flat, ImplicitAncestors, ::testing::ValuesIn(kFlatMutat
 
 class LateAncestors : public ImplicitAncestors {};
 
-TEST_P(LateAncestors, ATimedOutCallRecreatesRemovedParents) {
+TEST_P(LateAncestors, TimedOutCallRecreatesRemovedParents) {
   reopen(false);
   ASSERT_TRUE(GetParam().run(*backend, at(kLeaf)));  // the parents exist when the call starts
   hooked->set_before([](std::string_view operation, PathView) -> std::optional<Error> {

@@ -1,4 +1,4 @@
-// Several mounts over one provider: nothing of one is ever another's, and mounts of one tree see each other's writes.
+// Several mounts over one provider: different backends are isolated, and mounts of one backend see each other's writes.
 #include <gtest/gtest.h>
 
 #include <filesystem>
@@ -27,7 +27,7 @@ class MountsTest : public CacheFixture {
   }
 };
 
-TEST_F(MountsTest, TwoBackendsUnderOneProviderNeverMeet) {
+TEST_F(MountsTest, BackendsSharingAProviderAreIsolated) {
   auto memory = MemFileSystem::open({});
   ASSERT_TRUE(memory);
   CachedFileSystem other(std::shared_ptr<FileSystem>(*std::move(memory)), domain, {.mount_path = "/other"});
@@ -57,8 +57,7 @@ TEST_F(MountsTest, TwoMountsOfOneBackendSeeEachOthersWrites) {
   EXPECT_EQ(read_of(other, "/e/f"), "two");
 }
 
-// A mount whose cache is off still tells the others what it changed.
-TEST_F(MountsTest, AMountWithoutCacheStillRecords) {
+TEST_F(MountsTest, UncachedMountInvalidatesOtherMounts) {
   CachedFileSystem off(backend, domain, {.mount_path = "/off", .enabled = false});
   ASSERT_TRUE(write("/f", "one"));
   EXPECT_EQ(read("/f"), "one");
@@ -68,10 +67,10 @@ TEST_F(MountsTest, AMountWithoutCacheStillRecords) {
   EXPECT_EQ(off.count(CacheCounter::file_hit), 0U);
 }
 
-// A view of a subdirectory of a backend, as a nested mount has it.
-class SubtreeView {
+// Two mounts: `outer` shows a directory, and `inner` one of its subdirectories.
+class NestedMountPair {
  public:
-  SubtreeView(const std::string& root, const std::string& below, const std::shared_ptr<CoherenceDomain>& domain)
+  NestedMountPair(const std::string& root, const std::string& below, const std::shared_ptr<CoherenceDomain>& domain)
       : outer_backend_(LocalFileSystem::open({.root_dir = root, .durability = Durability::none}).value()),
         inner_backend_(std::make_shared<HookedFileSystem>(
             LocalFileSystem::open({.root_dir = root + below, .durability = Durability::none}).value())) {
@@ -94,7 +93,7 @@ class SubtreeView {
 TEST_F(MountsTest, NestedMountsOfOneTreeSeeEachOther) {
   contract::TempDir dir;
   std::filesystem::create_directories(dir.path() + "/a/b/sub");
-  SubtreeView view(dir.path(), "/a/b", domain);
+  NestedMountPair view(dir.path(), "/a/b", domain);
   ASSERT_TRUE(write_to(*view.outer, "/a/b/f", "outer wrote"));
   EXPECT_EQ(read_of(*view.inner, "/f"), "outer wrote");
   EXPECT_EQ(list_of(*view.outer, "/a/b"), "sub f");
@@ -111,18 +110,18 @@ TEST_F(MountsTest, NestedMountsOfOneTreeSeeEachOther) {
   EXPECT_EQ(read_of(*view.inner, "/sub/g"), "ERROR not_found");
 }
 
-// The copy of a file that was put there through the outer mount is a hit through the inner one: one key for one file.
-TEST_F(MountsTest, NestedMountsShareTheirObjects) {
+// Both mounts use the same key for the same file.
+TEST_F(MountsTest, NestedMountsShareEntries) {
   contract::TempDir dir;
   std::filesystem::create_directories(dir.path() + "/a");
-  SubtreeView view(dir.path(), "/a", domain);
+  NestedMountPair view(dir.path(), "/a", domain);
   ASSERT_TRUE(write_to(*view.outer, "/a/f", "shared"));
   EXPECT_EQ(read_of(*view.inner, "/f"), "shared");
   EXPECT_EQ(view.inner->count(CacheCounter::file_hit), 1U);
 }
 
-// copy() makes missing parents. One that is removed after copy() found it there is recorded when copy() makes it again.
-TEST_F(MountsTest, AParentThatIsRemovedWhileACopyRunsIsListedAfterwards) {
+// copy() creates missing parents. A concurrent removal of the parent must not leave a stale listing.
+TEST_F(MountsTest, ParentRemovedDuringACopyIsListedAfterwards) {
   for (const bool ensure : {false, true}) {
     open({}, {});
     put_in_backend("/source", "x");
@@ -137,9 +136,9 @@ TEST_F(MountsTest, AParentThatIsRemovedWhileACopyRunsIsListedAfterwards) {
       }
     });
     ASSERT_TRUE(armed->wait_for_arrival());
-    Context hurried;
-    hurried.deadline = Deadline::in_ms(50);
-    (void)cached->remove(hurried, path_of("/d"));
+    Context short_deadline;
+    short_deadline.deadline = Deadline::in_ms(50);
+    (void)cached->remove(short_deadline, path_of("/d"));
     (void)list("/");
     armed->release();
     copier.join();

@@ -1,4 +1,4 @@
-// The near tier in front of a provider of another process: what it saves, and that it is never behind.
+// The near cache in front of a remote provider: it saves round trips and never serves stale data.
 #include <algorithm>
 
 #include "ragfs/providers/embedded/embedded_provider.h"
@@ -13,7 +13,7 @@ class NearTierTest : public WatchedFixture {
  protected:
   void SetUp() override { begin({}, {}); }
 
-  // "old" in /d/f, a provider like a server, and a near tier of so many bytes.
+  // Starts over with a remote provider, a near cache of `near_bytes`, and "old" in /d/f.
   void begin(CoherenceConfig config, CachedMountConfig mount, uint64_t near_bytes = uint64_t{4} << 20,
              const Clock& clock = Clock::system()) {
     close_watched();
@@ -30,19 +30,19 @@ class NearTierTest : public WatchedFixture {
     put_in_backend("/d/f", "old");
   }
   uint64_t near_count(NearCounter counter) const { return domain->near()->read(counter); }
-  // Calls to the provider that `ask` makes.
-  template <typename Ask>
-  uint64_t calls_of(const Ask& ask) {
+  // Returns the number of provider calls that `action` makes.
+  template <typename Action>
+  uint64_t count_provider_calls(const Action& action) {
     const uint64_t before = provider->total_calls();
-    ask();
+    action();
     return provider->total_calls() - before;
   }
 };
 
-TEST_F(NearTierTest, AHitTakesNoRoundTripWhateverWasAsked) {
+TEST_F(NearTierTest, HitTakesNoRoundTrip) {
   EXPECT_EQ(read("/d/f"), "old");
   EXPECT_EQ(list("/d"), "f");
-  EXPECT_EQ(calls_of([&] {
+  EXPECT_EQ(count_provider_calls([&] {
               EXPECT_EQ(read("/d/f"), "old");
               EXPECT_EQ(list("/d"), "f");
               EXPECT_EQ(stat_size("/d/f"), "3");
@@ -53,27 +53,27 @@ TEST_F(NearTierTest, AHitTakesNoRoundTripWhateverWasAsked) {
   EXPECT_EQ(near_count(NearCounter::hits), 5U);
 }
 
-TEST_F(NearTierTest, AnswersAtOnceAsTheEmbeddedProviderDoes) {
+TEST_F(NearTierTest, SupportsNonBlockingReads) {
   EXPECT_FALSE(cached->try_read(ctx, path_of("/d/f")));
   EXPECT_EQ(read("/d/f"), "old");
   ASSERT_TRUE(cached->try_read(ctx, path_of("/d/f")));
   EXPECT_EQ(cached->try_read(ctx, path_of("/d/f"))->str(), "old");
   EXPECT_EQ(cached->try_stat(ctx, path_of("/d/f"))->size, 3U);
-  // With records about, the first read judges the object, and those after it need not.
+  // Once records exist, the first read validates the entry and later reads skip that.
   ASSERT_TRUE(cached->invalidate(ctx, path_of("/d/g")));
   EXPECT_EQ(read("/d/f"), "old");
   EXPECT_TRUE(cached->try_read(ctx, path_of("/d/f")));
 }
 
-TEST_F(NearTierTest, WhatTheProviderGivesIsKeptNear) {
+TEST_F(NearTierTest, CopiesProviderHits) {
   EXPECT_EQ(read("/d/f"), "old");
   domain->near()->clear();
-  EXPECT_EQ(calls_of([&] { EXPECT_EQ(read("/d/f"), "old"); }), 1U);
+  EXPECT_EQ(count_provider_calls([&] { EXPECT_EQ(read("/d/f"), "old"); }), 1U);
   EXPECT_EQ(near_count(NearCounter::copies), 1U);
-  EXPECT_EQ(calls_of([&] { EXPECT_EQ(read("/d/f"), "old"); }), 0U);
+  EXPECT_EQ(count_provider_calls([&] { EXPECT_EQ(read("/d/f"), "old"); }), 0U);
 }
 
-TEST_F(NearTierTest, APurgeEmptiesItOfTheAccountWhateverTheProviderCan) {
+TEST_F(NearTierTest, PurgeWorksEvenIfTheProviderCannotEnumerate) {
   put_in_backend("/e/f", "other");
   for (const bool enumerates : {false, true}) {
     EXPECT_EQ(read("/d/f"), "old");
@@ -87,17 +87,17 @@ TEST_F(NearTierTest, APurgeEmptiesItOfTheAccountWhateverTheProviderCan) {
     } else {
       EXPECT_EQ(purged.error().code, ErrorCode::not_supported);
     }
-    EXPECT_GT(calls_of([&] { EXPECT_EQ(read("/d/f"), "old"); }), 0U) << "not from memory";
-    EXPECT_EQ(calls_of([&] { EXPECT_EQ(read("/e/f"), "other"); }), 0U);
+    EXPECT_GT(count_provider_calls([&] { EXPECT_EQ(read("/d/f"), "old"); }), 0U) << "not from memory";
+    EXPECT_EQ(count_provider_calls([&] { EXPECT_EQ(read("/e/f"), "other"); }), 0U);
   }
 }
 
-TEST_F(NearTierTest, AWrittenValueIsNearAtOnce) {
+TEST_F(NearTierTest, StoresWrittenValues) {
   ASSERT_TRUE(write("/d/f", "new"));
-  EXPECT_EQ(calls_of([&] { EXPECT_EQ(read("/d/f"), "new"); }), 0U);
+  EXPECT_EQ(count_provider_calls([&] { EXPECT_EQ(read("/d/f"), "new"); }), 0U);
 }
 
-TEST_F(NearTierTest, EveryMutationEndsIt) {
+TEST_F(NearTierTest, EveryMutationInvalidatesIt) {
   const auto warm = [&] {
     (void)read("/d/f");
     (void)read("/d/f");
@@ -125,7 +125,7 @@ TEST_F(NearTierTest, EveryMutationEndsIt) {
   EXPECT_EQ(read("/e/f"), "2");
 }
 
-TEST_F(NearTierTest, GoesOnWhileTheProviderIsDownAndIsRightAfterIt) {
+TEST_F(NearTierTest, ServesDuringAProviderOutage) {
   EXPECT_EQ(read("/d/f"), "old");
   put_in_backend("/d/g", "other");
   provider->set_down(true);
@@ -135,7 +135,7 @@ TEST_F(NearTierTest, GoesOnWhileTheProviderIsDownAndIsRightAfterIt) {
   const uint64_t hits_before = near_count(NearCounter::hits);
   EXPECT_EQ(read("/d/f"), "old");
   EXPECT_EQ(near_count(NearCounter::hits), hits_before + 1);
-  // Written and filled without the provider: near all the same.
+  // Writes and fills still reach the near cache.
   ASSERT_TRUE(write("/d/f", "new"));
   EXPECT_EQ(read("/d/f"), "new");
   EXPECT_EQ(read("/d/g"), "other");
@@ -146,10 +146,10 @@ TEST_F(NearTierTest, GoesOnWhileTheProviderIsDownAndIsRightAfterIt) {
   EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
   EXPECT_EQ(read("/d/f"), "new");
   domain->near()->clear();
-  EXPECT_EQ(read("/d/f"), "new") << "the provider's old copy was erased, or is refused";
+  EXPECT_EQ(read("/d/f"), "new") << "the provider's old entry was deleted or is rejected";
 }
 
-TEST_F(NearTierTest, AnotherIncarnationOfTheProviderEmptiesIt) {
+TEST_F(NearTierTest, NewIncarnationClearsIt) {
   EXPECT_EQ(read("/d/f"), "old");
   put_in_backend("/d/f", "changed past the cache");
   EXPECT_EQ(read("/d/f"), "old");
@@ -158,20 +158,20 @@ TEST_F(NearTierTest, AnotherIncarnationOfTheProviderEmptiesIt) {
   EXPECT_EQ(read("/d/f"), "changed past the cache");
 }
 
-TEST_F(NearTierTest, ShutWhileTheDomainIsApart) {
+TEST_F(NearTierTest, IsClosedWhileTheCacheIsBypassed) {
   EXPECT_EQ(read("/d/f"), "old");
   domain->epochs().leave();
   EXPECT_FALSE(cached->try_read(ctx, path_of("/d/f")));
   put_in_backend("/d/f", "new");
   EXPECT_EQ(read("/d/f"), "new");
-  EXPECT_EQ(calls_of([&] { EXPECT_EQ(read("/d/f"), "new"); }), 0U) << "neither place is asked or filled";
+  EXPECT_EQ(count_provider_calls([&] { EXPECT_EQ(read("/d/f"), "new"); }), 0U) << "both tiers are bypassed";
   ASSERT_TRUE(domain->epochs().begin(7, domain->epochs().leave_count(), provider->incarnation()));
   EXPECT_EQ(read("/d/f"), "new");
-  EXPECT_EQ(calls_of([&] { EXPECT_EQ(read("/d/f"), "new"); }), 0U);
+  EXPECT_EQ(count_provider_calls([&] { EXPECT_EQ(read("/d/f"), "new"); }), 0U);
   EXPECT_GT(near_count(NearCounter::hits), 0U);
 }
 
-TEST_F(NearTierTest, ACopyLivesNoLongerThanItsObject) {
+TEST_F(NearTierTest, CopyExpiresWithTheProvidersEntry) {
   ManualClock clock(1'000'000'000'000'000'000);
   CoherenceConfig config;
   config.default_ttl_ms = 10'000;
@@ -184,10 +184,10 @@ TEST_F(NearTierTest, ACopyLivesNoLongerThanItsObject) {
   EXPECT_EQ(read("/d/f"), "old");
   clock.advance_ms(2'000);
   EXPECT_EQ(read("/d/f"), "changed past the cache");
-  close_watched();  // before its clock
+  close_watched();  // must be closed before `clock` is destroyed
 }
 
-TEST_F(NearTierTest, AMountsRevalidateHoldsForCopiesToo) {
+TEST_F(NearTierTest, RevalidationAppliesToCopies) {
   ManualClock clock(1'000'000'000'000'000'000);
   CachedMountConfig mount;
   mount.revalidate_ms = 1'000;
@@ -199,24 +199,24 @@ TEST_F(NearTierTest, AMountsRevalidateHoldsForCopiesToo) {
   close_watched();
 }
 
-TEST_F(NearTierTest, ADamagedCopyIsDroppedAndTheProviderAsked) {
+TEST_F(NearTierTest, CorruptCopyFallsBackToTheProvider) {
   EXPECT_EQ(read("/d/f"), "old");
   ASSERT_TRUE(near->put(key_of("/d/f", ObjectKind::file), {"", "no envelope"}, {}, Deadline::never()));
-  EXPECT_EQ(calls_of([&] { EXPECT_EQ(read("/d/f"), "old"); }), 1U);
+  EXPECT_EQ(count_provider_calls([&] { EXPECT_EQ(read("/d/f"), "old"); }), 1U);
   EXPECT_EQ(domain->counters().read(CacheCounter::damaged), 1U);
-  EXPECT_EQ(calls_of([&] { EXPECT_EQ(read("/d/f"), "old"); }), 0U);
+  EXPECT_EQ(count_provider_calls([&] { EXPECT_EQ(read("/d/f"), "old"); }), 0U);
 }
 
-TEST_F(NearTierTest, WhatIsTooLargeForItComesFromTheProvider) {
+TEST_F(NearTierTest, LargeEntryComesFromTheProvider) {
   begin({}, {}, uint64_t{1} << 20);
   const std::string large(300'000, 'x');
   put_in_backend("/d/large", large);
   EXPECT_EQ(read("/d/large"), large);
-  EXPECT_EQ(calls_of([&] { EXPECT_EQ(read("/d/large"), large); }), 1U);
+  EXPECT_EQ(count_provider_calls([&] { EXPECT_EQ(read("/d/large"), large); }), 1U);
   EXPECT_EQ(near_count(NearCounter::rejected), 2U);
 }
 
-TEST_F(NearTierTest, ObjectsOfASharedBackendAreNotKept) {
+TEST_F(NearTierTest, SkipsSharedBackends) {
   close_watched();
   CachedMountConfig mount;
   mount.use.shared = true;
@@ -226,7 +226,7 @@ TEST_F(NearTierTest, ObjectsOfASharedBackendAreNotKept) {
   EXPECT_EQ(near_count(NearCounter::puts) + near_count(NearCounter::copies), 0U);
 }
 
-TEST_F(NearTierTest, AWriteThatMeetsARunningCopyNeedsNoSecondEraseOfTheProvider) {
+TEST_F(NearTierTest, WriteDuringACopyNeedsNoSecondProviderDelete) {
   EXPECT_EQ(read("/d/f"), "old");
   domain->near()->clear();
   auto copies = PausePoints::arm("near.before_copy");
@@ -243,7 +243,7 @@ TEST_F(NearTierTest, AWriteThatMeetsARunningCopyNeedsNoSecondEraseOfTheProvider)
   EXPECT_EQ(domain->counters().read(CacheCounter::second_erase), 0U);
 }
 
-TEST_F(NearTierTest, HasMetricsOfItsOwn) {
+TEST_F(NearTierTest, ReportsMetrics) {
   (void)read("/d/f");
   (void)read("/d/f");
   const std::vector<ProviderMetric> metrics = domain->near()->metrics();

@@ -1,4 +1,4 @@
-// Remembered absence: off unless asked for, only for a true "not found", ended by whatever may have created the path.
+// The negative cache: off by default, used only for not_found, and invalidated by every way of creating the path.
 #include <gtest/gtest.h>
 
 #include <functional>
@@ -29,7 +29,7 @@ TEST_F(NegativeTest, IsOffByDefault) {
   EXPECT_EQ(negative_hits(), 0U);
 }
 
-TEST_F(NegativeTest, RemembersTheNamesOfThePolicyOnly) {
+TEST_F(NegativeTest, CachesOnlyConfiguredNames) {
   for (int i = 0; i < 3; ++i) EXPECT_EQ(read("/.abstract.md"), "ERROR not_found");
   EXPECT_EQ(hooked->calls("read_file"), 1U);
   EXPECT_EQ(negative_hits(), 2U);
@@ -46,7 +46,7 @@ TEST_F(NegativeTest, ReadFileUsesItToo) {
   EXPECT_EQ(cached->read_file(ctx, path).value().data.str(), "created");
 }
 
-TEST_F(NegativeTest, EndsWithItsTimeWhichNoHitLengthens) {
+TEST_F(NegativeTest, HitsDoNotExtendTheTtl) {
   EXPECT_EQ(read("/.abstract.md"), "ERROR not_found");
   put_in_backend("/.abstract.md", "behind");
   for (int i = 0; i < 9; ++i) {
@@ -57,7 +57,7 @@ TEST_F(NegativeTest, EndsWithItsTimeWhichNoHitLengthens) {
   EXPECT_EQ(read("/.abstract.md"), "behind");
 }
 
-TEST_F(NegativeTest, NoOtherErrorIsRemembered) {
+TEST_F(NegativeTest, OtherErrorsAreNotCached) {
   for (const ErrorCode code : {ErrorCode::io, ErrorCode::timeout, ErrorCode::permission_denied, ErrorCode::network,
                                ErrorCode::is_a_directory, ErrorCode::internal}) {
     put_in_backend("/.abstract.md", "there");
@@ -71,7 +71,7 @@ TEST_F(NegativeTest, NoOtherErrorIsRemembered) {
   EXPECT_EQ(negative_hits(), 0U);
 }
 
-TEST_F(NegativeTest, StatAndExistsAskOnAndBypassAsksTheBackend) {
+TEST_F(NegativeTest, BypassCacheIgnoresIt) {
   EXPECT_EQ(read("/.abstract.md"), "ERROR not_found");
   put_in_backend("/.abstract.md", "behind");
   Context bypass;
@@ -118,7 +118,7 @@ std::vector<Creation> creations() {
   };
 }
 
-class NegativeEnds : public NegativeTest, public ::testing::WithParamInterface<Creation> {
+class NegativeInvalidation : public NegativeTest, public ::testing::WithParamInterface<Creation> {
  protected:
   void SetUp() override {
     NegativeTest::SetUp();
@@ -128,7 +128,7 @@ class NegativeEnds : public NegativeTest, public ::testing::WithParamInterface<C
   }
 };
 
-TEST_P(NegativeEnds, WhenThePathComesIntoBeing) {
+TEST_P(NegativeInvalidation, CreationInvalidatesTheEntry) {
   EXPECT_EQ(read(kPath), "ERROR not_found");
   EXPECT_EQ(read(kPath), "ERROR not_found");
   ASSERT_EQ(negative_hits(), 1U);
@@ -137,10 +137,10 @@ TEST_P(NegativeEnds, WhenThePathComesIntoBeing) {
   EXPECT_NE(read(kPath), "ERROR not_found");
 }
 
-// The read that found nothing began before the creation and remembers after it.
-TEST_P(NegativeEnds, ForASlowReadThatRemembersAfterwards) {
+// The read starts before the creation and stores its negative entry after it.
+TEST_P(NegativeInvalidation, CreationInvalidatesTheEntryOfASlowRead) {
   for (const char* point : {"fill.after_backend_read", "negative.before_remember"}) {
-    NegativeEnds::SetUp();
+    NegativeInvalidation::SetUp();
     auto armed = PausePoints::arm(point);
     std::jthread reader([&] { (void)read(kPath); });
     ASSERT_TRUE(armed->wait_for_arrival());
@@ -154,11 +154,11 @@ TEST_P(NegativeEnds, ForASlowReadThatRemembersAfterwards) {
   }
 }
 
-INSTANTIATE_TEST_SUITE_P(Creations, NegativeEnds, ::testing::ValuesIn(creations()),
+INSTANTIATE_TEST_SUITE_P(Creations, NegativeInvalidation, ::testing::ValuesIn(creations()),
                          [](const auto& info) { return std::string(info.param.name); });
 
-// A new epoch drops the records; what an older read remembers after it must not count.
-TEST_F(NegativeTest, AnEntryOfAnOlderEpochIsNone) {
+// A new epoch drops the records, so the negative entry of an older read must be rejected by its epoch.
+TEST_F(NegativeTest, RejectsAnEntryOfAnOlderEpoch) {
   auto armed = PausePoints::arm("negative.before_remember");
   std::jthread reader([&] { (void)read("/.abstract.md"); });
   ASSERT_TRUE(armed->wait_for_arrival());

@@ -1,4 +1,4 @@
-// A mount inside another one's directory: both name one file alike, and what moves the inner root is not overlooked.
+// A mount inside another mount's directory: both share cache entries, also when the inner root is renamed or removed.
 #include <gtest/gtest.h>
 
 #include <filesystem>
@@ -11,7 +11,7 @@
 namespace ragfs {
 namespace {
 
-// localfs at a directory, and the same again at its subdirectory /a/sub; with names remembered as absent.
+// Mounts a local directory as `outer` and its subdirectory /a/sub as `inner`, both with the negative cache on.
 class NestedMounts : public CacheFixture {
  protected:
   void SetUp() override {
@@ -28,9 +28,9 @@ class NestedMounts : public CacheFixture {
     config.mount_path = "/inner";
     config.identity = backend->traits().identity;
     config.identity_prefix = "/a/sub";
-    hooks_ = std::make_shared<HookedFileSystem>(
+    inner_hooks_ = std::make_shared<HookedFileSystem>(
         LocalFileSystem::open({.root_dir = dir_.path() + "/a/sub", .durability = Durability::none}).value());
-    inner = std::make_shared<CachedFileSystem>(hooks_, domain, config);
+    inner = std::make_shared<CachedFileSystem>(inner_hooks_, domain, config);
   }
   void TearDown() override {
     inner.reset();
@@ -39,7 +39,7 @@ class NestedMounts : public CacheFixture {
   }
   using Mount = std::shared_ptr<CachedFileSystem>;
   std::string read(const Mount& fs, std::string_view path) { return text_of(fs->read(ctx, path_of(path), 0, 0)); }
-  // Twice: what the first may have cached must be right too.
+  // The second read checks any entry that the first one stored.
   std::string read_twice(const Mount& fs, std::string_view path) {
     std::string first = read(fs, path);
     EXPECT_EQ(read(fs, path), first) << path;
@@ -58,12 +58,12 @@ class NestedMounts : public CacheFixture {
 
   contract::TempDir dir_;
   std::shared_ptr<HookedFileSystem> outer_hooks_;
-  std::shared_ptr<HookedFileSystem> hooks_;
+  std::shared_ptr<HookedFileSystem> inner_hooks_;
   Mount outer;
   Mount inner;
 };
 
-TEST_F(NestedMounts, WhatOneWritesTheOtherReadsFromTheCache) {
+TEST_F(NestedMounts, WriteThroughOneMountHitsInTheOther) {
   ASSERT_TRUE(write(outer, "/a/sub/f", "outer wrote"));
   EXPECT_EQ(read(inner, "/f"), "outer wrote");
   EXPECT_EQ(inner->count(CacheCounter::file_hit), 1U) << "one key for one file";
@@ -86,7 +86,7 @@ TEST_F(NestedMounts, ListingsAndStatsFollowBothWays) {
   EXPECT_EQ(kind_of(inner->stat(ctx, path_of("/g"))), "not_found");
 }
 
-TEST_F(NestedMounts, WhatIsRememberedAsAbsentEndsThroughEither) {
+TEST_F(NestedMounts, EitherMountInvalidatesNegativeEntries) {
   EXPECT_EQ(read_twice(inner, "/absent.md"), "ERROR not_found");
   EXPECT_EQ(inner->count(CacheCounter::negative_hit), 1U);
   ASSERT_TRUE(write(outer, "/a/sub/absent.md", "there"));
@@ -96,8 +96,8 @@ TEST_F(NestedMounts, WhatIsRememberedAsAbsentEndsThroughEither) {
   EXPECT_EQ(read(outer, "/a/sub/deep/absent.md"), "there");
 }
 
-// The inner mount holds its directory open and follows it; its old place belongs to whatever comes there next.
-TEST_F(NestedMounts, ARenameAboveTheInnerRootTakesItAlong) {
+// The inner mount keeps its directory open and follows the rename. A new directory at the old path is unrelated.
+TEST_F(NestedMounts, InnerMountFollowsARenamedAncestor) {
   ASSERT_TRUE(write(inner, "/f", "old place"));
   EXPECT_EQ(read(inner, "/f") + read(outer, "/a/sub/f"), "old placeold place");
   ASSERT_TRUE(outer->rename(ctx, path_of("/a"), path_of("/b")));
@@ -108,9 +108,9 @@ TEST_F(NestedMounts, ARenameAboveTheInnerRootTakesItAlong) {
   ASSERT_TRUE(outer->mkdir(ctx, path_of("/a"), kDefaultDirMode) &&
               outer->mkdir(ctx, path_of("/a/sub"), kDefaultDirMode) && write(outer, "/a/sub/f", "another file"));
   EXPECT_EQ(read_twice(outer, "/a/sub/f"), "another file");
-  EXPECT_EQ(read_twice(inner, "/f"), "old place") << "the object of the other file is not the inner one's";
+  EXPECT_EQ(read_twice(inner, "/f"), "old place") << "the entry at the old path belongs to another file";
   ASSERT_TRUE(write(inner, "/f", "inner wrote"));
-  EXPECT_EQ(read_twice(outer, "/b/sub/f"), "inner wrote") << "it was cached under a name that the writer has not";
+  EXPECT_EQ(read_twice(outer, "/b/sub/f"), "inner wrote") << "the write must invalidate the file's new path";
   EXPECT_EQ(read_twice(outer, "/a/sub/f"), "another file");
   ASSERT_TRUE(write(outer, "/b/sub/f", "outer wrote"));
   EXPECT_EQ(read_twice(inner, "/f"), "outer wrote");
@@ -119,7 +119,7 @@ TEST_F(NestedMounts, ARenameAboveTheInnerRootTakesItAlong) {
   EXPECT_EQ(names(outer, "/b/sub"), "deep");
 }
 
-TEST_F(NestedMounts, ARenameOfTheInnerRootThroughALinkTakesItAlong) {
+TEST_F(NestedMounts, InnerMountFollowsARenameThroughASymlink) {
   ASSERT_TRUE(write(inner, "/f", "old"));
   std::filesystem::create_directory_symlink("a", dir_.path() + "/link");
   EXPECT_EQ(read_twice(inner, "/f"), "old");
@@ -129,20 +129,20 @@ TEST_F(NestedMounts, ARenameOfTheInnerRootThroughALinkTakesItAlong) {
   EXPECT_EQ(read_twice(inner, "/f"), "new");
 }
 
-TEST_F(NestedMounts, ARemovalAboveTheInnerRootLeavesItNothingOfItsSuccessor) {
+TEST_F(NestedMounts, RemovedInnerRootDoesNotSeeItsReplacement) {
   ASSERT_TRUE(write(inner, "/f", "old"));
   EXPECT_EQ(read(inner, "/f"), "old");
   ASSERT_TRUE(outer->remove_all(ctx, path_of("/a")));
-  const std::string gone = text_of(hooks_->read(ctx, path_of("/f"), 0, 0));
-  EXPECT_TRUE(gone.starts_with("ERROR")) << gone;
-  EXPECT_EQ(read_twice(inner, "/f"), gone);
+  const std::string backend_error = text_of(inner_hooks_->read(ctx, path_of("/f"), 0, 0));
+  EXPECT_TRUE(backend_error.starts_with("ERROR")) << backend_error;
+  EXPECT_EQ(read_twice(inner, "/f"), backend_error);
   ASSERT_TRUE(outer->mkdir(ctx, path_of("/a"), kDefaultDirMode) &&
               outer->mkdir(ctx, path_of("/a/sub"), kDefaultDirMode) && write(outer, "/a/sub/f", "successor"));
   EXPECT_EQ(read_twice(outer, "/a/sub/f"), "successor");
-  EXPECT_EQ(read_twice(inner, "/f"), gone) << "the cache answers as the backend does";
+  EXPECT_EQ(read_twice(inner, "/f"), backend_error) << "the cache must match the backend";
 }
 
-TEST_F(NestedMounts, WhatFailsOrHappensBelowTheRootLeavesTheCacheInUse) {
+TEST_F(NestedMounts, FailedOrUnrelatedMovesKeepTheInnerMountCached) {
   ASSERT_TRUE(write(inner, "/f", "v"));
   EXPECT_EQ(kind_of(outer->remove(ctx, path_of("/a/sub"))), "directory_not_empty");
   EXPECT_EQ(kind_of(outer->rename(ctx, path_of("/a"), path_of("/no/such/place"))), "not_found");
@@ -154,15 +154,15 @@ TEST_F(NestedMounts, WhatFailsOrHappensBelowTheRootLeavesTheCacheInUse) {
   EXPECT_GT(inner->count(CacheCounter::file_hit), before);
 }
 
-// The reads and writes of the inner mount that began before the rename and end after it.
-TEST_F(NestedMounts, CallsThatAreUnderWayDuringTheRenameStayRight) {
+// Reads through the inner mount start before the rename and end after it.
+TEST_F(NestedMounts, ReadsDuringTheRenameStayCorrect) {
   for (const char* point : {"lookup.before_get", "fill.before_backend_read", "fill.after_backend_read",
                             "fill.before_put", "flight.leads"}) {
     TearDown();
     std::filesystem::remove_all(dir_.path() + "/a");
     std::filesystem::remove_all(dir_.path() + "/b");
     SetUp();
-    ASSERT_TRUE(hooks_->write(ctx, path_of("/f"), "moved along", 0, WriteFlag::create));
+    ASSERT_TRUE(inner_hooks_->write(ctx, path_of("/f"), "moved along", 0, WriteFlag::create));
     auto armed = PausePoints::arm(point);
     std::string seen;
     std::jthread reader([&] { seen = read(inner, "/f"); });
@@ -180,8 +180,8 @@ TEST_F(NestedMounts, CallsThatAreUnderWayDuringTheRenameStayRight) {
   }
 }
 
-// The write looked before the rename had begun to move anything, and got its lock after it.
-TEST_F(NestedMounts, AWriteThatWaitedForTheRenameIsSeenAtTheNewPlace) {
+// The write checks its root before the rename moves it, and gets its lock after the rename.
+TEST_F(NestedMounts, WriteBlockedByTheRenameIsSeenAtTheNewPath) {
   ASSERT_TRUE(write(inner, "/f", "old"));
   auto renaming = PausePoints::arm("mutation.marked");
   std::jthread renamer([&] { EXPECT_TRUE(outer->rename(Context{}, path_of("/a"), path_of("/b"))); });

@@ -1,4 +1,4 @@
-// What a provider that is down costs, how the cache comes back, and what many blocked writers leave to the others.
+// The cost of a provider outage, the recovery from it, and the isolation of blocked writers from other paths.
 #include <gtest/gtest.h>
 
 #include <atomic>
@@ -10,14 +10,14 @@ namespace {
 
 class Outage : public HookedFixture {
  protected:
-  // A provider behind a network whose calls hang until the guard's time is over.
+  // Uses a remote provider whose calls all time out.
   void open_hanging() {
     open_hooked({}, {});
     ProviderCapabilities capabilities = ScriptedProvider::all_capabilities();
     capabilities.zero_copy = false;
     capabilities.by_hash = false;
     provider->set_capabilities(capabilities);
-    open_over(guarded, {});
+    open_over(outage_config, {});
     for (int i = 0; i < 200; ++i) put_in_backend("/d/f" + std::to_string(i), "data");
     provider->add_rule({.action = ScriptedProvider::Action::lose, .delay_ms = 60'000});
   }
@@ -30,7 +30,7 @@ class Outage : public HookedFixture {
     config.sweep_interval_ms = 0;
     return config;
   }
-  CoherenceConfig guarded = guard();
+  CoherenceConfig outage_config = guard();
   int64_t read_many_ms(int count) {
     const int64_t start_ns = Clock::system().monotonic_ns();
     for (int i = 0; i < count; ++i) EXPECT_EQ(read("/d/f" + std::to_string(i)), "data");
@@ -38,18 +38,18 @@ class Outage : public HookedFixture {
   }
 };
 
-TEST_F(Outage, CostsAReaderOneDeadlineThenNothing) {
+TEST_F(Outage, CostsReadersOnlyOneTimeout) {
   open_hanging();
   (void)read("/d/f0");
   const uint64_t sent = provider->total_calls();
   EXPECT_GE(sent, 1U);
   const int64_t took_ms = read_many_ms(200);
-  EXPECT_EQ(provider->total_calls(), sent) << "the breaker keeps calls away";
-  EXPECT_LT(took_ms, 200 * 20 / 2) << "none of them waits for the provider";
+  EXPECT_EQ(provider->total_calls(), sent) << "the breaker rejects further calls";
+  EXPECT_LT(took_ms, 200 * 20 / 2) << "no read waits for the provider";
   EXPECT_EQ(domain->provider().state(), BreakerState::open);
 }
 
-TEST_F(Outage, CostsAWriterOneDeadlineThenNothing) {
+TEST_F(Outage, CostsWritersOnlyOneTimeout) {
   open_hanging();
   EXPECT_TRUE(write("/d/f0", "data"));
   const uint64_t sent = provider->total_calls();
@@ -58,10 +58,9 @@ TEST_F(Outage, CostsAWriterOneDeadlineThenNothing) {
   EXPECT_LT(read_many_ms(100), 100 * 20 / 2);
 }
 
-// The bypass is short: one probe after the pause ends it, and the cache is in use again.
-TEST_F(Outage, EndsByAProbeWithinThePause) {
-  guarded.guard.first_pause_ms = 50;
-  guarded.guard.max_pause_ms = 50;
+TEST_F(Outage, EndsAfterASuccessfulProbe) {
+  outage_config.guard.first_pause_ms = 50;
+  outage_config.guard.max_pause_ms = 50;
   open_hanging();
   (void)read("/d/f0");
   ASSERT_EQ(domain->provider().state(), BreakerState::open);
@@ -81,50 +80,51 @@ TEST_F(Outage, EndsByAProbeWithinThePause) {
 
 class CaseA20Cached : public HookedFixture {};
 
-// Two hundred writers of one path whose backend does not answer: who reads or writes anything else is not delayed, who
-// cannot wait longer is told so, and none is left when the backend comes back.
-TEST_F(CaseA20Cached, BlockedWritersOfOnePathLeaveAllOtherPathsAlone) {
+// 200 writers of one path block on the backend. Other paths are not delayed, a writer with a short deadline fails, and
+// all writers finish once the backend responds.
+TEST_F(CaseA20Cached, BlockedWritersDoNotDelayOtherPaths) {
   put_in_backend("/hot/f", "old");
   put_in_backend("/cool/f", "data");
   EXPECT_EQ(read("/cool/f"), "data");
   const scripted::Gate gate;
-  const auto stand_still = gate.hook();
-  hooked->set_before([stand_still](std::string_view operation, PathView path) -> std::optional<Error> {
-    if (operation == "write" && path.text() == "/hot/f") stand_still(path.text());
+  const auto block = gate.hook();
+  hooked->set_before([block](std::string_view operation, PathView path) -> std::optional<Error> {
+    if (operation == "write" && path.text() == "/hot/f") block(path.text());
     return std::nullopt;
   });
   std::atomic<int> done{0};
-  std::atomic<int> refused{0};
+  std::atomic<int> rejected{0};
   std::vector<std::jthread> writers;
   for (int i = 0; i < 200; ++i) {
     writers.emplace_back([&] {
-      Context own;
-      own.deadline = Deadline::in_ms(20'000);
-      const auto written = cached->write(own, path_of("/hot/f"), "new", 0, WriteFlag::create);
-      (written ? done : refused).fetch_add(1);
+      Context writer_ctx;
+      writer_ctx.deadline = Deadline::in_ms(20'000);
+      const auto written = cached->write(writer_ctx, path_of("/hot/f"), "new", 0, WriteFlag::create);
+      (written ? done : rejected).fetch_add(1);
     });
   }
   ASSERT_TRUE(gate.wait_for_arrivals());
-  // Beside them, with little time of their own.
+  // Concurrent calls with shorter deadlines must succeed.
   for (int i = 0; i < 50; ++i) {
-    Context brief;
-    brief.deadline = Deadline::in_ms(5'000);
-    EXPECT_EQ(text_of(cached->read(brief, path_of("/cool/f"), 0, 0)), "data");
-    EXPECT_TRUE(cached->stat(brief, path_of("/cool/f")));
-    EXPECT_TRUE(cached->write(brief, path_of("/cool/g" + std::to_string(i)), "x", 0, WriteFlag::create));
-    EXPECT_EQ(text_of(cached->read(brief, path_of("/hot/f"), 0, 0)), "old") << "what is there is read all the same";
+    Context short_deadline;
+    short_deadline.deadline = Deadline::in_ms(5'000);
+    EXPECT_EQ(text_of(cached->read(short_deadline, path_of("/cool/f"), 0, 0)), "data");
+    EXPECT_TRUE(cached->stat(short_deadline, path_of("/cool/f")));
+    EXPECT_TRUE(cached->write(short_deadline, path_of("/cool/g" + std::to_string(i)), "x", 0, WriteFlag::create));
+    EXPECT_EQ(text_of(cached->read(short_deadline, path_of("/hot/f"), 0, 0)), "old")
+        << "the blocked path can still be read";
   }
   // One more writer that cannot wait.
-  Context hurried;
-  hurried.deadline = Deadline::in_ms(20);
-  const auto late = cached->write(hurried, path_of("/hot/f"), "late", 0, WriteFlag::create);
+  Context short_deadline;
+  short_deadline.deadline = Deadline::in_ms(20);
+  const auto late = cached->write(short_deadline, path_of("/hot/f"), "late", 0, WriteFlag::create);
   ASSERT_FALSE(late);
   EXPECT_TRUE(late.error().code == ErrorCode::timeout || late.error().code == ErrorCode::would_block)
       << late.error().text();
   EXPECT_EQ(done.load(), 0);
   gate.open();
   writers.clear();
-  EXPECT_EQ(done + refused, 200);
+  EXPECT_EQ(done + rejected, 200);
   EXPECT_GE(done.load(), 1);
   EXPECT_EQ(read("/hot/f"), "new");
 }

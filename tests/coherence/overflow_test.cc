@@ -1,4 +1,5 @@
-// Bounds reached: folding, a full retry queue, too many marks. It may only ever refuse more.
+// Behaviour at the limits of records, marks and the retry queue. Overflow may invalidate too much, but never too
+// little.
 #include <gtest/gtest.h>
 
 #include "tests/coherence/hooked_fixture.h"
@@ -8,7 +9,7 @@ namespace {
 
 class OverflowTest : public HookedFixture {
  protected:
-  // Files that are cached with old bytes, then changed while no erase works: their records are all that refuses them.
+  // Caches files and then changes them while deletes fail, so that only the records reject the old entries.
   void make_stale(int count) {
     for (int i = 0; i < count; ++i) put_in_backend(path(i), "old");
     for (int i = 0; i < count; ++i) EXPECT_EQ(read(path(i)), "old");
@@ -25,7 +26,7 @@ class OverflowTest : public HookedFixture {
   }
 };
 
-TEST_F(OverflowTest, PathRecordsFoldAndStillRefuse) {
+TEST_F(OverflowTest, FoldedPathRecordsStillInvalidate) {
   CoherenceConfig config;
   config.table.max_path_records = 50;
   config.retry_first_ms = 60'000;
@@ -39,7 +40,7 @@ TEST_F(OverflowTest, PathRecordsFoldAndStillRefuse) {
   expect_new(500);
 }
 
-TEST_F(OverflowTest, SubtreeRecordsFoldAndStillRefuse) {
+TEST_F(OverflowTest, FoldedSubtreeRecordsStillInvalidate) {
   CoherenceConfig config;
   config.table.max_subtree_records = 20;
   config.sweep_interval_ms = 0;
@@ -53,8 +54,8 @@ TEST_F(OverflowTest, SubtreeRecordsFoldAndStillRefuse) {
   for (int i = 0; i < 200; ++i) EXPECT_EQ(read(path(i)), "ERROR not_found") << i;
 }
 
-// What cannot fold (every path at its scope's root) starts a new epoch.
-TEST_F(OverflowTest, WhatCannotFoldStartsANewEpoch) {
+// Each path is the root of its scope, so no record can fold.
+TEST_F(OverflowTest, UnfoldableRecordsStartANewEpoch) {
   CoherenceConfig config;
   config.table.max_path_records = 10;
   config.retry_first_ms = 60'000;
@@ -87,7 +88,7 @@ TEST_F(OverflowTest, TooManyMarkedKeysStartANewEpoch) {
   expect_new(50);
 }
 
-TEST_F(OverflowTest, AFullRetryQueueKeepsTheRecords) {
+TEST_F(OverflowTest, FullRetryQueueKeepsTheRecords) {
   CoherenceConfig config;
   config.max_pending = 4;
   config.retry_first_ms = 1;

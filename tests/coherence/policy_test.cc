@@ -1,4 +1,4 @@
-// What the policy says of a path is what the cache does with it: classes, limits, admission of writes, shares.
+// The cache applies its policy: path classes, size limits, write admission and per-account memory shares.
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
@@ -8,21 +8,21 @@
 namespace ragfs {
 namespace {
 
-class PolicyOfTheCache : public HookedFixture {
+class CachePolicyTest : public HookedFixture {
  protected:
   void open_with(CachePolicyConfig policy) {
     CachedMountConfig mount;
     mount.policy = std::move(policy);
     open_hooked({}, mount, clock);
   }
-  // Whether a second read of the same needs the backend again.
-  bool keeps_file(std::string_view path) {
+  // True if a second read does not call the backend.
+  bool caches_file(std::string_view path) {
     (void)read(path);
     const uint64_t before = hooked->calls("read_file") + hooked->calls("read");
     (void)read(path);
     return hooked->calls("read_file") + hooked->calls("read") == before;
   }
-  bool keeps_listing(std::string_view path) {
+  bool caches_listing(std::string_view path) {
     (void)list(path);
     const uint64_t before = hooked->calls("read_dir");
     (void)list(path);
@@ -31,13 +31,13 @@ class PolicyOfTheCache : public HookedFixture {
   bool provider_holds(std::string_view path, ObjectKind kind) {
     const Path at = path_of(path);
     const auto identity = domain->backends().get(backend->traits().identity);
-    const auto got = provider->get(domain->tiers().key(CachePath(*identity, at), kind), Deadline::never());
-    return got && got->has_value();
+    const auto found = provider->get(domain->tiers().key(CachePath(*identity, at), kind), Deadline::never());
+    return found && found->has_value();
   }
   ManualClock clock;
 };
 
-TEST_F(PolicyOfTheCache, EveryClassIsKeptAsItSays) {
+TEST_F(CachePolicyTest, CachesOnlyTheCacheableClass) {
   open_with({.bypass_prefixes = {"/tmp"},
              .permission_dependent_prefixes = {"/private"},
              .negative_only_prefixes = {"/new"},
@@ -46,8 +46,8 @@ TEST_F(PolicyOfTheCache, EveryClassIsKeptAsItSays) {
   for (const char* directory : {"/tmp", "/private", "/new", "/hot", "/a"}) {
     put_in_backend(std::string(directory) + "/f", "data");
     const bool cacheable = directory == std::string("/hot") || directory == std::string("/a");
-    EXPECT_EQ(keeps_file(std::string(directory) + "/f"), cacheable) << directory;
-    EXPECT_EQ(keeps_listing(directory), cacheable) << directory;
+    EXPECT_EQ(caches_file(std::string(directory) + "/f"), cacheable) << directory;
+    EXPECT_EQ(caches_listing(directory), cacheable) << directory;
     EXPECT_TRUE(write(std::string(directory) + "/w", "new"));
     EXPECT_EQ(provider_holds(std::string(directory) + "/w", ObjectKind::file), cacheable) << directory;
     EXPECT_EQ(provider_holds(directory, ObjectKind::file), false);
@@ -55,17 +55,17 @@ TEST_F(PolicyOfTheCache, EveryClassIsKeptAsItSays) {
   }
 }
 
-TEST_F(PolicyOfTheCache, OnlyWhatIsNamedCacheableIs) {
+TEST_F(CachePolicyTest, CacheablePrefixesExcludeOtherPaths) {
   open_with({.cacheable_prefixes = {"/docs"}});
   put_in_backend("/docs/a/f", "1");
   put_in_backend("/other/f", "1");
-  EXPECT_TRUE(keeps_file("/docs/a/f"));
-  EXPECT_TRUE(keeps_listing("/docs/a"));
-  EXPECT_FALSE(keeps_file("/other/f"));
-  EXPECT_FALSE(keeps_listing("/"));
+  EXPECT_TRUE(caches_file("/docs/a/f"));
+  EXPECT_TRUE(caches_listing("/docs/a"));
+  EXPECT_FALSE(caches_file("/other/f"));
+  EXPECT_FALSE(caches_listing("/"));
 }
 
-TEST_F(PolicyOfTheCache, OfNegativeOnlyPathsAbsenceAloneIsRememberedUntilItsTimeOrACreation) {
+TEST_F(CachePolicyTest, NegativeOnlyPathsCacheOnlyNotFound) {
   open_with({.negative_only_prefixes = {"/new"}, .negative_ttl_ms = 1'000});
   put_in_backend("/new/there", "data");
   for (int i = 0; i < 3; ++i) EXPECT_EQ(read("/new/any.name"), "ERROR not_found");
@@ -73,15 +73,15 @@ TEST_F(PolicyOfTheCache, OfNegativeOnlyPathsAbsenceAloneIsRememberedUntilItsTime
   EXPECT_EQ(cached->count(CacheCounter::negative_hit), 2U);
   for (int i = 0; i < 3; ++i) EXPECT_EQ(read("/new/there"), "data");
   EXPECT_EQ(hooked->calls("read"), 4U);
-  // It ends by a creation of the path ...
+  // The negative entry is invalidated by creating the path.
   EXPECT_TRUE(write("/new/any.name", "x"));
   EXPECT_EQ(read("/new/any.name"), "x");
-  // ... of an ancestor by a rename onto it ...
+  // It is invalidated by a rename onto an ancestor.
   put_in_backend("/side/leaf", "renamed");
   EXPECT_EQ(read("/new/dir/leaf"), "ERROR not_found");
   ASSERT_TRUE(cached->rename(ctx, path_of("/side"), path_of("/new/dir")));
   EXPECT_EQ(read("/new/dir/leaf"), "renamed");
-  // ... with its time, which polling does not lengthen ...
+  // It expires, and hits do not extend its TTL.
   EXPECT_EQ(read("/new/late"), "ERROR not_found");
   put_in_backend("/new/late", "behind");
   for (int i = 0; i < 9; ++i) {
@@ -90,7 +90,7 @@ TEST_F(PolicyOfTheCache, OfNegativeOnlyPathsAbsenceAloneIsRememberedUntilItsTime
   }
   clock.advance_ms(100);
   EXPECT_EQ(read("/new/late"), "behind");
-  // ... and no other error is one.
+  // Other errors are not cached.
   fail_operation("read", ErrorCode::io);
   EXPECT_EQ(read("/new/err"), "ERROR io");
   hooked->set_before({});
@@ -98,7 +98,7 @@ TEST_F(PolicyOfTheCache, OfNegativeOnlyPathsAbsenceAloneIsRememberedUntilItsTime
   EXPECT_EQ(read("/new/err"), "here");
 }
 
-TEST_F(PolicyOfTheCache, ANegativeOnlyPathIsNotRememberedBesideItsCreation) {
+TEST_F(CachePolicyTest, ConcurrentCreationPreventsANegativeEntry) {
   open_with({.negative_only_prefixes = {"/new"}, .negative_ttl_ms = 1'000});
   put_in_backend("/new/other", "1");
   bool once = true;
@@ -108,46 +108,46 @@ TEST_F(PolicyOfTheCache, ANegativeOnlyPathIsNotRememberedBesideItsCreation) {
     }
     return std::nullopt;
   });
-  EXPECT_EQ(read("/new/f"), "ERROR not_found") << "it was asked for before";
+  EXPECT_EQ(read("/new/f"), "ERROR not_found") << "this read preceded the write";
   EXPECT_EQ(read("/new/f"), "made meanwhile");
 }
 
-TEST_F(PolicyOfTheCache, LimitsOfSizeHoldForFillsWritesAndListings) {
+TEST_F(CachePolicyTest, SizeLimitsApplyToFillsWritesAndListings) {
   open_with({.max_file_size_bytes = 10, .max_listing_bytes = 200});
   put_in_backend("/d/ten", std::string(10, 'x'));
   put_in_backend("/d/eleven", std::string(11, 'x'));
-  EXPECT_TRUE(keeps_file("/d/ten"));
-  EXPECT_FALSE(keeps_file("/d/eleven"));
+  EXPECT_TRUE(caches_file("/d/ten"));
+  EXPECT_FALSE(caches_file("/d/eleven"));
   EXPECT_TRUE(write("/d/w10", std::string(10, 'w')));
   EXPECT_TRUE(write("/d/w11", std::string(11, 'w')));
   EXPECT_TRUE(provider_holds("/d/w10", ObjectKind::file));
   EXPECT_FALSE(provider_holds("/d/w11", ObjectKind::file));
-  // What grows over the limit leaves nothing of its former self.
+  // A write over the limit deletes the old entry.
   EXPECT_TRUE(write("/d/w10", std::string(11, 'W')));
   EXPECT_FALSE(provider_holds("/d/w10", ObjectKind::file));
   EXPECT_EQ(read("/d/w10"), std::string(11, 'W'));
   put_in_backend("/one/f", "1");
-  EXPECT_TRUE(keeps_listing("/one"));
+  EXPECT_TRUE(caches_listing("/one"));
   for (int i = 0; i < 20; ++i) put_in_backend(fmt::format("/many/some-longer-name-{}", i), "1");
-  EXPECT_FALSE(keeps_listing("/many"));
+  EXPECT_FALSE(caches_listing("/many"));
 }
 
-TEST_F(PolicyOfTheCache, WritesOfWhatNobodyReadAreNotAdmitted) {
+TEST_F(CachePolicyTest, WritesOfUnreadFilesAreNotAdmitted) {
   open_with({.write_admission = WriteAdmission::read_before});
   EXPECT_TRUE(mkdir("/d"));
   for (int i = 0; i < 50; ++i) EXPECT_TRUE(write(fmt::format("/d/import{}", i), "new"));
   for (int i = 0; i < 50; ++i) EXPECT_FALSE(provider_holds(fmt::format("/d/import{}", i), ObjectKind::file));
   EXPECT_TRUE(write("/d/.abstract.md", "short"));
-  EXPECT_TRUE(provider_holds("/d/.abstract.md", ObjectKind::file)) << "preferred names are";
-  // Once it was read, its writes go through.
+  EXPECT_TRUE(provider_holds("/d/.abstract.md", ObjectKind::file)) << "preferred names are always admitted";
+  // After a read, writes of the file are admitted.
   EXPECT_EQ(read("/d/import1"), "new");
   EXPECT_TRUE(write("/d/import1", "newer"));
   EXPECT_TRUE(provider_holds("/d/import1", ObjectKind::file));
   EXPECT_EQ(read("/d/import1"), "newer");
 }
 
-// What is cached from another run, or was filled by a neighbour, is not known as read here: then the write erases it.
-TEST_F(PolicyOfTheCache, AWriteThatIsNotAdmittedLeavesNoOlderValue) {
+// This mount has not read the file, because another one filled it. The write must still delete the entry.
+TEST_F(CachePolicyTest, UnadmittedWriteDeletesTheOldEntry) {
   open_with({.write_admission = WriteAdmission::read_before});
   CachedMountConfig neighbour;
   neighbour.mount_path = "/second";
@@ -160,9 +160,9 @@ TEST_F(PolicyOfTheCache, AWriteThatIsNotAdmittedLeavesNoOlderValue) {
   EXPECT_EQ(read("/d/f"), "new");
 }
 
-// One account's import and scan, however often it reads, beside the working set of another one.
-TEST(ShareOfAnAccount, OneImportOrScanCannotEvictEverybody) {
-  const auto kept_by_the_other = [](uint32_t share_percent) {
+// One account imports and rereads many files. Another account's working set must stay cached.
+TEST(AccountShare, ImportDoesNotEvictOtherAccounts) {
+  const auto hit_rate_of_other_account = [](uint32_t share_percent) {
     auto backend = std::shared_ptr<FileSystem>(MemFileSystem::open({}).value());
     auto provider = std::shared_ptr<CacheProvider>(
         EmbeddedProvider::create({.dram_bytes = 4 << 20, .account_share_percent = share_percent}).value());
@@ -170,11 +170,11 @@ TEST(ShareOfAnAccount, OneImportOrScanCannotEvictEverybody) {
     CachedFileSystem cached(backend, domain, {});
     const Context ctx;
     const auto path = [](const char* account, int i) { return path_of(fmt::format("/{}/f{}", account, i)); };
-    constexpr int kSet = 1'000;
+    constexpr int kWorkingSet = 1'000;
     EXPECT_TRUE(backend->mkdir(ctx, path_of("/quiet"), kDefaultDirMode));
     EXPECT_TRUE(backend->mkdir(ctx, path_of("/loud"), kDefaultDirMode));
     const std::string data(1'000, 'd');
-    for (int i = 0; i < kSet; ++i) {
+    for (int i = 0; i < kWorkingSet; ++i) {
       EXPECT_TRUE(cached.write(ctx, path("quiet", i), data, 0, WriteFlag::create));
       EXPECT_TRUE(cached.read(ctx, path("quiet", i), 0, 0));
     }
@@ -183,11 +183,11 @@ TEST(ShareOfAnAccount, OneImportOrScanCannotEvictEverybody) {
       for (int times = 0; times < 3; ++times) EXPECT_TRUE(cached.read(ctx, path("loud", i), 0, 0));
     }
     const uint64_t before = cached.count(CacheCounter::file_hit);
-    for (int i = 0; i < kSet; ++i) EXPECT_TRUE(cached.read(ctx, path("quiet", i), 0, 0));
-    return static_cast<double>(cached.count(CacheCounter::file_hit) - before) / kSet;
+    for (int i = 0; i < kWorkingSet; ++i) EXPECT_TRUE(cached.read(ctx, path("quiet", i), 0, 0));
+    return static_cast<double>(cached.count(CacheCounter::file_hit) - before) / kWorkingSet;
   };
-  EXPECT_GE(kept_by_the_other(50), 0.95);
-  EXPECT_LT(kept_by_the_other(100), 0.5) << "without a share the test would show nothing";
+  EXPECT_GE(hit_rate_of_other_account(50), 0.95);
+  EXPECT_LT(hit_rate_of_other_account(100), 0.5) << "without a limit, the working set is evicted";
 }
 
 }  // namespace

@@ -1,4 +1,4 @@
-// Reading ahead: what is an occasion for it, what is read then, what is not, and that it leaves nothing stale.
+// Prefetching: its triggers, limits and counters, and its coherence with mutations.
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
@@ -24,8 +24,8 @@ class Prefetch : public HookedFixture {
     HookedFixture::TearDown();
   }
 
-  // Without hot keys: every miss would be an occasion. /r with three directories of an abstract, an overview and a
-  // page.
+  // Creates /r with three subdirectories, each with an abstract, an overview and a page. Hot keys are off, because they
+  // would make every miss a trigger.
   void begin(CoherenceConfig config, CachedMountConfig mount, PrefetchConfig prefetch = {},
              uint64_t busy_reads_per_second = 0) {
     prefetch.enabled = true;
@@ -35,15 +35,15 @@ class Prefetch : public HookedFixture {
     config.guard.operation_timeout_ms = 5'000;
     open_hooked(std::move(config), std::move(mount), clock);
     for (const char* name : {"a", "b", "c"}) make_directory(fmt::format("/r/{}", name));
-    watch();
+    log_backend_reads();
   }
   void make_directory(const std::string& path) {
     put_in_backend(path + "/.abstract.md", "abstract of " + path);
     put_in_backend(path + "/.overview.md", "overview of " + path);
     put_in_backend(path + "/page.md", "page of " + path);
   }
-  // Notes every read of the backend, in order.
-  void watch() {
+  // Logs every backend read in `reads`.
+  void log_backend_reads() {
     hooked->set_before([this](std::string_view operation, PathView path) {
       if (operation == "read_file" || operation == "read_dir" || operation == "read") {
         MutexLock lock(mutex);
@@ -51,9 +51,9 @@ class Prefetch : public HookedFixture {
       }
       return std::optional<Error>();
     });
-    forget();
+    clear_log();
   }
-  void forget() {
+  void clear_log() {
     MutexLock lock(mutex);
     reads.clear();
   }
@@ -75,9 +75,9 @@ class Prefetch : public HookedFixture {
   std::vector<std::string> reads;
 };
 
-// --- the occasions ---
+// --- Triggers ---
 
-TEST_F(Prefetch, AListingReadsTheAbstractsAtOnceAndTheRestLater) {
+TEST_F(Prefetch, ListingPrefetchesAbstractsFirst) {
   begin({}, {}, {.concurrency = 1});
   EXPECT_EQ(list("/r"), "a b c");
   ASSERT_TRUE(idle());
@@ -87,27 +87,27 @@ TEST_F(Prefetch, AListingReadsTheAbstractsAtOnceAndTheRestLater) {
                                       "read_file /r/b/.overview.md", "read_dir /r/b", "read_file /r/c/.overview.md",
                                       "read_dir /r/c"}));
   EXPECT_EQ(count(CacheCounter::prefetch_filled), 9U);
-  forget();
+  clear_log();
   for (const char* name : {"a", "b", "c"}) {
     EXPECT_EQ(read(fmt::format("/r/{}/.abstract.md", name)), fmt::format("abstract of /r/{}", name));
     EXPECT_EQ(list(fmt::format("/r/{}", name)), ".abstract.md .overview.md page.md");
   }
-  EXPECT_TRUE(backend_reads().empty()) << "all of it was there";
+  EXPECT_TRUE(backend_reads().empty()) << "everything was prefetched";
   EXPECT_EQ(count(CacheCounter::prefetch_hit), 6U);
   EXPECT_EQ(read("/r/a/.abstract.md"), "abstract of /r/a");
-  EXPECT_EQ(count(CacheCounter::prefetch_hit), 6U) << "the second reader is served by the cache, not by reading ahead";
+  EXPECT_EQ(count(CacheCounter::prefetch_hit), 6U) << "only the first read counts as a prefetch hit";
 }
 
-TEST_F(Prefetch, TwoFilesInARowReadThoseThatFollow) {
+TEST_F(Prefetch, SequentialReadsPrefetchTheFollowingFiles) {
   for (int i = 0; i < 60; ++i) put_in_backend(fmt::format("/s/p{:02}.md", i), fmt::format("{}", i));
   EXPECT_EQ(read("/s/p00.md"), "0");
   ASSERT_TRUE(idle());
-  EXPECT_EQ(triggered(), 0U) << "one read says nothing";
+  EXPECT_EQ(triggered(), 0U) << "one read is not a sequence";
   EXPECT_EQ(read("/s/p01.md"), "1");
   ASSERT_TRUE(idle());
   EXPECT_EQ(triggered(), 1U);
   EXPECT_EQ(reads_with("read_file"), 2U + 16U);
-  // Half of them asked for: the next ones follow, so that a reader who goes on never waits.
+  // Reading half of the prefetched files triggers the next ones, so a sequential reader never misses.
   for (int i = 2; i < 60; ++i) {
     EXPECT_EQ(read(fmt::format("/s/p{:02}.md", i)), fmt::format("{}", i));
     ASSERT_TRUE(idle());
@@ -117,25 +117,25 @@ TEST_F(Prefetch, TwoFilesInARowReadThoseThatFollow) {
   EXPECT_EQ(reads_with("read_file"), 60U) << "nothing is read twice";
 }
 
-TEST_F(Prefetch, TwoFilesThatDoNotFollowEachOtherReadNothing) {
+TEST_F(Prefetch, RandomReadsPrefetchNoFiles) {
   for (int i = 0; i < 9; ++i) put_in_backend(fmt::format("/s/p{}.md", i), "page");
   for (const char* path : {"/s/p0.md", "/s/p5.md", "/s/p3.md", "/s/p1.md"}) {
     EXPECT_EQ(read(path), "page");
-    ASSERT_TRUE(idle());  // or the next one asks for the listing as well
+    ASSERT_TRUE(idle());  // otherwise the next task would also fetch the listing
   }
-  EXPECT_EQ(count(CacheCounter::prefetch_filled), 1U) << "the listing that told so";
+  EXPECT_EQ(count(CacheCounter::prefetch_filled), 1U) << "only the listing was prefetched";
   EXPECT_EQ(reads_with("read_file"), 4U);
 }
 
-TEST_F(Prefetch, AHitOnAnOverviewReadsWhatItNamesInItsOrder) {
+TEST_F(Prefetch, OverviewHitPrefetchesTheNamedFilesInOrder) {
   begin({}, {}, {.concurrency = 1});
   put_in_backend("/o/.overview.md", "Begin with [setup](setup.md), then guide.md and the tutorial/ pages. Not a.md2.");
   for (const char* name : {"a.md", "guide.md", "other.md", "setup.md"}) put_in_backend(fmt::format("/o/{}", name), "x");
   put_in_backend("/o/tutorial/.overview.md", "x");
   EXPECT_NE(read("/o/.overview.md"), "");
   ASSERT_TRUE(idle());
-  EXPECT_EQ(triggered(), 0U) << "a miss is no hit";
-  forget();
+  EXPECT_EQ(triggered(), 0U) << "a miss of an overview is not a trigger";
+  clear_log();
   EXPECT_NE(read("/o/.overview.md"), "");
   ASSERT_TRUE(idle());
   EXPECT_EQ(backend_reads(), (std::vector<std::string>{"read_dir /o", "read_file /o/setup.md", "read_file /o/guide.md",
@@ -153,9 +153,9 @@ TEST_F(Prefetch, EnteringAScopeReadsItsHotKeys) {
   for (int i = 0; i < 3; ++i) (void)read("/acct/resources/docs/hot.md");
   for (int i = 0; i < 2; ++i) (void)read("/acct/resources/docs/warm.md");
   ASSERT_TRUE(idle());
-  ASSERT_TRUE(cached->invalidate(ctx, path_of("/")));  // what is hot is known; nothing is cached
+  ASSERT_TRUE(cached->invalidate(ctx, path_of("/")));  // empties the cache but keeps the hot keys
   clock.advance_ms(2'001);
-  forget();
+  clear_log();
   (void)read("/acct/resources/other/door.md");
   ASSERT_TRUE(idle());
   EXPECT_EQ(reads_with("docs"), 0U) << "another scope";
@@ -166,9 +166,9 @@ TEST_F(Prefetch, EnteringAScopeReadsItsHotKeys) {
   EXPECT_EQ(reads_with("docs/cold.md"), 0U);
 }
 
-// --- bounds ---
+// --- Limits ---
 
-TEST_F(Prefetch, OneOccasionReadsSoManyObjectsAndTheNextOneGoesOn) {
+TEST_F(Prefetch, EachTriggerReadsAtMostMaxObjects) {
   begin({}, {}, {.max_objects = 4});
   for (int i = 0; i < 10; ++i) put_in_backend(fmt::format("/many/d{}/.abstract.md", i), "x");
   (void)list("/many");
@@ -176,7 +176,7 @@ TEST_F(Prefetch, OneOccasionReadsSoManyObjectsAndTheNextOneGoesOn) {
   EXPECT_EQ(reads_with(".abstract.md"), 4U);
   (void)list("/many");
   ASSERT_TRUE(idle());
-  EXPECT_EQ(reads_with(".abstract.md"), 4U) << "too soon";
+  EXPECT_EQ(reads_with(".abstract.md"), 4U) << "still in the cooldown";
   EXPECT_EQ(count(CacheCounter::prefetch_cooldown), 1U);
   clock.advance_ms(2'001);
   (void)list("/many");
@@ -185,50 +185,50 @@ TEST_F(Prefetch, OneOccasionReadsSoManyObjectsAndTheNextOneGoesOn) {
   EXPECT_EQ(triggered(), 2U);
 }
 
-TEST_F(Prefetch, OneGetManyFindsWhatIsAbsent) {
+TEST_F(Prefetch, LooksUpCandidatesWithOneGetManyPerTask) {
   ProviderCapabilities capabilities = ScriptedProvider::all_capabilities();
   capabilities.zero_copy = false;
   provider->set_capabilities(capabilities);
   for (const char* name : {"a", "b", "c"}) (void)read(fmt::format("/r/{}/.abstract.md", name));
-  const auto held = PausePoints::arm("prefetch.looked_up", 2);
+  const auto paused = PausePoints::arm("prefetch.looked_up", 2);
   (void)list("/r");
-  ASSERT_TRUE(held->wait_for_arrival());
+  ASSERT_TRUE(paused->wait_for_arrival());
   EXPECT_LE(provider->calls(Op::get_many), 2U) << "one for the abstracts, one for the rest";
-  held->release();
+  paused->release();
   ASSERT_TRUE(idle());
   EXPECT_EQ(provider->calls(Op::get_many), 2U);
-  EXPECT_EQ(reads_with(".abstract.md"), 3U) << "those of the readers: what is there is not read again";
+  EXPECT_EQ(reads_with(".abstract.md"), 3U) << "cached abstracts are not read again";
 }
 
-TEST_F(Prefetch, TheBytesOfASecondAreABound) {
+TEST_F(Prefetch, RespectsTheByteBudget) {
   begin({}, {}, {.concurrency = 1, .bytes_per_second = 4'096});
   for (const char* name : {"a", "b", "c"})
     put_in_backend(fmt::format("/r/{}/.abstract.md", name), std::string(3'000, 'x'));
   (void)list("/r");
   ASSERT_TRUE(idle());
-  EXPECT_EQ(reads_with(".abstract.md"), 2U) << "the second one overdraws";
+  EXPECT_EQ(reads_with(".abstract.md"), 2U) << "the second read exhausts the budget";
   EXPECT_EQ(reads_with(".overview.md"), 0U);
-  EXPECT_EQ(count(CacheCounter::prefetch_dropped), 2U) << "the rest of the abstracts, and what had low priority";
+  EXPECT_EQ(count(CacheCounter::prefetch_dropped), 2U) << "the last abstract and the low-priority task";
 }
 
-TEST_F(Prefetch, WhenTheQueueIsFullTheTasksOfLowPriorityGoFirst) {
+TEST_F(Prefetch, FullQueueDropsLowPriorityTasks) {
   begin({}, {}, {.concurrency = 1, .max_queued = 3});
   for (int d = 0; d < 4; ++d) make_directory(fmt::format("/q{}/sub", d));
-  const auto held = PausePoints::arm("prefetch.before_read");
+  const auto paused = PausePoints::arm("prefetch.before_read");
   for (int d = 0; d < 4; ++d) {
     (void)list(fmt::format("/q{}", d));
     if (d == 0) {
-      ASSERT_TRUE(held->wait_for_arrival());
+      ASSERT_TRUE(paused->wait_for_arrival());
     }
   }
-  held->release();
+  paused->release();
   ASSERT_TRUE(idle());
-  EXPECT_EQ(reads_with("/sub/.abstract.md"), 4U) << "all that is wanted at once";
+  EXPECT_EQ(reads_with("/sub/.abstract.md"), 4U) << "all high-priority tasks ran";
   EXPECT_EQ(reads_with("/sub/.overview.md"), 0U);
   EXPECT_EQ(count(CacheCounter::prefetch_dropped), 4U);
 }
 
-// --- what is no occasion ---
+// --- Accesses that must not trigger a prefetch ---
 
 struct NoPrefetchCase {
   std::string name;
@@ -240,8 +240,8 @@ class NoPrefetch : public Prefetch, public ::testing::WithParamInterface<NoPrefe
   void SetUp() override {}
 };
 
-// The class of the directory itself, and of directories in one that may be read ahead.
-TEST_P(NoPrefetch, OfAClassThatForbidsItNothingIsReadAhead) {
+// The excluded directory neither triggers prefetches nor is prefetched from its parent.
+TEST_P(NoPrefetch, ExcludedPathsAreNotPrefetched) {
   CachedMountConfig mount;
   mount.policy = GetParam().policy;
   begin({}, mount);
@@ -253,7 +253,7 @@ TEST_P(NoPrefetch, OfAClassThatForbidsItNothingIsReadAhead) {
   for (int i = 0; i < 2; ++i) (void)read("/r/sensitive/inside/.overview.md");
   ASSERT_TRUE(idle());
   EXPECT_EQ(triggered(), 0U);
-  forget();
+  clear_log();
   (void)list("/r");
   ASSERT_TRUE(idle());
   EXPECT_EQ(reads_with("sensitive"), 0U);
@@ -272,10 +272,10 @@ INSTANTIATE_TEST_SUITE_P(
                                      {.negative_only_prefixes = {"/r/sensitive"}, .negative_ttl_ms = 1'000}}),
     [](const auto& info) { return info.param.name; });
 
-TEST_F(Prefetch, CallersPastTheCacheWalksAndBatchesAreNoOccasion) {
-  Context past;
-  past.bypass_cache = true;
-  (void)cached->read_dir(past, path_of("/r"));
+TEST_F(Prefetch, BypassedReadsWalksAndBatchesDoNotTrigger) {
+  Context bypass;
+  bypass.bypass_cache = true;
+  (void)cached->read_dir(bypass, path_of("/r"));
   (void)cached->read_internal_dir(ctx, path_of("/r"));
   ASSERT_TRUE(cached->tree(ctx, path_of("/r"), {}));
   ASSERT_TRUE(cached->glob(ctx, path_of("/r"), "**/*.md", {}));
@@ -285,7 +285,7 @@ TEST_F(Prefetch, CallersPastTheCacheWalksAndBatchesAreNoOccasion) {
   EXPECT_EQ(triggered(), 0U);
 }
 
-TEST_F(Prefetch, LockAndControlFilesAreNeverReadAhead) {
+TEST_F(Prefetch, SkipsLockAndControlFiles) {
   for (const char* name : {"p1.md", "p2.md", "p3.lock", "size", "p4.md"})
     put_in_backend(fmt::format("/s/{}", name), "x");
   (void)read("/s/p1.md");
@@ -295,7 +295,7 @@ TEST_F(Prefetch, LockAndControlFilesAreNeverReadAhead) {
   EXPECT_EQ(reads_with("lock") + reads_with("size"), 0U);
 }
 
-TEST_F(Prefetch, WithTheCacheOffOrTheProviderDownNothingIsReadAhead) {
+TEST_F(Prefetch, StopsIfTheCacheIsOffOrTheProviderIsDown) {
   cached->set_enabled(false);
   (void)list("/r");
   ASSERT_TRUE(idle());
@@ -306,10 +306,10 @@ TEST_F(Prefetch, WithTheCacheOffOrTheProviderDownNothingIsReadAhead) {
   ASSERT_NE(domain->provider().state(), BreakerState::closed);
   (void)list("/r");
   ASSERT_TRUE(idle());
-  EXPECT_EQ(triggered(), 0U) << "what would be read could not be kept";
+  EXPECT_EQ(triggered(), 0U) << "prefetched entries could not be stored";
 }
 
-TEST_F(Prefetch, IsOffUnlessItIsAskedFor) {
+TEST_F(Prefetch, IsOffByDefault) {
   open_hooked({}, {});
   EXPECT_EQ(domain->prefetch_executor(), nullptr);
   make_directory("/r/a");
@@ -318,28 +318,29 @@ TEST_F(Prefetch, IsOffUnlessItIsAskedFor) {
   EXPECT_EQ(triggered(), 0U);
 }
 
-// --- what is counted ---
+// --- Counters ---
 
-TEST_F(Prefetch, WhatGoesBeforeAnyoneAskedIsWaste) {
+TEST_F(Prefetch, CountsUnreadEntriesAsWaste) {
   (void)list("/r");
   ASSERT_TRUE(idle());
   EXPECT_EQ(count(CacheCounter::prefetch_filled), 9U);
-  ASSERT_TRUE(write("/r/a/.abstract.md", "new"));  // and the listing of /r/a shows another size
+  ASSERT_TRUE(write("/r/a/.abstract.md", "new"));  // also invalidates the listing of /r/a
   EXPECT_EQ(count(CacheCounter::prefetch_waste), 2U);
   EXPECT_EQ(read("/r/a/.abstract.md"), "new");
-  EXPECT_EQ(count(CacheCounter::prefetch_hit), 0U) << "that is what was written";
+  EXPECT_EQ(count(CacheCounter::prefetch_hit), 0U) << "the hit came from the write";
   ASSERT_TRUE(cached->remove_all(ctx, path_of("/r/b")));
   EXPECT_EQ(read("/r/b/.abstract.md"), "ERROR not_found");
-  EXPECT_EQ(count(CacheCounter::prefetch_waste), 3U) << "found out by the reader";
+  EXPECT_EQ(count(CacheCounter::prefetch_waste), 3U) << "the miss detects the waste";
   clock.advance_ms(601'000);
   (void)list("/r");
   ASSERT_TRUE(idle());
-  EXPECT_EQ(count(CacheCounter::prefetch_hit) + count(CacheCounter::prefetch_waste), 9U) << "the others are old";
+  EXPECT_EQ(count(CacheCounter::prefetch_hit) + count(CacheCounter::prefetch_waste), 9U)
+      << "the unread entries have timed out";
 }
 
-TEST_F(Prefetch, WhatNobodyEverAsksForIsGivenUp) {
-  const auto look_around = [&](bool reads) {
-    forget();
+TEST_F(Prefetch, SuspendsUnusedPredictions) {
+  const auto browse = [&](bool reads) {
+    clear_log();
     for (int i = 0; i < 200; ++i) {
       clock.advance_ms(2'001);
       (void)list("/r");
@@ -351,15 +352,15 @@ TEST_F(Prefetch, WhatNobodyEverAsksForIsGivenUp) {
       }
     }
   };
-  look_around(true);
+  browse(true);
   EXPECT_GT(reads_with(".abstract.md"), 500U);
   EXPECT_EQ(count(CacheCounter::file_miss), 0U);
-  for (int i = 0; i < 4; ++i) look_around(false);
-  EXPECT_LT(reads_with(".abstract.md"), 60U) << "but for trials";
+  for (int i = 0; i < 4; ++i) browse(false);
+  EXPECT_LT(reads_with(".abstract.md"), 60U) << "only trials remain";
   EXPECT_GT(count(CacheCounter::prefetch_low_yield), 100U);
 }
 
-TEST_F(Prefetch, AFailedReadIsCountedAndNoReadersBusiness) {
+TEST_F(Prefetch, FailureIsCountedAndDoesNotAffectReaders) {
   hooked->set_before([](std::string_view operation, PathView path) {
     const bool fails = operation == "read_file" && path.text() == "/r/b/.abstract.md";
     return fails ? std::optional(Error{ErrorCode::io, "disk"}) : std::nullopt;
@@ -371,69 +372,69 @@ TEST_F(Prefetch, AFailedReadIsCountedAndNoReadersBusiness) {
   EXPECT_EQ(read("/r/c/.abstract.md"), "abstract of /r/c");
 }
 
-TEST_F(Prefetch, ReadingAheadCountsNoHitAndNoMissOfReaders) {
+TEST_F(Prefetch, DoesNotCountAsHitOrMiss) {
   (void)list("/r");
   ASSERT_TRUE(idle());
   EXPECT_EQ(count(CacheCounter::file_hit) + count(CacheCounter::file_miss), 0U);
   EXPECT_EQ(count(CacheCounter::directory_miss), 1U);
 }
 
-// --- coherence ---
+// --- Coherence ---
 
-TEST_F(Prefetch, AReaderJoinsTheReadAheadThatRuns) {
-  begin({}, {}, {.concurrency = 1});  // what is held is the first one: the abstract of /r/a
-  const auto held = PausePoints::arm("fill.after_backend_read");
+TEST_F(Prefetch, ReaderJoinsARunningPrefetch) {
+  begin({}, {}, {.concurrency = 1});  // the first prefetch, /r/a/.abstract.md, is paused
+  const auto paused = PausePoints::arm("fill.after_backend_read");
   (void)list("/r");
-  ASSERT_TRUE(held->wait_for_arrival());
+  ASSERT_TRUE(paused->wait_for_arrival());
   std::string seen;
   std::jthread reader([&] { seen = read("/r/a/.abstract.md"); });
-  const Deadline longest = Deadline::in_ms(20'000);
-  while (domain->fills().file_flights().counts().followers.load() == 0 && !longest.expired()) std::this_thread::yield();
+  const Deadline deadline = Deadline::in_ms(20'000);
+  while (domain->fills().file_flights().counts().followers.load() == 0 && !deadline.expired())
+    std::this_thread::yield();
   EXPECT_EQ(domain->fills().file_flights().counts().followers.load(), 1U);
-  held->release();
+  paused->release();
   reader.join();
   ASSERT_TRUE(idle());
   EXPECT_EQ(seen, "abstract of /r/a");
   EXPECT_EQ(reads_with("/r/a/.abstract.md"), 1U);
 }
 
-// As a reader's fill: what was read before the mutation is not served after it.
-TEST_F(Prefetch, AMutationBetweenTheReadAheadAndItsPutWins) {
-  struct Story {
+TEST_F(Prefetch, MutationBeforeThePutInvalidatesThePrefetch) {
+  struct Scenario {
     const char* name;
     std::function<bool()> mutation;
     std::string expected;
   };
-  const std::vector<Story> stories = {
+  const std::vector<Scenario> scenarios = {
       {"write", [&] { return write("/r/a/.abstract.md", "new"); }, "new"},
       {"remove", [&] { return cached->remove(ctx, path_of("/r/a/.abstract.md")).has_value(); }, "ERROR not_found"},
       {"directory removed", [&] { return cached->remove_all(ctx, path_of("/r/a")).has_value(); }, "ERROR not_found"},
       {"directory renamed", [&] { return cached->rename(ctx, path_of("/r/a"), path_of("/r/z")).has_value(); },
        "ERROR not_found"},
-      {"another in its place",
+      {"directory replaced",
        [&] {
          return cached->rename(ctx, path_of("/r/a"), path_of("/r/z")).has_value() &&
                 cached->rename(ctx, path_of("/r/b"), path_of("/r/a")).has_value();
        },
        "abstract of /r/b"}};
   for (const char* point : {"fill.after_backend_read", "fill.before_put"}) {
-    for (const Story& story : stories) {
-      SCOPED_TRACE(fmt::format("{} at {}", story.name, point));
+    for (const Scenario& scenario : scenarios) {
+      SCOPED_TRACE(fmt::format("{} at {}", scenario.name, point));
       begin({}, {}, {.concurrency = 1});
       (void)list("/r");  // the abstract of /r/a is the first that is read
       ASSERT_TRUE(idle());
       ASSERT_TRUE(cached->invalidate(ctx, path_of("/r/a/.abstract.md")));
-      (void)list("/r");  // too soon for another occasion; from here on a hit
+      (void)list("/r");  // refills the listing during the cooldown
       ASSERT_EQ(triggered(), 1U);
       clock.advance_ms(2'001);
-      const auto held = PausePoints::arm(point);
+      const auto paused = PausePoints::arm(point);
       (void)cached->read_dir(ctx, path_of("/r"));
-      ASSERT_TRUE(held->wait_for_arrival());
-      ASSERT_TRUE(story.mutation());
-      EXPECT_EQ(read("/r/a/.abstract.md"), story.expected);
-      held->release();
+      ASSERT_TRUE(paused->wait_for_arrival());
+      ASSERT_TRUE(scenario.mutation());
+      EXPECT_EQ(read("/r/a/.abstract.md"), scenario.expected);
+      paused->release();
       ASSERT_TRUE(idle());
-      EXPECT_EQ(read("/r/a/.abstract.md"), story.expected);
+      EXPECT_EQ(read("/r/a/.abstract.md"), scenario.expected);
       PausePoints::clear();
     }
   }
@@ -447,7 +448,7 @@ TEST_F(Prefetch, FillsTheNearTierToo) {
   provider->set_capabilities(capabilities);
   CoherenceConfig config;
   config.prefetch.enabled = true;
-  // What another process, or this one before, left in the provider, and what nobody read yet.
+  // One abstract is in the provider but not in the near cache; the others are not cached.
   open_over(config, {}, clock);
   (void)read("/r/a/.abstract.md");
   domain->near()->clear();
@@ -458,44 +459,44 @@ TEST_F(Prefetch, FillsTheNearTierToo) {
     EXPECT_EQ(read(fmt::format("/r/{}/.abstract.md", name)), fmt::format("abstract of /r/{}", name));
   }
   EXPECT_EQ(provider->total_calls(), 0U);
-  EXPECT_EQ(count(CacheCounter::prefetch_hit), 3U) << "the copy of what the provider had counts as well";
+  EXPECT_EQ(count(CacheCounter::prefetch_hit), 3U) << "a copy to the near cache counts as a prefetch";
 }
 
-TEST_F(Prefetch, ANearCopyIsOvertakenByAMutationAsAReadersIs) {
+TEST_F(Prefetch, MutationInvalidatesAPrefetchedNearCopy) {
   near = EmbeddedProvider::create({.dram_bytes = uint64_t{4} << 20}).value();
   begin({}, {}, {.concurrency = 1});
   (void)read("/r/a/.abstract.md");
   domain->near()->clear();
-  const auto held = PausePoints::arm("lookup_many.after_get");
+  const auto paused = PausePoints::arm("lookup_many.after_get");
   (void)list("/r");
-  ASSERT_TRUE(held->wait_for_arrival());
+  ASSERT_TRUE(paused->wait_for_arrival());
   ASSERT_TRUE(write("/r/a/.abstract.md", "new"));
-  held->release();
+  paused->release();
   ASSERT_TRUE(idle());
   EXPECT_EQ(read("/r/a/.abstract.md"), "new");
 }
 
-// --- the end ---
+// --- Shutdown and throttling ---
 
-TEST_F(Prefetch, ClosingWaitsForItWithinABound) {
-  const auto held = PausePoints::arm("fill.after_backend_read");
+TEST_F(Prefetch, StopWaitsUntilItsDeadline) {
+  const auto paused = PausePoints::arm("fill.after_backend_read");
   (void)list("/r");
-  ASSERT_TRUE(held->wait_for_arrival());
+  ASSERT_TRUE(paused->wait_for_arrival());
   const int64_t began_ns = Clock::system().monotonic_ns();
   EXPECT_FALSE(cached->stop_prefetch(Deadline::in_ms(50)));
   EXPECT_LT(Clock::system().monotonic_ns() - began_ns, 5'000'000'000);
-  held->release();
+  paused->release();
   EXPECT_TRUE(cached->stop_prefetch(Deadline::in_ms(20'000)));
-  forget();
+  clear_log();
   clock.advance_ms(10'000);
   (void)list("/r");
   ASSERT_TRUE(idle());
-  EXPECT_EQ(reads_with(".abstract.md"), 0U) << "nothing begins any more";
-  EXPECT_EQ(list("/r"), "a b c") << "readers go on";
+  EXPECT_EQ(reads_with(".abstract.md"), 0U) << "no task starts after the stop";
+  EXPECT_EQ(list("/r"), "a b c") << "reads still work";
 }
 
-// One read in a window of 5 ms is more than one in a second.
-TEST_F(Prefetch, ReadersWhoAskWithoutAPauseAreNotAnOccasion) {
+// The limit is one read per second, so a single read in a 5 ms window exceeds it.
+TEST_F(Prefetch, IsThrottledAtAHighReadRate) {
   begin({}, {}, {}, 1);
   const auto list = [&] { ASSERT_TRUE(cached->read_dir(ctx, PathView::from_normal("/r"))); };
   list();
@@ -505,7 +506,7 @@ TEST_F(Prefetch, ReadersWhoAskWithoutAPauseAreNotAnOccasion) {
     list();
   }
   EXPECT_GT(count(CacheCounter::prefetch_throttled), 0U);
-  // A pause, and the next one who asks is an occasion again.
+  // After a pause, reads trigger prefetches again.
   while (domain->prefetch_executor()->busy() && !until.expired()) std::this_thread::yield();
   EXPECT_FALSE(domain->prefetch_executor()->busy());
   const auto filled = [&] { return count(CacheCounter::prefetch_filled); };

@@ -1,7 +1,8 @@
-// The property on the real code: threads mutate and read through the cache over a provider and a backend that lose,
-// delay, fail and late-land calls; every answer must be what the backend held while the call ran. 1,000,000 operations
-// over all settings, two of which restart again and again, in order or by kill -9. A failure prints its seed, which
-// RAGFS_STRESS_SEED repeats, and a short script that fails each time, if one is found.
+// The stress test (tools/stress) over all standard settings. Threads read and mutate through the cache while the
+// provider and the backend fail, delay and lose calls. Every result must match a state that the backend had during the
+// call.
+//
+// A failure prints its seed, for RAGFS_STRESS_SEED, and a short script that reproduces it, if the search finds one.
 #include <fmt/core.h>
 #include <gtest/gtest.h>
 
@@ -40,7 +41,7 @@ std::string script_of(const StressReport& report) {
 
 class RandomizedCoherence : public ::testing::TestWithParam<StressSetting> {};
 
-TEST_P(RandomizedCoherence, EveryAnswerIsWhatTheBackendHeld) {
+TEST_P(RandomizedCoherence, EveryResultMatchesTheBackend) {
   StressConfig config;
   config.seed = seed_of_run();
   config.operations = operations_per_setting();
@@ -49,8 +50,7 @@ TEST_P(RandomizedCoherence, EveryAnswerIsWhatTheBackendHeld) {
   RecordProperty("seed", std::to_string(config.seed));
   EXPECT_TRUE(report->passed()) << report->text();
   if (!report->passed()) ADD_FAILURE() << script_of(*report);
-  EXPECT_GT(report->hits, report->operations / 20)
-      << report->text() << ": the cache hardly answers, so little is tested";
+  EXPECT_GT(report->hits, report->operations / 20) << report->text() << ": too few hits for a meaningful test";
   if (GetParam().provider_faults.error_rate() > 0) {
     EXPECT_GT(report->provider_faults, report->operations / 100) << report->text();
     EXPECT_GT(report->delayed_writes, 0U) << report->text();
@@ -76,19 +76,19 @@ INSTANTIATE_TEST_SUITE_P(AllSettings, RandomizedCoherence, ::testing::ValuesIn(s
 
 struct WithoutRule {
   Rule rule;
-  const char* setting;  // in which threads meet it soon
+  const char* setting;  // a setting that exposes the bug quickly
 };
 
 void PrintTo(const WithoutRule& without, std::ostream* out) { *out << rule_info(without.rule).name; }
 
 class RandomizedCoherenceWithoutARule : public ::testing::TestWithParam<WithoutRule> {};
 
-// scripts_test.cc takes out the other rules: how threads must meet for them is too rare to wait for.
-TEST_P(RandomizedCoherenceWithoutARule, EndsWithAWrongAnswerThatAFewStepsTell) {
+// The other rules need interleavings that are too rare for this test; scripts_test.cc covers them.
+TEST_P(RandomizedCoherenceWithoutARule, FindsAViolationAndAShortScript) {
   const RuleSwitch off(GetParam().rule);
   StressConfig config;
   config.seed = fixed_seed();
-  config.operations = kOperations;  // a bound: it ends with the first wrong answer
+  config.operations = kOperations;  // an upper limit: the run stops at the first violation
   const Result<StressReport> report = run_stress(*find_setting(GetParam().setting), config);
   ASSERT_TRUE(report) << report.error().text();
   ASSERT_FALSE(report->passed()) << report->text();
@@ -101,8 +101,8 @@ TEST_P(RandomizedCoherenceWithoutARule, EndsWithAWrongAnswerThatAFewStepsTell) {
   fmt::print("after {} operations; {} scripts\n{}\n", report->operations, search->scripts_run, search->text());
 }
 
-// A sanitizer has little to add, and takes a minute for all of them.
-std::vector<WithoutRule> taken_out() {
+// Sanitizer builds test only two rules, because the others are slow there and add little.
+std::vector<WithoutRule> rules_to_disable() {
   std::vector<WithoutRule> rules = {{Rule::kStampCheck, "embedded"}, {Rule::kNearErase, "near-tier"}};
 #if !defined(RAGFS_SANITIZED)
   for (const Rule rule : {Rule::kRunningMark, Rule::kSubtreeCheck, Rule::kParentListing, Rule::kSecondErase,
@@ -115,7 +115,7 @@ std::vector<WithoutRule> taken_out() {
   return rules;
 }
 
-INSTANTIATE_TEST_SUITE_P(SomeRules, RandomizedCoherenceWithoutARule, ::testing::ValuesIn(taken_out()),
+INSTANTIATE_TEST_SUITE_P(SomeRules, RandomizedCoherenceWithoutARule, ::testing::ValuesIn(rules_to_disable()),
                          [](const auto& info) { return std::string(rule_info(info.param.rule).name); });
 
 }  // namespace

@@ -1,4 +1,4 @@
-// Bugs of the coherence protocol's code, each with a test that has its name.
+// Regression tests for the coherence protocol. Each comment describes the bug.
 #include <gtest/gtest.h>
 
 #include "ragfs/providers/embedded/embedded_provider.h"
@@ -13,14 +13,14 @@ const Path kFile = path_of("/d/f");
 
 class CoherenceRegression : public WatchedFixture {};
 
-// A write that began beside a timed-out one stored its bytes after the timed-out one had landed and been let go.
-TEST_F(CoherenceRegression, PutBesideALateCallOutlivedItsRecord) {
+// A write overlapped a timed-out write. It stored its value after the other had landed and its record was dropped.
+TEST_F(CoherenceRegression, WriteDuringATimedOutWriteIsNotStored) {
   for (const bool rule : {true, false}) {
     open_watched({}, {}, kLateBoundMs);
     put_in_backend("/d/f", "old");
     watched->inject_next(Fault::timeout_delayed);
-    // The settler must not end the first write's marks before the second write has begun.
-    auto finish = PausePoints::arm("settler.before_finish_unknown");
+    // Keep the first write marked as running until the second write has begun.
+    auto before_late_commit = PausePoints::arm("settler.before_finish_unknown");
     ASSERT_FALSE(write("/d/f", "late"));
     std::optional<RuleSwitch> off;
     if (!rule) off.emplace(Rule::kNoPutBesideLateCall);
@@ -28,7 +28,7 @@ TEST_F(CoherenceRegression, PutBesideALateCallOutlivedItsRecord) {
     std::jthread writer([&] { EXPECT_TRUE(write("/d/f", "second")); });
     ASSERT_TRUE(publish->wait_for_arrival());
     ASSERT_EQ(watched->apply_delayed(), 1U);
-    finish->release();
+    before_late_commit->release();
     ASSERT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
     publish->release();
     writer.join();
@@ -38,60 +38,60 @@ TEST_F(CoherenceRegression, PutBesideALateCallOutlivedItsRecord) {
   }
 }
 
-// A fill remembered "not there" after a creation had forgotten it and before the creation's record was let go.
-TEST_F(CoherenceRegression, AbsenceRememberedBesideACreationOutlivedItsRecord) {
+// A fill stored a negative entry after the creation's commit had erased it, but before the record was dropped.
+TEST_F(CoherenceRegression, NegativeEntryStoredDuringACreationIsErased) {
   open_watched({}, with_negative("f"));
   ASSERT_TRUE(mkdir("/d"));
-  auto remember = PausePoints::arm("negative.before_remember");
+  auto before_negative_put = PausePoints::arm("negative.before_remember");
   std::jthread reader([&] { EXPECT_EQ(read("/d/f"), "ERROR not_found"); });
-  ASSERT_TRUE(remember->wait_for_arrival());
+  ASSERT_TRUE(before_negative_put->wait_for_arrival());
   auto publish = PausePoints::arm("mutation.before_publish");
   std::jthread writer([&] { EXPECT_TRUE(cached->create(ctx, kFile)); });
   ASSERT_TRUE(publish->wait_for_arrival());
-  remember->release();
+  before_negative_put->release();
   reader.join();
   publish->release();
   writer.join();
   EXPECT_EQ(read("/d/f"), "");
 }
 
-// A change of epoch dropped the record of a mutation that a fill of the new epoch had to be refused by.
-TEST_F(CoherenceRegression, NewEpochDroppedARecordOfItsOwnTime) {
+// A change of epoch dropped a record that had to invalidate a fill of the new epoch.
+TEST_F(CoherenceRegression, NewEpochKeepsItsOwnRecords) {
   open_watched({}, {});
   put_in_backend("/d/f", "old");
   auto reset = PausePoints::arm("epoch.before_reset");
-  std::jthread changer([&] { domain->new_epoch(); });
+  std::jthread epoch_thread([&] { domain->new_epoch(); });
   ASSERT_TRUE(reset->wait_for_arrival());
   auto put = PausePoints::arm("fill.before_put");
   std::jthread reader([&] { EXPECT_EQ(read("/d/f"), "old"); });
   ASSERT_TRUE(put->wait_for_arrival());
   ASSERT_TRUE(cached->remove_all(ctx, path_of("/d")));
   reset->release();
-  changer.join();
+  epoch_thread.join();
   put->release();
   reader.join();
   EXPECT_EQ(read("/d/f"), "ERROR not_found");
 }
 
-// A change of epoch took off the mark of a put that had been made in the new epoch and could still land.
-TEST_F(CoherenceRegression, NewEpochDroppedAMarkOfItsOwnTime) {
+// A change of epoch removed the mark of a put of the new epoch that could still land.
+TEST_F(CoherenceRegression, NewEpochKeepsItsOwnMarks) {
   open_watched({}, {});
   put_in_backend("/d/f", "old");
   auto reset = PausePoints::arm("epoch.before_reset");
-  std::jthread changer([&] { domain->new_epoch(); });
+  std::jthread epoch_thread([&] { domain->new_epoch(); });
   ASSERT_TRUE(reset->wait_for_arrival());
   provider->add_rule({.op = ScriptedProvider::Op::put, .action = ScriptedProvider::Action::land_late, .times = 1});
   EXPECT_EQ(read("/d/f"), "old");
   reset->release();
-  changer.join();
+  epoch_thread.join();
   ASSERT_TRUE(cached->remove(ctx, kFile));
   ASSERT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
   EXPECT_EQ(provider->land_all(), 1U);
   EXPECT_EQ(read("/d/f"), "ERROR not_found");
 }
 
-// A copy that had seen its target's directory made it again after it had been removed, and nobody was told.
-TEST_F(CoherenceRegression, CopyMadeAParentThatWasRemovedAfterItLooked) {
+// A copy found its target's parent, which was then removed. The copy recreated it without invalidating the listings.
+TEST_F(CoherenceRegression, CopyRacingWithParentRemovalLeavesNoStaleListing) {
   for (const bool copies : {true, false}) {
     open_watched({}, {});
     put_in_backend("/a/from", "bytes");
@@ -99,27 +99,26 @@ TEST_F(CoherenceRegression, CopyMadeAParentThatWasRemovedAfterItLooked) {
     ASSERT_TRUE(cached->remove(ctx, path_of("/a/d/x")));
     EXPECT_EQ(list("/a"), "d from");
     auto before = PausePoints::arm("mutation.before_backend");
-    std::jthread maker([&] {
+    std::jthread creator([&] {
       const Path to = path_of("/a/d/f");
       EXPECT_TRUE(copies ? cached->copy(ctx, path_of("/a/from"), to).has_value()
                          : cached->ensure_parent_dirs(ctx, to, kDefaultDirMode).has_value());
     });
     ASSERT_TRUE(before->wait_for_arrival());
-    Context brief;
-    brief.deadline = Deadline::in_ms(50);
-    const bool removed = cached->remove(brief, path_of("/a/d")).has_value();
+    Context short_deadline;
+    short_deadline.deadline = Deadline::in_ms(50);
+    const bool removed = cached->remove(short_deadline, path_of("/a/d")).has_value();
     if (removed) {
       EXPECT_EQ(list("/a"), "from");
     }
     before->release();
-    maker.join();
+    creator.join();
     EXPECT_EQ(list("/a"), "d from");
     PausePoints::clear();
   }
 }
 
-// The way that most hits go counted the hit whose checksum was due, and the way that would have checked it took the
-// next.
+// The non-blocking path consumed each checksum sample without verifying the checksum.
 TEST_F(CoherenceRegression, SampledChecksumsAreCheckedOnTheHitPath) {
   const std::shared_ptr<CacheProvider> embedded = EmbeddedProvider::create({}).value();
   put_in_backend("/d/f", "right bytes");
@@ -128,14 +127,14 @@ TEST_F(CoherenceRegression, SampledChecksumsAreCheckedOnTheHitPath) {
   cached = std::make_shared<CachedFileSystem>(backend, domain, CachedMountConfig{});
   EXPECT_EQ(read("/d/f"), "right bytes");
   const Bytes cached_bytes = cached->read(ctx, kFile, 0, 0).value();
-  *const_cast<char*>(cached_bytes.data()) = 'R';  // memory that went bad
+  *const_cast<char*>(cached_bytes.data()) = 'R';  // simulates memory corruption
   for (int i = 0; i < 1'100; ++i) (void)read("/d/f");
   EXPECT_EQ(domain->counters().read(CacheCounter::damaged), 1U);
   EXPECT_EQ(read("/d/f"), "right bytes");
 }
 
-// verify() left a wrong listing in place when the directory could not be listed once more.
-TEST_F(HookedFixture, VerifyRefusesAWrongListingOfADirectoryThatCannotBeListedAgain) {
+// verify() did not invalidate a stale listing if its second listing of the directory failed.
+TEST_F(HookedFixture, VerifyInvalidatesAStaleListingDespiteABackendError) {
   put_in_backend("/d/f", "text");
   ASSERT_TRUE(cached->read_dir(ctx, path_of("/d")));
   put_in_backend("/d/behind", "text");

@@ -25,10 +25,11 @@ TEST_P(WithoutARule, SomeRunSeesAStaleRead) {
   const RuleSwitch off(GetParam());
   StressConfig config;
   config.seed = fixed_seed();
-  config.operations = 1'000'000;  // a bound: it ends with the first wrong answer
+  config.operations = 1'000'000;  // an upper limit: the run stops at the first violation
   const Result<StressReport> report = run_stress(*find_setting("restarts"), config);
   ASSERT_TRUE(report) << report.error().text();
-  EXPECT_FALSE(report->passed()) << "not needed any more? " << rule_info(GetParam()).sentence << "\n" << report->text();
+  EXPECT_FALSE(report->passed()) << "no violation without the rule: " << rule_info(GetParam()).sentence << "\n"
+                                 << report->text();
   EXPECT_FALSE(report->outlines.empty()) << "the failing process reported no outline";
 }
 
@@ -64,14 +65,14 @@ std::string error_over(std::function<Result<std::shared_ptr<CacheProvider>>()> p
 
 TEST(RestartStress, ReportsTheProcessThatCrashedOrHung) {
   EXPECT_THAT(error_over([] { return fail(ErrorCode::unavailable, "no engine"); }), ::testing::HasSubstr("no engine"));
-  const auto breaks = []() -> Result<std::shared_ptr<CacheProvider>> {
+  const auto crashes = []() -> Result<std::shared_ptr<CacheProvider>> {
     (void)::kill(::getpid(), SIGTERM);
     return fail(ErrorCode::internal, "survived SIGTERM");
   };
-  EXPECT_THAT(error_over(breaks), ::testing::HasSubstr("process 0 of seed 1 ended with -15"));
+  EXPECT_THAT(error_over(crashes), ::testing::HasSubstr("process 0 of seed 1 ended with -15"));
   const auto hangs = []() -> Result<std::shared_ptr<CacheProvider>> {
     (void)::pause();
-    return fail(ErrorCode::internal, "went on");
+    return fail(ErrorCode::internal, "pause() returned");
   };
   EXPECT_THAT(error_over(hangs, 300), ::testing::HasSubstr("process 0 of seed 1 made no progress for 300 ms"));
 }

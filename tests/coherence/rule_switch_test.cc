@@ -1,7 +1,7 @@
-// Each rule of the protocol that the code consults, taken out of the real code: a story that goes right with the rule
-// must go wrong without it. A rule that is consulted and has no story here fails this test.
+// Runs the scenario of each coherence rule (rule_scenarios.h): it must pass with the rule and read stale data without
+// it. Also checks that every rule has a scenario, and defines those for reads, fills and dropping records.
 #if defined(__GNUC__) && !defined(__clang__)
-#pragma GCC diagnostic ignored "-Wmaybe-uninitialized"  // of GCC 12's own <regex>, under a sanitizer
+#pragma GCC diagnostic ignored "-Wmaybe-uninitialized"  // a false warning in GCC 12's <regex> with sanitizers
 #endif
 
 #include <gtest/gtest.h>
@@ -17,7 +17,7 @@
 #include <sstream>
 
 #include "ragfs/backends/local/local_file_system.h"
-#include "tests/coherence/rule_stories.h"
+#include "tests/coherence/rule_scenarios.h"
 #include "tests/mutants/mutants.h"
 #include "tests/recovery/covered_rules.h"
 #include "tests/support/build_paths.h"
@@ -27,15 +27,15 @@
 namespace ragfs {
 namespace {
 
-// Expected to be safe without: they save work (docs/model.md).
+// These rules only save work (docs/model.md).
 constexpr std::array kSafeWithout{Rule::kFillCheck};
 
-// Rules that the code does not consult.
+// These rules have no rule_enabled() switch.
 constexpr std::array kWithoutSwitch{Rule::kFollowerRecheck, Rule::kFreshRunId};
 
 }  // namespace
 
-bool RuleStories::stamp_check(bool /*off*/) {
+bool RuleScenarios::stamp_check(bool /*off*/) {
   begin();
   auto put = PausePoints::arm("fill.before_put");
   std::jthread reader([&] { (void)read("/d/f"); });
@@ -44,18 +44,18 @@ bool RuleStories::stamp_check(bool /*off*/) {
   EXPECT_TRUE(append("/d/f", "+"));
   put->release();
   reader.join();
-  return answers("/d/f");
+  return is_stale("/d/f");
 }
 
-bool RuleStories::subtree_check(bool /*off*/) {
+bool RuleScenarios::subtree_check(bool /*off*/) {
   begin();
   (void)read("/d/f");
   EXPECT_TRUE(cached->remove_all(ctx, path_of("/d")));
-  return answers("/d/f");
+  return is_stale("/d/f");
 }
 
-// While a reader looks the records up, the one that refuses moves from child to parent.
-bool RuleStories::leaf_before_root(bool /*off*/) {
+// A subtree record is folded into its parent while a reader looks up the records.
+bool RuleScenarios::leaf_before_root(bool /*off*/) {
   CoherenceConfig config;
   config.table.max_subtree_records = 1;
   config.sweep_interval_ms = 0;
@@ -75,51 +75,51 @@ bool RuleStories::leaf_before_root(bool /*off*/) {
   return seen == "old";
 }
 
-bool RuleStories::records_before_get(bool /*off*/) {
+bool RuleScenarios::records_before_get(bool /*off*/) {
   begin();
   (void)read("/d/f");
   auto hold = fail_next_erase("/d/f");
   EXPECT_TRUE(append("/d/f", "+"));
-  auto has_got = PausePoints::arm("lookup.after_get");
+  auto after_get = PausePoints::arm("lookup.after_get");
   std::string seen;
   std::jthread reader([&] { seen = read("/d/f"); });
-  EXPECT_TRUE(has_got->wait_for_arrival());
+  EXPECT_TRUE(after_get->wait_for_arrival());
   hold->release();
   EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
-  has_got->release();
+  after_get->release();
   reader.join();
   return seen == "old";
 }
 
-bool RuleStories::epoch_on_hit(bool /*off*/) {
+bool RuleScenarios::epoch_on_hit(bool /*off*/) {
   begin();
   (void)read("/d/f");
   auto hold = fail_next_erase("/d/f");
   EXPECT_TRUE(append("/d/f", "+"));
   domain->new_epoch();
-  return answers("/d/f");
+  return is_stale("/d/f");
 }
 
-// A failover to a replica that has not seen the erase, between a reader's look at the epoch and its get.
-bool RuleStories::epoch_after_get(bool /*off*/) {
+// A failover to a replica that missed the delete happens just before a reader's get.
+bool RuleScenarios::epoch_after_get(bool /*off*/) {
   begin();
   (void)read("/d/f");
   const ScriptedProvider::State before = provider->snapshot();
   EXPECT_TRUE(append("/d/f", "+"));
   EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
-  auto gets = PausePoints::arm("lookup.before_get");
+  auto before_get = PausePoints::arm("lookup.before_get");
   std::string seen;
   std::jthread reader([&] { seen = read("/d/f"); });
-  EXPECT_TRUE(gets->wait_for_arrival());
+  EXPECT_TRUE(before_get->wait_for_arrival());
   provider->restore(before);
   domain->new_epoch();
-  gets->release();
+  before_get->release();
   reader.join();
   return seen == "old";
 }
 
-// A failover to a replica that lost an erase whose record has been let go.
-bool RuleStories::epoch_on_incarnation(bool /*off*/) {
+// A failover to a replica that missed a delete whose record has been dropped.
+bool RuleScenarios::epoch_on_incarnation(bool /*off*/) {
   begin();
   (void)read("/d/f");
   const ScriptedProvider::State before = provider->snapshot();
@@ -127,10 +127,10 @@ bool RuleStories::epoch_on_incarnation(bool /*off*/) {
   EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
   provider->restore(before);
   provider->new_incarnation();
-  return answers("/d/f");
+  return is_stale("/d/f");
 }
 
-bool RuleStories::fill_epoch_at_start(bool /*off*/) {
+bool RuleScenarios::fill_epoch_at_start(bool /*off*/) {
   begin();
   auto has_read = PausePoints::arm("fill.after_backend_read");
   std::jthread reader([&] { (void)read("/d/f"); });
@@ -140,10 +140,10 @@ bool RuleStories::fill_epoch_at_start(bool /*off*/) {
   auto hold = PausePoints::arm("settler.before_erase", 1'000);
   has_read->release();
   reader.join();
-  return answers("/d/f");
+  return is_stale("/d/f");
 }
 
-bool RuleStories::stat_plain_entries(bool /*off*/) {
+bool RuleScenarios::stat_plain_entries(bool /*off*/) {
   close_watched();
   char name[] = "/tmp/ragfs_rule_XXXXXX";
   EXPECT_NE(::mkdtemp(name), nullptr);
@@ -158,78 +158,78 @@ bool RuleStories::stat_plain_entries(bool /*off*/) {
   EXPECT_TRUE(write("/f", "bytes"));
   std::filesystem::create_symlink("f", root + "/l");
   (void)list("/");
-  const bool wrong = *cached->stat(ctx, path_of("/l")) != *backend->stat(ctx, path_of("/l"));
+  const bool stale = *cached->stat(ctx, path_of("/l")) != *backend->stat(ctx, path_of("/l"));
   std::filesystem::remove_all(root);
-  return wrong;
+  return stale;
 }
 
-bool RuleStories::negative_true_not_found(bool /*off*/) {
+bool RuleScenarios::negative_true_not_found(bool /*off*/) {
   begin({}, with_negative("f"));
   watched->set_faults_enabled(true);
   EXPECT_EQ(read("/d/f"), "ERROR io");
   watched->set_faults_enabled(false);
-  return answers("/d/f");
+  return is_stale("/d/f");
 }
 
-// "Not there" is remembered after the directory had been moved into place.
-bool RuleStories::negative_record(bool /*off*/) {
+// A negative entry is stored after a rename has created the path.
+bool RuleScenarios::negative_record(bool /*off*/) {
   open_watched({}, with_negative("f"));
   put_in_backend("/e/f", "moved");
-  auto remember = PausePoints::arm("negative.before_remember");
+  auto before_negative_put = PausePoints::arm("negative.before_remember");
   std::jthread reader([&] { (void)read("/d/f"); });
-  EXPECT_TRUE(remember->wait_for_arrival());
+  EXPECT_TRUE(before_negative_put->wait_for_arrival());
   EXPECT_TRUE(cached->rename(ctx, path_of("/e"), path_of("/d")));
-  remember->release();
+  before_negative_put->release();
   reader.join();
-  return answers("/d/f");
+  return is_stale("/d/f");
 }
 
-// A second reader, who may or may not join the flight of the first.
-bool RuleStories::joins_a_flight(const std::function<void()>& mutation_around, std::jthread& leader,
-                                 PausePoints::Armed& leader_stands) {
-  EXPECT_TRUE(leader_stands.wait_for_arrival());
-  mutation_around();
-  const std::string truth = read_backend("/d/f");
+// Runs `mutate` while the leader is paused, then starts a second read. Returns true if that read is stale.
+bool RuleScenarios::second_read_is_stale(const std::function<void()>& mutate, std::jthread& leader,
+                                         PausePoints::Armed& leader_paused) {
+  EXPECT_TRUE(leader_paused.wait_for_arrival());
+  mutate();
+  const std::string expected = read_backend("/d/f");
   std::string seen;
   std::atomic<bool> done{false};
   std::jthread second([&] {
     seen = read("/d/f");
     done = true;
   });
-  const Deadline longest = Deadline::in_ms(20'000);
-  while (!done && domain->fills().file_flights().counts().followers.load() == 0 && !longest.expired()) {
+  const Deadline deadline = Deadline::in_ms(20'000);
+  while (!done && domain->fills().file_flights().counts().followers.load() == 0 && !deadline.expired()) {
     std::this_thread::yield();
   }
-  leader_stands.release();
+  leader_paused.release();
   leader.join();
   second.join();
-  return seen != truth;
+  return seen != expected;
 }
 
-bool RuleStories::flight_records(bool /*off*/) {
+bool RuleScenarios::flight_records(bool /*off*/) {
   begin();
-  auto stands = PausePoints::arm("fill.after_backend_read");
+  auto paused = PausePoints::arm("fill.after_backend_read");
   std::jthread leader([&] { (void)read("/d/f"); });
-  return joins_a_flight([&] { EXPECT_TRUE(cached->remove_all(ctx, path_of("/d"))); }, leader, *stands);
+  return second_read_is_stale([&] { EXPECT_TRUE(cached->remove_all(ctx, path_of("/d"))); }, leader, *paused);
 }
 
-bool RuleStories::no_join_while_running(bool /*off*/) {
+bool RuleScenarios::no_join_while_running(bool /*off*/) {
   begin();
-  auto stands = PausePoints::arm("fill.after_backend_read");
-  auto mutation_stands = PausePoints::arm("mutation.after_backend");
+  auto paused = PausePoints::arm("fill.after_backend_read");
+  auto mutation_paused = PausePoints::arm("mutation.after_backend");
   std::jthread leader([&] { (void)read("/d/f"); });
   std::jthread writer;
-  const bool wrong = joins_a_flight(
+  const bool stale = second_read_is_stale(
       [&] {
         writer = std::jthread([&] { (void)append("/d/f", "+"); });
-        EXPECT_TRUE(mutation_stands->wait_for_arrival());
+        EXPECT_TRUE(mutation_paused->wait_for_arrival());
       },
-      leader, *stands);
-  mutation_stands->release();
-  return wrong;
+      leader, *paused);
+  mutation_paused->release();
+  return stale;
 }
 
-bool RuleStories::second_erase(bool /*off*/) {
+bool RuleScenarios::second_erase(bool /*off*/) {
   begin();
   auto put = PausePoints::arm("fill.before_put");
   std::jthread reader([&] { (void)read("/d/f"); });
@@ -237,27 +237,27 @@ bool RuleStories::second_erase(bool /*off*/) {
   EXPECT_TRUE(append("/d/f", "+"));
   put->release();
   reader.join();
-  return answers("/d/f");
+  return is_stale("/d/f");
 }
 
-bool RuleStories::records_survive_failed_erase(bool /*off*/) {
+bool RuleScenarios::records_survive_failed_erase(bool /*off*/) {
   begin();
   (void)read("/d/f");
   auto hold = fail_next_erase("/d/f");
   EXPECT_TRUE(append("/d/f", "+"));
-  return answers("/d/f");
+  return is_stale("/d/f");
 }
 
-// The first mutation's erase of a shared listing is answered after a second one has set a newer record.
-bool RuleStories::erase_settles_own_value(bool /*off*/) {
+// The first mutation's delete of a shared listing returns after a second mutation has set a newer record.
+bool RuleScenarios::erase_settles_own_value(bool /*off*/) {
   begin();
-  scripted::Gate answer;
+  scripted::Gate erase_response;
   provider->add_rule({.op = ScriptedProvider::Op::erase,
                       .key_prefix = std::string(key_of("/d", ObjectKind::listing).text()),
                       .times = 1,
-                      .after = answer.hook()});
+                      .after = erase_response.hook()});
   std::jthread first([&] { (void)write("/d/a", "1"); });
-  EXPECT_TRUE(answer.wait_for_arrivals());
+  EXPECT_TRUE(erase_response.wait_for_arrivals());
   auto put = PausePoints::arm("fill.before_put");
   std::jthread reader([&] { (void)list("/d"); });
   EXPECT_TRUE(put->wait_for_arrival());
@@ -265,23 +265,23 @@ bool RuleStories::erase_settles_own_value(bool /*off*/) {
   auto hold = PausePoints::arm("settler.before_erase", 1'000);
   put->release();
   reader.join();
-  answer.open();
+  erase_response.open();
   first.join();
   return list("/d") != "a b f";
 }
 
 // A put that timed out lands after a removal was confirmed.
-bool RuleStories::late_put_comes_back(bool /*off*/) {
+bool RuleScenarios::late_put_after_remove(bool /*off*/) {
   begin();
   provider->add_rule({.op = ScriptedProvider::Op::put, .action = ScriptedProvider::Action::land_late, .times = 1});
   (void)read("/d/f");
   EXPECT_TRUE(cached->remove(ctx, path_of("/d/f")));
   EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
   EXPECT_EQ(provider->land_all(), 1U);
-  return answers("/d/f");
+  return is_stale("/d/f");
 }
 
-bool RuleStories::mark_until_expiry(bool /*off*/) {
+bool RuleScenarios::mark_until_expiry(bool /*off*/) {
   CoherenceConfig config;
   config.default_ttl_ms = 3'600'000;
   begin(config);
@@ -291,10 +291,10 @@ bool RuleStories::mark_until_expiry(bool /*off*/) {
   EXPECT_TRUE(cached->remove(ctx, path_of("/d/f")));
   EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
   EXPECT_EQ(provider->land_all(), 1U);
-  return answers("/d/f");
+  return is_stale("/d/f");
 }
 
-bool RuleStories::resurrect_keeps_records(bool /*off*/) {
+bool RuleScenarios::resurrect_keeps_records(bool /*off*/) {
   open_watched({}, {});
   ProviderCapabilities capabilities = ScriptedProvider::all_capabilities();
   capabilities.may_resurrect = true;
@@ -307,10 +307,10 @@ bool RuleStories::resurrect_keeps_records(bool /*off*/) {
   EXPECT_TRUE(append("/d/f", "+"));
   EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
   provider->restore(before);
-  return answers("/d/f");
+  return is_stale("/d/f");
 }
 
-bool RuleStories::sweep_after_fills(bool /*off*/) {
+bool RuleScenarios::sweep_after_fills(bool /*off*/) {
   begin();
   auto put = PausePoints::arm("fill.before_put");
   std::jthread reader([&] { (void)read("/d/f"); });
@@ -320,11 +320,11 @@ bool RuleStories::sweep_after_fills(bool /*off*/) {
   auto hold = PausePoints::arm("settler.before_erase", 1'000);
   put->release();
   reader.join();
-  return answers("/d/f");
+  return is_stale("/d/f");
 }
 
-// The mutation has its value from the clock, and sets its record when the sweep has passed its object.
-bool RuleStories::sweep_sees_running(bool /*off*/) {
+// A mutation takes its sequence number before a sweep, and sets its record after the sweep has passed the entry.
+bool RuleScenarios::sweep_sees_running(bool /*off*/) {
   begin();
   (void)read("/d/f");
   auto has_value = PausePoints::arm("mutation.clock_advanced");
@@ -338,15 +338,15 @@ bool RuleStories::sweep_sees_running(bool /*off*/) {
   remover.join();
   swept->release();
   sweeper.join();
-  return answers("/d/f");
+  return is_stale("/d/f");
 }
 
-bool RuleStories::fold_parent_first(bool /*off*/) {
+bool RuleScenarios::fold_parent_first(bool /*off*/) {
   CoherenceConfig config;
   config.table.max_subtree_records = 1;
   config.sweep_interval_ms = 0;
   open_watched(config, {});
-  bool wrong = false;
+  bool stale = false;
   for (const char* directory : {"d", "e", "g"}) {
     const std::string path = std::string("/acct/resources/r/") + directory;
     put_in_backend(path + "/f", "old");
@@ -355,16 +355,16 @@ bool RuleStories::fold_parent_first(bool /*off*/) {
   PausePoints::set_handler("fold.between_parent_and_child", [&] {
     for (const char* directory : {"d", "e"}) {
       const std::string file = std::string("/acct/resources/r/") + directory + "/f";
-      if (read_backend(file) == "ERROR not_found" && read(file) == "old") wrong = true;
+      if (read_backend(file) == "ERROR not_found" && read(file) == "old") stale = true;
     }
   });
   EXPECT_TRUE(cached->remove_all(ctx, path_of("/acct/resources/r/d")));
   EXPECT_TRUE(cached->remove_all(ctx, path_of("/acct/resources/r/e")));
   for (int i = 0; i < 4; ++i) domain->table().enforce_limits();
-  return wrong;
+  return stale;
 }
 
-bool RuleStories::revalidate(bool /*off*/) {
+bool RuleScenarios::revalidate(bool /*off*/) {
   ManualClock clock(1'000'000'000'000'000'000);
   CachedMountConfig mount;
   mount.revalidate_ms = 1'000;
@@ -373,87 +373,87 @@ bool RuleStories::revalidate(bool /*off*/) {
   (void)read("/d/f");
   put_in_backend("/d/f", "changed from outside");
   clock.advance_ms(10'000);
-  const bool wrong = answers("/d/f");
-  close_watched();  // before its clock
-  return wrong;
+  const bool stale = is_stale("/d/f");
+  close_watched();  // must be closed before `clock` is destroyed
+  return stale;
 }
 
 namespace {
 
-struct Story {
+struct Scenario {
   Rule rule;
-  bool (RuleStories::*tell)(bool off);
+  bool (RuleScenarios::*run)(bool off);
 };
 
-constexpr std::array kStories{
-    Story{Rule::kRunningMark, &RuleStories::running_mark},
-    Story{Rule::kRecordBeforeUnmark, &RuleStories::record_before_unmark},
-    Story{Rule::kClockAfterBackend, &RuleStories::clock_after_backend},
-    Story{Rule::kFailedMutationRecords, &RuleStories::failed_mutation_records},
-    Story{Rule::kUnknownBackendKeepsRunning, &RuleStories::unknown_backend_keeps_running},
-    Story{Rule::kNoPutBesideLateCall, &RuleStories::no_put_beside_late_call},
-    Story{Rule::kNoPutBesideAlias, &RuleStories::no_put_beside_alias},
-    Story{Rule::kMutationLockHeld, &RuleStories::mutation_lock_held},
-    Story{Rule::kRecordMaximum, &RuleStories::record_maximum},
-    Story{Rule::kParentListing, &RuleStories::parent_listing},
-    Story{Rule::kGrandparentListing, &RuleStories::grandparent_listing},
-    Story{Rule::kCreatedAncestors, &RuleStories::created_ancestors},
-    Story{Rule::kNegativeAncestors, &RuleStories::negative_ancestors},
-    Story{Rule::kNearErase, &RuleStories::near_erase},
-    Story{Rule::kLocalEraseAfterFills, &RuleStories::local_erase_after_fills},
-    Story{Rule::kNearRegisteredBeforeGet, &RuleStories::near_registered_before_get},
-    Story{Rule::kStampCheck, &RuleStories::stamp_check},
-    Story{Rule::kSubtreeCheck, &RuleStories::subtree_check},
-    Story{Rule::kLeafBeforeRoot, &RuleStories::leaf_before_root},
-    Story{Rule::kRecordsBeforeGet, &RuleStories::records_before_get},
-    Story{Rule::kEpochOnHit, &RuleStories::epoch_on_hit},
-    Story{Rule::kEpochAfterGet, &RuleStories::epoch_after_get},
-    Story{Rule::kEpochOnIncarnation, &RuleStories::epoch_on_incarnation},
-    Story{Rule::kFillEpochAtStart, &RuleStories::fill_epoch_at_start},
-    Story{Rule::kStatPlainEntries, &RuleStories::stat_plain_entries},
-    Story{Rule::kNegativeTrueNotFound, &RuleStories::negative_true_not_found},
-    Story{Rule::kNegativeRecord, &RuleStories::negative_record},
-    Story{Rule::kFlightRecords, &RuleStories::flight_records},
-    Story{Rule::kNoJoinWhileRunning, &RuleStories::no_join_while_running},
-    Story{Rule::kSecondErase, &RuleStories::second_erase},
-    Story{Rule::kRecordsSurviveFailedErase, &RuleStories::records_survive_failed_erase},
-    Story{Rule::kEraseSettlesOwnValue, &RuleStories::erase_settles_own_value},
-    Story{Rule::kUnknownPutMarks, &RuleStories::unknown_put_marks},
-    Story{Rule::kDropOnlyUnmarked, &RuleStories::drop_only_unmarked},
-    Story{Rule::kMarkUntilExpiry, &RuleStories::mark_until_expiry},
-    Story{Rule::kResurrectKeepsRecords, &RuleStories::resurrect_keeps_records},
-    Story{Rule::kSweepAfterFills, &RuleStories::sweep_after_fills},
-    Story{Rule::kSweepSeesRunning, &RuleStories::sweep_sees_running},
-    Story{Rule::kFoldParentFirst, &RuleStories::fold_parent_first},
-    Story{Rule::kRevalidate, &RuleStories::revalidate},
-    Story{Rule::kExpiryNotRearmed, &RuleStories::expiry_not_rearmed},
-    Story{Rule::kFilledAtBeforeBackend, &RuleStories::filled_at_before_backend},
-    Story{Rule::kVersionBeforeBytes, &RuleStories::version_before_bytes},
-    Story{Rule::kStatListingRecord, &RuleStories::stat_listing_record},
-    Story{Rule::kNegativeEpoch, &RuleStories::negative_epoch},
-    Story{Rule::kEpochDropsOlderOnly, &RuleStories::epoch_drops_older_only},
-    Story{Rule::kClockKeptInRun, &RuleStories::clock_kept_in_run},
-    Story{Rule::kFutureExpired, &RuleStories::future_expired},
-    Story{Rule::kRacyTimestamp, &RuleStories::racy_timestamp},
+constexpr std::array kScenarios{
+    Scenario{Rule::kRunningMark, &RuleScenarios::running_mark},
+    Scenario{Rule::kRecordBeforeUnmark, &RuleScenarios::record_before_unmark},
+    Scenario{Rule::kClockAfterBackend, &RuleScenarios::clock_after_backend},
+    Scenario{Rule::kFailedMutationRecords, &RuleScenarios::failed_mutation_records},
+    Scenario{Rule::kUnknownBackendKeepsRunning, &RuleScenarios::unknown_backend_keeps_running},
+    Scenario{Rule::kNoPutBesideLateCall, &RuleScenarios::no_put_beside_late_call},
+    Scenario{Rule::kNoPutBesideAlias, &RuleScenarios::no_put_beside_alias},
+    Scenario{Rule::kMutationLockHeld, &RuleScenarios::mutation_lock_held},
+    Scenario{Rule::kRecordMaximum, &RuleScenarios::record_maximum},
+    Scenario{Rule::kParentListing, &RuleScenarios::parent_listing},
+    Scenario{Rule::kGrandparentListing, &RuleScenarios::grandparent_listing},
+    Scenario{Rule::kCreatedAncestors, &RuleScenarios::created_ancestors},
+    Scenario{Rule::kNegativeAncestors, &RuleScenarios::negative_ancestors},
+    Scenario{Rule::kNearErase, &RuleScenarios::near_erase},
+    Scenario{Rule::kLocalEraseAfterFills, &RuleScenarios::local_erase_after_fills},
+    Scenario{Rule::kNearRegisteredBeforeGet, &RuleScenarios::near_registered_before_get},
+    Scenario{Rule::kStampCheck, &RuleScenarios::stamp_check},
+    Scenario{Rule::kSubtreeCheck, &RuleScenarios::subtree_check},
+    Scenario{Rule::kLeafBeforeRoot, &RuleScenarios::leaf_before_root},
+    Scenario{Rule::kRecordsBeforeGet, &RuleScenarios::records_before_get},
+    Scenario{Rule::kEpochOnHit, &RuleScenarios::epoch_on_hit},
+    Scenario{Rule::kEpochAfterGet, &RuleScenarios::epoch_after_get},
+    Scenario{Rule::kEpochOnIncarnation, &RuleScenarios::epoch_on_incarnation},
+    Scenario{Rule::kFillEpochAtStart, &RuleScenarios::fill_epoch_at_start},
+    Scenario{Rule::kStatPlainEntries, &RuleScenarios::stat_plain_entries},
+    Scenario{Rule::kNegativeTrueNotFound, &RuleScenarios::negative_true_not_found},
+    Scenario{Rule::kNegativeRecord, &RuleScenarios::negative_record},
+    Scenario{Rule::kFlightRecords, &RuleScenarios::flight_records},
+    Scenario{Rule::kNoJoinWhileRunning, &RuleScenarios::no_join_while_running},
+    Scenario{Rule::kSecondErase, &RuleScenarios::second_erase},
+    Scenario{Rule::kRecordsSurviveFailedErase, &RuleScenarios::records_survive_failed_erase},
+    Scenario{Rule::kEraseSettlesOwnValue, &RuleScenarios::erase_settles_own_value},
+    Scenario{Rule::kUnknownPutMarks, &RuleScenarios::unknown_put_marks},
+    Scenario{Rule::kDropOnlyUnmarked, &RuleScenarios::drop_only_unmarked},
+    Scenario{Rule::kMarkUntilExpiry, &RuleScenarios::mark_until_expiry},
+    Scenario{Rule::kResurrectKeepsRecords, &RuleScenarios::resurrect_keeps_records},
+    Scenario{Rule::kSweepAfterFills, &RuleScenarios::sweep_after_fills},
+    Scenario{Rule::kSweepSeesRunning, &RuleScenarios::sweep_sees_running},
+    Scenario{Rule::kFoldParentFirst, &RuleScenarios::fold_parent_first},
+    Scenario{Rule::kRevalidate, &RuleScenarios::revalidate},
+    Scenario{Rule::kExpiryNotRearmed, &RuleScenarios::expiry_not_rearmed},
+    Scenario{Rule::kFilledAtBeforeBackend, &RuleScenarios::filled_at_before_backend},
+    Scenario{Rule::kVersionBeforeBytes, &RuleScenarios::version_before_bytes},
+    Scenario{Rule::kStatListingRecord, &RuleScenarios::stat_listing_record},
+    Scenario{Rule::kNegativeEpoch, &RuleScenarios::negative_epoch},
+    Scenario{Rule::kEpochDropsOlderOnly, &RuleScenarios::epoch_drops_older_only},
+    Scenario{Rule::kClockKeptInRun, &RuleScenarios::clock_kept_in_run},
+    Scenario{Rule::kFutureExpired, &RuleScenarios::future_expired},
+    Scenario{Rule::kRacyTimestamp, &RuleScenarios::racy_timestamp},
 };
 
-void PrintTo(const Story& story, std::ostream* out) { *out << rule_info(story.rule).name; }
+void PrintTo(const Scenario& scenario, std::ostream* out) { *out << rule_info(scenario.rule).name; }
 
-class RuleSwitchTest : public RuleStories, public ::testing::WithParamInterface<Story> {};
+class RuleSwitchTest : public RuleScenarios, public ::testing::WithParamInterface<Scenario> {};
 
-TEST_P(RuleSwitchTest, GoesRightWithTheRuleAndWrongWithoutIt) {
+TEST_P(RuleSwitchTest, IsStaleOnlyWithoutTheRule) {
   const RuleInfo& info = rule_info(GetParam().rule);
-  EXPECT_FALSE((this->*GetParam().tell)(false)) << "with the rule: " << info.sentence;
+  EXPECT_FALSE((this->*GetParam().run)(false)) << "with the rule: " << info.sentence;
   PausePoints::clear();
   close_watched();
   if (!can_disable(info.name)) return;
   const RuleSwitch off(GetParam().rule);
-  EXPECT_TRUE((this->*GetParam().tell)(true)) << "not needed any more? " << info.sentence;
+  EXPECT_TRUE((this->*GetParam().run)(true)) << "no stale result without the rule: " << info.sentence;
   PausePoints::clear();
   close_watched();
 }
 
-INSTANTIATE_TEST_SUITE_P(AllRules, RuleSwitchTest, ::testing::ValuesIn(kStories),
+INSTANTIATE_TEST_SUITE_P(AllRules, RuleSwitchTest, ::testing::ValuesIn(kScenarios),
                          [](const auto& info) { return std::string(rule_info(info.param.rule).name); });
 
 // The enumerators that the product and the mutant patches pass to rule_enabled().
@@ -475,7 +475,7 @@ std::set<std::string> consulted_rules() {
   return names;
 }
 
-// "kRunningMark" of "running_mark".
+// Converts "running_mark" to "kRunningMark".
 std::string enumerator_of(Rule rule) {
   std::string name = "k";
   bool upper = true;
@@ -490,15 +490,16 @@ std::string enumerator_of(Rule rule) {
   return name;
 }
 
-TEST(RuleCoverage, EveryRuleThatTheCodeConsultsHasAStory) {
+TEST(RuleCoverage, EveryRuleHasAScenario) {
   const std::set<std::string> consulted = consulted_rules();
   EXPECT_GT(consulted.size(), 30U);
   for (const RuleInfo& info : rules()) {
-    const bool has_story = std::ranges::any_of(kStories, [&](const Story& story) { return story.rule == info.rule; });
+    const bool has_scenario =
+        std::ranges::any_of(kScenarios, [&](const Scenario& scenario) { return scenario.rule == info.rule; });
     const bool is_safe = std::ranges::count(kSafeWithout, info.rule) > 0;
     const bool is_absent = std::ranges::count(kWithoutSwitch, info.rule) > 0;
     const bool is_recovery_rule = std::ranges::count(kRecoveryRules, info.rule) > 0;
-    EXPECT_EQ(has_story + is_safe + is_absent + is_recovery_rule, 1)
+    EXPECT_EQ(has_scenario + is_safe + is_absent + is_recovery_rule, 1)
         << info.name << " must be in exactly one of the lists";
     EXPECT_EQ(consulted.contains(enumerator_of(info.rule)), !is_absent) << info.name;
   }

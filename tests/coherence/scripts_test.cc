@@ -1,6 +1,6 @@
-// Scripts over the real cache (tools/stress/script.h): one for each rule of the protocol, told with the rule and
-// without it; and a search that draws new ones, which finds nothing while all rules hold, and every rule that is taken
-// out. RAGFS_STRESS_SEED repeats a search.
+// Deterministic scripts over the real cache (tools/stress/script.h). Each rule has a script that fails only if the rule
+// is disabled. A random search for scripts must find no violation with all rules, and one for each disabled rule.
+// RAGFS_STRESS_SEED repeats a search.
 #include <fmt/core.h>
 #include <gtest/gtest.h>
 
@@ -25,14 +25,14 @@ constexpr uint64_t kSanitizedScripts = 250;
 constexpr uint64_t kScriptsPerSeed = 60;
 constexpr uint64_t kFullScriptsFactor = 80;
 constexpr uint64_t kScriptsToFindARule = 20'000;
-constexpr size_t kMaxSteps = 10;  // of what is found, made short
+constexpr size_t kMaxSteps = 10;  // of a minimized script
 
-// Not needed (docs/model.md), or told by links, which these files have none of.
+// These rules are redundant (docs/model.md) or concern symlinks, which scripts do not support.
 constexpr std::array kWithoutScript{Rule::kFillCheck, Rule::kFreshRunId, Rule::kFollowerRecheck,
                                     Rule::kStatPlainEntries};
 
-// What a search finds without them within some hundred scripts. The others are races of three or four steps that must
-// all meet: there it begins with the script of the rule.
+// For these rules, a search that starts from the other rules' scripts finds a violation within a few hundred attempts.
+// The remaining rules need rare races, so their search starts from their own script.
 constexpr std::array kFoundFromOthers{
     Rule::kClockAfterBackend, Rule::kCreatedAncestors,     Rule::kDropOnlyUnmarked,
     Rule::kEpochOnHit,        Rule::kEpochOnIncarnation,   Rule::kFailedMutationRecords,
@@ -44,72 +44,72 @@ constexpr std::array kFoundFromOthers{
     Rule::kUnknownPutMarks,   Rule::kVersionBeforeBytes,   Rule::kLastWriter,
     Rule::kLastWriterOrder};
 
-struct Known {
+struct NamedScript {
   std::string name;  // of the rule
   std::string text;
 };
 
-void PrintTo(const Known& known, std::ostream* out) { *out << known.name; }
+void PrintTo(const NamedScript& known, std::ostream* out) { *out << known.name; }
 
-std::vector<Known> read_scripts(const char* directory) {
-  std::vector<Known> all;
+std::vector<NamedScript> read_scripts(const char* directory) {
+  std::vector<NamedScript> all;
   for (const auto& file : std::filesystem::directory_iterator(source_file(directory))) {
     std::stringstream text;
     text << std::ifstream(file.path()).rdbuf();
     all.push_back({file.path().stem(), text.str()});
   }
-  std::ranges::sort(all, {}, &Known::name);
+  std::ranges::sort(all, {}, &NamedScript::name);
   return all;
 }
 
-const std::vector<Known>& known_scripts() {
-  static const std::vector<Known> all = read_scripts("tests/coherence/scripts");
+const std::vector<NamedScript>& known_scripts() {
+  static const std::vector<NamedScript> all = read_scripts("tests/coherence/scripts");
   return all;
 }
 
 std::vector<Script> parsed_scripts() {
   std::vector<Script> all;
-  for (const Known& known : known_scripts()) all.push_back(Script::parse(known.text).value());
+  for (const NamedScript& known : known_scripts()) all.push_back(Script::parse(known.text).value());
   return all;
 }
 
-std::string wrong_in(const Script& script) {
+std::string violation_in(const Script& script) {
   const Result<SimulationReport> report = simulate(script);
   if (!report) return report.error().text();
   return report->violation ? report->violation->text() : "";
 }
 
-class ScriptOfARule : public ::testing::TestWithParam<Known> {};
+class RuleScript : public ::testing::TestWithParam<NamedScript> {};
 
-TEST_P(ScriptOfARule, GoesRightWithTheRuleAndWrongWithoutIt) {
+TEST_P(RuleScript, FailsOnlyWithoutTheRule) {
   const std::optional<Rule> rule = find_rule(GetParam().name);
   ASSERT_TRUE(rule) << "there is no such rule";
   const Result<Script> script = Script::parse(GetParam().text);
   ASSERT_TRUE(script) << script.error().text();
-  EXPECT_EQ(wrong_in(*script), "");
+  EXPECT_EQ(violation_in(*script), "");
   if (!can_disable(GetParam().name)) return;
   const RuleSwitch off(*rule);
-  EXPECT_NE(wrong_in(*script), "") << "not needed any more? " << rule_info(*rule).sentence;
+  EXPECT_NE(violation_in(*script), "") << "no violation without the rule: " << rule_info(*rule).sentence;
 }
 
-INSTANTIATE_TEST_SUITE_P(AllRules, ScriptOfARule, ::testing::ValuesIn(known_scripts()),
+INSTANTIATE_TEST_SUITE_P(AllRules, RuleScript, ::testing::ValuesIn(known_scripts()),
                          [](const auto& info) { return info.param.name; });
 
 TEST(Scripts, EachRuleOfTheModelHasOne) {
   for (const RuleInfo& info : rules()) {
     if (!is_modelled(info.rule)) continue;
-    const bool has_script = std::ranges::count(known_scripts(), info.name, &Known::name) > 0;
+    const bool has_script = std::ranges::count(known_scripts(), info.name, &NamedScript::name) > 0;
     EXPECT_NE(has_script, std::ranges::count(kWithoutScript, info.rule) > 0) << info.name;
   }
 }
 
-TEST(Scripts, AreReadAsTheyWereWritten) {
+TEST(Scripts, RoundTripThroughText) {
   for (const Script& script : parsed_scripts()) {
     EXPECT_EQ(Script::parse(script.text()).value().text(), script.text());
   }
 }
 
-TEST(Scripts, WhatCannotBeReadIsNamed) {
+TEST(Scripts, ParseErrorNamesTheLine) {
   const Result<Script> script = Script::parse("with seed 1\nrun\nthread\n  read /nowhere 1\n");
   ASSERT_FALSE(script);
   EXPECT_NE(script.error().message.find("line 4"), std::string::npos) << script.error().message;
@@ -117,7 +117,7 @@ TEST(Scripts, WhatCannotBeReadIsNamed) {
   EXPECT_FALSE(Script::parse(""));
 }
 
-TEST(Scripts, HappenTheSameWayEachTime) {
+TEST(Scripts, AreDeterministic) {
   for (const Script& script : parsed_scripts()) {
     const SimulationReport first = simulate(script).value();
     const SimulationReport second = simulate(script).value();
@@ -128,8 +128,8 @@ TEST(Scripts, HappenTheSameWayEachTime) {
 
 // Scripts that once produced a stale read.
 TEST(Scripts, RegressionsPass) {
-  for (const Known& known : read_scripts("tests/coherence/regressions")) {
-    EXPECT_EQ(wrong_in(Script::parse(known.text).value()), "") << known.name;
+  for (const NamedScript& known : read_scripts("tests/coherence/regressions")) {
+    EXPECT_EQ(violation_in(Script::parse(known.text).value()), "") << known.name;
   }
 }
 
@@ -142,7 +142,7 @@ TEST(RandomScripts, FindNothingFromManySeeds) {
   config.seed = seed_of_run();
   config.max_scripts = kScriptsPerSeed;
   config.corpus = parsed_scripts();
-  for (const Known& known : read_scripts("tests/coherence/regressions")) {
+  for (const NamedScript& known : read_scripts("tests/coherence/regressions")) {
     config.corpus.push_back(Script::parse(known.text).value());
   }
   uint64_t scripts = 0;
@@ -164,20 +164,20 @@ TEST(RandomScripts, FindNothingWhileAllRulesHold) {
   const Result<SearchReport> report = search_scripts(config);
   ASSERT_TRUE(report) << report.error().text();
   EXPECT_FALSE(report->found) << report->text();
-  fmt::print("{} scripts told\n", report->scripts_run);
+  fmt::print("{} scripts run\n", report->scripts_run);
 }
 
-class RandomScriptsWithoutARule : public ::testing::TestWithParam<Known> {};
+class RandomScriptsWithoutARule : public ::testing::TestWithParam<NamedScript> {};
 
-TEST_P(RandomScriptsWithoutARule, FindWhatGoesWrongAndTellItInAFewSteps) {
+TEST_P(RandomScriptsWithoutARule, FindAViolationAndMinimizeIt) {
   const Rule rule = *find_rule(GetParam().name);
   std::optional<RuleSwitch> off(rule);
   SearchConfig config;
   config.seed = fixed_seed();
   config.max_scripts = kScriptsToFindARule;
-  const bool is_slow = std::getenv("RAGFS_TEST_SANITIZER") != nullptr;
-  const bool from_others = !is_slow && std::ranges::count(kFoundFromOthers, rule) > 0;
-  for (const Known& known : known_scripts()) {
+  const bool is_sanitized = std::getenv("RAGFS_TEST_SANITIZER") != nullptr;
+  const bool from_others = !is_sanitized && std::ranges::count(kFoundFromOthers, rule) > 0;
+  for (const NamedScript& known : known_scripts()) {
     const bool is_own = known.name == GetParam().name;
     if (is_own != from_others) config.corpus.push_back(Script::parse(known.text).value());
   }
@@ -186,14 +186,14 @@ TEST_P(RandomScriptsWithoutARule, FindWhatGoesWrongAndTellItInAFewSteps) {
   ASSERT_TRUE(report->found) << "nothing in " << report->scripts_run << " scripts";
   EXPECT_LE(report->found->script.steps(), kMaxSteps) << report->text();
   off.reset();
-  EXPECT_EQ(wrong_in(report->found->script), "") << "wrong with the rule too: " << report->text();
+  EXPECT_EQ(violation_in(report->found->script), "") << "the script also fails with the rule: " << report->text();
   fmt::print("after {} scripts; {} steps, {} of them needed\n", report->scripts_run, report->steps_before_shrinking,
              report->found->script.steps());
 }
 
-std::vector<Known> scripts_of_switchable_rules() {
-  std::vector<Known> scripts = known_scripts();
-  std::erase_if(scripts, [](const Known& known) { return !can_disable(known.name); });
+std::vector<NamedScript> scripts_of_switchable_rules() {
+  std::vector<NamedScript> scripts = known_scripts();
+  std::erase_if(scripts, [](const NamedScript& known) { return !can_disable(known.name); });
   return scripts;
 }
 

@@ -1,4 +1,4 @@
-// A provider that fails: what bypass and strict answer, and what no mode ever does: give old bytes.
+// The failure modes `strict` and `bypass` with a failing provider. Neither ever returns stale data.
 #include <gtest/gtest.h>
 
 #include "tests/coherence/hooked_fixture.h"
@@ -19,7 +19,7 @@ class StrictTest : public HookedFixture {
   void SetUp() override { open_hooked(strict_config(), {}); }
 };
 
-TEST_F(StrictTest, AFailedEraseIsCacheNotUpdatedAndNothingOldIsServed) {
+TEST_F(StrictTest, FailedDeleteReturnsCacheNotUpdated) {
   ASSERT_TRUE(write("/f", "old"));
   EXPECT_EQ(read("/f"), "old");
   provider->add_rule({.op = scripted::Op::erase, .action = scripted::Action::fail, .code = ErrorCode::unavailable});
@@ -29,19 +29,19 @@ TEST_F(StrictTest, AFailedEraseIsCacheNotUpdatedAndNothingOldIsServed) {
   EXPECT_EQ(read("/f"), "old+");
   EXPECT_EQ(domain->counters().read(CacheCounter::cache_not_updated), 1U);
   provider->clear_rules();
-  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(10'000))) << "the erase is made again";
+  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(10'000))) << "the delete is retried";
   EXPECT_EQ(read("/f"), "old+");
 }
 
-TEST_F(StrictTest, AFailedPutIsCacheNotUpdated) {
+TEST_F(StrictTest, FailedPutReturnsCacheNotUpdated) {
   ASSERT_TRUE(write("/f", "old"));
   provider->add_rule({.op = scripted::Op::put, .action = scripted::Action::fail, .code = ErrorCode::timeout});
   EXPECT_EQ(kind_of(cached->write(ctx, path_of("/f"), "new", 0, WriteFlag::create)), "cache_not_updated");
   EXPECT_EQ(read("/f"), "new");
 }
 
-// "Too large" and "full" are answers: the old value is erased, and that is all the cache has to know.
-TEST_F(StrictTest, ARefusedPutWhoseOldValueIsErasedIsASuccess) {
+// These errors have a known outcome, so deleting the old entry is enough.
+TEST_F(StrictTest, RejectedPutSucceedsIfTheOldEntryIsDeleted) {
   ASSERT_TRUE(write("/f", "old"));
   for (const ErrorCode code : {ErrorCode::too_large, ErrorCode::full, ErrorCode::invalid_argument}) {
     provider->add_rule({.op = scripted::Op::put, .action = scripted::Action::fail, .code = code});
@@ -51,14 +51,14 @@ TEST_F(StrictTest, ARefusedPutWhoseOldValueIsErasedIsASuccess) {
   }
 }
 
-TEST_F(StrictTest, ABackendErrorIsItselfEvenWhenTheCacheFailsToo) {
+TEST_F(StrictTest, BackendErrorTakesPrecedence) {
   ASSERT_TRUE(write("/f", "old"));
   provider->set_down(true);
   fail_operation("write", ErrorCode::permission_denied);
   EXPECT_EQ(kind_of(cached->write(ctx, path_of("/f"), "new", 0, WriteFlag::create)), "permission_denied");
 }
 
-TEST_F(StrictTest, WithTheBreakerOpenNothingIsChanged) {
+TEST_F(StrictTest, OpenBreakerRejectsMutations) {
   CoherenceConfig config = strict_config();
   config.guard.failures_to_open = 1;
   config.guard.first_pause_ms = 60'000;
@@ -73,16 +73,16 @@ TEST_F(StrictTest, WithTheBreakerOpenNothingIsChanged) {
   EXPECT_EQ(kind_of(cached->remove(ctx, path_of("/f"))), "unavailable");
   EXPECT_EQ(kind_of(cached->rename(ctx, path_of("/f"), path_of("/g"))), "unavailable");
   EXPECT_EQ(hooked->calls("write") + hooked->calls("remove") + hooked->calls("rename"), 0U);
-  EXPECT_EQ(read("/f"), "old") << "reads go on";
+  EXPECT_EQ(read("/f"), "old") << "reads still work";
 }
 
-// A process that only writes must not stay refused for ever: asking is what finds out that the provider is back.
-TEST_F(StrictTest, AWriterAloneFindsOutThatTheProviderIsBack) {
+// A process that only writes must recover too, so the availability check of a write has to probe the provider.
+TEST_F(StrictTest, WritesAloneCloseTheBreaker) {
   CoherenceConfig config = strict_config();
   config.guard.failures_to_open = 1;
   config.guard.first_pause_ms = 1;
   config.guard.max_pause_ms = 1;
-  config.retry_first_ms = 60'000;  // no retry of the settler may do the writer's asking
+  config.retry_first_ms = 60'000;  // so that no background retry probes the provider
   config.retry_max_ms = 60'000;
   open_hooked(config, {});
   provider->set_down(true);
@@ -112,7 +112,7 @@ TEST_F(BypassTest, EveryOperationWorksWhileTheProviderIsDownFromTheStart) {
   EXPECT_EQ(list("/d"), "ERROR not_found");
 }
 
-TEST_F(BypassTest, ADyingProviderNeverGivesOldBytesBack) {
+TEST_F(BypassTest, RecoveredProviderServesNoStaleData) {
   CoherenceConfig config;
   config.guard.first_pause_ms = 1;
   config.guard.max_pause_ms = 1;
@@ -123,7 +123,7 @@ TEST_F(BypassTest, ADyingProviderNeverGivesOldBytesBack) {
   provider->set_down(true);
   ASSERT_TRUE(write("/f", "new"));
   EXPECT_EQ(read("/f"), "new");
-  provider->set_down(false);  // the old object is still in there
+  provider->set_down(false);  // the provider still has the old entry
   const uint64_t before = hits();
   for (int i = 0; i < 1'000 && hits() == before; ++i) EXPECT_EQ(read("/f"), "new");
   EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(10'000)));
@@ -132,8 +132,8 @@ TEST_F(BypassTest, ADyingProviderNeverGivesOldBytesBack) {
   EXPECT_GT(hits(), before) << "the cache is in use again";
 }
 
-// A call that the breaker kept away was never sent, so no key is in doubt and no epoch is spent on an outage.
-TEST_F(BypassTest, AnOutageMarksNoKeysBeyondTheCallsThatWereSent) {
+// A call that the breaker rejected was never sent. It marks no key, so an outage does not force a new epoch.
+TEST_F(BypassTest, OutageMarksOnlyKeysThatWereSent) {
   CoherenceConfig config;
   config.guard.failures_to_open = 2;
   config.guard.first_pause_ms = 60'000;

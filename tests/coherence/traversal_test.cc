@@ -1,5 +1,4 @@
-// tree, glob and grep over the cache give what the backend's own give, cold, warm and after mutations; and what they
-// leave in the cache.
+// tree, glob and grep over the cache match the backend's results: cold, warm and after mutations.
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 #include <unistd.h>
@@ -61,12 +60,12 @@ class CachedTraversal : public HookedFixture {
     HookedFixture::TearDown();
     if (!root.empty()) std::filesystem::remove_all(root);
   }
-  static CachedMountConfig over_the_cache() {
+  static CachedMountConfig cached_grep_config() {
     CachedMountConfig mount;
     mount.cached_grep = true;
     return mount;
   }
-  void open_over_directory(const CachedMountConfig& mount, std::shared_ptr<CacheProvider> in = nullptr) {
+  void open_over_directory(const CachedMountConfig& mount, std::shared_ptr<CacheProvider> custom_provider = nullptr) {
     root = (std::filesystem::temp_directory_path() / "ragfs_traversal_XXXXXX").string();
     ASSERT_NE(::mkdtemp(root.data()), nullptr);
     auto local = LocalFileSystem::open({.root_dir = root, .durability = Durability::none});
@@ -75,14 +74,14 @@ class CachedTraversal : public HookedFixture {
     backend = hooked;
     provider = std::make_shared<ScriptedProvider>();
     open_over({}, mount);
-    if (in == nullptr) return;
+    if (custom_provider == nullptr) return;
     cached.reset();
-    domain = std::make_shared<CoherenceDomain>(CoherenceConfig(), std::move(in));
+    domain = std::make_shared<CoherenceDomain>(CoherenceConfig(), std::move(custom_provider));
     cached = std::make_shared<CachedFileSystem>(backend, domain, mount);
   }
 
-  // One random change through the cache: names that walks treat in their own ways are as frequent as others.
-  void change() {
+  // Makes one random mutation. Names that walks treat specially are as frequent as ordinary ones.
+  void mutate_randomly() {
     static constexpr const char* kNames[] = {"a.md",    "b.txt",        ".hidden",    ".gitignore",
                                              ".ignore", ".abstract.md", "binary.dat", "utf16.md",
                                              "Z.md",    "z.md",         "empty"};
@@ -109,7 +108,7 @@ class CachedTraversal : public HookedFixture {
     if (path.ends_with("utf16.md")) data = std::string("\xff\xfen\0e\0e\0d\0l\0e\0\n\0", 16);
     (void)cached->write(ctx, at, data, 0, WriteFlag::create);
   }
-  void expect_same() {
+  void expect_matches_backend() {
     for (const char* path : {"/", "/sub0", "/sub1/sub2", "/a.md", "/gone"}) {
       SCOPED_TRACE(path);
       const Path at = path_of(path);
@@ -135,7 +134,7 @@ class CachedTraversal : public HookedFixture {
       EXPECT_EQ(grep_text(*cached, at, grep), grep_text(*backend, at, grep));
     }
   }
-  void be_random() {
+  void run_random_rounds() {
     const char* given = std::getenv("RAGFS_STRESS_SEED");
     const uint64_t seed = given != nullptr ? std::strtoull(given, nullptr, 10) : std::random_device{}();
     RecordProperty("seed", std::to_string(seed));
@@ -144,9 +143,9 @@ class CachedTraversal : public HookedFixture {
     const bool shortened = std::getenv("RAGFS_TEST_SANITIZER") != nullptr && std::getenv("RAGFS_TEST_FULL") == nullptr;
     const int rounds = shortened ? 12 : 60;
     for (int round = 0; round < rounds && !HasFailure(); ++round) {
-      for (int i = 0; i < 6; ++i) change();
-      expect_same();  // partly cached
-      expect_same();  // cached
+      for (int i = 0; i < 6; ++i) mutate_randomly();
+      expect_matches_backend();  // partly cached
+      expect_matches_backend();  // cached
     }
   }
 
@@ -154,17 +153,17 @@ class CachedTraversal : public HookedFixture {
   std::mt19937_64 random;
 };
 
-TEST_F(CachedTraversal, OverALocalDirectoryItGivesWhatTheBackendGives) {
-  open_over_directory(over_the_cache());
-  be_random();
+TEST_F(CachedTraversal, MatchesLocalfs) {
+  open_over_directory(cached_grep_config());
+  run_random_rounds();
 }
 
-TEST_F(CachedTraversal, WithFilesFromMemoryItGivesWhatTheBackendGives) {
+TEST_F(CachedTraversal, MatchesLocalfsWithTheEmbeddedProvider) {
   open_over_directory({}, *EmbeddedProvider::create({}));
-  be_random();
+  run_random_rounds();
 }
 
-TEST_F(CachedTraversal, AGrepOverALocalDirectoryReadsWhatIsNotInMemoryAndKeepsNoneOfIt) {
+TEST_F(CachedTraversal, LocalGrepUsesHitsButDoesNotFill) {
   open_over_directory({}, *EmbeddedProvider::create({}));
   for (const char* file : {"/d/a.md", "/d/b.md", "/d/c.md"}) put_in_backend(file, "needle\n");
   (void)read("/d/b.md");
@@ -177,25 +176,25 @@ TEST_F(CachedTraversal, AGrepOverALocalDirectoryReadsWhatIsNotInMemoryAndKeepsNo
   EXPECT_EQ(std::ranges::count(grep_text(*cached, path_of("/d"), {.pattern = "needle", .recursive = true}), '\n'), 2);
 }
 
-TEST_F(CachedTraversal, OverMemfsItGivesWhatTheBackendGives) {
-  open_hooked({}, over_the_cache());
-  be_random();
+TEST_F(CachedTraversal, MatchesMemfs) {
+  open_hooked({}, cached_grep_config());
+  run_random_rounds();
 }
 
-// What is not cached comes in listings of many directories and windows of many files.
-TEST_F(CachedTraversal, OverAStoreFarAwayItGivesWhatTheBackendGives) {
+// With recursive_listing, misses are fetched as multi-directory listings and batches of files.
+TEST_F(CachedTraversal, MatchesABackendWithRecursiveListing) {
   open_hooked({}, {});
   hooked->mutable_traits().recursive_listing = true;
-  open_over({}, over_the_cache());
-  be_random();
+  open_over({}, cached_grep_config());
+  run_random_rounds();
   EXPECT_GT(hooked->calls("read_dirs_below"), 0U);
 }
 
-// A mutation between the listing and its fill: what was listed is not cached.
-TEST_F(CachedTraversal, AMutationBesideAListingOfManyDirectoriesIsSeen) {
+// A mutation between the backend listing and its fill must keep that directory out of the cache.
+TEST_F(CachedTraversal, SeesAMutationDuringARecursiveListing) {
   open_hooked({}, {});
   hooked->mutable_traits().recursive_listing = true;
-  open_over({}, over_the_cache());
+  open_over({}, cached_grep_config());
   for (const char* path : {"/acct/a/f.md", "/acct/b/f.md", "/acct/c/f.md"}) put_in_backend(path, "x");
   hooked->set_after([&](std::string_view operation, PathView) -> std::optional<Error> {
     if (operation == "read_dirs_below") {
@@ -208,18 +207,18 @@ TEST_F(CachedTraversal, AMutationBesideAListingOfManyDirectoriesIsSeen) {
   EXPECT_EQ(cached->read_dir(ctx, path_of("/acct/b"))->size(), 2U);
   hooked->forget_calls();
   EXPECT_EQ(cached->tree(ctx, path_of("/acct"), {})->size(), 7U);
-  EXPECT_EQ(hooked->calls("read_dirs_below"), 0U) << "the others were kept";
+  EXPECT_EQ(hooked->calls("read_dirs_below"), 0U) << "the other listings were cached";
 }
 
-TEST_F(CachedTraversal, LinksAndFilesThatMayNotBeReadAreTreatedAsByTheBackend) {
-  open_over_directory(over_the_cache());
+TEST_F(CachedTraversal, MatchesTheBackendForSymlinksAndUnreadableFiles) {
+  open_over_directory(cached_grep_config());
   ASSERT_TRUE(cached->ensure_parent_dirs(ctx, path_of("/d/sub/x"), kDefaultDirMode));
   for (const char* file : {"/d/a.md", "/d/sub/b.md"}) ASSERT_TRUE(write(file, "needle\n"));
   put_in_backend("/d/closed.md", "needle\n");  // not through the cache, which does not see the chmod below
   std::filesystem::create_symlink("a.md", root + "/d/link.md");
   std::filesystem::create_directory_symlink("sub", root + "/d/linked");
   std::filesystem::permissions(root + "/d/closed.md", std::filesystem::perms::none);
-  for (int i = 0; i < 2; ++i) expect_same();
+  for (int i = 0; i < 2; ++i) expect_matches_backend();
   const GrepOptions grep{.pattern = "needle", .recursive = true};
   for (const char* path : {"/d", "/d/link.md", "/d/linked"}) {
     for (int i = 0; i < 2; ++i) {
@@ -228,11 +227,11 @@ TEST_F(CachedTraversal, LinksAndFilesThatMayNotBeReadAreTreatedAsByTheBackend) {
   }
 }
 
-TEST_F(CachedTraversal, AWarmGrepAsksTheBackendForNothing) {
-  open_over_directory(over_the_cache());
+TEST_F(CachedTraversal, WarmGrepMakesNoBackendCalls) {
+  open_over_directory(cached_grep_config());
   for (int i = 0; i < 20; ++i) put_in_backend(fmt::format("/acct/r/d{}/f.md", i), "needle\n");
   const GrepOptions grep{.pattern = "needle", .recursive = true};
-  (void)list("/acct");  // tells what /acct/r is
+  (void)list("/acct");  // caches the stat of /acct/r
   const std::string cold = grep_text(*cached, path_of("/acct/r"), grep);
   EXPECT_EQ(std::ranges::count(cold, '\n'), 20);
   hooked->forget_calls();
@@ -241,7 +240,7 @@ TEST_F(CachedTraversal, AWarmGrepAsksTheBackendForNothing) {
     EXPECT_EQ(hooked->calls(operation), 0U);
 }
 
-TEST_F(CachedTraversal, TheOptionsOfAMountDecideWhoWalks) {
+TEST_F(CachedTraversal, MountOptionsChooseCachedOrBackendWalks) {
   CachedMountConfig mount;
   mount.cached_walks = false;
   open_over_directory(mount);
@@ -251,7 +250,7 @@ TEST_F(CachedTraversal, TheOptionsOfAMountDecideWhoWalks) {
   (void)cached->glob(ctx, path_of("/d"), "*", {});
   (void)grep_text(*cached, path_of("/d"), {.pattern = "needle"});
   for (const char* operation : {"tree", "glob", "grep"}) EXPECT_EQ(hooked->calls(operation), 1U) << operation;
-  open_over({}, over_the_cache());
+  open_over({}, cached_grep_config());
   hooked->forget_calls();
   (void)cached->tree(ctx, path_of("/d"), {});
   (void)cached->glob(ctx, path_of("/d"), "*", {});
@@ -259,29 +258,29 @@ TEST_F(CachedTraversal, TheOptionsOfAMountDecideWhoWalks) {
   for (const char* operation : {"tree", "glob", "grep"}) EXPECT_EQ(hooked->calls(operation), 0U) << operation;
 }
 
-// What agents read again and again stays, though a grep over the cache reads twenty times what fits.
-TEST_F(CachedTraversal, AScanDoesNotPushTheWorkingSetOut) {
-  for (const bool ahead : {false, true}) {
-    SCOPED_TRACE(ahead ? "with reading ahead" : "without");
-    open_hooked({}, over_the_cache());
+// The working set stays cached although grep reads twenty times the cache's capacity.
+TEST_F(CachedTraversal, ScanDoesNotEvictTheWorkingSet) {
+  for (const bool prefetch : {false, true}) {
+    SCOPED_TRACE(prefetch ? "with prefetching" : "without");
+    open_hooked({}, cached_grep_config());
     CoherenceConfig config;
-    config.prefetch.enabled = ahead;
+    config.prefetch.enabled = prefetch;
     domain = std::make_shared<CoherenceDomain>(config, *EmbeddedProvider::create({.dram_bytes = 2 << 20}));
-    cached = std::make_shared<CachedFileSystem>(backend, domain, over_the_cache());
+    cached = std::make_shared<CachedFileSystem>(backend, domain, cached_grep_config());
     constexpr int kWorkingSet = 100;
     for (int i = 0; i < kWorkingSet; ++i) put_in_backend(fmt::format("/acct/work/f{}.md", i), std::string(2'000, 'w'));
     for (int i = 0; i < 10'000; ++i) {
       put_in_backend(fmt::format("/acct/scan/d{}/f{}.md", i / 100, i), std::string(4'000, 's'));
     }
-    const auto use = [&] {
+    const auto read_working_set = [&] {
       for (int i = 0; i < kWorkingSet; ++i) (void)read(fmt::format("/acct/work/f{}.md", i));
     };
-    for (int round = 0; round < 5; ++round) use();
+    for (int round = 0; round < 5; ++round) read_working_set();
     const uint64_t misses = cached->count(CacheCounter::file_miss);
     (void)grep_text(*cached, path_of("/acct/scan"), {.pattern = "needle", .recursive = true});
     EXPECT_GT(cached->count(CacheCounter::file_miss), misses + 9'000) << "the scan does not fit";
     const uint64_t before = cached->count(CacheCounter::file_miss);
-    use();
+    read_working_set();
     EXPECT_LE(cached->count(CacheCounter::file_miss) - before, kWorkingSet / 20);
     EXPECT_TRUE(cached->stop_prefetch(Deadline::in_ms(20'000)));
   }

@@ -1,4 +1,4 @@
-// verify_sample: hits compared with the backend while the cache is in use.
+// `verify_sample`: a sample of the hits is compared with the backend.
 #include <gtest/gtest.h>
 
 #include "ragfs/providers/embedded/embedded_provider.h"
@@ -16,7 +16,7 @@ class VerifySample : public HookedFixture {
     EXPECT_EQ(read("/d/f"), "data");
   }
   uint64_t sampled() const { return cached->count(CacheCounter::verify_sampled); }
-  uint64_t wrong() const { return cached->count(CacheCounter::verify_mismatch); }
+  uint64_t mismatches() const { return cached->count(CacheCounter::verify_mismatch); }
 };
 
 TEST_F(VerifySample, IsOffByDefault) {
@@ -26,21 +26,21 @@ TEST_F(VerifySample, IsOffByDefault) {
   EXPECT_EQ(hooked->calls("read"), 0U);
 }
 
-TEST_F(VerifySample, OneHitInSoManyIsComparedAndFindsNothingWrong) {
+TEST_F(VerifySample, ComparesOneHitInN) {
   open_with(10);
   for (int i = 0; i < 100; ++i) EXPECT_EQ(read("/d/f"), "data");
   EXPECT_EQ(sampled(), 10U);
   EXPECT_EQ(hooked->calls("read"), 10U);
-  EXPECT_EQ(wrong(), 0U);
+  EXPECT_EQ(mismatches(), 0U);
 }
 
-TEST_F(VerifySample, WhatIsWrongIsCountedRefusedAndReadAnew) {
+TEST_F(VerifySample, MismatchIsCountedAndInvalidated) {
   open_with(1);
   put_in_backend("/d/f", "edited behind the cache");
   EXPECT_EQ(read("/d/f"), "edited behind the cache");
-  EXPECT_EQ(wrong(), 1U);
+  EXPECT_EQ(mismatches(), 1U);
   EXPECT_EQ(read("/d/f"), "edited behind the cache");
-  EXPECT_EQ(wrong(), 1U);
+  EXPECT_EQ(mismatches(), 1U);
   EXPECT_EQ(sampled(), 2U);
 }
 
@@ -52,11 +52,11 @@ TEST_F(VerifySample, ReadFileIsSampledToo) {
   const FileContent file = cached->read_file(ctx, path_of("/d/f")).value();
   EXPECT_EQ(file.data.str(), "edited");
   EXPECT_EQ(file.meta.size, 6U);
-  EXPECT_EQ(wrong(), 1U);
+  EXPECT_EQ(mismatches(), 1U);
 }
 
-// A mutation between the hit and the look at the backend makes them differ rightly.
-TEST_F(VerifySample, AMutationBesideTheComparisonIsNothingWrong) {
+// A mutation between the hit and the backend read explains the difference.
+TEST_F(VerifySample, ConcurrentMutationIsNotAMismatch) {
   open_with(1);
   bool once = true;
   hooked->set_before([&](std::string_view operation, PathView) -> std::optional<Error> {
@@ -67,11 +67,11 @@ TEST_F(VerifySample, AMutationBesideTheComparisonIsNothingWrong) {
   });
   (void)read("/d/f");
   EXPECT_EQ(sampled(), 1U);
-  EXPECT_EQ(wrong(), 0U);
+  EXPECT_EQ(mismatches(), 0U);
   EXPECT_EQ(read("/d/f"), "written meanwhile");
 }
 
-TEST_F(VerifySample, WhereNothingMayWaitTheSampleIsTakenByTheNextRead) {
+TEST_F(VerifySample, NonBlockingReadDefersTheSample) {
   open_with(3);
   CachedMountConfig mount;
   mount.verify_one_in = 3;
@@ -80,19 +80,19 @@ TEST_F(VerifySample, WhereNothingMayWaitTheSampleIsTakenByTheNextRead) {
                                              std::shared_ptr<CacheProvider>(*EmbeddedProvider::create({})));
   cached = std::make_shared<CachedFileSystem>(backend, domain, mount);
   EXPECT_EQ(read("/d/f"), "data");
-  int at_once = 0;
+  int nonblocking_hits = 0;
   for (int i = 0; i < 30; ++i) {
     if (cached->try_read(ctx, path_of("/d/f"))) {
-      ++at_once;
+      ++nonblocking_hits;
     } else {
       EXPECT_EQ(read("/d/f"), "data");
     }
   }
-  EXPECT_GE(at_once, 15);
+  EXPECT_GE(nonblocking_hits, 15);
   EXPECT_GE(sampled(), 7U);
 }
 
-TEST_F(VerifySample, NotWhereOthersChangeTheFiles) {
+TEST_F(VerifySample, SkipsRevalidatingMounts) {
   CachedMountConfig mount;
   mount.revalidate_ms = 60'000;
   open_with(1, mount);

@@ -1,6 +1,6 @@
-// WatchedFixture: the CacheFixture with a backend whose mutations fail or land late on command.
+// WatchedFixture: a CacheFixture whose backend mutations can be made to fail or to take effect after a timeout.
 //
-// For: tests of the coherence protocol under a failing backend. Thread-safety: as CacheFixture.
+// Thread-safety: as CacheFixture.
 #pragma once
 
 #include <memory>
@@ -15,12 +15,12 @@ namespace ragfs {
 
 class WatchedFixture : public CacheFixture {
  protected:
-  // For those who wait until it has passed: a machine that stands still for so long is rare.
+  // For tests that wait out the bound. It is long enough to survive a stall of the machine.
   static constexpr int64_t kLateBoundMs = 500;
 
   using Fault = stress::WatchedFileSystem::Fault;
 
-  // Everything anew: memfs, watched, under the cache. Late calls land by watched->apply_delayed() alone.
+  // Starts over with an empty backend and provider. Timed-out calls take effect only when the test applies them.
   void open_watched(CoherenceConfig config, CachedMountConfig mount, int64_t late_apply_bound_ms = 60'000,
                     const Clock& clock = Clock::system()) {
     close_watched();
@@ -68,7 +68,7 @@ class WatchedFixture : public CacheFixture {
     const std::shared_ptr<BackendDomain> identity = domain->backends().get(backend->traits().identity);
     return domain->tiers().key(CachePath(*identity, at), kind);
   }
-  // The next erase of the file object of `path` fails; the settler makes no other until `held` goes.
+  // Makes the next delete of this file's entry fail, and blocks the retries until the result is destroyed.
   std::unique_ptr<PausePoints::Armed> fail_next_erase(std::string_view path) {
     provider->add_rule({.op = ScriptedProvider::Op::erase,
                         .key_prefix = std::string(key_of(path, ObjectKind::file).text()),

@@ -1,4 +1,4 @@
-// write_many and write_context: one mutation of several files, over providers that fail in the middle of it.
+// write_many and write_context change several files in one mutation, also if the provider or backend fails midway.
 #include <string>
 #include <vector>
 
@@ -41,15 +41,15 @@ class WriteContext : public HookedFixture {
     ASSERT_TRUE(written) << written.error().text();
     for (const WrittenFile& file : *written) EXPECT_TRUE(file.result) << file.path.text();
   }
-  // Every way to ask gives what the backend holds.
-  void expect_as_backend(std::string_view when) {
+  // Compares read, stat and read_dir with the backend.
+  void expect_matches_backend(std::string_view when) {
     for (const char* path : kPaths) {
       SCOPED_TRACE(std::string(when) + ": " + path);
       EXPECT_EQ(read(path), read_backend(path));
       const auto info = cached->stat(ctx, path_of(path));
-      const auto truth = backend->stat(ctx, path_of(path));
-      ASSERT_TRUE(info && truth);
-      EXPECT_EQ(info->size, truth->size);
+      const auto expected = backend->stat(ctx, path_of(path));
+      ASSERT_TRUE(info && expected);
+      EXPECT_EQ(info->size, expected->size);
     }
     const auto entries = cached->read_dir(ctx, path_of("/acct/d"));
     ASSERT_TRUE(entries);
@@ -73,11 +73,11 @@ TEST_F(WriteContext, AllValuesAreStoredByOneAtomicPut) {
   EXPECT_EQ(provider->calls(Op::put), 0U);
   EXPECT_EQ(provider->key_calls(Op::erase, listing_key()), 1U) << "the listing is erased once for all three";
   EXPECT_EQ(read(kPaths[1]), "new abstract");
-  EXPECT_EQ(hooked->calls("read_file"), 0U) << "what was written is cached";
-  expect_as_backend("after");
+  EXPECT_EQ(hooked->calls("read_file"), 0U) << "the written values are cached";
+  expect_matches_backend("after");
 }
 
-TEST_F(WriteContext, WithoutAtomicPutTheyGoInOneBatch) {
+TEST_F(WriteContext, UsesOneBatchWithoutAtomicPut) {
   without_atomic_put();
   expect_all_written(write_all());
   EXPECT_EQ(provider->calls(Op::put_atomic), 0U);
@@ -85,10 +85,10 @@ TEST_F(WriteContext, WithoutAtomicPutTheyGoInOneBatch) {
   EXPECT_EQ(provider->key_calls(Op::erase, listing_key()), 1U);
   EXPECT_EQ(read(kPaths[2]), "new overview");
   EXPECT_EQ(hooked->calls("read_file"), 0U);
-  expect_as_backend("after");
+  expect_matches_backend("after");
 }
 
-TEST_F(WriteContext, MoreThanAnAtomicPutTakesGoInABatch) {
+TEST_F(WriteContext, UsesABatchBeyondTheAtomicPutLimit) {
   std::vector<Path> paths;
   for (int i = 0; i < 9; ++i) paths.push_back(path_of("/acct/d/" + std::to_string(i)));
   std::vector<WriteItem> items;
@@ -100,7 +100,7 @@ TEST_F(WriteContext, MoreThanAnAtomicPutTakesGoInABatch) {
   EXPECT_EQ(hooked->calls("read_file"), 0U);
 }
 
-TEST_F(WriteContext, ASecondPutThatFailsLeavesNothingStale) {
+TEST_F(WriteContext, FailedSecondPutLeavesNothingStale) {
   for (const Action action : {Action::fail, Action::lose, Action::land_late}) {
     for (const ErrorCode code : {ErrorCode::timeout, ErrorCode::unavailable, ErrorCode::full, ErrorCode::too_large}) {
       SCOPED_TRACE(std::string(kind_name(code)) + " action " + std::to_string(static_cast<int>(action)));
@@ -109,30 +109,30 @@ TEST_F(WriteContext, ASecondPutThatFailsLeavesNothingStale) {
       const auto rule = provider->add_rule({.op = Op::put, .action = action, .code = code, .skip = 1, .times = 1});
       expect_all_written(write_all());
       EXPECT_EQ(provider->fired(rule), 1U);
-      expect_as_backend("after");
+      expect_matches_backend("after");
       (void)provider->land_all();
-      expect_as_backend("after the late put landed");
+      expect_matches_backend("after the late put landed");
       ASSERT_TRUE(write(kPaths[1], "newer"));
       (void)provider->land_all();
-      expect_as_backend("after another write");
+      expect_matches_backend("after another write");
     }
   }
 }
 
-TEST_F(WriteContext, AnAtomicPutThatFailsLeavesNothingStale) {
+TEST_F(WriteContext, FailedAtomicPutLeavesNothingStale) {
   for (const Action action : {Action::fail, Action::lose, Action::land_late}) {
     SCOPED_TRACE(static_cast<int>(action));
     SetUp();
     provider->add_rule({.op = Op::put_atomic, .action = action, .times = 1});
     expect_all_written(write_all());
-    expect_as_backend("after");
+    expect_matches_backend("after");
     ASSERT_TRUE(write(kPaths[0], "newer"));
     (void)provider->land_all();
-    expect_as_backend("after the late put landed");
+    expect_matches_backend("after the late put landed");
   }
 }
 
-TEST_F(WriteContext, StrictModeTellsOfAPutThatFailed) {
+TEST_F(WriteContext, StrictModeReportsAFailedPut) {
   CoherenceConfig strict;
   strict.failure_mode = FailureMode::strict;
   open_over(strict, {});
@@ -140,10 +140,10 @@ TEST_F(WriteContext, StrictModeTellsOfAPutThatFailed) {
   const auto written = write_all();
   ASSERT_TRUE(written);
   for (const WrittenFile& file : *written) EXPECT_EQ(kind_of(file.result), "cache_not_updated");
-  expect_as_backend("after");
+  expect_matches_backend("after");
 }
 
-TEST_F(WriteContext, ABackendThatFailsInTheMiddleIsReportedAndLeavesNothingStale) {
+TEST_F(WriteContext, PartialBackendFailureIsReportedAndLeavesNothingStale) {
   for (const ErrorCode code : {ErrorCode::io, ErrorCode::timeout}) {
     for (const bool took_effect : {false, true}) {
       SCOPED_TRACE(std::string(kind_name(code)) + (took_effect ? " after" : " before"));
@@ -166,22 +166,22 @@ TEST_F(WriteContext, ABackendThatFailsInTheMiddleIsReportedAndLeavesNothingStale
       hooked->set_after({});
       EXPECT_EQ(read_backend(kPaths[0]), "new content");
       EXPECT_EQ(read_backend(kPaths[1]), took_effect ? "new abstract" : "old abstract");
-      expect_as_backend("after");
+      expect_matches_backend("after");
     }
   }
 }
 
-TEST_F(WriteContext, AReaderDuringItSeesWhatItWouldSeeWithoutACache) {
+TEST_F(WriteContext, ConcurrentReadsMatchTheBackend) {
   auto armed = PausePoints::arm("mutation.after_backend");
   std::thread writer([&] { expect_all_written(write_all()); });
   ASSERT_TRUE(armed->wait_for_arrival());
-  expect_as_backend("during");
+  expect_matches_backend("during");
   armed.reset();
   writer.join();
-  expect_as_backend("after");
+  expect_matches_backend("after");
 }
 
-TEST_F(WriteContext, AFillFromBeforeItIsNotKept) {
+TEST_F(WriteContext, OlderFillIsNotServed) {
   const Context bypass{.bypass_cache = true};
   auto armed = PausePoints::arm("fill.after_backend_read");
   std::thread reader([&] { (void)cached->read(bypass, path_of(kPaths[1]), 0, 0); });
@@ -189,10 +189,10 @@ TEST_F(WriteContext, AFillFromBeforeItIsNotKept) {
   expect_all_written(write_all());
   armed.reset();
   reader.join();
-  expect_as_backend("after the slow fill");
+  expect_matches_backend("after the slow fill");
 }
 
-TEST_F(WriteContext, ANewDirectoryAppearsInListingsAtOnce) {
+TEST_F(WriteContext, NewDirectoryIsListedImmediately) {
   EXPECT_EQ(list("/acct"), "d");
   const auto written = write_context(*cached, ctx, path_of("/acct/new"), {.content = "1", .abstract = "2"});
   expect_all_written(written);

@@ -7,7 +7,7 @@
 namespace ragfs {
 namespace {
 
-TEST(Rules, HaveNamesThatFindThem) {
+TEST(Rules, NamesAreUniqueAndSearchable) {
   std::set<std::string_view> names;
   for (const RuleInfo& info : rules()) {
     EXPECT_TRUE(names.insert(info.name).second) << info.name;
@@ -18,7 +18,7 @@ TEST(Rules, HaveNamesThatFindThem) {
 }
 
 #if defined(RAGFS_TEST_HOOKS)
-TEST(Rules, SwitchTakesOneOutAndPutsItBack) {
+TEST(Rules, SwitchDisablesAndRestoresOneRule) {
   EXPECT_TRUE(rule_enabled(Rule::kRestampIsFill));
   {
     RuleSwitch off(Rule::kRestampIsFill);

@@ -3,19 +3,19 @@
 namespace ragfs::scripted {
 
 namespace {
-// A test that forgets to open its gate ends all the same.
-constexpr int64_t kMaxStopMs = 60'000;
+// Keeps a test from hanging if it never opens the gate.
+constexpr int64_t kMaxWaitMs = 60'000;
 }  // namespace
 
 Gate::Gate() : state_(std::make_shared<State>()) {}
 
 std::function<void(std::string_view)> Gate::hook() const {
   return [state = state_](std::string_view) {
-    const Deadline longest = Deadline::in_ms(kMaxStopMs);
+    const Deadline deadline = Deadline::in_ms(kMaxWaitMs);
     const MutexLock lock(state->mutex);
     ++state->arrivals;
     state->changed.notify_all();
-    while (!state->open && state->changed.wait_until(state->mutex, longest)) {
+    while (!state->open && state->changed.wait_until(state->mutex, deadline)) {
     }
   };
 }

@@ -41,7 +41,7 @@ ProviderCapabilities ScriptedProvider::all_capabilities() {
 ScriptedProvider::ScriptedProvider(const Clock& clock) : clock_(clock) {}
 ScriptedProvider::~ScriptedProvider() = default;
 
-// --- the script ---
+// --- Rules ---
 
 ScriptedProvider::RuleId ScriptedProvider::add_rule(Rule rule) {
   const MutexLock lock(mutex_);
@@ -67,7 +67,7 @@ uint64_t ScriptedProvider::fired(RuleId id) const {
   return 0;
 }
 
-std::optional<ScriptedProvider::Rule> ScriptedProvider::decide(Op op, std::string_view key) {
+std::optional<ScriptedProvider::Rule> ScriptedProvider::match_rule(Op op, std::string_view key) {
   const MutexLock lock(mutex_);
   for (ActiveRule& active : rules_) {
     const Rule& rule = active.rule;
@@ -81,7 +81,7 @@ std::optional<ScriptedProvider::Rule> ScriptedProvider::decide(Op op, std::strin
   return std::nullopt;
 }
 
-// --- pending writes ---
+// --- Pending writes ---
 
 size_t ScriptedProvider::pending() const {
   const MutexLock lock(mutex_);
@@ -133,7 +133,7 @@ void ScriptedProvider::apply(const Writes& writes) {
   }
 }
 
-// --- the engine's life ---
+// --- Restarts and failovers ---
 
 void ScriptedProvider::new_incarnation() {
   {
@@ -165,7 +165,7 @@ Result<void> ScriptedProvider::close(Deadline /*deadline*/) {
   return {};
 }
 
-// --- looking behind the caller's back ---
+// --- Direct access ---
 
 std::optional<std::string> ScriptedProvider::peek(std::string_view key) const {
   const MutexLock lock(mutex_);
@@ -200,7 +200,7 @@ std::vector<std::string> ScriptedProvider::preferred_keys() const {
   return result;
 }
 
-// --- counters ---
+// --- Counters ---
 
 uint64_t ScriptedProvider::total_calls() const {
   uint64_t sum = 0;
@@ -230,9 +230,9 @@ uint64_t ScriptedProvider::round_trips(size_t keys) const {
   return (keys + batch - 1) / batch;
 }
 
-// --- one call ---
+// --- Steps of a call ---
 
-Result<void> ScriptedProvider::admit(Deadline deadline) const {
+Result<void> ScriptedProvider::check_available(Deadline deadline) const {
   if (closed_) return fail(ErrorCode::unavailable, "the scripted provider is closed");
   if (down_) return fail(ErrorCode::unavailable, "the scripted provider is down");
   if (deadline.expired()) return fail(ErrorCode::timeout, "the deadline had passed before the call");
@@ -261,9 +261,9 @@ std::optional<Bytes> ScriptedProvider::look_up(std::string_view key) {
   return capabilities_.zero_copy ? stored.value : Bytes::copy(stored.value.view());
 }
 
-std::optional<ScriptedProvider::Rule> ScriptedProvider::decide_batch(Op op, Deadline deadline) {
-  if (!admit(deadline)) return std::nullopt;
-  std::optional<Rule> rule = decide(op, "");
+std::optional<ScriptedProvider::Rule> ScriptedProvider::match_batch_rule(Op op, Deadline deadline) {
+  if (!check_available(deadline)) return std::nullopt;
+  std::optional<Rule> rule = match_rule(op, "");
   if (!rule.has_value()) return rule;
   run_hook(rule->before, "");
   rule->before = nullptr;
@@ -276,10 +276,10 @@ std::optional<ScriptedProvider::Rule> ScriptedProvider::decide_batch(Op op, Dead
   return rule;
 }
 
-GetResult ScriptedProvider::get_one(const CacheKey& key, Deadline deadline, const std::optional<Rule>& whole) {
+GetResult ScriptedProvider::get_one(const CacheKey& key, Deadline deadline, const std::optional<Rule>& batch_rule) {
   count_key(Op::get, key.text());
-  if (auto admitted = admit(deadline); !admitted) return std::unexpected(admitted.error());
-  const std::optional<Rule> rule = whole.has_value() ? whole : decide(Op::get, key.text());
+  if (auto available = check_available(deadline); !available) return std::unexpected(available.error());
+  const std::optional<Rule> rule = batch_rule.has_value() ? batch_rule : match_rule(Op::get, key.text());
   if (rule.has_value()) {
     run_hook(rule->before, key.text());
     if (!wait_delay(rule->delay_ms, deadline)) return fail(ErrorCode::timeout, "scripted delay");
@@ -300,15 +300,15 @@ GetResult ScriptedProvider::get_one(const CacheKey& key, Deadline deadline, cons
   return value;
 }
 
-Result<void> ScriptedProvider::write(Op op, Writes writes, Deadline deadline, const std::optional<Rule>& whole) {
+Result<void> ScriptedProvider::write(Op op, Writes writes, Deadline deadline, const std::optional<Rule>& batch_rule) {
   for (const Write& one : writes) count_key(one.value.has_value() ? Op::put : Op::erase, one.key);
-  if (auto admitted = admit(deadline); !admitted) return admitted;
+  if (auto available = check_available(deadline); !available) return available;
   const std::string first_key = writes.empty() ? "" : writes.front().key;
-  const std::optional<Rule> rule = whole.has_value() ? whole : decide(op, first_key);
+  const std::optional<Rule> rule = batch_rule.has_value() ? batch_rule : match_rule(op, first_key);
   if (rule.has_value()) {
     run_hook(rule->before, first_key);
     if (!wait_delay(rule->delay_ms, deadline)) {
-      // The engine is still at work: what it was asked to do happens when it gets there.
+      // The caller has timed out, but the write still takes effect when the delay ends.
       if (rule->action == Action::pass && !closed_) defer(std::move(writes), rule->delay_ms);
       return fail(ErrorCode::timeout, "scripted delay");
     }
@@ -334,8 +334,8 @@ Result<void> ScriptedProvider::write(Op op, Writes writes, Deadline deadline, co
 Result<ScriptedProvider::Write> ScriptedProvider::make_write(const PutItem& item) const {
   if (item.key.text().empty()) return fail(ErrorCode::invalid_argument, "empty key");
   if (item.value.size() > capabilities_.max_value_bytes) {
-    return fail(ErrorCode::too_large,
-                fmt::format("{} bytes, at most {} are taken", item.value.size(), capabilities_.max_value_bytes));
+    return fail(ErrorCode::too_large, fmt::format("a value of {} bytes exceeds the limit of {}", item.value.size(),
+                                                  capabilities_.max_value_bytes));
   }
   return Write{std::string(item.key.text()), join(item.value), item.options};
 }
@@ -365,11 +365,11 @@ Result<void> ScriptedProvider::erase(const CacheKey& key, Deadline deadline) {
 std::vector<GetResult> ScriptedProvider::get_many(std::span<const CacheKey> keys, Deadline deadline) {
   if (!capabilities_.batch_get) return CacheProvider::get_many(keys, deadline);
   count(Op::get_many, round_trips(keys.size()));
-  const std::optional<Rule> whole = decide_batch(Op::get_many, deadline);
+  const std::optional<Rule> batch_rule = match_batch_rule(Op::get_many, deadline);
   std::vector<GetResult> results;
   results.reserve(keys.size());
   for (const CacheKey& key : keys) {
-    results.push_back(get_one(key, deadline, whole));
+    results.push_back(get_one(key, deadline, batch_rule));
   }
   return results;
 }
@@ -377,7 +377,7 @@ std::vector<GetResult> ScriptedProvider::get_many(std::span<const CacheKey> keys
 std::vector<Result<void>> ScriptedProvider::put_many(std::span<const PutItem> items, Deadline deadline) {
   if (!capabilities_.batch_put) return CacheProvider::put_many(items, deadline);
   count(Op::put_many, round_trips(items.size()));
-  const std::optional<Rule> whole = decide_batch(Op::put_many, deadline);
+  const std::optional<Rule> batch_rule = match_batch_rule(Op::put_many, deadline);
   std::vector<Result<void>> results;
   results.reserve(items.size());
   for (const PutItem& item : items) {
@@ -388,7 +388,7 @@ std::vector<Result<void>> ScriptedProvider::put_many(std::span<const PutItem> it
     }
     Writes writes;
     writes.push_back(std::move(*one));
-    results.push_back(write(Op::put, std::move(writes), deadline, whole));
+    results.push_back(write(Op::put, std::move(writes), deadline, batch_rule));
   }
   return results;
 }
@@ -396,11 +396,11 @@ std::vector<Result<void>> ScriptedProvider::put_many(std::span<const PutItem> it
 std::vector<Result<void>> ScriptedProvider::erase_many(std::span<const CacheKey> keys, Deadline deadline) {
   if (!capabilities_.batch_put) return CacheProvider::erase_many(keys, deadline);
   count(Op::erase_many, round_trips(keys.size()));
-  const std::optional<Rule> whole = decide_batch(Op::erase_many, deadline);
+  const std::optional<Rule> batch_rule = match_batch_rule(Op::erase_many, deadline);
   std::vector<Result<void>> results;
   results.reserve(keys.size());
   for (const CacheKey& key : keys) {
-    results.push_back(write(Op::erase, {Write{std::string(key.text()), std::nullopt, {}}}, deadline, whole));
+    results.push_back(write(Op::erase, {Write{std::string(key.text()), std::nullopt, {}}}, deadline, batch_rule));
   }
   return results;
 }
@@ -409,8 +409,8 @@ Result<void> ScriptedProvider::put_atomic(std::span<const PutItem> items, Deadli
   if (capabilities_.atomic_put == 0) return CacheProvider::put_atomic(items, deadline);
   count(Op::put_atomic);
   if (items.size() > capabilities_.atomic_put) {
-    return fail(ErrorCode::too_large,
-                fmt::format("{} items, at most {} are put at once", items.size(), capabilities_.atomic_put));
+    return fail(ErrorCode::too_large, fmt::format("an atomic put of {} items exceeds the limit of {}", items.size(),
+                                                  capabilities_.atomic_put));
   }
   Writes writes;
   for (const PutItem& item : items) {
@@ -425,8 +425,8 @@ Result<uint64_t> ScriptedProvider::erase_if(const std::function<bool(std::string
                                             Deadline deadline) {
   if (!capabilities_.enumerates) return CacheProvider::erase_if(covered, deadline);
   count(Op::erase_if);
-  if (auto admitted = admit(deadline); !admitted) return std::unexpected(admitted.error());
-  const std::optional<Rule> rule = decide(Op::erase_if, "");
+  if (auto available = check_available(deadline); !available) return std::unexpected(available.error());
+  const std::optional<Rule> rule = match_rule(Op::erase_if, "");
   if (rule.has_value()) {
     run_hook(rule->before, "");
     if (!wait_delay(rule->delay_ms, deadline)) return fail(ErrorCode::timeout, "scripted delay");
@@ -434,7 +434,7 @@ Result<uint64_t> ScriptedProvider::erase_if(const std::function<bool(std::string
     if (rule->action == Action::lose) return fail(ErrorCode::timeout, "scripted loss");
     if (rule->action != Action::pass) return fail(rule->code, "scripted failure");
   }
-  // `covered` runs under no lock, so what was put meanwhile is told apart by its bytes and stays.
+  // `covered` runs without the lock. An entry that was replaced meanwhile has another buffer and is kept.
   uint64_t erased = 0;
   for (const auto& [key, stored] : snapshot()) {
     if (!covered(key, stored.value.view())) continue;
@@ -450,8 +450,8 @@ Result<uint64_t> ScriptedProvider::erase_if(const std::function<bool(std::string
 
 Result<void> ScriptedProvider::health(Deadline deadline) {
   count(Op::health);
-  if (auto admitted = admit(deadline); !admitted) return admitted;
-  const std::optional<Rule> rule = decide(Op::health, "");
+  if (auto available = check_available(deadline); !available) return available;
+  const std::optional<Rule> rule = match_rule(Op::health, "");
   if (!rule.has_value()) return {};
   run_hook(rule->before, "");
   if (!wait_delay(rule->delay_ms, deadline)) return fail(ErrorCode::timeout, "scripted delay");

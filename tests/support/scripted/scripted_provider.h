@@ -1,11 +1,9 @@
-// ScriptedProvider: a provider over a plain map that fails on command.
+// ScriptedProvider: an in-memory provider with fault injection, for tests of the layers above a provider.
 //
-// For: tests of what stands above a provider. Rules (script.h) make calls fail, wait, get lost, land late or be
-// dropped; capabilities can be set one by one; the stored state can be looked at, changed, saved and brought back (a
-// failover to an older replica). Not for: production, or measuring.
-//
-// Without rules it keeps the provider contract. TTL is counted on the clock it was given; deadlines on the system's.
-// Thread-safety: all methods may be called from any thread, but set_capabilities() only while no other call runs.
+// Rules (script.h) make calls fail, block, time out or take effect late. Tests can also set the capabilities, inspect
+// or change the stored entries, and restore a snapshot to simulate a failover. Without rules, it satisfies the provider
+// contract. TTLs use the clock passed to the constructor, and deadlines use the system clock.
+// Thread-safety: all methods may be called from any thread, except set_capabilities(), which needs exclusive access.
 #pragma once
 
 #include <array>
@@ -20,9 +18,9 @@
 #include <utility>
 #include <vector>
 
-#include "ragfs/clock.h"
-#include "ragfs/base/sync.h"
 #include "ragfs/base/callback_slot.h"
+#include "ragfs/base/sync.h"
+#include "ragfs/clock.h"
 #include "ragfs/provider.h"
 #include "tests/support/scripted/script.h"
 
@@ -42,38 +40,37 @@ class ScriptedProvider final : public CacheProvider {
   };
   using State = std::map<std::string, Stored, std::less<>>;
 
-  // Every optional ability on: native_ttl, both batches, atomic_put 8, zero_copy, enumerates; not may_resurrect.
+  // The default: native_ttl, batch_get, batch_put, atomic_put of 8 items, zero_copy and enumerates.
   static ProviderCapabilities all_capabilities();
 
   explicit ScriptedProvider(const Clock& clock = Clock::system());
   ~ScriptedProvider() override;
 
-  // --- the script ---
+  // --- Rules ---
   RuleId add_rule(Rule rule);
   void remove_rule(RuleId id);
   void clear_rules();
-  // How often a rule fired; also after it ran out, until it is removed.
+  // The number of activations, until the rule is removed.
   uint64_t fired(RuleId id) const;
-  // Everything answers unavailable until set to false. Comes before all rules.
+  // While down, all calls fail with unavailable, regardless of the rules.
   void set_down(bool down) { down_ = down; }
   void set_capabilities(const ProviderCapabilities& capabilities) { capabilities_ = capabilities; }
 
-  // --- writes that answered and did not happen yet, oldest first (a put_atomic is one) ---
+  // --- Writes that have returned but are not yet applied, oldest first; a put_atomic counts as one ---
   size_t pending() const;
-  // Applies the pending write at `index`; false when there is none.
+  // Applies the pending write at `index`. Returns false if there is none.
   bool land(size_t index = 0);
-  // Applies all; how many.
+  // Applies all pending writes and returns their number.
   size_t land_all();
 
-  // --- the engine's life ---
-  // A new incarnation; the objects stay (combine with wipe() or restore(), which come first: who watches is told before
-  // this returns).
+  // --- Restarts and failovers ---
+  // Keeps the entries and notifies the watcher before it returns. To lose data, call wipe() or restore() first.
   void new_incarnation();
   State snapshot() const;
   void restore(State state);
   void wipe() { restore({}); }
 
-  // --- looking and changing behind the caller's back; no rule, no count ---
+  // --- Direct access, which ignores the rules and is not counted ---
   std::optional<std::string> peek(std::string_view key) const;
   void poke(std::string_view key, std::string_view value);
   bool poke_erase(std::string_view key);
@@ -81,12 +78,12 @@ class ScriptedProvider final : public CacheProvider {
   // Keys put with PutOptions::preferred.
   std::vector<std::string> preferred_keys() const;
 
-  // --- counters ---
-  // Calls that went to the engine. A batch counts as one for each max_batch_keys begun, or, without its capability,
-  // as single calls.
+  // --- Counters ---
+  // The number of round trips. A batch takes one per max_batch_keys keys; without the capability, it counts as single
+  // calls.
   uint64_t calls(Op op) const { return calls_[static_cast<size_t>(op)].load(); }
   uint64_t total_calls() const;
-  // How often a single Op (get, put, erase) touched this key, batches and put_atomic included.
+  // The number of gets, puts or erases of this key, including those in batches.
   uint64_t key_calls(Op op, std::string_view key) const;
   void reset_counters();
 
@@ -117,7 +114,7 @@ class ScriptedProvider final : public CacheProvider {
   using Writes = std::vector<Write>;
   struct Pending {
     Writes writes;
-    int64_t land_at_ns;  // on clock_; the largest int64 = on demand
+    int64_t land_at_ns;  // on clock_; INT64_MAX = only by land()
   };
   struct ActiveRule {
     RuleId id;
@@ -126,24 +123,24 @@ class ScriptedProvider final : public CacheProvider {
     uint64_t fired = 0;
   };
 
-  // The rule that decides, already counted; nullopt = do what an engine should.
-  std::optional<Rule> decide(Op op, std::string_view key);
-  // Closed, down, or past the deadline.
-  Result<void> admit(Deadline deadline) const;
+  // Returns the matching rule, if any, and counts its activation.
+  std::optional<Rule> match_rule(Op op, std::string_view key);
+  // Fails if the provider is closed or down, or the deadline has passed.
+  Result<void> check_available(Deadline deadline) const;
   void count(Op op, uint64_t calls = 1) { calls_[static_cast<size_t>(op)] += calls; }
   void count_key(Op op, std::string_view key);
   uint64_t round_trips(size_t keys) const;
 
-  // One key's part of a call; `whole` is what a batch's own rule decided for all its keys.
-  GetResult get_one(const CacheKey& key, Deadline deadline, const std::optional<Rule>& whole);
-  Result<void> write(Op op, Writes writes, Deadline deadline, const std::optional<Rule>& whole);
-  // The rule of a batch as a whole: its hook and delay are spent here, once; what is left is for each key.
-  std::optional<Rule> decide_batch(Op op, Deadline deadline);
-  // Waits out a rule's delay; false when the deadline came first.
+  // These handle one key. `batch_rule` is the rule that matched the whole batch, if any.
+  GetResult get_one(const CacheKey& key, Deadline deadline, const std::optional<Rule>& batch_rule);
+  Result<void> write(Op op, Writes writes, Deadline deadline, const std::optional<Rule>& batch_rule);
+  // Matches a batch as a whole and runs its `before` hook and delay. Returns the rest of the rule, to apply per key.
+  std::optional<Rule> match_batch_rule(Op op, Deadline deadline);
+  // Returns false if the deadline or close() ends the delay.
   bool wait_delay(int64_t delay_ms, Deadline deadline);
   void apply(const Writes& writes) RAGFS_REQUIRES(mutex_);
   void defer(Writes writes, std::optional<int64_t> after_ms);
-  // Applies pending writes whose time has come.
+  // Applies the pending writes that are due.
   void land_due() RAGFS_REQUIRES(mutex_);
   std::optional<Bytes> look_up(std::string_view key) RAGFS_REQUIRES(mutex_);
   Result<Write> make_write(const PutItem& item) const;

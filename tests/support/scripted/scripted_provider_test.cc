@@ -24,7 +24,7 @@ std::string get(ScriptedProvider& provider, std::string_view key, Deadline deadl
   return result->value_or(Bytes::from_static("<miss>")).str();
 }
 
-TEST(ScriptedProvider, FailsTheCallsARuleNamesAndNoOthers) {
+TEST(ScriptedProvider, FailsOnlyMatchingCalls) {
   ScriptedProvider provider;
   ASSERT_TRUE(put(provider, "file:a", "1"));
   ASSERT_TRUE(put(provider, "dir:a", "2"));
@@ -38,13 +38,13 @@ TEST(ScriptedProvider, FailsTheCallsARuleNamesAndNoOthers) {
   EXPECT_EQ(get(provider, "file:a"), "<internal>");
   EXPECT_EQ(get(provider, "dir:a"), "2");
   EXPECT_EQ(get(provider, "file:a"), "<internal>");
-  EXPECT_EQ(get(provider, "file:a"), "1");  // ran out
+  EXPECT_EQ(get(provider, "file:a"), "1");  // exhausted
   EXPECT_EQ(provider.fired(rule), 2U);
   EXPECT_EQ(provider.calls(Op::get), 5U);
   EXPECT_EQ(provider.key_calls(Op::get, "dir:a"), 1U);
 }
 
-TEST(ScriptedProvider, ALostPutNeverLandsAndALateOneLandsWhenTold) {
+TEST(ScriptedProvider, DropsLostPutsAndAppliesLatePutsOnRequest) {
   ScriptedProvider provider;
   ASSERT_TRUE(put(provider, "k", "old"));
   provider.add_rule({.op = Op::put, .action = Action::lose, .times = 1});
@@ -60,7 +60,7 @@ TEST(ScriptedProvider, ALostPutNeverLandsAndALateOneLandsWhenTold) {
   EXPECT_FALSE(provider.land());
 }
 
-TEST(ScriptedProvider, ALatePutLandsByItselfAfterItsTime) {
+TEST(ScriptedProvider, AppliesALatePutAfterItsDelay) {
   ManualClock clock;
   ScriptedProvider provider(clock);
   provider.add_rule({.op = Op::put, .action = Action::land_late, .land_after_ms = 100});
@@ -71,7 +71,7 @@ TEST(ScriptedProvider, ALatePutLandsByItselfAfterItsTime) {
   EXPECT_EQ(get(provider, "k"), "late");
 }
 
-TEST(ScriptedProvider, ADroppedEraseAnswersSuccessAndLeavesTheObject) {
+TEST(ScriptedProvider, DroppedEraseSucceedsWithoutEffect) {
   ScriptedProvider provider;
   ASSERT_TRUE(put(provider, "k", "v"));
   provider.add_rule({.op = Op::erase, .action = Action::drop, .times = 1});
@@ -79,7 +79,7 @@ TEST(ScriptedProvider, ADroppedEraseAnswersSuccessAndLeavesTheObject) {
   EXPECT_EQ(get(provider, "k"), "v");
 }
 
-TEST(ScriptedProvider, ADelayEndsAtTheDeadlineAndItsPutMayStillLand) {
+TEST(ScriptedProvider, DelayedPutTimesOutAndLandsLater) {
   ManualClock clock;
   ScriptedProvider provider(clock);
   provider.add_rule({.op = Op::put, .delay_ms = 60'000});
@@ -90,7 +90,7 @@ TEST(ScriptedProvider, ADelayEndsAtTheDeadlineAndItsPutMayStillLand) {
   EXPECT_EQ(get(provider, "k"), "v");
 }
 
-TEST(ScriptedProvider, AGateHoldsACallUntilItOpens) {
+TEST(ScriptedProvider, GateBlocksACallUntilOpened) {
   ScriptedProvider provider;
   ASSERT_TRUE(put(provider, "k", "old"));
   Gate gate;
@@ -104,7 +104,7 @@ TEST(ScriptedProvider, AGateHoldsACallUntilItOpens) {
   EXPECT_EQ(seen, "new");
 }
 
-TEST(ScriptedProvider, ABatchRuleDecidesForAllAndAKeyRuleForOne) {
+TEST(ScriptedProvider, RulesApplyToWholeBatchesOrSingleKeys) {
   ScriptedProvider provider;
   const std::vector<CacheKey> keys{CacheKey("a"), CacheKey("b"), CacheKey("c")};
   for (const CacheKey& key : keys) ASSERT_TRUE(put(provider, key.text(), key.text()));
@@ -121,7 +121,7 @@ TEST(ScriptedProvider, ABatchRuleDecidesForAllAndAKeyRuleForOne) {
   EXPECT_EQ(provider.key_calls(Op::get, "c"), 2U);
 }
 
-TEST(ScriptedProvider, AFailoverBringsTheOlderStateBackUnderANewIncarnation) {
+TEST(ScriptedProvider, SimulatesAFailoverToAnOlderState) {
   ScriptedProvider provider;
   ASSERT_TRUE(put(provider, "k", "old"));
   const ScriptedProvider::State replica = provider.snapshot();
@@ -133,7 +133,7 @@ TEST(ScriptedProvider, AFailoverBringsTheOlderStateBackUnderANewIncarnation) {
   EXPECT_EQ(get(provider, "k"), "old");
 }
 
-TEST(ScriptedProvider, WithoutACapabilityItFallsBackOrSaysSo) {
+TEST(ScriptedProvider, MissingCapabilityFallsBackOrFails) {
   ScriptedProvider provider;
   ProviderCapabilities capabilities = ScriptedProvider::all_capabilities();
   capabilities.batch_get = false;

@@ -1,4 +1,4 @@
-// The stories of the rules that a mutation keeps (3.1 and 3.2); told by rule_switch_test.cc.
+// Scenarios for the rules about mutations (rule_scenarios.h; docs/design.md 3.1 and 3.2).
 #include <gtest/gtest.h>
 
 #include <cstdlib>
@@ -6,35 +6,35 @@
 #include <thread>
 
 #include "ragfs/backends/local/local_file_system.h"
-#include "tests/coherence/rule_stories.h"
+#include "tests/coherence/rule_scenarios.h"
 
 namespace ragfs {
 
-// A mutation stands after its backend call: who reads past the cache sees the new bytes, the next reader must too.
-bool RuleStories::running_mark(bool /*off*/) {
+// The mutation is paused after its backend call. The backend has the new data, so a cached read must return it too.
+bool RuleScenarios::running_mark(bool /*off*/) {
   begin();
   (void)read("/d/f");
-  auto stands = PausePoints::arm("mutation.after_backend");
+  auto paused = PausePoints::arm("mutation.after_backend");
   std::jthread writer([&] { (void)append("/d/f", "+"); });
-  EXPECT_TRUE(stands->wait_for_arrival());
-  const bool wrong = answers("/d/f");
-  stands->release();  // before the writer is joined
-  return wrong;
+  EXPECT_TRUE(paused->wait_for_arrival());
+  const bool stale = is_stale("/d/f");
+  paused->release();  // before the writer is joined
+  return stale;
 }
 
-bool RuleStories::record_before_unmark(bool off) {
+bool RuleScenarios::record_before_unmark(bool off) {
   begin();
   (void)read("/d/f");
-  auto stands = PausePoints::arm(off ? "mutation.between_unmark_and_record" : "mutation.before_settle");
+  auto paused = PausePoints::arm(off ? "mutation.between_unmark_and_record" : "mutation.before_settle");
   std::jthread writer([&] { (void)append("/d/f", "+"); });
-  EXPECT_TRUE(stands->wait_for_arrival());
-  const bool wrong = answers("/d/f");
-  stands->release();  // before the writer is joined
-  return wrong;
+  EXPECT_TRUE(paused->wait_for_arrival());
+  const bool stale = is_stale("/d/f");
+  paused->release();  // before the writer is joined
+  return stale;
 }
 
-// One file written through two names at once: what the backend took last is what must be read.
-bool RuleStories::no_put_beside_alias(bool /*off*/) {
+// One file is written concurrently through two names. Reads must return the write that reached the backend last.
+bool RuleScenarios::no_put_beside_alias(bool /*off*/) {
   std::string root = "/tmp/ragfs_alias_XXXXXX";
   EXPECT_NE(::mkdtemp(root.data()), nullptr);
   LocalConfig config;
@@ -43,82 +43,82 @@ bool RuleStories::no_put_beside_alias(bool /*off*/) {
   put_in_backend("/real/f", "old");
   std::filesystem::create_directory_symlink("real", root + "/link");
   open_watched_over({}, {});
-  auto stands = PausePoints::arm("mutation.after_backend");
+  auto paused = PausePoints::arm("mutation.after_backend");
   std::jthread writer([&] { EXPECT_TRUE(write("/real/f", "first")); });
-  EXPECT_TRUE(stands->wait_for_arrival());
+  EXPECT_TRUE(paused->wait_for_arrival());
   EXPECT_TRUE(write("/link/f", "second"));
-  stands->release();
+  paused->release();
   writer.join();
-  const bool wrong = answers("/real/f");
+  const bool stale = is_stale("/real/f");
   std::filesystem::remove_all(root);
-  return wrong;
+  return stale;
 }
 
-bool RuleStories::clock_after_backend(bool /*off*/) {
+bool RuleScenarios::clock_after_backend(bool /*off*/) {
   begin();
-  auto writes = PausePoints::arm("mutation.before_backend");
+  auto before_backend = PausePoints::arm("mutation.before_backend");
   std::jthread writer([&] { (void)append("/d/f", "+"); });
-  EXPECT_TRUE(writes->wait_for_arrival());
+  EXPECT_TRUE(before_backend->wait_for_arrival());
   auto has_read = PausePoints::arm("fill.after_backend_read");
   std::jthread reader([&] { (void)read("/d/f"); });
   EXPECT_TRUE(has_read->wait_for_arrival());
-  writes->release();
+  before_backend->release();
   writer.join();
   has_read->release();
   reader.join();
-  return answers("/d/f");
+  return is_stale("/d/f");
 }
 
-bool RuleStories::failed_mutation_records(bool /*off*/) {
+bool RuleScenarios::failed_mutation_records(bool /*off*/) {
   begin();
   (void)read("/d/f");
   watched->inject_next(Fault::fail_after);
   EXPECT_FALSE(append("/d/f", "+"));
-  return answers("/d/f");
+  return is_stale("/d/f");
 }
 
-bool RuleStories::unknown_backend_keeps_running(bool /*off*/) {
+bool RuleScenarios::unknown_backend_keeps_running(bool /*off*/) {
   begin();
   watched->inject_next(Fault::timeout_delayed);
   EXPECT_FALSE(append("/d/f", "+"));
   (void)read("/d/f");
   EXPECT_EQ(watched->apply_delayed(), 1U);
-  return answers("/d/f");
+  return is_stale("/d/f");
 }
 
-bool RuleStories::no_put_beside_late_call(bool /*off*/) {
+bool RuleScenarios::no_put_beside_late_call(bool /*off*/) {
   open_watched({}, {}, kLateBoundMs);
   put_in_backend("/d/f", "old");
   watched->inject_next(Fault::timeout_delayed);
-  auto finish = PausePoints::arm("settler.before_finish_unknown");
+  auto before_late_commit = PausePoints::arm("settler.before_finish_unknown");
   EXPECT_FALSE(write("/d/f", "late"));
   auto publish = PausePoints::arm("mutation.before_publish");
   std::jthread writer([&] { (void)write("/d/f", "second"); });
   EXPECT_TRUE(publish->wait_for_arrival());
   EXPECT_EQ(watched->apply_delayed(), 1U);
-  finish->release();
+  before_late_commit->release();
   EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
   publish->release();
   writer.join();
-  return answers("/d/f");
+  return is_stale("/d/f");
 }
 
-// Two writes of one path whose puts reach the provider in the other order.
-bool RuleStories::mutation_lock_held(bool /*off*/) {
+// Two writes of one path reach the backend and the provider in opposite orders.
+bool RuleScenarios::mutation_lock_held(bool /*off*/) {
   begin();
   auto publish = PausePoints::arm("mutation.before_publish");
   std::jthread first([&] { (void)write("/d/f", "one"); });
   EXPECT_TRUE(publish->wait_for_arrival());
-  Context brief;
-  brief.deadline = Deadline::in_ms(50);  // with the rule it waits for the lock in vain
-  (void)cached->write(brief, path_of("/d/f"), "two", 0, WriteFlag::create);
+  Context short_deadline;
+  short_deadline.deadline = Deadline::in_ms(50);  // with the rule, the write times out waiting for the lock
+  (void)cached->write(short_deadline, path_of("/d/f"), "two", 0, WriteFlag::create);
   publish->release();
   first.join();
-  return answers("/d/f");
+  return is_stale("/d/f");
 }
 
-// Two mutations below one directory: the one with the older clock value ends last.
-bool RuleStories::record_maximum(bool /*off*/) {
+// Of two mutations in one directory, the one with the lower sequence number ends last.
+bool RuleScenarios::record_maximum(bool /*off*/) {
   begin();
   auto first_has_clock = PausePoints::arm("mutation.clock_advanced");
   std::jthread first([&] { (void)write("/d/a", "1"); });
@@ -135,32 +135,32 @@ bool RuleStories::record_maximum(bool /*off*/) {
   return list("/d") != "a b f";
 }
 
-bool RuleStories::parent_listing(bool /*off*/) {
+bool RuleScenarios::parent_listing(bool /*off*/) {
   begin();
   EXPECT_EQ(list("/d"), "f");
   EXPECT_TRUE(write("/d/g", "1"));
   return list("/d") != "f g";
 }
 
-bool RuleStories::grandparent_listing(bool /*off*/) {
+bool RuleScenarios::grandparent_listing(bool /*off*/) {
   begin();
   (void)list("/");
   EXPECT_TRUE(write("/d/g", "1"));
   return *cached->stat(ctx, path_of("/d")) != *backend->stat(ctx, path_of("/d"));
 }
 
-bool RuleStories::created_ancestors(bool /*off*/) {
+bool RuleScenarios::created_ancestors(bool /*off*/) {
   begin();
   EXPECT_EQ(list("/"), "d");
   EXPECT_TRUE(cached->ensure_parent_dirs(ctx, path_of("/x/y/z"), kDefaultDirMode));
   return list("/") != "d x";
 }
 
-bool RuleStories::negative_ancestors(bool /*off*/) {
+bool RuleScenarios::negative_ancestors(bool /*off*/) {
   begin({}, with_negative("x"));
   EXPECT_EQ(read("/x"), "ERROR not_found");
   EXPECT_TRUE(cached->ensure_parent_dirs(ctx, path_of("/x/y/z"), kDefaultDirMode));
-  return answers("/x");
+  return is_stale("/x");
 }
 
 }  // namespace ragfs

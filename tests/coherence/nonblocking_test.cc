@@ -1,21 +1,20 @@
-// try_read(), try_stat() and try_tree(): a hit for those who must not wait; what read(), stat() and tree()
-// give, or nothing.
+// The non-blocking calls try_read(), try_stat() and try_tree() return either the blocking call's result or nothing.
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
 #include "ragfs/fs/agfs_view.h"
 #include "ragfs/fs/mount_table.h"
-#include "ragfs/locks/path_lock_file_system.h"
 #include "ragfs/fs/stats_file_system.h"
+#include "ragfs/locks/path_lock_file_system.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "tests/coherence/fixture.h"
 
 namespace ragfs {
 namespace {
 
-class AtOnce : public CacheFixture {
+class NonBlocking : public CacheFixture {
  protected:
-  // The embedded provider: the one whose objects are found by their hash alone.
+  // Only the embedded provider supports non-blocking lookups.
   void SetUp() override {
     CacheFixture::SetUp();
     open_embedded({});
@@ -25,112 +24,112 @@ class AtOnce : public CacheFixture {
     domain = std::make_shared<CoherenceDomain>(std::move(config), *EmbeddedProvider::create({}));
     cached = std::make_shared<CachedFileSystem>(backend, domain, mount);
   }
-  std::string at_once(std::string_view path) {
-    const std::optional<Bytes> whole = cached->try_read(ctx, path_of(path));
-    return whole ? whole->str() : "(nothing)";
+  std::string read_nonblocking(std::string_view path) {
+    const std::optional<Bytes> data = cached->try_read(ctx, path_of(path));
+    return data ? data->str() : "(nothing)";
   }
-  // Until the records of what was written let a hit be judged without them.
-  void settle(std::string_view path) {
+  // Fills and validates the entry.
+  void warm_up(std::string_view path) {
     read(path);
     read(path);
     read(path);
   }
 };
 
-TEST_F(AtOnce, GivesAHitAndNothingElse) {
+TEST_F(NonBlocking, ReturnsOnlyHits) {
   put_in_backend("/d/a.md", "hello");
-  EXPECT_EQ(at_once("/d/a.md"), "(nothing)") << "not in the cache";
-  settle("/d/a.md");
-  EXPECT_EQ(at_once("/d/a.md"), "hello");
-  EXPECT_EQ(at_once("/d"), "(nothing)") << "a directory";
-  EXPECT_EQ(at_once("/nope"), "(nothing)");
+  EXPECT_EQ(read_nonblocking("/d/a.md"), "(nothing)") << "not in the cache";
+  warm_up("/d/a.md");
+  EXPECT_EQ(read_nonblocking("/d/a.md"), "hello");
+  EXPECT_EQ(read_nonblocking("/d"), "(nothing)") << "a directory";
+  EXPECT_EQ(read_nonblocking("/nope"), "(nothing)");
 }
 
-// Each object was left to the slow way once after every such mutation: on a tree of thousands, thousands of slow reads.
-TEST_F(AtOnce, IsStillAHitAfterAMutationOfAnotherTree) {
+// Regression: any subtree mutation used to send the next read of every entry to the blocking path.
+TEST_F(NonBlocking, HitsAfterAMutationOfAnotherSubtree) {
   put_in_backend("/d/a.md", "hello");
   put_in_backend("/other/f", "x");
-  settle("/d/a.md");
+  warm_up("/d/a.md");
   ASSERT_TRUE(cached->remove_all(ctx, path_of("/other")));
-  EXPECT_EQ(at_once("/d/a.md"), "hello");
+  EXPECT_EQ(read_nonblocking("/d/a.md"), "hello");
   ASSERT_TRUE(cached->remove_all(ctx, path_of("/d")));
-  EXPECT_EQ(at_once("/d/a.md"), "(nothing)");
+  EXPECT_EQ(read_nonblocking("/d/a.md"), "(nothing)");
 }
 
-TEST_F(AtOnce, SharesTheMemoryOfTheCache) {
+TEST_F(NonBlocking, DoesNotCopyTheData) {
   put_in_backend("/a.md", std::string(4096, 'x'));
-  settle("/a.md");
+  warm_up("/a.md");
   const auto first = cached->try_read(ctx, path_of("/a.md"));
   const auto second = cached->try_read(ctx, path_of("/a.md"));
   ASSERT_TRUE(first && second);
   EXPECT_EQ(first->data(), second->data()) << "no copy";
 }
 
-// The thread's turn to check a sum came once, and every later call was left to a thread that never took it.
-TEST_F(AtOnce, ItsTurnToCheckASumDoesNotStopIt) {
+// Regression: once a checksum sample was due, every later non-blocking read missed.
+TEST_F(NonBlocking, KeepsHittingAfterAChecksumSample) {
   put_in_backend("/a.md", "hello");
-  settle("/a.md");
-  for (int i = 0; i < 5'000; ++i) ASSERT_EQ(at_once("/a.md"), "hello") << i;
+  warm_up("/a.md");
+  for (int i = 0; i < 5'000; ++i) ASSERT_EQ(read_nonblocking("/a.md"), "hello") << i;
 }
 
-TEST_F(AtOnce, ADamagedObjectIsRefusedAndDropped) {
+TEST_F(NonBlocking, DropsACorruptEntry) {
   CoherenceConfig config;
   config.verify_dram = VerifyDram::always;
   open_embedded({}, config);
   put_in_backend("/a.md", "hello");
-  settle("/a.md");
+  warm_up("/a.md");
   {
-    const auto whole = cached->try_read(ctx, path_of("/a.md"));
-    ASSERT_TRUE(whole);
-    const_cast<char*>(whole->data())[1] = 'a';  // as failing memory does
+    const auto data = cached->try_read(ctx, path_of("/a.md"));
+    ASSERT_TRUE(data);
+    const_cast<char*>(data->data())[1] = 'a';  // simulates memory corruption
   }
-  EXPECT_EQ(at_once("/a.md"), "(nothing)");
+  EXPECT_EQ(read_nonblocking("/a.md"), "(nothing)");
   EXPECT_EQ(domain->counters().read(CacheCounter::damaged), 1U);
   EXPECT_EQ(read("/a.md"), "hello");
   EXPECT_EQ(domain->counters().read(CacheCounter::damaged), 1U) << "it was dropped";
-  EXPECT_EQ(at_once("/a.md"), "hello");
+  EXPECT_EQ(read_nonblocking("/a.md"), "hello");
 }
 
-TEST_F(AtOnce, IsNeverStale) {
+TEST_F(NonBlocking, IsNeverStale) {
   ASSERT_TRUE(write("/a.md", "one"));
-  settle("/a.md");
-  EXPECT_EQ(at_once("/a.md"), "one") << "a record covers it, and the hit was judged by it";
+  warm_up("/a.md");
+  EXPECT_EQ(read_nonblocking("/a.md"), "one") << "the entry is newer than its record";
   ASSERT_TRUE(write("/a.md", "two"));
-  EXPECT_NE(at_once("/a.md"), "one");
-  settle("/a.md");
-  EXPECT_EQ(at_once("/a.md"), "two");
+  EXPECT_NE(read_nonblocking("/a.md"), "one");
+  warm_up("/a.md");
+  EXPECT_EQ(read_nonblocking("/a.md"), "two");
   ASSERT_TRUE(cached->remove(ctx, path_of("/a.md")));
-  EXPECT_EQ(at_once("/a.md"), "(nothing)");
+  EXPECT_EQ(read_nonblocking("/a.md"), "(nothing)");
   ASSERT_TRUE(write("/a.md", "three"));
   ASSERT_TRUE(cached->rename(ctx, path_of("/a.md"), path_of("/b.md")));
-  EXPECT_EQ(at_once("/a.md"), "(nothing)");
+  EXPECT_EQ(read_nonblocking("/a.md"), "(nothing)");
 }
 
-TEST_F(AtOnce, NotWhereTheCacheIsOffOrPassedBy) {
+TEST_F(NonBlocking, MissesIfTheCacheIsOffOrBypassed) {
   put_in_backend("/a.md", "hello");
-  settle("/a.md");
-  ASSERT_EQ(at_once("/a.md"), "hello");
-  Context past = ctx;
-  past.bypass_cache = true;
-  EXPECT_FALSE(cached->try_read(past, path_of("/a.md")));
+  warm_up("/a.md");
+  ASSERT_EQ(read_nonblocking("/a.md"), "hello");
+  Context bypass = ctx;
+  bypass.bypass_cache = true;
+  EXPECT_FALSE(cached->try_read(bypass, path_of("/a.md")));
   cached->set_enabled(false);
-  EXPECT_EQ(at_once("/a.md"), "(nothing)");
-  EXPECT_FALSE(backend->try_read(ctx, path_of("/a.md"))) << "a backend may have to wait";
+  EXPECT_EQ(read_nonblocking("/a.md"), "(nothing)");
+  EXPECT_FALSE(backend->try_read(ctx, path_of("/a.md"))) << "backends do not support non-blocking reads";
 }
 
-TEST_F(AtOnce, NotPastItsTimeToRevalidate) {
+TEST_F(NonBlocking, MissesAfterInvalidationOnARevalidatingMount) {
   CachedMountConfig mount;
   mount.revalidate_ms = 1;
   open_embedded(mount);
   put_in_backend("/a.md", "hello");
-  settle("/a.md");
+  warm_up("/a.md");
   ASSERT_TRUE(cached->invalidate(ctx, path_of("/a.md")));
-  EXPECT_EQ(at_once("/a.md"), "(nothing)");
+  EXPECT_EQ(read_nonblocking("/a.md"), "(nothing)");
 }
 
-TEST_F(AtOnce, GoesThroughEveryLayerAndIsCounted) {
+TEST_F(NonBlocking, PassesThroughAllWrappersAndIsCounted) {
   put_in_backend("/a.md", "hello");
-  settle("/a.md");
+  warm_up("/a.md");
   auto table = std::make_shared<MountTable>();
   auto per_mount = std::make_shared<StatsFileSystem>(cached);
   ASSERT_TRUE(table->mount(path_of("/m"), per_mount));
@@ -142,25 +141,25 @@ TEST_F(AtOnce, GoesThroughEveryLayerAndIsCounted) {
   EXPECT_EQ(found->str(), "hello");
   EXPECT_FALSE(view.try_read(ctx, path_of("/m/b.md")));
   EXPECT_FALSE(view.try_read(ctx, path_of("/other/a.md"))) << "no mount";
-  EXPECT_EQ(counted->stats().snapshot(Operation::read).count, 1U) << "what was no answer is no read";
+  EXPECT_EQ(counted->stats().snapshot(Operation::read).count, 1U) << "misses are not counted as reads";
   EXPECT_EQ(per_mount->stats().snapshot(Operation::read).count, 1U);
   ASSERT_TRUE(view.try_stat(ctx, path_of("/m/a.md")));
   EXPECT_FALSE(view.try_stat(ctx, path_of("/m/b.md")));
   EXPECT_EQ(counted->stats().snapshot(Operation::stat).count, 1U);
 }
 
-TEST_F(AtOnce, StatsWhatAFileOrItsDirectoryTells) {
+TEST_F(NonBlocking, StatUsesTheFileEntryOrTheParentListing) {
   put_in_backend("/d/a.md", "hello");
   put_in_backend("/d/b.md", "b");
   EXPECT_FALSE(cached->try_stat(ctx, path_of("/d/a.md"))) << "not in the cache";
-  settle("/d/a.md");
+  warm_up("/d/a.md");
   ASSERT_TRUE(cached->try_stat(ctx, path_of("/d/a.md")));
   EXPECT_EQ(cached->try_stat(ctx, path_of("/d/a.md"))->size, 5U);
   EXPECT_FALSE(cached->try_stat(ctx, path_of("/d/b.md")));
   for (int i = 0; i < 3; ++i) EXPECT_EQ(list("/d"), "a.md b.md");
   ASSERT_TRUE(cached->try_stat(ctx, path_of("/d/b.md")));
   EXPECT_EQ(cached->try_stat(ctx, path_of("/d/b.md"))->name, "b.md");
-  EXPECT_FALSE(cached->try_stat(ctx, path_of("/d/nope"))) << "what is absent is for stat() to say";
+  EXPECT_FALSE(cached->try_stat(ctx, path_of("/d/nope"))) << "only stat() reports not_found";
   ASSERT_TRUE(cached->chmod(ctx, path_of("/d/b.md"), 0600));
   const auto changed = cached->try_stat(ctx, path_of("/d/b.md"));
   EXPECT_TRUE(!changed || (changed->mode & 0777) == 0600);
@@ -168,22 +167,22 @@ TEST_F(AtOnce, StatsWhatAFileOrItsDirectoryTells) {
   EXPECT_FALSE(cached->try_stat(ctx, path_of("/d/a.md")));
 }
 
-// A caller that held a lock waited for the backend's version of a file that others write too.
-TEST_F(AtOnce, NeverAsksTheBackendOfASharedTree) {
+// Regression: the call used to block on the backend to revalidate the entry.
+TEST_F(NonBlocking, MissesOnASharedBackend) {
   CachedMountConfig mount;
   mount.use.shared = true;
   open_embedded(mount);
   put_in_backend("/a.md", "hello");
-  settle("/a.md");
-  EXPECT_EQ(at_once("/a.md"), "(nothing)");
+  warm_up("/a.md");
+  EXPECT_EQ(read_nonblocking("/a.md"), "(nothing)");
   EXPECT_FALSE(cached->try_stat(ctx, path_of("/a.md")));
   EXPECT_EQ(read("/a.md"), "hello");
 }
 
-class TreeAtOnce : public AtOnce {
+class NonBlockingTree : public NonBlocking {
  protected:
   void SetUp() override {
-    AtOnce::SetUp();
+    NonBlocking::SetUp();
     for (const char* file : {"/b.md", "/A.md", "/.hidden", "/d/z.md", "/d/.abstract.md", "/d/e/f/g.md", "/.git/x",
                              "/c/d.md", "/.path.ovlock"}) {
       put_in_backend(file, file);
@@ -206,17 +205,17 @@ class TreeAtOnce : public AtOnce {
       text += line((node.dir == "/" ? "" : std::string(node.dir)) + "/" + std::string(node.name), node.info());
       return true;
     });
-    EXPECT_TRUE(done || text.empty()) << "shown, though it was no answer: " << text;
+    EXPECT_TRUE(done || text.empty()) << "entries were emitted despite a miss: " << text;
     return done ? text : "(nothing)";
   }
-  void settle_tree() {
+  void warm_up_tree() {
     for (int i = 0; i < 3; ++i) tree("/");
   }
 };
 
-TEST_F(TreeAtOnce, GivesWhatTreeGives) {
+TEST_F(NonBlockingTree, MatchesTree) {
   EXPECT_EQ(try_tree("/"), "(nothing)") << "not in the cache";
-  settle_tree();
+  warm_up_tree();
   for (const char* path : {"/", "/d", "/d/e/f", "/empty"}) {
     for (const bool hidden : {false, true}) {
       for (const std::optional<uint64_t> nodes : {std::optional<uint64_t>(), {1}, {2}, {5}, {100}}) {
@@ -232,13 +231,13 @@ TEST_F(TreeAtOnce, GivesWhatTreeGives) {
   EXPECT_EQ(try_tree("/none"), "(nothing)");
 }
 
-TEST_F(TreeAtOnce, IsNeverStale) {
-  settle_tree();
+TEST_F(NonBlockingTree, IsNeverStale) {
+  warm_up_tree();
   const std::string before = try_tree("/");
   ASSERT_TRUE(write("/d/e/new.md", "new"));
   EXPECT_EQ(try_tree("/"), "(nothing)") << "one listing of many is out of date";
   EXPECT_NE(try_tree("/c"), "(nothing)") << "the others are not";
-  settle_tree();
+  warm_up_tree();
   EXPECT_EQ(try_tree("/"), tree("/"));
   EXPECT_NE(try_tree("/"), before);
   ASSERT_TRUE(cached->remove_all(ctx, path_of("/d")));
@@ -246,8 +245,8 @@ TEST_F(TreeAtOnce, IsNeverStale) {
   EXPECT_EQ(try_tree("/d"), "(nothing)");
 }
 
-TEST_F(TreeAtOnce, NotWhereTheCacheIsOffOrPassedBy) {
-  settle_tree();
+TEST_F(NonBlockingTree, MissesIfTheCacheIsOffOrBypassed) {
+  warm_up_tree();
   ASSERT_NE(try_tree("/"), "(nothing)");
   ctx.bypass_cache = true;
   EXPECT_EQ(try_tree("/"), "(nothing)");
@@ -256,15 +255,15 @@ TEST_F(TreeAtOnce, NotWhereTheCacheIsOffOrPassedBy) {
   EXPECT_EQ(try_tree("/"), "(nothing)");
 }
 
-TEST_F(TreeAtOnce, IsCountedAndEndsWhenItIsTold) {
-  settle_tree();
+TEST_F(NonBlockingTree, IsCountedAndStopsWhenTheSinkReturnsFalse) {
+  warm_up_tree();
   const uint64_t hits = cached->count(CacheCounter::directory_hit);
   StatsFileSystem counted(cached);
-  int shown = 0;
-  EXPECT_TRUE(counted.try_tree(ctx, path_of("/"), {}, [&](const TreeNode&) { return ++shown < 3; }));
-  EXPECT_EQ(shown, 3);
+  int emitted = 0;
+  EXPECT_TRUE(counted.try_tree(ctx, path_of("/"), {}, [&](const TreeNode&) { return ++emitted < 3; }));
+  EXPECT_EQ(emitted, 3);
   EXPECT_EQ(counted.stats().snapshot(Operation::tree).count, 1U);
-  EXPECT_EQ(cached->count(CacheCounter::directory_hit), hits + 7) << "as many as there are directories";
+  EXPECT_EQ(cached->count(CacheCounter::directory_hit), hits + 7) << "one hit per directory";
   EXPECT_FALSE(counted.try_tree(ctx, path_of("/none"), {}, [](const TreeNode&) { return true; }));
   EXPECT_EQ(counted.stats().snapshot(Operation::tree).count, 1U);
 }

@@ -1,15 +1,15 @@
-// Stories of the rules of epochs, versions and time (rule_stories.h), which rule_switch_test.cc tells.
+// Scenarios for the rules about epochs, versions and time (rule_scenarios.h).
 #include <gtest/gtest.h>
 
 #include <thread>
 
 #include "tests/coherence/hooked_file_system.h"
-#include "tests/coherence/rule_stories.h"
+#include "tests/coherence/rule_scenarios.h"
 
 namespace ragfs {
 namespace {
 
-// Ahead of the backend's own time, so that no file is taken for just changed.
+// The clock runs ahead of the backend's, so that no file looks recently modified.
 int64_t a_minute_ahead_ns() { return Clock::system().wall_ns() + 60'000'000'000; }
 
 CachedMountConfig revalidated() {
@@ -20,8 +20,8 @@ CachedMountConfig revalidated() {
 
 }  // namespace
 
-// Somebody edits the file just after a slow fill had read it, or a slow write had written it.
-bool RuleStories::filled_at_before_backend(bool off) {
+// An external edit follows right after the backend call of a slow fill, and then of a slow write.
+bool RuleScenarios::filled_at_before_backend(bool off) {
   ManualClock clock(a_minute_ahead_ns());
   open_watched({}, revalidated(), 60'000, clock);
   put_in_backend("/d/f", "old");
@@ -32,7 +32,7 @@ bool RuleStories::filled_at_before_backend(bool off) {
   clock.advance_ms(10'000);
   has_read->release();
   reader.join();
-  const bool fill_wrong = answers("/d/f");
+  const bool stale_after_fill = is_stale("/d/f");
 
   auto has_written = PausePoints::arm("mutation.before_publish");
   std::jthread writer([&] { EXPECT_TRUE(write("/d/g", "written")); });
@@ -41,13 +41,13 @@ bool RuleStories::filled_at_before_backend(bool off) {
   clock.advance_ms(10'000);
   has_written->release();
   writer.join();
-  const bool write_wrong = answers("/d/g");
-  close_watched();  // before its clock
-  return off ? fill_wrong && write_wrong : fill_wrong || write_wrong;
+  const bool stale_after_write = is_stale("/d/g");
+  close_watched();  // must be closed before `clock` is destroyed
+  return off ? stale_after_fill && stale_after_write : stale_after_fill || stale_after_write;
 }
 
-// The file changes between the reading of its bytes and of its version.
-bool RuleStories::version_before_bytes(bool /*off*/) {
+// The file changes between the read of its data and the read of its version.
+bool RuleScenarios::version_before_bytes(bool /*off*/) {
   ManualClock clock(a_minute_ahead_ns());
   open_watched({}, revalidated(), 60'000, clock);
   put_in_backend("/d/f", "old");
@@ -58,13 +58,13 @@ bool RuleStories::version_before_bytes(bool /*off*/) {
   has_read->release();
   reader.join();
   clock.advance_ms(10'000);
-  const bool wrong = answers("/d/f");
-  close_watched();  // before its clock
-  return wrong;
+  const bool stale = is_stale("/d/f");
+  close_watched();  // must be closed before `clock` is destroyed
+  return stale;
 }
 
-// The erase of the listing fails, so that what it says of the file is still there.
-bool RuleStories::stat_listing_record(bool /*off*/) {
+// The delete of the listing fails, so it stays in the provider with the file's old size.
+bool RuleScenarios::stat_listing_record(bool /*off*/) {
   begin();
   (void)list("/d");
   provider->add_rule({.op = ScriptedProvider::Op::erase,
@@ -76,56 +76,56 @@ bool RuleStories::stat_listing_record(bool /*off*/) {
   return cached->stat(ctx, path_of("/d/f"))->size != backend->stat(ctx, path_of("/d/f"))->size;
 }
 
-// A read that found nothing remembers it after the file was created and a new epoch had dropped the record.
-bool RuleStories::negative_epoch(bool /*off*/) {
+// A read stores its negative entry after the file was created and a new epoch has dropped the record.
+bool RuleScenarios::negative_epoch(bool /*off*/) {
   open_watched({}, {});
   close_watched();
   ProviderCapabilities remote = ScriptedProvider::all_capabilities();
-  remote.zero_copy = false;  // then the settler makes its second erase, which forgets the entry too, where it is held
+  remote.zero_copy = false;  // the worker then blocks at its second delete, before it erases the negative entry
   provider->set_capabilities(remote);
   open_watched_over({}, with_negative("f"));
-  auto remember = PausePoints::arm("negative.before_remember");
+  auto before_negative_put = PausePoints::arm("negative.before_remember");
   std::jthread reader([&] { (void)read("/f"); });
-  EXPECT_TRUE(remember->wait_for_arrival());
+  EXPECT_TRUE(before_negative_put->wait_for_arrival());
   auto hold = PausePoints::arm("settler.before_erase", 1'000);
   EXPECT_TRUE(write("/f", "there"));
   domain->new_epoch();
-  remember->release();
+  before_negative_put->release();
   reader.join();
-  return answers("/f");
+  return is_stale("/f");
 }
 
-// A fill and a mutation of the new epoch come between its beginning and the dropping of what it does not need.
-bool RuleStories::epoch_drops_older_only(bool /*off*/) {
+// A fill and a mutation run after the epoch has changed, but before the old records are dropped.
+bool RuleScenarios::epoch_drops_older_only(bool /*off*/) {
   begin();
-  auto drops = PausePoints::arm("epoch.before_reset");
-  std::jthread changer([&] { domain->new_epoch(); });
-  EXPECT_TRUE(drops->wait_for_arrival());
+  auto before_reset = PausePoints::arm("epoch.before_reset");
+  std::jthread epoch_thread([&] { domain->new_epoch(); });
+  EXPECT_TRUE(before_reset->wait_for_arrival());
   EXPECT_EQ(read("/d/f"), "old");
   auto hold = fail_next_erase("/d/f");
   EXPECT_TRUE(append("/d/f", "+"));
-  drops->release();
-  changer.join();
-  return answers("/d/f");
+  before_reset->release();
+  epoch_thread.join();
+  return is_stale("/d/f");
 }
 
-// A write that holds its value of the clock while the epoch changes puts in the new one.
-bool RuleStories::clock_kept_in_run(bool /*off*/) {
+// A write takes its sequence number in the old epoch and stores its entry in the new one.
+bool RuleScenarios::clock_kept_in_run(bool /*off*/) {
   begin();
   for (int i = 0; i < 20; ++i) EXPECT_TRUE(write("/d/g", std::to_string(i)));
-  auto puts = PausePoints::arm("mutation.before_publish");
+  auto before_publish = PausePoints::arm("mutation.before_publish");
   std::jthread writer([&] { EXPECT_TRUE(write("/d/f", "one")); });
-  EXPECT_TRUE(puts->wait_for_arrival());
+  EXPECT_TRUE(before_publish->wait_for_arrival());
   domain->new_epoch();
-  puts->release();
+  before_publish->release();
   writer.join();
   auto hold = fail_next_erase("/d/f");
   EXPECT_TRUE(append("/d/f", "+"));
-  return answers("/d/f");
+  return is_stale("/d/f");
 }
 
-// An object that was filled under a wall clock which has stepped back since: nobody knows how old it is.
-bool RuleStories::future_expired(bool /*off*/) {
+// The wall clock has stepped back since the fill, so the entry's age is unknown.
+bool RuleScenarios::future_expired(bool /*off*/) {
   ManualClock clock(1'700'000'000'000'000'000);
   CoherenceConfig config;
   config.default_ttl_ms = 10'000;
@@ -141,26 +141,26 @@ bool RuleStories::future_expired(bool /*off*/) {
   decoded->info.expires_at_ns += 3'600'000'000'000;
   provider->poke(key, encode_envelope(decoded->info, decoded->payload) + std::string(decoded->payload));
   clock.advance_ms(60'000);
-  const bool wrong = answers("/d/f");
-  close_watched();  // before its clock
-  return wrong;
+  const bool stale = is_stale("/d/f");
+  close_watched();  // must be closed before `clock` is destroyed
+  return stale;
 }
 
 // A file that changes twice within one tick of its timestamps.
-bool RuleStories::racy_timestamp(bool /*off*/) {
+bool RuleScenarios::racy_timestamp(bool /*off*/) {
   ManualClock clock(Clock::system().wall_ns());
   open({}, {});
   const auto coarse = std::make_shared<HookedFileSystem>(backend);
-  coarse->give_every_file_the_version("of this tick");
+  coarse->set_fixed_version("same tick");
   backend = coarse;
   open_watched_over({}, revalidated(), 60'000, clock);
   put_in_backend("/d/f", "old");
   (void)read("/d/f");
   put_in_backend("/d/f", "new");
   clock.advance_ms(10'000);
-  const bool wrong = answers("/d/f");
-  close_watched();  // before its clock
-  return wrong;
+  const bool stale = is_stale("/d/f");
+  close_watched();  // must be closed before `clock` is destroyed
+  return stale;
 }
 
 }  // namespace ragfs

@@ -1,7 +1,7 @@
-// RuleStories: one story for each rule of the protocol that the code consults; each goes wrong when its rule is off.
+// RuleScenarios: one scenario for each coherence rule. Each produces a stale result if its rule is disabled.
 //
-// For: rule_switch_test.cc, which tells them with the rule and without it. Not for: other tests.
-// Thread-safety: one story at a time.
+// rule_switch_test.cc runs them with and without their rules.
+// Thread-safety: not thread-safe.
 #pragma once
 
 #include <functional>
@@ -12,9 +12,9 @@
 
 namespace ragfs {
 
-class RuleStories : public WatchedFixture {
+class RuleScenarios : public WatchedFixture {
  public:
-  // Each tells its story and answers whether an answer was wrong. `off`: the rule is taken out.
+  // Each returns true if it saw a stale result. `off`: the rule is disabled.
   bool running_mark(bool off);
   bool record_before_unmark(bool off);
   bool clock_after_backend(bool off);
@@ -47,8 +47,8 @@ class RuleStories : public WatchedFixture {
   bool second_erase(bool off);
   bool records_survive_failed_erase(bool off);
   bool erase_settles_own_value(bool off);
-  bool unknown_put_marks(bool off) { return late_put_comes_back(off); }
-  bool drop_only_unmarked(bool off) { return late_put_comes_back(off); }
+  bool unknown_put_marks(bool off) { return late_put_after_remove(off); }
+  bool drop_only_unmarked(bool off) { return late_put_after_remove(off); }
   bool mark_until_expiry(bool off);
   bool resurrect_keeps_records(bool off);
   bool sweep_after_fills(bool off);
@@ -66,17 +66,17 @@ class RuleStories : public WatchedFixture {
   bool racy_timestamp(bool off);
 
  protected:
-  // "old" in the backend and in the cache.
+  // Starts over, with "old" in the backend's /d/f and an empty cache.
   void begin(CoherenceConfig config = {}, CachedMountConfig mount = {}) {
     open_watched(std::move(config), std::move(mount));
     put_in_backend("/d/f", "old");
   }
-  // The same with a provider of another process and a near tier in front of it.
+  // The same with a remote provider and a near cache.
   void begin_near(CoherenceConfig config = {}, const Clock& clock = Clock::system());
-  bool answers(std::string_view path) { return read(path) != read_backend(path); }
-  bool late_put_comes_back(bool off);
-  bool joins_a_flight(const std::function<void()>& mutation_around, std::jthread& leader,
-                      PausePoints::Armed& leader_stands);
+  bool is_stale(std::string_view path) { return read(path) != read_backend(path); }
+  bool late_put_after_remove(bool off);
+  bool second_read_is_stale(const std::function<void()>& mutate, std::jthread& leader,
+                            PausePoints::Armed& leader_paused);
 };
 
 }  // namespace ragfs

@@ -1,4 +1,4 @@
-// grep, copy, tree and glob through the cache: a backend's own way of doing them is kept, and no answer is another.
+// grep, copy, tree and glob through the cache behave like localfs's native implementations.
 #include <gtest/gtest.h>
 
 #include <algorithm>
@@ -12,7 +12,7 @@
 namespace ragfs {
 namespace {
 
-class FastPaths : public HookedFixture {
+class NativeOperations : public HookedFixture {
  protected:
   void SetUp() override {
     HookedFixture::SetUp();
@@ -46,15 +46,15 @@ class FastPaths : public HookedFixture {
   contract::TempDir dir_;
 };
 
-TEST_F(FastPaths, GrepIsTheBackendsOwnColdAndWarm) {
-  const std::vector<GrepOptions> asked = {{.pattern = "needle", .recursive = true},
-                                          {.pattern = "NEEDLE", .recursive = true, .case_insensitive = true},
-                                          {.pattern = "needle"},
-                                          {.pattern = "nothing like it", .recursive = true},
-                                          {.pattern = "(", .recursive = true},
-                                          {.pattern = "needle", .recursive = true, .level_limit = 1}};
+TEST_F(NativeOperations, GrepMatchesTheBackendColdAndWarm) {
+  const std::vector<GrepOptions> queries = {{.pattern = "needle", .recursive = true},
+                                            {.pattern = "NEEDLE", .recursive = true, .case_insensitive = true},
+                                            {.pattern = "needle"},
+                                            {.pattern = "nothing like it", .recursive = true},
+                                            {.pattern = "(", .recursive = true},
+                                            {.pattern = "needle", .recursive = true, .level_limit = 1}};
   for (int pass = 0; pass < 2; ++pass) {
-    for (const GrepOptions& options : asked) {
+    for (const GrepOptions& options : queries) {
       EXPECT_EQ(grep(*cached, options), grep(*backend, options)) << options.pattern;
       EXPECT_EQ(grep(*cached, options, "/sub/b.md"), grep(*backend, options, "/sub/b.md")) << options.pattern;
       EXPECT_EQ(grep(*cached, options, "/nope"), grep(*backend, options, "/nope")) << options.pattern;
@@ -63,16 +63,16 @@ TEST_F(FastPaths, GrepIsTheBackendsOwnColdAndWarm) {
     (void)list("/");
     (void)list("/sub");
   }
-  EXPECT_EQ(grep(*cached, asked[0]).size(), 4U) << "hidden, ignored and binary files are left out, UTF-16 is read";
+  EXPECT_EQ(grep(*cached, queries[0]).size(), 4U) << "hidden, ignored and binary files are skipped; UTF-16 is searched";
 }
 
-TEST_F(FastPaths, GrepSeesAWriteAtOnce) {
+TEST_F(NativeOperations, GrepSeesAWriteImmediately) {
   EXPECT_EQ(read("/a.md"), "needle\nother\nneedle again\n");
   ASSERT_TRUE(write("/a.md", "fresh word\n"));
   EXPECT_EQ(grep(*cached, {.pattern = "fresh"}), std::vector<std::string>{"a.md:1:fresh word"});
 }
 
-TEST_F(FastPaths, CopyIsOneCallOfTheBackendAndItsTargetIsRead) {
+TEST_F(NativeOperations, CopyIsOneBackendCallAndInvalidatesItsTarget) {
   EXPECT_EQ(read("/sub/b.md"), "before\nneedle\nafter\n");
   hooked->forget_calls();
   ASSERT_TRUE(cached->copy(ctx, path_of("/a.md"), path_of("/sub/b.md")));
@@ -82,19 +82,19 @@ TEST_F(FastPaths, CopyIsOneCallOfTheBackendAndItsTargetIsRead) {
   EXPECT_EQ(read("/sub/b.md"), "needle\nother\nneedle again\n");
 }
 
-TEST_F(FastPaths, TreeAndGlobAnswerAsTheBackend) {
+TEST_F(NativeOperations, TreeAndGlobMatchTheBackend) {
   for (int pass = 0; pass < 2; ++pass) {
-    const auto mine = cached->tree(ctx, path_of("/"), {.show_hidden = true});
-    const auto truth = backend->tree(ctx, path_of("/"), {.show_hidden = true});
-    ASSERT_TRUE(mine && truth);
-    ASSERT_EQ(mine->size(), truth->size());
-    for (size_t i = 0; i < mine->size(); ++i) EXPECT_EQ((*mine)[i].rel_path, (*truth)[i].rel_path);
-    const auto my_page = cached->glob(ctx, path_of("/"), "**/*.md", {.show_hidden = true});
-    const auto true_page = backend->glob(ctx, path_of("/"), "**/*.md", {.show_hidden = true});
-    ASSERT_TRUE(my_page && true_page);
-    ASSERT_EQ(my_page->entries.size(), true_page->entries.size());
-    for (size_t i = 0; i < my_page->entries.size(); ++i) {
-      EXPECT_EQ(my_page->entries[i].rel_path, true_page->entries[i].rel_path);
+    const auto actual = cached->tree(ctx, path_of("/"), {.show_hidden = true});
+    const auto expected = backend->tree(ctx, path_of("/"), {.show_hidden = true});
+    ASSERT_TRUE(actual && expected);
+    ASSERT_EQ(actual->size(), expected->size());
+    for (size_t i = 0; i < actual->size(); ++i) EXPECT_EQ((*actual)[i].rel_path, (*expected)[i].rel_path);
+    const auto page = cached->glob(ctx, path_of("/"), "**/*.md", {.show_hidden = true});
+    const auto expected_page = backend->glob(ctx, path_of("/"), "**/*.md", {.show_hidden = true});
+    ASSERT_TRUE(page && expected_page);
+    ASSERT_EQ(page->entries.size(), expected_page->entries.size());
+    for (size_t i = 0; i < page->entries.size(); ++i) {
+      EXPECT_EQ(page->entries[i].rel_path, expected_page->entries[i].rel_path);
     }
   }
 }

@@ -1,4 +1,4 @@
-// Whatever a provider can or cannot do, the answers are the same.
+// Results do not depend on the provider's capabilities, nor on puts that take effect after a timeout.
 #include <gtest/gtest.h>
 
 #include <functional>
@@ -9,13 +9,13 @@
 namespace ragfs {
 namespace {
 
-struct Ability {
+struct CapabilityCase {
   const char* name;
-  std::function<void(ProviderCapabilities&)> flip;
+  std::function<void(ProviderCapabilities&)> modify;
 };
-void PrintTo(const Ability& ability, std::ostream* out) { *out << ability.name; }
+void PrintTo(const CapabilityCase& test_case, std::ostream* out) { *out << test_case.name; }
 
-std::vector<Ability> abilities() {
+std::vector<CapabilityCase> capability_cases() {
   return {
       {"all", [](ProviderCapabilities&) {}},
       {"no_native_ttl", [](ProviderCapabilities& c) { c.native_ttl = false; }},
@@ -32,73 +32,73 @@ std::vector<Ability> abilities() {
   };
 }
 
-class ProviderAbilities : public CacheFixture, public ::testing::WithParamInterface<Ability> {
+class CapabilityVariants : public CacheFixture, public ::testing::WithParamInterface<CapabilityCase> {
  protected:
   void SetUp() override {
     CacheFixture::SetUp();
     ProviderCapabilities capabilities = ScriptedProvider::all_capabilities();
-    GetParam().flip(capabilities);
+    GetParam().modify(capabilities);
     provider->set_capabilities(capabilities);
     CoherenceConfig config;
     config.default_ttl_ms = 3'600'000;
     open_over(config, {});
   }
-  // Everything that can be asked, twice (cold and warm), compared with the backend.
-  void agree(const std::string& when) {
+  // Compares read, stat and read_dir with the backend, first cold and then warm.
+  void expect_matches_backend(const std::string& when) {
     for (int pass = 0; pass < 2; ++pass) {
       for (const char* path : {"/", "/d", "/d/f", "/d/g", "/d/large", "/d/sub", "/d/sub/h", "/e/f", "/e/sub/h"}) {
         EXPECT_EQ(read(path), read_backend(path)) << when << " " << path;
-        const auto mine = cached->stat(ctx, path_of(path));
-        const auto truth = backend->stat(ctx, path_of(path));
-        EXPECT_EQ(kind_of(mine), kind_of(truth)) << when << " " << path;
-        if (mine && truth) {
-          EXPECT_EQ(*mine, *truth) << when << " " << path;
+        const auto actual = cached->stat(ctx, path_of(path));
+        const auto expected = backend->stat(ctx, path_of(path));
+        EXPECT_EQ(kind_of(actual), kind_of(expected)) << when << " " << path;
+        if (actual && expected) {
+          EXPECT_EQ(*actual, *expected) << when << " " << path;
         }
         auto entries = cached->read_dir(ctx, path_of(path));
-        auto true_entries = backend->read_dir(ctx, path_of(path));
-        EXPECT_EQ(kind_of(entries), kind_of(true_entries)) << when << " " << path;
-        if (!entries || !true_entries) continue;
+        auto expected_entries = backend->read_dir(ctx, path_of(path));
+        EXPECT_EQ(kind_of(entries), kind_of(expected_entries)) << when << " " << path;
+        if (!entries || !expected_entries) continue;
         sort_entries(*entries);
-        sort_entries(*true_entries);
-        EXPECT_EQ(*entries, *true_entries) << when << " " << path;
+        sort_entries(*expected_entries);
+        EXPECT_EQ(*entries, *expected_entries) << when << " " << path;
       }
     }
   }
 };
 
-TEST_P(ProviderAbilities, DoNotChangeAnAnswer) {
+TEST_P(CapabilityVariants, ResultsMatchTheBackend) {
   put_in_backend("/d/f", "one");
   put_in_backend("/d/large", std::string(1'000, 'x'));
   put_in_backend("/d/sub/h", "below");
-  agree("at first");
+  expect_matches_backend("at first");
   ASSERT_TRUE(write("/d/f", "two"));
-  agree("write");
+  expect_matches_backend("write");
   ASSERT_TRUE(write("/d/large", std::string(2'000, 'y')));
-  agree("large write");
+  expect_matches_backend("large write");
   ASSERT_TRUE(write("/d/large", "small now"));
-  agree("small write over a large file");
+  expect_matches_backend("small write over a large file");
   ASSERT_TRUE(cached->write(ctx, path_of("/d/f"), "+", 0, WriteFlag::append));
-  agree("append");
+  expect_matches_backend("append");
   ASSERT_TRUE(cached->rename(ctx, path_of("/d/f"), path_of("/d/g")));
-  agree("rename");
+  expect_matches_backend("rename");
   ASSERT_TRUE(cached->rename(ctx, path_of("/d"), path_of("/e")));
-  agree("rename of the directory");
+  expect_matches_backend("rename of the directory");
   if (const auto swept = domain->invalidation_worker().sweep(); !swept) {
     EXPECT_EQ(swept.error().code, ErrorCode::not_supported);
   }
-  agree("sweep");
+  expect_matches_backend("sweep");
   ASSERT_TRUE(cached->remove_all(ctx, path_of("/e")));
-  agree("remove_all");
+  expect_matches_backend("remove_all");
   EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(10'000)));
-  agree("settled");
+  expect_matches_backend("drain");
 }
 
-INSTANTIATE_TEST_SUITE_P(OneByOne, ProviderAbilities, ::testing::ValuesIn(abilities()),
+INSTANTIATE_TEST_SUITE_P(OneByOne, CapabilityVariants, ::testing::ValuesIn(capability_cases()),
                          [](const auto& info) { return std::string(info.param.name); });
 
 class UnknownPutTest : public CacheFixture {};
 
-TEST_F(UnknownPutTest, AWriteThatLandsAfterTheEraseIsNeverServed) {
+TEST_F(UnknownPutTest, LateWritePutIsNotServed) {
   provider->add_rule({.op = scripted::Op::put, .action = scripted::Action::land_late, .times = 1});
   ASSERT_TRUE(write("/f", "first"));
   ASSERT_TRUE(cached->remove(ctx, path_of("/f")));
@@ -109,7 +109,7 @@ TEST_F(UnknownPutTest, AWriteThatLandsAfterTheEraseIsNeverServed) {
   EXPECT_EQ(read("/f"), "second");
 }
 
-TEST_F(UnknownPutTest, AFillThatLandsAfterTheEraseIsNeverServed) {
+TEST_F(UnknownPutTest, LateFillPutIsNotServed) {
   put_in_backend("/f", "old");
   provider->add_rule({.op = scripted::Op::put, .action = scripted::Action::land_late, .times = 1});
   EXPECT_EQ(read("/f"), "old");
@@ -119,7 +119,7 @@ TEST_F(UnknownPutTest, AFillThatLandsAfterTheEraseIsNeverServed) {
   EXPECT_EQ(read("/f"), "old+new");
 }
 
-TEST_F(UnknownPutTest, UnderASubtreeMutationAMarkKeepsTheSubtreeRecord) {
+TEST_F(UnknownPutTest, MarkKeepsTheSubtreeRecord) {
   put_in_backend("/d/f", "old");
   provider->add_rule({.op = scripted::Op::put, .action = scripted::Action::land_late, .times = 1});
   EXPECT_EQ(read("/d/f"), "old");
@@ -138,7 +138,7 @@ TEST_F(UnknownPutTest, WithoutTheMarkTheLatePutIsServed) {
   ASSERT_TRUE(cached->remove(ctx, path_of("/f")));
   EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(10'000)));
   EXPECT_EQ(provider->land_all(), 1U);
-  EXPECT_EQ(read("/f"), "old") << "the rule is not what keeps this right any more";
+  EXPECT_EQ(read("/f"), "old") << "expected a stale read without the rule";
 }
 
 }  // namespace

@@ -1,5 +1,5 @@
-// Stat, exists and listings against the backend after every kind of mutation, with everything cached before it: on
-// localfs (whose directories have times and sizes of their own), on memfs, and on a store with implicit directories.
+// After every kind of mutation, stat, exists and listings from a warm cache match the backend. Covers localfs, whose
+// directories have their own times and sizes, memfs, and a store with implicit directories.
 #include <gtest/gtest.h>
 
 #include <functional>
@@ -57,7 +57,7 @@ std::vector<Step> steps() {
   };
 }
 
-class TruthAfter : public CachedStack {
+class MatchesBackendAfter : public CachedStack {
  protected:
   void fill_backend() {
     put_in_backend("/a/b/f.md", "12345");
@@ -65,8 +65,8 @@ class TruthAfter : public CachedStack {
     put_in_backend("/a/top.md", "top");
     ASSERT_TRUE(backend->mkdir(ctx, path_of("/a/empty"), kDefaultDirMode));
   }
-  // Twice: what the first pass fills, the second is answered from.
-  void expect_truth(const char* when) {
+  // The first pass fills the cache, and the second reads from it.
+  void expect_matches_backend(const char* when) {
     for (int pass = 0; pass < 2; ++pass) {
       for (const char* path : kPaths) {
         const std::string where = std::string(when) + " " + path + " pass " + std::to_string(pass);
@@ -78,13 +78,13 @@ class TruthAfter : public CachedStack {
           sort_entries(*entries);
           EXPECT_EQ(*listed, *entries) << where;
         }
-        const auto seen = cached->stat(ctx, path_of(path));
-        const auto truth = backend->stat(ctx, path_of(path));
-        ASSERT_EQ(seen.has_value(), truth.has_value()) << where;
-        if (truth) {
-          EXPECT_EQ(*seen, *truth) << where;
+        const auto actual = cached->stat(ctx, path_of(path));
+        const auto expected = backend->stat(ctx, path_of(path));
+        ASSERT_EQ(actual.has_value(), expected.has_value()) << where;
+        if (expected) {
+          EXPECT_EQ(*actual, *expected) << where;
         }
-        EXPECT_EQ(cached->exists(ctx, path_of(path)).value_or(false), truth.has_value()) << where;
+        EXPECT_EQ(cached->exists(ctx, path_of(path)).value_or(false), expected.has_value()) << where;
       }
     }
   }
@@ -94,46 +94,46 @@ class TruthAfter : public CachedStack {
                                            "/a/moved", "/a/moved/f.md"};
 };
 
-TEST_P(TruthAfter, EveryKindOfMutation) {
+TEST_P(MatchesBackendAfter, EveryKindOfMutation) {
   for (const Step& step : steps()) {
     open_stack({}, {});
     fill_backend();
-    expect_truth("before");
+    expect_matches_backend("before");
     ASSERT_TRUE(step.run(*cached, ctx)) << step.name;
-    expect_truth(step.name);
+    expect_matches_backend(step.name);
   }
 }
 
-// A mutation that fails for certain changes nothing; one whose answer is lost may have changed all.
-TEST_P(TruthAfter, EveryKindOfMutationWhoseAnswerIsLost) {
+// The mutation takes effect but returns an error.
+TEST_P(MatchesBackendAfter, EveryKindOfMutationWhoseResponseIsLost) {
   for (const Step& step : steps()) {
     open_stack({}, {});
     fill_backend();
-    expect_truth("before");
+    expect_matches_backend("before");
     hooked->set_after([](std::string_view operation, PathView path) -> std::optional<Error> {
-      const bool asks = operation == "stat" || operation == "read" || operation == "read_file" ||
-                        operation == "read_dir" || operation == "version" || operation == "exists";
-      return asks ? std::nullopt : std::optional(Error{ErrorCode::io, std::string(path.text())});
+      const bool is_read = operation == "stat" || operation == "read" || operation == "read_file" ||
+                           operation == "read_dir" || operation == "version" || operation == "exists";
+      return is_read ? std::nullopt : std::optional(Error{ErrorCode::io, std::string(path.text())});
     });
     EXPECT_FALSE(step.run(*cached, ctx)) << step.name;
     hooked->set_after({});
-    expect_truth(step.name);
+    expect_matches_backend(step.name);
   }
 }
 
-INSTANTIATE_TEST_SUITE_P(Stacks, TruthAfter, all_stacks(), stack_name);
+INSTANTIATE_TEST_SUITE_P(Stacks, MatchesBackendAfter, all_stacks(), stack_name);
 
 class ImplicitDirectories : public HookedFixture {};
 
-// The last file of a chain of directories takes them along in such a store: the listings above must follow.
-TEST_F(ImplicitDirectories, ListingsAboveFollowWhatIsEmptiedOrMadeOnTheWay) {
+// With implicit directories, one file can create or remove a whole chain of ancestors.
+TEST_F(ImplicitDirectories, AncestorListingsFollowCreationAndRemoval) {
   open_hooked({}, {});
   hooked->mutable_traits().implicit_directories = true;
   put_in_backend("/a/x", "1");
   EXPECT_EQ(list("/"), "a");
   EXPECT_EQ(list("/a"), "x");
   EXPECT_EQ(list("/a/b"), "ERROR not_found");
-  // A write below directories that are not there makes them in such a store.
+  // Simulate a write that creates the missing ancestors.
   hooked->set_before([&](std::string_view operation, PathView path) -> std::optional<Error> {
     if (operation == "write") (void)backend->ensure_parent_dirs(ctx, path, kDefaultDirMode);
     return std::nullopt;
@@ -142,7 +142,7 @@ TEST_F(ImplicitDirectories, ListingsAboveFollowWhatIsEmptiedOrMadeOnTheWay) {
   EXPECT_EQ(list("/a"), "b x");
   EXPECT_EQ(list("/a/b"), "c");
   EXPECT_EQ(list("/a/b/c"), "f");
-  // And its removal takes them away.
+  // Simulate a removal that also removes the emptied ancestors.
   hooked->set_after([&](std::string_view operation, PathView) -> std::optional<Error> {
     if (operation == "remove") (void)backend->remove_all(ctx, path_of("/a/b"));
     return std::nullopt;
