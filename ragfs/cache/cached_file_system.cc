@@ -33,7 +33,7 @@ CachedFileSystem::CachedFileSystem(std::shared_ptr<FileSystem> backend, std::sha
       warmer_(mount_, domain_->reader(), domain_->fills(), reads_, domain_->read_executor()),
       // The other parts keep their pointers to the abandoned ReadAhead, but do not use them in a child.
       fork_guard_([this] {
-        if (!rule_enabled(Rule::kForkLeaves)) return;
+        if (!rule_enabled(Rule::kForkBypassesCache)) return;
         mount_.set_enabled(false);
         abandon(&read_ahead_);
       }) {

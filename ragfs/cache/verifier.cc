@@ -33,8 +33,8 @@ bool Verifier::verify_entry(const Context& ctx, PathView path, ObjectKind kind, 
   if (!expected || before->envelope.payload == *expected) return true;
   const std::optional<CacheHit> after = reader_.lookup(target.at, kind, ctx.deadline).hit;
   if (!after || after->envelope.info.stamp != before->envelope.info.stamp) return true;
-  ++report.wrong;
-  if (report.wrong_paths.size() < VerifyReport::kMaxPaths) report.wrong_paths.emplace_back(path.text());
+  ++report.mismatches;
+  if (report.mismatched_paths.size() < VerifyReport::kMaxPaths) report.mismatched_paths.emplace_back(path.text());
   return false;
 }
 
@@ -65,7 +65,7 @@ Result<void> Verifier::verify(const Context& ctx, PathView path, VerifyReport& r
       path.is_root() ? Result<FileInfo>(FileInfo{.kind = FileKind::directory}) : mount_.backend().stat(ctx, path);
   if (!top) return std::unexpected(top.error());
   if (!top->is_dir()) {
-    ++report.looked_at;
+    ++report.scanned_paths;
     return verify_entry(ctx, path, ObjectKind::file, report) ? Result<void>{} : writes_.invalidate(ctx, path);
   }
   std::deque<Path> directories{Path(path)};
@@ -78,13 +78,13 @@ Result<void> Verifier::verify(const Context& ctx, PathView path, VerifyReport& r
     for (const FileInfo& entry : mount_.backend().read_dir(ctx, directory).value_or(std::vector<FileInfo>())) {
       Result<Path> child = Path::join(directory, entry.name);
       if (!child || !mount_.serves(*child)) continue;
-      ++report.looked_at;
+      ++report.scanned_paths;
       if (!entry.is_dir()) {
         matches = verify_entry(ctx, *child, ObjectKind::file, report) && matches;
       } else if (directories.size() < VerifyReport::kMaxDirectories) {
         directories.push_back(*std::move(child));
       } else {
-        ++report.left_out;
+        ++report.skipped_directories;
       }
     }
     if (matches) continue;

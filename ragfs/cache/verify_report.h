@@ -13,12 +13,12 @@ struct VerifyReport {
   static constexpr size_t kMaxPaths = 100;
   static constexpr size_t kMaxDirectories = 1'000'000;  // queued at a time
 
-  uint64_t looked_at = 0;                // backend paths visited
-  uint64_t objects = 0;                  // cached entries found
-  uint64_t unreadable = 0;               // entries whose backend path could not be read
-  uint64_t left_out = 0;                 // directories skipped because of kMaxDirectories
-  uint64_t wrong = 0;                    // entries that differ from the backend
-  std::vector<std::string> wrong_paths;  // the first kMaxPaths of those
+  uint64_t scanned_paths = 0;                 // backend paths visited
+  uint64_t objects = 0;                       // cached entries found
+  uint64_t unreadable = 0;                    // entries whose backend path could not be read
+  uint64_t skipped_directories = 0;           // directories skipped because of kMaxDirectories
+  uint64_t mismatches = 0;                    // entries that differ from the backend
+  std::vector<std::string> mismatched_paths;  // the first kMaxPaths of those
 };
 
 }  // namespace ragfs

@@ -216,27 +216,27 @@ ExitCode run_cache_verify(Session& session, const std::string& raw_path) {
     const auto report = instance.verify_cache(ctx, path);
     if (!report) return console.report("cache verify", report.error());
     if (console.json()) {
-      console.print_json({{"scanned_paths", report->looked_at},
+      console.print_json({{"scanned_paths", report->scanned_paths},
                           {"objects", report->objects},
                           {"unreadable", report->unreadable},
-                          {"skipped_directories", report->left_out},
-                          {"mismatches", report->wrong},
-                          {"mismatched_paths", report->wrong_paths}});
+                          {"skipped_directories", report->skipped_directories},
+                          {"mismatches", report->mismatches},
+                          {"mismatched_paths", report->mismatched_paths}});
     } else {
-      for (const std::string& mismatch : report->wrong_paths) console.line("mismatch: " + console.name(mismatch));
-      if (const uint64_t more = report->wrong - report->wrong_paths.size(); more > 0) {
+      for (const std::string& mismatch : report->mismatched_paths) console.line("mismatch: " + console.name(mismatch));
+      if (const uint64_t more = report->mismatches - report->mismatched_paths.size(); more > 0) {
         console.line(fmt::format("mismatch: {} more, not listed", more));
       }
-      console.line(fmt::format("{} compared of {}: {} mismatched, {} unreadable",
-                               format_quantity(report->objects, "object", "objects"),
-                               format_quantity(report->looked_at, "path", "paths"), report->wrong, report->unreadable));
-      if (report->left_out > 0) {
+      console.line(fmt::format(
+          "{} compared of {}: {} mismatched, {} unreadable", format_quantity(report->objects, "object", "objects"),
+          format_quantity(report->scanned_paths, "path", "paths"), report->mismatches, report->unreadable));
+      if (report->skipped_directories > 0) {
         console.line(fmt::format("{} skipped, because the tree has too many",
-                                 format_quantity(report->left_out, "directory", "directories")));
+                                 format_quantity(report->skipped_directories, "directory", "directories")));
       }
     }
-    if (report->wrong > 0) return ExitCode::negative;
-    return report->unreadable + report->left_out == 0 ? ExitCode::ok : ExitCode::io;
+    if (report->mismatches > 0) return ExitCode::negative;
+    return report->unreadable + report->skipped_directories == 0 ? ExitCode::ok : ExitCode::io;
   });
 }
 

@@ -350,11 +350,11 @@ Result<VerifyReport> CacheLayer::verify(const Context& ctx, PathView path) {
   if (auto usable = check_process(); !usable) return std::unexpected(usable.error());
   VerifyReport report;
   auto done = for_each_mount(path, [&](const Mount& mount, PathView relative) {
-    const size_t first_new = report.wrong_paths.size();
+    const size_t first_new = report.mismatched_paths.size();
     auto verified = mount.cached->verify(ctx, relative, report);
-    for (size_t i = first_new; i < report.wrong_paths.size() && !mount.path.view().is_root(); ++i) {
-      const std::string below = report.wrong_paths[i] == "/" ? "" : report.wrong_paths[i];
-      report.wrong_paths[i] = std::string(mount.path.view().text()) + below;
+    for (size_t i = first_new; i < report.mismatched_paths.size() && !mount.path.view().is_root(); ++i) {
+      const std::string below = report.mismatched_paths[i] == "/" ? "" : report.mismatched_paths[i];
+      report.mismatched_paths[i] = std::string(mount.path.view().text()) + below;
     }
     return verified;
   });

@@ -71,7 +71,7 @@ bool RuleScenarios::stat_listing_record(bool /*off*/) {
                       .key_prefix = std::string(key_of("/d", ObjectKind::listing).text()),
                       .action = ScriptedProvider::Action::fail,
                       .times = 1});
-  auto hold = PausePoints::arm("settler.before_erase", 1'000);
+  auto hold = PausePoints::arm("invalidation.before_erase", 1'000);
   EXPECT_TRUE(append("/d/f", "+"));
   return cached->stat(ctx, path_of("/d/f"))->size != backend->stat(ctx, path_of("/d/f"))->size;
 }
@@ -84,10 +84,10 @@ bool RuleScenarios::negative_epoch(bool /*off*/) {
   remote.zero_copy = false;  // the worker then blocks at its second delete, before it erases the negative entry
   provider->set_capabilities(remote);
   open_watched_over({}, with_negative("f"));
-  auto before_negative_put = PausePoints::arm("negative.before_remember");
+  auto before_negative_put = PausePoints::arm("negative.before_insert");
   std::jthread reader([&] { (void)read("/f"); });
   EXPECT_TRUE(before_negative_put->wait_for_arrival());
-  auto hold = PausePoints::arm("settler.before_erase", 1'000);
+  auto hold = PausePoints::arm("invalidation.before_erase", 1'000);
   EXPECT_TRUE(write("/f", "there"));
   domain->new_epoch();
   before_negative_put->release();

@@ -76,7 +76,7 @@ TEST_P(FillRace, SlowFillDoesNotRestoreOldData) {
 TEST_P(FillRace, ReadsMatchTheBackendAtEveryMutationStep) {
   const auto& [mutation, ignored] = GetParam();
   for (const char* step : {"mutation.marked", "mutation.before_backend", "mutation.after_backend",
-                           "mutation.before_settle", "mutation.settled", "mutation.before_publish"}) {
+                           "mutation.before_commit", "mutation.committed", "mutation.before_publish"}) {
     open({}, {});
     put_in_backend("/d/f", "old");
     put_in_backend("/d/other", "other");
@@ -126,7 +126,7 @@ TEST_F(FillRaceRules, WithoutTheStampCheckALateFillIsServed) {
   auto armed = PausePoints::arm("fill.before_put");
   std::jthread reader([&] { (void)read("/d/f"); });
   ASSERT_TRUE(armed->wait_for_arrival());
-  auto hold = PausePoints::arm("settler.before_erase");  // blocks the second delete
+  auto hold = PausePoints::arm("invalidation.before_erase");  // blocks the second delete
   ASSERT_TRUE(cached->write(ctx, kRacedFile, "new!", 0, WriteFlag::append));
   armed->release();
   reader.join();

@@ -25,7 +25,7 @@ bool RuleScenarios::running_mark(bool /*off*/) {
 bool RuleScenarios::record_before_unmark(bool off) {
   begin();
   (void)read("/d/f");
-  auto paused = PausePoints::arm(off ? "mutation.between_unmark_and_record" : "mutation.before_settle");
+  auto paused = PausePoints::arm(off ? "mutation.between_unmark_and_record" : "mutation.before_commit");
   std::jthread writer([&] { (void)append("/d/f", "+"); });
   EXPECT_TRUE(paused->wait_for_arrival());
   const bool stale = is_stale("/d/f");
@@ -34,7 +34,7 @@ bool RuleScenarios::record_before_unmark(bool off) {
 }
 
 // One file is written concurrently through two names. Reads must return the write that reached the backend last.
-bool RuleScenarios::no_put_beside_alias(bool /*off*/) {
+bool RuleScenarios::no_put_after_alias_write(bool /*off*/) {
   std::string root = "/tmp/ragfs_alias_XXXXXX";
   EXPECT_NE(::mkdtemp(root.data()), nullptr);
   LocalConfig config;
@@ -90,7 +90,7 @@ bool RuleScenarios::no_put_beside_late_call(bool /*off*/) {
   open_watched({}, {}, kLateBoundMs);
   put_in_backend("/d/f", "old");
   watched->inject_next(Fault::timeout_delayed);
-  auto before_late_commit = PausePoints::arm("settler.before_finish_unknown");
+  auto before_late_commit = PausePoints::arm("invalidation.before_late_commit");
   EXPECT_FALSE(write("/d/f", "late"));
   auto publish = PausePoints::arm("mutation.before_publish");
   std::jthread writer([&] { (void)write("/d/f", "second"); });
@@ -129,7 +129,7 @@ bool RuleScenarios::record_maximum(bool /*off*/) {
   EXPECT_TRUE(write("/d/b", "2"));
   first_has_clock->release();
   first.join();
-  auto hold = PausePoints::arm("settler.before_erase", 1'000);
+  auto hold = PausePoints::arm("invalidation.before_erase", 1'000);
   has_listed->release();
   reader.join();
   return list("/d") != "a b f";

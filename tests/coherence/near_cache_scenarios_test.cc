@@ -31,7 +31,7 @@ bool RuleScenarios::local_erase_after_fills(bool /*off*/) {
   auto put = PausePoints::arm("fill.before_put");
   std::jthread reader([&] { (void)read("/d/f"); });
   EXPECT_TRUE(put->wait_for_arrival());
-  auto before_fill_check = PausePoints::arm("mutation.before_asking_fills");
+  auto before_fill_check = PausePoints::arm("mutation.before_fill_check");
   std::jthread writer([&] { EXPECT_TRUE(append("/d/f", "+")); });
   EXPECT_TRUE(before_fill_check->wait_for_arrival());
   put->release();

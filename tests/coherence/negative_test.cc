@@ -139,7 +139,7 @@ TEST_P(NegativeInvalidation, CreationInvalidatesTheEntry) {
 
 // The read starts before the creation and stores its negative entry after it.
 TEST_P(NegativeInvalidation, CreationInvalidatesTheEntryOfASlowRead) {
-  for (const char* point : {"fill.after_backend_read", "negative.before_remember"}) {
+  for (const char* point : {"fill.after_backend_read", "negative.before_insert"}) {
     NegativeInvalidation::SetUp();
     auto armed = PausePoints::arm(point);
     std::jthread reader([&] { (void)read(kPath); });
@@ -159,7 +159,7 @@ INSTANTIATE_TEST_SUITE_P(Creations, NegativeInvalidation, ::testing::ValuesIn(cr
 
 // A new epoch drops the records, so the negative entry of an older read must be rejected by its epoch.
 TEST_F(NegativeTest, RejectsAnEntryOfAnOlderEpoch) {
-  auto armed = PausePoints::arm("negative.before_remember");
+  auto armed = PausePoints::arm("negative.before_insert");
   std::jthread reader([&] { (void)read("/.abstract.md"); });
   ASSERT_TRUE(armed->wait_for_arrival());
   ASSERT_TRUE(write("/.abstract.md", "there"));

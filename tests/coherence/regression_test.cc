@@ -20,7 +20,7 @@ TEST_F(CoherenceRegression, WriteDuringATimedOutWriteIsNotStored) {
     put_in_backend("/d/f", "old");
     watched->inject_next(Fault::timeout_delayed);
     // Keep the first write marked as running until the second write has begun.
-    auto before_late_commit = PausePoints::arm("settler.before_finish_unknown");
+    auto before_late_commit = PausePoints::arm("invalidation.before_late_commit");
     ASSERT_FALSE(write("/d/f", "late"));
     std::optional<RuleSwitch> off;
     if (!rule) off.emplace(Rule::kNoPutBesideLateCall);
@@ -42,7 +42,7 @@ TEST_F(CoherenceRegression, WriteDuringATimedOutWriteIsNotStored) {
 TEST_F(CoherenceRegression, NegativeEntryStoredDuringACreationIsErased) {
   open_watched({}, with_negative("f"));
   ASSERT_TRUE(mkdir("/d"));
-  auto before_negative_put = PausePoints::arm("negative.before_remember");
+  auto before_negative_put = PausePoints::arm("negative.before_insert");
   std::jthread reader([&] { EXPECT_EQ(read("/d/f"), "ERROR not_found"); });
   ASSERT_TRUE(before_negative_put->wait_for_arrival());
   auto publish = PausePoints::arm("mutation.before_publish");
@@ -145,7 +145,7 @@ TEST_F(HookedFixture, VerifyInvalidatesAStaleListingDespiteABackendError) {
   });
   VerifyReport report;
   ASSERT_TRUE(cached->verify(ctx, path_of("/d"), report));
-  EXPECT_EQ(report.wrong, 1U);
+  EXPECT_EQ(report.mismatches, 1U);
   EXPECT_EQ(listed, 2);
   hooked->set_before({});
   const auto entries = cached->read_dir(ctx, path_of("/d"));

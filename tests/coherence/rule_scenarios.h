@@ -21,7 +21,7 @@ class RuleScenarios : public WatchedFixture {
   bool failed_mutation_records(bool off);
   bool unknown_backend_keeps_running(bool off);
   bool no_put_beside_late_call(bool off);
-  bool no_put_beside_alias(bool off);
+  bool no_put_after_alias_write(bool off);
   bool mutation_lock_held(bool off);
   bool record_maximum(bool off);
   bool parent_listing(bool off);

@@ -40,7 +40,7 @@ bool RuleScenarios::stamp_check(bool /*off*/) {
   auto put = PausePoints::arm("fill.before_put");
   std::jthread reader([&] { (void)read("/d/f"); });
   EXPECT_TRUE(put->wait_for_arrival());
-  auto hold = PausePoints::arm("settler.before_erase", 1'000);
+  auto hold = PausePoints::arm("invalidation.before_erase", 1'000);
   EXPECT_TRUE(append("/d/f", "+"));
   put->release();
   reader.join();
@@ -137,7 +137,7 @@ bool RuleScenarios::fill_epoch_at_start(bool /*off*/) {
   EXPECT_TRUE(has_read->wait_for_arrival());
   EXPECT_TRUE(append("/d/f", "+"));
   domain->new_epoch();
-  auto hold = PausePoints::arm("settler.before_erase", 1'000);
+  auto hold = PausePoints::arm("invalidation.before_erase", 1'000);
   has_read->release();
   reader.join();
   return is_stale("/d/f");
@@ -175,7 +175,7 @@ bool RuleScenarios::negative_true_not_found(bool /*off*/) {
 bool RuleScenarios::negative_record(bool /*off*/) {
   open_watched({}, with_negative("f"));
   put_in_backend("/e/f", "moved");
-  auto before_negative_put = PausePoints::arm("negative.before_remember");
+  auto before_negative_put = PausePoints::arm("negative.before_insert");
   std::jthread reader([&] { (void)read("/d/f"); });
   EXPECT_TRUE(before_negative_put->wait_for_arrival());
   EXPECT_TRUE(cached->rename(ctx, path_of("/e"), path_of("/d")));
@@ -262,7 +262,7 @@ bool RuleScenarios::erase_settles_own_value(bool /*off*/) {
   std::jthread reader([&] { (void)list("/d"); });
   EXPECT_TRUE(put->wait_for_arrival());
   EXPECT_TRUE(write("/d/b", "2"));
-  auto hold = PausePoints::arm("settler.before_erase", 1'000);
+  auto hold = PausePoints::arm("invalidation.before_erase", 1'000);
   put->release();
   reader.join();
   erase_response.open();
@@ -317,7 +317,7 @@ bool RuleScenarios::sweep_after_fills(bool /*off*/) {
   EXPECT_TRUE(put->wait_for_arrival());
   EXPECT_TRUE(cached->remove_all(ctx, path_of("/d")));
   (void)domain->invalidation_worker().sweep();
-  auto hold = PausePoints::arm("settler.before_erase", 1'000);
+  auto hold = PausePoints::arm("invalidation.before_erase", 1'000);
   put->release();
   reader.join();
   return is_stale("/d/f");
@@ -330,10 +330,10 @@ bool RuleScenarios::sweep_sees_running(bool /*off*/) {
   auto has_value = PausePoints::arm("mutation.clock_advanced");
   std::jthread remover([&] { EXPECT_TRUE(cached->remove_all(ctx, path_of("/d"))); });
   EXPECT_TRUE(has_value->wait_for_arrival());
-  auto swept = PausePoints::arm("settler.swept");
+  auto swept = PausePoints::arm("invalidation.swept");
   std::jthread sweeper([&] { (void)domain->invalidation_worker().sweep(); });
   EXPECT_TRUE(swept->wait_for_arrival());
-  auto hold = PausePoints::arm("settler.before_erase", 1'000);
+  auto hold = PausePoints::arm("invalidation.before_erase", 1'000);
   has_value->release();
   remover.join();
   swept->release();
@@ -392,7 +392,7 @@ constexpr std::array kScenarios{
     Scenario{Rule::kFailedMutationRecords, &RuleScenarios::failed_mutation_records},
     Scenario{Rule::kUnknownBackendKeepsRunning, &RuleScenarios::unknown_backend_keeps_running},
     Scenario{Rule::kNoPutBesideLateCall, &RuleScenarios::no_put_beside_late_call},
-    Scenario{Rule::kNoPutBesideAlias, &RuleScenarios::no_put_beside_alias},
+    Scenario{Rule::kNoPutAfterAliasWrite, &RuleScenarios::no_put_after_alias_write},
     Scenario{Rule::kMutationLockHeld, &RuleScenarios::mutation_lock_held},
     Scenario{Rule::kRecordMaximum, &RuleScenarios::record_maximum},
     Scenario{Rule::kParentListing, &RuleScenarios::parent_listing},

@@ -74,7 +74,7 @@ class WatchedFixture : public CacheFixture {
                         .key_prefix = std::string(key_of(path, ObjectKind::file).text()),
                         .action = ScriptedProvider::Action::fail,
                         .times = 1});
-    return PausePoints::arm("settler.before_erase", 1'000);
+    return PausePoints::arm("invalidation.before_erase", 1'000);
   }
 
   stress::Oracle oracle;

@@ -17,6 +17,6 @@ inline constexpr std::array kRecoveryRules{
     Rule::kInheritedListings, Rule::kForeignPointer,    Rule::kIdentityLock,       Rule::kSharedVerifies,
     Rule::kOneDomain,         Rule::kMarkerNeeded,      Rule::kConfirmedPointer,   Rule::kInheritedDiscard,
     Rule::kOwnPointer,        Rule::kLocksFirst,        Rule::kOverlappingRoots,   Rule::kOverlappingLocks,
-    Rule::kForkLeaves};
+    Rule::kForkBypassesCache};
 
 }  // namespace ragfs

@@ -167,7 +167,7 @@ TEST_P(DiskKilled, NextRunIsNeverStale) {
 
 INSTANTIATE_TEST_SUITE_P(Everywhere, DiskKilled,
                          ::testing::Values("disk.recover", "disk.tombstone", "mutation.before_backend",
-                                           "mutation.after_backend", "mutation.settled", "close.stopped",
+                                           "mutation.after_backend", "mutation.committed", "close.stopped",
                                            "close.drained", "disk.before_data", "disk.before_rename",
                                            "disk.after_rename", "disk.close", "disk.before_clean",
                                            "close.after_marker"),

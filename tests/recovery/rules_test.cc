@@ -43,7 +43,7 @@ constexpr std::array kScenarios{
     Scenario{Rule::kLocksFirst, &RecoveryScenarios::command_beside_a_server},
     Scenario{Rule::kOverlappingRoots, &RecoveryScenarios::clients_in_one_another},
     Scenario{Rule::kOverlappingLocks, &RecoveryScenarios::lock_in_another},
-    Scenario{Rule::kForkLeaves, &RecoveryScenarios::child_of_fork},
+    Scenario{Rule::kForkBypassesCache, &RecoveryScenarios::child_of_fork},
     // tests/coherence also covers this rule, without a RecoveryManager.
     Scenario{Rule::kEpochOnIncarnation, &RecoveryScenarios::failover},
 };

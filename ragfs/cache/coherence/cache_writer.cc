@@ -30,7 +30,7 @@ Result<void> CacheWriter::check_available() {
 Result<void> CacheWriter::publish(const MutationPlan& plan, const MutationStart& start, const MutationCommit& commit,
                                   std::span<const NewValue> values, Deadline deadline) {
   Update update{plan, start, commit, deadline};
-  RAGFS_PAUSE_POINT("mutation.before_asking_fills");
+  RAGFS_PAUSE_POINT("mutation.before_fill_check");
   // A put or delete is final only if it is issued after all older fills have ended, so check that first.
   update.fills_ended = fills_.running().fills.all_ended_through(commit.watermark.fills);
   update.near_copies_ended = fills_.running().near_copies.all_ended_through(commit.watermark.near_copies);
@@ -63,7 +63,7 @@ void CacheWriter::erase_near(const MutationPlan& plan) {
 // before that check keeps a sweep or a new epoch from dropping the record while our entry survives.
 void CacheWriter::write_through(Update& update, std::span<const NewValue> values) {
   const uint64_t epoch = epochs_.current();
-  if (!update.plan.traits().symlinks || !rule_enabled(Rule::kNoPutBesideAlias)) return put(update, values, epoch);
+  if (!update.plan.traits().symlinks || !rule_enabled(Rule::kNoPutAfterAliasWrite)) return put(update, values, epoch);
   const std::optional<FillRegistration> registration = fills_.begin_near_copy();
   if (registration && !was_written_through_alias(update)) put(update, values, epoch);
 }

@@ -74,7 +74,7 @@ void CoherenceDomain::watch_provider(const DomainStart& start) {
 }
 
 void CoherenceDomain::abandon_in_child() noexcept {
-  if (!rule_enabled(Rule::kForkLeaves)) return;
+  if (!rule_enabled(Rule::kForkBypassesCache)) return;
   epochs_.leave_in_child();
   gate_.revoke_in_child();
   fills_.abandon_in_child();

@@ -336,7 +336,7 @@ void FillCoordinator::store_absence(const CachePath& at, const Fill& fill, int64
   const Observation as_file = observe_since(at, ObjectKind::file, fill.sequence());
   const Observation as_listing = observe_since(at, ObjectKind::listing, fill.sequence());
   if (as_file.changed_since(fill.sequence()) || as_listing.changed_since(fill.sequence())) return;
-  RAGFS_PAUSE_POINT("negative.before_remember");
+  RAGFS_PAUSE_POINT("negative.before_insert");
   negatives_.insert(at.trail().self(), {.start = fill.sequence(), .epoch = fill.epoch}, ttl_ms);
 }
 

@@ -179,7 +179,7 @@ bool InvalidationWorker::ensure_deleted(const PendingRecord& record) {
   if (record.state == DeleteState::final) return true;
   if (record.state == DeleteState::provisional && holds_nothing_older(record)) return true;
   counters_.add(record.state == DeleteState::provisional ? CacheCounter::second_erase : CacheCounter::delete_retried);
-  RAGFS_PAUSE_POINT("settler.before_erase");
+  RAGFS_PAUSE_POINT("invalidation.before_erase");
   return tiers_.provider().erase(record.object.key, Deadline::never()).has_value();
 }
 
@@ -211,7 +211,7 @@ void InvalidationWorker::commit_late_mutations(int64_t now_ns) {
     }
   }
   if (finished == 0) return;
-  RAGFS_PAUSE_POINT("settler.before_finish_unknown");
+  RAGFS_PAUSE_POINT("invalidation.before_late_commit");
   const uint64_t sequence = table_.advance_clock();
   for (const AffectedObject& object : objects) table_.end(object.record, object.kind, sequence);
   const FillWatermark watermark = running_.watermark();
@@ -264,7 +264,7 @@ Result<uint64_t> InvalidationWorker::sweep() {
   if (!erased) return erased;
   if (tiers_.near() != nullptr) tiers_.near()->erase_if(covered);
   negatives_.clear();
-  RAGFS_PAUSE_POINT("settler.swept");
+  RAGFS_PAUSE_POINT("invalidation.swept");
   // A put with an unknown outcome may still store an old entry in any subtree, so any mark keeps the records.
   if (table_.marked() == 0 && !deletes_may_be_undone()) table_.drop_all_through(through);
   return erased;

@@ -38,7 +38,7 @@ void Mutation::begin() {
 }
 
 void Mutation::commit(bool may_land_late) {
-  RAGFS_PAUSE_POINT("mutation.before_settle");
+  RAGFS_PAUSE_POINT("mutation.before_commit");
   const int64_t bound_ms = plan_.traits().late_apply_bound_ms;
   const bool stays_running = may_land_late && bound_ms > 0 && rule_enabled(Rule::kUnknownBackendKeepsRunning);
   if (stays_running) {
@@ -49,7 +49,7 @@ void Mutation::commit(bool may_land_late) {
   }
   commit_ = recorder_.commit(plan_.objects(), stays_running ? bound_ms : 0);
   state_ = State::committed;
-  RAGFS_PAUSE_POINT("mutation.settled");
+  RAGFS_PAUSE_POINT("mutation.committed");
 }
 
 Result<void> Mutation::publish(std::span<const NewValue> values, Deadline deadline) {

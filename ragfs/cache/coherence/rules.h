@@ -84,7 +84,7 @@ enum class Rule : uint8_t {
   kVersionBeforeBytes,
   kRestampIsFill,
   // Not in tests/model: aliases (3.2), clocks, versions and other processes (3.6, 3.9)
-  kNoPutBesideAlias,
+  kNoPutAfterAliasWrite,
   kMarkerIdentities,
   kWarmVerify,
   kLastWriterLocation,
@@ -103,10 +103,10 @@ enum class Rule : uint8_t {
   kLocksFirst,
   kOverlappingRoots,
   kOverlappingLocks,
-  kForkLeaves,
+  kForkBypassesCache,
 };
 
-inline constexpr size_t kRuleCount = static_cast<size_t>(Rule::kForkLeaves) + 1;
+inline constexpr size_t kRuleCount = static_cast<size_t>(Rule::kForkBypassesCache) + 1;
 
 #if defined(RAGFS_TEST_HOOKS)
 

@@ -126,7 +126,7 @@ constexpr std::array<RuleInfo, kRuleCount> kRules{{
     {Rule::kRestampIsFill, "restamp_is_fill", "3.6",
      "Revalidation is a fill: it registers and takes its sequence number before it reads the version."},
 
-    {Rule::kNoPutBesideAlias, "no_put_beside_alias", "3.2 step 4",
+    {Rule::kNoPutAfterAliasWrite, "no_put_after_alias_write", "3.2 step 4",
      "A write does not store its value if the file was concurrently written through a symlink."},
     {Rule::kMarkerIdentities, "marker_identities", "3.6",
      "A warm start reuses entries only of the backends that the previous run cached from start to end."},
@@ -163,7 +163,7 @@ constexpr std::array<RuleInfo, kRuleCount> kRules{{
      "If independent clients of one process mount nested directories, none of these mounts is cached."},
     {Rule::kOverlappingLocks, "overlapping_locks", "3.9",
      "The lock on a directory also excludes other processes from its ancestors and descendants."},
-    {Rule::kForkLeaves, "fork_leaves", "3.9",
+    {Rule::kForkBypassesCache, "fork_bypasses_cache", "3.9",
      "A child of fork() bypasses the cache and may not change cached backends."},
 }};
 
