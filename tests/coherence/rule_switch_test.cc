@@ -22,7 +22,6 @@
 #include "tests/recovery/covered_rules.h"
 #include "tests/support/build_paths.h"
 #include "tests/support/rules/rule_catalog.h"
-#include "tests/support/temp_directories.h"
 
 namespace ragfs {
 namespace {
