@@ -57,11 +57,6 @@ class WatchedFixture : public CacheFixture {
     mount.policy.negative_ttl_ms = 1'000;
     return mount;
   }
-  std::string read_past_cache(std::string_view path) {
-    Context bypass;
-    bypass.bypass_cache = true;
-    return text_of(cached->read(bypass, path_of(path), 0, 0));
-  }
   bool append(std::string_view path, std::string_view data) { return write(path, data, WriteFlag::append); }
   CacheKey key_of(std::string_view path, ObjectKind kind) {
     const Path at = path_of(path);
