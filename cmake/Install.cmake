@@ -5,11 +5,11 @@ add_custom_target(ragfs_programs ALL)
 add_dependencies(ragfs_programs ragfs ragfs-engine-host)
 
 install(TARGETS ragfs)
-install(TARGETS ragfs_openviking OPTIONAL)  # part of a complete build, but ./run does not wait for it
+install(TARGETS ragfs_openviking OPTIONAL)  # optional because ./run does not build it
 install(TARGETS ragfs-engine-host DESTINATION ${RAGFS_PLUGIN_DIR})
 install(FILES docs/ragfs.1 DESTINATION ${CMAKE_INSTALL_MANDIR}/man1)
 
-# The library and its CMake package (docs/embedding.md). ./run does not wait for the library either.
+# The library and its CMake package (docs/embedding.md). ./run does not build the library either.
 include(CMakePackageConfigHelpers)
 set(package_dir ${CMAKE_INSTALL_LIBDIR}/cmake/ragfs)
 set(version_file ${PROJECT_BINARY_DIR}/generated/ragfsConfigVersion.cmake)

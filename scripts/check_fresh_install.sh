@@ -28,7 +28,7 @@ create_root() {
   chroot "$root" chown -R me: /home/me
 }
 
-# Runs a command in the clone. Its mounts and processes end with it, because they are in namespaces of their own.
+# Runs a command in the clone. Private mount and PID namespaces clean up its mounts and processes when it exits.
 run_in_root() {
   unshare --mount --pid --fork --kill-child bash -ec '
     mount --bind "$0" "$0"

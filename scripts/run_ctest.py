@@ -1,4 +1,4 @@
-"""The body of ./test: chooses builds and tests, runs CTest on each build, and adds up the results."""
+"""Implements ./test: selects builds and tests, runs CTest on each build, and sums the results."""
 
 import argparse
 import json
@@ -140,7 +140,7 @@ def run_tests(build: Path, tests: list[dict]) -> dict[str, str]:
 
 
 def summarize(results: dict[str, str], allow_skips: bool) -> int:
-    """Prints the tests that did not pass and the closing line. Returns the exit code."""
+    """Prints the tests that did not pass and the summary line. Returns the exit code."""
     counts = {"passed": 0, "failed": 0, "skipped": 0}
     for name, result in results.items():
         if result != "passed":

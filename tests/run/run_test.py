@@ -97,7 +97,7 @@ def test_serves_a_directory_until_ctrl_c(tmp_path):
     with Run("--address", "127.0.0.1:0", tmp_path) as run:
         url = run.url()
         assert url, f"no URL was printed: {run.output}"
-        assert "% hits" in run.output and "What to try next" in run.output, "the tour and hints must come first"
+        assert "% hits" in run.output and "Commands to try" in run.output, "the tour and hints must come first"
         assert json.loads(get(url + "/health"))["status"] == "healthy"
         assert get(url + "/api/v1/files?path=/d/a.md") == b"hello\n"
         with pytest.raises(urllib.error.HTTPError, match="403"):
@@ -168,8 +168,8 @@ def test_exit_stops_before_the_server(tmp_path):
 
 
 def test_rejects_invalid_arguments():
-    for arguments, message in ((["--serve"], "unknown option --serve"), (["--address"], "wants HOST:PORT"),
-                            (["a", "b"], "one directory at most"), (["/no/such/directory"], "not a directory")):
+    for arguments, message in ((["--serve"], "unknown option --serve"), (["--address"], "requires HOST:PORT"),
+                               (["a", "b"], "at most one directory"), (["/no/such/directory"], "not a directory")):
         with Run(*arguments) as run:
             assert run.wait() == 2, f"{arguments}"
             assert message in run.output, f"{arguments}: {run.output}"

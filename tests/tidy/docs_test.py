@@ -152,8 +152,8 @@ def test_packages_provide_headers():
 
 def test_pages_exist():
     """The standard entry points of the repository exist."""
-    for name in ("README.md", "LICENSE", "CHANGELOG.md", "CONTRIBUTING.md", "docs/design.md", "docs/formats.md",
-                 "packages/build.txt", "run", "test", ".ci/run"):
+    for name in ("README.md", "LICENSE", "CHANGELOG.md", "CONTRIBUTING.md", "ARCHITECTURE.md", "docs/design.md",
+                 "docs/formats.md", "packages/build.txt", "run", "test", ".ci/run"):
         assert name in source.files(), f"{name} is missing"
 
 
