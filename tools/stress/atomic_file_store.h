@@ -1,8 +1,8 @@
-// KeptFiles: small files in one directory, each of them whole or not there, whenever a process is killed.
+// AtomicFileStore: a directory of small files that are replaced atomically, even if the process is killed.
 //
-// For: what must outlast the processes of a stress run (restarts.h). Nothing is synced: a killed process loses no
-// writes. Not for: power cuts, or names that a directory does not take as they are. Thread-safety: all methods may be
-// called from any thread of one process at a time.
+// It holds data that must survive between the processes of a restart test (restarts.h). Files are not synced, so they
+// do not survive a power failure. Names must be valid file names and must not begin with a dot.
+// Thread safety: all methods may be called from any thread, but from only one process at a time.
 #pragma once
 
 #include <initializer_list>
@@ -15,21 +15,21 @@
 
 namespace ragfs::stress {
 
-class KeptFiles {
+class AtomicFileStore {
  public:
-  // `dir` is made with its parents. What a killed writer left half written is taken away.
-  explicit KeptFiles(std::string dir);
+  // Creates `dir` and its parents, and removes temporary files that a killed process left.
+  explicit AtomicFileStore(std::string dir);
 
-  // Replaces the file. Errors: those of the system.
+  // Replaces the file with the concatenation of `parts`. Errors: those of the system calls.
   Result<void> write(std::string_view name, std::initializer_list<std::string_view> parts) const;
-  // Nothing when it is not there.
+  // Returns nullopt if the file does not exist.
   Result<std::optional<std::string>> read(std::string_view name) const;
-  // False when it was not there.
+  // Returns true if the file was removed.
   bool remove(std::string_view name) const;
   std::vector<std::string> names() const;  // sorted
 
  private:
-  std::string at(std::string_view name) const { return dir_ + "/" + std::string(name); }
+  std::string path_of(std::string_view name) const { return dir_ + "/" + std::string(name); }
   const std::string dir_;
 };
 

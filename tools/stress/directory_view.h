@@ -16,8 +16,8 @@ namespace ragfs::stress {
 
 class DirectoryView final : public FileSystem {
  public:
-  // Errors: those of mkdir() but already_exists.
-  static Result<std::unique_ptr<DirectoryView>> open(std::shared_ptr<FileSystem> whole, const Path& directory);
+  // Creates `directory` if it does not exist. Errors: those of mkdir(), except already_exists.
+  static Result<std::unique_ptr<DirectoryView>> open(std::shared_ptr<FileSystem> inner, const Path& directory);
 
   const FileSystemTraits& traits() const override { return traits_; }
   FlaggedResult<void> create(const Context& ctx, PathView path) override;
@@ -39,21 +39,21 @@ class DirectoryView final : public FileSystem {
   Result<FileInfo> stat(const Context& ctx, PathView path) override;
   FlaggedResult<std::string> version(const Context& ctx, PathView path) override;
   bool proves_content(std::string_view version, std::string_view data) const override {
-    return whole_->proves_content(version, data);
+    return inner_->proves_content(version, data);
   }
   FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override;
   FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to) override;
   Result<WriteResult> copy(const Context& ctx, PathView from, PathView to) override;
 
  private:
-  DirectoryView(std::shared_ptr<FileSystem> whole, const Path& directory);
-  // `call(path)` with the path in the whole file system. Errors: invalid_path for one that is too long there.
+  DirectoryView(std::shared_ptr<FileSystem> inner, const Path& directory);
+  // Invokes `call` with the corresponding path in `inner_`. Errors: invalid_path if that path is too long.
   template <typename Call>
-  auto at(PathView path, const Call& call) const -> decltype(call(path));
+  auto translate(PathView path, const Call& call) const -> decltype(call(path));
   template <typename Call>
-  auto at(PathView from, PathView to, const Call& call) const -> decltype(call(from, to));
+  auto translate(PathView from, PathView to, const Call& call) const -> decltype(call(from, to));
 
-  const std::shared_ptr<FileSystem> whole_;
+  const std::shared_ptr<FileSystem> inner_;
   const Path directory_;
   FileSystemTraits traits_;
 };

@@ -13,8 +13,8 @@ namespace {
 constexpr uint64_t kRangeOffset = 1;
 constexpr uint64_t kRangeSize = 24;
 
-// Answers that follow from the tree as it is.
-bool follows_from_tree(ErrorCode code) {
+// True for errors that the state of the tree can explain.
+bool is_path_error(ErrorCode code) {
   switch (code) {
     case ErrorCode::not_found:
     case ErrorCode::already_exists:
@@ -31,31 +31,31 @@ Result<void> as_void(const Result<T>& result) {
   return result ? Result<void>{} : std::unexpected(result.error());
 }
 
-// Whoever must not wait asks in a way of its own: half of the calls take it where it has an answer.
-bool asks_at_once(const Operation& op) { return op.number % 2 == 0; }
+// Half of the calls try the non-blocking variant (try_read, try_stat or try_tree) first.
+bool uses_fast_path(const Operation& op) { return op.number % 2 == 0; }
 
-Result<Bytes> read_whole(FileSystem& fs, const Context& ctx, PathView path, bool at_once) {
-  std::optional<Bytes> known;
-  if (at_once) known = fs.try_read(ctx, path);
-  return known ? Result<Bytes>(*std::move(known)) : fs.read(ctx, path, 0, 0);
+Result<Bytes> read_whole(FileSystem& fs, const Context& ctx, PathView path, bool try_first) {
+  std::optional<Bytes> cached;
+  if (try_first) cached = fs.try_read(ctx, path);
+  return cached ? Result<Bytes>(*std::move(cached)) : fs.read(ctx, path, 0, 0);
 }
 
-Result<FileInfo> stat_of(FileSystem& fs, const Context& ctx, PathView path, bool at_once) {
-  std::optional<FileInfo> known;
-  if (at_once) known = fs.try_stat(ctx, path);
-  return known ? Result<FileInfo>(*std::move(known)) : fs.stat(ctx, path);
+Result<FileInfo> stat_of(FileSystem& fs, const Context& ctx, PathView path, bool try_first) {
+  std::optional<FileInfo> cached;
+  if (try_first) cached = fs.try_stat(ctx, path);
+  return cached ? Result<FileInfo>(*std::move(cached)) : fs.stat(ctx, path);
 }
 
-Result<std::vector<TreeEntry>> tree_of(FileSystem& fs, const Context& ctx, PathView path, bool at_once) {
+Result<std::vector<TreeEntry>> tree_of(FileSystem& fs, const Context& ctx, PathView path, bool try_first) {
   TreeOptions options;
   options.show_hidden = true;
   std::vector<TreeEntry> entries;
-  const bool known = at_once && fs.try_tree(ctx, path, options, [&](const TreeNode& node) {
+  const bool hit = try_first && fs.try_tree(ctx, path, options, [&](const TreeNode& node) {
     const std::string parent(node.dir == "/" ? "" : node.dir);
     entries.push_back({parent + "/" + std::string(node.name), {}, node.info()});
     return true;
   });
-  return known ? std::move(entries) : fs.tree(ctx, path, options);
+  return hit ? std::move(entries) : fs.tree(ctx, path, options);
 }
 
 }  // namespace
@@ -71,7 +71,7 @@ struct Executor::Call {
 Outcome Executor::run(const Operation& op, size_t reader) {
   Call call{op, *mounts_[op.mount % mounts_.size()], oracle_.path(op.path), {}, {}};
   call.ctx.bypass_cache = op.bypass_cache;
-  call.out.answer = "ok";
+  call.out.status = "ok";
   call.out.start = oracle_.begin_read(reader);
   switch (op.kind) {
     case OpKind::read:
@@ -90,19 +90,19 @@ Outcome Executor::run(const Operation& op, size_t reader) {
   oracle_.end_read(reader);
   if (call.out.violation) {
     call.out.violation->operation = op_name(op.kind);
-    call.out.answer = "WRONG";
+    call.out.status = "VIOLATION";
   }
   return std::move(call.out);
 }
 
-void Executor::note_error(Call& call, const Error& error, bool is_natural) {
-  call.out.answer = kind_name(error.code);
-  if (is_natural) return;
+void Executor::check_error(Call& call, const Error& error, bool is_expected) {
+  call.out.status = kind_name(error.code);
+  if (is_expected) return;
   if (backend_fails_ && (error.code == ErrorCode::io || error.code == ErrorCode::timeout)) return;
-  const bool refused = error.code == ErrorCode::cache_not_updated || error.code == ErrorCode::unavailable;
-  if (strict_ && is_mutation(call.op.kind) && refused) return;
+  const bool rejected = error.code == ErrorCode::cache_not_updated || error.code == ErrorCode::unavailable;
+  if (strict_ && is_mutation(call.op.kind) && rejected) return;
   Violation violation;
-  violation.kind = "an error that no fault of the backend explains";
+  violation.kind = "unexpected error";
   violation.path = call.path.text();
   violation.start = call.out.start;
   violation.end = call.out.end;
@@ -111,11 +111,11 @@ void Executor::note_error(Call& call, const Error& error, bool is_natural) {
 }
 
 template <typename T>
-void Executor::judge(Call& call, size_t index, Aspect aspect, const Result<T>& answer,
+void Executor::check(Call& call, size_t index, Aspect aspect, const Result<T>& result,
                      const std::optional<PathState>& seen) {
-  if (!answer) note_error(call, answer.error(), seen.has_value());
+  if (!result) check_error(call, result.error(), seen.has_value());
   if (seen && !call.out.violation) {
-    call.out.violation = oracle_.judge(index, aspect, *seen, call.out.start, call.out.end);
+    call.out.violation = oracle_.check(index, aspect, *seen, call.out.start, call.out.end);
   }
 }
 
@@ -127,9 +127,9 @@ void Executor::read(Call& call) {
       call.out.end = oracle_.now();
       if (range) {
         call.out.violation =
-            oracle_.judge_range(index, range->view(), kRangeOffset, kRangeSize, call.out.start, call.out.end);
+            oracle_.check_range(index, range->view(), kRangeOffset, kRangeSize, call.out.start, call.out.end);
       } else {
-        judge(call, index, Aspect::content, range, PathState::of_content(range));
+        check(call, index, Aspect::content, range, PathState::of_content(range));
       }
       return;
     }
@@ -137,35 +137,35 @@ void Executor::read(Call& call) {
       const Result<FileContent> file = call.fs.read_file(call.ctx, call.path);
       call.out.end = oracle_.now();
       const Result<Bytes> content = file ? Result<Bytes>(file->data) : std::unexpected(file.error());
-      judge(call, index, Aspect::content, content, PathState::of_content(content));
+      check(call, index, Aspect::content, content, PathState::of_content(content));
       if (!file || call.out.violation) return;
       const Result<FileInfo> entry = FileInfo{"", file->meta.size, file->meta.mode, file->meta.mtime_ns};
-      judge(call, index, Aspect::entry, entry, PathState::of_entry(entry));
+      check(call, index, Aspect::entry, entry, PathState::of_entry(entry));
       return;
     }
     case OpKind::stat: {
-      const Result<FileInfo> entry = stat_of(call.fs, call.ctx, call.path, asks_at_once(call.op));
+      const Result<FileInfo> entry = stat_of(call.fs, call.ctx, call.path, uses_fast_path(call.op));
       call.out.end = oracle_.now();
-      judge(call, index, Aspect::entry, entry, PathState::of_entry(entry));
+      check(call, index, Aspect::entry, entry, PathState::of_entry(entry));
       return;
     }
     case OpKind::exists: {
-      const Result<bool> there = call.fs.exists(call.ctx, call.path);
+      const Result<bool> exists = call.fs.exists(call.ctx, call.path);
       call.out.end = oracle_.now();
-      if (!there) return note_error(call, there.error(), false);
-      call.out.violation = oracle_.judge_presence(index, *there, call.out.start, call.out.end);
+      if (!exists) return check_error(call, exists.error(), false);
+      call.out.violation = oracle_.check_presence(index, *exists, call.out.start, call.out.end);
       return;
     }
     default: {
-      const Result<Bytes> content = read_whole(call.fs, call.ctx, call.path, asks_at_once(call.op));
+      const Result<Bytes> content = read_whole(call.fs, call.ctx, call.path, uses_fast_path(call.op));
       call.out.end = oracle_.now();
-      judge(call, index, Aspect::content, content, PathState::of_content(content));
+      check(call, index, Aspect::content, content, PathState::of_content(content));
       return;
     }
   }
 }
 
-// Two paths and a neighbour of the first; each answer is judged for itself.
+// Reads the operation's two paths and the path that follows the first. Each result is checked separately.
 void Executor::read_many(Call& call) {
   const std::vector<size_t> indexes = {call.op.path, call.op.other, (call.op.path + 1) % oracle_.size()};
   std::vector<PathView> paths;
@@ -181,9 +181,9 @@ void Executor::read_many(Call& call) {
   call.out.end = oracle_.now();
   for (size_t i = 0; i < indexes.size() && !call.out.violation; ++i) {
     if (reads) {
-      judge(call, indexes[i], Aspect::content, contents[i], PathState::of_content(contents[i]));
+      check(call, indexes[i], Aspect::content, contents[i], PathState::of_content(contents[i]));
     } else {
-      judge(call, indexes[i], Aspect::entry, entries[i], PathState::of_entry(entries[i]));
+      check(call, indexes[i], Aspect::entry, entries[i], PathState::of_entry(entries[i]));
     }
   }
 }
@@ -191,15 +191,15 @@ void Executor::read_many(Call& call) {
 void Executor::list(Call& call) {
   const Result<std::vector<FileInfo>> entries = call.fs.read_dir(call.ctx, call.path);
   call.out.end = oracle_.now();
-  judge(call, call.op.path, Aspect::listing, entries, PathState::of_listing(entries, false));
+  check(call, call.op.path, Aspect::listing, entries, PathState::of_listing(entries, false));
   if (call.out.violation) call.out.violation->seen = PathState::of_listing(entries, true)->text;
 }
 
-// A tree is many listings, each of them judged for itself.
+// Splits the tree into one listing per directory and checks each separately.
 void Executor::tree(Call& call) {
-  const Result<std::vector<TreeEntry>> entries = tree_of(call.fs, call.ctx, call.path, asks_at_once(call.op));
+  const Result<std::vector<TreeEntry>> entries = tree_of(call.fs, call.ctx, call.path, uses_fast_path(call.op));
   call.out.end = oracle_.now();
-  if (!entries) return note_error(call, entries.error(), follows_from_tree(entries.error().code));
+  if (!entries) return check_error(call, entries.error(), is_path_error(entries.error().code));
   std::map<std::string, std::vector<FileInfo>> listings;
   listings[call.path.text()];
   for (const TreeEntry& entry : *entries) {
@@ -209,10 +209,10 @@ void Executor::tree(Call& call) {
   for (const auto& [directory, infos] : listings) {
     const size_t index = oracle_.find(directory);
     if (index == Oracle::kNotTracked) continue;
-    // One that vanished on the way counts as empty.
-    if (infos.empty() && oracle_.was_no_directory(index, call.out.start, call.out.end)) continue;
+    // A directory that was removed during the walk appears empty.
+    if (infos.empty() && oracle_.was_not_directory(index, call.out.start, call.out.end)) continue;
     const Result<std::vector<FileInfo>> listing = infos;
-    judge(call, index, Aspect::listing, listing, PathState::of_listing(listing, false));
+    check(call, index, Aspect::listing, listing, PathState::of_listing(listing, false));
     if (!call.out.violation) continue;
     call.out.violation->seen = PathState::of_listing(listing, true)->text;
     return;
@@ -224,12 +224,12 @@ void Executor::glob(Call& call) {
   options.show_hidden = true;
   const Result<GlobPage> page = call.fs.glob(call.ctx, call.path, "**/*.md", options);
   call.out.end = oracle_.now();
-  if (!page) return note_error(call, page.error(), follows_from_tree(page.error().code));
+  if (!page) return check_error(call, page.error(), is_path_error(page.error().code));
   for (const GlobEntry& entry : page->entries) {
     const Result<Path> path = Path::parse(entry.path);
     const size_t index = path ? oracle_.find(path->text()) : Oracle::kNotTracked;
     if (index == Oracle::kNotTracked) continue;
-    call.out.violation = oracle_.judge_presence(index, true, call.out.start, call.out.end);
+    call.out.violation = oracle_.check_presence(index, true, call.out.start, call.out.end);
     if (call.out.violation) return;
   }
 }
@@ -238,31 +238,31 @@ void Executor::grep(Call& call) {
   GrepOptions options;
   options.pattern = "v[0-9a-f]{16}";
   std::vector<GrepMatch> matches;
-  const Result<void> done = call.fs.grep(call.ctx, call.path, options, [&](GrepMatch&& match) {
+  const Result<void> result = call.fs.grep(call.ctx, call.path, options, [&](GrepMatch&& match) {
     matches.push_back(std::move(match));
     return true;
   });
   call.out.end = oracle_.now();
-  if (!done) return note_error(call, done.error(), follows_from_tree(done.error().code));
+  if (!result) return check_error(call, result.error(), is_path_error(result.error().code));
   for (const GrepMatch& match : matches) {
     const size_t index = oracle_.find(call.path.text() + "/" + match.file);
     if (index == Oracle::kNotTracked) continue;
     const Result<Bytes> line = Bytes::copy(match.content);
-    judge(call, index, Aspect::content, line, PathState::of_content(line));
+    check(call, index, Aspect::content, line, PathState::of_content(line));
     if (call.out.violation) return;
   }
 }
 
 void Executor::mutate(Call& call) {
-  const bool of_file = call.op.kind < OpKind::copy;
-  Result<void> done = of_file ? mutate_file(call) : mutate_place(call);
-  if (!done && done.error().code == ErrorCode::not_found && call.op.kind == OpKind::write) {
-    // The directory is gone: a writer makes it again.
-    done = call.fs.ensure_parent_dirs(call.ctx, call.path, kDefaultDirMode);
-    if (done) done = mutate_file(call);
+  const bool is_file_operation = call.op.kind < OpKind::copy;
+  Result<void> result = is_file_operation ? mutate_file(call) : mutate_namespace(call);
+  if (!result && result.error().code == ErrorCode::not_found && call.op.kind == OpKind::write) {
+    // The parent directory was removed. Recreate it and retry.
+    result = call.fs.ensure_parent_dirs(call.ctx, call.path, kDefaultDirMode);
+    if (result) result = mutate_file(call);
   }
   call.out.end = oracle_.now();
-  if (!done) note_error(call, done.error(), follows_from_tree(done.error().code));
+  if (!result) check_error(call, result.error(), is_path_error(result.error().code));
 }
 
 Result<void> Executor::mutate_file(Call& call) {
@@ -277,21 +277,22 @@ Result<void> Executor::mutate_file(Call& call) {
     case OpKind::touch: return fs.touch(ctx, path);
     case OpKind::chmod: {
       const Result<void> changed = fs.chmod(ctx, path, 0700 | static_cast<uint32_t>(op.number & 077));
-      return !changed && changed.error().code == ErrorCode::not_supported ? Result<void>() : changed;  // no modes in S3
+      // S3 has no modes.
+      return !changed && changed.error().code == ErrorCode::not_supported ? Result<void>() : changed;
     }
     case OpKind::remove: return fs.remove(ctx, path);
     case OpKind::compare_and_write:
     case OpKind::compare_and_remove: {
-      const Result<Bytes> expected = truth_.read(ctx, path, 0, 0);
+      const Result<Bytes> expected = backend_.read(ctx, path, 0, 0);
       if (!expected) return {};
       if (op.kind == OpKind::compare_and_remove) return as_void(fs.compare_and_remove(ctx, path, expected->view()));
       return as_void(fs.compare_and_write(ctx, path, expected->view(), bytes));
     }
     case OpKind::write_many: {
       const Path& other = oracle_.path(op.other);
-      const std::string more = content_of(other.text(), op.number);
+      const std::string other_bytes = content_of(other.text(), op.number);
       std::vector<WriteItem> items = {{path, bytes}};
-      if (path != other) items.push_back({other, more});
+      if (path != other) items.push_back({other, other_bytes});
       for (const Result<WriteResult>& written : fs.write_many(ctx, items)) {
         if (!written) return std::unexpected(written.error());
       }
@@ -301,15 +302,15 @@ Result<void> Executor::mutate_file(Call& call) {
   }
 }
 
-Result<void> Executor::mutate_place(Call& call) {
+Result<void> Executor::mutate_namespace(Call& call) {
   const auto& [op, fs, path, ctx, out] = call;
   const Path& other = oracle_.path(op.other);
   switch (op.kind) {
     case OpKind::copy: {
       if (op.number % 2 == 0) return as_void(fs.copy(ctx, path, other));
-      // Among others, which fail: the rest of the tree is the oracle's.
-      const PathView nothing = PathView::from_normal("/acct/nothing");
-      const CopyItem items[] = {{path, other}, {nothing, PathView::from_normal("/acct/nothing-more")}};
+      // Use a batch. Its second item has no source, so it cannot create a path that the oracle does not track.
+      const PathView missing = PathView::from_normal("/acct/nothing");
+      const CopyItem items[] = {{path, other}, {missing, PathView::from_normal("/acct/nothing-more")}};
       return as_void(fs.copy_many(ctx, items).front());
     }
     case OpKind::replace: return fs.replace(ctx, path, other);

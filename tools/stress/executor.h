@@ -1,8 +1,8 @@
-// Executor: does one operation through the cache and has its answer judged.
+// Executor: runs one operation through the cache and checks its result against the oracle.
 //
-// For: the runners. It knows which errors an answer may be: those that follow from the tree, and, where the backend is
-// made to fail, the backend's own; a failure of the cache must never be one.
-// Thread-safety: all methods may be called from any thread; each thread has its own reader number.
+// An error is accepted if the state of the tree explains it (such as not_found) or if it is an injected backend fault.
+// A provider failure must not reach the caller, except for a mutation in strict mode.
+// Thread safety: run() may be called from any thread; each thread passes its own `reader` number.
 #pragma once
 
 #include <memory>
@@ -16,21 +16,26 @@
 
 namespace ragfs::stress {
 
-// What happened, for the report.
+// The result of one operation. `start` and `end` are oracle sequence numbers.
 struct Outcome {
   uint64_t start = 0;
   uint64_t end = 0;
-  std::string answer;  // "ok", or the error's kind
+  std::string status;  // "ok", the kind of the error, or "VIOLATION"
   std::optional<Violation> violation;
 };
 
 class Executor {
  public:
-  // `mounts` are file systems over the same tree; `truth` is asked for the bytes that a compare expects.
-  // `backend_fails`: io errors and timeouts are allowed answers. `strict`: mutations may be refused, or answered with
-  // cache_not_updated. All must outlive the executor.
-  Executor(Oracle& oracle, std::vector<FileSystem*> mounts, FileSystem& truth, bool backend_fails, bool strict)
-      : oracle_(oracle), mounts_(std::move(mounts)), truth_(truth), backend_fails_(backend_fails), strict_(strict) {}
+  // `mounts` are cached file systems over the same tree. `backend` is uncached and supplies the expected content for
+  // compare operations. The oracle and all file systems must outlive the executor.
+  // `backend_fails` permits io and timeout errors. `strict` permits mutations to fail with unavailable or
+  // cache_not_updated.
+  Executor(Oracle& oracle, std::vector<FileSystem*> mounts, FileSystem& backend, bool backend_fails, bool strict)
+      : oracle_(oracle),
+        mounts_(std::move(mounts)),
+        backend_(backend),
+        backend_fails_(backend_fails),
+        strict_(strict) {}
 
   Outcome run(const Operation& op, size_t reader);
 
@@ -44,14 +49,16 @@ class Executor {
   void grep(Call& call);
   void mutate(Call& call);
   Result<void> mutate_file(Call& call);
-  Result<void> mutate_place(Call& call);
+  Result<void> mutate_namespace(Call& call);
+  // Checks one result. `seen` is its PathState, or nullopt for an error that says nothing about the path.
   template <typename T>
-  void judge(Call& call, size_t index, Aspect aspect, const Result<T>& answer, const std::optional<PathState>& seen);
-  void note_error(Call& call, const Error& error, bool is_natural);
+  void check(Call& call, size_t index, Aspect aspect, const Result<T>& result, const std::optional<PathState>& seen);
+  // Records a violation unless the error is expected or an injected fault explains it.
+  void check_error(Call& call, const Error& error, bool is_expected);
 
   Oracle& oracle_;
   const std::vector<FileSystem*> mounts_;
-  FileSystem& truth_;
+  FileSystem& backend_;
   const bool backend_fails_;
   const bool strict_;
 };

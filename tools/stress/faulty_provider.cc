@@ -11,173 +11,174 @@
 namespace ragfs::stress {
 namespace {
 
-constexpr int64_t kLateTimeoutMs = 1'000;  // a real engine may hang
-constexpr size_t kMaxLate = 1024;
-constexpr uint32_t kLandOneIn = 16;           // calls
-constexpr uint32_t kLandFromBeforeOneIn = 8;  // of those
+constexpr int64_t kDelayedTimeoutMs = 1'000;  // a real provider may hang
+constexpr size_t kMaxDelayed = 1024;
+constexpr uint32_t kApplyOneIn = 16;     // one call in this many applies a delayed write
+constexpr uint32_t kInheritedOneIn = 8;  // of those, one in this many applies an inherited write
 
-}  // namespace
-
-FaultyProvider::FaultyProvider(std::shared_ptr<CacheProvider> provider, const ProviderFaults& faults,
-                               const ProviderCapabilities& capabilities, uint64_t seed)
-    : provider_(std::move(provider)), faults_(faults), capabilities_(capabilities), draws_(seed), away_(faults.away) {
-  capabilities_.atomic_put = 0;  // so that each put of a batch has a fate of its own
-}
-
-uint32_t FaultyProvider::draw() {
-  return static_cast<uint32_t>(Random(draws_.fetch_add(1, std::memory_order_relaxed)).below(1'000'000));
-}
-
-FaultyProvider::Fault FaultyProvider::draw_fate() {
-  if (away_.load()) return Fault::fail;
-  if (!faulty_.load() || faults_.error_rate() == 0) return Fault::none;
-  uint32_t drawn = draw();
-  if (drawn >= faults_.error_rate()) return Fault::none;
-  injected_.fetch_add(1, std::memory_order_relaxed);
-  if (drawn < faults_.fail) return Fault::fail;
-  drawn -= faults_.fail;
-  if (drawn < faults_.lose_call) return Fault::lose_call;
-  drawn -= faults_.lose_call;
-  return drawn < faults_.lose_answer ? Fault::lose_answer : Fault::delay_write;
-}
-
-void FaultyProvider::wait_a_little() {
-  if (!chance(faults_.slow)) return;
-  rest(Deadline::in_ns(static_cast<int64_t>(draw()) % faults_.slow_most_us * 1'000));
-}
-
-namespace {
-
-// What a kept call is made of: what it does, the key, the life time in ms, and the value.
+// File format of a persisted write: "<P or E> <key> <TTL in ms>\n<value>".
 constexpr char kPut = 'P';
 constexpr char kErase = 'E';
 
 }  // namespace
 
-bool FaultyProvider::keep(const Late& late) {
-  const std::string head = fmt::format("{} {} {}\n", late.value ? kPut : kErase, late.key.text(), late.options.ttl_ms);
-  // In no order: what was called first may land last.
-  const uint64_t name = Random(draws_.fetch_add(1, std::memory_order_relaxed)).next();
-  return kept_->write(fmt::format("{:016x}", name), {head, late.value.value_or("")}).has_value();
+FaultyProvider::FaultyProvider(std::shared_ptr<CacheProvider> provider, const ProviderFaults& faults,
+                               const ProviderCapabilities& capabilities, uint64_t seed)
+    : provider_(std::move(provider)),
+      faults_(faults),
+      capabilities_(capabilities),
+      random_state_(seed),
+      offline_(faults.offline) {
+  capabilities_.atomic_put = 0;  // so that each put of a batch draws its own fault
 }
 
-void FaultyProvider::keep_late_calls(const std::string& dir) {
-  kept_.emplace(dir);
+uint32_t FaultyProvider::draw() {
+  return static_cast<uint32_t>(Random(random_state_.fetch_add(1, std::memory_order_relaxed)).below(1'000'000));
+}
+
+FaultyProvider::Fault FaultyProvider::draw_fault() {
+  if (offline_.load()) return Fault::fail;
+  if (!faults_enabled_.load() || faults_.error_rate() == 0) return Fault::none;
+  uint32_t drawn = draw();
+  if (drawn >= faults_.error_rate()) return Fault::none;
+  injected_.fetch_add(1, std::memory_order_relaxed);
+  if (drawn < faults_.fail) return Fault::fail;
+  drawn -= faults_.fail;
+  if (drawn < faults_.lose_request) return Fault::lose_request;
+  drawn -= faults_.lose_request;
+  return drawn < faults_.lose_response ? Fault::lose_response : Fault::delay_write;
+}
+
+void FaultyProvider::maybe_stall() {
+  if (!chance(faults_.slow)) return;
+  idle_until(Deadline::in_ns(static_cast<int64_t>(draw()) % faults_.max_slow_us * 1'000));
+}
+
+bool FaultyProvider::persist(const DelayedWrite& write) {
+  const std::string header =
+      fmt::format("{} {} {}\n", write.value ? kPut : kErase, write.key.text(), write.options.ttl_ms);
+  // A random file name reorders the writes.
+  const uint64_t name = Random(random_state_.fetch_add(1, std::memory_order_relaxed)).next();
+  return store_->write(fmt::format("{:016x}", name), {header, write.value.value_or("")}).has_value();
+}
+
+void FaultyProvider::persist_delayed_writes(const std::string& dir) {
+  store_.emplace(dir);
   MutexLock lock(mutex_);
-  for (const std::string& name : kept_->names()) {
-    if (from_before_.size() >= kMaxLate) break;
-    const std::string text = kept_->read(name).value_or(std::nullopt).value_or("");
+  for (const std::string& name : store_->names()) {
+    if (inherited_.size() >= kMaxDelayed) break;
+    const std::string text = store_->read(name).value_or(std::nullopt).value_or("");
     const size_t key = 2;
     const size_t ttl = text.find(' ', key);
     const size_t value = text.find('\n');
     if (ttl > value || value == std::string::npos) continue;
-    Late late{CacheKey(std::string_view(text).substr(key, ttl - key)), std::nullopt, {}, name};
-    late.options.ttl_ms = std::strtoll(text.c_str() + ttl, nullptr, 10);
-    if (text[0] == kPut) late.value = text.substr(value + 1);
-    from_before_.push_back(std::move(late));
+    DelayedWrite write{CacheKey(std::string_view(text).substr(key, ttl - key)), std::nullopt, {}, name};
+    write.options.ttl_ms = std::strtoll(text.c_str() + ttl, nullptr, 10);
+    if (text[0] == kPut) write.value = text.substr(value + 1);
+    inherited_.push_back(std::move(write));
   }
-  late_count_.store(from_before_.size());
+  pending_count_.store(inherited_.size());
 }
 
-void FaultyProvider::defer(Late late) {
-  if (kept_ && draw() % 2 == 0 && keep(late)) return;
+void FaultyProvider::defer(DelayedWrite write) {
+  if (store_ && draw() % 2 == 0 && persist(write)) return;
   MutexLock lock(mutex_);
-  if (late_.size() >= kMaxLate) late_.pop_front();  // lost for good
-  late_.push_back(std::move(late));
-  late_count_.store(late_.size() + from_before_.size());
+  if (delayed_.size() >= kMaxDelayed) delayed_.pop_front();  // drop the oldest write
+  delayed_.push_back(std::move(write));
+  pending_count_.store(delayed_.size() + inherited_.size());
 }
 
-std::optional<FaultyProvider::Late> FaultyProvider::take_late() {
-  const bool from_before = draw() % kLandFromBeforeOneIn == 0;
+std::optional<FaultyProvider::DelayedWrite> FaultyProvider::take_delayed() {
+  const bool inherited = draw() % kInheritedOneIn == 0;
   MutexLock lock(mutex_);
-  std::deque<Late>& calls = from_before ? from_before_ : late_;
-  if (calls.empty()) return std::nullopt;
-  std::optional<Late> late = std::move(calls.front());
-  calls.pop_front();
-  late_count_.store(late_.size() + from_before_.size());
-  return late;
+  std::deque<DelayedWrite>& queue = inherited ? inherited_ : delayed_;
+  if (queue.empty()) return std::nullopt;
+  std::optional<DelayedWrite> write = std::move(queue.front());
+  queue.pop_front();
+  pending_count_.store(delayed_.size() + inherited_.size());
+  return write;
 }
 
-void FaultyProvider::land_one() {
-  if (late_count_.load() == 0 || draw() % kLandOneIn != 0) return;
-  const std::optional<Late> late = take_late();
-  if (!late) return;
-  // Once: a process that is killed between the two has lost it.
-  if (!late->kept_as.empty() && !kept_->remove(late->kept_as)) return;
-  if (!late->kept_as.empty()) landed_from_before_.fetch_add(1, std::memory_order_relaxed);
-  landed_.fetch_add(1, std::memory_order_relaxed);
-  if (late->value) {
-    (void)provider_->put(late->key, {*late->value, {}}, late->options, Deadline::in_ms(kLateTimeoutMs));
+void FaultyProvider::maybe_apply_delayed() {
+  if (pending_count_.load() == 0 || draw() % kApplyOneIn != 0) return;
+  const std::optional<DelayedWrite> write = take_delayed();
+  if (!write) return;
+  // Remove the file first, so that the write is applied at most once even if the process is killed.
+  if (!write->file_name.empty() && !store_->remove(write->file_name)) return;
+  if (!write->file_name.empty()) applied_inherited_count_.fetch_add(1, std::memory_order_relaxed);
+  applied_count_.fetch_add(1, std::memory_order_relaxed);
+  if (write->value) {
+    (void)provider_->put(write->key, {*write->value, {}}, write->options, Deadline::in_ms(kDelayedTimeoutMs));
   } else {
-    (void)provider_->erase(late->key, Deadline::in_ms(kLateTimeoutMs));
+    (void)provider_->erase(write->key, Deadline::in_ms(kDelayedTimeoutMs));
   }
 }
 
-void FaultyProvider::remember(const CacheKey& key) {
+void FaultyProvider::maybe_resurrect(const CacheKey& key) {
   if (!capabilities_.may_resurrect || !chance(faults_.resurrect)) return;
-  const GetResult old = provider_->get(key, Deadline::in_ms(kLateTimeoutMs));
+  const GetResult old = provider_->get(key, Deadline::in_ms(kDelayedTimeoutMs));
   if (old && *old) defer({key, (*old)->str(), {}, {}});
 }
 
 GetResult FaultyProvider::get(const CacheKey& key, Deadline deadline) {
-  land_one();
-  wait_a_little();
-  const Fault fate = draw_fate();
-  if (fate == Fault::fail) return fail(ErrorCode::unavailable, "injected failure");
-  if (fate != Fault::none) return fail(ErrorCode::timeout, "injected loss");
-  GetResult got = provider_->get(key, deadline);
-  wait_a_little();
-  if (!capabilities_.zero_copy && got && *got) return Bytes::copy((*got)->view());
-  return got;
+  maybe_apply_delayed();
+  maybe_stall();
+  const Fault fault = draw_fault();
+  if (fault == Fault::fail) return fail(ErrorCode::unavailable, "injected failure");
+  if (fault != Fault::none) return fail(ErrorCode::timeout, "injected lost request");
+  GetResult result = provider_->get(key, deadline);
+  maybe_stall();
+  if (!capabilities_.zero_copy && result && *result) return Bytes::copy((*result)->view());
+  return result;
 }
 
 Result<void> FaultyProvider::put(const CacheKey& key, const ValueParts& value, const PutOptions& options,
                                  Deadline deadline) {
-  land_one();
-  wait_a_little();
-  const Fault fate = draw_fate();
-  if (fate == Fault::fail) return fail(ErrorCode::full, "injected failure");
-  if (fate == Fault::lose_call) return fail(ErrorCode::timeout, "injected loss");
-  if (fate == Fault::delay_write) {
+  maybe_apply_delayed();
+  maybe_stall();
+  const Fault fault = draw_fault();
+  if (fault == Fault::fail) return fail(ErrorCode::full, "injected failure");
+  if (fault == Fault::lose_request) return fail(ErrorCode::timeout, "injected lost request");
+  if (fault == Fault::delay_write) {
     defer({key, std::string(value.header) + std::string(value.payload), options, {}});
     return fail(ErrorCode::timeout, "injected delay");
   }
-  remember(key);
-  Result<void> done = provider_->put(key, value, options, deadline);
-  wait_a_little();
-  if (fate == Fault::lose_answer) return fail(ErrorCode::timeout, "injected loss of the answer");
-  return done;
+  maybe_resurrect(key);
+  Result<void> result = provider_->put(key, value, options, deadline);
+  maybe_stall();
+  if (fault == Fault::lose_response) return fail(ErrorCode::timeout, "injected lost response");
+  return result;
 }
 
 Result<void> FaultyProvider::erase(const CacheKey& key, Deadline deadline) {
-  land_one();
-  wait_a_little();
-  const Fault fate = draw_fate();
-  if (fate == Fault::fail) return fail(ErrorCode::unavailable, "injected failure");
-  if (fate == Fault::lose_call) return fail(ErrorCode::timeout, "injected loss");
-  if (fate == Fault::delay_write) {
+  maybe_apply_delayed();
+  maybe_stall();
+  const Fault fault = draw_fault();
+  if (fault == Fault::fail) return fail(ErrorCode::unavailable, "injected failure");
+  if (fault == Fault::lose_request) return fail(ErrorCode::timeout, "injected lost request");
+  if (fault == Fault::delay_write) {
     defer({key, std::nullopt, {}, {}});
     return fail(ErrorCode::timeout, "injected delay");
   }
-  remember(key);
-  Result<void> done = provider_->erase(key, deadline);
-  wait_a_little();
-  if (fate == Fault::lose_answer) return fail(ErrorCode::timeout, "injected loss of the answer");
-  return done;
+  maybe_resurrect(key);
+  Result<void> result = provider_->erase(key, deadline);
+  maybe_stall();
+  if (fault == Fault::lose_response) return fail(ErrorCode::timeout, "injected lost response");
+  return result;
 }
 
 std::vector<GetResult> FaultyProvider::get_many(std::span<const CacheKey> keys, Deadline deadline) {
-  return injects() ? CacheProvider::get_many(keys, deadline) : provider_->get_many(keys, deadline);
+  return has_faults() ? CacheProvider::get_many(keys, deadline) : provider_->get_many(keys, deadline);
 }
 
 std::vector<Result<void>> FaultyProvider::erase_many(std::span<const CacheKey> keys, Deadline deadline) {
-  return injects() ? CacheProvider::erase_many(keys, deadline) : provider_->erase_many(keys, deadline);
+  return has_faults() ? CacheProvider::erase_many(keys, deadline) : provider_->erase_many(keys, deadline);
 }
 
 Result<uint64_t> FaultyProvider::erase_if(const std::function<bool(std::string_view, std::string_view)>& covered,
                                           Deadline deadline) {
-  wait_a_little();
-  if (draw_fate() != Fault::none) return fail(ErrorCode::unavailable, "injected failure");
+  maybe_stall();
+  if (draw_fault() != Fault::none) return fail(ErrorCode::unavailable, "injected failure");
   return provider_->erase_if(covered, deadline);
 }
 

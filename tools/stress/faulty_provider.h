@@ -1,9 +1,8 @@
-// FaultyProvider: any provider, with calls that are slow, fail, get lost, or land later.
+// FaultyProvider: wraps a provider and randomly slows, fails, drops or delays its calls.
 //
-// For: the stress harness and tests over real engines; which call suffers is drawn from a seed. A test that wants one
-// certain fault at one certain call uses ScriptedProvider. Not for: production.
-// A write that lands later lands inside a later call, so that no time limit and no thread is needed for it.
-// Thread-safety: all methods may be called from any thread.
+// The faults are drawn from a seed. To inject a specific fault into a specific call, use ScriptedProvider instead. A
+// delayed write is applied during a later call, so no timer or thread is needed.
+// Thread safety: all methods except persist_delayed_writes() may be called from any thread.
 #pragma once
 
 #include <atomic>
@@ -22,18 +21,18 @@
 
 namespace ragfs::stress {
 
-// Chances per million calls.
+// Fault rates, per million calls.
 struct ProviderFaults {
-  uint32_t fail = 0;         // answers an error, does nothing
-  uint32_t lose_call = 0;    // answers timeout, does nothing
-  uint32_t lose_answer = 0;  // does it, answers timeout
-  uint32_t delay_write = 0;  // answers timeout, does it later (put and erase)
-  uint32_t slow = 0;         // waits before and after
-  uint32_t resurrect = 0;    // an erased or overwritten object comes back later; needs may_resurrect
-  bool away = false;         // every call fails, until come_back()
-  int64_t slow_most_us = 300;
+  uint32_t fail = 0;           // returns an error and has no effect
+  uint32_t lose_request = 0;   // times out and has no effect
+  uint32_t lose_response = 0;  // takes effect but times out
+  uint32_t delay_write = 0;    // a put or erase times out and takes effect later
+  uint32_t slow = 0;           // sleeps for up to max_slow_us before or after the call
+  uint32_t resurrect = 0;      // an erased or overwritten entry reappears later; requires may_resurrect
+  bool offline = false;        // every get, put and erase fails until go_online()
+  int64_t max_slow_us = 300;
 
-  uint32_t error_rate() const { return fail + lose_call + lose_answer + delay_write; }
+  uint32_t error_rate() const { return fail + lose_request + lose_response + delay_write; }
 };
 
 class FaultyProvider final : public CacheProvider {
@@ -41,23 +40,23 @@ class FaultyProvider final : public CacheProvider {
   FaultyProvider(std::shared_ptr<CacheProvider> provider, const ProviderFaults& faults,
                  const ProviderCapabilities& capabilities, uint64_t seed);
 
-  // Half of what lands later from here on does so in a later process, out of `dir`; and what earlier processes left
-  // there lands in this one. Once, before the first call.
-  void keep_late_calls(const std::string& dir);
+  // From now on, saves half of the delayed writes in `dir` for a later process to apply. Also loads the writes that
+  // earlier processes saved there. Call at most once, before any other method.
+  void persist_delayed_writes(const std::string& dir);
 
-  void set_faults_enabled(bool on) { faulty_.store(on); }
-  void come_back() { away_.store(false); }
+  void set_faults_enabled(bool on) { faults_enabled_.store(on); }
+  void go_online() { offline_.store(false); }
   uint64_t injected() const { return injected_.load(); }
-  uint64_t delayed_writes() const { return landed_.load(); }
-  // Of those, calls of earlier processes.
-  uint64_t delayed_across_restarts() const { return landed_from_before_.load(); }
+  uint64_t delayed_writes() const { return applied_count_.load(); }
+  // The number of applied delayed writes that earlier processes issued.
+  uint64_t delayed_across_restarts() const { return applied_inherited_count_.load(); }
 
   std::string_view name() const override { return provider_->name(); }
   const ProviderCapabilities& capabilities() const override { return capabilities_; }
   GetResult get(const CacheKey& key, Deadline deadline) override;
   Result<void> put(const CacheKey& key, const ValueParts& value, const PutOptions& options, Deadline deadline) override;
   Result<void> erase(const CacheKey& key, Deadline deadline) override;
-  // Whole where no fault is to be injected, else one by one.
+  // Batches are forwarded whole if no faults are configured, and otherwise split into single calls.
   std::vector<GetResult> get_many(std::span<const CacheKey> keys, Deadline deadline) override;
   std::vector<Result<void>> erase_many(std::span<const CacheKey> keys, Deadline deadline) override;
   Result<uint64_t> erase_prefixes(std::span<const std::string> prefixes, Deadline deadline) override {
@@ -72,42 +71,45 @@ class FaultyProvider final : public CacheProvider {
   Result<void> close(Deadline deadline) override { return provider_->close(deadline); }
 
  private:
-  enum class Fault : uint8_t { none, fail, lose_call, lose_answer, delay_write };
-  // A put (value set) or an erase that lands later.
-  struct Late {
+  enum class Fault : uint8_t { none, fail, lose_request, lose_response, delay_write };
+  // A put (if `value` is set) or an erase that takes effect later.
+  struct DelayedWrite {
     CacheKey key;
     std::optional<std::string> value;
     PutOptions options;
-    std::string kept_as;  // the file of a call of an earlier process
+    std::string file_name;  // in store_, if an earlier process issued the write
   };
 
   uint32_t draw();
-  bool chance(uint32_t per_million) { return faulty_.load() && per_million > 0 && draw() < per_million; }
-  Fault draw_fate();
-  bool injects() const { return faults_.away || faults_.error_rate() > 0 || faults_.slow > 0 || faults_.resurrect > 0; }
-  void wait_a_little();
-  void defer(Late late);
-  // For a later process. False when it could not be.
-  bool keep(const Late& late);
-  void land_one();
-  std::optional<Late> take_late();
-  // Keeps the object under `key` to bring it back.
-  void remember(const CacheKey& key);
+  bool chance(uint32_t per_million) { return faults_enabled_.load() && per_million > 0 && draw() < per_million; }
+  Fault draw_fault();
+  bool has_faults() const {
+    return faults_.offline || faults_.error_rate() > 0 || faults_.slow > 0 || faults_.resurrect > 0;
+  }
+  void maybe_stall();
+  void defer(DelayedWrite write);
+  // Saves the write for a later process. Returns false on failure.
+  bool persist(const DelayedWrite& write);
+  void maybe_apply_delayed();
+  std::optional<DelayedWrite> take_delayed();
+  // Randomly queues the current value of `key` as a delayed write, so that it reappears later.
+  void maybe_resurrect(const CacheKey& key);
 
   const std::shared_ptr<CacheProvider> provider_;
   const ProviderFaults faults_;
   ProviderCapabilities capabilities_;
-  std::atomic<uint64_t> draws_;
-  std::atomic<bool> faulty_{true};
-  std::atomic<bool> away_;
+  std::atomic<uint64_t> random_state_;
+  std::atomic<bool> faults_enabled_{true};
+  std::atomic<bool> offline_;
   std::atomic<uint64_t> injected_{0};
-  std::atomic<uint64_t> landed_{0};
-  std::atomic<uint64_t> landed_from_before_{0};
-  std::atomic<size_t> late_count_{0};
-  std::optional<KeptFiles> kept_;
+  std::atomic<uint64_t> applied_count_{0};
+  std::atomic<uint64_t> applied_inherited_count_{0};
+  std::atomic<size_t> pending_count_{0};
+  std::optional<AtomicFileStore> store_;
   Mutex mutex_;
-  std::deque<Late> late_ RAGFS_GUARDED_BY(mutex_);
-  std::deque<Late> from_before_ RAGFS_GUARDED_BY(mutex_);  // all through this process, so fewer at a time
+  std::deque<DelayedWrite> delayed_ RAGFS_GUARDED_BY(mutex_);
+  // Writes of earlier processes. They are applied at a lower rate, so that they spread over this process's run.
+  std::deque<DelayedWrite> inherited_ RAGFS_GUARDED_BY(mutex_);
 };
 
 }  // namespace ragfs::stress

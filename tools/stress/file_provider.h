@@ -1,8 +1,8 @@
-// KeptProvider: an engine that outlives whoever uses it, as a server does, and needs none: one file an object.
+// FileProvider: a provider that stores each entry in a file, and so outlives the process like a cache server.
 //
-// For: stress runs of many processes, where a killed process must leave behind all that the engine had confirmed. It
-// has no optional ability. Not for: production, or measuring. Deadlines are not looked at: nothing here waits.
-// Thread-safety: all methods may be called from any thread.
+// Restart tests use it because every acknowledged write survives SIGKILL. It has no optional capabilities, and it
+// ignores deadlines and TTLs.
+// Thread safety: all methods may be called from any thread.
 #pragma once
 
 #include <atomic>
@@ -13,21 +13,21 @@
 
 namespace ragfs::stress {
 
-class KeptProvider final : public CacheProvider {
+class FileProvider final : public CacheProvider {
  public:
-  explicit KeptProvider(std::string dir) : files_(std::move(dir)) {}
+  explicit FileProvider(std::string dir) : files_(std::move(dir)) {}
 
-  std::string_view name() const override { return "kept"; }
+  std::string_view name() const override { return "file"; }
   const ProviderCapabilities& capabilities() const override { return capabilities_; }
   GetResult get(const CacheKey& key, Deadline deadline) override;
   Result<void> put(const CacheKey& key, const ValueParts& value, const PutOptions& options, Deadline deadline) override;
   Result<void> erase(const CacheKey& key, Deadline deadline) override;
   Result<void> health(Deadline deadline) override;
-  std::string incarnation() const override { return "kept"; }  // it never loses what it confirmed
+  std::string incarnation() const override { return "file"; }  // constant, because no write is ever lost
   Result<void> close(Deadline deadline) override;
 
  private:
-  const KeptFiles files_;
+  const AtomicFileStore files_;
   const ProviderCapabilities capabilities_;
   std::atomic<bool> closed_{false};
 };

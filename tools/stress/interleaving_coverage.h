@@ -1,8 +1,8 @@
-// Meetings: which pairs of places two threads have passed one right after the other, in all that was told so far.
+// InterleavingCoverage: the set of thread switches that a script search has seen so far.
 //
-// For: a search that goes on from scripts in which threads met as never before, as fuzzers go on from inputs that reach
-// new code. What a place was about counts too: the operation, and an incident there.
-// Thread-safety: none; one search owns it.
+// A switch is identified by the locations before and after it, including each location's kind of step and injected
+// effects. Like a coverage-guided fuzzer, the search keeps the scripts that add to this set.
+// Thread safety: not thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -12,13 +12,13 @@
 
 namespace ragfs::stress {
 
-class Meetings {
+class InterleavingCoverage {
  public:
-  // True if the telling had one that none before had. `report` is that of `script`.
+  // Adds the switches in `report`, the result of simulating `script`. Returns true if any of them is new.
   bool add(const Script& script, const SimulationReport& report);
 
  private:
-  std::unordered_set<uint64_t> seen_;  // bounded: there are some hundred points and twenty operations
+  std::unordered_set<uint64_t> seen_;  // bounded by the number of points, operation kinds and effects
 };
 
 }  // namespace ragfs::stress

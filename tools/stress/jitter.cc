@@ -13,13 +13,13 @@ namespace ragfs::stress {
 namespace {
 
 constexpr uint64_t kYieldOneIn = 16;
-constexpr uint64_t kStopOneIn = 256;
-constexpr uint64_t kMaxStopUs = 2'000;
+constexpr uint64_t kSleepOneIn = 256;
+constexpr uint64_t kMaxSleepUs = 2'000;
 
-void disturb(std::atomic<uint64_t>& draws) {
-  Random random(draws.fetch_add(1, std::memory_order_relaxed));
-  if (random.below(kStopOneIn) == 0) {
-    rest(Deadline::in_ns(static_cast<int64_t>(random.below(kMaxStopUs)) * 1'000));
+void maybe_pause(std::atomic<uint64_t>& state) {
+  Random random(state.fetch_add(1, std::memory_order_relaxed));
+  if (random.below(kSleepOneIn) == 0) {
+    idle_until(Deadline::in_ns(static_cast<int64_t>(random.below(kMaxSleepUs)) * 1'000));
   } else if (random.below(kYieldOneIn) == 0) {
     std::this_thread::yield();
   }
@@ -27,11 +27,11 @@ void disturb(std::atomic<uint64_t>& draws) {
 
 }  // namespace
 
-Disturbance::Disturbance(uint64_t seed) {
-  auto draws = std::make_shared<std::atomic<uint64_t>>(mix64(seed ^ 0xd));
-  PausePoints::set_observer([draws](std::string_view /*point*/) { disturb(*draws); });
+Jitter::Jitter(uint64_t seed) {
+  auto state = std::make_shared<std::atomic<uint64_t>>(mix64(seed ^ 0xd));
+  PausePoints::set_observer([state](std::string_view /*point*/) { maybe_pause(*state); });
 }
 
-Disturbance::~Disturbance() { PausePoints::clear(); }
+Jitter::~Jitter() { PausePoints::clear(); }
 
 }  // namespace ragfs::stress

@@ -1,20 +1,20 @@
-// Disturbance: while it lives, threads that reach a pause point of the cache sometimes stop there for a moment.
+// Jitter: during its lifetime, threads randomly yield or sleep for up to 2 ms at the cache's pause points.
 //
-// It makes interleavings common that a scheduler would seldom give. Without RAGFS_TEST_HOOKS it does nothing.
-// Not for: tests that need one certain interleaving (arm a pause point).
-// Thread-safety: made and destroyed on one thread; one at a time in a process.
+// This makes rare interleavings more likely. It has no effect without RAGFS_TEST_HOOKS. To force one specific
+// interleaving, arm a pause point instead.
+// Thread safety: create and destroy it on one thread. At most one may exist in a process.
 #pragma once
 
 #include <cstdint>
 
 namespace ragfs::stress {
 
-class Disturbance {
+class Jitter {
  public:
-  explicit Disturbance(uint64_t seed);
-  ~Disturbance();
-  Disturbance(const Disturbance&) = delete;
-  Disturbance& operator=(const Disturbance&) = delete;
+  explicit Jitter(uint64_t seed);
+  ~Jitter();
+  Jitter(const Jitter&) = delete;
+  Jitter& operator=(const Jitter&) = delete;
 };
 
 }  // namespace ragfs::stress

@@ -58,9 +58,9 @@ Exit code 1 means that a result was wrong. The other exit codes are those of rag
 constexpr std::string_view kCommand = "stress";
 constexpr double kMaxMinutes = 7 * 24 * 60;
 constexpr uint64_t kDefaultOperations = 100'000;
-constexpr int64_t kCloseTimeoutMs = 5'000;
-constexpr int64_t kSearchMs = 60'000;
-constexpr int64_t kObjectsMs = 3'600'000;  // then an engine lets go what a run has left in it
+constexpr int64_t kHealthTimeoutMs = 5'000;
+constexpr int64_t kSearchTimeoutMs = 60'000;
+constexpr int64_t kEntryTtlMs = 3'600'000;  // so that the run's entries eventually leave a shared provider
 
 struct Options {
   std::string config_file;
@@ -102,7 +102,7 @@ Result<void> parse_options(int argc, char** argv, Options& options) {
     if (result) result = fail(ErrorCode::invalid_argument, message + "; see `ragfs-stress --help`");
   };
   for (;;) {
-    const char* const word = argv[optind];
+    const char* const argument = argv[optind];
     const int key = ::getopt_long(argc, argv, "-:c:h", kOptions, nullptr);
     if (key == -1) break;
     bool valid = true;
@@ -120,19 +120,19 @@ Result<void> parse_options(int argc, char** argv, Options& options) {
       case 'f': options.script = optarg; break;
       case 'j': options.json = true; break;
       case 'h': options.help = true; break;
-      case ':': reject(fmt::format("{} requires a value", word)); break;
-      default: reject(fmt::format("unexpected argument \"{}\"", word));
+      case ':': reject(fmt::format("{} requires a value", argument)); break;
+      default: reject(fmt::format("unexpected argument \"{}\"", argument));
     }
-    if (!valid) reject(fmt::format("{}: invalid value \"{}\"", word, optarg));
+    if (!valid) reject(fmt::format("{}: invalid value \"{}\"", argument, optarg));
   }
   if (optind < argc) reject(fmt::format("unexpected argument \"{}\"", argv[optind]));
   if (!options.mount.empty() && options.config_file.empty()) reject("--mount requires --config");
   return result;
 }
 
-// A setting over the engine of the configuration. Its namespace is the run's own: what is stored there is of no use to
-// anybody, and nobody else's objects are met.
-Result<StressSetting> setting_over_engine(const Options& options, const std::string& name, uint64_t seed) {
+// Builds a setting for the provider `name`, configured by --config. The run uses a private namespace, so it neither
+// sees nor disturbs other entries.
+Result<StressSetting> setting_for_named_provider(const Options& options, const std::string& name, uint64_t seed) {
   CacheConfig cache;
   if (!options.config_file.empty()) {
     Result<Config> config = load_config(options.config_file);
@@ -140,21 +140,22 @@ Result<StressSetting> setting_over_engine(const Options& options, const std::str
     cache = config->cache;
   }
   if (name != "configured") cache.provider = name;
-  Result<std::shared_ptr<CacheProvider>> engine = open_provider(cache);
-  if (!engine) return std::unexpected(std::move(engine.error()));
-  if (auto up = (*engine)->health(Deadline::in_ms(kCloseTimeoutMs)); !up) return std::unexpected(up.error());
-  StressSetting setting = setting_for_provider(*std::move(engine));
+  Result<std::shared_ptr<CacheProvider>> provider = open_provider(cache);
+  if (!provider) return std::unexpected(std::move(provider.error()));
+  if (auto healthy = (*provider)->health(Deadline::in_ms(kHealthTimeoutMs)); !healthy)
+    return std::unexpected(healthy.error());
+  StressSetting setting = setting_for_provider(*std::move(provider));
   setting.domain.name_space = fmt::format("stress-{:016x}", seed);
   setting.domain.guard.operation_timeout_ms = cache.effective_operation_timeout_ms();
-  setting.domain.default_ttl_ms = kObjectsMs;
+  setting.domain.default_ttl_ms = kEntryTtlMs;
   return setting;
 }
 
-// Each is made when its turn comes: an engine has threads, which no other run may meet.
-using MakeSetting = std::function<Result<StressSetting>()>;
+// Settings are built just before they run, because a provider starts threads that must not exist during other runs.
+using SettingFactory = std::function<Result<StressSetting>()>;
 
-Result<std::vector<MakeSetting>> chosen_settings(const Options& options, uint64_t seed) {
-  std::vector<MakeSetting> chosen;
+Result<std::vector<SettingFactory>> chosen_settings(const Options& options, uint64_t seed) {
+  std::vector<SettingFactory> chosen;
   const auto add = [&](StressSetting setting) {
     chosen.emplace_back([setting = std::move(setting)] { return setting; });
   };
@@ -165,11 +166,11 @@ Result<std::vector<MakeSetting>> chosen_settings(const Options& options, uint64_
   }
   const std::vector<std::string> known = known_providers();
   for (const std::string& name : options.providers) {
-    if (name != "configured" && std::ranges::find(known, name) == known.end()) {  // before anything runs
+    if (name != "configured" && std::ranges::find(known, name) == known.end()) {  // fail before the first run
       return fail(ErrorCode::invalid_argument,
                   fmt::format("--provider '{}' is unknown; expected one of {}", name, fmt::join(known, ", ")));
     }
-    chosen.emplace_back([&options, name, seed] { return setting_over_engine(options, name, seed); });
+    chosen.emplace_back([&options, name, seed] { return setting_for_named_provider(options, name, seed); });
   }
   if (!chosen.empty()) return chosen;
   if (!options.mount.empty()) {
@@ -180,39 +181,41 @@ Result<std::vector<MakeSetting>> chosen_settings(const Options& options, uint64_
   return chosen;
 }
 
-// A directory of the run's own in the storage of a mount. What is left there goes with the object.
-struct OwnPlace {
+// A private directory in the storage of a mount. The destructor removes it and its contents.
+struct TemporaryBackend {
   std::shared_ptr<FileSystem> backend;
-  std::shared_ptr<FileSystem> around;  // that the directory `name` is in; nullptr = none
+  std::shared_ptr<FileSystem> parent;  // the file system that contains the directory `name`, or nullptr
   std::string name;
-  std::string made;  // of the host, to be removed; "" = none
-  ~OwnPlace() {
+  std::string local_dir;  // the host directory to remove, or empty
+  ~TemporaryBackend() {
     std::error_code ignored;
     if (backend) (void)backend->remove_all(Context(), PathView()).has_value();
-    if (around) (void)around->remove_all(Context(), *Path::parse(name)).has_value();
-    if (!made.empty()) std::filesystem::remove(made, ignored);
+    if (parent) (void)parent->remove_all(Context(), *Path::parse(name)).has_value();
+    if (!local_dir.empty()) std::filesystem::remove(local_dir, ignored);
   }
 };
 
-Result<std::shared_ptr<OwnPlace>> place_in_mount(const Options& options, const std::string& path, uint64_t seed) {
+Result<std::shared_ptr<TemporaryBackend>> open_temporary_backend(const Options& options, const std::string& path,
+                                                                 uint64_t seed) {
   Result<Config> config = load_config(options.config_file);
   if (!config) return std::unexpected(std::move(config.error()));
   const auto found = std::ranges::find(config->mounts, path, &MountConfig::path);
   if (found == config->mounts.end()) {
-    return fail(ErrorCode::invalid_argument, fmt::format("--mount '{}' is not mounted by the configuration", path));
+    return fail(ErrorCode::invalid_argument,
+                fmt::format("--mount '{}' is not a mount in the configuration file", path));
   }
   MountConfig& mount = *found;
-  auto place = std::make_shared<OwnPlace>();
-  place->name = fmt::format("ragfs-bench-{:016x}", seed);
+  auto temporary = std::make_shared<TemporaryBackend>();
+  temporary->name = fmt::format("ragfs-bench-{:016x}", seed);
   if (mount.type == "s3fs") {
-    mount.s3.prefix += (mount.s3.prefix.empty() ? "" : "/") + place->name;
+    mount.s3.prefix += (mount.s3.prefix.empty() ? "" : "/") + temporary->name;
   } else if (mount.type == "localfs") {
-    mount.local_dir += "/" + place->name;
+    mount.local_dir += "/" + temporary->name;
     std::error_code error;
     if (!std::filesystem::create_directory(mount.local_dir, error)) {
-      return fail(ErrorCode::io, fmt::format("{} cannot be made: {}", mount.local_dir, error.message()));
+      return fail(ErrorCode::io, fmt::format("cannot create {}: {}", mount.local_dir, error.message()));
     }
-    place->made = mount.local_dir;
+    temporary->local_dir = mount.local_dir;
   }
   auto opened = open_backend(mount, config->cache);
   if (!opened) return std::unexpected(std::move(opened.error()));
@@ -221,14 +224,14 @@ Result<std::shared_ptr<OwnPlace>> place_in_mount(const Options& options, const s
     return fail(ErrorCode::not_supported,
                 fmt::format("--mount: {} is of type {}, which is never cached", path, mount.type));
   }
-  place->backend = *std::move(opened);
-  // What ends with this process is empty now, and this run's own.
-  if (mount.type != "sqlfs" || traits.process_local) return place;
-  place->around = std::exchange(place->backend, nullptr);
-  auto directory = DirectoryView::open(place->around, *Path::parse(place->name));
+  temporary->backend = *std::move(opened);
+  // Only a persistent database still needs a subdirectory. Any other backend is already empty and private.
+  if (mount.type != "sqlfs" || traits.process_local) return temporary;
+  temporary->parent = std::exchange(temporary->backend, nullptr);
+  auto directory = DirectoryView::open(temporary->parent, *Path::parse(temporary->name));
   if (!directory) return std::unexpected(std::move(directory.error()));
-  place->backend = *std::move(directory);
-  return place;
+  temporary->backend = *std::move(directory);
+  return temporary;
 }
 
 Json report_json(const StressReport& report, const std::string& script) {
@@ -241,8 +244,8 @@ Json report_json(const StressReport& report, const std::string& script) {
                {"delayed_writes", report.delayed_writes},
                {"new_epochs", report.new_epochs},
                {"elapsed_ms", report.elapsed_ms}};
-  if (report.restarts.begun > 0) {
-    json["processes"] = report.restarts.begun;
+  if (report.restarts.started > 0) {
+    json["processes"] = report.restarts.started;
     json["killed"] = report.restarts.killed;
     json["warm"] = report.restarts.warm;
     json["delayed_across_restarts"] = report.restarts.delayed_across_restarts;
@@ -253,38 +256,41 @@ Json report_json(const StressReport& report, const std::string& script) {
   return json;
 }
 
-StressSetting over_place(StressSetting setting, const std::shared_ptr<OwnPlace>& place) {
-  return with_backend(std::move(setting), [place]() -> Result<std::shared_ptr<FileSystem>> {
-    if (auto emptied = place->backend->remove_all(Context(), PathView()); !emptied) {
+StressSetting with_temporary_backend(StressSetting setting, const std::shared_ptr<TemporaryBackend>& temporary) {
+  return with_backend(std::move(setting), [temporary]() -> Result<std::shared_ptr<FileSystem>> {
+    if (auto emptied = temporary->backend->remove_all(Context(), PathView()); !emptied) {
       return std::unexpected(emptied.error());
     }
-    return place->backend;
+    return temporary->backend;
   });
 }
 
-// `place` may be nullptr: memory.
-Result<StressReport> run_one(Console& console, const MakeSetting& make, const std::shared_ptr<OwnPlace>& place,
-                             const Options& options, uint64_t seed) {
-  Result<StressSetting> made = make();
-  if (!made) return std::unexpected(std::move(made.error()));
-  const StressSetting setting = place ? over_place(*std::move(made), place) : *std::move(made);
+// If `temporary` is nullptr, the run uses the setting's own backend.
+Result<StressReport> run_one(Console& console, const SettingFactory& make,
+                             const std::shared_ptr<TemporaryBackend>& temporary, const Options& options,
+                             uint64_t seed) {
+  Result<StressSetting> created = make();
+  if (!created) return std::unexpected(std::move(created.error()));
+  const StressSetting setting =
+      temporary ? with_temporary_backend(*std::move(created), temporary) : *std::move(created);
   StressConfig config;
   config.seed = seed;
   config.threads = options.threads;
   config.operations = options.operations.value_or(options.minutes > 0 ? 0 : kDefaultOperations);
   if (options.minutes > 0) config.deadline = Deadline::in_ms(static_cast<int64_t>(options.minutes * 60'000));
   Progress progress(console, fmt::format("{}: operation", setting.name), config.operations);
-  uint64_t told = 0;
+  uint64_t reported = 0;
   config.progress = [&](uint64_t done) {
-    progress.advance(done - told, 0);
-    told = done;
+    progress.advance(done - reported, 0);
+    reported = done;
   };
   return run_stress(setting, config);
 }
 
-// A short script that goes wrong as the run did, where this build can tell scripts and one is found in time.
-std::string script_of(const StressReport& report) {
-  const auto search = search_outlines(report.outlines, report.seed, Deadline::in_ms(kSearchMs));
+// Searches for a short script that reproduces the failure. Returns "" if the search times out or the build has no test
+// hooks.
+std::string find_failing_script(const StressReport& report) {
+  const auto search = search_outlines(report.outlines, report.seed, Deadline::in_ms(kSearchTimeoutMs));
   return search ? search->text() : "";
 }
 
@@ -297,13 +303,13 @@ ExitCode replay_script(Console& console, const std::string& file) {
   if (!script) return console.report(kCommand, script.error());
   const Result<SimulationReport> report = simulate(*script);
   if (!report) return console.report(kCommand, report.error());
-  const std::string wrong = report->violation ? report->violation->text() : "";
+  const std::string violation = report->violation ? report->violation->text() : "";
   if (console.json()) {
-    console.print_json({{"script", file}, {"passed", wrong.empty()}, {"violation", wrong}});
+    console.print_json({{"script", file}, {"passed", violation.empty()}, {"violation", violation}});
   } else {
-    console.line(fmt::format("{}: {}", file, wrong.empty() ? "no violations" : wrong));
+    console.line(fmt::format("{}: {}", file, violation.empty() ? "no violations" : violation));
   }
-  return wrong.empty() ? ExitCode::ok : ExitCode::negative;
+  return violation.empty() ? ExitCode::ok : ExitCode::negative;
 }
 
 ExitCode run_tool(Console& console, int argc, char** argv) {
@@ -319,22 +325,22 @@ ExitCode run_tool(Console& console, int argc, char** argv) {
   const uint64_t seed = options.seed.value_or(random_u64());
   const auto settings = chosen_settings(options, seed);
   if (!settings) return console.report(kCommand, settings.error());
-  std::shared_ptr<OwnPlace> place;
+  std::shared_ptr<TemporaryBackend> temporary;
   if (!options.mount.empty()) {
-    auto made = place_in_mount(options, options.mount, seed);
-    if (!made) return console.report(kCommand, made.error());
-    place = *std::move(made);
+    auto created = open_temporary_backend(options, options.mount, seed);
+    if (!created) return console.report(kCommand, created.error());
+    temporary = *std::move(created);
   }
   Json runs = Json::array();
   ExitCode code = ExitCode::ok;
-  for (const MakeSetting& make : *settings) {
-    const Result<StressReport> report = run_one(console, make, place, options, seed);
+  for (const SettingFactory& make : *settings) {
+    const Result<StressReport> report = run_one(console, make, temporary, options, seed);
     if (!report) return console.report(kCommand, report.error());
     if (!console.json()) console.line(report->text());
     std::string script;
     if (!report->passed()) {
       code = ExitCode::negative;
-      script = script_of(*report);
+      script = find_failing_script(*report);
     }
     if (console.json()) {
       runs.push_back(report_json(*report, script));

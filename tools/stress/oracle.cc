@@ -16,7 +16,7 @@ constexpr uint64_t kNotDirectory = 3;
 constexpr size_t kListingTextBytes = 1500;
 constexpr size_t kVersionsBeforePruning = 16;
 
-// "Not there" has two names: a path below a file does not exist either.
+// Converts an error that describes the path, rather than a failure, to a state.
 std::optional<PathState> of_error(const Error& error) {
   switch (error.code) {
     case ErrorCode::not_found: return PathState::absent();
@@ -39,7 +39,7 @@ std::string describe_entry(const FileInfo& info) {
 
 }  // namespace
 
-PathState PathState::absent() { return {kAbsent, false, "not there"}; }
+PathState PathState::absent() { return {kAbsent, false, "absent"}; }
 
 std::optional<PathState> PathState::of_content(const Result<Bytes>& content) {
   if (!content) return of_error(content.error());
@@ -55,7 +55,7 @@ std::optional<PathState> PathState::of_entry(const Result<FileInfo>& entry) {
 
 std::optional<PathState> PathState::of_listing(const Result<std::vector<FileInfo>>& entries, bool with_text) {
   if (!entries) return of_error(entries.error());
-  // Listings are in no order: the sum of the entries' digests does not depend on one.
+  // Listings are unordered, so the entries' digests are summed.
   PathState state{9, true, {}};
   for (const FileInfo& info : *entries) state.digest += digest_of(info, 9);
   if (!with_text) return state;
@@ -72,8 +72,8 @@ std::optional<PathState> PathState::of_listing(const Result<std::vector<FileInfo
 }
 
 std::string Violation::text() const {
-  constexpr std::array<std::string_view, kAspectCount> kNames{"bytes", "entry", "listing"};
-  std::string text = fmt::format("{}: {} of {} by {} in [{}, {}] saw: {}\n  the backend held:", kind,
+  constexpr std::array<std::string_view, kAspectCount> kNames{"content", "entry", "listing"};
+  std::string text = fmt::format("{}: {} of {} by {} in [{}, {}] saw: {}\n  backend history:", kind,
                                  kNames[static_cast<size_t>(aspect)], path, operation, start, end, seen);
   constexpr size_t kShown = 12;
   const size_t first = versions.size() > kShown ? versions.size() - kShown : 0;
@@ -86,19 +86,19 @@ std::string Violation::text() const {
 }
 
 size_t Oracle::add(PathView path) {
-  const auto known = index_.find(std::string(path.text()));
-  if (known != index_.end()) return known->second;
+  const auto existing = index_.find(std::string(path.text()));
+  if (existing != index_.end()) return existing->second;
   const size_t parent_index = path.is_root() ? 0 : add(path.parent());
-  const size_t index = entities_.size();
-  auto entity = std::make_unique<Entity>();
-  entity->path = Path(path);
-  entity->parent = parent_index;
-  entity->end = index + 1;
-  entities_.push_back(std::move(entity));
+  const size_t index = paths_.size();
+  auto tracked = std::make_unique<TrackedPath>();
+  tracked->path = Path(path);
+  tracked->parent = parent_index;
+  tracked->end = index + 1;
+  paths_.push_back(std::move(tracked));
   index_.emplace(std::string(path.text()), index);
   for (size_t at = index; at != 0;) {
-    at = entities_[at]->parent;
-    entities_[at]->end = index + 1;
+    at = paths_[at]->parent;
+    paths_[at]->end = index + 1;
   }
   return index;
 }
@@ -108,34 +108,34 @@ size_t Oracle::find(std::string_view path) const {
   return found == index_.end() ? kNotTracked : found->second;
 }
 
-uint64_t Oracle::oldest_running_start() const {
+uint64_t Oracle::oldest_read_start() const {
   uint64_t oldest = now();
-  for (const std::atomic<uint64_t>& start : starts_) {
+  for (const std::atomic<uint64_t>& start : read_starts_) {
     const uint64_t at = start.load(std::memory_order_seq_cst);
     if (at != 0) oldest = std::min(oldest, at);
   }
   return oldest;
 }
 
-void Oracle::changed(size_t index, Aspect aspect, PathState state, uint64_t from, uint64_t to) {
-  Entity& entity = *entities_[index];
-  MutexLock lock(entity.mutex);
-  std::deque<Version>& history = entity.history[static_cast<size_t>(aspect)];
+void Oracle::record(size_t index, Aspect aspect, PathState state, uint64_t from, uint64_t to) {
+  TrackedPath& tracked = *paths_[index];
+  MutexLock lock(tracked.mutex);
+  std::deque<Version>& history = tracked.history[static_cast<size_t>(aspect)];
   if (!history.empty()) {
     if (history.back().state.digest == state.digest) return;
     history.back().to = to;
   }
   history.push_back({from, UINT64_MAX, std::move(state)});
   if (history.size() <= kVersionsBeforePruning) return;
-  const uint64_t oldest = oldest_running_start();
+  const uint64_t oldest = oldest_read_start();
   while (history.size() > kVersionsBeforePruning / 2 && history.front().to <= oldest) history.pop_front();
 }
 
-void Oracle::end_older() {
+void Oracle::expire_old_versions() {
   const uint64_t to = advance();
-  for (const auto& entity : entities_) {
-    MutexLock lock(entity->mutex);
-    for (std::deque<Version>& history : entity->history) {
+  for (const auto& tracked : paths_) {
+    MutexLock lock(tracked->mutex);
+    for (std::deque<Version>& history : tracked->history) {
       for (Version& version : history) {
         if (&version != &history.back()) version.to = std::min(version.to, to);
       }
@@ -144,31 +144,31 @@ void Oracle::end_older() {
 }
 
 uint64_t Oracle::begin_read(size_t reader) {
-  // Announced before it is taken: what is pruned meanwhile ended before this value too.
-  starts_[reader].store(now(), std::memory_order_seq_cst);
+  // Publish a lower bound before taking the start. A version that is pruned in between also ended before the start.
+  read_starts_[reader].store(now(), std::memory_order_seq_cst);
   return now();
 }
 
-void Oracle::end_read(size_t reader) { starts_[reader].store(0, std::memory_order_seq_cst); }
+void Oracle::end_read(size_t reader) { read_starts_[reader].store(0, std::memory_order_seq_cst); }
 
 template <typename Match>
-bool Oracle::held(size_t index, Aspect aspect, const Match& match, uint64_t start, uint64_t end) const {
-  const Entity& entity = *entities_[index];
-  MutexLock lock(entity.mutex);
-  return std::ranges::any_of(entity.history[static_cast<size_t>(aspect)], [&](const Version& version) {
+bool Oracle::had_state(size_t index, Aspect aspect, const Match& match, uint64_t start, uint64_t end) const {
+  const TrackedPath& tracked = *paths_[index];
+  MutexLock lock(tracked.mutex);
+  return std::ranges::any_of(tracked.history[static_cast<size_t>(aspect)], [&](const Version& version) {
     return version.from <= end && version.to > start && match(version.state);
   });
 }
 
 template <typename Match>
-std::optional<Violation> Oracle::judge_by(size_t index, Aspect aspect, const Match& match, std::string_view seen,
-                                          uint64_t start, uint64_t end) const {
-  if (held(index, aspect, match, start, end)) return std::nullopt;
-  MutexLock no_change_is_half_told(changes_);
-  if (held(index, aspect, match, start, end)) return std::nullopt;
-  const Entity& entity = *entities_[index];
-  MutexLock lock(entity.mutex);
-  const std::deque<Version>& history = entity.history[static_cast<size_t>(aspect)];
+std::optional<Violation> Oracle::check_with(size_t index, Aspect aspect, const Match& match, std::string_view seen,
+                                            uint64_t start, uint64_t end) const {
+  if (had_state(index, aspect, match, start, end)) return std::nullopt;
+  MutexLock wait_for_changes(change_mutex_);
+  if (had_state(index, aspect, match, start, end)) return std::nullopt;
+  const TrackedPath& tracked = *paths_[index];
+  MutexLock lock(tracked.mutex);
+  const std::deque<Version>& history = tracked.history[static_cast<size_t>(aspect)];
   bool before = false;
   bool after = false;
   for (const Version& version : history) {
@@ -177,45 +177,45 @@ std::optional<Violation> Oracle::judge_by(size_t index, Aspect aspect, const Mat
     after = after || version.from > end;
   }
   Violation violation;
-  violation.path = entity.path.text();
+  violation.path = tracked.path.text();
   violation.aspect = aspect;
   violation.start = start;
   violation.end = end;
   violation.seen = seen;
-  violation.kind = before ? "stale" : after ? "from the future" : "never there, or long ago";
+  violation.kind = before ? "stale" : after ? "from the future" : "unknown version";
   violation.versions.assign(history.begin(), history.end());
   return violation;
 }
 
-std::optional<Violation> Oracle::judge(size_t index, Aspect aspect, const PathState& seen, uint64_t start,
+std::optional<Violation> Oracle::check(size_t index, Aspect aspect, const PathState& seen, uint64_t start,
                                        uint64_t end) const {
-  return judge_by(
+  return check_with(
       index, aspect, [&](const PathState& state) { return state.digest == seen.digest; }, seen.text, start, end);
 }
 
-std::optional<Violation> Oracle::judge_presence(size_t index, bool present, uint64_t start, uint64_t end) const {
-  return judge_by(
+std::optional<Violation> Oracle::check_presence(size_t index, bool present, uint64_t start, uint64_t end) const {
+  return check_with(
       index, Aspect::entry, [&](const PathState& state) { return state.present == present; },
-      present ? "there" : "not there", start, end);
+      present ? "present" : "absent", start, end);
 }
 
-std::optional<Violation> Oracle::judge_range(size_t index, std::string_view range, size_t offset, size_t size,
+std::optional<Violation> Oracle::check_range(size_t index, std::string_view range, size_t offset, size_t size,
                                              uint64_t start, uint64_t end) const {
-  const auto holds = [&](const PathState& state) {
+  const auto matches = [&](const PathState& state) {
     if (!state.present || state.digest == kIsDirectory || state.digest == kNotDirectory) return false;
     const std::string_view text = state.text;
     return range == (offset < text.size() ? text.substr(offset, size) : std::string_view{});
   };
-  return judge_by(index, Aspect::content, holds, range, start, end);
+  return check_with(index, Aspect::content, matches, range, start, end);
 }
 
-bool Oracle::was_no_directory(size_t index, uint64_t start, uint64_t end) const {
-  const auto no_directory = [](const PathState& state) {
+bool Oracle::was_not_directory(size_t index, uint64_t start, uint64_t end) const {
+  const auto not_directory = [](const PathState& state) {
     return state.digest == kAbsent || state.digest == kNotDirectory;
   };
-  if (held(index, Aspect::listing, no_directory, start, end)) return true;
-  MutexLock no_change_is_half_told(changes_);
-  return held(index, Aspect::listing, no_directory, start, end);
+  if (had_state(index, Aspect::listing, not_directory, start, end)) return true;
+  MutexLock wait_for_changes(change_mutex_);
+  return had_state(index, Aspect::listing, not_directory, start, end);
 }
 
 }  // namespace ragfs::stress

@@ -1,15 +1,16 @@
-// Oracle: what the backend held for each path, and when; the judge of every answer that came through the cache.
+// Oracle: records the history of each path in the backend and checks that reads through the cache are linearizable.
 //
-// It stands outside the cache: WatchedFileSystem, under it, tells the oracle each change of the backend, in order, with
-// the interval of sequence numbers in which it took place. An answer is right if the backend held exactly that at some
-// moment between the start and the end of the read. That is more than "not older than any mutation that returned
-// before" and "never back in time": both follow from it, and so does that all ways to ask (read, stat, exists,
-// listings, tree) agree. Sequence numbers come from one counter; a change is visible from its first number on and what
-// it replaced up to its last one, so the order inside an interval is never held against the cache.
+// WatchedFileSystem, below the cache, reports each backend change in order. A change occupies an interval of sequence
+// numbers, which come from one counter. The new state is valid from the start of that interval and the old state until
+// its end, so a concurrent read may see either.
 //
-// Three aspects of a path are judged apart: its bytes, its entry (kind, size, mode, time) and its listing.
-// Bounds: versions that ended before every running read are forgotten.
-// Thread-safety: all methods may be called from any thread, after the last add().
+// A result is correct if the backend had that state at some time between the start and the end of the read. It follows
+// that a read sees every completed mutation, that reads never go back in time, and that read, stat, exists, listings
+// and tree agree with each other.
+//
+// A path's content, entry (kind, size, mode and time) and listing are tracked separately. Versions that ended before
+// all running reads began are pruned.
+// Thread safety: after the last add(), all methods may be called from any thread.
 #pragma once
 
 #include <array>
@@ -23,37 +24,39 @@
 #include <unordered_map>
 #include <vector>
 
-#include "ragfs/bytes.h"
-#include "ragfs/path.h"
 #include "ragfs/base/sync.h"
+#include "ragfs/bytes.h"
 #include "ragfs/file_system.h"
+#include "ragfs/path.h"
 
 namespace ragfs::stress {
 
 enum class Aspect : uint8_t { content, entry, listing };
 inline constexpr size_t kAspectCount = 3;
 
-// One aspect of one path at one time, small enough to be kept for every version.
+// A compact summary of one aspect of a path at one time.
 struct PathState {
   uint64_t digest = 0;   // equal states have equal digests
   bool present = false;  // the path exists
-  std::string text;      // for the report: the begin of the bytes, the entry, the names
+  std::string text;      // for reports: the start of the content, the entry, or the listed names
 
   static PathState absent();
-  // What the backend or the cache answered. Nothing for an error that says nothing about the path (io, timeout).
+  // These convert a result of the backend or the cache. They return nullopt for an error that says nothing about the
+  // path, such as io or timeout.
   static std::optional<PathState> of_content(const Result<Bytes>& content);
   static std::optional<PathState> of_entry(const Result<FileInfo>& entry);
-  // `with_text` false leaves the text out: it costs more than the rest.
+  // Formatting `text` is expensive, so it is optional.
   static std::optional<PathState> of_listing(const Result<std::vector<FileInfo>>& entries, bool with_text);
 };
 
+// A state and the range of sequence numbers in which it was valid.
 struct Version {
   uint64_t from = 0;
   uint64_t to = UINT64_MAX;
   PathState state;
 };
 
-// An answer that the backend did not hold at any moment of the read.
+// A result that the backend did not have at any time during the read, or an unexpected error.
 struct Violation {
   std::string path;
   Aspect aspect = Aspect::content;
@@ -61,8 +64,8 @@ struct Violation {
   uint64_t start = 0;
   uint64_t end = 0;
   std::string seen;
-  std::string kind;               // "stale", "never there" or "from the future"
-  std::vector<Version> versions;  // of the aspect, oldest first, as far as they are remembered
+  std::string kind;               // "stale", "from the future", "unknown version" or "unexpected error"
+  std::vector<Version> versions;  // the retained history of the aspect, oldest first
 
   std::string text() const;
 };
@@ -71,63 +74,65 @@ class Oracle {
  public:
   static constexpr size_t kNotTracked = SIZE_MAX;
   static constexpr size_t kMaxReaders = 64;
-  static constexpr size_t kTextBytes = 40;  // of a file, kept for each version
+  static constexpr size_t kTextBytes = 40;  // bytes of content kept for each version
 
-  // Declares a path, every ancestor of it first; before any other use. Depth-first order keeps subtrees contiguous.
+  // Tracks `path` and its ancestors, and returns its index. Add all paths before any other use, in depth-first order,
+  // so that each subtree has contiguous indexes.
   size_t add(PathView path);
+  // Returns the index of `path`, or kNotTracked.
   size_t find(std::string_view path) const;
-  const Path& path(size_t index) const { return entities_[index]->path; }
-  size_t parent(size_t index) const { return entities_[index]->parent; }
-  // One past the last path at or below `index`.
-  size_t subtree_end(size_t index) const { return entities_[index]->end; }
-  size_t size() const { return entities_.size(); }
+  const Path& path(size_t index) const { return paths_[index]->path; }
+  size_t parent(size_t index) const { return paths_[index]->parent; }
+  // Returns one past the last index of the subtree at `index`.
+  size_t subtree_end(size_t index) const { return paths_[index]->end; }
+  size_t size() const { return paths_.size(); }
 
   uint64_t now() const { return sequence_.load(std::memory_order_seq_cst); }
   uint64_t advance() { return sequence_.fetch_add(1, std::memory_order_seq_cst) + 1; }
 
-  // Held by whoever changes the backend, from before the change until all of it was told: changes have one order, and
-  // an answer is called wrong only when no change is half told.
-  Mutex& changes() const RAGFS_RETURN_CAPABILITY(changes_) { return changes_; }
-  // The aspect is `state` since some moment in [from, to]. Called in the order of the changes, under changes().
-  // `to` may be "never" (UINT64_MAX), as for an edit behind the cache: until end_older() the older state is right too.
-  void changed(size_t index, Aspect aspect, PathState state, uint64_t from, uint64_t to);
-  // From now on only the newest state of everything is right.
-  void end_older();
+  // A writer holds this mutex from before it changes the backend until it has recorded all effects. This orders the
+  // changes. A failed check is repeated under the mutex, so it never relies on a partly recorded change.
+  Mutex& change_mutex() const RAGFS_RETURN_CAPABILITY(change_mutex_) { return change_mutex_; }
+  // Records that the aspect became `state` at some time in [from, to]. Requires change_mutex().
+  // For an external edit, `to` is UINT64_MAX: the previous state stays valid until expire_old_versions().
+  void record(size_t index, Aspect aspect, PathState state, uint64_t from, uint64_t to);
+  // From now on, accepts only the newest state of each path.
+  void expire_old_versions();
 
-  // A read by reader number `reader` (one per thread) begins; its start.
+  // Registers a read and returns its start sequence number. `reader` is unique to the thread and below kMaxReaders.
   uint64_t begin_read(size_t reader);
   void end_read(size_t reader);
-  // Judges what a read that ran in [start, end] saw.
-  std::optional<Violation> judge(size_t index, Aspect aspect, const PathState& seen, uint64_t start,
+  // Checks the result of a read that ran during [start, end].
+  std::optional<Violation> check(size_t index, Aspect aspect, const PathState& seen, uint64_t start,
                                  uint64_t end) const;
-  // The same for exists(): presence alone.
-  std::optional<Violation> judge_presence(size_t index, bool present, uint64_t start, uint64_t end) const;
-  // The same for a part of the bytes, which must lie in what Version texts hold (the first kTextBytes).
-  std::optional<Violation> judge_range(size_t index, std::string_view range, size_t offset, size_t size, uint64_t start,
+  // Like check(), but checks only whether the path exists.
+  std::optional<Violation> check_presence(size_t index, bool present, uint64_t start, uint64_t end) const;
+  // Like check(), for a byte range. The range must lie within the first kTextBytes of the file.
+  std::optional<Violation> check_range(size_t index, std::string_view range, size_t offset, size_t size, uint64_t start,
                                        uint64_t end) const;
-  // True if the path was absent, or no directory, at some moment in [start, end].
-  bool was_no_directory(size_t index, uint64_t start, uint64_t end) const;
+  // True if the path was absent or not a directory at some time in [start, end].
+  bool was_not_directory(size_t index, uint64_t start, uint64_t end) const;
 
  private:
-  struct Entity {
+  struct TrackedPath {
     Path path;
     size_t parent = 0;
     size_t end = 0;
     mutable Mutex mutex;
     std::array<std::deque<Version>, kAspectCount> history RAGFS_GUARDED_BY(mutex);
   };
-  uint64_t oldest_running_start() const;
+  uint64_t oldest_read_start() const;
   template <typename Match>
-  bool held(size_t index, Aspect aspect, const Match& match, uint64_t start, uint64_t end) const;
+  bool had_state(size_t index, Aspect aspect, const Match& match, uint64_t start, uint64_t end) const;
   template <typename Match>
-  std::optional<Violation> judge_by(size_t index, Aspect aspect, const Match& match, std::string_view seen,
-                                    uint64_t start, uint64_t end) const;
+  std::optional<Violation> check_with(size_t index, Aspect aspect, const Match& match, std::string_view seen,
+                                      uint64_t start, uint64_t end) const;
 
-  mutable Mutex changes_;
-  std::vector<std::unique_ptr<Entity>> entities_;
+  mutable Mutex change_mutex_;
+  std::vector<std::unique_ptr<TrackedPath>> paths_;
   std::unordered_map<std::string, size_t> index_;
   std::atomic<uint64_t> sequence_{1};
-  std::array<std::atomic<uint64_t>, kMaxReaders> starts_{};  // 0 = no read runs
+  std::array<std::atomic<uint64_t>, kMaxReaders> read_starts_{};  // 0 if the reader is idle
 };
 
 }  // namespace ragfs::stress

@@ -1,9 +1,9 @@
-// Outlines: what a run of threads did around a wrong answer, as scripts that a search can begin with.
+// Outlines: scripts that approximate a stress failure and serve as starting points for search_scripts().
 //
-// How threads met in the run is lost with it. What they did is known, and most of it has nothing to do with the
-// failure: an outline keeps the last few operations on what was wrong, on the paths of scripts. It need not go wrong
-// itself; search_scripts() finds the moments at which it does, and what it can do without.
-// Thread-safety: a function of its arguments.
+// The thread interleaving of a failed stress run is unknown, but its operations are logged. An outline contains the
+// last few operations related to the failed path, mapped to the small set of paths that scripts use. It need not fail
+// by itself: the search looks for a failing interleaving and then removes unnecessary steps.
+// Thread safety: make_outlines() may be called from any thread.
 #pragma once
 
 #include <cstdint>
@@ -15,17 +15,17 @@
 
 namespace ragfs::stress {
 
-struct DoneOperation {
+struct CompletedOperation {
   Operation op;
-  uint64_t start = 0;  // of the oracle's sequence
+  uint64_t start = 0;  // oracle sequence numbers
   uint64_t end = 0;
   uint32_t thread = 0;
-  std::string answer;
+  std::string status;
 };
 
-// `wrong` is the path of the wrong answer; `done` what was done on it, above and below it, by end. The shortest outline
-// comes first. If nothing was done there, a read and a mutation are made up.
-std::vector<Script> make_outlines(const Oracle& oracle, const StressSetting& setting, size_t wrong,
-                                  std::vector<DoneOperation> done);
+// Returns outlines, shortest first. `operations` are those on `failed_path`, its ancestors and its descendants, sorted
+// by end. If there are none, the outline consists of a read and an append.
+std::vector<Script> make_outlines(const Oracle& oracle, const StressSetting& setting, size_t failed_path,
+                                  std::vector<CompletedOperation> operations);
 
 }  // namespace ragfs::stress

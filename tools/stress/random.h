@@ -1,6 +1,6 @@
-// Random: a small seeded generator, so that a run is told by its seed on every machine and standard library.
+// Random: a small seeded generator whose sequence is the same on every platform and standard library.
 //
-// Not for: anything secret. Thread-safety: a value of one thread.
+// It is not cryptographically secure. Thread safety: not thread-safe.
 #pragma once
 
 #include <cassert>
@@ -18,13 +18,11 @@ class Random {
     state_ += 0x9e3779b97f4a7c15ULL;
     return mix64(state_);
   }
-  // 0 to below - 1; `below` is at least 1.
-  uint64_t below(uint64_t below) {
-    assert(below > 0);
-    return next() % below;
+  // Returns a number in [0, bound). `bound` must be positive.
+  uint64_t below(uint64_t bound) {
+    assert(bound > 0);
+    return next() % bound;
   }
-  // True `per_million` times in a million.
-  bool chance(uint32_t per_million) { return per_million > 0 && below(1'000'000) < per_million; }
 
  private:
   uint64_t state_;

@@ -11,7 +11,7 @@
 namespace ragfs::stress {
 namespace {
 
-Result<std::shared_ptr<FileSystem>> open_lasting_database(const std::string& dir) {
+Result<std::shared_ptr<FileSystem>> open_persistent_database(const std::string& dir) {
   SqlConfig config;
   config.durability = Durability::none;
   config.db_path = dir + "/tree.db";
@@ -20,10 +20,10 @@ Result<std::shared_ptr<FileSystem>> open_lasting_database(const std::string& dir
   return std::shared_ptr<FileSystem>(*std::move(opened));
 }
 
-// Memory for a part of the objects, so that a killed process leaves some on the disk as well.
+// The memory tier is small, so that a killed process also leaves entries on disk.
 Result<std::shared_ptr<CacheProvider>> open_disk(const std::string& dir) {
   const std::string disk = dir + "/disk";
-  std::error_code ignored;  // the provider says what is wrong
+  std::error_code ignored;  // create() reports a missing directory
   std::filesystem::create_directories(disk, ignored);
   EmbeddedConfig config;
   config.dram_bytes = uint64_t{1} << 20;
@@ -33,9 +33,9 @@ Result<std::shared_ptr<CacheProvider>> open_disk(const std::string& dir) {
       .admit_all = true,
       .promote_hits = 1,
       .flush_ms = 3};
-  Result<std::unique_ptr<EmbeddedProvider>> made = EmbeddedProvider::create(config);
-  if (!made) return std::unexpected(std::move(made.error()));
-  return std::shared_ptr<CacheProvider>(*std::move(made));
+  Result<std::unique_ptr<EmbeddedProvider>> created = EmbeddedProvider::create(config);
+  if (!created) return std::unexpected(std::move(created.error()));
+  return std::shared_ptr<CacheProvider>(*std::move(created));
 }
 
 }  // namespace
@@ -44,34 +44,36 @@ Result<std::shared_ptr<FileSystem>> open_persistent_files(const std::string& dir
   LocalConfig config;
   config.durability = Durability::none;
   config.root_dir = dir + "/files";
-  std::error_code ignored;  // the file system says what is wrong
+  std::error_code ignored;  // open() reports a missing directory
   std::filesystem::create_directories(config.root_dir, ignored);
   Result<std::unique_ptr<LocalFileSystem>> opened = LocalFileSystem::open(config);
   if (!opened) return std::unexpected(std::move(opened.error()));
   return std::shared_ptr<FileSystem>(*std::move(opened));
 }
 
-std::vector<StressSetting> lasting_settings(const StressSetting& faulty) {
+std::vector<StressSetting> restart_settings(const StressSetting& faulty) {
   StressSetting base = faulty;
-  base.workload.cold_files = 200;  // every process looks at all of them, twice
-  // These backends take their time, so the promise is a longer one; a close waits for it, so few calls are late.
+  base.workload.cold_files = 200;  // each process reads all files twice
+  // These backends are slow, so the bound on delayed calls is longer. A close waits for that bound, so delayed calls
+  // are made rare.
   base.backend_faults.late_apply_bound_ms = 500;
   base.backend_faults.timeout_delayed = 300;
   base.backend_faults.timeout_lost = 100;
 
-  // The engine keeps all that it confirmed, whoever is killed; a version tells whether an object is still right. No
-  // near tier hides what the engine has.
+  // The provider keeps every acknowledged write across a kill, and the backend's versions allow revalidation. There is
+  // no near cache, which could hide the provider's entries.
   StressSetting server = base;
   server.name = "restarts";
-  server.persistent = Lasting{.provider = [](const std::string& dir) -> Result<std::shared_ptr<CacheProvider>> {
-                                return std::make_shared<KeptProvider>(dir + "/engine");
-                              },
-                              .backend = open_lasting_database};
+  server.persistent =
+      PersistentStorage{.provider = [](const std::string& dir) -> Result<std::shared_ptr<CacheProvider>> {
+                          return std::make_shared<FileProvider>(dir + "/engine");
+                        },
+                        .backend = open_persistent_database};
 
   StressSetting disk = base;
   disk.name = "restarts-disk";
-  disk.provider_faults = {};  // it is in this process
-  disk.persistent = Lasting{.provider = open_disk, .backend = open_persistent_files};
+  disk.provider_faults = {};  // an in-process provider has no network faults
+  disk.persistent = PersistentStorage{.provider = open_disk, .backend = open_persistent_files};
   return {server, disk};
 }
 

@@ -1,6 +1,6 @@
-// Settings whose run is many processes of a process (restarts.h), over engines and backends that need no server.
+// Settings for restart tests (restarts.h), with persistent providers and backends that need no server.
 //
-// Thread-safety: pure functions.
+// Thread safety: the functions may be called from any thread.
 #pragma once
 
 #include <vector>
@@ -9,10 +9,10 @@
 
 namespace ragfs::stress {
 
-// A local directory that stays.
+// Opens a local file system in `dir`/files, creating the directory if necessary.
 Result<std::shared_ptr<FileSystem>> open_persistent_files(const std::string& dir);
 
-// Made from `faulty`, each with a name of its own.
-std::vector<StressSetting> lasting_settings(const StressSetting& faulty);
+// Returns the settings "restarts" and "restarts-disk", derived from `faulty`.
+std::vector<StressSetting> restart_settings(const StressSetting& faulty);
 
 }  // namespace ragfs::stress

@@ -20,12 +20,12 @@
 namespace ragfs::stress {
 namespace {
 
-constexpr uint64_t kMinOperations = 200;  // of a process
+constexpr uint64_t kMinOperations = 200;  // per process
 constexpr uint64_t kMaxOperations = 2'800;
 constexpr int kPollMs = 1;
 constexpr int64_t kProgressMs = 1'000;
 
-// Counts that outlive the process that counts.
+// ProcessCounts in shared memory, so that they survive the child process.
 class SharedCounts {
  public:
   SharedCounts() {
@@ -45,14 +45,14 @@ class SharedCounts {
   ProcessCounts* counts_ = nullptr;
 };
 
-// A running process. Killed with the object.
+// A forked child process. The destructor kills it.
 class Process {
  public:
-  // `work` leaves what is to be told in its argument, and answers the exit status.
+  // The child runs `work`, which returns the exit status and stores the text for the parent in its argument.
   explicit Process(const std::function<int(std::string*)>& work) {
     std::array<int, 2> ends{-1, -1};
     if (::pipe2(ends.data(), O_CLOEXEC) != 0) return;
-    told_ = OwnedFd(PosixFiles::system(), ends[0]);
+    pipe_ = OwnedFd(PosixFiles::system(), ends[0]);
     const pid_t parent = ::getpid();
     pid_ = ::fork();
     if (pid_ == 0) {
@@ -76,16 +76,16 @@ class Process {
   void kill() const {
     if (pid_ > 0) (void)::kill(pid_, SIGKILL);
   }
-  // Waits a moment for what it tells; false when it has ended.
-  bool runs_on() {
-    struct pollfd waits = {told_.get(), POLLIN, 0};
-    if (::poll(&waits, 1, kPollMs) <= 0) return true;
-    std::array<char, 4096> some;
-    const ssize_t got = ::read(told_.get(), some.data(), some.size());
-    if (got > 0) text_.append(some.data(), static_cast<size_t>(got));
-    return got > 0;
+  // Waits up to kPollMs for output. Returns false once the child has exited.
+  bool read_output() {
+    struct pollfd request = {pipe_.get(), POLLIN, 0};
+    if (::poll(&request, 1, kPollMs) <= 0) return true;
+    std::array<char, 4096> buffer;
+    const ssize_t bytes_read = ::read(pipe_.get(), buffer.data(), buffer.size());
+    if (bytes_read > 0) text_.append(buffer.data(), static_cast<size_t>(bytes_read));
+    return bytes_read > 0;
   }
-  // Its exit status, or the negated signal that ended it.
+  // Returns the exit status, or the negated number of the signal that ended the child.
   int wait() {
     if (pid_ <= 0) return status_;
     int status = 0;
@@ -98,101 +98,103 @@ class Process {
   const std::string& text() const { return text_; }
 
  private:
-  OwnedFd told_;
+  OwnedFd pipe_;
   pid_t pid_ = -1;
   int status_ = -1;
   std::string text_;
 };
 
-// A run has at least so many processes, however short it is.
+// Even a short test uses at least this many processes.
 constexpr uint64_t kMinProcesses = 8;
 
-void draw_end(Random& random, ProcessPlan& plan) {
+void draw_shutdown(Random& random, ProcessPlan& plan) {
   const uint64_t end = random.below(100);
   const uint64_t delay_us = random.below(20'000);
-  plan.closes_at_work = random.below(6) == 0;
-  plan.works_after_close = random.below(6) == 0 ? 100 : 0;
+  plan.closes_under_load = random.below(6) == 0;
+  plan.operations_after_close = random.below(6) == 0 ? 100 : 0;
   if (end < 50) return;
-  plan.killed_at = end < 80 ? ProcessStep::has_worked : end < 90 ? ProcessStep::closes : ProcessStep::starts;
-  plan.killed_after_us = static_cast<int64_t>(plan.killed_at == ProcessStep::has_worked ? delay_us / 10 : delay_us);
+  plan.kill_phase = end < 80 ? ProcessPhase::workload_done : end < 90 ? ProcessPhase::closing : ProcessPhase::starting;
+  plan.kill_delay_us = static_cast<int64_t>(plan.kill_phase == ProcessPhase::workload_done ? delay_us / 10 : delay_us);
 }
 
-ProcessPlan draw_plan(Random& random, const RestartReport& so_far, bool provider_fails) {
+ProcessPlan draw_plan(Random& random, const RestartReport& history, bool provider_fails) {
   ProcessPlan plan;
-  plan.number = so_far.begun;
+  plan.number = history.started;
   plan.seed = random.next();
   plan.operations = kMinOperations + random.below(kMaxOperations - kMinOperations);
-  // What a short run must not miss comes first: an end that the next process can go on from, and a kill.
-  if (so_far.warm == 0) return plan;
-  if (so_far.killed == 0) {
-    plan.killed_at = ProcessStep::has_worked;
+  // Even a short test must cover a warm start and a kill, so those come first.
+  if (history.warm == 0) return plan;
+  if (history.killed == 0) {
+    plan.kill_phase = ProcessPhase::workload_done;
     return plan;
   }
-  const uint64_t back_after = 1 + random.below(2 * plan.operations);  // half of them: not in this process
-  if (random.below(6) == 0 && provider_fails) plan.without_provider = back_after;
-  draw_end(random, plan);
+  const uint64_t outage_length = 1 + random.below(2 * plan.operations);  // half of the outages outlast the process
+  if (random.below(6) == 0 && provider_fails) plan.outage_operations = outage_length;
+  draw_shutdown(random, plan);
   return plan;
 }
 
-class Chain {
+// Runs one writer process after another and sums up their results.
+class RestartDriver {
  public:
-  Chain(const StressSetting& setting, const StressConfig& config, const std::string& dir, ProcessCounts& counts)
+  RestartDriver(const StressSetting& setting, const StressConfig& config, const std::string& dir, ProcessCounts& counts)
       : setting_(setting), config_(config), counts_(counts), random_(mix64(config.seed ^ 0x11)) {
-    const Lasting persistent = *setting.persistent;
+    const PersistentStorage persistent = *setting.persistent;
     setting_.persistent.reset();
     setting_.recovery = true;
-    setting_.kept_dir = dir;
+    setting_.persistent_dir = dir;
     setting_.provider = [persistent, dir] { return persistent.provider(dir); };
     setting_.backend = [persistent, dir] { return persistent.backend(dir); };
   }
 
   Result<StressReport> run() {
-    const int64_t began_ns = Clock::system().monotonic_ns();
+    const int64_t start_ns = Clock::system().monotonic_ns();
     report_.setting = setting_.name;
     report_.seed = config_.seed;
-    while (is_to_go_on()) {
+    while (should_continue()) {
       ProcessPlan plan = draw_plan(random_, report_.restarts, setting_.provider_faults.error_rate() > 0);
       if (config_.operations != 0) {
-        const uint64_t most = std::min(config_.operations / kMinProcesses + 1, config_.operations - done());
-        plan.operations = std::min(plan.operations, most);
+        const uint64_t limit = std::min(config_.operations / kMinProcesses + 1, config_.operations - completed());
+        plan.operations = std::min(plan.operations, limit);
       }
-      if (auto ran = run_process(plan); !ran) return std::unexpected(std::move(ran.error()));
+      if (auto result = run_process(plan); !result) return std::unexpected(std::move(result.error()));
     }
     if (report_.passed()) {
       ProcessPlan last;
-      last.number = report_.restarts.begun;
+      last.number = report_.restarts.started;
       last.seed = random_.next();
-      last.looks_only = true;
-      if (auto ran = run_process(last); !ran) return std::unexpected(std::move(ran.error()));
+      last.verify_only = true;
+      if (auto result = run_process(last); !result) return std::unexpected(std::move(result.error()));
     }
-    report_.operations = done();
+    report_.operations = completed();
     report_.mutations = counts_.all.mutations.load();
-    report_.elapsed_ms = (Clock::system().monotonic_ns() - began_ns) / 1'000'000;
+    report_.elapsed_ms = (Clock::system().monotonic_ns() - start_ns) / 1'000'000;
     return std::move(report_);
   }
 
  private:
-  uint64_t done() const { return counts_.all.operations.load(); }
-  bool is_to_go_on() const {
-    return report_.passed() && !config_.deadline.expired() && (config_.operations == 0 || done() < config_.operations);
+  uint64_t completed() const { return counts_.all.operations.load(); }
+  bool should_continue() const {
+    return report_.passed() && !config_.deadline.expired() &&
+           (config_.operations == 0 || completed() < config_.operations);
   }
 
-  // Errors: internal, timeout.
+  // Errors: internal if the process crashed, timeout if it hung.
   Result<void> run_process(const ProcessPlan& plan) {
     counts_.begin_process();
     Process process([&](std::string* text) { return run_writer_process(setting_, config_, plan, counts_, text); });
-    if (!process.started()) return fail(ErrorCode::internal, "no process can be made for a process");
-    const bool killed = watch(process, plan);
+    if (!process.started()) return fail(ErrorCode::internal, "cannot start a writer process");
+    const bool killed = supervise(process, plan);
     const int status = process.wait();
-    const std::string name = fmt::format("process {}{}{}", plan.number, counts_.warm.load() ? ", begun warm," : "",
-                                         after_killed_ ? " after a killed one" : "");
+    const std::string name = fmt::format("process {}{}{}", plan.number, counts_.warm.load() ? " (warm start)" : "",
+                                         after_killed_ ? " (after a kill)" : "");
     after_killed_ = status == -SIGKILL;
     counts_.add_to(report_);
     report_.violations = counts_.all.violations.load();
     if (hung_) {
       return fail(ErrorCode::timeout,
-                  fmt::format("{} of seed {} made no progress for {} ms (step {})", name, config_.seed,
-                              config_.hang_timeout_ms, static_cast<int>(counts_.step.load())));
+                  fmt::format("{} of seed {} made no progress for {} ms (phase {})", name, config_.seed,
+                              config_.hang_timeout_ms, static_cast<int>(counts_.phase.load())));
     }
     if (killed && after_killed_) {
       ++report_.restarts.killed;
@@ -202,36 +204,36 @@ class Chain {
     }
     if (report_.passed()) return {};
     report_.history.push_back(fmt::format("in {}:", name));
-    read_told(process.text(), report_);
+    parse_violation_report(process.text(), report_);
     return {};
   }
 
-  // Until it ends; true when it was killed as planned.
-  bool watch(Process& process, const ProcessPlan& plan) {
-    std::pair<uint64_t, ProcessStep> seen{UINT64_MAX, ProcessStep::starts};
-    Deadline silence;
+  // Waits for the process to exit. Returns true if it was killed as planned.
+  bool supervise(Process& process, const ProcessPlan& plan) {
+    std::pair<uint64_t, ProcessPhase> seen{UINT64_MAX, ProcessPhase::starting};
+    Deadline hang_deadline;
     Deadline kill;
     bool killed = false;
-    while (process.runs_on()) {
-      const ProcessStep step = counts_.step.load();
-      if (const std::pair now{done(), step}; now != seen) {
+    while (process.read_output()) {
+      const ProcessPhase phase = counts_.phase.load();
+      if (const std::pair now{completed(), phase}; now != seen) {
         seen = now;
-        silence = Deadline::in_ms(config_.hang_timeout_ms);
+        hang_deadline = Deadline::in_ms(config_.hang_timeout_ms);
       }
-      if (silence.expired()) {
+      if (hang_deadline.expired()) {
         hung_ = true;
         process.kill();
       }
-      if (plan.killed_at && step >= *plan.killed_at && kill.is_never()) {
-        kill = Deadline::in_ns(plan.killed_after_us * 1'000);
+      if (plan.kill_phase && phase >= *plan.kill_phase && kill.is_never()) {
+        kill = Deadline::in_ns(plan.kill_delay_us * 1'000);
       }
-      // Who has seen something wrong is left to tell it.
+      // Do not kill a process that is about to report a violation.
       if (kill.expired() && counts_.all.violations.load() == 0) {
         killed = true;
         process.kill();
       }
       if (!config_.progress || !next_progress_.expired()) continue;
-      config_.progress(done());
+      config_.progress(completed());
       next_progress_ = Deadline::in_ms(kProgressMs);
     }
     return killed;
@@ -256,10 +258,10 @@ Result<StressReport> run_with_restarts(const StressSetting& setting, const Stres
         fmt::format("setting {} has its own persistent backend and cannot use another; remove --mount", setting.name));
   }
   const SharedCounts counts;
-  if (counts.get() == nullptr) return fail(ErrorCode::io, "no memory can be shared with the processes");
+  if (counts.get() == nullptr) return fail(ErrorCode::io, "cannot allocate shared memory for the writer processes");
   const auto scratch = ScratchDirectory::make();
   if (!scratch) return std::unexpected(scratch.error());
-  return Chain(setting, config, (*scratch)->path(), *counts.get()).run();
+  return RestartDriver(setting, config, (*scratch)->path(), *counts.get()).run();
 }
 
 }  // namespace ragfs::stress

@@ -12,8 +12,8 @@
 
 namespace ragfs::stress {
 
-// `setting.lasting` is set, `config` valid; `config.beside` is not called. Errors: invalid_argument for a setting with
-// a backend of its own; io; internal and timeout, naming the process that broke or hung.
+// Requires `setting.persistent` and a valid `config`. Ignores `config.while_running`.
+// Errors: invalid_argument if `setting.backend` is set; io; internal or timeout if a process crashed or hung.
 Result<StressReport> run_with_restarts(const StressSetting& setting, const StressConfig& config);
 
 }  // namespace ragfs::stress

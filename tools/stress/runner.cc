@@ -20,7 +20,7 @@
 namespace ragfs::stress {
 namespace {
 
-constexpr size_t kRememberedOperations = 4096;  // a thread
+constexpr size_t kLoggedOperations = 4096;  // per thread
 constexpr size_t kShownOperations = 40;
 
 class Run {
@@ -35,33 +35,33 @@ class Run {
         counts_(config.counts != nullptr ? *config.counts : own_counts_) {}
 
   StressReport run() {
-    const int64_t began_ns = Clock::system().monotonic_ns();
+    const int64_t start_ns = Clock::system().monotonic_ns();
     {
-      std::optional<Disturbance> disturbance;
-      if (config_.disturb) disturbance.emplace(config_.seed);
-      work_on_threads();
+      std::optional<Jitter> jitter;
+      if (config_.jitter) jitter.emplace(config_.seed);
+      run_workers();
     }
     if (!config_.between_restarts) {
-      stack_.calm();
-      if (!failed_.load()) look_at_everything(0, 1);
+      stack_.stop_faults();
+      if (!failed_.load()) verify_all_paths(0, 1);
     }
     report_.setting = setting_.name;
     report_.seed = config_.seed;
     report_.operations = counts_.operations.load();
     report_.mutations = counts_.mutations.load();
     report_.read_counters(stack_);
-    report_.elapsed_ms = (Clock::system().monotonic_ns() - began_ns) / 1'000'000;
+    report_.elapsed_ms = (Clock::system().monotonic_ns() - start_ns) / 1'000'000;
     return std::move(report_);
   }
 
  private:
-  void work_on_threads() {
+  void run_workers() {
     std::vector<std::jthread> threads;
     for (uint32_t number = 0; number < config_.threads; ++number) {
       threads.emplace_back([this, number] {
         work(number);
         MutexLock lock(mutex_);
-        ++ended_;
+        ++finished_workers_;
         changed_.notify_all();
       });
     }
@@ -71,7 +71,7 @@ class Run {
     }
     MutexLock lock(mutex_);
     Deadline next = Deadline::in_ms(1'000);
-    while (ended_ < config_.threads) {
+    while (finished_workers_ < config_.threads) {
       if (changed_.wait_until(mutex_, next)) continue;
       next = Deadline::in_ms(1'000);
       if (config_.progress) config_.progress(counts_.operations.load());
@@ -80,38 +80,39 @@ class Run {
 
   void work(uint32_t number) {
     Workload workload(setting_.workload, stack_.layout(), mix64(config_.seed * 64 + number));
-    if (config_.between_restarts) look_at_everything(number, config_.threads);
+    if (config_.between_restarts) verify_all_paths(number, config_.threads);
     while (!failed_.load(std::memory_order_relaxed)) {
-      if (config_.operations != 0 && taken_.fetch_add(1, std::memory_order_relaxed) >= config_.operations) return;
+      if (config_.operations != 0 && claimed_operations_.fetch_add(1, std::memory_order_relaxed) >= config_.operations)
+        return;
       if (config_.deadline.expired() || stopped_.load(std::memory_order_relaxed)) return;
       const Operation op = workload.next();
       Outcome outcome = executor_.run(op, number);
       counts_.operations.fetch_add(1, std::memory_order_relaxed);
       if (is_mutation(op.kind)) counts_.mutations.fetch_add(1, std::memory_order_relaxed);
-      std::deque<DoneOperation>& log = logs_[number];
-      log.push_back({op, outcome.start, outcome.end, number, std::move(outcome.answer)});
-      if (log.size() > kRememberedOperations) log.pop_front();
-      if (outcome.violation) note(*std::move(outcome.violation));
+      std::deque<CompletedOperation>& log = logs_[number];
+      log.push_back({op, outcome.start, outcome.end, number, std::move(outcome.status)});
+      if (log.size() > kLoggedOperations) log.pop_front();
+      if (outcome.violation) record_violation(*std::move(outcome.violation));
     }
   }
 
-  void note(Violation violation) {
+  void record_violation(Violation violation) {
     failed_.store(true);
     counts_.violations.fetch_add(1);
     MutexLock lock(mutex_);
     ++report_.violations;
-    if (!report_.first) report_.first = std::move(violation);
+    if (!report_.first_violation) report_.first_violation = std::move(violation);
   }
 
-  // Everything is read once, from what a run left in the cache: by one of `readers`, its part.
-  void look_at_everything(uint32_t reader, uint32_t readers) {
+  // Reads, stats and lists every path. The paths are divided among `readers` threads; this call is number `reader`.
+  void verify_all_paths(uint32_t reader, uint32_t readers) {
     for (size_t index = reader; index < stack_.oracle().size(); index += readers) {
       for (const OpKind kind : {OpKind::read, OpKind::stat, OpKind::list}) {
         Operation op;
         op.kind = kind;
         op.path = index;
         Outcome outcome = executor_.run(op, reader);
-        if (outcome.violation) note(*std::move(outcome.violation));
+        if (outcome.violation) record_violation(*std::move(outcome.violation));
       }
     }
   }
@@ -120,51 +121,52 @@ class Run {
   const StressConfig& config_;
   Stack& stack_;
   Executor executor_;
-  std::vector<std::deque<DoneOperation>> logs_;  // one a thread; read when all have ended
+  std::vector<std::deque<CompletedOperation>> logs_;  // one per thread; read after all threads have finished
   StressCounts own_counts_;
   StressCounts& counts_;
-  std::atomic<uint64_t> taken_{0};
+  std::atomic<uint64_t> claimed_operations_{0};
   std::atomic<bool> failed_{false};
   std::atomic<bool> stopped_{false};
   Mutex mutex_;
   CondVar changed_;
-  uint32_t ended_ RAGFS_GUARDED_BY(mutex_) = 0;
-  StressReport report_;  // its violations under mutex_ while threads run
+  uint32_t finished_workers_ RAGFS_GUARDED_BY(mutex_) = 0;
+  StressReport report_;  // mutex_ guards its violation fields while threads run
 
  public:
   void add_history(StressReport& report) const {
-    if (!report.first) return;
+    if (!report.first_violation) return;
     const Oracle& oracle = stack_.oracle();
-    const size_t wrong = oracle.find(report.first->path);
-    if (wrong == Oracle::kNotTracked) return;
-    const std::vector<DoneOperation> around = operations_around(wrong);
-    report.outlines = make_outlines(oracle, setting_, wrong, around);
-    const size_t first = around.size() > kShownOperations ? around.size() - kShownOperations : 0;
-    for (size_t i = first; i < around.size(); ++i) {
-      const DoneOperation& done = around[i];
-      const std::string other = takes_two_paths(done.op.kind) ? " " + oracle.path(done.op.other).text() : "";
-      report.history.push_back(fmt::format("[{}, {}] thread {}: {} {}{}{} -> {}", done.start, done.end, done.thread,
-                                           op_name(done.op.kind), oracle.path(done.op.path).text(), other,
-                                           done.op.bypass_cache ? " (bypass)" : "", done.answer));
+    const size_t failed_path = oracle.find(report.first_violation->path);
+    if (failed_path == Oracle::kNotTracked) return;
+    const std::vector<CompletedOperation> related = related_operations(failed_path);
+    report.outlines = make_outlines(oracle, setting_, failed_path, related);
+    const size_t first = related.size() > kShownOperations ? related.size() - kShownOperations : 0;
+    for (size_t i = first; i < related.size(); ++i) {
+      const CompletedOperation& completed = related[i];
+      const std::string other = takes_two_paths(completed.op.kind) ? " " + oracle.path(completed.op.other).text() : "";
+      report.history.push_back(fmt::format("[{}, {}] thread {}: {} {}{}{} -> {}", completed.start, completed.end,
+                                           completed.thread, op_name(completed.op.kind),
+                                           oracle.path(completed.op.path).text(), other,
+                                           completed.op.bypass_cache ? " (bypass)" : "", completed.status));
     }
   }
 
  private:
-  // Those that touched the path, or something above or below it, by end.
-  std::vector<DoneOperation> operations_around(size_t wrong) const {
+  // Returns the logged operations on the path, its ancestors and its descendants, sorted by end.
+  std::vector<CompletedOperation> related_operations(size_t failed_path) const {
     const Oracle& oracle = stack_.oracle();
-    const auto concerns = [&](size_t index) {
-      return (index >= wrong && index < oracle.subtree_end(wrong)) ||
-             (wrong >= index && wrong < oracle.subtree_end(index));
+    const auto is_related = [&](size_t index) {
+      return (index >= failed_path && index < oracle.subtree_end(failed_path)) ||
+             (failed_path >= index && failed_path < oracle.subtree_end(index));
     };
-    std::vector<DoneOperation> around;
-    for (const std::deque<DoneOperation>& log : logs_) {
-      std::ranges::copy_if(log, std::back_inserter(around), [&](const DoneOperation& done) {
-        return concerns(done.op.path) || (takes_two_paths(done.op.kind) && concerns(done.op.other));
+    std::vector<CompletedOperation> related;
+    for (const std::deque<CompletedOperation>& log : logs_) {
+      std::ranges::copy_if(log, std::back_inserter(related), [&](const CompletedOperation& completed) {
+        return is_related(completed.op.path) || (takes_two_paths(completed.op.kind) && is_related(completed.op.other));
       });
     }
-    std::ranges::sort(around, {}, &DoneOperation::end);
-    return around;
+    std::ranges::sort(related, {}, &CompletedOperation::end);
+    return related;
   }
 };
 
@@ -175,23 +177,22 @@ Result<void> StressConfig::validate() const {
     return fail(ErrorCode::config, fmt::format("threads: {} is not allowed; it must be 1 to 32", threads));
   }
   if (operations == 0 && deadline.is_never() && !while_running) {
-    return fail(ErrorCode::config, "operations: 0 (no end) needs a deadline");
+    return fail(ErrorCode::config, "operations: 0 (unlimited) requires a deadline");
   }
   return {};
 }
 
 std::string StressReport::text() const {
   std::string text = fmt::format(
-      "setting {} seed {}: {} operations ({} mutations, {} answered by the cache) in {} ms; {} provider faults, {} "
-      "writes "
-      "landed late, {} new epochs: {}",
+      "setting {} seed {}: {} operations ({} mutations, {} cache hits) in {} ms; {} provider faults, {} "
+      "delayed writes, {} new epochs: {}",
       setting, seed, operations, mutations, hits, elapsed_ms, provider_faults, delayed_writes, new_epochs,
-      passed() ? "no violations" : fmt::format("{} WRONG", violations));
-  if (restarts.begun > 0) {
-    text += fmt::format("\n  {} processes, {} of them killed, {} began warm; {} provider writes landed in a later one",
-                        restarts.begun, restarts.killed, restarts.warm, restarts.delayed_across_restarts);
+      passed() ? "no violations" : fmt::format("{} VIOLATIONS", violations));
+  if (restarts.started > 0) {
+    text += fmt::format("\n  {} processes, {} killed, {} warm starts; {} provider writes delayed across a restart",
+                        restarts.started, restarts.killed, restarts.warm, restarts.delayed_across_restarts);
   }
-  if (first) text += "\n" + first->text() + "\n  operations on the path, above and below it:";
+  if (first_violation) text += "\n" + first_violation->text() + "\n  related operations:";
   for (const std::string& line : history) text += "\n    " + line;
   return text;
 }
@@ -214,10 +215,10 @@ Result<StressReport> run_stress(const StressSetting& setting, const StressConfig
   if (setting.persistent) return run_with_restarts(setting, config);
   Result<std::unique_ptr<Stack>> stack = Stack::build(setting, config.seed);
   if (!stack) return std::unexpected(std::move(stack.error()));
-  return run_over(**stack, setting, config);
+  return run_on_stack(**stack, setting, config);
 }
 
-StressReport run_over(Stack& stack, const StressSetting& setting, const StressConfig& config) {
+StressReport run_on_stack(Stack& stack, const StressSetting& setting, const StressConfig& config) {
   Run run(setting, config, stack);
   StressReport report = run.run();
   run.add_history(report);

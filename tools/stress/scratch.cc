@@ -13,15 +13,15 @@
 namespace ragfs::stress {
 namespace {
 
-constexpr uintmax_t kRoomBytes = uintmax_t{256} << 20;
-constexpr std::string_view kName = "ragfs_stress_";
-constexpr time_t kOld_s = 60;  // one that is being made has no lock yet
+constexpr uintmax_t kMinFreeBytes = uintmax_t{256} << 20;
+constexpr std::string_view kDirectoryPrefix = "ragfs_stress_";
+constexpr time_t kMinAbandonedAgeSeconds = 60;  // a new directory is briefly unlocked
 
-std::filesystem::path place() {
+std::filesystem::path scratch_parent() {
   const std::filesystem::path memory = "/dev/shm";
   std::error_code error;
-  const std::filesystem::space_info room = std::filesystem::space(memory, error);
-  const bool fits = !error && room.available >= kRoomBytes && ::access(memory.c_str(), W_OK) == 0;
+  const std::filesystem::space_info space = std::filesystem::space(memory, error);
+  const bool fits = !error && space.available >= kMinFreeBytes && ::access(memory.c_str(), W_OK) == 0;
   return fits ? memory : std::filesystem::temp_directory_path(error);
 }
 
@@ -29,14 +29,14 @@ int open_directory(const std::string& path) {
   return ::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
 }
 
-void remove_abandoned(const std::filesystem::path& place) {
+void remove_abandoned(const std::filesystem::path& parent) {
   std::error_code error;
-  for (const auto& entry : std::filesystem::directory_iterator(place, error)) {
-    if (!entry.path().filename().string().starts_with(kName)) continue;
+  for (const auto& entry : std::filesystem::directory_iterator(parent, error)) {
+    if (!entry.path().filename().string().starts_with(kDirectoryPrefix)) continue;
     const int lock = open_directory(entry.path());
     if (lock < 0) continue;
     struct stat status = {};
-    const bool is_old = ::fstat(lock, &status) == 0 && status.st_ctime + kOld_s < ::time(nullptr);
+    const bool is_old = ::fstat(lock, &status) == 0 && status.st_ctime + kMinAbandonedAgeSeconds < ::time(nullptr);
     if (is_old && ::flock(lock, LOCK_EX | LOCK_NB) == 0) std::filesystem::remove_all(entry.path(), error);
     ::close(lock);
   }
@@ -45,22 +45,22 @@ void remove_abandoned(const std::filesystem::path& place) {
 }  // namespace
 
 Result<std::shared_ptr<ScratchDirectory>> ScratchDirectory::make() {
-  const std::filesystem::path in = place();
-  remove_abandoned(in);
-  std::string name = (in / kName).string() + "XXXXXX";
-  if (::mkdtemp(name.data()) == nullptr) return fail(ErrorCode::io, name + " cannot be made");
+  const std::filesystem::path parent = scratch_parent();
+  remove_abandoned(parent);
+  std::string name = (parent / kDirectoryPrefix).string() + "XXXXXX";
+  if (::mkdtemp(name.data()) == nullptr) return fail(ErrorCode::io, "cannot create " + name);
   const int lock = open_directory(name);
   if (lock >= 0) (void)::flock(lock, LOCK_EX | LOCK_NB);
-  return std::make_shared<ScratchDirectory>(Made(), std::move(name), lock);
+  return std::make_shared<ScratchDirectory>(PrivateTag(), std::move(name), lock);
 }
 
 ScratchDirectory::~ScratchDirectory() {
   std::error_code ignored;
   std::filesystem::remove_all(path_, ignored);
-  if (lock_ >= 0) ::close(lock_);
+  if (lock_fd_ >= 0) ::close(lock_fd_);
 }
 
-void rest(Deadline until) {
+void idle_until(Deadline until) {
   Mutex mutex;
   CondVar never;
   const MutexLock lock(mutex);

@@ -1,8 +1,8 @@
-// Scratch: what runs of the harness need on their way, and leave nothing of.
+// ScratchDirectory, a temporary directory that its destructor removes, and idle_until().
 //
-// ScratchDirectory is in memory where there is room: nothing here is about power cuts. A run that is killed leaves its
-// directory to the next one, which removes it; a lock on it tells the two apart.
-// Thread-safety: free functions; an object belongs to whoever made it.
+// The directory is in /dev/shm if that has enough space. Its owner holds a file lock on it. A later process removes any
+// directory that is no longer locked, which cleans up after killed processes.
+// Thread safety: all functions may be called from any thread.
 #pragma once
 
 #include <memory>
@@ -15,12 +15,12 @@
 namespace ragfs::stress {
 
 class ScratchDirectory {
-  struct Made {};  // only make() has one
+  struct PrivateTag {};  // restricts the constructor to make()
 
  public:
   // Errors: io.
   static Result<std::shared_ptr<ScratchDirectory>> make();
-  ScratchDirectory(Made /*by*/, std::string path, int lock) : path_(std::move(path)), lock_(lock) {}
+  ScratchDirectory(PrivateTag /*tag*/, std::string path, int lock) : path_(std::move(path)), lock_fd_(lock) {}
   ~ScratchDirectory();
   ScratchDirectory(const ScratchDirectory&) = delete;
   ScratchDirectory& operator=(const ScratchDirectory&) = delete;
@@ -29,10 +29,10 @@ class ScratchDirectory {
 
  private:
   const std::string path_;
-  const int lock_;
+  const int lock_fd_;
 };
 
-// Does nothing until then. Of a thread that takes turns: lets others go on.
-void rest(Deadline until);
+// Sleeps until the deadline. Under DeterministicScheduler it uses simulated time and lets other threads run.
+void idle_until(Deadline until);
 
 }  // namespace ragfs::stress

@@ -11,32 +11,32 @@
 namespace ragfs::stress {
 namespace {
 
-constexpr std::array<std::string_view, kTraitCount> kTraits{
+constexpr std::array<std::string_view, kTraitCount> kTraitNames{
     "remote", "near", "expires", "resurrects", "negative_cache", "revalidate", "small_tables", "restarts"};
-constexpr std::array<std::string_view, kStepKindCount> kSteps{"operation",
-                                                              "wait",
-                                                              "drain",
-                                                              "sweep",
-                                                              "apply_delayed_writes",
-                                                              "apply_delayed_mutations",
-                                                              "fail_over",
-                                                              "lose_writes",
-                                                              "resurrect",
-                                                              "evict",
-                                                              "new_epoch",
-                                                              "provider_down",
-                                                              "provider_up",
-                                                              "external_edit"};
-constexpr std::array<std::string_view, 3> kBeginnings{"active", "bypassed", "cache_off"};
-constexpr std::array<std::string_view, kHappensCount> kHappens{"preempt",      "suspend",       "fail",
-                                                               "lose_request", "lose_response", "delay"};
+constexpr std::array<std::string_view, kStepKindCount> kStepNames{"operation",
+                                                                  "wait",
+                                                                  "drain",
+                                                                  "sweep",
+                                                                  "apply_delayed_writes",
+                                                                  "apply_delayed_mutations",
+                                                                  "fail_over",
+                                                                  "lose_writes",
+                                                                  "resurrect",
+                                                                  "evict",
+                                                                  "new_epoch",
+                                                                  "provider_down",
+                                                                  "provider_up",
+                                                                  "external_edit"};
+constexpr std::array<std::string_view, 3> kStartModeNames{"active", "bypassed", "cache_off"};
+constexpr std::array<std::string_view, kEffectCount> kEffectNames{"preempt",      "suspend",       "fail",
+                                                                  "lose_request", "lose_response", "delay"};
 
 template <size_t N>
 size_t index_of(const std::array<std::string_view, N>& names, std::string_view name) {
   return static_cast<size_t>(std::ranges::find(names, name) - names.begin());
 }
 
-// "append PATH NUMBER", "copy PATH PATH NUMBER", "wait", ...
+// Formats a step, such as "append PATH NUMBER", "copy PATH PATH NUMBER" or "wait NUMBER".
 std::string text_of(const Step& step, const Oracle& paths) {
   const Operation& op = step.op;
   if (step.kind == StepKind::operation) {
@@ -44,23 +44,23 @@ std::string text_of(const Step& step, const Oracle& paths) {
                        takes_two_paths(op.kind) ? " " + paths.path(op.other).text() : "", op.number,
                        op.bypass_cache ? " bypass" : "");
   }
-  std::string text(kSteps[static_cast<size_t>(step.kind)]);
-  if (step.kind == StepKind::edit) text += " " + paths.path(op.path).text();
+  std::string text(kStepNames[static_cast<size_t>(step.kind)]);
+  if (step.kind == StepKind::external_edit) text += " " + paths.path(op.path).text();
   return op.number == 0 ? text : fmt::format("{} {}", text, op.number);
 }
 
-std::string text_of(const Incident& incident) {
-  const std::string rank = incident.rank == 0 ? "" : fmt::format(" {}", incident.rank);
-  return fmt::format("    {}{} at {} {}\n", kHappens[static_cast<size_t>(incident.what)], rank, incident.at.point,
-                     incident.at.nth);
+std::string text_of(const Injection& injection) {
+  const std::string rank = injection.rank == 0 ? "" : fmt::format(" {}", injection.rank);
+  return fmt::format("    {}{} at {} {}\n", kEffectNames[static_cast<size_t>(injection.effect)], rank,
+                     injection.at.point, injection.at.nth);
 }
 
 std::string text_of(const ScriptRun& run, const Oracle& paths) {
-  const std::string_view begins = kBeginnings[static_cast<size_t>(run.begins)];
-  std::string text = run.begins == Begins::active ? "run\n" : fmt::format("run {}\n", begins);
-  const auto add_incidents = [&](size_t thread, size_t step) {
-    for (const Incident& incident : run.incidents) {
-      if (incident.at.thread == thread && incident.at.step == step) text += text_of(incident);
+  const std::string_view start_mode = kStartModeNames[static_cast<size_t>(run.start_mode)];
+  std::string text = run.start_mode == StartMode::active ? "run\n" : fmt::format("run {}\n", start_mode);
+  const auto add_injections = [&](size_t thread, size_t step) {
+    for (const Injection& injection : run.injections) {
+      if (injection.at.thread == thread && injection.at.step == step) text += text_of(injection);
     }
   };
   if (!run.before.empty()) text += "before\n";
@@ -69,29 +69,29 @@ std::string text_of(const ScriptRun& run, const Oracle& paths) {
     text += "thread\n";
     for (size_t step = 0; step < run.threads[thread].size(); ++step) {
       text += "  " + text_of(run.threads[thread][step], paths) + "\n";
-      add_incidents(thread + 1, step);
+      add_injections(thread + 1, step);
     }
   }
   text += run.late_background ? "background late\n" : "background\n";
-  add_incidents(0, 0);
+  add_injections(0, 0);
   return text + (run.closes ? "closes\n" : "killed\n");
 }
 
-// The words of one line, taken one after the other.
-class Words {
+// Splits a line at white space.
+class Tokenizer {
  public:
-  explicit Words(const std::string& line) : stream_(line) {}
+  explicit Tokenizer(const std::string& line) : stream_(line) {}
   std::string next() {
-    std::string word;
-    stream_ >> word;
-    return word;
+    std::string token;
+    stream_ >> token;
+    return token;
   }
-  // 0 when there is none; false in `valid` for what is no number.
+  // Returns 0 at the end of the line. Clears `valid` if the next token is not a number.
   uint64_t number(int base, bool& valid) {
-    const std::string word = next();
+    const std::string token = next();
     uint64_t value = 0;
-    const auto read = std::from_chars(word.data(), word.data() + word.size(), value, base);
-    valid = valid && (word.empty() || read.ptr == word.data() + word.size());
+    const auto parsed = std::from_chars(token.data(), token.data() + token.size(), value, base);
+    valid = valid && (token.empty() || parsed.ptr == token.data() + token.size());
     return value;
   }
 
@@ -102,18 +102,18 @@ class Words {
 class Parser {
  public:
   Parser() { (void)script_layout(paths_); }
-  // False when the line cannot be understood.
-  bool take(const std::string& line) {
-    Words words(line);
-    const std::string first = words.next();
+  // Returns false on a syntax error.
+  bool parse_line(const std::string& line) {
+    Tokenizer tokens(line);
+    const std::string first = tokens.next();
     if (first.empty() || first.starts_with('#')) return true;
-    if (first == "with") return take_traits(words);
+    if (first == "with") return parse_traits(tokens);
     if (first == "run") {
-      const std::string begins = words.next();
-      const size_t beginning = begins.empty() ? 0 : index_of(kBeginnings, begins);
-      script_.runs.emplace_back().begins = static_cast<Begins>(beginning);
+      const std::string start_mode = tokens.next();
+      const size_t mode_index = start_mode.empty() ? 0 : index_of(kStartModeNames, start_mode);
+      script_.runs.emplace_back().start_mode = static_cast<StartMode>(mode_index);
       thread_ = 0;
-      return beginning < kBeginnings.size();
+      return mode_index < kStartModeNames.size();
     }
     if (script_.runs.empty()) return false;
     ScriptRun& run = script_.runs.back();
@@ -125,96 +125,100 @@ class Parser {
     }
     if (first == "background") {
       thread_ = 0;
-      run.late_background = words.next() == "late";
+      run.late_background = tokens.next() == "late";
       return true;
     }
     if (first == "closes" || first == "killed") {
       run.closes = first == "closes";
       return true;
     }
-    if (index_of(kHappens, first) < kHappensCount) return take_incident(run, index_of(kHappens, first), words);
-    return take_step(run.threads.empty() ? run.before : run.threads.back(), first, words);
+    if (index_of(kEffectNames, first) < kEffectCount)
+      return parse_injection(run, index_of(kEffectNames, first), tokens);
+    return parse_step(run.threads.empty() ? run.before : run.threads.back(), first, tokens);
   }
   Script script() { return std::move(script_); }
 
  private:
-  bool take_traits(Words& words) {
-    for (std::string word = words.next(); !word.empty(); word = words.next()) {
-      if (word == "seed") {
+  bool parse_traits(Tokenizer& tokens) {
+    for (std::string token = tokens.next(); !token.empty(); token = tokens.next()) {
+      if (token == "seed") {
         bool valid = true;
-        script_.seed = words.number(16, valid);
+        script_.seed = tokens.number(16, valid);
         return valid;
       }
-      if (index_of(kTraits, word) == kTraitCount) return false;
-      script_.traits |= bit(static_cast<Trait>(index_of(kTraits, word)));
+      if (index_of(kTraitNames, token) == kTraitCount) return false;
+      script_.traits |= bit(static_cast<Trait>(index_of(kTraitNames, token)));
     }
     return true;
   }
-  bool take_incident(ScriptRun& run, size_t what, Words& words) const {
-    Incident incident;
-    incident.what = static_cast<Happens>(what);
+  bool parse_injection(ScriptRun& run, size_t effect, Tokenizer& tokens) const {
+    Injection injection;
+    injection.effect = static_cast<Effect>(effect);
     bool valid = true;
-    std::string word = words.next();
-    if (word != "at") {
-      (void)std::from_chars(word.data(), word.data() + word.size(), incident.rank);
-      word = words.next();
+    std::string token = tokens.next();
+    if (token != "at") {
+      (void)std::from_chars(token.data(), token.data() + token.size(), injection.rank);
+      token = tokens.next();
     }
-    incident.at.thread = thread_;
+    injection.at.thread = thread_;
     if (thread_ != 0 && run.threads[thread_ - 1].empty()) return false;
-    if (thread_ != 0) incident.at.step = run.threads[thread_ - 1].size() - 1;
-    incident.at.point = words.next();
-    incident.at.nth = static_cast<uint32_t>(words.number(10, valid));
-    run.incidents.push_back(incident);
-    return valid && word == "at" && !incident.at.point.empty();
+    if (thread_ != 0) injection.at.step = run.threads[thread_ - 1].size() - 1;
+    injection.at.point = tokens.next();
+    injection.at.nth = static_cast<uint32_t>(tokens.number(10, valid));
+    run.injections.push_back(injection);
+    return valid && token == "at" && !injection.at.point.empty();
   }
-  bool take_step(std::vector<Step>& steps, std::string_view name, Words& words) const {
+  bool parse_step(std::vector<Step>& steps, std::string_view name, Tokenizer& tokens) const {
     Step step;
     bool valid = true;
     const std::optional<OpKind> kind = find_op(name);
-    step.kind = kind ? StepKind::operation : static_cast<StepKind>(index_of(kSteps, name));
-    if (!kind && index_of(kSteps, name) == kStepKindCount) return false;
+    step.kind = kind ? StepKind::operation : static_cast<StepKind>(index_of(kStepNames, name));
+    if (!kind && index_of(kStepNames, name) == kStepKindCount) return false;
     if (kind) step.op.kind = *kind;
-    if (kind || step.kind == StepKind::edit) step.op.path = paths_.find(words.next());
-    if (kind && takes_two_paths(*kind)) step.op.other = paths_.find(words.next());
-    step.op.number = words.number(kind ? 16 : 10, valid);
-    step.op.bypass_cache = words.next() == "bypass";
+    if (kind || step.kind == StepKind::external_edit) step.op.path = paths_.find(tokens.next());
+    if (kind && takes_two_paths(*kind)) step.op.other = paths_.find(tokens.next());
+    step.op.number = tokens.number(kind ? 16 : 10, valid);
+    step.op.bypass_cache = tokens.next() == "bypass";
     steps.push_back(step);
     return valid && step.op.path != Oracle::kNotTracked && step.op.other != Oracle::kNotTracked;
   }
 
   Oracle paths_;
   Script script_;
-  size_t thread_ = 0;  // that the next line belongs to, from 1; 0 = the background
+  size_t thread_ = 0;  // the current thread, 1-based; 0 = background
 };
 
 }  // namespace
 
 Layout script_layout(Oracle& oracle) {
-  // Two files in one directory, one beside it, and two in another scope.
+  // Two files in one directory, one in a sibling directory, and two in another scope.
   return {{.hot_files = 3, .cold_files = 2}, oracle};
 }
 
 Result<void> Script::validate() const {
-  const auto wrong = [](const std::string& what) { return fail(ErrorCode::invalid_argument, "the script: " + what); };
-  if (runs.empty()) return wrong("it has no run");
+  const auto invalid = [](const std::string& reason) {
+    return fail(ErrorCode::invalid_argument, "invalid script: " + reason);
+  };
+  if (runs.empty()) return invalid("it has no run");
   const auto has_step = [&](StepKind kind) {
-    const auto is_there = [&](const std::vector<Step>& steps) {
+    const auto contains_step = [&](const std::vector<Step>& steps) {
       return std::ranges::count(steps, kind, &Step::kind) > 0;
     };
-    return std::ranges::any_of(
-        runs, [&](const ScriptRun& run) { return is_there(run.before) || std::ranges::any_of(run.threads, is_there); });
+    return std::ranges::any_of(runs, [&](const ScriptRun& run) {
+      return contains_step(run.before) || std::ranges::any_of(run.threads, contains_step);
+    });
   };
-  if (has_step(StepKind::edit) && !has(Trait::expires) && !has(Trait::revalidate)) {
-    return wrong("an edit behind the cache is never seen unless it expires or revalidates");
+  if (has_step(StepKind::external_edit) && !has(Trait::expires) && !has(Trait::revalidate)) {
+    return invalid("external_edit requires the trait expires or revalidate");
   }
-  if (has_step(StepKind::come_back) && !has(Trait::returns))
-    return wrong("what comes back needs a provider that returns");
-  if (has(Trait::returns) && !(has(Trait::expires) && has(Trait::remote)))
-    return wrong("returns needs expires and remote");
-  if (has(Trait::near) && !has(Trait::remote)) return wrong("near needs remote");
+  if (has_step(StepKind::resurrect) && !has(Trait::resurrects))
+    return invalid("resurrect requires the trait resurrects");
+  if (has(Trait::resurrects) && !(has(Trait::expires) && has(Trait::remote)))
+    return invalid("the trait resurrects requires expires and remote");
+  if (has(Trait::near) && !has(Trait::remote)) return invalid("the trait near requires remote");
   for (const ScriptRun& run : runs) {
     if (run.threads.size() > kMaxScriptThreads)
-      return wrong(fmt::format("a run has more than {} threads", kMaxScriptThreads));
+      return invalid(fmt::format("a run has more than {} threads", kMaxScriptThreads));
   }
   return {};
 }
@@ -233,7 +237,7 @@ std::string Script::text() const {
   (void)script_layout(paths);
   std::string text = "with";
   for (size_t trait = 0; trait < kTraitCount; ++trait) {
-    if (has(static_cast<Trait>(trait))) text += fmt::format(" {}", kTraits[trait]);
+    if (has(static_cast<Trait>(trait))) text += fmt::format(" {}", kTraitNames[trait]);
   }
   text += fmt::format(" seed {:x}\n", seed);
   for (const ScriptRun& run : runs) text += text_of(run, paths);
@@ -245,8 +249,8 @@ Result<Script> Script::parse(std::string_view text) {
   std::istringstream lines{std::string(text)};
   std::string line;
   for (int number = 1; std::getline(lines, line); ++number) {
-    if (!parser.take(line)) {
-      return fail(ErrorCode::invalid_argument, fmt::format("line {} of the script is not known: {}", number, line));
+    if (!parser.parse_line(line)) {
+      return fail(ErrorCode::invalid_argument, fmt::format("syntax error in line {} of the script: {}", number, line));
     }
   }
   Script script = parser.script();

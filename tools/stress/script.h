@@ -1,14 +1,27 @@
-// Script: a small story of the cache that happens the same way each time it is told (simulation.h).
+// Script: a small, deterministic test scenario for the cache. simulation.h runs it, and script_search.h generates and
+// shrinks scripts.
 //
-// Runs of a process one after the other; in each of them threads that do one step after the other; and incidents: what
-// goes wrong, or stops a thread for a while, at a point that it passes. Threads run one at a time, the first one first;
-// a thread that falls back goes on when none before it can. A script is a value that can be written down, read back,
-// and made shorter (script_search.h). For: failures that somebody is to understand, and the tests that keep them from
-// coming back. Not for: load.
+// A script is a sequence of process runs. Each run has threads, and each thread has a list of steps. An injection
+// pauses a thread or fails a call at a given location. Threads run one at a time, in the order listed, unless one
+// blocks or is preempted.
 //
-// The text has one item a line, as text() writes it; a line that begins with # is for readers. tests/coherence/scripts
-// has one for each rule of the protocol.
-// Thread-safety: a value.
+// The text format has one item per line and uses the names of the enumerators below. A line that begins with # is a
+// comment. tests/coherence/scripts has a script for each protocol rule. An annotated example:
+//
+//   with remote near seed 1                         Traits, then the seed in hexadecimal.
+//   run                                             Optionally followed by a StartMode.
+//   before                                          Optional: steps that precede the start of the process.
+//     evict
+//   thread
+//     read /acct/resources/hot/d0/.abstract.md 1    Operation, paths, hexadecimal number, optionally "bypass".
+//       preempt 2 at fill.after_backend_read 1      Injection into that step: Effect, rank, point, nth visit.
+//   thread
+//     append /acct/resources/hot/d0/.abstract.md 2
+//     wait 200                                      Another StepKind, with a decimal number.
+//   background                                      Optionally "late". Injections into background threads follow.
+//   closes                                          Or "killed".
+//
+// Thread safety: a value type, not synchronized.
 #pragma once
 
 #include <cstdint>
@@ -20,110 +33,111 @@
 
 namespace ragfs::stress {
 
-// How the cache and what is around it are built; several may hold.
+// Options of the cache and its provider. They can be combined.
 enum class Trait : uint8_t {
-  remote,      // the provider is another process: its answers are copies, and it lists nothing
-  near,        // a near tier before it
-  expires,     // objects expire after kScriptAgeMs
-  returns,     // what the provider erased or overwrote may come back until it expires
-  absences,    // paths that are not there are remembered
-  revalidate,  // objects are checked when kScriptAgeMs old
-  small,       // the tables hold a record or two of each kind
-  restarts,    // pointer, last-writer record and marker: the cache outlives its process
+  remote,          // the provider returns copies and cannot enumerate its keys
+  near,            // there is a near cache
+  expires,         // entries expire after kScriptAgeMs
+  resurrects,      // an erased or overwritten entry may reappear until it expires
+  negative_cache,  // "not found" results are cached
+  revalidate,      // entries are revalidated after kScriptAgeMs
+  small_tables,    // the mutation table holds very few records
+  restarts,        // a RecoveryManager carries the cache from one run to the next
 };
 inline constexpr size_t kTraitCount = static_cast<size_t>(Trait::restarts) + 1;
 inline constexpr int64_t kScriptAgeMs = 1'000;
-inline constexpr size_t kMaxScriptThreads = 32;  // of a run
+inline constexpr size_t kMaxScriptThreads = 32;  // per run
 constexpr uint32_t bit(Trait trait) { return 1U << static_cast<uint32_t>(trait); }
 
 enum class StepKind : uint8_t {
-  operation,    // of the cache
-  wait,         // `number` ms pass
-  settle,       // until nothing is pending
-  sweep,        // the provider is cleared of what records cover
-  land,         // late writes to the provider take effect
-  land_change,  // late changes of the backend do
-  fail_over,    // to a replica that does not know the last `number` writes
-  lose_writes,  // the same of files alone, while the rest is as it was
-  come_back,    // what was there `number` writes ago is there again
-  evict,        // the provider forgets everything
-  new_epoch,
-  down,  // the provider does not answer from now on
-  up,    // it does again
-  edit,  // the file `path` is written behind the cache
+  operation,                // run a file system operation through the cache
+  wait,                     // advance the clock by `number` ms
+  drain,                    // wait until no invalidation is pending
+  sweep,                    // erase all entries that invalidation records cover
+  apply_delayed_writes,     // apply the provider's delayed writes
+  apply_delayed_mutations,  // apply the backend's delayed mutations
+  fail_over,                // switch to a replica that lacks the last `number` writes
+  lose_writes,              // like fail_over, but roll back only file entries
+  resurrect,                // restore the entries that existed `number` writes ago
+  evict,                    // empty the provider
+  new_epoch,                // start a new epoch
+  provider_down,            // fail all provider calls from now on
+  provider_up,              // end that outage
+  external_edit,            // write the file `path` directly in the backend
 };
-inline constexpr size_t kStepKindCount = static_cast<size_t>(StepKind::edit) + 1;
+inline constexpr size_t kStepKindCount = static_cast<size_t>(StepKind::external_edit) + 1;
 
 struct Step {
   StepKind kind = StepKind::operation;
-  Operation op;  // path and number count for the other kinds too
+  Operation op;  // the other kinds of step use only op.path and op.number
 };
 
-enum class Happens : uint8_t {
-  falls_back,      // the thread goes on when none before it can; of those that fell back, the greatest rank first
-  stands,          // until everybody else has ended and everything was looked at
-  fails,           // the call does nothing and says so
-  is_lost,         // it times out and does nothing
-  answer_is_lost,  // it is done, and fails
-  lands_late,      // it times out and is done later: land, land_change
+enum class Effect : uint8_t {
+  preempt,        // let all other threads run first; preempted threads resume by descending rank
+  suspend,        // pause until all other threads have finished and all paths have been verified
+  fail,           // the call fails and has no effect
+  lose_request,   // the call times out and has no effect
+  lose_response,  // the call takes effect but reports an error
+  delay,          // the call times out; an apply_delayed_* step applies it
 };
-inline constexpr size_t kHappensCount = static_cast<size_t>(Happens::lands_late) + 1;
+inline constexpr size_t kEffectCount = static_cast<size_t>(Effect::delay) + 1;
 
-// A place in a script: the nth time that a thread passes a point during one step.
-struct Place {
-  size_t thread = 0;  // 0 = the cache's own threads, all together, its start and its end; then the script's, from 1
-  size_t step = 0;    // of the thread, from 0; always 0 for thread 0
-  std::string point;  // of RAGFS_PAUSE_POINT, or one of kCallPoints
+// The nth time that a thread reaches a point during one step.
+struct Location {
+  size_t thread = 0;  // 1-based; 0 stands for all background threads and for startup and shutdown
+  size_t step = 0;    // 0-based; always 0 for thread 0
+  std::string point;  // the name of a pause point, or one of the k...Point constants below
   uint32_t nth = 1;
 
-  friend bool operator==(const Place&, const Place&) = default;
+  friend bool operator==(const Location&, const Location&) = default;
 };
 
-struct Incident {
-  Place at;
-  Happens what = Happens::falls_back;
-  uint32_t rank = 0;
+struct Injection {
+  Location at;
+  Effect effect = Effect::preempt;
+  uint32_t rank = 0;  // for Effect::preempt
 };
 
-enum class Begins : uint8_t {
+enum class StartMode : uint8_t {
   active,
   bypassed,   // the provider is down
-  cache_off,  // as configured
+  cache_off,  // the configuration disables the cache
 };
 
 struct ScriptRun {
-  std::vector<Step> before;  // while no process runs: what happens to the provider and the files
-  Begins begins = Begins::active;
+  std::vector<Step> before;  // changes to the provider and the backend before the process starts
+  StartMode start_mode = StartMode::active;
   std::vector<std::vector<Step>> threads;
-  std::vector<Incident> incidents;
-  bool late_background = false;  // the cache's own threads run when all else waits
-  bool closes = false;           // in order, and what stands goes on then; else it is killed
+  std::vector<Injection> injections;
+  bool late_background = false;  // background threads run only when all other threads wait
+  bool closes = false;           // shut down cleanly, then resume suspended threads; otherwise the process is killed
 };
 
 struct Script {
-  uint32_t traits = 0;
-  uint64_t seed = 1;  // of everything that the cache draws
+  uint32_t traits = 0;  // a mask of bit(Trait)
+  uint64_t seed = 1;    // for all random numbers that the cache draws
   std::vector<ScriptRun> runs;
 
   bool has(Trait trait) const { return (traits & bit(trait)) != 0; }
   size_t steps() const;
   std::string text() const;
-  // Whether what may happen in it is within what the cache promises. Errors: invalid_argument, naming what is not.
+  // Checks that the script stays within the cache's guarantees. Errors: invalid_argument, with the reason.
   Result<void> validate() const;
-  // A valid one. Errors: invalid_argument, naming the line or what is not valid.
+  // Parses and validates a script. Errors: invalid_argument, with the line number or the reason.
   static Result<Script> parse(std::string_view text);
 };
 
-// Calls, at which incidents may be more than a stop.
+// Points that the simulation adds to the pause points. Effects other than preempt and suspend apply only to the
+// provider and backend calls among them.
 inline constexpr std::string_view kGetPoint = "get";
 inline constexpr std::string_view kPutPoint = "put";
 inline constexpr std::string_view kErasePoint = "erase";
-inline constexpr std::string_view kWrittenPoint = "written";  // a put or an erase was done, and is not answered yet
-inline constexpr std::string_view kAskPoint = "backend.read";
+inline constexpr std::string_view kWrittenPoint = "written";  // a put or erase took effect but has not returned yet
+inline constexpr std::string_view kReadPoint = "backend.read";
 inline constexpr std::string_view kChangePoint = "backend.change";
-inline constexpr std::string_view kBeginPoint = "begin";  // of a step
+inline constexpr std::string_view kBeginPoint = "begin";  // the start of a step
 
-// The paths of every script, declared to `oracle`.
+// Adds the fixed set of paths that scripts use to `oracle`.
 Layout script_layout(Oracle& oracle);
 
 }  // namespace ragfs::stress

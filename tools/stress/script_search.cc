@@ -10,14 +10,14 @@
 namespace ragfs::stress {
 namespace {
 
-constexpr uint64_t kTellings = 12;  // of one script, with other incidents each time
-constexpr uint64_t kMaxIncidents = 4;
-constexpr size_t kMaxSteps = 14;     // of a script that grows
-constexpr size_t kMaxKept = 10'000;  // scripts to go on from, beside those known before
+constexpr uint64_t kVariations = 12;  // simulations per generated script, with different injections
+constexpr uint64_t kMaxInjections = 4;
+constexpr size_t kMaxSteps = 14;           // a script of this length is not extended
+constexpr size_t kMaxPoolGrowth = 10'000;  // scripts kept in addition to the corpus
 
-class Writer {
+class ScriptGenerator {
  public:
-  explicit Writer(const SearchConfig& config)
+  explicit ScriptGenerator(const SearchConfig& config)
       : config_(config),
         pool_(config.corpus),
         random_(config.seed),
@@ -26,25 +26,25 @@ class Writer {
 
   Script draw() {
     const bool is_new = pool_.empty() || (!config_.corpus_only && random_.below(4) == 0);
-    return is_new ? draw_new() : draw_changed();
+    return is_new ? draw_new() : draw_mutated();
   }
 
-  // To go on from.
+  // Adds a script to the pool. If the pool is full, replaces a random script that is not from the corpus.
   void keep(Script script) {
-    if (pool_.size() < config_.corpus.size() + kMaxKept) return pool_.push_back(std::move(script));
-    pool_[config_.corpus.size() + random_.below(kMaxKept)] = std::move(script);
+    if (pool_.size() < config_.corpus.size() + kMaxPoolGrowth) return pool_.push_back(std::move(script));
+    pool_[config_.corpus.size() + random_.below(kMaxPoolGrowth)] = std::move(script);
   }
 
-  // Incidents at places that the script's threads pass.
-  void add_incidents(Script& script, const std::vector<std::vector<Place>>& passed) {
-    for (uint64_t count = 1 + random_.below(kMaxIncidents); count > 0; --count) {
-      const size_t run = random_.below(passed.size());
-      if (passed[run].empty()) continue;
-      Incident incident;
-      incident.at = draw_place(passed[run]);
-      incident.what = draw_happening(incident.at.point);
-      if (incident.what == Happens::falls_back) incident.rank = static_cast<uint32_t>(random_.below(4));
-      script.runs[run].incidents.push_back(std::move(incident));
+  // Adds random injections at locations from `trace`.
+  void add_injections(Script& script, const std::vector<std::vector<Location>>& trace) {
+    for (uint64_t count = 1 + random_.below(kMaxInjections); count > 0; --count) {
+      const size_t run = random_.below(trace.size());
+      if (trace[run].empty()) continue;
+      Injection injection;
+      injection.at = draw_location(trace[run]);
+      injection.effect = draw_effect(injection.at.point);
+      if (injection.effect == Effect::preempt) injection.rank = static_cast<uint32_t>(random_.below(4));
+      script.runs[run].injections.push_back(std::move(injection));
     }
   }
 
@@ -53,7 +53,7 @@ class Writer {
     Script script;
     script.seed = random_.next() >> 32;
     script.traits = draw_traits();
-    draw_cast();
+    draw_focus();
     const uint64_t runs = script.has(Trait::restarts) ? 2 + random_.below(2) : 1;
     for (uint64_t run = 0; run < runs; ++run) {
       script.runs.push_back(draw_run(script));
@@ -62,20 +62,20 @@ class Writer {
     return script;
   }
 
-  // One of the pool, as a rule with a trait, a step or a thread more.
-  Script draw_changed() {
-    const bool from_known = !config_.corpus.empty() && random_.below(2) == 0;
-    Script script = pool_[random_.below(from_known ? config_.corpus.size() : pool_.size())];
-    if (script.steps() >= kMaxSteps || random_.below(4) == 0) return script;  // other incidents may be enough
-    draw_cast();
+  // Returns a script from the pool, usually extended by a step and sometimes by a trait or a thread.
+  Script draw_mutated() {
+    const bool from_corpus = !config_.corpus.empty() && random_.below(2) == 0;
+    Script script = pool_[random_.below(from_corpus ? config_.corpus.size() : pool_.size())];
+    if (script.steps() >= kMaxSteps || random_.below(4) == 0) return script;  // new injections may be enough
+    draw_focus();
     if (random_.below(3) == 0) script.traits |= draw_traits() & ~bit(Trait::restarts);
     ScriptRun& run = script.runs[random_.below(script.runs.size())];
     if (run.threads.empty() || random_.below(3) == 0) run.threads.emplace_back();
     std::vector<Step>& steps = run.threads[random_.below(run.threads.size())];
     const size_t at = random_.below(steps.size() + 1);
     const size_t thread = static_cast<size_t>(&steps - run.threads.data()) + 1;
-    for (Incident& incident : run.incidents) {
-      if (incident.at.thread == thread && incident.at.step >= at) ++incident.at.step;
+    for (Injection& injection : run.injections) {
+      if (injection.at.thread == thread && injection.at.step >= at) ++injection.at.step;
     }
     steps.insert(steps.begin() + static_cast<std::ptrdiff_t>(at), draw_step(script));
     if (random_.below(4) == 0) run.late_background = !run.late_background;
@@ -83,18 +83,19 @@ class Writer {
     return script;
   }
 
-  // First the point, then one of its passes: else the rare points, where most races are, hardly ever come.
-  Place draw_place(const std::vector<Place>& passed) {
+  // Draws a point first and then one of its visits. Otherwise rarely visited points, which have most of the races,
+  // would almost never be chosen.
+  Location draw_location(const std::vector<Location>& trace) {
     std::vector<std::string_view> points;
-    for (const Place& place : passed) {
-      if (std::ranges::find(points, place.point) == points.end()) points.push_back(place.point);
+    for (const Location& location : trace) {
+      if (std::ranges::find(points, location.point) == points.end()) points.push_back(location.point);
     }
     const std::string_view point = points[random_.below(points.size())];
-    std::vector<const Place*> places;
-    for (const Place& place : passed) {
-      if (place.point == point) places.push_back(&place);
+    std::vector<const Location*> locations;
+    for (const Location& location : trace) {
+      if (location.point == point) locations.push_back(&location);
     }
-    return *places[random_.below(places.size())];
+    return *locations[random_.below(locations.size())];
   }
 
   static constexpr WorkloadConfig kWorkload{.hot_files = 3,
@@ -109,12 +110,12 @@ class Writer {
     for (size_t trait = 0; trait < kTraitCount; ++trait) {
       if (random_.below(4) == 0) traits |= 1U << trait;
     }
-    const auto needs = [&](Trait one, Trait other) {
-      if ((traits & bit(one)) != 0) traits |= bit(other);
+    const auto implies = [&](Trait given, Trait implied) {
+      if ((traits & bit(given)) != 0) traits |= bit(implied);
     };
-    needs(Trait::near, Trait::remote);
-    needs(Trait::returns, Trait::remote);
-    needs(Trait::returns, Trait::expires);
+    implies(Trait::near, Trait::remote);
+    implies(Trait::resurrects, Trait::remote);
+    implies(Trait::resurrects, Trait::expires);
     return traits;
   }
 
@@ -124,16 +125,16 @@ class Writer {
       std::vector<Step>& steps = run.threads.emplace_back();
       for (uint64_t step = 1 + random_.below(4); step > 0; --step) steps.push_back(draw_step(script));
     }
-    const bool odd = script.has(Trait::restarts) && random_.below(4) == 0;
-    if (odd) run.begins = random_.below(2) == 0 ? Begins::bypassed : Begins::cache_off;
+    const bool abnormal_start = script.has(Trait::restarts) && random_.below(4) == 0;
+    if (abnormal_start) run.start_mode = random_.below(2) == 0 ? StartMode::bypassed : StartMode::cache_off;
     run.late_background = random_.below(2) == 0;
     run.closes = random_.below(3) != 0;
     return run;
   }
 
-  // Each script has a few kinds of operations, most of them on one file and where it lies ("swarm testing", Groce et
-  // al., ISSTA 2012): those that have to meet do so far more often than if everything were drawn each time.
-  void draw_cast() {
+  // Restricts the script to a few kinds of operation, mostly on one file and its directory. This makes conflicts far
+  // more likely than uniform choices do (swarm testing; Groce et al., ISSTA 2012).
+  void draw_focus() {
     kinds_ = 0;
     for (int kind = 0; kind < 5; ++kind) kinds_ |= 1U << static_cast<uint32_t>(workload_.next().kind);
     const std::vector<size_t>& files = random_.below(8) == 0 ? layout_.cold_files() : layout_.hot_files();
@@ -157,53 +158,59 @@ class Writer {
     return step;
   }
 
-  // Something that is no operation of the cache.
+  // Draws a step that is not a file system operation.
   Step draw_event(const Script& script) {
     Step step;
-    std::vector<StepKind> kinds = {StepKind::settle,    StepKind::land,      StepKind::land_change,
-                                   StepKind::fail_over, StepKind::new_epoch, StepKind::evict};
+    std::vector<StepKind> kinds = {StepKind::drain,
+                                   StepKind::apply_delayed_writes,
+                                   StepKind::apply_delayed_mutations,
+                                   StepKind::fail_over,
+                                   StepKind::new_epoch,
+                                   StepKind::evict};
     if (!script.has(Trait::remote)) kinds.push_back(StepKind::sweep);
-    if (script.has(Trait::restarts)) kinds.insert(kinds.end(), {StepKind::lose_writes, StepKind::down, StepKind::up});
-    if (script.has(Trait::returns)) kinds.push_back(StepKind::come_back);
+    if (script.has(Trait::restarts))
+      kinds.insert(kinds.end(), {StepKind::lose_writes, StepKind::provider_down, StepKind::provider_up});
+    if (script.has(Trait::resurrects)) kinds.push_back(StepKind::resurrect);
     if (script.has(Trait::expires) || script.has(Trait::revalidate)) {
-      kinds.insert(kinds.end(), {StepKind::wait, StepKind::edit, StepKind::edit});
+      kinds.insert(kinds.end(), {StepKind::wait, StepKind::external_edit, StepKind::external_edit});
     }
     step.kind = kinds[random_.below(kinds.size())];
-    if (step.kind == StepKind::edit) step.op.path = layout_.hot_files()[random_.below(layout_.hot_files().size())];
-    const bool counts = step.kind == StepKind::edit || step.kind == StepKind::fail_over ||
-                        step.kind == StepKind::lose_writes || step.kind == StepKind::come_back;
-    if (counts) step.op.number = 1 + random_.below(8);
+    if (step.kind == StepKind::external_edit)
+      step.op.path = layout_.hot_files()[random_.below(layout_.hot_files().size())];
+    const bool takes_number = step.kind == StepKind::external_edit || step.kind == StepKind::fail_over ||
+                              step.kind == StepKind::lose_writes || step.kind == StepKind::resurrect;
+    if (takes_number) step.op.number = 1 + random_.below(8);
     constexpr std::array kWaitsMs{200, 900, 1'100};
     if (step.kind == StepKind::wait) step.op.number = kWaitsMs[random_.below(kWaitsMs.size())];
     return step;
   }
 
-  Happens draw_happening(std::string_view point) {
-    constexpr std::array kOfCalls{Happens::fails, Happens::is_lost, Happens::answer_is_lost, Happens::lands_late};
+  Effect draw_effect(std::string_view point) {
+    constexpr std::array kCallFaults{Effect::fail, Effect::lose_request, Effect::lose_response, Effect::delay};
     const bool is_call = point == kPutPoint || point == kErasePoint || point == kChangePoint;
-    if (is_call && random_.below(4) != 0) return kOfCalls[random_.below(kOfCalls.size())];
-    if ((point == kGetPoint || point == kAskPoint) && random_.below(4) == 0) return Happens::fails;
-    return random_.below(3) == 0 ? Happens::stands : Happens::falls_back;
+    if (is_call && random_.below(4) != 0) return kCallFaults[random_.below(kCallFaults.size())];
+    if ((point == kGetPoint || point == kReadPoint) && random_.below(4) == 0) return Effect::fail;
+    return random_.below(3) == 0 ? Effect::suspend : Effect::preempt;
   }
 
   const SearchConfig& config_;
-  std::vector<Script> pool_;  // those known before are its first
+  std::vector<Script> pool_;  // begins with the corpus
   Random random_;
   Oracle oracle_;
   const Layout layout_;
   Workload workload_;
-  uint32_t kinds_ = 0;  // of operations in this script, a bit each
-  size_t file_ = 0;     // that most of them are about
+  uint32_t kinds_ = 0;  // mask of the operation kinds in the current script
+  size_t file_ = 0;     // the target of most operations
 };
 static_assert(kOpKindCount <= 32);
 
-std::optional<Finding> told(const Script& script) {
+std::optional<Finding> find_violation(const Script& script) {
   Result<SimulationReport> report = simulate(script);
   if (!report || !report->violation) return std::nullopt;
   return Finding{script, *std::move(report->violation)};
 }
 
-// Leaves out what the failure can do without, one thing after the other: runs, threads, steps, incidents, traits.
+// Removes runs, threads, steps, injections and traits one at a time, as long as the script still fails.
 class Shrinker {
  public:
   explicit Shrinker(Finding found) : best_(std::move(found)) {}
@@ -214,92 +221,92 @@ class Shrinker {
       shorter = drop_runs();
       shorter |= drop_threads();
       shorter |= drop_steps();
-      shorter |= drop_incidents();
+      shorter |= drop_injections();
       shorter |= drop_traits();
     }
     return std::move(best_);
   }
 
  private:
-  bool keep_if_wrong(const Script& candidate) {
-    std::optional<Finding> found = told(candidate);
+  bool keep_if_failing(const Script& candidate) {
+    std::optional<Finding> found = find_violation(candidate);
     if (!found) return false;
     best_ = *std::move(found);
     return true;
   }
   bool drop_runs() {
-    bool any = false;
+    bool shrunk = false;
     for (size_t run = best_.script.runs.size(); run-- > 0 && best_.script.runs.size() > 1;) {
       Script candidate = best_.script;
       candidate.runs.erase(candidate.runs.begin() + static_cast<std::ptrdiff_t>(run));
-      any |= keep_if_wrong(candidate);
+      shrunk |= keep_if_failing(candidate);
     }
-    return any;
+    return shrunk;
   }
   bool drop_threads() {
-    bool any = false;
+    bool shrunk = false;
     for (size_t run = 0; run < best_.script.runs.size(); ++run) {
       for (size_t thread = best_.script.runs[run].threads.size(); thread-- > 0;) {
         Script candidate = best_.script;
-        ScriptRun& at = candidate.runs[run];
-        at.threads.erase(at.threads.begin() + static_cast<std::ptrdiff_t>(thread));
-        std::erase_if(at.incidents, [&](const Incident& incident) { return incident.at.thread == thread + 1; });
-        for (Incident& incident : at.incidents) incident.at.thread -= incident.at.thread > thread + 1 ? 1 : 0;
-        any |= keep_if_wrong(candidate);
+        ScriptRun& edited = candidate.runs[run];
+        edited.threads.erase(edited.threads.begin() + static_cast<std::ptrdiff_t>(thread));
+        std::erase_if(edited.injections, [&](const Injection& injection) { return injection.at.thread == thread + 1; });
+        for (Injection& injection : edited.injections) injection.at.thread -= injection.at.thread > thread + 1 ? 1 : 0;
+        shrunk |= keep_if_failing(candidate);
       }
     }
-    return any;
+    return shrunk;
   }
   bool drop_steps() {
-    bool any = false;
+    bool shrunk = false;
     for (size_t run = 0; run < best_.script.runs.size(); ++run) {
       for (size_t thread = 0; thread < best_.script.runs[run].threads.size(); ++thread) {
         for (size_t step = best_.script.runs[run].threads[thread].size(); step-- > 0;) {
-          any |= keep_if_wrong(without_step(run, thread, step));
+          shrunk |= keep_if_failing(without_step(run, thread, step));
         }
       }
       for (size_t step = best_.script.runs[run].before.size(); step-- > 0;) {
         Script candidate = best_.script;
         std::vector<Step>& before = candidate.runs[run].before;
         before.erase(before.begin() + static_cast<std::ptrdiff_t>(step));
-        any |= keep_if_wrong(candidate);
+        shrunk |= keep_if_failing(candidate);
       }
     }
-    return any;
+    return shrunk;
   }
   Script without_step(size_t run, size_t thread, size_t step) const {
     Script candidate = best_.script;
-    ScriptRun& at = candidate.runs[run];
-    at.threads[thread].erase(at.threads[thread].begin() + static_cast<std::ptrdiff_t>(step));
-    std::erase_if(at.incidents, [&](const Incident& incident) {
-      return incident.at.thread == thread + 1 && incident.at.step == step;
+    ScriptRun& edited = candidate.runs[run];
+    edited.threads[thread].erase(edited.threads[thread].begin() + static_cast<std::ptrdiff_t>(step));
+    std::erase_if(edited.injections, [&](const Injection& injection) {
+      return injection.at.thread == thread + 1 && injection.at.step == step;
     });
-    for (Incident& incident : at.incidents) {
-      if (incident.at.thread == thread + 1 && incident.at.step > step) --incident.at.step;
+    for (Injection& injection : edited.injections) {
+      if (injection.at.thread == thread + 1 && injection.at.step > step) --injection.at.step;
     }
     return candidate;
   }
-  bool drop_incidents() {
-    bool any = false;
+  bool drop_injections() {
+    bool shrunk = false;
     for (size_t run = 0; run < best_.script.runs.size(); ++run) {
-      for (size_t incident = best_.script.runs[run].incidents.size(); incident-- > 0;) {
+      for (size_t injection = best_.script.runs[run].injections.size(); injection-- > 0;) {
         Script candidate = best_.script;
-        std::vector<Incident>& incidents = candidate.runs[run].incidents;
-        incidents.erase(incidents.begin() + static_cast<std::ptrdiff_t>(incident));
-        any |= keep_if_wrong(candidate);
+        std::vector<Injection>& injections = candidate.runs[run].injections;
+        injections.erase(injections.begin() + static_cast<std::ptrdiff_t>(injection));
+        shrunk |= keep_if_failing(candidate);
       }
     }
-    return any;
+    return shrunk;
   }
   bool drop_traits() {
-    bool any = false;
+    bool shrunk = false;
     for (size_t trait = 0; trait < kTraitCount; ++trait) {
       if (!best_.script.has(static_cast<Trait>(trait))) continue;
       Script candidate = best_.script;
       candidate.traits &= ~(1U << trait);
-      any |= keep_if_wrong(candidate);
+      shrunk |= keep_if_failing(candidate);
     }
-    return any;
+    return shrunk;
   }
 
   Finding best_;
@@ -309,14 +316,14 @@ class Shrinker {
 
 Result<SearchReport> search_scripts(const SearchConfig& config) {
   SearchReport report;
-  Writer writer(config);
-  Meetings meetings;
+  ScriptGenerator generator(config);
+  InterleavingCoverage coverage;
   while (report.scripts_run < config.max_scripts && !config.deadline.expired()) {
-    const Script plain = writer.draw();
-    std::vector<std::vector<Place>> passed;
-    for (uint64_t telling = 0; telling < kTellings; ++telling, ++report.scripts_run) {
-      Script script = plain;
-      if (telling > 0) writer.add_incidents(script, passed);
+    const Script unperturbed = generator.draw();
+    std::vector<std::vector<Location>> trace;
+    for (uint64_t variation = 0; variation < kVariations; ++variation, ++report.scripts_run) {
+      Script script = unperturbed;
+      if (variation > 0) generator.add_injections(script, trace);
       Result<SimulationReport> simulated = simulate(script);
       if (!simulated) return std::unexpected(std::move(simulated.error()));
       if (simulated->violation) {
@@ -324,8 +331,8 @@ Result<SearchReport> search_scripts(const SearchConfig& config) {
         report.found = Shrinker({std::move(script), *std::move(simulated->violation)}).run();
         return report;
       }
-      if (meetings.add(script, *simulated)) writer.keep(script);
-      if (telling == 0) passed = std::move(simulated->trace);
+      if (coverage.add(script, *simulated)) generator.keep(script);
+      if (variation == 0) trace = std::move(simulated->trace);
     }
   }
   return report;

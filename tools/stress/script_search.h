@@ -1,10 +1,10 @@
-// search_scripts: draws small scripts until one of them goes wrong, and makes that one as short as it can be.
+// search_scripts: generates random scripts until one produces a violation, and then shrinks that script.
 //
-// For: finding what no test was written for, and telling it so that somebody can follow. Each script is told once as it
-// is, which shows the places that its threads pass; then some times with incidents at places drawn from those. The
-// search goes on from scripts in which threads met as never before. What is found follows from the seed.
-// Not for: load and memory order (run_stress).
-// Thread-safety: one search at a time in a process.
+// Each script first runs as generated, which yields a trace of the locations that its threads reach. It then runs
+// several more times with random injections at those locations. Scripts that produce new thread switches
+// (interleaving_coverage.h) are kept and mutated further. The seed determines the result.
+// Threads run one at a time, so this cannot find memory-ordering bugs; use run_stress() for those.
+// Thread safety: one search at a time in a process.
 #pragma once
 
 #include <cstdint>
@@ -18,14 +18,14 @@ namespace ragfs::stress {
 
 struct SearchConfig {
   uint64_t seed = 1;
-  uint64_t max_scripts = 10'000;  // at most; each one told with other incidents counts
+  uint64_t max_scripts = 10'000;  // each variation of a script counts
   Deadline deadline;
-  // What to go on from; with `only_known` no script begins with nothing. May be empty.
+  // Optional initial scripts to mutate. With `corpus_only`, no scripts are generated from scratch.
   std::vector<Script> corpus;
   bool corpus_only = false;
 };
 
-// A script that goes wrong, and what goes wrong in it.
+// A failing script and its violation.
 struct Finding {
   Script script;
   Violation violation;
@@ -34,9 +34,9 @@ struct Finding {
 };
 
 struct SearchReport {
-  uint64_t scripts_run = 0;  // until the first that went wrong, or all
+  uint64_t scripts_run = 0;  // before the first failure, if any
   std::optional<Finding> found;
-  size_t steps_before_shrinking = 0;  // of what was found, before it was made shorter
+  size_t steps_before_shrinking = 0;
 
   std::string text() const { return found ? found->text() : ""; }
 };
@@ -44,7 +44,7 @@ struct SearchReport {
 // Errors: those of simulate().
 Result<SearchReport> search_scripts(const SearchConfig& config);
 
-// For a short script that goes wrong as a run of threads did, whose report has these outlines.
+// Searches for a short script that reproduces a stress failure, starting from the outlines in its report.
 Result<SearchReport> search_outlines(std::vector<Script> outlines, uint64_t seed, Deadline deadline);
 
 }  // namespace ragfs::stress

@@ -17,10 +17,10 @@
 namespace ragfs::stress {
 namespace {
 
-// Times of files lie this far back, so that an object is old enough to be trusted by its version ("racy timestamps").
+// File times are backdated by this much, because the cache does not trust the version of a recently modified file.
 constexpr int64_t kAgeNs = 10'000'000'000;
 
-class EarlierClock final : public Clock {
+class BackdatedClock final : public Clock {
  public:
   int64_t monotonic_ns() const override { return Clock::system().monotonic_ns(); }
   int64_t wall_ns() const override { return Clock::system().wall_ns() - kAgeNs; }
@@ -28,47 +28,46 @@ class EarlierClock final : public Clock {
 
 }  // namespace
 
-const Clock& earlier_clock() {
-  static const EarlierClock clock;
+const Clock& backdated_clock() {
+  static const BackdatedClock clock;
   return clock;
 }
 
 namespace {
 
 Result<std::shared_ptr<FileSystem>> open_memory() {
-  Result<std::unique_ptr<MemFileSystem>> opened = MemFileSystem::open({}, earlier_clock());
+  Result<std::unique_ptr<MemFileSystem>> opened = MemFileSystem::open({}, backdated_clock());
   if (!opened) return std::unexpected(std::move(opened.error()));
   return std::shared_ptr<FileSystem>(*std::move(opened));
 }
 
-// A database file of its own.
+// Opens SQLite in a temporary directory that is removed with the file system.
 Result<std::shared_ptr<FileSystem>> open_database() {
   const auto scratch = ScratchDirectory::make();
   if (!scratch) return std::unexpected(scratch.error());
   SqlConfig config;
   config.durability = Durability::none;
   config.db_path = (*scratch)->path() + "/tree.db";
-  Result<std::unique_ptr<SqlFileSystem>> opened = SqlFileSystem::open(config, earlier_clock());
+  Result<std::unique_ptr<SqlFileSystem>> opened = SqlFileSystem::open(config, backdated_clock());
   if (!opened) return std::unexpected(std::move(opened.error()));
   return std::shared_ptr<FileSystem>(
-      opened->release(), [in = *scratch](FileSystem* opened) { std::unique_ptr<FileSystem>(opened).reset(); });
+      opened->release(), [directory = *scratch](FileSystem* opened) { std::unique_ptr<FileSystem>(opened).reset(); });
 }
 
 Result<std::shared_ptr<CacheProvider>> scripted() { return std::make_shared<ScriptedProvider>(); }
 
-// Small enough that objects are evicted all the time.
+// The capacity is small, so that entries are evicted constantly.
 Result<std::shared_ptr<CacheProvider>> small_embedded() {
   EmbeddedConfig config;
   config.dram_bytes = uint64_t{1} << 20;
   config.max_objects = 500;
-  Result<std::unique_ptr<EmbeddedProvider>> made = EmbeddedProvider::create(config);
-  if (!made) return std::unexpected(std::move(made.error()));
-  return std::shared_ptr<CacheProvider>(*std::move(made));
+  Result<std::unique_ptr<EmbeddedProvider>> created = EmbeddedProvider::create(config);
+  if (!created) return std::unexpected(std::move(created.error()));
+  return std::shared_ptr<CacheProvider>(*std::move(created));
 }
 
-// The same over a disk that takes all that is evicted, in a directory of its own: whatever is read comes now from
-// memory, now from the queue, now from the disk.
-Result<std::shared_ptr<CacheProvider>> small_embedded_over_disk() {
+// Adds a disk tier that admits every evicted entry, so that hits come from memory, the write queue and the disk.
+Result<std::shared_ptr<CacheProvider>> small_embedded_with_disk() {
   const auto scratch = ScratchDirectory::make();
   if (!scratch) return std::unexpected(scratch.error());
   EmbeddedConfig config;
@@ -81,22 +80,23 @@ Result<std::shared_ptr<CacheProvider>> small_embedded_over_disk() {
                                  .admit_all = true,
                                  .promote_hits = 1,
                                  .flush_ms = 3};
-  Result<std::unique_ptr<EmbeddedProvider>> made = EmbeddedProvider::create(config);
-  if (!made) return std::unexpected(std::move(made.error()));
-  return std::shared_ptr<CacheProvider>(
-      made->release(), [in = *scratch](CacheProvider* provider) { std::unique_ptr<CacheProvider>(provider).reset(); });
+  Result<std::unique_ptr<EmbeddedProvider>> created = EmbeddedProvider::create(config);
+  if (!created) return std::unexpected(std::move(created.error()));
+  return std::shared_ptr<CacheProvider>(created->release(), [directory = *scratch](CacheProvider* provider) {
+    std::unique_ptr<CacheProvider>(provider).reset();
+  });
 }
 
-Result<std::shared_ptr<CacheProvider>> near_memory(uint64_t bytes) {
+Result<std::shared_ptr<CacheProvider>> open_near_cache(uint64_t bytes) {
   if (bytes == 0) return std::shared_ptr<CacheProvider>();
   EmbeddedConfig config;
   config.dram_bytes = bytes;
-  Result<std::unique_ptr<EmbeddedProvider>> made = EmbeddedProvider::create(config);
-  if (!made) return std::unexpected(std::move(made.error()));
-  return std::shared_ptr<CacheProvider>(*std::move(made));
+  Result<std::unique_ptr<EmbeddedProvider>> created = EmbeddedProvider::create(config);
+  if (!created) return std::unexpected(std::move(created.error()));
+  return std::shared_ptr<CacheProvider>(*std::move(created));
 }
 
-// A key-value server: nothing but get, put and erase.
+// Leaves only get, put and erase, as in a plain key-value server.
 void remote_like(ProviderCapabilities& capabilities) {
   capabilities.zero_copy = false;
   capabilities.enumerates = false;
@@ -106,7 +106,7 @@ void remote_like(ProviderCapabilities& capabilities) {
 }
 
 constexpr ProviderFaults kProviderFaults{
-    .fail = 15'000, .lose_call = 10'000, .lose_answer = 10'000, .delay_write = 15'000, .slow = 1'000};
+    .fail = 15'000, .lose_request = 10'000, .lose_response = 10'000, .delay_write = 15'000, .slow = 1'000};
 constexpr BackendFaults kBackendFaults{.read_error = 3'000,
                                        .fail_before = 10'000,
                                        .fail_after = 10'000,
@@ -128,22 +128,22 @@ StressSetting base(std::string name) {
 
 void add_remote_settings(std::vector<StressSetting>& settings) {
   StressSetting remote = base("remote-like");
-  remote.limit = remote_like;
+  remote.limit_capabilities = remote_like;
   remote.domain.default_ttl_ms = 300;
   settings.push_back(remote);
 
-  // Of which no caller may hear.
-  StressSetting alone = base("provider-faults-alone");
-  alone.limit = remote_like;
-  alone.backend_faults = {.slow = 2'000};
-  settings.push_back(alone);
+  // The backend never fails here, so any I/O error or timeout that reaches a caller is a violation.
+  StressSetting provider_only = base("provider-faults-alone");
+  provider_only.limit_capabilities = remote_like;
+  provider_only.backend_faults = {.slow = 2'000};
+  settings.push_back(provider_only);
 
   StressSetting near = base("near-tier");
-  near.limit = remote_like;
+  near.limit_capabilities = remote_like;
   near.near_bytes = uint64_t{64} << 20;
   settings.push_back(near);
 
-  // Objects come and go in both places; a look-up finds what it wants now here, now there.
+  // Entries leave both tiers constantly, so that hits come from either.
   StressSetting small_near = remote;
   small_near.name = "small-near-tier";
   small_near.near_bytes = uint64_t{1} << 20;
@@ -156,7 +156,7 @@ void add_remote_settings(std::vector<StressSetting>& settings) {
   settings.push_back(far);
 
   StressSetting resurrecting = base("resurrecting");
-  resurrecting.limit = [](ProviderCapabilities& capabilities) {
+  resurrecting.limit_capabilities = [](ProviderCapabilities& capabilities) {
     remote_like(capabilities);
     capabilities.may_resurrect = true;
   };
@@ -165,7 +165,7 @@ void add_remote_settings(std::vector<StressSetting>& settings) {
   settings.push_back(resurrecting);
 }
 
-StressSetting over_database() {
+StressSetting sqlfs_setting() {
   StressSetting setting = base("sqlfs");
   setting.backend = open_database;
   return setting;
@@ -175,7 +175,7 @@ void add_revalidating_settings(std::vector<StressSetting>& settings) {
   StressSetting revalidating = base("revalidating");
   revalidating.mount.revalidate_ms = 1;
   settings.push_back(revalidating);
-  StressSetting by_listings = revalidating;  // whose versions come with the listings
+  StressSetting by_listings = revalidating;  // listings carry the file versions
   by_listings.name = "revalidating-by-listings";
   by_listings.mount.revalidate_ms = 5;
   by_listings.backend_faults.recursive_listing = true;
@@ -191,7 +191,7 @@ void add_in_process_settings(std::vector<StressSetting>& settings) {
 
   StressSetting disk = embedded;
   disk.name = "embedded-disk";
-  disk.provider = small_embedded_over_disk;
+  disk.provider = small_embedded_with_disk;
   settings.push_back(disk);
 
   StressSetting quiet = base("in-process-quiet");
@@ -205,22 +205,22 @@ void add_in_process_settings(std::vector<StressSetting>& settings) {
 std::vector<StressSetting> make_settings() {
   std::vector<StressSetting> settings;
   add_in_process_settings(settings);
-  settings.push_back(over_database());
+  settings.push_back(sqlfs_setting());
   add_remote_settings(settings);
 
-  // Everything is read ahead that can be, while directories are renamed and removed.
-  StressSetting ahead = base("prefetching");
-  ahead.provider = small_embedded;
-  ahead.domain.prefetch.enabled = true;
-  ahead.domain.prefetch.cooldown_ms = 1;
-  ahead.domain.prefetch.busy_reads_per_second = 0;  // these readers are always busy
-  settings.push_back(ahead);
-  StressSetting far_ahead = ahead;
-  far_ahead.name = "prefetching-near-tier";
-  far_ahead.provider = scripted;
-  far_ahead.limit = remote_like;
-  far_ahead.near_bytes = uint64_t{1} << 20;
-  settings.push_back(far_ahead);
+  // Prefetches as much as possible while directories are renamed and removed.
+  StressSetting prefetching = base("prefetching");
+  prefetching.provider = small_embedded;
+  prefetching.domain.prefetch.enabled = true;
+  prefetching.domain.prefetch.cooldown_ms = 1;
+  prefetching.domain.prefetch.busy_reads_per_second = 0;  // the workload would always count as busy
+  settings.push_back(prefetching);
+  StressSetting remote_prefetching = prefetching;
+  remote_prefetching.name = "prefetching-near-tier";
+  remote_prefetching.provider = scripted;
+  remote_prefetching.limit_capabilities = remote_like;
+  remote_prefetching.near_bytes = uint64_t{1} << 20;
+  settings.push_back(remote_prefetching);
 
   StressSetting negative = base("negative-entries");
   negative.mount.policy.negative_ttl_ms = 1'000;
@@ -250,7 +250,7 @@ std::vector<StressSetting> make_settings() {
   two.domain.guard.max_pause_ms = 5;
   settings.push_back(two);
 
-  std::ranges::move(lasting_settings(base("")), std::back_inserter(settings));
+  std::ranges::move(restart_settings(base("")), std::back_inserter(settings));
   return settings;
 }
 
@@ -268,14 +268,14 @@ Result<StressSetting> find_setting(std::string_view name) {
     names.push_back(setting.name);
   }
   return fail(ErrorCode::invalid_argument,
-              fmt::format("--setting '{}' is not known; there are {}", name, fmt::join(names, ", ")));
+              fmt::format("--setting '{}' is unknown; expected one of {}", name, fmt::join(names, ", ")));
 }
 
-StressSetting setting_for_provider(std::shared_ptr<CacheProvider> engine) {
-  StressSetting setting = base(std::string(engine->name()));
-  if (!engine->capabilities().zero_copy) setting.near_bytes = uint64_t{1} << 20;
-  if (engine->capabilities().zero_copy) setting.provider_faults = {};  // it cannot hang, so it is not made to
-  setting.provider = [engine = std::move(engine)]() -> Result<std::shared_ptr<CacheProvider>> { return engine; };
+StressSetting setting_for_provider(std::shared_ptr<CacheProvider> provider) {
+  StressSetting setting = base(std::string(provider->name()));
+  if (!provider->capabilities().zero_copy) setting.near_bytes = uint64_t{1} << 20;
+  if (provider->capabilities().zero_copy) setting.provider_faults = {};  // an in-process provider has no network faults
+  setting.provider = [provider = std::move(provider)]() -> Result<std::shared_ptr<CacheProvider>> { return provider; };
   return setting;
 }
 
@@ -283,12 +283,12 @@ StressSetting with_backend(StressSetting setting, std::function<Result<std::shar
   setting.backend = std::move(backend);
   setting.workload.cold_files = 60;
   setting.workload.mutations_per_mille = 100;
-  setting.backend_faults.late_apply_bound_ms = 3'000;  // what lands late takes its time too
+  setting.backend_faults.late_apply_bound_ms = 3'000;  // delayed mutations are slower too
   return setting;
 }
 
 Stack::~Stack() {
-  // The cache first: its background thread uses the provider, its callers the backend.
+  // Destroy the cache first, because it uses the provider and the backend.
   mounts_.clear();
   if (recovery_) recovery_->stop_thread();
   domain_.reset();
@@ -299,8 +299,8 @@ Result<DomainStart> Stack::start_recovery(const StressSetting& setting) {
   DomainStart start;
   if (setting.recovery) {
     RecoveryConfig config;
-    config.state_dir = setting.kept_dir + "/state";
-    if (setting.kept_dir.empty()) {
+    config.state_dir = setting.persistent_dir + "/state";
+    if (setting.persistent_dir.empty()) {
       auto scratch = ScratchDirectory::make();
       if (!scratch) return std::unexpected(std::move(scratch.error()));
       scratch_ = *std::move(scratch);
@@ -311,13 +311,13 @@ Result<DomainStart> Stack::start_recovery(const StressSetting& setting) {
     config.call_timeout_ms = 200;
     config.retry_ms = 50;
     recovery_ = std::make_unique<RecoveryManager>(std::move(config), provider_);
-    if (!setting.kept_dir.empty()) {  // a killed process must not keep the next one out
-      const Result<LockKind> held = recovery_->lock_backend({hash64(watched_->traits().identity), {}});
-      if (!held) return std::unexpected(held.error());
+    if (!setting.persistent_dir.empty()) {  // checks that a killed process does not leave the backend locked
+      const Result<LockKind> locked = recovery_->lock_backend({hash64(watched_->traits().identity), {}});
+      if (!locked) return std::unexpected(locked.error());
     }
     start = recovery_->start();
   }
-  Result<std::shared_ptr<CacheProvider>> near = near_memory(setting.near_bytes);
+  Result<std::shared_ptr<CacheProvider>> near = open_near_cache(setting.near_bytes);
   if (!near) return std::unexpected(std::move(near.error()));
   start.near = *std::move(near);
   return start;
@@ -325,11 +325,11 @@ Result<DomainStart> Stack::start_recovery(const StressSetting& setting) {
 
 Result<void> seed_files(const Oracle& oracle, const Layout& layout, FileSystem& backend) {
   const Context ctx;
-  if (const auto left = backend.read_dir(ctx, PathView()); left && !left->empty()) return {};
+  if (const auto entries = backend.read_dir(ctx, PathView()); entries && !entries->empty()) return {};
   for (const std::vector<size_t>* files : {&layout.hot_files(), &layout.cold_files()}) {
     for (const size_t index : *files) {
       const Path& path = oracle.path(index);
-      if (auto made = backend.ensure_parent_dirs(ctx, path, kDefaultDirMode); !made) return made;
+      if (auto created = backend.ensure_parent_dirs(ctx, path, kDefaultDirMode); !created) return created;
       const auto written = backend.write(ctx, path, content_of(path.text(), index), 0, WriteFlag::create);
       if (!written) return std::unexpected(written.error());
     }
@@ -352,13 +352,13 @@ Result<std::unique_ptr<Stack>> Stack::build(const StressSetting& setting, uint64
     return std::unexpected(std::move(seeded.error()));
   }
   ProviderCapabilities capabilities = (*provider)->capabilities();
-  if (setting.limit) setting.limit(capabilities);
+  if (setting.limit_capabilities) setting.limit_capabilities(capabilities);
   stack->watched_ = std::make_shared<WatchedFileSystem>(*std::move(backend), stack->oracle_, setting.backend_faults,
                                                         mix64(seed ^ 0xb));
   stack->watched_->observe_all();
   stack->provider_ =
       std::make_shared<FaultyProvider>(*std::move(provider), setting.provider_faults, capabilities, mix64(seed ^ 0xf));
-  if (!setting.kept_dir.empty()) stack->provider_->keep_late_calls(setting.kept_dir + "/late");
+  if (!setting.persistent_dir.empty()) stack->provider_->persist_delayed_writes(setting.persistent_dir + "/late");
   Result<DomainStart> start = stack->start_recovery(setting);
   if (!start) return std::unexpected(std::move(start.error()));
   stack->domain_ = std::make_shared<CoherenceDomain>(setting.domain, stack->provider_, Clock::system(), *start);
@@ -381,9 +381,9 @@ uint64_t Stack::count(CacheCounter counter) const {
   return sum;
 }
 
-void Stack::calm() {
+void Stack::stop_faults() {
   watched_->set_faults_enabled(false);
-  watched_->stop_late_calls();
+  watched_->cancel_delayed();
   provider_->set_faults_enabled(false);
 }
 

@@ -1,8 +1,9 @@
-// StressSetting: which provider, which faults and which options of the cache a stress run works with; and Stack, all of
-// it built.
+// StressSetting: the provider, backend, faults and cache options of a stress run. Stack: the objects built from a
+// setting.
 //
-// For: the runners, the tests and `ragfs-stress`. A setting is a value; later providers and backends add one
-// of their own. Thread-safety: a Stack's parts are; building and destroying it belongs to one thread.
+// From top to bottom, a stack has CachedFileSystem mounts, a CoherenceDomain with a FaultyProvider, and a
+// WatchedFileSystem that reports to the Oracle.
+// Thread safety: build and destroy a Stack on one thread. Its parts are thread-safe.
 #pragma once
 
 #include <functional>
@@ -21,25 +22,25 @@
 
 namespace ragfs::stress {
 
-// What outlives the process, in a directory of the run's own: each process of it opens both again.
-struct Lasting {
+// Opens the storage that survives restarts. Each process of a restart test calls both functions with the same `dir`.
+struct PersistentStorage {
   std::function<Result<std::shared_ptr<CacheProvider>>(const std::string& dir)> provider;
   std::function<Result<std::shared_ptr<FileSystem>>(const std::string& dir)> backend;
 };
 
 struct StressSetting {
   std::string name;
-  // The engine under the faults. Errors: the engine's own.
+  // Opens the provider that FaultyProvider wraps.
   std::function<Result<std::shared_ptr<CacheProvider>>()> provider;
-  // The backend under the oracle, empty. Absent: memfs.
+  // Opens the backend, which must be empty. The default is memfs.
   std::function<Result<std::shared_ptr<FileSystem>>()> backend;
-  // Changes what the provider says of itself (it can only be made less able). Absent: as it is.
-  std::function<void(ProviderCapabilities&)> limit;
-  uint64_t near_bytes = 0;  // of a near tier in front of the provider; 0 = none
+  // Optional. Weakens the capabilities that the provider reports.
+  std::function<void(ProviderCapabilities&)> limit_capabilities;
+  uint64_t near_bytes = 0;  // size of the near cache; 0 = none
   bool recovery = false;    // use a RecoveryManager, as a real process does
-  // The run is many processes of a process, closed or killed (restarts.h). `provider` and `backend` are made from it.
-  std::optional<Lasting> persistent;
-  std::string kept_dir;  // of such a run: what one process leaves for the next; "" = nothing stays
+  // If set, the run is a restart test (restarts.h), which derives `provider` and `backend` from this.
+  std::optional<PersistentStorage> persistent;
+  std::string persistent_dir;  // the directory that the processes of a restart test share, or empty
   ProviderFaults provider_faults;
   BackendFaults backend_faults;
   CoherenceConfig domain;
@@ -47,23 +48,23 @@ struct StressSetting {
   WorkloadConfig workload;
 };
 
-// The system's, with a wall clock that is so far behind that a file is never taken for just changed.
-const Clock& earlier_clock();
+// The system clock with its wall time set back by 10 s, so that a file never appears recently modified.
+const Clock& backdated_clock();
 
-// The settings of ./test: embedded, scripted engines with and without each ability, small tables, negative entries, ...
+// Returns the built-in settings, which ./test runs.
 const std::vector<StressSetting>& standard_settings();
-// Errors: config, naming the settings there are.
+// Errors: invalid_argument, listing the known names.
 Result<StressSetting> find_setting(std::string_view name);
 
-// A setting over an engine that is there. What is out of process is failed, delayed and cut off as well.
-// The setting has the engine's name.
-StressSetting setting_for_provider(std::shared_ptr<CacheProvider> engine);
+// Returns a setting for an open provider, named after it. Provider faults and a near cache are enabled unless the
+// provider is in-process.
+StressSetting setting_for_provider(std::shared_ptr<CacheProvider> provider);
 
-// `setting` over a backend whose calls take their time: each change is followed by looks at what it touched, so there
-// are fewer files and changes.
+// Returns `setting` with another, slower backend. It uses fewer files and mutations, because the affected paths are
+// read back after each mutation.
 StressSetting with_backend(StressSetting setting, std::function<Result<std::shared_ptr<FileSystem>>()> backend);
 
-// Writes the files of the layout, unless an earlier process has left some.
+// Writes the initial files of the layout. Does nothing if the backend is not empty, as after a restart.
 Result<void> seed_files(const Oracle& oracle, const Layout& layout, FileSystem& backend);
 
 class ScratchDirectory;
@@ -79,22 +80,22 @@ class Stack {
   WatchedFileSystem& backend() { return *watched_; }
   FaultyProvider& provider() { return *provider_; }
   CoherenceDomain& domain() { return *domain_; }
-  // nullptr without one.
+  // Returns nullptr unless `setting.recovery` was set.
   RecoveryManager* recovery() { return recovery_.get(); }
   std::vector<FileSystem*> mounts() const;
   uint64_t count(CacheCounter counter) const;
-  // Ends all faults. What the backend was late with has landed then; late writes of the provider may still come.
-  void calm();
+  // Disables all faults and cancels delayed backend mutations. Delayed provider writes may still take effect.
+  void stop_faults();
 
  private:
   Stack() = default;
-  // Errors: those of the state directory.
+  // Starts the RecoveryManager and creates the near cache, if the setting has them.
   Result<DomainStart> start_recovery(const StressSetting& setting);
   Oracle oracle_;
   std::unique_ptr<Layout> layout_;
   std::shared_ptr<WatchedFileSystem> watched_;
   std::shared_ptr<FaultyProvider> provider_;
-  std::shared_ptr<ScratchDirectory> scratch_;  // for the state of a process; nullptr = none
+  std::shared_ptr<ScratchDirectory> scratch_;  // the temporary state directory, or nullptr
   std::unique_ptr<RecoveryManager> recovery_;  // outlives the domain
   std::shared_ptr<CoherenceDomain> domain_;
   std::vector<std::shared_ptr<CachedFileSystem>> mounts_;

@@ -6,102 +6,102 @@
 namespace ragfs::stress {
 namespace {
 
-constexpr size_t kRememberedWrites = 32;
+constexpr size_t kMaxSnapshots = 32;
 
-Result<void> failure(Happens what) {
-  return what == Happens::fails ? fail(ErrorCode::unavailable, "planned: refused")
-                                : fail(ErrorCode::timeout, "planned");
+Result<void> failure(Effect effect) {
+  return effect == Effect::fail ? fail(ErrorCode::unavailable, "injected failure")
+                                : fail(ErrorCode::timeout, "injected timeout");
 }
 
 }  // namespace
 
-Result<void> PlannedProvider::reachable() const {
-  if (cut_off_) return fail(ErrorCode::unavailable, "the process is dead");
-  return down_ ? fail(ErrorCode::unavailable, "planned: down") : Result<void>{};
+Result<void> SimulatedProvider::reachable() const {
+  if (client_dead_) return fail(ErrorCode::unavailable, "the client process was killed");
+  return down_ ? fail(ErrorCode::unavailable, "injected outage") : Result<void>{};
 }
 
-void PlannedProvider::remember() {
-  before_.push_back(objects_.snapshot());
-  if (before_.size() > kRememberedWrites) before_.pop_front();
+void SimulatedProvider::save_snapshot() {
+  snapshots_.push_back(entries_.snapshot());
+  if (snapshots_.size() > kMaxSnapshots) snapshots_.pop_front();
 }
 
-const ScriptedProvider::State& PlannedProvider::state_before(uint64_t writes) const {
-  return before_[before_.size() - std::clamp<uint64_t>(writes, 1, before_.size())];
+const ScriptedProvider::State& SimulatedProvider::state_before(uint64_t writes) const {
+  return snapshots_[snapshots_.size() - std::clamp<uint64_t>(writes, 1, snapshots_.size())];
 }
 
-void PlannedProvider::land_all() {
-  for (const auto& write : std::exchange(late_, {})) {
-    remember();
+void SimulatedProvider::apply_delayed() {
+  for (const auto& write : std::exchange(delayed_, {})) {
+    save_snapshot();
     (void)write();
   }
 }
 
-void PlannedProvider::fail_over(uint64_t writes, bool files_alone) {
-  if (before_.empty()) return;
+void SimulatedProvider::fail_over(uint64_t writes, bool files_only) {
+  if (snapshots_.empty()) return;
   ScriptedProvider::State state = state_before(writes);
-  if (files_alone) {
-    const auto is_file = [](const auto& object) { return object.first.starts_with("file:"); };
-    ScriptedProvider::State now = objects_.snapshot();
-    std::erase_if(now, is_file);
-    std::erase_if(state, [&](const auto& object) { return !is_file(object); });
-    state.merge(now);
+  if (files_only) {
+    const auto is_file = [](const auto& entry) { return entry.first.starts_with("file:"); };
+    ScriptedProvider::State current = entries_.snapshot();
+    std::erase_if(current, is_file);
+    std::erase_if(state, [&](const auto& entry) { return !is_file(entry); });
+    state.merge(current);
   }
-  objects_.restore(std::move(state));
-  objects_.new_incarnation();
+  entries_.restore(std::move(state));
+  entries_.new_incarnation();
 }
 
-void PlannedProvider::bring_back(uint64_t writes) {
-  if (before_.empty()) return;
+void SimulatedProvider::resurrect(uint64_t writes) {
+  if (snapshots_.empty()) return;
   ScriptedProvider::State state = state_before(writes);
-  ScriptedProvider::State now = objects_.snapshot();
-  state.merge(now);
-  objects_.restore(std::move(state));
+  ScriptedProvider::State current = entries_.snapshot();
+  state.merge(current);
+  entries_.restore(std::move(state));
 }
 
-GetResult PlannedProvider::get(const CacheKey& key, Deadline deadline) {
-  const std::optional<Happens> happens = plan_(kGetPoint);
-  if (auto up = reachable(); !up) return std::unexpected(std::move(up.error()));
-  if (happens) return std::unexpected(failure(*happens).error());
-  GetResult got = objects_.get(key, deadline);
-  if (!capabilities_.zero_copy && got && *got) return Bytes::copy((*got)->view());
-  return got;
+GetResult SimulatedProvider::get(const CacheKey& key, Deadline deadline) {
+  const std::optional<Effect> effect = plan_(kGetPoint);
+  if (auto status = reachable(); !status) return std::unexpected(std::move(status.error()));
+  if (effect) return std::unexpected(failure(*effect).error());
+  GetResult result = entries_.get(key, deadline);
+  if (!capabilities_.zero_copy && result && *result) return Bytes::copy((*result)->view());
+  return result;
 }
 
-Result<void> PlannedProvider::write(std::string_view point, std::function<Result<void>()> write) {
+Result<void> SimulatedProvider::write(std::string_view point, std::function<Result<void>()> write) {
   const bool was_alive = reachable().has_value();
-  const std::optional<Happens> happens = plan_(point);
-  if (auto up = reachable(); !up) {
-    // Sent while the process ran: it may be under way.
-    if (was_alive && happens == Happens::lands_late) late_.push_back(std::move(write));
-    return up;
+  const std::optional<Effect> effect = plan_(point);
+  if (auto status = reachable(); !status) {
+    // A request that was sent before the kill or outage may still take effect.
+    if (was_alive && effect == Effect::delay) delayed_.push_back(std::move(write));
+    return status;
   }
-  if (happens == Happens::fails || happens == Happens::is_lost) return failure(*happens);
-  if (happens == Happens::lands_late) {
-    late_.push_back(std::move(write));
-    return failure(*happens);
+  if (effect == Effect::fail || effect == Effect::lose_request) return failure(*effect);
+  if (effect == Effect::delay) {
+    delayed_.push_back(std::move(write));
+    return failure(*effect);
   }
-  remember();
-  Result<void> done = write();
+  save_snapshot();
+  Result<void> result = write();
   (void)plan_(kWrittenPoint);
-  return happens ? failure(*happens) : std::move(done);
+  return effect ? failure(*effect) : std::move(result);
 }
 
-Result<void> PlannedProvider::put(const CacheKey& key, const ValueParts& value, const PutOptions& options,
-                                  Deadline /*deadline*/) {
+Result<void> SimulatedProvider::put(const CacheKey& key, const ValueParts& value, const PutOptions& options,
+                                    Deadline /*deadline*/) {
   const std::string bytes = std::string(value.header) + std::string(value.payload);
   return write(kPutPoint,
-               [this, key, bytes, options] { return objects_.put(key, {bytes, {}}, options, Deadline::never()); });
+               [this, key, bytes, options] { return entries_.put(key, {bytes, {}}, options, Deadline::never()); });
 }
 
-Result<void> PlannedProvider::erase(const CacheKey& key, Deadline /*deadline*/) {
-  return write(kErasePoint, [this, key] { return objects_.erase(key, Deadline::never()); });
+Result<void> SimulatedProvider::erase(const CacheKey& key, Deadline /*deadline*/) {
+  return write(kErasePoint, [this, key] { return entries_.erase(key, Deadline::never()); });
 }
 
-Result<uint64_t> PlannedProvider::erase_if(const std::function<bool(std::string_view, std::string_view)>& covered,
-                                           Deadline deadline) {
-  if (auto up = reachable(); !up) return std::unexpected(std::move(up.error()));
-  remember();
-  return objects_.erase_if(covered, deadline);
+Result<uint64_t> SimulatedProvider::erase_if(const std::function<bool(std::string_view, std::string_view)>& covered,
+                                             Deadline deadline) {
+  if (auto status = reachable(); !status) return std::unexpected(std::move(status.error()));
+  save_snapshot();
+  return entries_.erase_if(covered, deadline);
 }
 
 }  // namespace ragfs::stress

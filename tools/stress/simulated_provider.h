@@ -1,8 +1,9 @@
-// PlannedProvider: a provider whose every call asks a plan what becomes of it, and that can be set back in time.
+// SimulatedProvider: the provider of a simulation. A callback decides each call's fault, and the contents can be rolled
+// back.
 //
-// For: simulations. It stands for the engine outside the process: it outlives the runs of a script, and a call that
-// was lost in one run may land in another. Not for: load (FaultyProvider).
-// Thread-safety: for threads that take turns.
+// It models a cache server: it outlives the runs of a script, so a write that times out in one run may take effect in a
+// later one.
+// Thread safety: requires that threads run one at a time, under DeterministicScheduler.
 #pragma once
 
 #include <deque>
@@ -18,26 +19,26 @@
 
 namespace ragfs::stress {
 
-class PlannedProvider final : public CacheProvider {
+class SimulatedProvider final : public CacheProvider {
  public:
-  // Answers what becomes of the call; nothing = what should. It may let other threads go first.
-  using Plan = std::function<std::optional<Happens>(std::string_view point)>;
+  // Returns the fault to inject at `point`, or nullopt for none. It may switch to other threads.
+  using Plan = std::function<std::optional<Effect>(std::string_view point)>;
 
-  PlannedProvider(Plan plan, const ProviderCapabilities& capabilities)
+  SimulatedProvider(Plan plan, const ProviderCapabilities& capabilities)
       : plan_(std::move(plan)), capabilities_(capabilities) {}
 
-  // --- what a script does to it ---
-  void land_all();
-  // As it was `writes` writes ago, as another incarnation. `files_alone`: the objects of files only.
-  void fail_over(uint64_t writes, bool files_alone);
-  // Objects that were there `writes` writes ago are there again, beside the others.
-  void bring_back(uint64_t writes);
-  void evict() { objects_.wipe(); }
+  // The following methods implement script steps.
+  void apply_delayed();
+  // Undoes the last `writes` writes and starts a new incarnation. With `files_only`, rolls back only file entries.
+  void fail_over(uint64_t writes, bool files_only);
+  // Restores the entries that existed `writes` writes ago, and keeps all other entries.
+  void resurrect(uint64_t writes);
+  void evict() { entries_.wipe(); }
   void set_down(bool down) { down_ = down; }
-  // The process that calls it is dead: what it still asks for is not done.
-  void cut_off(bool cut) { cut_off_ = cut; }
+  // Marks the calling process as killed. Its remaining calls fail and have no effect.
+  void set_client_dead(bool dead) { client_dead_ = dead; }
 
-  std::string_view name() const override { return "planned"; }
+  std::string_view name() const override { return "simulated"; }
   const ProviderCapabilities& capabilities() const override { return capabilities_; }
   GetResult get(const CacheKey& key, Deadline deadline) override;
   Result<void> put(const CacheKey& key, const ValueParts& value, const PutOptions& options, Deadline deadline) override;
@@ -45,23 +46,23 @@ class PlannedProvider final : public CacheProvider {
   Result<uint64_t> erase_if(const std::function<bool(std::string_view, std::string_view)>& covered,
                             Deadline deadline) override;
   Result<void> health(Deadline /*deadline*/) override { return reachable(); }
-  std::string incarnation() const override { return objects_.incarnation(); }
-  void watch_incarnation(std::function<void()> changed) override { objects_.watch_incarnation(std::move(changed)); }
+  std::string incarnation() const override { return entries_.incarnation(); }
+  void watch_incarnation(std::function<void()> changed) override { entries_.watch_incarnation(std::move(changed)); }
   Result<void> close(Deadline /*deadline*/) override { return {}; }
 
  private:
   Result<void> reachable() const;
-  // Does `write` as planned for `point`.
+  // Runs `write` with the fault that the plan returns for `point`.
   Result<void> write(std::string_view point, std::function<Result<void>()> write);
-  void remember();
+  void save_snapshot();
   const ScriptedProvider::State& state_before(uint64_t writes) const;
 
   const Plan plan_;
   const ProviderCapabilities capabilities_;
-  ScriptedProvider objects_;
-  std::deque<ScriptedProvider::State> before_;  // each write, the newest last
-  std::vector<std::function<Result<void>()>> late_;
-  bool cut_off_ = false;
+  ScriptedProvider entries_;
+  std::deque<ScriptedProvider::State> snapshots_;  // the state before each write, newest last
+  std::vector<std::function<Result<void>()>> delayed_;
+  bool client_dead_ = false;
   bool down_ = false;
 };
 

@@ -26,35 +26,35 @@
 namespace ragfs::stress {
 namespace {
 
-constexpr int64_t kMaxStopNs = 20'000 * kNsPerMs;  // then nothing else can go on
+constexpr int64_t kMaxSuspendNs = 20'000 * kNsPerMs;  // ends a suspension that blocks all other threads
 constexpr int64_t kMaxWaitMs = 60'000;
-constexpr int64_t kSettleTimeoutMs = 10'000;
+constexpr int64_t kDrainTimeoutMs = 10'000;
 
-// Who goes first. A thread that fell back is between the others and whoever looks on.
-constexpr int kPromptBackground = 1'000;
-constexpr int kFirstThread = 900;  // the next ones less and less
-constexpr int kFellBack = 100;     // and its rank
-constexpr int kLookingOn = 50;
-constexpr int kLateBackground = 10;
+// Scheduler priorities; the highest runs first. The driver is the thread that called simulate().
+constexpr int kBackgroundPriority = 1'000;
+constexpr int kScriptThreadPriority = 900;  // minus the thread number
+constexpr int kPreemptedPriority = 100;     // plus the injection's rank
+constexpr int kDriverPriority = 50;
+constexpr int kLateBackgroundPriority = 10;
 
-// One of the script's threads, or the cache's own all together.
+// The state of one script thread, or of all background threads together.
 struct Actor {
   size_t thread = 0;
   size_t step = 0;
-  std::map<std::string, uint32_t, std::less<>> passed;
-  bool stands = false;
-  bool ended = false;
+  std::map<std::string, uint32_t, std::less<>> visits;
+  bool suspended = false;
+  bool finished = false;
 };
 
-thread_local Actor* mine = nullptr;  // nullptr = a thread of the cache
+thread_local Actor* current_actor = nullptr;  // nullptr on background threads
 
-WatchedFileSystem::Fault fate_of(std::optional<Happens> happens) {
+WatchedFileSystem::Fault backend_fault(std::optional<Effect> effect) {
   using Fault = WatchedFileSystem::Fault;
-  switch (happens.value_or(Happens::falls_back)) {
-    case Happens::fails: return Fault::fail_before;
-    case Happens::is_lost: return Fault::timeout_lost;
-    case Happens::answer_is_lost: return Fault::fail_after;
-    case Happens::lands_late: return Fault::timeout_delayed;
+  switch (effect.value_or(Effect::preempt)) {
+    case Effect::fail: return Fault::fail_before;
+    case Effect::lose_request: return Fault::timeout_lost;
+    case Effect::lose_response: return Fault::fail_after;
+    case Effect::delay: return Fault::timeout_delayed;
     default: return Fault::none;
   }
 }
@@ -62,27 +62,28 @@ WatchedFileSystem::Fault fate_of(std::optional<Happens> happens) {
 ProviderCapabilities capabilities_of(const Script& script) {
   ProviderCapabilities capabilities;
   capabilities.zero_copy = capabilities.enumerates = !script.has(Trait::remote);
-  capabilities.may_resurrect = script.has(Trait::returns);
+  capabilities.may_resurrect = script.has(Trait::resurrects);
   return capabilities;
 }
 
 CoherenceConfig domain_config(const Script& script) {
   CoherenceConfig config;
   if (script.has(Trait::expires)) config.default_ttl_ms = kScriptAgeMs;
-  config.guard.failures_to_open = 1'000'000;  // the protocol is to meet the faults
+  config.guard.failures_to_open = 1'000'000;  // keep the circuit breaker closed, so that faults reach the protocol
   config.sweep_interval_ms = 0;
   config.retry_first_ms = 10;
   config.hot_keys = false;
   config.verify_inherited = script.has(Trait::revalidate);
   config.table = {.max_path_records = 64, .max_subtree_records = 64, .max_marked_keys = 64};
-  if (script.has(Trait::small)) config.table = {.max_path_records = 8, .max_subtree_records = 1, .max_marked_keys = 4};
+  if (script.has(Trait::small_tables))
+    config.table = {.max_path_records = 8, .max_subtree_records = 1, .max_marked_keys = 4};
   return config;
 }
 
 CachedMountConfig mount_config(const Script& script) {
   CachedMountConfig config;
   if (script.has(Trait::revalidate)) config.revalidate_ms = kScriptAgeMs;
-  if (script.has(Trait::absences)) {
+  if (script.has(Trait::negative_cache)) {
     config.policy.negative_ttl_ms = kScriptAgeMs;
     config.policy.negative_names = {".abstract.md", ".overview.md", "d0", "d1", "hot"};
   }
@@ -93,18 +94,18 @@ class Simulation {
  public:
   explicit Simulation(const Script& script)
       : script_(script), scheduler_(script.seed), layout_(script_layout(oracle_)) {
-    scheduler_.set_priority(kLookingOn);
-    mine = &onlooker_;
+    scheduler_.set_priority(kDriverPriority);
+    current_actor = &driver_;
   }
   ~Simulation() {
     PausePoints::clear();
-    mine = nullptr;
+    current_actor = nullptr;
   }
   Simulation(const Simulation&) = delete;
   Simulation& operator=(const Simulation&) = delete;
 
   Result<SimulationReport> run() {
-    if (auto made = make_world(); !made) return std::unexpected(made.error());
+    if (auto created = create_backend_and_provider(); !created) return std::unexpected(created.error());
     PausePoints::set_observer([this](std::string_view point) { (void)reach(point); });
     for (const ScriptRun& run : script_.runs) {
       simulate_run(run);
@@ -116,48 +117,49 @@ class Simulation {
   }
 
  private:
-  Result<void> make_world();
-  void begin(const ScriptRun& run);
+  Result<void> create_backend_and_provider();
+  void start_process(const ScriptRun& run);
   void simulate_run(const ScriptRun& run);
-  void end(const ScriptRun& run);
-  // Until each thread of the run has ended or stands.
-  void look_on();
-  void look_at_everything();
-  void look_when_settled();
-  void work(Actor& actor, const std::vector<Step>& steps);
-  void take(const Step& step, size_t reader);
-  void note(std::optional<Violation> violation);
-  void end_old_edits();  // what was before them is wrong from now on
-  // What happens at this place; the thread may have to stop there.
-  std::optional<Happens> reach(std::string_view point);
-  void stand(Actor& actor);
+  void stop_process(const ScriptRun& run);
+  // Waits until every script thread has finished or is suspended.
+  void wait_for_threads();
+  void verify_all_paths();
+  void verify_after_drain();
+  void run_thread(Actor& actor, const std::vector<Step>& steps);
+  void run_step(const Step& step, size_t reader);
+  void record_violation(std::optional<Violation> violation);
+  // Once kScriptAgeMs has passed since the last external edit, makes the oracle reject the older content.
+  void expire_external_edits();
+  // Records a visit to `point`, pauses the thread if the script says so, and returns the fault to inject, if any.
+  std::optional<Effect> reach(std::string_view point);
+  void suspend(Actor& actor);
 
   const Script& script_;
   DeterministicScheduler scheduler_;
   Oracle oracle_;
   const Layout layout_;
   SimulationReport report_;
-  Actor onlooker_{.thread = SIZE_MAX};
-  std::shared_ptr<ScratchDirectory> scratch_;  // for the state of runs
+  Actor driver_{.thread = SIZE_MAX};
+  std::shared_ptr<ScratchDirectory> scratch_;  // the state directory, if the script has restarts
   std::shared_ptr<WatchedFileSystem> backend_;
-  std::shared_ptr<PlannedProvider> provider_;
-  int64_t edits_end_ns_ = 0;  // when what was before the last edit stops being right; 0 = there was none
+  std::shared_ptr<SimulatedProvider> provider_;
+  int64_t edits_expire_ns_ = 0;  // when reads must reflect the last external edit; 0 = none pending
 
-  // Of one run:
-  const ScriptRun* now_ = nullptr;
+  // State of the current run.
+  const ScriptRun* current_run_ = nullptr;
   Actor background_;
   std::vector<std::unique_ptr<Actor>> actors_;
   std::vector<Thread> threads_;
-  bool all_may_go_ = false;
-  bool dead_ = false;  // killed: what its threads still do is not done
+  bool resume_all_ = false;
+  bool killed_ = false;  // the remaining calls of the process have no effect
   std::unique_ptr<RecoveryManager> recovery_;
   std::shared_ptr<CoherenceDomain> domain_;
   std::shared_ptr<CachedFileSystem> cached_;
   std::unique_ptr<Executor> executor_;
 };
 
-Result<void> Simulation::make_world() {
-  Result<std::unique_ptr<MemFileSystem>> memory = MemFileSystem::open({}, earlier_clock());
+Result<void> Simulation::create_backend_and_provider() {
+  Result<std::unique_ptr<MemFileSystem>> memory = MemFileSystem::open({}, backdated_clock());
   if (!memory) return std::unexpected(std::move(memory.error()));
   const std::shared_ptr<FileSystem> files = *std::move(memory);
   if (auto seeded = seed_files(oracle_, layout_, *files); !seeded) return seeded;
@@ -166,12 +168,12 @@ Result<void> Simulation::make_world() {
   faults.late_apply_bound_ms = kScriptAgeMs;
   backend_ = std::make_shared<WatchedFileSystem>(files, oracle_, faults, 1);
   backend_->observe_all();
-  backend_->set_plan([this](bool changes) {
-    const std::optional<Happens> happens = reach(changes ? kChangePoint : kAskPoint);
-    return dead_ ? WatchedFileSystem::Fault::fail_before : fate_of(happens);
+  backend_->set_plan([this](bool is_mutating) {
+    const std::optional<Effect> effect = reach(is_mutating ? kChangePoint : kReadPoint);
+    return killed_ ? WatchedFileSystem::Fault::fail_before : backend_fault(effect);
   });
-  provider_ = std::make_shared<PlannedProvider>([this](std::string_view point) { return reach(point); },
-                                                capabilities_of(script_));
+  provider_ = std::make_shared<SimulatedProvider>([this](std::string_view point) { return reach(point); },
+                                                  capabilities_of(script_));
   if (!script_.has(Trait::restarts)) return {};
   auto scratch = ScratchDirectory::make();
   if (!scratch) return std::unexpected(std::move(scratch.error()));
@@ -179,114 +181,115 @@ Result<void> Simulation::make_world() {
   return {};
 }
 
-// --- what happens at a point ---
+// Injections.
 
-void Simulation::stand(Actor& actor) {
-  actor.stands = true;
-  const int64_t longest_ns = scheduler_.monotonic_ns() + kMaxStopNs;
-  while (!all_may_go_ && scheduler_.wait_for(&all_may_go_, longest_ns)) {
+void Simulation::suspend(Actor& actor) {
+  actor.suspended = true;
+  const int64_t deadline_ns = scheduler_.monotonic_ns() + kMaxSuspendNs;
+  while (!resume_all_ && scheduler_.wait_for(&resume_all_, deadline_ns)) {
   }
-  actor.stands = false;
+  actor.suspended = false;
 }
 
-std::optional<Happens> Simulation::reach(std::string_view point) {
-  if (mine == &onlooker_ || now_ == nullptr || DeterministicScheduler::current() != &scheduler_) return std::nullopt;
-  Actor& actor = mine != nullptr ? *mine : background_;
-  const Place place{actor.thread, actor.step, std::string(point), ++actor.passed[std::string(point)]};
-  report_.trace.back().push_back(place);
-  std::optional<Happens> happens;
-  for (const Incident& incident : now_->incidents) {
-    if (!(incident.at == place)) continue;
-    if (incident.what == Happens::falls_back) {
-      scheduler_.requeue(kFellBack + static_cast<int>(incident.rank));
-    } else if (incident.what == Happens::stands) {
-      stand(actor);
+std::optional<Effect> Simulation::reach(std::string_view point) {
+  if (current_actor == &driver_ || current_run_ == nullptr || DeterministicScheduler::current() != &scheduler_)
+    return std::nullopt;
+  Actor& actor = current_actor != nullptr ? *current_actor : background_;
+  const Location location{actor.thread, actor.step, std::string(point), ++actor.visits[std::string(point)]};
+  report_.trace.back().push_back(location);
+  std::optional<Effect> effect;
+  for (const Injection& injection : current_run_->injections) {
+    if (!(injection.at == location)) continue;
+    if (injection.effect == Effect::preempt) {
+      scheduler_.requeue(kPreemptedPriority + static_cast<int>(injection.rank));
+    } else if (injection.effect == Effect::suspend) {
+      suspend(actor);
     } else {
-      happens = incident.what;
+      effect = injection.effect;
     }
   }
   scheduler_.yield();
-  return happens;
+  return effect;
 }
 
-// --- the steps ---
+// Steps.
 
-void Simulation::note(std::optional<Violation> violation) {
-  if (dead_) return;  // nobody got the answer
+void Simulation::record_violation(std::optional<Violation> violation) {
+  if (killed_) return;  // a killed process returns no results
   if (violation && !report_.violation) report_.violation = std::move(violation);
 }
 
-void Simulation::take(const Step& step, size_t reader) {
+void Simulation::run_step(const Step& step, size_t reader) {
   const uint64_t number = step.op.number;
-  const bool asks_cache = step.kind == StepKind::operation || step.kind == StepKind::settle ||
-                          step.kind == StepKind::sweep || step.kind == StepKind::new_epoch;
-  if (asks_cache && domain_ == nullptr) return;
+  const bool needs_cache = step.kind == StepKind::operation || step.kind == StepKind::drain ||
+                           step.kind == StepKind::sweep || step.kind == StepKind::new_epoch;
+  if (needs_cache && domain_ == nullptr) return;
   switch (step.kind) {
-    case StepKind::operation: return note(executor_->run(step.op, reader).violation);
+    case StepKind::operation: return record_violation(executor_->run(step.op, reader).violation);
     case StepKind::wait: return scheduler_.advance_ns(static_cast<int64_t>(number) * kNsPerMs);
-    case StepKind::settle: return (void)domain_->invalidation_worker().drain(Deadline::in_ms(kSettleTimeoutMs));
+    case StepKind::drain: return (void)domain_->invalidation_worker().drain(Deadline::in_ms(kDrainTimeoutMs));
     case StepKind::sweep: return (void)domain_->invalidation_worker().sweep();
-    case StepKind::land: return provider_->land_all();
-    case StepKind::land_change: return (void)backend_->apply_delayed();
+    case StepKind::apply_delayed_writes: return provider_->apply_delayed();
+    case StepKind::apply_delayed_mutations: return (void)backend_->apply_delayed();
     case StepKind::fail_over: return provider_->fail_over(number, false);
     case StepKind::lose_writes: return provider_->fail_over(number, true);
-    case StepKind::come_back: return provider_->bring_back(number);
+    case StepKind::resurrect: return provider_->resurrect(number);
     case StepKind::evict: return provider_->evict();
     case StepKind::new_epoch: return domain_->new_epoch();
-    case StepKind::down: return provider_->set_down(true);
-    case StepKind::up: return provider_->set_down(false);
-    case StepKind::edit: break;
+    case StepKind::provider_down: return provider_->set_down(true);
+    case StepKind::provider_up: return provider_->set_down(false);
+    case StepKind::external_edit: break;
   }
   const Path& path = oracle_.path(step.op.path);
   backend_->edit(path, content_of(path.text(), number));
-  edits_end_ns_ = scheduler_.monotonic_ns() + kScriptAgeMs * kNsPerMs;
+  edits_expire_ns_ = scheduler_.monotonic_ns() + kScriptAgeMs * kNsPerMs;
 }
 
-void Simulation::work(Actor& actor, const std::vector<Step>& steps) {
-  mine = &actor;
+void Simulation::run_thread(Actor& actor, const std::vector<Step>& steps) {
+  current_actor = &actor;
   for (; actor.step < steps.size() && !report_.violation; ++actor.step) {
-    scheduler_.set_priority(kFirstThread - static_cast<int>(actor.thread));
-    actor.passed.clear();
+    scheduler_.set_priority(kScriptThreadPriority - static_cast<int>(actor.thread));
+    actor.visits.clear();
     (void)reach(kBeginPoint);
-    end_old_edits();
-    take(steps[actor.step], actor.thread);
+    expire_external_edits();
+    run_step(steps[actor.step], actor.thread);
   }
-  actor.ended = true;
+  actor.finished = true;
 }
 
-void Simulation::end_old_edits() {
-  if (edits_end_ns_ == 0 || scheduler_.monotonic_ns() <= edits_end_ns_) return;
-  oracle_.end_older();
-  edits_end_ns_ = 0;
+void Simulation::expire_external_edits() {
+  if (edits_expire_ns_ == 0 || scheduler_.monotonic_ns() <= edits_expire_ns_) return;
+  oracle_.expire_old_versions();
+  edits_expire_ns_ = 0;
 }
 
-void Simulation::look_at_everything() {
-  end_old_edits();
-  // In this order, since each may leave in the cache what the next would have asked the backend for.
+void Simulation::verify_all_paths() {
+  expire_external_edits();
+  // The order matters, because each kind of operation may fill entries that the next kind reads.
   for (const OpKind kind : {OpKind::stat, OpKind::list, OpKind::read}) {
     for (size_t index = 1; index < oracle_.size() && !report_.violation; ++index) {
       Operation op;
       op.kind = kind;
       op.path = index;
-      note(executor_->run(op, 0).violation);
+      record_violation(executor_->run(op, 0).violation);
     }
   }
 }
 
-// --- runs ---
+// Process runs.
 
-void Simulation::begin(const ScriptRun& run) {
-  provider_->cut_off(false);
-  provider_->set_down(run.begins == Begins::bypassed);
-  mine = nullptr;  // what is asked for here is the cache's business
-  scheduler_.set_new_thread_priority(run.late_background ? kLateBackground : kPromptBackground);
+void Simulation::start_process(const ScriptRun& run) {
+  provider_->set_client_dead(false);
+  provider_->set_down(run.start_mode == StartMode::bypassed);
+  current_actor = nullptr;  // attribute the startup calls to thread 0
+  scheduler_.set_new_thread_priority(run.late_background ? kLateBackgroundPriority : kBackgroundPriority);
   DomainStart start;
   if (script_.has(Trait::restarts)) {
     RecoveryConfig config;
     config.state_dir = scratch_->path();
     config.pointer_check_ms = 5'000;
     config.retry_ms = 50;
-    config.off = run.begins == Begins::cache_off;
+    config.off = run.start_mode == StartMode::cache_off;
     recovery_ = std::make_unique<RecoveryManager>(config, provider_);
     (void)recovery_->lock_backend({hash64(backend_->traits().identity), {}});
     start = recovery_->start();
@@ -298,70 +301,70 @@ void Simulation::begin(const ScriptRun& run) {
   }
   domain_ = std::make_shared<CoherenceDomain>(domain_config(script_), provider_, Clock::system(), start);
   CachedMountConfig mount = mount_config(script_);
-  mount.enabled = run.begins != Begins::cache_off;
+  mount.enabled = run.start_mode != StartMode::cache_off;
   cached_ = std::make_shared<CachedFileSystem>(backend_, domain_, mount);
   if (recovery_) recovery_->attach(*domain_);
   executor_ =
       std::make_unique<Executor>(oracle_, std::vector<FileSystem*>{cached_.get()}, backend_->backend(), true, false);
   scheduler_.set_new_thread_priority(std::nullopt);
-  mine = &onlooker_;
-  scheduler_.set_priority(kLookingOn);
+  current_actor = &driver_;
+  scheduler_.set_priority(kDriverPriority);
 }
 
-void Simulation::look_on() {
-  const auto is_quiet = [](const auto& actor) { return actor->ended || actor->stands; };
+void Simulation::wait_for_threads() {
+  const auto is_idle = [](const auto& actor) { return actor->finished || actor->suspended; };
   scheduler_.yield();
-  for (int64_t wait_ms = 1; wait_ms < kMaxWaitMs && !std::ranges::all_of(actors_, is_quiet); wait_ms *= 2) {
+  for (int64_t wait_ms = 1; wait_ms < kMaxWaitMs && !std::ranges::all_of(actors_, is_idle); wait_ms *= 2) {
     (void)scheduler_.wait_for(this, scheduler_.monotonic_ns() + wait_ms * kNsPerMs);
   }
 }
 
-void Simulation::look_when_settled() {
-  look_at_everything();
-  (void)domain_->invalidation_worker().drain(Deadline::in_ms(kSettleTimeoutMs));
-  look_at_everything();
-  provider_->land_all();
-  look_at_everything();
+void Simulation::verify_after_drain() {
+  verify_all_paths();
+  (void)domain_->invalidation_worker().drain(Deadline::in_ms(kDrainTimeoutMs));
+  verify_all_paths();
+  provider_->apply_delayed();
+  verify_all_paths();
 }
 
 void Simulation::simulate_run(const ScriptRun& run) {
   report_.trace.emplace_back();
   background_ = {};
-  all_may_go_ = false;
-  dead_ = false;
-  for (const Step& step : run.before) take(step, 0);
-  now_ = &run;
-  begin(run);
+  resume_all_ = false;
+  killed_ = false;
+  for (const Step& step : run.before) run_step(step, 0);
+  current_run_ = &run;
+  start_process(run);
   for (const std::vector<Step>& steps : run.threads) {
     actors_.push_back(std::make_unique<Actor>());
     Actor& actor = *actors_.back();
     actor.thread = actors_.size();
-    scheduler_.set_new_thread_priority(kFirstThread - static_cast<int>(actor.thread));
-    threads_.emplace_back([this, &actor, &steps] { work(actor, steps); });
+    scheduler_.set_new_thread_priority(kScriptThreadPriority - static_cast<int>(actor.thread));
+    threads_.emplace_back([this, &actor, &steps] { run_thread(actor, steps); });
   }
   scheduler_.set_new_thread_priority(std::nullopt);
-  look_on();
-  look_at_everything();
-  end(run);
+  wait_for_threads();
+  verify_all_paths();
+  stop_process(run);
 }
 
-void Simulation::end(const ScriptRun& run) {
+void Simulation::stop_process(const ScriptRun& run) {
   const bool is_last = &run == &script_.runs.back();
   if (!is_last && run.closes && recovery_) {
-    mine = nullptr;
-    (void)recovery_->close(Deadline::in_ms(kSettleTimeoutMs));
-    mine = &onlooker_;
-    scheduler_.set_priority(kLookingOn);
+    current_actor = nullptr;
+    (void)recovery_->close(Deadline::in_ms(kDrainTimeoutMs));
+    current_actor = &driver_;
+    scheduler_.set_priority(kDriverPriority);
   }
-  dead_ = !is_last && !run.closes;
-  provider_->cut_off(dead_);
-  all_may_go_ = true;
-  scheduler_.wake(&all_may_go_, SIZE_MAX);
+  killed_ = !is_last && !run.closes;
+  provider_->set_client_dead(killed_);
+  resume_all_ = true;
+  scheduler_.wake(&resume_all_, SIZE_MAX);
   threads_.clear();
   actors_.clear();
-  now_ = nullptr;
+  current_run_ = nullptr;
   provider_->set_down(false);
-  if (is_last) look_when_settled();
+  if (is_last) verify_after_drain();
   executor_.reset();
   cached_.reset();
   if (recovery_) recovery_->stop_thread();
@@ -383,7 +386,7 @@ Result<SimulationReport> simulate(const Script& script) {
 namespace ragfs::stress {
 
 Result<SimulationReport> simulate(const Script& /*script*/) {
-  return fail(ErrorCode::not_supported, "this build has no pause points, and scripts need them");
+  return fail(ErrorCode::not_supported, "running a script requires a build with RAGFS_TEST_HOOKS");
 }
 
 }  // namespace ragfs::stress

@@ -1,10 +1,10 @@
-// simulate: tells a script to the real cache, one thread at a time, and judges every answer.
+// simulate: runs a script against the real cache, one thread at a time, and checks every result.
 //
-// The cache is the one that users have; the provider and the backend under it do what the script says. Time and order
-// are those of DeterministicScheduler, so the same script gives the same report each time. After the steps of a run
-// everything that they touched is read: while threads still stand, when all is settled, and when what was late has
-// landed. Only where pause points are compiled in (RAGFS_TEST_HOOKS); elsewhere the error is not_supported.
-// Thread-safety: one simulation at a time in a process.
+// The provider and the backend are fakes that inject the script's faults. DeterministicScheduler controls time and
+// thread order, so a script always gives the same report. After each run, all paths are verified while suspended
+// threads are still paused. After the last run they are verified three more times: when all threads have finished, when
+// invalidations have drained, and when delayed provider writes have been applied.
+// Thread safety: one simulation at a time in a process.
 #pragma once
 
 #include <cstdint>
@@ -17,12 +17,12 @@
 namespace ragfs::stress {
 
 struct SimulationReport {
-  std::optional<Violation> violation;     // the first; the script ends with it
-  std::vector<std::vector<Place>> trace;  // by run: each place, in the order in which it was reached
-  uint64_t switches = 0;                  // of threads
+  std::optional<Violation> violation;        // the first violation, which ends the simulation
+  std::vector<std::vector<Location>> trace;  // for each run, the locations in the order reached
+  uint64_t switches = 0;                     // the number of thread switches
 };
 
-// Errors: not_supported; those of a directory for the state of runs.
+// Errors: not_supported without RAGFS_TEST_HOOKS; invalid_argument for an invalid script; io.
 Result<SimulationReport> simulate(const Script& script);
 
 }  // namespace ragfs::stress

@@ -1,15 +1,11 @@
-// WatchedFileSystem: a backend that tells the oracle each change, and that fails on command.
+// WatchedFileSystem: wraps the backend below the cache, reports each change to the oracle, and injects faults.
 //
-// It stands under the cache. Changes are applied one at a time, so their order is known; after each, everything that it
-// may have changed is looked at in the backend itself and told to the oracle. Faults: calls that are slow, that fail
-// without effect, that fail after all of the effect, that remove half of a tree, and mutations that time out and land
-// later (within late_apply_bound_ms) or never.
+// Mutations are serialized. After each one, all paths that it may have affected are read from the backend and recorded
+// in the oracle. Nothing else may modify the backend.
 //
-// Where directories are made of keys, as in S3, a rename is many steps that a reader may see half done, which the
-// oracle does not know; and a write to a directory of the host changes its times twice. There no read runs beside a
-// change.
-//
-// Not for: backends that something else changes too. Thread-safety: all methods may be called from any thread.
+// Some backends expose intermediate states that the oracle does not record: a rename in S3 takes many requests, and a
+// write to a local directory changes its times twice. For those backends, reads also wait for a running mutation.
+// Thread safety: all methods except set_plan() may be called from any thread.
 #pragma once
 
 #include <atomic>
@@ -29,51 +25,50 @@
 
 namespace ragfs::stress {
 
-// Chances per million calls.
+// Fault rates, per million calls, and related options.
 struct BackendFaults {
-  uint32_t read_error = 0;       // io, from a read, stat or listing
-  uint32_t fail_before = 0;      // a mutation fails with io and did nothing
-  uint32_t fail_after = 0;       // a mutation fails with io and did everything (a recursive one: half)
-  uint32_t timeout_lost = 0;     // a mutation times out and never lands
-  uint32_t timeout_delayed = 0;  // a mutation times out and lands later
-  uint32_t slow = 0;             // a call waits before and after its effect
-  int64_t slow_most_us = 300;
-  bool manual_delay = false;         // late calls land by land_now() alone
-  int64_t late_most_ms = 4;          // longest time until a late call lands
-  int64_t late_apply_bound_ms = 60;  // what the traits promise; far above late_most_ms
+  uint32_t read_error = 0;       // a read, stat or listing fails with io
+  uint32_t fail_before = 0;      // a mutation fails with io and has no effect
+  uint32_t fail_after = 0;       // a mutation takes effect (remove_all only partly) and fails with io
+  uint32_t timeout_lost = 0;     // a mutation times out and has no effect
+  uint32_t timeout_delayed = 0;  // a mutation times out and takes effect later
+  uint32_t slow = 0;             // a call sleeps for up to max_slow_us before or after its effect
+  int64_t max_slow_us = 300;
+  bool manual_delay = false;         // only apply_delayed() applies delayed mutations
+  int64_t max_delay_ms = 4;          // maximum delay of a delayed mutation
+  int64_t late_apply_bound_ms = 60;  // reported in the traits; must be far above max_delay_ms
 
-  bool recursive_listing = false;  // one question tells of many directories, as of a store far away
+  bool recursive_listing = false;  // emulate an object store: recursive listings that include versions
 
-  bool any_late() const { return timeout_delayed > 0 || timeout_lost > 0 || manual_delay; }
-  bool any() const { return any_late() || read_error > 0 || fail_before > 0 || fail_after > 0; }
+  bool any_timeouts() const { return timeout_delayed > 0 || timeout_lost > 0 || manual_delay; }
+  bool any() const { return any_timeouts() || read_error > 0 || fail_before > 0 || fail_after > 0; }
 };
 
 class WatchedFileSystem final : public FileSystemWrapper {
  public:
-  // What becomes of a mutation.
+  // The fault injected into one call; see BackendFaults.
   enum class Fault : uint8_t { none, fail_before, fail_after, timeout_lost, timeout_delayed };
 
   WatchedFileSystem(std::shared_ptr<FileSystem> backend, Oracle& oracle, const BackendFaults& faults, uint64_t seed);
   ~WatchedFileSystem() override;
 
-  // Changes behind the cache and without faults: the state before the run.
+  // The wrapped backend. Calls to it bypass the faults and the oracle.
   FileSystem& backend() { return *inner_; }
-  // Looks at every tracked path.
+  // Records the current state of every tracked path in the oracle.
   void observe_all();
-  // Waits until no late call is left. Faults are to be off, or new ones come.
-  void stop_late_calls();
-  // Faults on or off, for the quiet part at the end of a run.
-  void set_faults_enabled(bool on) { faulty_.store(on); }
-  // Asked for the fate of every call from now on; with `changes` false of a question, which can only fail_before. It
-  // may keep the call waiting. Before any call.
-  void set_plan(std::function<Fault(bool changes)> plan) { plan_ = std::move(plan); }
-  // Writes the file behind the cache: what it was counts as right until Oracle::end_older().
+  // Discards queued delayed mutations and waits for one that is being applied. Disable faults first.
+  void cancel_delayed();
+  void set_faults_enabled(bool on) { faults_enabled_.store(on); }
+  // Makes `plan` decide the fault of every call, instead of the random rates. A read fails with io for any fault other
+  // than none. `plan` may block. Call this before any file system call.
+  void set_plan(std::function<Fault(bool is_mutating)> plan) { plan_ = std::move(plan); }
+  // Simulates an external edit. The old content stays acceptable until Oracle::expire_old_versions().
   void edit(PathView path, std::string_view data);
-  // The next mutation has this fate, whatever the chances. For tests that need one certain fault.
-  void inject_next(Fault fate) { forced_.store(fate); }
-  // Lands the calls that wait for it; how many.
+  // Injects `fault` into the next mutation, regardless of the rates.
+  void inject_next(Fault fault) { next_fault_.store(fault); }
+  // Applies all delayed mutations that have not expired, and returns their number.
   size_t apply_delayed();
-  uint64_t delayed_writes() const { return landed_.load(); }
+  uint64_t delayed_writes() const { return applied_count_.load(); }
 
   const FileSystemTraits& traits() const override { return traits_; }
   FlaggedResult<void> create(const Context& ctx, PathView path) override;
@@ -134,52 +129,52 @@ class WatchedFileSystem final : public FileSystemWrapper {
   Result<void> sync(const Context& ctx, PathView path) override { return FileSystem::sync(ctx, path); }
 
  private:
-  // What a change may have touched, besides the ancestors: a path, or all below it.
+  // A path or subtree that a mutation may change. Its ancestors are always included.
   struct Touched {
     Path path;
     bool subtree = false;
   };
-  struct LateCall {
+  struct DelayedCall {
     int64_t due_ns = 0;
-    int64_t last_ns = 0;  // past it the call never lands: the promise of the traits
-    std::function<void(int64_t last_ns)> apply;
+    int64_t expires_ns = 0;  // the call is dropped after this time, to honor late_apply_bound_ms
+    std::function<void(int64_t expires_ns)> apply;
   };
 
   uint32_t draw();
-  Fault draw_fate();
-  bool chance(uint32_t per_million) { return faulty_.load() && per_million > 0 && draw() < per_million; }
-  void wait_a_little();
-  // Runs `change` as one step and tells the oracle. `edited`: behind the cache.
-  void apply(const std::vector<Touched>& touched, const std::function<void()>& change, bool edited = false);
+  Fault draw_fault();
+  bool chance(uint32_t per_million) { return faults_enabled_.load() && per_million > 0 && draw() < per_million; }
+  void maybe_stall();
+  // Runs `change` under the oracle's change mutex and records its effects. `is_external` marks an external edit.
+  void apply(const std::vector<Touched>& touched, const std::function<void()>& change, bool is_external = false);
   void observe(size_t index, uint64_t from, uint64_t to);
-  // One mutation with its faults. `half`, when given, is what a failed recursive call did.
+  // Runs one mutation with fault injection. If given, `partial` replaces `change` for Fault::fail_after.
   template <typename R>
   R mutate(const Context& ctx, std::vector<Touched> touched, const std::function<R(const Context&)>& change,
-           const std::function<void()>& half = {});
-  template <typename Question>
-  auto ask(const Question& question) -> decltype(question());
+           const std::function<void()>& partial = {});
+  template <typename Read>
+  auto run_read(const Read& read_call) -> decltype(read_call());
   void add_versions(const Context& ctx, PathView dir, std::vector<FileInfo>& entries);
-  void queue_late(std::function<void(int64_t last_ns)> apply);
-  void land_late_calls();
+  void queue_delayed(std::function<void(int64_t expires_ns)> apply);
+  void run_delayed_calls();
 
   Oracle& oracle_;
   const BackendFaults faults_;
   FileSystemTraits traits_;
-  const bool takes_turns_;
-  SharedMutex turns_;    // readers: questions; writer: a change
-  const Context quiet_;  // for the oracle's own looks
-  std::function<Fault(bool changes)> plan_;
-  std::atomic<uint64_t> draws_;
-  std::atomic<bool> faulty_{true};
-  std::atomic<Fault> forced_{Fault::none};
-  std::atomic<uint64_t> landed_{0};
+  const bool excludes_reads_;
+  SharedMutex read_mutex_;          // if excludes_reads_: shared by reads, exclusive for a mutation
+  const Context observer_context_;  // for the reads that feed the oracle
+  std::function<Fault(bool is_mutating)> plan_;
+  std::atomic<uint64_t> random_state_;
+  std::atomic<bool> faults_enabled_{true};
+  std::atomic<Fault> next_fault_{Fault::none};
+  std::atomic<uint64_t> applied_count_{0};
 
-  Mutex late_mutex_;
-  CondVar late_changed_;
-  std::deque<LateCall> late_ RAGFS_GUARDED_BY(late_mutex_);
-  bool landing_ RAGFS_GUARDED_BY(late_mutex_) = false;
-  bool stop_ RAGFS_GUARDED_BY(late_mutex_) = false;
-  Thread lander_;  // last: it uses all of the above
+  Mutex delayed_mutex_;
+  CondVar delayed_changed_;
+  std::deque<DelayedCall> delayed_ RAGFS_GUARDED_BY(delayed_mutex_);
+  bool applying_ RAGFS_GUARDED_BY(delayed_mutex_) = false;
+  bool stop_ RAGFS_GUARDED_BY(delayed_mutex_) = false;
+  Thread delay_thread_;  // declared last, because it uses the other members
 };
 
 }  // namespace ragfs::stress

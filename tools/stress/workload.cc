@@ -8,37 +8,37 @@
 namespace ragfs::stress {
 namespace {
 
-constexpr std::array<std::string_view, kOpKindCount> kNames{"read",
-                                                            "read_range",
-                                                            "read_file",
-                                                            "stat",
-                                                            "exists",
-                                                            "list",
-                                                            "tree",
-                                                            "glob",
-                                                            "grep",
-                                                            "read_many",
-                                                            "stat_many",
-                                                            "write",
-                                                            "write_new",
-                                                            "append",
-                                                            "overwrite",
-                                                            "truncate",
-                                                            "create",
-                                                            "touch",
-                                                            "chmod",
-                                                            "remove",
-                                                            "compare_and_write",
-                                                            "compare_and_remove",
-                                                            "write_many",
-                                                            "copy",
-                                                            "replace",
-                                                            "rename",
-                                                            "mkdir",
-                                                            "ensure_parents",
-                                                            "remove_all",
-                                                            "rename_directory",
-                                                            "invalidate"};
+constexpr std::array<std::string_view, kOpKindCount> kOpNames{"read",
+                                                              "read_range",
+                                                              "read_file",
+                                                              "stat",
+                                                              "exists",
+                                                              "list",
+                                                              "tree",
+                                                              "glob",
+                                                              "grep",
+                                                              "read_many",
+                                                              "stat_many",
+                                                              "write",
+                                                              "write_new",
+                                                              "append",
+                                                              "overwrite",
+                                                              "truncate",
+                                                              "create",
+                                                              "touch",
+                                                              "chmod",
+                                                              "remove",
+                                                              "compare_and_write",
+                                                              "compare_and_remove",
+                                                              "write_many",
+                                                              "copy",
+                                                              "replace",
+                                                              "rename",
+                                                              "mkdir",
+                                                              "ensure_parents",
+                                                              "remove_all",
+                                                              "rename_directory",
+                                                              "invalidate"};
 
 constexpr size_t kFilesPerDirectory = 20;
 constexpr size_t kDirectoriesPerScope = 10;
@@ -88,28 +88,28 @@ constexpr std::array<Weight, 6> kSubtreeMutations{{{OpKind::remove_all, 300},
 template <size_t N>
 OpKind draw(const std::array<Weight, N>& weights, Random& random) {
   uint64_t sum = 0;
-  for (const Weight& at : weights) sum += at.weight;
+  for (const Weight& entry : weights) sum += entry.weight;
   uint64_t drawn = random.below(sum);
-  for (const Weight& at : weights) {
-    if (drawn < at.weight) return at.kind;
-    drawn -= at.weight;
+  for (const Weight& entry : weights) {
+    if (drawn < entry.weight) return entry.kind;
+    drawn -= entry.weight;
   }
   return weights.front().kind;
 }
 
-Result<void> in_range(std::string_view field, uint64_t value, uint64_t least, uint64_t most) {
-  if (value >= least && value <= most) return {};
-  return fail(ErrorCode::config, fmt::format("{}: {} is not allowed; it must be {} to {}", field, value, least, most));
+Result<void> in_range(std::string_view field, uint64_t value, uint64_t min, uint64_t max) {
+  if (value >= min && value <= max) return {};
+  return fail(ErrorCode::config, fmt::format("{}: {} is not allowed; it must be {} to {}", field, value, min, max));
 }
 
 }  // namespace
 
-std::string_view op_name(OpKind kind) { return kNames[static_cast<size_t>(kind)]; }
+std::string_view op_name(OpKind kind) { return kOpNames[static_cast<size_t>(kind)]; }
 
 std::optional<OpKind> find_op(std::string_view name) {
-  const auto found = std::ranges::find(kNames, name);
-  if (found == kNames.end()) return std::nullopt;
-  return static_cast<OpKind>(found - kNames.begin());
+  const auto found = std::ranges::find(kOpNames, name);
+  if (found == kOpNames.end()) return std::nullopt;
+  return static_cast<OpKind>(found - kOpNames.begin());
 }
 
 bool takes_two_paths(OpKind kind) {
@@ -137,31 +137,31 @@ Result<void> WorkloadConfig::validate() const {
 Layout::Layout(const WorkloadConfig& config, Oracle& oracle) {
   add_scope("hot", 2, (config.hot_files + 1) / 2, config.hot_files, oracle, hot_files_);
   const size_t per_scope = kFilesPerDirectory * kDirectoriesPerScope;
-  for (size_t made = 0; made < config.cold_files; made += per_scope) {
-    add_scope(fmt::format("r{}", made / per_scope), kDirectoriesPerScope, kFilesPerDirectory,
-              std::min(per_scope, config.cold_files - made), oracle, cold_files_);
+  for (size_t created = 0; created < config.cold_files; created += per_scope) {
+    add_scope(fmt::format("r{}", created / per_scope), kDirectoriesPerScope, kFilesPerDirectory,
+              std::min(per_scope, config.cold_files - created), oracle, cold_files_);
   }
 }
 
-void Layout::add_scope(std::string_view name, size_t directories, size_t files, size_t most, Oracle& oracle,
-                       std::vector<size_t>& into) {
+void Layout::add_scope(std::string_view name, size_t directories, size_t files, size_t max_files, Oracle& oracle,
+                       std::vector<size_t>& indexes) {
   const std::string scope = fmt::format("/acct/resources/{}", name);
   scopes_.push_back(oracle.add(PathView::from_normal(scope)));
   size_t added = 0;
-  for (size_t d = 0; d < directories && added < most; ++d) {
+  for (size_t d = 0; d < directories && added < max_files; ++d) {
     const std::string directory = fmt::format("{}/d{}", scope, d);
     directories_.push_back(oracle.add(PathView::from_normal(directory)));
-    for (size_t f = 0; f < files && added < most; ++f, ++added) {
+    for (size_t f = 0; f < files && added < max_files; ++f, ++added) {
       const std::string file = f == 0   ? directory + "/.abstract.md"
                                : f == 1 ? directory + "/.overview.md"
                                         : fmt::format("{}/f{}.md", directory, f);
-      into.push_back(oracle.add(PathView::from_normal(file)));
+      indexes.push_back(oracle.add(PathView::from_normal(file)));
     }
   }
 }
 
 std::string content_of(std::string_view path, uint64_t number) {
-  // The number comes first, so that the beginning alone tells which write it was.
+  // The number comes first, so that a short prefix identifies the write.
   std::string text = fmt::format("v{:016x} {} ", number, path);
   text.append(number % 500, 'x');
   return text;
@@ -193,7 +193,7 @@ Operation Workload::read() {
     case OpKind::tree:
     case OpKind::glob:
     case OpKind::grep:
-      // Hot directories too: their files' parents are the first ones declared.
+      // The first two directories hold the hot files.
       op.path = random_.below(1000) < config_.hot_per_mille ? layout_.directories()[random_.below(2)] : directory();
       if (op.kind != OpKind::grep && random_.below(8) == 0) {
         op.path = layout_.scopes()[random_.below(layout_.scopes().size())];

@@ -1,9 +1,9 @@
-// Workload: the paths of a stress run, and which operation a thread does next.
+// Layout: the paths of a stress run. Workload: generates the random operations of one thread.
 //
-// Layout: hot files in two directories of one scope, cold ones in many directories of several scopes, each file below
-// /acct/resources/<scope>/<directory>/. All paths are declared to the oracle, directories too, and operations name only
-// those, so that every effect is known. Operations are values: a thread's sequence follows from its seed alone.
-// Thread-safety: Layout is immutable; a Workload belongs to one thread.
+// Files are in /acct/resources/<scope>/<directory>/. Hot files are in two directories of one scope; cold files are
+// spread over many directories and scopes. Operations use only these paths, which the oracle tracks. The seed
+// determines the sequence of operations.
+// Thread safety: Layout is immutable. A Workload belongs to one thread.
 #pragma once
 
 #include <cstdint>
@@ -56,15 +56,15 @@ enum class OpKind : uint8_t {
 inline constexpr size_t kOpKindCount = static_cast<size_t>(OpKind::invalidate) + 1;
 std::string_view op_name(OpKind kind);
 std::optional<OpKind> find_op(std::string_view name);
-// Operation::other counts.
+// True if the operation uses Operation::other.
 bool takes_two_paths(OpKind kind);
 inline bool is_mutation(OpKind kind) { return kind >= OpKind::write; }
 
 struct Operation {
   OpKind kind = OpKind::read;
-  size_t path = 0;      // of the oracle
-  size_t other = 0;     // target of copy, replace, rename; a batch's second path
-  uint64_t number = 0;  // tells contents apart
+  size_t path = 0;      // index in the oracle
+  size_t other = 0;     // the target of a copy, replace or rename, or the second path of a batch
+  uint64_t number = 0;  // random; selects the content to write and the variant of the call
   uint32_t mount = 0;
   bool bypass_cache = false;
 };
@@ -72,19 +72,19 @@ struct Operation {
 struct WorkloadConfig {
   size_t hot_files = 8;
   size_t cold_files = 2000;
-  uint32_t hot_per_mille = 500;  // operations on hot files
+  uint32_t hot_per_mille = 500;  // share of operations on hot files
   uint32_t mutations_per_mille = 300;
-  uint32_t subtrees_per_mille = 100;  // of the mutations
-  uint32_t bypass_per_mille = 20;     // of the reads
+  uint32_t subtrees_per_mille = 100;  // share of mutations that affect a directory
+  uint32_t bypass_per_mille = 20;     // share of reads that bypass the cache
   uint32_t mounts = 1;
 
-  // Errors: config, naming field, value and what is allowed.
+  // Errors: config, naming the invalid field.
   Result<void> validate() const;
 };
 
 class Layout {
  public:
-  // Declares all paths to `oracle`.
+  // Adds all paths to `oracle`. The accessors return their indexes.
   Layout(const WorkloadConfig& config, Oracle& oracle);
 
   const std::vector<size_t>& hot_files() const { return hot_files_; }
@@ -93,15 +93,15 @@ class Layout {
   const std::vector<size_t>& scopes() const { return scopes_; }
 
  private:
-  void add_scope(std::string_view name, size_t directories, size_t files, size_t most, Oracle& oracle,
-                 std::vector<size_t>& into);
+  void add_scope(std::string_view name, size_t directories, size_t files, size_t max_files, Oracle& oracle,
+                 std::vector<size_t>& indexes);
   std::vector<size_t> hot_files_;
   std::vector<size_t> cold_files_;
   std::vector<size_t> directories_;
   std::vector<size_t> scopes_;
 };
 
-// The bytes that a whole-file write number `number` of `path` stores.
+// Returns the content that a whole-file write with this Operation::number stores in `path`.
 std::string content_of(std::string_view path, uint64_t number);
 
 class Workload {

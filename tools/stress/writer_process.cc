@@ -12,86 +12,86 @@
 namespace ragfs::stress {
 namespace {
 
-constexpr int64_t kLookMs = 1;  // between two looks at how far the threads are
+constexpr int64_t kProgressPollMs = 1;
 constexpr int64_t kWorkAfterCloseMs = 5;
-constexpr int64_t kCloseMs = 5'000;
-constexpr int64_t kHopelessCloseMs = 50;  // while threads go on, or without the provider, it may never be quiet
-constexpr int64_t kKilledWithinMs = 20'000;
-constexpr std::string_view kOutlineFollows = "outline";
+constexpr int64_t kCloseTimeoutMs = 5'000;
+constexpr int64_t kShortCloseTimeoutMs = 50;  // under load or during an outage, the cache may never drain
+constexpr int64_t kKillTimeoutMs = 20'000;
+constexpr std::string_view kOutlineSeparator = "outline";
 
 class WriterProcess {
  public:
   WriterProcess(const StressConfig& config, const ProcessPlan& plan, ProcessCounts& counts)
-      : config_(config), plan_(plan), counts_(counts), before_(counts.all.operations.load()) {}
+      : config_(config), plan_(plan), counts_(counts), earlier_operations_(counts.all.operations.load()) {}
 
   StressReport run(Stack& stack, const StressSetting& setting) {
     StressConfig config = config_;
     config.seed = plan_.seed;
     config.counts = &counts_.all;
     config.progress = {};
-    if (plan_.looks_only) config.deadline = Deadline::in_ms(0);
+    if (plan_.verify_only) config.deadline = Deadline::in_ms(0);
     config.operations = 0;
-    config.between_restarts = !plan_.looks_only;
-    if (!plan_.looks_only) config.while_running = [this](Stack& at_work) { watch(at_work); };
-    counts_.step.store(ProcessStep::works);
-    StressReport report = run_over(stack, setting, config);
+    config.between_restarts = !plan_.verify_only;
+    if (!plan_.verify_only) config.while_running = [this](Stack& running) { control_workload(running); };
+    counts_.phase.store(ProcessPhase::working);
+    StressReport report = run_on_stack(stack, setting, config);
     if (report.passed() && !closed_) {
-      close(stack, away_ ? kHopelessCloseMs : kCloseMs);
+      close(stack, offline_ ? kShortCloseTimeoutMs : kCloseTimeoutMs);
       config.while_running = {};
-      config.operations = plan_.works_after_close;
+      config.operations = plan_.operations_after_close;
       config.seed = mix64(plan_.seed);
-      if (plan_.works_after_close > 0) report = run_over(stack, setting, config);
+      if (plan_.operations_after_close > 0) report = run_on_stack(stack, setting, config);
     }
-    (void)stack.provider().close(Deadline::in_ms(kCloseMs));
+    (void)stack.provider().close(Deadline::in_ms(kCloseTimeoutMs));
     counts_.publish(stack);
     return report;
   }
 
  private:
-  bool is_wrong() const { return counts_.all.violations.load() > 0; }
+  bool has_violation() const { return counts_.all.violations.load() > 0; }
 
-  // Beside the threads, until they are to end.
-  void watch(Stack& stack) {
+  // Runs alongside the worker threads, which stop when it returns.
+  void control_workload(Stack& stack) {
     uint64_t done = 0;
-    while (done < plan_.operations && !is_wrong() && !config_.deadline.expired()) {
-      rest(Deadline::in_ms(kLookMs));
+    while (done < plan_.operations && !has_violation() && !config_.deadline.expired()) {
+      idle_until(Deadline::in_ms(kProgressPollMs));
       counts_.publish(stack);
-      done = counts_.all.operations.load() - before_;
-      if (!away_ || done < plan_.without_provider) continue;
-      away_ = false;
-      stack.provider().come_back();
-      stack.recovery()->check_now();  // its own thread may ask again only when all is over
+      done = counts_.all.operations.load() - earlier_operations_;
+      if (!offline_ || done < plan_.outage_operations) continue;
+      offline_ = false;
+      stack.provider().go_online();
+      stack.recovery()->check_now();  // the monitor thread might not retry before the workload ends
     }
-    counts_.step.store(ProcessStep::has_worked);
-    const Deadline killed = Deadline::in_ms(kKilledWithinMs);
-    while (plan_.killed_at == ProcessStep::has_worked && !is_wrong() && !killed.expired()) {
-      rest(Deadline::in_ms(kLookMs));
+    counts_.phase.store(ProcessPhase::workload_done);
+    const Deadline kill_deadline = Deadline::in_ms(kKillTimeoutMs);
+    while (plan_.kill_phase == ProcessPhase::workload_done && !has_violation() && !kill_deadline.expired()) {
+      idle_until(Deadline::in_ms(kProgressPollMs));
       counts_.publish(stack);
     }
-    if (!plan_.closes_at_work || is_wrong()) return;
-    close(stack, kHopelessCloseMs);
-    rest(Deadline::in_ms(kWorkAfterCloseMs));
+    if (!plan_.closes_under_load || has_violation()) return;
+    close(stack, kShortCloseTimeoutMs);
+    idle_until(Deadline::in_ms(kWorkAfterCloseMs));
   }
 
-  // As a process does that is told to end. A marker that could not be written makes the next start a cold one.
+  // Shuts the cache down cleanly. If the clean marker cannot be written, the next start is cold.
   void close(Stack& stack, int64_t timeout_ms) {
     closed_ = true;
-    counts_.step.store(ProcessStep::closes);
+    counts_.phase.store(ProcessPhase::closing);
     (void)stack.recovery()->close(Deadline::in_ms(timeout_ms));
   }
 
   const StressConfig& config_;
   const ProcessPlan& plan_;
   ProcessCounts& counts_;
-  const uint64_t before_;  // operations of earlier processes
-  bool away_ = plan_.without_provider > 0;
+  const uint64_t earlier_operations_;
+  bool offline_ = plan_.outage_operations > 0;
   bool closed_ = false;
 };
 
 }  // namespace
 
 void ProcessCounts::begin_process() {
-  step.store(ProcessStep::starts);
+  phase.store(ProcessPhase::starting);
   warm.store(false);
   for (auto* count : {&hits, &provider_faults, &delayed_writes, &delayed_across_restarts, &new_epochs, &read_ahead}) {
     count->store(0);
@@ -99,18 +99,18 @@ void ProcessCounts::begin_process() {
 }
 
 void ProcessCounts::publish(Stack& stack) {
-  StressReport now;
-  now.read_counters(stack);
-  hits.store(now.hits);
-  provider_faults.store(now.provider_faults);
-  delayed_writes.store(now.delayed_writes);
-  delayed_across_restarts.store(now.restarts.delayed_across_restarts);
-  new_epochs.store(now.new_epochs);
-  read_ahead.store(now.read_ahead);
+  StressReport current;
+  current.read_counters(stack);
+  hits.store(current.hits);
+  provider_faults.store(current.provider_faults);
+  delayed_writes.store(current.delayed_writes);
+  delayed_across_restarts.store(current.restarts.delayed_across_restarts);
+  new_epochs.store(current.new_epochs);
+  read_ahead.store(current.read_ahead);
 }
 
 void ProcessCounts::add_to(StressReport& report) const {
-  ++report.restarts.begun;
+  ++report.restarts.started;
   report.restarts.warm += warm.load() ? 1 : 0;
   report.restarts.delayed_across_restarts += delayed_across_restarts.load();
   report.hits += hits.load();
@@ -122,27 +122,27 @@ void ProcessCounts::add_to(StressReport& report) const {
 
 int run_writer_process(const StressSetting& setting, const StressConfig& config, const ProcessPlan& plan,
                        ProcessCounts& counts, std::string* text) {
-  StressSetting own = setting;
-  own.provider_faults.away = plan.without_provider > 0;
-  Result<std::unique_ptr<Stack>> stack = Stack::build(own, plan.seed);
+  StressSetting adjusted = setting;
+  adjusted.provider_faults.offline = plan.outage_operations > 0;
+  Result<std::unique_ptr<Stack>> stack = Stack::build(adjusted, plan.seed);
   if (!stack) {
     *text = stack.error().text();
     return kProcessFailed;
   }
   counts.warm.store((*stack)->recovery()->report().warm);
-  const StressReport report = WriterProcess(config, plan, counts).run(**stack, own);
+  const StressReport report = WriterProcess(config, plan, counts).run(**stack, adjusted);
   if (report.passed()) return kProcessPassed;
-  *text = report.first->text();
+  *text = report.first_violation->text();
   for (const std::string& line : report.history) *text += "\n  " + line;
-  for (const Script& outline : report.outlines) *text += fmt::format("\n{}\n{}", kOutlineFollows, outline.text());
+  for (const Script& outline : report.outlines) *text += fmt::format("\n{}\n{}", kOutlineSeparator, outline.text());
   return kProcessSawViolation;
 }
 
-void read_told(const std::string& text, StressReport& report) {
+void parse_violation_report(const std::string& text, StressReport& report) {
   std::istringstream lines(text);
   std::vector<std::string> outlines;
   for (std::string line; std::getline(lines, line);) {
-    if (line == kOutlineFollows) {
+    if (line == kOutlineSeparator) {
       outlines.emplace_back();
     } else if (outlines.empty()) {
       report.history.push_back(line);

@@ -1,7 +1,7 @@
-// run_writer_process(): what one process of a run of many processes does, from its start to its end (restarts.h).
+// run_writer_process(): the body of one child process of a restart test (restarts.h).
 //
-// What it counts lies in memory that the parent sees, so that what a killed process did counts too.
-// Not for: deciding how processes follow each other. Thread-safety: once in a process, on its only thread.
+// The counters are in memory shared with the parent, so the work of a killed process is counted too.
+// Thread safety: call it once per process, while the process has only one thread.
 #pragma once
 
 #include <atomic>
@@ -13,27 +13,29 @@
 
 namespace ragfs::stress {
 
-enum class ProcessStep : uint8_t { starts, works, has_worked, closes };
+enum class ProcessPhase : uint8_t { starting, working, workload_done, closing };
 
+// The parent's random choices for one process.
 struct ProcessPlan {
   uint64_t number = 0;
   uint64_t seed = 0;
-  uint64_t operations = 0;  // then it ends
-  // Every call to the provider fails until so many operations are done; 0 = none does.
-  uint64_t without_provider = 0;
-  bool closes_at_work = false;     // threads go on during the close, and for a moment after it
-  uint64_t works_after_close = 0;  // operations past the cache, after a quiet close
-  bool looks_only = false;         // at everything, without faults
-  // Killed from outside, so long after it came to this step; one that has worked goes on until then.
-  std::optional<ProcessStep> killed_at;
-  int64_t killed_after_us = 0;
+  uint64_t operations = 0;  // the workload ends after this many
+  // The provider is offline for this many operations after the start.
+  uint64_t outage_operations = 0;
+  bool closes_under_load = false;       // threads keep working during the close and briefly after it
+  uint64_t operations_after_close = 0;  // run after a close without load; they bypass the cache
+  bool verify_only = false;             // only verify all paths, with faults disabled
+  // If set, the parent kills the process kill_delay_us after it reaches this phase. For workload_done, the threads keep
+  // working until the kill.
+  std::optional<ProcessPhase> kill_phase;
+  int64_t kill_delay_us = 0;
 };
 
-// Zeroed memory is one that has counted nothing.
+// Counters in shared memory. All-zero bytes are a valid initial state.
 struct ProcessCounts {
-  StressCounts all;  // of all processes together
-  // Of the present process:
-  std::atomic<ProcessStep> step;
+  StressCounts all;  // totals of all processes
+  // The remaining fields describe the current process.
+  std::atomic<ProcessPhase> phase;
   std::atomic<bool> warm;
   std::atomic<uint64_t> hits;
   std::atomic<uint64_t> provider_faults;
@@ -52,10 +54,10 @@ inline constexpr int kProcessPassed = 0;
 inline constexpr int kProcessSawViolation = 3;
 inline constexpr int kProcessFailed = 4;
 
-// What the parent has to be told is left in *text: the violation, or what failed.
+// Returns the exit status. Unless the process passed, stores the violation report or the error in `*text`.
 int run_writer_process(const StressSetting& setting, const StressConfig& config, const ProcessPlan& plan,
                        ProcessCounts& counts, std::string* text);
-// What a process left in `text` that ended with kProcessSawViolation: adds the history and the outlines.
-void read_told(const std::string& text, StressReport& report);
+// Adds the history and outlines in `text`, from a process that exited with kProcessSawViolation, to `report`.
+void parse_violation_report(const std::string& text, StressReport& report);
 
 }  // namespace ragfs::stress
