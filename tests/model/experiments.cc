@@ -1,9 +1,10 @@
 #include "tests/model/experiments.h"
-#include "tests/support/rules/rule_catalog.h"
 
 #include <fmt/format.h>
 
 #include <ostream>
+
+#include "tests/support/rules/rule_catalog.h"
 
 namespace ragfs::model {
 namespace {
@@ -11,10 +12,10 @@ namespace {
 constexpr Verdict kStale = Verdict::kStale;
 constexpr Verdict kSafe = Verdict::kSafe;
 
-// In the order of the enum; extra rows of a rule follow its first.
+// In the order of the Rule enum.
 constexpr Experiment kExperiments[] = {
     {Rule::kRunningMark, "one_path", kStale},
-    {Rule::kRunningMark, "one_path", kSafe, false, true},  // it buys linearisability, not the base claim
+    {Rule::kRunningMark, "one_path", kSafe, false, true},  // needed only for linearizability
     {Rule::kRecordBeforeUnmark, "one_path", kStale},
     {Rule::kRecordBeforeUnmark, "one_path", kSafe, false, true},
     {Rule::kClockAfterBackend, "one_path", kStale},
@@ -89,31 +90,32 @@ constexpr Experiment kExperiments[] = {
 std::span<const Experiment> experiments() { return kExperiments; }
 
 void PrintTo(const Experiment& experiment, std::ostream* out) {
-  *out << rule_info(experiment.rule).name << " in " << experiment.world;
+  *out << rule_info(experiment.rule).name << " in " << experiment.scenario;
 }
 
 RuleSet rules_for(const Experiment& experiment) {
-  const RuleSet designed = RuleSet::as_designed();
-  const bool put_in = experiment.rule == Rule::kFollowerRecheck;
-  return put_in ? designed.with(experiment.rule) : designed.without(experiment.rule);
+  const RuleSet defaults = RuleSet::as_designed();
+  const bool off_by_default = experiment.rule == Rule::kFollowerRecheck;
+  return off_by_default ? defaults.with(experiment.rule) : defaults.without(experiment.rule);
 }
 
-World world_for(const Experiment& experiment) {
-  World world = world_named(experiment.world, experiment.full);
-  if (experiment.base_claim) world.base_claim_only.fill(true);
-  return world;
+Scenario scenario_for(const Experiment& experiment) {
+  Scenario scenario = find_scenario(experiment.scenario, experiment.full);
+  if (experiment.read_after_write) scenario.read_after_write_only.fill(true);
+  return scenario;
 }
 
-std::string row(const Experiment& experiment, const Finding& finding) {
+std::string row(const Experiment& experiment, const SearchResult& result) {
   return fmt::format(
-      "| `{}` | {}{}{} | {} | {} |", rule_info(experiment.rule).name, experiment.world,
-      experiment.full ? " (full)" : "", experiment.base_claim ? ", base claim" : "", verdict_word(finding.verdict),
-      finding.verdict == kStale ? fmt::format("{} steps", finding.depth) : fmt::format("{} states", finding.states));
+      "| `{}` | {}{}{} | {} | {} |", rule_info(experiment.rule).name, experiment.scenario,
+      experiment.full ? " (full)" : "", experiment.read_after_write ? ", read-after-write" : "",
+      verdict_name(result.verdict),
+      result.verdict == kStale ? fmt::format("{} steps", result.depth) : fmt::format("{} states", result.states));
 }
 
-std::string row(const World& world, const Finding& finding) {
-  return fmt::format("| `{}` | {} | {} | {} states, depth {} |", world.name, world.about, verdict_word(finding.verdict),
-                     finding.states, finding.depth);
+std::string row(const Scenario& scenario, const SearchResult& result) {
+  return fmt::format("| `{}` | {} | {} | {} states, depth {} |", scenario.name, scenario.description,
+                     verdict_name(result.verdict), result.states, result.depth);
 }
 
 }  // namespace ragfs::model

@@ -1,7 +1,8 @@
-// Experiments: each rule taken out, in a world where it matters, and what must come of it.
+// Experiments: for each protocol rule, a scenario to explore without that rule, and the expected verdict.
 //
-// A rule of ragfs/cache/coherence/rules.h without an experiment fails a test. docs/model.md has a row for each.
-// Thread-safety: values.
+// Tests require an experiment for each modelled rule of ragfs/cache/coherence/rules.h, and a row for it in
+// docs/model.md.
+// Thread safety: the functions may be called from any thread.
 #pragma once
 
 #include <iosfwd>
@@ -16,10 +17,10 @@ namespace ragfs::model {
 
 struct Experiment {
   Rule rule;
-  std::string_view world;
+  std::string_view scenario;
   Verdict expected;
-  bool full = false;        // needs the larger bounds
-  bool base_claim = false;  // of the base claim alone: reads may go back while a mutation runs
+  bool full = false;              // requires the larger bounds
+  bool read_after_write = false;  // check only read-after-write consistency, not linearizability
 };
 
 std::span<const Experiment> experiments();
@@ -27,12 +28,12 @@ std::span<const Experiment> experiments();
 // For GoogleTest.
 void PrintTo(const Experiment& experiment, std::ostream* out);
 
-// The rule taken out (kFollowerRecheck: put in, since the code does without it).
+// Returns the default rules without the experiment's rule. kFollowerRecheck is off by default, so it is added instead.
 RuleSet rules_for(const Experiment& experiment);
-World world_for(const Experiment& experiment);
+Scenario scenario_for(const Experiment& experiment);
 
-// The row of docs/model.md.
-std::string row(const Experiment& experiment, const Finding& finding);
-std::string row(const World& world, const Finding& finding);
+// Formats a table row of docs/model.md.
+std::string row(const Experiment& experiment, const SearchResult& result);
+std::string row(const Scenario& scenario, const SearchResult& result);
 
 }  // namespace ragfs::model

@@ -8,55 +8,56 @@ namespace {
 
 uint64_t hash_bytes(const State& state) {
   constexpr uint64_t kMultiplier = 0xD6E8FEB86659FD93ULL;
-  const auto* at = reinterpret_cast<const unsigned char*>(&state);
+  const auto* bytes = reinterpret_cast<const unsigned char*>(&state);
   uint64_t hash = 0x9E3779B97F4A7C15ULL;
-  size_t left = sizeof(State);
-  for (; left >= 8; left -= 8, at += 8) {
+  size_t remaining = sizeof(State);
+  for (; remaining >= 8; remaining -= 8, bytes += 8) {
     uint64_t word = 0;
-    std::memcpy(&word, at, 8);
+    std::memcpy(&word, bytes, 8);
     hash = (hash ^ word) * kMultiplier;
     hash ^= hash >> 32;
   }
-  uint64_t rest = 0;
-  std::memcpy(&rest, at, left);
-  hash = (hash ^ rest) * kMultiplier;
+  uint64_t tail = 0;
+  std::memcpy(&tail, bytes, remaining);
+  hash = (hash ^ tail) * kMultiplier;
   return hash ^ hash >> 29;
 }
 
 }  // namespace
 
-State first_state(const World& world, bool cached) {
+State initial_state(const Scenario& scenario, bool cached) {
   State state{};
   state.process = Process::kUp;
   state.epoch = state.run_id = state.last_writer = 1;
   state.pointer = {1, 1};
-  state.crashes = static_cast<Byte>(world.crashes);
-  state.closes = static_cast<Byte>(world.closes);
-  state.failovers = static_cast<Byte>(world.failovers);
-  state.folds = static_cast<Byte>(world.folds);
-  state.edits = static_cast<Byte>(world.edits);
-  for (int k = 0; k < world.keys; ++k) {
+  state.crashes = static_cast<Byte>(scenario.crashes);
+  state.closes = static_cast<Byte>(scenario.closes);
+  state.failovers = static_cast<Byte>(scenario.failovers);
+  state.folds = static_cast<Byte>(scenario.folds);
+  state.edits = static_cast<Byte>(scenario.edits);
+  for (int k = 0; k < scenario.keys; ++k) {
     Key& key = state.keys[k];
-    key.version = key.floor = world.first_version;
-    const Byte detail = world.versioned() ? world.first_version : 0;
-    const Object object{1, world.first_version, 0, 1, 0, detail};
+    key.version = key.min_version = scenario.initial_version;
+    const Byte metadata = scenario.versioned() ? scenario.initial_version : 0;
+    const Entry entry{1, scenario.initial_version, 0, 1, 0, metadata};
     if (!cached) continue;
-    if (world.kinds[k] == KeyKind::kObject) key.stored = object;
-    if (world.kinds[k] == KeyKind::kNegative && world.first_version % 2 == 0) key.near = object;
+    if (scenario.kinds[k] == KeyKind::kEntry) key.stored = entry;
+    if (scenario.kinds[k] == KeyKind::kNegative && scenario.initial_version % 2 == 0) key.near = entry;
   }
-  for (size_t m = world.mutations.size(); m < kMaxMutations; ++m) state.writers[m].pc = WritePc::kDone;
+  for (size_t m = scenario.mutations.size(); m < kMaxMutations; ++m) state.writers[m].pc = WritePc::kDone;
   return state;
 }
 
-uint64_t fingerprint(const World& world, const State& state) {
-  const bool alike = world.asks[0] == world.asks[1];
-  if (!alike || std::memcmp(&state.readers[0], &state.readers[1], sizeof(Reader)) <= 0) return hash_bytes(state) | 1;
+uint64_t fingerprint(const Scenario& scenario, const State& state) {
+  const bool symmetric = scenario.requests[0] == scenario.requests[1];
+  if (!symmetric || std::memcmp(&state.readers[0], &state.readers[1], sizeof(Reader)) <= 0)
+    return hash_bytes(state) | 1;
   State swapped = state;
   std::swap(swapped.readers[0], swapped.readers[1]);
   for (Key& key : swapped.keys) {
     if (key.leader != 0) key.leader = static_cast<Byte>(3 - key.leader);
   }
-  return hash_bytes(swapped) | 1;  // 0 is the empty slot of the visited set
+  return hash_bytes(swapped) | 1;  // 0 marks an empty slot in the visited set
 }
 
 }  // namespace ragfs::model

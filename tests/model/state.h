@@ -1,134 +1,154 @@
-// State: one moment of a world. Plain bytes, so that it is copied and hashed as raw memory.
+// State: one state of the model. It consists of plain bytes, so that it can be copied, compared and hashed as raw
+// memory.
 //
-// Words are those of docs/design.md, section 1. Clock values, versions, epochs and runs are small numbers; 0 is the
-// beginning, or none. A field that has no meaning at the moment is zero, so that equal moments are equal bytes.
-// Thread-safety: values.
+// Section 1 of docs/design.md defines the terms. Clock values, versions, epochs and run IDs are small integers, where 0
+// means "initial" or "none". Flags are 0 or 1. Unused fields must be zero, so that equivalent states have equal bytes.
+// Thread safety: value types, not synchronized.
 #pragma once
 
 #include <array>
 #include <cstdint>
 #include <type_traits>
 
-#include "tests/model/world.h"
+#include "tests/model/scenario.h"
 
 namespace ragfs::model {
 
 using Byte = uint8_t;
 
-// A cache object in the provider, in the near tier or under way.
-struct Object {
+// A cache entry: in the provider, in the near cache, or in flight.
+struct Entry {
   Byte present, version, stamp, epoch;
   Byte filled_at;  // tick
-  Byte detail;     // the backend version it claims (versioned worlds), or the version of the entry of key 0 (stat)
+  Byte metadata;   // the backend version it claims; for a listing that serves stat, the version of key 0
 };
 
+// A reader's program counter: its next step.
 enum class ReadPc : Byte {
   kIdle,
-  kLookRoot,     // the second half of a split lookup
-  kNear,         // looks into the near tier
-  kGet,          // asks the provider
-  kCheck,        // holds an object and decides about it
-  kLookLate,     // the second half of a lookup made after the get (a rule taken out)
-  kVerify,       // reads the backend's version of a suspect object
-  kMiss,         // joins a flight or starts a fill
-  kVersion,      // reads the backend's version for a fill
-  kBackend,      // reads the backend
-  kVersionLate,  // the same after the bytes (a rule taken out)
-  kFillCheck,    // looks at the records before it stores
-  kNearPut,      // stores into the near tier
-  kPut,          // stores into the provider
-  kFollow,       // waits for the leader of a flight
-  kFollowReady,  // has the leader's bytes and re-checks
+  kLookUpRoot,   // the second half of a record lookup that is split in two
+  kNear,         // look in the near cache
+  kGet,          // get the entry from the provider
+  kCheck,        // validate the entry
+  kVerify,       // read the backend's version to revalidate the entry
+  kMiss,         // join a flight (a concurrent read of the same key) or start a fill
+  kVersion,      // read the backend's version for a fill
+  kBackend,      // read the content from the backend
+  kVersionLate,  // read the version after the content (only with a rule disabled)
+  kFillCheck,    // check the records before storing
+  kNearPut,      // store in the near cache
+  kPut,          // store in the provider
+  kFollow,       // wait for the leader of the flight
+  kFollowReady,  // recheck the records before returning the leader's result
 };
 
 struct Reader {
   ReadPc pc;
-  Byte key, stat;       // the key read; 1: stat of key 0 from the listing at key 1
-  Byte floor;           // the least version the property allows
-  Byte need, blocked;   // records captured by the lookup: the largest, and whether a mutation ran
-  Byte captured_epoch;  // by the lookup (used when a rule is taken out)
-  Byte from_near, hit;  // where the object in hand is from; 1: it was delivered and is copied into the near tier
-  Byte registered, start, epoch, began;  // the fill: registered at the clock value `start`, in `epoch`, at a tick
-  Object object;                         // in hand
+  Byte key, stat;           // the key to read; if `stat`, stat key 0 using the listing at key 1
+  Byte min_version;         // the oldest version that this read may return
+  Byte min_stamp, blocked;  // from the record lookup: the newest record, and whether a mutation was running
+  Byte captured_epoch;      // the epoch at the lookup (only with a rule disabled)
+  Byte from_near, hit;      // `entry` came from the near cache; it was a hit and is being copied there
+  Byte registered, start, epoch, start_tick;  // the fill: whether it is registered, and its clock value, epoch and tick
+  Entry entry;
 };
 
+// A writer's program counter: its next step. kLateRecords occurs only with a rule disabled.
 enum class WritePc : Byte { kIdle, kBackend, kClock, kRecords, kLateRecords, kIssue, kCall, kDone };
+
+// Values of Writer::outcome: the real effect of the backend call.
+inline constexpr Byte kNotApplied = 0;  // also used when no later step depends on the outcome
+inline constexpr Byte kApplied = 1;
+inline constexpr Byte kMayApply = 2;     // timed out and still in flight
+inline constexpr Byte kAppliedLate = 3;  // took effect after the mutation returned; the records must be set again
 
 struct Writer {
   WritePc pc;
-  Byte ok, landed;                           // what the backend said, and what it did (2: still under way)
-  Byte value, began;                         // the clock value of the records; the tick it began at
-  std::array<Byte, kMaxKeys> own;            // the versions that it made
-  Byte key, no_put, put_epoch, after_fills;  // step 5: at which key; no_put: erases, the put failed or is barred
+  Byte ok, outcome;                         // whether the backend reported success; the real effect
+  Byte value, start_tick;                   // the clock value for its records; the tick at which it began
+  std::array<Byte, kMaxKeys> new_versions;  // the version that it created for each key
+  // Step 5 of a mutation (design 3.2), for one key at a time.
+  Byte key;
+  Byte no_put;          // erase instead, because the put failed or is not allowed
+  Byte put_epoch;       // the epoch of the issued put; 0 for an erase
+  Byte old_fills_done;  // no older fill was running when the call was issued
 };
 
 struct Key {
-  Object stored, near, ghost;  // ghost: what a resurrecting provider may bring back
-  Byte version, floor;         // of the backend; least version for a read that starts now
-  Byte record, has_record, record_at, running;
-  Byte mark;              // 0 none, else 1 + the tick at which it ends (255: the end of the epoch)
-  Byte mark_epoch;        // of the last put that it guards against
-  Byte leader;            // 1 + the reader that leads the flight, 0 none
-  Byte edited, edit_due;  // version made behind the cache, and the tick from which reads must show it
+  Entry stored, near, resurrectable;            // in the provider; in the near cache; an old entry that may reappear
+  Byte version, min_version;                    // the backend's version; the oldest version that a new read may return
+  Byte record, has_record, record_at, running;  // the invalidation record and its tick; running mutations
+  Byte mark;              // set by a put with unknown outcome: 1 + its expiry tick, or kMarkForever; else 0
+  Byte mark_epoch;        // the epoch of the last such put
+  Byte leader;            // 1 + the index of the reader that leads the flight; 0 = none
+  Byte edited, edit_due;  // the version of an external edit, and the tick from which reads must show it
 };
 
 struct Subtree {
   Byte has_record, record, running;
 };
 
-enum class Late : Byte { kNone, kPut, kPointer, kBackend };
+enum class DelayedKind : Byte { kNone, kPut, kPointer, kBackend };
 
-struct LateCall {
-  Late kind;
-  Byte at;        // key of a put, mutation of a backend call, run of a pointer write
-  Object object;  // of a put; for a pointer write `epoch` alone
+// A call that timed out and may still take effect.
+struct DelayedCall {
+  DelayedKind kind;
+  Byte at;      // the key of a put, the mutation of a backend call, or the run ID of a pointer write
+  Entry entry;  // the entry of a put; a pointer write uses only `epoch`
 };
 
+// Values of Marker::state.
+inline constexpr Byte kNoMarker = 0;
+inline constexpr Byte kMarkerInFlight = 1;
+inline constexpr Byte kMarkerStored = 2;
+
+// The clean marker that a run writes when it closes.
 struct Marker {
-  Byte state;  // 0 none, 1 under way, 2 there
+  Byte state;
   Byte run_id, epoch, old_incarnation, clock, record, has_record, mark;
   std::array<Subtree, 2> subtrees;
 };
 
+// The epoch pointer in the provider.
 struct Pointer {
   Byte run_id, epoch;
 };
 
-// What a replica of the provider holds.
+// A lagging replica of the provider: a snapshot that a failover restores.
 struct Replica {
-  Byte taken, markers;  // bit n: marker n is there
+  Byte taken, markers;  // whether the snapshot exists; bit n is set if it contains marker n
   Pointer pointer;
-  std::array<Object, kMaxKeys> stored;
+  std::array<Entry, kMaxKeys> stored;
 };
 
 enum class Process : Byte {
   kDown,
-  kReadMarker,    // start: reads pointer and marker
-  kWritePointer,  // start: writes the pointer, nothing is served
+  kReadMarker,    // starting: reads the pointer and the marker
+  kWritePointer,  // starting: writes the pointer and serves nothing yet
   kUp,
   kRejoin,  // serves from the backend while it writes the pointer of a new epoch
-  kBypass,  // serves and mutates without its provider
+  kBypass,  // runs without its provider
   kClosing,
-  kClosed,  // after an orderly close, and still there
-  kOff,     // a run with the cache off
+  kClosed,  // still running after a clean close
+  kOff,     // runs with the cache disabled
 };
 
 struct State {
   Process process;
-  Byte epoch;  // current one, 0 none
-  Byte clock, now;
-  Byte run_id, attempt;         // this run; the one in the pointer write under way
-  Byte old_last_writer, warm;   // during a start
-  Byte last_writer, noticed;    // noticed: 1 the new incarnation is seen, and not yet acted on
-  Byte folding, fold_value;     // between the halves of a fold: 1 of a path's record, 2 of a subtree's; its value
-  Byte sweeping;                // 1 + the clock value up to which the sweep under way lets records go
-  Byte dropping;                // a new epoch: 1 + the clock value up to which records are still to be dropped
-  Byte settling, settle_value;  // 1 + key of the erase that the retry queue has under way, issued for that value
-  Byte crashes, closes, failovers, folds, edits;  // left
+  Byte epoch;                          // the current epoch; 0 = none
+  Byte clock, now;                     // the mutation clock; the time in ticks
+  Byte run_id, attempt;                // this run's ID; the run ID in the pointer write in progress
+  Byte old_last_writer, warm;          // during a start: the previous last-writer record; whether the start is warm
+  Byte last_writer, failover_pending;  // the last-writer record; a new incarnation must be handled first
+  Byte folding, fold_value;            // a fold in progress (1 = path record, 2 = subtree record), and its value
+  Byte sweeping;                       // during a sweep: 1 + the newest clock value whose records it may drop
+  Byte dropping;                       // after an epoch change: 1 + the newest clock value still to be dropped
+  Byte erasing_key, erasing_record;    // the worker's erase in progress: 1 + its key; the record it is for
+  Byte crashes, closes, failovers, folds, edits;  // how many of each may still happen
   std::array<Reader, kReaders> readers;
   std::array<Writer, kMaxMutations> writers;
-  std::array<Subtree, 2> subtrees;  // 0: the directory of the keys, 1: the one above it
-  std::array<LateCall, kMaxLate> late;
+  std::array<Subtree, 2> subtrees;  // 0 = the directory of the keys; 1 = its parent
+  std::array<DelayedCall, kMaxDelayed> delayed;
   Pointer pointer;
   std::array<Marker, kMaxMarkers> markers;
   Replica replica;
@@ -138,12 +158,13 @@ struct State {
 static_assert(std::is_trivially_copyable_v<State> && std::has_unique_object_representations_v<State>,
               "states are compared as bytes");
 
-inline constexpr Byte kMarkForEver = 255;
+// A Key::mark that lasts until the epoch ends.
+inline constexpr Byte kMarkForever = 255;
 
-// The moment at which every search begins; with an object of the first version in the provider, or none.
-State first_state(const World& world, bool cached);
+// Returns an initial state. If `cached`, the cache holds the initial version of each key; otherwise it is empty.
+State initial_state(const Scenario& scenario, bool cached);
 
-// Equal for moments that differ only in which of two readers does what.
-uint64_t fingerprint(const World& world, const State& state);
+// Returns a nonzero hash. States that differ only by swapping two equivalent readers have the same hash.
+uint64_t fingerprint(const Scenario& scenario, const State& state);
 
 }  // namespace ragfs::model

@@ -1,16 +1,21 @@
-// Steps: the protocol as a set of steps. From one state, every step that some actor may take next.
+// Steps: the transition relation of the model. expand() returns every state that one step of one actor can reach.
 //
-// One file an actor: reader_steps.cc (3.3, 3.4, 5), writer_steps.cc (3.2), settle_steps.cc (3.5), process_steps.cc
-// (3.6), environment_steps.cc (what the provider, the backend and the clock on the wall do by themselves).
+// Each actor has a file; the numbers are sections of docs/design.md. They are reader_steps.cc (3.3, 3.4, 5),
+// writer_steps.cc (3.2), invalidation_steps.cc (3.5), process_steps.cc (3.6) and environment_steps.cc (provider,
+// backend and time).
 //
-// What is one step. A step changes what others can see at most once, with these mergers (docs/model.md defends them):
-// a read's start and its first lookup; the provider's effect of a call and its return; registering a fill and taking
-// its start value, which the code does under one lock; a leader's and its followers' deliveries with the backend read.
-// Property. A read gives no version older than Key::floor was when the read started. The floor is the backend's
-// version (linearisable: also reads that bypass the cache never see the past again); for keys that only have the base
-// claim it is the newest version whose mutation has returned, and for edits behind the cache the one that is older
-// than `revalidate`.
-// Thread-safety: none.
+// A step changes shared state at most once, except for these combined steps, which docs/model.md justifies:
+// - the start of a read and its first record lookup;
+// - the effect of a provider call and its return;
+// - registering a fill and reading the clock, which the implementation does under one lock;
+// - a backend read and the delivery of its result to the leader and its followers.
+//
+// The checked property: a read never returns a version older than Key::min_version at its start. Normally that is the
+// backend's current version, which makes reads linearizable. For keys with only read-after-write consistency, it is the
+// newest version whose mutation has returned. An external edit counts once it is `revalidate` ticks old.
+//
+// In the steps, `s` is the successor under construction, `i` a reader, `m` a mutation and `k` a key.
+// Thread safety: not thread-safe.
 #pragma once
 
 #include <array>
@@ -20,72 +25,72 @@
 #include <vector>
 
 #include "tests/model/rule_set.h"
+#include "tests/model/scenario.h"
 #include "tests/model/state.h"
-#include "tests/model/world.h"
 
 namespace ragfs::model {
 
-// The states after one step, in a fixed order.
+// The successors of one state, in a deterministic order.
 class Successors {
  public:
-  explicit Successors(bool with_words) : with_words_(with_words) {}
+  explicit Successors(bool with_descriptions) : with_descriptions_(with_descriptions) {}
 
   void clear() {
     states.clear();
-    words.clear();
+    descriptions.clear();
     stale_at = kNone;
   }
-  // A copy of `from` to be changed; the reference lives until the next add.
+  // Appends a copy of `from` for the caller to modify. The reference is valid until the next add().
   State& add(const State& from) {
     states.push_back(from);
-    if (with_words_) words.emplace_back();
+    if (with_descriptions_) descriptions.emplace_back();
     return states.back();
   }
   void drop_last() {
     states.pop_back();
-    if (with_words_) words.pop_back();
+    if (with_descriptions_) descriptions.pop_back();
   }
-  // Says in words what led to the last state; `make` returns a string and runs only for a trace.
-  template <class Make>
-  void say(Make&& make) {
-    if (with_words_) words.back() = std::forward<Make>(make)();
+  // Describes the step to the last state. `format` returns a string and is called only when building a trace.
+  template <class Format>
+  void describe(Format&& format) {
+    if (with_descriptions_) descriptions.back() = std::forward<Format>(format)();
   }
-  // The last step delivered a version that the property forbids.
-  void stale() {
+  // Records that the step to the last state returned a stale version.
+  void mark_stale() {
     if (stale_at == kNone) stale_at = states.size() - 1;
   }
 
   static constexpr size_t kNone = SIZE_MAX;
   std::vector<State> states;
-  std::vector<std::string> words;
+  std::vector<std::string> descriptions;
   size_t stale_at = kNone;
 
  private:
-  const bool with_words_;
+  const bool with_descriptions_;
 };
 
 class Steps {
  public:
-  Steps(const World& world, const RuleSet& rules);
+  Steps(const Scenario& scenario, const RuleSet& rules);
 
   void expand(const State& now, Successors& out);
 
  private:
-  // What a mutation does to a key, by its role and the rules.
+  // A mutation's effects on one key, derived from the key's Role and the enabled rules.
   struct Plan {
     bool changes, marks, records, erases, stores;
   };
   enum class Outcome : Byte { kConfirmed, kFailed, kUnknown };
 
-  State& add() { return out_->add(*now_); }
-  bool on(Rule rule) const { return rules_.on(rule); }
+  State& add() { return out_->add(*current_); }
+  bool enabled(Rule rule) const { return rules_.enabled(rule); }
 
   // reader_steps.cc
   void read(int i);
   void start_read(int i, int key, bool stat);
   void near_lookup(int i);
   void provider_get(int i);
-  void check_object(State& s, int i);
+  void check_entry(State& s, int i);
   void decide(State& s, int i);
   void verify(int i);
   void miss(int i);
@@ -94,10 +99,10 @@ class Steps {
   void near_put(int i);
   void fill_put(int i);
   void follower(int i);
-  void look(const State& s, Reader& reader, bool leaf, bool root) const;
+  void look_up_records(const State& s, Reader& reader, bool leaf, bool root) const;
   void after_lookup(Reader& reader) const;
-  bool suspect(const State& s, const Object& object) const;
-  void refuse(Reader& reader) const;
+  bool needs_revalidation(const State& s, const Entry& entry) const;
+  void reject(Reader& reader) const;
   bool joinable(const State& s, int i) const;
   void deliver(Reader& reader, Byte version);
   void finish_read(State& s, int i) const;
@@ -111,28 +116,28 @@ class Steps {
   void clock_step(int m);
   void issue_call(int m);
   void provider_call(int m);
-  void enter_calls(State& s, int m) const;
+  void begin_provider_calls(State& s, int m) const;
   void next_key(State& s, int m, Byte after) const;
   void end_mutation(State& s, int m) const;
-  bool excluded(int m) const;
+  bool is_locked_out(int m) const;
   bool touches_nothing(int m) const;
-  void forget_outcome(Writer& w, int m) const;
-  bool stores_now(const State& s, int m) const;
+  void clear_unused_outcome(Writer& w, int m) const;
+  bool should_put(const State& s, int m) const;
 
-  // settle_steps.cc
-  void settle();
-  void settle_key(int key);
-  void finish_settle();
+  // invalidation_steps.cc
+  void invalidation_worker();
+  void erase_key(int key);
+  void finish_erase();
   void drop_expired();
   void fold();
-  void fold_begins(int kind);
-  void fold_ends();
+  void begin_fold(int kind);
+  void finish_fold();
   void sweep();
-  void sweep_ends();
-  bool may_settle(const State& s, int key, Byte value) const;
-  static bool old_fill(const State& s, int key, Byte value);
+  void finish_sweep();
+  bool may_drop_record(const State& s, int key, Byte value) const;
+  static bool has_older_fill(const State& s, int key, Byte value);
   static void drop_record(Key& key);
-  void mark_unknown(State& s, int key, const Object& object) const;
+  void mark_unknown(State& s, int key, const Entry& entry) const;
 
   // process_steps.cc
   void process();
@@ -142,69 +147,71 @@ class Steps {
   void close();
   void closing();
   void stop(State& s) const;
-  void fresh_attempt(State& s) const;
-  void adopt(State& s) const;
+  void new_attempt(State& s) const;
+  void activate(State& s) const;
   void drop_older();
 
   // normal_form.cc
-  void normalise(State& s) const;
-  void drop_dead(State& s) const;
+  void normalize(State& s) const;
+  void drop_unusable(State& s) const;
   static uint32_t run_ids_in_use(const State& s);
   static Byte fresh_run_id(const State& s);
 
   // environment_steps.cc
   void environment();
-  void late_calls();
-  void forget();
+  void delayed_calls();
+  void evict_and_resurrect();
   void fail_over();
-  void notice();
-  void time_passes();
-  bool room(const State& s) const;
-  static void put_late(State& s, const LateCall& call);
-  static void sort_late(State& s);
-  void store(State& s, int key, const Object& object) const;
-  void land_marker(State& s, int marker) const;
+  void detect_failover();
+  void advance_time();
+  bool has_delay_slot(const State& s) const;
+  static void add_delayed(State& s, const DelayedCall& call);
+  static void sort_delayed(State& s);
+  void store(State& s, int key, const Entry& entry) const;
+  void apply_marker(State& s, int marker) const;
 
-  // Adds the ways in which a put, pointer or marker call can end. `apply(state)` is its effect, `late(state)` notes
-  // that it is under way, `done(state, outcome)` is what the caller does then.
-  template <class What, class Apply, class LateNote, class Done>
-  void call(What what, Apply apply, LateNote late, Done done);
+  // Adds a successor for each outcome of a put or pointer write. `apply(state)` performs the write. `delay(state)`
+  // queues it as a delayed call and returns false if there is no slot. `finish(state, outcome)` continues the caller.
+  template <class Describe, class Apply, class Delay, class Finish>
+  void call(Describe describe_call, Apply apply, Delay delay, Finish finish);
 
-  static bool serves(const State& s) { return s.process == Process::kUp || s.process == Process::kRejoin; }
-  bool covered_since(const State& s, int key, Byte start) const;  // a record newer than start
+  static bool is_serving(const State& s) { return s.process == Process::kUp || s.process == Process::kRejoin; }
+  bool covered_since(const State& s, int key, Byte start) const;  // true if a record newer than `start` covers `key`
   static bool running(const State& s, int key);
-  bool expired(const State& s, const Object& object) const;
-  static Byte bigger(Byte a, Byte b) { return a > b ? a : b; }
+  bool expired(const State& s, const Entry& entry) const;
+  static Byte max_of(Byte a, Byte b) { return a > b ? a : b; }
 
-  const World& world_;
+  const Scenario& scenario_;
   const RuleSet& rules_;
   std::array<std::array<Plan, kMaxKeys>, kMaxMutations> plans_{};
   std::array<std::array<bool, kMaxMutations>, kMaxMutations> exclusive_{};
-  const State* now_ = nullptr;
+  const State* current_ = nullptr;
   Successors* out_ = nullptr;
 };
 
-template <class What, class Apply, class LateNote, class Done>
-void Steps::call(What what, Apply apply, LateNote late, Done done) {
-  auto tell = [&](std::string_view how) { out_->say([&] { return what() + std::string(how); }); };
+template <class Describe, class Apply, class Delay, class Finish>
+void Steps::call(Describe describe_call, Apply apply, Delay delay, Finish finish) {
+  auto describe_outcome = [&](std::string_view suffix) {
+    out_->describe([&] { return describe_call() + std::string(suffix); });
+  };
   State& confirmed = add();
   apply(confirmed);
-  done(confirmed, Outcome::kConfirmed);
-  tell(" takes effect and is confirmed");
+  finish(confirmed, Outcome::kConfirmed);
+  describe_outcome(" takes effect and is confirmed");
   State& failed = add();
-  done(failed, Outcome::kFailed);
-  tell(" fails without effect");
-  State& lost = add();
-  apply(lost);
-  done(lost, Outcome::kUnknown);
-  tell(" takes effect but times out");
-  State& under_way = add();
-  if (!late(under_way)) {
+  finish(failed, Outcome::kFailed);
+  describe_outcome(" fails without effect");
+  State& unacknowledged = add();
+  apply(unacknowledged);
+  finish(unacknowledged, Outcome::kUnknown);
+  describe_outcome(" takes effect but times out");
+  State& in_flight = add();
+  if (!delay(in_flight)) {
     out_->drop_last();
     return;
   }
-  done(under_way, Outcome::kUnknown);
-  tell(" times out and is still under way");
+  finish(in_flight, Outcome::kUnknown);
+  describe_outcome(" times out and is still in flight");
 }
 
 }  // namespace ragfs::model

@@ -66,7 +66,7 @@ std::vector<StressSetting> restart_settings(const StressSetting& faulty) {
   server.name = "restarts";
   server.persistent =
       PersistentStorage{.provider = [](const std::string& dir) -> Result<std::shared_ptr<CacheProvider>> {
-                          return std::make_shared<FileProvider>(dir + "/engine");
+                          return std::make_shared<FileProvider>(dir + "/provider");
                         },
                         .backend = open_persistent_database};
 
