@@ -86,7 +86,7 @@ bool RuleScenarios::unknown_backend_keeps_running(bool /*off*/) {
   return is_stale("/d/f");
 }
 
-bool RuleScenarios::no_put_beside_late_call(bool /*off*/) {
+bool RuleScenarios::no_put_during_late_call(bool /*off*/) {
   open_watched({}, {}, kLateBoundMs);
   put_in_backend("/d/f", "old");
   watched->inject_next(Fault::timeout_delayed);

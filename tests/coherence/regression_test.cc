@@ -23,7 +23,7 @@ TEST_F(CoherenceRegression, WriteDuringATimedOutWriteIsNotStored) {
     auto before_late_commit = PausePoints::arm("invalidation.before_late_commit");
     ASSERT_FALSE(write("/d/f", "late"));
     std::optional<RuleSwitch> off;
-    if (!rule) off.emplace(Rule::kNoPutBesideLateCall);
+    if (!rule) off.emplace(Rule::kNoPutDuringLateCall);
     auto publish = PausePoints::arm("mutation.before_publish");
     std::jthread writer([&] { EXPECT_TRUE(write("/d/f", "second")); });
     ASSERT_TRUE(publish->wait_for_arrival());

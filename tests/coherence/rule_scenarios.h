@@ -20,7 +20,7 @@ class RuleScenarios : public WatchedFixture {
   bool clock_after_backend(bool off);
   bool failed_mutation_records(bool off);
   bool unknown_backend_keeps_running(bool off);
-  bool no_put_beside_late_call(bool off);
+  bool no_put_during_late_call(bool off);
   bool no_put_after_alias_write(bool off);
   bool mutation_lock_held(bool off);
   bool record_maximum(bool off);
@@ -46,7 +46,7 @@ class RuleScenarios : public WatchedFixture {
   bool no_join_while_running(bool off);
   bool second_erase(bool off);
   bool records_survive_failed_erase(bool off);
-  bool erase_settles_own_value(bool off);
+  bool erase_drops_own_record(bool off);
   bool unknown_put_marks(bool off) { return late_put_after_remove(off); }
   bool drop_only_unmarked(bool off) { return late_put_after_remove(off); }
   bool mark_until_expiry(bool off);

@@ -248,7 +248,7 @@ bool RuleScenarios::records_survive_failed_erase(bool /*off*/) {
 }
 
 // The first mutation's delete of a shared listing returns after a second mutation has set a newer record.
-bool RuleScenarios::erase_settles_own_value(bool /*off*/) {
+bool RuleScenarios::erase_drops_own_record(bool /*off*/) {
   begin();
   scripted::Gate erase_response;
   provider->add_rule({.op = ScriptedProvider::Op::erase,
@@ -390,7 +390,7 @@ constexpr std::array kScenarios{
     Scenario{Rule::kClockAfterBackend, &RuleScenarios::clock_after_backend},
     Scenario{Rule::kFailedMutationRecords, &RuleScenarios::failed_mutation_records},
     Scenario{Rule::kUnknownBackendKeepsRunning, &RuleScenarios::unknown_backend_keeps_running},
-    Scenario{Rule::kNoPutBesideLateCall, &RuleScenarios::no_put_beside_late_call},
+    Scenario{Rule::kNoPutDuringLateCall, &RuleScenarios::no_put_during_late_call},
     Scenario{Rule::kNoPutAfterAliasWrite, &RuleScenarios::no_put_after_alias_write},
     Scenario{Rule::kMutationLockHeld, &RuleScenarios::mutation_lock_held},
     Scenario{Rule::kRecordMaximum, &RuleScenarios::record_maximum},
@@ -416,7 +416,7 @@ constexpr std::array kScenarios{
     Scenario{Rule::kNoJoinWhileRunning, &RuleScenarios::no_join_while_running},
     Scenario{Rule::kSecondErase, &RuleScenarios::second_erase},
     Scenario{Rule::kRecordsSurviveFailedErase, &RuleScenarios::records_survive_failed_erase},
-    Scenario{Rule::kEraseSettlesOwnValue, &RuleScenarios::erase_settles_own_value},
+    Scenario{Rule::kEraseDropsOwnRecord, &RuleScenarios::erase_drops_own_record},
     Scenario{Rule::kUnknownPutMarks, &RuleScenarios::unknown_put_marks},
     Scenario{Rule::kDropOnlyUnmarked, &RuleScenarios::drop_only_unmarked},
     Scenario{Rule::kMarkUntilExpiry, &RuleScenarios::mark_until_expiry},

@@ -46,7 +46,7 @@ void Steps::invalidation_worker() {
 void Steps::erase_key(int k) {
   const Key& key = current_->keys[k];
   if (key.has_record == 0 || !may_drop_record(*current_, k, key.record)) return;
-  const bool split = scenario_.near || !enabled(Rule::kEraseSettlesOwnValue);
+  const bool split = scenario_.near || !enabled(Rule::kEraseDropsOwnRecord);
   State& s = add();
   if (enabled(Rule::kNearErase)) s.keys[k].near = Entry{};
   if (split) {
@@ -73,7 +73,7 @@ void Steps::finish_erase() {
   State& s = add();
   Key& key = s.keys[k];
   store(s, k, Entry{});
-  const bool same_record = key.record == s.erasing_record || !enabled(Rule::kEraseSettlesOwnValue);
+  const bool same_record = key.record == s.erasing_record || !enabled(Rule::kEraseDropsOwnRecord);
   const bool marked = key.mark != 0 && enabled(Rule::kDropOnlyUnmarked) && enabled(Rule::kMarkUntilExpiry);
   const bool drops = key.has_record != 0 && same_record && !marked;
   if (drops) drop_record(key);

@@ -59,7 +59,7 @@ void Steps::begin_mutation(int m) {
   writer.start_tick = s.now;
   if (!uncached) {
     // With the lock held, a running mark can only belong to a timed-out call that may still take effect.
-    if (enabled(Rule::kNoPutBesideLateCall)) writer.no_put = s.keys[0].running != 0 ? 1 : 0;
+    if (enabled(Rule::kNoPutDuringLateCall)) writer.no_put = s.keys[0].running != 0 ? 1 : 0;
     for (int k = 0; k < scenario_.keys; ++k)
       s.keys[k].running = static_cast<Byte>(s.keys[k].running + plans_[m][k].marks);
     if (scenario_.mutations[m].subtree && enabled(Rule::kRunningMark)) ++s.subtrees[0].running;
@@ -246,7 +246,7 @@ void Steps::provider_call(int m) {
   const Entry entry{1, writer.new_versions[k], writer.value, writer.put_epoch, filled_at, metadata};
   auto confirmed = [&](State& s) {
     Key& key = s.keys[k];
-    const bool same_record = key.record == s.writers[m].value || !enabled(Rule::kEraseSettlesOwnValue);
+    const bool same_record = key.record == s.writers[m].value || !enabled(Rule::kEraseDropsOwnRecord);
     if (s.writers[m].old_fills_done == 0 || !same_record) return;
     if (key.mark != 0 && enabled(Rule::kDropOnlyUnmarked)) return;
     if (scenario_.resurrects && enabled(Rule::kResurrectKeepsRecords)) return;

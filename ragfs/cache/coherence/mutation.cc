@@ -54,7 +54,7 @@ void Mutation::commit(bool may_land_late) {
 
 Result<void> Mutation::publish(std::span<const NewValue> values, Deadline deadline) {
   RAGFS_PAUSE_POINT("mutation.before_publish");
-  if (overlaps_late_call_ && rule_enabled(Rule::kNoPutBesideLateCall)) values = {};
+  if (overlaps_late_call_ && rule_enabled(Rule::kNoPutDuringLateCall)) values = {};
   Result<void> published = writer_.publish(plan_, start_, commit_, values, deadline);
   state_ = State::done;
   return published;

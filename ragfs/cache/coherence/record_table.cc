@@ -157,7 +157,7 @@ size_t RecordTable::remove_if(Bucket& bucket, const std::function<bool(const Rec
 bool RecordTable::drop(uint64_t id, uint64_t value) {
   MutexLock lock(stripe_of(id));
   return remove_if(buckets_[index_of(id)], [&](const Record& at) {
-           const bool own_value = at.value == value || !rule_enabled(Rule::kEraseSettlesOwnValue);
+           const bool own_value = at.value == value || !rule_enabled(Rule::kEraseDropsOwnRecord);
            return at.id == id && own_value && droppable(at);
          }) > 0;
 }

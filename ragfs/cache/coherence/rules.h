@@ -23,7 +23,7 @@ enum class Rule : uint8_t {
   kClockAfterBackend,
   kFailedMutationRecords,
   kUnknownBackendKeepsRunning,
-  kNoPutBesideLateCall,
+  kNoPutDuringLateCall,
   kMutationLockHeld,
   kRecordMaximum,
   kParentListing,
@@ -56,7 +56,7 @@ enum class Rule : uint8_t {
   // Dropping records (3.5)
   kSecondErase,
   kRecordsSurviveFailedErase,
-  kEraseSettlesOwnValue,
+  kEraseDropsOwnRecord,
   kUnknownPutMarks,
   kDropOnlyUnmarked,
   kMarkUntilExpiry,
