@@ -181,7 +181,9 @@ def check_minimal_module(installed, site):
 @pytest.mark.serial
 def test_build_without_optional_features(tmp_path):
     build, site = tmp_path / "build", tmp_path / "site"
+    # Each library is one translation unit, as in the release preset, so that colliding file-local names fail here.
     run("cmake", "-G", "Ninja", "-S", ROOT, "-B", build, "-DCMAKE_BUILD_TYPE=None", "-DCMAKE_CXX_FLAGS=-O0",
+        "-DCMAKE_UNITY_BUILD_BATCH_SIZE=0",
         "-DRAGFS_DEVELOPER=ON", "-DCMAKE_INSTALL_LIBDIR=lib/multiarch", f"-DPython_EXECUTABLE={sys.executable}",
         *(f"-DRAGFS_WITH_{name.upper()}=OFF" for name in [*FEATURES, "yuanrong"]))
     jobs = str(len(os.sched_getaffinity(0)))
