@@ -25,8 +25,13 @@ set(core "^(cache|coherence|store)[.]")
 # Searches for failures of a deliberately broken protocol take minutes under a sanitizer.
 set(not_core "WithoutARule")
 
-# The openYuanrong SDK crashes under ThreadSanitizer, so that build has no plugin for it.
-set(not_under_tsan "Yuanrong")
+# The openYuanrong SDK crashes under ThreadSanitizer, so that build has no plugin for it. Inside our process it needs
+# RTLD_DEEPBIND to keep its RE2 apart from ours, and AddressSanitizer forbids that flag.
+if(SANITIZE STREQUAL "thread")
+  set(unsupported "Yuanrong")
+elseif(SANITIZE)
+  set(unsupported "YuanrongInProcess")
+endif()
 
 set(environment AWS_EC2_METADATA_DISABLED=true RAGFS_BUILD_DIR=${BUILD_DIR} PYTEST_DISABLE_PLUGIN_AUTOLOAD=1)
 if(SANITIZE MATCHES "address")
@@ -55,7 +60,7 @@ endfunction()
 
 foreach(program ${PROGRAMS})
   foreach(name ${${program}_test_TESTS})
-    if(SANITIZE STREQUAL "thread" AND name MATCHES "${not_under_tsan}")
+    if(SANITIZE AND name MATCHES "${unsupported}")
       set_tests_properties(${name} PROPERTIES DISABLED ON)
       continue()
     endif()
