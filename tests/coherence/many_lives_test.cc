@@ -35,14 +35,16 @@ std::string name_of_disabled_rule(const ::testing::TestParamInfo<Rule>& info) {
 }
 
 INSTANTIATE_TEST_SUITE_P(ManyLives, WithoutARule,
-                         ::testing::Values(Rule::kEpochOnHit, Rule::kMarkerNeeded, Rule::kMarkerRecords,
-                                           Rule::kColdJoin),
+                         ::testing::Values(Rule::kEpochOnHit, Rule::kMarkerNeeded, Rule::kMarkerRecords),
                          name_of_disabled_rule);
-// These need many more restarts.
+
+// These need many more restarts. Under a sanitizer they can take an hour, and reach no additional code.
+#if !defined(RAGFS_SANITIZED)
 INSTANTIATE_TEST_SUITE_P(Full, WithoutARule,
-                         ::testing::Values(Rule::kWitness, Rule::kMarkerMarks, Rule::kMarkerClock,
+                         ::testing::Values(Rule::kColdJoin, Rule::kWitness, Rule::kMarkerMarks, Rule::kMarkerClock,
                                            Rule::kMarkerPromise),
                          name_of_disabled_rule);
+#endif
 
 // A run whose lives start over `provider`; what is wrong with it.
 std::string error_over(std::function<Result<std::shared_ptr<CacheProvider>>()> provider,

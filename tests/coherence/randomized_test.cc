@@ -1,7 +1,7 @@
 // The property on the real code: threads mutate and read through the cache over a provider and a backend that lose,
-// delay, fail and late-land calls; every answer must be what the backend held while the call ran. 1,000,000 operations
-// over all settings, two of which restart again and again, in order or by kill -9. A failure prints its seed, which
-// RAGFS_STRESS_SEED repeats, and a short script that fails each time, if one is found.
+// delay, fail and late-land calls; every answer must be what the backend held while the call ran. Two settings restart
+// repeatedly, cleanly or by kill -9. A failure prints its seed, which RAGFS_STRESS_SEED repeats, and a short script
+// that reproduces it, if one is found.
 #include <fmt/core.h>
 #include <gtest/gtest.h>
 
@@ -22,15 +22,13 @@ void PrintTo(const StressSetting& setting, std::ostream* out) { *out << setting.
 
 namespace {
 
-constexpr uint64_t kOperations = 1'000'000;
-constexpr uint64_t kSanitizedOperations = 100'000;
-constexpr uint64_t kFullFactor = 10;
 constexpr int64_t kSearch_ms = 60'000;
 
 uint64_t operations_per_setting() {
-  const uint64_t all = std::getenv("RAGFS_TEST_SANITIZER") != nullptr ? kSanitizedOperations : kOperations;
-  const uint64_t factor = std::getenv("RAGFS_TEST_FULL") != nullptr ? kFullFactor : 1;
-  return all * factor / standard_settings().size();
+  const bool sanitized = std::getenv("RAGFS_TEST_SANITIZER") != nullptr;
+  const bool full = std::getenv("RAGFS_TEST_FULL") != nullptr;
+  const uint64_t total = sanitized ? (full ? 1'000'000 : 100'000) : (full ? 10'000'000 : 150'000);
+  return total / standard_settings().size();
 }
 
 std::string script_of(const StressReport& report) {
@@ -87,7 +85,7 @@ TEST_P(RandomizedCoherenceWithoutARule, EndsWithAWrongAnswerThatAFewStepsTell) {
   const RuleSwitch off(GetParam().rule);
   StressConfig config;
   config.seed = fixed_seed();
-  config.operations = kOperations;  // a bound: it ends with the first wrong answer
+  config.operations = 1'000'000;  // a bound: it ends with the first wrong answer
   const Result<StressReport> report = run_stress(*find_setting(GetParam().setting), config);
   ASSERT_TRUE(report) << report.error().text();
   ASSERT_FALSE(report->passed()) << report->text();
@@ -100,21 +98,30 @@ TEST_P(RandomizedCoherenceWithoutARule, EndsWithAWrongAnswerThatAFewStepsTell) {
   fmt::print("after {} operations; {} scripts\n{}\n", report->operations, search->told, search->text());
 }
 
-// A sanitizer has little to add, and takes a minute for all of them.
-std::vector<WithoutRule> taken_out() {
-  std::vector<WithoutRule> rules = {{Rule::kStampCheck, "embedded"}, {Rule::kNearErase, "near-tier"}};
+std::string name_of_rule_case(const ::testing::TestParamInfo<WithoutRule>& info) {
+  return std::string(rule_info(info.param.rule).name);
+}
+
+INSTANTIATE_TEST_SUITE_P(SomeRules, RandomizedCoherenceWithoutARule,
+                         ::testing::Values(WithoutRule{Rule::kStampCheck, "embedded"},
+                                           WithoutRule{Rule::kNearErase, "near-tier"}),
+                         name_of_rule_case);
+
+// These searches are longer, and reach no additional code that a sanitizer could check.
 #if !defined(RAGFS_SANITIZED)
+std::vector<WithoutRule> rules_with_long_searches() {
+  std::vector<WithoutRule> rules;
   for (const Rule rule : {Rule::kRunningMark, Rule::kSubtreeCheck, Rule::kParentListing, Rule::kSecondErase,
                           Rule::kRecordBeforeUnmark, Rule::kClockAfterBackend, Rule::kFailedMutationRecords}) {
     rules.push_back({rule, "embedded"});
   }
   for (const Rule rule : {Rule::kEpochOnHit, Rule::kMarkerRecords}) rules.push_back({rule, "restarts"});
-#endif
   return rules;
 }
 
-INSTANTIATE_TEST_SUITE_P(SomeRules, RandomizedCoherenceWithoutARule, ::testing::ValuesIn(taken_out()),
-                         [](const auto& info) { return std::string(rule_info(info.param.rule).name); });
+INSTANTIATE_TEST_SUITE_P(Full, RandomizedCoherenceWithoutARule, ::testing::ValuesIn(rules_with_long_searches()),
+                         name_of_rule_case);
+#endif
 
 }  // namespace
 }  // namespace ragfs::stress

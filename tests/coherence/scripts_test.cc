@@ -19,10 +19,7 @@
 namespace ragfs::stress {
 namespace {
 
-constexpr uint64_t kScripts = 3'000;
-constexpr uint64_t kSanitizedScripts = 250;
 constexpr uint64_t kScriptsPerSeed = 60;
-constexpr uint64_t kFullScriptsFactor = 80;
 constexpr uint64_t kScriptsToFindARule = 20'000;
 constexpr size_t kMostSteps = 10;  // of what is found, made short
 
@@ -156,8 +153,9 @@ TEST(RandomScripts, FindNothingFromManySeeds) {
 TEST(RandomScripts, FindNothingWhileAllRulesHold) {
   SearchConfig config;
   config.seed = seed_of_run();
-  config.scripts = std::getenv("RAGFS_TEST_SANITIZER") != nullptr ? kSanitizedScripts : kScripts;
-  if (std::getenv("RAGFS_TEST_FULL") != nullptr) config.scripts *= kFullScriptsFactor;
+  const bool sanitized = std::getenv("RAGFS_TEST_SANITIZER") != nullptr;
+  const bool full = std::getenv("RAGFS_TEST_FULL") != nullptr;
+  config.scripts = sanitized ? (full ? 20'000 : 250) : (full ? 240'000 : 600);
   config.known = parsed_scripts();
   const Result<SearchReport> report = search_scripts(config);
   ASSERT_TRUE(report) << report.error().text();
@@ -173,8 +171,8 @@ TEST_P(RandomScriptsWithoutARule, FindWhatGoesWrongAndTellItInAFewSteps) {
   SearchConfig config;
   config.seed = fixed_seed();
   config.scripts = kScriptsToFindARule;
-  const bool is_slow = std::getenv("RAGFS_TEST_SANITIZER") != nullptr;
-  const bool from_others = !is_slow && std::ranges::count(kFoundFromOthers, rule) > 0;
+  const bool long_search = std::getenv("RAGFS_TEST_FULL") != nullptr && std::getenv("RAGFS_TEST_SANITIZER") == nullptr;
+  const bool from_others = long_search && std::ranges::count(kFoundFromOthers, rule) > 0;
   for (const Known& known : known_scripts()) {
     const bool is_own = known.name == GetParam().name;
     if (is_own != from_others) config.known.push_back(Script::parse(known.text).value());

@@ -141,8 +141,7 @@ class CachedTraversal : public HookedFixture {
     RecordProperty("seed", std::to_string(seed));
     SCOPED_TRACE(fmt::format("RAGFS_STRESS_SEED={}", seed));
     random.seed(seed);
-    const bool shortened = std::getenv("RAGFS_TEST_SANITIZER") != nullptr && std::getenv("RAGFS_TEST_FULL") == nullptr;
-    const int rounds = shortened ? 12 : 60;
+    const int rounds = std::getenv("RAGFS_TEST_FULL") != nullptr ? 60 : 12;
     for (int round = 0; round < rounds && !HasFailure(); ++round) {
       for (int i = 0; i < 6; ++i) change();
       expect_same();  // partly cached

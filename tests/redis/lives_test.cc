@@ -24,7 +24,7 @@ TEST(RedisLives, EveryAnswerIsWhatTheBackendHeld) {
   };
   stress::StressConfig config;
   config.seed = stress::seed_of_run();
-  config.operations = std::getenv("RAGFS_TEST_SANITIZER") != nullptr ? 5'000 : 30'000;
+  config.operations = std::getenv("RAGFS_TEST_FULL") != nullptr ? 30'000 : 5'000;
   const auto report = stress::run_stress(setting, config);
   ASSERT_TRUE(report) << report.error().text();
   EXPECT_TRUE(report->passed()) << report->text();
