@@ -8,8 +8,8 @@
 #include <array>
 #include <string>
 
-#include "ragfs/error.h"
 #include "ragfs/build_config.h"
+#include "ragfs/error.h"
 
 namespace ragfs::feature {
 

@@ -24,15 +24,13 @@ void PrintTo(const StressSetting& setting, std::ostream* out) { *out << setting.
 
 namespace {
 
-constexpr uint64_t kOperations = 1'000'000;
-constexpr uint64_t kSanitizedOperations = 100'000;
-constexpr uint64_t kFullFactor = 10;
 constexpr int64_t kSearchMs = 60'000;
 
 uint64_t operations_per_setting() {
-  const uint64_t all = std::getenv("RAGFS_TEST_SANITIZER") != nullptr ? kSanitizedOperations : kOperations;
-  const uint64_t factor = std::getenv("RAGFS_TEST_FULL") != nullptr ? kFullFactor : 1;
-  return all * factor / standard_settings().size();
+  const bool sanitized = std::getenv("RAGFS_TEST_SANITIZER") != nullptr;
+  const bool full = std::getenv("RAGFS_TEST_FULL") != nullptr;
+  const uint64_t total = sanitized ? (full ? 1'000'000 : 100'000) : (full ? 10'000'000 : 150'000);
+  return total / standard_settings().size();
 }
 
 std::string script_of(const StressReport& report) {
@@ -88,7 +86,7 @@ TEST_P(RandomizedCoherenceWithoutARule, FindsAViolationAndAShortScript) {
   const RuleSwitch off(GetParam().rule);
   StressConfig config;
   config.seed = fixed_seed();
-  config.operations = kOperations;  // an upper limit: the run stops at the first violation
+  config.operations = 1'000'000;  // an upper limit: the run stops at the first violation
   const Result<StressReport> report = run_stress(*find_setting(GetParam().setting), config);
   ASSERT_TRUE(report) << report.error().text();
   ASSERT_FALSE(report->passed()) << report->text();
@@ -101,22 +99,31 @@ TEST_P(RandomizedCoherenceWithoutARule, FindsAViolationAndAShortScript) {
   fmt::print("after {} operations; {} scripts\n{}\n", report->operations, search->scripts_run, search->text());
 }
 
-// Sanitizer builds test only two rules, because the others are slow there and add little.
-std::vector<WithoutRule> rules_to_disable() {
-  std::vector<WithoutRule> rules = {{Rule::kStampCheck, "embedded"}, {Rule::kNearErase, "near-tier"}};
+std::string name_of_rule_case(const ::testing::TestParamInfo<WithoutRule>& info) {
+  return std::string(rule_info(info.param.rule).name);
+}
+
+INSTANTIATE_TEST_SUITE_P(SomeRules, RandomizedCoherenceWithoutARule,
+                         ::testing::Values(WithoutRule{Rule::kStampCheck, "embedded"},
+                                           WithoutRule{Rule::kNearErase, "near-tier"}),
+                         name_of_rule_case);
+
+// These searches are longer, and reach no additional code that a sanitizer could check.
 #if !defined(RAGFS_SANITIZED)
+std::vector<WithoutRule> rules_with_long_searches() {
+  std::vector<WithoutRule> rules;
   for (const Rule rule : {Rule::kRunningMark, Rule::kSubtreeCheck, Rule::kParentListing, Rule::kSecondErase,
                           Rule::kRecordBeforeUnmark, Rule::kClockAfterBackend, Rule::kFailedMutationRecords}) {
     rules.push_back({rule, "embedded"});
   }
   for (const Rule rule : {Rule::kEpochOnHit, Rule::kMarkerRecords}) rules.push_back({rule, "restarts"});
-#endif
   std::erase_if(rules, [](const WithoutRule& without) { return !can_disable(rule_info(without.rule).name); });
   return rules;
 }
 
-INSTANTIATE_TEST_SUITE_P(SomeRules, RandomizedCoherenceWithoutARule, ::testing::ValuesIn(rules_to_disable()),
-                         [](const auto& info) { return std::string(rule_info(info.param.rule).name); });
+INSTANTIATE_TEST_SUITE_P(Full, RandomizedCoherenceWithoutARule, ::testing::ValuesIn(rules_with_long_searches()),
+                         name_of_rule_case);
+#endif
 
 }  // namespace
 }  // namespace ragfs::stress

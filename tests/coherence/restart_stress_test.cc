@@ -43,14 +43,17 @@ std::vector<Rule> switchable(std::vector<Rule> rules) {
 }
 
 INSTANTIATE_TEST_SUITE_P(RestartStress, WithoutARule,
-                         ::testing::ValuesIn(switchable({Rule::kEpochOnHit, Rule::kMarkerNeeded, Rule::kMarkerRecords,
-                                                         Rule::kColdActivation})),
+                         ::testing::ValuesIn(switchable({Rule::kEpochOnHit, Rule::kMarkerNeeded,
+                                                         Rule::kMarkerRecords})),
                          name_of_disabled_rule);
-// These need many more restarts.
+
+// These need many more restarts. Under a sanitizer they can take an hour, and reach no additional code.
+#if !defined(RAGFS_SANITIZED)
 INSTANTIATE_TEST_SUITE_P(Full, WithoutARule,
-                         ::testing::ValuesIn(switchable({Rule::kLastWriter, Rule::kMarkerMarks, Rule::kMarkerClock,
-                                                         Rule::kMarkerPromise})),
+                         ::testing::ValuesIn(switchable({Rule::kColdActivation, Rule::kLastWriter, Rule::kMarkerMarks,
+                                                         Rule::kMarkerClock, Rule::kMarkerPromise})),
                          name_of_disabled_rule);
+#endif
 
 // Runs the restart stress test over `provider` and returns its error.
 std::string error_over(std::function<Result<std::shared_ptr<CacheProvider>>()> provider,

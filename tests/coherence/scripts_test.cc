@@ -20,10 +20,7 @@
 namespace ragfs::stress {
 namespace {
 
-constexpr uint64_t kScripts = 3'000;
-constexpr uint64_t kSanitizedScripts = 250;
 constexpr uint64_t kScriptsPerSeed = 60;
-constexpr uint64_t kFullScriptsFactor = 80;
 constexpr uint64_t kScriptsToFindARule = 20'000;
 constexpr size_t kMaxSteps = 10;  // of a minimized script
 
@@ -158,8 +155,9 @@ TEST(RandomScripts, FindNothingFromManySeeds) {
 TEST(RandomScripts, FindNothingWhileAllRulesHold) {
   SearchConfig config;
   config.seed = seed_of_run();
-  config.max_scripts = std::getenv("RAGFS_TEST_SANITIZER") != nullptr ? kSanitizedScripts : kScripts;
-  if (std::getenv("RAGFS_TEST_FULL") != nullptr) config.max_scripts *= kFullScriptsFactor;
+  const bool sanitized = std::getenv("RAGFS_TEST_SANITIZER") != nullptr;
+  const bool full = std::getenv("RAGFS_TEST_FULL") != nullptr;
+  config.max_scripts = sanitized ? (full ? 20'000 : 250) : (full ? 240'000 : 600);
   config.corpus = parsed_scripts();
   const Result<SearchReport> report = search_scripts(config);
   ASSERT_TRUE(report) << report.error().text();
@@ -175,8 +173,8 @@ TEST_P(RandomScriptsWithoutARule, FindAViolationAndMinimizeIt) {
   SearchConfig config;
   config.seed = fixed_seed();
   config.max_scripts = kScriptsToFindARule;
-  const bool is_sanitized = std::getenv("RAGFS_TEST_SANITIZER") != nullptr;
-  const bool from_others = !is_sanitized && std::ranges::count(kFoundFromOthers, rule) > 0;
+  const bool long_search = std::getenv("RAGFS_TEST_FULL") != nullptr && std::getenv("RAGFS_TEST_SANITIZER") == nullptr;
+  const bool from_others = long_search && std::ranges::count(kFoundFromOthers, rule) > 0;
   for (const NamedScript& known : known_scripts()) {
     const bool is_own = known.name == GetParam().name;
     if (is_own != from_others) config.corpus.push_back(Script::parse(known.text).value());

@@ -16,9 +16,9 @@ namespace ragfs::engine_test {
 namespace {
 
 using redis_test::expect_new_epoch;
-using redis_test::run_workload_for;
 using redis_test::OutageRun;
 using redis_test::repeated;
+using redis_test::run_workload_for;
 using stress::Stack;
 
 class MooncakeCoherence : public ::testing::TestWithParam<bool> {

@@ -31,7 +31,7 @@ class YuanrongWorker {
   uint16_t port() const { return port_; }
   std::string metadata_address() const {
     return "127.0.0.1:" + std::to_string(metadata_port_);
-  }                                                      // speaks the etcd protocol
+  }  // speaks the etcd protocol
   std::string socket_dir() const { return dir_ / "u"; }  // clients get the shared memory through this socket
   void start();                                          // reuses the port and the directory
   void kill();                                           // SIGKILL
