@@ -130,9 +130,9 @@ class CacheProvider {
   // Stores all items or none. Errors: not_supported (the default); too_large above capabilities().atomic_put items.
   virtual Result<void> put_atomic(std::span<const PutItem> items, Deadline deadline);
 
-  // Erases every object for which `covered(key, value)` is true, and returns their number. The predicate must not be
+  // Erases every object for which `predicate(key, value)` is true, and returns their number. The predicate must not be
   // called under a lock that blocks get() or put() for long. Errors: not_supported without the `enumerates` capability.
-  virtual Result<uint64_t> erase_if(const std::function<bool(std::string_view key, std::string_view value)>& covered,
+  virtual Result<uint64_t> erase_if(const std::function<bool(std::string_view key, std::string_view value)>& predicate,
                                     Deadline deadline);
   // Erases every object whose key begins with one of `prefixes` from all tiers, including its bytes on disk. Returns
   // the number of erased copies. An object that is put concurrently may remain. The default calls erase_if().

@@ -12,10 +12,10 @@ namespace {
 using Json = nlohmann::json;
 using OptionNames = std::vector<std::string_view>;
 
-// mount() converts None to a string, as upstream does.
+// "None" counts as unset because mount(), like upstream's, converts Python's None to that string.
 bool is_unset(const Json& value) { return value.is_null() || value == "None" || value == ""; }
 
-// Warns about each key of `section` that is not in `used` and does not have its value in `defaults`.
+// Warns about each key of `section` that is set but not listed in `used`, unless its value equals that in `defaults`.
 void warn_unless_used(const Json& section, std::string_view prefix, const OptionNames& used, const Json& defaults,
                       std::vector<std::string>& warnings) {
   if (!section.is_object()) return;
@@ -26,29 +26,29 @@ void warn_unless_used(const Json& section, std::string_view prefix, const Option
   }
 }
 
-// The parameters that a plugin reads, by type. Integers of another type are rejected when they are read.
-struct PluginOptions {
+// The mount() parameters that one type of backend reads, grouped by their expected JSON type.
+struct BackendOptions {
   OptionNames strings;
   OptionNames booleans;
-  OptionNames others;
+  OptionNames integers;  // not type-checked here: a wrong type is an error in mount_parameters.cc
 };
 
-PluginOptions plugin_options(const std::string& type, const Json& parameters) {
+BackendOptions backend_options(const std::string& type, const Json& parameters) {
   const auto is_set = [&](const char* key) { return !is_unset(parameters.value(key, Json())); };
   const Json backend = parameters.value("backend", Json());
   const bool sqlite = backend == "sqlite" || backend == "sqlite3";
   if (type == "localfs") return {.strings = {"local_dir"}};
   if (type == "queuefs") {
-    if (sqlite) return {.strings = {"backend", "db_path"}, .others = {"recover_stale_sec", "busy_timeout_ms"}};
+    if (sqlite) return {.strings = {"backend", "db_path"}, .integers = {"recover_stale_sec", "busy_timeout_ms"}};
     if (backend == "cache") return {.strings = {"backend", "service_name"}};
     return {.strings = {"backend"}};
   }
   if (type == "sqlfs") {
     if (sqlite || !backend.is_string() || !is_set("backend")) return {.strings = {"backend", "db_path"}};
-    return {.strings = {"backend", "host", "user", "password", "database"}, .others = {"port"}};
+    return {.strings = {"backend", "host", "user", "password", "database"}, .integers = {"port"}};
   }
   if (type != "s3fs") return {};
-  PluginOptions s3{
+  BackendOptions s3{
       .strings = {"bucket", "region", "endpoint", "prefix", "normalize_encoding_chars", "directory_marker_mode"},
       .booleans = {"disable_ssl", "use_ssl", "use_path_style", "disable_batch_delete", "auto_detect_content_type"}};
   if (is_set("access_key_id") && is_set("secret_access_key")) {
@@ -99,11 +99,11 @@ Result<std::vector<std::string>> ignored_mount_options(const std::string& type, 
     if (is_unset(parameters.value(key, Json()))) continue;
     return fail(ErrorCode::config, fmt::format("'{}' is not supported by mount(); remove it", key));
   }
-  const PluginOptions options = plugin_options(type, parameters);
-  OptionNames used = options.others;
+  const BackendOptions options = backend_options(type, parameters);
+  OptionNames used = options.integers;
   used.insert(used.end(), {"durability", "server_encryption_enabled", "primary_encryption_enabled"});
   std::vector<std::string> warnings;
-  const auto expect = [&](const OptionNames& names, Json::value_t kind, std::string_view kind_name) {
+  const auto warn_if_wrong_type = [&](const OptionNames& names, Json::value_t kind, std::string_view kind_name) {
     for (const std::string_view key : names) {
       used.push_back(key);
       const Json value = parameters.value(std::string(key), Json());
@@ -111,8 +111,8 @@ Result<std::vector<std::string>> ignored_mount_options(const std::string& type, 
       warnings.push_back(fmt::format("{} option {} is ignored, because it must be a {}", type, key, kind_name));
     }
   };
-  expect(options.strings, Json::value_t::string, "string");
-  expect(options.booleans, Json::value_t::boolean, "boolean");
+  warn_if_wrong_type(options.strings, Json::value_t::string, "string");
+  warn_if_wrong_type(options.booleans, Json::value_t::boolean, "boolean");
   const Json defaults = {{"version", "1.0.0"}, {"recover_stale_sec", 0}, {"busy_timeout_ms", 5000}};
   warn_unless_used(parameters, type + " option ", used, defaults, warnings);
   return warnings;

@@ -313,7 +313,7 @@ ClientResult<void> parse_ov_conf(const std::string& path, const Json& config, Op
     return fail_with("RuntimeError", fmt::format("Invalid {} config: failed to read OpenViking config {}", section_name,
                                                  text.error().message));
   }
-  const Json file = Json::parse(*text, nullptr, false, true);
+  const Json file = Json::parse(*text, nullptr, /*allow_exceptions=*/false, /*ignore_comments=*/true);
   if (!file.is_object()) {
     return fail_with("RuntimeError",
                      fmt::format("Invalid {} config: failed to parse OpenViking config {}", section_name, path));

@@ -29,7 +29,7 @@ class Provider {
   std::invoke_result_t<Function, Commands&> with_commands(const Function& call) {
     Commands* commands = commands_.load();
     if (commands == nullptr) {
-      auto opened = open_commands(parameters_, true);
+      auto opened = open_commands(parameters_, /*in_child=*/true);
       if (!opened) return std::unexpected(std::move(opened.error()));
       // If another thread was first, its commands are used.
       if (commands_.compare_exchange_strong(commands, opened->get())) commands = opened->release();

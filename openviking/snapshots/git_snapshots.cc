@@ -179,7 +179,7 @@ void GitSnapshots::write_back(const Context& ctx, const std::string& account, Gi
     // Also remove ancestors that are now empty, unless a restored file has replaced one.
     for (size_t slash = file.rfind('/'); slash != std::string::npos; slash = file.rfind('/', slash - 1)) {
       const std::string parent = tree_path(account, file.substr(0, slash));
-      if (!is_dir(parent) || !client_.writer().remove(ctx, parent, false) || slash == 0) break;
+      if (!is_dir(parent) || !client_.writer().remove(ctx, parent, /*recursive=*/false) || slash == 0) break;
     }
     deleted.push_back(std::move(file));
   }

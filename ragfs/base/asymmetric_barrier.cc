@@ -23,10 +23,10 @@ bool AsymmetricBarrier::register_process() noexcept {
 }
 
 void AsymmetricBarrier::heavy() noexcept {
-  if (!kExpedited) return;  // both sides then use sequentially consistent operations
+  if (!kExpedited) return;  // without membarrier(), store_before_loads() executes a full barrier itself
   if (membarrier(MEMBARRIER_CMD_PRIVATE_EXPEDITED) == 0) return;
-  // A child of fork() may have to register again. If the call still fails, readers would run without a barrier, so the
-  // process cannot continue safely.
+  // A child of fork() may have to register again. If the call still fails, callers of store_before_loads() would run
+  // without a barrier, so the process cannot continue safely.
   const bool retry_succeeded =
       errno == EPERM && register_process() && membarrier(MEMBARRIER_CMD_PRIVATE_EXPEDITED) == 0;
   if (!retry_succeeded) std::abort();

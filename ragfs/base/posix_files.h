@@ -1,6 +1,6 @@
 // PosixFiles: an interface to the file system calls, so that tests can inject faults.
 //
-// Code that stores data on disk uses it, and tests substitute an implementation that returns EIO, ENOSPC, EINTR or
+// Code that stores data on disk uses this interface. Tests substitute one that returns EIO, ENOSPC, EINTR or
 // short transfers (tests/support/faulty_files.h). Each method makes one system call and never retries; file_io.h has
 // the retry loops. Each returns the call's result or the negated errno, so callers never read errno.
 // Thread safety: all methods may be called from any thread. The caller owns the descriptors.
@@ -23,7 +23,7 @@ class PosixFiles {
  public:
   virtual ~PosixFiles() = default;
 
-  // True if descriptors may also be passed directly to the kernel, for example to io_uring.
+  // True if callers may bypass this interface and pass its descriptors directly to the kernel, such as to io_uring.
   virtual bool is_kernel() const { return false; }
 
   virtual int openat(int dir_fd, const char* path, int flags, mode_t mode) = 0;

@@ -53,7 +53,7 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
   std::vector<size_t> for_backend;
   Lookups lookups(mount_, reads_);
   const auto serve = [&](size_t i, Bytes payload) {
-    reads_.count_hit(paths[i], payload, false);
+    reads_.count_hit(paths[i], payload, /*triggers_read_ahead=*/false);
     results[i] = std::move(payload);
   };
   for (size_t i = 0; i < paths.size(); ++i) {
@@ -85,7 +85,7 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
     if (lookups.needs_revalidation(slots[i])) {
       if (std::optional<CacheHit> hit = lookups.revalidate(ctx, slots[i])) return serve(i, std::move(*hit).payload());
     }
-    reads_.count_miss(paths[i], false);
+    reads_.count_miss(paths[i], /*triggers_read_ahead=*/false);
     results[i] = reads_.load_file(ctx, lookups.target(slots[i]));
   });
   return results;
@@ -149,7 +149,7 @@ std::vector<std::optional<std::vector<FileInfo>>> BatchReader::cached_listings(c
   std::vector<size_t> slots(paths.size(), kNoSlot);
   Lookups lookups(mount_, reads_);
   const auto serve = [&](size_t i, const CacheHit& hit) {
-    const auto view = ListingView::parse(hit.envelope.payload, false);
+    const auto view = ListingView::parse(hit.envelope.payload, /*check_entries=*/false);
     if (!view) return;
     reads_.count_listing_hit(paths[i]);
     results[i] = view->entries();
@@ -181,7 +181,7 @@ std::vector<Result<std::vector<FileInfo>>> BatchReader::read_dir_many(const Cont
   executor_.for_each(for_backend.size(), [&](size_t n) {
     const size_t i = for_backend[n];
     if (ctx.bypass_cache || !mount_.serves(paths[i])) {
-      results[i] = reads_.read_dir(ctx, paths[i], false);
+      results[i] = reads_.read_dir(ctx, paths[i], /*triggers_read_ahead=*/false);
     } else if (const Result<SharedListing> listing = reads_.load_listing(ctx, MountPath(mount_, paths[i]))) {
       results[i] = **listing;
     } else {

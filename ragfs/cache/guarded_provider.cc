@@ -313,12 +313,12 @@ std::vector<Result<void>> GuardedProvider::erase_many(std::span<const CacheKey> 
   });
 }
 
-Result<uint64_t> GuardedProvider::erase_if(const std::function<bool(std::string_view, std::string_view)>& covered) {
+Result<uint64_t> GuardedProvider::erase_if(const std::function<bool(std::string_view, std::string_view)>& predicate) {
   if (state_.load() == BreakerState::detached) {
     return fail(ErrorCode::would_block,
                 fmt::format("cache provider '{}' is bypassed; try again when the cache is active", name()));
   }
-  Result<uint64_t> erased = provider_->erase_if(covered, Deadline::never());
+  Result<uint64_t> erased = provider_->erase_if(predicate, Deadline::never());
   record_result(erased);
   return erased;
 }

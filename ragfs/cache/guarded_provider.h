@@ -103,7 +103,7 @@ class GuardedProvider {
   std::vector<Result<void>> put_many(std::span<const PutItem> items, Deadline deadline);
   Result<void> put_atomic(std::span<const PutItem> items, Deadline deadline);
   std::vector<Result<void>> erase_many(std::span<const CacheKey> keys, Deadline deadline);
-  Result<uint64_t> erase_if(const std::function<bool(std::string_view, std::string_view)>& covered);
+  Result<uint64_t> erase_if(const std::function<bool(std::string_view, std::string_view)>& predicate);
   // For operator commands, so operation_timeout_ms does not apply.
   Result<uint64_t> erase_prefixes(std::span<const std::string> prefixes, Deadline deadline);
 

@@ -38,8 +38,8 @@ void NearTier::erase(const CacheKey& key) {
   (void)memory_->erase(key, Deadline::never());  // a memory provider cannot fail
 }
 
-void NearTier::erase_if(const std::function<bool(std::string_view, std::string_view)>& covered) {
-  (void)memory_->erase_if(covered, Deadline::never());
+void NearTier::erase_if(const std::function<bool(std::string_view, std::string_view)>& predicate) {
+  (void)memory_->erase_if(predicate, Deadline::never());
 }
 
 void NearTier::clear() {

@@ -47,7 +47,7 @@ class NearTier {
   // Adds to `counter` on success. After a failure, the key is absent.
   void put(const CacheKey& key, const ValueParts& value, const PutOptions& options, NearCounter counter);
   void erase(const CacheKey& key);
-  void erase_if(const std::function<bool(std::string_view key, std::string_view value)>& covered);
+  void erase_if(const std::function<bool(std::string_view key, std::string_view value)>& predicate);
   void clear();
 
   void count(NearCounter counter) noexcept { counters_.add(static_cast<size_t>(counter)); }

@@ -43,7 +43,7 @@ Result<void> CacheProvider::put_atomic(std::span<const PutItem> /*items*/, Deadl
   return fail(ErrorCode::not_supported, fmt::format("provider '{}' has no atomic put", name()));
 }
 
-Result<uint64_t> CacheProvider::erase_if(const std::function<bool(std::string_view, std::string_view)>& /*covered*/,
+Result<uint64_t> CacheProvider::erase_if(const std::function<bool(std::string_view, std::string_view)>& /*predicate*/,
                                          Deadline /*deadline*/) {
   return fail(ErrorCode::not_supported, fmt::format("provider '{}' cannot enumerate its objects", name()));
 }

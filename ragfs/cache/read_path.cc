@@ -41,11 +41,11 @@ Result<Bytes> ReadPath::read(const Context& ctx, PathView path, uint64_t offset,
     if (!data) data = data_of_hit(find_file(ctx, target), meta);
     if (data && verifier_.accepts_hit(ctx, path)) {
       if (is_range) data = std::move(*data).slice(offset, size == 0 ? SIZE_MAX : size);
-      count_hit(path, *data, true);
+      count_hit(path, *data, /*triggers_read_ahead=*/true);
       return *std::move(data);
     }
     if (is_known_absent(target)) return fail(ErrorCode::not_found, std::string(path.text()));
-    count_miss(path, true);
+    count_miss(path, /*triggers_read_ahead=*/true);
   }
   return is_range ? mount_.backend().read(ctx, path, offset, size) : load_file(ctx, target, meta);
 }
@@ -62,7 +62,7 @@ std::optional<Bytes> ReadPath::try_read(const Context& ctx, PathView path) {
   const MountPath target(mount_, path);
   std::optional<Bytes> data = try_payload(target);
   if (data && verifier_.defers_hit()) data.reset();
-  if (data) count_hit(path, *data, true);
+  if (data) count_hit(path, *data, /*triggers_read_ahead=*/true);
   return data;
 }
 
@@ -179,7 +179,7 @@ Result<SharedListing> ReadPath::list(const Context& ctx, PathView path) {
   }
   mount_.track_read(path, ObjectKind::listing);
   if (const std::optional<CacheHit> hit = find(ctx, target, ObjectKind::listing)) {
-    if (const auto view = ListingView::parse(hit->envelope.payload, false)) {
+    if (const auto view = ListingView::parse(hit->envelope.payload, /*check_entries=*/false)) {
       count_listing_hit(path);
       return std::make_shared<const std::vector<FileInfo>>(view->entries());
     }
@@ -210,7 +210,7 @@ FileInfo ReadPath::stat_from_file(PathView path, const CacheHit& file) {
 }
 
 CachedStat ReadPath::stat_from_listing(PathView path, const CacheHit& parent_listing) const {
-  const std::optional<ListingView> view = ListingView::parse(parent_listing.envelope.payload, false);
+  const std::optional<ListingView> view = ListingView::parse(parent_listing.envelope.payload, /*check_entries=*/false);
   if (!view) return std::nullopt;
   if (std::optional<FileInfo> entry = view->find(path.name())) {
     // A listing describes a symlink itself, whereas stat() follows it.

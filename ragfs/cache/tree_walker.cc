@@ -93,7 +93,7 @@ class PinnedTree {
     if (listings_.size() == kMaxListings || !mount_.serves(dir)) return false;
     std::optional<CacheHit> hit = reads_.try_find(MountPath(mount_, dir), ObjectKind::listing);
     if (!hit) return false;
-    const std::optional<ListingView> view = ListingView::parse(hit->envelope.payload, false);
+    const std::optional<ListingView> view = ListingView::parse(hit->envelope.payload, /*check_entries=*/false);
     if (!view) return false;
     levels.push_back({listings_.size(), 0});
     listings_.push_back({std::move(dir), std::move(hit->object), *view});
@@ -130,7 +130,9 @@ class TreeWalker::ListingSource {
     bool fetched = false;
   };
 
-  Result<std::vector<FileInfo>> list_one(PathView dir) { return walker_.reads_.read_dir(ctx_, dir, false); }
+  Result<std::vector<FileInfo>> list_one(PathView dir) {
+    return walker_.reads_.read_dir(ctx_, dir, /*triggers_read_ahead=*/false);
+  }
 
   Result<std::vector<FileInfo>> list(PathView dir) {
     while (!groups_.empty() && groups_.back().dirs.front().view().parent() != dir.parent()) groups_.pop_back();
@@ -221,7 +223,7 @@ Result<void> TreeWalker::grep(const Context& ctx, FileSystem& cached, PathView p
                               const GrepSink& sink) {
   if (!cached_grep_) return grep_without_filling(ctx, path, options, sink);
   const FileSystemTraits& traits = mount_.backend().traits();
-  ListingSource listings(*this, ctx, true);
+  ListingSource listings(*this, ctx, /*keeps_listings=*/true);
   // For a remote backend, the first read below `path` determines all files of the search, to read them in batches.
   const bool reads_in_batches = traits.recursive_listing && !traits.ripgrep_semantics;
   std::optional<GrepPrefetcher> batched;
@@ -263,7 +265,7 @@ Result<void> TreeWalker::grep_without_filling(const Context& ctx, PathView path,
       mount_.counters().add(CacheCounter::bypass);
       return backend.read(ctx, file, offset, size);
     }
-    reads_.count_hit(file, *payload, false);
+    reads_.count_hit(file, *payload, /*triggers_read_ahead=*/false);
     return std::move(*payload).slice(offset, size == 0 ? SIZE_MAX : size);
   };
   return walk_grep(ctx, path, options, GrepStyle::local(), source, sink);
@@ -281,10 +283,10 @@ Result<Bytes> TreeWalker::read_for_grep(const Context& ctx, PathView path, uint6
     if (std::optional<CacheHit> hit = reads_.find_file(ctx, target)) payload = std::move(*hit).payload();
   }
   if (payload) {
-    reads_.count_hit(path, *payload, false);
+    reads_.count_hit(path, *payload, /*triggers_read_ahead=*/false);
     return std::move(*payload).slice(0, size);
   }
-  reads_.count_miss(path, false);
+  reads_.count_miss(path, /*triggers_read_ahead=*/false);
   Result<Bytes> data = reads_.load_file(ctx, target);
   if (!data) return data;
   return std::move(*data).slice(0, size);

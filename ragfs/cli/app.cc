@@ -219,9 +219,10 @@ class CommandLine {
                 "examples:\n  printf 'cat /a.md\\ncat /a.md\\ncache stats\\n' | ragfs --root . shell",
                 [this] { return run_cache_stats(session_); });
     add_command(*cache, "off", "turn the cache off and read from the backends",
-                "examples (in `ragfs shell`):\n  cache off", [this] { return run_cache_switch(session_, false); });
+                "examples (in `ragfs shell`):\n  cache off",
+                [this] { return run_cache_switch(session_, /*on=*/false); });
     add_command(*cache, "on", "turn the cache on again; no stale data is served",
-                "examples (in `ragfs shell`):\n  cache on", [this] { return run_cache_switch(session_, true); });
+                "examples (in `ragfs shell`):\n  cache on", [this] { return run_cache_switch(session_, /*on=*/true); });
     add_command(*cache, "flush", "invalidate all cached objects", "examples (in `ragfs shell`):\n  cache flush",
                 [this] { return run_cache_flush(session_); });
     auto* invalidate = add_command(*cache, "invalidate", "invalidate a file or subtree",

@@ -12,7 +12,7 @@
 namespace ragfs::cli {
 namespace {
 
-// Returns the destination path. As with POSIX mv and cp, an existing directory `to` means `to`/<name of `from`>.
+// Returns the destination path. As with POSIX mv and cp, if `to` is an existing directory, the result is inside it.
 Result<Path> resolve_target(FileSystem& fs, const Context& context, PathView from, PathView to) {
   const auto existing = fs.stat(context, to);
   if (!existing && existing.error().code != ErrorCode::not_found) return std::unexpected(existing.error());

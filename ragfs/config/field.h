@@ -50,7 +50,7 @@ struct Field {
   bool host_path = false;   // a local path: expands "~/"; relative to the configuration file's directory
   bool tree_paths = false;  // RAGFS paths, which must begin with '/'
 
-  // Type-erased accessors. The first argument points to the struct that contains the field.
+  // Type-erased accessors. The first argument, called `owner`, points to the struct that contains the field.
   std::function<void*(void*)> address;                      // all kinds but section_list: the address of the member
   std::function<void*(void*)> append;                       // section_list: appends a default element and returns it
   std::function<size_t(const void*)> count;                 // section_list: the number of elements

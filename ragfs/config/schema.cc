@@ -15,6 +15,7 @@ void add_range(Json& out, const Field& field) {
   if (field.max < std::numeric_limits<double>::max()) out["maximum"] = json_number(field.max);
 }
 
+// In this file, `owner` points to the configuration struct that contains the field, or the section's fields.
 Json section_schema(const Section& section, const void* owner);
 
 Json type_schema(const Field& field) {

@@ -25,6 +25,7 @@ struct Case {
   bool matches;
 };
 
+// globset is the Rust glob library that upstream RAGFS uses.
 TEST(GlobPattern, MatchesAsGlobsetDoes) {
   const std::vector<Case> cases = {
       {"*.md", "a.md", true},
@@ -108,21 +109,21 @@ TEST(GlobPattern, ReportsSyntaxErrors) {
   EXPECT_NE(error_of(std::string(100, '{')), "");
 }
 
-bool enters(std::string_view pattern, std::string_view dir) {
+bool may_match_below(std::string_view pattern, std::string_view dir) {
   return GlobPattern::parse(pattern)->match(dir).below_may_match;
 }
 
 TEST(GlobPattern, DetectsDirectoriesThatCannotContainAMatch) {
-  EXPECT_FALSE(enters("*.md", "a"));
-  EXPECT_TRUE(enters("a/*.md", "a"));
-  EXPECT_FALSE(enters("a/*.md", "b"));
-  EXPECT_FALSE(enters("a/*.md", "a/b"));
-  EXPECT_TRUE(enters("**/x", "a/b/c"));
-  EXPECT_TRUE(enters("a/**", "a"));
-  EXPECT_FALSE(enters("a/**", "b"));
-  EXPECT_TRUE(enters("{a,b/c}/d", "b"));
-  EXPECT_FALSE(enters("{a,b/c}/d", "c"));
-  EXPECT_FALSE(enters("/", "a"));
+  EXPECT_FALSE(may_match_below("*.md", "a"));
+  EXPECT_TRUE(may_match_below("a/*.md", "a"));
+  EXPECT_FALSE(may_match_below("a/*.md", "b"));
+  EXPECT_FALSE(may_match_below("a/*.md", "a/b"));
+  EXPECT_TRUE(may_match_below("**/x", "a/b/c"));
+  EXPECT_TRUE(may_match_below("a/**", "a"));
+  EXPECT_FALSE(may_match_below("a/**", "b"));
+  EXPECT_TRUE(may_match_below("{a,b/c}/d", "b"));
+  EXPECT_FALSE(may_match_below("{a,b/c}/d", "c"));
+  EXPECT_FALSE(may_match_below("/", "a"));
 }
 
 TEST(GlobPattern, TakesBoundedTimeOnHostilePatterns) {

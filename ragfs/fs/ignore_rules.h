@@ -23,7 +23,7 @@ class IgnoreRules {
 
   enum class Verdict : uint8_t { none, ignore, keep };
   // The last rule that matches decides. `rel_path` is relative to the directory that holds the file.
-  // The work is charged to `budget`, if given; the verdict is meaningless once the budget has failed.
+  // Matching is charged to `budget`, if given. Discard the verdict if the budget is then exhausted or has timed out.
   Verdict evaluate(std::string_view rel_path, bool is_dir, SearchBudget* budget = nullptr) const;
   bool empty() const { return rules_.empty(); }
 

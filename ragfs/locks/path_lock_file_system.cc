@@ -60,13 +60,13 @@ FlaggedResult<void> PathLockFileSystem::create(const Context& ctx, PathView path
 FlaggedResult<void> PathLockFileSystem::remove(const Context& ctx, PathView path) {
   Result<PathLocks::Guard> guard = lock_exact(ctx, path);
   if (!guard) return std::unexpected(std::move(guard.error()));
-  return locks_->remove(*inner_, ctx, path, false);
+  return locks_->remove(*inner_, ctx, path, /*recursive=*/false);
 }
 
 FlaggedResult<void> PathLockFileSystem::remove_all(const Context& ctx, PathView path) {
   Result<PathLocks::Guard> guard = lock(ctx, {{path, PathLockKind::subtree}});
   if (!guard) return std::unexpected(std::move(guard.error()));
-  return locks_->remove(*inner_, ctx, path, true);
+  return locks_->remove(*inner_, ctx, path, /*recursive=*/true);
 }
 
 Result<WriteResult> PathLockFileSystem::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,

@@ -61,7 +61,7 @@ Result<PathLocks::Guard> PathLocks::hold(std::span<const PathLockRequest> reques
 }
 
 Result<void> PathLocks::check_covers(std::string_view lease_ref, std::span<const PathLockRequest> requests) {
-  return leases().check_covers(lease_ref, to_lease_requests(requests, false));
+  return leases().check_covers(lease_ref, to_lease_requests(requests, /*make_parents=*/false));
 }
 
 Result<FileLeaseStore::Removal> PathLocks::begin_removal(PathView path) {

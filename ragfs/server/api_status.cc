@@ -25,7 +25,7 @@ HttpResponse health(Services& services, Call& call) {
   json["mounts"] = {{"total", total}, {"pending", 0}, {"mounted", total - std::min(failed, total)}, {"failed", failed}};
   json["problems"] = Json::array();
   for (const HealthProblem& problem : report.problems) {
-    // Even a summary may name another tenant's mount.
+    // Problems require the metrics or admin permission, because even a summary may name another tenant's mount.
     if (!call.caller.scopes.metrics && !call.caller.scopes.admin) break;
     const bool detailed = call.caller.sees_host_details() && !problem.detail.empty();
     json["problems"].push_back(detailed ? problem.summary + ": " + problem.detail : problem.summary);
@@ -59,7 +59,8 @@ HttpResponse metrics(Services& services, Call& call) {
   return response;
 }
 
-// Maps "NAME" or "NAME MOUNT" to the number of timed calls and upper bounds of their median and 99th percentile.
+// Returns one member per latency histogram, with the key "NAME" or "NAME MOUNT". It holds the number of calls that were
+// measured, and upper bounds of their median and 99th percentile.
 Json latencies_json(const CacheReport& report) {
   Json out = Json::object();
   for (const CacheLatency& latency : report.latencies) {
@@ -151,6 +152,7 @@ HttpResponse cache_new_epoch(Services& services, Call& call) {
   return done ? message_reply("started a new epoch") : error_reply(done.error());
 }
 
+// Resumes caching after another writer was detected.
 HttpResponse cache_rejoin(Services& services, Call& call) {
   const auto done = services.instance.rejoin_cache(call.context.deadline);
   return done ? message_reply("rejoined") : error_reply(done.error());

@@ -61,7 +61,7 @@ std::string subject_of(const Target& target, const HttpRequest& request) {
   std::vector<std::string> paths;
   if (const std::string* path = target.parameter("path")) paths.push_back(*path);
   if (request.method == "POST" && request.body.size() <= 2 * kMaxPathBytes) {
-    const Json body = Json::parse(request.body, nullptr, false);
+    const Json body = Json::parse(request.body, nullptr, /*allow_exceptions=*/false);
     for (const char* field : {"path", "newPath"}) {
       if (body.contains(field) && body[field].is_string()) paths.push_back(body[field].get<std::string>());
     }

@@ -163,7 +163,7 @@ Result<bool> remove_if(Services& services, const Call& call, const Path& path, c
   for (int attempt = 0; !conditions.empty(); ++attempt) {
     if (services.instance.is_control(path)) return unsupported_on_control_file(path);
     if (auto begun = begin_attempt(call, path, attempt); !begun) return std::unexpected(begun.error());
-    const auto current = read_current(services, call.context, path, true);
+    const auto current = read_current(services, call.context, path, /*for_swap=*/true);
     if (!current) return std::unexpected(current.error());
     if (!*current) return fail(ErrorCode::not_found, path.text());
     const TaggedFile& file = **current;

@@ -69,9 +69,9 @@ class MeasuringProvider final : public CacheProvider {
   Result<uint64_t> erase_prefixes(std::span<const std::string> prefixes, Deadline deadline) override {
     return inner_->erase_prefixes(prefixes, deadline);
   }
-  Result<uint64_t> erase_if(const std::function<bool(std::string_view, std::string_view)>& covered,
+  Result<uint64_t> erase_if(const std::function<bool(std::string_view, std::string_view)>& predicate,
                             Deadline deadline) override {
-    return inner_->erase_if(covered, deadline);
+    return inner_->erase_if(predicate, deadline);
   }
   Result<void> health(Deadline deadline) override { return inner_->health(deadline); }
   std::string incarnation() const override { return inner_->incarnation(); }

@@ -167,7 +167,7 @@ TEST_F(Clients, AnotherNamespaceOnTheSameFilesIsReadOnly) {
   EXPECT_EQ(read(*other, "/f"), "new");
 }
 
-TEST_F(Clients, ConflictingSettingIsRejectedByName) {
+TEST_F(Clients, ErrorNamesTheConflictingSetting) {
   auto one = open(config());
   ASSERT_TRUE(one);
   const auto refused = Instance::open(config("      embedded: {dram_bytes: 1MiB}\n"));

@@ -175,11 +175,11 @@ std::vector<Result<void>> FaultyProvider::erase_many(std::span<const CacheKey> k
   return has_faults() ? CacheProvider::erase_many(keys, deadline) : provider_->erase_many(keys, deadline);
 }
 
-Result<uint64_t> FaultyProvider::erase_if(const std::function<bool(std::string_view, std::string_view)>& covered,
+Result<uint64_t> FaultyProvider::erase_if(const std::function<bool(std::string_view, std::string_view)>& predicate,
                                           Deadline deadline) {
   maybe_stall();
   if (draw_fault() != Fault::none) return fail(ErrorCode::unavailable, "injected failure");
-  return provider_->erase_if(covered, deadline);
+  return provider_->erase_if(predicate, deadline);
 }
 
 }  // namespace ragfs::stress

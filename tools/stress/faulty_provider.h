@@ -62,7 +62,7 @@ class FaultyProvider final : public CacheProvider {
   Result<uint64_t> erase_prefixes(std::span<const std::string> prefixes, Deadline deadline) override {
     return provider_->erase_prefixes(prefixes, deadline);
   }
-  Result<uint64_t> erase_if(const std::function<bool(std::string_view, std::string_view)>& covered,
+  Result<uint64_t> erase_if(const std::function<bool(std::string_view, std::string_view)>& predicate,
                             Deadline deadline) override;
   Result<void> health(Deadline deadline) override { return provider_->health(deadline); }
   std::string incarnation() const override { return provider_->incarnation(); }

@@ -1,15 +1,15 @@
 // Oracle: records the history of each path in the backend and checks that reads through the cache are linearizable.
 //
-// WatchedFileSystem, below the cache, reports each backend change in order. A change occupies an interval of sequence
-// numbers, which come from one counter. The new state is valid from the start of that interval and the old state until
-// its end, so a concurrent read may see either.
+// WatchedFileSystem, below the cache, reports each backend change in order. Time is measured in sequence numbers from
+// the oracle's own counter, not the cache's. Each change spans an interval of these numbers. During that interval both
+// the old and the new state are valid, so a concurrent read may see either.
 //
 // A result is correct if the backend had that state at some time between the start and the end of the read. It follows
 // that a read sees every completed mutation, that reads never go back in time, and that read, stat, exists, listings
 // and tree agree with each other.
 //
-// A path's content, entry (kind, size, mode and time) and listing are tracked separately. Versions that ended before
-// all running reads began are pruned.
+// A path has three aspects, which are tracked separately: content, directory entry (kind, size, mode and time) and
+// listing. States that ended before all running reads began are pruned.
 // Thread safety: after the last add(), all methods may be called from any thread.
 #pragma once
 

@@ -97,11 +97,11 @@ Result<void> SimulatedProvider::erase(const CacheKey& key, Deadline /*deadline*/
   return write(kErasePoint, [this, key] { return entries_.erase(key, Deadline::never()); });
 }
 
-Result<uint64_t> SimulatedProvider::erase_if(const std::function<bool(std::string_view, std::string_view)>& covered,
+Result<uint64_t> SimulatedProvider::erase_if(const std::function<bool(std::string_view, std::string_view)>& predicate,
                                              Deadline deadline) {
   if (auto status = reachable(); !status) return std::unexpected(std::move(status.error()));
   save_snapshot();
-  return entries_.erase_if(covered, deadline);
+  return entries_.erase_if(predicate, deadline);
 }
 
 }  // namespace ragfs::stress

@@ -43,7 +43,7 @@ class SimulatedProvider final : public CacheProvider {
   GetResult get(const CacheKey& key, Deadline deadline) override;
   Result<void> put(const CacheKey& key, const ValueParts& value, const PutOptions& options, Deadline deadline) override;
   Result<void> erase(const CacheKey& key, Deadline deadline) override;
-  Result<uint64_t> erase_if(const std::function<bool(std::string_view, std::string_view)>& covered,
+  Result<uint64_t> erase_if(const std::function<bool(std::string_view, std::string_view)>& predicate,
                             Deadline deadline) override;
   Result<void> health(Deadline /*deadline*/) override { return reachable(); }
   std::string incarnation() const override { return entries_.incarnation(); }

@@ -45,7 +45,7 @@ std::string message_text(const QueueMessage& message) {
 }
 
 Result<QueueMessage> parse_message(std::string_view text) {
-  const auto row = nlohmann::json::parse(text, nullptr, false);
+  const auto row = nlohmann::json::parse(text, nullptr, /*allow_exceptions=*/false);
   if (!row.is_object() || !row.contains("id") || !row["id"].is_string() || !row.contains("data")) {
     return fail(ErrorCode::serialization, "the stored queue message is malformed");
   }

@@ -299,7 +299,8 @@ Result<void> Bucket::remove_many(TrackedCall& call, std::span<const ListedObject
 
 S3Request Bucket::copy_request(const std::string& from, const std::string& to) const {
   S3Request request{.method = "PUT", .key = to, .body = "", .is_slow = true};
-  request.headers.emplace_back("x-amz-copy-source", "/" + config().bucket + "/" + uri_encode(from, true));
+  request.headers.emplace_back("x-amz-copy-source",
+                               "/" + config().bucket + "/" + uri_encode(from, /*keep_slash=*/true));
   return request;
 }
 

@@ -162,7 +162,7 @@ RequestGroup::~RequestGroup() = default;
 
 size_t RequestGroup::start(S3Request request) {
   auto pending = std::make_unique<PendingRequest>();
-  pending->path = endpoint_->path_base + "/" + uri_encode(request.key, true);
+  pending->path = endpoint_->path_base + "/" + uri_encode(request.key, /*keep_slash=*/true);
   if (request.key.empty() && endpoint_->config.use_path_style) pending->path.pop_back();
   pending->query = canonical_query(request.query);
   pending->body_sha256 = sha256_hex(request.body);

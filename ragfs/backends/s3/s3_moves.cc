@@ -281,7 +281,7 @@ Result<void> S3FileSystem::remove_known(TrackedCall& call, const std::string& pr
     if (is_known && !is_marker(object)) status = fail(ErrorCode::io, object.key + " was modified concurrently");
   }
   // Conditional deletes, where supported, protect objects that change after the listing.
-  if (Result<void> removed = remove_objects(call, unchanged, true); !removed) return removed;
+  if (Result<void> removed = remove_objects(call, unchanged, /*only_unchanged=*/true); !removed) return removed;
   return status;
 }
 

@@ -244,7 +244,7 @@ FlaggedResult<void> S3FileSystem::remove(const Context& ctx, PathView path) {
     std::vector<ListedObject> keys;
     if (state->object) keys.push_back({*codec_.file_key(path)});
     if (state->marker && state->is_dir()) keys.push_back({*codec_.directory_key(path)});
-    return remove_objects(call, keys, false);
+    return remove_objects(call, keys, /*only_unchanged=*/false);
   });
 }
 
@@ -270,7 +270,7 @@ Result<void> S3FileSystem::remove_objects(TrackedCall& call, const std::vector<L
   }
   if (Result<void> removed = bucket_.remove_many(call, files, only_unchanged); !removed) return removed;
   std::ranges::sort(markers, std::greater(), &ListedObject::key);  // children before parents
-  return bucket_.remove_many(call, markers, false);
+  return bucket_.remove_many(call, markers, /*only_unchanged=*/false);
 }
 
 FlaggedResult<void> S3FileSystem::remove_all(const Context& ctx, PathView path) {
@@ -288,7 +288,7 @@ FlaggedResult<void> S3FileSystem::remove_all(const Context& ctx, PathView path) 
       if (*file) objects->push_back({file_key});
       if (objects->empty()) return fail_at(ErrorCode::not_found, path);
     }
-    return remove_objects(call, *objects, false);
+    return remove_objects(call, *objects, /*only_unchanged=*/false);
   });
 }
 

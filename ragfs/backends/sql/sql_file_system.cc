@@ -312,7 +312,7 @@ FlaggedResult<void> SqlFileSystem::replace(const Context& ctx, PathView from, Pa
     if (!target) return std::unexpected(target.error());
     if (*target && (*target)->is_dir) return fail_at(ErrorCode::is_a_directory, to);
     if (auto cleared = clear_rename_target(table, from, **source, to); !cleared) return cleared;
-    return table.move(from, to, false);
+    return table.move(from, to, /*is_dir=*/false);
   });
 }
 

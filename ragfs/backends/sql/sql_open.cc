@@ -144,7 +144,7 @@ Result<void> SqlFileSystem::sync(const Context& ctx, PathView path) {
     return FileSystem::sync(ctx, path);
   }
   if (const auto info = stat(ctx, path); !info) return std::unexpected(info.error());
-  auto connection = pool_.take(ctx.deadline, true);
+  auto connection = pool_.take(ctx.deadline, /*for_writing=*/true);
   if (!connection) return std::unexpected(std::move(connection.error()));
   // A checkpoint syncs the log, and then the database.
   const auto result = (*connection)->run("PRAGMA wal_checkpoint(FULL)", {}, ctx.deadline);

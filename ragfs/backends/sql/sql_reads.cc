@@ -84,14 +84,14 @@ std::vector<Result<std::vector<FileInfo>>> SqlFileSystem::read_dir_many(const Co
 }
 
 std::vector<Result<FileInfo>> SqlFileSystem::stat_many(const Context& ctx, std::span<const PathView> paths) {
-  auto found = query(ctx, [&](FileTable& table) { return table.find_many(paths, false); });
+  auto found = query(ctx, [&](FileTable& table) { return table.find_many(paths, /*with_data=*/false); });
   return results_for<FileInfo>(paths, std::move(found), [](PathView path, const SqlFile& file) {
     return Result<FileInfo>(file.entry.info(display_name(path)));
   });
 }
 
 std::vector<Result<Bytes>> SqlFileSystem::read_many(const Context& ctx, std::span<const PathView> paths) {
-  auto found = query(ctx, [&](FileTable& table) { return table.find_many(paths, true); });
+  auto found = query(ctx, [&](FileTable& table) { return table.find_many(paths, /*with_data=*/true); });
   return results_for<Bytes>(paths, std::move(found), [&](PathView path, const SqlFile& file) -> Result<Bytes> {
     if (file.entry.is_dir) return fail_at(ErrorCode::is_a_directory, path);
     return file.entry.parts == 0 ? Bytes::copy(file.data) : read(ctx, path, 0, 0);

@@ -224,7 +224,7 @@ LookupResult CacheReader::lookup(const CachePath& at, ObjectKind kind, Deadline 
   result = lookup_in_tier(in_provider);
   if (!result.hit) return result;
   RAGFS_PAUSE_POINT("near.before_copy");
-  if (registration) fills_.copy_to_near(at, *result.hit, false);
+  if (registration) fills_.copy_to_near(at, *result.hit, /*prefetch=*/false);
   return result;
 }
 

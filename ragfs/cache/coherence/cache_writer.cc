@@ -134,7 +134,7 @@ void CacheWriter::erase_others(Update& update) {
   for (const AffectedObject& object : affected) {
     if (object.kind == ObjectKind::subtree) continue;
     if (std::ranges::find(update.stored, object.key) != update.stored.end()) {
-      retire(update, object, true);
+      retire(update, object, /*erased=*/true);
       continue;
     }
     keys.push_back(object.key);

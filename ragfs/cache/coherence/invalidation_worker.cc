@@ -251,7 +251,7 @@ Result<uint64_t> InvalidationWorker::sweep() {
   const auto covered = [&](std::string_view key, std::string_view value) {
     // Sequence numbers of other namespaces are not comparable with ours.
     if (!tiers_.keys().owns(key)) return false;
-    const std::optional<DecodedEnvelope> decoded = decode_envelope(value, false);
+    const std::optional<DecodedEnvelope> decoded = decode_envelope(value, /*verify=*/false);
     if (!decoded || decoded->info.kind == ObjectKind::subtree || !PathView::is_normal(decoded->info.path)) return false;
     const std::shared_ptr<BackendDomain> backend = backends_.find(decoded->info.identity_hash);
     if (!backend) return false;

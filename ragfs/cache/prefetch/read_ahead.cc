@@ -99,7 +99,7 @@ void ReadAhead::on_miss(PathView path, bool may_trigger) {
 }
 
 void ReadAhead::on_listing_hit(PathView path) {
-  if (const auto note = ledger_.take(id_of(path, ObjectKind::listing))) count_use(path, *note, false);
+  if (const auto note = ledger_.take(id_of(path, ObjectKind::listing))) count_use(path, *note, /*may_trigger=*/false);
 }
 
 void ReadAhead::on_listing(PathView path, const SharedListing& listing) {
@@ -108,8 +108,8 @@ void ReadAhead::on_listing(PathView path, const SharedListing& listing) {
   if (std::ranges::none_of(*listing, is_plain_directory) || !may_read(path, ObjectKind::listing)) return;
   if (!fires(Trigger::listing, path)) return;
   const auto listed = std::make_shared<const Listed>(Path(path), listing);
-  submit(PrefetchPriority::high, [this, listed] { read_items(items_below(*listed, true)); });
-  submit(PrefetchPriority::low, [this, listed] { read_items(items_below(*listed, false)); });
+  submit(PrefetchPriority::high, [this, listed] { read_items(items_below(*listed, /*urgent=*/true)); });
+  submit(PrefetchPriority::low, [this, listed] { read_items(items_below(*listed, /*urgent=*/false)); });
 }
 
 void ReadAhead::on_overview(PathView path, const Bytes& payload) {

@@ -12,15 +12,17 @@ namespace ragfs {
 
 struct RecoveryConfig {
   std::string name_space = "openviking";
-  std::string state_dir;  // holds the last-writer record; if empty, every start is cold
-  std::string lock_dir;   // a directory that all processes of the host can lock; if empty, only state_dir is locked
+  std::string state_dir;  // holds the last-writer record; if empty, there are no warm starts
+  std::string lock_dir;   // a directory that all processes on this machine can lock; if empty, only state_dir is locked
   bool off = false;       // bypass the cache, but still take locks and update the last-writer record
   bool outlives = true;   // the provider's entries survive a restart of this process
   bool shared = false;    // other caching processes write too: no epoch pointer, and every hit is revalidated
   int64_t pointer_check_ms = 5'000;  // interval between reads of the epoch pointer
   int64_t call_timeout_ms = 1'000;   // timeout of each provider call
-  int64_t retry_ms = 250;            // first delay between attempts to activate; doubles up to pointer_check_ms
-  int attempts_at_start = 3;         // attempts to write the epoch pointer before starting in bypass mode
+  // The cache is bypassed until it has been activated with an epoch. This is the delay after the first failed attempt;
+  // it doubles up to pointer_check_ms.
+  int64_t retry_ms = 250;
+  int attempts_at_start = 3;  // attempts to write the epoch pointer before starting with the cache bypassed
 
   // Errors: config, naming the field and its allowed range.
   Result<void> validate() const;

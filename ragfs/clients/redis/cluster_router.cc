@@ -216,9 +216,9 @@ bool ClusterRouter::all_changes_are_migrations(const SlotOwners& before, const S
       old_owner = pool_locked(address);
     }
     const Deadline deadline = Deadline::in_ms(std::max<int64_t>(context_.config.connect_timeout_ms / 2, 1));
-    auto replies = old_owner->run(commands, 1, deadline, true);
+    auto replies = old_owner->run(commands, 1, deadline, /*repeatable=*/true);
     if (!replies || !old_owner->verify(deadline)) return false;
-    const SlotOwners old_owner_map = parse_slots(replies->front(), endpoint_at(address, false).host);
+    const SlotOwners old_owner_map = parse_slots(replies->front(), endpoint_at(address, /*tls=*/false).host);
     if (old_owner_map.empty()) return false;
     for (const size_t slot : slots) {
       if (old_owner_map[slot] == address) return false;

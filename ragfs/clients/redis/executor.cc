@@ -42,7 +42,7 @@ Error Executor::handle_error_reply(NodePool& pool, const RespValue& reply) {
 Result<std::vector<RespValue>> Executor::run(const KeyedCommands& keyed, Deadline deadline) {
   if (keyed.allow_replica) {
     if (const auto replica = router_.replica()) {
-      auto replies = replica->run(keyed.commands, keyed.reply_count, deadline, true);
+      auto replies = replica->run(keyed.commands, keyed.reply_count, deadline, /*repeatable=*/true);
       const RespValue* error = replies ? first_error(*replies) : nullptr;
       if (replies && error == nullptr) {
         context_.stats.add(Event::replica_reads);
@@ -90,7 +90,7 @@ Result<void> Executor::ping_all(Deadline deadline) {
   std::string commands;
   append_command(commands, {"PING"});
   for (const auto& pool : *pools) {
-    const auto replies = pool->run(commands, 1, deadline, true);
+    const auto replies = pool->run(commands, 1, deadline, /*repeatable=*/true);
     if (!replies) {
       if (router_.clustered()) router_.suspect_topology_change(*pool);
       return std::unexpected(replies.error());

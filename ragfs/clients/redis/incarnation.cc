@@ -10,10 +10,11 @@ namespace ragfs::redis {
 bool Incarnation::observe(const std::string& name, const ServerIdentity& identity) {
   {
     MutexLock lock(mutex_);
+    // An unknown identity gets a random value, so that it always counts as a change.
     const std::string observed = identity.known ? identity.text() : fmt::format("unknown-{:016x}", random_u64());
-    std::string& known = identities_[name];
-    if (known == observed) return false;
-    known = observed;
+    std::string& recorded = identities_[name];
+    if (recorded == observed) return false;
+    recorded = observed;
     update_id_locked();
   }
   listener_.invoke();

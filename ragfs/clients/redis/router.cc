@@ -131,7 +131,7 @@ Result<std::vector<Endpoint>> SingleRouter::locate_replicas(Deadline deadline) {
     }
   } else {
     append_command(commands, {"INFO", "replication"});
-    auto replies = primary_->run(commands, 1, deadline, true);
+    auto replies = primary_->run(commands, 1, deadline, /*repeatable=*/true);
     if (!replies) return std::unexpected(replies.error());
     for (int i = 0; i < 16; ++i) {
       const std::string_view line = info_field(replies->front().text.view(), fmt::format("slave{}", i));

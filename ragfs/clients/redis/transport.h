@@ -28,8 +28,8 @@ class Transport {
   Transport& operator=(const Transport&) = delete;
 
   Result<void> write_all(std::string_view bytes, Deadline deadline);
-  // Reads at least one byte. Set `expect_wait` if no data is likely to be ready; polling first then saves a recv()
-  // call.
+  // Reads at least one byte. Set `expect_wait` if data has probably not arrived yet. The call then starts with poll(),
+  // which avoids a recv() that would find nothing.
   Result<size_t> read_some(std::span<char> to, bool expect_wait, Deadline deadline);
   // Returns false if the server has closed the connection or sent unsolicited data. Does not block.
   bool looks_alive() const;

@@ -53,8 +53,8 @@ std::string uri_encode(std::string_view text, bool keep_slash) {
 
 std::string canonical_query(Pairs query) {
   for (auto& [name, value] : query) {
-    name = uri_encode(name, false);
-    value = uri_encode(value, false);
+    name = uri_encode(name, /*keep_slash=*/false);
+    value = uri_encode(value, /*keep_slash=*/false);
   }
   std::ranges::sort(query);
   std::string out;

@@ -99,7 +99,7 @@ FileLeaseStore::GrantKey FileLeaseStore::key_of(const LockRequest& request, cons
 Result<std::optional<LockConflict>> FileLeaseStore::probe(Requests& requests, const std::string& owner) {
   for (LockRequest& request : requests) {
     if (!request.lock_path.empty() && is_shared(request.path)) {
-      const auto kind = io_.kind_of(request.path, true);
+      const auto kind = io_.kind_of(request.path, /*follow_link=*/true);
       if (!kind) return std::unexpected(kind.error());
       request.lock_path = lease_lock_path(request.path, *kind ? **kind == FileKind::directory : request.tree);
     }
@@ -116,7 +116,7 @@ Result<std::vector<FileLeaseStore::Target>> FileLeaseStore::targets_of(const Loc
     std::string file = normalized_lock_path(request.lock_path);
     if (file.empty()) {
       // An automatic lock never creates its path, and stays outside a directory or link that may be removed.
-      const auto kind = request.tree ? io_.kind_of(request.path, false) : std::optional<FileKind>();
+      const auto kind = request.tree ? io_.kind_of(request.path, /*follow_link=*/false) : std::optional<FileKind>();
       if (!kind) return std::unexpected(kind.error());
       file = *kind == FileKind::directory ? directory_lock_path(request.path) : sidecar_lock_path(request.path);
     }
@@ -170,7 +170,7 @@ Result<std::optional<LockConflict>> FileLeaseStore::acquire(const Requests& requ
   if (is_free()) outcome = find_conflict(created, owner);
   if (!is_free()) {
     for (const References& references : acquired) {
-      for (const Reference& reference : references) detach(reference, false);
+      for (const Reference& reference : references) detach(reference, /*parked=*/false);
     }
     return outcome;
   }
@@ -250,10 +250,12 @@ void FileLeaseStore::end_grants(const Requests& requests, const std::string& own
   }
 }
 
-void FileLeaseStore::release(const Requests& requests, const std::string& owner) { end_grants(requests, owner, false); }
+void FileLeaseStore::release(const Requests& requests, const std::string& owner) {
+  end_grants(requests, owner, /*parked=*/false);
+}
 
 void FileLeaseStore::stop_renewing(const Requests& requests, const std::string& owner) {
-  end_grants(requests, owner, true);
+  end_grants(requests, owner, /*parked=*/true);
 }
 
 Result<bool> FileLeaseStore::is_locked(const std::string& path, bool ignore_stale) {
@@ -268,7 +270,7 @@ Result<bool> FileLeaseStore::restore(File& file, const LockToken& token) {
   const auto dir = io_.kind_of(PathView::from_normal(file.name).parent().text(), true);
   if (!dir) return std::unexpected(dir.error());
   if (*dir != FileKind::directory) return true;
-  const auto created = io_.create(file.name, token, false);
+  const auto created = io_.create(file.name, token, /*make_parents=*/false);
   if (created) {
     file.stored = token;
     file.displaced = false;
@@ -449,7 +451,7 @@ Result<std::optional<FileLeaseStore::Requests>> FileLeaseStore::adopt(const Lock
           (void)rewrite(*reference.file, handoff.owner_id);
           ++reference.file->parked_references;
         }
-        detach(reference, true);
+        detach(reference, /*parked=*/true);
       }
     }
     if (!request) return std::unexpected(std::move(request.error()));

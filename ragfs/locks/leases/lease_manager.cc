@@ -494,7 +494,7 @@ Result<LeaseRef> LeaseManager::adopt(const LockHandoff& handoff) {
   if (source.parked) return adopt_local(lease_ref, source, handoff);
   // Old versions of OpenViking adopt a lease that is still held, and release both.
   if (auto joined = obtain(source.requests, source.owner_id, 0); !joined) return std::unexpected(joined.error());
-  return open_lease(source.requests, source.owner_id, true);
+  return open_lease(source.requests, source.owner_id, /*adopted=*/true);
 }
 
 Result<LeaseRef> LeaseManager::adopt_local(const std::string& lease_ref, const Lease& source,
@@ -509,7 +509,7 @@ Result<LeaseRef> LeaseManager::adopt_local(const std::string& lease_ref, const L
     if (*resumed) add(source.requests, source.owner_id);
     drop_lease(lease_ref);
   }
-  if (*resumed) return open_lease(source.requests, source.owner_id, true);
+  if (*resumed) return open_lease(source.requests, source.owner_id, /*adopted=*/true);
   store_->stop_renewing(source.requests, source.owner_id);
   return adopt_remote(handoff);  // the process that adopted it may have parked it again
 }
@@ -524,7 +524,7 @@ Result<LeaseRef> LeaseManager::adopt_remote(const LockHandoff& handoff) {
     const MutexLock lock(mutex_);
     add(**adopted, handoff.owner_id);
   }
-  return open_lease(**adopted, handoff.owner_id, true);
+  return open_lease(**adopted, handoff.owner_id, /*adopted=*/true);
 }
 
 Result<void> LeaseManager::check_covers(std::string_view lease_ref, const std::vector<LockRequest>& requests) {

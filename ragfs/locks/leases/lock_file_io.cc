@@ -193,7 +193,7 @@ Result<std::optional<LockConflict>> LockFileIo::find_conflict(const std::string&
   }
   auto found = check_all(candidates, owner, stale);
   // A link that loops or leaves the mount has no lock files below it, and it must remain removable.
-  const auto is_link = [&] { return kind_of(path, false).value_or(std::nullopt) == FileKind::other; };
+  const auto is_link = [&] { return kind_of(path, /*follow_link=*/false).value_or(std::nullopt) == FileKind::other; };
   if (!found && is_link()) {
     candidates.erase(candidates.begin());
     return check_all(candidates, owner, stale);

@@ -234,12 +234,12 @@ std::vector<std::string> RedisLeaseStore::detach(const Requests& requests, const
 }
 
 void RedisLeaseStore::release(const std::vector<LockRequest>& requests, const std::string& owner) {
-  const std::vector<std::string> unused = detach(requests, owner, false);
+  const std::vector<std::string> unused = detach(requests, owner, /*parked=*/false);
   if (!unused.empty() && !drop(unused, owner, 0)) release_later(unused, owner);
 }
 
 void RedisLeaseStore::stop_renewing(const Requests& requests, const std::string& owner) {
-  (void)detach(requests, owner, true);
+  (void)detach(requests, owner, /*parked=*/true);
 }
 
 bool RedisLeaseStore::drop(const std::vector<std::string>& paths, const std::string& owner, int64_t min_age_ms) {

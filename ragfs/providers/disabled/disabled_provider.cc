@@ -17,8 +17,8 @@ Result<void> DisabledProvider::put_atomic(std::span<const PutItem> /*items*/, De
   return unavailable();
 }
 
-Result<uint64_t> DisabledProvider::erase_if(const std::function<bool(std::string_view, std::string_view)>& /*covered*/,
-                                            Deadline /*deadline*/) {
+Result<uint64_t> DisabledProvider::erase_if(
+    const std::function<bool(std::string_view, std::string_view)>& /*predicate*/, Deadline /*deadline*/) {
   return unavailable();
 }
 

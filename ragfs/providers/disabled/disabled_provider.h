@@ -25,7 +25,7 @@ class DisabledProvider final : public CacheProvider {
   Result<void> put(const CacheKey& key, const ValueParts& value, const PutOptions& options, Deadline deadline) override;
   Result<void> erase(const CacheKey& key, Deadline deadline) override;
   Result<void> put_atomic(std::span<const PutItem> items, Deadline deadline) override;
-  Result<uint64_t> erase_if(const std::function<bool(std::string_view, std::string_view)>& covered,
+  Result<uint64_t> erase_if(const std::function<bool(std::string_view, std::string_view)>& predicate,
                             Deadline deadline) override;
   // Always succeeds.
   Result<void> health(Deadline deadline) override;

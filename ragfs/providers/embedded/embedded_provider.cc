@@ -10,8 +10,8 @@ namespace ragfs {
 
 namespace {
 
-constexpr size_t kPrefetchAhead = 8;
-constexpr int kPurgeRounds = 3;
+constexpr size_t kPrefetchDistance = 8;  // get_many() prefetches into the CPU cache this many keys ahead
+constexpr int kMaxPurgeRounds = 3;
 constexpr int64_t kDestructorTimeoutMs = 1'000;  // for a provider that was not closed explicitly
 
 std::string random_incarnation() { return fmt::format("embedded-{:016x}{:016x}", random_u64(), random_u64()); }
@@ -21,15 +21,15 @@ std::string incarnation_of(const SecondTier* second) {
   return disk_id.empty() ? random_incarnation() : "embedded-" + disk_id;
 }
 
-ProviderCapabilities capabilities_of(const MemoryTier& memory, bool disk) {
+ProviderCapabilities capabilities_of(const MemoryTier& memory, bool has_disk) {
   return {.native_ttl = true,
           .batch_get = true,
           .batch_put = true,
           .atomic_put = MemoryTier::kMaxAtomicItems,
           .by_hash = true,
           .zero_copy = true,
-          .enumerates = !disk,  // enumeration would have to read every record from disk
-          .outlives_process = disk,
+          .enumerates = !has_disk,  // enumeration would have to read every object from disk
+          .outlives_process = has_disk,
           .max_value_bytes = memory.max_object_bytes() - std::min<uint64_t>(kMaxKeyBytes, memory.max_object_bytes())};
 }
 
@@ -120,7 +120,7 @@ std::vector<GetResult> EmbeddedProvider::get_many(std::span<const CacheKey> keys
   std::vector<GetResult> results;
   results.reserve(keys.size());
   for (size_t i = 0; i < keys.size(); ++i) {
-    if (i + kPrefetchAhead < keys.size()) memory_->prefetch(keys[i + kPrefetchAhead].hash());
+    if (i + kPrefetchDistance < keys.size()) memory_->prefetch(keys[i + kPrefetchDistance].hash());
     results.push_back(get(keys[i], deadline));
   }
   return results;
@@ -135,7 +135,7 @@ std::vector<GetResult> EmbeddedProvider::peek_many(std::span<const CacheKey> key
       continue;
     }
     std::optional<Bytes> found = memory_->peek(key.text(), key.hash());
-    if (!found && second_ != nullptr) found = second_->get(key.text(), key.hash(), deadline, true);
+    if (!found && second_ != nullptr) found = second_->get(key.text(), key.hash(), deadline, /*ahead=*/true);
     results.emplace_back(std::move(found));
   }
   return results;
@@ -159,17 +159,18 @@ Result<void> EmbeddedProvider::put_atomic(std::span<const PutItem> items, Deadli
   return stored;
 }
 
-Result<uint64_t> EmbeddedProvider::erase_if(const std::function<bool(std::string_view, std::string_view)>& covered,
+Result<uint64_t> EmbeddedProvider::erase_if(const std::function<bool(std::string_view, std::string_view)>& predicate,
                                             Deadline deadline) {
   if (closed_.load(std::memory_order_relaxed)) return closed();
-  if (!capabilities_.enumerates) return CacheProvider::erase_if(covered, deadline);
-  return memory_->erase_if(covered, deadline);
+  if (!capabilities_.enumerates) return CacheProvider::erase_if(predicate, deadline);
+  return memory_->erase_if(predicate, deadline);
 }
 
 Result<uint64_t> EmbeddedProvider::erase_prefixes(std::span<const std::string> prefixes, Deadline deadline) {
   if (closed_.load(std::memory_order_relaxed)) return closed();
-  const auto covered = [&](std::string_view key, std::string_view) { return begins_with_any(key, prefixes); };
-  // One purge at a time: records that one purge reinserts could be missed by another.
+  const auto predicate = [&](std::string_view key, std::string_view) { return begins_with_any(key, prefixes); };
+  // Only one purge may run at a time. A purge deletes whole buckets and writes their non-matching objects to disk
+  // again. A concurrent purge could miss those objects while they are in transit.
   if (purging_.exchange(true)) return fail(ErrorCode::would_block, "another purge is in progress; try again later");
   struct PurgeGuard {
     std::atomic<bool>& purging;
@@ -178,14 +179,15 @@ Result<uint64_t> EmbeddedProvider::erase_prefixes(std::span<const std::string> p
   const PurgeGuard purge_guard{purging_};
   std::optional<SecondTier::ScanGuard> scan_guard;
   if (second_ != nullptr) scan_guard.emplace(*second_);
-  auto in_memory = memory_->erase_if(covered, deadline);
+  auto in_memory = memory_->erase_if(predicate, deadline);
   if (!in_memory || second_ == nullptr) return in_memory;
   uint64_t erased = *in_memory;
-  // A concurrent read may have promoted an object that was then offloaded again. Repeat until memory has no match.
-  for (int round = 0; round < kPurgeRounds && (round == 0 || *in_memory > 0); ++round) {
+  // A concurrent read may have copied a matching object from disk to memory, and eviction may have written it back.
+  // Repeat until memory has no match.
+  for (int round = 0; round < kMaxPurgeRounds && (round == 0 || *in_memory > 0); ++round) {
     const auto on_disk = second_->purge(prefixes, deadline);
     if (!on_disk) return on_disk;
-    in_memory = memory_->erase_if(covered, deadline);
+    in_memory = memory_->erase_if(predicate, deadline);
     if (!in_memory) return in_memory;
     erased += *on_disk + *in_memory;
   }

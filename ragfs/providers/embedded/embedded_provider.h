@@ -43,7 +43,7 @@ class EmbeddedProvider final : public CacheProvider {
   std::vector<GetResult> get_many(std::span<const CacheKey> keys, Deadline deadline) override;
   std::vector<GetResult> peek_many(std::span<const CacheKey> keys, Deadline deadline) override;
   Result<void> put_atomic(std::span<const PutItem> items, Deadline deadline) override;
-  Result<uint64_t> erase_if(const std::function<bool(std::string_view, std::string_view)>& covered,
+  Result<uint64_t> erase_if(const std::function<bool(std::string_view, std::string_view)>& predicate,
                             Deadline deadline) override;
   // Removes the keys from memory and from the disks.
   Result<uint64_t> erase_prefixes(std::span<const std::string> prefixes, Deadline deadline) override;

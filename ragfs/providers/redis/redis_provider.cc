@@ -419,7 +419,7 @@ Result<uint64_t> RedisProvider::purge(NodePool& pool, std::string_view prefix, D
   }
   pattern += '*';
   const auto run_on_pool = [&](const std::string& commands, size_t reply_count) -> Result<std::vector<RespValue>> {
-    auto replies = pool.run(commands, reply_count, deadline, true);
+    auto replies = pool.run(commands, reply_count, deadline, /*repeatable=*/true);
     if (!replies) return replies;
     const auto error = std::ranges::find_if(*replies, [](const RespValue& entry) { return entry.is_error(); });
     if (error != replies->end()) return std::unexpected(executor_.handle_error_reply(pool, *error));
@@ -481,7 +481,7 @@ std::vector<std::string> RedisProvider::warnings(Deadline deadline) {
   append_command(commands, {"INFO", "persistence"});
   append_command(commands, {"CONFIG", "GET", "save"});
   for (const auto& pool : *pools) {
-    auto replies = pool->run(commands, 3, deadline, true);
+    auto replies = pool->run(commands, 3, deadline, /*repeatable=*/true);
     if (!replies) continue;
     const std::string_view memory = (*replies)[0].text.view();
     const std::string server = "redis " + pool->name();

@@ -42,16 +42,16 @@ Result<void> DiskTier::start() {
   }
   index_->begin_run(directory_.owner().start_number);
   if (!config_.direct_io) buckets_.disable_direct();
-  const Hash128& store = directory_.owner().store;
-  tombstones_ = std::make_unique<TombstoneLog>(io_, store);
-  files_ = std::make_unique<BucketFiles>(config_.directory, store, events_.log, io_, counters_);
+  const Hash128& store_id = directory_.owner().store;
+  tombstones_ = std::make_unique<TombstoneLog>(io_, store_id);
+  files_ = std::make_unique<BucketFiles>(config_.directory, store_id, events_.log, io_, counters_);
   recovery_ = std::make_unique<DiskRecovery>(config_, events_.log, io_, status_, counters_, *index_, buckets_, *files_);
-  const Result<uint32_t> first_id = recovery_->prepare(directory_, *tombstones_, prober_);
-  if (!first_id) return std::unexpected(first_id.error());
+  const Result<uint32_t> first_bucket_id = recovery_->prepare(directory_, *tombstones_, prober_);
+  if (!first_bucket_id) return std::unexpected(first_bucket_id.error());
   reclaimer_ = std::make_unique<Reclaimer>(config_, events_, io_, fence_, status_, counters_, *index_, buckets_,
                                            *files_, *tombstones_, prober_);
   writer_ = std::make_unique<BucketWriter>(config_, io_, status_, counters_, *index_, buckets_, *files_, prober_,
-                                           *reclaimer_, *first_id);
+                                           *reclaimer_, *first_bucket_id);
   reader_ = std::make_unique<DiskReader>(config_, io_, status_, counters_, *index_, buckets_, prober_, *reclaimer_);
   reclaimer_->start();
   recovery_->start();
@@ -66,6 +66,8 @@ DiskTier::~DiskTier() {
 bool DiskTier::erase(uint64_t hash, uint64_t generation, Deadline deadline) {
   const DiskIndex::Removed removed = index_->remove(hash, generation);
   if (removed.was_indexed) counters_.add(DiskCounter::erased);
+  // A tombstone is needed only if the key may be on disk: it is being written, it was indexed, or the directory has a
+  // stray bucket (one that is not in the index but that a later run could recover).
   if (!removed.in_flight && !removed.was_indexed && !files_->has_strays()) return true;
   // Do not wait for a disk that is out of service. The tombstone stays pending.
   const bool wait = status_.usable();
@@ -86,13 +88,14 @@ void DiskTier::drain_if_requested() {
 }
 
 bool DiskTier::check_for_hangs() {
-  const int64_t now = config_.clock->monotonic_ns();
-  const int64_t limit = config_.hang_timeout_ms * 1'000'000;
-  reader_->reap();
-  const int64_t check_began = fence_.check_began_ns();
-  const bool hung = watch_.stuck(now, limit) > 0 || (check_began != 0 && now - check_began > limit);
+  const int64_t now_ns = config_.clock->monotonic_ns();
+  const int64_t timeout_ns = config_.hang_timeout_ms * 1'000'000;
+  reader_->reap();  // collect finished reads whose callers timed out
+  const int64_t check_began_ns = fence_.check_began_ns();  // the disk check that follows an I/O error; 0 = not running
+  const bool check_hung = check_began_ns != 0 && now_ns - check_began_ns > timeout_ns;
+  const bool hung = watch_.stuck(now_ns, timeout_ns) > 0 || check_hung;
   const bool suspend = hung && fence_rule(FenceRule::kSuspendOnHang);
-  if (!status_.set_suspended(suspend)) return suspend;
+  if (!status_.set_suspended(suspend)) return suspend;  // unchanged
   if (suspend) {
     store_log(
         events_.log,
@@ -109,7 +112,7 @@ void DiskTier::release() {
   index_->disable();
   index_->free_memory();
   buckets_.clear();
-  if (!fence_rule(FenceRule::kHandleClosed)) return;
+  if (!fence_rule(FenceRule::kHandleClosed)) return;  // only a test can disable a rule
   tombstones_->abandon();
   directory_.close();
   io_.close_directory();

@@ -46,7 +46,7 @@ void ReadPool::work() {
     }
     job->work();
     job->work = nullptr;
-    finish(*job, false);
+    finish(*job, /*dropped=*/false);
   }
 }
 
@@ -58,7 +58,7 @@ void ReadPool::stop() {
     cancelled.swap(queue_);
     changed_.notify_all();
   }
-  for (const auto& job : cancelled) finish(*job, true);
+  for (const auto& job : cancelled) finish(*job, /*dropped=*/true);
   for (std::thread& thread : threads_) {
     if (thread.joinable()) thread.join();
   }

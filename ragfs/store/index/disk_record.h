@@ -13,9 +13,9 @@ namespace ragfs {
 struct DiskRecord {
   static constexpr uint64_t kHeaderBytes = 40;  // sizeof(RecordHeader)
 
-  uint64_t hash = 0;  // hash64(key)
-  std::string key;    // 1 to 255 bytes
-  uint64_t generation = 0;
+  uint64_t hash = 0;          // hash64(key)
+  std::string key;            // 1 to 255 bytes
+  uint64_t generation = 0;    // orders the records of one key: the highest is the newest
   int64_t expires_at_ms = 0;  // Unix time; 0 = never
   uint8_t flags = 0;          // kRecordPreferred
   Bytes value;

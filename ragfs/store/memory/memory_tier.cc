@@ -358,9 +358,9 @@ Result<void> MemoryTier::link_all(std::span<Entry* const> entries) RAGFS_NO_THRE
 
 // A drain may have relocated the object since it was collected, even though it is pinned. If the unlink fails, check
 // the key's current entry.
-bool MemoryTier::erase_covered(MemoryShard& shard, Entry* entry, const Covered& covered) {
+bool MemoryTier::erase_if_matches(MemoryShard& shard, Entry* entry, const ErasePredicate& predicate) {
   bool erased = false;
-  while (entry != nullptr && !erased && covered(entry->key(), entry->value_view())) {
+  while (entry != nullptr && !erased && predicate(entry->key(), entry->value_view())) {
     erased = shard.unlink_exact(entry);
     if (erased) release_unlinked(entry);
     Entry* const current = erased ? nullptr : shard.find(entry->key(), entry->hash());
@@ -371,13 +371,13 @@ bool MemoryTier::erase_covered(MemoryShard& shard, Entry* entry, const Covered& 
   return erased;
 }
 
-Result<uint64_t> MemoryTier::erase_if(const Covered& covered, Deadline deadline) {
+Result<uint64_t> MemoryTier::erase_if(const ErasePredicate& predicate, Deadline deadline) {
   uint64_t erased = 0;
   std::vector<Entry*> pinned;
   for (const auto& shard : shards_) {
     size_t bucket = 0;
     while (shard->collect(bucket, pinned)) {
-      for (Entry* entry : pinned) erased += erase_covered(*shard, entry, covered) ? 1 : 0;
+      for (Entry* entry : pinned) erased += erase_if_matches(*shard, entry, predicate) ? 1 : 0;
       pinned.clear();
       if (deadline.expired()) {
         counters_.add(MemoryTierCounters::kErases, erased);

@@ -101,10 +101,10 @@ class MemoryTier {
   Result<void> put_atomic(std::span<const Item> items);
   // Returns true if the key was present, even if expired.
   bool erase(std::string_view key, uint64_t hash);
-  using Covered = std::function<bool(std::string_view key, std::string_view value)>;
-  // Erases the objects for which `covered` returns true, and returns their number. `covered` runs with no lock held.
+  using ErasePredicate = std::function<bool(std::string_view key, std::string_view value)>;
+  // Erases the objects that match `predicate`, and returns their number. `predicate` runs with no lock held.
   // Objects that are put during the call may be skipped. Errors: timeout (some objects may have been erased).
-  Result<uint64_t> erase_if(const Covered& covered, Deadline deadline);
+  Result<uint64_t> erase_if(const ErasePredicate& predicate, Deadline deadline);
   // Calls `visit` for each object, with no lock held, until it returns false. Objects that are put or erased during the
   // call may be skipped.
   void visit(const std::function<bool(const EvictedObject&)>& visit);
@@ -134,8 +134,8 @@ class MemoryTier {
   // Updates the accounting after a link and releases the replaced entry. After a successful link it must not access
   // `entry`, which another thread may already have evicted.
   Result<void> finish_link(const MemoryShard::Linked& linked, Entry* entry, std::string_view key, size_t bytes);
-  // Erases the entry's key if `covered` matches it. Consumes the caller's reference.
-  bool erase_covered(MemoryShard& shard, Entry* entry, const Covered& covered);
+  // Erases the entry's key if `predicate` matches it. Consumes the caller's reference.
+  bool erase_if_matches(MemoryShard& shard, Entry* entry, const ErasePredicate& predicate);
   // Updates the accounting for an entry that was removed from the index, and drops the index's reference.
   void release_unlinked(Entry* entry) noexcept;
   Result<void> reject(const Item& item, ErrorCode code);

@@ -142,7 +142,7 @@ TEST(CaseB11, NewObjectIsReadableInAFullTier) {
 
 TEST(CaseC10, NewestObjectsOfABurstAreKept) {
   auto tier = make_tier({.capacity_bytes = 16 << 20});
-  // Establish a hot working set, so that the burst can use only the small queue.
+  // Establish a hot working set, so that the burst is confined to S3-FIFO's small queue for new objects (s3_fifo.h).
   for (int i = 0; i < 8000; ++i) ASSERT_TRUE(put(*tier, fmt::format("hot{}", i), std::string(1000, 'h')));
   for (int round = 0; round < 3; ++round) {
     for (int i = 0; i < 8000; ++i) get(*tier, fmt::format("hot{}", i));
@@ -165,7 +165,7 @@ TEST(MemoryTier, AScanDoesNotFlushTheWorkingSet) {
   EXPECT_GE(kept, 7900);
 }
 
-// The owner of "a:1" is "a".
+// An owner is a tenant, and its share is the part of a full tier that it may use. Here the owner of "a:1" is "a".
 uint64_t owner_before_colon(std::string_view key) { return hash64(key.substr(0, key.find(':'))); }
 
 TEST(MemoryTier, OwnerAboveItsShareEvictsItsOwnObjectsWhenFull) {
@@ -182,10 +182,10 @@ TEST(MemoryTier, OwnerAboveItsShareEvictsItsOwnObjectsWhenFull) {
   // A single owner may use all memory.
   for (int i = 0; i < 14'000; ++i) ASSERT_TRUE(put(*tier, fmt::format("greedy:{}", i), value));
   EXPECT_GT(count("greedy", 14'000), 12'500);
-  // Another owner's puts evict its objects.
+  // Puts of "small" evict the objects of "greedy".
   for (int i = 0; i < 4'000; ++i) ASSERT_TRUE(put(*tier, fmt::format("small:{}", i), value));
   EXPECT_EQ(count("small", 4'000), 4'000);
-  // Above its share it evicts its own objects, however often they are hit.
+  // Above its share, "greedy" evicts its own objects, however often they are hit.
   for (int i = 0; i < 60'000; ++i) {
     const std::string key = fmt::format("greedy:{}", 20'000 + i);
     ASSERT_TRUE(put(*tier, key, value));
@@ -276,7 +276,7 @@ TEST(MemoryTier, PutFailsWhenAllMemoryIsPinned) {
     if (!put(*tier, key, std::string(2000, 'v'))) break;
     held.push_back(get(*tier, key).value_or(Bytes()));
   }
-  // All objects are pinned, so the next put fails and leaves its key absent.
+  // `held` pins all objects in memory, so the next put fails and leaves its key absent.
   ASSERT_LT(held.size(), 2100U);
   ASSERT_GT(held.size(), 1500U);
   const auto rejected = put(*tier, "k0", std::string(2000, 'w'));
@@ -289,21 +289,21 @@ TEST(MemoryTier, PutFailsWhenAllMemoryIsPinned) {
   EXPECT_TRUE(put(*tier, "k0", std::string(2000, 'w')));
 }
 
-// A concurrent put may relocate an object after the sweep has collected it and before the sweep erases it.
-TEST(MemoryTier, SweepErasesConcurrentlyRelocatedObjects) {
+// A concurrent put may move an object to another slab after erase_if() has found it and before it is erased.
+TEST(MemoryTier, EraseIfErasesConcurrentlyRelocatedObjects) {
   auto tier = make_tier({.capacity_bytes = 32 << 20});
   for (int i = 0; i < 100'000; ++i) ASSERT_TRUE(put(*tier, fmt::format("s{}", i), value_of(i, 100)));
   for (int round = 0; round < 3; ++round) {
     for (int i = 0; i < 100'000; i += 10) get(*tier, fmt::format("s{}", i));
   }
   int scanned = 0;
-  const auto covered = [&](std::string_view key, std::string_view) {
+  const auto predicate = [&](std::string_view key, std::string_view) {
     if (++scanned == 1) {
       for (int i = 0; i < 20'000; ++i) (void)put(*tier, fmt::format("b{}", i), value_of(i, 5000));
     }
     return key.starts_with('s');
   };
-  ASSERT_TRUE(tier->erase_if(covered, Deadline::never()));
+  ASSERT_TRUE(tier->erase_if(predicate, Deadline::never()));
   EXPECT_GT(tier->stats().relocations, 0U);
   int left = 0;
   for (int i = 0; i < 100'000; ++i) left += get_text(*tier, fmt::format("s{}", i)) == "<miss>" ? 0 : 1;
@@ -312,7 +312,7 @@ TEST(MemoryTier, SweepErasesConcurrentlyRelocatedObjects) {
 
 TEST(MemoryTier, SparseSlabsAreDrainedByRelocation) {
   auto tier = make_tier({.capacity_bytes = 32 << 20});
-  // Every tenth small object is hot, so each slab still has entries when the large objects arrive.
+  // Every tenth small object is hot, so no slab (block of the heap) is empty when the large objects arrive.
   for (int i = 0; i < 100'000; ++i) ASSERT_TRUE(put(*tier, fmt::format("s{}", i), value_of(i, 100)));
   for (int round = 0; round < 3; ++round) {
     for (int i = 0; i < 100'000; i += 10) get(*tier, fmt::format("s{}", i));
@@ -342,7 +342,7 @@ TEST(MemoryTier, EraseIfErasesOnlyMatchingObjects) {
   EXPECT_EQ(tier->erase_if([](auto, auto) { return true; }, Deadline::at_ns(1)).error().code, ErrorCode::timeout);
 }
 
-TEST(MemoryTier, SweepSeesAllExistingObjectsWhileTheTableGrows) {
+TEST(MemoryTier, EraseIfSeesAllExistingObjectsWhileTheTableGrows) {
   auto tier = make_tier();
   for (int i = 0; i < 5000; ++i) ASSERT_TRUE(put(*tier, fmt::format("k{}", i), "old"));
   int n = 0;
@@ -381,7 +381,7 @@ TEST(MemoryTier, ReadersNeverSeeAPartialAtomicPut) {
   auto tier = make_tier();
   const std::vector<std::string> keys{"k0", "k1", "k2", "k3"};
   std::atomic<bool> stop{false};
-  std::atomic<int> mixtures{0};
+  std::atomic<int> older_values_seen{0};
   std::jthread writer([&] {
     for (int round = 1; round <= 20'000; ++round) {
       const std::string value = fmt::format("{:08}", round);
@@ -396,19 +396,19 @@ TEST(MemoryTier, ReadersNeverSeeAPartialAtomicPut) {
   std::jthread reader([&] {
     std::mt19937 random(7);
     while (!stop) {
-      int before = 0;  // the values that one reader sees must never decrease
+      int last_round = 0;  // the values that one reader sees must never decrease
       for (int i = 0; i < 8; ++i) {
         const std::string value = get_text(*tier, keys[random() % keys.size()]);
         if (value == "<miss>") continue;
         const int round = std::stoi(value);
-        if (round < before) ++mixtures;
-        before = round;
+        if (round < last_round) ++older_values_seen;
+        last_round = round;
       }
     }
   });
   writer.join();
   reader.join();
-  EXPECT_EQ(mixtures, 0);
+  EXPECT_EQ(older_values_seen, 0);
 }
 
 // Several threads run all operations on few keys with little memory. Pinned values must stay intact.
@@ -435,8 +435,8 @@ TEST(MemoryTier, ConcurrentUseKeepsValuesIntact) {
       } else if (action < 98) {
         tier->erase(key, hash64(key));
       } else if (i % 50 == 0) {
-        const auto odd = [](std::string_view, std::string_view value) { return value.size() % 7 == 0; };
-        if (!tier->erase_if(odd, Deadline::never())) ++broken;
+        const auto some_values = [](std::string_view, std::string_view value) { return value.size() % 7 == 0; };
+        if (!tier->erase_if(some_values, Deadline::never())) ++broken;
       }
     }
   };
@@ -479,7 +479,7 @@ TEST(MemoryTier, BehavesLikeAMapWithoutEviction) {
   EXPECT_EQ(tier->stats().objects, model.size());
 }
 
-TEST(CaseE10, UnusualCapacitiesWorkOrAreRejectedByName) {
+TEST(CaseE10, UnusualCapacitiesWorkOrAreRejectedWithTheFieldName) {
   for (const uint64_t capacity :
        {uint64_t{0}, uint64_t{1}, uint64_t{4095}, (uint64_t{1} << 20) - 1, MemoryTierConfig::kMaxCapacityBytes + 1}) {
     const auto rejected = MemoryTier::create({.capacity_bytes = capacity});

@@ -421,9 +421,9 @@ Result<void> ScriptedProvider::put_atomic(std::span<const PutItem> items, Deadli
   return write(Op::put_atomic, std::move(writes), deadline, std::nullopt);
 }
 
-Result<uint64_t> ScriptedProvider::erase_if(const std::function<bool(std::string_view, std::string_view)>& covered,
+Result<uint64_t> ScriptedProvider::erase_if(const std::function<bool(std::string_view, std::string_view)>& predicate,
                                             Deadline deadline) {
-  if (!capabilities_.enumerates) return CacheProvider::erase_if(covered, deadline);
+  if (!capabilities_.enumerates) return CacheProvider::erase_if(predicate, deadline);
   count(Op::erase_if);
   if (auto available = check_available(deadline); !available) return std::unexpected(available.error());
   const std::optional<Rule> rule = match_rule(Op::erase_if, "");
@@ -434,10 +434,10 @@ Result<uint64_t> ScriptedProvider::erase_if(const std::function<bool(std::string
     if (rule->action == Action::lose) return fail(ErrorCode::timeout, "scripted loss");
     if (rule->action != Action::pass) return fail(rule->code, "scripted failure");
   }
-  // `covered` runs without the lock. An entry that was replaced meanwhile has another buffer and is kept.
+  // `predicate` runs without the lock. An entry that was replaced meanwhile has another buffer and is kept.
   uint64_t erased = 0;
   for (const auto& [key, stored] : snapshot()) {
-    if (!covered(key, stored.value.view())) continue;
+    if (!predicate(key, stored.value.view())) continue;
     const MutexLock lock(mutex_);
     const auto found = objects_.find(key);
     if (found == objects_.end() || found->second.value.data() != stored.value.data()) continue;

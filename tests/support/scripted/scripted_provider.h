@@ -97,7 +97,7 @@ class ScriptedProvider final : public CacheProvider {
   std::vector<Result<void>> put_many(std::span<const PutItem> items, Deadline deadline) override;
   std::vector<Result<void>> erase_many(std::span<const CacheKey> keys, Deadline deadline) override;
   Result<void> put_atomic(std::span<const PutItem> items, Deadline deadline) override;
-  Result<uint64_t> erase_if(const std::function<bool(std::string_view, std::string_view)>& covered,
+  Result<uint64_t> erase_if(const std::function<bool(std::string_view, std::string_view)>& predicate,
                             Deadline deadline) override;
   Result<void> health(Deadline deadline) override;
   std::string incarnation() const override;
