@@ -172,8 +172,8 @@ bool ReadAhead::is_worthwhile(Reason reason) {
 }
 
 SharedListing ReadAhead::cached_listing(const MountPath& target) {
-  const LookupKey keys_to_find{&target.at, ObjectKind::listing};
-  const auto found = reader_.lookup_many({&keys_to_find, 1}, Deadline::never(), NearCopy::prefetch);
+  const LookupKey key{&target.at, ObjectKind::listing};
+  const auto found = reader_.lookup_many({&key, 1}, Deadline::never(), NearCopy::prefetch);
   if (!found.front().hit) return nullptr;
   const auto view = ListingView::parse(found.front().hit->envelope.payload, false);
   return view ? std::make_shared<const std::vector<FileInfo>>(view->entries()) : nullptr;
