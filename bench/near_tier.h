@@ -1,6 +1,7 @@
 // Compares a hit in the near cache of a remote provider with a hit in the embedded provider.
 //
-// Both are measured as reads of a cached 4 KiB file. Thread-safety: call from one thread.
+// Both are measured as reads of a cached 4 KiB file.
+// Thread-safety: call from one thread.
 #pragma once
 
 #include <fmt/format.h>

@@ -1,7 +1,8 @@
 // Stack: the layers of an instance, assembled by hand so that benchmarks can change internal settings.
 //
 // From the top: statistics, path locks, mount table, statistics, cache, backend. The product builds its stack in
-// ragfs/runtime/instance.h. Thread-safety: the file systems may be used from any thread.
+// ragfs/runtime/instance.h.
+// Thread-safety: the file systems may be used from any thread.
 #pragma once
 
 #include <memory>

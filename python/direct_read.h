@@ -2,7 +2,8 @@
 // dispatcher alone would take.
 //
 // Both are plain C methods. They handle only a memory hit with a single positional argument, and forward every other
-// call to the pybind11 method `_read`. Thread-safety: called with the GIL.
+// call to the pybind11 method `_read`.
+// Thread-safety: called with the GIL.
 #pragma once
 
 #include "python/bind.h"

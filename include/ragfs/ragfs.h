@@ -1,8 +1,9 @@
 // Ragfs: the entry point for programs that embed RAGFS (docs/embedding.md).
 //
 // Opens the configured mounts, with the cache and path locks in front of them, as one FileSystem. This header includes
-// the whole public C++ API. Thread safety: fs() and warnings() may be called from any thread. close() and the
-// destructor must not run concurrently with any other call, including calls on the FileSystem.
+// the whole public C++ API.
+// Thread safety: fs() and warnings() may be called from any thread. close() and the destructor must not run
+// concurrently with any other call, including calls on the FileSystem.
 #pragma once
 
 #include <memory>

@@ -1,7 +1,8 @@
 // ClientError and ClientResult: failures of the Python module, in the form of upstream RAGFS's exceptions.
 //
 // OpenViking distinguishes errors by exception class and sometimes by message, and upstream's backends differ in both.
-// The translation of an Error therefore depends on the backend and the operation. Thread-safety: pure functions.
+// The translation of an Error therefore depends on the backend and the operation.
+// Thread-safety: pure functions.
 #pragma once
 
 #include <expected>

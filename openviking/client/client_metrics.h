@@ -1,4 +1,5 @@
-// The Prometheus metrics of the Python module (docs/metrics.md). Thread-safety: may be called from any thread.
+// The Prometheus metrics of the Python module (docs/metrics.md).
+// Thread-safety: may be called from any thread.
 #pragma once
 
 #include <memory>

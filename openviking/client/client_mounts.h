@@ -1,6 +1,7 @@
 // ClientMounts: mount() and unmount() of the Python module, with the checks, warnings and errors of upstream RAGFS.
 //
-// The Instance builds the mounts. Thread-safety: all methods may be called from any thread.
+// The Instance builds the mounts.
+// Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <atomic>

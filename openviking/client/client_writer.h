@@ -1,7 +1,8 @@
 // ClientWriter: the mutations of the Python module, with the automatic locks and the errors of upstream RAGFS.
 //
 // write, create, touch and rename create missing parent directories unless automatic locks are disabled. Upstream does
-// this as a side effect of locking. Thread-safety: all methods may be called from any thread.
+// this as a side effect of locking.
+// Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <cstdint>

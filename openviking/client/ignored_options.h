@@ -1,7 +1,8 @@
 // Finds the options of the constructor and of mount() that the module does not use.
 //
 // Upstream ignores such options, so a drop-in replacement must accept them. Each gets one warning, unless it has the
-// value that OpenViking passes by default. Thread-safety: pure functions.
+// value that OpenViking passes by default.
+// Thread-safety: pure functions.
 #pragma once
 
 #include <nlohmann/json_fwd.hpp>

@@ -1,4 +1,5 @@
-// Translates the parameters of the Python module's mount() into a MountConfig. Thread-safety: a pure function.
+// Translates the parameters of the Python module's mount() into a MountConfig.
+// Thread-safety: a pure function.
 #pragma once
 
 #include <nlohmann/json_fwd.hpp>

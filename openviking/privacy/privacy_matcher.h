@@ -1,7 +1,8 @@
 // PrivacyMatcher: finds known secrets in a text and replaces each with its reference.
 //
 // Of overlapping secrets, the leftmost and then the longest wins. Matching takes linear time in the length of the text.
-// privacy_extractor.h detects secrets that are not known. Thread-safety: immutable.
+// privacy_extractor.h detects secrets that are not known.
+// Thread-safety: immutable.
 #pragma once
 
 #include <cstdint>

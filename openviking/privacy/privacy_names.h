@@ -1,4 +1,5 @@
-// Character classes and name helpers for the rules in privacy_extractor.cc. Thread-safety: pure functions.
+// Character classes and name helpers for the rules in privacy_extractor.cc.
+// Thread-safety: pure functions.
 #pragma once
 
 #include <Python.h>

@@ -1,6 +1,7 @@
 // HostMemory: copies results into memory from the host's allocator, as provider_api.h requires.
 //
-// copy_out() returns false if an allocation fails, and then leaves nothing allocated. Thread-safety: immutable.
+// copy_out() returns false if an allocation fails, and then leaves nothing allocated.
+// Thread-safety: immutable.
 #pragma once
 
 #include <cstring>

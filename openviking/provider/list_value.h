@@ -1,6 +1,7 @@
 // ListValue: a Redis list encoded as a single value, for providers that store only byte strings.
 //
-// Every command reads and writes the whole list, so it suits only short lists. Thread-safety: not synchronized.
+// Every command reads and writes the whole list, so it suits only short lists.
+// Thread-safety: not synchronized.
 #pragma once
 
 #include <string>

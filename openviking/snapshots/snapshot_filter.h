@@ -1,7 +1,8 @@
 // SnapshotFilter decides which files of an account a snapshot leaves out: OpenViking's built-in exclusions, and the
 // rules in the account's .ovgitignore. The syntax is described in OpenViking's guide "Snapshots".
 //
-// Paths are relative to the account's root, without a leading '/'. Thread-safety: immutable after parse().
+// Paths are relative to the account's root, without a leading '/'.
+// Thread-safety: immutable after parse().
 #pragma once
 
 #include <string_view>

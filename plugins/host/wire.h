@@ -2,7 +2,8 @@
 //
 // A frame is one SOCK_SEQPACKET packet: a 48-byte header and a body. A request carries items and their keys; a reply
 // carries results and a message. Values are not sent: they are in shared memory (the arena), at the items' offsets.
-// Integers are little-endian and structs have no padding. Thread safety: pure functions.
+// Integers are little-endian and structs have no padding.
+// Thread safety: pure functions.
 #pragma once
 
 #include <cstdint>

@@ -1,6 +1,7 @@
 // Reads files that hold credentials: tokens, passwords and keys.
 //
-// Errors never contain the file's contents. Thread-safety: no shared state.
+// Errors never contain the file's contents.
+// Thread-safety: no shared state.
 #pragma once
 
 #include <cstddef>

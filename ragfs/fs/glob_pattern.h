@@ -33,6 +33,7 @@ class GlobPattern {
 
  private:
   friend class GlobCompiler;
+  // A pattern is compiled to the instructions of a nondeterministic finite automaton (NFA).
   enum class Op : uint8_t {
     character,
     any_in_component,
@@ -46,7 +47,7 @@ class GlobPattern {
   };
   struct Instruction {
     Op op = Op::never;
-    char32_t code = 0;     // character
+    char32_t code = 0;     // for Op::character: the code point to match
     uint32_t target = 0;   // jump, split: the first successor; one_of, none_of: index into classes_
     uint32_t target2 = 0;  // split: the second successor
   };

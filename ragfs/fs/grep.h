@@ -28,7 +28,10 @@ struct GrepStyle {
   bool skip_unreadable = false;  // skip files and directories below the root that fail with permission_denied
 
   static GrepStyle everything() { return {}; }
-  static GrepStyle local() { return {true, true, true, true, true}; }
+  static GrepStyle local() {
+    return {
+        .skip_hidden = true, .skip_binary = true, .ignore_files = true, .decode_bom = true, .skip_unreadable = true};
+  }
 };
 
 struct SearchedFile {

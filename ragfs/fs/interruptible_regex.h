@@ -3,7 +3,8 @@
 // An RE2 match cannot be interrupted and can cost (program size) x (line length) steps. Rejecting large products would
 // also reject ordinary patterns on long lines, which are cheap in practice. Such lines are matched here instead, by a
 // Thompson NFA with a lazy DFA cache. Only the structure of the pattern is parsed; RE2 still decides which characters a
-// literal, class or escape matches. Thread-safety: belongs to one thread.
+// literal, class or escape matches.
+// Thread-safety: belongs to one thread.
 #pragma once
 
 #include <cstdint>

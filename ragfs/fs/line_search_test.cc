@@ -60,7 +60,7 @@ TEST(LineSearch, EmitsMatchesEarlyAboveTheBufferLimit) {
   const GrepSink sink = [&](GrepMatch&&) { return ++emitted > 0; };
   const Context ctx;
   SearchBudget budget(ctx);
-  LineSearch search(*pattern, {100, 100, false, false}, "f", UINT64_MAX, sink, budget);
+  LineSearch search(*pattern, {.before_context = 100, .after_context = 100}, "f", UINT64_MAX, sink, budget);
   const std::string line(size_t{1} << 20, 'x');
   size_t fed = 0;
   for (; fed < 100 && emitted == 0; ++fed) search.feed(line + "\n");
@@ -79,7 +79,7 @@ TEST(LineSearch, ConsecutiveMatchesKeepTheirContext) {
   };
   const Context ctx;
   SearchBudget budget(ctx);
-  LineSearch search(*pattern, {2, 2, false, false}, "f", UINT64_MAX, sink, budget);
+  LineSearch search(*pattern, {.before_context = 2, .after_context = 2}, "f", UINT64_MAX, sink, budget);
   const std::string lines = std::string(size_t{1} << 16, 'x') + "\n";
   for (int i = 0; i < 500; ++i) search.feed(lines);
   search.finish();

@@ -1,8 +1,9 @@
 // SearchBudget: bounds the CPU time of one search, and stops it at its deadline or on cancellation.
 //
 // A token bucket of matcher steps (about kStepNs each). Input earns steps and expensive matching spends them, so the
-// cost of a search is linear in its input even without a deadline. Ordinary patterns earn far more than they spend. A
-// failure is permanent. Thread-safety: belongs to one thread.
+// cost of a search is linear in its input even without a deadline. Ordinary patterns earn far more than they spend.
+// Once ok() is false, it stays false.
+// Thread-safety: belongs to one thread.
 #pragma once
 
 #include <algorithm>
@@ -43,7 +44,7 @@ class SearchBudget {
   // False when the search must stop.
   bool ok() const { return !exhausted_ && !timed_out_; }
 
-  // Why the search stopped at `path`: timeout, or invalid_operation with `if_exhausted`. Requires !ok().
+  // Why the search stopped at `path`: timeout, or invalid_operation with the message `if_exhausted`. Requires !ok().
   Error error(std::string_view path, std::string_view if_exhausted) const {
     if (timed_out_) return {ErrorCode::timeout, std::string(path)};
     return {ErrorCode::invalid_operation, std::string(path) + ": " + std::string(if_exhausted)};

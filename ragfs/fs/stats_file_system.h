@@ -1,7 +1,8 @@
 // StatsFileSystem: counts and times the calls to the inner file system without changing them.
 //
 // One instance wraps the whole tree and one wraps each mount; each samples latencies independently. A batch call counts
-// as one operation per path and is not timed. Thread safety: all methods may be called from any thread.
+// as one operation per path and is not timed.
+// Thread safety: all methods may be called from any thread.
 #pragma once
 
 #include <memory>

@@ -1,7 +1,8 @@
 // TrackedCall: collects the ResultFlags of a FileSystem call that takes several steps.
 //
 // The implementation passes it to its helpers in place of the Context, and track_flags() copies the flags into the
-// result on every return path. Thread safety: belongs to the thread that makes the call.
+// result on every return path.
+// Thread safety: belongs to the thread that makes the call.
 #pragma once
 
 #include "ragfs/file_system.h"

@@ -3,7 +3,8 @@
 // remove_all and the rename of a directory lock the subtree. Other mutations lock their exact paths; a copy locks only
 // its target. A batch takes all its locks together. mkdir, chmod, ensure_parent_dirs and reads take no lock, nor do
 // calls with disable_auto_pathlock. A call with a lease must be covered by it. Internal files and skip_prefixes are not
-// locked. Thread-safety: all methods may be called from any thread.
+// locked.
+// Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <memory>

@@ -5,7 +5,8 @@
 //
 // hold() first queues in a PathLockTable, which serves conflicting mutations in arrival order and does not allocate.
 // It then locks in the LeaseManager, unless there is no store and leases() was never called, so that no lease can
-// exist. Thread-safety: all methods except shut_down() may be called from any thread.
+// exist.
+// Thread-safety: all methods except shut_down() may be called from any thread.
 #pragma once
 
 #include <atomic>

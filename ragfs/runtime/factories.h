@@ -1,6 +1,7 @@
 // Factories that create backends, cache providers and related objects from the configuration.
 //
-// Only this module knows which backends and providers are in the build. Thread-safety: no shared state.
+// Only this module knows which backends and providers are in the build.
+// Thread-safety: no shared state.
 #pragma once
 
 #include <memory>

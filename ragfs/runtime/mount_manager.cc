@@ -101,7 +101,7 @@ Result<void> MountManager::attach(const OpenedMount& mount, CacheLayer* cache, c
   if (!storage) return mount_error(options.error_prefix, storage.error());
   record.status.cached = report.cached;
   record.cache = cache;
-  record.cache_layer = storage->get();
+  record.wrapped_backend = storage->get();
   Result<void> done;
   if (options.invalidate && report.cached) done = cache->invalidate(*path);
   if (done && options.prepare) done = options.prepare(**storage);
@@ -149,7 +149,7 @@ Result<void> MountManager::detach(PathView path) {
   if (!removed) return std::unexpected(removed.error());
   (void)shared_backends_->unmount(path);
   const Record record = extract(removed->get());
-  if (record.cache != nullptr) record.cache->unwrap(record.cache_layer);
+  if (record.cache != nullptr) record.cache->unwrap(record.wrapped_backend);
   return {};
 }
 

@@ -1,7 +1,8 @@
 // MountManager: builds the layers around each backend and keeps the mount table of an Instance.
 //
-// A mount is StatsFileSystem(EncryptedFileSystem?(CachedFileSystem(backend))). A control backend, such as queuefs, gets
-// only the statistics. Thread-safety: all methods may be called from any thread, also in a child of fork().
+// From the outside in, the layers are StatsFileSystem, EncryptedFileSystem (optional) and CachedFileSystem. A control
+// backend, whose files are commands or status rather than stored data (such as queuefs), gets only StatsFileSystem.
+// Thread-safety: all methods may be called from any thread, also in a child of fork().
 #pragma once
 
 #include <functional>
@@ -44,8 +45,8 @@ struct MountedBackend {
 struct AttachOptions {
   // If not empty, a failure to build the mount is reported as a config error that starts with this text.
   std::string error_prefix;
-  // Invalidates the mount's cached objects. Needed after start-up: the storage may have been mounted and changed
-  // before.
+  // Invalidates the mount's cached objects. Set it for mounts added after start-up: the cache may hold entries from an
+  // earlier mount of the same storage, and the files may have changed since then.
   bool invalidate = false;
   // Called with the layer below the encryption, before the mount becomes visible. Not called for control backends.
   std::function<Result<void>(FileSystem&)> prepare;
@@ -61,8 +62,9 @@ class MountManager {
   // Without `keys`, files are stored unencrypted.
   explicit MountManager(std::shared_ptr<const KeyRing> keys) : keys_(std::move(keys)) {}
 
-  // Mounts a backend. `cache` must outlive the mount; it may be nullptr for a control backend. `report` is also filled
-  // if a later step fails. Errors: mount_point_exists; those of the cache, of `prepare` and of the encryption.
+  // Mounts a backend. `cache` must outlive the mount; it may be nullptr for a control backend. `report` describes the
+  // cache setup, even if the call then fails.
+  // Errors: mount_point_exists; those of the cache, of `prepare` and of the encryption.
   Result<void> attach(const OpenedMount& mount, CacheLayer* cache, const AttachOptions& options, AttachReport& report);
   // Calls in progress finish on the old mount. Errors: mount_point_not_found.
   Result<void> detach(PathView path);
@@ -73,7 +75,7 @@ class MountManager {
   void unreserve(const std::string& location);
 
   const std::shared_ptr<MountTable>& table() const { return table_; }
-  // The backends that other processes can reach, at their mount paths. Lock files are kept in them.
+  // A second table with only the backends whose storage other processes can access. Lock files are stored there.
   const std::shared_ptr<MountTable>& shared_backends() const { return shared_backends_; }
   std::vector<MountStatus> statuses() const;
   std::vector<MountedBackend> backends() const;
@@ -83,9 +85,9 @@ class MountManager {
     MountStatus status;
     std::string location;  // storage_location()
     std::shared_ptr<FileSystem> backend;
-    CacheLayer* cache = nullptr;              // nullptr for a control backend
-    const FileSystem* cache_layer = nullptr;  // the result of CacheLayer::wrap()
-    const FileSystem* top_layer = nullptr;    // the entry in table_
+    CacheLayer* cache = nullptr;                  // nullptr for a control backend
+    const FileSystem* wrapped_backend = nullptr;  // the result of CacheLayer::wrap()
+    const FileSystem* top_layer = nullptr;        // the entry in table_
   };
 
   // Adds the encryption and the statistics to `storage`, and enters the result in the tables.

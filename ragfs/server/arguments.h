@@ -1,6 +1,7 @@
 // Parsing and validation of a request's query parameters and JSON fields.
 //
-// Every error names the argument and its allowed values. Thread-safety: pure functions.
+// Every error names the argument and its allowed values.
+// Thread-safety: pure functions.
 #pragma once
 
 #include <cstdint>

@@ -1,7 +1,8 @@
 // Caller and TokenSet: the identity behind a request, and the bearer tokens that establish it.
 //
 // Only the SHA-256 of a token is kept, and a lookup compares all digests in constant time. docs/http.md defines the
-// token syntax. Thread-safety: immutable after construction.
+// token syntax.
+// Thread-safety: immutable after construction.
 #pragma once
 
 #include <array>

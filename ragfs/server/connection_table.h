@@ -3,8 +3,8 @@
 // When a limit is reached, rejecting the new connection would let any client lock out all others. The table evicts a
 // connection that is waiting for its peer instead, preferring the owner that uses the most. An owner is a token, or
 // kAnonymous for connections that have not sent an authorized request yet. A request that is being executed is never
-// interrupted. Thread-safety: all methods may be called from any thread. Only adding, removing and evicting take a
-// lock.
+// interrupted.
+// Thread-safety: all methods may be called from any thread. Only adding, removing and evicting take a lock.
 #pragma once
 
 #include <atomic>

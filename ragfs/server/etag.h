@@ -2,7 +2,8 @@
 //
 // A file of up to kMaxHashedBytes is tagged with a hash of its content. That tag is the same for a cache hit and a
 // backend read, and a hit needs no further lookup. A larger file is tagged with its backend version, so that reading a
-// range does not require reading the whole file. All tags are strong. Thread-safety: values and pure functions.
+// range does not require reading the whole file. All tags are strong.
+// Thread-safety: values and pure functions.
 #pragma once
 
 #include <optional>

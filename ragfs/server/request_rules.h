@@ -1,7 +1,8 @@
 // RequestRules: the query parameters, headers and body that one route accepts.
 //
 // The rules are derived from the route's OpenAPI description, so an input that is not documented is rejected before the
-// handler runs. Values are validated by the handlers (arguments.h). Thread-safety: immutable after construction.
+// handler runs. Values are validated by the handlers (arguments.h).
+// Thread-safety: immutable after construction.
 #pragma once
 
 #include <cstdint>

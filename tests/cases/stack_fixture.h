@@ -33,13 +33,15 @@ inline void PrintTo(const StackKind& kind, std::ostream* out) {
 
 inline const auto& all_stacks() {
   static const auto stacks =
-      ::testing::Values(StackKind{false, false}, StackKind{false, true}, StackKind{true, false}, StackKind{true, true});
+      ::testing::Values(StackKind{.local = false, .embedded = false}, StackKind{.local = false, .embedded = true},
+                        StackKind{.local = true, .embedded = false}, StackKind{.local = true, .embedded = true});
   return stacks;
 }
 
 // For tests that inject provider faults or inspect its contents.
 inline const auto& scripted_stacks() {
-  static const auto stacks = ::testing::Values(StackKind{false, false}, StackKind{true, false});
+  static const auto stacks =
+      ::testing::Values(StackKind{.local = false, .embedded = false}, StackKind{.local = true, .embedded = false});
   return stacks;
 }
 

@@ -77,7 +77,9 @@ TEST_P(CaseD35Cached, SingleFileOperationsDoNotListDirectory) {
   EXPECT_EQ(names("/d").size(), 20'000U);
 }
 // ragfs/backends/local tests this case for localfs.
-INSTANTIATE_TEST_SUITE_P(Stacks, CaseD35Cached, ::testing::Values(StackKind{false, false}, StackKind{false, true}),
+INSTANTIATE_TEST_SUITE_P(Stacks, CaseD35Cached,
+                         ::testing::Values(StackKind{.local = false, .embedded = false},
+                                           StackKind{.local = false, .embedded = true}),
                          stack_name);
 
 class CaseD34Cached : public CachedStack {};
@@ -110,7 +112,8 @@ TEST_P(CaseD34Cached, InterruptedReadCachesNoPartialFile) {
   cached.reset();
   backend.reset();  // must be destroyed before `files`
 }
-INSTANTIATE_TEST_SUITE_P(Stacks, CaseD34Cached, ::testing::Values(StackKind{true, false}), stack_name);
+INSTANTIATE_TEST_SUITE_P(Stacks, CaseD34Cached, ::testing::Values(StackKind{.local = true, .embedded = false}),
+                         stack_name);
 
 class CaseA43 : public CachedStack {};
 // Reported bug: files were removed although a secondary store still referenced them. Here the secondary store is the

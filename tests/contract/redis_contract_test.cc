@@ -31,6 +31,7 @@ ProviderHarness make_harness(std::shared_ptr<void> engine, redis::RedisConfig co
           .advance_time = [](int64_t ms) { std::this_thread::sleep_for(std::chrono::milliseconds(ms)); }};
 }
 
+// Undoes the previous fault and applies `fault`. For `breaks`, an ACL makes the server reject the provider's commands.
 void inject_fault(RedisServer& server, EngineFault fault) {
   if (!server.running()) server.start();
   server.resume();
@@ -39,7 +40,7 @@ void inject_fault(RedisServer& server, EngineFault fault) {
   if (fault == EngineFault::hangs) server.pause();
 }
 
-ProviderCase single(std::string name, bool tls, bool unix_socket, bool valkey = false) {
+ProviderCase standalone(std::string name, bool tls, bool unix_socket, bool valkey = false) {
   return {.name = std::move(name),
           .make =
               [tls, unix_socket, valkey] {
@@ -87,14 +88,14 @@ ProviderCase cluster(std::string name, bool tls) {
           .ttl_ms = 100};
 }
 
-RAGFS_PROVIDER_CONTRACT(Redis, single("redis", false, false));
-RAGFS_PROVIDER_CONTRACT(RedisUnix, single("redis_unix", false, true));
-RAGFS_PROVIDER_CONTRACT(RedisTls, single("redis_tls", true, false));
-RAGFS_PROVIDER_CONTRACT(Valkey, single("valkey", false, false, true));
-RAGFS_PROVIDER_CONTRACT(RedisSentinel, behind_sentinels("redis_sentinel", false));
-RAGFS_PROVIDER_CONTRACT(RedisSentinelTls, behind_sentinels("redis_sentinel_tls", true));
-RAGFS_PROVIDER_CONTRACT(RedisCluster, cluster("redis_cluster", false));
-RAGFS_PROVIDER_CONTRACT(RedisClusterTls, cluster("redis_cluster_tls", true));
+RAGFS_PROVIDER_CONTRACT(Redis, standalone("redis", /*tls=*/false, /*unix_socket=*/false));
+RAGFS_PROVIDER_CONTRACT(RedisUnix, standalone("redis_unix", /*tls=*/false, /*unix_socket=*/true));
+RAGFS_PROVIDER_CONTRACT(RedisTls, standalone("redis_tls", /*tls=*/true, /*unix_socket=*/false));
+RAGFS_PROVIDER_CONTRACT(Valkey, standalone("valkey", /*tls=*/false, /*unix_socket=*/false, /*valkey=*/true));
+RAGFS_PROVIDER_CONTRACT(RedisSentinel, behind_sentinels("redis_sentinel", /*tls=*/false));
+RAGFS_PROVIDER_CONTRACT(RedisSentinelTls, behind_sentinels("redis_sentinel_tls", /*tls=*/true));
+RAGFS_PROVIDER_CONTRACT(RedisCluster, cluster("redis_cluster", /*tls=*/false));
+RAGFS_PROVIDER_CONTRACT(RedisClusterTls, cluster("redis_cluster_tls", /*tls=*/true));
 
 }  // namespace
 }  // namespace ragfs::contract

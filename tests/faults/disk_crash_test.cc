@@ -152,7 +152,7 @@ class DiskCrash : public testing::Test {
           } else {
             tier_run.put(key, version, *shared_);
           }
-          // Without this a starved writer sheds the objects and never reaches the step under test.
+          // Without this a starved writer drops the objects and never reaches the step under test.
           if (i % 100 == 99 && paced) tier_run.flush();
           if (random() % 3 == 0) (void)tier_run.get(static_cast<int>(random() % kKeys));
         }

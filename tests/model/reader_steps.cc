@@ -46,7 +46,7 @@ void Steps::read(int i) {
     case ReadPc::kCheck: {
       State& s = add();
       Reader& reader = s.readers[i];
-      if (!enabled(Rule::kRecordsBeforeGet)) look_up_records(s, reader, true, true);
+      if (!enabled(Rule::kRecordsBeforeGet)) look_up_records(s, reader, /*leaf=*/true, /*root=*/true);
       decide(s, i);
       return;
     }
@@ -89,7 +89,7 @@ void Steps::start_read(int i, int key, bool stat) {
     look_up_records(s, reader, enabled(Rule::kLeafBeforeRoot), !enabled(Rule::kLeafBeforeRoot));
     reader.pc = ReadPc::kLookUpRoot;
   } else {
-    look_up_records(s, reader, true, true);
+    look_up_records(s, reader, /*leaf=*/true, /*root=*/true);
     after_lookup(reader);
   }
   out_->describe([&] {

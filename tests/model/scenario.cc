@@ -8,9 +8,9 @@ namespace {
 
 using ScenarioFactory = Scenario (*)(bool full);
 
-Mutation whole_file_write() { return {"write of p (put)", {Role::kFile}, 1, false, true}; }
-Mutation append() { return {"append to p (erase)", {Role::kFile}, 1, false, false}; }
-Mutation unrelated_mutation() { return {"mutation of an unrelated path", {}, 9, false, false}; }
+Mutation whole_file_write() { return {"write of p (put)", {Role::kFile}, 1, /*subtree=*/false, /*stores=*/true}; }
+Mutation append() { return {"append to p (erase)", {Role::kFile}, 1, /*subtree=*/false, /*stores=*/false}; }
+Mutation unrelated_mutation() { return {"mutation of an unrelated path", {}, 9, /*subtree=*/false, /*stores=*/false}; }
 
 // Restart scenarios have one append. The larger bounds add a whole-file write.
 std::vector<Mutation> restart_mutations(bool full) {
@@ -53,7 +53,7 @@ Scenario subtree(bool full) {
   Scenario scenario;
   scenario.name = "subtree";
   scenario.description = "remove_all of a directory and a write below it, with folding and two-step lookups";
-  scenario.mutations = {{"remove_all(d)", {Role::kBelow}, 2, true, false}, whole_file_write()};
+  scenario.mutations = {{"remove_all(d)", {Role::kBelow}, 2, /*subtree=*/true, /*stores=*/false}, whole_file_write()};
   scenario.split_lookup = true;
   scenario.folds = full ? 2 : 1;
   return scenario;
@@ -174,8 +174,8 @@ Scenario negative_epoch(bool full) {
   scenario.name = "negative_epoch";
   scenario.description = "a negative entry during a failover, which starts a new epoch";
   scenario.kinds = {KeyKind::kNegative};
-  scenario.mutations = {{"creation of p", {Role::kNegative}, 1, false, false}};
-  if (full) scenario.mutations.push_back({"removal of p", {Role::kNegative}, 1, false, false});
+  scenario.mutations = {{"creation of p", {Role::kNegative}, 1, /*subtree=*/false, /*stores=*/false}};
+  if (full) scenario.mutations.push_back({"removal of p", {Role::kNegative}, 1, /*subtree=*/false, /*stores=*/false});
   return scenario;
 }
 
@@ -222,8 +222,8 @@ Scenario negative_existing(bool full) {
   scenario.keys = 1;
   scenario.read_after_write_only = {};
   scenario.initial_version = 1;
-  scenario.mutations = {{"removal of p", {Role::kNegative}, 1, false, false},
-                        {"creation of p", {Role::kNegative}, 1, false, false}};
+  scenario.mutations = {{"removal of p", {Role::kNegative}, 1, /*subtree=*/false, /*stores=*/false},
+                        {"creation of p", {Role::kNegative}, 1, /*subtree=*/false, /*stores=*/false}};
   if (full) scenario.mutations.push_back(scenario.mutations[0]);
   return scenario;
 }
@@ -236,7 +236,10 @@ Scenario stat(bool full) {
   scenario.requests = {Request::kStat, Request::kList};
   const std::array<Role, kMaxKeys> roles{Role::kFile, Role::kParentListing};
   scenario.mutations = {{"write of d/p", roles, 1, false, false}, {"append to d/p", roles, 1, false, false}};
-  if (full) scenario.mutations.push_back({"write of d/q", {Role::kUntouched, Role::kParentListing}, 2, false, false});
+  if (full) {
+    scenario.mutations.push_back(
+        {"write of d/q", {Role::kUntouched, Role::kParentListing}, 2, /*subtree=*/false, /*stores=*/false});
+  }
   return scenario;
 }
 
@@ -245,7 +248,8 @@ Scenario stat_of_link(bool) {
   scenario.name = "stat_of_link";
   scenario.description = "stat of a symlink in d while its target is written";
   scenario.stat_of_symlink = true;
-  scenario.mutations = {{"write of the target", {Role::kUndetected, Role::kUntouched}, 1, false, false}};
+  scenario.mutations = {
+      {"write of the target", {Role::kUndetected, Role::kUntouched}, 1, /*subtree=*/false, /*stores=*/false}};
   return scenario;
 }
 

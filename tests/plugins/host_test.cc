@@ -242,7 +242,7 @@ TEST(EngineHost, BreakerShedsCallsToSuspendedHost) {
   for (int i = 0; i < 3; ++i) EXPECT_FALSE(guarded.get(CacheKey("file:a"), Deadline::never()));
   const int64_t began_ns = Clock::system().monotonic_ns();
   for (int i = 0; i < 1'000; ++i) EXPECT_FALSE(guarded.get(CacheKey("file:a"), Deadline::never()));
-  EXPECT_LT(ms_since(began_ns), 10'000) << "shed calls must not wait";
+  EXPECT_LT(ms_since(began_ns), 10'000) << "calls that the open breaker rejects must not wait";
   EXPECT_EQ(guarded.counts().shed, 1'000U);
   signal_host(*provider, SIGCONT);
 }

@@ -1,7 +1,8 @@
 // MooncakeCluster: a private Mooncake master and segment owners, started from the wheel.
 //
 // Mooncake clients listen on all addresses, so every process, including the provider's host, runs in an isolated
-// network namespace. The destructor kills the processes. Thread safety: none.
+// network namespace. The destructor kills the processes.
+// Thread safety: none.
 #pragma once
 
 #include <sys/types.h>

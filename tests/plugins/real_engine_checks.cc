@@ -60,7 +60,7 @@ void expect_bounded_delay(const std::shared_ptr<EngineProvider>& provider, const
   }
   const int64_t began_ns = Clock::system().monotonic_ns();
   for (int i = 0; i < 1'000; ++i) EXPECT_FALSE(guarded.get(key, Deadline::never()));
-  EXPECT_LT(ms_since(began_ns), 10'000) << "shed calls must not wait";
+  EXPECT_LT(ms_since(began_ns), 10'000) << "calls that the open breaker rejects must not wait";
   const int64_t closing_ns = Clock::system().monotonic_ns();
   (void)provider->close(Deadline::in_ms(500));
   EXPECT_LT(ms_since(closing_ns), 5'000);
@@ -70,6 +70,7 @@ void expect_large_batches(EngineProvider& provider) {
   constexpr int kKeys = 5'000;
   std::vector<CacheKey> keys;
   std::vector<std::string> values;
+  // Every 50th key repeats the previous one, and every third key is not stored.
   for (int i = 0; i < kKeys; ++i) {
     keys.emplace_back(fmt::format("file:batch:{}", i % 50 == 49 ? i - 1 : i));
     values.push_back(fmt::format("value {}", i));

@@ -1,6 +1,7 @@
 // YuanrongWorker: a private openYuanrong DataSystem worker on loopback ports, started from the wheel.
 //
-// The destructor kills the worker and deletes its directory. Thread safety: none.
+// The destructor kills the worker and deletes its directory.
+// Thread safety: none.
 #pragma once
 
 #include <sys/types.h>

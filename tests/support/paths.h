@@ -1,4 +1,5 @@
-// Shorthand for path literals in tests. Thread safety: no state.
+// Shorthand for path literals in tests.
+// Thread safety: no state.
 #pragma once
 
 #include <string_view>

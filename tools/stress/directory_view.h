@@ -2,7 +2,8 @@
 //
 // open() creates the directory, which outlives the view. The view is not a security boundary: symlinks may lead out.
 // It is not a FileSystemWrapper because every path must be translated, so no call can be forwarded unchanged. Batches
-// and walks use FileSystem's defaults. Thread safety: that of the underlying file system.
+// and walks use FileSystem's defaults.
+// Thread safety: that of the underlying file system.
 #pragma once
 
 #include <memory>

@@ -1,6 +1,7 @@
 // Random: a small seeded generator whose sequence is the same on every platform and standard library.
 //
-// It is not cryptographically secure. Thread safety: not thread-safe.
+// It is not cryptographically secure.
+// Thread safety: not thread-safe.
 #pragma once
 
 #include <cassert>

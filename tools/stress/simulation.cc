@@ -304,8 +304,8 @@ void Simulation::start_process(const ScriptRun& run) {
   mount.enabled = run.start_mode != StartMode::cache_off;
   cached_ = std::make_shared<CachedFileSystem>(backend_, domain_, mount);
   if (recovery_) recovery_->attach(*domain_);
-  executor_ =
-      std::make_unique<Executor>(oracle_, std::vector<FileSystem*>{cached_.get()}, backend_->backend(), true, false);
+  executor_ = std::make_unique<Executor>(oracle_, std::vector<FileSystem*>{cached_.get()}, backend_->backend(),
+                                         /*backend_fails=*/true, /*strict=*/false);
   scheduler_.set_new_thread_priority(std::nullopt);
   current_actor = &driver_;
   scheduler_.set_priority(kDriverPriority);

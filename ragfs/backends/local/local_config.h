@@ -1,4 +1,5 @@
-// LocalConfig: the settings of one localfs mount. Thread-safety: a plain value.
+// LocalConfig: the settings of one localfs mount.
+// Thread-safety: a plain value.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,5 @@
-// Converts `struct stat` to RAGFS metadata. Thread-safety: pure functions.
+// Converts `struct stat` to RAGFS metadata.
+// Thread-safety: pure functions.
 #pragma once
 
 #include <sys/stat.h>

@@ -149,7 +149,7 @@ Result<NamedEntry> LocalFileSystem::remove_entry(TrackedCall& call, PathView pat
 
 FlaggedResult<void> LocalFileSystem::remove_all(const Context& ctx, PathView path) {
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
-    // Only the topmost change needs a sync: it makes everything below unreachable.
+    // Only the parent of `path` is synced: once `path` is durably removed, everything below it is unreachable.
     if (path.is_root()) {
       if (auto emptied = remove_children(call, path); !emptied) return emptied;
       return sync_parent(path, paths_.root_fd());
@@ -277,6 +277,7 @@ Result<void> LocalFileSystem::sync_before_replacing(PathView from, const NamedEn
                      return files_.openat(entry.dir_fd, entry.name.c_str(),
                                           O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY | O_CLOEXEC, 0);
                    }));
+  // A file that cannot be opened cannot be synced on its own, so sync its whole file system.
   if (fd.get() == -EACCES) return check_synced(syncer_.sync_device(source.st_dev), from);
   if (!fd) return fail_errno(fd.get(), from);
   return check_synced(syncer_.sync_file(fd.get()), from);
@@ -380,11 +381,13 @@ Result<LocalFileSystem::Staged> LocalFileSystem::stage_copy(TrackedCall& call, P
     auto temp = make_temp(to, staged.target);
     if (!temp) return std::unexpected(std::move(temp.error()));
     if (*temp == nullptr) {
-      // A rewrite in place cannot start over, so it needs a snapshot of the source.
+      // The target must be overwritten in place instead of through a temporary file. That cannot be undone if the
+      // source changes during the copy, so read the whole source first.
       const auto content = read_file(call.ctx, from);
       if (!content) return std::unexpected(content.error());
       return stage(call, to, std::move(staged.target), content->data.view());
     }
+    // The first attempt takes no lock. Retries block in-place rewrites of the source.
     const auto lock = attempt == 0 ? nullptr : block_rewrites(call.ctx, from, *source);
     if (!lock) return std::unexpected(lock.error());
     staged.result.bytes = static_cast<uint64_t>(source->status.st_size);
@@ -393,7 +396,7 @@ Result<LocalFileSystem::Staged> LocalFileSystem::stage_copy(TrackedCall& call, P
     RAGFS_PAUSE_POINT("localfs.copied");
     const Result<bool> changed = has_changed(from, *source);
     if (!changed) return std::unexpected(changed.error());
-    if (copied < 0 || *changed) continue;
+    if (copied < 0 || *changed) continue;  // the source shrank (ENODATA) or changed during the copy
     if (const int mtime_result = update_mtime((*temp)->fd()); mtime_result < 0) return fail_errno(mtime_result, to);
     staged.temp = std::move(*temp);
     return staged;

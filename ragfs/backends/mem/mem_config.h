@@ -1,4 +1,5 @@
-// MemConfig: the limits of one memfs mount. Thread-safety: a plain value, not synchronized.
+// MemConfig: the limits of one memfs mount.
+// Thread-safety: a plain value, not synchronized.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,5 @@
-// SqlConfig: the database and the limits of one sqlfs mount. Thread-safety: a plain value, not synchronized.
+// SqlConfig: the database and the limits of one sqlfs mount.
+// Thread-safety: a plain value, not synchronized.
 #pragma once
 
 #include <cstdint>

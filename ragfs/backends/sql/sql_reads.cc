@@ -94,6 +94,7 @@ std::vector<Result<Bytes>> SqlFileSystem::read_many(const Context& ctx, std::spa
   auto found = query(ctx, [&](FileTable& table) { return table.find_many(paths, /*with_data=*/true); });
   return results_for<Bytes>(paths, std::move(found), [&](PathView path, const SqlFile& file) -> Result<Bytes> {
     if (file.entry.is_dir) return fail_at(ErrorCode::is_a_directory, path);
+    // A large file is stored in parts in another table, so it needs its own query.
     return file.entry.parts == 0 ? Bytes::copy(file.data) : read(ctx, path, 0, 0);
   });
 }

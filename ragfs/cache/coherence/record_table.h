@@ -1,9 +1,13 @@
-// RecordTable: a hash table of records. A record holds the sequence number of a path's last mutation (its value), the
-// number of running mutations, and possibly an unknown-put mark. MutationTable has one for paths and one for subtrees.
+// RecordTable: a hash table of invalidation records. MutationTable has one table for paths and one for subtrees.
+//
+// A record holds the sequence number of a path's last mutation (its value) and the number of running mutations. It is
+// "marked" if a put of the path's entry had an unknown outcome. This unknown-put mark prevents dropping the record,
+// which must still invalidate the entry if the put takes effect late. To "fold" a record is to merge it into the
+// subtree record of its parent directory, which saves memory but invalidates more entries.
 //
 // Each of the 65,536 buckets has a chain of records, guarded by one of 256 striped mutexes, and an atomic word {running
-// mutations : 16 | highest value : 48} that summarizes the chain. Readers load only the word. It may be too strict but
-// never too lax, and exact() resolves the difference.
+// mutations : 16 | highest value : 48} that summarizes the chain. Lock-free readers load only the word. Because it
+// covers the whole chain, it may reject a valid entry, but it never accepts a stale one. exact() reads a single record.
 //
 // Writers change the chain and then store the word (sequentially consistent) while holding the mutex. A reader that
 // sees a record as dropped therefore also sees the provider delete that allowed the drop.
@@ -36,7 +40,7 @@ struct RecordBound {
   }
 };
 
-// Identifies a record. `ancestors` are the IDs that it can fold into, outermost first.
+// Identifies a record. `ancestors` are the IDs of the directories that it may be folded into, outermost first.
 struct RecordName {
   uint64_t id = 0;
   std::span<const uint64_t> ancestors;
@@ -44,17 +48,18 @@ struct RecordName {
 
 class RecordTable {
  public:
-  // Keeps its size added to `total_records`, which must outlive it.
+  // `total_records` is a counter shared between tables, updated on each insert and removal. It must outlive the table.
   explicit RecordTable(std::atomic<uint64_t>& total_records);
   ~RecordTable();
   RecordTable(const RecordTable&) = delete;
   RecordTable& operator=(const RecordTable&) = delete;
 
-  // Lock-free, and at least as strict as exact().
+  // Returns the combined bound of all records in the bucket of `id`. Lock-free, and at least as strict as exact().
   RecordBound bucket(uint64_t id) const noexcept {
     const uint64_t word = buckets_[index_of(id)].word.load(std::memory_order_acquire);
     return {word & kValueMask, (word >> kValueBits) != 0};
   }
+  // Returns the bound of this record alone. Takes a mutex.
   RecordBound exact(uint64_t id) const;
 
   // Adds a running mutation.
@@ -66,8 +71,8 @@ class RecordTable {
   // Raises the record to `value` without changing the running count.
   void set(const RecordName& name, uint64_t value);
 
-  // Marks a put of `epoch` with an unknown outcome. Creates the record if necessary and keeps it until the monotonic
-  // time `until_ns`, or until drop_marks_except() with another epoch.
+  // Marks the record after a put, issued in `epoch`, had an unknown outcome. Creates the record if necessary. The mark
+  // lasts until the monotonic time `until_ns`, or until drop_marks_except() is called with another epoch.
   void mark(const RecordName& name, int64_t until_ns, uint64_t epoch);
   // Removes the marks that end at or before `now_ns`. Returns the number of remaining marks.
   size_t expire_marks(int64_t now_ns);
@@ -75,13 +80,14 @@ class RecordTable {
 
   // Drops the record if it still has `value` and is neither running nor marked. Returns true if it did.
   bool drop(uint64_t id, uint64_t value);
-  // Drops all records up to `through` that are neither running nor marked. Returns their number.
+  // Drops all records with a value up to `through` that are neither running nor marked. Returns their number.
   size_t drop_through(uint64_t through);
   // Folds up to `limit` records that have an ancestor and are neither running nor marked. For each one, calls `fold`
-  // without a lock to set the parent, then drops the record unless it has changed. Returns the number dropped.
+  // without a lock to raise the parent's record, then drops the record unless it has changed.
+  // Returns the number dropped.
   size_t fold(size_t limit, const std::function<void(const RecordName& parent, uint64_t value)>& fold);
 
-  // Empty if a mutation is running or there are more than `max_records`.
+  // Returns nullopt if a mutation is running or there are more than `max_records`.
   std::optional<std::vector<RecordSnapshot>> snapshot(size_t max_records) const;
   // Restores a record of the previous run. Its mark, if any, is assigned to `epoch`.
   void restore(const RecordSnapshot& record, uint64_t epoch);
@@ -100,7 +106,7 @@ class RecordTable {
     uint64_t id = 0;
     uint64_t value = 0;
     int64_t marked_until_ns = 0;  // 0 = not marked
-    uint64_t marked_epoch = 0;    // of the latest mark
+    uint64_t marked_epoch = 0;    // the epoch of the latest mark
     uint32_t running = 0;
     std::vector<uint64_t> ancestors;
     std::unique_ptr<Record> next;
@@ -115,6 +121,7 @@ class RecordTable {
   static Record* find(const Bucket& bucket, uint64_t id);
   Record& find_or_add(Bucket& bucket, const RecordName& name);
   bool droppable(const Record& record) const;
+  // Recomputes the bucket's word from its chain.
   static void publish(Bucket& bucket);
   // Returns the number of remaining marks.
   size_t clear_marks_if(const std::function<bool(const Record&)>& should_clear);

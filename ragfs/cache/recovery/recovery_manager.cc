@@ -13,13 +13,14 @@
 namespace ragfs {
 namespace {
 
-constexpr uint64_t kBypassEpoch = 2;  // any even number
+constexpr uint64_t kBypassEpoch = 2;  // an even epoch means that the cache is bypassed (epoch_state.h)
 
 LockedTree tree_of(const BackendDomain& backend) {
   return {backend.identity_hash, backend.use.enclosing, backend.use.directories};
 }
 
-// For a run that leaves no entries behind. If there is no record, there is no earlier run to invalidate.
+// Returns whether a last-writer record exists. A run that stores no persistent entries rewrites the record only to
+// prevent a warm start from an earlier run's entries, so it does not need to create one.
 Result<bool> has_record(const LastWriterFile& file) {
   const Result<std::optional<uint64_t>> run_id = file.read();
   if (!run_id) return std::unexpected(run_id.error());
@@ -83,7 +84,7 @@ DomainStart RecoveryManager::start(bool provider_reachable) {
     start.incarnation = std::move(claimed->incarnation);
     start.resumed = std::move(claimed->resumed);
   } else {
-    start.incarnation.clear();
+    start.incarnation.clear();  // the epoch pointer was not written, so the cache starts bypassed
   }
   return start;
 }
@@ -106,7 +107,7 @@ uint64_t RecoveryManager::next_epoch() {
   const bool needs_claim = config_.outlives && !config_.shared;
   if (!needs_claim && monitor_.stage() == RecoveryStage::active) return random_active_epoch();
   monitor_.on_epoch_ended();
-  return 0;
+  return 0;  // no epoch yet; the monitor's thread claims the next one
 }
 
 Result<void> RecoveryManager::admit(const BackendDomain& backend) {
@@ -128,7 +129,8 @@ Result<void> RecoveryManager::admit_in_child(const BackendDomain& backend) const
   if (!config_.off && !closed_) return EpochSource::admit_in_child(backend);
   if (backend.use.process_local) return {};
   if (auto locked = locks_.lock_in_child(tree_of(backend)); !locked) return locked;
-  LastWriterFile file(state_dir_);  // last_writer_ needs steps_, which a thread of the parent may have held
+  // last_writer_ cannot be used: its lock, steps_, may have been held by another thread at the time of the fork.
+  LastWriterFile file(state_dir_);
   if (!file.configured()) return {};
   const Result<bool> exists = has_record(file);
   if (!exists) return std::unexpected(exists.error());
@@ -161,7 +163,7 @@ Result<void> RecoveryManager::rejoin(Deadline deadline) {
 }
 
 // Makes the next mutation call admit() again and rewrite the last-writer record, which invalidates the clean marker.
-// Requires steps_, so that no mutation is admitted between the two statements.
+// The caller holds the lock steps_, so that no mutation is admitted between the two statements.
 void RecoveryManager::revoke_admissions() {
   if (rule_enabled(Rule::kMarkerPromise)) last_writer_.require_rewrite();
   domain_->gate().close();
@@ -189,7 +191,8 @@ Result<bool> RecoveryManager::close(Deadline deadline) {
   domain_->epochs().leave();
   monitor_.set_stage(RecoveryStage::closed);
   closed_ = true;
-  // Mutations may have been admitted while draining, and other writers may run once the locks are released.
+  // Revoke again: mutations may have been admitted while draining. Their admissions must end before the locks are
+  // released, because another process may then start writing.
   revoke_admissions();
   // If a mutation is still running, the locks are held until destruction.
   if (domain_->gate().wait_until_empty(Deadline::in_ms(0))) locks_.release_all();

@@ -1,7 +1,8 @@
 // Incarnation: an opaque ID for the set of primaries that hold the cached objects.
 //
-// The ID changes whenever acknowledged writes may have been lost: when a server reports a different identity, or when a
-// cluster slot gets a new owner without an orderly migration. The cache must then discard its entries.
+// The ID changes whenever acknowledged writes may have been lost: when a server reports a different ServerIdentity
+// (after a restart or failover), or when a cluster slot gets a new owner without an orderly migration. The cache must
+// then discard its entries.
 // Thread-safety: all methods may be called from any thread. Listeners are called without a lock held.
 #pragma once
 
@@ -20,10 +21,11 @@ namespace ragfs::redis {
 
 class Incarnation {
  public:
-  // Records the identity that a new connection to the logical server `name` reported. If it differs from the previous
-  // one or is unknown, changes the ID, calls the listener and returns true.
+  // Records the identity reported on a new connection. `name` is the NodePool's name for the server, such as the
+  // primary or one cluster node. If the identity is unknown or differs from the previous one for `name`, changes the
+  // ID, calls the listener and returns true.
   bool observe(const std::string& name, const ServerIdentity& identity);
-  // Changes the ID for a reason that identities do not show, and calls the listener.
+  // Changes the ID although no identity has changed, as when a slot gets a new owner. Calls the listener.
   void force_change();
   // Returns the ID, or "" before the first connection.
   std::string text() const;
@@ -32,7 +34,7 @@ class Incarnation {
   void watch(std::function<void()> listener) { listener_.set(std::move(listener)); }
   // Reports that a primary is reachable again, with the same identity, after all connections to it were lost.
   void reconnected() { reconnect_listener_.invoke(); }
-  // Sets the listener for reconnected().
+  // Sets the listener that reconnected() calls. Implements CacheProvider::watch_return().
   void watch_return(std::function<void()> listener) { reconnect_listener_.set(std::move(listener)); }
 
  private:

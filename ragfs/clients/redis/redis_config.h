@@ -56,9 +56,9 @@ struct RedisConfig {
   int64_t max_batch_bytes = 4 << 20;  // encoded size of one pipeline
   bool read_from_replica = false;
   int64_t wait_replicas = 0;          // replicas that must acknowledge each write (WAIT)
-  bool wait_aof = false;              // also wait for the append-only files of these servers (WAITAOF)
+  bool wait_aof = false;              // also wait until the write is in the append-only files (WAITAOF)
   int64_t wait_timeout_ms = 10;       // timeout of WAIT and WAITAOF
-  int64_t verify_interval_ms = 1000;  // interval between identity checks on an active connection
+  int64_t verify_interval_ms = 1000;  // how often a connection in use checks for a restart or failover
   TlsConfig tls;
 
   // Errors: config; the message names the field and the allowed values.

@@ -32,7 +32,6 @@ std::unexpected<Error> load_error(std::string_view field, const std::string& fil
   return fail(ErrorCode::config, fmt::format("{}: {} cannot be used: {}", field, file, openssl_reason()));
 }
 
-// A custom BIO is needed because OpenSSL's socket BIO writes without MSG_NOSIGNAL, so a closed peer raises SIGPIPE.
 int fd_of(BIO* bio) { return static_cast<int>(reinterpret_cast<intptr_t>(BIO_get_data(bio))); }
 
 bool is_retryable(int sys_errno) { return sys_errno == EAGAIN || sys_errno == EWOULDBLOCK || sys_errno == EINTR; }
@@ -53,6 +52,7 @@ int socket_read(BIO* bio, char* bytes, int size) {
 
 long socket_control(BIO*, int command, long, void*) { return command == BIO_CTRL_FLUSH ? 1 : 0; }
 
+// A custom BIO is needed because OpenSSL's socket BIO writes without MSG_NOSIGNAL, so a closed peer raises SIGPIPE.
 BIO_METHOD* socket_method() {
   static BIO_METHOD* const method = [] {
     BIO_METHOD* created = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "ragfs socket");
@@ -70,7 +70,7 @@ bool is_ip_address(const std::string& host) {
   return ::inet_pton(AF_INET, host.c_str(), &ipv4) == 1 || ::inet_pton(AF_INET6, host.c_str(), &ipv6) == 1;
 }
 
-bool expect_name(SSL* ssl, const std::string& name) {
+bool set_expected_name(SSL* ssl, const std::string& name) {
   if (is_ip_address(name)) return X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(ssl), name.c_str()) == 1;
   return SSL_set_tlsext_host_name(ssl, name.c_str()) == 1 && SSL_set1_host(ssl, name.c_str()) == 1;
 }
@@ -130,7 +130,7 @@ Result<std::unique_ptr<TlsStream>> TlsStream::create(std::shared_ptr<const TlsCo
   SSL_set_connect_state(ssl);
   const TlsConfig& config = stream->context_->config_;
   const std::string& name = config.server_name.empty() ? host : config.server_name;
-  if (!name.empty() && !expect_name(ssl, name)) return fail(ErrorCode::internal, "OpenSSL: " + openssl_reason());
+  if (!name.empty() && !set_expected_name(ssl, name)) return fail(ErrorCode::internal, "OpenSSL: " + openssl_reason());
   return stream;
 }
 

@@ -15,12 +15,12 @@
 namespace ragfs::sql {
 namespace {
 
-constexpr int kBinary = 1;
+constexpr int kBinary = 1;  // libpq's format code; 0 is text
 // Type OIDs from the pg_type catalog.
 constexpr Oid kInt8 = 20;
 constexpr Oid kInt4 = 23;
 
-// Maps an SQLSTATE, whose first two characters are its class. See
+// Maps an SQLSTATE to an ErrorCode. The first two characters of an SQLSTATE are its class. See
 // https://www.postgresql.org/docs/15/errcodes-appendix.html.
 ErrorCode postgres_error_code(std::string_view state) {
   if (state == "40001" || state == "40P01" || state == "55P03") return ErrorCode::would_block;

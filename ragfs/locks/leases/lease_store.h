@@ -2,8 +2,8 @@
 // process.
 //
 // Each lock is a token in a lock file (FileLeaseStore) or in Redis (RedisLeaseStore). A token that is not renewed
-// within the expiry is stale, and any process may remove it. No method waits for a lock. Thread-safety: all methods may
-// be called from any thread. A child of fork() must not use or destroy the object.
+// within the expiry is stale, and any process may remove it. No method waits for a lock.
+// Thread-safety: all methods may be called from any thread. A child of fork() must not use or destroy the object.
 #pragma once
 
 #include <atomic>

@@ -1,4 +1,7 @@
-// Names of lock files. They match upstream RAGFS (docs/formats.md). Thread-safety: pure functions.
+// Maps between paths and the lock files that hold their leases. The names match upstream RAGFS (docs/formats.md).
+//
+// A directory's lock file is inside the directory. Any other path has a "sidecar": a lock file in its parent directory.
+// Thread-safety: pure functions.
 #pragma once
 
 #include <string>
@@ -6,13 +9,16 @@
 
 namespace ragfs {
 
-// The lock file of a directory: "/a/b" has "/a/b/.path.ovlock".
+// Returns the lock file of a directory: "/a/b/.path.ovlock" for "/a/b".
 std::string directory_lock_path(std::string_view dir);
-// The lock file beside a file or a path that does not exist: "/a/f" has "/a/.exact.ovlock.f.<16 hex of SHA-1 of /a/f>".
+// Returns the sidecar of a file or of a path that does not exist: "/a/.exact.ovlock.f.HASH" for "/a/f". HASH is the
+// first 16 hex digits of the path's SHA-1. The file name ("f") is sanitized and truncated.
 std::string sidecar_lock_path(std::string_view path);
-// The lock file that upstream reports for a lease. In the root directory a sidecar's name starts with two slashes.
+// Returns one of the two paths above, in the form that upstream reports to a lease's holder. The only difference is
+// that the path of a sidecar in the root directory starts with "//".
 std::string lease_lock_path(std::string_view path, bool is_dir);
-// The path that a lock file belongs to. Wrong if the name had to be changed for the sidecar, so callers must verify it.
+// Returns the path that the lock file `file` protects. The result is wrong if sidecar_lock_path() sanitized or
+// truncated the file name, so callers must verify it.
 std::string guess_locked_path(std::string_view file);
 
 }  // namespace ragfs

@@ -1,4 +1,5 @@
-// LockRequest, LockConflict and LockHandoff: the arguments and results of path-lock calls. Thread-safety: values.
+// LockRequest, LockConflict and LockHandoff: the arguments and results of path-lock calls.
+// Thread-safety: values.
 #pragma once
 
 #include <cstdint>

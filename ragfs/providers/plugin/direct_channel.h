@@ -2,7 +2,8 @@
 //
 // This avoids the round trip to a host process but provides no isolation: a call lasts as long as the SDK blocks, and a
 // crash in the SDK ends this process. The cache limits concurrent calls (sdk_concurrency). A background thread opens
-// the plugin and retries while the engine is unreachable. Thread safety: all methods may be called from any thread.
+// the plugin and retries while the engine is unreachable.
+// Thread safety: all methods may be called from any thread.
 #pragma once
 
 #include <memory>

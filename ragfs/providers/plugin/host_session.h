@@ -3,7 +3,8 @@
 // A request's arena blocks stay allocated until its reply arrives, even if the caller has timed out. One thread at a
 // time reads the socket. A waiting caller takes that role if it is free, which saves a thread wake-up. If other
 // requests are still pending when the caller is done, it hands the role to the session's thread, which reads until none
-// remain. Thread safety: all methods may be called from any thread.
+// remain.
+// Thread safety: all methods may be called from any thread.
 #pragma once
 
 #include <sys/types.h>

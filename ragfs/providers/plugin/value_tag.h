@@ -1,7 +1,8 @@
 // Integrity tags: a 16-byte prefix on every value in an engine (docs/formats.md, "Engine values").
 //
 // The tag detects a value that belongs to another key, has the wrong length, or is torn (a mixture of two writes). It
-// also makes empty values storable in engines that reject them. Thread safety: pure functions.
+// also makes empty values storable in engines that reject them.
+// Thread safety: pure functions.
 #pragma once
 
 #include <cstdint>
