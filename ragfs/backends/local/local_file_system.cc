@@ -62,22 +62,21 @@ LocalFileSystem::LocalFileSystem(const LocalConfig& config, PosixFiles& files, c
     local_clock_device_ = root.st_dev;
 }
 
-Result<LocalFileSystem::PathStatus> LocalFileSystem::stat_path(TrackedCall& call, PathView path) const {
-  PathStatus found;
+Result<struct stat> LocalFileSystem::stat_path(TrackedCall& call, PathView path) const {
+  struct stat status = {};
   // A name in the root needs no descriptor, because only the name itself can be a link.
   if (path.depth() <= 1 && !TempNames::in_path(path)) {
     const RelativePath relative(path);
     const int result = retry_interrupted(
-        [&] { return files_.fstatat(paths_.root_fd(), relative.c_str(), &found.status, AT_SYMLINK_NOFOLLOW); });
+        [&] { return files_.fstatat(paths_.root_fd(), relative.c_str(), &status, AT_SYMLINK_NOFOLLOW); });
     if (result < 0) return std::unexpected(paths_.lookup_error(result, path));
-    if (!S_ISLNK(found.status.st_mode)) return found;
+    if (!S_ISLNK(status.st_mode)) return status;
   }
   auto opened = paths_.open(call, path, O_PATH);
   if (!opened) return std::unexpected(std::move(opened.error()));
-  found.via_symlink = opened->via_symlink;
-  const int result = retry_interrupted([&] { return files_.fstat(opened->fd.get(), &found.status); });
+  const int result = retry_interrupted([&] { return files_.fstat(opened->fd.get(), &status); });
   if (result < 0) return std::unexpected(paths_.lookup_error(result, path));
-  return found;
+  return status;
 }
 
 Result<LocalFileSystem::OpenFile> LocalFileSystem::open_file(TrackedCall& call, PathView path, int flags) const {
@@ -202,10 +201,10 @@ Result<FileInfo> LocalFileSystem::stat(const Context& ctx, PathView path) {
     auto found = stat_path(call, path);
     if (!found) return std::unexpected(std::move(found.error()));
     // The open descriptor makes a removed root look like an empty directory, but nothing can be created in it.
-    if (path.is_root() && found->status.st_nlink == 0) {
+    if (path.is_root() && found->st_nlink == 0) {
       return fail(ErrorCode::io, "the root directory of this mount was removed; mount it again", ENOENT);
     }
-    return info_of(path.is_root() ? std::string_view("/") : path.name(), found->status);
+    return info_of(path.is_root() ? std::string_view("/") : path.name(), *found);
   });
 }
 
@@ -221,8 +220,8 @@ FlaggedResult<std::string> LocalFileSystem::version(const Context& ctx, PathView
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<std::string> {
     auto found = stat_path(call, path);
     if (!found) return std::unexpected(std::move(found.error()));
-    if (S_ISDIR(found->status.st_mode)) return fail(ErrorCode::is_a_directory, std::string(path.text()), EISDIR);
-    return version_of(found->status);
+    if (S_ISDIR(found->st_mode)) return fail(ErrorCode::is_a_directory, std::string(path.text()), EISDIR);
+    return version_of(*found);
   });
 }
 

@@ -80,10 +80,6 @@ class LocalFileSystem final : public FileSystem {
   Result<void> grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) override;
 
  private:
-  struct PathStatus {
-    struct stat status = {};
-    bool via_symlink = false;
-  };
   // Searches need only names and kinds, which most file systems return without a stat call per entry.
   enum class ListDetail : uint8_t { all, kinds };
   FlaggedResult<std::vector<FileInfo>> list(const Context& ctx, PathView path, ListDetail detail);
@@ -98,7 +94,7 @@ class LocalFileSystem final : public FileSystem {
                   FileSystemTraits traits);
 
   // --- local_file_system.cc: reads ---
-  Result<PathStatus> stat_path(TrackedCall& call, PathView path) const;
+  Result<struct stat> stat_path(TrackedCall& call, PathView path) const;
   // Errors: those of LocalPaths::open, is_a_directory, invalid_operation (a device, a socket).
   Result<OpenFile> open_file(TrackedCall& call, PathView path, int flags) const;
   // Refreshes `file.status` and checks that it is a regular file. Errors: is_a_directory, invalid_operation, io.

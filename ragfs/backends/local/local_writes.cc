@@ -242,7 +242,7 @@ FlaggedResult<void> LocalFileSystem::chmod(const Context& ctx, PathView path, ui
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
     auto found = stat_path(call, path);
     if (!found) return std::unexpected(std::move(found.error()));
-    const struct stat& status = found->status;
+    const struct stat& status = *found;
     const bool is_dir = S_ISDIR(status.st_mode);
     if (!is_dir && !S_ISREG(status.st_mode)) {
       return fail(ErrorCode::invalid_operation, fmt::format("{}: not a regular file", path.text()));
