@@ -370,13 +370,13 @@ std::vector<Result<std::vector<FileInfo>>> EncryptedFileSystem::read_dir_many(co
 
 std::vector<Result<WriteResult>> EncryptedFileSystem::write_many(const Context& ctx, std::span<const WriteItem> items) {
   std::vector<std::string> sealed;
-  std::vector<WriteItem> stored;
-  sealed.reserve(items.size());
-  for (const WriteItem& item : items) {
+  std::vector<WriteItem> stored(items.begin(), items.end());
+  sealed.reserve(items.size());  // `stored` points into its strings
+  for (WriteItem& item : stored) {
+    if (is_internal_name(item.path.name())) continue;
     Result<std::string> ciphertext = seal(item.path, item.data);
     if (!ciphertext) return {items.size(), Result<WriteResult>(std::unexpected(std::move(ciphertext.error())))};
-    sealed.push_back(std::move(*ciphertext));
-    stored.push_back({item.path, sealed.back()});
+    item.data = sealed.emplace_back(std::move(*ciphertext));
   }
   std::vector<Result<WriteResult>> results = inner_->write_many(ctx, stored);
   for (size_t i = 0; i < results.size(); ++i) {

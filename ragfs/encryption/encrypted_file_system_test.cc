@@ -146,6 +146,19 @@ TEST_F(EncryptedTenants, DoesNotEncryptLockFiles) {
   EXPECT_TRUE(*fs->compare_and_remove(ctx, P("/acme/.path.ovlock"), "owner:2:E"));
 }
 
+TEST_F(EncryptedTenants, ABatchEncryptsEverythingExceptLockFiles) {
+  const std::vector<WriteItem> items = {
+      {P("/acme/a"), "first"}, {P("/acme/.path.ovlock"), "owner:1:E"}, {P("/other/b"), "second"}};
+  const auto results = fs->write_many(ctx, items);
+  ASSERT_EQ(results.size(), items.size());
+  for (size_t i = 0; i < items.size(); ++i) {
+    ASSERT_EQ(kind(results[i]), "ok");
+    EXPECT_EQ(results[i]->meta.size, items[i].data.size());
+    EXPECT_EQ(get(items[i].path.text()), items[i].data);
+    EXPECT_EQ(is_sealed(stored(items[i].path.text())), i != 1);
+  }
+}
+
 TEST_F(EncryptedTenants, ConcurrentAppendsAreNotLost) {
   put("/acme/log", "");
   constexpr int kThreads = 4;

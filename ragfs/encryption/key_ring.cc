@@ -7,8 +7,8 @@
 
 namespace ragfs {
 
-KeyRing::KeyRing(const SecretKey& root, uint8_t key_source)
-    : root_(root), sealer_(key_source), keys_(std::make_shared<const Keys>()) {}
+KeyRing::KeyRing(const SecretKey& root, uint8_t key_source, size_t max_cached_keys)
+    : root_(root), sealer_(key_source), max_cached_keys_(max_cached_keys), keys_(std::make_shared<const Keys>()) {}
 
 Result<SecretKey> KeyRing::key_of(std::string_view account) const {
   {
@@ -19,8 +19,8 @@ Result<SecretKey> KeyRing::key_of(std::string_view account) const {
   Result<SecretKey> derived = derive_account_key(root_, account);
   if (!derived) return derived;
   const ForkSafeLock lock(mutex_);
+  if (keys_.pin()->size() >= max_cached_keys_) return derived;
   Keys next = *keys_.pin();
-  if (next.size() >= kMaxCachedKeys) return derived;
   next.emplace(account, *derived);
   keys_.replace(std::make_shared<const Keys>(std::move(next)));
   return derived;

@@ -23,10 +23,8 @@ inline constexpr std::string_view kSystemAccount = "_system";
 
 class KeyRing {
  public:
-  // The keys of further accounts are derived on every use.
-  static constexpr size_t kMaxCachedKeys = 4096;
-
-  explicit KeyRing(const SecretKey& root, uint8_t key_source = 1);
+  // The keys of accounts beyond `max_cached_keys` are derived on every use.
+  explicit KeyRing(const SecretKey& root, uint8_t key_source = 1, size_t max_cached_keys = 4096);
 
   // Encrypts `content` with the key of `account`. Errors: internal (OpenSSL).
   Result<std::string> seal(std::string_view account, std::string_view content) const;
@@ -40,6 +38,7 @@ class KeyRing {
 
   const SecretKey root_;
   const Sealer sealer_;
+  const size_t max_cached_keys_;
   mutable Mutex mutex_;  // serializes additions to keys_
   mutable StripedSnapshot<Keys> keys_;
 };

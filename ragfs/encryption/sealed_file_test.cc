@@ -69,12 +69,15 @@ TEST(SealedFile, RejectsModifiedAndTruncatedFiles) {
   }
 }
 
-TEST(KeyRing, RoundTripsForManyAccounts) {
-  const KeyRing keys(root_key());
-  for (size_t i = 0; i < KeyRing::kMaxCachedKeys + 10; i += 409) {
+TEST(KeyRing, DerivesTheSameKeysWhenItsCacheIsFull) {
+  const KeyRing keys(root_key(), /*key_source=*/1, /*max_cached_keys=*/2);
+  const KeyRing unfilled(root_key());
+  for (size_t i = 0; i < 5; ++i) {
     const std::string account = "a" + std::to_string(i);
     const std::array<std::string_view, 1> owner = {account};
-    EXPECT_EQ(content_or_error(keys.open(owner, *keys.seal(account, account))), account);
+    const std::string sealed = *keys.seal(account, account);
+    EXPECT_EQ(content_or_error(keys.open(owner, sealed)), account);
+    EXPECT_EQ(content_or_error(unfilled.open(owner, sealed)), account);
   }
 }
 
