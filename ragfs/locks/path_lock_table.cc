@@ -16,12 +16,7 @@
 // A waiter watches only one of its blockers. When that blocker is released or times out, the waiter is checked again
 // and is either granted or assigned another blocker. N waiters on one path form a chain, so a release wakes one thread.
 //
-// acquire_more() reuses the owner's ticket. Equal tickets never conflict, and the new requests are inserted ahead of
-// waiters that arrived after the owner. Later tickets that are already granted also block such a batch, so its conflict
-// check scans whole lists.
-//
-// acquire() and release() cost O(depth); acquire_more() adds the length of the scanned lists. Nodes and batches are
-// recycled, so the steady state does not allocate.
+// acquire() and release() cost O(depth). Nodes and batches are recycled, so the steady state does not allocate.
 #include "ragfs/locks/path_lock_table.h"
 
 #include <cassert>
@@ -51,8 +46,12 @@ struct LinkList {
   Link* tail = nullptr;
 
   bool empty() const { return head == nullptr; }
-  // Keeps the list sorted by ticket. This appends, unless the group reuses an owner's ticket.
-  void insert(Link& link, uint64_t ticket);
+  void append(Link& link) {
+    link.prev = tail;
+    link.next = nullptr;
+    (tail == nullptr ? head : tail->next) = &link;
+    tail = &link;
+  }
   void remove(Link& link) {
     (link.prev == nullptr ? head : link.prev->next) = link.next;
     (link.next == nullptr ? tail : link.next->prev) = link.prev;
@@ -86,7 +85,6 @@ struct Entry {
 // A batch of requests that are granted together.
 struct Group {
   uint64_t ticket = 0;
-  bool joined = false;  // reuses an owner's ticket
   bool granted = false;
   size_t used = 0;             // entries in use; the vector keeps its memory when recycled
   std::vector<Entry> entries;  // never resized while linked
@@ -100,15 +98,6 @@ struct Group {
   Group* next_watcher = nullptr;
 };
 
-void LinkList::insert(Link& link, uint64_t ticket) {
-  Link* before = tail;
-  while (before != nullptr && before->group->ticket > ticket) before = before->prev;
-  link.prev = before;
-  link.next = before == nullptr ? head : before->next;
-  (link.next == nullptr ? tail : link.next->prev) = &link;
-  (before == nullptr ? head : before->next) = &link;
-}
-
 // Returns the first group of `list` if its ticket is earlier than `ticket`, otherwise nullptr.
 Group* earlier_front(const LinkList& list, uint64_t ticket) {
   return !list.empty() && list.head->group->ticket < ticket ? list.head->group : nullptr;
@@ -119,31 +108,6 @@ Group* predecessor(const Link& link) {
   const Link* before = link.prev;
   while (before != nullptr && before->group->ticket == link.group->ticket) before = before->prev;
   return before == nullptr ? nullptr : before->group;
-}
-
-// For a group that reuses a ticket: returns a group in `list` that is earlier or already granted, or nullptr.
-Group* scan_for_blocker(const LinkList& list, uint64_t ticket) {
-  for (const Link* link = list.head; link != nullptr; link = link->next) {
-    Group* const group = link->group;
-    if (group->ticket < ticket || (group->ticket > ticket && group->granted)) return group;
-  }
-  return nullptr;
-}
-
-Group* blocker_of_joined(const Entry& entry, uint64_t ticket) {
-  const Node* own = entry.at.node;
-  Group* blocker = nullptr;
-  if (entry.kind == PathLockKind::subtree) {
-    blocker = scan_for_blocker(own->below, ticket);
-  } else {
-    blocker = scan_for_blocker(own->exact, ticket);
-    if (blocker == nullptr && entry.kind == PathLockKind::exact) blocker = scan_for_blocker(own->shared, ticket);
-    if (blocker == nullptr) blocker = scan_for_blocker(own->subtree, ticket);
-  }
-  for (const Node* node = own->parent; blocker == nullptr && node != nullptr; node = node->parent) {
-    blocker = scan_for_blocker(node->subtree, ticket);
-  }
-  return blocker;
 }
 
 Group* blocker_of(const Entry& entry, uint64_t ticket) {
@@ -165,9 +129,7 @@ Group* blocker_of(const Entry& entry, uint64_t ticket) {
 
 Group* blocker_of(const Group& group) {
   for (size_t i = 0; i < group.used; ++i) {
-    const Entry& entry = group.entries[i];
-    Group* blocker = group.joined ? blocker_of_joined(entry, group.ticket) : blocker_of(entry, group.ticket);
-    if (blocker != nullptr) return blocker;
+    if (Group* blocker = blocker_of(group.entries[i], group.ticket)) return blocker;
   }
   return nullptr;
 }
@@ -284,8 +246,7 @@ struct PathLockTable::State {
   std::vector<std::unique_ptr<Batch>> free_batches RAGFS_GUARDED_BY(mutex);
 
   std::unique_ptr<Batch> take_batch() RAGFS_REQUIRES(mutex);
-  // A `ticket` of 0 draws a new ticket.
-  void link(Batch& batch, uint64_t ticket, std::span<const PathLockRequest> requests) RAGFS_REQUIRES(mutex);
+  void link(Batch& batch, std::span<const PathLockRequest> requests) RAGFS_REQUIRES(mutex);
   void link_entry(Entry& entry, Group& group, const PathLockRequest& request) RAGFS_REQUIRES(mutex);
   // Removes the batch from the table and grants the waiters that are no longer blocked.
   void remove_batch(std::unique_ptr<Batch> batch) RAGFS_REQUIRES(mutex);
@@ -305,9 +266,8 @@ std::unique_ptr<PathLockTable::Batch> PathLockTable::State::take_batch() {
   return batch;
 }
 
-void PathLockTable::State::link(Batch& batch, uint64_t ticket, std::span<const PathLockRequest> requests) {
-  batch.joined = ticket != 0;
-  batch.ticket = ticket != 0 ? ticket : ++last_ticket;
+void PathLockTable::State::link(Batch& batch, std::span<const PathLockRequest> requests) {
+  batch.ticket = ++last_ticket;
   batch.granted = false;
   batch.used = requests.size();
   if (batch.entries.size() < requests.size()) batch.entries.resize(requests.size());
@@ -322,7 +282,7 @@ void PathLockTable::State::link_entry(Entry& entry, Group& group, const PathLock
   for (Link& link : entry.chain) {
     link.group = &group;
     link.node = node;
-    node->below.insert(link, group.ticket);
+    node->below.append(link);
     if (&link == &entry.chain.back()) break;
     const size_t slash = rest.find('/');
     node = &nodes.child(*node, rest.substr(0, slash));
@@ -330,7 +290,7 @@ void PathLockTable::State::link_entry(Entry& entry, Group& group, const PathLock
   }
   entry.at.group = &group;
   entry.at.node = node;
-  node->of(entry.kind).insert(entry.at, group.ticket);
+  node->of(entry.kind).append(entry.at);
 }
 
 void PathLockTable::State::unlink(Batch& batch) {
@@ -383,21 +343,10 @@ PathLockTable::~PathLockTable() {
 }
 
 Result<PathLockTable::Held> PathLockTable::acquire(std::span<const PathLockRequest> requests, Deadline deadline) {
-  return acquire_with(0, requests, deadline);
-}
-
-Result<PathLockTable::Held> PathLockTable::acquire_more(const Held& owner, std::span<const PathLockRequest> requests,
-                                                        Deadline deadline) {
-  assert(owner.batch_ != nullptr && owner.state_ == state_.get());
-  return acquire_with(owner.batch_->ticket, requests, deadline);
-}
-
-Result<PathLockTable::Held> PathLockTable::acquire_with(uint64_t ticket, std::span<const PathLockRequest> requests,
-                                                        Deadline deadline) {
   State& state = *state_;
   const MutexLock lock(state.mutex);
   std::unique_ptr<Batch> batch = state.take_batch();
-  state.link(*batch, ticket, requests);
+  state.link(*batch, requests);
   Group* const blocker = blocker_of(*batch);
   const uint64_t in_use = blocker == nullptr ? state.counts.held : state.counts.waiting;
   const uint64_t limit = blocker == nullptr ? state.limits.max_held : state.limits.max_waiting;

@@ -76,18 +76,10 @@ class PathLockTable {
   // each other.
   // Errors: timeout; would_block if a limit is exceeded, or on a conflict if the deadline has already passed.
   Result<Held> acquire(std::span<const PathLockRequest> requests, Deadline deadline);
-  // Acquires further locks for the holder of `owner`, for example to widen an exact lock or in a nested call. The
-  // owner's locks do not block the request. Neither do waiters that arrived after the owner, because they may be
-  // waiting for it. Two owners that request each other's locks wait until a deadline.
-  // `owner` must stay held during the call. The result is released separately and may outlive it. Errors: as acquire().
-  Result<Held> acquire_more(const Held& owner, std::span<const PathLockRequest> requests, Deadline deadline);
 
   PathLockCounts counts() const;
 
  private:
-  // A `ticket` of 0 draws a new ticket.
-  Result<Held> acquire_with(uint64_t ticket, std::span<const PathLockRequest> requests, Deadline deadline);
-
   std::unique_ptr<State> state_;
 };
 

@@ -346,18 +346,6 @@ TEST(PathLockTable, RandomBatchesOfManyThreadsNeverConflict) {
         checker.enter(batch);
         if (random() % 4 == 0) std::this_thread::yield();
         checker.leave(batch);
-        if (random() % 4 != 0) continue;
-        // Acquire another lock before releasing the first.
-        const std::vector more{make_request(kPaths[random() % kPaths.size()],
-                                            random() % 2 == 0 ? PathLockKind::subtree : PathLockKind::exact)};
-        Result<PathLockTable::Held> next = table.acquire_more(*held, more, Deadline::in_ms(2));
-        if (!next) {
-          ++timeouts;
-          continue;
-        }
-        held->release();
-        checker.enter(more);
-        checker.leave(more);
       }
     });
   }
@@ -392,60 +380,6 @@ TEST(CaseA20, BlockedWritersDoNotDelayOtherPaths) {
     writer->release();
   }
   EXPECT_EQ(table.counts().held, 0U);
-}
-
-// A request that waits for the owner must not block the owner; that would be a deadlock.
-TEST(PathLockTable, AcquireMoreOvertakesLaterWaiters) {
-  PathLockTable table;
-  auto owner = acquire(table, {exact("/a")});
-  ASSERT_TRUE(owner);
-  LockThread waiter(table, {subtree("/")});
-  wait_for_waiting(table, 1);
-  EXPECT_FALSE(can_acquire(table, {exact("/b")})) << "another owner queues behind the waiter";
-  const std::array more{subtree("/a"), exact("/b")};
-  auto wider = table.acquire_more(*owner, more, Deadline::at_ns(0));
-  ASSERT_TRUE(wider) << wider.error().text();
-  owner->release();
-  EXPECT_FALSE(can_acquire(table, {exact("/a/f")}));
-  EXPECT_EQ(table.counts().waiting, 1U) << "the waiter waits for the wider lock now";
-  wider->release();
-  wait_for_waiting(table, 0);
-}
-
-TEST(PathLockTable, AcquireMoreWaitsOnlyForGrantedLocks) {
-  PathLockTable table;
-  auto owner = acquire(table, {shared("/a")});
-  auto later = acquire(table, {shared("/a")});
-  ASSERT_TRUE(owner && later);
-  const std::array more{exact("/a")};
-  EXPECT_FALSE(table.acquire_more(*owner, more, Deadline::at_ns(0))) << "another owner holds a shared lock";
-  std::jthread writer([&] {
-    auto held = table.acquire_more(*owner, more, Deadline::in_ms(kLongMs));
-    EXPECT_TRUE(held);
-  });
-  wait_for_waiting(table, 1);
-  EXPECT_FALSE(can_acquire(table, {shared("/a")})) << "a new request must not overtake the waiter";
-  later->release();
-  writer.join();
-  EXPECT_TRUE(can_acquire(table, {shared("/a")}));
-}
-
-TEST(PathLockTable, CrossedAcquireMoreCallsTimeOut) {
-  PathLockTable table;
-  auto first = acquire(table, {exact("/a")});
-  auto second = acquire(table, {exact("/b")});
-  ASSERT_TRUE(first && second);
-  const std::array a{exact("/a")};
-  const std::array b{exact("/b")};
-  Result<PathLockTable::Held> one = fail(ErrorCode::internal, "not run");
-  std::jthread crossing([&] { one = table.acquire_more(*first, b, Deadline::in_ms(100)); });
-  wait_for_waiting(table, 1);
-  const auto other = table.acquire_more(*second, a, Deadline::in_ms(10));
-  ASSERT_FALSE(other);
-  EXPECT_EQ(other.error().code, ErrorCode::timeout);
-  crossing.join();
-  ASSERT_FALSE(one);
-  EXPECT_EQ(one.error().code, ErrorCode::timeout);
 }
 
 }  // namespace
