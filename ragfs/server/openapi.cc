@@ -70,13 +70,14 @@ Json openapi_document(std::string_view version, bool with_tokens) {
 }
 
 void add_openapi_routes(Router& router, std::string_view version, bool with_tokens) {
-  const Handler handler = [text = Bytes::from_string(dump(openapi_document(version, with_tokens)) + "\n")](Call&) {
+  // The document is rarely requested, so it is serialized on demand instead of at start-up.
+  const Handler handler = [version = std::string(version), with_tokens](Call&) {
     HttpResponse response;
-    response.body = text;
+    response.body = Bytes::from_string(dump(openapi_document(version, with_tokens)) + "\n");
     return response;
   };
-  router.add({"GET", "/openapi.json", Access::token, RunOn::loop, handler});
-  router.add({"GET", "/api/v1/openapi.json", Access::token, RunOn::loop, handler});
+  router.add({"GET", "/openapi.json", Access::token, RunOn::worker, handler});
+  router.add({"GET", "/api/v1/openapi.json", Access::token, RunOn::worker, handler});
 }
 
 }  // namespace ragfs::server
