@@ -6,6 +6,21 @@
 #include "ragfs/fs/names.h"
 
 namespace ragfs {
+namespace {
+
+// Whether a lock file could not be created because of its path. The other items of a batch may still be valid.
+bool is_lock_path_error(const Error& error) {
+  return error.code == ErrorCode::not_found || error.code == ErrorCode::not_a_directory ||
+         error.code == ErrorCode::permission_denied || error.code == ErrorCode::invalid_path;
+}
+
+// The result of a compare-and-swap that could not be locked. A missing parent means that the file is missing.
+FlaggedResult<bool> unlocked_swap_result(Error error) {
+  if (error.code == ErrorCode::not_found) return false;
+  return std::unexpected(std::move(error));
+}
+
+}  // namespace
 
 PathLockFileSystem::PathLockFileSystem(std::shared_ptr<FileSystem> inner, std::shared_ptr<PathLocks> locks,
                                        AutoLockConfig config)
@@ -85,21 +100,21 @@ std::vector<Result<WriteResult>> PathLockFileSystem::write_many(const Context& c
   requests.reserve(items.size());
   for (const WriteItem& item : items) requests.push_back({item.path, PathLockKind::exact});
   const Result<PathLocks::Guard> guard = lock(ctx, std::move(requests));
-  if (!guard) return fail_all(guard.error());
-  return inner_->write_many(ctx, items);
+  if (guard) return inner_->write_many(ctx, items);
+  return is_lock_path_error(guard.error()) ? FileSystem::write_many(ctx, items) : fail_all(guard.error());
 }
 
 FlaggedResult<bool> PathLockFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
                                                           std::string_view replacement) {
   Result<PathLocks::Guard> guard = lock_exact(ctx, path);
-  if (!guard) return std::unexpected(std::move(guard.error()));
+  if (!guard) return unlocked_swap_result(std::move(guard.error()));
   return inner_->compare_and_write(ctx, path, expected, replacement);
 }
 
 FlaggedResult<bool> PathLockFileSystem::compare_and_remove(const Context& ctx, PathView path,
                                                            std::string_view expected) {
   Result<PathLocks::Guard> guard = lock_exact(ctx, path);
-  if (!guard) return std::unexpected(std::move(guard.error()));
+  if (!guard) return unlocked_swap_result(std::move(guard.error()));
   return inner_->compare_and_remove(ctx, path, expected);
 }
 
@@ -137,12 +152,20 @@ FlaggedResult<void> PathLockFileSystem::replace(const Context& ctx, PathView fro
 }
 
 std::vector<Result<WriteResult>> PathLockFileSystem::copy_many(const Context& ctx, std::span<const CopyItem> items) {
+  if (locks_->file_store() != nullptr) {
+    // As in copy(), no lock file may create the parents of an item that will fail.
+    std::vector<PathView> sources;
+    for (const CopyItem& item : items) sources.push_back(item.from);
+    const auto is_file = [](const Result<FileInfo>& source) { return source && !source->is_dir(); };
+    if (!std::ranges::all_of(inner_->stat_many(ctx, sources), is_file)) return FileSystem::copy_many(ctx, items);
+  }
   std::vector<PathLockRequest> requests;
   requests.reserve(items.size());
   for (const CopyItem& item : items) requests.push_back({item.to, PathLockKind::exact});
   const Result<PathLocks::Guard> guard = lock(ctx, std::move(requests), true);
-  if (!guard) return {items.size(), Result<WriteResult>(std::unexpected(guard.error()))};
-  return inner_->copy_many(ctx, items);
+  if (guard) return inner_->copy_many(ctx, items);
+  if (is_lock_path_error(guard.error())) return FileSystem::copy_many(ctx, items);
+  return {items.size(), Result<WriteResult>(std::unexpected(guard.error()))};
 }
 
 Result<WriteResult> PathLockFileSystem::copy(const Context& ctx, PathView from, PathView to) {

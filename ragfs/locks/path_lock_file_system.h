@@ -1,9 +1,9 @@
 // PathLockFileSystem: takes the user-visible path lock around each mutation.
 //
 // remove_all and the rename of a directory lock the subtree. Other mutations lock their exact paths; a copy locks only
-// its target. A batch takes all its locks together. mkdir, chmod, ensure_parent_dirs and reads take no lock, nor do
-// calls with disable_auto_pathlock. A call with a lease must be covered by it. Internal files and skip_prefixes are not
-// locked.
+// its target. A batch takes all its locks together; if the lock file of an item cannot be created, the items are locked
+// and run one at a time. mkdir, chmod, ensure_parent_dirs and reads take no lock, nor do calls with
+// disable_auto_pathlock. A call with a lease must be covered by it. Internal files and skip_prefixes are not locked.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 

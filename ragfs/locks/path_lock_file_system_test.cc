@@ -2,6 +2,10 @@
 
 #include <gtest/gtest.h>
 
+#include <functional>
+
+#include "ragfs/backends/mem/mem_file_system.h"
+#include "ragfs/fs/stats_file_system.h"
 #include "tests/support/fake_file_system.h"
 
 namespace ragfs {
@@ -66,6 +70,88 @@ TEST_F(PathLockFileSystemTest, RenameLocksSubtreeOfDirectoryAndExactPathOfFile) 
   const LeaseRef inside = lease_on("/d/f", PathLockKind::exact);
   EXPECT_EQ(outcome(fs.rename(ctx, at("/d"), at("/moved"))), "lock conflict: lock acquire timed out after 0ms");
   EXPECT_EQ(outcome(fs.rename(ctx, at("/e/g"), at("/e/h"))), "ok");
+}
+
+// Calls `observe` immediately before and after a recursive removal.
+class ObservedRemoval final : public FileSystemWrapper {
+ public:
+  using FileSystemWrapper::FileSystemWrapper;
+
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override {
+    observe();
+    FlaggedResult<void> removed = inner_->remove_all(ctx, path);
+    observe();
+    return removed;
+  }
+
+  std::function<void()> observe;
+};
+
+class AutomaticLockFilesTest : public ::testing::Test {
+ protected:
+  void SetUp() override {
+    const std::shared_ptr<FileSystem> backend = MemFileSystem::open(MemConfig()).value();
+    ASSERT_TRUE(table->mount(at("/m"), std::make_shared<StatsFileSystem>(backend)));
+    ASSERT_TRUE(fs.mkdir(ctx, at("/m/d"), kDefaultDirMode));
+    ASSERT_TRUE(fs.write(ctx, at("/m/d/f"), "x", 0, WriteFlag::create));
+  }
+  static PathView at(std::string_view path) { return PathView::from_normal(path); }
+  bool exists(std::string_view path) { return fs.exists(ctx, at(path)).value(); }
+  // Each result simulates one process.
+  std::shared_ptr<PathLocks> make_locks() const {
+    PathLocksConfig config;
+    config.make_store = [mounts = table, expire_ms = config.expire_ms] {
+      return std::make_unique<FileLeaseStore>(mounts, mounts, expire_ms);
+    };
+    return std::make_shared<PathLocks>(std::move(config));
+  }
+
+  Context ctx;
+  std::shared_ptr<MountTable> table = std::make_shared<MountTable>();
+  std::shared_ptr<ObservedRemoval> inner = std::make_shared<ObservedRemoval>(table);
+  PathLockFileSystem fs{inner, make_locks()};
+};
+
+TEST_F(AutomaticLockFilesTest, RemovalExcludesLeasesOfOtherProcessesUntilItReturns) {
+  const auto other = make_locks();
+  const auto acquire = [&] { return other->leases().acquire({{"/m/d/f", false, {}}}, 0, ""); };
+  int conflicts = 0;
+  inner->observe = [&] {
+    const auto lease = acquire();
+    if (!lease && lease.error().code == ErrorCode::lock_conflict) ++conflicts;
+  };
+  ASSERT_TRUE(fs.remove_all(ctx, at("/m/d")));
+  EXPECT_EQ(conflicts, 2);
+  EXPECT_TRUE(table->read_internal_dir(ctx, at("/m")).value().empty()) << "no lock file is left";
+  EXPECT_TRUE(acquire());
+}
+
+TEST_F(AutomaticLockFilesTest, MissingParentFailsOnlyItsItemOfWriteMany) {
+  const std::vector<WriteItem> items = {{at("/m/d/a"), "1"}, {at("/m/missing/b"), "2"}, {at("/m/d/c"), "3"}};
+  const auto results = fs.write_many(ctx, items);
+  ASSERT_EQ(results.size(), 3U);
+  EXPECT_TRUE(results[0] && results[2]);
+  ASSERT_FALSE(results[1]);
+  EXPECT_EQ(results[1].error().code, ErrorCode::not_found);
+  EXPECT_TRUE(exists("/m/d/a") && exists("/m/d/c"));
+  EXPECT_FALSE(exists("/m/missing"));
+}
+
+TEST_F(AutomaticLockFilesTest, FailedItemOfCopyManyCreatesNoParents) {
+  const std::vector<CopyItem> items = {{at("/m/missing"), at("/m/unwanted/a")}, {at("/m/d/f"), at("/m/new/b")}};
+  const auto results = fs.copy_many(ctx, items);
+  ASSERT_EQ(results.size(), 2U);
+  EXPECT_FALSE(results[0]);
+  EXPECT_TRUE(results[1]);
+  EXPECT_FALSE(exists("/m/unwanted"));
+  EXPECT_TRUE(exists("/m/new/b"));
+}
+
+TEST_F(AutomaticLockFilesTest, CompareAndSwapBelowMissingParentReturnsFalse) {
+  const Result<bool> written = fs.compare_and_write(ctx, at("/m/missing/f"), "x", "y");
+  EXPECT_TRUE(written && !*written);
+  const Result<bool> removed = fs.compare_and_remove(ctx, at("/m/missing/f"), "x");
+  EXPECT_TRUE(removed && !*removed);
 }
 
 }  // namespace

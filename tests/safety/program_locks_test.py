@@ -2,8 +2,6 @@
 
 import contextlib
 import json
-import shutil
-import signal
 import sqlite3
 import subprocess
 from pathlib import Path
@@ -112,33 +110,24 @@ def test_lease_respects_a_write_in_progress(tmp_path, request):
             peer.release(peer.acquire("/sql/f", "exact"))
 
 
-def test_lease_respects_the_lock_file_of_a_removal(tmp_path, request):
-    """The command is suspended while it holds its lock. If it finishes first, the test tries again."""
-    setup, root = Setup("filesystem", request), tmp_path / "root"
-    root.mkdir()
-    program = setup.program(tmp_path, type="localfs", local_dir=str(root))
-    with setup.peer("localfs", local_dir=str(root)) as peer:
-        for _ in range(20):
-            (root / "a/d").mkdir(parents=True)
-            for number in range(3000):
-                (root / "a/d" / str(number)).touch()
-            with subprocess.Popen([*program, "rm", "-r", D]) as removal:
-                while removal.poll() is None and not list((root / "a").glob(".exact.ovlock.d.*")):
-                    pass
-                removal.send_signal(signal.SIGSTOP)
-                try:
-                    peer.release(peer.acquire(f"{D}/0", "exact"))
-                    excluded = False
-                except PeerError as error:
-                    assert "lock acquire timed out" in str(error)
-                    excluded = True
-                finally:
-                    removal.send_signal(signal.SIGCONT)
-            assert removal.returncode == 0
-            if excluded:
-                return
-            shutil.rmtree(root / "a")
-    pytest.fail("the removal never excluded the lease")
+def test_lease_respects_the_lock_file_of_a_rename(tmp_path, request):
+    """The rename creates the lock file of its source. That of its target is in a database that the test has locked."""
+    setup, database = Setup("filesystem", request), tmp_path / "tree.db"
+    mount = f"      - {{path: /sql, type: sqlfs, sql: {{db_path: {database}, busy_timeout_ms: 60000}}}}\n"
+    with Server(cache=json.dumps(setup.cache), mounts=f"{mount}    pathlock: {json.dumps(setup.pathlock)}\n") as server:
+        assert not server.start_error
+        with setup.peer("localfs", local_dir=str(server.data)) as peer, \
+                contextlib.closing(sqlite3.connect(database)) as blocker, \
+                contextlib.closing(server.connection()) as connection:
+            peer.write(f"{D}/f", b"old")
+            blocker.execute("BEGIN IMMEDIATE")
+            connection.request("POST", f"/api/v1/rename?path={D}", body=json.dumps({"newPath": "/sql/d"}))
+            assert wait_until(lambda: peer.is_locked(f"{D}/f"))
+            with pytest.raises(PeerError, match="^LockAcquisitionError"):
+                peer.acquire(f"{D}/f", "exact")
+            blocker.rollback()
+            assert b"across different mount points" in connection.getresponse().read()
+            peer.release(peer.acquire(f"{D}/f", "exact"))
 
 
 @pytest.mark.parametrize("pathlock", [{}, {"provider": "filesystem"}, {"provider": "cache"}, {"provider": "memory"}],
