@@ -61,18 +61,23 @@ TEST(SafetyForkGuard, AChildFindsTheMutexFreeAndItsDataConsistent) {
 
 TEST(SafetyForkGuard, AScopeMayWaitForAThreadThatEntersOneLater) {
   OneShotEvent entered;
+  OneShotEvent forked;
   std::atomic<bool> finished{false};
   const std::jthread outer([&] {
-    const DeferFork defer_fork;
-    entered.set();
-    OneShotEvent().wait_until(Deadline::in_ms(100));  // lets fork() begin to wait
-    std::jthread([&] {
-      const DeferFork inner;
-      finished = true;
-    }).join();
+    {
+      const DeferFork defer_fork;
+      entered.set();
+      OneShotEvent().wait_until(Deadline::in_ms(100));  // lets fork() begin to wait
+      std::jthread([&] {
+        const DeferFork inner;
+        finished = true;
+      }).join();
+    }
+    forked.wait_until(Deadline::never());  // in the child, TSan would report a finished thread as leaked
   });
   ASSERT_TRUE(entered.wait_until(Deadline::never()));
   EXPECT_TRUE(holds_in_child([&] { return finished.load(); }));
+  forked.set();
 }
 
 TEST(SafetyForkGuard, ClosesOnlyTheDescriptorThatWasRegistered) {
