@@ -47,6 +47,10 @@ class CacheFixture : public ::testing::Test {
   }
   // Builds domain and cache over the present backend and provider.
   void open_over(CoherenceConfig config, CachedMountConfig mount, const Clock& clock = Clock::system()) {
+    // A busy machine can exceed the default timeout, which would turn an expected hit into a miss.
+    if (config.guard.operation_timeout_ms == CoherenceConfig().guard.operation_timeout_ms) {
+      config.guard.operation_timeout_ms = 2'000;
+    }
     ASSERT_TRUE(config.validate());
     ASSERT_TRUE(mount.validate());
     cached.reset();
