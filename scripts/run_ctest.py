@@ -124,8 +124,8 @@ def run_tests(build: Path, tests: list[dict]) -> dict[str, str]:
     report = build.resolve() / "junit.xml"
     report.unlink(missing_ok=True)
     numbers = ",".join(str(test["number"]) for test in tests)
-    # Two jobs per core, because many tests wait for a server or a timeout.
-    jobs = os.environ.get("CTEST_PARALLEL_LEVEL") or str(2 * len(os.sched_getaffinity(0)))
+    # One more job than cores, because many tests wait for a server.
+    jobs = os.environ.get("CTEST_PARALLEL_LEVEL") or str(len(os.sched_getaffinity(0)) + 1)
     subprocess.run(["ctest", "--progress", "--output-on-failure", "--no-label-summary", "--parallel", jobs,
                     "--output-junit", report, "--tests-information", f"0,0,0,{numbers}"],
                    cwd=build, stdin=subprocess.DEVNULL, check=False)
