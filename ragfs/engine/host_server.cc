@@ -53,6 +53,7 @@ bool HostServer::take_frame(bool wait, std::vector<Request>& out) {
     got = ::recv(config_.socket_fd, packet.data(), packet.size(), wait ? 0 : MSG_DONTWAIT);
   } while (got < 0 && errno == EINTR);
   if (got <= 0) return false;
+  (void)arena_handoff_.load(std::memory_order_acquire);
   const auto frame = read_frame({packet.data(), static_cast<size_t>(got)});
   out.push_back({});
   if (frame) {
@@ -181,6 +182,7 @@ void HostServer::answer(const Request& request, int32_t status, std::span<const 
   header.count = static_cast<uint32_t>(results.size());
   header.status = status;
   const std::string frame = make_frame(header, answer_body(results, message));
+  arena_handoff_.fetch_add(1, std::memory_order_release);
   ssize_t sent = 0;
   do {
     sent = ::send(config_.socket_fd, frame.data(), frame.size(), MSG_NOSIGNAL);

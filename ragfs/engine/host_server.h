@@ -68,6 +68,9 @@ class HostServer {
   std::atomic<uint64_t> incarnation_{0};
 
   std::atomic<uint32_t> idle_{0};  // workers that wait for a frame
+  // The client reuses a request's part of the arena after the reply, and another worker may then get that part.
+  // Released before each reply and acquired after each request, so that this order is visible inside our process.
+  std::atomic<uint64_t> arena_handoff_{0};
 };
 
 }  // namespace ragfs::engine
