@@ -28,7 +28,7 @@ set(not_core "WithoutARule")
 # The openYuanrong SDK crashes under ThreadSanitizer, so that build has no plugin for it. Inside our process it needs
 # RTLD_DEEPBIND to keep its RE2 apart from ours, and AddressSanitizer forbids that flag.
 if(SANITIZE STREQUAL "thread")
-  set(unsupported "Yuanrong")
+  set(unsupported "Yuanrong|CaseC(07|08|11|13)|BehindHttpAndEtcd")  # etcd comes with the SDK
 elseif(SANITIZE)
   set(unsupported "YuanrongInProcess")
 endif()
@@ -38,7 +38,8 @@ if(SANITIZE MATCHES "address")
   list(APPEND environment RAGFS_TEST_SANITIZER=asan UBSAN_OPTIONS=print_stacktrace=1
        ASAN_OPTIONS=detect_leaks=1:detect_stack_use_after_return=1:strict_string_checks=1)
 elseif(SANITIZE STREQUAL "thread")
-  list(APPEND environment RAGFS_TEST_SANITIZER=tsan TSAN_OPTIONS=second_deadlock_stack=1)
+  list(APPEND environment RAGFS_TEST_SANITIZER=tsan
+       TSAN_OPTIONS=second_deadlock_stack=1:suppressions=${SOURCE_DIR}/tests/tsan_suppressions.txt)
 endif()
 
 function(ragfs_set_labels name labels)

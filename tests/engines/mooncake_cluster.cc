@@ -23,7 +23,7 @@ constexpr std::string_view kNetwork =
 
 }  // namespace
 
-MooncakeCluster::MooncakeCluster(bool offload) : offload_(offload) {
+MooncakeCluster::MooncakeCluster(bool offload, int lease_ttl_s) : offload_(offload), lease_ttl_s_(lease_ttl_s) {
   const std::string ready = dir_ / "ready";
   // Without root a user namespace gives the right to it.
   const std::string kinds = ::geteuid() == 0 ? "-n" : "-rn";
@@ -70,7 +70,7 @@ void MooncakeCluster::start() {
                                       "--enable_http_metadata_server=true",
                                       "--http_metadata_server_host=127.0.0.1",
                                       "--http_metadata_server_port=8080",
-                                      "--default_kv_lease_ttl=2s",
+                                      "--default_kv_lease_ttl=" + std::to_string(lease_ttl_s_) + "s",
                                       "--client_ttl=4",
                                       "--logtostderr"};
   if (offload_) command.emplace_back("--enable_offload=true");

@@ -18,8 +18,8 @@ namespace ragfs::engine_test {
 
 class MooncakeCluster {
  public:
-  // `offload`: owners may put what they evict on an SSD.
-  explicit MooncakeCluster(bool offload = false);
+  // `offload`: owners may put what they evict on an SSD. `lease_ttl_s`: how long a read protects a value.
+  explicit MooncakeCluster(bool offload = false, int lease_ttl_s = 2);
   ~MooncakeCluster();
   MooncakeCluster(const MooncakeCluster&) = delete;
   MooncakeCluster& operator=(const MooncakeCluster&) = delete;
@@ -48,6 +48,7 @@ class MooncakeCluster {
   engine::EngineConfig config_of(const MooncakeSection& section) const;
 
   const bool offload_;
+  const int lease_ttl_s_;
   redis_test::TempDir dir_;
   pid_t namespace_ = 0;  // a process that keeps it
   pid_t master_ = 0;

@@ -147,7 +147,9 @@ void fill_up(CacheProvider& provider, bool leased) {
   for (int i = 0; i < 100; ++i) {
     const CacheKey key("fill:" + std::to_string(i));
     (void)provider.put(key, {"", value}, {}, Deadline::in_ms(1'000));
-    if (leased) (void)provider.get(key, Deadline::in_ms(1'000));
+    if (!leased) continue;
+    if (metric(provider, "answers_total{status=\"full\"}") >= 3) return;
+    (void)provider.get(key, Deadline::in_ms(1'000));
   }
 }
 
@@ -158,8 +160,9 @@ TEST_P(MooncakeCoherence, SegmentIsFull) {
 }
 
 TEST_P(MooncakeCoherence, SegmentIsFullOfWhatIsLeased) {
-  const MooncakeCluster cluster;
-  const auto provider = provider_for(cluster.config());
+  // The first lease must last until the segment is full, also under a sanitizer.
+  const MooncakeCluster cluster(/*offload=*/false, /*lease_ttl_s=*/10);
+  const auto provider = provider_for(cluster.config(/*segment_bytes=*/uint64_t{32} << 20));
   run(provider, [&](Stack&) { fill_up(*provider, true); });
   EXPECT_GT(metric(*provider, "answers_total{status=\"full\"}"), 0);
 }

@@ -64,6 +64,7 @@ TEST(CaseF05, SlotsMoveUnderLoadWithoutAnErrorAndWithoutAnotherIncarnation) {
   ClusterGroup group(false, 3);
   RedisConfig config = config_of(group);
   config.pool_size = 1;
+  config.connect_timeout_ms = 60'000;  // a slot counts as taken over if its old owner is slow to confirm the move
   const auto provider = provider_for(config);
   constexpr int kKeys = 40;
   for (int i = 0; i < kKeys; ++i) ASSERT_TRUE(put(*provider, i));

@@ -111,6 +111,7 @@ TEST_P(RedisCoherence, SlotsMoveUnderLoad) {
   operation_timeout_ms_ = 10'000;  // timeouts could begin a new epoch
   ClusterGroup group(false, 3);
   RedisConfig config = config_for(group.endpoints()[0]);
+  config.connect_timeout_ms = 60'000;  // also limits the wait for a slot's old owner to confirm the move
   config.mode = redis::Mode::cluster;
   config.endpoints.clear();
   for (const std::string& at : group.endpoints()) config.endpoints.push_back(*Endpoint::parse(at));

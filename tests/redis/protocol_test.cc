@@ -102,6 +102,10 @@ TEST(RedisPipeline, HasNoThreadOfItsOwn) {
     return std::distance(Entries("/proc/self/task"), Entries());
   };
   const RedisServer server;
+  // ThreadSanitizer starts a thread of its own together with the program's first one.
+  const std::jthread first([](const std::stop_token& stop) {
+    while (!stop.stop_requested()) std::this_thread::sleep_for(std::chrono::milliseconds(10));
+  });
   const auto before = threads();
   const auto provider = provider_for(config_for(server.endpoint()));
   ASSERT_TRUE(put(*provider, 1));
