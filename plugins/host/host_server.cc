@@ -53,6 +53,7 @@ bool HostServer::receive_frame(bool wait, std::vector<Request>& out) {
     size = ::recv(config_.socket_fd, packet.data(), packet.size(), wait ? 0 : MSG_DONTWAIT);
   } while (size < 0 && errno == EINTR);
   if (size <= 0) return false;
+  (void)arena_handoff_.load(std::memory_order_acquire);
   const auto frame = read_frame({packet.data(), static_cast<size_t>(size)});
   out.push_back({});
   if (frame) {
@@ -181,6 +182,7 @@ void HostServer::send_reply(const Request& request, int32_t status, std::span<co
   header.count = static_cast<uint32_t>(results.size());
   header.status = status;
   const std::string frame = make_frame(header, reply_body(results, message));
+  arena_handoff_.fetch_add(1, std::memory_order_release);
   ssize_t sent = 0;
   do {
     sent = ::send(config_.socket_fd, frame.data(), frame.size(), MSG_NOSIGNAL);

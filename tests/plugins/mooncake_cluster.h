@@ -18,8 +18,8 @@ namespace ragfs::engine_test {
 
 class MooncakeCluster {
  public:
-  // `offload` lets segment owners move evicted objects to an SSD.
-  explicit MooncakeCluster(bool offload = false);
+  // `offload` lets segment owners move evicted objects to an SSD. A read protects an object for `lease_ttl_s`.
+  explicit MooncakeCluster(bool offload = false, int lease_ttl_s = 2);
   ~MooncakeCluster();
   MooncakeCluster(const MooncakeCluster&) = delete;
   MooncakeCluster& operator=(const MooncakeCluster&) = delete;
@@ -48,6 +48,7 @@ class MooncakeCluster {
   engine::EngineConfig config_of(const MooncakeSection& section) const;
 
   const bool offload_;
+  const int lease_ttl_s_;
   redis_test::TempDir dir_;
   pid_t namespace_ = 0;  // a process that keeps the namespace alive
   pid_t master_ = 0;
