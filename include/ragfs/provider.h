@@ -55,10 +55,10 @@ struct ValueParts {
 struct PutOptions {
   static constexpr int64_t kMaxTtlMs = int64_t{1} << 40;  // about 35 years; this or more means no expiry
 
-  int64_t ttl_ms = 0;      // time to live; 0 = no expiry
-  bool preferred = false;  // hint: evict last (.abstract.md, .overview.md, listings)
-  bool ahead = false;      // hint: prefetched, so it should not evict an object that has been read
-  uint64_t user_data = 0;  // initial value of Bytes::user_data(), for providers with `zero_copy`
+  int64_t ttl_ms = 0;       // time to live; 0 = no expiry
+  bool preferred = false;   // hint: evict last (.abstract.md, .overview.md, listings)
+  bool prefetched = false;  // hint: it should not evict an object that has been read
+  uint64_t user_data = 0;   // initial value of Bytes::user_data(), for providers with `zero_copy`
 
   bool expires() const { return ttl_ms > 0 && ttl_ms < kMaxTtlMs; }
 };
@@ -152,7 +152,7 @@ class CacheProvider {
   // Like watch_incarnation(), for a store that is reachable again with the same incarnation. Other processes may have
   // written to it during the outage.
   // NOLINTNEXTLINE(performance-unnecessary-value-param): overrides store the function
-  virtual void watch_return(std::function<void()> /*returned*/) {}
+  virtual void watch_reconnect(std::function<void()> /*reconnected*/) {}
   // Problems with the store's configuration, one sentence each, for `ragfs doctor`.
   virtual std::vector<std::string> warnings(Deadline /*deadline*/) { return {}; }
   virtual std::vector<ProviderMetric> metrics() const { return {}; }

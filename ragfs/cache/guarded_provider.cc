@@ -138,7 +138,7 @@ bool GuardedProvider::probe_if_due() {
     change_state(BreakerState::closed);
   }
   if (state_.load() != BreakerState::closed) return false;
-  if (on_recovery_) on_recovery_();
+  if (on_reconnect_) on_reconnect_();
   return true;
 }
 

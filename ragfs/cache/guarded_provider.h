@@ -75,8 +75,9 @@ class GuardedProvider {
   // response is returned. It may run on any thread, and more than once. Set it before the first call.
   // Not used for in-process providers.
   void watch_incarnation(std::function<void()> changed) { incarnation_changed_ = std::move(changed); }
-  // Calls `on_recovery` on any thread when a probe closes the breaker. It must not block. Set it before the first call.
-  void watch_return(std::function<void()> on_recovery) { on_recovery_ = std::move(on_recovery); }
+  // Calls `on_reconnect` on any thread when a probe closes the breaker. It must not block. Set it before the first
+  // call.
+  void watch_reconnect(std::function<void()> on_reconnect) { on_reconnect_ = std::move(on_reconnect); }
   // Makes all calls fail with would_block. Takes no lock, so a child of fork() may call it.
   void detach() noexcept { state_.store(BreakerState::detached, std::memory_order_release); }
   void attach(const std::string& incarnation);
@@ -156,7 +157,7 @@ class GuardedProvider {
   LatencyHistogram erases_;
 
   std::function<void()> incarnation_changed_;
-  std::function<void()> on_recovery_;
+  std::function<void()> on_reconnect_;
 
   mutable Mutex mutex_;
   CondVar slot_free_;

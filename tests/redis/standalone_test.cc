@@ -181,13 +181,13 @@ TEST(RedisIncarnation, IsUnchangedAfterReconnectingToTheSameServer) {
   ASSERT_TRUE(put(*provider, 1));
   const std::string before = provider->incarnation();
   std::atomic<int> returned{0};
-  provider->watch_return([&] { ++returned; });
+  provider->watch_reconnect([&] { ++returned; });
   server.cli({"CLIENT", "KILL", "TYPE", "normal"});
   EXPECT_TRUE(eventually([&] { return provider->get(key_of(1), soon()).has_value(); }));
   EXPECT_EQ(provider->incarnation(), before);
   EXPECT_TRUE(eventually([&] { return returned > 0; }))
       << "the cache needs this notification to check for other writers";
-  provider->watch_return({});
+  provider->watch_reconnect({});
   EXPECT_GE(provider->stats().read(redis::Event::connects), 2u);
 }
 

@@ -67,7 +67,9 @@ class FaultyProvider final : public CacheProvider {
   Result<void> health(Deadline deadline) override { return provider_->health(deadline); }
   std::string incarnation() const override { return provider_->incarnation(); }
   void watch_incarnation(std::function<void()> changed) override { provider_->watch_incarnation(std::move(changed)); }
-  void watch_return(std::function<void()> returned) override { provider_->watch_return(std::move(returned)); }
+  void watch_reconnect(std::function<void()> reconnected) override {
+    provider_->watch_reconnect(std::move(reconnected));
+  }
   Result<void> close(Deadline deadline) override { return provider_->close(deadline); }
 
  private:

@@ -55,7 +55,7 @@ CoherenceDomain::~CoherenceDomain() {
   fork_guard_ = ForkGuard();
   if (in_child()) return;
   provider().provider().watch_incarnation({});
-  provider().provider().watch_return({});
+  provider().provider().watch_reconnect({});
 }
 
 // A new incarnation of the provider may have lost acknowledged deletes, so it starts a new epoch.
@@ -67,9 +67,9 @@ void CoherenceDomain::watch_provider(const DomainStart& start) {
   guarded.provider().watch_incarnation(on_new_incarnation);
   if (start.epoch_source == nullptr) return;
   guarded.watch_incarnation(on_new_incarnation);
-  const auto on_return = [source = start.epoch_source] { source->provider_returned(); };
-  guarded.watch_return(on_return);
-  guarded.provider().watch_return(on_return);
+  const auto on_reconnect = [source = start.epoch_source] { source->provider_reconnected(); };
+  guarded.watch_reconnect(on_reconnect);
+  guarded.provider().watch_reconnect(on_reconnect);
   guarded.attach(start.incarnation);
 }
 

@@ -21,7 +21,7 @@ class EpochSource {
   // calls EpochState::begin() later. Does not block.
   virtual uint64_t next_epoch() = 0;
   // Called when the provider responds again after an outage. Does not block.
-  virtual void provider_returned() {}
+  virtual void provider_reconnected() {}
   // Called before the first mutation of a backend, and again after each close. On an error, the mutation is rejected.
   // Errors: read_only (the message names the process that holds the backend), those of the state directory.
   virtual Result<void> admit(const BackendDomain& backend) = 0;

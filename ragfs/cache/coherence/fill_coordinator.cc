@@ -213,7 +213,7 @@ Result<FileContent> FillCoordinator::load_file(const Context& ctx, MountState& m
     }
   } else if (policy.may_fill && content->data.size() <= policy.max_bytes) {
     store(target.at, ObjectKind::file, *ticket.fill, content->meta, content->data.view(),
-          {.preferred = policy.preferred, .ahead = ctx.is_prefetch}, ctx.deadline);
+          {.preferred = policy.preferred, .prefetched = ctx.is_prefetch}, ctx.deadline);
     if (FilledKeys* filled = mount.filled_keys()) filled->add(tiers_.key_hash(target.at, ObjectKind::file));
   }
   return content;
@@ -305,7 +305,7 @@ void FillCoordinator::store_listing(const Context& ctx, const MountState& mount,
   const std::string packed = pack_listing(entries);
   if (!policy.may_fill || packed.size() > policy.max_bytes) return;
   store(target.at, ObjectKind::listing, fill, FileMeta{}, packed,
-        {.preferred = policy.preferred, .ahead = ctx.is_prefetch}, ctx.deadline);
+        {.preferred = policy.preferred, .prefetched = ctx.is_prefetch}, ctx.deadline);
 }
 
 void FillCoordinator::store(const CachePath& at, ObjectKind kind, const Fill& fill, const FileMeta& meta,
@@ -344,7 +344,7 @@ void FillCoordinator::store_absence(const CachePath& at, const Fill& fill, int64
 void FillCoordinator::copy_to_near(const CachePath& at, const CacheHit& hit, bool prefetch) {
   const EnvelopeInfo& info = hit.envelope.info;
   PutOptions options;
-  options.ahead = prefetch;
+  options.prefetched = prefetch;
   options.preferred = info.kind == ObjectKind::listing;
   if (info.expires_at_ns != 0) options.ttl_ms = std::max<int64_t>((info.expires_at_ns - clock_.now_ns()) / kNsPerMs, 1);
   tiers_.near()->put(tiers_.key(at, info.kind), {.header = {}, .payload = hit.object.view()}, options,

@@ -176,7 +176,7 @@ void EpochMonitor::on_epoch_ended() {
   wake();
 }
 
-void EpochMonitor::on_provider_returned() {
+void EpochMonitor::on_provider_reconnected() {
   const MutexLock lock(mutex_);
   if (status_.stage == RecoveryStage::active) wake();  // while bypassed, the thread is already retrying
 }

@@ -67,7 +67,7 @@ class EpochMonitor {
   void request_rejoin();
   // Both wake the thread, and do not block.
   void on_epoch_ended();
-  void on_provider_returned();
+  void on_provider_reconnected();
   // Errors: timeout; unavailable if superseded or closed.
   Result<void> wait_until_active(Deadline deadline);
 

@@ -53,7 +53,7 @@ class RecoveryManager final : public EpochSource {
   bool off() const { return config_.off || locked_out_.load(); }
 
   uint64_t next_epoch() override;
-  void provider_returned() override { monitor_.on_provider_returned(); }
+  void provider_reconnected() override { monitor_.on_provider_reconnected(); }
   Result<void> admit(const BackendDomain& backend) override;
   // A child of fork() may write only if its parent does not use the cache. It then acts as a separate writer.
   Result<void> admit_in_child(const BackendDomain& backend) const override;

@@ -34,8 +34,8 @@ class Incarnation {
   void watch(std::function<void()> listener) { listener_.set(std::move(listener)); }
   // Reports that a primary is reachable again, with the same identity, after all connections to it were lost.
   void reconnected() { reconnect_listener_.invoke(); }
-  // Sets the listener that reconnected() calls. Implements CacheProvider::watch_return().
-  void watch_return(std::function<void()> listener) { reconnect_listener_.set(std::move(listener)); }
+  // Sets the listener that reconnected() calls. Implements CacheProvider::watch_reconnect().
+  void watch_reconnect(std::function<void()> listener) { reconnect_listener_.set(std::move(listener)); }
 
  private:
   void update_id_locked() RAGFS_REQUIRES(mutex_);

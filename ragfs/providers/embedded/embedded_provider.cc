@@ -76,7 +76,7 @@ MemoryTier::Item EmbeddedProvider::item_for(const CacheKey& key, const ValuePart
           .tail = value.payload,
           .options = {.expires_at_ns = options.expires() ? clock_.monotonic_ns() + options.ttl_ms * 1'000'000 : 0,
                       .preferred = options.preferred,
-                      .ahead = options.ahead,
+                      .prefetched = options.prefetched,
                       .user_data = options.user_data}};
 }
 
@@ -135,7 +135,7 @@ std::vector<GetResult> EmbeddedProvider::peek_many(std::span<const CacheKey> key
       continue;
     }
     std::optional<Bytes> found = memory_->peek(key.text(), key.hash());
-    if (!found && second_ != nullptr) found = second_->get(key.text(), key.hash(), deadline, /*ahead=*/true);
+    if (!found && second_ != nullptr) found = second_->get(key.text(), key.hash(), deadline, /*prefetched=*/true);
     results.emplace_back(std::move(found));
   }
   return results;

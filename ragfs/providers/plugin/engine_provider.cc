@@ -66,7 +66,7 @@ struct EngineProvider::Batch {
     tags[index] = make_tag(kind, keys[index], value.header, value.payload);
     items[index].parts = {tags[index], value.header, value.payload};
     items[index].ttl_ms = options.expires() ? options.ttl_ms : 0;
-    items[index].preferred = options.preferred && !options.ahead;
+    items[index].preferred = options.preferred && !options.prefetched;
   }
 };
 

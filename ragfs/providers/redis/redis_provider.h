@@ -42,7 +42,9 @@ class RedisProvider final : public CacheProvider {
   Result<void> health(Deadline deadline) override;
   std::string incarnation() const override { return incarnation_.text(); }
   void watch_incarnation(std::function<void()> changed) override { incarnation_.watch(std::move(changed)); }
-  void watch_return(std::function<void()> returned) override { incarnation_.watch_return(std::move(returned)); }
+  void watch_reconnect(std::function<void()> reconnected) override {
+    incarnation_.watch_reconnect(std::move(reconnected));
+  }
   std::vector<std::string> warnings(Deadline deadline) override;
   std::vector<ProviderMetric> metrics() const override;
   Result<void> close(Deadline deadline) override;

@@ -214,7 +214,8 @@ Entry* MemoryTier::make_entry(const Item& item) {
   if (cell == nullptr) return nullptr;
   Entry* entry = Entry::begin(cell, heap_.get(), item.key, item.hash, value_bytes,
                               expiry_ms(item.options.expires_at_ns), &SlabHeap::release_entry);
-  entry->set_state((item.options.preferred ? Entry::kPreferred : 0) | (item.options.ahead ? Entry::kProbation : 0));
+  entry->set_state((item.options.preferred ? Entry::kPreferred : 0) |
+                   (item.options.prefetched ? Entry::kProbation : 0));
   entry->user_data().store(item.options.user_data, std::memory_order_relaxed);
   copy_value(entry, item);
   return entry;

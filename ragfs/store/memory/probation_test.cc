@@ -9,7 +9,7 @@
 namespace ragfs {
 namespace {
 
-constexpr MemoryTier::PutOptions kProbation{.preferred = true, .ahead = true};
+constexpr MemoryTier::PutOptions kProbation{.preferred = true, .prefetched = true};
 const std::string kValue(1000, 'v');
 
 bool is_cached(MemoryTier& tier, const std::string& key) { return tier.contains(key, hash64(key)); }

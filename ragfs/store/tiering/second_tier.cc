@@ -80,16 +80,16 @@ SecondTier::~SecondTier() { close(Deadline::in_ms(0)); }
 
 // --- reading ---
 
-std::optional<Bytes> SecondTier::get(std::string_view key, uint64_t hash, Deadline deadline, bool ahead) {
+std::optional<Bytes> SecondTier::get(std::string_view key, uint64_t hash, Deadline deadline, bool prefetched) {
   const uint64_t ticket = shared_->changes.now();
   const Deadline until = Deadline::earlier(deadline, Deadline::in_ms(config_.read_timeout_ms));
   std::optional<DiskHit> hit = shard_for(hash).get(key, hash, until);
   if (!hit) return std::nullopt;
-  if (config_.promote_hits != 0 && hit->hits >= config_.promote_hits) promote(key, hash, *hit, ticket, ahead);
+  if (config_.promote_hits != 0 && hit->hits >= config_.promote_hits) promote(key, hash, *hit, ticket, prefetched);
   return std::move(hit->value);
 }
 
-void SecondTier::promote(std::string_view key, uint64_t hash, const DiskHit& hit, uint64_t ticket, bool ahead) {
+void SecondTier::promote(std::string_view key, uint64_t hash, const DiskHit& hit, uint64_t ticket, bool prefetched) {
   int64_t expires_at_ns = 0;
   if (hit.expires_at_ms != 0) {
     const int64_t left_ms = hit.expires_at_ms - config_.clock->wall_ns() / 1'000'000;
@@ -101,7 +101,8 @@ void SecondTier::promote(std::string_view key, uint64_t hash, const DiskHit& hit
       .hash = hash,
       .head = hit.value.view(),
       .tail = {},
-      .options = {.expires_at_ns = expires_at_ns, .preferred = (hit.flags & kRecordPreferred) != 0, .ahead = ahead}};
+      .options = {
+          .expires_at_ns = expires_at_ns, .preferred = (hit.flags & kRecordPreferred) != 0, .prefetched = prefetched}};
   const auto stored = memory_->put_unless_changed(item, shared_->changes, ticket);
   (stored && *stored ? promotions_ : promotions_rejected_).fetch_add(1, std::memory_order_relaxed);
 }

@@ -69,8 +69,8 @@ class SecondTier final : public EvictionSink {
   // Connects the memory tier that evicts into this tier. Call it first. `memory` must stay valid until close().
   void attach(MemoryTier& memory) { memory_ = &memory; }
 
-  // Returns nullopt for a miss. `ahead` marks a prefetch: a promoted object is then put on probation (s3_fifo.h).
-  std::optional<Bytes> get(std::string_view key, uint64_t hash, Deadline deadline, bool ahead = false);
+  // Returns nullopt for a miss. With `prefetched`, a promoted object is put on probation (s3_fifo.h).
+  std::optional<Bytes> get(std::string_view key, uint64_t hash, Deadline deadline, bool prefetched = false);
 
   // Must be held during every put and erase. Deletes the key from disk and blocks its transfer between the tiers.
   class ChangeGuard {
@@ -131,7 +131,7 @@ class SecondTier final : public EvictionSink {
   }
   void begin(uint64_t hash, Deadline deadline);
   DiskRecord record_of(const EvictedObject& object) const;
-  void promote(std::string_view key, uint64_t hash, const DiskHit& hit, uint64_t ticket, bool ahead);
+  void promote(std::string_view key, uint64_t hash, const DiskHit& hit, uint64_t ticket, bool prefetched);
   void flush_memory(bool small, Deadline deadline);
   void control_loop();
 
