@@ -127,7 +127,7 @@ Json stats_json(const CacheReport& report) {
   }
   for (const CacheLatency& latency : report.latencies) {
     const std::string name = latency.mount.empty() ? latency.name : latency.name + " " + latency.mount;
-    json["latencies"][replace_invalid_bytes(name)] = {{"timed", latency.histogram.count},
+    json["latencies"][replace_invalid_bytes(name)] = {{"samples", latency.histogram.count},
                                                       {"p50_ns", latency.histogram.quantile_ns(0.5)},
                                                       {"p99_ns", latency.histogram.quantile_ns(0.99)}};
   }
@@ -281,13 +281,13 @@ ExitCode run_cache_warm(Session& session, const std::string& raw_path) {
                           {"cached", report->cached},
                           {"read", report->read},
                           {"bytes", report->bytes},
-                          {"gone", report->gone},
+                          {"not_found", report->not_found},
                           {"failed", report->failed}});
       return code;
     }
     console.line(fmt::format("{}: {} already cached, {} read, {} not found, {} failed",
                              format_quantity(report->keys, "hot key", "hot keys"), report->cached, report->read,
-                             report->gone, report->failed));
+                             report->not_found, report->failed));
     return code;
   });
 }

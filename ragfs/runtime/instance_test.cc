@@ -115,7 +115,7 @@ TEST_F(InstanceHotKeys, AreCountedAndSurviveARestart) {
   EXPECT_EQ(report->keys, 2U);
   EXPECT_EQ(report->read, 1U);
   EXPECT_EQ(report->bytes, 6U);
-  EXPECT_EQ(report->gone, 1U);
+  EXPECT_EQ(report->not_found, 1U);
   EXPECT_EQ(count("file_miss"), 0U) << "warming does not count as a miss";
   EXPECT_EQ(read("/t/docs/hot.md"), "hot.md");
   EXPECT_EQ(count("file_hit"), 1U);

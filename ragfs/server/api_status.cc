@@ -65,7 +65,7 @@ Json latencies_json(const CacheReport& report) {
   Json out = Json::object();
   for (const CacheLatency& latency : report.latencies) {
     const std::string name = latency.mount.empty() ? latency.name : latency.name + " " + latency.mount;
-    out[name] = {{"timed", latency.histogram.count},
+    out[name] = {{"samples", latency.histogram.count},
                  {"p50_ns", latency.histogram.quantile_ns(0.5)},
                  {"p99_ns", latency.histogram.quantile_ns(0.99)}};
   }
@@ -143,7 +143,7 @@ HttpResponse cache_warm(Services& services, Call& call) {
                      {"cached", report->cached},
                      {"read", report->read},
                      {"bytes", report->bytes},
-                     {"gone", report->gone},
+                     {"not_found", report->not_found},
                      {"failed", report->failed}});
 }
 

@@ -1147,13 +1147,13 @@ components:
     WarmReport:
       type: object
       additionalProperties: false
-      required: [keys, cached, read, bytes, gone, failed]
+      required: [keys, cached, read, bytes, not_found, failed]
       properties:
         keys: {type: integer, minimum: 0}
         cached: {type: integer, minimum: 0}
         read: {type: integer, minimum: 0}
         bytes: {type: integer, minimum: 0}
-        gone: {type: integer, minimum: 0}
+        not_found: {type: integer, minimum: 0}
         failed: {type: integer, minimum: 0}
     FileInfo:
       type: object
@@ -1411,9 +1411,9 @@ components:
             '^[a-z]':
               type: object
               additionalProperties: false
-              required: [timed, p50_ns, p99_ns]
+              required: [samples, p50_ns, p99_ns]
               properties:
-                timed: {type: integer, minimum: 0}
+                samples: {type: integer, minimum: 0}
                 p50_ns: {type: integer, minimum: 0}
                 p99_ns: {type: integer, minimum: 0}
         inflight_active: {type: integer, minimum: 0}

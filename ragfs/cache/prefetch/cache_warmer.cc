@@ -45,7 +45,7 @@ void CacheWarmer::warm_batch(const Context& ctx, std::span<const HotKey> batch, 
   std::atomic<uint64_t> revalidated{0};
   std::atomic<uint64_t> read{0};
   std::atomic<uint64_t> bytes{0};
-  std::atomic<uint64_t> gone{0};
+  std::atomic<uint64_t> not_found{0};
   executor_.for_each(missing.size(), [&](size_t n) {
     const size_t i = missing[n];
     if (found[i].old_epoch && reads_.accept(ctx, targets[i], std::move(found[i]))) {
@@ -54,15 +54,15 @@ void CacheWarmer::warm_batch(const Context& ctx, std::span<const HotKey> batch, 
       ++read;
       bytes += loaded->bytes;
     } else if (loaded.error().code == ErrorCode::not_found) {
-      ++gone;
+      ++not_found;
     }
   });
   report.keys += keys.size();
   report.cached += keys.size() - missing.size() + revalidated.load();
   report.read += read.load();
   report.bytes += bytes.load();
-  report.gone += gone.load();
-  report.failed += missing.size() - revalidated.load() - read.load() - gone.load();
+  report.not_found += not_found.load();
+  report.failed += missing.size() - revalidated.load() - read.load() - not_found.load();
 }
 
 }  // namespace ragfs
