@@ -16,12 +16,6 @@ ExitCode report_path_error(Session& session, std::string_view command, PathView 
   return session.console().report(command, error);
 }
 
-Json json_with_name(const std::string& key, std::string_view bytes) {
-  Json object;
-  add_name(object, key, bytes);
-  return object;
-}
-
 void add_file_info(Json& object, const FileInfo& info) {
   add_name(object, "name", info.name);
   object["kind"] = kind_text(info.kind);

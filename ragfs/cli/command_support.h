@@ -76,8 +76,6 @@ bool truncate_to_limit(Session& session, std::string_view command, std::string_v
 // Reports a file system error, and prefixes its message with `path` unless it already contains the path.
 ExitCode report_path_error(Session& session, std::string_view command, PathView path, Error error);
 
-// Returns an object whose first field is `key`, set with add_name().
-Json json_with_name(const std::string& key, std::string_view bytes);
 // Adds the fields name, kind, size, mode, mtime and mtime_ns to `object`.
 void add_file_info(Json& object, const FileInfo& info);
 

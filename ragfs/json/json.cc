@@ -22,6 +22,12 @@ void add_name(Json& object, const std::string& key, std::string_view bytes) {
   if (!is_valid_utf8(bytes)) object[key + "_b64"] = to_base64(bytes);
 }
 
+Json json_with_name(const std::string& key, std::string_view bytes) {
+  Json object;
+  add_name(object, key, bytes);
+  return object;
+}
+
 void JsonArrayBuffer::add(std::string_view element) {
   if (!elements_.empty()) elements_ += ',';
   elements_ += element;

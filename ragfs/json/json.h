@@ -23,6 +23,8 @@ Json json_number(double value);
 
 // Sets `key` to `bytes`. If they are not valid UTF-8, also sets `key`_b64 to the exact bytes in base64.
 void add_name(Json& object, const std::string& key, std::string_view bytes);
+// Returns a new object whose first field is `key`, set with add_name().
+Json json_with_name(const std::string& key, std::string_view bytes);
 
 // Collects the elements of a large array in serialized form. A Json tree would need several times as much memory.
 class JsonArrayBuffer {

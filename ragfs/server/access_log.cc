@@ -28,7 +28,7 @@ void AccessLog::add(const AccessEntry& entry) {
   json["status"] = entry.status;
   json["bytes_in"] = entry.bytes_in;
   json["bytes_out"] = entry.bytes_out;
-  json["ms"] = static_cast<double>(entry.took_ns / 1000) / 1000.0;
+  json["ms"] = static_cast<double>(entry.duration_ns / 1000) / 1000.0;
   if (!entry.complete) json["complete"] = false;
   writer_->write(LogLevel::info, dump(json));
 }

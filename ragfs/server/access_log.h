@@ -25,7 +25,7 @@ struct AccessEntry {
   unsigned status = 0;
   uint64_t bytes_in = 0;
   uint64_t bytes_out = 0;
-  int64_t took_ns = 0;
+  int64_t duration_ns = 0;
   bool complete = true;  // the whole response was sent
 };
 

@@ -10,12 +10,12 @@
 
 namespace ragfs::server {
 
-void add_file_routes(Router& router, Services& services);    // files, directories, stat, rename, ...
-void add_batch_routes(Router& router, Services& services);   // read_many, stat_many, abstracts, context
-void add_search_routes(Router& router, Services& services);  // grep, glob, tree, digest
-void add_handle_routes(Router& router, Services& services);  // handles
-void add_mount_routes(Router& router, Services& services);   // mounts, plugins
-void add_status_routes(Router& router, Services& services);  // health, ready, version, metrics, cache
+void add_file_routes(Router& router);    // files, directories, stat, rename, ...
+void add_batch_routes(Router& router);   // read_many, stat_many, abstracts, context
+void add_search_routes(Router& router);  // grep, glob, tree, digest
+void add_handle_routes(Router& router);  // handles
+void add_mount_routes(Router& router);   // mounts, plugins
+void add_status_routes(Router& router);  // health, ready, version, metrics, cache
 
 // Returns all metrics in the Prometheus text format, redacted for `caller`.
 std::string metrics_text(Services& services, const Caller& caller);

@@ -37,12 +37,6 @@ Result<std::vector<Path>> parse_paths(const Call& call) {
   return paths;
 }
 
-Json entry_json(PathView path) {
-  Json entry;
-  add_name(entry, "path", path.text());
-  return entry;
-}
-
 void add_error(Services& services, const Call& call, Json& entry, const Error& error) {
   entry["error"] = redact(call.caller, error, entry.value("path", "a file"), services.error_log.get()).text();
   entry["kind"] = kind_name(error.code);
@@ -55,7 +49,7 @@ HttpResponse stat_many(Services& services, Call& call) {
   const auto infos = services.fs().stat_many(call.context, views);
   Json files = Json::array();
   for (size_t i = 0; i < infos.size(); ++i) {
-    Json entry = entry_json(views[i]);
+    Json entry = json_with_name("path", views[i].text());
     if (infos[i]) {
       entry["info"] = file_json(*infos[i]);
     } else {
@@ -100,7 +94,7 @@ HttpResponse read_many(Services& services, Call& call) {
   Json files = Json::array();
   size_t next = 0;
   for (size_t i = 0; i < views.size(); ++i) {
-    Json entry = entry_json(views[i]);
+    Json entry = json_with_name("path", views[i].text());
     if (errors[i]) {
       add_error(services, call, entry, *errors[i]);
     } else if (const Result<Bytes>& content = contents[next++]; content) {
@@ -134,7 +128,7 @@ HttpResponse list_abstracts(Services& services, Call& call) {
   if (truncated) entries->resize(wanted);
   Json items = Json::array();
   for (const AgentEntry& entry : *entries) {
-    Json item = entry_json(PathView::from_normal(entry.path));
+    Json item = json_with_name("path", entry.path);
     add_name(item, "rel_path", entry.rel_path);
     item["info"] = file_json(entry.info);
     if (entry.abstract) add_name(item, "abstract", entry.abstract->view());
@@ -147,14 +141,6 @@ HttpResponse list_abstracts(Services& services, Call& call) {
   return json_reply({{"entries", std::move(items)}, {"count", count}, {"truncated", truncated}});
 }
 
-// Returns an optional string field. Errors: invalid_argument.
-Result<std::optional<std::string>> optional_text(const BodyFields& body, const std::string& name) {
-  if (!body.json().contains(name)) return std::nullopt;
-  auto text = body.text(name);
-  if (!text) return std::unexpected(std::move(text.error()));
-  return *std::move(text);
-}
-
 HttpResponse write_agent_context(Services& services, Call& call) {
   const auto body = BodyFields::parse(call);
   if (!body) return error_reply(body.error());
@@ -164,14 +150,11 @@ HttpResponse write_agent_context(Services& services, Call& call) {
   if (!name) return error_reply(name.error());
   ContextFiles files;
   files.content_name = *name;
-  std::optional<std::string> texts[3];
-  std::optional<std::string_view>* const parts[] = {&files.content, &files.abstract, &files.overview};
-  const char* const names[] = {"content", "abstract", "overview"};
-  for (size_t i = 0; i < 3; ++i) {
-    auto text = optional_text(*body, names[i]);
-    if (!text) return error_reply(text.error());
-    texts[i] = *std::move(text);
-    if (texts[i]) *parts[i] = *texts[i];
+  for (const auto& [field, part] : {std::pair("content", &files.content), std::pair("abstract", &files.abstract),
+                                    std::pair("overview", &files.overview)}) {
+    if (!body->json().contains(field)) continue;
+    if (const auto text = body->text(field); !text) return error_reply(text.error());
+    *part = body->json().at(field).get_ref<const std::string&>();  // a view of `body`
   }
   const Path real = real_path(services, call.context, *directory);
   const auto lock = services.handles.lock_trees(real, real, call.context.deadline);
@@ -181,7 +164,7 @@ HttpResponse write_agent_context(Services& services, Call& call) {
   Json items = Json::array();
   const Error* first_error = nullptr;
   for (const WrittenFile& file : *written) {
-    Json entry = entry_json(file.path);
+    Json entry = json_with_name("path", file.path.text());
     if (file.result) {
       entry["bytes"] = file.result->bytes;
     } else {
@@ -199,15 +182,11 @@ HttpResponse write_agent_context(Services& services, Call& call) {
 
 }  // namespace
 
-void add_batch_routes(Router& router, Services& services) {
-  const auto add = [&](const char* method, const char* path, Access access, HttpResponse (*handler)(Services&, Call&)) {
-    router.add({method, std::string("/api/v1") + path, access, RunOn::worker,
-                [&services, handler](Call& call) { return handler(services, call); }, nullptr});
-  };
-  add("POST", "/read_many", Access::read, read_many);
-  add("POST", "/stat_many", Access::read, stat_many);
-  add("GET", "/abstracts", Access::read, list_abstracts);
-  add("POST", "/context", Access::write, write_agent_context);
+void add_batch_routes(Router& router) {
+  router.add({"POST", "/api/v1/read_many", Access::read, read_many});
+  router.add({"POST", "/api/v1/stat_many", Access::read, stat_many});
+  router.add({"GET", "/api/v1/abstracts", Access::read, list_abstracts});
+  router.add({"POST", "/api/v1/context", Access::write, write_agent_context});
 }
 
 }  // namespace ragfs::server

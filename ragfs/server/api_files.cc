@@ -1,7 +1,6 @@
 // Routes for files and directories: read, write, create, remove, list, stat, rename, chmod, truncate and touch.
 #include <fmt/format.h>
 
-#include <charconv>
 #include <nlohmann/json.hpp>
 
 #include "ragfs/server/api.h"
@@ -24,10 +23,6 @@ struct Span {
 // Parses "bytes=A-B", "bytes=A-" or "bytes=-N". Returns nothing if the range is malformed or outside the file. Multiple
 // ranges are rejected, because they allow amplification attacks.
 std::optional<Span> parse_range(std::string_view text, uint64_t file_size) {
-  const auto parse_number = [](std::string_view digits, uint64_t& value) {
-    const auto [end, error] = std::from_chars(digits.data(), digits.data() + digits.size(), value);
-    return error == std::errc() && end == digits.data() + digits.size();
-  };
   constexpr std::string_view kUnit = "bytes=";
   const size_t dash = text.find('-');
   if (!text.starts_with(kUnit) || dash == std::string_view::npos) return std::nullopt;
@@ -37,12 +32,14 @@ std::optional<Span> parse_range(std::string_view text, uint64_t file_size) {
   uint64_t last = file_size == 0 ? 0 : file_size - 1;
   if (first_text.empty()) {
     uint64_t suffix = 0;
-    if (!parse_number(last_text, suffix) || suffix == 0) return std::nullopt;
+    if (!parse_integer(last_text, suffix) || suffix == 0) return std::nullopt;
     first = file_size - std::min(suffix, file_size);
   } else {
-    if (!parse_number(first_text, first)) return std::nullopt;
+    if (!parse_integer(first_text, first)) return std::nullopt;
     uint64_t requested_last = last;
-    if (!last_text.empty() && (!parse_number(last_text, requested_last) || requested_last < first)) return std::nullopt;
+    if (!last_text.empty() && (!parse_integer(last_text, requested_last) || requested_last < first)) {
+      return std::nullopt;
+    }
     last = std::min(last, requested_last);
   }
   if (first >= file_size) return std::nullopt;
@@ -334,30 +331,24 @@ HttpResponse symlinks_not_supported(Services&, Call& call) {
 
 }  // namespace
 
-void add_file_routes(Router& router, Services& services) {
-  const auto add = [&](const char* method, const char* path, Access access, HttpResponse (*handler)(Services&, Call&)) {
-    router.add({method, std::string("/api/v1") + path, access, RunOn::worker,
-                [&services, handler](Call& call) { return handler(services, call); }, nullptr});
-  };
-  router.add({"GET", "/api/v1/files", Access::read, RunOn::worker,
-              [&services](Call& call) { return read_file(services, call); },
-              [&services](Call& call) { return read_cached_file(services, call); }});
-  add("PUT", "/files", Access::write, write_file);
-  add("POST", "/files", Access::write, create_file);
-  add("DELETE", "/files", Access::write, remove);
-  add("GET", "/directories", Access::read, list_directory);
-  add("POST", "/directories", Access::write, make_directory);
-  add("DELETE", "/directories", Access::write, remove);
-  add("GET", "/stat", Access::read, stat);
-  add("POST", "/rename", Access::write, rename);
-  add("POST", "/chmod", Access::write, chmod);
-  add("POST", "/truncate", Access::write, truncate);
-  add("POST", "/touch", Access::write, touch);
-  add("POST", "/symlink", Access::write, symlinks_not_supported);
-  add("GET", "/readlink", Access::read, symlinks_not_supported);
-  add("POST", "/mkdir", Access::write, make_directory);
-  add("POST", "/write", Access::write, write_alias);
-  add("GET", "/list", Access::read, list_directory);
+void add_file_routes(Router& router) {
+  router.add({"GET", "/api/v1/files", Access::read, read_file, RunOn::worker, read_cached_file});
+  router.add({"PUT", "/api/v1/files", Access::write, write_file});
+  router.add({"POST", "/api/v1/files", Access::write, create_file});
+  router.add({"DELETE", "/api/v1/files", Access::write, remove});
+  router.add({"GET", "/api/v1/directories", Access::read, list_directory});
+  router.add({"POST", "/api/v1/directories", Access::write, make_directory});
+  router.add({"DELETE", "/api/v1/directories", Access::write, remove});
+  router.add({"GET", "/api/v1/stat", Access::read, stat});
+  router.add({"POST", "/api/v1/rename", Access::write, rename});
+  router.add({"POST", "/api/v1/chmod", Access::write, chmod});
+  router.add({"POST", "/api/v1/truncate", Access::write, truncate});
+  router.add({"POST", "/api/v1/touch", Access::write, touch});
+  router.add({"POST", "/api/v1/symlink", Access::write, symlinks_not_supported});
+  router.add({"GET", "/api/v1/readlink", Access::read, symlinks_not_supported});
+  router.add({"POST", "/api/v1/mkdir", Access::write, make_directory});
+  router.add({"POST", "/api/v1/write", Access::write, write_alias});
+  router.add({"GET", "/api/v1/list", Access::read, list_directory});
 }
 
 }  // namespace ragfs::server

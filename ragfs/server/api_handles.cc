@@ -3,7 +3,6 @@
 #include <sys/stat.h>
 
 #include <algorithm>
-#include <charconv>
 #include <nlohmann/json.hpp>
 
 #include "ragfs/server/api.h"
@@ -18,6 +17,7 @@ constexpr int64_t kAllFlags =
     kOpenWriteOnly | kOpenReadWrite | kOpenAppend | kOpenCreate | kOpenExclusive | kOpenTruncate;
 constexpr int64_t kDefaultReadBytes = 4096;
 constexpr uint64_t kMaxReadBytes = 1 << 20;  // larger reads are streamed
+constexpr int64_t kDefaultLeaseSeconds = 60;
 constexpr int64_t kMaxLeaseSeconds = 86'400;
 
 Json handle_json(const HandleInfo& info) {
@@ -31,10 +31,8 @@ Json handle_json(const HandleInfo& info) {
 }
 
 Result<int64_t> parse_handle_id(const Call& call) {
-  const std::string& text = call.captures.at(0);
   int64_t id = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), id);
-  if (error != std::errc() || end != text.data() + text.size()) {
+  if (!parse_integer(call.captures.at(0), id)) {
     return fail(ErrorCode::invalid_argument, "the handle ID must be an integer");
   }
   return id;
@@ -111,8 +109,8 @@ HttpResponse open_handle(Services& services, Call& call) {
   const auto lock = services.handles.lock_file(real, call.context.deadline);
   if (!lock) return error_reply(lock.error());
   // The quota is checked first, so that a rejected request neither creates nor truncates the file.
-  const auto info =
-      services.handles.add(call.caller.id, call.caller.max_handles, real, open_flags, lease->value_or(60));
+  const auto info = services.handles.add(call.caller.id, call.caller.max_handles, real, open_flags,
+                                         lease->value_or(kDefaultLeaseSeconds));
   if (!info) return error_reply(info.error());
   if (const auto opened = open_file(services.fs(), call.context, *path, open_flags, *mode); !opened) {
     (void)services.handles.close(call.caller.id, info->id);
@@ -248,7 +246,7 @@ HttpResponse renew_handle(Services& services, Call& call) {
   if (!id) return error_reply(id.error());
   const auto lease = integer_parameter(call, "lease", 1, kMaxLeaseSeconds);
   if (!lease) return error_reply(lease.error());
-  const auto info = services.handles.renew(call.caller.id, *id, lease->value_or(60));
+  const auto info = services.handles.renew(call.caller.id, *id, lease->value_or(kDefaultLeaseSeconds));
   return info ? json_reply(handle_json(*info)) : error_reply(info.error());
 }
 
@@ -275,23 +273,20 @@ HttpResponse list_handles(Services& services, Call& call) {
 
 }  // namespace
 
-void add_handle_routes(Router& router, Services& services) {
-  const auto add = [&](const char* method, const char* path, Access access, HttpResponse (*handler)(Services&, Call&)) {
-    router.add({method, std::string("/api/v1/handles") + path, access, RunOn::worker,
-                [&services, handler](Call& call) { return handler(services, call); }});
-  };
-  add("GET", "", Access::read, list_handles);
-  add("POST", "/open", Access::read, open_handle);  // the handler checks the write scope if the flags need it
-  add("GET", "/{id}", Access::read, get_handle);
-  add("DELETE", "/{id}", Access::read, close_handle);
-  add("GET", "/{id}/read", Access::read, read_handle);
-  add("PUT", "/{id}/write", Access::write, write_handle);
-  add("POST", "/{id}/seek", Access::read, seek_handle);
-  add("POST", "/{id}/sync", Access::read, sync_handle);
-  add("GET", "/{id}/stat", Access::read, stat_handle);
-  add("GET", "/{id}/stream", Access::read, stream_handle);
-  add("POST", "/{id}/truncate", Access::write, truncate_handle);
-  add("POST", "/{id}/renew", Access::read, renew_handle);
+void add_handle_routes(Router& router) {
+  router.add({"GET", "/api/v1/handles", Access::read, list_handles});
+  // The handler checks the write scope if the flags need it.
+  router.add({"POST", "/api/v1/handles/open", Access::read, open_handle});
+  router.add({"GET", "/api/v1/handles/{id}", Access::read, get_handle});
+  router.add({"DELETE", "/api/v1/handles/{id}", Access::read, close_handle});
+  router.add({"GET", "/api/v1/handles/{id}/read", Access::read, read_handle});
+  router.add({"PUT", "/api/v1/handles/{id}/write", Access::write, write_handle});
+  router.add({"POST", "/api/v1/handles/{id}/seek", Access::read, seek_handle});
+  router.add({"POST", "/api/v1/handles/{id}/sync", Access::read, sync_handle});
+  router.add({"GET", "/api/v1/handles/{id}/stat", Access::read, stat_handle});
+  router.add({"GET", "/api/v1/handles/{id}/stream", Access::read, stream_handle});
+  router.add({"POST", "/api/v1/handles/{id}/truncate", Access::write, truncate_handle});
+  router.add({"POST", "/api/v1/handles/{id}/renew", Access::read, renew_handle});
 }
 
 }  // namespace ragfs::server

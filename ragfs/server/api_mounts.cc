@@ -14,8 +14,7 @@ namespace {
 HttpResponse list_mounts(Services& services, Call&) {
   Json mounts = Json::array();
   for (const MountStatus& mount : services.instance.mounts()) {
-    Json json;
-    add_name(json, "path", mount.path);
+    Json json = json_with_name("path", mount.path);
     json["pluginName"] = mount.type;
     json["status"] = "mounted";
     json["config"] = {{"cache", mount.cached}};
@@ -134,17 +133,13 @@ HttpResponse libraries_not_supported(Services&, Call& call) {
 
 }  // namespace
 
-void add_mount_routes(Router& router, Services& services) {
-  const auto add = [&](const char* method, const char* path, Access access, HttpResponse (*handler)(Services&, Call&)) {
-    router.add({method, std::string("/api/v1") + path, access, RunOn::worker,
-                [&services, handler](Call& call) { return handler(services, call); }});
-  };
-  add("GET", "/mounts", Access::admin, list_mounts);
-  add("POST", "/mount", Access::admin, mount);
-  add("POST", "/unmount", Access::admin, unmount);
-  add("GET", "/plugins", Access::admin, list_plugins);
-  add("POST", "/plugins/load", Access::admin, libraries_not_supported);
-  add("POST", "/plugins/unload", Access::admin, libraries_not_supported);
+void add_mount_routes(Router& router) {
+  router.add({"GET", "/api/v1/mounts", Access::admin, list_mounts});
+  router.add({"POST", "/api/v1/mount", Access::admin, mount});
+  router.add({"POST", "/api/v1/unmount", Access::admin, unmount});
+  router.add({"GET", "/api/v1/plugins", Access::admin, list_plugins});
+  router.add({"POST", "/api/v1/plugins/load", Access::admin, libraries_not_supported});
+  router.add({"POST", "/api/v1/plugins/unload", Access::admin, libraries_not_supported});
 }
 
 }  // namespace ragfs::server

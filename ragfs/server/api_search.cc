@@ -131,8 +131,7 @@ HttpResponse glob(Services& services, Call& call) {
   if (!found) return error_reply(found.error());
   Json entries = Json::array();
   for (const GlobEntry& entry : found->entries) {
-    Json json;
-    add_name(json, "path", entry.path);
+    Json json = json_with_name("path", entry.path);
     add_name(json, "rel_path", entry.rel_path);
     add_name(json, "name", entry.name);
     json["is_dir"] = entry.is_dir;
@@ -163,8 +162,7 @@ HttpResponse tree(Services& services, Call& call) {
   if (truncated) found->resize(limit);
   Json entries = Json::array();
   for (const TreeEntry& entry : *found) {
-    Json json;
-    add_name(json, "path", entry.path);
+    Json json = json_with_name("path", entry.path);
     add_name(json, "rel_path", entry.rel_path);
     json["info"] = file_json(entry.info);
     entries.push_back(std::move(json));
@@ -236,15 +234,11 @@ HttpResponse digest(Services& services, Call& call) {
 
 }  // namespace
 
-void add_search_routes(Router& router, Services& services) {
-  const auto add = [&](const char* method, const char* path, HttpResponse (*handler)(Services&, Call&)) {
-    router.add({method, path, Access::read, RunOn::worker,
-                [&services, handler](Call& call) { return handler(services, call); }});
-  };
-  add("POST", "/api/v1/grep", grep);
-  add("POST", "/api/v1/digest", digest);
-  add("GET", "/api/v1/glob", glob);
-  add("GET", "/api/v1/tree", tree);
+void add_search_routes(Router& router) {
+  router.add({"POST", "/api/v1/grep", Access::read, grep});
+  router.add({"POST", "/api/v1/digest", Access::read, digest});
+  router.add({"GET", "/api/v1/glob", Access::read, glob});
+  router.add({"GET", "/api/v1/tree", Access::read, tree});
 }
 
 }  // namespace ragfs::server

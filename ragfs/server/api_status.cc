@@ -10,8 +10,7 @@ namespace {
 
 HttpResponse health(Services& services, Call& call) {
   const HealthReport report = services.health.report();
-  size_t failed = 0;
-  for (const MountHealth& mount : report.mounts) failed += mount.error.empty() ? 0 : 1;
+  const size_t failed = report.failed_mounts;
   const size_t total = services.instance.mounts().size();
   const bool draining = services.draining;
   const bool degraded = !report.problems.empty();
@@ -25,7 +24,7 @@ HttpResponse health(Services& services, Call& call) {
   json["mounts"] = {{"total", total}, {"pending", 0}, {"mounted", total - std::min(failed, total)}, {"failed", failed}};
   json["problems"] = Json::array();
   for (const HealthProblem& problem : report.problems) {
-    // Problems require the metrics or admin permission, because even a summary may name another tenant's mount.
+    // Problems require the metrics or admin scope, because even a summary may name another tenant's mount.
     if (!call.caller.scopes.metrics && !call.caller.scopes.admin) break;
     const bool detailed = call.caller.sees_host_details() && !problem.detail.empty();
     json["problems"].push_back(detailed ? problem.summary + ": " + problem.detail : problem.summary);
@@ -39,8 +38,8 @@ HttpResponse ready(Services& services, Call&) {
   return json_reply({{"ready", true}});
 }
 
-Json version_json(const Services& services) {
-  return {{"version", services.version}, {"gitCommit", ""}, {"buildTime", ""}};
+HttpResponse version_info(Services& services, Call&) {
+  return json_reply({{"version", services.version}, {"gitCommit", ""}, {"buildTime", ""}});
 }
 
 HttpResponse capabilities(Services& services, Call&) {
@@ -123,8 +122,7 @@ HttpResponse cache_top(Services& services, Call& call) {
   if (!keys) return error_reply(keys.error());
   Json list = Json::array();
   for (const HotKey& key : *keys) {
-    Json entry;
-    add_name(entry, "path", key.path);
+    Json entry = json_with_name("path", key.path);
     entry["kind"] = key.kind == ObjectKind::file ? "file" : "listing";
     entry["reads"] = key.reads;
     list.push_back(std::move(entry));
@@ -160,27 +158,22 @@ HttpResponse cache_rejoin(Services& services, Call& call) {
 
 }  // namespace
 
-void add_status_routes(Router& router, Services& services) {
-  const auto add = [&](const char* method, const char* path, Access access, RunOn run_on,
-                       HttpResponse (*handler)(Services&, Call&)) {
-    router.add({method, path, access, run_on, [&services, handler](Call& call) { return handler(services, call); }});
-  };
+void add_status_routes(Router& router) {
   for (const std::string prefix : {"", "/api/v1"}) {
-    add("GET", (prefix + "/health").c_str(), Access::open, RunOn::loop, health);
-    add("GET", (prefix + "/ready").c_str(), Access::open, RunOn::loop, ready);
-    add("GET", (prefix + "/metrics").c_str(), Access::metrics, RunOn::loop, metrics);
+    router.add({"GET", prefix + "/health", Access::open, health, RunOn::loop});
+    router.add({"GET", prefix + "/ready", Access::open, ready, RunOn::loop});
+    router.add({"GET", prefix + "/metrics", Access::metrics, metrics, RunOn::loop});
   }
-  add("GET", "/", Access::open, RunOn::loop, service_info);
-  add("GET", "/api/v1", Access::open, RunOn::loop, service_info);
-  add("GET", "/api/v1/capabilities", Access::token, RunOn::loop, capabilities);
-  add("GET", "/api/v1/cache/stats", Access::metrics, RunOn::loop, cache_stats);
-  add("POST", "/api/v1/cache/invalidate", Access::admin, RunOn::worker, cache_invalidate);
-  add("GET", "/api/v1/cache/top", Access::admin, RunOn::worker, cache_top);
-  add("POST", "/api/v1/cache/warm", Access::admin, RunOn::worker, cache_warm);
-  add("POST", "/api/v1/cache/new-epoch", Access::admin, RunOn::worker, cache_new_epoch);
-  add("POST", "/api/v1/cache/rejoin", Access::admin, RunOn::worker, cache_rejoin);
-  router.add({"GET", "/api/v1/version", Access::token, RunOn::loop,
-              [&services](Call&) { return json_reply(version_json(services)); }});
+  router.add({"GET", "/", Access::open, service_info, RunOn::loop});
+  router.add({"GET", "/api/v1", Access::open, service_info, RunOn::loop});
+  router.add({"GET", "/api/v1/capabilities", Access::token, capabilities, RunOn::loop});
+  router.add({"GET", "/api/v1/cache/stats", Access::metrics, cache_stats, RunOn::loop});
+  router.add({"POST", "/api/v1/cache/invalidate", Access::admin, cache_invalidate});
+  router.add({"GET", "/api/v1/cache/top", Access::admin, cache_top});
+  router.add({"POST", "/api/v1/cache/warm", Access::admin, cache_warm});
+  router.add({"POST", "/api/v1/cache/new-epoch", Access::admin, cache_new_epoch});
+  router.add({"POST", "/api/v1/cache/rejoin", Access::admin, cache_rejoin});
+  router.add({"GET", "/api/v1/version", Access::token, version_info, RunOn::loop});
 }
 
 }  // namespace ragfs::server

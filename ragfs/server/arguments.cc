@@ -2,7 +2,6 @@
 
 #include <fmt/format.h>
 
-#include <charconv>
 #include <nlohmann/json.hpp>
 
 namespace ragfs::server {
@@ -25,9 +24,9 @@ Result<Path> checked_path(const Caller& caller, std::string_view text) {
   return path;
 }
 
-Result<Path> path_parameter(const Call& call, std::string_view name) {
-  const std::string* text = call.target.parameter(name);
-  if (text == nullptr) return invalid_input(name, "is missing");
+Result<Path> path_parameter(const Call& call) {
+  const std::string* text = call.target.parameter("path");
+  if (text == nullptr) return invalid_input("path", "is missing");
   return checked_path(call.caller, *text);
 }
 
@@ -35,8 +34,7 @@ Result<std::optional<int64_t>> integer_parameter(const Call& call, std::string_v
   const std::string* text = call.target.parameter(name);
   if (text == nullptr) return std::nullopt;
   int64_t value = 0;
-  const auto [end, error] = std::from_chars(text->data(), text->data() + text->size(), value);
-  if (error != std::errc() || end != text->data() + text->size() || value < min || value > max) {
+  if (!parse_integer(*text, value) || value < min || value > max) {
     return invalid_input(name, fmt::format("must be an integer from {} to {}", min, max));
   }
   return value;
@@ -53,8 +51,7 @@ Result<uint32_t> mode_parameter(const Call& call, uint32_t default_value) {
   const std::string* text = call.target.parameter("mode");
   if (text == nullptr) return default_value;
   uint32_t mode = 0;
-  const auto [end, error] = std::from_chars(text->data(), text->data() + text->size(), mode, 8);
-  if (error != std::errc() || end != text->data() + text->size() || mode > 07777) {
+  if (!parse_integer(*text, mode, 8) || mode > 07777) {
     return invalid_input("mode", "must be octal permission bits, such as 755");
   }
   return mode;

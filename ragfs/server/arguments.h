@@ -4,6 +4,7 @@
 // Thread-safety: pure functions.
 #pragma once
 
+#include <charconv>
 #include <cstdint>
 #include <memory>
 #include <optional>
@@ -15,10 +16,17 @@
 
 namespace ragfs::server {
 
+// Returns false unless all of `text` is an integer that fits in `value`.
+template <typename Integer>
+bool parse_integer(std::string_view text, Integer& value, int base = 10) {
+  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value, base);
+  return error == std::errc() && end == text.data() + text.size();
+}
+
 // Parses a path and checks that it is within the caller's root. Errors: invalid_path; permission_denied.
 Result<Path> checked_path(const Caller& caller, std::string_view text);
-// Returns a required path parameter. Errors: invalid_argument if it is missing; those of checked_path().
-Result<Path> path_parameter(const Call& call, std::string_view name = "path");
+// Returns the parameter "path". Errors: invalid_argument if it is missing; those of checked_path().
+Result<Path> path_parameter(const Call& call);
 // Returns nothing if the parameter is absent. Errors: invalid_argument unless it is an integer in [min, max].
 Result<std::optional<int64_t>> integer_parameter(const Call& call, std::string_view name, int64_t min, int64_t max);
 // Accepts true, false, 1 and 0; the default is false. Errors: invalid_argument.

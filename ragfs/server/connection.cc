@@ -267,8 +267,8 @@ Connection::Awaitable<bool> Connection::serve_one() {
   services_.connections.set_body_bytes(*entry_, 0);
   received_bytes_ = 0;
   sent_bytes_ = 0;
-  parser_ = std::make_unique<RequestParser>(
-      RequestLimits{static_cast<uint32_t>(config.max_header_bytes), 100, config.max_request_body_bytes});
+  parser_ = std::make_unique<RequestParser>(RequestLimits{
+      .header_bytes = static_cast<uint32_t>(config.max_header_bytes), .body_bytes = config.max_request_body_bytes});
   const bool got_header = co_await read_header();
   if (!got_header) co_return false;
   add(services_.counters.requests_total);
@@ -310,8 +310,8 @@ Connection::Awaitable<bool> Connection::serve_one() {
 }
 
 void Connection::log(const HttpResponse& response, const Admission& admission, bool complete) {
-  const int64_t took_ns = Clock::system().monotonic_ns() - request_start_ns_;
-  services_.counters.record_response(response.status, took_ns);
+  const int64_t duration_ns = Clock::system().monotonic_ns() - request_start_ns_;
+  services_.counters.record_response(response.status, duration_ns);
   add(services_.counters.body_bytes_out, sent_bytes_);
   if (!log_.enabled()) return;
   AccessEntry entry;
@@ -324,7 +324,7 @@ void Connection::log(const HttpResponse& response, const Admission& admission, b
   entry.status = response.status;
   entry.bytes_in = received_bytes_;
   entry.bytes_out = sent_bytes_;
-  entry.took_ns = took_ns;
+  entry.duration_ns = duration_ns;
   entry.complete = complete;
   log_.add(entry);
 }

@@ -18,7 +18,7 @@
 
 namespace ragfs::server {
 
-class Connection : public std::enable_shared_from_this<Connection> {
+class Connection {
  public:
   Connection(Loop& loop, Services& services, const Dispatcher& dispatcher, AccessLog& log,
              boost::asio::ip::tcp::socket socket, boost::asio::ssl::context* tls, ConnectionTable::EntryPtr entry);
@@ -78,7 +78,7 @@ class Connection : public std::enable_shared_from_this<Connection> {
   size_t in_end_ = 0;
   std::unique_ptr<RequestParser> parser_;
   Phase phase_ = Phase::idle;
-  int64_t phase_start_ns_ = 0;  // start of the phase
+  int64_t phase_start_ns_ = 0;
   int64_t deadline_ns_ = 0;
   int64_t request_start_ns_ = 0;  // first byte of the request
   int64_t credit_ns_ = 0;         // see begin_transfer()

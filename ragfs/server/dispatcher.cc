@@ -34,11 +34,11 @@ bool is_loopback_host(std::string_view host) {
 }
 
 // Returns "" unless the request has exactly one Authorization header, with the Bearer scheme.
-std::string_view bearer_token(const HttpRequest& header) {
+std::string_view bearer_token(const HttpRequest& request) {
   const auto is_authorization = [](const auto& line) { return line.first == "authorization"; };
-  if (std::ranges::count_if(header.headers, is_authorization) != 1) return "";
+  if (std::ranges::count_if(request.headers, is_authorization) != 1) return "";
   constexpr std::string_view kScheme = "Bearer ";
-  const std::string_view value = *header.header("authorization");
+  const std::string_view value = *request.header("authorization");
   if (!equals_ignoring_case(value.substr(0, kScheme.size()), kScheme)) return "";
   return value.substr(std::min(value.find_first_not_of(' ', kScheme.size()), value.size()));
 }
@@ -56,7 +56,7 @@ std::string_view missing_scope(const Scopes& scopes, Access access) {
   return scopes.admin ? "" : "admin";
 }
 
-// The paths that a request names, or else its route: the object of a redacted error.
+// Returns the text that replaces a redacted error message: the paths that the request names, or else its route.
 std::string subject_of(const Target& target, const HttpRequest& request) {
   std::vector<std::string> paths;
   if (const std::string* path = target.parameter("path")) paths.push_back(*path);
@@ -73,12 +73,12 @@ std::string subject_of(const Target& target, const HttpRequest& request) {
 
 Dispatcher::Dispatcher(Services& services, TokenSet tokens, bool local_only)
     : services_(services), tokens_(std::move(tokens)), local_only_(local_only) {
-  add_file_routes(router_, services);
-  add_batch_routes(router_, services);
-  add_search_routes(router_, services);
-  add_handle_routes(router_, services);
-  add_mount_routes(router_, services);
-  add_status_routes(router_, services);
+  add_file_routes(router_);
+  add_batch_routes(router_);
+  add_search_routes(router_);
+  add_handle_routes(router_);
+  add_mount_routes(router_);
+  add_status_routes(router_);
   add_openapi_routes(router_, services.version, !tokens_.empty());
   rules_ = RequestRules::for_routes(router_);
 }
@@ -88,9 +88,9 @@ HttpResponse Dispatcher::forbid(std::string_view reason) const {
   return error_reply(403, "permission_denied", reason);
 }
 
-std::optional<HttpResponse> Dispatcher::check_origin(const HttpRequest& header) const {
+std::optional<HttpResponse> Dispatcher::check_origin(const HttpRequest& request) const {
   if (!tokens_.empty()) return std::nullopt;  // browsers do not attach bearer tokens by themselves
-  const std::string* host = header.header("host");
+  const std::string* host = request.header("host");
   if (local_only_ && host != nullptr && !is_loopback_host(*host)) {
     return error_reply(421, "permission_denied", "a server without tokens accepts only localhost as Host");
   }
@@ -99,7 +99,7 @@ std::optional<HttpResponse> Dispatcher::check_origin(const HttpRequest& header) 
   const auto is_own = [&](std::string_view origin) {
     return host != nullptr && equals_ignoring_case(origin, fmt::format("{}://{}", scheme, *host));
   };
-  for (const auto& [name, value] : header.headers) {
+  for (const auto& [name, value] : request.headers) {
     // An <img> or a link sends a GET without Origin, and a GET can dequeue a message.
     const bool foreign = (name == "origin" && !is_own(value)) ||
                          (name == "sec-fetch-site" && value != "same-origin" && value != "none") ||
@@ -109,11 +109,11 @@ std::optional<HttpResponse> Dispatcher::check_origin(const HttpRequest& header) 
   return std::nullopt;
 }
 
-Caller Dispatcher::authenticate(const HttpRequest& header) const {
+Caller Dispatcher::authenticate(const HttpRequest& request) const {
   Caller caller;
   if (tokens_.empty()) {
     caller.scopes = {.read = true, .write = true, .admin = true, .metrics = true};
-  } else if (const Caller* known = tokens_.find(bearer_token(header))) {
+  } else if (const Caller* known = tokens_.find(bearer_token(request))) {
     caller = *known;
   }
   // Equal shares, so that no token can take the handles of another.
@@ -138,22 +138,22 @@ std::optional<HttpResponse> Dispatcher::authorize(const Caller& caller, Access a
   return std::nullopt;
 }
 
-Admission Dispatcher::admit(const HttpRequest& header) const {
+Admission Dispatcher::admit(const HttpRequest& request) const {
   Admission admission;
-  if ((admission.rejection = check_origin(header))) return admission;
-  auto target = Target::parse(header.target);
+  if ((admission.rejection = check_origin(request))) return admission;
+  auto target = Target::parse(request.target);
   if (!target) {
     admission.rejection = error_reply(target.error());
     return admission;
   }
   admission.target = std::move(*target);
-  Router::Match match = router_.match(header.method, admission.target.path());
+  Router::Match match = router_.match(request.method, admission.target.path());
   admission.route = match.route;
   admission.captures = std::move(match.captures);
-  admission.caller = authenticate(header);
+  admission.caller = authenticate(request);
   if (match.route == nullptr) {
     // Do not reveal to an unauthenticated caller which routes exist.
-    admission.rejection = authorize(admission.caller, Access::token, header.method);
+    admission.rejection = authorize(admission.caller, Access::token, request.method);
     if (admission.rejection) return admission;
     if (match.allowed.empty()) {
       admission.rejection = error_reply(404, "not_found", "unknown operation: no such route");
@@ -172,7 +172,7 @@ Admission Dispatcher::admit(const HttpRequest& header) const {
   }
   if (admission.rejection) return admission;
   admission.rules = &rules_[static_cast<size_t>(admission.route - router_.routes().data())];
-  admission.rejection = admission.rules->check_header(header, admission.target, admission.caller);
+  admission.rejection = admission.rules->check_header(request, admission.target, admission.caller);
   return admission;
 }
 
@@ -202,7 +202,7 @@ HttpResponse Dispatcher::handle(const Admission& admission, HttpRequest& request
     if (call.context.should_stop())
       return error_reply({ErrorCode::would_block, "the server is busy; nothing was done"});
     if (auto rejection = admission.rules->check_body(request)) return *std::move(rejection);
-    return redact_reply(admission, request, admission.route->handler(call));
+    return redact_reply(admission, request, admission.route->handler(services_, call));
   } catch (const std::bad_alloc&) {
     return error_reply({ErrorCode::unavailable, "not enough memory for this request"});
   } catch (const std::exception& e) {
@@ -214,7 +214,7 @@ std::optional<HttpResponse> Dispatcher::try_handle(const Admission& admission, H
   if (!admission.route->fast_path) return std::nullopt;
   try {
     Call call = make_call(admission, request);
-    std::optional<HttpResponse> response = admission.route->fast_path(call);
+    std::optional<HttpResponse> response = admission.route->fast_path(services_, call);
     if (response && response->error) return redact_reply(admission, request, *std::move(response));
     return response;
   } catch (const std::exception&) {

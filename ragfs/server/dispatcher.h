@@ -34,7 +34,7 @@ class Dispatcher {
   Dispatcher(Services& services, TokenSet tokens, bool local_only);
 
   // Routes, authorizes and validates a request without its body.
-  Admission admit(const HttpRequest& header) const;
+  Admission admit(const HttpRequest& request) const;
   // Runs the route's handler. Call it on the thread that Route::run_on names. Exceptions become error responses.
   HttpResponse handle(const Admission& admission, HttpRequest& request) const;
   // Runs the route's fast path, which does not block. Returns nothing if the request needs handle(). Never throws.
@@ -44,8 +44,8 @@ class Dispatcher {
 
  private:
   Call make_call(const Admission& admission, HttpRequest& request) const;
-  std::optional<HttpResponse> check_origin(const HttpRequest& header) const;
-  Caller authenticate(const HttpRequest& header) const;
+  std::optional<HttpResponse> check_origin(const HttpRequest& request) const;
+  Caller authenticate(const HttpRequest& request) const;
   std::optional<HttpResponse> authorize(const Caller& caller, Access access, std::string_view method) const;
   HttpResponse forbid(std::string_view reason) const;
   HttpResponse redact_reply(const Admission& admission, const HttpRequest& request, HttpResponse response) const;

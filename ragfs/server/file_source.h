@@ -41,8 +41,8 @@ class FileSource final : public BodySource {
   std::optional<uint64_t> remaining_bytes_;
   std::optional<std::string> etag_;  // of the version that is being sent
   const bool reads_whole_;
-  std::optional<Bytes> content_;
-  bool pinned_content_ = false;  // whole_ came from pin()
+  std::optional<Bytes> content_;  // the whole file, if it is kept in memory
+  bool pinned_content_ = false;   // content_ came from pin()
 };
 
 }  // namespace ragfs::server

@@ -36,7 +36,8 @@ std::unexpected<Error> unsupported_on_control_file(PathView path) {
               fmt::format("{}: control files support no conditions or offsets", path.text()));
 }
 
-// Called before each check of a request's conditions. Backs off, because another process may be in its own swap.
+// Called before each check of a request's conditions. Backs off before a retry, because another process may be in
+// the middle of its own compare-and-swap.
 Result<void> begin_attempt(const Call& call, PathView path, int attempt) {
   if (!call.caller.scopes.read) {
     return fail_client_safe(ErrorCode::permission_denied, "If-Match and If-None-Match need the read scope");
@@ -84,7 +85,8 @@ Result<void> write_unconditionally(Services& services, const Call& call, const W
   return done;
 }
 
-// Returns false if the conditions do not hold.
+// Returns false if the conditions do not hold. The loop repeats when another process wins a compare-and-swap. If none
+// is possible, the loop ends after the check, and only the lock of the caller protects the write.
 Result<bool> write_if(Services& services, const Call& call, const WriteRequest& request) {
   FileSystem& fs = services.fs();
   for (int attempt = 0; !request.conditions.empty(); ++attempt) {

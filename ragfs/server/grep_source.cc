@@ -13,8 +13,7 @@ constexpr int64_t kLookAheadMs = 1'000;
 std::string grep_line(PathView root, const GrepMatch& match) {
   std::string file(root.text());
   if (match.file != ".") file += (root.is_root() ? "" : "/") + match.file;
-  Json json;
-  add_name(json, "file", file);
+  Json json = json_with_name("file", file);
   json["line"] = match.line;
   json["content"] = match.content;
   const auto lines = [](const std::vector<GrepLine>& context_lines) {
@@ -111,6 +110,7 @@ bool GrepSource::push(std::string line) {
 
 Result<void> GrepSource::search() {
   const auto summary = grep_lines(fs_, context_, root_, options_, [&](std::string line) {
+    // Time spent waiting for the client does not count against the deadline.
     const int64_t remaining_ns = context_.deadline.remaining_ns();
     const bool pushed = push(std::move(line));
     if (!context_.deadline.is_never()) context_.deadline = Deadline::in_ns(remaining_ns);

@@ -28,17 +28,17 @@ void HealthMonitor::tick() {
 }
 
 void HealthMonitor::check() {
-  std::vector<MountHealth> mounts;
+  std::vector<HealthProblem> mount_problems;
   for (const MountStatus& mount : instance_.mounts()) {
-    MountHealth health{mount.path, mount.type, ""};
     Context context;
     context.deadline = Deadline::in_ms(kCheckTimeoutMs);
     context.bypass_cache = true;
     const auto path = Path::parse(mount.path);
     const auto info = path ? instance_.fs().stat(context, *path) : std::unexpected(path.error());
     // mount_point_not_found means that the mount has just been removed.
-    if (!info && info.error().code != ErrorCode::mount_point_not_found) health.error = info.error().text();
-    mounts.push_back(std::move(health));
+    if (info || info.error().code == ErrorCode::mount_point_not_found) continue;
+    mount_problems.push_back(
+        {fmt::format("mount {} failed its health check (run `ragfs doctor`)", mount.path), info.error().text()});
   }
   std::string provider_error;
   if (instance_.cache_report().configured) {
@@ -46,7 +46,7 @@ void HealthMonitor::check() {
     if (!healthy) provider_error = healthy.error().text();
   }
   const MutexLock lock(mutex_);
-  mounts_ = std::move(mounts);
+  mount_problems_ = std::move(mount_problems);
   provider_error_ = std::move(provider_error);
   checked_at_ns_ = Clock::system().monotonic_ns();
   started_at_ns_ = 0;
@@ -73,7 +73,7 @@ HealthReport HealthMonitor::report() {
   }
   const int64_t now_ns = Clock::system().monotonic_ns();
   const MutexLock lock(mutex_);
-  report.mounts = mounts_;
+  report.failed_mounts = mount_problems_.size();
   report.age_ms = checked_at_ns_ == 0 ? -1 : (now_ns - checked_at_ns_) / kMillisecondNs;
   if (started_at_ns_ != 0 && now_ns - started_at_ns_ > kOverdueMs * kMillisecondNs) {
     add(fmt::format("the health check has been running for {} s", (now_ns - started_at_ns_) / (1000 * kMillisecondNs)));
@@ -81,10 +81,7 @@ HealthReport HealthMonitor::report() {
   if (!provider_error_.empty()) {
     add(fmt::format("cache provider {} failed its health check (run `ragfs doctor`)", cache.provider), provider_error_);
   }
-  for (const MountHealth& mount : mounts_) {
-    if (!mount.error.empty())
-      add(fmt::format("mount {} failed its health check (run `ragfs doctor`)", mount.path), mount.error);
-  }
+  report.problems.insert(report.problems.end(), mount_problems_.begin(), mount_problems_.end());
   return report;
 }
 

@@ -16,19 +16,13 @@
 
 namespace ragfs::server {
 
-struct MountHealth {
-  std::string path;
-  std::string type;
-  std::string error;  // empty if the mount is healthy
-};
-
 struct HealthProblem {
   std::string summary;  // names no host path or server address
   std::string detail;   // may name them; "" = none
 };
 
 struct HealthReport {
-  std::vector<MountHealth> mounts;
+  size_t failed_mounts = 0;
   std::vector<HealthProblem> problems;  // empty = healthy
   int64_t age_ms = 0;                   // since the last check finished; -1 = no check yet
 };
@@ -49,7 +43,7 @@ class HealthMonitor {
   Instance& instance_;
   WorkerPool& pool_;
   Mutex mutex_;
-  std::vector<MountHealth> mounts_ RAGFS_GUARDED_BY(mutex_);
+  std::vector<HealthProblem> mount_problems_ RAGFS_GUARDED_BY(mutex_);
   std::string provider_error_ RAGFS_GUARDED_BY(mutex_);
   int64_t checked_at_ns_ RAGFS_GUARDED_BY(mutex_) = 0;  // monotonic; 0 = never
   int64_t started_at_ns_ RAGFS_GUARDED_BY(mutex_) = 0;  // of the running check; 0 = none

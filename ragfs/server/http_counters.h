@@ -37,8 +37,8 @@ struct HttpCounters {
   std::array<Counter, kBuckets> latency{};
   Counter latency_sum_us{0};
 
-  void record_response(unsigned status, int64_t took_ns) {
-    const uint64_t us = took_ns < 0 ? 0 : static_cast<uint64_t>(took_ns) / 1000;
+  void record_response(unsigned status, int64_t duration_ns) {
+    const uint64_t us = duration_ns < 0 ? 0 : static_cast<uint64_t>(duration_ns) / 1000;
     by_class[std::min<size_t>(status / 100, 5)].fetch_add(1, std::memory_order_relaxed);
     const size_t bucket = static_cast<size_t>(std::bit_width(us >> 5));
     latency[std::min(bucket, kBuckets - 1)].fetch_add(1, std::memory_order_relaxed);

@@ -23,19 +23,6 @@ constexpr int64_t kMaxLoops = 8;
 constexpr int kBacklog = 1024;
 constexpr int64_t kAcceptRetryMs = 50;
 
-struct HostPort {
-  std::string host;
-  std::string port;
-};
-
-// Config::validate() guarantees that the address has a port.
-HostPort split_address(const std::string& address) {
-  const size_t colon = address.rfind(':');
-  std::string host = address.substr(0, colon);
-  if (host.size() > 2 && host.front() == '[' && host.back() == ']') host = host.substr(1, host.size() - 2);
-  return {host, address.substr(colon + 1)};
-}
-
 Result<std::unique_ptr<asio::ssl::context>> make_tls(const ServerConfig& config) {
   if (config.tls_certificate_file.empty()) return nullptr;
   auto context = std::make_unique<asio::ssl::context>(asio::ssl::context::tls_server);
@@ -54,11 +41,13 @@ Result<std::unique_ptr<asio::ssl::context>> make_tls(const ServerConfig& config)
 }
 
 Result<tcp::endpoint> resolve(asio::io_context& io, const ServerConfig& config) {
-  const HostPort address = split_address(config.address);
+  const size_t colon = config.address.rfind(':');  // Config::validate() guarantees that the address has a port
+  const std::string port = config.address.substr(colon + 1);
+  std::string host = config.address.substr(0, colon);
+  if (host.size() > 2 && host.front() == '[' && host.back() == ']') host = host.substr(1, host.size() - 2);
   tcp::resolver resolver(io);
   error_code ec;
-  const auto found =
-      resolver.resolve(address.host, address.port, tcp::resolver::passive | tcp::resolver::numeric_service, ec);
+  const auto found = resolver.resolve(host, port, tcp::resolver::passive | tcp::resolver::numeric_service, ec);
   if (ec || found.empty()) {
     return fail(ErrorCode::config, fmt::format("server.address: {}: {}", config.address, ec.message()));
   }

@@ -5,6 +5,7 @@
 #include <string>
 
 #include "ragfs/config/node.h"
+#include "ragfs/server/reply.h"
 
 namespace ragfs::server {
 namespace {
@@ -71,13 +72,11 @@ Json openapi_document(std::string_view version, bool with_tokens) {
 
 void add_openapi_routes(Router& router, std::string_view version, bool with_tokens) {
   // The document is rarely requested, so it is serialized on demand instead of at start-up.
-  const Handler handler = [version = std::string(version), with_tokens](Call&) {
-    HttpResponse response;
-    response.body = Bytes::from_string(dump(openapi_document(version, with_tokens)) + "\n");
-    return response;
+  const Handler handler = [version = std::string(version), with_tokens](Services&, Call&) {
+    return json_reply(openapi_document(version, with_tokens));
   };
-  router.add({"GET", "/openapi.json", Access::token, RunOn::worker, handler});
-  router.add({"GET", "/api/v1/openapi.json", Access::token, RunOn::worker, handler});
+  router.add({"GET", "/openapi.json", Access::token, handler});
+  router.add({"GET", "/api/v1/openapi.json", Access::token, handler});
 }
 
 }  // namespace ragfs::server

@@ -60,8 +60,7 @@ unsigned status_of(ErrorCode code) {
 }
 
 Json file_json(const FileInfo& info) {
-  Json json;
-  add_name(json, "name", info.name);
+  Json json = json_with_name("name", info.name);
   json["size"] = info.size;
   json["mode"] = info.mode & 07777;
   json["modTime"] = rfc3339(info.mtime_ns);

@@ -51,7 +51,6 @@ class RequestParser::Beast final : public http::basic_parser<true> {
     request.target.assign(target.data(), target.size());
     request.headers.reserve(8);
     if (version < 10 || version > 11) reject(ec, 400, "only HTTP/1.0 and HTTP/1.1 are supported");
-    version_ = version;
     request.http11 = version == 11;
   }
 
@@ -73,16 +72,16 @@ class RequestParser::Beast final : public http::basic_parser<true> {
     }
     if (key == "expect") {
       if (lower(value) != "100-continue") return reject(ec, 417, "Expect must be 100-continue");
-      request.expects_continue = version_ == 11;
+      request.expects_continue = request.http11;
     }
   }
 
   void on_header_impl(error_code& ec) override {
     if (host_count_ > 1) return reject(ec, 400, "more than one Host");
-    if (host_count_ == 0 && version_ == 11) return reject(ec, 400, "Host is missing");
+    if (host_count_ == 0 && request.http11) return reject(ec, 400, "Host is missing");
     if (content_length_count_ > 1) return reject(ec, 400, "more than one Content-Length");
     if (transfer_encoding_count_ > 1 ||
-        (transfer_encoding_count_ == 1 && (content_length_count_ == 1 || version_ != 11))) {
+        (transfer_encoding_count_ == 1 && (content_length_count_ == 1 || !request.http11))) {
       return reject(ec, 400, "Transfer-Encoding needs HTTP/1.1, must appear once, and excludes Content-Length");
     }
     request.keep_alive = keep_alive();
@@ -103,7 +102,6 @@ class RequestParser::Beast final : public http::basic_parser<true> {
   void on_finish_impl(error_code&) override {}
 
   const RequestLimits limits_;
-  int version_ = 11;
   int content_length_count_ = 0;
   int host_count_ = 0;
   int transfer_encoding_count_ = 0;
@@ -111,7 +109,6 @@ class RequestParser::Beast final : public http::basic_parser<true> {
 
 RequestParser::RequestParser(const RequestLimits& limits) : beast_(std::make_unique<Beast>(limits)) {}
 RequestParser::~RequestParser() = default;
-RequestParser::RequestParser(RequestParser&&) noexcept = default;
 
 size_t RequestParser::feed(std::string_view bytes) {
   size_t used = 0;

@@ -30,8 +30,6 @@ class RequestParser {
  public:
   explicit RequestParser(const RequestLimits& limits);
   ~RequestParser();
-  RequestParser(RequestParser&&) noexcept;
-  RequestParser& operator=(RequestParser&&) = delete;
 
   // Returns the number of bytes consumed. Pass the remaining bytes again, followed by new input.
   size_t feed(std::string_view bytes);

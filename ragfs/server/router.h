@@ -18,6 +18,8 @@
 
 namespace ragfs::server {
 
+struct Services;
+
 // The credentials that a route requires.
 enum class Access : uint8_t {
   open,   // none
@@ -31,7 +33,7 @@ enum class Access : uint8_t {
 // The thread that runs a handler. Only handlers that never block may run on the event loop.
 enum class RunOn : uint8_t { worker, loop };
 
-// The arguments of a handler.
+// The request that a handler serves, with its caller and context.
 struct Call {
   HttpRequest& request;
   const Target& target;
@@ -40,16 +42,16 @@ struct Call {
   std::vector<std::string> captures;  // values of the {...} placeholders in the route's path, in order
 };
 
-using Handler = std::function<HttpResponse(Call&)>;
+using Handler = std::function<HttpResponse(Services&, Call&)>;
 // Runs on the event loop and must not block. Returns nothing if the request needs the regular handler.
-using FastPathHandler = std::function<std::optional<HttpResponse>(Call&)>;
+using FastPathHandler = std::function<std::optional<HttpResponse>(Services&, Call&)>;
 
 struct Route {
   std::string method;
   std::string path;  // "/api/v1/handles/{id}/read"
   Access access = Access::admin;
-  RunOn run_on = RunOn::worker;
   Handler handler;
+  RunOn run_on = RunOn::worker;
   FastPathHandler fast_path;  // optional; tried before `handler`
 };
 

@@ -13,7 +13,7 @@ Router make_router() {
   Router router;
   for (const auto& [method, path] : {std::pair("GET", "/handles/{id}"), std::pair("DELETE", "/handles/{id}"),
                                      std::pair("POST", "/handles/open"), std::pair("GET", "/handles/{id}/read")}) {
-    router.add({method, path, Access::read, RunOn::worker, nullptr});
+    router.add({method, path, Access::read, nullptr});
   }
   return router;
 }

@@ -5,6 +5,7 @@
 #include "ragfs/base/encoding.h"
 
 namespace ragfs::server {
+namespace {
 
 Result<std::string> percent_decode(std::string_view text, bool plus_is_space) {
   std::string out;
@@ -22,6 +23,8 @@ Result<std::string> percent_decode(std::string_view text, bool plus_is_space) {
   }
   return out;
 }
+
+}  // namespace
 
 Result<Target> Target::parse(std::string_view text) {
   if (text.empty() || text.front() != '/')

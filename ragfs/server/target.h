@@ -6,7 +6,6 @@
 // Thread-safety: immutable after parsing.
 #pragma once
 
-#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -32,8 +31,5 @@ class Target {
   std::string path_;
   std::vector<std::pair<std::string, std::string>> parameters_;
 };
-
-// Errors: invalid_argument if a '%' is not followed by two hexadecimal digits.
-Result<std::string> percent_decode(std::string_view text, bool plus_is_space);
 
 }  // namespace ragfs::server

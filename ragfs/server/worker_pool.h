@@ -19,7 +19,7 @@
 
 namespace ragfs::server {
 
-// The account that a job is charged to.
+// Selects the queue and the limits that apply to a job.
 struct JobClass {
   size_t caller = 0;  // Caller::id; 0 is the server itself, or any client of a server without tokens
   bool scan = false;  // RequestRules::is_scan()
