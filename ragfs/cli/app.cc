@@ -12,7 +12,6 @@
 #include "ragfs/base/features.h"
 #include "ragfs/build_config.h"
 #include "ragfs/cli/commands.h"
-#include "ragfs/cli/documentation.h"
 #include "ragfs/cli/text.h"
 #include "ragfs/config/section_parser.h"
 
@@ -116,8 +115,8 @@ class CommandLine {
 
     auto* stat = add_command(app_, "stat", "show the type, size, mode and modification time of files",
                              "examples:\n  ragfs --root . stat /a.md\n  ragfs --root . stat --json /a.md /b.md",
-                             [this] { return run_stat(session_, stat_); });
-    stat->add_option("PATH", stat_.paths, "files or directories")->required();
+                             [this] { return run_stat(session_, stat_paths_); });
+    stat->add_option("PATH", stat_paths_, "files or directories")->required();
 
     auto* glob =
         add_command(app_, "glob", "find paths that match a pattern",
@@ -184,8 +183,8 @@ class CommandLine {
 
     auto* touch =
         add_command(app_, "touch", "create empty files, or update their modification time",
-                    "examples:\n  ragfs --root . touch /a.md", [this] { return run_touch(session_, touch_); });
-    touch->add_option("PATH", touch_.paths, "files to create or update")->required();
+                    "examples:\n  ragfs --root . touch /a.md", [this] { return run_touch(session_, touch_paths_); });
+    touch->add_option("PATH", touch_paths_, "files to create or update")->required();
 
     auto* rm = add_command(app_, "rm", "remove files, empty directories, or whole trees",
                            "examples:\n  ragfs --root . rm /a.md\n  ragfs --root . rm -r /old",
@@ -337,13 +336,13 @@ class CommandLine {
   std::function<ExitCode()> action_;
   LsOptions ls_;
   TreeCommandOptions tree_;
-  StatOptions stat_;
+  std::vector<std::string> stat_paths_;
   GlobCommandOptions glob_;
   CatOptions cat_;
   GrepCommandOptions grep_;
   WriteOptions write_;
   MkdirOptions mkdir_;
-  TouchOptions touch_;
+  std::vector<std::string> touch_paths_;
   RmOptions rm_;
   MvOptions mv_;
   CpOptions cp_;
@@ -360,6 +359,12 @@ class CommandLine {
   std::string prefix_;
   std::string format_;
 };
+
+// Returns the message for an unknown command or option. `suggestion` may be empty.
+std::string describe_unknown(std::string_view kind, const std::string& word, const std::string& suggestion) {
+  return fmt::format("unknown {} \"{}\"{}", kind, word,
+                     suggestion.empty() ? "" : "; did you mean \"" + suggestion + "\"?");
+}
 
 // Returns the subcommand whose name is most similar to `word`, or "" if none is similar.
 std::string nearest_command(const CLI::App& app, const std::string& word) {
@@ -388,9 +393,7 @@ std::string describe_unexpected_argument(const CLI::App& command, const CLI::App
   if (option == remaining.end()) {
     return remaining.empty() ? "" : fmt::format("unexpected argument \"{}\"", remaining.front());
   }
-  const std::string suggestion = nearest_option(command, program, *option);
-  return fmt::format("unknown option \"{}\"{}", *option,
-                     suggestion.empty() ? "" : "; did you mean \"" + suggestion + "\"?");
+  return describe_unknown("option", *option, nearest_option(command, program, *option));
 }
 
 ExitCode report_usage(Session& session, CommandLine& line, const CLI::ParseError& error) {
@@ -403,16 +406,13 @@ ExitCode report_usage(Session& session, CommandLine& line, const CLI::ParseError
   const bool in_subcommand = innermost != &line.app();
   std::string message = error.what();
   const std::vector<std::string> remaining = line.app().remaining(true);
-  const auto word =
-      std::find_if(remaining.begin(), remaining.end(), [](const std::string& w) { return !w.starts_with('-'); });
+  const auto word = std::ranges::find_if(remaining, [](const std::string& w) { return !w.starts_with('-'); });
   const bool incomplete = innermost->get_require_subcommand_min() > 0;
   if (dynamic_cast<const CLI::ExtrasError*>(&error) != nullptr ||
       (incomplete && word == remaining.end() && !remaining.empty())) {
     message = describe_unexpected_argument(*innermost, line.app(), remaining);
   } else if (incomplete && word != remaining.end()) {
-    const std::string suggestion = nearest_command(*innermost, *word);
-    message = fmt::format("unknown command \"{}\"{}", *word,
-                          suggestion.empty() ? "" : "; did you mean \"" + suggestion + "\"?");
+    message = describe_unknown("command", *word, nearest_command(*innermost, *word));
   } else if (incomplete) {
     message = "a command is required";
   }
@@ -432,22 +432,13 @@ std::string ignored_global_option(const CLI::App& app) {
   return app.count("--bypass-cache") > 0 && !supports_bypass ? "--bypass-cache" : "";
 }
 
-std::vector<std::string> example_lines(const CLI::App& app) {
-  std::vector<std::string> lines;
-  std::string text = app.get_footer();
-  for (size_t from = 0; from < text.size();) {
-    const size_t end = std::min(text.find('\n', from), text.size());
-    lines.push_back(text.substr(from, end - from));
-    from = end + 1;
-  }
-  return lines;
-}
-
 void describe(const CLI::App& app, const std::string& name, std::vector<CommandDescription>& out) {
   CommandDescription description;
   description.name = name;
   description.summary = app.get_description();
-  description.examples = example_lines(app);
+  if (const std::string footer = app.get_footer(); !footer.empty()) {
+    for (const std::string_view line : split_text(footer, '\n')) description.examples.emplace_back(line);
+  }
   description.usage = name.empty() ? "ragfs [OPTIONS] COMMAND" : "ragfs " + name + " [OPTIONS]";
   for (const CLI::Option* option : app.get_options()) {
     if (option->get_group().empty() || (option == app.get_help_ptr() && !name.empty())) continue;

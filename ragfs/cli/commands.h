@@ -50,10 +50,7 @@ struct CatOptions {
 };
 ExitCode run_cat(Session& session, const CatOptions& options);
 
-struct StatOptions {
-  std::vector<std::string> paths;
-};
-ExitCode run_stat(Session& session, const StatOptions& options);
+ExitCode run_stat(Session& session, const std::vector<std::string>& raw_paths);
 
 struct GrepCommandOptions {
   std::string pattern;
@@ -115,10 +112,7 @@ struct MkdirOptions {
 };
 ExitCode run_mkdir(Session& session, const MkdirOptions& options);
 
-struct TouchOptions {
-  std::vector<std::string> paths;
-};
-ExitCode run_touch(Session& session, const TouchOptions& options);
+ExitCode run_touch(Session& session, const std::vector<std::string>& raw_paths);
 
 ExitCode run_cache_stats(Session& session);
 ExitCode run_cache_switch(Session& session, bool on);
@@ -157,6 +151,12 @@ struct ServeOptions {
 ExitCode run_serve(Session& session, const ServeOptions& options);
 
 ExitCode run_version(Session& session);
+// Prints the generated part of docs/cli.md, or with the format "man" the man page docs/ragfs.1.
+ExitCode run_page(Session& session, const std::string& format);
+// `shell` is bash, zsh or fish.
+ExitCode run_completion(Session& session, const std::string& shell);
+// Prints the paths that start with `prefix`, one per line. Ignores errors, which would disturb the user's prompt.
+ExitCode run_complete_paths(Session& session, const std::string& prefix);
 
 // Runs command lines from standard input until end of file or `exit`.
 ExitCode run_shell(Session& session);

@@ -15,9 +15,7 @@ namespace {
 void print_indented(Console& console, std::string_view text, const std::string& indent) {
   while (!text.empty() && !console.out_closed()) {
     const size_t end = std::min(text.find('\n'), text.size());
-    const std::string_view line = text.substr(0, end);
-    const std::string escaped = console.out_is_terminal() ? escape_for_terminal(line) : std::string(line);
-    console.line(indent + console.styled(Style::dim, escaped));
+    console.line(indent + console.styled(Style::dim, console.name(text.substr(0, end))));
     text.remove_prefix(std::min(end + 1, text.size()));
   }
 }
@@ -25,8 +23,7 @@ void print_indented(Console& console, std::string_view text, const std::string& 
 void print_agent_entries(Console& console, const std::vector<AgentEntry>& entries) {
   for (const AgentEntry& entry : entries) {
     if (console.out_closed()) return;
-    const auto depth = static_cast<size_t>(std::ranges::count(entry.rel_path, '/'));
-    const std::string indent(2 * depth, ' ');
+    const std::string indent(2 * depth_of(entry.rel_path), ' ');
     const std::string name = console.name(entry.info.name);
     console.line(indent + (entry.info.is_dir() ? console.styled(Style::directory, name) + "/" : name));
     if (entry.abstract) print_indented(console, entry.abstract->view(), indent + "    ");
@@ -70,7 +67,7 @@ ExitCode run_agent_listing(Session& session, const AgentCommandOptions& options)
     }
     ExitCode code = ExitCode::ok;
     for (const AgentEntry& entry : *entries) {
-      const auto level = static_cast<uint64_t>(std::ranges::count(entry.rel_path, '/')) + 1;
+      const uint64_t level = depth_of(entry.rel_path) + 1;
       if (entry.info.is_dir() && level == AgentListingOptions::kMaxLevels && options.levels > level) {
         const std::string message = fmt::format("{}: not listed, because --agent stops at level {}", entry.path, level);
         code = first_failure(code, console.report(command, ErrorCode::not_supported, message));

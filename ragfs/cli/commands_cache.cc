@@ -10,14 +10,11 @@
 namespace ragfs::cli {
 namespace {
 
-// Outside `ragfs shell`, the counters cover only the current command, which users may not expect.
-void print_process_scope_note(Session& session, std::string_view command) {
-  if (!session.in_shell() && !session.console().json()) {
-    session.console().err(
-        fmt::format("ragfs: {}: note: the counters cover only this process, which exits now; use `ragfs shell` to run "
-                    "commands in one process\n",
-                    command));
-  }
+// The default if --timeout is absent. An epoch change takes one or two provider calls.
+constexpr int64_t kEpochChangeTimeoutMs = 10'000;
+
+Deadline epoch_change_deadline(const Context& ctx) {
+  return ctx.deadline.is_never() ? Deadline::in_ms(kEpochChangeTimeoutMs) : ctx.deadline;
 }
 
 // How long the effect of a command lasts.
@@ -54,13 +51,17 @@ ExitCode report_result(Session& session, std::string_view command, const Result<
   return ExitCode::ok;
 }
 
+void print_counters(Console& console, const std::vector<std::pair<std::string, uint64_t>>& counters) {
+  for (const auto& [name, value] : counters) {
+    if (value != 0) console.line(fmt::format("  {:<32} {:>14}", name, format_count(value)));
+  }
+}
+
 void print_mounts(Console& console, const CacheReport& report) {
   if (report.mounts.size() < 2) return;
   for (const CacheMountReport& mount : report.mounts) {
     console.line(console.name(mount.path));
-    for (const auto& [name, value] : mount.counters) {
-      if (value != 0) console.line(fmt::format("  {:<32} {:>14}", name, format_count(value)));
-    }
+    print_counters(console, mount.counters);
   }
 }
 
@@ -91,9 +92,7 @@ void print_stats(Console& console, const CacheReport& report) {
                             : fmt::format("hit rate    {:.1f}% ({} of {})",
                                           100.0 * static_cast<double>(report.hits) / static_cast<double>(lookups),
                                           format_count(report.hits), format_count(lookups)));
-  for (const auto& [name, value] : report.counters) {
-    if (value != 0) console.line(fmt::format("  {:<32} {:>14}", name, format_count(value)));
-  }
+  print_counters(console, report.counters);
   print_mounts(console, report);
   print_latencies(console, report);
   for (const ProviderMetric& metric : report.provider_metrics) {
@@ -143,12 +142,16 @@ ExitCode run_cache_stats(Session& session) {
   return with_instance(session, "cache stats", [&](Instance& instance, const Context&) {
     const CacheReport report = instance.cache_report();
     Console& console = session.console();
-    if (!console.json()) {
-      print_stats(console, report);
-      print_process_scope_note(session, "cache stats");
+    if (console.json()) {
+      console.print_json(stats_json(report));
       return ExitCode::ok;
     }
-    console.print_json(stats_json(report));
+    print_stats(console, report);
+    if (!session.in_shell()) {
+      console.err(
+          "ragfs: cache stats: note: the counters cover only this process, which exits now; use `ragfs shell` to run "
+          "commands in one process\n");
+    }
     return ExitCode::ok;
   });
 }
@@ -178,17 +181,6 @@ ExitCode run_cache_invalidate(Session& session, const std::string& raw_path) {
                          fmt::format("invalidated {} and everything below it", session.console().name(path.text())));
   });
 }
-
-namespace {
-
-// The default if --timeout is absent. An epoch change takes one or two provider calls.
-constexpr int64_t kEpochChangeTimeoutMs = 10'000;
-
-Deadline epoch_change_deadline(const Context& ctx) {
-  return ctx.deadline.is_never() ? Deadline::in_ms(kEpochChangeTimeoutMs) : ctx.deadline;
-}
-
-}  // namespace
 
 ExitCode run_cache_new_epoch(Session& session) {
   return with_instance(session, "cache new-epoch", [&](Instance& instance, const Context& ctx) {

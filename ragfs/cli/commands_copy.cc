@@ -16,8 +16,7 @@ namespace {
 Result<Path> resolve_target(FileSystem& fs, const Context& context, PathView from, PathView to) {
   const auto existing = fs.stat(context, to);
   if (!existing && existing.error().code != ErrorCode::not_found) return std::unexpected(existing.error());
-  if (!existing || !existing->is_dir() || from == to) return Path(to);
-  if (from.is_root()) return Path(to);
+  if (!existing || !existing->is_dir() || from == to || from.is_root()) return Path(to);
   return Path::join(to, from.name());
 }
 

@@ -43,15 +43,14 @@ void print_tree(Console& console, const std::vector<TreeEntry>& entries) {
   std::vector<bool> is_last(entries.size(), true);
   std::vector<bool> has_later_sibling;  // indexed by depth
   for (size_t i = entries.size(); i-- > 0;) {
-    const auto depth = static_cast<size_t>(std::count(entries[i].rel_path.begin(), entries[i].rel_path.end(), '/'));
-    if (has_later_sibling.size() > depth + 1) has_later_sibling.resize(depth + 1);
+    const size_t depth = depth_of(entries[i].rel_path);
     has_later_sibling.resize(depth + 1, false);
     is_last[i] = !has_later_sibling[depth];
     has_later_sibling[depth] = true;
   }
   std::vector<bool> ancestor_is_last;
   for (size_t i = 0; i < entries.size() && !console.out_closed(); ++i) {
-    const auto depth = static_cast<size_t>(std::count(entries[i].rel_path.begin(), entries[i].rel_path.end(), '/'));
+    const size_t depth = depth_of(entries[i].rel_path);
     ancestor_is_last.resize(depth);
     std::string prefix;
     for (const bool last : ancestor_is_last) prefix += last ? "    " : "|   ";
@@ -137,7 +136,7 @@ ExitCode run_tree(Session& session, const TreeCommandOptions& options) {
   });
 }
 
-ExitCode run_stat(Session& session, const StatOptions& options) {
+ExitCode run_stat(Session& session, const std::vector<std::string>& raw_paths) {
   Console& console = session.console();
   JsonArrayBuffer files;
   const auto print_batch = [&](Instance& instance, const Context& context, std::span<const PathView> paths) {
@@ -160,7 +159,7 @@ ExitCode run_stat(Session& session, const StatOptions& options) {
     }
     return code;
   };
-  const ExitCode code = with_paths(session, "stat", options.paths, 1'000, print_batch);
+  const ExitCode code = with_paths(session, "stat", raw_paths, 1'000, print_batch);
   if (console.json()) console.print_json({{"files", Json::array()}}, "files", std::move(files));
   return code;
 }

@@ -60,10 +60,9 @@ class MatchPrinter {
   void print_line(uint64_t line, std::string_view content, char separator) {
     if (line <= last_line_) return;  // already printed
     last_line_ = line;
-    const std::string text = console_.out_is_terminal() ? escape_for_terminal(content) : std::string(content);
-    console_.line(fmt::format("{}{}{}{}{}",
-                              console_.styled(Style::match, console_.name(absolute_match_path(root_, last_file_))),
-                              separator, console_.styled(Style::good, fmt::format("{}", line)), separator, text));
+    console_.line(fmt::format(
+        "{}{}{}{}{}", console_.styled(Style::match, console_.name(absolute_match_path(root_, last_file_))), separator,
+        console_.styled(Style::good, fmt::format("{}", line)), separator, console_.name(content)));
   }
 
   Console& console_;

@@ -69,6 +69,15 @@ Result<WriteResult> write_with_options(FileSystem& fs, const Context& context, P
   return fs.write(context, path, data, 0, WriteFlag::create);
 }
 
+// Calls with_path() for each path, also after a failure. Returns the first failure.
+template <typename Body>
+ExitCode with_each_path(Session& session, std::string_view command, const std::vector<std::string>& raw_paths,
+                        const Body& body) {
+  ExitCode code = ExitCode::ok;
+  for (const std::string& raw_path : raw_paths) code = first_failure(code, with_path(session, command, raw_path, body));
+  return code;
+}
+
 // Confirms a successful command with --json. Prints nothing otherwise.
 void print_confirmation(Console& console, std::string_view verb, PathView path) {
   if (console.json()) console.print_json(json_with_name(std::string(verb), path.text()));
@@ -103,66 +112,49 @@ ExitCode run_write(Session& session, const WriteOptions& options) {
 }
 
 ExitCode run_mkdir(Session& session, const MkdirOptions& options) {
-  ExitCode code = ExitCode::ok;
-  for (const std::string& raw_path : options.paths) {
-    const ExitCode path_code =
-        with_path(session, "mkdir", raw_path, [&](Instance& instance, const Context& context, PathView path) {
-          FileSystem& fs = instance.fs();
-          if (options.parents) {
-            if (auto created = fs.ensure_parent_dirs(context, path, kDefaultDirMode); !created) {
-              return report_path_error(session, "mkdir", path, created.error());
-            }
+  return with_each_path(
+      session, "mkdir", options.paths, [&](Instance& instance, const Context& context, PathView path) {
+        FileSystem& fs = instance.fs();
+        if (options.parents) {
+          if (auto created = fs.ensure_parent_dirs(context, path, kDefaultDirMode); !created) {
+            return report_path_error(session, "mkdir", path, created.error());
           }
-          auto created = path.is_root() && options.parents ? Result<void>() : fs.mkdir(context, path, kDefaultDirMode);
-          if (!created && options.parents && created.error().code == ErrorCode::already_exists) {
-            const auto existing = fs.stat(context, path);
-            if (existing && existing->is_dir()) created = {};
-          }
-          if (!created) return report_path_error(session, "mkdir", path, created.error());
-          print_confirmation(session.console(), "created", path);
-          return ExitCode::ok;
-        });
-    code = first_failure(code, path_code);
-  }
-  return code;
+        }
+        auto created = path.is_root() && options.parents ? Result<void>() : fs.mkdir(context, path, kDefaultDirMode);
+        if (!created && options.parents && created.error().code == ErrorCode::already_exists) {
+          const auto existing = fs.stat(context, path);
+          if (existing && existing->is_dir()) created = {};
+        }
+        if (!created) return report_path_error(session, "mkdir", path, created.error());
+        print_confirmation(session.console(), "created", path);
+        return ExitCode::ok;
+      });
 }
 
-ExitCode run_touch(Session& session, const TouchOptions& options) {
-  ExitCode code = ExitCode::ok;
-  for (const std::string& raw_path : options.paths) {
-    const ExitCode path_code =
-        with_path(session, "touch", raw_path, [&](Instance& instance, const Context& context, PathView path) {
-          if (auto result = instance.fs().touch(context, path); !result) {
-            return report_path_error(session, "touch", path, result.error());
-          }
-          print_confirmation(session.console(), "touched", path);
-          return ExitCode::ok;
-        });
-    code = first_failure(code, path_code);
-  }
-  return code;
+ExitCode run_touch(Session& session, const std::vector<std::string>& raw_paths) {
+  return with_each_path(session, "touch", raw_paths, [&](Instance& instance, const Context& context, PathView path) {
+    if (auto result = instance.fs().touch(context, path); !result) {
+      return report_path_error(session, "touch", path, result.error());
+    }
+    print_confirmation(session.console(), "touched", path);
+    return ExitCode::ok;
+  });
 }
 
 ExitCode run_rm(Session& session, const RmOptions& options) {
-  ExitCode code = ExitCode::ok;
-  for (const std::string& raw_path : options.paths) {
-    const ExitCode path_code =
-        with_path(session, "rm", raw_path, [&](Instance& instance, const Context& context, PathView path) {
-          FileSystem& fs = instance.fs();
-          if (options.recursive && !options.force && instance.is_mount_root(path)) {
-            return session.console().report(
-                "rm", ErrorCode::invalid_argument,
-                fmt::format("{} is the root of the tree or of a mount; add --force to empty it", path.text()));
-          }
-          const auto result = options.recursive ? fs.remove_all(context, path) : fs.remove(context, path);
-          if (!result && options.force && result.error().code == ErrorCode::not_found) return ExitCode::ok;
-          if (!result) return report_path_error(session, "rm", path, result.error());
-          print_confirmation(session.console(), "removed", path);
-          return ExitCode::ok;
-        });
-    code = first_failure(code, path_code);
-  }
-  return code;
+  return with_each_path(session, "rm", options.paths, [&](Instance& instance, const Context& context, PathView path) {
+    FileSystem& fs = instance.fs();
+    if (options.recursive && !options.force && instance.is_mount_root(path)) {
+      return session.console().report(
+          "rm", ErrorCode::invalid_argument,
+          fmt::format("{} is the root of the tree or of a mount; add --force to empty it", path.text()));
+    }
+    const auto result = options.recursive ? fs.remove_all(context, path) : fs.remove(context, path);
+    if (!result && options.force && result.error().code == ErrorCode::not_found) return ExitCode::ok;
+    if (!result) return report_path_error(session, "rm", path, result.error());
+    print_confirmation(session.console(), "removed", path);
+    return ExitCode::ok;
+  });
 }
 
 }  // namespace ragfs::cli

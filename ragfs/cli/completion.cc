@@ -3,22 +3,20 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include <nlohmann/json.hpp>
+
 #include "ragfs/cli/app.h"
-#include "ragfs/cli/documentation.h"
+#include "ragfs/cli/commands.h"
+#include "ragfs/cli/text.h"
 
 namespace ragfs::cli {
 namespace {
 
 // Splits "-l,--long" into {"-l", "--long"}, and "--root DIR" into {"--root"}.
 std::vector<std::string> flag_names(const OptionDescription& option) {
-  std::vector<std::string> names;
   const std::string text = option.names.substr(0, option.names.find(' '));
-  for (size_t from = 0; from <= text.size();) {
-    const size_t end = std::min(text.find(',', from), text.size());
-    names.push_back(text.substr(from, end - from));
-    from = end + 1;
-  }
-  return names;
+  const std::vector<std::string_view> names = split_text(text, ',');
+  return std::vector<std::string>(names.begin(), names.end());
 }
 
 std::vector<std::string> flags_of(const CommandDescription& command) {
@@ -182,9 +180,33 @@ std::string fish_script() {
 
 }  // namespace
 
-std::string completion_script(const std::string& shell) {
-  if (shell == "zsh") return zsh_script();
-  return shell == "fish" ? fish_script() : bash_script();
+ExitCode run_completion(Session& session, const std::string& shell) {
+  const std::string script = shell == "zsh" ? zsh_script() : shell == "fish" ? fish_script() : bash_script();
+  if (session.console().json()) {
+    session.console().print_json({{"shell", shell}, {"script", script}});
+  } else {
+    session.console().out(script);
+  }
+  return ExitCode::ok;
+}
+
+ExitCode run_complete_paths(Session& session, const std::string& prefix) {
+  const size_t slash = prefix.rfind('/');
+  const std::string parent = slash == std::string::npos ? "/" : prefix.substr(0, slash + 1);
+  const std::string name = slash == std::string::npos ? prefix : prefix.substr(slash + 1);
+  const auto path = Path::parse(parent);
+  auto instance = session.instance();
+  if (!path || !instance) return ExitCode::ok;
+  Context context = session.context();
+  context.deadline = Deadline::in_ms(2'000);
+  auto entries = (*instance)->fs().read_dir(context, *path);
+  if (!entries) return ExitCode::ok;
+  sort_entries(*entries);
+  for (const FileInfo& info : *entries) {
+    if (!info.name.starts_with(name) || escape_for_terminal(info.name) != info.name) continue;
+    session.console().line(parent + info.name + (info.is_dir() ? "/" : ""));
+  }
+  return ExitCode::ok;
 }
 
 }  // namespace ragfs::cli

@@ -133,11 +133,9 @@ ExitCode Console::report(std::string_view command, const Error& error) {
   const std::string message = omit_kind ? error.message : error.text();
   // A configuration error has one line per problem. Each line gets the prefix.
   std::string text;
-  for (size_t from = 0; from <= message.size();) {
-    const size_t end = std::min(message.find('\n', from), message.size());
+  for (const std::string_view message_line : split_text(message, '\n')) {
     text += fmt::format("{}ragfs: {}{}: {}\n", color ? ansi_code(Style::bad) : "", command, color ? "\x1b[0m" : "",
-                        escape_for_terminal(std::string_view(message).substr(from, end - from)));
-    from = end + 1;
+                        escape_for_terminal(message_line));
   }
   if (!hint.empty()) text += fmt::format("  {}\n", hint);
   err(text);

@@ -48,7 +48,7 @@ class Console {
   // True once a write to standard output has failed. A long-running command should then stop.
   bool out_closed() const { return out_errno_ != 0; }
 
-  // Returns a file name for standard output: escaped on a terminal, unchanged otherwise.
+  // Returns a file name or a line of a file for standard output: escaped on a terminal, unchanged otherwise.
   std::string name(std::string_view bytes) const;
   // Returns `text` with color codes if standard output uses colors.
   std::string styled(Style style, std::string_view text) const;

@@ -17,14 +17,15 @@ constexpr int64_t kCheckTimeoutMs = 5'000;
 
 struct Finding {
   std::string subject;  // "mount /local"
-  bool passed = false;
-  std::string detail;  // one sentence
-  std::string hint;    // only for a failed check
+  std::string detail;   // one sentence
+  std::string hint;     // only for a failed check
   ExitCode code = ExitCode::ok;
+
+  bool passed() const { return code == ExitCode::ok; }
 };
 
 Finding failure_finding(std::string subject, const Error& error) {
-  return {std::move(subject), false, error.text(), std::string(hint_for(error.code)), exit_code_of(error.code)};
+  return {std::move(subject), error.text(), std::string(hint_for(error.code)), exit_code_of(error.code)};
 }
 
 Finding check_mount(Instance& instance, const MountStatus& mount) {
@@ -42,16 +43,15 @@ Finding check_mount(Instance& instance, const MountStatus& mount) {
     return finding;
   }
   const int64_t elapsed_ns = Clock::system().monotonic_ns() - start_ns;
-  return {subject, true,
+  return {subject,
           fmt::format("{}{}{} responds in {}: {}; {}", mount.type, mount.detail.empty() ? "" : " ", mount.detail,
                       format_duration(elapsed_ns), format_quantity(entries->size(), "entry", "entries"),
-                      mount.cached ? "cached" : "not cached"),
-          "", ExitCode::ok};
+                      mount.cached ? "cached" : "not cached")};
 }
 
 Finding check_provider(Instance& instance) {
   const CacheReport report = instance.cache_report();
-  if (!report.configured) return {"cache", true, "no mount has a cache", "", ExitCode::ok};
+  if (!report.configured) return {"cache", "no mount has a cache"};
   const int64_t start_ns = Clock::system().monotonic_ns();
   const auto health = instance.check_provider(Deadline::in_ms(kCheckTimeoutMs));
   const int64_t elapsed_ns = Clock::system().monotonic_ns() - start_ns;
@@ -62,22 +62,18 @@ Finding check_provider(Instance& instance) {
     finding.code = ExitCode::cache;
     return finding;
   }
-  return {"cache provider " + report.provider, true,
+  return {"cache provider " + report.provider,
           fmt::format("works, responds in {}; a value was stored and read back{}{}", format_duration(elapsed_ns),
-                      round_trip->empty() ? "" : "; ", *round_trip),
-          "", ExitCode::ok};
+                      round_trip->empty() ? "" : "; ", *round_trip)};
 }
 
 std::vector<Finding> run_checks(Session& session) {
-  std::vector<Finding> findings;
   const auto config = session.load();
-  if (!config) {
-    findings.push_back(failure_finding("configuration", config.error()));
-    return findings;
-  }
-  findings.push_back({"configuration", true, session.source() + " is valid", "", ExitCode::ok});
+  if (!config) return {failure_finding("configuration", config.error())};
+  std::vector<Finding> findings;
+  findings.push_back({"configuration", session.source() + " is valid"});
   for (const std::string& warning : config->warnings) {
-    findings.push_back({"configuration", true, "warning: " + warning, "", ExitCode::ok});
+    findings.push_back({"configuration", "warning: " + warning});
   }
   // Open each backend separately, because Instance::open() stops at the first failure.
   for (const MountConfig& mount : config->mounts) {
@@ -85,7 +81,7 @@ std::vector<Finding> run_checks(Session& session) {
       findings.push_back(failure_finding(fmt::format("mount {} ({})", mount.path, mount.type), opened.error()));
     }
   }
-  if (std::ranges::any_of(findings, [](const Finding& finding) { return !finding.passed; })) return findings;
+  if (!std::ranges::all_of(findings, &Finding::passed)) return findings;
   auto instance = session.instance();
   if (!instance) {
     findings.push_back(failure_finding("start", instance.error()));
@@ -94,15 +90,15 @@ std::vector<Finding> run_checks(Session& session) {
   for (const MountStatus& mount : (*instance)->mounts()) findings.push_back(check_mount(**instance, mount));
   for (const std::string& warning : (*instance)->warnings()) {
     if (std::ranges::count(config->warnings, warning) > 0) continue;
-    findings.push_back({"start", true, "warning: " + warning, "", ExitCode::ok});
+    findings.push_back({"start", "warning: " + warning});
   }
   for (const std::string& warning : (*instance)->backend_warnings()) {
-    findings.push_back({"mount", true, "warning: " + warning, "", ExitCode::ok});
+    findings.push_back({"mount", "warning: " + warning});
   }
   findings.push_back(check_provider(**instance));
-  if (!findings.back().passed) return findings;
+  if (!findings.back().passed()) return findings;
   for (const std::string& warning : (*instance)->provider_warnings(Deadline::in_ms(kCheckTimeoutMs))) {
-    findings.push_back({"cache provider", true, "warning: " + warning, "", ExitCode::ok});
+    findings.push_back({"cache provider", "warning: " + warning});
   }
   return findings;
 }
@@ -118,16 +114,16 @@ ExitCode run_doctor(Session& session) {
     code = first_failure(code, finding.code);
     if (console.json()) {
       list.push_back(
-          {{"subject", finding.subject}, {"ok", finding.passed}, {"detail", finding.detail}, {"hint", finding.hint}});
+          {{"subject", finding.subject}, {"ok", finding.passed()}, {"detail", finding.detail}, {"hint", finding.hint}});
       continue;
     }
-    const std::string mark = finding.passed ? console.styled(Style::good, "ok  ") : console.styled(Style::bad, "FAIL");
+    const std::string mark =
+        finding.passed() ? console.styled(Style::good, "ok  ") : console.styled(Style::bad, "FAIL");
     // The detail has one line per problem.
-    for (size_t from = 0; from <= finding.detail.size();) {
-      const size_t end = std::min(finding.detail.find('\n', from), finding.detail.size());
-      const std::string prefix = from == 0 ? fmt::format("{}  {}: ", mark, finding.subject) : "      ";
-      console.line(prefix + escape_for_terminal(std::string_view(finding.detail).substr(from, end - from)));
-      from = end + 1;
+    std::string prefix = fmt::format("{}  {}: ", mark, finding.subject);
+    for (const std::string_view line : split_text(finding.detail, '\n')) {
+      console.line(prefix + escape_for_terminal(line));
+      prefix = "      ";
     }
     if (!finding.hint.empty()) console.line("      " + finding.hint);
   }

@@ -1,5 +1,4 @@
-#include "ragfs/cli/documentation.h"
-
+// The `page` and `version` commands. `page` generates the reference documentation from the definitions in app.cc.
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
@@ -8,13 +7,30 @@
 #include "ragfs/base/features.h"
 #include "ragfs/build_config.h"
 #include "ragfs/cli/app.h"
-#include "ragfs/cli/command_support.h"
 #include "ragfs/cli/commands.h"
-#include "ragfs/cli/text.h"
 #include "ragfs/runtime/factories.h"
 
 namespace ragfs::cli {
 namespace {
+
+struct ExitCodeRow {
+  ExitCode code;
+  std::string_view name;
+  std::string_view description;
+};
+
+constexpr ExitCodeRow kExitCodeRows[] = {
+    {ExitCode::ok, "ok", "Success."},
+    {ExitCode::negative, "negative", "Not found, no match, or a failed check."},
+    {ExitCode::usage, "usage", "Invalid command line, path or pattern."},
+    {ExitCode::config, "config", "The configuration file is missing or invalid."},
+    {ExitCode::permission, "permission", "Permission denied, or the tree is read-only for this process."},
+    {ExitCode::io, "io", "A backend failed, a file could not be read or written, or space ran out."},
+    {ExitCode::cache, "cache", "The cache provider is unusable, or a cache update failed in strict mode."},
+    {ExitCode::lock, "lock", "A lock is held by another owner, or the operation timed out."},
+    {ExitCode::conflict, "conflict", "The path already exists, is not empty, or has the wrong file type."},
+    {ExitCode::unsupported, "unsupported", "This build or backend does not support the operation."},
+};
 
 constexpr const char* kCacheNote =
     "Each `ragfs` command is a separate process with its own cache. Therefore `cache on`, `off` and `rejoin` work\n"
@@ -39,11 +55,9 @@ std::string escape_roff(std::string_view text) {
 
 bool is_code_line(const std::string& line) { return line.starts_with("  "); }
 
-}  // namespace
-
 std::string cli_markdown() {
   std::string out = "## Exit codes\n\n| code | name | meaning |\n|---|---|---|\n";
-  for (const ExitCodeRow& row : exit_code_table()) {
+  for (const ExitCodeRow& row : kExitCodeRows) {
     out += fmt::format("| {} | {} | {} |\n", static_cast<int>(row.code), row.name, row.description);
   }
   out += "\n## The cache of a process\n\n";
@@ -94,7 +108,7 @@ std::string cli_man_page() {
     if (in_code) out += ".fi\n";
   }
   out += ".SH EXIT STATUS\n";
-  for (const ExitCodeRow& row : exit_code_table()) {
+  for (const ExitCodeRow& row : kExitCodeRows) {
     out += fmt::format(".TP\n.B {}\n{}\n", static_cast<int>(row.code), escape_roff(row.description));
   }
   out +=
@@ -104,37 +118,10 @@ std::string cli_man_page() {
   return out;
 }
 
+}  // namespace
+
 ExitCode run_page(Session& session, const std::string& format) {
   session.console().out(format == "man" ? cli_man_page() : cli_markdown());
-  return ExitCode::ok;
-}
-
-ExitCode run_completion(Session& session, const std::string& shell) {
-  Console& console = session.console();
-  if (console.json()) {
-    console.print_json({{"shell", shell}, {"script", completion_script(shell)}});
-    return ExitCode::ok;
-  }
-  console.out(completion_script(shell));
-  return ExitCode::ok;
-}
-
-ExitCode run_complete_paths(Session& session, const std::string& prefix) {
-  const size_t slash = prefix.rfind('/');
-  const std::string parent = slash == std::string::npos ? "/" : prefix.substr(0, slash + 1);
-  const std::string name = slash == std::string::npos ? prefix : prefix.substr(slash + 1);
-  const auto path = Path::parse(parent);
-  auto instance = session.instance();
-  if (!path || !instance) return ExitCode::ok;
-  Context context = session.context();
-  context.deadline = Deadline::in_ms(2'000);
-  auto entries = (*instance)->fs().read_dir(context, *path);
-  if (!entries) return ExitCode::ok;
-  sort_entries(*entries);
-  for (const FileInfo& info : *entries) {
-    if (!info.name.starts_with(name) || escape_for_terminal(info.name) != info.name) continue;
-    session.console().line(parent + info.name + (info.is_dir() ? "/" : ""));
-  }
   return ExitCode::ok;
 }
 

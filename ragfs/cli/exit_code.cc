@@ -1,24 +1,6 @@
 #include "ragfs/cli/exit_code.h"
 
-#include <array>
-
 namespace ragfs::cli {
-
-std::span<const ExitCodeRow> exit_code_table() {
-  static constexpr std::array<ExitCodeRow, 10> kTable{{
-      {ExitCode::ok, "ok", "Success."},
-      {ExitCode::negative, "negative", "Not found, no match, or a failed check."},
-      {ExitCode::usage, "usage", "Invalid command line, path or pattern."},
-      {ExitCode::config, "config", "The configuration file is missing or invalid."},
-      {ExitCode::permission, "permission", "Permission denied, or the tree is read-only for this process."},
-      {ExitCode::io, "io", "A backend failed, a file could not be read or written, or space ran out."},
-      {ExitCode::cache, "cache", "The cache provider is unusable, or a cache update failed in strict mode."},
-      {ExitCode::lock, "lock", "A lock is held by another owner, or the operation timed out."},
-      {ExitCode::conflict, "conflict", "The path already exists, is not empty, or has the wrong file type."},
-      {ExitCode::unsupported, "unsupported", "This build or backend does not support the operation."},
-  }};
-  return kTable;
-}
 
 ExitCode exit_code_of(ErrorCode code) {
   switch (code) {

@@ -2,13 +2,13 @@
 // Thread safety: pure functions.
 #pragma once
 
-#include <span>
 #include <string_view>
 
 #include "ragfs/error.h"
 
 namespace ragfs::cli {
 
+// documentation.cc describes each code for users.
 enum class ExitCode : int {
   ok = 0,
   negative = 1,     // not found, no match, or a failed check
@@ -22,14 +22,6 @@ enum class ExitCode : int {
   unsupported = 9,  // not supported by this build or backend
 };
 
-struct ExitCodeRow {
-  ExitCode code;
-  std::string_view name;
-  std::string_view description;
-};
-
-// Returns a row for every exit code in ascending order, for the documentation.
-std::span<const ExitCodeRow> exit_code_table();
 ExitCode exit_code_of(ErrorCode code);
 
 // Returns advice for the user, or "" if there is none for this error.

@@ -67,8 +67,9 @@ Result<Config> Session::load_without_overrides() const {
   if (!options_.root.empty()) {
     Config config = Config::for_root(resolve_host_path(options_.root, "./"));
     struct stat info{};
-    if (::stat(config.mounts[0].local_dir.c_str(), &info) != 0 || !S_ISDIR(info.st_mode)) {
-      const int error = S_ISDIR(info.st_mode) || info.st_mode == 0 ? errno : ENOTDIR;
+    const bool exists = ::stat(config.mounts[0].local_dir.c_str(), &info) == 0;
+    if (!exists || !S_ISDIR(info.st_mode)) {
+      const int error = exists ? ENOTDIR : errno;
       return fail(ErrorCode::invalid_argument, fmt::format("--root {}: {}", options_.root, std::strerror(error)),
                   error);
     }

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <ctime>
 
 #include "ragfs/fs/utf8.h"
@@ -54,6 +55,17 @@ std::string replace_invalid_bytes(std::string_view text) {
   }
   return out;
 }
+
+std::vector<std::string_view> split_text(std::string_view text, char separator) {
+  std::vector<std::string_view> parts;
+  for (size_t end = 0; (end = text.find(separator)) != text.npos; text.remove_prefix(end + 1)) {
+    parts.push_back(text.substr(0, end));
+  }
+  parts.push_back(text);
+  return parts;
+}
+
+size_t depth_of(std::string_view rel_path) { return static_cast<size_t>(std::ranges::count(rel_path, '/')); }
 
 std::string format_bytes(uint64_t bytes) {
   if (bytes < 1024) return fmt::format("{} B", bytes);

@@ -5,6 +5,7 @@
 #include <cstdint>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "ragfs/file_system.h"
 
@@ -16,6 +17,11 @@ std::string escape_for_terminal(std::string_view name);
 
 // Replaces each byte that is not part of a valid UTF-8 sequence with U+FFFD.
 std::string replace_invalid_bytes(std::string_view text);
+
+// Returns the parts of `text` between the separators, as views. Keeps empty parts, so there is always at least one.
+std::vector<std::string_view> split_text(std::string_view text, char separator);
+// The number of directories above the last component of a relative path: 0 for "a", 1 for "a/b".
+size_t depth_of(std::string_view rel_path);
 
 // "1.5 MiB", "312 B".
 std::string format_bytes(uint64_t bytes);

@@ -36,8 +36,7 @@ Inventory take_inventory(const std::vector<TreeEntry>& entries, const TourOption
   Inventory inventory;
   uint64_t selected_bytes = 0;
   for (const TreeEntry& entry : entries) {
-    inventory.max_depth = std::max<uint64_t>(
-        inventory.max_depth, static_cast<uint64_t>(std::count(entry.rel_path.begin(), entry.rel_path.end(), '/')) + 1);
+    inventory.max_depth = std::max<uint64_t>(inventory.max_depth, depth_of(entry.rel_path) + 1);
     if (entry.info.kind == FileKind::other) ++inventory.others;
     if (entry.info.is_dir()) ++inventory.directories;
     if (entry.info.kind != FileKind::file) continue;
@@ -146,6 +145,7 @@ ExitCode run_tour(Session& session, const TourOptions& options) {
     if (!console.json()) print_inventory(console, session.source(), inventory);
     const Pass cold = read_every_file(session, instance, inventory, "cold");
     const Pass warm = read_every_file(session, instance, inventory, "warm");
+    const double speedup = static_cast<double>(cold.elapsed_ns) / static_cast<double>(warm.elapsed_ns);
     if (console.json()) {
       Json json = json_with_name("source", session.source());
       json["files"] = inventory.total_files;
@@ -153,14 +153,14 @@ ExitCode run_tour(Session& session, const TourOptions& options) {
       json["bytes"] = inventory.bytes;
       json["cold"] = pass_json(cold);
       json["warm"] = pass_json(warm);
-      json["speedup"] = json_number(static_cast<double>(cold.elapsed_ns) / static_cast<double>(warm.elapsed_ns));
+      json["speedup"] = json_number(speedup);
       console.print_json(std::move(json));
     } else {
       console.line(fmt::format("reading    {} sequentially, twice", format_quantity(cold.files, "file", "files")));
       print_pass(console, "cold", cold);
       print_pass(console, "warm", warm);
-      console.line(fmt::format("           the warm pass (from the cache) was {:.1f}x as fast as the cold pass",
-                               static_cast<double>(cold.elapsed_ns) / static_cast<double>(warm.elapsed_ns)));
+      console.line(
+          fmt::format("           the warm pass (from the cache) was {:.1f}x as fast as the cold pass", speedup));
       console.line("           (from the backend, which may use the kernel's page cache)");
       print_cache(console, instance.cache_report());
       print_next_steps(session);
