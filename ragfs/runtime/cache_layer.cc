@@ -48,15 +48,6 @@ const char* breaker_state_name(BreakerState state) {
   return "closed";
 }
 
-}  // namespace
-
-CacheLayer::~CacheLayer() {
-  constexpr int64_t kTimeoutMs = 1'000;
-  (void)close(Deadline::in_ms(kTimeoutMs));
-}
-
-namespace {
-
 // Adds the identities that enclose the mount's, and the local directories to lock.
 void add_location(const OpenedMount& mount, BackendUse& use) {
   const MountConfig& config = *mount.config;
@@ -90,7 +81,51 @@ BackendUse describe_backend(const OpenedMount& mount) {
   return use;
 }
 
+// Adds the statistics of single-flight reads and of provider calls.
+void report_provider_calls(CoherenceDomain& domain, CacheReport& report) {
+  const auto count = [&](const char* name, uint64_t value) { report.counters.emplace_back(name, value); };
+  const auto sum_flights = [&](std::atomic<uint64_t> InflightCounts::* counter) {
+    return (domain.fills().file_flights().counts().*counter).load() +
+           (domain.fills().listing_flights().counts().*counter).load();
+  };
+  const uint64_t followers = sum_flights(&InflightCounts::followers);
+  const uint64_t timeouts = sum_flights(&InflightCounts::follower_timeouts);
+  count("inflight_leader", sum_flights(&InflightCounts::leaders));
+  count("inflight_follower", followers);
+  count("inflight_saved", followers - std::min(followers, timeouts));
+  count("inflight_timeout", timeouts);
+  count("inflight_replaced", sum_flights(&InflightCounts::leaders_replaced));
+  count("inflight_aborted", sum_flights(&InflightCounts::leaders_aborted));
+  count("inflight_overflow", sum_flights(&InflightCounts::overflows));
+  const GuardCounts calls = domain.provider().counts();
+  uint64_t errors = 0;
+  for (size_t i = 0; i < kErrorCodeCount; ++i) {
+    if (calls.errors[i] == 0) continue;
+    errors += calls.errors[i];
+    report.provider_errors.emplace_back(kind_name(static_cast<ErrorCode>(i)), calls.errors[i]);
+  }
+  count("error", errors);
+  count("provider_bypassed", calls.shed);
+  count("breaker_opened", calls.opened);
+  count("breaker_probe", calls.probes);
+  count("bypass_ms", calls.open_ns / 1'000'000);
+  report.inflight_active = domain.fills().file_flights().active() + domain.fills().listing_flights().active();
+  report.retry_pending = domain.invalidation_worker().pending();
+  const GuardLatencies latencies = domain.provider().latencies();
+  report.latencies.push_back({"get", "", latencies.gets});
+  report.latencies.push_back({"set", "", latencies.puts});
+  report.latencies.push_back({"delete", "", latencies.erases});
+  LatencySnapshot waits = domain.fills().file_flights().counts().waits.snapshot();
+  waits += domain.fills().listing_flights().counts().waits.snapshot();
+  report.latencies.push_back({"inflight_wait", "", waits});
+}
+
 }  // namespace
+
+CacheLayer::~CacheLayer() {
+  constexpr int64_t kTimeoutMs = 1'000;
+  (void)close(Deadline::in_ms(kTimeoutMs));
+}
 
 Result<std::unique_ptr<CacheLayer>> CacheLayer::open(const Config& config, const std::vector<OpenedMount>& mounts,
                                                      std::vector<std::string>& warnings, std::shared_ptr<Log> log) {
@@ -188,9 +223,10 @@ SlowCalls CacheLayer::slow_calls(const Path& mount) const {
 void CacheLayer::unwrap(const FileSystem* wrapped) {
   std::shared_ptr<CachedFileSystem> last;  // destroyed after the lock is released
   const ForkSafeLock lock(mutex_);
-  const auto found = std::ranges::find_if(mounts_, [&](const Mount& mount) { return mount.cached.get() == wrapped; });
+  const auto found =
+      std::ranges::find_if(mounts_, [&](const Mount& mount) { return mount.file_system.get() == wrapped; });
   if (found == mounts_.end()) return;
-  last = std::move(found->cached);
+  last = std::move(found->file_system);
   mounts_.erase(found);
   unwrapped_counts_.resize(kCacheCounterCount);
   for (size_t i = 0; i < kCacheCounterCount; ++i) unwrapped_counts_[i] += last->count(static_cast<CacheCounter>(i));
@@ -200,49 +236,6 @@ std::vector<CacheLayer::Mount> CacheLayer::mounts() const {
   const ForkSafeLock lock(mutex_);
   return mounts_;
 }
-
-namespace {
-
-// Adds the statistics of single-flight reads and of provider calls.
-void report_provider_calls(CoherenceDomain& domain, CacheReport& report) {
-  const auto count = [&](const char* name, uint64_t value) { report.counters.emplace_back(name, value); };
-  const auto sum_flights = [&](std::atomic<uint64_t> InflightCounts::* counter) {
-    return (domain.fills().file_flights().counts().*counter).load() +
-           (domain.fills().listing_flights().counts().*counter).load();
-  };
-  const uint64_t followers = sum_flights(&InflightCounts::followers);
-  const uint64_t timeouts = sum_flights(&InflightCounts::follower_timeouts);
-  count("inflight_leader", sum_flights(&InflightCounts::leaders));
-  count("inflight_follower", followers);
-  count("inflight_saved", followers - std::min(followers, timeouts));
-  count("inflight_timeout", timeouts);
-  count("inflight_replaced", sum_flights(&InflightCounts::leaders_replaced));
-  count("inflight_aborted", sum_flights(&InflightCounts::leaders_aborted));
-  count("inflight_overflow", sum_flights(&InflightCounts::overflows));
-  const GuardCounts calls = domain.provider().counts();
-  uint64_t errors = 0;
-  for (size_t i = 0; i < kErrorCodeCount; ++i) {
-    if (calls.errors[i] == 0) continue;
-    errors += calls.errors[i];
-    report.provider_errors.emplace_back(kind_name(static_cast<ErrorCode>(i)), calls.errors[i]);
-  }
-  count("error", errors);
-  count("provider_bypassed", calls.shed);
-  count("breaker_opened", calls.opened);
-  count("breaker_probe", calls.probes);
-  count("bypass_ms", calls.open_ns / 1'000'000);
-  report.inflight_active = domain.fills().file_flights().active() + domain.fills().listing_flights().active();
-  report.retry_pending = domain.invalidation_worker().pending();
-  const GuardLatencies latencies = domain.provider().latencies();
-  report.latencies.push_back({"get", "", latencies.gets});
-  report.latencies.push_back({"set", "", latencies.puts});
-  report.latencies.push_back({"delete", "", latencies.erases});
-  LatencySnapshot waits = domain.fills().file_flights().counts().waits.snapshot();
-  waits += domain.fills().listing_flights().counts().waits.snapshot();
-  report.latencies.push_back({"inflight_wait", "", waits});
-}
-
-}  // namespace
 
 CacheReport CacheLayer::report() const {
   CacheReport report;
@@ -285,16 +278,16 @@ void CacheLayer::report_counters(CacheReport& report) const {
   const CoherenceDomain& domain = process_->domain();
   const ForkSafeLock lock(mutex_);  // so that a concurrent unwrap() is counted exactly once
   for (const Mount& mount : mounts_) {
-    report.mounts.push_back({std::string(mount.path.view().text()), {}});
-    report.latencies.push_back({"backend_read", report.mounts.back().path, mount.cached->backend_reads()});
-    report.latencies.push_back({"backend_list", report.mounts.back().path, mount.cached->backend_listings()});
+    report.mounts.push_back({mount.path.text(), {}});
+    report.latencies.push_back({"backend_read", report.mounts.back().path, mount.file_system->backend_reads()});
+    report.latencies.push_back({"backend_list", report.mounts.back().path, mount.file_system->backend_listings()});
   }
   for (size_t i = 0; i < kCacheCounterCount; ++i) {
     const auto counter = static_cast<CacheCounter>(i);
     uint64_t value = domain.counters().read(counter);
     if (!unwrapped_counts_.empty()) value += unwrapped_counts_[i];
     for (size_t m = 0; m < mounts_.size(); ++m) {
-      const uint64_t mount_value = mounts_[m].cached->count(counter);
+      const uint64_t mount_value = mounts_[m].file_system->count(counter);
       value += mount_value;
       if (counter <= kLastMountCounter) report.mounts[m].counters.emplace_back(kCacheCounterNames[i], mount_value);
     }
@@ -304,7 +297,7 @@ void CacheLayer::report_counters(CacheReport& report) const {
 
 void CacheLayer::set_on(bool on) {
   for (const Mount& mount : mounts()) {
-    if (mount.wants_cache) mount.cached->set_enabled(on);
+    if (mount.uses_cache) mount.file_system->set_enabled(on);
   }
   on_ = on;
 }
@@ -343,7 +336,7 @@ Result<void> CacheLayer::for_each_mount(PathView path,
 
 Result<void> CacheLayer::invalidate(PathView path) {
   return for_each_mount(
-      path, [](const Mount& mount, PathView relative) { return mount.cached->invalidate(Context(), relative); });
+      path, [](const Mount& mount, PathView relative) { return mount.file_system->invalidate(Context(), relative); });
 }
 
 Result<VerifyReport> CacheLayer::verify(const Context& ctx, PathView path) {
@@ -351,10 +344,10 @@ Result<VerifyReport> CacheLayer::verify(const Context& ctx, PathView path) {
   VerifyReport report;
   auto done = for_each_mount(path, [&](const Mount& mount, PathView relative) {
     const size_t first_new = report.mismatched_paths.size();
-    auto verified = mount.cached->verify(ctx, relative, report);
+    auto verified = mount.file_system->verify(ctx, relative, report);
     for (size_t i = first_new; i < report.mismatched_paths.size() && !mount.path.view().is_root(); ++i) {
       const std::string below = report.mismatched_paths[i] == "/" ? "" : report.mismatched_paths[i];
-      report.mismatched_paths[i] = std::string(mount.path.view().text()) + below;
+      report.mismatched_paths[i] = mount.path.text() + below;
     }
     return verified;
   });
@@ -366,7 +359,7 @@ std::vector<HotKey> CacheLayer::hot_keys(PathView path, size_t limit) {
   if (!check_process()) return {};
   std::vector<HotKey> all;
   (void)for_each_mount(path, [&](const Mount& mount, PathView relative) -> Result<void> {
-    for (HotKey& key : mount.cached->hot_keys(relative, limit)) {
+    for (HotKey& key : mount.file_system->hot_keys(relative, limit)) {
       const Result<Path> absolute = Path::concat(mount.path, PathView::from_normal(key.path));
       if (!absolute) continue;
       key.path = absolute->text();
@@ -383,7 +376,7 @@ Result<WarmReport> CacheLayer::warm(const Context& ctx, PathView path) {
   if (auto usable = check_process(); !usable) return std::unexpected(usable.error());
   WarmReport report;
   auto done = for_each_mount(
-      path, [&](const Mount& mount, PathView relative) { return mount.cached->warm(ctx, relative, report); });
+      path, [&](const Mount& mount, PathView relative) { return mount.file_system->warm(ctx, relative, report); });
   if (!done) return std::unexpected(std::move(done.error()));
   return report;
 }
@@ -401,9 +394,9 @@ Result<void> CacheLayer::check(Deadline deadline) {
 Result<std::string> CacheLayer::try_provider(Deadline deadline) {
   if (auto usable = check_process(); !usable) return std::unexpected(usable.error());
   CacheProvider& provider = process_->provider();
-  std::string engine_info_text;
+  std::string engine_info;
   for (const ProviderMetric& metric : provider.metrics()) {
-    if (metric.name == "engine_info" && !metric.labels.empty()) engine_info_text = metric.labels.front().second;
+    if (metric.name == "engine_info" && !metric.labels.empty()) engine_info = metric.labels.front().second;
   }
   const CacheKey key(fmt::format("doctor:{:016x}", random_u64()));
   const std::string value(4096, 'v');
@@ -416,7 +409,7 @@ Result<std::string> CacheLayer::try_provider(Deadline deadline) {
     return fail(ErrorCode::invalid_data, "the provider did not return the test value that was just stored");
   }
   if (auto erased = provider.erase(key, deadline); !erased) return std::unexpected(erased.error());
-  return engine_info_text;
+  return engine_info;
 }
 
 std::vector<std::string> CacheLayer::provider_warnings(Deadline deadline) {
@@ -431,7 +424,7 @@ Result<void> CacheLayer::close(Deadline deadline) {
   constexpr int64_t kPrefetchDivisor = 4;
   const Deadline prefetch =
       deadline.is_never() ? deadline : Deadline::in_ns(deadline.remaining_ns() / kPrefetchDivisor);
-  for (const Mount& mount : mounts()) (void)mount.cached->stop_prefetch(prefetch);
+  for (const Mount& mount : mounts()) (void)mount.file_system->stop_prefetch(prefetch);
   RAGFS_PAUSE_POINT("close.prefetch_stopped");
   return process_->leave(deadline);
 }

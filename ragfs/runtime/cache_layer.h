@@ -123,8 +123,8 @@ class CacheLayer {
  private:
   struct Mount {
     Path path;
-    std::shared_ptr<CachedFileSystem> cached;
-    bool wants_cache = false;
+    std::shared_ptr<CachedFileSystem> file_system;
+    bool uses_cache = false;
   };
   explicit CacheLayer(const Config& config) : config_(config.cache), log_config_(config.log) {}
   // Errors: unavailable in a child of fork(), where the provider and the domain belong to the parent.

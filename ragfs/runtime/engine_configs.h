@@ -20,6 +20,10 @@ struct YuanrongSecrets {
 Result<engine::EngineConfig> yuanrong_engine(const YuanrongSection& section, const YuanrongSecrets& secrets);
 Result<engine::EngineConfig> mooncake_engine(const MooncakeSection& section);
 
+// Selects the interpreter for the script `host`, which uses the client from Mooncake's wheel. In order of preference:
+// `configured`, $MOONCAKE_PYTHON, the interpreter in build/venv if `host` is in a build directory, and "python3".
+std::string mooncake_python(const std::string& configured, const std::string& host);
+
 // Checks that the plugin and host of `cache.provider` are installed, if it needs any. Errors: config.
 Result<void> check_engine_files(const CacheConfig& cache);
 

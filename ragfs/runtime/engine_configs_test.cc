@@ -7,7 +7,6 @@
 #include <fstream>
 
 #include "ragfs/config/loader.h"
-#include "ragfs/runtime/mooncake_python.h"
 
 namespace ragfs {
 namespace {

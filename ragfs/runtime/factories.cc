@@ -43,25 +43,17 @@ Result<std::shared_ptr<FileSystem>> open_localfs(const MountConfig& mount) {
   auto mount_path = Path::parse(mount.path);
   if (!mount_path) return std::unexpected(mount_path.error());
   config.mount_path = *std::move(mount_path);
-  auto opened = LocalFileSystem::open(config);
-  if (!opened) return std::unexpected(opened.error());
-  return std::shared_ptr<FileSystem>(std::move(*opened));
+  return LocalFileSystem::open(config);
 }
 
 Result<std::shared_ptr<FileSystem>> open_memfs(const MountConfig& mount) {
   MemConfig config;
   config.capacity_bytes = mount.capacity_bytes;
   config.max_entries = static_cast<uint64_t>(mount.max_entries);
-  auto opened = MemFileSystem::open(config);
-  if (!opened) return std::unexpected(opened.error());
-  return std::shared_ptr<FileSystem>(std::move(*opened));
+  return MemFileSystem::open(config);
 }
 
-Result<std::shared_ptr<FileSystem>> open_kvfs(const MountConfig& /*mount*/) {
-  auto opened = KvFileSystem::open({});
-  if (!opened) return std::unexpected(opened.error());
-  return std::shared_ptr<FileSystem>(std::move(*opened));
-}
+Result<std::shared_ptr<FileSystem>> open_kvfs(const MountConfig& /*mount*/) { return KvFileSystem::open({}); }
 
 Result<std::shared_ptr<FileSystem>> open_queuefs(const MountConfig& mount) {
   QueueConfig config;
@@ -70,9 +62,7 @@ Result<std::shared_ptr<FileSystem>> open_queuefs(const MountConfig& mount) {
   config.visibility_timeout_secs = mount.queue.visibility_timeout_sec;
   config.busy_timeout_ms = mount.queue.busy_timeout_ms;
   config.durability = durability_of(mount);
-  auto opened = QueueFileSystem::open(config);
-  if (!opened) return std::unexpected(opened.error());
-  return std::shared_ptr<FileSystem>(std::move(*opened));
+  return QueueFileSystem::open(config);
 }
 
 Result<std::shared_ptr<FileSystem>> open_redis_queues(const QueueSection& queue, const CacheConfig& cache,
@@ -90,7 +80,7 @@ Result<std::shared_ptr<FileSystem>> open_redis_queues(const QueueSection& queue,
 }
 
 Result<std::shared_ptr<FileSystem>> open_serverinfofs(const MountConfig& /*mount*/) {
-  return std::shared_ptr<FileSystem>(std::make_shared<ServerInfoFileSystem>(RAGFS_VERSION));
+  return std::make_shared<ServerInfoFileSystem>(RAGFS_VERSION);
 }
 
 std::optional<SecondTierConfig> disk_config(const DiskSection& disk) {
@@ -130,9 +120,7 @@ Result<std::shared_ptr<CacheProvider>> open_embedded(const CacheConfig& cache, c
       warn_on_stderr("ragfs", line);
     }
   };
-  auto created = EmbeddedProvider::create(config);
-  if (!created) return std::unexpected(created.error());
-  return std::shared_ptr<CacheProvider>(std::move(*created));
+  return EmbeddedProvider::create(config);
 }
 
 // Returns the first secret that is configured: `given`, the environment variable `env`, or the content of `file`
@@ -193,9 +181,7 @@ Result<std::shared_ptr<FileSystem>> open_s3fs(const MountConfig& mount) {
     config.max_parallel = section.max_parallel;
     config.max_calls = section.max_calls;
     config.part_bytes = section.part_bytes;
-    auto opened = s3::S3FileSystem::open(config);
-    if (!opened) return std::unexpected(opened.error());
-    return std::shared_ptr<FileSystem>(std::move(*opened));
+    return s3::S3FileSystem::open(config);
   }
   return feature::kS3.missing();
 }
@@ -221,9 +207,7 @@ Result<std::shared_ptr<FileSystem>> open_sqlfs(const MountConfig& mount) {
   config.busy_timeout_ms = section.busy_timeout_ms;
   config.max_file_bytes = section.max_file_bytes;
   config.durability = durability_of(mount);
-  auto opened = SqlFileSystem::open(config);
-  if (!opened) return std::unexpected(opened.error());
-  return std::shared_ptr<FileSystem>(std::move(*opened));
+  return SqlFileSystem::open(config);
 }
 
 Result<redis::RedisConfig> redis_config(const CacheConfig& cache) {
@@ -264,11 +248,7 @@ Result<redis::RedisConfig> redis_config(const CacheConfig& cache) {
 Result<std::shared_ptr<CacheProvider>> open_redis(const CacheConfig& cache, const std::shared_ptr<Log>& /*log*/) {
   auto config = redis_config(cache);
   if (!config) return std::unexpected(config.error());
-  if constexpr (feature::kRedis.built) {
-    auto created = redis::RedisProvider::create(*std::move(config));
-    if (!created) return std::unexpected(created.error());
-    return std::shared_ptr<CacheProvider>(std::move(*created));
-  }
+  if constexpr (feature::kRedis.built) return redis::RedisProvider::create(*std::move(config));
   return feature::kRedis.missing();
 }
 
@@ -276,9 +256,7 @@ Result<std::shared_ptr<CacheProvider>> open_engine(Result<engine::EngineConfig> 
                                                    const std::shared_ptr<Log>& log) {
   if (!config) return std::unexpected(config.error());
   if (log != nullptr) config->log = [log](std::string_view line) { log->write(LogLevel::warn, line); };
-  auto created = engine::EngineProvider::create(*std::move(config));
-  if (!created) return std::unexpected(created.error());
-  return std::shared_ptr<CacheProvider>(std::move(*created));
+  return engine::EngineProvider::create(*std::move(config));
 }
 
 Result<std::shared_ptr<CacheProvider>> open_mooncake(const CacheConfig& cache, const std::shared_ptr<Log>& log) {
@@ -388,18 +366,12 @@ Result<std::shared_ptr<CacheProvider>> open_provider(const CacheConfig& cache, s
 Result<std::unique_ptr<redis::RedisClient>> open_redis_client(const CacheConfig& cache) {
   auto config = redis_config(cache);
   if (!config) return std::unexpected(config.error());
-  if constexpr (feature::kRedis.built) {
-    return redis::RedisClient::create(*std::move(config));
-  }
+  if constexpr (feature::kRedis.built) return redis::RedisClient::create(*std::move(config));
   return feature::kRedis.missing();
 }
 
 Result<std::shared_ptr<redis::RedisClient>> open_shared_redis_client(const CacheConfig& cache) {
-  if constexpr (feature::kRedis.built) {
-    auto client = open_redis_client(cache);
-    if (!client) return std::unexpected(std::move(client.error()));
-    return std::shared_ptr<redis::RedisClient>(std::move(*client));
-  }
+  if constexpr (feature::kRedis.built) return open_redis_client(cache);
   return feature::kRedis.missing();
 }
 
