@@ -4,11 +4,12 @@
 #include <string.h>
 
 #include <cerrno>
+#include <optional>
 
 namespace ragfs::openviking {
 namespace {
 
-std::string_view exception_type_of(ErrorCode code) {
+const char* exception_type_of(ErrorCode code) {
   switch (code) {
     case ErrorCode::not_found: return "AGFSNotFoundError";
     case ErrorCode::already_exists: return "AGFSAlreadyExistsError";
@@ -39,67 +40,51 @@ std::string_view exception_type_of(ErrorCode code) {
 
 ClientError plugin_error(std::string_view text) { return {"AGFSPluginError", fmt::format("plugin error: {}", text)}; }
 
-std::string os_error_text(int sys_errno) { return fmt::format("{} (os error {})", ::strerror(sys_errno), sys_errno); }
+ClientError os_error(std::string_view action, int sys_errno) {
+  return plugin_error(fmt::format("failed to {}: {} (os error {})", action, ::strerror(sys_errno), sys_errno));
+}
 
-// Upstream's localfs reports some failures as plugin errors. Returns true and sets `out` if `error` is one of them.
-bool translate_localfs_error(const Error& error, ClientOp op, ClientError& out) {
+// Upstream's localfs reports some failures as plugin errors. Returns nothing for other failures.
+std::optional<ClientError> translate_localfs_error(const Error& error, ClientOp op) {
   const bool needs_file =
       op == ClientOp::read || op == ClientOp::write || op == ClientOp::touch || op == ClientOp::copy;
-  if (error.code == ErrorCode::is_a_directory && needs_file) {
-    out = plugin_error(fmt::format("is a directory: {}", error.message));
-    return true;
-  }
+  if (error.code == ErrorCode::is_a_directory && needs_file) return plugin_error("is a directory: " + error.message);
   if (op == ClientOp::rename) {
-    int sys_errno = 0;
-    if (error.code == ErrorCode::directory_not_empty) sys_errno = ENOTEMPTY;
-    if (error.code == ErrorCode::is_a_directory) sys_errno = EISDIR;
-    if (error.code == ErrorCode::not_a_directory) sys_errno = ENOTDIR;
-    if (error.code == ErrorCode::invalid_operation && error.message.find("into itself") != std::string::npos)
-      sys_errno = EINVAL;
-    if (sys_errno == 0) return false;
-    out = plugin_error(fmt::format("failed to rename: {}", os_error_text(sys_errno)));
-    if (sys_errno == ENOTEMPTY) out.type = "AGFSDirectoryNotEmptyError";
-    return true;
+    if (error.code == ErrorCode::directory_not_empty) {
+      return ClientError{"AGFSDirectoryNotEmptyError", os_error("rename", ENOTEMPTY).message};
+    }
+    if (error.code == ErrorCode::is_a_directory) return os_error("rename", EISDIR);
+    if (error.code == ErrorCode::not_a_directory) return os_error("rename", ENOTDIR);
+    if (error.code == ErrorCode::invalid_operation && error.message.contains("into itself")) {
+      return os_error("rename", EINVAL);
+    }
+    return std::nullopt;
   }
   if (error.code == ErrorCode::directory_not_empty && op == ClientOp::remove) {
-    out = {"AGFSDirectoryNotEmptyError", fmt::format("plugin error: directory not empty: {}", error.message)};
-    return true;
+    return ClientError{"AGFSDirectoryNotEmptyError", "plugin error: directory not empty: " + error.message};
   }
-  if (error.code == ErrorCode::not_a_directory && op == ClientOp::make_parents) {
-    out = plugin_error(fmt::format("failed to create parent directories: {}", os_error_text(ENOTDIR)));
-    return true;
+  const char* action = op == ClientOp::create  ? "create file"
+                       : op == ClientOp::mkdir ? "create directory"
+                                               : "open file";
+  if (error.code == ErrorCode::not_a_directory) {
+    if (op == ClientOp::make_parents) return os_error("create parent directories", ENOTDIR);
+    if (op == ClientOp::create || op == ClientOp::mkdir || op == ClientOp::write) return os_error(action, ENOTDIR);
   }
-  if (error.code == ErrorCode::not_a_directory && op == ClientOp::mkdir) {
-    out = plugin_error(fmt::format("failed to create directory: {}", os_error_text(ENOTDIR)));
-    return true;
-  }
-  if (error.code == ErrorCode::not_a_directory && (op == ClientOp::write || op == ClientOp::create)) {
-    out = plugin_error(
-        fmt::format("failed to {} file: {}", op == ClientOp::create ? "create" : "open", os_error_text(ENOTDIR)));
-    return true;
-  }
-  if (error.sys_errno == ENAMETOOLONG) {
-    const char* action = op == ClientOp::create  ? "create file"
-                         : op == ClientOp::mkdir ? "create directory"
-                                                 : "open file";
-    out = plugin_error(fmt::format("failed to {}: {}", action, os_error_text(ENAMETOOLONG)));
-    return true;
-  }
-  return false;
+  if (error.sys_errno == ENAMETOOLONG) return os_error(action, ENAMETOOLONG);
+  return std::nullopt;
 }
 
 }  // namespace
 
 ClientError to_client_error(const Error& error, std::string_view plugin, ClientOp op) {
-  ClientError out;
-  if (plugin == "localfs" && translate_localfs_error(error, op, out)) return out;
+  if (plugin == "localfs") {
+    if (const auto translated = translate_localfs_error(error, op)) return *translated;
+  }
   if (plugin == "memfs" && op == ClientOp::remove && error.code == ErrorCode::directory_not_empty) {
     return {"AGFSIsADirectoryError", fmt::format("is a directory: {}", error.message)};
   }
-  out.type = exception_type_of(error.code);
   // Upstream's lock errors have no prefix.
-  out.message = error.code == ErrorCode::lock_conflict ? error.message : error.text();
-  return out;
+  return {exception_type_of(error.code), error.code == ErrorCode::lock_conflict ? error.message : error.text()};
 }
 
 ClientError to_lock_error(const Error& error) {

@@ -25,11 +25,6 @@ Result<void> make_guard_file(FileSystem& file_system) {
 
 }  // namespace
 
-std::unexpected<ClientError> provider_init_error(const std::string& text) {
-  return fail_with("RuntimeError",
-                   "Failed to build RAGFS stack: configuration error: cache provider init failed: " + text);
-}
-
 ClientMounts::ClientMounts(Instance& instance, const Options& options)
     : instance_(instance),
       resolver_(instance.table()),

@@ -48,7 +48,4 @@ class ClientMounts {
   std::atomic<bool> caches_;
 };
 
-// Upstream's exception for a cache provider that cannot be started.
-std::unexpected<ClientError> provider_init_error(const std::string& text);
-
 }  // namespace ragfs::openviking

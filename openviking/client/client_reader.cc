@@ -76,6 +76,10 @@ void apply_offset_and_limit(std::vector<T>& entries, uint64_t offset, std::optio
   if (limit && *limit < entries.size()) entries.resize(*limit);
 }
 
+std::unexpected<ClientError> list_error(const Error& error, const ResolvedPath& location) {
+  return std::unexpected(to_client_error(error, location.plugin(), ClientOp::list));
+}
+
 }  // namespace
 
 std::optional<Bytes> ClientReader::try_read(const Context& ctx, std::string_view path, uint64_t offset, uint64_t size) {
@@ -141,7 +145,7 @@ ClientResult<std::vector<FileInfo>> ClientReader::list(const Context& ctx, std::
   if (auto resolved = resolver_.resolve(path, ClientOp::list, location); !resolved)
     return std::unexpected(std::move(resolved.error()));
   auto entries = table_.read_dir(ctx, location.path);
-  if (!entries) return std::unexpected(to_client_error(entries.error(), location.plugin(), ClientOp::list));
+  if (!entries) return list_error(entries.error(), location);
   if (options.sort_by == SortBy::mtime || (options.sort_by == SortBy::name && options.descending)) {
     std::ranges::stable_sort(*entries, [&](const FileInfo& a, const FileInfo& b) {
       return comes_before(a, b, options.sort_by, options.descending);
@@ -164,12 +168,10 @@ ClientResult<std::vector<TreeEntry>> ClientReader::tree(const Context& ctx, std:
   if (options.node_limit && *options.node_limit > 0) *options.node_limit += query.offset;
   if (options.node_limit == uint64_t{0} && options.level_limit != uint64_t{0}) {
     // The result is empty, but a path that is not a directory is still an error.
-    if (auto listed = table_.read_dir(ctx, location.path); !listed) {
-      return std::unexpected(to_client_error(listed.error(), location.plugin(), ClientOp::list));
-    }
+    if (auto listed = table_.read_dir(ctx, location.path); !listed) return list_error(listed.error(), location);
   }
   auto entries = table_.tree(ctx, location.path, options);
-  if (!entries) return std::unexpected(to_client_error(entries.error(), location.plugin(), ClientOp::list));
+  if (!entries) return list_error(entries.error(), location);
   if (query.directories_only) std::erase_if(*entries, [](const TreeEntry& entry) { return !entry.info.is_dir(); });
   if (query.sort_by != SortBy::none)
     *entries = TreeSorter(std::move(*entries), query.sort_by, query.descending).sorted();
@@ -178,34 +180,26 @@ ClientResult<std::vector<TreeEntry>> ClientReader::tree(const Context& ctx, std:
   return std::move(*entries);
 }
 
-ClientResult<void> ClientReader::check_exists(const Context& ctx, const ResolvedPath& location) {
-  const auto info = location.mount.file_system->stat(ctx, location.in_mount());
-  if (!info) return std::unexpected(to_client_error(info.error(), location.plugin(), ClientOp::list));
-  return {};
-}
-
 ClientResult<GlobPage> ClientReader::glob(const Context& ctx, std::string_view path, std::string_view pattern,
                                           const GlobOptions& options, bool has_token) {
   ResolvedPath location;
   if (auto resolved = resolver_.resolve(path, ClientOp::list, location); !resolved)
     return std::unexpected(std::move(resolved.error()));
+  auto page = table_.glob(ctx, location.path, pattern, options);
+  // Upstream reports a missing path before an invalid token.
   if (has_token && options.token.empty()) {
-    // Errors in the pattern and the path take precedence.
-    auto result = table_.glob(ctx, location.path, pattern, options);
-    if (!result) return to_client_result(std::move(result), location, ClientOp::list);
-    if (auto exists = check_exists(ctx, location); !exists) return std::unexpected(std::move(exists.error()));
+    if (!page) return list_error(page.error(), location);
+    const auto info = location.mount.file_system->stat(ctx, location.in_mount());
+    if (!info) return list_error(info.error(), location);
     return fail_with("AGFSInvalidOperationError", "invalid operation: empty continuation token");
   }
-  auto page = table_.glob(ctx, location.path, pattern, options);
   const bool bad_token = !page && page.error().message.find("token") != std::string::npos;
   const bool is_local = location.plugin() == "localfs";
   if (bad_token || (page && page->entries.empty() && is_local)) {
     const auto info = location.mount.file_system->stat(ctx, location.in_mount());
-    if (!info) return std::unexpected(to_client_error(info.error(), location.plugin(), ClientOp::list));
+    if (!info) return list_error(info.error(), location);
     if (is_local && !info->is_dir()) {
-      return to_client_result(
-          Result<GlobPage>(fail(ErrorCode::not_a_directory, std::string(location.in_mount().text()))), location,
-          ClientOp::list);
+      return list_error(Error{ErrorCode::not_a_directory, std::string(location.in_mount().text())}, location);
     }
   }
   return to_client_result(std::move(page), location, ClientOp::list);
@@ -234,12 +228,11 @@ ClientResult<std::vector<GrepMatch>> ClientReader::grep(const Context& ctx, std:
   }
   const bool all_excluded = !options.exclude_path.empty() && matches.empty();
   if (result && !all_excluded) return matches;
-  // Upstream's other backends check the pattern first.
-  const bool path_first = location.plugin() == "localfs";
-  if (auto exists = check_exists(ctx, location); path_first && !exists)
-    return std::unexpected(std::move(exists.error()));
+  // Upstream's localfs reports a missing path before an invalid pattern. Its other backends check the pattern first.
+  const auto info = location.mount.file_system->stat(ctx, location.in_mount());
+  if (!info && location.plugin() == "localfs") return list_error(info.error(), location);
   if (result) return matches;
-  return std::unexpected(to_client_error(result.error(), location.plugin(), ClientOp::list));
+  return list_error(result.error(), location);
 }
 
 template <typename T, typename Batch>
@@ -289,7 +282,7 @@ ClientResult<std::vector<AgentEntry>> ClientReader::list_with_abstracts(const Co
   if (auto resolved = resolver_.resolve(path, ClientOp::list, location); !resolved)
     return std::unexpected(std::move(resolved.error()));
   auto entries = ragfs::list_with_abstracts(table_, ctx, location.path, options);
-  if (!entries) return std::unexpected(to_client_error(entries.error(), location.plugin(), ClientOp::list));
+  if (!entries) return list_error(entries.error(), location);
   for (AgentEntry& entry : *entries) location.apply_upstream_mode(entry.info);
   return *std::move(entries);
 }

@@ -62,8 +62,6 @@ class ClientReader {
   // Resolves `paths` and passes the valid ones to `batch`, which returns a Result<T> for each.
   template <typename T, typename Batch>
   std::vector<ClientResult<T>> run_batch(std::span<const std::string> paths, ClientOp op, const Batch& batch);
-  // Upstream reports a missing path before an invalid pattern or token.
-  static ClientResult<void> check_exists(const Context& ctx, const ResolvedPath& location);
 
   const Instance& instance_;
   MountTable& table_;

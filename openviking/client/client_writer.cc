@@ -12,6 +12,10 @@ namespace {
 
 bool is_missing(const Error& error) { return error.code == ErrorCode::not_found; }
 
+std::unexpected<ClientError> not_found_error(std::string_view path) {
+  return fail_with("AGFSNotFoundError", fmt::format("not found: {}", path));
+}
+
 bool creates_parents(const Context& ctx) { return !ctx.disable_auto_pathlock; }
 
 }  // namespace
@@ -72,7 +76,7 @@ ClientResult<void> ClientWriter::touch(const Context& ctx, std::string_view path
   auto touched = lock_and_touch(ctx, location);
   // If upstream cannot create the file, it tries to read and rewrite it, and reports the error of that read.
   if (touched || info || location.plugin() == "queuefs") return touched;
-  return fail_with("AGFSNotFoundError", fmt::format("not found: {}", location.in_mount().text()));
+  return not_found_error(location.in_mount().text());
 }
 
 ClientResult<void> ClientWriter::mkdir(const Context& ctx, std::string_view path, uint32_t mode) {
@@ -92,21 +96,19 @@ ClientResult<void> ClientWriter::remove(const Context& ctx, std::string_view pat
   ResolvedPath location;
   if (auto resolved = resolver_.resolve(path, ClientOp::remove, location); !resolved) {
     if (resolved.error().type != "AGFSNotFoundError") return resolved;
-    return fail_with("AGFSNotFoundError", fmt::format("not found: {}", path));
+    return not_found_error(path);
   }
-  if (!recursive && !location.mount.file_system->traits().control) {
+  const bool is_control = location.mount.file_system->traits().control;
+  if (!recursive && !is_control) {
     const auto existing = location.mount.file_system->stat(ctx, location.in_mount());
-    if (!existing && is_missing(existing.error()))
-      return fail_with("AGFSNotFoundError", fmt::format("not found: {}", path));
+    if (!existing && is_missing(existing.error())) return not_found_error(path);
   }
   const ClientOp op = recursive ? ClientOp::remove_all : ClientOp::remove;
   auto guard = locks_.hold(ctx, {{&location, recursive}}, op, false);
   if (!guard) return std::unexpected(std::move(guard.error()));
   Result<void> removed = path_locks_.remove(table_, ctx, location.path, recursive);
   // Upstream names the path as the caller wrote it.
-  if (!removed && is_missing(removed.error()) && !location.mount.file_system->traits().control) {
-    return fail_with("AGFSNotFoundError", fmt::format("not found: {}", path));
-  }
+  if (!removed && is_missing(removed.error()) && !is_control) return not_found_error(path);
   return to_client_result(std::move(removed), location, op);
 }
 

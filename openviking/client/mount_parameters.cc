@@ -137,13 +137,13 @@ Result<void> parse_mount_parameters(const Json& parameters, bool has_redis, Moun
   if (type == "queuefs" && has_redis && parameters.value("backend", Json()) == "cache") {
     return parse_redis_queuefs(parameters, mount.queue);
   }
-  if (parameters.contains("backups") && !parameters["backups"].is_structured()) {
-    return fail(ErrorCode::config,
-                fmt::format("'backups' must be a JSON object/array, got {}", kind_of(parameters["backups"])));
-  }
-  if (parameters.contains("backups"))
+  if (const auto backups = parameters.find("backups"); backups != parameters.end()) {
+    if (!backups->is_structured()) {
+      return fail(ErrorCode::config, fmt::format("'backups' must be a JSON object/array, got {}", kind_of(*backups)));
+    }
     return fail(ErrorCode::config,
                 "'backups': replicating a mount to other backends (multi-write) is not supported yet");
+  }
   for (const char* flag : {"server_encryption_enabled", "primary_encryption_enabled"}) {
     if (parameters.contains(flag) && !parameters[flag].is_boolean()) {
       return fail(ErrorCode::config, fmt::format("'{}' must be a boolean, got {}", flag, kind_of(parameters[flag])));

@@ -26,9 +26,8 @@ namespace {
 
 using Json = nlohmann::json;
 
-std::unexpected<ClientError> bad_cache(const std::string& text) {
-  return fail_with("RuntimeError", "Invalid cache config: " + text);
-}
+std::unexpected<ClientError> bad_config(const std::string& text) { return fail_with("RuntimeError", text); }
+std::unexpected<ClientError> bad_cache(const std::string& text) { return bad_config("Invalid cache config: " + text); }
 std::unexpected<ClientError> bad_value(const std::string& text) { return fail_with("ValueError", text); }
 
 ClientResult<std::string> read_file(const std::string& path) {
@@ -37,11 +36,6 @@ ClientResult<std::string> read_file(const std::string& path) {
   std::ostringstream text;
   text << file.rdbuf();
   return text.str();
-}
-
-bool is_known_provider(const std::string& name) {
-  const std::vector<std::string> known = known_providers();
-  return std::ranges::find(known, name) != known.end();
 }
 
 // Maps a provider name of an OpenViking configuration to the RAGFS name.
@@ -56,6 +50,8 @@ bool read_field(const Json& section, const char* key, T& out) {
     if (!at->is_boolean()) return false;
   } else if constexpr (std::is_integral_v<T>) {
     if (!at->is_number_integer()) return false;
+  } else if constexpr (std::is_floating_point_v<T>) {
+    if (!at->is_number()) return false;
   } else if constexpr (std::is_same_v<T, std::string>) {
     if (!at->is_string()) return false;
   } else {
@@ -115,7 +111,7 @@ ClientResult<void> parse_provider(const Json& section, Options& options) {
     if (!dynamic.is_object() || !read_field(dynamic, "library", library) || library.empty()) {
       return bad_cache("cache dynamic provider library must not be empty");
     }
-  } else if (provider != "redis" && !is_known_provider(provider_name(provider))) {
+  } else if (provider != "redis" && std::ranges::count(known_providers(), provider_name(provider)) == 0) {
     return bad_cache(fmt::format("unsupported cache.provider: {}; expected redis or dynamic", provider));
   }
   if (provider != "redis" && provider != "dynamic" && !section.value(provider, Json()).empty()) {
@@ -128,8 +124,8 @@ ClientResult<void> parse_provider(const Json& section, Options& options) {
 ClientResult<void> parse_cache(const Json& section, Options& options) {
   if (!section.is_object()) return bad_cache("binding cache config must be an object");
   if (!read_field(section, "enabled", options.cache_enabled)) return bad_cache("enabled must be a boolean");
-  bool runtime_on = false;
-  if (!read_field(section, "runtime_enabled", runtime_on)) return bad_cache("runtime_enabled must be a boolean");
+  bool runtime_enabled = false;
+  if (!read_field(section, "runtime_enabled", runtime_enabled)) return bad_cache("runtime_enabled must be a boolean");
   int64_t max_file_size = static_cast<int64_t>(options.config.cache.max_file_size_bytes);
   if (!read_field(section, "max_file_size_bytes", max_file_size) || max_file_size <= 0) {
     return bad_cache("max_file_size_bytes must be a positive integer");
@@ -144,20 +140,18 @@ ClientResult<void> parse_cache(const Json& section, Options& options) {
   if (!read_field(section, "bypass_prefixes", options.config.cache.bypass_prefixes)) {
     return bad_cache("bypass_prefixes must be an array of strings");
   }
-  if (options.cache_enabled || runtime_on) {
+  const bool uses_provider = options.cache_enabled || runtime_enabled;
+  if (uses_provider) {
     if (auto parsed = parse_provider(section, options); !parsed) return parsed;
   }
   if (section.contains("redis")) {
     if (auto parsed = parse_redis(section["redis"], options.config.cache); !parsed) return parsed;
   }
   const std::string& mode = options.config.cache.redis.mode;
-  const bool uses_redis = (options.cache_enabled || runtime_on) && options.config.cache.provider == "redis";
+  const bool uses_redis = uses_provider && options.config.cache.provider == "redis";
   if (uses_redis && mode != "standalone" && mode != "cluster" && mode != "sentinel") {
-    return fail_with(
-        "RuntimeError",
-        fmt::format("Failed to build RAGFS stack: configuration error: cache provider init failed: invalid "
-                    "cache argument: unsupported Redis mode {}; expected standalone, cluster, or sentinel",
-                    mode));
+    return provider_init_error(fmt::format(
+        "invalid cache argument: unsupported Redis mode {}; expected standalone, cluster, or sentinel", mode));
   }
   if (uses_redis) options.redis = options.config.cache;
   return {};
@@ -183,20 +177,13 @@ ClientResult<void> parse_pathlock(const Json& section, bool has_cache, Options& 
     return bad_value(fmt::format("unsupported pathlock.provider: {}; expected filesystem, memory, or cache", provider));
   }
   options.pathlock.provider = provider;
-  const auto number = [&](const char* key, double& out) {
-    const auto at = section.find(key);
-    if (at == section.end() || at->is_null()) return true;
-    if (!at->is_number()) return false;
-    out = at->get<double>();
-    return true;
-  };
-  if (!number("lock_expire_secs", options.pathlock.lock_expire_secs)) {
+  if (!read_field(section, "lock_expire_secs", options.pathlock.lock_expire_secs)) {
     return bad_value("pathlock.lock_expire_secs must be a number");
   }
   if (!std::isfinite(options.pathlock.lock_expire_secs) || options.pathlock.lock_expire_secs < 1.0) {
     return bad_value("pathlock.lock_expire_secs must be finite and >= 1.0");
   }
-  if (!number("lock_timeout_secs", options.pathlock.lock_timeout_secs)) {
+  if (!read_field(section, "lock_timeout_secs", options.pathlock.lock_timeout_secs)) {
     return bad_value("pathlock.lock_timeout_secs must be a number");
   }
   if (!std::isfinite(options.pathlock.lock_timeout_secs) || options.pathlock.lock_timeout_secs < 0) {
@@ -230,7 +217,7 @@ ClientResult<void> parse_encryption(const Json& section, Options& options) {
 ClientResult<void> load_keys(const EncryptionConfig& encryption, Options& options) {
   if (options.keys != nullptr) return {};
   auto keys = open_keys(encryption);
-  if (!keys) return fail_with("RuntimeError", "Invalid encryption config: " + keys.error().message);
+  if (!keys) return bad_config("Invalid encryption config: " + keys.error().message);
   options.keys = std::move(*keys);
   return {};
 }
@@ -239,10 +226,10 @@ ClientResult<void> parse_ov_conf_encryption(const Json& file, const std::string&
   if (file.value("/encryption/enabled"_json_pointer, Json()) != Json(true)) return {};
   const std::string provider = file.value("/encryption/provider"_json_pointer, "local");
   if (provider != "local") {
-    return fail_with("RuntimeError",
-                     fmt::format("Invalid encryption config: cannot fetch the root key from provider {}; "
-                                 "pass the key in the encryption section",
-                                 provider));
+    return bad_config(
+        fmt::format("Invalid encryption config: cannot fetch the root key from provider {}; "
+                    "pass the key in the encryption section",
+                    provider));
   }
   const std::string key_file =
       file.value("/encryption/local/key_file"_json_pointer, std::string("~/.openviking/master.key"));
@@ -254,7 +241,7 @@ ClientResult<void> parse_git(const Json& section, Options& options) {
   std::string backend = "local";
   bool enabled = false;
   if (!read_field(section, "backend", backend) || !read_field(section, "enabled", enabled)) {
-    return fail_with("RuntimeError", "Invalid git config: a field has the wrong type");
+    return bad_config("Invalid git config: a field has the wrong type");
   }
   if (backend != "local" && backend != "s3") return bad_value(fmt::format("unsupported git backend: {}", backend));
   if (enabled && !feature::kGit.built) return bad_value("git.enabled: " + feature::kGit.missing_message());
@@ -263,10 +250,10 @@ ClientResult<void> parse_git(const Json& section, Options& options) {
   if (!enabled || backend != "local") return {};  // the git_* methods then report "git feature disabled"
   const Json& local = section["local"];
   if (!local.is_object() || !local.contains("base_dir")) {
-    return fail_with("RuntimeError", "Invalid git config: missing field `base_dir`");
+    return bad_config("Invalid git config: missing field `base_dir`");
   }
   if (!read_field(local, "base_dir", options.git_dir)) {
-    return fail_with("RuntimeError", "Invalid git config: invalid type of base_dir, expected a string");
+    return bad_config("Invalid git config: invalid type of base_dir, expected a string");
   }
   return {};
 }
@@ -310,13 +297,12 @@ ClientResult<void> parse_ov_conf(const std::string& path, const Json& config, Op
   const char* section_name = config.contains("pathlock") ? "cache" : "PathLock";
   const auto text = read_file(path);
   if (!text) {
-    return fail_with("RuntimeError", fmt::format("Invalid {} config: failed to read OpenViking config {}", section_name,
-                                                 text.error().message));
+    return bad_config(
+        fmt::format("Invalid {} config: failed to read OpenViking config {}", section_name, text.error().message));
   }
   const Json file = Json::parse(*text, nullptr, /*allow_exceptions=*/false, /*ignore_comments=*/true);
   if (!file.is_object()) {
-    return fail_with("RuntimeError",
-                     fmt::format("Invalid {} config: failed to parse OpenViking config {}", section_name, path));
+    return bad_config(fmt::format("Invalid {} config: failed to parse OpenViking config {}", section_name, path));
   }
   if (auto parsed = parse_ov_conf_encryption(file, path, options); !parsed) return parsed;
   const Json agfs = file.value("/storage/agfs"_json_pointer, Json::object());
@@ -366,7 +352,7 @@ ClientResult<void> parse_ragfs_config(bool has_service_name, Options& options) {
   const char* path = ::getenv("RAGFS_CONFIG");
   if (path == nullptr || *path == '\0') return {};
   auto file_config = load_config(path, MountsNeeded::no);
-  if (!file_config) return fail_with("RuntimeError", fmt::format("RAGFS_CONFIG: {}", file_config.error().message));
+  if (!file_config) return bad_config(fmt::format("RAGFS_CONFIG: {}", file_config.error().message));
   const auto sets_key = [&](const std::string& key) { return file_config->places.contains(key); };
   options.warnings.insert(options.warnings.end(), file_config->warnings.begin(), file_config->warnings.end());
   // The ragfs command reads the same variable, so one file may configure both.
@@ -377,8 +363,8 @@ ClientResult<void> parse_ragfs_config(bool has_service_name, Options& options) {
   }
   const std::string& service_name = options.config.cache.name_space;
   if (has_service_name && sets_key("storage.agfs.cache.namespace") && file_config->cache.name_space != service_name) {
-    return fail_with("RuntimeError", fmt::format("RAGFS_CONFIG: {}: differs from service_name \"{}\"; remove it",
-                                                 file_config->place("storage.agfs.cache.namespace"), service_name));
+    return bad_config(fmt::format("RAGFS_CONFIG: {}: differs from service_name \"{}\"; remove it",
+                                  file_config->place("storage.agfs.cache.namespace"), service_name));
   }
   if (has_service_name) file_config->cache.name_space = service_name;
   if (sets_key("storage.agfs.cache")) {
@@ -434,9 +420,9 @@ ClientResult<Options> parse_options(const std::string& config_path, const Json& 
   }
   if (!git_config_path.empty()) {
     const auto text = read_file(git_config_path);
-    if (!text) return fail_with("RuntimeError", "read config_path " + text.error().message);
+    if (!text) return bad_config("read config_path " + text.error().message);
     if (!sections.contains("git")) {
-      return fail_with("RuntimeError", "git_config_path is not supported; pass the section git in config instead");
+      return bad_config("git_config_path is not supported; pass the section git in config instead");
     }
     options.warnings.emplace_back("git_config_path is ignored, because config has the section git");
   }

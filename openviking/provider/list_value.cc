@@ -24,7 +24,7 @@ RespValue text_reply(Bytes text) { return {.type = redis::RespType::text, .text 
 Result<int64_t> parse_integer(std::string_view word) {
   int64_t value = 0;
   const auto [end, error] = std::from_chars(word.data(), word.data() + word.size(), value);
-  if (word.empty() || error != std::errc() || end != word.data() + word.size()) {
+  if (error != std::errc() || end != word.data() + word.size()) {
     return invalid_list_call("value is not an integer or out of range");
   }
   return value;

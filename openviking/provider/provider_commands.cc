@@ -35,18 +35,18 @@ std::unexpected<Error> wrong_type_error() {
 }  // namespace
 
 void KeyLocks::lock(uint64_t hash) {
-  Stripe& shard = stripe(hash);
-  const MutexLock lock(shard.mutex);
-  while (std::ranges::find(shard.busy, hash) != shard.busy.end())
-    (void)shard.released.wait_until(shard.mutex, Deadline::never());
-  shard.busy.push_back(hash);
+  Stripe& stripe = stripe_of(hash);
+  const MutexLock lock(stripe.mutex);
+  while (std::ranges::find(stripe.busy, hash) != stripe.busy.end())
+    (void)stripe.released.wait_until(stripe.mutex, Deadline::never());
+  stripe.busy.push_back(hash);
 }
 
 void KeyLocks::unlock(uint64_t hash) {
-  Stripe& shard = stripe(hash);
-  const MutexLock lock(shard.mutex);
-  std::erase(shard.busy, hash);
-  shard.released.notify_all();
+  Stripe& stripe = stripe_of(hash);
+  const MutexLock lock(stripe.mutex);
+  std::erase(stripe.busy, hash);
+  stripe.released.notify_all();
 }
 
 Result<void> ProviderCommands::close() { return provider_->close(Deadline::in_ms(kCloseTimeoutMs)); }

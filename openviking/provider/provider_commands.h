@@ -38,7 +38,7 @@ class KeyLocks {
     CondVar released;
     std::vector<uint64_t> busy RAGFS_GUARDED_BY(mutex);  // at most two per calling thread
   };
-  Stripe& stripe(uint64_t hash) { return stripes_[hash % stripes_.size()]; }
+  Stripe& stripe_of(uint64_t hash) { return stripes_[hash % stripes_.size()]; }
   void lock(uint64_t hash);
   void unlock(uint64_t hash);
 

@@ -46,6 +46,13 @@ GitAuthor with_current_time(GitAuthor author) {
   return author;
 }
 
+ClientResult<void> check_git_paths(const std::vector<std::string>& paths) {
+  for (const std::string& path : paths) {
+    if (auto valid = check_git_path(path, "invalid path", "path"); !valid) return valid;
+  }
+  return {};
+}
+
 // Returns the files below `directory` in `commit`. The result is empty if either does not exist.
 ClientResult<GitFiles> files_of(const GitStore& store, const std::optional<GitCommit>& commit,
                                 const std::string& directory) {
@@ -110,9 +117,8 @@ ClientResult<uint64_t> GitSnapshots::collect(GitStore& store, const CommitReques
 }
 
 ClientResult<CommitResult> GitSnapshots::commit(CommitRequest request) {
-  for (const std::string& path : request.paths.value_or(std::vector<std::string>())) {
-    if (auto valid = check_git_path(path, "invalid path", "path"); !valid) return std::unexpected(valid.error());
-  }
+  const std::vector<std::string> paths = request.paths.value_or(std::vector<std::string>());
+  if (auto valid = check_git_paths(paths); !valid) return std::unexpected(valid.error());
   const auto opened = store(request.account);
   if (!opened) return std::unexpected(opened.error());
   GitStore& store = **opened;
@@ -129,7 +135,7 @@ ClientResult<CommitResult> GitSnapshots::commit(CommitRequest request) {
   GitFiles after;
   if (request.paths) {
     after = *before;
-    for (const std::string& path : *request.paths) {
+    for (const std::string& path : paths) {
       std::erase_if(after, [&](const auto& file) { return is_at_or_below(file.first, path); });
     }
   }
@@ -272,9 +278,7 @@ ClientResult<RestoreResult> GitSnapshots::restore(const Context& ctx, const Rest
 
 ClientResult<std::vector<GitCommit>> GitSnapshots::log(const std::string& account, const std::string& branch,
                                                        uint64_t limit, const std::vector<std::string>& paths) const {
-  for (const std::string& path : paths) {
-    if (auto valid = check_git_path(path, "invalid path", "path"); !valid) return std::unexpected(valid.error());
-  }
+  if (auto valid = check_git_paths(paths); !valid) return std::unexpected(valid.error());
   const auto opened = store(account);
   if (!opened) return std::unexpected(opened.error());
   const GitStore& store = **opened;
@@ -317,9 +321,7 @@ ClientResult<std::vector<GitCommit>> GitSnapshots::log(const std::string& accoun
 ClientResult<std::vector<std::pair<std::string, std::string>>> GitSnapshots::diff(
     const std::string& account, const std::optional<std::string>& base, const std::string& head,
     const std::vector<std::string>& directories) const {
-  for (const std::string& path : directories) {
-    if (auto valid = check_git_path(path, "invalid path", "path"); !valid) return std::unexpected(valid.error());
-  }
+  if (auto valid = check_git_paths(directories); !valid) return std::unexpected(valid.error());
   const auto opened = store(account);
   if (!opened) return std::unexpected(opened.error());
   const GitStore& store = **opened;

@@ -187,9 +187,9 @@ ClientResult<std::optional<Oid>> GitStore::packed_branch(const std::string& name
 }
 
 ClientResult<GitCommit> GitStore::head(const std::string& name) const {
-  const auto at = branch(name);
-  if (!at) return std::unexpected(at.error());
-  if (*at) return commit(**at);
+  const auto oid = branch(name);
+  if (!oid) return std::unexpected(oid.error());
+  if (*oid) return commit(**oid);
   return fail_with("AGFSNotFoundError", fmt::format("ref store error: ref not found: refs/heads/{}", name));
 }
 
@@ -297,12 +297,12 @@ ClientResult<std::optional<GitStore::Entry>> GitStore::find(const Oid& tree, con
 
 ClientResult<std::optional<GitFiles>> GitStore::files(const Oid& tree, const std::string& path) const {
   const DeferFork defer_fork;
-  const auto at = find(tree, path);
-  if (!at) return std::unexpected(at.error());
-  if (!*at || !(*at)->is_dir) return std::nullopt;
-  const git_oid id = oid_of((*at)->oid);
+  const auto found = find(tree, path);
+  if (!found) return std::unexpected(found.error());
+  if (!*found || !(*found)->is_dir) return std::nullopt;
+  const git_oid id = oid_of((*found)->oid);
   git_tree* root = nullptr;
-  if (git_tree_lookup(&root, repository_, &id) != 0) return object_not_found((*at)->oid);
+  if (git_tree_lookup(&root, repository_, &id) != 0) return object_not_found((*found)->oid);
   const OwnedTree owned(root);
   GitFiles files;
   const auto add = [](const char* directory, const git_tree_entry* entry, void* into) {
