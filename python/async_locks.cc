@@ -27,20 +27,15 @@ void deliver(const std::weak_ptr<BoundClient>& weak, const py::object& future, c
   const bool done = future.attr("done")().cast<bool>();
   if (result && done) {
     if (const auto client = weak.lock()) {
-      (void)without_gil(
-          [&] { return client->client->locks().leases().release(result->lease_ref, result->ownership_ref); });
+      (void)without_gil([&] { return client->leases().release(result->lease_ref, result->ownership_ref); });
     }
     return;
   }
   if (done) return;
   if (result) {
     future.attr("set_result")(lease_dict(*result, true));
-    return;
-  }
-  try {
-    throw_error(openviking::to_lock_error(result.error()));
-  } catch (py::error_already_set& error) {
-    future.attr("set_exception")(error.value());
+  } else {
+    future.attr("set_exception")(exception_object(openviking::to_lock_error(result.error())));
   }
 }
 
@@ -104,17 +99,15 @@ void AsyncLocks::stop() {
 void AsyncLocks::start(const std::shared_ptr<BoundClient>& client) {
   if (thread_.joinable()) return;
   client_ = client;
-  // The client outlives the thread: its destructor joins it.
-  thread_ = std::thread([this, bound = client.get()] { run(*bound); });
+  thread_ = std::thread([this] { run(); });
 }
 
 py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::vector<LockRequest> requests,
                                int64_t timeout_ms, const std::string& owner_lease) {
   const py::object loop = py::module_::import("asyncio").attr("get_running_loop")();
   const py::object future = loop.attr("create_future")();
-  LeaseManager& leases = client->client->locks().leases();
-  if (!leases.has_store()) {
-    auto granted = leases.try_acquire(requests, owner_lease);
+  if (!leases_.has_store()) {
+    auto granted = leases_.try_acquire(requests, owner_lease);
     if (!granted) {
       deliver(client, future, std::unexpected(granted.error()));
       return future;
@@ -124,7 +117,7 @@ py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::
       return future;
     }
     if (timeout_ms == 0) {
-      deliver(client, future, std::unexpected(leases.report_timeout(requests, 0)));
+      deliver(client, future, std::unexpected(leases_.report_timeout(requests, 0)));
       return future;
     }
   }
@@ -141,30 +134,27 @@ py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::
   if (full) {
     deliver(client, future, fail(ErrorCode::would_block, "too many requests are waiting for path locks"));
   }
-  leases.wake();
+  leases_.wake();
   return future;
 }
 
-// `bound` is the object that `weak` refers to. This thread must not own a reference: if it dropped the last one, it
-// would join itself.
-void AsyncLocks::complete(BoundClient& bound, const std::weak_ptr<BoundClient>& weak, Waiter& waiter,
-                          Result<LeaseRef> result) {
+void AsyncLocks::complete(Waiter& waiter, const Result<LeaseRef>& result) {
   const py::gil_scoped_acquire gil;
-  // For the same reason, the garbage collector must not destroy the client on this thread.
+  // The garbage collector must not destroy the client on this thread, which would then join itself.
   const bool gc_was_enabled = PyGC_Disable() != 0;
   const auto loop = py::reinterpret_steal<py::object>(waiter.loop);
   const auto future = py::reinterpret_steal<py::object>(waiter.future);
   try {
-    loop.attr("call_soon_threadsafe")(py::cpp_function([weak, future, result] { deliver(weak, future, result); }));
+    loop.attr("call_soon_threadsafe")(
+        py::cpp_function([weak = client_, future, result] { deliver(weak, future, result); }));
   } catch (py::error_already_set&) {
     // The loop is closed, so the future is no longer awaited.
-    if (result) (void)bound.client->locks().leases().release(result->lease_ref, result->ownership_ref);
+    if (result) (void)leases_.release(result->lease_ref, result->ownership_ref);
   }
   if (gc_was_enabled) PyGC_Enable();
 }
 
-Deadline AsyncLocks::try_all(BoundClient& client) {
-  LeaseManager& leases = client.client->locks().leases();
+Deadline AsyncLocks::try_all() {
   std::list<Waiter> completed;
   std::vector<Result<LeaseRef>> results;
   Deadline earliest;
@@ -175,7 +165,7 @@ Deadline AsyncLocks::try_all(BoundClient& client) {
   }
   for (auto at = waiters.begin(); at != waiters.end();) {
     const auto waiter = at++;
-    Result<std::optional<LeaseRef>> granted = leases.try_acquire(waiter->requests, waiter->owner_lease);
+    Result<std::optional<LeaseRef>> granted = leases_.try_acquire(waiter->requests, waiter->owner_lease);
     if (granted && !*granted && !waiter->deadline.expired()) {
       earliest = Deadline::earlier(earliest, waiter->deadline);
       continue;
@@ -185,7 +175,7 @@ Deadline AsyncLocks::try_all(BoundClient& client) {
     } else if (*granted) {
       results.emplace_back(std::move(**granted));
     } else {
-      results.emplace_back(std::unexpected(leases.report_timeout(waiter->requests, waiter->timeout_ms)));
+      results.emplace_back(std::unexpected(leases_.report_timeout(waiter->requests, waiter->timeout_ms)));
     }
     completed.splice(completed.end(), waiters, waiter);
   }
@@ -195,23 +185,22 @@ Deadline AsyncLocks::try_all(BoundClient& client) {
     waiters_.splice(waiters_.begin(), waiters);
   }
   size_t next = 0;
-  for (Waiter& waiter : completed) complete(client, client_, waiter, std::move(results[next++]));
+  for (Waiter& waiter : completed) complete(waiter, results[next++]);
   return earliest;
 }
 
-void AsyncLocks::run(BoundClient& client) {
-  LeaseManager& leases = client.client->locks().leases();
+void AsyncLocks::run() {
   // Releases in other processes send no notification.
-  const int64_t poll_ms = leases.has_store() ? kStorePollMs : kIdlePollMs;
+  const int64_t poll_ms = leases_.has_store() ? kStorePollMs : kIdlePollMs;
   while (true) {
-    const uint64_t seen = leases.changes();
-    const Deadline next = try_all(client);
+    const uint64_t seen = leases_.changes();
+    const Deadline next = try_all();
     {
       const MutexLock lock(mutex_);
       if (stopping_) return;
     }
     const auto jitter_ms = static_cast<int64_t>(random_u64() % kStorePollMs);
-    leases.wait_for_change(seen, Deadline::earlier(next, Deadline::in_ms(poll_ms + jitter_ms)));
+    leases_.wait_for_change(seen, Deadline::earlier(next, Deadline::in_ms(poll_ms + jitter_ms)));
   }
 }
 

@@ -49,16 +49,16 @@ class AsyncLocks {
   };
 
   void start(const std::shared_ptr<BoundClient>& client);
-  void run(BoundClient& client);
+  void run();
   // Retries each waiter once, in arrival order. Returns the earliest deadline of the remaining waiters.
-  Deadline try_all(BoundClient& client);
+  Deadline try_all();
   // Passes the result to the waiter's event loop and drops the waiter's references.
-  static void complete(BoundClient& bound, const std::weak_ptr<BoundClient>& weak, Waiter& waiter,
-                       Result<LeaseRef> result);
+  void complete(Waiter& waiter, const Result<LeaseRef>& result);
 
   Mutex mutex_;
   std::list<Waiter> waiters_ RAGFS_GUARDED_BY(mutex_);
   bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
+  // Weak, because the retry thread would join itself if it dropped the last reference.
   std::weak_ptr<BoundClient> client_;
   LeaseManager& leases_;
   std::thread thread_;

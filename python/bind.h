@@ -25,6 +25,8 @@ struct BoundClient {
   BoundClient(const BoundClient&) = delete;
   BoundClient& operator=(const BoundClient&) = delete;
 
+  LeaseManager& leases() const { return client->locks().leases(); }
+
   std::unique_ptr<openviking::Client> client;
   std::shared_ptr<AsyncLocks> async_locks;
 };

@@ -9,15 +9,6 @@ namespace {
 
 using py::arg;
 
-// Returns the exception object instead of raising it.
-py::object exception_object(const ClientError& client_error) {
-  try {
-    throw_error(client_error);
-  } catch (py::error_already_set& error) {
-    return error.value();
-  }
-}
-
 py::object read_many(BoundClient& self, py::handle paths, py::handle ctx) {
   const std::vector<std::string> texts = texts_of(paths, "paths");
   const Context context = context_of(ctx);

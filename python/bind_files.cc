@@ -14,12 +14,6 @@ using py::arg;
 constexpr const char* kNoStream = "Streaming not supported in binding mode";
 constexpr int64_t kDefaultMaxRetries = 3;
 
-py::dict message(const char* text) {
-  py::dict out;
-  out["message"] = text;
-  return out;
-}
-
 uint64_t non_negative(py::handle object, const char* argument) {
   return static_cast<uint64_t>(std::max<int64_t>(number_of(object, argument), 0));
 }
@@ -155,9 +149,10 @@ py::dict mutate(py::handle path, py::handle ctx, const char* success_message, co
   const std::string_view text = text_of(path, "path");
   const Context context = context_of(ctx);
   value_or_throw(without_gil([&] { return operation(context, text); }));
-  return message(success_message);
+  return message_dict(success_message);
 }
 
+// Some methods convert `path` and `ctx` an extra time, so that invalid arguments are reported in upstream's order.
 void bind_mutations(ClientClass& type) {
   const py::none none;
   type.def("write", write, arg("path"), arg("data"), arg("max_retries") = kDefaultMaxRetries, arg("ctx") = none);
@@ -206,14 +201,9 @@ void bind_mutations(ClientClass& type) {
       "chmod",
       [](BoundClient& self, py::handle path, py::handle mode, py::handle ctx) {
         (void)text_of(path, "path");
-        const int64_t bits = number_of(mode, "mode");
-        if (bits < 0 || bits > UINT32_MAX) {
-          throw_error({"OverflowError",
-                       bits < 0 ? "number too small to fit in target type" : "number too large to fit in target type"});
-        }
-        return mutate(path, ctx, "chmod ok", [&](auto& c, auto text) {
-          return self.client->writer().chmod(c, text, static_cast<uint32_t>(bits));
-        });
+        const uint32_t bits = bounded_number_of(mode, "mode", UINT32_MAX);
+        return mutate(path, ctx, "chmod ok",
+                      [&](auto& c, auto text) { return self.client->writer().chmod(c, text, bits); });
       },
       arg("path"), arg("mode"), arg("ctx") = none);
 }

@@ -87,9 +87,7 @@ py::dict commit_dict(const openviking::GitCommit& commit) {
   py::dict out;
   out["oid"] = commit.oid;
   out["tree"] = commit.tree;
-  py::list parents;
-  for (const openviking::Oid& parent : commit.parents) parents.append(parent);
-  out["parents"] = parents;
+  out["parents"] = commit.parents;
   out["author"] = author_dict(commit.author);
   out["committer"] = author_dict(commit.committer);
   out["message"] = commit.message;
@@ -110,12 +108,6 @@ py::object git_commit(BoundClient& self, const py::kwargs& kwargs) {
   return out;
 }
 
-py::list text_list(const std::vector<std::string>& texts) {
-  py::list out;
-  for (const std::string& text : texts) out.append(text);
-  return out;
-}
-
 py::dict plan_dict(const openviking::RestoreResult& result) {
   py::list to_write;
   for (const auto& [path, oid] : result.written) {
@@ -126,8 +118,8 @@ py::dict plan_dict(const openviking::RestoreResult& result) {
   }
   py::dict diff;
   diff["to_write"] = to_write;
-  diff["to_delete"] = text_list(result.deleted);
-  diff["unchanged"] = text_list(result.unchanged);
+  diff["to_delete"] = result.deleted;
+  diff["unchanged"] = result.unchanged;
   return diff;
 }
 
@@ -142,19 +134,14 @@ py::dict applied_dict(const openviking::RestoreResult& result) {
   py::list written;
   for (const auto& [path, oid] : result.written) written.append(path);
   out["written_paths"] = written;
-  out["deleted_paths"] = text_list(result.deleted);
+  out["deleted_paths"] = result.deleted;
   return out;
 }
 
 [[noreturn]] void throw_partial(const openviking::RestoreResult& result) {
-  const auto pairs = [](const std::vector<std::pair<std::string, std::string>>& failed) {
-    py::list out;
-    for (const auto& [path, reason] : failed) out.append(py::make_tuple(path, reason));
-    return out;
-  };
   py::dict payload = applied_dict(result);
-  payload["failed_writes"] = pairs(result.failed_writes);
-  payload["failed_deletes"] = pairs(result.failed_deletes);
+  payload["failed_writes"] = result.failed_writes;
+  payload["failed_deletes"] = result.failed_deletes;
   const std::string text =
       fmt::format("restore writeback partial: {} write(s) and {} delete(s) failed after ref advanced to {}",
                   result.failed_writes.size(), result.failed_deletes.size(), result.created);
@@ -228,10 +215,7 @@ py::object git_diff_paths(BoundClient& self, const py::kwargs& kwargs) {
   const std::string head = args.text("head");
   const auto base = args.optional_text("base");
   const auto directories = args.texts("paths").value_or(std::vector<std::string>());
-  const auto changes = value_or_throw(without_gil([&] { return git.diff(account, base, head, directories); }));
-  py::list out;
-  for (const auto& [path, change] : changes) out.append(py::make_tuple(path, change));
-  return out;
+  return py::cast(value_or_throw(without_gil([&] { return git.diff(account, base, head, directories); })));
 }
 
 py::object git_diff_text(BoundClient&, py::handle before, py::handle after, py::handle fromfile, py::handle tofile,

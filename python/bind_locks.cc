@@ -13,6 +13,9 @@ namespace {
 
 using py::arg;
 
+// Paths to lock, each with a flag that is true if the lock covers the path's subtree.
+using LockTargets = std::vector<std::pair<std::string, bool>>;
+
 int64_t timeout_ms_of(py::handle timeout_secs) {
   const double secs = seconds_of(timeout_secs, "timeout_secs");
   if (!std::isfinite(secs) || secs < 0) {
@@ -34,7 +37,7 @@ T lock_value_or_throw(Result<T> result) {
   if constexpr (!std::is_void_v<T>) return std::move(*result);
 }
 
-std::vector<LockRequest> requests_of(BoundClient& self, const std::vector<std::pair<std::string, bool>>& targets) {
+std::vector<LockRequest> requests_of(BoundClient& self, const LockTargets& targets) {
   if (targets.empty()) throw_error({"ValueError", "pathlock request batch must not be empty"});
   std::vector<LockRequest> requests;
   for (const auto& [path, tree] : targets) {
@@ -45,10 +48,10 @@ std::vector<LockRequest> requests_of(BoundClient& self, const std::vector<std::p
 }
 
 // Like requests_of(), but also creates the directories of the lock files, unless the acquisition is certain to fail.
-std::vector<LockRequest> prepare_requests(BoundClient& self, std::vector<std::pair<std::string, bool>> targets,
-                                          int64_t timeout_ms, const std::string& owner_lease) {
+std::vector<LockRequest> prepare_requests(BoundClient& self, LockTargets targets, int64_t timeout_ms,
+                                          const std::string& owner_lease) {
   std::vector<LockRequest> requests = requests_of(self, targets);  // validates all paths before creating a directory
-  if (timeout_ms == 0 && self.client->locks().leases().has_local_conflict(requests, owner_lease)) return requests;
+  if (timeout_ms == 0 && self.leases().has_local_conflict(requests, owner_lease)) return requests;
   std::ranges::sort(targets);  // the first failure ends the loop, and upstream proceeds in name order
   for (const auto& [path, tree] : targets) {
     (void)value_or_throw(without_gil([&] { return self.client->locks().request_for(path, tree, true); }));
@@ -56,11 +59,11 @@ std::vector<LockRequest> prepare_requests(BoundClient& self, std::vector<std::pa
   return requests;
 }
 
-std::vector<std::pair<std::string, bool>> batch_of(py::handle batch) {
+LockTargets batch_of(py::handle batch) {
   if (!PyList_Check(batch.ptr()) && !PyTuple_Check(batch.ptr())) {
     throw_type_error("argument 'requests': object cannot be cast as 'Sequence'");
   }
-  std::vector<std::pair<std::string, bool>> targets;
+  LockTargets targets;
   for (const py::handle item : py::reinterpret_borrow<py::sequence>(batch)) {
     if (!PyDict_Check(item.ptr())) throw_error({"ValueError", "pathlock request must be a dict"});
     const auto request = py::reinterpret_borrow<py::dict>(item);
@@ -81,19 +84,19 @@ std::vector<std::pair<std::string, bool>> batch_of(py::handle batch) {
   return targets;
 }
 
-py::object acquire(BoundClient& self, py::handle ctx, const std::vector<std::pair<std::string, bool>>& targets,
-                   py::handle timeout_secs, py::handle owner) {
+py::object acquire(BoundClient& self, py::handle ctx, const LockTargets& targets, py::handle timeout_secs,
+                   py::handle owner) {
   (void)context_of(ctx);
   const int64_t timeout_ms = timeout_ms_of(timeout_secs);
   const std::string owner_lease = owner_lease_of(owner);
   std::vector<LockRequest> requests = prepare_requests(self, targets, timeout_ms, owner_lease);
   Result<LeaseRef> lease =
-      without_gil([&] { return self.client->locks().leases().acquire(std::move(requests), timeout_ms, owner_lease); });
+      without_gil([&] { return self.leases().acquire(std::move(requests), timeout_ms, owner_lease); });
   return lease_dict(lock_value_or_throw(std::move(lease)), true);
 }
 
-std::vector<std::pair<std::string, bool>> targets_of(py::handle paths, const char* argument, bool tree) {
-  std::vector<std::pair<std::string, bool>> targets;
+LockTargets targets_of(py::handle paths, const char* argument, bool tree) {
+  LockTargets targets;
   for (std::string& path : texts_of(paths, argument)) targets.emplace_back(std::move(path), tree);
   return targets;
 }
@@ -145,14 +148,12 @@ void bind_acquire(ClientClass& type) {
 
 py::object as_borrowed(BoundClient& self, py::handle, py::handle owned) {
   const LeaseArgument lease = owned_lease_of(owned);
-  return lease_dict(lock_value_or_throw(self.client->locks().leases().describe(lease.lease_ref, lease.ownership_ref)),
-                    false);
+  return lease_dict(lock_value_or_throw(self.leases().describe(lease.lease_ref, lease.ownership_ref)), false);
 }
 
 py::object to_handoff(BoundClient& self, py::handle, py::handle owned) {
   const LeaseArgument argument = owned_lease_of(owned);
-  const LeaseRef lease =
-      lock_value_or_throw(self.client->locks().leases().describe(argument.lease_ref, argument.ownership_ref));
+  const LeaseRef lease = lock_value_or_throw(self.leases().describe(argument.lease_ref, argument.ownership_ref));
   py::dict out;
   out["lease_ref"] = lease.lease_ref;
   out["owner_id"] = lease.owner_id;
@@ -186,13 +187,12 @@ py::object adopt(BoundClient& self, py::handle, py::handle handoff) {
   if (dict.contains("covered_paths") && !dict["covered_paths"].is_none()) {
     for (auto& [path, tree] : batch_of(dict["covered_paths"])) request.covered.push_back({std::move(path), tree, {}});
   }
-  return lease_dict(lock_value_or_throw(without_gil([&] { return self.client->locks().leases().adopt(request); })),
-                    true);
+  return lease_dict(lock_value_or_throw(without_gil([&] { return self.leases().adopt(request); })), true);
 }
 
 py::object observe(BoundClient& self, py::handle ctx) {
   (void)context_of(ctx);
-  const LockReport report = self.client->locks().leases().report();
+  const LockReport report = self.leases().report();
   py::list conflicts;
   for (const LockConflict& conflict : report.conflicts) {
     py::dict item;
@@ -219,7 +219,7 @@ void bind_locks(ClientClass& type) {
       [](BoundClient& self, py::handle, py::handle owned) {
         const LeaseArgument lease = owned_lease_of(owned);
         const bool held = lock_value_or_throw(
-            without_gil([&] { return self.client->locks().leases().refresh(lease.lease_ref, lease.ownership_ref); }));
+            without_gil([&] { return self.leases().refresh(lease.lease_ref, lease.ownership_ref); }));
         return held ? "refreshed" : "failed";
       },
       arg("ctx"), arg("owned_lease_ref"));
@@ -227,8 +227,7 @@ void bind_locks(ClientClass& type) {
       "pathlock_release",
       [](BoundClient& self, py::handle, py::handle owned) {
         const LeaseArgument lease = owned_lease_of(owned);
-        lock_value_or_throw(
-            without_gil([&] { return self.client->locks().leases().release(lease.lease_ref, lease.ownership_ref); }));
+        lock_value_or_throw(without_gil([&] { return self.leases().release(lease.lease_ref, lease.ownership_ref); }));
       },
       arg("ctx"), arg("owned_lease_ref"));
   type.def(
@@ -236,9 +235,8 @@ void bind_locks(ClientClass& type) {
       [](BoundClient& self, py::handle, py::handle owned, py::handle lock_paths) {
         const LeaseArgument lease = owned_lease_of(owned);
         const auto paths = texts_of(lock_paths, "lock_paths");
-        lock_value_or_throw(without_gil([&] {
-          return self.client->locks().leases().release_selected(lease.lease_ref, lease.ownership_ref, paths);
-        }));
+        lock_value_or_throw(
+            without_gil([&] { return self.leases().release_selected(lease.lease_ref, lease.ownership_ref, paths); }));
       },
       arg("ctx"), arg("owned_lease_ref"), arg("lock_paths"));
   type.def("pathlock_to_handoff", to_handoff, arg("ctx"), arg("owned_lease_ref"));
@@ -246,8 +244,7 @@ void bind_locks(ClientClass& type) {
       "pathlock_handoff",
       [](BoundClient& self, py::handle, py::handle owned) {
         const LeaseArgument lease = owned_lease_of(owned);
-        lock_value_or_throw(
-            without_gil([&] { return self.client->locks().leases().hand_off(lease.lease_ref, lease.ownership_ref); }));
+        lock_value_or_throw(without_gil([&] { return self.leases().hand_off(lease.lease_ref, lease.ownership_ref); }));
       },
       arg("ctx"), arg("owned_lease_ref"));
   type.def("pathlock_adopt", adopt, arg("ctx"), arg("handoff_ref"));
@@ -256,8 +253,7 @@ void bind_locks(ClientClass& type) {
       [](BoundClient& self, py::handle, py::handle path, py::handle ignore_stale) {
         const bool live_only = flag_of(ignore_stale, "ignore_stale");
         const LockRequest request = requests_of(self, {{std::string(text_of(path, "path")), false}}).front();
-        return lock_value_or_throw(
-            without_gil([&] { return self.client->locks().leases().is_locked(request.path, live_only); }));
+        return lock_value_or_throw(without_gil([&] { return self.leases().is_locked(request.path, live_only); }));
       },
       arg("ctx"), arg("path"), arg("ignore_stale") = true);
   type.def("pathlock_observe", observe, arg("ctx") = py::none());

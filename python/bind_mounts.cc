@@ -14,28 +14,21 @@ namespace {
 
 using py::arg;
 
-// An operation in upstream's statistics, and the operations that it counts. Only "rename" combines two.
+// An operation and its name in upstream's statistics.
 struct ReportedOperation {
   const char* name;
-  std::array<Operation, 2> operations;
+  Operation operation;
 };
-constexpr std::array<ReportedOperation, 16> kReportedOperations = {
-    {{"create", {Operation::create, Operation::create}},
-     {"mkdir", {Operation::mkdir, Operation::mkdir}},
-     {"remove", {Operation::remove, Operation::remove}},
-     {"remove_all", {Operation::remove_all, Operation::remove_all}},
-     {"read", {Operation::read, Operation::read}},
-     {"write", {Operation::write, Operation::write}},
-     {"read_dir", {Operation::read_dir, Operation::read_dir}},
-     {"stat", {Operation::stat, Operation::stat}},
-     {"rename", {Operation::rename, Operation::replace}},
-     {"chmod", {Operation::chmod, Operation::chmod}},
-     {"truncate", {Operation::truncate, Operation::truncate}},
-     {"exists", {Operation::exists, Operation::exists}},
-     {"grep", {Operation::grep, Operation::grep}},
-     {"ensure_parent_dirs", {Operation::ensure_parent_dirs, Operation::ensure_parent_dirs}},
-     {"tree_dir", {Operation::tree, Operation::tree}},
-     {"glob_dir", {Operation::glob, Operation::glob}}}};
+constexpr ReportedOperation kReportedOperations[] = {
+    {"create", Operation::create},     {"mkdir", Operation::mkdir},
+    {"remove", Operation::remove},     {"remove_all", Operation::remove_all},
+    {"read", Operation::read},         {"write", Operation::write},
+    {"read_dir", Operation::read_dir}, {"stat", Operation::stat},
+    {"rename", Operation::rename},     {"chmod", Operation::chmod},
+    {"truncate", Operation::truncate}, {"exists", Operation::exists},
+    {"grep", Operation::grep},         {"ensure_parent_dirs", Operation::ensure_parent_dirs},
+    {"tree_dir", Operation::tree},     {"glob_dir", Operation::glob},
+};
 
 constexpr uint64_t kNsPerUs = 1'000;
 // Upper bounds of upstream's histogram buckets, in nanoseconds.
@@ -43,11 +36,7 @@ constexpr std::array<uint64_t, 11> kBucketBoundsNs = {100'000,       500'000,   
                                                       10'000'000,    50'000'000,    100'000'000,   500'000'000,
                                                       1'000'000'000, 5'000'000'000, 10'000'000'000};
 
-// Returns the combined statistics of the operations in `reported`.
-OperationSnapshot combined(const MountOperations& stats, const ReportedOperation& reported) {
-  OperationSnapshot sum = stats.operations[static_cast<size_t>(reported.operations[0])];
-  if (reported.operations[0] == reported.operations[1]) return sum;
-  const OperationSnapshot& other = stats.operations[static_cast<size_t>(reported.operations[1])];
+void add_snapshot(OperationSnapshot& sum, const OperationSnapshot& other) {
   sum.count += other.count;
   sum.errors += other.errors;
   sum.timed += other.timed;
@@ -55,13 +44,19 @@ OperationSnapshot combined(const MountOperations& stats, const ReportedOperation
   sum.min_ns = std::min(sum.min_ns, other.min_ns);
   sum.max_ns = std::max(sum.max_ns, other.max_ns);
   for (size_t i = 0; i < kLatencyBuckets; ++i) sum.buckets[i] += other.buckets[i];
+}
+
+// Upstream counts a replace as a rename.
+OperationSnapshot snapshot_of(const MountOperations& stats, Operation operation) {
+  OperationSnapshot sum = stats.operations[static_cast<size_t>(operation)];
+  if (operation == Operation::rename) add_snapshot(sum, stats.operations[static_cast<size_t>(Operation::replace)]);
   return sum;
 }
 
 py::dict stats_dict(const MountOperations& stats) {
   py::dict operations;
   for (const ReportedOperation& reported : kReportedOperations) {
-    const OperationSnapshot sum = combined(stats, reported);
+    const OperationSnapshot sum = snapshot_of(stats, reported.operation);
     py::dict item;
     item["count"] = sum.count;
     item["total_time_us"] = sum.total_ns / kNsPerUs;
@@ -114,12 +109,8 @@ class MetricList {
       total += sum.buckets[i];
     }
     py::dict item = new_metric(name, labels, "histogram");
-    py::list bounds;
-    for (const uint64_t bound : kBucketBoundsNs) bounds.append(bound);
-    py::list bucket_counts;
-    for (const uint64_t count : counts) bucket_counts.append(count);
-    item["bucket_bounds"] = bounds;
-    item["bucket_counts"] = bucket_counts;
+    item["bucket_bounds"] = kBucketBoundsNs;
+    item["bucket_counts"] = counts;
     item["count"] = total;
     item["sum"] = sum.total_ns;
     item["scale"] = 1e-9;
@@ -153,28 +144,18 @@ std::vector<MountOperations> by_plugin(std::vector<MountOperations> mounts) {
       sums.push_back(std::move(mount));
       continue;
     }
-    for (size_t i = 0; i < same->operations.size(); ++i) {
-      OperationSnapshot& sum = same->operations[i];
-      const OperationSnapshot& other = mount.operations[i];
-      sum.count += other.count;
-      sum.errors += other.errors;
-      sum.timed += other.timed;
-      sum.total_ns += other.total_ns;
-      for (size_t bucket = 0; bucket < kLatencyBuckets; ++bucket) sum.buckets[bucket] += other.buckets[bucket];
-    }
+    for (size_t i = 0; i < same->operations.size(); ++i) add_snapshot(same->operations[i], mount.operations[i]);
   }
   return sums;
 }
 
-uint64_t counter_named(const CacheReport& report, std::string_view name) {
-  for (const auto& [key, count] : report.counters) {
-    if (key == name) return count;
-  }
-  return 0;
-}
-
 void cache_metrics(const CacheReport& report, MetricList& out) {
-  const auto count = [&](std::string_view name) { return counter_named(report, name); };
+  const auto count = [&](std::string_view name) -> uint64_t {
+    for (const auto& [key, value] : report.counters) {
+      if (key == name) return value;
+    }
+    return 0;
+  };
   out.counter("ragfs_cache_requests_total", labels({{"kind", "file"}, {"result", "hit"}}), count("file_hit"));
   out.counter("ragfs_cache_requests_total", labels({{"kind", "file"}, {"result", "miss"}}), count("file_miss"));
   out.counter("ragfs_cache_requests_total", labels({{"kind", "directory"}, {"result", "hit"}}), count("directory_hit"));
@@ -197,7 +178,7 @@ py::object metrics(BoundClient& self) {
   out.gauge("lock_waiting", static_cast<double>(locks.waiting));
   for (const MountOperations& stats : by_plugin(value_or_throw(self.client->mounts().stats(std::nullopt)))) {
     for (const ReportedOperation& reported : kReportedOperations) {
-      const OperationSnapshot sum = combined(stats, reported);
+      const OperationSnapshot sum = snapshot_of(stats, reported.operation);
       out.histogram("ragfs_operation_duration_seconds", labels({{"operation", reported.name}, {"plugin", stats.type}}),
                     sum);
       for (const char* status : {"success", "error"}) {
@@ -264,12 +245,6 @@ void bind_unsupported(ClientClass& type) {
       arg("path"), arg("algorithm") = "xxh3");
 }
 
-py::dict mount_message(const std::string& text) {
-  py::dict out;
-  out["message"] = text;
-  return out;
-}
-
 void bind_mount_calls(ClientClass& type) {
   type.def(
       "mount",
@@ -278,7 +253,7 @@ void bind_mount_calls(ClientClass& type) {
         const std::string path_text(text_of(path, "path"));
         const nlohmann::json parameters = parameters_of(config);
         value_or_throw(without_gil([&] { return self.client->mounts().mount(name, path_text, parameters); }));
-        return mount_message(fmt::format("mounted {} at {}", name, path_text));
+        return message_dict(fmt::format("mounted {} at {}", name, path_text));
       },
       arg("fstype"), arg("path"), arg("config") = py::none());
   type.def(
@@ -286,7 +261,7 @@ void bind_mount_calls(ClientClass& type) {
       [](BoundClient& self, py::handle path) {
         const std::string path_text(text_of(path, "path"));
         value_or_throw(without_gil([&] { return self.client->mounts().unmount(path_text); }));
-        return mount_message(fmt::format("unmounted {}", path_text));
+        return message_dict(fmt::format("unmounted {}", path_text));
       },
       arg("path"));
   type.def("mounts", [](BoundClient& self) {

@@ -57,22 +57,12 @@ py::list hits_list(const openviking::PrivacyHits& found) {
   return out;
 }
 
-py::list ambiguous_list(const openviking::PrivacyHits& found) {
-  py::list out;
-  for (const std::vector<std::string>& names : found.ambiguous) {
-    py::list item;
-    for (const std::string& name : names) item.append(name);
-    out.append(item);
-  }
-  return out;
-}
-
 py::object sanitize_limited(const openviking::PrivacyMatcher& self, py::handle content, py::handle max_replacements) {
   const std::string_view text = text_of(content, "content");
   const uint64_t max_hits = unsigned_of(max_replacements, "max_replacements");
   const auto found = without_gil([&] { return self.find(text, max_hits); });
   if (!found) return py::make_tuple(content, py::list(), py::list(), true);
-  return py::make_tuple(found->text, hits_list(*found), ambiguous_list(*found), false);
+  return py::make_tuple(found->text, hits_list(*found), found->ambiguous, false);
 }
 
 py::object find_limited(const openviking::PrivacyMatcher& self, py::handle content, py::handle max_replacements,
@@ -84,7 +74,7 @@ py::object find_limited(const openviking::PrivacyMatcher& self, py::handle conte
   }
   const auto found = without_gil([&] { return self.find(text, max_hits); });
   if (!found) return py::make_tuple(py::list(), py::list(), true);
-  return py::make_tuple(hits_list(*found), ambiguous_list(*found), false);
+  return py::make_tuple(hits_list(*found), found->ambiguous, false);
 }
 
 py::list extract(py::handle content, py::handle field_name) {
@@ -111,7 +101,7 @@ void bind_privacy(py::module_& module) {
           [](const openviking::PrivacyMatcher& self, py::handle content) {
             const std::string_view text = text_of(content, "content");
             const auto found = without_gil([&] { return self.find(text, UINT64_MAX); });
-            return py::make_tuple(found->text, hits_list(*found), ambiguous_list(*found));
+            return py::make_tuple(found->text, hits_list(*found), found->ambiguous);
           },
           arg("content"))
       .def("sanitize_limited", sanitize_limited, arg("content"), arg("max_replacements"))

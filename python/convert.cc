@@ -2,7 +2,7 @@
 
 #include <fmt/format.h>
 
-#include <cmath>
+#include <chrono>
 #include <nlohmann/json.hpp>
 
 namespace ragfs::python {
@@ -12,45 +12,24 @@ using Json = nlohmann::json;
 
 std::string type_name(py::handle object) { return Py_TYPE(object.ptr())->tp_name; }
 
-// Converts days since 1970-01-01 to a Gregorian date (Howard Hinnant's civil_from_days algorithm).
-struct Date {
-  int64_t year;
-  unsigned month;
-  unsigned day;
-};
-Date date_of(int64_t days) {
-  days += 719'468;
-  const int64_t era = (days >= 0 ? days : days - 146'096) / 146'097;
-  const auto day_of_era = static_cast<unsigned>(days - era * 146'097);
-  const unsigned year = (day_of_era - day_of_era / 1460 + day_of_era / 36'524 - day_of_era / 146'096) / 365;
-  const unsigned day_of_year = day_of_era - (365 * year + year / 4 - year / 100);
-  const unsigned month = (5 * day_of_year + 2) / 153;
-  const unsigned day = day_of_year - (153 * month + 2) / 5 + 1;
-  const unsigned calendar_month = month < 10 ? month + 3 : month - 9;
-  return {static_cast<int64_t>(year) + era * 400 + (calendar_month <= 2 ? 1 : 0), calendar_month, day};
-}
-
-void write_two_digits(char* at, unsigned number) {
+void write_two_digits(char* at, int64_t number) {
   at[0] = static_cast<char>('0' + number / 10);
   at[1] = static_cast<char>('0' + number % 10);
 }
 
-int64_t second_of(int64_t mtime_ns) {
-  constexpr int64_t kNsPerSec = 1'000'000'000;
-  return mtime_ns / kNsPerSec - (mtime_ns % kNsPerSec < 0 ? 1 : 0);
-}
+int64_t second_of(int64_t mtime_ns) { return mtime_ns / kNsPerSec - (mtime_ns % kNsPerSec < 0 ? 1 : 0); }
 
 py::object time_text(int64_t secs) {
-  constexpr int64_t kDay = 86'400;
-  int64_t days = secs / kDay;
-  if (secs % kDay < 0) --days;
-  const auto second_of_day = static_cast<unsigned>(secs - days * kDay);
-  const Date date = date_of(days);
+  const std::chrono::sys_seconds instant{std::chrono::seconds(secs)};
+  const auto midnight = std::chrono::floor<std::chrono::days>(instant);
+  const std::chrono::year_month_day date{midnight};
+  const int year = static_cast<int>(date.year());
+  const int64_t second_of_day = (instant - midnight).count();
   char text[] = "0000-00-00T00:00:00Z";
-  write_two_digits(text, static_cast<unsigned>(date.year / 100));
-  write_two_digits(text + 2, static_cast<unsigned>(date.year % 100));
-  write_two_digits(text + 5, date.month);
-  write_two_digits(text + 8, date.day);
+  write_two_digits(text, year / 100);
+  write_two_digits(text + 2, year % 100);
+  write_two_digits(text + 5, static_cast<unsigned>(date.month()));
+  write_two_digits(text + 8, static_cast<unsigned>(date.day()));
   write_two_digits(text + 11, second_of_day / 3600);
   write_two_digits(text + 14, second_of_day / 60 % 60);
   write_two_digits(text + 17, second_of_day % 60);
@@ -63,6 +42,20 @@ PyObject* interned(const char* text) {
   return object;
 }
 
+// Interned keys of a file dict, in insertion order.
+struct FileKeys {
+  PyObject* const name = interned("name");
+  PyObject* const size = interned("size");
+  PyObject* const mode = interned("mode");
+  PyObject* const time = interned("modTime");
+  PyObject* const is_dir = interned("isDir");
+};
+
+const FileKeys& file_keys() {
+  static const FileKeys keys;
+  return keys;
+}
+
 py::object exception_class(const std::string& type) {
   if (type.ends_with("Error") && !type.starts_with("AGFS") && type != "LockAcquisitionError") {
     return py::module_::import("builtins").attr(type.c_str());
@@ -71,10 +64,7 @@ py::object exception_class(const std::string& type) {
   return py::module_::import(module).attr(type.c_str());
 }
 
-bool is_sequence(py::handle object) {
-  return PyList_Check(object.ptr()) || PyTuple_Check(object.ptr()) ||
-         (PySequence_Check(object.ptr()) && !PyDict_Check(object.ptr()));
-}
+bool is_sequence(py::handle object) { return PySequence_Check(object.ptr()) && !PyDict_Check(object.ptr()); }
 
 }  // namespace
 
@@ -96,10 +86,16 @@ void throw_error(const ClientError& error) {
     type = py::reinterpret_borrow<py::object>(PyExc_RuntimeError);
   }
   // The message may contain a file name that is not valid UTF-8.
-  const auto text = py::reinterpret_steal<py::object>(
-      PyUnicode_DecodeUTF8(error.message.data(), static_cast<Py_ssize_t>(error.message.size()), "replace"));
-  PyErr_SetObject(type.ptr(), text.ptr());
+  PyErr_SetObject(type.ptr(), text_object(error.message).ptr());
   throw py::error_already_set();
+}
+
+py::object exception_object(const ClientError& error) {
+  try {
+    throw_error(error);
+  } catch (py::error_already_set& raised) {
+    return raised.value();
+  }
 }
 
 std::string_view text_of(py::handle object, const char* argument) {
@@ -130,6 +126,13 @@ int64_t number_of(py::handle object, const char* argument) {
   const long number = PyLong_AsLong(index.ptr());
   if (number == -1 && PyErr_Occurred() != nullptr) throw py::error_already_set();
   return number;
+}
+
+uint32_t bounded_number_of(py::handle object, const char* argument, uint32_t max) {
+  const int64_t number = number_of(object, argument);
+  if (number < 0) throw_error({"OverflowError", "number too small to fit in target type"});
+  if (number > max) throw_error({"OverflowError", "number too large to fit in target type"});
+  return static_cast<uint32_t>(number);
 }
 
 std::optional<uint64_t> limit_of(py::handle object, const char* argument) {
@@ -242,15 +245,9 @@ WriteData::WriteData(py::handle data) {
     view_ = {static_cast<const char*>(buffer_.buf), static_cast<size_t>(buffer_.len)};
     return;
   }
-  if (!PySequence_Check(data.ptr()) || PyDict_Check(data.ptr())) throw_cast_error(data, "data", "Sequence");
+  if (!is_sequence(data)) throw_cast_error(data, "data", "Sequence");
   for (const py::handle item : py::reinterpret_borrow<py::sequence>(data)) {
-    const int64_t number = number_of(item, "data");
-    if (number < 0 || number > UINT8_MAX) {
-      PyErr_SetString(PyExc_OverflowError,
-                      number < 0 ? "number too small to fit in target type" : "number too large to fit in target type");
-      throw py::error_already_set();
-    }
-    storage_.push_back(static_cast<char>(number));
+    storage_.push_back(static_cast<char>(bounded_number_of(item, "data", UINT8_MAX)));
   }
   view_ = storage_;
 }
@@ -278,23 +275,11 @@ py::object text_object(std::string_view text) {
   return object;
 }
 
-namespace {
-
-// Interned keys of a file dict, in insertion order.
-struct FileKeys {
-  PyObject* const name = interned("name");
-  PyObject* const size = interned("size");
-  PyObject* const mode = interned("mode");
-  PyObject* const time = interned("modTime");
-  PyObject* const is_dir = interned("isDir");
-};
-
-const FileKeys& file_keys() {
-  static const FileKeys keys;
-  return keys;
+py::dict message_dict(const std::string& text) {
+  py::dict out;
+  out["message"] = text;
+  return out;
 }
-
-}  // namespace
 
 py::object file_dict(const FileInfo& info) {
   const FileKeys& keys = file_keys();
@@ -336,9 +321,7 @@ py::object lease_dict(const LeaseRef& lease, bool owned) {
   py::dict out;
   out["lease_ref"] = lease.lease_ref;
   out["owner_id"] = lease.owner_id;
-  py::list paths;
-  for (const std::string& path : lease.lock_paths) paths.append(path);
-  out["lock_paths"] = paths;
+  out["lock_paths"] = lease.lock_paths;
   if (owned) out["ownership_ref"] = lease.ownership_ref;
   out["owned"] = owned;
   return out;

@@ -5,6 +5,7 @@
 #pragma once
 
 #include <pybind11/pybind11.h>
+#include <pybind11/stl.h>
 
 #include <cstdint>
 #include <nlohmann/json_fwd.hpp>
@@ -28,6 +29,8 @@ using openviking::ClientResult;
 
 // Raises `error` as a Python exception. As in upstream, the class is looked up on each call.
 [[noreturn]] void throw_error(const ClientError& error);
+// Returns the exception object instead of raising it.
+py::object exception_object(const ClientError& error);
 [[noreturn]] void throw_type_error(const std::string& text);
 // Raises a TypeError such as "argument 'A': 'int' object cannot be cast as 'str'".
 [[noreturn]] void throw_cast_error(py::handle object, const char* argument, const char* expected);
@@ -45,6 +48,8 @@ std::optional<std::string> optional_text(py::handle object, const char* argument
 bool flag_of(py::handle object, const char* argument);
 // Errors: TypeError; OverflowError beyond 64 bits.
 int64_t number_of(py::handle object, const char* argument);
+// Errors: TypeError; OverflowError if the number is negative or exceeds `max`.
+uint32_t bounded_number_of(py::handle object, const char* argument, uint32_t max);
 // Returns nothing for None, and 0 for a negative number.
 std::optional<uint64_t> limit_of(py::handle object, const char* argument);
 double seconds_of(py::handle object, const char* argument);
@@ -91,6 +96,8 @@ class CollectorPause {
 py::object bytes_object(std::string_view data);
 // Returns a str. Invalid UTF-8 is replaced with U+FFFD.
 py::object text_object(std::string_view text);
+// Returns {"message": text}, the result of most mutations.
+py::dict message_dict(const std::string& text);
 py::object file_dict(const FileInfo& info);
 // Builds the dicts of many files. Consecutive files usually share their mode and modification time, so each dict is a
 // copy of a template in which only the name and the size must be set.
