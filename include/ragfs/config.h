@@ -67,6 +67,7 @@ struct SqlSection {
   int64_t busy_timeout_ms = 5'000;
   uint64_t max_file_bytes = 5ULL << 20;
   std::string given_password;  // not a key; see S3Section::given_secret_access_key
+  bool temporary = false;      // not a key; with an empty db_path, use a temporary file instead of memory
   friend bool operator==(const SqlSection&, const SqlSection&) = default;
 };
 

@@ -86,7 +86,12 @@ Result<void> parse_sqlfs(const Json& parameters, SqlSection& sql) {
   read_text(parameters, "db_path", sql.db_path);
   std::string backend = "sqlite";
   read_text(parameters, "backend", backend);
-  if (backend == "sqlite" || backend == "sqlite3") return {};
+  if (backend == "sqlite" || backend == "sqlite3") {
+    // For an empty path, SQLite creates a temporary file that only one connection can see.
+    sql.temporary = parameters.value("db_path", Json()) == "";
+    if (sql.temporary) sql.pool_size = 1;
+    return {};
+  }
   if (backend != "postgresql" && backend != "mysql" && backend != "mariadb" && backend != "tidb") {
     return fail(
         ErrorCode::config,

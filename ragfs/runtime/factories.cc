@@ -194,7 +194,7 @@ Result<std::shared_ptr<FileSystem>> open_sqlfs(const MountConfig& mount) {
   config.database = section.backend == "postgresql" ? SqlConfig::Database::postgresql
                     : section.backend == "mariadb"  ? SqlConfig::Database::mariadb
                                                     : SqlConfig::Database::sqlite;
-  if (!section.db_path.empty()) config.db_path = section.db_path;
+  if (!section.db_path.empty() || section.temporary) config.db_path = section.db_path;
   config.server = {.host = section.host,
                    .port = section.port,
                    .user = section.user,
