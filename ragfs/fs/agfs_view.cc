@@ -1,6 +1,7 @@
 #include "ragfs/fs/agfs_view.h"
 
 #include <algorithm>
+#include <set>
 #include <utility>
 
 #include "ragfs/fs/line_search.h"
@@ -8,13 +9,28 @@
 namespace ragfs {
 namespace {
 
-FileInfo virtual_directory(std::string_view name, int64_t mtime_ns) {
-  FileInfo info;
-  info.name = name.empty() ? "/" : std::string(name);
-  info.mode = kDefaultDirMode;
-  info.mtime_ns = mtime_ns;
-  info.kind = FileKind::directory;
-  return info;
+// A virtual directory has the time of the oldest of the `nested` mounts.
+FileInfo virtual_directory(std::string_view name, const std::vector<Mount>& nested) {
+  const auto oldest = std::ranges::min_element(nested, {}, &Mount::mounted_at_ns);
+  return {.name = name.empty() ? "/" : std::string(name),
+          .mode = kDefaultDirMode,
+          .mtime_ns = oldest == nested.end() ? 0 : oldest->mounted_at_ns,
+          .kind = FileKind::directory};
+}
+
+// Returns true if `error` from the inner file system may be for a directory that exists only in this view.
+bool is_virtual(const Error& error, const std::vector<Mount>& nested) {
+  return error.code == ErrorCode::mount_point_not_found || (error.code == ErrorCode::not_found && !nested.empty());
+}
+
+// Returns the names of the children of `dir` that are mount points or lead to one. The names point into `nested`.
+std::set<std::string_view> children_with_mounts(PathView dir, const std::vector<Mount>& nested) {
+  std::set<std::string_view> names;
+  for (const Mount& mount : nested) {
+    const std::string_view rest = mount.path.view().relative_to(dir).text().substr(1);
+    names.insert(rest.substr(0, rest.find('/')));
+  }
+  return names;
 }
 
 // Combines one grep per mount into a single search. Translates each part's options and file names, and enforces the
@@ -73,44 +89,24 @@ class MultiMountGrep {
 AgfsView::AgfsView(std::shared_ptr<FileSystem> top, std::shared_ptr<const MountTable> mounts)
     : FileSystemWrapper(std::move(top)), mounts_(std::move(mounts)) {}
 
-AgfsView::NestedMounts AgfsView::mounts_below(PathView path) const {
-  NestedMounts found;
-  for (const Mount& mount : mounts_->mounts()) {
-    const PathView mount_path = mount.path;
-    if (mount_path == path || !mount_path.is_within(path)) continue;
-    const std::string_view rest = mount_path.relative_to(path).text().substr(1);
-    const std::string_view name = rest.substr(0, rest.find('/'));
-    // Mounts under the same child need not be adjacent in sorted order: "/a", "/a-b", "/a/c".
-    if (std::ranges::find(found.children, name) == found.children.end()) found.children.emplace_back(name);
-    found.oldest_mount_ns = found.any ? std::min(found.oldest_mount_ns, mount.mounted_at_ns) : mount.mounted_at_ns;
-    found.any = true;
-  }
-  return found;
-}
-
-bool AgfsView::is_virtual(const Error& error, const NestedMounts& nested) const {
-  if (error.code == ErrorCode::mount_point_not_found) return true;
-  return nested.any && error.code == ErrorCode::not_found;
-}
-
 FlaggedResult<std::vector<FileInfo>> AgfsView::read_dir(const Context& ctx, PathView path) {
-  const NestedMounts nested = mounts_below(path);
+  const std::vector<Mount> nested = mounts_->mounts_below(path);
   Result<std::vector<FileInfo>> entries = inner_->read_dir(ctx, path);
   if (!entries) {
     if (!is_virtual(entries.error(), nested)) return entries;
-    if (!nested.any && !path.is_root()) return fail(ErrorCode::not_found, std::string(path.text()));
+    if (nested.empty() && !path.is_root()) return fail(ErrorCode::not_found, std::string(path.text()));
     entries = std::vector<FileInfo>();
   }
-  for (const std::string& name : nested.children) {
+  for (const std::string_view name : children_with_mounts(path, nested)) {
     const Result<Path> child = Path::join(path, name);
     if (!child) continue;
     Result<FileInfo> info = stat(ctx, *child);
     // List a mount even if its stat fails. Calls on the mount itself report the error.
-    if (!info) info = virtual_directory(name, nested.oldest_mount_ns);
+    if (!info) info = virtual_directory(name, nested);
     std::erase_if(*entries, [&](const FileInfo& shadowed) { return shadowed.name == name; });
     entries->push_back(std::move(*info));
   }
-  if (!nested.children.empty()) sort_entries(*entries);
+  if (!nested.empty()) sort_entries(*entries);
   return entries;
 }
 
@@ -122,10 +118,10 @@ Result<FileInfo> AgfsView::stat(const Context& ctx, PathView path) {
   }
   const ErrorCode code = info.error().code;
   if (code != ErrorCode::mount_point_not_found && code != ErrorCode::not_found) return info;
-  const NestedMounts nested = mounts_below(path);
+  const std::vector<Mount> nested = mounts_->mounts_below(path);
   if (!is_virtual(info.error(), nested)) return info;
-  if (!nested.any && !path.is_root()) return fail(ErrorCode::not_found, std::string(path.text()));
-  return virtual_directory(path.name(), nested.oldest_mount_ns);
+  if (nested.empty() && !path.is_root()) return fail(ErrorCode::not_found, std::string(path.text()));
+  return virtual_directory(path.name(), nested);
 }
 
 std::vector<Result<FileInfo>> AgfsView::stat_many(const Context& ctx, std::span<const PathView> paths) {
@@ -135,8 +131,8 @@ std::vector<Result<FileInfo>> AgfsView::stat_many(const Context& ctx, std::span<
     if (mount_root) infos[i]->name = paths[i].name();
     if (infos[i]) continue;
     const ErrorCode code = infos[i].error().code;
-    const bool may_be_virtual =
-        code == ErrorCode::mount_point_not_found || (code == ErrorCode::not_found && mounts_below(paths[i]).any);
+    const bool may_be_virtual = code == ErrorCode::mount_point_not_found ||
+                                (code == ErrorCode::not_found && !mounts_->mounts_below(paths[i]).empty());
     if (may_be_virtual) infos[i] = stat(ctx, paths[i]);
   }
   return infos;
@@ -170,28 +166,26 @@ std::vector<Result<std::vector<FileInfo>>> AgfsView::read_dir_many(const Context
 }
 
 Result<std::vector<TreeEntry>> AgfsView::tree(const Context& ctx, PathView path, const TreeOptions& options) {
-  return mounts_below(path).any ? FileSystem::tree(ctx, path, options) : inner_->tree(ctx, path, options);
+  if (mounts_->mounts_below(path).empty()) return inner_->tree(ctx, path, options);
+  return FileSystem::tree(ctx, path, options);
 }
 
 Result<GlobPage> AgfsView::glob(const Context& ctx, PathView path, std::string_view pattern,
                                 const GlobOptions& options) {
-  return mounts_below(path).any ? FileSystem::glob(ctx, path, pattern, options)
-                                : inner_->glob(ctx, path, pattern, options);
+  if (mounts_->mounts_below(path).empty()) return inner_->glob(ctx, path, pattern, options);
+  return FileSystem::glob(ctx, path, pattern, options);
 }
 
 // Each mount searches its own subtree with its own grep semantics. Files that a nested mount shadows give no matches.
 Result<void> AgfsView::grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) {
-  std::vector<Mount> nested = mounts_->mounts();
-  std::erase_if(nested,
-                [&](const Mount& mount) { return mount.path.view() == path || !mount.path.view().is_within(path); });
+  const std::vector<Mount> nested = mounts_->mounts_below(path);
   if (nested.empty()) return inner_->grep(ctx, path, options, sink);
   const Result<LinePattern> pattern = LinePattern::compile(options.pattern, options.case_insensitive);
   if (!pattern) return std::unexpected(pattern.error());  // even if no mount is searched
   if (options.node_limit == 0) return {};
   MultiMountGrep search(path, options, sink);
   Result<void> root_result = inner_->grep(ctx, path, search.options_for(path), search.sink_for(path, nested));
-  const ErrorCode code = root_result ? ErrorCode::internal : root_result.error().code;
-  if (!root_result && code != ErrorCode::mount_point_not_found && code != ErrorCode::not_found) return root_result;
+  if (!root_result && !is_virtual(root_result.error(), nested)) return root_result;
   for (const Mount& mount : nested) {
     if (search.done() || !options.recursive) break;
     if (!search.includes(mount.path)) continue;

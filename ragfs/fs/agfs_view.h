@@ -8,7 +8,6 @@
 
 #include <memory>
 #include <span>
-#include <string>
 #include <vector>
 
 #include "ragfs/fs/file_system_wrapper.h"
@@ -41,16 +40,6 @@ class AgfsView final : public FileSystemWrapper {
   }
 
  private:
-  // A summary of the mounts strictly below a path.
-  struct NestedMounts {
-    bool any = false;
-    int64_t oldest_mount_ns = 0;
-    std::vector<std::string> children;  // names of the children that are mount points or lead to one
-  };
-  NestedMounts mounts_below(PathView path) const;
-  // Returns true if `error` from the inner file system may be for a directory that exists only in this view.
-  bool is_virtual(const Error& error, const NestedMounts& nested) const;
-
   const std::shared_ptr<const MountTable> mounts_;
 };
 

@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <cstring>
 #include <map>
 #include <optional>
 #include <unordered_map>
@@ -26,9 +25,13 @@ std::unexpected<Error> mount_not_found(PathView path) {
   return fail(ErrorCode::mount_point_not_found, std::string(path.text()));
 }
 
-void drop_internal(std::vector<FileInfo>& entries) {
+void drop_internal_and_sort(std::vector<FileInfo>& entries) {
   std::erase_if(entries, [](const FileInfo& info) { return is_internal_name(info.name); });
+  sort_entries(entries);
 }
+
+PathView& item_path(PathView& path) { return path; }
+PathView& item_path(WriteItem& item) { return item.path; }
 
 // Makes a not_found error name the caller's full path instead of the path relative to the mount.
 FlaggedResult<void> with_full_path(FlaggedResult<void> result, PathView full, PathView relative) {
@@ -62,11 +65,6 @@ class MountTable::Table {
     return nullptr;
   }
 
-  const Mount* at(PathView path) const {
-    const Mount* const found = find(path);
-    return found != nullptr && found->path.view() == path ? found : nullptr;
-  }
-
   const std::vector<Mount>& all() const { return mounts_; }
 
  private:
@@ -96,11 +94,9 @@ MountTable::~MountTable() = default;
 
 Result<void> MountTable::mount(PathView path, std::shared_ptr<FileSystem> file_system) {
   const ForkSafeLock lock(mutex_);
-  std::vector<Mount> mounts;
-  {
-    const auto table = table_.pin();
-    if (table->at(path) != nullptr) return fail(ErrorCode::mount_point_exists, std::string(path.text()));
-    mounts = table->all();
+  std::vector<Mount> mounts = table_.pin()->all();
+  if (std::ranges::find(mounts, Path(path), &Mount::path) != mounts.end()) {
+    return fail_at(ErrorCode::mount_point_exists, path);
   }
   if (mounts.size() >= kMaxMounts) {
     return fail(ErrorCode::full,
@@ -112,17 +108,12 @@ Result<void> MountTable::mount(PathView path, std::shared_ptr<FileSystem> file_s
 }
 
 Result<std::shared_ptr<FileSystem>> MountTable::unmount(PathView path) {
-  std::shared_ptr<FileSystem> removed;
   const ForkSafeLock lock(mutex_);
-  std::vector<Mount> mounts;
-  {
-    const auto table = table_.pin();
-    const Mount* const found = table->at(path);
-    if (found == nullptr) return mount_not_found(path);
-    removed = found->file_system;
-    mounts = table->all();
-  }
-  std::erase_if(mounts, [&](const Mount& mount) { return mount.path.view() == path; });
+  std::vector<Mount> mounts = table_.pin()->all();
+  const auto found = std::ranges::find(mounts, Path(path), &Mount::path);
+  if (found == mounts.end()) return mount_not_found(path);
+  std::shared_ptr<FileSystem> removed = found->file_system;
+  mounts.erase(found);
   table_.replace(std::make_shared<const Table>(std::move(mounts)));
   return removed;
 }
@@ -133,20 +124,18 @@ std::vector<Mount> MountTable::mounts() const {
   return mounts;
 }
 
+std::vector<Mount> MountTable::mounts_below(PathView path) const {
+  std::vector<Mount> below = mounts();
+  std::erase_if(below,
+                [&](const Mount& mount) { return mount.path.view() == path || !mount.path.view().is_within(path); });
+  return below;
+}
+
 Result<Mount> MountTable::mount_of(PathView path) const {
   const auto table = table_.pin();
   const Mount* const found = table->find(path);
   if (found == nullptr) return mount_not_found(path);
   return *found;
-}
-
-Result<bool> MountTable::same_mount(PathView a, PathView b) const {
-  const auto table = table_.pin();
-  const Mount* const first = table->find(a);
-  if (first == nullptr) return mount_not_found(a);
-  const Mount* const second = table->find(b);
-  if (second == nullptr) return mount_not_found(b);
-  return first == second;
 }
 
 template <typename Operation>
@@ -159,17 +148,18 @@ auto MountTable::dispatch(PathView path, const Operation& operation) const {
   return operation(*found, path.relative_to(found->path));
 }
 
-template <typename CallResult, typename Item, typename PathOf, typename BatchCall>
-std::vector<CallResult> MountTable::dispatch_batch(std::span<const Item> items, const PathOf& path_of,
-                                                   const BatchCall& call) const {
-  std::vector<CallResult> results(items.size());
+template <typename T, typename Item>
+std::vector<Result<T>> MountTable::dispatch_batch(
+    const Context& ctx, std::span<const Item> items,
+    std::vector<Result<T>> (FileSystem::*batch_call)(const Context&, std::span<const Item>)) const {
+  std::vector<Result<T>> results(items.size());
   const auto table = table_.pin();
   std::map<const Mount*, std::vector<size_t>> indexes_by_mount;
   for (size_t i = 0; i < items.size(); ++i) {
     Item item = items[i];
-    const Mount* const mount = table->find(path_of(item));
+    const Mount* const mount = table->find(item_path(item));
     if (mount == nullptr) {
-      results[i] = mount_not_found(path_of(item));
+      results[i] = mount_not_found(item_path(item));
     } else {
       indexes_by_mount[mount].push_back(i);
     }
@@ -179,9 +169,9 @@ std::vector<CallResult> MountTable::dispatch_batch(std::span<const Item> items, 
     relative.reserve(indexes.size());
     for (const size_t i : indexes) {
       relative.push_back(items[i]);
-      path_of(relative.back()) = path_of(relative.back()).relative_to(mount->path);
+      item_path(relative.back()) = item_path(relative.back()).relative_to(mount->path);
     }
-    std::vector<CallResult> batch_results = call(*mount->file_system, std::span<const Item>(relative));
+    std::vector<Result<T>> batch_results = (mount->file_system.get()->*batch_call)(ctx, relative);
     for (size_t i = 0; i < indexes.size(); ++i) results[indexes[i]] = std::move(batch_results[i]);
   }
   return results;
@@ -202,11 +192,7 @@ FlaggedResult<void> MountTable::dispatch_same_mount(PathView from, PathView to, 
 }
 
 const FileSystemTraits& MountTable::traits() const {
-  static const FileSystemTraits traits = [] {
-    FileSystemTraits result;
-    result.type = "mounts";
-    return result;
-  }();
+  static const FileSystemTraits traits{.type = "mounts"};
   return traits;
 }
 
@@ -288,10 +274,7 @@ FlaggedResult<void> MountTable::chmod(const Context& ctx, PathView path, uint32_
 FlaggedResult<std::vector<FileInfo>> MountTable::read_dir(const Context& ctx, PathView path) {
   return dispatch(path, [&](const Mount& m, PathView p) {
     FlaggedResult<std::vector<FileInfo>> entries = m.file_system->read_dir(ctx, p);
-    if (entries) {
-      drop_internal(*entries);
-      sort_entries(*entries);
-    }
+    if (entries) drop_internal_and_sort(*entries);
     return entries;
   });
 }
@@ -373,38 +356,25 @@ std::vector<Result<WriteResult>> MountTable::copy_many(const Context& ctx, std::
   return copied;
 }
 
-namespace {
-
-PathView& identity_path(PathView& path) { return path; }
-
-}  // namespace
-
 std::vector<Result<Bytes>> MountTable::read_many(const Context& ctx, std::span<const PathView> paths) {
-  return dispatch_batch<Result<Bytes>>(paths, identity_path,
-                                       [&](FileSystem& fs, auto batch) { return fs.read_many(ctx, batch); });
+  return dispatch_batch(ctx, paths, &FileSystem::read_many);
 }
 
 std::vector<Result<FileInfo>> MountTable::stat_many(const Context& ctx, std::span<const PathView> paths) {
-  return dispatch_batch<Result<FileInfo>>(paths, identity_path,
-                                          [&](FileSystem& fs, auto batch) { return fs.stat_many(ctx, batch); });
+  return dispatch_batch(ctx, paths, &FileSystem::stat_many);
 }
 
 std::vector<Result<std::vector<FileInfo>>> MountTable::read_dir_many(const Context& ctx,
                                                                      std::span<const PathView> paths) {
-  auto listings = dispatch_batch<Result<std::vector<FileInfo>>>(
-      paths, identity_path, [&](FileSystem& fs, auto batch) { return fs.read_dir_many(ctx, batch); });
+  auto listings = dispatch_batch(ctx, paths, &FileSystem::read_dir_many);
   for (Result<std::vector<FileInfo>>& entries : listings) {
-    if (!entries) continue;
-    drop_internal(*entries);
-    sort_entries(*entries);
+    if (entries) drop_internal_and_sort(*entries);
   }
   return listings;
 }
 
 std::vector<Result<WriteResult>> MountTable::write_many(const Context& ctx, std::span<const WriteItem> items) {
-  return dispatch_batch<Result<WriteResult>>(
-      items, [](WriteItem& item) -> PathView& { return item.path; },
-      [&](FileSystem& fs, auto batch) { return fs.write_many(ctx, batch); });
+  return dispatch_batch(ctx, items, &FileSystem::write_many);
 }
 
 Result<std::vector<TreeEntry>> MountTable::tree(const Context& ctx, PathView path, const TreeOptions& options) {
@@ -444,16 +414,6 @@ Result<void> MountTable::grep(const Context& ctx, PathView path, const GrepOptio
     relative.exclude_path = applies ? exclude->view().relative_to(m.path).text() : std::string_view{};
     return m.file_system->grep(ctx, p, relative, sink);
   });
-}
-
-Result<bool> copy_within_mount(const MountTable& mounts, FileSystem& top, const Context& ctx, PathView from,
-                               PathView to) {
-  if (from == to) return true;
-  const Result<bool> same = mounts.same_mount(from, to);
-  if (!same || !*same) return same;
-  const Result<WriteResult> copied = top.copy(ctx, from, to);
-  if (!copied) return std::unexpected(copied.error());
-  return true;
 }
 
 }  // namespace ragfs

@@ -38,10 +38,10 @@ class MountTable final : public FileSystem {
   Result<std::shared_ptr<FileSystem>> unmount(PathView path);
   // Returns all mounts, sorted by path.
   std::vector<Mount> mounts() const;
+  // Returns the mounts strictly below `path`, sorted by path.
+  std::vector<Mount> mounts_below(PathView path) const;
   // Returns the mount that contains `path`. Errors: mount_point_not_found.
   Result<Mount> mount_of(PathView path) const;
-  // Returns true if the same mount contains both paths. Errors: mount_point_not_found.
-  Result<bool> same_mount(PathView a, PathView b) const;
 
   const FileSystemTraits& traits() const override;
   FlaggedResult<void> create(const Context& ctx, PathView path) override;
@@ -93,11 +93,12 @@ class MountTable final : public FileSystem {
   // Calls `operation(mount, relative path)` for the mount that contains `path`.
   template <typename Operation>
   auto dispatch(PathView path, const Operation& operation) const;
-  // Groups `items` by mount and calls `call(file system, items with relative paths)` once per mount. Returns the
-  // results in the order of `items`. `path_of` returns a mutable reference to an item's path.
-  template <typename CallResult, typename Item, typename PathOf, typename BatchCall>
-  std::vector<CallResult> dispatch_batch(std::span<const Item> items, const PathOf& path_of,
-                                         const BatchCall& call) const;
+  // Groups `items` by mount and calls `batch_call` once per mount, with relative paths. Returns the results in the
+  // order of `items`.
+  template <typename T, typename Item>
+  std::vector<Result<T>> dispatch_batch(const Context& ctx, std::span<const Item> items,
+                                        std::vector<Result<T>> (FileSystem::*batch_call)(const Context&,
+                                                                                         std::span<const Item>)) const;
   // Calls `operation(file system, relative from, relative to)` if both paths are in the same mount. `verb` names the
   // operation in the error otherwise.
   template <typename Operation>
@@ -107,10 +108,5 @@ class MountTable final : public FileSystem {
   Mutex mutex_;  // serializes mount() and unmount()
   StripedSnapshot<Table> table_;
 };
-
-// Copies a file if both paths are in the same mount; otherwise returns false and copies nothing. The copy goes through
-// `top`, the outermost layer around `mounts`. Errors: mount_point_not_found, and those of FileSystem::copy().
-Result<bool> copy_within_mount(const MountTable& mounts, FileSystem& top, const Context& ctx, PathView from,
-                               PathView to);
 
 }  // namespace ragfs

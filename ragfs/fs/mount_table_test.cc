@@ -144,22 +144,16 @@ TEST_F(MountTableTest, RejectsRenameAndReplaceAcrossMounts) {
   EXPECT_EQ(read("/a/h"), "x");
 }
 
-TEST_F(MountTableTest, CopyWithinMountReturnsWhetherItCopied) {
+TEST_F(MountTableTest, CopiesWithinAndAcrossMounts) {
   mount("/a")->put("/d/f", "x");
   mount("/b");
-  const auto copy = [&](std::string_view from, std::string_view to) {
-    return copy_within_mount(table_, table_, ctx_, P(from), P(to));
-  };
-  EXPECT_TRUE(*copy("/a/d/f", "/a/new/f"));
+  const auto copy = [&](std::string_view from, std::string_view to) { return table_.copy(ctx_, P(from), P(to)); };
+  ASSERT_TRUE(copy("/a/d/f", "/a/new/f"));
   EXPECT_EQ(read("/a/new/f"), "x");
-  EXPECT_TRUE(*copy("/a/none", "/a/none"));
-  EXPECT_FALSE(*copy("/a/d/f", "/b/f"));
-  EXPECT_EQ(read("/b/f"), "not found: /f");
   EXPECT_EQ(error_of(copy("/a/nope", "/a/g")), "not found: /nope");
   EXPECT_EQ(error_of(copy("/a/d", "/a/g")), "is a directory: /d");
   EXPECT_EQ(error_of(copy("/a/d/f", "/none/g")), "mount point not found: /none/g");
-  // MountTable::copy() does cross mounts.
-  ASSERT_TRUE(table_.copy(ctx_, P("/a/d/f"), P("/b/deep/f")));
+  ASSERT_TRUE(copy("/a/d/f", "/b/deep/f"));
   EXPECT_EQ(read("/b/deep/f"), "x");
 }
 

@@ -125,8 +125,8 @@ Result<std::vector<FileLeaseStore::Target>> FileLeaseStore::targets_of(const Loc
   }
   if (!request.tree) return targets;
   // Another process may have mounted only the inner backend.
-  for (const std::string& mount : io_.mounts_below(request.path)) {
-    targets.push_back({mount, directory_lock_path(mount), true});
+  for (const Mount& mount : io_.mounts_below(PathView::from_normal(request.path))) {
+    targets.push_back({mount.path.text(), directory_lock_path(mount.path.text()), true});
   }
   return targets;
 }

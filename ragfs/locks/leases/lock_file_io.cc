@@ -49,15 +49,6 @@ std::optional<LockFileIo::Location> LockFileIo::locate(std::string_view text) co
   return Location{std::move(*path), std::move(*mount), std::move(backend->file_system)};
 }
 
-std::vector<std::string> LockFileIo::mounts_below(std::string_view path) const {
-  const PathView top = PathView::from_normal(path);
-  std::vector<std::string> below;
-  for (const Mount& mount : backends_->mounts()) {
-    if (mount.path.view() != top && mount.path.view().is_within(top)) below.push_back(mount.path.text());
-  }
-  return below;
-}
-
 Result<std::optional<FileKind>> LockFileIo::kind_of(std::string_view path, bool follow_link) const {
   const auto location = locate(path);
   if (!location) return std::nullopt;

@@ -35,7 +35,7 @@ class LockFileIo {
   // Whether other processes can reach `path`.
   bool is_shared(std::string_view path) const { return locate(path).has_value(); }
   // The shared mounts strictly below `path`.
-  std::vector<std::string> mounts_below(std::string_view path) const;
+  std::vector<Mount> mounts_below(PathView path) const { return backends_->mounts_below(path); }
   // Returns nothing if `path` is missing. Without `follow_link`, a symbolic link is FileKind::other.
   Result<std::optional<FileKind>> kind_of(std::string_view path, bool follow_link) const;
   // Names of all entries of a directory, including lock files.
