@@ -50,6 +50,9 @@ enum class ErrorCode : uint8_t {
 
 inline constexpr size_t kErrorCodeCount = static_cast<size_t>(ErrorCode::cancelled) + 1;
 
+// Returns true if `code` means that the path does not exist: it is missing, or one of its ancestors is a file.
+constexpr bool is_absence(ErrorCode code) { return code == ErrorCode::not_found || code == ErrorCode::not_a_directory; }
+
 // Returns a static identifier such as "not_found", for metrics, JSON and logs.
 std::string_view kind_name(ErrorCode code);
 // Returns the static prefix of Error::text() in the wording of upstream RAGFS, such as "not found" or "I/O error".

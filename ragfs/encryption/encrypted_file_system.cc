@@ -202,7 +202,7 @@ FlaggedResult<void> EncryptedFileSystem::remove(const Context& ctx, PathView pat
   // The hidden guard file must not make the root appear non-empty.
   const auto entries = read_dir(ctx, path);
   if (!entries) return std::unexpected(entries.error());
-  if (!entries->empty()) return fail(ErrorCode::directory_not_empty, std::string(path.text()));
+  if (!entries->empty()) return fail_at(ErrorCode::directory_not_empty, path);
   return fail(ErrorCode::invalid_operation, "the root cannot be removed");
 }
 
@@ -304,7 +304,7 @@ FlaggedResult<bool> EncryptedFileSystem::compare_and_remove(const Context& ctx, 
 FlaggedResult<void> EncryptedFileSystem::truncate(const Context& ctx, PathView path, uint64_t size) {
   if (is_internal_name(path.name())) return inner_->truncate(ctx, path, size);
   auto modified = read_modify_write(ctx, path, [&](std::string_view content) -> Result<std::optional<std::string>> {
-    if (size > kMaxPartialWriteBytes && size > content.size()) return fail(ErrorCode::full, std::string(path.text()));
+    if (size > kMaxPartialWriteBytes && size > content.size()) return fail_at(ErrorCode::full, path);
     std::string next(content.substr(0, size));
     next.resize(size);
     return next;
@@ -463,10 +463,12 @@ Result<GlobPage> EncryptedFileSystem::glob(const Context& ctx, PathView path, st
 
 Result<void> EncryptedFileSystem::grep(const Context& ctx, PathView path, const GrepOptions& options,
                                        const GrepSink& sink) {
+  std::optional<GrepPrefetcher> prefetcher;
   // grep reads a file in chunks. Keep the current file's plaintext, so that it is decrypted only once.
   std::string decrypted_path;
   Bytes content;
   const auto read_chunk = [&](PathView file, uint64_t offset, uint64_t size) -> Result<Bytes> {
+    if (auto chunk = prefetcher ? prefetcher->read(file, offset, size) : std::nullopt) return *std::move(chunk);
     if (offset == 0 || file.text() != decrypted_path) {
       Result<Bytes> whole = read(ctx, file, 0, 0);
       if (!whole) return whole;
@@ -477,7 +479,6 @@ Result<void> EncryptedFileSystem::grep(const Context& ctx, PathView path, const 
   };
   DirectorySource directories{[&](PathView dir) { return read_dir(ctx, dir); }, {}};
   std::map<std::string, std::vector<FileInfo>, std::less<>> listings;
-  std::optional<GrepPrefetcher> prefetcher;
   const auto info = traits_.recursive_listing ? stat(ctx, path) : fail(ErrorCode::not_supported, "");
   if (info && info->is_dir()) {
     // Remote storage: fetch all listings with a few requests, and prefetch the files in batches.
@@ -485,7 +486,7 @@ Result<void> EncryptedFileSystem::grep(const Context& ctx, PathView path, const 
     auto entries = tree(ctx, path, {.show_hidden = true, .node_limit = {}, .level_limit = levels});
     if (!entries) return std::unexpected(std::move(entries.error()));
     for (TreeEntry& entry : *entries) {
-      if (entry.info.is_dir()) listings[entry.path];
+      if (entry.info.is_dir()) listings.try_emplace(entry.path);  // it may be empty
       listings[std::string(PathView::from_normal(entry.path).parent().text())].push_back(std::move(entry.info));
     }
     directories.list = [&](PathView dir) {
@@ -496,11 +497,7 @@ Result<void> EncryptedFileSystem::grep(const Context& ctx, PathView path, const 
     if (!files) return std::unexpected(std::move(files.error()));
     prefetcher.emplace(*this, ctx, *std::move(files), kMaxPrefetchFileBytes);
   }
-  const auto read_prefetched = [&](PathView file, uint64_t offset, uint64_t size) -> Result<Bytes> {
-    std::optional<Result<Bytes>> chunk = prefetcher ? prefetcher->read(file, offset, size) : std::nullopt;
-    return chunk ? *std::move(chunk) : read_chunk(file, offset, size);
-  };
-  const GrepSource source{directories, [&](PathView file) { return stat(ctx, file); }, read_prefetched};
+  const GrepSource source{directories, [&](PathView file) { return stat(ctx, file); }, read_chunk};
   return walk_grep(ctx, path, options, GrepStyle::everything(), source, sink);
 }
 

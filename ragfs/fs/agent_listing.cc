@@ -29,7 +29,7 @@ class ListingCollector {
     levels_.push_back({ListingNode{Path(root_), FileInfo{.kind = FileKind::directory}, {}}});
     const uint64_t max_depth = std::min(options_.levels, AgentListingOptions::kMaxLevels);
     for (uint64_t depth = 0; depth < max_depth && !levels_.back().empty(); ++depth) {
-      if (ctx_.should_stop()) return fail(ErrorCode::timeout, std::string(root_.text()));
+      if (ctx_.should_stop()) return fail_at(ErrorCode::timeout, root_);
       Level next;
       if (auto listed = list_level(levels_.back(), depth == 0, next); !listed) return listed;
       levels_.push_back(std::move(next));
@@ -51,7 +51,7 @@ class ListingCollector {
     }
     for (size_t start = 0; start < directories.size() && (is_root || next.size() < options_.node_limit);
          start += kBatchSize) {
-      if (ctx_.should_stop()) return fail(ErrorCode::timeout, std::string(root_.text()));
+      if (ctx_.should_stop()) return fail_at(ErrorCode::timeout, root_);
       const size_t count = std::min(kBatchSize, directories.size() - start);
       std::vector<PathView> paths;
       for (size_t i = 0; i < count; ++i) paths.push_back(level[directories[start + i]].path);
@@ -73,9 +73,7 @@ class ListingCollector {
   Result<void> add_children(ListingNode& parent, Result<std::vector<FileInfo>> listing, bool is_root,
                             Level& next) const {
     if (!listing) {
-      const ErrorCode code = listing.error().code;
-      const bool vanished = code == ErrorCode::not_found || code == ErrorCode::not_a_directory;
-      if (vanished && !is_root) return {};
+      if (!is_root && is_absence(listing.error().code)) return {};
       return std::unexpected(std::move(listing.error()));
     }
     std::erase_if(*listing, [&](const FileInfo& info) {
@@ -170,8 +168,7 @@ Result<void> add_abstracts(FileSystem& fs, const Context& ctx, std::vector<Agent
         entry.abstract_truncated = abstracts[i]->size() > options.abstract_bytes;
         entry.abstract = truncate_utf8(*std::move(abstracts[i]), options.abstract_bytes);
         total_bytes += entry.abstract->size();
-      } else if (abstracts[i].error().code != ErrorCode::not_found &&
-                 abstracts[i].error().code != ErrorCode::not_a_directory) {
+      } else if (!is_absence(abstracts[i].error().code)) {
         entry.error = std::move(abstracts[i].error());
       }
     }

@@ -94,7 +94,7 @@ FlaggedResult<std::vector<FileInfo>> AgfsView::read_dir(const Context& ctx, Path
   Result<std::vector<FileInfo>> entries = inner_->read_dir(ctx, path);
   if (!entries) {
     if (!is_virtual(entries.error(), nested)) return entries;
-    if (nested.empty() && !path.is_root()) return fail(ErrorCode::not_found, std::string(path.text()));
+    if (nested.empty() && !path.is_root()) return fail_at(ErrorCode::not_found, path);
     entries = std::vector<FileInfo>();
   }
   for (const std::string_view name : children_with_mounts(path, nested)) {
@@ -120,7 +120,7 @@ Result<FileInfo> AgfsView::stat(const Context& ctx, PathView path) {
   if (code != ErrorCode::mount_point_not_found && code != ErrorCode::not_found) return info;
   const std::vector<Mount> nested = mounts_->mounts_below(path);
   if (!is_virtual(info.error(), nested)) return info;
-  if (nested.empty() && !path.is_root()) return fail(ErrorCode::not_found, std::string(path.text()));
+  if (nested.empty() && !path.is_root()) return fail_at(ErrorCode::not_found, path);
   return virtual_directory(path.name(), nested);
 }
 

@@ -4,6 +4,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <unordered_set>
 
 #include "ragfs/fs/glob.h"
 #include "ragfs/fs/grep.h"
@@ -17,21 +18,19 @@ namespace {
 // ensure_parent_dirs() starts again if an ancestor is removed concurrently.
 constexpr int kMaxEnsureParentAttempts = 4;
 
-bool is_absence(ErrorCode code) { return code == ErrorCode::not_found || code == ErrorCode::not_a_directory; }
-
 // Creates `dir` and its missing ancestors.
 Result<void> ensure_dir(FileSystem& fs, TrackedCall& call, PathView dir, uint32_t mode) {
   if (dir.is_root()) return {};
   Result<FileInfo> info = fs.stat(call.ctx, dir);
   if (info && info->is_dir()) return {};
-  if (info) return fail(ErrorCode::not_a_directory, std::string(dir.text()));
+  if (info) return fail_at(ErrorCode::not_a_directory, dir);
   if (info.error().code != ErrorCode::not_found) return std::unexpected(std::move(info.error()));
   if (Result<void> parent_result = ensure_dir(fs, call, dir.parent(), mode); !parent_result) return parent_result;
   Result<void> created = call.merge(fs.mkdir(call.ctx, dir, mode));
   if (created || created.error().code != ErrorCode::already_exists) return created;
   // Another caller created it first. That is a success if it is a directory.
   info = fs.stat(call.ctx, dir);
-  if (info && !info->is_dir()) return fail(ErrorCode::not_a_directory, std::string(dir.text()));
+  if (info && !info->is_dir()) return fail_at(ErrorCode::not_a_directory, dir);
   return info ? Result<void>{} : std::unexpected(std::move(info.error()));
 }
 
@@ -133,7 +132,6 @@ Result<std::vector<FileInfo>> FileSystem::read_internal_dir(const Context& ctx, 
 Result<bool> FileSystem::exists(const Context& ctx, PathView path) {
   Result<FileInfo> info = stat(ctx, path);
   if (info) return true;
-  // not_a_directory means that an ancestor is a file, so the path cannot exist.
   if (is_absence(info.error().code)) return false;
   return std::unexpected(std::move(info.error()));
 }
@@ -155,7 +153,7 @@ FlaggedResult<std::string> FileSystem::version(const Context& ctx, PathView path
   Result<FileInfo> info = stat(ctx, path);
   if (!info) return std::unexpected(std::move(info.error()));
   FlaggedResult<std::string> unknown_version = std::string();
-  if (info->is_dir()) unknown_version = fail(ErrorCode::is_a_directory, std::string(path.text()));
+  if (info->is_dir()) unknown_version = fail_at(ErrorCode::is_a_directory, path);
   add_flags(unknown_version, flags_of(info));
   return unknown_version;
 }
@@ -165,7 +163,7 @@ FlaggedResult<void> FileSystem::replace(const Context& ctx, PathView from, PathV
   if (!source) return std::unexpected(source.error());
   if (source->is_dir()) return fail(ErrorCode::invalid_operation, fmt::format("{} is a directory", from.text()));
   const Result<FileInfo> target = stat(ctx, to);
-  if (target && target->is_dir()) return fail(ErrorCode::is_a_directory, std::string(to.text()));
+  if (target && target->is_dir()) return fail_at(ErrorCode::is_a_directory, to);
   if (!target && !is_absence(target.error().code)) return std::unexpected(target.error());
   return rename(ctx, from, to);
 }
@@ -194,6 +192,94 @@ Result<void> FileSystem::grep(const Context& ctx, PathView path, const GrepOptio
   const GrepSource source{listings_of(*this, ctx), [&](PathView file) { return stat(ctx, file); },
                           [&](PathView file, uint64_t offset, uint64_t size) { return read(ctx, file, offset, size); }};
   return walk_grep(ctx, path, options, GrepStyle::everything(), source, sink);
+}
+
+std::vector<Result<Bytes>> FileSystem::read_many(const Context& ctx, std::span<const PathView> paths) {
+  std::vector<Result<Bytes>> results;
+  results.reserve(paths.size());
+  for (const PathView path : paths) results.push_back(read(ctx, path, 0, 0));
+  return results;
+}
+
+std::vector<Result<FileInfo>> FileSystem::stat_many(const Context& ctx, std::span<const PathView> paths) {
+  std::vector<Result<FileInfo>> results;
+  results.reserve(paths.size());
+  for (const PathView path : paths) results.push_back(stat(ctx, path));
+  return results;
+}
+
+std::vector<Result<std::vector<FileInfo>>> FileSystem::read_dir_many(const Context& ctx,
+                                                                     std::span<const PathView> paths) {
+  std::vector<Result<std::vector<FileInfo>>> results;
+  results.reserve(paths.size());
+  for (const PathView path : paths) results.push_back(read_dir(ctx, path));
+  return results;
+}
+
+FlaggedResult<std::vector<DirectoryListing>> FileSystem::read_dirs_below(const Context& /*ctx*/, PathView /*path*/,
+                                                                         size_t /*max_requests*/) {
+  return std::vector<DirectoryListing>();
+}
+
+std::vector<Result<bool>> FileSystem::exists_many(const Context& ctx, std::span<const PathView> paths) {
+  std::vector<Result<bool>> results;
+  results.reserve(paths.size());
+  for (Result<FileInfo>& info : stat_many(ctx, paths)) {
+    if (info || is_absence(info.error().code)) {
+      results.emplace_back(info.has_value());
+    } else {
+      results.push_back(std::unexpected(std::move(info.error())));
+    }
+  }
+  return results;
+}
+
+std::vector<Result<WriteResult>> FileSystem::write_many(const Context& ctx, std::span<const WriteItem> items) {
+  if (auto distinct = check_distinct(items); !distinct) {
+    return {items.size(), Result<WriteResult>(std::unexpected(distinct.error()))};
+  }
+  std::vector<Result<WriteResult>> results;
+  results.reserve(items.size());
+  for (const WriteItem& item : items) results.push_back(write(ctx, item.path, item.data, 0, WriteFlag::create));
+  return results;
+}
+
+std::vector<Result<WriteResult>> FileSystem::copy_many(const Context& ctx, std::span<const CopyItem> items) {
+  std::vector<Result<WriteResult>> results;
+  results.reserve(items.size());
+  for (const CopyItem& item : items) results.push_back(copy(ctx, item.from, item.to));
+  return results;
+}
+
+bool are_independent(std::span<const CopyItem> items) {
+  std::unordered_set<std::string_view> targets;
+  std::unordered_set<std::string_view> sources_and_ancestors;
+  const auto add_ancestors = [&](PathView path) {
+    while (!path.is_root()) {
+      path = path.parent();
+      if (!sources_and_ancestors.insert(path.text()).second) return;  // its ancestors are already in the set
+    }
+  };
+  for (const CopyItem& item : items) {
+    if (!targets.insert(item.to.text()).second) return false;
+    add_ancestors(item.to);
+  }
+  for (const CopyItem& item : items) {
+    sources_and_ancestors.insert(item.from.text());
+    add_ancestors(item.from);
+  }
+  return std::ranges::none_of(targets, [&](std::string_view target) { return sources_and_ancestors.contains(target); });
+}
+
+Result<void> check_distinct(std::span<const WriteItem> items) {
+  std::vector<PathView> paths;
+  paths.reserve(items.size());
+  for (const WriteItem& item : items) paths.push_back(item.path);
+  std::ranges::sort(paths);
+  const auto duplicate = std::ranges::adjacent_find(paths);
+  if (duplicate == paths.end()) return {};
+  return fail(ErrorCode::invalid_operation,
+              std::string(duplicate->text()) + " appears more than once in the batch of writes");
 }
 
 void sort_entries(std::vector<FileInfo>& entries) {

@@ -25,48 +25,13 @@ std::string sha256_hex(std::string_view text) {
 
 std::string scope_hash(const GlobScope& scope) {
   const uint64_t level = scope.level_limit.value_or(std::numeric_limits<uint64_t>::max());
-  std::string text;
-  text += scope.path;
-  text += '\0';
-  text += scope.pattern;
-  text += '\0';
-  text += scope.show_hidden ? '1' : '0';
-  text += '\0';
-  text += std::to_string(level);
-  return sha256_hex(text);
+  return sha256_hex(std::string(scope.path) + '\0' + std::string(scope.pattern) + '\0' +
+                    (scope.show_hidden ? '1' : '0') + '\0' + std::to_string(level));
 }
 
 std::unexpected<Error> invalid_glob_request(std::string message) {
   return fail(ErrorCode::invalid_operation, std::move(message));
 }
-
-// Collects one page. Skips `offset` matches, and consumes one match beyond the page to learn whether there are more.
-class PageCollector {
- public:
-  PageCollector(uint64_t offset, uint64_t page_size_limit) : offset_(offset), page_size_limit_(page_size_limit) {}
-
-  // Returns false if the page was already full.
-  bool add(const WalkItem& item) {
-    if (seen_++ < offset_) return true;
-    if (page_.entries.size() == page_size_limit_) {
-      has_more_ = true;
-      return false;
-    }
-    page_.entries.push_back(
-        {std::string(item.path.text()), std::string(item.rel_path), item.info->name, item.info->is_dir()});
-    return true;
-  }
-  uint64_t seen() const { return seen_; }
-  bool has_more() const { return has_more_; }
-  GlobPage& page() { return page_; }
-
- private:
-  const uint64_t offset_;
-  const uint64_t page_size_limit_;
-  uint64_t seen_ = 0;
-  bool has_more_ = false;
-  GlobPage page_;
-};
 
 }  // namespace
 
@@ -104,16 +69,24 @@ Result<GlobPage> walk_glob(const Context& ctx, PathView root, std::string_view p
   rules.order = WalkOrder::by_name;
   rules.level_limit = options.level_limit;
   rules.enter = [&](const WalkItem& item) { return compiled->match(item.rel_path).below_may_match; };
-  PageCollector collector(offset, options.page_size.value_or(std::numeric_limits<uint64_t>::max()));
+  GlobPage page;
+  uint64_t matches = 0;
   const Result<void> walked = walk(ctx, root, rules, source, [&](const WalkItem& item) -> Result<bool> {
     if (!options.show_hidden && !item.info->is_dir() && is_hidden_name(item.info->name)) return true;
-    return !compiled->match(item.rel_path).matches || collector.add(item);
+    if (!compiled->match(item.rel_path).matches) return true;
+    if (matches++ < offset) return true;  // on an earlier page
+    if (options.page_size && page.entries.size() == *options.page_size) {
+      // Only a match beyond the full page shows that there is another page.
+      page.next_token = make_glob_token(scope, offset + page.entries.size());
+      return false;
+    }
+    page.entries.push_back(
+        {std::string(item.path.text()), std::string(item.rel_path), item.info->name, item.info->is_dir()});
+    return true;
   });
   if (!walked) return std::unexpected(walked.error());
-  if (offset > collector.seen()) return invalid_glob_request("continuation token out of range");
-  GlobPage& page = collector.page();
-  if (collector.has_more()) page.next_token = make_glob_token(scope, offset + page.entries.size());
-  return std::move(page);
+  if (offset > matches) return invalid_glob_request("continuation token out of range");
+  return page;
 }
 
 }  // namespace ragfs

@@ -86,9 +86,7 @@ class GlobParser {
   }
   bool at_end() const { return pos_ == text_.size(); }
   bool next_is(char32_t code) const { return !at_end() && text_[pos_] == code; }
-  bool at_branch_end(int nesting) const {
-    return at_end() || (nesting > 0 && (text_[pos_] == ',' || text_[pos_] == '}')) || text_[pos_] == '}';
-  }
+  bool at_branch_end(int nesting) const { return at_end() || next_is('}') || (nesting > 0 && next_is(',')); }
 
   // Parses up to the end of the pattern or, within braces, up to ',' or '}'.
   bool parse_branch(std::vector<Token>& tokens, int nesting) {

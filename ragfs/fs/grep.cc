@@ -23,10 +23,7 @@ constexpr std::string_view kCostlyPattern =
 constexpr std::string_view kCostlyIgnoreRules =
     "the .gitignore and .ignore files for this path are too large or too expensive; simplify them";
 
-bool was_removed(const Error& error) {
-  return error.code == ErrorCode::not_found || error.code == ErrorCode::is_a_directory ||
-         error.code == ErrorCode::not_a_directory;
-}
+bool was_removed(const Error& error) { return is_absence(error.code) || error.code == ErrorCode::is_a_directory; }
 
 class Grep {
  public:
@@ -51,9 +48,7 @@ class Grep {
     rules.level_limit = options_.level_limit;
     if (!options_.recursive && rules.level_limit != 0) rules.level_limit = 1;
     rules.enter = [this](const WalkItem& item) { return !should_skip(item); };
-    DirectorySource directories;
-    directories.list = [this](PathView dir) { return list(dir); };
-    directories.upcoming = source_.directories.upcoming;
+    const DirectorySource directories{[this](PathView dir) { return list(dir); }, source_.directories.upcoming};
     Result<void> walked = walk(ctx_, root_, rules, directories, [this](const WalkItem& item) -> Result<bool> {
       const bool skipped = item.info->kind != FileKind::file || should_skip(item);
       if (!budget_.ok()) return false;
@@ -147,7 +142,7 @@ class Grep {
     LineSearch search(pattern_, options, std::string(label), matches_left_, sink_, budget_);
     uint64_t offset = 0;
     while (true) {
-      if (ctx_.should_stop()) return fail(ErrorCode::timeout, std::string(path.text()));
+      if (ctx_.should_stop()) return fail_at(ErrorCode::timeout, path);
       Result<Bytes> chunk = source_.read(path, offset, kChunkBytes);
       if (!chunk) {
         const bool skip = path != root_ && (was_removed(chunk.error()) || skip_if_unreadable(chunk.error()));

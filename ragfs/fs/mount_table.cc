@@ -21,9 +21,7 @@ struct TextHash {
   size_t operator()(std::string_view text) const noexcept { return hash64(text); }
 };
 
-std::unexpected<Error> mount_not_found(PathView path) {
-  return fail(ErrorCode::mount_point_not_found, std::string(path.text()));
-}
+std::unexpected<Error> mount_not_found(PathView path) { return fail_at(ErrorCode::mount_point_not_found, path); }
 
 void drop_internal_and_sort(std::vector<FileInfo>& entries) {
   std::erase_if(entries, [](const FileInfo& info) { return is_internal_name(info.name); });

@@ -1,7 +1,6 @@
 #include "ragfs/fs/walk.h"
 
 #include <algorithm>
-#include <deque>
 #include <utility>
 
 #include "ragfs/fs/names.h"
@@ -69,12 +68,10 @@ class Walker {
 
   // Lists `dir` and pushes a frame for it. Skips a subdirectory that no longer exists.
   Result<void> push_directory(PathView dir) {
-    if (ctx_.should_stop()) return fail(ErrorCode::timeout, std::string(dir.text()));
+    if (ctx_.should_stop()) return fail_at(ErrorCode::timeout, dir);
     Result<std::vector<FileInfo>> entries = source_.list(dir);
     if (!entries) {
-      const ErrorCode code = entries.error().code;
-      const bool vanished = code == ErrorCode::not_found || code == ErrorCode::not_a_directory;
-      if (vanished && !frames_.empty()) return {};
+      if (!frames_.empty() && is_absence(entries.error().code)) return {};
       return std::unexpected(std::move(entries.error()));
     }
     std::erase_if(*entries, [](const FileInfo& info) { return is_internal_name(info.name); });
@@ -114,9 +111,7 @@ Result<std::vector<TreeEntry>> walk_tree(const Context& ctx, PathView root, cons
                                          const DirectorySource& source) {
   std::vector<TreeEntry> entries;
   if (options.node_limit == 0) return entries;
-  WalkRules rules;
-  rules.order = WalkOrder::directories_first;
-  rules.level_limit = options.level_limit;
+  const WalkRules rules{.order = WalkOrder::directories_first, .level_limit = options.level_limit};
   const Result<void> walked = walk(ctx, root, rules, source, [&](const WalkItem& item) -> Result<bool> {
     const bool hidden = !options.show_hidden && !item.info->is_dir() && is_hidden_name(item.info->name);
     if (!hidden) entries.push_back({std::string(item.path.text()), std::string(item.rel_path), *item.info});
@@ -124,30 +119,6 @@ Result<std::vector<TreeEntry>> walk_tree(const Context& ctx, PathView root, cons
   });
   if (!walked) return std::unexpected(walked.error());
   return entries;
-}
-
-FlaggedResult<std::vector<DirectoryListing>> emulate_read_dirs_below(const Context& ctx, FileSystem& fs, PathView root,
-                                                                     size_t max_requests) {
-  constexpr size_t kDirectoriesPerRequest = 10;
-  std::vector<DirectoryListing> found;
-  ResultFlags flags;
-  std::deque<Path> next = {Path(root)};
-  for (size_t remaining = max_requests * kDirectoriesPerRequest; remaining > 0 && !next.empty(); --remaining) {
-    const Path dir = std::move(next.front());
-    next.pop_front();
-    FlaggedResult<std::vector<FileInfo>> entries = fs.read_dir(ctx, dir);
-    flags |= flags_of(entries);
-    if (!entries && dir == root) return std::unexpected(std::move(entries.error()));
-    if (!entries) continue;
-    for (const FileInfo& entry : *entries) {
-      Result<Path> child = Path::join(dir, entry.name);
-      if (entry.is_dir() && child) next.push_back(*std::move(child));
-    }
-    found.push_back({dir, *std::move(entries)});
-  }
-  FlaggedResult<std::vector<DirectoryListing>> result = std::move(found);
-  add_flags(result, flags);
-  return result;
 }
 
 }  // namespace ragfs

@@ -55,11 +55,6 @@ using WalkVisitor = std::function<Result<bool>(const WalkItem&)>;
 Result<void> walk(const Context& ctx, PathView root, const WalkRules& rules, const DirectorySource& source,
                   const WalkVisitor& visit);
 
-// Emulates FileSystem::read_dirs_below() with read_dir(), for tests and the stress tool. Lists breadth first, and
-// counts ten directories as one request.
-FlaggedResult<std::vector<DirectoryListing>> emulate_read_dirs_below(const Context& ctx, FileSystem& fs, PathView root,
-                                                                     size_t max_requests);
-
 // Implements FileSystem::tree().
 Result<std::vector<TreeEntry>> walk_tree(const Context& ctx, PathView root, const TreeOptions& options,
                                          const DirectorySource& source);

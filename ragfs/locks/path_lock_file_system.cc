@@ -10,8 +10,7 @@ namespace {
 
 // Whether a lock file could not be created because of its path. The other items of a batch may still be valid.
 bool is_lock_path_error(const Error& error) {
-  return error.code == ErrorCode::not_found || error.code == ErrorCode::not_a_directory ||
-         error.code == ErrorCode::permission_denied || error.code == ErrorCode::invalid_path;
+  return is_absence(error.code) || error.code == ErrorCode::permission_denied || error.code == ErrorCode::invalid_path;
 }
 
 // The result of a compare-and-swap that could not be locked. A missing parent means that the file is missing.
@@ -173,7 +172,7 @@ Result<WriteResult> PathLockFileSystem::copy(const Context& ctx, PathView from, 
   if (locks_->file_store() != nullptr) {
     auto source = inner_->stat(ctx, from);
     if (!source) return std::unexpected(std::move(source.error()));
-    if (source->is_dir()) return fail(ErrorCode::is_a_directory, std::string(from.text()));
+    if (source->is_dir()) return fail_at(ErrorCode::is_a_directory, from);
   }
   Result<PathLocks::Guard> guard = lock(ctx, {{to, PathLockKind::exact}}, true);
   if (!guard) return std::unexpected(std::move(guard.error()));

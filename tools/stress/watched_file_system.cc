@@ -5,7 +5,7 @@
 
 #include "ragfs/base/hash.h"
 #include "ragfs/clock.h"
-#include "ragfs/fs/walk.h"
+#include "tests/support/read_dirs_below.h"
 #include "tools/stress/scratch.h"
 
 namespace ragfs::stress {

@@ -22,10 +22,6 @@ constexpr int64_t kEmptyFileExpiryMs = 2'000;
 // Pages of one recursive listing. Directories beyond them are listed one by one.
 constexpr size_t kMaxListingPages = 1'000;
 
-bool is_absent(const Error& error) {
-  return error.code == ErrorCode::not_found || error.code == ErrorCode::not_a_directory;
-}
-
 std::unexpected<Error> lock_io_error(const Error& error) {
   return fail(ErrorCode::internal, "lock I/O error: " + error.text());
 }
@@ -54,7 +50,7 @@ Result<std::optional<FileKind>> LockFileIo::kind_of(std::string_view path, bool 
   if (!location) return std::nullopt;
   const Context ctx;
   const auto info = location->backend->stat(ctx, location->within());
-  if (!follow_link && location->backend->traits().symlinks && (info ? info->aliased : !is_absent(info.error()))) {
+  if (!follow_link && location->backend->traits().symlinks && (info ? info->aliased : !is_absence(info.error().code))) {
     const auto parent = location->backend->resolve(ctx, location->within().parent());
     const auto target = location->backend->resolve(ctx, location->within());
     if (parent && (!target || Path::join(*parent, location->within().name()).value_or(Path()) != *target)) {
@@ -62,7 +58,7 @@ Result<std::optional<FileKind>> LockFileIo::kind_of(std::string_view path, bool 
     }
   }
   if (info) return info->kind;
-  if (is_absent(info.error())) return std::nullopt;
+  if (is_absence(info.error().code)) return std::nullopt;
   return lock_io_error(info.error());
 }
 
@@ -90,7 +86,7 @@ bool LockFileIo::remove_stale(const Location& file, std::string_view text, bool 
 Result<std::optional<LockConflict>> LockFileIo::check(const Location& file, const Result<Bytes>& content,
                                                       bool trees_only, std::string_view owner, StaleTokens stale) {
   if (!content) {
-    if (is_absent(content.error())) return std::nullopt;
+    if (is_absence(content.error().code)) return std::nullopt;
     return lock_io_error(content.error());
   }
   const auto token = parse_lock_token(content->view());
@@ -102,7 +98,7 @@ Result<std::optional<LockConflict>> LockFileIo::check(const Location& file, cons
   // If the token has no plausible time, use the file's modification time, which each renewal also updates.
   if (!token || renewed_ns > now_ns) {
     const auto info = file.backend->stat(Context(), file.within());
-    if (!info && is_absent(info.error())) return std::nullopt;
+    if (!info && is_absence(info.error().code)) return std::nullopt;
     if (!info) return lock_io_error(info.error());
     renewed_ns = info->mtime_ns;
   }
@@ -155,7 +151,7 @@ Result<std::vector<LockFileIo::Candidate>> LockFileIo::lock_files_below(const st
     auto prefetched = listed.extract(current);
     const Result<std::vector<FileInfo>> entries =
         prefetched ? std::move(prefetched.mapped()) : top->backend->read_internal_dir(ctx, current);
-    if (!entries && is_absent(entries.error())) continue;
+    if (!entries && is_absence(entries.error().code)) continue;
     if (!entries) return lock_io_error(entries.error());
     for (const FileInfo& entry : *entries) {
       if (!entry.is_dir() && !is_lock_file_name(entry.name)) continue;
@@ -205,7 +201,7 @@ Result<std::optional<LockToken>> LockFileIo::read(const std::string& file) const
   const auto location = locate(file);
   if (!location) return std::nullopt;
   const auto content = location->backend->read(Context(), location->within(), 0, 0);
-  if (!content && !is_absent(content.error())) return lock_io_error(content.error());
+  if (!content && !is_absence(content.error().code)) return lock_io_error(content.error());
   auto token = parse_lock_token(content ? content->view() : "");
   if (!token) return std::nullopt;
   return *std::move(token);
@@ -222,7 +218,7 @@ Result<void> LockFileIo::create(const std::string& file, const LockToken& token,
     const ErrorCode code = written.error().code;
     // The write may have been applied although its reply was lost.
     if (code == ErrorCode::timeout || code == ErrorCode::network) (void)remove(file, token);
-    if (!is_absent(written.error()) || !make_parents || attempt == kMaxLockFileAttempts) {
+    if (!is_absence(written.error().code) || !make_parents || attempt == kMaxLockFileAttempts) {
       return std::unexpected(written.error());
     }
     auto created = table_->ensure_parent_dirs(ctx, location->path, kDefaultDirMode);
@@ -247,11 +243,11 @@ Result<LockFileIo::Update> LockFileIo::update(const std::string& file, LockToken
       if (next != nullptr) stored = *next;
       return Update::done;
     }
-    if (!swapped && swapped.error().code != ErrorCode::would_block && !is_absent(swapped.error())) {
+    if (!swapped && swapped.error().code != ErrorCode::would_block && !is_absence(swapped.error().code)) {
       return lock_io_error(swapped.error());
     }
     const auto content = location->backend->read(ctx, location->within(), 0, 0);
-    if (!content && is_absent(content.error())) return Update::missing;
+    if (!content && is_absence(content.error().code)) return Update::missing;
     if (!content) return lock_io_error(content.error());
     if (content->empty() || content->view() == expected) continue;
     const auto token = parse_lock_token(content->view());
