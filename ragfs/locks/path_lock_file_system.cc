@@ -8,6 +8,11 @@
 namespace ragfs {
 namespace {
 
+bool is_never_locked(const PathLockRequest& request) {
+  return is_internal_name(request.path.name()) || request.path.is_within(PathView::from_normal("/queue")) ||
+         request.path.is_within(PathView::from_normal("/serverinfo"));
+}
+
 // Whether a lock file could not be created because of its path. The other items of a batch may still be valid.
 bool is_lock_path_error(const Error& error) {
   return is_absence(error.code) || error.code == ErrorCode::permission_denied || error.code == ErrorCode::invalid_path;
@@ -22,23 +27,17 @@ FlaggedResult<bool> unlocked_swap_result(Error error) {
 }  // namespace
 
 PathLockFileSystem::PathLockFileSystem(std::shared_ptr<FileSystem> inner, std::shared_ptr<PathLocks> locks,
-                                       AutoLockConfig config)
-    : FileSystemWrapper(std::move(inner)), locks_(std::move(locks)), config_(std::move(config)) {}
-
-bool PathLockFileSystem::skips(PathView path) const {
-  if (is_internal_name(path.name())) return true;
-  return std::ranges::any_of(config_.skip_prefixes,
-                             [&](const std::string& prefix) { return path.is_within(PathView::from_normal(prefix)); });
-}
+                                       int64_t timeout_ms)
+    : FileSystemWrapper(std::move(inner)), locks_(std::move(locks)), timeout_ms_(timeout_ms) {}
 
 Result<PathLocks::Guard> PathLockFileSystem::lock(const Context& ctx, std::vector<PathLockRequest> requests,
                                                   bool make_parents) {
   if (ctx.disable_auto_pathlock) return PathLocks::Guard();
-  std::erase_if(requests, [&](const PathLockRequest& request) { return skips(request.path); });
+  std::erase_if(requests, is_never_locked);
   if (requests.empty()) return PathLocks::Guard();
   if (ctx.lease_ref.empty()) {
     if (locks_->file_store() != nullptr) return hold_lock_files(ctx, requests, make_parents);
-    return locks_->hold(requests, config_.timeout_ms);
+    return locks_->hold(requests, timeout_ms_);
   }
   Result<void> covered = locks_->check_covers(ctx.lease_ref, requests);
   if (!covered) return std::unexpected(std::move(covered.error()));
@@ -54,7 +53,7 @@ Result<PathLocks::Guard> PathLockFileSystem::hold_lock_files(const Context& ctx,
     auto parent = inner_->stat(ctx, request.path.parent());
     if (!parent && parent.error().code != ErrorCode::not_found) return std::unexpected(std::move(parent.error()));
   }
-  Result<PathLocks::Guard> guard = locks_->hold(requests, config_.timeout_ms, make_parents);
+  Result<PathLocks::Guard> guard = locks_->hold(requests, timeout_ms_, make_parents);
   if (guard || guard.error().code != ErrorCode::not_found) return guard;
   // A parent is missing or is a file. Name the caller's path instead of the lock file.
   for (const PathLockRequest& request : requests) {
@@ -161,7 +160,7 @@ std::vector<Result<WriteResult>> PathLockFileSystem::copy_many(const Context& ct
   std::vector<PathLockRequest> requests;
   requests.reserve(items.size());
   for (const CopyItem& item : items) requests.push_back({item.to, PathLockKind::exact});
-  const Result<PathLocks::Guard> guard = lock(ctx, std::move(requests), true);
+  const Result<PathLocks::Guard> guard = lock(ctx, std::move(requests), /*make_parents=*/true);
   if (guard) return inner_->copy_many(ctx, items);
   if (is_lock_path_error(guard.error())) return FileSystem::copy_many(ctx, items);
   return {items.size(), Result<WriteResult>(std::unexpected(guard.error()))};
@@ -174,7 +173,7 @@ Result<WriteResult> PathLockFileSystem::copy(const Context& ctx, PathView from, 
     if (!source) return std::unexpected(std::move(source.error()));
     if (source->is_dir()) return fail_at(ErrorCode::is_a_directory, from);
   }
-  Result<PathLocks::Guard> guard = lock(ctx, {{to, PathLockKind::exact}}, true);
+  Result<PathLocks::Guard> guard = lock(ctx, {{to, PathLockKind::exact}}, /*make_parents=*/true);
   if (!guard) return std::unexpected(std::move(guard.error()));
   return inner_->copy(ctx, from, to);
 }

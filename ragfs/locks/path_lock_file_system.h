@@ -3,13 +3,13 @@
 // remove_all and the rename of a directory lock the subtree. Other mutations lock their exact paths; a copy locks only
 // its target. A batch takes all its locks together; if the lock file of an item cannot be created, the items are locked
 // and run one at a time. mkdir, chmod, ensure_parent_dirs and reads take no lock, nor do calls with
-// disable_auto_pathlock. A call with a lease must be covered by it. Internal files and skip_prefixes are not locked.
+// disable_auto_pathlock. A call with a lease must be covered by it. Internal files, /queue and /serverinfo are not
+// locked.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <memory>
 #include <span>
-#include <string>
 #include <vector>
 
 #include "ragfs/fs/file_system_wrapper.h"
@@ -17,14 +17,10 @@
 
 namespace ragfs {
 
-struct AutoLockConfig {
-  int64_t timeout_ms = 0;                                              // maximum wait for a lock; 0 = a single attempt
-  std::vector<std::string> skip_prefixes = {"/queue", "/serverinfo"};  // normalised paths that are never locked
-};
-
 class PathLockFileSystem final : public FileSystemWrapper {
  public:
-  PathLockFileSystem(std::shared_ptr<FileSystem> inner, std::shared_ptr<PathLocks> locks, AutoLockConfig config = {});
+  // `timeout_ms` is the maximum wait for a lock; 0 = a single attempt.
+  PathLockFileSystem(std::shared_ptr<FileSystem> inner, std::shared_ptr<PathLocks> locks, int64_t timeout_ms = 0);
 
   // In addition to the errors of the inner file system, these return those of PathLocks::hold() and
   // PathLocks::check_covers().
@@ -53,10 +49,9 @@ class PathLockFileSystem final : public FileSystemWrapper {
   // Like PathLocks::hold(), with the checks and errors that lock files need.
   Result<PathLocks::Guard> hold_lock_files(const Context& ctx, std::span<const PathLockRequest> requests,
                                            bool make_parents);
-  bool skips(PathView path) const;
 
   const std::shared_ptr<PathLocks> locks_;
-  const AutoLockConfig config_;
+  const int64_t timeout_ms_;
 };
 
 }  // namespace ragfs

@@ -54,7 +54,7 @@ TEST_F(PathLockFileSystemTest, LeaseHolderMayWriteOnlyCoveredPaths) {
   EXPECT_EQ(outcome(fs.create(ctx, at("/d/g"))), prefix + "unknown pathlock lease ref 'forged'");
 }
 
-TEST_F(PathLockFileSystemTest, SkipsInternalFilesSkipPrefixesAndDisabledCalls) {
+TEST_F(PathLockFileSystemTest, SkipsInternalFilesControlMountsAndDisabledCalls) {
   inner->put("/queue/q/enqueue", "");
   inner->put("/d/f", "x");
   const LeaseRef root = lease_on("/", PathLockKind::subtree);

@@ -30,6 +30,9 @@ namespace ragfs {
 
 namespace {
 
+constexpr size_t kMaxFreeBatches = 256;
+constexpr size_t kMaxRecycledEntries = 16;
+
 struct Group;
 struct Node;
 
@@ -193,8 +196,6 @@ class NodeTable {
     ++free_count_;
   }
 
-  size_t count() const { return count_; }
-
  private:
   static constexpr size_t kInitialBuckets = 256;
   static constexpr size_t kMaxFree = 1024;
@@ -233,6 +234,7 @@ class NodeTable {
 
 }  // namespace
 
+// The name under which the header declares a Group.
 struct PathLockTable::Batch : Group {};
 
 struct PathLockTable::State {
@@ -253,11 +255,6 @@ struct PathLockTable::State {
   void unlink(Batch& batch) RAGFS_REQUIRES(mutex);
   Result<void> wait(Batch& batch, Deadline deadline) RAGFS_REQUIRES(mutex);
 };
-
-namespace {
-constexpr size_t kMaxFreeBatches = 256;
-constexpr size_t kMaxRecycledEntries = 16;
-}  // namespace
 
 std::unique_ptr<PathLockTable::Batch> PathLockTable::State::take_batch() {
   if (free_batches.empty()) return std::make_unique<Batch>();

@@ -51,10 +51,8 @@ Instance::Instance(Config config, std::shared_ptr<const KeyRing> keys, std::shar
     locks.on_lease = [this](const std::vector<LockRequest>& requests) { invalidate_leased(requests); };
   }
   locks_ = std::make_shared<PathLocks>(std::move(locks));
-  AutoLockConfig auto_locks;
-  auto_locks.timeout_ms = config_.pathlock.timeout_ms();
   auto counted = std::make_shared<StatsFileSystem>(
-      std::make_shared<PathLockFileSystem>(mounts_.table(), locks_, std::move(auto_locks)));
+      std::make_shared<PathLockFileSystem>(mounts_.table(), locks_, config_.pathlock.timeout_ms()));
   top_ = std::make_shared<AgfsView>(std::move(counted), mounts_.table());
 }
 

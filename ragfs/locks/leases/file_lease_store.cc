@@ -26,13 +26,13 @@ struct FileLeaseStore::File {
   std::atomic<bool> invalid{false};  // lost or released; never reset
   bool busy = true;                  // guarded by FileLeaseStore::mutex_; the thread that set it owns the fields below
 
-  LockToken stored;
+  LockToken stored;  // as last written
   uint32_t references = 0;
-  uint32_t tree_references = 0;
-  uint32_t parked_references = 0;
-  uint32_t removals = 0;   // Removal objects that include it
-  bool displaced = false;  // may be missing because this store removed or renamed its directory
-  FilePtr guard;           // holds the lock from beside the directory while this file is displaced
+  uint32_t tree_references = 0;    // the part of `references` that locks the subtree
+  uint32_t parked_references = 0;  // the part of `references` that waits for adoption
+  uint32_t removals = 0;           // Removal objects that include it
+  bool displaced = false;          // may be missing because this store removed or renamed its directory
+  FilePtr guard;                   // holds the lock from beside the directory while this file is displaced
 };
 
 // Serializes the I/O on one File.
@@ -222,7 +222,7 @@ void FileLeaseStore::forget(File& file) {
 }
 
 void FileLeaseStore::drop_guard(File& file) {
-  if (const FilePtr guard = std::exchange(file.guard, nullptr)) detach({guard, true}, false);
+  if (const FilePtr guard = std::exchange(file.guard, nullptr)) detach({guard, true}, /*parked=*/false);
 }
 
 void FileLeaseStore::detach(const Reference& reference, bool parked) {
@@ -259,7 +259,8 @@ void FileLeaseStore::stop_renewing(const Requests& requests, const std::string& 
 }
 
 Result<bool> FileLeaseStore::is_locked(const std::string& path, bool ignore_stale) {
-  const auto found = io_.find_conflict(path, false, {}, ignore_stale ? StaleTokens::ignore : StaleTokens::count);
+  const auto found =
+      io_.find_conflict(path, /*tree=*/false, /*owner=*/{}, ignore_stale ? StaleTokens::ignore : StaleTokens::count);
   if (!found) return std::unexpected(found.error());
   return found->has_value();
 }
@@ -267,7 +268,7 @@ Result<bool> FileLeaseStore::is_locked(const std::string& path, bool ignore_stal
 // --- renewal ---
 
 Result<bool> FileLeaseStore::restore(File& file, const LockToken& token) {
-  const auto dir = io_.kind_of(PathView::from_normal(file.name).parent().text(), true);
+  const auto dir = io_.kind_of(PathView::from_normal(file.name).parent().text(), /*follow_link=*/true);
   if (!dir) return std::unexpected(dir.error());
   if (*dir != FileKind::directory) return true;
   const auto created = io_.create(file.name, token, /*make_parents=*/false);
@@ -297,6 +298,7 @@ Result<bool> FileLeaseStore::rewrite(File& file, const std::string& token_owner,
   const auto updated = io_.replace(file.name, file.stored, next, is_parked, stop);
   if (!updated) return std::unexpected(updated.error());
   Result<bool> held = *updated == Update::done;
+  // A gap is a time in which the token was stale or missing, so that it did not exclude other processes.
   bool had_gap = Clock::system().wall_ns() - previous_ns > io_.expire_ms() * kNsPerMs;
   if (*updated == Update::missing && file.displaced) {
     held = restore(file, next);
@@ -444,6 +446,7 @@ Result<std::optional<FileLeaseStore::Requests>> FileLeaseStore::adopt(const Lock
       grant.first = std::move(**request);
       continue;
     }
+    // Roll back: return the files that were already adopted to the parked state.
     for (const auto& earlier : adopted) {
       for (const Reference& reference : earlier.second.second) {
         {

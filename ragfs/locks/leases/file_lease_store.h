@@ -102,9 +102,11 @@ class FileLeaseStore final : public LeaseStore {
   // Adds a reference to the owner's file, which is created or, if `adopted` is given, taken over from that token.
   // Returns nullptr if the file belongs to another owner.
   Result<FilePtr> attach(const Target& target, const std::string& owner, const LockToken* adopted = nullptr);
+  // Drops a reference. The last one removes the lock file, unless `parked` leaves it for another process to adopt.
   void detach(const Reference& reference, bool parked);
   void end_grants(const Requests& requests, const std::string& owner, bool parked);
   References references_of(const Requests& requests, const std::string& owner) const;
+  // Adopts the files of one lock and appends them to `references`. Returns nothing if the lock cannot be adopted.
   Result<std::optional<LockRequest>> adopt_one(const LockHandoff& handoff, const std::string& lock_path,
                                                References& references);
 

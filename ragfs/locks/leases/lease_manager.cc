@@ -10,7 +10,6 @@
 #include "ragfs/clock.h"
 #include "ragfs/locks/leases/lease_store.h"
 #include "ragfs/locks/leases/lock_names.h"
-#include "ragfs/path.h"
 
 namespace ragfs {
 namespace {
@@ -29,8 +28,11 @@ std::string reported_lock_path(const std::string& lock_path, std::string_view pa
   return tree ? directory_lock_path(path) : sidecar_lock_path(path);
 }
 
-std::unexpected<Error> not_owned(std::string_view lease_ref) {
-  return fail(ErrorCode::invalid_argument, fmt::format("owned lease capability does not match ref '{}'", lease_ref));
+// Returns a reference without an ownership_ref.
+LeaseRef borrowed_ref(std::string_view lease_ref, const std::string& owner, const std::vector<LockRequest>& requests) {
+  LeaseRef ref{.lease_ref = std::string(lease_ref), .owner_id = owner, .covered = requests};
+  for (const LockRequest& request : requests) ref.lock_paths.push_back(request.lock_path);
+  return ref;
 }
 
 std::unexpected<Error> lease_error(std::string text) {
@@ -196,65 +198,40 @@ Error LeaseManager::record_conflict(const LockConflict& conflict, int64_t timeou
   return lock_timeout_error(timeout_ms);
 }
 
-Result<void> LeaseManager::wait_until_free(const std::vector<LockRequest>& requests, const std::string& owner,
-                                           int64_t timeout_ms) {
-  const Deadline deadline = Deadline::in_ms(timeout_ms);
-  while (true) {
-    const auto blocked = conflict(requests, owner);
-    if (!blocked) break;
-    if (timeout_ms == 0 || deadline.expired()) return std::unexpected(record_conflict(*blocked, timeout_ms));
-    ++counts_.waiting;
-    (void)changed_.wait_until(mutex_, deadline);
-    --counts_.waiting;
-  }
-  return {};
-}
-
 Result<std::string> LeaseManager::owner_of(std::string_view owner_lease) {
   if (leases_.size() >= kMaxLeases) return fail(ErrorCode::would_block, "too many path-lock leases");
   if (owner_lease.empty()) return random_uuid();
-  const auto at = leases_.find(owner_lease);
-  if (at == leases_.end() || at->second.parked || at->second.busy) {
-    return fail(ErrorCode::invalid_argument, fmt::format("unknown pathlock lease ref '{}'", owner_lease));
-  }
-  return at->second.owner_id;
+  if (const Lease* const lease = find_usable(owner_lease)) return lease->owner_id;
+  return fail(ErrorCode::invalid_argument, fmt::format("unknown pathlock lease ref '{}'", owner_lease));
 }
 
 LeaseRef LeaseManager::open_lease(const std::vector<LockRequest>& requests, const std::string& owner, bool adopted) {
   if (on_lease_) on_lease_(requests);
-  LeaseRef ref;
-  ref.lease_ref = random_uuid();
-  ref.owner_id = owner;
+  LeaseRef ref = borrowed_ref(random_uuid(), owner, requests);
   ref.ownership_ref = random_uuid();
-  ref.covered = requests;
-  for (const LockRequest& request : requests) ref.lock_paths.push_back(request.lock_path);
   const MutexLock lock(mutex_);
   leases_[ref.lease_ref] = {
       .owner_id = owner, .ownership_ref = ref.ownership_ref, .requests = requests, .adopted = adopted};
   return ref;
 }
 
-Result<bool> LeaseManager::try_acquire_tokens(std::vector<LockRequest>& requests, const std::string& owner,
-                                              LockConflict& blocked) {
+Result<std::optional<LockConflict>> LeaseManager::try_acquire_tokens(std::vector<LockRequest>& requests,
+                                                                     const std::string& owner) {
   // Before add(), so that a waiter for another process does not block this process's threads each time it polls.
-  auto found = store_->probe(requests, owner);
-  if (found && !*found) {
-    if (auto started = start_renewal(); !started) return std::unexpected(std::move(started.error()));
+  if (auto found = store_->probe(requests, owner); !found || *found) return found;
+  if (auto started = start_renewal(); !started) return std::unexpected(std::move(started.error()));
+  {
     const MutexLock lock(mutex_);
-    found = conflict(requests, owner);
-    if (!*found) add(requests, owner);
+    if (auto blocked = conflict(requests, owner)) return blocked;
+    add(requests, owner);
   }
-  if (found && !*found) {
-    found = store_->acquire(requests, owner);
-    if (found && !*found) return true;
-    // Not counted in changes_: that would make polling waiters wake each other continuously.
-    const MutexLock lock(mutex_);
-    for (const LockRequest& request : requests) remove_one(request, owner);
-    changed_.notify_all();
-  }
-  if (!found) return std::unexpected(std::move(found.error()));
-  blocked = std::move(**found);
-  return false;
+  auto found = store_->acquire(requests, owner);
+  if (found && !*found) return std::nullopt;
+  // Not counted in changes_: that would make polling waiters wake each other continuously.
+  const MutexLock lock(mutex_);
+  for (const LockRequest& request : requests) remove_one(request, owner);
+  changed_.notify_all();
+  return found;
 }
 
 Result<void> LeaseManager::obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms) {
@@ -264,9 +241,11 @@ Result<void> LeaseManager::obtain(std::vector<LockRequest>& requests, const std:
     uint64_t seen = 0;
     {
       const MutexLock lock(mutex_);
-      const int64_t remaining_ms = timeout_ms == 0 ? 0 : std::max<int64_t>(deadline.remaining_ns() / kNsPerMs, 0);
-      if (auto free = wait_until_free(requests, owner, std::min(remaining_ms, timeout_ms)); !free) {
-        return std::unexpected(lock_timeout_error(timeout_ms));
+      while (const auto local = conflict(requests, owner)) {
+        if (timeout_ms == 0 || deadline.expired()) return std::unexpected(record_conflict(*local, timeout_ms));
+        ++counts_.waiting;
+        (void)changed_.wait_until(mutex_, deadline);
+        --counts_.waiting;
       }
       if (store_ == nullptr) {
         add(requests, owner);
@@ -274,12 +253,11 @@ Result<void> LeaseManager::obtain(std::vector<LockRequest>& requests, const std:
       }
       seen = changes_;
     }
-    LockConflict blocked;
-    const auto acquired = try_acquire_tokens(requests, owner, blocked);
-    if (!acquired) return std::unexpected(acquired.error());
-    if (*acquired) return {};
+    const auto blocked = try_acquire_tokens(requests, owner);
+    if (!blocked) return std::unexpected(blocked.error());
+    if (!*blocked) return {};
     const MutexLock lock(mutex_);
-    if (timeout_ms == 0 || deadline.expired()) return std::unexpected(record_conflict(blocked, timeout_ms));
+    if (timeout_ms == 0 || deadline.expired()) return std::unexpected(record_conflict(**blocked, timeout_ms));
     // Jitter separates two processes that made each other back off.
     const auto jitter_ms = static_cast<int64_t>(random_u64() % static_cast<uint64_t>(interval_ms / 2));
     const Deadline retry = Deadline::earlier(deadline, Deadline::in_ms(interval_ms - jitter_ms));
@@ -315,10 +293,11 @@ Result<std::optional<LeaseRef>> LeaseManager::try_acquire(const std::vector<Lock
     if (conflict(unique_requests, *owner)) return std::optional<LeaseRef>();
     if (store_ == nullptr) add(unique_requests, *owner);
   }
-  LockConflict blocked;
-  const Result<bool> acquired = store_ == nullptr ? true : try_acquire_tokens(unique_requests, *owner, blocked);
-  if (!acquired) return std::unexpected(acquired.error());
-  if (!*acquired) return std::optional<LeaseRef>();
+  if (store_ != nullptr) {
+    const auto blocked = try_acquire_tokens(unique_requests, *owner);
+    if (!blocked) return std::unexpected(blocked.error());
+    if (*blocked) return std::optional<LeaseRef>();
+  }
   return std::optional<LeaseRef>(open_lease(unique_requests, *owner));
 }
 
@@ -353,13 +332,15 @@ LeaseManager::Hold::~Hold() {
   manager_->remove(requests_, owner_);
 }
 
-Result<LeaseManager::Lease*> LeaseManager::find_owned(std::string_view lease_ref, std::string_view ownership_ref) {
+LeaseManager::Lease* LeaseManager::find_usable(std::string_view lease_ref) {
   const auto at = leases_.find(lease_ref);
-  const bool unusable = at == leases_.end() || at->second.parked || at->second.busy;
-  if (unusable || at->second.ownership_ref != ownership_ref) {
-    return not_owned(lease_ref);
-  }
-  return &at->second;
+  return at == leases_.end() || at->second.parked || at->second.busy ? nullptr : &at->second;
+}
+
+Result<LeaseManager::Lease*> LeaseManager::find_owned(std::string_view lease_ref, std::string_view ownership_ref) {
+  Lease* const lease = find_usable(lease_ref);
+  if (lease != nullptr && lease->ownership_ref == ownership_ref) return lease;
+  return fail(ErrorCode::invalid_argument, fmt::format("owned lease capability does not match ref '{}'", lease_ref));
 }
 
 void LeaseManager::drop_lease(std::string_view lease_ref) {
@@ -424,12 +405,7 @@ Result<LeaseRef> LeaseManager::describe(std::string_view lease_ref, std::string_
   const MutexLock lock(mutex_);
   auto lease = find_owned(lease_ref, ownership_ref);
   if (!lease) return std::unexpected(std::move(lease.error()));
-  LeaseRef ref;
-  ref.lease_ref = lease_ref;
-  ref.owner_id = (*lease)->owner_id;
-  ref.covered = (*lease)->requests;
-  for (const LockRequest& request : ref.covered) ref.lock_paths.push_back(request.lock_path);
-  return ref;
+  return borrowed_ref(lease_ref, (*lease)->owner_id, (*lease)->requests);
 }
 
 Result<void> LeaseManager::hand_off(std::string_view lease_ref, std::string_view ownership_ref) {
@@ -532,19 +508,17 @@ Result<void> LeaseManager::check_covers(std::string_view lease_ref, const std::v
   std::string owner;
   {
     const MutexLock lock(mutex_);
-    const auto at = leases_.find(lease_ref);
-    if (at == leases_.end() || at->second.parked || at->second.busy) {
-      return lease_error(fmt::format("unknown pathlock lease ref '{}'", lease_ref));
-    }
+    const Lease* const lease = find_usable(lease_ref);
+    if (lease == nullptr) return lease_error(fmt::format("unknown pathlock lease ref '{}'", lease_ref));
     for (const LockRequest& request : requests) {
-      const LockRequest* const cover = find_cover(at->second.requests, request);
+      const LockRequest* const cover = find_cover(lease->requests, request);
       if (cover == nullptr) {
         return lease_error(fmt::format("pathlock lease ref '{}' does not cover the requested operation", lease_ref));
       }
       if (covering.empty() || covering.back().path != cover->path) covering.push_back(*cover);
     }
     if (store_ == nullptr) return {};
-    owner = at->second.owner_id;
+    owner = lease->owner_id;
   }
   const Result<bool> held = store_->verify(covering, owner);
   if (!held) return std::unexpected(held.error());

@@ -141,6 +141,7 @@ class LeaseManager {
     bool busy = false;  // a release, handoff or adoption is updating its tokens
   };
 
+  // Returns a lock of another owner in held_ that conflicts with the request.
   std::optional<LockConflict> conflict(const LockRequest& request, std::string_view owner) RAGFS_REQUIRES(mutex_);
   std::optional<LockConflict> conflict(const std::vector<LockRequest>& requests, std::string_view owner)
       RAGFS_REQUIRES(mutex_);
@@ -149,16 +150,13 @@ class LeaseManager {
   void remove_one(const LockRequest& request, std::string_view owner) RAGFS_REQUIRES(mutex_);
   // Adds the locks and takes their tokens, waiting up to the timeout.
   Result<void> obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms);
-  // One attempt to add the locks and take their tokens. Requires store_.
-  Result<bool> try_acquire_tokens(std::vector<LockRequest>& requests, const std::string& owner, LockConflict& blocked);
+  // One attempt to add the locks and take their tokens. Returns the conflict if that fails. Requires store_.
+  Result<std::optional<LockConflict>> try_acquire_tokens(std::vector<LockRequest>& requests, const std::string& owner);
   // Starts the renewal thread unless it is running or stopped. Errors: would_block.
   Result<void> start_renewal();
   void renew_until_stopped();
   // Erases the parked leases that another process has adopted.
   void erase_lost_handoffs();
-  // Waits until no lock in the table conflicts with `requests`.
-  Result<void> wait_until_free(const std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms)
-      RAGFS_REQUIRES(mutex_);
   // The local lease that a handoff refers to; "" if there is none. Errors: as adopt().
   Result<std::string> find_handoff(const LockHandoff& handoff) RAGFS_REQUIRES(mutex_);
   Result<LeaseRef> adopt_local(const std::string& lease_ref, const Lease& source, const LockHandoff& handoff);
@@ -167,7 +165,10 @@ class LeaseManager {
   Result<std::string> owner_of(std::string_view owner_lease) RAGFS_REQUIRES(mutex_);
   LeaseRef open_lease(const std::vector<LockRequest>& requests, const std::string& owner, bool adopted = false)
       RAGFS_EXCLUDES(mutex_);
+  // Returns nullptr if the lease is unknown, parked or busy.
+  Lease* find_usable(std::string_view lease_ref) RAGFS_REQUIRES(mutex_);
   Result<Lease*> find_owned(std::string_view lease_ref, std::string_view ownership_ref) RAGFS_REQUIRES(mutex_);
+  // Counts the conflict and returns the timeout error for the caller.
   Error record_conflict(const LockConflict& conflict, int64_t timeout_ms) RAGFS_REQUIRES(mutex_);
   void drop_lease(std::string_view lease_ref) RAGFS_REQUIRES(mutex_);
 

@@ -135,6 +135,10 @@ std::vector<std::string> paths_of(const std::vector<LockRequest>& requests) {
   return paths;
 }
 
+std::unexpected<Error> unexpected_lock_reply() {
+  return fail(ErrorCode::internal, "lock I/O error: unexpected reply from Redis");
+}
+
 LockConflict conflict_in(const RespValue& reply) {
   const auto token = parse_lock_token(reply.items[2].text.view());
   return {reply.items[1].text.str(), std::string(token ? token->owner_id() : ""), token && token->tree};
@@ -170,8 +174,8 @@ Result<RespValue> RedisLeaseStore::run(const redis::RedisScript& script, const s
   return fail(ErrorCode::internal, "lock I/O error: Redis PathLock operation failed: " + reply.error().text());
 }
 
-Result<std::optional<LockConflict>> RedisLeaseStore::run_acquire(const std::vector<LockRequest>& requests,
-                                                                 const std::string& owner, std::string_view mode) {
+Result<std::optional<LockConflict>> RedisLeaseStore::run_acquire(const Requests& requests, const std::string& owner,
+                                                                 std::string_view mode) {
   std::vector<std::string> paths = {"/"};
   std::vector<std::string> arguments = {owner, std::to_string(expire_ms_), std::string(mode)};
   for (const LockRequest& request : requests) {
@@ -180,16 +184,13 @@ Result<std::optional<LockConflict>> RedisLeaseStore::run_acquire(const std::vect
   }
   const auto reply = run(acquire_, paths, std::move(arguments));
   if (!reply) return std::unexpected(reply.error());
-  if (!reply->is_array() || reply->items.empty())
-    return fail(ErrorCode::internal, "lock I/O error: unexpected reply from Redis");
-  const MutexLock lock(mutex_);
+  if (!reply->is_array() || reply->items.empty()) return unexpected_lock_reply();
   stale_removed_ += static_cast<uint64_t>(reply->items[0].integer);
   if (reply->items.size() < 3) return std::optional<LockConflict>();
   return std::optional(conflict_in(*reply));
 }
 
-Result<std::optional<LockConflict>> RedisLeaseStore::acquire(const std::vector<LockRequest>& requests,
-                                                             const std::string& owner) {
+Result<std::optional<LockConflict>> RedisLeaseStore::acquire(const Requests& requests, const std::string& owner) {
   if (std::ranges::any_of(requests, spans_hashes)) {
     return fail(ErrorCode::invalid_argument,
                 "a tree lock in Redis must be below '/local': lock '/local/<account>' or a path below it");
@@ -203,12 +204,8 @@ Result<std::optional<LockConflict>> RedisLeaseStore::acquire(const std::vector<L
   if (*found) return found;
   const MutexLock lock(mutex_);
   for (const LockRequest& request : requests) {
-    Held& held = held_[request.path];
-    if (held.owner != owner) held = Held();
-    held.owner = owner;
-    ++held.count;
+    Held& held = attach(request.path, owner, start_ns);
     held.tree = held.tree || request.tree;
-    held.renewed_ns = start_ns;
     held.token.clear();
   }
   return found;
@@ -217,6 +214,14 @@ Result<std::optional<LockConflict>> RedisLeaseStore::acquire(const std::vector<L
 RedisLeaseStore::Held* RedisLeaseStore::find(const std::string& path, const std::string& owner) {
   const auto at = held_.find(path);
   return at != held_.end() && at->second.owner == owner ? &at->second : nullptr;
+}
+
+RedisLeaseStore::Held& RedisLeaseStore::attach(const std::string& path, const std::string& owner, int64_t start_ns) {
+  Held& held = held_[path];
+  if (held.owner != owner) held = Held{.owner = owner};
+  ++held.count;
+  held.renewed_ns = start_ns;
+  return held;
 }
 
 std::vector<std::string> RedisLeaseStore::detach(const Requests& requests, const std::string& owner, bool parked) {
@@ -233,7 +238,7 @@ std::vector<std::string> RedisLeaseStore::detach(const Requests& requests, const
   return unused;
 }
 
-void RedisLeaseStore::release(const std::vector<LockRequest>& requests, const std::string& owner) {
+void RedisLeaseStore::release(const Requests& requests, const std::string& owner) {
   const std::vector<std::string> unused = detach(requests, owner, /*parked=*/false);
   if (!unused.empty() && !drop(unused, owner, 0)) release_later(unused, owner);
 }
@@ -298,8 +303,7 @@ Result<void> RedisLeaseStore::renew_batch(std::span<const Renewal> batch, std::s
   const int64_t start_ns = Clock::system().wall_ns();
   const auto results = run(renew_, paths, std::move(arguments));
   if (!results) return std::unexpected(results.error());
-  if (results->items.size() != 2 * batch.size())
-    return fail(ErrorCode::internal, "lock I/O error: unexpected reply from Redis");
+  if (results->items.size() != 2 * batch.size()) return unexpected_lock_reply();
   for (size_t i = 0; i < batch.size(); ++i) {
     const auto& [path, owner] = batch[i];
     std::string token = results->items[2 * i].text.str();
@@ -325,7 +329,7 @@ Result<void> RedisLeaseStore::renew_batch(std::span<const Renewal> batch, std::s
   return {};
 }
 
-Result<bool> RedisLeaseStore::renew_all(const Requests& requests, const std::string& owner, std::string_view mode) {
+Result<bool> RedisLeaseStore::renew_owned(const Requests& requests, const std::string& owner, std::string_view mode) {
   if (!holds(requests, owner)) return false;
   std::vector<Renewal> batch;
   for (const LockRequest& request : requests) batch.push_back({request.path, owner});
@@ -334,7 +338,7 @@ Result<bool> RedisLeaseStore::renew_all(const Requests& requests, const std::str
 }
 
 Result<bool> RedisLeaseStore::verify(const Requests& requests, const std::string& owner) {
-  const Result<bool> held = renew_all(requests, owner, "renew");
+  const Result<bool> held = renew_owned(requests, owner, "renew");
   if (held) return held;
   // Other processes may still reach Redis, so the tokens count only while they cannot have expired.
   const int64_t oldest_ns = Clock::system().wall_ns() - expire_ms_ * kNsPerMs / 2;
@@ -351,7 +355,7 @@ bool RedisLeaseStore::renew(const Requests& requests, const std::string& owner) 
 }
 
 bool RedisLeaseStore::park(const Requests& requests, const std::string& owner) {
-  const bool renewed = renew_all(requests, owner, "park").value_or(false);
+  const bool renewed = renew_owned(requests, owner, "park").value_or(false);
   const MutexLock lock(mutex_);
   for (const LockRequest& request : requests) {
     if (Held* const held = find(request.path, owner)) ++held->parked;
@@ -360,7 +364,7 @@ bool RedisLeaseStore::park(const Requests& requests, const std::string& owner) {
 }
 
 Result<bool> RedisLeaseStore::resume(const Requests& requests, const std::string& owner) {
-  const Result<bool> held = renew_all(requests, owner, "resume");
+  const Result<bool> held = renew_owned(requests, owner, "resume");
   if (!held || !*held) return held;
   const MutexLock lock(mutex_);
   for (const LockRequest& request : requests) {
@@ -369,7 +373,7 @@ Result<bool> RedisLeaseStore::resume(const Requests& requests, const std::string
   return true;
 }
 
-bool RedisLeaseStore::holds(const std::vector<LockRequest>& requests, const std::string& owner) const {
+bool RedisLeaseStore::holds(const Requests& requests, const std::string& owner) const {
   const MutexLock lock(mutex_);
   return std::ranges::all_of(requests, [&](const LockRequest& request) RAGFS_REQUIRES(mutex_) {
     const auto at = held_.find(request.path);
@@ -390,11 +394,6 @@ void RedisLeaseStore::renew_all(const std::atomic<bool>& stop) {
   retry_releases(stop);
 }
 
-uint64_t RedisLeaseStore::stale_removed() const {
-  const MutexLock lock(mutex_);
-  return stale_removed_;
-}
-
 Result<std::optional<RedisLeaseStore::Requests>> RedisLeaseStore::adopt(const LockHandoff& handoff) {
   const std::vector<std::string>& paths = handoff.lock_paths;
   const std::string& owner = handoff.owner_id;
@@ -407,12 +406,8 @@ Result<std::optional<RedisLeaseStore::Requests>> RedisLeaseStore::adopt(const Lo
   Requests adopted;
   const MutexLock lock(mutex_);
   for (size_t i = 0; i < paths.size(); ++i) {
-    Held& held = held_[paths[i]];
-    if (held.owner != owner) held = Held();
-    held.owner = owner;
-    ++held.count;
+    Held& held = attach(paths[i], owner, start_ns);
     held.tree = kinds->items[i].text.view() == "T";
-    held.renewed_ns = start_ns;
     adopted.push_back({paths[i], held.tree, paths[i]});
   }
   return adopted;

@@ -7,6 +7,7 @@
 // Thread-safety: all methods may be called from any thread; no mutex is held across I/O.
 #pragma once
 
+#include <atomic>
 #include <deque>
 #include <map>
 #include <memory>
@@ -29,11 +30,10 @@ class RedisLeaseStore final : public LeaseStore {
   RedisLeaseStore(std::shared_ptr<redis::RedisClient> redis, std::string service_name, int64_t expire_ms);
 
   // Errors also: invalid_argument for a tree that spans hashes.
-  Result<std::optional<LockConflict>> acquire(const std::vector<LockRequest>& requests,
-                                              const std::string& owner) override;
-  void release(const std::vector<LockRequest>& requests, const std::string& owner) override;
+  Result<std::optional<LockConflict>> acquire(const Requests& requests, const std::string& owner) override;
+  void release(const Requests& requests, const std::string& owner) override;
   Result<bool> is_locked(const std::string& path, bool ignore_stale) override;
-  uint64_t stale_removed() const override;
+  uint64_t stale_removed() const override { return stale_removed_; }
   void renew_all(const std::atomic<bool>& stop) override;
   bool renew(const Requests& requests, const std::string& owner) override;
   Result<bool> verify(const Requests& requests, const std::string& owner) override;
@@ -65,12 +65,14 @@ class RedisLeaseStore final : public LeaseStore {
   // Runs a script on the hashes that contain `paths`. All scripts are idempotent and may be retried. Errors: internal.
   Result<redis::RespValue> run(const redis::RedisScript& script, const std::vector<std::string>& paths,
                                std::vector<std::string> arguments);
-  Result<std::optional<LockConflict>> run_acquire(const std::vector<LockRequest>& requests, const std::string& owner,
+  Result<std::optional<LockConflict>> run_acquire(const Requests& requests, const std::string& owner,
                                                   std::string_view mode);
   // Renews tokens in one script and forgets those that are lost. `mode` is described at the script.
   Result<void> renew_batch(std::span<const Renewal> batch, std::string_view mode);
-  // Returns whether all tokens are still held.
-  Result<bool> renew_all(const Requests& requests, const std::string& owner, std::string_view mode);
+  // Renews the tokens of one owner. Returns whether all of them are still held.
+  Result<bool> renew_owned(const Requests& requests, const std::string& owner, std::string_view mode);
+  // Adds a reference to a token that Redis confirmed after `start_ns`.
+  Held& attach(const std::string& path, const std::string& owner, int64_t start_ns) RAGFS_REQUIRES(mutex_);
   // Drops one reference to each token, and returns the paths of the tokens that have none left.
   std::vector<std::string> detach(const Requests& requests, const std::string& owner, bool parked);
   Held* find(const std::string& path, const std::string& owner) RAGFS_REQUIRES(mutex_);
@@ -90,7 +92,7 @@ class RedisLeaseStore final : public LeaseStore {
   mutable Mutex mutex_;
   std::map<std::string, Held, std::less<>> held_ RAGFS_GUARDED_BY(mutex_);  // by path; bounded by the locks held
   std::deque<PendingRelease> pending_releases_ RAGFS_GUARDED_BY(mutex_);    // retried by renew_all()
-  uint64_t stale_removed_ RAGFS_GUARDED_BY(mutex_) = 0;
+  std::atomic<uint64_t> stale_removed_{0};
 };
 
 }  // namespace ragfs
