@@ -14,7 +14,7 @@
 
 #include "ragfs/base/sync.h"
 #include "ragfs/fs/file_system_wrapper.h"
-#include "tests/support/read_dirs_below.h"
+#include "tools/stress/read_dirs_below.h"
 
 namespace ragfs {
 

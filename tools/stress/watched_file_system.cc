@@ -5,7 +5,7 @@
 
 #include "ragfs/base/hash.h"
 #include "ragfs/clock.h"
-#include "tests/support/read_dirs_below.h"
+#include "tools/stress/read_dirs_below.h"
 #include "tools/stress/scratch.h"
 
 namespace ragfs::stress {
