@@ -4,8 +4,8 @@
 
 #include <algorithm>
 #include <iterator>
-#include <optional>
 
+#include "ragfs/base/range_check.h"
 #include "ragfs/cache/coherence/rules.h"
 #include "ragfs/cache/jitter.h"
 
@@ -16,20 +16,15 @@ bool counts_as_failure(const Error& error) {
   return error.code == ErrorCode::unavailable || error.code == ErrorCode::timeout || error.code == ErrorCode::internal;
 }
 
-Result<void> at_least(std::string_view field, int64_t value, int64_t min_value) {
-  if (value >= min_value) return {};
-  return fail(ErrorCode::config, fmt::format("{}: {} is not allowed; it must be at least {}", field, value, min_value));
-}
-
 }  // namespace
 
 Result<void> GuardConfig::validate() const {
-  if (auto ok = at_least("operation_timeout_ms", operation_timeout_ms, 1); !ok) return ok;
-  if (auto ok = at_least("sdk_concurrency", concurrency, 1); !ok) return ok;
-  if (auto ok = at_least("breaker.failures_to_open", failures_to_open, 1); !ok) return ok;
-  if (auto ok = at_least("breaker.window_ms", window_ms, 1); !ok) return ok;
-  if (auto ok = at_least("breaker.first_pause_ms", first_pause_ms, 1); !ok) return ok;
-  return at_least("breaker.max_pause_ms", max_pause_ms, first_pause_ms);
+  if (auto ok = require_at_least("operation_timeout_ms", operation_timeout_ms, 1); !ok) return ok;
+  if (auto ok = require_at_least("sdk_concurrency", concurrency, 1); !ok) return ok;
+  if (auto ok = require_at_least("breaker.failures_to_open", failures_to_open, 1); !ok) return ok;
+  if (auto ok = require_at_least("breaker.window_ms", window_ms, 1); !ok) return ok;
+  if (auto ok = require_at_least("breaker.first_pause_ms", first_pause_ms, 1); !ok) return ok;
+  return require_at_least("breaker.max_pause_ms", max_pause_ms, first_pause_ms);
 }
 
 LatencyHistogram* GuardedProvider::timed(LatencyHistogram& histogram) const {

@@ -4,6 +4,8 @@
 
 #include <algorithm>
 
+#include "ragfs/base/range_check.h"
+
 namespace ragfs {
 namespace {
 
@@ -22,10 +24,7 @@ Result<void> CachedMountConfig::validate() const {
   if (!PathView::is_normal(identity_prefix)) {
     return fail(ErrorCode::config, fmt::format("identity prefix: '{}' is not a normalised path", identity_prefix));
   }
-  if (revalidate_ms < 0) {
-    return fail(ErrorCode::config,
-                fmt::format("revalidate_ms: {} is not allowed; it must be at least 0", revalidate_ms));
-  }
+  if (auto ok = require_at_least("revalidate_ms", revalidate_ms, 0); !ok) return ok;
   return policy.validate();
 }
 

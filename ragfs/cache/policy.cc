@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "ragfs/base/range_check.h"
 #include "ragfs/fs/glob_pattern.h"
 
 namespace ragfs {
@@ -44,12 +45,9 @@ struct MountPolicy::Glob {
 };
 
 Result<void> CachePolicyConfig::validate() const {
-  constexpr uint64_t kMaxBytes = uint64_t{1} << 30;
-  for (const auto& [field, value] :
-       {std::pair{"max_file_size_bytes", max_file_size_bytes}, std::pair{"max_listing_bytes", max_listing_bytes}}) {
-    if (value >= 1 && value <= kMaxBytes) continue;
-    return fail(ErrorCode::config, fmt::format("{}: {} is not allowed; it must be 1 to {}", field, value, kMaxBytes));
-  }
+  constexpr int64_t kMaxBytes = int64_t{1} << 30;
+  if (auto ok = require_in_range("max_file_size_bytes", max_file_size_bytes, 1, kMaxBytes); !ok) return ok;
+  if (auto ok = require_in_range("max_listing_bytes", max_listing_bytes, 1, kMaxBytes); !ok) return ok;
   if (auto ok = check_prefixes("cacheable_prefixes", cacheable_prefixes); !ok) return ok;
   if (auto ok = check_prefixes("bypass_prefixes", bypass_prefixes); !ok) return ok;
   if (auto ok = check_prefixes("permission_dependent_prefixes", permission_dependent_prefixes); !ok) return ok;

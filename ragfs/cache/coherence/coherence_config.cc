@@ -1,32 +1,23 @@
 #include "ragfs/cache/coherence/coherence_config.h"
 
-#include <fmt/format.h>
+#include "ragfs/base/range_check.h"
 
 namespace ragfs {
-namespace {
-
-Result<void> in_range(std::string_view field, int64_t value, int64_t min_value, int64_t max_value) {
-  if (value >= min_value && value <= max_value) return {};
-  return fail(ErrorCode::config,
-              fmt::format("{}: {} is not allowed; it must be {} to {}", field, value, min_value, max_value));
-}
-
-}  // namespace
 
 Result<void> CoherenceConfig::validate() const {
   constexpr int64_t kDayMs = 86'400'000;
   if (name_space.empty()) return fail(ErrorCode::config, "namespace: must not be empty");
-  if (auto ok = in_range("default_ttl_ms", default_ttl_ms, 0, 3650 * kDayMs); !ok) return ok;
-  if (auto ok = in_range("mutation_lock_timeout_ms", mutation_lock_timeout_ms, 1, kDayMs); !ok) return ok;
-  if (auto ok = in_range("retry_first_ms", retry_first_ms, 1, kDayMs); !ok) return ok;
-  if (auto ok = in_range("retry_max_ms", retry_max_ms, retry_first_ms, kDayMs); !ok) return ok;
-  if (auto ok = in_range("sweep_interval_ms", sweep_interval_ms, 0, kDayMs); !ok) return ok;
-  if (auto ok = in_range("max_direct_reads", static_cast<int64_t>(max_direct_reads), 1, 1 << 20); !ok) return ok;
-  if (auto ok = in_range("batch_width", static_cast<int64_t>(batch_width), 1, 256); !ok) return ok;
-  if (auto ok = in_range("inflight.leader_timeout_ms", inflight.leader_timeout_ms, 1, kDayMs); !ok) return ok;
-  if (auto ok = in_range("inflight.follower_timeout_ms", inflight.follower_timeout_ms, 1, kDayMs); !ok) return ok;
+  if (auto ok = require_in_range("default_ttl_ms", default_ttl_ms, 0, 3650 * kDayMs); !ok) return ok;
+  if (auto ok = require_in_range("mutation_lock_timeout_ms", mutation_lock_timeout_ms, 1, kDayMs); !ok) return ok;
+  if (auto ok = require_in_range("retry_first_ms", retry_first_ms, 1, kDayMs); !ok) return ok;
+  if (auto ok = require_in_range("retry_max_ms", retry_max_ms, retry_first_ms, kDayMs); !ok) return ok;
+  if (auto ok = require_in_range("sweep_interval_ms", sweep_interval_ms, 0, kDayMs); !ok) return ok;
+  if (auto ok = require_in_range("max_direct_reads", max_direct_reads, 1, 1 << 20); !ok) return ok;
+  if (auto ok = require_in_range("batch_width", batch_width, 1, 256); !ok) return ok;
   if (auto ok = prefetch.validate(); !ok) return ok;
-  return guard.validate();
+  if (auto ok = guard.validate(); !ok) return ok;
+  if (auto ok = require_in_range("inflight.leader_timeout_ms", inflight.leader_timeout_ms, 1, kDayMs); !ok) return ok;
+  return require_in_range("inflight.follower_timeout_ms", inflight.follower_timeout_ms, 1, kDayMs);
 }
 
 }  // namespace ragfs

@@ -1,6 +1,5 @@
 #include "ragfs/cache/prefetch/prefetch_executor.h"
 
-#include <fmt/format.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
@@ -8,21 +7,18 @@
 #include <system_error>
 #include <utility>
 
+#include "ragfs/base/range_check.h"
+
 namespace ragfs {
 
 Result<void> PrefetchConfig::validate() const {
-  const auto in_range = [](std::string_view field, uint64_t value, uint64_t min_value,
-                           uint64_t max_value) -> Result<void> {
-    if (value >= min_value && value <= max_value) return {};
-    return fail(ErrorCode::config,
-                fmt::format("prefetch.{}: {} is not allowed; it must be {} to {}", field, value, min_value, max_value));
-  };
-  if (auto ok = in_range("concurrency", concurrency, 1, 64); !ok) return ok;
-  if (auto ok = in_range("max_queued", max_queued, 1, 65'536); !ok) return ok;
-  if (auto ok = in_range("max_objects", max_objects, 4, 16); !ok) return ok;
-  if (auto ok = in_range("cooldown_ms", static_cast<uint64_t>(cooldown_ms), 1, 10'000); !ok) return ok;
-  if (auto ok = in_range("busy_reads_per_second", busy_reads_per_second, 0, 1'000'000'000); !ok) return ok;
-  return in_range("bytes_per_second", bytes_per_second, 4'096, uint64_t{1} << 40);
+  if (auto ok = require_in_range("prefetch.concurrency", concurrency, 1, 64); !ok) return ok;
+  if (auto ok = require_in_range("prefetch.max_queued", max_queued, 1, 65'536); !ok) return ok;
+  if (auto ok = require_in_range("prefetch.max_objects", max_objects, 4, 16); !ok) return ok;
+  if (auto ok = require_in_range("prefetch.cooldown_ms", cooldown_ms, 1, 10'000); !ok) return ok;
+  if (auto ok = require_in_range("prefetch.busy_reads_per_second", busy_reads_per_second, 0, 1'000'000'000); !ok)
+    return ok;
+  return require_in_range("prefetch.bytes_per_second", bytes_per_second, 4'096, int64_t{1} << 40);
 }
 
 PrefetchExecutor::~PrefetchExecutor() {

@@ -1,18 +1,8 @@
 #include "ragfs/cache/recovery/recovery_config.h"
 
-#include <fmt/format.h>
-
-#include <string_view>
+#include "ragfs/base/range_check.h"
 
 namespace ragfs {
-namespace {
-
-Result<void> require_at_least(std::string_view field, int64_t value, int64_t minimum) {
-  if (value >= minimum) return {};
-  return fail(ErrorCode::config, fmt::format("{}: {} is not allowed; it must be at least {}", field, value, minimum));
-}
-
-}  // namespace
 
 Result<void> RecoveryConfig::validate() const {
   if (name_space.empty()) return fail(ErrorCode::config, "namespace: must not be empty");
