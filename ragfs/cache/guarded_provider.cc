@@ -16,6 +16,11 @@ bool counts_as_failure(const Error& error) {
   return error.code == ErrorCode::unavailable || error.code == ErrorCode::timeout || error.code == ErrorCode::internal;
 }
 
+std::unexpected<Error> detached_error(std::string_view provider) {
+  return fail(ErrorCode::would_block,
+              fmt::format("cache provider '{}' is bypassed; try again when the cache is active", provider));
+}
+
 }  // namespace
 
 Result<void> GuardConfig::validate() const {
@@ -160,11 +165,7 @@ void GuardedProvider::count_success() {
 
 template <typename T>
 void GuardedProvider::record_result(const Result<T>& result) {
-  if (!result) {
-    count_error(result.error());
-    if (counts_as_failure(result.error())) return count_failure();
-  }
-  count_success();
+  record_batch(std::span<const Result<T>>(&result, 1));
 }
 
 template <typename T>
@@ -199,6 +200,20 @@ void GuardedProvider::count_failure() {
   open_breaker_locked();
 }
 
+template <typename R, typename Call>
+R GuardedProvider::guarded_call(LatencyHistogram& latencies, Deadline deadline, const Call& call) {
+  const Deadline until = call_deadline(deadline);
+  Result<Slot> slot = acquire_slot(until);
+  if (!slot) return std::unexpected(std::move(slot.error()));
+  R result = [&] {
+    const LatencyTimer timer(timed(latencies));
+    return call(until);
+  }();
+  record_result(result);
+  if (!in_process_) check_incarnation();
+  return result;
+}
+
 GetResult GuardedProvider::get(const CacheKey& key, Deadline deadline) {
   if (in_process_ && state_.load(std::memory_order_relaxed) == BreakerState::closed) {
     const LatencyTimer timer(timed(gets_));
@@ -207,47 +222,27 @@ GetResult GuardedProvider::get(const CacheKey& key, Deadline deadline) {
       record_result(result);
     return result;
   }
-  const Deadline until = call_deadline(deadline);
-  Result<Slot> slot = acquire_slot(until);
-  if (!slot) return std::unexpected(std::move(slot.error()));
-  GetResult result = [&] {
-    const LatencyTimer timer(timed(gets_));
-    return provider_->get(key, until);
-  }();
-  record_result(result);
-  if (!in_process_) check_incarnation();
-  return result;
+  return guarded_call<GetResult>(gets_, deadline, [&](Deadline until) { return provider_->get(key, until); });
 }
 
 Result<void> GuardedProvider::put(const CacheKey& key, const ValueParts& value, const PutOptions& options,
                                   Deadline deadline) {
-  const Deadline until = call_deadline(deadline);
-  Result<Slot> slot = acquire_slot(until);
-  if (!slot) return std::unexpected(std::move(slot.error()));
-  Result<void> result = [&] {
-    const LatencyTimer timer(timed(puts_));
-    return provider_->put(key, value, options, until);
-  }();
-  record_result(result);
-  if (!in_process_) check_incarnation();
-  return result;
+  return guarded_call<Result<void>>(puts_, deadline,
+                                    [&](Deadline until) { return provider_->put(key, value, options, until); });
+}
+
+Result<void> GuardedProvider::put_atomic(std::span<const PutItem> items, Deadline deadline) {
+  return guarded_call<Result<void>>(puts_, deadline,
+                                    [&](Deadline until) { return provider_->put_atomic(items, until); });
 }
 
 Result<void> GuardedProvider::erase(const CacheKey& key, Deadline deadline) {
-  const Deadline until = call_deadline(deadline);
-  Result<Slot> slot = acquire_slot(until);
-  if (!slot) return std::unexpected(std::move(slot.error()));
-  Result<void> result = [&] {
-    const LatencyTimer timer(timed(erases_));
-    return provider_->erase(key, until);
-  }();
-  record_result(result);
-  if (!in_process_) check_incarnation();
-  return result;
+  return guarded_call<Result<void>>(erases_, deadline, [&](Deadline until) { return provider_->erase(key, until); });
 }
 
 template <typename R, typename Item, typename Call>
-std::vector<R> GuardedProvider::in_batches(std::span<const Item> items, Deadline deadline, const Call& call) {
+std::vector<R> GuardedProvider::in_batches(std::span<const Item> items, LatencyHistogram& latencies, Deadline deadline,
+                                           const Call& call) {
   std::vector<R> results;
   results.reserve(items.size());
   while (results.size() < items.size()) {
@@ -259,7 +254,10 @@ std::vector<R> GuardedProvider::in_batches(std::span<const Item> items, Deadline
       for (size_t i = 0; i < batch.size(); ++i) results.push_back(std::unexpected(slot.error()));
       continue;
     }
-    std::vector<R> batch_results = call(batch, until);
+    std::vector<R> batch_results = [&] {
+      const LatencyTimer timer(timed(latencies));
+      return call(batch, until);
+    }();
     record_batch(std::span<const R>(batch_results));
     if (!in_process_) check_incarnation();
     std::ranges::move(batch_results, std::back_inserter(results));
@@ -268,65 +266,36 @@ std::vector<R> GuardedProvider::in_batches(std::span<const Item> items, Deadline
 }
 
 std::vector<GetResult> GuardedProvider::get_many(std::span<const CacheKey> keys, Deadline deadline) {
-  return in_batches<GetResult>(keys, deadline, [&](auto batch, Deadline until) {
-    const LatencyTimer timer(timed(gets_));
-    return provider_->get_many(batch, until);
-  });
+  return in_batches<GetResult>(keys, gets_, deadline,
+                               [&](auto batch, Deadline until) { return provider_->get_many(batch, until); });
 }
 
 std::vector<GetResult> GuardedProvider::peek_many(std::span<const CacheKey> keys, Deadline deadline) {
-  return in_batches<GetResult>(keys, deadline, [&](auto batch, Deadline until) {
-    const LatencyTimer timer(timed(gets_));
-    return provider_->peek_many(batch, until);
-  });
+  return in_batches<GetResult>(keys, gets_, deadline,
+                               [&](auto batch, Deadline until) { return provider_->peek_many(batch, until); });
 }
 
 std::vector<Result<void>> GuardedProvider::put_many(std::span<const PutItem> items, Deadline deadline) {
-  return in_batches<Result<void>>(items, deadline, [&](auto batch, Deadline until) {
-    const LatencyTimer timer(timed(puts_));
-    return provider_->put_many(batch, until);
-  });
-}
-
-Result<void> GuardedProvider::put_atomic(std::span<const PutItem> items, Deadline deadline) {
-  const Deadline until = call_deadline(deadline);
-  Result<Slot> slot = acquire_slot(until);
-  if (!slot) return std::unexpected(std::move(slot.error()));
-  Result<void> result = [&] {
-    const LatencyTimer timer(timed(puts_));
-    return provider_->put_atomic(items, until);
-  }();
-  record_result(result);
-  if (!in_process_) check_incarnation();
-  return result;
+  return in_batches<Result<void>>(items, puts_, deadline,
+                                  [&](auto batch, Deadline until) { return provider_->put_many(batch, until); });
 }
 
 std::vector<Result<void>> GuardedProvider::erase_many(std::span<const CacheKey> keys, Deadline deadline) {
-  return in_batches<Result<void>>(keys, deadline, [&](auto batch, Deadline until) {
-    const LatencyTimer timer(timed(erases_));
-    return provider_->erase_many(batch, until);
-  });
+  return in_batches<Result<void>>(keys, erases_, deadline,
+                                  [&](auto batch, Deadline until) { return provider_->erase_many(batch, until); });
 }
 
 Result<uint64_t> GuardedProvider::erase_if(const std::function<bool(std::string_view, std::string_view)>& predicate) {
-  if (state_.load() == BreakerState::detached) {
-    return fail(ErrorCode::would_block,
-                fmt::format("cache provider '{}' is bypassed; try again when the cache is active", name()));
-  }
+  if (state() == BreakerState::detached) return detached_error(name());
   Result<uint64_t> erased = provider_->erase_if(predicate, Deadline::never());
   record_result(erased);
   return erased;
 }
 
 Result<uint64_t> GuardedProvider::erase_prefixes(std::span<const std::string> prefixes, Deadline deadline) {
-  if (state_.load() == BreakerState::detached) {
-    return fail(ErrorCode::would_block,
-                fmt::format("cache provider '{}' is bypassed; try again when the cache is active", name()));
-  }
+  if (state() == BreakerState::detached) return detached_error(name());
   return provider_->erase_prefixes(prefixes, deadline);
 }
-
-BreakerState GuardedProvider::state() const { return state_.load(); }
 
 GuardCounts GuardedProvider::counts() const {
   GuardCounts counts;

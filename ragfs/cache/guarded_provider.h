@@ -75,8 +75,7 @@ class GuardedProvider {
   // response is returned. It may run on any thread, and more than once. Set it before the first call.
   // Not used for in-process providers.
   void watch_incarnation(std::function<void()> changed) { incarnation_changed_ = std::move(changed); }
-  // Calls `on_reconnect` on any thread when a probe closes the breaker. It must not block. Set it before the first
-  // call.
+  // Calls `on_reconnect` on any thread when a probe closes the breaker. It must not block. Set it before any call.
   void watch_reconnect(std::function<void()> on_reconnect) { on_reconnect_ = std::move(on_reconnect); }
   // Makes all calls fail with would_block. Takes no lock, so a child of fork() may call it.
   void detach() noexcept { state_.store(BreakerState::detached, std::memory_order_release); }
@@ -108,7 +107,7 @@ class GuardedProvider {
   // For operator commands, so operation_timeout_ms does not apply.
   Result<uint64_t> erase_prefixes(std::span<const std::string> prefixes, Deadline deadline);
 
-  BreakerState state() const;
+  BreakerState state() const { return state_.load(); }
   GuardCounts counts() const;
   // Covers only calls that reached the provider.
   GuardLatencies latencies() const { return {gets_.snapshot(), puts_.snapshot(), erases_.snapshot()}; }
@@ -118,9 +117,13 @@ class GuardedProvider {
   Deadline call_deadline(Deadline deadline) const;
   // Errors: would_block (the breaker is open, or no slot became free in time).
   Result<Slot> acquire_slot(Deadline deadline);
-  // Splits `items` by the provider's batch limit and runs `call(batch, deadline)`. Returns one result per item.
+  // Runs `call(deadline)` in a slot, measures it in `latencies` and records its result.
+  template <typename R, typename Call>
+  R guarded_call(LatencyHistogram& latencies, Deadline deadline, const Call& call);
+  // Splits `items` by the provider's batch limit and does the same for each `call(batch, deadline)`.
   template <typename R, typename Item, typename Call>
-  std::vector<R> in_batches(std::span<const Item> items, Deadline deadline, const Call& call);
+  std::vector<R> in_batches(std::span<const Item> items, LatencyHistogram& latencies, Deadline deadline,
+                            const Call& call);
   bool probe_if_due();
   // These update the counters and the breaker. A batch counts as one call.
   template <typename T>
