@@ -35,7 +35,6 @@ struct ProviderCapabilities {
   bool batch_get = false;      // get_many() is cheaper than single gets
   bool batch_put = false;      // put_many() and erase_many() are cheaper than single calls
   uint32_t atomic_put = 0;     // maximum number of items in put_atomic(); 0 = not supported
-  bool partial_read = false;   // the store can read part of a value
   bool by_hash = false;        // get_by_hash() is supported
   bool zero_copy = false;      // get() returns the stored buffer itself, so Bytes::user_data() persists with the object
   bool may_resurrect = false;  // an erased or overwritten value can reappear without a change of incarnation()

@@ -2,7 +2,6 @@
 
 #include <deque>
 #include <map>
-#include <string>
 #include <utility>
 
 #include "ragfs/cache/format/listing_codec.h"
@@ -71,7 +70,7 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
     if (const CacheHit* const hit = lookups.hit(slots[i])) {
       serve(i, CacheHit(*hit).payload());
     } else if (reads_.is_known_absent(lookups.target(slots[i]))) {
-      results[i] = fail(ErrorCode::not_found, std::string(paths[i].text()));
+      results[i] = fail_at(ErrorCode::not_found, paths[i]);
     } else {
       for_backend.push_back(i);
     }
@@ -149,7 +148,7 @@ std::vector<std::optional<std::vector<FileInfo>>> BatchReader::cached_listings(c
   std::vector<size_t> slots(paths.size(), kNoSlot);
   Lookups lookups(mount_, reads_);
   const auto serve = [&](size_t i, const CacheHit& hit) {
-    const auto view = ListingView::parse(hit.envelope.payload, /*check_entries=*/false);
+    const auto view = ListingView::parse(hit.envelope.payload);
     if (!view) return;
     reads_.count_listing_hit(paths[i]);
     results[i] = view->entries();

@@ -5,7 +5,6 @@
 #include <algorithm>
 
 #include "ragfs/base/range_check.h"
-#include "ragfs/fs/glob_pattern.h"
 
 namespace ragfs {
 namespace {
@@ -19,13 +18,23 @@ std::string_view without_slash(std::string_view pattern) {
   return pattern;
 }
 
-bool is_below(std::string_view path, std::string_view ancestor) {
-  if (ancestor == "/") return true;
-  return path.starts_with(ancestor) && (path.size() == ancestor.size() || path[ancestor.size()] == '/');
+bool is_below_any(const std::vector<Path>& ancestors, PathView path) {
+  return std::ranges::any_of(ancestors, [&](const Path& ancestor) { return path.is_within(ancestor); });
 }
 
-bool is_below_any(const std::vector<std::string>& ancestors, std::string_view path) {
-  return std::ranges::any_of(ancestors, [&](const std::string& ancestor) { return is_below(path, ancestor); });
+// Makes absolute prefixes relative to the mount, and omits those that do not overlap it.
+std::vector<Path> relative_to_mount(const std::vector<std::string>& prefixes, PathView mount_path) {
+  std::vector<Path> result;
+  for (const std::string& raw : prefixes) {
+    const Result<Path> prefix = Path::parse(raw);
+    if (!prefix) continue;  // validate() rejects it
+    if (mount_path.is_within(prefix->view())) {
+      result.emplace_back();  // the root
+    } else if (prefix->view().is_within(mount_path)) {
+      result.emplace_back(prefix->view().relative_to(mount_path));
+    }
+  }
+  return result;
 }
 
 Result<void> check_prefixes(std::string_view field, const std::vector<std::string>& prefixes) {
@@ -39,10 +48,6 @@ Result<void> check_prefixes(std::string_view field, const std::vector<std::strin
 }
 
 }  // namespace
-
-struct MountPolicy::Glob {
-  GlobPattern pattern;
-};
 
 Result<void> CachePolicyConfig::validate() const {
   constexpr int64_t kMaxBytes = int64_t{1} << 30;
@@ -83,53 +88,35 @@ bool is_control_name(std::string_view name) {
   return !name.contains('.') && std::ranges::find(kControlNames, name) != std::end(kControlNames);
 }
 
-std::vector<std::string> MountPolicy::resolve(const std::vector<std::string>& prefixes, PathView mount_path) {
-  std::vector<std::string> result;
-  for (const std::string& raw : prefixes) {
-    const Result<Path> prefix = Path::parse(raw);
-    if (!prefix) continue;  // validate() rejects it
-    if (mount_path.is_within(prefix->view())) {
-      result.emplace_back("/");
-    } else if (prefix->view().is_within(mount_path)) {
-      result.emplace_back(prefix->view().relative_to(mount_path).text());
-    }
-  }
-  return result;
-}
-
 MountPolicy::MountPolicy(const CachePolicyConfig& config, PathView mount_path)
     : config_(config),
-      mount_path_(mount_path.text()),
-      cacheable_(resolve(config.cacheable_prefixes, mount_path)),
-      bypass_(resolve(config.bypass_prefixes, mount_path)),
-      permission_dependent_(resolve(config.permission_dependent_prefixes, mount_path)),
-      negative_only_(resolve(config.negative_only_prefixes, mount_path)),
-      no_prefetch_(resolve(config.no_prefetch_prefixes, mount_path)),
+      mount_path_(mount_path),
+      cacheable_(relative_to_mount(config.cacheable_prefixes, mount_path)),
+      bypass_(relative_to_mount(config.bypass_prefixes, mount_path)),
+      permission_dependent_(relative_to_mount(config.permission_dependent_prefixes, mount_path)),
+      negative_only_(relative_to_mount(config.negative_only_prefixes, mount_path)),
+      no_prefetch_(relative_to_mount(config.no_prefetch_prefixes, mount_path)),
       has_rules_(!config.cacheable_prefixes.empty() || !bypass_.empty() || !permission_dependent_.empty() ||
                  !negative_only_.empty() || !config.bypass_globs.empty()) {
   for (const std::string& glob : config.bypass_globs) {
-    if (auto parsed = GlobPattern::parse(without_slash(glob))) {
-      globs_.push_back(std::make_unique<Glob>(Glob{*std::move(parsed)}));
-    }
+    if (auto parsed = GlobPattern::parse(without_slash(glob))) globs_.push_back(*std::move(parsed));
   }
 }
-
-MountPolicy::~MountPolicy() = default;
 
 bool MountPolicy::always_bypasses(std::string_view name) {
   // No control name has more than nine characters.
   return name.size() <= 9 ? is_control_name(name) || is_lock_name(name) : is_lock_name(name);
 }
 
-bool MountPolicy::matches_glob(std::string_view path) const {
+bool MountPolicy::matches_glob(PathView path) const {
   if (globs_.empty()) return false;
-  const Result<Path> absolute = Path::concat(PathView::from_normal(mount_path_), PathView::from_normal(path));
+  const Result<Path> absolute = Path::concat(mount_path_, path);
   if (!absolute || absolute->view().is_root()) return false;
   const std::string_view relative = absolute->view().text().substr(1);
-  return std::ranges::any_of(globs_, [&](const auto& glob) { return glob->pattern.match(relative).matches; });
+  return std::ranges::any_of(globs_, [&](const GlobPattern& glob) { return glob.match(relative).matches; });
 }
 
-CacheClass MountPolicy::class_by_rules(std::string_view path) const {
+CacheClass MountPolicy::class_by_rules(PathView path) const {
   if (!config_.cacheable_prefixes.empty() && !is_below_any(cacheable_, path)) return CacheClass::bypass;
   if (is_below_any(bypass_, path) || matches_glob(path)) return CacheClass::bypass;
   if (is_below_any(permission_dependent_, path)) return CacheClass::permission_dependent;
@@ -138,7 +125,7 @@ CacheClass MountPolicy::class_by_rules(std::string_view path) const {
 
 CacheClass MountPolicy::class_of(PathView path) const {
   if (always_bypasses(path.name())) return CacheClass::bypass;
-  return has_rules_ ? class_by_rules(path.text()) : CacheClass::cacheable;
+  return has_rules_ ? class_by_rules(path) : CacheClass::cacheable;
 }
 
 CacheDecision MountPolicy::cache_policy(PathView path, CacheOp op, const Context& ctx) const {
@@ -157,7 +144,7 @@ CacheDecision MountPolicy::cache_policy(PathView path, CacheOp op, const Context
   decision.may_fill = op != CacheOp::stat;  // a stat uses the entries of files and listings
   decision.max_bytes = op == CacheOp::list ? config_.max_listing_bytes : config_.max_file_size_bytes;
   decision.preferred = op == CacheOp::list || is_listed(config_.preferred_names);
-  decision.may_prefetch = reads && !ctx.bypass_cache && !is_below_any(no_prefetch_, path.text());
+  decision.may_prefetch = reads && !ctx.bypass_cache && !is_below_any(no_prefetch_, path);
   if (config_.negative_ttl_ms != 0 && op == CacheOp::read && is_listed(config_.negative_names))
     decision.negative_ttl_ms = config_.negative_ttl_ms;
   return decision;

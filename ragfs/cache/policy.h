@@ -5,13 +5,13 @@
 #pragma once
 
 #include <cstdint>
-#include <memory>
 #include <string>
 #include <string_view>
 #include <vector>
 
 #include "ragfs/context.h"
 #include "ragfs/error.h"
+#include "ragfs/fs/glob_pattern.h"
 #include "ragfs/path.h"
 
 namespace ragfs {
@@ -72,12 +72,11 @@ class MountPolicy {
  public:
   // `config` must be valid; `mount_path` is where the backend is mounted.
   MountPolicy(const CachePolicyConfig& config, PathView mount_path);
-  ~MountPolicy();
 
   // True if neither the content nor the listing of `path` may be cached.
   bool bypasses(PathView path) const { return always_bypasses(path.name()) || is_excluded(path); }
   // The part of bypasses() that a hit needs. Lock and control files are never stored, so a hit need not test for them.
-  bool is_excluded(PathView path) const { return has_rules_ && class_by_rules(path.text()) != CacheClass::cacheable; }
+  bool is_excluded(PathView path) const { return has_rules_ && class_by_rules(path) != CacheClass::cacheable; }
   // The caller must also apply the mount's own settings (cache off, shared backend).
   CacheDecision cache_policy(PathView path, CacheOp op, const Context& ctx) const;
   // True if some paths are of the class negative_only.
@@ -85,23 +84,21 @@ class MountPolicy {
   const CachePolicyConfig& config() const { return config_; }
 
  private:
-  struct Glob;
-  static std::vector<std::string> resolve(const std::vector<std::string>& prefixes, PathView mount_path);
   static bool always_bypasses(std::string_view name);
   // Considers only the configured prefixes and globs.
-  CacheClass class_by_rules(std::string_view path) const;
-  bool matches_glob(std::string_view path) const;
+  CacheClass class_by_rules(PathView path) const;
+  bool matches_glob(PathView path) const;
   CacheClass class_of(PathView path) const;
 
   const CachePolicyConfig config_;
-  const std::string mount_path_;
+  const Path mount_path_;
   // Prefixes relative to the mount; "/" = the whole mount.
-  std::vector<std::string> cacheable_;
-  std::vector<std::string> bypass_;
-  std::vector<std::string> permission_dependent_;
-  std::vector<std::string> negative_only_;
-  std::vector<std::string> no_prefetch_;
-  std::vector<std::unique_ptr<Glob>> globs_;
+  std::vector<Path> cacheable_;
+  std::vector<Path> bypass_;
+  std::vector<Path> permission_dependent_;
+  std::vector<Path> negative_only_;
+  std::vector<Path> no_prefetch_;
+  std::vector<GlobPattern> globs_;
   const bool has_rules_;  // declared last, because it is computed from the members above
 };
 

@@ -44,7 +44,7 @@ Result<Bytes> ReadPath::read(const Context& ctx, PathView path, uint64_t offset,
       count_hit(path, *data, /*triggers_read_ahead=*/true);
       return *std::move(data);
     }
-    if (is_known_absent(target)) return fail(ErrorCode::not_found, std::string(path.text()));
+    if (is_known_absent(target)) return fail_at(ErrorCode::not_found, path);
     count_miss(path, /*triggers_read_ahead=*/true);
   }
   return is_range ? mount_.backend().read(ctx, path, offset, size) : load_file(ctx, target, meta);
@@ -77,7 +77,7 @@ Result<Bytes> ReadPath::read_uncached(const Context& ctx, const MountPath& targe
   if (!mount_.policy().has_negative_only() || !mount_.uses_cache() || mount_.is_shared()) return read_backend();
   const CacheDecision policy = mount_.policy().cache_policy(target.path, CacheOp::read, ctx);
   if (policy.negative_ttl_ms == 0) return read_backend();
-  if (policy.may_hit && is_known_absent(target)) return fail(ErrorCode::not_found, std::string(target.path.text()));
+  if (policy.may_hit && is_known_absent(target)) return fail_at(ErrorCode::not_found, target.path);
   return fills_.read_caching_absence(mount_, target, policy.negative_ttl_ms, read_backend);
 }
 
@@ -179,7 +179,7 @@ Result<SharedListing> ReadPath::list(const Context& ctx, PathView path) {
   }
   mount_.track_read(path, ObjectKind::listing);
   if (const std::optional<CacheHit> hit = find(ctx, target, ObjectKind::listing)) {
-    if (const auto view = ListingView::parse(hit->envelope.payload, /*check_entries=*/false)) {
+    if (const auto view = ListingView::parse(hit->envelope.payload)) {
       count_listing_hit(path);
       return std::make_shared<const std::vector<FileInfo>>(view->entries());
     }
@@ -210,7 +210,7 @@ FileInfo ReadPath::stat_from_file(PathView path, const CacheHit& file) {
 }
 
 CachedStat ReadPath::stat_from_listing(PathView path, const CacheHit& parent_listing) const {
-  const std::optional<ListingView> view = ListingView::parse(parent_listing.envelope.payload, /*check_entries=*/false);
+  const std::optional<ListingView> view = ListingView::parse(parent_listing.envelope.payload);
   if (!view) return std::nullopt;
   if (std::optional<FileInfo> entry = view->find(path.name())) {
     // A listing describes a symlink itself, whereas stat() follows it.
@@ -218,7 +218,7 @@ CachedStat ReadPath::stat_from_listing(PathView path, const CacheHit& parent_lis
     return CachedStat(std::in_place, *std::move(entry));
   }
   if (!mount_.backend().traits().listings_prove_absence || view->size() == 0) return std::nullopt;
-  return CachedStat(std::in_place, fail(ErrorCode::not_found, std::string(path.text())));
+  return CachedStat(std::in_place, fail_at(ErrorCode::not_found, path));
 }
 
 template <typename Find>

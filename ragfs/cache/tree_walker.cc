@@ -93,7 +93,7 @@ class PinnedTree {
     if (listings_.size() == kMaxListings || !mount_.serves(dir)) return false;
     std::optional<CacheHit> hit = reads_.try_find(MountPath(mount_, dir), ObjectKind::listing);
     if (!hit) return false;
-    const std::optional<ListingView> view = ListingView::parse(hit->envelope.payload, /*check_entries=*/false);
+    const std::optional<ListingView> view = ListingView::parse(hit->envelope.payload);
     if (!view) return false;
     levels.push_back({listings_.size(), 0});
     listings_.push_back({std::move(dir), std::move(hit->object), *view});

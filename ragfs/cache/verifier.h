@@ -7,7 +7,6 @@
 #include <atomic>
 #include <cstdint>
 #include <string>
-#include <vector>
 
 #include "ragfs/cache/coherence/cache_reader.h"
 #include "ragfs/cache/mount_state.h"

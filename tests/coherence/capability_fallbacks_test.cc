@@ -51,12 +51,10 @@ TEST_F(CapabilityFallback, WithoutAtomicPutNeverCallsIt) {
 }
 
 TEST_F(CapabilityFallback, RangeReadUsesTheWholeEntry) {
-  for (const bool partial : {false, true}) {
-    open_with_capabilities([partial](ProviderCapabilities& c) { c.partial_read = partial; });
-    ASSERT_TRUE(write("/f", "0123456789"));
-    EXPECT_EQ(text_of(cached->read(ctx, path_of("/f"), 3, 4)), "3456");
-    EXPECT_EQ(hits(), 1U);
-  }
+  open_with_capabilities([](ProviderCapabilities&) {});
+  ASSERT_TRUE(write("/f", "0123456789"));
+  EXPECT_EQ(text_of(cached->read(ctx, path_of("/f"), 3, 4)), "3456");
+  EXPECT_EQ(hits(), 1U);
 }
 
 TEST_F(CapabilityFallback, RemoteCallsHaveATimeoutAndAConcurrencyLimit) {

@@ -22,7 +22,6 @@ std::vector<CapabilityCase> capability_cases() {
       {"no_batch_get", [](ProviderCapabilities& c) { c.batch_get = false; }},
       {"no_batch_put", [](ProviderCapabilities& c) { c.batch_put = false; }},
       {"no_atomic_put", [](ProviderCapabilities& c) { c.atomic_put = 0; }},
-      {"partial_read", [](ProviderCapabilities& c) { c.partial_read = true; }},
       {"no_zero_copy", [](ProviderCapabilities& c) { c.zero_copy = false; }},
       {"may_resurrect", [](ProviderCapabilities& c) { c.may_resurrect = true; }},
       {"no_enumeration", [](ProviderCapabilities& c) { c.enumerates = false; }},

@@ -18,15 +18,13 @@ void require(bool condition) {
 }
 
 void parse_arbitrary(std::string_view bytes) {
-  for (const bool check : {false, true}) {
-    const auto view = ListingView::parse(bytes, check);
-    if (!view) continue;
-    require(view->size() <= bytes.size());
-    const std::vector<FileInfo> entries = view->entries();
-    require(entries.size() == view->size());
-    if (!entries.empty()) (void)view->find(entries.front().name);
-    (void)view->find("");
-  }
+  const auto view = ListingView::parse(bytes);
+  if (!view) return;
+  require(view->size() <= bytes.size());
+  const std::vector<FileInfo> entries = view->entries();
+  require(entries.size() == view->size());
+  if (!entries.empty()) (void)view->find(entries.front().name);
+  (void)view->find("");
 }
 
 // Each line of `text` is a file name.
@@ -46,7 +44,7 @@ void round_trip(std::string_view text) {
   }
   ragfs::sort_entries(entries);
   const std::string packed = ragfs::pack_listing(entries);
-  const auto view = ListingView::parse(packed, true);
+  const auto view = ListingView::parse(packed);
   require(view.has_value() && view->entries() == entries);
   for (const FileInfo& entry : entries) {
     const auto found = view->find(entry.name);

@@ -41,9 +41,7 @@ void MutationPlan::affect_file(PathView path) {
 
 void MutationPlan::affect_subtree(PathView path) {
   add(path, ObjectKind::subtree);
-  add(path, ObjectKind::file);
-  add(path, ObjectKind::listing);
-  add_listings_above(path);
+  affect_path(path);
   subtrees_.emplace_back(path.text());
 }
 

@@ -24,7 +24,6 @@
 #include <atomic>
 #include <cstdint>
 #include <memory>
-#include <string_view>
 
 #include "ragfs/cache/coherence/path_trail.h"
 #include "ragfs/cache/coherence/record_table.h"

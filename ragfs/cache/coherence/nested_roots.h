@@ -24,7 +24,6 @@ namespace ragfs {
 class NestedRoot {
  public:
   explicit NestedRoot(std::string prefix) : prefix_(std::move(prefix)) {}
-  const std::string& prefix() const { return prefix_; }
   bool moved() const { return moved_.load(std::memory_order_acquire); }
 
  private:
@@ -38,7 +37,7 @@ class NestedRoots {
   // The roots that one call has marked as moved.
   using Marked = std::vector<std::shared_ptr<NestedRoot>>;
 
-  // Tracks the root at `prefix` for as long as the result is alive.
+  // Tracks the root at `prefix`, a normalized path, for as long as the result is alive.
   std::shared_ptr<NestedRoot> add(std::string prefix);
   // Marks the roots at and below `path`.
   Marked mark_subtree_moved(PathView path) { return mark(path, true); }

@@ -50,7 +50,6 @@ class KeySpace {
   std::array<std::string, 2> object_prefixes(std::string_view account) const;
   // True for the keys of this namespace.
   bool owns(std::string_view key) const;
-  const std::string& encoded_namespace() const { return namespace_; }
 
  private:
   // A prefix such as "file:ns:", padded so that it can be copied with a constant size.
@@ -59,7 +58,6 @@ class KeySpace {
     size_t size = 0;
   };
 
-  std::string namespace_;
   const uint64_t namespace_seed_;
   std::array<Prefix, 3> prefixes_;  // indexed by ObjectKind - 1
 };

@@ -67,17 +67,12 @@ std::string pack_listing(const std::vector<FileInfo>& entries) {
   return out;
 }
 
-std::optional<ListingView> ListingView::parse(std::string_view packed, bool check_entries) {
+std::optional<ListingView> ListingView::parse(std::string_view packed) {
   if (packed.size() < sizeof(uint32_t)) return std::nullopt;
   const uint32_t count = load_u32(packed, 0);
   const uint64_t index_end = sizeof(uint32_t) * (1 + 2 * static_cast<uint64_t>(count));
   if (packed.size() < index_end) return std::nullopt;
-  const ListingView view(packed, count);
-  if (!check_entries) return view;
-  for (size_t i = 0; i < count; ++i) {
-    if (!view.holds_entry(view.offset_in_order(i)) || !view.holds_entry(view.offset_by_name(i))) return std::nullopt;
-  }
-  return view;
+  return ListingView(packed, count);
 }
 
 bool ListingView::holds_entry(uint32_t offset) const {
@@ -125,12 +120,10 @@ FileInfo ListingView::info_at(uint32_t offset) const {
           .version_hash = packed.version_hash};
 }
 
-FileInfo ListingView::entry(size_t index) const { return info_at(offset_in_order(index)); }
-
 std::vector<FileInfo> ListingView::entries() const {
   std::vector<FileInfo> result;
   result.reserve(count_);
-  for (size_t i = 0; i < count_; ++i) result.push_back(entry(i));
+  for (size_t i = 0; i < count_; ++i) result.push_back(info_at(offset_in_order(i)));
   return result;
 }
 

@@ -29,12 +29,11 @@ struct PackedEntry {
 
 class ListingView {
  public:
-  // Empty if the bytes are not a packed listing. `check_entries` validates every entry in O(n), for untrusted input.
-  // Without it, only the size of the indexes is checked, and an out-of-bounds entry has an empty name.
-  static std::optional<ListingView> parse(std::string_view packed, bool check_entries);
+  // Empty if the bytes are too short for their indexes. Takes constant time: an entry is checked when it is accessed,
+  // and a malformed entry has an empty name.
+  static std::optional<ListingView> parse(std::string_view packed);
 
   size_t size() const { return count_; }
-  FileInfo entry(size_t index) const;
   PackedEntry packed_entry(size_t index) const { return packed_at(offset_in_order(index)); }
   std::vector<FileInfo> entries() const;
   std::optional<FileInfo> find(std::string_view name) const;

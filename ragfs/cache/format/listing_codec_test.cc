@@ -2,6 +2,7 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <random>
 
 namespace ragfs {
@@ -20,23 +21,27 @@ std::vector<FileInfo> sample_entries(size_t count) {
   return entries;
 }
 
+// True if the indexes or at least one entry are rejected.
+bool is_malformed(std::string_view packed) {
+  const auto view = ListingView::parse(packed);
+  return !view || std::ranges::any_of(view->entries(), [](const FileInfo& entry) { return entry.name.empty(); });
+}
+
 TEST(ListingCodec, RoundTripsInOrder) {
   for (const size_t count : {0, 1, 2, 3, 1'000}) {
     const std::vector<FileInfo> entries = sample_entries(count);
     const std::string packed = pack_listing(entries);
-    for (const bool check : {false, true}) {
-      const auto view = ListingView::parse(packed, check);
-      ASSERT_TRUE(view);
-      EXPECT_EQ(view->size(), count);
-      EXPECT_EQ(view->entries(), entries);
-    }
+    const auto view = ListingView::parse(packed);
+    ASSERT_TRUE(view);
+    EXPECT_EQ(view->size(), count);
+    EXPECT_EQ(view->entries(), entries);
   }
 }
 
 TEST(ListingCodec, FindsEveryNameAndNoOther) {
   const std::vector<FileInfo> entries = sample_entries(500);
   const std::string packed = pack_listing(entries);
-  const auto view = ListingView::parse(packed, true);
+  const auto view = ListingView::parse(packed);
   ASSERT_TRUE(view);
   for (const FileInfo& entry : entries) EXPECT_EQ(view->find(entry.name), entry);
   for (const char* absent : {"", "name", "name-", "name-x", "zzz", "\x01"}) EXPECT_FALSE(view->find(absent)) << absent;
@@ -52,7 +57,7 @@ TEST(ListingCodec, TreatsNamesAsBytes) {
   }
   sort_entries(entries);
   const std::string packed = pack_listing(entries);
-  const auto view = ListingView::parse(packed, true);
+  const auto view = ListingView::parse(packed);
   ASSERT_TRUE(view);
   EXPECT_EQ(view->entries(), entries);
   EXPECT_EQ(view->find(nfc)->size, nfc.size());
@@ -62,7 +67,7 @@ TEST(ListingCodec, TreatsNamesAsBytes) {
 TEST(ListingCodec, RejectsTruncatedInput) {
   const std::string packed = pack_listing(sample_entries(10));
   for (size_t size = 0; size < packed.size(); ++size) {
-    EXPECT_FALSE(ListingView::parse(std::string_view(packed).substr(0, size), true)) << size;
+    EXPECT_TRUE(is_malformed(std::string_view(packed).substr(0, size))) << size;
   }
 }
 
@@ -73,12 +78,10 @@ TEST(ListingCodec, HandlesCorruptInputSafely) {
   for (int round = 0; round < 20'000; ++round) {
     std::string damaged = packed;
     for (int i = 0; i < 3; ++i) damaged[random() % damaged.size()] = static_cast<char>(random());
-    for (const bool check : {false, true}) {
-      const auto view = ListingView::parse(damaged, check);
-      if (!view || view->size() > 1'000) continue;
-      EXPECT_EQ(view->entries().size(), view->size());
-      (void)view->find("name-7919");
-    }
+    const auto view = ListingView::parse(damaged);
+    if (!view || view->size() > 1'000) continue;
+    EXPECT_EQ(view->entries().size(), view->size());
+    (void)view->find("name-7919");
   }
 }
 
@@ -87,7 +90,7 @@ TEST(ListingCodec, RejectsAnOversizedCount) {
   for (const unsigned char count : {3, 200, 255}) {
     packed[0] = static_cast<char>(count);
     packed[3] = static_cast<char>(count == 255 ? 255 : 0);
-    EXPECT_FALSE(ListingView::parse(packed, true)) << int{count};
+    EXPECT_TRUE(is_malformed(packed)) << int{count};
   }
 }
 

@@ -34,9 +34,8 @@ class PrefetchBudget {
 
  private:
   void refill() RAGFS_REQUIRES(mutex_) {
-    constexpr double kNsPerSecond = 1e9;
     const int64_t now_ns = clock_.monotonic_ns();
-    tokens_ = std::min(rate_, tokens_ + rate_ * static_cast<double>(now_ns - refilled_ns_) / kNsPerSecond);
+    tokens_ = std::min(rate_, tokens_ + rate_ * static_cast<double>(now_ns - refilled_ns_) / kNsPerSec);
     refilled_ns_ = now_ns;
   }
 

@@ -74,15 +74,10 @@ void PrefetchExecutor::start_thread() {
 
 void PrefetchExecutor::submit(CacheCounters& owner, PrefetchPriority priority, std::function<void()> task) {
   if (in_child_.load()) return;
-  std::function<void()> rejected;  // destroyed after the lock is released
   MutexLock lock(mutex_);
   const bool accepted =
       !stop_ && !owners_[&owner].stopped && (queued_locked() < config_.max_queued || make_room(priority));
-  if (!accepted) {
-    owner.add(CacheCounter::prefetch_dropped);
-    rejected = std::move(task);
-    return;
-  }
+  if (!accepted) return owner.add(CacheCounter::prefetch_dropped);  // `task` is destroyed after `lock`
   queues_[static_cast<size_t>(priority)].push_back({&owner, std::move(task)});
   if (is_throttling_enabled()) last_submit_ns_ = rate_clock_.monotonic_ns();
   start_thread();
@@ -124,8 +119,7 @@ void PrefetchExecutor::measure_read_rate() {
     quiet_ns_ = now_ns;
     return;
   }
-  constexpr double kNsPerSecond = 1e9;
-  const double rate = static_cast<double>(in_window) * kNsPerSecond / static_cast<double>(window_ns);
+  const double rate = static_cast<double>(in_window) * kNsPerSec / static_cast<double>(window_ns);
   const bool busy = rate > static_cast<double>(config_.busy_reads_per_second);
   busy_.store(busy, std::memory_order_relaxed);
   measured_ns_ = now_ns;

@@ -17,7 +17,7 @@ constexpr int64_t kUnreadForMs = 600'000;  // a prefetch that stays unread for t
 constexpr uint64_t kMinHotReads = 2;       // the number of reads that makes a key worth prefetching
 constexpr int64_t kSweepEveryMs = 60'000;
 
-std::optional<Path> below(PathView directory, std::string_view name) {
+std::optional<Path> child_path(PathView directory, std::string_view name) {
   Result<Path> path = Path::join(directory, name);
   return path ? std::optional(*std::move(path)) : std::nullopt;
 }
@@ -136,7 +136,7 @@ void ReadAhead::continue_sequence(PathView path) {
 
 // Runs on every miss, so the cheap tests come first.
 void ReadAhead::enter_scope(PathView path) {
-  if (!predicts_ || !mount_.tracks_hot_keys() || !may_read(path, ObjectKind::file) || !provider_available()) return;
+  if (!mount_.tracks_hot_keys() || !may_read(path, ObjectKind::file) || !provider_available()) return;
   const MountPath target(mount_, path);
   const std::string_view scope = target.at.path.text().substr(0, scope_length(target.at.path));
   if (!cooldown_.try_admit(hash64(scope, static_cast<uint64_t>(Trigger::scope) << 8), now_ms())) return;
@@ -175,7 +175,7 @@ SharedListing ReadAhead::cached_listing(const MountPath& target) {
   const LookupKey key{&target.at, ObjectKind::listing};
   const auto found = reader_.lookup_many({&key, 1}, Deadline::never(), NearCopy::prefetch);
   if (!found.front().hit) return nullptr;
-  const auto view = ListingView::parse(found.front().hit->envelope.payload, false);
+  const auto view = ListingView::parse(found.front().hit->envelope.payload);
   return view ? std::make_shared<const std::vector<FileInfo>>(view->entries()) : nullptr;
 }
 
@@ -200,10 +200,10 @@ std::vector<ReadAhead::Item> ReadAhead::items_below(const Listed& listed, bool u
   for (const FileInfo& entry : *listed.entries) {
     if (items.size() + 2 > limit) break;
     const std::optional<Path> child =
-        is_plain_directory(entry) ? below(listed.directory, entry.name) : std::optional<Path>();
+        is_plain_directory(entry) ? child_path(listed.directory, entry.name) : std::optional<Path>();
     if (!child) continue;
     const auto add = [&](std::string_view name, Reason reason) {
-      if (auto path = below(*child, name)) items.push_back({*std::move(path), ObjectKind::file, reason});
+      if (auto path = child_path(*child, name)) items.push_back({*std::move(path), ObjectKind::file, reason});
     };
     if (abstracts) add(kAbstract, Reason::abstract);
     if (overviews) add(kOverview, Reason::overview);
@@ -235,7 +235,7 @@ void ReadAhead::read_sequence(const Path& directory, const std::string& before, 
   std::vector<Item> items;
   for (auto next = std::next(at); next != files.end() && items.size() < executor_.config().max_objects; ++next) {
     if ((*next)->size > mount_.policy().config().max_file_size_bytes) continue;
-    if (auto path = below(directory, (*next)->name))
+    if (auto path = child_path(directory, (*next)->name))
       items.push_back({*std::move(path), ObjectKind::file, Reason::sequence});
   }
   if (!items.empty()) items[items.size() / 2].marked = true;
@@ -252,8 +252,8 @@ void ReadAhead::read_below_overview(const Path& directory, const Bytes& overview
     const bool is_file = is_readable_file(entry) && entry.size <= mount_.policy().config().max_file_size_bytes;
     if (entry.name.starts_with('.') || (!is_file && entry.kind != FileKind::directory)) continue;
     const size_t at = find_name(overview.view(), entry.name);
-    std::optional<Path> path = at == std::string_view::npos ? std::nullopt : below(directory, entry.name);
-    if (path && !is_file) path = below(*path, kOverview);
+    std::optional<Path> path = at == std::string_view::npos ? std::nullopt : child_path(directory, entry.name);
+    if (path && !is_file) path = child_path(*path, kOverview);
     if (path) named.emplace_back(at, Item{*std::move(path), ObjectKind::file, Reason::named});
   }
   std::ranges::stable_sort(named, {}, &std::pair<size_t, Item>::first);

@@ -26,7 +26,7 @@ EpochClaims::EpochClaims(const RecoveryConfig& config, CacheProvider& provider, 
       last_writer_(last_writer),
       clock_(clock),
       call_timeout_ms_(config.call_timeout_ms),
-      encoded_namespace_(KeySpace(config.name_space).encoded_namespace()),
+      encoded_namespace_(encode_key_part(config.name_space)),
       pointer_key_(epoch_pointer_key(encoded_namespace_)),
       writer_(describe_process()),
       started_at_ns_(clock.wall_ns()) {}
