@@ -29,7 +29,7 @@ class CacheKey {
   // Builds the text in place, to avoid a copy. `write(char* out)` must write at most kMaxKeyBytes characters to `out`
   // and return their number.
   template <typename Write>
-  static CacheKey written(uint64_t hash, const Write& write) {
+  static CacheKey build(uint64_t hash, const Write& write) {
     CacheKey key;
     key.hash_ = hash;
     key.size_ = static_cast<uint8_t>(write(key.text_.data()));

@@ -134,7 +134,9 @@ class TreeWalker::ListingSource {
     return walker_.reads_.read_dir(ctx_, dir, /*triggers_read_ahead=*/false);
   }
 
+  // The first visit to a directory of a group fetches the whole group.
   Result<std::vector<FileInfo>> list(PathView dir) {
+    // The walk is depth-first, so it has finished the groups of other parents.
     while (!groups_.empty() && groups_.back().dirs.front().view().parent() != dir.parent()) groups_.pop_back();
     auto found = fetched_.find(dir.text());
     if (found == fetched_.end() && !groups_.empty() && !groups_.back().fetched) {

@@ -234,7 +234,7 @@ Result<void> ProcessCache::open(const Config& config, const std::vector<BackendU
   recovery.state_dir = *std::move(directory);
   recovery.lock_dir = "/";
   recovery.off = !with_cache_ || off_;
-  recovery.outlives = provider_->capabilities().outlives_process;
+  recovery.persistent_entries = provider_->capabilities().outlives_process;
   recovery.shared = config.cache.shared;
   if (auto valid = recovery.validate(); !valid) return valid;
   recovery_ = std::make_unique<RecoveryManager>(std::move(recovery), provider_);
@@ -257,7 +257,7 @@ Result<void> ProcessCache::open(const Config& config, const std::vector<BackendU
   // which would make the previous run's entries stale.
   if (start.resumed) {
     std::erase_if(start.resumed->identities,
-                  [&](const IdentityTerm& term) { return !locked.contains(term.identity_hash); });
+                  [&](const IdentitySalt& saved) { return !locked.contains(saved.identity_hash); });
   }
   domain_ = std::make_unique<CoherenceDomain>(std::move(coherence), provider_, Clock::system(), start);
   recovery_->attach(*domain_);

@@ -45,7 +45,7 @@ TEST_F(Startup, IsColdAfterACrash) {
 }
 
 TEST_F(Startup, WritesNoRecordsWithAVolatileProvider) {
-  options.recovery.outlives = false;
+  options.recovery.persistent_entries = false;
   put_in_backend("/d/f", "text");
   uint64_t first_epoch = 0;
   {

@@ -28,20 +28,20 @@ struct IdentityUse {
 };
 
 struct BackendDomain {
-  BackendDomain(uint64_t identity_hash_in, PathSeeds seeds_in, uint64_t term_in, uint64_t write_term_in,
+  BackendDomain(uint64_t identity_hash_in, PathSeeds seeds_in, uint64_t salt_in, uint64_t write_salt_in,
                 IdentityUse use_in)
       : identity_hash(identity_hash_in),
         seeds(seeds_in),
-        term(term_in),
-        write_term(write_term_in),
+        salt(salt_in),
+        write_salt(write_salt_in),
         use(std::move(use_in)) {}
 
   const uint64_t identity_hash;  // stable across runs; part of keys and envelopes
   const PathSeeds seeds;
-  // A term changes the effective epoch of this identity alone. Entries are valid if they carry the epoch XOR `term`,
-  // and are written with the epoch XOR `write_term`. The two differ if every hit must be revalidated.
-  const uint64_t term;
-  const uint64_t write_term;
+  // A salt changes the effective epoch of this identity alone. Entries are valid if they carry the epoch XOR `salt`,
+  // and are written with the epoch XOR `write_salt`. The two differ if every hit must be revalidated.
+  const uint64_t salt;
+  const uint64_t write_salt;
   std::atomic<uint32_t> overlaps{0};  // mounted identities that share files with this one; no hits unless 0
   const IdentityUse use;
   std::atomic<uint64_t> admitted{0};  // the MutationGate generation that last admitted it

@@ -11,22 +11,22 @@ BackendRegistry::BackendRegistry(const KeySpace& keys, MutationTable& table, Neg
                                  const std::optional<DomainState>& resumed)
     : keys_(keys),
       seed_(resumed ? resumed->seed : random_u64()),
-      resumed_terms_(resumed ? std::optional(resumed->identities) : std::nullopt),
+      resumed_salts_(resumed ? std::optional(resumed->identities) : std::nullopt),
       roots_([&table, &negatives](const BackendDomain& backend) {
         table.record_now(RecordPath(backend.seeds, PathView()), ObjectKind::subtree);
         negatives.clear();
       }) {}
 
 // After a warm start, entries of earlier runs still carry the current epoch. They stay valid only for the identities
-// that the previous run listed. A new term makes all others need revalidation.
-uint64_t BackendRegistry::choose_term(uint64_t identity_hash, const IdentityUse& use) const {
+// that the previous run listed. A new salt makes all others need revalidation.
+uint64_t BackendRegistry::choose_salt(uint64_t identity_hash, const IdentityUse& use) const {
   const bool revalidates = use.verify_earlier_runs && rule_enabled(Rule::kWarmVerify);
-  if (resumed_terms_ && !revalidates) {
-    for (const IdentityTerm& listed : *resumed_terms_) {
-      if (listed.identity_hash == identity_hash) return listed.term;
+  if (resumed_salts_ && !revalidates) {
+    for (const IdentitySalt& listed : *resumed_salts_) {
+      if (listed.identity_hash == identity_hash) return listed.salt;
     }
   }
-  const bool distrusts = resumed_terms_ && (revalidates || rule_enabled(Rule::kMarkerIdentities));
+  const bool distrusts = resumed_salts_ && (revalidates || rule_enabled(Rule::kMarkerIdentities));
   return distrusts || use.process_local ? random_u64() | 1 : 0;
 }
 
@@ -36,10 +36,10 @@ std::shared_ptr<BackendDomain> BackendRegistry::get(std::string_view identity, c
   if (const auto found = backends_.find(identity_hash); found != backends_.end()) return found->second;
   std::erase_if(backends_,
                 [](const auto& each) { return each.second->use.process_local && each.second.use_count() == 1; });
-  const uint64_t term = choose_term(identity_hash, use);
-  const uint64_t write_term = use.shared && rule_enabled(Rule::kSharedVerifies) ? random_u64() | 1 : term;
+  const uint64_t salt = choose_salt(identity_hash, use);
+  const uint64_t write_salt = use.shared && rule_enabled(Rule::kSharedVerifies) ? random_u64() | 1 : salt;
   const PathSeeds seeds{.root_id = hash64(identity, seed_), .text = keys_.text_seed(identity_hash)};
-  auto backend = std::make_shared<BackendDomain>(identity_hash, seeds, term, write_term, use);
+  auto backend = std::make_shared<BackendDomain>(identity_hash, seeds, salt, write_salt, use);
   backends_.emplace(identity_hash, backend);
   return backend;
 }
@@ -62,7 +62,7 @@ void BackendRegistry::save(DomainState& state) const {
   ForkSafeLock lock(mutex_);
   for (const auto& [identity_hash, backend] : backends_) {
     if (backend->cached.load() && backend->saw_all_mutations.load() && !backend->use.shared) {
-      state.identities.push_back({identity_hash, backend->term});
+      state.identities.push_back({identity_hash, backend->salt});
     }
   }
 }

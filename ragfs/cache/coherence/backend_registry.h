@@ -38,11 +38,11 @@ class BackendRegistry {
   void save(DomainState& state) const;
 
  private:
-  uint64_t choose_term(uint64_t identity_hash, const IdentityUse& use) const;
+  uint64_t choose_salt(uint64_t identity_hash, const IdentityUse& use) const;
 
   const KeySpace& keys_;
   const uint64_t seed_;
-  const std::optional<std::vector<IdentityTerm>> resumed_terms_;
+  const std::optional<std::vector<IdentitySalt>> resumed_salts_;
   mutable Mutex mutex_;
   std::map<uint64_t, std::shared_ptr<BackendDomain>> backends_ RAGFS_GUARDED_BY(mutex_);
   OverlappingRoots roots_;

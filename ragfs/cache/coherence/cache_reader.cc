@@ -49,7 +49,7 @@ template <typename Header, typename Get>
 inline Validity CacheReader::get_and_validate(const CachePath& at, const Observation& records, const Header& header,
                                               const Get& get) {
   if (!get()) return Validity::absent;
-  return validate_entry(header, records, epochs_.current() ^ at.backend->term, clock_);
+  return validate_entry(header, records, epochs_.current() ^ at.backend->salt, clock_);
 }
 
 // Most hits need no records: either none exist, or the entry was validated after the last mutation that may cover it.
@@ -253,7 +253,7 @@ std::vector<size_t> CacheReader::lookup_round(std::span<const LookupKey> keys, s
     CacheHit entry;
     if (!decode(query, std::move(fetched[n]), entry)) continue;
     const uint64_t epoch = epochs_.current();
-    const Validity validity = validate_entry(entry.envelope.info, records[n], epoch ^ query.at.backend->term, clock_);
+    const Validity validity = validate_entry(entry.envelope.info, records[n], epoch ^ query.at.backend->salt, clock_);
     if (validity == Validity::valid) mark_validated(entry.object, records[n]);
     if (is_rejected_by_records(validity) && !records[n].exact) {
       undecided.push_back(i);

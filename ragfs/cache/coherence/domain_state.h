@@ -20,10 +20,10 @@ struct RecordSnapshot {
 };
 
 // A backend identity that was cached during the whole run, so that its entries stay valid.
-struct IdentityTerm {
+struct IdentitySalt {
   uint64_t identity_hash = 0;
-  uint64_t term = 0;  // see BackendDomain::term
-  friend bool operator==(const IdentityTerm&, const IdentityTerm&) = default;
+  uint64_t salt = 0;  // see BackendDomain::salt
+  friend bool operator==(const IdentitySalt&, const IdentitySalt&) = default;
 };
 
 struct DomainState {
@@ -31,7 +31,7 @@ struct DomainState {
   uint64_t clock = 0;        // the last sequence number
   uint64_t seed = 0;         // of the PathTrail IDs
   int64_t closed_at_ns = 0;  // lets the next run detect a wall clock that stepped back
-  std::vector<IdentityTerm> identities;
+  std::vector<IdentitySalt> identities;
   std::vector<RecordSnapshot> paths;
   std::vector<RecordSnapshot> subtrees;
   friend bool operator==(const DomainState&, const DomainState&) = default;

@@ -316,7 +316,7 @@ void FillCoordinator::store(const CachePath& at, ObjectKind kind, const Fill& fi
   if (outdated && rule_enabled(Rule::kFillCheck)) return counters_.add(CacheCounter::fill_superseded);
   RAGFS_PAUSE_POINT("fill.before_put");
   EnvelopeInfo info = describe_entry(at, kind, meta);
-  info.epoch = fill.epoch ^ at.backend->write_term;
+  info.epoch = fill.epoch ^ at.backend->write_salt;
   info.stamp = fill.sequence();
   info.filled_at_ns = fill.began_ns;
   info.expires_at_ns = clock_.expiry_ns(info.filled_at_ns);

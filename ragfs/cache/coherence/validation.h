@@ -28,7 +28,7 @@ constexpr bool is_rejected_by_records(Validity validity) { return validity >= Va
 // `entry` is an EnvelopeInfo or a PeekedHeader. The order in which the caller obtains the other arguments matters:
 // - `records` before the get. A record is dropped only after the provider confirmed the delete, so a later get cannot
 //   return an entry that a dropped record covered.
-// - `epoch` (XOR the backend's term) after the get. A failover during the get may have brought deleted entries back.
+// - `epoch` (XOR the backend's salt) after the get. A failover during the get may have brought deleted entries back.
 template <typename Header>
 Validity validate_entry(const Header& entry, const Observation& records, uint64_t epoch, const DomainClock& clock) {
   const bool expired = entry.expires_at_ns != 0 && (clock.now_ns() >= entry.expires_at_ns ||

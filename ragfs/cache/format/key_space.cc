@@ -91,7 +91,7 @@ bool KeySpace::owns(std::string_view key) const {
 
 CacheKey KeySpace::key(ObjectKind kind, uint64_t identity_hash, PathView path) const {
   const Hash128 hash = hash128(path.text(), identity_hash);
-  return CacheKey::written(key_hash(kind, identity_hash, path), [&](char* const text) {
+  return CacheKey::build(key_hash(kind, identity_hash, path), [&](char* const text) {
     const Prefix& prefix = prefixes_[static_cast<size_t>(kind) - 1];
     std::memcpy(text, prefix.text.data(), prefix.text.size());  // a constant size lets the compiler inline it
     char* out = text + prefix.size;

@@ -68,7 +68,7 @@ bool ReadAhead::may_read(PathView path, ObjectKind kind) const {
   return mount_.serves(path) && mount_.policy().cache_policy(path, op, Context()).may_prefetch;
 }
 
-bool ReadAhead::fires(Trigger trigger, PathView path) {
+bool ReadAhead::try_trigger(Trigger trigger, PathView path) {
   if (!predicts_ || throttled() || !provider_available()) return false;
   if (!cooldown_.try_admit(hash64(path.text(), static_cast<uint64_t>(trigger) << 8), now_ms())) {
     count(CacheCounter::prefetch_cooldown);
@@ -84,7 +84,7 @@ void ReadAhead::submit(PrefetchPriority priority, std::function<void()> task) {
 
 // --- Triggers ---
 
-void ReadAhead::count_use(PathView path, PrefetchLedger::Note note, bool may_trigger) {
+void ReadAhead::count_use(PathView path, UnreadPrefetches::Note note, bool may_trigger) {
   count(CacheCounter::prefetch_hit);
   yield_.record_use(note.reason);
   if (note.marked && may_trigger) continue_sequence(path);
@@ -99,14 +99,14 @@ void ReadAhead::on_miss(PathView path, bool may_trigger) {
 }
 
 void ReadAhead::on_listing_hit(PathView path) {
-  if (const auto note = ledger_.take(id_of(path, ObjectKind::listing))) count_use(path, *note, /*may_trigger=*/false);
+  if (const auto note = unread_.take(id_of(path, ObjectKind::listing))) count_use(path, *note, /*may_trigger=*/false);
 }
 
 void ReadAhead::on_listing(PathView path, const SharedListing& listing) {
   if (!predicts_ || throttled()) return;
   enter_scope(path);
   if (std::ranges::none_of(*listing, is_plain_directory) || !may_read(path, ObjectKind::listing)) return;
-  if (!fires(Trigger::listing, path)) return;
+  if (!try_trigger(Trigger::listing, path)) return;
   const auto listed = std::make_shared<const Listed>(Path(path), listing);
   submit(PrefetchPriority::high, [this, listed] { read_items(items_below(*listed, /*urgent=*/true)); });
   submit(PrefetchPriority::low, [this, listed] { read_items(items_below(*listed, /*urgent=*/false)); });
@@ -115,7 +115,7 @@ void ReadAhead::on_listing(PathView path, const SharedListing& listing) {
 void ReadAhead::on_overview(PathView path, const Bytes& payload) {
   if (!predicts_ || throttled()) return;
   const PathView directory = path.parent();
-  if (!may_read(directory, ObjectKind::listing) || !fires(Trigger::overview, directory)) return;
+  if (!may_read(directory, ObjectKind::listing) || !try_trigger(Trigger::overview, directory)) return;
   submit(PrefetchPriority::normal, [this, at = Path(directory), text = payload] { read_below_overview(at, text); });
 }
 
@@ -123,13 +123,13 @@ void ReadAhead::detect_sequence(PathView path) {
   if (path.is_root() || path.name().starts_with('.')) return;
   const PathView directory = path.parent();
   std::string before = sequences_.record(id_of(directory, ObjectKind::listing), path.name());
-  if (before.empty() || !may_read(path, ObjectKind::file) || !fires(Trigger::sequence, path)) return;
+  if (before.empty() || !may_read(path, ObjectKind::file) || !try_trigger(Trigger::sequence, path)) return;
   submit(PrefetchPriority::high, [this, at = Path(directory), before = std::move(before),
                                   name = std::string(path.name())] { read_sequence(at, before, name); });
 }
 
 void ReadAhead::continue_sequence(PathView path) {
-  if (!may_read(path, ObjectKind::file) || !fires(Trigger::sequence, path)) return;
+  if (!may_read(path, ObjectKind::file) || !try_trigger(Trigger::sequence, path)) return;
   submit(PrefetchPriority::high,
          [this, at = Path(path.parent()), name = std::string(path.name())] { read_sequence(at, "", name); });
 }
@@ -263,7 +263,7 @@ void ReadAhead::read_below_overview(const Path& directory, const Bytes& overview
 }
 
 void ReadAhead::read_items(const std::vector<Item>& items) {
-  expire_ledger();
+  expire_unread();
   if (!provider_available()) return count(CacheCounter::prefetch_dropped);
   const size_t limit = executor_.config().max_objects;
   std::deque<MountPath> targets;
@@ -321,17 +321,17 @@ void ReadAhead::count_fill(const Item& item, uint64_t bytes) {
   if (bytes > limit) return;  // too large to be cached
   count(CacheCounter::prefetch_filled);
   yield_.record_prefetch(static_cast<size_t>(item.reason));
-  const PrefetchLedger::Note note{static_cast<uint8_t>(item.reason), item.marked};
-  const size_t unread = ledger_.add(id_of(item.path, item.kind), note, now_ms());
-  if (unread > 0) count(CacheCounter::prefetch_waste, unread);
+  const UnreadPrefetches::Note note{static_cast<uint8_t>(item.reason), item.marked};
+  const size_t wasted = unread_.add(id_of(item.path, item.kind), note, now_ms());
+  if (wasted > 0) count(CacheCounter::prefetch_waste, wasted);
 }
 
-void ReadAhead::expire_ledger() {
+void ReadAhead::expire_unread() {
   const int64_t now = now_ms();
   int64_t swept = swept_ms_.load(std::memory_order_relaxed);
   if (now - swept < kSweepEveryMs || !swept_ms_.compare_exchange_strong(swept, now)) return;
-  const size_t unread = ledger_.remove_older_than(now - kUnreadForMs);
-  if (unread > 0) count(CacheCounter::prefetch_waste, unread);
+  const size_t wasted = unread_.remove_older_than(now - kUnreadForMs);
+  if (wasted > 0) count(CacheCounter::prefetch_waste, wasted);
 }
 
 }  // namespace ragfs

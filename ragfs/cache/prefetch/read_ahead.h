@@ -20,9 +20,9 @@
 #include "ragfs/cache/cooldown_table.h"
 #include "ragfs/cache/mount_state.h"
 #include "ragfs/cache/prefetch/prefetch_executor.h"
-#include "ragfs/cache/prefetch/prefetch_ledger.h"
 #include "ragfs/cache/prefetch/prefetch_yield.h"
 #include "ragfs/cache/prefetch/sequential_reads.h"
+#include "ragfs/cache/prefetch/unread_prefetches.h"
 
 namespace ragfs {
 
@@ -37,8 +37,8 @@ class ReadAhead {
 
   // Without `may_trigger`, the access only updates the statistics of earlier prefetches.
   void on_hit(PathView path, const Bytes& payload, bool may_trigger) {
-    if (ledger_.size() != 0) {
-      if (const auto note = ledger_.take(id_of(path, ObjectKind::file))) [[unlikely]]
+    if (unread_.size() != 0) {
+      if (const auto note = unread_.take(id_of(path, ObjectKind::file))) [[unlikely]]
         count_use(path, *note, may_trigger);
     }
     if (may_trigger && path.text().ends_with(kOverviewEnd)) [[unlikely]]
@@ -85,15 +85,15 @@ class ReadAhead {
     count(CacheCounter::prefetch_throttled);
     return true;
   }
-  // True if prefetching is possible and the cooldown of this trigger and path has passed.
-  bool fires(Trigger trigger, PathView path);
+  // True if prefetching is possible and the cooldown of this trigger and path has passed. Restarts the cooldown.
+  bool try_trigger(Trigger trigger, PathView path);
   void submit(PrefetchPriority priority, std::function<void()> task);
   bool is_worthwhile(Reason reason);
 
   void count_waste(PathView path, ObjectKind kind) {
-    if (ledger_.take(id_of(path, kind))) count(CacheCounter::prefetch_waste);
+    if (unread_.take(id_of(path, kind))) count(CacheCounter::prefetch_waste);
   }
-  void count_use(PathView path, PrefetchLedger::Note note, bool may_trigger);
+  void count_use(PathView path, UnreadPrefetches::Note note, bool may_trigger);
   void on_overview(PathView path, const Bytes& payload);
   void detect_sequence(PathView path);
   void continue_sequence(PathView path);
@@ -116,7 +116,7 @@ class ReadAhead {
   bool provider_available() const;
   void count(CacheCounter counter, uint64_t by = 1) { mount_.counters().add(counter, by); }
   void count_fill(const Item& item, uint64_t bytes);
-  void expire_ledger();
+  void expire_unread();
   int64_t now_ms() const { return clock_.monotonic_ns() / kNsPerMs; }
 
   MountState& mount_;
@@ -128,7 +128,7 @@ class ReadAhead {
   PrefetchExecutor& executor_;
   const bool predicts_;  // false: only warm() prefetches
   CooldownTable cooldown_;
-  PrefetchLedger ledger_;
+  UnreadPrefetches unread_;
   PrefetchYield yield_;
   SequentialReads sequences_;
   std::atomic<int64_t> swept_ms_{0};

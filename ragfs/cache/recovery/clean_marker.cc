@@ -8,7 +8,7 @@ namespace ragfs {
 namespace {
 
 constexpr uint32_t kMarkerMagic = 0x4d464752;  // "RGFM"
-constexpr size_t kTermBytes = 16;
+constexpr size_t kIdentitySaltBytes = 16;
 constexpr size_t kMinRecordBytes = 26;
 
 // Returns false if the marker becomes too large.
@@ -56,9 +56,9 @@ std::optional<std::string> encode_clean_marker(const CleanMarker& marker) {
   body.number(marker.state.seed);
   body.number(marker.state.closed_at_ns);
   body.number(static_cast<uint32_t>(marker.state.identities.size()));
-  for (const IdentityTerm& identity : marker.state.identities) {
+  for (const IdentitySalt& identity : marker.state.identities) {
     body.number(identity.identity_hash);
-    body.number(identity.term);
+    body.number(identity.salt);
   }
   if (!write_records(body, marker.state.paths) || !write_records(body, marker.state.subtrees)) return std::nullopt;
   std::string text = seal_record(kMarkerMagic, kCleanMarkerVersion, std::move(body).take());
@@ -78,7 +78,7 @@ std::optional<CleanMarker> decode_clean_marker(std::string_view text) {
   marker.state.seed = body.number<uint64_t>();
   marker.state.closed_at_ns = body.number<int64_t>();
   const auto identities = body.number<uint32_t>();
-  if (identities > body.remaining() / kTermBytes) return std::nullopt;
+  if (identities > body.remaining() / kIdentitySaltBytes) return std::nullopt;
   for (uint32_t i = 0; i < identities; ++i) {
     const auto identity_hash = body.number<uint64_t>();
     marker.state.identities.push_back({identity_hash, body.number<uint64_t>()});

@@ -104,7 +104,7 @@ uint64_t RecoveryManager::run_id() {
 }
 
 uint64_t RecoveryManager::next_epoch() {
-  const bool needs_claim = config_.outlives && !config_.shared;
+  const bool needs_claim = config_.persistent_entries && !config_.shared;
   if (!needs_claim && monitor_.stage() == RecoveryStage::active) return random_active_epoch();
   monitor_.on_epoch_ended();
   return 0;  // no epoch yet; the monitor's thread claims the next one
@@ -116,7 +116,7 @@ Result<void> RecoveryManager::admit(const BackendDomain& backend) {
   if (auto locked = locks_.lock_for_writing(tree_of(backend)); !locked) return locked;
   if (last_writer_.is_current() || !last_writer_.configured()) return {};
   if (off() && !rule_enabled(Rule::kLastWriterCacheOff)) return {};
-  if (off() || !config_.outlives) {
+  if (off() || !config_.persistent_entries) {
     const Result<bool> exists = has_record(last_writer_);
     if (!exists) return std::unexpected(exists.error());
     if (!*exists) return {};

@@ -74,7 +74,7 @@ class RecoveryManager final : public EpochSource {
   void check_now();
 
  private:
-  bool uses_epoch_pointer() const { return config_.outlives && !config_.shared && !off(); }
+  bool uses_epoch_pointer() const { return config_.persistent_entries && !config_.shared && !off(); }
   void revoke_admissions();
   Result<bool> write_marker(Deadline deadline);
   std::string unavailable_reason(RecoveryStage stage) const;

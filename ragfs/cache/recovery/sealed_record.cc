@@ -16,7 +16,7 @@ struct Frame {
   uint8_t version;
   uint8_t reserved[3];
   uint32_t body_size;
-  uint32_t reserved_too;
+  uint32_t reserved2;
   uint64_t checksum;
 };
 static_assert(sizeof(Frame) == 24);

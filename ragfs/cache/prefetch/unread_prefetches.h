@@ -1,4 +1,4 @@
-// PrefetchLedger: the set of prefetched entries that have not been read yet, for counting prefetch hits and waste.
+// UnreadPrefetches: the set of prefetched entries that have not been read yet, for counting prefetch hits and waste.
 //
 // An entry is removed exactly once: by its first reader, by a newer entry of its bucket, or by expiry. Paths are
 // represented by hashes; a collision only causes a miscount.
@@ -15,7 +15,7 @@
 
 namespace ragfs {
 
-class PrefetchLedger {
+class UnreadPrefetches {
  public:
   // The caller's data for one entry.
   struct Note {
@@ -25,7 +25,7 @@ class PrefetchLedger {
     bool marked = false;  // reading the entry should trigger the next prefetch
   };
 
-  PrefetchLedger();
+  UnreadPrefetches();
 
   // Returns the number of unread entries that this one displaces, including an earlier entry with the same `id`.
   size_t add(uint64_t id, Note note, int64_t now_ms) noexcept;

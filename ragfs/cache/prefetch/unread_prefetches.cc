@@ -1,11 +1,11 @@
-#include "ragfs/cache/prefetch/prefetch_ledger.h"
+#include "ragfs/cache/prefetch/unread_prefetches.h"
 
 namespace ragfs {
 
-PrefetchLedger::PrefetchLedger()
+UnreadPrefetches::UnreadPrefetches()
     : words_(std::make_unique<Words[]>(kBuckets)), added_ms_(std::make_unique<Times[]>(kBuckets)) {}
 
-std::optional<PrefetchLedger::Note> PrefetchLedger::take_from(Words& words, uint32_t tag) noexcept {
+std::optional<UnreadPrefetches::Note> UnreadPrefetches::take_from(Words& words, uint32_t tag) noexcept {
   for (std::atomic<uint32_t>& word : words) {
     uint32_t current = word.load(std::memory_order_relaxed);
     if ((current & kTagMask) != tag || current == 0) continue;
@@ -17,7 +17,7 @@ std::optional<PrefetchLedger::Note> PrefetchLedger::take_from(Words& words, uint
   return std::nullopt;
 }
 
-size_t PrefetchLedger::add(uint64_t id, Note note, int64_t now_ms) noexcept {
+size_t UnreadPrefetches::add(uint64_t id, Note note, int64_t now_ms) noexcept {
   const uint32_t tag = tag_of(id);
   if (tag == 0) return 0;  // indistinguishable from a free slot
   Words& words = words_[bucket_of(id)];
@@ -39,7 +39,7 @@ size_t PrefetchLedger::add(uint64_t id, Note note, int64_t now_ms) noexcept {
   return duplicates;
 }
 
-size_t PrefetchLedger::remove_older_than(int64_t cutoff_ms) noexcept {
+size_t UnreadPrefetches::remove_older_than(int64_t cutoff_ms) noexcept {
   size_t removed = 0;
   for (size_t b = 0; b < kBuckets && size() > 0; ++b) {
     for (size_t i = 0; i < kWays; ++i) {
