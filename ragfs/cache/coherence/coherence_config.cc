@@ -14,10 +14,11 @@ Result<void> CoherenceConfig::validate() const {
   if (auto ok = require_in_range("sweep_interval_ms", sweep_interval_ms, 0, kDayMs); !ok) return ok;
   if (auto ok = require_in_range("max_direct_reads", max_direct_reads, 1, 1 << 20); !ok) return ok;
   if (auto ok = require_in_range("batch_width", batch_width, 1, 256); !ok) return ok;
-  if (auto ok = prefetch.validate(); !ok) return ok;
-  if (auto ok = guard.validate(); !ok) return ok;
   if (auto ok = require_in_range("inflight.leader_timeout_ms", inflight.leader_timeout_ms, 1, kDayMs); !ok) return ok;
-  return require_in_range("inflight.follower_timeout_ms", inflight.follower_timeout_ms, 1, kDayMs);
+  if (auto ok = require_in_range("inflight.follower_timeout_ms", inflight.follower_timeout_ms, 1, kDayMs); !ok)
+    return ok;
+  if (auto ok = prefetch.validate(); !ok) return ok;
+  return guard.validate();
 }
 
 }  // namespace ragfs

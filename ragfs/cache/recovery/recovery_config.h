@@ -15,6 +15,7 @@ struct RecoveryConfig {
   std::string state_dir;  // holds the last-writer record; if empty, there are no warm starts
   std::string lock_dir;   // a directory that all processes on this machine can lock; if empty, only state_dir is locked
   bool off = false;       // bypass the cache, but still take locks and update the last-writer record
+
   bool persistent_entries = true;    // the provider's entries survive a restart of this process
   bool shared = false;               // other caching processes write too: no epoch pointer; every hit is revalidated
   int64_t pointer_check_ms = 5'000;  // interval between reads of the epoch pointer
