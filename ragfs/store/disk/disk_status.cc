@@ -26,7 +26,7 @@ DiskState DiskStatus::state() const {
   if (fence_.fenced()) return DiskState::fenced;
   if (closing_.load()) return DiskState::closed;
   if (suspended_.load()) return DiskState::suspended;
-  return recovering_.load() ? DiskState::recovering : DiskState::serving;
+  return recovering() ? DiskState::recovering : DiskState::serving;
 }
 
 bool DiskStatus::usable() const {
@@ -37,20 +37,6 @@ bool DiskStatus::usable() const {
 
 std::unexpected<Error> DiskStatus::unavailable() const {
   return fail(ErrorCode::unavailable, fmt::format("{} is {}", fence_.directory(), disk_state_name(state())));
-}
-
-void DiskStatus::finish_recovery() {
-  const MutexLock lock(mutex_);
-  recovering_.store(false);
-  recovered_.notify_all();
-}
-
-bool DiskStatus::wait_recovered(Deadline deadline) {
-  const MutexLock lock(mutex_);
-  while (recovering_.load()) {
-    if (!recovered_.wait_until(mutex_, deadline) && recovering_.load()) return false;
-  }
-  return true;
 }
 
 }  // namespace ragfs

@@ -6,7 +6,7 @@
 #include <atomic>
 #include <cstdint>
 
-#include "ragfs/base/sync.h"
+#include "ragfs/base/one_shot_event.h"
 #include "ragfs/error.h"
 #include "ragfs/store/disk/disk_fence.h"
 
@@ -36,18 +36,16 @@ class DiskStatus {
   // Returns true if the value changed.
   bool set_suspended(bool suspended) { return suspended_.exchange(suspended) != suspended; }
 
-  bool recovering() const { return recovering_.load(); }
-  void finish_recovery();
+  bool recovering() const { return !recovered_.is_set(); }
+  void finish_recovery() { recovered_.set(); }
   // Returns false if recovery is still running at the deadline.
-  bool wait_recovered(Deadline deadline);
+  bool wait_recovered(Deadline deadline) { return recovered_.wait_until(deadline); }
 
  private:
   const DiskFence& fence_;
   std::atomic<bool> suspended_{false};
   std::atomic<bool> closing_{false};
-  std::atomic<bool> recovering_{true};  // cleared under mutex_
-  Mutex mutex_;
-  CondVar recovered_;
+  OneShotEvent recovered_;
 };
 
 }  // namespace ragfs

@@ -20,18 +20,8 @@ ReadPool::Outcome ReadPool::run(std::function<void()> job, Deadline deadline) {
     queue_.push_back(queued);
     changed_.notify_one();
   }
-  const MutexLock lock(queued->mutex);
-  while (!queued->done) {
-    if (!queued->changed.wait_until(queued->mutex, deadline) && !queued->done) return Outcome::timed_out;
-  }
+  if (!queued->finished.wait_until(deadline)) return Outcome::timed_out;
   return queued->dropped ? Outcome::stopped : Outcome::done;
-}
-
-void ReadPool::finish(Job& job, bool dropped) {
-  const MutexLock lock(job.mutex);
-  job.done = true;
-  job.dropped = dropped;
-  job.changed.notify_all();
 }
 
 void ReadPool::work() {
@@ -46,7 +36,7 @@ void ReadPool::work() {
     }
     job->work();
     job->work = nullptr;
-    finish(*job, /*dropped=*/false);
+    job->finished.set();
   }
 }
 
@@ -58,7 +48,10 @@ void ReadPool::stop() {
     cancelled.swap(queue_);
     changed_.notify_all();
   }
-  for (const auto& job : cancelled) finish(*job, /*dropped=*/true);
+  for (const auto& job : cancelled) {
+    job->dropped = true;
+    job->finished.set();
+  }
   for (std::thread& thread : threads_) {
     if (thread.joinable()) thread.join();
   }

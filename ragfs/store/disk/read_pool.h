@@ -14,6 +14,7 @@
 #include <thread>
 #include <vector>
 
+#include "ragfs/base/one_shot_event.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/context.h"
 
@@ -35,12 +36,9 @@ class ReadPool {
  private:
   struct Job {
     std::function<void()> work;
-    Mutex mutex;
-    CondVar changed;
-    bool done RAGFS_GUARDED_BY(mutex) = false;
-    bool dropped RAGFS_GUARDED_BY(mutex) = false;
+    bool dropped = false;  // written before `finished` is set
+    OneShotEvent finished;
   };
-  static void finish(Job& job, bool dropped);
   void work();
 
   const size_t max_queued_;

@@ -88,9 +88,7 @@ std::shared_ptr<DiskShard> DiskShard::open(Config config, std::shared_ptr<Shared
   shard->disk_ = std::move(*opened);
   shard->writer_ = std::thread([shard] {
     shard->write_loop();
-    const MutexLock lock(shard->mutex_);
-    shard->finished_ = true;
-    shard->changed_.notify_all();
+    shard->writer_finished_.set();
   });
   return shard;
 }
@@ -213,8 +211,8 @@ void DiskShard::write_loop() {
   disk_->close(until);
 }
 
-bool DiskShard::close(Deadline deadline) {
-  if (disk_ == nullptr) return true;
+void DiskShard::close(Deadline deadline) {
+  if (disk_ == nullptr) return;
   {
     const MutexLock lock(mutex_);
     closing_ = true;
@@ -223,14 +221,7 @@ bool DiskShard::close(Deadline deadline) {
   }
   segment_->tasks.request_flush();
   segment_->tasks.stop();
-  bool finished = true;
-  {
-    const MutexLock lock(mutex_);
-    while (!finished_ && finished) {
-      if (!changed_.wait_until(mutex_, deadline) && !finished_) finished = false;
-    }
-  }
-  if (finished) {
+  if (writer_finished_.wait_until(deadline)) {
     writer_.join();
   } else {
     store_log(
@@ -238,7 +229,6 @@ bool DiskShard::close(Deadline deadline) {
         fmt::format("action=disk_close_late dir={} - the disk does not respond; closing continues in the background",
                     directory()));
   }
-  return finished;
 }
 
 // --- called by the control thread ---

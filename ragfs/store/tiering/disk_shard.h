@@ -16,6 +16,7 @@
 #include <string_view>
 #include <thread>
 
+#include "ragfs/base/one_shot_event.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/store/disk/disk_tier.h"
 #include "ragfs/store/index/change_tracker.h"
@@ -93,9 +94,8 @@ class DiskShard {
 
   // Called periodically by the control thread. Detects hangs, expires tasks, and releases resources after a fence.
   void tick();
-  // Flushes the queue, closes the disk and stops the writer. Returns false on timeout; the writer then finishes in the
-  // background.
-  bool close(Deadline deadline);
+  // Flushes the queue, closes the disk and stops the writer. After a timeout, the writer finishes in the background.
+  void close(Deadline deadline);
 
   OffloadQueue& queue() { return segment_->tasks; }
   const OffloadQueue& queue() const { return segment_->tasks; }
@@ -119,11 +119,11 @@ class DiskShard {
   bool unmounted_ = false;      // used only by the control thread
   int64_t next_expiry_ns_ = 0;  // used only by the control thread
   int64_t backoff_ms_ = 0;      // used only by the writer; 0 after a successful write
-  mutable Mutex mutex_;
+  Mutex mutex_;
   CondVar changed_;
   bool closing_ RAGFS_GUARDED_BY(mutex_) = false;
-  bool finished_ RAGFS_GUARDED_BY(mutex_) = false;
   Deadline close_deadline_ RAGFS_GUARDED_BY(mutex_);
+  OneShotEvent writer_finished_;
   std::thread writer_;
 };
 
