@@ -18,9 +18,6 @@ class AlignedBuffer {
   // Rounds `bytes` up to whole blocks and leaves the contents uninitialized. `alignment` is a power of two; buffered
   // reads can use a smaller one, which is cheaper to allocate.
   explicit AlignedBuffer(size_t bytes, size_t alignment = kBlockBytes);
-  AlignedBuffer(AlignedBuffer&& other) noexcept = default;
-  AlignedBuffer& operator=(AlignedBuffer&& other) noexcept = default;
-  ~AlignedBuffer() = default;
 
   char* data() noexcept { return block_.get(); }
   const char* data() const noexcept { return block_.get(); }

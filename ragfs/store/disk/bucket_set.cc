@@ -75,13 +75,11 @@ void BucketSet::remove(uint32_t id) {
 }
 
 void BucketSet::clear() {
-  std::map<uint32_t, Slot> all;
-  {
-    const MutexLock lock(mutex_);
-    all.swap(buckets_);
-    bytes_ = 0;
-    open_ = 0;
-  }
+  std::map<uint32_t, Slot> all;  // destroyed after the lock is released, because that closes descriptors
+  const MutexLock lock(mutex_);
+  all.swap(buckets_);
+  bytes_ = 0;
+  open_ = 0;
 }
 
 std::shared_ptr<OwnedFd> BucketSet::descriptor(const Bucket& bucket, int& result) {

@@ -82,9 +82,10 @@ int BucketWriter::write_data(uint32_t id, std::span<const DiskRecord> records, s
         make_record_header({record.generation, record.expires_at_ms, record.flags}, record.key, record.value.view());
     const size_t size = record_bytes(record.key.size(), record.value.size());
     const uint64_t offset = place_record(writer.size(), size);
-    result = writer.put(offset, {reinterpret_cast<const char*>(&header), sizeof header});
-    if (result == 0) result = writer.put(0, record.key);
-    if (result == 0) result = writer.put(0, record.value.view());
+    result = writer.pad_to(offset);
+    if (result == 0) result = writer.append({reinterpret_cast<const char*>(&header), sizeof header});
+    if (result == 0) result = writer.append(record.key);
+    if (result == 0) result = writer.append(record.value.view());
     entries.push_back({record.hash, record.generation, record.expires_at_ms, static_cast<uint32_t>(offset),
                        static_cast<uint32_t>(size)});
   }
@@ -102,12 +103,7 @@ int BucketWriter::publish_meta(uint32_t id, std::string_view meta) {
   OwnedFd fd;
   int result = io_.open(temporary, O_WRONLY | O_CREAT | O_EXCL, fd);
   if (result < 0) return result;
-  const ssize_t put = io_.write(fd.get(), meta, 0, temporary);
-  if (put < 0) result = static_cast<int>(put);
-  if (result == 0 && static_cast<size_t>(put) < meta.size()) result = -ENOSPC;
-  if (result == 0) result = io_.fsync(fd.get(), temporary);
-  const int closed = io_.close(fd, temporary);
-  if (result == 0) result = closed;
+  result = io_.write_and_close(fd, meta, temporary);
   RAGFS_PAUSE_POINT("disk.before_rename");
   if (result == 0) result = io_.rename(temporary, bucket_meta_name(id));
   RAGFS_PAUSE_POINT("disk.after_rename");

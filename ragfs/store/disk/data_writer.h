@@ -7,7 +7,6 @@
 #pragma once
 
 #include <algorithm>
-#include <cerrno>
 #include <cstring>
 #include <deque>
 #include <memory>
@@ -43,19 +42,30 @@ class DataWriter {
   DataWriter(const DataWriter&) = delete;
   DataWriter& operator=(const DataWriter&) = delete;
 
-  // Pads with zeros up to `offset`, then appends `bytes`. Returns 0 or a negated errno, possibly of an earlier chunk.
-  int put(uint64_t offset, std::string_view bytes) {
-    while (size_ < offset) {
-      static constexpr char kZeros[kBlockBytes] = {};
-      if (const int result = append({kZeros, std::min<uint64_t>(offset - size_, sizeof kZeros)}); result < 0)
-        return result;
+  // All three methods return 0 or a negated errno, possibly of an earlier chunk.
+  int append(std::string_view bytes) {
+    while (!bytes.empty()) {
+      if (filling_ == nullptr) filling_ = acquire_buffer();
+      const size_t part = std::min(bytes.size(), kChunkBytes - filled_);
+      std::memcpy(filling_->data() + filled_, bytes.data(), part);
+      filled_ += part;
+      size_ += part;
+      bytes.remove_prefix(part);
+      if (filled_ < kChunkBytes) continue;
+      if (const int result = submit(); result < 0) return result;
     }
-    return append(bytes);
+    return 0;
+  }
+  // Appends zeros up to `offset`.
+  int pad_to(uint64_t offset) {
+    static constexpr char kZeros[kBlockBytes] = {};
+    int result = 0;
+    while (result == 0 && size_ < offset) result = append({kZeros, std::min<uint64_t>(offset - size_, sizeof kZeros)});
+    return result;
   }
   // Pads the file to a block boundary and waits until everything is written.
   int finish() {
-    const uint64_t end = round_up(size_, kBlockBytes);
-    if (const int result = put(end, {}); result < 0) return result;
+    if (const int result = pad_to(round_up(size_, kBlockBytes)); result < 0) return result;
     if (!thread_.joinable()) return filled_ == 0 ? 0 : write(*filling_, filled_);
     if (filled_ > 0) {
       if (const int result = submit(); result < 0) return result;
@@ -72,19 +82,6 @@ class DataWriter {
     size_t bytes = 0;
   };
 
-  int append(std::string_view bytes) {
-    while (!bytes.empty()) {
-      if (filling_ == nullptr) filling_ = acquire_buffer();
-      const size_t part = std::min(bytes.size(), kChunkBytes - filled_);
-      std::memcpy(filling_->data() + filled_, bytes.data(), part);
-      filled_ += part;
-      size_ += part;
-      bytes.remove_prefix(part);
-      if (filled_ < kChunkBytes) continue;
-      if (const int result = submit(); result < 0) return result;
-    }
-    return 0;
-  }
   std::unique_ptr<AlignedBuffer> acquire_buffer() {
     if (allocated_ < kMaxChunks) {
       ++allocated_;
@@ -123,11 +120,9 @@ class DataWriter {
   }
   int write(const AlignedBuffer& chunk, size_t bytes) {
     RAGFS_PAUSE_POINT("disk.write_data");
-    const ssize_t put = io_.write(fd_, {chunk.data(), bytes}, written_, name_);
-    if (put < 0) return static_cast<int>(put);
-    if (static_cast<size_t>(put) < bytes) return -ENOSPC;  // the write after a short write would fail with ENOSPC
-    written_ += bytes;
-    return 0;
+    const int result = io_.write(fd_, {chunk.data(), bytes}, written_, name_);
+    if (result == 0) written_ += bytes;
+    return result;
   }
 
   DiskIo& io_;

@@ -42,7 +42,6 @@ void DiskFence::report(DiskOp op, int sys_errno, std::string_view path) {
   }
   if (error_class == ErrnoClass::fence_now) fence("errno", op, sys_errno);
   const MutexLock lock(mutex_);
-  ++stats_.failures[static_cast<size_t>(op)];
   if (error_class != ErrnoClass::check || fenced()) return;
   if (checking_) ++stats_.checks_skipped;
   const bool write_kind = is_write_kind(op);
@@ -109,12 +108,13 @@ bool DiskFence::acquire_sync_slot(const CheckRequest& pending) {
   return handle_.get() >= 0;
 }
 
+int DiskFence::directory_fd() const {
+  const MutexLock lock(mutex_);
+  return handle_.get();
+}
+
 int DiskFence::stat_directory() {
-  int fd = -1;
-  {
-    const MutexLock lock(mutex_);
-    fd = handle_.get();
-  }
+  const int fd = directory_fd();
   struct stat unused;
   if (fd >= 0) return -files_.fstat(fd, &unused);
   if (!fence_rule(FenceRule::kStatWithoutHandle)) return EBADF;
@@ -128,11 +128,7 @@ void DiskFence::check(const CheckRequest& pending) {
   const bool wants_sync = pending.write_kind && fence_rule(FenceRule::kSyncOnWriteKind);
   bool synced = false;
   if (wants_sync && acquire_sync_slot(pending)) {
-    int fd = -1;
-    {
-      const MutexLock lock(mutex_);
-      fd = handle_.get();
-    }
+    const int fd = directory_fd();
     (void)files_.syncfs(fd);  // the result is ignored: a single bad block also makes syncfs fail
     synced = true;
   }

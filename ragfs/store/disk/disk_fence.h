@@ -3,8 +3,8 @@
 // Every failed system call is passed to report(), which makes no system call and does not wait for a check. Depending
 // on errno_class(), an error is ignored, fences immediately, or triggers a check.
 //
-// The check calls fstat() on a directory descriptor opened at startup, or on the path if there is no descriptor. After
-// a failed write-kind call, it calls syncfs() first. Only the result of fstat() counts, for two reasons:
+// The check calls fstat() on a directory descriptor opened at startup, or on the path if there is no descriptor. If the
+// failed call could modify the file system, the check calls syncfs() first. Only fstat() decides, for two reasons:
 // - When a device dies, XFS returns the first EIO before it shuts down. syncfs() forces a journal write, which causes
 //   the shutdown, and fstat() then fails with EIO.
 // - A single bad block on a healthy disk makes syncfs() fail once, but not fstat().
@@ -21,7 +21,6 @@
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
-#include <array>
 #include <atomic>
 #include <cstdint>
 #include <functional>
@@ -52,7 +51,6 @@ struct FenceReason {
 };
 
 struct FenceStats {
-  std::array<uint64_t, kDiskOpCount> failures{};  // indexed by DiskOp
   uint64_t checks = 0;
   uint64_t check_ns = 0;
   uint64_t syncfs_calls = 0;
@@ -106,6 +104,8 @@ class DiskFence {
 
   void run();
   void check(const CheckRequest& pending);
+  // The directory descriptor, or -1.
+  int directory_fd() const RAGFS_EXCLUDES(mutex_);
   // Returns 0 or an errno.
   int stat_directory();
   // Returns true if syncfs may be called now. If the rate limit forbids it, defers the request.

@@ -11,19 +11,8 @@
 #include "ragfs/store/disk/fence_rules.h"
 
 namespace ragfs {
-
 namespace {
-
 constexpr size_t kMaxTransferBytes = size_t{1} << 30;
-
-struct Dirent64 {  // struct linux_dirent64
-  uint64_t inode;
-  int64_t offset;
-  uint16_t length;
-  uint8_t type;
-  char name[1];
-};
-
 }  // namespace
 
 template <typename Call>
@@ -107,18 +96,26 @@ ssize_t DiskIo::read_cached(int fd, char* buffer, size_t bytes, uint64_t offset)
   return got == static_cast<ssize_t>(bytes) ? got : -EAGAIN;
 }
 
-ssize_t DiskIo::write(int fd, std::string_view data, uint64_t offset, std::string_view name) {
+int DiskIo::write(int fd, std::string_view data, uint64_t offset, std::string_view name) {
   size_t done = 0;
   while (done < data.size()) {
     const size_t want = std::min(data.size() - done, kMaxTransferBytes);
-    const ssize_t put = invoke(DiskOp::write, name, [&] {
+    const ssize_t written = invoke(DiskOp::write, name, [&] {
       return files_.pwrite(fd, data.data() + done, want, static_cast<off_t>(offset + done));
     });
-    if (put < 0) return put;
-    done += static_cast<size_t>(put);
-    if (put == 0 || (done < data.size() && done % kBlockBytes != 0)) break;
+    if (written < 0) return static_cast<int>(written);
+    done += static_cast<size_t>(written);
+    // Direct I/O cannot continue inside a block.
+    if (written == 0 || (done < data.size() && done % kBlockBytes != 0)) return -ENOSPC;
   }
-  return static_cast<ssize_t>(done);
+  return 0;
+}
+
+int DiskIo::write_and_close(OwnedFd& fd, std::string_view data, std::string_view name) {
+  int result = write(fd.get(), data, 0, name);
+  if (result == 0) result = invoke(DiskOp::fsync, name, [&] { return files_.fsync(fd.get()); });
+  const int closed = close(fd, name);
+  return result == 0 ? closed : result;
 }
 
 void DiskIo::preallocate(int fd, uint64_t bytes) {
@@ -130,21 +127,17 @@ void DiskIo::preallocate(int fd, uint64_t bytes) {
 ssize_t DiskIo::append(int fd, std::string_view data, std::string_view name) {
   size_t done = 0;
   while (done < data.size()) {
-    const ssize_t put =
+    const ssize_t written =
         invoke(DiskOp::write, name, [&] { return files_.write(fd, data.data() + done, data.size() - done); });
-    if (put < 0) return put;
-    if (put == 0) break;
-    done += static_cast<size_t>(put);
+    if (written < 0) return written;
+    if (written == 0) break;
+    done += static_cast<size_t>(written);
   }
   return static_cast<ssize_t>(done);
 }
 
 int DiskIo::fdatasync(int fd, std::string_view name) {
   return invoke(DiskOp::fdatasync, name, [&] { return files_.fdatasync(fd); });
-}
-
-int DiskIo::fsync(int fd, std::string_view name) {
-  return invoke(DiskOp::fsync, name, [&] { return files_.fsync(fd); });
 }
 
 int DiskIo::fsync_directory() {
@@ -168,20 +161,17 @@ int DiskIo::close(OwnedFd& fd, std::string_view name) {
 
 int DiskIo::list(std::vector<std::string>& names) {
   OwnedFd fd;
-  const int opened = invoke(
-      DiskOp::open, ".", [&] { return files_.openat(directory_.get(), ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC, 0); });
-  if (opened < 0) return opened;
-  fd = OwnedFd(files_, opened);
+  if (const int result = open(".", O_RDONLY | O_DIRECTORY, fd); result < 0) return result;
   alignas(8) char buffer[1 << 15];
   while (true) {
     const ssize_t got = invoke(DiskOp::list, ".", [&] { return files_.getdents64(fd.get(), buffer, sizeof buffer); });
     if (got < 0) return static_cast<int>(got);
     if (got == 0) return 0;
     for (ssize_t at = 0; at < got;) {
-      const auto* entry = reinterpret_cast<const Dirent64*>(buffer + at);
-      const std::string_view name(static_cast<const char*>(entry->name));
+      const auto* entry = reinterpret_cast<const dirent64*>(buffer + at);
+      const std::string_view name(static_cast<const char*>(entry->d_name));
       if (name != "." && name != "..") names.emplace_back(name);
-      at += entry->length;
+      at += entry->d_reclen;
     }
   }
 }
@@ -225,16 +215,9 @@ int DiskIo::free_bytes(uint64_t& bytes) {
   return result;
 }
 
-int DiskIo::try_lock(int fd) {
+int DiskIo::set_lock(int fd, short type) {
   struct flock lock = {};
-  lock.l_type = F_WRLCK;
-  lock.l_whence = SEEK_SET;
-  return retry_interrupted([&] { return files_.try_lock(fd, &lock); });
-}
-
-int DiskIo::unlock(int fd) {
-  struct flock lock = {};
-  lock.l_type = F_UNLCK;
+  lock.l_type = type;
   lock.l_whence = SEEK_SET;
   return retry_interrupted([&] { return files_.try_lock(fd, &lock); });
 }
@@ -243,12 +226,7 @@ int DiskIo::replace_file(const std::string& name, const std::string& temporary, 
   OwnedFd fd;
   int result = open(temporary, O_WRONLY | O_CREAT | O_TRUNC, fd);
   if (result < 0) return result;
-  const ssize_t put = write(fd.get(), data, 0, temporary);
-  if (put < 0) result = static_cast<int>(put);
-  if (result == 0 && static_cast<size_t>(put) < data.size()) result = -ENOSPC;
-  if (result == 0) result = fsync(fd.get(), temporary);
-  const int closed = close(fd, temporary);
-  if (result == 0) result = closed;
+  result = write_and_close(fd, data, temporary);
   if (result == 0) result = rename(temporary, name);
   if (result == 0) result = fsync_directory();
   if (result < 0) unlink(temporary);

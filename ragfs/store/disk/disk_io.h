@@ -4,7 +4,7 @@
 // the directory is fenced, calls return -ECANCELED without reaching the device.
 //
 // File names are relative to the directory. Methods return 0 or a byte count on success, and a negated errno on
-// failure. A short transfer returns its byte count and is not reported as a disk error.
+// failure. A short transfer is not reported as a disk error.
 //
 // Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -45,14 +45,15 @@ class DiskIo {
                                    std::string_view name, std::shared_ptr<void> keep_alive, Deadline deadline,
                                    ssize_t& got);
   bool is_kernel() const { return files_.is_kernel(); }
-  // Returns the number of bytes written, which may be less than data.size().
-  ssize_t write(int fd, std::string_view data, uint64_t offset, std::string_view name);
+  // Returns 0 if all of `data` was written. A short write returns -ENOSPC, which is how the next write would fail.
+  int write(int fd, std::string_view data, uint64_t offset, std::string_view name);
+  // Writes `data` to the empty file `fd` and syncs it. Closes `fd` even after an error.
+  int write_and_close(OwnedFd& fd, std::string_view data, std::string_view name);
   // Calls fallocate() to speed up the writes to a new file. Errors are ignored because the writes will report them.
   void preallocate(int fd, uint64_t bytes);
   // `fd` must have been opened with O_APPEND.
   ssize_t append(int fd, std::string_view data, std::string_view name);
   int fdatasync(int fd, std::string_view name);
-  int fsync(int fd, std::string_view name);
   int fsync_directory();
   int rename(const std::string& from, const std::string& to);
   int unlink(const std::string& name);
@@ -66,9 +67,8 @@ class DiskIo {
   bool exists(const char* name);
   // Free space available to unprivileged users.
   int free_bytes(uint64_t& bytes);
-  // Takes an exclusive F_OFD_SETLK lock without waiting.
-  int try_lock(int fd);
-  int unlock(int fd);
+  // Sets the whole file's F_OFD_SETLK lock to `type` (F_WRLCK or F_UNLCK), without waiting.
+  int set_lock(int fd, short type);
   // Atomically and durably replaces `name` with `data`, by way of the file `temporary`.
   int replace_file(const std::string& name, const std::string& temporary, std::string_view data);
 

@@ -23,21 +23,7 @@ std::string_view disk_op_name(DiskOp op) {
   return "unknown";
 }
 
-bool is_write_kind(DiskOp op) {
-  switch (op) {
-    case DiskOp::open:
-    case DiskOp::write:
-    case DiskOp::fdatasync:
-    case DiskOp::fsync:
-    case DiskOp::rename:
-    case DiskOp::unlink:
-    case DiskOp::close: return true;
-    case DiskOp::read:
-    case DiskOp::list:
-    case DiskOp::stat: return false;
-  }
-  return false;
-}
+bool is_write_kind(DiskOp op) { return op != DiskOp::read && op != DiskOp::list && op != DiskOp::stat; }
 
 ErrnoClass errno_class(int sys_errno) {
   switch (sys_errno) {

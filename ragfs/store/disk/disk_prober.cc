@@ -73,10 +73,7 @@ int DiskProber::probe_once() {
   const int direct = buckets_.direct() ? O_DIRECT : 0;
   OwnedFd fd;
   int result = io_.open(kProbeName, O_RDWR | O_CREAT | O_TRUNC | direct, fd);
-  if (result == 0) {
-    const ssize_t put = io_.write(fd.get(), {out.data(), kProbeBytes}, 0, kProbeName);
-    result = put < 0 ? static_cast<int>(put) : put < static_cast<ssize_t>(kProbeBytes) ? -ENOSPC : 0;
-  }
+  if (result == 0) result = io_.write(fd.get(), {out.data(), kProbeBytes}, 0, kProbeName);
   if (result == 0) result = io_.fdatasync(fd.get(), kProbeName);
   if (result == 0) {
     const ssize_t got = io_.read(fd.get(), in.data(), kProbeBytes, 0, kProbeName);

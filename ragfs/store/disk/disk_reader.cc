@@ -164,14 +164,12 @@ std::optional<DiskHit> DiskReader::validate(Request& request, std::string_view k
   if (is_expired(record->info.expires_at_ms)) return miss(DiskCounter::expired);
   prober_.record_good_read();
   counters_.add(DiskCounter::hits);
-  DiskHit hit;
-  hit.generation = entry.generation;
-  hit.expires_at_ms = record->info.expires_at_ms;
-  hit.flags = record->info.flags;
-  hit.hits = entry.hits;
   const size_t value_at = static_cast<size_t>(record->value.data() - request.buffer.data());
-  hit.value = std::move(request.buffer).take(value_at, record->value.size());
-  return hit;
+  return DiskHit{.value = std::move(request.buffer).take(value_at, record->value.size()),
+                 .generation = entry.generation,
+                 .expires_at_ms = record->info.expires_at_ms,
+                 .flags = record->info.flags,
+                 .hits = entry.hits};
 }
 
 bool DiskReader::is_expired(int64_t expires_at_ms) const {

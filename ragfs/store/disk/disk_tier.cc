@@ -90,10 +90,10 @@ void DiskTier::drain_if_requested() {
 bool DiskTier::check_for_hangs() {
   const int64_t now_ns = config_.clock->monotonic_ns();
   const int64_t timeout_ns = config_.hang_timeout_ms * 1'000'000;
-  reader_->reap();  // collect finished reads whose callers timed out
+  reader_->reap();                                         // collect finished reads whose callers timed out
   const int64_t check_began_ns = fence_.check_began_ns();  // the disk check that follows an I/O error; 0 = not running
   const bool check_hung = check_began_ns != 0 && now_ns - check_began_ns > timeout_ns;
-  const bool hung = watch_.stuck(now_ns, timeout_ns) > 0 || check_hung;
+  const bool hung = watch_.has_hung_call(now_ns, timeout_ns) || check_hung;
   const bool suspend = hung && fence_rule(FenceRule::kSuspendOnHang);
   if (!status_.set_suspended(suspend)) return suspend;  // unchanged
   if (suspend) {

@@ -6,7 +6,6 @@
 
 #include <array>
 #include <atomic>
-#include <cstddef>
 #include <cstdint>
 
 #include "ragfs/clock.h"
@@ -29,14 +28,13 @@ class HangWatch {
     std::atomic<int64_t>* slot_;
   };
 
-  // Returns the number of calls that have been running for more than `limit_ns`.
-  size_t stuck(int64_t now_ns, int64_t limit_ns) const {
-    size_t count = 0;
+  // True if a call has been running for more than `limit_ns`.
+  bool has_hung_call(int64_t now_ns, int64_t limit_ns) const {
     for (const auto& slot : slots_) {
       const int64_t began = slot.load(std::memory_order_acquire);
-      if (began != 0 && now_ns - began > limit_ns) ++count;
+      if (began != 0 && now_ns - began > limit_ns) return true;
     }
-    return count;
+    return false;
   }
 
  private:

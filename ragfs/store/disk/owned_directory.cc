@@ -43,8 +43,8 @@ Result<OwnedDirectory> OwnedDirectory::open(DiskIo& io, const std::string& path)
   OwnedDirectory opened;
   std::vector<std::string> names;
   if (const int result = io.list(names); result < 0) return step_failed(result, path, "listing the directory");
-  const bool has_owner = std::find(names.begin(), names.end(), kOwnerName) != names.end();
-  if (!has_owner && !std::all_of(names.begin(), names.end(), allowed_in_new_directory)) {
+  const bool has_owner = std::ranges::find(names, kOwnerName) != names.end();
+  if (!has_owner && !std::ranges::all_of(names, allowed_in_new_directory)) {
     return fail(ErrorCode::invalid_data,
                 fmt::format("{} contains files that do not belong to RAGFS; specify an empty directory", path));
   }
@@ -53,7 +53,7 @@ Result<OwnedDirectory> OwnedDirectory::open(DiskIo& io, const std::string& path)
   }
   // Without a DeferFork, because a disk can hang. release() covers a fork() between the two calls.
   opened.lock_guard_ = close_on_fork(opened.lock_.get());
-  if (const int result = io.try_lock(opened.lock_.get()); result < 0) {
+  if (const int result = io.set_lock(opened.lock_.get(), F_WRLCK); result < 0) {
     if (result != -EAGAIN && result != -EACCES) return step_failed(result, path, "locking LOCK");
     return fail(ErrorCode::already_exists, fmt::format("{} is in use by another process", path), -result);
   }
@@ -73,7 +73,7 @@ Result<OwnedDirectory> OwnedDirectory::open(DiskIo& io, const std::string& path)
   } else {
     opened.owner_.store = random_id();
     opened.owner_.incarnation = random_id();
-    opened.owner_.clean = 1;
+    opened.owner_.clean = 1;  // a new directory has no tombstones to lose
   }
   opened.was_clean_ = opened.owner_.clean == 1;
   opened.owner_.boot_hash = boot_hash();
@@ -85,7 +85,7 @@ Result<OwnedDirectory> OwnedDirectory::open(DiskIo& io, const std::string& path)
 
 // Unlocks explicitly: a child that was just forked may not have closed its copy of the descriptor yet.
 void OwnedDirectory::release(DiskIo& io) {
-  if (lock_.get() >= 0 && locked_by_ == ::getpid()) (void)io.unlock(lock_.get());
+  if (lock_.get() >= 0 && locked_by_ == ::getpid()) (void)io.set_lock(lock_.get(), F_UNLCK);
   close();
 }
 

@@ -40,7 +40,7 @@ uint64_t Reclaimer::used_bytes() const {
 
 bool Reclaimer::has_space(uint64_t bytes) {
   uint64_t free = UINT64_MAX;
-  if (io_.free_bytes(free) < 0) free = UINT64_MAX;
+  io_.free_bytes(free);  // if this fails, only the capacity applies
   const uint64_t used = used_bytes();
   const bool limited = config_.clock->monotonic_ns() < quota_until_ns_.load();
   const uint64_t capacity = limited ? std::min(config_.capacity_bytes, quota_bytes_.load()) : config_.capacity_bytes;

@@ -118,27 +118,21 @@ void TombstoneLog::run() {
 bool TombstoneLog::write_batch(const std::vector<Tombstone>& batch) {
   RAGFS_PAUSE_POINT("disk.tombstone");
   const std::string_view data = bytes_of(batch);
-  const ssize_t put = io_.append(fd_.get(), data, kName);
-  if (put == static_cast<ssize_t>(data.size())) {
+  if (io_.append(fd_.get(), data, kName) == static_cast<ssize_t>(data.size())) {
     records_.fetch_add(batch.size(), std::memory_order_relaxed);
     return true;
   }
   // A partial record would make all later ones unreadable, so rewrite the file without it.
-  std::string bytes;
-  if (io_.read_file(kName, kMaxLogBytes, bytes) < 0) return false;
-  const DecodedTombstones decoded = decode_tombstones(bytes, store_);
-  if (decoded.state != TombstoneLogState::damaged) rewrite_file(decoded.tombstones);
+  if (const auto loaded = load(); loaded && loaded->trusted()) rewrite_file(loaded->tombstones);
   return false;
 }
 
 void TombstoneLog::compact(uint64_t oldest_generation) {
-  std::string bytes;
-  if (io_.read_file(kName, kMaxLogBytes, bytes) < 0) return;
-  DecodedTombstones decoded = decode_tombstones(bytes, store_);
-  if (decoded.state == TombstoneLogState::damaged) return;  // keep the damage visible to the next recovery
-  std::erase_if(decoded.tombstones, [&](const Tombstone& t) { return t.generation < oldest_generation; });
+  auto loaded = load();
+  if (!loaded || !loaded->trusted()) return;  // keep any damage visible to the next recovery
+  std::erase_if(loaded->tombstones, [&](const Tombstone& t) { return t.generation < oldest_generation; });
   RAGFS_PAUSE_POINT("disk.log_rewrite");
-  rewrite_file(decoded.tombstones);
+  rewrite_file(loaded->tombstones);
   RAGFS_PAUSE_POINT("disk.log_rewritten");
 }
 

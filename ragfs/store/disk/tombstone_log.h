@@ -29,6 +29,8 @@ class TombstoneLog {
     bool missing = false;
     bool damaged = false;  // tombstones may be lost, so no existing bucket may be served
     std::vector<Tombstone> tombstones;
+
+    bool trusted() const { return !missing && !damaged; }
   };
   // Reads the log without modifying it. Errors: io.
   Result<Loaded> load();
