@@ -77,7 +77,6 @@ size_t OffloadQueue::remove_prefixes(std::span<const std::string> prefixes) {
     }
     item = next;
   }
-  if (items_.empty()) changed_.notify_all();
   return removed;
 }
 
@@ -122,7 +121,7 @@ std::vector<DiskRecord> OffloadQueue::take(uint64_t max_bytes, int64_t max_delay
   return batch;
 }
 
-size_t OffloadQueue::end(const std::vector<DiskRecord>& batch) {
+size_t OffloadQueue::complete(const std::vector<DiskRecord>& batch) {
   const MutexLock lock(mutex_);
   size_t ended = 0;
   for (const DiskRecord& record : batch) {
@@ -131,10 +130,7 @@ size_t OffloadQueue::end(const std::vector<DiskRecord>& batch) {
     erase_item(found);
     ++ended;
   }
-  if (items_.empty()) {
-    flush_requested_ = false;
-    changed_.notify_all();
-  }
+  if (items_.empty()) flush_requested_ = false;
   return ended;
 }
 

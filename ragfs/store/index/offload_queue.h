@@ -4,8 +4,7 @@
 // a copy of the value. It holds one task per hash and is limited in bytes and in records.
 //
 // A task is identified by hash and generation. It ends exactly once, and later calls for it have no effect:
-//   complete()  it was written
-//   nack()      the write failed
+//   complete()  it was written, or the write failed
 //   remove()    its key was put or erased
 //   expire()    it timed out, so a hung disk cannot hold memory indefinitely
 //   release()   the disk was fenced or closed
@@ -54,10 +53,9 @@ class OffloadQueue {
   // Returns the oldest records, up to `max_bytes`. Waits until that many bytes are queued, the oldest record has waited
   // `max_delay_ms`, or request_flush() or stop() is called. Returns an empty batch if `until` passes first.
   std::vector<DiskRecord> take(uint64_t max_bytes, int64_t max_delay_ms, Deadline until);
-  // Ends the tasks of a batch that was written.
-  void complete(const std::vector<DiskRecord>& batch) { end(batch); }
-  // Ends the tasks of a batch whose write failed. Returns how many had not already ended.
-  size_t nack(const std::vector<DiskRecord>& batch) { return end(batch); }
+  // Ends the tasks of a taken batch. Returns how many had not already ended. After a successful write, insert the
+  // records into the index first, so that they stay readable throughout.
+  size_t complete(const std::vector<DiskRecord>& batch);
   // Ends all tasks older than `older_than_ms`, including taken ones. Returns their number.
   size_t expire(int64_t older_than_ms);
   // Returns a taken batch to the front of the queue.
@@ -75,7 +73,6 @@ class OffloadQueue {
   uint64_t bytes() const;
 
  private:
-  size_t end(const std::vector<DiskRecord>& batch);
   struct Item {
     DiskRecord record;
     int64_t queued_at_ns = 0;

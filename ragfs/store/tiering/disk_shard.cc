@@ -62,7 +62,7 @@ DiskShard::DiskShard(Config config, std::shared_ptr<Shared> shared)
     : config_(std::move(config)),
       path_hash_(hash64(config_.disk.directory)),
       shared_(std::move(shared)),
-      segment_(std::make_shared<DiskSegment>(config_.queue_bytes, config_.queue_records)) {}
+      queue_(config_.queue_bytes, config_.queue_records) {}
 
 DiskShard::~DiskShard() {
   if (writer_.joinable()) writer_.detach();  // the writer dropped the last reference and is running this destructor
@@ -77,8 +77,7 @@ std::shared_ptr<DiskShard> DiskShard::open(Config config, std::shared_ptr<Shared
   events.on_fence = [shared = shard->shared_] { shared->wake_control_thread(); };
   events.before_reinsert = [raw] { return raw->shared_->changes.now(); };
   events.reinsert = [raw](DiskRecord record, uint64_t ticket) { raw->offer(std::move(record), ticket); };
-  const std::shared_ptr<DiskIndex> index(shard->segment_, &shard->segment_->index);
-  auto opened = open_with_timeout(shard->config_.disk, std::move(events), files, index, shard);
+  auto opened = open_with_timeout(shard->config_.disk, std::move(events), files, shard->index_, shard);
   if (!opened) {
     shard->reason_ = opened.error().text();
     store_log(shard->shared_->log, fmt::format("action=disk_not_used dir={} - {}; serving from memory without it",
@@ -101,7 +100,7 @@ bool DiskShard::usable() const {
 
 std::optional<DiskHit> DiskShard::get(std::string_view key, uint64_t hash, Deadline deadline) {
   if (disk_ == nullptr) return std::nullopt;
-  if (std::optional<DiskRecord> waiting = segment_->tasks.find(key, hash)) {
+  if (std::optional<DiskRecord> waiting = queue_.find(key, hash)) {
     const int64_t now_ms = config_.disk.clock->wall_ns() / 1'000'000;
     if (waiting->expires_at_ms != 0 && waiting->expires_at_ms <= now_ms) return std::nullopt;
     add(OffloadCounter::queue_hits);
@@ -118,7 +117,7 @@ bool DiskShard::should_skip(uint64_t hash, uint64_t bytes) {
     add(OffloadCounter::too_large);
   } else if (disk_->contains(hash)) {
     add(OffloadCounter::already_present);
-  } else if (!segment_->tasks.has_space(bytes)) {
+  } else if (!queue_.has_space(bytes)) {
     add(OffloadCounter::shed);
   } else {
     return false;
@@ -131,8 +130,7 @@ OffloadQueue::Offer DiskShard::offer(DiskRecord record, uint64_t ticket) {
     add(OffloadCounter::skipped);
     return OffloadQueue::Offer::full;
   }
-  const OffloadQueue::Offer result =
-      segment_->tasks.offer(std::move(record), segment_->index, shared_->changes, ticket);
+  const OffloadQueue::Offer result = queue_.offer(std::move(record), *index_, shared_->changes, ticket);
   switch (result) {
     case OffloadQueue::Offer::queued: add(OffloadCounter::queued); break;
     case OffloadQueue::Offer::full: add(OffloadCounter::shed); break;
@@ -147,10 +145,10 @@ Result<uint64_t> DiskShard::purge(std::span<const std::string> prefixes, Deadlin
     return fail(ErrorCode::unavailable, fmt::format("disk directory {} cannot be purged: {}", directory(),
                                                     disk_ == nullptr ? reason_ : "it is fenced, suspended or closed"));
   }
-  const size_t waiting = segment_->tasks.remove_prefixes(prefixes);
+  const size_t waiting = queue_.remove_prefixes(prefixes);
   // A batch that is being written may contain matching keys. Wait until it is in a bucket.
-  segment_->tasks.request_flush();
-  if (!segment_->tasks.wait_empty(deadline)) {
+  queue_.request_flush();
+  if (!queue_.wait_empty(deadline)) {
     return fail(ErrorCode::timeout, fmt::format("disk directory {}: objects are still being written", directory()));
   }
   auto on_disk = disk_->purge(prefixes, deadline);
@@ -160,9 +158,9 @@ Result<uint64_t> DiskShard::purge(std::span<const std::string> prefixes, Deadlin
 
 void DiskShard::invalidate(uint64_t hash, Deadline deadline) {
   if (disk_ == nullptr) return;
-  segment_->tasks.remove(hash);
+  queue_.remove(hash);
   const Deadline until = Deadline::earlier(deadline, Deadline::in_ms(config_.removal_wait_ms));
-  if (!disk_->erase(hash, segment_->index.latest_generation(), until)) add(OffloadCounter::late_removals);
+  if (!disk_->erase(hash, index_->latest_generation(), until)) add(OffloadCounter::late_removals);
 }
 
 // --- the writer thread ---
@@ -175,19 +173,18 @@ void DiskShard::back_off() {
 }
 
 void DiskShard::write(const std::vector<DiskRecord>& batch) {
-  const auto written =
-      disk_->write(batch, [this](const DiskRecord& record) { return segment_->tasks.is_live(record); });
+  const auto written = disk_->write(batch, [this](const DiskRecord& record) { return queue_.is_live(record); });
   if (written) {
     add(OffloadCounter::written, *written);
-    segment_->tasks.complete(batch);
+    queue_.complete(batch);
     backoff_ms_ = 0;
     return;
   }
   if (disk_->state() == DiskState::suspended) {
-    segment_->tasks.requeue(batch);
+    queue_.requeue(batch);
     add(OffloadCounter::write_retries);
   } else {
-    add(OffloadCounter::write_dropped, segment_->tasks.nack(batch));
+    add(OffloadCounter::write_dropped, queue_.complete(batch));
     store_log(shared_->log, fmt::format("action=disk_write_failed dir={} objects={} - {}", directory(), batch.size(),
                                         written.error().text()));
   }
@@ -198,16 +195,16 @@ void DiskShard::write_loop() {
   Deadline until;
   while (true) {
     const std::vector<DiskRecord> batch =
-        segment_->tasks.take(disk_->max_record_bytes(), config_.flush_ms, Deadline::in_ms(kTakeTimeoutMs));
+        queue_.take(disk_->max_record_bytes(), config_.flush_ms, Deadline::in_ms(kTakeTimeoutMs));
     if (!batch.empty()) write(batch);
     disk_->drain_if_requested();  // on this thread because it can hang
     const MutexLock lock(mutex_);
     if (!closing_) continue;
     until = close_deadline_;
-    if (segment_->tasks.records() == 0 || until.expired() || !usable()) break;
+    if (queue_.records() == 0 || until.expired() || !usable()) break;
   }
-  segment_->tasks.stop();
-  segment_->tasks.release();
+  queue_.stop();
+  queue_.release();
   disk_->close(until);
 }
 
@@ -219,8 +216,8 @@ void DiskShard::close(Deadline deadline) {
     close_deadline_ = deadline;
     changed_.notify_all();
   }
-  segment_->tasks.request_flush();
-  segment_->tasks.stop();
+  queue_.request_flush();
+  queue_.stop();
   if (writer_finished_.wait_until(deadline)) {
     writer_.join();
   } else {
@@ -237,7 +234,7 @@ void DiskShard::expire_tasks() {
   const int64_t now_ns = Clock::system().monotonic_ns();
   if (now_ns < next_expiry_ns_) return;
   next_expiry_ns_ = now_ns + std::min(config_.task_timeout_ms, kMaxBackoffMs) * 1'000'000 / 4;
-  const size_t expired = segment_->tasks.expire(config_.flush_ms + config_.task_timeout_ms);
+  const size_t expired = queue_.expire(config_.flush_ms + config_.task_timeout_ms);
   if (expired == 0) return;
   add(OffloadCounter::expired, expired);
   store_log(shared_->log, fmt::format("action=offload_tasks_expired dir={} objects={} - not written within {} ms",
@@ -249,9 +246,10 @@ void DiskShard::tick() {
   disk_->check_for_hangs();
   expire_tasks();
   if (!disk_->fence().fenced()) return;
-  if (!unmounted_ && fence_rule(FenceRule::kReleaseQueue)) {
-    unmounted_ = true;
-    const size_t released = segment_->unmount();
+  if (!queue_released_ && fence_rule(FenceRule::kReleaseQueue)) {
+    queue_released_ = true;
+    index_->disable();
+    const size_t released = queue_.release();
     add(OffloadCounter::released, released);
     store_log(shared_->log, fmt::format("action=release_offload_queue dir={} objects={}", directory(), released));
   }

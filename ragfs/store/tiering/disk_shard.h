@@ -20,7 +20,7 @@
 #include "ragfs/base/sync.h"
 #include "ragfs/store/disk/disk_tier.h"
 #include "ragfs/store/index/change_tracker.h"
-#include "ragfs/store/index/disk_segment.h"
+#include "ragfs/store/index/offload_queue.h"
 
 namespace ragfs {
 
@@ -97,8 +97,8 @@ class DiskShard {
   // Flushes the queue, closes the disk and stops the writer. After a timeout, the writer finishes in the background.
   void close(Deadline deadline);
 
-  OffloadQueue& queue() { return segment_->tasks; }
-  const OffloadQueue& queue() const { return segment_->tasks; }
+  OffloadQueue& queue() { return queue_; }
+  const OffloadQueue& queue() const { return queue_; }
   uint64_t count(OffloadCounter counter) const { return counters_[static_cast<size_t>(counter)].load(); }
 
  private:
@@ -112,13 +112,14 @@ class DiskShard {
   const Config config_;
   const uint64_t path_hash_;
   const std::shared_ptr<Shared> shared_;
-  const std::shared_ptr<DiskSegment> segment_;
+  const std::shared_ptr<DiskIndex> index_ = std::make_shared<DiskIndex>();  // shared with disk_
+  OffloadQueue queue_;
   std::unique_ptr<DiskTier> disk_;
   std::string reason_;
   std::array<std::atomic<uint64_t>, kOffloadCounterCount> counters_{};
-  bool unmounted_ = false;      // used only by the control thread
-  int64_t next_expiry_ns_ = 0;  // used only by the control thread
-  int64_t backoff_ms_ = 0;      // used only by the writer; 0 after a successful write
+  bool queue_released_ = false;  // used only by the control thread
+  int64_t next_expiry_ns_ = 0;   // used only by the control thread
+  int64_t backoff_ms_ = 0;       // used only by the writer; 0 after a successful write
   Mutex mutex_;
   CondVar changed_;
   bool closing_ RAGFS_GUARDED_BY(mutex_) = false;

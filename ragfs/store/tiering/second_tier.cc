@@ -4,7 +4,6 @@
 #include <fmt/ranges.h>
 
 #include <algorithm>
-#include <array>
 #include <set>
 #include <utility>
 
@@ -114,7 +113,9 @@ void SecondTier::begin(uint64_t hash, Deadline deadline) {
   shard_for(hash).invalidate(hash, deadline);
 }
 
-DiskRecord SecondTier::record_of(const EvictedObject& object) const {
+void SecondTier::offload(const EvictedObject& object, uint64_t ticket) {
+  DiskShard& shard = shard_for(object.hash);
+  if (shard.should_skip(object.hash, record_bytes(object.key.size(), object.value.size()))) return;
   DiskRecord record;
   record.hash = object.hash;
   record.key = std::string(object.key);
@@ -124,7 +125,7 @@ DiskRecord SecondTier::record_of(const EvictedObject& object) const {
     record.expires_at_ms = (config_.clock->wall_ns() + left_ns) / 1'000'000;
   }
   record.value = Bytes::copy(object.value);
-  return record;
+  shard.offer(std::move(record), ticket);
 }
 
 void SecondTier::evicted(const EvictedObject& object, uint64_t ticket) {
@@ -134,20 +135,14 @@ void SecondTier::evicted(const EvictedObject& object, uint64_t ticket) {
     not_admitted_.fetch_add(1, std::memory_order_relaxed);
     return;
   }
-  DiskShard& shard = shard_for(object.hash);
-  if (shard.should_skip(object.hash, record_bytes(object.key.size(), object.value.size()))) return;
-  shard.offer(record_of(object), ticket);
+  offload(object, ticket);
 }
 
 void SecondTier::after_put(std::string_view key, uint64_t hash) {
   if (!config_.offload_on_put || closed_.load(std::memory_order_relaxed)) return;
   // Memory may already hold the newer value of a concurrent put, which is safe. The ticket detects any later change.
   const uint64_t ticket = shared_->changes.now();
-  memory_->visit_one(key, hash, [&](const EvictedObject& object) {
-    DiskShard& shard = shard_for(hash);
-    if (shard.should_skip(hash, record_bytes(key.size(), object.value.size()))) return;
-    shard.offer(record_of(object), ticket);
-  });
+  memory_->visit_one(key, hash, [&](const EvictedObject& object) { offload(object, ticket); });
 }
 
 // --- flushing, purging and closing ---
@@ -186,7 +181,7 @@ void SecondTier::flush_memory(bool small, Deadline deadline) {
       shard.queue().request_flush();
       shard.queue().wait_empty(Deadline::earlier(deadline, Deadline::in_ms(kQueueRetryMs)));
     }
-    if (!shard.should_skip(object.hash, bytes)) shard.offer(record_of(object), ticket);
+    offload(object, ticket);
     return !deadline.expired();
   });
 }
@@ -194,8 +189,8 @@ void SecondTier::flush_memory(bool small, Deadline deadline) {
 void SecondTier::close(Deadline deadline) {
   if (closed_.exchange(true)) return;
   if (memory_ != nullptr) {
-    flush_memory(true, deadline);
-    flush_memory(false, deadline);
+    flush_memory(/*small=*/true, deadline);
+    flush_memory(/*small=*/false, deadline);
   }
   for (const auto& shard : shards_) shard->close(deadline);
   // Stop the control thread last: it must detect a disk that hangs during the flush, or that disk uses up the deadline.
@@ -269,7 +264,7 @@ std::vector<NamedCount> SecondTier::metrics() const {
   for (size_t i = 0; i < kOffloadCounterCount; ++i) {
     const auto counter = static_cast<OffloadCounter>(i);
     total(fmt::format("disk_{}_total", offload_counter_name(counter)),
-          [&](const DiskShard& l) { return l.count(counter); });
+          [&](const DiskShard& shard) { return shard.count(counter); });
   }
   for (size_t i = 0; i < kDiskCounterCount; ++i) {
     const auto counter = static_cast<DiskCounter>(i);
@@ -314,7 +309,7 @@ std::vector<NamedCount> SecondTier::metrics() const {
     if (!in_state(DiskState::fenced)(*shard)) continue;
     const FenceReason reason = shard->disk()->fence().reason();
     NamedCount::Labels labels = {{"dir", shard->directory()},
-                                 {"reason", std::string(reason.reason)},
+                                 {"reason", reason.reason},
                                  {"op", std::string(disk_op_name(reason.op))},
                                  {"errno", std::string(errno_name(reason.sys_errno))}};
     out.push_back({"disk_fence_info", 1, std::move(labels)});

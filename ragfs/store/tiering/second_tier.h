@@ -130,8 +130,10 @@ class SecondTier final : public EvictionSink {
     return **std::ranges::max_element(shards_, {}, [&](const auto& shard) { return mix64(hash ^ shard->path_hash()); });
   }
   void begin(uint64_t hash, Deadline deadline);
-  DiskRecord record_of(const EvictedObject& object) const;
+  // Queues a copy of the object for its disk, unless DiskShard::should_skip() rejects it.
+  void offload(const EvictedObject& object, uint64_t ticket);
   void promote(std::string_view key, uint64_t hash, const DiskHit& hit, uint64_t ticket, bool prefetched);
+  // Offloads either the small objects in memory or the others, and waits for queue space if necessary.
   void flush_memory(bool small, Deadline deadline);
   void control_loop();
 

@@ -64,7 +64,7 @@ TEST_F(SecondTierTest, FenceEndsTasksInEveryState) {
   EXPECT_FALSE(queue.is_live(written.front()));
   queue.complete(written);
   queue.requeue(written);
-  EXPECT_EQ(queue.nack(requeued), 0U);
+  EXPECT_EQ(queue.complete(requeued), 0U);
   EXPECT_EQ(queue.release(), 0U) << "release() is idempotent";
   EXPECT_EQ(queue.records(), 0U);
   EXPECT_EQ(queue.bytes(), 0U);

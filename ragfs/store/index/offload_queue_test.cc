@@ -1,4 +1,4 @@
-#include "ragfs/store/index/disk_segment.h"
+#include "ragfs/store/index/offload_queue.h"
 
 #include <fmt/format.h>
 #include <gtest/gtest.h>
@@ -18,7 +18,7 @@ namespace {
 
 using Offer = OffloadQueue::Offer;
 
-class DiskSegmentTest : public testing::Test {
+class OffloadQueueTest : public testing::Test {
  protected:
   static constexpr size_t kMaxRecords = 100;
 
@@ -28,11 +28,9 @@ class DiskSegmentTest : public testing::Test {
   }
   Offer offer_with(const std::string& key, const std::string& value, uint64_t ticket) {
     DiskRecord record{.hash = hash(key), .key = key, .value = Bytes::copy(value)};
-    return segment_.tasks.offer(std::move(record), segment_.index, changes_, ticket);
+    return queue_.offer(std::move(record), index_, changes_, ticket);
   }
-  std::vector<DiskRecord> take(uint64_t max_bytes = 1 << 20) {
-    return segment_.tasks.take(max_bytes, 0, Deadline::in_ms(0));
-  }
+  std::vector<DiskRecord> take(uint64_t max_bytes = 1 << 20) { return queue_.take(max_bytes, 0, Deadline::in_ms(0)); }
   static DiskIndexEntry entry_of(const DiskRecord& record, uint32_t bucket = 1) {
     return {.hash = record.hash,
             .generation = record.generation,
@@ -42,26 +40,32 @@ class DiskSegmentTest : public testing::Test {
   // Simulates a writer whose bucket has become durable.
   void finish(const std::vector<DiskRecord>& batch) {
     for (const DiskRecord& record : batch) {
-      if (segment_.tasks.is_live(record)) segment_.index.insert(entry_of(record));
+      if (queue_.is_live(record)) index_.insert(entry_of(record));
     }
-    segment_.tasks.complete(batch);
+    queue_.complete(batch);
   }
   // Simulates a put or an erase of the key.
   void change(const std::string& key) {
     changes_.begin(hash(key));
-    segment_.tasks.remove(hash(key));
-    segment_.index.remove(hash(key), segment_.index.latest_generation());
+    queue_.remove(hash(key));
+    index_.remove(hash(key), index_.latest_generation());
     changes_.end(hash(key));
   }
-  bool queued(const std::string& key) { return segment_.tasks.find(key, hash(key)).has_value(); }
-  bool on_disk(const std::string& key) { return segment_.index.peek(hash(key)).has_value(); }
+  // Simulates DiskShard's reaction to a fence. Returns the number of ended tasks.
+  size_t fence() {
+    index_.disable();
+    return queue_.release();
+  }
+  bool queued(const std::string& key) { return queue_.find(key, hash(key)).has_value(); }
+  bool on_disk(const std::string& key) { return index_.peek(hash(key)).has_value(); }
 
   ChangeTracker changes_;
   ManualClock clock_;
-  DiskSegment segment_{uint64_t{1} << 20, kMaxRecords, clock_};
+  DiskIndex index_;
+  OffloadQueue queue_{uint64_t{1} << 20, kMaxRecords, clock_};
 };
 
-TEST_F(DiskSegmentTest, ObjectIsReadableFromOfferUntilIndexed) {
+TEST_F(OffloadQueueTest, ObjectIsReadableFromOfferUntilIndexed) {
   EXPECT_EQ(offer("k"), Offer::queued);
   EXPECT_TRUE(queued("k"));
   const auto batch = take();
@@ -70,16 +74,15 @@ TEST_F(DiskSegmentTest, ObjectIsReadableFromOfferUntilIndexed) {
   finish(batch);
   EXPECT_FALSE(queued("k"));
   EXPECT_TRUE(on_disk("k"));
-  EXPECT_EQ(segment_.tasks.bytes(), 0U);
+  EXPECT_EQ(queue_.bytes(), 0U);
 }
 
 // After a task has ended in any way, further calls for it do not affect a newer task of the same key.
-TEST_F(DiskSegmentTest, TaskEndsOnceAndIsIdentifiedByGeneration) {
+TEST_F(OffloadQueueTest, TaskEndsOnceAndIsIdentifiedByGeneration) {
   const auto ends = std::to_array<std::pair<const char*, std::function<void(const std::vector<DiskRecord>&)>>>({
-      {"complete", [&](const auto& batch) { segment_.tasks.complete(batch); }},
-      {"nack", [&](const auto& batch) { EXPECT_EQ(segment_.tasks.nack(batch), 1U); }},
-      {"remove", [&](const auto& batch) { segment_.tasks.remove(batch[0].hash); }},
-      {"expire", [&](const auto&) { EXPECT_EQ(segment_.tasks.expire(-1), 1U); }},
+      {"complete", [&](const auto& batch) { EXPECT_EQ(queue_.complete(batch), 1U); }},
+      {"remove", [&](const auto& batch) { queue_.remove(batch[0].hash); }},
+      {"expire", [&](const auto&) { EXPECT_EQ(queue_.expire(-1), 1U); }},
   });
   for (const auto& [name, end] : ends) {
     SCOPED_TRACE(name);
@@ -89,37 +92,36 @@ TEST_F(DiskSegmentTest, TaskEndsOnceAndIsIdentifiedByGeneration) {
     end(old);
     EXPECT_FALSE(queued("k"));
     ASSERT_EQ(offer("k", "new"), Offer::queued);
-    EXPECT_EQ(segment_.tasks.nack(old), 0U);
-    segment_.tasks.complete(old);
-    segment_.tasks.requeue(old);
-    EXPECT_FALSE(segment_.tasks.is_live(old[0]));
+    EXPECT_EQ(queue_.complete(old), 0U);
+    queue_.requeue(old);
+    EXPECT_FALSE(queue_.is_live(old[0]));
     ASSERT_TRUE(queued("k"));
     const auto next = take();
     ASSERT_EQ(next.size(), 1U);
     EXPECT_EQ(next[0].value.view(), "new");
     EXPECT_GT(next[0].generation, old[0].generation);
-    segment_.tasks.complete(next);
+    queue_.complete(next);
   }
 }
 
 // A key can be changed in any state of its task, and the old record is then not inserted.
-TEST_F(DiskSegmentTest, TaskNeverBlocksAChangeOfItsKey) {
+TEST_F(OffloadQueueTest, TaskNeverBlocksAChangeOfItsKey) {
   offer("queued");
   offer("written");
   const auto batch = take();
   ASSERT_EQ(batch.size(), 2U);
-  segment_.tasks.requeue({batch[0]});
-  const PendingTombstones::Window writing(segment_.index.pending_tombstones(), {batch[0].hash, batch[1].hash},
+  queue_.requeue({batch[0]});
+  const PendingTombstones::Window writing(index_.pending_tombstones(), {batch[0].hash, batch[1].hash},
                                           batch[0].generation);
   change("queued");
   change("written");
-  EXPECT_EQ(segment_.tasks.records(), 0U);
-  EXPECT_FALSE(segment_.index.insert(entry_of(batch[0])));
-  EXPECT_FALSE(segment_.index.insert(entry_of(batch[1])));
+  EXPECT_EQ(queue_.records(), 0U);
+  EXPECT_FALSE(index_.insert(entry_of(batch[0])));
+  EXPECT_FALSE(index_.insert(entry_of(batch[1])));
   EXPECT_EQ(offer("written"), Offer::queued) << "the new value is accepted";
 }
 
-TEST_F(DiskSegmentTest, OfferWithATicketFromBeforeAChangeIsRejected) {
+TEST_F(OffloadQueueTest, OfferWithATicketFromBeforeAChangeIsRejected) {
   const uint64_t before = changes_.now();
   change("k");
   EXPECT_EQ(offer_with("k", "old", before), Offer::changed);
@@ -129,7 +131,7 @@ TEST_F(DiskSegmentTest, OfferWithATicketFromBeforeAChangeIsRejected) {
   EXPECT_EQ(offer("k"), Offer::queued);
 }
 
-TEST_F(DiskSegmentTest, OfferWithATicketFromBeforeAScanIsRejected) {
+TEST_F(OffloadQueueTest, OfferWithATicketFromBeforeAScanIsRejected) {
   const uint64_t before = changes_.now();
   changes_.begin_all();
   EXPECT_EQ(offer("k"), Offer::changed) << "while the scan is in progress";
@@ -140,111 +142,111 @@ TEST_F(DiskSegmentTest, OfferWithATicketFromBeforeAScanIsRejected) {
 }
 
 // A purge relies on this: it waits for an empty queue and then searches the buckets.
-TEST_F(DiskSegmentTest, TakenTasksStayQueuedUntilWritten) {
+TEST_F(OffloadQueueTest, TakenTasksStayQueuedUntilWritten) {
   const std::vector<std::string> all{"k"};
   offer("k1");
   const auto batch = take();
   ASSERT_EQ(batch.size(), 1U);
   offer("k2");
-  EXPECT_EQ(segment_.tasks.remove_prefixes(all), 1U);
-  EXPECT_FALSE(segment_.tasks.wait_empty(Deadline::in_ms(0)));
+  EXPECT_EQ(queue_.remove_prefixes(all), 1U);
+  EXPECT_FALSE(queue_.wait_empty(Deadline::in_ms(0)));
   finish(batch);
-  EXPECT_TRUE(segment_.tasks.wait_empty(Deadline::in_ms(0)));
+  EXPECT_TRUE(queue_.wait_empty(Deadline::in_ms(0)));
 }
 
-TEST_F(DiskSegmentTest, HigherGenerationWins) {
+TEST_F(OffloadQueueTest, HigherGenerationWins) {
   offer("k", "old");
   const auto old = take();
-  segment_.tasks.complete(old);
+  queue_.complete(old);
   offer("k", "new");
   const auto next = take();
-  EXPECT_TRUE(segment_.index.insert(entry_of(next[0], 2)));
-  EXPECT_FALSE(segment_.index.insert(entry_of(old[0], 1)));
-  EXPECT_FALSE(segment_.index.insert_recovered(entry_of(old[0], 1)));
-  EXPECT_FALSE(segment_.index.insert_recovered(entry_of(next[0], 1))) << "the existing entry is kept";
-  EXPECT_TRUE(segment_.index.insert(entry_of(next[0], 3))) << "the record has moved";
-  EXPECT_FALSE(segment_.index.drop(hash("k"), 2));
-  EXPECT_EQ(segment_.index.find(hash("k"))->bucket, 3U);
+  EXPECT_TRUE(index_.insert(entry_of(next[0], 2)));
+  EXPECT_FALSE(index_.insert(entry_of(old[0], 1)));
+  EXPECT_FALSE(index_.insert_recovered(entry_of(old[0], 1)));
+  EXPECT_FALSE(index_.insert_recovered(entry_of(next[0], 1))) << "the existing entry is kept";
+  EXPECT_TRUE(index_.insert(entry_of(next[0], 3))) << "the record has moved";
+  EXPECT_FALSE(index_.drop(hash("k"), 2));
+  EXPECT_EQ(index_.find(hash("k"))->bucket, 3U);
 }
 
 // A task's age counts from its offer, whether it is waiting, taken or requeued.
-TEST_F(DiskSegmentTest, UnfinishedTasksExpire) {
+TEST_F(OffloadQueueTest, UnfinishedTasksExpire) {
   for (int i = 0; i < 10; ++i) offer(fmt::format("old{}", i));
   const auto taken = take(4 * DiskRecord{.key = "old0", .value = Bytes::copy("value")}.disk_bytes());
   ASSERT_EQ(taken.size(), 4U);
-  segment_.tasks.requeue({taken[0], taken[1]});
-  EXPECT_EQ(segment_.tasks.expire(60'000), 0U);
+  queue_.requeue({taken[0], taken[1]});
+  EXPECT_EQ(queue_.expire(60'000), 0U);
   clock_.advance_ms(60'000);
-  EXPECT_EQ(segment_.tasks.expire(60'000), 0U);
+  EXPECT_EQ(queue_.expire(60'000), 0U);
   clock_.advance_ms(1);
   offer("young");
-  EXPECT_EQ(segment_.tasks.expire(60'000), 10U);
-  EXPECT_EQ(segment_.tasks.records(), 1U);
+  EXPECT_EQ(queue_.expire(60'000), 10U);
+  EXPECT_EQ(queue_.records(), 1U);
   EXPECT_TRUE(queued("young"));
   EXPECT_EQ(take().size(), 1U) << "expired tasks are not written";
 }
 
-// unmount() does not visit the entries: they still use memory although lookups no longer find them.
-TEST_F(DiskSegmentTest, UnmountDisablesTheIndexAndEndsAllTasks) {
+// A fence does not visit the entries: they still use memory although lookups no longer find them.
+TEST_F(OffloadQueueTest, FenceDisablesTheIndexAndEndsAllTasks) {
   constexpr int kCopies = 1'000;
   for (int i = 0; i < kCopies; ++i) {
     const std::string key = fmt::format("k{}", i);
-    segment_.index.insert({.hash = hash(key), .generation = segment_.index.next_generation(), .bucket = 1});
+    index_.insert({.hash = hash(key), .generation = index_.next_generation(), .bucket = 1});
   }
   offer("queued");
   const auto hung = take();
   offer("later");
-  EXPECT_EQ(segment_.unmount(), 2U);
-  EXPECT_EQ(segment_.index.size(), kCopies);
+  EXPECT_EQ(fence(), 2U);
+  EXPECT_EQ(index_.size(), kCopies);
   for (int i = 0; i < kCopies; ++i) {
     EXPECT_FALSE(on_disk(fmt::format("k{}", i)));
-    EXPECT_FALSE(segment_.index.find(hash(fmt::format("k{}", i))));
+    EXPECT_FALSE(index_.find(hash(fmt::format("k{}", i))));
   }
-  EXPECT_EQ(segment_.tasks.records(), 0U);
-  EXPECT_EQ(segment_.tasks.bytes(), 0U);
+  EXPECT_EQ(queue_.records(), 0U);
+  EXPECT_EQ(queue_.bytes(), 0U);
 
-  segment_.index.free_memory();
-  EXPECT_EQ(segment_.index.size(), 0U);
-  EXPECT_EQ(segment_.index.memory_bytes(), 0U);
+  index_.free_memory();
+  EXPECT_EQ(index_.size(), 0U);
+  EXPECT_EQ(index_.memory_bytes(), 0U);
 
   // Delayed calls have no effect.
-  EXPECT_FALSE(segment_.index.insert(entry_of(hung[0])));
-  EXPECT_FALSE(segment_.index.insert_recovered(entry_of(hung[0])));
-  segment_.tasks.complete(hung);
-  segment_.tasks.requeue(hung);
+  EXPECT_FALSE(index_.insert(entry_of(hung[0])));
+  EXPECT_FALSE(index_.insert_recovered(entry_of(hung[0])));
+  queue_.complete(hung);
+  queue_.requeue(hung);
   EXPECT_EQ(offer("new"), Offer::full);
-  EXPECT_EQ(segment_.tasks.records(), 0U);
-  EXPECT_EQ(segment_.index.size(), 0U);
-  EXPECT_EQ(segment_.unmount(), 0U);
+  EXPECT_EQ(queue_.records(), 0U);
+  EXPECT_EQ(index_.size(), 0U);
+  EXPECT_EQ(fence(), 0U);
 }
 
 // remove() must still report the entry, so that a tombstone is logged.
-TEST_F(DiskSegmentTest, RemoveFindsEntriesOfADisabledIndex) {
-  segment_.index.insert({.hash = hash("k"), .generation = segment_.index.next_generation(), .bucket = 1});
-  segment_.index.disable();
-  EXPECT_TRUE(segment_.index.remove(hash("k"), segment_.index.latest_generation()).was_indexed);
-  EXPECT_FALSE(segment_.index.remove(hash("k"), segment_.index.latest_generation()).was_indexed);
+TEST_F(OffloadQueueTest, RemoveFindsEntriesOfADisabledIndex) {
+  index_.insert({.hash = hash("k"), .generation = index_.next_generation(), .bucket = 1});
+  index_.disable();
+  EXPECT_TRUE(index_.remove(hash("k"), index_.latest_generation()).was_indexed);
+  EXPECT_FALSE(index_.remove(hash("k"), index_.latest_generation()).was_indexed);
 }
 
-TEST_F(DiskSegmentTest, LaterRunHasHigherGenerations) {
-  segment_.index.begin_run(3);
-  const uint64_t earlier = segment_.index.next_generation();
+TEST_F(OffloadQueueTest, LaterRunHasHigherGenerations) {
+  index_.begin_run(3);
+  const uint64_t earlier = index_.next_generation();
   DiskIndex next_run;
   next_run.begin_run(4);
   EXPECT_GT(next_run.next_generation(), earlier + 1'000'000'000);
 }
 
-TEST_F(DiskSegmentTest, FullQueueRejectsOffers) {
+TEST_F(OffloadQueueTest, FullQueueRejectsOffers) {
   for (size_t i = 0; i < kMaxRecords; ++i) ASSERT_EQ(offer(fmt::format("k{}", i)), Offer::queued);
-  EXPECT_FALSE(segment_.tasks.has_space(1));
+  EXPECT_FALSE(queue_.has_space(1));
   EXPECT_EQ(offer("one more"), Offer::full);
-  segment_.tasks.remove(hash("k0"));
+  queue_.remove(hash("k0"));
   EXPECT_EQ(offer("one more"), Offer::queued);
   EXPECT_EQ(offer("too long", std::string(1 << 20, 'v')), Offer::full);
 }
 
-// Offers, changes and a writer race with unmount(). No entry or task may remain.
-TEST_F(DiskSegmentTest, UnmountDuringConcurrentUseLeavesNothing) {
+// Offers, changes and a writer race with a fence. No entry or task may remain.
+TEST_F(OffloadQueueTest, FenceDuringConcurrentUseLeavesNothing) {
   constexpr int kKeys = 40;
   std::atomic<bool> stop{false};
   std::vector<std::jthread> threads;
@@ -259,26 +261,25 @@ TEST_F(DiskSegmentTest, UnmountDuringConcurrentUseLeavesNothing) {
   }
   threads.emplace_back([&] {
     while (!stop.load()) {
-      const auto batch = segment_.tasks.take(1'000, 0, Deadline::in_ms(1));
+      const auto batch = queue_.take(1'000, 0, Deadline::in_ms(1));
       if (batch.empty()) continue;
       PendingTombstones::HashSet hashes;
       for (const DiskRecord& record : batch) hashes.insert(record.hash);
-      const PendingTombstones::Window writing(segment_.index.pending_tombstones(), std::move(hashes),
-                                              batch[0].generation);
+      const PendingTombstones::Window writing(index_.pending_tombstones(), std::move(hashes), batch[0].generation);
       finish(batch);
     }
   });
   std::atomic<uint64_t> found{0};
   for (int i = 0; found.load() < 1'000 && i < 50'000'000; ++i) {
-    if (segment_.index.find(hash(fmt::format("k{}", i % kKeys)))) ++found;
+    if (index_.find(hash(fmt::format("k{}", i % kKeys)))) ++found;
   }
   EXPECT_GE(found.load(), 1'000U);
-  segment_.unmount();
-  segment_.index.free_memory();
+  fence();
+  index_.free_memory();
   stop = true;
   threads.clear();
-  EXPECT_EQ(segment_.index.size(), 0U);
-  EXPECT_EQ(segment_.tasks.records(), 0U);
+  EXPECT_EQ(index_.size(), 0U);
+  EXPECT_EQ(queue_.records(), 0U);
 }
 
 }  // namespace
