@@ -2,8 +2,8 @@
 
 namespace ragfs {
 
-Entry* Entry::begin(void* cell, SlabHeap* heap, std::string_view key, uint64_t hash, size_t value_bytes,
-                    uint64_t expires_ms, Release release) noexcept {
+Entry* Entry::initialize(void* cell, SlabHeap* heap, std::string_view key, uint64_t hash, size_t value_bytes,
+                         uint64_t expires_ms, Release release) noexcept {
   auto* entry = static_cast<Entry*>(cell);
   entry->heap = heap;
   entry->value_size_ = static_cast<uint32_t>(value_bytes);

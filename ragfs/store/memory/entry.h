@@ -49,8 +49,8 @@ class Entry final : public EntryLinks, public BytesOwner {
 
   // Initializes a free cell except for the value bytes, and returns it with one reference for the caller. `expires_ms`
   // is relative to the tier's start and below 2^40; 0 = never.
-  static Entry* begin(void* cell, SlabHeap* heap, std::string_view key, uint64_t hash, size_t value_bytes,
-                      uint64_t expires_ms, Release release) noexcept;
+  static Entry* initialize(void* cell, SlabHeap* heap, std::string_view key, uint64_t hash, size_t value_bytes,
+                           uint64_t expires_ms, Release release) noexcept;
 
   uint64_t hash() const noexcept { return hash_; }
   std::string_view key() const noexcept { return {value() + value_size_, key_size_}; }

@@ -74,14 +74,10 @@ Entry* EntryTable::find(std::string_view key, uint64_t hash) const noexcept {
 }
 
 std::atomic<uint64_t>* EntryTable::find_slot(uint64_t hash, uint64_t word) const noexcept {
-  for (Bucket* bucket = &bucket_for(hash); bucket != nullptr;) {
-    Bucket* next = nullptr;
+  for (Bucket* bucket = &bucket_for(hash); bucket != nullptr; bucket = next_of(*bucket)) {
     for (auto& slot : bucket->slots) {
-      const uint64_t seen = slot.load(std::memory_order_relaxed);
-      if (seen == word) return &slot;
-      if (is_link(seen)) next = &link_of(seen);
+      if (slot.load(std::memory_order_relaxed) == word) return &slot;
     }
-    bucket = next;
   }
   return nullptr;
 }
@@ -91,17 +87,11 @@ bool EntryTable::contains(const Entry* entry) const noexcept {
 }
 
 void EntryTable::collect(size_t bucket_index, std::vector<Entry*>& out) const {
-  for (const Bucket* bucket = &buckets_[bucket_index]; bucket != nullptr;) {
-    const Bucket* next = nullptr;
+  for (const Bucket* bucket = &buckets_[bucket_index]; bucket != nullptr; bucket = next_of(*bucket)) {
     for (const auto& slot : bucket->slots) {
       const uint64_t word = slot.load(std::memory_order_relaxed);
-      if (is_link(word)) {
-        next = &link_of(word);
-      } else if (word != 0) {
-        out.push_back(entry_of(word));
-      }
+      if (word != 0 && !is_link(word)) out.push_back(entry_of(word));
     }
-    bucket = next;
   }
 }
 
@@ -204,24 +194,21 @@ void EntryTable::clear_chain(Bucket& first) noexcept {
 
 // Copies the moving entries to the new bucket, publishes that bucket, and only then removes them from the old one.
 void EntryTable::split(size_t from, size_t to, uint64_t bit) {
-  for (int phase = 0; phase < 2; ++phase) {
-    for (Bucket* bucket = &buckets_[from]; bucket != nullptr;) {
-      Bucket* next = nullptr;
-      for (auto& slot : bucket->slots) {
-        const uint64_t word = slot.load(std::memory_order_relaxed);
-        if (is_link(word)) {
-          next = &link_of(word);
-        } else if (word != 0 && (entry_of(word)->hash() & bit) != 0) {
-          if (phase == 1) {
-            slot.store(0, std::memory_order_release);
-          } else if (!insert_into(buckets_[to], word)) {
-            return clear_chain(buckets_[to]);  // out of overflow buckets: undo the split
-          }
-        }
-      }
-      bucket = next;
+  const auto moves = [bit](uint64_t word) {
+    return word != 0 && !is_link(word) && (entry_of(word)->hash() & bit) != 0;
+  };
+  for (Bucket* bucket = &buckets_[from]; bucket != nullptr; bucket = next_of(*bucket)) {
+    for (const auto& slot : bucket->slots) {
+      const uint64_t word = slot.load(std::memory_order_relaxed);
+      // If there are no more overflow buckets, undo the split.
+      if (moves(word) && !insert_into(buckets_[to], word)) return clear_chain(buckets_[to]);
     }
-    if (phase == 0) buckets_in_use_.store(to + 1, std::memory_order_release);
+  }
+  buckets_in_use_.store(to + 1, std::memory_order_release);
+  for (Bucket* bucket = &buckets_[from]; bucket != nullptr; bucket = next_of(*bucket)) {
+    for (auto& slot : bucket->slots) {
+      if (moves(slot.load(std::memory_order_relaxed))) slot.store(0, std::memory_order_release);
+    }
   }
   shorten(buckets_[from]);
 }

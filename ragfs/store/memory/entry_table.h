@@ -24,7 +24,6 @@
 #include <climits>
 #include <cstddef>
 #include <cstdint>
-#include <span>
 #include <string_view>
 #include <utility>
 #include <vector>
@@ -110,7 +109,7 @@ class EntryTable {
   // Returns a bit mask of the slots with this tag. Branch-free, because the matching slot is unpredictable.
   static uint32_t slots_with(const Bucket& bucket, uint64_t tag) noexcept;
   // Returns the next bucket in the chain, or nullptr.
-  const Bucket* next_of(const Bucket& bucket) const noexcept {
+  Bucket* next_of(const Bucket& bucket) const noexcept {
     const uint64_t last = bucket.slots[kSlots - 1].load(std::memory_order_acquire);
     return is_link(last) ? &link_of(last) : nullptr;
   }

@@ -111,18 +111,18 @@ std::optional<Bytes> MemoryTier::get(std::string_view key, uint64_t hash) {
   MemoryShard& shard = shard_for(hash);
   Entry* entry = shard.find(key, hash);
   if (entry == nullptr) {
-    counters_.add(MemoryTierCounters::kMisses);
+    counters_.add(kMisses);
     return std::nullopt;
   }
   if (is_expired(entry)) {
     if (shard.unlink_exact(entry)) release_unlinked(entry);
     entry->drop_ref();
-    counters_.add(MemoryTierCounters::kExpired);
-    counters_.add(MemoryTierCounters::kMisses);
+    counters_.add(kExpired);
+    counters_.add(kMisses);
     return std::nullopt;
   }
   entry->count_hit();
-  counters_.add(MemoryTierCounters::kHits);
+  counters_.add(kHits);
   return Bytes::adopt(entry->value(), entry->value_size(), entry);
 }
 
@@ -134,13 +134,13 @@ Bytes MemoryTier::get_by_hash(uint64_t hash) noexcept {
     return {};
   }
   entry->count_hit();
-  counters_.add(MemoryTierCounters::kHits);
+  counters_.add(kHits);
   return Bytes::adopt(entry->value(), entry->value_size(), entry);
 }
 
 bool MemoryTier::is_absent(uint64_t hash) noexcept {
   if (!shard_for(hash).is_absent(hash)) return false;
-  counters_.add(MemoryTierCounters::kMisses);
+  counters_.add(kMisses);
   return true;
 }
 
@@ -152,14 +152,6 @@ std::optional<Bytes> MemoryTier::peek(std::string_view key, uint64_t hash) {
     return std::nullopt;
   }
   return Bytes::adopt(entry->value(), entry->value_size(), entry);
-}
-
-bool MemoryTier::contains(std::string_view key, uint64_t hash) {
-  Entry* entry = shard_for(hash).find(key, hash);
-  if (entry == nullptr) return false;
-  const bool present = !is_expired(entry);
-  entry->drop_ref();
-  return present;
 }
 
 // --- writing ---
@@ -182,11 +174,11 @@ Result<void> MemoryTier::reject(const Item& item, ErrorCode code) {
   // An old value must not survive a failed put.
   erase(item.key, item.hash);
   if (code == ErrorCode::too_large) {
-    counters_.add(MemoryTierCounters::kRejectedTooLarge);
+    counters_.add(kRejectedTooLarge);
     return fail(code, fmt::format("object of {} + {} + {} bytes exceeds the limit of {}", item.key.size(),
                                   item.head.size(), item.tail.size(), max_object_bytes_));
   }
-  counters_.add(MemoryTierCounters::kRejectedFull);
+  counters_.add(kRejectedFull);
   return fail(code, fmt::format("no memory for {} bytes: readers have pinned {} of {}",
                                 item.head.size() + item.tail.size(), heap_->detached_bytes(), config_.capacity_bytes));
 }
@@ -212,8 +204,8 @@ Entry* MemoryTier::make_entry(const Item& item) {
   const size_t value_bytes = item.head.size() + item.tail.size();
   void* cell = allocate(Entry::bytes_for(item.key.size(), value_bytes), item.key);
   if (cell == nullptr) return nullptr;
-  Entry* entry = Entry::begin(cell, heap_.get(), item.key, item.hash, value_bytes,
-                              expiry_ms(item.options.expires_at_ns), &SlabHeap::release_entry);
+  Entry* entry = Entry::initialize(cell, heap_.get(), item.key, item.hash, value_bytes,
+                                   expiry_ms(item.options.expires_at_ns), &SlabHeap::release_entry);
   entry->set_state((item.options.preferred ? Entry::kPreferred : 0) |
                    (item.options.prefetched ? Entry::kProbation : 0));
   entry->user_data().store(item.options.user_data, std::memory_order_relaxed);
@@ -222,7 +214,7 @@ Entry* MemoryTier::make_entry(const Item& item) {
 }
 
 Result<void> MemoryTier::put(const Item& item) {
-  if (auto good = check(item); !good) return good;
+  if (auto valid = check(item); !valid) return valid;
   enforce_object_limit(item.key);
   Entry* entry = make_entry(item);
   if (entry == nullptr) return reject(item, ErrorCode::full);
@@ -267,10 +259,10 @@ Result<void> MemoryTier::finish_link(const MemoryShard::Linked& linked, Entry* e
   if (linked.replaced != nullptr) {
     shares_.add(key, -static_cast<int64_t>(linked.replaced->bytes()));
     heap_->detach(linked.replaced);
-    counters_.add(MemoryTierCounters::kUpdates);
+    counters_.add(kUpdates);
   } else {
     objects_.fetch_add(1, std::memory_order_relaxed);
-    counters_.add(MemoryTierCounters::kInserts);
+    counters_.add(kInserts);
   }
   return {};
 }
@@ -285,7 +277,7 @@ bool MemoryTier::erase(std::string_view key, uint64_t hash) {
   Entry* entry = shard_for(hash).unlink(key, hash);
   if (entry == nullptr) return false;
   release_unlinked(entry);
-  counters_.add(MemoryTierCounters::kErases);
+  counters_.add(kErases);
   heap_->trim();
   return true;
 }
@@ -381,12 +373,12 @@ Result<uint64_t> MemoryTier::erase_if(const ErasePredicate& predicate, Deadline 
       for (Entry* entry : pinned) erased += erase_if_matches(*shard, entry, predicate) ? 1 : 0;
       pinned.clear();
       if (deadline.expired()) {
-        counters_.add(MemoryTierCounters::kErases, erased);
+        counters_.add(kErases, erased);
         return fail(ErrorCode::timeout, fmt::format("the sweep timed out after erasing {} objects", erased));
       }
     }
   }
-  counters_.add(MemoryTierCounters::kErases, erased);
+  counters_.add(kErases, erased);
   heap_->trim();
   return erased;
 }
@@ -426,7 +418,7 @@ void MemoryTier::visit_one(std::string_view key, uint64_t hash,
 
 void MemoryTier::clear() {
   const auto all = [](std::string_view, std::string_view) { return true; };
-  if (auto erased = erase_if(all, Deadline::never()); !erased) return;
+  (void)erase_if(all, Deadline::never());  // fails only on timeout
   heap_->purge_empty();
 }
 
@@ -462,9 +454,9 @@ size_t MemoryTier::evict_some(uint64_t want_bytes, std::string_view key) {
   const uint64_t ticket = config_.sink == nullptr ? 0 : config_.sink->before_eviction();
   std::array<Entry*, kMaxVictims> victims;
   size_t count = 0;
-  if (shares_.is_over(key)) {
+  if (shares_.exceeds_share(key)) {
     count = take_owner_victims(key, want_bytes, victims);
-    counters_.add(MemoryTierCounters::kShareEvictions, count);
+    counters_.add(kShareEvictions, count);
   }
   // Also the fallback if the bounded search found none of the owner's objects.
   if (count == 0) count = take_victims(want_bytes, victims);
@@ -474,7 +466,7 @@ size_t MemoryTier::evict_some(uint64_t want_bytes, std::string_view key) {
     if (config_.sink != nullptr && !is_expired(victims[i])) config_.sink->evicted(describe(*victims[i]), ticket);
     release_unlinked(victims[i]);
   }
-  counters_.add(MemoryTierCounters::kEvictions, count);
+  counters_.add(kEvictions, count);
   return bytes;
 }
 
@@ -508,8 +500,8 @@ bool MemoryTier::drain_one_slab() {
 void MemoryTier::relocate_entry(Entry* entry) {
   void* cell = heap_->allocate(entry->bytes());
   if (cell == nullptr) return;
-  Entry* copy = Entry::begin(cell, heap_.get(), entry->key(), entry->hash(), entry->value_size(), entry->expires_ms(),
-                             &SlabHeap::release_entry);
+  Entry* copy = Entry::initialize(cell, heap_.get(), entry->key(), entry->hash(), entry->value_size(),
+                                  entry->expires_ms(), &SlabHeap::release_entry);
   std::memcpy(copy->value(), entry->value(), entry->value_size());
   copy->user_data().store(entry->user_data().load(std::memory_order_relaxed), std::memory_order_relaxed);
   if (!shard_for(entry->hash()).relocate(entry, copy)) {
@@ -517,25 +509,24 @@ void MemoryTier::relocate_entry(Entry* entry) {
     return;
   }
   heap_->detach(entry);
-  counters_.add(MemoryTierCounters::kRelocations);
+  counters_.add(kRelocations);
 }
 
 // --- statistics ---
 
 MemoryTierStats MemoryTier::stats() const {
-  using C = MemoryTierCounters;
   MemoryTierStats stats;
-  stats.hits = counters_.sum(C::kHits);
-  stats.misses = counters_.sum(C::kMisses);
-  stats.expired = counters_.sum(C::kExpired);
-  stats.inserts = counters_.sum(C::kInserts);
-  stats.updates = counters_.sum(C::kUpdates);
-  stats.erases = counters_.sum(C::kErases);
-  stats.evictions = counters_.sum(C::kEvictions);
-  stats.share_evictions = counters_.sum(C::kShareEvictions);
-  stats.rejected_too_large = counters_.sum(C::kRejectedTooLarge);
-  stats.rejected_full = counters_.sum(C::kRejectedFull);
-  stats.relocations = counters_.sum(C::kRelocations);
+  stats.hits = counters_.read(kHits);
+  stats.misses = counters_.read(kMisses);
+  stats.expired = counters_.read(kExpired);
+  stats.inserts = counters_.read(kInserts);
+  stats.updates = counters_.read(kUpdates);
+  stats.erases = counters_.read(kErases);
+  stats.evictions = counters_.read(kEvictions);
+  stats.share_evictions = counters_.read(kShareEvictions);
+  stats.rejected_too_large = counters_.read(kRejectedTooLarge);
+  stats.rejected_full = counters_.read(kRejectedFull);
+  stats.relocations = counters_.read(kRelocations);
   stats.objects = static_cast<uint64_t>(std::max<int64_t>(objects_.load(std::memory_order_relaxed), 0));
   stats.capacity_bytes = config_.capacity_bytes;
   stats.resident_bytes = heap_->resident_bytes();

@@ -19,6 +19,7 @@
 #include <string_view>
 #include <vector>
 
+#include "ragfs/base/striped_counters.h"
 #include "ragfs/bytes.h"
 #include "ragfs/clock.h"
 #include "ragfs/context.h"
@@ -26,7 +27,6 @@
 #include "ragfs/store/index/change_tracker.h"
 #include "ragfs/store/memory/eviction_sink.h"
 #include "ragfs/store/memory/memory_shard.h"
-#include "ragfs/store/memory/memory_stats.h"
 #include "ragfs/store/memory/owner_share.h"
 #include "ragfs/store/memory/slab_heap.h"
 
@@ -49,6 +49,25 @@ struct MemoryTierConfig {
 
   // Errors: config; the message names the field, its value and the allowed range.
   Result<void> validate() const;
+};
+
+struct MemoryTierStats {
+  uint64_t hits = 0;
+  uint64_t misses = 0;   // includes `expired`
+  uint64_t expired = 0;  // misses that found an expired object
+  uint64_t inserts = 0;  // puts of absent keys
+  uint64_t updates = 0;  // puts of existing keys
+  uint64_t erases = 0;   // erases of existing keys
+  uint64_t evictions = 0;
+  uint64_t share_evictions = 0;  // evictions of an owner's own objects because it exceeded its share
+  uint64_t rejected_too_large = 0;
+  uint64_t rejected_full = 0;  // puts that failed because readers had pinned too much memory
+  uint64_t relocations = 0;    // entries moved to free a slab
+  uint64_t objects = 0;
+  uint64_t capacity_bytes = 0;
+  uint64_t resident_bytes = 0;  // all memory; exceeds the capacity only by index growth
+  uint64_t index_bytes = 0;     // the part of resident_bytes in hash tables and ghost tables
+  uint64_t detached_bytes = 0;  // the part in removed or replaced objects that readers still hold
 };
 
 class MemoryTier {
@@ -87,7 +106,7 @@ class MemoryTier {
   // A cheap lock-free hint that is occasionally wrong in either direction. Does not affect eviction or statistics.
   bool may_hold(uint64_t hash) const noexcept { return shard_for(hash).may_hold(hash); }
   // True if get() would hit. Does not affect eviction or statistics.
-  bool contains(std::string_view key, uint64_t hash);
+  bool contains(std::string_view key, uint64_t hash) { return peek(key, hash).has_value(); }
   // Inserts or overwrites. After a failure the key is absent, so an old value never survives a put.
   // Errors: invalid_argument (key empty or over 255 bytes), too_large, full (readers have pinned too much memory).
   Result<void> put(const Item& item);
@@ -113,12 +132,27 @@ class MemoryTier {
   // Erases everything and frees all memory except the objects that readers still hold.
   void clear();
 
-  const MemoryTierConfig& config() const noexcept { return config_; }
   // The largest key plus value that put() accepts.
   uint64_t max_object_bytes() const noexcept { return max_object_bytes_; }
   MemoryTierStats stats() const;
 
  private:
+  // Indexes into counters_; MemoryTierStats explains them.
+  enum Counter : uint8_t {
+    kHits,
+    kMisses,
+    kExpired,
+    kInserts,
+    kUpdates,
+    kErases,
+    kEvictions,
+    kShareEvictions,
+    kRejectedTooLarge,
+    kRejectedFull,
+    kRelocations,
+    kCounterCount
+  };
+
   MemoryTier(const MemoryTierConfig& config, SlabHeap::Ref heap);
 
   MemoryShard& shard_for(uint64_t hash) const noexcept { return *shards_[hash >> 56 & (shards_.size() - 1)]; }
@@ -156,7 +190,7 @@ class MemoryTier {
   const SlabHeap::Ref heap_;
   uint64_t max_object_bytes_ = 0;
   std::vector<std::unique_ptr<MemoryShard>> shards_;
-  MemoryTierCounters counters_;
+  StripedCounters<kCounterCount> counters_;
   OwnerShare shares_;
   alignas(64) std::atomic<int64_t> objects_{0};  // briefly negative if an erase is counted before its put
   std::atomic<uint64_t> next_victim_{0};

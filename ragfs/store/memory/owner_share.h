@@ -31,7 +31,7 @@ class OwnerShare {
   void add(std::string_view key, int64_t bytes) noexcept {
     if (enabled()) cell(key).fetch_add(bytes, std::memory_order_relaxed);
   }
-  bool is_over(std::string_view key) const noexcept {
+  bool exceeds_share(std::string_view key) const noexcept {
     return enabled() && cell(key).load(std::memory_order_relaxed) > share_bytes_;
   }
   bool same_owner(std::string_view a, std::string_view b) const noexcept { return &cell(a) == &cell(b); }

@@ -73,7 +73,6 @@ class SlabHeap {
   // Returns true if the slab is now empty.
   bool end_drain(const Drain& drain);
 
-  size_t budget_bytes() const noexcept { return budget_; }
   // An upper bound on the heap's resident memory, plus the external charges.
   size_t resident_bytes() const noexcept { return resident_.load(std::memory_order_relaxed); }
   // The size of the free cells in partly used slabs, which draining could recover.
@@ -81,7 +80,6 @@ class SlabHeap {
   // The size of the removed entries that readers still hold.
   size_t detached_bytes() const noexcept { return detached_.load(std::memory_order_relaxed); }
   size_t slab_bytes() const noexcept { return slab_bytes_; }
-  uint64_t cells_in_use() const noexcept { return references_.load(std::memory_order_relaxed) - 1; }
 
  private:
   static constexpr uint32_t kNone = UINT32_MAX;
