@@ -2,6 +2,7 @@
 
 #if defined(RAGFS_TEST_HOOKS)
 
+#include <algorithm>
 #include <cstdio>
 #include <cstdlib>
 
@@ -69,7 +70,7 @@ DeterministicScheduler::ThreadState* DeterministicScheduler::pick_next() {
       if (better) best = state.get();
     }
     if (earliest_timeout != nullptr && (best == nullptr || earliest_timeout->until_ns <= now_ns_)) {
-      now_ns_ = earliest_timeout->until_ns > now_ns_ ? earliest_timeout->until_ns : now_ns_;
+      now_ns_ = std::max(now_ns_, earliest_timeout->until_ns);
       earliest_timeout->awaited_event = nullptr;
       earliest_timeout->queued_at = ++sequence_;
       continue;

@@ -1,30 +1,19 @@
 #include "ragfs/base/memory_limit.h"
 
 #include <algorithm>
-#include <charconv>
 #include <fstream>
-#include <optional>
 #include <sstream>
-#include <string_view>
 
 namespace ragfs {
 namespace {
 
 constexpr uint64_t kNoLimit = UINT64_MAX;
 
-std::optional<uint64_t> parse_number(std::string_view text) {
-  uint64_t value = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
-  if (error != std::errc() || end == text.data()) return std::nullopt;
-  return value;
-}
-
 // Returns the number in `file`, or kNoLimit if the file is unreadable or contains "max".
 uint64_t read_limit_file(const std::string& file) {
   std::ifstream in(file);
-  std::string word;
-  if (!(in >> word)) return kNoLimit;
-  return parse_number(word).value_or(kNoLimit);
+  uint64_t limit = 0;
+  return in >> limit ? limit : kNoLimit;
 }
 
 // Returns the lowest limit of the cgroup at `path` and its ancestors. In a container, `path` may be the host's path and

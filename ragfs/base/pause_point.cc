@@ -21,7 +21,7 @@ namespace {
 constexpr int64_t kMaxPauseMs = 60'000;
 
 struct Registry {
-  std::atomic<int> armed{0};
+  std::atomic<bool> armed{false};  // a handler or an observer is set
   Mutex mutex;
   std::map<std::string, std::function<void()>, std::less<>> handlers RAGFS_GUARDED_BY(mutex);
   std::function<void(std::string_view)> observer RAGFS_GUARDED_BY(mutex);
@@ -75,21 +75,20 @@ std::unique_ptr<PausePoints::Armed> PausePoints::arm(std::string_view name, int 
 void PausePoints::set_handler(std::string_view name, std::function<void()> handler) {
   MutexLock lock(registry().mutex);
   registry().handlers.insert_or_assign(std::string(name), std::move(handler));
-  const int observers = registry().observer ? 1 : 0;
-  registry().armed.store(static_cast<int>(registry().handlers.size()) + observers);
+  registry().armed.store(true);
 }
 
 void PausePoints::set_observer(std::function<void(std::string_view)> observer) {
   MutexLock lock(registry().mutex);
   registry().observer = std::move(observer);
-  registry().armed.store(static_cast<int>(registry().handlers.size()) + 1);
+  registry().armed.store(true);
 }
 
 void PausePoints::clear() {
   MutexLock lock(registry().mutex);
   registry().handlers.clear();
   registry().observer = {};
-  registry().armed.store(0);
+  registry().armed.store(false);
 }
 
 void PausePoints::reach(std::string_view name) {
@@ -105,6 +104,6 @@ void PausePoints::reach(std::string_view name) {
   if (handler) handler();
 }
 
-bool PausePoints::any_armed() noexcept { return registry().armed.load(std::memory_order_relaxed) != 0; }
+bool PausePoints::any_armed() noexcept { return registry().armed.load(std::memory_order_relaxed); }
 
 }  // namespace ragfs

@@ -19,7 +19,6 @@ class DisabledProvider final : public CacheProvider {
 
   std::string_view name() const override { return "disabled"; }
   const ProviderCapabilities& capabilities() const override { return capabilities_; }
-  const std::string& reason() const { return reason_; }
 
   GetResult get(const CacheKey& key, Deadline deadline) override;
   Result<void> put(const CacheKey& key, const ValueParts& value, const PutOptions& options, Deadline deadline) override;

@@ -152,9 +152,9 @@ Result<void> EmbeddedProvider::put_atomic(std::span<const PutItem> items, Deadli
   all.reserve(items.size());
   for (const PutItem& item : items) all.push_back(item_for(item.key, item.value, item.options));
   Result<void> stored = memory_->put_atomic(all);
-  changes.clear();
-  for (const PutItem& item : items) {
-    if (stored && second_ != nullptr) second_->after_put(item.key.text(), item.key.hash());
+  changes.clear();  // after_put() queues nothing while a change is in progress
+  if (stored && second_ != nullptr) {
+    for (const PutItem& item : items) second_->after_put(item.key.text(), item.key.hash());
   }
   return stored;
 }
