@@ -13,7 +13,6 @@
 namespace ragfs {
 namespace {
 
-constexpr const char* kBothSecretSources = "both an environment variable and a file are set; remove one of them";
 const std::string kCachePrefix = "storage.agfs.cache.";
 constexpr uint64_t kMinNearCacheBytes = 1 << 20;
 const std::string kMountsKey = "storage.agfs.mounts";
@@ -29,9 +28,8 @@ class Validator {
     check_cache();
     check_redis();
     check_engines();
-    if (!config_.encryption.root_key_env.empty() && !config_.encryption.root_key_file.empty()) {
-      add_problem("storage.agfs.encryption.root_key_env", kBothSecretSources);
-    }
+    check_secret_source("storage.agfs.encryption.root_key_env", config_.encryption.root_key_env,
+                        config_.encryption.root_key_file);
     check_server();
     if (problems_.empty()) return {};
     return fail(ErrorCode::config, fmt::format("{}", fmt::join(problems_, "\n")));
@@ -40,6 +38,11 @@ class Validator {
  private:
   void add_problem(const std::string& field, std::string_view message) {
     problems_.push_back(fmt::format("{}: {}", config_.place(field), message));
+  }
+
+  void check_secret_source(const std::string& env_field, const std::string& env, const std::string& file) {
+    if (env.empty() || file.empty()) return;
+    add_problem(env_field, "both an environment variable and a file are set; remove one of them");
   }
 
   // Rejects settings that need a feature that this build lacks.
@@ -101,9 +104,7 @@ class Validator {
   void check_s3(const S3Section& s3, const std::string& field) {
     if (s3.bucket.empty()) add_problem(field + "bucket", "is missing; s3fs needs a bucket");
     const bool has_secret = !s3.secret_access_key_env.empty() || !s3.secret_access_key_file.empty();
-    if (!s3.secret_access_key_env.empty() && !s3.secret_access_key_file.empty()) {
-      add_problem(field + "secret_access_key_env", kBothSecretSources);
-    }
+    check_secret_source(field + "secret_access_key_env", s3.secret_access_key_env, s3.secret_access_key_file);
     if (has_secret == s3.access_key_id.empty()) {
       add_problem(field + "access_key_id", "must be set together with secret_access_key_env or secret_access_key_file");
     }
@@ -111,9 +112,7 @@ class Validator {
 
   void check_sql(const SqlSection& sql, const std::string& field) {
     const SqlSection defaults;
-    if (!sql.password_env.empty() && !sql.password_file.empty()) {
-      add_problem(field + "password_env", kBothSecretSources);
-    }
+    check_secret_source(field + "password_env", sql.password_env, sql.password_file);
     if (sql.backend == "sqlite") {
       if (sql.host != defaults.host || !sql.database.empty() || !sql.user.empty()) {
         add_problem(field + "backend", "sqlite takes no host, user or database; set backend to postgresql or mariadb");
@@ -193,16 +192,11 @@ class Validator {
     }
   }
 
-  void check_exclusive(const std::string& env_field, const std::string& env, const std::string& file) {
-    if (!env.empty() && !file.empty()) {
-      add_problem(kCachePrefix + env_field, kBothSecretSources);
-    }
-  }
-
   void check_redis() {
     const RedisSection& redis = config_.cache.redis;
-    check_exclusive("redis.password_env", redis.password_env, redis.password_file);
-    check_exclusive("redis.sentinel_password_env", redis.sentinel_password_env, redis.sentinel_password_file);
+    check_secret_source(kCachePrefix + "redis.password_env", redis.password_env, redis.password_file);
+    check_secret_source(kCachePrefix + "redis.sentinel_password_env", redis.sentinel_password_env,
+                        redis.sentinel_password_file);
     if (redis.endpoints.empty()) add_problem(kCachePrefix + "redis.endpoints", "is empty; add at least one server");
     bool tls = false;
     for (const std::string& endpoint : redis.endpoints) {
@@ -267,18 +261,16 @@ class Validator {
     check_list_format("mooncake.environment", mooncake.environment, '=', "NAME=VALUE");
     check_list_format("yuanrong.environment", yuanrong.environment, '=', "NAME=VALUE");
     check_list_format("yuanrong.other_workers", yuanrong.other_workers, ':', "HOST:PORT");
-    check_exclusive("yuanrong.token_env", yuanrong.token_env, yuanrong.token_file);
-    check_exclusive("yuanrong.secret_key_env", yuanrong.secret_key_env, yuanrong.secret_key_file);
+    check_secret_source(kCachePrefix + "yuanrong.token_env", yuanrong.token_env, yuanrong.token_file);
+    check_secret_source(kCachePrefix + "yuanrong.secret_key_env", yuanrong.secret_key_env, yuanrong.secret_key_file);
   }
 
   void check_server() {
     const ServerConfig& server = config_.server;
-    const auto reject_if = [&](const std::string& field, bool condition, std::string_view message) {
-      if (condition) add_problem("server." + field, message);
-    };
-    reject_if("tokens_env", !server.tokens_env.empty() && !server.tokens_file.empty(), kBothSecretSources);
-    reject_if("tls_key_file", server.tls_certificate_file.empty() != server.tls_key_file.empty(),
-              "must be set together with tls_certificate_file");
+    check_secret_source("server.tokens_env", server.tokens_env, server.tokens_file);
+    if (server.tls_certificate_file.empty() != server.tls_key_file.empty()) {
+      add_problem("server.tls_key_file", "must be set together with tls_certificate_file");
+    }
     const size_t colon = server.address.rfind(':');
     const std::string port = colon == std::string::npos ? "" : server.address.substr(colon + 1);
     const bool is_numeric =

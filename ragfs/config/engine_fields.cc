@@ -43,11 +43,9 @@ const Section& mooncake_fields() {
           field("global_segment_size", &MooncakeSection::global_segment_size)
               .help("Memory that this process contributes to the store: at least 16MiB, or 0 if other processes "
                     "provide it.")
-              .with_unit("bytes")
               .range(0, kTiB),
           field("local_buffer_size", &MooncakeSection::local_buffer_size)
               .help("Size of the transfer buffer.")
-              .with_unit("bytes")
               .range(1 << 20, kTiB),
           field("replica_num", &MooncakeSection::replica_num).help("Number of replicas of each object.").range(1, 16),
           field("preferred_segment", &MooncakeSection::preferred_segment)
@@ -105,12 +103,10 @@ const Section& yuanrong_fields() {
         field("cluster_name", &YuanrongSection::cluster_name).help("etcd: name of the cluster."),
         field("connect_timeout_ms", &YuanrongSection::connect_timeout_ms)
             .help("Time limit for opening a connection.")
-            .with_unit("ms")
-            .range(500, 60'000),
+            .range(500, 60'000, "ms"),
         field("request_timeout_ms", &YuanrongSection::request_timeout_ms)
             .help("Time limit of the SDK for one request. A caller never waits longer than operation_timeout_ms.")
-            .with_unit("ms")
-            .range(1, 60'000),
+            .range(1, 60'000, "ms"),
         field("isolation", &YuanrongSection::isolation).help(kIsolationHelp).one_of({"process", "in_process"}),
     };
     for (Field& f : yuanrong_auth_fields()) s.fields.push_back(std::move(f));

@@ -56,10 +56,15 @@ struct Field {
   std::function<size_t(const void*)> count;                 // section_list: the number of elements
   std::function<const void*(const void*, size_t)> element;  // section_list: the element at an index
 
+  // Like address(), for reading.
+  const void* member_of(const void* owner) const { return address(const_cast<void*>(owner)); }
+
   // Chainable setters.
   Field&& help(std::string text) && { return description = std::move(text), std::move(*this); }
-  Field&& with_unit(std::string text) && { return unit = std::move(text), std::move(*this); }
   Field&& range(double low, double high) && { return min = low, max = high, std::move(*this); }
+  Field&& range(double low, double high, std::string in_unit) && {
+    return min = low, max = high, unit = std::move(in_unit), std::move(*this);
+  }
   Field&& one_of(std::vector<std::string> allowed) && {
     return kind = FieldKind::choice, choices = std::move(allowed), std::move(*this);
   }
@@ -76,6 +81,11 @@ struct Section {
   // Unsupported keys that have a specific error message, as (key, message).
   std::vector<std::pair<std::string, std::string>> rejected_keys;
 };
+
+// Returns the path of the key `name` in the section at `path`, which is "" for the top level.
+inline std::string key_path_in(const std::string& path, const std::string& name) {
+  return path.empty() ? name : path + "." + name;
+}
 
 // Returns the entry of Section::rejected_keys for a secret that must be given as `key`_env or `key`_file.
 inline std::pair<std::string, std::string> rejected_secret(const std::string& key) {
@@ -94,6 +104,7 @@ Field field(std::string name, Value Struct::* member) {
   if constexpr (std::is_same_v<Value, uint64_t>) f.kind = FieldKind::bytes;
   if constexpr (std::is_same_v<Value, double>) f.kind = FieldKind::number;
   if constexpr (std::is_same_v<Value, std::vector<std::string>>) f.kind = FieldKind::text_list;
+  if (f.kind == FieldKind::bytes) f.unit = "bytes";
   f.address = [member](void* owner) -> void* { return &(static_cast<Struct*>(owner)->*member); };
   return f;
 }

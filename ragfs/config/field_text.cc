@@ -40,7 +40,7 @@ void append_yaml(const Section& section, const void* owner, const std::string& p
     starts_list_item = false;
     if (field.kind == FieldKind::section) {
       out += fmt::format("{}{}:\n", indentation, field.name);
-      append_yaml(*field.section, field.address(const_cast<void*>(owner)), path + ".", omitted, indent + 2, false, out);
+      append_yaml(*field.section, field.member_of(owner), path + ".", omitted, indent + 2, false, out);
     } else if (field.kind == FieldKind::section_list) {
       out += fmt::format("{}{}:{}\n", indentation, field.name, field.count(owner) == 0 ? " []" : "");
       for (size_t i = 0; i < field.count(owner); ++i) {
@@ -68,9 +68,9 @@ void append_markdown(const Section& section, const void* owner, const std::strin
   }
   const MountConfig mount;
   for (const Field& field : section.fields) {
-    const std::string field_path = path.empty() ? field.name : path + "." + field.name;
+    const std::string field_path = key_path_in(path, field.name);
     if (field.kind == FieldKind::section) {
-      append_markdown(*field.section, field.address(const_cast<void*>(owner)), field_path, out);
+      append_markdown(*field.section, field.member_of(owner), field_path, out);
     } else if (field.kind == FieldKind::section_list) {
       append_markdown(*field.section, &mount, field_path + "[]", out);
     }
@@ -81,7 +81,7 @@ void append_markdown(const Section& section, const void* owner, const std::strin
 
 std::string field_value_text(const Field& field, const void* owner) {
   if (!field.address) return "";
-  const void* member = field.address(const_cast<void*>(owner));  // only computes an address
+  const void* member = field.member_of(owner);
   switch (field.kind) {
     case FieldKind::boolean: return *static_cast<const bool*>(member) ? "true" : "false";
     case FieldKind::optional_boolean: {
@@ -112,9 +112,9 @@ std::string field_value_text(const Field& field, const void* owner) {
 
 void visit_fields(const Section& section, const void* owner, const std::string& path, const FieldVisitor& visit) {
   for (const Field& field : section.fields) {
-    const std::string field_path = path.empty() ? field.name : path + "." + field.name;
+    const std::string field_path = key_path_in(path, field.name);
     if (field.kind == FieldKind::section) {
-      visit_fields(*field.section, field.address(const_cast<void*>(owner)), field_path, visit);
+      visit_fields(*field.section, field.member_of(owner), field_path, visit);
     } else if (field.kind == FieldKind::section_list) {
       for (size_t i = 0; i < field.count(owner); ++i) {
         visit_fields(*field.section, field.element(owner, i), fmt::format("{}[{}]", field_path, i), visit);

@@ -29,7 +29,6 @@ const Section& mount_fields() {
               .one_of({"sync", "atomic", "none"}),
           field("capacity_bytes", &MountConfig::capacity_bytes)
               .help("memfs: maximum total size of file contents and names.")
-              .with_unit("bytes")
               .range(4096, kTiB),
           field("max_entries", &MountConfig::max_entries)
               .help("memfs: maximum number of files and directories.")
@@ -43,8 +42,7 @@ const Section& mount_fields() {
           field("revalidate_ms", &MountConfig::revalidate_ms)
               .help("Revalidate cached objects older than this against the backend. Use it for storage that other "
                     "programs also change. 0: all changes go through this process.")
-              .with_unit("ms")
-              .range(0, kDayMs),
+              .range(0, kDayMs, "ms"),
           field("warm", &MountConfig::warm)
               .help("How to treat objects cached by earlier runs. `verify`: compare each file's version with the "
                     "backend once, in case it changed while RAGFS was stopped. `trust`: serve them unchecked, which is "
@@ -69,8 +67,7 @@ const Section& negative_fields() {
           field("names", &NegativeConfig::names).help("File names whose absence is cached."),
           field("ttl_ms", &NegativeConfig::ttl_ms)
               .help("Lifetime of a negative entry: 100 to 1000, or 0 to disable the negative cache.")
-              .with_unit("ms")
-              .range(0, 1000),
+              .range(0, 1000, "ms"),
       },
       {}};
   return spec;
@@ -95,11 +92,9 @@ const Section& prefetch_fields() {
               .range(4, 16),
           field("cooldown_ms", &PrefetchSection::cooldown_ms)
               .help("How long a repeated trigger for the same path is ignored.")
-              .with_unit("ms")
-              .range(1000, 10'000),
+              .range(1000, 10'000, "ms"),
           field("bytes_per_second", &PrefetchSection::bytes_per_second)
               .help("Maximum number of bytes prefetched per second.")
-              .with_unit("bytes")
               .range(4096, kTiB),
           field("busy_reads_per_second", &PrefetchSection::busy_reads_per_second)
               .help("Pause prefetching while foreground reads exceed this rate; 0: never pause.")
@@ -119,16 +114,13 @@ const Section& disk_fields() {
               .is_host_path(),
           field("capacity_bytes", &DiskSection::capacity_bytes)
               .help("Disk space per directory; at least four times bucket_bytes.")
-              .with_unit("bytes")
               .range(1 << 20, 256 * kTiB),
           field("bucket_bytes", &DiskSection::bucket_bytes)
               .help(
                   "Approximate size of a bucket file, the unit of writing and eviction. Larger objects are not stored.")
-              .with_unit("bytes")
               .range(64 << 10, 1 << 30),
           field("min_free_bytes", &DiskSection::min_free_bytes)
               .help("Free space to leave on the file system.")
-              .with_unit("bytes")
               .range(0, 256 * kTiB),
           field("admission", &DiskSection::admission)
               .help("Which objects are written to disk. `second_touch`: evicted objects that were used twice. `all`: "
@@ -139,16 +131,13 @@ const Section& disk_fields() {
               .range(0, 255),
           field("queue_bytes", &DiskSection::queue_bytes)
               .help("Size of the write queue of each directory. Objects that do not fit are dropped and counted.")
-              .with_unit("bytes")
               .range(1 << 20, kTiB / 1024),
           field("flush_ms", &DiskSection::flush_ms)
               .help("Maximum time that an object waits for its bucket to fill.")
-              .with_unit("ms")
-              .range(1, 600'000),
+              .range(1, 600'000, "ms"),
           field("hang_timeout_ms", &DiskSection::hang_timeout_ms)
               .help("A disk operation that takes longer suspends the directory until the operation returns.")
-              .with_unit("ms")
-              .range(10, 600'000),
+              .range(10, 600'000, "ms"),
           field("read_threads", &DiskSection::read_threads)
               .help("Maximum number of concurrent reads per directory.")
               .range(1, 256),
@@ -166,14 +155,12 @@ const Section& embedded_fields() {
           field("dram_bytes", &EmbeddedSection::dram_bytes)
               .help("Memory for cached objects, at least 1 MiB. 0: a quarter of the machine's memory or of the cgroup "
                     "limit, clamped to 8 to 256 MiB.")
-              .with_unit("bytes")
               .range(0, kTiB / 2),
           field("max_objects", &EmbeddedSection::max_objects)
               .help("Maximum number of objects; 0: limited only by memory.")
               .range(0, 1e12),
           field("max_object_bytes", &EmbeddedSection::max_object_bytes)
               .help("Maximum object size; capped at one eighth of dram_bytes.")
-              .with_unit("bytes")
               .range(1024, 1 << 30),
           field("shards", &EmbeddedSection::shards)
               .help("Number of independently locked shards, a power of two; 0: chosen from the memory size and CPU "
@@ -219,14 +206,12 @@ const Section& redis_fields() {
           field("connect_timeout_ms", &RedisSection::connect_timeout_ms)
               .help("Time limit for opening a connection, including name resolution, TLS and authentication. A call "
                     "never waits beyond its own deadline.")
-              .with_unit("ms")
-              .range(1, 60'000),
+              .range(1, 60'000, "ms"),
           field("max_batch_keys", &RedisSection::max_batch_keys)
               .help("Maximum number of keys per MGET or pipeline.")
               .range(1, 100'000),
           field("max_batch_bytes", &RedisSection::max_batch_bytes)
               .help("A pipeline is sent when its commands reach this size.")
-              .with_unit("bytes")
               .range(1024, 1 << 30),
           field("read_from_replica", &RedisSection::read_from_replica)
               .help("Read from replicas. Because replicas may lag, each invalidation record is then kept until the "
@@ -239,8 +224,7 @@ const Section& redis_fields() {
                     "(WAITAOF; requires Valkey or Redis 7.2)."),
           field("wait_timeout_ms", &RedisSection::wait_timeout_ms)
               .help("Time limit for WAIT and WAITAOF.")
-              .with_unit("ms")
-              .range(1, 60'000),
+              .range(1, 60'000, "ms"),
           field("tls_ca_file", &RedisSection::tls_ca_file)
               .help("rediss://: trusted CA certificates; empty: the system's.")
               .is_host_path(),
@@ -263,21 +247,17 @@ std::vector<Field> cache_limit_fields() {
   return {
       field("max_file_size_bytes", &CacheConfig::max_file_size_bytes)
           .help("Larger files are not cached.")
-          .with_unit("bytes")
           .range(1, 1ULL << 30),
       field("max_listing_bytes", &CacheConfig::max_listing_bytes)
           .help("Larger directory listings are not cached. An encoded entry takes about 64 bytes.")
-          .with_unit("bytes")
           .range(1, 1ULL << 30),
       field("near_cache_bytes", &CacheConfig::near_cache_bytes)
           .help("Size of the in-process cache in front of a remote provider. A hit there needs no round trip. 0: "
                 "disabled.")
-          .with_unit("bytes")
           .range(0, kTiB / 2),
       field("default_ttl_seconds", &CacheConfig::default_ttl_seconds)
           .help("Time to live of cached objects; 0: no expiry.")
-          .with_unit("s")
-          .range(0, 315'360'000),
+          .range(0, 315'360'000, "s"),
       field("verify_dram", &CacheConfig::verify_dram)
           .help("Verify the checksum of memory hits: never, for 1 in 1024, or always. Data from a disk or the network "
                 "is always verified.")
@@ -339,8 +319,7 @@ const Section& cache_fields() {
             .one_of({"bypass", "strict"}),
         field("operation_timeout_ms", &CacheConfig::operation_timeout_ms)
             .help("Time limit for one provider call. Default: 50, or 20 for redis.")
-            .with_unit("ms")
-            .range(1, 60'000),
+            .range(1, 60'000, "ms"),
         field("sdk_concurrency", &CacheConfig::sdk_concurrency)
             .help("Maximum number of concurrent calls into a provider's SDK.")
             .range(1, 1024),
@@ -393,13 +372,11 @@ const Section& pathlock_fields() {
               .one_of({"memory", "filesystem", "cache"}),
           field("lock_timeout_secs", &PathLockConfig::lock_timeout_secs)
               .help("How long an operation waits for a lock; 0: fail immediately.")
-              .with_unit("s")
-              .range(0, 86'400),
+              .range(0, 86'400, "s"),
           field("lock_expire_secs", &PathLockConfig::lock_expire_secs)
               .help("Other processes may take a lock that was not renewed for this long. All processes must use the "
                     "same value.")
-              .with_unit("s")
-              .range(1, 86'400),
+              .range(1, 86'400, "s"),
           field("service_name", &PathLockConfig::service_name)
               .help("Provider cache: the service name in the Redis keys; empty: cache.namespace."),
       },
@@ -417,8 +394,7 @@ const Section& log_fields() {
           field("file", &LogConfig::file).help("Log file; empty: standard error.").is_host_path(),
           field("slow_operation_ms", &LogConfig::slow_operation_ms)
               .help("Log backend calls that take at least this long, at most 20 per second; 0: disabled.")
-              .with_unit("ms")
-              .range(0, kDayMs),
+              .range(0, kDayMs, "ms"),
       },
       {}};
   return spec;
@@ -442,37 +418,29 @@ std::vector<Field> server_limit_fields() {
       field("max_handles", &ServerConfig::max_handles).help("Maximum number of open file handles.").range(1, 1'000'000),
       field("max_request_body_bytes", &ServerConfig::max_request_body_bytes)
           .help("Maximum size of a request body, and therefore of a file written in one request.")
-          .with_unit("bytes")
           .range(1024, 1ULL << 32),
       field("max_buffered_bytes", &ServerConfig::max_buffered_bytes)
           .help("Total memory for request bodies and large responses. At the limit, slow transfers are dropped "
                 "first.")
-          .with_unit("bytes")
           .range(1 << 20, kTiB / 2),
       field("max_header_bytes", &ServerConfig::max_header_bytes)
           .help("Maximum total size of the request line and headers.")
-          .with_unit("bytes")
           .range(1024, 1 << 20),
       field("header_timeout_ms", &ServerConfig::header_timeout_ms)
           .help("Time limit from the first byte of a request to the end of its headers.")
-          .with_unit("ms")
-          .range(10, kDayMs),
+          .range(10, kDayMs, "ms"),
       field("idle_timeout_ms", &ServerConfig::idle_timeout_ms)
           .help("An idle connection is closed after this time.")
-          .with_unit("ms")
-          .range(10, kDayMs),
+          .range(10, kDayMs, "ms"),
       field("stall_timeout_ms", &ServerConfig::stall_timeout_ms)
           .help("A client that falls this far behind a transfer rate of 4 KiB/s is dropped.")
-          .with_unit("ms")
-          .range(10, kDayMs),
+          .range(10, kDayMs, "ms"),
       field("request_timeout_ms", &ServerConfig::request_timeout_ms)
           .help("Time limit of one request, including its wait for a worker but not for the client.")
-          .with_unit("ms")
-          .range(10, kDayMs),
+          .range(10, kDayMs, "ms"),
       field("drain_timeout_ms", &ServerConfig::drain_timeout_ms)
           .help("Time that requests in progress get to finish after SIGTERM.")
-          .with_unit("ms")
-          .range(0, kDayMs),
+          .range(0, kDayMs, "ms"),
   };
 }
 

@@ -16,8 +16,7 @@ Result<Config> parse_config(std::string_view text, const std::string& file, Moun
   if (!document) return std::unexpected(document.error());
   ParseReport report;
   report.file = file;
-  const size_t first = text.find_first_not_of(" \t\r\n");
-  const bool is_ov_conf = first != std::string_view::npos && text[first] == '{';
+  const bool is_ov_conf = is_json_document(text);
   if (is_ov_conf) {
     *document = translate_ov_conf(*document, report);
   } else if (document->kind == Node::Kind::null) {
@@ -32,14 +31,12 @@ Result<Config> parse_config(std::string_view text, const std::string& file, Moun
   config.places = std::move(report.places);
   config.warnings = std::move(report.warnings);
   // Check the rules between fields only if every field is valid. Otherwise one mistake could be reported twice.
-  if (report.errors.empty()) {
-    if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
-    // OpenViking accepts unused keys in its file.
-    if (auto used = reject_unused_keys(config); !used && !is_ov_conf) return std::unexpected(used.error());
-    for (UnusedKey& key : find_unused_keys(config)) config.warnings.push_back(std::move(key.message));
-    return config;
-  }
-  return fail(ErrorCode::config, fmt::format("{}", fmt::join(report.errors, "\n")));
+  if (!report.errors.empty()) return fail(ErrorCode::config, fmt::format("{}", fmt::join(report.errors, "\n")));
+  if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
+  // OpenViking accepts unused keys in its file.
+  if (auto used = reject_unused_keys(config); !used && !is_ov_conf) return std::unexpected(used.error());
+  for (UnusedKey& key : find_unused_keys(config)) config.warnings.push_back(std::move(key.message));
+  return config;
 }
 
 Result<Config> load_config(const std::string& file, MountsNeeded mounts) {

@@ -2,17 +2,18 @@
 
 #include <fcntl.h>
 #include <fmt/format.h>
-#include <sys/stat.h>
 #include <unistd.h>
 #include <yaml-cpp/eventhandler.h>
 #include <yaml-cpp/yaml.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstring>
+#include <nlohmann/json.hpp>
 #include <sstream>
 
 #include "ragfs/base/encoding.h"
-#include "ragfs/config/json_check.h"
+#include "ragfs/base/file_io.h"
 
 namespace ragfs {
 namespace {
@@ -111,6 +112,29 @@ int second_document_line(const std::string& text) {
   return parser.HandleNextDocument(lines) && parser.HandleNextDocument(lines) ? lines.line() : 0;
 }
 
+// The YAML parser accepts more than JSON, but an ov.conf that OpenViking rejects must be rejected here too.
+Result<void> check_json(std::string_view text, std::string_view file) {
+  try {
+    // Only the syntax matters, so the callback discards every value.
+    const auto discarded =
+        nlohmann::json::parse(text, [](int, nlohmann::json::parse_event_t, nlohmann::json&) { return false; });
+    return {};
+  } catch (const nlohmann::json::parse_error& e) {
+    const size_t offset = std::min(e.byte == 0 ? 0 : e.byte - 1, text.size());
+    const std::string_view before = text.substr(0, offset);
+    const auto line = std::count(before.begin(), before.end(), '\n') + 1;
+    const size_t line_start = before.rfind('\n') + 1;  // 0 if there is no line break
+    std::string_view reason = e.what();
+    if (const size_t colon = reason.find("column"); colon != std::string_view::npos) {
+      reason = reason.substr(std::min(reason.size(), reason.find(": ", colon) + 2));
+    }
+    return fail(ErrorCode::config,
+                fmt::format("{}:{}:{}: not valid JSON: {}", file, line, offset - line_start + 1, reason));
+  } catch (const nlohmann::json::exception& e) {
+    return fail(ErrorCode::config, fmt::format("{}:1:1: not valid JSON: {}", file, e.what()));
+  }
+}
+
 // Returns the UTF-16 code unit that four hexadecimal digits denote, or -1.
 int code_unit(std::string_view digits) {
   const auto bytes = from_hex(digits);
@@ -157,6 +181,11 @@ std::string Node::describe() const {
   return "null";
 }
 
+bool is_json_document(std::string_view text) {
+  const size_t first = text.find_first_not_of(" \t\r\n");
+  return first != std::string_view::npos && text[first] == '{';
+}
+
 Result<Node> parse_document(std::string_view text, std::string_view file) {
   if (text.size() > kMaxConfigBytes) {
     return fail(ErrorCode::config,
@@ -165,8 +194,7 @@ Result<Node> parse_document(std::string_view text, std::string_view file) {
   if (text.find('\0') != std::string_view::npos) {
     return fail(ErrorCode::config, fmt::format("{}: contains a NUL byte; not a configuration file", file));
   }
-  const size_t first = text.find_first_not_of(" \t\r\n");
-  const bool is_json = first != std::string_view::npos && text[first] == '{';
+  const bool is_json = is_json_document(text);
   if (is_json) {
     if (auto valid = check_json(text, file); !valid) return std::unexpected(valid.error());
   }
@@ -191,29 +219,14 @@ Result<std::string> read_config_text(const std::string& file) {
     return fail(ErrorCode::config, fmt::format("{}: cannot be read: {}", file, std::strerror(error)), error);
   };
   if (fd < 0) return read_error(errno);
-  struct stat info{};
-  if (::fstat(fd, &info) == 0 && S_ISDIR(info.st_mode)) {
-    ::close(fd);
-    return read_error(EISDIR);
-  }
+  const OwnedFd closer(PosixFiles::system(), fd);
   std::string text;
   char buffer[65536];
-  for (;;) {
-    const ssize_t n = ::read(fd, buffer, sizeof buffer);
-    if (n < 0 && errno == EINTR) continue;
-    if (n < 0) {
-      const int error = errno;
-      ::close(fd);
-      return read_error(error);
-    }
-    if (n == 0) break;
-    text.append(buffer, static_cast<size_t>(n));
-    if (text.size() > kMaxConfigBytes) break;
-  }
-  ::close(fd);
-  if (text.size() > kMaxConfigBytes) {
-    return fail(ErrorCode::config,
-                fmt::format("{}: larger than {} bytes; not a configuration file", file, kMaxConfigBytes));
+  while (text.size() <= kMaxConfigBytes) {
+    const ssize_t got = TEMP_FAILURE_RETRY(::read(fd, buffer, sizeof buffer));
+    if (got < 0) return read_error(errno);
+    if (got == 0) break;
+    text.append(buffer, static_cast<size_t>(got));
   }
   return text;
 }

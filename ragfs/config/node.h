@@ -39,10 +39,14 @@ struct NodeEntry {
   Node value;
 };
 
+// A document that starts with '{' is JSON; any other is YAML.
+bool is_json_document(std::string_view text);
+
 // Errors: config ("FILE:LINE:COLUMN: ...") for a syntax error, a duplicate key, or a document that exceeds the limits.
 Result<Node> parse_document(std::string_view text, std::string_view file);
 
-// Returns the content of `file`. Errors: config if it cannot be read or is larger than kMaxConfigBytes.
+// Returns the content of `file`. Stops reading once it exceeds kMaxConfigBytes; parse_document() rejects such a text.
+// Errors: config if the file cannot be read.
 Result<std::string> read_config_text(const std::string& file);
 
 }  // namespace ragfs

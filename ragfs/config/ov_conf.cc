@@ -37,6 +37,17 @@ void put(Node& section, const std::string& key, Node value) {
   section.entries.push_back({key, line, std::move(value)});
 }
 
+// Like Node::find(), but `section` may be nullptr.
+const Node* find_key(const Node* section, std::string_view key) {
+  return section == nullptr ? nullptr : section->find(key);
+}
+
+// Like find_key(), but treats a null value as absent.
+const Node* find_non_null(const Node* section, std::string_view key) {
+  const Node* node = find_key(section, key);
+  return node != nullptr && node->kind != Node::Kind::null ? node : nullptr;
+}
+
 // Each translate_*() method returns one section of the RAGFS document.
 class Translator {
  public:
@@ -44,11 +55,11 @@ class Translator {
 
   Node run() {
     const Node* storage = root_.find("storage");
-    agfs_ = storage == nullptr ? nullptr : storage->find("agfs");
+    agfs_ = find_key(storage, "agfs");
     if (const Node* service = root_.find("service_name"); service != nullptr && !is_string(*service)) {
       error(*service, "service_name", fmt::format("{} is not allowed; a string is expected", service->describe()));
     }
-    if (const Node* mounts = find_in_agfs("mounts"); mounts != nullptr) {
+    if (const Node* mounts = find_key(agfs_, "mounts"); mounts != nullptr) {
       error(*mounts, "storage.agfs.mounts",
             "is valid only in a RAGFS configuration file, which is YAML and must not begin with '{'");
     }
@@ -75,37 +86,24 @@ class Translator {
   static bool is_string(const Node& node) { return node.kind == Node::Kind::scalar && node.quoted; }
 
   void error(const Node& node, const std::string& field, std::string_view message) {
-    if (report_.errors.size() < kMaxReportedProblems) {
-      report_.errors.push_back(fmt::format("{}:{}: {}: {}", report_.file, node.line, field, message));
-    }
+    report_.add_error(node.line, field, message);
   }
-  void warning(int line, const std::string& field, std::string_view message) {
-    if (report_.warnings.size() < kMaxReportedProblems) {
-      report_.warnings.push_back(fmt::format("{}:{}: {}: {}", report_.file, line, field, message));
-    }
-  }
-
-  const Node* find_in_agfs(std::string_view key) const { return agfs_ == nullptr ? nullptr : agfs_->find(key); }
 
   // Reports the keys in storage.agfs that are not translated.
   void report_unused() {
-    const auto find_non_null = [&](std::string_view key) {
-      const Node* node = find_in_agfs(key);
-      return node != nullptr && node->kind != Node::Kind::null ? node : nullptr;
-    };
-    if (const Node* backups = find_non_null("backups")) {
+    if (const Node* backups = find_non_null(agfs_, "backups")) {
       error(*backups, "storage.agfs.backups", "multi-write is not supported, so writes would miss the backups");
     }
     for (const std::string key :
          {"timeout", "port", "log_level", "url", "mode", "impl", "retry_times", "use_ssl", "lib_path", "redirects"}) {
-      const Node* node = find_non_null(key);
+      const Node* node = find_non_null(agfs_, key);
       if (node == nullptr || (key == "timeout" && node->text == "10")) continue;
-      warning(node->line, "storage.agfs." + key, "has no effect and is ignored; remove it");
+      report_.add_warning(node->line, "storage.agfs." + key, "has no effect and is ignored; remove it");
     }
-    const Node* bucket = find_non_null("s3") == nullptr ? nullptr : find_non_null("s3")->find("bucket");
-    if (bucket != nullptr && is_string(*bucket) &&
-        (find_non_null("backend") == nullptr || find_non_null("backend")->text != "s3")) {
-      warning(bucket->line, "storage.agfs.s3", "has no effect unless storage.agfs.backend is \"s3\"");
+    const Node* bucket = find_key(find_key(agfs_, "s3"), "bucket");
+    const Node* backend = find_key(agfs_, "backend");
+    if (bucket != nullptr && is_string(*bucket) && (backend == nullptr || backend->text != "s3")) {
+      report_.add_warning(bucket->line, "storage.agfs.s3", "has no effect unless storage.agfs.backend is \"s3\"");
     }
   }
 
@@ -114,7 +112,7 @@ class Translator {
   std::string read_choice(const Node* node, const std::string& field, const std::vector<std::string>& allowed,
                           const std::string& default_value) {
     if (node == nullptr || node->kind == Node::Kind::null) return default_value;
-    if (is_string(*node) && std::find(allowed.begin(), allowed.end(), node->text) != allowed.end()) return node->text;
+    if (is_string(*node) && std::ranges::count(allowed, node->text) > 0) return node->text;
     const std::string suggestion = nearest_word(node->text, allowed);
     error(*node, field,
           fmt::format("{} is not allowed; one of {} is expected{}", node->describe(), fmt::join(allowed, ", "),
@@ -126,7 +124,7 @@ class Translator {
     Node out = empty_section(agfs_ == nullptr ? root_.line : agfs_->line);
     put(out, "path", scalar("/local", out.line, ""));
     const std::string backend =
-        read_choice(find_in_agfs("backend"), "storage.agfs.backend", {"local", "memory", "s3"}, "local");
+        read_choice(find_key(agfs_, "backend"), "storage.agfs.backend", {"local", "memory", "s3"}, "local");
     if (backend == "s3") {
       put(out, "type", scalar("s3fs", out.line, "storage.agfs.backend"));
       put(out, "s3", translate_s3());
@@ -134,10 +132,10 @@ class Translator {
     }
     put(out, "type", scalar(backend == "memory" ? "memfs" : "localfs", out.line, "storage.agfs.backend"));
     if (backend == "memory") return out;
-    const Node* path = find_in_agfs("path");
+    const Node* path = find_non_null(agfs_, "path");
     std::string origin = "storage.agfs.path";
-    if (path == nullptr || path->kind == Node::Kind::null) {
-      path = storage == nullptr ? nullptr : storage->find("workspace");
+    if (path == nullptr) {
+      path = find_key(storage, "workspace");
       origin = "storage.workspace";
     }
     if (path != nullptr && path->kind != Node::Kind::null && !is_string(*path)) {
@@ -153,7 +151,7 @@ class Translator {
   // Maps OpenViking's S3 keys to those of an s3fs mount. The secret is skipped, because a RAGFS configuration never
   // contains secrets.
   Node translate_s3() {
-    const Node* source = find_in_agfs("s3");
+    const Node* source = find_key(agfs_, "s3");
     Node out = empty_section(source == nullptr ? agfs_->line : source->line);
     for (const NodeEntry& entry : source == nullptr ? out.entries : source->entries) {
       const std::string origin = "storage.agfs.s3." + entry.key;
@@ -164,7 +162,7 @@ class Translator {
         put(out, "access_key_id", std::move(value));
         put(out, "secret_access_key_env", scalar("AWS_SECRET_ACCESS_KEY", entry.line, "storage.agfs.s3.secret_key"));
       } else if (entry.key == "secret_key") {
-        warning(entry.line, origin, "is not read from this file; set AWS_SECRET_ACCESS_KEY instead");
+        report_.add_warning(entry.line, origin, "is not read from this file; set AWS_SECRET_ACCESS_KEY instead");
       } else if (entry.key == "use_ssl") {
         put(out, "disable_ssl", scalar(value.text == "true" ? "false" : "true", entry.line, origin));
       } else {
@@ -175,17 +173,17 @@ class Translator {
   }
 
   Node translate_cache() {
-    if (const Node* legacy = find_in_agfs("cache"); legacy != nullptr) {
+    if (const Node* legacy = find_key(agfs_, "cache"); legacy != nullptr) {
       error(*legacy, "storage.agfs.cache",
             "was replaced in OpenViking 0.5: use cache.provider, cache.params and storage.agfs.cachefs.backend "
             "\"cache\"");
     }
-    const Node* cachefs = find_in_agfs("cachefs");
-    const Node* backend = cachefs == nullptr ? nullptr : cachefs->find("backend");
+    const Node* cachefs = find_key(agfs_, "cachefs");
+    const Node* backend = find_key(cachefs, "backend");
     const bool enabled = read_choice(backend, "storage.agfs.cachefs.backend", {"local", "cache"}, "local") == "cache";
     Node out = empty_section(cachefs == nullptr ? root_.line : cachefs->line);
     put(out, "enabled", scalar(enabled ? "true" : "false", out.line, "storage.agfs.cachefs.backend"));
-    const Node* name_space = cachefs == nullptr ? nullptr : cachefs->find("namespace");
+    const Node* name_space = find_key(cachefs, "namespace");
     std::string name_space_origin = "storage.agfs.cachefs.namespace";
     if (name_space == nullptr) {
       name_space = root_.find("service_name");
@@ -197,7 +195,8 @@ class Translator {
     if (cachefs != nullptr) add_cachefs_keys(*cachefs, out);
     if (enabled) add_provider(out);
     if (const Node* unused = root_.find("cache"); !enabled && unused != nullptr && !unused->entries.empty()) {
-      warning(unused->line, "cache", "files are not cached unless storage.agfs.cachefs.backend is \"cache\"");
+      report_.add_warning(unused->line, "cache",
+                          "files are not cached unless storage.agfs.cachefs.backend is \"cache\"");
     }
     return out;
   }
@@ -212,7 +211,7 @@ class Translator {
       } else if (entry.key == "traversal_mode") {
         read_choice(&entry.value, origin, {"backend", "cached_traversal"}, "backend");
       } else if (entry.key != "backend" && entry.key != "namespace") {
-        warning(entry.line, origin, "is unknown and is ignored");
+        report_.add_warning(entry.line, origin, "is unknown and is ignored");
       }
     }
   }
@@ -225,7 +224,7 @@ class Translator {
     }
     for (const NodeEntry& entry : cache->entries) {
       if (entry.key != "provider" && entry.key != "params") {
-        warning(entry.line, "cache." + entry.key, "is unknown and is ignored");
+        report_.add_warning(entry.line, "cache." + entry.key, "is unknown and is ignored");
       }
     }
     const Node* name = cache->find("provider");
@@ -237,7 +236,7 @@ class Translator {
     const std::string provider =
         read_choice(name, "cache.provider", {"embedded", "redis", "mooncake", "yuanrong", "memory"}, "embedded");
     if (provider.empty()) return;
-    if (provider == "memory") warning(name->line, "cache.provider", "memory is treated as embedded");
+    if (provider == "memory") report_.add_warning(name->line, "cache.provider", "memory is treated as embedded");
     const std::string provider_name = provider == "memory" ? "embedded" : provider;
     put(out, "provider", scalar(provider_name, name->line, "cache.provider"));
     const Node* params = cache->find("params");
@@ -264,7 +263,7 @@ class Translator {
   Node translate_encryption() {
     const Node* source = root_.find("encryption");
     Node out = empty_section(source == nullptr ? root_.line : source->line);
-    const Node* enabled = source == nullptr ? nullptr : source->find("enabled");
+    const Node* enabled = find_key(source, "enabled");
     if (enabled == nullptr || enabled->text != "true") return out;
     const std::string provider =
         read_choice(source->find("provider"), "encryption.provider", {"local", "vault", "volcengine_kms"}, "local");
@@ -273,7 +272,7 @@ class Translator {
             fmt::format("{} is not supported; use provider local with a key file", provider));
     }
     const Node* local = source->find("local");
-    const Node* file = local == nullptr ? nullptr : local->find("key_file");
+    const Node* file = find_key(local, "key_file");
     const std::string origin = "encryption.local.key_file";
     if (file != nullptr && !is_string(*file)) {
       error(*file, origin, fmt::format("{} is not allowed; a file is expected", file->describe()));
@@ -286,31 +285,28 @@ class Translator {
 
   // Without a provider in the file, OpenViking uses lock files but this program keeps its default, `memory`.
   Node translate_pathlock(Node& cache_out) {
-    const Node* source = find_in_agfs("pathlock");
-    const auto find_non_null = [&](std::string_view key) {
-      const Node* node = source == nullptr ? nullptr : source->find(key);
-      return node != nullptr && node->kind != Node::Kind::null ? node : nullptr;
-    };
+    const Node* source = find_key(agfs_, "pathlock");
     const std::string prefix = "storage.agfs.pathlock.";
     Node out = empty_section(source == nullptr ? root_.line : source->line);
-    const Node* provider_node = find_non_null("provider");
+    const Node* provider_node = find_non_null(source, "provider");
     const std::string chosen =
         read_choice(provider_node, prefix + "provider", {"filesystem", "memory", "cache"}, "memory");
-    const Node* backend = find_in_agfs("backend");
+    const Node* backend = find_key(agfs_, "backend");
     if (provider_node == nullptr && (backend == nullptr || backend->text != "memory")) {
-      warning(root_.line, prefix + "provider",
-              "is not set, so this program does not wait for OpenViking's locks. Set it to \"filesystem\", which is "
-              "OpenViking's default");
+      report_.add_warning(
+          root_.line, prefix + "provider",
+          "is not set, so this program does not wait for OpenViking's locks. Set it to \"filesystem\", which is "
+          "OpenViking's default");
     }
     const bool is_shared = chosen == "filesystem" || chosen == "cache";
     if (is_shared) put(out, "provider", scalar(chosen, provider_node->line, prefix + "provider"));
     for (const std::string key : {"lock_expire_secs", "lock_timeout_secs"}) {
-      const Node* node = find_non_null(key);
+      const Node* node = find_non_null(source, key);
       if (node == nullptr) continue;
       if (is_shared && key == "lock_expire_secs") {
         put(out, key, *node);
       } else {
-        warning(node->line, prefix + key, "applies only to OpenViking's locks");
+        report_.add_warning(node->line, prefix + key, "applies only to OpenViking's locks");
       }
     }
     if (chosen == "cache") add_redis_locks(*provider_node, out, cache_out);
@@ -320,7 +316,7 @@ class Translator {
   // Adds the server and the service name under which OpenViking keeps its locks.
   void add_redis_locks(const Node& provider_node, Node& pathlock_out, Node& cache_out) {
     const Node* cache = root_.find("cache");
-    const Node* name = cache == nullptr ? nullptr : cache->find("provider");
+    const Node* name = find_key(cache, "provider");
     if (name == nullptr || name->text != "redis") {
       return error(provider_node, "storage.agfs.pathlock.provider", "\"cache\" requires cache.provider \"redis\"");
     }
@@ -337,11 +333,10 @@ class Translator {
   Node translate_log() {
     const Node* source = root_.find("log");
     Node out = empty_section(source == nullptr ? root_.line : source->line);
-    const Node* level = source == nullptr ? nullptr : source->find("level");
+    const Node* level = find_key(source, "level");
     if (level == nullptr || level->kind != Node::Kind::scalar) return out;
     std::string level_name = level->text;
-    std::transform(level_name.begin(), level_name.end(), level_name.begin(),
-                   [](unsigned char c) { return std::tolower(c); });
+    for (char& c : level_name) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
     if (level_name == "warning") level_name = "warn";
     if (level_name == "trace") level_name = "debug";
     if (level_name == "critical") level_name = "error";

@@ -48,12 +48,10 @@ const Section& s3_fields() {
                     "write needs one request fewer, and the next read is a miss."),
           field("connect_timeout_ms", &S3Section::connect_timeout_ms)
               .help("Time limit for opening a connection.")
-              .with_unit("ms")
-              .range(1, 600'000),
+              .range(1, 600'000, "ms"),
           field("stall_timeout_ms", &S3Section::stall_timeout_ms)
               .help("An attempt fails if no data is transferred for this long.")
-              .with_unit("ms")
-              .range(1, 600'000),
+              .range(1, 600'000, "ms"),
           field("attempts", &S3Section::attempts)
               .help("Maximum number of attempts of a request after transient errors, including the first. The delay "
                     "between attempts grows.")
@@ -66,7 +64,6 @@ const Section& s3_fields() {
               .range(1, 4096),
           field("part_bytes", &S3Section::part_bytes)
               .help("Part size of multipart uploads. Larger files are uploaded in parts.")
-              .with_unit("bytes")
               .range(5 << 20, 1 << 30),
       },
       {rejected_secret("secret_access_key"),

@@ -55,11 +55,19 @@ Json type_schema(const Field& field) {
   return out;
 }
 
+template <typename T>
+Json value_or_null(const std::optional<T>& value) {
+  return value ? Json(*value) : Json(nullptr);
+}
+
+// Returns null for an unset optional value.
 Json value_as_json(const Field& field, const void* owner) {
-  const void* member = field.address(const_cast<void*>(owner));  // only computes an address
+  const void* member = field.member_of(owner);
   switch (field.kind) {
     case FieldKind::boolean: return *static_cast<const bool*>(member);
     case FieldKind::integer: return *static_cast<const int64_t*>(member);
+    case FieldKind::optional_boolean: return value_or_null(*static_cast<const std::optional<bool>*>(member));
+    case FieldKind::optional_integer: return value_or_null(*static_cast<const std::optional<int64_t>*>(member));
     case FieldKind::bytes: return *static_cast<const uint64_t*>(member);
     case FieldKind::number: return json_number(*static_cast<const double*>(member));
     case FieldKind::text:
@@ -70,16 +78,16 @@ Json value_as_json(const Field& field, const void* owner) {
 }
 
 Json field_schema(const Field& field, const void* owner) {
-  if (field.kind == FieldKind::section) return section_schema(*field.section, field.address(const_cast<void*>(owner)));
+  if (field.kind == FieldKind::section) return section_schema(*field.section, field.member_of(owner));
   if (field.kind == FieldKind::section_list) {
     const MountConfig mount;  // the only list of sections
     return {{"type", "array"}, {"description", field.description}, {"items", section_schema(*field.section, &mount)}};
   }
   Json out = type_schema(field);
   out["description"] = field.unit.empty() ? field.description : field.description + " Unit: " + field.unit + ".";
-  const bool optional = field.kind == FieldKind::optional_integer || field.kind == FieldKind::optional_boolean ||
-                        (field.kind == FieldKind::choice && value_as_json(field, owner) == "");
-  if (!field.required && !optional) out["default"] = value_as_json(field, owner);
+  const Json value = value_as_json(field, owner);
+  const bool unset = value.is_null() || (field.kind == FieldKind::choice && value == "");
+  if (!field.required && !unset) out["default"] = value;
   return out;
 }
 
@@ -101,20 +109,14 @@ Json section_as_json(const Section& section, const void* owner) {
   Json out = Json::object();
   for (const Field& field : section.fields) {
     if (field.kind == FieldKind::section) {
-      out[field.name] = section_as_json(*field.section, field.address(const_cast<void*>(owner)));
+      out[field.name] = section_as_json(*field.section, field.member_of(owner));
     } else if (field.kind == FieldKind::section_list) {
       out[field.name] = Json::array();
       for (size_t i = 0; i < field.count(owner); ++i) {
         out[field.name].push_back(section_as_json(*field.section, field.element(owner, i)));
       }
-    } else if (field.kind == FieldKind::optional_integer) {
-      const auto& value = *static_cast<const std::optional<int64_t>*>(field.address(const_cast<void*>(owner)));
-      if (value) out[field.name] = *value;
-    } else if (field.kind == FieldKind::optional_boolean) {
-      const auto& value = *static_cast<const std::optional<bool>*>(field.address(const_cast<void*>(owner)));
-      if (value) out[field.name] = *value;
-    } else {
-      out[field.name] = value_as_json(field, owner);
+    } else if (const Json value = value_as_json(field, owner); !value.is_null()) {
+      out[field.name] = value;
     }
   }
   return out;

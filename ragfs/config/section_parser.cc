@@ -12,11 +12,6 @@
 namespace ragfs {
 namespace {
 
-void report_error(ParseReport& report, int line, const std::string& field, std::string_view message) {
-  if (report.errors.size() >= kMaxReportedProblems) return;
-  report.errors.push_back(fmt::format("{}:{}: {}: {}", report.file, line, field, message));
-}
-
 // Returns the Damerau-Levenshtein distance (optimal string alignment), or 64 if a word has more than 64 characters.
 size_t edit_distance(std::string_view a, std::string_view b) {
   if (a.size() > 64 || b.size() > 64) return 64;
@@ -47,6 +42,9 @@ std::string range_text(const Field& field) {
   if (has_max) return fmt::format(" of at most {}", number_text(field.max));
   return "";
 }
+
+// Returns false for NaN and infinity too.
+bool is_in_range(const Field& field, double value) { return value >= field.min && value <= field.max; }
 
 // Returns true if all of `text` is a number.
 template <typename T>
@@ -86,16 +84,11 @@ class ValueParser {
     switch (field.kind) {
       case FieldKind::boolean: return read_boolean(field, node, *static_cast<bool*>(target));
       case FieldKind::optional_boolean: return read_boolean(field, node, *static_cast<std::optional<bool>*>(target));
-      case FieldKind::integer: return read_integer(field, node, *static_cast<int64_t*>(target));
-      case FieldKind::optional_integer: {
-        int64_t parsed = 0;
-        const size_t error_count = report_.errors.size();
-        read_integer(field, node, parsed);
-        if (report_.errors.size() == error_count) *static_cast<std::optional<int64_t>*>(target) = parsed;
-        return;
-      }
+      case FieldKind::integer: return read_number<int64_t>(field, node, *static_cast<int64_t*>(target));
+      case FieldKind::optional_integer:
+        return read_number<int64_t>(field, node, *static_cast<std::optional<int64_t>*>(target));
       case FieldKind::bytes: return read_bytes(field, node, *static_cast<uint64_t*>(target));
-      case FieldKind::number: return read_number(field, node, *static_cast<double*>(target));
+      case FieldKind::number: return read_number<double>(field, node, *static_cast<double*>(target));
       case FieldKind::text:
       case FieldKind::choice: return read_text(field, node, *static_cast<std::string*>(target));
       case FieldKind::text_list: return read_list(field, node, *static_cast<std::vector<std::string>*>(target));
@@ -105,7 +98,7 @@ class ValueParser {
   }
 
  private:
-  void error(const Node& node, std::string_view message) { report_error(report_, node.line, path_, message); }
+  void error(const Node& node, std::string_view message) { report_.add_error(node.line, path_, message); }
   void reject(const Field& field, const Node& node) {
     error(node, fmt::format("{} is not allowed; {} is expected", node.describe(), allowed_text(field)));
   }
@@ -119,36 +112,26 @@ class ValueParser {
     reject(field, node);
   }
 
-  void read_integer(const Field& field, const Node& node, int64_t& target) {
-    int64_t parsed = 0;
+  // `Target` is Number or std::optional<Number>.
+  template <typename Number, typename Target>
+  void read_number(const Field& field, const Node& node, Target& target) {
+    Number parsed = 0;
     if (node.kind != Node::Kind::scalar || node.quoted || !parse_number(node.text, parsed)) return reject(field, node);
-    const auto as_double = static_cast<double>(parsed);
-    if (as_double < field.min || as_double > field.max) return reject(field, node);
+    if (!is_in_range(field, static_cast<double>(parsed))) return reject(field, node);
     target = parsed;
   }
 
   void read_bytes(const Field& field, const Node& node, uint64_t& target) {
     uint64_t parsed = 0;
     if (node.kind != Node::Kind::scalar || !parse_bytes(node.text, parsed)) return reject(field, node);
-    const auto as_double = static_cast<double>(parsed);
-    if (as_double < field.min || as_double > field.max) return reject(field, node);
-    target = parsed;
-  }
-
-  void read_number(const Field& field, const Node& node, double& target) {
-    double parsed = 0;
-    if (node.kind != Node::Kind::scalar || node.quoted || !parse_number(node.text, parsed) || !std::isfinite(parsed) ||
-        parsed < field.min || parsed > field.max) {
-      return reject(field, node);
-    }
+    if (!is_in_range(field, static_cast<double>(parsed))) return reject(field, node);
     target = parsed;
   }
 
   void read_text(const Field& field, const Node& node, std::string& target) {
     if (node.kind != Node::Kind::scalar) return reject(field, node);
     if ((field.non_empty || field.required) && node.text.empty()) return reject(field, node);
-    if (field.kind == FieldKind::choice &&
-        std::find(field.choices.begin(), field.choices.end(), node.text) == field.choices.end()) {
+    if (field.kind == FieldKind::choice && std::ranges::count(field.choices, node.text) == 0) {
       const std::string suggestion = nearest_word(node.text, field.choices);
       return error(node, fmt::format("\"{}\" is not allowed; {} is expected{}", node.text, allowed_text(field),
                                      suggestion.empty() ? "" : fmt::format("; did you mean \"{}\"?", suggestion)));
@@ -181,10 +164,6 @@ class ValueParser {
   std::string path_;
 };
 
-std::string child_path(const std::string& path, const std::string& name) {
-  return path.empty() ? name : path + "." + name;
-}
-
 const Field* find_field(const Section& section, std::string_view name) {
   for (const Field& field : section.fields) {
     if (field.name == name) return &field;
@@ -195,7 +174,7 @@ const Field* find_field(const Section& section, std::string_view name) {
 void report_unknown_key(const Section& section, const NodeEntry& entry, const std::string& path, ParseReport& report) {
   const std::string key_path = entry.value.origin.empty() ? path : entry.value.origin;
   for (const auto& [name, reason] : section.rejected_keys) {
-    if (name == entry.key) return report_error(report, entry.line, key_path, reason);
+    if (name == entry.key) return report.add_error(entry.line, key_path, reason);
   }
   std::vector<std::string> names;
   names.reserve(section.fields.size());
@@ -204,14 +183,14 @@ void report_unknown_key(const Section& section, const NodeEntry& entry, const st
   std::string message = "unknown key";
   if (!suggestion.empty()) message += fmt::format("; did you mean \"{}\"?", suggestion);
   message += fmt::format("; valid keys: {}", fmt::join(names, ", "));
-  report_error(report, entry.line, key_path, message);
+  report.add_error(entry.line, key_path, message);
 }
 
 void parse_list_of_sections(const Field& field, const Node& node, const std::string& path, void* target,
                             ParseReport& report) {
   if (node.kind != Node::Kind::sequence) {
-    return report_error(report, node.line, path,
-                        fmt::format("{} is not allowed; a list of sections is expected", node.describe()));
+    return report.add_error(node.line, path,
+                            fmt::format("{} is not allowed; a list of sections is expected", node.describe()));
   }
   for (size_t i = 0; i < node.items.size(); ++i) {
     const std::string key_path = fmt::format("{}[{}]", path, i);
@@ -221,6 +200,15 @@ void parse_list_of_sections(const Field& field, const Node& node, const std::str
 }
 
 }  // namespace
+
+void ParseReport::add_error(int line, const std::string& key, std::string_view message) {
+  if (errors.size() < kMaxReportedProblems) errors.push_back(fmt::format("{}:{}: {}: {}", file, line, key, message));
+}
+
+void ParseReport::add_warning(int line, const std::string& key, std::string_view message) {
+  if (warnings.size() >= kMaxReportedProblems) return;
+  warnings.push_back(fmt::format("{}:{}: {}: {}", file, line, key, message));
+}
 
 std::string nearest_word(std::string_view word, const std::vector<std::string>& candidates) {
   std::string best;
@@ -277,11 +265,11 @@ void parse_section(const Section& section, const Node& node, const std::string& 
   const std::string display_path = path.empty() ? "(top)" : path;
   if (node.kind == Node::Kind::null && !path.ends_with(']')) return;  // an empty section means all defaults
   if (node.kind != Node::Kind::map) {
-    return report_error(report, node.line == 0 ? 1 : node.line, display_path,
-                        fmt::format("{} is not allowed; a section is expected", node.describe()));
+    return report.add_error(node.line == 0 ? 1 : node.line, display_path,
+                            fmt::format("{} is not allowed; a section is expected", node.describe()));
   }
   for (const NodeEntry& entry : node.entries) {
-    const std::string key_path = child_path(path, entry.key);
+    const std::string key_path = key_path_in(path, entry.key);
     const Field* field = find_field(section, entry.key);
     report.places[key_path] = {entry.line, entry.value.origin.empty() ? key_path : entry.value.origin};
     if (field == nullptr) {
@@ -296,8 +284,8 @@ void parse_section(const Section& section, const Node& node, const std::string& 
   }
   for (const Field& field : section.fields) {
     if (field.required && node.find(field.name) == nullptr) {
-      report_error(report, node.line, child_path(path, field.name),
-                   fmt::format("is missing; {} is expected", allowed_text(field)));
+      report.add_error(node.line, key_path_in(path, field.name),
+                       fmt::format("is missing; {} is expected", allowed_text(field)));
     }
   }
 }

@@ -21,6 +21,9 @@ struct ParseReport {
   std::vector<std::string> errors;  // at most kMaxReportedProblems
   std::vector<std::string> warnings;
   std::map<std::string, FieldPlace> places;  // the location of every key in the file
+
+  void add_error(int line, const std::string& key, std::string_view message);
+  void add_warning(int line, const std::string& key, std::string_view message);
 };
 
 inline constexpr size_t kMaxReportedProblems = 50;

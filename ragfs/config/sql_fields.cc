@@ -39,17 +39,12 @@ const Section& sql_fields() {
           field("ca_file", &SqlSection::ca_file).help("Trusted CA certificates; empty: the system's.").is_host_path(),
           field("connect_timeout_ms", &SqlSection::connect_timeout_ms)
               .help("Time limit for opening a connection.")
-              .with_unit("ms")
-              .range(1, 600'000),
+              .range(1, 600'000, "ms"),
           field("pool_size", &SqlSection::pool_size).help("Maximum number of connections.").range(1, 1024),
-          field("busy_timeout_ms", &SqlSection::busy_timeout_ms)
-              .help(kBusyTimeoutHelp)
-              .with_unit("ms")
-              .range(0, kHourMs),
+          field("busy_timeout_ms", &SqlSection::busy_timeout_ms).help(kBusyTimeoutHelp).range(0, kHourMs, "ms"),
           field("max_file_bytes", &SqlSection::max_file_bytes)
               .help(
                   "Larger files are rejected. Upstream RAGFS has the same default limit and cannot read larger files.")
-              .with_unit("bytes")
               .range(1, 1 << 30),
       },
       {rejected_secret("password")}};
@@ -69,17 +64,12 @@ const Section& queue_fields() {
           field("recover_stale_sec", &QueueSection::recover_stale_sec)
               .help("At startup, redeliver unacknowledged messages that were dequeued at least this long ago; 0: all "
                     "of them. Applies only if no other process has the file open.")
-              .with_unit("s")
-              .range(0, 315'360'000),
+              .range(0, 315'360'000, "s"),
           field("visibility_timeout_sec", &QueueSection::visibility_timeout_sec)
               .help("Redeliver a message, with a new ID, if it is not acknowledged this long after it was dequeued; 0: "
                     "only at startup.")
-              .with_unit("s")
-              .range(0, 315'360'000),
-          field("busy_timeout_ms", &QueueSection::busy_timeout_ms)
-              .help(kBusyTimeoutHelp)
-              .with_unit("ms")
-              .range(0, kHourMs),
+              .range(0, 315'360'000, "s"),
+          field("busy_timeout_ms", &QueueSection::busy_timeout_ms).help(kBusyTimeoutHelp).range(0, kHourMs, "ms"),
       },
       {}};
   return spec;
