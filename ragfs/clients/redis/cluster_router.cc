@@ -24,11 +24,11 @@ std::string node_address(const std::string& host, int64_t port) {
   return Endpoint{.host = host, .port = static_cast<uint16_t>(port)}.text();
 }
 
-}  // namespace
-
+// Parses a CLUSTER SLOTS reply. A node without a host is assumed to be on `queried_host`. Returns an empty map if the
+// reply is malformed or assigns no slots.
 SlotOwners parse_slots(const RespValue& reply, const std::string& queried_host) {
+  if (reply.items.empty()) return {};
   SlotOwners owners(kSlots);
-  bool any = false;
   for (const RespValue& range : reply.items) {
     if (!range.is_array() || range.items.size() < 3 || range.items[2].items.size() < 2) return {};
     const int64_t first = range.items[0].integer;
@@ -38,10 +38,11 @@ SlotOwners parse_slots(const RespValue& reply, const std::string& queried_host) 
     const std::string host = node.items[0].text.empty() ? queried_host : node.items[0].text.str();
     const std::string address = node_address(host, node.items[1].integer);
     std::fill(owners.begin() + first, owners.begin() + last + 1, address);
-    any = true;
   }
-  return any ? owners : SlotOwners();
+  return owners;
 }
+
+}  // namespace
 
 ClusterRouter::ClusterRouter(ClientContext& context, Incarnation& incarnation)
     : context_(context), incarnation_(incarnation) {}
@@ -61,7 +62,7 @@ std::shared_ptr<NodePool> ClusterRouter::pool_locked(const std::string& address)
 Result<void> ClusterRouter::wait_for_map_locked(Deadline deadline) {
   const uint64_t failures_before = failures_;
   for (;;) {
-    if (closed_) return fail(ErrorCode::unavailable, "the redis provider is closed");
+    if (closed_) return closed_error();
     refresh_if_due_locked();
     if (!owners_.empty()) return {};
     if (failures_ != failures_before) return std::unexpected(error_);
@@ -98,7 +99,7 @@ Result<std::shared_ptr<NodePool>> ClusterRouter::redirected(NodePool& from, cons
     incarnation_.force_change();
   }
   MutexLock lock(mutex_);
-  if (closed_) return fail(ErrorCode::unavailable, "the redis provider is closed");
+  if (closed_) return closed_error();
   if (to.slot < kSlots && !owners_.empty() && owners_[to.slot] == from.name()) owners_[to.slot] = target;
   stale_ = true;
   refresh_if_due_locked();
@@ -135,6 +136,10 @@ void ClusterRouter::refresh_if_due_locked() {
     error_ = {ErrorCode::unavailable,
               fmt::format("cannot start a thread to read the redis slot map: {}", error.what())};
   }
+}
+
+Deadline ClusterRouter::query_deadline() const {
+  return Deadline::in_ms(std::max<int64_t>(context_.config.connect_timeout_ms / 2, 1));
 }
 
 void ClusterRouter::refresh() {
@@ -176,26 +181,19 @@ Result<SlotOwners> ClusterRouter::read_map() {
     // Start with a different node each time, so that a dead node does not delay every refresh.
     std::ranges::rotate(seeds, seeds.begin() + static_cast<ptrdiff_t>(seed_++ % seeds.size()));
   }
-  std::string commands;
-  append_command(commands, {"CLUSTER", "SLOTS"});
   Error last_error{ErrorCode::unavailable, "no node of the redis cluster is known"};
   for (const Endpoint& seed : seeds) {
     {
       MutexLock lock(mutex_);
-      if (closed_) return fail(ErrorCode::unavailable, "the redis provider is closed");
+      if (closed_) return closed_error();
     }
-    const Deadline deadline = Deadline::in_ms(std::max<int64_t>(context_.config.connect_timeout_ms / 2, 1));
-    auto connection = open_connection(context_, seed, {context_.config.credentials, 0, false}, deadline);
-    if (!connection) {
-      last_error = connection.error();
+    const auto reply = query_server(context_, seed, context_.config.credentials, encode_command({"CLUSTER", "SLOTS"}),
+                                    query_deadline());
+    if (!reply) {
+      last_error = reply.error();
       continue;
     }
-    auto replies = run_checked(context_, **connection, commands, 1, deadline);
-    if (!replies) {
-      last_error = replies.error();
-      continue;
-    }
-    SlotOwners owners = parse_slots(replies->front(), seed.host);
+    SlotOwners owners = parse_slots(*reply, seed.host);
     if (!owners.empty()) return owners;
     last_error = {ErrorCode::unavailable, fmt::format("redis {}: the cluster has no assigned slots", seed.text())};
   }
@@ -207,16 +205,14 @@ bool ClusterRouter::all_changes_are_migrations(const SlotOwners& before, const S
   for (size_t slot = 0; slot < kSlots; ++slot) {
     if (!before[slot].empty() && before[slot] != after[slot]) lost[before[slot]].push_back(slot);
   }
-  std::string commands;
-  append_command(commands, {"CLUSTER", "SLOTS"});
   for (const auto& [address, slots] : lost) {
     std::shared_ptr<NodePool> old_owner;
     {
       MutexLock lock(mutex_);
       old_owner = pool_locked(address);
     }
-    const Deadline deadline = Deadline::in_ms(std::max<int64_t>(context_.config.connect_timeout_ms / 2, 1));
-    auto replies = old_owner->run(commands, 1, deadline, /*repeatable=*/true);
+    const Deadline deadline = query_deadline();
+    auto replies = old_owner->run(encode_command({"CLUSTER", "SLOTS"}), 1, deadline, /*repeatable=*/true);
     if (!replies || !old_owner->verify(deadline)) return false;
     const SlotOwners old_owner_map = parse_slots(replies->front(), endpoint_at(address, /*tls=*/false).host);
     if (old_owner_map.empty()) return false;
@@ -230,8 +226,6 @@ bool ClusterRouter::all_changes_are_migrations(const SlotOwners& before, const S
 // Records the identity of every node before the first map is used, so that later first connections are not seen as
 // changes.
 void ClusterRouter::connect_to_all(const SlotOwners& owners) {
-  std::string commands;
-  append_command(commands, {"PING"});
   for (const std::string& address : std::set<std::string>(owners.begin(), owners.end())) {
     if (address.empty()) continue;
     std::shared_ptr<NodePool> pool;
@@ -241,7 +235,7 @@ void ClusterRouter::connect_to_all(const SlotOwners& owners) {
       pool = pool_locked(address);
     }
     // An unreachable node changes the incarnation when it is first connected.
-    (void)pool->run(commands, 1, Deadline::in_ms(context_.config.connect_timeout_ms), true);
+    (void)pool->run(encode_command({"PING"}), 1, Deadline::in_ms(context_.config.connect_timeout_ms), true);
   }
 }
 

@@ -12,7 +12,6 @@
 
 #include <map>
 #include <memory>
-#include <span>
 #include <string>
 #include <thread>
 #include <vector>
@@ -24,9 +23,6 @@ namespace ragfs::redis {
 
 // The "host:port" of each slot's owner, or "" for an unassigned slot.
 using SlotOwners = std::vector<std::string>;
-// Parses a CLUSTER SLOTS reply. A node without a host is assumed to be on `queried_host`. Returns an empty map if the
-// reply is malformed or assigns no slots.
-SlotOwners parse_slots(const RespValue& reply, const std::string& queried_host);
 
 class ClusterRouter final : public Router {
  public:
@@ -48,6 +44,9 @@ class ClusterRouter final : public Router {
   Result<void> wait_for_map_locked(Deadline deadline) RAGFS_REQUIRES(mutex_);
   void refresh_if_due_locked() RAGFS_REQUIRES(mutex_);
   std::shared_ptr<NodePool> pool_locked(const std::string& address) RAGFS_REQUIRES(mutex_);
+  // The time limit for reading the slot map of one node.
+  Deadline query_deadline() const;
+  // Runs on the background thread: reads a new map, checks it for takeovers and publishes it.
   void refresh();
   Result<SlotOwners> read_map();
   // Returns true if every slot with a new owner was migrated rather than taken over.

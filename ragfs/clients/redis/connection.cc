@@ -1,7 +1,5 @@
 #include "ragfs/clients/redis/connection.h"
 
-#include <fmt/format.h>
-
 #include "ragfs/clients/redis/resp_command.h"
 #include "ragfs/clock.h"
 
@@ -13,15 +11,22 @@ bool is_fatal_login_error(ReplyError kind) {
   return kind == ReplyError::no_auth || kind == ReplyError::wrong_pass || kind == ReplyError::max_clients;
 }
 
+// Sends one encoded command. An error reply is counted and returned as an error.
+Result<RespValue> run_checked(ClientContext& context, Connection& connection, std::string_view command,
+                              Deadline deadline) {
+  Request request(command, 1, deadline);
+  if (auto done = connection.pipeline.run(request); !done) return std::unexpected(done.error());
+  RespValue& reply = request.replies[0];
+  if (!reply.is_error()) return std::move(reply);
+  context.stats.add(classify(reply.text.view()));
+  return std::unexpected(error_of_reply(reply.text.view(), connection.pipeline.server()));
+}
+
 // The first command is sent alone, because a server at its client limit sends one error and closes the connection.
 Result<void> log_in(ClientContext& context, Connection& connection, const Credentials& credentials, Deadline deadline) {
-  std::string command;
-  if (credentials.password.empty()) {
-    append_command(command, {"PING"});
-  } else {
-    append_command(command,
-                   {"AUTH", credentials.username.empty() ? "default" : credentials.username, credentials.password});
-  }
+  const std::string user = credentials.username.empty() ? "default" : credentials.username;
+  const std::string command =
+      credentials.password.empty() ? encode_command({"PING"}) : encode_command({"AUTH", user, credentials.password});
   Request request(command, 1, deadline);
   if (auto done = connection.pipeline.run(request); !done) return done;
   const RespValue& reply = request.replies[0];
@@ -33,77 +38,63 @@ Result<void> log_in(ClientContext& context, Connection& connection, const Creden
     return std::unexpected(error_of_reply(reply.text.view(), connection.pipeline.server()));
   }
   // Servers before 6.0 and some proxies do not accept a user name.
-  command.clear();
-  append_command(command, {"AUTH", credentials.password});
-  auto done = run_checked(context, connection, command, 1, deadline);
+  auto done = run_checked(context, connection, encode_command({"AUTH", credentials.password}), deadline);
   if (!done) return std::unexpected(done.error());
   return {};
 }
 
-Result<void> identify(Connection& connection, Deadline deadline) {
+// A protocol error during setup means that the peer is not a Redis server.
+std::unexpected<Error> setup_error(const Error& error) {
+  if (error.code != ErrorCode::invalid_data) return std::unexpected(error);
+  return fail(ErrorCode::unavailable, error.message + " (is a Redis server there?)");
+}
+
+Result<std::shared_ptr<Connection>> connect_and_log_in(ClientContext& context, const Endpoint& endpoint,
+                                                       const Credentials& credentials, Deadline deadline) {
+  auto transport = Transport::connect(endpoint, context.tls, deadline);
+  if (!transport) return setup_error(transport.error());
+  auto connection = std::make_shared<Connection>(std::move(*transport));
+  if (auto done = log_in(context, *connection, credentials, deadline); !done) return setup_error(done.error());
+  return connection;
+}
+
+Result<void> identify(ClientContext& context, Connection& connection, Deadline deadline) {
   Request request(identity_commands(), kIdentityReplies, deadline);
   if (auto done = connection.pipeline.run(request); !done) return done;
   connection.identity = parse_identity(request.replies);
+  const ServerIdentity& identity = connection.identity;
+  // If the identity commands were denied, check that the server accepts commands at all.
+  if (!identity.known) {
+    const auto pong = run_checked(context, connection, encode_command({"PING"}), deadline);
+    if (!pong && pong.error().code != ErrorCode::internal) return std::unexpected(pong.error());
+  }
+  context.stats.record_server_counts(identity.run_id, identity.evicted_keys, identity.expired_keys);
   return {};
-}
-
-}  // namespace
-
-Result<std::vector<RespValue>> run_checked(ClientContext& context, Connection& connection, std::string_view commands,
-                                           size_t reply_count, Deadline deadline) {
-  Request request(commands, reply_count, deadline);
-  if (auto done = connection.pipeline.run(request); !done) return std::unexpected(done.error());
-  for (const RespValue& reply : request.replies) {
-    if (!reply.is_error()) continue;
-    context.stats.add(classify(reply.text.view()));
-    return std::unexpected(error_of_reply(reply.text.view(), connection.pipeline.server()));
-  }
-  return std::move(request.replies);
-}
-
-namespace {
-
-Result<std::shared_ptr<Connection>> connect_and_log_in(ClientContext& context, const Endpoint& endpoint,
-                                                       const ConnectOptions& options, Deadline deadline) {
-  auto transport = Transport::connect(endpoint, context.tls, deadline);
-  if (!transport) return std::unexpected(transport.error());
-  auto connection = std::make_shared<Connection>(std::move(*transport));
-  if (auto done = log_in(context, *connection, options.credentials, deadline); !done) {
-    return std::unexpected(done.error());
-  }
-  if (options.db != 0) {
-    std::string select;
-    append_command(select, {"SELECT", fmt::format("{}", options.db)});
-    if (auto done = run_checked(context, *connection, select, 1, deadline); !done) return std::unexpected(done.error());
-  }
-  if (options.identify) {
-    if (auto done = identify(*connection, deadline); !done) return std::unexpected(done.error());
-    // If the identity commands were denied, check that the server accepts commands at all.
-    if (!connection->identity.known) {
-      std::string ping;
-      append_command(ping, {"PING"});
-      if (auto done = run_checked(context, *connection, ping, 1, deadline);
-          !done && done.error().code != ErrorCode::internal) {
-        return std::unexpected(done.error());
-      }
-    }
-    const ServerIdentity& identity = connection->identity;
-    context.stats.record_server_counts(identity.run_id, identity.evicted_keys, identity.expired_keys);
-  }
-  const int64_t now_ns = Clock::system().monotonic_ns();
-  connection->verified_ns.store(now_ns);
-  connection->used_ns.store(now_ns);
-  return connection;
 }
 
 }  // namespace
 
 Result<std::shared_ptr<Connection>> open_connection(ClientContext& context, const Endpoint& endpoint,
-                                                    const ConnectOptions& options, Deadline deadline) {
-  auto opened = connect_and_log_in(context, endpoint, options, deadline);
-  if (opened || opened.error().code != ErrorCode::invalid_data) return opened;
-  // A protocol error during setup means that the peer is not a Redis server.
-  return fail(ErrorCode::unavailable, opened.error().message + " (is a Redis server there?)");
+                                                    Deadline deadline) {
+  auto opened = connect_and_log_in(context, endpoint, context.config.credentials, deadline);
+  if (!opened) return opened;
+  Connection& connection = **opened;
+  if (context.config.db != 0) {
+    const std::string select = encode_command({"SELECT", std::to_string(context.config.db)});
+    if (auto done = run_checked(context, connection, select, deadline); !done) return setup_error(done.error());
+  }
+  if (auto done = identify(context, connection, deadline); !done) return setup_error(done.error());
+  const int64_t now_ns = Clock::system().monotonic_ns();
+  connection.verified_ns.store(now_ns);
+  connection.used_ns.store(now_ns);
+  return opened;
+}
+
+Result<RespValue> query_server(ClientContext& context, const Endpoint& endpoint, const Credentials& credentials,
+                               std::string_view command, Deadline deadline) {
+  const auto opened = connect_and_log_in(context, endpoint, credentials, deadline);
+  if (!opened) return std::unexpected(opened.error());
+  return run_checked(context, **opened, command, deadline);
 }
 
 }  // namespace ragfs::redis

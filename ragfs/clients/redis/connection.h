@@ -22,12 +22,6 @@ struct ClientContext {
   RedisStats stats;
 };
 
-struct ConnectOptions {
-  Credentials credentials;
-  int64_t db = 0;
-  bool identify = true;  // read the server's identity; false for topology queries
-};
-
 struct Connection {
   explicit Connection(std::unique_ptr<Transport> transport) : pipeline(std::move(transport)) {}
   Pipeline pipeline;
@@ -36,13 +30,16 @@ struct Connection {
   std::atomic<int64_t> used_ns{0};      // monotonic time of the last request
 };
 
+inline std::unexpected<Error> closed_error() { return fail(ErrorCode::unavailable, "the redis provider is closed"); }
+
 // Errors: timeout, unavailable. The message names the server and the failed step. Error replies are counted in
 // `context.stats`.
 Result<std::shared_ptr<Connection>> open_connection(ClientContext& context, const Endpoint& endpoint,
-                                                    const ConnectOptions& options, Deadline deadline);
+                                                    Deadline deadline);
 
-// Sends `commands` and returns their replies. Errors: those of Pipeline::run(), or the first error reply.
-Result<std::vector<RespValue>> run_checked(ClientContext& context, Connection& connection, std::string_view commands,
-                                           size_t reply_count, Deadline deadline);
+// Sends one encoded command on a temporary connection, without selecting a database or reading the server's identity.
+// Used for topology queries. Errors: those of open_connection() and Pipeline::run(), or an error reply.
+Result<RespValue> query_server(ClientContext& context, const Endpoint& endpoint, const Credentials& credentials,
+                               std::string_view command, Deadline deadline);
 
 }  // namespace ragfs::redis

@@ -53,7 +53,7 @@ Result<std::vector<RespValue>> Executor::run(const KeyedCommands& keyed, Deadlin
   }
   auto pool = router_.owner(keyed.slot, deadline);
   if (!pool) return std::unexpected(pool.error());
-  std::string with_asking;
+  std::string with_asking;  // after an ASK redirect: ASKING followed by the commands
   for (int redirect = 0;; ++redirect) {
     const std::string_view commands = with_asking.empty() ? keyed.commands : std::string_view(with_asking);
     const size_t extra = with_asking.empty() ? 0 : 1;
@@ -77,20 +77,15 @@ Result<std::vector<RespValue>> Executor::run(const KeyedCommands& keyed, Deadlin
     context_.stats.add(Event::redirects_followed);
     pool = router_.redirected(**pool, *to, kind == ReplyError::moved, deadline);
     if (!pool) return std::unexpected(pool.error());
-    if (kind == ReplyError::ask) {
-      append_command(with_asking, {"ASKING"});
-      with_asking.append(keyed.commands);
-    }
+    if (kind == ReplyError::ask) with_asking = encode_command({"ASKING"}).append(keyed.commands);
   }
 }
 
 Result<void> Executor::ping_all(Deadline deadline) {
   const auto pools = router_.primaries(deadline);
   if (!pools) return std::unexpected(pools.error());
-  std::string commands;
-  append_command(commands, {"PING"});
   for (const auto& pool : *pools) {
-    const auto replies = pool->run(commands, 1, deadline, /*repeatable=*/true);
+    const auto replies = pool->run(encode_command({"PING"}), 1, deadline, /*repeatable=*/true);
     if (!replies) {
       if (router_.clustered()) router_.suspect_topology_change(*pool);
       return std::unexpected(replies.error());
@@ -122,6 +117,7 @@ std::vector<Result<RespValue>> Executor::run_many(const Batch& batch, Deadline d
       while (last < items.size() && last - first < max_keys && (last == first || commands.size() < max_bytes)) {
         batch.append(items[last++], commands);
       }
+      commands += batch.suffix;
       run_pipeline(*pool, batch, std::span(items).subspan(first, last - first), commands, results, deadline);
       first = last;
     }
@@ -131,9 +127,7 @@ std::vector<Result<RespValue>> Executor::run_many(const Batch& batch, Deadline d
 
 void Executor::run_pipeline(NodePool& pool, const Batch& batch, std::span<const size_t> items,
                             const std::string& commands, Results& results, Deadline deadline) {
-  std::string all = commands;
-  if (batch.append_suffix) batch.append_suffix(all);
-  auto replies = pool.run(all, items.size() + batch.suffix_replies, deadline, batch.repeatable);
+  auto replies = pool.run(commands, items.size() + batch.suffix_replies, deadline, batch.repeatable);
   Result<void> status = replies ? Result<void>{} : std::unexpected(replies.error());
   if (!replies && router_.clustered()) router_.suspect_topology_change(pool);
   if (status && batch.check_suffix) {
@@ -159,7 +153,7 @@ void Executor::run_pipeline(NodePool& pool, const Batch& batch, std::span<const 
 Result<RespValue> Executor::run_single(const Batch& batch, size_t item, Deadline deadline) {
   std::string commands;
   batch.append(item, commands);
-  if (batch.append_suffix) batch.append_suffix(commands);
+  commands += batch.suffix;
   auto replies = run({.slot = batch.slot(item),
                       .commands = commands,
                       .reply_count = 1 + batch.suffix_replies,

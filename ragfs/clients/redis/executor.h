@@ -35,8 +35,8 @@ class Executor {
     size_t count = 0;
     std::function<uint16_t(size_t)> slot;              // returns the slot of an item
     std::function<void(size_t, std::string&)> append;  // encodes the command of an item
-    // Optional commands at the end of each pipeline. If check_suffix() rejects their replies, all its items fail.
-    std::function<void(std::string&)> append_suffix;
+    // Optional commands that end each pipeline. If check_suffix() rejects their replies, all its items fail.
+    std::string_view suffix;
     size_t suffix_replies = 0;
     std::function<Result<void>(std::span<const RespValue>)> check_suffix;
     bool repeatable = false;
@@ -53,6 +53,7 @@ class Executor {
 
  private:
   using Results = std::vector<Result<RespValue>>;
+  // `commands` holds the commands of `items`, followed by the batch's suffix.
   void run_pipeline(NodePool& pool, const Batch& batch, std::span<const size_t> items, const std::string& commands,
                     Results& results, Deadline deadline);
   // Resends one item and follows its redirects.

@@ -20,8 +20,8 @@ constexpr std::array<uint16_t, 256> kTable = make_table();
 
 }  // namespace
 
-uint16_t crc16(std::string_view bytes, uint16_t start) {
-  uint16_t value = start;
+uint16_t crc16(std::string_view bytes) {
+  uint16_t value = 0;
   for (const char byte : bytes) {
     value = static_cast<uint16_t>(value << 8 ^ kTable[(value >> 8 ^ static_cast<unsigned char>(byte)) & 0xFF]);
   }

@@ -11,7 +11,7 @@ namespace ragfs::redis {
 
 inline constexpr uint16_t kSlots = 16384;
 
-uint16_t crc16(std::string_view bytes, uint16_t start = 0);
+uint16_t crc16(std::string_view bytes);
 uint16_t key_slot(std::string_view key);
 
 }  // namespace ragfs::redis

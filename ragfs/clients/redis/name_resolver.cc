@@ -6,11 +6,10 @@
 #include <atomic>
 #include <cstring>
 #include <memory>
-#include <optional>
 #include <system_error>
 #include <thread>
 
-#include "ragfs/base/sync.h"
+#include "ragfs/base/one_shot_event.h"
 
 namespace ragfs::redis {
 namespace {
@@ -42,9 +41,8 @@ LookupResult look_up(const std::string& host, uint16_t port, int flags) {
 
 // State shared by the lookup thread and the caller.
 struct Lookup {
-  Mutex mutex;
-  CondVar done;
-  std::optional<LookupResult> result RAGFS_GUARDED_BY(mutex);
+  LookupResult result;  // written before `done` is set
+  OneShotEvent done;
 };
 
 std::atomic<int>& pending_lookups() {
@@ -63,23 +61,16 @@ LookupResult resolve(const std::string& host, uint16_t port, Deadline deadline) 
   auto lookup = std::make_shared<Lookup>();
   try {
     std::thread([lookup, host, port] {
-      LookupResult result = look_up(host, port, 0);
+      lookup->result = look_up(host, port, 0);
       pending_lookups().fetch_sub(1);
-      MutexLock lock(lookup->mutex);
-      lookup->result = std::move(result);
-      lookup->done.notify_all();
+      lookup->done.set();
     }).detach();
   } catch (const std::system_error& error) {
     pending_lookups().fetch_sub(1);
     return fail(ErrorCode::unavailable, fmt::format("cannot start a thread to resolve \"{}\": {}", host, error.what()));
   }
-  MutexLock lock(lookup->mutex);
-  while (!lookup->result) {
-    if (!lookup->done.wait_until(lookup->mutex, deadline) && !lookup->result) {
-      return fail(ErrorCode::timeout, fmt::format("redis host \"{}\": DNS lookup timed out", host));
-    }
-  }
-  return *lookup->result;
+  if (lookup->done.wait_until(deadline)) return lookup->result;
+  return fail(ErrorCode::timeout, fmt::format("redis host \"{}\": DNS lookup timed out", host));
 }
 
 }  // namespace ragfs::redis

@@ -18,8 +18,6 @@ constexpr size_t kBusyLoad = 1;
 constexpr int64_t kIdleNs = 500 * kNsPerMs;
 constexpr int kMaxAttempts = 3;
 
-std::unexpected<Error> pool_closed() { return fail(ErrorCode::unavailable, "the redis provider is closed"); }
-
 }  // namespace
 
 NodePool::NodePool(ClientContext& context, Incarnation& incarnation, std::string name, ServerRole role, Locate locate)
@@ -103,7 +101,7 @@ Result<std::shared_ptr<Connection>> NodePool::acquire(Deadline deadline) {
   MutexLock lock(mutex_);
   const uint64_t failed_before = failed_openings_;
   for (;;) {
-    if (closed_) return pool_closed();
+    if (closed_) return closed_error();
     std::shared_ptr<Connection> best = pick_locked();
     const bool busy = best == nullptr || best->pipeline.load() >= kBusyLoad;
     if (best == nullptr && failed_openings_ != failed_before) return std::unexpected(open_error_);
@@ -151,8 +149,10 @@ void NodePool::open_one() {
     const std::string identity = (*opened)->identity.known ? (*opened)->identity.text() : "";
     {
       MutexLock lock(mutex_);
-      reconnected = connections_.empty() && !identity.empty() && identity == identity_;
-      drop_stale_connections_locked(identity);
+      const bool same_server = !identity.empty() && identity == identity_;
+      reconnected = same_server && connections_.empty();
+      if (!same_server) close_connections_locked(fmt::format("redis {}: the server was replaced", name_));
+      identity_ = identity;
       unidentified_ = identity.empty();
     }
     // The old connections are closed and the new one is not yet in the pool, so no reply can precede this update.
@@ -177,11 +177,10 @@ void NodePool::open_one() {
 Result<std::shared_ptr<Connection>> NodePool::open_any(Deadline deadline) {
   auto candidates = locate_(deadline);
   if (!candidates) return std::unexpected(candidates.error());
-  const ConnectOptions options{context_.config.credentials, context_.config.db, true};
   Error last_error{ErrorCode::unavailable, fmt::format("redis {}: no server address is known", name_)};
   for (size_t i = 0; i < candidates->size(); ++i) {
     const int64_t share_ns = deadline.remaining_ns() / static_cast<int64_t>(candidates->size() - i);
-    auto opened = open_connection(context_, (*candidates)[i], options, Deadline::in_ns(share_ns));
+    auto opened = open_connection(context_, (*candidates)[i], Deadline::in_ns(share_ns));
     if (!opened) {
       last_error = opened.error();
       continue;
@@ -194,18 +193,14 @@ Result<std::shared_ptr<Connection>> NodePool::open_any(Deadline deadline) {
   return std::unexpected(std::move(last_error));
 }
 
-void NodePool::drop_stale_connections_locked(const std::string& identity) {
-  if (identity == identity_ && !identity.empty()) return;
-  identity_ = identity;
-  const Error replaced{ErrorCode::unavailable, fmt::format("redis {}: the server was replaced", name_)};
-  for (const auto& connection : connections_) connection->pipeline.close(replaced);
+void NodePool::close_connections_locked(const std::string& reason) {
+  for (const auto& connection : connections_) connection->pipeline.close({ErrorCode::unavailable, reason});
   connections_.clear();
 }
 
 void NodePool::drop_connections(const std::string& reason) {
   MutexLock lock(mutex_);
-  for (const auto& connection : connections_) connection->pipeline.close({ErrorCode::unavailable, reason});
-  connections_.clear();
+  close_connections_locked(reason);
 }
 
 void NodePool::close() {
@@ -213,9 +208,7 @@ void NodePool::close() {
   {
     MutexLock lock(mutex_);
     closed_ = true;
-    for (const auto& connection : connections_)
-      connection->pipeline.close({ErrorCode::unavailable, "the redis provider is closed"});
-    connections_.clear();
+    close_connections_locked("the redis provider is closed");
     opened_.notify_all();
     opener.swap(opener_);
   }

@@ -58,7 +58,7 @@ class NodePool {
   void start_opening_locked() RAGFS_REQUIRES(mutex_);
   void open_one();
   Result<std::shared_ptr<Connection>> open_any(Deadline deadline);
-  void drop_stale_connections_locked(const std::string& identity) RAGFS_REQUIRES(mutex_);
+  void close_connections_locked(const std::string& reason) RAGFS_REQUIRES(mutex_);
   Result<void> run_on(Connection& connection, Request& request);
   Result<void> run_with_identity_check(Connection& connection, Request& request);
 

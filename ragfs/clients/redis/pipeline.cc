@@ -14,9 +14,6 @@ constexpr size_t kMaxOutgoingBytes = 64 << 20;
 
 }  // namespace
 
-Pipeline::Pipeline(std::unique_ptr<Transport> transport, RespLimits limits)
-    : transport_(std::move(transport)), parser_(limits) {}
-
 Result<void> Pipeline::run(Request& request) {
   request.replies.reserve(request.reply_count);
   if (enqueue(request)) {

@@ -46,7 +46,7 @@ class Pipeline {
  public:
   static constexpr size_t kMaxInFlight = 4096;
 
-  explicit Pipeline(std::unique_ptr<Transport> transport, RespLimits limits = {});
+  explicit Pipeline(std::unique_ptr<Transport> transport) : transport_(std::move(transport)) {}
 
   // Sends the request and waits for its replies. An error reply is returned like any other reply.
   // Errors: timeout, unavailable (connection lost), invalid_data (protocol error), would_block (queue is full).

@@ -75,7 +75,7 @@ Result<void> RedisConfig::validate() const {
   if (mode == Mode::cluster && db != 0) {
     return fail(ErrorCode::config, fmt::format("db: {} is not allowed; a cluster supports only database 0", db));
   }
-  if (!hash_tag.empty() && hash_tag.find_first_of("{}") != std::string::npos) {
+  if (hash_tag.find_first_of("{}") != std::string::npos) {
     return fail(ErrorCode::config,
                 fmt::format("hash_tag: \"{}\" is not allowed; it must not contain braces", hash_tag));
   }

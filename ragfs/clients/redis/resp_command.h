@@ -22,6 +22,13 @@ inline void append_command(std::string& out, std::initializer_list<std::string_v
   append_command(out, std::span(argv.begin(), argv.size()));
 }
 
+// Returns one encoded command.
+inline std::string encode_command(std::initializer_list<std::string_view> argv) {
+  std::string out;
+  append_command(out, argv);
+  return out;
+}
+
 // Replaces the last empty argument in `out`, which must exist, with the concatenation of `parts`.
 // This copies a large value once. Passing it through hiredis would copy it three times.
 void fill_empty_argument(std::string& out, std::initializer_list<std::string_view> parts);

@@ -52,7 +52,7 @@ class SingleRouter final : public Router {
   Result<std::vector<Endpoint>> locate_primary(Deadline deadline);
   Result<std::vector<Endpoint>> locate_replicas(Deadline deadline);
   // Tries the Sentinels in order and returns the first array reply.
-  Result<RespValue> query_sentinels(std::string_view commands, Deadline deadline);
+  Result<RespValue> query_sentinels(std::string_view command, Deadline deadline);
 
   ClientContext& context_;
   const std::shared_ptr<NodePool> primary_;

@@ -20,24 +20,18 @@ uint64_t parse_counter(std::string_view text) {
 std::string ServerIdentity::text() const { return fmt::format("{}/{}/{}", run_id, role, replication_id); }
 
 std::string_view identity_commands() {
-  static const std::string commands = [] {
-    std::string out;
-    append_command(out, {"ROLE"});
-    append_command(out, {"INFO", "server"});
-    append_command(out, {"INFO", "replication"});
-    append_command(out, {"INFO", "stats"});
-    return out;
-  }();
+  static const std::string commands = encode_command({"ROLE"}) + encode_command({"INFO", "server"}) +
+                                      encode_command({"INFO", "replication"}) + encode_command({"INFO", "stats"});
   return commands;
 }
 
-std::string_view info_field(std::string_view info, std::string_view name) {
+std::string_view info_field(std::string_view info, std::string_view name, char field_separator, char value_separator) {
   size_t at = 0;
   while (at < info.size()) {
-    const size_t end = std::min(info.find('\n', at), info.size());
+    const size_t end = std::min(info.find(field_separator, at), info.size());
     std::string_view line = info.substr(at, end - at);
     if (line.ends_with('\r')) line.remove_suffix(1);
-    if (line.size() > name.size() && line.starts_with(name) && line[name.size()] == ':') {
+    if (line.size() > name.size() && line.starts_with(name) && line[name.size()] == value_separator) {
       return line.substr(name.size() + 1);
     }
     at = end + 1;
@@ -53,7 +47,6 @@ ServerIdentity parse_identity(std::span<const RespValue> replies) {
   };
   const std::string_view replication = text_of(2);
   out.run_id = info_field(text_of(1), "run_id");
-  out.version = info_field(text_of(1), "redis_version");
   out.role = info_field(replication, "role");
   out.replication_id = info_field(replication, "master_replid");
   const std::string_view role =

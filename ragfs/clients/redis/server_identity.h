@@ -19,7 +19,6 @@ struct ServerIdentity {
   std::string run_id;
   std::string role;
   std::string replication_id;
-  std::string version;
   uint64_t evicted_keys = 0;
   uint64_t expired_keys = 0;
 
@@ -34,7 +33,9 @@ inline constexpr size_t kIdentityReplies = 4;
 // Parses the replies to identity_commands(). If an ACL denies ROLE or INFO, `known` is false.
 ServerIdentity parse_identity(std::span<const RespValue> replies);
 
-// Returns the value of the line "name:value" in INFO output, or "" if there is none.
-std::string_view info_field(std::string_view info, std::string_view name);
+// Returns the value of the line "name:value" in INFO output, or "" if there is none. Other separators select a
+// field within such a value.
+std::string_view info_field(std::string_view info, std::string_view name, char field_separator = '\n',
+                            char value_separator = ':');
 
 }  // namespace ragfs::redis

@@ -31,6 +31,7 @@ Trailer trailer_of(const CacheKey& key) {
   return out;
 }
 
+// Returns the text in front of every key: the hash tag and the key prefix.
 std::string base_of(const RedisConfig& config) {
   std::string out;
   if (!config.hash_tag.empty()) out = fmt::format("{{{}}}:", config.hash_tag);
@@ -49,21 +50,11 @@ ProviderCapabilities capabilities_of(const RedisConfig& config) {
           .max_batch_keys = static_cast<size_t>(config.max_batch_keys)};
 }
 
-std::unexpected<Error> closed() { return fail(ErrorCode::unavailable, "the redis provider is closed"); }
-
 // Rejects invalid puts without contacting the server.
 Result<void> validate_put(const CacheKey& key, const ValueParts& value) {
   if (key.text().empty()) return fail(ErrorCode::invalid_argument, "a cache key must not be empty");
   if (value.size() <= kMaxValueBytes) return {};
   return fail(ErrorCode::too_large, fmt::format("a value of {} bytes exceeds the Redis size limit", value.size()));
-}
-
-template <typename T>
-std::vector<Result<T>> all_failed(size_t count, const Error& error) {
-  std::vector<Result<T>> out;
-  out.reserve(count);
-  for (size_t i = 0; i < count; ++i) out.emplace_back(std::unexpect, error);
-  return out;
 }
 
 // Records the latency and outcome of one provider call.
@@ -167,7 +158,7 @@ GetResult RedisProvider::extract_value(const CacheKey& key, const RespValue& rep
 
 GetResult RedisProvider::get(const CacheKey& key, Deadline deadline) {
   CallTimer timer(context_.stats, Command::get);
-  if (closed_.load(std::memory_order_relaxed)) return timer.end<std::optional<Bytes>>(closed());
+  if (closed_) return timer.end<std::optional<Bytes>>(closed_error());
   std::string commands;
   commands.reserve(64 + key_base_.size() + key.text().size());
   append_get(commands, key);
@@ -228,7 +219,7 @@ Result<void> RedisProvider::check_wait(const RespValue& wait_reply) const {
 
 Result<std::vector<RespValue>> RedisProvider::write(uint16_t slot, std::string commands, size_t reply_count,
                                                     bool repeatable, Deadline deadline) {
-  if (closed_.load(std::memory_order_relaxed)) return closed();
+  if (closed_) return closed_error();
   const std::string token = next_token();
   commands += write_suffix(token);
   auto replies = executor_.run({.slot = slot,
@@ -243,6 +234,25 @@ Result<std::vector<RespValue>> RedisProvider::write(uint16_t slot, std::string c
   return replies;
 }
 
+std::vector<Result<RespValue>> RedisProvider::write_many(Executor::Batch batch, Deadline deadline) {
+  const std::string token = next_token();
+  const std::string suffix = write_suffix(token);
+  batch.suffix = suffix;
+  batch.suffix_replies = write_suffix_replies();
+  batch.check_suffix = [&](std::span<const RespValue> replies) { return check_write_suffix(token, replies); };
+  return executor_.run_many(batch, deadline);
+}
+
+Result<void> RedisProvider::check_set_reply(const RespValue& reply) {
+  if (reply.is_status("OK")) return {};
+  return std::unexpected(reply_mismatch("unexpected reply to SET"));
+}
+
+Result<void> RedisProvider::check_del_reply(const RespValue& reply) {
+  if (reply.type == RespType::integer) return {};
+  return std::unexpected(reply_mismatch("unexpected reply to DEL"));
+}
+
 Result<void> RedisProvider::put(const CacheKey& key, const ValueParts& value, const PutOptions& options,
                                 Deadline deadline) {
   CallTimer timer(context_.stats, Command::put);
@@ -251,8 +261,7 @@ Result<void> RedisProvider::put(const CacheKey& key, const ValueParts& value, co
   append_set(commands, key, value, options);
   auto replies = write(slot_of(key), std::move(commands), 1, false, deadline);
   if (!replies) return timer.end<void>(std::unexpected(std::move(replies.error())));
-  if (replies->front().is_status("OK")) return timer.end(Result<void>{});
-  return timer.end<void>(std::unexpected(reply_mismatch("unexpected reply to SET")));
+  return timer.end(check_set_reply(replies->front()));
 }
 
 Result<void> RedisProvider::erase(const CacheKey& key, Deadline deadline) {
@@ -261,8 +270,7 @@ Result<void> RedisProvider::erase(const CacheKey& key, Deadline deadline) {
   append_del(commands, key);
   auto replies = write(slot_of(key), std::move(commands), 1, true, deadline);
   if (!replies) return timer.end<void>(std::unexpected(std::move(replies.error())));
-  if (replies->front().type == RespType::integer) return timer.end(Result<void>{});
-  return timer.end<void>(std::unexpected(reply_mismatch("unexpected reply to DEL")));
+  return timer.end(check_del_reply(replies->front()));
 }
 
 size_t RedisProvider::mget_batch_size(std::span<const CacheKey> keys) const {
@@ -285,23 +293,22 @@ std::vector<GetResult> RedisProvider::mget(std::span<const CacheKey> keys, Deadl
   std::string commands;
   append_command(commands, argv);
   auto replies = executor_.run({.commands = commands, .repeatable = true, .allow_replica = true}, deadline);
-  Error error;
-  if (replies && replies->front().items.size() == keys.size()) {
-    std::vector<GetResult> out;
-    out.reserve(keys.size());
-    for (size_t i = 0; i < keys.size(); ++i) out.push_back(extract_value(keys[i], replies->front().items[i]));
-    return out;
+  if (!replies) return std::vector<GetResult>(keys.size(), std::unexpected(replies.error()));
+  const std::vector<RespValue>& values = replies->front().items;
+  if (values.size() != keys.size()) {
+    return std::vector<GetResult>(keys.size(),
+                                  std::unexpected(reply_mismatch("MGET returned the wrong number of values")));
   }
-  error = replies ? reply_mismatch("MGET returned the wrong number of values") : replies.error();
-  return all_failed<std::optional<Bytes>>(keys.size(), error);
+  std::vector<GetResult> out;
+  out.reserve(keys.size());
+  for (size_t i = 0; i < keys.size(); ++i) out.push_back(extract_value(keys[i], values[i]));
+  return out;
 }
 
 std::vector<GetResult> RedisProvider::get_many(std::span<const CacheKey> keys, Deadline deadline) {
   CallTimer timer(context_.stats, Command::get_many);
   std::vector<GetResult> results;
-  if (closed_.load(std::memory_order_relaxed)) {
-    return timer.end(all_failed<std::optional<Bytes>>(keys.size(), closed().error()));
-  }
+  if (closed_) return timer.end(std::vector<GetResult>(keys.size(), closed_error()));
   results.reserve(keys.size());
   if (!router_->clustered()) {
     while (results.size() < keys.size()) {
@@ -323,10 +330,7 @@ std::vector<GetResult> RedisProvider::get_many(std::span<const CacheKey> keys, D
 
 std::vector<Result<void>> RedisProvider::put_many(std::span<const PutItem> items, Deadline deadline) {
   CallTimer timer(context_.stats, Command::put_many);
-  if (closed_.load(std::memory_order_relaxed)) {
-    return timer.end(all_failed<void>(items.size(), closed().error()));
-  }
-  const std::string token = next_token();
+  if (closed_) return timer.end(std::vector<Result<void>>(items.size(), closed_error()));
   std::vector<Result<void>> results(items.size());
   std::vector<size_t> sent;
   for (size_t i = 0; i < items.size(); ++i) {
@@ -334,50 +338,28 @@ std::vector<Result<void>> RedisProvider::put_many(std::span<const PutItem> items
     if (results[i]) sent.push_back(i);
   }
   const auto item = [&](size_t i) -> const PutItem& { return items[sent[i]]; };
-  const auto replies = executor_.run_many(
+  const auto replies = write_many(
       {.count = sent.size(),
        .slot = [&](size_t i) { return slot_of(item(i).key); },
-       .append = [&](size_t i, std::string& out) { append_set(out, item(i).key, item(i).value, item(i).options); },
-       .append_suffix = [&](std::string& out) { out += write_suffix(token); },
-       .suffix_replies = write_suffix_replies(),
-       .check_suffix = [&](std::span<const RespValue> end) { return check_write_suffix(token, end); }},
+       .append = [&](size_t i, std::string& out) { append_set(out, item(i).key, item(i).value, item(i).options); }},
       deadline);
   for (size_t i = 0; i < sent.size(); ++i) {
-    if (!replies[i]) {
-      results[sent[i]] = std::unexpected(replies[i].error());
-    } else if (!replies[i]->is_status("OK")) {
-      results[sent[i]] = std::unexpected(reply_mismatch("unexpected reply to SET"));
-    }
+    results[sent[i]] = replies[i] ? check_set_reply(*replies[i]) : std::unexpected(replies[i].error());
   }
   return timer.end(std::move(results));
 }
 
 std::vector<Result<void>> RedisProvider::erase_many(std::span<const CacheKey> keys, Deadline deadline) {
   CallTimer timer(context_.stats, Command::erase_many);
-  if (closed_.load(std::memory_order_relaxed)) {
-    return timer.end(all_failed<void>(keys.size(), closed().error()));
-  }
-  const std::string token = next_token();
-  const auto replies = executor_.run_many(
-      {.count = keys.size(),
-       .slot = [&](size_t i) { return slot_of(keys[i]); },
-       .append = [&](size_t i, std::string& out) { append_del(out, keys[i]); },
-       .append_suffix = [&](std::string& out) { out += write_suffix(token); },
-       .suffix_replies = write_suffix_replies(),
-       .check_suffix = [&](std::span<const RespValue> end) { return check_write_suffix(token, end); },
-       .repeatable = true},
-      deadline);
+  if (closed_) return timer.end(std::vector<Result<void>>(keys.size(), closed_error()));
+  const auto replies = write_many({.count = keys.size(),
+                                   .slot = [&](size_t i) { return slot_of(keys[i]); },
+                                   .append = [&](size_t i, std::string& out) { append_del(out, keys[i]); },
+                                   .repeatable = true},
+                                  deadline);
   std::vector<Result<void>> results;
   results.reserve(keys.size());
-  for (const auto& reply : replies) {
-    if (!reply) {
-      results.push_back(std::unexpected(reply.error()));
-    } else if (reply->type == RespType::integer) {
-      results.emplace_back();
-    } else {
-      results.push_back(std::unexpected(reply_mismatch("unexpected reply to DEL")));
-    }
-  }
+  for (const auto& reply : replies) results.push_back(reply ? check_del_reply(*reply) : std::unexpected(reply.error()));
   return timer.end(std::move(results));
 }
 
@@ -394,8 +376,7 @@ Result<void> RedisProvider::put_atomic(std::span<const PutItem> items, Deadline 
   for (const PutItem& item : items) {
     if (auto fits = validate_put(item.key, item.value); !fits) return timer.end(std::move(fits));
   }
-  std::string commands;
-  append_command(commands, {"MULTI"});
+  std::string commands = encode_command({"MULTI"});
   for (const PutItem& item : items) append_set(commands, item.key, item.value, item.options);
   append_command(commands, {"EXEC"});
   auto replies = write(slot_of(items[0].key), std::move(commands), items.size() + 2, false, deadline);
@@ -429,9 +410,7 @@ Result<uint64_t> RedisProvider::purge(NodePool& pool, std::string_view prefix, D
   std::string cursor = "0";
   do {
     if (deadline.expired()) return fail(ErrorCode::timeout, pool.name() + ": timed out while scanning keys");
-    std::string commands;
-    append_command(commands, {"SCAN", cursor, "MATCH", pattern, "COUNT", "1000"});
-    const auto pages = run_on_pool(commands, 1);
+    const auto pages = run_on_pool(encode_command({"SCAN", cursor, "MATCH", pattern, "COUNT", "1000"}), 1);
     if (!pages) return std::unexpected(pages.error());
     const RespValue& page = pages->front();
     if (!page.is_array() || page.items.size() != 2 || !page.items[1].is_array()) {
@@ -440,7 +419,7 @@ Result<uint64_t> RedisProvider::purge(NodePool& pool, std::string_view prefix, D
     cursor = std::string(page.items[0].text.view());
     const std::vector<RespValue>& keys = page.items[1].items;
     if (keys.empty()) continue;
-    commands.clear();
+    std::string commands;
     // One command per key, because the keys may be in different cluster slots.
     for (const RespValue& key : keys) append_command(commands, {"UNLINK", key.text.view()});
     const auto unlinked = run_on_pool(commands, keys.size());
@@ -452,7 +431,7 @@ Result<uint64_t> RedisProvider::purge(NodePool& pool, std::string_view prefix, D
 
 Result<uint64_t> RedisProvider::erase_prefixes(std::span<const std::string> prefixes, Deadline deadline) {
   CallTimer timer(context_.stats, Command::purge);
-  if (closed_.load(std::memory_order_relaxed)) return timer.end<uint64_t>(closed());
+  if (closed_) return timer.end<uint64_t>(closed_error());
   const auto pools = router_->primaries(deadline);
   if (!pools) return timer.end<uint64_t>(std::unexpected(pools.error()));
   uint64_t erased = 0;
@@ -468,7 +447,7 @@ Result<uint64_t> RedisProvider::erase_prefixes(std::span<const std::string> pref
 
 Result<void> RedisProvider::health(Deadline deadline) {
   CallTimer timer(context_.stats, Command::health);
-  if (closed_.load(std::memory_order_relaxed)) return timer.end<void>(closed());
+  if (closed_) return timer.end<void>(closed_error());
   return timer.end(executor_.ping_all(deadline));
 }
 
@@ -476,10 +455,8 @@ std::vector<std::string> RedisProvider::warnings(Deadline deadline) {
   std::vector<std::string> out;
   auto pools = router_->primaries(deadline);
   if (!pools) return out;
-  std::string commands;
-  append_command(commands, {"INFO", "memory"});
-  append_command(commands, {"INFO", "persistence"});
-  append_command(commands, {"CONFIG", "GET", "save"});
+  const std::string commands = encode_command({"INFO", "memory"}) + encode_command({"INFO", "persistence"}) +
+                               encode_command({"CONFIG", "GET", "save"});
   for (const auto& pool : *pools) {
     auto replies = pool->run(commands, 3, deadline, /*repeatable=*/true);
     if (!replies) continue;

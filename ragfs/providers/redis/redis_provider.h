@@ -71,6 +71,10 @@ class RedisProvider final : public CacheProvider {
   // Sends `commands` followed by the write suffix, and checks the replies to the suffix.
   Result<std::vector<RespValue>> write(uint16_t slot, std::string commands, size_t reply_count, bool repeatable,
                                        Deadline deadline);
+  // Like write(), for a batch with one command per item.
+  std::vector<Result<RespValue>> write_many(Executor::Batch batch, Deadline deadline);
+  Result<void> check_set_reply(const RespValue& reply);
+  Result<void> check_del_reply(const RespValue& reply);
   // Returns how many leading keys fit in one MGET; at least one.
   size_t mget_batch_size(std::span<const CacheKey> keys) const;
   std::vector<GetResult> mget(std::span<const CacheKey> keys, Deadline deadline);
