@@ -1,6 +1,7 @@
 #include "plugins/host/host_server.h"
 
 #include <sys/socket.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <array>
@@ -13,7 +14,6 @@
 namespace ragfs::engine {
 namespace {
 
-constexpr int64_t kSecondNs = 1'000'000'000;
 constexpr size_t kMaxFrames = 64;  // per worker and round
 
 }  // namespace
@@ -48,10 +48,8 @@ void HostServer::work() {
 
 bool HostServer::receive_frame(bool wait, std::vector<Request>& out) {
   thread_local std::array<char, sizeof(FrameHeader) + kMaxBodyBytes> packet;
-  ssize_t size = 0;
-  do {
-    size = ::recv(config_.socket_fd, packet.data(), packet.size(), wait ? 0 : MSG_DONTWAIT);
-  } while (size < 0 && errno == EINTR);
+  const ssize_t size =
+      TEMP_FAILURE_RETRY(::recv(config_.socket_fd, packet.data(), packet.size(), wait ? 0 : MSG_DONTWAIT));
   if (size <= 0) return false;
   (void)arena_handoff_.load(std::memory_order_acquire);
   const auto frame = read_frame({packet.data(), static_cast<size_t>(size)});
@@ -155,7 +153,7 @@ void HostServer::record_outcome(bool failed) {
 uint64_t HostServer::incarnation() {
   const int64_t now_ns = Clock::system().monotonic_ns();
   const uint64_t invalidations = invalidations_;
-  if (handled_invalidations_ == invalidations && now_ns - refreshed_at_ns_ <= kSecondNs) return incarnation_;
+  if (handled_invalidations_ == invalidations && now_ns - refreshed_at_ns_ <= kNsPerSec) return incarnation_;
   // Every caller queries the engine itself, so no reply carries the old incarnation while another thread refreshes it.
   const uint64_t sequence = ++refresh_sequence_;
   const uint64_t hash = hash64(plugin_.incarnation());
@@ -183,11 +181,7 @@ void HostServer::send_reply(const Request& request, int32_t status, std::span<co
   header.status = status;
   const std::string frame = make_frame(header, reply_body(results, message));
   arena_handoff_.fetch_add(1, std::memory_order_release);
-  ssize_t sent = 0;
-  do {
-    sent = ::send(config_.socket_fd, frame.data(), frame.size(), MSG_NOSIGNAL);
-  } while (sent < 0 && errno == EINTR);
-  if (sent < 0) stop();
+  if (TEMP_FAILURE_RETRY(::send(config_.socket_fd, frame.data(), frame.size(), MSG_NOSIGNAL)) < 0) stop();
 }
 
 }  // namespace ragfs::engine

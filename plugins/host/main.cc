@@ -6,7 +6,6 @@
 #include <poll.h>
 #include <signal.h>
 #include <sys/mman.h>
-#include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -48,10 +47,7 @@ Arena map_arena() {
 // Receives the first frame. Returns false unless it is a valid hello.
 bool read_hello(FrameHeader* header, std::string* body) {
   std::string packet(sizeof(FrameHeader) + kMaxBodyBytes, '\0');
-  ssize_t got = 0;
-  do {
-    got = ::recv(kSocket, packet.data(), packet.size(), 0);
-  } while (got < 0 && errno == EINTR);
+  const ssize_t got = TEMP_FAILURE_RETRY(::recv(kSocket, packet.data(), packet.size(), 0));
   const auto frame = read_frame({packet.data(), got > 0 ? static_cast<size_t>(got) : 0});
   if (!frame || frame->op() != Op::hello) return false;
   *header = frame->header;

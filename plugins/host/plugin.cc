@@ -7,7 +7,7 @@
 #include <array>
 #include <thread>
 
-#include "ragfs/base/sync.h"
+#include "ragfs/base/one_shot_event.h"
 
 namespace ragfs::engine {
 namespace {
@@ -16,7 +16,7 @@ constexpr size_t kTextBytes = 1024;
 constexpr uint32_t kMaxWarnings = 64;
 
 int64_t timeout_ms_of(Deadline deadline) {
-  return deadline.is_never() ? INT32_MAX : std::max<int64_t>(1, deadline.remaining_ns() / 1'000'000);
+  return deadline.is_never() ? INT32_MAX : std::max<int64_t>(1, deadline.remaining_ns() / kNsPerMs);
 }
 
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
@@ -52,7 +52,6 @@ Result<const ragfs_engine_v1*> load(const std::string& file) {
 
 ErrorCode code_of_create(int32_t status) {
   switch (status) {
-    case RAGFS_ENGINE_UNAVAILABLE: return ErrorCode::unavailable;
     case RAGFS_ENGINE_TIMEOUT: return ErrorCode::timeout;
     case RAGFS_ENGINE_INVALID_ARGUMENT:
     case RAGFS_ENGINE_NOT_SUPPORTED: return ErrorCode::config;
@@ -148,25 +147,13 @@ std::vector<std::string> Plugin::warnings() const {
 }
 
 Result<void> Plugin::close(Deadline deadline) {
-  struct CloseState {
-    Mutex mutex;
-    CondVar changed;
-    bool done RAGFS_GUARDED_BY(mutex) = false;
-  };
-  const auto state = std::make_shared<CloseState>();
-  std::thread([table = table_, handle = handle_, state] {
+  const auto destroyed = std::make_shared<OneShotEvent>();
+  std::thread([table = table_, handle = handle_, destroyed] {
     table->destroy(handle);
-    const MutexLock lock(state->mutex);
-    state->done = true;
-    state->changed.notify_all();
+    destroyed->set();
   }).detach();
-  const MutexLock lock(state->mutex);
-  while (!state->done) {
-    if (!state->changed.wait_until(state->mutex, deadline) && !state->done) {
-      return fail(ErrorCode::timeout, "the engine client did not shut down in time and was abandoned");
-    }
-  }
-  return {};
+  if (destroyed->wait_until(deadline)) return {};
+  return fail(ErrorCode::timeout, "the engine client did not shut down in time and was abandoned");
 }
 
 }  // namespace ragfs::engine

@@ -28,6 +28,7 @@ from typing import NamedTuple
 
 WIRE_VERSION = 1
 MAGIC = 0x31454752
+# Indexes: 0 magic, 1 version, 2 op, 3 id, 4 incarnation, 5 timeout_ms, 6 count, 7 body_size, 8 status, 9 checksum.
 HEADER = struct.Struct("<IHHQQqIIiI")
 ITEM, ITEM_FIELDS, ITEM_BYTES = "QIIqII", 6, 32
 ONE_ITEM = struct.Struct("<" + ITEM)
@@ -118,9 +119,9 @@ def device_problem(protocol: str, device: str, classes: str = "/sys/class") -> s
     if kind is None:
         return ""
     folder = f"{classes}/{kind}"
-    for one in device.split(","):
-        if not Path(folder, one).exists():
-            return f"protocol {protocol}: there is no device {one} in {folder}"
+    for name in device.split(","):
+        if not Path(folder, name).exists():
+            return f"protocol {protocol}: there is no device {name} in {folder}"
     if protocol != "ub":
         return ""
     try:
@@ -499,7 +500,7 @@ class Server:
         count = len(results) // RESULT_FIELDS
         body = array_struct(RESULT, count).pack(*results) + message.encode()[:4096]
         good = status == OK and GOOD.issuperset(results[::RESULT_FIELDS])
-        incarnation = self.store.incarnation() if good else 0  # a store that fails is not asked for more
+        incarnation = self.store.incarnation() if good else 0  # querying a failing store would block
         frame = make_frame(header[2], header[3], incarnation, count, status, body)
         try:
             self.connection.send(frame)
@@ -574,7 +575,7 @@ def main() -> int:
         send_hello_reply(UNAVAILABLE, (0,) * 9, f"engine mooncake: {error}")
         return 1
     send_hello_reply(OK, (WIRE_VERSION, 0, 0, 0, int(store.may_resurrect), 1, 256, 0, 64 << 20),
-          f"mooncake\nMooncake client {store.version()}")
+                     f"mooncake\nMooncake client {store.version()}")
     server = Server(connection, arena, len(memory), store)
     signal.signal(signal.SIGTERM, lambda *_: server.ended.set())
     if not server.run():

@@ -9,6 +9,7 @@
 
 namespace ragfs::mooncake {
 
+// The codes are the values of Mooncake's enum ErrorCode.
 constexpr int64_t kNotFound = -704;
 constexpr int64_t kNoSpace = -200;
 constexpr int64_t kBadParameters = -600;

@@ -9,7 +9,7 @@
 namespace ragfs::engine {
 namespace {
 
-constexpr int64_t kRefreshIntervalNs = 1'000'000'000;
+constexpr int64_t kRefreshIntervalNs = kNsPerSec;
 
 }  // namespace
 

@@ -37,6 +37,7 @@ class DirectChannel final : public Channel {
   class CallGuard;
   struct Shared;  // state shared with the opening thread, which outlives this object if the SDK hangs
   static void open_with_retries(const std::shared_ptr<Shared>& shared);
+  // Queries the engine's incarnation after a failure, after the first success that follows, and once per second.
   void refresh_incarnation(bool failed);
 
   const std::shared_ptr<Shared> shared_;

@@ -15,6 +15,7 @@ namespace {
 
 constexpr uint64_t kFirstGuessBytes = 64 << 10;
 constexpr int kAtomicTries = 3;
+constexpr size_t kNotSent = SIZE_MAX;      // the batch index of an invalid key or value
 constexpr uint64_t kMinValueBytes = 4096;  // the lower limit of EngineConfig::max_value_bytes
 
 ErrorCode code_of(int32_t status) {
@@ -194,7 +195,7 @@ Result<std::string> EngineProvider::fetch(Batch& batch, std::vector<size_t> pend
 
 std::vector<GetResult> EngineProvider::get_many(std::span<const CacheKey> keys, Deadline deadline) {
   std::vector<GetResult> out(keys.size(), GetResult(std::optional<Bytes>()));
-  std::vector<size_t> indexes(keys.size(), SIZE_MAX);
+  std::vector<size_t> indexes(keys.size(), kNotSent);
   Batch batch(keys.size());
   for (size_t i = 0; i < keys.size(); ++i) {
     if (auto valid = check(keys[i], nullptr); !valid) {
@@ -208,7 +209,7 @@ std::vector<GetResult> EngineProvider::get_many(std::span<const CacheKey> keys, 
   std::vector<size_t> pending(batch.items.size());
   for (size_t i = 0; i < pending.size(); ++i) pending[i] = i;
   Result<std::string> fetched = fetch(batch, pending, deadline);
-  // Removes valid values from `pending`, so that each value is hashed only once.
+  // Leaves only the values with an invalid tag in `pending`, so that each valid value is hashed only once.
   const auto keep_torn = [&] {
     std::erase_if(pending, [&](size_t index) {
       const ChannelItem& item = batch.items[index];
@@ -224,7 +225,7 @@ std::vector<GetResult> EngineProvider::get_many(std::span<const CacheKey> keys, 
     }
   }
   for (size_t i = 0; i < keys.size(); ++i) {
-    if (indexes[i] == SIZE_MAX) continue;
+    if (indexes[i] == kNotSent) continue;
     if (!fetched) {
       out[i] = std::unexpected(fetched.error());
       continue;
@@ -244,9 +245,19 @@ std::vector<GetResult> EngineProvider::get_many(std::span<const CacheKey> keys, 
   return out;
 }
 
+void EngineProvider::write_batch(Op op, Batch& batch, std::span<const size_t> indexes, std::span<Result<void>> out,
+                                 Deadline deadline) {
+  if (batch.items.empty()) return;
+  const auto reply = channel_->call(op, batch.items, deadline);
+  for (size_t i = 0; i < out.size(); ++i) {
+    if (indexes[i] == kNotSent) continue;
+    out[i] = reply ? result_of(batch.items[indexes[i]], *reply) : std::unexpected(reply.error());
+  }
+}
+
 std::vector<Result<void>> EngineProvider::put_many(std::span<const PutItem> items, Deadline deadline) {
   std::vector<Result<void>> out(items.size());
-  std::vector<size_t> indexes(items.size(), SIZE_MAX);
+  std::vector<size_t> indexes(items.size(), kNotSent);
   Batch batch(items.size());
   for (size_t i = 0; i < items.size(); ++i) {
     if (auto valid = check(items[i].key, &items[i].value); !valid) {
@@ -257,18 +268,13 @@ std::vector<Result<void>> EngineProvider::put_many(std::span<const PutItem> item
     batch.set_value(indexes[i], tag_kind_, items[i].value, items[i].options);  // the last duplicate wins
     record_size(items[i].key.hash(), items[i].value.size() + kTagBytes);
   }
-  if (batch.items.empty()) return out;
-  const auto reply = channel_->call(Op::put, batch.items, deadline);
-  for (size_t i = 0; i < items.size(); ++i) {
-    if (indexes[i] == SIZE_MAX) continue;
-    out[i] = reply ? result_of(batch.items[indexes[i]], *reply) : std::unexpected(reply.error());
-  }
+  write_batch(Op::put, batch, indexes, out, deadline);
   return out;
 }
 
 std::vector<Result<void>> EngineProvider::erase_many(std::span<const CacheKey> keys, Deadline deadline) {
   std::vector<Result<void>> out(keys.size());
-  std::vector<size_t> indexes(keys.size(), SIZE_MAX);
+  std::vector<size_t> indexes(keys.size(), kNotSent);
   Batch batch(keys.size());
   for (size_t i = 0; i < keys.size(); ++i) {
     if (auto valid = check(keys[i], nullptr); !valid) {
@@ -277,12 +283,7 @@ std::vector<Result<void>> EngineProvider::erase_many(std::span<const CacheKey> k
       indexes[i] = batch.add(stored_key(keys[i]), keys[i].hash());
     }
   }
-  if (batch.items.empty()) return out;
-  const auto reply = channel_->call(Op::erase, batch.items, deadline);
-  for (size_t i = 0; i < keys.size(); ++i) {
-    if (indexes[i] == SIZE_MAX) continue;
-    out[i] = reply ? result_of(batch.items[indexes[i]], *reply) : std::unexpected(reply.error());
-  }
+  write_batch(Op::erase, batch, indexes, out, deadline);
   return out;
 }
 
@@ -328,6 +329,7 @@ std::vector<ProviderMetric> EngineProvider::metrics() const {
   std::string version = channel_->engine_version();
   std::ranges::replace(version, '"', ' ');
   if (!version.empty()) out.push_back({"engine_info", 1, {{"engine", version}}});
+  out.push_back({"incarnations_total", static_cast<double>(incarnation_.changes())});
   stats_.append_to(out);
   return out;
 }

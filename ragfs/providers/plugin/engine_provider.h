@@ -60,6 +60,9 @@ class EngineProvider final : public CacheProvider {
   void record_size(uint64_t key_hash, uint64_t size);
   // Gets the items at the indexes in `pending`, and retries those whose buffer was too small.
   Result<std::string> fetch(Batch& batch, std::vector<size_t> pending, Deadline deadline);
+  // Sends the puts or erases of `batch`. out[i] receives the result of item indexes[i], unless that is kNotSent.
+  void write_batch(Op op, Batch& batch, std::span<const size_t> indexes, std::span<Result<void>> out,
+                   Deadline deadline);
   Error error_of(const ChannelItem& item, std::string_view message) const;
   Result<void> result_of(const ChannelItem& item, std::string_view message);
 

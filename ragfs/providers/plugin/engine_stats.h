@@ -23,12 +23,10 @@ enum class Event : uint8_t {
   torn_values,         // values whose tag was still invalid after a retry
   buffer_retries,      // gets repeated with a larger buffer
   torn_value_retries,  // gets repeated because of an invalid tag
-  incarnations,        // incarnation changes
 };
-inline constexpr std::array<std::string_view, 10> kEventNames = {
-    "host_starts_total",        "host_failures_total", "host_exits_total",  "host_kills_total",
-    "late_replies_total",       "arena_waits_total",   "torn_values_total", "buffer_retries_total",
-    "torn_value_retries_total", "incarnations_total"};
+inline constexpr std::array<std::string_view, 9> kEventNames = {
+    "host_starts_total", "host_failures_total", "host_exits_total",     "host_kills_total",        "late_replies_total",
+    "arena_waits_total", "torn_values_total",   "buffer_retries_total", "torn_value_retries_total"};
 
 // Indexed by ragfs_engine_v1_status.
 inline constexpr std::array<std::string_view, 12> kStatusNames = {
@@ -44,7 +42,6 @@ class EngineStats {
     const auto at = static_cast<size_t>(status);
     statuses_[at < statuses_.size() ? at : statuses_.size() - 1].fetch_add(1, kRelaxed);
   }
-  uint64_t read_status(int32_t status) const { return statuses_[static_cast<size_t>(status)].load(kRelaxed); }
   void append_to(std::vector<ProviderMetric>& out) const {
     for (size_t i = 0; i < kEventNames.size(); ++i) {
       out.push_back({std::string(kEventNames[i]), static_cast<double>(events_[i].load(kRelaxed))});

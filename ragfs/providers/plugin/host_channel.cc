@@ -14,7 +14,6 @@ namespace {
 
 constexpr int64_t kPingMs = 1'000;
 constexpr int64_t kReplyPollIntervalMs = 50;  // between checks for close() while waiting for a reply
-constexpr int64_t kMsNs = 1'000'000;
 
 // Returns how many of `items` fit into one request, limited by key count and by arena space.
 size_t chunk_size(Op op, std::span<const ChannelItem> items, const EngineConfig& config, uint32_t max_keys) {
@@ -85,16 +84,14 @@ Result<std::string> HostChannel::call(Op op, std::span<ChannelItem> items, Deadl
     // Waiting for arena space while holding some could deadlock. Receive this call's own replies first instead.
     const Deadline space_deadline = in_flight.empty() ? deadline : Deadline::in_ms(0);
     auto request = (*session)->send(op, rest.first(count), space_deadline, deadline);
-    if (!request && request.error().code == ErrorCode::would_block && !in_flight.empty()) {
-      if (auto received = receive_oldest(); !received) return std::unexpected(received.error());
-      continue;
-    }
     if (!request) {
-      if (request.error().code == ErrorCode::would_block) {
+      if (request.error().code != ErrorCode::would_block) return std::unexpected(request.error());
+      if (in_flight.empty()) {
         stats_.add(Event::arena_waits);
         return fail(ErrorCode::timeout, request.error().message);
       }
-      return std::unexpected(request.error());
+      if (auto received = receive_oldest(); !received) return std::unexpected(received.error());
+      continue;
     }
     in_flight.push_back({*std::move(request), rest.first(count)});
     rest = rest.subspan(count);
@@ -179,8 +176,8 @@ void HostChannel::supervise() {
     const int64_t began_ns = Clock::system().monotonic_ns();
     const bool started = run_host();
     // Reset the backoff after a host has run for a while.
-    const int64_t uptime_ms = (Clock::system().monotonic_ns() - began_ns) / kMsNs;
-    pause_ms = started && uptime_ms > config_.max_pause_ms ? config_.first_pause_ms : pause_ms;
+    const int64_t uptime_ms = (Clock::system().monotonic_ns() - began_ns) / kNsPerMs;
+    if (started && uptime_ms > config_.max_pause_ms) pause_ms = config_.first_pause_ms;
     const auto jitter = static_cast<int64_t>(random_u64() % static_cast<uint64_t>(pause_ms / 2 + 1));
     const Deadline until = Deadline::in_ms(pause_ms / 2 + jitter);
     pause_ms = std::min(pause_ms * 2, config_.max_pause_ms);
@@ -269,7 +266,7 @@ void HostChannel::monitor(HostSession& session) {
   bool closing = false;
   while (!closing && !session.ended()) {
     const int64_t now_ns = Clock::system().monotonic_ns();
-    if (session.oldest_pending_ns() / kMsNs > config_.hang_ms) {
+    if (session.oldest_pending_ns() / kNsPerMs > config_.hang_ms) {
       stats_.add(Event::host_kills);
       log(fmt::format("{}: the engine host has not replied for {} ms; killing it", config_.name, config_.hang_ms));
       break;
@@ -280,7 +277,7 @@ void HostChannel::monitor(HostSession& session) {
     }
     if (ping == nullptr && now_ns >= ping_at_ns) {
       if (auto request = session.send(Op::ping, {}, Deadline::in_ms(0), Deadline::in_ms(0))) ping = *std::move(request);
-      ping_at_ns = now_ns + kPingMs * kMsNs;
+      ping_at_ns = now_ns + kPingMs * kNsPerMs;
     }
     const MutexLock lock(mutex_);
     if (!closing_ && !session.ended()) changed_.wait_until(mutex_, Deadline::in_ms(ping != nullptr ? 20 : kPingMs));

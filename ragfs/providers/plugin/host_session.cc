@@ -34,33 +34,43 @@ constexpr int64_t kCancelPollMs = 50;
 
 int poll_timeout_ms(Deadline deadline) {
   constexpr int64_t kMaxMs = 1'000;
-  return static_cast<int>(std::min<int64_t>(kMaxMs, deadline.remaining_ns() / 1'000'000 + 1));
+  return static_cast<int>(std::min<int64_t>(kMaxMs, deadline.remaining_ns() / kNsPerMs + 1));
 }
 
 // Waits for `events`. Returns false at the deadline.
 bool wait_for(int fd, short events, Deadline deadline) {
   while (true) {
-    pollfd one{fd, events, 0};
-    const int ready = ::poll(&one, 1, poll_timeout_ms(deadline));
+    pollfd entry{fd, events, 0};
+    const int ready = ::poll(&entry, 1, poll_timeout_ms(deadline));
     if (ready > 0) return true;
     if (deadline.expired()) return false;
   }
 }
 
-struct SpawnActions {
-  SpawnActions() { ::posix_spawn_file_actions_init(&actions); }
-  ~SpawnActions() { ::posix_spawn_file_actions_destroy(&actions); }
-  SpawnActions(const SpawnActions&) = delete;
-  SpawnActions& operator=(const SpawnActions&) = delete;
+// Starts `command` with the two descriptors as kHostSocket and kHostArena. Returns 0 or an errno.
+int spawn_host(const std::vector<std::string>& command, int socket_fd, int arena_fd, pid_t* pid) {
+  std::vector<char*> argv;
+  for (const std::string& word : command) argv.push_back(const_cast<char*>(word.c_str()));
+  argv.push_back(nullptr);
   posix_spawn_file_actions_t actions;
-};
-struct SpawnAttributes {
-  SpawnAttributes() { ::posix_spawnattr_init(&attributes); }
-  ~SpawnAttributes() { ::posix_spawnattr_destroy(&attributes); }
-  SpawnAttributes(const SpawnAttributes&) = delete;
-  SpawnAttributes& operator=(const SpawnAttributes&) = delete;
+  ::posix_spawn_file_actions_init(&actions);
+  ::posix_spawn_file_actions_addopen(&actions, 0, "/dev/null", O_RDONLY, 0);
+  ::posix_spawn_file_actions_adddup2(&actions, 2, 1);  // keep the SDK's output off our standard output
+  ::posix_spawn_file_actions_adddup2(&actions, socket_fd, kHostSocket);
+  ::posix_spawn_file_actions_adddup2(&actions, arena_fd, kHostArena);
+  // A separate process group keeps terminal signals away from the host. This process stops the host itself.
   posix_spawnattr_t attributes;
-};
+  ::posix_spawnattr_init(&attributes);
+  sigset_t none;
+  sigemptyset(&none);
+  ::posix_spawnattr_setsigmask(&attributes, &none);
+  ::posix_spawnattr_setpgroup(&attributes, 0);
+  ::posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETPGROUP);
+  const int error = ::posix_spawnp(pid, argv[0], &actions, &attributes, argv.data(), environ);
+  ::posix_spawnattr_destroy(&attributes);
+  ::posix_spawn_file_actions_destroy(&actions);
+  return error;
+}
 
 ErrorCode code_of_hello(int32_t status) {
   if (status == RAGFS_ENGINE_INVALID_ARGUMENT) return ErrorCode::config;
@@ -109,23 +119,7 @@ Result<void> HostSession::spawn(const EngineConfig& config) {
   const int host_socket = ::fcntl(ends[1], F_DUPFD_CLOEXEC, kFirstSpareFd);
   const int arena = ::fcntl(arena_->fd(), F_DUPFD_CLOEXEC, kFirstSpareFd);
   ::close(ends[1]);
-  const SpawnActions files;
-  auto* actions = const_cast<posix_spawn_file_actions_t*>(&files.actions);
-  ::posix_spawn_file_actions_addopen(actions, 0, "/dev/null", O_RDONLY, 0);
-  ::posix_spawn_file_actions_adddup2(actions, 2, 1);  // keep the SDK's output off our standard output
-  ::posix_spawn_file_actions_adddup2(actions, host_socket, kHostSocket);
-  ::posix_spawn_file_actions_adddup2(actions, arena, kHostArena);
-  // A separate process group keeps terminal signals away from the host. This process stops the host itself.
-  SpawnAttributes spawn;
-  sigset_t none;
-  sigemptyset(&none);
-  ::posix_spawnattr_setsigmask(&spawn.attributes, &none);
-  ::posix_spawnattr_setpgroup(&spawn.attributes, 0);
-  ::posix_spawnattr_setflags(&spawn.attributes, POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETPGROUP);
-  std::vector<char*> argv;
-  for (const std::string& word : config.command) argv.push_back(const_cast<char*>(word.c_str()));
-  argv.push_back(nullptr);
-  const int error = ::posix_spawnp(&pid_, argv[0], actions, &spawn.attributes, argv.data(), environ);
+  const int error = spawn_host(config.command, host_socket, arena, &pid_);
   ::close(host_socket);
   ::close(arena);
   if (error == 0) return {};
@@ -139,8 +133,8 @@ Result<void> HostSession::handshake(const EngineConfig& config, Deadline deadlin
   for (const std::string& option : config.options) body.append(option).push_back('\0');
   FrameHeader header;
   header.op = static_cast<uint16_t>(Op::hello);
-  header.timeout_ms = deadline.remaining_ns() / 1'000'000;
-  if (auto request = send_frame(make_frame(header, body), deadline); !request) return request;
+  header.timeout_ms = deadline.remaining_ns() / kNsPerMs;
+  if (auto sent = send_frame(make_frame(header, body), deadline); !sent) return sent;
   while (!wait_for(socket_, POLLIN, Deadline::earlier(deadline, Deadline::in_ms(kCancelPollMs)))) {
     if (cancelled()) return fail(ErrorCode::unavailable, "the provider was closed while its engine host was starting");
     if (deadline.expired()) return fail(ErrorCode::timeout, "the engine host did not reply in time");
@@ -227,7 +221,7 @@ Result<void> HostSession::try_to_send(const std::shared_ptr<Request>& request, O
   }
   FrameHeader header;
   header.op = static_cast<uint16_t>(op);
-  header.timeout_ms = std::max<int64_t>(1, deadline.is_never() ? INT32_MAX : deadline.remaining_ns() / 1'000'000);
+  header.timeout_ms = std::max<int64_t>(1, deadline.is_never() ? INT32_MAX : deadline.remaining_ns() / kNsPerMs);
   header.count = static_cast<uint32_t>(items.size());
   {
     const MutexLock lock(mutex_);
@@ -282,10 +276,7 @@ bool HostSession::end_reading() {
 }
 
 bool HostSession::receive_one() {
-  ssize_t got = 0;
-  do {
-    got = ::recv(socket_, packet_.data(), packet_.size(), 0);
-  } while (got < 0 && errno == EINTR);
+  const ssize_t got = TEMP_FAILURE_RETRY(::recv(socket_, packet_.data(), packet_.size(), 0));
   const auto frame = read_frame({packet_.data(), got > 0 ? static_cast<size_t>(got) : 0});
   if (!frame || !frame->is_reply()) {  // disconnect or protocol violation
     ::shutdown(socket_, SHUT_RDWR);
