@@ -1,8 +1,9 @@
 #include "ragfs/backends/local/dir_reader.h"
 
-#include <cerrno>
 #include <cstddef>
 #include <cstring>
+
+#include "ragfs/base/file_io.h"
 
 namespace ragfs {
 namespace {
@@ -27,8 +28,8 @@ DirReader::DirReader(PosixFiles& files, int dir_fd)
 const char* DirReader::next() {
   while (true) {
     if (position_ == filled_) {
-      ssize_t bytes_read = files_.getdents64(dir_fd_, buffer_.get(), kBufferBytes);
-      while (bytes_read == -EINTR) bytes_read = files_.getdents64(dir_fd_, buffer_.get(), kBufferBytes);
+      const ssize_t bytes_read =
+          retry_interrupted([&] { return files_.getdents64(dir_fd_, buffer_.get(), kBufferBytes); });
       if (bytes_read <= 0) {
         error_ = static_cast<int>(bytes_read);
         return nullptr;

@@ -86,14 +86,11 @@ mode_t mode_after_write(mode_t mode) {
 }
 
 int copy_metadata(PosixFiles& files, const Target& target, int temp_fd) {
-  const OwnedFd old(files, retry_interrupted([&] {
-                      return files.openat(target.entry.dir_fd, target.entry.name.c_str(),
-                                          O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY | O_CLOEXEC, 0);
-                    }));
+  const OwnedFd old = open_entry(files, target.entry, O_RDONLY);
   if (!old && old.get() != -ENOENT) return old.get();  // a concurrent removal does not fail the write
   if (old && !have_same_inode_flags(files, old.get(), temp_fd)) return -EOPNOTSUPP;
   struct stat temp = {};
-  int result = retry_interrupted([&] { return files.fstat(temp_fd, &temp); });
+  int result = stat_fd(files, temp_fd, temp);
   // The mode comes last: its group bits would apply to the wrong group, or activate an inherited ACL.
   if (result == 0 && (temp.st_uid != target.status.st_uid || temp.st_gid != target.status.st_gid)) {
     result = retry_interrupted([&] { return files.fchown(temp_fd, target.status.st_uid, target.status.st_gid); });

@@ -21,6 +21,11 @@ namespace {
 
 constexpr size_t kSmallFileBytes = size_t{16} << 10;  // covers most text files and fits on the stack
 
+FileKind kind_of(unsigned char type) {
+  if (type == DT_REG) return FileKind::file;
+  return type == DT_DIR ? FileKind::directory : FileKind::other;
+}
+
 }  // namespace
 
 Result<void> LocalConfig::validate() const {
@@ -74,7 +79,7 @@ Result<struct stat> LocalFileSystem::stat_path(TrackedCall& call, PathView path)
   }
   auto opened = paths_.open(call, path, O_PATH);
   if (!opened) return std::unexpected(std::move(opened.error()));
-  const int result = retry_interrupted([&] { return files_.fstat(opened->fd.get(), &status); });
+  const int result = stat_fd(files_, opened->fd.get(), status);
   if (result < 0) return std::unexpected(paths_.lookup_error(result, path));
   return status;
 }
@@ -88,19 +93,15 @@ Result<LocalFileSystem::OpenFile> LocalFileSystem::open_file(TrackedCall& call, 
 }
 
 Result<void> LocalFileSystem::stat_open_file(PathView path, OpenFile& file) const {
-  const int result = retry_interrupted([&] { return files_.fstat(file.fd.get(), &file.status); });
-  if (result < 0) return std::unexpected(error_from_errno(-result, path.text()));
-  if (S_ISDIR(file.status.st_mode)) return fail(ErrorCode::is_a_directory, std::string(path.text()), EISDIR);
-  if (!S_ISREG(file.status.st_mode)) {
-    return fail(ErrorCode::invalid_operation, fmt::format("{}: not a regular file", path.text()));
-  }
-  return {};
+  const int result = stat_fd(files_, file.fd.get(), file.status);
+  if (result < 0) return fail_errno(result, path);
+  return check_regular_file(path, file.status);
 }
 
 Result<Bytes> LocalFileSystem::read_range(PathView path, int fd, uint64_t offset, uint64_t size) const try {
   ByteBuffer buffer(size);
   const ssize_t bytes_read = pread_fully(files_, fd, buffer.data(), size, static_cast<off_t>(offset));
-  if (bytes_read < 0) return std::unexpected(error_from_errno(static_cast<int>(-bytes_read), path.text()));
+  if (bytes_read < 0) return fail_errno(static_cast<int>(bytes_read), path);
   return std::move(buffer).take(static_cast<size_t>(bytes_read));
 } catch (const std::bad_alloc&) {
   return fail(ErrorCode::too_large,
@@ -110,7 +111,7 @@ Result<Bytes> LocalFileSystem::read_range(PathView path, int fd, uint64_t offset
 Result<bool> LocalFileSystem::has_changed(PathView path, const OpenFile& file) const {
   if (RewriteLock::is_held(files_, file.fd.get())) return true;
   struct stat after = {};
-  const int result = retry_interrupted([&] { return files_.fstat(file.fd.get(), &after); });
+  const int result = stat_fd(files_, file.fd.get(), after);
   if (result < 0) return fail_errno(result, path);
   return !same_state(file.status, after);
 }
@@ -152,11 +153,9 @@ std::optional<Result<FileContent>> LocalFileSystem::try_read_small(PathView path
     bytes_read = retry_interrupted([&] { return files_.pread(file.fd.get(), buffer.data(), buffer.size(), 0); });
   }
   // Check the status before the read error, so that a directory is reported as is_a_directory.
-  if (auto checked = stat_open_file(path, file); !checked) {
+  if (auto checked = stat_open_file(path, file); !checked)
     return Result<FileContent>(std::unexpect, std::move(checked.error()));
-  }
-  if (bytes_read < 0)
-    return Result<FileContent>(std::unexpect, error_from_errno(static_cast<int>(-bytes_read), path.text()));
+  if (bytes_read < 0) return Result<FileContent>(fail_errno(static_cast<int>(bytes_read), path));
   const bool whole = bytes_read == file.status.st_size && bytes_read < static_cast<ssize_t>(buffer.size());
   if (!whole || file.status.st_dev != local_clock_device_ || !read.unchanged(file.status)) return std::nullopt;
   return Result<FileContent>(std::in_place, Bytes::copy({buffer.data(), static_cast<size_t>(bytes_read)}),
@@ -179,6 +178,7 @@ Result<FileContent> LocalFileSystem::read_file(const Context& ctx, PathView path
     OpenFile file{.fd = std::move(opened->fd), .status = {}, .via_symlink = opened->via_symlink};
     if (auto small = try_read_small(path, file)) return *std::move(small);
     for (int attempt = 0; attempt < config_.snapshot_attempts; ++attempt) {
+      // The first attempt takes no lock. Retries block in-place rewrites.
       const auto lock = attempt == 0 ? nullptr : block_rewrites(call.ctx, path, file);
       if (!lock) return std::unexpected(lock.error());
       auto data = read_range(path, file.fd.get(), 0, static_cast<uint64_t>(file.status.st_size));
@@ -227,15 +227,6 @@ FlaggedResult<std::string> LocalFileSystem::version(const Context& ctx, PathView
 
 Result<Path> LocalFileSystem::resolve(const Context& ctx, PathView path) { return paths_.real_path(ctx, path); }
 
-namespace {
-
-FileKind kind_of(unsigned char type) {
-  if (type == DT_REG) return FileKind::file;
-  return type == DT_DIR ? FileKind::directory : FileKind::other;
-}
-
-}  // namespace
-
 FlaggedResult<std::vector<FileInfo>> LocalFileSystem::read_dir(const Context& ctx, PathView path) {
   return list(ctx, path, ListDetail::all);
 }
@@ -263,7 +254,7 @@ FlaggedResult<std::vector<FileInfo>> LocalFileSystem::list(const Context& ctx, P
       if (result < 0) return std::unexpected(error_from_errno(-result, fmt::format("{}: {}", path.text(), name)));
       entries.push_back(info_of(name, status));
     }
-    if (reader.error() < 0) return std::unexpected(error_from_errno(-reader.error(), path.text()));
+    if (reader.error() < 0) return fail_errno(reader.error(), path);
     if (has_stale_temps) stale_temp_dirs_.add(path);
     return entries;
   });

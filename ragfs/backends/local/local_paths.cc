@@ -21,6 +21,31 @@ int safe_flags(int flags) {
 
 }  // namespace
 
+OwnedFd open_entry(PosixFiles& files, const NamedEntry& entry, int access) {
+  const int flags = safe_flags(access | O_NOFOLLOW);
+  return {files, retry_interrupted([&] { return files.openat(entry.dir_fd, entry.name.c_str(), flags, 0); })};
+}
+
+OwnedFd open_subdirectory(PosixFiles& files, int dir_fd, const char* name) {
+  constexpr int kFlags = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC;
+  return {files, retry_interrupted([&] { return files.openat(dir_fd, name, kFlags, 0); })};
+}
+
+int stat_entry(PosixFiles& files, const NamedEntry& entry, struct stat& status) {
+  return retry_interrupted(
+      [&] { return files.fstatat(entry.dir_fd, entry.name.c_str(), &status, AT_SYMLINK_NOFOLLOW); });
+}
+
+int stat_fd(PosixFiles& files, int fd, struct stat& status) {
+  return retry_interrupted([&] { return files.fstat(fd, &status); });
+}
+
+Result<void> check_regular_file(PathView path, const struct stat& status) {
+  if (S_ISREG(status.st_mode)) return {};
+  if (S_ISDIR(status.st_mode)) return fail(ErrorCode::is_a_directory, std::string(path.text()), EISDIR);
+  return fail(ErrorCode::invalid_operation, fmt::format("{}: not a regular file", path.text()));
+}
+
 RelativePath::RelativePath(PathView path) noexcept {
   const std::string_view text = path.is_root() ? std::string_view(".") : path.text().substr(1);
   std::memcpy(text_, text.data(), text.size());
@@ -130,7 +155,7 @@ Error LocalPaths::lookup_error(int negated_errno, PathView path) const {
     case ENOENT:
     case ENOTDIR: {
       struct stat root = {};
-      const int result = retry_interrupted([&] { return files_->fstat(root_.get(), &root); });
+      const int result = stat_fd(*files_, root_.get(), root);
       if (result < 0) return error_from_errno(-result, text);
       if (root.st_nlink == 0) {
         return {ErrorCode::io, fmt::format("{}: the root directory {} was removed; mount it again", text, root_dir_),
@@ -148,7 +173,7 @@ Error LocalPaths::lookup_error(int negated_errno, PathView path) const {
 }
 
 Result<OpenedPath> LocalPaths::open(TrackedCall& call, PathView path, int flags) const {
-  if (TempNames::in_path(path)) return fail(ErrorCode::not_found, std::string(path.text()));
+  if (TempNames::in_path(path)) return fail_at(ErrorCode::not_found, path);
   const RelativePath relative(path);
   const int open_flags = safe_flags(flags);
   int fd = retry_interrupted(
@@ -219,12 +244,11 @@ Result<Target> LocalPaths::find_target(TrackedCall& call, PathView path) const {
   Path real;
   PathView current = path;
   for (int attempt = 0; attempt < kMaxLinkAttempts; ++attempt) {
-    if (current.is_root()) return fail(ErrorCode::is_a_directory, std::string(path.text()));
+    if (current.is_root()) return fail_at(ErrorCode::is_a_directory, path);
     auto entry = open_parent(call, current);
     if (!entry) return std::unexpected(std::move(entry.error()));
     Target target;
-    const int result = retry_interrupted(
-        [&] { return files_->fstatat(entry->dir_fd, entry->name.c_str(), &target.status, AT_SYMLINK_NOFOLLOW); });
+    const int result = stat_entry(*files_, *entry, target.status);
     target.entry = std::move(*entry);
     target.entry.via_symlink = target.entry.via_symlink || attempt > 0;
     if (result == -ENOENT) return target;

@@ -106,6 +106,16 @@ class LocalPaths {
 inline constexpr mode_t kNewFileMode = 0666;
 inline constexpr mode_t kNewDirMode = 0777;
 
+// These four retry after EINTR and never follow a symlink. On failure, the result or its get() is a negated errno.
+// open_entry() takes O_RDONLY, O_WRONLY or O_RDWR, and does not block if the entry is a FIFO.
+OwnedFd open_entry(PosixFiles& files, const NamedEntry& entry, int access);
+OwnedFd open_subdirectory(PosixFiles& files, int dir_fd, const char* name);
+int stat_entry(PosixFiles& files, const NamedEntry& entry, struct stat& status);
+int stat_fd(PosixFiles& files, int fd, struct stat& status);
+
+// Errors: is_a_directory, invalid_operation (a device, a socket).
+Result<void> check_regular_file(PathView path, const struct stat& status);
+
 // The error for a PosixFiles call on `path` that returned `negated_errno`.
 inline std::unexpected<Error> fail_errno(int negated_errno, PathView path) {
   return std::unexpected(error_from_errno(-negated_errno, path.text()));

@@ -52,10 +52,7 @@ WriteResult result_of_write(uint64_t bytes, const struct stat& status, bool via_
 }  // namespace
 
 Result<void> LocalFileSystem::check_writable(PathView path, const Target& target) const {
-  if (S_ISDIR(target.status.st_mode)) return fail(ErrorCode::is_a_directory, std::string(path.text()), EISDIR);
-  if (!S_ISREG(target.status.st_mode)) {
-    return fail(ErrorCode::invalid_operation, fmt::format("{}: not a regular file", path.text()));
-  }
+  if (auto regular = check_regular_file(path, target.status); !regular) return regular;
   if (::geteuid() == 0) return {};
   // A rename needs only write permission on the directory, but a read-only file must not be replaced.
   const int result = retry_interrupted(
@@ -81,12 +78,9 @@ Result<std::unique_ptr<TempFile>> LocalFileSystem::make_temp(PathView path, cons
 
 Result<WriteResult> LocalFileSystem::rewrite_in_place(TrackedCall& call, PathView path, const Target& target,
                                                       std::string_view data) {
-  const int fd = retry_interrupted([&] {
-    return files_.openat(target.entry.dir_fd, target.entry.name.c_str(),
-                         O_WRONLY | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY | O_CLOEXEC, 0);
-  });
+  OpenFile file{.fd = open_entry(files_, target.entry, O_WRONLY), .via_symlink = target.entry.via_symlink};
+  const int fd = file.fd.get();
   if (fd < 0) return fail_errno(fd, path);
-  OpenFile file{.fd = OwnedFd(files_, fd), .status = {}, .via_symlink = target.entry.via_symlink};
   {
     const auto lock = RewriteLock::acquire(files_, fd, RewriteLock::Mode::exclusive, path, call.ctx.deadline);
     if (!lock) return std::unexpected(lock.error());
@@ -95,7 +89,7 @@ Result<WriteResult> LocalFileSystem::rewrite_in_place(TrackedCall& call, PathVie
     int result = overwrite(files_, fd, file.status.st_size, data);
     const int mtime_result = update_mtime(fd);  // also after a failure, which may have changed part of the file
     if (result == 0) result = mtime_result;
-    if (result == 0) result = retry_interrupted([&] { return files_.fstat(fd, &file.status); });
+    if (result == 0) result = stat_fd(files_, fd, file.status);
     if (result < 0) return fail_errno(result, path);
   }
   // Sync under `atomic` too, so that a power cut can tear the file only during this call.
@@ -131,8 +125,7 @@ Result<LocalFileSystem::Staged> LocalFileSystem::stage_write(TrackedCall& call, 
     auto entry = paths_.open_parent(call, path);
     if (!entry) return std::unexpected(std::move(entry.error()));
     struct stat status = {};
-    const int found = retry_interrupted(
-        [&] { return files_.fstatat(entry->dir_fd, entry->name.c_str(), &status, AT_SYMLINK_NOFOLLOW); });
+    const int found = stat_entry(files_, *entry, status);
     if (found == 0) return fail(ErrorCode::already_exists, std::string(path.text()), EEXIST);
     if (found != -ENOENT) return std::unexpected(paths_.lookup_error(found, path));
     auto staged = stage(call, path, Target{.entry = std::move(*entry), .exists = false, .status = {}}, data);
@@ -141,7 +134,7 @@ Result<LocalFileSystem::Staged> LocalFileSystem::stage_write(TrackedCall& call, 
   }
   auto target = paths_.find_target(call, path);
   if (!target) {
-    // For a file that must exist, a missing parent or one that is a file both mean that it does not.
+    // WriteFlag::truncate needs an existing file, and no file exists below another file.
     if (flag == WriteFlag::truncate && target.error().code == ErrorCode::not_a_directory) {
       return fail(ErrorCode::not_found, std::string(path.text()), ENOTDIR);
     }
@@ -169,7 +162,7 @@ Result<WriteResult> LocalFileSystem::publish(TrackedCall& call, Staged& staged, 
   if (stale_temp_dirs_.take(path.parent())) remove_stale_temps(entry.dir_fd, ".");
   // The rename changed the ctime, which is part of the version.
   struct stat status = {};
-  result = retry_interrupted([&] { return files_.fstat(temp.fd(), &status); });
+  result = stat_fd(files_, temp.fd(), status);
   const int closed = temp.close();
   if (result == 0) result = closed;
   if (result < 0) return fail_errno(result, path);

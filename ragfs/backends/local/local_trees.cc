@@ -7,6 +7,7 @@
 #include "ragfs/backends/local/dir_reader.h"
 #include "ragfs/backends/local/local_file_system.h"
 #include "ragfs/backends/local/local_status.h"
+#include "ragfs/base/drop_value.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/clock.h"
 
@@ -19,7 +20,13 @@ std::unexpected<Error> fail_deadline(PathView path, std::string_view operation) 
   return fail(ErrorCode::timeout, fmt::format("{}: deadline exceeded during {}", path.text(), operation));
 }
 
-bool is_missing_path(ErrorCode code) { return code == ErrorCode::not_found || code == ErrorCode::not_a_directory; }
+// Like LocalPaths::open_parent(), for a path that must exist: a missing parent is reported as not_found for `path`.
+Result<NamedEntry> open_parent_of_existing(const LocalPaths& paths, TrackedCall& call, PathView path) {
+  auto entry = paths.open_parent(call, path);
+  if (entry || (entry.error().code != ErrorCode::not_found && entry.error().code != ErrorCode::not_a_directory))
+    return entry;
+  return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
+}
 
 // Converts an errno of rename(2) to the error that FileSystem specifies.
 std::unexpected<Error> fail_rename(int negated_errno, PathView from, PathView to) {
@@ -48,9 +55,7 @@ bool LocalFileSystem::is_stale_temp(int dir_fd, const char* name) const {
 }
 
 bool LocalFileSystem::remove_stale_temps(int dir_fd, const char* name) const {
-  const OwnedFd dir(files_, retry_interrupted([&] {
-                      return files_.openat(dir_fd, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC, 0);
-                    }));
+  const OwnedFd dir = open_subdirectory(files_, dir_fd, name);
   if (!dir) return false;
   bool removed_any = false;
   DirReader reader(files_, dir.get());
@@ -107,8 +112,7 @@ Result<void> LocalFileSystem::make_parents(TrackedCall& call, PathView path, uin
         ErrorCode::io,
         fmt::format("{}: cannot create the directory: it is a dangling symlink or keeps being removed", parent.text()));
   }
-  if (!found) return std::unexpected(std::move(found.error()));
-  return {};
+  return drop_value(found);
 }
 
 FlaggedResult<void> LocalFileSystem::remove(const Context& ctx, PathView path) {
@@ -126,11 +130,8 @@ Result<NamedEntry> LocalFileSystem::remove_entry(TrackedCall& call, PathView pat
     if (!entries->empty()) return fail(ErrorCode::directory_not_empty, "/", ENOTEMPTY);
     return fail(ErrorCode::invalid_operation, "the root cannot be removed");
   }
-  auto entry = paths_.open_parent(call, path);
-  if (!entry) {
-    if (is_missing_path(entry.error().code)) return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
-    return std::unexpected(std::move(entry.error()));
-  }
+  auto entry = open_parent_of_existing(paths_, call, path);
+  if (!entry) return std::unexpected(std::move(entry.error()));
   const char* const name = entry->name.c_str();
   int result = retry_interrupted([&] { return files_.unlinkat(entry->dir_fd, name, 0); });
   if (result == -EISDIR) {
@@ -154,11 +155,8 @@ FlaggedResult<void> LocalFileSystem::remove_all(const Context& ctx, PathView pat
       if (auto emptied = remove_children(call, path); !emptied) return emptied;
       return sync_parent(path, paths_.root_fd());
     }
-    auto entry = paths_.open_parent(call, path);
-    if (!entry) {
-      if (is_missing_path(entry.error().code)) return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
-      return std::unexpected(std::move(entry.error()));
-    }
+    auto entry = open_parent_of_existing(paths_, call, path);
+    if (!entry) return std::unexpected(std::move(entry.error()));
     const char* const name = entry->name.c_str();
     for (int attempt = 0; attempt < kMaxRaceAttempts; ++attempt) {
       int result = retry_interrupted([&] { return files_.unlinkat(entry->dir_fd, name, 0); });  // does not follow links
@@ -208,8 +206,8 @@ Result<void> LocalFileSystem::unlink_files(TrackedCall& call, PathView dir_path,
   if (!opened) return std::unexpected(std::move(opened.error()));
   const int dir_fd = opened->fd.get();
   // A file system may skip entries if the directory changes while it is read. Repeat until a pass removes nothing.
-  for (bool removed_any = true; removed_any;) {
-    removed_any = false;
+  while (true) {
+    bool removed_any = false;
     DirReader reader(files_, dir_fd);
     while (const char* const name = reader.next()) {
       if (call.ctx.deadline.expired()) return fail_deadline(dir_path, "a recursive removal");
@@ -227,7 +225,6 @@ Result<void> LocalFileSystem::unlink_files(TrackedCall& call, PathView dir_path,
     const int rewound = retry_interrupted([&] { return files_.rewind(dir_fd); });
     if (rewound < 0) return fail_errno(rewound, dir_path);
   }
-  return {};
 }
 
 FlaggedResult<void> LocalFileSystem::rename(const Context& ctx, PathView from, PathView to) {
@@ -252,13 +249,9 @@ FlaggedResult<void> LocalFileSystem::rename(const Context& ctx, PathView from, P
 }
 
 Result<NamedEntry> LocalFileSystem::find_entry(TrackedCall& call, PathView path, struct stat& status) const {
-  auto entry = paths_.open_parent(call, path);
-  if (!entry) {
-    if (is_missing_path(entry.error().code)) return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
-    return entry;
-  }
-  const int found = retry_interrupted(
-      [&] { return files_.fstatat(entry->dir_fd, entry->name.c_str(), &status, AT_SYMLINK_NOFOLLOW); });
+  auto entry = open_parent_of_existing(paths_, call, path);
+  if (!entry) return entry;
+  const int found = stat_entry(files_, *entry, status);
   if (found < 0) return std::unexpected(paths_.lookup_error(found, path));
   return entry;
 }
@@ -273,10 +266,7 @@ bool LocalFileSystem::may_be_same_entry(const NamedEntry& a, const NamedEntry& b
 }
 
 Result<void> LocalFileSystem::sync_before_replacing(PathView from, const NamedEntry& entry, const struct stat& source) {
-  const OwnedFd fd(files_, retry_interrupted([&] {
-                     return files_.openat(entry.dir_fd, entry.name.c_str(),
-                                          O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY | O_CLOEXEC, 0);
-                   }));
+  const OwnedFd fd = open_entry(files_, entry, O_RDONLY);
   // A file that cannot be opened cannot be synced on its own, so sync its whole file system.
   if (fd.get() == -EACCES) return check_synced(syncer_.sync_device(source.st_dev), from);
   if (!fd) return fail_errno(fd.get(), from);
@@ -297,8 +287,7 @@ Result<void> LocalFileSystem::rename_entry(PathView from, const NamedEntry& old_
   }
   const Durability durability = std::max(durability_of(from), durability_of(to));
   if (durability != Durability::none && S_ISREG(source.st_mode)) {
-    const int found =
-        retry_interrupted([&] { return files_.fstatat(new_entry.dir_fd, new_name, &target, AT_SYMLINK_NOFOLLOW); });
+    const int found = stat_entry(files_, new_entry, target);
     if (found < 0 && found != -ENOENT) return fail_errno(found, to);
     if (auto synced = found == 0 ? sync_before_replacing(from, old_entry, source) : Result<void>(); !synced)
       return synced;

@@ -89,10 +89,10 @@ int LocalFileSystem::update_mtime(int fd) const {
   // Only the owner may choose a time. Other writers must wait for the kernel's clock to tick.
   struct stat before = {};
   struct stat after = {};
-  result = retry_interrupted([&] { return files_.fstat(fd, &before); });
+  result = stat_fd(files_, fd, before);
   for (const Deadline deadline = Deadline::in_ms(kMaxClockTickMs); result == 0 && !deadline.expired();) {
     result = retry_interrupted([&] { return files_.futimens(fd, nullptr); });
-    if (result == 0) result = retry_interrupted([&] { return files_.fstat(fd, &after); });
+    if (result == 0) result = stat_fd(files_, fd, after);
     if (result < 0 || !same_state(before, after)) break;
     std::this_thread::sleep_for(std::chrono::milliseconds(1));
   }
@@ -132,13 +132,11 @@ int LocalFileSystem::make_directory(const NamedEntry& entry, uint32_t mode) cons
   int result = retry_interrupted([&] { return files_.mkdirat(entry.dir_fd, name, is_default ? kNewDirMode : mode); });
   if (result < 0 || is_default) return result;
   struct stat status = {};
-  result = retry_interrupted([&] { return files_.fstatat(entry.dir_fd, name, &status, AT_SYMLINK_NOFOLLOW); });
+  result = stat_entry(files_, entry, status);
   mode |= status.st_mode & S_ISGID;  // inherited from the parent
   if (result < 0 || (status.st_mode & kPermissionBits) == mode) return result;
-  // Through a descriptor, so that a file renamed into its place cannot receive set-ID bits.
-  const OwnedFd created(files_, retry_interrupted([&] {
-                          return files_.openat(entry.dir_fd, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC, 0);
-                        }));
+  // Set the mode through a descriptor, so that a file renamed into its place cannot receive set-ID bits.
+  const OwnedFd created = open_subdirectory(files_, entry.dir_fd, name);
   if (!created) return created.get();
   result = retry_interrupted([&] { return files_.fchmod(created.get(), mode); });
   if (result < 0 || config_.durability != Durability::sync) return result;
@@ -169,10 +167,10 @@ Result<WriteResult> LocalFileSystem::write(const Context& ctx, PathView path, st
 
 Result<FileMeta> LocalFileSystem::finish_change(PathView path, const OpenFile& file) const {
   struct stat after = {};
-  int result = retry_interrupted([&] { return files_.fstat(file.fd.get(), &after); });
+  int result = stat_fd(files_, file.fd.get(), after);
   if (result == 0 && same_state(file.status, after)) {
     result = update_mtime(file.fd.get());
-    if (result == 0) result = retry_interrupted([&] { return files_.fstat(file.fd.get(), &after); });
+    if (result == 0) result = stat_fd(files_, file.fd.get(), after);
   }
   if (result < 0) return fail_errno(result, path);
   return meta_of(after, file.via_symlink);
@@ -244,9 +242,7 @@ FlaggedResult<void> LocalFileSystem::chmod(const Context& ctx, PathView path, ui
     if (!found) return std::unexpected(std::move(found.error()));
     const struct stat& status = *found;
     const bool is_dir = S_ISDIR(status.st_mode);
-    if (!is_dir && !S_ISREG(status.st_mode)) {
-      return fail(ErrorCode::invalid_operation, fmt::format("{}: not a regular file", path.text()));
-    }
+    if (!is_dir && !S_ISREG(status.st_mode)) return check_regular_file(path, status);
     mode &= kPermissionBits;
     const bool sets_id = (mode & (S_ISUID | S_ISGID)) != 0;
     if (sets_id && !is_dir) {
@@ -284,11 +280,7 @@ Result<std::optional<LocalFileSystem::LockedFile>> LocalFileSystem::lock_and_com
   }
   if (!target->exists) return std::nullopt;
   if (auto allowed = check_writable(path, *target); !allowed) return std::unexpected(std::move(allowed.error()));
-  const char* const name = target->entry.name.c_str();
-  OwnedFd fd(files_, retry_interrupted([&] {
-               return files_.openat(target->entry.dir_fd, name, O_RDWR | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY | O_CLOEXEC,
-                                    0);
-             }));
+  OwnedFd fd = open_entry(files_, target->entry, O_RDWR);
   if (fd.get() == -ENOENT) return std::nullopt;
   if (!fd) return fail_errno(fd.get(), path);
   ForkGuard fork_guard = close_on_fork(fd.get());  // a child must not keep the lock if this process is killed
@@ -304,9 +296,9 @@ Result<std::optional<LocalFileSystem::LockedFile>> LocalFileSystem::lock_and_com
   // The previous lock holder may have replaced the file. Check that the name still refers to the locked inode.
   struct stat opened = {};
   struct stat named = {};
-  int result = retry_interrupted([&] { return files_.fstat(fd.get(), &opened); });
+  int result = stat_fd(files_, fd.get(), opened);
   if (result < 0) return fail_errno(result, path);
-  result = retry_interrupted([&] { return files_.fstatat(target->entry.dir_fd, name, &named, AT_SYMLINK_NOFOLLOW); });
+  result = stat_entry(files_, target->entry, named);
   if (result == -ENOENT) return std::nullopt;
   if (result < 0) return fail_errno(result, path);
   if (opened.st_ino != named.st_ino || opened.st_dev != named.st_dev) return std::nullopt;

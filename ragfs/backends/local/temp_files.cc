@@ -93,12 +93,8 @@ TempFile::TempFile(PosixFiles& files, TempNames& names, int dir_fd, mode_t mode)
     const int fd = retry_interrupted([&] {
       return files_.openat(dir_fd_, temp_name_.c_str(), O_RDWR | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, mode);
     });
-    if (fd >= 0) {
-      fd_ = OwnedFd(files_, fd);
-      error_ = 0;
-      return;
-    }
-    error_ = fd;
+    fd_ = OwnedFd(files_, fd);
+    if (fd_) return;
     if (fd != -EEXIST) break;
   }
   temp_name_.clear();

@@ -65,7 +65,7 @@ class TempFile {
   TempFile& operator=(const TempFile&) = delete;
 
   // The descriptor, or a negated errno.
-  int fd() const { return error_ != 0 ? error_ : fd_.get(); }
+  int fd() const { return fd_.get(); }
   // Renames the file to `name`. An existing file is replaced, or gives -EEXIST if `exclusive` is set. Returns 0 or a
   // negated errno.
   int rename_to(const char* name, bool exclusive);
@@ -76,7 +76,6 @@ class TempFile {
   const int dir_fd_;
   std::string temp_name_;  // "" once renamed
   OwnedFd fd_;
-  int error_ = 0;
 };
 
 }  // namespace ragfs
