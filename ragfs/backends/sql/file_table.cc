@@ -3,10 +3,12 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <bit>
 #include <iterator>
 #include <map>
 #include <utility>
 
+#include "ragfs/base/drop_value.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
@@ -57,13 +59,12 @@ struct SubtreeRange {
   std::string end;
 };
 
-// Returns "(?,?,...)". Rounds `count` up to a power of two, which limits the number of distinct prepared statements.
-std::string placeholders(size_t& count) {
-  size_t length = 1;
-  while (length < count) length *= 2;
-  count = length;
+// Returns "(?,?,...)" for the values in `params`. First pads them to a power of two by repeating the last value, which
+// limits the number of distinct prepared statements.
+std::string pad_in_list(std::vector<Param>& params) {
+  params.resize(std::bit_ceil(params.size()), params.back());
   std::string list = "(?";
-  for (size_t i = 1; i < length; ++i) list += ",?";
+  for (size_t i = 1; i < params.size(); ++i) list += ",?";
   return list + ")";
 }
 
@@ -118,8 +119,8 @@ Result<bool> FileTable::has_children(PathView dir) {
   return !result->rows.empty();
 }
 
-Result<std::optional<SqlFile>> FileTable::read(PathView path, uint64_t offset, uint64_t size) {
-  if (!is_valid_utf8(path.text())) return std::nullopt;
+Result<SqlFile> FileTable::read(PathView path, uint64_t offset, uint64_t size) {
+  if (!is_valid_utf8(path.text())) return fail_at(ErrorCode::not_found, path);
   const bool whole = offset == 0 && size == 0;
   const std::string statement =
       fmt::format("SELECT {}, {} FROM files WHERE path = ?", kEntryColumns, whole ? "data" : "substr(data, ?, ?)");
@@ -130,9 +131,10 @@ Result<std::optional<SqlFile>> FileTable::read(PathView path, uint64_t offset, u
   for (int attempt = 0; attempt < kReadAttempts; ++attempt) {
     auto result = whole ? run(path, statement, {path.text()}) : run(path, statement, {from, count, path.text()});
     if (!result) return std::unexpected(std::move(result.error()));
-    if (result->rows.empty()) return std::nullopt;
+    if (result->rows.empty()) return fail_at(ErrorCode::not_found, path);
     Row& row = result->rows.front();
     SqlFile file{.path = std::string(path.text()), .entry = entry_of(row, 0), .data = std::move(row.back().text)};
+    if (file.entry.is_dir) return fail_at(ErrorCode::is_a_directory, path);
     if (file.entry.parts == 0) return file;
     auto data = read_parts(path, file.entry, offset, size);
     if (!data) return std::unexpected(std::move(data.error()));
@@ -173,11 +175,10 @@ Result<std::vector<SqlFile>> FileTable::find_many(std::span<const PathView> path
   std::ranges::sort(unique_paths);
   unique_paths.erase(std::ranges::unique(unique_paths).begin(), unique_paths.end());
   for (size_t at = 0; at < unique_paths.size(); at += kMaxPaths) {
-    size_t count = std::min(unique_paths.size() - at, kMaxPaths);
+    const size_t count = std::min(unique_paths.size() - at, kMaxPaths);
     std::vector<Param> params;
     for (size_t i = 0; i < count; ++i) params.emplace_back(unique_paths[at + i].text());
-    const std::string list = placeholders(count);
-    params.resize(count, params.back());
+    const std::string list = pad_in_list(params);
     auto result = run(
         unique_paths[at],
         fmt::format("SELECT path, {}{} FROM files WHERE path IN {}", kEntryColumns, with_data ? ", data" : "", list),
@@ -199,15 +200,15 @@ Result<std::vector<SqlListing>> FileTable::list(std::span<const PathView> dirs) 
     if (is_valid_utf8(dirs[i].text()) && first_index.emplace(dir_key(dirs[i]), i).second) unique_dirs.push_back(i);
   }
   for (size_t at = 0; at < unique_dirs.size(); at += kMaxPaths) {
-    size_t count = std::min(unique_dirs.size() - at, kMaxPaths);
+    const size_t count = std::min(unique_dirs.size() - at, kMaxPaths);
     std::vector<std::string> keys;
     for (size_t i = 0; i < count; ++i) keys.push_back(dir_key(dirs[unique_dirs[at + i]]));
     std::vector<Param> params;
     for (size_t i = 0; i < count; ++i) params.emplace_back(dirs[unique_dirs[at + i]].text());
-    const std::string list = placeholders(count);
-    params.resize(count, params.back());
+    const std::string list = pad_in_list(params);
+    const size_t list_size = params.size();  // the statement has two lists of this size
     for (const std::string& key : keys) params.emplace_back(std::string_view(key));
-    params.resize(2 * count, params.back());
+    params.resize(2 * list_size, params.back());
     // A single statement reads each directory and its children from the same snapshot.
     auto result = run(dirs[unique_dirs[at]],
                       fmt::format("SELECT 0, path, {0} FROM files WHERE path IN {1} UNION ALL "
@@ -248,12 +249,10 @@ Result<void> FileTable::check_new(PathView path) const {
 Result<void> FileTable::add_directory(PathView path, uint32_t mode, int64_t now_ns) {
   if (auto valid = check_new(path); !valid) return std::unexpected(std::move(valid.error()));
   const SqlTime now(now_ns);
-  auto added = run(path,
-                   "INSERT INTO files (path, is_dir, mode, size, mod_time, mod_nanos, version, parts, data) "
-                   "VALUES (?, 1, ?, 0, ?, ?, ?, 0, NULL)",
-                   {path.text(), int64_t{mode}, now.secs, now.nanos, new_version()});
-  if (!added) return std::unexpected(std::move(added.error()));
-  return {};
+  return drop_value(run(path,
+                        "INSERT INTO files (path, is_dir, mode, size, mod_time, mod_nanos, version, parts, data) "
+                        "VALUES (?, 1, ?, 0, ?, ?, ?, 0, NULL)",
+                        {path.text(), int64_t{mode}, now.secs, now.nanos, new_version()}));
 }
 
 Result<SqlEntry> FileTable::add_file(PathView path, std::string_view data, int64_t now_ns) {
@@ -309,33 +308,25 @@ Result<void> FileTable::put_parts(PathView path, int64_t owner, std::string_view
 }
 
 Result<void> FileTable::drop_parts(PathView path, int64_t owner) {
-  auto dropped = run(path, "DELETE FROM file_parts WHERE owner = ?", {owner});
-  if (!dropped) return std::unexpected(std::move(dropped.error()));
-  return {};
+  return drop_value(run(path, "DELETE FROM file_parts WHERE owner = ?", {owner}));
 }
 
 Result<void> FileTable::set_mode(PathView path, uint32_t mode) {
-  auto set =
-      run(path, "UPDATE files SET mode = ?, version = ? WHERE path = ?", {int64_t{mode}, new_version(), path.text()});
-  if (!set) return std::unexpected(std::move(set.error()));
-  return {};
+  return drop_value(
+      run(path, "UPDATE files SET mode = ?, version = ? WHERE path = ?", {int64_t{mode}, new_version(), path.text()}));
 }
 
 Result<void> FileTable::set_time(PathView path, int64_t now_ns) {
   const SqlTime now(now_ns);
-  auto set = run(path, "UPDATE files SET mod_time = ?, mod_nanos = ?, version = ? WHERE path = ?",
-                 {now.secs, now.nanos, new_version(), path.text()});
-  if (!set) return std::unexpected(std::move(set.error()));
-  return {};
+  return drop_value(run(path, "UPDATE files SET mod_time = ?, mod_nanos = ?, version = ? WHERE path = ?",
+                        {now.secs, now.nanos, new_version(), path.text()}));
 }
 
 Result<void> FileTable::erase(PathView path, const SqlEntry& entry) {
   if (entry.parts != 0) {
     if (auto dropped = drop_parts(path, entry.parts); !dropped) return dropped;
   }
-  auto erased = run(path, "DELETE FROM files WHERE path = ?", {path.text()});
-  if (!erased) return std::unexpected(std::move(erased.error()));
-  return {};
+  return drop_value(run(path, "DELETE FROM files WHERE path = ?", {path.text()}));
 }
 
 Result<void> FileTable::erase_below(PathView dir) {
@@ -353,12 +344,12 @@ Result<void> FileTable::erase_below(PathView dir) {
 Result<void> FileTable::move(PathView from, PathView to, bool is_dir) {
   if (auto valid = check_new(to); !valid) return valid;
   const std::string_view old = from.text();
+  // SQL positions count bytes or characters; UTF-8 continuation bytes (10xxxxxx) start no character.
   const auto characters = std::ranges::count_if(old, [](char byte) { return (byte & 0xc0) != 0x80; });
   const int64_t rest = (dialect_.counts_bytes ? static_cast<int64_t>(old.size()) : characters) + 1;
   auto moved =
       run(from, fmt::format("UPDATE files SET path = {} WHERE path = ?", dialect_.moved_path), {to.text(), rest, old});
-  if (!moved) return std::unexpected(std::move(moved.error()));
-  if (!is_dir) return {};
+  if (!moved || !is_dir) return drop_value(moved);
   const SubtreeRange range(from);
   if (to.text().size() > old.size()) {
     const auto longest = static_cast<int64_t>(dialect_.max_path_bytes - (to.text().size() - old.size()));
@@ -372,8 +363,7 @@ Result<void> FileTable::move(PathView from, PathView to, bool is_dir) {
   }
   moved = run(from, fmt::format("UPDATE files SET path = {} WHERE path > ? AND path < ?", dialect_.moved_path),
               {to.text(), rest, range.first, range.end});
-  if (!moved) return std::unexpected(std::move(moved.error()));
-  return {};
+  return drop_value(moved);
 }
 
 }  // namespace ragfs

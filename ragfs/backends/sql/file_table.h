@@ -57,7 +57,7 @@ class FileTable {
   // Whether any statement failed. The transaction must then be rolled back.
   bool failed() const { return failed_; }
 
-  // --- Reads. Errors come from the database; a missing path is not an error. ---
+  // --- Reads. Errors come from the database; a missing path is an error only for read(). ---
   Result<std::optional<SqlEntry>> find(PathView path);
   // Like find(), but locks the row until the transaction ends.
   Result<std::optional<SqlEntry>> find_for_update(PathView path);
@@ -66,9 +66,9 @@ class FileTable {
   Result<std::vector<SqlFile>> find_many(std::span<const PathView> paths, bool with_data);
   // Returns one listing per directory, in input order.
   Result<std::vector<SqlListing>> list(std::span<const PathView> dirs);
-  // Returns the entry and a byte range of its content; `size == 0` reads to the end. A directory has no content. Fails
-  // with io if the file is replaced during every attempt.
-  Result<std::optional<SqlFile>> read(PathView path, uint64_t offset = 0, uint64_t size = 0);
+  // Returns a file's entry and a byte range of its content; `size == 0` reads to the end.
+  // Errors: not_found, is_a_directory, io (the file was replaced during every attempt).
+  Result<SqlFile> read(PathView path, uint64_t offset = 0, uint64_t size = 0);
 
   // --- Writes. The caller has started a transaction. ---
   // Errors: invalid_path if the path is too long or not UTF-8. add_*() and move() call this themselves.

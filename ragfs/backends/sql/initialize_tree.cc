@@ -1,8 +1,6 @@
 // initialize_tree(): the schema setup that all three databases share.
 #include <fmt/format.h>
 
-#include <array>
-
 #include "ragfs/backends/sql/dialect.h"
 #include "ragfs/base/random.h"
 #include "ragfs/clock.h"
@@ -26,7 +24,6 @@ Result<std::string> initialize_tree(sql::Connection& connection) {
     return fail(ErrorCode::config,
                 fmt::format("the table `files` was not created by sqlfs: {}", probe.error().message));
   }
-  constexpr int64_t kNsPerSec = 1'000'000'000;
   auto ready = ensure_row(
       connection, "INSERT INTO files (path, is_dir, mode, size, mod_time, version) VALUES ('/', 1, 493, 0, ?, 1)",
       Clock::system().wall_ns() / kNsPerSec);

@@ -6,6 +6,8 @@
 #include <iterator>
 #include <utility>
 
+#include "ragfs/base/drop_value.h"
+
 namespace ragfs {
 namespace {
 
@@ -13,25 +15,34 @@ constexpr uint32_t kModeBits = 07777;
 
 WriteResult write_result(uint64_t bytes, const SqlEntry& entry) { return {.bytes = bytes, .meta = entry.meta()}; }
 
-}  // namespace
-
-Error SqlFileSystem::conflict_to_timeout(Error error) {
-  if (error.code != ErrorCode::would_block && error.code != ErrorCode::already_exists) return error;
-  return {ErrorCode::timeout, error.message + " (too many conflicts with concurrent writers; retry later)",
-          error.sys_errno};
-}
-
-// --- steps inside a transaction ---
-
-Result<SqlEntry> SqlFileSystem::lock_file(FileTable& table, PathView path) {
+// Locks and returns the row of `path`. Errors: not_found.
+Result<SqlEntry> lock_entry(FileTable& table, PathView path) {
   auto found = table.find_for_update(path);
   if (!found) return std::unexpected(std::move(found.error()));
   if (!*found) return fail_at(ErrorCode::not_found, path);
-  if ((*found)->is_dir) return fail_at(ErrorCode::is_a_directory, path);
   return **found;
 }
 
-Result<void> SqlFileSystem::check_parent(FileTable& table, PathView path) {
+// Like lock_entry(), for files only. Errors: not_found, is_a_directory.
+Result<SqlEntry> lock_file(FileTable& table, PathView path) {
+  auto entry = lock_entry(table, path);
+  if (entry && entry->is_dir) return fail_at(ErrorCode::is_a_directory, path);
+  return entry;
+}
+
+// Locks and returns the file at `path` if its content equals `expected`. Errors: is_a_directory.
+Result<std::optional<SqlEntry>> lock_file_if_equal(FileTable& table, PathView path, std::string_view expected) {
+  const auto entry = lock_file(table, path);
+  if (!entry && entry.error().code == ErrorCode::not_found) return std::nullopt;
+  if (!entry) return std::unexpected(entry.error());
+  if (entry->size != expected.size()) return std::nullopt;
+  const auto file = table.read(path);
+  if (!file) return std::unexpected(file.error());
+  return file->data == expected ? std::optional(*entry) : std::nullopt;
+}
+
+// Checks that the parent of `path` is a directory. Errors: not_found or not_a_directory, naming the parent.
+Result<void> check_parent(FileTable& table, PathView path) {
   const PathView parent = path.parent();
   for (PathView ancestor = parent;; ancestor = ancestor.parent()) {
     const auto found = table.find(ancestor);
@@ -42,7 +53,7 @@ Result<void> SqlFileSystem::check_parent(FileTable& table, PathView path) {
   }
 }
 
-Result<void> SqlFileSystem::add_parents(FileTable& table, PathView path, uint32_t mode, int64_t now_ns) {
+Result<void> add_parents(FileTable& table, PathView path, uint32_t mode, int64_t now_ns) {
   std::vector<PathView> missing;  // deepest first
   for (PathView ancestor = path.parent();; ancestor = ancestor.parent()) {
     const auto found = table.find(ancestor);
@@ -55,6 +66,31 @@ Result<void> SqlFileSystem::add_parents(FileTable& table, PathView path, uint32_
     if (auto added = table.add_directory(missing.back(), mode & kModeBits, now_ns); !added) return added;
   }
   return {};
+}
+
+// Checks that `source` may replace `to`, and removes `to` if it exists. Errors: those of rename().
+Result<void> clear_rename_target(FileTable& table, PathView from, const SqlEntry& source, PathView to) {
+  if (to.is_root() || from.is_within(to)) return fail_at(ErrorCode::directory_not_empty, to);
+  if (auto parent = check_parent(table, to); !parent) return parent;
+  const auto target = table.find_for_update(to);
+  if (!target) return std::unexpected(target.error());
+  if (!*target) return {};
+  if (source.is_dir && !(*target)->is_dir) return fail_at(ErrorCode::not_a_directory, to);
+  if (!source.is_dir && (*target)->is_dir) return fail_at(ErrorCode::is_a_directory, to);
+  if (source.is_dir) {
+    const auto has_children = table.has_children(to);
+    if (!has_children) return std::unexpected(has_children.error());
+    if (*has_children) return fail_at(ErrorCode::directory_not_empty, to);
+  }
+  return table.erase(to, **target);
+}
+
+}  // namespace
+
+Error SqlFileSystem::conflict_to_timeout(Error error) {
+  if (error.code != ErrorCode::would_block && error.code != ErrorCode::already_exists) return error;
+  return {ErrorCode::timeout, error.message + " (too many conflicts with concurrent writers; retry later)",
+          error.sys_errno};
 }
 
 Result<void> SqlFileSystem::check_size(uint64_t size) const {
@@ -88,8 +124,7 @@ Result<WriteResult> SqlFileSystem::write_in(FileTable& table, PathView path, std
     }
     auto file = table.read(path);
     if (!file) return std::unexpected(std::move(file.error()));
-    if (!*file) return fail_at(ErrorCode::not_found, path);
-    std::string& content = (*file)->data;
+    std::string& content = file->data;
     if (!data.empty() && content.size() < start + data.size()) content.resize(start + data.size());
     content.replace(std::min<size_t>(start, content.size()), data.size(), data);
     entry = table.set_content(path, **found, content, now_ns);
@@ -103,9 +138,7 @@ Result<WriteResult> SqlFileSystem::write_in(FileTable& table, PathView path, std
 // --- mutations ---
 
 FlaggedResult<void> SqlFileSystem::create(const Context& ctx, PathView path) {
-  const auto created = write(ctx, path, "", 0, WriteFlag::create_new);
-  if (!created) return std::unexpected(created.error());
-  return {};
+  return drop_value(write(ctx, path, "", 0, WriteFlag::create_new));
 }
 
 Result<WriteResult> SqlFileSystem::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
@@ -171,28 +204,26 @@ FlaggedResult<void> SqlFileSystem::ensure_parent_dirs(const Context& ctx, PathVi
 
 FlaggedResult<void> SqlFileSystem::remove(const Context& ctx, PathView path) {
   return transact(ctx, TreeLock::exclusive, [&](FileTable& table) -> Result<void> {
-    const auto found = table.find_for_update(path);
-    if (!found) return std::unexpected(found.error());
-    if (!*found) return fail_at(ErrorCode::not_found, path);
-    if ((*found)->is_dir) {
+    const auto entry = lock_entry(table, path);
+    if (!entry) return std::unexpected(entry.error());
+    if (entry->is_dir) {
       const auto has_children = table.has_children(path);
       if (!has_children) return std::unexpected(has_children.error());
       if (*has_children) return fail_at(ErrorCode::directory_not_empty, path);
     }
     if (path.is_root()) return fail(ErrorCode::invalid_operation, "the root cannot be removed");
-    return table.erase(path, **found);
+    return table.erase(path, *entry);
   });
 }
 
 FlaggedResult<void> SqlFileSystem::remove_all(const Context& ctx, PathView path) {
   return transact(ctx, TreeLock::exclusive, [&](FileTable& table) -> Result<void> {
-    const auto found = table.find_for_update(path);
-    if (!found) return std::unexpected(found.error());
-    if (!*found) return fail_at(ErrorCode::not_found, path);
-    if ((*found)->is_dir) {
+    const auto entry = lock_entry(table, path);
+    if (!entry) return std::unexpected(entry.error());
+    if (entry->is_dir) {
       if (auto erased = table.erase_below(path); !erased) return erased;
     }
-    return path.is_root() ? Result<void>() : table.erase(path, **found);
+    return path.is_root() ? Result<void>() : table.erase(path, *entry);
   });
 }
 
@@ -219,17 +250,6 @@ FlaggedResult<bool> SqlFileSystem::compare_and_remove(const Context& ctx, PathVi
   });
 }
 
-Result<std::optional<SqlEntry>> SqlFileSystem::lock_file_if_equal(FileTable& table, PathView path,
-                                                                  std::string_view expected) {
-  const auto entry = lock_file(table, path);
-  if (!entry && entry.error().code == ErrorCode::not_found) return std::nullopt;
-  if (!entry) return std::unexpected(entry.error());
-  if (entry->size != expected.size()) return std::nullopt;
-  const auto file = table.read(path);
-  if (!file) return std::unexpected(file.error());
-  return *file && (*file)->data == expected ? std::optional(*entry) : std::nullopt;
-}
-
 FlaggedResult<void> SqlFileSystem::truncate(const Context& ctx, PathView path, uint64_t size) {
   if (auto valid = check_size(size); !valid) return valid;
   return transact(ctx, TreeLock::shared, [&](FileTable& table) -> Result<void> {
@@ -237,11 +257,8 @@ FlaggedResult<void> SqlFileSystem::truncate(const Context& ctx, PathView path, u
     if (!entry) return std::unexpected(entry.error());
     auto file = table.read(path);
     if (!file) return std::unexpected(std::move(file.error()));
-    if (!*file) return fail_at(ErrorCode::not_found, path);
-    (*file)->data.resize(size);
-    const auto set = table.set_content(path, *entry, (*file)->data, clock_.wall_ns());
-    if (!set) return std::unexpected(set.error());
-    return {};
+    file->data.resize(size);
+    return drop_value(table.set_content(path, *entry, file->data, clock_.wall_ns()));
   });
 }
 
@@ -251,67 +268,45 @@ FlaggedResult<void> SqlFileSystem::touch(const Context& ctx, PathView path) {
     if (!found) return std::unexpected(found.error());
     if (*found && (*found)->is_dir) return fail_at(ErrorCode::is_a_directory, path);
     if (*found) return table.set_time(path, clock_.wall_ns());
-    const auto created = write_in(table, path, "", 0, WriteFlag::create);
-    if (!created) return std::unexpected(created.error());
-    return {};
+    return drop_value(write_in(table, path, "", 0, WriteFlag::create));
   });
 }
 
 FlaggedResult<void> SqlFileSystem::chmod(const Context& ctx, PathView path, uint32_t mode) {
   return transact(ctx, TreeLock::shared, [&](FileTable& table) -> Result<void> {
-    const auto found = table.find_for_update(path);
-    if (!found) return std::unexpected(found.error());
-    if (!*found) return fail_at(ErrorCode::not_found, path);
+    if (const auto entry = lock_entry(table, path); !entry) return std::unexpected(entry.error());
     return table.set_mode(path, mode & kModeBits);
   });
 }
 
 // --- moves ---
 
-Result<void> SqlFileSystem::clear_rename_target(FileTable& table, PathView from, const SqlEntry& source, PathView to) {
-  if (to.is_root() || from.is_within(to)) return fail_at(ErrorCode::directory_not_empty, to);
-  if (auto parent = check_parent(table, to); !parent) return parent;
-  const auto target = table.find_for_update(to);
-  if (!target) return std::unexpected(target.error());
-  if (!*target) return {};
-  if (source.is_dir && !(*target)->is_dir) return fail_at(ErrorCode::not_a_directory, to);
-  if (!source.is_dir && (*target)->is_dir) return fail_at(ErrorCode::is_a_directory, to);
-  if (source.is_dir) {
-    const auto has_children = table.has_children(to);
-    if (!has_children) return std::unexpected(has_children.error());
-    if (*has_children) return fail_at(ErrorCode::directory_not_empty, to);
-  }
-  return table.erase(to, **target);
-}
-
 FlaggedResult<void> SqlFileSystem::rename(const Context& ctx, PathView from, PathView to) {
   return transact(ctx, TreeLock::exclusive, [&](FileTable& table) -> Result<void> {
-    const auto source = table.find_for_update(from);
+    const auto source = lock_entry(table, from);
     if (!source) return std::unexpected(source.error());
-    if (!*source) return fail_at(ErrorCode::not_found, from);
     if (from == to) return {};
-    if ((*source)->is_dir && to.is_within(from)) {
+    if (source->is_dir && to.is_within(from)) {
       return fail(ErrorCode::invalid_operation,
                   fmt::format("{} cannot be moved into itself ({})", from.text(), to.text()));
     }
-    if (auto cleared = clear_rename_target(table, from, **source, to); !cleared) return cleared;
-    return table.move(from, to, (*source)->is_dir);
+    if (auto cleared = clear_rename_target(table, from, *source, to); !cleared) return cleared;
+    return table.move(from, to, source->is_dir);
   });
 }
 
 FlaggedResult<void> SqlFileSystem::replace(const Context& ctx, PathView from, PathView to) {
   return transact(ctx, TreeLock::exclusive, [&](FileTable& table) -> Result<void> {
-    const auto source = table.find_for_update(from);
+    const auto source = lock_entry(table, from);
     if (!source) return std::unexpected(source.error());
-    if (!*source) return fail_at(ErrorCode::not_found, from);
-    if ((*source)->is_dir) {
+    if (source->is_dir) {
       return fail(ErrorCode::invalid_operation, fmt::format("{} is a directory; replace moves files", from.text()));
     }
     if (from == to) return {};
     const auto target = table.find(to);
     if (!target) return std::unexpected(target.error());
     if (*target && (*target)->is_dir) return fail_at(ErrorCode::is_a_directory, to);
-    if (auto cleared = clear_rename_target(table, from, **source, to); !cleared) return cleared;
+    if (auto cleared = clear_rename_target(table, from, *source, to); !cleared) return cleared;
     return table.move(from, to, /*is_dir=*/false);
   });
 }
@@ -319,14 +314,12 @@ FlaggedResult<void> SqlFileSystem::replace(const Context& ctx, PathView from, Pa
 Result<WriteResult> SqlFileSystem::copy_in(FileTable& table, PathView from, PathView to) const {
   const auto source = table.read(from);
   if (!source) return std::unexpected(source.error());
-  if (!*source) return fail_at(ErrorCode::not_found, from);
-  if ((*source)->entry.is_dir) return fail_at(ErrorCode::is_a_directory, from);
-  if (from == to) return write_result((*source)->entry.size, (*source)->entry);
+  if (from == to) return write_result(source->entry.size, source->entry);
   if (auto valid = table.check_new(to); !valid) return std::unexpected(std::move(valid.error()));
   if (auto parents = add_parents(table, to, kDefaultDirMode, clock_.wall_ns()); !parents) {
     return std::unexpected(std::move(parents.error()));
   }
-  return write_in(table, to, (*source)->data, 0, WriteFlag::create);
+  return write_in(table, to, source->data, 0, WriteFlag::create);
 }
 
 Result<WriteResult> SqlFileSystem::copy(const Context& ctx, PathView from, PathView to) {

@@ -94,15 +94,6 @@ class SqlFileSystem final : public FileSystem {
   // Converts a conflict that outlasted all retries into a timeout.
   static Error conflict_to_timeout(Error error);
 
-  // Locks and returns the row of the file at `path`. Errors: not_found, is_a_directory.
-  static Result<SqlEntry> lock_file(FileTable& table, PathView path);
-  // Checks that the parent of `path` is a directory. Errors: not_found or not_a_directory, naming the parent.
-  static Result<void> check_parent(FileTable& table, PathView path);
-  static Result<void> add_parents(FileTable& table, PathView path, uint32_t mode, int64_t now_ns);
-  // Locks and returns the file at `path` if its content equals `expected`. Errors: is_a_directory.
-  static Result<std::optional<SqlEntry>> lock_file_if_equal(FileTable& table, PathView path, std::string_view expected);
-  // Checks that `source` may replace `to`, and removes `to` if it exists. Errors: those of rename().
-  static Result<void> clear_rename_target(FileTable& table, PathView from, const SqlEntry& source, PathView to);
   Result<void> check_size(uint64_t size) const;
   // Calls `apply` for each item, with up to 256 items per transaction.
   template <typename Item, typename Apply>

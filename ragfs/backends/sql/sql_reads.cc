@@ -31,17 +31,13 @@ std::string_view display_name(PathView path) { return path.is_root() ? "/" : pat
 Result<Bytes> SqlFileSystem::read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
   auto file = query(ctx, [&](FileTable& table) { return table.read(path, offset, size); });
   if (!file) return std::unexpected(std::move(file.error()));
-  if (!*file) return fail_at(ErrorCode::not_found, path);
-  if ((*file)->entry.is_dir) return fail_at(ErrorCode::is_a_directory, path);
-  return Bytes::from_string(std::move((*file)->data));
+  return Bytes::from_string(std::move(file->data));
 }
 
 Result<FileContent> SqlFileSystem::read_file(const Context& ctx, PathView path) {
   auto file = query(ctx, [&](FileTable& table) { return table.read(path); });
   if (!file) return std::unexpected(std::move(file.error()));
-  if (!*file) return fail_at(ErrorCode::not_found, path);
-  if ((*file)->entry.is_dir) return fail_at(ErrorCode::is_a_directory, path);
-  return FileContent{Bytes::from_string(std::move((*file)->data)), (*file)->entry.meta()};
+  return FileContent{Bytes::from_string(std::move(file->data)), file->entry.meta()};
 }
 
 Result<FileInfo> SqlFileSystem::stat(const Context& ctx, PathView path) {

@@ -26,11 +26,10 @@ struct Blob {
 };
 using Param = std::variant<int64_t, std::string_view, Blob>;
 
-// One value of a result: an integer in `number`, text or binary data in `text`, or NULL.
+// One value of a result: an integer in `number`, or text or binary data in `text`. NULL leaves both unset.
 struct Cell {
   int64_t number = 0;
   std::string text;
-  bool null = false;
 };
 using Row = std::vector<Cell>;
 

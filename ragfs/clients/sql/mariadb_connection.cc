@@ -154,8 +154,7 @@ Result<std::vector<Row>> MariadbConnection::fetch_rows(MYSQL_STMT* statement) {
   for (; code == 0; code = mysql_stmt_fetch(statement)) {
     Row& row = rows.emplace_back(columns);
     for (size_t i = 0; i < columns; ++i) {
-      row[i].null = buffers[i].null != 0;
-      if (row[i].null) continue;
+      if (buffers[i].null != 0) continue;
       row[i].number = buffers[i].number;
       if (!is_number(fields[i].type)) row[i].text.assign(buffers[i].text, 0, buffers[i].length);
     }

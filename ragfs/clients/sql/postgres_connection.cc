@@ -10,6 +10,8 @@
 #include <cstring>
 #include <tuple>
 #include <utility>
+
+#include "ragfs/base/drop_value.h"
 #include "ragfs/clock.h"
 
 namespace ragfs::sql {
@@ -70,10 +72,7 @@ std::string number_placeholders(std::string_view statement) {
 
 Cell postgres_cell(const PGresult* result, int row, int column) {
   Cell cell;
-  if (PQgetisnull(result, row, column)) {
-    cell.null = true;
-    return cell;
-  }
+  if (PQgetisnull(result, row, column)) return cell;
   const char* bytes = PQgetvalue(result, row, column);
   const auto size = static_cast<size_t>(PQgetlength(result, row, column));
   if (PQftype(result, column) == kInt8) {
@@ -250,8 +249,7 @@ Result<QueryResult> PostgresConnection::run(std::string_view statement, std::spa
 
 Result<void> PostgresConnection::script(std::string_view statements, Deadline deadline) {
   const int sent = PQsendQuery(connection_.get(), std::string(statements).c_str());
-  if (auto done = await_result(sent == 1, deadline); !done) return std::unexpected(std::move(done.error()));
-  return {};
+  return drop_value(await_result(sent == 1, deadline));
 }
 
 }  // namespace ragfs::sql

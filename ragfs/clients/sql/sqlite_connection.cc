@@ -45,7 +45,7 @@ void bind(sqlite3_stmt* statement, std::span<const Param> params) {
 Cell sqlite_cell(sqlite3_stmt* statement, int column) {
   Cell cell;
   switch (sqlite3_column_type(statement, column)) {
-    case SQLITE_NULL: cell.null = true; break;
+    case SQLITE_NULL: break;
     case SQLITE_INTEGER:
     case SQLITE_FLOAT: cell.number = sqlite3_column_int64(statement, column); break;
     default: {
